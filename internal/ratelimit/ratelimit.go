@@ -95,6 +95,9 @@ func (l *Limiter) Spend(ctx context.Context, n int64) error {
 	return ctx.Err()
 }
 
+// Charge accounts for n units without blocking. Later callers wait for them.
+func (l *Limiter) Charge(n int64) { l.reserve(n) }
+
 // reserve reserves n units. It returns the delay until they are admitted, and a channel that is
 // closed if a limit change voids the reservation.
 func (l *Limiter) reserve(n int64) (time.Duration, <-chan struct{}) {
