@@ -81,7 +81,7 @@ type Config struct {
 	// (log.cleaner.backoff.ms). Default 15 s. If negative, compaction runs only through
 	// [Topic.Compact].
 	CompactionInterval time.Duration
-	// CompactionBytesPerSecond limits the read and write rate of compaction
+	// CompactionBytesPerSecond limits the read and write rate of all compactions together
 	// (log.cleaner.io.max.bytes.per.second). Default 64 MiB; negative means no limit.
 	CompactionBytesPerSecond int64
 	// ScrubBytesPerSecond limits the read rate of the scrub, which verifies all stored data once a

@@ -10,17 +10,17 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// maintenance serializes retention and compaction, whether they run in the background or on demand.
+// maintenance schedules retention and compaction, whether they run in the background or on demand.
 // Each has a background goroutine, driven by the Log's clock and stopped by its context. Scrubbing
 // is implemented by Store.Scrub.
 type maintenance struct {
-	// Each channel is a mutex whose waiters can give up when their context is done.
+	// retaining is a mutex whose waiters can give up when their context is done.
 	retaining  chan struct{}
-	compacting chan struct{}
+	compacting *compactionLanes
 }
 
-func newMaintenance() maintenance {
-	return maintenance{retaining: make(chan struct{}, 1), compacting: make(chan struct{}, 1)}
+func newMaintenance(cfg *Config) maintenance {
+	return maintenance{retaining: make(chan struct{}, 1), compacting: newCompactionLanes(cfg.CompactionBytesPerSecond)}
 }
 
 // startMaintenance starts the background goroutines. Their timers are running when it returns.

@@ -35,6 +35,7 @@ func TestMaintenanceOpensNoPartitions(t *testing.T) {
 	}
 	require.NoError(t, p.Flush(t.Context()))
 	l.compactAll(t.Context())
+	require.Eventually(t, func() bool { return !l.maintenance.compacting.small.busy.Load() }, time.Minute, time.Millisecond)
 	require.NoError(t, l.Close())
 
 	l = openTest(t, cfg)

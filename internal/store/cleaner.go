@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -9,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/ratelimit"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -23,25 +23,33 @@ const (
 	chunkEdits      = 2048
 )
 
+// skipMargin allows for a batch that begins below the log start offset. A longer batch may lose records
+// below that offset, which are not readable anyway.
+const skipMargin = 1 << 20
+
 // cleaner is one run of Compact.
 type cleaner struct {
-	p      *Partition
-	o      CompactOptions
-	unpack *recordbatch.Decompressor
-	pack   *recordbatch.Compressor
-	pace   *ratelimit.Limiter // on real time rather than the store's clock, because it protects the disk
-	stats  CompactStats
+	p          *Partition
+	o          CompactOptions
+	now        func() int64 // o.Now is the time at the start of the run
+	chunkBytes int64        // the most that a chunk reads, plus one batch
+	unpack     *recordbatch.Decompressor
+	pack       *recordbatch.Compressor
+	stats      CompactStats
 
-	keys      *keymap.Map
-	limit     base.Offset // batches from this offset on are still in the Raft log and must not change
-	imports   uint64      // shard.imports at the start of the run
-	end       base.Offset // the current round covers offsets below end
-	logEnd    base.Offset // the batch that ends here is the last and is kept
-	stable    base.Offset // the batch that ends here is kept for read_committed readers
-	snapshot  bool        // a producer snapshot covers every batch that this run removes
-	txns      txnCleaner
-	rows      rowCleaner
-	bytesDone int64 // in the current chunk
+	keys       *keymap.Map
+	spillFiles int  // created so far
+	warned     bool // see spillFailed
+
+	limit    base.Offset // batches from this offset on are still in the Raft log and must not change
+	imports  uint64      // shard.imports at the start of the run
+	end      base.Offset // the current round covers offsets below end
+	logEnd   base.Offset // the batch that ends here is the last and is kept
+	stable   base.Offset // the batch that ends here is kept for read_committed readers
+	horizon  int64       // the delete horizon that the current chunk sets
+	snapshot bool        // a producer snapshot covers every batch that this run removes
+	txns     txnCleaner
+	rows     rowCleaner
 }
 
 // edit rewrites or deletes one batch.
@@ -70,11 +78,16 @@ func (c *cleaner) run(ctx context.Context) error {
 		return err
 	}
 	upTo = min(upTo, c.limit)
+	maySpill := true
 	for from := c.p.CompactedTo(); from < upTo || c.stats.Rounds == 0; from = c.p.CompactedTo() {
-		if err := c.round(ctx, from, max(from, upTo)); err != nil {
+		err := c.round(ctx, from, max(from, upTo), maySpill)
+		c.stats.Rounds++
+		// A round whose temporary files fail is followed by one without, which always makes progress.
+		if maySpill = !errors.Is(err, keymap.ErrSpill); !maySpill {
+			c.spillFailed(err)
+		} else if err != nil {
 			return err
 		}
-		c.stats.Rounds++
 	}
 	return nil
 }
@@ -103,27 +116,48 @@ func (c *cleaner) cleanableEnd() (end base.Offset, err error) {
 	return end, err
 }
 
-// round maps each key in [from, upTo) to its last offset, as far as memory allows, and then removes
-// superseded records from the whole log below that point.
-func (c *cleaner) round(ctx context.Context, from, upTo base.Offset) error {
-	if err := c.buildKeyMap(ctx, from, upTo); err != nil {
+// round finds the last record of each key in [from, upTo), and then removes superseded records from
+// the whole log below upTo. It covers a shorter range if the keys fit neither in memory nor on disk.
+func (c *cleaner) round(ctx context.Context, from, upTo base.Offset, maySpill bool) (err error) {
+	c.keys = keymap.New(int64(upTo-from), c.o.MemoryBytes, c.createSpillFile)
+	defer func() {
+		if closeErr := c.keys.Close(); closeErr != nil {
+			err = errors.Join(err, closeErr)
+		}
+		c.keys = nil
+	}()
+	if err := c.mapKeys(ctx, from, upTo, maySpill); err != nil {
 		return err
 	}
+	pause := func() error { return c.pause(ctx) }
 	c.txns.begin()
-	for at := c.p.LogStart(); at < c.end; {
-		next, err := c.compactChunk(at)
-		if err != nil {
+	for at := c.p.LogStart(); at < c.end; at = max(at, c.p.LogStart()) {
+		// Pass the offsets that retention has removed here, because a chunk blocks retention.
+		if err := c.keys.SkipTo(max(0, at-skipMargin), pause); err != nil {
 			return err
 		}
-		at = next
-		if err := c.pace.Spend(ctx, c.bytesDone); err != nil {
+		if at, err = c.compactChunk(at); err != nil {
+			return err
+		}
+		if err := pause(); err != nil {
 			return err
 		}
 	}
-	return c.p.change(func(_ *pebble.Batch, st *partitionState) error {
-		st.compactedTo = max(st.compactedTo, c.end)
-		return c.replaced()
-	}, nil)
+	return c.commit(nil, c.end)
+}
+
+// pause runs between two steps, with no lock or iterator held. It paces the run, and returns an error
+// if the run should end.
+func (c *cleaner) pause(ctx context.Context) error {
+	if c.o.Pace != nil {
+		if err := c.o.Pace(ctx, c.stats); err != nil {
+			return err
+		}
+	}
+	if c.p.isDropped() {
+		return ErrPartitionDropped
+	}
+	return cmp.Or(ctx.Err(), c.p.store.usable(), c.p.store.diskErr(), c.replaced())
 }
 
 // replaced returns an error if a Raft snapshot has replaced the partition since the run began,
@@ -131,77 +165,6 @@ func (c *cleaner) round(ctx context.Context, from, upTo base.Offset) error {
 func (c *cleaner) replaced() error {
 	if c.p.sh != nil && c.p.sh.imports.Load() != c.imports {
 		return ErrShardImporting
-	}
-	return nil
-}
-
-// buildKeyMap fills c.keys and sets c.end.
-func (c *cleaner) buildKeyMap(ctx context.Context, from, upTo base.Offset) error {
-	c.keys = nil
-	c.end = from
-	var records uint64
-	err := c.p.scanIndex(from, upTo, func(_ base.Offset, e *indexEntry) bool {
-		records += uint64(e.records)
-		return true
-	})
-	if err != nil {
-		return err
-	}
-	c.keys = keymap.New(records, c.o.MemoryBytes)
-	c.txns.begin()
-	for c.end < upTo {
-		c.bytesDone = 0
-		full := false
-		err := c.p.scanBatches(c.end, upTo, func(b storedBatch) (bool, error) {
-			if !c.keys.HasCapacity(b.header.NumRecords) {
-				if c.keys.Len() > 0 {
-					full = true
-					return false, nil
-				}
-				c.keys.Grow(b.header.NumRecords)
-			}
-			c.bytesDone += int64(len(b.bytes))
-			if err := c.mapBatchKeys(&b); err != nil {
-				return false, err
-			}
-			c.end = b.header.NextOffset()
-			return c.bytesDone < chunkReadBytes, nil
-		})
-		if err != nil {
-			return err
-		}
-		c.stats.BytesRead += c.bytesDone
-		if full {
-			return nil
-		}
-		if c.bytesDone == 0 {
-			c.end = upTo // earlier compactions removed the rest
-		}
-		if err := c.pace.Spend(ctx, c.bytesDone); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (c *cleaner) mapBatchKeys(b *storedBatch) error {
-	if b.header.IsControl() {
-		return nil
-	}
-	if aborted, err := c.txns.aborted(c.p, b); err != nil || aborted {
-		return err
-	}
-	var it recordbatch.Iterator
-	if err := it.Reset(b.bytes, c.unpack); err != nil {
-		return c.p.readError(b.at, err)
-	}
-	for it.Next() {
-		if r := it.Record(); r.Key != nil {
-			c.keys.Put(keymap.HashKey(r.Key), r.Offset)
-		}
-	}
-	if err := it.Err(); err != nil {
-		return c.p.readError(b.at, err)
 	}
 	return nil
 }
@@ -214,19 +177,19 @@ func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 	defer p.maintenance.Unlock()
 	var edits []edit
 	var removed int
-	var written int64
-	c.bytesDone = 0
+	var read, written int64
+	c.horizon = max(1, c.now()+c.o.DeleteRetention.Milliseconds())
 	c.rows.begin(p)
 	next = c.end
 	err = p.scanBatches(max(from, p.LogStart()), min(c.end, c.limit), func(b storedBatch) (bool, error) {
-		c.bytesDone += int64(len(b.bytes))
+		read += int64(len(b.bytes))
 		out, err := c.filter(&b)
 		if err != nil {
 			return false, err
 		}
 		if out != nil && len(out) == len(b.bytes) && &out[0] == &b.bytes[0] {
 			next = b.header.NextOffset()
-			return c.bytesDone < chunkReadBytes, nil
+			return read < c.chunkBytes, nil
 		}
 		e := edit{at: b.at, batch: out, entry: *b.entry}
 		e.entry.size, e.entry.records = int32(len(out)), 0
@@ -244,32 +207,32 @@ func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 		edits = append(edits, e)
 		written += int64(len(out))
 		next = b.header.NextOffset()
-		return c.bytesDone < chunkReadBytes && written < chunkWriteBytes && len(edits) < chunkEdits && c.rows.bytes < chunkReadBytes, nil
+		return read < c.chunkBytes && written < chunkWriteBytes && len(edits) < chunkEdits && c.rows.bytes < chunkReadBytes, nil
 	})
+	c.stats.BytesRead += read
 	if err != nil {
 		return 0, err
 	}
-	if c.bytesDone == 0 {
-		next = c.end
-	}
-	c.stats.BytesRead += c.bytesDone
-	if len(edits) == 0 {
-		return next, nil
+	if len(edits) == 0 && (next <= p.CompactedTo() || read < c.chunkBytes) {
+		return next, nil // there is no progress to record, or the round is about to end
 	}
 	if err := c.rows.readExisting(); err != nil {
 		return 0, err
 	}
-	if err := c.commit(edits, removed > 0); err != nil {
+	if err := c.commit(edits, min(next, c.end)); err != nil {
 		return 0, err
 	}
-	c.bytesDone += written
 	c.stats.BytesWritten += written
 	c.stats.BatchesRemoved += int64(removed)
 	c.stats.BatchesRewritten += int64(len(edits) - removed)
+	garbage := written
 	for i := range edits {
+		garbage += int64(edits[i].removedBytes)
 		c.stats.BytesRemoved += int64(edits[i].removedBytes)
 		c.stats.RecordsRemoved += int64(edits[i].removedRecords)
 	}
+	// Reclaim can free the old batches during the run, which could otherwise double the partition on disk.
+	p.store.garbage.add(p.id, garbage, p.HighWatermark(), p.SizeBytes())
 	return next, nil
 }
 
@@ -291,14 +254,18 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 		return nil, err
 	}
 	tombstonesGo := h.HasDeleteHorizon() && h.BaseTimestamp <= c.o.Now
+	var keysErr error
 	out, _, err := recordbatch.Filter(b.bytes, c.unpack, func(r *recordbatch.Record) bool {
 		switch {
-		case aborted:
+		case aborted || keysErr != nil:
 			return false
 		case r.Key == nil:
 			c.stats.WithoutKey++
 			return false
-		case c.keys.Get(keymap.HashKey(r.Key)) > r.Offset:
+		}
+		var superseded bool
+		switch superseded, keysErr = c.keys.Superseded(r.Key, r.Offset); {
+		case superseded || keysErr != nil:
 			return false
 		case r.Value == nil && tombstonesGo:
 			c.stats.Tombstones++
@@ -308,29 +275,40 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 		return true
 	}, recordbatch.FilterOptions{
 		Compressor:    c.pack,
-		DeleteHorizon: max(1, c.o.Now+c.o.DeleteRetention.Milliseconds()),
+		DeleteHorizon: c.horizon,
 		KeepEmpty:     c.mustKeep(h),
 	})
+	if keysErr != nil {
+		return nil, keysErr
+	}
 	if err != nil {
 		return nil, c.p.readError(b.at, err)
 	}
 	return out, nil
 }
 
-// commit atomically writes the edits of one chunk.
-func (c *cleaner) commit(edits []edit, removes bool) error {
+// commit atomically writes the edits of one chunk, and that the log is compacted below an offset. So
+// no batch from CompactedTo on has changed, and an interrupted run keeps its progress.
+func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 	p := c.p
 	bytes := 0
 	for i := range edits {
 		bytes += len(edits[i].batch)
 	}
-	if err := p.store.AdmitInternal(bytes); err != nil {
-		return err
+	if len(edits) > 0 {
+		if err := p.store.AdmitInternal(bytes); err != nil {
+			return err
+		}
 	}
+	removes := slices.ContainsFunc(edits, func(e edit) bool { return e.batch == nil })
 	markers := slices.ContainsFunc(edits, func(e edit) bool { return e.removesMarker() })
 	return p.change(func(b *pebble.Batch, st *partitionState) error {
 		if err := c.replaced(); err != nil {
 			return err
+		}
+		st.compactedTo = max(st.compactedTo, compactedTo)
+		if len(edits) == 0 {
+			return nil
 		}
 		if err := c.rows.remove(b); err != nil {
 			return err

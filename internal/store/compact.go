@@ -1,12 +1,12 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/ratelimit"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -14,7 +14,8 @@ const defaultCompactMemoryBytes = 32 << 20
 
 // CompactOptions control what a compaction may remove and its resource limits.
 type CompactOptions struct {
-	// Now is the current time in Unix milliseconds; 0 uses the store's clock.
+	// Now is the current time in Unix milliseconds. With 0 the store's clock is used, and
+	// DeleteRetention counts from the moment at which a long compaction reaches a tombstone.
 	Now int64
 	// MinLag excludes recent records (min.compaction.lag.ms): compaction stops before the first
 	// batch that contains or follows a record younger than MinLag. Default none.
@@ -31,12 +32,15 @@ type CompactOptions struct {
 	// (delete.retention.ms, KIP-534). With 0, the next compaction removes it.
 	DeleteRetention time.Duration
 	// MemoryBytes limits the key map (log.cleaner.dedupe.buffer.size), which uses 36 bytes per key.
-	// A log with more keys takes several rounds. The map exceeds the limit if a single batch
-	// requires it. Default 32 MiB.
+	// More keys are spilled to temporary files, whose buffers take up to a quarter as much again. The
+	// map exceeds the limit if a single batch requires it. Default 32 MiB.
 	MemoryBytes int64
-	// BytesPerSecond limits the combined read and write rate (log.cleaner.io.max.bytes.per.second).
-	// 0 means unlimited.
-	BytesPerSecond int64
+	// Pace, if not nil, is called with the statistics so far after every few MiB of I/O. It may block
+	// to limit the rate, which delays nothing but the compaction and Close. Its error ends the compaction.
+	Pace func(context.Context, CompactStats) error
+
+	// chunkBytes replaces chunkReadBytes in tests.
+	chunkBytes int64
 }
 
 func (o CompactOptions) withDefaults(c base.Clock) CompactOptions {
@@ -59,8 +63,8 @@ func (o *CompactOptions) ahead() int64 {
 
 // CompactStats summarizes a compaction.
 type CompactStats struct {
-	Rounds           int   // passes over the log
-	BytesRead        int64 // over all rounds
+	Rounds           int   // each reads the log at most twice; 1 unless temporary files cannot be used
+	BytesRead        int64 // of batches and rows, over all rounds
 	BytesWritten     int64 // size of the rewritten batches
 	BatchesRewritten int64
 	BatchesRemoved   int64
@@ -68,6 +72,8 @@ type CompactStats struct {
 	BytesRemoved     int64 // reduction of the partition's size
 	Tombstones       int64 // expired tombstones among RecordsRemoved
 	WithoutKey       int64 // keyless records among RecordsRemoved
+	// SpillBytesRead and SpillBytesWritten are the I/O of temporary files.
+	SpillBytesRead, SpillBytesWritten int64
 	// CompactedTo is the offset below which the partition is now compacted.
 	CompactedTo base.Offset
 }
@@ -85,32 +91,38 @@ type CompactStats struct {
 // A transaction marker is kept for DeleteRetention after a compaction first finds none of its
 // records, for readers that are partway through the transaction.
 //
+// Compact reads the partition at most twice. Keys that exceed MemoryBytes go to temporary files. If
+// those fail or the volume is nearly full, it takes a round for each MemoryBytes of keys instead.
+//
 // Appends and reads continue; readers see old records until the chunk that removes them is written.
 // After an error or crash, the log is valid and partially compacted. Compactions of one partition
 // are serialized.
 //
-// The error is ctx's error, ErrClosed, ErrFailed, ErrPartitionDropped, or a *CorruptBatchError for
-// an unreadable batch.
+// The error is that of ctx or Pace, ErrClosed, ErrFailed, ErrDiskFull, ErrPartitionDropped,
+// ErrShardImporting, or a *CorruptBatchError for an unreadable batch.
 func (p *Partition) Compact(ctx context.Context, o CompactOptions) (CompactStats, error) {
 	p.compaction.Lock()
 	defer p.compaction.Unlock()
-	o = o.withDefaults(p.store.opts.Clock)
+	clock := p.store.opts.Clock
 	c := &cleaner{
-		p: p, o: o,
-		unpack: recordbatch.NewDecompressor(0),
-		pack:   new(recordbatch.Compressor),
-		pace:   ratelimit.New(o.BytesPerSecond, ratelimit.Options{}),
+		p: p, o: o.withDefaults(clock),
+		now:        func() int64 { return o.withDefaults(clock).Now },
+		chunkBytes: cmp.Or(o.chunkBytes, chunkReadBytes),
+		unpack:     recordbatch.NewDecompressor(0),
+		pack:       new(recordbatch.Compressor),
 	}
 	err := c.run(ctx)
 	if err == nil {
-		err = p.sweepRows(ctx, c.pace)
+		err = p.sweepRows(func(read int64) error {
+			c.stats.BytesRead += read
+			return c.pause(ctx)
+		})
 	}
-	p.store.garbage.add(p.id, c.stats.BytesRemoved+c.stats.BytesWritten, p.HighWatermark(), p.SizeBytes())
 	c.stats.CompactedTo = p.CompactedTo()
 	return c.stats, err
 }
 
-// CompactedTo is the offset below which compaction has seen every record.
+// CompactedTo is the offset below which compaction has seen every record. It advances with each chunk.
 func (p *Partition) CompactedTo() base.Offset { return base.Offset(p.compactedTo.Load()) }
 
 // OldestDirty returns the maximum timestamp (ms) of the first uncompacted batch, skipping batches

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/ratelimit"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/batchtest"
 )
@@ -266,12 +267,12 @@ func TestCompactKeepsTheIdempotenceState(t *testing.T) {
 	}
 }
 
-// TestCompactInBoundedMemory checks that many rounds with a small key map produce the same log as
-// one round with a large map.
+// TestCompactInBoundedMemory checks that a small key map, which spills, produces the same log as a
+// large one, which does not.
 func TestCompactInBoundedMemory(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var logs [2][]kv
-	var rounds [2]int
+	var stats [2]CompactStats
 	var appends [][]kv
 	for range 400 {
 		var b []kv
@@ -285,13 +286,15 @@ func TestCompactInBoundedMemory(t *testing.T) {
 		for _, b := range appends {
 			appendTo(t, p, keyed(t, nobody, 10, b...))
 		}
-		rounds[i] = compact(t, p, CompactOptions{Now: 1000, MemoryBytes: memory}).Rounds
+		stats[i] = compact(t, p, CompactOptions{Now: 1000, MemoryBytes: memory})
 		logs[i] = readAll(t, p, 0)
 		require.NoError(t, s.Close())
 	}
 	require.Equal(t, logs[1], logs[0])
-	require.Greater(t, rounds[0], 5)
-	require.Equal(t, 1, rounds[1])
+	require.Positive(t, stats[0].SpillBytesWritten)
+	require.Zero(t, stats[1].SpillBytesWritten)
+	require.Equal(t, 1, stats[0].Rounds)
+	require.Equal(t, 1, stats[1].Rounds)
 }
 
 func TestCompactBatchLargerThanKeyMap(t *testing.T) {
@@ -318,7 +321,9 @@ func TestCompactCanBeCancelledAndIsPaced(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	ctx, cancel = context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	_, err = p.Compact(ctx, CompactOptions{Now: 1000, BytesPerSecond: 1})
+	_, err = p.Compact(ctx, CompactOptions{Now: 1000, Pace: func(ctx context.Context, st CompactStats) error {
+		return ratelimit.New(1, ratelimit.Options{}).Spend(ctx, st.BytesRead)
+	}})
 	require.ErrorIs(t, err, context.DeadlineExceeded, "at a byte a second it takes hours")
 	require.NoError(t, p.valid())
 	compact(t, p, CompactOptions{Now: 1000})

@@ -44,7 +44,7 @@
 // headers. So below the high watermark, and below the last stable offset, there is always a batch
 // that advances a reader. Readers must therefore continue at Header.NextOffset, not after the
 // batch's last record. Each chunk of a compaction is one commit, so a crash leaves a valid,
-// partially compacted log.
+// partially compacted log. The commit also advances Partition.CompactedTo past the chunk.
 //
 // # Transactions
 //

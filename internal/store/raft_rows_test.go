@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/ratelimit"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -193,7 +192,7 @@ func TestRowViewsOfReplicas(t *testing.T) {
 	require.ErrorIs(t, err, ErrShardImporting)
 	_, _, err = p.Row([]byte("a"))
 	require.ErrorIs(t, err, ErrShardImporting)
-	require.ErrorIs(t, p.sweepRows(t.Context(), ratelimit.New(0, ratelimit.Options{})), ErrShardImporting)
+	require.ErrorIs(t, p.sweepRows(func(int64) error { return nil }), ErrShardImporting)
 	require.NoError(t, other.InstallShard(16, applied))
 	_, err = look(amid)
 	require.ErrorIs(t, err, ErrShardImporting, "it is as of then")

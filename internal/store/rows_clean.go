@@ -1,13 +1,11 @@
 package store
 
 import (
-	"context"
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/ratelimit"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -99,8 +97,9 @@ func (c *rowCleaner) now(x *staleRow) (rowAt, error) {
 	return c.p.store.rowNow(c.p.id, x.key, c.asOf, x.read)
 }
 
-// sweepRows removes the rows below the log start offset, if that offset has advanced.
-func (p *Partition) sweepRows(ctx context.Context, pace *ratelimit.Limiter) error {
+// sweepRows removes the rows below the log start offset, if that offset has advanced. After each
+// step it calls pause with the bytes read.
+func (p *Partition) sweepRows(pause func(read int64) error) error {
 	start := p.LogStart()
 	var swept base.Offset
 	var rows *partitionRows
@@ -136,7 +135,7 @@ func (p *Partition) sweepRows(ctx context.Context, pace *ratelimit.Limiter) erro
 			return b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil)
 		})
 		if err == nil {
-			err = pace.Spend(ctx, int64(read))
+			err = pause(int64(read))
 		}
 		if err != nil {
 			return err

@@ -79,7 +79,7 @@ func (c *cleaner) filterMarker(b *storedBatch) ([]byte, error) {
 		return nil, nil
 	}
 	out, _, err := recordbatch.Filter(b.bytes, c.unpack, func(*recordbatch.Record) bool { return true },
-		recordbatch.FilterOptions{DeleteHorizon: max(1, c.o.Now+c.o.DeleteRetention.Milliseconds())})
+		recordbatch.FilterOptions{DeleteHorizon: c.horizon})
 	if err != nil {
 		return nil, c.p.readError(b.at, err)
 	}

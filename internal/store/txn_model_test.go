@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -244,6 +245,7 @@ type txnRun struct {
 	sent      []txnRequest
 	now       time.Time
 	values    int
+	keys      int // 0: ten
 	copies    int
 	rows      bool // the partition materializes rows
 	rowClocks int  // 0: unchanged
@@ -341,7 +343,7 @@ func (x *txnRun) request(m *txnModel) txnRequest {
 		if x.r.IntN(5) > 0 {
 			value = fmt.Sprint("v", x.values, strings.Repeat("x", x.r.IntN(300)))
 		}
-		a.records = append(a.records, kv{key: fmt.Sprint("k", x.r.IntN(10)), value: value})
+		a.records = append(a.records, kv{key: fmt.Sprint("k", x.r.IntN(cmp.Or(x.keys, 10))), value: value})
 	}
 	return a
 }

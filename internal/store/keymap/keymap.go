@@ -1,19 +1,19 @@
-// Package keymap hashes record keys, and maps the hashes to offsets in bounded memory for log
-// compaction.
 package keymap
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"math/bits"
 
 	"github.com/leatlog/leat/internal/base"
 )
 
 const (
-	// slotBytes is the size of one Map slot.
-	slotBytes = 16 + 8
-	// minSlots is the minimum size of a Map, regardless of the memory limit.
+	// EntryBytes is the size of a slot of the table. A spilled key takes about as much.
+	EntryBytes = 16 + 8
+	// minSlots is the minimum size of the table, regardless of the memory limit.
 	minSlots = 64
 )
 
@@ -27,68 +27,187 @@ func HashKey(key []byte) Hash {
 	return Hash(sum[:16])
 }
 
-// Map is a fixed-size hash table that maps each key to the offset of its last record.
-//
-// Invariants: len(hashes) == len(offsets); used slots have an offset >= 0, empty ones -1; used <=
-// limit < len(offsets), so that probing terminates.
-type Map struct {
-	hashes  []Hash
-	offsets []base.Offset
-	used    int
-	limit   int
+// entry is a key's hash and the offset of its last record. In a run of offsets, hi is the offset
+// and the other fields are zero.
+type entry struct {
+	hi, lo uint64
+	next   base.Offset // the offset plus 1, so that the zero value is an empty slot
 }
 
-// New returns a map for the given number of keys, or for as many as fit in about limitBytes.
-func New(keys uint64, limitBytes int64) *Map {
-	// A third of the slots stays empty, to keep probe sequences short.
-	slots := max(minSlots, limitBytes/slotBytes)
-	if keys < uint64(slots)*2/3 {
-		slots = max(minSlots, int64(keys+keys/2)+1)
+func newEntry(key []byte, at base.Offset) entry {
+	h := HashKey(key)
+	return entry{binary.BigEndian.Uint64(h[:8]), binary.BigEndian.Uint64(h[8:]), at + 1}
+}
+
+func compareEntries(a, b entry) int {
+	if a.hi != b.hi {
+		return cmp.Compare(a.hi, b.hi)
 	}
-	m := &Map{}
-	m.alloc(int(slots))
+	return cmp.Compare(a.lo, b.lo)
+}
+
+// Map finds the last record of each key. Call Reserve and Put, and Spill if Reserve fails; then Merge;
+// then Superseded; and finally Close. After an error, only Close may be called. A Map is not safe for
+// concurrent use.
+type Map struct {
+	slots    []entry // a third stays empty, to keep probe sequences short
+	used     int
+	slotsMax int
+
+	layout  layout
+	keys    *runFile // from the first Spill until Merge
+	offsets *runFile // from Merge on, if the Map has spilled
+	last    *merger  // over offsets
+	head    entry    // the last offset that was taken from last
+}
+
+// New returns a Map that expects at most the given number of keys. Its table takes up to limitBytes,
+// and a merge up to a quarter as much again. create is called for each temporary file.
+func New(keys, limitBytes int64, create func() (File, error)) *Map {
+	m := &Map{slotsMax: int(max(minSlots, limitBytes/EntryBytes)), layout: newLayout(limitBytes, create)}
+	m.resize(min(m.slotsMax, slotsFor(int(min(keys, int64(m.slotsMax))))))
 	return m
 }
 
-func (m *Map) alloc(slots int) {
-	m.hashes = make([]Hash, slots)
-	m.offsets = make([]base.Offset, slots)
-	for i := range m.offsets {
-		m.offsets[i] = -1
+func slotsFor(keys int) int { return max(minSlots, keys+keys/2+2) }
+
+func (m *Map) resize(slots int) {
+	old := m.slots
+	m.slots = make([]entry, slots)
+	for _, e := range old {
+		if e.next > 0 {
+			*m.slot(e) = e
+		}
 	}
-	m.used, m.limit = 0, slots*2/3
 }
 
-// Len returns the number of keys.
-func (m *Map) Len() int { return m.used }
-
-// HasCapacity reports whether n more keys fit.
-func (m *Map) HasCapacity(n int32) bool { return m.used+int(n) <= m.limit }
-
-// Grow replaces the table with an empty one that fits n keys.
-func (m *Map) Grow(n int32) { m.alloc(max(minSlots, int(n)*3/2+2)) }
-
-// slot returns the slot that holds h, or where h would be inserted.
-func (m *Map) slot(h *Hash) int {
-	n := uint64(len(m.offsets))
-	i, _ := bits.Mul64(binary.LittleEndian.Uint64(h[:]), n)
-	for m.offsets[i] >= 0 && m.hashes[i] != *h {
+// slot returns the slot that holds the hash of e, or where it would be inserted.
+func (m *Map) slot(e entry) *entry {
+	n := uint64(len(m.slots))
+	for i, _ := bits.Mul64(e.hi, n); ; {
+		if s := &m.slots[i]; s.next == 0 || s.hi == e.hi && s.lo == e.lo {
+			return s
+		}
 		if i++; i == n {
 			i = 0
 		}
 	}
-	return int(i)
 }
 
-// Put sets the offset of the key's last record.
-func (m *Map) Put(h Hash, at base.Offset) {
-	i := m.slot(&h)
-	if m.offsets[i] < 0 {
-		m.hashes[i] = h
+// Len returns the number of keys in the table.
+func (m *Map) Len() int { return m.used }
+
+// Reserve reports whether the table has capacity for n more keys. It succeeds for an empty table, which
+// grows beyond the memory limit if necessary.
+func (m *Map) Reserve(n int32) bool {
+	need := slotsFor(m.used + int(n))
+	if need <= len(m.slots) {
+		return true
+	}
+	if need > m.slotsMax && m.used > 0 {
+		return false
+	}
+	m.resize(max(need, min(m.slotsMax, 2*len(m.slots))))
+	return true
+}
+
+// Put adds a record, for which capacity must be reserved. Records may be added in any order, and more
+// than once.
+func (m *Map) Put(key []byte, at base.Offset) {
+	e := newEntry(key, at)
+	s := m.slot(e)
+	if s.next == 0 {
 		m.used++
 	}
-	m.offsets[i] = at
+	if e.next > s.next {
+		*s = e
+	}
 }
 
-// Get returns the offset of the key's last record, or -1.
-func (m *Map) Get(h Hash) base.Offset { return m.offsets[m.slot(&h)] }
+// Spill moves the table's keys to a temporary file. The error matches ErrSpill.
+func (m *Map) Spill() (err error) {
+	if m.keys == nil {
+		if m.keys, err = m.layout.newFile(true); err != nil {
+			return err
+		}
+	}
+	run := m.slots[:0]
+	for _, e := range m.slots {
+		if e.next > 0 {
+			run = append(run, e)
+		}
+	}
+	err = m.keys.writeRun(run)
+	clear(m.slots)
+	m.used = 0
+	return err
+}
+
+// Spilled reports whether Spill was called.
+func (m *Map) Spilled() bool { return m.keys != nil || m.offsets != nil }
+
+// Merge prepares a Map that has spilled for Superseded, and frees its table. It calls pause regularly,
+// and returns pause's error or one that matches ErrSpill.
+func (m *Map) Merge(pause func() error) (err error) {
+	if m.keys == nil {
+		return nil
+	}
+	if err := m.Spill(); err != nil {
+		return err
+	}
+	if err := m.keys.reduce(pause); err != nil {
+		return err
+	}
+	if m.offsets, err = m.layout.newFile(false); err != nil {
+		return err
+	}
+	run := m.slots[:0]
+	m.slots = nil
+	err = m.keys.each(0, m.keys.runs(), pause, func(e entry) (err error) {
+		if len(run) == cap(run) {
+			err, run = m.offsets.writeRun(run), run[:0]
+		}
+		run = append(run, entry{hi: uint64(e.next - 1)})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(m.offsets.writeRun(run), m.keys.close()); err != nil {
+		return err
+	}
+	if err := m.offsets.reduce(pause); err != nil {
+		return err
+	}
+	if m.last, err = m.offsets.merge(0, m.offsets.runs()); err != nil {
+		return err
+	}
+	m.head, err = m.last.next(pause)
+	return err
+}
+
+// SkipTo passes the offsets below at, whose records Superseded may then report as superseded. Unlike
+// Superseded, it calls pause regularly.
+func (m *Map) SkipTo(at base.Offset, pause func() error) (err error) {
+	for m.last != nil && err == nil && m.head.hi < uint64(at) {
+		m.head, err = m.last.next(pause)
+	}
+	return err
+}
+
+// Superseded reports whether a record with the same key and a higher offset was added. If the Map has
+// spilled, the record itself must have been added, and offsets must ascend from call to call. The error
+// matches ErrSpill.
+func (m *Map) Superseded(key []byte, at base.Offset) (bool, error) {
+	if m.last == nil {
+		e := newEntry(key, at)
+		return m.slot(e).next > e.next, nil
+	}
+	if err := m.SkipTo(at, nil); err != nil {
+		return false, err
+	}
+	return m.head.hi != uint64(at), nil
+}
+
+// Close removes the temporary files. The error matches ErrSpill.
+func (m *Map) Close() error { return errors.Join(m.keys.close(), m.offsets.close()) }

@@ -199,7 +199,7 @@ func TestCompactErrors(t *testing.T) {
 	require.ErrorAs(t, err, &ce)
 	require.Equal(t, "cleanup.policy", ce.Property)
 
-	// At one byte per second, compaction takes minutes and blocks other compactions.
+	// At one byte per second, compaction takes minutes and blocks the others in its lane.
 	topic := create(t, l, "t", leat.TopicConfig{CleanupPolicy: leat.Compact})
 	put(t, l, "t", 0, "a", "1", "a", "2")
 	ctx, cancel := context.WithCancel(t.Context())

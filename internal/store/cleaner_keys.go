@@ -1,0 +1,192 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/keymap"
+)
+
+var errNoSpaceToSpill = fmt.Errorf("%w: not enough free disk space", keymap.ErrSpill)
+
+// mapKeys fills c.keys from the batches in [from, upTo), and sets c.end to upTo. If the keys exceed the
+// memory and cannot be spilled, it stops early and sets c.end accordingly.
+func (c *cleaner) mapKeys(ctx context.Context, from, upTo base.Offset, maySpill bool) (err error) {
+	p := c.p
+	pause := func() error {
+		if err := c.pause(ctx); err != nil || !c.keys.Spilled() {
+			return err
+		}
+		return c.checkSpillSpace(0) // records take precedence over temporary files
+	}
+	// An estimate of the records below from: the uncompacted part has one at every offset.
+	clean := max(0, p.Records()-int64(p.HighWatermark()-from))
+	var spilled int64
+	c.end, err = c.mapBatches(from, upTo, pause, func() bool {
+		if !maySpill {
+			return false
+		}
+		// This table, the next one and the compacted part are still to be written, and a merge may
+		// hold a second copy of everything.
+		keys := int64(c.keys.Len())
+		if err := c.checkSpillSpace((spilled + 2*(2*keys+clean)) * keymap.EntryBytes); err != nil {
+			c.spillFailed(err)
+			return false
+		}
+		spilled += keys
+		return true
+	})
+	if err != nil || !c.keys.Spilled() || p.LogStart() >= c.end {
+		return err
+	}
+	// Spilled keys cannot be looked up, so the compacted part takes part in the merge.
+	if _, err := c.mapBatches(0, from, pause, func() bool { return true }); err != nil {
+		return err
+	}
+	return c.keys.Merge(pause)
+}
+
+// mapBatches adds the records in [from, upTo) to c.keys. Whenever the table is full, it spills or stops
+// as spill says. It returns the offset that it has reached.
+func (c *cleaner) mapBatches(from, upTo base.Offset, pause func() error, spill func() bool) (at base.Offset, err error) {
+	c.txns.begin()
+	full := false
+	for at = max(from, c.p.LogStart()); at < upTo && !full; at = max(at, c.p.LogStart()) {
+		var read int64
+		err := c.p.scanBatches(at, upTo, func(b storedBatch) (bool, error) {
+			read += int64(len(b.bytes))
+			for !c.keys.Reserve(b.header.NumRecords) {
+				if full = !spill(); full {
+					return false, nil
+				}
+				if err := c.keys.Spill(); err != nil {
+					return false, err
+				}
+			}
+			at = b.header.NextOffset()
+			return read < c.chunkBytes, c.mapBatch(&b)
+		})
+		c.stats.BytesRead += read
+		if err == nil {
+			err = pause()
+		}
+		if err != nil {
+			return 0, err
+		}
+		if read < c.chunkBytes && !full {
+			at = max(at, upTo) // the scan has ended; earlier compactions removed the rest
+		}
+	}
+	return at, nil
+}
+
+func (c *cleaner) mapBatch(b *storedBatch) error {
+	if b.header.IsControl() {
+		return nil
+	}
+	if aborted, err := c.txns.aborted(c.p, b); err != nil || aborted {
+		return err
+	}
+	var it recordbatch.Iterator
+	if err := it.Reset(b.bytes, c.unpack); err != nil {
+		return c.p.readError(b.at, err)
+	}
+	for it.Next() {
+		if r := it.Record(); r.Key != nil {
+			c.keys.Put(r.Key, r.Offset)
+		}
+	}
+	if err := it.Err(); err != nil {
+		return c.p.readError(b.at, err)
+	}
+	return nil
+}
+
+// checkSpillSpace returns errNoSpaceToSpill if that many more bytes of temporary files would bring the
+// volume within one headroom of rejecting records.
+func (c *cleaner) checkSpillSpace(bytes int64) error {
+	s := c.p.store
+	if s.volume.headroom == 0 {
+		return nil
+	}
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	if s.volume.probe(0).free-bytes < 2*s.volume.headroom {
+		return errNoSpaceToSpill
+	}
+	return nil
+}
+
+// spillFailed logs why the run needs more than one round, once.
+func (c *cleaner) spillFailed(err error) {
+	if s := c.p.store; !c.warned && s.usable() == nil {
+		c.warned = true
+		s.opts.Logger.Warn("compaction cannot use temporary files; continuing in memory, which reads the partition repeatedly",
+			"partition_id", c.p.id, "err", err)
+	}
+}
+
+// spillFile is a temporary file of a compaction. It keeps the store open, so that Close returns after
+// its removal. It bypasses diskfs.FailStopFS and the reserve: its errors affect only the compaction.
+type spillFile struct {
+	diskfs.BulkFile
+	c    *cleaner
+	path string
+}
+
+var _ keymap.File = (*spillFile)(nil)
+
+// createSpillFile creates a file in stagedRoot. Every version's Open removes the names there that it
+// does not recognize, and checkpoints exclude the directory.
+func (c *cleaner) createSpillFile() (_ keymap.File, err error) {
+	s := c.p.store
+	if err := s.beginRead(); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			s.endRead()
+		}
+	}()
+	fsys := s.opts.FS
+	dir := fsys.PathJoin(s.opts.Dir, stagedRoot)
+	if err := diskfs.MakeDir(fsys, dir); err != nil { // durably, because staged snapshots rely on it
+		return nil, err
+	}
+	c.spillFiles++
+	path := fsys.PathJoin(dir, fmt.Sprintf("keys-%d-%d", c.p.id, c.spillFiles))
+	f, err := fsys.Create(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return nil, err
+	}
+	return &spillFile{diskfs.BulkFile{File: f}, c, path}, nil
+}
+
+// Write appends to the file.
+func (f *spillFile) Write(p []byte) (int, error) {
+	n, err := f.BulkFile.Write(p)
+	f.c.stats.SpillBytesWritten += int64(n)
+	return n, err
+}
+
+// ReadAt reads from the file.
+func (f *spillFile) ReadAt(p []byte, at int64) (int, error) {
+	n, err := f.BulkFile.ReadAt(p, at)
+	f.c.stats.SpillBytesRead += int64(n)
+	return n, err
+}
+
+// Close closes and removes the file.
+func (f *spillFile) Close() error {
+	s := f.c.p.store
+	defer s.endRead()
+	return errors.Join(f.BulkFile.Close(), s.opts.FS.Remove(f.path))
+}
