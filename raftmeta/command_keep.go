@@ -204,13 +204,13 @@ func PlanKeepReplicas(img *Image, lost []BrokerEpoch, kept []KeptReplica) (*Keep
 		r, _ := s.Replica(k.Replica)
 		nodes := []NodeID{r.Node}
 		for len(nodes) < s.Factor {
-			n, ok := l.pick(nodes)
+			n, ok := l.pick(l.sizeOf(s), nodes)
 			if !ok {
 				break // use as many nodes as are available
 			}
 			nodes = append(nodes, n)
 		}
-		l.add(nodes[1:], nil)
+		l.add(l.sizeOf(s), nodes[1:], nil)
 		c.Kept = append(c.Kept, KeptShard{KeptReplica: k, Voters: nodes})
 	}
 	if len(c.Kept) == 0 {

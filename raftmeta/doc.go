@@ -28,6 +28,9 @@
 // plans it again. To detect races, a command carries the version of the entity that it changes, or
 // an ID that only the first of two racing commands can use.
 //
+// The sizes of shards and the free space of nodes change too often to be metadata. The caller
+// collects them in a [Usage], and plans on [Image.WithUsage].
+//
 // # Node responsibilities
 //
 //   - A node registers with a new [Incarnation] each time it starts, and waits for the Image to

@@ -69,8 +69,8 @@ func TestFoundGrows(t *testing.T) {
 		}
 	}
 	factors(1)
-	if l := newLoad(c.img()); l.replicas[1] != 3 {
-		t.Errorf("the only replicas have moved: %v", l.replicas)
+	if replicas := c.replicas(); replicas[1] != 3 {
+		t.Errorf("the only replicas have moved: %v", replicas)
 	}
 	c.create("early", 1, 0, nil)
 	late := CreateTopicRequest{Name: "late", ID: TopicID{9}, Partitions: 1, Configs: map[string]string{ConfigDedicatedShards: "1"}}

@@ -16,6 +16,10 @@ type cluster struct {
 	m     *Machine
 	index RaftIndex
 	log   [][]byte // all applied commands, starting at index 1
+
+	// These are added to the images.
+	usage       *Usage
+	fixedShards bool
 }
 
 // newCluster returns a bootstrapped cluster of live nodes 1 to n, assigned to racks round-robin.
@@ -85,7 +89,38 @@ func (c *cluster) must(cmd Command) Result {
 	return r
 }
 
-func (c *cluster) img() *Image { return c.m.Image() }
+func (c *cluster) img() *Image {
+	img := c.m.Image()
+	if c.usage != nil {
+		img = img.WithUsage(c.usage)
+	}
+	if c.fixedShards {
+		img = img.WithFixedShards()
+	}
+	return img
+}
+
+// replicas returns the number of current or planned data replicas on each node.
+func (c *cluster) replicas() map[NodeID]int {
+	counts := make(map[NodeID]int)
+	for s := range c.img().Shards() {
+		if s.Kind != ShardMetadata {
+			for _, node := range s.Voters() {
+				counts[node]++
+			}
+		}
+	}
+	return counts
+}
+
+// racks returns the number of distinct racks among nodes.
+func (l *load) racks(nodes []NodeID) int {
+	seen := make(map[string]bool)
+	for _, node := range nodes {
+		seen[l.img.Broker(node).rack()] = true
+	}
+	return len(seen)
+}
 
 // create creates a topic whose ID is its name.
 func (c *cluster) create(name string, partitions, factor int, configs map[string]string) *Topic {

@@ -31,6 +31,10 @@ type Image struct {
 	nextShard      ShardID
 	nextPartition  PartitionID
 	nextProducerID int64
+
+	// These are inputs of plans, not metadata. They are unset in the images of a Machine.
+	usage       *Usage
+	fixedShards bool
 }
 
 // partitionKey orders partitions by shard.

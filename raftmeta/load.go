@@ -10,15 +10,16 @@ import (
 // load is the projected load of each node after all moves in progress, and those of the current
 // plan, have completed.
 type load struct {
+	scale
 	img      *Image
 	eligible []NodeID // nodes that can be assigned replicas, sorted
-	replicas map[NodeID]int
+	sizes    map[NodeID]size
 	leaders  map[NodeID]int // number of shards with this preferred leader
 }
 
 // newLoad computes the load from the data shards. The metadata shard is negligible.
 func newLoad(img *Image) *load {
-	l := &load{img: img, replicas: make(map[NodeID]int), leaders: make(map[NodeID]int)}
+	l := &load{scale: newScale(img), img: img, sizes: make(map[NodeID]size), leaders: make(map[NodeID]int)}
 	for b := range img.Brokers() {
 		if b.Eligible() {
 			l.eligible = append(l.eligible, b.ID)
@@ -26,51 +27,56 @@ func newLoad(img *Image) *load {
 	}
 	for s := range img.Shards() {
 		if s.Kind != ShardMetadata {
-			l.add(s.Voters(), s.Preferred)
+			l.add(l.sizeOf(s), s.Voters(), s.Preferred)
 		}
 	}
 	return l
 }
 
-func (l *load) add(nodes, preferred []NodeID) {
+func (l *load) add(replica size, nodes, preferred []NodeID) {
 	for _, node := range nodes {
-		l.replicas[node]++
+		l.sizes[node] = l.sizes[node].plus(replica, 1)
 	}
 	if len(preferred) > 0 {
 		l.leaders[preferred[0]]++
 	}
 }
 
-func (l *load) remove(nodes, preferred []NodeID) {
+func (l *load) remove(replica size, nodes, preferred []NodeID) {
 	for _, node := range nodes {
-		l.replicas[node]--
+		l.sizes[node] = l.sizes[node].plus(replica, -1)
 	}
 	if len(preferred) > 0 {
 		l.leaders[preferred[0]]--
 	}
 }
 
+// filled returns the fraction of a node's capacity that is in use.
+func (l *load) filled(node NodeID) float64 { return l.fill(node, l.sizes[node].bytes) }
+
+// fillWith returns the fraction of a node's capacity that would be in use with one more replica,
+// and with all replicas at their peak. It is at least 1 if the replica exceeds the free space.
+func (l *load) fillWith(node NodeID, replica size) float64 {
+	fill := l.fill(node, l.sizes[node].peak+replica.weight)
+	if u, ok := l.usage.node(node); ok && u.Free >= 0 && u.Free < replica.weight {
+		return max(fill, 1)
+	}
+	return fill
+}
+
+// rack returns a node's rack, or "" if it has none.
 func (l *load) rack(node NodeID) string {
 	if b := l.img.Broker(node); b != nil {
-		return b.rack()
+		return b.Rack
 	}
 	return ""
 }
 
-// racks returns the number of distinct racks among nodes.
-func (l *load) racks(nodes []NodeID) int {
-	seen := make(map[string]bool)
-	for _, node := range nodes {
-		seen[l.rack(node)] = true
-	}
-	return len(seen)
-}
-
 // shared returns how many other members of nodes are in the same rack as node.
 func (l *load) shared(node NodeID, nodes []NodeID) int {
-	n := 0
+	n, rack := 0, l.rack(node)
 	for _, other := range nodes {
-		if other != node && l.rack(other) == l.rack(node) {
+		if rack != "" && other != node && l.rack(other) == rack {
 			n++
 		}
 	}
@@ -78,42 +84,36 @@ func (l *load) shared(node NodeID, nodes []NodeID) int {
 }
 
 // pick chooses the node for the next replica of a shard that is already on nodes. It prefers the
-// rack with the fewest of the shard's replicas, then the least loaded node. It returns false if
-// every eligible node already has a replica.
-func (l *load) pick(nodes []NodeID) (NodeID, bool) {
+// rack with the fewest of the shard's replicas, then a node with enough free space, then the least
+// loaded node. It returns false if every eligible node already has a replica.
+func (l *load) pick(replica size, nodes []NodeID) (NodeID, bool) {
 	var best NodeID
 	for _, node := range l.eligible {
-		if !slices.Contains(nodes, node) && (best == 0 || l.better(node, best, nodes)) {
+		if !slices.Contains(nodes, node) && (best == 0 || cmp.Or(
+			cmp.Compare(l.shared(node, nodes), l.shared(best, nodes)),
+			cmp.Compare(max(fillAccept, l.fillWith(node, replica)), max(fillAccept, l.fillWith(best, replica))),
+			cmp.Compare(l.sizes[node].weight, l.sizes[best].weight),
+			cmp.Compare(l.leaders[node], l.leaders[best]),
+		) < 0) {
 			best = node
 		}
 	}
 	return best, best != 0
 }
 
-func (l *load) better(a, b NodeID, nodes []NodeID) bool {
-	return cmp.Or(
-		cmp.Compare(l.shared(a, nodes), l.shared(b, nodes)),
-		cmp.Compare(l.replicas[a], l.replicas[b]),
-		cmp.Compare(l.leaders[a], l.leaders[b]),
-		cmp.Compare(a, b),
-	) < 0
-}
-
 // place chooses the nodes of a new shard, in order of leader preference, and adds them to the load.
 // turn varies by shard, so that the shards led by one node do not all fail over to the same node.
-func (l *load) place(factor, turn int) ([]NodeID, bool) {
+func (l *load) place(replica size, factor, turn int) ([]NodeID, bool) {
 	var nodes []NodeID
 	for range factor {
-		node, ok := l.pick(nodes)
+		node, ok := l.pick(replica, nodes)
 		if !ok {
-			l.remove(nodes, nil)
 			return nil, false
 		}
 		nodes = append(nodes, node)
-		l.replicas[node]++
 	}
 	nodes = l.order(nodes, turn)
-	l.leaders[nodes[0]]++
+	l.add(replica, nodes, nodes)
 	return nodes, true
 }
 
@@ -219,4 +219,15 @@ func (l *load) balanceLeaders(moves []*MoveShard) {
 		leads[i] = m.Voters
 	}
 	spread(leads, l.leaders)
+}
+
+// falseFirst compares two conditions, of which false is the lesser.
+func falseFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
 }

@@ -199,10 +199,10 @@ func propose[C Command](c *cluster, commands []C) {
 // spreadOf returns the difference between the most and least loaded active nodes, in replicas and
 // in preferred leaderships.
 func (c *cluster) spreadOf() (replicas, leaders int) {
-	l := newLoad(c.img())
+	l, on := newLoad(c.img()), c.replicas()
 	var counts, leads []int
 	for _, n := range l.eligible {
-		counts = append(counts, l.replicas[n])
+		counts = append(counts, on[n])
 		leads = append(leads, l.leaders[n])
 	}
 	return slices.Max(counts) - slices.Min(counts), slices.Max(leads) - slices.Min(leads)

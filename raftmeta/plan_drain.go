@@ -1,6 +1,7 @@
 package raftmeta
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -33,26 +34,29 @@ func (img *Image) evacuate(node NodeID) ([]*MoveShard, error) {
 	l := newLoad(img)
 	var moves []*MoveShard
 	var stuck []*Shard
-	for s := range img.ShardsOn(node) {
-		old := s.Voters()
+	// The largest go first, so that the smaller ones can even out the result.
+	largestFirst := func(a, b *Shard) int { return cmp.Compare(l.sizeOf(b).weight, l.sizeOf(a).weight) }
+	for _, s := range slices.SortedStableFunc(img.ShardsOn(node), largestFirst) {
+		old, replica := s.Voters(), l.sizeOf(s)
 		if s.Kind == ShardMetadata || !slices.Contains(old, node) || img.quorum(s) != quorumLive {
 			continue
 		}
 		rest := slices.DeleteFunc(slices.Clone(old), func(n NodeID) bool { return n == node })
-		other, ok := l.pick(rest)
+		other, ok := l.pick(replica, rest)
 		if !ok {
 			stuck = append(stuck, s)
 			continue
 		}
 		nodes := replace(s.Preferred, append(rest, other))
-		l.remove(old, s.Preferred)
-		l.add(nodes, nodes)
+		l.remove(replica, old, s.Preferred)
+		l.add(replica, nodes, nodes)
 		moves = append(moves, s.to(nodes))
 	}
 	l.balanceLeaders(moves)
 	if len(stuck) == 0 {
 		return moves, nil
 	}
+	slices.SortFunc(stuck, func(a, b *Shard) int { return cmp.Compare(a.ID, b.ID) })
 	ids := make([]ShardID, len(stuck))
 	for i, s := range stuck {
 		ids[i] = s.ID

@@ -27,7 +27,7 @@ func PlanReplicationFactor(img *Image, shard ShardID, factor int) (*MoveShard, e
 	l := newLoad(img)
 	nodes := slices.Clone(s.Preferred)
 	for len(nodes) < factor {
-		node, ok := l.pick(nodes)
+		node, ok := l.pick(l.sizeOf(s), nodes)
 		if !ok {
 			return nil, l.tooFew(fmt.Sprintf("shard %d", shard), factor)
 		}
@@ -71,19 +71,13 @@ func PlanDefaultReplicationFactor(img *Image, old, factor int) (Command, error) 
 // worst returns the index of the best node to drop from a shard: an ineligible node, then one that
 // shares its rack, then the most loaded.
 func (l *load) worst(nodes []NodeID) int {
-	inactive := func(n NodeID) int {
-		if slices.Contains(l.eligible, n) {
-			return 0
-		}
-		return 1
-	}
 	worst := len(nodes) - 1
 	for i := len(nodes) - 2; i >= 0; i-- {
 		a, b := nodes[i], nodes[worst]
 		if cmp.Or(
-			cmp.Compare(inactive(a), inactive(b)),
+			falseFirst(!slices.Contains(l.eligible, a), !slices.Contains(l.eligible, b)),
 			cmp.Compare(l.shared(a, nodes), l.shared(b, nodes)),
-			cmp.Compare(l.replicas[a], l.replicas[b]),
+			cmp.Compare(l.sizes[a].weight, l.sizes[b].weight),
 		) > 0 {
 			worst = i
 		}

@@ -33,7 +33,7 @@ func PlanReplaceLost(img *Image) ([]*MoveShard, error) {
 			lost = append(lost, s.ID)
 			continue
 		}
-		nodes, ok := l.without(s.Preferred, img.gone)
+		nodes, ok := l.without(s, img.gone)
 		if !ok {
 			stuck = append(stuck, s.ID)
 			continue
@@ -69,20 +69,20 @@ func (img *Image) gone(node NodeID) bool {
 	return b != nil && b.Removed
 }
 
-// without returns nodes with a substitute for each node that is gone, or false if there are too few
+// without returns the shard's nodes with a substitute for each node that is gone, or false if there are too few
 // substitutes.
-func (l *load) without(nodes []NodeID, gone func(NodeID) bool) ([]NodeID, bool) {
-	nodes = slices.Clone(nodes)
+func (l *load) without(s *Shard, gone func(NodeID) bool) ([]NodeID, bool) {
+	nodes := slices.Clone(s.Preferred)
 	for i, n := range nodes {
 		if !gone(n) {
 			continue
 		}
-		to, ok := l.pick(nodes)
+		to, ok := l.pick(l.sizeOf(s), nodes)
 		if !ok {
 			return nil, false
 		}
 		nodes[i] = to
-		l.replicas[to]++
+		l.add(l.sizeOf(s), nodes[i:i+1], nil)
 	}
 	return nodes, true
 }

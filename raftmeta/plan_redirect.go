@@ -40,8 +40,8 @@ func redirect(img *Image, gone []NodeID) (moves []*MoveShard, waiting []ShardID,
 			}
 		}
 		if !slices.Equal(nodes, s.Preferred) {
-			l.remove(s.Preferred, s.Preferred)
-			l.add(nodes, nodes)
+			l.remove(l.sizeOf(s), s.Preferred, s.Preferred)
+			l.add(l.sizeOf(s), nodes, nodes)
 			moves = append(moves, s.to(nodes))
 		}
 		// The last departing voter is removed only when the target voters have a live quorum.
@@ -73,5 +73,5 @@ func (l *load) substitute(s *Shard, nodes []NodeID) (NodeID, bool) {
 			return r.Node, true
 		}
 	}
-	return l.pick(nodes)
+	return l.pick(l.sizeOf(s), nodes)
 }

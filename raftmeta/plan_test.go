@@ -19,6 +19,7 @@ func TestPlacement(t *testing.T) {
 		c := newCluster(t, nodes)
 		limit := rapid.IntRange(1, 12).Draw(t, "shards")
 		c.must(&SetClusterSetting{SettingShardsPerFactor, uint64(limit)})
+		c.fixedShards = limit == defaultShardsPerFactor
 		total := make(map[int]int)
 		for i := range rapid.IntRange(1, 6).Draw(t, "topics") {
 			factor := rapid.IntRange(1, nodes).Draw(t, "factor")
@@ -54,14 +55,14 @@ func TestPlacement(t *testing.T) {
 				}
 			}
 		}
-		l := newLoad(c.img())
+		l, on := newLoad(c.img()), c.replicas()
 		replicas := 0
 		for _, n := range l.eligible {
-			replicas += l.replicas[n]
+			replicas += on[n]
 		}
 		for _, n := range l.eligible {
-			if over := l.replicas[n]*nodes - replicas; over >= nodes || over <= -nodes {
-				t.Fatalf("replicas %v", l.replicas)
+			if over := on[n]*nodes - replicas; over >= nodes || over <= -nodes {
+				t.Fatalf("replicas %v", on)
 			}
 		}
 	})

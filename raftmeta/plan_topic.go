@@ -29,8 +29,9 @@ type CreateTopicRequest struct {
 
 // PlanCreateTopic assigns the partitions of a new topic to shards. Each partition gets its own
 // shard while the cluster has fewer partitions with that replication factor than
-// Settings.ShardsPerFactor. After that, it goes to the shard with the fewest partitions. If too few
-// brokers are active for a new shard, the partition goes to an existing shard, if there is one. A
+// Settings.ShardsPerFactor allows. After that, the partitions are spread evenly over the shards,
+// lightest first, avoiding shards that are much heavier than the mean or on a nearly full node. If too
+// few brokers are active for a new shard, the partition goes to an existing shard, if there is one. A
 // shard without a live quorum is used only if no other shard exists or can be created, and a shard
 // that has permanently lost its quorum is never used.
 //
@@ -113,24 +114,69 @@ func (s *Shard) targetFactor() int {
 	return s.Factor
 }
 
+// WithFixedShards returns a copy of img on which plans treat Settings.ShardsPerFactor as a limit
+// even if it has the default value. The metadata does not record whether that value was requested.
+func (img *Image) WithFixedShards() *Image {
+	c := *img
+	c.fixedShards = true
+	return &c
+}
+
+// sharedShardsMax returns the number of shared shards that each replication factor may have.
+func (img *Image) sharedShardsMax() int {
+	limit := img.settings.ShardsPerFactor
+	if limit != defaultShardsPerFactor || img.fixedShards {
+		return limit
+	}
+	nodes := 0
+	for b := range img.Brokers() {
+		if !b.Draining && !b.Replaced {
+			nodes++
+		}
+	}
+	return min(max(limit, shardsPerNode*nodes), shardsPerFactorMax)
+}
+
 // candidateShard is a shard that can accept partitions.
 type candidateShard struct {
 	id         ShardID
 	partitions int
+	ofTopic    int  // partitions of the topic that is being placed
+	crowded    bool // one of its nodes is nearly full
+	// weight is the shard's size plus the mean size for each partition. Without the second term,
+	// all topics that are created before any has data would go to the same shard.
+	weight int64
 }
 
-// emptiest returns the index of the first shard with the fewest partitions, so that the lowest ID
-// wins ties. It returns -1 if shards is empty.
-func emptiest(shards []candidateShard) int {
+// heavyShare is the fraction of the mean weight above which a shard is avoided. A shard cannot be
+// split, so large shards limit how well the nodes can be balanced later.
+const heavyShare = 1.5
+
+// bestShard returns the index of the best shard for a partition, or -1 if shards is empty. pending is
+// the weight of the partitions that remain to be assigned. The lowest ID wins ties.
+func bestShard(shards []candidateShard, pending int64) int {
 	if len(shards) == 0 {
 		return -1
 	}
-	return slices.Index(shards, slices.MinFunc(shards, func(a, b candidateShard) int { return cmp.Compare(a.partitions, b.partitions) }))
+	total := pending
+	for _, s := range shards {
+		total += s.weight
+	}
+	heavy := int64(heavyShare * float64(total) / float64(len(shards)))
+	return slices.Index(shards, slices.MinFunc(shards, func(a, b candidateShard) int {
+		return cmp.Or(falseFirst(a.crowded, b.crowded), falseFirst(a.weight > heavy, b.weight > heavy),
+			cmp.Compare(a.ofTopic, b.ofTopic), cmp.Compare(a.weight, b.weight))
+	}))
+}
+
+// crowded reports whether any of nodes is too full for more partitions.
+func (l *load) crowded(nodes []NodeID) bool {
+	return slices.ContainsFunc(nodes, func(n NodeID) bool { return l.fillWith(n, l.estimate(0)) > fillShed })
 }
 
 // assign assigns partitions to shards, and plans new shards as needed.
 func assign(img *Image, what string, topic TopicID, configs map[string]string, factor, partitions int) ([]NewShard, []ShardID, error) {
-	limit, dedicated := img.settings.ShardsPerFactor, false
+	limit, dedicated := img.sharedShardsMax(), false
 	if value, ok := configs[ConfigDedicatedShards]; ok {
 		n, err := strconv.Atoi(value)
 		if err != nil || n < 0 || n > shardsPerFactorMax {
@@ -140,40 +186,50 @@ func assign(img *Image, what string, topic TopicID, configs map[string]string, f
 			limit, dedicated = n, true
 		}
 	}
+	ofTopic := make(map[ShardID]int)
+	if t := img.TopicByID(topic); t != nil {
+		for _, p := range t.Partitions {
+			ofTopic[p.Shard]++
+		}
+	}
+	l, short := newLoad(img), false
+	each := max(sizeUnit, l.partition)
 	var shards, down []candidateShard
 	for s := range img.Shards() {
 		switch {
 		case s.Kind == ShardShared && !dedicated && s.targetFactor() == factor,
 			s.Kind == ShardDedicated && dedicated && s.Topic == topic:
+			c := candidateShard{s.ID, s.Partitions, ofTopic[s.ID], l.crowded(s.Preferred), l.sizeOf(s).peak + int64(s.Partitions)*each}
 			switch img.quorum(s) {
 			case quorumLive:
-				shards = append(shards, candidateShard{s.ID, s.Partitions})
+				shards = append(shards, c)
 			case quorumDown:
-				down = append(down, candidateShard{s.ID, s.Partitions})
+				down = append(down, c)
 			}
 		}
 	}
 	var made []NewShard
-	l, short := newLoad(img), false
 	assigned := make([]ShardID, 0, partitions)
-	for range partitions {
-		i := emptiest(shards)
+	for left := int64(partitions); left > 0; left-- {
+		i := bestShard(shards, left*each)
 		if i < 0 || shards[i].partitions > 0 && len(shards)+len(down) < limit && !short {
-			nodes, ok := l.place(factor, len(shards))
+			nodes, ok := l.place(l.estimate(max(1, partitions/limit)), factor, len(shards))
 			switch {
 			case ok:
-				shards = append(shards, candidateShard{id: img.nextShard + ShardID(len(made))})
+				shards = append(shards, candidateShard{id: img.nextShard + ShardID(len(made)), crowded: l.crowded(nodes)})
 				made = append(made, NewShard{Dedicated: dedicated, Nodes: nodes})
 				i = len(shards) - 1
 			case i < 0 && len(down) == 0:
 				return nil, nil, l.tooFew(what, factor)
 			case i < 0:
 				shards, down = down, nil
-				i = emptiest(shards)
+				i = bestShard(shards, left*each)
 			}
 			short = !ok
 		}
 		shards[i].partitions++
+		shards[i].ofTopic++
+		shards[i].weight += each
 		assigned = append(assigned, shards[i].id)
 	}
 	leads := make([][]NodeID, len(made))

@@ -58,7 +58,7 @@ func PlanUpkeep(img *Image, movesMax int, gone []NodeID) ([]Command, error) {
 		u.commands = append(u.commands, c)
 	}
 	if !u.busy && img.settings.GrowTo == 0 { // during growth, balancing would move sole replicas that are about to be joined by others
-		u.add(PlanBalance(img))
+		u.add(balance(img, movesMax))
 	}
 	if !u.busy {
 		for _, c := range PlanLeaders(img) {

@@ -217,9 +217,9 @@ func TestReplaceDead(t *testing.T) {
 			c.must(registerCurrent(dead, "", 2))
 		}
 		c.unfence(dead)
-		before := newLoad(c.img()).replicas[dead]
+		before := c.replicas()[dead]
 		g.upkeep(movesMax)
-		if now := newLoad(c.img()).replicas[dead]; now < before {
+		if now := c.replicas()[dead]; now < before {
 			t.Fatalf("node %d, which is back, had %d replicas and has %d", dead, before, now)
 		}
 		g.finish()

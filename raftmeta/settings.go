@@ -28,7 +28,8 @@ const (
 // Settings holds the cluster-wide settings.
 type Settings struct {
 	// ShardsPerFactor is the number of shared shards per replication factor. They are created as
-	// partitions need them. Default 12.
+	// partitions need them. The default, 12, is a minimum: it stands for four per node in clusters
+	// of more than three nodes, unless the plan is made on [Image.WithFixedShards].
 	ShardsPerFactor int
 	// DefaultReplicationFactor applies to topics that do not specify a factor
 	// (default.replication.factor). Default 3.
@@ -43,7 +44,7 @@ type Settings struct {
 
 // DefaultSettings returns the settings of a new cluster.
 func DefaultSettings() Settings {
-	return Settings{ShardsPerFactor: 12, DefaultReplicationFactor: 3, MinInsyncReplicas: 1, MetadataVersion: MetadataV1}
+	return Settings{ShardsPerFactor: defaultShardsPerFactor, DefaultReplicationFactor: 3, MinInsyncReplicas: 1, MetadataVersion: MetadataV1}
 }
 
 // Setting identifies one of the Settings in a command. Its values are persisted.
@@ -58,6 +59,11 @@ const (
 )
 
 const (
+	defaultShardsPerFactor = 12
+	// shardsPerNode is the default number of shared shards per node and replication factor. With
+	// four, a node that leads one shard more than the mean leads at most 1.25 times the mean.
+	shardsPerNode = 4
+
 	shardsPerFactorMax   = 1024
 	replicationFactorMax = 64
 )
