@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/wire"
@@ -33,6 +35,7 @@ type clusterStatus struct {
 	UnderReplicated []unhealthyPartition `json:"under_replicated"`
 	WithoutLeader   []unhealthyPartition `json:"without_leader"`
 	OneReplica      int                  `json:"one_replica"` // partitions with a single replica
+	ShardBytes      map[uint64]int64     `json:"shard_bytes"` // the size of one replica, for the shards whose size is known
 	Transfers       []admin.Transfer     `json:"transfers"`
 	Troubles        []string             `json:"troubles"` // alerts: corruption, dead nodes and their repair
 	Unknown         []string             `json:"unknown"`  // what could not be determined, and why
@@ -46,6 +49,7 @@ type brokerStatus struct {
 	Rack        *string `json:"rack"`
 	Leaders     int     `json:"leaders"`
 	Replicas    int     `json:"replicas"`
+	Bytes       *int64  `json:"bytes"`       // null if unknown
 	Draining    *bool   `json:"draining"`    // null if the brokers do not report it
 	Down        bool    `json:"down"`        // fenced, or unreachable in a cluster without a quorum
 	Unreachable bool    `json:"unreachable"` // not fenced, but it did not respond to this command
@@ -90,7 +94,7 @@ const statusSteps = 5
 func newClusterStatus(v clusterView) *clusterStatus {
 	s := &clusterStatus{Cluster: wire.String(v.ClusterID), Controller: v.ControllerID, Quorum: v.ControllerID >= 0, Topics: len(v.Topics),
 		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []admin.Transfer{}, Troubles: []string{}, Unknown: []string{},
-		replicas: make(map[int32]int)}
+		ShardBytes: make(map[uint64]int64), replicas: make(map[int32]int)}
 	// Without a quorum no controller fences a dead node, so the metadata still lists its replicas.
 	isDown := func(id int32) bool { return !s.Quorum && v.unreachable[id] != nil }
 	leaders := make(map[int32]int)
@@ -174,12 +178,13 @@ func (s *clusterStatus) addDown(ctx context.Context, client *kgo.Client, timeout
 // have none of these properties.
 func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, timeout time.Duration) {
 	transfers, alerts := make([][]admin.Transfer, len(s.Brokers)), make([][]string, len(s.Brokers))
+	sizes := make([]map[uint64]int64, len(s.Brokers))
 	errs := eachBroker(ctx, timeout, len(s.Brokers), func(ctx context.Context, i int) error {
 		b := &s.Brokers[i]
 		if b.Unreachable {
 			return nil // already reported
 		}
-		values, err := admin.OwnProperties(ctx, client, b.ID, properties.Draining, properties.Transfers, properties.Alerts)
+		values, err := admin.OwnProperties(ctx, client, b.ID, properties.Draining, properties.Transfers, properties.Alerts, properties.ShardBytes)
 		if err != nil {
 			return err
 		}
@@ -189,15 +194,35 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 		if transfers[i], err = admin.TransfersTo(b.ID, values); err != nil {
 			return err
 		}
+		if err := json.Unmarshal([]byte(cmp.Or(values[properties.ShardBytes], "null")), &sizes[i]); err != nil {
+			return err
+		}
 		return json.Unmarshal([]byte(cmp.Or(values[properties.Alerts], "[]")), &alerts[i])
 	})
 	for i, err := range errs {
 		s.addUnknown(err, "alerts and transfers of broker %d", s.Brokers[i].ID)
 		s.Transfers, s.Troubles = append(s.Transfers, transfers[i]...), append(s.Troubles, alerts[i]...)
+		s.addSizes(&s.Brokers[i], sizes[i])
 	}
 	slices.SortFunc(s.Transfers, func(a, b admin.Transfer) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.To, b.To)) })
 	slices.Sort(s.Troubles)
 	s.Troubles = slices.Compact(s.Troubles)
+}
+
+// addSizes adds the sizes of a broker's shards, which are nil if it reports none.
+func (s *clusterStatus) addSizes(b *brokerStatus, sizes map[uint64]int64) {
+	sum, known := int64(0), sizes != nil
+	for shard, bytes := range sizes {
+		if bytes < 0 {
+			known = false
+			continue
+		}
+		sum += bytes
+		s.ShardBytes[shard] = max(s.ShardBytes[shard], bytes)
+	}
+	if known {
+		b.Bytes = &sum
+	}
 }
 
 func (s *clusterStatus) count(p unhealthyPartition, leaders map[int32]int) {
@@ -229,9 +254,12 @@ func (s *clusterStatus) write(w io.Writer) {
 		}
 	}
 	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions%s\n\n", printable(s.Cluster), len(s.Brokers), s.Topics, s.Partitions, down)
-	row(w, "BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "")
+	row(w, "BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "SIZE", "")
 	for _, b := range s.Brokers {
-		rack, notes := "-", []string(nil)
+		rack, size, notes := "-", "-", []string(nil)
+		if b.Bytes != nil {
+			size = bytesize.Format(*b.Bytes)
+		}
 		if b.Rack != nil {
 			rack = *b.Rack
 		}
@@ -246,13 +274,17 @@ func (s *clusterStatus) write(w io.Writer) {
 		if b.Draining != nil && *b.Draining {
 			notes = append(notes, "draining")
 		}
-		row(w, b.ID, b.Address, rack, b.Leaders, b.Replicas, strings.Join(notes, ", "))
+		row(w, b.ID, b.Address, rack, b.Leaders, b.Replicas, size, strings.Join(notes, ", "))
 	}
 	atLeast := ""
 	if !s.Quorum {
 		atLeast = "at least "
 	}
 	fmt.Fprintf(w, "\n%s%d partitions are under-replicated, %s%d have no leader\n", atLeast, len(s.UnderReplicated), atLeast, len(s.WithoutLeader))
+	if len(s.ShardBytes) > 0 {
+		sizes := slices.Collect(maps.Values(s.ShardBytes))
+		fmt.Fprintf(w, "%d measured shards have %s to %s each\n", len(sizes), bytesize.Format(slices.Min(sizes)), bytesize.Format(slices.Max(sizes)))
+	}
 	for _, u := range s.Unknown {
 		fmt.Fprintln(w, "unknown:", escape(u, ""))
 	}

@@ -26,9 +26,16 @@ func TestClusterStatusWithoutQuorum(t *testing.T) {
 		}
 		c.must("", "topic", "create", "t", "-p", "3", "-r", "3")
 		require.Eventually(t, func() bool { return probe("/readyz") == http.StatusOK }, time.Minute, reassignPoll)
+		c.must("a\n", "produce", "t")
+		require.Eventually(t, func() bool {
+			s := c.status()
+			return len(s.ShardBytes) == 3 && s.Brokers[2].Bytes != nil && *s.Brokers[2].Bytes > 0
+		}, time.Minute, reassignPoll)
+		require.Regexp(t, `\n3 measured shards have 0 B to \d+ B each\n`, c.must("", "cluster", "status"))
 
 		c.Kill(3)
 		require.Eventually(t, func() bool { return c.status().Brokers[2].Down }, time.Minute, reassignPoll)
+		require.Nil(t, c.status().Brokers[2].Bytes)
 		require.Regexp(t, `: 3 brokers, .*, broker 3 is down\n(?s:.*)\n3 +node3:9092 .* down\n`, c.must("", "cluster", "status"))
 
 		c.Stop(2)

@@ -75,7 +75,7 @@ func (ctl *controller) runOnce(ctx context.Context) error {
 		return nil
 	}
 	now := ctl.c.clock.Now()
-	img := ctl.c.machine.Image()
+	img := ctl.c.forPlanning(ctl.c.machine.Image())
 	ctl.c.mu.Lock()
 	if ctl.liveness == nil || ctl.liveness.term != term {
 		ctl.liveness = &livenessState{term: term, tracker: raftmeta.NewLiveness(ctl.c.cfg.SessionTimeout, now)}

@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -63,89 +60,21 @@ func (ctl *controller) proposeOnce(ctx context.Context, cmd raftmeta.Command) er
 	return err
 }
 
-// spaceRequest asks a node for its free space and the sizes of its replicas of Shards.
-type spaceRequest struct {
-	Shards []base.ShardID `json:"shards"`
-}
-
-type spaceReply struct {
-	Free  int64                  `json:"free"` // -1 if unknown
-	Bytes map[base.ShardID]int64 `json:"bytes"`
-}
-
-func (c *Node) serveSpace(_ context.Context, req spaceRequest) (spaceReply, error) {
-	reply := spaceReply{Free: c.node.Room(), Bytes: make(map[base.ShardID]int64)}
-	for _, id := range req.Shards {
-		if c.shards.get(id) == nil {
-			continue
-		}
-		n, err := c.shardBytes(id)
-		if err != nil {
-			return reply, err
-		}
-		reply.Bytes[id] = n
-	}
-	return reply, nil
-}
-
-// shardBytes returns the size of a shard's batches on this node.
-func (c *Node) shardBytes(id base.ShardID) (bytes int64, err error) {
-	partitions, err := c.store.ShardPartitions(id)
-	if err != nil {
-		return 0, err
-	}
-	for _, id := range partitions {
-		p, err := c.store.Replicated(id)
-		if errors.Is(err, store.ErrUnknownPartition) {
-			continue // dropped concurrently
-		}
-		if err != nil {
-			return 0, err
-		}
-		bytes += p.SizeBytes()
-	}
-	return bytes, nil
-}
-
 // checkSpace verifies that the live nodes have disk space for the replicas that moves would add.
 func (ctl *controller) checkSpace(ctx context.Context, img *raftmeta.Image, moves []*raftmeta.MoveShard) error {
 	var req spaceRequest
 	for _, m := range moves {
 		req.Shards = append(req.Shards, m.Shard)
 	}
-	var live []*raftmeta.Broker
-	for b := range img.Brokers() {
-		if b.Live() {
-			live = append(live, b)
-		}
-	}
-	replies := make([]spaceReply, len(live))
-	var all errgroup.Group
-	for i, b := range live {
-		all.Go(func() (err error) {
-			if b.ID == ctl.c.self {
-				replies[i], err = ctl.c.serveSpace(ctx, req)
-			} else {
-				replies[i], err = callJSON[spaceReply](ctx, ctl.c.transport, b.RaftAddr, callSpace, req)
-			}
-			if err != nil {
-				return fmt.Errorf("node %d did not report its free space: %w", b.ID, err)
-			}
-			return nil
-		})
-	}
-	if err := all.Wait(); err != nil {
+	reports, err := ctl.c.askSpace(ctx, img, req)
+	if err != nil {
 		return err
 	}
-	by := make(map[base.NodeID]spaceReply)
-	for i, b := range live {
-		by[b.ID] = replies[i]
-	}
-	return fits(img, moves, by)
+	return fits(img, moves, reports)
 }
 
 // fits returns an error if a node lacks the space for the replicas that moves would add to it.
-func fits(img *raftmeta.Image, moves []*raftmeta.MoveShard, rooms map[base.NodeID]spaceReply) error {
+func fits(img *raftmeta.Image, moves []*raftmeta.MoveShard, rooms map[base.NodeID]raftmeta.UsageReport) error {
 	sizes := make(map[base.ShardID]int64)
 	for _, r := range rooms {
 		for id, n := range r.Bytes {

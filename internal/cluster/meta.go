@@ -32,7 +32,7 @@ func (c *Node) changeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 	defer context.AfterFunc(c.failing, cancel)() // a failed node would never see the change
 	for newest := false; ; {
 		img := c.machine.Image()
-		cmd, err := decide(img)
+		cmd, err := decide(c.forPlanning(img))
 		if err != nil && !newest {
 			newest = true
 			if c.refreshMetadata(ctx); c.machine.Image() != img {

@@ -30,7 +30,7 @@ const (
 	callCompact   uint8 = 9  // compactRequest, to a node with replicas
 	callRows      uint8 = 10 // rowsRequest, to a partition leader
 	callLock      uint8 = 11 // lockRequest, to a partition leader
-	callSpace     uint8 = 20 // spaceRequest: a node's free space
+	callSpace     uint8 = 20 // spaceRequest: a node's free space and replica sizes
 	callAge       uint8 = 21 // ageRequest: the sender's directory age
 	callRebuild   uint8 = 22 // callJoin for a stale directory; earlier versions would skip the safety check
 	callHold      uint8 = 23 // holdRequest: briefly pause transaction commits

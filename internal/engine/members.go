@@ -30,6 +30,7 @@ type Members interface {
 type View struct {
 	Self      base.NodeID
 	Image     *raftmeta.Image
+	Usage     *raftmeta.Usage // nil if unknown
 	Leader    func(base.ShardID) (node base.NodeID, term uint64)
 	Transfers []replication.Transfer
 	Alarm     string   // a fault of Self that needs an operator, or ""

@@ -28,6 +28,8 @@ const (
 const (
 	Transfers = "leat.node.transfers" // snapshot transfers, as a JSON list
 	Alerts    = "leat.node.troubles"  // ClusterInfo.Troubles, as a JSON list
+	// ShardBytes has the ShardInfo.Bytes of the node's data shards, as a JSON object keyed by shard.
+	ShardBytes = "leat.node.shard.bytes"
 	// LastUpdate lets a backup of a standalone Log detect an update between its requests.
 	LastUpdate = "leat.node.last.update"
 	// HoldCommits is not stored. If requested by name it is described with an empty value, which
@@ -92,6 +94,7 @@ var nodeDocs = index([]Property{
 	used(LastUpdate, String, "", "Standalone Log only: changes with each update, and is empty while an update is being stored."),
 	used(RaftAddress, String, "", "The address at which other nodes reach this node."),
 	used(NodeShards, Int, "", "The number of shards (Raft groups of partitions) with a replica on the node."),
+	used(ShardBytes, String, "", "The size of each shard with a replica on the node, or -1 if it is unknown."),
 	used(Alerts, String, "", "The node's current faults: losses that are being repaired or that need an operator."),
 	used(Transfers, String, "", "The progress of the replica transfers that the node sends and receives."),
 	used(RestoredOffsetsRetention, Int, "", "The offsets.retention.minutes of the source of a restored backup. It applies to nodes that set none."),
