@@ -19,6 +19,7 @@ type conn struct {
 	raw      net.Conn // closed to end the connection
 	accepted bool
 	peer     Peer
+	version  uint16 // of the protocol; set by the handshake
 
 	c net.Conn      // raw, or TLS over it
 	r *bufio.Reader // reads from c

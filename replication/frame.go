@@ -17,14 +17,17 @@ const preamble = "LEAT"
 type frameType uint8
 
 const (
-	frameHello    frameType = 1 // the dialer's first frame
-	frameWelcome  frameType = 2 // the acceptor's response
-	frameMessages frameType = 3 // Raft messages
-	frameChunk    frameType = 4 // a chunk of a Raft snapshot
-	frameCall     frameType = 5 // a request
-	frameReply    frameType = 6 // a response
-	frameShard    frameType = 7 // header that precedes a shard's partition data
-	framePiece    frameType = 8 // a piece of partition data
+	frameHello    frameType = 1  // the dialer's first frame
+	frameWelcome  frameType = 2  // the acceptor's response
+	frameMessages frameType = 3  // Raft messages
+	frameChunk    frameType = 4  // a chunk of a Raft snapshot
+	frameCall     frameType = 5  // a request
+	frameReply    frameType = 6  // a response
+	frameShard    frameType = 7  // header that precedes a shard's partition data
+	framePiece    frameType = 8  // a piece of partition data
+	frameOffer    frameType = 9  // asks what the receiver has of a shard
+	frameHeld     frameType = 10 // the response
+	framePause    frameType = 11 // the transfer continues on another connection
 )
 
 const (

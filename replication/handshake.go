@@ -28,7 +28,10 @@ type versions struct{ oldest, newest uint16 }
 
 // supportedVersions gains a version whenever the protocol after the handshake changes, and keeps
 // the versions of all builds from which a rolling upgrade is supported.
-var supportedVersions = versions{oldest: 2, newest: 2}
+var supportedVersions = versions{oldest: 2, newest: versionResume}
+
+// versionResume adds frameOffer, frameHeld and framePause.
+const versionResume = 3
 
 // common returns the newest version in both ranges, or 0 if there is none.
 func (v versions) common(other versions) uint16 {
@@ -162,14 +165,15 @@ func appendWelcome(b []byte, version uint16, refused *RefusedError, self Peer) [
 	return appendString(b, self.ClusterID)
 }
 
-// decodeWelcome decodes a welcome from the peer at addr. A refusal is returned as a *RefusedError.
-func decodeWelcome(body []byte, addr string) (Peer, error) {
+// decodeWelcome decodes a welcome from the peer at addr, and the version that the peer chose. A
+// refusal is returned as a *RefusedError.
+func decodeWelcome(body []byte, addr string) (Peer, uint16, error) {
 	d := decoder{buf: body}
 	reason := RefusalReason(d.uint8())
 	version := d.uint16()
 	detail := d.string(maxDetailBytes)
 	if d.err != nil {
-		return Peer{}, d.err
+		return Peer{}, 0, d.err
 	}
 	if reason != 0 {
 		refused := &RefusedError{Addr: addr, Reason: reason, Detail: detail}
@@ -177,19 +181,19 @@ func decodeWelcome(body []byte, addr string) (Peer, error) {
 		if id := d.string(maxClusterIDBytes); d.err == nil {
 			refused.ClusterID = id
 		}
-		return Peer{}, refused
+		return Peer{}, 0, refused
 	}
 	if supportedVersions.common(versions{version, version}) == 0 {
-		return Peer{}, fmt.Errorf("%w: peer chose version %d, but this node supports %v", ErrBadFrame, version, supportedVersions)
+		return Peer{}, 0, fmt.Errorf("%w: peer chose version %d, but this node supports %v", ErrBadFrame, version, supportedVersions)
 	}
 	p := Peer{Addr: addr, Node: base.NodeID(d.uint64()), ClusterID: d.string(maxClusterIDBytes)}
 	if err := d.finish(); err != nil {
-		return Peer{}, err
+		return Peer{}, 0, err
 	}
 	if p.Node == 0 {
-		return Peer{}, fmt.Errorf("%w: welcome lacks a node id", ErrBadFrame)
+		return Peer{}, 0, fmt.Errorf("%w: welcome lacks a node id", ErrBadFrame)
 	}
-	return p, nil
+	return p, version, nil
 }
 
 // readPreamble reads the preamble, so that another protocol is rejected at its first bytes.

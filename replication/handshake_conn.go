@@ -67,6 +67,7 @@ func (c *conn) clientHandshake(ctx context.Context, addr string, p purpose) erro
 		return err
 	}
 	h := newHello(p, c.t.self())
+	h.versions = c.t.versions
 	if err := c.send(frameHello, h.append(nil)); err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func (c *conn) clientHandshake(ctx context.Context, addr string, p purpose) erro
 	if err != nil {
 		return err
 	}
-	c.peer, err = decodeWelcome(body, addr)
+	c.peer, c.version, err = decodeWelcome(body, addr)
 	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Reason == RefusedCluster {
 		c.t.reportOtherCluster(refused.ClusterID)
 	}
@@ -111,12 +112,12 @@ func (c *conn) serverHandshake() (hello, error) {
 	if err != nil {
 		return hello{}, err
 	}
-	c.peer = h.peer
+	c.peer, c.version = h.peer, c.t.versions.common(h.versions)
 	refused := c.t.admit(&h)
 	if _, err := io.WriteString(c.c, preamble); err != nil {
 		return hello{}, err
 	}
-	if err := c.send(frameWelcome, appendWelcome(nil, supportedVersions.common(h.versions), refused, c.t.self())); err != nil {
+	if err := c.send(frameWelcome, appendWelcome(nil, c.version, refused, c.t.self())); err != nil {
 		return hello{}, err
 	}
 	if refused != nil {
@@ -145,9 +146,9 @@ func (t *Transport) finishHandshake(c *conn, p purpose) error {
 func (t *Transport) admit(h *hello) *RefusedError {
 	self := t.self()
 	switch {
-	case supportedVersions.common(h.versions) == 0:
+	case t.versions.common(h.versions) == 0:
 		return &RefusedError{Reason: RefusedVersion,
-			Detail: fmt.Sprintf("this node speaks versions %v of the nodes' protocol, not %v", supportedVersions, h.versions)}
+			Detail: fmt.Sprintf("this node speaks versions %v of the nodes' protocol, not %v", t.versions, h.versions)}
 	case h.raftTypes != raftio.TransportBinVersion:
 		return &RefusedError{Reason: RefusedVersion,
 			Detail: fmt.Sprintf("this node uses Raft message format version %d, not %d", raftio.TransportBinVersion, h.raftTypes)}

@@ -1,6 +1,8 @@
 package replication
 
 import (
+	"cmp"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"path"
@@ -18,10 +20,13 @@ type snapshotReceiver struct {
 	transfer *Transfer
 	raft     *raftTransport
 
-	staging bool // this connection holds shard in raft.staging
-	staged  bool // this connection staged shard at index, and dragonboat does not have the reference yet
-	shard   base.ShardID
-	index   base.RaftIndex
+	// released is not nil while this connection holds shard in raft.staging, and is closed afterwards.
+	released chan struct{}
+	receiver *store.ShardReceiver // from an offer until the snapshot is staged
+	staged   bool                 // this connection staged shard at index, and dragonboat does not have the reference yet
+	shard    base.ShardID
+	index    base.RaftIndex
+	piece    []byte // buffer for pieces
 }
 
 func (c *conn) serveSnapshots() error {
@@ -30,8 +35,12 @@ func (c *conn) serveSnapshots() error {
 		return ErrClosed
 	}
 	defer r.end()
+	types := []frameType{frameShard, frameChunk}
+	if c.version >= versionResume {
+		types = append(types, frameOffer, framePause)
+	}
 	for {
-		h, err := c.header(c.t.timeouts.idle, c.t.cfg.MaxFrameBytes, frameShard, frameChunk)
+		h, err := c.header(c.t.timeouts.idle, c.t.cfg.MaxFrameBytes, types...)
 		if err != nil {
 			return err
 		}
@@ -39,9 +48,14 @@ func (c *conn) serveSnapshots() error {
 		if err != nil {
 			return err
 		}
-		if h.t == frameShard {
+		switch h.t {
+		case frameOffer:
+			err = r.offer(body)
+		case frameShard:
 			err = r.stage(body)
-		} else {
+		case framePause:
+			return r.pause()
+		default:
 			err = r.chunk(body)
 		}
 		if err != nil {
@@ -57,59 +71,130 @@ func (r *snapshotReceiver) begin(t Transfer) {
 	}
 }
 
-// checkReplica rejects a transfer to a replica that is not running here. The sender may not know yet
-// that this node has a new directory, and dragonboat panics on a chunk for a replica that it never ran.
-func (r *snapshotReceiver) checkReplica(t Transfer) error {
-	if r.raft.runs != nil && !r.raft.runs(t.Shard, t.Replica) {
-		return fmt.Errorf("shard %d, replica %d: %w", t.Shard, t.Replica, ErrShardStopped)
+func decodeTransfer(d *decoder) Transfer {
+	return Transfer{Shard: base.ShardID(d.uint64()), Replica: base.ReplicaID(d.uint64()), Index: base.RaftIndex(d.uint64())}
+}
+
+// admit returns an error unless the peer may send a shard.
+func (r *snapshotReceiver) admit(shard base.ShardID) error {
+	switch {
+	case r.raft.store == nil:
+		return fmt.Errorf("%w: unexpected shard frame", ErrBadFrame)
+	case r.t.sealed.Load():
+		return ErrClosed
+	case r.raft.excludes != nil && r.raft.excludes(r.peer.Node, uint64(shard)):
+		return fmt.Errorf("shard %d: %w", shard, errExcluded)
 	}
 	return nil
 }
 
-// stage receives a shard's partitions and stages them in the store.
-func (r *snapshotReceiver) stage(head []byte) error {
-	d := decoder{buf: head}
-	t := Transfer{Shard: base.ShardID(d.uint64()), Replica: base.ReplicaID(d.uint64()), Index: base.RaftIndex(d.uint64()), Total: int64(d.uint64())}
-	if err := d.finish(); err != nil {
-		return err
-	}
-	if r.transfer != nil || r.raft.store == nil || t.Total < 0 {
+// beginStaging starts the transfer of a shard, after ending any other connection that is staging it.
+// That connection is from a former leader or a dead node, and could last for hours.
+func (r *snapshotReceiver) beginStaging(t Transfer) error {
+	if r.transfer != nil {
 		return fmt.Errorf("%w: unexpected shard frame", ErrBadFrame)
 	}
-	if r.t.sealed.Load() {
-		return ErrClosed
+	released := make(chan struct{})
+	for {
+		other, busy := r.raft.staging.LoadOrStore(t.Shard, stagingClaim{r.raw, released})
+		if !busy {
+			break
+		}
+		other.(stagingClaim).conn.Close()
+		<-other.(stagingClaim).released
 	}
-	if r.raft.excludes != nil && r.raft.excludes(r.peer.Node, uint64(t.Shard)) {
-		return fmt.Errorf("shard %d: %w", t.Shard, errExcluded)
-	}
-	if err := r.checkReplica(t); err != nil {
+	r.shard, r.released = t.Shard, released
+	r.begin(t)
+	return nil
+}
+
+// stagingClaim identifies the connection that is staging a shard.
+type stagingClaim struct {
+	conn     io.Closer
+	released chan struct{}
+}
+
+// offer responds with what this node has of a shard.
+func (r *snapshotReceiver) offer(body []byte) (err error) {
+	d := decoder{buf: body}
+	t := decodeTransfer(&d)
+	if err := cmp.Or(d.finish(), r.admit(t.Shard)); err != nil {
 		return err
 	}
-	r.begin(t)
-	if err := r.checkSpace(); err != nil {
+	if err := r.beginStaging(t); err != nil {
+		return err
+	}
+	if r.receiver, err = r.raft.store.ReceiveShard(t.Shard, t.Replica); err != nil {
+		return err
+	}
+	held, bytes := r.receiver.Held()
+	r.t.transfers.resume(r.transfer, bytes)
+	return r.send(frameHeld, binary.BigEndian.AppendUint64(nil, uint64(bytes)), held)
+}
+
+// stage receives a stream of a shard's partitions and stages it in the store.
+func (r *snapshotReceiver) stage(head []byte) error {
+	d := decoder{buf: head}
+	t, missing := decodeTransfer(&d), int64(d.uint64())
+	if err := cmp.Or(d.finish(), r.admit(t.Shard)); err != nil {
+		return err
+	}
+	if missing < 0 || r.receiver != nil && t.Shard != r.shard {
+		return fmt.Errorf("%w: unexpected shard frame", ErrBadFrame)
+	}
+	if r.receiver == nil {
+		if err := r.beginStaging(t); err != nil {
+			return err
+		}
+	}
+	r.t.transfers.estimate(r.transfer, missing)
+	if err := r.checkSpace(missing); err != nil {
 		if r.t.transfers.refuse(r.transfer, err.Error()) {
 			r.t.logger.Warn("incoming replica snapshot rejected", "shard", t.Shard, "replica", t.Replica, "err", err)
 		}
 		return err
 	}
-	if _, busy := r.raft.staging.LoadOrStore(t.Shard, true); busy {
-		return fmt.Errorf("%w: shard %d", store.ErrShardStaging, t.Shard)
+	if r.piece == nil {
+		r.piece = make([]byte, pieceBytes)
 	}
-	r.staging, r.shard = true, t.Shard
-	pieces := &pieceReader{r: r, buf: make([]byte, pieceBytes)}
-	var index base.RaftIndex
-	var fresh bool
+	pieces := &pieceReader{r: r, buf: r.piece}
+	got := store.Staged{Snapshot: true}
 	err := goroutine.InBackground(func() (err error) {
-		index, fresh, err = r.raft.store.StageShard(t.Shard, pieces, nil, r.t.ctx.Done())
+		if r.receiver != nil {
+			got, err = r.receiver.Stage(pieces, r.t.ctx.Done())
+		} else {
+			got.Applied, got.Fresh, err = r.raft.store.StageShard(t.Shard, pieces, nil, r.t.ctx.Done())
+		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	r.staged, r.index = fresh, index // keep data that was staged for another snapshot reference
+	if got.Snapshot {
+		r.staged, r.index = got.Fresh, got.Applied // keep data that was staged for another snapshot reference
+		err = r.closeReceiver()
+	}
 	if len(pieces.rest) > 0 {
 		return fmt.Errorf("%w: %d trailing bytes after shard data", ErrBadFrame, len(pieces.rest))
 	}
+	return err
+}
+
+func (r *snapshotReceiver) closeReceiver() error {
+	receiver := r.receiver
+	if r.receiver = nil; receiver == nil {
+		return nil
+	}
+	return receiver.Close()
+}
+
+// pause leaves the transfer to the next connection.
+func (r *snapshotReceiver) pause() error {
+	if r.receiver == nil {
+		return fmt.Errorf("%w: unexpected pause frame", ErrBadFrame)
+	}
+	r.t.transfers.setPhase(r.transfer, phasePaused)
+	r.transfer = nil
 	return nil
 }
 
@@ -123,25 +208,25 @@ func (n *Node) Room() int64 {
 	return max(0, int64(free)-int64(min(snapshotDiskReserve, total/10))-n.cfg.Transport.transfers.expected(nil))
 }
 
-// checkSpace returns an error if the incoming shard does not fit on the disk.
-func (r *snapshotReceiver) checkSpace() error {
+// checkSpace returns an error if the missing bytes of the incoming shard do not fit on the disk.
+func (r *snapshotReceiver) checkSpace(missing int64) error {
 	total, free, err := r.raft.store.DiskUsage()
 	if err != nil {
 		return nil // unknown, for example in memory
 	}
 	reserve := int64(min(snapshotDiskReserve, total/10))
 	expected := r.t.transfers.expected(r.transfer)
-	if r.transfer.Total <= int64(free)-reserve-expected {
+	if missing <= int64(free)-reserve-expected {
 		return nil
 	}
 	// A replica that lags on a full disk learns of deletions only from a Raft snapshot, which replaces its data.
-	if applied, err := r.raft.store.AppliedIndex(r.transfer.Shard); err == nil && applied > 0 && r.transfer.Total <= r.raft.store.SpareBytes()-expected {
+	if applied, err := r.raft.store.AppliedIndex(r.transfer.Shard); err == nil && applied > 0 && missing <= r.raft.store.SpareBytes()-expected {
 		if full, _ := r.raft.store.DiskFull(); full != nil {
 			return nil
 		}
 	}
 	return fmt.Errorf("%w: replica needs %d bytes, other incoming replicas need %d, %d are reserved, and %d are free",
-		errNoSpace, r.transfer.Total, expected, reserve, free)
+		errNoSpace, missing, expected, reserve, free)
 }
 
 // chunk passes a chunk to dragonboat.
@@ -150,11 +235,10 @@ func (r *snapshotReceiver) chunk(body []byte) error {
 	if err != nil {
 		return err
 	}
-	t := Transfer{Shard: base.ShardID(chunk.ShardID), Replica: base.ReplicaID(chunk.ReplicaID), Index: base.RaftIndex(chunk.Index)}
-	if err := r.checkReplica(t); err != nil {
-		return err
+	if r.receiver != nil { // dragonboat would fail the node for a reference without data
+		return fmt.Errorf("%w: chunk before the data of shard %d", ErrBadFrame, r.shard)
 	}
-	r.begin(t)
+	r.begin(Transfer{Shard: base.ShardID(chunk.ShardID), Replica: base.ReplicaID(chunk.ReplicaID), Index: base.RaftIndex(chunk.Index)})
 	chunk.DeploymentId = r.raft.deployment
 	taken, excluded := false, false
 	err = r.raft.deliver(func() {
@@ -180,9 +264,10 @@ func (r *snapshotReceiver) chunk(body []byte) error {
 }
 
 func (r *snapshotReceiver) endStaging() {
-	if r.staging {
-		r.staging = false
+	if r.released != nil {
 		r.raft.staging.Delete(r.shard)
+		close(r.released)
+		r.released = nil
 	}
 }
 
@@ -190,6 +275,9 @@ func (r *snapshotReceiver) endStaging() {
 func (r *snapshotReceiver) end() {
 	if r.transfer != nil {
 		r.t.transfers.end(r.transfer, TransferFailed)
+	}
+	if err := r.closeReceiver(); err != nil {
+		r.t.logger.Warn("closing staged shard data failed", "shard", r.shard, "err", err)
 	}
 	if r.staged {
 		if err := r.raft.store.DropStaged(r.shard, r.index); err != nil {

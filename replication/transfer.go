@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -8,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Transfer describes the transfer of a Raft snapshot, which is a complete copy of a shard, between
-// two nodes.
+// Transfer describes the transfer of a Raft snapshot between two nodes. It has the part of a shard
+// that the receiver lacks.
 type Transfer struct {
 	Shard base.ShardID
 	// Replica is the receiving replica.
@@ -20,18 +21,38 @@ type Transfer struct {
 	Incoming bool
 	// Peer is the other node's Raft address.
 	Peer string
-	// Bytes is the number of bytes transferred so far. Total is the estimated size, or 0 if
-	// unknown.
+	// Bytes is the number of bytes transferred so far, of which interrupted transfers contributed
+	// Resumed. Total is the estimated size, or 0 if unknown; it grows with the shard.
 	Bytes   int64
+	Resumed int64
 	Total   int64
-	Started time.Time
-	Updated time.Time
-	State   TransferState
+	// Remaining is the time that the rest takes at the average rate so far, or 0 if unknown.
+	Remaining time.Duration
+	Started   time.Time
+	Updated   time.Time
+	State     TransferState
 	// Refused is the receiver's reason if State is TransferRefused.
 	Refused string
 
 	again bool // the previous attempt was also refused
+	phase transferPhase
+	// attempt is when the latest connection began. continued is set if that followed a pause.
+	attempt   time.Time
+	continued bool
 }
+
+// transferPhase is what a running Transfer is doing.
+type transferPhase uint8
+
+const (
+	phaseSnapshot transferPhase = iota
+	phaseSegments
+	phasePaused
+)
+
+// pauseTimeout is how long a paused transfer waits for its next connection, which normally comes
+// within a second.
+const pauseTimeout = time.Minute
 
 // TransferState is the state of a Transfer.
 type TransferState uint8
@@ -40,7 +61,7 @@ type TransferState uint8
 const (
 	TransferRunning TransferState = iota
 	TransferDone
-	// TransferFailed means that the transfer was aborted. It is retried as a new Transfer for as
+	// TransferFailed means that the transfer was aborted. It is resumed as a new Transfer for as
 	// long as the replica needs it.
 	TransferFailed
 	// TransferRefused means that this node, the receiver, lacks the disk space. The retry replaces
@@ -73,11 +94,30 @@ type transfers struct {
 	sent, received int64
 }
 
-func (s *transfers) begin(t Transfer) *Transfer {
+// lock locks s.mu, fails the transfers whose pause has timed out, and returns the time.
+func (s *transfers) lock() time.Time {
 	s.mu.Lock()
+	now := s.clock.Now()
+	for _, t := range s.list {
+		if t.State == TransferRunning && t.phase == phasePaused && now.Sub(t.Updated) > pauseTimeout {
+			t.State = TransferFailed
+		}
+	}
+	return now
+}
+
+// begin starts a transfer, or continues the paused one for the same replica.
+func (s *transfers) begin(t Transfer) *Transfer {
+	now := s.lock()
 	defer s.mu.Unlock()
-	t.Started = s.clock.Now()
-	t.Updated = t.Started
+	for _, old := range s.list {
+		if old.State == TransferRunning && old.phase == phasePaused && old.Shard == t.Shard && old.Replica == t.Replica && old.Incoming == t.Incoming {
+			old.Index, old.Peer, old.Updated = t.Index, t.Peer, now
+			old.phase, old.attempt, old.continued = phaseSnapshot, now, true
+			return old
+		}
+	}
+	t.Started, t.Updated, t.attempt = now, now, now
 	s.list = slices.DeleteFunc(s.list, func(old *Transfer) bool {
 		same := old.State == TransferRefused && old.Shard == t.Shard
 		t.again = t.again || same
@@ -112,6 +152,28 @@ func (s *transfers) add(t *Transfer, bytes int) {
 	t.Updated = s.clock.Now()
 }
 
+// resume credits a new transfer with the bytes that the receiver has staged earlier.
+func (s *transfers) resume(t *Transfer, bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !t.continued {
+		t.Bytes, t.Resumed = bytes, bytes
+	}
+}
+
+// estimate sets the bytes that are still to come.
+func (s *transfers) estimate(t *Transfer, missing int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t.Total = t.Bytes + missing
+}
+
+func (s *transfers) setPhase(t *Transfer, phase transferPhase) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t.phase, t.Updated = phase, s.clock.Now()
+}
+
 // end sets the final state of a transfer that is still running.
 func (s *transfers) end(t *Transfer, state TransferState) {
 	s.mu.Lock()
@@ -134,7 +196,7 @@ func (s *transfers) refuse(t *Transfer, why string) (news bool) {
 // expected returns the outstanding bytes of the incoming transfers that started before the given
 // one. Counting only earlier transfers keeps two transfers from refusing each other.
 func (s *transfers) expected(before *Transfer) (bytes int64) {
-	s.mu.Lock()
+	s.lock()
 	defer s.mu.Unlock()
 	for _, t := range s.list {
 		if t == before {
@@ -148,23 +210,26 @@ func (s *transfers) expected(before *Transfer) (bytes int64) {
 }
 
 // catchingUp reports whether this node is sending a Raft snapshot of the shard, or sent one so
-// recently that the receiver may still be catching up.
+// recently that the receiver may still be catching up. Segments need no Raft log.
 func (s *transfers) catchingUp(shard base.ShardID) bool {
-	s.mu.Lock()
+	now := s.lock()
 	defer s.mu.Unlock()
-	now := s.clock.Now()
 	return slices.ContainsFunc(s.list, func(t *Transfer) bool {
-		return !t.Incoming && t.Shard == shard && (t.State == TransferRunning ||
-			t.State == TransferDone && now.Sub(t.Updated) < max(catchUpMin, catchUpTimes*t.Updated.Sub(t.Started)))
+		return !t.Incoming && t.Shard == shard && (t.State == TransferRunning && t.phase != phaseSegments ||
+			t.State == TransferDone && now.Sub(t.Updated) < max(catchUpMin, catchUpTimes*t.Updated.Sub(t.attempt)))
 	})
 }
 
 func (s *transfers) snapshot() []Transfer {
-	s.mu.Lock()
+	now := s.lock()
 	defer s.mu.Unlock()
 	out := make([]Transfer, len(s.list))
 	for i, t := range s.list {
 		out[i] = *t
+		if done := t.Bytes - t.Resumed; t.State == TransferRunning && done > 0 && t.Total > t.Bytes {
+			left := float64(now.Sub(t.Started)) * float64(t.Total-t.Bytes) / float64(done)
+			out[i].Remaining = time.Duration(min(left, math.MaxInt64/2))
+		}
 	}
 	return out
 }

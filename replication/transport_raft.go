@@ -46,8 +46,8 @@ func (f transportFactory) Validate(addr string) bool { return isAddress(addr) }
 type raftTransport struct {
 	transportFactory
 	deployment uint64
-	// staging holds the shards whose staged data a connection may still remove. No other connection
-	// may stage such a shard, because it would come to rely on that data.
+	// staging maps a shard to the stagingClaim of the connection that may still change its staged
+	// data. No other connection may stage such a shard, because it would come to rely on that data.
 	staging sync.Map
 	stalls  stalls
 
@@ -109,12 +109,13 @@ func (r *raftTransport) GetSnapshotConnection(ctx context.Context, addr string) 
 	if err != nil {
 		return nil, err
 	}
-	return &snapshotConn{sender: s, outgoing: r.outgoing}, nil
+	return &snapshotConn{sender: s, store: r.store, outgoing: r.outgoing}, nil
 }
 
-// sender is a dialed connection on which the peer sends nothing.
+// sender is a dialed connection on which the peer sends nothing, except one frameHeld.
 type sender struct {
 	*conn
+	held   chan []byte   // receives the body of the frameHeld; nil if the peer cannot send one
 	ended  chan struct{} // closed by watch
 	forget func() bool
 }
@@ -129,6 +130,9 @@ func (r *raftTransport) connect(ctx context.Context, addr string, p purpose) (*s
 	}
 	r.t.stateLog.End(addr)
 	s := &sender{conn: c, ended: make(chan struct{})}
+	if p == purposeSnapshot && c.version >= versionResume {
+		s.held = make(chan []byte, 1)
+	}
 	// Interrupt a blocked write when ctx ends.
 	s.forget = context.AfterFunc(ctx, func() { c.raw.Close() })
 	go s.watch()
@@ -141,8 +145,17 @@ func (s *sender) watch() {
 	defer s.t.untrack(s.conn)
 	defer close(s.ended)
 	defer s.forget()
-	_, err := s.r.ReadByte()
+	var err error
+	if s.held != nil {
+		var body []byte
+		if body, err = readFrame(s.r, frameHeld, maxHeldBytes); err == nil {
+			s.held <- body
+		}
+	}
 	if err == nil {
+		_, err = s.r.ReadByte()
+	}
+	if err == nil || errors.Is(err, ErrBadFrame) {
 		s.t.logger.Warn("peer sent unexpected data", "peer", s.peer.Node, "addr", s.peer.Addr)
 	}
 }

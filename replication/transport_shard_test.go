@@ -163,45 +163,41 @@ func TestShardDataPrecedesSnapshotRef(t *testing.T) {
 	}
 }
 
-// A connection must not rely on data that another connection staged and may still remove.
+// A new connection displaces the one that is staging a shard, and does not rely on that one's data.
 func TestShardIsStagedByOneConnection(t *testing.T) {
 	t.Parallel()
 	a := startShards(t, TransportConfig{NodeID: 1, ClusterID: "c"})
 	b := startShards(t, TransportConfig{NodeID: 2, ClusterID: "c"})
 	a.fill(t, 16, 3, 100)
-	send := func() (*snapshotConn, pb.Chunk, error) {
+	send := func() (*snapshotConn, pb.Chunk) {
 		_, chunk := a.prepareSnapshot(t, 16)
 		c, err := a.GetSnapshotConnection(t.Context(), b.t.Addr())
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(c.Close)
-		err = c.SendChunk(chunk) // not the last chunk
-		chunk.ChunkId, chunk.Data = 1, nil
-		return c.(*snapshotConn), chunk, err
-	}
-	first, last, err := send()
-	if err != nil {
-		t.Fatal(err)
-	}
-	<-b.chunks
-	_, _, _ = send() // fails if the rejection arrives first
-	waitFor(t, "the second to be refused", func() bool {
-		if len(b.chunks) > 0 {
-			t.Fatal("a snapshot reference was delivered for data that the first connection may remove")
+		if err := c.SendChunk(chunk); err != nil { // not the last chunk
+			t.Fatal(err)
 		}
+		<-b.chunks
+		chunk.ChunkId, chunk.Data = 1, nil
+		return c.(*snapshotConn), chunk
+	}
+	first, _ := send()
+	second, last := send()
+	<-first.ended
+	if err := second.SendChunk(last); err != nil {
+		t.Fatal(err)
+	}
+	<-b.chunks
+	waitFor(t, "the second to be through", func() bool {
 		all := b.t.Transfers()
-		return len(all) == 2 && all[1].State == TransferFailed
+		return len(all) == 2 && all[0].State == TransferFailed && all[1].State == TransferDone
 	})
-	if err := first.SendChunk(last); err != nil {
-		t.Fatal(err)
-	}
-	<-b.chunks
-	waitFor(t, "the first to be through", func() bool { return b.t.Transfers()[0].State == TransferDone })
-	if _, _, err := send(); err != nil {
-		t.Fatal(err)
-	}
-	<-b.chunks
+	// The data of a delivered reference outlives a later connection for the same index.
+	third, _ := send()
+	send()
+	<-third.ended
 	if err := b.store.InstallShard(16, base.RaftIndex(last.Index)-1); err != nil {
 		t.Fatal(err)
 	}
@@ -264,6 +260,10 @@ func TestBadShardFrames(t *testing.T) {
 		"bytes behind the end": {{frameShard, head}, {framePiece, append(bytes.Clone(stream.Bytes()), 0)}},
 		"two shards":           {{frameShard, head}, {framePiece, stream.Bytes()}, {frameShard, head}},
 		"a chunk within":       {{frameShard, head}, {framePiece, stream.Bytes()[:100]}, {frameChunk, nil}},
+		"a short offer":        {{frameOffer, head[:23]}},
+		"two offers":           {{frameOffer, head[:24]}, {frameOffer, head[:24]}},
+		"another than offered": {{frameOffer, append(binary.BigEndian.AppendUint64(nil, 17), head[8:24]...)}, {frameShard, head}},
+		"a pause of nothing":   {{framePause, nil}},
 		"another shard's":      {{frameShard, append(binary.BigEndian.AppendUint64(nil, 17), head[8:]...)}, {framePiece, stream.Bytes()}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -13,16 +13,32 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/ratelimit"
+	"github.com/leatlog/leat/internal/store"
 )
 
 // A snapshot connection carries one Raft snapshot, in dragonboat's chunks. If the snapshot is a
 // snapshot reference, the shard's partitions precede it:
 //
-//	frameShard:  | shard u64 | replica u64 | index u64 | estimated bytes u64 |
-//	framePiece:  a piece of the output of store.ExportShard
+//	frameOffer:  | shard u64 | replica u64 | index u64 |
+//	frameHeld:   | bytes already staged u64 | store.ShardReceiver.Held |, from the receiver
+//	frameShard:  | shard u64 | replica u64 | index u64 | estimated missing bytes u64 |
+//	framePiece:  a piece of the stream of a store.ShardSender that follows a frameShard
 //	frameChunk:  the length of the chunk without its data, a uvarint; the chunk in
 //	             dragonboat's own encoding; the data
+//
+// If the receiver lacks much, the streams are segments, and an empty framePause replaces the chunks.
+// Raft then finds the replica still behind, and starts another snapshot from a newer state, of which
+// little is missing. Before versionResume there is no offer, and the one stream has the whole shard.
 const (
+	// maxHeldBytes limits a frameHeld, which has less than 100 bytes for most partitions.
+	maxHeldBytes = 64 << 20
+	// maxSegmentBytes is the size of a segment, which is what an interruption loses at most. Under a
+	// rate limit, a segment is no larger than segmentSeconds of traffic.
+	maxSegmentBytes = 64 << 20
+	segmentSeconds  = 4
+	// pauseSegments is how many segments may be missing after a pause without causing another. The
+	// shard grows during every pause, so there could otherwise be no end to them.
+	pauseSegments = 16
 	// maxChunkHeadBytes limits a chunk without its data, which holds the shard's membership and a
 	// file name.
 	maxChunkHeadBytes = 64 << 10
@@ -58,8 +74,10 @@ func (t *Transport) SnapshotLimits() (out, in int64) { return t.limiter.Limit(),
 // snapshotConn sends one Raft snapshot. It is not safe for concurrent use.
 type snapshotConn struct {
 	*sender
+	store    *store.Store
 	outgoing *outgoing
 	transfer *Transfer
+	paused   bool // the chunks are not sent
 }
 
 var _ raftio.ISnapshotConnection = (*snapshotConn)(nil)
@@ -76,10 +94,15 @@ func (s *snapshotConn) SendChunk(c pb.Chunk) error {
 			}
 		}
 	}
+	if s.paused {
+		// Raft treats the snapshot as lost. After an error, dragonboat would also drop the messages of
+		// all shards to the node for a while.
+		return nil
+	}
 	if err := s.wait(len(c.Data)); err != nil {
 		return err
 	}
-	s.begin(&c, 0)
+	s.begin(&c)
 	data := c.Data
 	c.Data = nil
 	head, err := c.Marshal()
@@ -107,14 +130,13 @@ func (s *snapshotConn) wait(n int) error {
 	return s.broken()
 }
 
-func (s *snapshotConn) begin(c *pb.Chunk, total int64) {
+func (s *snapshotConn) begin(c *pb.Chunk) {
 	if s.transfer == nil {
 		s.transfer = s.t.transfers.begin(Transfer{
 			Shard:   base.ShardID(c.ShardID),
 			Replica: base.ReplicaID(c.ReplicaID),
 			Index:   base.RaftIndex(c.Index),
 			Peer:    s.peer.Addr,
-			Total:   total,
 		})
 	}
 }
@@ -125,30 +147,20 @@ type sending struct {
 	to    base.NodeID
 }
 
-// sendShard sends the partitions that a snapshot reference refers to.
-func (s *snapshotConn) sendShard(c *pb.Chunk, t snapshotRef) (err error) {
+// sendShard sends the partitions that a snapshot reference refers to, or pauses after segments.
+func (s *snapshotConn) sendShard(c *pb.Chunk, t snapshotRef) error {
 	v := s.outgoing.claim(t)
 	if v == nil {
 		return fmt.Errorf("shard %d: outgoing snapshot at index %d has expired", t.shard, t.applied)
 	}
-	defer func() {
-		if cerr := v.Close(); cerr != nil && err == nil {
-			s.t.logger.Warn("closing Raft snapshot view failed", "shard", t.shard, "err", cerr)
+	closeView := func() {
+		if err := v.Close(); err != nil {
+			s.t.logger.Warn("closing Raft snapshot view failed", "shard", t.shard, "err", err)
 		}
-	}()
-	total, err := v.SizeBytes()
-	if err != nil {
-		return err
 	}
-	s.begin(c, total)
-	head := binary.BigEndian.AppendUint64(nil, uint64(t.shard))
-	head = binary.BigEndian.AppendUint64(head, c.ReplicaID)
-	head = binary.BigEndian.AppendUint64(head, c.Index)
-	head = binary.BigEndian.AppendUint64(head, uint64(total))
-	if err := s.send(frameShard, head); err != nil {
-		return err
-	}
-	err = goroutine.InBackground(func() error { return v.ExportShard(pieceWriter{s}, nil, s.ended) })
+	defer closeView()
+	s.begin(c)
+	err := goroutine.InBackground(func() error { return s.sendMissing(c, v, closeView) })
 	if err != nil {
 		if s.broken() == nil && !s.t.sealed.Load() {
 			// The receiver requests the snapshot again, possibly from another node.
@@ -158,6 +170,82 @@ func (s *snapshotConn) sendShard(c *pb.Chunk, t snapshotRef) (err error) {
 	}
 	s.t.stateLog.End(sending{t.shard, s.peer.Node})
 	return nil
+}
+
+// sendMissing sends what the receiver lacks.
+func (s *snapshotConn) sendMissing(c *pb.Chunk, v *store.View, closeView func()) error {
+	head := binary.BigEndian.AppendUint64(nil, uint64(v.Shard()))
+	head = binary.BigEndian.AppendUint64(head, c.ReplicaID)
+	head = binary.BigEndian.AppendUint64(head, c.Index)
+	announce := func(missing int64) error {
+		s.t.transfers.estimate(s.transfer, missing)
+		return s.send(frameShard, head, binary.BigEndian.AppendUint64(nil, uint64(missing)))
+	}
+	held, err := s.offer(head)
+	if err != nil {
+		return err
+	}
+	segmentBytes := int64(maxSegmentBytes)
+	if limit := s.t.limiter.Limit(); limit > 0 {
+		segmentBytes = min(limit, maxSegmentBytes/segmentSeconds) * segmentSeconds
+	}
+	x, err := s.store.SendShard(v.Shard(), held, segmentBytes, s.ended)
+	if err != nil {
+		return err
+	}
+	missing, inSegments, err := x.Missing(v)
+	if err == nil && (s.held == nil || inSegments == 0 || s.transfer.continued && inSegments <= pauseSegments*segmentBytes) {
+		if err := announce(missing); err != nil {
+			return err
+		}
+		return x.SendSnapshot(v, pieceWriter{s})
+	}
+	closeView()
+	if err == nil {
+		s.t.transfers.setPhase(s.transfer, phaseSegments)
+		err = x.SendSegments(pieceWriter{s}, announce)
+	}
+	// A new leader may not yet have applied all that its predecessor has sent.
+	if err != nil && (s.held == nil || !errors.Is(err, store.ErrAppliedRegressed)) {
+		return err
+	}
+	return s.pause()
+}
+
+// offer returns what the receiver has of the shard, or nil if it is too old to report that.
+func (s *snapshotConn) offer(head []byte) ([]byte, error) {
+	if s.held == nil {
+		return nil, nil
+	}
+	if err := s.send(frameOffer, head); err != nil {
+		return nil, err
+	}
+	defer s.closeWhenIdle()()
+	select {
+	case body := <-s.held:
+		d := decoder{buf: body}
+		s.t.transfers.resume(s.transfer, int64(d.uint64()))
+		return d.buf, d.err
+	case <-s.ended:
+		return nil, s.broken()
+	}
+}
+
+// pause ends the connection, but not the transfer.
+func (s *snapshotConn) pause() error {
+	if err := s.send(framePause); err != nil {
+		return err
+	}
+	defer s.closeWhenIdle()()
+	<-s.ended // the next connection would displace one whose segments are still being staged
+	s.t.transfers.setPhase(s.transfer, phasePaused)
+	s.paused, s.transfer = true, nil
+	return nil
+}
+
+// closeWhenIdle closes the connection unless the returned function is called within the idle timeout.
+func (s *snapshotConn) closeWhenIdle() (stop func() bool) {
+	return time.AfterFunc(s.t.timeouts.idle, func() { s.raw.Close() }).Stop
 }
 
 // pieceWriter sends its input as piece frames.

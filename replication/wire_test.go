@@ -214,8 +214,8 @@ func FuzzHandshake(f *testing.F) {
 		if h, err := decodeHello(b); err == nil && !bytes.HasPrefix(b, h.append(nil)) {
 			t.Fatalf("%x became %+v", b, h)
 		}
-		if p, err := decodeWelcome(b, "h:1"); err == nil {
-			if d, err := decodeWelcome(appendWelcome(nil, 2, nil, p), "h:1"); err != nil || d != p {
+		if p, _, err := decodeWelcome(b, "h:1"); err == nil {
+			if d, _, err := decodeWelcome(appendWelcome(nil, 2, nil, p), "h:1"); err != nil || d != p {
 				t.Fatalf("%x became %+v", b, p)
 			}
 		}

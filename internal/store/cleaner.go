@@ -267,7 +267,7 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 		switch superseded, keysErr = c.keys.Superseded(r.Key, r.Offset); {
 		case superseded || keysErr != nil:
 			return false
-		case r.Value == nil && tombstonesGo:
+		case r.Value == nil && tombstonesGo && c.p.expire(h.NextOffset()):
 			c.stats.Tombstones++
 			c.rows.tombstone(r)
 			return false

@@ -50,7 +50,7 @@ var (
 	// ErrShardImporting is returned by reads of a shard while a Raft snapshot is being installed,
 	// or after a process exit interrupted the installation.
 	ErrShardImporting = errors.New("shard is installing a snapshot")
-	// ErrShardStaging is returned by StageShard while another call is staging the shard.
+	// ErrShardStaging is returned by StageShard and ReceiveShard while the shard is being staged.
 	ErrShardStaging = errors.New("shard is already being staged")
 	// ErrNotStaged is returned by InstallShard if nothing was staged.
 	ErrNotStaged = errors.New("shard is not staged")

@@ -32,6 +32,7 @@ type Partition struct {
 	compactedTo atomic.Int64
 	// tombstonesTo is above every tombstone that compaction has removed.
 	tombstonesTo atomic.Int64
+	expired      expiry
 	// unstable is 1 + the first offset of the oldest open transaction, as published to readers, or
 	// 0.
 	unstable atomic.Int64
@@ -232,6 +233,8 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 	p.logStart.Store(int64(st.logStart))
 	p.compactedTo.Store(int64(st.compactedTo))
 	p.tombstonesTo.Store(int64(st.compactedTo)) // the exact offset is not stored
+	p.expired.to.Store(int64(st.compactedTo))
+	p.expired.basis.Store(int64(st.compactedTo))
 	p.publishTotals(st)
 	return nil
 }

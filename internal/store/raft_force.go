@@ -21,7 +21,7 @@ type ForcedReplica struct {
 
 // ForceReplica rewrites the history in a replica's Raft log. The replica must be stopped.
 func (tx *Tx) ForceReplica(f ForcedReplica) error {
-	var errs []error
+	errs := []error{tx.s.newSegments(f.Shard, f.Replica).remove()} // they may be from entries that are lost
 	set := func(what byte, v []byte) {
 		errs = append(errs, tx.b.Set(keys.RaftMeta(f.Shard, f.Replica, what), v, nil))
 	}

@@ -93,7 +93,7 @@ func (v *View) hashPartition(h contentHash, id base.PartitionID, compacted bool)
 		return v.hashLatest(h, p)
 	}
 	// A partition without aborted transactions hashes the same as in earlier versions.
-	err = v.eachAborted(p, func(marker base.Offset, record []byte) error {
+	err = v.eachAborted(p, 0, p.HighWatermark(), func(marker base.Offset, record []byte) error {
 		h.numbers(uint64(marker))
 		h.bytes(record)
 		return nil
@@ -112,7 +112,7 @@ func (v *View) hashPartition(h contentHash, id base.PartitionID, compacted bool)
 // are deleted or below the log start offset, because replicas remove them from disk at different
 // times.
 func (v *View) hashRows(h contentHash, p *Partition) error {
-	return v.eachRow(p, func(key, value []byte) error {
+	return v.eachRow(p, rowSpan{}, func(key, value []byte) error {
 		switch {
 		case len(key) == 0:
 			h.numbers(uint64(p.rows.Load().changed))
@@ -154,7 +154,7 @@ func (v *View) eachBatch(p *Partition, fn func(j *batchJoin, b []byte) error) er
 // transaction.
 func (v *View) abortedRecords(p *Partition) (func(h *recordbatch.Header) bool, error) {
 	var f Fetch
-	err := v.eachAborted(p, func(marker base.Offset, record []byte) error {
+	err := v.eachAborted(p, 0, p.HighWatermark(), func(marker base.Offset, record []byte) error {
 		var e abortedEntry
 		if err := e.decode(record); err != nil {
 			return &CorruptBatchError{p.id, marker, err}

@@ -454,6 +454,13 @@ func (w *raftWorld) snapshotTo(ni int, n *raftNode, si int, s *raftShard, interr
 	w.m.ok(v.ExportShard(&stream, nil, nil))
 	w.m.ok(v.Close())
 	whole := bytes.Clone(stream.Bytes())
+	incremental := w.r.IntN(2) == 0
+	if incremental {
+		x := shardTransfer{from: from.s, to: n.s, shard: s.id, replica: r.id, segmentBytes: 1 << (10 + w.r.IntN(10))}
+		_, err := x.stage()
+		w.m.ok(err)
+		n.wrote(true)
+	}
 	if w.r.IntN(2) == 0 {
 		w.m.ok(n.s.SaveLog([]LogUpdate{{Shard: s.id, Replica: r.id, Snapshot: []byte("s"), SnapshotIndex: at, SnapshotInstalled: true, Sync: true}}))
 		r.first, r.log = at+1, nil

@@ -190,6 +190,7 @@ func (s *Store) removeShard(id base.ShardID) (members []base.PartitionID, err er
 	if err := s.dropStaged(id, func(base.RaftIndex) bool { return true }); err != nil {
 		s.opts.Logger.Warn("removing staged shard data failed", "shard", id, "err", err)
 	}
+	s.sweepSegments()
 	for _, m := range members {
 		s.mu.Lock()
 		p := s.partitions[m]

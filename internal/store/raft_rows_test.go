@@ -180,7 +180,7 @@ func TestRowViewsOfReplicas(t *testing.T) {
 	p = o.partition(7)
 	sh.mu.Lock()
 	sh.imports.Add(1)
-	require.NoError(t, (&importer{s: other, sh: sh, applied: applied}).clear())
+	require.NoError(t, (&importer{s: other, sh: sh, applied: applied}).clear(applied, nil))
 	sh.mu.Unlock()
 	amid := other.RowView()
 	look := func(v *RowView) (string, error) {

@@ -33,8 +33,10 @@ type shard struct {
 	// imports is incremented when an import starts and when it ends. While it is odd, including
 	// after a crash during an import, the partitions are inconsistent.
 	imports atomic.Uint64
-	// staging is held by StageShard, and only acquired with TryLock.
+	// staging is held by a ShardReceiver, and only acquired with TryLock.
 	staging base.WaitMutex
+	// expiryHeldTo is the time, in Unix nanoseconds, at which the last expiryHold ends.
+	expiryHeldTo atomic.Int64
 }
 
 // importing reports whether an import is incomplete, so that the partitions are inconsistent.

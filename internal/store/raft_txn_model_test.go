@@ -54,12 +54,15 @@ const (
 )
 
 type raftTxnRun struct {
-	txnRun                 // for its requests and history
-	models   [3]txnModel   // by partition, as of all committed entries
-	log      []*txnCommand // [i] is entry i+2; entry 1 creates the partitions
-	replicas [3]txnReplica
-	clock    int64
-	tables   bool // the partitions are tables
+	txnRun                  // for its requests and history
+	models    [3]txnModel   // by partition, as of all committed entries
+	log       []*txnCommand // [i] is entry i+2; entry 1 creates the partitions
+	replicas  [3]txnReplica
+	clock     int64
+	tables    bool // the partitions are tables
+	trimEvery int  // average number of entries per trim
+	// compactedTo is the highest of any replica, by partition. A transfer passes compacted batches on.
+	compactedTo [3]base.Offset
 }
 
 // TestReplicatedTransactionsMetamorphic runs transactional producers with delayed and duplicated
@@ -72,39 +75,48 @@ func TestReplicatedTransactionsMetamorphic(t *testing.T) {
 
 func testReplicatedTransactions(t *testing.T, tables bool) {
 	forSeeds(t, func(t *testing.T, seed uint64) {
-		x := &raftTxnRun{clock: 1_700_000_000_000, tables: tables}
-		x.t, x.r, x.now = t, rand.New(rand.NewPCG(seed, 3)), time.UnixMilli(x.clock)
-		x.opts = Options{
-			Dir: "log", CacheBytes: 1 << 20, MemTableBytes: 64 << 10,
-			TailCacheBytes: []int64{1, 1 << 10, 1 << 20}[x.r.IntN(3)], ApartBytes: []int{0, 200}[x.r.IntN(2)],
-		}
-		for i := range x.models {
-			x.models[i] = *x.model()
-		}
-		for i := range x.replicas {
-			x.openReplica(&x.replicas[i], faultdisk.NewMem())
-			x.ok(x.replicas[i].s.SetBootstrap(txnShard, 1, []byte("b")))
-		}
-		ops := []weighted{{40, x.propose}, {30, x.applySome}, {8, x.readSome}, {5, x.compactSome}, {4, x.shorten}, {3, x.crashOne}, {3, x.snapshot}}
-		for range *metaSteps / 4 {
-			pickWeighted(x.r, ops)()
-		}
-		var sums [3][32]byte
-		for i := range x.replicas {
-			r := &x.replicas[i]
-			for end := base.RaftIndex(len(x.log) + 1); r.applied < end; {
-				x.applyTo(r, end) // may discard instead
-			}
-			x.checkReplica(r)
-			sums[i] = hashOf(t, r.s, txnShard, func(id base.PartitionID) bool { return id == txnCompactedPartition })
-		}
-		if sums[0] != sums[1] || sums[1] != sums[2] {
-			x.ok(errors.New("the replicas differ"))
-		}
-		for i := range x.replicas {
-			x.ok(x.replicas[i].s.Close())
-		}
+		x := newRaftTxnRun(t, seed, tables)
+		x.run([]weighted{{40, x.propose}, {30, x.applySome}, {8, x.readSome}, {5, x.compactSome}, {4, x.shorten}, {3, x.crashOne}, {3, x.snapshot}})
 	})
+}
+
+func newRaftTxnRun(t *testing.T, seed uint64, tables bool) *raftTxnRun {
+	x := &raftTxnRun{clock: 1_700_000_000_000, tables: tables, trimEvery: 15}
+	x.t, x.r, x.now = t, rand.New(rand.NewPCG(seed, 3)), time.UnixMilli(x.clock)
+	x.opts = Options{
+		Dir: "log", CacheBytes: 1 << 20, MemTableBytes: 64 << 10,
+		TailCacheBytes: []int64{1, 1 << 10, 1 << 20}[x.r.IntN(3)], ApartBytes: []int{0, 200}[x.r.IntN(2)],
+	}
+	for i := range x.models {
+		x.models[i] = *x.model()
+	}
+	for i := range x.replicas {
+		x.openReplica(&x.replicas[i], faultdisk.NewMem())
+		x.ok(x.replicas[i].s.SetBootstrap(txnShard, 1, []byte("b")))
+	}
+	return x
+}
+
+// run runs random operations, and then compares the replicas at the last index.
+func (x *raftTxnRun) run(ops []weighted) {
+	for range *metaSteps / 4 {
+		pickWeighted(x.r, ops)()
+	}
+	var sums [3][32]byte
+	for i := range x.replicas {
+		r := &x.replicas[i]
+		for end := base.RaftIndex(len(x.log) + 1); r.applied < end; {
+			x.applyTo(r, end) // may discard instead
+		}
+		x.checkReplica(r)
+		sums[i] = hashOf(x.t, r.s, txnShard, func(id base.PartitionID) bool { return id == txnCompactedPartition })
+	}
+	if sums[0] != sums[1] || sums[1] != sums[2] {
+		x.ok(errors.New("the replicas differ"))
+	}
+	for i := range x.replicas {
+		x.ok(x.replicas[i].s.Close())
+	}
 }
 
 func (x *raftTxnRun) openReplica(r *txnReplica, disk *faultdisk.Mem) {
@@ -128,7 +140,7 @@ func (x *raftTxnRun) propose() {
 			x.clock += x.r.Int64N(20 * 3_600_000)
 		}
 		m := &x.models[c.p]
-		if x.r.IntN(15) == 0 {
+		if x.r.IntN(x.trimEvery) == 0 {
 			c.to = m.start + base.Offset(x.r.Int64N(int64(m.next()-m.start)/2+1))
 		} else {
 			c.q = x.request(m)
@@ -247,7 +259,7 @@ func (x *raftTxnRun) checkReplica(r *txnReplica) {
 	}
 	for _, id := range []base.PartitionID{txnPlainPartition, txnCompactedPartition} {
 		p, m := x.partition(r, id), x.at(id, r.applied)
-		m.compactedTo = p.CompactedTo()
+		m.compactedTo = x.compactedTo[id]
 		x.ok(p.valid())
 		x.ok(p.app.producers.valid())
 		x.ok(m.check(p, m.start, 1<<20))
@@ -271,13 +283,14 @@ func (x *raftTxnRun) readSome() {
 	}
 	id := txnPlainPartition + base.PartitionID(x.r.IntN(2))
 	p, m := x.partition(r, id), x.at(id, r.applied)
-	m.compactedTo = p.CompactedTo()
+	m.compactedTo = x.compactedTo[id]
 	from := m.start + base.Offset(x.r.Int64N(int64(m.next()-m.start)+1))
 	x.ok(m.check(p, from, []int{1, 500, 5000, 1 << 20}[x.r.IntN(4)]))
 }
 
-func (x *raftTxnRun) compactSome() {
-	r := x.pick()
+func (x *raftTxnRun) compactSome() { x.compactOn(x.pick()) }
+
+func (x *raftTxnRun) compactOn(r *txnReplica) {
 	if r.applied == 0 {
 		return
 	}
@@ -285,6 +298,7 @@ func (x *raftTxnRun) compactSome() {
 	p := x.partition(r, txnCompactedPartition)
 	st, err := p.Compact(x.t.Context(), CompactOptions{Now: x.now.UnixMilli(), DeleteRetention: time.Duration(x.r.IntN(3000)) * time.Millisecond, MemoryBytes: 1})
 	x.ok(err)
+	x.compactedTo[txnCompactedPartition] = max(x.compactedTo[txnCompactedPartition], st.CompactedTo)
 	x.say("a replica at %d: compacted %+v", r.applied, st)
 	if st.CompactedTo > p.LastStable() {
 		x.ok(fmt.Errorf("compacted to %d, the last stable offset is %d", st.CompactedTo, p.LastStable()))

@@ -19,6 +19,7 @@ type View struct {
 	s        *Store
 	sh       *shard
 	applied  base.RaftIndex
+	imports  uint64 // sh.imports
 	files    *vlog.Epoch
 	snapshot *pebble.Snapshot
 }
@@ -45,7 +46,7 @@ func (s *Store) View(id base.ShardID) (*View, error) {
 	if sh.importing() {
 		return nil, ErrShardImporting
 	}
-	v := &View{s: s, sh: sh, applied: base.RaftIndex(sh.applied.Load())}
+	v := &View{s: s, sh: sh, applied: base.RaftIndex(sh.applied.Load()), imports: sh.imports.Load()}
 	v.files = s.values.Files.Hold()
 	v.snapshot = s.db.NewSnapshot()
 	s.raft.mu.Lock()
@@ -126,33 +127,4 @@ func (v *View) settings(fn func(name, value []byte) error) (err error) {
 		}
 	}
 	return nil
-}
-
-// SizeBytes returns the size of the View's batches and rows, which approximates the output of
-// ExportShard.
-func (v *View) SizeBytes() (sum int64, err error) {
-	if err := v.begin(); err != nil {
-		return 0, err
-	}
-	defer v.s.endRead()
-	defer v.s.recoverPanic("measuring a shard", &err)
-	members, err := v.s.members(v.snapshot, v.sh.id)
-	if err != nil {
-		return 0, err
-	}
-	for _, id := range members {
-		p, err := v.partition(id)
-		if err != nil {
-			return 0, err
-		}
-		sum += p.SizeBytes()
-		if p.rows.Load() != nil {
-			rows, err := v.s.db.EstimateDiskUsage(keys.Partition(keys.KindRows, id), keys.PartitionEnd(keys.KindRows, id))
-			if err != nil {
-				return 0, v.s.readError("the size of rows", err)
-			}
-			sum += int64(rows)
-		}
-	}
-	return sum, nil
 }

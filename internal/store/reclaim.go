@@ -220,6 +220,7 @@ func (s *Store) ReclaimDue(ctx context.Context) error {
 		return err
 	}
 	defer s.endRead()
+	s.sweepSegments()
 	m := s.db.Metrics()
 	if err := s.rowViews.closeOld(s.opts.Clock.Now(), false); err != nil {
 		return err

@@ -1,10 +1,9 @@
 package store
 
 import (
-	"encoding/binary"
+	"bytes"
 	"errors"
 	"io"
-	"math"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -18,7 +17,33 @@ import (
 //
 // progress, if not nil, is called with the bytes written so far. Closing stop aborts the export
 // with ErrStopped. A slow w does not block other operations.
-func (v *View) ExportShard(w io.Writer, progress func(bytes int64), stop <-chan struct{}) (err error) {
+func (v *View) ExportShard(w io.Writer, progress func(bytes int64), stop <-chan struct{}) error {
+	return v.exportSnapshot(&frameWriter{w: w, progress: progress, stop: stop}, nil)
+}
+
+// exportSnapshot writes the View, without the prefixes that the receiver holds.
+func (v *View) exportSnapshot(f *frameWriter, held map[base.PartitionID]holding) error {
+	return v.read(func() error {
+		members, err := v.s.members(v.snapshot, v.sh.id)
+		if err != nil {
+			return err
+		}
+		return v.export(f, frameHead, func(e *exporter) error {
+			for _, id := range members {
+				if err := e.rest(id, held[id]); err != nil {
+					return err
+				}
+			}
+			return v.settings(func(name, value []byte) error {
+				e.buf = appendString(appendString(e.buf, name), value)
+				return e.frame(frameSetting)
+			})
+		})
+	})
+}
+
+// read runs fn, which reads the View for another replica, and reports any corruption that it finds.
+func (v *View) read(fn func() error) (err error) {
 	if err := v.begin(); err != nil {
 		return err
 	}
@@ -28,8 +53,21 @@ func (v *View) ExportShard(w io.Writer, progress func(bytes int64), stop <-chan 
 			v.s.shardDamaged(v.sh.id, err)
 		}
 	}()
-	defer v.s.recoverPanic("exporting a shard", &err)
-	f := &frameWriter{w: w, progress: progress, stop: stop}
+	defer v.s.recoverPanic("reading a shard for a transfer", &err)
+	return fn()
+}
+
+// exporter writes one stream.
+type exporter struct {
+	v   *View
+	f   *frameWriter
+	buf []byte // the frame in progress
+
+	partitions, batches uint64
+}
+
+// export writes a stream that begins with a frame of kind head, followed by the output of body.
+func (v *View) export(f *frameWriter, head byte, body func(e *exporter) error) error {
 	version := byte(streamVersion)
 	if _, transacts, err := v.s.getFrom(v.snapshot, keys.ShardSetting(v.sh.id, transactionsSetting)); err != nil {
 		return err
@@ -39,134 +77,186 @@ func (v *View) ExportShard(w io.Writer, progress func(bytes int64), stop <-chan 
 	if err := f.begin(version); err != nil {
 		return err
 	}
-	buf := binary.AppendUvarint(newFrame(nil), uint64(v.sh.id))
-	buf = binary.AppendUvarint(buf, uint64(v.applied))
-	if err := f.frame(frameHead, buf); err != nil {
+	e := &exporter{v: v, f: f, buf: appendUvarints(newFrame(nil), uint64(v.sh.id), uint64(v.applied))}
+	if err := e.frame(head); err != nil {
 		return err
 	}
-	members, err := v.s.members(v.snapshot, v.sh.id)
-	if err != nil {
+	if err := body(e); err != nil {
 		return err
 	}
-	batches := uint64(0)
-	for _, id := range members {
-		n := uint64(0)
-		if buf, n, err = v.exportPartition(f, buf, id); err != nil {
-			return err
-		}
-		batches += n
-	}
-	err = v.settings(func(name, value []byte) error {
-		buf = appendString(appendString(newFrame(buf), name), value)
-		return f.frame(frameSetting, buf)
-	})
-	if err != nil {
-		return err
-	}
-	buf = binary.AppendUvarint(newFrame(buf), uint64(len(members)))
-	buf = binary.AppendUvarint(buf, batches)
-	return f.frame(frameEnd, buf)
+	e.buf = appendUvarints(e.buf, e.partitions, e.batches)
+	return e.frame(frameEnd)
 }
 
-// exportPartition writes one partition. buf is a scratch buffer, returned for reuse.
-func (v *View) exportPartition(f *frameWriter, buf []byte, id base.PartitionID) (_ []byte, batches uint64, err error) {
-	p, err := v.partition(id)
-	if err != nil {
-		return buf, 0, err
+// frame writes the frame in progress.
+func (e *exporter) frame(kind byte) error {
+	err := e.f.frame(kind, e.buf)
+	e.buf = newFrame(e.buf)
+	return err
+}
+
+// flush writes the frame in progress if its body has at least the given size.
+func (e *exporter) flush(kind byte, bytes int) error {
+	if len(e.buf)-frameHeaderLen < bytes {
+		return nil
 	}
-	head := streamPartition{id: id}
-	for _, r := range []struct {
-		kind byte
-		to   *[]byte
-	}{{keys.KindState, &head.state}, {keys.KindProducers, &head.producers}} {
-		if *r.to, _, err = v.s.getFrom(v.snapshot, keys.Partition(r.kind, id)); err != nil {
-			return buf, 0, err
+	return e.frame(kind)
+}
+
+// written returns the size of the stream so far.
+func (e *exporter) written() int64 { return e.f.written + int64(len(e.buf)) }
+
+// rest writes a partition from the end of a prefix on, or whole if the View does not continue it.
+func (e *exporter) rest(id base.PartitionID, h holding) error {
+	p, err := e.v.partition(id)
+	if err != nil {
+		return err
+	}
+	resume, err := e.v.continues(p, &h)
+	if err != nil {
+		return err
+	}
+	var state, producers []byte
+	if resume {
+		// The stored records are completed from index entries, which may differ on the receiver.
+		state, producers = p.app.encode(), p.app.producers.encode(p.app.next)
+	} else {
+		h = noHolding()
+		if state, _, err = e.v.s.getFrom(e.v.snapshot, keys.Partition(keys.KindState, id)); err != nil {
+			return err
+		}
+		if producers, _, err = e.v.s.getFrom(e.v.snapshot, keys.Partition(keys.KindProducers, id)); err != nil {
+			return err
 		}
 	}
-	buf = head.appendTo(newFrame(buf))
-	if err := f.frame(framePartition, buf); err != nil {
-		return buf, 0, err
+	if err := e.partition(&streamPartition{id: id, state: state, producers: producers, from: h.end()}); err != nil {
+		return err
 	}
-	j, err := p.join(v.snapshot, p.HighWatermark())
+	if err := e.batchesAfter(p, &h, nil); err != nil {
+		return err
+	}
+	passed, ahead := h.rows.spans()
+	for _, x := range []struct {
+		rowSpan
+		since base.Offset
+	}{{rowSpan{to: committedRows.from}, 0}, {passed, h.rows.next}, {ahead, h.rows.to}, {rowSpan{from: committedRows.to}, 0}} {
+		if _, err := e.rows(p, x.rowSpan, x.since, nil); err != nil {
+			return err
+		}
+	}
+	return e.flush(frameRows, 1)
+}
+
+// partition writes the frame that starts a partition.
+func (e *exporter) partition(p *streamPartition) error {
+	e.partitions++
+	e.buf = p.appendTo(e.buf)
+	return e.frame(p.kind())
+}
+
+// batchesAfter writes the batches that follow a prefix, with their aborted transactions, and extends
+// the prefix. If enough is not nil, it stops after a batch once enough returns true.
+func (e *exporter) batchesAfter(p *Partition, h *holding, enough func() bool) (err error) {
+	j, err := p.join(e.v.snapshot, p.HighWatermark())
 	if err != nil {
-		return buf, 0, err
+		return err
 	}
 	defer func() { err = errors.Join(err, j.close()) }()
-	buf = newFrame(buf)
+	from := h.end()
+	h.extendFrom(p.CompactedTo())
 	var entry []byte
-	for ok := j.seek(0); ok; ok = j.next() {
+	for ok := j.seek(from); ok; ok = (enough == nil || !enough()) && j.next() {
 		data, _, err := j.bytes()
 		if err != nil {
-			return buf, 0, err
+			return err
 		}
 		entry = j.entry.appendTo(entry[:0])
 		b := streamBatch{at: j.at, entry: entry, data: data}
-		buf = b.appendTo(buf)
-		batches++
-		if len(buf) >= frameTarget {
-			if err := f.frame(frameBatches, buf); err != nil {
-				return buf, 0, err
-			}
-			buf = newFrame(buf)
-		}
-	}
-	if len(buf) > frameHeaderLen && j.err == nil {
-		if err := f.frame(frameBatches, buf); err != nil {
-			return buf, 0, err
+		e.buf, h.at, h.last = b.appendTo(e.buf), j.at, j.entry
+		e.batches++
+		if err := e.flush(frameBatches, frameTarget); err != nil {
+			return err
 		}
 	}
 	if j.err != nil {
-		return buf, 0, j.err
+		return j.err
 	}
-	if buf, err = v.exportAborted(f, buf, p); err == nil {
-		buf, err = v.exportRows(f, buf, p)
+	if err := e.flush(frameBatches, 1); err != nil {
+		return err
 	}
-	return buf, batches, err
-}
-
-// exportAborted writes the aborted transactions of a partition.
-func (v *View) exportAborted(f *frameWriter, buf []byte, p *Partition) ([]byte, error) {
-	buf = newFrame(buf)
-	err := v.eachAborted(p, func(marker base.Offset, record []byte) error {
+	err = e.v.eachAborted(p, from, h.end(), func(marker base.Offset, record []byte) error {
 		x := streamAborted{marker: marker, record: record}
-		if buf = x.appendTo(buf); len(buf) < frameTarget {
-			return nil
-		}
-		err := f.frame(frameAborted, buf)
-		buf = newFrame(buf)
-		return err
+		e.buf = x.appendTo(e.buf)
+		return e.flush(frameAborted, frameTarget)
 	})
-	if err == nil && len(buf) > frameHeaderLen {
-		err = f.frame(frameAborted, buf)
+	if err != nil {
+		return err
 	}
-	return buf, err
+	return e.flush(frameAborted, 1)
 }
 
-// exportRows writes the rows of a partition.
-func (v *View) exportRows(f *frameWriter, buf []byte, p *Partition) ([]byte, error) {
-	buf = newFrame(buf)
-	err := v.eachRow(p, func(key, value []byte) error {
+// rowSpan is a range [from, to) of a partition's keys of keys.KindRows, without the partition prefix.
+// A nil to means no upper bound.
+type rowSpan struct{ from, to []byte }
+
+var committedRows = rowSpan{[]byte{rowCommitted}, []byte{rowCommitted + 1}}
+
+// rowsUnchangedSince reports whether a View's partition has no committed row from an offset on. It
+// may return false regardless.
+func (p *Partition) rowsUnchangedSince(at base.Offset) bool {
+	r := p.rows.Load()
+	return r == nil || at > 0 && r.changed <= at
+}
+
+// keepAliveBytes is how many bytes of rows are skipped before a frame is written even if it is empty,
+// so that the receiver does not time out.
+const keepAliveBytes = 64 << 20
+
+// errEnough ends an iteration early.
+var errEnough = errors.New("enough was read")
+
+// rows writes the keys of a span. For committed rows, it omits those below offset since. If enough is not nil, it
+// stops after a key once enough returns true, and returns the next key. The caller flushes the last
+// frame.
+func (e *exporter) rows(p *Partition, span rowSpan, since base.Offset, enough func() bool) (next []byte, err error) {
+	if p.rowsUnchangedSince(since) {
+		return nil, nil
+	}
+	skipped, first := 0, true
+	err = e.v.eachRow(p, span, func(key, value []byte) error {
+		if !first && enough != nil && enough() {
+			next = bytes.Clone(key)
+			return errEnough
+		}
+		first = false
+		if since > 0 {
+			var r storedRow
+			if err := r.decode(value); err != nil {
+				return rowError(err)
+			}
+			if r.offset < since {
+				if skipped += len(key) + len(value); skipped < keepAliveBytes {
+					return nil
+				}
+				skipped = 0
+				return e.frame(frameRows)
+			}
+		}
 		x := streamRow{key, value}
-		if buf = x.appendTo(buf); len(buf) < frameTarget {
-			return nil
-		}
-		err := f.frame(frameRows, buf)
-		buf = newFrame(buf)
-		return err
+		e.buf = x.appendTo(e.buf)
+		return e.flush(frameRows, frameTarget)
 	})
-	if err == nil && len(buf) > frameHeaderLen {
-		err = f.frame(frameRows, buf)
-	}
-	return buf, err
+	return next, err
 }
 
-// eachRow calls fn for every key of keys.KindRows in a partition, without the partition prefix. The
-// slices are valid until fn returns.
-func (v *View) eachRow(p *Partition, fn func(key, value []byte) error) (err error) {
+// eachRow calls fn for every key of a span, without the partition prefix, until fn returns errEnough.
+// The slices are valid until fn returns.
+func (v *View) eachRow(p *Partition, span rowSpan, fn func(key, value []byte) error) (err error) {
 	if p.rows.Load() == nil {
 		return nil
 	}
-	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: keys.Partition(keys.KindRows, p.id), UpperBound: keys.PartitionEnd(keys.KindRows, p.id)})
+	from, to := span.keys(p.id)
+	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
 		return v.s.readError("rows", err)
 	}
@@ -176,20 +266,31 @@ func (v *View) eachRow(p *Partition, fn func(key, value []byte) error) (err erro
 		if err != nil {
 			return v.s.readError("rows", err)
 		}
-		if err := fn(it.Key()[keys.PartitionLen:], value); err != nil {
+		if err := fn(it.Key()[keys.PartitionLen:], value); errors.Is(err, errEnough) {
+			break
+		} else if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// eachAborted calls fn for each aborted transaction of a partition. record is valid until fn
-// returns.
-func (v *View) eachAborted(p *Partition, fn func(marker base.Offset, record []byte) error) (err error) {
-	if p.abortedTo.Load() == 0 {
+// keys returns the span's bounds in a partition.
+func (s rowSpan) keys(id base.PartitionID) (from, to []byte) {
+	from = append(keys.Partition(keys.KindRows, id), s.from...)
+	if s.to == nil {
+		return from, keys.PartitionEnd(keys.KindRows, id)
+	}
+	return from, append(keys.Partition(keys.KindRows, id), s.to...)
+}
+
+// eachAborted calls fn for each aborted transaction of a partition whose marker is in [lo, hi). record
+// is valid until fn returns.
+func (v *View) eachAborted(p *Partition, lo, hi base.Offset, fn func(marker base.Offset, record []byte) error) (err error) {
+	if int64(lo) >= p.abortedTo.Load() {
 		return nil
 	}
-	it, err := v.snapshot.NewIter(p.bounds(keys.KindAborted, 0, math.MaxInt64))
+	it, err := v.snapshot.NewIter(p.bounds(keys.KindAborted, lo, hi))
 	if err != nil {
 		return v.s.readError("aborted transactions", err)
 	}

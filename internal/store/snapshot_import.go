@@ -20,13 +20,15 @@ type importer struct {
 	applied base.RaftIndex
 	staged  stagedRecord
 	dir     string // directory of the staged sstables
+	// kept holds the merged partitions that keep installed batches.
+	kept map[base.PartitionID]*mergedPartition
 }
 
-// InstallShard replaces a shard's partitions with the snapshot that StageShard staged at index
-// applied, which becomes the applied index. Raft log entries up to that index are removed; later
-// entries and their payloads are kept. InstallShard is fast, because Pebble ingests the staged
-// sstables unchanged, and durable when it returns. If the shard is already at that index, nothing
-// needs to be staged.
+// InstallShard replaces a shard's partitions with the snapshot that was staged at index applied,
+// which becomes the applied index. Partitions keep the prefixes that the snapshot omits. Raft log
+// entries up to that index are removed; later entries and their payloads are kept. InstallShard is
+// fast, because Pebble ingests the staged sstables unchanged, and durable when it returns. If the
+// shard is already at that index, nothing needs to be staged.
 //
 // ErrNotStaged, ErrAppliedRegressed (the index is below the applied index) and ErrPartitionExists
 // (a partition id is in use) leave the shard unchanged. After any later error or a crash the import
@@ -49,11 +51,17 @@ func (s *Store) InstallShard(id base.ShardID, applied base.RaftIndex) error {
 	}
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
+	return s.install(sh, applied)
+}
+
+// install requires sh.mu.
+func (s *Store) install(sh *shard, applied base.RaftIndex) (err error) {
+	id := sh.id
 	have := base.RaftIndex(sh.applied.Load())
 	if applied < have {
 		return fmt.Errorf("%w: shard %d has applied index %d, but the snapshot is at %d", ErrAppliedRegressed, id, have, applied)
 	}
-	i := &importer{s: s, sh: sh, applied: applied}
+	i := &importer{s: s, sh: sh, applied: applied, kept: make(map[base.PartitionID]*mergedPartition)}
 	i.staged, i.dir, err = s.staged(id, applied)
 	if errors.Is(err, ErrNotStaged) && applied == have && have > 0 {
 		return nil // already installed
@@ -61,27 +69,51 @@ func (s *Store) InstallShard(id base.ShardID, applied base.RaftIndex) error {
 	if err != nil {
 		return err
 	}
+	for n := range i.staged.merged {
+		if m := &i.staged.merged[n]; m.installed > 0 {
+			i.kept[m.id] = m
+		}
+	}
+	var interrupted base.RaftIndex // index of an incomplete import
+	var rec shardRecord
+	if v, ok, err := s.get(keys.Shard(keys.KindShard, id)); err != nil {
+		return err
+	} else if ok && rec.decode(v) == nil && rec.importing {
+		interrupted = rec.applied
+	}
+	if len(i.kept) > 0 && interrupted != 0 && interrupted != applied {
+		// Raft has moved on to this snapshot, but the other one has deleted prefixes that it relies on.
+		if err := s.install(sh, interrupted); err != nil {
+			return err
+		}
+		return s.install(sh, applied)
+	}
 	if i.staged.transacts {
 		if err := s.raiseFormat(formatTransactions); err != nil {
 			return err
 		}
 	}
-	if err := i.run(); err != nil {
+	if err := i.run(interrupted); err != nil {
 		return fmt.Errorf("installing shard %d: %w", id, err)
 	}
 	// The next Open removes any leftovers.
 	if err := s.dropStaged(id, func(at base.RaftIndex) bool { return at <= applied }); err != nil {
 		s.opts.Logger.Warn("removing staged shard data failed", "shard", id, "err", err)
 	}
+	s.sweepSegments()
 	return nil
 }
 
-// run replaces the partitions. It requires sh.mu.
-func (i *importer) run() error {
+// run replaces the partitions. interrupted is the index of an incomplete import, or 0.
+func (i *importer) run(interrupted base.RaftIndex) error {
 	for _, id := range i.staged.partitions {
 		if err := i.claim(id); err != nil {
 			return fmt.Errorf("partition %d: %w", id, err)
 		}
+	}
+	states, err := i.mergedStates(interrupted != 0)
+	if err != nil {
+		return err
 	}
 	if !i.sh.importing() {
 		i.sh.imports.Add(1)
@@ -93,10 +125,17 @@ func (i *importer) run() error {
 		p.tail = tailRing{}
 		p.mu.Unlock()
 	}
-	if err := i.clear(); err != nil {
+	// An incomplete import may have had a higher index, and has removed the log entries up to that
+	// index.
+	if err := i.clear(max(i.applied, interrupted), states); err != nil {
 		return err
 	}
-	if err := i.s.ingest(i.staged.paths(i.s, i.dir)); err != nil {
+	if len(i.staged.merged) > 0 {
+		err = i.merge()
+	} else {
+		err = i.s.ingest(tablePaths(i.s, i.dir, i.staged.tables))
+	}
+	if err != nil {
 		return err
 	}
 	return i.publish()
@@ -119,9 +158,9 @@ func (i *importer) open() (out []*Partition) {
 	return out
 }
 
-// clear deletes the old partitions and marks the import as incomplete. It syncs, because the
-// ingestion that follows bypasses the write-ahead log.
-func (i *importer) clear() error {
+// clear deletes the old partitions, except kept prefixes, writes the given state records, and marks
+// the import as incomplete. It syncs, because the ingestion that follows bypasses the write-ahead log.
+func (i *importer) clear(upTo base.RaftIndex, states map[base.PartitionID]partitionState) error {
 	id := i.sh.id
 	members, err := i.s.members(i.s.db, id)
 	if err != nil {
@@ -141,21 +180,16 @@ func (i *importer) clear() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 	}
-	// An earlier, incomplete import may have had a higher index, and has removed the log entries up
-	// to that index.
-	upTo := i.applied
-	var rec shardRecord
-	if v, ok, err := i.s.get(keys.Shard(keys.KindShard, id)); err != nil {
-		return err
-	} else if ok && rec.decode(v) == nil && rec.importing {
-		upTo = max(upTo, rec.applied)
-	}
 	var removed func()
 	err = i.s.writeDirectly(true, func(b *pebble.Batch) (err error) {
 		rec := shardRecord{applied: upTo, importing: true}
 		removed, err = i.s.removeDeferred(b, id, math.MaxUint64)
 		err = errors.Join(err, b.Set(keys.Shard(keys.KindShard, id), rec.encode(), nil))
 		for _, p := range members {
+			if m := i.kept[p]; m != nil {
+				err = errors.Join(err, i.cut(b, m, upTo))
+				continue
+			}
 			err = errors.Join(err, i.s.removeKeys(b, p, false))
 			// Data above upTo belongs to entries that are still in the log.
 			err = errors.Join(err, b.DeleteRange(keys.Position(p, 0), keys.Position(p, upTo+1), nil))
@@ -163,8 +197,15 @@ func (i *importer) clear() error {
 		for _, kind := range []byte{keys.KindMember, keys.KindShardSetting} {
 			err = errors.Join(err, b.DeleteRange(keys.Shard(kind, id), keys.ShardEnd(kind, id), nil))
 		}
+		// Whatever follows an interrupted import finds these partitions' keys through the members.
+		for _, m := range i.staged.merged {
+			err = errors.Join(err, b.Set(keys.Member(id, m.id), []byte{memberVersion}, nil))
+			if st, ok := states[m.id]; ok {
+				err = errors.Join(err, b.Set(keys.Partition(keys.KindState, m.id), st.encode(), nil))
+			}
+		}
 		for _, l := range logs {
-			err = errors.Join(err, l.forgetTo(i.s, b, i.applied))
+			err = errors.Join(err, i.forgetLog(b, l))
 		}
 		return err
 	})
@@ -178,19 +219,23 @@ func (i *importer) clear() error {
 	if err == nil {
 		removed()
 		for _, p := range members {
-			i.s.garbage.add(p, max(1, i.s.sizeIfOpen(p)), base.Offset(upTo)+1, 0)
+			if i.kept[p] == nil {
+				i.s.garbage.add(p, max(1, i.s.sizeIfOpen(p)), base.Offset(upTo)+1, 0)
+			}
 		}
 	}
 	return err
 }
 
-// forgetTo removes the entries up to index, which a snapshot supersedes, and their payloads.
-func (l *raftLog) forgetTo(s *Store, b *pebble.Batch, index base.RaftIndex) error {
+// forgetLog removes the entries that the snapshot supersedes, and their payloads outside kept
+// prefixes.
+func (i *importer) forgetLog(b *pebble.Batch, l *raftLog) error {
+	index := i.applied
 	if index < l.next.first {
 		return nil
 	}
-	err := l.scan(s, l.next.first, min(index, l.next.last), func(at base.RaftIndex, e *raftEntry) (bool, error) {
-		if e.hasPayload {
+	err := l.scan(i.s, l.next.first, min(index, l.next.last), func(at base.RaftIndex, e *raftEntry) (bool, error) {
+		if m := i.kept[e.partition]; e.hasPayload && (m == nil || at > m.installedPosition) {
 			return true, b.Delete(keys.Position(e.partition, at), nil)
 		}
 		return true, nil

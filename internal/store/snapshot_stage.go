@@ -5,9 +5,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"slices"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -15,71 +16,48 @@ import (
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
-// stager holds the state of one StageShard call. It validates a snapshot stream and writes the
-// contents to sstables outside the database.
+// stager validates one stream and writes its contents to sstables outside the database.
 type stager struct {
+	r   *ShardReceiver
 	s   *Store
 	f   *frameReader
-	dir string // temporary directory of the sstables
+	dir string // directory of the sstables
 	rec stagedRecord
 
-	fresh bool // nothing was staged at this index before
+	isSegment bool
+	fresh     bool // nothing was staged at this index before
 
 	tables   [len(stagedKinds)]tableSequence
 	batches  uint64
-	at       base.PartitionID // current partition
-	next     base.Offset      // lowest valid base offset of its next batch
-	position base.RaftIndex   // position of its last batch
-	marker   base.Offset      // marker of its last aborted transaction, or -1
-	end      base.Offset      // its end offset according to its state record
-	row      []byte           // its last row key
-	rows     bool             // it has rows
 	settings int
 	setting  string // name of the last setting
+
+	// The remaining fields describe the current partition.
+	part   segment // what the stream has of it; restart is set unless it continues a prefix
+	state  partitionState
+	shift  uint64      // added to the cumulative bytes of its index entries
+	marker base.Offset // its aborted transactions so far have markers up to this offset
+	row    []byte      // its last row key
+	rows   bool        // it has rows
 }
 
-// StageShard reads a stream written by ExportShard and durably writes it to sstables outside the
-// database, without changing the shard's partitions. It returns the index to pass to InstallShard;
-// fresh is false if that index was already staged. The sstables are written to disk incrementally,
-// so that they do not delay other fsyncs. progress and stop are as for ExportShard.
-//
-// StageShard returns ErrCorrupt if the stream is corrupt, is for another shard or violates a
-// partition's invariants, io.ErrUnexpectedEOF if it is truncated, ErrAppliedRegressed if it is
-// older than the applied index, and ErrShardStaging if another call is staging the shard. An error
-// leaves nothing behind and never fails the store.
-func (s *Store) StageShard(id base.ShardID, r io.Reader, progress func(bytes int64), stop <-chan struct{}) (applied base.RaftIndex, fresh bool, err error) {
-	if err := s.beginRead(); err != nil {
-		return 0, false, err
-	}
-	defer s.endRead()
-	sh, err := s.shard(id)
-	if err == nil {
-		err = errors.Join(sh.regressed, s.diskErr())
-	}
-	if err != nil {
-		return 0, false, err
-	}
-	if !sh.staging.TryLock() {
-		return 0, false, fmt.Errorf("%w: shard %d", ErrShardStaging, id)
-	}
-	defer sh.staging.Unlock()
-	g := &stager{s: s, f: &frameReader{r: r, progress: progress, stop: stop}}
-	if err := g.run(sh); err != nil {
-		return 0, false, fmt.Errorf("staging shard %d: %w", id, err)
-	}
-	return g.rec.applied, g.fresh, nil
-}
-
-func (g *stager) run(sh *shard) (err error) {
+func (g *stager) run() (err error) {
+	sh := g.r.sh
 	if err := g.head(sh.id); err != nil {
 		return err
 	}
-	if have := base.RaftIndex(sh.applied.Load()); g.rec.applied < have {
-		return fmt.Errorf("%w: shard %d has applied index %d, but the snapshot is at %d", ErrAppliedRegressed, sh.id, have, g.rec.applied)
+	if have := max(base.RaftIndex(sh.applied.Load()), g.r.held.applied); g.rec.applied < have {
+		return fmt.Errorf("%w: shard %d has data from index %d, but the snapshot is at %d", ErrAppliedRegressed, sh.id, have, g.rec.applied)
 	}
 	g.rec.transacts = g.f.transacts()
-	final := g.s.stagedDir(sh.id, g.rec.applied)
-	g.dir = final + unfinishedSuffix
+	seal := g.sealSnapshot
+	g.dir = g.s.stagedDir(sh.id, g.rec.applied) + unfinishedSuffix
+	if g.isSegment {
+		if err := g.r.segments.open(); err != nil {
+			return err
+		}
+		seal, g.dir = g.sealSegment, g.r.segments.dirOf(g.r.segments.next)
+	}
 	if err := errors.Join(g.s.fs.RemoveAll(g.dir), diskfs.MakeDir(g.s.fs, g.dir)); err != nil {
 		return err
 	}
@@ -91,7 +69,7 @@ func (g *stager) run(sh *shard) (err error) {
 			for i := range g.tables {
 				g.tables[i].abort()
 			}
-			// The next Open removes any leftovers.
+			// The next Open, or the next segment, removes any leftovers.
 			_ = g.s.fs.RemoveAll(g.dir)
 		}
 	}()
@@ -100,23 +78,89 @@ func (g *stager) run(sh *shard) (err error) {
 			return err
 		}
 	}
-	rec := shardRecord{applied: g.rec.applied}
-	if err := g.table(keys.KindShard).set(keys.Shard(keys.KindShard, sh.id), rec.encode()); err != nil {
-		return err
-	}
+	return seal()
+}
+
+// finishTables syncs the sstables and returns their counts.
+func (g *stager) finishTables() (counts [len(stagedKinds)]int, err error) {
 	for i := range g.tables {
 		if err := g.tables[i].finish(); err != nil {
+			return counts, err
+		}
+		counts[i] = g.tables[i].tables
+	}
+	return counts, nil
+}
+
+func (g *stager) sealSegment() (err error) {
+	x := g.part
+	switch forgets := len(g.rec.partitions) == 0; {
+	case forgets && !x.restart, !forgets && (x.layer > 0) == (g.batches > 0), g.rows && x.layer == 0:
+		return g.f.corrupt("segment must have either batches or a pass over rows")
+	}
+	if x.tables, err = g.finishTables(); err != nil {
+		return err
+	}
+	if err := g.r.checkHeld(); err != nil {
+		return err
+	}
+	x.number, x.applied, x.logStart, x.streamBytes = g.r.segments.next, g.rec.applied, g.state.logStart, g.f.read
+	g.r.held.applied, g.r.held.partitions[x.partition] = x.applied, x.holding
+	return g.r.segments.append(x)
+}
+
+func (g *stager) sealSnapshot() (err error) {
+	sh := g.r.sh
+	if err := g.endPartition(); err != nil {
+		return err
+	}
+	if len(g.rec.merged) == 0 {
+		rec := shardRecord{applied: g.rec.applied}
+		if err := g.table(keys.KindShard).set(keys.Shard(keys.KindShard, sh.id), rec.encode()); err != nil {
 			return err
 		}
-		g.rec.tables[i] = g.tables[i].tables
 	}
-	sh.mu.Lock() // excludes a concurrent InstallShard
+	if g.rec.tables, err = g.finishTables(); err != nil {
+		return err
+	}
+	sh.mu.Lock() // excludes a concurrent InstallShard or RemoveShard
 	defer sh.mu.Unlock()
+	if err := g.r.checkHeld(); err != nil {
+		return err
+	}
+	final := g.s.stagedDir(sh.id, g.rec.applied)
 	if _, err := g.s.fs.Stat(final); err == nil {
 		return g.s.fs.RemoveAll(g.dir)
 	}
 	g.fresh = true
 	return g.s.seal(g.dir, final, &g.rec)
+}
+
+// endPartition completes a snapshot's current partition. If that continues a prefix, it links the
+// prefix's segments, so that the snapshot and the segments can be deleted independently.
+func (g *stager) endPartition() error {
+	if len(g.rec.partitions) == 0 || g.part.restart {
+		return nil
+	}
+	h := &g.part.holding
+	if h.end() != g.state.next {
+		return g.f.corrupt("batches of partition %d end at %d, but the partition at %d", g.part.partition, h.end(), g.state.next)
+	}
+	m := mergedPartition{id: g.part.partition, installed: h.installed, installedPosition: h.installedPosition,
+		state: g.state, bytes: g.part.bytes, records: g.part.records}
+	m.state.compactedTo = min(h.compactedTo, h.end())
+	m.state.bytesTotal = max(m.state.bytesTotal, h.last.bytesTotal)
+	for _, x := range g.r.segments.live[m.id] {
+		m.bytes, m.records = m.bytes+x.bytes, m.records+x.records
+		for _, path := range tablePaths(g.s, g.r.segments.dirOf(x.number), x.tables) {
+			if err := vfs.LinkOrCopy(g.s.fs, path, g.s.fs.PathJoin(g.dir, layerTableName(x.layer, g.rec.layers[x.layer]))); err != nil {
+				return err
+			}
+			g.rec.layers[x.layer]++
+		}
+	}
+	g.rec.merged = append(g.rec.merged, m)
+	return nil
 }
 
 // table returns the sstable writer for a key kind.
@@ -136,7 +180,7 @@ func (g *stager) head(want base.ShardID) error {
 	d := varintDecoder{b: body}
 	g.rec.shard = base.ShardID(d.uvarint(math.MaxUint64))
 	g.rec.applied = base.RaftIndex(d.uvarint(math.MaxUint64 - 1))
-	if kind != frameHead || d.bad || len(d.b) != 0 {
+	if g.isSegment = kind == frameSegment; kind != frameHead && !g.isSegment || d.bad || len(d.b) != 0 {
 		return g.f.corrupt("first frame (kind %d) is not a valid head frame", kind)
 	}
 	if g.rec.shard != want {
@@ -150,11 +194,14 @@ func (g *stager) frame() (end bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if !g.expects(kind) {
+		return false, g.f.corrupt("unexpected frame of kind %d", kind)
+	}
 	d := varintDecoder{b: body}
 	switch kind {
-	case framePartition:
+	case framePartition, frameResume:
 		var p streamPartition
-		if !p.decode(body) {
+		if !p.decode(kind, body) {
 			return false, g.f.corrupt("malformed partition frame")
 		}
 		return false, g.partition(&p)
@@ -162,7 +209,7 @@ func (g *stager) frame() (end bool, err error) {
 		for len(d.b) > 0 {
 			var x streamBatch
 			if !x.next(&d) {
-				return false, g.f.corrupt("malformed batch of partition %d", g.at)
+				return false, g.f.corrupt("malformed batch of partition %d", g.part.partition)
 			}
 			if err := g.batch(&x); err != nil {
 				return false, err
@@ -173,7 +220,7 @@ func (g *stager) frame() (end bool, err error) {
 		for len(d.b) > 0 {
 			var x streamAborted
 			if !x.next(&d) {
-				return false, g.f.corrupt("malformed aborted transaction of partition %d", g.at)
+				return false, g.f.corrupt("malformed aborted transaction of partition %d", g.part.partition)
 			}
 			if err := g.aborted(&x); err != nil {
 				return false, err
@@ -184,11 +231,26 @@ func (g *stager) frame() (end bool, err error) {
 		for len(d.b) > 0 {
 			var x streamRow
 			if !x.next(&d) {
-				return false, g.f.corrupt("malformed row of partition %d", g.at)
+				return false, g.f.corrupt("malformed row of partition %d", g.part.partition)
 			}
 			if err := g.rowOf(&x); err != nil {
 				return false, err
 			}
+		}
+		return false, nil
+	case framePass:
+		stable, cursor := d.offset(), bytes.Clone(d.string())
+		rows := &g.part.holding.rows
+		if d.bad || len(d.b) != 0 || !rows.canAdvance() || len(cursor) > 0 && (cursor[0] != rowCommitted || bytes.Compare(cursor, g.row) <= 0) {
+			return false, g.f.corrupt("invalid end of the rows of partition %d", g.part.partition)
+		}
+		rows.advance(stable, cursor)
+		g.part.layer = rows.passes
+		return false, nil
+	case frameForget:
+		g.part = segment{partition: base.PartitionID(d.uvarint(math.MaxUint64)), restart: true}
+		if d.bad || len(d.b) != 0 {
+			return false, g.f.corrupt("malformed partition id")
 		}
 		return false, nil
 	case frameSetting:
@@ -201,38 +263,69 @@ func (g *stager) frame() (end bool, err error) {
 		}
 		g.settings, g.setting = g.settings+1, name
 		return false, g.table(keys.KindShardSetting).set(keys.ShardSetting(g.rec.shard, name), value)
-	case frameEnd:
+	default:
 		partitions, batches := d.uvarint(math.MaxUint64), d.uvarint(math.MaxUint64)
 		if d.bad || len(d.b) != 0 || partitions != uint64(len(g.rec.partitions)) || batches != g.batches {
 			return false, g.f.corrupt("stream has %d partitions and %d batches, but its end frame says %d and %d",
 				len(g.rec.partitions), g.batches, partitions, batches)
 		}
 		return true, nil
-	default:
-		return false, g.f.corrupt("unexpected frame of kind %d", kind)
 	}
 }
 
-func (g *stager) partition(p *streamPartition) error {
-	var st partitionState
-	if err := st.decode(p.state); err != nil || st.shard != g.rec.shard {
-		return g.f.corrupt("state of partition %d is malformed or belongs to another shard (%d)", p.id, st.shard)
+// expects reports whether a frame of the given kind may come next.
+func (g *stager) expects(kind byte) bool {
+	begun := len(g.rec.partitions) > 0
+	switch kind {
+	case framePartition, frameResume:
+		return !g.isSegment || !begun
+	case frameBatches, frameAborted, frameRows:
+		return begun && g.part.layer == 0
+	case framePass:
+		return g.isSegment && begun && !g.part.restart && g.part.layer == 0
+	case frameForget:
+		return g.isSegment && !begun
+	case frameSetting:
+		return !g.isSegment
 	}
-	if len(g.rec.partitions) > 0 && p.id <= g.at {
-		return g.f.corrupt("partition %d follows %d", p.id, g.at)
+	return kind == frameEnd
+}
+
+func (g *stager) partition(p *streamPartition) error {
+	if err := g.endPartition(); err != nil {
+		return err
+	}
+	if err := g.state.decode(p.state); err != nil || g.state.shard != g.rec.shard {
+		return g.f.corrupt("state of partition %d is malformed or belongs to another shard (%d)", p.id, g.state.shard)
+	}
+	if len(g.rec.partitions) > 0 && p.id <= g.part.partition {
+		return g.f.corrupt("partition %d follows %d", p.id, g.part.partition)
 	}
 	if len(p.producers) > 0 {
 		if _, err := new(producerTable).decode(p.producers); err != nil {
 			return g.f.corrupt("malformed producer snapshot of partition %d", p.id)
 		}
 	}
-	g.at, g.next, g.position, g.marker = p.id, 0, 0, -1
-	g.end, g.row, g.rows = st.next, nil, false
+	h := noHolding()
+	if p.from > 0 {
+		if h = g.r.held.partitions[p.id]; h.end() != p.from {
+			return g.f.corrupt("partition %d resumes at offset %d, but its prefix ends at %d", p.id, p.from, h.end())
+		}
+	}
+	h.extendFrom(g.state.compactedTo)
+	g.part = segment{partition: p.id, restart: p.from == 0, holding: h}
+	g.shift, g.marker, g.row, g.rows = 0, p.from-1, nil, false
 	g.rec.partitions = append(g.rec.partitions, p.id)
-	err := errors.Join(
-		g.table(keys.KindMember).set(keys.Member(g.rec.shard, p.id), []byte{memberVersion}),
-		g.table(keys.KindState).set(keys.Partition(keys.KindState, p.id), p.state),
-	)
+	if g.isSegment {
+		return nil
+	}
+	var err error
+	if p.from == 0 { // otherwise InstallShard writes them
+		err = errors.Join(
+			g.table(keys.KindMember).set(keys.Member(g.rec.shard, p.id), []byte{memberVersion}),
+			g.table(keys.KindState).set(keys.Partition(keys.KindState, p.id), p.state),
+		)
+	}
 	if len(p.producers) > 0 {
 		err = errors.Join(err, g.table(keys.KindProducers).set(keys.Partition(keys.KindProducers, p.id), p.producers))
 	}
@@ -241,24 +334,33 @@ func (g *stager) partition(p *streamPartition) error {
 
 func (g *stager) aborted(x *streamAborted) error {
 	var e abortedEntry
-	if err := e.decode(x.record); err != nil || e.first > x.marker || x.marker <= g.marker || x.marker >= g.next {
+	if err := e.decode(x.record); err != nil || e.first > x.marker || x.marker <= g.marker || x.marker >= g.part.holding.end() {
 		return g.f.corrupt("invalid aborted transaction of partition %d from %d to %d (previous marker %d, batches end at %d): %v",
-			g.at, e.first, x.marker, g.marker, g.next, err)
+			g.part.partition, e.first, x.marker, g.marker, g.part.holding.end(), err)
 	}
 	g.marker = x.marker
-	return g.table(keys.KindAborted).set(keys.Entry(keys.KindAborted, g.at, x.marker), x.record)
+	return g.table(keys.KindAborted).set(keys.Entry(keys.KindAborted, g.part.partition, x.marker), x.record)
 }
 
 // rowOf validates and stages one key of keys.KindRows.
 func (g *stager) rowOf(x *streamRow) error {
-	if len(g.rec.partitions) == 0 || g.rows == (len(x.key) == 0) || g.rows && bytes.Compare(x.key, g.row) <= 0 {
-		return g.f.corrupt("row %x of partition %d follows %x", x.key, g.at, g.row)
+	valid := g.rows != (len(x.key) == 0) // the rowsState comes first
+	if g.isSegment {
+		valid = len(x.key) > 0 && x.key[0] == rowCommitted && bytes.Compare(x.key, g.part.holding.rows.cursor) >= 0
 	}
-	if err := checkStoredRow(x.key, x.value, max(g.end, g.next)); err != nil {
-		return g.f.corrupt("row %x of partition %d: %v", x.key, g.at, err)
+	if !valid || g.rows && bytes.Compare(x.key, g.row) <= 0 {
+		return g.f.corrupt("row %x of partition %d follows %x", x.key, g.part.partition, g.row)
+	}
+	if err := checkStoredRow(x.key, x.value, max(g.state.next, g.part.holding.end())); err != nil {
+		return g.f.corrupt("row %x of partition %d: %v", x.key, g.part.partition, err)
+	}
+	var state rowsState
+	if len(x.key) == 0 && !g.part.restart && state.decode(x.value) == nil {
+		state.swept = 0 // the prefix may have rows below the log start offset
+		x.value = state.encode()
 	}
 	g.row, g.rows = append(g.row[:0], x.key...), true
-	return g.table(keys.KindRows).set(append(keys.Partition(keys.KindRows, g.at), x.key...), x.value)
+	return g.table(keys.KindRows).set(append(keys.Partition(keys.KindRows, g.part.partition), x.key...), x.value)
 }
 
 // checkStoredRow validates a key of keys.KindRows, without the partition prefix, and its value, for
@@ -285,10 +387,7 @@ func checkStoredRow(key, value []byte, end base.Offset) error {
 
 func (g *stager) batch(x *streamBatch) error {
 	bad := func(format string, args ...any) error {
-		return g.f.corrupt("batch at offset %d of partition %d: %s", x.at, g.at, fmt.Sprintf(format, args...))
-	}
-	if len(g.rec.partitions) == 0 {
-		return bad("no preceding partition frame")
+		return g.f.corrupt("batch at offset %d of partition %d: %s", x.at, g.part.partition, fmt.Sprintf(format, args...))
 	}
 	var e indexEntry
 	if err := e.decode(x.entry); err != nil {
@@ -305,15 +404,35 @@ func (g *stager) batch(x *streamBatch) error {
 	switch {
 	case e.lastOffsetDelta != h.LastOffsetDelta || e.records != h.NumRecords || int(e.size) != len(x.data):
 		return bad("index entry does not match the batch")
-	case x.at < g.next || x.at > math.MaxInt64-base.Offset(e.lastOffsetDelta)-1:
-		return bad("previous batch ends at %d", g.next)
-	case e.position <= g.position && e.position > 0 || e.position > g.rec.applied:
-		return bad("position %d is out of order (previous %d, applied index %d)", e.position, g.position, g.rec.applied)
+	case x.at < g.part.holding.end() || x.at > math.MaxInt64-base.Offset(e.lastOffsetDelta)-1:
+		return bad("previous batch ends at %d", g.part.holding.end())
+	case e.position <= g.part.holding.last.position && e.position > 0 || e.position > g.rec.applied:
+		return bad("position %d is out of order (previous %d, applied index %d)", e.position, g.part.holding.last.position, g.rec.applied)
 	}
-	g.next, g.position = e.lastOffset(x.at)+1, e.position
+	if !g.part.restart {
+		g.rebase(x, &e)
+	}
+	g.part.holding.at, g.part.holding.last = x.at, e
+	g.part.bytes, g.part.records = g.part.bytes+uint64(e.size), g.part.records+uint64(e.records)
 	g.batches++
 	return errors.Join(
-		g.table(keys.KindData).set(keys.Position(g.at, e.position), x.data),
-		g.table(keys.KindIndex).set(keys.Entry(keys.KindIndex, g.at, x.at), x.entry),
+		g.table(keys.KindData).set(keys.Position(g.part.partition, e.position), x.data),
+		g.table(keys.KindIndex).set(keys.Entry(keys.KindIndex, g.part.partition, x.at), x.entry),
 	)
+}
+
+// rebase adjusts the index entry of a batch that follows a prefix, so that the cumulative bytes and the
+// timestamp bound do not decrease. Both depend on what the replica that wrote them has compacted.
+func (g *stager) rebase(x *streamBatch, e *indexEntry) {
+	h, was := &g.part.holding, *e
+	if least := h.last.bytesTotal + uint64(e.size); g.part.bytes == 0 && e.bytesTotal < least {
+		g.shift = least - e.bytesTotal
+	}
+	e.bytesTotal += g.shift
+	if x.at/timeBlock == h.at/timeBlock {
+		e.maxTimestamp = max(e.maxTimestamp, h.last.maxTimestamp)
+	}
+	if *e != was {
+		x.entry = e.appendTo(nil)
+	}
 }

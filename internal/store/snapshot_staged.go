@@ -19,23 +19,29 @@ import (
 // sequence number, and a manifest that lists them. The directory gets its final name once all of it
 // is durable.
 //
-//	staged:  version 1 byte   2 if the shard has had a transaction or a table, else 1
+//	staged:  version 1 byte   3 if a partition is merged, else 2 if the shard has had a transaction
+//	                          or a table, else 1
 //	         uvarint shard, uvarint applied index
 //	         uvarint sstable count for each of stagedKinds; version 1 omits the last two
 //	         uvarint partition count, uvarint id of each, ascending
+//	         version 3: uvarint 1 if the shard has had a transaction or a table, else 0
+//	                    uvarint sstable count for each layer of segments, which are linked here
+//	                    for each merged partition: uvarint id, installed, installedPosition, bytes,
+//	                    records; string state record
 //	         CRC-32C of the preceding bytes, 4 bytes, big-endian
 const (
 	stagedRoot                = "staged"
 	stagedFile                = "staged"
 	stagedVersion             = 1
 	stagedVersionTransactions = 2
+	stagedVersionMerged       = 3
 	unfinishedSuffix          = ".unfinished"
-	// maxStagedBytes limits the manifest, which has a few bytes per partition.
+	// maxStagedBytes limits the manifest, which has less than 100 bytes per partition.
 	maxStagedBytes = 64 << 20
 )
 
-// stagedKinds lists the staged key kinds, each of which gets its own sstables. The shard record is
-// included so that it is ingested atomically with the data.
+// stagedKinds lists the staged key kinds, each of which gets its own sstables. Unless a
+// partition is merged, the shard record is included, so that it is ingested atomically with the data.
 var stagedKinds = [...]byte{keys.KindShard, keys.KindState, keys.KindProducers, keys.KindMember, keys.KindShardSetting, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows}
 
 // stagedRecord is the manifest of a staged directory.
@@ -45,6 +51,8 @@ type stagedRecord struct {
 	tables     [len(stagedKinds)]int
 	partitions []base.PartitionID
 	transacts  bool // the shard has had a transaction or a table
+	merged     []mergedPartition
+	layers     [1 + maxRowPasses]int // sstable counts; see segment.layer
 }
 
 // stagedKindsV1 is the number of stagedKinds that a shard without transactions can have.
@@ -52,7 +60,9 @@ const stagedKindsV1 = len(stagedKinds) - 2
 
 func (r *stagedRecord) encode() []byte {
 	version, tables := byte(stagedVersionTransactions), r.tables[:]
-	if !r.transacts {
+	if len(r.merged) > 0 {
+		version = stagedVersionMerged
+	} else if !r.transacts {
 		version, tables = stagedVersion, tables[:stagedKindsV1]
 	}
 	b := binary.AppendUvarint([]byte{version}, uint64(r.shard))
@@ -63,6 +73,19 @@ func (r *stagedRecord) encode() []byte {
 	b = binary.AppendUvarint(b, uint64(len(r.partitions)))
 	for _, id := range r.partitions {
 		b = binary.AppendUvarint(b, uint64(id))
+	}
+	if version == stagedVersionMerged {
+		transacts := byte(0)
+		if r.transacts {
+			transacts = 1
+		}
+		b = append(b, transacts)
+		for _, n := range r.layers {
+			b = binary.AppendUvarint(b, uint64(n))
+		}
+		for i := range r.merged {
+			b = r.merged[i].appendTo(b)
+		}
 	}
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
@@ -81,8 +104,9 @@ func (r *stagedRecord) decode(b []byte) error {
 		tables = tables[:stagedKindsV1]
 	case stagedVersionTransactions:
 		r.transacts = true
+	case stagedVersionMerged:
 	default:
-		return fmt.Errorf("%w: manifest has version %d, but this build supports up to %d", ErrNewerFormat, body[0], stagedVersionTransactions)
+		return fmt.Errorf("%w: manifest has version %d, but this build supports up to %d", ErrNewerFormat, body[0], stagedVersionMerged)
 	}
 	d := varintDecoder{b: body[1:]}
 	r.shard = base.ShardID(d.uvarint(math.MaxUint64))
@@ -98,21 +122,45 @@ func (r *stagedRecord) decode(b []byte) error {
 	for i := range r.partitions {
 		r.partitions[i] = base.PartitionID(d.uvarint(math.MaxUint64))
 	}
+	if body[0] == stagedVersionMerged {
+		r.transacts = d.uvarint(1) == 1
+		for i := range r.layers {
+			r.layers[i] = int(d.uvarint(math.MaxInt32))
+		}
+		for len(d.b) > 0 && !d.bad {
+			var m mergedPartition
+			m.decode(&d)
+			r.merged = append(r.merged, m)
+		}
+	}
 	if d.bad || len(d.b) != 0 {
 		return fmt.Errorf("%w: malformed manifest", ErrCorrupt)
 	}
 	return nil
 }
 
-// paths returns the paths of the sstables in dir.
-func (r *stagedRecord) paths(s *Store, dir string) (out []string) {
+// tablePaths returns the paths of the sstables in dir, given their count for each of stagedKinds.
+func tablePaths(s *Store, dir string, tables [len(stagedKinds)]int) (out []string) {
 	for i, kind := range stagedKinds {
-		for n := range r.tables[i] {
+		for n := range tables[i] {
 			out = append(out, s.fs.PathJoin(dir, tableName(kind, n)))
 		}
 	}
 	return out
 }
+
+// layerPaths returns the paths of each layer's sstables in dir.
+func (r *stagedRecord) layerPaths(s *Store, dir string) [][]string {
+	out := make([][]string, len(r.layers))
+	for layer, tables := range r.layers {
+		for n := range tables {
+			out[layer] = append(out[layer], s.fs.PathJoin(dir, layerTableName(layer, n)))
+		}
+	}
+	return out
+}
+
+func layerTableName(layer, n int) string { return fmt.Sprintf("layer%d-%06d.sst", layer, n) }
 
 func (s *Store) stagedDir(id base.ShardID, applied base.RaftIndex) string {
 	return s.fs.PathJoin(s.opts.Dir, stagedRoot, fmt.Sprintf("%d-%d", id, applied))
@@ -209,7 +257,11 @@ func (s *Store) dropStaged(id base.ShardID, which func(base.RaftIndex) bool) err
 // sweepStaged deletes staged snapshots from earlier runs that will never be installed. Raft only
 // asks for the data of its latest snapshot, and only until the shard has it.
 func (s *Store) sweepStaged() error {
+	s.sweepSegments()
 	return s.eachStaged(func(dir string, id base.ShardID, applied base.RaftIndex, finished bool) error {
+		if _, ok := s.segmentsShard(dir); ok {
+			return nil
+		}
 		if finished {
 			wanted, err := s.wantsStaged(id, applied)
 			if err != nil || wanted {

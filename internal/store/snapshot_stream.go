@@ -33,6 +33,16 @@ import (
 //	7     rows of that partition, after its other frames and in key order, starting with
 //	      the rowsState, each: string key without kind and partition, string value. Not in version 1
 //
+// A ShardSender also writes the following kinds, which only a ShardReceiver accepts. A segment is a
+// stream with either one partition, and its batches or committed rows, or one frame of kind 11.
+//
+//	8     segment head: like kind 1, which it replaces
+//	9     resumed partition: like kind 2, which it replaces, followed by uvarint end offset of the
+//	      receiver's prefix. Batches and aborted transactions below that offset are omitted, and so
+//	      are the committed rows that the receiver holds
+//	10    end of a segment's rows: uvarint last stable offset, string next key or nothing
+//	11    uvarint id of a partition whose segments are to be deleted
+//
 // Integers are big-endian, and a string is a uvarint length followed by the bytes. Partitions are
 // in id order. Records, producer snapshots and index entries are in their stored form.
 const (
@@ -47,6 +57,10 @@ const (
 	frameEnd       byte = 5
 	frameAborted   byte = 6
 	frameRows      byte = 7
+	frameSegment   byte = 8
+	frameResume    byte = 9
+	framePass      byte = 10
+	frameForget    byte = 11
 
 	frameHeaderLen = 1 + 4 + 4
 	// frameTarget is the size at which a frame is flushed.
@@ -103,6 +117,13 @@ func appendString(b, s []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
+func appendUvarints(b []byte, all ...uint64) []byte {
+	for _, n := range all {
+		b = binary.AppendUvarint(b, n)
+	}
+	return b
+}
+
 // frameReader reads a stream.
 type frameReader struct {
 	r        io.Reader
@@ -111,6 +132,7 @@ type frameReader struct {
 	read     int64
 	body     bytes.Buffer
 	last     byte // highest frame kind in the stream's version
+	resumes  bool // the kinds from frameSegment on are accepted too
 }
 
 func (f *frameReader) full(b []byte) error {
@@ -156,7 +178,8 @@ func (f *frameReader) frame() (kind byte, body []byte, err error) {
 		return 0, nil, err
 	}
 	n := int64(binary.BigEndian.Uint32(h[1:]))
-	if n > maxFrameBytes || h[0] < frameHead || h[0] > f.last {
+	known := h[0] >= frameHead && h[0] <= f.last || f.resumes && h[0] >= frameSegment && h[0] <= frameForget
+	if n > maxFrameBytes || !known {
 		return 0, nil, f.corrupt("invalid frame of kind %d with %d bytes", h[0], n)
 	}
 	f.body.Reset()
@@ -194,22 +217,39 @@ func (d *varintDecoder) string() []byte {
 	return s
 }
 
+func (d *varintDecoder) offset() base.Offset { return base.Offset(d.uvarint(math.MaxInt64)) }
+
 // streamPartition is the frame that starts a partition.
 type streamPartition struct {
 	id               base.PartitionID
 	state, producers []byte
+	from             base.Offset // end of the receiver's prefix, or 0
+}
+
+func (p *streamPartition) kind() byte {
+	if p.from > 0 {
+		return frameResume
+	}
+	return framePartition
 }
 
 func (p *streamPartition) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(p.id))
-	return appendString(appendString(b, p.state), p.producers)
+	b = appendString(appendString(b, p.state), p.producers)
+	if p.from > 0 {
+		b = binary.AppendUvarint(b, uint64(p.from))
+	}
+	return b
 }
 
-func (p *streamPartition) decode(body []byte) bool {
+func (p *streamPartition) decode(kind byte, body []byte) bool {
 	d := varintDecoder{b: body}
 	p.id = base.PartitionID(d.uvarint(math.MaxUint64))
 	p.state, p.producers = d.string(), d.string()
-	return !d.bad && len(d.b) == 0
+	if kind == frameResume {
+		p.from = d.offset()
+	}
+	return !d.bad && len(d.b) == 0 && p.kind() == kind
 }
 
 // streamAborted is one aborted transaction in a frame.

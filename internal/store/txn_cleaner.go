@@ -75,7 +75,7 @@ func (c *cleaner) filterMarker(b *storedBatch) ([]byte, error) {
 	if needed || !b.entry.txn.isMarker() || c.mustKeep(h) {
 		return b.bytes, nil
 	}
-	if h.HasDeleteHorizon() && h.BaseTimestamp <= c.o.Now {
+	if h.HasDeleteHorizon() && h.BaseTimestamp <= c.o.Now && c.p.expire(h.NextOffset()) {
 		return nil, nil
 	}
 	out, _, err := recordbatch.Filter(b.bytes, c.unpack, func(*recordbatch.Record) bool { return true },

@@ -1,0 +1,240 @@
+package store
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
+)
+
+// holding describes the prefix of a partition that the receiver of a snapshot already has, installed
+// or in segments. Batches are equal on all replicas except for compaction, so any sender can continue
+// the prefix, subject to View.continues.
+//
+//	holding:  uvarint base offset and string index entry of the last batch
+//	          uvarint installed, installedPosition, compactedTo
+//	          uvarint rows.to, rows.passes, rows.next, string rows.cursor
+type holding struct {
+	at   base.Offset // base offset of the last batch
+	last indexEntry  // its size is 0 if nothing is held
+
+	// installed is where the receiver's installed batches end and its segments begin, or 0.
+	// installedPosition is the position of the last installed batch.
+	installed         base.Offset
+	installedPosition base.RaftIndex
+	// compactedTo is an offset below which no record supersedes a record in the segments.
+	compactedTo base.Offset
+
+	rows rowProgress
+}
+
+// noHolding returns the holding of a receiver that has nothing of a partition.
+func noHolding() holding { return holding{compactedTo: math.MaxInt64} }
+
+// end returns the offset at which the prefix ends, or 0 if it is empty.
+func (h *holding) end() base.Offset {
+	if h.last.size == 0 {
+		return 0
+	}
+	return h.last.lastOffset(h.at) + 1
+}
+
+// hasSegments reports whether a part of the prefix is staged.
+func (h *holding) hasSegments() bool { return h.end() > h.installed || h.rows.passes > 0 }
+
+// extendFrom records that the next batches come from a replica that is compacted up to an offset.
+func (h *holding) extendFrom(compactedTo base.Offset) {
+	h.compactedTo = min(h.compactedTo, max(h.end(), compactedTo))
+}
+
+// maxRowPasses limits the passes over a table's rows. The sstables of different passes overlap, so
+// each pass needs its own ingestion.
+const maxRowPasses = 4
+
+// rowProgress describes the committed rows in a holding. Rows are not ordered by offset, so they are
+// copied in passes, in key order. A pass sends the rows from offset to on.
+type rowProgress struct {
+	// to is a last stable offset of the partition. Every row below it is held.
+	to     base.Offset
+	passes int // begun so far
+	// next is the last stable offset when the latest pass began. cursor is the key, without kind and
+	// partition, at which that pass continues, or empty if it is complete.
+	next   base.Offset
+	cursor []byte
+}
+
+// advance records a segment of rows that was read at a last stable offset and ended before cursor.
+func (r *rowProgress) advance(stable base.Offset, cursor []byte) {
+	if len(r.cursor) == 0 {
+		r.passes, r.next = r.passes+1, stable
+	}
+	if r.cursor = cursor; len(cursor) == 0 {
+		r.to = r.next
+	}
+}
+
+// spans returns the committed rows that a pass in progress has covered, and the others.
+func (r *rowProgress) spans() (passed, ahead rowSpan) {
+	at := committedRows.from
+	if len(r.cursor) > 0 {
+		at = r.cursor
+	}
+	return rowSpan{committedRows.from, at}, rowSpan{at, committedRows.to}
+}
+
+// canAdvance reports whether another segment of rows may follow.
+func (r *rowProgress) canAdvance() bool { return len(r.cursor) > 0 || r.passes < maxRowPasses }
+
+// rowsAsOf returns the offset from which a tombstone may delete a held row.
+func (h *holding) rowsAsOf() base.Offset {
+	switch {
+	case h.installed == 0 && h.rows.passes == 0:
+		return math.MaxInt64
+	case h.installed == 0 && h.rows.passes == 1:
+		return h.rows.next
+	}
+	return h.rows.to
+}
+
+func (h *holding) appendTo(b []byte) []byte {
+	b = appendString(binary.AppendUvarint(b, uint64(h.at)), h.last.appendTo(nil))
+	b = appendUvarints(b, uint64(h.installed), uint64(h.installedPosition), uint64(h.compactedTo),
+		uint64(h.rows.to), uint64(h.rows.passes), uint64(h.rows.next))
+	return appendString(b, h.rows.cursor)
+}
+
+// decode reads a holding, which does not alias the input.
+func (h *holding) decode(d *varintDecoder) {
+	h.at = d.offset()
+	if h.last.decode(d.string()) != nil || h.end() < 0 {
+		d.bad = true
+	}
+	h.installed, h.installedPosition, h.compactedTo = d.offset(), base.RaftIndex(d.uvarint(math.MaxUint64-1)), d.offset()
+	h.rows = rowProgress{to: d.offset(), passes: int(d.uvarint(maxRowPasses)), next: d.offset(), cursor: append([]byte(nil), d.string()...)}
+	if len(h.rows.cursor) > 0 && h.rows.cursor[0] != rowCommitted {
+		d.bad = true
+	}
+}
+
+// holdings is what the receiver of a snapshot has of a shard.
+//
+//	holdings:  uvarint applied | (uvarint partition, holding) ...
+type holdings struct {
+	// applied is the highest applied index of any replica from which they were read. A snapshot at a
+	// lower index cannot continue them.
+	applied    base.RaftIndex
+	partitions map[base.PartitionID]holding
+}
+
+func (all *holdings) encode() []byte {
+	b := binary.AppendUvarint(nil, uint64(all.applied))
+	for id, h := range all.partitions {
+		b = h.appendTo(binary.AppendUvarint(b, uint64(id)))
+	}
+	return b
+}
+
+// decode decodes b. An empty b means that nothing is held.
+func (all *holdings) decode(b []byte) error {
+	*all = holdings{partitions: make(map[base.PartitionID]holding)}
+	if len(b) == 0 {
+		return nil
+	}
+	d := varintDecoder{b: b}
+	all.applied = base.RaftIndex(d.uvarint(math.MaxUint64))
+	for len(d.b) > 0 && !d.bad {
+		id := base.PartitionID(d.uvarint(math.MaxUint64))
+		var h holding
+		h.decode(&d)
+		all.partitions[id] = h
+	}
+	if d.bad {
+		return errors.New("receiver's description of its partitions is malformed")
+	}
+	return nil
+}
+
+// expiryHold is how long after sending a segment a replica keeps the shard's expired tombstones and
+// markers. Removing one could invalidate the receiver's prefix, again and again.
+const expiryHold = 5 * time.Minute
+
+// expiry bounds the tombstones and transaction markers that compaction has removed from a replicated
+// partition. It is not stored: both offsets start at the partition's compactedTo.
+type expiry struct {
+	// to is above all of them. basis is above them and the records that made them removable.
+	to, basis atomic.Int64
+}
+
+// expire reports whether compaction may remove the expired tombstones or the marker of the batch that
+// ends at an offset, and records that it does.
+func (p *Partition) expire(end base.Offset) bool {
+	if p.sh == nil {
+		return true
+	}
+	basis := p.CompactedTo()
+	if end > basis || p.store.opts.Clock.Now().UnixNano() < p.sh.expiryHeldTo.Load() {
+		return false
+	}
+	p.expired.to.Store(max(p.expired.to.Load(), int64(end)))
+	p.expired.basis.Store(int64(basis))
+	return true
+}
+
+// expired returns the expiry of a partition of the View, or higher offsets.
+func (v *View) expired(p *Partition) (to, basis base.Offset) {
+	to, basis = p.CompactedTo(), p.CompactedTo()
+	v.s.mu.Lock()
+	open := v.s.partitions[p.id]
+	v.s.mu.Unlock()
+	if open == nil {
+		return to, basis
+	}
+	openTo, openBasis := base.Offset(open.expired.to.Load()), base.Offset(open.expired.basis.Load())
+	if v.sh.imports.Load() != v.imports {
+		return to, basis
+	}
+	return min(to, openTo), min(basis, openBasis)
+}
+
+// continues reports whether a prefix, followed by the View's later batches and rows, is a valid
+// replica of the partition.
+func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
+	if h.end() <= p.LogStart() || h.end() > p.HighWatermark() {
+		return false, nil
+	}
+	// Without a tombstone or marker that was removed here, the receiver would resurrect a key or an
+	// aborted record, unless its own batches are compacted just as far.
+	to, basis := v.expired(p)
+	if to > h.end() && (h.installed > 0 || basis > h.compactedTo) {
+		return false, nil
+	}
+	if p.rows.Load() != nil && to > max(h.rowsAsOf(), p.LogStart()) {
+		return false, nil
+	}
+	it, err := v.snapshot.NewIter(p.bounds(keys.KindIndex, 0, h.end()))
+	if err != nil {
+		return false, v.s.readError("the index", err)
+	}
+	defer func() { err = errors.Join(err, v.s.readError("the index", it.Close())) }()
+	if !it.Last() {
+		return false, nil // no batch of the prefix is left here, so none is worth keeping
+	}
+	var e indexEntry
+	if err := p.decodeIndex(it, &e); err != nil {
+		return false, fmt.Errorf("comparing with the receiver's last batch: %w", err)
+	}
+	at := keys.EntryOffset(it.Key())
+	e.implied(at)
+	if at != h.at {
+		// Compaction has removed the prefix's last batch here. If the partition had been dropped and
+		// created again instead, all its positions would be higher.
+		return e.lastOffset(at) < h.at && e.position < h.last.position, nil
+	}
+	return e.position == h.last.position && e.epoch == h.last.epoch && e.appendedAt == h.last.appendedAt &&
+		e.lastOffsetDelta == h.last.lastOffsetDelta && e.recordsTotal == h.last.recordsTotal, nil
+}

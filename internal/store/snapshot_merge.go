@@ -1,0 +1,194 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	iofs "io/fs"
+	"math"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
+)
+
+// A snapshot that continues prefixes is installed in three steps, all of which are repeated after a
+// crash:
+//
+//  1. importer.clear marks the import as incomplete, cuts the installed partitions back to their
+//     prefixes, and writes their new state records.
+//  2. The segments are ingested layer by layer, and then the snapshot's own sstables.
+//  3. One write removes the batches below the new log start offsets and completes the import.
+
+// mergedPartition is a partition of a staged snapshot that continues a prefix.
+type mergedPartition struct {
+	id base.PartitionID
+	// installed and installedPosition are as in holding.
+	installed         base.Offset
+	installedPosition base.RaftIndex
+	// state is the sender's, except that compactedTo covers only the staged batches. bytes and records
+	// count those batches.
+	state          partitionState
+	bytes, records uint64
+}
+
+func (m *mergedPartition) appendTo(b []byte) []byte {
+	b = appendUvarints(b, uint64(m.id), uint64(m.installed), uint64(m.installedPosition), m.bytes, m.records)
+	return appendString(b, m.state.encode())
+}
+
+func (m *mergedPartition) decode(d *varintDecoder) {
+	m.id, m.installed = base.PartitionID(d.uvarint(math.MaxUint64)), d.offset()
+	m.installedPosition = base.RaftIndex(d.uvarint(math.MaxUint64 - 1))
+	m.bytes, m.records = d.uvarint(math.MaxInt64), d.uvarint(math.MaxInt64)
+	if m.state.decode(d.string()) != nil {
+		d.bad = true
+	}
+}
+
+// mergedStates returns the state records of the merged partitions, which count all their installed and
+// staged batches. If an interrupted install has cut the installed partitions, it omits those: their
+// records are written already.
+func (i *importer) mergedStates(cut bool) (map[base.PartitionID]partitionState, error) {
+	states := make(map[base.PartitionID]partitionState)
+	for _, m := range i.staged.merged {
+		st, bytes, records := m.state, m.bytes, m.records
+		if m.installed > 0 {
+			if cut {
+				continue
+			}
+			p, _, err := i.s.lookup(m.id)
+			if err != nil {
+				return nil, err
+			}
+			if p == nil || p.sh != i.sh || p.HighWatermark() < m.installed {
+				return nil, fmt.Errorf("%w: partition %d lacks the batches below offset %d, which the snapshot omits", ErrCorrupt, m.id, m.installed)
+			}
+			// The replica may have applied more entries during the transfer.
+			later, err := i.count(m.id, m.installed, math.MaxInt64)
+			if err != nil {
+				return nil, err
+			}
+			bytes += uint64(p.SizeBytes()) - later.bytes
+			records += uint64(p.Records()) - later.records
+			st.bytesTotal, st.compactedTo = max(st.bytesTotal, p.app.bytesTotal), min(st.compactedTo, p.CompactedTo())
+		}
+		st.bytesTotal, st.compactedTo = max(st.bytesTotal, bytes), max(st.compactedTo, st.logStart)
+		st.bytesRemoved, st.recordsRemoved = st.bytesTotal-bytes, st.recordsTotal-records
+		states[m.id] = st
+	}
+	return states, nil
+}
+
+// batchCount counts a range of batches.
+type batchCount struct {
+	bytes, records uint64
+	end            base.Offset    // of the last batch
+	position       base.RaftIndex // of the last batch
+}
+
+// count counts a partition's batches that lie entirely in [lo, hi). Unlike readers, it works during
+// an import.
+func (i *importer) count(id base.PartitionID, lo, hi base.Offset) (n batchCount, err error) {
+	p := &Partition{id: id, store: i.s}
+	err = p.scanIndex(lo, hi, func(at base.Offset, e *indexEntry) bool {
+		if e.lastOffset(at) >= hi {
+			return false
+		}
+		e.implied(at)
+		n = batchCount{n.bytes + uint64(e.size), n.records + uint64(e.records), e.lastOffset(at) + 1, e.position}
+		return true
+	})
+	return n, err
+}
+
+// cut deletes the keys of an installed partition that follow its prefix, except the payloads of the
+// Raft log entries above upTo.
+func (i *importer) cut(b *pebble.Batch, m *mergedPartition, upTo base.RaftIndex) error {
+	err := errors.Join(
+		b.DeleteRange(keys.Entry(keys.KindIndex, m.id, m.installed), keys.PartitionEnd(keys.KindIndex, m.id), nil),
+		b.DeleteRange(keys.Position(m.id, m.installedPosition+1), keys.Position(m.id, upTo+1), nil),
+	)
+	if !i.staged.transacts {
+		return err
+	}
+	from, to := rowSpan{from: committedRows.to}.keys(m.id)
+	return errors.Join(err,
+		b.DeleteRange(keys.Entry(keys.KindAborted, m.id, m.installed), keys.PartitionEnd(keys.KindAborted, m.id), nil),
+		b.DeleteRange(from, to, nil),
+	)
+}
+
+// merge runs steps 2 and 3.
+func (i *importer) merge() error {
+	for _, paths := range append(i.staged.layerPaths(i.s, i.dir), tablePaths(i.s, i.dir, i.staged.tables)) {
+		if err := i.ingestLinks(paths); err != nil {
+			return err
+		}
+	}
+	removed := make([]batchCount, len(i.staged.merged))
+	err := i.s.writeDirectly(true, func(b *pebble.Batch) (err error) {
+		for n, m := range i.staged.merged {
+			if removed[n], err = i.trim(b, m.id); err != nil {
+				return err
+			}
+		}
+		rec := shardRecord{applied: i.applied}
+		return b.Set(keys.Shard(keys.KindShard, i.sh.id), rec.encode(), nil)
+	})
+	if err != nil {
+		return err
+	}
+	for n, m := range i.staged.merged {
+		r := removed[n]
+		i.s.garbage.add(m.id, int64(r.bytes), max(r.end, base.Offset(r.position)+1), m.state.stored())
+	}
+	return nil
+}
+
+// ingestLinks ingests sstables through new links. Pebble deletes the names that it is given, and a
+// repeated install needs the originals.
+func (i *importer) ingestLinks(paths []string) error {
+	if len(paths) == 0 {
+		return nil
+	}
+	links := make([]string, len(paths))
+	for n, path := range paths {
+		links[n] = path + ".link"
+		if err := i.s.fs.Remove(links[n]); err != nil && !errors.Is(err, iofs.ErrNotExist) {
+			return err
+		}
+		if err := vfs.LinkOrCopy(i.s.fs, path, links[n]); err != nil {
+			return err
+		}
+	}
+	return i.s.ingest(links)
+}
+
+// trim deletes the batches of a merged partition that are below its log start offset.
+func (i *importer) trim(b *pebble.Batch, id base.PartitionID) (batchCount, error) {
+	key := keys.Partition(keys.KindState, id)
+	v, _, err := i.s.get(key)
+	if err != nil {
+		return batchCount{}, err
+	}
+	var st partitionState
+	if err := st.decode(v); err != nil {
+		return batchCount{}, fmt.Errorf("%w: partition %d: %w", ErrCorrupt, id, err)
+	}
+	n, err := i.count(id, 0, st.logStart)
+	if err != nil || n.bytes == 0 {
+		return n, err
+	}
+	st.bytesRemoved += n.bytes
+	st.recordsRemoved += n.records
+	if i.staged.transacts {
+		err = b.DeleteRange(keys.Entry(keys.KindAborted, id, 0), keys.Entry(keys.KindAborted, id, n.end), nil)
+	}
+	return n, errors.Join(err,
+		b.DeleteRange(keys.Entry(keys.KindIndex, id, 0), keys.Entry(keys.KindIndex, id, n.end), nil),
+		b.DeleteRange(keys.Position(id, 0), keys.Position(id, n.position+1), nil),
+		b.Set(key, st.encode(), nil),
+	)
+}
