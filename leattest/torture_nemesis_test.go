@@ -39,6 +39,7 @@ var nemesisFaults = []nemesisFault{
 	{"failing-fsync", (*torture).failingFsync},
 	{"hanging-fsync", (*torture).hangingFsync},
 	{"wipe", (*torture).wipe},
+	{"interrupt-transfer", (*torture).interruptTransfers},
 	{"replace-node", (*torture).replaceNode},
 	{"replace-dead", (*torture).replaceDead},
 	{"add-partition", (*torture).addPartition},
