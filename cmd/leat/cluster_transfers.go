@@ -23,7 +23,10 @@ func writeTransfer(w io.Writer, t admin.Transfer) {
 		fmt.Fprintf(w, ", %d %%", min(100, 100*t.Bytes/t.Total))
 	}
 	if t.Seconds > 0 {
-		fmt.Fprintf(w, ", %s/s", bytesize.Format(int64(float64(t.Bytes)/t.Seconds)))
+		fmt.Fprintf(w, ", %s/s", bytesize.Format(int64(float64(t.Bytes-t.Resumed)/t.Seconds)))
+	}
+	if left := t.Remaining(); left > 0 {
+		fmt.Fprintf(w, ", %v left", left)
 	}
 	fmt.Fprintln(w)
 }

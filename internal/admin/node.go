@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"math"
 	"strconv"
 	"time"
 
@@ -90,6 +91,15 @@ type Transfer struct {
 	Total   int64   `json:"total"` // an estimate
 	Seconds float64 `json:"seconds"`
 	Refused string  `json:"refused,omitempty"` // why the transfer is currently rejected
+	// Resumed is the part of Bytes from before the transfer was last interrupted.
+	Resumed int64 `json:"resumed,omitempty"`
+	// RemainingSeconds is an estimate, or 0 if unknown.
+	RemainingSeconds float64 `json:"remaining_seconds,omitempty"`
+}
+
+// Remaining returns RemainingSeconds, rounded up.
+func (t Transfer) Remaining() time.Duration {
+	return time.Duration(math.Ceil(t.RemainingSeconds)) * time.Second
 }
 
 // TransfersTo returns the incoming transfers in the properties of a node.
@@ -100,9 +110,10 @@ func TransfersTo(node int32, values map[string]string) (out []Transfer, err erro
 	}
 	var list []struct {
 		Transfer
-		Node     int32
-		Incoming bool
-		Millis   int64 `json:"ms"`
+		Node            int32
+		Incoming        bool
+		Millis          int64 `json:"ms"`
+		RemainingMillis int64 `json:"remaining_ms"`
 	}
 	if err := json.Unmarshal([]byte(value), &list); err != nil {
 		return nil, fmt.Errorf("%s of broker %d: %w", properties.Transfers, node, err)
@@ -110,6 +121,7 @@ func TransfersTo(node int32, values map[string]string) (out []Transfer, err erro
 	for _, t := range list {
 		if t.Incoming {
 			t.From, t.To, t.Seconds = t.Node, node, (time.Duration(t.Millis) * time.Millisecond).Seconds()
+			t.RemainingSeconds = (time.Duration(t.RemainingMillis) * time.Millisecond).Seconds()
 			out = append(out, t.Transfer)
 		}
 	}

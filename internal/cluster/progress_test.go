@@ -47,6 +47,7 @@ func TestMoveShowsProgress(t *testing.T) {
 			Bytes    int64  `json:"bytes"`
 			Total    int64  `json:"total"`
 			Millis   int64  `json:"ms"`
+			Left     int64  `json:"remaining_ms"`
 		}
 		overWire := func() (list []transfer) {
 			req := kmsg.NewPtrDescribeConfigsRequest()
@@ -78,10 +79,10 @@ func TestMoveShowsProgress(t *testing.T) {
 					seen = append(seen, tr.Bytes)
 				}
 				for _, w := range overWire() {
-					wire = wire || w.Shard == tr.Shard && w.Node == tr.Node && w.Incoming && w.Bytes >= tr.Bytes && w.Total == tr.TotalBytes && w.Millis >= 0
+					wire = wire || w.Shard == tr.Shard && w.Node == tr.Node && w.Incoming && w.Bytes >= tr.Bytes && w.Total == tr.TotalBytes && w.Millis >= 0 && w.Left > 0
 				}
 				m := c.Node(four).Metrics().Cluster
-				remaining = remaining || m.SnapshotBytesRemaining > 0 && m.SnapshotBytesReceived > 0
+				remaining = remaining || m.SnapshotBytesRemaining > 0 && m.SnapshotBytesReceived > 0 && m.SnapshotTimeRemaining > 0 && tr.Remaining > 0
 			}
 			select {
 			case err := <-drained:

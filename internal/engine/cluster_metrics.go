@@ -1,5 +1,7 @@
 package engine
 
+import "time"
+
 // ClusterMetrics mirrors the root package's type of the same name, which documents the fields.
 type ClusterMetrics struct {
 	NodeID                                                        uint64
@@ -13,6 +15,7 @@ type ClusterMetrics struct {
 	Proposals, ProposalsBusy, ProposalsDropped, ProposalsTimedOut int64
 	SnapshotBytesSent, SnapshotBytesReceived                      int64
 	SnapshotBytesRemaining                                        int64
+	SnapshotTimeRemaining                                         time.Duration
 	DamagedReplicas, ReplacedNodes                                int
 	ReplicasReplaced                                              int64
 	DiskAlarm                                                     bool
