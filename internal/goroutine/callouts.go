@@ -20,7 +20,7 @@ type Callouts struct {
 	// inside maps each goroutine to the owners of the callbacks it is running, innermost last. An
 	// owner is a *Producer, a *ConsumerGroup, a *Topic for AlterTopic, a *Partition for a Start, or
 	// nil for a hook.
-	inside map[id][]any
+	inside map[ID][]any
 }
 
 // Enter records that this goroutine runs callbacks of owner until leave is called.
@@ -32,14 +32,14 @@ func (c *Callouts) Enter(owner any) (leave func()) {
 // EnterNested is like Enter, but also returns the owners of the callbacks that this goroutine is
 // already running, innermost last. The caller must not modify the slice.
 func (c *Callouts) EnterNested(owner any) (enclosing []any, leave func()) {
-	at := current()
+	at := Current()
 	if at == 0 {
 		return nil, func() {}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.inside == nil {
-		c.inside = make(map[id][]any)
+		c.inside = make(map[ID][]any)
 	}
 	enclosing = c.inside[at]
 	c.inside[at] = append(enclosing, owner)
@@ -70,7 +70,7 @@ func (c *Callouts) CheckWait(owner any) error {
 	if none {
 		return nil // fast path: skip the goroutine ID lookup
 	}
-	at := current()
+	at := Current()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range c.inside[at] {
@@ -81,13 +81,13 @@ func (c *Callouts) CheckWait(owner any) error {
 	return nil
 }
 
-// id is a goroutine ID. Zero means unknown.
-type id uint64
+// ID is a goroutine ID. Zero means unknown.
+type ID uint64
 
-// current returns the calling goroutine's ID. Go has no API for it, so it is parsed from the first
+// Current returns the calling goroutine's ID. Go has no API for it, so it is parsed from the first
 // line of the stack trace, "goroutine 18 [running]:", which takes about a microsecond. If a future
-// Go version changes that line, current returns 0 and deadlocks go undetected.
-func current() id {
+// Go version changes that line, Current returns 0 and deadlocks go undetected.
+func Current() ID {
 	var buf [40]byte
 	line, ok := bytes.CutPrefix(buf[:runtime.Stack(buf[:], false)], []byte("goroutine "))
 	if !ok {
@@ -98,5 +98,5 @@ func current() id {
 	if err != nil {
 		return 0
 	}
-	return id(n)
+	return ID(n)
 }

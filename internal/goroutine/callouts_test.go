@@ -8,10 +8,10 @@ import (
 
 func TestCurrent(t *testing.T) {
 	t.Parallel()
-	here := current()
+	here := Current()
 	require.NotZero(t, here)
-	require.Equal(t, here, current())
-	there := make(chan id)
-	go func() { there <- current() }()
-	require.NotContains(t, []id{0, here}, <-there)
+	require.Equal(t, here, Current())
+	there := make(chan ID)
+	go func() { there <- Current() }()
+	require.NotContains(t, []ID{0, here}, <-there)
 }
