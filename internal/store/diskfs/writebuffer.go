@@ -6,8 +6,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// tableWriteBytes is the size of the sstable write buffer.
-const tableWriteBytes = 512 << 10
+// tableWriteBytes is the size of the sstable write buffer. Many files are small, so it starts at
+// smallWriteBytes.
+const tableWriteBytes, smallWriteBytes = 512 << 10, 64 << 10
 
 // TableBufferFS buffers writes to sstables and blob files. Pebble writes at most one block at a
 // time, and here a block is one record batch. With 1,000 partitions and batches of 32 to 64 KiB,
@@ -34,7 +35,7 @@ func (b TableBufferFS) Unwrap() vfs.FS { return b.FS }
 // TableBuffer is an sstable that one goroutine writes sequentially.
 type TableBuffer struct {
 	vfs.File
-	buf []byte // bytes not yet written to File; capacity tableWriteBytes
+	buf []byte // bytes not yet written to File; at most tableWriteBytes
 }
 
 var _ vfs.File = (*TableBuffer)(nil)
@@ -49,8 +50,12 @@ func (t *TableBuffer) Write(p []byte) (int, error) {
 			return t.File.Write(p)
 		}
 	}
-	if t.buf == nil {
-		t.buf = make([]byte, 0, tableWriteBytes)
+	if need := len(t.buf) + len(p); need > cap(t.buf) {
+		size := tableWriteBytes
+		if need <= smallWriteBytes {
+			size = smallWriteBytes
+		}
+		t.buf = append(make([]byte, 0, size), t.buf...)
 	}
 	t.buf = append(t.buf, p...)
 	return len(p), nil
