@@ -126,29 +126,31 @@ func (g *compactionScheduler) Done() {
 	g.wake()
 }
 
-// pausingScheduler is a compactionScheduler that starts no compactions during a corruption pause or
-// before the store is open. A failing pebble.Open does not wait for compactions that it started,
-// and they crash the process. Compactions before groupTables would also mix partitions in one
-// sstable.
+// pausingScheduler is a compactionScheduler that starts no compactions between rounds, during a
+// corruption pause or before the store is open. A failing pebble.Open does not wait for compactions
+// that it started, and they crash the process. Compactions before groupTables would also mix
+// partitions in one sstable.
 type pausingScheduler struct {
 	*compactionScheduler
-	damages *corruptionTracker
+	store *Store
 }
 
 // Register starts scheduling for a database.
 func (s pausingScheduler) Register(n int, db pebble.DBForCompaction) {
-	s.compactionScheduler.Register(n, pausingDB{db, s.damages})
+	s.compactionScheduler.Register(n, pausingDB{db, s.store})
 }
 
 type pausingDB struct {
 	pebble.DBForCompaction
-	damages *corruptionTracker
+	store *Store
 }
 
 // GetWaitingCompaction reports whether a compaction can run.
 func (d pausingDB) GetWaitingCompaction() (bool, pebble.WaitingCompaction) {
-	if !d.damages.opened.Load() || d.damages.compactionsIn() > 0 {
+	s := d.store
+	if !s.damages.opened.Load() || s.damages.compactionsIn() > 0 {
 		return false, pebble.WaitingCompaction{}
 	}
-	return d.DBForCompaction.GetWaitingCompaction()
+	waiting, c := d.DBForCompaction.GetWaitingCompaction()
+	return s.rounds.admit(s.blobs.fragmented(), waiting, s.compactions.running.Load() > 0), c
 }

@@ -147,7 +147,8 @@
 // modify the files. Reclaim deletes files with no live data, and moves the live batches out of
 // files that are mostly garbage. A batch may therefore be in either place; dataIter reads both.
 //
-// Other values under 0x07 go to Pebble's blob files, which Pebble compactions do not rewrite.
+// Other values under 0x07 go to Pebble's blob files, which compactions rewrite only in a large store
+// with many partitions; see blobMerger.
 //
 // # The index
 //

@@ -42,6 +42,8 @@ type Metrics struct {
 	CompactedBytes uint64
 	// DiskBytes is the size of the directory's files.
 	DiskBytes uint64
+	// BlobReferences is the number of references from sstables to blob files.
+	BlobReferences int64
 	// MemTableBytes and CacheBytes are the memory used by memtables and the block cache.
 	MemTableBytes uint64
 	CacheBytes    int64
@@ -71,6 +73,7 @@ func (s *Store) Metrics() Metrics {
 	m.TailBytes = s.counters.tailBytes.Load()
 	m.TailHits = s.counters.tailHits.Load()
 	m.TailMisses = s.counters.tailMisses.Load()
+	m.BlobReferences = s.blobs.references.Load()
 	m.GarbageBytes = s.GarbageBytes()
 	m.ScrubbedBytes = s.counters.scrubbedBytes.Load()
 	s.damages.mu.Lock()

@@ -26,7 +26,7 @@ func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
 	defer compactions.Unregister()
 	o := s.pebbleOptions()
 	o.FS, o.Lock, o.ReadOnly = used, lock, true
-	o.Experimental.CompactionScheduler = pausingScheduler{compactions, &s.damages}
+	o.Experimental.CompactionScheduler = pausingScheduler{compactions, s}
 	o.EventListener = &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}} // Open returns it
 	db, err := pebble.Open(s.opts.Dir, o)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -37,16 +38,25 @@ func Open(opts Options) (_ *Store, err error) {
 	space := newVolume(&opts)
 	opts.FS = diskfs.RetryFS{FS: opts.FS, Files: files}
 	s := &Store{
-		opts:       opts,
-		volume:     space,
-		files:      files,
-		garbage:    garbage{emptied: space.notify, passing: make(chan struct{}, 1), files: make(map[uint64]fileGarbage)},
-		partitions: make(map[base.PartitionID]*Partition),
-		tail:       tailCache{limitBytes: opts.TailCacheBytes},
-		damages:    corruptionTracker{closing: make(chan struct{})},
+		opts:        opts,
+		volume:      space,
+		files:       files,
+		garbage:     garbage{emptied: space.notify, passing: make(chan struct{}, 1), files: make(map[uint64]fileGarbage)},
+		partitions:  make(map[base.PartitionID]*Partition),
+		tail:        tailCache{limitBytes: opts.TailCacheBytes},
+		damages:     corruptionTracker{closing: make(chan struct{})},
+		compactions: newCompactionScheduler(),
+		blobs: blobMerger{
+			shrink:     opts.Shrink,
+			limit:      opts.fragmentedReferences,
+			tableBytes: space.scaled(opts.Shrink.tables(tableBytes), 2),
+			volume:     space,
+			merging:    make(map[goroutine.ID]struct{}),
+		},
 	}
 	s.fs = diskfs.NewFailStopFS(reserveFS{opts.FS, space}, opts.Dir, func(err error) { _ = s.fail(err) })
 	s.wal = &walFS{FS: s.fs, v: space, emptied: make(map[string]struct{})}
+	s.rounds.flushesMax, s.rounds.wake = opts.Shrink.share(roundFlushes), s.compactions.wake
 	s.committer.idle.L = &s.committer.mu
 	s.rows.init()
 	db, err := s.openDB()
@@ -57,7 +67,7 @@ func Open(opts Options) (_ *Store, err error) {
 	s.committer.batches = &batchPool{db: db, spareMax: maxCommitsInFlight, bytesMax: 4 * maxCommitBytes}
 	s.direct = &batchPool{db: db, spareMax: maxSpareDirect, bytesMax: maxSpareDirectBytes}
 	// Steps that delete data must follow the format check.
-	for _, step := range []func() error{s.diskErr, s.repairSettings, s.checkFormat, s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables} {
+	for _, step := range []func() error{s.diskErr, s.repairSettings, s.checkFormat, s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables, s.measureBlobs} {
 		if err := step(); err != nil {
 			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close())
 		}
@@ -117,7 +127,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	if err := s.prepareSpace(lock); err != nil {
 		return nil, s.openError(err)
 	}
-	fileBytes := int64(valueFileBytes)
+	fileBytes := s.opts.Shrink.values(valueFileBytes)
 	if s.opts.ApartBytes > 0 {
 		fileBytes = smallValueFileBytes
 	}
@@ -128,8 +138,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	o.Lock, o.Cache = lock, pebble.NewCache(s.opts.CacheBytes)
 	defer o.Cache.Unref() // the database holds its own reference
 	s.rows.cache.Init(s.opts.CacheBytes/2, func(bytes int) { o.Cache.Reserve(bytes) })
-	s.compactions = newCompactionScheduler()
-	o.Experimental.CompactionScheduler = pausingScheduler{s.compactions, &s.damages}
+	o.Experimental.CompactionScheduler = pausingScheduler{s.compactions, s}
 	defer func() {
 		if db == nil {
 			s.fs.Release()

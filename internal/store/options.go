@@ -43,6 +43,8 @@ type Options struct {
 	// and its files are small. With the default of 0, minValueLogBytes and minValueLogCommit
 	// decide.
 	ApartBytes int
+	// Shrink lets tests model a large store.
+	Shrink Shrink
 	// GuardSpace makes the store reserve disk space and reject writes before its volume is full; see
 	// volume. On a small volume it lowers MemTableBytes.
 	GuardSpace bool
@@ -56,6 +58,8 @@ type Options struct {
 	// blobMinAge is the minimum age for rewriting a blob file. The default is one second, so that
 	// deleting a topic frees the files that it shares with other topics.
 	blobMinAge time.Duration
+	// fragmentedReferences replaces the constant of that name.
+	fragmentedReferences int64
 }
 
 func (o Options) withDefaults() Options {
@@ -72,7 +76,7 @@ func (o Options) withDefaults() Options {
 		o.CacheBytes = 32 << 20
 	}
 	if o.MemTableBytes == 0 {
-		o.MemTableBytes = 16 << 20
+		o.MemTableBytes = o.Shrink.tables(16 << 20)
 	}
 	if o.TailCacheBytes == 0 {
 		o.TailCacheBytes = 32 << 20
@@ -82,6 +86,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.blobMinAge == 0 {
 		o.blobMinAge = time.Second
+	}
+	if o.fragmentedReferences == 0 {
+		o.fragmentedReferences = o.Shrink.share(fragmentedReferences)
 	}
 	return o
 }

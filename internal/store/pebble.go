@@ -12,10 +12,18 @@ import (
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
-// maxBlobReferences is the number of blob files that the sstables of a key range may reference
-// before a compaction rewrites their values. Each memtable produces one, so values are not
-// rewritten below 16,000 memtables.
-const maxBlobReferences = 16_000
+const (
+	// tableBytes is the target size of an sstable, including the values that it references.
+	tableBytes = 64 << 20
+	// largeTableLevel is the first level, counting only those in use, whose sstables are twice as large.
+	// It exists from about 70 GiB, where each file's heap and time in Open begin to matter.
+	largeTableLevel = 5
+	// bottomLevel is the last level of the LSM tree.
+	bottomLevel = 6
+	// manifestBytes is the size above which Pebble starts a new manifest, once the changes outweigh the
+	// list of files. Open replays all changes.
+	manifestBytes = 4 << 20
+)
 
 // blobGarbageRatio is the fraction of all values that must be garbage before partially used files
 // are rewritten.
@@ -23,13 +31,16 @@ const blobGarbageRatio = 0.5
 
 // pebbleOptions returns Pebble's options, whose values were chosen by measurement.
 func (s *Store) pebbleOptions() *pebble.Options {
+	k := s.opts.Shrink
 	o := &pebble.Options{
 		FS:                          diskfs.TableBufferFS{FS: logStepFS{markerFS{s.wal}, s.volume}},
 		FormatMajorVersion:          pebble.FormatNewest,
 		MemTableSize:                uint64(s.opts.MemTableBytes),
 		MemTableStopWritesThreshold: 4,
-		MaxOpenFiles:                openfiles.Tables(),
-		FlushSplitBytes:             128 << 20,
+		MaxOpenFiles:                int(k.share(int64(openfiles.Tables()))),
+		MaxManifestFileSize:         k.share(manifestBytes),
+		LBaseMaxBytes:               k.share(k.tables(tableBytes)),
+		FlushSplitBytes:             k.tables(2 * tableBytes),
 		// Free the space of range deletions from retention without waiting for a regular flush.
 		FlushDelayDeleteRange:      5 * time.Second,
 		CompactionConcurrencyRange: func() (int, int) { return 1, 2 },
@@ -38,14 +49,17 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		Logger:                     pebbleLogger{s},
 	}
 	for i := range o.TargetFileSizes {
-		o.TargetFileSizes[i] = s.volume.scaled(64<<20, 2)
+		o.TargetFileSizes[i] = s.blobs.tableBytes
+		if i >= largeTableLevel {
+			o.TargetFileSizes[i] *= 2
+		}
 	}
 	o.EnsureDefaults()
 	o.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{
 			Enabled:               true,
 			MinimumSize:           256,
-			MaxBlobReferenceDepth: maxBlobReferences,
+			MaxBlobReferenceDepth: s.blobs.depth(),
 			TargetGarbageRatio:    s.blobRewriteRatio(),
 			RewriteMinimumAge:     s.opts.blobMinAge,
 		}
@@ -54,7 +68,6 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	// Batches are either already compressed or intentionally uncompressed.
 	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	o.EventListener = s.events()
-	s.wal.listen(o.EventListener)
 	return o
 }
 
@@ -63,6 +76,19 @@ func (s *Store) events() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: s.backgroundError,
 		DataCorruption:  s.fileDamaged, // the affected read also returns the error
+		WALCreated:      func(pebble.WALCreateInfo) { s.wal.created() },
+		FlushBegin: func(pebble.FlushInfo) {
+			s.wal.flushBegan()
+			s.group.stale.Store(true)
+		},
+		FlushEnd: func(f pebble.FlushInfo) {
+			s.wal.flushEnded()
+			s.blobs.flushed(f)
+			s.rounds.flushed()
+		},
+		TableIngested:   func(pebble.TableIngestInfo) { s.rounds.flushed() },
+		CompactionBegin: s.blobs.compactionBegan,
+		CompactionEnd:   s.blobs.compactionEnded,
 	}
 }
 

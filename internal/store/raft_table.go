@@ -43,7 +43,7 @@ func (t *tableSequence) set(key, value []byte) error {
 	if err := t.w.Set(key, value); err != nil {
 		return err
 	}
-	if t.bytes += len(key) + len(value); t.bytes < stagedTableBytes {
+	if t.bytes += len(key) + len(value); int64(t.bytes) < t.s.opts.Shrink.tables(stagedTableBytes) {
 		return nil
 	}
 	return t.finish()

@@ -194,7 +194,7 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
 	for _, kind := range []byte{keys.KindData, keys.KindIndex} {
 		from, to := keys.Entry(kind, r.ids[0], 0), keys.Entry(kind, r.ids[len(r.ids)-1], r.upTo)
-		if err := s.db.Compact(ctx, from, to, false); err != nil {
+		if err := s.compact(ctx, from, to); err != nil {
 			if errors.Is(err, pebble.ErrClosed) {
 				return ErrClosed
 			}

@@ -46,7 +46,7 @@ func (s *Store) blobRewriteRatio() float64 {
 	if s.volume.state.Load().spare < s.opts.MemTableBytes {
 		return 1 // never
 	}
-	return s.garbageRatio()
+	return min(s.garbageRatio(), s.blobs.garbageRatio())
 }
 
 // ReclaimPromptly is Reclaim for a caller that is waiting for the space. It also shrinks the
@@ -98,7 +98,7 @@ func (s *Store) compactDeletions(ctx context.Context) error {
 				continue
 			}
 			end := append(t.Largest.Clone().UserKey, 0)
-			if err := s.db.Compact(ctx, t.Smallest.UserKey, end, false); err != nil && !pebble.IsCorruptionError(err) {
+			if err := s.compact(ctx, t.Smallest.UserKey, end); err != nil && !pebble.IsCorruptionError(err) {
 				return err
 			}
 		}

@@ -35,6 +35,8 @@ type Store struct {
 	rowViews   rowViews
 	// compactions schedules Pebble's compactions.
 	compactions *compactionScheduler
+	rounds      compactionRounds
+	blobs       blobMerger
 	group       tableGroup
 
 	direct *batchPool // for writeDirectly and Apply
@@ -77,7 +79,9 @@ func (s *Store) Close() (err error) {
 		// next Open has nothing to replay.
 		err = errors.Join(err, s.db.Flush())
 	}
-	if err = errors.Join(err, s.db.Close()); s.diskErr() != nil {
+	err = errors.Join(err, s.db.Close())
+	s.rounds.start() // stops its timer
+	if s.diskErr() != nil {
 		err = errors.Join(s.diskErr(), err)
 	}
 	if err != nil {

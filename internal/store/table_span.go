@@ -18,20 +18,18 @@ const (
 	groupedBytes = 1 << 30
 )
 
-// tableGroup holds the number of consecutive partition IDs that share sstables; 0 means all.
+// tableGroup holds the number of consecutive partition IDs that share sstables.
 type tableGroup struct {
-	size atomic.Uint64
+	size  atomic.Uint64 // 0 until a partition is in use
+	large atomic.Bool   // the database exceeds groupedBytes, so all partitions share sstables
+	stale atomic.Bool   // a flush has begun since large was set
 
 	// Guarded by Store.mu:
-	all       bool             // size stays 0
 	low, high base.PartitionID // the IDs in use are in [low, high]
 }
 
 // add records that a partition is in use.
 func (g *tableGroup) add(id base.PartitionID) {
-	if g.all {
-		return
-	}
 	if g.high == 0 {
 		g.low = id
 	}
@@ -41,12 +39,7 @@ func (g *tableGroup) add(id base.PartitionID) {
 
 // groupTables sets how many partitions share sstables.
 func (s *Store) groupTables() error {
-	if s.dbBytes(s.db.Metrics()) > groupedBytes {
-		s.mu.Lock()
-		s.group.all = true
-		s.mu.Unlock()
-		return nil
-	}
+	s.measureTables()
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindIndex}, UpperBound: []byte{keys.KindIndex + 1}})
 	if err != nil {
 		return err
@@ -62,14 +55,24 @@ func (s *Store) groupTables() error {
 	return nil
 }
 
+// measureTables records whether the database is too large for groups.
+func (s *Store) measureTables() {
+	m, k := s.db.Metrics(), s.opts.Shrink
+	s.group.large.Store(m.Total().TablesSize+int64(m.BlobFiles.LiveSize) > k.share(k.tables(groupedBytes)))
+}
+
 // tableSpan tells Pebble where an sstable must end. Each sstable holds one key kind and, in a small
 // store, only a few partitions, usually one. A corrupt sstable therefore affects only some
 // partitions and never topic metadata, does not block the compaction of other partitions, and can
 // be removed unread along with its partitions.
 func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err error) {
+	// Pebble holds no lock here, unlike in its events.
+	if s.opened.Load() && s.group.stale.Swap(false) {
+		s.measureTables()
+	}
 	switch kind := from[0]; kind {
 	case keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows:
-		if size := s.group.size.Load(); size > 0 && len(from) >= keys.PartitionLen {
+		if size := s.group.size.Load(); size > 0 && !s.group.large.Load() && len(from) >= keys.PartitionLen {
 			group := binary.BigEndian.Uint64(from[1:]) / size
 			return policy, keys.Partition(kind, base.PartitionID((group+1)*size)), nil
 		}

@@ -26,7 +26,7 @@ const (
 // useValueLog reports whether a commit's large batches, largeBytes in total, go to the value log.
 // If so, the caller must hold vlog.Log.Commits until the commit is applied to Pebble.
 func (s *Store) useValueLog(largeBytes int) (bool, error) {
-	if largeBytes == 0 || s.opts.ApartBytes == 0 && largeBytes < minValueLogCommit {
+	if largeBytes == 0 || s.opts.ApartBytes == 0 && int64(largeBytes) < s.opts.Shrink.values(minValueLogCommit) {
 		return false, nil
 	}
 	return true, s.raiseFormat(formatValues)
@@ -34,7 +34,7 @@ func (s *Store) useValueLog(largeBytes int) (bool, error) {
 
 // largeBytes returns the size of a batch that is eligible for the value log, or 0.
 func (s *Store) largeBytes(b []byte) int {
-	if least := cmp.Or(s.opts.ApartBytes, minValueLogBytes); len(b) < least {
+	if least := cmp.Or(s.opts.ApartBytes, int(s.opts.Shrink.values(minValueLogBytes))); len(b) < least {
 		return 0
 	}
 	return len(b)

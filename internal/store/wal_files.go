@@ -84,12 +84,10 @@ func (w *walFS) empty(name string) error {
 	return nil
 }
 
-// listen tracks how much of the write-ahead log is not flushed yet.
-func (w *walFS) listen(l *pebble.EventListener) {
-	l.WALCreated = func(pebble.WALCreateInfo) { w.rotated.Store(w.v.logged.Load()) }
-	l.FlushBegin = func(pebble.FlushInfo) { w.flushing.Store(w.rotated.Load()) }
-	l.FlushEnd = func(pebble.FlushInfo) { w.v.flushed.Store(w.flushing.Load()) }
-}
+// created, flushBegan and flushEnded track how much of the write-ahead log is not flushed yet.
+func (w *walFS) created()    { w.rotated.Store(w.v.logged.Load()) }
+func (w *walFS) flushBegan() { w.flushing.Store(w.rotated.Load()) }
+func (w *walFS) flushEnded() { w.v.flushed.Store(w.flushing.Load()) }
 
 // shrinkWAL frees the space of the write-ahead log. It takes two passes, because the flush of the
 // first reuses a file that is not empty yet.

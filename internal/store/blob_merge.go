@@ -1,0 +1,167 @@
+package store
+
+import (
+	"errors"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/goroutine"
+)
+
+const (
+	// fragmentedReferences is the number of references above which blob files are merged. They take
+	// about 14 MiB of heap.
+	fragmentedReferences = 1 << 18
+	// bottomReferences is the mean number of references per input sstable above which a compaction
+	// into the bottom level merges. Each level above is smaller, and allows levelReferenceFactor times
+	// as many.
+	bottomReferences, levelReferenceFactor = 48, 8
+	// mergedGarbageRatio replaces blobGarbageRatio in a store that merges. A merge leaves unused values
+	// in its input files, which the sstables of other partitions keep alive.
+	mergedGarbageRatio = 0.15
+	// mergePause is how long no compaction merges after a merge has failed. Unlike other compactions a
+	// merge reads values, so a corrupt blob file would otherwise stop the compaction of its keys.
+	mergePause = time.Hour
+)
+
+// blobMerger bounds the number of references from sstables to blob files, all of which Pebble keeps in
+// memory and loads in Open.
+//
+// A flush writes the small batches of all partitions to one blob file. Compactions sort the keys by
+// partition and leave the values in place, so in the end each partition has a reference to each
+// memtable. A compaction can instead merge: it copies its values, in key order, to one new blob file per
+// sstable. Pebble's own rule, a limit on the depth of references, makes it copy the large and already
+// merged output level again and again. blobMerger decides for each compaction, and only while the store
+// is fragmented:
+//
+//   - A compaction out of L0 merges. It has many memtables (see compactionRounds) and little else to
+//     copy.
+//   - Any other compaction merges if that removes many references per sstable.
+//
+// Pebble has no option for this. It reports CompactionBegin and then asks for its value separation policy
+// on the compaction's goroutine, which therefore identifies the compaction.
+type blobMerger struct {
+	shrink     Shrink
+	limit      int64 // references above which the store is fragmented
+	tableBytes int64 // target size of an sstable with its values
+	volume     *volume
+
+	references atomic.Int64 // too high until the next Open after an excise, which Pebble does not report
+
+	mu          sync.Mutex // taken under Pebble's locks, so its holder must not call Pebble
+	merging     map[goroutine.ID]struct{}
+	pausedUntil time.Time
+	// openGarbage is the share of unused values at Open. It is tolerated, so that an upgrade does not
+	// start to rewrite the directory.
+	openGarbage float64
+}
+
+// measureBlobs initializes the merger from the opened database.
+func (s *Store) measureBlobs() error {
+	levels, err := s.db.SSTables()
+	if err != nil {
+		return s.readError("the list of sstables", err)
+	}
+	var n int64
+	for _, tables := range levels {
+		for i := range tables {
+			n += int64(len(tables[i].GetBlobReferenceFiles()))
+		}
+	}
+	s.blobs.references.Store(n)
+	if b := s.db.Metrics().BlobFiles; b.ValueSize > 0 {
+		s.blobs.mu.Lock()
+		defer s.blobs.mu.Unlock()
+		s.blobs.openGarbage = 1 - float64(b.ReferencedValueSize)/float64(b.ValueSize)
+	}
+	return nil
+}
+
+func (m *blobMerger) fragmented() bool { return m.references.Load() > m.limit }
+
+// depth returns Pebble's MaxBlobReferenceDepth for the compaction on the calling goroutine.
+func (m *blobMerger) depth() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.merging) > 0 {
+		if _, ok := m.merging[goroutine.Current()]; ok {
+			return 1
+		}
+	}
+	return math.MaxInt32
+}
+
+// garbageRatio returns the share of unused values above which blob files are rewritten because of merges.
+func (m *blobMerger) garbageRatio() float64 {
+	if m.references.Load() <= m.limit/2 { // merges hold the count near the limit, on either side
+		return 1
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return max(mergedGarbageRatio, m.openGarbage)
+}
+
+func (m *blobMerger) compactionBegan(c pebble.CompactionInfo) {
+	if !m.fragmented() || !m.shouldMerge(c) {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Now().After(m.pausedUntil) {
+		m.merging[goroutine.Current()] = struct{}{}
+	}
+}
+
+func (m *blobMerger) compactionEnded(c pebble.CompactionInfo) {
+	if c.Err == nil {
+		_, removed := countReferences(c.Input...)
+		_, added := countReferences(c.Output)
+		m.references.Add(added - removed)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.merging) == 0 {
+		return
+	}
+	id := goroutine.Current()
+	if _, ok := m.merging[id]; ok && c.Err != nil && !errors.Is(c.Err, pebble.ErrCancelledCompaction) {
+		m.pausedUntil = time.Now().Add(mergePause)
+	}
+	delete(m.merging, id)
+}
+
+func (m *blobMerger) flushed(f pebble.FlushInfo) {
+	_, added := countReferences(pebble.LevelInfo{Tables: f.Output})
+	m.references.Add(added)
+}
+
+func (m *blobMerger) shouldMerge(c pebble.CompactionInfo) bool {
+	tables, references := countReferences(c.Input...)
+	// An sstable may have twice the target size of the largest level, and is deleted only afterwards.
+	if references == 0 || c.Output.Level == 0 || m.volume.state.Load().free-m.volume.headroom < 4*tables*m.tableBytes {
+		return false
+	}
+	if c.Input[0].Level == 0 {
+		_, memtables := countReferences(c.Input[0])
+		return memtables >= max(2, m.shrink.share(roundFlushes)/8)
+	}
+	perTable := int64(bottomReferences)
+	for range bottomLevel - c.Output.Level {
+		perTable *= levelReferenceFactor
+	}
+	return references > tables*perTable
+}
+
+func countReferences(levels ...pebble.LevelInfo) (tables, references int64) {
+	for _, l := range levels {
+		for i := range l.Tables {
+			tables++
+			references += int64(len(l.Tables[i].GetBlobReferenceFiles()))
+		}
+	}
+	return tables, references
+}

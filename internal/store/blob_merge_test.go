@@ -1,0 +1,187 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+// spread is a store whose memtables each hold about one small batch of every partition.
+type spread struct {
+	*Store
+	t      *testing.T
+	rounds int // batches per partition
+}
+
+const spreadPartitions = 32
+
+func (s *spread) open(fs FS, fragmented int64) {
+	if s.Store != nil {
+		require.NoError(s.t, s.Close())
+	}
+	opened, err := Open(Options{Dir: "log", FS: fs, TailCacheBytes: 1, Shrink: Shrink{Tables: 768, Share: 4}, fragmentedReferences: fragmented, blobMinAge: 1})
+	require.NoError(s.t, err)
+	s.t.Cleanup(func() { require.NoError(s.t, opened.Close()) })
+	s.Store = opened
+}
+
+func (s *spread) partition(i int) *Partition {
+	p, err := s.Partition(base.PartitionID(i + 1))
+	require.NoError(s.t, err)
+	return p
+}
+
+func spreadValue(partition, offset int) string { return fmt.Sprintf("%02d %0400d", partition, offset) }
+
+// grow appends batches until each partition has n.
+func (s *spread) grow(n int) {
+	for ; s.rounds < n; s.rounds++ {
+		var commit []*Append
+		for i := range spreadPartitions {
+			a := sealed(s.t, -1, -1, -1, 1, spreadValue(i, s.rounds))
+			a.Partition = s.partition(i)
+			commit = append(commit, a)
+		}
+		require.NoError(s.t, s.Append(commit, AppendHooks{}))
+		require.NoError(s.t, s.Settle())
+	}
+}
+
+// references returns the store's count, after comparing it with the sstables.
+func (s *spread) references() int64 {
+	require.NoError(s.t, s.Settle())
+	levels, err := s.db.SSTables()
+	require.NoError(s.t, err)
+	var n int64
+	for _, tables := range levels {
+		for _, table := range tables {
+			n += int64(len(table.GetBlobReferenceFiles()))
+		}
+	}
+	require.Equal(s.t, n, s.Metrics().BlobReferences)
+	return n
+}
+
+func TestBlobReferencesStayBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const limit = 300
+		fs, s := NewMemFS(), &spread{t: t}
+
+		// An earlier version, which never merges, leaves a fragmented directory. Opening it rewrites nothing.
+		s.open(fs, math.MaxInt64)
+		s.grow(60)
+		s.open(fs, math.MaxInt64)
+		before := s.references()
+		require.Greater(t, before, int64(limit))
+		s.open(fs, limit)
+		time.Sleep(2 * roundInterval)
+		require.Equal(t, before, s.references())
+		require.Zero(t, s.Metrics().CompactedBytes)
+
+		// Without merges the count would be at least 10 times n.
+		n := testenv.Size(200, 2000)
+		s.grow(n)
+		require.Less(t, s.references(), int64(limit+5*n))
+		m := s.db.Metrics()
+		var copied uint64
+		for _, l := range m.Levels[1:] {
+			copied += l.BlobBytesCompacted
+		}
+		require.Less(t, copied, 3*m.BlobFiles.ReferencedValueSize)
+
+		// Reclaim does not wait for a round.
+		s.grow(n + 2)
+		_, err := s.partition(0).Trim(base.Offset(n))
+		require.NoError(t, err)
+		began := time.Now()
+		require.NoError(t, s.Reclaim(t.Context()))
+		require.Less(t, time.Since(began), roundInterval)
+		s.references()
+		for i := 1; i < spreadPartitions; i++ {
+			got := values(t, s.partition(i), 0)
+			require.Len(t, got, n+2)
+			for offset, v := range got {
+				require.Equal(t, spreadValue(i, offset), v)
+			}
+		}
+	})
+}
+
+func TestCompactionContinuesAfterMergeOfCorruptBlobFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs, s := NewMemFS(), &spread{t: t}
+		s.open(fs, 1)
+		s.grow(8)
+		level0 := func() int64 { return s.db.Metrics().Levels[0].TablesCount }
+		require.Positive(t, level0(), "the memtables wait for a round")
+		names, err := fs.List("log")
+		require.NoError(t, err)
+		for _, name := range names {
+			if strings.HasSuffix(name, ".blob") {
+				f, err := fs.OpenReadWrite("log/"+name, "")
+				require.NoError(t, err)
+				_, err = f.WriteAt([]byte("corrupt"), 100)
+				require.NoError(t, errors.Join(err, f.Close()))
+			}
+		}
+		time.Sleep(mergePause / 2)
+		require.NoError(t, s.Settle())
+		require.Positive(t, s.db.Metrics().Compact.FailedCount, "a merge has read the files")
+		require.Zero(t, level0())
+		s.grow(9)
+	})
+}
+
+func TestBlobMergerLeavesSpaceFree(t *testing.T) {
+	s := &spread{t: t}
+	s.open(NewMemFS(), math.MaxInt64)
+	s.grow(10)
+	levels, err := s.db.SSTables()
+	require.NoError(t, err)
+	c := pebble.CompactionInfo{Input: []pebble.LevelInfo{{Level: 0}}, Output: pebble.LevelInfo{Level: bottomLevel}}
+	for _, tables := range levels {
+		for _, table := range tables {
+			c.Input[0].Tables = append(c.Input[0].Tables, table.TableInfo)
+		}
+	}
+	require.True(t, s.blobs.shouldMerge(c))
+	full := *s.volume.state.Load()
+	full.free = s.blobs.tableBytes
+	s.volume.state.Store(&full)
+	require.False(t, s.blobs.shouldMerge(c))
+}
+
+func TestTableGroupsFollowSizeWithoutReopening(t *testing.T) {
+	s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: 1 << 20, Shrink: Shrink{Tables: 16 << 10}}) // groups up to 64 KiB
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close()) }()
+	w := &spread{Store: s, t: t}
+	grouped := func() bool {
+		require.NoError(t, s.Settle())
+		w.grow(w.rounds + 1)
+		require.NoError(t, s.Flush())
+		_, end, err := s.tableSpan([]byte("\x07\x00\x00\x00\x00\x00\x00\x00\x01"))
+		require.NoError(t, err)
+		return len(end) > 1
+	}
+	require.True(t, grouped())
+	w.grow(8)
+	require.NoError(t, s.Flush())
+	require.False(t, grouped())
+	for i := range spreadPartitions {
+		_, err := w.partition(i).Trim(base.Offset(w.rounds))
+		require.NoError(t, err)
+	}
+	require.NoError(t, s.Reclaim(t.Context()))
+	require.True(t, grouped())
+}
