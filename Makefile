@@ -9,7 +9,7 @@ each = @for d in $1; do echo "cd $$d && $2"; (cd $$d && $2) || exit 1; done
 
 .PHONY: test check gofmt tidy vet lint race adapters quickstart two-clients soak examples modules fuzz \
 	test-clients test-upgrade check-dashboard check-console torture years torture-netns torture-power \
-	torture-stopped stored bench results api
+	torture-stopped scale stored bench results api
 
 # The gate: deterministic checks that every change must pass.
 
@@ -105,6 +105,11 @@ torture-power:
 STOPPED ?= 30s
 torture-stopped:
 	$(SOAK_TEST) ./leattest -run 'TestStoppedProcesses$$' -leat.stopped=$(STOPPED)
+
+# make scale SCALE='-size 1TiB'; make scale SCALE='-real -size 30GiB -dir /data'; see docs/capacity.md.
+SCALE ?=
+scale:
+	go run ./internal/test/scale $(SCALE)
 
 # Other targets.
 

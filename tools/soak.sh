@@ -8,7 +8,7 @@
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
-all_parts=(tests modules race torture processes power clients console dashboard upgrade fuzz)
+all_parts=(tests modules race torture processes power clients console dashboard upgrade scale fuzz)
 logs="soak-logs"
 seed=${SEED:-0}
 ((seed != 0)) || seed=$((RANDOM << 15 | RANDOM | 1))
@@ -61,6 +61,7 @@ part_upgrade() {
 	done
 }
 
+part_scale() { step scale "make scale SCALE='-size 1TiB'"; }
 part_fuzz() { step fuzz "make fuzz FUZZTIME=5s FUZZJOBS=2"; }
 
 summary=() replays=() skipped=0

@@ -22,7 +22,7 @@ var layers = [][]string{
 	{""},
 	{"leattest", "leatprom", "console"},
 	{"cmd/leat/internal/..."},
-	{"cmd/...", "examples/..."},
+	{"cmd/...", "examples/...", "internal/test/scale"},
 	// Packages that contain only tests.
 	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/e2e", "docs/dashboard"},
 }
@@ -38,7 +38,7 @@ var owners = []struct {
 }{
 	{
 		dependency: "github.com/cockroachdb/pebble",
-		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/vlog", "internal/faultdisk"},
+		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/vlog", "internal/faultdisk", "internal/test/scale"},
 		inTests:    []string{"", "internal/backup", "internal/test/e2e"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{
