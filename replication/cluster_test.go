@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,6 +34,8 @@ type member struct {
 	id   base.NodeID
 	disk *faultdisk.Disk
 	fs   *FS
+	// received counts the bytes that peers have sent to the node.
+	received atomic.Int64
 
 	store     *store.Store
 	transport *Transport
@@ -75,7 +78,7 @@ func (m *member) tryOpen() error {
 		t.Fatal(err)
 	}
 	m.transport, err = NewTransport(TransportConfig{NodeID: m.id, ClusterID: "c", RaftAddr: m.addr(),
-		Network: m.c.net.Node(fmt.Sprintf("node%d", m.id)), Insecure: true})
+		Network: countingNetwork{m.c.net.Node(fmt.Sprintf("node%d", m.id)), &m.received}, Insecure: true})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/lni/dragonboat/v4"
@@ -37,14 +38,20 @@ func (n *Node) StartData(c ShardConfig) (*DataShard, error) {
 			return nil, fmt.Errorf("replication: start shard %d, replica %d: %w", c.Shard, c.Replica, ErrOtherReplica)
 		}
 	}
+	_, snapshot, _, err := n.cfg.Store.LogSnapshot(c.Shard, c.Replica)
+	if err != nil {
+		return nil, fmt.Errorf("replication: start shard %d: %w", c.Shard, err)
+	}
 	machine := &dataMachine{store: n.cfg.Store, shard: c.Shard, opened: applied, fault: n.fault, outgoing: n.outgoing, partitions: n.cfg.OnPartitions, rowsAtOnce: applyRowBytes, log: n.newLogCompactor(c.Shard, applied)}
 	s, err := n.start(c, partitionShard, func(members map[uint64]dragonboat.Target, rc config.Config) error {
-		rc.SnapshotEntries = 0 // see logCompactor
+		rc.SnapshotEntries, rc.CompactionOverhead = 0, math.MaxUint64 // see logCompactor
 		return n.host.StartOnDiskReplica(members, c.Join, func(uint64, uint64) statemachine.IOnDiskStateMachine { return machine }, rc)
 	})
 	if err != nil {
 		return nil, err
 	}
+	n.followers.add(c.Shard, c.Replica, snapshot)
+	s.markObsolete(below(snapshot, n.cfg.LogTailEntries))
 	return &DataShard{s}, nil
 }
 

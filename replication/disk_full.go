@@ -53,7 +53,7 @@ func (s *stalls) quiet(messages []pb.Message) {
 			continue
 		}
 		if at, ok := s.byShard.Load(m.ShardID); ok && time.Since(at.(time.Time)) < stallPause {
-			*m = pb.Message{Type: pb.ReplicateResp, ShardID: m.ShardID, From: m.From, To: m.To, Term: m.Term}
+			*m = aliveResponse(m)
 		}
 	}
 }

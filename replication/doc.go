@@ -29,8 +29,8 @@
 //
 // An acknowledged command is durable on a quorum, and every replica computes the same results in
 // the same order. The Raft log is kept in the node's store, which writes an appended batch once, to
-// the location that readers use. A lagging replica catches up from the log or, if the log has been
-// compacted too far, from a Raft snapshot of what it lacks.
+// the location that readers use. A lagging replica catches up from the log, with flow control, or
+// from a Raft snapshot if the log has been compacted too far; see [Config.LogReaders].
 //
 // A disk failure, a corrupt file or a lost replica log fails the Node, not the process. A failed
 // Node disconnects from its peers, which continue without it. Every call returns the cause, Close

@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
@@ -23,7 +22,5 @@ func (s *Shard) Heard(replica base.ReplicaID) {
 	// A message without a term counts for the current term, and one without a hint confirms no
 	// read.
 	answer := pb.Message{Type: pb.HeartbeatResp, ShardID: uint64(s.id), From: uint64(replica), To: uint64(s.replica)}
-	_ = r.deliver(func() { // fails only if the node is closing
-		r.messages(pb.MessageBatch{Requests: []pb.Message{answer}, DeploymentId: r.deployment, BinVer: raftio.TransportBinVersion})
-	})
+	_ = r.deliver(func() { r.receive("", []pb.Message{answer}) }) // fails only if the node is closing
 }

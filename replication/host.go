@@ -26,7 +26,7 @@ func (n *Node) openHost(fs *raftFS) (*dragonboat.NodeHost, error) {
 		MaxReceiveQueueSize: 64 << 20,
 		Expert: config.ExpertConfig{
 			LogDBFactory:     logDBFactory{n.logs},
-			TransportFactory: transportFactory{t: n.cfg.Transport, check: n.checkMessage, excludes: n.excludes, store: n.cfg.Store, outgoing: n.outgoing, hasPartitions: n.hasPartitions, runs: n.runs},
+			TransportFactory: transportFactory{t: n.cfg.Transport, check: n.checkMessage, excludes: n.excludes, store: n.cfg.Store, outgoing: n.outgoing, hasPartitions: n.hasPartitions, followers: n.followers},
 			Engine:           config.EngineConfig{ExecShards: uint64(n.cfg.StepWorkers), CommitShards: 1, ApplyShards: 4, SnapshotShards: 4, CloseShards: 2},
 			LogDB:            config.GetTinyMemLogDBConfig(),
 			FS:               fs,
@@ -118,6 +118,7 @@ func (l listener) LeaderUpdated(i raftio.LeaderInfo) {
 		l.n.notifiedLeaders[base.ShardID(i.ShardID)] = i
 	}
 	l.n.mu.Unlock()
+	l.n.followers.termChanged(i.ShardID, i.Term)
 	if f := l.n.cfg.OnLeaderChange; f != nil {
 		f(base.ShardID(i.ShardID), base.ReplicaID(i.LeaderID), i.Term)
 	}

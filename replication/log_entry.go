@@ -57,7 +57,9 @@ func decodeLogHead(le store.LogEntry) (pb.Entry, error) {
 	if d.err != nil {
 		return e, fmt.Errorf("entry %d: %w", le.Index, d.err)
 	}
-	if n := len(d.buf) + len(le.Payload); n > 0 {
+	if le.Unreadable {
+		e.Cmd = unreadableCommand
+	} else if n := len(d.buf) + len(le.Payload); n > 0 {
 		e.Cmd = make([]byte, 0, n)
 		e.Cmd = append(append(e.Cmd, d.buf...), le.Payload...)
 	}

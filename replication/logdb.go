@@ -294,7 +294,7 @@ func (s *saveScratch) add(kind shardKind, e *pb.Entry) error {
 }
 
 // IterateEntries appends the entries in [low, high), up to and including the first entry that takes
-// the total size above maxSize.
+// the total size above maxSize. It stops at catchUpRoundBytes, because all shards wait for it.
 func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
 	termOnly := maxSize == 0 && high == low+1 // how dragonboat asks for a term
 	if termOnly {
@@ -309,13 +309,13 @@ func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, hi
 			if err != nil {
 				return false, err
 			}
-			if le.Unreadable {
-				e.Cmd = unreadableCommand
-			}
 			entries = append(entries, e)
 			size += uint64(e.SizeUpperLimit())
-			return size <= maxSize, nil
+			return size <= min(maxSize, catchUpRoundBytes), nil
 		})
+	if size > catchUpRoundBytes && uint64(len(entries)) < high-low {
+		size = max(size, maxSize+1) // dragonboat would mistake fewer entries than fit for a gap
+	}
 	if termOnly && err == nil && len(entries) == 1 {
 		l.foundEnd(shard, replica, &entries[0])
 	}
@@ -378,15 +378,18 @@ func (l *logDB) ReadRaftState(shard, replica, snapshot uint64) (raftio.RaftState
 }
 
 func (l *logDB) RemoveEntriesTo(shard, replica, index uint64) error {
-	kind, err := l.kind(shard)
+	return l.failAndWait("truncate Raft log", shard, l.removeTo(base.ShardID(shard), base.ReplicaID(replica), base.RaftIndex(index)))
+}
+
+func (l *logDB) removeTo(shard base.ShardID, replica base.ReplicaID, index base.RaftIndex) error {
+	kind, err := l.kind(uint64(shard))
 	switch {
 	case err != nil:
+		return err
 	case kind == partitionShard:
-		err = l.store.RemoveLogTo(base.ShardID(shard), base.ReplicaID(replica), base.RaftIndex(index))
-	default: // only dragonboat knows the machine's applied index
-		err = l.store.DropLogTo(base.ShardID(shard), base.ReplicaID(replica), base.RaftIndex(index))
+		return l.store.RemoveLogTo(shard, replica, index)
 	}
-	return l.failAndWait("truncate Raft log", shard, err)
+	return l.store.DropLogTo(shard, replica, index) // only dragonboat knows the machine's applied index
 }
 
 // CompactEntriesTo does nothing; the store reclaims space by itself.

@@ -80,9 +80,13 @@ func (s *Shard) Promote(ctx context.Context, id base.ReplicaID, addr string, ver
 // RemoveReplica removes a replica; its id can never be reused. version is the current
 // Membership.Version.
 func (s *Shard) RemoveReplica(ctx context.Context, id base.ReplicaID, version uint64) error {
-	return s.change(ctx, "remove", id, s.node.Addr(), func(timeout time.Duration) (*dragonboat.RequestState, error) {
+	err := s.change(ctx, "remove", id, s.node.Addr(), func(timeout time.Duration) (*dragonboat.RequestState, error) {
 		return s.node.host.RequestDeleteReplica(uint64(s.id), uint64(id), version, timeout)
 	})
+	if err == nil {
+		s.node.followers.removeFollower(s.id, id)
+	}
+	return err
 }
 
 func (s *Shard) change(ctx context.Context, what string, id base.ReplicaID, addr string, begin func(time.Duration) (*dragonboat.RequestState, error)) error {

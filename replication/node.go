@@ -29,6 +29,8 @@ type Node struct {
 	outgoing *outgoing
 	files    *openfiles.Waiter
 
+	followers *followers
+
 	// excluded lists the nodes removed from the cluster, sorted; see Exclude.
 	excluded atomic.Pointer[[]base.NodeID]
 
@@ -83,6 +85,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		closed:          make(chan struct{}),
 	}
 	n.commands.New = func() any { return new([]byte) }
+	n.followers = newFollowers(n)
 	n.files = openfiles.NewWaiter(c.Logger)
 	fs, err := newRaftFS(reserveFS{retryFS{c.FS.fs, n.files}, c.Store}, c.Dir, n.fault)
 	if err != nil {
@@ -170,6 +173,7 @@ func (n *Node) Close() error {
 		return nil
 	}
 	close(n.done)
+	n.followers.cancel()
 	n.files.Hurry()
 	n.mu.Lock()
 	var stop []*Shard

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -58,6 +59,12 @@ type Config struct {
 	// compaction occupy disk space until their entries leave the log; CompactLog removes the
 	// entries sooner.
 	LogTailEntries int
+	// LogReaders returns the applied indexes of the other replicas of a data shard that should be
+	// able to catch up from this node's log, which starts at first. It is called before entries
+	// are removed, and the entries after those indexes are retained without limit; see
+	// DataShard.ReleaseLog. Calls for one replica are sequential. If it is nil, entries are
+	// retained only for the receivers of this node's Raft snapshots.
+	LogReaders func(ctx context.Context, shard base.ShardID, first base.RaftIndex) []base.RaftIndex
 	// MaxUnappliedBytes limits the memory of a shard's unapplied proposals; beyond it, proposals
 	// return ErrBusy. The default is 64 MiB.
 	MaxUnappliedBytes int

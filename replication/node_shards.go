@@ -170,6 +170,7 @@ func (n *Node) StopShard(id base.ShardID) error {
 	if err != nil && !errors.Is(err, ErrShardStopped) { // a removed replica stops by itself
 		return fmt.Errorf("replication: stop shard %d: %w", id, err)
 	}
+	n.followers.remove(id)
 	n.mu.Lock()
 	delete(n.shards, id)
 	delete(n.replicas, id)

@@ -25,6 +25,10 @@ type Shard struct {
 	// transferring counts the leadership transfers in progress. Proposals are rejected while it is
 	// nonzero.
 	transferring atomic.Int32
+
+	compacting base.WaitMutex // held while the log is compacted
+	// obsolete is the last entry that only other replicas can need. A snapshot covers it.
+	obsolete atomic.Uint64
 }
 
 func newShard(n *Node, c ShardConfig) (*Shard, error) {

@@ -209,15 +209,18 @@ func (s *transfers) expected(before *Transfer) (bytes int64) {
 	return bytes
 }
 
-// catchingUp reports whether this node is sending a Raft snapshot of the shard, or sent one so
-// recently that the receiver may still be catching up. Segments need no Raft log.
-func (s *transfers) catchingUp(shard base.ShardID) bool {
+// catchingUp returns the indexes of the shard's Raft snapshots that this node is sending, or sent so
+// recently that they may not be installed yet. Segments need no Raft log.
+func (s *transfers) catchingUp(shard base.ShardID) (indexes []base.RaftIndex) {
 	now := s.lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.list, func(t *Transfer) bool {
-		return !t.Incoming && t.Shard == shard && (t.State == TransferRunning && t.phase != phaseSegments ||
-			t.State == TransferDone && now.Sub(t.Updated) < max(catchUpMin, catchUpTimes*t.Updated.Sub(t.attempt)))
-	})
+	for _, t := range s.list {
+		if !t.Incoming && t.Shard == shard && (t.State == TransferRunning && t.phase != phaseSegments ||
+			t.State == TransferDone && now.Sub(t.Updated) < max(catchUpMin, catchUpTimes*t.Updated.Sub(t.attempt))) {
+			indexes = append(indexes, t.Index)
+		}
+	}
+	return indexes
 }
 
 func (s *transfers) snapshot() []Transfer {

@@ -30,8 +30,8 @@ type transportFactory struct {
 	outgoing *outgoing
 	// hasPartitions, if not nil, reports whether a shard is a data shard of store.
 	hasPartitions func(shard uint64) bool
-	// runs, if not nil, reports whether a replica has been started on this node.
-	runs func(base.ShardID, base.ReplicaID) bool
+	// followers, if not nil, sees the Raft messages in both directions.
+	followers *followers
 }
 
 var _ config.TransportFactory = transportFactory{}
@@ -96,7 +96,28 @@ func (r *raftTransport) deliver(f func()) error {
 	return nil
 }
 
+// handle passes messages from the node at addr to dragonboat. It must be called within deliver.
+func (r *raftTransport) handle(addr string, messages []pb.Message) {
+	r.messages(pb.MessageBatch{Requests: messages, DeploymentId: r.deployment, SourceAddress: addr, BinVer: raftio.TransportBinVersion})
+}
+
+// receive is handle for messages that followers has not seen.
+func (r *raftTransport) receive(addr string, messages []pb.Message) {
+	if r.followers != nil {
+		r.followers.incoming(r, addr, messages)
+	}
+	r.handle(addr, messages)
+}
+
 func (r *raftTransport) GetConnection(ctx context.Context, addr string) (raftio.IConnection, error) {
+	c, err := r.connectMessages(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+func (r *raftTransport) connectMessages(ctx context.Context, addr string) (*messageConn, error) {
 	s, err := r.connect(ctx, addr, purposeMessages)
 	if err != nil {
 		return nil, err
@@ -187,10 +208,17 @@ type messageConn struct {
 
 var _ raftio.IConnection = (*messageConn)(nil)
 
-// SendMessageBatch reconnects if the peer closed the connection, for example on a restart.
-// Otherwise dragonboat would lose this message, which may be a vote, and send no others for a
-// second.
 func (m *messageConn) SendMessageBatch(batch pb.MessageBatch) error {
+	m.raft.stalls.quiet(batch.Requests)
+	if f := m.raft.followers; f != nil {
+		batch.Requests = f.outgoing(m.raft, m.addr, batch.Requests)
+	}
+	return m.write(batch.Requests)
+}
+
+// write reconnects if the peer closed the connection, for example on a restart. Otherwise
+// dragonboat would lose this message, which may be a vote, and send no others for a second.
+func (m *messageConn) write(messages []pb.Message) error {
 	if m.t.sealed.Load() {
 		return ErrClosed
 	}
@@ -201,8 +229,7 @@ func (m *messageConn) SendMessageBatch(batch pb.MessageBatch) error {
 		}
 		m.sender = s
 	}
-	m.raft.stalls.quiet(batch.Requests)
-	return m.frames.each(batch.Requests, func(parts [][]byte) error {
+	return m.frames.each(messages, func(parts [][]byte) error {
 		return m.send(frameMessages, parts...)
 	})
 }
@@ -234,12 +261,7 @@ func (c *conn) serveMessages() error {
 					return
 				}
 			}
-			r.messages(pb.MessageBatch{
-				Requests:      r.dropUnstorable(messages),
-				DeploymentId:  r.deployment,
-				SourceAddress: c.peer.Addr,
-				BinVer:        raftio.TransportBinVersion,
-			})
+			r.receive(c.peer.Addr, r.dropUnstorable(messages))
 		})
 		if err = cmp.Or(err, refused); err != nil {
 			return err

@@ -1,0 +1,286 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store"
+)
+
+const (
+	// catchUpRoundBytes limits the entries in flight to one peer, across all shards. A round is sent
+	// in messages of catchUpMessageBytes, so that the follower writes while the leader reads.
+	catchUpRoundBytes   = 8 << 20
+	catchUpMessageBytes = 1 << 20
+	// barrierIndex and the indexes above it are in no log. A follower rejects a message that refers
+	// to one and echoes the index, after it has responded to all earlier messages.
+	barrierIndex = math.MaxUint64 - math.MaxUint32
+)
+
+// errNotInLog ends a catchUp whose follower needs entries that cannot be read.
+var errNotInLog = errors.New("entries are not available from the Raft log")
+
+// catchUp sends applied entries from the store to one lagging follower, for one term. See followers
+// for how it takes dragonboat's place.
+//
+// It sends ordinary Replicate messages, which a follower of any release accepts.
+type catchUp struct {
+	all      *followers
+	raft     *raftTransport
+	led      *ledShard
+	follower *follower
+	term     uint64
+	to       uint64 // the follower's replica id
+	addr     string
+
+	ctx    context.Context
+	cancel context.CancelFunc
+	heard  chan struct{} // capacity 1; the follower responded to a heartbeat or made progress
+	echoed chan uint64   // capacity 1; the follower responded to the barrier with this index
+
+	// Guarded by all.mu.
+	barrier    uint64 // index of the last barrier sent
+	backlogged bool   // the follower's unapplied entries exceed a round
+
+	synced bool // nothing is in flight; owned by run
+}
+
+// run sends rounds until the follower is close to the leader, and then returns it to dragonboat.
+func (c *catchUp) run() {
+	defer c.cancel()
+	l := c.all.joinLane(c.addr)
+	defer c.all.leaveLane(c.addr)
+	// dragonboat sends one more message, which is dropped, and then waits for a response.
+	c.tellLeader(func() []pb.Message {
+		return []pb.Message{c.response(pb.Unreachable, 0), c.response(pb.HeartbeatResp, 0)}
+	})
+	for progressed := false; ; {
+		if !progressed {
+			select {
+			case <-c.heard:
+			case <-c.ctx.Done():
+				return
+			}
+		}
+		select {
+		case l.turn <- struct{}{}:
+		case <-c.ctx.Done():
+			return
+		}
+		var done bool
+		var err error
+		progressed, done, err = c.round(l)
+		<-l.turn
+		if err != nil && c.ctx.Err() == nil {
+			c.all.node.cfg.Logger.Debug("follower catch-up interrupted", "shard", c.led.id, "replica", c.to, "err", err)
+		}
+		if unavailable := errors.Is(err, errNotInLog); done || unavailable {
+			c.tellLeader(func() []pb.Message { return c.finishLocked(unavailable) })
+			return
+		}
+		select {
+		case <-c.heard: // predates the end of the round
+		default:
+		}
+	}
+}
+
+// round sends up to catchUpRoundBytes and waits until the follower has stored or dropped them. done
+// reports that it has all the entries that were applied when the round began.
+func (c *catchUp) round(l *lane) (progressed, done bool, err error) {
+	if !c.synced {
+		if err := c.sync(l); err != nil {
+			return false, false, err
+		}
+	}
+	from, backlogged := c.position()
+	if backlogged {
+		return false, false, nil
+	}
+	applied, err := c.all.node.cfg.Store.AppliedIndex(c.led.id)
+	if err != nil {
+		return false, false, fmt.Errorf("%w: %w", errNotInLog, err)
+	}
+	end := max(uint64(applied), c.led.startedAt) // the store does not count Raft's own entries
+	if from >= end {
+		return false, true, nil
+	}
+	c.synced = false
+	if err := c.sendEntries(l, from, end); err != nil {
+		return false, false, err
+	}
+	if err := c.sync(l); err != nil {
+		return false, false, err
+	}
+	at, _ := c.position()
+	return at > from, at >= end, nil
+}
+
+func (c *catchUp) position() (acked uint64, backlogged bool) {
+	c.all.mu.Lock()
+	defer c.all.mu.Unlock()
+	return c.follower.acked, c.backlogged
+}
+
+// sync waits until the follower has responded to everything sent so far. The follower also responds
+// to a message for index 0 with its commit index, so its position is found without sending entries.
+func (c *catchUp) sync(l *lane) error {
+	c.all.mu.Lock()
+	c.all.barriers++
+	barrier := barrierIndex + uint64(c.all.barriers)
+	c.barrier = barrier
+	c.all.mu.Unlock()
+	if err := c.send(l, pb.Message{}, pb.Message{LogIndex: barrier, LogTerm: c.term}); err != nil {
+		return err
+	}
+	cfg := &c.all.node.cfg
+	timer := time.NewTimer(2 * time.Duration(cfg.ElectionTicks) * cfg.Tick)
+	defer timer.Stop()
+	for !c.synced {
+		select {
+		case index := <-c.echoed:
+			c.synced = index == barrier
+		case <-timer.C:
+			return ErrTimeout
+		case <-c.ctx.Done():
+			return c.ctx.Err()
+		}
+	}
+	return nil
+}
+
+// sendEntries sends the committed entries (from, end], or a round's worth of them.
+func (c *catchUp) sendEntries(l *lane, from, end uint64) error {
+	m := pb.Message{LogIndex: from, Commit: end}
+	if from > 0 {
+		previous, err := c.read(from, from)
+		if err != nil {
+			return err
+		}
+		m.LogTerm = previous[0].Term
+	}
+	for sent := 0; sent < catchUpRoundBytes && m.LogIndex < end; sent += m.SizeUpperLimit() {
+		entries, err := c.read(m.LogIndex+1, end)
+		if err != nil {
+			return err
+		}
+		if m.Entries = readable(entries); len(m.Entries) == 0 {
+			return nil // the follower waits for another leader
+		}
+		if err := c.send(l, m); err != nil {
+			return err
+		}
+		last := &m.Entries[len(m.Entries)-1]
+		m.LogIndex, m.LogTerm = last.Index, last.Term
+	}
+	return nil
+}
+
+// read returns at least one of the entries [first, last], and about catchUpMessageBytes at most.
+func (c *catchUp) read(first, last uint64) (entries []pb.Entry, err error) {
+	err = c.all.node.cfg.Store.LogEntries(c.led.id, c.led.replica, base.RaftIndex(first), base.RaftIndex(last+1), catchUpMessageBytes,
+		func(le store.LogEntry) (bool, error) {
+			e, err := decodeLogHead(le)
+			entries = append(entries, e)
+			return true, err
+		})
+	if err == nil && len(entries) == 0 {
+		err = store.ErrLogRange
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errNotInLog, err)
+	}
+	return entries, nil
+}
+
+// send sends Replicate messages in the leader's name. The term is checked after the entries were
+// read, because the leader of a later term may have replaced them.
+func (c *catchUp) send(l *lane, messages ...pb.Message) error {
+	s, err := c.all.node.Shard(c.led.id)
+	if err != nil {
+		return err
+	}
+	if leader, term, _ := s.Leader(); term != c.term || leader != c.led.replica {
+		return &NotLeaderError{Shard: c.led.id, Leader: leader}
+	}
+	for i := range messages {
+		m := &messages[i]
+		m.Type, m.ShardID, m.From, m.To, m.Term = pb.Replicate, uint64(c.led.id), uint64(c.led.replica), c.to, c.term
+	}
+	if l.conn == nil {
+		if l.conn, err = c.raft.connectMessages(c.all.ctx, c.addr); err != nil {
+			return err
+		}
+	}
+	if err = l.conn.write(messages); err != nil {
+		l.close()
+	}
+	return err
+}
+
+// tellLeader passes messages to the local replica. It holds all.mu until they are queued, so that no
+// response of the follower overtakes them.
+func (c *catchUp) tellLeader(messagesLocked func() []pb.Message) {
+	_ = c.raft.deliver(func() { // fails only if the node is closing
+		c.all.mu.Lock()
+		defer c.all.mu.Unlock()
+		c.raft.handle("", messagesLocked())
+	})
+}
+
+// finishLocked returns the follower to dragonboat, and returns the messages that give dragonboat
+// its position.
+func (c *catchUp) finishLocked(beyondLog bool) []pb.Message {
+	f := c.follower
+	f.catchUp, f.sent, f.beyondLog = nil, f.acked, beyondLog
+	return []pb.Message{c.response(pb.Unreachable, 0), c.response(pb.ReplicateResp, f.acked), c.response(pb.HeartbeatResp, 0)}
+}
+
+// response returns a message from the follower to the leader.
+func (c *catchUp) response(t pb.MessageType, index uint64) pb.Message {
+	return pb.Message{Type: t, ShardID: uint64(c.led.id), From: c.to, To: uint64(c.led.replica), Term: c.term, LogIndex: index}
+}
+
+// observeLocked handles a response of the follower, whose acknowledgement is already recorded.
+func (c *catchUp) observeLocked(m *pb.Message, progressed bool) {
+	switch {
+	case m.Type == pb.RateLimit:
+		c.backlogged = m.Hint > catchUpRoundBytes
+	case m.Reject && m.LogIndex == c.barrier:
+		select {
+		case <-c.echoed: // of a barrier that timed out
+		default:
+		}
+		c.echoed <- m.LogIndex
+	case m.Type == pb.HeartbeatResp || progressed:
+		c.wake()
+	}
+}
+
+func (c *catchUp) wake() {
+	select {
+	case c.heard <- struct{}{}:
+	default:
+	}
+}
+
+// lane is the connection that the catchUps to one peer share. It is separate from dragonboat's, so
+// that heartbeats and other shards' entries do not queue behind a round.
+type lane struct {
+	turn  chan struct{} // capacity 1; held for a round
+	conn  *messageConn  // guarded by turn; nil until needed
+	users int           // guarded by followers.mu
+}
+
+func (l *lane) close() {
+	if l.conn != nil {
+		l.conn.Close()
+		l.conn = nil
+	}
+}

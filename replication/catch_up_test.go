@@ -1,0 +1,265 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+// countingNetwork counts the bytes read from accepted connections.
+type countingNetwork struct {
+	Network
+	bytes *atomic.Int64
+}
+
+func (n countingNetwork) Listen(addr string) (net.Listener, error) {
+	l, err := n.Network.Listen(addr)
+	return countingListener{l, n.bytes}, err
+}
+
+type countingListener struct {
+	net.Listener
+	bytes *atomic.Int64
+}
+
+func (l countingListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return countingConn{c, l.bytes}, err
+}
+
+type countingConn struct {
+	net.Conn
+	bytes *atomic.Int64
+}
+
+func (c countingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.bytes.Add(int64(n))
+	return n, err
+}
+
+// absence is a cluster with short Raft logs, which it retains for a follower that is away.
+type absence struct {
+	*cluster
+	away     *member
+	position atomic.Uint64 // of away, as reported by LogReaders
+	appended atomic.Int64  // bytes of batches since away left
+}
+
+func newAbsence(t *testing.T) *absence {
+	a := new(absence)
+	a.position.Store(1 << 62)
+	a.cluster = newDataCluster(t, 3, func(c *Config) {
+		c.SnapshotEntries, c.LogTailEntries = 16, 4
+		c.LogReaders = func(context.Context, base.ShardID, base.RaftIndex) []base.RaftIndex {
+			return []base.RaftIndex{base.RaftIndex(a.position.Load())}
+		}
+	})
+	a.createPartition(100)
+	require.NoError(t, a.append(a.dataLeader().data, 100, 10))
+	a.appended.Store(0)
+	a.away = a.nodes[a.dataLeader().id%3]
+	a.awaitAway()
+	at, err := a.away.data.Applied()
+	require.NoError(t, err)
+	a.position.Store(uint64(at))
+	return a
+}
+
+// append appends n batches with a value of the given size, several at a time.
+func (a *absence) append(leader *DataShard, n, size int) error {
+	batch := batchOf(a.t, -1, -1, strings.Repeat("x", size))
+	for ; n > 0; n -= 16 {
+		var pending []*PendingAppend
+		for range min(n, 16) {
+			p, err := leader.Append(AppendCommand{Partition: 100, Epoch: 1, NowMillis: 1_700_000_000_000, Batch: batch})
+			if err != nil {
+				return err
+			}
+			a.appended.Add(int64(len(batch)))
+			pending = append(pending, p)
+		}
+		for _, p := range pending {
+			if _, err := p.Wait(a.t.Context()); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (m *member) restartData() {
+	m.close()
+	m.open()
+	m.startData(ShardConfig{Replica: base.ReplicaID(m.id)})
+}
+
+// awaitAway waits until the follower has applied what the leader has now.
+func (a *absence) awaitAway() {
+	want, err := a.dataLeader().data.Applied()
+	require.NoError(a.t, err)
+	waitFor(a.t, "the follower to catch up", func() bool {
+		at, err := a.away.data.Applied()
+		return err == nil && at >= want
+	})
+}
+
+// A follower that was away receives what it missed once, over a slow link, while appends continue
+// without delay.
+func TestCatchUpCostsWhatWasMissed(t *testing.T) {
+	t.Parallel()
+	const raftBytes = 60 // of each entry, besides its batch
+	for _, tt := range []struct {
+		name          string
+		batches, size int
+		isolated      bool // the follower keeps running
+		restart       bool // the other nodes restart meanwhile
+	}{
+		{name: "large", batches: testenv.Size(36, 800), size: 256 << 10},
+		{name: "large after restarts", batches: testenv.Size(20, 800), size: 64 << 10, restart: true},
+		{name: "small", batches: testenv.Size(400, 100_000), size: 400, restart: true},
+		{name: "small after isolation", batches: testenv.Size(400, 100_000), size: 400, isolated: true},
+		{name: "tiny", batches: testenv.Size(600, 200_000), size: 1},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				a := newAbsence(t)
+				name := fmt.Sprintf("node%d", a.away.id)
+				if tt.isolated {
+					a.net.Isolate(name)
+				} else {
+					a.away.close()
+				}
+				require.NoError(t, a.append(a.dataLeader().data, tt.batches, tt.size))
+				for _, m := range a.nodes {
+					if m != a.away {
+						if tt.restart {
+							m.restartData()
+						}
+						a.net.Slow(name, fmt.Sprintf("node%d", m.id), faultnet.Conditions{Latency: 5 * time.Millisecond, BytesPerSecond: 32 << 20})
+					}
+				}
+				require.NoError(t, a.lead(func(ctx context.Context, s *DataShard) error { return s.Barrier(ctx) }))
+				leader := a.dataLeader().data
+
+				a.away.received.Store(0)
+				if tt.isolated {
+					a.net.Rejoin(name)
+				} else {
+					a.away.restartData()
+				}
+				var stop atomic.Bool
+				var live sync.WaitGroup
+				live.Go(func() {
+					for ; !stop.Load(); time.Sleep(20 * time.Millisecond) {
+						began := time.Now()
+						if err := a.append(leader, 1, min(tt.size, 32<<10)); err != nil || time.Since(began) > 2*testTick {
+							t.Errorf("an append took %v: %v", time.Since(began), err)
+							return
+						}
+					}
+				})
+				func() {
+					defer live.Wait()
+					defer stop.Store(true)
+					a.awaitAway()
+				}()
+				a.awaitAway()
+				received, missed := a.away.received.Load(), a.appended.Load()
+				t.Logf("received %d bytes for %d: %.3f times", received, missed, float64(received)/float64(missed))
+				limit := missed * 6 / 5
+				if tt.size < 4*raftBytes {
+					limit = missed + int64(tt.batches)*raftBytes
+				}
+				require.LessOrEqual(t, received, limit)
+				require.Empty(t, a.away.node.Transfers())
+				a.requireEqual()
+
+				// The follower counts for the quorum again.
+				a.nodes[6-a.away.id-base.NodeID(leader.Replica())-1].close()
+				require.NoError(t, a.append(leader, 1, 10))
+			})
+		})
+	}
+}
+
+// A follower that applies slowly pauses its own catch-up, and not the leader's appends.
+func TestCatchUpWaitsForBackloggedFollower(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a := newAbsence(t)
+		leader := a.dataLeader()
+		a.away.close()
+		require.NoError(t, a.append(leader.data, 200, 400))
+		_, term, _ := leader.data.Leader()
+		r := leader.transport.raft.Load()
+		report := func(bytes uint64) {
+			m := pb.Message{Type: pb.RateLimit, ShardID: uint64(dataShard), From: uint64(a.away.id), To: uint64(leader.id), Term: term, Hint: bytes}
+			require.NoError(t, r.deliver(func() { r.receive("", []pb.Message{m}) }))
+		}
+		// The node is reachable, but its replica does not run and so reports nothing itself.
+		a.away.open()
+		waitFor(t, "a catch-up", func() bool {
+			require.NoError(t, a.append(leader.data, 1, 10))
+			f := leader.node.followers
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			return f.shards[uint64(dataShard)].followers[uint64(a.away.id)].catchUp != nil
+		})
+		report(2 * DefaultMaxUnappliedBytes)
+		require.NoError(t, a.append(leader.data, 1, 10))
+		a.away.startData(ShardConfig{Replica: base.ReplicaID(a.away.id)})
+		time.Sleep(5 * testTick) // two heartbeats, and less than the time until its first report
+		at, err := a.away.data.Applied()
+		require.NoError(t, err)
+		require.EqualValues(t, a.position.Load(), at)
+		a.awaitAway()
+	})
+}
+
+func TestReleaseLog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a := newAbsence(t)
+		a.away.close()
+		require.NoError(t, a.append(a.dataLeader().data, 400, 10))
+		left := base.RaftIndex(a.position.Load())
+		running := slices.DeleteFunc(slices.Clone(a.nodes), func(m *member) bool { return m == a.away })
+		first := func(m *member, force bool) base.RaftIndex {
+			require.NoError(t, m.data.ReadIndex(t.Context()))
+			require.NoError(t, m.data.CompactLog(t.Context()))
+			require.NoError(t, m.data.ReleaseLog(t.Context(), force))
+			first, _, err := m.data.RetainedLog()
+			require.NoError(t, err)
+			return first
+		}
+		for _, m := range running {
+			require.LessOrEqual(t, first(m, false), left)
+		}
+		a.position.Store(uint64(left + 200))
+		for _, m := range running {
+			require.Equal(t, left+200-compactedTail+1, first(m, false))
+			require.Greater(t, first(m, true), left+300)
+		}
+		// The log is of no use to the follower, which receives a snapshot.
+		a.away.restartData()
+		a.awaitAway()
+		require.NotEmpty(t, a.away.node.Transfers())
+		a.requireEqual()
+	})
+}
