@@ -68,6 +68,8 @@ type shard struct {
 	// by the same goroutine.
 	joining map[base.ReplicaID]base.RaftIndex
 	lag     followerLag
+	// readers holds the positions of the other replicas. It is owned by logReaders.
+	readers map[base.ReplicaID]logReader
 
 	// applied is the last term in which this node, as leader, had applied all earlier entries.
 	applied atomic.Uint64
@@ -97,47 +99,4 @@ func (s *shard) kick() {
 	case s.wake <- struct{}{}:
 	default:
 	}
-}
-
-// ReleaseSpace compacts the Raft logs of local shards that pin at least bytesMin of deleted
-// batches. A batch stays on disk while its entry is in the log.
-func (c *Node) ReleaseSpace(ctx context.Context, bytesMin int64) {
-	for _, sh := range c.shards.all() {
-		n, index, err := c.store.HeldByLog(sh.id)
-		if err != nil || n < bytesMin {
-			continue
-		}
-		if sh.raft.IsLeader() {
-			err = sh.raft.Barrier(ctx) // compacting the log needs a newly applied entry
-			if !sh.followersHave(ctx, index) {
-				index = 0
-			}
-		}
-		if err == nil {
-			err = sh.raft.CompactLogTo(ctx, index)
-		}
-		if err != nil && ctx.Err() == nil {
-			c.logger.Debug("Raft log compaction failed", "shard", sh.id, "err", err)
-		}
-	}
-}
-
-// followersHave reports whether no live follower still needs the Raft log at an index. A follower on a full
-// disk does not count: it may be unable to store the entries, and a Raft snapshot omits what was deleted.
-func (s *shard) followersHave(ctx context.Context, index base.RaftIndex) bool {
-	c := s.cluster
-	img := c.machine.Image()
-	meta := img.Shard(s.id)
-	if meta == nil {
-		return true
-	}
-	for _, r := range meta.Replicas {
-		if b := img.Broker(r.Node); r.Node == c.self || b == nil || !b.Live() || c.fullDisk(r.Node) != nil {
-			continue
-		}
-		if has, err := c.caughtUp(ctx, s.id, r, index); err != nil || !has {
-			return false
-		}
-	}
-	return true
 }

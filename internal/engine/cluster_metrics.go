@@ -19,4 +19,5 @@ type ClusterMetrics struct {
 	DamagedReplicas, ReplacedNodes                                int
 	ReplicasReplaced                                              int64
 	DiskAlarm                                                     bool
+	RaftLogRetainedBytes                                          int64
 }

@@ -112,6 +112,43 @@ func (s *Store) HeldByLog(id base.ShardID) (bytes int64, index base.RaftIndex, e
 	return bytes, index, err
 }
 
+// LoggedBytes returns the size of a partition's batches that are still in the Raft log, and so cannot
+// be compacted. It returns 0 for a partition that is not open.
+func (s *Store) LoggedBytes(id base.PartitionID) (bytes int64, err error) {
+	s.mu.Lock()
+	p := s.partitions[id]
+	s.mu.Unlock()
+	if p == nil {
+		return 0, nil
+	}
+	from, err := p.unloggedEnd()
+	hw := p.HighWatermark()
+	if err != nil || from >= hw {
+		return 0, err
+	}
+	if err := s.beginRead(); err != nil {
+		return 0, err
+	}
+	defer s.endRead()
+	defer p.recoverPanic(&err)
+	it, err := s.db.NewIter(p.bounds(keys.KindIndex, from, hw))
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	var first, last indexEntry
+	if !it.First() {
+		return 0, nil
+	}
+	if err := p.decodeIndex(it, &first); err != nil || !it.Last() {
+		return 0, err
+	}
+	if err := p.decodeIndex(it, &last); err != nil {
+		return 0, err
+	}
+	return int64(last.bytesTotal-first.bytesTotal) + int64(first.size), nil
+}
+
 func (s *Store) deferred(id base.ShardID) (total int64, last base.RaftIndex, err error) {
 	if err := s.beginRead(); err != nil {
 		return 0, 0, err

@@ -1,0 +1,255 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// Every replica retains its Raft log for the shard's other replicas, because any of them may lead
+// when an absent node returns. The times here are real, like Raft's.
+
+const (
+	// retainDefault replaces a ReplaceAfter that is disabled.
+	retainDefault = 30 * time.Minute
+	// retainInterval is the pause between checks of the logs that retain entries. It grows to
+	// retainPauseFactor times the time taken to measure them.
+	retainInterval    = time.Second
+	retainPauseFactor = 10
+	// retainProbeTimeout bounds the query for a replica's position.
+	retainProbeTimeout = time.Second
+	// retainProbeGap is the time after which a replica that was not probed may have made progress
+	// unnoticed.
+	retainProbeGap = time.Minute
+	// The retained logs of a node may hold back 1/retainShare of its free space, or retainBytesDefault
+	// if that is unknown.
+	retainShare        = 4
+	retainBytesDefault = 8 << 30
+	// logHeaderBytes is the approximate stored size of a Raft log entry without its batch.
+	logHeaderBytes = 80
+)
+
+// logReader is what a replica knows about another replica of its shard.
+type logReader struct {
+	applied   base.RaftIndex
+	receiving base.RaftIndex // index of the Raft snapshot that it is receiving, or 0
+	probed    time.Time
+	stalled   time.Time // since when it has been silent or stuck; zero if it makes progress
+}
+
+// observe records the result of a probe, which is nil if the replica did not respond. own is the
+// local applied index.
+func (r *logReader) observe(reply *progressReply, own base.RaftIndex, now time.Time) {
+	progress := reply != nil && (reply.Applied != r.applied || reply.Applied >= own || reply.Receiving > 0)
+	if reply != nil {
+		r.applied, r.receiving = reply.Applied, reply.Receiving
+	}
+	switch {
+	case progress:
+		r.stalled = time.Time{}
+	case r.stalled.IsZero() || now.Sub(r.probed) > retainProbeGap:
+		r.stalled = now
+	}
+	r.probed = now
+}
+
+// logReaders implements replication.Config.LogReaders.
+func (c *Node) logReaders(ctx context.Context, id base.ShardID, first base.RaftIndex) []base.RaftIndex {
+	s, img := c.shards.get(id), c.machine.Image()
+	meta := img.Shard(id)
+	own, err := c.applied(id)
+	if s == nil || meta == nil || err != nil { // the replica is starting or stopping
+		return []base.RaftIndex{first - 1}
+	}
+	ctx, cancel := context.WithTimeout(ctx, retainProbeTimeout)
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
+	// A replica on a full disk may be unable to store the entries, and a Raft snapshot omits what
+	// was deleted.
+	others := slices.DeleteFunc(slices.Clone(meta.Replicas), func(r raftmeta.Replica) bool {
+		return r.Node == c.self || !r.State.Runs() || c.fullDisk(r.Node) != nil
+	})
+	replies := make([]*progressReply, len(others))
+	var probes sync.WaitGroup
+	for i, r := range others {
+		if b := img.Broker(r.Node); b != nil && b.Live() {
+			probes.Go(func() {
+				if reply, err := askJSON[progressReply](ctx, c.transport, b.RaftAddr, callProgress, progressRequest{id, r.ID}); err == nil {
+					replies[i] = &reply
+				}
+			})
+		}
+	}
+	probes.Wait()
+
+	limit := c.cfg.ReplaceAfter
+	if limit <= 0 {
+		limit = retainDefault
+	}
+	now, full := time.Now(), c.fullDisk(c.self) != nil
+	known := make(map[base.ReplicaID]logReader, len(others))
+	var indexes []base.RaftIndex
+	for i, r := range others {
+		reader, ok := s.readers[r.ID]
+		if !ok {
+			reader.applied = first - 1 // until it responds, it may need the whole log
+		}
+		reader.observe(replies[i], own, now)
+		known[r.ID] = reader
+		switch {
+		case reader.stalled.IsZero():
+			indexes = append(indexes, reader.applied)
+		case full || now.Sub(reader.stalled) >= limit:
+			continue
+		case reader.applied >= first:
+			indexes = append(indexes, reader.applied-1) // a catch-up starts with the term of its last entry
+		default:
+			indexes = append(indexes, reader.applied)
+		}
+		if reader.receiving > 0 {
+			indexes = append(indexes, reader.receiving)
+		}
+	}
+	s.readers = known
+	return indexes
+}
+
+// retainLogs releases retained log entries that are no longer needed or take too much space, until
+// the node closes.
+func (c *Node) retainLogs() {
+	timer := time.NewTimer(retainInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+		case <-c.failing.Done():
+			return
+		case <-c.ctx.Done():
+			return
+		}
+		for _, s := range c.shards.all() {
+			s.releaseLog(false)
+		}
+		began := time.Now()
+		logs := c.retainedLogs()
+		timer.Reset(max(retainInterval, retainPauseFactor*time.Since(began)))
+		c.limitLogs(logs)
+	}
+}
+
+// retainedLog is a Raft log that retains entries for other replicas.
+type retainedLog struct {
+	shard *shard
+	bytes int64 // see heldBytes
+}
+
+// retainedLogs returns the logs that retain entries, largest first.
+func (c *Node) retainedLogs() (logs []retainedLog) {
+	for _, s := range c.shards.all() {
+		first, last, err := s.raft.RetainedLog()
+		if err != nil || last < first {
+			continue // the error is that of a closed or failed store
+		}
+		bytes, err := s.heldBytes()
+		if err != nil {
+			c.logger.Debug("measuring a Raft log failed", "shard", s.id, "err", err) // the limit applies to the rest
+		}
+		logs = append(logs, retainedLog{s, bytes + int64(last-first+1)*logHeaderBytes})
+	}
+	slices.SortFunc(logs, func(a, b retainedLog) int { return cmp.Compare(b.bytes, a.bytes) })
+	return logs
+}
+
+// heldBytes estimates the space that the shard's Raft log keeps from retention and compaction. It
+// assumes that compaction would remove all batches of compacted topics.
+func (s *shard) heldBytes() (int64, error) {
+	c := s.cluster
+	bytes, _, err := c.store.HeldByLog(s.id)
+	for id, ref := range c.machine.Image().PartitionsOf(s.id) {
+		if t := c.topicByID(engine.TopicID(ref.Topic)); t != nil && t.state.Load().rules.Compacts {
+			n, failed := c.store.LoggedBytes(id)
+			bytes, err = bytes+n, cmp.Or(err, failed)
+		}
+	}
+	return bytes, err
+}
+
+// limitLogs gives up the largest logs until the rest fit the limit.
+func (c *Node) limitLogs(logs []retainedLog) {
+	var total int64
+	for _, l := range logs {
+		total += l.bytes
+	}
+	c.retainedBytes.Store(total)
+	if len(logs) == 0 {
+		c.reportBlocked(retainFault, nil)
+		return
+	}
+	for limit := c.retainLimit(); total > limit; logs = logs[1:] {
+		c.reportBlocked(retainFault, errRetainLimit)
+		logs[0].shard.releaseLog(true)
+		total -= logs[0].bytes
+	}
+}
+
+// releaseLog calls ReleaseLog. The next check retries after an error.
+func (s *shard) releaseLog(force bool) {
+	if err := s.raft.ReleaseLog(s.ctx, force); err != nil && s.ctx.Err() == nil {
+		s.cluster.logger.Debug("Raft log compaction failed", "shard", s.id, "err", err)
+	}
+}
+
+const retainFault = "cannot retain Raft logs for lagging replicas"
+
+var errRetainLimit = errors.New("too little free disk space; the replicas will receive Raft snapshots")
+
+// retainLimit returns the space that the retained logs may hold back.
+func (c *Node) retainLimit() int64 {
+	switch room := c.node.Room(); {
+	case c.fullDisk(c.self) != nil:
+		return 0
+	case room < 0:
+		return retainBytesDefault
+	default:
+		return room / retainShare
+	}
+}
+
+// ReleaseSpace compacts the Raft logs of local shards that pin at least bytesMin of deleted
+// batches. A batch stays on disk while its entry is in the log.
+func (c *Node) ReleaseSpace(ctx context.Context, bytesMin int64) {
+	for _, s := range c.shards.all() {
+		if err := s.releaseSpace(ctx, bytesMin); err != nil && ctx.Err() == nil {
+			c.logger.Debug("Raft log compaction failed", "shard", s.id, "err", err)
+		}
+	}
+}
+
+func (s *shard) releaseSpace(ctx context.Context, bytesMin int64) error {
+	bytes, index, err := s.cluster.store.HeldByLog(s.id)
+	if err != nil || bytes < bytesMin {
+		return err
+	}
+	first, obsolete, err := s.raft.RetainedLog()
+	if err != nil {
+		return err
+	}
+	if first <= index && index <= obsolete {
+		return s.raft.ReleaseLog(ctx, false)
+	}
+	applied, err := s.raft.Applied()
+	if err == nil && index >= applied && s.raft.IsLeader() {
+		err = s.raft.Barrier(ctx) // a catch-up needs the follower's last entry to be in the log
+	}
+	if err != nil {
+		return err
+	}
+	return s.raft.CompactLogTo(ctx, index)
+}
