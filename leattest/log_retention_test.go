@@ -1,6 +1,7 @@
 package leattest
 
 import (
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -145,4 +146,61 @@ func TestLogIsReleasedForDiskSpace(t *testing.T) {
 		require.False(t, a.Node(1).Metrics().Storage.DiskFull)
 		require.Positive(t, a.comeBack())
 	})
+}
+
+// A dead node's vote moves to the fourth node, so the metadata survives the loss of a second voter.
+// The node then returns, with or without a restart.
+func TestDeadNodeLosesItsVote(t *testing.T) {
+	t.Parallel()
+	for _, isolated := range []bool{false, true} {
+		t.Run(map[bool]string{false: "killed", true: "isolated"}[isolated], func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				c := newMachines(t, 3, WithoutLeakCheck(), WithNodeConfig(func(_ int, cfg *leat.Config) {
+					cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout, ReplaceAfter: 2 * sessionTimeout}
+				}))
+				c.Start(1, 2, 3)
+				c.AddNode()
+				_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+				require.NoError(t, err)
+				voters := func(by int) (nodes []uint64) {
+					info, err := c.Node(by).ClusterInfo(t.Context())
+					require.NoError(t, err)
+					for _, s := range info.Shards {
+						for _, r := range s.Replicas {
+							if s.Kind == "metadata" && !s.Moving && r.State == "voter" {
+								nodes = append(nodes, r.Node)
+							}
+						}
+					}
+					return slices.Sorted(slices.Values(nodes))
+				}
+				await := func(by int) {
+					t.Helper()
+					require.Eventually(t, func() bool { return slices.Equal(voters(by), []uint64{1, 3, 4}) }, time.Minute, 100*time.Millisecond)
+				}
+				if isolated {
+					c.Isolate(2)
+				} else {
+					c.Kill(2)
+				}
+				await(1)
+				c.Kill(3)
+				_, err = c.Node(1).CreateTopic(t.Context(), "u", leat.TopicConfig{ReplicationFactor: 1})
+				require.NoError(t, err)
+				c.Start(3)
+
+				if isolated {
+					c.Rejoin(2)
+				} else {
+					c.Start(2)
+				}
+				await(2)
+				c.Restart(2)
+				_, err = c.Node(2).Topic(t.Context(), "u")
+				require.NoError(t, err)
+				require.NoError(t, c.Node(2).DeleteTopic(t.Context(), "u"))
+			})
+		})
+	}
 }

@@ -9,8 +9,9 @@ import (
 // one node is replaced at a time.
 //
 // It returns the ReplaceBroker command, or nil if there is no node to replace, and the moves that
-// [PlanUpkeep] will make as a result. Once the node has returned and stayed up, a ReplaceBroker
-// with Cancel ends the replacement. Only then does [PlanBalance] assign it replicas again.
+// [PlanUpkeep] will make of data shards as a result. The node also loses its vote on the metadata;
+// see [PlanMetadata]. Once the node has returned and stayed up, a ReplaceBroker with Cancel ends the
+// replacement. Only then does [PlanBalance] assign it replicas again.
 //
 // The error is an *Error that explains why a node is not replaced: NotEnoughBrokers if no other
 // node can take its replicas, or Unrecoverable if so many nodes are down that a network partition
@@ -23,14 +24,18 @@ func PlanReplaceDead(img *Image, dead []NodeID) (*ReplaceBroker, []*MoveShard, e
 	}
 	for _, node := range dead {
 		b := img.Broker(node)
-		if b == nil || b.Live() || b.Draining || b.Removed || !img.hasData(node) {
+		if b == nil || b.Live() || b.Draining || b.Removed {
+			continue
+		}
+		onlyVotes := !img.hasData(node)
+		if onlyVotes && (b.Replaced || planDemotion(img, b) == nil) {
 			continue
 		}
 		if err := img.checkMassOutage(); err != nil {
 			return nil, nil, err
 		}
 		moves, err := img.evacuate(node)
-		if len(moves) > 0 {
+		if len(moves) > 0 || onlyVotes {
 			return &ReplaceBroker{BrokerEpoch: BrokerEpoch{node, b.Epoch}}, moves, nil
 		}
 		if err != nil {

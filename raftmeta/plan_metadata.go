@@ -6,6 +6,10 @@ import "slices"
 // observers, so that every node has the Image.
 const MetadataVotersMax = 5
 
+// metadataVotersMin is the number of voters below which a dead voter keeps its vote. Fewer voters
+// would tolerate no more failures, and fewer once it returns.
+const metadataVotersMin = 3
+
 // PlanMetadata returns the move that brings the metadata shard to its desired membership, or nil if
 // the shard has that membership or is moving to it.
 //
@@ -13,19 +17,47 @@ const MetadataVotersMax = 5
 // three are; with more, five are. Voters are spread across racks. A voter keeps its vote until it
 // is removed, even while it drains and even if that leaves four voters, because demoting it would
 // require a new replica ID.
+//
+// The exception is a node that is down and [Broker.Replaced]. It becomes an observer under a new
+// replica ID, and a live observer takes its vote if there is one. It can be promoted again once it
+// is no longer Replaced.
 func PlanMetadata(img *Image) *MoveShard {
 	s := img.Shard(MetadataShard)
 	if s == nil {
 		return nil
 	}
+	for _, node := range s.Preferred {
+		if b := img.Broker(node); b != nil && b.Replaced && !b.Live() && img.checkMassOutage() == nil {
+			if m := planDemotion(img, b); m != nil {
+				return m
+			}
+		}
+	}
+	return planVoters(img, 0)
+}
+
+// planDemotion returns the move that takes a dead node's vote, or nil if it has none or must keep it.
+func planDemotion(img *Image, b *Broker) *MoveShard {
+	if b.MaxVersion < MetadataV5 || !slices.Contains(img.Shard(MetadataShard).Preferred, b.ID) {
+		return nil
+	}
+	if m := planVoters(img, b.ID); m != nil && len(m.Voters) >= metadataVotersMin {
+		return m
+	}
+	return nil
+}
+
+// planVoters is PlanMetadata, except that the only voter that it demotes is dead, unless that is 0.
+func planVoters(img *Image, dead NodeID) *MoveShard {
+	s := img.Shard(MetadataShard)
 	var may, all []NodeID
 	for b := range img.Brokers() {
 		all = append(all, b.ID)
-		if !b.Draining {
+		if !b.Draining && !b.Replaced {
 			may = append(may, b.ID)
 		}
 	}
-	want := s.votersWanted(may, all)
+	want := s.votersWanted(may, slices.DeleteFunc(slices.Clone(all), func(n NodeID) bool { return n == dead }))
 	if want == 0 {
 		return nil
 	}
@@ -38,7 +70,7 @@ func PlanMetadata(img *Image) *MoveShard {
 	// been requested.
 	voters := slices.DeleteFunc(slices.Clone(s.Preferred), func(n NodeID) bool {
 		b := img.Broker(n)
-		return b != nil && (b.Removed || b.Draining && !s.votes(n))
+		return n == dead || b != nil && (b.Removed || b.Draining && !s.votes(n))
 	})
 	unregistered := func(n NodeID) bool { return img.Broker(n) == nil }
 	if slices.ContainsFunc(voters, unregistered) {
@@ -76,7 +108,7 @@ func PlanMetadata(img *Image) *MoveShard {
 }
 
 // votersWanted returns the desired number of metadata voters among all, of which only the nodes in
-// may can be promoted. A draining voter counts until it is removed.
+// may can be promoted. Any other voter counts until it loses its vote.
 func (s *Shard) votersWanted(may, all []NodeID) int {
 	want := len(may)
 	for _, n := range all {

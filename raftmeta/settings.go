@@ -19,10 +19,13 @@ const (
 	// MetadataV4 adds ACLs in extension segments, which earlier builds would ignore; see package
 	// access.
 	MetadataV4 MetadataVersion = 4
+	// MetadataV5 adds no command. A broker that supports it can return after it has lost its vote
+	// on the metadata; see [PlanMetadata].
+	MetadataV5 MetadataVersion = 5
 
 	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.
 	MetadataVersionMin = MetadataV1
-	MetadataVersionMax = MetadataV4
+	MetadataVersionMax = MetadataV5
 )
 
 // Settings holds the cluster-wide settings.

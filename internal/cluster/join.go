@@ -73,6 +73,9 @@ type helloReply struct {
 	Known bool `json:"known,omitempty"`
 	// Removed is set if the sender was permanently removed.
 	Removed bool `json:"removed,omitempty"`
+	// Replica is the sender's metadata replica, which belongs to the directory with the id Directory.
+	Replica   base.ReplicaID `json:"replica,omitempty"`
+	Directory []byte         `json:"directory,omitempty"`
 	// Last is the known age of the sender's latest directory.
 	Last age `json:"last,omitzero"`
 	// Outdated is set if the responding node has a stale directory and is discarding it.
@@ -244,6 +247,20 @@ func (b *bootstrapper) updateIdentityWith(change func(n *identity.Identity), mor
 	return nil
 }
 
+// setMetaReplica persists that the node has a new metadata replica, which joins the shard. Unlike
+// updateIdentity it can be called on a running node, which reads the other fields without a lock.
+func (b *bootstrapper) setMetaReplica(id base.ReplicaID) error {
+	b.c.mu.Lock()
+	defer b.c.mu.Unlock()
+	next := b.c.identity
+	next.Replica, next.Founders = id, nil
+	if err := b.c.store.Update(next.Save); err != nil {
+		return err
+	}
+	b.c.identity.Replica, b.c.identity.Founders = id, nil
+	return nil
+}
+
 // joinRefusedError is a cluster's rejection of this node's join request.
 type joinRefusedError struct {
 	node base.NodeID
@@ -325,8 +342,12 @@ func (b *bootstrapper) serveHello(_ context.Context, req helloRequest) (helloRep
 				"not support: upgrade that node", b.c.self, req.Node)
 		}
 	}
-	if broker := b.c.machine.Image().Broker(req.Node); broker != nil {
+	img := b.c.machine.Image()
+	if broker := img.Broker(req.Node); broker != nil {
 		r.Known, r.Removed = true, broker.Removed
+		if on, ok := img.Shard(raftmeta.MetadataShard).On(req.Node); ok {
+			r.Replica, r.Directory = on.ID, broker.Directory[:]
+		}
 	}
 	return r, nil
 }
@@ -488,9 +509,9 @@ func (b *bootstrapper) initMetadata(ctx context.Context) error {
 	if err := b.forgetLost(ctx); err != nil {
 		return err
 	}
-	founders := make([]raftmeta.NodeID, len(b.c.identity.Founders))
-	for i, m := range b.c.identity.Founders {
-		founders[i] = m.Node
+	var founders []raftmeta.NodeID
+	for _, m := range b.c.founders() {
+		founders = append(founders, m.Node)
 	}
 	if len(founders) == 0 {
 		return nil
