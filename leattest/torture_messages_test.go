@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"strings"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -30,7 +31,7 @@ func (n messageNetwork) Dial(ctx context.Context, addr string) (net.Conn, error)
 	if err != nil || !strings.HasSuffix(addr, fmt.Sprintf(":%d", raftPort)) {
 		return c, err
 	}
-	return &messageConn{Conn: c, r: n.r, rng: rand.New(rand.NewPCG(n.r.seed, n.r.dialled.Add(1)))}, nil
+	return &messageConn{Conn: c, r: n.r, sent: n.r.raftBytesTo(addr), rng: rand.New(rand.NewPCG(n.r.seed, n.r.dialled.Add(1)))}, nil
 }
 
 // The wire format of package replication: a preamble, then frames that each have a header.
@@ -44,8 +45,9 @@ const (
 // messageConn is the dialing end of a connection, which is the only end that sends messages.
 type messageConn struct {
 	net.Conn
-	r   *torture
-	rng *rand.Rand
+	r    *torture
+	rng  *rand.Rand
+	sent *atomic.Int64
 
 	begun   bool   // the preamble has been written
 	partial []byte // an incomplete frame
@@ -54,6 +56,7 @@ type messageConn struct {
 
 // Write is not called concurrently.
 func (c *messageConn) Write(b []byte) (int, error) {
+	c.sent.Add(int64(len(b)))
 	c.partial = append(c.partial, b...)
 	var out []byte
 	rest := c.partial

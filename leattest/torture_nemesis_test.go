@@ -56,6 +56,7 @@ var nemesisFaults = []nemesisFault{
 	{"rot", (*torture).rot},
 	{"flap-and-die", (*torture).flapAndDie},
 	{"lose-majority", (*torture).loseQuorum},
+	{"long-absence", (*torture).longAbsence},
 }
 
 // chosenFaults returns the faults selected by the flags.
