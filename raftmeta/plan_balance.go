@@ -112,7 +112,8 @@ func newBalancer(img *Image, limit int) *balancer {
 			continue
 		}
 		u, known := img.usage.shard(s.ID)
-		m := &movableShard{Shard: s, size: b.sizeOf(s), nodes: slices.Clone(s.Preferred), recent: u.Moved > 0}
+		recent := u.Moved > 0 || known && u.NextReplica != s.NextReplica // the move may be newer than the measurement
+		m := &movableShard{Shard: s, size: b.sizeOf(s), nodes: slices.Clone(s.Preferred), recent: recent}
 		for _, node := range m.nodes {
 			b.large[node] += b.largeWeight(m)
 			b.leads[node] += m.leadShare()

@@ -118,10 +118,10 @@ func TestBalanceRespectsDisks(t *testing.T) {
 func TestBalanceCompensatesAReassignment(t *testing.T) {
 	t.Parallel()
 	s := newSimulation(t, 3)
-	id := s.shardOn(20*gib, 1)
-	for node, n := range []int{4, 6, 6} {
-		for range n {
-			s.shardOn(10*gib, NodeID(node+1))
+	id := s.shardOn(12*gib, 1) // moving it back would restore the balance in one step
+	for node, sizes := range [][]int64{append(equalSizes(6, 5*gib), equalSizes(3, 6*gib)...), equalSizes(10, 6*gib), equalSizes(10, 6*gib)} {
+		for _, bytes := range sizes {
+			s.shardOn(bytes, NodeID(node+1))
 		}
 	}
 	s.settle(0)
@@ -130,6 +130,9 @@ func TestBalanceCompensatesAReassignment(t *testing.T) {
 		t.Errorf("during the reassignment: %v, %v", commands, err)
 	}
 	s.complete(id)
+	if slices.ContainsFunc(PlanBalance(s.img()), func(m *MoveShard) bool { return m.Shard == id }) {
+		t.Error("a reassignment that completed since the last survey is reversed")
+	}
 	s.settle(time.Minute)
 	if ratio, _ := overMean(s.nodeBytes(), 3); ratio != 1 || s.img().Shard(id).Preferred[0] != 2 {
 		t.Errorf("shard is on %v; bytes %v", s.img().Shard(id).Preferred, s.nodeBytes())
