@@ -16,7 +16,8 @@ import (
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
-// spread is a store whose memtables each hold about one small batch of every partition.
+// spread is a store whose memtables each hold about one small batch of every partition. It must be used
+// in a synctest bubble.
 type spread struct {
 	*Store
 	t      *testing.T
@@ -43,6 +44,13 @@ func (s *spread) partition(i int) *Partition {
 
 func spreadValue(partition, offset int) string { return fmt.Sprintf("%02d %0400d", partition, offset) }
 
+// settle waits for Pebble's background work. Settle alone can return between two compactions, or before
+// the statistics of a new sstable start another.
+func (s *spread) settle() {
+	synctest.Wait()
+	require.NoError(s.t, s.Settle())
+}
+
 // grow appends batches until each partition has n.
 func (s *spread) grow(n int) {
 	for ; s.rounds < n; s.rounds++ {
@@ -53,13 +61,13 @@ func (s *spread) grow(n int) {
 			commit = append(commit, a)
 		}
 		require.NoError(s.t, s.Append(commit, AppendHooks{}))
-		require.NoError(s.t, s.Settle())
+		s.settle()
 	}
 }
 
 // references returns the store's count, after comparing it with the sstables.
 func (s *spread) references() int64 {
-	require.NoError(s.t, s.Settle())
+	s.settle()
 	levels, err := s.db.SSTables()
 	require.NoError(s.t, err)
 	var n int64
@@ -135,7 +143,7 @@ func TestCompactionContinuesAfterMergeOfCorruptBlobFile(t *testing.T) {
 			}
 		}
 		time.Sleep(mergePause / 2)
-		require.NoError(t, s.Settle())
+		s.settle()
 		require.Positive(t, s.db.Metrics().Compact.FailedCount, "a merge has read the files")
 		require.Zero(t, level0())
 		s.grow(9)
@@ -143,45 +151,49 @@ func TestCompactionContinuesAfterMergeOfCorruptBlobFile(t *testing.T) {
 }
 
 func TestBlobMergerLeavesSpaceFree(t *testing.T) {
-	s := &spread{t: t}
-	s.open(NewMemFS(), math.MaxInt64)
-	s.grow(10)
-	levels, err := s.db.SSTables()
-	require.NoError(t, err)
-	c := pebble.CompactionInfo{Input: []pebble.LevelInfo{{Level: 0}}, Output: pebble.LevelInfo{Level: bottomLevel}}
-	for _, tables := range levels {
-		for _, table := range tables {
-			c.Input[0].Tables = append(c.Input[0].Tables, table.TableInfo)
+	synctest.Test(t, func(t *testing.T) {
+		s := &spread{t: t}
+		s.open(NewMemFS(), math.MaxInt64)
+		s.grow(10)
+		levels, err := s.db.SSTables()
+		require.NoError(t, err)
+		c := pebble.CompactionInfo{Input: []pebble.LevelInfo{{Level: 0}}, Output: pebble.LevelInfo{Level: bottomLevel}}
+		for _, tables := range levels {
+			for _, table := range tables {
+				c.Input[0].Tables = append(c.Input[0].Tables, table.TableInfo)
+			}
 		}
-	}
-	require.True(t, s.blobs.shouldMerge(c))
-	full := *s.volume.state.Load()
-	full.free = s.blobs.tableBytes
-	s.volume.state.Store(&full)
-	require.False(t, s.blobs.shouldMerge(c))
+		require.True(t, s.blobs.shouldMerge(c))
+		full := *s.volume.state.Load()
+		full.free = s.blobs.tableBytes
+		s.volume.state.Store(&full)
+		require.False(t, s.blobs.shouldMerge(c))
+	})
 }
 
 func TestTableGroupsFollowSizeWithoutReopening(t *testing.T) {
-	s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: 1 << 20, Shrink: Shrink{Tables: 16 << 10}}) // groups up to 64 KiB
-	require.NoError(t, err)
-	defer func() { require.NoError(t, s.Close()) }()
-	w := &spread{Store: s, t: t}
-	grouped := func() bool {
-		require.NoError(t, s.Settle())
-		w.grow(w.rounds + 1)
+	synctest.Test(t, func(t *testing.T) {
+		s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: 1 << 20, Shrink: Shrink{Tables: 16 << 10}}) // groups up to 64 KiB
+		require.NoError(t, err)
+		defer func() { require.NoError(t, s.Close()) }()
+		w := &spread{Store: s, t: t}
+		grouped := func() bool {
+			w.settle()
+			w.grow(w.rounds + 1)
+			require.NoError(t, s.Flush())
+			_, end, err := s.tableSpan([]byte("\x07\x00\x00\x00\x00\x00\x00\x00\x01"))
+			require.NoError(t, err)
+			return len(end) > 1
+		}
+		require.True(t, grouped())
+		w.grow(8)
 		require.NoError(t, s.Flush())
-		_, end, err := s.tableSpan([]byte("\x07\x00\x00\x00\x00\x00\x00\x00\x01"))
-		require.NoError(t, err)
-		return len(end) > 1
-	}
-	require.True(t, grouped())
-	w.grow(8)
-	require.NoError(t, s.Flush())
-	require.False(t, grouped())
-	for i := range spreadPartitions {
-		_, err := w.partition(i).Trim(base.Offset(w.rounds))
-		require.NoError(t, err)
-	}
-	require.NoError(t, s.Reclaim(t.Context()))
-	require.True(t, grouped())
+		require.False(t, grouped())
+		for i := range spreadPartitions {
+			_, err := w.partition(i).Trim(base.Offset(w.rounds))
+			require.NoError(t, err)
+		}
+		require.NoError(t, s.Reclaim(t.Context()))
+		require.True(t, grouped())
+	})
 }
