@@ -172,7 +172,8 @@ func (e *exporter) batchesAfter(p *Partition, h *holding, enough func() bool) (e
 		}
 		entry = j.entry.appendTo(entry[:0])
 		b := streamBatch{at: j.at, entry: entry, data: data}
-		e.buf, h.at, h.last = b.appendTo(e.buf), j.at, j.entry
+		e.buf = b.appendTo(e.buf)
+		h.add(j.at, &j.entry)
 		e.batches++
 		if err := e.flush(frameBatches, frameTarget); err != nil {
 			return err

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,7 @@ import (
 //	holding:  uvarint base offset and string index entry of the last batch
 //	          uvarint installed, installedPosition, compactedTo
 //	          uvarint rows.to, rows.passes, rows.next, string rows.cursor
+//	          uvarint count of unended, and for each uvarint producer, offset
 type holding struct {
 	at   base.Offset // base offset of the last batch
 	last indexEntry  // its size is 0 if nothing is held
@@ -29,6 +31,9 @@ type holding struct {
 	installedPosition base.RaftIndex
 	// compactedTo is an offset below which no record supersedes a record in the segments.
 	compactedTo base.Offset
+	// unended has, by producer, the last batch with records of each transaction whose marker is not in
+	// the segments yet.
+	unended map[int64]base.Offset
 
 	rows rowProgress
 }
@@ -50,6 +55,19 @@ func (h *holding) hasSegments() bool { return h.end() > h.installed || h.rows.pa
 // extendFrom records that the next batches come from a replica that is compacted up to an offset.
 func (h *holding) extendFrom(compactedTo base.Offset) {
 	h.compactedTo = min(h.compactedTo, max(h.end(), compactedTo))
+	unended := make(map[int64]base.Offset, len(h.unended)) // copies of h share the old map
+	maps.Copy(unended, h.unended)
+	h.unended = unended
+}
+
+// add extends the prefix by a batch, after extendFrom.
+func (h *holding) add(at base.Offset, e *indexEntry) {
+	h.at, h.last = at, *e
+	if e.txn.isMarker() {
+		delete(h.unended, e.producerID)
+	} else if e.txn == txnData && e.records > 0 {
+		h.unended[e.producerID] = at
+	}
 }
 
 // maxRowPasses limits the passes over a table's rows. The sstables of different passes overlap, so
@@ -90,13 +108,15 @@ func (r *rowProgress) spans() (passed, ahead rowSpan) {
 // canAdvance reports whether another segment of rows may follow.
 func (r *rowProgress) canAdvance() bool { return len(r.cursor) > 0 || r.passes < maxRowPasses }
 
-// rowsAsOf returns the offset from which a tombstone may delete a held row.
+// rowsAsOf returns the offset from which the receiver needs the deleted row of every tombstone: to
+// replace a held row, or to pass it on to a lagging replica, because the receiver will assume that no
+// tombstone from compactedTo on has expired.
 func (h *holding) rowsAsOf() base.Offset {
 	switch {
 	case h.installed == 0 && h.rows.passes == 0:
-		return math.MaxInt64
+		return h.compactedTo
 	case h.installed == 0 && h.rows.passes == 1:
-		return h.rows.next
+		return max(h.rows.to, min(h.rows.next, h.compactedTo))
 	}
 	return h.rows.to
 }
@@ -105,7 +125,11 @@ func (h *holding) appendTo(b []byte) []byte {
 	b = appendString(binary.AppendUvarint(b, uint64(h.at)), h.last.appendTo(nil))
 	b = appendUvarints(b, uint64(h.installed), uint64(h.installedPosition), uint64(h.compactedTo),
 		uint64(h.rows.to), uint64(h.rows.passes), uint64(h.rows.next))
-	return appendString(b, h.rows.cursor)
+	b = binary.AppendUvarint(appendString(b, h.rows.cursor), uint64(len(h.unended)))
+	for producer, at := range h.unended {
+		b = appendUvarints(b, uint64(producer), uint64(at))
+	}
+	return b
 }
 
 // decode reads a holding, which does not alias the input.
@@ -118,6 +142,11 @@ func (h *holding) decode(d *varintDecoder) {
 	h.rows = rowProgress{to: d.offset(), passes: int(d.uvarint(maxRowPasses)), next: d.offset(), cursor: append([]byte(nil), d.string()...)}
 	if len(h.rows.cursor) > 0 && h.rows.cursor[0] != rowCommitted {
 		d.bad = true
+	}
+	h.unended = make(map[int64]base.Offset)
+	for range d.uvarint(uint64(len(d.b))) {
+		producer := int64(d.uvarint(math.MaxInt64))
+		h.unended[producer] = d.offset()
 	}
 }
 
@@ -221,10 +250,24 @@ func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
 		return false, v.s.readError("the index", err)
 	}
 	defer func() { err = errors.Join(err, v.s.readError("the index", it.Close())) }()
+	var e indexEntry
+	// A marker expires once its records are gone, which does not always advance compactedTo: they may be
+	// expired tombstones, or removed by an interrupted run. A replay of the receiver's batches, as in a
+	// backup, would find the transaction open forever.
+	for _, at := range h.unended {
+		if to <= h.end() || at < p.LogStart() {
+			continue
+		}
+		if !it.SeekGE(keys.Entry(keys.KindIndex, p.id, at)) || keys.EntryOffset(it.Key()) != at {
+			return false, nil
+		}
+		if err := p.decodeIndex(it, &e); err != nil || e.records == 0 {
+			return false, err
+		}
+	}
 	if !it.Last() {
 		return false, nil // no batch of the prefix is left here, so none is worth keeping
 	}
-	var e indexEntry
 	if err := p.decodeIndex(it, &e); err != nil {
 		return false, fmt.Errorf("comparing with the receiver's last batch: %w", err)
 	}

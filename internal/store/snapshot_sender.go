@@ -271,7 +271,10 @@ func (o *segmentWriter) next(v *View, t sendTask) (done bool, err error) {
 			return false, err
 		}
 	}
-	rows := t.rows && h.end() > 0 // only a batch identifies the partition to which rows belong
+	// Only a batch identifies the partition to which rows belong. And the rows lack those of expired
+	// tombstones, so another sender must not be able to lower h.compactedTo below them.
+	expiredTo, _ := v.expired(p)
+	rows := t.rows && h.end() >= max(1, expiredTo)
 	if p.SizeBytes() == 0 || !rows && h.end() >= p.HighWatermark() {
 		return true, nil // also if the partition was dropped
 	}

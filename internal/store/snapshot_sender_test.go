@@ -284,6 +284,78 @@ func TestTransferAfterExpiryOfRow(t *testing.T) {
 	x.complete(t, true)
 }
 
+// A replica whose rows come from a sender that has removed a deleted row does not continue the prefix of
+// a third replica that still has the row's key.
+func TestTransferFromReplicaWithoutDeletedRow(t *testing.T) {
+	t.Parallel()
+	for name, build := range map[string]func(t *testing.T, r *replica, x *shardTransfer){
+		"the tombstone is sent before it expires": func(t *testing.T, r *replica, x *shardTransfer) {
+			r.fill(7, 13, 24)
+			x.interrupt(t, 6)
+			r.partition(7).sh.expiryHeldTo.Store(0)
+			require.EqualValues(t, 1, r.compact(7))
+		},
+		"another sender has the tombstone": func(t *testing.T, r *replica, x *shardTransfer) {
+			other := newTransfer(t, r.s, openMem(t, NewMemFS()), 1<<30)
+			other.complete(t, false)
+			r.partition(7).sh.expiryHeldTo.Store(0)
+			require.EqualValues(t, 1, r.compact(7))
+			require.NoError(t, r.s.Flush())
+			x.interrupt(t, 4) // only the last batch is missing, so the rows are next
+			applied, err := x.stage()
+			require.NoError(t, err)
+			require.NoError(t, x.to.DropStaged(16, applied))
+			x.from = other.to
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newReplica(t, openMem(t, NewMemFS()), 16)
+			r.createTable(7)
+			r.fill(7, 0, 13)
+			lagging := newTransfer(t, r.s, openMem(t, NewMemFS()), 1<<30)
+			lagging.complete(t, false)
+			r.put(7, "key0001", "-")
+			r.put(7, "last", "v")
+			x := newTransfer(t, r.s, openMem(t, NewMemFS()), 4<<10) // four batches per segment
+			build(t, r, x)
+			x.complete(t, true)
+			lagging.from = x.to
+			lagging.complete(t, true)
+		})
+	}
+}
+
+// A prefix that ends within a transaction is kept as long as the sender has the transaction's marker.
+func TestTransferLeavesNoTransactionWithoutMarker(t *testing.T) {
+	t.Parallel()
+	for value, kept := range map[string]bool{"v": true, "-": false} {
+		r := newReplica(t, openMem(t, NewMemFS()), 16)
+		r.create(7)
+		r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, pairs([]string{"t", value})...))
+		r.fill(7, 0, 20)
+		r.end(7, 1, 0, commits)
+		r.put(7, "other", "-")
+		r.fill(7, 20, 22)
+		require.NoError(t, r.s.RemoveLogTo(16, 1, math.MaxUint64))
+		_, err := r.partition(7).Compact(t.Context(), CompactOptions{Now: r.now, DeleteRetention: time.Millisecond})
+		require.NoError(t, err)
+		x := newTransfer(t, r.s, openMem(t, NewMemFS()), 4<<10)
+		x.interrupt(t, 3)
+		r.partition(7).sh.expiryHeldTo.Store(0)
+		require.NotZero(t, r.compact(7)) // does not advance compactedTo
+		x.sent = 0
+		x.complete(t, true)
+
+		open := false
+		require.NoError(t, newReplica(t, x.to, 16).partition(7).scanIndex(0, math.MaxInt64, func(_ base.Offset, e *indexEntry) bool {
+			open = e.txn == txnData || open && !e.txn.isMarker()
+			return true
+		}))
+		require.False(t, open, value)
+		require.Equal(t, kept, x.sent < 22_000, "%s: sent %d bytes", value, x.sent)
+	}
+}
+
 // A snapshot that follows an incomplete pass has the rows that the pass has not reached, and the changes
 // to the others.
 func TestTransferCompletesPassOverRows(t *testing.T) {

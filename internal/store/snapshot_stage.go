@@ -412,7 +412,7 @@ func (g *stager) batch(x *streamBatch) error {
 	if !g.part.restart {
 		g.rebase(x, &e)
 	}
-	g.part.holding.at, g.part.holding.last = x.at, e
+	g.part.holding.add(x.at, &e)
 	g.part.bytes, g.part.records = g.part.bytes+uint64(e.size), g.part.records+uint64(e.records)
 	g.batches++
 	return errors.Join(
