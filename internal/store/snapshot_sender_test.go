@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
@@ -354,6 +355,26 @@ func TestTransferLeavesNoTransactionWithoutMarker(t *testing.T) {
 		require.False(t, open, value)
 		require.Equal(t, kept, x.sent < 22_000, "%s: sent %d bytes", value, x.sent)
 	}
+}
+
+// A repeated install relies on the state records of the first, so a change that has waited for the
+// first, such as a move out of the value log, must not overwrite them.
+func TestChangeAfterFailedInstall(t *testing.T) {
+	t.Parallel()
+	r, lagging := laggingTable(t)
+	s := openMem(t, lagging.CrashClone(vfs.CrashCloneCfg{}))
+	p := newReplica(t, s, 16).partition(7)
+	applied, err := newTransfer(t, r.s, s, 4<<10).stage()
+	require.NoError(t, err)
+	table := s.fs.PathJoin(s.stagedDir(16, applied), layerTableName(0, 0))
+	require.NoError(t, s.fs.Rename(table, table+".away"))
+	require.Error(t, s.InstallShard(16, applied))
+	changed := p.change(func(*pebble.Batch, *partitionState) error { return nil }, nil)
+
+	require.NoError(t, s.fs.Rename(table+".away", table))
+	require.NoError(t, s.InstallShard(16, applied))
+	requireSameShard(t, r.s, s, false)
+	require.ErrorIs(t, changed, ErrShardImporting)
 }
 
 // A snapshot that follows an incomplete pass has the rows that the pass has not reached, and the changes

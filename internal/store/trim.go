@@ -252,6 +252,9 @@ func (p *Partition) changeReplicated(t *task) error {
 	defer p.store.endRead()
 	p.sh.mu.Lock()
 	defer p.sh.mu.Unlock()
+	if p.sh.importing() {
+		return ErrShardImporting // p.app would overwrite the state record of the incomplete import
+	}
 	before := p.app.partitionState
 	if err := p.store.writeDirectly(false, t.build); err != nil {
 		p.app.partitionState = before
