@@ -31,6 +31,8 @@ type compactionLanes struct {
 	rate, internalRate *ratelimit.Limiter
 	// reclaims counts the calls of reclaimAfterCompaction that are not served yet.
 	reclaims atomic.Int64
+	// hookTurn is held during Hooks.Compacted, whose calls are sequential.
+	hookTurn chan struct{}
 }
 
 type compactionLane struct {
@@ -43,7 +45,7 @@ type compactionLane struct {
 func newCompactionLanes(bytesPerSecond int64) *compactionLanes {
 	o := ratelimit.Options{CatchUp: compactionCatchUp}
 	c := &compactionLanes{
-		smallBytes: smallPartitionBytes, largeBytes: largePartitionBytes,
+		smallBytes: smallPartitionBytes, largeBytes: largePartitionBytes, hookTurn: make(chan struct{}, 1),
 		rate: ratelimit.New(max(0, bytesPerSecond), o), internalRate: ratelimit.New(max(0, bytesPerSecond), o),
 	}
 	for _, lane := range c.all() {

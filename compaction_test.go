@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -78,6 +79,34 @@ func TestLargeCompactionDelaysNoOther(t *testing.T) {
 		require.False(t, lanes.large.busy.Load())
 		require.Zero(t, count("large"))
 		require.Zero(t, l.Metrics().Compaction.Errors)
+	})
+}
+
+func TestCompactedHookIsSequential(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var running, calls, overlaps atomic.Int32
+		l := openTest(t, Config{Hooks: Hooks{Compacted: func(TopicPartition, int64, int64) {
+			if running.Add(1) > 1 {
+				overlaps.Add(1)
+			}
+			time.Sleep(time.Second)
+			running.Add(-1)
+			calls.Add(1)
+		}}})
+		l.maintenance.compacting.smallBytes = 4 << 10
+		var wg sync.WaitGroup
+		for name, versions := range map[string]int{"small": 2, "medium": 8} {
+			topic := mustTopic(t, l, name, TopicConfig{CleanupPolicy: Compact})
+			fillKey(t, l, name, versions)
+			wg.Go(func() {
+				if _, err := topic.Compact(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		require.EqualValues(t, 2, calls.Load())
+		require.Zero(t, overlaps.Load())
 	})
 }
 

@@ -23,8 +23,7 @@ type Hooks struct {
 	TopicDeleted func(topic string)
 	// RecordsRemoved is called when retention or DeleteRecords advances a log start offset.
 	RecordsRemoved func(tp TopicPartition, from, to Offset)
-	// Compacted is called when compaction has changed a partition. Calls for different partitions
-	// may be concurrent.
+	// Compacted is called when compaction has changed a partition. Calls are sequential.
 	Compacted func(tp TopicPartition, recordsRemoved, bytesRemoved int64)
 	// ReplicaDamaged is called on a cluster node when one of its replicas is corrupt. The replica
 	// is rebuilt automatically from the other replicas, and ReplicaReplaced is called when the
