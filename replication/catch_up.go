@@ -47,6 +47,7 @@ type catchUp struct {
 	// Guarded by all.mu.
 	barrier    uint64 // index of the last barrier sent
 	backlogged bool   // the follower's unapplied entries exceed a round
+	lost       bool   // the follower's log ends before the index that it acknowledged
 
 	synced bool // nothing is in flight; owned by run
 }
@@ -92,14 +93,19 @@ func (c *catchUp) run() {
 }
 
 // round sends up to catchUpRoundBytes and waits until the follower has stored or dropped them. done
-// reports that it has all the entries that were applied when the round began.
+// reports that it has all the entries that were applied when the round began, or has lost its log.
 func (c *catchUp) round(l *lane) (progressed, done bool, err error) {
 	if !c.synced {
 		if err := c.sync(l); err != nil {
 			return false, false, err
 		}
 	}
-	from, backlogged := c.position()
+	from, backlogged, lost := c.position()
+	if lost {
+		// It would reject every round. Once dragonboat knows the acknowledged index, its heartbeats
+		// fail the follower's node; see Node.checkMessage.
+		return false, true, nil
+	}
 	if backlogged {
 		return false, false, nil
 	}
@@ -118,14 +124,14 @@ func (c *catchUp) round(l *lane) (progressed, done bool, err error) {
 	if err := c.sync(l); err != nil {
 		return false, false, err
 	}
-	at, _ := c.position()
+	at, _, _ := c.position()
 	return at > from, at >= end, nil
 }
 
-func (c *catchUp) position() (acked uint64, backlogged bool) {
+func (c *catchUp) position() (acked uint64, backlogged, lost bool) {
 	c.all.mu.Lock()
 	defer c.all.mu.Unlock()
-	return c.follower.acked, c.backlogged
+	return c.follower.acked, c.backlogged, c.lost
 }
 
 // sync waits until the follower has responded to everything sent so far. The follower also responds
@@ -253,6 +259,7 @@ func (c *catchUp) observeLocked(m *pb.Message, progressed bool) {
 	case m.Type == pb.RateLimit:
 		c.backlogged = m.Hint > catchUpRoundBytes
 	case m.Reject && m.LogIndex == c.barrier:
+		c.lost = m.Hint < c.follower.acked // a rejection has the follower's last index
 		select {
 		case <-c.echoed: // of a barrier that timed out
 		default:

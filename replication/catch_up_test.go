@@ -198,6 +198,43 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 	}
 }
 
+// respondInCatchUp opens the follower's node, waits for a catch-up, and passes m to the leader in the
+// follower's name. The replica does not run, and so sends nothing itself.
+func (a *absence) respondInCatchUp(m pb.Message) {
+	leader := a.dataLeader()
+	a.away.open()
+	waitFor(a.t, "a catch-up", func() bool {
+		require.NoError(a.t, a.append(leader.data, 1, 10))
+		f := leader.node.followers
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		return f.shards[uint64(dataShard)].followers[uint64(a.away.id)].catchUp != nil
+	})
+	m.ShardID, m.From, m.To = uint64(dataShard), uint64(a.away.id), uint64(leader.id)
+	_, m.Term, _ = leader.data.Leader()
+	r := leader.transport.raft.Load()
+	require.NoError(a.t, r.deliver(func() { r.receive("", []pb.Message{m}) }))
+}
+
+// A follower that loses entries which only its catch-up knows to be acknowledged fails its node, like
+// any other replica with a lost log.
+func TestCatchUpDetectsLostLog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a := newAbsence(t)
+		a.away.close()
+		require.NoError(t, a.append(a.dataLeader().data, 200, 400))
+		a.respondInCatchUp(pb.Message{Type: pb.ReplicateResp, LogIndex: a.position.Load() + 100})
+		// The node may fail before the replica has fully started.
+		if _, err := a.away.node.StartData(ShardConfig{Shard: dataShard, Replica: base.ReplicaID(a.away.id)}); err != nil {
+			require.ErrorIs(t, err, ErrLogLost)
+		}
+		waitFor(t, "the node to fail", func() bool { return a.away.node.Err() != nil })
+		require.ErrorIs(t, a.away.node.Err(), ErrLogLost)
+		a.away.close()
+	})
+}
+
 // A follower that applies slowly pauses its own catch-up, and not the leader's appends.
 func TestCatchUpWaitsForBackloggedFollower(t *testing.T) {
 	t.Parallel()
@@ -206,22 +243,7 @@ func TestCatchUpWaitsForBackloggedFollower(t *testing.T) {
 		leader := a.dataLeader()
 		a.away.close()
 		require.NoError(t, a.append(leader.data, 200, 400))
-		_, term, _ := leader.data.Leader()
-		r := leader.transport.raft.Load()
-		report := func(bytes uint64) {
-			m := pb.Message{Type: pb.RateLimit, ShardID: uint64(dataShard), From: uint64(a.away.id), To: uint64(leader.id), Term: term, Hint: bytes}
-			require.NoError(t, r.deliver(func() { r.receive("", []pb.Message{m}) }))
-		}
-		// The node is reachable, but its replica does not run and so reports nothing itself.
-		a.away.open()
-		waitFor(t, "a catch-up", func() bool {
-			require.NoError(t, a.append(leader.data, 1, 10))
-			f := leader.node.followers
-			f.mu.Lock()
-			defer f.mu.Unlock()
-			return f.shards[uint64(dataShard)].followers[uint64(a.away.id)].catchUp != nil
-		})
-		report(2 * DefaultMaxUnappliedBytes)
+		a.respondInCatchUp(pb.Message{Type: pb.RateLimit, Hint: 2 * DefaultMaxUnappliedBytes})
 		require.NoError(t, a.append(leader.data, 1, 10))
 		a.away.startData(ShardConfig{Replica: base.ReplicaID(a.away.id)})
 		time.Sleep(5 * testTick) // two heartbeats, and less than the time until its first report
