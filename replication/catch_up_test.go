@@ -165,6 +165,7 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 				}
 				var stop atomic.Bool
 				var live sync.WaitGroup
+				batches := tt.batches // grows with the reconnect delay, which is random
 				live.Go(func() {
 					for ; !stop.Load(); time.Sleep(20 * time.Millisecond) {
 						began := time.Now()
@@ -172,6 +173,7 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 							t.Errorf("an append took %v: %v", time.Since(began), err)
 							return
 						}
+						batches++
 					}
 				})
 				func() {
@@ -184,7 +186,7 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 				t.Logf("received %d bytes for %d: %.3f times", received, missed, float64(received)/float64(missed))
 				limit := missed * 6 / 5
 				if tt.size < 4*raftBytes {
-					limit = missed + int64(tt.batches)*raftBytes
+					limit = missed + int64(batches)*raftBytes
 				}
 				require.LessOrEqual(t, received, limit)
 				require.Empty(t, a.away.node.Transfers())
