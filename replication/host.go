@@ -25,11 +25,14 @@ func (n *Node) openHost(fs *raftFS) (*dragonboat.NodeHost, error) {
 		MaxSendQueueSize:    64 << 20,
 		MaxReceiveQueueSize: 64 << 20,
 		Expert: config.ExpertConfig{
-			LogDBFactory:     logDBFactory{n.logs},
-			TransportFactory: transportFactory{t: n.cfg.Transport, check: n.checkMessage, excludes: n.excludes, store: n.cfg.Store, outgoing: n.outgoing, hasPartitions: n.hasPartitions, followers: n.followers},
-			Engine:           config.EngineConfig{ExecShards: uint64(n.cfg.StepWorkers), CommitShards: 1, ApplyShards: 4, SnapshotShards: 4, CloseShards: 2},
-			LogDB:            config.GetTinyMemLogDBConfig(),
-			FS:               fs,
+			LogDBFactory: logDBFactory{n.logs},
+			TransportFactory: transportFactory{
+				t: n.cfg.Transport, check: n.checkMessage, excludes: n.excludes, store: n.cfg.Store, outgoing: n.outgoing,
+				hasPartitions: n.hasPartitions, runs: n.runs, followers: n.followers,
+			},
+			Engine: config.EngineConfig{ExecShards: uint64(n.cfg.StepWorkers), CommitShards: 1, ApplyShards: 4, SnapshotShards: 4, CloseShards: 2},
+			LogDB:  config.GetTinyMemLogDBConfig(),
+			FS:     fs,
 		},
 	}
 	host, err := newHost(hc)

@@ -76,14 +76,23 @@ func decodeTransfer(d *decoder) Transfer {
 }
 
 // admit returns an error unless the peer may send a shard.
-func (r *snapshotReceiver) admit(shard base.ShardID) error {
+func (r *snapshotReceiver) admit(t Transfer) error {
 	switch {
 	case r.raft.store == nil:
 		return fmt.Errorf("%w: unexpected shard frame", ErrBadFrame)
 	case r.t.sealed.Load():
 		return ErrClosed
-	case r.raft.excludes != nil && r.raft.excludes(r.peer.Node, uint64(shard)):
-		return fmt.Errorf("shard %d: %w", shard, errExcluded)
+	case r.raft.excludes != nil && r.raft.excludes(r.peer.Node, uint64(t.Shard)):
+		return fmt.Errorf("shard %d: %w", t.Shard, errExcluded)
+	}
+	return r.checkReplica(t)
+}
+
+// checkReplica rejects a transfer to a replica that is not running here. The sender may not know yet
+// that this node has a new directory, and dragonboat panics on a chunk for a replica that it never ran.
+func (r *snapshotReceiver) checkReplica(t Transfer) error {
+	if r.raft.runs != nil && !r.raft.runs(t.Shard, t.Replica) {
+		return fmt.Errorf("shard %d, replica %d: %w", t.Shard, t.Replica, ErrShardStopped)
 	}
 	return nil
 }
@@ -118,7 +127,7 @@ type stagingClaim struct {
 func (r *snapshotReceiver) offer(body []byte) (err error) {
 	d := decoder{buf: body}
 	t := decodeTransfer(&d)
-	if err := cmp.Or(d.finish(), r.admit(t.Shard)); err != nil {
+	if err := cmp.Or(d.finish(), r.admit(t)); err != nil {
 		return err
 	}
 	if err := r.beginStaging(t); err != nil {
@@ -136,7 +145,7 @@ func (r *snapshotReceiver) offer(body []byte) (err error) {
 func (r *snapshotReceiver) stage(head []byte) error {
 	d := decoder{buf: head}
 	t, missing := decodeTransfer(&d), int64(d.uint64())
-	if err := cmp.Or(d.finish(), r.admit(t.Shard)); err != nil {
+	if err := cmp.Or(d.finish(), r.admit(t)); err != nil {
 		return err
 	}
 	if missing < 0 || r.receiver != nil && t.Shard != r.shard {
@@ -238,7 +247,11 @@ func (r *snapshotReceiver) chunk(body []byte) error {
 	if r.receiver != nil { // dragonboat would fail the node for a reference without data
 		return fmt.Errorf("%w: chunk before the data of shard %d", ErrBadFrame, r.shard)
 	}
-	r.begin(Transfer{Shard: base.ShardID(chunk.ShardID), Replica: base.ReplicaID(chunk.ReplicaID), Index: base.RaftIndex(chunk.Index)})
+	t := Transfer{Shard: base.ShardID(chunk.ShardID), Replica: base.ReplicaID(chunk.ReplicaID), Index: base.RaftIndex(chunk.Index)}
+	if err := r.checkReplica(t); err != nil {
+		return err
+	}
+	r.begin(t)
 	chunk.DeploymentId = r.raft.deployment
 	taken, excluded := false, false
 	err = r.raft.deliver(func() {

@@ -30,6 +30,8 @@ type transportFactory struct {
 	outgoing *outgoing
 	// hasPartitions, if not nil, reports whether a shard is a data shard of store.
 	hasPartitions func(shard uint64) bool
+	// runs, if not nil, reports whether a replica has been started on this node.
+	runs func(base.ShardID, base.ReplicaID) bool
 	// followers, if not nil, sees the Raft messages in both directions.
 	followers *followers
 }
