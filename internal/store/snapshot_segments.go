@@ -109,7 +109,7 @@ func (s *Store) readSegments(id base.ShardID) (_ *segments, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	if err := all.replay(bufio.NewReader(file)); err != nil && !errors.Is(err, ErrCorrupt) && !errors.Is(err, io.ErrUnexpectedEOF) {
+	if err := all.replay(bufio.NewReader(file)); !errors.Is(err, ErrCorrupt) && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, err
 	}
 	for _, x := range all.sorted() {

@@ -53,7 +53,7 @@ func TestReclaimCostsWhatItRemoves(t *testing.T) {
 		require.NoError(t, p.TrimTo(10*batchesPerFile+1))
 		require.NoError(t, s.Close())
 
-		s, p = openPartition(t, o)
+		s, _ = openPartition(t, o)
 		var syncs atomic.Int64
 		f.set(func(op errorfs.Op) error {
 			if isWAL(op) && isSync(op) {
@@ -68,7 +68,7 @@ func TestReclaimCostsWhatItRemoves(t *testing.T) {
 		require.NoError(t, s.Close())
 
 		for range 2 { // the second Open follows a process that wrote nothing
-			s, p = openPartition(t, o)
+			s, _ = openPartition(t, o)
 			require.Zero(t, examinedBy(t, s))
 			require.NoError(t, s.Close())
 		}
