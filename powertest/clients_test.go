@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/test/history"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 const (
@@ -48,7 +49,7 @@ func (c *clients) fail(err error) {
 func (c *clients) client(more ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(more, kgo.SeedBrokers(c.addrs...), kgo.MetadataMinAge(50*time.Millisecond), kgo.ProducerLinger(0),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.RecordDeliveryTimeout(deliveryTimeout), kgo.ProduceRequestTimeout(deliveryTimeout),
-		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }))...)
+		kgo.RetryBackoffFn(func(int) time.Duration { return 20 * time.Millisecond }), kafkatest.AwaitPartitions())...)
 }
 
 // runClients calls use with a series of new clients until the run ends.
