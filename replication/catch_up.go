@@ -69,16 +69,13 @@ func (c *catchUp) run() {
 				return
 			}
 		}
-		select {
-		case l.turn <- struct{}{}:
-		case <-c.ctx.Done():
-			return
-		}
 		var done bool
 		var err error
 		progressed, done, err = c.round(l)
-		<-l.turn
-		if err != nil && c.ctx.Err() == nil {
+		if c.ctx.Err() != nil {
+			return
+		}
+		if err != nil {
 			c.all.node.cfg.Logger.Debug("follower catch-up interrupted", "shard", c.led.id, "replica", c.to, "err", err)
 		}
 		if unavailable := errors.Is(err, errNotInLog); done || unavailable {
@@ -96,10 +93,14 @@ func (c *catchUp) run() {
 // reports that it has all the entries that were applied when the round began, or has lost its log.
 func (c *catchUp) round(l *lane) (progressed, done bool, err error) {
 	if !c.synced {
-		if err := c.sync(l); err != nil {
+		if err := c.probe(l); err != nil {
 			return false, false, err
 		}
 	}
+	if err := l.acquire(c.ctx); err != nil {
+		return false, false, err
+	}
+	defer l.release()
 	from, backlogged, lost := c.position()
 	if lost {
 		// It would reject every round. Once dragonboat knows the acknowledged index, its heartbeats
@@ -121,11 +122,29 @@ func (c *catchUp) round(l *lane) (progressed, done bool, err error) {
 	if err := c.sendEntries(l, from, end); err != nil {
 		return false, false, err
 	}
-	if err := c.sync(l); err != nil {
+	barrier, err := c.sendBarrier(l)
+	if err == nil {
+		err = c.await(barrier)
+	}
+	if err != nil {
 		return false, false, err
 	}
 	at, _, _ := c.position()
 	return at > from, at >= end, nil
+}
+
+// probe finds the follower's position. It waits without the lane, because a follower that is
+// installing a snapshot responds to heartbeats but not to a barrier, and would delay all other shards.
+func (c *catchUp) probe(l *lane) error {
+	if err := l.acquire(c.ctx); err != nil {
+		return err
+	}
+	barrier, err := c.sendBarrier(l)
+	l.release()
+	if err != nil {
+		return err
+	}
+	return c.await(barrier)
 }
 
 func (c *catchUp) position() (acked uint64, backlogged, lost bool) {
@@ -134,17 +153,19 @@ func (c *catchUp) position() (acked uint64, backlogged, lost bool) {
 	return c.follower.acked, c.backlogged, c.lost
 }
 
-// sync waits until the follower has responded to everything sent so far. The follower also responds
-// to a message for index 0 with its commit index, so its position is found without sending entries.
-func (c *catchUp) sync(l *lane) error {
+// sendBarrier sends a barrier and returns its index. A message for index 0 precedes it, to which the
+// follower responds with its commit index, so its position is found without sending entries.
+func (c *catchUp) sendBarrier(l *lane) (uint64, error) {
 	c.all.mu.Lock()
 	c.all.barriers++
 	barrier := barrierIndex + uint64(c.all.barriers)
 	c.barrier = barrier
 	c.all.mu.Unlock()
-	if err := c.send(l, pb.Message{}, pb.Message{LogIndex: barrier, LogTerm: c.term}); err != nil {
-		return err
-	}
+	return barrier, c.send(l, pb.Message{}, pb.Message{LogIndex: barrier, LogTerm: c.term})
+}
+
+// await waits until the follower has responded to a barrier, and so to everything sent before it.
+func (c *catchUp) await(barrier uint64) error {
 	cfg := &c.all.node.cfg
 	timer := time.NewTimer(2 * time.Duration(cfg.ElectionTicks) * cfg.Tick)
 	defer timer.Stop()
@@ -284,6 +305,18 @@ type lane struct {
 	conn  *messageConn  // guarded by turn; nil until needed
 	users int           // guarded by followers.mu
 }
+
+// acquire waits for the turn, in order of arrival.
+func (l *lane) acquire(ctx context.Context) error {
+	select {
+	case l.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (l *lane) release() { <-l.turn }
 
 func (l *lane) close() {
 	if l.conn != nil {

@@ -256,6 +256,50 @@ func TestCatchUpWaitsForBackloggedFollower(t *testing.T) {
 	})
 }
 
+// A follower that responds only to heartbeats leaves the lane to the other shards.
+func TestCatchUpProbesWithoutLane(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a := newAbsence(t)
+		f := a.dataLeader().node.followers
+		a.away.close()
+		require.NoError(t, a.append(a.dataLeader().data, 50, 400))
+		before := f.barriersSent()
+		a.respondInCatchUp(pb.Message{Type: pb.HeartbeatResp})
+		waitFor(t, "a probe", func() bool { return f.barriersSent() > before })
+		l := f.joinLane(a.away.addr())
+		defer f.leaveLane(a.away.addr())
+		ctx, cancel := context.WithTimeout(t.Context(), 2*testTick)
+		defer cancel()
+		require.NoError(t, l.acquire(ctx))
+		l.release()
+	})
+}
+
+func (f *followers) barriersSent() uint32 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.barriers
+}
+
+// Large pipelined entries start no catch-up, even if a follower acknowledges them only after several
+// heartbeats.
+func TestCatchUpLeavesHealthyFollowerAlone(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a := newAbsence(t)
+		leader := a.dataLeader()
+		a.net.Slow(fmt.Sprintf("node%d", leader.id), fmt.Sprintf("node%d", a.away.id), faultnet.Conditions{Latency: 3 * testTick})
+		before := leader.node.followers.barriersSent()
+		for range testenv.Size(8, 100) {
+			require.NoError(t, a.append(leader.data, testenv.Size(2, 4), testenv.Size(128<<10, 1<<20)))
+			time.Sleep(testTick)
+		}
+		a.awaitAway()
+		require.Equal(t, before, leader.node.followers.barriersSent())
+	})
+}
+
 func TestReleaseLog(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
