@@ -30,6 +30,7 @@ type ShardSender struct {
 	segmentBytes int64
 	stop         <-chan struct{}
 	held         holdings // includes the segments sent
+	written      int64    // bytes of those segments
 }
 
 // SendShard returns a ShardSender for the receiver whose ShardReceiver.Held returned held. With an
@@ -99,7 +100,6 @@ func (x *ShardSender) withView(fn func(v *View) error) error {
 		return err
 	}
 	if err = x.checkApplied(v); err == nil {
-		v.sh.expiryHeldTo.Store(x.s.opts.Clock.Now().Add(expiryHold).UnixNano())
 		x.held.applied = v.applied
 		err = fn(v)
 	}
@@ -233,6 +233,10 @@ func (o *segmentWriter) write(v *View, body func(e *exporter) error) error {
 	f := &frameWriter{w: o.w, stop: o.x.stop}
 	err := v.export(f, frameSegment, body)
 	o.missing = max(0, o.missing-f.written)
+	// A receiver without space rejects every attempt, but only after the network has buffered some bytes.
+	if o.x.written += f.written; err == nil && o.x.written > o.x.segmentBytes/segmentsEnd {
+		v.sh.expiryHeldTo.Store(v.s.opts.Clock.Now().Add(expiryHold).UnixNano())
+	}
 	return err
 }
 

@@ -442,6 +442,26 @@ func TestTransferDelaysExpiry(t *testing.T) {
 	requireSameShard(t, r.s, x.to, true)
 }
 
+// A receiver that rejects the transfer does not delay expiry, even if a small segment seemed to be sent.
+func TestRejectedTransferDelaysNoExpiry(t *testing.T) {
+	t.Parallel()
+	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r.create(7, 8)
+	r.fill(7, 0, 1)
+	r.fill(8, 0, 10)
+	r.put(8, "key0001", "-", "other", "v")
+	sender, err := r.s.SendShard(16, nil, 16<<10, nil)
+	require.NoError(t, err)
+	var buffered bytes.Buffer
+	require.ErrorIs(t, sender.SendSegments(&buffered, func(int64) error {
+		if buffered.Len() > 0 {
+			return io.ErrClosedPipe
+		}
+		return nil
+	}), io.ErrClosedPipe)
+	require.EqualValues(t, 1, r.compact(8))
+}
+
 func newReplicaAt(t testing.TB, s *Store, now int64) *replica {
 	r := newReplica(t, s, 16)
 	r.now = now
