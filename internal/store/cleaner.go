@@ -78,6 +78,9 @@ func (c *cleaner) run(ctx context.Context) error {
 		return err
 	}
 	upTo = min(upTo, c.limit)
+	if err := c.noteRemoved(upTo); err != nil {
+		return err
+	}
 	maySpill := true
 	for from := c.p.CompactedTo(); from < upTo || c.stats.Rounds == 0; from = c.p.CompactedTo() {
 		err := c.round(ctx, from, max(from, upTo), maySpill)

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -209,9 +211,63 @@ func (p *Partition) expire(end base.Offset) bool {
 	if end > basis || p.store.opts.Clock.Now().UnixNano() < p.sh.expiryHeldTo.Load() {
 		return false
 	}
-	p.expired.to.Store(max(p.expired.to.Load(), int64(end)))
-	p.expired.basis.Store(int64(basis))
+	p.expired.raise(end, basis)
 	return true
+}
+
+// raise requires Partition.compaction.
+func (e *expiry) raise(to, basis base.Offset) {
+	e.to.Store(max(e.to.Load(), int64(to)))
+	e.basis.Store(max(e.basis.Load(), int64(basis)))
+}
+
+// removedTo returns an offset above all records that compaction has removed from [lo, hi), or 0 if it
+// has removed none. From compactedTo on, those may be tombstones that expiry does not cover: earlier
+// versions did not advance compactedTo in a run that was interrupted.
+func (p *Partition) removedTo(db pebble.Reader, lo, hi base.Offset) (to base.Offset, err error) {
+	if lo >= hi {
+		return 0, nil
+	}
+	it, err := db.NewIter(p.bounds(keys.KindIndex, 0, hi))
+	if err != nil {
+		return 0, p.store.readError("the index", err)
+	}
+	defer func() { err = errors.Join(err, p.store.readError("the index", it.Close())) }()
+	var e indexEntry
+	for ok := it.SeekLT(keys.Entry(keys.KindIndex, p.id, lo+1)) || it.First(); ok; ok = it.Next() {
+		if err := p.decodeIndex(it, &e); err != nil {
+			return 0, err
+		}
+		at := keys.EntryOffset(it.Key())
+		end := e.lastOffset(at) + 1
+		if end > lo && e.records <= e.lastOffsetDelta {
+			to = end
+		} else if at > lo {
+			to = at
+		}
+		lo = max(lo, end)
+	}
+	if lo < hi {
+		to = hi
+	}
+	return to, nil
+}
+
+// noteRemoved adds to the expiry what an earlier version may have removed in the range that is about
+// to be compacted.
+func (c *cleaner) noteRemoved(upTo base.Offset) (err error) {
+	p := c.p
+	if p.sh == nil {
+		return nil
+	}
+	if err := p.store.beginRead(); err != nil {
+		return err
+	}
+	defer p.store.endRead()
+	defer p.recoverPanic(&err)
+	to, err := p.removedTo(p.store.db, max(p.CompactedTo(), p.LogStart()), upTo)
+	p.expired.raise(to, to)
+	return err
 }
 
 // expired returns the expiry of a partition of the View, or higher offsets.
@@ -263,6 +319,18 @@ func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
 		}
 		if err := p.decodeIndex(it, &e); err != nil || e.records == 0 {
 			return false, err
+		}
+	}
+	// The same holds for what an earlier version has removed. This scan is skipped if only retention has
+	// removed records, and is not repeated for every segment.
+	if !h.hasSegments() && it.First() {
+		if err := p.decodeIndex(it, &e); err != nil {
+			return false, err
+		}
+		if p.app.recordsRemoved != e.recordsTotal-uint64(e.records) {
+			if to, err := p.removedTo(v.snapshot, max(p.CompactedTo(), p.LogStart(), h.rows.to), p.HighWatermark()); err != nil || to > 0 {
+				return false, err
+			}
 		}
 	}
 	if !it.Last() {

@@ -269,6 +269,32 @@ func TestTransferAfterExpiry(t *testing.T) {
 	}
 }
 
+// An interrupted run of an earlier version has removed a tombstone without advancing compactedTo.
+func TestTransferAfterExpiryInEarlierVersion(t *testing.T) {
+	t.Parallel()
+	for _, records := range [][]string{{"key0001", "-"}, {"key0001", "-", "other", "v"}} {
+		for _, compactedAgain := range []bool{false, true} {
+			r := newReplica(t, openMem(t, NewMemFS()), 16)
+			r.create(7)
+			r.fill(7, 0, 5)
+			x := newTransfer(t, r.s, openMem(t, NewMemFS()), 1<<30)
+			x.complete(t, false)
+			r.put(7, records...)
+			r.fill(7, 5, 7)
+			require.EqualValues(t, 1, r.compact(7))
+			p := r.partition(7)
+			require.NoError(t, p.change(func(_ *pebble.Batch, st *partitionState) error { st.compactedTo = 0; return nil }, nil))
+			require.NoError(t, p.reload())
+			require.Zero(t, p.CompactedTo())
+			if compactedAgain {
+				r.compact(7)
+			}
+			x.complete(t, true)
+			require.Equal(t, p.Records(), newReplica(t, x.to, 16).partition(7).Records(), "%v, %v", records, compactedAgain)
+		}
+	}
+}
+
 // The receiver has a tombstone, but not yet the deleted row, which the sender has removed since.
 func TestTransferAfterExpiryOfRow(t *testing.T) {
 	t.Parallel()
