@@ -244,6 +244,7 @@ func (c *catchUp) send(l *lane, messages ...pb.Message) error {
 		if l.conn, err = c.raft.connectMessages(c.all.ctx, c.addr); err != nil {
 			return err
 		}
+		l.conn.packs = true
 	}
 	if err = l.conn.write(messages); err != nil {
 		l.close()

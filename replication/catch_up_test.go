@@ -3,9 +3,9 @@ package replication
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -17,6 +17,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -58,10 +60,11 @@ type absence struct {
 	away     *member
 	position atomic.Uint64 // of away, as reported by LogReaders
 	appended atomic.Int64  // bytes of batches since away left
+	random   *rand.ChaCha8
 }
 
 func newAbsence(t *testing.T) *absence {
-	a := new(absence)
+	a := &absence{random: rand.NewChaCha8([32]byte{})}
 	a.position.Store(1 << 62)
 	a.cluster = newDataCluster(t, 3, func(c *Config) {
 		c.SnapshotEntries, c.LogTailEntries = 16, 4
@@ -80,13 +83,16 @@ func newAbsence(t *testing.T) *absence {
 	return a
 }
 
-// append appends n batches with a value of the given size, several at a time.
+// append appends n batches with an incompressible value of the given size, several at a time.
 func (a *absence) append(leader *DataShard, n, size int) error {
-	batch := batchOf(a.t, -1, -1, strings.Repeat("x", size))
+	value := make([]byte, size)
 	for ; n > 0; n -= 16 {
 		var pending []*PendingAppend
 		for range min(n, 16) {
-			p, err := leader.Append(AppendCommand{Partition: 100, Epoch: 1, NowMillis: 1_700_000_000_000, Batch: batch})
+			_, _ = a.random.Read(value) // never fails
+			now := 1_700_000_000_000 + a.appended.Load()
+			batch := batchtest.OfValues(a.t, recordbatch.FinishOptions{ProducerID: -1, BaseSequence: -1}, now, string(value))
+			p, err := leader.Append(AppendCommand{Partition: 100, Epoch: 1, NowMillis: now, Batch: batch})
 			if err != nil {
 				return err
 			}
@@ -128,12 +134,15 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 		batches, size int
 		isolated      bool // the follower keeps running
 		restart       bool // the other nodes restart meanwhile
+		earlier       bool // the follower returns with protocol version 2
 	}{
 		{name: "large", batches: testenv.Size(36, 800), size: 256 << 10},
 		{name: "large after restarts", batches: testenv.Size(20, 800), size: 64 << 10, restart: true},
 		{name: "small", batches: testenv.Size(400, 100_000), size: 400, restart: true},
 		{name: "small after isolation", batches: testenv.Size(400, 100_000), size: 400, isolated: true},
 		{name: "tiny", batches: testenv.Size(600, 200_000), size: 1},
+		{name: "short", batches: testenv.Size(300, 100_000), size: 130},
+		{name: "tiny to an earlier version", batches: testenv.Size(300, 200_000), size: 1, earlier: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -158,6 +167,9 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 				leader := a.dataLeader().data
 
 				a.away.received.Store(0)
+				if tt.earlier {
+					a.versions = versions{2, 2}
+				}
 				if tt.isolated {
 					a.net.Rejoin(name)
 				} else {
@@ -165,7 +177,10 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 				}
 				var stop atomic.Bool
 				var live sync.WaitGroup
-				batches := tt.batches // grows with the reconnect delay, which is random
+				uncompressed := 0 // batches; grows with the reconnect delay, which is random
+				if tt.earlier {
+					uncompressed = tt.batches
+				}
 				live.Go(func() {
 					for ; !stop.Load(); time.Sleep(20 * time.Millisecond) {
 						began := time.Now()
@@ -173,7 +188,7 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 							t.Errorf("an append took %v: %v", time.Since(began), err)
 							return
 						}
-						batches++
+						uncompressed++
 					}
 				})
 				func() {
@@ -186,7 +201,7 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 				t.Logf("received %d bytes for %d: %.3f times", received, missed, float64(received)/float64(missed))
 				limit := missed * 6 / 5
 				if tt.size < 4*raftBytes {
-					limit = missed + int64(batches)*raftBytes
+					limit = missed + int64(uncompressed)*raftBytes
 				}
 				require.LessOrEqual(t, received, limit)
 				require.Empty(t, a.away.node.Transfers())

@@ -28,6 +28,7 @@ const (
 	frameOffer    frameType = 9  // asks what the receiver has of a shard
 	frameHeld     frameType = 10 // the response
 	framePause    frameType = 11 // the transfer continues on another connection
+	framePacked   frameType = 12 // the body of a frameMessages, as an S2 block
 )
 
 const (

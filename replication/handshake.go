@@ -30,7 +30,7 @@ type versions struct{ oldest, newest uint16 }
 // the versions of all builds from which a rolling upgrade is supported.
 var supportedVersions = versions{oldest: 2, newest: versionResume}
 
-// versionResume adds frameOffer, frameHeld and framePause.
+// versionResume adds frameOffer, frameHeld, framePause and framePacked.
 const versionResume = 3
 
 // common returns the newest version in both ranges, or 0 if there is none.

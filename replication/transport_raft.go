@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/klauspost/compress/s2"
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
@@ -206,6 +207,7 @@ type messageConn struct {
 	raft   *raftTransport
 	addr   string
 	frames messageFrames
+	packs  bool // compresses frames of small entries
 }
 
 var _ raftio.IConnection = (*messageConn)(nil)
@@ -232,13 +234,29 @@ func (m *messageConn) write(messages []pb.Message) error {
 		m.sender = s
 	}
 	return m.frames.each(messages, func(parts [][]byte) error {
+		if f := &m.frames; m.packs && m.version >= versionResume && f.size < min(f.items*packEntryBytes, maxPackedBytes) {
+			if packed := s2.Encode(nil, slices.Concat(parts...)); len(packed) < f.size {
+				return m.send(framePacked, packed)
+			}
+		}
 		return m.send(frameMessages, parts...)
 	})
 }
 
 func (c *conn) serveMessages() error {
+	types := []frameType{frameMessages}
+	if c.version >= versionResume {
+		types = append(types, framePacked)
+	}
 	for {
-		body, err := c.receive(frameMessages, c.t.timeouts.idle)
+		h, err := c.header(c.t.timeouts.idle, c.t.cfg.MaxFrameBytes, types...)
+		if err != nil {
+			return err
+		}
+		body, err := h.readBody(c.r)
+		if err == nil && h.t == framePacked {
+			body, err = unpack(body)
+		}
 		if err != nil {
 			return err
 		}

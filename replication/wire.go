@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/klauspost/compress/s2"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
@@ -135,6 +136,29 @@ func decodeMessages(body []byte) ([]pb.Message, error) {
 		return nil, err
 	}
 	return messages, nil
+}
+
+const (
+	// packEntryBytes is the average entry size below which a catch-up compresses a frame. Raft's and the
+	// command's fields would add more than a tenth to such entries.
+	packEntryBytes = 512
+	// maxPackedBytes limits the decompressed body of a framePacked.
+	maxPackedBytes = MinMaxFrameBytes
+)
+
+// unpack decompresses the body of a framePacked.
+func unpack(body []byte) ([]byte, error) {
+	n, err := s2.DecodedLen(body)
+	if err == nil && n > maxPackedBytes {
+		err = s2.ErrTooLarge
+	}
+	if err == nil {
+		body, err = s2.Decode(nil, body)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrBadFrame, err)
+	}
+	return body, nil
 }
 
 // messageFrames splits messages into frame bodies of at most limit bytes. A body is a list of

@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/klauspost/compress/s2"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 )
 
@@ -236,6 +237,17 @@ func FuzzChunk(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if c, err := decodeChunk(b); err == nil && (c.Filepath == "" || c.Filepath == "..") {
 			t.Fatalf("a file named %q", c.Filepath)
+		}
+	})
+}
+
+func FuzzUnpack(f *testing.F) {
+	f.Add(s2.Encode(nil, []byte("messages")))
+	f.Add(s2.Encode(nil, make([]byte, maxPackedBytes+1)))
+	f.Add([]byte{0xff})
+	f.Fuzz(func(t *testing.T, packed []byte) {
+		if body, err := unpack(packed); len(body) > maxPackedBytes || err != nil && !errors.Is(err, ErrBadFrame) {
+			t.Fatalf("got %d bytes and %v", len(body), err)
 		}
 	})
 }
