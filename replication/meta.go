@@ -34,14 +34,33 @@ type MetaShard struct{ *Shard }
 // StartMeta starts a replica of a shard whose state is m. On a restart m must be a new, empty
 // machine; it is restored from the latest Raft snapshot and the log after it.
 func (n *Node) StartMeta(c ShardConfig, m MetaMachine) (*MetaShard, error) {
-	host := &metaHost{machine: m, fault: n.fault}
+	host := &metaHost{machine: m, fault: n.fault, closed: make(chan struct{})}
 	s, err := n.start(c, machineShard, func(members map[uint64]dragonboat.Target, rc config.Config) error {
 		return n.host.StartReplica(members, c.Join, func(uint64, uint64) statemachine.IStateMachine { return host }, rc)
 	})
 	if err != nil {
 		return nil, err
 	}
+	s.machineClosed = host.closed
 	return &MetaShard{s}, nil
+}
+
+// Stop is Node.StopShard for this replica, but blocks until the replica no longer uses its machine,
+// or until ctx ends or ProposeTimeout elapses. It may be called again.
+func (s *MetaShard) Stop(ctx context.Context) error {
+	if s.node.runs(s.id, s.replica) {
+		if err := s.node.StopShard(s.id); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := s.node.withTimeout(ctx)
+	defer cancel()
+	select {
+	case <-s.machineClosed:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("replication: stop shard %d: %w", s.id, ctx.Err())
+	}
 }
 
 // Propose proposes a command, waits until it is applied, and returns the result of the machine's
@@ -67,6 +86,7 @@ func (s *MetaShard) Propose(ctx context.Context, command []byte) ([]byte, error)
 type metaHost struct {
 	machine MetaMachine
 	fault   *fault
+	closed  chan struct{} // closed by Close
 }
 
 var _ statemachine.IStateMachine = (*metaHost)(nil)
@@ -106,4 +126,7 @@ func (h *metaHost) RecoverFromSnapshot(r io.Reader, _ []statemachine.SnapshotFil
 	return nil
 }
 
-func (h *metaHost) Close() error { return nil }
+func (h *metaHost) Close() error {
+	close(h.closed)
+	return nil
+}

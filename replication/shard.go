@@ -22,6 +22,8 @@ type Shard struct {
 	session *client.Session // no-op session: proposals are not deduplicated
 	user    dragonboat.INodeUser
 	backlog backlog
+	// machineClosed is closed when a stopped MetaShard has made the last call to its machine.
+	machineClosed <-chan struct{}
 	// transferring counts the leadership transfers in progress. Proposals are rejected while it is
 	// nonzero.
 	transferring atomic.Int32

@@ -3,7 +3,6 @@ package cluster
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
@@ -16,16 +15,19 @@ import (
 // Raft cannot demote a voter, so a dead node loses its metadata vote by getting a new, non-voting
 // replica in place of its old one. The old replica receives nothing more. A node that returns learns
 // of the new replica from a peer, and switches to it with the rest of its directory unchanged.
+//
+// The node's identity names the old replica until the new one has caught up. Recovery from quorum loss
+// thus always finds a complete log, and the new replica is not promoted earlier; see serveProgress.
 
-// startMeta starts the metadata replica of the node's identity.
-func (c *Node) startMeta(machine replication.MetaMachine) error {
+// startMeta starts a metadata replica. founders is nil for a replica that joins the shard.
+func (c *Node) startMeta(replica base.ReplicaID, founders []identity.Member, machine replication.MetaMachine) error {
 	members := make(map[base.ReplicaID]string)
-	for i, m := range c.founders() {
+	for i, m := range founders {
 		members[base.ReplicaID(i+1)] = m.RaftAddr
 	}
 	meta, err := c.node.StartMeta(replication.ShardConfig{
 		Shard:   raftmeta.MetadataShard,
-		Replica: c.metaReplica(),
+		Replica: replica,
 		Members: members,
 		Join:    len(members) == 0,
 		// A joining node starts as a learner. Its Raft log records any later promotion.
@@ -38,7 +40,7 @@ func (c *Node) startMeta(machine replication.MetaMachine) error {
 	return nil
 }
 
-// metaReplica returns the id of this node's metadata replica.
+// metaReplica returns the id of the metadata replica in this node's identity.
 func (c *Node) metaReplica() base.ReplicaID {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,7 +64,7 @@ func (c *Node) watchMetaReplica() {
 		case <-c.ctx.Done():
 			return
 		}
-		if _, _, led := c.metaShard().Leader(); !led || beat%metaCheckBeats == 0 {
+		if _, _, led := c.metaShard().Leader(); !led || beat%metaCheckBeats == 0 || c.metaShard().Replica() != c.metaReplica() {
 			if peers := c.otherSeeds(); len(peers) > 0 {
 				turn++
 				if err := c.checkMetaReplica(peers[turn%len(peers)]); c.ctx.Err() == nil {
@@ -74,34 +76,34 @@ func (c *Node) watchMetaReplica() {
 	}
 }
 
-// checkMetaReplica asks a peer for this node's metadata replica, and starts it if it is new.
+// checkMetaReplica asks a peer for this node's metadata replica, starts it if it is new, and deletes
+// the old one once the new one has caught up.
 func (c *Node) checkMetaReplica(peer identity.Member) error {
 	ctx, cancel := context.WithTimeout(c.ctx, askTimeout)
 	defer cancel()
 	// Replica ids only grow, so a peer with old metadata does no harm. The next check asks another
 	// peer if this one fails.
 	r, err := askJSON[helloReply](ctx, c.transport, peer.RaftAddr, callHello, c.boot.hello())
-	if err == nil && r.Replica > c.metaReplica() && bytes.Equal(r.Directory, c.identity.Directory) {
-		if err := c.boot.setMetaReplica(r.Replica); err != nil {
+	if err == nil && r.Replica > c.metaShard().Replica() && bytes.Equal(r.Directory, c.identity.Directory) {
+		if err := c.metaShard().Stop(c.ctx); err != nil {
+			return err
+		}
+		if err := c.startMeta(r.Replica, nil, &resumedMachine{live: c.machine, replay: raftmeta.NewMachineAt(c.cfg.Numbers)}); err != nil {
 			return err
 		}
 	}
-	old := c.metaShard().Replica()
-	if old == c.metaReplica() {
+	old, running := c.metaReplica(), c.metaShard()
+	if old == running.Replica() {
 		return nil
 	}
-	if err := c.node.StopShard(raftmeta.MetadataShard); err != nil && !errors.Is(err, replication.ErrShardStopped) {
+	if err := running.ReadIndex(c.ctx); err != nil {
+		return fmt.Errorf("replica %d has not caught up: %w", running.Replica(), err)
+	}
+	if err := c.boot.setMetaReplica(running.Replica()); err != nil {
 		return err
 	}
-	// This also waits until the old replica has stopped applying.
-	if err := c.node.RemoveReplicaData(c.ctx, raftmeta.MetadataShard, old); err != nil {
-		return err
-	}
-	if err := c.startMeta(&resumedMachine{live: c.machine, replay: raftmeta.NewMachineAt(c.cfg.Numbers)}); err != nil {
-		return err
-	}
-	c.logger.Info("metadata replica replaced after a long outage", "replica", c.metaReplica())
-	return nil
+	c.logger.Info("metadata replica replaced after a long outage", "replica", running.Replica())
+	return c.node.RemoveReplicaData(c.ctx, raftmeta.MetadataShard, old) // after a failure, the next start removes it
 }
 
 // resumedMachine lets a new replica continue a Machine that an earlier replica has filled. Until the

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -307,5 +308,33 @@ func TestRecoverThroughLibraryAPI(t *testing.T) {
 		require.NoError(t, c.start(int(one.First)))
 		require.NoError(t, c.start(3-int(one.First)))
 		require.Len(t, readAll(t, c.logs[2], "t", 100), 100)
+	})
+}
+
+// The survivor had lost its vote on the metadata, and its new replica had received nothing.
+func TestRecoverSurvivorWithoutVote(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newDiskCluster(t, 3, func(cfg *leat.Config) { cfg.Cluster.ReplaceAfter = 2500 * time.Millisecond })
+		c.fill(1, "t", 1, 50)
+		require.NoError(t, c.start(4))
+		c.stop(2)
+		require.Eventually(t, func() bool {
+			meta := c.metadata(4)
+			return !meta.Moving && !slices.ContainsFunc(meta.Replicas, func(r leat.ReplicaInfo) bool { return r.Node == 2 && r.State == "voter" })
+		}, time.Minute, 100*time.Millisecond)
+		c.stop(1, 3)
+		time.Sleep(2 * time.Second) // node 4 steps down if it leads
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		_, err := leat.Open(ctx, c.config(2))
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		c.stop(4)
+
+		found, err := c.recover(2, []uint64{1, 3, 4}, true)
+		require.NoError(t, err)
+		require.EqualValues(t, 6, found.Shards[0].NextReplica, "node 2 has started replica 5")
+		require.NoError(t, c.start(2))
+		require.Len(t, readAll(t, c.logs[2], "t", 50), 50)
 	})
 }

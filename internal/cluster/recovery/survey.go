@@ -218,6 +218,9 @@ func (r *recovery) survey() error {
 	}
 	for _, x := range replicas {
 		f.NextShard = max(f.NextShard, x.Shard+1)
+		if x.Shard == raftmeta.MetadataShard && len(f.Shards) > 0 && f.Shards[0].Shard == x.Shard {
+			f.Shards[0].NextReplica = max(f.Shards[0].NextReplica, x.Replica+1) // a new replica that had not caught up
+		}
 		ids, err := r.store.ShardPartitions(x.Shard)
 		if err != nil {
 			return err
