@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -123,5 +125,28 @@ func TestOnlyVoterRestartsDuringJoin(t *testing.T) {
 
 		two := c.add()
 		awaitImage(t, c.nodes[two], func(img *raftmeta.Image) bool { return len(img.Shard(raftmeta.MetadataShard).Voters()) == 2 })
+	})
+}
+
+// Three unfinished joins do not make two voters wait for a majority of five nodes.
+func TestVotersRestartDuringJoins(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 2)
+		for id := base.NodeID(3); id <= 5; id++ {
+			joiner := c.nodes[0].registration("")
+			joiner.Node, joiner.RaftAddr, joiner.ClientAddr = id, fmt.Sprintf("node%d:7001", id), fmt.Sprintf("node%d:9092", id)
+			_, err := c.nodes[0].boot.serveJoin(t.Context(), joinRequest{Broker: joiner})
+			require.NoError(t, err)
+		}
+		for i, n := range c.nodes {
+			require.Eventually(t, func() bool { return n.nodesKnown() == 5 }, 30*time.Second, time.Millisecond)
+			require.Equal(t, 1, n.peersNeeded(), "node %d still needs the other voter", i+1)
+		}
+		c.stop(0)
+		c.stop(1)
+		second := make(chan error)
+		go func() { second <- c.open(1) }()
+		require.NoError(t, errors.Join(c.open(0), <-second))
 	})
 }

@@ -369,8 +369,8 @@ type startupCheck struct {
 func (b *bootstrapper) queryPeers(ctx context.Context) (there startupCheck, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	own, nodes := b.c.ages.own(), b.c.nodesKnown()
-	there.needed = othersNeeded(nodes)
+	own := b.c.ages.own()
+	there.needed = b.c.peersNeeded()
 	var removed, known bool
 	var other *replication.RefusedError
 	var mu sync.Mutex

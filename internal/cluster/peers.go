@@ -31,38 +31,37 @@ func (c *Node) loadPeers() error {
 	if err := json.Unmarshal(v, &c.known); err != nil {
 		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, identity.PeersSetting, err)
 	}
-	c.storedPeers = c.known
 	return nil
+}
+
+// knownPeer is an element of identity.PeersSetting.
+type knownPeer struct {
+	identity.Member
+	// Optional is set for a fenced node without a vote on the metadata. It may not have finished
+	// joining, which it cannot do before the voters have started.
+	Optional bool `json:"optional,omitempty"`
 }
 
 // rememberPeers persists the current peers. By the next start, all configured seeds and founders
 // may have been replaced.
-//
-// The next start waits for some of these peers; see checkNotStale. The only voter therefore omits
-// fenced peers: they may not have finished joining, which they cannot do before it has started.
 func (c *Node) rememberPeers(img *raftmeta.Image) error {
 	meta := img.Shard(raftmeta.MetadataShard)
-	onlyVoter := slices.Equal(meta.Voters(), []base.NodeID{c.self}) &&
-		!slices.ContainsFunc(meta.Replicas, func(r raftmeta.Replica) bool { return r.State == raftmeta.ReplicaRemoving })
-	var peers, stored []identity.Member
+	var peers []knownPeer
 	for b := range img.Brokers() {
 		if b.ID == c.self {
 			continue
 		}
-		m := identity.Member{Node: b.ID, RaftAddr: b.RaftAddr}
-		peers = append(peers, m)
-		if b.Live() || !onlyVoter {
-			stored = append(stored, m)
-		}
+		mayVote := slices.Contains(meta.Voters(), b.ID) || slices.Contains(meta.Before, b.ID)
+		peers = append(peers, knownPeer{identity.Member{Node: b.ID, RaftAddr: b.RaftAddr}, !b.Live() && !mayVote})
 	}
 	c.mu.Lock()
-	same := slices.Equal(stored, c.storedPeers)
-	c.known, c.storedPeers = peers, stored
+	same := slices.Equal(peers, c.known)
+	c.known = peers
 	c.mu.Unlock()
 	if same {
 		return nil
 	}
-	v, err := json.Marshal(stored)
+	v, err := json.Marshal(peers)
 	if err != nil {
 		return err
 	}
@@ -110,4 +109,18 @@ func (c *Node) nodesKnown() int {
 		return 0
 	}
 	return len(c.known) + 1
+}
+
+// peersNeeded returns how many peers must confirm this node's directory at startup. That is no more
+// than a metadata quorum needs, so the check never blocks a cluster that could run.
+func (c *Node) peersNeeded() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	voters := 1 // at most
+	for _, p := range c.known {
+		if !p.Optional {
+			voters++
+		}
+	}
+	return min(voters/2, othersNeeded(len(c.known)+1))
 }

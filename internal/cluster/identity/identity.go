@@ -52,7 +52,7 @@ const (
 	VersionForced = 2
 	// RaftDirectory is the subdirectory for Raft's own files.
 	RaftDirectory = "raft"
-	// PeersSetting stores the last known peers, as a JSON list of Member.
+	// PeersSetting stores the last known peers, as a JSON list of Member with optional further fields.
 	PeersSetting = "cluster-peers"
 )
 
