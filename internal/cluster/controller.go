@@ -21,6 +21,7 @@ type controller struct {
 type livenessState struct {
 	term    uint64 // the controller's Raft term
 	tracker *raftmeta.Liveness
+	inSync  syncTracker
 	// nextSpaceCheck is the earliest time to check again whether the live nodes have space for a
 	// dead node's replicas. It is owned by controller.run.
 	nextSpaceCheck time.Time
@@ -37,6 +38,18 @@ func (ctl *controller) recordHeartbeat(node base.NodeID, epoch base.RaftIndex, r
 	if ctl.liveness != nil {
 		ctl.liveness.tracker.Heartbeat(node, b.Incarnation, ready, ctl.c.clock.Now())
 	}
+}
+
+// recordProgress records the positions in a node's heartbeat, and returns the replicas that lag.
+func (ctl *controller) recordProgress(node base.NodeID, applied appliedIndexes) laggingReplicas {
+	c := ctl.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if ctl.liveness == nil { // just elected
+		return c.lastLagging()
+	}
+	leaderOf := func(s base.ShardID) base.NodeID { return c.leaders.Get(s).Node }
+	return ctl.liveness.inSync.observe(c.machine.Image(), node, applied, leaderOf, c.clock.Now())
 }
 
 // controlInterval is how often the controller runs in the absence of metadata changes.
@@ -78,7 +91,8 @@ func (ctl *controller) runOnce(ctx context.Context) error {
 	img := ctl.c.forPlanning(ctl.c.machine.Image())
 	ctl.c.mu.Lock()
 	if ctl.liveness == nil || ctl.liveness.term != term {
-		ctl.liveness = &livenessState{term: term, tracker: raftmeta.NewLiveness(ctl.c.cfg.SessionTimeout, now)}
+		ctl.liveness = &livenessState{term: term, tracker: raftmeta.NewLiveness(ctl.c.cfg.SessionTimeout, now),
+			inSync: syncTracker{lagMax: ctl.c.cfg.SessionTimeout, lagging: ctl.c.lastLagging(), nodes: make(map[base.NodeID]nodeProgress)}}
 	}
 	state := ctl.liveness
 	cmds, _ := ctl.liveness.tracker.Decide(img, now)

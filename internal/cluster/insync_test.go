@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -88,4 +91,89 @@ func TestInSyncReplicas(t *testing.T) {
 			require.Equal(t, n <= tt.minInSyncMost, enoughInSync(s, tt.live, n), "%s: min.insync.replicas %d", tt.name, n)
 		}
 	}
+}
+
+func TestSyncTracker(t *testing.T) {
+	t.Parallel()
+	m, shard := newMetadata(t, 3, 3)
+	now := time.Unix(1000, 0)
+	var tracker syncTracker
+	elect := func() {
+		tracker = syncTracker{lagMax: 9 * time.Second, lagging: tracker.lagging, nodes: make(map[base.NodeID]nodeProgress)}
+	}
+	report := func(node base.NodeID, applied appliedIndexes) (lags bool) {
+		return tracker.observe(m.Image(), node, applied, func(base.ShardID) base.NodeID { return 1 }, now).has(2, shard)
+	}
+	beat := func(leader, follower base.RaftIndex) (lags bool) {
+		now = now.Add(4 * time.Second)
+		report(1, appliedIndexes{shard: leader})
+		return report(2, appliedIndexes{shard: follower})
+	}
+	elect()
+	for i := range base.RaftIndex(5) {
+		require.False(t, beat(100*i+100, 100*i+50), "slightly behind a busy leader")
+	}
+	require.False(t, beat(600, 460))
+	require.True(t, beat(700, 470), "lacks what the leader had 12 s ago")
+	require.True(t, beat(800, 600), "catching up")
+	require.False(t, beat(900, 850))
+
+	m.fence(2)
+	require.True(t, report(1, appliedIndexes{shard: 1000}), "fenced")
+	require.True(t, beat(1000, 900), "has just returned")
+	m.apply(&raftmeta.UnfenceBroker{BrokerEpoch: raftmeta.BrokerEpoch{Node: 2, Epoch: m.Image().Broker(2).Epoch}})
+	elect()
+	require.True(t, report(2, appliedIndexes{shard: 910}), "the leader has not reported to the new controller")
+	require.True(t, beat(1000, 920))
+	require.False(t, beat(1000, 1000))
+
+	for _, old := range []base.NodeID{1, 2} {
+		for range 5 {
+			beat(2000, 1000)
+		}
+		require.True(t, beat(2000, 1000))
+		report(old, nil)
+		if old == 1 {
+			report(2, appliedIndexes{shard: 1000})
+		}
+		require.False(t, tracker.lagging.has(2, shard), "node %d runs an earlier version", old)
+	}
+}
+
+// A node returns and is live, but receives nothing from a shard's leader.
+func TestLaggingReplicaIsOutOfSync(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := openNodes(t, 3)
+		createTopic(t, c.nodes[0], engine.NewTopic{Name: "t", Number: 3})
+		controller := slices.IndexFunc(c.nodes, func(n *Node) bool { return n.metaShard().IsLeader() })
+		leader, follower := (controller+1)%3, (controller+2)%3
+		var led *shard
+		require.Eventually(t, func() bool {
+			for _, s := range c.nodes[leader].shards.all() {
+				if s.raft.IsLeader() && c.nodes[leader].machine.Image().LeaderPreference(s.id)[0] == c.nodes[leader].self {
+					led = s
+				}
+			}
+			return led != nil
+		}, 30*time.Second, 10*time.Millisecond)
+		all := func(inSync bool) bool {
+			var m engine.ClusterMetrics
+			c.nodes[leader].CollectMetrics(&m)
+			return (m.UnderReplicatedPartitions == 0) == inSync && !slices.ContainsFunc(c.nodes, func(n *Node) bool {
+				return slices.Contains(n.placement(n.machine.Image(), led.id).InSync, int32(follower+1)) != inSync
+			})
+		}
+		c.stop(follower)
+		require.NoError(t, led.raft.Barrier(t.Context()))
+		time.Sleep(3 * c.cfgs[0].HeartbeatInterval)
+		c.net.Cut(fmt.Sprint("node", leader+1), fmt.Sprint("node", follower+1))
+		require.NoError(t, c.open(follower))
+		for range 5 {
+			require.True(t, all(false))
+			time.Sleep(c.cfgs[0].HeartbeatInterval)
+		}
+		c.net.Heal()
+		require.Eventually(t, func() bool { return all(true) }, 30*time.Second, 50*time.Millisecond)
+	})
 }

@@ -289,11 +289,14 @@ type heartbeatRequest struct {
 	Led   []routing.Leadership `json:"led,omitempty"`
 	// Stopping is set if the node is about to close.
 	Stopping bool `json:"stopping,omitempty"`
+	// Applied is ignored by earlier versions.
+	Applied appliedIndexes `json:"applied"`
 }
 
-// heartbeatReply lists all leaders known to the controller.
+// heartbeatReply lists all leaders known to the controller, and the replicas that are out of sync.
 type heartbeatReply struct {
 	Leaders []routing.Leadership `json:"leaders,omitempty"`
+	Lagging laggingReplicas      `json:"lagging,omitempty"`
 }
 
 // heartbeats sends heartbeats until the node closes or fails: at every interval, and immediately
@@ -345,7 +348,7 @@ func (c *Node) announceFailure() {
 }
 
 func (c *Node) heartbeat(ctx context.Context) error {
-	req := heartbeatRequest{Node: c.self, Epoch: c.brokerEpoch().Epoch, Led: c.leaders.Led(c.self), Stopping: c.stopping.Load()}
+	req := heartbeatRequest{Node: c.self, Epoch: c.brokerEpoch().Epoch, Led: c.leaders.Led(c.self), Stopping: c.stopping.Load(), Applied: c.appliedIndexes()}
 	return c.askLeader(ctx, func(addr string) error {
 		var reply heartbeatReply
 		var err error
@@ -356,6 +359,7 @@ func (c *Node) heartbeat(ctx context.Context) error {
 			reply, err = callJSON[heartbeatReply](ctx, c.transport, addr, callHeartbeat, req)
 		}
 		if err == nil {
+			c.lagging.Store(&reply.Lagging)
 			for _, l := range reply.Leaders {
 				if c.shards.get(l.Shard) == nil && l.Shard != raftmeta.MetadataShard {
 					c.leaders.Learn(l)
@@ -385,6 +389,7 @@ func (c *Node) serveHeartbeat(ctx context.Context, req heartbeatRequest) (heartb
 		}
 	}
 	c.controller.recordHeartbeat(req.Node, req.Epoch, !req.Stopping)
+	lagging := c.controller.recordProgress(req.Node, req.Applied) // before unfencing, so that the node must prove that it is in sync
 	if req.Stopping && !b.Fenced {
 		if _, _, err := c.changeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
 			return &raftmeta.FenceBroker{BrokerEpoch: raftmeta.BrokerEpoch{Node: req.Node, Epoch: req.Epoch}}, nil
@@ -399,5 +404,5 @@ func (c *Node) serveHeartbeat(ctx context.Context, req heartbeatRequest) (heartb
 			return heartbeatReply{}, err
 		}
 	}
-	return heartbeatReply{Leaders: c.leaders.All()}, nil
+	return heartbeatReply{Leaders: c.leaders.All(), Lagging: lagging}, nil
 }

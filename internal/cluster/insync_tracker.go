@@ -1,0 +1,137 @@
+package cluster
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// Heartbeats carry the applied indexes of a node's replicas. The controller compares them with those of
+// the leaders, and responds with the replicas that lag, so that every node reports the same ISR.
+
+// laggingReplicas lists the shards in which each node is out of sync, in ascending order. It is
+// immutable. It includes all replicas of a fenced node, so that they do not appear in sync between the
+// node's return and the next heartbeat.
+type laggingReplicas map[base.NodeID][]base.ShardID
+
+func (l laggingReplicas) has(node base.NodeID, shard base.ShardID) bool {
+	_, ok := slices.BinarySearch(l[node], shard)
+	return ok
+}
+
+// appliedIndexes holds the applied index of each of a node's running replicas. It is nil for a node of
+// an earlier version.
+type appliedIndexes map[base.ShardID]base.RaftIndex
+
+// syncTracker decides which replicas are in sync, by the rule of Kafka's replica.lag.time.max.ms: a
+// replica must have everything that its leader had lagMax ago.
+type syncTracker struct {
+	lagMax  time.Duration
+	lagging laggingReplicas // initially the previous controller's result
+	nodes   map[base.NodeID]nodeProgress
+}
+
+// nodeProgress is the state of a node's replicas at its last heartbeat.
+type nodeProgress struct {
+	applied  appliedIndexes
+	replicas map[base.ShardID]replicaProgress
+}
+
+type replicaProgress struct {
+	// target is the leader's applied index at targetAt. It changes when the replica has reached it.
+	target   base.RaftIndex
+	targetAt time.Time
+	// caughtUp is the last time at which the leader had nothing that the replica lacks now.
+	caughtUp time.Time
+}
+
+// observe records a heartbeat and returns the replicas that lag. leaderOf returns 0 for an unknown leader.
+func (t *syncTracker) observe(img *raftmeta.Image, node base.NodeID, applied appliedIndexes, leaderOf func(base.ShardID) base.NodeID, now time.Time) laggingReplicas {
+	next := make(laggingReplicas)
+	for b := range img.Brokers() {
+		if !b.Live() {
+			for s := range img.ShardsOn(b.ID) {
+				next[b.ID] = append(next[b.ID], s.ID)
+			}
+		} else if shards := t.lagging[b.ID]; shards != nil {
+			next[b.ID] = shards
+		}
+	}
+	maps.DeleteFunc(t.nodes, func(id base.NodeID, _ nodeProgress) bool {
+		b := img.Broker(id)
+		return b == nil || !b.Live()
+	})
+
+	last, own := t.nodes[node].replicas, nodeProgress{applied, make(map[base.ShardID]replicaProgress)}
+	t.nodes[node] = own
+	var lagging []base.ShardID
+	for s := range img.ShardsOn(node) {
+		if r, _ := s.On(node); s.ID == raftmeta.MetadataShard || r.State == raftmeta.ReplicaAdding {
+			continue // promotion requires a new replica to have caught up
+		}
+		leader, reported := t.nodes[leaderOf(s.ID)]
+		if applied == nil || reported && leader.applied == nil {
+			continue // an earlier version, whose live replicas are in sync by definition
+		}
+		lags := next.has(node, s.ID)
+		if end, ok := leader.applied[s.ID]; ok {
+			p, ok := last[s.ID]
+			if !ok && !lags {
+				p.caughtUp, p.targetAt = now, now
+			}
+			own.replicas[s.ID] = p.advance(applied[s.ID], end, now)
+			lags = now.Sub(own.replicas[s.ID].caughtUp) > t.lagMax
+		}
+		if lags {
+			lagging = append(lagging, s.ID)
+		}
+	}
+	if delete(next, node); lagging != nil {
+		next[node] = lagging
+	}
+	t.lagging = next
+	return next
+}
+
+// advance returns p for a replica that has applied the given index while its leader is at end.
+func (p replicaProgress) advance(applied, end base.RaftIndex, now time.Time) replicaProgress {
+	switch {
+	case applied >= end:
+		return replicaProgress{target: end, targetAt: now, caughtUp: now}
+	case applied >= p.target:
+		return replicaProgress{target: end, targetAt: now, caughtUp: p.targetAt}
+	}
+	return p
+}
+
+// appliedIndexes returns the positions of this node's replicas. It omits a replica that cannot be read,
+// which then counts as lagging.
+func (c *Node) appliedIndexes() appliedIndexes {
+	all := make(appliedIndexes)
+	for _, s := range c.shards.all() {
+		if index, err := c.applied(s.id); err == nil {
+			all[s.id] = index
+		}
+	}
+	return all
+}
+
+// lastLagging returns the controller's last response.
+func (c *Node) lastLagging() laggingReplicas {
+	if l := c.lagging.Load(); l != nil {
+		return *l
+	}
+	return nil
+}
+
+// lags reports whether a follower on a live node is out of sync. This node's replicas are until its
+// first heartbeat has a response.
+func (c *Node) lags(node base.NodeID, shard base.ShardID) bool {
+	if l := c.lagging.Load(); l != nil {
+		return l.has(node, shard) || c.stalled(node)
+	}
+	return node == c.self || c.stalled(node)
+}
