@@ -35,6 +35,7 @@ type Image struct {
 	// These are inputs of plans, not metadata. They are unset in the images of a Machine.
 	usage       *Usage
 	fixedShards bool
+	noBalancing bool
 }
 
 // partitionKey orders partitions by shard.

@@ -9,7 +9,7 @@ import (
 // per shard. They replace lost and corrupt replicas, move replicas off draining nodes, rebuild the
 // replicas of dead nodes, adjust the metadata shard's voters and observers, and grow single-replica
 // shards (see [PlanGrowth]). When none of that is needed or in progress, they balance replicas, and
-// then leaders.
+// then leaders, except on [Image.WithoutBalancing].
 //
 // gone lists the nodes that have been down for longer than a restart takes. Moves do not wait for
 // these nodes if there is an alternative.
@@ -57,6 +57,9 @@ func PlanUpkeep(img *Image, movesMax int, gone []NodeID) ([]Command, error) {
 	default:
 		u.commands = append(u.commands, c)
 	}
+	if img.noBalancing {
+		return u.commands, errors.Join(errs...)
+	}
 	if !u.busy && img.settings.GrowTo == 0 { // during growth, balancing would move sole replicas that are about to be joined by others
 		u.add(balance(img, movesMax))
 	}
@@ -66,6 +69,13 @@ func PlanUpkeep(img *Image, movesMax int, gone []NodeID) ([]Command, error) {
 		}
 	}
 	return u.commands, errors.Join(errs...)
+}
+
+// WithoutBalancing returns a copy of img on which [PlanUpkeep] balances neither replicas nor leaders.
+func (img *Image) WithoutBalancing() *Image {
+	c := *img
+	c.noBalancing = true
+	return &c
 }
 
 // maintenancePlan collects the commands of PlanUpkeep.

@@ -27,6 +27,7 @@ type serveCluster struct {
 	sessionTimeout    time.Duration
 	snapshotRate      byteSize
 	replaceAfter      time.Duration
+	noBalancing       bool
 }
 
 func (c *serveCluster) addFlags(f *pflag.FlagSet) {
@@ -44,13 +45,14 @@ func (c *serveCluster) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.sessionTimeout, "node-session-timeout", 0, "`time` without a heartbeat after which a node is fenced (broker.session.timeout.ms, default 9s)")
 	f.Var(&c.snapshotRate, "snapshot-bytes-per-second", "rate limit for snapshots sent to new replicas (leader.replication.throttled.rate, default 112MiB)")
 	f.DurationVar(&c.replaceAfter, "replace-after", 0, "`time` after which a dead node's replicas are rebuilt on other nodes; negative for never (default 30m)")
+	f.BoolVar(&c.noBalancing, "no-balancing", false, "do not balance replicas and leaders automatically, so that reassignments stay; set it on every node")
 }
 
 // config returns the cluster configuration, or nil for a standalone Log.
 func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 	if c.nodeID == 0 {
 		if c.clusterID != "" || c.raftListen != "" || c.raftAdvertise != "" || len(c.seeds) > 0 || c.join || c.rack != "" || c.replicationFactor != 0 || c.tlsCA != "" ||
-			c.heartbeatInterval != 0 || c.sessionTimeout != 0 || c.snapshotRate != 0 || c.replaceAfter != 0 {
+			c.heartbeatInterval != 0 || c.sessionTimeout != 0 || c.snapshotRate != 0 || c.replaceAfter != 0 || c.noBalancing {
 			return nil, usagef("cluster flags require --node-id")
 		}
 		return nil, nil
@@ -79,6 +81,7 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 		SessionTimeout:         c.sessionTimeout,
 		SnapshotBytesPerSecond: int64(c.snapshotRate),
 		ReplaceAfter:           c.replaceAfter,
+		DisableBalancing:       c.noBalancing,
 	}
 	for _, seed := range c.seeds {
 		node, addr, ok := strings.Cut(seed, "=")

@@ -3,6 +3,7 @@ package cluster
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -25,5 +26,22 @@ func TestReassignsAShardThatHasChanged(t *testing.T) {
 		require.NoError(t, c.reassign(t.Context(), m, requests))
 		require.Greater(t, c.machine.Image().Shard(p.Shard).Version, m.Version)
 		require.NoError(t, c.reassign(t.Context(), m, requests))
+	})
+}
+
+// Without balancing, both shards stay on the node that they were assigned to.
+func TestReassignmentStaysWithoutBalancing(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := openNodes(t, 2, func(cfg *Config) { cfg.ReplicationFactor, cfg.DisableBalancing = 1, true }).nodes[0]
+		createTopic(t, n, engine.NewTopic{Name: "t", Number: 2})
+		requests := []raftmeta.Reassignment{{Topic: "t", Replicas: []raftmeta.NodeID{1}}, {Topic: "t", Partition: 1, Replicas: []raftmeta.NodeID{1}}}
+		moves, _ := raftmeta.PlanReassignment(n.machine.Image(), requests)
+		require.Len(t, moves, 1)
+		require.NoError(t, n.reassign(t.Context(), moves[0], requests))
+		awaitImage(t, n, func(img *raftmeta.Image) bool { return !img.Shard(moves[0].Shard).Moving() })
+		time.Sleep(4 * n.surveyInterval())
+		require.Equal(t, 2, shardsOn(n.machine.Image(), 1))
+		require.NotEmpty(t, raftmeta.PlanBalance(n.forPlanning(n.machine.Image())), "the balancer would move a shard")
 	})
 }

@@ -48,6 +48,9 @@ func (c *Node) forPlanning(img *raftmeta.Image) *raftmeta.Image {
 	if c.cfg.ShardsPerFactor == img.Settings().ShardsPerFactor {
 		img = img.WithFixedShards()
 	}
+	if c.cfg.DisableBalancing {
+		img = img.WithoutBalancing()
+	}
 	usage := c.usage()
 	if usage == nil {
 		usage = new(raftmeta.Usage) // balancing by count in the meantime would undo the balance of bytes
