@@ -72,6 +72,7 @@ func (p peak) with(value int64, elapsed, period time.Duration) peak {
 func (u *Usage) Next(img *Image, reports map[NodeID]UsageReport, elapsed time.Duration) *Usage {
 	next := usageTable{Shards: make(map[ShardID]shardUsage), Nodes: make(map[NodeID]nodeUsage)}
 	moving := make(map[NodeID]bool)
+	unmeasured := make(map[NodeID]int64) // the size of the voters that a node has omitted, as far as it is known
 	for s := range img.Shards() {
 		if s.Kind == ShardMetadata {
 			continue
@@ -92,13 +93,18 @@ func (u *Usage) Next(img *Image, reports map[NodeID]UsageReport, elapsed time.Du
 		case known:
 			next.Shards[s.ID] = last
 		}
+		for _, r := range s.Replicas {
+			if _, ok := reports[r.Node].Bytes[s.ID]; !ok && r.State == ReplicaVoter {
+				unmeasured[r.Node] += next.Shards[s.ID].Bytes
+			}
+		}
 	}
 	for b := range img.Brokers() {
 		last, known := u.node(b.ID)
 		if report, ok := reports[b.ID]; ok && moving[b.ID] {
-			next.Nodes[b.ID] = last.next(report, 0) // a replica in transit is neither reported nor free
+			next.Nodes[b.ID] = last.next(report, unmeasured[b.ID], 0) // a replica in transit is neither reported nor free
 		} else if ok {
-			next.Nodes[b.ID] = last.next(report, elapsed)
+			next.Nodes[b.ID] = last.next(report, unmeasured[b.ID], elapsed)
 		} else if known {
 			next.Nodes[b.ID] = last
 		}
@@ -119,11 +125,11 @@ func (u shardUsage) next(s *Shard, bytes int64, elapsed time.Duration) shardUsag
 	return u
 }
 
-func (u nodeUsage) next(report UsageReport, elapsed time.Duration) nodeUsage {
+func (u nodeUsage) next(report UsageReport, unmeasured int64, elapsed time.Duration) nodeUsage {
 	if report.Free < 0 {
 		return nodeUsage{Free: -1}
 	}
-	capacity := report.Free
+	capacity := report.Free + unmeasured
 	for _, bytes := range report.Bytes {
 		capacity += bytes
 	}

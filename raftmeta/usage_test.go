@@ -73,3 +73,13 @@ func TestUsageKeepsCapacityDuringMoves(t *testing.T) {
 		t.Errorf("got %+v", u)
 	}
 }
+
+func TestCapacityIncludesUnmeasuredReplica(t *testing.T) {
+	t.Parallel()
+	s := newSimulation(t, 2)
+	id := s.shardOn(0, 1, 2)
+	u := new(Usage).Next(s.img(), map[NodeID]UsageReport{1: {Free: 7, Bytes: map[ShardID]int64{id: 100}}, 2: {Free: 7}}, time.Second)
+	if n, _ := u.node(2); n.Capacity.value() != 107 {
+		t.Errorf("capacity %d, want 107", n.Capacity.value())
+	}
+}

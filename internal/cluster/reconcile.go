@@ -221,7 +221,7 @@ const rebuildBytes = 4 << 20
 // prepareReplica ensures that a new replica of a large shard is built from a Raft snapshot, which
 // is written once, is throttled, and reports progress.
 func (s *shard) prepareReplica(ctx context.Context) error {
-	bytes, err := s.cluster.shardBytes(s.id)
+	bytes, err := s.cluster.store.ShardBytes(s.id)
 	if err != nil || bytes < rebuildBytes {
 		return err
 	}

@@ -110,7 +110,7 @@ func (c *Node) askSpace(ctx context.Context, img *raftmeta.Image, req spaceReque
 			var report raftmeta.UsageReport
 			var err error
 			if b.ID == c.self {
-				report, err = c.measure(req.Shards)
+				report = c.measure(req.Shards)
 			} else {
 				report, err = callJSON[raftmeta.UsageReport](ctx, c.transport, b.RaftAddr, callSpace, req)
 			}
@@ -131,42 +131,25 @@ func (c *Node) serveSpace(_ context.Context, req spaceRequest) (raftmeta.UsageRe
 	if req.Usage != nil {
 		c.surveyed.Store(&survey{req.Usage, c.clock.Now()})
 	}
-	return c.measure(req.Shards)
+	return c.measure(req.Shards), nil
 }
 
-// measure reports this node's free space and its replicas of shards, except those that a Raft
-// snapshot is replacing.
-func (c *Node) measure(shards []base.ShardID) (raftmeta.UsageReport, error) {
+// measure reports this node's free space and its replicas of shards. It omits the replicas whose size
+// is unknown, because they cannot be read or a Raft snapshot is replacing them.
+func (c *Node) measure(shards []base.ShardID) raftmeta.UsageReport {
 	report := raftmeta.UsageReport{Free: c.node.Room(), Bytes: make(map[base.ShardID]int64)}
+	var failed error
 	for _, id := range shards {
 		if c.shards.get(id) == nil {
 			continue
 		}
-		switch n, err := c.shardBytes(id); {
+		switch n, err := c.store.ShardBytes(id); {
 		case err == nil:
 			report.Bytes[id] = n
-		case !errors.Is(err, store.ErrShardImporting):
-			return report, err
+		case failed == nil && !errors.Is(err, store.ErrShardImporting) && c.ctx.Err() == nil:
+			failed = fmt.Errorf("shard %d: %w", id, err)
 		}
 	}
-	return report, nil
-}
-
-// shardBytes returns the size of a shard's batches on this node.
-func (c *Node) shardBytes(id base.ShardID) (bytes int64, err error) {
-	partitions, err := c.store.ShardPartitions(id)
-	if err != nil {
-		return 0, err
-	}
-	for _, id := range partitions {
-		p, err := c.store.Replicated(id)
-		if errors.Is(err, store.ErrUnknownPartition) {
-			continue // dropped concurrently
-		}
-		if err != nil {
-			return 0, err
-		}
-		bytes += p.SizeBytes()
-	}
-	return bytes, nil
+	c.reportBlocked("cannot measure the size of a replica", failed)
+	return report
 }

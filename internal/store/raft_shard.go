@@ -37,6 +37,8 @@ type shard struct {
 	staging base.WaitMutex
 	// expiryHeldTo is the time, in Unix nanoseconds, at which the last expiryHold ends.
 	expiryHeldTo atomic.Int64
+	// unopened is what the last ShardBytes read.
+	unopened atomic.Pointer[unopenedSizes]
 }
 
 // importing reports whether an import is incomplete, so that the partitions are inconsistent.
