@@ -10,7 +10,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 old=${1:?usage: tools/upgrade.sh OLD [NEW]} new=${2:-}
-records=${RECORDS:-6000} rate=${RATE:-200}
+records=${RECORDS:-24000} rate=${RATE:-200}
 
 work=$(mktemp -d)
 pids=(0 0 0 0) # indexed by node ID, starting at 1
@@ -64,12 +64,18 @@ start() { # NODE BINARY
 	pids[$1]=$!
 }
 
-# whole reports whether all nodes are up and fully replicated.
+# whole reports whether all nodes are up and fully replicated, and no replica transfer is running.
 whole() {
 	leat cluster status --json >"$work/status" 2>/dev/null &&
 		[[ $(grep -o '"address"' "$work/status" | wc -l) == 3 ]] &&
+		! grep -Eq '"(down|unreachable)": *true' "$work/status" && grep -Eq '"transfers": *\[\]' "$work/status" &&
 		grep -Eq '"under_replicated": *\[\]' "$work/status" && grep -Eq '"without_leader": *\[\]' "$work/status"
 }
+# leaders prints how many partitions each node led at the last call of whole.
+leaders() { grep -Eo '"leaders": *[0-9]+' "$work/status" | tr -dc '0-9\n'; }
+# caught_up reports whether a restarted node has caught up. An earlier release counts a lagging replica as in sync,
+# so the node must also lead again.
+caught_up() { whole && (($(leaders | sed -n "$1p") > 0)); }
 await() {
 	local end=$((SECONDS + 60))
 	until "$@"; do
@@ -85,6 +91,7 @@ transact() { # pass -leat.mixed while the cluster runs two versions
 for n in 1 2 3; do start "$n" old; done
 await whole
 leat topic create upgrade --partitions 1 --replication-factor 3
+leat topic create leaders --partitions 3 --replication-factor 3 # so that every node leads a partition
 seq "$records" | leat produce upgrade --rate "$rate" &
 producer=$!
 
@@ -93,7 +100,7 @@ for program in new old new; do
 		kill "${pids[n]}"
 		wait "${pids[n]}" || fail "node $n did not exit cleanly"
 		start "$n" "$program"
-		await whole
+		await caught_up "$n"
 		echo "upgrade: node $n runs the $program program"
 		[[ $program == old || $n == 3 ]] || transact -leat.mixed
 	done
