@@ -8,6 +8,9 @@ import (
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
+// manifestMarkerPrefix begins the name of the marker of the current MANIFEST.
+const manifestMarkerPrefix = "marker.manifest."
+
 // markerFS makes Pebble's markers safe against power loss. A marker is an empty file whose name
 // encodes a value, such as the current MANIFEST. To change it, Pebble creates the new marker,
 // removes the old one, and syncs the directory. A power loss may keep any subset of unsynced
@@ -44,5 +47,5 @@ func (m markerFS) isMarker(name string) bool { return strings.HasPrefix(m.PathBa
 
 // names reports whether a file is a marker that references another file.
 func (m markerFS) names(name string) bool {
-	return strings.HasPrefix(m.PathBase(name), "marker.manifest.")
+	return strings.HasPrefix(m.PathBase(name), manifestMarkerPrefix)
 }

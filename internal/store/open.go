@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -121,12 +122,14 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if err := s.checkFiles(); err != nil {
-		return nil, err
-	}
-	if err := s.prepareSpace(lock); err != nil {
+	names, err := s.opts.FS.List(s.opts.Dir)
+	if err != nil {
 		return nil, s.openError(err)
 	}
+	if err := s.checkFiles(names); err != nil {
+		return nil, err
+	}
+	s.prepareSpace(lock, names)
 	fileBytes := s.opts.Shrink.values(valueFileBytes)
 	if s.opts.ApartBytes > 0 {
 		fileBytes = smallValueFileBytes
@@ -151,28 +154,19 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	return db, nil
 }
 
-// prepareSpace frees the space needed to open a directory on a full volume.
-func (s *Store) prepareSpace(lock *pebble.Lock) error {
-	names, err := s.opts.FS.List(s.opts.Dir)
-	if err != nil {
-		return err
-	}
+// prepareSpace frees the space needed to open a directory on a full volume. names lists the directory.
+func (s *Store) prepareSpace(lock *pebble.Lock, names []string) {
 	if _, free, err := s.DiskUsage(); err == nil && free < uint64(s.volume.headroom) {
 		if err := s.removeObsolete(lock, names); err != nil { // if it matters, Pebble's Open fails too
 			s.opts.Logger.Warn("removing obsolete files before opening failed", "dir", s.opts.Dir, "err", err)
 		}
 	}
 	s.volume.reserve.adopt(names)
-	return nil
 }
 
 // checkFiles detects conditions that Pebble would miss or report obscurely: a newer format, and a
-// missing manifest marker, for which Pebble would create a new database.
-func (s *Store) checkFiles() error {
-	names, err := s.opts.FS.List(s.opts.Dir)
-	if err != nil {
-		return s.openError(err)
-	}
+// missing manifest marker, for which Pebble would create a new database. names lists the directory.
+func (s *Store) checkFiles(names []string) error {
 	for _, name := range names {
 		// marker.format-version.<number of the marker>.<format>
 		_, marker, _ := strings.Cut(name, "marker.format-version.")
@@ -182,11 +176,9 @@ func (s *Store) checkFiles() error {
 				s.opts.Dir, ErrNewerFormat, name, v, uint64(pebble.FormatNewest))
 		}
 	}
-	desc, err := pebble.Peek(s.opts.Dir, s.opts.FS)
-	if err != nil {
-		return s.openError(err)
-	}
-	if desc.Exists {
+	if slices.ContainsFunc(names, func(name string) bool {
+		return strings.HasPrefix(name, manifestMarkerPrefix) && strings.Contains(name, ".MANIFEST-")
+	}) {
 		return nil
 	}
 	for _, name := range names {
