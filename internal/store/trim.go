@@ -96,6 +96,47 @@ func (p *Partition) removeBatches(b *pebble.Batch, below []base.Offset, cut base
 	return err
 }
 
+// TrimInSteps advances the log start offset of a replicated partition by calling propose, which must
+// apply a trim command and return its result. Applying a trim of a compacted partition reads each
+// index entry that it removes while the shard's other commands wait, so each command covers at most
+// entriesMax such entries. After an error, earlier steps remain in effect.
+func (p *Partition) TrimInSteps(to base.Offset, entriesMax int, propose func(to base.Offset) (base.Offset, error)) (base.Offset, error) {
+	for {
+		step, err := p.trimStep(to, entriesMax)
+		if err != nil { // applying the command reads the same entries, and decides the outcome
+			return propose(to)
+		}
+		if logStart, err := propose(step); err != nil || logStart >= to {
+			return logStart, err
+		}
+	}
+}
+
+// trimStep returns where the next step of TrimInSteps ends.
+func (p *Partition) trimStep(to base.Offset, entriesMax int) (base.Offset, error) {
+	if to > p.HighWatermark() || to <= p.LogStart()+base.Offset(entriesMax) {
+		return to, nil // a trim that is out of range must remove nothing
+	}
+	st, err := p.storedState()
+	if err != nil {
+		return to, err
+	}
+	err = p.scanTimes(func(t *timeScan) error {
+		ok := t.holding(t.start)
+		if ok && st.asAppended(&t.e) {
+			return nil
+		}
+		for n := 0; ok && n < entriesMax && t.at < to; n++ {
+			ok = t.next()
+		}
+		if ok {
+			to = min(to, t.at)
+		}
+		return nil
+	})
+	return to, err
+}
+
 // StoredBelow returns what a trim to an offset would remove, barring concurrent removals.
 func (p *Partition) StoredBelow(to base.Offset) (TrimStats, error) {
 	x, err := p.storedBelow(to)

@@ -146,6 +146,46 @@ func TestTrimReadsFewIndexEntries(t *testing.T) {
 	}
 }
 
+func TestTrimInStepsBoundsEachApply(t *testing.T) {
+	s := openMem(t, NewMemFS())
+	r := newReplica(t, s, 16)
+	r.create(7)
+	r.appendMany(7, 600, func(*Apply) {}) // three batches take six offsets
+	p := r.partition(7)
+	const entriesMax = 90
+	var steps []base.Offset
+	var readMax int64
+	trim := func(to base.Offset) (base.Offset, error) {
+		steps, readMax = nil, 0
+		return p.TrimInSteps(to, entriesMax, func(to base.Offset) (logStart base.Offset, err error) {
+			s.counters.indexEntriesRead.Store(0)
+			r.apply(func(a *Apply) { logStart, err = a.Trim(7, to) })
+			steps, readMax = append(steps, to), max(readMax, s.counters.indexEntriesRead.Load())
+			return logStart, err
+		})
+	}
+	_, err := trim(600)
+	require.NoError(t, err)
+	require.Equal(t, []base.Offset{600}, steps, "the totals are valid")
+
+	require.NoError(t, p.change(func(_ *pebble.Batch, st *partitionState) error { st.compactedTo = 1200; return nil }, nil))
+	_, err = trim(1201)
+	require.ErrorAs(t, err, new(*OffsetOutOfRangeError))
+	require.Equal(t, base.Offset(600), p.LogStart())
+
+	logStart, err := trim(1100)
+	require.NoError(t, err)
+	require.Equal(t, base.Offset(1100), logStart)
+	require.Equal(t, []base.Offset{780, 960, 1100}, steps)
+	require.InDelta(t, entriesMax, readMax, 2)
+	require.NoError(t, p.valid())
+
+	calls := 0
+	_, err = p.TrimInSteps(1200, 1, func(base.Offset) (base.Offset, error) { calls++; return 0, ErrClosed })
+	require.ErrorIs(t, err, ErrClosed)
+	require.Equal(t, 1, calls)
+}
+
 // TestTrimAfterIncompleteCompaction checks that a trim counts a rewritten batch with its new size,
 // although the compaction has not advanced the compacted offset.
 func TestTrimAfterIncompleteCompaction(t *testing.T) {
