@@ -141,19 +141,34 @@ func (m *blobMerger) flushed(f pebble.FlushInfo) {
 
 func (m *blobMerger) shouldMerge(c pebble.CompactionInfo) bool {
 	tables, references := countReferences(c.Input...)
-	// An sstable may have twice the target size of the largest level, and is deleted only afterwards.
-	if references == 0 || c.Output.Level == 0 || m.volume.state.Load().free-m.volume.headroom < 4*tables*m.tableBytes {
+	if references == 0 || c.Output.Level == 0 || m.volume.state.Load().free-m.volume.headroom < m.valueBytesMax(c.Input) {
 		return false
 	}
 	if c.Input[0].Level == 0 {
 		_, memtables := countReferences(c.Input[0])
-		return memtables >= max(2, m.shrink.share(roundFlushes)/8)
+		return memtables >= max(2, m.shrink.share(roundFlushes)/16)
 	}
 	perTable := int64(bottomReferences)
 	for range bottomLevel - c.Output.Level {
 		perTable *= levelReferenceFactor
 	}
 	return references > tables*perTable
+}
+
+// valueBytesMax bounds the space that a merge needs; its inputs are deleted only afterwards.
+func (m *blobMerger) valueBytesMax(levels []pebble.LevelInfo) (bytes int64) {
+	for _, l := range levels {
+		perTable := 2 * m.tableBytes // an sstable may have twice its target size
+		if l.Level > 0 {
+			perTable *= largeTableFactor
+		}
+		for i := range l.Tables {
+			if len(l.Tables[i].GetBlobReferenceFiles()) > 0 {
+				bytes += perTable
+			}
+		}
+	}
+	return bytes
 }
 
 func countReferences(levels ...pebble.LevelInfo) (tables, references int64) {

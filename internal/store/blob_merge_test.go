@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -147,6 +149,28 @@ func TestCompactionContinuesAfterMergeOfCorruptBlobFile(t *testing.T) {
 		require.Positive(t, s.db.Metrics().Compact.FailedCount, "a merge has read the files")
 		require.Zero(t, level0())
 		s.grow(9)
+	})
+}
+
+func TestOnlyIndexOfFragmentedStoreIsCompressed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs, s := NewMemFS(), &spread{t: t}
+		compressedKinds := func() map[byte]bool {
+			s.grow(s.rounds + 4)
+			levels, err := s.db.SSTables(pebble.WithProperties())
+			require.NoError(t, err)
+			kinds := make(map[byte]bool)
+			for _, table := range slices.Concat(levels...) {
+				if table.Properties.CompressionName != "NoCompression" {
+					kinds[table.Smallest.UserKey[0]] = true
+				}
+			}
+			return kinds
+		}
+		s.open(fs, math.MaxInt64)
+		require.Empty(t, compressedKinds())
+		s.open(fs, 1)
+		require.Equal(t, map[byte]bool{keys.KindIndex: true}, compressedKinds())
 	})
 }
 

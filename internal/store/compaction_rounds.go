@@ -9,7 +9,7 @@ import (
 const (
 	// roundFlushes is the number of flushes that start a round. A read may have to look into that many
 	// more sstables.
-	roundFlushes = 32
+	roundFlushes = 64
 	// roundInterval is the longest time that a compaction waits for a round.
 	roundInterval = 5 * time.Minute
 )
@@ -93,6 +93,10 @@ func (s *Store) Settle() error {
 	}
 	defer s.endRead()
 	for ; s.diskErr() == nil; time.Sleep(100 * time.Microsecond) {
+		if s.compactions.running.Load() > 0 { // Metrics is expensive, and delays the compaction
+			time.Sleep(time.Millisecond)
+			continue
+		}
 		if m := s.db.Metrics(); m.Flush.NumInProgress > 0 || m.Compact.NumInProgress > 0 || !m.Table.InitialStatsCollectionComplete {
 			continue
 		}

@@ -15,9 +15,9 @@ import (
 const (
 	// tableBytes is the target size of an sstable, including the values that it references.
 	tableBytes = 64 << 20
-	// largeTableLevel is the first level, counting only those in use, whose sstables are twice as large.
-	// It exists from about 70 GiB, where each file's heap and time in Open begin to matter.
-	largeTableLevel = 5
+	// largeTableLevel is the first level, counting only those in use, whose sstables are largeTableFactor
+	// times as large. It exists from about 70 GiB, where each file's heap and time in Open begin to matter.
+	largeTableLevel, largeTableFactor = 5, 4
 	// bottomLevel is the last level of the LSM tree.
 	bottomLevel = 6
 	// manifestBytes is the size above which Pebble starts a new manifest, once the changes outweigh the
@@ -51,7 +51,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 	for i := range o.TargetFileSizes {
 		o.TargetFileSizes[i] = s.blobs.tableBytes
 		if i >= largeTableLevel {
-			o.TargetFileSizes[i] *= 2
+			o.TargetFileSizes[i] *= largeTableFactor
 		}
 	}
 	o.EnsureDefaults()
@@ -65,8 +65,10 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		}
 	}
 	o.Experimental.SpanPolicyFunc = s.tableSpan
-	// Batches are either already compressed or intentionally uncompressed.
-	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
+	// Batches are either already compressed or intentionally uncompressed. The profile is a copy, because
+	// Pebble ignores tableSpan's request to compress the index if it finds the address of its own.
+	uncompressed := *pebble.DBCompressionNone.Levels[0]
+	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.UniformDBCompressionSettings(&uncompressed) })
 	o.EventListener = s.events()
 	return o
 }

@@ -70,6 +70,8 @@ func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err
 	if s.opened.Load() && s.group.stale.Swap(false) {
 		s.measureTables()
 	}
+	// The index is most of the keys that the compactions of a large store rewrite.
+	policy.PreferFastCompression = from[0] == keys.KindIndex && s.blobs.fragmented()
 	switch kind := from[0]; kind {
 	case keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows:
 		if size := s.group.size.Load(); size > 0 && !s.group.large.Load() && len(from) >= keys.PartitionLen {
