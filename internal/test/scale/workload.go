@@ -71,8 +71,8 @@ type runner struct {
 	*workload
 	dir      string
 	meter    *meter
-	batch    []byte
-	appended int64 // batches
+	value    []byte // of the only record in each batch
+	appended int64  // batches
 
 	store  *store.Store // nil while closed
 	loaded []*store.Partition
@@ -80,7 +80,7 @@ type runner struct {
 
 func (w *workload) run(parent string) (results [2]result, err error) {
 	r := &runner{workload: w, meter: &meter{FS: store.Disk(), durable: w.real()}}
-	if r.batch, err = batchOf(w.batchBytes / int(w.values())); err != nil {
+	if r.value, err = valueFor(w.batchBytes / int(w.values())); err != nil {
 		return results, err
 	}
 	if r.dir, err = os.MkdirTemp(parent, "leat-scale-"); err != nil {
@@ -110,6 +110,7 @@ func (r *runner) growTo(size int64) (res result, err error) {
 		func() error { return r.produce(total - window) },
 		timed(&res.produce, 1/float64(window), func() error { return r.produce(total) }),
 		settle, r.close,
+		func() error { debug.FreeOSMemory(); return nil }, // as in a new process
 		timed(&res.open, share, open), settle, timed(&res.load, share, r.load),
 		timed(&res.consume, 1/float64(window), consume), timed(&res.consumeAgain, 1/float64(window), consume),
 		r.close,
@@ -149,21 +150,26 @@ func (r *runner) load() error {
 
 // produce appends until the store has that many batches.
 func (r *runner) produce(total int64) error {
-	header, err := recordbatch.ParseHeader(r.batch)
-	if err != nil {
-		return err
-	}
 	if !r.real() {
 		// The heap is as small as the units, and would be collected many times per memtable.
 		defer debug.SetGCPercent(debug.SetGCPercent(2000))
 	}
 	for commits := 1; r.appended < total; commits++ {
+		// Timestamps advance as at 2,000 batches/s. Equal ones would make the index compress too well.
+		batch, err := batchOf(r.value, firstTimestamp+r.appended*r.share()/2)
+		if err != nil {
+			return err
+		}
+		header, err := recordbatch.ParseHeader(batch)
+		if err != nil {
+			return err
+		}
 		var commit []*store.Append
 		for ; len(commit) < r.commitBatches && r.appended < total; r.appended++ {
 			p := r.loaded[r.appended%int64(len(r.loaded))]
-			commit = append(commit, &store.Append{Partition: p, Batch: bytes.Clone(r.batch), Header: header})
+			commit = append(commit, &store.Append{Partition: p, Batch: bytes.Clone(batch), Header: header})
 		}
-		err := r.store.Append(commit, store.AppendHooks{})
+		err = r.store.Append(commit, store.AppendHooks{})
 		for _, a := range commit {
 			err = errors.Join(err, a.Err)
 		}
@@ -187,7 +193,7 @@ func (r *runner) consume(batches int64) error {
 	for _, p := range r.loaded {
 		from := (p.HighWatermark() - each) / 2
 		for at, end := from, from+each; at < end; at += base.Offset(len(f.Batches)) {
-			if err := p.Read(&f, at, min(1<<20, int(end-at)*len(r.batch))); err != nil {
+			if err := p.Read(&f, at, min(1<<20, int(end-at)*r.batchBytes/int(r.values()))); err != nil {
 				return err
 			}
 			if len(f.Batches) == 0 {
@@ -250,17 +256,24 @@ func heapBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// batchOf returns a batch of one record that has size bytes, or the most below that.
-func batchOf(size int) ([]byte, error) {
-	for n := size; ; n-- {
-		var b recordbatch.Builder
-		b.Reset(nil)
-		if err := b.Append(time.Now().UnixMilli(), nil, make([]byte, n), nil); err != nil {
-			return nil, err
-		}
-		batch, err := b.Finish(recordbatch.FinishOptions{ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1})
-		if err != nil || len(batch) <= size {
-			return batch, err
+// firstTimestamp is the time of the first batch, in ms. Any recent time has the same encoded size.
+const firstTimestamp = 1_800_000_000_000
+
+// valueFor returns the largest value whose batch has at most size bytes.
+func valueFor(size int) ([]byte, error) {
+	for value := make([]byte, size); ; value = value[1:] {
+		if batch, err := batchOf(value, firstTimestamp); err != nil || len(batch) <= size {
+			return value, err
 		}
 	}
+}
+
+// batchOf returns a batch of one record.
+func batchOf(value []byte, ms int64) ([]byte, error) {
+	var b recordbatch.Builder
+	b.Reset(nil)
+	if err := b.Append(ms, nil, value, nil); err != nil {
+		return nil, err
+	}
+	return b.Finish(recordbatch.FinishOptions{ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1})
 }
