@@ -54,7 +54,7 @@ const (
 
 const (
 	// maxClusterIDBytes limits a cluster id. Kafka's ids have 22 bytes and user-chosen ids up to
-	// 64; the id that nodes exchange may add to that.
+	// 64; the handshake may append a recovery generation.
 	maxClusterIDBytes = 96
 	// maxAddressBytes limits host:port.
 	maxAddressBytes = 261

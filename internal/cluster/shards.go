@@ -68,7 +68,7 @@ type shard struct {
 	// by the same goroutine.
 	joining map[base.ReplicaID]base.RaftIndex
 	lag     followerLag
-	// readers holds the positions of the other replicas. It is owned by logReaders.
+	// readers holds the other replicas' positions, for Raft log retention. Only logReaders accesses it.
 	readers map[base.ReplicaID]logReader
 
 	// applied is the last term in which this node, as leader, had applied all earlier entries.

@@ -15,8 +15,8 @@ const (
 	FollowerRate = "follower.replication.throttled.rate"
 )
 
-// Node properties that Kafka does not have. These are in the cluster metadata, so any node reports
-// them for any other.
+// Node properties that Kafka does not have. These are in the cluster metadata, so every node can
+// report them for all nodes.
 const (
 	Draining      = "leat.node.draining" // writable; true drains the node
 	DrainObstacle = "leat.node.draining.obstacle"

@@ -146,7 +146,7 @@ func (l *rowLocks) load(key, value []byte) error {
 // and returns the records that will become rows. A rejection changes nothing.
 func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind txnKind) (rows *batchRows, err error) {
 	if c.Update != nil && (kind == txnNone || kind.isMarker()) {
-		return nil, fmt.Errorf("%w: update conditions on a non-transactional batch or a marker", recordbatch.ErrInvalidRecord)
+		return nil, fmt.Errorf("%w: non-transactional batch or transaction marker has update conditions", recordbatch.ErrInvalidRecord)
 	}
 	r := p.rows.Load()
 	if r == nil {

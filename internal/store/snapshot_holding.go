@@ -82,8 +82,8 @@ type rowProgress struct {
 	// to is a last stable offset of the partition. Every row below it is held.
 	to     base.Offset
 	passes int // begun so far
-	// next is the last stable offset when the latest pass began. cursor is the key, without kind and
-	// partition, at which that pass continues, or empty if it is complete.
+	// next is the last stable offset at the start of the latest pass. cursor is the row key, without
+	// its prefix, at which the pass resumes; it is empty once the pass is complete.
 	next   base.Offset
 	cursor []byte
 }
@@ -307,9 +307,9 @@ func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
 	}
 	defer func() { err = errors.Join(err, v.s.readError("the index", it.Close())) }()
 	var e indexEntry
-	// A marker expires once its records are gone, which does not always advance compactedTo: they may be
-	// expired tombstones, or removed by an interrupted run. A replay of the receiver's batches, as in a
-	// backup, would find the transaction open forever.
+	// Reject the prefix if this replica may have removed the marker of a transaction that is open in
+	// it: a replay, as in a backup, would never end that transaction. compactedTo does not reveal this,
+	// because tombstone expiry and interrupted compactions remove records without advancing it.
 	for _, at := range h.unended {
 		if to <= h.end() || at < p.LogStart() {
 			continue

@@ -108,7 +108,7 @@ func (x *ShardSender) withView(fn func(v *View) error) error {
 
 func (x *ShardSender) checkApplied(v *View) error {
 	if v.applied < x.held.applied {
-		return fmt.Errorf("%w: shard %d has applied index %d, but the receiver has data from index %d", ErrAppliedRegressed, x.id, v.applied, x.held.applied)
+		return fmt.Errorf("%w: shard %d has applied index %d, but the receiver has data as of index %d", ErrAppliedRegressed, x.id, v.applied, x.held.applied)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func (g *stager) run() (err error) {
 		return err
 	}
 	if have := max(base.RaftIndex(sh.applied.Load()), g.r.held.applied); g.rec.applied < have {
-		return fmt.Errorf("%w: shard %d has data from index %d, but the snapshot is at %d", ErrAppliedRegressed, sh.id, have, g.rec.applied)
+		return fmt.Errorf("%w: shard %d already has data as of index %d, but the snapshot is at index %d", ErrAppliedRegressed, sh.id, have, g.rec.applied)
 	}
 	g.rec.transacts = g.f.transacts()
 	seal := g.sealSnapshot

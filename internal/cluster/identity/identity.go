@@ -26,8 +26,8 @@ type Identity struct {
 	// bootstrapped the shard, with replica ids 1, 2, ...; nil if this node joined later.
 	Replica  base.ReplicaID `json:"replica,omitempty"`
 	Founders []Member       `json:"founders,omitempty"`
-	// Incarnations identifies the process of each seed that responded during bootstrap. Only that
-	// process may start the founder's replica without asking all other founders.
+	// Incarnations identifies the process of each seed that responded during bootstrap. Only the
+	// recorded process may start a seed's initial replica without first contacting all other seeds.
 	Incarnations map[base.NodeID][]byte `json:"incarnations,omitempty"`
 	// RaftAddr is the node's address when it became a member. It cannot change.
 	RaftAddr string `json:"raft_addr,omitempty"`

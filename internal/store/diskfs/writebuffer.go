@@ -32,7 +32,7 @@ func (b TableBufferFS) Create(name string, category vfs.DiskWriteCategory) (vfs.
 // Unwrap returns the underlying file system.
 func (b TableBufferFS) Unwrap() vfs.FS { return b.FS }
 
-// TableBuffer is an sstable that one goroutine writes sequentially.
+// TableBuffer buffers sequential writes to an sstable. It is not safe for concurrent use.
 type TableBuffer struct {
 	vfs.File
 	buf []byte // bytes not yet written to File; at most tableWriteBytes
