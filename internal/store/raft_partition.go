@@ -48,6 +48,9 @@ func (s *Store) lookup(id base.PartitionID) (p *Partition, hidden bool, err erro
 	}
 	p = &Partition{id: id, store: s}
 	if err := p.load(); err != nil {
+		if pebble.IsCorruptionError(err) && !errors.Is(err, ErrCorrupt) {
+			err = s.readError("the partition", err)
+		}
 		return nil, false, err
 	}
 	s.partitions[id] = p

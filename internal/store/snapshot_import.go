@@ -247,9 +247,14 @@ func (i *importer) forgetLog(b *pebble.Batch, l *raftLog) error {
 	)
 }
 
-// claim ensures that a partition id is free or belongs to this shard.
+// claim ensures that a partition id is free or belongs to this shard. A member need not be readable.
 func (i *importer) claim(id base.PartitionID) error {
-	p, _, err := i.s.lookup(id)
+	p, _, err := i.s.lookup(id) // clear needs its size
+	if errors.Is(err, ErrCorrupt) {
+		if _, member, merr := i.s.get(keys.Member(i.sh.id, id)); member || merr != nil {
+			return merr
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -276,7 +281,7 @@ func (i *importer) reserve() {
 func (i *importer) publish() (err error) {
 	for _, p := range i.open() {
 		if _, ok := slices.BinarySearch(i.staged.partitions, p.id); ok {
-			err = errors.Join(err, p.reload())
+			err = errors.Join(err, i.reload(p))
 			continue
 		}
 		p.app.dropped = true
@@ -292,5 +297,18 @@ func (i *importer) publish() (err error) {
 		p.wakeLocked()
 		p.mu.Unlock()
 	}
+	return nil
+}
+
+// reload loads an imported partition. If that is corrupt, the replica is marked and the partition is
+// closed, so that nothing is read from or applied to its partly loaded state.
+func (i *importer) reload(p *Partition) error {
+	err := p.reload()
+	if !errors.Is(err, ErrCorrupt) {
+		return err
+	}
+	i.s.shardDamaged(i.sh.id, err)
+	p.app.dropped = true
+	(&touched{p: p, dropped: true}).publishRemoval()
 	return nil
 }

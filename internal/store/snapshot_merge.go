@@ -59,6 +59,14 @@ func (i *importer) mergedStates(cut bool) (map[base.PartitionID]partitionState, 
 				continue
 			}
 			p, _, err := i.s.lookup(m.id)
+			if errors.Is(err, ErrCorrupt) {
+				// Until the replica is rebuilt, the prefix counts as neither trimmed nor compacted.
+				i.s.shardDamaged(i.sh.id, err)
+				st.bytesTotal, st.compactedTo = max(st.bytesTotal, bytes), st.logStart
+				st.bytesRemoved, st.recordsRemoved = 0, 0
+				states[m.id] = st
+				continue
+			}
 			if err != nil {
 				return nil, err
 			}
@@ -71,7 +79,8 @@ func (i *importer) mergedStates(cut bool) (map[base.PartitionID]partitionState, 
 				return nil, err
 			}
 			bytes += uint64(p.SizeBytes()) - later.bytes
-			records += uint64(p.Records()) - later.records
+			// later is too low if count stopped at a corrupt entry.
+			records = min(records+uint64(p.Records())-later.records, st.recordsTotal)
 			st.bytesTotal, st.compactedTo = max(st.bytesTotal, p.app.bytesTotal), min(st.compactedTo, p.CompactedTo())
 		}
 		st.bytesTotal, st.compactedTo = max(st.bytesTotal, bytes), max(st.compactedTo, st.logStart)
@@ -90,6 +99,9 @@ type batchCount struct {
 
 // count counts a partition's batches that lie entirely in [lo, hi). Unlike readers, it works during
 // an import.
+//
+// At a corrupt entry it stops and marks the replica as corrupt, which has it rebuilt. Raft has accepted
+// the snapshot, so an error would fail the node, and again on every start.
 func (i *importer) count(id base.PartitionID, lo, hi base.Offset) (n batchCount, err error) {
 	p := &Partition{id: id, store: i.s}
 	err = p.scanIndex(lo, hi, func(at base.Offset, e *indexEntry) bool {
@@ -100,6 +112,10 @@ func (i *importer) count(id base.PartitionID, lo, hi base.Offset) (n batchCount,
 		n = batchCount{n.bytes + uint64(e.size), n.records + uint64(e.records), e.lastOffset(at) + 1, e.position}
 		return true
 	})
+	if errors.Is(err, ErrCorrupt) {
+		i.s.shardDamaged(i.sh.id, err)
+		return n, nil
+	}
 	return n, err
 }
 

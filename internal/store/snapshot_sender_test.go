@@ -537,6 +537,100 @@ func TestTransferReplacesForeignPrefix(t *testing.T) {
 	}
 }
 
+// Corruption that only the install finds marks the replica, and the next transfer replaces all of it.
+func TestInstallOverCorruptIndex(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		id                   base.PartitionID
+		at                   base.Offset
+		unopened, unreadable bool // before and after the install
+	}{
+		"below the new log start offset": {id: 7, at: 3},
+		"applied during the transfer":    {id: 7, at: 10},
+		"unopened partition":             {id: 7, at: 11, unopened: true},
+		"last batch":                     {id: 8, at: 1, unreadable: true},
+		"last batch, unopened":           {id: 8, at: 1, unopened: true, unreadable: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, lagging := newReplica(t, openMem(t, NewMemFS()), 16), newReplica(t, openMem(t, NewMemFS()), 16)
+			for _, r := range []*replica{r, lagging} {
+				r.create(7, 8)
+				r.fill(8, 0, 2)
+				r.fill(7, 0, 10)
+			}
+			r.fill(7, 10, 15)
+			r.trim(7, 6)
+			x := newTransfer(t, r.s, lagging.s, 1<<30)
+			applied, err := x.stage()
+			require.NoError(t, err)
+			lagging.fill(7, 10, 12)
+			if c.unopened {
+				x.to.Forget(lagging.partition(c.id))
+			}
+			require.NoError(t, x.to.db.Set(keys.Entry(keys.KindIndex, c.id, c.at), []byte{0xff}, pebble.Sync))
+			require.NoError(t, x.to.InstallShard(16, applied))
+			damaged, err := x.to.DamagedShards()
+			require.NoError(t, err)
+			require.ErrorIs(t, damaged[16], ErrCorrupt)
+			if p, err := x.to.Replicated(c.id); c.unreadable {
+				require.ErrorIs(t, err, ErrCorrupt)
+			} else {
+				require.NoError(t, err)
+				require.Equal(t, base.Offset(15), p.HighWatermark())
+			}
+
+			r.fill(7, 15, 16)
+			x.complete(t, false)
+		})
+	}
+}
+
+// A snapshot is installed over a partition that a corrupt sstable keeps from opening.
+func TestInstallOverCorruptSSTable(t *testing.T) {
+	t.Parallel()
+	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r.create(7)
+	r.fill(7, 0, 10)
+	disk := faultdisk.NewMem()
+	to := openMem(t, disk)
+	newTransfer(t, r.s, to, 1<<30).complete(t, false)
+	require.NoError(t, to.Flush())
+	disk = disk.CrashClone(vfs.CrashCloneCfg{})
+	levels, err := to.db.SSTables()
+	require.NoError(t, err)
+	for _, tables := range levels {
+		for _, table := range tables {
+			if table.Smallest.UserKey[0] != keys.KindIndex {
+				continue
+			}
+			name := fmt.Sprintf("log/%s.sst", table.BackingSSTNum)
+			f, err := disk.Open(name)
+			require.NoError(t, err)
+			b, err := io.ReadAll(f)
+			require.NoError(t, errors.Join(err, f.Close(), disk.Remove(name)))
+			b[10] ^= 0x55 // in the only data block
+			f, err = disk.Create(name, vfs.WriteCategoryUnspecified)
+			require.NoError(t, err)
+			_, err = f.Write(b)
+			require.NoError(t, errors.Join(err, f.Sync(), f.Close()))
+		}
+	}
+	x := newTransfer(t, r.s, openMem(t, disk), 1<<30)
+	_, err = x.to.Replicated(7)
+	require.ErrorIs(t, err, ErrCorrupt)
+
+	r.fill(7, 10, 12)
+	applied, err := x.stage()
+	require.NoError(t, err)
+	require.NoError(t, x.to.InstallShard(16, applied))
+	index, err := x.to.AppliedIndex(16)
+	require.NoError(t, err)
+	require.Equal(t, applied, index)
+	damaged, err := x.to.DamagedShards()
+	require.NoError(t, err)
+	require.ErrorContains(t, damaged[16], "checksum mismatch")
+}
+
 func TestTransferWaitsForSenderThatIsBehind(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
