@@ -84,6 +84,8 @@ func (t *syncTracker) observe(img *raftmeta.Image, node base.NodeID, applied app
 			}
 			own.replicas[s.ID] = p.advance(applied[s.ID], end, now)
 			lags = now.Sub(own.replicas[s.ID].caughtUp) > t.lagMax
+		} else if p, ok := last[s.ID]; ok {
+			own.replicas[s.ID] = p // an election does not reset the lag
 		}
 		if lags {
 			lagging = append(lagging, s.ID)
