@@ -4,6 +4,8 @@ package kafkatest
 
 import (
 	"context"
+	"errors"
+	"syscall"
 	"testing"
 	"time"
 
@@ -28,14 +30,17 @@ func Client(t testing.TB, addr string, opts ...kgo.Opt) *kgo.Client {
 	return c
 }
 
-// Consume polls until it has at least n records.
+// Consume polls until it has at least n records. A group member reports that its heartbeat was refused
+// while the listener was down, and then joins again, so that error is ignored.
 func Consume(ctx context.Context, t testing.TB, c *kgo.Client, n int) (records []*kgo.Record) {
 	t.Helper()
 	for len(records) < n {
 		f := c.PollFetches(ctx)
-		if err := f.Err(); err != nil {
-			t.Fatalf("after %d of %d records: %v", len(records), n, err)
-		}
+		f.EachError(func(_ string, _ int32, err error) {
+			if _, session := errors.AsType[*kgo.ErrGroupSession](err); !session || !errors.Is(err, syscall.ECONNREFUSED) {
+				t.Fatalf("after %d of %d records: %v", len(records), n, err)
+			}
+		})
 		records = append(records, f.Records()...)
 	}
 	return records
