@@ -82,6 +82,17 @@ func TestLargeCompactionDelaysNoOther(t *testing.T) {
 	})
 }
 
+// Close cancels the context of a Compact call, which may be between two partitions.
+func TestCompactReportsCloseBetweenPartitions(t *testing.T) {
+	l := openTest(t, Config{})
+	topic, err := l.CreateTopic(t.Context(), "t", TopicConfig{Partitions: 1, CleanupPolicy: Compact})
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(ErrClosed)
+	_, err = topic.state.Load().partitions[0].compactNow(ctx)
+	require.ErrorIs(t, err, ErrClosed)
+}
+
 func TestCompactedHookIsSequential(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running, calls, overlaps atomic.Int32
