@@ -158,6 +158,7 @@ func TestTrimInStepsBoundsEachApply(t *testing.T) {
 	trim := func(to base.Offset) (base.Offset, error) {
 		steps, readMax = nil, 0
 		return p.TrimInSteps(to, entriesMax, func(to base.Offset) (logStart base.Offset, err error) {
+			r.save(0, nil)
 			s.counters.indexEntriesRead.Store(0)
 			r.apply(func(a *Apply) { logStart, err = a.Trim(7, to) })
 			steps, readMax = append(steps, to), max(readMax, s.counters.indexEntriesRead.Load())
