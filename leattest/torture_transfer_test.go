@@ -41,6 +41,7 @@ func (r *torture) interruptTransfers() {
 }
 
 func (r *torture) addBallast() {
+	stored := 0 // across attempts, each of which has little time
 	r.eventually("the ballast is stored", func(ctx context.Context, l *leat.Log) error {
 		cfg := leat.TopicConfig{Partitions: 1, RetentionBytes: 6 << 20}
 		if _, err := l.CreateTopic(ctx, ballastTopic, cfg); err != nil && !errors.Is(err, leat.ErrTopicExists) {
@@ -50,12 +51,14 @@ func (r *torture) addBallast() {
 		if err != nil {
 			return err
 		}
-		for i := 0; i < 50 && err == nil; i++ {
+		for stored < 50 && err == nil {
 			value := make([]byte, 100<<10)
 			for j := range value {
 				value[j] = byte(r.rng.Uint32()) // incompressible
 			}
-			_, err = p.ProduceSync(ctx, leat.Record{Topic: ballastTopic, Value: value})
+			if _, err = p.ProduceSync(ctx, leat.Record{Topic: ballastTopic, Value: value}); err == nil {
+				stored++
+			}
 		}
 		return errors.Join(err, p.Close())
 	})
