@@ -22,6 +22,8 @@ type serveCluster struct {
 	join              bool
 	rack              string
 	replicationFactor int
+	shardsPerFactor   int
+
 	tlsCA             string
 	heartbeatInterval time.Duration
 	sessionTimeout    time.Duration
@@ -40,6 +42,7 @@ func (c *serveCluster) addFlags(f *pflag.FlagSet) {
 	f.BoolVar(&c.join, "join", false, "join an existing cluster")
 	f.StringVar(&c.rack, "rack", "", "`rack` of this node; replicas are spread over racks (broker.rack)")
 	f.IntVar(&c.replicationFactor, "replication-factor", 0, "default number of `replicas`, set at bootstrap (default 3, or the number of seeds if smaller)")
+	f.IntVar(&c.shardsPerFactor, "shards-per-factor", 0, "fixed number of `shards` per replication factor, set at bootstrap (default 4 per node, at least 12)")
 	f.StringVar(&c.tlsCA, "raft-tls-ca", "", "PEM `file` with the CA that signs the nodes' certificates (--tls-cert), for mTLS between nodes")
 	f.DurationVar(&c.heartbeatInterval, "node-heartbeat-interval", 0, "`interval` between node heartbeats (broker.heartbeat.interval.ms, default 2s)")
 	f.DurationVar(&c.sessionTimeout, "node-session-timeout", 0, "`time` without a heartbeat after which a node is fenced (broker.session.timeout.ms, default 9s)")
@@ -52,7 +55,7 @@ func (c *serveCluster) addFlags(f *pflag.FlagSet) {
 func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 	if c.nodeID == 0 {
 		if c.clusterID != "" || c.raftListen != "" || c.raftAdvertise != "" || len(c.seeds) > 0 || c.join || c.rack != "" || c.replicationFactor != 0 || c.tlsCA != "" ||
-			c.heartbeatInterval != 0 || c.sessionTimeout != 0 || c.snapshotRate != 0 || c.replaceAfter != 0 || c.noBalancing {
+			c.shardsPerFactor != 0 || c.heartbeatInterval != 0 || c.sessionTimeout != 0 || c.snapshotRate != 0 || c.replaceAfter != 0 || c.noBalancing {
 			return nil, usagef("cluster flags require --node-id")
 		}
 		return nil, nil
@@ -74,6 +77,7 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 		Join:              c.join,
 		Rack:              c.rack,
 		ReplicationFactor: c.replicationFactor,
+		ShardsPerFactor:   c.shardsPerFactor,
 		Insecure:          s.insecure,
 		Kafka:             s.clusterKafkaOptions(),
 

@@ -40,6 +40,7 @@ var fieldFlags = map[string]string{
 	"Seeds":                  "--seeds",
 	"Join":                   "--join",
 	"ReplicationFactor":      "--replication-factor",
+	"ShardsPerFactor":        "--shards-per-factor",
 	"HeartbeatInterval":      "--node-heartbeat-interval",
 	"SessionTimeout":         "--node-session-timeout",
 	"SnapshotBytesPerSecond": "--snapshot-bytes-per-second",

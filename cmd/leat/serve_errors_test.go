@@ -42,6 +42,7 @@ func TestServeErrorsNameFlags(t *testing.T) {
 		node + "--seeds 1=127.0.0.1:3":                     "node 1 in --seeds,",
 		seeded + "--advertise :1":                          "use --raft-listen and --listen to",
 		seeded + "--replication-factor 65":                 "--replication-factor = ",
+		seeded + "--shards-per-factor 1025":                "--shards-per-factor = ",
 		seeded + "--node-session-timeout 1ms":              "must be more than --node-heartbeat-interval",
 		seeded + "--replace-after 1ms":                     "must be more than --node-session-timeout",
 		seeded + "--cluster-id " + strings.Repeat("x", 65): "--cluster-id = ",
