@@ -17,7 +17,9 @@ const (
 	// heapBytesPerTiB also applies to smaller stores as a whole.
 	heapBytesPerTiB = 64 << 20
 	// compactedMax bounds the bytes that compactions write, batches and keys, per byte of batches.
-	compactedMax = 3
+	// Above 1 TiB, where keys pass through more levels, compactedLargeMax does.
+	compactedMax, compactedLargeMax = 3, 3.3
+
 	// largeWrittenMax bounds all bytes written per byte of large batches.
 	largeWrittenMax = 1.05
 	// diskMax bounds the size of the files per byte of batches, without diskBytesPerBatch for its keys.
@@ -42,7 +44,11 @@ func check(w *workload, r result) error {
 	atMost("heap in MiB", float64(r.heapBytes)/(1<<20), heapBytesPerTiB/(1<<20)*max(1, float64(r.size)/(1<<40)))
 	atMost("the number of open files", float64(r.openFiles), float64(openfiles.Reserved()))
 	atMost("disk space per byte", r.disk, diskMax+diskBytesPerBatch/float64(w.batchBytes))
-	atMost("write amplification of compactions", r.written[toRewrite]+r.written[toKeys], compactedMax)
+	compacted := float64(compactedMax)
+	if r.size > 1<<40 {
+		compacted = compactedLargeMax
+	}
+	atMost("write amplification of compactions", r.written[toRewrite]+r.written[toKeys], compacted)
 	if w.name == "large" {
 		atMost("write amplification", r.writtenTotal(), largeWrittenMax)
 	}
