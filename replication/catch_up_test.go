@@ -86,9 +86,11 @@ func newAbsence(t *testing.T) *absence {
 // append appends n batches with an incompressible value of the given size, several at a time.
 func (a *absence) append(leader *DataShard, n, size int) error {
 	value := make([]byte, size)
-	for ; n > 0; n -= 16 {
+	// Each group costs an fsync, which copies the whole WAL file on a simulated disk.
+	group := min(max(16, n/64), 512)
+	for ; n > 0; n -= group {
 		var pending []*PendingAppend
-		for range min(n, 16) {
+		for range min(n, group) {
 			_, _ = a.random.Read(value) // never fails
 			now := 1_700_000_000_000 + a.appended.Load()
 			batch := batchtest.OfValues(a.t, recordbatch.FinishOptions{ProducerID: -1, BaseSequence: -1}, now, string(value))
@@ -136,16 +138,15 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 		restart       bool // the other nodes restart meanwhile
 		earlier       bool // the follower returns with protocol version 2
 	}{
-		{name: "large", batches: testenv.Size(36, 800), size: 256 << 10},
-		{name: "large after restarts", batches: testenv.Size(20, 800), size: 64 << 10, restart: true},
-		{name: "small", batches: testenv.Size(400, 100_000), size: 400, restart: true},
-		{name: "small after isolation", batches: testenv.Size(400, 100_000), size: 400, isolated: true},
-		{name: "tiny", batches: testenv.Size(600, 200_000), size: 1},
-		{name: "short", batches: testenv.Size(300, 100_000), size: 130},
-		{name: "tiny to an earlier version", batches: testenv.Size(300, 200_000), size: 1, earlier: true},
+		{name: "large", batches: testenv.Size(36, 100), size: 256 << 10},
+		{name: "large after restarts", batches: testenv.Size(20, 300), size: 64 << 10, restart: true},
+		{name: "small", batches: testenv.Size(400, 40_000), size: 400, restart: true},
+		{name: "small after isolation", batches: testenv.Size(400, 40_000), size: 400, isolated: true},
+		{name: "tiny", batches: testenv.Size(600, 80_000), size: 1},
+		{name: "short", batches: testenv.Size(300, 50_000), size: 130},
+		{name: "tiny to an earlier version", batches: testenv.Size(300, 80_000), size: 1, earlier: true},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
-			t.Parallel()
+		t.Run(tt.name, func(t *testing.T) { // one at a time, because the disks are in memory
 			synctest.Test(t, func(t *testing.T) {
 				a := newAbsence(t)
 				name := fmt.Sprintf("node%d", a.away.id)
@@ -306,11 +307,14 @@ func TestCatchUpLeavesHealthyFollowerAlone(t *testing.T) {
 		leader := a.dataLeader()
 		a.net.Slow(fmt.Sprintf("node%d", leader.id), fmt.Sprintf("node%d", a.away.id), faultnet.Conditions{Latency: 3 * testTick})
 		before := leader.node.followers.barriersSent()
-		for range testenv.Size(8, 100) {
-			require.NoError(t, a.append(leader.data, testenv.Size(2, 4), testenv.Size(128<<10, 1<<20)))
-			time.Sleep(testTick)
+		// The link carries only 256 KiB in three ticks. A backlog of seconds would not be healthy.
+		for range testenv.Size(1, 8) {
+			for range 8 {
+				require.NoError(t, a.append(leader.data, testenv.Size(2, 1), testenv.Size(128<<10, 512<<10)))
+				time.Sleep(testTick)
+			}
+			a.awaitAway()
 		}
-		a.awaitAway()
 		require.Equal(t, before, leader.node.followers.barriersSent())
 	})
 }
