@@ -1,0 +1,235 @@
+package store
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+// A repeated install relies on the state records of the first, so a change that has waited for the
+// first, such as a move out of the value log, must not overwrite them.
+func TestChangeAfterFailedInstall(t *testing.T) {
+	t.Parallel()
+	r, lagging := laggingTable(t)
+	s := openMem(t, lagging.CrashClone(vfs.CrashCloneCfg{}))
+	p := newReplica(t, s, 16).partition(7)
+	applied, err := newTransfer(t, r.s, s, 4<<10).stage()
+	require.NoError(t, err)
+	table := s.fs.PathJoin(s.stagedDir(16, applied), layerTableName(0, 0))
+	require.NoError(t, s.fs.Rename(table, table+".away"))
+	require.Error(t, s.InstallShard(16, applied))
+	changed := p.change(func(*pebble.Batch, *partitionState) error { return nil }, nil)
+
+	require.NoError(t, s.fs.Rename(table+".away", table))
+	require.NoError(t, s.InstallShard(16, applied))
+	requireSameShard(t, r.s, s, false)
+	require.ErrorIs(t, changed, ErrShardImporting)
+}
+
+// Corruption that only the install finds marks the replica, and the next transfer replaces all of it.
+func TestInstallOverCorruptIndex(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		id                   base.PartitionID
+		at                   base.Offset
+		unopened, unreadable bool // before and after the install
+	}{
+		"below the new log start offset": {id: 7, at: 3},
+		"applied during the transfer":    {id: 7, at: 10},
+		"unopened partition":             {id: 7, at: 11, unopened: true},
+		"last batch":                     {id: 8, at: 1, unreadable: true},
+		"last batch, unopened":           {id: 8, at: 1, unopened: true, unreadable: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, lagging := newReplica(t, openMem(t, NewMemFS()), 16), newReplica(t, openMem(t, NewMemFS()), 16)
+			for _, r := range []*replica{r, lagging} {
+				r.create(7, 8)
+				r.fill(8, 0, 2)
+				r.fill(7, 0, 10)
+			}
+			r.fill(7, 10, 15)
+			r.trim(7, 6)
+			x := newTransfer(t, r.s, lagging.s, 1<<30)
+			applied, err := x.stage()
+			require.NoError(t, err)
+			lagging.fill(7, 10, 12)
+			if c.unopened {
+				x.to.Forget(lagging.partition(c.id))
+			}
+			require.NoError(t, x.to.db.Set(keys.Entry(keys.KindIndex, c.id, c.at), []byte{0xff}, pebble.Sync))
+			require.NoError(t, x.to.InstallShard(16, applied))
+			damaged, err := x.to.DamagedShards()
+			require.NoError(t, err)
+			require.ErrorIs(t, damaged[16], ErrCorrupt)
+			if p, err := x.to.Replicated(c.id); c.unreadable {
+				require.ErrorIs(t, err, ErrCorrupt)
+			} else {
+				require.NoError(t, err)
+				require.Equal(t, base.Offset(15), p.HighWatermark())
+			}
+
+			r.fill(7, 15, 16)
+			x.complete(t, false)
+		})
+	}
+}
+
+// A snapshot is installed over a partition that a corrupt sstable keeps from opening.
+func TestInstallOverCorruptSSTable(t *testing.T) {
+	t.Parallel()
+	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r.create(7)
+	r.fill(7, 0, 10)
+	disk := faultdisk.NewMem()
+	to := openMem(t, disk)
+	newTransfer(t, r.s, to, 1<<30).complete(t, false)
+	require.NoError(t, to.Flush())
+	disk = disk.CrashClone(vfs.CrashCloneCfg{})
+	levels, err := to.db.SSTables()
+	require.NoError(t, err)
+	for _, tables := range levels {
+		for _, table := range tables {
+			if table.Smallest.UserKey[0] != keys.KindIndex {
+				continue
+			}
+			name := fmt.Sprintf("log/%s.sst", table.BackingSSTNum)
+			f, err := disk.Open(name)
+			require.NoError(t, err)
+			b, err := io.ReadAll(f)
+			require.NoError(t, errors.Join(err, f.Close(), disk.Remove(name)))
+			b[10] ^= 0x55 // in the only data block
+			f, err = disk.Create(name, vfs.WriteCategoryUnspecified)
+			require.NoError(t, err)
+			_, err = f.Write(b)
+			require.NoError(t, errors.Join(err, f.Sync(), f.Close()))
+		}
+	}
+	x := newTransfer(t, r.s, openMem(t, disk), 1<<30)
+	_, err = x.to.Replicated(7)
+	require.ErrorIs(t, err, ErrCorrupt)
+
+	r.fill(7, 10, 12)
+	applied, err := x.stage()
+	require.NoError(t, err)
+	require.NoError(t, x.to.InstallShard(16, applied))
+	index, err := x.to.AppliedIndex(16)
+	require.NoError(t, err)
+	require.Equal(t, applied, index)
+	damaged, err := x.to.DamagedShards()
+	require.NoError(t, err)
+	require.ErrorContains(t, damaged[16], "checksum mismatch")
+}
+
+// laggingTable returns a shard with a table and a plain partition, and a replica that lacks its latest
+// appends, trim and partition.
+func laggingTable(t *testing.T) (*replica, *faultdisk.Mem) {
+	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r.createTable(7)
+	r.fill(7, 0, 6)
+	r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, kv{"key0004", "aborted later", 0}))
+	disk := faultdisk.NewMem()
+	newTransfer(t, r.s, openMem(t, disk), 1<<30).complete(t, false)
+	r.end(7, 1, 0, aborts)
+	r.fill(7, 4, 9)
+	r.trim(7, 2)
+	r.create(8)
+	r.fill(8, 0, 3)
+	require.NoError(t, r.s.Flush())
+	return r, disk
+}
+
+// After a disk failure and a crash at any write of a transfer or its install, the replica catches up.
+func TestTransferSurvivesCrashAtEveryWrite(t *testing.T) {
+	testenv.Sequential(t)
+	t.Parallel()
+	r, lagging := laggingTable(t)
+	rnd := rand.New(rand.NewPCG(testenv.Seed(), 5))
+	seen := map[string]bool{}
+	for n, done := 0, false; !done; n += 1 + rnd.IntN(testenv.Size(24, 1)) {
+		disk := lagging.CrashClone(vfs.CrashCloneCfg{})
+		var f faults
+		s, err := Open(Options{Dir: "log", FS: f.wrap(disk), MemTableBytes: smallMemTable})
+		require.NoError(t, err)
+		x := newTransfer(t, r.s, s, 4<<10)
+		var writes atomic.Int64
+		f.set(func(op errorfs.Op) error {
+			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpFilePreallocate && writes.Add(1) > int64(n) {
+				return syscall.EIO
+			}
+			return nil
+		})
+		within(t, "transferring", func() {
+			if _, err = x.stage(); err == nil {
+				err = s.SaveLog([]LogUpdate{{Shard: 16, Replica: 1, Snapshot: []byte("s"), SnapshotIndex: r.last, SnapshotInstalled: true, Sync: true}})
+			}
+			if err == nil {
+				err = s.InstallShard(16, r.last)
+			}
+			done = err == nil && writes.Load() <= int64(n)
+			_ = s.Close()
+		})
+		x.to = openMem(t, disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rnd}))
+		_, accepted, _, err := x.to.LogSnapshot(16, 1)
+		require.NoError(t, err)
+		applied := newReplica(t, x.to, 16).applied()
+		seen[fmt.Sprint(accepted > 0, applied > 0, applied == r.last)] = true
+		if accepted == 0 {
+			x.complete(t, false)
+			continue
+		}
+		require.NoError(t, x.to.InstallShard(16, r.last), "after %d writes", n)
+		requireSameShard(t, r.s, x.to, false)
+		require.Empty(t, stagedNames(t, x.to))
+	}
+	require.True(t, seen["false true false"] && seen["true false false"] && seen["true true true"], "%v", seen)
+}
+
+// Raft may accept a second snapshot before the first is installed, and then asks only for the second.
+func TestInstallCompletesInterruptedInstallFirst(t *testing.T) {
+	t.Parallel()
+	r, lagging := laggingTable(t)
+	var f faults
+	disk := lagging.CrashClone(vfs.CrashCloneCfg{})
+	s := openMem(t, disk)
+	first, _, err := s.StageShard(16, bytes.NewReader(export(t, r.s, 16)), nil, nil)
+	require.NoError(t, err)
+	r.fill(7, 0, 2)
+	x := newTransfer(t, r.s, s, 4<<10)
+	second, err := x.stage()
+	require.NoError(t, err)
+	saveLog(t, s, LogUpdate{Shard: 16, Replica: 1, Snapshot: []byte("s"), SnapshotIndex: second, SnapshotInstalled: true, Sync: true})
+	_, err = x.stage()
+	require.ErrorIs(t, err, ErrShardStaging)
+
+	disk = disk.CrashClone(vfs.CrashCloneCfg{})
+	s, err = Open(Options{Dir: "log", FS: f.wrap(disk)})
+	require.NoError(t, err)
+	f.set(func(op errorfs.Op) error {
+		if strings.Contains(op.Path, stagedRoot) && strings.HasSuffix(op.Path, ".sst") {
+			return syscall.EIO
+		}
+		return nil
+	})
+	require.ErrorIs(t, s.InstallShard(16, first), ErrFailed)
+	_ = s.Close()
+	s = openMem(t, disk.CrashClone(vfs.CrashCloneCfg{}))
+	require.Zero(t, newReplica(t, s, 16).applied())
+	require.NoError(t, s.InstallShard(16, second))
+	requireSameShard(t, r.s, s, false)
+}
