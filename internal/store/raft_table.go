@@ -1,6 +1,8 @@
 package store
 
 import (
+	"context"
+	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -77,4 +79,30 @@ func (t *tableSequence) abort() {
 	if t.w != nil {
 		_ = t.finish()
 	}
+}
+
+// checkTable reads what Pebble reads of an sstable to ingest it: the metadata, and the first and last
+// key. It closes f.
+func (s *Store) checkTable(f vfs.File) (err error) {
+	defer s.recoverPanic("reading a staged sstable", &err)
+	readable, err := sstable.NewSimpleReadable(f)
+	if err != nil {
+		return errors.Join(err, f.Close())
+	}
+	r, err := sstable.NewReader(context.Background(), readable, s.pebbleOptions().MakeReaderOptions())
+	if err != nil {
+		return errors.Join(err, readable.Close())
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	if _, err := r.ReadPropertiesBlock(context.Background(), nil); err != nil {
+		return err
+	}
+	it, err := r.NewIter(sstable.NoTransforms, nil, nil, sstable.AssertNoBlobHandles)
+	if err != nil {
+		return err
+	}
+	if it.First() != nil {
+		it.Last()
+	}
+	return it.Close()
 }

@@ -118,6 +118,9 @@ func (r *ShardReceiver) load(replica base.ReplicaID) error {
 			return err
 		}
 	}
+	if err := r.segments.dropUnreadable(); err != nil {
+		return err
+	}
 	r.held.applied = max(r.held.applied, r.segments.applied)
 	for p, list := range r.segments.live {
 		if h := list[len(list)-1].holding; intact || h.installed == 0 {

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -122,6 +123,33 @@ func (s *Store) readSegments(id base.ShardID) (_ *segments, err error) {
 		}
 	}
 	return all, nil
+}
+
+// checkSegmentsTime limits dropUnreadable, for which the sender waits only a few minutes.
+const checkSegmentsTime = time.Minute
+
+// dropUnreadable forgets the segments of each partition of which Pebble could not ingest an sstable.
+// Segments may be hours old, and once Raft has accepted a snapshot that has them, a failed install fails
+// the node on every start. Other corruption is found after the install, as in any sstable.
+func (all *segments) dropUnreadable() error {
+	s := all.s
+	deadline := s.opts.Clock.Now().Add(checkSegmentsTime)
+	for _, x := range all.sorted() {
+		for _, path := range tablePaths(s, all.dirOf(x.number), x.tables) {
+			if all.live[x.partition] == nil || s.opts.Clock.Now().After(deadline) {
+				break
+			}
+			f, err := s.fs.Open(path)
+			if err != nil {
+				return err
+			}
+			if err := s.checkTable(f); err != nil {
+				s.opts.Logger.Warn("staged shard data is unreadable; receiving it again", "file", path, "err", err)
+				delete(all.live, x.partition)
+			}
+		}
+	}
+	return nil
 }
 
 // replay reads a journal up to its first error, which is io.ErrUnexpectedEOF at its end.

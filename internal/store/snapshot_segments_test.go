@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // segmentNames lists the segments of shard 16.
@@ -94,5 +95,24 @@ func TestUnwantedSegmentsAreDeleted(t *testing.T) {
 		}))
 		tt.change(r, x)
 		require.Len(t, segmentNames(t, x.to), tt.left, name)
+	}
+}
+
+// Pebble cannot ingest a corrupt sstable, so it must not get into a snapshot that Raft accepts.
+func TestCorruptSegmentIsReceivedAgain(t *testing.T) {
+	t.Parallel()
+	for name, at := range map[string]int{"first block": 10, "last block": -1500, "footer": -1} {
+		t.Run(name, func(t *testing.T) {
+			r := newReplica(t, openMem(t, NewMemFS()), 16)
+			r.create(7, 8)
+			r.fill(7, 0, 80)
+			r.fill(8, 0, 200)
+			x := newTransfer(t, r.s, openMem(t, NewMemFS()), 100<<10)
+			x.interrupt(t, 3)
+			flipByte(t, x.to.fs, x.to.fs.PathJoin(x.to.newSegments(16, 1).dirOf(1), tableName(keys.KindData, 0)), at)
+			x.sent = 0
+			x.complete(t, false)
+			require.InDelta(t, 220_000, x.sent, 20_000, "only partition 8 starts over")
+		})
 	}
 }
