@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,8 @@ import (
 // replica of a shard at a time.
 type shard struct {
 	id base.ShardID
+	// nonce is random; see View.sender.
+	nonce uint64
 	// applied is the index of the last entry whose effects are visible to readers.
 	applied atomic.Uint64
 	// regressed is the ErrAppliedRegressed detected when the shard was opened. If it is set, the
@@ -65,7 +68,7 @@ func (s *Store) shard(id base.ShardID) (*shard, error) {
 	if sh := s.raft.shards[id]; sh != nil {
 		return sh, nil
 	}
-	sh := &shard{id: id}
+	sh := &shard{id: id, nonce: rand.Uint64()}
 	v, ok, err := s.get(keys.Shard(keys.KindShard, id))
 	if err != nil {
 		return nil, err

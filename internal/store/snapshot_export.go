@@ -78,6 +78,9 @@ func (v *View) export(f *frameWriter, head byte, body func(e *exporter) error) e
 		return err
 	}
 	e := &exporter{v: v, f: f, buf: appendUvarints(newFrame(nil), uint64(v.sh.id), uint64(v.applied))}
+	if head == frameSegment {
+		e.buf = appendUvarints(e.buf, v.sender())
+	}
 	if err := e.frame(head); err != nil {
 		return err
 	}

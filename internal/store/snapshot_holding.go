@@ -20,7 +20,7 @@ import (
 // the prefix, subject to View.continues.
 //
 //	holding:  uvarint base offset and string index entry of the last batch
-//	          uvarint installed, installedPosition, compactedTo
+//	          uvarint installed, installedPosition, compactedTo, sender
 //	          uvarint rows.to, rows.passes, rows.next, string rows.cursor
 //	          uvarint count of unended, and for each uvarint producer, offset
 type holding struct {
@@ -33,6 +33,8 @@ type holding struct {
 	installedPosition base.RaftIndex
 	// compactedTo is an offset below which no record supersedes a record in the segments.
 	compactedTo base.Offset
+	// sender is the View.sender of the last segment, or 0.
+	sender uint64
 	// unended has, by producer, the last batch with records of each transaction whose marker is not in
 	// the segments yet.
 	unended map[int64]base.Offset
@@ -125,7 +127,7 @@ func (h *holding) rowsAsOf() base.Offset {
 
 func (h *holding) appendTo(b []byte) []byte {
 	b = appendString(binary.AppendUvarint(b, uint64(h.at)), h.last.appendTo(nil))
-	b = appendUvarints(b, uint64(h.installed), uint64(h.installedPosition), uint64(h.compactedTo),
+	b = appendUvarints(b, uint64(h.installed), uint64(h.installedPosition), uint64(h.compactedTo), h.sender,
 		uint64(h.rows.to), uint64(h.rows.passes), uint64(h.rows.next))
 	b = binary.AppendUvarint(appendString(b, h.rows.cursor), uint64(len(h.unended)))
 	for producer, at := range h.unended {
@@ -141,6 +143,7 @@ func (h *holding) decode(d *varintDecoder) {
 		d.bad = true
 	}
 	h.installed, h.installedPosition, h.compactedTo = d.offset(), base.RaftIndex(d.uvarint(math.MaxUint64-1)), d.offset()
+	h.sender = d.uvarint(math.MaxUint64)
 	h.rows = rowProgress{to: d.offset(), passes: int(d.uvarint(maxRowPasses)), next: d.offset(), cursor: append([]byte(nil), d.string()...)}
 	if len(h.rows.cursor) > 0 && h.rows.cursor[0] != rowCommitted {
 		d.bad = true
@@ -286,6 +289,10 @@ func (v *View) expired(p *Partition) (to, basis base.Offset) {
 	return min(to, openTo), min(basis, openBasis)
 }
 
+// sender identifies the View's replica until that is reopened or replaced. Until then, only this version
+// removes its records.
+func (v *View) sender() uint64 { return v.sh.nonce + v.imports }
+
 // continues reports whether a prefix, followed by the View's later batches and rows, is a valid
 // replica of the partition.
 func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
@@ -322,13 +329,14 @@ func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
 		}
 	}
 	// The same holds for what an earlier version has removed. This scan is skipped if only retention has
-	// removed records, and is not repeated for every segment.
-	if !h.hasSegments() && it.First() {
+	// removed records, and for a prefix that this replica has extended, and so has checked or sent whole.
+	if h.sender != v.sender() && it.First() {
 		if err := p.decodeIndex(it, &e); err != nil {
 			return false, err
 		}
 		if p.app.recordsRemoved != e.recordsTotal-uint64(e.records) {
-			if to, err := p.removedTo(v.snapshot, max(p.CompactedTo(), p.LogStart(), h.rows.to), p.HighWatermark()); err != nil || to > 0 {
+			from := max(p.CompactedTo(), p.LogStart(), min(h.end(), h.rowsAsOf()))
+			if to, err := p.removedTo(v.snapshot, from, p.HighWatermark()); err != nil || to > 0 {
 				return false, err
 			}
 		}

@@ -72,6 +72,31 @@ func TestTransferAfterExpiryInEarlierVersion(t *testing.T) {
 	}
 }
 
+// A sender with such a removal continues its own segments, but not those of another sender.
+func TestSegmentsAfterExpiryInEarlierVersion(t *testing.T) {
+	t.Parallel()
+	r := newReplica(t, openMem(t, NewMemFS()), 16)
+	r.create(7)
+	r.fill(7, 0, 20)
+	other := openMem(t, NewMemFS())
+	newTransfer(t, r.s, other, 1<<30).complete(t, false)
+	x := newTransfer(t, other, openMem(t, NewMemFS()), 4<<10)
+	x.interrupt(t, 3)
+	r.put(7, "key0001", "-")
+	r.fill(7, 20, 22)
+	require.EqualValues(t, 1, r.compact(7))
+	p := r.partition(7)
+	require.NoError(t, p.change(func(_ *pebble.Batch, st *partitionState) error { st.compactedTo = 0; return nil }, nil))
+	require.NoError(t, p.reload())
+
+	x.from = r.s
+	x.interrupt(t, 4)
+	x.sent = 0
+	x.complete(t, true)
+	require.Equal(t, p.Records(), newReplica(t, x.to, 16).partition(7).Records())
+	require.Less(t, x.sent, 17_000, "8 of 21 batches were staged")
+}
+
 // The receiver has a tombstone, but not yet the deleted row, which the sender has removed since.
 func TestTransferAfterExpiryOfRow(t *testing.T) {
 	t.Parallel()

@@ -304,6 +304,7 @@ func (o *segmentWriter) next(v *View, t sendTask) (done bool, err error) {
 		e.buf = appendString(appendUvarints(e.buf, uint64(p.LastStable())), cursor)
 		return e.frame(framePass)
 	})
+	h.sender = v.sender()
 	o.x.held.partitions[t.id] = h
 	if t.rows {
 		return rows && len(h.rows.cursor) == 0, err

@@ -25,7 +25,8 @@ type stager struct {
 	rec stagedRecord
 
 	isSegment bool
-	fresh     bool // nothing was staged at this index before
+	sender    uint64 // of a segment
+	fresh     bool   // nothing was staged at this index before
 
 	tables   [len(stagedKinds)]tableSequence
 	batches  uint64
@@ -94,6 +95,7 @@ func (g *stager) finishTables() (counts [len(stagedKinds)]int, err error) {
 
 func (g *stager) sealSegment() (err error) {
 	x := g.part
+	x.holding.sender = g.sender
 	switch forgets := len(g.rec.partitions) == 0; {
 	case forgets && !x.restart, !forgets && (x.layer > 0) == (g.batches > 0), g.rows && x.layer == 0:
 		return g.f.corrupt("segment must have either batches or a pass over rows")
@@ -180,7 +182,10 @@ func (g *stager) head(want base.ShardID) error {
 	d := varintDecoder{b: body}
 	g.rec.shard = base.ShardID(d.uvarint(math.MaxUint64))
 	g.rec.applied = base.RaftIndex(d.uvarint(math.MaxUint64 - 1))
-	if g.isSegment = kind == frameSegment; kind != frameHead && !g.isSegment || d.bad || len(d.b) != 0 {
+	if g.isSegment = kind == frameSegment; g.isSegment {
+		g.sender = d.uvarint(math.MaxUint64)
+	}
+	if kind != frameHead && !g.isSegment || d.bad || len(d.b) != 0 {
 		return g.f.corrupt("first frame (kind %d) is not a valid head frame", kind)
 	}
 	if g.rec.shard != want {

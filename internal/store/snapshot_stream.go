@@ -36,7 +36,7 @@ import (
 // A ShardSender also writes the following kinds, which only a ShardReceiver accepts. A segment is a
 // stream with either one partition, and its batches or committed rows, or one frame of kind 11.
 //
-//	8     segment head: like kind 1, which it replaces
+//	8     segment head: like kind 1, which it replaces, followed by uvarint View.sender
 //	9     resumed partition: like kind 2, which it replaces, followed by uvarint end offset of the
 //	      receiver's prefix. Batches and aborted transactions below that offset are omitted, and so
 //	      are the committed rows that the receiver holds
