@@ -190,8 +190,8 @@ func (s *Store) shardDamaged(id base.ShardID, err error) {
 }
 
 // DamagedShards returns the first error for each shard whose local replica was found corrupt since
-// Open and has not been removed. It reads each shard's keys within a corrupt file, because most of
-// the file may be intact.
+// Open, or by an earlier install, and has not been removed. It reads each shard's keys within a corrupt
+// file, because most of the file may be intact.
 func (s *Store) DamagedShards() (map[base.ShardID]error, error) {
 	known := s.Damages()
 	s.damages.mu.Lock()

@@ -61,7 +61,9 @@ func (i *importer) mergedStates(cut bool) (map[base.PartitionID]partitionState, 
 			p, _, err := i.s.lookup(m.id)
 			if errors.Is(err, ErrCorrupt) {
 				// Until the replica is rebuilt, the prefix counts as neither trimmed nor compacted.
-				i.s.shardDamaged(i.sh.id, err)
+				if err := i.markCorrupt(err); err != nil {
+					return nil, err
+				}
 				st.bytesTotal, st.compactedTo = max(st.bytesTotal, bytes), st.logStart
 				st.bytesRemoved, st.recordsRemoved = 0, 0
 				states[m.id] = st
@@ -113,10 +115,25 @@ func (i *importer) count(id base.PartitionID, lo, hi base.Offset) (n batchCount,
 		return true
 	})
 	if errors.Is(err, ErrCorrupt) {
-		i.s.shardDamaged(i.sh.id, err)
-		return n, nil
+		err = i.markCorrupt(err)
 	}
 	return n, err
+}
+
+// markCorrupt marks the replica as corrupt until it is removed. The mark is stored, because the install
+// may delete the corrupt keys and leave only wrong sizes, which no read detects.
+func (i *importer) markCorrupt(cause error) error {
+	i.s.shardDamaged(i.sh.id, cause)
+	replicas, err := i.s.replicasOf(i.sh.id)
+	if err != nil {
+		return err
+	}
+	return i.s.writeDirectly(true, func(b *pebble.Batch) (err error) {
+		for _, r := range replicas {
+			err = errors.Join(err, b.Set(keys.RaftMeta(r.Shard, r.Replica, keys.RaftCorrupt), []byte(cause.Error()), nil))
+		}
+		return err
+	})
 }
 
 // cut deletes the keys of an installed partition that follow its prefix, except the payloads of the

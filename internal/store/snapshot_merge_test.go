@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -90,50 +91,96 @@ func TestInstallOverCorruptIndex(t *testing.T) {
 	}
 }
 
-// A snapshot is installed over a partition that a corrupt sstable keeps from opening.
+// flipByte corrupts a file at an offset, which counts from the end if it is negative.
+func flipByte(t *testing.T, fs vfs.FS, name string, at int) {
+	t.Helper()
+	f, err := fs.Open(name)
+	require.NoError(t, err)
+	b, err := io.ReadAll(f)
+	require.NoError(t, errors.Join(err, f.Close(), fs.Remove(name)))
+	b[(at+len(b))%len(b)] ^= 0x55
+	f, err = fs.Create(name, vfs.WriteCategoryUnspecified)
+	require.NoError(t, err)
+	_, err = f.Write(b)
+	require.NoError(t, errors.Join(err, f.Sync(), f.Close()))
+}
+
+// A snapshot is installed over a partition that a corrupt sstable keeps from opening, even if it relies
+// on that partition.
 func TestInstallOverCorruptSSTable(t *testing.T) {
 	t.Parallel()
-	r := newReplica(t, openMem(t, NewMemFS()), 16)
-	r.create(7)
-	r.fill(7, 0, 10)
-	disk := faultdisk.NewMem()
-	to := openMem(t, disk)
-	newTransfer(t, r.s, to, 1<<30).complete(t, false)
-	require.NoError(t, to.Flush())
-	disk = disk.CrashClone(vfs.CrashCloneCfg{})
-	levels, err := to.db.SSTables()
-	require.NoError(t, err)
-	for _, tables := range levels {
-		for _, table := range tables {
-			if table.Smallest.UserKey[0] != keys.KindIndex {
-				continue
-			}
-			name := fmt.Sprintf("log/%s.sst", table.BackingSSTNum)
-			f, err := disk.Open(name)
+	for _, stagedBefore := range []bool{false, true} {
+		r := newReplica(t, openMem(t, NewMemFS()), 16)
+		r.create(7)
+		r.fill(7, 0, 10)
+		disk := faultdisk.NewMem()
+		x := newTransfer(t, r.s, openMem(t, disk), 1<<30)
+		x.complete(t, false)
+		r.create(8)
+		accept := func() {
+			_, err := x.stage()
 			require.NoError(t, err)
-			b, err := io.ReadAll(f)
-			require.NoError(t, errors.Join(err, f.Close(), disk.Remove(name)))
-			b[10] ^= 0x55 // in the only data block
-			f, err = disk.Create(name, vfs.WriteCategoryUnspecified)
-			require.NoError(t, err)
-			_, err = f.Write(b)
-			require.NoError(t, errors.Join(err, f.Sync(), f.Close()))
+			saveLog(t, x.to, LogUpdate{Shard: 16, Replica: 1, Snapshot: []byte("s"), SnapshotIndex: r.last, SnapshotInstalled: true, Sync: true})
 		}
+		if stagedBefore {
+			accept()
+		}
+		require.NoError(t, x.to.Flush())
+		disk = disk.CrashClone(vfs.CrashCloneCfg{})
+		levels, err := x.to.db.SSTables()
+		require.NoError(t, err)
+		for _, table := range slices.Concat(levels...) {
+			if table.Smallest.UserKey[0] == keys.KindIndex {
+				flipByte(t, disk, fmt.Sprintf("log/%s.sst", table.BackingSSTNum), 10) // in the only data block
+			}
+		}
+		x.to = openMem(t, disk)
+		if !stagedBefore {
+			_, err = x.to.Replicated(7)
+			require.ErrorIs(t, err, ErrCorrupt)
+			r.fill(7, 10, 12)
+			accept()
+		}
+		require.NoError(t, x.to.InstallShard(16, r.last))
+		require.Equal(t, r.last, newReplica(t, x.to, 16).applied())
+		damaged, err := x.to.DamagedShards()
+		require.NoError(t, err)
+		require.ErrorContains(t, damaged[16], "checksum mismatch")
 	}
-	x := newTransfer(t, r.s, openMem(t, disk), 1<<30)
-	_, err = x.to.Replicated(7)
+}
+
+// The install deletes a corrupt entry that it could not count. The partition's size stays wrong, and no
+// read would find that out after a restart.
+func TestInstallMarksCorruptReplicaDurably(t *testing.T) {
+	t.Parallel()
+	disk := faultdisk.NewMem()
+	r, lagging := newReplica(t, openMem(t, NewMemFS()), 16), newReplica(t, openMem(t, disk), 16)
+	for _, r := range []*replica{r, lagging} {
+		r.create(7)
+		r.fill(7, 0, 10)
+	}
+	r.fill(7, 10, 15)
+	applied, err := newTransfer(t, r.s, lagging.s, 1<<30).stage()
+	require.NoError(t, err)
+	lagging.fill(7, 10, 12)
+	require.NoError(t, lagging.s.db.Set(keys.Entry(keys.KindIndex, 7, 10), []byte{0xff}, pebble.Sync))
+	require.NoError(t, lagging.s.InstallShard(16, applied))
+	restart := func() (*Store, error) {
+		disk = disk.CrashClone(vfs.CrashCloneCfg{})
+		s := openMem(t, disk)
+		_, err := s.AppliedIndex(16)
+		require.NoError(t, err)
+		damaged, err := s.DamagedShards()
+		require.NoError(t, err)
+		return s, damaged[16]
+	}
+	s, err := restart()
+	require.NotEqual(t, r.partition(7).SizeBytes(), newReplica(t, s, 16).partition(7).SizeBytes())
 	require.ErrorIs(t, err, ErrCorrupt)
 
-	r.fill(7, 10, 12)
-	applied, err := x.stage()
+	require.NoError(t, errors.Join(s.RemoveReplica(16, 1), s.RemoveShard(16), s.SetBootstrap(16, 2, []byte("b"))))
+	_, err = restart()
 	require.NoError(t, err)
-	require.NoError(t, x.to.InstallShard(16, applied))
-	index, err := x.to.AppliedIndex(16)
-	require.NoError(t, err)
-	require.Equal(t, applied, index)
-	damaged, err := x.to.DamagedShards()
-	require.NoError(t, err)
-	require.ErrorContains(t, damaged[16], "checksum mismatch")
 }
 
 // laggingTable returns a shard with a table and a plain partition, and a replica that lacks its latest

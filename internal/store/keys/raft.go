@@ -13,6 +13,7 @@ const (
 	RaftSnapshot  byte = 3
 	RaftStart     byte = 4
 	RaftVotes     byte = 5
+	RaftCorrupt   byte = 6
 )
 
 // Key lengths.
