@@ -293,7 +293,10 @@ func (s *Store) Unreadable(id base.PartitionID) *Partition { return &Partition{i
 // RemoveDamaged frees the space of dropped, corrupt partitions. A Pebble compaction, which normally
 // does this, would have to read them. An sstable shared with other partitions is freed once it is
 // rewritten.
-func (s *Store) RemoveDamaged(ids ...base.PartitionID) error {
+func (s *Store) RemoveDamaged(ids ...base.PartitionID) error { return s.exciseDamaged(s.kinds(), ids) }
+
+// exciseDamaged excises some key kinds of those partitions that a known corruption touches.
+func (s *Store) exciseDamaged(kinds []byte, ids []base.PartitionID) error {
 	damages := s.Damages()
 	if len(damages) == 0 {
 		return nil
@@ -307,7 +310,7 @@ func (s *Store) RemoveDamaged(ids ...base.PartitionID) error {
 		if !slices.ContainsFunc(damages, func(d Damage) bool { return d.Touches(id) }) {
 			continue
 		}
-		for _, kind := range s.kinds() {
+		for _, kind := range kinds {
 			errs = append(errs, s.excise(keys.Partition(kind, id), keys.Partition(kind, id+1)))
 		}
 	}

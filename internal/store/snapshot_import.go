@@ -130,6 +130,7 @@ func (i *importer) run(interrupted base.RaftIndex) error {
 	if err := i.clear(max(i.applied, interrupted), states); err != nil {
 		return err
 	}
+	i.exciseReplaced()
 	if len(i.staged.merged) > 0 {
 		err = i.merge()
 	} else {
@@ -227,6 +228,17 @@ func (i *importer) clear(upTo base.RaftIndex, states map[base.PartitionID]partit
 	return err
 }
 
+// exciseReplaced removes the corrupt sstables of the partitions that clear has deleted. An iterator
+// would still read them, so that the new partitions could not be loaded or applied to. It spares the
+// key kinds that hold the Raft log's payloads and the state records written by clear.
+func (i *importer) exciseReplaced() {
+	kinds := slices.DeleteFunc(slices.Clone(i.s.kinds()), func(k byte) bool { return k == keys.KindData || k == keys.KindState })
+	ids := slices.DeleteFunc(slices.Clone(i.staged.partitions), func(id base.PartitionID) bool { return i.kept[id] != nil })
+	if err := i.s.exciseDamaged(kinds, ids); err != nil {
+		i.s.opts.Logger.Warn("removing corrupt shard data failed", "shard", i.sh.id, "err", err)
+	}
+}
+
 // forgetLog removes the entries that the snapshot supersedes, and their payloads outside kept
 // prefixes.
 func (i *importer) forgetLog(b *pebble.Batch, l *raftLog) error {
@@ -247,21 +259,19 @@ func (i *importer) forgetLog(b *pebble.Batch, l *raftLog) error {
 	)
 }
 
-// claim ensures that a partition id is free or belongs to this shard. A member need not be readable.
+// claim ensures that a partition id is free or belongs to this shard. A member need not be readable,
+// nor a former member that an incomplete import has deleted.
 func (i *importer) claim(id base.PartitionID) error {
 	p, _, err := i.s.lookup(id) // clear needs its size
+	if err == nil && (p == nil || p.sh != i.sh) {
+		err = i.s.vacate(id)
+	}
 	if errors.Is(err, ErrCorrupt) {
-		if _, member, merr := i.s.get(keys.Member(i.sh.id, id)); member || merr != nil {
+		if _, member, merr := i.s.get(keys.Member(i.sh.id, id)); member || i.sh.importing() || merr != nil {
 			return merr
 		}
 	}
-	if err != nil {
-		return err
-	}
-	if p != nil && p.sh == i.sh {
-		return nil
-	}
-	return i.s.vacate(id)
+	return err
 }
 
 // reserve registers the incoming partitions in memory. Otherwise a caller that opened one early, as

@@ -105,47 +105,66 @@ func flipByte(t *testing.T, fs vfs.FS, name string, at int) {
 	require.NoError(t, errors.Join(err, f.Sync(), f.Close()))
 }
 
-// A snapshot is installed over a partition that a corrupt sstable keeps from opening, even if it relies
-// on that partition.
+// A snapshot is installed over a partition that a corrupt sstable keeps from opening. The partition is
+// then usable, unless the snapshot was staged earlier and relies on the corrupt prefix.
 func TestInstallOverCorruptSSTable(t *testing.T) {
 	t.Parallel()
-	for _, stagedBefore := range []bool{false, true} {
-		r := newReplica(t, openMem(t, NewMemFS()), 16)
-		r.create(7)
-		r.fill(7, 0, 10)
-		disk := faultdisk.NewMem()
-		x := newTransfer(t, r.s, openMem(t, disk), 1<<30)
-		x.complete(t, false)
-		r.create(8)
-		accept := func() {
-			_, err := x.stage()
-			require.NoError(t, err)
-			saveLog(t, x.to, LogUpdate{Shard: 16, Replica: 1, Snapshot: []byte("s"), SnapshotIndex: r.last, SnapshotInstalled: true, Sync: true})
-		}
-		if stagedBefore {
-			accept()
-		}
-		require.NoError(t, x.to.Flush())
-		disk = disk.CrashClone(vfs.CrashCloneCfg{})
-		levels, err := x.to.db.SSTables()
-		require.NoError(t, err)
-		for _, table := range slices.Concat(levels...) {
-			if table.Smallest.UserKey[0] == keys.KindIndex {
-				flipByte(t, disk, fmt.Sprintf("log/%s.sst", table.BackingSSTNum), 10) // in the only data block
+	for name, c := range map[string]struct{ stagedEarlier, interrupted bool }{
+		"whole": {}, "whole, after a crash": {interrupted: true}, "prefix kept": {stagedEarlier: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newReplica(t, openMem(t, NewMemFS()), 16)
+			r.create(7)
+			r.fill(7, 0, 10)
+			disk := faultdisk.NewMem()
+			x := newTransfer(t, r.s, openMem(t, disk), 1<<30)
+			x.complete(t, false)
+			r.create(8)
+			accept := func() {
+				_, err := x.stage()
+				require.NoError(t, err)
+				saveLog(t, x.to, LogUpdate{Shard: 16, Replica: 1, Snapshot: []byte("s"), SnapshotIndex: r.last, SnapshotInstalled: true, Sync: true})
 			}
-		}
-		x.to = openMem(t, disk)
-		if !stagedBefore {
-			_, err = x.to.Replicated(7)
-			require.ErrorIs(t, err, ErrCorrupt)
-			r.fill(7, 10, 12)
-			accept()
-		}
-		require.NoError(t, x.to.InstallShard(16, r.last))
-		require.Equal(t, r.last, newReplica(t, x.to, 16).applied())
-		damaged, err := x.to.DamagedShards()
-		require.NoError(t, err)
-		require.ErrorContains(t, damaged[16], "checksum mismatch")
+			if c.stagedEarlier {
+				accept()
+			}
+			require.NoError(t, x.to.Flush())
+			disk = disk.CrashClone(vfs.CrashCloneCfg{})
+			levels, err := x.to.db.SSTables()
+			require.NoError(t, err)
+			for _, table := range slices.Concat(levels...) {
+				if table.Smallest.UserKey[0] == keys.KindIndex {
+					flipByte(t, disk, fmt.Sprintf("log/%s.sst", table.BackingSSTNum), 10) // in the only data block
+				}
+			}
+			x.to = openMem(t, disk)
+			if !c.stagedEarlier {
+				_, err = x.to.Replicated(7)
+				require.ErrorIs(t, err, ErrCorrupt)
+				r.fill(7, 10, 12)
+				accept()
+			}
+			old, err := x.to.View(16)
+			require.NoError(t, err)
+			if c.interrupted {
+				require.NoError(t, (&importer{s: x.to, sh: old.sh, applied: r.last}).clear(r.last, nil))
+				x.to = openMem(t, disk.CrashClone(vfs.CrashCloneCfg{}))
+			}
+			require.NoError(t, x.to.InstallShard(16, r.last))
+			require.Equal(t, r.last, newReplica(t, x.to, 16).applied())
+			if c.stagedEarlier {
+				_, err = x.to.Replicated(7)
+				require.ErrorIs(t, err, ErrCorrupt)
+			} else {
+				requireSameShard(t, r.s, x.to, false)
+			}
+			if !c.interrupted {
+				damaged, err := x.to.DamagedShards()
+				require.NoError(t, err)
+				require.ErrorContains(t, damaged[16], "checksum mismatch")
+			}
+			require.Error(t, old.ExportShard(io.Discard, nil, nil), "an earlier View must not pass for an empty partition")
+		})
 	}
 }
 
