@@ -228,6 +228,12 @@ func (a *absence) respondInCatchUp(m pb.Message) {
 		defer f.mu.Unlock()
 		return f.shards[uint64(dataShard)].followers[uint64(a.away.id)].catchUp != nil
 	})
+	a.respond(m)
+}
+
+// respond passes m to the leader in the follower's name.
+func (a *absence) respond(m pb.Message) {
+	leader := a.dataLeader()
 	m.ShardID, m.From, m.To = uint64(dataShard), uint64(a.away.id), uint64(leader.id)
 	_, m.Term, _ = leader.data.Leader()
 	r := leader.transport.raft.Load()
@@ -315,6 +321,48 @@ func TestCatchUpLeavesHealthyFollowerAlone(t *testing.T) {
 			}
 			a.awaitAway()
 		}
+		require.Equal(t, before, leader.node.followers.barriersSent())
+	})
+}
+
+// dragonboat repeats its probe for every heartbeat response of a follower that has yet to acknowledge it.
+func TestSlowFollowerReceivesFewRepeats(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const size = 8 << 10
+		a := newAbsence(t)
+		a.away.close()
+		a.away.open() // without its replica, so that nothing is acknowledged
+		a.away.received.Store(0)
+		waitFor(t, "a connection", func() bool { return a.away.received.Load() > 1000 })
+		a.respond(pb.Message{Type: pb.Unreachable})
+		require.NoError(t, a.append(a.dataLeader().data, 1, size))
+		for range 50 {
+			a.respond(pb.Message{Type: pb.HeartbeatResp})
+			time.Sleep(testTick / 5)
+		}
+		require.InDelta(t, 2, a.away.received.Load()/size, 1, "times sent")
+		a.away.startData(ShardConfig{Replica: base.ReplicaID(a.away.id)})
+		a.awaitAway()
+		a.requireEqual()
+	})
+}
+
+// Occasional repeats do not add up to a catch-up while the follower makes progress.
+func TestProgressResetsRepeats(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a := newAbsence(t)
+		leader := a.dataLeader()
+		before := leader.node.followers.barriersSent()
+		a.net.Slow(fmt.Sprintf("node%d", leader.id), fmt.Sprintf("node%d", a.away.id), faultnet.Conditions{Latency: testTick / 10})
+		for range 8 {
+			require.NoError(t, a.append(leader.data, 1, 4<<10))
+			a.respond(pb.Message{Type: pb.Unreachable})
+			a.respond(pb.Message{Type: pb.HeartbeatResp})
+			time.Sleep(3 * testTick)
+		}
+		require.Greater(t, a.away.received.Load(), a.appended.Load()+resendBytesMax)
 		require.Equal(t, before, leader.node.followers.barriersSent())
 	})
 }

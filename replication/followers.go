@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// resendBytesMax is the size up to which dragonboat may repeat a message, or guess a follower's
-// position with it.
+// resendBytesMax is the total size up to which dragonboat may repeat entries, or guess a follower's
+// position with them, until the follower makes progress.
 const resendBytesMax = 16 << 10
 
 // followers watches the Raft messages between the data shards that this node leads and their
@@ -49,6 +49,9 @@ type ledShard struct {
 type follower struct {
 	sent  uint64 // the entry after which dragonboat's next message should continue; 0 if unknown
 	acked uint64
+	// resent is the size of the messages with entries that did not continue after sent, since the
+	// follower's last progress or catchUp.
+	resent int
 	// rejected is set if the follower's last response was a rejection.
 	rejected bool
 	// beyondLog is set if the log lacks the entries after acked. dragonboat then sends a snapshot.
@@ -146,9 +149,12 @@ func (f *followers) admitLocked(r *raftTransport, addr string, m *pb.Message) bo
 		return false
 	}
 	last := m.LogIndex + uint64(len(m.Entries))
+	if m.LogIndex != to.sent && len(m.Entries) > 0 {
+		to.resent += m.SizeUpperLimit()
+	}
 	lags := last < m.Commit || // one message cannot hold the backlog
 		to.sent > 0 && m.LogIndex > to.sent || // earlier messages were dropped
-		m.LogIndex != to.sent && m.SizeUpperLimit() > resendBytesMax
+		to.resent > resendBytesMax
 	if lags && !to.beyondLog {
 		f.startLocked(r, s, m.To, addr)
 		return false
@@ -191,7 +197,7 @@ func (f *followers) observeLocked(r *raftTransport, addr string, m *pb.Message) 
 	}
 	progressed := m.Type == pb.ReplicateResp && !m.Reject && m.LogIndex > from.acked
 	if progressed {
-		from.acked, from.sent, from.beyondLog = m.LogIndex, max(from.sent, m.LogIndex), false
+		from.acked, from.sent, from.resent, from.beyondLog = m.LogIndex, max(from.sent, m.LogIndex), 0, false
 	}
 	from.rejected = m.Reject && m.LogIndex < barrierIndex
 	switch {
@@ -211,7 +217,7 @@ func (f *followers) startLocked(r *raftTransport, s *ledShard, replica uint64, a
 	if to.rejected {
 		c.wake()
 	}
-	to.catchUp = c
+	to.catchUp, to.resent = c, 0
 	f.node.wg.Go(c.run)
 }
 
