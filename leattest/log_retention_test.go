@@ -83,19 +83,23 @@ func (a *absentNode) awaitRetained(lo, hi int64, within time.Duration) {
 func (a *absentNode) comeBack() int64 {
 	a.Start(3)
 	a.awaitCaughtUp()
-	return dataSnapshotBytes(a.t, a.at(3))
+	bytes, _ := snapshotBytes(a.t, a.at(3))
+	return bytes
 }
 
-// dataSnapshotBytes returns the size of the Raft snapshots of data shards that a node has received.
-func dataSnapshotBytes(t *testing.T, n seam.Node) (bytes int64) {
+// snapshotBytes returns the size of the Raft snapshots that a node has received, of data shards and of
+// the metadata.
+func snapshotBytes(t *testing.T, n seam.Node) (data, metadata int64) {
 	view, err := n.(*cluster.Node).View()
 	require.NoError(t, err)
 	for _, tr := range view.Transfers {
-		if tr.Incoming && tr.Shard != raftmeta.MetadataShard {
-			bytes += tr.Bytes
+		if tr.Incoming && tr.Shard == raftmeta.MetadataShard {
+			metadata += tr.Bytes
+		} else if tr.Incoming {
+			data += tr.Bytes
 		}
 	}
-	return bytes
+	return data, metadata
 }
 
 // The log outlasts deletions and restarts of the other nodes, and is released when the node is back.

@@ -3,6 +3,11 @@ package leattest
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster"
 )
 
 // raftBytesTo returns the counter of the bytes sent to a Raft address.
@@ -13,7 +18,8 @@ func (r *torture) raftBytesTo(addr string) *atomic.Int64 {
 
 // longAbsence keeps a node down under load for many times the length of a short Raft log, while
 // another node may restart. Before replaceAfter has passed, the node must catch up without a snapshot
-// and receive at most 1.2 times the bytes that the other nodes sent each other.
+// of data, and receive at most 1.2 times the bytes that the other nodes sent each other, plus a
+// constant for each shard.
 func (r *torture) longAbsence() {
 	id := r.randomNode()
 	a, b := r.others(id)
@@ -38,9 +44,16 @@ func (r *torture) longAbsence() {
 	away = time.Since(left) // longer on a slow machine
 	r.awaitCaughtUp(id, a)
 	received, missed = received+bytesTo(id), missed+bytesTo(a)+bytesTo(b)
-	snapshots := dataSnapshotBytes(r.t, r.inside(id))
+	snapshots, metadata := snapshotBytes(r.t, r.inside(id))
+	received -= metadata // its log is not retained
+	view, err := r.inside(id).(*cluster.Node).View()
+	require.NoError(r.t, err)
+	limit := missed * 6 / 5
+	for range view.Image.ShardsOn(base.NodeID(id)) {
+		limit += 16 << 10 // what a leader may repeat before it starts a catch-up
+	}
 	r.t.Logf("after %v, node %d received %d bytes, %d of them in snapshots; the others received %d", away, id, received, snapshots, missed)
-	if away < replaceAfter-time.Second && (snapshots > 0 || received > missed*6/5) { // its first progress takes a moment
+	if away < replaceAfter-time.Second && (snapshots > 0 || received > limit) { // its first progress takes a moment
 		r.t.Errorf("node %d received more than it missed", id)
 	}
 }
