@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -138,18 +139,22 @@ func (c *Node) serveSpace(_ context.Context, req spaceRequest) (raftmeta.UsageRe
 // is unknown, because they cannot be read or a Raft snapshot is replacing them.
 func (c *Node) measure(shards []base.ShardID) raftmeta.UsageReport {
 	report := raftmeta.UsageReport{Free: c.node.Room(), Bytes: make(map[base.ShardID]int64)}
-	var failed error
 	for _, id := range shards {
 		if c.shards.get(id) == nil {
+			c.faults.End(unmeasured(id))
 			continue
 		}
 		switch n, err := c.store.ShardBytes(id); {
 		case err == nil:
 			report.Bytes[id] = n
-		case failed == nil && !errors.Is(err, store.ErrShardImporting) && c.ctx.Err() == nil:
-			failed = fmt.Errorf("shard %d: %w", id, err)
+			c.faults.End(unmeasured(id))
+		case !errors.Is(err, store.ErrShardImporting) && c.ctx.Err() == nil:
+			c.faults.Begin(slog.LevelWarn, unmeasured(id), "", err, "cannot measure the size of a replica", "shard", id)
 		}
 	}
-	c.reportBlocked("cannot measure the size of a replica", failed)
 	return report
 }
+
+// unmeasured is the key of a replica's fault. Each has its own, because a request may name only some
+// shards.
+type unmeasured base.ShardID
