@@ -140,6 +140,21 @@ func TestSyncTracker(t *testing.T) {
 	}
 }
 
+// A follower that makes no progress falls out of sync, however often its shard is without a leader.
+func TestSyncTrackerKeepsLagAcrossElection(t *testing.T) {
+	t.Parallel()
+	m, shard := newMetadata(t, 3, 3)
+	tracker := syncTracker{lagMax: 9 * time.Second, nodes: make(map[base.NodeID]nodeProgress)}
+	for i, leader := range []base.NodeID{1, 0, 3, 3} {
+		var lagging laggingReplicas
+		for _, node := range []base.NodeID{1, 3, 2} {
+			applied := map[base.NodeID]base.RaftIndex{1: 200, 2: 100, 3: 200}[node]
+			lagging = tracker.observe(m.Image(), node, appliedIndexes{shard: applied}, func(base.ShardID) base.NodeID { return leader }, time.Unix(1000+4*int64(i), 0))
+		}
+		require.Equal(t, i == 3, lagging.has(2, shard), "after %d s", 4*i)
+	}
+}
+
 // A node returns and is live, but receives nothing from a shard's leader.
 func TestLaggingReplicaIsOutOfSync(t *testing.T) {
 	t.Parallel()
