@@ -25,6 +25,8 @@ type conn struct {
 	r *bufio.Reader // reads from c
 	w *bufio.Writer // writes to c; nil for plain TCP, which supports vectored writes
 
+	sendGrace time.Duration // extends the timeout of send
+
 	bufs   net.Buffers // scratch space for send
 	to     callPeer    // set if dialed for calls
 	called bool        // has already carried a call
@@ -76,7 +78,7 @@ func (c *conn) send(t frameType, parts ...[]byte) error {
 	for _, p := range parts {
 		size += int64(len(p))
 	}
-	if err := c.c.SetWriteDeadline(time.Now().Add(c.t.timeouts.of(size))); err != nil {
+	if err := c.c.SetWriteDeadline(time.Now().Add(c.t.timeouts.of(size) + c.sendGrace)); err != nil {
 		return err
 	}
 	if c.w == nil {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"path"
+	"sync/atomic"
+	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
@@ -20,8 +22,7 @@ type snapshotReceiver struct {
 	transfer *Transfer
 	raft     *raftTransport
 
-	// released is not nil while this connection holds shard in raft.staging, and is closed afterwards.
-	released chan struct{}
+	claim    *stagingClaim        // not nil while this connection holds shard in raft.staging
 	receiver *store.ShardReceiver // from an offer until the snapshot is staged
 	staged   bool                 // this connection staged shard at index, and dragonboat does not have the reference yet
 	shard    base.ShardID
@@ -40,7 +41,7 @@ func (c *conn) serveSnapshots() error {
 		types = append(types, frameOffer, framePause)
 	}
 	for {
-		h, err := c.header(c.t.timeouts.idle, c.t.cfg.MaxFrameBytes, types...)
+		h, err := r.nextHeader(c.t.cfg.MaxFrameBytes, types...)
 		if err != nil {
 			return err
 		}
@@ -97,30 +98,62 @@ func (r *snapshotReceiver) checkReplica(t Transfer) error {
 	return nil
 }
 
-// beginStaging starts the transfer of a shard, after ending any other connection that is staging it.
-// That connection is from a former leader or a dead node, and could last for hours.
+// beginStaging starts the transfer of a shard, after any other connection that is staging it has ended.
 func (r *snapshotReceiver) beginStaging(t Transfer) error {
 	if r.transfer != nil {
 		return fmt.Errorf("%w: unexpected shard frame", ErrBadFrame)
 	}
-	released := make(chan struct{})
+	claim := &stagingClaim{conn: r.raw, released: make(chan struct{})}
 	for {
-		other, busy := r.raft.staging.LoadOrStore(t.Shard, stagingClaim{r.raw, released})
+		other, busy := r.raft.staging.LoadOrStore(t.Shard, claim)
 		if !busy {
 			break
 		}
-		other.(stagingClaim).conn.Close()
-		<-other.(stagingClaim).released
+		if !other.(*stagingClaim).displace(r.t.timeouts.frame) {
+			return fmt.Errorf("shard %d: %w", t.Shard, store.ErrShardStaging)
+		}
 	}
-	r.shard, r.released = t.Shard, released
+	r.shard, r.claim = t.Shard, claim
 	r.begin(t)
 	return nil
 }
 
-// stagingClaim identifies the connection that is staging a shard.
+// stagingClaim belongs to the connection that is staging a shard.
 type stagingClaim struct {
 	conn     io.Closer
-	released chan struct{}
+	released chan struct{} // closed by endStaging
+	wanted   atomic.Bool   // the connection is to end after its current segment
+	reads    atomic.Uint64 // incremented before and after each wait for a frame
+}
+
+// displace ends the connection, which is from a former leader or a dead node, and reports whether it
+// has ended. A connection that is still sending completes its segment or snapshot, even if that
+// outlasts the timeout. Otherwise frequent leader changes would let none complete.
+func (c *stagingClaim) displace(timeout time.Duration) bool {
+	c.wanted.Store(true)
+	reads := c.reads.Load()
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case <-c.released:
+		return true
+	case <-timer.C:
+	}
+	if silent := reads%2 == 1 && c.reads.Load() == reads; !silent {
+		return false
+	}
+	c.conn.Close()
+	<-c.released
+	return true
+}
+
+// nextHeader waits for the next frame.
+func (r *snapshotReceiver) nextHeader(limit int, types ...frameType) (frameHeader, error) {
+	if c := r.claim; c != nil {
+		c.reads.Add(1)
+		defer c.reads.Add(1)
+	}
+	return r.header(r.t.timeouts.idle, limit, types...)
 }
 
 // offer responds with what this node has of a shard.
@@ -182,6 +215,8 @@ func (r *snapshotReceiver) stage(head []byte) error {
 	if got.Snapshot {
 		r.staged, r.index = got.Fresh, got.Applied // keep data that was staged for another snapshot reference
 		err = r.closeReceiver()
+	} else if r.claim.wanted.Load() {
+		err = ErrClosed
 	}
 	if len(pieces.rest) > 0 {
 		return fmt.Errorf("%w: %d trailing bytes after shard data", ErrBadFrame, len(pieces.rest))
@@ -277,10 +312,10 @@ func (r *snapshotReceiver) chunk(body []byte) error {
 }
 
 func (r *snapshotReceiver) endStaging() {
-	if r.released != nil {
+	if r.claim != nil {
 		r.raft.staging.Delete(r.shard)
-		close(r.released)
-		r.released = nil
+		close(r.claim.released)
+		r.claim = nil
 	}
 }
 
@@ -309,7 +344,7 @@ type pieceReader struct {
 
 func (p *pieceReader) Read(b []byte) (int, error) {
 	if len(p.rest) == 0 {
-		h, err := p.r.header(p.r.t.timeouts.idle, pieceBytes, framePiece)
+		h, err := p.r.nextHeader(pieceBytes, framePiece)
 		if err != nil {
 			return 0, noEOF(err)
 		}

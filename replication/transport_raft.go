@@ -52,6 +52,8 @@ type raftTransport struct {
 	// staging maps a shard to the stagingClaim of the connection that may still change its staged
 	// data. No other connection may stage such a shard, because it would come to rely on that data.
 	staging sync.Map
+	// streams maps a streamKey to the snapshotStream that this node is sending.
+	streams sync.Map
 	stalls  stalls
 
 	mu       sync.RWMutex // read-locked while a handler runs
@@ -133,7 +135,9 @@ func (r *raftTransport) GetSnapshotConnection(ctx context.Context, addr string) 
 	if err != nil {
 		return nil, err
 	}
-	return &snapshotConn{sender: s, store: r.store, outgoing: r.outgoing}, nil
+	// The receiver's rate limit, which all its transfers share, can block a write for long.
+	s.sendGrace = r.t.timeouts.idle
+	return &snapshotConn{sender: s, raft: r}, nil
 }
 
 // sender is a dialed connection on which the peer sends nothing, except one frameHeld.

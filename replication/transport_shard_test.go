@@ -9,11 +9,13 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -163,13 +165,20 @@ func TestShardDataPrecedesSnapshotRef(t *testing.T) {
 	}
 }
 
-// A new connection displaces the one that is staging a shard, and does not rely on that one's data.
+// A new connection displaces a silent one that is staging a shard, and does not rely on that one's data.
 func TestShardIsStagedByOneConnection(t *testing.T) {
 	t.Parallel()
-	a := startShards(t, TransportConfig{NodeID: 1, ClusterID: "c"})
-	b := startShards(t, TransportConfig{NodeID: 2, ClusterID: "c"})
+	synctest.Test(t, testShardIsStagedByOneConnection)
+}
+
+func testShardIsStagedByOneConnection(t *testing.T) {
+	n := faultnet.New(1)
+	a := startShards(t, TransportConfig{NodeID: 1, ClusterID: "c", ListenAddr: "a:1", Network: n.Node("a"), Insecure: true})
+	b := startShards(t, TransportConfig{NodeID: 2, ClusterID: "c", ListenAddr: "b:1", Network: n.Node("b"), Insecure: true})
 	a.fill(t, 16, 3, 100)
 	send := func() (*snapshotConn, pb.Chunk) {
+		synctest.Wait()
+		a.streams.Clear() // as if each connection were from another node
 		_, chunk := a.prepareSnapshot(t, 16)
 		c, err := a.GetSnapshotConnection(t.Context(), b.t.Addr())
 		if err != nil {

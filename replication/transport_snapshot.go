@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"syscall"
 	"time"
 
 	"github.com/lni/dragonboat/v4/raftio"
@@ -74,8 +75,8 @@ func (t *Transport) SnapshotLimits() (out, in int64) { return t.limiter.Limit(),
 // snapshotConn sends one Raft snapshot. It is not safe for concurrent use.
 type snapshotConn struct {
 	*sender
-	store    *store.Store
-	outgoing *outgoing
+	raft     *raftTransport
+	stream   *snapshotStream // nil until the first chunk, and for a duplicate
 	transfer *Transfer
 	paused   bool // the chunks are not sent
 }
@@ -87,11 +88,9 @@ func (s *snapshotConn) SendChunk(c pb.Chunk) error {
 	if s.t.sealed.Load() {
 		return ErrClosed
 	}
-	if c.ChunkId == 0 && s.outgoing != nil {
-		if t, ok := findSnapshotRef(c.Data); ok {
-			if err := s.sendShard(&c, t); err != nil {
-				return err
-			}
+	if c.ChunkId == 0 {
+		if err := s.start(&c); err != nil {
+			return err
 		}
 	}
 	if s.paused {
@@ -122,6 +121,62 @@ func (s *snapshotConn) SendChunk(c pb.Chunk) error {
 	return nil
 }
 
+// snapshotStream is the one connection on which this node sends snapshots to a replica.
+//
+// A re-elected leader starts a snapshot although its last one is still running, and dragonboat takes
+// the end of either for the end of the new one. If the new stream displaced the old, the failure of
+// the old would cause a retry, which would displace the new, and so on without end.
+type snapshotStream struct {
+	key        streamKey
+	done       chan struct{} // closed by snapshotConn.Close
+	duplicates chan struct{} // unbuffered; see await
+}
+
+type streamKey struct{ shard, replica uint64 }
+
+// await holds back a duplicate of the stream, and with it Raft's retries, until the stream ends.
+// dragonboat runs only 64 snapshots at a time, so two duplicates release each other, and Raft's
+// retry replaces both.
+func (s *snapshotStream) await() {
+	select {
+	case <-s.done:
+	case <-s.duplicates:
+	case s.duplicates <- struct{}{}:
+	}
+}
+
+// start sends what precedes the first chunk, unless the replica is already being sent a snapshot.
+func (s *snapshotConn) start(c *pb.Chunk) error {
+	var v *store.View
+	if t, ok := findSnapshotRef(c.Data); ok && s.raft.outgoing != nil {
+		if v = s.raft.outgoing.claim(t); v == nil {
+			return fmt.Errorf("shard %d: outgoing snapshot at index %d has expired", t.shard, t.applied)
+		}
+	}
+	own := &snapshotStream{streamKey{c.ShardID, c.ReplicaID}, make(chan struct{}), make(chan struct{})}
+	if other, running := s.raft.streams.LoadOrStore(own.key, own); running {
+		s.closeView(v)
+		s.sender.Close()
+		s.paused = true
+		other.(*snapshotStream).await()
+		return nil
+	}
+	if s.stream = own; v == nil {
+		return nil
+	}
+	return s.sendShard(c, v)
+}
+
+// closeView closes v, which may be nil or closed.
+func (s *snapshotConn) closeView(v *store.View) {
+	if v == nil {
+		return
+	}
+	if err := v.Close(); err != nil {
+		s.t.logger.Warn("closing Raft snapshot view failed", "shard", v.Shard(), "err", err)
+	}
+}
+
 // wait blocks until the rate limit admits n bytes.
 func (s *snapshotConn) wait(n int) error {
 	if !s.t.limiter.Wait(int64(n), s.ended) {
@@ -147,33 +202,25 @@ type sending struct {
 	to    base.NodeID
 }
 
-// sendShard sends the partitions that a snapshot reference refers to, or pauses after segments.
-func (s *snapshotConn) sendShard(c *pb.Chunk, t snapshotRef) error {
-	v := s.outgoing.claim(t)
-	if v == nil {
-		return fmt.Errorf("shard %d: outgoing snapshot at index %d has expired", t.shard, t.applied)
-	}
-	closeView := func() {
-		if err := v.Close(); err != nil {
-			s.t.logger.Warn("closing Raft snapshot view failed", "shard", t.shard, "err", err)
-		}
-	}
-	defer closeView()
+// sendShard sends the partitions of v, or pauses after segments. It closes v.
+func (s *snapshotConn) sendShard(c *pb.Chunk, v *store.View) error {
+	defer s.closeView(v)
 	s.begin(c)
-	err := goroutine.InBackground(func() error { return s.sendMissing(c, v, closeView) })
-	if err != nil {
-		if s.broken() == nil && !s.t.sealed.Load() {
-			// The receiver requests the snapshot again, possibly from another node.
-			s.t.stateLog.Begin(slog.LevelError, sending{t.shard, s.peer.Node}, "", err, "sending shard snapshot failed", "peer", s.peer.Node, "shard", t.shard)
-		}
-		return err
+	key := sending{v.Shard(), s.peer.Node}
+	err := goroutine.InBackground(func() error { return s.sendMissing(c, v) })
+	switch {
+	case err == nil:
+		s.t.stateLog.End(key)
+	case s.broken() != nil || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE): // closed by the receiver
+	case !s.t.sealed.Load():
+		// The receiver requests the snapshot again, possibly from another node.
+		s.t.stateLog.Begin(slog.LevelError, key, "", err, "sending shard snapshot failed", "peer", key.to, "shard", key.shard)
 	}
-	s.t.stateLog.End(sending{t.shard, s.peer.Node})
-	return nil
+	return err
 }
 
 // sendMissing sends what the receiver lacks.
-func (s *snapshotConn) sendMissing(c *pb.Chunk, v *store.View, closeView func()) error {
+func (s *snapshotConn) sendMissing(c *pb.Chunk, v *store.View) error {
 	head := binary.BigEndian.AppendUint64(nil, uint64(v.Shard()))
 	head = binary.BigEndian.AppendUint64(head, c.ReplicaID)
 	head = binary.BigEndian.AppendUint64(head, c.Index)
@@ -189,7 +236,7 @@ func (s *snapshotConn) sendMissing(c *pb.Chunk, v *store.View, closeView func())
 	if limit := s.t.limiter.Limit(); limit > 0 {
 		segmentBytes = min(limit, maxSegmentBytes/segmentSeconds) * segmentSeconds
 	}
-	x, err := s.store.SendShard(v.Shard(), held, segmentBytes, s.ended)
+	x, err := s.raft.store.SendShard(v.Shard(), held, segmentBytes, s.ended)
 	if err != nil {
 		return err
 	}
@@ -200,7 +247,7 @@ func (s *snapshotConn) sendMissing(c *pb.Chunk, v *store.View, closeView func())
 		}
 		return x.SendSnapshot(v, pieceWriter{s})
 	}
-	closeView()
+	s.closeView(v)
 	if err == nil {
 		s.t.transfers.setPhase(s.transfer, phaseSegments)
 		err = x.SendSegments(pieceWriter{s}, announce)
@@ -237,7 +284,7 @@ func (s *snapshotConn) pause() error {
 		return err
 	}
 	defer s.closeWhenIdle()()
-	<-s.ended // the next connection would displace one whose segments are still being staged
+	<-s.ended // the receiver may still be staging segments
 	s.t.transfers.setPhase(s.transfer, phasePaused)
 	s.paused, s.transfer = true, nil
 	return nil
@@ -273,6 +320,11 @@ func (s *snapshotConn) Close() {
 	s.sender.Close()
 	if s.transfer != nil {
 		s.t.transfers.end(s.transfer, TransferFailed)
+	}
+	if s.stream != nil {
+		s.raft.streams.Delete(s.stream.key)
+		close(s.stream.done)
+		s.stream = nil
 	}
 }
 
