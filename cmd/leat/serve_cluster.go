@@ -23,7 +23,6 @@ type serveCluster struct {
 	rack              string
 	replicationFactor int
 	shardsPerFactor   int
-
 	tlsCA             string
 	heartbeatInterval time.Duration
 	sessionTimeout    time.Duration

@@ -19,7 +19,6 @@ const (
 	// compactedMax bounds the bytes that compactions write, batches and keys, per byte of batches.
 	// Above 1 TiB, where keys pass through more levels, compactedLargeMax does.
 	compactedMax, compactedLargeMax = 3, 3.3
-
 	// largeWrittenMax bounds all bytes written per byte of large batches.
 	largeWrittenMax = 1.05
 	// diskMax bounds the size of the files per byte of batches, without diskBytesPerBatch for its keys.
