@@ -80,7 +80,11 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 			return true
 		}
 		keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
-		return !it.SeekGE(key) || !decode() || e.epoch > epoch
+		if !it.SeekGE(key) {
+			bad = it.Error() // the next seek would clear the error
+			return true
+		}
+		return !decode() || e.epoch > epoch
 	})
 	if bad != nil {
 		return -1, -1, bad
@@ -89,6 +93,8 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 	keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
 	if it.SeekGE(key) {
 		end = keys.EntryOffset(it.Key())
+	} else if err := it.Error(); err != nil {
+		return -1, -1, err
 	}
 	if !it.SeekLT(key) {
 		return epoch, end, it.Error()

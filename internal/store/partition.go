@@ -204,6 +204,8 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 		st.recordsTotal = max(st.recordsTotal, e.recordsTotal)
 		st.epoch = max(st.epoch, e.epoch)
 		st.appendedAt = max(st.appendedAt, e.appendedAt)
+	} else if it.Error() != nil { // the next seek would clear the error
+		return it.Close()
 	}
 	now := p.store.opts.Clock.Now().UnixMilli()
 	for ok := it.SeekGE(keys.Entry(keys.KindIndex, p.id, snapshotTo)); ok; ok = it.Next() {

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"sort"
@@ -250,6 +251,7 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 		keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
 		// Seek to the first batch that begins at or after the offset.
 		if bad != nil || !it.SeekGE(key) {
+			bad = cmp.Or(bad, it.Error()) // the next seek would clear the error
 			return true
 		}
 		if bad = p.decodeIndex(it, &e); bad != nil {
@@ -257,8 +259,8 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 		}
 		return e.position >= first
 	})
-	if err := errors.Join(bad, it.Error()); err != nil {
-		return 0, err
+	if bad != nil {
+		return 0, bad
 	}
 	if i == 0 {
 		// The log may start within a batch, whose key precedes the log start offset.
@@ -270,6 +272,8 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 			if e.position >= first {
 				return keys.EntryOffset(it.Key()), nil
 			}
+		} else if err := it.Error(); err != nil {
+			return 0, err
 		}
 	}
 	keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))

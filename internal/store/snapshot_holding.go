@@ -341,7 +341,7 @@ func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
 			}
 		}
 	}
-	if !it.Last() {
+	if it.Error() != nil || !it.Last() { // Close returns the error
 		return false, nil // no batch of the prefix is left here, so none is worth keeping
 	}
 	if err := p.decodeIndex(it, &e); err != nil {
