@@ -135,6 +135,25 @@ func TestLogIsReleasedAfterReplaceAfter(t *testing.T) {
 	})
 }
 
+// The absence counts even while the log has no entries to remove, and the next absence counts from zero.
+func TestAbsenceCountsWhileLogIsShort(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const after = 3 * sessionTimeout
+		a := newAbsentNode(t, after, 0, leat.TopicConfig{})
+		time.Sleep(after + sessionTimeout + 2*time.Second)
+		a.produce(100, 10)
+		time.Sleep(2 * time.Second)
+		a.awaitRetained(0, 0, 0)
+		require.Positive(t, a.comeBack())
+		time.Sleep(2 * time.Second)
+		a.Stop(3)
+		a.produce(100, 10)
+		time.Sleep(2 * time.Second)
+		a.awaitRetained(1, 30_000, 0)
+	})
+}
+
 // Batches that compaction cannot remove count against the limit, which follows the free space.
 func TestLogIsReleasedForDiskSpace(t *testing.T) {
 	t.Parallel()

@@ -102,6 +102,9 @@ func (c *Node) logReaders(ctx context.Context, id base.ShardID, first base.RaftI
 			reader.applied = first - 1 // until it responds, it may need the whole log
 		}
 		reader.observe(replies[i], own, now)
+		if since, ok := c.fencedSince.Load(r.Node); ok && since.(time.Time).Before(reader.stalled) {
+			reader.stalled = since.(time.Time) // probes begin only when there are entries to remove
+		}
 		known[r.ID] = reader
 		switch {
 		case reader.stalled.IsZero():
@@ -134,6 +137,7 @@ func (c *Node) retainLogs() {
 		case <-c.ctx.Done():
 			return
 		}
+		c.trackFenced()
 		for _, s := range c.shards.all() {
 			s.releaseLog(false)
 		}
@@ -141,6 +145,21 @@ func (c *Node) retainLogs() {
 		logs := c.retainedLogs()
 		timer.Reset(max(retainInterval, retainPauseFactor*time.Since(began)))
 		c.limitLogs(logs)
+	}
+}
+
+// trackFenced updates c.fencedSince.
+func (c *Node) trackFenced() {
+	img := c.machine.Image()
+	for b := range img.Brokers() {
+		if b.Fenced {
+			c.fencedSince.LoadOrStore(b.ID, time.Now())
+		} else {
+			c.fencedSince.Delete(b.ID)
+		}
+	}
+	for b := range img.RemovedBrokers() {
+		c.fencedSince.Delete(b.ID)
 	}
 }
 
