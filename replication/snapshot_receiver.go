@@ -196,6 +196,13 @@ func (r *snapshotReceiver) stage(head []byte) error {
 		}
 		return err
 	}
+	if resumed, news := r.t.transfers.announce(r.transfer); news {
+		what := "replica transfer started"
+		if resumed > 0 {
+			what = "replica transfer resumed"
+		}
+		r.t.logger.Info(what, "shard", t.Shard, "peer", r.peer.Node, "staged_bytes", resumed, "missing_bytes", missing)
+	}
 	if r.piece == nil {
 		r.piece = make([]byte, pieceBytes)
 	}
@@ -304,6 +311,9 @@ func (r *snapshotReceiver) chunk(body []byte) error {
 	}
 	r.t.transfers.add(r.transfer, len(chunk.Data))
 	if isLastChunk(&chunk) {
+		if r.claim != nil {
+			r.t.logger.Info("replica transfer completed", "shard", t.Shard, "peer", r.peer.Node)
+		}
 		r.staged = false // dragonboat is now responsible for installing it
 		r.endStaging()
 		r.t.transfers.end(r.transfer, TransferDone)

@@ -34,8 +34,9 @@ type Transfer struct {
 	// Refused is the receiver's reason if State is TransferRefused.
 	Refused string
 
-	again bool // the previous attempt was also refused
-	phase transferPhase
+	again     bool // the previous attempt was also refused
+	announced bool
+	phase     transferPhase
 	// attempt is when the latest connection began. continued is set if that followed a pause.
 	attempt   time.Time
 	continued bool
@@ -50,9 +51,14 @@ const (
 	phasePaused
 )
 
-// pauseTimeout is how long a paused transfer waits for its next connection, which normally comes
-// within a second.
-const pauseTimeout = time.Minute
+const (
+	// pauseTimeout is how long a paused transfer waits for its next connection, which normally comes
+	// within a second.
+	pauseTimeout = time.Minute
+	// pauseReported is how long it is reported as running meanwhile. No connection comes if the replica
+	// was removed, or if a new leader has served it from its log.
+	pauseReported = 5 * time.Second
+)
 
 // TransferState is the state of a Transfer.
 type TransferState uint8
@@ -168,6 +174,17 @@ func (s *transfers) estimate(t *Transfer, missing int64) {
 	t.Total = t.Bytes + missing
 }
 
+// announce reports whether the start of a transfer is to be logged: once, unless it repeats a failed one.
+func (s *transfers) announce(t *Transfer) (resumed int64, news bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	news = !slices.ContainsFunc(s.list, func(old *Transfer) bool {
+		return old.announced && old.State != TransferDone && old.Shard == t.Shard && old.Replica == t.Replica && old.Resumed == t.Resumed
+	})
+	t.announced = true
+	return t.Resumed, news
+}
+
 func (s *transfers) setPhase(t *Transfer, phase transferPhase) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -229,7 +246,11 @@ func (s *transfers) snapshot() []Transfer {
 	out := make([]Transfer, len(s.list))
 	for i, t := range s.list {
 		out[i] = *t
-		if done := t.Bytes - t.Resumed; t.State == TransferRunning && done > 0 && t.Total > t.Bytes {
+		switch done := t.Bytes - t.Resumed; {
+		case t.State != TransferRunning:
+		case t.phase == phasePaused && now.Sub(t.Updated) > pauseReported:
+			out[i].State = TransferFailed
+		case done >= pieceBytes && t.Total > t.Bytes: // the first few bytes say nothing about the rate
 			left := float64(now.Sub(t.Started)) * float64(t.Total-t.Bytes) / float64(done)
 			out[i].Remaining = time.Duration(min(left, math.MaxInt64/2))
 		}

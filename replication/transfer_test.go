@@ -204,3 +204,37 @@ func TestPausedTransferTimesOut(t *testing.T) {
 		}
 	})
 }
+
+func TestTransferReport(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := transfers{clock: base.SystemClock{}}
+		tr := s.begin(Transfer{Shard: 1, Replica: 2, Total: 3 * pieceBytes})
+		time.Sleep(time.Second)
+		if s.add(tr, 30); s.snapshot()[0].Remaining != 0 {
+			t.Errorf("estimate from a header: %+v", s.snapshot())
+		}
+		if s.add(tr, pieceBytes-30); s.snapshot()[0].Remaining != 2*time.Second {
+			t.Errorf("estimate after a third: %+v", s.snapshot())
+		}
+		s.setPhase(tr, phasePaused)
+		time.Sleep(pauseReported + 1)
+		if s.snapshot()[0].State != TransferFailed {
+			t.Errorf("long pause: %+v", s.snapshot())
+		}
+		if s.begin(Transfer{Shard: 1, Replica: 2}) != tr || s.snapshot()[0].State != TransferRunning {
+			t.Errorf("continued after a long pause: %+v", s.snapshot())
+		}
+		for i, tt := range []struct {
+			resumed int64
+			logged  bool
+		}{{0, true}, {0, false}, {5, true}, {5, false}} {
+			tr := s.begin(Transfer{Shard: 3, Replica: 2, Resumed: tt.resumed})
+			_, first := s.announce(tr)
+			if _, second := s.announce(tr); first != tt.logged || second {
+				t.Errorf("attempt %d: logged %v, and again %v", i, first, second)
+			}
+			s.end(tr, TransferFailed)
+		}
+	})
+}

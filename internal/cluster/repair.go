@@ -227,6 +227,7 @@ func (rp *repairer) notify(img *raftmeta.Image) {
 			rp.c.host.CallRepairHooks(engine.Repair{Node: b.ID})
 		}
 		if shardsOn(rp.last, uint64(b.ID)) > 0 && shardsOn(img, uint64(b.ID)) == 0 {
+			rp.c.logger.Info("replicas of a dead node rebuilt on other nodes", "peer", b.ID)
 			rp.c.host.CallRepairHooks(engine.Repair{Node: b.ID, Done: true})
 		}
 	}
