@@ -126,10 +126,17 @@ func (o *ledLog) append(ctx context.Context, records []eventloop.KV) error {
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
 	defer cancel()
 	p, err := o.c.proposeAppend(o.at.Shard, replication.AppendCommand{Partition: o.part.id, Epoch: o.at.Epoch(), Batch: batch})
-	if err != nil {
-		return err
+	if err == nil {
+		_, err = p.Wait(ctx)
 	}
-	_, err = p.Wait(ctx)
+	return markLeaderChange(err)
+}
+
+// markLeaderChange marks the errors of an append that are routine when leadership moves.
+func markLeaderChange(err error) error {
+	if errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrDropped) || errors.Is(err, replication.ErrShardStopped) {
+		return fmt.Errorf("%w: %w", eventloop.ErrLeaderChange, err)
+	}
 	return err
 }
 
@@ -186,7 +193,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 			sent[i], err = o.c.proposeAppend(o.at.Shard, replication.AppendCommand{Partition: o.part.id, Epoch: o.at.Epoch(), Batch: batch, Ended: b.Producer.Ended})
 		}
 		if err != nil {
-			return err
+			return markLeaderChange(err)
 		}
 	}
 	var failed error
@@ -204,7 +211,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 			failed = err
 		}
 	}
-	return failed
+	return markLeaderChange(failed)
 }
 
 // unloadGroupsLoop unloads __consumer_offsets partitions whose leadership this node has lost, or

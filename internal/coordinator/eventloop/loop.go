@@ -178,7 +178,7 @@ func (s *partitionLoop[R]) loop(ctx context.Context) error {
 		case <-s.machine.Wake():
 		}
 		if err := s.round(ctx, first); err != nil {
-			if ctx.Err() == nil {
+			if ctx.Err() == nil && !errors.Is(err, ErrLeaderChange) {
 				s.rt.opts.Failed(s.number, err)
 			}
 			return err

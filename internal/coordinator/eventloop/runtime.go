@@ -2,6 +2,7 @@ package eventloop
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -9,6 +10,9 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 )
+
+// ErrLeaderChange is wrapped by the error of a commit that failed because leadership is moving.
+var ErrLeaderChange = errors.New("leader change")
 
 // Round collects the writes of the requests that share a commit. Each request sees the changes of
 // earlier ones. A rejected request writes nothing.
@@ -58,7 +62,7 @@ type Options[R Round] struct {
 	// Closed and NotCoordinator are the errors that requests get after Close and Unload. If a log
 	// fails, requests get an error that wraps Unavailable and the cause.
 	Closed, NotCoordinator, Unavailable error
-	// Failed is called when the log of a loaded partition fails. It must not block.
+	// Failed is called when the log of a loaded partition fails, except with ErrLeaderChange. It must not block.
 	Failed func(number int32, err error)
 
 	// Finish, which is optional, is called on the partition's goroutine once a round from

@@ -27,9 +27,10 @@ var (
 
 // disk is the storage of the test's state machines. A state machine is a list of words.
 type disk struct {
-	mu     sync.Mutex
-	words  []string
-	opened int
+	mu       sync.Mutex
+	words    []string
+	opened   int
+	failures int // calls of Options.Failed
 	// landed makes the failing commit of the word "bad" be stored anyway.
 	landed bool
 	// hold, if not nil, blocks each commit after it calls placed.
@@ -81,6 +82,9 @@ func (p *wordMachine) Commit(ctx context.Context, r *wordRound, placed func()) e
 	if bad {
 		return errDisk
 	}
+	if slices.Contains(r.added, "moved") {
+		return ErrLeaderChange
+	}
 	placed()
 	if p.hold != nil {
 		select {
@@ -107,7 +111,11 @@ func open(t *testing.T, d *disk) *Runtime[*wordRound] {
 			}
 			return &wordMachine{disk: d, words: slices.Clone(d.words)}, nil
 		},
-		Closed: errClosed, NotCoordinator: errNotCoordinator, Unavailable: errUnavailable, Failed: func(int32, error) {}})
+		Closed: errClosed, NotCoordinator: errNotCoordinator, Unavailable: errUnavailable, Failed: func(int32, error) {
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			d.failures++
+		}})
 	t.Cleanup(l.Close)
 	return l
 }
@@ -160,6 +168,18 @@ func TestSubmitPlacedReturnsBeforeDurable(t *testing.T) {
 		d.hold <- struct{}{}
 		<-done
 	})
+}
+
+func TestLeaderChangeIsNotReportedAsFailure(t *testing.T) {
+	for word, want := range map[string]int{"bad": 1, "moved": 0} {
+		synctest.Test(t, func(t *testing.T) {
+			d := new(disk)
+			_, err := add(t.Context(), open(t, d), word)
+			require.ErrorIs(t, err, errUnavailable)
+			synctest.Wait()
+			require.Equal(t, want, d.failures, word)
+		})
+	}
 }
 
 // A failed commit fails only the requests that wrote to it. Other requests are rerun against the
