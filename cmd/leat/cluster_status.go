@@ -26,9 +26,10 @@ import (
 
 // clusterStatus is the JSON output of cluster status.
 type clusterStatus struct {
-	Cluster         string               `json:"cluster"`    // "" if the brokers do not report it
-	Controller      int32                `json:"controller"` // -1 if there is none
-	Quorum          bool                 `json:"quorum"`     // if false, the other fields are the last known state
+	Cluster         string               `json:"cluster"`         // "" if the brokers do not report it
+	Controller      int32                `json:"controller"`      // -1 if there is none
+	Quorum          bool                 `json:"quorum"`          // if false, the other fields are the last known state
+	MetadataVoters  []int32              `json:"metadata_voters"` // null if unknown
 	Brokers         []brokerStatus       `json:"brokers"`
 	Topics          int                  `json:"topics"` // including internal topics
 	Partitions      int                  `json:"partitions"`
@@ -178,13 +179,13 @@ func (s *clusterStatus) addDown(ctx context.Context, client *kgo.Client, timeout
 // have none of these properties.
 func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, timeout time.Duration) {
 	transfers, alerts := make([][]admin.Transfer, len(s.Brokers)), make([][]string, len(s.Brokers))
-	sizes := make([]map[uint64]int64, len(s.Brokers))
+	sizes, voters := make([]map[uint64]int64, len(s.Brokers)), make([][]int32, len(s.Brokers))
 	errs := eachBroker(ctx, timeout, len(s.Brokers), func(ctx context.Context, i int) error {
 		b := &s.Brokers[i]
 		if b.Unreachable {
 			return nil // already reported
 		}
-		values, err := admin.OwnProperties(ctx, client, b.ID, properties.Draining, properties.Transfers, properties.Alerts, properties.ShardBytes)
+		values, err := admin.OwnProperties(ctx, client, b.ID, properties.Draining, properties.Transfers, properties.Alerts, properties.ShardBytes, properties.MetadataVoters)
 		if err != nil {
 			return err
 		}
@@ -194,34 +195,41 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 		if transfers[i], err = admin.TransfersTo(b.ID, values); err != nil {
 			return err
 		}
-		if err := json.Unmarshal([]byte(cmp.Or(values[properties.ShardBytes], "null")), &sizes[i]); err != nil {
-			return err
-		}
-		return json.Unmarshal([]byte(cmp.Or(values[properties.Alerts], "[]")), &alerts[i])
+		decode := func(name string, to any) error { return json.Unmarshal([]byte(cmp.Or(values[name], "null")), to) }
+		return cmp.Or(decode(properties.ShardBytes, &sizes[i]), decode(properties.MetadataVoters, &voters[i]), decode(properties.Alerts, &alerts[i]))
 	})
 	for i, err := range errs {
 		s.addUnknown(err, "alerts and transfers of broker %d", s.Brokers[i].ID)
 		s.Transfers, s.Troubles = append(s.Transfers, transfers[i]...), append(s.Troubles, alerts[i]...)
-		s.addSizes(&s.Brokers[i], sizes[i])
+		if voters[i] != nil && (s.MetadataVoters == nil || s.Brokers[i].ID == s.Controller) {
+			s.MetadataVoters = voters[i]
+		}
 	}
+	s.addSizes(sizes)
 	slices.SortFunc(s.Transfers, func(a, b admin.Transfer) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.To, b.To)) })
 	slices.Sort(s.Troubles)
 	s.Troubles = slices.Compact(s.Troubles)
 }
 
-// addSizes adds the sizes of a broker's shards, which are nil if it reports none.
-func (s *clusterStatus) addSizes(b *brokerStatus, sizes map[uint64]int64) {
-	sum, known := int64(0), sizes != nil
-	for shard, bytes := range sizes {
-		if bytes < 0 {
-			known = false
-			continue
+// addSizes adds the sizes of each broker's shards, which are nil if it reports none. The brokers learn
+// of a measurement at different times, so all get the largest size that any reports for a shard.
+func (s *clusterStatus) addSizes(sizes []map[uint64]int64) {
+	for _, shards := range sizes {
+		for shard, bytes := range shards {
+			if bytes >= 0 {
+				s.ShardBytes[shard] = max(s.ShardBytes[shard], bytes)
+			}
 		}
-		sum += bytes
-		s.ShardBytes[shard] = max(s.ShardBytes[shard], bytes)
 	}
-	if known {
-		b.Bytes = &sum
+	for i, shards := range sizes {
+		sum, known := int64(0), shards != nil
+		for shard := range shards {
+			bytes, ok := s.ShardBytes[shard]
+			sum, known = sum+bytes, known && ok
+		}
+		if known {
+			s.Brokers[i].Bytes = &sum
+		}
 	}
 }
 
@@ -283,7 +291,10 @@ func (s *clusterStatus) write(w io.Writer) {
 	fmt.Fprintf(w, "\n%s%d partitions are under-replicated, %s%d have no leader\n", atLeast, len(s.UnderReplicated), atLeast, len(s.WithoutLeader))
 	if len(s.ShardBytes) > 0 {
 		sizes := slices.Collect(maps.Values(s.ShardBytes))
-		fmt.Fprintf(w, "%d measured shards have %s to %s each\n", len(sizes), bytesize.Format(slices.Min(sizes)), bytesize.Format(slices.Max(sizes)))
+		fmt.Fprintf(w, "shard sizes at the last measurement: smallest %s, largest %s\n", bytesize.Format(slices.Min(sizes)), bytesize.Format(slices.Max(sizes)))
+	}
+	if s.MetadataVoters != nil {
+		fmt.Fprintln(w, "metadata voters:", brokerIDs(s.MetadataVoters))
 	}
 	for _, u := range s.Unknown {
 		fmt.Fprintln(w, "unknown:", escape(u, ""))
@@ -291,15 +302,37 @@ func (s *clusterStatus) write(w io.Writer) {
 	if s.OneReplica > 0 {
 		fmt.Fprintf(w, "%d partitions have only one replica and would not survive a disk failure\n", s.OneReplica)
 	}
-	for _, list := range [][]unhealthyPartition{s.WithoutLeader, s.UnderReplicated} {
-		for _, p := range list {
-			fmt.Fprintf(w, "%s partition %d: leader %s, replicas %s, in sync %s\n", printable(p.Topic), p.Partition, formatOffset(int64(p.Leader)), brokerIDs(p.Replicas), brokerIDs(p.InSync))
-		}
-	}
+	writePartitions(w, s.WithoutLeader, "without a leader")
+	writePartitions(w, s.UnderReplicated, "under-replicated")
 	for _, t := range s.Troubles {
 		row(w, t)
 	}
 	for _, t := range s.Transfers {
 		writeTransfer(w, t)
+	}
+	if len(s.Transfers) > 0 {
+		fmt.Fprintln(w, "REPLICAS and SIZE already count these replicas in full")
+	}
+}
+
+// partitionLinesMax limits each list of unhealthy partitions in the text output.
+const partitionLinesMax = 10
+
+// writePartitions lists partitions, those of internal topics last.
+func writePartitions(w io.Writer, list []unhealthyPartition, condition string) {
+	var own, internal []unhealthyPartition
+	for _, p := range list {
+		if strings.HasPrefix(p.Topic, "__") {
+			internal = append(internal, p)
+		} else {
+			own = append(own, p)
+		}
+	}
+	for i, p := range append(own, internal...) {
+		if i == partitionLinesMax {
+			fmt.Fprintf(w, "and %d more %s; --json lists all\n", len(list)-i, condition)
+			return
+		}
+		fmt.Fprintf(w, "%s partition %d: leader %s, replicas %s, in sync %s\n", printable(p.Topic), p.Partition, formatOffset(int64(p.Leader)), brokerIDs(p.Replicas), brokerIDs(p.InSync))
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -31,12 +32,14 @@ func TestClusterStatusWithoutQuorum(t *testing.T) {
 			s := c.status()
 			return len(s.ShardBytes) == 3 && s.Brokers[2].Bytes != nil && *s.Brokers[2].Bytes > 0
 		}, time.Minute, reassignPoll)
-		require.Regexp(t, `\n3 measured shards have 0 B to \d+ B each\n`, c.must("", "cluster", "status"))
+		require.Regexp(t, `\nshard sizes at the last measurement: smallest 0 B, largest \d+ B\nmetadata voters: 1,2,3\n`, c.must("", "cluster", "status"))
 
 		c.Kill(3)
 		require.Eventually(t, func() bool { return c.status().Brokers[2].Down }, time.Minute, reassignPoll)
 		require.Nil(t, c.status().Brokers[2].Bytes)
 		require.Regexp(t, `: 3 brokers, .*, broker 3 is down\n(?s:.*)\n3 +node3:9092 .* down\n`, c.must("", "cluster", "status"))
+		require.Contains(t, c.fail("cluster", "reassign", "t", "--to", "1,2,3"), "broker 3 is down")
+		require.Contains(t, c.fail("cluster", "reassign", "t", "--to", "1,2,4"), "broker 4 does not exist")
 
 		c.Stop(2)
 		require.Equal(t, http.StatusServiceUnavailable, probe("/readyz"))
@@ -64,4 +67,22 @@ func TestClusterStatusFindsController(t *testing.T) {
 		}
 	})
 	require.True(t, parse[clusterStatus](t, mustLeat(t, "", "cluster", "status", "--json", "--timeout", "1m", "--brokers", p.Addr())).Quorum)
+}
+
+func TestClusterStatusUsesOneSizePerShard(t *testing.T) {
+	t.Parallel()
+	s := clusterStatus{Brokers: make([]brokerStatus, 4), ShardBytes: make(map[uint64]int64)}
+	s.addSizes([]map[uint64]int64{{16: 7, 17: -1}, {16: 100, 17: 5}, {16: 7, 18: -1}, nil})
+	require.Equal(t, []brokerStatus{{Bytes: new(int64(105))}, {Bytes: new(int64(105))}, {}, {}}, s.Brokers)
+}
+
+func TestClusterStatusLimitsPartitionLines(t *testing.T) {
+	t.Parallel()
+	list := make([]unhealthyPartition, 50)
+	for i := range list {
+		list[i].Topic = "__transaction_state"
+	}
+	var out strings.Builder
+	writePartitions(&out, append(list, unhealthyPartition{Topic: "t"}), "under-replicated")
+	require.Regexp(t, `^t partition 0: .*\n(__transaction_state .*\n){9}and 41 more under-replicated; --json lists all\n$`, out.String())
 }

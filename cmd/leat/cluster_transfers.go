@@ -18,7 +18,12 @@ func writeTransfer(w io.Writer, t admin.Transfer) {
 		fmt.Fprintf(w, "shard %d cannot be transferred from broker %s to broker %d: %s\n", t.Shard, broker(t.From), t.To, printable(t.Refused))
 		return
 	}
-	fmt.Fprintf(w, "transferring shard %d from broker %s to broker %d: %s of %s", t.Shard, broker(t.From), t.To, bytesize.Format(t.Bytes), bytesize.Format(max(t.Bytes, t.Total)))
+	fmt.Fprintf(w, "transferring shard %d from broker %s to broker %d: ", t.Shard, broker(t.From), t.To)
+	if t.Bytes == 0 && t.Total == 0 {
+		fmt.Fprintln(w, "starting")
+		return
+	}
+	fmt.Fprintf(w, "%s of %s", bytesize.Format(t.Bytes), bytesize.Format(max(t.Bytes, t.Total)))
 	if t.Total > 0 {
 		fmt.Fprintf(w, ", %d %%", min(100, 100*t.Bytes/t.Total))
 	}

@@ -20,4 +20,7 @@ func TestResumedTransferShowsRateAndRemainingTime(t *testing.T) {
 	var out strings.Builder
 	writeTransfer(&out, all[0])
 	require.Equal(t, "transferring shard 17 from broker 1 to broker 4: 300 B of 600 B, 50 %, 5 B/s, 1m1s left\n", out.String())
+	out.Reset()
+	writeTransfer(&out, admin.Transfer{Shard: 17, From: 1, To: 4, Seconds: 0.1})
+	require.Equal(t, "transferring shard 17 from broker 1 to broker 4: starting\n", out.String())
 }

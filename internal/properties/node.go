@@ -30,6 +30,8 @@ const (
 	Alerts    = "leat.node.troubles"  // ClusterInfo.Troubles, as a JSON list
 	// ShardBytes has the ShardInfo.Bytes of the node's data shards, as a JSON object keyed by shard.
 	ShardBytes = "leat.node.shard.bytes"
+	// MetadataVoters has the nodes that vote on the metadata, as a JSON list.
+	MetadataVoters = "leat.node.metadata.voters"
 	// LastUpdate lets a backup of a standalone Log detect an update between its requests.
 	LastUpdate = "leat.node.last.update"
 	// HoldCommits is not stored. If requested by name it is described with an empty value, which
@@ -92,6 +94,7 @@ var nodeDocs = index([]Property{
 	used(HoldCommits, Boolean, "", "If set to true, the node suspends commits of transactions and updates for one second, for a backup. "+
 		"The value is not stored."),
 	used(LastUpdate, String, "", "Standalone Log only: changes with each update, and is empty while an update is being stored."),
+	used(MetadataVoters, String, "", "The nodes that vote on the cluster's metadata."),
 	used(RaftAddress, String, "", "The address at which other nodes reach this node."),
 	used(NodeShards, Int, "", "The number of shards (Raft groups of partitions) with a replica on the node."),
 	used(ShardBytes, String, "", "The size of each shard with a replica on the node, or -1 if it is unknown."),
