@@ -42,6 +42,7 @@ type logReader struct {
 	receiving base.RaftIndex // index of the Raft snapshot that it is receiving, or 0
 	probed    time.Time
 	stalled   time.Time // since when it has been silent or stuck; zero if it makes progress
+	fenced    time.Time // since when its node had been fenced at the last probe, or zero
 }
 
 // observe records the result of a probe, which is nil if the replica did not respond. own is the
@@ -98,12 +99,15 @@ func (c *Node) logReaders(ctx context.Context, id base.ShardID, first base.RaftI
 	var indexes []base.RaftIndex
 	for i, r := range others {
 		reader, ok := s.readers[r.ID]
-		if !ok {
-			reader.applied = first - 1 // until it responds, it may need the whole log
+		// Probes are sent only when there are entries to remove, so they can miss an absence or a return.
+		since, _ := c.fencedSince.Load(r.Node)
+		fenced, _ := since.(time.Time)
+		if returned := !reader.fenced.IsZero() && !reader.fenced.Equal(fenced); !ok || returned {
+			reader = logReader{applied: first - 1} // until it responds, it may need the whole log
 		}
 		reader.observe(replies[i], own, now)
-		if since, ok := c.fencedSince.Load(r.Node); ok && since.(time.Time).Before(reader.stalled) {
-			reader.stalled = since.(time.Time) // probes begin only when there are entries to remove
+		if reader.fenced = fenced; !fenced.IsZero() && fenced.Before(reader.stalled) {
+			reader.stalled = fenced
 		}
 		known[r.ID] = reader
 		switch {
