@@ -224,6 +224,10 @@ func (r *snapshotReceiver) stage(head []byte) error {
 		err = r.closeReceiver()
 	} else if r.claim.wanted.Load() {
 		err = ErrClosed
+	} else if _, last, failed := r.raft.store.LogBounds(t.Shard, t.Replica); failed == nil && last >= t.Index {
+		// The sender is a former leader, and its successor had the entries.
+		r.t.logger.Info("replica transfer canceled; caught up from the Raft log", "shard", t.Shard, "peer", r.peer.Node)
+		err = ErrClosed
 	}
 	if len(pieces.rest) > 0 {
 		return fmt.Errorf("%w: %d trailing bytes after shard data", ErrBadFrame, len(pieces.rest))

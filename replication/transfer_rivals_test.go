@@ -121,3 +121,27 @@ func TestTransferWaitsForIncomingLimit(t *testing.T) {
 		fresh.requireBuilt(0)
 	})
 }
+
+// Only the former leader has compacted its log.
+func TestTransferEndsWhenLogHasArrived(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newDataCluster(t, 2, func(c *Config) { c.Tick = 50 * time.Millisecond })
+		c.createPartition(100)
+		c.produce(100, 0, rivalBatches, rivalBatchBytes)
+		leader := c.dataLeader()
+		leader.transport.SetSnapshotLimits(ThrottleMin, 0)
+		fresh := c.addLearner(3)
+		fresh.startLearner()
+		waitFor(t, "the transfer", func() bool { return fresh.receivedSnapshotBytes() > 0 })
+		if err := leader.data.Transfer(t.Context(), base.ReplicaID(3-leader.id), nil); err != nil {
+			t.Fatal(err)
+		}
+		fresh.awaitReplica()
+		time.Sleep((segmentSeconds + 1) * time.Second)
+		if all := fresh.node.Transfers(); len(all) != 1 || all[0].State != TransferFailed || all[0].Bytes > ThrottleMin*(segmentSeconds+1) {
+			t.Errorf("transfers: %+v", all)
+		}
+		fresh.requireBatches(100, rivalBatches)
+	})
+}
