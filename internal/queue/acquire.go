@@ -1,0 +1,169 @@
+package queue
+
+import "crypto/sha256"
+
+// Request asks for records.
+type Request struct {
+	Member     Member
+	MaxRecords int
+	// MaxBytes ends the request once its records have that size. 0 means no limit.
+	MaxBytes int
+	// Suspect allows one suspect among the records.
+	Suspect bool
+	// Alone delivers a suspect, or a record on its last attempt, only as the sole record of the
+	// request. It needs Suspect.
+	Alone bool
+}
+
+// Delivery is an acquired record. Its bytes must not be modified.
+type Delivery struct {
+	Record
+	Lock      int64
+	Count     int // deliveries, including this one
+	Suspect   bool
+	LastError string
+}
+
+// acquisition is a Request in progress.
+type acquisition struct {
+	Request
+	q       *Queue
+	lock    *lock
+	out     []Delivery
+	records int
+	bytes   int
+}
+
+// Acquire appends the records that a member acquires to dst: those to deliver again, then those that
+// have become due, then new ones. They are not sorted by offset. If Full is true afterwards, the next
+// round may find more.
+func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
+	if !q.exists {
+		return dst
+	}
+	a := acquisition{Request: r, q: q, out: dst}
+	more := func() bool { return a.wantsMore() && q.acquired < q.config.MaxLocks }
+	q.take(suspectList, Never-1, func() bool { return a.Suspect && more() }, func(it item) { a.offer(it, true) })
+	offer := func(it item) { a.offer(it, false) }
+	q.take(availableList, Never-1, more, offer)
+	for len(q.ready) > 0 && more() {
+		it := q.ready[0]
+		q.ready = q.ready[1:]
+		offer(it)
+	}
+	q.take(delayedList, q.now.Wall, more, offer)
+
+	start, end := q.log.Bounds()
+	q.skipTo(start)
+	for q.cursor < end && more() {
+		next, err := q.log.Read(q.cursor, func(r *Record) bool {
+			if !more() {
+				return false
+			}
+			a.offerNew(r)
+			return true
+		})
+		if q.fail(err); err != nil || next <= q.cursor {
+			break
+		}
+		q.work++ // a read may find only markers and aborted records
+		q.cursor = next
+	}
+	return a.out
+}
+
+// AcquireDead is Acquire for dead records. Accepting or rejecting one forgets it. After any other
+// outcome it can be acquired again. Dead records do not count against Config.MaxLocks.
+func (q *Queue) AcquireDead(dst []Delivery, r Request) []Delivery {
+	a := acquisition{Request: r, q: q, out: dst}
+	q.take(deadList, Never-1, a.wantsMore, func(it item) {
+		if q.work++; !q.dropDeleted(it) {
+			a.deliverCopy(it, false)
+		}
+	})
+	return a.out
+}
+
+func (a *acquisition) wantsMore() bool {
+	return a.records < a.MaxRecords && (a.MaxBytes == 0 || a.bytes < a.MaxBytes) && !a.q.Full()
+}
+
+// offerNew delivers or stores the record at the cursor.
+func (a *acquisition) offerNew(r *Record) {
+	q := a.q
+	q.work++
+	due, wanted := r.routing(q.config.Group)
+	if !wanted {
+		return
+	}
+	it := item{offset: r.Offset}
+	if q.config.OrderByKey && r.Key != nil {
+		sum := sha256.Sum256(r.Key)
+		it.flags, it.hash = flagOrdered, [16]byte(sum[:])
+	}
+	if due > q.now.Wall {
+		q.copyRecord(&it, r)
+		q.push(delayedList, due, it)
+	} else if q.joinLine(&it, r) {
+		it.deliveries++
+		a.deliver(it, r, false)
+	}
+}
+
+// offer delivers or stores an item that has a copy.
+func (a *acquisition) offer(it item, suspect bool) {
+	q := a.q
+	if q.work++; q.dropDeleted(it) || !q.joinLine(&it, nil) {
+		return
+	}
+	last := it.deliveries > 0 && it.deliveries >= q.config.DeliveryLimit-1
+	if suspect = suspect || it.losses >= 2 || last && (it.losses == 1 || a.Alone); suspect {
+		if !a.Suspect || a.Alone && a.records > 0 {
+			q.push(suspectList, q.sequence, it)
+			return
+		}
+		if a.Suspect = false; a.Alone {
+			a.MaxRecords = 1
+		}
+	}
+	it.deliveries++
+	a.deliverCopy(it, suspect)
+}
+
+// dropDeleted finishes an item if DeleteRecords has deleted its record.
+func (q *Queue) dropDeleted(it item) bool {
+	if it.offset >= q.deletedBefore {
+		return false
+	}
+	q.counts.Removed++
+	q.finish(it)
+	return true
+}
+
+func (a *acquisition) deliverCopy(it item, suspect bool) {
+	r, err := decodeRecord(it.offset, a.q.get(copyKey(it.offset)))
+	a.q.fail(err)
+	a.deliver(it, &r, suspect)
+}
+
+func (a *acquisition) deliver(it item, r *Record, suspect bool) {
+	q := a.q
+	if a.lock == nil || len(a.lock.items) == lockRecordsMax {
+		q.lastID++
+		a.lock = q.newLock(q.lastID, a.Member)
+		a.lock.items = make([]item, 0, min(lockRecordsMax, a.MaxRecords-a.records))
+	}
+	q.addToLock(a.lock, it)
+	a.records++
+	a.bytes += r.size()
+	a.out = append(a.out, Delivery{Record: *r, Lock: a.lock.id, Count: it.deliveries, Suspect: suspect, LastError: it.lastError})
+}
+
+// NextDue returns a Time.Wall before which no delayed record is due, or Never. It may be too early
+// until an Acquire has looked for due records.
+func (q *Queue) NextDue() int64 {
+	if q.lengths[delayedList] == 0 {
+		return Never
+	}
+	return q.lists[delayedList].rank
+}

@@ -1,0 +1,114 @@
+package queue
+
+import (
+	"strings"
+
+	"github.com/leatlog/leat/internal/base"
+)
+
+// item is the state of an unfinished record.
+type item struct {
+	offset     base.Offset
+	deliveries int
+	losses     int
+	flags      int64
+	hash       [16]byte // of the key, with flagOrdered
+	lastError  string
+	held       bool // a hold names it; derived from the holds by Load
+}
+
+const (
+	flagCopied  = 1 << iota
+	flagOrdered // it must pass through its key's line
+	flagInLine  // it waits in the line, or is the record that the line waits for
+	flagDead
+	flagError // only when encoded: lastError follows
+)
+
+const (
+	// errorBytesMax limits the stored text of an item's last error.
+	errorBytesMax = 256
+	// lossesMax is the number of losses at which an embedded member's record is dead. Each may have
+	// been a crash of the whole process.
+	lossesMax = 5
+)
+
+func (it *item) setError(text string) {
+	if text != "" {
+		it.lastError = strings.Clone(strings.ToValidUTF8(text[:min(len(text), errorBytesMax)], ""))
+	}
+}
+
+func (it *item) appendTo(b []byte, previous base.Offset) []byte {
+	flags := it.flags
+	if it.lastError != "" {
+		flags |= flagError
+	}
+	b = appendNumbers(b, int64(it.offset-previous), int64(it.deliveries), int64(it.losses), flags)
+	if flags&flagOrdered != 0 {
+		b = appendBytes(b, it.hash[:])
+	}
+	if flags&flagError != 0 {
+		b = appendBytes(b, []byte(it.lastError))
+	}
+	return b
+}
+
+func (it *item) encode() []byte { return it.appendTo(newValue(), 0) }
+
+func (d *decoder) item(previous base.Offset) (it item) {
+	it.offset = previous + base.Offset(d.signed())
+	it.deliveries, it.losses, it.flags = int(d.number()), int(d.number()), d.number()
+	if it.offset < 0 || it.flags >= flagError<<1 {
+		d.fail()
+	}
+	if it.flags&flagOrdered != 0 {
+		hash := d.bytes()
+		if len(hash) != len(it.hash) {
+			d.fail()
+		}
+		copy(it.hash[:], hash)
+	}
+	if it.flags&flagError != 0 {
+		it.lastError = string(d.bytes())
+	}
+	it.flags &^= flagError
+	return it
+}
+
+func decodeItem(value []byte) (item, error) {
+	d := newDecoder(value)
+	it := d.item(0)
+	return it, d.end("item")
+}
+
+// finish forgets an item that is in no lock or list.
+func (q *Queue) finish(it item) {
+	if it.flags&flagCopied != 0 {
+		q.set(copyKey(it.offset), nil)
+	}
+	q.leaveLine(&it)
+}
+
+// retry makes an item that has left its lock deliverable after a delay, or dead.
+func (q *Queue) retry(it item, delay int64, dead bool) {
+	switch {
+	case it.flags&flagDead != 0:
+		q.push(deadList, q.sequence, it)
+	case dead && !q.config.DeadLetters:
+		q.counts.Dropped++
+		q.finish(it)
+	case !q.ensureCopy(&it):
+		q.counts.Removed++
+		q.finish(it)
+	case dead:
+		q.counts.Dead++
+		q.leaveLine(&it)
+		it.flags = flagCopied | flagDead
+		q.push(deadList, q.sequence, it)
+	case delay > 0:
+		q.push(delayedList, q.now.Wall+min(delay, Never-max(q.now.Wall, 0)), it)
+	default:
+		q.ready = append(q.ready, it)
+	}
+}

@@ -1,0 +1,73 @@
+package queue
+
+import "bytes"
+
+// The stored lists of items, in the order of their key kinds.
+const (
+	availableList = iota
+	suspectList
+	delayedList
+	deadList
+	lists
+)
+
+// list is the read position in a stored list, which is sorted by rank: a due time or a sequence.
+type list struct {
+	// from is at or below the first key. A scan from the list's start would pass over the tombstones
+	// of all items that were taken before.
+	from []byte
+	// rank is at or below the rank of the first item.
+	rank int64
+	// pushed is the lowest key added in this round, or nil. It lowers from only in End: until then the
+	// items that this round has taken are still stored.
+	pushed []byte
+}
+
+// push adds an item that has a copy to a list.
+func (q *Queue) push(to int, rank int64, it item) {
+	key := makeKey(kindAvailable+byte(to), rank, int64(it.offset))
+	q.set(key, it.encode())
+	q.lengths[to]++
+	if l := &q.lists[to]; l.pushed == nil || bytes.Compare(key, l.pushed) < 0 {
+		l.pushed = key
+	}
+}
+
+// take removes stored items with ranks up to maxRank from a list and passes them to fn, for as long as
+// more returns true.
+func (q *Queue) take(from int, maxRank int64, more func() bool, fn func(item)) {
+	l := &q.lists[from]
+	if q.lengths[from] == 0 || l.rank > maxRank || !more() {
+		return
+	}
+	l.rank = Never
+	q.scan(l.from, func(key, value []byte) bool {
+		if rank := q.keyNumber(key); rank > maxRank || !more() {
+			l.rank = rank
+			return false
+		}
+		it, err := decodeItem(value)
+		if q.fail(err); q.err != nil {
+			return false
+		}
+		q.set(key, nil)
+		q.lengths[from]--
+		l.from = append(bytes.Clone(key), 0)
+		fn(it)
+		return true
+	})
+}
+
+// endLists makes the items that this round has pushed visible to take.
+func (q *Queue) endLists() {
+	for i := range q.lists {
+		l := &q.lists[i]
+		if l.pushed == nil {
+			continue
+		}
+		if bytes.Compare(l.pushed, l.from) < 0 {
+			l.from = l.pushed
+		}
+		l.rank, l.pushed = min(l.rank, q.keyNumber(l.pushed)), nil
+	}
+}

@@ -1,0 +1,162 @@
+package queue
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/leatlog/leat/internal/base"
+)
+
+// lockRecordsMax limits the records of one lock, which is rewritten whenever one of them leaves.
+const lockRecordsMax = 64
+
+// Member identifies the owner of acquisition locks.
+type Member struct {
+	ID string
+	// Embedded is true for a worker in a Log's own process, which a poison record may crash.
+	Embedded bool
+}
+
+// lock is the acquisition lock of records that a member acquired together.
+type lock struct {
+	id     int64
+	member Member
+	items  []item
+
+	deadline  int64   // by Time.Steady
+	endsAs    AckType // applied to the remaining items at the deadline
+	low, high base.Offset
+	floor     base.Offset // the lowest offset without a copy, as of the last End
+	changed   bool
+}
+
+func (q *Queue) newLock(id int64, m Member) *lock {
+	l := &lock{id: id, member: m, deadline: q.now.Steady + q.config.LockMillis, endsAs: Lose, low: Never}
+	q.locks = append(q.locks, l)
+	return l
+}
+
+// lockByID returns a lock, or nil.
+func (q *Queue) lockByID(id int64) *lock {
+	i, ok := slices.BinarySearchFunc(q.locks, id, func(l *lock, id int64) int { return cmp.Compare(l.id, id) })
+	if !ok {
+		return nil
+	}
+	return q.locks[i]
+}
+
+// find returns the index of the item at an offset, or -1. l may be nil.
+func (l *lock) find(offset base.Offset) int {
+	if l != nil {
+		for i := range l.items {
+			if l.items[i].offset == offset {
+				return i
+			}
+		}
+	}
+	return -1
+}
+
+func (q *Queue) addToLock(l *lock, it item) {
+	l.items, l.changed = append(l.items, it), true
+	l.low, l.high = min(l.low, it.offset), max(l.high, it.offset)
+	if it.flags&flagDead == 0 {
+		q.acquired++
+	}
+}
+
+func (q *Queue) removeFromLock(l *lock, i int) item {
+	it := l.items[i]
+	if l.changed = true; i == 0 { // the usual case
+		l.items = l.items[1:]
+	} else {
+		l.items = slices.Delete(l.items, i, i+1)
+	}
+	if it.flags&flagDead == 0 {
+		q.acquired--
+	}
+	return it
+}
+
+func (l *lock) encode() []byte {
+	b := append(make([]byte, 0, 32+len(l.member.ID)+4*len(l.items)), version)
+	b = appendNumbers(appendBytes(b, []byte(l.member.ID)), boolNumber(l.member.Embedded))
+	previous := base.Offset(0)
+	for i := range l.items {
+		b, previous = l.items[i].appendTo(b, previous), l.items[i].offset
+	}
+	return b
+}
+
+func decodeLock(value []byte) (m Member, items []item, err error) {
+	d := newDecoder(value)
+	m = Member{ID: string(d.bytes()), Embedded: d.number() != 0}
+	for previous := base.Offset(0); d.more() && len(items) < lockRecordsMax; {
+		it := d.item(previous)
+		items, previous = append(items, it), it.offset
+	}
+	return m, items, d.end("acquisition lock")
+}
+
+func (l *lock) updateFloor() {
+	l.floor, l.changed = Never, false
+	for i := range l.items {
+		if l.items[i].flags&flagCopied == 0 {
+			l.floor = min(l.floor, l.items[i].offset)
+		}
+	}
+}
+
+// endLocks writes the locks that have changed, and updates the floor.
+func (q *Queue) endLocks() {
+	q.floor = q.cursor
+	for _, l := range q.locks {
+		if l.changed {
+			var value []byte
+			if len(l.items) > 0 {
+				value = l.encode()
+			}
+			q.set(makeKey(kindLock, l.id), value)
+			l.updateFloor()
+		}
+		q.floor = min(q.floor, l.floor)
+	}
+	q.locks = slices.DeleteFunc(q.locks, func(l *lock) bool { return len(l.items) == 0 })
+}
+
+// expire ends the locks whose deadline has passed, except for their held items.
+func (q *Queue) expire() {
+	for _, l := range q.locks {
+		for i := 0; l.deadline <= q.now.Steady && i < len(l.items) && !q.Full(); {
+			if l.items[i].held {
+				i++
+				continue
+			}
+			q.work++
+			q.apply(l, i, &Ack{Type: l.endsAs})
+		}
+	}
+}
+
+// EndLocks ends the locks of the members that match, as if they had acknowledged every record with a
+// type: Release, Return or Lose. What does not fit in this round follows in the next ones, but not
+// after a Load. A held record follows if its transaction aborts.
+func (q *Queue) EndLocks(match func(Member) bool, as AckType) {
+	for _, l := range q.locks {
+		if match(l.member) {
+			l.deadline, l.endsAs = q.now.Steady, as
+		}
+	}
+	q.expire()
+}
+
+// NextExpiry returns the Time.Steady at which a round must run to end a lock, or Never.
+func (q *Queue) NextExpiry() int64 {
+	next := int64(Never)
+	for _, l := range q.locks {
+		if l.deadline < next && slices.ContainsFunc(l.items, func(it item) bool { return !it.held }) {
+			next = l.deadline
+		}
+	}
+	return next
+}

@@ -1,0 +1,241 @@
+package queue
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/base"
+)
+
+// Errors of a Queue.
+var (
+	ErrCorrupt     = errors.New("share partition is corrupt")
+	ErrStale       = errors.New("share partition was changed by another leader")
+	ErrFencedEpoch = errors.New("share partition has a later epoch")
+	ErrInvalidAck  = errors.New("invalid acknowledgement")
+	ErrNotAcquired = errors.New("record is not acquired by the member")
+	ErrHeld        = errors.New("record is acknowledged by an open transaction")
+)
+
+// A round is full once it has examined roundRecordsMax records or written roundBytesMax.
+const (
+	roundRecordsMax = 4096
+	roundBytesMax   = 1 << 20
+)
+
+// Queue is a share partition as its leader sees it. It is not safe for concurrent use.
+type Queue struct {
+	storage Storage
+	log     Log
+
+	head
+	stored   head    // as of the last End
+	locks    []*lock // by ID
+	acquired int     // items in locks, except dead ones
+	holds    []hold
+	lists    [lists]list
+	places   []place // reused by locate
+	err      error   // the first failure, after which the Queue is unusable
+
+	// The current round.
+	config      Config
+	now         Time
+	changes     map[string][]byte
+	cleared     bool
+	newHolds    []Hold
+	ready       []item // became available; End stores those that no request has acquired
+	work, bytes int
+	counts      Counts
+}
+
+// Counts are the events of a round, in records.
+type Counts struct {
+	Accepted, Released, Lost int64
+	// Dead records wait for AcquireDead. Dropped ones died without Config.DeadLetters.
+	Dead, Dropped int64
+	// Removed counts the unfinished records and unread offsets that were removed from the log.
+	Removed int64
+}
+
+// Load reads a share partition, which need not exist. Its locks get their full duration from now on.
+func Load(s Storage, log Log, c Config, now Time) (*Queue, error) {
+	q := &Queue{storage: s, log: log, config: c, now: now, changes: make(map[string][]byte)}
+	q.resetLists()
+	// The head is read first, so a concurrent Write makes its sequence stale.
+	h, err := decodeHead(q.get(HeadKey()))
+	q.fail(err)
+	q.head, q.stored = h, h
+	q.scan(makeKey(kindLock), func(key, value []byte) bool {
+		m, items, err := decodeLock(value)
+		q.fail(err)
+		l := q.newLock(q.keyNumber(key), m)
+		for _, it := range items {
+			q.addToLock(l, it)
+		}
+		l.updateFloor()
+		return true
+	})
+	q.scan(makeKey(kindHold), q.loadHold)
+	q.scan(makeKey(kindReceipt), q.loadHold)
+	if q.err != nil {
+		return nil, q.failure()
+	}
+	return q, nil
+}
+
+// Begin starts a round. It applies the outcome of ended transactions and ends expired locks.
+func (q *Queue) Begin(c Config, now Time) {
+	q.config, q.now = c, now
+	q.work, q.bytes, q.counts = 0, 0, Counts{}
+	q.settleHolds()
+	q.expire()
+}
+
+// Full reports whether further requests should wait for the next round. Acknowledge still applies all
+// of a request, and copies every record that it releases.
+func (q *Queue) Full() bool {
+	return q.work >= roundRecordsMax || q.bytes >= roundBytesMax || q.err != nil
+}
+
+// End ends a round. It returns ErrStale, ErrCorrupt, or an error of the Storage or the Log; all results
+// of the round are then void.
+func (q *Queue) End() (Write, Counts, error) {
+	for _, it := range q.ready {
+		q.push(availableList, q.sequence, it)
+	}
+	q.endLists()
+	q.endLocks()
+	if q.err != nil {
+		return Write{}, Counts{}, q.failure()
+	}
+	w := Write{Sequence: uint64(q.sequence), Clear: q.cleared, Holds: q.newHolds}
+	if len(q.changes) > 0 || q.cleared || q.head != q.stored {
+		q.sequence++
+		q.set(HeadKey(), q.head.encode())
+		for _, key := range slices.Sorted(maps.Keys(q.changes)) {
+			w.Ops = append(w.Ops, Op{[]byte(key), q.changes[key]})
+		}
+	}
+	clear(q.changes)
+	q.stored, q.ready, q.newHolds, q.cleared = q.head, nil, nil, false
+	return w, q.counts, nil
+}
+
+// Exists reports whether the share partition has been created and not deleted.
+func (q *Queue) Exists() bool { return q.exists }
+
+// Create starts a share partition at an offset, unless it exists. It returns ErrFencedEpoch if an
+// earlier Create, Reset or Delete had a higher epoch. Epochs and offsets must not be negative.
+func (q *Queue) Create(epoch int64, start base.Offset) error {
+	if !q.exists || epoch < q.epoch {
+		return q.Reset(epoch, start)
+	}
+	q.epoch = epoch
+	return nil
+}
+
+// Reset forgets all unfinished and dead records and continues at an offset. It returns ErrFencedEpoch,
+// or ErrHeld while a transaction is open.
+func (q *Queue) Reset(epoch int64, start base.Offset) error {
+	if epoch < q.epoch {
+		return fmt.Errorf("%w: %d, not %d", ErrFencedEpoch, q.epoch, epoch)
+	}
+	if len(q.holds) > 0 {
+		return ErrHeld
+	}
+	q.head = head{sequence: q.sequence, lastID: q.lastID, epoch: epoch, exists: true, cursor: start}
+	q.locks, q.acquired, q.ready, q.cleared = nil, 0, nil, true
+	clear(q.changes)
+	q.resetLists()
+	return nil
+}
+
+// Delete removes a share partition, except for its epoch and sequence. Its errors are those of Reset.
+func (q *Queue) Delete(epoch int64) error {
+	if err := q.Reset(epoch, 0); err != nil {
+		return err
+	}
+	q.exists = false
+	return nil
+}
+
+// DeleteRecords ensures that no record below an offset is acquired again. A copy is removed, and leaves
+// the counts of Describe, only when it would next be delivered.
+func (q *Queue) DeleteRecords(before base.Offset) {
+	if q.exists {
+		q.deletedBefore = max(q.deletedBefore, before)
+		q.skipTo(before)
+	}
+}
+
+// Info describes a share partition. The counts are of records.
+type Info struct {
+	Epoch int64
+	// Start is the first offset that is unfinished, or dead and not yet moved.
+	Start base.Offset
+	// Unread is the number of offsets that have not been read from the log.
+	Unread int64
+	// Available includes suspects. Delayed includes records in backoff, and due ones that no request
+	// has reached. InLines wait for an earlier record with their key.
+	Acquired, Available, Delayed, InLines, Dead int64
+}
+
+// Lag returns the number of unread offsets and unfinished records.
+func (i Info) Lag() int64 { return i.Unread + i.Acquired + i.Available + i.Delayed + i.InLines }
+
+// Describe describes the share partition. Call it between rounds, once the last Write is stored.
+func (q *Queue) Describe() (Info, error) {
+	start, end := q.log.Bounds()
+	i := Info{Epoch: q.epoch, Start: max(q.floor, start), Unread: max(0, int64(end-max(q.cursor, start))),
+		Acquired: int64(q.acquired), Available: q.lengths[availableList] + q.lengths[suspectList],
+		Delayed: q.lengths[delayedList], InLines: q.inLines, Dead: q.lengths[deadList] - int64(q.acquired)}
+	for _, l := range q.locks {
+		i.Dead += int64(len(l.items))
+	}
+	q.scan(copyKey(q.deletedBefore), func(key, _ []byte) bool {
+		i.Start = min(i.Start, base.Offset(q.keyNumber(key)))
+		return false
+	})
+	if q.err != nil {
+		return Info{}, q.failure()
+	}
+	return i, nil
+}
+
+// skipTo moves the cursor past records that were removed from the log.
+func (q *Queue) skipTo(start base.Offset) {
+	if q.cursor < start {
+		q.counts.Removed += int64(start - q.cursor)
+		q.cursor = start
+	}
+}
+
+func (q *Queue) resetLists() {
+	for i := range q.lists {
+		q.lists[i] = list{from: makeKey(kindAvailable + byte(i))}
+	}
+}
+
+func (q *Queue) fail(err error) {
+	if q.err == nil {
+		q.err = err
+	}
+}
+
+// failure returns the Queue's error. A deposed leader reads keys that its successor has changed, which
+// is not corruption.
+func (q *Queue) failure() error {
+	if !errors.Is(q.err, ErrCorrupt) {
+		return q.err
+	}
+	value, err := q.storage.Get(HeadKey())
+	if err != nil {
+		return err
+	}
+	if h, err := decodeHead(value); err == nil && h.sequence != q.stored.sequence {
+		return ErrStale
+	}
+	return q.err
+}

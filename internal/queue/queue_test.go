@@ -1,0 +1,242 @@
+package queue
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+func TestMain(m *testing.M) { testenv.Main(m) }
+
+type memoryStorage map[string][]byte
+
+func (m memoryStorage) Get(key []byte) ([]byte, error) { return m[string(key)], nil }
+
+func (m memoryStorage) Scan(from, to []byte, fn func(key, value []byte) bool) error {
+	var keys []string
+	for k := range m {
+		if k >= string(from) && k < string(to) {
+			keys = append(keys, k)
+		}
+	}
+	slices.Sort(keys)
+	for _, k := range keys {
+		if !fn([]byte(k), m[k]) {
+			break
+		}
+	}
+	return nil
+}
+
+func (m memoryStorage) apply(w Write) {
+	if w.Clear {
+		clear(m)
+	}
+	for _, op := range w.Ops {
+		if m[string(op.Key)] = op.Value; op.Value == nil {
+			delete(m, string(op.Key))
+		}
+	}
+}
+
+func (m memoryStorage) endHold(id int64, commit bool) {
+	if commit {
+		m[string(ReceiptKey(id))] = m[string(HoldKey(id))]
+	}
+	delete(m, string(HoldKey(id)))
+}
+
+type memoryLog struct {
+	start   base.Offset
+	records []Record
+}
+
+func (l *memoryLog) add(key []byte, due int64) {
+	var r Record
+	r.Offset = base.Offset(len(l.records))
+	r.Key, r.Value = key, fmt.Append(nil, r.Offset)
+	if due > 0 {
+		r.NumHeaders = 1
+		for _, s := range []string{NotBeforeHeader, fmt.Sprint(due)} {
+			r.RawHeaders = append(binary.AppendVarint(r.RawHeaders, int64(len(s))), s...)
+		}
+	}
+	l.records = append(l.records, r)
+}
+
+func (l *memoryLog) Bounds() (start, end base.Offset) { return l.start, base.Offset(len(l.records)) }
+
+func (l *memoryLog) Read(from base.Offset, fn func(*Record) bool) (base.Offset, error) {
+	for int(from) < len(l.records) && fn(&l.records[from]) {
+		from++
+	}
+	return from, nil
+}
+
+// fixture loads its share partition for every round, as after a crash.
+type fixture struct {
+	t       *testing.T
+	storage memoryStorage
+	log     memoryLog
+	now     Time
+}
+
+var worker = Member{ID: "w", Embedded: true}
+
+func newFixture(t *testing.T, records int) *fixture {
+	f := &fixture{t: t, storage: memoryStorage{}}
+	for range records {
+		f.log.add(nil, 0)
+	}
+	f.round(func(q *Queue) { require.NoError(t, q.Create(1, 0)) })
+	return f
+}
+
+func (f *fixture) round(fn func(q *Queue)) (Write, Counts) {
+	c := Config{DeliveryLimit: 20, MaxLocks: 100, LockMillis: 30, DeadLetters: true}
+	q, err := Load(f.storage, &f.log, c, f.now)
+	require.NoError(f.t, err)
+	q.Begin(c, f.now)
+	fn(q)
+	w, counts, err := q.End()
+	require.NoError(f.t, err)
+	f.storage.apply(w)
+	return w, counts
+}
+
+func acquire(q *Queue) (offsets []base.Offset) {
+	for _, d := range q.Acquire(nil, Request{Member: worker, MaxRecords: 1000, Suspect: true}) {
+		offsets = append(offsets, d.Offset)
+	}
+	return offsets
+}
+
+func TestInvalidAcknowledgementChangesNothing(t *testing.T) {
+	f := newFixture(t, 200)
+	f.round(func(q *Queue) { require.Len(t, acquire(q), 100) })
+	valid := Ack{First: 0, Last: 70, Type: Accept}
+	w, _ := f.round(func(q *Queue) {
+		require.ErrorIs(t, q.Acknowledge(Member{ID: "other"}, valid), ErrNotAcquired)
+		require.ErrorIs(t, q.Acknowledge(worker, valid, Ack{First: 99, Last: 100, Type: Accept}), ErrNotAcquired)
+		require.ErrorIs(t, q.Acknowledge(worker, valid, Ack{First: 71, Last: Never, Type: Accept}), ErrNotAcquired)
+		require.ErrorIs(t, q.Acknowledge(worker, valid, Ack{First: 70, Last: 71, Type: Accept}), ErrInvalidAck)
+		require.ErrorIs(t, q.Acknowledge(worker, valid, Ack{First: 71, Last: 71}), ErrInvalidAck)
+	})
+	require.Empty(t, w.Ops)
+	f.round(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, valid)) })
+	floor, _, err := FloorOf(f.storage[string(HeadKey())])
+	require.NoError(t, err)
+	require.EqualValues(t, 71, floor)
+}
+
+func TestPoisonRecordDiesAlone(t *testing.T) {
+	const poison = 7
+	f := newFixture(t, 20)
+	for range 40 {
+		f.round(func(q *Queue) {
+			q.EndLocks(func(Member) bool { return true }, Lose)
+			if got := acquire(q); !slices.Contains(got, poison) {
+				for _, o := range got {
+					require.NoError(t, q.Acknowledge(worker, Ack{First: o, Last: o, Type: Accept}))
+				}
+			}
+		})
+	}
+	f.round(func(q *Queue) {
+		dead := q.AcquireDead(nil, Request{Member: worker, MaxRecords: 20})
+		require.Len(t, dead, 1)
+		require.EqualValues(t, poison, dead[0].Offset)
+		require.Equal(t, lossesMax, dead[0].Count)
+	})
+}
+
+func TestCopiesOutliveRetentionButNotDeleteRecords(t *testing.T) {
+	f := newFixture(t, 1)
+	f.log.add(nil, 10)
+	f.log.add(nil, 10)
+	f.round(func(q *Queue) { require.Equal(t, []base.Offset{0}, acquire(q)) })
+	f.log.add(nil, 0)
+	f.log.start, f.now.Wall = 4, 10
+	_, counts := f.round(func(q *Queue) {
+		require.NoError(t, q.Acknowledge(worker, Ack{Type: Release}))
+		q.DeleteRecords(2)
+		require.Equal(t, []base.Offset{2}, acquire(q))
+	})
+	require.EqualValues(t, 3, counts.Removed)
+}
+
+func TestResetAndDelete(t *testing.T) {
+	f := newFixture(t, 3)
+	var id int64
+	f.round(func(q *Queue) {
+		acquire(q)
+		var err error
+		id, err = q.Hold(worker, 1, Ack{Type: Accept})
+		require.NoError(t, err)
+	})
+	f.round(func(q *Queue) { require.ErrorIs(t, q.Reset(2, 1), ErrHeld) })
+	f.storage.endHold(id, true)
+	f.round(func(q *Queue) {
+		require.NoError(t, q.Reset(2, 1))
+		require.Equal(t, []base.Offset{1, 2}, acquire(q))
+	})
+	f.round(func(q *Queue) { require.NoError(t, q.Delete(3)) })
+	require.Len(t, f.storage, 1)
+	f.round(func(q *Queue) {
+		require.ErrorIs(t, q.Create(2, 0), ErrFencedEpoch)
+		require.False(t, q.Exists())
+		require.Empty(t, acquire(q))
+	})
+}
+
+func TestBackoff(t *testing.T) {
+	c := Config{BackoffMillis: 1000, BackoffMaxMillis: 5000}
+	for deliveries, want := range map[int]int64{1: 1000, 2: 2000, 3: 4000, 4: 5000, 32767: 5000} {
+		got := c.backoff(&item{offset: 9, deliveries: deliveries})
+		require.True(t, want <= got && got <= want+want/4, "%d deliveries: %d", deliveries, got)
+	}
+}
+
+// FuzzDecode checks that no value makes a decoder panic, and that what is accepted survives encoding.
+func FuzzDecode(f *testing.F) {
+	it := item{offset: 3, deliveries: 2, flags: flagOrdered | flagCopied, lastError: "failed"}
+	var log memoryLog
+	log.add([]byte("k"), 5)
+	lockValue := (&lock{member: worker, items: []item{it}}).encode()
+	for _, seed := range [][]byte{it.encode(), lockValue, log.records[0].encode(), (&head{cursor: 4}).encode(), newValue(1, 3)} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, value []byte) {
+		roundTrip(t, value, decodeHead, (*head).encode)
+		roundTrip(t, value, decodeItem, (*item).encode)
+		roundTrip(t, value, decodeLine, func(l *line) []byte { return newValue(l.first, l.end) })
+		roundTrip(t, value, func(v []byte) (Record, error) { return decodeRecord(0, v) }, (*Record).encode)
+		roundTrip(t, value, func(v []byte) (l lock, err error) {
+			l.member, l.items, err = decodeLock(v)
+			return l, err
+		}, (*lock).encode)
+		s := memoryStorage{string(makeKey(kindLock, 1)): lockValue, string(ReceiptKey(2)): value}
+		if q, err := Load(s, &log, Config{}, Time{}); err != nil {
+			require.ErrorIs(t, err, ErrCorrupt)
+		} else {
+			q.Begin(Config{}, Time{})
+		}
+	})
+}
+
+func roundTrip[T any](t *testing.T, value []byte, decode func([]byte) (T, error), encode func(*T) []byte) {
+	first, err := decode(value)
+	if err != nil {
+		require.ErrorIs(t, err, ErrCorrupt)
+		return
+	}
+	second, err := decode(encode(&first))
+	require.NoError(t, err)
+	require.Equal(t, first, second)
+}

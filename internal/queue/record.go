@@ -1,0 +1,88 @@
+package queue
+
+import (
+	"math"
+	"strconv"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
+)
+
+const (
+	// NotBeforeHeader delays a record until a time, in decimal Unix milliseconds. A malformed value is
+	// ignored.
+	NotBeforeHeader = "leat-not-before"
+	// OnlyGroupHeader names the only share group that receives a record.
+	OnlyGroupHeader = "leat-only-group"
+)
+
+// Record is a record of the partition.
+type Record struct {
+	recordbatch.Record
+	LeaderEpoch base.LeaderEpoch
+}
+
+func (r *Record) size() int { return len(r.Key) + len(r.Value) + len(r.RawHeaders) }
+
+// routing returns when a record is due, and whether it is for the group. Of repeated headers, the
+// last counts.
+func (r *Record) routing(group string) (due int64, wanted bool) {
+	wanted = true
+	for key, value := range r.AllHeaders() {
+		switch string(key) {
+		case NotBeforeHeader:
+			if ms, err := strconv.ParseInt(string(value), 10, 64); err == nil {
+				due = ms
+			}
+		case OnlyGroupHeader:
+			wanted = string(value) == group
+		}
+	}
+	return due, wanted
+}
+
+func (r *Record) encode() []byte {
+	b := append(make([]byte, 0, r.size()+32), version)
+	b = appendBytes(appendBytes(appendNumbers(b, r.Timestamp, int64(r.LeaderEpoch)), r.Key), r.Value)
+	return appendBytes(appendNumbers(b, int64(r.NumHeaders)), r.RawHeaders)
+}
+
+// decodeRecord returns a record that aliases value.
+func decodeRecord(offset base.Offset, value []byte) (r Record, err error) {
+	d := newDecoder(value)
+	r.Offset, r.Timestamp, r.LeaderEpoch = offset, d.signed(), base.LeaderEpoch(d.signed())
+	r.Key, r.Value = d.bytes(), d.bytes()
+	headers := d.number()
+	if r.RawHeaders = d.bytes(); headers > int64(min(len(r.RawHeaders)/2, math.MaxInt32)) {
+		d.fail()
+	}
+	r.NumHeaders = int(headers)
+	return r, d.end("copy of a record")
+}
+
+func copyKey(offset base.Offset) []byte { return makeKey(kindCopy, int64(offset)) }
+
+// copyRecord stores the copy of an item's record.
+func (q *Queue) copyRecord(it *item, r *Record) {
+	q.set(copyKey(it.offset), r.encode())
+	it.flags |= flagCopied
+}
+
+// ensureCopy copies an item's record from the log, unless it has a copy. It returns false if
+// retention or compaction has removed the record.
+func (q *Queue) ensureCopy(it *item) bool {
+	if it.flags&flagCopied != 0 {
+		return true
+	}
+	if start, _ := q.log.Bounds(); it.offset < start {
+		return false
+	}
+	_, err := q.log.Read(it.offset, func(r *Record) bool {
+		if r.Offset == it.offset {
+			q.copyRecord(it, r)
+		}
+		return false
+	})
+	q.fail(err)
+	return it.flags&flagCopied != 0
+}

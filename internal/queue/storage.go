@@ -1,0 +1,104 @@
+package queue
+
+import (
+	"encoding/binary"
+
+	"github.com/leatlog/leat/internal/base"
+)
+
+// Storage reads the keys of one share partition. It reflects every Write that has succeeded.
+type Storage interface {
+	// Get returns a key's value, or nil if there is none. The Queue retains the value.
+	Get(key []byte) ([]byte, error)
+	// Scan calls fn for the keys in [from, to) in ascending order, until fn returns false. fn does
+	// not retain its arguments, and may call Get.
+	Scan(from, to []byte, fn func(key, value []byte) bool) error
+}
+
+// Log reads the partition's records.
+type Log interface {
+	// Bounds returns the log start offset, and the high watermark or, for read_committed, the last
+	// stable offset.
+	Bounds() (start, end base.Offset)
+	// Read calls fn for the records from an offset on, without markers and, for read_committed,
+	// aborted records. It returns the offset of the record for which fn returned false, or else the
+	// offset at which to continue, which is above from unless from is at the end. The bytes of a
+	// record must stay valid. Consecutive calls often read the same batch.
+	Read(from base.Offset, fn func(r *Record) bool) (next base.Offset, err error)
+}
+
+// Write is the atomic change that a round makes. A Write without Ops need not be stored.
+type Write struct {
+	// Sequence must equal the result of SequenceOf for the stored head, or the Write is rejected.
+	Sequence uint64
+	// Clear deletes all keys of the share partition before Ops are applied.
+	Clear bool
+	Ops   []Op // in key order
+	// Holds lists the holds that Ops create.
+	Holds []Hold
+}
+
+// Op sets a key, or deletes it if Value is nil.
+type Op struct{ Key, Value []byte }
+
+const (
+	kindHead byte = iota
+	kindLock
+	kindCopy
+	kindAvailable
+	kindSuspect
+	kindDelayed
+	kindDead
+	kindLine
+	kindHold
+	kindReceipt
+)
+
+// HeadKey returns the key of the head, which every Write sets.
+func HeadKey() []byte { return makeKey(kindHead) }
+
+// HoldKey returns the key of a hold.
+func HoldKey(id int64) []byte { return makeKey(kindHold, id) }
+
+// ReceiptKey returns the key to which a commit moves a hold.
+func ReceiptKey(id int64) []byte { return makeKey(kindReceipt, id) }
+
+func makeKey(kind byte, numbers ...int64) []byte {
+	k := append(make([]byte, 0, 1+8*len(numbers)), kind)
+	for _, n := range numbers {
+		k = binary.BigEndian.AppendUint64(k, uint64(n))
+	}
+	return k
+}
+
+// keyNumber returns the first number of a key.
+func (q *Queue) keyNumber(key []byte) int64 {
+	if len(key) < 1+8 {
+		q.fail(corrupt("key"))
+		return 0
+	}
+	return int64(binary.BigEndian.Uint64(key[1:]))
+}
+
+// get returns a key's value, including the changes of this round.
+func (q *Queue) get(key []byte) []byte {
+	if v, ok := q.changes[string(key)]; ok || q.cleared {
+		return v
+	}
+	v, err := q.storage.Get(key)
+	q.fail(err)
+	return v
+}
+
+// set changes a key in this round. A nil value deletes it.
+func (q *Queue) set(key, value []byte) {
+	q.changes[string(key)] = value
+	q.bytes += len(key) + len(value)
+}
+
+// scan reads the stored keys of from's kind, without the changes of this round.
+func (q *Queue) scan(from []byte, fn func(key, value []byte) bool) {
+	if !q.cleared {
+		q.fail(q.storage.Scan(from, []byte{from[0] + 1}, func(k, v []byte) bool { return fn(k, v) && q.err == nil }))
+	}
+}
