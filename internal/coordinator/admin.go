@@ -17,8 +17,8 @@ type GroupListing struct {
 	Group    string
 	State    State
 	Protocol Protocol
-	// ProtocolType is "consumer" for a KIP-848 group and the members' protocol type for a classic
-	// group. It is empty if the group never had members.
+	// ProtocolType is "consumer" for a KIP-848 group, "share" for a share group, and the members'
+	// protocol type for a classic group. It is empty for a group that only stores offsets.
 	ProtocolType string
 }
 
@@ -69,12 +69,17 @@ const listConcurrency = 8
 
 func (t *tx) list(filter ListFilter) []GroupListing {
 	var some []GroupListing
-	for id, g := range t.groups {
-		l := GroupListing{Group: id, State: g.state(), Protocol: g.protocol(), ProtocolType: g.protocolType()}
+	add := func(l GroupListing) {
 		if (filter.States == nil || slices.Contains(filter.States, l.State)) &&
 			(filter.Protocols == nil || slices.Contains(filter.Protocols, l.Protocol)) {
 			some = append(some, l)
 		}
+	}
+	for id, g := range t.groups {
+		add(GroupListing{Group: id, State: g.state(), Protocol: g.protocol(), ProtocolType: g.protocolType()})
+	}
+	for id, g := range t.shares {
+		add(GroupListing{Group: id, State: g.state(), Protocol: ProtocolShare, ProtocolType: string(ProtocolShare)})
 	}
 	return some
 }
@@ -130,15 +135,18 @@ type MemberDescription struct {
 	Metadata, Assignment []byte
 }
 
-// DescribeGroup describes a group. It serves Kafka's ConsumerGroupDescribe and, for classic groups,
-// DescribeGroups; see GroupDescription.Protocol. It fails with a *GroupError wrapping
-// ErrGroupNotFound.
+// DescribeGroup describes a group. It serves Kafka's ConsumerGroupDescribe, ShareGroupDescribe and,
+// for classic groups, DescribeGroups; see GroupDescription.Protocol. It fails with a *GroupError
+// wrapping ErrGroupNotFound.
 func (c *Coordinator) DescribeGroup(ctx context.Context, group string) (GroupDescription, error) {
 	if err := checkOffsetsGroupID(group); err != nil {
 		return GroupDescription{}, err
 	}
 	partition := c.PartitionFor(group)
 	return submitRead(ctx, c, partition, func(t *tx) (GroupDescription, error) {
+		if g := t.shares[group]; g != nil {
+			return t.describeShare(g, partition), nil
+		}
 		g := t.groups[group]
 		if g == nil {
 			return GroupDescription{}, notFound(group)
@@ -169,7 +177,8 @@ func (c *Coordinator) DescribeGroup(ctx context.Context, group string) (GroupDes
 
 // DeleteGroup deletes a group and its offsets (Kafka's DeleteGroups). It fails with a *GroupError
 // wrapping ErrGroupNotFound, or ErrNonEmptyGroup if the group has members. Deleting a group with
-// very many offsets takes several appends; if an append fails, call DeleteGroup again.
+// very many offsets takes several appends; if an append fails, call DeleteGroup again. The same
+// holds if a partition leader fails to delete the state of a share group.
 func (c *Coordinator) DeleteGroup(ctx context.Context, group string, from Origin) error {
 	if err := checkOffsetsGroupID(group); err != nil {
 		return err
@@ -178,10 +187,13 @@ func (c *Coordinator) DeleteGroup(ctx context.Context, group string, from Origin
 		done, err := submit(ctx, c, c.PartitionFor(group), func(t *tx) (bool, error) {
 			g := t.groups[group]
 			if g == nil {
-				if first {
-					return false, notFound(group)
+				if !first {
+					return true, nil
 				}
-				return true, nil
+				if t.shares[group] != nil {
+					return false, errShareGroup
+				}
+				return false, notFound(group)
 			}
 			if g.occupied() {
 				return false, g.nonEmpty()
@@ -191,11 +203,17 @@ func (c *Coordinator) DeleteGroup(ctx context.Context, group string, from Origin
 			}
 			return t.deleteGroup(g), nil
 		})
+		if errors.Is(err, errShareGroup) {
+			return c.deleteShareGroup(ctx, group, from)
+		}
 		if done || err != nil {
 			return err
 		}
 	}
 }
+
+// errShareGroup tells DeleteGroup that the group is a share group.
+var errShareGroup = errors.New("the group is a share group")
 
 // deleteGroup emits as many of an empty group's tombstones as fit in the round. It reports whether
 // the group is fully deleted.

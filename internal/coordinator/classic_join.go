@@ -164,21 +164,17 @@ func (t *tx) join(req *JoinRequest) (*pendingResponse[JoinResponse], error) {
 // if it exists, and the member that is rejoining or being replaced (nil for a new member).
 func (t *tx) admitClassic(req *JoinRequest) (*group, *classicMember, error) {
 	full := func(g *group, detail string) (*group, *classicMember, error) {
-		e := &GroupError{Group: req.Group, State: StateDead, Detail: detail, Err: ErrGroupMaxSize}
-		if g != nil {
-			e.State = g.state()
-		}
-		return nil, nil, e
+		return nil, nil, &GroupError{Group: req.Group, State: g.state(), Detail: detail, Err: ErrGroupMaxSize}
 	}
 	g := t.groups[req.Group]
 	if g == nil {
+		if err := t.checkNotShare(req.Group, ErrInconsistentProtocol); err != nil {
+			return nil, nil, err
+		}
 		if req.Member != "" {
 			return nil, nil, t.classicError(&group{id: req.Group}, req.Member, req.InstanceID, -1, ErrUnknownMember)
 		}
-		if len(t.groups) >= t.opts.MaxGroups {
-			return full(nil, fmt.Sprintf("the partition has %d groups", len(t.groups)))
-		}
-		return nil, nil, nil
+		return nil, nil, t.checkNewGroup(req.Group)
 	}
 	c := g.classic
 	if c == nil {

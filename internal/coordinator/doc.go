@@ -56,6 +56,14 @@
 //   - Migration works only for consumers. Other protocol types and undecodable metadata are
 //     rejected.
 //
+// In a share group (KIP-932) any number of members consume the same partition. An id belongs to a
+// share group or to a consumer group, until that group is deleted. Share groups do not expire.
+//
+//   - Members send [Coordinator.ShareHeartbeat]. They do not reconcile. In-process workers call
+//     [Coordinator.RegisterShareGroup] instead, and are not members.
+//   - The group's progress is stored by the partition leaders, which the coordinator reaches through
+//     [SharePartitions]. A partition is assigned once its leader has created the group's state.
+//
 // # Guarantees
 //
 // Responses report only durable state, except for a classic generation that is still forming (see
@@ -139,6 +147,19 @@
 //	8  group string, member string            ConsumerGroupCurrentMemberAssignmentValue, version 0:
 //	                                            memberEpoch int32, previousMemberEpoch int32, state int8,
 //	                                            assigned c-array of topics, revoking c-array of topics, tags
+//	10 group string, member string            ShareGroupMemberMetadataValue, version 0:
+//	                                            rackId c-string?, clientId c-string, clientHost c-string,
+//	                                            topics c-array of c-string, tags
+//	11 group string                           ShareGroupMetadataValue, version 0:
+//	                                            epoch int32, metadataHash int64 (0), tags
+//	14 group string, member string            ShareGroupCurrentMemberAssignmentValue, version 0:
+//	                                            memberEpoch int32, previousMemberEpoch int32,
+//	                                            state int8 (0), assigned c-array of topics, tags
+//	10000 empty string                        the last state epoch of any share group, version 0:
+//	                                            stateEpoch int64, tags
+//	10001 group string, topic uuid            a share group's topic, version 0:
+//	                                            name c-string, stateEpoch int64, deleting int8,
+//	                                            originalPartitions int32, ready c-array of int32, tags
 //
 //	topic: id uuid, partitions c-array of int32, tags; in key 8 the tags are {0: assignmentEpochs
 //	       c-array of int32: the member epochs at which the partitions were assigned; if absent,
@@ -149,9 +170,10 @@
 //
 // Tag 10000 is specific to leat, and Kafka skips it. It holds the time the last member left, in
 // Unix milliseconds, from which offsets.retention.minutes counts. Key 0 and the other versions of
-// OffsetCommitValue and GroupMetadataValue (0 to 4) are also read. Key 4 and keys above 8 are
-// skipped. A record of a known type that cannot be decoded causes a [CorruptError], and the
-// partition is not served. testdata/records has an encoded example of each record.
+// OffsetCommitValue and GroupMetadataValue (0 to 4) are also read. Keys 10000 and 10001 are
+// specific to leat too, and replace Kafka's key 15. Keys that are not listed are skipped. A record
+// of a known type that cannot be decoded causes a [CorruptError], and the partition is not served.
+// testdata/records has an encoded example of each record.
 //
 // # Ownership and concurrency
 //

@@ -82,6 +82,9 @@ var (
 	// ErrTransactionEnded means that the producer's transaction has ended in the group's partition
 	// since Producer.Ended was read. Read it again and verify that a new transaction is open.
 	ErrTransactionEnded = errors.New("INVALID_TXN_STATE: the producer's transaction has ended")
+	// ErrShareUnsupported means that share groups cannot be used: there is no
+	// ShareOptions.Partitions, or a node runs a version without share groups.
+	ErrShareUnsupported = errors.New("UNSUPPORTED_VERSION: share groups are not supported by every node")
 	// ErrCorrupt means that a record in the group's partition cannot be decoded.
 	ErrCorrupt = errors.New("corrupt group record")
 )
@@ -149,7 +152,8 @@ func (e *RequestError) Error() string {
 func (e *RequestError) Unwrap() error { return ErrInvalidRequest }
 
 // OffsetError is an error about one partition's offset. It unwraps to ErrUnknownTopicOrPartition,
-// ErrOffsetMetadataTooLarge, ErrInvalidRequest, ErrUnstableOffset or ErrGroupSubscribedToTopic.
+// ErrOffsetMetadataTooLarge, ErrInvalidRequest, ErrUnstableOffset or ErrGroupSubscribedToTopic; for
+// a share group also to ErrNotAvailable.
 type OffsetError struct {
 	Group, Topic string
 	Partition    int32

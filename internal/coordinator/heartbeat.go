@@ -83,7 +83,7 @@ const maxSubscriptionBytes = 256 << 10
 //
 // If a member joins a classic group, the group is upgraded to KIP-848 and keeps its classic members
 // (online migration). This requires that they are consumers with decodable metadata; otherwise
-// Heartbeat fails with ErrGroupNotFound.
+// Heartbeat fails with ErrGroupNotFound, as it does for a share group.
 //
 // A rejected heartbeat returns a *MemberError, *GroupError or *RequestError. After ErrUnknownMember
 // or ErrFencedMemberEpoch the member has lost its partitions; it must stop consuming and rejoin
@@ -101,7 +101,7 @@ func (c *Coordinator) Heartbeat(ctx context.Context, req HeartbeatRequest) (Hear
 
 // checkHeartbeat performs the stateless validation of a request and fills in defaults. It copies
 // the request's topics.
-func (c *Coordinator) checkHeartbeat(r *HeartbeatRequest) error {
+func (c *Coordinator) checkHeartbeat(r *HeartbeatRequest) (err error) {
 	bad := func(field, rule string) error { return &RequestError{"HeartbeatRequest." + field, rule} }
 	if err := checkGroupID(r.Group); err != nil {
 		return err
@@ -151,22 +151,26 @@ func (c *Coordinator) checkHeartbeat(r *HeartbeatRequest) error {
 				Err: ErrUnsupportedAssignor}
 		}
 	}
-	if r.Topics != nil {
-		size := 0
-		for _, topic := range r.Topics {
-			if topic == "" || len(topic) > maxStringBytes {
-				return bad("Topics", "names of 1 to 32767 bytes")
-			}
-			size += len(topic) + 2
+	r.Topics, err = checkSubscription("HeartbeatRequest.Topics", r.Topics)
+	return err
+}
+
+// checkSubscription validates the topic names in a request field, and returns a sorted copy without
+// duplicates. The copy is nil only if topics is nil.
+func checkSubscription(field string, topics []string) ([]string, error) {
+	size := 0
+	for _, topic := range topics {
+		if topic == "" || len(topic) > maxStringBytes {
+			return nil, &RequestError{field, "names of 1 to 32767 bytes"}
 		}
-		if size > maxSubscriptionBytes {
-			return bad("Topics", "at most 256 KiB of names")
-		}
-		topics := append([]string{}, r.Topics...)
-		slices.Sort(topics)
-		r.Topics = slices.Compact(topics)
+		size += len(topic) + 2
 	}
-	return nil
+	if size > maxSubscriptionBytes {
+		return nil, &RequestError{field, "at most 256 KiB of names"}
+	}
+	topics = slices.Clone(topics)
+	slices.Sort(topics)
+	return slices.Compact(topics), nil
 }
 
 func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
@@ -245,14 +249,13 @@ func (t *tx) admit(req *HeartbeatRequest) (m, replaces *member, err error) {
 	join := req.Epoch == JoinEpoch
 	g := t.groups[req.Group]
 	if g == nil {
+		if err := t.checkNotShare(req.Group, ErrGroupNotFound); err != nil {
+			return nil, nil, err
+		}
 		if !join {
 			return reject(-1, ErrUnknownMember)
 		}
-		if len(t.groups) >= t.opts.MaxGroups {
-			return nil, nil, &GroupError{Group: req.Group, State: StateDead,
-				Detail: fmt.Sprintf("the partition has %d groups", len(t.groups)), Err: ErrGroupMaxSize}
-		}
-		return nil, nil, nil
+		return nil, nil, t.checkNewGroup(req.Group)
 	}
 	m = g.members[req.Member]
 	if m != nil && m.usesClassic() {

@@ -41,6 +41,10 @@ func kafkaRecords() map[string]record {
 		"current-unreleased":   current(MemberUnreleased, partitionSet{}, nil),
 		"current-epochs":       current(MemberStable, partitionSet{}, map[topicPartition]int32{{a, 1}: 8}),
 		"current-epochs-empty": current(MemberStable, partitionSet{}, nil),
+
+		"share-group-metadata":                  &shareGroupRecord{"", &groupValue{}},
+		"share-group-member-metadata":           &shareMemberRecord{"", "", &memberValue{}},
+		"share-group-current-member-assignment": &shareCurrentRecord{"", "", &currentValue{assigned: partitionSet{}}},
 	}
 	for version := range 5 {
 		m := classicMemberValue{id: "m", instanceID: "i", clientID: "c", clientHost: "h", rebalanceTimeoutMs: 300000,

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,7 +65,8 @@ type PartitionResult struct {
 	Topic     string
 	ID        TopicID
 	Partition int32
-	// Err is nil or an *OffsetError. It does not affect the other partitions.
+	// Err is nil or, except for a share group, an *OffsetError. It does not affect the other
+	// partitions.
 	Err error
 }
 
@@ -131,6 +133,9 @@ func (g *group) nonEmpty() error {
 // current epoch, or an earlier epoch since which it has owned the partitions (KIP-1251); such a
 // commit was sent before the member learned its new epoch.
 func (t *tx) mayCommit(g *group, req *CommitRequest) error {
+	if err := t.checkNotShare(req.Group, ErrGroupNotFound); err != nil {
+		return err
+	}
 	if (req.Epoch < 0 || req.Member == "" && req.Epoch == 0 && req.Producer == nil) && (g == nil || !g.occupied()) {
 		return nil
 	}
@@ -205,9 +210,10 @@ func (t *tx) commit(group, member string, by *committer, offsets []OffsetCommit)
 // offsetRecords returns the records for the valid offsets. member is the committing member, or
 // empty.
 func (t *tx) offsetRecords(group, member string, by *committer, offsets []OffsetCommit) ([]PartitionResult, []*offsetRecord, error) {
-	if t.groups[group] == nil && len(t.groups) >= t.opts.MaxGroups {
-		return nil, nil, &GroupError{Group: group, State: StateDead,
-			Detail: fmt.Sprintf("the partition has %d groups", len(t.groups)), Err: ErrGroupMaxSize}
+	if t.groups[group] == nil {
+		if err := cmp.Or(t.checkNotShare(group, ErrGroupNotFound), t.checkNewGroup(group)); err != nil {
+			return nil, nil, err
+		}
 	}
 	results := make([]PartitionResult, len(offsets))
 	records := make([]*offsetRecord, 0, len(offsets))

@@ -98,6 +98,8 @@ type Options struct {
 	NewMemberID func() string
 	// Classic configures classic groups.
 	Classic ClassicOptions
+	// Share configures share groups.
+	Share ShareOptions
 
 	steady func() time.Time // monotonic time of Clock; see base.Steady
 }
@@ -120,6 +122,15 @@ type ClassicOptions struct {
 	// the selected protocol; default 1,000,000, which fits in a batch of max.message.bytes. The
 	// metadata of all protocols together may be four times as large.
 	GroupMaxBytes int
+}
+
+// ShareOptions configure share groups (KIP-932). Zero values mean the defaults.
+type ShareOptions struct {
+	// Partitions reaches the partition leaders. If it is nil, requests for share groups fail with
+	// ErrShareUnsupported.
+	Partitions SharePartitions
+	// GroupMaxSize limits the members of a share group; default 200 (group.share.max.size).
+	GroupMaxSize int
 }
 
 func (o Options) withDefaults() Options {
@@ -153,6 +164,7 @@ func (o Options) withDefaults() Options {
 	o.Classic.InitialRebalanceDelay = cmp.Or(o.Classic.InitialRebalanceDelay, 3*time.Second)
 	o.Classic.MemberMaxBytes = cmp.Or(o.Classic.MemberMaxBytes, 1_000_000)
 	o.Classic.GroupMaxBytes = cmp.Or(o.Classic.GroupMaxBytes, 1_000_000)
+	o.Share.GroupMaxSize = cmp.Or(o.Share.GroupMaxSize, 200)
 	return o
 }
 
@@ -183,6 +195,7 @@ func (o Options) validate() error {
 	need(o.Classic.MemberMaxBytes > 0, "Classic.MemberMaxBytes", "positive")
 	need(o.Classic.GroupMaxBytes > 0 && o.Classic.GroupMaxBytes <= math.MaxInt32, "Classic.GroupMaxBytes",
 		"positive and at most 2 GiB")
+	need(o.Share.GroupMaxSize > 0, "Share.GroupMaxSize", "positive")
 	_, ok := assignor.Server(o.Assignor)
 	need(ok, "Assignor", assignor.ServerNames)
 	return errors.Join(errs...)

@@ -45,7 +45,7 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 	now := c.opts.steady()
 	p.state.loaded(now, &c.opts)
 	p.nextCheck = now.Add(c.opts.OffsetsRetentionCheckInterval)
-	c.opts.Logger.Info("loaded groups", "partition", number, "groups", len(p.state.groups),
+	c.opts.Logger.Info("loaded groups", "partition", number, "groups", len(p.state.groups)+len(p.state.shares),
 		"records", records, "skipped", skipped, "took", now.Sub(begin))
 	return p, nil
 }
@@ -117,6 +117,9 @@ func (p *partition) maintain(t *tx) {
 		p.changed = t.opts.Topics.Changed()
 		for _, id := range sortedKeys(t.groups) {
 			more = t.refresh(t.groups[id]) || more
+		}
+		for _, id := range sortedKeys(t.shares) {
+			more = t.dropDeletedTopics(t.shares[id]) || more
 		}
 		if more {
 			p.changed = nil // check the topics again in the next round

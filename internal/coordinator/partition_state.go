@@ -11,6 +11,10 @@ import (
 // state is the in-memory state of a group partition, as built by replaying its log.
 type state struct {
 	groups map[string]*group
+	// shares are the share groups. No id is in both groups and shares.
+	shares map[string]*shareGroup
+	// shareEpoch is the last state epoch issued for any share group; see SharePartitions.
+	shareEpoch int64
 	// open indexes the pending offsets of open transactions by producer id. The values are in
 	// group.pending.
 	open map[int64]map[pendingKey]struct{}
@@ -31,7 +35,8 @@ type state struct {
 type memberName struct{ group, member string }
 
 func newState() *state {
-	return &state{groups: make(map[string]*group), open: make(map[int64]map[pendingKey]struct{}), touched: make(map[string]struct{})}
+	return &state{groups: make(map[string]*group), shares: make(map[string]*shareGroup),
+		open: make(map[int64]map[pendingKey]struct{}), touched: make(map[string]struct{})}
 }
 
 // group returns a group, creating it if needed.
@@ -105,6 +110,12 @@ func (s *state) loaded(now time.Time, opts *Options) {
 			s.loadClassic(g, now, opts.SessionTimeout)
 		}
 		s.drop(g) // an offsets-only group without offsets is indistinguishable from a deleted one
+	}
+	for _, id := range sortedKeys(s.shares) {
+		g := s.shares[id]
+		for _, member := range sortedKeys(g.members) {
+			s.alarms.set(&g.members[member].session, now.Add(opts.settings(id).ShareSessionTimeout))
+		}
 	}
 	clear(s.touched)
 	s.gone = nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"maps"
 	"slices"
+	"strings"
 )
 
 // TopicPartitions is a set of partitions of one topic. Requests identify the topic by ID, or by
@@ -26,8 +27,20 @@ type topicPartition struct {
 }
 
 // ids returns the topic ids in ascending order.
-func (s partitionSet) ids() []TopicID {
-	return slices.SortedFunc(maps.Keys(s), func(a, b TopicID) int { return bytes.Compare(a[:], b[:]) })
+func (s partitionSet) ids() []TopicID { return sortedTopicIDs(s) }
+
+func sortedTopicIDs[V any](m map[TopicID]V) []TopicID {
+	return slices.SortedFunc(maps.Keys(m), func(a, b TopicID) int { return bytes.Compare(a[:], b[:]) })
+}
+
+// named copies s into a list sorted by topic name.
+func (s partitionSet) named(name func(TopicID) string) []TopicPartitions {
+	out := make([]TopicPartitions, 0, len(s))
+	for _, id := range s.ids() {
+		out = append(out, TopicPartitions{Topic: name(id), ID: id, Partitions: slices.Clone(s[id])})
+	}
+	slices.SortStableFunc(out, func(a, b TopicPartitions) int { return strings.Compare(a.Topic, b.Topic) })
+	return out
 }
 
 // add inserts partitions into a set under construction, keeping it sorted.

@@ -12,11 +12,15 @@ const (
 	keyOffsetCommit      = 1
 	keyGroupMetadata     = 2 // classic groups
 	keyConsumerGroup     = 3
-	keyPartitionMetadata = 4 // Kafka stopped writing it in 4.1
 	keyMember            = 5
 	keyTarget            = 6
 	keyTargetMember      = 7
 	keyCurrentAssignment = 8
+	keyShareMember       = 10
+	keyShareGroup        = 11
+	keyShareCurrent      = 14
+	keyShareEpoch        = 10_000 // specific to leat
+	keyShareTopic        = 10_001 // specific to leat
 )
 
 // maxStringBytes is the maximum length of a string in Kafka's formats.
@@ -62,9 +66,6 @@ func decodeRecord(key, value []byte) (record, error) {
 	if k.Err() != nil {
 		return nil, corrupt("key", k.Err())
 	}
-	if version < 0 || version == keyPartitionMetadata || version > keyCurrentAssignment {
-		return nil, nil
-	}
 	group := k.Text()
 	v := eventloop.NewDecoder(value)
 	var r record
@@ -83,6 +84,18 @@ func decodeRecord(key, value []byte) (record, error) {
 		r = &targetMemberRecord{group: group, member: k.Text(), value: unlessNil(value, v, getTargetMemberValue)}
 	case keyCurrentAssignment:
 		r = &currentRecord{group: group, member: k.Text(), value: unlessNil(value, v, getCurrentValue)}
+	case keyShareMember:
+		r = &shareMemberRecord{group: group, member: k.Text(), value: unlessNil(value, v, getShareMemberValue)}
+	case keyShareGroup:
+		r = &shareGroupRecord{group: group, value: unlessNil(value, v, getShareGroupValue)}
+	case keyShareCurrent:
+		r = &shareCurrentRecord{group: group, member: k.Text(), value: unlessNil(value, v, getShareCurrentValue)}
+	case keyShareEpoch:
+		r = &shareEpochRecord{getShareEpoch(v)}
+	case keyShareTopic:
+		r = &shareTopicRecord{group: group, topic: k.UUID(), value: unlessNil(value, v, getShareTopic)}
+	default:
+		return nil, nil
 	}
 	if err := k.End(); err != nil {
 		return nil, corrupt("key", err)

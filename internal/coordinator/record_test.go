@@ -49,6 +49,16 @@ func samples() []record {
 		&currentRecord{"g", "m", &currentValue{epoch: 10, previous: 9, state: MemberStable, assigned: partitionSet{a: {0, 1}, b: {7}},
 			revoking: partitionSet{}, since: map[topicPartition]int32{{a, 1}: 8}}},
 		&currentRecord{"g", "m", nil},
+		&shareGroupRecord{"g", &groupValue{epoch: 9}},
+		&shareGroupRecord{"g", nil},
+		&shareMemberRecord{"g", "m", &memberValue{rack: "r", clientID: "c", clientHost: "/127.0.0.1", topics: []string{"t", "u"}}},
+		&shareMemberRecord{"g", "m", nil},
+		&shareCurrentRecord{"g", "m", &currentValue{epoch: 10, previous: 9, assigned: set}},
+		&shareCurrentRecord{"g", "m", nil},
+		&shareEpochRecord{12},
+		&shareTopicRecord{"g", a, &shareTopic{name: "t", epoch: 11, original: 3, ready: []int32{0, 2}}},
+		&shareTopicRecord{"g", a, &shareTopic{name: "t", epoch: 12, deleting: true}},
+		&shareTopicRecord{"g", a, nil},
 	}
 }
 
@@ -165,7 +175,7 @@ func TestClassicRecordsMatchKafka(t *testing.T) {
 }
 
 func TestSkippedAndCorruptRecords(t *testing.T) {
-	for _, version := range []byte{4, 9, 15, 16, 255} {
+	for _, version := range []byte{4, 9, 12, 13, 15, 16, 255} {
 		r, err := decodeRecord([]byte{0, version, 1, 2, 3}, []byte("whatever"))
 		require.NoError(t, err)
 		require.Nil(t, r)
