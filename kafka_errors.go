@@ -25,6 +25,7 @@ var kafkaCodes = []struct {
 	{ErrRecordTooLarge, kafka.MessageTooLarge},
 	{ErrInvalidRecord, kafka.InvalidRecord},
 	{ErrNoTransactions, kafka.InvalidConfig}, // when creating a table
+	{coordinator.ErrShareUnsupported, kafka.UnsupportedVersion},
 	{ErrStorageFailed, kafka.StorageError},
 	{ErrCorrupt, kafka.StorageError},
 	{ErrClosed, kafka.StorageError},

@@ -190,6 +190,26 @@ func (n *guardedNode) ServeGroup(_ context.Context, _ Client, req kmsg.Request) 
 			resp.Topics = append(resp.Topics, kmsg.OffsetFetchResponseTopic{Topic: t.Topic, Partitions: []kmsg.OffsetFetchResponseTopicPartition{{Offset: 7}}})
 		}
 		return resp
+	case *kmsg.ShareGroupDescribeRequest:
+		resp := kmsg.NewPtrShareGroupDescribeResponse()
+		for _, g := range req.GroupIDs {
+			resp.Groups = append(resp.Groups, kmsg.ShareGroupDescribeResponseGroup{GroupID: g,
+				Members: []kmsg.ShareGroupDescribeResponseGroupMember{{SubscribedTopicNames: []string{"t"}}}})
+		}
+		return resp
+	case *kmsg.DescribeShareGroupOffsetsRequest:
+		resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
+		for _, g := range req.Groups {
+			o := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID}
+			if g.Topics == nil || len(g.Topics) > 0 {
+				asked(g.Topics)
+				o.Topics = []kmsg.DescribeShareGroupOffsetsResponseGroupTopic{{Topic: "t"}}
+			}
+			resp.Groups = append(resp.Groups, o)
+		}
+		return resp
+	case *kmsg.DeleteShareGroupOffsetsRequest:
+		asked(req.Topics)
 	case *kmsg.DeleteGroupsRequest:
 		asked(req.Groups)
 	case *kmsg.OffsetCommitRequest:
@@ -390,6 +410,29 @@ var guardedAPIs = map[kmsg.Key][]guarded{
 		{name: "the group", with: "describe on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: heartbeat},
 		{name: "its topics", with: "read on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: heartbeat},
 	},
+	kmsg.ShareGroupHeartbeat: {
+		{name: "the group", with: "describe on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: shareHeartbeat},
+		{name: "its topics", with: "read on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: shareHeartbeat},
+	},
+	kmsg.ShareGroupDescribe: {
+		{name: "the group", with: "describe on topic:t", permissions: describesG, code: GroupAuthorizationFailed, req: describeShareGroup},
+		{name: "its topics", with: "describe on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: describeShareGroup},
+	},
+	kmsg.DescribeShareGroupOffsets: {
+		{name: "the group", with: "describe on topic:t", permissions: describesG, code: GroupAuthorizationFailed, req: describeShareOffsets},
+		{name: "the topic", with: "describe on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: describeShareOffsets},
+		{name: "all", with: "describe on group:g", permissions: describesT, req: func(*guardedNode) kmsg.Request {
+			return &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}}
+		}},
+	},
+	kmsg.AlterShareGroupOffsets: {
+		{name: "the group", with: "read on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: alterShareOffsets},
+		{name: "the topic", with: "read on group:g", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: alterShareOffsets},
+	},
+	kmsg.DeleteShareGroupOffsets: {
+		{name: "the group", with: "read on topic:t", permissions: "delete on group:g", code: GroupAuthorizationFailed, req: deleteShareOffsets},
+		{name: "the topic", with: "delete on group:g", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: deleteShareOffsets},
+	},
 	kmsg.OffsetCommit: {
 		{name: "the group", with: "read on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return commitRequest(n, 9) }},
 		{name: "the topic", with: "read on group:g", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: func(n *guardedNode) kmsg.Request { return commitRequest(n, 9) }},
@@ -509,6 +552,28 @@ func heartbeat(*guardedNode) kmsg.Request {
 	req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	req.Group, req.SubscribedTopicNames = "g", []string{"t"}
 	return req
+}
+
+func shareHeartbeat(*guardedNode) kmsg.Request {
+	return &kmsg.ShareGroupHeartbeatRequest{GroupID: "g", SubscribedTopicNames: []string{"t"}}
+}
+
+func describeShareGroup(*guardedNode) kmsg.Request {
+	return &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"g"}}
+}
+
+func describeShareOffsets(*guardedNode) kmsg.Request {
+	return &kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{
+		{GroupID: "g", Topics: []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}}}}}
+}
+
+func alterShareOffsets(*guardedNode) kmsg.Request {
+	return &kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{
+		{Topic: "t", Partitions: make([]kmsg.AlterShareGroupOffsetsRequestTopicPartition, 1)}}}
+}
+
+func deleteShareOffsets(*guardedNode) kmsg.Request {
+	return &kmsg.DeleteShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: "t"}}}
 }
 
 func commitRequest(n *guardedNode, version int16) kmsg.Request {

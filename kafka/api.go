@@ -105,6 +105,11 @@ func buildAPIs() []api {
 		newAPI(kmsg.ConsumerGroupDescribe, serveGroup),
 		newAPI(kmsg.ListConfigResources, typed(listConfigResources)),
 		newAPI(kmsg.DescribeTopicPartitions, typed(describeTopicPartitions)),
+		newAPI(kmsg.ShareGroupHeartbeat, typed(shareGroupHeartbeat)),
+		newAPI(kmsg.ShareGroupDescribe, typed(shareGroupDescribe)),
+		newAPI(kmsg.DescribeShareGroupOffsets, typed(describeShareGroupOffsets)),
+		newAPI(kmsg.AlterShareGroupOffsets, typed(alterShareGroupOffsets)),
+		newAPI(kmsg.DeleteShareGroupOffsets, typed(deleteShareGroupOffsets)),
 	}
 }
 

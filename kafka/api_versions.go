@@ -7,16 +7,23 @@ import (
 )
 
 // features lists the feature flags from which clients and tools infer versions (KIP-584). Each has
-// a single supported level: the Kafka 4.1 protocol, KIP-848 groups and KIP-890 transactions.
-// Unsupported features are omitted, which means level 0.
+// a single supported level: the Kafka 4.1 protocol, KIP-848 groups, KIP-890 transactions and KIP-932
+// share groups. Unsupported features are omitted, which means level 0.
 var features = []struct {
-	name          string
-	level         int16
-	transactional bool // omitted if the backend has no transactions
+	name      string
+	level     int16
+	supported func(Backend) bool // nil for always
 }{
-	{"metadata.version", 27, false}, // 4.1-IV1
-	{"group.version", 1, false},
-	{"transaction.version", 2, true},
+	{"metadata.version", 27, nil}, // 4.1-IV1
+	{"group.version", 1, nil},
+	{"transaction.version", 2, func(b Backend) bool { return b.Transactions() != nil }},
+	{"share.version", 1, hasShareGroups},
+}
+
+// hasShareGroups reports whether the backend's optional ShareGroups method returns true.
+func hasShareGroups(b Backend) bool {
+	s, ok := b.(interface{ ShareGroups() bool })
+	return ok && s.ShareGroups()
 }
 
 // apiVersions lists the supported APIs and features.
@@ -27,9 +34,12 @@ func apiVersions(_ context.Context, c *conn, _ *kmsg.ApiVersionsRequest) kmsg.Re
 			resp.ApiKeys = append(resp.ApiKeys, apiVersion(&apis[i]))
 		}
 	}
-	resp.FinalizedFeaturesEpoch = 0 // features never change while a node runs
+	resp.FinalizedFeaturesEpoch = 0
+	if hasShareGroups(c.server.backend) { // the only feature that can appear while a node runs
+		resp.FinalizedFeaturesEpoch = 1
+	}
 	for _, f := range features {
-		if f.transactional && c.server.backend.Transactions() == nil {
+		if f.supported != nil && !f.supported(c.server.backend) {
 			continue
 		}
 		supported, finalized := kmsg.NewApiVersionsResponseSupportedFeature(), kmsg.NewApiVersionsResponseFinalizedFeature()

@@ -32,7 +32,8 @@ import (
 //   - Every node accepts metadata changes (topics, configs, reassignments, elections). A method
 //     that cannot apply the change locally forwards it and waits. NOT_CONTROLLER is never returned.
 //   - On every node, the group APIs go to [Backend.ServeGroup], which returns NOT_COORDINATOR for a
-//     group that another node coordinates.
+//     group that another node coordinates. A backend with share groups also has a method
+//     ShareGroups() bool, which decides whether ApiVersions lists share.version.
 //
 // # Errors
 //

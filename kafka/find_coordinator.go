@@ -8,7 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 )
 
-// Coordinator types. Type 2 is for share groups.
+// Coordinator types. Type 2, the share coordinator, is used only between Kafka's brokers.
 const (
 	coordinatorGroup       = 0
 	coordinatorTransaction = 1
@@ -62,7 +62,7 @@ func (c *conn) coordinator(ctx context.Context, kind int8, key string, denied er
 	case kind == coordinatorGroup:
 		id, err = c.server.backend.Coordinator(ctx, key)
 	case kind != coordinatorTransaction:
-		err = errorf(InvalidRequest, "unsupported coordinator type: only groups and transactions are supported, not share groups")
+		err = errorf(InvalidRequest, "unsupported coordinator type: only groups and transactions are supported")
 	case transactions == nil:
 		err = errNoTransactions
 	default:

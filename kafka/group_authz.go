@@ -1,8 +1,8 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -92,17 +92,22 @@ func (c *conn) authorizeMember(ctx context.Context, req kmsg.Request) kmsg.Respo
 			return resp
 		}
 	case *kmsg.ConsumerGroupHeartbeatRequest:
-		resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-		if resp.ErrorCode, resp.ErrorMessage = mayRead(req.Group); resp.ErrorCode != 0 {
-			return resp
-		}
-		denied := c.authorizeTopics(ctx, kmsg.ACLOperationDescribe, len(req.SubscribedTopicNames), func(i int) string { return req.SubscribedTopicNames[i] })
-		if i := slices.IndexFunc(denied, func(err error) bool { return err != nil }); i >= 0 {
-			resp.ErrorCode, resp.ErrorMessage = c.describe(denied[i])
+		if err := c.authorizeSubscription(ctx, req.Group, req.SubscribedTopicNames); err != nil {
+			resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
+			resp.ErrorCode, resp.ErrorMessage = c.describe(err)
 			return resp
 		}
 	}
 	return nil
+}
+
+// authorizeSubscription authorizes a heartbeat, which needs Read on the group and Describe on the
+// subscribed topics.
+func (c *conn) authorizeSubscription(ctx context.Context, group string, topics []string) error {
+	if err := c.authorize(ctx, access.OnGroup(kmsg.ACLOperationRead, group)); err != nil {
+		return err
+	}
+	return cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationDescribe, len(topics), func(i int) string { return topics[i] })...)
 }
 
 // split partitions a list into allowed and denied elements.
@@ -162,10 +167,10 @@ func (c *conn) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGro
 	resp := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.ConsumerGroupDescribeResponse)
 	for i := range resp.Groups {
 		g := &resp.Groups[i]
-		if g.ErrorCode == 0 && c.hidesTopics(ctx, g) {
+		if err := c.authorizeMemberTopics(ctx, memberTopics(g)); err != nil {
 			hidden := kmsg.NewConsumerGroupDescribeResponseGroup()
 			hidden.Group = g.Group
-			hidden.ErrorCode, hidden.ErrorMessage = c.describe(errorf(TopicAuthorizationFailed, "Topic authorization failed. Members of the group use topics that %s may not describe", access.Principal(c.currentIdentity().User)))
+			hidden.ErrorCode, hidden.ErrorMessage = c.describe(err)
 			*g = hidden
 		}
 		g.AuthorizedOperations = c.operations(ctx, req.IncludeAuthorizedOperations && g.ErrorCode == 0, groupOperations, kmsg.ACLResourceTypeGroup, g.Group)
@@ -174,26 +179,30 @@ func (c *conn) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGro
 	return resp
 }
 
-// hidesTopics reports whether a group's members use topics that the client may not describe.
-func (c *conn) hidesTopics(ctx context.Context, g *kmsg.ConsumerGroupDescribeResponseGroup) bool {
-	if c.server.opts.Access == nil {
-		return false
-	}
-	names := make(map[string]struct{})
+// memberTopics returns the topics that a group's members subscribe to or are assigned.
+func memberTopics(g *kmsg.ConsumerGroupDescribeResponseGroup) (topics []string) {
 	for i := range g.Members {
 		m := &g.Members[i]
-		for _, name := range m.SubscribedTopics {
-			names[name] = struct{}{}
-		}
-		for _, a := range []*kmsg.Assignment{&m.Assignment, &m.TargetAssignment} {
-			for j := range a.TopicPartitions {
-				names[a.TopicPartitions[j].Topic] = struct{}{}
-			}
+		topics = append(topics, m.SubscribedTopics...)
+		for _, t := range slices.Concat(m.Assignment.TopicPartitions, m.TargetAssignment.TopicPartitions) {
+			topics = append(topics, t.Topic)
 		}
 	}
-	delete(names, "") // deleted topics
-	list := slices.Collect(maps.Keys(names))
-	return len(visible(ctx, c, list, describesTopic)) < len(list)
+	return topics
+}
+
+// authorizeMemberTopics returns an error, which names no topic, if a group's members use topics that
+// the client may not describe. It modifies topics.
+func (c *conn) authorizeMemberTopics(ctx context.Context, topics []string) error {
+	if c.server.opts.Access == nil {
+		return nil
+	}
+	seen := map[string]struct{}{"": {}} // a deleted topic has no name
+	topics = slices.DeleteFunc(topics, func(name string) bool { return !first(seen, name) })
+	if len(visible(ctx, c, topics, describesTopic)) == len(topics) {
+		return nil
+	}
+	return errorf(TopicAuthorizationFailed, "Topic authorization failed. Members of the group use topics that %s may not describe", access.Principal(c.currentIdentity().User))
 }
 
 func describesTopic(name *string) access.Action {

@@ -84,7 +84,8 @@ func (c *conn) handle(f frame) (err error) {
 // repeatableAPIs are the read-only APIs with potentially large responses, which are safe to
 // rebuild.
 var repeatableAPIs = []kmsg.Key{kmsg.Metadata, kmsg.OffsetFetch, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DescribeACLs, kmsg.DescribeConfigs,
-	kmsg.DescribeLogDirs, kmsg.DescribeProducers, kmsg.DescribeClientQuotas, kmsg.ConsumerGroupDescribe, kmsg.DescribeTopicPartitions, kmsg.DescribeUserSCRAMCredentials}
+	kmsg.DescribeLogDirs, kmsg.DescribeProducers, kmsg.DescribeClientQuotas, kmsg.ConsumerGroupDescribe, kmsg.DescribeTopicPartitions, kmsg.DescribeUserSCRAMCredentials,
+	kmsg.ShareGroupDescribe, kmsg.DescribeShareGroupOffsets}
 
 // respond handles a request and returns the response, with memory reserved for it. The size is
 // known only after encoding. If the response of a repeatable API must wait for memory, it is

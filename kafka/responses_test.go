@@ -38,6 +38,11 @@ func TestAuthorizedOperations(t *testing.T) {
 	require.EqualValues(t, 3576, ask[*kmsg.DescribeTopicPartitionsResponse](c, partitions).Topics[0].AuthorizedOperations)
 }
 
+// sharingNode is a node that supports share groups.
+type sharingNode struct{ *fakeNode }
+
+func (sharingNode) ShareGroups() bool { return true }
+
 // Tools infer the Kafka version from the features (KIP-584).
 func TestFeatures(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
@@ -55,6 +60,10 @@ func TestFeatures(t *testing.T) {
 		require.Positive(t, s.MinVersion, "old clients fail on 0")
 	}
 	require.Equal(t, map[string]int16{"metadata.version": 27, "group.version": 1}, levels)
+
+	shares := apiVersions(t.Context(), &conn{server: &Server{backend: sharingNode{fc.nodes[0]}}}, req).(*kmsg.ApiVersionsResponse)
+	require.Contains(t, shares.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: "share.version", MinVersionLevel: 1, MaxVersionLevel: 1})
+	require.Greater(t, shares.FinalizedFeaturesEpoch, resp.FinalizedFeaturesEpoch)
 }
 
 // An offset is returned with its record's leader epoch, and the log end with the current epoch. A

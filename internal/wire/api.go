@@ -126,4 +126,11 @@ var APIs = []API{
 	row(kmsg.DescribeTopicPartitions, 0, 0, 0,
 		"[str] i32 ?{str i32}",
 		"i32 [i16 str uuid bool [i16 i32 i32 i32 *i32 *i32 *i32 *i32 *i32] i32] ?{str i32}"),
+	row(kmsg.ShareGroupHeartbeat, 1, 1, 0, "str str i32 str *str", "i32 i16 str str i32 i32 ?{[uuid *i32]}"),
+	row(kmsg.ShareGroupDescribe, 1, 1, 0,
+		"*str bool",
+		"i32 [i16 str str str i32 i32 str [str str i32 str str *str {[uuid str *i32]}] i32]"),
+	row(kmsg.DescribeShareGroupOffsets, 0, 1, 0, "[str [str *i32]]", "i32 [str [str uuid [i32 i64 i32 i64:1+ i16 str]] i16 str]"),
+	row(kmsg.AlterShareGroupOffsets, 0, 0, 0, "str [str [i32 i64]]", "i32 i16 str [str uuid [i32 i16 str]]"),
+	row(kmsg.DeleteShareGroupOffsets, 0, 0, 0, "str [str]", "i32 i16 str [str uuid i16 str]"),
 }

@@ -26,6 +26,8 @@ type Server struct {
 	// CheckGroup validates a group id.
 	CheckGroup func(group string) error
 	Code       func(error) kafka.Code
+	// ShareGroups reports whether share groups can be used; see coordinator.SharePartitions.
+	ShareGroups func() bool
 	// Verify checks that a partition of __consumer_offsets is in the producer's open transaction.
 	// It returns the offset at which the producer's last transaction ended in that partition, read
 	// before the check; see coordinator.Producer. It is called only for TxnOffsetCommit.
@@ -61,6 +63,16 @@ func (b *Server) Serve(ctx context.Context, c kafka.Client, req kmsg.Request) km
 		return b.describeGroups(ctx, req)
 	case *kmsg.DeleteGroupsRequest:
 		return b.deleteGroups(ctx, c, req)
+	case *kmsg.ShareGroupHeartbeatRequest:
+		return b.shareHeartbeat(ctx, c, req)
+	case *kmsg.ShareGroupDescribeRequest:
+		return b.describeShareGroups(ctx, req)
+	case *kmsg.DescribeShareGroupOffsetsRequest:
+		return b.describeShareOffsets(ctx, req)
+	case *kmsg.AlterShareGroupOffsetsRequest:
+		return b.alterShareOffsets(ctx, c, req)
+	case *kmsg.DeleteShareGroupOffsetsRequest:
+		return b.deleteShareOffsets(ctx, c, req)
 	}
 	return req.ResponseKind() // unreachable: the API is not advertised
 }
@@ -193,14 +205,14 @@ func (b *Server) describeGroup(ctx context.Context, group string) (coordinator.G
 }
 
 // describeGroups describes classic groups and groups that only store offsets. As KIP-848 specifies,
-// it reports KIP-848 groups as not found.
+// it reports KIP-848 groups as not found, and share groups likewise.
 func (b *Server) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	for _, group := range distinct(req.Groups) {
 		o := kmsg.NewDescribeGroupsResponseGroup()
 		o.Group, o.State, o.AuthorizedOperations = group, string(coordinator.StateDead), unknownOperations
 		d, err := b.describeGroup(ctx, group)
-		if err == nil && d.Protocol == coordinator.ProtocolConsumer {
+		if err == nil && (d.Protocol == coordinator.ProtocolConsumer || d.Protocol == coordinator.ProtocolShare) {
 			err = coordinator.UnknownGroup(group)
 		}
 		switch {
