@@ -126,6 +126,15 @@ func (q *Queue) End() (Write, Counts, error) {
 // Exists reports whether the share partition has been created and not deleted.
 func (q *Queue) Exists() bool { return q.exists }
 
+// Epoch returns the epoch of the last Create, Reset or Delete.
+func (q *Queue) Epoch() int64 { return q.epoch }
+
+// HasSuspects reports whether a suspect waits for a Request that allows one.
+func (q *Queue) HasSuspects() bool { return q.lengths[suspectList] > 0 }
+
+// HasDead reports whether a dead record waits for AcquireDead.
+func (q *Queue) HasDead() bool { return q.lengths[deadList] > 0 }
+
 // Create starts a share partition at an offset, unless it exists. It returns ErrFencedEpoch if an
 // earlier Create, Reset or Delete had a higher epoch. Epochs and offsets must not be negative.
 func (q *Queue) Create(epoch int64, start base.Offset) error {
@@ -202,6 +211,25 @@ func (q *Queue) Describe() (Info, error) {
 		return Info{}, q.failure()
 	}
 	return i, nil
+}
+
+// Timestamp returns the timestamp of the first record from an offset on, or -1 if there is none. Call
+// it like Describe.
+func (q *Queue) Timestamp(offset base.Offset) (ms int64, err error) {
+	value, err := q.storage.Get(copyKey(offset))
+	if err != nil {
+		return -1, err
+	}
+	if value != nil {
+		r, err := decodeRecord(offset, value)
+		return r.Timestamp, err
+	}
+	ms = -1
+	_, err = q.log.Read(offset, func(r *Record) bool {
+		ms = r.Timestamp
+		return false
+	})
+	return ms, err
 }
 
 // skipTo moves the cursor past records that were removed from the log.

@@ -60,6 +60,12 @@ func HeadKey() []byte { return makeKey(kindHead) }
 // HoldKey returns the key of a hold.
 func HoldKey(id int64) []byte { return makeKey(kindHold, id) }
 
+// HoldKeys returns the range [from, to) of the keys of all holds.
+func HoldKeys() (from, to []byte) { return makeKey(kindHold), makeKey(kindHold + 1) }
+
+// KeysEnd returns a key above all keys of a share partition.
+func KeysEnd() []byte { return []byte{0xff} }
+
 // ReceiptKey returns the key to which a commit moves a hold.
 func ReceiptKey(id int64) []byte { return makeKey(kindReceipt, id) }
 

@@ -69,6 +69,9 @@ type Append struct {
 	Reads  []RowRead
 	Ranges []RangeRead
 	AsOf   uint64
+	// Holds are committed with this batch's atomic group; see Store.EndHolds. If one has ended, all
+	// batches are rejected.
+	Holds []ShareHold
 
 	// Update applies to a batch of a replicated partition, and is copied by the proposer. See
 	// UpdateConditions.

@@ -228,11 +228,16 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err erro
 			t.err = t.build(b)
 		}
 		for group, rest := nextAtomicGroup(t.appends); len(group) > 0; group, rest = nextAtomicGroup(rest) {
-			if !admitAtomicGroup(group) || !s.admitSpace(group) || !s.admitRows(group) {
+			if !admitAtomicGroup(group) || !s.admitHolds(group) || !s.admitSpace(group) || !s.admitRows(group) {
 				continue
 			}
 			for _, a := range group {
 				if err := a.Partition.append(b, a, apart); err != nil {
+					return began, s.fail(err)
+				}
+			}
+			if a := group[0]; len(a.Holds) > 0 && a.Err == nil {
+				if err := endHolds(b, a.Holds, true); err != nil {
 					return began, s.fail(err)
 				}
 			}

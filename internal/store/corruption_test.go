@@ -340,7 +340,7 @@ func TestCorruptRecords(t *testing.T) {
 		require.ErrorContains(t, err, "cannot be decoded")
 		require.NoError(t, s.db.Delete(keys.Partition(kind, 9), nil))
 	}
-	require.NoError(t, s.db.Set(keys.Meta(formatKey), []byte{formatTransactions + 1}, nil))
+	require.NoError(t, s.db.Set(keys.Meta(formatKey), []byte{formatNewest + 1}, nil))
 	require.NoError(t, s.Close())
 	_, err = Open(s.opts)
 	require.ErrorIs(t, err, ErrNewerFormat)

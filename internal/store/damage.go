@@ -263,7 +263,7 @@ func (s *Store) checkShardSpans(id base.ShardID, d *Damage) error {
 
 // The key kinds that are prefixed by a partition ID and by a shard ID.
 var (
-	partitionKinds = []byte{keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows}
+	partitionKinds = []byte{keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows, keys.KindShare}
 	shardKinds     = []byte{keys.KindRaftMeta, keys.KindRaftEntry, keys.KindShard, keys.KindMember, keys.KindShardSetting, keys.KindDeferred}
 )
 

@@ -119,6 +119,8 @@
 //	                                 pending row of the producer's open transaction
 //	0x0f  partition | 3 | producer ID
 //	                                 read set of an open update of a replicated table
+//	0x10  partition | group | key    state of a share group; the group follows its 2-byte length,
+//	                                 and package queue defines the keys
 //
 // A position is the batch's base offset in a standalone partition, and the Raft index of its entry
 // in a replicated partition. Batches written before a partition became replicated (see AdoptShard)

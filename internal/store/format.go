@@ -12,12 +12,16 @@ import (
 
 // The versions of the on-disk format. A directory uses the lowest version that covers its features,
 // so that older releases can read it: formatRaft for Raft logs and replicated partitions,
-// formatValues for the value log, formatTransactions for transactions or rows.
+// formatValues for the value log, formatTransactions for transactions or rows, formatShares for share
+// groups.
 const (
 	formatVersion      = 1
 	formatRaft         = 2
 	formatValues       = 3
 	formatTransactions = 4
+	formatShares       = 5
+
+	formatNewest = formatShares
 )
 
 const formatKey = "format"
@@ -55,8 +59,8 @@ func readableFormat(v []byte) error {
 	if len(v) != 1 {
 		return fmt.Errorf("%w: the format record has %d bytes", ErrCorrupt, len(v))
 	}
-	if v[0] > formatTransactions {
-		return fmt.Errorf("%w: directory has format %d, this version reads up to %d", ErrNewerFormat, v[0], formatTransactions)
+	if v[0] > formatNewest {
+		return fmt.Errorf("%w: directory has format %d, this version reads up to %d", ErrNewerFormat, v[0], formatNewest)
 	}
 	return nil
 }
@@ -113,6 +117,9 @@ func (s *Store) kinds() []byte {
 	kinds := []byte{keys.KindData, keys.KindIndex, keys.KindState, keys.KindProducers}
 	if s.format.version.Load() >= formatTransactions {
 		kinds = append(kinds, keys.KindAborted, keys.KindRows)
+	}
+	if s.format.version.Load() >= formatShares {
+		kinds = append(kinds, keys.KindShare)
 	}
 	return kinds
 }

@@ -85,8 +85,9 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		return err
 	}
 	rec := shardRecord{applied: index}
+	format := max(s.format.version.Load(), formatTransactions)
 	tx.OnDurable(func() {
-		s.format.version.Store(formatTransactions)
+		s.format.version.Store(format)
 		// A partition that is already open, for example after a restore, does not know its shard.
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -102,6 +103,6 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftState), r.State, nil),
 		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftSnapshot), encodeRaftSnapshot(index, r.Snapshot), nil),
 		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftStart), encodeRaftStart(index+1, index), nil),
-		setMeta(tx.b, formatKey, []byte{formatTransactions}),
+		setMeta(tx.b, formatKey, []byte{byte(format)}),
 	)
 }

@@ -179,7 +179,8 @@ func (x *scrub) run(ctx context.Context) error {
 		}
 		x.at.Partition, x.at.Offset = id+1, 0
 	}
-	for _, kind := range append([]byte{keys.KindMeta, keys.KindMetaCopy}, shardKinds...) {
+	// A partition without batches may still have the state of share groups.
+	for _, kind := range append([]byte{keys.KindMeta, keys.KindMetaCopy, keys.KindShare}, shardKinds...) {
 		if err := x.keys(ctx, []byte{kind}, []byte{kind + 1}); err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ func TestOpenDoesNotModifyNewerFormat(t *testing.T) {
 	require.NoError(t, s.Update(func(tx *Tx) error {
 		// Simulate a newer version that indexes the value log differently.
 		from, to := []byte{keys.KindValue}, []byte{keys.KindValue + 1}
-		return errors.Join(tx.b.DeleteRange(from, to, nil), tx.Set(formatKey, []byte{formatTransactions + 1}))
+		return errors.Join(tx.b.DeleteRange(from, to, nil), tx.Set(formatKey, []byte{formatNewest + 1}))
 	}))
 	require.NoError(t, s.Close())
 	_, err := Open(Options{Dir: "log", FS: fsys})

@@ -30,6 +30,8 @@ const (
 	KindAborted  byte = 0x0e
 	// KindRows keys hold a partition's rows and their state.
 	KindRows byte = 0x0f
+	// KindShare keys hold the state of share groups in a partition.
+	KindShare byte = 0x10
 )
 
 // Key lengths.
@@ -100,4 +102,22 @@ func PutValue(k []byte, file uint64, p base.PartitionID, position base.Offset) {
 // ValueBounds returns the bounds of a file's keys.
 func ValueBounds(file uint64) (from, to []byte) {
 	return Value(file, 0, 0), append(Value(file, math.MaxUint64, -1), 0)
+}
+
+// Share returns the prefix of a share group's keys in a partition. The group has at most 65,535 bytes.
+func Share(p base.PartitionID, group string) []byte {
+	return append(binary.BigEndian.AppendUint16(Partition(KindShare, p), uint16(len(group))), group...)
+}
+
+// ShareGroup returns the group in a key that begins with the result of Share.
+func ShareGroup(k []byte) (group string, ok bool) {
+	const start = PartitionLen + 2
+	if len(k) < start {
+		return "", false
+	}
+	end := start + int(binary.BigEndian.Uint16(k[PartitionLen:]))
+	if len(k) < end {
+		return "", false
+	}
+	return string(k[start:end]), true
 }

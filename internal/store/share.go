@@ -1,0 +1,181 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/store/keys"
+)
+
+// Share is the stored state of a share partition: one share group's keys in one partition. Its reads
+// include writes that are not durable yet. All methods may be called concurrently.
+type Share struct {
+	p      *Partition
+	prefix []byte
+}
+
+var _ queue.Storage = Share{}
+
+// Share returns a group's state in the partition, which need not exist.
+func (p *Partition) Share(group string) Share { return Share{p, keys.Share(p.id, group)} }
+
+// EnableShares durably raises the format version, so that no version without share groups opens the
+// directory.
+func (s *Store) EnableShares() error {
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	return s.raiseFormat(formatShares)
+}
+
+func (x Share) key(k []byte) []byte { return slices.Concat(x.prefix, k) }
+
+// Get implements queue.Storage.
+func (x Share) Get(key []byte) ([]byte, error) {
+	s := x.p.store
+	if err := s.beginRead(); err != nil {
+		return nil, err
+	}
+	defer s.endRead()
+	v, _, err := s.get(x.key(key))
+	return v, err
+}
+
+// Scan implements queue.Storage.
+func (x Share) Scan(from, to []byte, fn func(key, value []byte) bool) error {
+	return x.p.store.iterateShares(x.key(from), x.key(to), func(it *pebble.Iterator) error {
+		for ok := it.First(); ok; ok = it.Next() {
+			v, err := it.ValueAndErr()
+			if err != nil || !fn(it.Key()[len(x.prefix):], v) {
+				return x.p.store.readError("a share partition", err)
+			}
+		}
+		return nil
+	})
+}
+
+// iterateShares calls fn with an iterator over [from, to).
+func (s *Store) iterateShares(from, to []byte, fn func(it *pebble.Iterator) error) (err error) {
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	defer s.recoverPanic("reading a share partition", &err)
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
+	if err != nil {
+		return s.readError("a share partition", err)
+	}
+	return errors.Join(fn(it), s.readError("a share partition", it.Close()))
+}
+
+// Write stores a round of a standalone partition in a group commit, and returns when it is durable.
+// applied, if not nil, is called like AppendHooks.Applied. Calls for one share partition must not
+// overlap.
+//
+// Write returns queue.ErrStale, ErrPartitionDropped, or the errors of Append. It continues while
+// records are rejected for lack of space, since finished records let retention free some.
+func (x Share) Write(w queue.Write, applied func()) error {
+	if len(w.Ops) == 0 {
+		return nil
+	}
+	s := x.p.store
+	head, err := x.Get(queue.HeadKey())
+	if err != nil {
+		return err
+	}
+	if stored, err := queue.SequenceOf(head); err != nil {
+		return err
+	} else if stored != w.Sequence {
+		return queue.ErrStale
+	}
+	size := 0
+	for _, op := range w.Ops {
+		size += len(x.prefix) + len(op.Key) + len(op.Value)
+	}
+	if err := s.EnableShares(); err != nil {
+		return err
+	}
+	if err := s.AdmitInternal(size); err != nil {
+		return err
+	}
+	return s.commit(&task{wake: make(chan signal, 1), hooks: AppendHooks{Applied: applied}, build: func(b *pebble.Batch) error {
+		if err := x.writable(); err != nil {
+			return err
+		}
+		if err := x.apply(b, w); err != nil {
+			return s.fail(err) // the commit has a part of the round
+		}
+		return nil
+	}})
+}
+
+// writable returns why the commit leader cannot write the share partition, or nil.
+func (x Share) writable() error {
+	switch {
+	case x.p.sh != nil:
+		return ErrReplicated
+	case x.p.app.dropped:
+		return ErrPartitionDropped
+	}
+	return nil
+}
+
+// apply adds a round to a batch, without checking its sequence.
+func (x Share) apply(b *pebble.Batch, w queue.Write) (err error) {
+	if w.Clear {
+		err = b.DeleteRange(x.prefix, x.key(queue.KeysEnd()), nil)
+	}
+	key := slices.Clip(x.prefix)
+	for i := 0; i < len(w.Ops) && err == nil; i++ {
+		op := &w.Ops[i]
+		if key = append(key[:len(x.prefix)], op.Key...); op.Value == nil {
+			err = b.Delete(key, nil)
+		} else {
+			err = b.Set(key, op.Value, nil)
+		}
+	}
+	return err
+}
+
+// ShareGroup is a share group that has state in a partition.
+type ShareGroup struct {
+	Name string
+	// Floor is the first offset that the group needs from the log.
+	Floor base.Offset
+}
+
+// ShareGroups returns the share groups that have state in a partition, without opening it.
+func (s *Store) ShareGroups(id base.PartitionID) (groups []ShareGroup, err error) {
+	if s.format.version.Load() < formatShares {
+		return nil, nil
+	}
+	err = s.iterateShares(keys.Partition(keys.KindShare, id), keys.PartitionEnd(keys.KindShare, id), func(it *pebble.Iterator) error {
+		for ok := it.First(); ok; {
+			name, valid := keys.ShareGroup(it.Key())
+			prefix := keys.Share(id, name)
+			if !valid || !slices.Equal(it.Key()[len(prefix):], queue.HeadKey()) {
+				return fmt.Errorf("%w: key %x is not the head of a share partition", ErrCorrupt, it.Key())
+			}
+			head, err := it.ValueAndErr()
+			if err != nil {
+				return s.readError("a share partition", err)
+			}
+			floor, exists, err := queue.FloorOf(head)
+			if err != nil {
+				return fmt.Errorf("%w: group %q: %w", ErrCorrupt, name, err)
+			}
+			if exists {
+				groups = append(groups, ShareGroup{name, floor})
+			}
+			ok = it.SeekGE(append(prefix, queue.KeysEnd()...))
+		}
+		return nil
+	})
+	return groups, err
+}
