@@ -39,12 +39,12 @@ func TestTablesMatchKafka(t *testing.T) {
 		case f[4] != "-" && p.Node != f[4]:
 			t.Errorf("%s comes from %s, want %s", p.Name, p.Node, f[4])
 		}
-		if value := strings.Trim(f[2], `"`); p.Idle && p.Default != value {
+		if value := strings.Trim(f[2], `"`); (p.Idle || p.Text && f[0] == "group") && p.Default != value {
 			t.Errorf("%s is %s by default, want %s", p.Name, p.Default, value)
 		}
 	}
 	for _, p := range slices.Concat(Topics, Groups) {
-		if !seen[p.Name] && !p.Old && !strings.HasPrefix(p.Name, "leat.") {
+		if !seen[p.Name] && !p.Old && !strings.HasPrefix(p.Name, "leat.") && p.Name != DeadLetterTopic && p.Name != DeadLetterCopy { // KIP-1191 is newer
 			t.Errorf("Kafka has no %s", p.Name)
 		}
 	}
