@@ -22,11 +22,12 @@ const (
 	Compaction             // compacts by key
 	Scrub                  // checks for corruption
 	Member                 // sends a group member's heartbeats and commits
+	Queue                  // runs a share partition or a worker
 	roles
 )
 
 // roleNames is indexed by role.
-var roleNames = [roles]string{"append", "callback", "linger", "retention", "compaction", "scrub", "member"}
+var roleNames = [roles]string{"append", "callback", "linger", "retention", "compaction", "scrub", "member", "queue"}
 
 // Labels holds one context per role that carries only pprof labels. The contexts are created once,
 // so labeling a goroutine does not allocate.

@@ -1,0 +1,54 @@
+package share
+
+import (
+	"crypto/rand"
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
+)
+
+const (
+	// The limits of one call of Options.MoveDead.
+	moveRecordsMax = 256
+	moveBytesMax   = 256 << 10
+	// The delay after a failed move doubles between these limits.
+	moveRetryMin = time.Second
+	moveRetryMax = time.Minute
+)
+
+// moveDead moves dead letters until none is left. It is a member like any other, so an unavailable
+// dead letter topic delays no round.
+func (p *partition) moveDead() {
+	member := queue.Member{ID: "dead-letters-" + rand.Text(), Embedded: true}
+	backoff := base.NewBackoff(p.m.opts.Clock, moveRetryMin, moveRetryMax)
+	for p.ctx.Err() == nil {
+		res, err := p.Exchange(p.ctx, Request{Request: queue.Request{Member: member, MaxRecords: moveRecordsMax, MaxBytes: moveBytesMax}, dead: true})
+		if len(res.Deliveries) > 0 {
+			if err = p.m.opts.MoveDead(p.ctx, &p.Replica, member, res.Deliveries); err != nil {
+				_, left := p.Exchange(p.ctx, Request{Request: queue.Request{Member: member}, Leave: queue.Return})
+				err = errors.Join(err, left)
+			}
+		}
+		if err != nil && !errors.Is(err, ErrNoState) {
+			if p.ctx.Err() == nil {
+				p.m.opts.Logger.Warn("moving dead letters failed; retrying", "group", p.Group, "topic", p.Topic, "partition", p.Partition, "err", err)
+			}
+			_ = backoff.Wait(p.ctx, nil) // the loop checks the context
+			continue
+		}
+		backoff.Reset()
+		if len(res.Deliveries) == 0 && p.stopMoving() {
+			return
+		}
+	}
+}
+
+// stopMoving reports whether no dead record is waiting. The next one then starts a new goroutine.
+func (p *partition) stopMoving() bool {
+	p.m.mu.Lock()
+	defer p.m.mu.Unlock()
+	p.moving = p.hasDead
+	return !p.moving
+}

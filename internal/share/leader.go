@@ -1,0 +1,228 @@
+package share
+
+import (
+	"context"
+	"errors"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
+)
+
+// ErrNoState is returned for a share partition that was deleted or never created.
+var ErrNoState = errors.New("share group has no state in the partition")
+
+// Leader is one share partition, at its partition's leader. All methods may be called concurrently.
+// They block for a round, which ctx may be unable to cancel. After an error of the Backend, the
+// outcome is unknown.
+type Leader interface {
+	// Exchange applies a member's acknowledgements, and then acquires records for it. It returns
+	// ErrNoState.
+	Exchange(ctx context.Context, r Request) (Result, error)
+	// Hold is queue.Queue.Hold. It may return before the hold is durable; see Backend.Write.
+	Hold(ctx context.Context, m queue.Member, owner int64, acks []queue.Ack) (id int64, err error)
+	// Alter applies a change. It returns queue.ErrFencedEpoch, or queue.ErrHeld while a transaction is open.
+	Alter(ctx context.Context, c Change) error
+	// Describe describes the share partition. It returns ErrNoState.
+	Describe(ctx context.Context) (Info, error)
+}
+
+// Request is the argument of Leader.Exchange.
+type Request struct {
+	// Request names the member and limits what it acquires. With MaxRecords 0 it acquires nothing.
+	queue.Request
+	// Acks are applied all or none, as Kafka's protocol requires. With Independent, each succeeds or
+	// fails alone, and their order is free.
+	Acks        []queue.Ack
+	Independent bool
+	// Notify, if not nil, is called once after a request that acquired nothing, when records may be
+	// available or the share partition has failed. It replaces the member's previous function, may be
+	// called before Exchange returns, and must not block.
+	Notify func()
+	// Leave, unless 0, ends the member's remaining locks with that type, and removes its Notify.
+	Leave queue.AckType
+
+	dead bool // acquire dead records
+}
+
+// Result is the result of Leader.Exchange.
+type Result struct {
+	// AckErrs is nil if all acknowledgements were applied. Otherwise it has, for each of them, nil or
+	// an error of queue.Queue.Acknowledge.
+	AckErrs    []error
+	Deliveries []queue.Delivery
+	// ReadErr is why no record was acquired, if the log is unreadable at the next one.
+	ReadErr error
+	// More reports that the round was full, so another request may acquire records at once.
+	More bool
+	// Suspects reports that suspects are waiting for a request that allows one.
+	Suspects bool
+}
+
+// Change is an administrative change to a share partition.
+type Change struct {
+	Kind ChangeKind
+	// Epoch fences the late changes of a deposed coordinator. A change with an epoch below the stored
+	// one fails, as does creating state with the epoch of its deletion. A Reset with the epoch of the
+	// existing state is a retry, and changes nothing. With 0 there is no fencing, and the stored epoch
+	// stays.
+	Epoch int64
+	// Offset is the first offset to deliver. An offset outside the log means its nearer end.
+	Offset base.Offset
+}
+
+// ChangeKind is the kind of a Change.
+type ChangeKind int8
+
+const (
+	// Create creates the state, unless it exists.
+	Create ChangeKind = iota + 1
+	// Reset creates the state, or replaces it.
+	Reset
+	// Delete deletes the state.
+	Delete
+	// DeleteRecords finishes the records below the offset, including copies. It ignores the epoch.
+	DeleteRecords
+)
+
+// Info describes a share partition.
+type Info struct {
+	queue.Info
+	// Oldest is the timestamp of the record at Start in Unix milliseconds, or -1.
+	Oldest int64
+	// Totals counts events since this node loaded the share partition.
+	Totals queue.Counts
+}
+
+// Local is the Leader on the node that leads the partition.
+type Local struct {
+	m *Manager
+	Replica
+}
+
+var _ Leader = (*Local)(nil)
+
+// Exchange implements Leader.
+func (l *Local) Exchange(ctx context.Context, r Request) (Result, error) {
+	var res Result
+	err := l.do(ctx, &call{
+		apply:  func(p *partition) error { return p.acknowledge(&r, &res) },
+		then:   func(p *partition) { p.acquire(&r, &res) },
+		stored: func(p *partition) error { p.register(&r, &res); return nil },
+	})
+	if err != nil {
+		return Result{}, err
+	}
+	return res, nil
+}
+
+// Hold implements Leader.
+func (l *Local) Hold(ctx context.Context, m queue.Member, owner int64, acks []queue.Ack) (id int64, err error) {
+	err = l.do(ctx, &call{early: true, apply: func(p *partition) (err error) {
+		id, err = p.q.Hold(m, owner, acks...)
+		return err
+	}})
+	return id, err
+}
+
+// Alter implements Leader.
+func (l *Local) Alter(ctx context.Context, c Change) error {
+	return l.do(ctx, &call{alone: true, apply: func(p *partition) error { return p.alter(c) }})
+}
+
+// Describe implements Leader.
+func (l *Local) Describe(ctx context.Context) (info Info, err error) {
+	err = l.do(ctx, &call{stored: func(p *partition) (err error) {
+		if !p.q.Exists() {
+			return ErrNoState
+		}
+		if info.Info, err = p.q.Describe(); err == nil {
+			info.Oldest, err = p.q.Timestamp(info.Start)
+		}
+		info.Totals = p.totals
+		return markCorrupt(err)
+	}})
+	return info, err
+}
+
+func (l *Local) do(ctx context.Context, c *call) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	c.done = make(chan struct{})
+	if err := l.m.submit(l, c); err != nil {
+		return err
+	}
+	<-c.done
+	return c.err
+}
+
+func (p *partition) acknowledge(r *Request, res *Result) error {
+	if !p.q.Exists() {
+		return ErrNoState
+	}
+	step := len(r.Acks)
+	if r.Independent {
+		step = 1
+	}
+	for i := 0; i < len(r.Acks); i += step {
+		if err := p.q.Acknowledge(r.Member, r.Acks[i:i+step]...); err != nil {
+			if res.AckErrs == nil {
+				res.AckErrs = make([]error, len(r.Acks))
+			}
+			for n := range step {
+				res.AckErrs[i+n] = err
+			}
+		}
+	}
+	if r.Leave != 0 {
+		p.q.EndLocks(func(m queue.Member) bool { return m == r.Member }, r.Leave)
+		delete(p.waiting, r.Member)
+	}
+	return nil
+}
+
+func (p *partition) acquire(r *Request, res *Result) {
+	switch {
+	case r.MaxRecords <= 0 || r.Leave != 0:
+		return
+	case r.dead:
+		res.Deliveries = p.q.AcquireDead(nil, r.Request)
+	default:
+		// An unreadable batch must not void the acknowledgements, or the records before it.
+		p.log.deferErrors = true
+		p.deliveries = p.q.Acquire(p.deliveries[:0], r.Request)
+		if res.Deliveries = append(res.Deliveries, p.deliveries...); len(res.Deliveries) == 0 {
+			res.ReadErr = p.log.deferred
+		}
+		p.log.deferErrors, p.log.deferred = false, nil
+	}
+	res.More = p.q.Full()
+}
+
+func (p *partition) register(r *Request, res *Result) {
+	res.Suspects = p.q.HasSuspects()
+	if r.Notify != nil && r.MaxRecords > 0 && r.Leave == 0 && len(res.Deliveries) == 0 {
+		p.waiting[r.Member] = r.Notify
+	}
+}
+
+func (p *partition) alter(c Change) error {
+	q, records := p.q, p.Records
+	start := min(max(c.Offset, records.LogStart()), records.HighWatermark())
+	epoch, repeated := c.Epoch, c.Epoch != 0 && c.Epoch == q.Epoch()
+	if epoch == 0 {
+		epoch = q.Epoch()
+	}
+	switch {
+	case c.Kind == DeleteRecords:
+		q.DeleteRecords(c.Offset)
+		return nil
+	case c.Kind == Delete:
+		return q.Delete(epoch)
+	case q.Exists() && (c.Kind == Create || repeated):
+		return nil
+	case repeated:
+		return queue.ErrFencedEpoch
+	}
+	return q.Reset(epoch, start)
+}

@@ -1,0 +1,301 @@
+package share
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/store"
+)
+
+const (
+	// sleepMillisMax limits one wait, so that a step of the wall clock delays a due record by no more.
+	sleepMillisMax = 60_000
+	// clockSlackMillis is how far the clock may advance while a timer is set, before it is set again.
+	clockSlackMillis = 10
+)
+
+// call is a request that waits for a round. Each function may be nil, and none runs after an error.
+type call struct {
+	apply  func(p *partition) error
+	then   func(p *partition)       // runs after apply of all calls in the round
+	stored func(p *partition) error // runs once the round is durable
+	early  bool                     // complete it when the round is applied; see Backend.Write
+	alone  bool                     // it shares its round with no other call
+
+	err       error
+	completed bool
+	done      chan struct{} // closed by complete
+}
+
+func (c *call) complete() {
+	c.completed = true
+	close(c.done)
+}
+
+// partition runs one share partition. It has a goroutine while it has calls, waiting members or locks.
+type partition struct {
+	*Local
+	ctx      context.Context // canceled when it is unloaded
+	stop     context.CancelCauseFunc
+	called   chan struct{} // signals a new call; never closed
+	appended chan struct{} // signaled by Records; never closed
+
+	// Guarded by Manager.mu. Each caller waits for its call, which bounds calls.
+	calls   []*call
+	running bool
+	hasDead bool // as of the last round
+	moving  bool // a goroutine moves dead letters
+
+	// Owned by the goroutine.
+	q             *queue.Queue // nil until loaded, and after a failed round
+	log           logReader
+	recovered     bool // the locks of an earlier leader or process have been dealt with
+	config        Config
+	configChanged <-chan struct{}
+	waiting       map[queue.Member]func() // see Request.Notify
+	due           int64                   // the Time.Wall at which to notify them
+	expiry        int64                   // the Time.Steady of the next round without a call
+	totals        queue.Counts
+	deliveries    []queue.Delivery // reused by acquire
+}
+
+func newPartition(l *Local) *partition {
+	p := &partition{Local: l, called: make(chan struct{}, 1), appended: make(chan struct{}, 1),
+		log: logReader{records: l.Records}, waiting: make(map[queue.Member]func()), due: queue.Never, expiry: queue.Never}
+	p.ctx, p.stop = context.WithCancelCause(context.Background())
+	p.configure()
+	return p
+}
+
+func (p *partition) configure() {
+	p.config, p.configChanged = p.m.opts.Config(p.Group)
+	p.log.setCommitted(p.config.ReadCommitted)
+}
+
+func (p *partition) enqueueLocked(c *call) {
+	p.calls = append(p.calls, c)
+	if p.running {
+		base.Signal(p.called)
+		return
+	}
+	p.running = true
+	p.m.wg.Go(p.run)
+}
+
+func (p *partition) run() {
+	p.m.opts.Labels.Set(goroutine.Queue)
+	p.Records.Watch(p.appended)
+	defer p.Records.Unwatch(p.appended)
+	for {
+		cause := context.Cause(p.ctx)
+		if cause != nil {
+			p.expiry = queue.Never
+			p.notify()
+		}
+		calls, ok := p.takeCalls()
+		if !ok {
+			return
+		}
+		now := p.m.now()
+		select {
+		case <-p.configChanged:
+			p.configure()
+			p.notify()
+		default:
+		}
+		if now.Wall >= p.due {
+			p.due = queue.Never
+			p.notify()
+		}
+		switch {
+		case cause != nil:
+			p.fail(calls, cause)
+		case len(calls) > 0 || now.Steady >= p.expiry:
+			p.round(calls, now)
+		case len(p.waiting) > 0 || p.expiry != queue.Never:
+			p.sleep()
+		}
+	}
+}
+
+// takeCalls returns the calls of the next round. If ok is false, the goroutine must exit.
+func (p *partition) takeCalls() (calls []*call, ok bool) {
+	m := p.m
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if p.hasDead = p.q != nil && p.q.HasDead(); p.hasDead && !p.moving && p.ctx.Err() == nil {
+		p.moving = true
+		m.wg.Go(p.moveDead)
+	}
+	if len(p.calls) == 0 && p.expiry == queue.Never {
+		p.log.release()
+		p.deliveries = nil
+		if len(p.waiting) == 0 {
+			p.running = false
+			if p.q != nil && !p.q.Exists() {
+				m.forgetLocked(p)
+			}
+			return nil, false
+		}
+	}
+	n := len(p.calls)
+	if i := slices.IndexFunc(p.calls, func(c *call) bool { return c.alone }); i >= 0 {
+		n = max(i, 1)
+	}
+	calls, p.calls = p.calls[:n:n], slices.Clone(p.calls[n:])
+	return calls, true
+}
+
+// sleep waits for a call, or for an event that concerns the locks or the waiting members.
+func (p *partition) sleep() {
+	var fired <-chan time.Time
+	for now := p.m.now(); fired == nil && min(p.due, p.expiry) != queue.Never; {
+		millis := min(sleepMillisMax, p.expiry-now.Steady, p.due-max(now.Wall, 0))
+		timer := p.m.opts.Clock.NewTimer(time.Duration(millis) * time.Millisecond)
+		defer timer.Stop()
+		// A test's clock may have leapt between reading it and setting the timer.
+		before := now
+		if now = p.m.now(); now.Steady-before.Steady <= clockSlackMillis {
+			fired = timer.C()
+		}
+	}
+	var appended <-chan struct{}
+	if len(p.waiting) > 0 {
+		appended = p.appended
+	}
+	select {
+	case <-appended:
+		p.notify()
+	case <-p.called:
+	case <-fired:
+	case <-p.configChanged:
+	case <-p.ctx.Done():
+	}
+}
+
+func (p *partition) notify() {
+	for _, fn := range p.waiting {
+		fn()
+	}
+	clear(p.waiting)
+}
+
+func (p *partition) round(calls []*call, now queue.Time) {
+	select {
+	case <-p.appended: // sleep is not reached while calls keep arriving
+		p.notify()
+	default:
+	}
+	if err := p.begin(now); err != nil {
+		p.fail(calls, err)
+		return
+	}
+	for _, c := range calls {
+		if c.apply != nil {
+			c.err = c.apply(p)
+		}
+	}
+	for _, c := range calls {
+		if c.then != nil && c.err == nil {
+			c.then(p)
+		}
+	}
+	w, counts, err := p.q.End()
+	if err == nil {
+		err = p.Backend.Write(w, func() {
+			for _, c := range calls {
+				if c.early && c.err == nil {
+					c.complete()
+				}
+			}
+		})
+	}
+	if err != nil {
+		p.fail(calls, err)
+		return
+	}
+	p.recovered = true
+	p.count(counts)
+	for _, c := range calls {
+		if c.completed {
+			continue
+		}
+		if c.stored != nil && c.err == nil {
+			c.err = c.stored(p)
+		}
+		c.complete()
+	}
+	if len(w.Ops) > 0 {
+		p.notify()
+	}
+	// A record that was due in this round and is still waiting needs a free lock, and so a write.
+	if p.expiry, p.due = p.q.NextExpiry(), p.q.NextDue(); p.due <= now.Wall {
+		p.due = queue.Never
+	}
+}
+
+// begin loads the state if necessary, and starts a round.
+func (p *partition) begin(now queue.Time) (err error) {
+	survive := true
+	if !p.recovered {
+		if survive, err = p.Backend.Recover(); err != nil {
+			return err
+		}
+	}
+	if p.q == nil {
+		if p.q, err = queue.Load(p.Backend, &p.log, p.config.Config, now); err != nil {
+			return err
+		}
+	}
+	p.q.Begin(p.config.Config, now)
+	if !survive {
+		p.q.EndLocks(func(m queue.Member) bool { return m.Embedded }, queue.Lose)
+	}
+	// Kafka's clients do not resend acknowledgements to a new leader. They may still be processing, so
+	// with order by key their locks must run out.
+	if !p.recovered && !p.config.OrderByKey {
+		p.q.EndLocks(func(m queue.Member) bool { return !m.Embedded }, queue.Return)
+	}
+	return nil
+}
+
+// fail voids a round. The waiting members retry, which loads the state again or reports the error.
+func (p *partition) fail(calls []*call, err error) {
+	if err = markCorrupt(err); p.Records.Leaving() {
+		err = store.ErrPartitionDropped // its keys may have vanished in the middle of the round
+	}
+	if len(calls) == 0 && p.ctx.Err() == nil && !p.Records.Leaving() {
+		p.m.opts.Logger.Warn("expiring acquisition locks failed", "group", p.Group, "topic", p.Topic, "partition", p.Partition, "err", err)
+	}
+	for _, c := range calls {
+		if !c.completed {
+			c.err = err
+			c.complete()
+		}
+	}
+	p.q, p.due, p.expiry = nil, queue.Never, queue.Never
+	p.notify()
+}
+
+func markCorrupt(err error) error {
+	if errors.Is(err, queue.ErrCorrupt) {
+		return fmt.Errorf("%w: %w", store.ErrCorrupt, err)
+	}
+	return err
+}
+
+func (p *partition) count(c queue.Counts) {
+	t := &p.totals
+	t.Accepted += c.Accepted
+	t.Released += c.Released
+	t.Lost += c.Lost
+	t.Dead += c.Dead
+	t.Dropped += c.Dropped
+	t.Removed += c.Removed
+}
