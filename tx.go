@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
 )
 
@@ -29,6 +30,10 @@ type Tx struct {
 
 	member *ConsumerGroup
 	marks  map[*ownedPartition]mark
+
+	canAck bool // false in Process, which commits several transactions together
+	jobs   []*Job
+	acks   []engine.Acks // of dead letters, which are not jobs
 }
 
 // mark is a member's processed position in a partition.

@@ -12,7 +12,8 @@ import (
 )
 
 // Update runs fn in a read-write transaction and commits it atomically. A transaction can include
-// records for any number of topics and partitions, table rows, and the offsets of one group member.
+// records for any number of topics and partitions, table rows, the offsets of one group member, and
+// the acknowledgements of jobs.
 // On a standalone Log, all readers see the whole transaction at once, including Kafka clients
 // without transaction support. Update blocks until the commit is durable.
 //
@@ -72,7 +73,7 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 // tryUpdate makes one attempt of Update and returns store.ErrRowChanged on a conflict. again is set
 // if the previous attempt conflicted.
 func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool, nesting *nestedConflicts) (err error) {
-	tx := &Tx{log: l, ctx: ctx, do: l.updates.New()}
+	tx := &Tx{log: l, ctx: ctx, do: l.updates.New(), canAck: true}
 	tx.do.View = func() (engine.Rows, error) { return l.committer.Rows(ctx, again) }
 	stored := false
 	defer func() { err = cmp.Or(err, l.mapError(tx.do.EndReads(!stored))) }()
@@ -81,7 +82,7 @@ func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool, 
 		return cmp.Or(err, ctx.Err())
 	}
 	nesting.note(tx.do)
-	if err != nil || tx.do.Len() == 0 && len(tx.marks) == 0 {
+	if err != nil || tx.do.Len() == 0 && len(tx.marks) == 0 && len(tx.jobs) == 0 && len(tx.acks) == 0 {
 		return l.unlessChanged(ctx, tx.do, tx.failed, err)
 	}
 	batches := l.updates.Batches()
@@ -94,13 +95,14 @@ func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool, 
 			outer.update().NoteNested(tx.do)
 		}
 	}
-	return batches.Store(func(list []*engine.Append, seen engine.Seen) error {
+	return tx.committed(batches.Store(func(list []*engine.Append, seen engine.Seen) error {
+		seen.Acks = tx.allAcks()
 		if tx.member != nil {
 			return tx.member.commitWith(ctx, list, seen, tx.marks)
 		}
 		_, err := l.committer.Commit(ctx, list, seen, nil)
 		return l.mapError(err)
-	})
+	}))
 }
 
 // nestedConflictsMax is how often in a row a function may conflict with an Update nested in it. One that nests

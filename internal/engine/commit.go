@@ -24,6 +24,9 @@ type Committer interface {
 	// offsets, if not nil. Readers see all of it at once. An offset of a deleted topic is skipped,
 	// which its result reports.
 	//
+	// The records in seen.Acks are accepted if and only if the commit happens, even without batches. If
+	// one is no longer acquired, the error is that of share.Leader.Hold.
+	//
 	// If a row in seen has changed, the error is store.ErrRowChanged. After ErrOutcomeUnknown the
 	// commit may or may not have happened. After any other error nothing is stored, and the batches
 	// can be reused.
@@ -47,11 +50,13 @@ type Rows interface {
 	Close() error
 }
 
-// Seen is a transaction's read set: the table rows and ranges that its commit depends on.
+// Seen is a transaction's read set: the table rows and ranges that its commit depends on, and the acquired
+// records that it accepts.
 type Seen struct {
 	Rows   []RowSeen
 	Ranges []RangeSeen
 	AsOf   uint64 // of the oldest Rows view that was read
+	Acks   []Acks
 }
 
 // RowSeen and RangeSeen correspond to store.RowRead and store.RangeRead.

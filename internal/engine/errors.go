@@ -17,6 +17,7 @@ var (
 	ErrNodeRemoved       = errors.New("leat: node was removed from its cluster")
 	ErrNoCluster         = errors.New("leat: Log is standalone, not a cluster node")
 	ErrNoTransactions    = errors.New("leat: cluster does not support transactions")
+	ErrNoQueues          = errors.New("leat: cluster does not support queues")
 	ErrOutcomeUnknown    = errors.New("leat: commit outcome unknown")
 	ErrNotEnoughReplicas = errors.New("leat: not enough replicas")
 	ErrNoReplica         = errors.New("leat: this node has no replica of the partition")

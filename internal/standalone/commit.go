@@ -53,14 +53,14 @@ func (r rows) Newest(p engine.Partition) (base.Offset, error) {
 
 // dependOn makes the transaction's read set a precondition of a and of the batches stored
 // atomically with it.
-func dependOn(a *store.Append, seen engine.Seen) {
+func dependOn(a *store.Append, seen engine.Seen, holds []store.ShareHold) {
 	for _, r := range seen.Rows {
 		a.Reads = append(a.Reads, store.RowRead{Partition: r.In.Opened(), Key: r.Key, Offset: r.Offset})
 	}
 	for _, r := range seen.Ranges {
 		a.Ranges = append(a.Ranges, store.RangeRead{Partition: r.In.Opened(), Newest: r.Newest})
 	}
-	a.AsOf = seen.AsOf
+	a.AsOf, a.Holds = seen.AsOf, holds
 }
 
 // commitPayload holds the batches and read set that Commit stores atomically with a group's
@@ -68,12 +68,13 @@ func dependOn(a *store.Append, seen engine.Seen) {
 type commitPayload struct {
 	batches []*store.Append
 	seen    engine.Seen
+	holds   []store.ShareHold
 }
 
 // Commit implements engine.Committer with a single store commit, so it needs no transaction
 // markers.
-func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
-	if len(batches) == 0 && offsets == nil {
+func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
+	if len(batches) == 0 && offsets == nil && len(seen.Acks) == 0 {
 		return nil, nil
 	}
 	if err := e.updates.gate.Wait(ctx); err != nil {
@@ -88,19 +89,24 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 		a.Records = true
 		list[i] = &a.Append
 	}
-	if offsets != nil {
+	holds, err := e.hold(ctx, seen.Acks)
+	switch {
+	case err != nil:
+	case offsets != nil:
 		req := *offsets
-		req.Payload = &commitPayload{list, seen}
-		results, err := e.host.ExistingCoordinator().CommitOffsets(ctx, req)
-		return results, e.outcome(ctx, batches, seen, err)
+		req.Payload = &commitPayload{list, seen, holds}
+		results, err = e.host.ExistingCoordinator().CommitOffsets(ctx, req)
+	case len(list) > 0:
+		list[0].With = len(list) - 1
+		dependOn(list[0], seen, holds)
+		if err = e.storeUpdates(list); err == nil {
+			err = rejectionCause(list)
+		}
 	}
-	list[0].With = len(list) - 1
-	dependOn(list[0], seen)
-	err := e.storeUpdates(list)
-	if err == nil {
-		err = rejectionCause(list)
+	if len(holds) > 0 {
+		err = e.settle(seen.Acks, holds, len(list) > 0, err)
 	}
-	return nil, e.outcome(ctx, batches, seen, err)
+	return results, e.outcome(ctx, batches, seen, err)
 }
 
 // outcome translates the error of a commit: it waits briefly on a row lock, names a topic that was
@@ -132,6 +138,9 @@ func partitionsOf(batches []*engine.Append, seen engine.Seen) (all []engine.Part
 	}
 	for _, r := range seen.Ranges {
 		all = append(all, r.In)
+	}
+	for _, a := range seen.Acks {
+		all = append(all, a.In)
 	}
 	return all
 }

@@ -146,7 +146,7 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 		if first < len(list) {
 			list[first].With = len(list) - first - 1
 			if with != nil {
-				dependOn(list[first], with.seen)
+				dependOn(list[first], with.seen, with.holds)
 			}
 		}
 	}

@@ -1,0 +1,55 @@
+package leat_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat"
+)
+
+func ExampleLog_Work() {
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	log := openExample(ctx, "mails")
+	defer log.Close()
+	produceExample(ctx, log, "mails", time.Now(), "ada@example.com")
+
+	err := log.Work(ctx, "mailer", []string{"mails"}, func(_ context.Context, j *leat.Job) error {
+		if j.Attempt == 1 {
+			return leat.RetryAfter(time.Millisecond, errors.New("mailbox busy"))
+		}
+		fmt.Printf("sent to %s at attempt %d, after: %s\n", j.Value, j.Attempt, j.LastError)
+		stop()
+		return nil
+	}, leat.WithWorkers(4))
+	fmt.Println(err)
+	// Output:
+	// sent to ada@example.com at attempt 2, after: mailbox busy
+	// context canceled
+}
+
+func ExampleTx_Ack() {
+	ctx := context.Background()
+	log := openExample(ctx, "orders", "invoices")
+	defer log.Close()
+	produceExample(ctx, log, "orders", time.Now(), "order 1")
+	w, err := log.NewWorker(ctx, "billing", []string{"orders"})
+	must(err)
+	defer w.Close()
+	jobs, err := w.Take(ctx, 1)
+	must(err)
+
+	invoice := func(tx *leat.Tx) error {
+		if err := tx.Produce(leat.Record{Topic: "invoices", Value: jobs[0].Value}); err != nil {
+			return err
+		}
+		return tx.Ack(jobs...)
+	}
+	fmt.Println(log.Update(ctx, invoice))
+	fmt.Println(errors.Is(log.Update(ctx, invoice), leat.ErrLockLost)) // no second invoice
+	// Output:
+	// <nil>
+	// true
+}

@@ -1,0 +1,33 @@
+package engine
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// Queues reaches the share partitions, wherever their leaders are. See package share.
+type Queues interface {
+	// CheckQueues returns ErrNoQueues unless every node supports share groups. It does not block.
+	CheckQueues() error
+	// EnableQueues must succeed before anything about a share group is stored. It returns the error
+	// of CheckQueues, and is cheap after its first success.
+	EnableQueues(ctx context.Context) error
+	// Share returns a handle to a group's state in a partition, which need not exist. The handle
+	// follows leader changes, and needs no closing.
+	Share(p Partition, group string) (share.Leader, error)
+	// ShareGroups returns the groups that have state in a partition, according to its leader. It
+	// returns none while CheckQueues fails.
+	ShareGroups(ctx context.Context, p Partition) ([]store.ShareGroup, error)
+}
+
+// Acks are the records of one member and share partition that a transaction accepts.
+type Acks struct {
+	In     Partition
+	Group  string
+	Member queue.Member
+	// List ascends by offset, and has only the type queue.Accept.
+	List []queue.Ack
+}

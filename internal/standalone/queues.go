@@ -1,0 +1,82 @@
+package standalone
+
+import (
+	"context"
+	"errors"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// CheckQueues implements engine.Queues.
+func (e *Engine) CheckQueues() error { return nil }
+
+// EnableQueues implements engine.Queues.
+func (e *Engine) EnableQueues(context.Context) error { return e.Store.EnableShares() }
+
+// ShareGroups implements engine.Queues.
+func (e *Engine) ShareGroups(_ context.Context, p engine.Partition) ([]store.ShareGroup, error) {
+	return e.Store.ShareGroups(p.ID())
+}
+
+// Share implements engine.Queues.
+func (e *Engine) Share(p engine.Partition, group string) (share.Leader, error) {
+	local, err := e.localShare(p.(*partition), group)
+	if err != nil {
+		return nil, err
+	}
+	return local, nil
+}
+
+func (e *Engine) localShare(p *partition, group string) (*share.Local, error) {
+	r, err := p.Local()
+	if err != nil {
+		return nil, err
+	}
+	return e.Shares.Local(share.Replica{Group: group, Topic: p.topic.record.Load().Name, Partition: p.number,
+		Records: r, Backend: shareBackend{r.Share(group)}}), nil
+}
+
+type shareBackend struct{ store.Share }
+
+var _ share.Backend = shareBackend{}
+
+// Recover implements share.Backend. Transactions and embedded members end with the process.
+func (b shareBackend) Recover() (membersSurvive bool, err error) { return false, b.AbortHolds() }
+
+// hold stores a hold for each element of acks. After an error it returns those stored so far. It does
+// not wait for an fsync: the commit follows the holds in the write-ahead log.
+func (e *Engine) hold(ctx context.Context, acks []engine.Acks) (holds []store.ShareHold, err error) {
+	for _, a := range acks {
+		local, err := e.localShare(a.In.(*partition), a.Group)
+		if err != nil {
+			return holds, err
+		}
+		id, err := local.Hold(ctx, a.Member, 0, a.List)
+		if err != nil {
+			return holds, err
+		}
+		holds = append(holds, store.ShareHold{Share: a.In.Opened().Share(a.Group), ID: id})
+	}
+	return holds, nil
+}
+
+// settle ends the holds of a commit whose result so far is err, and returns its final result. Only a
+// successful commit with batches is sure to have ended its holds.
+func (e *Engine) settle(acks []engine.Acks, holds []store.ShareHold, hasBatches bool, err error) error {
+	if err == nil && !hasBatches {
+		e.updates.note(+1)
+		err = e.Store.EndHolds(holds, true)
+		e.updates.note(-1)
+	}
+	if err != nil {
+		if failed := e.Store.EndHolds(holds, false); failed != nil {
+			err = errors.Join(err, failed)
+		}
+	}
+	for _, a := range acks[:len(holds)] {
+		e.Shares.Settle(a.In.ID(), a.Group)
+	}
+	return err
+}

@@ -1,0 +1,168 @@
+package leat
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/queue"
+)
+
+// Job is a record that a worker has acquired from a queue. Its key, value and headers stay valid
+// indefinitely, and must not be modified. Pass the pointer on, not a copy of the Job.
+type Job struct {
+	Record
+	// Attempt is the number of this delivery, starting at 1.
+	Attempt int
+	// LastError is the start of the error of an earlier attempt, at most 256 bytes, or "".
+	LastError string
+
+	source  *workerSource
+	lock    int64
+	suspect bool // it holds the Log's suspectGate
+
+	// Guarded by Worker.mu.
+	done   bool
+	slot   int       // index in Worker.running, plus 1; 0 until it is taken
+	since  time.Time // when it was acquired, and then when it was taken
+	cancel context.CancelCauseFunc
+}
+
+func (j *Job) ack(t queue.AckType) queue.Ack {
+	return queue.Ack{First: j.Offset, Last: j.Offset, Lock: j.lock, Type: t}
+}
+
+// NotBefore returns a header that delays a record: no queue delivers it before t, by the clock of the
+// partition's leader. The delay may have any length. A delayed record uses no memory, and blocks
+// neither other records nor retention. Consumers and consumer groups ignore the header.
+//
+// Kafka producers can set it too: the key is leat-not-before, and the value is decimal Unix milliseconds.
+func NotBefore(t time.Time) Header {
+	ms := t.Add(time.Millisecond - 1).UnixMilli()
+	return Header{Key: queue.NotBeforeHeader, Value: strconv.AppendInt(nil, ms, 10)}
+}
+
+// RetryAfter returns an outcome that retries a job after d instead of the queue's backoff. The attempt
+// counts, so after the last one the job becomes a dead letter. The result wraps err, which may be nil.
+func RetryAfter(d time.Duration, err error) error {
+	return &outcomeError{queue.ReleaseAfter, d, cmp.Or(err, errRetry)}
+}
+
+// Snooze returns an outcome that delivers a job again after d, without counting the attempt.
+func Snooze(d time.Duration) error { return &outcomeError{queue.Return, d, errSnoozed} }
+
+// Reject returns an outcome that makes a job a dead letter without further attempts. The result wraps
+// err, which may be nil.
+func Reject(err error) error { return &outcomeError{queue.Reject, 0, cmp.Or(err, errRejected)} }
+
+var (
+	errRetry    = errors.New("leat: job will be retried")
+	errSnoozed  = errors.New("leat: job snoozed")
+	errRejected = errors.New("leat: job rejected")
+)
+
+// outcomeError is an outcome other than the default retry. It is also found when it is wrapped.
+type outcomeError struct {
+	ack   queue.AckType
+	delay time.Duration
+	error
+}
+
+func (e *outcomeError) Unwrap() error { return e.error }
+
+// ackOf converts an outcome to an acknowledgement without offsets.
+func ackOf(outcome error) queue.Ack {
+	if outcome == nil {
+		return queue.Ack{Type: queue.Accept}
+	}
+	a := queue.Ack{Type: queue.Release}
+	if special := (*outcomeError)(nil); errors.As(outcome, &special) {
+		a.Type, a.DelayMillis = special.ack, special.delay.Milliseconds()
+		if special.delay%time.Millisecond > 0 {
+			a.DelayMillis++
+		}
+	}
+	if a.Type != queue.Return {
+		a.Error = fmt.Sprint(outcome) // survives a nil pointer in the interface
+	}
+	return a
+}
+
+// Ack adds the acknowledgement of jobs to the transaction: they are finished if and only if it commits.
+// The rows and records that a transaction writes for a job are therefore stored exactly once, even
+// across crashes and timeouts. After the commit, [Log.Work] ignores the result of the job's function.
+//
+// Ack or [Log.Update] returns [ErrLockLost] if a worker no longer holds one of the jobs; Update then
+// stores nothing, even if its function ignored that error. Ack returns a [*ConfigError], and adds none of
+// the jobs, for a job of another Log and in [Log.Process].
+func (tx *Tx) Ack(jobs ...*Job) error {
+	if err := tx.enter(); err != nil {
+		return err
+	}
+	defer tx.use.Unlock()
+	if !tx.canAck {
+		return &ConfigError{Property: "tx", Value: "Process", Rule: "must be a transaction of Update to acknowledge jobs"}
+	}
+	for _, j := range jobs {
+		if j == nil || j.source == nil || j.source.w.log != tx.log {
+			return &ConfigError{Property: "jobs", Rule: "must come from a worker of the same Log as the transaction"}
+		}
+	}
+	for _, j := range jobs {
+		if !j.source.w.holds(j) {
+			tx.interrupted = lockLost(j) // the other effects must not commit without the acknowledgement
+			return tx.fail(tx.interrupted)
+		}
+	}
+	tx.jobs = append(tx.jobs, jobs...)
+	return nil
+}
+
+func lockLost(j *Job) error {
+	return fmt.Errorf("%w: topic %q partition %d offset %d", ErrLockLost, j.Topic, j.Partition, j.Offset)
+}
+
+// allAcks returns the transaction's acknowledgements by member and partition.
+func (tx *Tx) allAcks() []engine.Acks {
+	all := tx.acks
+	for _, j := range tx.jobs {
+		s := j.source
+		i := slices.IndexFunc(all, func(a engine.Acks) bool { return a.In == s.partition.at && a.Member == s.w.member })
+		if i < 0 {
+			i, all = len(all), append(all, engine.Acks{In: s.partition.at, Group: s.w.group, Member: s.w.member})
+		}
+		all[i].List = append(all[i].List, j.ack(queue.Accept))
+	}
+	for i := range all {
+		slices.SortFunc(all[i].List, func(a, b queue.Ack) int { return cmp.Compare(a.First, b.First) })
+		all[i].List = slices.Compact(all[i].List)
+	}
+	return all
+}
+
+// committed reports the result of the commit to the workers of its jobs, and translates it.
+func (tx *Tx) committed(err error) error {
+	if err != nil {
+		return ackError(err)
+	}
+	for _, j := range tx.jobs {
+		w := j.source.w
+		w.mu.Lock()
+		w.forgetLocked(j)
+		w.mu.Unlock()
+	}
+	return nil
+}
+
+// ackError translates the rejection of an acknowledgement. An invalid one names two deliveries of a record.
+func ackError(err error) error {
+	if errors.Is(err, queue.ErrNotAcquired) || errors.Is(err, queue.ErrHeld) || errors.Is(err, queue.ErrInvalidAck) {
+		return fmt.Errorf("%w: %w", ErrLockLost, err)
+	}
+	return err
+}

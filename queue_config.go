@@ -1,0 +1,222 @@
+package leat
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// QueueConfig holds the settings of a queue, which all its workers share. They are the properties of the
+// queue's share group, so Kafka's tools can change them too. Every field has its effective value: zero
+// does not select a default. Durations are truncated to milliseconds.
+//
+// The defaults below are stored when this package creates a queue. A share group that a Kafka client
+// creates has Kafka's defaults instead.
+type QueueConfig struct {
+	// Start is where the queue starts in a topic that it has not read before: "earliest", the default,
+	// "latest", or a duration such as "by_duration:PT1H" (share.auto.offset.reset).
+	Start string
+	// ReadCommitted skips the records of aborted transactions, and waits for open ones. Default true
+	// (share.isolation.level).
+	ReadCommitted bool
+	// MaxAttempts is the number of attempts after which a job becomes a dead letter: 2 to 32,767. Default
+	// 20 (share.delivery.count.limit).
+	MaxAttempts int
+	// Backoff is the delay after a job's first failure. It doubles with each attempt up to BackoffMax, and
+	// up to a quarter is added to spread the retries. Both are at most a year. Defaults 1 s and 1 h
+	// (leat.share.backoff.ms, leat.share.backoff.max.ms).
+	Backoff, BackoffMax time.Duration
+	// OrderByKey delivers the records of each key in a partition one at a time, in offset order, also across
+	// retries. A delayed record takes its place when it is due, and records without a key have no order. It
+	// applies to the records that the queue reads from then on. Default false (leat.share.order).
+	OrderByKey bool
+	// LockDuration is how long a job stays with a worker that has stopped responding: 1 s to 12 h. Default
+	// 30 s (share.record.lock.duration.ms).
+	LockDuration time.Duration
+	// MaxLocks limits the jobs of one partition that workers hold at a time: 100 to 100,000. Default 2,000
+	// (share.partition.max.record.locks).
+	MaxLocks int
+	// DeadLetterTopic receives the jobs that have failed permanently; with "" they are dropped. Its name must
+	// begin with "dlq.". The default is "dlq." and the group, with '_' for characters that a topic name
+	// cannot have. The Log creates that topic when it is needed; any other must exist, and dead letters
+	// wait for it (errors.deadletterqueue.topic.name).
+	//
+	// A dead letter has the headers __dlq.errors.topic, .partition, .offset, .group, .delivery.count and
+	// .message (KIP-1191).
+	DeadLetterTopic string
+	// DeadLetterCopy includes a job's key, value and headers in its dead letter, if they fit in the topic's
+	// MaxMessageBytes. [Log.Redrive] needs them. Default true (errors.deadletterqueue.copy.record.enable).
+	DeadLetterCopy bool
+	// Keep makes retention wait for the records that the queue has not read or is running, so delete a queue
+	// that is no longer used. It does not affect compaction. Default true (leat.share.keep).
+	Keep bool
+}
+
+func parseQueueConfig(set map[string]string) QueueConfig {
+	text := func(name string) string {
+		p := properties.Group(name)
+		if value, ok := set[name]; ok && p.Check(value) == "" { // earlier versions had wider limits
+			return p.Normal(value)
+		}
+		return p.Default
+	}
+	number := func(name string) int64 {
+		n, _ := strconv.ParseInt(text(name), 10, 64) // checked by text
+		return n
+	}
+	millis := func(name string) time.Duration { return time.Duration(number(name)) * time.Millisecond }
+	return QueueConfig{
+		Start:           text(properties.ShareOffsetReset),
+		ReadCommitted:   text(properties.ShareIsolation) == "read_committed",
+		MaxAttempts:     int(number(properties.ShareDeliveryLimit)),
+		Backoff:         millis(properties.ShareBackoff),
+		BackoffMax:      millis(properties.ShareBackoffMax),
+		OrderByKey:      text(properties.ShareOrder) == "key",
+		LockDuration:    millis(properties.ShareLockDuration),
+		MaxLocks:        int(number(properties.ShareMaxLocks)),
+		DeadLetterTopic: text(properties.DeadLetterTopic),
+		DeadLetterCopy:  text(properties.DeadLetterCopy) == "true",
+		Keep:            text(properties.ShareKeep) == "true",
+	}
+}
+
+// texts is the inverse of parseQueueConfig.
+func (c *QueueConfig) texts() map[string]string {
+	isolation, order := "read_uncommitted", "none"
+	if c.ReadCommitted {
+		isolation = "read_committed"
+	}
+	if c.OrderByKey {
+		order = "key"
+	}
+	millis := func(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+	return map[string]string{
+		properties.ShareOffsetReset:   c.Start,
+		properties.ShareIsolation:     isolation,
+		properties.ShareDeliveryLimit: strconv.Itoa(c.MaxAttempts),
+		properties.ShareBackoff:       millis(c.Backoff),
+		properties.ShareBackoffMax:    millis(c.BackoffMax),
+		properties.ShareOrder:         order,
+		properties.ShareLockDuration:  millis(c.LockDuration),
+		properties.ShareMaxLocks:      strconv.Itoa(c.MaxLocks),
+		properties.DeadLetterTopic:    c.DeadLetterTopic,
+		properties.DeadLetterCopy:     strconv.FormatBool(c.DeadLetterCopy),
+		properties.ShareKeep:          strconv.FormatBool(c.Keep),
+	}
+}
+
+// queueDefaults returns the defaults of QueueConfig that differ from Kafka's.
+func queueDefaults(group string) map[string]string {
+	return map[string]string{
+		properties.ShareOffsetReset:   "earliest",
+		properties.ShareIsolation:     "read_committed",
+		properties.ShareDeliveryLimit: "20",
+		properties.ShareBackoff:       "1000",
+		properties.DeadLetterTopic:    defaultDeadLetterTopic(group),
+		properties.DeadLetterCopy:     "true",
+		properties.ShareKeep:          "true",
+	}
+}
+
+func defaultDeadLetterTopic(group string) string {
+	name := properties.DeadLetterPrefix + strings.Map(func(r rune) rune {
+		if notInTopicName(r) {
+			return '_'
+		}
+		return r
+	}, group)
+	return name[:min(len(name), topicNameBytesMax)]
+}
+
+func groupResource(group string) raftmeta.Resource {
+	return raftmeta.Resource{Kind: raftmeta.ResourceGroup, Name: group}
+}
+
+func (l *Log) queueConfig(group string) QueueConfig {
+	return parseQueueConfig(l.configs.Configured(groupResource(group)))
+}
+
+// shareConfig implements share.Options.Config.
+func (l *Log) shareConfig(group string) (share.Config, <-chan struct{}) {
+	changed := l.configs.ConfigsChanged()
+	c := l.queueConfig(group)
+	if isRedriveGroup(group) {
+		c.ReadCommitted, c.MaxAttempts = true, math.MaxInt32
+	}
+	return share.Config{ReadCommitted: c.ReadCommitted, Config: queue.Config{
+		Group: group, DeliveryLimit: c.MaxAttempts, MaxLocks: c.MaxLocks, LockMillis: c.LockDuration.Milliseconds(),
+		BackoffMillis: c.Backoff.Milliseconds(), BackoffMaxMillis: c.BackoffMax.Milliseconds(),
+		OrderByKey: c.OrderByKey, DeadLetters: c.DeadLetterTopic != "",
+	}}, changed
+}
+
+// AlterQueue changes the settings of a group's queue, and blocks until the change is durable. Running
+// workers follow it at once. To configure a queue before it reads anything, call AlterQueue before its
+// first worker starts.
+//
+// alter receives the current settings, or the defaults for a new queue. Only the fields that it changes
+// are stored. AlterQueue returns [ErrNoQueues], an [*InvalidNameError], a [*ConfigError], or
+// [ErrUnknownGroup] for the name of a consumer group, and then changes nothing.
+func (l *Log) AlterQueue(ctx context.Context, group string, alter func(*QueueConfig)) error {
+	if err := l.beginQueueCall(ctx, group); err != nil {
+		return err
+	}
+	defer l.end()
+	if alter == nil {
+		return &ConfigError{Property: "alter", Value: "nil", Rule: "must be a function"}
+	}
+	return l.alterQueue(ctx, group, alter)
+}
+
+// alterQueue stores the defaults of a new queue, and the changes of alter, which may be nil.
+func (l *Log) alterQueue(ctx context.Context, group string, alter func(*QueueConfig)) error {
+	stored := l.configs.Configured(groupResource(group))
+	var defaults map[string]string
+	if _, ours := stored[properties.ShareKeep]; !ours {
+		if partitions, err := l.sharedPartitions(ctx, group); err != nil {
+			return err
+		} else if len(partitions) == 0 {
+			defaults = queueDefaults(group)
+		}
+	}
+	changes := make(map[string]string)
+	if alter != nil {
+		c := parseQueueConfig(overlay(defaults, stored))
+		before := c.texts()
+		func() {
+			defer l.callouts.Enter(&c)()
+			alter(&c)
+		}()
+		changes = c.texts()
+		maps.DeleteFunc(changes, func(name, value string) bool { return value == before[name] })
+	}
+	for _, name := range slices.Sorted(maps.Keys(changes)) {
+		if rule := properties.Group(name).Check(changes[name]); rule != "" {
+			return &ConfigError{Property: name, Value: changes[name], Rule: rule}
+		}
+	}
+	if err := l.registerQueue(ctx, group); err != nil || len(defaults)+len(changes) == 0 {
+		return err
+	}
+	return l.mapError(l.configs.AlterConfigured(ctx, groupResource(group), func(now map[string]string) (map[string]string, error) {
+		return overlay(defaults, now, changes), nil
+	}))
+}
+
+// overlay merges properties; later ones win.
+func overlay(layers ...map[string]string) map[string]string {
+	all := make(map[string]string)
+	for _, layer := range layers {
+		maps.Copy(all, layer)
+	}
+	return all
+}

@@ -1,0 +1,98 @@
+package leat
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/share"
+)
+
+// parallelSharesMax limits the share partitions that one call changes at a time. They share fsyncs.
+const parallelSharesMax = 64
+
+// sharePartitions lets the group coordinator reach the state of share groups in the partitions.
+type sharePartitions struct{ l *Log }
+
+var _ coordinator.SharePartitions = sharePartitions{}
+
+func (s sharePartitions) Supported() bool                  { return s.l.queues.CheckQueues() == nil }
+func (s sharePartitions) Enable(ctx context.Context) error { return s.l.queues.EnableQueues(ctx) }
+
+func (s sharePartitions) Create(ctx context.Context, c coordinator.ShareChange) []error {
+	return s.alter(ctx, share.Create, c)
+}
+
+func (s sharePartitions) Reset(ctx context.Context, c coordinator.ShareChange) []error {
+	return s.alter(ctx, share.Reset, c)
+}
+
+func (s sharePartitions) Delete(ctx context.Context, c coordinator.ShareChange) []error {
+	return s.alter(ctx, share.Delete, c)
+}
+
+func (s sharePartitions) alter(ctx context.Context, kind share.ChangeKind, c coordinator.ShareChange) []error {
+	errs := make([]error, len(c.Partitions))
+	start := s.l.queueConfig(c.Group).Start
+	inParallel(len(errs), func(i int) {
+		p, err := s.partition(c.ID, c.Partitions[i].Partition)
+		offset := c.Partitions[i].Offset
+		if err == nil && kind == share.Create && offset == coordinator.ShareStartConfigured {
+			offset, err = p.shareStart(ctx, start)
+		}
+		if err == nil {
+			err = p.alterShare(ctx, c.Group, share.Change{Kind: kind, Epoch: c.Epoch, Offset: offset})
+		}
+		errs[i] = err
+	})
+	return errs
+}
+
+func (s sharePartitions) Describe(ctx context.Context, group string, tp coordinator.TopicPartitions) []coordinator.ShareProgress {
+	all := slices.Repeat([]coordinator.ShareProgress{coordinator.NoShareProgress()}, len(tp.Partitions))
+	inParallel(len(all), func(i int) {
+		var info share.Info
+		p, err := s.partition(tp.ID, tp.Partitions[i])
+		if err == nil {
+			info, err = p.describeShare(ctx, group)
+		}
+		if err == nil {
+			all[i].StartOffset, all[i].Lag = info.Start, info.Lag()
+		} else if !errors.Is(err, ErrUnknownGroup) {
+			all[i].Err = err
+		}
+	})
+	return all
+}
+
+func (s sharePartitions) partition(id coordinator.TopicID, number int32) (*Partition, error) {
+	t := s.l.catalog.topicByID(TopicID(id))
+	if t == nil {
+		return nil, ErrTopicDeleted
+	}
+	return t.Partition(number)
+}
+
+// shareStart resolves a value of share.auto.offset.reset.
+func (p *Partition) shareStart(ctx context.Context, start string) (offset Offset, err error) {
+	if d, ok := properties.ShareResetDuration(start); ok {
+		offset, _, err = p.at.OffsetForTime(ctx, p.topic.log.cfg.Clock.Now().Add(-d).UnixMilli())
+	} else if start == "latest" {
+		offset, err = p.at.StableEnd(ctx)
+	}
+	return offset, err
+}
+
+// inParallel calls fn for the indexes in [0, n).
+func inParallel(n int, fn func(i int)) {
+	for lo := 0; lo < n; lo += parallelSharesMax {
+		var wg sync.WaitGroup
+		for i := lo; i < min(n, lo+parallelSharesMax); i++ {
+			wg.Go(func() { fn(i) })
+		}
+		wg.Wait()
+	}
+}

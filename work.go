@@ -1,0 +1,158 @@
+package leat
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/queue"
+)
+
+// Work calls fn for each record of the topics, on several goroutines, until ctx is done. All workers of a
+// group share one queue: each record goes to one of them, and a slow record blocks no other. The first
+// worker of a group creates the queue with the defaults of [QueueConfig], and starts at the oldest record.
+//
+// The result of fn is the job's outcome:
+//
+//   - nil acknowledges the job.
+//   - An error or a panic retries it after the queue's backoff. After the last attempt it becomes a
+//     dead letter; see [Log.Redrive].
+//   - [RetryAfter], [Snooze] and [Reject] choose another outcome.
+//
+// Delivery is at least once. Work stores outcomes in the background, so a job may run again after a
+// crash; use [Tx.Ack] for effects that must happen exactly once. Each attempt is counted on disk before
+// fn is called, so a job that crashes the process is isolated and becomes a dead letter too.
+//
+// The context passed to fn has the values of ctx. It is canceled when the job times out or its lock is
+// lost, and fn's result is then ignored.
+//
+// When ctx is done or the Log closes, Work starts no further job, and returns those that it acquired ahead
+// without counting an attempt. It waits for the running calls of fn, and cancels their contexts after
+// [WithShutdownTimeout]. When Work returns, all outcomes are durable, unless its error says otherwise.
+//
+// Work returns the error of ctx, [ErrClosed] if the Log closed, or an error of [Log.NewWorker] or
+// [Worker.Take]. It outlasts a full disk.
+func (l *Log) Work(ctx context.Context, group string, topics []string, fn func(ctx context.Context, j *Job) error, opts ...WorkOption) error {
+	if err := l.beginQueueCall(ctx, group); err != nil {
+		return err
+	}
+	if fn == nil {
+		l.end()
+		return errNoFunction
+	}
+	w, err := l.newWorker(ctx, group, topics, opts, fn)
+	l.end() // Log.Close waits for the worker instead
+	if err != nil {
+		return err
+	}
+	select {
+	case <-ctx.Done():
+		err = ctx.Err()
+	case <-w.stopped.Done():
+		err = context.Cause(w.stopped)
+	}
+	if failed := w.Close(); failed != nil {
+		return errors.Join(err, failed)
+	}
+	return err
+}
+
+// handle runs jobs one after another until the worker stops.
+func (w *Worker) handle(values context.Context, fn func(context.Context, *Job) error) {
+	defer w.log.callouts.Enter(w)()
+	var j *Job
+	var outcome queue.Ack
+	for {
+		ctx, cancel := context.WithCancelCause(values)
+		if j = w.finishAndTake(j, outcome, cancel); j == nil {
+			cancel(nil)
+			return
+		}
+		outcome = w.run(ctx, j, fn)
+		cancel(nil)
+	}
+}
+
+// finishAndTake finishes the previous job, if any, and waits for the next. It returns nil once the worker
+// has stopped.
+func (w *Worker) finishAndTake(previous *Job, outcome queue.Ack, cancel context.CancelCauseFunc) *Job {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if previous != nil {
+		w.finished++
+		w.finishLocked(previous, outcome, nil)
+	}
+	if w.awaitLocked(context.Background(), 1) != nil {
+		return nil
+	}
+	j := w.takeLocked()
+	j.cancel = cancel
+	w.scheduleLocked()
+	return j
+}
+
+// run calls fn and returns the job's outcome.
+func (w *Worker) run(ctx context.Context, j *Job, fn func(context.Context, *Job) error) (outcome queue.Ack) {
+	defer func() {
+		if v := recover(); v != nil {
+			w.log.callbackPanicked("Work", v, debug.Stack())
+			outcome = ackOf(fmt.Errorf("panic: %v", v))
+		}
+	}()
+	outcome = ackOf(fn(ctx, j))
+	if outcome.Type == queue.Release && context.Cause(ctx) == ErrClosed {
+		return queue.Ack{Type: queue.Return} // the shutdown interrupted it
+	}
+	return outcome
+}
+
+// WorkOption configures [Log.Work] or a [Worker].
+type WorkOption func(*workConfig)
+
+type workConfig struct {
+	workers         int
+	jobTimeout      time.Duration
+	shutdownTimeout time.Duration
+	priority        bool
+}
+
+const workersMax = 100_000
+
+// WithWorkers sets how many jobs Work runs at a time. Default 16; 1 to 100,000. A Worker ignores it.
+func WithWorkers(n int) WorkOption { return func(c *workConfig) { c.workers = n } }
+
+// WithJobTimeout sets how long a job may run, by the Log's clock. Until then its acquisition lock is
+// renewed; after that the attempt has failed. Default 10 minutes; at least 1 ms, or [Forever].
+func WithJobTimeout(d time.Duration) WorkOption { return func(c *workConfig) { c.jobTimeout = d } }
+
+// WithShutdownTimeout sets how long running jobs may continue after Work was told to stop, in real time.
+// Their contexts are then canceled with the cause [ErrClosed], and an error does not count as an attempt.
+// Default 10 s; 0 cancels them at once, and [Forever] never. A Worker ignores it.
+func WithShutdownTimeout(d time.Duration) WorkOption {
+	return func(c *workConfig) { c.shutdownTimeout = d }
+}
+
+// WithPriority acquires records from a topic only while the topics listed before it have none available.
+// Jobs that were already acquired run first. By default all partitions take turns.
+func WithPriority() WorkOption { return func(c *workConfig) { c.priority = true } }
+
+func newWorkConfig(opts []WorkOption) (workConfig, error) {
+	c := workConfig{workers: 16, jobTimeout: 10 * time.Minute, shutdownTimeout: 10 * time.Second}
+	for _, o := range opts {
+		if o != nil {
+			o(&c)
+		}
+	}
+	switch {
+	case c.workers < 1 || c.workers > workersMax:
+		return c, &ConfigError{Property: "WithWorkers", Value: strconv.Itoa(c.workers), Rule: "must be from 1 to 100000"}
+	case c.jobTimeout < time.Millisecond && c.jobTimeout != Forever:
+		return c, &ConfigError{Property: "WithJobTimeout", Value: c.jobTimeout.String(), Rule: "must be at least 1 ms, or Forever"}
+	case c.shutdownTimeout < 0 && c.shutdownTimeout != Forever:
+		return c, &ConfigError{Property: "WithShutdownTimeout", Value: c.shutdownTimeout.String(), Rule: "must not be negative, or be Forever"}
+	}
+	return c, nil
+}

@@ -1,0 +1,372 @@
+package leat
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/queue"
+)
+
+// Worker takes jobs from a queue and finishes them explicitly, for programs that process jobs in batches
+// or run their own goroutines. Most programs use [Log.Work]. A Worker is safe for concurrent use.
+//
+// The Worker renews the acquisition lock of each job until the job is finished or times out; see
+// [WithJobTimeout].
+type Worker struct {
+	log     *Log
+	group   string
+	member  queue.Member
+	cfg     workConfig
+	topics  []*Topic
+	sourced []int // the number of partitions of each topic that have a source; owned by maintain
+	now     func() time.Time
+
+	// stopped is canceled, with mu held, when no further job may be taken. Its cause is the reason.
+	stopped  context.Context
+	stop     context.CancelCauseFunc
+	drained  chan struct{}  // closed by Close once no job is running
+	handlers sync.WaitGroup // the goroutines of Work
+	wg       sync.WaitGroup // all others
+	closing  base.WaitOnce
+
+	mu       sync.Mutex
+	arrived  sync.Cond // on mu: ready has grown, the worker has stopped, or the context of a Take is done
+	sources  []*workerSource
+	ready    []*Job // acquired and not taken, oldest first
+	running  []*Job // taken and not finished
+	closeErr error
+	demand
+}
+
+// NewWorker returns a worker of a group's queue for the topics, which must exist. It also reads
+// partitions that are added later. If the queue does not exist, it is created as by [Log.Work].
+//
+// NewWorker returns [ErrUnknownTopic], [ErrNoQueues], an [*InvalidNameError], a [*ConfigError], or
+// [ErrUnknownGroup] if a consumer group has that name.
+func (l *Log) NewWorker(ctx context.Context, group string, topics []string, opts ...WorkOption) (*Worker, error) {
+	if err := l.beginQueueCall(ctx, group); err != nil {
+		return nil, err
+	}
+	defer l.end()
+	return l.newWorker(ctx, group, topics, opts, nil)
+}
+
+// newWorker starts a worker and, if fn is not nil, the goroutines that call it.
+func (l *Log) newWorker(ctx context.Context, group string, topics []string, opts []WorkOption, fn func(context.Context, *Job) error) (*Worker, error) {
+	cfg, err := newWorkConfig(opts)
+	if err != nil {
+		return nil, err
+	}
+	if len(topics) == 0 {
+		return nil, &ConfigError{Property: "topics", Rule: "must name at least one topic"}
+	}
+	w := &Worker{log: l, group: group, member: queue.Member{ID: rand.Text(), Embedded: true}, cfg: cfg,
+		now: base.Steady(l.cfg.Clock), drained: make(chan struct{})}
+	w.arrived.L = &w.mu
+	for _, name := range topics {
+		t, err := l.Topic(ctx, name)
+		if err = cmp.Or(err, rejectInternal(name, "cannot be a queue")); err != nil {
+			return nil, err
+		}
+		if !slices.Contains(w.topics, t) {
+			w.topics = append(w.topics, t)
+		}
+	}
+	w.sourced, w.acquiring = make([]int, len(w.topics)), make([]int, len(w.topics))
+	if err := l.alterQueue(ctx, group, nil); err != nil {
+		return nil, err
+	}
+	w.stopped, w.stop = context.WithCancelCause(context.Background())
+	topicsChanged := l.catalog.changed.Next()
+	err = w.addSources(ctx)
+
+	w.mu.Lock() // Log.Close must not close the worker before its goroutines have started
+	defer w.mu.Unlock()
+	if err == nil {
+		err = l.adopt(w)
+	}
+	if err != nil {
+		w.stop(err)
+		return nil, err
+	}
+	w.wg.Go(func() { w.maintain(topicsChanged) })
+	for i := 0; fn != nil && i < cfg.workers; i++ {
+		w.handlers.Go(func() { w.handle(context.WithoutCancel(ctx), fn) })
+	}
+	return w, nil
+}
+
+// Take blocks until jobs are available, and returns from 1 to limit of them. Their attempts are counted
+// on disk. Finish each with [Worker.Finish] or [Tx.Ack].
+//
+// Take returns the error of ctx, or the error that has stopped the worker: [ErrClosed],
+// [ErrTopicDeleted], [ErrUnknownGroup] if the queue was deleted, [ErrStorageFailed] or [ErrCorrupt].
+// After a corrupt batch, the queue continues once [Partition.DeleteRecords] has removed it.
+func (w *Worker) Take(ctx context.Context, limit int) ([]*Job, error) {
+	if err := contextError(ctx); err != nil {
+		return nil, err
+	}
+	if limit < 1 {
+		return nil, &ConfigError{Property: "limit", Value: strconv.Itoa(limit), Rule: "must be at least 1"}
+	}
+	defer context.AfterFunc(ctx, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.arrived.Broadcast()
+	})()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := w.awaitLocked(ctx, min(limit, takeRecordsMax)); err != nil {
+		return nil, err
+	}
+	jobs := make([]*Job, min(limit, len(w.ready)))
+	for i := range jobs {
+		jobs[i] = w.takeLocked()
+	}
+	w.scheduleLocked()
+	return jobs, nil
+}
+
+// awaitLocked waits until a job is ready, and meanwhile asks for n.
+func (w *Worker) awaitLocked(ctx context.Context, n int) error {
+	for {
+		if err := cmp.Or(context.Cause(w.stopped), ctx.Err()); err != nil || len(w.ready) > 0 {
+			return err
+		}
+		w.wanted += n
+		w.scheduleLocked()
+		w.arrived.Wait()
+		w.wanted -= n
+	}
+}
+
+func (w *Worker) takeLocked() *Job {
+	j := w.ready[0]
+	w.ready[0], w.ready = nil, w.ready[1:]
+	w.running = append(w.running, j)
+	j.slot, j.since = len(w.running), w.now()
+	return j
+}
+
+// finishCall is a call of Finish that waits for its acknowledgements. It is guarded by Worker.mu.
+type finishCall struct {
+	left int
+	err  error
+	done chan struct{} // closed when left reaches 0
+}
+
+func (c *finishCall) report(err error) {
+	c.err = cmp.Or(c.err, err)
+	if c.left--; c.left == 0 {
+		close(c.done)
+	}
+}
+
+// Finish gives jobs an outcome, and blocks until that is durable. The outcome has the same meaning as
+// the result of the function of [Log.Work]; nil acknowledges the jobs.
+//
+// If the worker no longer holds a job, Finish still finishes the others, and returns [ErrLockLost]. For
+// a job of another worker it returns a [*ConfigError] and finishes none. After any other error, including
+// that of ctx, the outcome may or may not be stored; if it is not, the jobs are delivered again.
+func (w *Worker) Finish(ctx context.Context, outcome error, jobs ...*Job) error {
+	if err := contextError(ctx); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(jobs, func(j *Job) bool { return j == nil || j.source == nil || j.source.w != w }) {
+		return &ConfigError{Property: "jobs", Rule: "must come from this worker"}
+	}
+	ack, call := ackOf(outcome), &finishCall{left: len(jobs) + 1, done: make(chan struct{})}
+	w.mu.Lock()
+	select {
+	case <-w.drained:
+		w.mu.Unlock()
+		return ErrClosed
+	default:
+	}
+	for _, j := range jobs {
+		if !w.finishLocked(j, ack, call) {
+			call.report(lockLost(j))
+		}
+	}
+	call.report(nil)
+	w.mu.Unlock()
+	select {
+	case <-call.done:
+		return call.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// finishLocked sends a job's outcome, and reports whether the worker still held the job. call may be nil.
+func (w *Worker) finishLocked(j *Job, outcome queue.Ack, call *finishCall) bool {
+	if !w.forgetLocked(j) {
+		return false
+	}
+	outcome.First, outcome.Last, outcome.Lock = j.Offset, j.Offset, j.lock
+	j.source.sendLocked(outcome, ackWaiter{call: call})
+	return true
+}
+
+// forgetLocked stops holding a job, which must not be in ready. It reports whether the job was held.
+func (w *Worker) forgetLocked(j *Job) bool {
+	if j.done {
+		return false
+	}
+	j.done = true
+	if j.slot > 0 {
+		last := len(w.running) - 1
+		moved := w.running[last]
+		w.running[j.slot-1], moved.slot = moved, j.slot
+		w.running[last], w.running = nil, w.running[:last]
+	}
+	if j.suspect {
+		w.wg.Go(w.log.suspect.release) // takes the locks of other workers
+	}
+	return true
+}
+
+func (w *Worker) holds(j *Job) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !j.done
+}
+
+// returnReadyLocked returns the jobs that were acquired by a time and have not been taken.
+func (w *Worker) returnReadyLocked(acquiredBy time.Time) {
+	for len(w.ready) > 0 && !w.ready[0].since.After(acquiredBy) {
+		w.finishLocked(w.ready[0], queue.Ack{Type: queue.Return}, nil)
+		w.ready[0], w.ready, w.ahead = nil, w.ready[1:], 0
+	}
+}
+
+func (w *Worker) stopLocked(cause error) {
+	w.stop(cause)
+	for _, j := range w.ready {
+		w.finishLocked(j, queue.Ack{Type: queue.Return}, nil)
+	}
+	w.ready = nil
+	w.arrived.Broadcast()
+}
+
+// maintain renews locks, times out jobs and follows the topics, until no job is running any more.
+func (w *Worker) maintain(topicsChanged <-chan struct{}) {
+	l := w.log
+	l.labels.Set(goroutine.Queue)
+	for {
+		configsChanged := l.configs.ConfigsChanged()
+		now := w.now()
+		delay := w.renew(now, l.queueConfig(w.group).LockDuration/3)
+		timer := l.cfg.Clock.NewTimer(delay)
+		if leapt := w.now().Sub(now); leapt > time.Second { // a test's clock
+			timer.Reset(delay - leapt)
+		}
+		select {
+		case <-timer.C():
+		case <-configsChanged:
+		case <-topicsChanged:
+			topicsChanged = l.catalog.changed.Next()
+		case <-w.drained:
+			timer.Stop()
+			return
+		}
+		timer.Stop()
+		if err := w.addSources(w.stopped); isPermanent(err) {
+			w.mu.Lock()
+			w.stopLocked(err)
+			w.mu.Unlock()
+		} else if err != nil && w.stopped.Err() == nil {
+			l.cfg.Logger.Warn("adding partitions to a worker failed; retrying", "group", w.group, "err", err)
+		}
+	}
+}
+
+// errJobTimeout is the error of an attempt that exceeded WithJobTimeout.
+var errJobTimeout = fmt.Errorf("leat: job timed out: %w", context.DeadlineExceeded)
+
+// renew renews the locks of the running jobs and fails those that have timed out. It returns the time
+// until its next call, at most interval.
+func (w *Worker) renew(now time.Time, interval time.Duration) (next time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.returnReadyLocked(now.Add(-interval)) // another worker may have time for them
+	timeout := w.cfg.jobTimeout
+	if next = interval; timeout != Forever {
+		next = min(next, timeout)
+	}
+	for _, j := range slices.Clone(w.running) {
+		left := timeout - max(0, now.Sub(j.since))
+		if timeout != Forever && left <= 0 {
+			w.finishLocked(j, ackOf(errJobTimeout), nil)
+			j.interrupt(errJobTimeout)
+			continue
+		}
+		if timeout != Forever {
+			next = min(next, left)
+		}
+		j.source.sendLocked(j.ack(queue.Renew), ackWaiter{renewed: j})
+	}
+	return next
+}
+
+func (j *Job) interrupt(cause error) {
+	if j.cancel != nil {
+		j.cancel(cause)
+	}
+}
+
+// Close returns the unfinished jobs to the queue without counting their attempts, and blocks until that
+// is durable. A blocked Take returns [ErrClosed]. Later calls return the same result.
+func (w *Worker) Close() error {
+	w.closing.Do(func() {
+		w.mu.Lock()
+		w.stopLocked(ErrClosed)
+		w.mu.Unlock()
+		w.awaitHandlers()
+
+		w.mu.Lock()
+		close(w.drained)
+		for len(w.running) > 0 {
+			w.forgetLocked(w.running[0])
+		}
+		for _, s := range w.sources {
+			s.leaveLocked()
+		}
+		w.mu.Unlock()
+		w.wg.Wait()
+		w.log.suspect.forget(w)
+		w.log.release(w)
+	})
+	return w.closeErr
+}
+
+func (w *Worker) closeWithLog() error { return w.Close() }
+
+// awaitHandlers waits for the functions of Work, and interrupts them after the shutdown timeout.
+func (w *Worker) awaitHandlers() {
+	if d := w.cfg.shutdownTimeout; d != Forever {
+		defer time.AfterFunc(d, func() {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			for _, j := range w.running {
+				j.interrupt(ErrClosed)
+			}
+		}).Stop()
+	}
+	w.handlers.Wait()
+}
+
+// isPermanent reports whether an error stops a worker.
+func isPermanent(err error) bool {
+	return err != nil && slices.ContainsFunc([]error{ErrClosed, ErrTopicDeleted, ErrUnknownGroup, ErrStorageFailed, ErrCorrupt},
+		func(target error) bool { return errors.Is(err, target) })
+}

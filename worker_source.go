@@ -1,0 +1,345 @@
+package leat
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
+)
+
+const (
+	// aheadRecordsMax limits the jobs that Work acquires before it has goroutines for them. One request
+	// gets at most half, so that the next round is written while they run.
+	aheadRecordsMax = 1024
+	// takeRecordsMax limits the jobs that one Take asks for.
+	takeRecordsMax = 4096
+	// requestBytesMax limits the records of one request.
+	requestBytesMax = 4 << 20
+	// exchangeRetry is the delay after a temporary error, in real time.
+	exchangeRetry = time.Second
+)
+
+// demand decides how many records a worker acquires, and from which partitions. It is guarded by
+// Worker.mu.
+type demand struct {
+	wanted    int   // by the goroutines that are waiting for a job
+	ahead     int   // to acquire beyond that; follows the number that Work finishes in a round
+	finished  int   // jobs that Work has finished so far
+	granted   int   // the sum of all quotas
+	acquiring []int // the number of sources with a quota, by rank
+	// candidates may have records and have no quota. They are sorted by rank, and then take turns.
+	candidates []*workerSource
+}
+
+// workerSource is a worker's link to one partition. It has a goroutine while it has something to send,
+// and sends outcomes and the request for more records together, so that they share an fsync.
+type workerSource struct {
+	w         *Worker
+	partition *Partition
+	leader    share.Leader
+	rank      int // the index of its topic with WithPriority, else 0
+
+	// Guarded by Worker.mu.
+	busy      bool // it has a goroutine
+	used      bool // the leader may have locks or a Notify function of the worker
+	leaving   bool
+	available bool // it may have records: it is a candidate, or will be when its quota is settled
+	quota     int  // records that it may acquire, or is acquiring
+	suspects  bool // the last result reported suspects
+	failing   bool
+	acks      []queue.Ack
+	waiters   []ackWaiter // one for each of acks
+}
+
+// ackWaiter receives the result of an acknowledgement. Both fields may be nil.
+type ackWaiter struct {
+	call    *finishCall
+	renewed *Job
+}
+
+// addSources creates the queue's state in the partitions that have no source yet, and their sources.
+func (w *Worker) addSources(ctx context.Context) error {
+	for i, t := range w.topics {
+		if t.deleted.Load() {
+			return topicError(t.name, ErrTopicDeleted)
+		}
+		added := t.state.Load().partitions[w.sourced[i]:]
+		if len(added) == 0 {
+			continue
+		}
+		if err := w.log.registerQueue(ctx, w.group, t.name); err != nil {
+			return err
+		}
+		for _, p := range added {
+			leader, err := w.log.queues.Share(p.at, w.group)
+			if err != nil {
+				return p.shareError(w.group, err)
+			}
+			s := &workerSource{w: w, partition: p, leader: leader}
+			if w.cfg.priority {
+				s.rank = i
+			}
+			w.mu.Lock()
+			w.sources = append(w.sources, s)
+			w.mu.Unlock()
+			w.sourced[i]++
+			s.wake()
+		}
+	}
+	return nil
+}
+
+// creditLocked returns the number of records that no source has been asked for yet.
+func (w *Worker) creditLocked() int { return w.wanted + w.ahead - len(w.ready) - w.granted }
+
+// scheduleLocked divides the credit among the candidates.
+func (w *Worker) scheduleLocked() {
+	for len(w.candidates) > 0 && w.creditLocked() > 0 && w.stopped.Err() == nil {
+		s := w.candidates[0]
+		if slices.ContainsFunc(w.acquiring[:s.rank], func(n int) bool { return n > 0 }) {
+			return
+		}
+		peers := w.candidatesUpToLocked(s.rank)
+		w.candidates, s.available = w.candidates[1:], false
+		w.acquiring[s.rank]++
+		s.grantLocked((w.creditLocked() + peers - 1) / peers)
+		s.startLocked()
+	}
+}
+
+func (w *Worker) candidatesUpToLocked(rank int) int {
+	return sort.Search(len(w.candidates), func(i int) bool { return w.candidates[i].rank > rank })
+}
+
+func (s *workerSource) grantLocked(n int) {
+	w := s.w
+	n = min(n, max(w.wanted, aheadRecordsMax/2)-s.quota)
+	if n > 0 {
+		s.quota, w.granted = s.quota+n, w.granted+n
+	}
+}
+
+// wake notes that the partition may have records.
+func (s *workerSource) wake() {
+	s.w.mu.Lock()
+	defer s.w.mu.Unlock()
+	if !s.available {
+		if s.available = true; s.quota == 0 {
+			s.nominateLocked()
+		}
+	}
+	s.w.scheduleLocked()
+}
+
+func (s *workerSource) nominateLocked() {
+	w := s.w
+	w.candidates = slices.Insert(w.candidates, w.candidatesUpToLocked(s.rank), s)
+}
+
+func (s *workerSource) sendLocked(a queue.Ack, waiter ackWaiter) {
+	s.acks, s.waiters = append(s.acks, a), append(s.waiters, waiter)
+	s.startLocked()
+}
+
+func (s *workerSource) leaveLocked() {
+	if s.leaving = true; s.used {
+		s.startLocked()
+	}
+}
+
+func (s *workerSource) startLocked() {
+	if !s.busy {
+		s.busy = true
+		s.w.wg.Go(s.run)
+	}
+}
+
+// run sends requests until there is nothing left to send.
+func (s *workerSource) run() {
+	w := s.w
+	w.log.labels.Set(goroutine.Queue)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	var acks []queue.Ack
+	var waiters []ackWaiter
+	for len(s.acks) > 0 || s.quota > 0 || s.leaving && s.used {
+		acks, s.acks = s.acks, acks[:0]
+		waiters, s.waiters = s.waiters, waiters[:0]
+		if s.quota > 0 && w.candidatesUpToLocked(s.rank) == 0 {
+			s.grantLocked(w.creditLocked()) // what has accumulated since the grant
+		}
+		req := share.Request{Request: queue.Request{Member: w.member, MaxBytes: requestBytesMax}, Acks: acks, Independent: true, Notify: s.wake}
+		if w.stopped.Err() == nil {
+			req.MaxRecords = s.quota
+		}
+		if s.used = !s.leaving; s.leaving {
+			req.Leave = queue.Return
+		}
+		settles, finished, suspects := s.quota > 0, w.finished, s.suspects
+		w.mu.Unlock()
+		res, jobs, err := s.exchange(req, suspects)
+		w.mu.Lock()
+
+		s.reportLocked(acks, waiters, res.AckErrs, err)
+		if err = cmp.Or(err, res.ReadErr); err != nil {
+			s.failedLocked(err)
+		}
+		s.failing = err != nil
+		if settles {
+			w.ahead = min(aheadRecordsMax, w.ahead/2+2*(w.finished-finished))
+			s.settleLocked(jobs, err != nil || len(jobs) > 0 || res.More || res.Suspects && !suspects)
+			s.suspects = res.Suspects
+		}
+	}
+	s.busy = false
+}
+
+// exchange sends a request and converts the deliveries.
+func (s *workerSource) exchange(req share.Request, suspects bool) (share.Result, []Job, error) {
+	l, p := s.w.log, s.partition
+	req.Suspect = suspects && req.MaxRecords > 0 && l.suspect.acquire(s)
+	res, err := s.leader.Exchange(l.draining, req)
+	if req.Suspect && !slices.ContainsFunc(res.Deliveries, func(d queue.Delivery) bool { return d.Suspect }) {
+		l.suspect.release()
+	}
+	jobs, now := make([]Job, len(res.Deliveries)), s.w.now()
+	for i := range jobs {
+		d := &res.Deliveries[i]
+		r, malformed := recordOf(p.name(), d)
+		if malformed != nil {
+			res.ReadErr = malformed // stops the worker, which returns the jobs
+		}
+		jobs[i] = Job{Record: r, Attempt: d.Count, LastError: d.LastError, source: s, lock: d.Lock, suspect: d.Suspect, since: now}
+	}
+	res.ReadErr = p.mapError(res.ReadErr)
+	return res, jobs, p.shareError(s.w.group, err)
+}
+
+func recordOf(tp TopicPartition, d *queue.Delivery) (r Record, err error) {
+	r = Record{Topic: tp.Topic, Partition: tp.Partition, Offset: d.Offset, LeaderEpoch: d.LeaderEpoch,
+		Timestamp: timestamp(d.Timestamp), Key: d.Key, Value: d.Value}
+	if d.NumHeaders > 0 {
+		if r.Headers, err = d.Headers(make([]Header, 0, d.NumHeaders)); err != nil {
+			err = errors.Join(ErrCorrupt, err)
+		}
+	}
+	return r, err
+}
+
+// reportLocked handles the results of acknowledgements. failed is the error of the whole request.
+func (s *workerSource) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs []error, failed error) {
+	w := s.w
+	retry := failed != nil && !isPermanent(failed) && !s.leaving
+	for i, waiter := range waiters {
+		err := failed
+		if errs != nil {
+			err = ackError(errs[i])
+		}
+		switch j := waiter.renewed; {
+		case waiter.call != nil:
+			waiter.call.report(err)
+		case j != nil:
+			if err != nil && !retry && w.forgetLocked(j) {
+				j.interrupt(lockLost(j))
+			}
+		case retry:
+			s.sendLocked(acks[i], waiter)
+		case failed != nil && !isQueueGone(failed):
+			w.closeErr = cmp.Or(w.closeErr, failed)
+		}
+	}
+}
+
+// failedLocked stops the worker, or waits before the next request. It may unlock Worker.mu meanwhile.
+func (s *workerSource) failedLocked(err error) {
+	w := s.w
+	if s.leaving && !isQueueGone(err) {
+		w.closeErr = cmp.Or(w.closeErr, err)
+	}
+	if s.leaving || isPermanent(err) {
+		w.stopLocked(err)
+		return
+	}
+	first := !s.failing
+	w.mu.Unlock()
+	defer w.mu.Lock()
+	if first {
+		w.log.cfg.Logger.Warn("queue request failed; retrying", "group", w.group, "err", err)
+	}
+	timer := time.NewTimer(exchangeRetry)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-w.drained:
+	}
+}
+
+// settleLocked exchanges the source's quota for the jobs that it acquired. more reports whether another
+// request is worthwhile without a notification.
+func (s *workerSource) settleLocked(jobs []Job, more bool) {
+	w := s.w
+	w.granted -= s.quota
+	w.acquiring[s.rank]--
+	s.quota = 0
+	for i := range jobs {
+		w.ready = append(w.ready, &jobs[i])
+	}
+	if cause := context.Cause(w.stopped); cause != nil {
+		w.stopLocked(cause)
+		return
+	}
+	if s.available = s.available || more; s.available {
+		s.nominateLocked()
+	}
+	if len(jobs) > 0 {
+		w.arrived.Broadcast()
+	}
+	w.scheduleLocked()
+}
+
+// suspectGate lets a Log run one suspect at a time: a job that may have crashed the process before. If
+// the process crashes again, no other suspect gets the blame.
+type suspectGate struct {
+	mu      sync.Mutex // never held together with Worker.mu
+	taken   bool
+	waiting map[*workerSource]struct{}
+}
+
+// acquire takes the gate if it is free. Otherwise it wakes s when it is.
+func (g *suspectGate) acquire(s *workerSource) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if !g.taken {
+		g.taken = true
+		return true
+	}
+	if g.waiting == nil {
+		g.waiting = make(map[*workerSource]struct{})
+	}
+	g.waiting[s] = struct{}{}
+	return false
+}
+
+func (g *suspectGate) release() {
+	g.mu.Lock()
+	waiting := g.waiting
+	g.taken, g.waiting = false, nil
+	g.mu.Unlock()
+	for s := range waiting {
+		s.wake()
+	}
+}
+
+func (g *suspectGate) forget(w *Worker) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	maps.DeleteFunc(g.waiting, func(s *workerSource, _ struct{}) bool { return s.w == w })
+}
