@@ -287,7 +287,7 @@ func TestQueueAckInTransaction(t *testing.T) {
 			return errors.Join(tx.Ack(jobs[2]), tx.Produce(Record{Topic: "gone"}), x.l.DeleteTopic(x.ctx, "gone"))
 		}), ErrTopicDeleted)
 		require.NoError(x, w.Finish(x.ctx, Snooze(time.Second), jobs[2]), "the failed commit must leave no hold")
-		_, err := jobs[3].source.leader.Hold(x.ctx, w.member, 0, []queue.Ack{jobs[3].ack(queue.Accept)})
+		_, err := jobs[3].source.leader.Hold(x.ctx, w.member, queue.Owner{}, []queue.Ack{jobs[3].ack(queue.Accept)})
 		require.NoError(x, err)
 		synctest.Wait()
 		x.crash()

@@ -39,8 +39,8 @@
 //
 // Hold stores a hold, which keeps records in their locks until the transaction ends. The store
 // deletes HoldKey with the transaction's end and, on a commit, atomically stores the same value under
-// ReceiptKey. The next round finishes the records of a receipt. The store must reject a Write with a
-// hold whose transaction has already ended.
+// ReceiptKey. The next round finishes the records of a receipt. If a Write has a hold whose
+// transaction has already ended, the store must reject the Write or abort the hold.
 //
 // Dead letters are moved exactly once in the same way: AcquireDead, then Hold in the transaction that
 // produces them.

@@ -9,9 +9,14 @@ import (
 
 // Hold describes a new hold to the store.
 type Hold struct {
-	ID int64
-	// Owner identifies the transaction, as passed to Queue.Hold.
-	Owner int64
+	ID    int64
+	Owner Owner
+}
+
+// Owner identifies the transaction of a hold. A standalone Log leaves it zero.
+type Owner struct {
+	ProducerID int64
+	Epoch      int16
 }
 
 // hold lists the records that an open transaction acknowledges.
@@ -22,7 +27,7 @@ type hold struct {
 
 // Hold keeps acquired records in their locks until the transaction of owner ends, and accepts them if
 // it commits. It returns the ID of the hold, or the errors of Acknowledge. Every type must be Accept.
-func (q *Queue) Hold(m Member, owner int64, acks ...Ack) (id int64, err error) {
+func (q *Queue) Hold(m Member, owner Owner, acks ...Ack) (id int64, err error) {
 	if len(acks) == 0 || slices.ContainsFunc(acks, func(a Ack) bool { return a.Type != Accept }) {
 		return 0, fmt.Errorf("%w: a transaction must accept its records", ErrInvalidAck)
 	}

@@ -91,12 +91,12 @@ func (m *model) store(w pendingWrite) bool {
 	if seq, _ := SequenceOf(m.storage[string(HeadKey())]); seq != w.Sequence && m.defect != ignoresSequence {
 		return false
 	}
-	if slices.ContainsFunc(w.Holds, func(h Hold) bool { return m.all[h.Owner].ended }) && m.defect != acceptsLateHolds {
+	if slices.ContainsFunc(w.Holds, func(h Hold) bool { return m.all[h.Owner.ProducerID].ended }) && m.defect != acceptsLateHolds {
 		return false
 	}
 	m.storage.apply(w.Write)
 	for _, h := range w.Holds {
-		m.all[h.Owner].stored = true
+		m.all[h.Owner.ProducerID].stored = true
 	}
 	for _, j := range w.accepted {
 		m.finish(j)
@@ -136,7 +136,7 @@ func (m *model) round(faults bool) {
 		}
 		a := Ack{First: j.Offset, Last: j.Offset, Lock: j.Lock, Type: Accept}
 		if j.dead || m.IntN(3) == 0 {
-			if id, err := q.Hold(j.member, int64(len(m.all)), a); err == nil {
+			if id, err := q.Hold(j.member, Owner{ProducerID: int64(len(m.all))}, a); err == nil {
 				x := &transaction{job: j, hold: id}
 				m.txns, m.all = append(m.txns, x), append(m.all, x)
 			}

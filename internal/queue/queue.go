@@ -184,7 +184,7 @@ type Info struct {
 	Epoch int64
 	// Start is the first offset that is unfinished, or dead and not yet moved.
 	Start base.Offset
-	// Unread is the number of offsets that have not been read from the log.
+	// Unread is the number of offsets that have not been read from the log, or 0 if they have no record.
 	Unread int64
 	// Available includes suspects. Delayed includes records in backoff, and due ones that no request
 	// has reached. InLines wait for an earlier record with their key.
@@ -197,7 +197,7 @@ func (i Info) Lag() int64 { return i.Unread + i.Acquired + i.Available + i.Delay
 // Describe describes the share partition. Call it between rounds, once the last Write is stored.
 func (q *Queue) Describe() (Info, error) {
 	start, end := q.log.Bounds()
-	i := Info{Epoch: q.epoch, Start: max(q.floor, start), Unread: max(0, int64(end-max(q.cursor, start))),
+	i := Info{Epoch: q.epoch, Start: max(q.floor, start), Unread: q.unread(max(q.cursor, start), end),
 		Acquired: int64(q.acquired), Available: q.lengths[availableList] + q.lengths[suspectList],
 		Delayed: q.lengths[delayedList], InLines: q.inLines, Dead: q.lengths[deadList] - int64(q.acquired)}
 	for _, l := range q.locks {
@@ -211,6 +211,18 @@ func (q *Queue) Describe() (Info, error) {
 		return Info{}, q.failure()
 	}
 	return i, nil
+}
+
+// unread returns Info.Unread. In a cluster, a transaction with a hold leaves a marker in the partition,
+// which must not make an idle queue look like one with a backlog. Unreadable offsets count.
+func (q *Queue) unread(from, end base.Offset) int64 {
+	if from >= end {
+		return 0
+	}
+	if next, err := q.log.Read(from, func(*Record) bool { return false }); err == nil && next >= end {
+		return 0
+	}
+	return int64(end - from)
 }
 
 // Timestamp returns the timestamp of the first record from an offset on, or -1 if there is none. Call

@@ -177,7 +177,7 @@ func TestResetAndDelete(t *testing.T) {
 	f.round(func(q *Queue) {
 		acquire(q)
 		var err error
-		id, err = q.Hold(worker, 1, Ack{Type: Accept})
+		id, err = q.Hold(worker, Owner{}, Ack{Type: Accept})
 		require.NoError(t, err)
 	})
 	f.round(func(q *Queue) { require.ErrorIs(t, q.Reset(2, 1), ErrHeld) })

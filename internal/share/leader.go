@@ -19,7 +19,7 @@ type Leader interface {
 	// ErrNoState.
 	Exchange(ctx context.Context, r Request) (Result, error)
 	// Hold is queue.Queue.Hold. It may return before the hold is durable; see Backend.Write.
-	Hold(ctx context.Context, m queue.Member, owner int64, acks []queue.Ack) (id int64, err error)
+	Hold(ctx context.Context, m queue.Member, owner queue.Owner, acks []queue.Ack) (id int64, err error)
 	// Alter applies a change. It returns queue.ErrFencedEpoch, or queue.ErrHeld while a transaction is open.
 	Alter(ctx context.Context, c Change) error
 	// Describe describes the share partition. It returns ErrNoState.
@@ -116,7 +116,7 @@ func (l *Local) Exchange(ctx context.Context, r Request) (Result, error) {
 }
 
 // Hold implements Leader.
-func (l *Local) Hold(ctx context.Context, m queue.Member, owner int64, acks []queue.Ack) (id int64, err error) {
+func (l *Local) Hold(ctx context.Context, m queue.Member, owner queue.Owner, acks []queue.Ack) (id int64, err error) {
 	err = l.do(ctx, &call{early: true, apply: func(p *partition) (err error) {
 		id, err = p.q.Hold(m, owner, acks...)
 		return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -53,7 +54,7 @@ func (e *Engine) hold(ctx context.Context, acks []engine.Acks) (holds []store.Sh
 		if err != nil {
 			return holds, err
 		}
-		id, err := local.Hold(ctx, a.Member, 0, a.List)
+		id, err := local.Hold(ctx, a.Member, queue.Owner{}, a.List)
 		if err != nil {
 			return holds, err
 		}
