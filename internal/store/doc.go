@@ -121,6 +121,10 @@
 //	                                 read set of an open update of a replicated table
 //	0x10  partition | group | key    state of a share group; the group follows its 2-byte length,
 //	                                 and package queue defines the keys
+//	0x10  partition | "" | 1 | producer ID
+//	                                 holds of an open transaction in a replicated partition
+//	0x10  partition | "" | 2 | group | number
+//	                                 part of a round whose last part is not applied yet
 //
 // A position is the batch's base offset in a standalone partition, and the Raft index of its entry
 // in a replicated partition. Batches written before a partition became replicated (see AdoptShard)

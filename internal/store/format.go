@@ -118,7 +118,7 @@ func (s *Store) kinds() []byte {
 	if s.format.version.Load() >= formatTransactions {
 		kinds = append(kinds, keys.KindAborted, keys.KindRows)
 	}
-	if s.format.version.Load() >= formatShares {
+	if s.HasShares() {
 		kinds = append(kinds, keys.KindShare)
 	}
 	return kinds

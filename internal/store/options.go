@@ -51,6 +51,9 @@ type Options struct {
 	// OnDamage is called when new corruption is recorded; see Damages. The restrictions on OnFail
 	// apply.
 	OnDamage func()
+	// OnHoldsEnded is called after an Apply has ended holds of a share partition. It must not block or
+	// call the store.
+	OnHoldsEnded func(id base.PartitionID, group string)
 	// OnFail is called once, when the store stops accepting writes. It must not block or call the
 	// store, because the caller may hold Pebble's locks.
 	OnFail func(error)

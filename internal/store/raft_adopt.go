@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -79,6 +80,9 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		if err != nil {
 			return err
 		}
+		if err := tx.adoptShares(a.Shard, p); err != nil {
+			return &AdoptError{id, err}
+		}
 	}
 	r, err := a.Records(index, uint64(epoch)+1)
 	if err != nil {
@@ -105,4 +109,18 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftStart), encodeRaftStart(index+1, index), nil),
 		setMeta(tx.b, formatKey, []byte{byte(format)}),
 	)
+}
+
+// adoptShares aborts the holds that a crash has left in a partition, since no marker will end them.
+func (tx *Tx) adoptShares(shard base.ShardID, p *Partition) error {
+	if !tx.s.HasShares() {
+		return nil
+	}
+	groups, err := tx.s.ShareGroups(p.id)
+	from, to := queue.HoldKeys()
+	for _, g := range groups {
+		x := p.Share(g.Name)
+		err = errors.Join(err, tx.b.DeleteRange(x.key(from), x.key(to), nil))
+	}
+	return errors.Join(err, tx.b.Set(keys.ShardSetting(shard, sharesSetting), nil, nil))
 }

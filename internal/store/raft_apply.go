@@ -32,7 +32,8 @@ type Apply struct {
 	err     error      // if set, the Apply can only be discarded
 	done    bool
 
-	transacts bool // see markTransactions
+	transacts bool      // see markTransactions
+	settled   []shareID // the share partitions in which holds have ended
 
 	rows *pebble.Batch // see rowsBatch; may be nil
 }
@@ -154,6 +155,11 @@ func (a *Apply) Commit(applied base.RaftIndex) (err error) {
 	a.publish()
 	a.sh.applied.Store(uint64(applied))
 	a.end()
+	if ended := a.s.opts.OnHoldsEnded; ended != nil {
+		for _, x := range a.settled {
+			ended(x.partition, x.group)
+		}
+	}
 	return nil
 }
 

@@ -161,6 +161,11 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 	if err := a.writeRows(t, c, kind, at, rows); err != nil {
 		return 0, false, a.broken(err)
 	}
+	if kind.isMarker() {
+		if err := a.resolveHolds(p, h, kind == txnCommit); err != nil {
+			return 0, false, a.broken(err)
+		}
+	}
 	unstable, err := p.indexTxnBatch(a.b, at, &e, now, replicatedProducerExpiration)
 	if err != nil {
 		return 0, false, a.broken(err)
@@ -309,7 +314,7 @@ func (a *Apply) DropPartition(id base.PartitionID, position base.RaftIndex) erro
 	if position < first {
 		t.garbage = uint64(max(0, size))
 	}
-	err = errors.Join(a.removeData(id, position, first, size), a.s.removeKeys(a.b, id, false), a.removeRows(t, true))
+	err = errors.Join(a.removeData(id, position, first, size), a.s.removeKeys(a.b, id, false), a.removeRows(t, true), a.removeShares(id))
 	if err = errors.Join(err, a.b.Delete(keys.Member(a.sh.id, id), nil)); err != nil {
 		return a.broken(err)
 	}

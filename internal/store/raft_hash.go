@@ -27,8 +27,8 @@ func (s *Store) ShardHash(id base.ShardID, compacted func(base.PartitionID) bool
 }
 
 // Hash returns a SHA-256 of the View's partitions, which is equal on all replicas at the same
-// applied index. It covers every batch's bytes, offsets and epoch, the idempotence state, and the
-// shard's settings.
+// applied index. It covers every batch's bytes, offsets and epoch, the idempotence state, the share
+// partitions, and the shard's settings.
 //
 // Replicas compact independently. If compacted returns true for a partition, Hash covers only what
 // compaction preserves: the last record of each key, excluding tombstones and records without a
@@ -87,6 +87,14 @@ func (v *View) hashPartition(h contentHash, id base.PartitionID, compacted bool)
 	producers.expire(st.appendedAt - replicatedProducerExpiration.Milliseconds())
 	h.bytes(producers.encode(st.next))
 	if err := v.hashRows(h, p); err != nil {
+		return err
+	}
+	err = v.eachShareKey(id, func(key, value []byte) error {
+		h.bytes(key)
+		h.bytes(value)
+		return nil
+	})
+	if err != nil {
 		return err
 	}
 	if compacted {

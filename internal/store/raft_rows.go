@@ -24,7 +24,7 @@ import (
 //   - An open transaction keeps its pending rows and locks until its marker, and compaction never
 //     touches them.
 
-// RowBytes returns the size of the row changes that the Apply has accumulated. One marker can add
+// RowBytes returns the size of the changes to rows and share partitions so far. One marker can add
 // about 256 MiB and a Pebble batch is limited to 4 GiB, so a caller that applies many entries must
 // commit in between.
 func (a *Apply) RowBytes() int {
@@ -53,7 +53,7 @@ func (a *Apply) CreateTable(id base.PartitionID) error {
 	return nil
 }
 
-// rowsBatch returns the indexed batch through which rows are read and written.
+// rowsBatch returns the indexed batch through which rows and share partitions are read and written.
 func (a *Apply) rowsBatch() *pebble.Batch {
 	if a.rows == nil {
 		a.rows = a.s.db.NewIndexedBatch()

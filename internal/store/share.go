@@ -34,6 +34,9 @@ func (s *Store) EnableShares() error {
 	return s.raiseFormat(formatShares)
 }
 
+// HasShares reports whether the directory may have share groups.
+func (s *Store) HasShares() bool { return s.format.version.Load() >= formatShares }
+
 func (x Share) key(k []byte) []byte { return slices.Concat(x.prefix, k) }
 
 // Get implements queue.Storage.
@@ -85,6 +88,26 @@ func (x Share) Write(w queue.Write, applied func()) error {
 		return nil
 	}
 	s := x.p.store
+	if err := x.Admit(w); err != nil {
+		return err
+	}
+	if err := s.EnableShares(); err != nil {
+		return err
+	}
+	return s.commit(&task{wake: make(chan signal, 1), hooks: AppendHooks{Applied: applied}, build: func(b *pebble.Batch) error {
+		if err := x.writable(); err != nil {
+			return err
+		}
+		if err := x.apply(b, w); err != nil {
+			return s.fail(err) // the commit has a part of the round
+		}
+		return nil
+	}})
+}
+
+// Admit returns queue.ErrStale if a round does not continue the stored state, or a *DiskFullError if it
+// does not fit on the disk.
+func (x Share) Admit(w queue.Write) error {
 	head, err := x.Get(queue.HeadKey())
 	if err != nil {
 		return err
@@ -98,21 +121,10 @@ func (x Share) Write(w queue.Write, applied func()) error {
 	for _, op := range w.Ops {
 		size += len(x.prefix) + len(op.Key) + len(op.Value)
 	}
-	if err := s.EnableShares(); err != nil {
-		return err
-	}
-	if err := s.AdmitInternal(size); err != nil {
-		return err
-	}
-	return s.commit(&task{wake: make(chan signal, 1), hooks: AppendHooks{Applied: applied}, build: func(b *pebble.Batch) error {
-		if err := x.writable(); err != nil {
-			return err
-		}
-		if err := x.apply(b, w); err != nil {
-			return s.fail(err) // the commit has a part of the round
-		}
+	if size == 0 {
 		return nil
-	}})
+	}
+	return x.p.store.AdmitInternal(size)
 }
 
 // writable returns why the commit leader cannot write the share partition, or nil.
@@ -152,10 +164,11 @@ type ShareGroup struct {
 
 // ShareGroups returns the share groups that have state in a partition, without opening it.
 func (s *Store) ShareGroups(id base.PartitionID) (groups []ShareGroup, err error) {
-	if s.format.version.Load() < formatShares {
+	if !s.HasShares() {
 		return nil, nil
 	}
-	err = s.iterateShares(keys.Partition(keys.KindShare, id), keys.PartitionEnd(keys.KindShare, id), func(it *pebble.Iterator) error {
+	from, to := keys.ShareGroupsBounds(id)
+	err = s.iterateShares(from, to, func(it *pebble.Iterator) error {
 		for ok := it.First(); ok; {
 			name, valid := keys.ShareGroup(it.Key())
 			prefix := keys.Share(id, name)

@@ -74,6 +74,11 @@ func (v *View) export(f *frameWriter, head byte, body func(e *exporter) error) e
 	} else if transacts {
 		version = streamVersionTransactions
 	}
+	if _, shares, err := v.s.getFrom(v.snapshot, keys.ShardSetting(v.sh.id, sharesSetting)); err != nil {
+		return err
+	} else if shares {
+		version = streamVersionShares
+	}
 	if err := f.begin(version); err != nil {
 		return err
 	}
@@ -150,7 +155,18 @@ func (e *exporter) rest(id base.PartitionID, h holding) error {
 			return err
 		}
 	}
-	return e.flush(frameRows, 1)
+	if err := e.flush(frameRows, 1); err != nil {
+		return err
+	}
+	err = e.v.eachShareKey(id, func(key, value []byte) error {
+		x := streamRow{key, value}
+		e.buf = x.appendTo(e.buf)
+		return e.flush(frameShares, frameTarget)
+	})
+	if err != nil {
+		return err
+	}
+	return e.flush(frameShares, 1)
 }
 
 // partition writes the frame that starts a partition.
@@ -258,20 +274,25 @@ func (e *exporter) rows(p *Partition, span rowSpan, since base.Offset, enough fu
 
 // eachRow calls fn for every key of a span, without the partition prefix, until fn returns errEnough.
 // The slices are valid until fn returns.
-func (v *View) eachRow(p *Partition, span rowSpan, fn func(key, value []byte) error) (err error) {
+func (v *View) eachRow(p *Partition, span rowSpan, fn func(key, value []byte) error) error {
 	if p.rows.Load() == nil {
 		return nil
 	}
 	from, to := span.keys(p.id)
+	return v.eachKey("rows", from, to, fn)
+}
+
+// eachKey is eachRow for the keys of one partition in [from, to). what names them in errors.
+func (v *View) eachKey(what string, from, to []byte, fn func(key, value []byte) error) (err error) {
 	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
-		return v.s.readError("rows", err)
+		return v.s.readError(what, err)
 	}
-	defer func() { err = errors.Join(err, v.s.readError("rows", it.Close())) }()
+	defer func() { err = errors.Join(err, v.s.readError(what, it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
 		value, err := it.ValueAndErr()
 		if err != nil {
-			return v.s.readError("rows", err)
+			return v.s.readError(what, err)
 		}
 		if err := fn(it.Key()[keys.PartitionLen:], value); errors.Is(err, errEnough) {
 			break

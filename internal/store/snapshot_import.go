@@ -93,6 +93,11 @@ func (s *Store) install(sh *shard, applied base.RaftIndex) (err error) {
 			return err
 		}
 	}
+	if i.staged.shares {
+		if err := s.raiseFormat(formatShares); err != nil {
+			return err
+		}
+	}
 	if err := i.run(interrupted); err != nil {
 		return fmt.Errorf("installing shard %d: %w", id, err)
 	}

@@ -30,7 +30,7 @@ import (
 //	kind  body
 //	1     uvarint version (1), uvarint replica. The first frame.
 //	2     segment: uvarint number, applied index, partition, log start offset, restart, layer, bytes,
-//	      records, stream bytes, sstable count for each of stagedKinds; holding
+//	      records, stream bytes, sstable count for each of stagedKinds but the last; holding
 const (
 	segmentsSuffix  = ".segments"
 	segmentsJournal = "journal"
@@ -63,7 +63,7 @@ func (x *segment) appendTo(b []byte) []byte {
 	}
 	b = appendUvarints(b, x.number, uint64(x.applied), uint64(x.partition), uint64(x.logStart), restart, uint64(x.layer),
 		x.bytes, x.records, uint64(x.streamBytes))
-	for _, n := range x.tables {
+	for _, n := range x.tables[:stagedKindsV2] {
 		b = appendUvarints(b, uint64(n))
 	}
 	return x.holding.appendTo(b)
@@ -75,7 +75,7 @@ func (x *segment) decode(b []byte) bool {
 	x.partition, x.logStart = base.PartitionID(d.uvarint(math.MaxUint64)), d.offset()
 	x.restart, x.layer = d.uvarint(1) == 1, int(d.uvarint(maxRowPasses))
 	x.bytes, x.records, x.streamBytes = d.uvarint(math.MaxInt64), d.uvarint(math.MaxInt64), int64(d.uvarint(math.MaxInt64))
-	for i := range x.tables {
+	for i := range stagedKindsV2 {
 		x.tables[i] = int(d.uvarint(math.MaxInt32))
 	}
 	x.holding.decode(&d)

@@ -168,7 +168,11 @@ func (x *ShardSender) plan(v *View) (out sendPlan, err error) {
 			if err != nil {
 				return err
 			}
-			out.missing += batches + rows
+			shares, err := v.shareBytes(id)
+			if err != nil {
+				return err
+			}
+			out.missing += batches + rows + shares
 			add(&out.batches, sendTask{id: id, end: p.HighWatermark()}, batches)
 			if h.rows.canAdvance() {
 				add(&out.rows, sendTask{id: id, rows: true}, rows)

@@ -40,6 +40,7 @@ type stager struct {
 	marker base.Offset // its aborted transactions so far have markers up to this offset
 	row    []byte      // its last row key
 	rows   bool        // it has rows
+	share  []byte      // its last key of keys.KindShare
 }
 
 func (g *stager) run() (err error) {
@@ -113,6 +114,9 @@ func (g *stager) sealSegment() (err error) {
 
 func (g *stager) sealSnapshot() (err error) {
 	sh := g.r.sh
+	if g.rec.shares != g.f.shares { // no checksum covers the version
+		return g.f.corrupt("version does not match the shard's settings")
+	}
 	if err := g.endPartition(); err != nil {
 		return err
 	}
@@ -232,13 +236,17 @@ func (g *stager) frame() (end bool, err error) {
 			}
 		}
 		return false, nil
-	case frameRows:
+	case frameRows, frameShares:
+		stage := g.rowOf
+		if kind == frameShares {
+			stage = g.shareKey
+		}
 		for len(d.b) > 0 {
 			var x streamRow
 			if !x.next(&d) {
-				return false, g.f.corrupt("malformed row of partition %d", g.part.partition)
+				return false, g.f.corrupt("malformed key of partition %d", g.part.partition)
 			}
-			if err := g.rowOf(&x); err != nil {
+			if err := stage(&x); err != nil {
 				return false, err
 			}
 		}
@@ -267,6 +275,7 @@ func (g *stager) frame() (end bool, err error) {
 			return false, g.f.corrupt("setting %q follows %q", name, g.setting)
 		}
 		g.settings, g.setting = g.settings+1, name
+		g.rec.shares = g.rec.shares || name == sharesSetting
 		return false, g.table(keys.KindShardSetting).set(keys.ShardSetting(g.rec.shard, name), value)
 	default:
 		partitions, batches := d.uvarint(math.MaxUint64), d.uvarint(math.MaxUint64)
@@ -286,6 +295,8 @@ func (g *stager) expects(kind byte) bool {
 		return !g.isSegment || !begun
 	case frameBatches, frameAborted, frameRows:
 		return begun && g.part.layer == 0
+	case frameShares:
+		return begun && !g.isSegment
 	case framePass:
 		return g.isSegment && begun && !g.part.restart && g.part.layer == 0
 	case frameForget:
@@ -319,7 +330,7 @@ func (g *stager) partition(p *streamPartition) error {
 	}
 	h.extendFrom(g.state.compactedTo)
 	g.part = segment{partition: p.id, restart: p.from == 0, holding: h}
-	g.shift, g.marker, g.row, g.rows = 0, p.from-1, nil, false
+	g.shift, g.marker, g.row, g.rows, g.share = 0, p.from-1, nil, false, nil
 	g.rec.partitions = append(g.rec.partitions, p.id)
 	if g.isSegment {
 		return nil
@@ -366,6 +377,16 @@ func (g *stager) rowOf(x *streamRow) error {
 	}
 	g.row, g.rows = append(g.row[:0], x.key...), true
 	return g.table(keys.KindRows).set(append(keys.Partition(keys.KindRows, g.part.partition), x.key...), x.value)
+}
+
+// shareKey validates and stages one key of keys.KindShare.
+func (g *stager) shareKey(x *streamRow) error {
+	key := append(keys.Partition(keys.KindShare, g.part.partition), x.key...)
+	if _, ok := keys.ShareGroup(key); !ok || bytes.Compare(key, g.share) <= 0 {
+		return g.f.corrupt("key %x of a share group is malformed, or does not follow %x", key, g.share)
+	}
+	g.share = key
+	return g.table(keys.KindShare).set(key, x.value)
 }
 
 // checkStoredRow validates a key of keys.KindRows, without the partition prefix, and its value, for

@@ -19,12 +19,13 @@ import (
 // sequence number, and a manifest that lists them. The directory gets its final name once all of it
 // is durable.
 //
-//	staged:  version 1 byte   3 if a partition is merged, else 2 if the shard has had a transaction
-//	                          or a table, else 1
+//	staged:  version 1 byte   4 if the shard has had a share group, else 3 if a partition is merged,
+//	                          else 2 if the shard has had a transaction or a table, else 1
 //	         uvarint shard, uvarint applied index
-//	         uvarint sstable count for each of stagedKinds; version 1 omits the last two
+//	         uvarint sstable count for each of stagedKinds; version 1 omits the last three,
+//	         and versions 2 and 3 the last one
 //	         uvarint partition count, uvarint id of each, ascending
-//	         version 3: uvarint 1 if the shard has had a transaction or a table, else 0
+//	         from 3 on: uvarint 1 if the shard has had a transaction or a table, else 0
 //	                    uvarint sstable count for each layer of segments, which are linked here
 //	                    for each merged partition: uvarint id, installed, installedPosition, bytes,
 //	                    records; string state record
@@ -35,6 +36,7 @@ const (
 	stagedVersion             = 1
 	stagedVersionTransactions = 2
 	stagedVersionMerged       = 3
+	stagedVersionShares       = 4
 	unfinishedSuffix          = ".unfinished"
 	// maxStagedBytes limits the manifest, which has less than 100 bytes per partition.
 	maxStagedBytes = 64 << 20
@@ -42,7 +44,7 @@ const (
 
 // stagedKinds lists the staged key kinds, each of which gets its own sstables. Unless a
 // partition is merged, the shard record is included, so that it is ingested atomically with the data.
-var stagedKinds = [...]byte{keys.KindShard, keys.KindState, keys.KindProducers, keys.KindMember, keys.KindShardSetting, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows}
+var stagedKinds = [...]byte{keys.KindShard, keys.KindState, keys.KindProducers, keys.KindMember, keys.KindShardSetting, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows, keys.KindShare}
 
 // stagedRecord is the manifest of a staged directory.
 type stagedRecord struct {
@@ -51,16 +53,22 @@ type stagedRecord struct {
 	tables     [len(stagedKinds)]int
 	partitions []base.PartitionID
 	transacts  bool // the shard has had a transaction or a table
+	shares     bool // the shard has had a share group
 	merged     []mergedPartition
 	layers     [1 + maxRowPasses]int // sstable counts; see segment.layer
 }
 
-// stagedKindsV1 is the number of stagedKinds that a shard without transactions can have.
-const stagedKindsV1 = len(stagedKinds) - 2
+// The number of stagedKinds that a shard can have without transactions, and without share groups.
+const (
+	stagedKindsV1 = 7
+	stagedKindsV2 = 9
+)
 
 func (r *stagedRecord) encode() []byte {
-	version, tables := byte(stagedVersionTransactions), r.tables[:]
-	if len(r.merged) > 0 {
+	version, tables := byte(stagedVersionTransactions), r.tables[:stagedKindsV2]
+	if r.shares {
+		version, tables = stagedVersionShares, r.tables[:]
+	} else if len(r.merged) > 0 {
 		version = stagedVersionMerged
 	} else if !r.transacts {
 		version, tables = stagedVersion, tables[:stagedKindsV1]
@@ -74,12 +82,8 @@ func (r *stagedRecord) encode() []byte {
 	for _, id := range r.partitions {
 		b = binary.AppendUvarint(b, uint64(id))
 	}
-	if version == stagedVersionMerged {
-		transacts := byte(0)
-		if r.transacts {
-			transacts = 1
-		}
-		b = append(b, transacts)
+	if version >= stagedVersionMerged {
+		b = binary.AppendUvarint(b, flagNumber(r.transacts))
 		for _, n := range r.layers {
 			b = binary.AppendUvarint(b, uint64(n))
 		}
@@ -98,15 +102,17 @@ func (r *stagedRecord) decode(b []byte) error {
 	if crc32.Checksum(body, castagnoli) != sum {
 		return fmt.Errorf("%w: manifest checksum mismatch", ErrCorrupt)
 	}
-	tables := r.tables[:]
+	tables := r.tables[:stagedKindsV2]
 	switch body[0] {
 	case stagedVersion:
 		tables = tables[:stagedKindsV1]
 	case stagedVersionTransactions:
 		r.transacts = true
 	case stagedVersionMerged:
+	case stagedVersionShares:
+		r.shares, tables = true, r.tables[:]
 	default:
-		return fmt.Errorf("%w: manifest has version %d, but this build supports up to %d", ErrNewerFormat, body[0], stagedVersionMerged)
+		return fmt.Errorf("%w: manifest has version %d, but this build supports up to %d", ErrNewerFormat, body[0], stagedVersionShares)
 	}
 	d := varintDecoder{b: body[1:]}
 	r.shard = base.ShardID(d.uvarint(math.MaxUint64))
@@ -122,7 +128,7 @@ func (r *stagedRecord) decode(b []byte) error {
 	for i := range r.partitions {
 		r.partitions[i] = base.PartitionID(d.uvarint(math.MaxUint64))
 	}
-	if body[0] == stagedVersionMerged {
+	if body[0] >= stagedVersionMerged {
 		r.transacts = d.uvarint(1) == 1
 		for i := range r.layers {
 			r.layers[i] = int(d.uvarint(math.MaxInt32))

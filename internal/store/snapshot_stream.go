@@ -15,7 +15,8 @@ import (
 // A shard's snapshot is sent as a stream of frames:
 //
 //	"leatshrd"  8 bytes
-//	version     1 byte   2 if the shard has had a transaction or a table, else 1
+//	version     1 byte   3 if the shard has had a share group, else 2 if it has had a transaction or a
+//	                     table, else 1
 //	frame ...
 //
 //	frame:   kind 1 byte | body length, 4 bytes | CRC-32C of kind, length and body, 4 bytes | body
@@ -30,8 +31,10 @@ import (
 //	5     end: uvarint partition count, uvarint batch count. The last frame.
 //	6     aborted transactions of that partition, after its batches and in marker order,
 //	      each: uvarint offset of the marker, string record. Not in version 1
-//	7     rows of that partition, after its other frames and in key order, starting with
+//	7     rows of that partition, after its batches and in key order, starting with
 //	      the rowsState, each: string key without kind and partition, string value. Not in version 1
+//	12    all keys of share groups in that partition, in key order, each as in kind 7. Only in
+//	      version 3, and not in a segment
 //
 // A ShardSender also writes the following kinds, which only a ShardReceiver accepts. A segment is a
 // stream with either one partition, and its batches or committed rows, or one frame of kind 11.
@@ -49,6 +52,7 @@ const (
 	streamMagic               = "leatshrd"
 	streamVersion             = 1
 	streamVersionTransactions = 2
+	streamVersionShares       = 3
 
 	frameHead      byte = 1
 	framePartition byte = 2
@@ -61,6 +65,7 @@ const (
 	frameResume    byte = 9
 	framePass      byte = 10
 	frameForget    byte = 11
+	frameShares    byte = 12
 
 	frameHeaderLen = 1 + 4 + 4
 	// frameTarget is the size at which a frame is flushed.
@@ -132,7 +137,8 @@ type frameReader struct {
 	read     int64
 	body     bytes.Buffer
 	last     byte // highest frame kind in the stream's version
-	resumes  bool // the kinds from frameSegment on are accepted too
+	resumes  bool // the kinds from frameSegment to frameForget are accepted too
+	shares   bool // frameShares is accepted too
 }
 
 func (f *frameReader) full(b []byte) error {
@@ -160,10 +166,10 @@ func (f *frameReader) begin() error {
 	switch v := b[len(streamMagic)]; v {
 	case streamVersion:
 		f.last = frameEnd
-	case streamVersionTransactions:
-		f.last = frameRows
+	case streamVersionTransactions, streamVersionShares:
+		f.last, f.shares = frameRows, v == streamVersionShares
 	default:
-		return fmt.Errorf("%w: stream has version %d, but this build supports up to %d", ErrNewerFormat, v, streamVersionTransactions)
+		return fmt.Errorf("%w: stream has version %d, but this build supports up to %d", ErrNewerFormat, v, streamVersionShares)
 	}
 	return nil
 }
@@ -178,7 +184,7 @@ func (f *frameReader) frame() (kind byte, body []byte, err error) {
 		return 0, nil, err
 	}
 	n := int64(binary.BigEndian.Uint32(h[1:]))
-	known := h[0] >= frameHead && h[0] <= f.last || f.resumes && h[0] >= frameSegment && h[0] <= frameForget
+	known := h[0] >= frameHead && h[0] <= f.last || f.resumes && h[0] >= frameSegment && h[0] <= frameForget || f.shares && h[0] == frameShares
 	if n > maxFrameBytes || !known {
 		return 0, nil, f.corrupt("invalid frame of kind %d with %d bytes", h[0], n)
 	}
@@ -267,7 +273,7 @@ func (s *streamAborted) next(d *varintDecoder) bool {
 	return !d.bad
 }
 
-// streamRow is one key and value of a partition's rows.
+// streamRow is one key and value of a partition's rows or share groups.
 type streamRow struct{ key, value []byte }
 
 func (s *streamRow) appendTo(b []byte) []byte { return appendString(appendString(b, s.key), s.value) }

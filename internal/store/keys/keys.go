@@ -121,3 +121,25 @@ func ShareGroup(k []byte) (group string, ok bool) {
 	}
 	return string(k[start:end]), true
 }
+
+// No share group has the empty name. A replicated partition uses its prefix for these keys.
+const (
+	shareOwner = 1
+	sharePart  = 2
+)
+
+// ShareOwner returns the key that lists the holds of a producer's open transaction.
+func ShareOwner(p base.PartitionID, producer int64) []byte {
+	return binary.BigEndian.AppendUint64(append(Share(p, ""), shareOwner), uint64(producer))
+}
+
+// SharePart returns the key of a part of a round that is not complete yet.
+func SharePart(p base.PartitionID, group string, number uint32) []byte {
+	k := append(append(Share(p, ""), sharePart), Share(p, group)[PartitionLen:]...)
+	return binary.BigEndian.AppendUint32(k, number)
+}
+
+// ShareGroupsBounds returns the bounds of the keys of all share groups in a partition.
+func ShareGroupsBounds(p base.PartitionID) (from, to []byte) {
+	return binary.BigEndian.AppendUint16(Partition(KindShare, p), 1), PartitionEnd(KindShare, p)
+}

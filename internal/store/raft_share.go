@@ -1,0 +1,231 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
+)
+
+// The leader of a replicated partition decides the rounds of its share partitions. A replica only
+// compares a round's sequence and writes its keys, so the result does not depend on local compaction.
+//
+// A hold belongs to a transaction that includes the partition. The producer's keys.ShareOwner lists its
+// holds, for the marker that ends them:
+//
+//	version 1 byte, 1 | for each hold: string group, uvarint hold ID, uvarint producer epoch
+
+const shareOwnerVersion = 1
+
+// sharesSetting marks a shard that may have share partitions. Versions without share groups cannot read
+// its Raft snapshots.
+const sharesSetting = "shares"
+
+// shareID identifies a share partition.
+type shareID struct {
+	partition base.PartitionID
+	group     string
+}
+
+var errRound = fmt.Errorf("%w: malformed round of a share partition", recordbatch.ErrInvalidRecord)
+
+// Round applies a part from EncodeRound. The last part applies the round. A hold whose transaction has
+// already ended is aborted at once.
+//
+// The rejections are queue.ErrStale, ErrUnknownPartition and recordbatch.ErrInvalidRecord. After any
+// other error the Apply can only be discarded.
+func (a *Apply) Round(id base.PartitionID, part []byte) error {
+	t, err := a.partition(id)
+	if err != nil {
+		return err
+	}
+	var c roundPart
+	if !c.decode(part) {
+		return errRound
+	}
+	if c.number > 0 || c.more {
+		if err := a.joinRound(id, &c); err != nil || c.more {
+			return err
+		}
+	}
+	w, ok := decodeRound(c.data)
+	if !ok {
+		return errRound
+	}
+	x := t.p.Share(c.group)
+	head, err := a.get(x.key(queue.HeadKey()))
+	if err != nil {
+		return err
+	}
+	if stored, err := queue.SequenceOf(head); err != nil || stored != w.Sequence {
+		return queue.ErrStale // the leader reports a malformed head when it loads it
+	}
+	err = errors.Join(a.markShares(), x.apply(a.rowsBatch(), w))
+	if w.Clear {
+		err = errors.Join(err, a.removeParts(id, c.group))
+	}
+	for _, h := range w.Holds {
+		err = errors.Join(err, a.addHold(x, c.group, h))
+	}
+	if err != nil {
+		return a.broken(err)
+	}
+	return nil
+}
+
+// get returns the value of a key of keys.KindShare, including the Apply's changes, or nil.
+func (a *Apply) get(key []byte) ([]byte, error) {
+	var r pebble.Reader = a.s.db
+	if a.rows != nil {
+		r = a.rows
+	}
+	v, _, err := a.s.getFrom(r, key)
+	if err != nil {
+		return nil, a.broken(err)
+	}
+	return v, nil
+}
+
+// markShares records in the directory's format version and the shard's settings that share groups are
+// in use.
+func (a *Apply) markShares() error {
+	if err := errors.Join(a.s.raiseFormat(formatShares), a.markTransactions(), a.Set(sharesSetting, nil)); err != nil {
+		return a.broken(err)
+	}
+	return nil
+}
+
+// joinRound stores a part that is not the last. For the last one, it replaces c.data with the whole
+// round. The parts of an abandoned round stay until the group's next round that has several, or that
+// clears the share partition.
+func (a *Apply) joinRound(id base.PartitionID, c *roundPart) (err error) {
+	if err := a.markShares(); err != nil {
+		return err
+	}
+	key := func(number uint32) []byte { return keys.SharePart(id, c.group, number) }
+	var whole []byte
+	for n := uint32(0); !c.more && n < c.number; n++ {
+		v, err := a.get(key(n))
+		if err != nil {
+			return err
+		}
+		if v == nil {
+			break
+		}
+		whole = append(whole, v...)
+	}
+	if c.number == 0 || !c.more {
+		err = a.removeParts(id, c.group)
+	}
+	if c.more {
+		err = errors.Join(err, a.rowsBatch().Set(key(c.number), c.data, nil))
+	}
+	if err != nil {
+		return a.broken(err)
+	}
+	if c.data = append(whole, c.data...); !c.more && crc32.Checksum(c.data, castagnoli) != c.sum {
+		return queue.ErrStale // another round's parts came in between
+	}
+	return nil
+}
+
+func (a *Apply) removeParts(id base.PartitionID, group string) error {
+	return a.rowsBatch().DeleteRange(keys.SharePart(id, group, 0), keys.SharePart(id, group, math.MaxUint32), nil)
+}
+
+// addHold lists a new hold for its transaction's marker, or deletes it if the marker came first.
+func (a *Apply) addHold(x Share, group string, h queue.Hold) error {
+	app := &x.p.app
+	// Each transaction of an update has its own epoch, and its marker has the next. Replicas forget
+	// expired producers at different times, so those must not count.
+	if e := app.producers.entries[h.Owner.ProducerID]; e != nil && e.epoch > h.Owner.Epoch &&
+		e.lastTimestamp >= app.appendedAt-replicatedProducerExpiration.Milliseconds() {
+		a.settled = append(a.settled, shareID{x.p.id, group})
+		return a.rowsBatch().Delete(x.key(queue.HoldKey(h.ID)), nil)
+	}
+	key := keys.ShareOwner(x.p.id, h.Owner.ProducerID)
+	list, err := a.get(key)
+	if err != nil {
+		return err
+	}
+	if list == nil {
+		list = []byte{shareOwnerVersion}
+	}
+	return a.rowsBatch().Set(key, appendUvarints(appendString(list, []byte(group)), uint64(h.ID), uint64(h.Owner.Epoch)), nil)
+}
+
+// resolveHolds ends the holds of a marker's producer. A commit turns them into receipts.
+func (a *Apply) resolveHolds(p *Partition, marker *recordbatch.Header, commit bool) error {
+	if !a.s.HasShares() {
+		return nil
+	}
+	key := keys.ShareOwner(p.id, marker.ProducerID)
+	list, err := a.get(key)
+	if list == nil {
+		return err
+	}
+	for d := (varintDecoder{b: list[1:]}); len(d.b) > 0; {
+		group, id, epoch := string(d.string()), int64(d.uvarint(math.MaxInt64)), int(d.uvarint(math.MaxInt16))
+		if d.bad || list[0] != shareOwnerVersion {
+			return fmt.Errorf("%w: holds of producer %d in partition %d cannot be decoded", ErrCorrupt, marker.ProducerID, p.id)
+		}
+		h := ShareHold{Share: p.Share(group), ID: id}
+		if h.value, err = a.get(h.Share.key(queue.HoldKey(id))); err != nil {
+			return err
+		}
+		// After a quorum loss, a transaction may never get its marker. A later one must not commit its holds.
+		if err := endHolds(a.rowsBatch(), []ShareHold{h}, commit && epoch+1 >= int(marker.ProducerEpoch)); err != nil {
+			return err
+		}
+		a.settled = append(a.settled, shareID{p.id, group})
+	}
+	return a.rowsBatch().Delete(key, nil)
+}
+
+// removeShares deletes the keys of keys.KindShare in a partition, including those that the Apply has written.
+func (a *Apply) removeShares(id base.PartitionID) error {
+	if !a.s.HasShares() {
+		return nil
+	}
+	return a.rowsBatch().DeleteRange(keys.Partition(keys.KindShare, id), keys.PartitionEnd(keys.KindShare, id), nil)
+}
+
+// eachShareKey calls fn for a partition's keys of keys.KindShare, without the partition prefix. The
+// slices are valid until fn returns.
+func (v *View) eachShareKey(id base.PartitionID, fn func(key, value []byte) error) error {
+	if !v.s.HasShares() {
+		return nil
+	}
+	return v.eachKey("share partitions", keys.Partition(keys.KindShare, id), keys.PartitionEnd(keys.KindShare, id), fn)
+}
+
+// shareBytes estimates the size of the share partitions in a partition.
+func (v *View) shareBytes(id base.PartitionID) (int64, error) {
+	return v.s.estimateForShares(keys.Partition(keys.KindShare, id), keys.PartitionEnd(keys.KindShare, id))
+}
+
+// LoggedRoundBytes estimates the size of the entries [first, last] of a Raft log, without their batches.
+// It returns 0 for a store without share groups, where entries have no rounds and are all small.
+func (s *Store) LoggedRoundBytes(r LogReplica, first, last base.RaftIndex) (int64, error) {
+	if err := s.beginRead(); err != nil {
+		return 0, err
+	}
+	defer s.endRead()
+	return s.estimateForShares(keys.RaftEntry(r.Shard, r.Replica, first), keys.RaftEntry(r.Shard, r.Replica, last))
+}
+
+// estimateForShares returns the size of a key range in sstables, or 0 for a store without share groups.
+func (s *Store) estimateForShares(from, to []byte) (int64, error) {
+	if !s.HasShares() {
+		return 0, nil
+	}
+	n, err := s.db.EstimateDiskUsage(from, to)
+	return int64(n), s.readError("the size of share partitions", err)
+}
