@@ -25,14 +25,16 @@ import (
 //	 rows:            | flags u8, as for kind 7 | producer id i64 | producer epoch i16 |
 //	                  | length of the conditions u32 | the conditions, as store.UpdateConditions |
 //	                  | the record batch, if any; producer id and epoch are used only without one |
+//	share round:      | kind 10 u8 | version u8 | partition u64 | leader epoch i32 |
+//	                  | one part from store.EncodeRound ... |
 //
 // The batch of an append is stored with its partition, not in the Raft log. splitAppend locates the
 // batch by this layout, also in logs written by earlier releases, so the layout of an append can
 // never change.
 //
-// Nodes without transaction support stop at kinds 7 to 9; see Config.Transacts. Timestamps, limits
-// and authorization are handled before a command is proposed. docs/architecture-cluster.md explains
-// how to add a command.
+// Nodes without transaction support stop at kinds 7 to 9; see Config.Transacts. Nodes without share
+// groups stop at kind 10. Timestamps, limits and authorization are handled before a command is
+// proposed. docs/architecture-cluster.md explains how to add a command.
 
 type commandKind uint8
 
@@ -46,6 +48,7 @@ const (
 	kindTransaction     commandKind = 7
 	kindCreateTable     commandKind = 8
 	kindUpdate          commandKind = 9
+	kindShare           commandKind = 10
 )
 
 const (
@@ -73,6 +76,8 @@ type command struct {
 	producer      int64
 	producerEpoch int16
 	conditions    []byte // aliases the decoded buffer
+
+	round []byte // set for kindShare; aliases the decoded buffer
 }
 
 // appendTo appends the encoded command to b.
@@ -105,6 +110,8 @@ func (c *command) appendTo(b []byte) []byte {
 		b = append(b, c.batch...)
 	case kindTrim:
 		b = binary.BigEndian.AppendUint64(b, uint64(c.offset))
+	case kindShare:
+		b = append(binary.BigEndian.AppendUint32(b, uint32(c.epoch)), c.round...)
 	}
 	return b
 }
@@ -146,7 +153,7 @@ func decodeCommand(b []byte) (command, error) {
 	if d.err != nil {
 		return c, d.err
 	}
-	if v != commandVersion || c.kind < kindAppend || c.kind > kindUpdate {
+	if v != commandVersion || c.kind < kindAppend || c.kind > kindShare {
 		return c, fmt.Errorf("%w: kind %d, version %d", ErrUnknownCommand, c.kind, v)
 	}
 	if c.kind < kindBarrier || c.kind >= kindTransaction {
@@ -172,6 +179,9 @@ func decodeCommand(b []byte) (command, error) {
 		c.batch, d.buf = d.buf, nil
 	case kindTrim:
 		c.offset = base.Offset(d.uint64())
+	case kindShare:
+		c.epoch = base.LeaderEpoch(d.uint32())
+		c.round, d.buf = d.buf, nil
 	}
 	return c, d.finish()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -197,7 +198,22 @@ func (s *DataShard) Trim(ctx context.Context, id base.PartitionID, to base.Offse
 	return s.run(ctx, &command{kind: kindTrim, partition: id, offset: to})
 }
 
-// Fence makes the shard reject all later appends with a lower leader epoch with ErrNotLeader, so
+// WriteShare stores a round of a share group in a partition, and blocks until it is durable on a quorum
+// and readable on this node. The round must have operations, and all nodes must support share groups.
+// The rejections are queue.ErrStale, store.ErrUnknownPartition and, for a fenced epoch, ErrNotLeader.
+func (s *DataShard) WriteShare(ctx context.Context, id base.PartitionID, epoch base.LeaderEpoch, group string, w queue.Write) error {
+	for _, part := range store.EncodeRound(group, w) {
+		_, err := s.run(ctx, &command{kind: kindShare, partition: id, epoch: epoch, round: part})
+		if errors.Is(err, errFenced) {
+			return &NotLeaderError{Shard: s.id}
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Fence makes the shard reject later appends and rounds with a lower leader epoch with ErrNotLeader, so
 // that a former leader's in-flight proposals have no effect. Fence also acts as a Barrier.
 func (s *DataShard) Fence(ctx context.Context, epoch base.LeaderEpoch) error {
 	_, err := s.run(ctx, &command{kind: kindFence, epoch: epoch})

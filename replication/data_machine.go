@@ -145,6 +145,10 @@ func (m *dataMachine) applyOne(a *store.Apply, e *statemachine.Entry) (statemach
 			err = a.DropPartition(c.partition, base.RaftIndex(e.Index))
 		case kindTrim:
 			at, err = a.Trim(c.partition, c.offset)
+		case kindShare:
+			if err = errFenced; c.epoch >= m.fence {
+				err = a.Round(c.partition, c.round)
+			}
 		case kindFence:
 			if c.epoch > m.fence {
 				m.fence = c.epoch

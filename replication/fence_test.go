@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
 )
 
 func TestFencedEpochIsRejected(t *testing.T) {
@@ -45,6 +46,28 @@ func TestFencedEpochIsRejected(t *testing.T) {
 		}
 		if hw := p.HighWatermark(); hw != 2 {
 			t.Fatalf("%d records, want 2", hw)
+		}
+	})
+}
+
+func TestFencedAndStaleRoundsAreRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDataCluster(t, 1, nil)
+		err := c.lead(func(ctx context.Context, s *DataShard) error {
+			return errors.Join(s.CreatePartition(ctx, 1), s.Fence(ctx, 7))
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, x := range []struct {
+			epoch    base.LeaderEpoch
+			sequence uint64
+			want     error
+		}{{6, 0, ErrNotLeader}, {7, 1, queue.ErrStale}, {7, 0, nil}} {
+			w := queue.Write{Sequence: x.sequence, Ops: []queue.Op{{Key: queue.HeadKey(), Value: []byte{1}}}}
+			if err := c.dataLeader().data.WriteShare(t.Context(), 1, x.epoch, "g", w); !errors.Is(err, x.want) {
+				t.Errorf("%+v: %v", x, err)
+			}
 		}
 	})
 }

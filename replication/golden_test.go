@@ -11,6 +11,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -40,6 +41,10 @@ func TestFormatsDoNotChange(t *testing.T) {
 		{"append of an update", (&command{kind: kindUpdate, partition: 3, epoch: 4, nowMillis: 5, ended: 6, newEpoch: true, producer: 7, producerEpoch: 8,
 			conditions: []byte{0xee}, batch: []byte{0xff}}).appendTo(nil),
 			"0901" + "0000000000000003" + "00000004" + "0000000000000005" + "0000000000000006" + "01" + "0000000000000007" + "0008" + "00000001" + "ee" + "ff"},
+		{"share round", (&command{kind: kindShare, partition: 3, epoch: 4, round: store.EncodeRound("g", queue.Write{Sequence: 5, Clear: true,
+			Holds: []queue.Hold{{ID: 6, Owner: queue.Owner{ProducerID: 7, Epoch: 8}}},
+			Ops:   []queue.Op{{Key: []byte{0}, Value: []byte{0xee}}, {Key: []byte{1}}}})[0]}).appendTo(nil),
+			"0a01" + "0000000000000003" + "00000004" + "0167" + "000000" + "0501" + "01060708" + "010001ee" + "010100"},
 		{"fence", (&command{kind: kindFence, epoch: 7}).appendTo(nil), "0601" + "00000007"},
 		{"log entry", appendLogHead(nil, &entry, n), "01" + "ac02" + "02" + "05" + "06" + "07" + "08" +
 			"00" + "0101" + "0102030405060708" + "00000009" + "000000000000000a"},
@@ -58,7 +63,7 @@ func TestFormatsDoNotChange(t *testing.T) {
 // A command from a newer version stops a replica, whereas a malformed command is only rejected.
 func TestDecodeCommandOfNewerVersion(t *testing.T) {
 	t.Parallel()
-	for _, b := range [][]byte{{10, 1}, {0, 1}, {1, 2, 0}, {99, 99}, append(append([]byte{7, 1}, make([]byte, 28)...), 2, 0)} {
+	for _, b := range [][]byte{{11, 1}, {0, 1}, {1, 2, 0}, {99, 99}, append(append([]byte{7, 1}, make([]byte, 28)...), 2, 0)} {
 		if _, err := decodeCommand(b); !errors.Is(err, ErrUnknownCommand) {
 			t.Errorf("%x: %v", b, err)
 		}
@@ -117,9 +122,9 @@ func TestHandshakeWithNewerBuilds(t *testing.T) {
 }
 
 func FuzzCommand(f *testing.F) {
-	for kind := kindAppend; kind <= kindUpdate; kind++ {
+	for kind := kindAppend; kind <= kindShare; kind++ {
 		f.Add((&command{kind: kind, partition: 1, epoch: 2, nowMillis: 3, offset: 4, ended: 5, newEpoch: true, batch: []byte("b"),
-			producer: 6, producerEpoch: 7, conditions: []byte("c")}).appendTo(nil))
+			producer: 6, producerEpoch: 7, conditions: []byte("c"), round: []byte("r")}).appendTo(nil))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, err := decodeCommand(b)

@@ -10,6 +10,7 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -29,9 +30,10 @@ const (
 	resultRowChanged       = 9
 	resultNoRows           = 10
 	resultTooLarge         = 11
+	resultStale            = 12
 )
 
-// errFenced is the result of an append with a fenced leader epoch.
+// errFenced is the result of an append or a round with a fenced leader epoch.
 var errFenced = errors.New("leader epoch fenced by a newer leader")
 
 // Codes for the Rule of a store.SequenceError.
@@ -115,6 +117,8 @@ func encodeResult(at base.Offset, duplicate bool, err error) (r statemachine.Res
 		r.Data = []byte{resultPartitionExists}
 	case errors.Is(err, store.ErrRowChanged):
 		r.Data = []byte{resultRowChanged}
+	case errors.Is(err, queue.ErrStale):
+		r.Data = []byte{resultStale}
 	case errors.Is(err, store.ErrNoRows):
 		r.Data = []byte{resultNoRows}
 	case errors.Is(err, recordbatch.ErrTooLarge):
@@ -176,6 +180,8 @@ func decodeResult(r statemachine.Result) (at base.Offset, duplicate bool, err er
 		return 0, false, store.ErrPartitionExists
 	case resultRowChanged:
 		return 0, false, store.ErrRowChanged
+	case resultStale:
+		return 0, false, queue.ErrStale
 	case resultNoRows:
 		return 0, false, store.ErrNoRows
 	case resultTooLarge:
