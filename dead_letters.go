@@ -214,7 +214,7 @@ func (r *redrive) run(ctx context.Context) (err error) {
 				err = cmp.Or(err, r.send(ctx, one))
 			}
 		}
-		if err != nil {
+		if err != nil && !errors.Is(err, ErrLockLost) { // a new leader delivers the letters again
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -34,8 +35,9 @@ type QueuePartitionInfo struct {
 
 // QueueCounts counts the unfinished records of a queue by state.
 type QueueCounts struct {
-	// Ready records wait for a worker. The count includes all offsets that the queue has not read yet, even
-	// if they turn out to be delayed records, transaction markers or compacted.
+	// Ready records wait for a worker. The count includes the offsets that the queue has not read yet, even
+	// if they turn out to be delayed records, transaction markers or compacted. In a cluster, each transaction
+	// with [Tx.Ack] or dead letters adds a marker.
 	Ready int64
 	// InFlight records are held by workers.
 	InFlight int64
@@ -84,7 +86,7 @@ func (l *Log) Queues(ctx context.Context) ([]string, error) {
 			groups[group] = true
 		}
 	}
-	if err := l.eachShare(ctx, func(_ *Partition, group string) { groups[group] = true }); err != nil {
+	if err := l.eachShare(ctx, l.catalog.all(), func(_ *Partition, group string) { groups[group] = true }); err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(groups)), isRedriveGroup), nil
@@ -174,7 +176,21 @@ func (l *Log) queuePartitions(ctx context.Context, group string) ([]*Partition, 
 
 // sharedPartitions returns the partitions in which a share group has state, sorted.
 func (l *Log) sharedPartitions(ctx context.Context, group string) (partitions []*Partition, err error) {
-	err = l.eachShare(ctx, func(p *Partition, name string) {
+	c, err := l.groups.service(ctx, false)
+	if c == nil || err != nil {
+		return nil, err
+	}
+	names, err := c.ShareTopics(ctx, group) // other topics may be unavailable
+	if err != nil {
+		return nil, l.mapGroupError(err)
+	}
+	var topics []*Topic
+	for _, name := range names {
+		if t := l.catalog.topic(name); t != nil {
+			topics = append(topics, t)
+		}
+	}
+	err = l.eachShare(ctx, topics, func(p *Partition, name string) {
 		if name == group {
 			partitions = append(partitions, p)
 		}
@@ -182,14 +198,22 @@ func (l *Log) sharedPartitions(ctx context.Context, group string) (partitions []
 	return partitions, err
 }
 
-func (l *Log) eachShare(ctx context.Context, fn func(p *Partition, group string)) error {
-	for _, t := range l.catalog.all() {
-		for _, p := range t.state.Load().partitions {
-			groups, err := l.queues.ShareGroups(ctx, p.at)
-			if err = cmp.Or(ctx.Err(), p.mapError(err)); err != nil {
+// eachShare calls fn for the share partitions of the topics, in order.
+func (l *Log) eachShare(ctx context.Context, topics []*Topic, fn func(p *Partition, group string)) error {
+	var all []*Partition
+	for _, t := range topics {
+		if !isInternalTopic(t.name) {
+			all = append(all, t.state.Load().partitions...)
+		}
+	}
+	for chunk := range slices.Chunk(all, parallelSharesMax) {
+		groups, errs := make([][]store.ShareGroup, len(chunk)), make([]error, len(chunk))
+		inParallel(len(chunk), func(i int) { groups[i], errs[i] = l.queues.ShareGroups(ctx, chunk[i].at) })
+		for i, p := range chunk {
+			if err := cmp.Or(ctx.Err(), p.mapError(errs[i])); err != nil && !errors.Is(err, ErrTopicDeleted) {
 				return err
 			}
-			for _, g := range groups {
+			for _, g := range groups[i] {
 				fn(p, g.Name)
 			}
 		}
@@ -202,7 +226,7 @@ func (l *Log) registerQueue(ctx context.Context, group string, topics ...string)
 	if err := l.queues.EnableQueues(ctx); err != nil {
 		return l.mapError(err)
 	}
-	c, err := l.groups.get(ctx, true)
+	c, err := l.groups.service(ctx, true)
 	if err != nil {
 		return err
 	}

@@ -25,14 +25,20 @@ type queueTest struct {
 	ctx context.Context
 	fs  *vfs.MemFS
 	l   *Log
+
+	cluster *queueCluster // nil for a standalone Log
 }
 
 func inQueueTest(t *testing.T, alter func(*QueueConfig), fn func(x *queueTest)) {
+	runQueueTest(t, (*queueTest).open, alter, fn)
+}
+
+func runQueueTest(t *testing.T, open func(*queueTest), alter func(*QueueConfig), fn func(x *queueTest)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 		defer cancel()
 		x := &queueTest{T: t, ctx: ctx, fs: vfs.NewCrashableMem()}
-		x.open()
+		open(x)
 		mustTopic(t, x.l, "t", TopicConfig{})
 		if alter != nil {
 			require.NoError(t, x.l.AlterQueue(ctx, "q", alter))
@@ -47,6 +53,10 @@ func (x *queueTest) open() {
 
 // crash continues with what is durable.
 func (x *queueTest) crash() {
+	if x.cluster != nil {
+		x.crashNode()
+		return
+	}
 	x.fs = x.fs.CrashClone(vfs.CrashCloneCfg{})
 	require.NoError(x, x.l.Close())
 	x.open()
@@ -54,6 +64,10 @@ func (x *queueTest) crash() {
 
 func (x *queueTest) produce(rs ...Record) {
 	x.Helper()
+	if x.cluster != nil {
+		x.produceWithoutMarkers(rs)
+		return
+	}
 	require.NoError(x, x.l.Update(x.ctx, func(tx *Tx) error { return tx.Produce(rs...) }))
 }
 
@@ -92,14 +106,18 @@ func (x *queueTest) takeNothing(w *Worker, d time.Duration) {
 
 func (x *queueTest) counts() QueueCounts {
 	x.Helper()
-	synctest.Wait()
+	x.settle()
 	info, err := x.l.DescribeQueue(x.ctx, "q")
 	require.NoError(x, err)
 	info.Oldest = time.Time{}
 	return info.QueueCounts
 }
 
+// end returns the end offset of a topic, as if transactions had no markers.
 func (x *queueTest) end(topic string) Offset {
+	if x.cluster != nil {
+		return x.countRecords(topic)
+	}
 	return x.l.catalog.topic(topic).state.Load().partitions[0].at.HighWatermark()
 }
 
@@ -115,7 +133,7 @@ func (x *queueTest) work(fn func(context.Context, *Job) error, opts ...WorkOptio
 }
 
 func TestQueueSlowJobBlocksNoOther(t *testing.T) {
-	inQueueTest(t, nil, func(x *queueTest) {
+	onBothEnginesInSoak(t, nil, func(x *queueTest) {
 		const n = 6000
 		rs := make([]Record, n)
 		for i := range rs {
@@ -140,7 +158,7 @@ func TestQueueSlowJobBlocksNoOther(t *testing.T) {
 }
 
 func TestQueueOrderByKeyAcrossRetries(t *testing.T) {
-	inQueueTest(t, func(c *QueueConfig) { c.OrderByKey = true }, func(x *queueTest) {
+	onBothEnginesInSoak(t, func(c *QueueConfig) { c.OrderByKey = true }, func(x *queueTest) {
 		var rs []Record
 		want := make(map[string][]Offset)
 		for i := range 200 {
@@ -166,10 +184,12 @@ func TestQueueOrderByKeyAcrossRetries(t *testing.T) {
 }
 
 func TestQueueDelaysAndTimeouts(t *testing.T) {
-	inQueueTest(t, nil, func(x *queueTest) {
+	onBothEnginesInSoak(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("warm-up")) // a cluster takes time for its first record
+		w := x.worker("q", "t", WithJobTimeout(time.Minute))
+		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "warm-up")...))
 		start := time.Now()
 		x.produce(jobRecord("late", NotBefore(start.Add(10*time.Minute))), jobRecord("foreign", Header{Key: queue.OnlyGroupHeader, Value: []byte("other")}), jobRecord("now"))
-		w := x.worker("q", "t", WithJobTimeout(time.Minute))
 		require.NoError(x, w.Finish(x.ctx, Snooze(5*time.Second), x.take(w, "now")...))
 		require.Equal(x, QueueCounts{Delayed: 2}, x.counts())
 		snoozed := x.take(w, "now")[0]
@@ -187,7 +207,7 @@ func TestQueueDelaysAndTimeouts(t *testing.T) {
 }
 
 func TestQueueDeadLettersAndRedrive(t *testing.T) {
-	inQueueTest(t, func(c *QueueConfig) { c.MaxAttempts = 2 }, func(x *queueTest) {
+	onBothEngines(t, func(c *QueueConfig) { c.MaxAttempts = 2 }, func(x *queueTest) {
 		mustTopic(x, x.l, "dlq.q", TopicConfig{MaxMessageBytes: 1000})
 		large := strings.Repeat("x", 2000)
 		x.produce(jobRecord("a", Header{Key: "own", Value: []byte("1")}), jobRecord(large))
@@ -217,7 +237,7 @@ func TestQueueDeadLettersAndRedrive(t *testing.T) {
 			j := x.take(w, "a")[0]
 			require.Equal(x, []any{1, 2}, []any{j.Attempt, len(j.Headers)})
 			require.NoError(x, w.Finish(x.ctx, Reject(nil), j))
-			synctest.Wait()
+			x.settle()
 		}
 		x.takeNothing(other, time.Second)
 		require.EqualValues(x, 4, x.end("dlq.q"))
@@ -225,7 +245,7 @@ func TestQueueDeadLettersAndRedrive(t *testing.T) {
 }
 
 func TestQueueWithoutDeadLetterTopic(t *testing.T) {
-	inQueueTest(t, func(c *QueueConfig) { c.DeadLetterTopic = "dlq.later" }, func(x *queueTest) {
+	onBothEnginesInSoak(t, func(c *QueueConfig) { c.DeadLetterTopic = "dlq.later" }, func(x *queueTest) {
 		x.produce(jobRecord("a"), jobRecord("b"))
 		w := x.worker("q", "t")
 		require.NoError(x, w.Finish(x.ctx, Reject(nil), x.take(w, "a")...))
@@ -241,7 +261,7 @@ func TestQueueWithoutDeadLetterTopic(t *testing.T) {
 }
 
 func TestQueuePoisonJobDiesAlone(t *testing.T) {
-	inQueueTest(t, nil, func(x *queueTest) {
+	onBothEnginesInSoak(t, nil, func(x *queueTest) {
 		x.produce(jobRecord("poison"), jobRecord("good"))
 		for range 2 {
 			x.take(x.worker("q", "t"), "poison", "good")
@@ -300,7 +320,7 @@ func TestQueueAckInTransaction(t *testing.T) {
 }
 
 func TestQueueRetentionAndDeleteRecords(t *testing.T) {
-	inQueueTest(t, nil, func(x *queueTest) {
+	onBothEngines(t, nil, func(x *queueTest) {
 		require.NoError(x, x.l.AlterTopic(x.ctx, "t", func(c *TopicConfig) { c.Retention = time.Second }))
 		later := NotBefore(time.Now().Add(time.Minute))
 		for _, r := range []Record{jobRecord("deleted", later), jobRecord("delayed", later), jobRecord("running"), jobRecord("unread")} {
@@ -313,7 +333,9 @@ func TestQueueRetentionAndDeleteRecords(t *testing.T) {
 		retain := func() Offset {
 			_, err := topic.ApplyRetention(x.ctx)
 			require.NoError(x, err)
-			return p.at.LogStart()
+			start, _, err := p.at.Bounds(x.ctx)
+			require.NoError(x, err)
+			return start
 		}
 		time.Sleep(2 * time.Second)
 		require.EqualValues(x, 2, retain())
@@ -328,7 +350,7 @@ func TestQueueRetentionAndDeleteRecords(t *testing.T) {
 }
 
 func TestQueueFollowsTopics(t *testing.T) {
-	inQueueTest(t, func(c *QueueConfig) { c.Start = "latest" }, func(x *queueTest) {
+	onBothEngines(t, func(c *QueueConfig) { c.Start = "latest" }, func(x *queueTest) {
 		x.produce(jobRecord("old"))
 		mustTopic(x, x.l, "urgent", TopicConfig{})
 		w, err := x.l.NewWorker(x.ctx, "q", []string{"urgent", "t"}, WithPriority())
@@ -350,7 +372,7 @@ func TestQueueFollowsTopics(t *testing.T) {
 }
 
 func TestQueueIsAGroup(t *testing.T) {
-	inQueueTest(t, nil, func(x *queueTest) {
+	onBothEngines(t, nil, func(x *queueTest) {
 		x.produce(jobRecord("a"))
 		w := x.worker("q", "t")
 		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "a")...))

@@ -176,7 +176,8 @@ func (c *finishCall) report(err error) {
 //
 // If the worker no longer holds a job, Finish still finishes the others, and returns [ErrLockLost]. For
 // a job of another worker it returns a [*ConfigError] and finishes none. After any other error, including
-// that of ctx, the outcome may or may not be stored; if it is not, the jobs are delivered again.
+// that of ctx, the outcome may or may not be stored; if it is not, the jobs are delivered again. In a
+// cluster that is also true of ErrLockLost, because an outcome is sent again if its response was lost.
 func (w *Worker) Finish(ctx context.Context, outcome error, jobs ...*Job) error {
 	if err := contextError(ctx); err != nil {
 		return err

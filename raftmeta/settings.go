@@ -22,10 +22,13 @@ const (
 	// MetadataV5 adds no command. A broker that supports it can return after it has lost its vote
 	// on the metadata; see [PlanMetadata].
 	MetadataV5 MetadataVersion = 5
+	// MetadataV6 adds share groups: their records in __consumer_offsets, and their commands and Raft
+	// snapshots in data shards.
+	MetadataV6 MetadataVersion = 6
 
 	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.
 	MetadataVersionMin = MetadataV1
-	MetadataVersionMax = MetadataV5
+	MetadataVersionMax = MetadataV6
 )
 
 // Settings holds the cluster-wide settings.

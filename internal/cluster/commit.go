@@ -17,15 +17,17 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/peer"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
 
 // In a cluster, an Update is an ordinary Kafka transaction with a producer owned by the node. Its
 // partitions are added, then their leaders store the batches concurrently while the group
-// coordinator stores the offsets. If all succeed the transaction is committed, otherwise aborted. A
-// transient failure, such as a partition without a leader, is retried in a new transaction. The
-// outcome is unknown only if the response to the commit is lost.
+// coordinator stores the offsets, and the leaders of acknowledged jobs store holds. If all succeed the
+// transaction is committed, otherwise aborted. A transient failure, such as a partition without a
+// leader, is retried in a new transaction. The outcome is unknown only if the response to the commit
+// is lost.
 
 // updateRetryTimeout is how long an Update is retried while nodes that it needs are unreachable
 // (delivery.timeout.ms).
@@ -36,7 +38,7 @@ func (c *Node) CheckCommit(ctx context.Context) error { return c.allowUpdates(ct
 
 // Commit implements engine.Committer.
 func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
-	if len(batches) == 0 && offsets == nil && len(seen.Rows) == 0 && len(seen.Ranges) == 0 {
+	if len(batches) == 0 && offsets == nil && len(seen.Rows) == 0 && len(seen.Ranges) == 0 && len(seen.Acks) == 0 {
 		return nil, nil
 	}
 	trying, cancel := context.WithTimeout(ctx, updateRetryTimeout)
@@ -45,7 +47,7 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for tries := 1; ; tries++ {
 		changed := c.leaders.Next()
-		results, err := c.updates.tryCommit(trying, batches, conditionsOf(batches, seen), offsets)
+		results, err := c.updates.tryCommit(trying, batches, conditionsOf(batches, seen), seen.Acks, offsets)
 		if errors.Is(err, store.ErrRowChanged) && len(seen.Rows) == 0 && len(seen.Ranges) == 0 {
 			// A row is locked. Nothing was read, so the same batches stay valid.
 			if c.AwaitRetry(trying, tries) == nil {
@@ -73,12 +75,12 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 }
 
 // tryCommit is one attempt of Commit, in one transaction.
-func (cm *committer) tryCommit(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
+func (cm *committer) tryCommit(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
 	u, err := cm.take(ctx)
 	if err != nil {
 		return nil, err
 	}
-	partitions, err := cm.partitionsOf(ctx, batches, only, offsets)
+	partitions, err := cm.partitionsOf(ctx, batches, only, acks, offsets)
 	var p txn.Producer
 	if err == nil {
 		p, err = cm.begin(ctx, u, partitions)
@@ -87,7 +89,7 @@ func (cm *committer) tryCommit(ctx context.Context, batches []*engine.Append, on
 		cm.put(u)
 		return nil, err
 	}
-	results, err := cm.storeAll(ctx, u, p, batches, only, offsets)
+	results, err := cm.storeAll(ctx, u, p, batches, only, acks, offsets)
 	if err != nil {
 		cm.abortUpdate(ctx, u, p)
 		return nil, err
@@ -137,7 +139,8 @@ func conditionsOf(batches []*engine.Append, seen engine.Seen) (only map[*Partiti
 
 // isTransientUpdateError reports whether a failed update may succeed in a new transaction.
 func isTransientUpdateError(err error) bool {
-	return isAborted(err) || isFenced(err) || engine.IsRetriable(err) || isInterruption(err) ||
+	// A hold may be that of an earlier attempt, whose abort marker is not written yet.
+	return isAborted(err) || isFenced(err) || errors.Is(err, queue.ErrHeld) || engine.IsRetriable(err) || isInterruption(err) ||
 		errors.Is(err, txn.ErrNotAvailable) || errors.Is(err, txn.ErrNotCoordinator) ||
 		errors.Is(err, coordinator.ErrNotAvailable) || errors.Is(err, coordinator.ErrNotCoordinator)
 }
@@ -150,11 +153,14 @@ func isFenced(err error) bool {
 }
 
 // partitionsOf returns the partitions in an Update's transaction.
-func (cm *committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) ([]base.TopicPartition, error) {
+func (cm *committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) ([]base.TopicPartition, error) {
 	var list []base.TopicPartition
 	to := slices.Collect(maps.Keys(only))
 	for _, a := range batches {
 		to = append(to, a.To.(*Partition))
+	}
+	for _, a := range acks {
+		to = append(to, a.In.(*Partition))
 	}
 	for _, to := range to {
 		if to.topic.deleted.Load() {
@@ -172,12 +178,12 @@ func (cm *committer) partitionsOf(ctx context.Context, batches []*engine.Append,
 	return list, nil
 }
 
-// storeAll writes an Update's batches, locks and offsets within its transaction. It returns the
+// storeAll writes an Update's batches, locks, holds and offsets within its transaction. It returns the
 // first permanent error, or else a transient one.
-func (cm *committer) storeAll(ctx context.Context, u *updater, p txn.Producer, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, offsets *coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
+func (cm *committer) storeAll(ctx context.Context, u *updater, p txn.Producer, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
 	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
 	defer cancel()
-	errs := make([]error, 1+len(batches)+len(only))
+	errs := make([]error, 1+len(batches)+len(only)+len(acks))
 	var all sync.WaitGroup
 	work := func(i int, do func() error) {
 		if errs[i] = do(); errs[i] != nil && !isTransientUpdateError(errs[i]) {
@@ -194,6 +200,14 @@ func (cm *committer) storeAll(ctx context.Context, u *updater, p txn.Producer, b
 		all.Go(func() {
 			work(i, func() error {
 				return in.lock(ctx, lockRequest{Producer: p.ID, Epoch: p.Epoch, Conditions: conditions.AppendTo(nil)})
+			})
+		})
+	}
+	for i, a := range acks {
+		all.Go(func() {
+			work(next+i, func() error {
+				_, err := shareLeader{a.In.(*Partition), a.Group}.Hold(ctx, a.Member, queue.Owner{ProducerID: p.ID, Epoch: p.Epoch}, a.List)
+				return err
 			})
 		})
 	}

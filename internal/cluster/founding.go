@@ -52,6 +52,9 @@ func (b *bootstrapper) newFounding(h *engine.StandaloneState) (*founding, error)
 		FirstShard:      b.c.machine.Image().NextShard(),
 		NextPartition:   h.NextPartition, NextProducerID: h.NextProducerID,
 	}
+	if b.c.store.HasShares() {
+		f.command.MetadataVersion = queuesVersion
+	}
 	shared := cmp.Or(b.c.cfg.ShardsPerFactor, raftmeta.DefaultSettings().ShardsPerFactor)
 	var common []int // indexes of the shared shards
 	turn := 0

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -181,10 +182,11 @@ func (c *Node) retainedLogs() (logs []retainedLog) {
 			continue // the error is that of a closed or failed store
 		}
 		bytes, err := s.heldBytes()
-		if err != nil {
+		rounds, failed := c.store.LoggedRoundBytes(store.LogReplica{Shard: s.id, Replica: s.replica}, first, last)
+		if err = cmp.Or(err, failed); err != nil {
 			c.logger.Debug("measuring a Raft log failed", "shard", s.id, "err", err) // the limit applies to the rest
 		}
-		logs = append(logs, retainedLog{s, bytes + int64(last-first+1)*logHeaderBytes})
+		logs = append(logs, retainedLog{s, bytes + max(rounds, int64(last-first+1)*logHeaderBytes)})
 	}
 	slices.SortFunc(logs, func(a, b retainedLog) int { return cmp.Compare(b.bytes, a.bytes) })
 	return logs

@@ -32,6 +32,16 @@ func (c *Node) requestContext(ctx context.Context) (context.Context, context.Can
 // askLeaderOf runs a request on a partition's leader. It calls here, after a read barrier, if this
 // node leads, and there otherwise. It retries transient errors until ctx ends.
 func (c *Node) askLeaderOf(ctx context.Context, p *Partition, here func() error, there func(ctx context.Context, node base.NodeID) error) error {
+	return c.reachLeaderOf(ctx, p, func(ctx context.Context) error {
+		if err := c.barrier(ctx, p.shard); err != nil {
+			return err
+		}
+		return here()
+	}, there)
+}
+
+// reachLeaderOf is askLeaderOf without the read barrier, for requests that confirm the leadership.
+func (c *Node) reachLeaderOf(ctx context.Context, p *Partition, here func(context.Context) error, there func(ctx context.Context, node base.NodeID) error) error {
 	ctx, cancel := c.requestContext(ctx)
 	defer cancel()
 	pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
@@ -55,15 +65,12 @@ func (c *Node) askLeaderOf(ctx context.Context, p *Partition, here func() error,
 	}
 }
 
-func (c *Node) askOnce(ctx context.Context, p *Partition, at routing.Leadership, here func() error, there func(ctx context.Context, node base.NodeID) error) error {
+func (c *Node) askOnce(ctx context.Context, p *Partition, at routing.Leadership, here func(context.Context) error, there func(ctx context.Context, node base.NodeID) error) error {
 	switch at.Node {
 	case 0:
 		return &engine.LeaderError{Topic: p.topic.name, Partition: p.number, Rule: "has no leader"}
 	case c.self:
-		if err := c.barrier(ctx, at.Shard); err != nil {
-			return err
-		}
-		return here()
+		return here(ctx)
 	}
 	attempt, gone := context.WithCancel(ctx)
 	defer gone()

@@ -17,7 +17,7 @@ import (
 
 // The RPCs that nodes make on their Raft addresses: bootstrap, requests to the controller, and
 // operations that Kafka's protocol lacks. Requests and responses are JSON, except that callPropose
-// carries an encoded command and its result.
+// carries an encoded command and its result, and that records for workers are binary.
 const (
 	callHello     uint8 = 1  // helloRequest: a peer's identity, and its view of the sender
 	callJoin      uint8 = 2  // joinRequest: add the sender to the cluster
@@ -30,6 +30,10 @@ const (
 	callCompact   uint8 = 9  // compactRequest, to a node with replicas
 	callRows      uint8 = 10 // rowsRequest, to a partition leader
 	callLock      uint8 = 11 // lockRequest, to a partition leader
+	callShare     uint8 = 12 // shareRequest, to a partition leader
+	callNotify    uint8 = 13 // notifyRequest: share partitions may have records for the node's workers
+	callReplyPart uint8 = 14 // the start of a response to callShare that exceeds a frame
+	callGroup     uint8 = 15 // shareGroupRequest, to a group coordinator
 	callSpace     uint8 = 20 // spaceRequest: a node's free space and replica sizes
 	callAge       uint8 = 21 // ageRequest: the sender's directory age
 	callRebuild   uint8 = 22 // callJoin for a stale directory; earlier versions would skip the safety check
@@ -80,7 +84,7 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 	}
 	c.heard(from.Node)
 	switch kind {
-	case callRetain, callElect, callCompact, callRows, callLock, callSpace, callHold: // these need state that Open sets last
+	case callRetain, callElect, callCompact, callRows, callLock, callShare, callGroup, callSpace, callHold: // these need state that Open sets last
 		if !c.serving.Load() {
 			return nil, c.starting()
 		}
@@ -104,6 +108,14 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 		return serveJSON(ctx, body, c.serveRows)
 	case callLock:
 		return serveJSON(ctx, body, c.serveLock)
+	case callShare:
+		return c.forwarder.serve(ctx, from.Node, body)
+	case callNotify:
+		return serveJSON(ctx, body, c.forwarder.serveNotify)
+	case callReplyPart:
+		return nil, c.forwarder.serveReplyPart(body)
+	case callGroup:
+		return serveJSON(ctx, body, c.serveShareGroup)
 	case callSpace:
 		return serveJSON(ctx, body, c.serveSpace)
 	case callDisk:

@@ -18,14 +18,20 @@ import (
 // allowTransactions raises the metadata version to one with transactions, to exclude nodes that
 // cannot read transactional partitions.
 func (c *Node) allowTransactions(ctx context.Context) error {
-	if c.machine.Image().Transacts() {
+	return c.raiseVersion(ctx, raftmeta.MetadataV3)
+}
+
+// raiseVersion ensures that the cluster uses a metadata version. If a node is too old, it returns a
+// *kafka.Error with kafka.UnsupportedVersion.
+func (c *Node) raiseVersion(ctx context.Context, v raftmeta.MetadataVersion) error {
+	if c.machine.Image().Settings().MetadataVersion >= v {
 		return nil
 	}
 	short, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	_ = c.AwaitFounders(short) // the error below names any missing node
 	_, err := c.changeTopics(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
-		raise, err := raftmeta.PlanVersion(img, raftmeta.MetadataV3)
+		raise, err := raftmeta.PlanVersion(img, v)
 		if err != nil {
 			return nil, &kafka.Error{Code: kafka.UnsupportedVersion, Text: err.Error()}
 		}

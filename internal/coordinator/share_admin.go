@@ -45,6 +45,18 @@ func (c *Coordinator) RegisterShareGroup(ctx context.Context, group string, topi
 	return c.createShareState(ctx, time.Now().Add(shareLeaderTimeout), group, unready)
 }
 
+// ShareTopics returns the sorted names of the topics in which a share group may have state. It returns
+// none for any other group.
+func (c *Coordinator) ShareTopics(ctx context.Context, group string) ([]string, error) {
+	return submitRead(ctx, c, c.PartitionFor(group), func(t *tx) (names []string, _ error) {
+		for _, v := range cmp.Or(t.shares[group], &shareGroup{}).topics {
+			names = append(names, v.name)
+		}
+		slices.Sort(names)
+		return slices.Compact(names), nil
+	})
+}
+
 // ShareTopicProgress is a share group's progress in partitions of one topic. ID is zero if the
 // topic does not exist.
 type ShareTopicProgress struct {

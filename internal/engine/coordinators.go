@@ -43,4 +43,6 @@ type Groups interface {
 	ListGroups(ctx context.Context, filter coordinator.ListFilter) ([]coordinator.GroupListing, error)
 	DescribeGroup(ctx context.Context, group string) (coordinator.GroupDescription, error)
 	DeleteGroup(ctx context.Context, group string, from coordinator.Origin) error
+	RegisterShareGroup(ctx context.Context, group string, topics []string) error
+	ShareTopics(ctx context.Context, group string) ([]string, error)
 }

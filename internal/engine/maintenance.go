@@ -1,6 +1,11 @@
 package engine
 
-import "context"
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store"
+)
 
 // Maintenance runs retention and compaction on the nodes that store or lead partitions.
 type Maintenance interface {
@@ -9,6 +14,9 @@ type Maintenance interface {
 	// Stores and Leads report whether this node stores or leads a partition.
 	Stores(p Partition) bool
 	Leads(p Partition) bool
+	// Expire is Partition.Trim for retention, in a partition that this node leads. It leaves the records
+	// that queues have copied.
+	Expire(ctx context.Context, p Partition, to base.Offset) (store.TrimStats, error)
 	// ReleaseSpace frees disk space that deleted data still occupies.
 	ReleaseSpace(ctx context.Context, bytesMin int64)
 }

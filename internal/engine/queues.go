@@ -10,16 +10,17 @@ import (
 
 // Queues reaches the share partitions, wherever their leaders are. See package share.
 type Queues interface {
-	// CheckQueues returns ErrNoQueues unless every node supports share groups. It does not block.
+	// CheckQueues returns ErrNoQueues if a node is known not to support share groups. It does not block.
 	CheckQueues() error
-	// EnableQueues must succeed before anything about a share group is stored. It returns the error
-	// of CheckQueues, and is cheap after its first success.
+	// EnableQueues must succeed before anything about a share group is stored. It returns
+	// ErrNoQueues unless every node supports them, and is cheap after its first success.
 	EnableQueues(ctx context.Context) error
 	// Share returns a handle to a group's state in a partition, which need not exist. The handle
-	// follows leader changes, and needs no closing.
+	// follows leader changes, and needs no closing. It repeats a request whose response was lost, so an
+	// acknowledgement that fails with queue.ErrNotAcquired may have been applied.
 	Share(p Partition, group string) (share.Leader, error)
 	// ShareGroups returns the groups that have state in a partition, according to its leader. It
-	// returns none while CheckQueues fails.
+	// returns none before EnableQueues has succeeded.
 	ShareGroups(ctx context.Context, p Partition) ([]store.ShareGroup, error)
 }
 

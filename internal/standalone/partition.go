@@ -233,6 +233,11 @@ func (p *partition) Trim(_ context.Context, to base.Offset) (store.TrimStats, er
 	return r.Trim(to)
 }
 
+// Expire implements engine.Maintenance.
+func (e *Engine) Expire(ctx context.Context, p engine.Partition, to base.Offset) (store.TrimStats, error) {
+	return p.Trim(ctx, to)
+}
+
 func (p *partition) Info(context.Context) (engine.Info, error) {
 	r, err := p.Local()
 	if err != nil {

@@ -1,0 +1,250 @@
+package cluster
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"hash/maphash"
+	"math/rand/v2"
+	"slices"
+	"sync"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/replication"
+)
+
+const (
+	// shareCallsAtOnce bounds a node's forwarded requests in flight. It is half of what the transport
+	// allows, so that heartbeats get through while a leader hangs.
+	shareCallsAtOnce = 32
+	// replyPartBytes is the most that a response carries in one frame.
+	replyPartBytes = 8 << 20
+	// ackErrorBytes is more of an acknowledgement's error than a queue keeps.
+	ackErrorBytes = 512
+)
+
+// shareForwarder carries requests for share partitions between nodes. No call waits for records: the
+// leader calls back when a request that acquired nothing is worth repeating.
+type shareForwarder struct {
+	c     *Node
+	slots chan struct{} // semaphore of capacity shareCallsAtOnce
+	seed  maphash.Seed  // for shareRequest.Waiter
+
+	mu sync.Mutex
+	// waiters holds the local members that wait for another node, for at most sharePollInterval.
+	waiters map[uint64]shareWaiter
+	// parts holds, for each call in flight, the start of its response. A request that was served twice
+	// has two, so they are kept by the response's ID.
+	parts map[uint64]map[uint64][]byte
+	// due holds the waiters to notify, for each node with a notification in flight. Each comes from
+	// one request of that node.
+	due map[base.NodeID][]uint64
+}
+
+type shareWaiter struct {
+	ledPartition
+	notify func()
+}
+
+func (f *shareForwarder) init(c *Node) {
+	f.c, f.slots, f.seed = c, make(chan struct{}, shareCallsAtOnce), maphash.MakeSeed()
+	f.waiters, f.parts, f.due = make(map[uint64]shareWaiter), make(map[uint64]map[uint64][]byte), make(map[base.NodeID][]uint64)
+}
+
+// send makes one attempt to have another node serve a request.
+func (f *shareForwarder) send(ctx context.Context, node base.NodeID, p *Partition, req shareRequest) (reply shareReply, err error) {
+	select {
+	case f.slots <- struct{}{}:
+		defer func() { <-f.slots }()
+	case <-ctx.Done():
+		return reply, ctx.Err()
+	}
+	req.Acks = slices.Clone(req.Acks)
+	for i := range req.Acks {
+		a := &req.Acks[i]
+		a.Error = a.Error[:min(len(a.Error), ackErrorBytes)]
+	}
+	defer f.begin(p, &req)()
+	body, err := json.Marshal(req)
+	if err != nil {
+		return reply, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if body, err = f.c.transport.Ask(ctx, f.c.raftAddr(node), callShare, body); err != nil {
+		return reply, p.callError(err)
+	}
+	if len(body) < 8 {
+		return reply, errShareReply
+	}
+	id, body := binary.BigEndian.Uint64(body), body[8:]
+	f.mu.Lock()
+	start := f.parts[req.Call][id]
+	f.mu.Unlock()
+	if start != nil {
+		body = append(start, body...)
+	}
+	if err := reply.decode(body, len(req.Acks)); err != nil {
+		return reply, err
+	}
+	return reply, reply.Err.decode()
+}
+
+// begin prepares for the calls that the leader makes because of a request. The caller must call end.
+func (f *shareForwarder) begin(p *Partition, req *shareRequest) (end func()) {
+	type member struct {
+		partition base.PartitionID
+		group     string
+		queue.Member
+	}
+	waiter := maphash.Comparable(f.seed, member{p.id, string(req.Group), req.Request.Member}) | 1
+	req.Call = rand.Uint64()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if req.Leave != 0 {
+		delete(f.waiters, waiter)
+	} else if req.notify != nil && req.Request.MaxRecords > 0 {
+		req.Waiter, f.waiters[waiter] = waiter, shareWaiter{ledPartition{p, f.c.leaderOf(p)}, req.notify}
+	}
+	f.parts[req.Call] = nil
+	return func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		delete(f.parts, req.Call)
+	}
+}
+
+// serve serves callShare. The response is its ID, a uint64, and what the parts before it have left of
+// the encoded shareReply.
+func (f *shareForwarder) serve(ctx context.Context, from base.NodeID, body []byte) ([]byte, error) {
+	var req shareRequest
+	if err := json.Unmarshal(body, &req); err != nil {
+		return nil, err
+	}
+	if waiter := req.Waiter; waiter != 0 {
+		req.notify = func() { f.notify(from, waiter) }
+	}
+	reply, err := f.serveRequest(ctx, &req)
+	if reply.Err = encodeError(err); reply.Err != nil && reply.Err.Kind == "" {
+		return nil, &replication.CallError{Code: callRetry, Message: err.Error()}
+	}
+	id := binary.BigEndian.AppendUint64(nil, rand.Uint64())
+	if body, err = reply.appendTo(slices.Clip(id)); err != nil || len(body) <= replyPartBytes {
+		return body, err
+	}
+	head := append(binary.BigEndian.AppendUint64(nil, req.Call), id...)
+	for body = body[len(id):]; len(body) > replyPartBytes; body = body[replyPartBytes:] {
+		// Call, unlike Ask, never sends a part twice.
+		if _, err := f.c.transport.Call(ctx, f.c.raftAddr(from), callReplyPart, slices.Concat(head, body[:replyPartBytes])); err != nil {
+			return nil, &replication.CallError{Code: callRetry, Message: err.Error()}
+		}
+	}
+	return append(id, body...), nil
+}
+
+func (f *shareForwarder) serveRequest(ctx context.Context, req *shareRequest) (shareReply, error) {
+	if req.Op == alter && req.Change.Kind == share.Create { // the topic and the group's settings may be new
+		if err := f.c.catchUp(ctx); err != nil {
+			return shareReply{}, err
+		}
+	}
+	t := f.c.topicByID(req.Topic)
+	if t == nil || t.partition(req.Partition) == nil {
+		return shareReply{}, errors.New("topic is unknown to this node, or was deleted")
+	}
+	p := t.partition(req.Partition)
+	if f.c.leaderOf(p).Node != f.c.self {
+		return shareReply{}, f.c.notLeader(p.shard)
+	}
+	return f.c.shares.serve(ctx, p, req)
+}
+
+// serveReplyPart serves callReplyPart. The body is shareRequest.Call and the response's ID, each a uint64,
+// and the next bytes of the response.
+func (f *shareForwarder) serveReplyPart(body []byte) error {
+	if len(body) < 16 {
+		return errShareReply
+	}
+	call, id := binary.BigEndian.Uint64(body), binary.BigEndian.Uint64(body[8:])
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	parts, ok := f.parts[call]
+	if !ok {
+		return errors.New("the request has ended")
+	}
+	if parts == nil {
+		parts = make(map[uint64][]byte)
+		f.parts[call] = parts
+	}
+	parts[id] = append(parts[id], body[16:]...)
+	return nil
+}
+
+// notifyRequest lists the values of shareRequest.Waiter whose requests are worth repeating.
+type notifyRequest struct {
+	Waiters []uint64 `json:"waiters"`
+}
+
+// notify notifies a waiter on another node. It does not block.
+func (f *shareForwarder) notify(node base.NodeID, waiter uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	due, sending := f.due[node]
+	if f.due[node] = append(due, waiter); !sending {
+		f.c.wg.Go(func() { f.sendNotifications(node) })
+	}
+}
+
+// sendNotifications notifies a node's waiters until none is due. It gives up on those that have asked
+// again by themselves.
+func (f *shareForwarder) sendNotifications(node base.NodeID) {
+	for {
+		f.mu.Lock()
+		req := notifyRequest{f.due[node]}
+		if f.due[node] = nil; len(req.Waiters) == 0 {
+			delete(f.due, node)
+			f.mu.Unlock()
+			return
+		}
+		f.mu.Unlock()
+		ctx, cancel := context.WithTimeout(f.c.ctx, sharePollInterval)
+		for pause := base.NewBackoff(f.c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax); ; {
+			if _, err := askJSON[struct{}](ctx, f.c.transport, f.c.raftAddr(node), callNotify, req); err == nil || pause.Wait(ctx, nil) != nil {
+				break
+			}
+		}
+		cancel()
+	}
+}
+
+func (f *shareForwarder) serveNotify(_ context.Context, req notifyRequest) (struct{}, error) {
+	for _, id := range req.Waiters {
+		f.mu.Lock()
+		w, ok := f.waiters[id]
+		delete(f.waiters, id)
+		f.mu.Unlock()
+		if ok {
+			w.notify()
+		}
+	}
+	return struct{}{}, nil
+}
+
+// wake notifies the waiters that match.
+func (f *shareForwarder) wake(match func(ledPartition) bool) {
+	var due []func()
+	f.mu.Lock()
+	for id, w := range f.waiters {
+		if match(w.ledPartition) {
+			due = append(due, w.notify)
+			delete(f.waiters, id)
+		}
+	}
+	f.mu.Unlock()
+	for _, notify := range due {
+		notify()
+	}
+}

@@ -1,0 +1,177 @@
+package cluster
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kbin"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// shareOp is the operation of a shareRequest or a shareGroupRequest.
+type shareOp string
+
+const (
+	exchange   shareOp = "exchange"
+	hold       shareOp = "hold"
+	alter      shareOp = "alter"
+	describe   shareOp = "describe"
+	listGroups shareOp = "groups"
+
+	registerGroup shareOp = "register"
+	describeGroup shareOp = "describe-group"
+	listTopics    shareOp = "topics"
+)
+
+// shareRequest is a call of a share.Leader, or of ShareGroups. The field names of the types of packages
+// queue and share are part of the protocol. Group names need not be UTF-8.
+type shareRequest struct {
+	Op        shareOp        `json:"op"`
+	Topic     engine.TopicID `json:"topic"`
+	Partition int32          `json:"partition"`
+	Group     []byte         `json:"group"`
+
+	Request     queue.Request `json:"request,omitzero"`
+	Acks        []queue.Ack   `json:"acks,omitempty"`
+	Independent bool          `json:"independent,omitempty"`
+	Leave       queue.AckType `json:"leave,omitempty"`
+	Owner       queue.Owner   `json:"owner,omitzero"`
+	Change      share.Change  `json:"change,omitzero"`
+
+	// Call identifies the attempt in callReplyPart. Waiter, unless 0, stands for notify in callNotify.
+	Call   uint64 `json:"call"`
+	Waiter uint64 `json:"waiter,omitempty"`
+	notify func()
+}
+
+// shareReply is the result of a shareRequest. It is encoded in Kafka's primitive types:
+//
+//	varint bytes: the JSON of wireReply
+//	for each delivery: varlong offset, timestamp, lock | varint leader epoch, count, header count |
+//	                   int8 attributes | bool suspect | varint bytes key, value, headers, last error
+type shareReply struct {
+	Err    *wireError       `json:"error,omitempty"`
+	Hold   int64            `json:"hold,omitempty"`
+	Info   share.Info       `json:"info,omitzero"`
+	Groups []wireShareGroup `json:"groups,omitempty"`
+	result share.Result
+}
+
+type wireShareGroup struct {
+	Name  []byte      `json:"name"`
+	Floor base.Offset `json:"floor"`
+}
+
+// wireReply is a shareReply without its deliveries.
+type wireReply struct {
+	shareReply
+	AckErrs  []*wireError `json:"ack_errors,omitempty"`
+	ReadErr  *wireError   `json:"read_error,omitempty"`
+	More     bool         `json:"more,omitempty"`
+	Suspects bool         `json:"suspects,omitempty"`
+}
+
+var errShareReply = errors.New("malformed response from the leader of a share partition")
+
+func (r *shareReply) appendTo(b []byte) ([]byte, error) {
+	res := &r.result
+	w := wireReply{shareReply: *r, ReadErr: encodeError(res.ReadErr), More: res.More, Suspects: res.Suspects}
+	for _, err := range res.AckErrs {
+		w.AckErrs = append(w.AckErrs, encodeError(err))
+	}
+	head, err := json.Marshal(w)
+	size := len(head)
+	for i := range res.Deliveries {
+		d := &res.Deliveries[i]
+		size += 32 + len(d.Key) + len(d.Value) + len(d.RawHeaders) + len(d.LastError)
+	}
+	b = kbin.AppendVarintBytes(slices.Grow(b, size), head)
+	for i := range res.Deliveries {
+		d := &res.Deliveries[i]
+		b = kbin.AppendVarlong(kbin.AppendVarlong(kbin.AppendVarlong(b, int64(d.Offset)), d.Timestamp), d.Lock)
+		b = kbin.AppendVarint(kbin.AppendVarint(kbin.AppendVarint(b, int32(d.LeaderEpoch)), int32(d.Count)), int32(d.NumHeaders))
+		b = kbin.AppendBool(kbin.AppendInt8(b, d.Attributes), d.Suspect)
+		b = kbin.AppendVarintBytes(kbin.AppendVarintBytes(kbin.AppendVarintBytes(b, d.Key), d.Value), d.RawHeaders)
+		b = kbin.AppendVarintString(b, d.LastError)
+	}
+	return b, err
+}
+
+// decode decodes the response to a request with a number of acknowledgements. The deliveries alias b.
+func (r *shareReply) decode(b []byte, acks int) error {
+	in := kbin.Reader{Src: b}
+	var w wireReply
+	if json.Unmarshal(in.VarintBytes(), &w) != nil || w.AckErrs != nil && len(w.AckErrs) != acks {
+		return errShareReply
+	}
+	*r = w.shareReply
+	res := &r.result
+	res.ReadErr, res.More, res.Suspects = w.ReadErr.decode(), w.More, w.Suspects
+	for _, e := range w.AckErrs {
+		res.AckErrs = append(res.AckErrs, e.decode())
+	}
+	for len(in.Src) > 0 {
+		var d queue.Delivery
+		d.Offset, d.Timestamp, d.Lock = base.Offset(in.Varlong()), in.Varlong(), in.Varlong()
+		d.LeaderEpoch, d.Count, d.NumHeaders = base.LeaderEpoch(in.Varint()), int(in.Varint()), int(in.Varint())
+		d.Attributes, d.Suspect = in.Int8(), in.Bool()
+		d.Key, d.Value, d.RawHeaders, d.LastError = in.VarintBytes(), in.VarintBytes(), in.VarintBytes(), in.VarintString()
+		if !in.Ok() || d.NumHeaders < 0 || d.NumHeaders > len(d.RawHeaders)/2 {
+			return errShareReply
+		}
+		res.Deliveries = append(res.Deliveries, d)
+	}
+	return nil
+}
+
+// wireError is an error from another node. Kind is a key of wireErrors, or "".
+type wireError struct {
+	Kind string `json:"kind,omitempty"`
+	Text string `json:"text"`
+}
+
+// wireErrors lists the errors that keep their identity on another node. No error matches two of them.
+var wireErrors = map[string]error{
+	"no-state":        share.ErrNoState,
+	"fenced-epoch":    queue.ErrFencedEpoch,
+	"invalid-ack":     queue.ErrInvalidAck,
+	"not-acquired":    queue.ErrNotAcquired,
+	"held":            queue.ErrHeld,
+	"producer-epoch":  store.ErrInvalidProducerEpoch,
+	"corrupt":         store.ErrCorrupt,
+	"group-not-found": coordinator.ErrGroupNotFound,
+	"group-max-size":  coordinator.ErrGroupMaxSize,
+	"invalid-group":   coordinator.ErrInvalidGroupID,
+	"invalid-request": coordinator.ErrInvalidRequest,
+}
+
+// encodeError returns nil for nil.
+func encodeError(err error) *wireError {
+	if err == nil {
+		return nil
+	}
+	for kind, known := range wireErrors {
+		if errors.Is(err, known) {
+			return &wireError{kind, err.Error()}
+		}
+	}
+	return &wireError{Text: err.Error()}
+}
+
+// decode is the inverse of encodeError.
+func (e *wireError) decode() error {
+	if e == nil {
+		return nil
+	}
+	return e
+}
+
+func (e *wireError) Error() string { return e.Text }
+func (e *wireError) Unwrap() error { return wireErrors[e.Kind] }
