@@ -248,6 +248,8 @@ func TestQueueEffectsHappenOnceAcrossCrashes(t *testing.T) {
 		}
 		for !drained() {
 		}
+		// A transaction of a crashed node hides later dead letters until it times out.
+		awaitCommitted(t, c.Node(1), "dlq.q", func(values map[string]int, _ int) bool { return len(values) == n/10 })
 		var sent atomic.Int64
 		for _, err := range onAll(c.Cluster, func(_ int, l *leat.Log) error {
 			n, err := l.Redrive(ctx, "q")
@@ -336,7 +338,7 @@ func TestQueueSurvivesGrowth(t *testing.T) {
 		w = newWorker(ctx, t, c.logs[2])
 		jobs = takeJobs(ctx, t, w, "retried", "unread")
 		require.Equal(t, []any{2, "failed"}, []any{jobs[0].Attempt, jobs[0].LastError})
-		require.NoError(t, w.Finish(ctx, nil, jobs...))
+		require.NoError(t, errors.Join(w.Finish(ctx, nil, jobs...), w.Close()))
 		require.Equal(t, leat.QueueCounts{Delayed: 1}, queueCounts(ctx, t, c.logs[3]))
 	})
 }
