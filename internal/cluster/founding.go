@@ -52,7 +52,7 @@ func (b *bootstrapper) newFounding(h *engine.StandaloneState) (*founding, error)
 		FirstShard:      b.c.machine.Image().NextShard(),
 		NextPartition:   h.NextPartition, NextProducerID: h.NextProducerID,
 	}
-	if b.c.store.HasShares() {
+	if h.HasShares {
 		f.command.MetadataVersion = queuesVersion
 	}
 	shared := cmp.Or(b.c.cfg.ShardsPerFactor, raftmeta.DefaultSettings().ShardsPerFactor)
