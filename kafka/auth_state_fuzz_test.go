@@ -50,8 +50,8 @@ func FuzzLogin(f *testing.F) {
 	f.Cleanup(server.Close)
 	f.Fuzz(func(t *testing.T, input []byte) {
 		c := newConn(server, sink{}, "fuzz")
-		c.requests = share{newBudget(server.limits.MemoryBytesPerAddr), server.requests}
-		c.responses = share{newBudget(server.limits.MemoryBytesPerAddr), server.responses}
+		c.requests = budgetShare{newBudget(server.limits.MemoryBytesPerAddr), server.requests}
+		c.responses = budgetShare{newBudget(server.limits.MemoryBytesPerAddr), server.responses}
 		for len(input) >= 4 {
 			n := int64(binary.BigEndian.Uint32(input))
 			if smallest, largest := c.frameSizes(); n < smallest || n > largest || n > int64(len(input)-4) {

@@ -52,12 +52,12 @@ func (b *budget) release(n int64) {
 	}
 }
 
-// share is one client address's view of a global budget. The addr budget caps its use, so that one
+// budgetShare is one client address's view of a global budget. The addr budget caps its use, so that one
 // address cannot starve the others.
-type share struct{ addr, all *budget }
+type budgetShare struct{ addr, all *budget }
 
 // try is like budget.try for both budgets.
-func (s share) try(n int64) bool {
+func (s budgetShare) try(n int64) bool {
 	n = min(n, s.addr.total)
 	if !s.addr.try(n) {
 		return false
@@ -71,7 +71,7 @@ func (s share) try(n int64) bool {
 
 // acquire is like budget.acquire for both budgets. A caller that waits for its address's budget
 // does not occupy the global queue.
-func (s share) acquire(ctx context.Context, n int64) (int64, error) {
+func (s budgetShare) acquire(ctx context.Context, n int64) (int64, error) {
 	n, err := s.addr.acquire(ctx, n)
 	if err != nil {
 		return 0, err
@@ -83,7 +83,7 @@ func (s share) acquire(ctx context.Context, n int64) (int64, error) {
 	return n, nil
 }
 
-func (s share) release(n int64) {
+func (s budgetShare) release(n int64) {
 	s.all.release(n)
 	s.addr.release(n)
 }

@@ -34,8 +34,8 @@ type conn struct {
 	account atomic.Pointer[account]
 	login   authState
 
-	requests, responses share // shares of the server's memory budgets
-	frameBytesMax       int64 // size of the largest complete frame so far
+	requests, responses budgetShare // shares of the server's memory budgets
+	frameBytesMax       int64       // size of the largest complete frame so far
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -176,7 +176,7 @@ func (c *conn) read() (err error) {
 }
 
 // acquire waits up to Limits.RequestTimeout for n bytes of memory.
-func (c *conn) acquire(b share, n int64) (int64, error) {
+func (c *conn) acquire(b budgetShare, n int64) (int64, error) {
 	n = min(n, b.addr.total)
 	if b.try(n) {
 		return n, nil

@@ -99,7 +99,7 @@ func TestOneRequestAtATime(t *testing.T) {
 				require.NoError(t, err)
 				c := newConn(s, sink{}, "client")
 				defer c.close(ClosedByClient)
-				c.requests, c.responses = share{newBudget(1 << 20), s.requests}, share{newBudget(1 << 20), s.responses}
+				c.requests, c.responses = budgetShare{newBudget(1 << 20), s.requests}, budgetShare{newBudget(1 << 20), s.responses}
 				stored := &response{build: func() net.Buffers { return net.Buffers{[]byte("stored")} }}
 				stored.pending.Store(true)
 				require.NoError(t, c.send(&request{api: findAPI(int16(kmsg.Produce))}, stored))

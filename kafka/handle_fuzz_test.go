@@ -89,8 +89,8 @@ func handleAny(t *testing.T, fc *fakeCluster, server *Server, input []byte) {
 		return
 	}
 	c := newConn(server, sink{}, "fuzz")
-	c.requests = share{newBudget(server.limits.MemoryBytesPerAddr), server.requests}
-	c.responses = share{newBudget(server.limits.MemoryBytesPerAddr), server.responses}
+	c.requests = budgetShare{newBudget(server.limits.MemoryBytesPerAddr), server.requests}
+	c.responses = budgetShare{newBudget(server.limits.MemoryBytesPerAddr), server.responses}
 	fc.mu.Lock()
 	fc.moving = nil
 	fc.mu.Unlock()

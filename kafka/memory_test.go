@@ -71,7 +71,7 @@ func TestFetchMemory(t *testing.T) {
 		s := newSlowSink()
 		sinks = append(sinks, s)
 		c := newConn(server, s, "slow")
-		c.requests, c.responses = share{newBudget(limit), server.requests}, share{addr, server.responses}
+		c.requests, c.responses = budgetShare{newBudget(limit), server.requests}, budgetShare{addr, server.responses}
 		req := fetchRequest(12, topic, partition)
 		req.MaxBytes = 0
 		ended := make(chan error, 1)
@@ -107,7 +107,7 @@ func TestProduceMemory(t *testing.T) {
 	s := newSlowSink()
 	defer s.take()
 	c := newConn(server, s, "slow")
-	c.requests, c.responses = share{newBudget(1 << 20), server.requests}, share{newBudget(1 << 20), server.responses}
+	c.requests, c.responses = budgetShare{newBudget(1 << 20), server.requests}, budgetShare{newBudget(1 << 20), server.responses}
 	f := frame{bytes: kafkatest.Frame(produceRequest(12, topic, 0, testBatch(t, 1, 100)))[4:], held: 1000}
 	require.True(t, c.requests.try(f.held))
 	require.NoError(t, c.handle(f))
@@ -140,7 +140,7 @@ func TestResponsesWaitWithoutMemory(t *testing.T) {
 	before := heap()
 	for range clients {
 		c := newConn(server, s, "slow")
-		c.requests, c.responses = share{newBudget(limit), server.requests}, share{addr, server.responses}
+		c.requests, c.responses = budgetShare{newBudget(limit), server.requests}, budgetShare{addr, server.responses}
 		go func() { ended <- c.handle(frame{bytes: kafkatest.Frame(req)[4:]}) }()
 	}
 	require.Eventually(t, func() bool {
@@ -171,7 +171,7 @@ func TestFetchWaitsWithoutMemory(t *testing.T) {
 	node := fc.nodes[0]
 	node.storeBatch(t, topic, 0, 100<<10)
 	c := newConn(node.server, sink{}, "waits")
-	c.responses = share{newBudget(node.server.limits.MemoryBytesPerAddr), node.server.responses}
+	c.responses = budgetShare{newBudget(node.server.limits.MemoryBytesPerAddr), node.server.responses}
 	f := &fetcher{conn: c, version: 12, limit: 1 << 20, leases: []lease{{from: &node.server.memory}}}
 	looks := 0
 	f.parts = []fetched{{number: 0, maxBytes: 1 << 20, epoch: noEpoch, topic: locateHook{nodeTopic{node, topic}, func() {

@@ -101,7 +101,7 @@ func TestMeterKeys(t *testing.T) {
 func TestShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newBudget(10)
-		mine, other := share{newBudget(6), all}, share{newBudget(6), all}
+		mine, other := budgetShare{newBudget(6), all}, budgetShare{newBudget(6), all}
 		n, err := mine.acquire(context.Background(), 100) // capped at the address's share
 		require.NoError(t, err)
 		require.EqualValues(t, 6, n)
@@ -110,7 +110,7 @@ func TestShare(t *testing.T) {
 		require.False(t, other.try(1), "the budget is exhausted")
 		require.EqualValues(t, 4, other.addr.used())
 		got := make(chan int64, 2)
-		wait := func(s share, n int64) {
+		wait := func(s budgetShare, n int64) {
 			go func() {
 				n, err := s.acquire(context.Background(), n)
 				if err != nil {

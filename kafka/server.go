@@ -336,7 +336,7 @@ func (s *Server) start(nc net.Conn) {
 			s.perAddr[host] = a
 		}
 		a.conns++
-		c.requests, c.responses = share{a.requests, s.requests}, share{a.responses, s.responses}
+		c.requests, c.responses = budgetShare{a.requests, s.requests}, budgetShare{a.responses, s.responses}
 		s.conns[c] = struct{}{}
 		s.wg.Add(1)
 	}
