@@ -111,9 +111,9 @@ func (b *Builder) AppendDelta(delta int32, ts int64, key, value []byte, headers 
 	return nil
 }
 
-// appendRecord is like AppendDelta, for a record from an Iterator. It copies the encoded headers,
+// AppendRecord is like AppendDelta, for a record from an Iterator. It copies the encoded headers,
 // and zeroes the attributes, which Kafka does not use.
-func (b *Builder) appendRecord(r *Record, delta int32) error {
+func (b *Builder) AppendRecord(r *Record, delta int32) error {
 	count := uint64(r.NumHeaders) << 1
 	p, err := b.append(delta, r.Timestamp, r.Key, r.Value, varintLen(count)+len(r.RawHeaders))
 	if err != nil {
@@ -223,6 +223,8 @@ type FinishOptions struct {
 	Transactional bool
 	// Control marks the batch as a control batch, which holds a transaction marker (KIP-98).
 	Control bool
+	// LogAppendTime gives all records the largest of their timestamps, as the time of their append.
+	LogAppendTime bool
 }
 
 // Finish compresses the records if requested, fills in the header, computes the CRC, and returns
@@ -252,6 +254,9 @@ func (b *Builder) Finish(o FinishOptions) ([]byte, error) {
 	}
 	if o.Control {
 		h.Attributes |= controlBit
+	}
+	if o.LogAppendTime {
+		h.Attributes |= logAppendTimeBit
 	}
 	return b.finish(h, o.Codec, o.Level, o.Compressor, o.Dst)
 }

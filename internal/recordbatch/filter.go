@@ -77,7 +77,7 @@ func Filter(batch []byte, d *Decompressor, keep func(*Record) bool, o FilterOpti
 	it = start
 	for i := 0; it.Next(); i++ {
 		if chosen[i/64]&(1<<(i%64)) != 0 {
-			if err := b.appendRecord(it.Record(), int32(it.Record().Offset-h.BaseOffset)); err != nil {
+			if err := b.AppendRecord(it.Record(), int32(it.Record().Offset-h.BaseOffset)); err != nil {
 				return nil, 0, err
 			}
 		}
