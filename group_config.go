@@ -10,10 +10,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/assignor"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/kafka"
-	"github.com/leatlog/leat/raftmeta"
 )
 
 // GroupsConfig configures the group coordinator. Zero values select Kafka's defaults.
@@ -23,10 +23,11 @@ type GroupsConfig struct {
 	// most 1,000.
 	OffsetsPartitions int
 	// SessionTimeout is how long a member may go without a heartbeat before it is removed from its
-	// group (group.consumer.session.timeout.ms). Default 45 s.
+	// group (group.consumer.session.timeout.ms), also in a share group. Default 45 s.
 	SessionTimeout time.Duration
 	// HeartbeatInterval is the time between a member's heartbeats
-	// (group.consumer.heartbeat.interval.ms). It does not delay rebalances. Default 5 s.
+	// (group.consumer.heartbeat.interval.ms), also in a share group. It does not delay rebalances.
+	// Default 5 s.
 	HeartbeatInterval time.Duration
 	// MaxMembers is the maximum number of members in a group (group.consumer.max.size). Default
 	// 1,000.
@@ -109,8 +110,17 @@ func findGroupProperty(name, value string) (*properties.Property, error) {
 	return nil, &ConfigError{Property: name, Value: value, Rule: "unknown group property"}
 }
 
-// groupSettings parses a group's own session timeout and heartbeat interval; 0 means not set.
-func groupSettings(set map[string]string) (session, heartbeat time.Duration) {
+// groupTimers names the group properties for the session timeout and heartbeat interval of one kind of
+// member. The defaults of both kinds are those of GroupsConfig.
+type groupTimers struct{ session, heartbeat string }
+
+var (
+	consumerTimers = groupTimers{properties.SessionTimeout, properties.HeartbeatInterval}
+	shareTimers    = groupTimers{properties.ShareSessionTimeout, properties.ShareHeartbeatInterval}
+)
+
+// parse returns a group's own values; 0 means not set.
+func (t groupTimers) parse(set map[string]string) (session, heartbeat time.Duration) {
 	if len(set) == 0 {
 		return 0, 0
 	}
@@ -118,41 +128,59 @@ func groupSettings(set map[string]string) (session, heartbeat time.Duration) {
 		n, _ := strconv.ParseInt(set[name], 10, 64) // validated before it was stored
 		return time.Duration(n) * time.Millisecond
 	}
-	return millis(properties.SessionTimeout), millis(properties.HeartbeatInterval)
+	return millis(t.session), millis(t.heartbeat)
 }
 
-// groupSettings returns the values set for a group through the Kafka admin API; 0 means not set.
-func (l *Log) groupSettings(group string) (session, heartbeat time.Duration) {
-	return groupSettings(l.configs.Configured(raftmeta.Resource{Kind: raftmeta.ResourceGroup, Name: group}))
-}
-
-// checkGroupConfigs returns a *ConfigError if a group's settings are invalid.
-func checkGroupConfigs(c *GroupsConfig, set map[string]string) error {
-	session, heartbeat := groupSettings(set)
-	_, ownSession := set[properties.SessionTimeout]
-	_, ownHeartbeat := set[properties.HeartbeatInterval]
+// check returns a *ConfigError if a group's own values are invalid.
+func (t groupTimers) check(c *GroupsConfig, set map[string]string) error {
+	session, heartbeat := t.parse(set)
+	_, ownSession := set[t.session]
+	_, ownHeartbeat := set[t.heartbeat]
 	if ownSession && (session < sessionTimeoutMin || session > sessionTimeoutMax) {
-		return &ConfigError{Property: properties.SessionTimeout, Value: set[properties.SessionTimeout],
+		return &ConfigError{Property: t.session, Value: set[t.session],
 			Rule: fmt.Sprintf("must be from %d to %d", sessionTimeoutMin.Milliseconds(), sessionTimeoutMax.Milliseconds())}
 	}
 	if ownHeartbeat && heartbeat < groupHeartbeatMin {
-		return &ConfigError{Property: properties.HeartbeatInterval, Value: set[properties.HeartbeatInterval],
+		return &ConfigError{Property: t.heartbeat, Value: set[t.heartbeat],
 			Rule: fmt.Sprintf("must be at least %d", groupHeartbeatMin.Milliseconds())}
 	}
 	session, heartbeat = cmp.Or(session, c.SessionTimeout), cmp.Or(heartbeat, c.HeartbeatInterval)
 	if (ownSession || ownHeartbeat) && heartbeat >= session {
-		return &ConfigError{Property: properties.HeartbeatInterval, Value: strconv.FormatInt(heartbeat.Milliseconds(), 10),
-			Rule: fmt.Sprintf("must be less than %s, which is %d", properties.SessionTimeout, session.Milliseconds())}
+		return &ConfigError{Property: t.heartbeat, Value: strconv.FormatInt(heartbeat.Milliseconds(), 10),
+			Rule: fmt.Sprintf("must be less than %s, which is %d", t.session, session.Milliseconds())}
 	}
 	return nil
+}
+
+// groupSettings returns the values set for a consumer group through the Kafka admin API; 0 means not set.
+func (l *Log) groupSettings(group string) (session, heartbeat time.Duration) {
+	return consumerTimers.parse(l.configs.Configured(groupResource(group)))
+}
+
+// coordinatorSettings implements coordinator.Options.GroupSettings.
+func (l *Log) coordinatorSettings(group string) coordinator.GroupSettings {
+	set := l.configs.Configured(groupResource(group))
+	s := coordinator.GroupSettings{OffsetsRetention: l.offsetsRetention()}
+	s.SessionTimeout, s.HeartbeatInterval = consumerTimers.parse(set)
+	if shareTimers.check(&l.cfg.Groups, set) == nil { // versions without share groups stored any value
+		s.ShareSessionTimeout, s.ShareHeartbeatInterval = shareTimers.parse(set)
+	}
+	return s
+}
+
+// checkGroupConfigs returns a *ConfigError if a group's settings are invalid.
+func checkGroupConfigs(c *GroupsConfig, set map[string]string) error {
+	return cmp.Or(consumerTimers.check(c, set), shareTimers.check(c, set))
 }
 
 // groupConfigEntries describes the config of a group whose explicit settings are set.
 func groupConfigEntries(c *GroupsConfig, set map[string]string) []kafka.ConfigEntry {
 	unset := GroupsConfig{}.withDefaults()
 	node := map[string][2]time.Duration{ // the Log's value and the default
-		properties.SessionTimeout:    {c.SessionTimeout, unset.SessionTimeout},
-		properties.HeartbeatInterval: {c.HeartbeatInterval, unset.HeartbeatInterval},
+		properties.SessionTimeout:         {c.SessionTimeout, unset.SessionTimeout},
+		properties.HeartbeatInterval:      {c.HeartbeatInterval, unset.HeartbeatInterval},
+		properties.ShareSessionTimeout:    {c.SessionTimeout, unset.SessionTimeout},
+		properties.ShareHeartbeatInterval: {c.HeartbeatInterval, unset.HeartbeatInterval},
 	}
 	all := make([]kafka.ConfigEntry, 0, len(properties.Groups))
 	for i := range properties.Groups {

@@ -10,8 +10,10 @@ import (
 
 // Per-group properties that the coordinator uses.
 const (
-	SessionTimeout    = "consumer.session.timeout.ms"
-	HeartbeatInterval = "consumer.heartbeat.interval.ms"
+	SessionTimeout         = "consumer.session.timeout.ms"
+	HeartbeatInterval      = "consumer.heartbeat.interval.ms"
+	ShareSessionTimeout    = "share.session.timeout.ms"
+	ShareHeartbeatInterval = "share.heartbeat.interval.ms"
 )
 
 // Per-group properties of share partitions.
@@ -27,6 +29,7 @@ const (
 	ShareIsolation     = "share.isolation.level"
 	ShareMaxLocks      = "share.partition.max.record.locks"
 	ShareLockDuration  = "share.record.lock.duration.ms"
+	ShareRenew         = "share.renew.acknowledge.enable"
 )
 
 // DeadLetterPrefix begins the name of every dead letter topic (KIP-1191), so that the permission to
@@ -54,13 +57,13 @@ var Groups = []Property{
 	ignored("share.assignment.interval.ms", Int, "1000", "group.share.assignment.interval.ms", "The minimum time between assignments of a share group.").atLeast(0),
 	stored(ShareOffsetReset, String, "latest", "share.auto.offset.reset", "The offset at which a share group starts reading.").withCheck(shareReset),
 	stored(ShareDeliveryLimit, Int, "5", "group.share.delivery.count.limit", "The maximum number of times a share group delivers a record.").within(2, math.MaxInt16),
-	ignored("share.heartbeat.interval.ms", Int, "5000", "group.share.heartbeat.interval.ms", "The heartbeat interval for members of a share group.").atLeast(1),
+	stored(ShareHeartbeatInterval, Int, "5000", "group.share.heartbeat.interval.ms", "The heartbeat interval for members of a share group.").atLeast(1),
 	stored(ShareIsolation, String, "read_uncommitted", "share.isolation.level", "Whether a share group reads uncommitted transactional records.").
 		allow("", "read_committed", "read_uncommitted"),
 	stored(ShareMaxLocks, Int, "2000", "group.share.partition.max.record.locks", "The maximum number of record locks per partition of a share group.").within(100, 100_000),
 	stored(ShareLockDuration, Int, "30000", "group.share.record.lock.duration.ms", "How long a member of a share group holds a record lock.").within(1000, 12*3600*1000),
-	ignored("share.renew.acknowledge.enable", Boolean, "true", "share.renew.acknowledge.enable", "Whether a member of a share group may renew a record lock."),
-	ignored("share.session.timeout.ms", Int, "45000", "group.share.session.timeout.ms", "The time without a heartbeat after which a member of a share group is removed.").atLeast(1),
+	stored(ShareRenew, Boolean, "true", ShareRenew, "Whether a Kafka member of a share group may renew a record lock."),
+	stored(ShareSessionTimeout, Int, "45000", "group.share.session.timeout.ms", "The time without a heartbeat after which a member of a share group is removed.").atLeast(1),
 	ignored("streams.assignment.interval.ms", Int, "1000", "group.streams.assignment.interval.ms", "The minimum time between assignments of a streams group.").atLeast(0),
 	ignored("streams.heartbeat.interval.ms", Int, "5000", "group.streams.heartbeat.interval.ms", "The heartbeat interval for members of a streams group.").atLeast(1),
 	ignored("streams.initial.rebalance.delay.ms", Int, "3000", "group.streams.initial.rebalance.delay.ms", "How long an empty streams group waits for more members.").atLeast(0),
