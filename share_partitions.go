@@ -61,6 +61,9 @@ func (s sharePartitions) Describe(ctx context.Context, group string, tp coordina
 		}
 		if err == nil {
 			all[i].StartOffset, all[i].Lag = info.Start, info.Lag()
+			if at, err := s.l.broker.Locate(p.at); err == nil { // otherwise the epoch is unknown
+				all[i].LeaderEpoch = at.Epoch
+			}
 		} else if !errors.Is(err, ErrUnknownGroup) {
 			all[i].Err = err
 		}

@@ -122,6 +122,9 @@ func (b *Server) describeShareOffsetsOf(ctx context.Context, g *kmsg.DescribeSha
 	for _, t := range topics {
 		o := kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: t.Topic, TopicID: t.ID}
 		for i, r := range t.Progress {
+			if want == nil && r == coordinator.NoShareProgress() {
+				continue
+			}
 			p := kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{Partition: t.Partitions[i],
 				StartOffset: int64(r.StartOffset), LeaderEpoch: int32(r.LeaderEpoch), Lag: r.Lag}
 			p.ErrorCode, p.ErrorMessage = b.errorFields(r.Err)

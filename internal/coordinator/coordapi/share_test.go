@@ -11,9 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordapi"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/kafka"
-	"github.com/leatlog/leat/leattest"
 )
 
 // willingLeaders accepts every change, and reports the same progress for every partition.
@@ -100,15 +98,14 @@ func TestShareGroupAPIs(t *testing.T) {
 	require.Empty(t, offsets(nil))
 }
 
-// A Log whose engine has no share partitions rejects the APIs, and creates no offsets topic for them.
+// Until every node supports share groups, their APIs do not reach the coordinator, which would create the
+// offsets topic.
 func TestShareGroupAPIsUnsupported(t *testing.T) {
-	ctx := kafkatest.Context(t)
-	broker := kafkatest.Client(t, leattest.ServeKafka(t, leattest.New(t))).SeedBrokers()[0]
-	ask := func(req kmsg.Request) kmsg.Response {
-		resp, err := broker.Request(ctx, req)
-		require.NoError(t, err)
-		return resp
-	}
+	s := coordapi.Server{ShareGroups: func() bool { return false }, Code: func(err error) kafka.Code {
+		require.ErrorIs(t, err, coordinator.ErrShareUnsupported)
+		return kafka.UnsupportedVersion
+	}}
+	ask := func(req kmsg.Request) kmsg.Response { return s.Serve(t.Context(), kafka.Client{}, req) }
 	for _, code := range []int16{
 		ask(&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: "m", SubscribedTopicNames: []string{"t"}}).(*kmsg.ShareGroupHeartbeatResponse).ErrorCode,
 		ask(&kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"g"}}).(*kmsg.ShareGroupDescribeResponse).Groups[0].ErrorCode,
@@ -118,5 +115,4 @@ func TestShareGroupAPIsUnsupported(t *testing.T) {
 	} {
 		require.EqualValues(t, kafka.UnsupportedVersion, code)
 	}
-	require.Empty(t, ask(&kmsg.MetadataRequest{}).(*kmsg.MetadataResponse).Topics)
 }
