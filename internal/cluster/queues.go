@@ -90,7 +90,11 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 	}
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
-	reply, err := l.call(ctx, shareRequest{Op: exchange, Request: r.Request, Acks: r.Acks, Independent: r.Independent, Leave: r.Leave, notify: r.Notify})
+	req, serve := shareRequest{Op: exchange, Request: r.Request, Acks: r.Acks, Independent: r.Independent, Leave: r.Leave, notify: r.Notify}, l.call
+	if !r.Member.Embedded {
+		serve = l.callHere
+	}
+	reply, err := serve(ctx, req)
 	return reply.result, err
 }
 
@@ -125,6 +129,17 @@ func (l shareLeader) Alter(ctx context.Context, c share.Change) error {
 func (l shareLeader) Describe(ctx context.Context) (share.Info, error) {
 	reply, err := l.call(ctx, shareRequest{Op: describe})
 	return reply.Info, err
+}
+
+// callHere is call with one attempt, on this node. A Kafka client follows the leader itself, and could
+// not acknowledge here what it had acquired elsewhere.
+func (l shareLeader) callHere(ctx context.Context, req shareRequest) (shareReply, error) {
+	c := l.p.c
+	if c.leaderOf(l.p).Node != c.self {
+		return shareReply{}, c.notLeader(l.p.shard)
+	}
+	req.Group = []byte(l.group)
+	return c.shares.serve(ctx, l.p, &req)
 }
 
 // call has the leader serve a request.
