@@ -28,6 +28,7 @@ import (
 // operation, so tests can check that a denied request has no effect.
 type guardedNode struct {
 	*fakeNode
+	emptyShares
 	topic  *fakeTopic
 	server *Server
 	logged bytes.Buffer // read only while no request is in flight
@@ -418,6 +419,13 @@ var guardedAPIs = map[kmsg.Key][]guarded{
 		{name: "the group", with: "describe on topic:t", permissions: describesG, code: GroupAuthorizationFailed, req: describeShareGroup},
 		{name: "its topics", with: "describe on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: describeShareGroup},
 	},
+	kmsg.ShareFetch: {
+		{name: "the group", with: "read on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: shareFetchRequest},
+		{name: "the topic", with: "read on group:g", permissions: "read on topic:t", code: TopicAuthorizationFailed, req: shareFetchRequest},
+	},
+	kmsg.ShareAcknowledge: { // the topic needs a session; see TestShareAcknowledgeNeedsReadOnTopic
+		{with: "read on topic:t", permissions: "read on group:g", code: GroupAuthorizationFailed, req: shareAcknowledgeRequest},
+	},
 	kmsg.DescribeShareGroupOffsets: {
 		{name: "the group", with: "describe on topic:t", permissions: describesG, code: GroupAuthorizationFailed, req: describeShareOffsets},
 		{name: "the topic", with: "describe on group:g", permissions: describesT, code: TopicAuthorizationFailed, req: describeShareOffsets},
@@ -555,7 +563,7 @@ func heartbeat(*guardedNode) kmsg.Request {
 }
 
 func shareHeartbeat(*guardedNode) kmsg.Request {
-	return &kmsg.ShareGroupHeartbeatRequest{GroupID: "g", SubscribedTopicNames: []string{"t"}}
+	return &kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: "m", SubscribedTopicNames: []string{"t"}}
 }
 
 func describeShareGroup(*guardedNode) kmsg.Request {

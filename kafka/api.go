@@ -107,6 +107,8 @@ func buildAPIs() []api {
 		newAPI(kmsg.DescribeTopicPartitions, typed(describeTopicPartitions)),
 		newAPI(kmsg.ShareGroupHeartbeat, typed(shareGroupHeartbeat)),
 		newAPI(kmsg.ShareGroupDescribe, typed(shareGroupDescribe)),
+		newAPI(kmsg.ShareFetch, typed(shareFetch)),
+		newAPI(kmsg.ShareAcknowledge, typed(shareAcknowledge)),
 		newAPI(kmsg.DescribeShareGroupOffsets, typed(describeShareGroupOffsets)),
 		newAPI(kmsg.AlterShareGroupOffsets, typed(alterShareGroupOffsets)),
 		newAPI(kmsg.DeleteShareGroupOffsets, typed(deleteShareGroupOffsets)),

@@ -12,18 +12,12 @@ import (
 var features = []struct {
 	name      string
 	level     int16
-	supported func(Backend) bool // nil for always
+	supported func(*Server) bool // nil for always
 }{
 	{"metadata.version", 27, nil}, // 4.1-IV1
 	{"group.version", 1, nil},
-	{"transaction.version", 2, func(b Backend) bool { return b.Transactions() != nil }},
-	{"share.version", 1, hasShareGroups},
-}
-
-// hasShareGroups reports whether the backend's optional ShareGroups method returns true.
-func hasShareGroups(b Backend) bool {
-	s, ok := b.(interface{ ShareGroups() bool })
-	return ok && s.ShareGroups()
+	{"transaction.version", 2, func(s *Server) bool { return s.backend.Transactions() != nil }},
+	{"share.version", 1, (*Server).hasShareGroups},
 }
 
 // apiVersions lists the supported APIs and features.
@@ -35,11 +29,11 @@ func apiVersions(_ context.Context, c *conn, _ *kmsg.ApiVersionsRequest) kmsg.Re
 		}
 	}
 	resp.FinalizedFeaturesEpoch = 0
-	if hasShareGroups(c.server.backend) { // the only feature that can appear while a node runs
+	if c.server.hasShareGroups() { // the only feature that can appear while a node runs
 		resp.FinalizedFeaturesEpoch = 1
 	}
 	for _, f := range features {
-		if f.supported != nil && !f.supported(c.server.backend) {
+		if f.supported != nil && !f.supported(c.server) {
 			continue
 		}
 		supported, finalized := kmsg.NewApiVersionsResponseSupportedFeature(), kmsg.NewApiVersionsResponseFinalizedFeature()

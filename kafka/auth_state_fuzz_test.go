@@ -44,7 +44,7 @@ func FuzzLogin(f *testing.F) {
 	fc := newFakeCluster(f, Limits{})
 	k, err := sasl.NewKeys(sasl.ScramSHA256, "a password that no input has")
 	require.NoError(f, err)
-	server, err := NewServer(fuzzNode{fc.nodes[0]}, Options{Access: &access.Policy{Users: map[string]access.UserKeys{"alice": {sasl.ScramSHA256: k}}}})
+	server, err := NewServer(fuzzNode{fakeNode: fc.nodes[0]}, Options{Access: &access.Policy{Users: map[string]access.UserKeys{"alice": {sasl.ScramSHA256: k}}}})
 	require.NoError(f, err)
 	server.auth.private = true
 	f.Cleanup(server.Close)

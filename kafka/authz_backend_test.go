@@ -62,8 +62,9 @@ func TestRightsElsewhere(t *testing.T) {
 	})
 }
 
-// skippedOnKafka lists requests that need a transaction or a leat-specific feature.
-var skippedOnKafka = []string{"Produce in a transaction", "DescribeTransactions its topics", "ListTransactions ", "AddPartitionsToTxn by a node", "IncrementalAlterConfigs node's replicas"}
+// skippedOnKafka lists requests that need a transaction, a share group or a leat-specific feature.
+var skippedOnKafka = []string{"Produce in a transaction", "DescribeTransactions its topics", "ListTransactions ", "AddPartitionsToTxn by a node", "IncrementalAlterConfigs node's replicas",
+	"ShareGroupDescribe its topics", "DescribeShareGroupOffsets all", "AlterShareGroupOffsets the topic", "DeleteShareGroupOffsets the topic"}
 
 // kafkaDifferences lists the cases in which Apache Kafka differs.
 var kafkaDifferences = map[string]string{

@@ -32,8 +32,9 @@ import (
 //   - Every node accepts metadata changes (topics, configs, reassignments, elections). A method
 //     that cannot apply the change locally forwards it and waits. NOT_CONTROLLER is never returned.
 //   - On every node, the group APIs go to [Backend.ServeGroup], which returns NOT_COORDINATOR for a
-//     group that another node coordinates. A backend with share groups also has a method
-//     ShareGroups() bool, which decides whether ApiVersions lists share.version.
+//     group that another node coordinates.
+//   - ShareFetch and ShareAcknowledge are served like Produce, by a backend that has the additional
+//     methods of a leat.Log's. Otherwise they fail with UNSUPPORTED_VERSION.
 //
 // # Errors
 //

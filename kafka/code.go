@@ -89,5 +89,9 @@ const (
 	MismatchedEndpointType       Code = 114
 	UnsupportedEndpointType      Code = 115
 	TransactionAbortable         Code = 120
+	InvalidRecordState           Code = 121
+	ShareSessionNotFound         Code = 122
+	InvalidShareSessionEpoch     Code = 123
 	InvalidRegularExpression     Code = 128
+	ShareSessionLimitReached     Code = 133
 )

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -41,8 +42,9 @@ type conn struct {
 	cancel context.CancelFunc
 	once   sync.Once
 
-	sessions        []*fetchSession // guarded by Server.sessions.mu
-	fetchedFromDisk int             // bytes that the last Fetch read from disk
+	sessions        []*fetchSession            // guarded by Server.sessions.mu
+	shareSessions   map[*shareSession]struct{} // guarded by Server.shareSessions.mu
+	fetchedFromDisk int                        // bytes that the last Fetch read from disk
 
 	use      quotaUse
 	pipeline *pipeline
@@ -88,6 +90,7 @@ func (c *conn) run() {
 	c.wg.Wait()
 	c.close(ClosedByClient)
 	c.server.sessions.drop(c)
+	c.server.shareSessions.drop(c)
 }
 
 // Errors that close a connection: a handler panic, an exhausted memory budget, an idle client, and
@@ -172,6 +175,27 @@ func (c *conn) read() (err error) {
 			return err
 		}
 		wait = c.readTimeout()
+	}
+}
+
+// watchInput returns a channel that is closed when the client sends more, or the connection ends. It
+// reads at most one buffer. Only the connection's reader may call it, and must call end, which returns
+// the error of the read, before it reads again.
+func (c *conn) watchInput() (input <-chan struct{}, end func() error) {
+	done := make(chan struct{})
+	err := c.net.SetReadDeadline(time.Time{})
+	go func() {
+		defer close(done)
+		if err == nil {
+			err = c.in.wait()
+		}
+	}()
+	return done, func() error {
+		_ = c.net.SetReadDeadline(time.Unix(1, 0)) // unblocks the goroutine; fails only if that read does
+		if <-done; errors.Is(err, os.ErrDeadlineExceeded) {
+			return nil
+		}
+		return err
 	}
 }
 

@@ -25,6 +25,9 @@
 //     that does not fit waits, and is closed after [Limits].RequestTimeout.
 //   - A fetch session ends with the connection that last used it. [Limits].FetchSessions and
 //     FetchSessionPartitions bound all sessions together.
+//   - A share session ends with the connection that opened it, which releases the member's records.
+//     [Limits].ShareSessions bounds their number. A waiting ShareFetch watches its connection with a
+//     second goroutine.
 //   - A connection is closed if it is idle, slow to send a request or read a response, or violates
 //     the protocol.
 //   - Serve returns only after all connections and their goroutines have ended.

@@ -75,8 +75,9 @@ func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 		defer c.server.sessions.end(session)
 		id = session.id
 	}
-	limit := c.fetchable(r, c.server.limits.FetchBytes)
+	limit := c.fetchable(c.server.limits.FetchBytes)
 	if limit == 0 {
+		c.endUse(r)
 		return c.send(r, &response{build: func() net.Buffers { return encodeFetch(c, r, None, id, nil) }})
 	}
 	f := &fetcher{conn: c, version: req.Version, limit: limit, near: c.nearNodes(req.Rack)}

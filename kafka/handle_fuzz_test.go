@@ -34,7 +34,10 @@ type instantClock struct{ base.SystemClock }
 func (c instantClock) NewTimer(time.Duration) base.Timer { return c.SystemClock.NewTimer(0) }
 
 // fuzzNode is a node that returns empty responses to the group APIs.
-type fuzzNode struct{ *fakeNode }
+type fuzzNode struct {
+	*fakeNode
+	emptyShares
+}
 
 func (fuzzNode) Clock() base.Clock { return instantClock{} }
 
@@ -71,7 +74,7 @@ func FuzzHandle(f *testing.F) {
 	permissions := []access.Rule{parsePermission(f, "all on topic:n"), parsePermission(f, "describe on cluster"), parsePermission(f, "all on group:n*")}
 	var servers []*Server
 	for _, p := range []*access.Policy{nil, {Anonymous: true, Rules: access.NewRules(permissions)}} {
-		server, err := NewServer(fuzzNode{node}, Options{Limits: Limits{FetchBytes: 1 << 20, FetchSessions: 10}, Access: p})
+		server, err := NewServer(fuzzNode{fakeNode: node}, Options{Limits: Limits{FetchBytes: 1 << 20, FetchSessions: 10}, Access: p})
 		require.NoError(f, err)
 		f.Cleanup(server.Close)
 		servers = append(servers, server)
@@ -91,6 +94,7 @@ func handleAny(t *testing.T, fc *fakeCluster, server *Server, input []byte) {
 	c := newConn(server, sink{}, "fuzz")
 	c.requests = budgetShare{newBudget(server.limits.MemoryBytesPerAddr), server.requests}
 	c.responses = budgetShare{newBudget(server.limits.MemoryBytesPerAddr), server.responses}
+	c.in = newReader(c.net, &server.buffers)
 	fc.mu.Lock()
 	fc.moving = nil
 	fc.mu.Unlock()
@@ -102,6 +106,9 @@ func handleAny(t *testing.T, fc *fakeCluster, server *Server, input []byte) {
 	c.wg.Wait()
 	c.close(ClosedByClient)
 	server.sessions.drop(c)
+	server.shareSessions.drop(c)
+	require.Empty(t, server.shareSessions.byKey)
+	require.Zero(t, server.shareSessions.entries)
 	if bound := uint64(4<<20 + 16*len(input) + 16*int(parsed.cost)); got > bound && parsed.key != int16(kmsg.Produce) {
 		t.Errorf("%s %d: %d bytes with estimated cost %d allocated %d bytes, more than %d", parsed.api.Key.Name(), parsed.version, len(input), parsed.cost, got, bound)
 	}

@@ -38,6 +38,10 @@ type Limits struct {
 	// and 200,000.
 	FetchSessions          int
 	FetchSessionPartitions int
+	// ShareSessions limits the sessions of share group members (group.share.max.share.sessions), of
+	// which each member has one. A further member waits until a session ends. FetchSessionPartitions
+	// limits their partitions separately. The default is 2,000.
+	ShareSessions int
 	// IdleTimeout is how long a connection may go without a request before it is closed
 	// (connections.max.idle.ms). The default is 10 minutes.
 	IdleTimeout time.Duration
@@ -56,6 +60,7 @@ func (l Limits) withDefaults() Limits {
 	l.InFlight = cmp.Or(l.InFlight, 16)
 	l.FetchSessions = cmp.Or(l.FetchSessions, 1_000)
 	l.FetchSessionPartitions = cmp.Or(l.FetchSessionPartitions, 200_000)
+	l.ShareSessions = cmp.Or(l.ShareSessions, 2_000)
 	l.MemoryBytes = cmp.Or(l.MemoryBytes, max(256<<20, int64(l.RequestBytes), int64(l.FetchBytes)))
 	l.MemoryBytesPerAddr = cmp.Or(l.MemoryBytesPerAddr, max(l.MemoryBytes/2, int64(l.RequestBytes), int64(l.FetchBytes)))
 	l.IdleTimeout = cmp.Or(l.IdleTimeout, 10*time.Minute)
@@ -90,6 +95,8 @@ func (l Limits) validate() error {
 		return &LimitError{"FetchSessions", "must be from 1 to 1,000,000"}
 	case l.FetchSessionPartitions < 1:
 		return &LimitError{"FetchSessionPartitions", "must be at least 1"}
+	case l.ShareSessions < 1 || l.ShareSessions > 1_000_000:
+		return &LimitError{"ShareSessions", "must be from 1 to 1,000,000"}
 	case l.IdleTimeout < 0:
 		return &LimitError{"IdleTimeout", "must be positive"}
 	case l.RequestTimeout < 0:

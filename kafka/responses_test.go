@@ -38,11 +38,6 @@ func TestAuthorizedOperations(t *testing.T) {
 	require.EqualValues(t, 3576, ask[*kmsg.DescribeTopicPartitionsResponse](c, partitions).Topics[0].AuthorizedOperations)
 }
 
-// sharingNode is a node that supports share groups.
-type sharingNode struct{ *fakeNode }
-
-func (sharingNode) ShareGroups() bool { return true }
-
 // Tools infer the Kafka version from the features (KIP-584).
 func TestFeatures(t *testing.T) {
 	fc := newFakeCluster(t, Limits{})
@@ -61,7 +56,7 @@ func TestFeatures(t *testing.T) {
 	}
 	require.Equal(t, map[string]int16{"metadata.version": 27, "group.version": 1}, levels)
 
-	shares := apiVersions(t.Context(), &conn{server: &Server{backend: sharingNode{fc.nodes[0]}}}, req).(*kmsg.ApiVersionsResponse)
+	shares := apiVersions(t.Context(), &conn{server: &Server{backend: fc.nodes[0], shares: emptyShares{}}}, req).(*kmsg.ApiVersionsResponse)
 	require.Contains(t, shares.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: "share.version", MinVersionLevel: 1, MaxVersionLevel: 1})
 	require.Greater(t, shares.FinalizedFeaturesEpoch, resp.FinalizedFeaturesEpoch)
 }

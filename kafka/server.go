@@ -53,7 +53,8 @@ type Options struct {
 // Server serves the connections of one listener.
 type Server struct {
 	backend Backend
-	self    int32 // this node's ID
+	shares  shareBackend // nil if backend has no share groups
+	self    int32        // this node's ID
 	opts    Options
 	limits  Limits
 	host    string // advertised host; if empty, the connection's local address is used
@@ -91,7 +92,8 @@ type Server struct {
 	perAddr  map[string]*addrState
 	rejected rejectionLog
 
-	denials denialLog
+	denials       denialLog
+	shareSessions shareSessions
 }
 
 // rejectionLog rate-limits the logging of rejected connections.
@@ -148,6 +150,8 @@ func NewServer(b Backend, o Options) (*Server, error) {
 	s.requests, s.responses = newBudget(s.limits.MemoryBytes), newBudget(s.limits.MemoryBytes)
 	s.recompressed = newBudget(s.limits.MemoryBytes)
 	s.sessions = newSessions(b.Clock(), &s.limits)
+	s.shares, _ = b.(shareBackend)
+	s.shareSessions = shareSessions{limits: &s.limits, byKey: make(map[shareKey]*shareSession)}
 	s.buffers.New = func() any { return new([readBufferBytes]byte) }
 	n := runtime.GOMAXPROCS(0)
 	s.decompressors = make(chan *recordbatch.Decompressor, n)

@@ -2,10 +2,8 @@ package kafka
 
 import (
 	"context"
-	"errors"
 	"math"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -104,7 +102,7 @@ func (c *conn) endProduce(r *request, acks int16, f *frame) {
 
 // fetchable returns how many record bytes the fetch quota allows, up to limit. It returns 0 and
 // throttles the client if the quota is exhausted.
-func (c *conn) fetchable(r *request, limit int) int {
+func (c *conn) fetchable(limit int) int {
 	q, ok := c.quota(access.ConsumerBytes)
 	if !ok {
 		return limit
@@ -112,7 +110,6 @@ func (c *conn) fetchable(r *request, limit int) int {
 	left, wait := c.server.backend.Book().Usage().Left(c.server.now(), q)
 	if wait > 0 {
 		c.use.wait = wait
-		c.endUse(r)
 		return 0
 	}
 	return int(min(float64(limit), max(left, 1)))
@@ -228,20 +225,12 @@ func (c *conn) waitThrottle() error {
 	defer func() { c.server.meter.throttled.Add(int64(c.server.now().Sub(begun))) }()
 	timer := c.server.backend.Clock().NewTimer(wait)
 	defer timer.Stop()
-	if err := c.net.SetReadDeadline(time.Time{}); err != nil {
-		return err
-	}
-	came := make(chan error, 1)
-	go func() { came <- c.in.wait() }()
+	input, endWatch := c.watchInput()
 	select {
 	case <-timer.C():
-		deadline := c.net.SetReadDeadline(time.Unix(1, 0)) // unblocks the goroutine above
-		if err := <-came; err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-			return err
-		}
-		return deadline
-	case err := <-came:
-		if err != nil {
+		return endWatch()
+	case <-input:
+		if err := endWatch(); err != nil {
 			return err
 		}
 	}

@@ -49,6 +49,7 @@ var kafkaConfigs = map[string]kafkaConfig{
 	"queued.max.request.bytes":                  {flag: "max-memory-bytes"},
 	"fetch.max.bytes":                           {flag: "max-fetch-bytes"},
 	"max.incremental.fetch.session.cache.slots": {flag: "max-fetch-sessions"},
+	"group.share.max.share.sessions":            {flag: "max-share-sessions"},
 
 	"broker.rack":                       {flag: "rack", cluster: true},
 	"cluster.id":                        {flag: "cluster-id", cluster: true},

@@ -100,6 +100,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.IntVar(&c.limits.ConnectionsPerAddr, "max-connections-per-address", 0, "maximum number of connections from one address (default 5000)")
 	f.IntVar(&c.limits.InFlight, "max-in-flight", 0, "maximum in-flight requests per connection (default 16)")
 	f.IntVar(&c.limits.FetchSessions, "max-fetch-sessions", 0, "maximum cached fetch sessions (max.incremental.fetch.session.cache.slots, default 1000)")
+	f.IntVar(&c.limits.ShareSessions, "max-share-sessions", 0, "maximum members of share groups that fetch from the node (group.share.max.share.sessions, default 2000)")
 	f.Var(&c.requestBytes, "max-request-bytes", "maximum size of a request (default 100MiB)")
 	f.Var(&c.fetchBytes, "max-fetch-bytes", "maximum size of the records in a Fetch response (default 16MiB)")
 	f.Var(&c.memoryBytes, "max-memory-bytes", "memory limit for all requests, and separately for all responses (default 256MiB)")

@@ -54,6 +54,7 @@ var fieldFlags = map[string]string{
 	"ConnectionsPerAddr": "--max-connections-per-address",
 	"InFlight":           "--max-in-flight",
 	"FetchSessions":      "--max-fetch-sessions",
+	"ShareSessions":      "--max-share-sessions",
 	"RequestBytes":       "--max-request-bytes",
 	"FetchBytes":         "--max-fetch-bytes",
 	"MemoryBytes":        "--max-memory-bytes",

@@ -1,0 +1,284 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// shareBackend is the optional part of a Backend that has share groups (KIP-932).
+type shareBackend interface {
+	// ShareGroups reports whether share groups can be used yet.
+	ShareGroups() bool
+	// ShareConfig returns a group's settings, and whether its members may renew locks. It fails for
+	// an invalid group ID.
+	ShareConfig(group string) (c share.Config, renewable bool, err error)
+	// ExchangeShare is share.Leader.Exchange, for a partition that this node leads.
+	ExchangeShare(ctx context.Context, t Topic, partition int32, group string, r share.Request) (share.Result, error)
+}
+
+func (s *Server) hasShareGroups() bool { return s.shares != nil && s.shares.ShareGroups() }
+
+const (
+	// shareMemberBytesMax is the length of the longest member ID, a UUID in its text form.
+	shareMemberBytesMax = 36
+	// exchangesMax limits the partitions in which one request waits for a round at a time. Concurrent
+	// rounds share an fsync.
+	exchangesMax = 64
+)
+
+// shareCall is what ShareFetch and ShareAcknowledge have in common: a request in a share session.
+type shareCall struct {
+	conn       *conn
+	turn       *shareTurn // set by open, like session
+	session    *shareSession
+	key        shareKey
+	lockMillis int32
+	renewable  bool
+	parts      []*sharePart // first those that the request names
+	places     map[sharePlace]*sharePart
+	authz      *authzState // that the request was authorized against; nil without Options.Access
+}
+
+// sharePart is the state and result of one partition in a shareCall.
+type sharePart struct {
+	*sharePartition
+	topic   Topic // nil if unknown
+	named   bool  // by the request
+	batches []ackBatch
+	acks    []queue.Ack   // not sent yet
+	quota   queue.Request // what the next exchange may acquire
+
+	err, ackErr error
+	deliveries  []queue.Delivery
+}
+
+// newShareCall authorizes and validates the group and member of a request.
+func newShareCall(ctx context.Context, c *conn, group, member *string) (*shareCall, error) {
+	s := &shareCall{conn: c, key: shareKey{wire.String(group), wire.String(member)}, places: make(map[sharePlace]*sharePart)}
+	if !c.server.hasShareGroups() {
+		return nil, errorf(UnsupportedVersion, "share groups are not supported until every node is upgraded")
+	}
+	if c.server.opts.Access != nil {
+		s.authz = c.currentAuthz()
+	}
+	if err := s.authorizeGroup(ctx); err != nil {
+		return nil, err
+	}
+	config, renewable, err := c.server.shares.ShareConfig(s.key.group)
+	if err != nil {
+		return nil, errorf(InvalidRequest, "%s", c.server.backend.Text(err))
+	}
+	if s.key.member == "" || len(s.key.member) > shareMemberBytesMax {
+		return nil, errorf(InvalidRequest, "the member ID must have 1 to %d bytes", shareMemberBytesMax)
+	}
+	s.lockMillis, s.renewable = int32(config.LockMillis), renewable
+	return s, nil
+}
+
+// name adds a partition of the request. The acknowledgements of a repeated partition are joined.
+func (s *shareCall) name(place sharePlace, batches []ackBatch) {
+	p := s.places[place]
+	if p == nil {
+		p = &sharePart{sharePartition: &sharePartition{sharePlace: place}, named: true}
+		s.places[place], s.parts = p, append(s.parts, p)
+	}
+	p.batches = append(p.batches, batches...)
+}
+
+// open waits for the request's turn in its session. Unless it fails, the caller must call close.
+func (s *shareCall) open(epoch int32) (err error) {
+	if s.turn, err = s.conn.server.shareSessions.take(s.conn, s.key, epoch); err != nil {
+		return err
+	}
+	s.turn.begin()
+	s.session = s.turn.session
+	for _, p := range s.parts {
+		if known := s.session.parts[p.sharePlace]; known != nil {
+			p.sharePartition = known
+		}
+	}
+	return nil
+}
+
+// close ends the request's turn and, with the final epoch, the session.
+func (s *shareCall) close(epoch int32) {
+	defer s.turn.end()
+	if epoch == sessionEpochNone {
+		s.session.release(s.conn, queue.Release)
+	}
+}
+
+// prepare converts the acknowledgements, and looks up, authorizes and locates the partitions.
+func (s *shareCall) prepare(ctx context.Context, renews bool) {
+	for _, p := range s.parts {
+		p.acks, p.ackErr = convertAcks(p.batches, renews, s.renewable)
+		if p.topic = s.conn.server.backend.TopicByID(p.topicID); p.topic == nil {
+			p.fail(errUnknownShareTopic)
+		}
+	}
+	s.authorizeTopics(ctx)
+	s.locate()
+}
+
+var errUnknownShareTopic = &Error{UnknownTopicID, "This server does not host this topic ID."}
+
+// fail ends the request for a partition, including acknowledgements that have not been sent.
+func (p *sharePart) fail(err error) {
+	if p.acks != nil {
+		p.acks, p.ackErr = nil, err
+	}
+	p.err = err
+	p.ready.Store(true)
+}
+
+func (s *shareCall) authorizeGroup(ctx context.Context) error {
+	return s.conn.authorize(ctx, access.OnGroup(kmsg.ACLOperationRead, s.key.group))
+}
+
+func (s *shareCall) authorizeTopics(ctx context.Context) {
+	if s.authz == nil {
+		return
+	}
+	var names []string
+	index := make(map[string]int)
+	for _, p := range s.parts {
+		if p.err != nil {
+			continue
+		}
+		if _, ok := index[p.topic.Name()]; !ok {
+			index[p.topic.Name()], names = len(names), append(names, p.topic.Name())
+		}
+	}
+	denied := s.conn.authorizeTopics(ctx, kmsg.ACLOperationRead, len(names), func(i int) string { return names[i] })
+	for _, p := range s.parts {
+		if p.err != nil {
+			continue
+		}
+		if err := denied.of(index[p.topic.Name()]); err != nil {
+			p.fail(err)
+		}
+	}
+}
+
+// locate fails the partitions that this node does not lead.
+func (s *shareCall) locate() {
+	for _, p := range s.parts {
+		if p.err != nil {
+			continue
+		}
+		if at, err := s.conn.leading(p.topic, p.number, noEpoch); err != nil {
+			p.fail(err)
+		} else if at.Epoch != p.epoch {
+			p.epoch = at.Epoch
+			p.ready.Store(true)
+		}
+	}
+}
+
+// exchange sends the acknowledgements and quotas to their partitions, and waits until the results are
+// durable.
+func (s *shareCall) exchange(ctx context.Context) {
+	var due []*sharePart
+	for _, p := range s.parts {
+		if p.acks != nil || p.quota.MaxRecords > 0 {
+			due = append(due, p)
+		}
+	}
+	inParallel(due, func(p *sharePart) {
+		req := share.Request{Request: p.quota, Acks: p.acks}
+		req.Member, p.quota = s.session.member, queue.Request{}
+		if ready, wake := &p.ready, s.session.wake; req.MaxRecords > 0 {
+			p.used = true
+			ready.Store(false)
+			req.Notify = func() {
+				ready.Store(true)
+				base.Signal(wake)
+			}
+		}
+		res, err := s.conn.server.shares.ExchangeShare(ctx, p.topic, p.number, s.key.group, req)
+		if err != nil {
+			p.fail(err)
+			return
+		}
+		if p.acks = nil; res.AckErrs != nil {
+			p.ackErr = res.AckErrs[0]
+		}
+		if p.deliveries, p.suspects = res.Deliveries, res.Suspects; res.ReadErr != nil {
+			p.fail(res.ReadErr)
+		} else if len(res.Deliveries) > 0 || res.More || res.Suspects && !req.Suspect {
+			p.ready.Store(true)
+		}
+	})
+}
+
+// inParallel calls fn for each element, exchangesMax at a time.
+func inParallel[T any](list []T, fn func(T)) {
+	if len(list) == 1 {
+		fn(list[0])
+		return
+	}
+	var calls errgroup.Group
+	calls.SetLimit(exchangesMax)
+	for _, one := range list {
+		calls.Go(func() error {
+			fn(one)
+			return nil
+		})
+	}
+	_ = calls.Wait() // no call fails
+}
+
+// describe is conn.describe for the error of a partition. The Java client throws an exception for a
+// code that it does not expect, so every other transient error makes it look for the leader.
+func (s *shareCall) describe(err error) (code int16, text *string) {
+	code, text = s.conn.describe(err)
+	var transient interface{ Retriable() bool }
+	switch {
+	case errors.Is(err, share.ErrNoState): // the coordinator has not assigned it, or not yet
+		return int16(UnknownTopicOrPartition), text
+	case errors.Is(err, queue.ErrNotAcquired), errors.Is(err, queue.ErrHeld):
+		return int16(InvalidRecordState), text
+	case errors.As(err, &transient) && transient.Retriable():
+		return int16(NotLeaderOrFollower), text
+	}
+	switch Code(code) {
+	case None, UnknownServerError, UnknownTopicOrPartition, UnknownTopicID, TopicAuthorizationFailed, StorageError, InvalidRequest, InvalidRecordState:
+		return code, text
+	}
+	return int16(NotLeaderOrFollower), text
+}
+
+// leader returns the CurrentLeader of a partition's response with a code, and adds it to ids. It is -1
+// unless the client should move, because franz-go does so after any error that names a leader.
+func (s *shareCall) leader(p *sharePart, code int16, ids map[int32]struct{}) (id, epoch int32) {
+	if Code(code) == NotLeaderOrFollower {
+		if at, err := p.topic.Locate(p.number); err == nil && at.Leader != NoNode && at.Leader != s.conn.server.self {
+			ids[at.Leader] = struct{}{}
+			return at.Leader, int32(at.Epoch)
+		}
+	}
+	return NoNode, noEpoch
+}
+
+// byTopic groups partitions by topic, in the order of their first occurrence.
+func byTopic(parts []*sharePart) (topics [][]*sharePart) {
+	index := make(map[[16]byte]int)
+	for _, p := range parts {
+		i, ok := index[p.topicID]
+		if !ok {
+			i, topics = len(topics), append(topics, nil)
+			index[p.topicID] = i
+		}
+		topics[i] = append(topics[i], p)
+	}
+	return topics
+}

@@ -1,0 +1,248 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/wire"
+)
+
+const (
+	// shareFetchBytesMax limits the records of a ShareFetch. That much memory stays reserved during an
+	// fsync, so a higher limit would let fewer members share one.
+	shareFetchBytesMax = 4 << 20
+	// shareQuotaBytesMin is the least that one of several partitions may acquire. Each may exceed its
+	// quota by a record.
+	shareQuotaBytesMin = 256 << 10
+)
+
+// shareFetch applies a share group member's acknowledgements, and acquires records for it.
+func shareFetch(ctx context.Context, c *conn, req *kmsg.ShareFetchRequest) kmsg.Response {
+	poll := &longPoll{conn: c, duration: min(time.Duration(req.MaxWaitMillis)*time.Millisecond, fetchWaitMax)}
+	defer poll.stop()
+	resp, err := c.shareFetch(ctx, req, poll)
+	if err != nil {
+		resp = kmsg.NewPtrShareFetchResponse()
+		if resp.ErrorCode, resp.ErrorMessage = c.describe(err); Code(resp.ErrorCode) == ShareSessionLimitReached {
+			poll.wait(nil, nil) // the Java client retries at once
+		}
+	}
+	return resp
+}
+
+func (c *conn) shareFetch(ctx context.Context, req *kmsg.ShareFetchRequest, poll *longPoll) (*kmsg.ShareFetchResponse, error) {
+	s, err := newShareCall(ctx, c, req.GroupID, req.MemberID)
+	if err != nil {
+		return nil, err
+	}
+	epoch := req.ShareSessionEpoch
+	if req.IsRenewAck && req.MaxBytes|req.MinBytes|req.MaxRecords|req.MaxWaitMillis != 0 {
+		return nil, errorf(InvalidRequest, "with IsRenewAck, MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0")
+	}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			if epoch == sessionEpochFirst && len(p.AcknowledgementBatches) > 0 {
+				return nil, errorf(InvalidRequest, "the first request of a share session must have no acknowledgements")
+			}
+			s.name(sharePlace{t.TopicID, p.Partition}, p.AcknowledgementBatches)
+		}
+	}
+	if err := s.open(epoch); err != nil {
+		return nil, err
+	}
+	defer s.close(epoch)
+	if epoch != sessionEpochNone {
+		if err := s.session.update(c, s.parts, req.ForgottenTopicsData, epoch == sessionEpochFirst); err != nil {
+			return nil, err
+		}
+	}
+	f := shareFetcher{shareCall: s, records: int(req.MaxRecords)}
+	if epoch != sessionEpochNone && req.MaxRecords > 0 {
+		f.bytes = c.fetchable(min(max(int(req.MaxBytes), 1), c.server.limits.FetchBytes, shareFetchBytesMax))
+	}
+	if f.bytes > 0 {
+		f.addFetched()
+	}
+	s.prepare(ctx, req.IsRenewAck)
+	if err := f.await(ctx, poll); err != nil {
+		c.close(c.reason(err))
+		return nil, err
+	}
+	return f.response(), nil
+}
+
+// shareFetcher serves one ShareFetch.
+type shareFetcher struct {
+	*shareCall
+	records, bytes int          // limits
+	fetched        []*sharePart // parallel to shareSession.fetched; empty if the request only acknowledges
+}
+
+// addFetched adds the partitions of the session.
+func (f *shareFetcher) addFetched() {
+	for _, known := range f.session.fetched {
+		p := f.places[known.sharePlace]
+		if p == nil {
+			p = &sharePart{sharePartition: known}
+			f.parts = append(f.parts, p)
+		}
+		f.fetched = append(f.fetched, p)
+	}
+}
+
+// await sends the acknowledgements, and returns once it has a result or the poll has ended. It does not
+// wait for MinBytes, because the locks of the first records are already running out.
+func (f *shareFetcher) await(ctx context.Context, poll *longPoll) error {
+	c := f.conn
+	for asked := 0; ; {
+		n, held := f.divide(), int64(0)
+		if n > 0 {
+			var err error
+			if held, err = c.acquire(c.responses, int64(f.bytes)); err != nil {
+				return err
+			}
+		}
+		f.exchange(ctx)
+		c.responses.release(held) // conn.respond acquires the response's real size
+		if len(f.fetched) == 0 || slices.ContainsFunc(f.parts, f.isUrgent) {
+			return nil
+		}
+		if asked += n; n > 0 && asked < len(f.fetched) {
+			continue // even without a wait, every partition gets its chance
+		} else if n > 0 {
+			base.Signal(f.session.wake) // others may be ready
+		}
+		if !poll.wait(f.session.wake, f.turn.superseded) {
+			return nil
+		}
+		if f.authz != nil && f.authz != c.currentAuthz() {
+			if f.authz = c.authz; f.authorizeGroup(ctx) != nil {
+				return nil // the next request gets the error
+			}
+			f.authorizeTopics(ctx)
+		}
+		f.locate()
+	}
+}
+
+// isUrgent reports whether a partition's result ends the wait. An error that the client has already
+// seen does not, because clients repeat such a request at once.
+func (f *shareFetcher) isUrgent(p *sharePart) bool {
+	if p.err == nil {
+		return len(p.deliveries) > 0
+	}
+	code, _ := f.describe(p.err)
+	return Code(code) != p.code || p.code == NotLeaderOrFollower
+}
+
+// divide divides the limits among the next partitions that may have records, and returns their number.
+// A suspect is the only record of its response, so that it takes no other with it.
+func (f *shareFetcher) divide() int {
+	var chosen []*sharePart
+	first, most := f.session.next, min(f.records, max(f.bytes/shareQuotaBytesMin, 1))
+	for i := 0; i < len(f.fetched) && len(chosen) < most; i++ {
+		at := (first + i) % len(f.fetched)
+		p := f.fetched[at]
+		if p.err != nil || !p.ready.Load() {
+			continue
+		}
+		if p.suspects {
+			if most = 1; len(chosen) > 0 {
+				break
+			}
+		}
+		chosen, f.session.next = append(chosen, p), at+1
+	}
+	n := len(chosen)
+	for i, p := range chosen {
+		p.quota = queue.Request{MaxRecords: (f.records + i) / n, MaxBytes: f.bytes / n, Suspect: n == 1, Alone: true}
+	}
+	return n
+}
+
+// response returns the partitions that the request has named, and those with a result. It charges the
+// records to the client's quota.
+func (f *shareFetcher) response() *kmsg.ShareFetchResponse {
+	resp := kmsg.NewPtrShareFetchResponse()
+	resp.AcquisitionLockTimeoutMillis = f.lockMillis
+	var included []*sharePart
+	for _, p := range f.parts {
+		if p.code = None; p.named || p.err != nil || len(p.deliveries) > 0 {
+			included = append(included, p)
+		}
+	}
+	leaders, bytes := make(map[int32]struct{}), 0
+	for _, parts := range byTopic(included) {
+		t := kmsg.ShareFetchResponseTopic{TopicID: parts[0].topicID}
+		for _, p := range parts {
+			o := kmsg.ShareFetchResponseTopicPartition{Partition: p.number, Records: []byte{}}
+			if len(p.deliveries) > 0 {
+				o.Records, o.AcquiredRecords, p.err = encodeDeliveries(p.deliveries, p.topic.Rules().Limits.LogAppendTime)
+			}
+			o.ErrorCode, o.ErrorMessage = f.describe(p.err)
+			o.AcknowledgeErrorCode, o.AcknowledgeErrorMessage = f.describe(p.ackErr)
+			o.CurrentLeader.LeaderID, o.CurrentLeader.LeaderEpoch = f.leader(p, cmp.Or(o.ErrorCode, o.AcknowledgeErrorCode), leaders)
+			p.code, bytes = Code(o.ErrorCode), bytes+len(o.Records)
+			t.Partitions = append(t.Partitions, o)
+		}
+		resp.Topics = append(resp.Topics, t)
+	}
+	for _, n := range f.conn.endpoints(leaders) {
+		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareFetchResponseNodeEndpoint{NodeID: n.ID, Host: n.Host, Port: n.Port, Rack: wire.Nullable(n.Rack)})
+	}
+	f.conn.charge(access.ConsumerBytes, float64(bytes), maxWait)
+	return resp
+}
+
+// longPoll is the wait of a ShareFetch. It also ends when the client sends another request or
+// disconnects, so that no record is acquired for a client that has left.
+type longPoll struct {
+	conn     *conn
+	duration time.Duration
+
+	// Set by the first wait.
+	timer    base.Timer
+	input    <-chan struct{}
+	endWatch func() error
+}
+
+// wait reports whether wake was signaled before the poll ended or canceled was closed.
+func (l *longPoll) wait(wake, canceled <-chan struct{}) bool {
+	if l.duration <= 0 {
+		return false
+	}
+	c := l.conn
+	defer c.resumeUse()
+	if l.timer == nil {
+		l.timer = c.server.backend.Clock().NewTimer(l.duration)
+		l.input, l.endWatch = c.watchInput()
+	}
+	select {
+	case <-wake:
+	case <-l.timer.C():
+		return false
+	case <-l.input:
+	case <-canceled:
+	}
+	select {
+	case <-l.input:
+	case <-canceled:
+	default:
+		return true
+	}
+	return false
+}
+
+func (l *longPoll) stop() {
+	if l.timer != nil {
+		l.timer.Stop()
+		_ = l.endWatch() // the next read fails too
+	}
+}

@@ -1,0 +1,240 @@
+package kafka
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
+)
+
+// shareSession holds the partitions that a member of a share group fetches from this listener
+// (KIP-932). It ends with its last request, or with the connection that opened it, and the member
+// then loses the records that it has acquired.
+type shareSession struct {
+	key shareKey
+	// member owns the acquisition locks. Its ID is unique to the session, so that ending a session
+	// cannot release the records of its successor.
+	member queue.Member
+	wake   chan struct{} // capacity 1; signaled when a partition becomes ready
+
+	// Guarded by shareSessions.mu:
+	owner *conn
+	epoch int32      // expected in the next request
+	last  *shareTurn // nil before the first request
+
+	// Owned by the request whose turn it is:
+	parts   map[sharePlace]*sharePartition // includes forgotten partitions that may have locks
+	fetched []*sharePartition
+	next    int // the index in fetched at which the next search for records begins
+}
+
+type shareKey struct{ group, member string }
+
+type sharePlace struct {
+	topicID [16]byte
+	number  int32
+}
+
+// sharePartition is a partition of a share session.
+type sharePartition struct {
+	sharePlace
+	// ready is false only while the leader owes a call of share.Request.Notify.
+	ready    atomic.Bool
+	fetched  bool
+	used     bool             // the leader may have locks or a Notify function of the member
+	suspects bool             // as in the last share.Result
+	epoch    base.LeaderEpoch // of the last request
+	code     Code             // of the last ShareFetch response
+}
+
+// shareTurn is one request's exclusive use of a session. Requests take their turns in epoch order,
+// even if they arrive on different connections.
+type shareTurn struct {
+	session    *shareSession
+	before     <-chan struct{} // done of the previous turn, or nil
+	superseded chan struct{}   // closed when the next turn is taken, which ends a long poll
+	done       chan struct{}   // closed by end
+}
+
+func (s *shareSession) takeTurnLocked() *shareTurn {
+	t := &shareTurn{session: s, superseded: make(chan struct{}), done: make(chan struct{})}
+	if s.last != nil {
+		t.before = s.last.done
+		close(s.last.superseded)
+	}
+	s.last = t
+	return t
+}
+
+// begin waits for the previous turn. The caller must call end.
+func (t *shareTurn) begin() {
+	if t.before != nil {
+		<-t.before
+	}
+}
+
+func (t *shareTurn) end() { close(t.done) }
+
+// shareSessions is a server's share session cache (group.share.max.share.sessions).
+type shareSessions struct {
+	limits *Limits
+
+	mu      sync.Mutex
+	byKey   map[shareKey]*shareSession
+	entries int // partitions of all sessions
+}
+
+var errShareSessionNotFound = &Error{ShareSessionNotFound, "The share session was not found."}
+
+// take checks a request's epoch, and returns its turn in the session. The first epoch opens a session,
+// or restarts it with its locks. With the final epoch, the caller must call release.
+func (ss *shareSessions) take(c *conn, key shareKey, epoch int32) (*shareTurn, error) {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	s := ss.byKey[key]
+	switch {
+	case epoch == sessionEpochFirst:
+		if s != nil {
+			delete(s.owner.shareSessions, s)
+		} else if len(ss.byKey) >= ss.limits.ShareSessions {
+			return nil, errorf(ShareSessionLimitReached, "the listener has %d share sessions (Limits.ShareSessions)", len(ss.byKey))
+		} else {
+			s = &shareSession{key: key, member: queue.Member{ID: key.member + "/" + strconv.FormatUint(rand.Uint64(), 36)},
+				wake: make(chan struct{}, 1), parts: make(map[sharePlace]*sharePartition)}
+			ss.byKey[key] = s
+		}
+		if c.shareSessions == nil {
+			c.shareSessions = make(map[*shareSession]struct{})
+		}
+		s.owner, c.shareSessions[s] = c, struct{}{}
+	case s == nil:
+		return nil, errShareSessionNotFound
+	case epoch == sessionEpochNone:
+		ss.removeLocked(s)
+	case epoch != s.epoch:
+		return nil, errorf(InvalidShareSessionEpoch, "the share session expects epoch %d, not %d", s.epoch, epoch)
+	}
+	s.epoch = max(epoch+1, 1) // wraps around
+	return s.takeTurnLocked(), nil
+}
+
+func (ss *shareSessions) removeLocked(s *shareSession) {
+	delete(ss.byKey, s.key)
+	delete(s.owner.shareSessions, s)
+}
+
+// resize accounts for added or, if n is negative, removed partitions. It fails if they do not fit.
+func (ss *shareSessions) resize(n int) bool {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	if n > 0 && ss.entries+n > ss.limits.FetchSessionPartitions {
+		return false
+	}
+	ss.entries += n
+	return true
+}
+
+// update applies the partition lists of a ShareFetch. It changes nothing if they do not fit.
+func (s *shareSession) update(c *conn, named []*sharePart, forgotten []kmsg.ShareFetchRequestForgottenTopicsData, restart bool) error {
+	ss, added := &c.server.shareSessions, 0
+	for _, p := range named {
+		if s.parts[p.sharePlace] == nil {
+			added++
+		}
+	}
+	if !ss.resize(added) {
+		return errorf(ShareSessionLimitReached, "the listener's share sessions have too many partitions (Limits.FetchSessionPartitions)")
+	}
+	if restart {
+		for _, p := range s.fetched {
+			p.fetched = false
+		}
+		s.fetched = nil
+	}
+	for _, p := range named {
+		if !p.fetched {
+			p.fetched = true
+			p.ready.Store(true)
+			s.parts[p.sharePlace], s.fetched = p.sharePartition, append(s.fetched, p.sharePartition)
+		}
+	}
+	if len(forgotten) == 0 && !restart {
+		return nil
+	}
+	for _, t := range forgotten {
+		for _, number := range t.Partitions {
+			if p := s.parts[sharePlace{t.TopicID, number}]; p != nil {
+				p.fetched = false
+			}
+		}
+	}
+	before := len(s.parts)
+	s.fetched = slices.DeleteFunc(s.fetched, func(p *sharePartition) bool { return !p.fetched })
+	maps.DeleteFunc(s.parts, func(_ sharePlace, p *sharePartition) bool {
+		return !p.fetched && (!p.used || c.server.backend.TopicByID(p.topicID) == nil)
+	})
+	ss.resize(len(s.parts) - before)
+	return nil
+}
+
+// drop ends the sessions that a closed connection has opened.
+func (ss *shareSessions) drop(c *conn) {
+	var turns []*shareTurn
+	ss.mu.Lock()
+	for s := range c.shareSessions {
+		ss.removeLocked(s)
+		turns = append(turns, s.takeTurnLocked())
+	}
+	ss.mu.Unlock()
+	for _, t := range turns {
+		t.begin()
+		t.session.release(c, t.session.outcomeOnDisconnect(c.server))
+		t.end()
+	}
+}
+
+// outcomeOnDisconnect returns what becomes of the member's records, or 0 if their locks must expire.
+func (s *shareSession) outcomeOnDisconnect(server *Server) queue.AckType {
+	if server.ctx.Err() == nil {
+		return queue.Lose // a poison record may have crashed the client
+	}
+	// The listener has closed, and the client may still be processing. This is what a new leader does.
+	if config, _, err := server.shares.ShareConfig(s.key.group); err != nil || config.OrderByKey {
+		return 0
+	}
+	return queue.Return
+}
+
+// release ends the member's locks in a session that has been removed. Those that it cannot end expire.
+func (s *shareSession) release(c *conn, as queue.AckType) {
+	server := c.server
+	defer server.shareSessions.resize(-len(s.parts))
+	if as == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), server.limits.RequestTimeout)
+	defer cancel()
+	inParallel(slices.Collect(maps.Values(s.parts)), func(p *sharePartition) {
+		t := server.backend.TopicByID(p.topicID)
+		if t == nil || !p.used {
+			return
+		}
+		_, err := c.leading(t, p.number, noEpoch)
+		if err == nil {
+			_, err = server.shares.ExchangeShare(ctx, t, p.number, s.key.group, share.Request{Request: queue.Request{Member: s.member}, Leave: as})
+		}
+		if err != nil {
+			server.opts.Logger.Debug("kafka: releasing the records of a share session failed", "group", s.key.group, "member", s.key.member,
+				"topic", t.Name(), "partition", p.number, "err", err)
+		}
+	})
+}

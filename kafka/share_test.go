@@ -1,0 +1,472 @@
+package kafka_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/leattest"
+)
+
+// shareTest is a listener in a bubble, with the topic "t" and the share group "g".
+type shareTest struct {
+	*testing.T
+	log   *leat.Log
+	topic [16]byte
+	addr  string
+	dial  func(ctx context.Context, network, addr string) (net.Conn, error)
+}
+
+func inShareTest(t *testing.T, topic leat.TopicConfig, fn func(x *shareTest), opts ...leat.KafkaOption) {
+	synctest.Test(t, func(t *testing.T) {
+		x := &shareTest{T: t, log: leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.Groups.OffsetsPartitions = 1 }))}
+		x.addr, x.dial = leattest.ServeKafkaInMemory(t, x.log, opts...)
+		x.createQueue(topic)
+		fn(x)
+	})
+}
+
+func (x *shareTest) createQueue(config leat.TopicConfig) {
+	topic, err := x.log.CreateTopic(x.Context(), "t", config)
+	require.NoError(x, err)
+	x.topic = topic.ID()
+	x.alter(func(c *leat.QueueConfig) { c.Backoff, c.MaxAttempts = 0, 5 })
+	w, err := x.log.NewWorker(x.Context(), "g", []string{"t"})
+	require.NoError(x, err)
+	require.NoError(x, w.Close())
+}
+
+func (x *shareTest) alter(fn func(*leat.QueueConfig)) {
+	require.NoError(x, x.log.AlterQueue(x.Context(), "g", fn))
+}
+
+func (x *shareTest) client(opts ...kgo.Opt) *kgo.Client {
+	return kafkatest.Client(x, x.addr, append(opts, kgo.Dialer(x.dial), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+}
+
+func (x *shareTest) produce(partition int32, values ...string) {
+	x.Helper()
+	c := x.client()
+	defer c.Close()
+	var records []*kgo.Record
+	for _, v := range values {
+		records = append(records, &kgo.Record{Topic: "t", Partition: partition, Value: []byte(v)})
+	}
+	require.NoError(x, c.ProduceSync(x.Context(), records...).FirstErr())
+}
+
+func (x *shareTest) counts() leat.QueueCounts {
+	x.Helper()
+	synctest.Wait()
+	info, err := x.log.DescribeQueue(x.Context(), "g")
+	require.NoError(x, err)
+	info.Oldest = time.Time{}
+	return info.QueueCounts
+}
+
+// shareMember sends raw requests in a share session.
+type shareMember struct {
+	*kafkatest.Conn
+	x     *shareTest
+	id    string
+	epoch int32
+}
+
+func (x *shareTest) member(id string) *shareMember {
+	c, err := x.dial(x.Context(), "tcp", x.addr)
+	require.NoError(x, err)
+	m := &shareMember{Conn: kafkatest.Wrap(x, c), x: x, id: id}
+	require.NoError(x, c.SetDeadline(time.Now().Add(time.Hour)))
+	return m
+}
+
+// request returns the session's next request, which adds partitions and waits for a minute.
+func (m *shareMember) request(records int32, partitions ...int32) *kmsg.ShareFetchRequest {
+	req := &kmsg.ShareFetchRequest{Version: 2, GroupID: new("g"), MemberID: &m.id, ShareSessionEpoch: m.epoch, MaxRecords: records, MaxBytes: 50 << 20, MaxWaitMillis: 60_000}
+	m.epoch++
+	for _, p := range partitions {
+		req.Topics = append(req.Topics, kmsg.ShareFetchRequestTopic{TopicID: m.x.topic, Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: p}}})
+	}
+	return req
+}
+
+// acknowledging returns a request that acknowledges offsets of partition 0.
+func (m *shareMember) acknowledging(records int32, first, last int64, as kgo.AckStatus) *kmsg.ShareFetchRequest {
+	req := m.request(records, 0)
+	req.Topics[0].Partitions[0].AcknowledgementBatches = []kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+		{FirstOffset: first, LastOffset: last, AcknowledgeTypes: []int8{int8(as)}}}
+	return req
+}
+
+func (m *shareMember) fetch(req *kmsg.ShareFetchRequest) string {
+	m.x.Helper()
+	m.Send(req)
+	return m.receive()
+}
+
+func (m *shareMember) receive() string {
+	m.x.Helper()
+	return summarize(m.x, m.Receive(&kmsg.ShareFetchRequest{Version: 2}).(*kmsg.ShareFetchResponse))
+}
+
+// summarize lists a response's errors, and its records as value#deliveries.
+func summarize(t testing.TB, resp *kmsg.ShareFetchResponse) string {
+	var got []string
+	addCode := func(kind string, code int16) {
+		if code != 0 {
+			got = append(got, fmt.Sprint(kind, code))
+		}
+	}
+	addCode("error ", resp.ErrorCode)
+	for _, topic := range resp.Topics {
+		for _, p := range topic.Partitions {
+			addCode("partition error ", p.ErrorCode)
+			addCode("ack error ", p.AcknowledgeErrorCode)
+			require.NotNil(t, p.Records)
+			decoded, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{}, &kmsg.FetchResponseTopicPartition{RecordBatches: p.Records}, kgo.DefaultDecompressor(), nil)
+			require.NoError(t, decoded.Err)
+			records := decoded.Records
+			for _, r := range p.AcquiredRecords {
+				for offset := r.FirstOffset; offset <= r.LastOffset; offset++ {
+					require.Equal(t, offset, records[0].Offset)
+					got, records = append(got, fmt.Sprintf("%.8s#%d", records[0].Value, r.DeliveryCount)), records[1:]
+				}
+			}
+			require.Empty(t, records)
+		}
+	}
+	return strings.Join(got, " ")
+}
+
+// Share consumers and a worker divide the records of a queue. Each is accepted once, or dead.
+func TestShareConsumersAndWorker(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{Partitions: 3}, func(x *shareTest) {
+		const n = 300
+		producer := x.client(kgo.ProducerBatchCompression(kgo.ZstdCompression()))
+		var records []*kgo.Record
+		for i := range n {
+			text := []byte(strconv.Itoa(i))
+			records = append(records, &kgo.Record{Topic: "t", Partition: int32(i % 3), Key: text, Timestamp: time.Now().Add(time.Duration(-i) * time.Second),
+				Headers: []kgo.RecordHeader{{Key: "h", Value: text}}})
+		}
+		require.NoError(x, producer.ProduceSync(x.Context(), records...).FirstErr())
+		w, err := x.log.NewWorker(x.Context(), "g", []string{"t"})
+		require.NoError(x, err)
+		jobs, err := w.Take(x.Context(), 1)
+		require.NoError(x, err)
+		require.NoError(x, w.Finish(x.Context(), nil, jobs...))
+		require.NoError(x, w.Close())
+
+		var mu sync.Mutex
+		finished, want := map[string]int{string(jobs[0].Key): 1}, make(map[string]int)
+		ctx, cancel := context.WithTimeout(x.Context(), 20*time.Second) // less than a lock
+		defer cancel()
+		var wg sync.WaitGroup
+		for range 2 {
+			c := x.client(kgo.ConsumeTopics("t"), kgo.ShareGroup("g"), kgo.ShareMaxRecords(40))
+			wg.Go(func() {
+				defer c.Close()
+				for ctx.Err() == nil {
+					for r := range c.PollFetches(ctx).RecordsAll() {
+						i, _ := strconv.Atoi(string(r.Key))
+						if sent := records[i]; r.Value != nil || r.Offset != sent.Offset || !r.Timestamp.Equal(sent.Timestamp) || string(r.Headers[0].Value) != string(r.Key) {
+							x.Errorf("got %+v, want %+v", r, sent)
+						}
+						if i%5 == 0 && r.DeliveryCount() == 1 {
+							r.Ack(kgo.AckRelease)
+							continue
+						} else if i == n-1 {
+							r.Ack(kgo.AckReject)
+						}
+						mu.Lock()
+						finished[string(r.Key)]++
+						mu.Unlock()
+					}
+				}
+			})
+		}
+		wg.Wait()
+		for _, r := range records {
+			want[string(r.Key)] = 1
+		}
+		require.Equal(x, want, finished)
+		require.Zero(x, x.counts())
+		dead := kafkatest.Consume(x.Context(), x, x.client(kgo.ConsumeTopics("dlq.g")), 1)
+		require.Equal(x, strconv.Itoa(n-1), string(dead[0].Key))
+	})
+}
+
+func TestShareFetchWaits(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{Partitions: 2}, func(x *shareTest) {
+		m, start := x.member("m"), time.Now()
+		require.Empty(x, m.fetch(m.request(10, 0, 1)))
+		require.Equal(x, time.Minute, time.Since(start))
+
+		m.Send(m.request(10))
+		synctest.Wait()
+		x.produce(0, "a")
+		require.Equal(x, "a#1", m.receive())
+
+		// The acknowledgement does not wait with the request, and another request ends the wait.
+		m.Send(m.acknowledging(10, 0, 0, kgo.AckAccept))
+		require.Zero(x, x.counts())
+		m.Send(m.request(10))
+		require.Empty(x, m.receive())
+		other := x.member("m")
+		other.epoch = m.epoch
+		synctest.Wait()
+		other.Send(other.request(10))
+		require.Empty(x, m.receive())
+
+		require.NoError(x, x.log.DeleteTopic(x.Context(), "t"))
+		require.Contains(x, other.receive(), "partition error 3")
+		require.Equal(x, "partition error 100 partition error 100", other.fetch(other.request(10)))
+		require.Less(x, time.Since(start), 2*time.Minute)
+		start = time.Now()
+		require.Equal(x, "partition error 100 partition error 100", other.fetch(other.request(10)))
+		require.Equal(x, time.Minute, time.Since(start), "a known error does not end the wait")
+	})
+}
+
+func TestShareFetchLimits(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{Partitions: 3}, func(x *shareTest) {
+		big := strings.Repeat(" ", 1000)
+		x.produce(0, "a", "b", "c", "d")
+		x.produce(2, "w"+big, "x"+big, "y"+big, "z"+big)
+		m := x.member("m")
+		require.Equal(x, "a#1", m.fetch(m.request(1, 0, 1, 2)))
+		req := m.request(10)
+		req.MaxBytes, req.MaxWaitMillis = 1500, 0
+		require.Equal(x, "w       #1 x       #1", m.fetch(req), "the partitions take turns, and an empty one is skipped")
+		require.Equal(x, "b#1 y       #1 z       #1", m.fetch(m.request(3)))
+
+		req = m.request(10)
+		req.ForgottenTopicsData = []kmsg.ShareFetchRequestForgottenTopicsData{{TopicID: x.topic, Partitions: []int32{0}}}
+		req.MaxWaitMillis = 1000
+		require.Empty(x, m.fetch(req))
+		m.epoch = -1
+		require.Empty(x, m.fetch(m.request(10)))
+		require.Equal(x, leat.QueueCounts{Ready: 8}, x.counts(), "closing also releases the records of a forgotten partition")
+	})
+}
+
+func TestShareSessionEndsWithConnection(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{Partitions: 2}, func(x *shareTest) {
+		x.produce(0, "a", "b")
+		for _, want := range []string{"a#1 b#1", "a#2 b#2"} {
+			m := x.member("m")
+			require.Equal(x, want, m.fetch(m.request(10, 0)))
+			m.Send(m.request(10))
+			require.Equal(x, leat.QueueCounts{InFlight: 2}, x.counts())
+			require.NoError(x, m.Close())
+			require.Equal(x, leat.QueueCounts{Ready: 2}, x.counts())
+		}
+		m := x.member("m")
+		m.epoch = 2
+		require.Equal(x, "error 122", m.fetch(m.request(10)))
+
+		// Both records were lost twice, so each now comes alone.
+		x.produce(1, "c")
+		m.epoch = 0
+		require.Equal(x, "c#1", m.fetch(m.request(10, 0, 1)))
+		require.Equal(x, "a#3", m.fetch(m.request(10)))
+		require.Equal(x, "b#3", m.fetch(m.request(10)))
+
+		// A session that was restarted on another connection outlives the first.
+		next := x.member("m")
+		require.Empty(x, next.fetch(next.request(0, 0)))
+		require.NoError(x, m.Close())
+		require.Equal(x, leat.QueueCounts{InFlight: 3}, x.counts())
+		require.Empty(x, next.fetch(next.acknowledging(0, 0, 1, kgo.AckAccept)))
+	})
+}
+
+func TestShareLockExpiresUnlessRenewed(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		x.produce(0, "a")
+		m, other := x.member("m"), x.member("other")
+		require.Equal(x, "a#1", m.fetch(m.request(10, 0)))
+		start := time.Now()
+		other.Send(other.request(10, 0))
+		time.Sleep(20 * time.Second)
+		renew := m.acknowledging(0, 0, 0, kgo.AckRenew)
+		renew.IsRenewAck, renew.MaxBytes, renew.MaxWaitMillis = true, 0, 0
+		require.Empty(x, m.fetch(renew))
+		require.Equal(x, "a#2", other.receive())
+		require.Equal(x, 50*time.Second, time.Since(start))
+		require.Equal(x, "ack error 121", m.fetch(m.acknowledging(0, 0, 0, kgo.AckAccept)))
+	})
+}
+
+func TestShareSessionLimits(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		a := x.member("a")
+		require.Equal(x, "partition error 3", a.fetch(a.request(0, 0, 1)))
+		b := x.member("b")
+		require.Equal(x, "error 133", b.fetch(b.request(0, 0, 1)), "too many partitions")
+		b.epoch = 0
+		require.Empty(x, b.fetch(b.request(0, 0)))
+		c, start := x.member("c"), time.Now()
+		require.Equal(x, "error 133", c.fetch(c.request(0)), "too many sessions")
+		require.Equal(x, time.Minute, time.Since(start))
+		require.NoError(x, a.Close())
+		synctest.Wait()
+		c.epoch = 0
+		require.Equal(x, "partition error 3", c.fetch(c.request(0, 0, 1)))
+	}, leat.WithKafkaLimits(leat.KafkaLimits{ShareSessions: 2, FetchSessionPartitions: 3}))
+}
+
+// A permission that is revoked during a long poll withholds the records that arrive afterwards.
+func TestShareFetchRechecksACLs(t *testing.T) {
+	for kind, want := range map[kmsg.ACLResourceType]string{kmsg.ACLResourceTypeTopic: "partition error 29", kmsg.ACLResourceTypeGroup: ""} {
+		inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+			m := x.member("m")
+			m.Send(m.request(10, 0))
+			synctest.Wait()
+			denial := &kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{{ResourceType: kind, ResourceName: "*", Principal: "User:*", Host: "*",
+				ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral, Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeDeny}}}
+			resp, err := denial.RequestWith(x.Context(), x.client())
+			require.NoError(x, err)
+			require.Zero(x, resp.Results[0].ErrorCode)
+			require.NoError(x, x.log.Update(x.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "t"}) }))
+			require.Equal(x, want, m.receive())
+			require.Equal(x, leat.QueueCounts{Ready: 1}, x.counts())
+		}, func(o *kafka.Options) { o.Access = &access.Policy{Anonymous: true, AllowWithoutRule: true} })
+	}
+}
+
+// A client over its quota acquires nothing, but its acknowledgements are applied.
+func TestShareFetchQuota(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		value := strings.Repeat("v", 4000)
+		x.produce(0, value, value)
+		require.NoError(x, setQuota(x, kadm.NewClient(x.client()), quotaEntity("client-id", "*"), "consumer_byte_rate", 100))
+		m, other := x.member("m"), x.member("m")
+		resp := m.RoundTrip(m.request(10, 0)).(*kmsg.ShareFetchResponse)
+		require.Equal(x, "vvvvvvvv#1", summarize(x, resp))
+		require.InDelta(x, 30_000, resp.ThrottleMillis, 1_000)
+		other.epoch = m.epoch
+		resp = other.RoundTrip(other.acknowledging(10, 0, 0, kgo.AckAccept)).(*kmsg.ShareFetchResponse)
+		require.Empty(x, summarize(x, resp))
+		require.Positive(x, resp.ThrottleMillis)
+		require.Equal(x, leat.QueueCounts{Ready: 1}, x.counts())
+	})
+}
+
+func TestShareFetchLogAppendTime(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{TimestampType: leat.LogAppendTime}, func(x *shareTest) {
+		start := time.Now()
+		x.produce(0, "a")
+		time.Sleep(time.Second)
+		x.produce(0, "b")
+		records := kafkatest.Consume(x.Context(), x, x.client(kgo.ConsumeTopics("t"), kgo.ShareGroup("g")), 2)
+		for i, r := range records {
+			require.EqualValues(x, 1, r.Attrs.TimestampType())
+			require.WithinDuration(x, start.Add(time.Duration(i)*time.Second), r.Timestamp, 400*time.Millisecond)
+		}
+	})
+}
+
+func TestShareGroupSessionTimeout(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		c := &configClient{x, x.client(), x.Context()}
+		require.NoError(x, c.alter(groupKind, "g", setConfig, "share.heartbeat.interval.ms", "500"))
+		require.NoError(x, c.alter(groupKind, "g", setConfig, "share.session.timeout.ms", "2000"))
+		m := x.member("m")
+		beat := &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: "g", MemberID: "m", SubscribedTopicNames: []string{"t"}}
+		joined := m.RoundTrip(beat).(*kmsg.ShareGroupHeartbeatResponse)
+		require.EqualValues(x, 500, joined.HeartbeatIntervalMillis)
+		beat.MemberEpoch = joined.MemberEpoch
+		time.Sleep(1900 * time.Millisecond)
+		require.Zero(x, m.RoundTrip(beat).(*kmsg.ShareGroupHeartbeatResponse).ErrorCode)
+		time.Sleep(2100 * time.Millisecond)
+		require.EqualValues(x, kafka.UnknownMemberID, m.RoundTrip(beat).(*kmsg.ShareGroupHeartbeatResponse).ErrorCode)
+	})
+}
+
+// A member is not to blame for a listener that closes. It may still be processing, though.
+func TestShareSessionEndsWithListener(t *testing.T) {
+	for ordered, want := range map[bool]string{false: "a#1 after 0s", true: "a#2 after 30s"} {
+		inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+			x.alter(func(c *leat.QueueConfig) { c.OrderByKey = ordered })
+			x.produce(0, "a")
+			host, second := faultnet.New(1).Node("127.0.0.1"), *x
+			ln, err := host.Listen(x.addr)
+			require.NoError(x, err)
+			second.dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return host.Dial(ctx, addr) }
+			ctx, cancel := context.WithCancel(x.Context())
+			served := make(chan error)
+			go func() { served <- x.log.ServeKafka(ctx, ln) }()
+			m := second.member("m")
+			require.Equal(x, "a#1", m.fetch(m.request(10, 0)))
+			m.Send(m.request(10))
+			synctest.Wait()
+			cancel()
+			require.NoError(x, <-served)
+
+			m, start := x.member("m"), time.Now()
+			got := m.fetch(m.request(10, 0))
+			require.Equal(x, want, fmt.Sprint(got, " after ", time.Since(start)))
+		})
+	}
+}
+
+// Accepted records stay finished when their leader dies, and the others are delivered again.
+func TestShareGroupInCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(c *leat.Config) { c.Groups.OffsetsPartitions = 1 }))
+		x := &shareTest{T: t, log: cluster.Node(1), dial: cluster.Dial}
+		x.createQueue(leat.TopicConfig{})
+		leader := cluster.Leader("t", 0)
+		follower := leader%3 + 1
+		x.log, x.addr = cluster.Node(follower), cluster.ClientAddrs()[leader-1]
+		x.produce(0, "a", "b", "c")
+		m := x.member("m")
+		require.Equal(x, "a#1 b#1 c#1", m.fetch(m.request(10, 0)))
+		require.Empty(x, m.fetch(m.acknowledging(0, 1, 1, kgo.AckAccept)))
+
+		// The records are not available at a follower, or at a leader that has lost its quorum.
+		x.addr = cluster.ClientAddrs()[follower-1]
+		stray := x.member("stray")
+		resp := stray.RoundTrip(stray.request(10, 0)).(*kmsg.ShareFetchResponse)
+		require.Equal(x, "partition error 6", summarize(x, resp))
+		require.EqualValues(x, leader, resp.Topics[0].Partitions[0].CurrentLeader.LeaderID)
+		require.Equal(x, cluster.ClientAddrs()[leader-1], fmt.Sprint(resp.NodeEndpoints[0].Host, ":", resp.NodeEndpoints[0].Port))
+		cluster.CutOneWay(leader, follower)
+		cluster.CutOneWay(leader, follower%3+1)
+		require.Equal(x, "partition error 6 ack error 6", m.fetch(m.acknowledging(10, 0, 0, kgo.AckAccept)))
+		cluster.Kill(leader)
+
+		c := x.client(kgo.ConsumeTopics("t"), kgo.ShareGroup("g"))
+		var got []string
+		for len(got) < 2 {
+			fetches := c.PollFetches(kafkatest.Context(t))
+			require.NotErrorIs(x, fetches.Err0(), context.DeadlineExceeded)
+			for r := range fetches.RecordsAll() {
+				got = append(got, fmt.Sprintf("%s#%d", r.Value, r.DeliveryCount()))
+				r.Ack(kgo.AckAccept)
+			}
+		}
+		require.Equal(x, []string{"a#1", "c#1"}, got)
+		require.NoError(x, c.FlushAcks(x.Context()))
+		c.Close()
+		require.Zero(x, x.counts())
+	})
+}

@@ -1,0 +1,38 @@
+package leat
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/kafka"
+)
+
+// The methods in this file are the optional part of kafka.Backend for share groups.
+
+func (b *kafkaBackend) ShareGroups() bool { return b.log.groups.shares.Supported() }
+
+func (b *kafkaBackend) ShareConfig(group string) (c share.Config, renewable bool, err error) {
+	if err := validateGroupID(group); err != nil {
+		return c, false, err
+	}
+	c, _ = b.log.shareConfig(group)
+	renew := b.log.configs.Configured(groupResource(group))[properties.ShareRenew]
+	return c, properties.Group(properties.ShareRenew).Normal(renew) != "false", nil
+}
+
+func (b *kafkaBackend) ExchangeShare(ctx context.Context, t kafka.Topic, partition int32, group string, r share.Request) (share.Result, error) {
+	p, err := t.(kafkaTopic).Partition(partition)
+	if err != nil {
+		return share.Result{}, err
+	}
+	if err := b.log.begin(ctx); err != nil {
+		return share.Result{}, err
+	}
+	defer b.log.end()
+	leader, err := b.log.queues.Share(p.at, group)
+	if err != nil {
+		return share.Result{}, err
+	}
+	return leader.Exchange(ctx, r)
+}
