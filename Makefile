@@ -41,7 +41,7 @@ adapters:
 quickstart:
 	go run ./examples/quickstart
 
-GATE_SCENARIOS := create,none,zstd,idempotent,from-start,group-classic,group-consumer,commit-resume,admin,transactions
+GATE_SCENARIOS := create,none,zstd,idempotent,from-start,group-classic,group-consumer,commit-resume,share,admin,transactions
 two-clients:
 	$(MAKE) test-clients CLIENTS='-target standalone -only franz-go,kafka-clients -scenarios $(GATE_SCENARIOS)'
 

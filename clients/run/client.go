@@ -20,7 +20,7 @@ var (
 )
 
 // toolScenarios test Kafka's console tools.
-var toolScenarios = []string{"topics", "console-producer", "console-consumer", "consumer-groups", "configs"}
+var toolScenarios = []string{"topics", "console-producer", "console-consumer", "consumer-groups", "configs", "share-groups"}
 
 // toolLogins test the console tools as an authenticated administrator, and as a user that the
 // administrator creates.
@@ -35,6 +35,7 @@ var commandTests = []string{
 }
 
 const (
+	share              = "share"
 	failover           = "failover"
 	failoverPartitions = 3
 )
@@ -56,6 +57,7 @@ type client struct {
 	prepare       func(*workspace) error // installs and builds the client; may be nil
 	command       func(*workspace) []string
 	topics        []topic // created before the client's programs start
+	shares        bool    // runs the share scenario, also with authentication
 	customRecords bool    // sends its own records instead of the samples, and uses one partition in failover
 	duplicates    bool    // has no idempotent producer, so retries may create duplicates
 	isLeat        bool    // leat's own client, which runs against Apache Kafka instead of leat
@@ -73,10 +75,10 @@ func clients() []*client {
 	all := []*client{
 		{name: "kafka-tools", prepare: consoleTools, command: script("tools", "run.sh"), scenarios: toolScenarios, logins: toolLogins,
 			byTarget: map[string][]string{"standalone": {transactions, "copier"}, "cluster": {"copier"}}},
-		{name: "kafka-clients", prepare: javaProgram, command: java, extra: migrationScenarios, groups: failoverGroupScenarios,
+		{name: "kafka-clients", prepare: javaProgram, command: java, extra: migrationScenarios, shares: true, groups: failoverGroupScenarios,
 			copies: []string{transactions, streams}},
 		{name: "sarama", prepare: goProgram("sarama"), command: binary("sarama"), copies: []string{transactions}},
-		{name: "franz-go", prepare: goProgram("franz"), command: binary("franz"), groups: failoverGroupScenarios, copies: []string{transactions}},
+		{name: "franz-go", prepare: goProgram("franz"), command: binary("franz"), shares: true, groups: failoverGroupScenarios, copies: []string{transactions}},
 		{name: "kafka-go", prepare: goProgram("kafkago"), command: binary("kafkago"), duplicates: true},
 		{name: "kafka-python", prepare: pythonPackages, command: python("kafka_python.py"), copies: []string{transactions}},
 		{name: "confluent-kafka", prepare: pythonPackages, command: python("confluent.py"), extra: patternScenarios, groups: failoverGroupScenarios, copies: []string{transactions}},
@@ -98,6 +100,10 @@ func clients() []*client {
 			if c.groups == nil {
 				c.groups = failoverGroupScenarios[:1]
 			}
+		}
+		if c.shares {
+			c.scenarios, c.logins = append(c.scenarios, share), append(slices.Clip(c.logins), share)
+			c.topics = append(c.topics, topic{scenario: share, partitions: 1})
 		}
 	}
 	return all

@@ -29,7 +29,7 @@ const logins = "logins"
 // in loginTopics need a topic.
 var (
 	loginScenarios = []string{"scram", "plain", "token", "no-write", "no-read", "no-group", "wrong-password"}
-	loginTopics    = loginScenarios[:3]
+	loginTopics    = []string{"scram", "plain", "token", share}
 )
 
 // All users have only read access to readableTopic and only write access to writableTopic.

@@ -112,6 +112,8 @@ func (r *runner) call(ctx context.Context, name string) (note string, err error)
 		return "", r.group(ctx, topic, Consumer)
 	case "commit-resume":
 		return "", r.commitAndResume(ctx, topic)
+	case "share":
+		return "", r.share(ctx, topic)
 	case "admin":
 		return r.admin(ctx, topic)
 	case "unknown-topic":

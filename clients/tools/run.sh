@@ -20,6 +20,8 @@ topics() { tool org.apache.kafka.tools.TopicCommand "${at[@]}" "$@"; }
 producer() { tool org.apache.kafka.tools.ConsoleProducer "${at[@]}" "$@"; }
 consumer() { tool org.apache.kafka.tools.consumer.ConsoleConsumer "${at[@]}" "$@"; }
 groups() { tool org.apache.kafka.tools.consumer.group.ConsumerGroupCommand "${at[@]}" "$@"; }
+share_consumer() { tool org.apache.kafka.tools.consumer.ConsoleShareConsumer "${at[@]}" "$@"; }
+share_groups() { tool org.apache.kafka.tools.consumer.group.ShareGroupCommand "${at[@]}" "$@"; }
 configs() { tool kafka.admin.ConfigCommand "${at[@]}" "$@"; }
 transactions() { tool org.apache.kafka.tools.TransactionsCommand "${at[@]}" "$@"; }
 acls() { tool org.apache.kafka.tools.AclCommand "${at[@]}" "$@"; }
@@ -111,6 +113,25 @@ scenario_consumer_groups() {
 	out=$(groups --delete --group "$g" 2>&1)
 	lacks "$(groups --list)" "^$g\$"
 	echo "list,describe,state,reset-offsets,delete-offsets,delete" >&3
+}
+
+scenario_share_groups() {
+	local t=$PREFIX-shared g=$PREFIX-shared-group
+	topics --create --topic "$t" --partitions 1 --replication-factor "$REPLICATION"
+	seq 1 20 | producer --topic "$t"
+	configs --alter --entity-type groups --entity-name "$g" --add-config share.auto.offset.reset=earliest
+	# The consumer releases the records that it has acquired beyond its maximum.
+	equals "$(share_consumer --topic "$t" --group "$g" --max-messages 8 --timeout-ms 30000)" "$(seq 1 8)"
+	contains "$(share_groups --list --state)" "^$g +Empty"
+	contains "$(share_groups --describe --group "$g" 2>&1)" "$t +0 +8 +12"
+	contains "$(share_groups --describe --group "$g" --state 2>&1)" "$g.*Empty"
+	equals "$(share_consumer --topic "$t" --group "$g" --max-messages 1 --timeout-ms 30000 --reject --formatter-property print.delivery=true)" $'Delivery:2\t9'
+	contains "$(share_groups --reset-offsets --group "$g" --topic "$t" --to-earliest --execute)" "$t +0 +0"
+	equals "$(share_consumer --topic "$t" --group "$g" --max-messages 2 --timeout-ms 30000)" "$(seq 1 2)"
+	contains "$(share_groups --delete-offsets --group "$g" --topic "$t" 2>&1)" "$t +Successful"
+	contains "$(share_groups --delete --group "$g")" "successful"
+	lacks "$(share_groups --list)" "^$g\$"
+	echo "console-share-consumer; list,describe,state,reset,delete offsets,delete" >&3
 }
 
 scenario_configs() {

@@ -53,6 +53,10 @@ final class Scenarios implements AutoCloseable {
             case "group-consumer" -> group(topic, "consumer");
             case "group-mixed" -> groupMixed(topic, "org.apache.kafka.clients.consumer.RangeAssignor");
             case "commit-resume" -> commitResume(topic);
+            case "share" -> {
+                produce(Sample.range(topic, 0, 0, Share.RECORDS), Map.of("compression.type", "zstd"));
+                Share.run(admin, topic);
+            }
             case "admin" -> {
                 return admin(topic);
             }
