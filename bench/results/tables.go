@@ -62,6 +62,7 @@ const (
 	wireConsume1KiB = "KafkaConsume/size=1KiB/partitions=6"
 	wireConsume100B = "KafkaConsume/size=100B/partitions=6"
 	wireSync1       = "KafkaProduceSync/clients=1/size=1KiB/partitions=6"
+	wireShare       = "KafkaShare/size=200B/partitions=1"
 	wireIdle        = "KafkaIdle/consumers=1000/groups=100"
 	wire3Produce    = "KafkaProduce/nodes=3/size=1KiB/partitions=6"
 	wire3Sync128    = "KafkaProduceSync/nodes=3/clients=128/size=1KiB/partitions=128"
@@ -118,6 +119,8 @@ func tables() []table {
 			newRow("64 sync clients, 1 KiB, acks/s", "KafkaProduceSync/clients=64/size=1KiB/partitions=6", rate, "kafka", "kafka-flush"),
 			newRow("transactions of 100 records of 1 KiB, records/s", "KafkaTransactions/records=100/size=1KiB/partitions=6", rate, "kafka"),
 			newRow("Kafka Streams with `exactly_once_v2`, one row and one output per record, records/s", "KafkaStreams/size=200B", rate, "kafka"),
+			newRow("a share consumer, one partition, 200 B, records/s", wireShare, rate, "kafka"),
+			newRow("the same: broker CPU, us per record", wireShare, serverCPU, "kafka").dividedBy(1e3),
 			newRow("resident memory, idle, MiB", "KafkaMemory/load=none", "RSS-MiB", "kafka"),
 			newRow("resident memory, producing and consuming 1 KiB, MiB", "KafkaMemory/load=1KiB", "RSS-MiB", "kafka"),
 			newRow("the same with 100 B, MiB", "KafkaMemory/load=100B", "RSS-MiB", "kafka"),

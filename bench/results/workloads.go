@@ -80,6 +80,7 @@ func workloads() []workload {
 
 		{name: "kafka/produce-consume", rounds: 3, wire: "-only stream,sync -systems leat,leat-rights,kfake,kafka,kafka-flush"},
 		{name: "kafka/transactions", rounds: 1, wire: "-only transactions,streams -systems leat,kafka"},
+		{name: "kafka/share", rounds: 3, wire: "-only share -systems leat,kafka"},
 		{name: "kafka/start", rounds: 1, wire: "-only start -systems leat,kafka"},
 		{name: "kafka/idle", rounds: 1, wire: "-only idle -systems leat"},
 		{name: "kafka/three-nodes", rounds: 2, wire: "-only cluster,failover -systems leat,kafka"},

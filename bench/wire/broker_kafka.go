@@ -38,6 +38,8 @@ log.dirs=%[5]s
 offsets.topic.replication.factor=%[6]d
 transaction.state.log.replication.factor=%[6]d
 transaction.state.log.min.isr=%[7]d
+share.coordinator.state.topic.replication.factor=%[6]d
+share.coordinator.state.topic.min.isr=%[7]d
 log.segment.delete.delay.ms=1000
 `, cfg.node, strings.Join(voters, ","), loopback(cfg.port), loopback(cfg.raft[cfg.node-1]), filepath.Join(cfg.dir, "data"), replicas, (replicas+1)/2)
 		if flush {

@@ -32,7 +32,7 @@ type settings struct {
 }
 
 // parts lists the values of -only.
-var parts = []string{"stream", "sync", "transactions", "streams", "start", "idle", "cluster", "failover"}
+var parts = []string{"stream", "sync", "transactions", "streams", "share", "start", "idle", "cluster", "failover"}
 
 func main() {
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
