@@ -64,9 +64,9 @@ func (c *Clock) NewTimer(d time.Duration) base.Timer {
 // Advance does not wait for the goroutines that the timers wake. A timer set concurrently counts
 // from the new time.
 //
-// Consumer group members in this process survive any d, as if the process had been paused for that
-// long. To make a member lose its partitions for not polling, advance by an eighth of its
-// max.poll.interval.ms at a time, and let the member observe each step.
+// Consumer group members and the locks of workers in this process survive any d, as if the process had
+// been paused for that long; running jobs still time out. To make a member lose its partitions for not
+// polling, advance by an eighth of its max.poll.interval.ms at a time, and let the member observe each step.
 func (c *Clock) Advance(d time.Duration) {
 	if d <= 0 {
 		return

@@ -47,7 +47,8 @@ type place struct {
 }
 
 // Acknowledge applies all of a member's acknowledgements or, if it returns an error, none. It returns
-// ErrInvalidAck unless they ascend without overlap, ErrNotAcquired, or ErrHeld.
+// ErrInvalidAck unless they ascend without overlap, ErrNotAcquired, or ErrHeld. Records whose copies do
+// not fit in this round follow in the next ones; see Continues.
 func (q *Queue) Acknowledge(m Member, acks ...Ack) error {
 	for i := range acks {
 		if t := acks[i].Type; t < Accept || t > Lose {
@@ -59,9 +60,33 @@ func (q *Queue) Acknowledge(m Member, acks ...Ack) error {
 		return err
 	}
 	for _, p := range places {
-		q.apply(p.lock, p.lock.find(p.offset), &acks[p.ack])
+		i, a := p.lock.find(p.offset), &acks[p.ack]
+		if it := &p.lock.items[i]; q.bytes >= roundBytesMax && it.flags&flagCopied == 0 && a.Type != Accept && a.Type != Renew {
+			it.held = true
+			q.postponed = append(q.postponed, postponedAck{p, *a})
+		} else {
+			q.apply(p.lock, i, a)
+		}
 	}
 	return nil
+}
+
+// postponedAck is the outcome of a record that stays in its lock until a round has room for its copy.
+type postponedAck struct {
+	place
+	Ack
+}
+
+func (q *Queue) applyPostponed() {
+	for len(q.postponed) > 0 && !q.Full() {
+		p := &q.postponed[0]
+		i := p.lock.find(p.offset)
+		p.lock.items[i].held = false
+		q.apply(p.lock, i, &p.Ack)
+		if q.postponed = q.postponed[1:]; len(q.postponed) == 0 {
+			q.postponed = nil
+		}
+	}
 }
 
 // locate finds the records of acknowledgements. The result is valid until the next call. A held record

@@ -130,16 +130,6 @@ func (a *acquisition) offer(it item, suspect bool) {
 	a.deliverCopy(it, suspect)
 }
 
-// dropDeleted finishes an item if DeleteRecords has deleted its record.
-func (q *Queue) dropDeleted(it item) bool {
-	if it.offset >= q.deletedBefore {
-		return false
-	}
-	q.counts.Removed++
-	q.finish(it)
-	return true
-}
-
 func (a *acquisition) deliverCopy(it item, suspect bool) {
 	r, err := decodeRecord(it.offset, a.q.get(copyKey(it.offset)))
 	a.q.fail(err)

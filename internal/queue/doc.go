@@ -12,8 +12,8 @@
 //   - the available, suspect, delayed or dead list;
 //   - the line of its key, behind an unfinished record with the same key.
 //
-// Only the head, the locks and the holds are in memory. A record that is unfinished outside a lock is
-// copied into the share partition, once, so it does not depend on the log.
+// Only the head, the locks, the holds and some lines are in memory. A record that is unfinished outside a
+// lock is copied into the share partition, once, so it does not depend on the log.
 //
 // # Rounds
 //
@@ -21,6 +21,8 @@
 // returns one Write, which the store applies atomically if Write.Sequence is still the stored
 // sequence. No result of the round may be reported before that Write is durable. After an error from
 // End, or a Write that was rejected or has an unknown outcome, the leader must Load the state again.
+//
+// A round has a limited size. While Continues is true, the leader runs further rounds without requests.
 //
 // A round without a Write does not prove that its caller still leads. A renewal is such a round.
 //
@@ -51,7 +53,7 @@
 // value begins with a version byte, 1, and its numbers are varints.
 //
 //	0                       head: sequence, epoch, exists, cursor, floor, deleted before, last ID,
-//	                        the lengths of the four lists, items in lines
+//	                        the lengths of the four lists, items in lines, lines, locks
 //	1 | lock ID             member ID, whether it is embedded, items
 //	2 | offset              copy: timestamp, leader epoch, key, value, header count, headers
 //	3 | sequence | offset   available item

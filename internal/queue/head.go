@@ -14,11 +14,13 @@ type head struct {
 	lastID        int64 // of a lock or a hold
 	lengths       [lists]int64
 	inLines       int64
+	numLines      int64
+	numLocks      int64
 }
 
 func (h *head) encode() []byte {
 	b := newValue(h.sequence, h.epoch, boolNumber(h.exists), int64(h.cursor), int64(h.floor), int64(h.deletedBefore), h.lastID)
-	return appendNumbers(appendNumbers(b, h.lengths[:]...), h.inLines)
+	return appendNumbers(appendNumbers(b, h.lengths[:]...), h.inLines, h.numLines, h.numLocks)
 }
 
 // decodeHead returns the zero head for nil.
@@ -33,7 +35,7 @@ func decodeHead(value []byte) (h head, err error) {
 	for i := range h.lengths {
 		h.lengths[i] = d.number()
 	}
-	h.inLines = d.number()
+	h.inLines, h.numLines, h.numLocks = d.number(), d.number(), d.number()
 	return h, d.end("head")
 }
 
@@ -43,9 +45,18 @@ func SequenceOf(value []byte) (uint64, error) {
 	return uint64(h.sequence), err
 }
 
-// FloorOf returns the first offset that a share partition needs from the log, given the value of
-// HeadKey. exists is false if the share partition was deleted or never created.
-func FloorOf(value []byte) (floor base.Offset, exists bool, err error) {
+// Summary is what the head tells about a share partition that is not loaded.
+type Summary struct {
+	// Exists is false if the share partition was deleted or never created.
+	Exists bool
+	// Floor is the first offset that it needs from the log.
+	Floor base.Offset
+	// Pending reports work that needs no member: locks to expire, or dead records to move.
+	Pending bool
+}
+
+// SummaryOf returns the Summary in the value of HeadKey.
+func SummaryOf(value []byte) (Summary, error) {
 	h, err := decodeHead(value)
-	return h.floor, h.exists, err
+	return Summary{h.exists, h.floor, h.numLocks > 0 || h.lengths[deadList] > 0}, err
 }

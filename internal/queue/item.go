@@ -14,7 +14,7 @@ type item struct {
 	flags      int64
 	hash       [16]byte // of the key, with flagOrdered
 	lastError  string
-	held       bool // a hold names it; derived from the holds by Load
+	held       bool // a hold or a postponedAck names it; not stored
 }
 
 const (
@@ -107,8 +107,10 @@ func (q *Queue) retry(it item, delay int64, dead bool) {
 		it.flags = flagCopied | flagDead
 		q.push(deadList, q.sequence, it)
 	case delay > 0:
+		q.keepLine(&it)
 		q.push(delayedList, q.now.Wall+min(delay, Never-max(q.now.Wall, 0)), it)
 	default:
+		q.keepLine(&it)
 		q.ready = append(q.ready, it)
 	}
 }

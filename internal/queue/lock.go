@@ -63,6 +63,12 @@ func (q *Queue) addToLock(l *lock, it item) {
 	if it.flags&flagDead == 0 {
 		q.acquired++
 	}
+	if it.flags&flagInLine != 0 {
+		if q.lockedKeys == nil {
+			q.lockedKeys = make(map[[16]byte]struct{})
+		}
+		q.lockedKeys[it.hash] = struct{}{}
+	}
 }
 
 func (q *Queue) removeFromLock(l *lock, i int) item {
@@ -74,6 +80,9 @@ func (q *Queue) removeFromLock(l *lock, i int) item {
 	}
 	if it.flags&flagDead == 0 {
 		q.acquired--
+	}
+	if it.flags&flagInLine != 0 {
+		delete(q.lockedKeys, it.hash)
 	}
 	return it
 }
@@ -122,6 +131,9 @@ func (q *Queue) endLocks() {
 		q.floor = min(q.floor, l.floor)
 	}
 	q.locks = slices.DeleteFunc(q.locks, func(l *lock) bool { return len(l.items) == 0 })
+	if q.numLocks = int64(len(q.locks)); q.numLocks == 0 {
+		q.lockedKeys = nil // a map does not shrink
+	}
 }
 
 // expire ends the locks whose deadline has passed, except for their held items.
@@ -139,8 +151,8 @@ func (q *Queue) expire() {
 }
 
 // EndLocks ends the locks of the members that match, as if they had acknowledged every record with a
-// type: Release, Return or Lose. What does not fit in this round follows in the next ones, but not
-// after a Load. A held record follows if its transaction aborts.
+// type: Release, Return or Lose. What does not fit in this round follows in the next ones; see
+// Continues. A held record follows if its transaction aborts.
 func (q *Queue) EndLocks(match func(Member) bool, as AckType) {
 	for _, l := range q.locks {
 		if match(l.member) {
@@ -148,6 +160,16 @@ func (q *Queue) EndLocks(match func(Member) bool, as AckType) {
 		}
 	}
 	q.expire()
+}
+
+// Extend gives the locks of embedded members more time, unless EndLocks has ended them. Call it between
+// rounds.
+func (q *Queue) Extend(millis int64) {
+	for _, l := range q.locks {
+		if l.member.Embedded && l.deadline > q.now.Steady {
+			l.deadline += millis
+		}
+	}
 }
 
 // NextExpiry returns the Time.Steady at which a round must run to end a lock, or Never.

@@ -3,8 +3,6 @@ package queue
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/leatlog/leat/internal/base"
 )
@@ -31,18 +29,23 @@ type Queue struct {
 	log     Log
 
 	head
-	stored   head    // as of the last End
-	locks    []*lock // by ID
-	acquired int     // items in locks, except dead ones
-	holds    []hold
-	lists    [lists]list
-	places   []place // reused by locate
-	err      error   // the first failure, after which the Queue is unusable
+	stored     head    // as of the last End
+	locks      []*lock // by ID
+	acquired   int     // items in locks, except dead ones
+	holds      []hold
+	lists      [lists]list
+	lines      map[[16]byte]line     // by key hash; all of them if there are numLines
+	lockedKeys map[[16]byte]struct{} // the key hashes of the ordered items in locks
+	copiesFrom base.Offset           // no copy is below it
+	postponed  []postponedAck
+	sweep      *sweep  // nil unless DeleteRecords is removing copies
+	places     []place // reused by locate
+	err        error   // the first failure, after which the Queue is unusable
 
 	// The current round.
 	config      Config
 	now         Time
-	changes     map[string][]byte
+	changes     changes
 	cleared     bool
 	newHolds    []Hold
 	ready       []item // became available; End stores those that no request has acquired
@@ -61,7 +64,7 @@ type Counts struct {
 
 // Load reads a share partition, which need not exist. Its locks get their full duration from now on.
 func Load(s Storage, log Log, c Config, now Time) (*Queue, error) {
-	q := &Queue{storage: s, log: log, config: c, now: now, changes: make(map[string][]byte)}
+	q := &Queue{storage: s, log: log, config: c, now: now}
 	q.resetLists()
 	// The head is read first, so a concurrent Write makes its sequence stale.
 	h, err := decodeHead(q.get(HeadKey()))
@@ -89,12 +92,19 @@ func Load(s Storage, log Log, c Config, now Time) (*Queue, error) {
 func (q *Queue) Begin(c Config, now Time) {
 	q.config, q.now = c, now
 	q.work, q.bytes, q.counts = 0, 0, Counts{}
+	q.continueSweep()
 	q.settleHolds()
+	q.applyPostponed()
 	q.expire()
 }
 
-// Full reports whether further requests should wait for the next round. Acknowledge still applies all
-// of a request, and copies every record that it releases.
+// Continues reports, after End, that Acknowledge, EndLocks or DeleteRecords needs another round, which
+// Begin does the work of. Their results must not be reported until then, and a Load forgets that work.
+func (q *Queue) Continues() bool {
+	return len(q.postponed) > 0 || q.sweep != nil || q.NextExpiry() <= q.now.Steady
+}
+
+// Full reports whether further requests should wait for the next round.
 func (q *Queue) Full() bool {
 	return q.work >= roundRecordsMax || q.bytes >= roundBytesMax || q.err != nil
 }
@@ -111,14 +121,14 @@ func (q *Queue) End() (Write, Counts, error) {
 		return Write{}, Counts{}, q.failure()
 	}
 	w := Write{Sequence: uint64(q.sequence), Clear: q.cleared, Holds: q.newHolds}
-	if len(q.changes) > 0 || q.cleared || q.head != q.stored {
+	if len(q.changes.index) > 0 || q.cleared || q.head != q.stored {
 		q.sequence++
 		q.set(HeadKey(), q.head.encode())
-		for _, key := range slices.Sorted(maps.Keys(q.changes)) {
-			w.Ops = append(w.Ops, Op{[]byte(key), q.changes[key]})
-		}
+		w.Ops = q.changes.take()
 	}
-	clear(q.changes)
+	if q.numLines == 0 {
+		q.lines = nil // a map does not shrink
+	}
 	q.stored, q.ready, q.newHolds, q.cleared = q.head, nil, nil, false
 	return w, q.counts, nil
 }
@@ -156,7 +166,7 @@ func (q *Queue) Reset(epoch int64, start base.Offset) error {
 	}
 	q.head = head{sequence: q.sequence, lastID: q.lastID, epoch: epoch, exists: true, cursor: start}
 	q.locks, q.acquired, q.ready, q.cleared = nil, 0, nil, true
-	clear(q.changes)
+	q.changes, q.lines, q.lockedKeys, q.postponed, q.sweep = changes{}, nil, nil, nil, nil
 	q.resetLists()
 	return nil
 }
@@ -168,15 +178,6 @@ func (q *Queue) Delete(epoch int64) error {
 	}
 	q.exists = false
 	return nil
-}
-
-// DeleteRecords ensures that no record below an offset is acquired again. A copy is removed, and leaves
-// the counts of Describe, only when it would next be delivered.
-func (q *Queue) DeleteRecords(before base.Offset) {
-	if q.exists {
-		q.deletedBefore = max(q.deletedBefore, before)
-		q.skipTo(before)
-	}
 }
 
 // Info describes a share partition. The counts are of records.
@@ -203,10 +204,7 @@ func (q *Queue) Describe() (Info, error) {
 	for _, l := range q.locks {
 		i.Dead += int64(len(l.items))
 	}
-	q.scan(copyKey(q.deletedBefore), func(key, _ []byte) bool {
-		i.Start = min(i.Start, base.Offset(q.keyNumber(key)))
-		return false
-	})
+	i.Start = min(i.Start, max(q.firstCopy(), q.deletedBefore))
 	if q.err != nil {
 		return Info{}, q.failure()
 	}

@@ -85,6 +85,8 @@ type fixture struct {
 	storage memoryStorage
 	log     memoryLog
 	now     Time
+	ordered bool
+	writes  []Write
 }
 
 var worker = Member{ID: "w", Embedded: true}
@@ -99,7 +101,7 @@ func newFixture(t *testing.T, records int) *fixture {
 }
 
 func (f *fixture) round(fn func(q *Queue)) (Write, Counts) {
-	c := Config{DeliveryLimit: 20, MaxLocks: 100, LockMillis: 30, DeadLetters: true}
+	c := Config{DeliveryLimit: 20, MaxLocks: 100, LockMillis: 30, DeadLetters: true, OrderByKey: f.ordered}
 	q, err := Load(f.storage, &f.log, c, f.now)
 	require.NoError(f.t, err)
 	q.Begin(c, f.now)
@@ -107,6 +109,13 @@ func (f *fixture) round(fn func(q *Queue)) (Write, Counts) {
 	w, counts, err := q.End()
 	require.NoError(f.t, err)
 	f.storage.apply(w)
+	for f.writes = []Write{w}; q.Continues(); {
+		q.Begin(c, f.now)
+		next, _, err := q.End()
+		require.NoError(f.t, err)
+		f.storage.apply(next)
+		f.writes = append(f.writes, next)
+	}
 	return w, counts
 }
 
@@ -130,9 +139,9 @@ func TestInvalidAcknowledgementChangesNothing(t *testing.T) {
 	})
 	require.Empty(t, w.Ops)
 	f.round(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, valid)) })
-	floor, _, err := FloorOf(f.storage[string(HeadKey())])
+	summary, err := SummaryOf(f.storage[string(HeadKey())])
 	require.NoError(t, err)
-	require.EqualValues(t, 71, floor)
+	require.Equal(t, Summary{Exists: true, Floor: 71, Pending: true}, summary)
 }
 
 func TestPoisonRecordDiesAlone(t *testing.T) {
@@ -169,6 +178,49 @@ func TestCopiesOutliveRetentionButNotDeleteRecords(t *testing.T) {
 		require.Equal(t, []base.Offset{2}, acquire(q))
 	})
 	require.EqualValues(t, 3, counts.Removed)
+}
+
+func (f *fixture) describe() (info Info) {
+	f.round(func(q *Queue) {
+		var err error
+		info, err = q.Describe()
+		require.NoError(f.t, err)
+	})
+	return info
+}
+
+func TestDeleteRecordsRemovesWaitingRecords(t *testing.T) {
+	const n = roundRecordsMax + 100
+	f := newFixture(t, 0)
+	f.ordered = true
+	for i := range 2 * n {
+		f.log.add([]byte("k"), int64(i%2)*(Never-int64(i))) // a line, and a list in reverse order
+	}
+	f.round(func(q *Queue) { require.Equal(t, []base.Offset{0}, acquire(q)) })
+	for f.describe().Unread > 0 {
+		f.round(func(q *Queue) { require.Empty(t, acquire(q)) })
+	}
+	f.round(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, Ack{Type: Return, DelayMillis: 1000})) })
+	f.round(func(q *Queue) { q.DeleteRecords(2*n - 2) })
+	require.Greater(t, len(f.writes), 3)
+	require.Equal(t, Info{Epoch: 1, Start: 2*n - 2, Available: 1, Delayed: 1}, f.describe())
+	require.Len(t, f.storage, 6, "the head, two items, their copies and a line")
+}
+
+func TestLargeReleaseTakesSeveralRounds(t *testing.T) {
+	f := newFixture(t, 10)
+	value := make([]byte, roundBytesMax/2)
+	for i := range f.log.records {
+		f.log.records[i].Value = value
+	}
+	f.round(func(q *Queue) { require.Len(t, acquire(q), 10) })
+	f.round(func(q *Queue) {
+		require.NoError(t, q.Acknowledge(worker, Ack{Last: 6, Type: Reject}))
+		require.ErrorIs(t, q.Acknowledge(worker, Ack{First: 6, Last: 6, Type: Accept}), ErrHeld, "it has an outcome")
+		q.EndLocks(func(Member) bool { return true }, Return)
+	})
+	require.Len(t, f.writes, 5)
+	require.Equal(t, Info{Epoch: 1, Available: 3, Dead: 7}, f.describe())
 }
 
 func TestResetAndDelete(t *testing.T) {

@@ -66,6 +66,18 @@ func copyKey(offset base.Offset) []byte { return makeKey(kindCopy, int64(offset)
 func (q *Queue) copyRecord(it *item, r *Record) {
 	q.set(copyKey(it.offset), r.encode())
 	it.flags |= flagCopied
+	q.copiesFrom = min(q.copiesFrom, it.offset)
+}
+
+// firstCopy returns the offset of the first stored copy, or Never. The round must not have added one.
+func (q *Queue) firstCopy() base.Offset {
+	from := copyKey(q.copiesFrom) // spares the scan the tombstones of finished records
+	q.copiesFrom = Never
+	q.scan(from, func(key, _ []byte) bool {
+		q.copiesFrom = base.Offset(q.keyNumber(key))
+		return false
+	})
+	return q.copiesFrom
 }
 
 // ensureCopy copies an item's record from the log, unless it has a copy. It returns false if

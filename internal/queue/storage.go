@@ -1,7 +1,9 @@
 package queue
 
 import (
+	"bytes"
 	"encoding/binary"
+	"slices"
 
 	"github.com/leatlog/leat/internal/base"
 )
@@ -52,6 +54,7 @@ const (
 	kindLine
 	kindHold
 	kindReceipt
+	kinds
 )
 
 // HeadKey returns the key of the head, which every Write sets.
@@ -62,6 +65,9 @@ func HoldKey(id int64) []byte { return makeKey(kindHold, id) }
 
 // HoldKeys returns the range [from, to) of the keys of all holds.
 func HoldKeys() (from, to []byte) { return makeKey(kindHold), makeKey(kindHold + 1) }
+
+// CopyKeys returns the range [from, to) of the keys of all copies, which are mostly added in key order.
+func CopyKeys() (from, to []byte) { return makeKey(kindCopy), makeKey(kindCopy + 1) }
 
 // KeysEnd returns a key above all keys of a share partition.
 func KeysEnd() []byte { return []byte{0xff} }
@@ -88,18 +94,48 @@ func (q *Queue) keyNumber(key []byte) int64 {
 
 // get returns a key's value, including the changes of this round.
 func (q *Queue) get(key []byte) []byte {
-	if v, ok := q.changes[string(key)]; ok || q.cleared {
-		return v
+	if i, ok := q.changes.index[string(key)]; ok {
+		return q.changes.ops[key[0]][i].Value
+	}
+	if q.cleared {
+		return nil
 	}
 	v, err := q.storage.Get(key)
 	q.fail(err)
 	return v
 }
 
-// set changes a key in this round. A nil value deletes it.
+// set changes a key in this round, and retains value. A nil value deletes it.
 func (q *Queue) set(key, value []byte) {
-	q.changes[string(key)] = value
 	q.bytes += len(key) + len(value)
+	c := &q.changes
+	ops := &c.ops[key[0]]
+	if i, ok := c.index[string(key)]; ok {
+		(*ops)[i].Value = value
+		return
+	}
+	if c.index == nil {
+		c.index = make(map[string]int, c.expected)
+	}
+	c.index[string(key)] = len(*ops)
+	*ops = append(*ops, Op{bytes.Clone(key), value})
+}
+
+// changes are the Ops of a round. They are kept by kind, where they mostly arrive in key order.
+type changes struct {
+	ops      [kinds][]Op
+	index    map[string]int // in the Ops of the key's kind
+	expected int            // the number of Ops in the previous round
+}
+
+// take removes the Ops, and returns them in key order.
+func (c *changes) take() []Op {
+	for _, ops := range c.ops {
+		slices.SortFunc(ops, func(a, b Op) int { return bytes.Compare(a.Key, b.Key) })
+	}
+	all := slices.Concat(c.ops[:]...)
+	*c = changes{expected: len(all)}
+	return all
 }
 
 // scan reads the stored keys of from's kind, without the changes of this round.

@@ -197,6 +197,7 @@ func (p *partition) acquire(r *Request, res *Result) {
 		p.log.deferErrors, p.log.deferred = false, nil
 	}
 	res.More = p.q.Full()
+	clear(p.deliveries) // they keep their batches in memory
 }
 
 func (p *partition) register(r *Request, res *Result) {

@@ -52,6 +52,8 @@ func (l *logReader) release() {
 	l.fetch, l.decompressor, l.windows = store.Fetch{Committed: l.fetch.Committed}, nil, [2]window{}
 }
 
+func (l *logReader) hasRecords() bool { return len(l.windows[0].records) > 0 }
+
 // Bounds implements queue.Log.
 func (l *logReader) Bounds() (start, end base.Offset) {
 	if l.fetch.Committed {

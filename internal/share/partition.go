@@ -18,6 +18,9 @@ const (
 	sleepMillisMax = 60_000
 	// clockSlackMillis is how far the clock may advance while a timer is set, before it is set again.
 	clockSlackMillis = 10
+	// lingerTime is how long, in real time, an idle share partition keeps the records that it has decoded. A
+	// member that acknowledges everything before it acquires more would otherwise read them again each time.
+	lingerTime = time.Second
 )
 
 // call is a request that waits for a round. Each function may be nil, and none runs after an error.
@@ -61,6 +64,7 @@ type partition struct {
 	waiting       map[queue.Member]func() // see Request.Notify
 	due           int64                   // the Time.Wall at which to notify them
 	expiry        int64                   // the Time.Steady of the next round without a call
+	seen          int64                   // the Time.Steady of the last call of now
 	totals        queue.Counts
 	deliveries    []queue.Delivery // reused by acquire
 }
@@ -102,7 +106,7 @@ func (p *partition) run() {
 		if !ok {
 			return
 		}
-		now := p.m.now()
+		now := p.now()
 		select {
 		case <-p.configChanged:
 			p.configure()
@@ -120,8 +124,35 @@ func (p *partition) run() {
 			p.round(calls, now)
 		case len(p.waiting) > 0 || p.expiry != queue.Never:
 			p.sleep()
+		default:
+			p.linger()
 		}
 	}
+}
+
+// now returns the time. A long gap since the last call means that the process was paused, a write has
+// stalled, or a test's clock has leapt. Embedded members could not renew their locks then, so most of the
+// gap does not count for them.
+func (p *partition) now() queue.Time {
+	now := p.m.now()
+	if pause := now.Steady - p.seen - p.config.LockMillis/2; pause > 0 && p.q != nil {
+		p.q.Extend(pause)
+	}
+	p.seen = now.Steady
+	return now
+}
+
+// linger waits for a call, and releases the decoded records if none arrives.
+func (p *partition) linger() {
+	timer := time.NewTimer(lingerTime)
+	defer timer.Stop()
+	select {
+	case <-p.called:
+		return
+	case <-timer.C:
+	case <-p.ctx.Done():
+	}
+	p.log.release()
 }
 
 // takeCalls returns the calls of the next round. If ok is false, the goroutine must exit.
@@ -133,7 +164,8 @@ func (p *partition) takeCalls() (calls []*call, ok bool) {
 		p.moving = true
 		m.wg.Go(p.moveDead)
 	}
-	if len(p.calls) == 0 && p.expiry == queue.Never {
+	lingers := len(p.waiting) == 0 && p.log.hasRecords() && p.ctx.Err() == nil
+	if len(p.calls) == 0 && p.expiry == queue.Never && !lingers {
 		p.log.release()
 		p.deliveries = nil
 		if len(p.waiting) == 0 {
@@ -157,6 +189,9 @@ func (p *partition) sleep() {
 	var fired <-chan time.Time
 	for now := p.m.now(); fired == nil && min(p.due, p.expiry) != queue.Never; {
 		millis := min(sleepMillisMax, p.expiry-now.Steady, p.due-max(now.Wall, 0))
+		if p.expiry != queue.Never {
+			millis = min(millis, p.config.LockMillis/2) // see now
+		}
 		timer := p.m.opts.Clock.NewTimer(time.Duration(millis) * time.Millisecond)
 		defer timer.Stop()
 		// A test's clock may have leapt between reading it and setting the timer.
@@ -206,22 +241,11 @@ func (p *partition) round(calls []*call, now queue.Time) {
 			c.then(p)
 		}
 	}
-	w, counts, err := p.q.End()
-	if err == nil {
-		err = p.Backend.Write(w, func() {
-			for _, c := range calls {
-				if c.early && c.err == nil {
-					c.complete()
-				}
-			}
-		})
-	}
+	wrote, err := p.store(calls, now)
 	if err != nil {
 		p.fail(calls, err)
 		return
 	}
-	p.recovered = true
-	p.count(counts)
 	for _, c := range calls {
 		if c.completed {
 			continue
@@ -231,12 +255,40 @@ func (p *partition) round(calls []*call, now queue.Time) {
 		}
 		c.complete()
 	}
-	if len(w.Ops) > 0 {
+	if wrote {
 		p.notify()
 	}
 	// A record that was due in this round and is still waiting needs a free lock, and so a write.
 	if p.expiry, p.due = p.q.NextExpiry(), p.q.NextDue(); p.due <= now.Wall {
 		p.due = queue.Never
+	}
+}
+
+// store ends a round and writes it, followed by the rounds in which it continues.
+func (p *partition) store(calls []*call, now queue.Time) (wrote bool, err error) {
+	applied := func() {
+		for _, c := range calls {
+			if c.early && c.err == nil && !c.completed {
+				c.complete()
+			}
+		}
+	}
+	for {
+		w, counts, err := p.q.End()
+		if err == nil {
+			err = p.Backend.Write(w, applied)
+		}
+		if err != nil {
+			return false, err
+		}
+		p.recovered, wrote = true, wrote || len(w.Ops) > 0
+		if p.count(counts); !p.q.Continues() {
+			return wrote, nil
+		}
+		if err := context.Cause(p.ctx); err != nil {
+			return false, err
+		}
+		p.q.Begin(p.config.Config, now)
 	}
 }
 

@@ -143,6 +143,9 @@ func (x Share) apply(b *pebble.Batch, w queue.Write) (err error) {
 	if w.Clear {
 		err = b.DeleteRange(x.prefix, x.key(queue.KeysEnd()), nil)
 	}
+	if len(w.Ops) >= bulkOps {
+		x.p.store.bulkShares.add(x.prefix)
+	}
 	key := slices.Clip(x.prefix)
 	for i := 0; i < len(w.Ops) && err == nil; i++ {
 		op := &w.Ops[i]
@@ -160,6 +163,8 @@ type ShareGroup struct {
 	Name string
 	// Floor is the first offset that the group needs from the log.
 	Floor base.Offset
+	// Pending reports work for the leader that needs no member; see queue.Summary.
+	Pending bool
 }
 
 // ShareGroups returns the share groups that have state in a partition, without opening it.
@@ -179,12 +184,12 @@ func (s *Store) ShareGroups(id base.PartitionID) (groups []ShareGroup, err error
 			if err != nil {
 				return s.readError("a share partition", err)
 			}
-			floor, exists, err := queue.FloorOf(head)
+			summary, err := queue.SummaryOf(head)
 			if err != nil {
 				return fmt.Errorf("%w: group %q: %w", ErrCorrupt, name, err)
 			}
-			if exists {
-				groups = append(groups, ShareGroup{name, floor})
+			if summary.Exists {
+				groups = append(groups, ShareGroup{name, summary.Floor, summary.Pending})
 			}
 			ok = it.SeekGE(append(prefix, queue.KeysEnd()...))
 		}

@@ -38,6 +38,7 @@ type Store struct {
 	rounds      compactionRounds
 	blobs       blobMerger
 	group       tableGroup
+	bulkShares  bulkShares
 
 	direct *batchPool // for writeDirectly and Apply
 	format formatMark

@@ -72,12 +72,13 @@ func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err
 	}
 	// The index is most of the keys that the compactions of a large store rewrite.
 	policy.PreferFastCompression = from[0] == keys.KindIndex && s.blobs.fragmented()
+	to = []byte{from[0] + 1}
 	switch kind := from[0]; kind {
 	case keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows, keys.KindShare:
 		if size := s.group.size.Load(); size > 0 && !s.group.large.Load() && len(from) >= keys.PartitionLen {
 			group := binary.BigEndian.Uint64(from[1:]) / size
-			return policy, keys.Partition(kind, base.PartitionID((group+1)*size)), nil
+			to = keys.Partition(kind, base.PartitionID((group+1)*size))
 		}
 	}
-	return policy, []byte{from[0] + 1}, nil
+	return policy, s.bulkShares.spanEnd(from, to), nil
 }

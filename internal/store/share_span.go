@@ -1,0 +1,47 @@
+package store
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+
+	"github.com/leatlog/leat/internal/queue"
+)
+
+const (
+	// bulkOps is the size of a round that works through a backlog of delayed or blocked records.
+	bulkOps = 4096
+	// bulkSharesMax limits bulkShares, since each adds two sstables to a flush.
+	bulkSharesMax = 16
+)
+
+// bulkShares are the share partitions that last wrote large rounds. Their copies get sstables of their own.
+// Every round also writes keys before and after the copies, so each flush would otherwise overlap all earlier
+// copies, and compactions would rewrite them again and again.
+type bulkShares struct {
+	mu     sync.Mutex
+	bounds [][]byte // of the copies, in pairs; the newest last
+}
+
+func (b *bulkShares) add(prefix []byte) {
+	from, to := queue.CopyKeys()
+	from, to = slices.Concat(prefix, from), slices.Concat(prefix, to)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !slices.ContainsFunc(b.bounds, func(k []byte) bool { return bytes.Equal(k, from) }) {
+		b.bounds = append(b.bounds, from, to)
+		b.bounds = b.bounds[max(0, len(b.bounds)-2*bulkSharesMax):]
+	}
+}
+
+// spanEnd returns the first bound in (from, to), or else to.
+func (b *bulkShares) spanEnd(from, to []byte) []byte {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, k := range b.bounds {
+		if bytes.Compare(from, k) < 0 && bytes.Compare(k, to) < 0 {
+			to = k
+		}
+	}
+	return to
+}
