@@ -22,6 +22,7 @@ type Job struct {
 	// LastError is the start of the error of an earlier attempt, at most 256 bytes, or "".
 	LastError string
 
+	self    *Job // differs in a copy
 	source  *workerSource
 	lock    int64
 	suspect bool // it holds the Log's suspectGate
@@ -31,6 +32,14 @@ type Job struct {
 	slot   int       // index in Worker.running, plus 1; 0 until it is taken
 	since  time.Time // when it was acquired, and then when it was taken
 	cancel context.CancelCauseFunc
+}
+
+// worker returns the job's worker, or nil if the job does not come from one.
+func (j *Job) worker() *Worker {
+	if j == nil || j.self != j {
+		return nil
+	}
+	return j.source.w
 }
 
 func (j *Job) ack(t queue.AckType) queue.Ack {
@@ -97,27 +106,24 @@ func ackOf(outcome error) queue.Ack {
 // The rows and records that a transaction writes for a job are therefore stored exactly once, even
 // across crashes and timeouts. After the commit, [Log.Work] ignores the result of the job's function.
 //
-// Ack or [Log.Update] returns [ErrLockLost] if a worker no longer holds one of the jobs; Update then
-// stores nothing, even if its function ignored that error. Ack returns a [*ConfigError], and adds none of
-// the jobs, for a job of another Log and in [Log.Process].
+// If a worker no longer holds one of the jobs, the transaction stores nothing, even if its function ignores
+// the error of Ack, and [Log.Update] or [Log.Process] returns [ErrLockLost]. The same goes for a
+// [*ConfigError] if a job is not from a worker of this Log. Process commits such a transaction at once,
+// instead of batching it with later ones.
 func (tx *Tx) Ack(jobs ...*Job) error {
 	if err := tx.enter(); err != nil {
 		return err
 	}
 	defer tx.use.Unlock()
-	if !tx.canAck {
-		return &ConfigError{Property: "tx", Value: "Process", Rule: "must be a transaction of Update to acknowledge jobs"}
-	}
 	for _, j := range jobs {
-		if j == nil || j.source == nil || j.source.w.log != tx.log {
-			return &ConfigError{Property: "jobs", Rule: "must come from a worker of the same Log as the transaction"}
+		if w := j.worker(); w == nil || w.log != tx.log {
+			tx.interrupted = &ConfigError{Property: "jobs", Rule: "must come from a worker of the same Log as the transaction"}
+		} else if !w.holds(j) {
+			tx.interrupted = lockLost(j)
+		} else {
+			continue
 		}
-	}
-	for _, j := range jobs {
-		if !j.source.w.holds(j) {
-			tx.interrupted = lockLost(j) // the other effects must not commit without the acknowledgement
-			return tx.fail(tx.interrupted)
-		}
+		return tx.fail(tx.interrupted) // the other effects must not commit without the acknowledgement
 	}
 	tx.jobs = append(tx.jobs, jobs...)
 	return nil
@@ -127,10 +133,9 @@ func lockLost(j *Job) error {
 	return fmt.Errorf("%w: topic %q partition %d offset %d", ErrLockLost, j.Topic, j.Partition, j.Offset)
 }
 
-// allAcks returns the transaction's acknowledgements by member and partition.
-func (tx *Tx) allAcks() []engine.Acks {
-	all := tx.acks
-	for _, j := range tx.jobs {
+// appendAcks adds the acknowledgements of jobs to those of a transaction, by member and partition.
+func appendAcks(all []engine.Acks, jobs []*Job) []engine.Acks {
+	for _, j := range jobs {
 		s := j.source
 		i := slices.IndexFunc(all, func(a engine.Acks) bool { return a.In == s.partition.at && a.Member == s.w.member })
 		if i < 0 {
@@ -145,12 +150,12 @@ func (tx *Tx) allAcks() []engine.Acks {
 	return all
 }
 
-// committed reports the result of the commit to the workers of its jobs, and translates it.
-func (tx *Tx) committed(err error) error {
+// jobsCommitted reports the result of a commit to the workers of its jobs, and translates it.
+func jobsCommitted(jobs []*Job, err error) error {
 	if err != nil {
 		return ackError(err)
 	}
-	for _, j := range tx.jobs {
+	for _, j := range jobs {
 		w := j.source.w
 		w.mu.Lock()
 		w.forgetLocked(j)

@@ -117,6 +117,9 @@ type heldRecord struct {
 	Record
 	of *ownedPartition
 	mark
+	// jobs are those that fn has acknowledged. Such a record ends its round, so that a later Tx.Ack of the
+	// same job fails.
+	jobs []*Job
 }
 
 // A round is committed when it reaches roundBytes, or after roundTime if no other round is
@@ -212,7 +215,8 @@ func (p *processing) step(ctx context.Context, r Record) error {
 		return p.unlessLost(err)
 	}
 	before := p.do.Len()
-	failed, err := p.call(ctx, r)
+	h := heldRecord{Record: r, of: o, mark: m}
+	failed, err := p.call(ctx, &h)
 	others := len(p.held) > 0 || p.storing != nil
 	if others && (failed || err != nil || !p.do.Fits()) {
 		// The held records may be the cause: they count toward the size limit, and may need a rerun
@@ -222,25 +226,28 @@ func (p *processing) step(ctx context.Context, r Record) error {
 		if err := p.flush(ctx); err != nil {
 			return err
 		}
-		return p.single(ctx, heldRecord{r, o, m})
+		return p.single(ctx, h)
 	}
-	if err == nil && (others || p.do.HasRead()) {
-		return p.hold(ctx, heldRecord{r, o, m})
+	if err == nil && len(h.jobs) > 0 {
+		err = p.steps.Settle() // they commit first, as before a read
+	}
+	if err == nil && (others || p.do.HasRead() || len(h.jobs) > 0) {
+		return p.hold(ctx, h)
 	}
 	if err != nil {
 		if err = p.log.unlessChanged(ctx, p.do, failed, err); errors.Is(err, store.ErrRowChanged) {
 			if err := p.drop(nil); err != nil {
 				return err
 			}
-			return p.single(ctx, heldRecord{r, o, m})
+			return p.single(ctx, h)
 		}
 		return p.drop(p.unlessStepsLost(err))
 	}
 	return p.drop(p.unlessLost(public(p.steps.Add(p.do, o, m))))
 }
 
-// call runs fn for r. failed reports whether a Tx method returned an error.
-func (p *processing) call(ctx context.Context, r Record) (failed bool, err error) {
+// call runs fn for a record, and sets its jobs. failed reports whether a Tx method returned an error.
+func (p *processing) call(ctx context.Context, h *heldRecord) (failed bool, err error) {
 	tx := &Tx{log: p.log, ctx: ctx, do: p.do, member: p.member}
 	before, returned := p.do.Len(), false
 	defer func() {
@@ -248,8 +255,8 @@ func (p *processing) call(ctx context.Context, r Record) (failed bool, err error
 			p.do.Undo(before)
 		}
 	}()
-	err = tx.run("Process", func() error { return p.fn(tx, r) })
-	returned = true
+	err = tx.run("Process", func() error { return p.fn(tx, h.Record) })
+	returned, h.jobs = true, tx.jobs
 	switch commitErr := p.steps.Err(); {
 	case err == nil:
 	case commitErr != nil && errors.Is(err, commitErr): // returned by tx.Get
@@ -257,7 +264,7 @@ func (p *processing) call(ctx context.Context, r Record) (failed bool, err error
 	case tx.interrupted != nil && errors.Is(err, tx.interrupted):
 		err = tx.interrupted
 	default:
-		err = newProcessError(&r, err)
+		err = newProcessError(&h.Record, err)
 	}
 	return tx.failed, err
 }
@@ -272,7 +279,7 @@ func (p *processing) hold(ctx context.Context, h heldRecord) error {
 		p.since = now
 	}
 	switch {
-	case p.member.pending.Load():
+	case p.member.pending.Load() || len(h.jobs) > 0:
 		return p.flush(ctx)
 	case p.do.Bytes() >= roundBytes || now.Sub(p.since) >= roundTime && p.storing.stored():
 		return p.startCommit(ctx)
@@ -332,10 +339,15 @@ func (p *processing) awaitCommit(ctx context.Context) error {
 	if err := p.drop(nil); err != nil {
 		return err
 	}
-	if !errors.Is(r.err, store.ErrRowChanged) && !errors.Is(r.err, ErrNotAssigned) {
+	if !needsRedo(r.err) {
 		return p.unlessLost(r.err)
 	}
 	return p.redo(ctx, held)
+}
+
+// needsRedo reports whether some records of a round that has failed may commit without the others.
+func needsRedo(err error) bool {
+	return errors.Is(err, store.ErrRowChanged) || errors.Is(err, ErrNotAssigned) || errors.Is(err, ErrLockLost)
 }
 
 // flush commits all held records.
@@ -368,7 +380,7 @@ func (p *processing) redo(ctx context.Context, held []heldRecord) error {
 		}
 		p.again = true
 		before := p.do.Len()
-		if failed, err := p.call(ctx, h.Record); !failed && err == nil && p.do.Fits() {
+		if failed, err := p.call(ctx, &h); !failed && err == nil && len(h.jobs) == 0 && p.do.Fits() {
 			p.held = append(p.held, h)
 			continue
 		}
@@ -390,7 +402,7 @@ func (p *processing) storeAgain(ctx context.Context) error {
 	}
 	held := slices.Clone(p.held)
 	err := p.drop(p.store(p.round))
-	if !errors.Is(err, store.ErrRowChanged) && !errors.Is(err, ErrNotAssigned) {
+	if !needsRedo(err) {
 		return p.unlessLost(err)
 	}
 	half := len(held) / 2
@@ -416,7 +428,7 @@ func (p *processing) single(ctx context.Context, h heldRecord) error {
 		if o, _, err := p.member.markOf(&h.Record); err != nil || o != h.of {
 			return nil
 		}
-		failed, err := p.call(ctx, h.Record)
+		failed, err := p.call(ctx, &h)
 		nesting.note(p.do)
 		if err != nil {
 			if err = p.log.unlessChanged(ctx, p.do, failed, err); !errors.Is(err, store.ErrRowChanged) {
@@ -437,13 +449,17 @@ func (p *processing) single(ctx context.Context, h heldRecord) error {
 // store commits a round atomically.
 func (p *processing) store(r *round) error {
 	marks := make(map[*ownedPartition]mark)
+	var jobs []*Job
 	for i := range r.held {
-		marks[r.held[i].of] = r.held[i].mark
+		marks[r.held[i].of], jobs = r.held[i].mark, append(jobs, r.held[i].jobs...)
 	}
 	batches := p.log.updates.Batches()
 	err := public(batches.Add(r.do))
 	if err == nil {
-		err = batches.Store(func(list []*engine.Append, seen engine.Seen) error { return p.commitWithGrace(list, seen, marks) })
+		err = jobsCommitted(jobs, batches.Store(func(list []*engine.Append, seen engine.Seen) error {
+			seen.Acks = appendAcks(nil, jobs)
+			return p.commitWithGrace(list, seen, marks)
+		}))
 	}
 	return cmp.Or(err, p.log.mapError(r.do.EndReads(err != nil)))
 }

@@ -25,15 +25,14 @@ type Tx struct {
 	use    sync.Mutex // held during a method call
 	open   bool       // the function is running
 	failed bool       // a method has returned an error
-	// interrupted is the error of a method that failed because the context ended or the Log is closing.
+	// interrupted is the error of Ack, or of a method that failed because the context ended or the Log is closing.
 	interrupted error
 
 	member *ConsumerGroup
 	marks  map[*ownedPartition]mark
 
-	canAck bool // false in Process, which commits several transactions together
-	jobs   []*Job
-	acks   []engine.Acks // of dead letters, which are not jobs
+	jobs []*Job
+	acks []engine.Acks // of dead letters, which are not jobs
 }
 
 // mark is a member's processed position in a partition.

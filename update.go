@@ -73,7 +73,7 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 // tryUpdate makes one attempt of Update and returns store.ErrRowChanged on a conflict. again is set
 // if the previous attempt conflicted.
 func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool, nesting *nestedConflicts) (err error) {
-	tx := &Tx{log: l, ctx: ctx, do: l.updates.New(), canAck: true}
+	tx := &Tx{log: l, ctx: ctx, do: l.updates.New()}
 	tx.do.View = func() (engine.Rows, error) { return l.committer.Rows(ctx, again) }
 	stored := false
 	defer func() { err = cmp.Or(err, l.mapError(tx.do.EndReads(!stored))) }()
@@ -95,8 +95,8 @@ func (l *Log) tryUpdate(ctx context.Context, fn func(tx *Tx) error, again bool, 
 			outer.update().NoteNested(tx.do)
 		}
 	}
-	return tx.committed(batches.Store(func(list []*engine.Append, seen engine.Seen) error {
-		seen.Acks = tx.allAcks()
+	return jobsCommitted(tx.jobs, batches.Store(func(list []*engine.Append, seen engine.Seen) error {
+		seen.Acks = appendAcks(tx.acks, tx.jobs)
 		if tx.member != nil {
 			return tx.member.commitWith(ctx, list, seen, tx.marks)
 		}

@@ -60,11 +60,15 @@ func (l *Log) Work(ctx context.Context, group string, topics []string, fn func(c
 	return err
 }
 
-// handle runs jobs one after another until the worker stops.
-func (w *Worker) handle(values context.Context, fn func(context.Context, *Job) error) {
+// handle finishes j, if it is not nil, and then runs jobs one after another until the worker stops.
+func (w *Worker) handle(values context.Context, fn func(context.Context, *Job) error, j *Job, outcome queue.Ack) {
 	defer w.log.callouts.Enter(w)()
-	var j *Job
-	var outcome queue.Ack
+	defer func() {
+		if j != nil { // fn has called runtime.Goexit, as testing.T.Fatal does
+			j.interrupt(errGoexit)
+			w.handlers.Go(func() { w.handle(values, fn, j, ackOf(errGoexit)) })
+		}
+	}()
 	for {
 		ctx, cancel := context.WithCancelCause(values)
 		if j = w.finishAndTake(j, outcome, cancel); j == nil {
@@ -75,6 +79,8 @@ func (w *Worker) handle(values context.Context, fn func(context.Context, *Job) e
 		cancel(nil)
 	}
 }
+
+var errGoexit = errors.New("leat: job called runtime.Goexit")
 
 // finishAndTake finishes the previous job, if any, and waits for the next. It returns nil once the worker
 // has stopped.

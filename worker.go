@@ -100,7 +100,7 @@ func (l *Log) newWorker(ctx context.Context, group string, topics []string, opts
 	}
 	w.wg.Go(func() { w.maintain(topicsChanged) })
 	for i := 0; fn != nil && i < cfg.workers; i++ {
-		w.handlers.Go(func() { w.handle(context.WithoutCancel(ctx), fn) })
+		w.handlers.Go(func() { w.handle(context.WithoutCancel(ctx), fn, nil, queue.Ack{}) })
 	}
 	return w, nil
 }
@@ -182,7 +182,7 @@ func (w *Worker) Finish(ctx context.Context, outcome error, jobs ...*Job) error 
 	if err := contextError(ctx); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(jobs, func(j *Job) bool { return j == nil || j.source == nil || j.source.w != w }) {
+	if slices.ContainsFunc(jobs, func(j *Job) bool { return j.worker() != w }) {
 		return &ConfigError{Property: "jobs", Rule: "must come from this worker"}
 	}
 	ack, call := ackOf(outcome), &finishCall{left: len(jobs) + 1, done: make(chan struct{})}
@@ -266,7 +266,8 @@ func (w *Worker) maintain(topicsChanged <-chan struct{}) {
 	for {
 		configsChanged := l.configs.ConfigsChanged()
 		now := w.now()
-		delay := w.renew(now, l.queueConfig(w.group).LockDuration/3)
+		interval := l.queueConfig(w.group).LockDuration / 3
+		delay := w.renew(now, interval)
 		timer := l.cfg.Clock.NewTimer(delay)
 		if leapt := w.now().Sub(now); leapt > time.Second { // a test's clock
 			timer.Reset(delay - leapt)
@@ -281,7 +282,9 @@ func (w *Worker) maintain(topicsChanged <-chan struct{}) {
 			return
 		}
 		timer.Stop()
-		if err := w.addSources(w.stopped); isPermanent(err) {
+		ctx, cancel := context.WithTimeout(w.stopped, interval) // the next renewal must not be late
+		err := w.addSources(ctx)
+		if cancel(); isPermanent(err) {
 			w.mu.Lock()
 			w.stopLocked(err)
 			w.mu.Unlock()

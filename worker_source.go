@@ -54,9 +54,12 @@ type workerSource struct {
 	available bool // it may have records: it is a candidate, or will be when its quota is settled
 	quota     int  // records that it may acquire, or is acquiring
 	suspects  bool // the last result reported suspects
-	failing   bool
-	acks      []queue.Ack
-	waiters   []ackWaiter // one for each of acks
+	// failing is set while the last request has failed. The source then sends requests without a quota, so
+	// that it withholds no credit from the other partitions, and its outcomes need no space for new copies.
+	failing bool
+	warned  bool // a failure was logged, and no request for records has succeeded since
+	acks    []queue.Ack
+	waiters []ackWaiter // one for each of acks
 }
 
 // ackWaiter receives the result of an acknowledgement. Both fields may be nil.
@@ -131,7 +134,11 @@ func (s *workerSource) grantLocked(n int) {
 func (s *workerSource) wake() {
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()
-	if !s.available {
+	s.wakeLocked()
+}
+
+func (s *workerSource) wakeLocked() {
+	if !s.available && !s.failing {
 		if s.available = true; s.quota == 0 {
 			s.nominateLocked()
 		}
@@ -170,7 +177,7 @@ func (s *workerSource) run() {
 	defer w.mu.Unlock()
 	var acks []queue.Ack
 	var waiters []ackWaiter
-	for len(s.acks) > 0 || s.quota > 0 || s.leaving && s.used {
+	for len(s.acks) > 0 || s.quota > 0 || s.leaving && s.used || s.failing && w.stopped.Err() == nil {
 		acks, s.acks = s.acks, acks[:0]
 		waiters, s.waiters = s.waiters, waiters[:0]
 		if s.quota > 0 && w.candidatesUpToLocked(s.rank) == 0 {
@@ -189,14 +196,24 @@ func (s *workerSource) run() {
 		w.mu.Lock()
 
 		s.reportLocked(acks, waiters, res.AckErrs, err)
-		if err = cmp.Or(err, res.ReadErr); err != nil {
-			s.failedLocked(err)
+		err = cmp.Or(err, res.ReadErr)
+		if s.leaving && !isQueueGone(err) {
+			w.closeErr = cmp.Or(w.closeErr, err)
 		}
+		if isPermanent(err) {
+			w.stopLocked(err)
+		}
+		recovered := s.failing && err == nil
 		s.failing = err != nil
 		if settles {
 			w.ahead = min(aheadRecordsMax, w.ahead/2+2*(w.finished-finished))
-			s.settleLocked(jobs, err != nil || len(jobs) > 0 || res.More || res.Suspects && !suspects)
-			s.suspects = res.Suspects
+			s.settleLocked(jobs, len(jobs) > 0 || res.More || res.Suspects && !suspects)
+			s.suspects, s.warned = res.Suspects, s.warned && s.failing
+		}
+		if recovered {
+			s.wakeLocked()
+		} else if s.failing && !s.leaving && !isPermanent(err) {
+			s.pauseLocked(err)
 		}
 	}
 	s.busy = false
@@ -217,7 +234,7 @@ func (s *workerSource) exchange(req share.Request, suspects bool) (share.Result,
 		if malformed != nil {
 			res.ReadErr = malformed // stops the worker, which returns the jobs
 		}
-		jobs[i] = Job{Record: r, Attempt: d.Count, LastError: d.LastError, source: s, lock: d.Lock, suspect: d.Suspect, since: now}
+		jobs[i] = Job{Record: r, Attempt: d.Count, LastError: d.LastError, self: &jobs[i], source: s, lock: d.Lock, suspect: d.Suspect, since: now}
 	}
 	res.ReadErr = p.mapError(res.ReadErr)
 	return res, jobs, p.shareError(s.w.group, err)
@@ -258,17 +275,10 @@ func (s *workerSource) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs 
 	}
 }
 
-// failedLocked stops the worker, or waits before the next request. It may unlock Worker.mu meanwhile.
-func (s *workerSource) failedLocked(err error) {
-	w := s.w
-	if s.leaving && !isQueueGone(err) {
-		w.closeErr = cmp.Or(w.closeErr, err)
-	}
-	if s.leaving || isPermanent(err) {
-		w.stopLocked(err)
-		return
-	}
-	first := !s.failing
+// pauseLocked waits after a temporary error, with Worker.mu unlocked.
+func (s *workerSource) pauseLocked(err error) {
+	w, first := s.w, !s.warned
+	s.warned = true
 	w.mu.Unlock()
 	defer w.mu.Lock()
 	if first {
@@ -296,7 +306,7 @@ func (s *workerSource) settleLocked(jobs []Job, more bool) {
 		w.stopLocked(cause)
 		return
 	}
-	if s.available = s.available || more; s.available {
+	if s.available = (s.available || more) && !s.failing; s.available {
 		s.nominateLocked()
 	}
 	if len(jobs) > 0 {
