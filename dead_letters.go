@@ -45,14 +45,16 @@ func (l *Log) moveDead(ctx context.Context, from *share.Replica, m queue.Member,
 	}
 	cfg := l.queueConfig(from.Group)
 	if name := cfg.DeadLetterTopic; name == defaultDeadLetterTopic(from.Group) && l.catalog.topic(name) == nil {
-		_, err := l.CreateTopic(ctx, name, TopicConfig{Partitions: 1, CleanupPolicy: Delete})
+		// A dead letter is larger than its record, whose topic may also have a higher limit than the default.
+		_, err := l.CreateTopic(ctx, name, TopicConfig{Partitions: 1, CleanupPolicy: Delete, MaxMessageBytes: produce.UpdateBytesMax})
 		if err != nil && !errors.Is(err, ErrTopicExists) {
 			return err
 		}
 	}
 	move := func(dead []queue.Delivery, withCopy bool) error {
 		return p.acceptWith(ctx, from.Group, m, dead, func(tx *Tx, r Record, d *queue.Delivery) error {
-			if cfg.DeadLetterTopic == "" { // removed after the record died
+			// The setting was removed after the record died, or the queue would read the letter and loop.
+			if cfg.DeadLetterTopic == "" || cfg.DeadLetterTopic == from.Topic {
 				return nil
 			}
 			return tx.Produce(deadLetter(cfg.DeadLetterTopic, from.Group, r, d, withCopy))
@@ -63,13 +65,41 @@ func (l *Log) moveDead(ctx context.Context, from *share.Replica, m queue.Member,
 	}
 	for one := range slices.Chunk(dead, 1) {
 		if err = move(one, cfg.DeadLetterCopy); isTooLarge(err) {
-			err = move(one, false)
+			if err = move(one, false); err == nil {
+				l.cfg.Logger.Warn("dead letter is too large; stored without its record", "group", from.Group, "topic", from.Topic,
+					"partition", from.Partition, "offset", one[0].Offset)
+			}
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// resumeQueues loads the share partitions that this node leads and that have locks or dead letters. Without
+// it, those would wait for the queue's next use.
+func (l *Log) resumeQueues(ctx context.Context) {
+	if !l.store.HasShares() {
+		return
+	}
+	for _, t := range l.catalog.all() {
+		for _, p := range l.ledPartitions(t.state.Load().partitions) {
+			groups, err := l.store.ShareGroups(p.at.ID())
+			for _, g := range groups {
+				if g.Pending {
+					_, failed := p.describeShare(ctx, g.Name)
+					err = cmp.Or(err, failed)
+				}
+			}
+			if ctx.Err() != nil || l.store.Failure() != nil {
+				return
+			}
+			if err != nil && !isQueueGone(err) && !errors.Is(err, ErrClosed) {
+				l.cfg.Logger.Warn("loading a queue failed", "topic", t.name, "partition", p.number, "err", err)
+			}
+		}
+	}
 }
 
 func isTooLarge(err error) bool {
@@ -139,11 +169,13 @@ const (
 // removes it.
 //
 // A redriven job is a new record with a new offset, and starts at attempt 1. It has the header
-// leat-only-group, so other queues skip it. Consumers and consumer groups see it.
+// leat-only-group, so other queues skip it. Consumers and consumer groups see it, and in a compacted
+// topic it replaces the newer records of its key.
 //
-// Redrive permanently skips dead letters without a copy of their record, and those from a partition that
-// the queue no longer reads. It returns [ErrUnknownGroup], [ErrNoQueues] or an error of [Log.Update], along with the
-// number sent until then.
+// Redrive permanently skips dead letters without a copy of their record, those from a partition that the
+// queue no longer reads, and those from a table, whose row they would overwrite. A dead letter that exceeds
+// its topic's MaxMessageBytes stays for a later call: Redrive sends the others and returns [ErrRecordTooLarge].
+// It also returns [ErrUnknownGroup], [ErrNoQueues] or an error of [Log.Update], along with the number sent.
 func (l *Log) Redrive(ctx context.Context, group string) (sent int, err error) {
 	if err := l.beginQueueCall(ctx, group); err != nil {
 		return 0, err
@@ -155,30 +187,31 @@ func (l *Log) Redrive(ctx context.Context, group string) (sent int, err error) {
 	}
 	targets := make(map[TopicPartition]bool, len(partitions))
 	for _, p := range partitions {
-		targets[p.name()] = true
+		targets[p.name()] = !p.topic.Config().Table
 	}
 	t := l.catalog.topic(l.queueConfig(group).DeadLetterTopic)
 	if t == nil {
 		return 0, nil
 	}
-	for _, p := range t.state.Load().partitions {
-		r := redrive{p: p, group: group, targets: targets, member: queue.Member{ID: rand.Text()}}
-		err := r.run(ctx)
-		if sent += r.sent; err != nil {
-			return sent, err
+	r := redrive{group: group, targets: targets, member: queue.Member{ID: rand.Text()}}
+	for _, r.p = range t.state.Load().partitions {
+		if err := r.run(ctx); err != nil {
+			return r.sent, err
 		}
 	}
-	return sent, nil
+	return r.sent, r.tooLarge
 }
 
-// redrive is the work of Redrive in one partition of the dead letter topic.
+// redrive is a call of Redrive.
 type redrive struct {
-	p     *Partition
+	p     *Partition // the current one of the dead letter topic
 	group string
 	// targets are the queue's partitions. A producer of the dead letter topic must not reach others through it.
 	targets map[TopicPartition]bool
 	member  queue.Member
 	sent    int
+	// tooLarge is the error of a letter that was skipped. It stays acquired until the end of its partition.
+	tooLarge error
 }
 
 func (r *redrive) run(ctx context.Context) (err error) {
@@ -211,7 +244,11 @@ func (r *redrive) run(ctx context.Context) (err error) {
 		if err = r.send(ctx, letters); isTooLarge(err) {
 			err = nil
 			for one := range slices.Chunk(letters, 1) {
-				err = cmp.Or(err, r.send(ctx, one))
+				if failed := r.send(ctx, one); isTooLarge(failed) {
+					r.tooLarge = failed
+				} else {
+					err = cmp.Or(err, failed)
+				}
 			}
 		}
 		if err != nil && !errors.Is(err, ErrLockLost) { // a new leader delivers the letters again

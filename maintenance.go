@@ -25,7 +25,11 @@ func newMaintenance(cfg *Config) maintenance {
 
 // startMaintenance starts the background goroutines. Their timers are running when it returns.
 func (l *Log) startMaintenance() {
-	l.every(l.cfg.RetentionCheckInterval, goroutine.Retention, l.retainAll)
+	l.wg.Go(func() { l.resumeQueues(l.ctx) })
+	l.every(l.cfg.RetentionCheckInterval, goroutine.Retention, func(ctx context.Context) {
+		l.resumeQueues(ctx) // a node may have become a leader
+		l.retainAll(ctx)
+	})
 	l.every(l.cfg.CompactionInterval, goroutine.Compaction, l.compactAll)
 	l.wg.Go(l.reclaimPromptly)
 	if l.cfg.ScrubBytesPerSecond >= 0 {

@@ -47,8 +47,8 @@ type QueueConfig struct {
 	MaxLocks int
 	// DeadLetterTopic receives the jobs that have failed permanently; with "" they are dropped. Its name must
 	// begin with "dlq.". The default is "dlq." and the group, with '_' for characters that a topic name
-	// cannot have. The Log creates that topic when it is needed; any other must exist, and dead letters
-	// wait for it (errors.deadletterqueue.topic.name).
+	// cannot have. The Log creates that topic when it is needed, with a MaxMessageBytes of 4 MiB; any other
+	// must exist, and dead letters wait for it (errors.deadletterqueue.topic.name).
 	//
 	// A dead letter has the headers __dlq.errors.topic, .partition, .offset, .group, .delivery.count and
 	// .message (KIP-1191).
@@ -57,7 +57,8 @@ type QueueConfig struct {
 	// MaxMessageBytes. [Log.Redrive] needs them. Default true (errors.deadletterqueue.copy.record.enable).
 	DeadLetterCopy bool
 	// Keep makes retention wait for the records that the queue has not read or is running, so delete a queue
-	// that is no longer used. It does not affect compaction. Default true (leat.share.keep).
+	// that is no longer used. It does not affect compaction, or a partition that was added since a worker
+	// last ran. Default true (leat.share.keep).
 	Keep bool
 }
 
@@ -98,7 +99,12 @@ func (c *QueueConfig) texts() map[string]string {
 	if c.OrderByKey {
 		order = "key"
 	}
-	millis := func(d time.Duration) string { return strconv.FormatInt(d.Milliseconds(), 10) }
+	millis := func(d time.Duration) string {
+		if d < 0 {
+			d = min(d, -time.Millisecond) // Forever must not become a valid 0
+		}
+		return strconv.FormatInt(d.Milliseconds(), 10)
+	}
 	return map[string]string{
 		properties.ShareOffsetReset:   c.Start,
 		properties.ShareIsolation:     isolation,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/store"
 )
 
 // queueTest is a Log in a bubble, with the topic "t" and the queue "q".
@@ -25,6 +29,8 @@ type queueTest struct {
 	ctx context.Context
 	fs  *vfs.MemFS
 	l   *Log
+	// change, if not nil, changes the Config of each Open.
+	change func(*Config)
 
 	cluster *queueCluster // nil for a standalone Log
 }
@@ -48,7 +54,16 @@ func runQueueTest(t *testing.T, open func(*queueTest), alter func(*QueueConfig),
 }
 
 func (x *queueTest) open() {
-	x.l = openTest(x, Config{fs: x.fs, Logger: slog.New(slog.DiscardHandler), Groups: GroupsConfig{OffsetsPartitions: 1}})
+	cfg := Config{fs: x.fs, Logger: slog.New(slog.DiscardHandler), Groups: GroupsConfig{OffsetsPartitions: 1}}
+	if x.change != nil {
+		x.change(&cfg)
+	}
+	x.l = openTest(x, cfg)
+}
+
+func (x *queueTest) restart() {
+	require.NoError(x, x.l.Close())
+	x.open()
 }
 
 // crash continues with what is durable.
@@ -113,12 +128,16 @@ func (x *queueTest) counts() QueueCounts {
 	return info.QueueCounts
 }
 
+func (x *queueTest) partition(topic string) *Partition {
+	return x.l.catalog.topic(topic).state.Load().partitions[0]
+}
+
 // end returns the end offset of a topic, as if transactions had no markers.
 func (x *queueTest) end(topic string) Offset {
 	if x.cluster != nil {
 		return x.countRecords(topic)
 	}
-	return x.l.catalog.topic(topic).state.Load().partitions[0].at.HighWatermark()
+	return x.partition(topic).at.HighWatermark()
 }
 
 // work runs Work until the returned function is called.
@@ -280,8 +299,7 @@ func TestQueuePoisonJobDiesAlone(t *testing.T) {
 			x.crash()
 			crashes++
 		}
-		x.counts() // loads the queue
-		require.Zero(x, x.counts().Dead)
+		synctest.Wait() // the last loss is found without a use of the queue
 		x.take(x.worker("reader", "dlq.q"), "poison")
 		require.EqualValues(x, 1, x.end("dlq.q"))
 	})
@@ -344,6 +362,7 @@ func TestQueueRetentionAndDeleteRecords(t *testing.T) {
 		require.NoError(x, x.l.AlterQueue(x.ctx, "q", func(c *QueueConfig) { c.Keep = false }))
 		require.EqualValues(x, 4, retain())
 		require.NoError(x, p.DeleteRecords(x.ctx, 1))
+		require.Equal(x, QueueCounts{Delayed: 1}, x.counts())
 		x.take(w, "delayed")
 		require.Equal(x, QueueCounts{InFlight: 1}, x.counts())
 	})
@@ -356,7 +375,7 @@ func TestQueueFollowsTopics(t *testing.T) {
 		w, err := x.l.NewWorker(x.ctx, "q", []string{"urgent", "t"}, WithPriority())
 		require.NoError(x, err)
 		x.produce(jobRecord("normal"), Record{Topic: "urgent", Value: []byte("urgent")})
-		x.take(w, "urgent", "normal")
+		normal := x.take(w, "urgent", "normal")[1]
 		require.NoError(x, x.l.AddPartitions(x.ctx, "t", 2))
 		produceTo(x.T, x.l, "t", 1, "added")
 		x.take(w, "added")
@@ -368,6 +387,12 @@ func TestQueueFollowsTopics(t *testing.T) {
 		left, err := x.l.store.ShareGroups(id)
 		require.NoError(x, err)
 		require.Empty(x, left)
+
+		mustTopic(x, x.l, "t", TopicConfig{})
+		again := x.worker("q", "t")
+		x.produce(jobRecord("new"))
+		require.Equal(x, 1, x.take(again, "new")[0].Attempt)
+		require.Error(x, x.l.Update(x.ctx, func(tx *Tx) error { return tx.Ack(normal) }), "a job of the deleted topic")
 	})
 }
 
@@ -382,13 +407,6 @@ func TestQueueIsAGroup(t *testing.T) {
 		mustJoin(x.T, x.l, "consumers", []string{"t"})
 		_, err = x.l.NewWorker(x.ctx, "consumers", []string{"t"})
 		require.ErrorIs(x, err, ErrUnknownGroup)
-		for _, alter := range []func(*QueueConfig){
-			func(c *QueueConfig) { c.MaxAttempts = 1 },
-			func(c *QueueConfig) { c.DeadLetterTopic = "t" },
-			func(c *QueueConfig) { c.Start = "by_duration:PT" },
-		} {
-			require.ErrorIs(x, x.l.AlterQueue(x.ctx, "invalid", alter), ErrInvalidConfig)
-		}
 		queues, err := x.l.Queues(x.ctx)
 		require.NoError(x, err)
 		require.Equal(x, []string{"q"}, queues)
@@ -420,5 +438,240 @@ func TestQueueCloseWaitsForJobs(t *testing.T) {
 		require.ErrorIs(x, <-results, ErrClosed)
 		x.open()
 		require.Equal(x, QueueCounts{}, x.counts())
+	})
+}
+
+func TestQueueRejectsInvalidArguments(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		for i, alter := range []func(*QueueConfig){
+			nil,
+			func(c *QueueConfig) { *c = QueueConfig{} },
+			func(c *QueueConfig) { c.OrderByKey, c.MaxAttempts = true, 1 },
+			func(c *QueueConfig) { c.MaxAttempts = 1 << 15 },
+			func(c *QueueConfig) { c.Backoff = -time.Second },
+			func(c *QueueConfig) { c.Backoff = Forever },
+			func(c *QueueConfig) { c.BackoffMax = Forever },
+			func(c *QueueConfig) { c.LockDuration = time.Second - 1 },
+			func(c *QueueConfig) { c.MaxLocks = 100_001 },
+			func(c *QueueConfig) { c.DeadLetterTopic = "t" },
+			func(c *QueueConfig) { c.DeadLetterTopic = "dlq.a b" },
+			func(c *QueueConfig) { c.Start = "by_duration:PT" },
+		} {
+			require.ErrorIs(x, x.l.AlterQueue(x.ctx, "q", alter), ErrInvalidConfig, "setting %d", i)
+		}
+		work := func(group string, topics []string, opts ...WorkOption) error {
+			return x.l.Work(x.ctx, group, topics, func(context.Context, *Job) error { return nil }, opts...)
+		}
+		for _, o := range []WorkOption{WithWorkers(0), WithWorkers(workersMax + 1), WithJobTimeout(0), WithShutdownTimeout(-time.Second)} {
+			require.ErrorIs(x, work("q", []string{"t"}, o), ErrInvalidConfig)
+		}
+		require.ErrorIs(x, work("q", nil), ErrInvalidConfig)
+		require.ErrorIs(x, work("q", []string{"t", "missing"}), ErrUnknownTopic)
+		require.ErrorIs(x, work("", []string{"t"}), ErrInvalidName)
+		require.ErrorIs(x, work("q"+redriveSuffix, []string{"t"}), ErrInvalidName)
+		require.ErrorIs(x, x.l.Work(x.ctx, "q", []string{"t"}, nil), ErrInvalidConfig)
+		_, err := x.l.Redrive(x.ctx, "q")
+		require.ErrorIs(x, err, ErrUnknownGroup)
+		queues, err := x.l.Queues(x.ctx)
+		require.NoError(x, err)
+		require.Empty(x, queues)
+
+		x.produce(jobRecord("a"))
+		w := x.worker("q", "t")
+		j := x.take(w, "a")[0]
+		copied := *j
+		for _, bad := range []*Job{nil, {}, &copied} {
+			require.ErrorIs(x, w.Finish(x.ctx, nil, j, bad), ErrInvalidConfig)
+			require.ErrorIs(x, x.l.Update(x.ctx, func(tx *Tx) error {
+				_ = tx.Ack(j, bad) // ignoring the error must not store the record
+				return tx.Produce(jobRecord("effect"))
+			}), ErrInvalidConfig)
+		}
+		require.ErrorIs(x, x.worker("q", "t").Finish(x.ctx, nil, j), ErrInvalidConfig)
+		_, err = w.Take(x.ctx, 0)
+		require.ErrorIs(x, err, ErrInvalidConfig)
+		require.Equal(x, QueueCounts{InFlight: 1}, x.counts())
+	})
+}
+
+func TestQueueRetriesPanicAndGoexit(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("a"))
+		var seen []string
+		stop := x.work(func(_ context.Context, j *Job) error {
+			switch seen = append(seen, j.LastError); j.Attempt {
+			case 1:
+				panic("broken")
+			case 2:
+				runtime.Goexit()
+			}
+			return nil
+		}, WithWorkers(1))
+		time.Sleep(5 * time.Second)
+		stop()
+		require.Equal(x, []string{"", "panic: broken", errGoexit.Error()}, seen)
+		require.Equal(x, QueueCounts{}, x.counts())
+	})
+}
+
+func TestQueueAckInProcess(t *testing.T) {
+	onBothEnginesInSoak(t, nil, func(x *queueTest) {
+		mustTopic(x, x.l, "replies", TopicConfig{})
+		mustTopic(x, x.l, "out", TopicConfig{CleanupPolicy: Compact, Table: true})
+		rows, err := x.l.Table(x.ctx, "out")
+		require.NoError(x, err)
+		x.produce(jobRecord("a"), jobRecord("b"), jobRecord("lost"))
+		w, jobs := x.worker("q", "t"), make(map[string]*Job)
+		for _, j := range x.take(w, "a", "b", "lost") {
+			jobs[string(j.Value)] = j
+		}
+		// The worker does not know that it has lost this job, so only the commit can fail.
+		lost := jobs["lost"]
+		_, err = lost.source.leader.Exchange(x.ctx, share.Request{Request: queue.Request{Member: w.member}, Acks: []queue.Ack{lost.ack(queue.Return)}})
+		require.NoError(x, err)
+		produceTo(x, x.l, "replies", 0, "write", "a", "read", "b", "read", "lost", "read", "a")
+		process := func() error {
+			return x.l.Process(x.ctx, "p", []string{"replies"}, func(tx *Tx, r Record) (err error) {
+				if j := jobs[string(r.Value)]; j != nil {
+					_ = tx.Ack(j) // ignoring the error must not store the row
+				} else if string(r.Value) == "read" {
+					_, _, err = tx.Get(rows, r.Value)
+				}
+				return errors.Join(err, tx.Put(rows, r.Value, r.Value))
+			}, StartAt(Earliest))
+		}
+		require.ErrorIs(x, process(), ErrLockLost)
+		require.EqualValues(x, 5, x.end("out"), "the records before it are committed")
+		require.Equal(x, QueueCounts{Ready: 1}, x.counts())
+		delete(jobs, "lost")
+		require.ErrorIs(x, process(), ErrLockLost, "a second acknowledgement")
+		require.EqualValues(x, 7, x.end("out"))
+		x.crash()
+		require.Equal(x, QueueCounts{Ready: 1}, x.counts())
+	})
+}
+
+func TestQueueReadsCompressedAndTransactionalBatches(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		stored, err := x.partition("t").local()
+		require.NoError(x, err)
+		add := func(batch []byte, err error) {
+			require.NoError(x, err)
+			a := store.Append{Partition: stored, Ended: -1, Batch: batch}
+			a.Header, err = recordbatch.ParseHeader(batch)
+			require.NoError(x, errors.Join(err, x.l.store.Append([]*store.Append{&a}, store.AppendHooks{}), a.Err))
+		}
+		ms := time.Now().UnixMilli()
+		var values []string
+		for i, codec := range []recordbatch.Codec{recordbatch.Gzip, recordbatch.Snappy, recordbatch.LZ4, recordbatch.Zstd, recordbatch.Zstd} {
+			values = append(values, strings.Repeat(strconv.Itoa(i), 200))
+			var b recordbatch.Builder
+			b.Reset(nil)
+			require.NoError(x, b.Append(ms, nil, []byte(values[i]), nil))
+			add(b.Finish(recordbatch.FinishOptions{Codec: codec, ProducerID: int64(100 + i), Transactional: true}))
+		}
+		w := x.worker("q", "t")
+		x.takeNothing(w, time.Second)
+		require.NoError(x, x.l.AlterQueue(x.ctx, "uncommitted", func(c *QueueConfig) { c.ReadCommitted = false }))
+		x.take(x.worker("uncommitted", "t"), values...)
+
+		for i := range values {
+			add(recordbatch.BuildMarker(recordbatch.Marker{Commit: i != 3}, int64(100+i), 0, ms), nil)
+		}
+		committed := append(values[:3], values[4])
+		require.NoError(x, w.Finish(x.ctx, Snooze(time.Second), x.take(w, committed...)...))
+		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, committed...)...))
+		x.takeNothing(w, time.Second)
+		require.Equal(x, QueueCounts{}, x.counts())
+	})
+}
+
+func TestQueueOfCompactedTopic(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		topic := mustTopic(x, x.l, "c", TopicConfig{CleanupPolicy: Compact, MinCleanableDirtyRatio: -1})
+		put := func(value string, headers ...Header) {
+			x.produce(Record{Topic: "c", Key: []byte("k"), Value: []byte(value), Headers: headers})
+		}
+		put("delayed", NotBefore(time.Now().Add(time.Minute)))
+		put("running")
+		x.take(x.worker("q", "c"), "running")
+		put("unread")
+		put("newest")
+		_, err := topic.Compact(x.ctx)
+		require.NoError(x, err)
+		x.crash()
+		w := x.worker("q", "c")
+		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "newest", "delayed")...))
+		require.Equal(x, QueueCounts{}, x.counts())
+	})
+}
+
+func TestQueueLockExpires(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		w := x.worker("q", "t")
+		x.produce(jobRecord("a"))
+		leader, start := w.sources[0].leader, time.Now()
+		for _, m := range []queue.Member{{ID: "kafka"}, {ID: "dead worker", Embedded: true}} {
+			res, err := leader.Exchange(x.ctx, share.Request{Request: queue.Request{Member: m, MaxRecords: 1}})
+			require.NoError(x, err)
+			require.Len(x, res.Deliveries, 1)
+			x.produce(jobRecord("b"))
+		}
+		x.take(w, "b")
+		for _, j := range x.take(w, "a", "b") {
+			require.Equal(x, []any{2, 30 * time.Second}, []any{j.Attempt, time.Since(start)})
+			require.Contains(x, j.LastError, "lock expired")
+		}
+		require.NoError(x, w.Close())
+
+		causes := make(chan error, 3)
+		stop := x.work(func(ctx context.Context, _ *Job) error {
+			<-ctx.Done()
+			causes <- context.Cause(ctx)
+			return nil
+		})
+		require.Equal(x, QueueCounts{InFlight: 3}, x.counts())
+		require.NoError(x, leader.Alter(x.ctx, share.Change{Kind: share.Reset, Offset: 3}))
+		require.ErrorIs(x, <-causes, ErrLockLost)
+		stop()
+	})
+}
+
+func TestQueueLargeDeadLetters(t *testing.T) {
+	onBothEnginesInSoak(t, nil, func(x *queueTest) {
+		limit := func(bytes int) {
+			require.NoError(x, x.l.AlterTopic(x.ctx, "t", func(c *TopicConfig) { c.MaxMessageBytes = bytes }))
+		}
+		limit(2 << 20)
+		large := strings.Repeat("x", 1100<<10) // above the default limit, and a round's
+		x.produce(jobRecord(large), jobRecord("small"))
+		w := x.worker("q", "t")
+		require.NoError(x, w.Finish(x.ctx, Reject(nil), x.take(w, large, "small")...))
+		require.Equal(x, QueueCounts{}, x.counts())
+
+		limit(1 << 20)
+		sent, err := x.l.Redrive(x.ctx, "q")
+		require.ErrorIs(x, err, ErrRecordTooLarge)
+		require.Equal(x, 1, sent)
+		limit(2 << 20)
+		sent, err = x.l.Redrive(x.ctx, "q")
+		require.NoError(x, err)
+		require.Equal(x, 1, sent)
+		x.take(w, "small", large)
+	})
+}
+
+func TestQueueDeadLettersHarmNoTopic(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		mustTopic(x, x.l, "table", TopicConfig{CleanupPolicy: Compact, Table: true})
+		x.produce(Record{Topic: "table", Key: []byte("k"), Value: []byte("row")})
+		for _, topic := range []string{"table", "dlq.q"} {
+			w := x.worker("q", topic)
+			require.NoError(x, w.Finish(x.ctx, Reject(nil), x.take(w, "row")...))
+			require.Equal(x, QueueCounts{}, x.counts())
+		}
+		sent, err := x.l.Redrive(x.ctx, "q")
+		require.NoError(x, err)
+		require.Equal(x, []any{0, Offset(1), Offset(1)}, []any{sent, x.end("table"), x.end("dlq.q")})
 	})
 }

@@ -1,0 +1,207 @@
+package leat
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/share"
+)
+
+// onFaultDisk moves the test to a new Log on a disk of smallVolumeBytes, whose scrub starts after a minute.
+func (x *queueTest) onFaultDisk(hooks Hooks) *faultdisk.Disk {
+	disk := faultdisk.New(1)
+	disk.SetCapacity(smallVolumeBytes)
+	x.change = func(c *Config) {
+		c.Dir, c.fs, c.Hooks, c.Machine.ScrubDelay = volumeDir, disk.FS(), hooks, time.Minute
+	}
+	x.restart()
+	mustTopic(x, x.l, "t", TopicConfig{})
+	return disk
+}
+
+// corrupt changes the stored bytes that hold a text, and restarts the Log.
+func (x *queueTest) corrupt(disk *faultdisk.Disk, text string) {
+	x.restart() // flushes the write-ahead log
+	require.NoError(x, x.l.Close())
+	files, err := disk.Rot(volumeDir, []byte(text), ".log")
+	require.NoError(x, err)
+	require.NotEmpty(x, files)
+	x.open()
+}
+
+func TestQueueOnFullDisk(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		disk := x.onFaultDisk(Hooks{})
+		x.produce(jobRecord("accepted"), jobRecord("rejected"), jobRecord("late"))
+		w := x.worker("q", "t")
+		jobs := x.take(w, "accepted", "rejected", "late")
+		for range 3 { // their copies do not fit in the reserve
+			x.produce(jobRecord(strings.Repeat("x", 900<<10), NotBefore(time.Now().Add(time.Hour))))
+		}
+		x.produce(jobRecord("behind"))
+		disk.Occupy()
+		time.Sleep(2 * time.Second)
+
+		require.ErrorIs(x, x.l.Update(x.ctx, func(tx *Tx) error {
+			return errors.Join(tx.Ack(jobs[0]), tx.Produce(jobRecord("effect")))
+		}), ErrDiskFull)
+		require.NoError(x, w.Finish(x.ctx, nil, jobs[0]))
+		require.NoError(x, w.Finish(x.ctx, Reject(nil), jobs[1]))
+		x.takeNothing(w, 45500*time.Millisecond)
+		require.NoError(x, w.Finish(x.ctx, nil, jobs[2]), "the failing acquisition must not take the outcome with it")
+		require.Equal(x, QueueCounts{Ready: 4, Dead: 1}, x.counts())
+
+		disk.Vacate()
+		require.Equal(x, 1, x.take(w, "behind")[0].Attempt)
+		time.Sleep(time.Minute)
+		require.Equal(x, QueueCounts{InFlight: 1, Delayed: 3}, x.counts())
+		require.EqualValues(x, 1, x.end("dlq.q"))
+	})
+}
+
+func TestQueueStopsWhenStorageFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := faultdisk.New(1)
+		l, err := Open(t.Context(), Config{fs: disk.FS(), Groups: GroupsConfig{OffsetsPartitions: 1}})
+		require.NoError(t, err)
+		mustTopic(t, l, "t", TopicConfig{})
+		produceTo(t, l, "t", 0, "a")
+		require.ErrorIs(t, l.Work(t.Context(), "q", []string{"t"}, func(context.Context, *Job) error {
+			disk.FailSync()
+			return nil
+		}), ErrStorageFailed)
+		_ = l.Close() // may return the write error, but must not hang
+	})
+}
+
+func TestQueueStopsAtCorruptBatch(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		disk, bad := x.onFaultDisk(Hooks{}), strings.Repeat("corrupt", 100)
+		x.produce(jobRecord("before"))
+		x.produce(jobRecord(bad))
+		x.corrupt(disk, bad)
+		x.produce(jobRecord("after"))
+		w := x.worker("q", "t")
+		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "before")...))
+		_, err := w.Take(x.ctx, 1)
+		require.ErrorIs(x, err, ErrCorrupt)
+		require.NoError(x, x.partition("t").DeleteRecords(x.ctx, 2))
+		x.take(x.worker("q", "t"), "after")
+	})
+}
+
+func TestQueueWithCorruptState(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		found := make(chan Damage, 100)
+		disk := x.onFaultDisk(Hooks{DataDamaged: func(d Damage) { found <- d }})
+		mustTopic(x, x.l, "other", TopicConfig{})
+		x.produce(jobRecord("a"), Record{Topic: "other", Value: []byte("b")})
+		w := x.worker("q", "t")
+		require.NoError(x, w.Finish(x.ctx, RetryAfter(time.Second, errors.New("stored error")), x.take(w, "a")...))
+		x.corrupt(disk, "stored error")
+		require.Equal(x, []TopicPartition{{Topic: "t"}}, (<-found).Partitions)
+
+		require.ErrorIs(x, x.l.Work(x.ctx, "q", []string{"t"}, func(context.Context, *Job) error { return nil }), ErrCorrupt)
+		x.take(x.worker("unaffected", "other"), "b")
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+		mustTopic(x, x.l, "t", TopicConfig{})
+		x.produce(jobRecord("new"))
+		x.take(x.worker("q", "t"), "new")
+	})
+}
+
+func TestQueueInCheckpoint(t *testing.T) {
+	inQueueTest(t, func(c *QueueConfig) { c.DeadLetterTopic = "dlq.later" }, func(x *queueTest) {
+		x.produce(jobRecord("delayed", NotBefore(time.Now().Add(time.Minute))), jobRecord("finished"), jobRecord("dead"), jobRecord("running"), jobRecord("unread"))
+		w := x.worker("q", "t")
+		jobs := x.take(w, "finished", "dead", "running")
+		require.NoError(x, w.Finish(x.ctx, Reject(nil), jobs[1]))
+		require.NoError(x, x.l.Update(x.ctx, func(tx *Tx) error { return tx.Ack(jobs[0]) }))
+		require.Equal(x, QueueCounts{Ready: 1, InFlight: 1, Delayed: 1, Dead: 1}, x.counts())
+		mustTopic(x, x.l, "dlq.later", TopicConfig{})
+		require.NoError(x, x.l.Checkpoint(x.ctx, "/backup"))
+
+		x.change = func(c *Config) { c.Dir = "/backup" }
+		x.restart()
+		synctest.Wait()
+		require.EqualValues(x, 1, x.end("dlq.later"), "the dead letter moves without a use of the queue")
+		require.Equal(x, 2, x.take(x.worker("q", "t"), "running", "unread", "delayed")[0].Attempt)
+	})
+}
+
+// The handler of a poison job cuts the power, while the other jobs commit their effects.
+func TestQueueSurvivesJobsThatCrashTheProcess(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		mustTopic(x, x.l, "out", TopicConfig{})
+		var rs []Record
+		for i := range 40 {
+			rs = append(rs, jobRecord(strconv.Itoa(i)))
+		}
+		x.produce(rs...)
+		for crashes := 0; ; crashes++ {
+			require.LessOrEqual(x, crashes, 2*5, "each poison job is lost five times")
+			var durable atomic.Pointer[vfs.MemFS]
+			stop := x.work(func(ctx context.Context, j *Job) error {
+				if j.Offset%20 == 7 {
+					durable.CompareAndSwap(nil, x.fs.CrashClone(vfs.CrashCloneCfg{}))
+					return nil
+				}
+				return x.l.Update(ctx, func(tx *Tx) error { return errors.Join(tx.Ack(j), tx.Produce(Record{Topic: "out", Value: j.Value})) })
+			})
+			synctest.Wait()
+			if stop(); durable.Load() == nil {
+				break
+			}
+			x.fs = durable.Load()
+			x.restart()
+		}
+		require.Equal(x, QueueCounts{}, x.counts())
+		require.Equal(x, []Offset{38, 2}, []Offset{x.end("out"), x.end("dlq.q")})
+		seen := map[string]bool{"7": true, "27": true}
+		for _, r := range collect(x.T, mustJoin(x.T, x.l, "g", []string{"out"}), 38) {
+			seen[string(r.Value)] = true
+		}
+		require.Len(x, seen, 40)
+	})
+}
+
+// unavailableShare fails each request after a minute, until it is reachable.
+type unavailableShare struct {
+	share.Leader
+	reachable atomic.Bool
+}
+
+func (u *unavailableShare) Exchange(ctx context.Context, r share.Request) (share.Result, error) {
+	if u.reachable.Load() {
+		return u.Leader.Exchange(ctx, r)
+	}
+	time.Sleep(time.Minute)
+	return share.Result{}, errors.New("no leader")
+}
+
+func TestQueueUnavailablePartitionBlocksNoOther(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		require.NoError(x, x.l.AddPartitions(x.ctx, "t", 2))
+		w := x.worker("q", "t")
+		down := &unavailableShare{Leader: w.sources[0].leader}
+		w.sources[0].leader = down
+		produceTo(x, x.l, "t", 0, "down")
+		x.takeNothing(w, 90*time.Second)
+		start := time.Now()
+		produceTo(x, x.l, "t", 1, "up")
+		x.take(w, "up")
+		require.Zero(x, time.Since(start))
+		down.reachable.Store(true)
+		x.take(w, "down")
+	})
+}
