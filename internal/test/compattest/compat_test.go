@@ -36,8 +36,12 @@ func TestOpenReleaseDirectories(t *testing.T) {
 				writeMore(t, logs[0])
 				now := contentsOf(t, logs[0])
 				closeAll(t, logs)
-				for _, l := range openAll(t, dir, a) {
+				logs = openAll(t, dir, a)
+				for _, l := range logs {
 					compare(t, now, contentsOf(t, l))
+				}
+				if filepath.Base(name) == "queues" {
+					checkQueue(t, logs[0])
 				}
 			})
 		})

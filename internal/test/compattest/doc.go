@@ -11,6 +11,9 @@
 // The directories of b91b3f9 also hold a table, transactions, users, an ACL and a quota, and
 // "backup" is a Checkpoint of its cluster. NAME.json summarizes them; see features_test.go.
 //
+// Later releases also have "queues", a standalone directory of format 5 with a record in each state of
+// a queue; see queues_test.go.
+//
 // To add a release, check out its commit, run
 //
 //	make stored RELEASE=v1.2.3

@@ -26,21 +26,16 @@ func TestWriteDirectories(t *testing.T) {
 	if err := os.Mkdir(to, 0o755); err != nil {
 		t.Fatalf("the directories of a release are written once: %v", err)
 	}
-	for name, nodes := range map[string]map[uint64]string{
-		"standalone": nil,
-		"cluster":    {1: host + ":21911", 2: host + ":21912", 3: host + ":21913"},
+	for name, d := range map[string]struct {
+		nodes map[uint64]string
+		fill  func(testing.TB, *leat.Log)
+	}{
+		"standalone": {nil, fill},
+		"cluster":    {map[uint64]string{1: host + ":21911", 2: host + ":21912", 3: host + ":21913"}, fill},
+		"queues":     {nil, fillQueue},
 	} {
-		a := dirInfo{Written: time.Now().UTC().Truncate(time.Second), Nodes: nodes}
-		dir := t.TempDir()
-		logs := openAll(t, dir, a)
-		fill(t, logs[0])
-		want := contentsOf(t, logs[0])
-		// Copy the files before Close, to capture the state that kill -9 would leave.
-		left := t.TempDir()
-		if err := os.CopyFS(left, os.DirFS(dir)); err != nil {
-			t.Fatal(err)
-		}
-		closeAll(t, logs)
+		a := dirInfo{Written: time.Now().UTC().Truncate(time.Second), Nodes: d.nodes}
+		left, want := writeDirectory(t, a, d.fill)
 		pack(t, filepath.Join(to, name+".tar.zst"), left)
 		writeContents(t, filepath.Join(to, name+".jsonl.zst"), a, want)
 		for _, l := range openAll(t, left, a) {
@@ -49,7 +44,20 @@ func TestWriteDirectories(t *testing.T) {
 	}
 }
 
-// fill writes sample data of every kind.
+// writeDirectory fills a new directory, and returns its contents and the files that kill -9 would leave.
+func writeDirectory(t *testing.T, a dirInfo, fill func(testing.TB, *leat.Log)) (left string, want contents) {
+	dir := t.TempDir()
+	logs := openAll(t, dir, a)
+	fill(t, logs[0])
+	left, want = t.TempDir(), contentsOf(t, logs[0])
+	if err := os.CopyFS(left, os.DirFS(dir)); err != nil {
+		t.Fatal(err)
+	}
+	closeAll(t, logs)
+	return left, want
+}
+
+// fill writes sample data of every kind, except for queues.
 func fill(t testing.TB, l *leat.Log) {
 	t.Helper()
 	must := func(err error) {
