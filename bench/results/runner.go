@@ -19,7 +19,7 @@ import (
 
 // These limits keep a process that hangs from using up the time of the other workloads.
 const (
-	benchmarkTimeout = 2 * time.Minute // one round of one Go benchmark
+	benchmarkTimeout = 3 * time.Minute // one round of one Go benchmark
 	wireTimeout      = 6 * time.Minute // all rounds and systems
 )
 

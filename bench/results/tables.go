@@ -25,7 +25,7 @@ var systemLabels = map[string]string{
 	"jetstream": "JetStream", "jetstream-fsync": "JetStream with fsync",
 	"kafka": "Kafka", "kafka-flush": "Kafka with fsync",
 	"kfake": "kfake", "kfake-fsync": "kfake with fsync",
-	"disk": "plain file",
+	"disk": "plain file", "goqite": "goqite with fsync",
 }
 
 // newRow returns a row that compares leat with other systems in the same benchmark.
@@ -40,6 +40,12 @@ func newRow(label, benchmark, unit string, systems ...string) row {
 // against adds a comparison with another figure of leat.
 func (r row) against(label, benchmark, unit string) row {
 	r.peers = append(r.peers, peer{label, series{fullName(benchmark, "leat"), unit}})
+	return r
+}
+
+// withPeersOf adds the comparisons of another row.
+func (r row) withPeersOf(other row) row {
+	r.peers = append(r.peers, other.peers...)
 	return r
 }
 
@@ -71,6 +77,7 @@ const (
 
 func tables() []table {
 	const rate, serverCPU = "records/s", "server-ns/record"
+	plainJobs := newRow("", queuePlain, rate, "jetstream", "goqite")
 	return []table{
 		{name: "headline", headline: true, rows: []row{
 			newRow("Embedded: produce 1 KiB, records/s", produce1KiB, rate, "jetstream"),
@@ -107,6 +114,14 @@ func tables() []table {
 			newRow("the same: CPU, us per record", "Process", "cpu-ns/op").dividedBy(1e3),
 			newRow("`Table.Get`, one million rows, in memory, rows/s", getWarm, "rows/s"),
 			newRow("the same, starting with a cold page cache", getCold, "rows/s"),
+		}},
+		{name: "queues", rows: []row{
+			newRow("`Work`, jobs/s", queuePlain, rate, "jetstream", "jetstream-fsync", "goqite"),
+			newRow("the same: CPU, us per job", queuePlain, "cpu-ns/op", "jetstream").dividedBy(1e3),
+			newRow("with order by key, 100,000 keys, jobs/s", queueOrdered, rate).withPeersOf(plainJobs),
+			newRow("with `Tx.Ack` and a row, jobs/s", queueInTx, rate).withPeersOf(plainJobs),
+			newRow("with 10 million delayed records waiting, jobs/s", manyDelayed, rate).against("none", noneDelayed, rate),
+			newRow("the same: resident memory, MiB", manyDelayed, "RSS-MiB").against("none", noneDelayed, "RSS-MiB"),
 		}},
 		{name: "kafka", rows: []row{
 			newRow("produce 1 KiB, acks=all, records/s", wireProduce1KiB, rate, "kafka", "kafka-flush", "kfake"),

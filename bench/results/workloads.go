@@ -52,6 +52,12 @@ const (
 	getWarm  = "TableGet/rows=1000000/from=warm"
 	getCold  = "TableGet/rows=1000000/from=cold"
 
+	queuePlain   = "Queue/jobs=plain"
+	queueOrdered = "Queue/jobs=ordered"
+	queueInTx    = "Queue/jobs=transactional"
+	noneDelayed  = "QueueDelayed/delayed=0"
+	manyDelayed  = "QueueDelayed/delayed=10000000"
+
 	clusterProduce = "ClusterProduce/size=1KiB/partitions=6"
 	clusterSync128 = "ClusterProduceSync/size=1KiB/partitions=128/producers=128"
 	clusterSync1   = "ClusterProduceSync/size=1KiB/partitions=1/producers=1"
@@ -77,6 +83,8 @@ func workloads() []workload {
 		{name: "embedded/update-64", rounds: 3, benchtime: "15000x", benchmarks: onLeat(update64)},
 		{name: "embedded/process", rounds: 3, benchtime: "200000x", benchmarks: onLeat("Process")},
 		{name: "embedded/table-get", rounds: 1, benchtime: "500000x", benchmarks: onLeat(getWarm, getCold)},
+		{name: "embedded/queue", rounds: 3, benchtime: "1s", benchmarks: append(on(queuePlain, "leat", "jetstream", "jetstream-fsync", "goqite"), onLeat(queueOrdered, queueInTx)...)},
+		{name: "embedded/queue-delayed", rounds: 1, benchtime: "3000000x", benchmarks: onLeat(noneDelayed, manyDelayed)},
 
 		{name: "kafka/produce-consume", rounds: 3, wire: "-only stream,sync -systems leat,leat-rights,kfake,kafka,kafka-flush"},
 		{name: "kafka/transactions", rounds: 1, wire: "-only transactions,streams -systems leat,kafka"},
