@@ -34,5 +34,6 @@ func (b *kafkaBackend) ExchangeShare(ctx context.Context, t kafka.Topic, partiti
 	if err != nil {
 		return share.Result{}, err
 	}
+	r.Direct = true
 	return leader.Exchange(ctx, r)
 }

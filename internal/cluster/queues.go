@@ -91,7 +91,7 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
 	req, serve := shareRequest{Op: exchange, Request: r.Request, Acks: r.Acks, Independent: r.Independent, Leave: r.Leave, notify: r.Notify}, l.call
-	if !r.Member.Embedded {
+	if r.Direct {
 		serve = l.callHere
 	}
 	reply, err := serve(ctx, req)

@@ -18,7 +18,7 @@ type Queues interface {
 	// Share returns a handle to a group's state in a partition, which need not exist. The handle
 	// follows leader changes, and needs no closing. It repeats a request whose response was lost, so an
 	// acknowledgement that fails with queue.ErrNotAcquired may have been applied. The exception is an
-	// Exchange for a member that is not embedded, which is tried once, and only on this node.
+	// Exchange with Request.Direct, which is tried once, and only on this node.
 	Share(p Partition, group string) (share.Leader, error)
 	// ShareGroups returns the groups that have state in a partition, according to its leader. It
 	// returns none before EnableQueues has succeeded.

@@ -40,6 +40,8 @@ type Request struct {
 	Notify func()
 	// Leave, unless 0, ends the member's remaining locks with that type, and removes its Notify.
 	Leave queue.AckType
+	// Direct is set for a Kafka client, which finds the leader itself. A cluster does not forward the request.
+	Direct bool
 
 	dead bool // acquire dead records
 }
