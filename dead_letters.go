@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // The headers of a dead letter. All but the last are those of KIP-1191.
@@ -157,6 +158,33 @@ const redriveSuffix = "\x00redrive"
 
 func isRedriveGroup(group string) bool { return strings.HasSuffix(group, redriveSuffix) }
 
+// deadLetters returns the part of a queue's dead letter topic that has not been redriven. Its Topic is
+// also set after an error.
+func (l *Log) deadLetters(ctx context.Context, group string) (wire.DeadLetters, error) {
+	dead := wire.DeadLetters{Topic: l.queueConfig(group).DeadLetterTopic}
+	t := l.catalog.topic(dead.Topic)
+	if t == nil {
+		return dead, nil
+	}
+	for _, p := range t.state.Load().partitions {
+		// In this order, a concurrent Redrive cannot move the start beyond the end.
+		redriven, err := p.describeShare(ctx, group+redriveSuffix)
+		if err != nil && !isQueueGone(err) {
+			return dead, err
+		}
+		low, end, err := p.leaderBounds(ctx)
+		if isGone(err) {
+			return wire.DeadLetters{Topic: dead.Topic}, nil
+		} else if err != nil {
+			return dead, err
+		}
+		if from := max(low, redriven.Start); from < end {
+			dead.Ranges = append(dead.Ranges, wire.OffsetRange{Partition: p.number, From: int64(from), To: int64(end)})
+		}
+	}
+	return dead, nil
+}
+
 // The limits of one transaction of Redrive.
 const (
 	redriveRecordsMax = 256
@@ -177,6 +205,11 @@ const (
 // its topic's MaxMessageBytes stays for a later call: Redrive sends the others and returns [ErrRecordTooLarge].
 // It also returns [ErrUnknownGroup], [ErrNoQueues] or an error of [Log.Update], along with the number sent.
 func (l *Log) Redrive(ctx context.Context, group string) (sent int, err error) {
+	return l.redrive(ctx, group, func(string, []string) error { return nil })
+}
+
+// redrive is Redrive, if authorize allows it to read the dead letter topic and to write to the queue's topics.
+func (l *Log) redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (sent int, err error) {
 	if err := l.beginQueueCall(ctx, group); err != nil {
 		return 0, err
 	}
@@ -186,12 +219,17 @@ func (l *Log) Redrive(ctx context.Context, group string) (sent int, err error) {
 		return 0, err
 	}
 	targets := make(map[TopicPartition]bool, len(partitions))
+	var topics []string
 	for _, p := range partitions {
 		targets[p.name()] = !p.topic.Config().Table
+		topics = append(topics, p.topic.name)
 	}
 	t := l.catalog.topic(l.queueConfig(group).DeadLetterTopic)
 	if t == nil {
 		return 0, nil
+	}
+	if err := authorize(t.name, slices.Compact(topics)); err != nil {
+		return 0, err
 	}
 	r := redrive{group: group, targets: targets, member: queue.Member{ID: rand.Text()}}
 	for _, r.p = range t.state.Load().partitions {

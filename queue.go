@@ -21,6 +21,9 @@ type QueueInfo struct {
 	Config QueueConfig
 	// QueueCounts sums up the partitions.
 	QueueCounts
+	// DeadLetters is the number of offsets in the dead letter topic that [Log.Redrive] has not covered. Like
+	// a consumer's lag it includes transaction markers, and any records that others write to the topic.
+	DeadLetters int64
 	// Partitions are sorted by topic and number.
 	Partitions []QueuePartitionInfo
 }
@@ -115,6 +118,11 @@ func (l *Log) DescribeQueue(ctx context.Context, group string) (QueueInfo, error
 		info.add(counts)
 		info.Partitions = append(info.Partitions, QueuePartitionInfo{p.name(), i.Start, counts})
 	}
+	dead, err := l.deadLetters(ctx, group)
+	if err != nil {
+		return QueueInfo{}, err
+	}
+	info.DeadLetters = dead.Count()
 	return info, nil
 }
 

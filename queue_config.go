@@ -158,7 +158,7 @@ func (l *Log) shareConfig(group string) (share.Config, <-chan struct{}) {
 	if isRedriveGroup(group) {
 		c.ReadCommitted, c.MaxAttempts = true, math.MaxInt32
 	}
-	return share.Config{ReadCommitted: c.ReadCommitted, Config: queue.Config{
+	return share.Config{ReadCommitted: c.ReadCommitted, Internal: isRedriveGroup(group), Config: queue.Config{
 		Group: group, DeliveryLimit: c.MaxAttempts, MaxLocks: c.MaxLocks, LockMillis: c.LockDuration.Milliseconds(),
 		BackoffMillis: c.Backoff.Milliseconds(), BackoffMaxMillis: c.BackoffMax.Milliseconds(),
 		OrderByKey: c.OrderByKey, DeadLetters: c.DeadLetterTopic != "",

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // parallelSharesMax limits the share partitions that one call changes at a time. They share fsyncs.
@@ -61,6 +62,8 @@ func (s sharePartitions) Describe(ctx context.Context, group string, tp coordina
 		}
 		if err == nil {
 			all[i].StartOffset, all[i].Lag = info.Start, info.Lag()
+			all[i].Counts = wire.QueueCounts{Ready: info.Unread + info.Available, InFlight: info.Acquired, Delayed: info.Delayed,
+				Blocked: info.InLines, Dead: info.Dead, Oldest: info.Oldest}
 			if at, err := s.l.broker.Locate(p.at); err == nil { // otherwise the epoch is unknown
 				all[i].LeaderEpoch = at.Epoch
 			}

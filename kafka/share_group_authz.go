@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // The handlers in this file are like serveGroup, for the APIs of share groups (KIP-932).
@@ -69,6 +70,7 @@ func describeShareGroupOffsets(ctx context.Context, c *conn, req *kmsg.DescribeS
 	resp := c.server.backend.ServeGroup(ctx, c.client, req).(*kmsg.DescribeShareGroupOffsetsResponse)
 	for i := range resp.Groups {
 		g := &resp.Groups[i]
+		c.authorizeQueue(ctx, g)
 		if all[g.GroupID] {
 			g.Topics = visible(ctx, c, g.Topics, func(t *kmsg.DescribeShareGroupOffsetsResponseGroupTopic) access.Action {
 				return describesTopic(&t.Topic)
@@ -93,6 +95,9 @@ func alterShareGroupOffsets(ctx context.Context, c *conn, req *kmsg.AlterShareGr
 		resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
 		resp.ErrorCode, resp.ErrorMessage = c.describe(err)
 		return resp
+	}
+	if wire.AsksQueue(&req.UnknownTags) {
+		return c.redrive(ctx, req)
 	}
 	var not []kmsg.AlterShareGroupOffsetsRequestTopic
 	req.Topics, not = split(req.Topics, c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(req.Topics), func(i int) string { return req.Topics[i].Topic }))

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // SharePartitions reaches the leaders of the partitions that share groups consume. A leader stores
@@ -83,6 +84,8 @@ type ShareProgress struct {
 	LeaderEpoch base.LeaderEpoch
 	// Lag is the number of records below the high watermark that are not finished.
 	Lag int64
+	// Counts breaks down a Lag that is known.
+	Counts wire.QueueCounts
 	// Err, if not nil, is why the progress is unknown.
 	Err error
 }

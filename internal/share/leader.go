@@ -91,8 +91,6 @@ type Info struct {
 	queue.Info
 	// Oldest is the timestamp of the record at Start in Unix milliseconds, or -1.
 	Oldest int64
-	// Totals counts events since this node loaded the share partition.
-	Totals queue.Counts
 }
 
 // Local is the Leader on the node that leads the partition.
@@ -140,7 +138,6 @@ func (l *Local) Describe(ctx context.Context) (info Info, err error) {
 		if info.Info, err = p.q.Describe(); err == nil {
 			info.Oldest, err = p.q.Timestamp(info.Start)
 		}
-		info.Totals = p.totals
 		return markCorrupt(err)
 	}})
 	return info, err

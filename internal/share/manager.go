@@ -39,6 +39,8 @@ type Replica struct {
 type Config struct {
 	queue.Config
 	ReadCommitted bool
+	// Internal excludes the group from Manager.Totals.
+	Internal bool
 }
 
 // Options configure a Manager. All fields are required.
@@ -64,6 +66,7 @@ type Manager struct {
 
 	mu         sync.Mutex
 	partitions map[base.PartitionID]map[string]*partition
+	totals     queue.Counts
 }
 
 // NewManager returns a Manager, which must be closed.
@@ -76,6 +79,13 @@ func NewManager(o Options) *Manager {
 
 // Local returns a handle to a share partition. It loads nothing.
 func (m *Manager) Local(r Replica) *Local { return &Local{m, r} }
+
+// Totals counts the events of all rounds that this Manager has stored.
+func (m *Manager) Totals() queue.Counts {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.totals
+}
 
 // Settle starts a round that applies the outcome of ended transactions. It does not block.
 func (m *Manager) Settle(id base.PartitionID, group string) {

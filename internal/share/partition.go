@@ -65,8 +65,7 @@ type partition struct {
 	due           int64                   // the Time.Wall at which to notify them
 	expiry        int64                   // the Time.Steady of the next round without a call
 	seen          int64                   // the Time.Steady of the last call of now
-	totals        queue.Counts
-	deliveries    []queue.Delivery // reused by acquire
+	deliveries    []queue.Delivery        // reused by acquire
 }
 
 func newPartition(l *Local) *partition {
@@ -343,7 +342,12 @@ func markCorrupt(err error) error {
 }
 
 func (p *partition) count(c queue.Counts) {
-	t := &p.totals
+	if c == (queue.Counts{}) || p.config.Internal {
+		return
+	}
+	p.m.mu.Lock()
+	defer p.m.mu.Unlock()
+	t := &p.m.totals
 	t.Accepted += c.Accepted
 	t.Released += c.Released
 	t.Lost += c.Lost

@@ -28,6 +28,8 @@ type Server struct {
 	Code       func(error) kafka.Code
 	// ShareGroups reports whether share groups can be used; see coordinator.SharePartitions.
 	ShareGroups func() bool
+	// DeadLetters locates a share group's dead letters. After an error only their Topic is used.
+	DeadLetters func(ctx context.Context, group string) (wire.DeadLetters, error)
 	// Verify checks that a partition of __consumer_offsets is in the producer's open transaction.
 	// It returns the offset at which the producer's last transaction ended in that partition, read
 	// before the check; see coordinator.Producer. It is called only for TxnOffsetCommit.

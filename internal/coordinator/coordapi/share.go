@@ -3,8 +3,11 @@ package coordapi
 import (
 	"context"
 	"errors"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -93,15 +96,49 @@ func (b *Server) describeShareGroup(ctx context.Context, group string) (coordina
 
 func (b *Server) describeShareOffsets(ctx context.Context, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
+	resp.Groups = make([]kmsg.DescribeShareGroupOffsetsResponseGroup, len(req.Groups))
 	seen := make(map[string]struct{}, len(req.Groups))
+	var described errgroup.Group
+	described.SetLimit(describedSharesMax)
 	for i := range req.Groups {
-		g := &req.Groups[i]
+		g, out := &req.Groups[i], &resp.Groups[len(seen)]
 		if _, again := seen[g.GroupID]; !again {
 			seen[g.GroupID] = struct{}{}
-			resp.Groups = append(resp.Groups, b.describeShareOffsetsOf(ctx, g))
+			described.Go(func() error {
+				*out = b.describeQueue(ctx, g)
+				return nil
+			})
 		}
 	}
+	_ = described.Wait() // errors are in the response
+	resp.Groups = resp.Groups[:len(seen)]
 	return resp
+}
+
+const (
+	// describedSharesMax limits the groups that a request describes at a time. Each may wait for a leader.
+	describedSharesMax = 16
+	// describeQueueTimeout is how long leat's tools wait for leaders, before they show what is known.
+	describeQueueTimeout = 3 * time.Second
+)
+
+// describeQueue is describeShareOffsetsOf, and adds the dead letters if the request asks for them.
+func (b *Server) describeQueue(ctx context.Context, g *kmsg.DescribeShareGroupOffsetsRequestGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
+	if !wire.AsksQueue(&g.UnknownTags) || b.checkShare(g.GroupID) != nil {
+		return b.describeShareOffsetsOf(ctx, g)
+	}
+	ctx, cancel := context.WithTimeout(ctx, describeQueueTimeout)
+	defer cancel()
+	var out kmsg.DescribeShareGroupOffsetsResponseGroup
+	var wg sync.WaitGroup
+	wg.Go(func() { out = b.describeShareOffsetsOf(ctx, g) })
+	dead, err := b.DeadLetters(ctx, g.GroupID)
+	if err != nil {
+		dead.Ranges, dead.Error = nil, err.Error()
+	}
+	wg.Wait()
+	wire.SetQueue(&out.UnknownTags, dead)
+	return out
 }
 
 func (b *Server) describeShareOffsetsOf(ctx context.Context, g *kmsg.DescribeShareGroupOffsetsRequestGroup) kmsg.DescribeShareGroupOffsetsResponseGroup {
@@ -128,6 +165,9 @@ func (b *Server) describeShareOffsetsOf(ctx context.Context, g *kmsg.DescribeSha
 			p := kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{Partition: t.Partitions[i],
 				StartOffset: int64(r.StartOffset), LeaderEpoch: int32(r.LeaderEpoch), Lag: r.Lag}
 			p.ErrorCode, p.ErrorMessage = b.errorFields(r.Err)
+			if r.Lag >= 0 && wire.AsksQueue(&g.UnknownTags) {
+				wire.SetQueue(&p.UnknownTags, r.Counts)
+			}
 			o.Partitions = append(o.Partitions, p)
 		}
 		out.Topics = append(out.Topics, o)

@@ -1,0 +1,68 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// redriver is a Backend that can redrive the dead letters of a queue. It calls authorize, before it
+// changes anything, with the topic that it will read and those that it may write to.
+type redriver interface {
+	Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (int, error)
+}
+
+// redrive serves an AlterShareGroupOffsets request with leat's tagged field. The client needs the ACLs with
+// which it could copy the records itself. The caller has authorized the group.
+func (c *conn) redrive(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
+	resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
+	backend, ok := c.server.backend.(redriver)
+	if !ok || len(req.Topics) > 0 {
+		resp.ErrorCode, resp.ErrorMessage = c.describe(errorf(InvalidRequest, "a redrive needs a backend with queues, and names no offsets"))
+		return resp
+	}
+	jobs, err := backend.Redrive(ctx, req.GroupID, func(from string, to []string) error {
+		if err := c.authorizeQueueTopics(ctx, append(slices.Clone(to), from)); err != nil {
+			return err
+		}
+		if err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationRead, from)); err != nil {
+			return err
+		}
+		return cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationWrite, len(to), func(i int) string { return to[i] })...)
+	})
+	resp.ErrorCode, resp.ErrorMessage = c.describe(err)
+	wire.SetQueue(&resp.UnknownTags, wire.Redriven{Jobs: jobs})
+	return resp
+}
+
+// authorizeQueue filters a description that has leat's tagged field. Omitting a topic that the client may not
+// describe would understate the queue's depth, so the whole description is denied.
+func (c *conn) authorizeQueue(ctx context.Context, g *kmsg.DescribeShareGroupOffsetsResponseGroup) {
+	dead, ok := wire.Queue[wire.DeadLetters](&g.UnknownTags)
+	if !ok {
+		return
+	}
+	topics := make([]string, len(g.Topics))
+	for i := range g.Topics {
+		topics[i] = g.Topics[i].Topic
+	}
+	if err := c.authorizeQueueTopics(ctx, topics); err != nil {
+		*g = kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID}
+		g.ErrorCode, g.ErrorMessage = c.describe(err)
+	} else if dead.Topic != "" && !c.isAllowedQuietly(ctx, describesTopic(&dead.Topic)) {
+		wire.SetQueue(&g.UnknownTags, wire.DeadLetters{Error: access.Principal(c.currentIdentity().User) + " may not describe the dead letter topic"})
+	}
+}
+
+// authorizeQueueTopics returns an error, which names no topic, unless the client may describe all of them.
+func (c *conn) authorizeQueueTopics(ctx context.Context, topics []string) error {
+	if len(visible(ctx, c, topics, describesTopic)) == len(topics) {
+		return nil
+	}
+	return errorf(TopicAuthorizationFailed, "Topic authorization failed. The queue uses topics that %s may not describe", access.Principal(c.currentIdentity().User))
+}
