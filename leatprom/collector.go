@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
+	"unicode"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -32,10 +34,13 @@ func WithPartitionLimit(n int) Option { return func(c *Collector) { c.limit = n 
 // topics do not count toward leat_partitions_omitted.
 func WithTopics(want func(topic string) bool) Option { return func(c *Collector) { c.want = want } }
 
-// WithGroupLag exports consumer lag by group and topic, which is off by default. It covers the
-// groups for which want returns true, or all groups if want is nil. The function may be called
-// concurrently. At most limit groups are exported, in name order; the rest are counted in
-// leat_groups_omitted.
+// WithGroupLag exports consumer lag by group and topic, and the depth of each queue. Both are off by
+// default. It covers the groups for which want returns true, or all groups if want is nil. The
+// function may be called concurrently. At most limit groups are exported, in name order; the rest are
+// counted in leat_groups_omitted.
+//
+// Prometheus' text format cannot escape most control characters. A group name that has one, or that
+// begins with a double quote, is exported as a Go string literal.
 //
 // Every scrape reads each group's offsets, which in a cluster involves requests to other nodes.
 // Results that do not arrive within 5 s are left out and counted in leat_collect_errors_total.
@@ -86,6 +91,9 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	}
 	if c.groups {
 		out <- groupLag.desc
+		out <- queueJobs.desc
+		out <- queueOldest.desc
+		out <- queueDeadLetters.desc
 		out <- groupsOmitted.desc
 	}
 	out <- closed.desc
@@ -187,7 +195,7 @@ func (c *Collector) collectPartitions(out chan<- prometheus.Metric) (left int) {
 // groupsTimeout limits how long a scrape waits for group offsets, which may be on other nodes.
 const groupsTimeout = 5 * time.Second
 
-// collectGroups sends the consumer lag metrics.
+// collectGroups sends the metrics of each consumer group and queue.
 func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), groupsTimeout)
 	defer cancel()
@@ -206,23 +214,53 @@ func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
 			continue
 		}
 		shown++
-		lags, err := c.log.GroupLag(ctx, name)
-		if err != nil {
-			if !errors.Is(err, leat.ErrUnknownGroup) { // a concurrently deleted group is not an error
-				c.errors.Add(1)
-			}
-			continue
+		err := c.collectLag(ctx, name, out)
+		if errors.Is(err, leat.ErrUnknownGroup) {
+			err = c.collectQueue(ctx, name, out)
 		}
-		for len(lags) > 0 { // lags is sorted by topic
-			topic, sum := lags[0].Topic, int64(0)
-			for len(lags) > 0 && lags[0].Topic == topic {
-				sum += lags[0].Lag
-				lags = lags[1:]
-			}
-			out <- prometheus.MustNewConstMetric(groupLag.desc, groupLag.kind, float64(sum), name, topic)
+		if err != nil && !errors.Is(err, leat.ErrUnknownGroup) { // a concurrently deleted group is not an error
+			c.errors.Add(1)
 		}
 	}
 	out <- prometheus.MustNewConstMetric(groupsOmitted.desc, groupsOmitted.kind, float64(left))
+}
+
+func (c *Collector) collectLag(ctx context.Context, group string, out chan<- prometheus.Metric) error {
+	lags, err := c.log.GroupLag(ctx, group)
+	for len(lags) > 0 { // lags is sorted by topic
+		topic, sum := lags[0].Topic, int64(0)
+		for len(lags) > 0 && lags[0].Topic == topic {
+			sum += lags[0].Lag
+			lags = lags[1:]
+		}
+		out <- prometheus.MustNewConstMetric(groupLag.desc, groupLag.kind, float64(sum), groupLabel(group), topic)
+	}
+	return err
+}
+
+func (c *Collector) collectQueue(ctx context.Context, group string, out chan<- prometheus.Metric) error {
+	q, err := c.log.DescribeQueue(ctx, group)
+	if err != nil {
+		return err
+	}
+	label := groupLabel(group)
+	for state, n := range map[string]int64{"ready": q.Ready, "in_flight": q.InFlight, "delayed": q.Delayed, "blocked": q.Blocked, "dead": q.Dead} {
+		out <- prometheus.MustNewConstMetric(queueJobs.desc, queueJobs.kind, float64(n), label, state)
+	}
+	if !q.Oldest.IsZero() {
+		out <- prometheus.MustNewConstMetric(queueOldest.desc, queueOldest.kind, float64(q.Oldest.UnixMilli())/1000, label)
+	}
+	out <- prometheus.MustNewConstMetric(queueDeadLetters.desc, queueDeadLetters.kind, float64(q.DeadLetters), label)
+	return nil
+}
+
+// groupLabel returns a label value that cannot control a terminal. Distinct names get distinct values,
+// because a duplicate series would fail the whole scrape.
+func groupLabel(name string) string {
+	if strings.HasPrefix(name, `"`) || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsGraphic(r) }) {
+		return strconv.QuoteToGraphic(name)
+	}
+	return name
 }
 
 func histogram(desc *prometheus.Desc, h leat.Histogram, labels ...string) prometheus.Metric {

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/stretchr/testify/require"
 
@@ -232,6 +235,80 @@ leat_storage_failed 0
 	require.NoError(t, l.Close())
 	_, err = registry.Gather()
 	require.NoError(t, err)
+}
+
+// fillQueue creates a queue on a new topic, in which one job succeeds after a failure, one is a dead
+// letter, one is delayed and one is ready.
+func fillQueue(t *testing.T, l *leat.Log, group string) {
+	t.Helper()
+	ctx := t.Context()
+	_, err := l.CreateTopic(ctx, "jobs", leat.TopicConfig{})
+	require.NoError(t, err)
+	p, err := l.NewProducer()
+	require.NoError(t, err)
+	r := leat.Record{Topic: "jobs", Timestamp: time.UnixMilli(1500)}
+	_, err = p.ProduceSync(ctx, r, r, r, r)
+	require.NoError(t, err)
+	w, err := l.NewWorker(ctx, group, []string{"jobs"})
+	require.NoError(t, err)
+	for _, outcome := range []error{leat.RetryAfter(0, nil), nil, leat.Reject(nil), leat.Snooze(time.Hour)} {
+		jobs, err := w.Take(ctx, 1)
+		require.NoError(t, err)
+		require.NoError(t, w.Finish(ctx, outcome, jobs...))
+	}
+	require.NoError(t, w.Close())
+	require.Eventually(t, func() bool {
+		q, err := l.DescribeQueue(ctx, group)
+		return err == nil && q.Dead == 0
+	}, time.Minute, time.Millisecond)
+}
+
+// samples returns the lines of the text format for the metrics with a prefix.
+func samples(t *testing.T, c prometheus.Collector, prefix string) (lines []string) {
+	t.Helper()
+	registry := prometheus.NewPedanticRegistry()
+	require.NoError(t, registry.Register(c))
+	w := httptest.NewRecorder()
+	promhttp.HandlerFor(registry, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	require.Equal(t, http.StatusOK, w.Code, w.Body.String())
+	for line := range strings.Lines(w.Body.String()) {
+		if strings.HasPrefix(line, prefix) {
+			lines = append(lines, strings.TrimSpace(line[len(prefix):]))
+		}
+	}
+	return lines
+}
+
+func TestQueueMetrics(t *testing.T) {
+	l := openLog(t, nil)
+	fillQueue(t, l, "q")
+	topic, err := l.Topic(t.Context(), "jobs")
+	require.NoError(t, err)
+	_, err = topic.ApplyRetention(t.Context())
+	require.NoError(t, err)
+	c := leatprom.NewCollector(l, leatprom.WithGroupLag(10, nil))
+	require.Equal(t, []string{`acknowledged_total 1`, `dead_letters{group="q"} 1`, `dead_total 1`, `dropped_total 0`, `failed_attempts_total 1`,
+		`jobs{group="q",state="blocked"} 0`, `jobs{group="q",state="dead"} 0`, `jobs{group="q",state="delayed"} 1`,
+		`jobs{group="q",state="in_flight"} 0`, `jobs{group="q",state="ready"} 1`, `lost_attempts_total 0`,
+		`oldest_timestamp_seconds{group="q"} 1.5`, `removed_total 0`, `retention_waits_total 1`}, samples(t, c, "leat_queue_"))
+
+	_, err = l.Redrive(t.Context(), "q")
+	require.NoError(t, err)
+	require.Subset(t, samples(t, c, "leat_queue_"), []string{`acknowledged_total 1`, `dead_letters{group="q"} 0`, `jobs{group="q",state="ready"} 2`})
+	require.Empty(t, samples(t, c, "leat_group_lag_records"))
+	require.Equal(t, []string{"0"}, samples(t, c, "leat_collect_errors_total"))
+}
+
+func TestGroupLabelsHaveNoControlCharacters(t *testing.T) {
+	l := newLog(t)
+	for _, name := range []string{"a\x1b\r\n\u202e", `"a\x1b\r\n\u202e"`, `é \ "`} {
+		require.NoError(t, l.SetGroupOffsets(t.Context(), name, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "a"}: {}}))
+	}
+	require.ElementsMatch(t, []string{
+		`{group="\"a\\x1b\\r\\n\\u202e\"",topic="a"} 0`,
+		`{group="\"\\\"a\\\\x1b\\\\r\\\\n\\\\u202e\\\"\"",topic="a"} 0`,
+		`{group="é \\ \"",topic="a"} 0`,
+	}, samples(t, leatprom.NewCollector(l, leatprom.WithGroupLag(10, nil)), "leat_group_lag_records"))
 }
 
 // TestClusterMetrics checks the cluster metrics of a single-node cluster and of a standalone Log.

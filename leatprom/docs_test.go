@@ -18,7 +18,7 @@ var update = flag.Bool("update", false, "rewrite docs/metrics.md")
 
 const docsHead = "# Metrics\n\n" +
 	"Package `leatprom` exports these metrics from `Log.Metrics()`, `Topic.StoredPartitionInfos` and, with\n" +
-	"`WithGroupLag`, `Log.GroupLag`. Counters start at 0 when the Log is opened. Only cluster nodes export\n" +
+	"`WithGroupLag`, `Log.GroupLag` and `Log.DescribeQueue`. Counters start at 0 when the Log is opened. Only cluster nodes export\n" +
 	"`leat_cluster_` metrics, and only the nodes that store a partition export its `leat_partition_`\n" +
 	"metrics. A test checks this page, and `go test ./leatprom -update` regenerates it.\n\n" +
 	"| metric | type | labels | description |\n" +
@@ -27,7 +27,9 @@ const docsHead = "# Metrics\n\n" +
 // TestDocs checks that docs/metrics.md matches the metrics that a registry gathers.
 func TestDocs(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
-	c := leatprom.NewCollector(newClusterLog(t), leatprom.WithGroupLag(10, nil))
+	l := newClusterLog(t)
+	fillQueue(t, l, "q")
+	c := leatprom.NewCollector(l, leatprom.WithGroupLag(10, nil))
 	require.NoError(t, registry.Register(c))
 	families, err := registry.Gather()
 	require.NoError(t, err)

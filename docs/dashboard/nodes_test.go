@@ -158,6 +158,15 @@ func startProgram(t *testing.T) (metrics string) {
 		g.Mark(records...)
 		return err
 	})
+	w, err := log.NewWorker(t.Context(), "indexer", []string{"state"})
+	require.NoError(t, err)
+	runRepeatedly(t, func(ctx context.Context) error { // slower than the producer
+		jobs, err := w.Take(ctx, 10)
+		if err != nil {
+			return err
+		}
+		return w.Finish(ctx, nil, jobs...)
+	})
 	runRepeatedly(t, func(ctx context.Context) error { // repeatedly reads the topic from disk
 		c, err := log.NewConsumer(leat.Assign("state"), leat.StartAt(leat.Earliest))
 		if err != nil {
