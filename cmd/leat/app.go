@@ -105,8 +105,8 @@ func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "leat",
 		Short: "Run a Kafka-compatible broker, and administer leat or Kafka clusters",
-		Long: "leat runs a Kafka-compatible broker (leat serve). Its other commands manage topics, records and\n" +
-			"consumer groups over the Kafka protocol, and work with leat and with any other Kafka broker.",
+		Long: "leat runs a Kafka-compatible broker (leat serve). Its other commands manage topics, records,\n" +
+			"consumer groups and queues over the Kafka protocol, and work with leat and with any other Kafka broker.",
 		Version:       version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -117,7 +117,7 @@ func (a *app) root() *cobra.Command {
 	root.SetVersionTemplate("leat {{.Version}}\n")
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON")
 	a.client.addFlags(root.PersistentFlags(), a.getenv)
-	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.benchCommand())
+	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.benchCommand())
 	root.InitDefaultCompletionCmd() // cobra would add it too late for the calls below
 	decimalCommand(root)
 	noStrayArguments(root)

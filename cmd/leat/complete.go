@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/leatlog/leat/internal/admin"
 )
 
 // completionTimeout bounds the broker requests of a shell completion.
@@ -33,6 +36,15 @@ func (a *app) completeTopic(cmd *cobra.Command, args []string, begun string) ([]
 func (a *app) completeGroups(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	return a.completeNames(cmd, args, begun, func(ctx context.Context, adm *kadm.Client) ([]string, error) {
 		groups, err := adm.ListGroups(ctx) // an incomplete list is still useful here
+		return groups.Groups(), err
+	})
+}
+
+// completeQueues completes arguments with the names of queues.
+func (a *app) completeQueues(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	return a.completeNames(cmd, args, begun, func(ctx context.Context, adm *kadm.Client) ([]string, error) {
+		groups, err := adm.ListGroups(ctx)
+		maps.DeleteFunc(groups, func(_ string, g kadm.ListedGroup) bool { return g.ProtocolType != admin.ShareGroup })
 		return groups.Groups(), err
 	})
 }

@@ -166,14 +166,19 @@ func (a *app) withAdmin(f func(ctx context.Context, adm *kadm.Client, args []str
 // withClient is withAdmin with a kgo client, for requests that kadm does not cover.
 func (a *app) withClient(f func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
 	return a.withConnection(func(ctx context.Context, c *kgo.Client, args []string) error {
-		within, cancel := a.withTimeout(ctx)
-		defer cancel()
-		err := f(within, c, args)
-		if errors.Is(err, context.DeadlineExceeded) && context.Cause(within) != nil && ctx.Err() == nil {
-			err = hintf(context.Cause(within), "increase --timeout to wait longer")
-		}
-		return err
+		return a.within(ctx, func(ctx context.Context) error { return f(ctx, c, args) })
 	})
+}
+
+// within calls f, which must finish within --timeout.
+func (a *app) within(ctx context.Context, f func(ctx context.Context) error) error {
+	within, cancel := a.withTimeout(ctx)
+	defer cancel()
+	err := f(within)
+	if errors.Is(err, context.DeadlineExceeded) && context.Cause(within) != nil && ctx.Err() == nil {
+		err = hintf(context.Cause(within), "increase --timeout to wait longer")
+	}
+	return err
 }
 
 // withConnection is withClient for a long-running command, which applies --timeout to each of its steps.

@@ -34,15 +34,9 @@ func (a *app) groupListCommand() *cobra.Command {
 	}
 	cmd.Flags().StringSliceVar(&states, "state", nil, "list only groups in these `states`: Stable, Empty, ...")
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
-		groups, err := listGroups(ctx, client, states)
-		for again := newPace(5); kerr.IsRetriable(err) && again.wait(ctx) == nil; { // a coordinator is loading or moving
-			next, nextErr := listGroups(ctx, client, states)
-			if nextErr == nil || ctx.Err() == nil { // otherwise the previous error names the cause
-				groups, err = next, nextErr
-			}
-		}
+		groups, err := awaitGroups(ctx, client, states)
 		if err != nil {
-			return fmt.Errorf("the list of groups is incomplete: %w", err)
+			return err
 		}
 		return a.print(groups, func(w io.Writer) {
 			row(w, "GROUP", "STATE", "COORDINATOR")
@@ -52,6 +46,21 @@ func (a *app) groupListCommand() *cobra.Command {
 		})
 	})
 	return cmd
+}
+
+// awaitGroups is listGroups, but retries while a coordinator is loading or moving.
+func awaitGroups(ctx context.Context, client *kgo.Client, states []string) ([]listedGroup, error) {
+	groups, err := listGroups(ctx, client, states)
+	for again := newPace(5); kerr.IsRetriable(err) && again.wait(ctx) == nil; {
+		next, nextErr := listGroups(ctx, client, states)
+		if nextErr == nil || ctx.Err() == nil { // otherwise the previous error names the cause
+			groups, err = next, nextErr
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the list of groups is incomplete: %w", err)
+	}
+	return groups, nil
 }
 
 // listGroups returns the groups of all coordinators, sorted. It does not use kadm, which ignores

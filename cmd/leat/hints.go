@@ -20,7 +20,7 @@ var hints = []struct {
 	{kerr.InvalidReplicationFactor, "the replication factor must not exceed the number of brokers; see \"leat cluster status\""},
 	{kerr.InvalidConfig, "\"leat topic describe\" shows a topic's properties"},
 	{kerr.NonEmptyGroup, "stop the members of the group first; see \"leat group describe\""},
-	{kerr.GroupIDNotFound, "\"leat group list\" shows the groups"},
+	{kerr.GroupIDNotFound, "\"leat group list\" shows the groups; for a share group, see \"leat queue\""},
 	{kerr.UnknownMemberID, "the group has active members: stop them first; see \"leat group describe\""},
 	{kerr.MessageTooLarge, "the topic's max.message.bytes limits the batch size; change it with \"leat topic alter --config " +
 		"max.message.bytes=...\""},

@@ -25,7 +25,7 @@ func (c *changeTracker) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _,
 	switch kmsg.Key(key) {
 	case kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions, kmsg.DeleteRecords, kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs,
 		kmsg.DeleteGroups, kmsg.OffsetCommit, kmsg.OffsetDelete, kmsg.CreateACLs, kmsg.DeleteACLs, kmsg.AlterClientQuotas,
-		kmsg.AlterUserSCRAMCredentials, kmsg.AlterPartitionAssignments, kmsg.ElectLeaders, kmsg.UnregisterBroker:
+		kmsg.AlterUserSCRAMCredentials, kmsg.AlterPartitionAssignments, kmsg.ElectLeaders, kmsg.UnregisterBroker, kmsg.AlterShareGroupOffsets:
 		c.sent.Store(true)
 	}
 }

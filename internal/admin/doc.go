@@ -1,6 +1,6 @@
 // Package admin implements the administrative operations that the CLI and the console share:
-// describing groups, resetting offsets, and reading and setting node properties. It uses only the
-// Kafka protocol. Callers choose brokers, retry, and word their own advice.
+// describing groups and queues, resetting offsets, redriving, and reading and setting node properties.
+// It uses only the Kafka protocol. Callers choose brokers, retry, and word their own advice.
 package admin
 
 import "errors"

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/admin"
+)
+
+func (a *app) queueCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "queue",
+		Aliases: []string{"queues"},
+		Short:   "List and describe queues (share groups), and redrive their dead letters",
+	}
+	cmd.AddCommand(a.queueListCommand(), a.queueDescribeCommand(), a.queueRedriveCommand())
+	return cmd
+}
+
+func (a *app) queueListCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List queues with their depth",
+		Args:    cobra.NoArgs,
+	}
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
+		groups, err := awaitGroups(ctx, client, nil)
+		if err != nil {
+			return err
+		}
+		var names []string
+		for _, g := range groups {
+			if g.ProtocolType == admin.ShareGroup {
+				names = append(names, g.Group)
+			}
+		}
+		queues := admin.DescribeQueues(ctx, client, names)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return a.print(queues, func(w io.Writer) {
+			row(w, "QUEUE", "DEPTH", "IN FLIGHT", "DELAYED", "DEAD LETTERS", "OLDEST")
+			for _, q := range queues {
+				row(w, q.Name, knownCount(q.Depth), knownCount(q.InFlight), knownCount(q.Delayed), knownCount(q.DeadLetters), oldestAge(&q.QueueCounts))
+			}
+			for _, q := range queues {
+				writeUnknown(w, q)
+			}
+		})
+	})
+	return cmd
+}
+
+func (a *app) queueDescribeCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:               "describe QUEUE...",
+		Short:             "Show the unfinished jobs of queues by partition and state",
+		Args:              cobra.MinimumNArgs(1),
+		ValidArgsFunction: a.completeQueues,
+	}
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, names []string) error {
+		queues, failed := describeQueues(ctx, client, names)
+		if len(queues) == 0 || ctx.Err() != nil {
+			return cmp.Or(failed, ctx.Err())
+		}
+		return errors.Join(failed, a.print(queues, func(w io.Writer) {
+			for i, q := range queues {
+				if i > 0 {
+					fmt.Fprintln(w)
+				}
+				writeQueue(w, q)
+			}
+		}))
+	})
+	return cmd
+}
+
+// describeQueues returns the queues that exist and could be described, and an error for the others.
+func describeQueues(ctx context.Context, client *kgo.Client, names []string) (queues []*admin.Queue, err error) {
+	var errs []error
+	for _, q := range admin.DescribeQueues(ctx, client, names) {
+		err := q.Err
+		if err == nil && len(q.Partitions) == 0 {
+			var groups kadm.DescribedShareGroups
+			groups, err = kadm.NewClient(client).DescribeShareGroups(ctx, q.Name)
+			err = cmp.Or(err, groups[q.Name].Err, missingResults("group", []string{q.Name}, groups))
+		}
+		switch {
+		case err == nil:
+			queues = append(queues, q)
+		case errors.Is(err, kerr.GroupIDNotFound):
+			errs = append(errs, hintf(annotate(err, "", "queue %q", q.Name), `"leat queue list" shows the queues`))
+		default:
+			errs = append(errs, annotate(err, "", "queue %q", q.Name))
+		}
+	}
+	return queues, errors.Join(errs...)
+}
+
+func writeQueue(w io.Writer, q *admin.Queue) {
+	fmt.Fprintf(w, "%s: depth %s, dead letters %s", printable(q.Name), knownCount(q.Depth), knownCount(q.DeadLetters))
+	if q.DeadLetterTopic != "" {
+		fmt.Fprintf(w, " (topic %s)", printable(q.DeadLetterTopic))
+	}
+	fmt.Fprintln(w)
+	if len(q.Partitions) > 0 {
+		fmt.Fprintln(w)
+		row(w, "TOPIC", "PARTITION", "START", "DEPTH", "READY", "IN FLIGHT", "DELAYED", "BLOCKED", "DEAD", "OLDEST")
+	}
+	for i := range q.Partitions {
+		p := &q.Partitions[i]
+		row(w, p.Topic, p.Partition, knownCount(p.Start), knownCount(p.Depth), knownCount(p.Ready), knownCount(p.InFlight),
+			knownCount(p.Delayed), knownCount(p.Blocked), knownCount(p.Dead), oldestAge(&p.QueueCounts))
+	}
+	writeUnknown(w, q)
+}
+
+func writeUnknown(w io.Writer, q *admin.Queue) {
+	for _, reason := range q.Unknown {
+		fmt.Fprintf(w, "unknown: queue %q: %s\n", q.Name, escape(reason, ""))
+	}
+}
+
+// knownCount formats n, or "-" if it is negative.
+func knownCount(n int64) string {
+	if n < 0 {
+		return "-"
+	}
+	return fmt.Sprint(n)
+}
+
+func oldestAge(c *admin.QueueCounts) string {
+	switch {
+	case c.OldestSeconds < 0:
+		return "-"
+	case c.Depth == 0 && c.Dead == 0:
+		return "none"
+	}
+	return (time.Duration(c.OldestSeconds) * time.Second).String()
+}

@@ -1,0 +1,190 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire"
+)
+
+// ShareGroup is the group type and the protocol type of a queue.
+const ShareGroup = "share"
+
+// Queue describes a share group. Other brokers than leat report only its depth.
+type Queue struct {
+	Name string `json:"queue"`
+	QueueCounts
+	// DeadLetters counts the offsets of DeadLetterTopic that have not been redriven; -1 if unknown.
+	DeadLetters     int64            `json:"dead_letters"`
+	DeadLetterTopic string           `json:"dead_letter_topic"` // "" if there is none, or it is unknown
+	Partitions      []QueuePartition `json:"partitions"`        // sorted; never nil
+	Unknown         []string         `json:"unknown"`           // why values are unknown; never nil
+
+	DeadRanges []wire.OffsetRange `json:"-"` // the offsets that DeadLetters counts
+	Err        error              `json:"-"` // why everything is unknown
+	redriveAt  int32              // a broker that supports Redrive, or -1
+}
+
+// QueuePartition describes a queue in one partition.
+type QueuePartition struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Start     int64  `json:"start"` // the first unfinished offset; -1 if unknown
+	QueueCounts
+}
+
+// QueueCounts are those of leat.QueueCounts. Each is -1 if it is unknown, as is a sum that includes it.
+type QueueCounts struct {
+	Depth         int64 `json:"depth"` // the sum of the next four
+	Ready         int64 `json:"ready"`
+	InFlight      int64 `json:"in_flight"`
+	Delayed       int64 `json:"delayed"`
+	Blocked       int64 `json:"blocked"`
+	Dead          int64 `json:"dead"`
+	OldestSeconds int64 `json:"oldest_seconds"` // the age of the oldest unfinished record; 0 if there is none
+}
+
+func unknownCounts() QueueCounts { return QueueCounts{-1, -1, -1, -1, -1, -1, -1} }
+
+func (c *QueueCounts) add(o *QueueCounts) {
+	known := func(a, b, result int64) int64 {
+		if a < 0 || b < 0 {
+			return -1
+		}
+		return result
+	}
+	sum := func(a, b int64) int64 { return known(a, b, a+b) }
+	*c = QueueCounts{sum(c.Depth, o.Depth), sum(c.Ready, o.Ready), sum(c.InFlight, o.InFlight), sum(c.Delayed, o.Delayed), sum(c.Blocked, o.Blocked),
+		sum(c.Dead, o.Dead), known(c.OldestSeconds, o.OldestSeconds, max(c.OldestSeconds, o.OldestSeconds))}
+}
+
+// DescribeQueues describes share groups, in the order of names, which must be distinct. Brokers describe
+// a group that does not exist, or that is not a share group, as one without partitions.
+func DescribeQueues(ctx context.Context, client *kgo.Client, names []string) []*Queue {
+	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
+	queues, byName := make([]*Queue, len(names)), make(map[string]*Queue, len(names))
+	for i, name := range names {
+		g := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: name}
+		wire.AskQueue(&g.UnknownTags)
+		req.Groups = append(req.Groups, g)
+		queues[i] = &Queue{Name: name, QueueCounts: unknownCounts(), DeadLetters: -1, Partitions: []QueuePartition{}, Unknown: []string{}, Err: ErrNoResult, redriveAt: -1}
+		byName[name] = queues[i]
+	}
+	if len(names) == 0 {
+		return queues
+	}
+	for _, shard := range client.RequestSharded(ctx, req) {
+		if resp, ok := shard.Resp.(*kmsg.DescribeShareGroupOffsetsResponse); ok && resp != nil {
+			for i := range resp.Groups {
+				if q := byName[resp.Groups[i].GroupID]; q != nil && q.Err != nil {
+					q.read(&resp.Groups[i], shard.Meta.NodeID)
+				}
+			}
+		} else if asked, ok := shard.Req.(*kmsg.DescribeShareGroupOffsetsRequest); ok {
+			for i := range asked.Groups {
+				byName[asked.Groups[i].GroupID].Err = cmp.Or(shard.Err, ErrNoResult)
+			}
+		}
+	}
+	for _, q := range queues {
+		if q.Err != nil {
+			q.Unknown = append(q.Unknown, q.Err.Error())
+		}
+	}
+	return queues
+}
+
+func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int32) {
+	if q.Err = responseError(g.ErrorCode, g.ErrorMessage); q.Err != nil {
+		return
+	}
+	q.QueueCounts = QueueCounts{}
+	var failed int
+	var first error
+	for i := range g.Topics {
+		t := &g.Topics[i]
+		for j := range t.Partitions {
+			p, err := readQueuePartition(t.Topic, &t.Partitions[j])
+			if err != nil {
+				failed, first = failed+1, cmp.Or(first, fmt.Errorf("topic %q partition %d: %w", p.Topic, p.Partition, err))
+			}
+			q.add(&p.QueueCounts)
+			q.Partitions = append(q.Partitions, p)
+		}
+	}
+	slices.SortFunc(q.Partitions, func(a, b QueuePartition) int {
+		return base.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(base.TopicPartition{Topic: b.Topic, Partition: b.Partition})
+	})
+	if failed > 0 {
+		q.Unknown = append(q.Unknown, fmt.Sprintf("%d of %d partitions, such as %v", failed, len(q.Partitions), first))
+	}
+	dead, ok := wire.Queue[wire.DeadLetters](&g.UnknownTags)
+	switch {
+	case !ok:
+		q.Unknown = append(q.Unknown, "the brokers report only the depth")
+		return
+	case dead.Error != "":
+		q.Unknown = append(q.Unknown, "dead letters: "+dead.Error)
+	default:
+		q.DeadLetters, q.DeadRanges = dead.Count(), dead.Ranges
+	}
+	q.DeadLetterTopic, q.redriveAt = dead.Topic, broker
+}
+
+func readQueuePartition(topic string, r *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) (QueuePartition, error) {
+	p := QueuePartition{topic, r.Partition, -1, unknownCounts()}
+	if err := responseError(r.ErrorCode, r.ErrorMessage); err != nil {
+		return p, err
+	}
+	if r.StartOffset < 0 {
+		return p, errors.New("no worker has read it yet")
+	}
+	if p.Start, p.Depth = r.StartOffset, r.Lag; r.Lag < 0 {
+		return p, errors.New("the broker reports no lag")
+	}
+	if c, ok := wire.Queue[wire.QueueCounts](&r.UnknownTags); ok {
+		p.QueueCounts = QueueCounts{r.Lag, c.Ready, c.InFlight, c.Delayed, c.Blocked, c.Dead, 0}
+		if c.Oldest != -1 {
+			p.OldestSeconds = max(0, int64(time.Since(time.UnixMilli(c.Oldest)).Seconds()))
+		}
+	}
+	return p, nil
+}
+
+// Redrive sends the dead letters of a described queue back, and returns their number, also with an error.
+// It does not retry, because the jobs of a lost response would be missing from that number.
+func (q *Queue) Redrive(ctx context.Context, client *kgo.Client) (jobs int, err error) {
+	if q.redriveAt < 0 { // another broker would ignore the field, and might create the group
+		return 0, cmp.Or(q.Err, errors.New("only leat's brokers can redrive dead letters"))
+	}
+	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
+	req.GroupID = q.Name
+	wire.AskQueue(&req.UnknownTags)
+	resp, err := req.RequestWith(ctx, client.Broker(int(q.redriveAt)))
+	if err != nil {
+		return 0, err
+	}
+	result, ok := wire.Queue[wire.Redriven](&resp.UnknownTags)
+	if err = responseError(resp.ErrorCode, resp.ErrorMessage); err == nil && !ok {
+		err = ErrNoResult
+	}
+	return result.Jobs, err
+}
+
+// responseError returns the error of a code, with the broker's message if there is one.
+func responseError(code int16, message *string) error {
+	err := kerr.ErrorForCode(code)
+	if err != nil && wire.String(message) != "" {
+		return fmt.Errorf("%w (%s)", err, *message)
+	}
+	return err
+}
