@@ -14,6 +14,8 @@ const (
 	fullPercent = 85
 	// behindSpan is how long a group's lag must grow before it raises an alert.
 	behindSpan = 30 * time.Second
+	// stalledSeconds is the age from which jobs that no worker takes raise an alert.
+	stalledSeconds = 60
 	// alertsMax bounds how many items of one kind are listed individually.
 	alertsMax = 5
 )
@@ -81,6 +83,7 @@ func (c *Console) alerts(s *snapshot, samples []sample) (out []alert) {
 		out = append(out, alert{false, "Some partitions are under-replicated: " + abbreviateList(behind) + ".", "Wait if a node has just started. Otherwise, check whether a node is down or slow.", link("cluster")})
 	}
 	out = append(out, groupAlerts(s, samples)...)
+	out = append(out, queueAlerts(s)...)
 	slices.SortStableFunc(out, func(a, b alert) int {
 		switch {
 		case a.Bad == b.Bad:
@@ -112,6 +115,26 @@ func groupAlerts(s *snapshot, samples []sample) (out []alert) {
 	}
 	if more := max(idle-alertsMax, 0) + max(slow-alertsMax, 0); more > 0 {
 		out = append(out, alert{false, plural(more, "more group has", "more groups have") + " lag.", "See the Groups page.", link("groups")})
+	}
+	return out
+}
+
+func queueAlerts(s *snapshot) (out []alert) {
+	var stalled, failed []string
+	for _, q := range s.Queues {
+		if q.Ready > 0 && q.InFlight == 0 && q.OldestSeconds >= stalledSeconds {
+			stalled = append(stalled, q.Name)
+		}
+		if q.DeadLetters > 0 || q.Dead > 0 {
+			failed = append(failed, q.Name)
+		}
+	}
+	if len(stalled) > 0 {
+		out = append(out, alert{false, "Jobs are waiting, and none is in flight, in these queues: " + abbreviateList(stalled) + ".",
+			"Start their workers. Delete a queue that is no longer needed, because retention may be waiting for it.", link("queues")})
+	}
+	if len(failed) > 0 {
+		out = append(out, alert{false, "These queues have dead letters: " + abbreviateList(failed) + ".", "Fix the cause of their errors, then redrive them.", link("queues")})
 	}
 	return out
 }

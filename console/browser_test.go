@@ -82,6 +82,7 @@ func TestBrowser(t *testing.T) {
 	require.NoError(t, err)
 	_, err = member.Poll(t.Context(), 1)
 	require.NoError(t, err)
+	failJobs(t, log, "mailer", "mails", "550 mailbox is full", "template \"welcome\" is missing")
 	v := visit(t, "/shop/log/", newConsole(t, log))
 	fillAccess(v)
 	base := v.base
@@ -96,7 +97,7 @@ func TestBrowser(t *testing.T) {
 		scheme        string
 	}{{1280, 800, "light"}, {390, 844, "dark"}} {
 		b.size(window.width, window.height, window.scheme)
-		for _, page := range []string{"", "topics", "topic?name=orders", "records?topic=orders", "record?topic=customers&partition=0&offset=3", "groups", "group?name=billing", "cluster",
+		for _, page := range []string{"", "topics", "topic?name=orders", "records?topic=orders", "record?topic=customers&partition=0&offset=3", "groups", "group?name=billing", "queues", "queue?name=mailer", "cluster",
 			"users?set=ada", "rights?do=read&kind=topic&name=orders", "quotas?user=shop"} {
 			b.open(base + page)
 			require.NotEmpty(t, b.text("h1"), page)
@@ -111,7 +112,7 @@ func TestBrowser(t *testing.T) {
 	require.Contains(t, b.text("#attention"), "Group shipping has no active members")
 	// The page updates without a reload.
 	store(t, log, "clicks", 3, strings.Split(strings.Repeat("click ", 40), " ")...)
-	b.until(`document.querySelector("#summary").innerText.includes("32,841 records")`)
+	b.until(`document.querySelector("#summary").innerText.includes("32,846 records")`)
 	b.until(`document.querySelectorAll("#charts .l1").length === 2`)
 	b.screenshot(filepath.Join(pictures, "overview.png"))
 	fine("the overview")

@@ -1,5 +1,5 @@
 // Package console serves a web UI for a Log or a Kafka cluster: topics, records, consumer groups
-// and their lag, and alerts.
+// and their lag, queues, and alerts.
 //
 //	c, err := console.New(log)
 //	...

@@ -199,6 +199,7 @@ var functions = template.FuncMap{
 	"plural":     plural,
 	"mechanisms": formatMechanisms,
 	"ago":        func(t time.Time) string { return formatAgo(time.Since(t)) },
+	"age":        formatOldest,
 	"stamp":      func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000") },
 	"iso":        func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) },
 	"list":       formatList,

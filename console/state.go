@@ -51,12 +51,13 @@ type snapshot struct {
 	At         time.Time
 	Cluster    string
 	Controller int32
-	Nodes      []*node  // sorted by id
-	Topics     []*topic // sorted by name
-	Groups     []*group // sorted by name
-	GroupsErr  error    // why Groups may be incomplete
-	NodesErr   error    // why Nodes may lack fenced nodes or drain states
-	Gaps       []string // see gaps
+	Nodes      []*node        // sorted by id
+	Topics     []*topic       // sorted by name
+	Groups     []*group       // sorted by name
+	Queues     []*admin.Queue // sorted by name
+	GroupsErr  error          // why Groups and Queues may be incomplete
+	NodesErr   error          // why Nodes may lack fenced nodes or drain states
+	Gaps       []string       // see gaps
 
 	topics map[string]*topic
 	groups map[string]*group

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 )
 
@@ -67,8 +68,13 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 		})
 	}
 	wg.Go(func() { down, s.NodesErr = downNodes(ctx, client, s.Nodes) })
-	wg.Go(func() { s.addGroups(ctx, client) })
+	var queues []string
+	wg.Go(func() { queues = s.addGroups(ctx, client) })
 	wg.Wait()
+	// Afterwards, because waiting for a leader would delay the connection's other requests.
+	ctx, cancel = context.WithTimeout(whole, nodeTimeout)
+	defer cancel()
+	s.Queues = admin.DescribeQueues(ctx, client, queues)
 	if err := whole.Err(); err != nil {
 		return nil, err
 	}
@@ -307,8 +313,8 @@ func mayServe(ctx context.Context, client *kgo.Client, key kmsg.Key) bool {
 	return err != nil || resp.ErrorCode != 0 || slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
 }
 
-// addGroups adds the groups and their committed offsets.
-func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) {
+// addGroups adds the groups and their committed offsets, except for the queues, whose sorted names it returns.
+func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) (queues []string) {
 	// No node lists the groups of a partition that has no leader.
 	if t := s.topics["__consumer_offsets"]; t != nil && slices.ContainsFunc(t.Partitions, func(p *partition) bool { return p.Leader < 0 }) {
 		s.GroupsErr = kerr.CoordinatorNotAvailable
@@ -323,12 +329,16 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) {
 		s.GroupsErr = cmp.Or(s.GroupsErr, kerr.ErrorForCode(resp.ErrorCode))
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
-			if _, twice := s.groups[g.Group]; !twice {
+			if g.ProtocolType == admin.ShareGroup {
+				queues = append(queues, g.Group)
+			} else if _, twice := s.groups[g.Group]; !twice {
 				s.groups[g.Group] = &group{Name: g.Group, State: g.GroupState, Type: g.GroupType, Err: errIncomplete, commits: make(commits)}
 				coordinated[shard.Meta.NodeID] = append(coordinated[shard.Meta.NodeID], g.Group)
 			}
 		}
 	}
+	slices.Sort(queues)
+	queues = slices.Compact(queues)
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		s.Groups = append(s.Groups, s.groups[name])
 	}
@@ -350,7 +360,7 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) {
 		}
 	}
 	if len(left) == 0 {
-		return
+		return queues
 	}
 	for _, shard := range client.RequestSharded(ctx, commitsOf(left)) {
 		if resp, ok := shard.Resp.(*kmsg.OffsetFetchResponse); ok && shard.Err == nil {
@@ -361,6 +371,7 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) {
 			}
 		}
 	}
+	return queues
 }
 
 func commitsOf(groups []string) *kmsg.OffsetFetchRequest {
