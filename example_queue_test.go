@@ -30,6 +30,34 @@ func ExampleLog_Work() {
 	// context canceled
 }
 
+func ExampleWorker() {
+	ctx := context.Background()
+	log := openExample(ctx, "clicks")
+	defer log.Close()
+	produceExample(ctx, log, "clicks", time.Now(), "a", "b", "c")
+	w, err := log.NewWorker(ctx, "warehouse", []string{"clicks"})
+	must(err)
+	defer w.Close() // returns unfinished jobs to the queue
+
+	for loaded := 0; loaded < 3; {
+		jobs, err := w.Take(ctx, 100) // blocks until there is at least one
+		must(err)
+		for _, j := range jobs {
+			fmt.Println("loading", string(j.Value))
+		}
+		must(w.Finish(ctx, nil, jobs...)) // an error in place of nil would retry them
+		loaded += len(jobs)
+	}
+	q, err := log.DescribeQueue(ctx, "warehouse")
+	must(err)
+	fmt.Println("ready:", q.Ready, "in flight:", q.InFlight)
+	// Output:
+	// loading a
+	// loading b
+	// loading c
+	// ready: 0 in flight: 0
+}
+
 func ExampleTx_Ack() {
 	ctx := context.Background()
 	log := openExample(ctx, "orders", "invoices")

@@ -1,16 +1,10 @@
-// Workqueue distributes jobs to workers in a consumer group, with retries and a dead-letter topic.
+// Workqueue runs jobs from a queue, with retries, dead letters and a redrive.
 //
 //	go run ./examples/workqueue
 //
-// Jobs are records in a topic whose partitions the workers share. A worker marks a job once its
-// outcome is durable. A failed job is appended to the queue again with its attempt count. After the
-// third attempt, it goes to the dead-letter topic with the reason for the failure.
-//
-// On graceful shutdown, each worker finishes its current job, commits its marked offsets and leaves
-// the group, so no job runs twice. The example does this halfway through to simulate a deployment:
-// all workers stop and new ones take over. Ctrl-C shuts down the same way and exits.
-//
-// The program exits with status 1 unless every job either completed once or was dead-lettered.
+// Some jobs fail once and are retried. Others fail until the program has "fixed their bug": they become
+// dead letters, and are then redriven. Each job is acknowledged in the transaction that stores its
+// receipt, so it gets exactly one. The program exits with status 1 if a receipt is missing or repeated.
 package main
 
 import (
@@ -20,17 +14,12 @@ import (
 	"os"
 	"os/signal"
 	"strconv"
+	"time"
 
 	"github.com/leatlog/leat"
 )
 
-const (
-	jobsTopic = "jobs"
-	deadTopic = "jobs-dead"
-	groupName = "workers"
-	jobs      = 600
-	workers   = 4
-)
+const jobs = 600
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
@@ -42,68 +31,94 @@ func main() {
 }
 
 func run(ctx context.Context) (err error) {
-	dir, err := os.MkdirTemp("", "leat-workqueue")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
-	log, err := leat.Open(ctx, leat.Config{Dir: dir})
+	log, err := leat.Open(ctx, leat.Config{InMemory: true, AutoCreateTopics: true})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
-	if err := enqueue(ctx, log); err != nil {
-		return fmt.Errorf("enqueueing: %w", err)
-	}
-
-	w := newWork()
-	if err := w.until(ctx, log, jobs/2); err != nil {
-		return fmt.Errorf("first set of workers: %w", err)
-	}
-	fmt.Printf("workers stopped with %d of %d jobs finished\n", w.finished(), jobs)
-	if err := w.until(ctx, log, jobs); err != nil {
-		return fmt.Errorf("second set of workers: %w", err)
-	}
-
-	dead, err := deadLetters(ctx, log)
-	if err != nil {
-		return fmt.Errorf("reading dead letters: %w", err)
-	}
-	fmt.Printf("workqueue: jobs=%d done=%d dead=%d retried=%d\n", jobs, len(w.done), len(dead), w.retried)
-	return w.check(dead)
-}
-
-// enqueue creates the topics and produces the jobs.
-func enqueue(ctx context.Context, log *leat.Log) error {
-	if _, err := log.CreateTopic(ctx, jobsTopic, leat.TopicConfig{Partitions: 8}); err != nil {
-		return err
-	}
-	if _, err := log.CreateTopic(ctx, deadTopic, leat.TopicConfig{Retention: leat.Forever}); err != nil {
-		return err
-	}
 	p, err := log.NewProducer()
 	if err != nil {
 		return err
 	}
 	for id := range jobs {
-		p.Produce(ctx, leat.Record{Topic: jobsTopic, Key: []byte(strconv.Itoa(id)), Value: fmt.Append(nil, "job ", id)}, nil)
+		p.Produce(ctx, leat.Record{Topic: "mails", Value: []byte(strconv.Itoa(id))}, nil)
 	}
-	return p.Close()
+	if err := p.Close(); err != nil {
+		return err
+	}
+	err = log.AlterQueue(ctx, "mailer", func(c *leat.QueueConfig) { c.MaxAttempts, c.Backoff = 3, 10*time.Millisecond })
+	if err != nil {
+		return err
+	}
+
+	if err := drain(ctx, log, false); err != nil {
+		return err
+	}
+	dead, err := log.Redrive(ctx, "mailer")
+	if err != nil {
+		return err
+	}
+	if err := drain(ctx, log, true); err != nil {
+		return err
+	}
+	fmt.Printf("workqueue: jobs=%d failed attempts=%d redriven=%d\n", jobs, log.Metrics().Queues.Failed, dead)
+	return verify(ctx, log)
 }
 
-// deadLetters returns how many times each job appears in the dead-letter topic.
-func deadLetters(ctx context.Context, log *leat.Log) (map[string]int, error) {
-	c, err := log.NewConsumer(leat.Assign(deadTopic))
+// drain works until the queue is empty. A service would call Work once, and never stop it.
+func drain(ctx context.Context, log *leat.Log, fixed bool) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	ended := make(chan error, 1)
+	go func() {
+		ended <- log.Work(ctx, "mailer", []string{"mails"}, func(ctx context.Context, j *leat.Job) error {
+			switch id, err := strconv.Atoi(string(j.Value)); {
+			case err != nil:
+				return leat.Reject(err) // no retry can help
+			case id%50 == 7 && !fixed:
+				return errors.New("template is missing")
+			case id%10 == 3 && j.Attempt == 1:
+				return errors.New("mailbox is busy")
+			}
+			return log.Update(ctx, func(tx *leat.Tx) error {
+				return errors.Join(tx.Produce(leat.Record{Topic: "receipts", Value: j.Value}), tx.Ack(j))
+			})
+		})
+	}()
+	for {
+		select {
+		case err := <-ended:
+			return err
+		case <-time.After(10 * time.Millisecond):
+		}
+		q, err := log.DescribeQueue(ctx, "mailer")
+		if err != nil || len(q.Partitions) > 0 && q.QueueCounts == (leat.QueueCounts{}) {
+			stop()
+			if ended := <-ended; ended != context.Canceled {
+				return errors.Join(err, ended)
+			}
+			return err
+		}
+	}
+}
+
+func verify(ctx context.Context, log *leat.Log) error {
+	c, err := log.NewConsumer(leat.Assign("receipts"))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer c.Close()
-	dead := make(map[string]int)
-	for letter, err := range c.RecordsToEnd(ctx) {
+	receipts := make(map[string]int)
+	for r, err := range c.RecordsToEnd(ctx) {
 		if err != nil {
-			return nil, err
+			return err
 		}
-		dead[string(letter.Key)]++
+		receipts[string(r.Value)]++
 	}
-	return dead, nil
+	for id := range jobs {
+		if n := receipts[strconv.Itoa(id)]; n != 1 {
+			return fmt.Errorf("job %d has %d receipts", id, n)
+		}
+	}
+	return nil
 }
