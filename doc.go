@@ -1,6 +1,6 @@
 // Package leat is an embedded, Kafka-compatible streaming log for Go. It stores durable topics in a
-// directory and provides producers, consumers, consumer groups, transactions and tables. There is
-// no broker to run, and no port is open unless the program opens one.
+// directory and provides producers, consumers, consumer groups, queues, transactions and tables.
+// There is no broker to run, and no port is open unless the program opens one.
 //
 //	log, err := leat.Open(ctx, leat.Config{Dir: "data"})
 //	topic, err := log.CreateTopic(ctx, "orders", leat.TopicConfig{Partitions: 6})
@@ -19,7 +19,8 @@
 // Within a [Partition], records are ordered and numbered by [Offset], starting at 0. A [Producer]
 // appends records, and a [Consumer] reads the topics or partitions assigned to it. A
 // [ConsumerGroup] divides the partitions of its topics among its members and commits their offsets
-// to the Log.
+// to the Log. A queue ([Log.Work]) instead hands each record to one worker, with retries, delays and
+// dead letters.
 //
 // [Log.ServeKafka] serves the Kafka protocol on a listener, for Kafka clients and tools in any
 // language. With [Config.Cluster], several Logs form a cluster: partitions are replicated with
