@@ -234,6 +234,7 @@ func TestShareFetchWaits(t *testing.T) {
 		other.Send(other.request(10))
 		require.Empty(x, m.receive())
 
+		synctest.Wait()
 		require.NoError(x, x.log.DeleteTopic(x.Context(), "t"))
 		require.Contains(x, other.receive(), "partition error 3")
 		require.Equal(x, "partition error 100 partition error 100", other.fetch(other.request(10)))
