@@ -19,6 +19,10 @@ type Owner struct {
 	Epoch      int16
 }
 
+// EndedBy reports whether a marker of the owner's producer is that of its transaction. After a quorum loss,
+// a transaction may never get its marker. A later one must not commit its holds.
+func (o Owner) EndedBy(markerEpoch int16) bool { return int(o.Epoch)+1 >= int(markerEpoch) }
+
 // hold lists the records that an open transaction acknowledges.
 type hold struct {
 	id     int64

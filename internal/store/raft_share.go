@@ -171,22 +171,34 @@ func (a *Apply) resolveHolds(p *Partition, marker *recordbatch.Header, commit bo
 	if list == nil {
 		return err
 	}
-	for d := (varintDecoder{b: list[1:]}); len(d.b) > 0; {
-		group, id, epoch := string(d.string()), int64(d.uvarint(math.MaxInt64)), int(d.uvarint(math.MaxInt16))
-		if d.bad || list[0] != shareOwnerVersion {
-			return fmt.Errorf("%w: holds of producer %d in partition %d cannot be decoded", ErrCorrupt, marker.ProducerID, p.id)
-		}
-		h := ShareHold{Share: p.Share(group), ID: id}
-		if h.value, err = a.get(h.Share.key(queue.HoldKey(id))); err != nil {
-			return err
-		}
-		// After a quorum loss, a transaction may never get its marker. A later one must not commit its holds.
-		if err := endHolds(a.rowsBatch(), []ShareHold{h}, commit && epoch+1 >= int(marker.ProducerEpoch)); err != nil {
+	err = eachOwnedHold(p.id, marker.ProducerID, list, func(group string, hold queue.Hold) (err error) {
+		h := ShareHold{Share: p.Share(group), ID: hold.ID}
+		if h.value, err = a.get(h.Share.key(queue.HoldKey(h.ID))); err != nil {
 			return err
 		}
 		a.settled = append(a.settled, shareID{p.id, group})
+		return endHolds(a.rowsBatch(), []ShareHold{h}, commit && hold.Owner.EndedBy(marker.ProducerEpoch))
+	})
+	if err != nil {
+		return err
 	}
 	return a.rowsBatch().Delete(key, nil)
+}
+
+// eachOwnedHold calls fn for the holds in the value of a keys.ShareOwner.
+func eachOwnedHold(id base.PartitionID, producer int64, list []byte, fn func(group string, h queue.Hold) error) error {
+	d := varintDecoder{b: list}
+	for version := d.uvarint(shareOwnerVersion); d.bad || len(d.b) > 0; {
+		group := string(d.string())
+		h := queue.Hold{ID: int64(d.uvarint(math.MaxInt64)), Owner: queue.Owner{ProducerID: producer, Epoch: int16(d.uvarint(math.MaxInt16))}}
+		if d.bad || version != shareOwnerVersion {
+			return fmt.Errorf("%w: holds of producer %d in partition %d cannot be decoded", ErrCorrupt, producer, id)
+		}
+		if err := fn(group, h); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // removeShares deletes the keys of keys.KindShare in a partition, including those that the Apply has written.

@@ -222,7 +222,7 @@ func (s *Store) ReclaimDue(ctx context.Context) error {
 	defer s.endRead()
 	s.sweepSegments()
 	m := s.db.Metrics()
-	if err := s.rowViews.closeOld(s.opts.Clock.Now(), false); err != nil {
+	if err := s.closeOldViews(s.opts.Clock.Now(), false); err != nil {
 		return err
 	}
 	s.volume.measured(int64(s.dbBytes(m)))

@@ -70,7 +70,7 @@ func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
 	}
 	due := search || s.GarbageBytes() >= s.PromptBytes()
 	if due {
-		err = errors.Join(s.rowViews.closeOld(s.opts.Clock.Now(), false), s.Reclaim(ctx))
+		err = errors.Join(s.closeOldViews(s.opts.Clock.Now(), false), s.Reclaim(ctx))
 	}
 	if search && err == nil && !g.swept {
 		err = s.compactDeletions(ctx)

@@ -52,7 +52,7 @@ func (x Share) Get(key []byte) ([]byte, error) {
 
 // Scan implements queue.Storage.
 func (x Share) Scan(from, to []byte, fn func(key, value []byte) bool) error {
-	return x.p.store.iterateShares(x.key(from), x.key(to), func(it *pebble.Iterator) error {
+	return x.p.store.iterateShares(x.p.store.db, x.key(from), x.key(to), func(it *pebble.Iterator) error {
 		for ok := it.First(); ok; ok = it.Next() {
 			v, err := it.ValueAndErr()
 			if err != nil || !fn(it.Key()[len(x.prefix):], v) {
@@ -64,13 +64,13 @@ func (x Share) Scan(from, to []byte, fn func(key, value []byte) bool) error {
 }
 
 // iterateShares calls fn with an iterator over [from, to).
-func (s *Store) iterateShares(from, to []byte, fn func(it *pebble.Iterator) error) (err error) {
+func (s *Store) iterateShares(db pebble.Reader, from, to []byte, fn func(it *pebble.Iterator) error) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
 	}
 	defer s.endRead()
 	defer s.recoverPanic("reading a share partition", &err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
 		return s.readError("a share partition", err)
 	}
@@ -168,12 +168,16 @@ type ShareGroup struct {
 }
 
 // ShareGroups returns the share groups that have state in a partition, without opening it.
-func (s *Store) ShareGroups(id base.PartitionID) (groups []ShareGroup, err error) {
+func (s *Store) ShareGroups(id base.PartitionID) ([]ShareGroup, error) {
+	return s.shareGroupsIn(s.db, id)
+}
+
+func (s *Store) shareGroupsIn(db pebble.Reader, id base.PartitionID) (groups []ShareGroup, err error) {
 	if !s.HasShares() {
 		return nil, nil
 	}
 	from, to := keys.ShareGroupsBounds(id)
-	err = s.iterateShares(from, to, func(it *pebble.Iterator) error {
+	err = s.iterateShares(db, from, to, func(it *pebble.Iterator) error {
 		for ok := it.First(); ok; {
 			name, valid := keys.ShareGroup(it.Key())
 			prefix := keys.Share(id, name)

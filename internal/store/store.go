@@ -33,6 +33,8 @@ type Store struct {
 	damages    corruptionTracker
 	rows       rowLog
 	rowViews   rowViews
+	// shareSnapshots are those of backups.
+	shareSnapshots shareSnapshots
 	// compactions schedules Pebble's compactions.
 	compactions *compactionScheduler
 	rounds      compactionRounds
@@ -70,7 +72,7 @@ func (s *Store) Close() (err error) {
 	defer s.recoverPanic("closing the database", &err)
 	s.fs.Release()
 	s.garbage.counting.Wait()
-	err = errors.Join(s.rowViews.closeOld(time.Time{}, true), s.raft.close(), s.values.Close())
+	err = errors.Join(s.closeOldViews(time.Time{}, true), s.raft.close(), s.values.Close())
 	if s.opened.Load() && s.diskErr() == nil {
 		err = errors.Join(err, s.saveGarbage())
 	}
@@ -89,6 +91,11 @@ func (s *Store) Close() (err error) {
 		return fmt.Errorf("closing %s: %w", s.opts.Dir, err)
 	}
 	return nil
+}
+
+// closeOldViews closes the expired row views and share snapshots, or every one if all is set.
+func (s *Store) closeOldViews(now time.Time, all bool) error {
+	return errors.Join(s.rowViews.closeOld(now, all), s.shareSnapshots.closeOld(now, all))
 }
 
 // Partition returns the partition with the given ID. A partition that was never written is empty.
