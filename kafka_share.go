@@ -37,3 +37,12 @@ func (b *kafkaBackend) ExchangeShare(ctx context.Context, t kafka.Topic, partiti
 	r.Direct = true
 	return leader.Exchange(ctx, r)
 }
+
+// ExportShares serves a backup's request for queue state.
+func (b *kafkaBackend) ExportShares(ctx context.Context, req share.ExportRequest) (share.ExportResponse, error) {
+	if err := b.log.begin(ctx); err != nil {
+		return share.ExportResponse{}, err
+	}
+	defer b.log.end()
+	return b.log.queues.ExportShares(ctx, req)
+}

@@ -47,6 +47,11 @@ func shareGroupDescribe(ctx context.Context, c *conn, req *kmsg.ShareGroupDescri
 }
 
 func describeShareGroupOffsets(ctx context.Context, c *conn, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
+	if message, ok := wire.ShareExport(&req.UnknownTags); ok {
+		if backend, ok := c.server.backend.(shareExporter); ok {
+			return exportShares(ctx, c, backend, message)
+		}
+	}
 	seen := make(map[string]struct{}, len(req.Groups))
 	groups := slices.DeleteFunc(req.Groups, func(g kmsg.DescribeShareGroupOffsetsRequestGroup) bool { return !first(seen, g.GroupID) })
 	denied := c.authorizeEach(ctx, len(groups), func(i int) access.Action { return access.OnGroup(kmsg.ACLOperationDescribe, groups[i].GroupID) })

@@ -38,6 +38,7 @@ const (
 	callAge       uint8 = 21 // ageRequest: the sender's directory age
 	callRebuild   uint8 = 22 // callJoin for a stale directory; earlier versions would skip the safety check
 	callHold      uint8 = 23 // holdRequest: briefly pause transaction commits
+	callExport    uint8 = 24 // share.ExportRequest: queue state for a backup
 	callDisk      uint8 = 30 // diskReport: the sender's disk is full, or no longer full
 )
 
@@ -84,7 +85,7 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 	}
 	c.heard(from.Node)
 	switch kind {
-	case callRetain, callElect, callCompact, callRows, callLock, callShare, callGroup, callSpace, callHold: // these need state that Open sets last
+	case callRetain, callElect, callCompact, callRows, callLock, callShare, callGroup, callSpace, callHold, callExport: // these need state that Open sets last
 		if !c.serving.Load() {
 			return nil, c.starting()
 		}
@@ -122,6 +123,8 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 		return serveJSON(ctx, body, c.serveDisk)
 	case callHold:
 		return serveJSON(ctx, body, c.serveHold)
+	case callExport:
+		return serveJSON(ctx, body, c.serveExport)
 	case callHeartbeat:
 		return serveJSON(ctx, body, c.serveHeartbeat)
 	case callPropose:

@@ -27,6 +27,10 @@
 // engine.Committer.Commit calls Hold for each share partition, ends the holds atomically with the
 // transaction as package queue describes, and calls Manager.Settle at the leader.
 //
+// # Backups
+//
+// Export serves a backup from the stored keys, without a Manager; see package backup.
+//
 // # Replication
 //
 // A replicated engine supplies a Backend whose Write proposes the round, and a Leader that forwards to

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
@@ -19,6 +20,21 @@ func (e *Engine) EnableQueues(context.Context) error { return e.Store.EnableShar
 // ShareGroups implements engine.Queues.
 func (e *Engine) ShareGroups(_ context.Context, p engine.Partition) ([]store.ShareGroup, error) {
 	return e.Store.ShareGroups(p.ID())
+}
+
+// ExportShares implements engine.Queues.
+func (e *Engine) ExportShares(_ context.Context, req share.ExportRequest) (share.ExportResponse, error) {
+	var ids []base.PartitionID
+	for _, pin := range req.Pin {
+		parts := e.topic(pin.ID).parts()
+		for _, number := range pin.Partitions {
+			if number < 0 || int(number) >= len(parts) {
+				return share.ExportResponse{}, engine.ErrTopicDeleted
+			}
+			ids = append(ids, parts[number].ID())
+		}
+	}
+	return share.Export(e.Store, req, ids)
 }
 
 // Share implements engine.Queues.
