@@ -26,12 +26,13 @@ type backupResult struct {
 func (a *app) clusterBackupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
-		Short: "Back up topics, consumer groups and ACLs to a data directory",
+		Short: "Back up topics, consumer groups, queues and ACLs to a data directory",
 		Long: "Backup copies the cluster's data to a local directory. \"leat serve --dir DIR\" opens it, standalone\n" +
 			"or as the first node of a new cluster. Backups into the same directory are incremental, and an\n" +
 			"interrupted backup is resumed. Topics keep the configs that they inherit from the brokers.\n\n" +
 			"The user needs these ACLs:\n" +
 			"  read and describe-configs on all topics, describe on the cluster\n" +
+			"  read on the groups of all queues\n" +
 			"  describe-configs on the cluster and on all groups, or quotas and some configs are omitted\n" +
 			"  alter-configs on the cluster, to pause commits briefly if transactions or updates never pause",
 		Example: "  leat cluster backup /backups/leat",
@@ -45,6 +46,9 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		return a.print(out, func(w io.Writer) {
 			fmt.Fprintf(w, "%s has %d partitions of %d topics; copied %s at %s/s\n", out.Dir, out.Partitions, out.Topics,
 				bytesize.Format(out.Bytes), bytesize.Format(int64(float64(out.Bytes)/out.Seconds)))
+			if out.Queues > 0 {
+				fmt.Fprintf(w, "queues: %d\n", out.Queues)
+			}
 			for _, what := range out.LeftOut {
 				fmt.Fprintf(w, "omitted: %s\n", printable(what))
 			}
@@ -64,6 +68,7 @@ func (a *app) backUp(ctx context.Context, fsys store.FS, dir string) (backupResu
 	}
 	defer client.Close()
 	src := newBackupSource(a, client)
+	defer src.queues.Release(ctx)
 	if err := src.watchUpdates(ctx); err != nil {
 		return backupResult{}, err
 	}

@@ -59,6 +59,7 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 			add  func() error
 		}{
 			{"group configs", kmsg.DescribeConfigs, func() error { return s.addGroups(ctx, r.set) }},
+			{"state of share groups", kmsg.ListGroups, func() error { return s.hiddenQueues(ctx) }},
 			{"ACLs", kmsg.DescribeACLs, func() error { return s.addRules(ctx, cache) }},
 			{"quotas", kmsg.DescribeClientQuotas, func() error { return s.addQuotas(ctx, cache) }},
 			{"offsets.retention.minutes, so committed offsets expire only if the restored broker sets it", kmsg.DescribeConfigs, func() (err error) {
@@ -86,6 +87,7 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.configured = nil
 	for resource, configs := range r.set {
 		s.configured = append(s.configured, backup.Configured{Kind: resource.Kind, Name: resource.Name, Configs: configs})
 	}
@@ -117,8 +119,12 @@ func (s *backupSource) lacks(ctx context.Context, key kmsg.Key, err error) bool 
 	if code := new(kerr.Error); errors.As(err, &code) {
 		return code == kerr.SecurityDisabled || code == kerr.UnsupportedVersion
 	}
-	// The client does not send a request that the broker does not advertise.
-	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, s.client)
+	return lacksAPI(ctx, s.client, key)
+}
+
+// lacksAPI reports whether a broker does not advertise an API. The client then sends no such request.
+func lacksAPI(ctx context.Context, broker kmsg.Requestor, key kmsg.Key) bool {
+	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, broker)
 	return err == nil && resp.ErrorCode == 0 &&
 		!slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
 }

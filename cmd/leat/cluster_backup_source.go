@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -28,10 +30,13 @@ type backupSource struct {
 	adm               *kadm.Client
 	updates           bool // the broker reports updates; see watchUpdates
 	leftOut, warnings []string
+	queues            *backup.Queues
+	queuesHidden      atomic.Bool // a broker does not expose queue state
 	// These fields are read once per backup, not in every round.
 	read       bool // set by the first round
 	described  map[engine.TopicID]*backup.Topic
 	configured []backup.Configured
+	groups     []string // the queues that existed then; configs are read again if they change
 	defaults   engine.Defaults
 
 	mu      sync.Mutex
@@ -43,8 +48,10 @@ type backupSource struct {
 var _ backup.Source = (*backupSource)(nil)
 
 func newBackupSource(a *app, c *kgo.Client) *backupSource {
-	return &backupSource{a: a, client: c, adm: kadm.NewClient(c), described: make(map[engine.TopicID]*backup.Topic),
+	s := &backupSource{a: a, client: c, adm: kadm.NewClient(c), described: make(map[engine.TopicID]*backup.Topic),
 		defaults: engine.Defaults{Topics: make(map[string]string)}, leaders: make(map[base.TopicPartition]int32)}
+	s.queues = backup.NewQueues(s.exportShares)
+	return s
 }
 
 // Contents implements backup.Source. It fails for a user who may not see all topics. Transient
@@ -52,14 +59,15 @@ func newBackupSource(a *app, c *kgo.Client) *backupSource {
 func (s *backupSource) Contents(ctx context.Context) (*backup.Contents, error) {
 	all := new(backup.Contents)
 	err := s.retry(ctx, func(ctx context.Context) error { return s.addTopics(ctx, all) })
-	if err == nil && !s.read {
+	if groups := s.queues.Groups(); err == nil && (!s.read || !slices.Equal(groups, s.groups)) {
+		s.groups = groups
 		err = s.readConfigured(ctx)
 	}
 	if err != nil {
 		return nil, err
 	}
 	s.read = true
-	all.Configured, all.Defaults = s.configured, s.defaults
+	all.Configured, all.Defaults, all.Queues = s.configured, s.defaults, s.queues
 	return all, nil
 }
 
@@ -79,7 +87,8 @@ func (s *backupSource) addTopics(ctx context.Context, all *backup.Contents) (err
 			}
 			all.Cluster = l.cluster
 			return l.backupTopics(), nil
-		}, func(topics []*backup.Topic) error { return s.addBounds(ctx, topics) })
+		}, func(topics []*backup.Topic) error { return s.addBounds(ctx, topics) },
+			func(topics []*backup.Topic) error { return s.pinQueues(ctx, topics) })
 		return err
 	})
 	if err == nil {
@@ -247,10 +256,8 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 }
 
 func (s *backupSource) fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int) ([][]byte, error) {
-	s.mu.Lock()
-	leader, ok := s.leaders[base.TopicPartition{Topic: t.Name, Partition: number}]
-	s.mu.Unlock()
-	if !ok || leader < 0 {
+	leader := s.leader(t, number)
+	if leader < 0 {
 		return nil, kerr.LeaderNotAvailable
 	}
 	req := kmsg.NewPtrFetchRequest()

@@ -34,8 +34,9 @@ type cluster struct {
 	// Both may be nil.
 	before func(topic string) error
 	asking func(topic string, partition int)
-	held   bool  // set by Hold
-	unheld error // if set, Hold fails with this error
+	queues *backup.Queues // may be nil
+	held   bool           // set by Hold
+	unheld error          // if set, Hold fails with this error
 }
 
 type topic struct {
@@ -79,7 +80,7 @@ func must(h recordbatch.Header, err error) recordbatch.Header {
 
 var nobody = recordbatch.FinishOptions{ProducerID: recordbatch.NoProducerID}
 
-func (c *cluster) Contents(context.Context) (*backup.Contents, error) {
+func (c *cluster) Contents(ctx context.Context) (*backup.Contents, error) {
 	topics, err := backup.List(func() (all []*backup.Topic, err error) {
 		for _, t := range c.topics {
 			described := t.Topic
@@ -98,8 +99,13 @@ func (c *cluster) Contents(context.Context) (*backup.Contents, error) {
 			}
 		}
 		return nil
+	}, func(topics []*backup.Topic) error {
+		if c.queues == nil {
+			return nil
+		}
+		return c.queues.Pin(ctx, topics, func(*backup.Topic, int32) int32 { return 1 })
 	})
-	return &backup.Contents{Cluster: "source", Topics: topics}, err
+	return &backup.Contents{Cluster: "source", Topics: topics, Queues: c.queues}, err
 }
 
 func (c *cluster) of(t *backup.Topic) *topic {

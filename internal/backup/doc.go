@@ -41,6 +41,20 @@
 // Tombstones expire. If a range has an offset gap, and the tombstone retention has elapsed since
 // the range's starting offset was listed, the next round copies the partition from the beginning.
 //
+// # Queues
+//
+// Before it lists the end offsets, each round has the partition leaders pin a snapshot of their share
+// partitions. Those of the final round are then copied whole, page by page. That round must establish
+// two more conditions:
+//
+//   - The backup has the records that the snapshots need from the log, even if retention has removed
+//     them since.
+//   - According to __consumer_offsets, no share partition was created, reset or deleted meanwhile. The
+//     coordinator's records then agree with the snapshots as they would after a crash.
+//
+// A transaction that was decided before the round may still have a hold in a snapshot. The Record lists
+// such holds, and a restore commits them together with the transaction's records.
+//
 // # Guarantees
 //
 //   - DIR is always either complete or absent. The next Run resumes an interrupted backup, except
@@ -48,7 +62,9 @@
 //   - The backup contains every record acknowledged before Run began, except those removed by
 //     retention or compaction. No committed offset exceeds the end of its partition, and
 //     transactions are atomic.
-//   - Every batch is verified against its checksum.
+//   - Queues are as of one snapshot for each partition, taken after Run began. A record that a
+//     transaction acknowledges is finished if and only if the backup has that transaction.
+//   - Every batch, and every page of queue state, is verified against its checksum.
 //   - A partition of the previous backup is reused if its last batch still matches the source.
 //
 // # Caveats

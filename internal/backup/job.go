@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -54,6 +55,7 @@ type job struct {
 	stalled   bool // the Source did not deliver up to the end offset
 	gone      bool // the topic was deleted during the round
 	committed bool // a transaction committed while end offsets were listed
+	altered   bool // share partitions were created, reset or deleted in that time
 }
 
 // fetched is the result of a Fetch.
@@ -211,7 +213,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 			if err := r.copier.Add(batch); err != nil {
 				return err
 			}
-			if err := r.detectCommits(j, batch); err != nil {
+			if err := r.detectChanges(j, batch); err != nil {
 				return err
 			}
 			n += int64(len(batch))
@@ -274,20 +276,24 @@ func (j *job) failed() error {
 	return j.err
 }
 
-// detectCommits sets j.committed if the batch shows that a transaction committed while end offsets
+// detectChanges sets j.committed or j.altered if the batch shows such an event while end offsets
 // were listed.
-func (r *run) detectCommits(j *job, batch []byte) error {
-	if j.topic.Name != engine.TransactionsTopic || j.committed {
+func (r *run) detectChanges(j *job, batch []byte) error {
+	if j.topic.Name != engine.TransactionsTopic && j.topic.Name != engine.OffsetsTopic || j.committed || j.altered {
 		return nil
+	}
+	if h, err := recordbatch.ParseHeader(batch); err != nil || h.NextOffset() <= j.bounds().Before || h.IsControl() {
+		return err
 	}
 	var it recordbatch.Iterator
 	if err := it.Reset(batch, r.unpack); err != nil {
 		return err
 	}
-	if it.Header().NextOffset() <= j.bounds().Before || it.Header().IsControl() {
-		return nil
-	}
 	for it.Next() {
+		if j.topic.Name == engine.OffsetsTopic {
+			j.altered = j.altered || coordinator.ChangesShareState(it.Record().Key)
+			continue
+		}
 		commits, err := txn.Commits(it.Record().Key, it.Record().Value)
 		if err != nil {
 			return err

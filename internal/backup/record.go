@@ -34,6 +34,19 @@ type Record struct {
 	LeaderEpoch       base.LeaderEpoch `json:"leader_epoch"`
 	Topics            []*RecordTopic   `json:"topics"`
 	Configured        []Configured     `json:"configured,omitempty"`
+	Holds             []RecordHold     `json:"holds,omitempty"`
+}
+
+// RecordHold is a hold in a share partition: records that a transaction acknowledges, whose marker had
+// not arrived there.
+type RecordHold struct {
+	Topic         string           `json:"topic"`
+	Partition     int32            `json:"partition"`
+	PartitionID   base.PartitionID `json:"partition_id"`
+	Group         []byte           `json:"group"`
+	ID            int64            `json:"id"`
+	ProducerID    int64            `json:"producer_id"`
+	ProducerEpoch int16            `json:"producer_epoch"`
 }
 
 // RecordTopic is a topic in a backup.

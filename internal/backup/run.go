@@ -26,6 +26,8 @@ const (
 	// commits.
 	triesMax        = 20
 	triesBeforeHold = 2
+	// snapshotsMax is the number of times that the copy of the queues may lose a snapshot.
+	snapshotsMax = 8
 )
 
 // Options configure a Run.
@@ -58,7 +60,10 @@ type Result struct {
 	Cluster    string `json:"cluster"`
 	Topics     int    `json:"topics"`
 	Partitions int    `json:"partitions"`
-	// Bytes is the size of the batches copied, excluding those reused from the previous backup.
+	// Queues is the number of share groups whose state was copied.
+	Queues int `json:"queues"`
+	// Bytes is the size of the batches and queue state copied, excluding batches reused from the previous
+	// backup.
 	Bytes int64 `json:"bytes_copied"`
 	// Anew is the number of partitions copied from the beginning although the previous backup had
 	// them.
@@ -130,8 +135,14 @@ func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 // listContents fetches the Source's current contents.
 func (r *run) listContents(ctx context.Context) (err error) {
 	r.listedAt = r.Clock.Now().UTC()
-	r.contents, err = r.src.Contents(ctx)
-	return err
+	if r.contents, err = r.src.Contents(ctx); err != nil {
+		return err
+	}
+	if r.contents.Queues == nil {
+		r.contents.Queues = new(Queues)
+	}
+	r.contents.Queues.keepFloors()
+	return nil
 }
 
 func (r *run) run(ctx context.Context, d *directory) (err error) {
@@ -147,7 +158,7 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	if r.copier, err = r.s.NewCopier(); err != nil {
 		return err
 	}
-	if err := errors.Join(r.rounds(ctx), r.copier.Close()); err != nil {
+	if err := errors.Join(r.copy(ctx), r.copier.Close()); err != nil {
 		return err
 	}
 	if r.stale {
@@ -177,6 +188,25 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	return errors.Join(r.record.save(r.s), d.mark(r.record))
 }
 
+// copy copies the records, and then the queues. A snapshot is lost if its round was long or its node has
+// stopped; further rounds then take new ones.
+func (r *run) copy(ctx context.Context) error {
+	for lost := 1; ; lost++ {
+		if err := r.rounds(ctx); err != nil {
+			return err
+		}
+		err := r.copyQueues(ctx)
+		if !errors.Is(err, errSnapshotRead) || lost == snapshotsMax || ctx.Err() != nil {
+			return err
+		}
+		r.Logger.Debug("copying queue state for backup failed; retrying", "dir", r.Dir, "err", err)
+		r.round++
+		if err := r.listContents(ctx); err != nil {
+			return err
+		}
+	}
+}
+
 // rounds repeatedly copies new data until the backup is consistent at one point in time.
 func (r *run) rounds(ctx context.Context) error {
 	var release func() // ends the commit pause
@@ -199,29 +229,35 @@ func (r *run) rounds(ctx context.Context) error {
 			return err
 		}
 		var hole *job // a job with an offset gap
-		committed := r.contents.Updated
+		committed, altered := r.contents.Updated, false
 		for _, j := range jobs {
 			if j.gap && !j.gone {
 				hole = j
 			}
-			committed = committed || j.committed
+			committed, altered = committed || j.committed, altered || j.altered
 		}
-		if committed {
+		if committed || altered {
 			tries++
 		}
-		if r.round == 0 {
+		if first.IsZero() {
 			first = r.Clock.Now()
 		}
 		switch {
-		case hole == nil && !committed:
+		case hole == nil && !committed && !altered:
 			return nil
 		case hole == nil && tries >= triesMax:
 			why := ""
 			if unheld != nil {
 				why = fmt.Sprintf("; commits could not be paused: %v", unheld)
 			}
-			r.warn("transactions or updates committed during all %d attempts to find a consistent point; the latest may "+
-				"be in some partitions and not in others%s", tries, why)
+			if committed {
+				r.warn("transactions or updates committed during all %d attempts to find a consistent point; the latest may "+
+					"be in some partitions and not in others%s", tries, why)
+			}
+			if altered {
+				r.warn("queues were created, reset or deleted during the last of %d attempts to find a consistent point; "+
+					"those may lack their state", tries)
+			}
 			return nil
 		case hole != nil && (r.round >= roundsMax || r.Clock.Now().Sub(first) > roundsTimeMax):
 			return fmt.Errorf("topic %q partition %d: new records were still compacted before they could be copied after %d "+

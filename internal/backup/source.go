@@ -33,6 +33,8 @@ type Source interface {
 type Contents struct {
 	Cluster string // cluster ID
 	Topics  []*Topic
+	// Queues has the snapshots that List's pin took. It may be nil for a Source without queues.
+	Queues *Queues
 	// Updated reports that a multi-partition write that __transaction_state does not record
 	// committed while end offsets were listed.
 	Updated bool
@@ -60,8 +62,8 @@ type Bounds struct {
 	Bytes         int64 // approximate; 0 if unknown
 	// Gone reports that the topic was deleted after it was listed.
 	Gone bool
-	// Before is the end offset of a __transaction_state partition before any other partition was
-	// queried.
+	// Before is the end offset of a partition of __transaction_state or __consumer_offsets before
+	// anything else was queried.
 	Before base.Offset
 }
 
@@ -72,17 +74,18 @@ type Configured struct {
 	Configs map[string]string     `json:"configs"`
 }
 
-// List returns the topics from list, and calls ask for their end offsets in an order that keeps
-// them consistent:
+// List returns the topics from list. It calls ask for their end offsets, and pin for the snapshots of
+// their queues, in an order that keeps them consistent:
 //
-//	__transaction_state    then list is called again, to include the topics of earlier commits
+//	both internal topics   then list is called again, to include the topics of earlier commits
+//	the queues             so that none has read beyond an end offset
 //	__consumer_offsets     so that no committed offset exceeds an end offset
 //	the other topics
 //	__transaction_state    so that it covers every transaction that has records
 //
 // A transaction that commits between the first and last steps may be in only some of its
 // partitions; see Run.
-func List(list func() ([]*Topic, error), ask func([]*Topic) error) ([]*Topic, error) {
+func List(list func() ([]*Topic, error), ask, pin func([]*Topic) error) ([]*Topic, error) {
 	named := func(topics []*Topic, name string) []*Topic {
 		i := slices.IndexFunc(topics, func(t *Topic) bool { return t.Name == name })
 		if i < 0 {
@@ -94,12 +97,15 @@ func List(list func() ([]*Topic, error), ask func([]*Topic) error) ([]*Topic, er
 	if err != nil {
 		return nil, err
 	}
-	first = named(first, engine.TransactionsTopic)
+	first = slices.Concat(named(first, engine.OffsetsTopic), named(first, engine.TransactionsTopic))
 	if err := ask(first); err != nil {
 		return nil, err
 	}
 	topics, err := list()
 	if err != nil {
+		return nil, err
+	}
+	if err := pin(topics); err != nil {
 		return nil, err
 	}
 	offsets, states := named(topics, engine.OffsetsTopic), named(topics, engine.TransactionsTopic)
@@ -111,9 +117,11 @@ func List(list func() ([]*Topic, error), ask func([]*Topic) error) ([]*Topic, er
 			return nil, err
 		}
 	}
-	if len(first) > 0 && len(states) > 0 && first[0].ID == states[0].ID {
-		for i := range min(len(first[0].Partitions), len(states[0].Partitions)) {
-			states[0].Partitions[i].Before = first[0].Partitions[i].End
+	for _, was := range first {
+		if now := named(topics, was.Name); len(now) > 0 && now[0].ID == was.ID {
+			for i := range min(len(was.Partitions), len(now[0].Partitions)) {
+				now[0].Partitions[i].Before = was.Partitions[i].End
+			}
 		}
 	}
 	return slices.DeleteFunc(topics, func(t *Topic) bool {

@@ -23,7 +23,9 @@ func (c *Node) Checkpoint(ctx context.Context, dir string, progress func(done, t
 	defer cancel(nil)
 	defer context.AfterFunc(c.changing, func() { cancel(engine.ErrClosed) })()
 	var done, total int64
-	_, err := backup.Run(ctx, checkpoint{c}, backup.Options{Dir: dir, FS: c.store.FS(), Clock: c.clock, Logger: c.logger,
+	src := checkpoint{c, backup.NewQueues(c.exportFrom)}
+	defer src.queues.Release(ctx)
+	_, err := backup.Run(ctx, src, backup.Options{Dir: dir, FS: c.store.FS(), Clock: c.clock, Logger: c.logger,
 		Begin: func(_ int, bytes int64) {
 			total = bytes
 			progress(0, total)
@@ -59,19 +61,21 @@ func (c *Node) HoldCommits(ctx context.Context, on bool) error {
 func (c *Node) LastUpdate() (mark string, ok bool) { return "", false }
 
 // checkpoint adapts a Node to backup.Source.
-type checkpoint struct{ c *Node }
+type checkpoint struct {
+	c      *Node
+	queues *backup.Queues
+}
 
 var _ backup.Source = checkpoint{}
 
 // Contents implements backup.Source.
 func (s checkpoint) Contents(ctx context.Context) (*backup.Contents, error) {
-	topics, err := backup.List(func() ([]*backup.Topic, error) { return s.topics(ctx) },
-		func(topics []*backup.Topic) error { return s.ask(ctx, topics) })
+	topics, err := s.list(ctx)
 	if err != nil {
 		return nil, err
 	}
 	img := s.c.machine.Image()
-	all := &backup.Contents{Cluster: img.ClusterID(), Topics: topics, Defaults: s.c.host.Defaults()}
+	all := &backup.Contents{Cluster: img.ClusterID(), Topics: topics, Queues: s.queues, Defaults: s.c.host.Defaults()}
 	// Node configs and the inter-node secret do not belong in the copy.
 	for _, kind := range []raftmeta.ResourceKind{raftmeta.ResourceGroup, raftmeta.ResourceUser, raftmeta.ResourceRules, raftmeta.ResourceQuota} {
 		for r := range img.AllConfigured(kind) {
@@ -79,6 +83,38 @@ func (s checkpoint) Contents(ctx context.Context) (*backup.Contents, error) {
 		}
 	}
 	return all, nil
+}
+
+// list is backup.List. It starts over while a leader is unavailable for a snapshot of its queues.
+func (s checkpoint) list(ctx context.Context) ([]*backup.Topic, error) {
+	for pause := base.NewBackoff(s.c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax); ; {
+		changed, again := s.c.leaders.Next(), false
+		topics, err := backup.List(func() ([]*backup.Topic, error) { return s.topics(ctx) },
+			func(topics []*backup.Topic) error { return s.ask(ctx, topics) },
+			func(topics []*backup.Topic) error {
+				if !s.c.usesQueues() { // other nodes may not know the call
+					return nil
+				}
+				err := s.queues.Pin(ctx, topics, s.leader)
+				again = err != nil && isTransientExportError(err)
+				return err
+			})
+		if !again {
+			return topics, err
+		}
+		if ended := pause.Wait(ctx, changed); ended != nil {
+			return nil, errors.Join(ended, err)
+		}
+	}
+}
+
+// leader returns the node that leads a partition, or 0.
+func (s checkpoint) leader(t *backup.Topic, number int32) int32 {
+	p, err := s.partition(t, number)
+	if err != nil {
+		return 0 // the next listing lacks the topic
+	}
+	return int32(s.c.leaderOf(p).Node)
 }
 
 // topics returns the current topics.

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"encoding/binary"
 	"slices"
 
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
@@ -126,6 +127,12 @@ func (r *shareCurrentRecord) apply(s *state) {
 	} else if g := s.shares[r.group]; g != nil && g.members[r.member] != nil {
 		g.members[r.member].current = &currentValue{} // the member's own tombstone follows
 	}
+}
+
+// ChangesShareState reports whether a key of __consumer_offsets is that of a record which precedes or
+// follows the creation, reset or deletion of share partitions.
+func ChangesShareState(key []byte) bool {
+	return len(key) >= 2 && binary.BigEndian.Uint16(key) == keyShareTopic
 }
 
 // shareEpochRecord is the last state epoch that the partition has issued (key 10000). It is never

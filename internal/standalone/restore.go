@@ -15,6 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -54,6 +56,9 @@ func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machi
 		return err
 	}
 	if err := endTransactions(m, r, outcomes); err != nil {
+		return err
+	}
+	if err := restoreQueues(m, r, outcomes); err != nil {
 		return err
 	}
 	for _, t := range r.Topics {
@@ -183,4 +188,30 @@ func endTransactions(m engine.Machine, r *backup.Record, outcomes map[int64]txn.
 		}
 	}
 	return nil
+}
+
+// restoreQueues commits the holds of the transactions that were decided to commit. The other holds are
+// aborted like those that a crash leaves.
+func restoreQueues(m engine.Machine, r *backup.Record, outcomes map[int64]txn.Outcome) error {
+	for _, c := range r.Configured {
+		if _, isQueue := c.Configs[properties.ShareKeep]; isQueue && !m.Store.HasShares() {
+			m.Logger.Warn("restore: the backup lacks the queue's state; delete the queue to use it again", "group", c.Name)
+		}
+	}
+	var holds []store.ShareHold
+	for _, h := range r.Holds {
+		o, owner := outcomes[h.ProducerID], queue.Owner{Epoch: h.ProducerEpoch}
+		if !o.Commit || !owner.EndedBy(o.Producer.Epoch) || !slices.Contains(o.Partitions, base.TopicPartition{Topic: h.Topic, Partition: h.Partition}) {
+			continue
+		}
+		p, err := m.Store.Partition(h.PartitionID)
+		if err != nil {
+			return engine.WithTopic(h.Topic, fmt.Errorf("partition %d: %w", h.Partition, err))
+		}
+		holds = append(holds, store.ShareHold{Share: p.Share(string(h.Group)), ID: h.ID})
+	}
+	if len(holds) == 0 {
+		return nil
+	}
+	return m.Store.EndHolds(holds, true)
 }
