@@ -61,7 +61,8 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		if p.sh != nil {
 			return &AdoptError{id, ErrReplicated}
 		}
-		if x.Table && !p.rowsAre(true) {
+		unused := p.app.next == 0 && p.rows.Load() == nil // a table's partition gets its rows when it is first opened
+		if x.Table && !unused && !p.rowsAre(true) {
 			return &AdoptError{id, fmt.Errorf("%w, or they are incomplete: open the log standalone once more", ErrNoRows)}
 		}
 		index = max(index, base.RaftIndex(p.app.next))
@@ -74,6 +75,9 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 			p.snapshotProducers(tx.b),
 			tx.b.Set(keys.Member(a.Shard, id), []byte{memberVersion}, nil),
 		)
+		if x.Table && unused {
+			err = errors.Join(err, tx.b.Set(keys.Partition(keys.KindRows, id), new(rowsState).encode(), nil))
+		}
 		if !x.Table && p.rows.Load() != nil { // a former table that has not been opened since
 			err = errors.Join(err, tx.b.DeleteRange(keys.Partition(keys.KindRows, id), keys.PartitionEnd(keys.KindRows, id), nil))
 		}

@@ -64,9 +64,11 @@ func adopt(tx *Tx) error {
 	return tx.AdoptShard(AdoptedShard{Shard: 16, Replica: 1,
 		Partitions: []AdoptedPartition{{ID: adoptedPlain}, {ID: adoptedCompacted}, {ID: adoptedEmpty},
 			{ID: adoptedTransacts}, {ID: adoptedRows}, {ID: adoptedTable, Table: true}},
-		Records: func(index base.RaftIndex, term uint64) (AdoptedRecords, error) {
-			return AdoptedRecords{[]byte("bootstrap"), fmt.Append(nil, term), fmt.Append(nil, index)}, nil
-		}})
+		Records: adoptedRecords})
+}
+
+func adoptedRecords(index base.RaftIndex, term uint64) (AdoptedRecords, error) {
+	return AdoptedRecords{[]byte("bootstrap"), fmt.Append(nil, term), fmt.Append(nil, index)}, nil
 }
 
 // contentsOf returns the data that readers see, whether or not the partitions are replicated.
@@ -86,6 +88,20 @@ func contentsOf(t testing.TB, s *Store) map[string]any {
 	}
 	delete(all, fmt.Sprint(adoptedEmpty))
 	return all
+}
+
+func TestAdoptShardWithUnusedTable(t *testing.T) {
+	t.Parallel()
+	s := openMem(t, faultdisk.NewMem())
+	require.NoError(t, s.Update(func(tx *Tx) error {
+		return tx.AdoptShard(AdoptedShard{Shard: 16, Replica: 1, Partitions: []AdoptedPartition{{ID: adoptedTable, Table: true}}, Records: adoptedRecords})
+	}))
+	r := newReplica(t, s, 16)
+	r.put(adoptedTable, "k", "row")
+	row, ok, err := r.partition(adoptedTable).Row([]byte("k"))
+	require.NoError(t, err)
+	require.True(t, ok)
+	require.Equal(t, "row", string(row.Value))
 }
 
 func TestAdoptShard(t *testing.T) {
