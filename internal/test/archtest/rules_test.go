@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"internal/cluster/recovery"},
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
 	{""},
-	{"leattest", "leatprom", "console"},
+	{"leattest", "leatprom", "console", "internal/test/queuetest"},
 	{"cmd/leat/internal/..."},
 	{"cmd/...", "examples/...", "internal/test/scale"},
 	// Packages that contain only tests.
