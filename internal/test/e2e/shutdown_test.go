@@ -21,6 +21,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/test/queuetest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
@@ -117,11 +118,13 @@ var shutdownConfig = leattest.WithConfig(func(c *leat.Config) {
 })
 
 // shutdownBank moves money in three ways, each of which also writes the transfer to "journal": by Update, by a
-// Process that reads the table "accounts", and by a Process that only writes, to "debits" and "credits".
+// Process that reads the table "accounts", and by a Process that only writes, to "debits" and "credits". A queue
+// runs beside it.
 type shutdownBank struct {
 	t      *testing.T
 	rand   *rand.Rand
 	orders int // records in "orders"
+	queue  *queuetest.Workload
 
 	updates  atomic.Int64
 	outcomes sync.Map // for updates with a known outcome: ID to whether it committed
@@ -136,7 +139,9 @@ func newShutdownBank(t *testing.T, l *leat.Log, seed uint64) *shutdownBank {
 	}
 	_, err := l.CreateTopic(t.Context(), "accounts", leat.TopicConfig{Partitions: 2, CleanupPolicy: leat.Compact, Table: true})
 	require.NoError(t, err)
-	return &shutdownBank{t: t, rand: rand.New(rand.NewPCG(seed, 25))}
+	queue := queuetest.New(seed, func(*leat.Log) bool { return false }) // a node is killed only after Close
+	require.NoError(t, queue.Create(t.Context(), l))
+	return &shutdownBank{t: t, rand: rand.New(rand.NewPCG(seed, 25)), queue: queue}
 }
 
 // accountsOf returns the two accounts of a transfer.
@@ -273,6 +278,14 @@ func (b *shutdownBank) calls(l *leat.Log, point func()) map[string]func(context.
 		"ResetGroupOffsets, DeleteGroup": func(ctx context.Context) error {
 			return errors.Join(onlyError(l.ResetGroupOffsets(ctx, "stopped", leat.Latest, "scratch")), l.DeleteGroup(ctx, "stopped"))
 		},
+		"Work":          func(ctx context.Context) error { return b.queue.Work(ctx, l, point) },
+		"Take, Finish":  func(ctx context.Context) error { return b.queue.Take(ctx, l, point) },
+		"Queues":        func(ctx context.Context) error { return onlyError(l.Queues(ctx)) },
+		"DescribeQueue": func(ctx context.Context) error { return onlyError(l.DescribeQueue(ctx, queuetest.Group)) },
+		"AlterQueue, Redrive, DeleteQueue": func(ctx context.Context) error {
+			err := l.AlterQueue(ctx, "unused", func(c *leat.QueueConfig) { c.DeadLetterTopic = "dlq." + queuetest.Group })
+			return errors.Join(err, onlyError(l.Redrive(ctx, "unused")), l.DeleteQueue(ctx, "unused"))
+		},
 	}
 }
 
@@ -300,6 +313,7 @@ func (b *shutdownBank) run(l *leat.Log, how interruption, isolate func()) {
 	require.NoError(t, err)
 	require.NoError(t, onlyError(p.ProduceSync(t.Context(), orders...)))
 	b.orders += len(orders)
+	require.NoError(t, b.queue.Produce(t.Context(), l, 20))
 
 	// From the chosen point on, functions pause half done until the interruption has had a moment to act.
 	var left atomic.Int64
@@ -450,7 +464,7 @@ func (b *shutdownBank) verify(l *leat.Log) {
 	require.Equal(t, want, got, "balances of %v", slices.Sorted(maps.Keys(want)))
 }
 
-// finish processes the remaining orders, and verifies that each has taken effect once.
+// finish processes the remaining orders and jobs, and verifies that each has taken effect once.
 func (b *shutdownBank) finish(l *leat.Log) {
 	ctx, cancel := context.WithCancel(b.t.Context())
 	var all sync.WaitGroup
@@ -469,4 +483,5 @@ func (b *shutdownBank) finish(l *leat.Log) {
 	cancel()
 	all.Wait()
 	b.verify(l)
+	finishQueue(b.t, b.queue, l)
 }
