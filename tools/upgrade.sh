@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Performs a rolling upgrade, downgrade and second upgrade of a three-node cluster under load. Checks that no
-# record is lost, duplicated or reordered, and that transactions are rejected until all nodes support them and
-# work afterwards. OLD may already support transactions.
+# record is lost, duplicated or reordered, and that transactions and queues are rejected until all nodes support
+# them and work afterwards. OLD may already support them.
 #
 #   tools/upgrade.sh OLD [NEW]
 #
@@ -42,7 +42,7 @@ build() {
 }
 build "$old" "$work/old"
 build "$new" "$work/new"
-go test -c -o "$work/transact" ./internal/test/compattest
+go test -c -o "$work/features" ./internal/test/compattest
 
 # free_port prints a port below the ephemeral range that the kernel does not list as in use.
 free_port() {
@@ -84,8 +84,8 @@ await() {
 	done
 }
 
-transact() { # pass -leat.mixed while the cluster runs two versions
-	"$work/transact" -test.run 'TestTransactionsOfUpgrade$' -leat.brokers "$brokers" "$@" || fail "transactions: $*"
+use_features() { # pass -leat.mixed while the cluster runs two versions
+	"$work/features" -test.run 'OfUpgrade$' -leat.brokers "$brokers" "$@" || fail "transactions and queues: $*"
 }
 
 for n in 1 2 3; do start "$n" old; done
@@ -102,10 +102,10 @@ for program in new old new; do
 		start "$n" "$program"
 		await caught_up "$n"
 		echo "upgrade: node $n runs the $program program"
-		[[ $program == old || $n == 3 ]] || transact -leat.mixed
+		[[ $program == old || $n == 3 ]] || use_features -leat.mixed
 	done
 done
-transact # a downgrade is no longer possible after this
+use_features # a downgrade is no longer possible after this
 
 kill -0 "$producer" 2>/dev/null || fail "the load ended before the upgrade did; increase RECORDS"
 wait "$producer" || fail "a record was not acknowledged"

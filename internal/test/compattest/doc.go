@@ -21,5 +21,5 @@
 // and commit the new files. The tests pick them up automatically. Never regenerate the files of a
 // release.
 //
-// The package contains only tests. One of them is a step of tools/upgrade.sh.
+// The package contains only tests. Two of them are steps of tools/upgrade.sh.
 package compattest

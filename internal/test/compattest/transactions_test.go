@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	brokers = flag.String("leat.brokers", "", "addresses of the cluster being upgraded, for TestTransactionsOfUpgrade")
+	brokers = flag.String("leat.brokers", "", "addresses of the cluster being upgraded, for the steps of tools/upgrade.sh")
 	mixed   = flag.Bool("leat.mixed", false, "the cluster runs two versions")
 )
 
