@@ -68,6 +68,7 @@ func (r *torture) startClientsOf(id int) {
 	r.clients.Go(func() { r.produce(id, rng(1)) })
 	r.clients.Go(func() { r.consume(id, rng(2)) })
 	r.clients.Go(func() { r.join(id, rng(3)) })
+	r.clients.Go(func() { r.work(id, rng(4)) })
 }
 
 // onNode calls use with each incarnation of a node, pausing in between, until the node is removed

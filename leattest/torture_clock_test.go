@@ -65,6 +65,7 @@ func (r *torture) jumpClock() {
 	if r.rng.IntN(2) == 0 {
 		hour = -hour
 	}
+	defer r.queue.DistrustClocks()()
 	for _, seconds := range []int64{hour, -hour, 0} {
 		r.fault("the clock of node %d is %d s ahead", id, seconds)
 		r.clock(id).ahead.Store(seconds)

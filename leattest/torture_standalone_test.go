@@ -42,8 +42,12 @@ func (r *torture) startStandalone() {
 }
 
 // convertToCluster makes the standalone Log the first node of a cluster while clients keep using
-// it. The node loses power during the conversion.
+// it. The node loses power once before the conversion, and once during it.
 func (r *torture) convertToCluster() {
+	r.hold(1000)
+	r.fault("node 1 loses power")
+	r.c.Crash(r.unsynced(), 1)
+	r.startStandalone()
 	r.hold(1500)
 	if r.rng.IntN(2) == 0 {
 		r.c.Stop(1)
