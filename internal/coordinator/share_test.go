@@ -413,6 +413,28 @@ func TestShareStateEpochsFenceLateCalls(t *testing.T) {
 	})
 }
 
+// After a quorum loss, the leaders may know epochs that the coordinator has lost.
+func TestShareEpochsSurviveLostRecords(t *testing.T) {
+	runShare(t, nil, func(t *testing.T, w *shareWorld) {
+		ctx := t.Context()
+		require.NoError(t, w.c.RegisterShareGroup(ctx, "g", []string{"t"}))
+		w.leaders.down[1] = true
+		require.ErrorIs(t, w.c.DeleteGroup(ctx, "g", Origin{}), ErrNotAvailable)
+		clear(w.leaders.down)
+		kept := len(w.log.entries)
+		for range 3 {
+			require.NoError(t, w.c.DeleteGroup(ctx, "g", Origin{}))
+			require.NoError(t, w.c.RegisterShareGroup(ctx, "g", []string{"t"}))
+		}
+		w.close(t)
+		w.log.entries = w.log.entries[:kept]
+		time.Sleep(time.Second)
+		w.start(t)
+		require.NoError(t, w.c.DeleteGroup(ctx, "g", Origin{}))
+		require.NoError(t, w.c.RegisterShareGroup(ctx, "g", []string{"t"}))
+	})
+}
+
 // A creation whose result arrives after a deletion does not mark the partitions as ready.
 func TestShareDeletionOvertakesCreation(t *testing.T) {
 	runShare(t, nil, func(t *testing.T, w *shareWorld) {

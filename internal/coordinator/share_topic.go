@@ -25,7 +25,7 @@ import (
 type shareTopic struct {
 	name string
 	// epoch is the state epoch at which the state is created or reset or, if deleting is set,
-	// deleted. No leader has a higher one.
+	// deleted. No leader has a higher one, except after a quorum loss.
 	epoch    int64
 	deleting bool
 	// original is the partition count when the group began to consume the topic.
@@ -78,9 +78,10 @@ func firstError(errs []error) error {
 	return nil
 }
 
-// nextShareEpoch stores and returns a new state epoch.
+// nextShareEpoch stores and returns a new state epoch. It is at least the time in Unix milliseconds, so that it
+// exceeds the epochs that leaders remember even if a quorum loss has removed their records here.
 func (t *tx) nextShareEpoch() int64 {
-	t.emit(&shareEpochRecord{t.shareEpoch + 1})
+	t.emit(&shareEpochRecord{max(t.shareEpoch+1, t.nowMs())})
 	return t.shareEpoch
 }
 
@@ -222,7 +223,8 @@ func (c *Coordinator) deleteShareTopic(ctx context.Context, deadline time.Time, 
 		if !ok || g.topics[topic.ID] == nil {
 			return shareIntent{}, unknownShareTopic(group, name, "the group has no offsets for the topic")
 		}
-		if !g.topics[topic.ID].deleting {
+		// A deletion that has timed out may be fenced by an epoch whose record was lost.
+		if v := g.topics[topic.ID]; !v.deleting || t.nowMs()-v.epoch > shareLeaderTimeout.Milliseconds() {
 			t.emit(&shareTopicRecord{group, topic.ID, &shareTopic{name: name, epoch: t.nextShareEpoch(), deleting: true}})
 		}
 		return shareIntent{group, topic, g.topics[topic.ID]}, nil
