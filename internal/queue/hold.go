@@ -51,6 +51,16 @@ func (q *Queue) Hold(m Member, owner Owner, acks ...Ack) (id int64, err error) {
 	return q.lastID, nil
 }
 
+// FirstHeld returns the offset of the first record in the value of a HoldKey.
+func FirstHeld(value []byte) (base.Offset, error) {
+	d := newDecoder(value)
+	_, offset := d.number(), d.number()
+	for d.more() {
+		d.number()
+	}
+	return base.Offset(offset), d.end("hold")
+}
+
 // loadHold reads a hold or a receipt. The locks must be loaded.
 func (q *Queue) loadHold(key, value []byte) bool {
 	h := hold{id: q.keyNumber(key)}

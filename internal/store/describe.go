@@ -1,12 +1,14 @@
 package store
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
 )
 
 // ProducerState is a partition's state for one idempotent producer.
@@ -48,7 +50,30 @@ func (p *Partition) Producers() (states []ProducerState, err error) {
 	if p.sh.importing() {
 		return nil, ErrShardImporting
 	}
-	err = look(nil)
+	if err := look(nil); err != nil || !p.store.HasShares() {
+		return states, err
+	}
+	return p.withHolders(states)
+}
+
+// withHolders adds the transactions that have a hold but no batch in the partition, so that an administrator
+// can find and abort one that hangs after a quorum loss. Its start is the first record that it acknowledges.
+func (p *Partition) withHolders(states []ProducerState) ([]ProducerState, error) {
+	err := p.store.eachHold(p.store.db, p.id, func(group string, h queue.Hold) error {
+		value, err := p.Share(group).Get(queue.HoldKey(h.ID))
+		if value == nil {
+			return err
+		}
+		i, known := slices.BinarySearchFunc(states, h.Owner.ProducerID, func(s ProducerState, id int64) int { return cmp.Compare(s.ID, id) })
+		if !known {
+			states = slices.Insert(states, i, ProducerState{ID: h.Owner.ProducerID, LastSequence: -1, LastTimestamp: -1, CoordinatorEpoch: -1, TransactionStart: -1})
+		}
+		if s := &states[i]; s.TransactionStart < 0 {
+			s.Epoch = max(s.Epoch, h.Owner.Epoch)
+			s.TransactionStart, err = queue.FirstHeld(value)
+		}
+		return err
+	})
 	return states, err
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -183,6 +184,22 @@ func (a *Apply) resolveHolds(p *Partition, marker *recordbatch.Header, commit bo
 		return err
 	}
 	return a.rowsBatch().Delete(key, nil)
+}
+
+// eachHold calls fn for the holds of a partition's open transactions.
+func (s *Store) eachHold(db pebble.Reader, id base.PartitionID, fn func(group string, h queue.Hold) error) error {
+	return s.iterateShares(db, keys.ShareOwner(id, 0), keys.ShareOwner(id, -1), func(it *pebble.Iterator) error {
+		for ok := it.First(); ok; ok = it.Next() {
+			list, err := it.ValueAndErr()
+			if err != nil {
+				return s.readError("a share partition", err)
+			}
+			if err := eachOwnedHold(id, int64(binary.BigEndian.Uint64(it.Key()[len(it.Key())-8:])), list, fn); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 }
 
 // eachOwnedHold calls fn for the holds in the value of a keys.ShareOwner.

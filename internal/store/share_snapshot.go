@@ -2,7 +2,6 @@ package store
 
 import (
 	"crypto/rand"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync"
@@ -95,21 +94,8 @@ func (s *Store) describeShares(db pebble.Reader, id base.PartitionID) (shares []
 		}
 	}
 	holds := make(map[string][]queue.Hold)
-	err = s.iterateShares(db, keys.ShareOwner(id, 0), keys.ShareOwner(id, -1), func(it *pebble.Iterator) error {
-		for ok := it.First(); ok; ok = it.Next() {
-			list, err := it.ValueAndErr()
-			if err != nil {
-				return s.readError("a share partition", err)
-			}
-			producer := int64(binary.BigEndian.Uint64(it.Key()[len(it.Key())-8:]))
-			err = eachOwnedHold(id, producer, list, func(group string, h queue.Hold) error {
-				holds[group] = append(holds[group], h)
-				return nil
-			})
-			if err != nil {
-				return err
-			}
-		}
+	err = s.eachHold(db, id, func(group string, h queue.Hold) error {
+		holds[group] = append(holds[group], h)
 		return nil
 	})
 	for _, g := range groups {
