@@ -104,7 +104,7 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 		}
 	}
 	if len(holds) > 0 {
-		err = e.settle(seen.Acks, holds, len(list) > 0, err)
+		err = e.settle(seen, holds, len(list) > 0, err)
 	}
 	return results, e.outcome(ctx, batches, seen, err)
 }

@@ -81,18 +81,20 @@ func (e *Engine) hold(ctx context.Context, acks []engine.Acks) (holds []store.Sh
 
 // settle ends the holds of a commit whose result so far is err, and returns its final result. Only a
 // successful commit with batches is sure to have ended its holds.
-func (e *Engine) settle(acks []engine.Acks, holds []store.ShareHold, hasBatches bool, err error) error {
+func (e *Engine) settle(seen engine.Seen, holds []store.ShareHold, hasBatches bool, err error) error {
 	if err == nil && !hasBatches {
+		var a store.Append
+		dependOn(&a, seen, holds)
 		e.updates.note(+1)
-		err = e.Store.EndHolds(holds, true)
+		err = e.Store.CommitHolds(&a)
 		e.updates.note(-1)
 	}
 	if err != nil {
-		if failed := e.Store.EndHolds(holds, false); failed != nil {
+		if failed := e.Store.AbortHolds(holds); failed != nil {
 			err = errors.Join(err, failed)
 		}
 	}
-	for _, a := range acks[:len(holds)] {
+	for _, a := range seen.Acks[:len(holds)] {
 		e.Shares.Settle(a.In.ID(), a.Group)
 	}
 	return err

@@ -213,5 +213,5 @@ func restoreQueues(m engine.Machine, r *backup.Record, outcomes map[int64]txn.Ou
 	if len(holds) == 0 {
 		return nil
 	}
-	return m.Store.EndHolds(holds, true)
+	return m.Store.CommitHolds(&store.Append{Holds: holds})
 }

@@ -69,7 +69,7 @@ type Append struct {
 	Reads  []RowRead
 	Ranges []RangeRead
 	AsOf   uint64
-	// Holds are committed with this batch's atomic group; see Store.EndHolds. If one has ended, all
+	// Holds are committed with this batch's atomic group; see Store.CommitHolds. If one has ended, all
 	// batches are rejected.
 	Holds []ShareHold
 

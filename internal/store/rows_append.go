@@ -265,7 +265,7 @@ func (s *Store) admitRows(group []*Append) bool {
 		err = s.checkReads(group[0])
 	}
 	if err == nil {
-		err = s.checkPendingWrites(group)
+		err = s.checkPendingWrites(group[0].Reads, group[0].Ranges, group)
 	}
 	if err == nil {
 		return true

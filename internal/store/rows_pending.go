@@ -41,8 +41,7 @@ func (e *RowLockedError) Wait(ctx context.Context) {
 // reads or writes. The newest offset of a key wins, so the update would otherwise replace a value that
 // it never saw. Batches that depend on no read are ordered by their offsets, like any producer's.
 // Only the commit leader calls it.
-func (s *Store) checkPendingWrites(group []*Append) error {
-	reads, ranges := group[0].Reads, group[0].Ranges
+func (s *Store) checkPendingWrites(reads []RowRead, ranges []RangeRead, group []*Append) error {
 	if len(reads) == 0 && len(ranges) == 0 {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -20,17 +21,29 @@ type ShareHold struct {
 	value []byte // owned by the commit leader; nil if the hold has ended
 }
 
-// EndHolds atomically commits or aborts the holds that have not ended yet, and returns when that is
-// durable. Append.Holds commits holds together with batches. A commit returns ErrPartitionDropped
-// if a partition is gone.
-func (s *Store) EndHolds(holds []ShareHold, commit bool) error {
+// CommitHolds atomically commits the Holds of an Append without a batch, unless they have ended, and returns
+// when that is durable. It checks the Append's reads as for a batch, and returns ErrRowChanged, or
+// ErrPartitionDropped if a partition is gone.
+func (s *Store) CommitHolds(a *Append) error {
 	return s.commit(&task{wake: make(chan signal, 1), build: func(b *pebble.Batch) error {
-		if commit {
-			if _, err := s.readHolds(holds); err != nil {
-				return err
-			}
+		open, err := s.readHolds(a.Holds)
+		if open {
+			err = cmp.Or(s.checkReads(a), s.checkPendingWrites(a.Reads, a.Ranges, nil))
 		}
-		if err := endHolds(b, holds, commit); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := endHolds(b, a.Holds, true); err != nil {
+			return s.fail(err)
+		}
+		return nil
+	}})
+}
+
+// AbortHolds atomically aborts the holds that have not ended yet, and returns when that is durable.
+func (s *Store) AbortHolds(holds []ShareHold) error {
+	return s.commit(&task{wake: make(chan signal, 1), build: func(b *pebble.Batch) error {
+		if err := endHolds(b, holds, false); err != nil {
 			return s.fail(err)
 		}
 		return nil
