@@ -32,6 +32,8 @@ type Job struct {
 	slot   int       // index in Worker.running, plus 1; 0 until it is taken
 	since  time.Time // when it was acquired, and then when it was taken
 	cancel context.CancelCauseFunc
+	// expires is the earliest time at which its lock may end, if Worker.lease is set.
+	expires time.Time
 }
 
 // worker returns the job's worker, or nil if the job does not come from one.

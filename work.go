@@ -27,7 +27,9 @@ import (
 // fn is called, so a job that crashes the process is isolated and becomes a dead letter too.
 //
 // The context passed to fn has the values of ctx. It is canceled when the job times out or its lock is
-// lost, and fn's result is then ignored.
+// lost, and fn's result is then ignored. In a cluster, a lock also counts as lost when the partition's leader
+// has not confirmed it for [QueueConfig.LockDuration]. Another worker may then run the job, and the later
+// jobs of its key, before fn has returned.
 //
 // When ctx is done or the Log closes, Work starts no further job, and returns those that it acquired ahead
 // without counting an attempt. It waits for the running calls of fn, and cancels their contexts after
@@ -109,8 +111,8 @@ func (w *Worker) run(ctx context.Context, j *Job, fn func(context.Context, *Job)
 		}
 	}()
 	outcome = ackOf(fn(ctx, j))
-	if outcome.Type == queue.Release && context.Cause(ctx) == ErrClosed {
-		return queue.Ack{Type: queue.Return} // the shutdown interrupted it
+	if cause := context.Cause(ctx); outcome.Type == queue.Release && cause == ErrClosed || errors.Is(cause, ErrLockLost) {
+		return queue.Ack{Type: queue.Return} // the interruption is not the job's fault
 	}
 	return outcome
 }

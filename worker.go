@@ -44,6 +44,9 @@ type Worker struct {
 	ready    []*Job // acquired and not taken, oldest first
 	running  []*Job // taken and not finished
 	closeErr error
+	// lease is how long a lock lasts after the request that acquired or renewed it was sent. It is 0 in a
+	// standalone Log, whose leader is never out of reach, and pauses together with the worker.
+	lease time.Duration
 	demand
 }
 
@@ -84,6 +87,9 @@ func (l *Log) newWorker(ctx context.Context, group string, topics []string, opts
 	w.sourced, w.acquiring = make([]int, len(w.topics)), make([]int, len(w.topics))
 	if err := l.alterQueue(ctx, group, nil); err != nil {
 		return nil, err
+	}
+	if l.cfg.Cluster != nil {
+		w.lease = l.queueConfig(group).LockDuration
 	}
 	w.stopped, w.stop = context.WithCancelCause(context.Background())
 	topicsChanged := l.catalog.changed.Next()
@@ -128,9 +134,9 @@ func (w *Worker) Take(ctx context.Context, limit int) ([]*Job, error) {
 	if err := w.awaitLocked(ctx, min(limit, takeRecordsMax)); err != nil {
 		return nil, err
 	}
-	jobs := make([]*Job, min(limit, len(w.ready)))
-	for i := range jobs {
-		jobs[i] = w.takeLocked()
+	jobs := append(make([]*Job, 0, min(limit, len(w.ready))), w.takeLocked())
+	for len(jobs) < limit && w.hasReadyLocked() {
+		jobs = append(jobs, w.takeLocked())
 	}
 	w.scheduleLocked()
 	return jobs, nil
@@ -139,7 +145,7 @@ func (w *Worker) Take(ctx context.Context, limit int) ([]*Job, error) {
 // awaitLocked waits until a job is ready, and meanwhile asks for n.
 func (w *Worker) awaitLocked(ctx context.Context, n int) error {
 	for {
-		if err := cmp.Or(context.Cause(w.stopped), ctx.Err()); err != nil || len(w.ready) > 0 {
+		if err := cmp.Or(context.Cause(w.stopped), ctx.Err()); err != nil || w.hasReadyLocked() {
 			return err
 		}
 		w.wanted += n
@@ -147,6 +153,15 @@ func (w *Worker) awaitLocked(ctx context.Context, n int) error {
 		w.arrived.Wait()
 		w.wanted -= n
 	}
+}
+
+// hasReadyLocked reports whether a job can be taken. It first returns the jobs whose lock may end before
+// the next renewal, as after a slow response or a pause of the process.
+func (w *Worker) hasReadyLocked() bool {
+	if w.lease > 0 {
+		w.returnReadyLocked(func(j *Job) bool { return j.expires.Sub(w.now()) < w.lease/renewalsPerLock })
+	}
+	return len(w.ready) > 0
 }
 
 func (w *Worker) takeLocked() *Job {
@@ -172,7 +187,8 @@ func (c *finishCall) report(err error) {
 }
 
 // Finish gives jobs an outcome, and blocks until that is durable. The outcome has the same meaning as
-// the result of the function of [Log.Work]; nil acknowledges the jobs.
+// the result of the function of [Log.Work]; nil acknowledges the jobs. Finish waits for an unfinished
+// transaction that has acknowledged one of them.
 //
 // If the worker no longer holds a job, Finish still finishes the others, and returns [ErrLockLost]. For
 // a job of another worker it returns a [*ConfigError] and finishes none. After any other error, including
@@ -242,9 +258,9 @@ func (w *Worker) holds(j *Job) bool {
 	return !j.done
 }
 
-// returnReadyLocked returns the jobs that were acquired by a time and have not been taken.
-func (w *Worker) returnReadyLocked(acquiredBy time.Time) {
-	for len(w.ready) > 0 && !w.ready[0].since.After(acquiredBy) {
+// returnReadyLocked returns the oldest jobs that have not been taken, while they are stale.
+func (w *Worker) returnReadyLocked(stale func(*Job) bool) {
+	for len(w.ready) > 0 && stale(w.ready[0]) {
 		w.finishLocked(w.ready[0], queue.Ack{Type: queue.Return}, nil)
 		w.ready[0], w.ready, w.ahead = nil, w.ready[1:], 0
 	}
@@ -259,6 +275,9 @@ func (w *Worker) stopLocked(cause error) {
 	w.arrived.Broadcast()
 }
 
+// renewalsPerLock is how often a lock is renewed within its duration.
+const renewalsPerLock = 3
+
 // maintain renews locks, times out jobs and follows the topics, until no job is running any more.
 func (w *Worker) maintain(topicsChanged <-chan struct{}) {
 	l := w.log
@@ -266,7 +285,7 @@ func (w *Worker) maintain(topicsChanged <-chan struct{}) {
 	for {
 		configsChanged := l.configs.ConfigsChanged()
 		now := w.now()
-		interval := l.queueConfig(w.group).LockDuration / 3
+		interval := l.queueConfig(w.group).LockDuration / renewalsPerLock
 		delay := w.renew(now, interval)
 		timer := l.cfg.Clock.NewTimer(delay)
 		if leapt := w.now().Sub(now); leapt > time.Second { // a test's clock
@@ -297,12 +316,15 @@ func (w *Worker) maintain(topicsChanged <-chan struct{}) {
 // errJobTimeout is the error of an attempt that exceeded WithJobTimeout.
 var errJobTimeout = fmt.Errorf("leat: job timed out: %w", context.DeadlineExceeded)
 
-// renew renews the locks of the running jobs and fails those that have timed out. It returns the time
-// until its next call, at most interval.
+// renew renews the locks of the running jobs, fails those that have timed out, and interrupts those whose
+// lock may have ended. It returns the time until its next call, at most interval.
 func (w *Worker) renew(now time.Time, interval time.Duration) (next time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.returnReadyLocked(now.Add(-interval)) // another worker may have time for them
+	if w.lease > 0 {
+		w.lease = interval * renewalsPerLock
+	}
+	w.returnReadyLocked(func(j *Job) bool { return now.Sub(j.since) >= interval }) // another worker may have time for them
 	timeout := w.cfg.jobTimeout
 	if next = interval; timeout != Forever {
 		next = min(next, timeout)
@@ -316,6 +338,11 @@ func (w *Worker) renew(now time.Time, interval time.Duration) (next time.Duratio
 		}
 		if timeout != Forever {
 			next = min(next, left)
+		}
+		if locked := j.expires.Sub(now); w.lease > 0 && locked > 0 {
+			next = min(next, locked)
+		} else if w.lease > 0 {
+			j.interrupt(lockLost(j)) // if the lock has survived, the job keeps it until its function returns
 		}
 		j.source.sendLocked(j.ack(queue.Renew), ackWaiter{renewed: j})
 	}

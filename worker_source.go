@@ -25,6 +25,8 @@ const (
 	requestBytesMax = 4 << 20
 	// exchangeRetry is the delay after a temporary error, in real time.
 	exchangeRetry = time.Second
+	// heldRetry is the delay after an outcome has met the hold of a transaction, in real time.
+	heldRetry = 100 * time.Millisecond
 )
 
 // demand decides how many records a worker acquires, and from which partitions. It is guarded by
@@ -60,6 +62,13 @@ type workerSource struct {
 	warned  bool // a failure was logged, and no request for records has succeeded since
 	acks    []queue.Ack
 	waiters []ackWaiter // one for each of acks
+	held    []heldAck
+}
+
+// heldAck is an outcome that waits for the end of a transaction which has acknowledged its job.
+type heldAck struct {
+	queue.Ack
+	waiter ackWaiter
 }
 
 // ackWaiter receives the result of an acknowledgement. Both fields may be nil.
@@ -157,6 +166,7 @@ func (s *workerSource) sendLocked(a queue.Ack, waiter ackWaiter) {
 }
 
 func (s *workerSource) leaveLocked() {
+	s.resendHeldLocked()
 	if s.leaving = true; s.used {
 		s.startLocked()
 	}
@@ -190,12 +200,12 @@ func (s *workerSource) run() {
 		if s.used = !s.leaving; s.leaving {
 			req.Leave = queue.Return
 		}
-		settles, finished, suspects := s.quota > 0, w.finished, s.suspects
+		settles, finished, suspects, expires := s.quota > 0, w.finished, s.suspects, w.now().Add(w.lease)
 		w.mu.Unlock()
-		res, jobs, err := s.exchange(req, suspects)
+		res, jobs, err := s.exchange(req, suspects, expires)
 		w.mu.Lock()
 
-		s.reportLocked(acks, waiters, res.AckErrs, err)
+		s.reportLocked(acks, waiters, res.AckErrs, err, expires)
 		err = cmp.Or(err, res.ReadErr)
 		if s.leaving && !isQueueGone(err) {
 			w.closeErr = cmp.Or(w.closeErr, err)
@@ -220,7 +230,7 @@ func (s *workerSource) run() {
 }
 
 // exchange sends a request and converts the deliveries.
-func (s *workerSource) exchange(req share.Request, suspects bool) (share.Result, []Job, error) {
+func (s *workerSource) exchange(req share.Request, suspects bool, expires time.Time) (share.Result, []Job, error) {
 	l, p := s.w.log, s.partition
 	req.Suspect = suspects && req.MaxRecords > 0 && l.suspect.acquire(s)
 	res, err := s.leader.Exchange(l.draining, req)
@@ -234,7 +244,8 @@ func (s *workerSource) exchange(req share.Request, suspects bool) (share.Result,
 		if malformed != nil {
 			res.ReadErr = malformed // stops the worker, which returns the jobs
 		}
-		jobs[i] = Job{Record: r, Attempt: d.Count, LastError: d.LastError, self: &jobs[i], source: s, lock: d.Lock, suspect: d.Suspect, since: now}
+		jobs[i] = Job{Record: r, Attempt: d.Count, LastError: d.LastError, self: &jobs[i], source: s, lock: d.Lock, suspect: d.Suspect,
+			since: now, expires: expires}
 	}
 	res.ReadErr = p.mapError(res.ReadErr)
 	return res, jobs, p.shareError(s.w.group, err)
@@ -252,7 +263,7 @@ func recordOf(tp TopicPartition, d *queue.Delivery) (r Record, err error) {
 }
 
 // reportLocked handles the results of acknowledgements. failed is the error of the whole request.
-func (s *workerSource) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs []error, failed error) {
+func (s *workerSource) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs []error, failed error, expires time.Time) {
 	w := s.w
 	retry := failed != nil && !isPermanent(failed) && !s.leaving
 	for i, waiter := range waiters {
@@ -260,19 +271,46 @@ func (s *workerSource) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs 
 		if errs != nil {
 			err = ackError(errs[i])
 		}
+		held := errors.Is(err, queue.ErrHeld)
 		switch j := waiter.renewed; {
+		case held && !s.leaving:
+			s.postponeLocked(heldAck{acks[i], waiter})
 		case waiter.call != nil:
 			waiter.call.report(err)
 		case j != nil:
-			if err != nil && !retry && w.forgetLocked(j) {
+			if err == nil {
+				j.expires = expires
+			} else if !retry && w.forgetLocked(j) {
 				j.interrupt(lockLost(j))
 			}
 		case retry:
 			s.sendLocked(acks[i], waiter)
-		case failed != nil && !isQueueGone(failed):
-			w.closeErr = cmp.Or(w.closeErr, failed)
+		case failed != nil && !isQueueGone(failed),
+			held && (acks[i].Type != queue.Return || acks[i].DelayMillis > 0): // leaving only returns the job
+			w.closeErr = cmp.Or(w.closeErr, err)
 		}
 	}
+}
+
+// postponeLocked sends an outcome again after a pause, which delays no other job.
+func (s *workerSource) postponeLocked(a heldAck) {
+	if s.held = append(s.held, a); len(s.held) == 1 {
+		s.w.wg.Go(func() {
+			s.w.pause(heldRetry)
+			s.w.mu.Lock()
+			defer s.w.mu.Unlock()
+			s.resendHeldLocked()
+		})
+	}
+}
+
+func (s *workerSource) resendHeldLocked() {
+	for _, a := range s.held {
+		// Otherwise the lock may have expired when the transaction aborts.
+		s.sendLocked(queue.Ack{First: a.First, Last: a.Last, Lock: a.Lock, Type: queue.Renew}, ackWaiter{})
+		s.sendLocked(a.Ack, a.waiter)
+	}
+	s.held = nil
 }
 
 // pauseLocked waits after a temporary error, with Worker.mu unlocked.
@@ -284,7 +322,12 @@ func (s *workerSource) pauseLocked(err error) {
 	if first {
 		w.log.cfg.Logger.Warn("queue request failed; retrying", "group", w.group, "err", err)
 	}
-	timer := time.NewTimer(exchangeRetry)
+	w.pause(exchangeRetry)
+}
+
+// pause waits in real time, at most until the worker has drained.
+func (w *Worker) pause(d time.Duration) {
+	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
