@@ -5,10 +5,13 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queue"
@@ -45,6 +48,16 @@ func (l *Log) moveDead(ctx context.Context, from *share.Replica, m queue.Member,
 		return err
 	}
 	cfg := l.queueConfig(from.Group)
+	// The setting was removed after the records died, or the queue would read the letters and loop.
+	if name := cfg.DeadLetterTopic; name == "" || name == from.Topic {
+		err := p.acceptWith(ctx, from.Group, m, dead, func(*Tx, Record, *queue.Delivery) error { return nil })
+		if err == nil {
+			l.metrics.deadLettersDropped.Add(int64(len(dead)))
+			l.cfg.Logger.Warn("dead letters dropped; the queue has no dead letter topic, or reads it", "group", from.Group,
+				"topic", from.Topic, "partition", from.Partition, "offset", dead[0].Offset, "count", len(dead))
+		}
+		return err
+	}
 	if name := cfg.DeadLetterTopic; name == defaultDeadLetterTopic(from.Group) && l.catalog.topic(name) == nil {
 		// A dead letter is larger than its record, whose topic may also have a higher limit than the default.
 		_, err := l.CreateTopic(ctx, name, TopicConfig{Partitions: 1, CleanupPolicy: Delete, MaxMessageBytes: produce.UpdateBytesMax})
@@ -54,10 +67,6 @@ func (l *Log) moveDead(ctx context.Context, from *share.Replica, m queue.Member,
 	}
 	move := func(dead []queue.Delivery, withCopy bool) error {
 		return p.acceptWith(ctx, from.Group, m, dead, func(tx *Tx, r Record, d *queue.Delivery) error {
-			// The setting was removed after the record died, or the queue would read the letter and loop.
-			if cfg.DeadLetterTopic == "" || cfg.DeadLetterTopic == from.Topic {
-				return nil
-			}
 			return tx.Produce(deadLetter(cfg.DeadLetterTopic, from.Group, r, d, withCopy))
 		})
 	}
@@ -76,6 +85,26 @@ func (l *Log) moveDead(ctx context.Context, from *share.Replica, m queue.Member,
 		}
 	}
 	return nil
+}
+
+// resumeDelay lets a new leader apply its log, and combines a burst of leader changes.
+const resumeDelay = time.Second
+
+// followQueueLeaders calls resumeQueues now and, in a cluster, after leader changes until the Log closes.
+func (l *Log) followQueueLeaders() {
+	for {
+		changed := l.members.LeadersChanged()
+		if l.resumeQueues(l.ctx); changed == nil {
+			return
+		}
+		select {
+		case <-changed:
+		case <-l.ctx.Done():
+		}
+		if base.Sleep(l.ctx, base.SystemClock{}, resumeDelay) != nil {
+			return
+		}
+	}
 }
 
 // resumeQueues loads the share partitions that this node leads and that have locks or dead letters. Without
@@ -191,6 +220,9 @@ const (
 	redriveBytesMax   = 256 << 10
 )
 
+// redriveLeftMax is the number of dead letters that Redrive can leave in a partition, and still reach later ones.
+const redriveLeftMax = 100_000
+
 // Redrive sends the dead letters of a group's queue back to their partitions, and returns their number.
 // It covers the dead letters that are in the topic when it reaches their partition. Each is sent exactly
 // once, even if calls are concurrent or interrupted; it stays in the dead letter topic until retention
@@ -200,10 +232,13 @@ const (
 // leat-only-group, so other queues skip it. Consumers and consumer groups see it, and in a compacted
 // topic it replaces the newer records of its key.
 //
-// Redrive permanently skips dead letters without a copy of their record, those from a partition that the
-// queue no longer reads, and those from a table, whose row they would overwrite. A dead letter that exceeds
-// its topic's MaxMessageBytes stays for a later call: Redrive sends the others and returns [ErrRecordTooLarge].
-// It also returns [ErrUnknownGroup], [ErrNoQueues] or an error of [Log.Update], along with the number sent.
+// Redrive permanently skips dead letters without a copy of their record, and those from a table, whose row
+// they would overwrite. Two kinds stay for a later call, while Redrive sends the others and returns an error:
+// [ErrRecordTooLarge] for one that exceeds its topic's MaxMessageBytes, and [ErrUnknownPartition] for one from a
+// partition that the queue does not read, as after the queue or the topic was recreated and before a worker
+// has started. To discard them, delete their records from the dead letter topic.
+//
+// Redrive also returns [ErrUnknownGroup], [ErrNoQueues] or an error of [Log.Update], along with the number sent.
 func (l *Log) Redrive(ctx context.Context, group string) (sent int, err error) {
 	return l.redrive(ctx, group, func(string, []string) error { return nil })
 }
@@ -237,7 +272,7 @@ func (l *Log) redrive(ctx context.Context, group string, authorize func(from str
 			return r.sent, err
 		}
 	}
-	return r.sent, r.tooLarge
+	return r.sent, r.left
 }
 
 // redrive is a call of Redrive.
@@ -248,9 +283,12 @@ type redrive struct {
 	targets map[TopicPartition]bool
 	member  queue.Member
 	sent    int
-	// tooLarge is the error of a letter that was skipped. It stays acquired until the end of its partition.
-	tooLarge error
+	// left is the error of a letter for a later call. The letter stays acquired until the end of its partition.
+	left error
 }
+
+// leavesLetter reports whether err concerns one letter, which a later call may be able to send.
+func leavesLetter(err error) bool { return isTooLarge(err) || errors.Is(err, ErrUnknownPartition) }
 
 func (r *redrive) run(ctx context.Context) (err error) {
 	p, l := r.p, r.p.topic.log
@@ -279,11 +317,11 @@ func (r *redrive) run(ctx context.Context) (err error) {
 		if len(letters) == 0 && (len(res.Deliveries) > 0 || !res.More && !res.Suspects) {
 			return nil
 		}
-		if err = r.send(ctx, letters); isTooLarge(err) {
+		if err = r.send(ctx, letters); leavesLetter(err) {
 			err = nil
 			for one := range slices.Chunk(letters, 1) {
-				if failed := r.send(ctx, one); isTooLarge(failed) {
-					r.tooLarge = failed
+				if failed := r.send(ctx, one); leavesLetter(failed) {
+					r.left = failed
 				} else {
 					err = cmp.Or(err, failed)
 				}
@@ -306,6 +344,12 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 		if !ok {
 			return nil
 		}
+		if writable, read := r.targets[TopicPartition{job.Topic, job.Partition}]; !read {
+			return fmt.Errorf("%w: queue %q does not read topic %q partition %d; start a worker, then redrive again",
+				ErrUnknownPartition, r.group, job.Topic, job.Partition)
+		} else if !writable {
+			return nil
+		}
 		return public(tx.do.AddTo(ctx, (*produce.Record)(&job), job.Partition))
 	})
 	if err == nil {
@@ -322,10 +366,9 @@ func (r *redrive) jobOf(letter Record) (job Record, ok bool) {
 	}
 	_, hasCopy := headers[deadCopyHeader]
 	number, err := strconv.ParseInt(headers[deadPartitionHeader], 10, 32)
-	to := TopicPartition{headers[deadTopicHeader], int32(number)}
-	if !hasCopy || headers[deadGroupHeader] != r.group || err != nil || !r.targets[to] {
+	if !hasCopy || headers[deadGroupHeader] != r.group || err != nil {
 		return Record{}, false
 	}
-	return Record{Topic: to.Topic, Partition: to.Partition, Key: letter.Key, Value: letter.Value,
+	return Record{Topic: headers[deadTopicHeader], Partition: int32(number), Key: letter.Key, Value: letter.Value,
 		Headers: append(ownHeaders(letter.Headers), Header{Key: queue.OnlyGroupHeader, Value: []byte(r.group)})}, true
 }

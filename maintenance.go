@@ -25,9 +25,9 @@ func newMaintenance(cfg *Config) maintenance {
 
 // startMaintenance starts the background goroutines. Their timers are running when it returns.
 func (l *Log) startMaintenance() {
-	l.wg.Go(func() { l.resumeQueues(l.ctx) })
+	l.wg.Go(l.followQueueLeaders)
 	l.every(l.cfg.RetentionCheckInterval, goroutine.Retention, func(ctx context.Context) {
-		l.resumeQueues(ctx) // a node may have become a leader
+		l.resumeQueues(ctx) // an earlier attempt may have failed
 		l.retainAll(ctx)
 	})
 	l.every(l.cfg.CompactionInterval, goroutine.Compaction, l.compactAll)

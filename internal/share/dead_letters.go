@@ -1,7 +1,6 @@
 package share
 
 import (
-	"crypto/rand"
 	"errors"
 	"time"
 
@@ -18,16 +17,18 @@ const (
 	moveRetryMax = time.Minute
 )
 
+// mover is the member that moves dead letters. It runs at the leader, so no other node needs its locks.
+var mover = queue.Member{ID: "dead-letters", Embedded: true}
+
 // moveDead moves dead letters until none is left. It is a member like any other, so an unavailable
 // dead letter topic delays no round.
 func (p *partition) moveDead() {
-	member := queue.Member{ID: "dead-letters-" + rand.Text(), Embedded: true}
 	backoff := base.NewBackoff(p.m.opts.Clock, moveRetryMin, moveRetryMax)
 	for p.ctx.Err() == nil {
-		res, err := p.Exchange(p.ctx, Request{Request: queue.Request{Member: member, MaxRecords: moveRecordsMax, MaxBytes: moveBytesMax}, dead: true})
+		res, err := p.Exchange(p.ctx, Request{Request: queue.Request{Member: mover, MaxRecords: moveRecordsMax, MaxBytes: moveBytesMax}, dead: true})
 		if len(res.Deliveries) > 0 {
-			if err = p.m.opts.MoveDead(p.ctx, &p.Replica, member, res.Deliveries); err != nil {
-				_, left := p.Exchange(p.ctx, Request{Request: queue.Request{Member: member}, Leave: queue.Return})
+			if err = p.m.opts.MoveDead(p.ctx, &p.Replica, mover, res.Deliveries); err != nil {
+				_, left := p.Exchange(p.ctx, Request{Request: queue.Request{Member: mover}, Leave: queue.Return})
 				err = errors.Join(err, left)
 			}
 		}

@@ -299,12 +299,16 @@ func (p *partition) begin(now queue.Time) (err error) {
 			return err
 		}
 	}
-	if p.q == nil {
+	loads := p.q == nil
+	if loads {
 		if p.q, err = queue.Load(p.Backend, &p.log, p.config.Config, now); err != nil {
 			return err
 		}
 	}
 	p.q.Begin(p.config.Config, now)
+	if loads { // the mover has stopped with its leader, or may not know its locks after a failed round
+		p.q.EndLocks(func(m queue.Member) bool { return m == mover }, queue.Return)
+	}
 	if !survive {
 		p.q.EndLocks(func(m queue.Member) bool { return m.Embedded }, queue.Lose)
 	}
