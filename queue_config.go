@@ -19,8 +19,8 @@ import (
 // queue's share group, so Kafka's tools can change them too. Every field has its effective value: zero
 // does not select a default. Durations are truncated to milliseconds.
 //
-// The defaults below are stored when this package creates a queue. A share group that a Kafka client
-// creates has Kafka's defaults instead.
+// The defaults below are stored when this package creates a queue, except for properties that are already
+// set. A share group that a Kafka client creates has Kafka's defaults instead.
 type QueueConfig struct {
 	// Start is where the queue starts in a topic that it has not read before: "earliest", the default,
 	// "latest", or a duration such as "by_duration:PT1H" (share.auto.offset.reset).
@@ -39,8 +39,9 @@ type QueueConfig struct {
 	// retries. A delayed record takes its place when it is due, and records without a key have no order. It
 	// applies to the records that the queue reads from then on. Default false (leat.share.order).
 	OrderByKey bool
-	// LockDuration is how long a job stays with a worker that has stopped responding: 1 s to 12 h. Default
-	// 30 s (share.record.lock.duration.ms).
+	// LockDuration is how long a job stays with a worker that has stopped responding: 1 s to 12 h. In a
+	// cluster it must be at least three times the latency of a write. Default 30 s
+	// (share.record.lock.duration.ms).
 	LockDuration time.Duration
 	// MaxLocks limits the jobs of one partition that workers hold at a time: 100 to 100,000. Default 2,000
 	// (share.partition.max.record.locks).
@@ -156,7 +157,7 @@ func (l *Log) shareConfig(group string) (share.Config, <-chan struct{}) {
 	changed := l.configs.ConfigsChanged()
 	c := l.queueConfig(group)
 	if isRedriveGroup(group) {
-		c.ReadCommitted, c.MaxAttempts = true, math.MaxInt32
+		c.ReadCommitted, c.MaxAttempts, c.MaxLocks = true, math.MaxInt32, redriveLeftMax
 	}
 	return share.Config{ReadCommitted: c.ReadCommitted, Internal: isRedriveGroup(group), Config: queue.Config{
 		Group: group, DeliveryLimit: c.MaxAttempts, MaxLocks: c.MaxLocks, LockMillis: c.LockDuration.Milliseconds(),
@@ -185,13 +186,17 @@ func (l *Log) AlterQueue(ctx context.Context, group string, alter func(*QueueCon
 
 // alterQueue stores the defaults of a new queue, and the changes of alter, which may be nil.
 func (l *Log) alterQueue(ctx context.Context, group string, alter func(*QueueConfig)) error {
+	if err := l.configs.RefreshConfigs(ctx); err != nil { // a change may look like none to a node that lags
+		return l.mapError(err)
+	}
 	stored := l.configs.Configured(groupResource(group))
-	var defaults map[string]string
-	if _, ours := stored[properties.ShareKeep]; !ours {
+	defaults := queueDefaults(group)
+	maps.DeleteFunc(defaults, func(name, _ string) bool { _, set := stored[name]; return set })
+	if len(defaults) > 0 {
 		if partitions, err := l.sharedPartitions(ctx, group); err != nil {
 			return err
-		} else if len(partitions) == 0 {
-			defaults = queueDefaults(group)
+		} else if len(partitions) > 0 { // the queue is not new
+			defaults = nil
 		}
 	}
 	changes := make(map[string]string)

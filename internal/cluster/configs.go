@@ -2,10 +2,12 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"strconv"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
@@ -50,6 +52,23 @@ func (c *Node) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn func
 		if raised {
 			c.configsChanged.Fire() // follow may fire it only later
 			return nil
+		}
+	}
+}
+
+// RefreshConfigs implements engine.Configs.
+func (c *Node) RefreshConfigs(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
+	defer cancel()
+	defer context.AfterFunc(c.changing, cancel)()
+	defer context.AfterFunc(c.failing, cancel)()
+	for pause := base.NewBackoff(c.clock, base.LeaderBackoffMin, base.LeaderBackoffMax); ; {
+		err := c.catchUp(ctx)
+		if err == nil {
+			return nil
+		}
+		if ended := pause.Wait(ctx, nil); ended != nil {
+			return c.orClosed(errors.Join(ended, err))
 		}
 	}
 }

@@ -121,3 +121,6 @@ func (c *configs) AlterConfigured(_ context.Context, r raftmeta.Resource, fn fun
 
 // ConfigsChanged implements engine.Configs.
 func (c *configs) ConfigsChanged() <-chan struct{} { return c.changed.Next() }
+
+// RefreshConfigs implements engine.Configs.
+func (c *configs) RefreshConfigs(context.Context) error { return nil }
