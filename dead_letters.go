@@ -153,10 +153,10 @@ func deadLetter(topic, group string, r Record, d *queue.Delivery, withCopy bool)
 	return letter
 }
 
-// ownHeaders removes, in place, the headers that a dead letter or a redrive has added.
+// ownHeaders removes, in place, the headers that a dead letter has added.
 func ownHeaders(headers []Header) []Header {
 	return slices.DeleteFunc(headers, func(h Header) bool {
-		return strings.HasPrefix(h.Key, deadHeaderPrefix) || h.Key == deadCopyHeader || h.Key == queue.OnlyGroupHeader
+		return strings.HasPrefix(h.Key, deadHeaderPrefix) || h.Key == deadCopyHeader
 	})
 }
 
@@ -229,8 +229,8 @@ const redriveLeftMax = 100_000
 // removes it.
 //
 // A redriven job is a new record with a new offset, and starts at attempt 1. It has the header
-// leat-only-group, so other queues skip it. Consumers and consumer groups see it, and in a compacted
-// topic it replaces the newer records of its key.
+// leat-only-group, which [Job] omits, so the topic's other queues skip it. Consumers and consumer groups see
+// it, and in a compacted topic it replaces the newer records of its key.
 //
 // Redrive permanently skips dead letters without a copy of their record, and those from a table, whose row
 // they would overwrite. Two kinds stay for a later call, while Redrive sends the others and returns an error:
@@ -370,5 +370,5 @@ func (r *redrive) jobOf(letter Record) (job Record, ok bool) {
 		return Record{}, false
 	}
 	return Record{Topic: headers[deadTopicHeader], Partition: int32(number), Key: letter.Key, Value: letter.Value,
-		Headers: append(ownHeaders(letter.Headers), Header{Key: queue.OnlyGroupHeader, Value: []byte(r.group)})}, true
+		Headers: append(ownHeaders(letter.Headers), Header{Key: queue.OnlyGroupHeader, Value: []byte(headers[deadTopicHeader] + "/" + r.group)})}, true
 }

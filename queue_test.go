@@ -208,7 +208,7 @@ func TestQueueDelaysAndTimeouts(t *testing.T) {
 		w := x.worker("q", "t", WithJobTimeout(time.Minute))
 		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "warm-up")...))
 		start := time.Now()
-		x.produce(jobRecord("late", NotBefore(start.Add(10*time.Minute))), jobRecord("foreign", Header{Key: queue.OnlyGroupHeader, Value: []byte("other")}), jobRecord("now"))
+		x.produce(jobRecord("late", NotBefore(start.Add(10*time.Minute))), jobRecord("foreign", Header{Key: queue.OnlyGroupHeader, Value: []byte("t/other")}), jobRecord("now"))
 		require.NoError(x, w.Finish(x.ctx, Snooze(5*time.Second), x.take(w, "now")...))
 		require.Equal(x, QueueCounts{Delayed: 2}, x.counts())
 		snoozed := x.take(w, "now")[0]
@@ -254,12 +254,23 @@ func TestQueueDeadLettersAndRedrive(t *testing.T) {
 				require.Equal(x, want, sent, "round %d", round)
 			}
 			j := x.take(w, "a")[0]
-			require.Equal(x, []any{1, 2}, []any{j.Attempt, len(j.Headers)})
+			require.Equal(x, []any{1, []Header{{Key: "own", Value: []byte("1")}}}, []any{j.Attempt, j.Headers})
 			require.NoError(x, w.Finish(x.ctx, Reject(nil), j))
 			x.settle()
 		}
 		x.takeNothing(other, time.Second)
 		require.EqualValues(x, 4, x.end("dlq.q"))
+	})
+}
+
+// A consumer may copy the headers of a redriven job to the job of the next stage.
+func TestQueueIgnoresRedriveHeaderOfOtherTopic(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		only := func(value string) Record {
+			return jobRecord(value, Header{Key: queue.OnlyGroupHeader, Value: []byte(value)})
+		}
+		x.produce(only("t/other"), only("earlier/other"), only("t/q"))
+		x.take(x.worker("q", "t"), "earlier/other", "t/q")
 	})
 }
 

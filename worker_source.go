@@ -258,6 +258,7 @@ func recordOf(tp TopicPartition, d *queue.Delivery) (r Record, err error) {
 		if r.Headers, err = d.Headers(make([]Header, 0, d.NumHeaders)); err != nil {
 			err = errors.Join(ErrCorrupt, err)
 		}
+		r.Headers = slices.DeleteFunc(r.Headers, func(h Header) bool { return h.Key == queue.OnlyGroupHeader })
 	}
 	return r, err
 }

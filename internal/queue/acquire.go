@@ -92,7 +92,7 @@ func (a *acquisition) wantsMore() bool {
 func (a *acquisition) offerNew(r *Record) {
 	q := a.q
 	q.work++
-	due, wanted := r.routing(q.config.Group)
+	due, wanted := r.routing(&q.config)
 	if !wanted {
 		return
 	}

@@ -4,7 +4,7 @@ import "math"
 
 // Config holds the group's settings. They may change between rounds.
 type Config struct {
-	Group         string
+	Group, Topic  string
 	DeliveryLimit int   // share.delivery.count.limit
 	MaxLocks      int   // share.partition.max.record.locks
 	LockMillis    int64 // share.record.lock.duration.ms

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"bytes"
 	"math"
 	"strconv"
 
@@ -12,7 +13,8 @@ const (
 	// NotBeforeHeader delays a record until a time, in decimal Unix milliseconds. A malformed value is
 	// ignored.
 	NotBeforeHeader = "leat-not-before"
-	// OnlyGroupHeader names the only share group that receives a record.
+	// OnlyGroupHeader names the only share group that receives a record, as topic/group. It is ignored in
+	// other topics, because consumers copy headers to the records that they produce.
 	OnlyGroupHeader = "leat-only-group"
 )
 
@@ -26,7 +28,7 @@ func (r *Record) size() int { return len(r.Key) + len(r.Value) + len(r.RawHeader
 
 // routing returns when a record is due, and whether it is for the group. Of repeated headers, the
 // last counts.
-func (r *Record) routing(group string) (due int64, wanted bool) {
+func (r *Record) routing(c *Config) (due int64, wanted bool) {
 	wanted = true
 	for key, value := range r.AllHeaders() {
 		switch string(key) {
@@ -35,7 +37,9 @@ func (r *Record) routing(group string) (due int64, wanted bool) {
 				due = ms
 			}
 		case OnlyGroupHeader:
-			wanted = string(value) == group
+			if topic, group, ok := bytes.Cut(value, []byte("/")); ok && string(topic) == c.Topic {
+				wanted = string(group) == c.Group
+			}
 		}
 	}
 	return due, wanted
