@@ -221,7 +221,7 @@ func (c *Coordinator) resetShareState(ctx context.Context, group string, offsets
 		if in.topic.ID != pending[name][0].ID {
 			return unknownShareTopic(group, name, "the topic was deleted")
 		}
-		errs := in.call(ctx, deadline, c.opts.Share.Partitions.Reset, starts[name])
+		errs := in.call(ctx, deadline, c.opts.Share.Partitions.Reset, in.value.epoch, starts[name])
 		for j, err := range errs {
 			pending[name][j].Err = err
 		}

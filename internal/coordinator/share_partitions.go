@@ -18,7 +18,8 @@ import (
 // has a state epoch, which is positive and grows for each group id, even when the group is deleted
 // and created again. The leader stores the epoch with the state, and keeps it after Delete. It
 // rejects a change whose epoch is below the stored one, and otherwise stores that epoch, even if
-// Create finds state or Delete finds none. Create and Delete may be repeated with the same epoch.
+// Delete finds no state. A Create that finds state succeeds and changes nothing, whatever its epoch, and
+// so does a Reset with the epoch of that state. Every change may therefore be repeated.
 //
 // # Calls
 //

@@ -43,14 +43,19 @@ func (l *memLeaders) Enable(context.Context) error { return l.enableErr }
 func (l *memLeaders) Create(ctx context.Context, c ShareChange) []error {
 	return l.change(ctx, c, func(s shareState, start base.Offset) shareState {
 		if s.live {
-			start = s.start
+			return s
 		}
 		return shareState{c.Epoch, true, start}
 	})
 }
 
 func (l *memLeaders) Reset(ctx context.Context, c ShareChange) []error {
-	return l.change(ctx, c, func(_ shareState, start base.Offset) shareState { return shareState{c.Epoch, true, start} })
+	return l.change(ctx, c, func(s shareState, start base.Offset) shareState {
+		if s.live && s.epoch == c.Epoch {
+			return s
+		}
+		return shareState{c.Epoch, true, start}
+	})
 }
 
 func (l *memLeaders) Delete(ctx context.Context, c ShareChange) []error {
@@ -64,10 +69,11 @@ func (l *memLeaders) change(ctx context.Context, c ShareChange, next func(shareS
 	for i, p := range c.Partitions {
 		apply := func() error {
 			k := shareKey{c.Group, topicPartition{c.ID, p.Partition}}
-			if c.Epoch < l.states[k].epoch {
+			state := next(l.states[k], p.Offset)
+			if state.epoch < l.states[k].epoch {
 				return fmt.Errorf("state epoch %d is stale", c.Epoch)
 			}
-			l.states[k] = next(l.states[k], p.Offset)
+			l.states[k] = state
 			return nil
 		}
 		if l.down[p.Partition] {
@@ -453,6 +459,19 @@ func TestShareDeletionOvertakesCreation(t *testing.T) {
 		clear(w.leaders.down)
 		w.expect("t:0,1,2", "a", JoinEpoch, "t")
 		require.Equal(t, "[-1 -1 -1]", w.starts())
+	})
+}
+
+// A reset takes effect although a creation that began later reaches the leader first.
+func TestShareCreationOvertakesReset(t *testing.T) {
+	runShare(t, nil, func(t *testing.T, w *shareWorld) {
+		w.leaders.down[1] = true
+		_, err := w.c.AlterShareOffsets(t.Context(), "g", []ShareOffset{{"t", 1, 5}}, Origin{})
+		require.NoError(t, err)
+		clear(w.leaders.down)
+		require.NoError(t, w.c.RegisterShareGroup(t.Context(), "g", []string{"t"}))
+		require.NoError(t, w.leaders.late[0]())
+		require.Equal(t, "[-1 5 -1]", w.starts())
 	})
 }
 

@@ -24,8 +24,9 @@ import (
 // shareTopic is a topic in whose partitions a share group may have state. It is immutable.
 type shareTopic struct {
 	name string
-	// epoch is the state epoch at which the state is created or reset or, if deleting is set,
-	// deleted. No leader has a higher one, except after a quorum loss.
+	// epoch is the state epoch at which the state is reset or, if deleting is set, deleted. No leader
+	// has a higher one, except after a quorum loss. State is created at epoch-1: a leader would otherwise
+	// take a reset that a creation has overtaken for a retry.
 	epoch    int64
 	deleting bool
 	// original is the partition count when the group began to consume the topic.
@@ -79,9 +80,10 @@ func firstError(errs []error) error {
 }
 
 // nextShareEpoch stores and returns a new state epoch. It is at least the time in Unix milliseconds, so that it
-// exceeds the epochs that leaders remember even if a quorum loss has removed their records here.
+// exceeds the epochs that leaders remember even if a quorum loss has removed their records here. The epoch
+// below it is left for creations.
 func (t *tx) nextShareEpoch() int64 {
-	t.emit(&shareEpochRecord{max(t.shareEpoch+1, t.nowMs())})
+	t.emit(&shareEpochRecord{max(t.shareEpoch+2, t.nowMs())})
 	return t.shareEpoch
 }
 
@@ -113,7 +115,7 @@ func (c *Coordinator) createShareState(ctx context.Context, deadline time.Time, 
 				starts = append(starts, start)
 			}
 		}
-		errs := in.call(ctx, deadline, c.opts.Share.Partitions.Create, starts)
+		errs := in.call(ctx, deadline, c.opts.Share.Partitions.Create, in.value.epoch-1, starts)
 		return cmp.Or(c.storeReady(ctx, in, starts, errs), cmp.Or(errs...))
 	}))
 }
@@ -156,13 +158,13 @@ func unknownShareTopic(group, topic, detail string) error {
 }
 
 // call is step 2. change is a method of SharePartitions.
-func (in shareIntent) call(ctx context.Context, deadline time.Time, change func(context.Context, ShareChange) []error, starts []ShareStart) []error {
+func (in shareIntent) call(ctx context.Context, deadline time.Time, change func(context.Context, ShareChange) []error, epoch int64, starts []ShareStart) []error {
 	if len(starts) == 0 {
 		return nil
 	}
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	errs := change(ctx, ShareChange{Group: in.group, Topic: in.value.name, ID: in.topic.ID, Epoch: in.value.epoch, Partitions: starts})
+	errs := change(ctx, ShareChange{Group: in.group, Topic: in.value.name, ID: in.topic.ID, Epoch: epoch, Partitions: starts})
 	for i, err := range errs {
 		errs[i] = leaderError(in.group, in.value.name, starts[i].Partition, err)
 	}
@@ -242,7 +244,7 @@ func (c *Coordinator) completeShareDeletion(ctx context.Context, deadline time.T
 	for p := range in.topic.Partitions {
 		starts[p].Partition = p
 	}
-	if err := cmp.Or(in.call(ctx, deadline, c.opts.Share.Partitions.Delete, starts)...); err != nil {
+	if err := cmp.Or(in.call(ctx, deadline, c.opts.Share.Partitions.Delete, in.value.epoch, starts)...); err != nil {
 		return err
 	}
 	_, err := submit(ctx, c, c.PartitionFor(in.group), func(t *tx) (struct{}, error) {
