@@ -231,14 +231,14 @@ func (l *Log) eachShare(ctx context.Context, topics []*Topic, fn func(p *Partiti
 
 // registerQueue creates a share group, and its state in the partitions of the topics, where they are missing.
 func (l *Log) registerQueue(ctx context.Context, group string, topics ...string) error {
-	if err := l.queues.EnableQueues(ctx); err != nil {
-		return l.mapError(err)
-	}
 	c, err := l.groups.service(ctx, true)
 	if err != nil {
 		return err
 	}
-	return l.mapGroupError(c.RegisterShareGroup(ctx, group, topics))
+	if err := c.RegisterShareGroup(ctx, group, topics); err != nil {
+		return l.mapGroupError(err)
+	}
+	return l.mapError(l.queues.EnableQueues(ctx)) // the coordinator has, but this node may not know yet
 }
 
 // alterShare returns the errors of the engine; see shareError.

@@ -431,6 +431,15 @@ func TestQueueIsAGroup(t *testing.T) {
 	})
 }
 
+func TestQueueRejectionAllowsRollback(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		mustJoin(x.T, x.l, "consumers", []string{"t"})
+		_, err := x.l.NewWorker(x.ctx, "consumers", []string{"t"})
+		require.ErrorIs(x, err, ErrUnknownGroup)
+		require.False(x, x.l.store.HasShares())
+	})
+}
+
 func TestQueueCloseWaitsForJobs(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		x.produce(jobRecord("a"))

@@ -26,7 +26,7 @@ func (c *Coordinator) RegisterShareGroup(ctx context.Context, group string, topi
 	if err := cmp.Or(checkGroupID(group), err); err != nil {
 		return err
 	}
-	if err := c.enableShare(ctx); err != nil {
+	if err := c.enableShare(ctx, group); err != nil {
 		return err
 	}
 	unready, err := submitRead(ctx, c, c.PartitionFor(group), func(t *tx) ([]string, error) {
@@ -169,7 +169,7 @@ func (c *Coordinator) AlterShareOffsets(ctx context.Context, group string, offse
 	if len(seen) < len(offsets) {
 		return nil, &RequestError{"offsets", "for distinct partitions"}
 	}
-	if err := c.enableShare(ctx); err != nil {
+	if err := c.enableShare(ctx, group); err != nil {
 		return nil, err
 	}
 	results, err := submitRead(ctx, c, c.PartitionFor(group), func(t *tx) ([]PartitionResult, error) {

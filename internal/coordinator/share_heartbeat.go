@@ -43,7 +43,7 @@ func (c *Coordinator) ShareHeartbeat(ctx context.Context, req ShareHeartbeatRequ
 		return HeartbeatResponse{}, err
 	}
 	if req.Epoch == JoinEpoch {
-		if err := c.enableShare(ctx); err != nil {
+		if err := c.enableShare(ctx, req.Group); err != nil {
 			return HeartbeatResponse{}, err
 		}
 	}

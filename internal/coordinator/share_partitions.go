@@ -104,9 +104,21 @@ func (c *Coordinator) checkShareSupported() error {
 	return nil
 }
 
-// enableShare must succeed before a share group is created.
-func (c *Coordinator) enableShare(ctx context.Context) error {
+// enableShare must succeed before a share group is created. Enabling rules out a rollback, so it first
+// checks that the group exists or can be created.
+func (c *Coordinator) enableShare(ctx context.Context, group string) error {
 	if err := c.checkShareSupported(); err != nil {
+		return err
+	}
+	_, err := submitConfirmed(ctx, c, c.PartitionFor(group), func(t *tx) (_ struct{}, err error) {
+		if t.shares[group] == nil && t.groups[group] == nil {
+			err = t.checkNewGroup(group)
+		} else {
+			_, err = t.findShare(group)
+		}
+		return struct{}{}, err
+	}, func(struct{}) bool { return false })
+	if err != nil {
 		return err
 	}
 	if err := c.opts.Share.Partitions.Enable(ctx); err != nil {

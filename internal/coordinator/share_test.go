@@ -337,6 +337,7 @@ func TestShareGroupIDConflicts(t *testing.T) {
 		_, err = w.c.ResetOffsets(ctx, ResetRequest{Group: "g", Offsets: offsets})
 		require.NoError(t, err)
 		w.failover()
+		w.leaders.enableErr = errDisk // a rejected request must not raise the format
 		w.expect("GROUP_ID_NOT_FOUND", "a", JoinEpoch, "t")
 		require.ErrorIs(t, w.c.RegisterShareGroup(ctx, "g", nil), ErrGroupNotFound)
 		_, err = w.c.AlterShareOffsets(ctx, "g", nil, Origin{})
@@ -344,7 +345,9 @@ func TestShareGroupIDConflicts(t *testing.T) {
 		_, err = w.c.DeleteShareOffsets(ctx, "g", nil, Origin{})
 		require.ErrorIs(t, err, ErrGroupNotFound)
 
+		w.leaders.enableErr = nil
 		require.NoError(t, w.c.RegisterShareGroup(ctx, "h", nil))
+		w.leaders.enableErr = errDisk
 		require.ErrorIs(t, w.c.RegisterShareGroup(ctx, "i", nil), ErrGroupMaxSize)
 		_, err = w.c.ResetOffsets(ctx, ResetRequest{Group: "i", Offsets: offsets})
 		require.ErrorIs(t, err, ErrGroupMaxSize)
