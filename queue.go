@@ -128,15 +128,12 @@ func (l *Log) DescribeQueue(ctx context.Context, group string) (QueueInfo, error
 
 // DeleteQueue deletes a group's queue with its progress, delayed jobs and settings. The topics stay,
 // including the dead letter topic. It returns [ErrUnknownGroup], [ErrNoQueues], or [ErrGroupNotEmpty] while
-// the queue has a Kafka member, or a worker in this Log. After any other error a part may be deleted; call it again.
+// the queue has a Kafka member, or a worker on any node. After any other error a part may be deleted; call it again.
 func (l *Log) DeleteQueue(ctx context.Context, group string) error {
 	if err := l.beginQueueCall(ctx, group); err != nil {
 		return err
 	}
 	defer l.end()
-	if l.hasWorker(group) {
-		return fmt.Errorf("%w: queue %q has a worker", ErrGroupNotEmpty, group)
-	}
 	if _, err := l.queuePartitions(ctx, group); err != nil {
 		return err
 	}

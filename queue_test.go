@@ -423,11 +423,24 @@ func TestQueueIsAGroup(t *testing.T) {
 		require.Equal(x, []string{"q"}, queues)
 
 		require.ErrorIs(x, x.l.DeleteQueue(x.ctx, "q"), ErrGroupNotEmpty)
+		require.ErrorIs(x, x.l.DeleteGroup(x.ctx, "q"), ErrGroupNotEmpty)
 		require.NoError(x, w.Close())
 		require.NoError(x, x.l.DeleteQueue(x.ctx, "q"))
 		_, err = x.l.DescribeQueue(x.ctx, "q")
 		require.ErrorIs(x, err, ErrUnknownGroup)
 		x.take(x.worker("q", "t"), "a")
+	})
+}
+
+// A worker that a deletion has overlooked stops, and does not create the queue again.
+func TestQueueDeletedUnderWorker(t *testing.T) {
+	onBothEngines(t, nil, func(x *queueTest) {
+		w := x.worker("q", "t")
+		x.l.release(w)
+		require.NoError(x, x.l.DeleteQueue(x.ctx, "q"))
+		require.NoError(x, x.l.adopt(w))
+		_, err := w.Take(x.ctx, 1)
+		require.ErrorIs(x, err, ErrUnknownGroup)
 	})
 }
 

@@ -23,6 +23,13 @@ var _ coordinator.SharePartitions = sharePartitions{}
 func (s sharePartitions) Supported() bool                  { return s.l.queues.CheckQueues() == nil }
 func (s sharePartitions) Enable(ctx context.Context) error { return s.l.queues.EnableQueues(ctx) }
 
+func (s sharePartitions) HasWorker(ctx context.Context, group string) (bool, error) {
+	if s.l.hasWorker(group) {
+		return true, nil
+	}
+	return s.l.queues.HasRemoteWorker(ctx, group)
+}
+
 func (s sharePartitions) Create(ctx context.Context, c coordinator.ShareChange) []error {
 	return s.alter(ctx, share.Create, c)
 }

@@ -133,9 +133,9 @@ func TestQueueOverNodes(t *testing.T) {
 			require.Equal(t, []string{"q"}, queues)
 		}
 		w := newWorker(ctx, t, c.Node(3))
+		require.ErrorIs(t, c.Node(2).DeleteQueue(ctx, "q"), leat.ErrGroupNotEmpty)
+		require.NoError(t, w.Close())
 		require.NoError(t, c.Node(2).DeleteQueue(ctx, "q"))
-		_, err := w.Take(ctx, 1)
-		require.ErrorIs(t, err, leat.ErrUnknownGroup)
 	})
 }
 

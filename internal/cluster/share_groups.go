@@ -20,6 +20,7 @@ type shareGroupRequest struct {
 type shareGroupReply struct {
 	Err         *wireError                   `json:"error,omitempty"`
 	Topics      []string                     `json:"topics,omitempty"`
+	HasWorker   bool                         `json:"has_worker,omitempty"`
 	Description coordinator.GroupDescription `json:"description,omitzero"`
 }
 
@@ -34,6 +35,25 @@ func (g groups) ShareTopics(ctx context.Context, group string) ([]string, error)
 	}
 	reply, err := g.doShare(ctx, shareGroupRequest{Op: listTopics, Group: []byte(group)})
 	return reply.Topics, err
+}
+
+// HasRemoteWorker implements engine.Queues.
+func (c *Node) HasRemoteWorker(ctx context.Context, group string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	for b := range c.machine.Image().Brokers() {
+		if b.ID == c.self || b.Fenced {
+			continue
+		}
+		reply, err := askJSON[shareGroupReply](ctx, c.transport, b.RaftAddr, callGroup, shareGroupRequest{Op: findWorker, Group: []byte(group)})
+		if err == nil {
+			err = reply.Err.decode()
+		}
+		if err != nil || reply.HasWorker {
+			return reply.HasWorker, err
+		}
+	}
+	return false, nil
 }
 
 func (g groups) doShare(ctx context.Context, req shareGroupRequest) (reply shareGroupReply, err error) {
@@ -82,6 +102,9 @@ func (c *Node) serveShareGroup(ctx context.Context, req shareGroupRequest) (shar
 }
 
 func (c *Node) coordinateShareGroup(ctx context.Context, req *shareGroupRequest) (shareGroupReply, error) {
+	if req.Op == findWorker { // also while the Log closes and its jobs finish
+		return shareGroupReply{HasWorker: c.host.HasWorker(string(req.Group))}, nil
+	}
 	if err := c.host.Begin(ctx); err != nil {
 		return shareGroupReply{}, err
 	}

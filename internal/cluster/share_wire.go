@@ -28,6 +28,7 @@ const (
 	registerGroup shareOp = "register"
 	describeGroup shareOp = "describe-group"
 	listTopics    shareOp = "topics"
+	findWorker    shareOp = "worker" // to any node
 )
 
 // shareRequest is a call of a share.Leader, or of ShareGroups. The field names of the types of packages

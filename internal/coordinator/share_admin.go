@@ -13,7 +13,7 @@ import (
 
 // RegisterShareGroup creates a share group if needed, and its state in every partition of the named
 // topics. It is for in-process workers, which consume all partitions and send no heartbeats. They
-// are not members, so they do not prevent the deletion or reset of the group.
+// are not members; see SharePartitions.HasWorker.
 //
 // The call is idempotent, and skips topics that do not exist. Repeat it when a partition has no
 // state: after a topic was created or gained partitions, or after the state was deleted.
@@ -195,6 +195,9 @@ func (c *Coordinator) AlterShareOffsets(ctx context.Context, group string, offse
 		}
 		return results, nil
 	})
+	if err == nil {
+		err = c.checkNoWorker(ctx, group)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -269,7 +272,7 @@ func (c *Coordinator) DeleteShareOffsets(ctx context.Context, group string, topi
 // admitShareDeletion checks that a share group's state may be deleted, and returns the group's
 // topics.
 func (c *Coordinator) admitShareDeletion(ctx context.Context, group string, from Origin) ([]string, error) {
-	return submitRead(ctx, c, c.PartitionFor(group), func(t *tx) (topics []string, _ error) {
+	topics, err := submitRead(ctx, c, c.PartitionFor(group), func(t *tx) (topics []string, _ error) {
 		g, err := t.findEmptyShare(group)
 		if err != nil {
 			return nil, err
@@ -279,6 +282,10 @@ func (c *Coordinator) admitShareDeletion(ctx context.Context, group string, from
 		}
 		return topics, t.checkOrigin(group, from, true)
 	})
+	if err != nil {
+		return nil, err
+	}
+	return topics, c.checkNoWorker(ctx, group)
 }
 
 // deleteShareGroup implements DeleteGroup for a share group. The group remains until all of its

@@ -38,6 +38,8 @@ type SharePartitions interface {
 	// The coordinator calls it, if Supported is true, before each request that may create a share
 	// group. It must be cheap after its first success.
 	Enable(ctx context.Context) error
+	// HasWorker reports whether the group has an in-process worker on any node that is not fenced.
+	HasWorker(ctx context.Context, group string) (bool, error)
 	// Create creates the state of the partitions that have none.
 	Create(ctx context.Context, change ShareChange) []error
 	// Reset discards the state of the partitions, including acquired and delayed records, and
@@ -123,6 +125,17 @@ func (c *Coordinator) enableShare(ctx context.Context, group string) error {
 	}
 	if err := c.opts.Share.Partitions.Enable(ctx); err != nil {
 		return fmt.Errorf("%w: enabling share groups: %w", ErrNotAvailable, err)
+	}
+	return nil
+}
+
+// checkNoWorker returns a *GroupError wrapping ErrNonEmptyGroup if a share group has an in-process worker.
+func (c *Coordinator) checkNoWorker(ctx context.Context, group string) error {
+	found, err := c.opts.Share.Partitions.HasWorker(ctx, group)
+	if err != nil {
+		return fmt.Errorf("%w: looking for workers: %w", ErrNotAvailable, err)
+	} else if found {
+		return &GroupError{Group: group, State: StateEmpty, Detail: "the queue has a worker", Err: ErrNonEmptyGroup}
 	}
 	return nil
 }

@@ -18,6 +18,8 @@ type memLeaders struct {
 	mu          sync.Mutex
 	unsupported bool
 	enableErr   error
+	worker      bool
+	workerErr   error
 	states      map[shareKey]shareState
 	// down are the partitions whose calls hang until ctx is done. They are kept in late.
 	down map[int32]bool
@@ -39,6 +41,8 @@ var _ SharePartitions = (*memLeaders)(nil)
 
 func (l *memLeaders) Supported() bool              { return !l.unsupported }
 func (l *memLeaders) Enable(context.Context) error { return l.enableErr }
+
+func (l *memLeaders) HasWorker(context.Context, string) (bool, error) { return l.worker, l.workerErr }
 
 func (l *memLeaders) Create(ctx context.Context, c ShareChange) []error {
 	return l.change(ctx, c, func(s shareState, start base.Offset) shareState {
@@ -510,6 +514,21 @@ func TestShareAppendFailures(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestShareWorkerPreventsResetAndDeletion(t *testing.T) {
+	runShare(t, nil, func(t *testing.T, w *shareWorld) {
+		require.NoError(t, w.c.RegisterShareGroup(t.Context(), "g", []string{"t"}))
+		for want, failure := range map[error]error{ErrNonEmptyGroup: nil, ErrNotAvailable: errDisk} {
+			w.leaders.worker, w.leaders.workerErr = failure == nil, failure
+			_, err := w.c.AlterShareOffsets(t.Context(), "g", []ShareOffset{{"t", 0, 5}}, Origin{})
+			require.ErrorIs(t, err, want)
+			_, err = w.c.DeleteShareOffsets(t.Context(), "g", []string{"t"}, Origin{})
+			require.ErrorIs(t, err, want)
+			require.ErrorIs(t, w.c.DeleteGroup(t.Context(), "g", Origin{}), want)
+			require.Equal(t, "[-1 -1 -1]", w.starts())
+		}
+	})
 }
 
 func TestShareLateAdminRequests(t *testing.T) {

@@ -40,6 +40,8 @@ type Host interface {
 	// Coordinator returns the local group coordinator. ExistingCoordinator returns nil before the
 	// first group is used.
 	Coordinator(ctx context.Context, create bool) (*coordinator.Coordinator, error)
+	// HasWorker reports whether the Log has a worker of a group's queue.
+	HasWorker(group string) bool
 	ExistingCoordinator() *coordinator.Coordinator
 	GroupTopics() coordinator.Topics
 	// Transactions returns the local transaction coordinator, or nil if there are no transactions

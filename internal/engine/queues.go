@@ -23,6 +23,8 @@ type Queues interface {
 	// ShareGroups returns the groups that have state in a partition, according to its leader. It
 	// returns none before EnableQueues has succeeded.
 	ShareGroups(ctx context.Context, p Partition) ([]store.ShareGroup, error)
+	// HasRemoteWorker reports Host.HasWorker of the other nodes that are not fenced.
+	HasRemoteWorker(ctx context.Context, group string) (bool, error)
 	// ExportShares serves a backup's request to this node. A snapshot reflects every write that was
 	// acknowledged before the call. It fails unless this node leads all partitions of req.Pin.
 	ExportShares(ctx context.Context, req share.ExportRequest) (share.ExportResponse, error)

@@ -37,6 +37,9 @@ func (e *Engine) ExportShares(_ context.Context, req share.ExportRequest) (share
 	return share.Export(e.Store, req, ids)
 }
 
+// HasRemoteWorker implements engine.Queues.
+func (e *Engine) HasRemoteWorker(context.Context, string) (bool, error) { return false, nil }
+
 // Share implements engine.Queues.
 func (e *Engine) Share(p engine.Partition, group string) (share.Leader, error) {
 	local, err := e.localShare(p.(*partition), group)

@@ -17,8 +17,9 @@ import (
 // willingLeaders accepts every change, and reports the same progress for every partition.
 type willingLeaders struct{}
 
-func (willingLeaders) Supported() bool              { return true }
-func (willingLeaders) Enable(context.Context) error { return nil }
+func (willingLeaders) Supported() bool                                 { return true }
+func (willingLeaders) Enable(context.Context) error                    { return nil }
+func (willingLeaders) HasWorker(context.Context, string) (bool, error) { return false, nil }
 func (willingLeaders) Create(_ context.Context, c coordinator.ShareChange) []error {
 	return make([]error, len(c.Partitions))
 }
