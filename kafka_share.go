@@ -21,6 +21,18 @@ func (b *kafkaBackend) ShareConfig(group string) (c share.Config, renewable bool
 	return c, properties.Group(properties.ShareRenew).Normal(renew) != "false", nil
 }
 
+func (b *kafkaBackend) ShareTopics(ctx context.Context, group string) ([]string, error) {
+	if err := b.log.begin(ctx); err != nil {
+		return nil, err
+	}
+	defer b.log.end()
+	c, err := b.log.groups.service(ctx, false)
+	if c == nil || err != nil {
+		return nil, err
+	}
+	return c.ShareTopics(ctx, group)
+}
+
 func (b *kafkaBackend) ExchangeShare(ctx context.Context, t kafka.Topic, partition int32, group string, r share.Request) (share.Result, error) {
 	p, err := t.(kafkaTopic).Partition(partition)
 	if err != nil {

@@ -159,7 +159,7 @@ func (l *Log) shareConfig(group string) (share.Config, <-chan struct{}) {
 	if isRedriveGroup(group) {
 		c.ReadCommitted, c.MaxAttempts, c.MaxLocks = true, math.MaxInt32, redriveLeftMax
 	}
-	return share.Config{ReadCommitted: c.ReadCommitted, Internal: isRedriveGroup(group), Config: queue.Config{
+	return share.Config{ReadCommitted: c.ReadCommitted, Keep: c.Keep, Internal: isRedriveGroup(group), Config: queue.Config{
 		Group: group, DeliveryLimit: c.MaxAttempts, MaxLocks: c.MaxLocks, LockMillis: c.LockDuration.Milliseconds(),
 		BackoffMillis: c.Backoff.Milliseconds(), BackoffMaxMillis: c.BackoffMax.Milliseconds(),
 		OrderByKey: c.OrderByKey, DeadLetters: c.DeadLetterTopic != "",

@@ -60,7 +60,12 @@ func (c *conn) alterConfig(ctx context.Context, kind kmsg.ConfigResourceType, na
 	switch kind {
 	case kmsg.ConfigResourceTypeBroker:
 		return c.alterNode(ctx, name, a)
-	case kmsg.ConfigResourceTypeTopic, kmsg.ConfigResourceTypeGroupConfig:
+	case kmsg.ConfigResourceTypeGroupConfig:
+		if err := c.authorizeQueueConfig(ctx, name, a.Changes); err != nil {
+			return err
+		}
+		fallthrough
+	case kmsg.ConfigResourceTypeTopic:
 		return c.server.backend.AlterConfigs(ctx, kind, name, a)
 	}
 	return errorf(InvalidRequest, "unsupported resource type %d: only topic, group and node configs can be altered", kind)

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -38,6 +39,31 @@ func (c *conn) redrive(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequ
 	resp.ErrorCode, resp.ErrorMessage = c.describe(err)
 	wire.SetQueue(&resp.UnknownTags, wire.Redriven{Jobs: jobs})
 	return resp
+}
+
+// authorizeQueueConfig authorizes the changes to a group's config that reach beyond the group: those that
+// have its records copied to a topic, or kept from retention.
+func (c *conn) authorizeQueueConfig(ctx context.Context, group string, changes []ConfigChange) error {
+	reads := false
+	for _, p := range changes {
+		if p.Op == ConfigDelete || p.Name != properties.DeadLetterTopic && p.Name != properties.DeadLetterCopy && p.Name != properties.ShareKeep {
+			continue
+		}
+		reads = true
+		if topic := properties.Group(p.Name).Normal(p.Value); p.Name == properties.DeadLetterTopic && topic != "" {
+			if err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationWrite, topic)); err != nil {
+				return err
+			}
+		}
+	}
+	if !reads || c.server.opts.Access == nil || !c.server.hasShareGroups() {
+		return nil
+	}
+	topics, err := c.server.shares.ShareTopics(ctx, group)
+	if err := cmp.Or(err, c.authorizeQueueTopics(ctx, topics)); err != nil {
+		return err
+	}
+	return cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(topics), func(i int) string { return topics[i] })...)
 }
 
 // authorizeQueue filters a description that has leat's tagged field. Omitting a topic that the client may not

@@ -21,6 +21,8 @@ type shareBackend interface {
 	// ShareConfig returns a group's settings, and whether its members may renew locks. It fails for
 	// an invalid group ID.
 	ShareConfig(group string) (c share.Config, renewable bool, err error)
+	// ShareTopics returns the topics in which a group may have state.
+	ShareTopics(ctx context.Context, group string) ([]string, error)
 	// ExchangeShare is share.Leader.Exchange, for a partition that this node leads.
 	ExchangeShare(ctx context.Context, t Topic, partition int32, group string, r share.Request) (share.Result, error)
 }

@@ -22,6 +22,8 @@ func (emptyShares) ShareGroups() bool { return true }
 
 func (emptyShares) ShareConfig(string) (share.Config, bool, error) { return share.Config{}, true, nil }
 
+func (emptyShares) ShareTopics(context.Context, string) ([]string, error) { return nil, nil }
+
 func (emptyShares) ExchangeShare(context.Context, Topic, int32, string, share.Request) (share.Result, error) {
 	return share.Result{}, nil
 }

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -13,12 +14,24 @@ import (
 // The handlers in this file are like serveGroup, for the APIs of share groups (KIP-932).
 
 func shareGroupHeartbeat(ctx context.Context, c *conn, req *kmsg.ShareGroupHeartbeatRequest) kmsg.Response {
-	if err := c.authorizeSubscription(ctx, req.GroupID, req.SubscribedTopicNames); err != nil {
+	if err := c.authorizeShareSubscription(ctx, req.GroupID, req.SubscribedTopicNames); err != nil {
 		resp := kmsg.NewPtrShareGroupHeartbeatResponse()
 		resp.ErrorCode, resp.ErrorMessage = c.describe(err)
 		return resp
 	}
 	return c.server.backend.ServeGroup(ctx, c.client, req)
+}
+
+// authorizeShareSubscription is authorizeSubscription, but needs Read on the topics if subscribing stops
+// their retention.
+func (c *conn) authorizeShareSubscription(ctx context.Context, group string, topics []string) error {
+	if err := c.authorizeSubscription(ctx, group, topics); err != nil || len(topics) == 0 || c.server.shares == nil {
+		return err
+	}
+	if config, _, err := c.server.shares.ShareConfig(group); err != nil || !config.Keep {
+		return nil // the coordinator rejects an invalid group ID
+	}
+	return cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(topics), func(i int) string { return topics[i] })...)
 }
 
 func shareGroupDescribe(ctx context.Context, c *conn, req *kmsg.ShareGroupDescribeRequest) kmsg.Response {

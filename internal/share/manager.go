@@ -39,6 +39,8 @@ type Replica struct {
 type Config struct {
 	queue.Config
 	ReadCommitted bool
+	// Keep reports that retention waits for the group.
+	Keep bool
 	// Internal excludes the group from Manager.Totals.
 	Internal bool
 }
