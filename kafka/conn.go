@@ -36,6 +36,7 @@ type conn struct {
 	login   authState
 
 	requests, responses budgetShare // shares of the server's memory budgets
+	reserved            int64       // bytes of responses that the handler passes to respond
 	frameBytesMax       int64       // size of the largest complete frame so far
 
 	ctx    context.Context
@@ -89,6 +90,7 @@ func (c *conn) run() {
 	// A client that half-closed the connection still receives its responses.
 	c.wg.Wait()
 	c.close(ClosedByClient)
+	c.responses.release(c.reserved) // left by a handler that panicked
 	c.server.sessions.drop(c)
 	c.server.shareSessions.drop(c)
 }

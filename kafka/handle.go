@@ -94,6 +94,8 @@ func (c *conn) respond(r *request, req kmsg.Request) (*response, error) {
 	held := int64(0)
 	for {
 		resp := r.api.handle(c.ctx, c, req)
+		reserved := c.reserved > 0
+		held, c.reserved = held+c.reserved, 0
 		if c.ctx.Err() != nil {
 			c.responses.release(held)
 			return nil, c.ctx.Err() // the response would only reflect the cancellation
@@ -109,6 +111,13 @@ func (c *conn) respond(r *request, req kmsg.Request) (*response, error) {
 		a.held = min(int64(len(encoded)), c.responses.addr.total)
 		if held >= a.held {
 			c.responses.release(held - a.held)
+			return a, nil
+		}
+		if reserved {
+			// Waiting for the rest could deadlock, and releasing first would let every waiter build a response.
+			if !c.responses.try(a.held - held) {
+				a.held = held
+			}
 			return a, nil
 		}
 		c.responses.release(held)

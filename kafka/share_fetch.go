@@ -18,6 +18,8 @@ const (
 	// shareFetchBytesMax limits the records of a ShareFetch. That much memory stays reserved during an
 	// fsync, so a higher limit would let fewer members share one.
 	shareFetchBytesMax = 4 << 20
+	// shareReserveBytesMin is the least memory that is reserved, because even the lowest limit admits a record.
+	shareReserveBytesMin = 1 << 20
 	// shareQuotaBytesMin is the least that one of several partitions may acquire. Each may exceed its
 	// quota by a record.
 	shareQuotaBytesMin = 256 << 10
@@ -105,15 +107,16 @@ func (f *shareFetcher) await(ctx context.Context, poll *longPoll) error {
 		n, held := f.divide(), int64(0)
 		if n > 0 {
 			var err error
-			if held, err = c.acquire(c.responses, int64(f.bytes)); err != nil {
+			if held, err = c.acquire(c.responses, int64(max(f.bytes, shareReserveBytesMin))); err != nil {
 				return err
 			}
 		}
 		f.exchange(ctx)
-		c.responses.release(held) // conn.respond acquires the response's real size
 		if len(f.fetched) == 0 || slices.ContainsFunc(f.parts, f.isUrgent) {
+			c.reserved = held
 			return nil
 		}
+		c.responses.release(held)
 		if asked += n; n > 0 && asked < len(f.fetched) {
 			continue // even without a wait, every partition gets its chance
 		} else if n > 0 {

@@ -268,6 +268,26 @@ func TestShareFetchLimits(t *testing.T) {
 	})
 }
 
+// Members that do not read their responses keep others from acquiring records that would not fit in memory.
+func TestShareFetchMemory(t *testing.T) {
+	for size, fit := range map[int]int64{800 << 10: 2, 1<<20 + 1000: 1} { // below and above the reservation
+		inShareTest(t, leat.TopicConfig{MaxMessageBytes: 2 << 20}, func(x *shareTest) {
+			var members []*shareMember
+			for i := range 5 {
+				require.NoError(x, x.log.Update(x.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "t", Value: make([]byte, size)}) }))
+				m := x.member(strconv.Itoa(i))
+				m.Send(m.request(1, 0))
+				synctest.Wait()
+				members = append(members, m)
+			}
+			for i, m := range members {
+				require.Equal(x, min(fit+int64(i), 5), x.counts().InFlight)
+				require.Contains(x, m.receive(), "#1")
+			}
+		}, leat.WithKafkaLimits(leat.KafkaLimits{RequestBytes: 1 << 10, FetchBytes: 1 << 20, MemoryBytes: 2<<20 - 1, MemoryBytesPerAddr: 2<<20 - 1}))
+	}
+}
+
 func TestShareSessionEndsWithConnection(t *testing.T) {
 	inShareTest(t, leat.TopicConfig{Partitions: 2}, func(x *shareTest) {
 		x.produce(0, "a", "b")
