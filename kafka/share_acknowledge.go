@@ -38,7 +38,7 @@ func shareAcknowledge(ctx context.Context, c *conn, req *kmsg.ShareAcknowledgeRe
 		return fail(err)
 	}
 	defer s.close(req.ShareSessionEpoch)
-	s.prepare(ctx, req.IsRenewAck)
+	s.prepare(ctx, s.parts, req.IsRenewAck)
 	s.exchange(ctx)
 
 	resp.AcquisitionLockTimeoutMillis = s.lockMillis

@@ -120,15 +120,15 @@ func (s *shareCall) close(epoch int32) {
 }
 
 // prepare converts the acknowledgements, and looks up, authorizes and locates the partitions.
-func (s *shareCall) prepare(ctx context.Context, renews bool) {
-	for _, p := range s.parts {
+func (s *shareCall) prepare(ctx context.Context, parts []*sharePart, renews bool) {
+	for _, p := range parts {
 		p.acks, p.ackErr = convertAcks(p.batches, renews, s.renewable)
 		if p.topic = s.conn.server.backend.TopicByID(p.topicID); p.topic == nil {
 			p.fail(errUnknownShareTopic)
 		}
 	}
-	s.authorizeTopics(ctx)
-	s.locate()
+	s.authorizeTopics(ctx, parts)
+	s.locate(parts)
 }
 
 var errUnknownShareTopic = &Error{UnknownTopicID, "This server does not host this topic ID."}
@@ -146,13 +146,13 @@ func (s *shareCall) authorizeGroup(ctx context.Context) error {
 	return s.conn.authorize(ctx, access.OnGroup(kmsg.ACLOperationRead, s.key.group))
 }
 
-func (s *shareCall) authorizeTopics(ctx context.Context) {
+func (s *shareCall) authorizeTopics(ctx context.Context, parts []*sharePart) {
 	if s.authz == nil {
 		return
 	}
 	var names []string
 	index := make(map[string]int)
-	for _, p := range s.parts {
+	for _, p := range parts {
 		if p.err != nil {
 			continue
 		}
@@ -161,7 +161,7 @@ func (s *shareCall) authorizeTopics(ctx context.Context) {
 		}
 	}
 	denied := s.conn.authorizeTopics(ctx, kmsg.ACLOperationRead, len(names), func(i int) string { return names[i] })
-	for _, p := range s.parts {
+	for _, p := range parts {
 		if p.err != nil {
 			continue
 		}
@@ -172,8 +172,8 @@ func (s *shareCall) authorizeTopics(ctx context.Context) {
 }
 
 // locate fails the partitions that this node does not lead.
-func (s *shareCall) locate() {
-	for _, p := range s.parts {
+func (s *shareCall) locate(parts []*sharePart) {
+	for _, p := range parts {
 		if p.err != nil {
 			continue
 		}

@@ -60,6 +60,11 @@ func (c *conn) shareFetch(ctx context.Context, req *kmsg.ShareFetchRequest, poll
 		return nil, err
 	}
 	defer s.close(epoch)
+	s.prepare(ctx, s.parts, req.IsRenewAck)
+	for _, p := range s.parts {
+		code, _ := s.describe(p.err)
+		p.rejected = slices.Contains([]Code{UnknownTopicID, UnknownTopicOrPartition, TopicAuthorizationFailed}, Code(code))
+	}
 	if epoch != sessionEpochNone {
 		if err := s.session.update(c, s.parts, req.ForgottenTopicsData, epoch == sessionEpochFirst); err != nil {
 			return nil, err
@@ -70,9 +75,10 @@ func (c *conn) shareFetch(ctx context.Context, req *kmsg.ShareFetchRequest, poll
 		f.bytes = c.fetchable(min(max(int(req.MaxBytes), 1), c.server.limits.FetchBytes, shareFetchBytesMax))
 	}
 	if f.bytes > 0 {
+		named := len(s.parts)
 		f.addFetched()
+		s.prepare(ctx, s.parts[named:], false)
 	}
-	s.prepare(ctx, req.IsRenewAck)
 	if err := f.await(ctx, poll); err != nil {
 		c.close(c.reason(err))
 		return nil, err
@@ -129,9 +135,9 @@ func (f *shareFetcher) await(ctx context.Context, poll *longPoll) error {
 			if f.authz = c.authz; f.authorizeGroup(ctx) != nil {
 				return nil // the next request gets the error
 			}
-			f.authorizeTopics(ctx)
+			f.authorizeTopics(ctx, f.parts)
 		}
-		f.locate()
+		f.locate(f.parts)
 	}
 }
 

@@ -50,6 +50,7 @@ type sharePartition struct {
 	// ready is false only while the leader owes a call of share.Request.Notify.
 	ready    atomic.Bool
 	fetched  bool
+	rejected bool             // it was unknown or denied when a ShareFetch last named it
 	used     bool             // the leader may have locks or a Notify function of the member
 	suspects bool             // as in the last share.Result
 	epoch    base.LeaderEpoch // of the last request
@@ -103,7 +104,9 @@ func (ss *shareSessions) take(c *conn, key shareKey, epoch int32) (*shareTurn, e
 	s := ss.byKey[key]
 	switch {
 	case epoch == sessionEpochFirst:
-		if s != nil {
+		if (s == nil || s.owner != c) && len(c.shareSessions) >= sessionsPerConn { // eviction would lose locks
+			return nil, errorf(ShareSessionLimitReached, "the connection has %d share sessions", sessionsPerConn)
+		} else if s != nil {
 			delete(s.owner.shareSessions, s)
 		} else if len(ss.byKey) >= ss.limits.ShareSessions {
 			return nil, errorf(ShareSessionLimitReached, "the listener has %d share sessions (Limits.ShareSessions)", len(ss.byKey))
@@ -143,9 +146,41 @@ func (ss *shareSessions) resize(n int) bool {
 	return true
 }
 
+// shareRejectedMax limits the unknown and denied partitions of a session. It keeps a few, because a client
+// names a partition only once, and this node may be about to learn of the topic or the ACL.
+const shareRejectedMax = 32
+
+// admit returns the partitions of a ShareFetch that the session keeps. If that is not all of them, the
+// member must restart the session, and so name them again.
+func (s *shareSession) admit(ss *shareSessions, named []*sharePart) []*sharePart {
+	if !slices.ContainsFunc(named, func(p *sharePart) bool { return p.rejected && s.parts[p.sharePlace] == nil }) {
+		return named
+	}
+	left := shareRejectedMax
+	for _, p := range s.parts {
+		if p.rejected && !p.used {
+			left--
+		}
+	}
+	kept := slices.DeleteFunc(slices.Clone(named), func(p *sharePart) bool {
+		if !p.rejected || s.parts[p.sharePlace] != nil {
+			return false
+		}
+		left--
+		return left < 0
+	})
+	if len(kept) < len(named) {
+		ss.mu.Lock()
+		defer ss.mu.Unlock()
+		s.epoch = sessionEpochFirst
+	}
+	return kept
+}
+
 // update applies the partition lists of a ShareFetch. It changes nothing if they do not fit.
 func (s *shareSession) update(c *conn, named []*sharePart, forgotten []kmsg.ShareFetchRequestForgottenTopicsData, restart bool) error {
 	ss, added := &c.server.shareSessions, 0
+	named = s.admit(ss, named)
 	for _, p := range named {
 		if s.parts[p.sharePlace] == nil {
 			added++

@@ -354,6 +354,33 @@ func TestShareSessionLimits(t *testing.T) {
 	}, leat.WithKafkaLimits(leat.KafkaLimits{ShareSessions: 2, FetchSessionPartitions: 3}))
 }
 
+func TestShareSessionsOfOneConnection(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		m := x.member("")
+		for i := range 8 {
+			m.id, m.epoch = strconv.Itoa(i), 0
+			require.Empty(x, m.fetch(m.request(0, 0)))
+		}
+		m.epoch = 0
+		require.Empty(x, m.fetch(m.request(0, 0)), "a restart adds no session")
+		m.id, m.epoch = "ninth", 0
+		require.Equal(x, "error 133", m.fetch(m.request(0, 0)))
+
+		// Unknown partitions take few of the 50 entries, and the member learns that some were not kept.
+		m = x.member("ninth")
+		var partitions []int32
+		for p := range int32(101) {
+			partitions = append(partitions, 100-p)
+		}
+		x.produce(0, "a")
+		for _, want := range []string{"a#1", ""} {
+			m.epoch = 0
+			require.Equal(x, strings.TrimSpace(strings.Repeat("partition error 3 ", 100)+want), m.fetch(m.request(10, partitions...)))
+			require.Equal(x, "error 123", m.fetch(m.request(10)))
+		}
+	}, leat.WithKafkaLimits(leat.KafkaLimits{FetchSessionPartitions: 50}))
+}
+
 // A permission that is revoked during a long poll withholds the records that arrive afterwards.
 func TestShareFetchRechecksACLs(t *testing.T) {
 	for kind, want := range map[kmsg.ACLResourceType]string{kmsg.ACLResourceTypeTopic: "partition error 29", kmsg.ACLResourceTypeGroup: ""} {
