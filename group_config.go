@@ -162,15 +162,15 @@ func (l *Log) coordinatorSettings(group string) coordinator.GroupSettings {
 	set := l.configs.Configured(groupResource(group))
 	s := coordinator.GroupSettings{OffsetsRetention: l.offsetsRetention()}
 	s.SessionTimeout, s.HeartbeatInterval = consumerTimers.parse(set)
-	if shareTimers.check(&l.cfg.Groups, set) == nil { // versions without share groups stored any value
-		s.ShareSessionTimeout, s.ShareHeartbeatInterval = shareTimers.parse(set)
+	// Versions without share groups accepted any positive values, so they are clamped instead of checked.
+	if session, heartbeat := shareTimers.parse(set); session != 0 || heartbeat != 0 {
+		session = min(max(cmp.Or(session, l.cfg.Groups.SessionTimeout), sessionTimeoutMin), sessionTimeoutMax)
+		if heartbeat = max(cmp.Or(heartbeat, l.cfg.Groups.HeartbeatInterval), groupHeartbeatMin); heartbeat >= session {
+			heartbeat = session / 3
+		}
+		s.ShareSessionTimeout, s.ShareHeartbeatInterval = session, heartbeat
 	}
 	return s
-}
-
-// checkGroupConfigs returns a *ConfigError if a group's settings are invalid.
-func checkGroupConfigs(c *GroupsConfig, set map[string]string) error {
-	return cmp.Or(consumerTimers.check(c, set), shareTimers.check(c, set))
 }
 
 // groupConfigEntries describes the config of a group whose explicit settings are set.

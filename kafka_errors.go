@@ -80,7 +80,7 @@ func (b *kafkaBackend) Text(err error) string {
 		if _, unknown := findTopicProperty(config.Property, config.Value); unknown != nil && !errors.Is(err, ErrUnusedProperty) {
 			return "Unknown topic config name: " + config.Property
 		}
-		return fmt.Sprintf("Invalid value %s for configuration %s: %s", config.Value, config.Property, config.Rule)
+		return invalidValueText(config)
 	case !errors.As(err, &about):
 	case errors.Is(err, ErrTopicExists):
 		return fmt.Sprintf("Topic '%s' already exists.", about.Topic)
@@ -88,4 +88,8 @@ func (b *kafkaBackend) Text(err error) string {
 		return fmt.Sprintf("The topic '%s' does not exist.", about.Topic)
 	}
 	return err.Error()
+}
+
+func invalidValueText(e *ConfigError) string {
+	return fmt.Sprintf("Invalid value %s for configuration %s: %s", e.Value, e.Property, e.Rule)
 }

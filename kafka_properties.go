@@ -217,7 +217,7 @@ func changeTexts(now map[string]string, a kafka.ConfigAlteration, find func(name
 				return nil, err
 			}
 		}
-		if rule := known.Check(value); rule != "" {
+		if rule := known.Check(known.Clamp(value)); rule != "" {
 			return nil, &ConfigError{Property: p.Name, Value: p.Value, Rule: rule}
 		}
 		next[p.Name] = known.Normal(value)

@@ -66,8 +66,8 @@ type QueueConfig struct {
 func parseQueueConfig(set map[string]string) QueueConfig {
 	text := func(name string) string {
 		p := properties.Group(name)
-		if value, ok := set[name]; ok && p.Check(value) == "" { // earlier versions had wider limits
-			return p.Normal(value)
+		if value, ok := set[name]; ok && p.Check(p.Clamp(value)) == "" {
+			return p.Normal(p.Clamp(value))
 		}
 		return p.Default
 	}

@@ -478,6 +478,28 @@ func TestShareGroupSessionTimeout(t *testing.T) {
 	})
 }
 
+// Values that versions without share groups accepted are still accepted, and clamped.
+func TestShareGroupConfigsAreClamped(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		c, m := &configClient{x, x.client(), x.Context()}, x.member("m")
+		for _, name := range []string{"share.delivery.count.limit", "share.partition.max.record.locks", "share.record.lock.duration.ms"} {
+			require.NoError(x, c.alter(groupKind, "g", setConfig, name, "2147483647"))
+			require.ErrorIs(x, c.alter(groupKind, "g", setConfig, name, "2147483648"), kerr.InvalidConfig)
+		}
+		x.alter(func(c *leat.QueueConfig) {
+			require.Equal(x, []any{32767, 100_000, 12 * time.Hour}, []any{c.MaxAttempts, c.MaxLocks, c.LockDuration})
+		})
+		for session, heartbeat := range map[string]int32{"3000": 1000, "1": 333} {
+			require.NoError(x, c.alter(groupKind, "g", setConfig, "share.session.timeout.ms", session))
+			joined := m.RoundTrip(&kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: "g", MemberID: "m", SubscribedTopicNames: []string{"t"}})
+			require.Equal(x, heartbeat, joined.(*kmsg.ShareGroupHeartbeatResponse).HeartbeatIntervalMillis)
+		}
+		resp := m.RoundTrip(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: groupKind, ResourceName: "g",
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.delivery.count.limit", Value: new("1")}}}}})
+		require.Equal(x, "Invalid value 1 for configuration share.delivery.count.limit: must be at least 2", *resp.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorMessage)
+	})
+}
+
 // A member is not to blame for a listener that closes. It may still be processing, though.
 func TestShareSessionEndsWithListener(t *testing.T) {
 	for ordered, want := range map[bool]string{false: "a#1 after 0s", true: "a#2 after 30s"} {

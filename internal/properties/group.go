@@ -56,12 +56,12 @@ var Groups = []Property{
 	stored(ShareOrder, String, "none", ShareOrder, "With key, a share group delivers the records of each key one at a time, in offset order.").allow("", "none", "key"),
 	ignored("share.assignment.interval.ms", Int, "1000", "group.share.assignment.interval.ms", "The minimum time between assignments of a share group.").atLeast(0),
 	stored(ShareOffsetReset, String, "latest", "share.auto.offset.reset", "The offset at which a share group starts reading.").withCheck(shareReset),
-	stored(ShareDeliveryLimit, Int, "5", "group.share.delivery.count.limit", "The maximum number of times a share group delivers a record.").within(2, math.MaxInt16),
+	stored(ShareDeliveryLimit, Int, "5", "group.share.delivery.count.limit", "The maximum number of times a share group delivers a record.").within(2, math.MaxInt16).clamp(),
 	stored(ShareHeartbeatInterval, Int, "5000", "group.share.heartbeat.interval.ms", "The heartbeat interval for members of a share group.").atLeast(1),
 	stored(ShareIsolation, String, "read_uncommitted", "share.isolation.level", "Whether a share group reads uncommitted transactional records.").
 		allow("", "read_committed", "read_uncommitted"),
-	stored(ShareMaxLocks, Int, "2000", "group.share.partition.max.record.locks", "The maximum number of record locks per partition of a share group.").within(100, 100_000),
-	stored(ShareLockDuration, Int, "30000", "group.share.record.lock.duration.ms", "How long a member of a share group holds a record lock.").within(1000, 12*3600*1000),
+	stored(ShareMaxLocks, Int, "2000", "group.share.partition.max.record.locks", "The maximum number of record locks per partition of a share group.").within(100, 100_000).clamp(),
+	stored(ShareLockDuration, Int, "30000", "group.share.record.lock.duration.ms", "How long a member of a share group holds a record lock.").within(1000, 12*3600*1000).clamp(),
 	stored(ShareRenew, Boolean, "true", ShareRenew, "Whether a Kafka member of a share group may renew a record lock."),
 	stored(ShareSessionTimeout, Int, "45000", "group.share.session.timeout.ms", "The time without a heartbeat after which a member of a share group is removed.").atLeast(1),
 	ignored("streams.assignment.interval.ms", Int, "1000", "group.streams.assignment.interval.ms", "The minimum time between assignments of a streams group.").atLeast(0),
@@ -77,7 +77,7 @@ var groups = index(Groups)
 func Group(name string) *Property { return groups[name] }
 
 // shareDuration matches by_duration with its ISO 8601 duration.
-var shareDuration = regexp.MustCompile(`^by_duration:P(?:([0-9]+)D)?(?:T(?:([0-9]+)H)?(?:([0-9]+)M)?(?:([0-9]+(?:\.[0-9]*)?)S)?)?$`)
+var shareDuration = regexp.MustCompile(`^by_duration:P(?:([0-9]+)D)?(?:T(?:([0-9]+)H)?(?:([0-9]+)M)?(?:([0-9.]+)S)?)?$`)
 
 // ShareResetDuration returns the duration in a by_duration value of ShareOffsetReset.
 func ShareResetDuration(value string) (d time.Duration, ok bool) {
@@ -87,9 +87,8 @@ func ShareResetDuration(value string) (d time.Duration, ok bool) {
 	}
 	var sum float64
 	for i, unit := range []time.Duration{24 * time.Hour, time.Hour, time.Minute, time.Second} {
-		if n, err := strconv.ParseFloat(match[i+1], 64); err == nil {
-			sum, ok = sum+n*float64(unit), true
-		}
+		n, _ := strconv.ParseFloat(match[i+1], 64) // 0 for seconds such as 1.2.3, which earlier versions accepted
+		sum, ok = sum+n*float64(unit), ok || match[i+1] != ""
 	}
 	return time.Duration(min(sum, 1<<62)), ok
 }

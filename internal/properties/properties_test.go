@@ -113,7 +113,7 @@ func TestCheck(t *testing.T) {
 			t.Errorf("%s=%q: got %q, want %q", tt.name, tt.value, got, tt.want)
 		}
 	}
-	for value, ok := range map[string]bool{"latest": true, "by_duration:PT1H": true, "by_duration:P": false, "by_duration:PT": false, "first": false} {
+	for value, ok := range map[string]bool{"latest": true, "by_duration:PT1H": true, "by_duration:PT.5S": true, "by_duration:P": false, "by_duration:PT": false, "first": false} {
 		if got := Group("share.auto.offset.reset").Check(value); (got == "") != ok {
 			t.Errorf("share.auto.offset.reset=%s: %q", value, got)
 		}

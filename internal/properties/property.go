@@ -41,6 +41,7 @@ type Property struct {
 	Old bool
 
 	lo, hi  int64    // range of a number; both 0 if unbounded
+	clamped bool     // see Clamp
 	only    []string // allowed values; nil allows any
 	because string   // why other values are rejected
 	check   func(value string) (rule string)
@@ -114,6 +115,15 @@ func (p *Property) Check(value string) (rule string) {
 	return ""
 }
 
+// Clamp lowers a value to the property's maximum, if earlier versions had none. Programs may still set
+// such a value.
+func (p *Property) Clamp(value string) string {
+	if n, err := strconv.ParseInt(p.Normal(value), 10, 32); err == nil && p.clamped && n > p.hi {
+		return strconv.FormatInt(p.hi, 10)
+	}
+	return value
+}
+
 // Split returns the trimmed, non-empty elements of a comma-separated list.
 func Split(list string) (elements []string) {
 	for e := range strings.SplitSeq(list, ",") {
@@ -160,6 +170,11 @@ func (p Property) atLeast(lo int64) Property { return p.within(lo, math.MaxInt64
 
 func (p Property) within(lo, hi int64) Property {
 	p.lo, p.hi = lo, hi
+	return p
+}
+
+func (p Property) clamp() Property {
+	p.clamped = true
 	return p
 }
 

@@ -25,6 +25,10 @@ var shareResponseOverrides = map[string]string{
 	// leat does not remember which records were acquired, or finished, by someone else.
 	`"m" acknowledges [t-0 1..1=[1] 20..20=[1]]  -> ok lock 30000 [t-0 INVALID_REQUEST]`: `"m" acknowledges [t-0 1..1=[1] 20..20=[1]]  -> ok lock 30000 [t-0 INVALID_RECORD_STATE]`,
 	`"m" acknowledges [t-0 0..0=[1]] again -> ok lock 30000 [t-0 ok]`:                    `"m" acknowledges [t-0 0..0=[1]] again -> ok lock 30000 [t-0 INVALID_RECORD_STATE]`,
+	// Versions without share groups accepted these values, so leat clamps them.
+	`configure "strict" share.heartbeat.interval.ms=50000 -> INVALID_CONFIG`: `configure "strict" share.heartbeat.interval.ms=50000 -> ok`,
+	`configure "strict" share.session.timeout.ms=10 -> INVALID_CONFIG`:       `configure "strict" share.session.timeout.ms=10 -> ok`,
+	`"m" joins "strict" -> [t[0 1]], interval 7000`:                          `"m" joins "strict" -> [t[0 1]], interval 16666`,
 	// A partition without state has no leader epoch.
 	`offsets "g" [u-0] -> ok [u-0 start -1 epoch 0 lag -1 ok]`:   `offsets "g" [u-0] -> ok [u-0 start -1 epoch -1 lag -1 ok]`,
 	`offsets "g" [no-0] -> ok [no-0 start -1 epoch 0 lag -1 ok]`: `offsets "g" [no-0] -> ok [no-0 start -1 epoch -1 lag -1 ok]`,
