@@ -61,14 +61,18 @@ func (s *snapshot) gaps() (out []string) {
 	note(topicErr, "Partitions or offsets of these topics are unknown: %s", abbreviateList(topics))
 	note(s.GroupsErr, "Some groups may be unknown")
 	note(groupErr, "The committed offsets of these groups are unknown: %s", abbreviateList(groups))
-	var queues []string
-	var queueErr error
+	var queues, letters []string
+	var queueErr, lettersErr error
 	for _, q := range s.Queues {
 		if q.Depth < 0 {
 			queues, queueErr = append(queues, q.Name), errors.New(q.Unknown[0])
 		}
+		if q.DeadLetters < 0 {
+			letters, lettersErr = append(letters, q.Name), errors.New(q.Unknown[len(q.Unknown)-1])
+		}
 	}
 	note(queueErr, "The depth of these queues is unknown: %s", abbreviateList(queues))
+	note(lettersErr, "It is unknown whether these queues have dead letters: %s", abbreviateList(letters))
 	note(s.NodesErr, "It is unknown whether nodes are down or draining")
 	for _, n := range s.Nodes {
 		if !isDenied(n.DirsErr) { // a denied request is not a fault

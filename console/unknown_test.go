@@ -1,0 +1,14 @@
+package console
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/admin"
+)
+
+func TestGapsIncludeUnknownDeadLetters(t *testing.T) {
+	s := &snapshot{Queues: []*admin.Queue{{Name: "known"}, {Name: "mailer", DeadLetters: unknown, Unknown: []string{"no leader"}}}}
+	require.Contains(t, s.gaps(), "It is unknown whether these queues have dead letters: mailer: no leader")
+}
