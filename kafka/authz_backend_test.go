@@ -33,38 +33,73 @@ func TestRightsElsewhere(t *testing.T) {
 	}
 	t.Run("kafka", func(t *testing.T) {
 		k := newExternalKafka(t)
-		byWith := make(map[string][]func())
-		for i := range apis {
-			key := apis[i].Key
-			for _, one := range guardedAPIs[key] {
-				if slices.Contains(skippedOnKafka, key.Name()+" "+one.name) {
-					continue
-				}
-				byWith[one.with] = append(byWith[one.with], func() { k.askAsEach(key, max(apis[i].Min, k.least[int16(key)]), &one) })
-			}
-		}
-		order := slices.Sorted(maps.Keys(byWith))
-		slices.Reverse(order) // run last the cases that need no other permission, which delete the topic
-		for _, with := range order {
-			permissions := strings.FieldsFunc(with, func(r rune) bool { return r == ',' })
-			for i, right := range permissions {
-				k.allow("*", strings.TrimSpace(right))
-				k.awaitRules("*", i+1)
-			}
-			for _, ask := range byWith[with] {
-				ask()
-			}
-			for _, right := range permissions {
-				k.revoke(strings.TrimSpace(right))
-			}
-			k.awaitRules("*", 0)
-		}
+		k.askAboutShareGroup()
+		k.join()
+		k.askAll(func(name string) bool {
+			return !slices.Contains(skippedOnKafka, name) && !slices.Contains(needShareGroup, name)
+		})
 	})
 }
 
-// skippedOnKafka lists requests that need a transaction, a share group or a leat-specific feature.
-var skippedOnKafka = []string{"Produce in a transaction", "DescribeTransactions its topics", "ListTransactions ", "AddPartitionsToTxn by a node", "IncrementalAlterConfigs node's replicas",
-	"ShareGroupDescribe its topics", "DescribeShareGroupOffsets all", "AlterShareGroupOffsets the topic", "DeleteShareGroupOffsets the topic"}
+// askAll sends the requests whose names match.
+func (k *externalKafka) askAll(match func(name string) bool) {
+	byWith := make(map[string][]func())
+	for i := range apis {
+		key := apis[i].Key
+		for _, one := range guardedAPIs[key] {
+			if !match(key.Name() + " " + one.name) {
+				continue
+			}
+			byWith[one.with] = append(byWith[one.with], func() { k.askAsEach(key, max(apis[i].Min, k.least[int16(key)]), &one) })
+		}
+	}
+	order := slices.Sorted(maps.Keys(byWith))
+	slices.Reverse(order) // run last the cases that need no other permission, which delete the topic
+	for _, with := range order {
+		permissions := strings.FieldsFunc(with, func(r rune) bool { return r == ',' })
+		for i, right := range permissions {
+			k.allow("*", strings.TrimSpace(right))
+			k.awaitRules("*", i+1)
+		}
+		for _, ask := range byWith[with] {
+			ask()
+		}
+		for _, right := range permissions {
+			k.revoke(strings.TrimSpace(right))
+		}
+		k.awaitRules("*", 0)
+	}
+}
+
+// skippedOnKafka lists requests that need a transaction or a leat-specific feature.
+var skippedOnKafka = []string{"Produce in a transaction", "DescribeTransactions its topics", "ListTransactions ", "AddPartitionsToTxn by a node", "IncrementalAlterConfigs node's replicas"}
+
+// needShareGroup lists the requests for which g must be a share group: with offsets, and for the last
+// with a member.
+var needShareGroup = []string{"DescribeShareGroupOffsets all", "AlterShareGroupOffsets the topic", "DeleteShareGroupOffsets the topic", "ShareGroupDescribe its topics"}
+
+// askAboutShareGroup sends the requests of needShareGroup, and deletes the group.
+func (k *externalKafka) askAboutShareGroup() {
+	beat := func(epoch int32) {
+		req := &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: "g", MemberID: "m", MemberEpoch: epoch, SubscribedTopicNames: []string{"t"}}
+		require.Zero(k.t, ask[*kmsg.ShareGroupHeartbeatResponse](k.admin, req).ErrorCode)
+	}
+	k.await(func() bool {
+		ask[*kmsg.FindCoordinatorResponse](k.admin, &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{"g"}})
+		resp := ask[*kmsg.AlterShareGroupOffsetsResponse](k.admin, alterShareOffsets(nil))
+		return resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0
+	})
+	for i, name := range needShareGroup {
+		if i == len(needShareGroup)-1 {
+			beat(0)
+		}
+		k.askAll(func(other string) bool { return other == name })
+	}
+	beat(-1)
+	k.await(func() bool {
+		return ask[*kmsg.DeleteGroupsResponse](k.admin, &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}).Groups[0].ErrorCode == 0
+	})
+}
 
 // kafkaDifferences lists the cases in which Apache Kafka differs.
 var kafkaDifferences = map[string]string{
@@ -73,7 +108,7 @@ var kafkaDifferences = map[string]string{
 	`OffsetForLeaderEpoch  with "cluster-action on cluster"`: "gets [], want 29",
 }
 
-// externalKafka is an external Kafka broker with a topic t and a group g that has one member.
+// externalKafka is an external Kafka broker with a topic t and a group g.
 type externalKafka struct {
 	t           *testing.T
 	admin       *testClient
@@ -101,7 +136,6 @@ func newExternalKafka(t *testing.T) *externalKafka {
 		}
 		k.users = append(k.users, k.authenticateAs(user))
 	}
-	k.join()
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log("the last request was", k.asked)
