@@ -211,8 +211,8 @@ func (c *Node) Admit(ctx context.Context, req *txn.AddRequest, here func(context
 func transactionErrorOf(err error) error {
 	var e *peer.Error
 	switch {
-	case err == nil:
-		return nil
+	case err == nil, errors.Is(err, peer.ErrInvalidRequest): // no retry or other coordinator would help
+		return err
 	case !errors.As(err, &e): // the peer was unreachable, or replaced as leader
 		return fmt.Errorf("%w: %v", txn.ErrNotAvailable, err)
 	}

@@ -217,8 +217,11 @@ func (cm *committer) abortUpdate(ctx context.Context, u *updater, p txn.Producer
 	}
 }
 
+// admitRequest returns req for a remote coordinator. A local one accepts a repeated partition, but a
+// request to a peer must name each once.
 func admitRequest(req *txn.AddRequest) peer.AdmitRequest {
-	return peer.AdmitRequest{TransactionalID: req.TransactionalID, ProducerID: req.Producer.ID, Epoch: req.Producer.Epoch, Add: req.TV2, Partitions: req.Partitions}
+	partitions := slices.Compact(slices.SortedFunc(slices.Values(req.Partitions), base.TopicPartition.Compare))
+	return peer.AdmitRequest{TransactionalID: req.TransactionalID, ProducerID: req.Producer.ID, Epoch: req.Producer.Epoch, Add: req.TV2, Partitions: partitions}
 }
 
 // allowUpdates returns ErrNoTransactions if any node does not support transactions.
