@@ -239,6 +239,8 @@ const redriveLeftMax = 100_000
 // has started. To discard them, delete their records from the dead letter topic.
 //
 // Redrive also returns [ErrUnknownGroup], [ErrNoQueues] or an error of [Log.Update], along with the number sent.
+// After [ErrOutcomeUnknown], that number excludes one transaction, which may have committed. If it has not, calls
+// skip its dead letters until it is aborted, which in a cluster can take its timeout of 10 seconds.
 func (l *Log) Redrive(ctx context.Context, group string) (sent int, err error) {
 	return l.redrive(ctx, group, func(string, []string) error { return nil })
 }
@@ -322,8 +324,8 @@ func (r *redrive) run(ctx context.Context) (err error) {
 			for one := range slices.Chunk(letters, 1) {
 				if failed := r.send(ctx, one); leavesLetter(failed) {
 					r.left = failed
-				} else {
-					err = cmp.Or(err, failed)
+				} else if failed != nil && !errors.Is(failed, ErrLockLost) {
+					return failed
 				}
 			}
 		}
@@ -354,6 +356,8 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 	})
 	if err == nil {
 		r.sent += last.do.Len()
+	} else if errors.Is(err, ErrOutcomeUnknown) {
+		err = fmt.Errorf("up to %d more dead letters may have been sent: %w", len(letters), err)
 	}
 	return err
 }
