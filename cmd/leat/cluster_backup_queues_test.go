@@ -43,12 +43,13 @@ type queueBackups struct {
 	dirs  int
 }
 
-func inQueueBackups(t *testing.T, fn func(x *queueBackups)) {
+// inQueueBackups runs fn on a standalone Log and on a cluster. With heavy, only the soak runs the cluster.
+func inQueueBackups(t *testing.T, heavy bool, fn func(x *queueBackups)) {
 	t.Parallel()
 	for _, kind := range []string{"standalone", "cluster"} {
 		t.Run(kind, func(t *testing.T) {
-			if kind == "cluster" {
-				testenv.SoakOnly(t, "runs three nodes and restores several backups")
+			if kind == "cluster" && heavy {
+				testenv.SoakOnly(t, "runs three nodes under load")
 			}
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
@@ -61,6 +62,9 @@ func inQueueBackups(t *testing.T, fn func(x *queueBackups)) {
 					x.addr, x.dial = leattest.ServeKafkaInMemory(t, x.l)
 				} else {
 					x.nodes = leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+						if !testenv.Soak() {
+							cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 1}
+						}
 						if cfg.Groups.OffsetsPartitions = 1; node == 1 {
 							x.fs = cfg.Machine.FS
 						}
@@ -137,7 +141,7 @@ func (x *queueBackups) describe(l *leat.Log) leat.QueueInfo {
 
 // Each kind of unfinished job is restored, although the log no longer has it.
 func TestBackupRestoresQueues(t *testing.T) {
-	inQueueBackups(t, func(x *queueBackups) {
+	inQueueBackups(t, false, func(x *queueBackups) {
 		x.createTopic("t", leat.TopicConfig{RetentionBytes: 1})
 		require.NoError(x, x.l.AlterQueue(x.ctx, "q", func(c *leat.QueueConfig) { c.OrderByKey, c.MaxAttempts = true, 7 }))
 		produce := func(key, value string, headers ...leat.Header) {
@@ -208,7 +212,7 @@ func TestBackupRestoresQueues(t *testing.T) {
 // Each job increments its chain's row and produces its successor, in the transaction that acknowledges it.
 // A restored queue has exactly one job for each chain, and it is the one that the row expects.
 func TestBackupDuringTransactionalAcks(t *testing.T) {
-	inQueueBackups(t, func(x *queueBackups) {
+	inQueueBackups(t, true, func(x *queueBackups) {
 		const chains = 4
 		x.createTopic("t", leat.TopicConfig{Partitions: 3})
 		x.createTopic("rows", leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact})
@@ -232,7 +236,7 @@ func TestBackupDuringTransactionalAcks(t *testing.T) {
 		defer stop()
 		work.Go(func() {
 			assert.ErrorIs(x, x.l.Work(ctx, "q", []string{"t"}, func(ctx context.Context, j *leat.Job) error {
-				time.Sleep(50 * time.Millisecond)
+				time.Sleep(20 * time.Millisecond)
 				n, _ := strconv.Atoi(string(j.Value))
 				err := x.l.Update(ctx, func(tx *leat.Tx) error { return errors.Join(tx.Ack(j), step(tx, j.Key, n+1)) })
 				if err == nil {
