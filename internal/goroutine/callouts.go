@@ -1,10 +1,7 @@
 package goroutine
 
 import (
-	"bytes"
 	"errors"
-	"runtime"
-	"strconv"
 	"sync"
 )
 
@@ -79,24 +76,4 @@ func (c *Callouts) CheckWait(owner any) error {
 		}
 	}
 	return nil
-}
-
-// ID is a goroutine ID. Zero means unknown.
-type ID uint64
-
-// Current returns the calling goroutine's ID. Go has no API for it, so it is parsed from the first
-// line of the stack trace, "goroutine 18 [running]:", which takes about a microsecond. If a future
-// Go version changes that line, Current returns 0 and deadlocks go undetected.
-func Current() ID {
-	var buf [40]byte
-	line, ok := bytes.CutPrefix(buf[:runtime.Stack(buf[:], false)], []byte("goroutine "))
-	if !ok {
-		return 0
-	}
-	digits, _, _ := bytes.Cut(line, []byte(" "))
-	n, err := strconv.ParseUint(string(digits), 10, 64)
-	if err != nil {
-		return 0
-	}
-	return ID(n)
 }
