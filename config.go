@@ -48,8 +48,8 @@ type Config struct {
 
 	// TopicDefaults supplies the values of fields that a topic's config leaves zero.
 	TopicDefaults TopicConfig
-	// AutoCreateTopics creates a topic on the first produce to it (auto.create.topics.enable).
-	// Unlike in Kafka, it is off by default.
+	// AutoCreateTopics creates a topic on the first produce to it (auto.create.topics.enable), or when a
+	// worker of a queue names it. Unlike in Kafka, it is off by default.
 	AutoCreateTopics bool
 	// DisableTopicDeletion rejects DeleteTopics requests on every Kafka listener of this Log, and so
 	// in its console (delete.topic.enable=false). Log.DeleteTopic still works.

@@ -19,15 +19,22 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// The headers of a dead letter. All but the last are those of KIP-1191.
+// The headers of a dead letter (KIP-1191). Numbers are decimal.
 const (
-	deadHeaderPrefix    = "__dlq.errors."
-	deadTopicHeader     = deadHeaderPrefix + "topic"
-	deadPartitionHeader = deadHeaderPrefix + "partition"
-	deadOffsetHeader    = deadHeaderPrefix + "offset"
-	deadGroupHeader     = deadHeaderPrefix + "group"
-	deadCountHeader     = deadHeaderPrefix + "delivery.count"
-	deadMessageHeader   = deadHeaderPrefix + "message"
+	// DeadLetterTopicHeader, DeadLetterPartitionHeader and DeadLetterOffsetHeader locate the job.
+	DeadLetterTopicHeader     = "__dlq.errors.topic"
+	DeadLetterPartitionHeader = "__dlq.errors.partition"
+	DeadLetterOffsetHeader    = "__dlq.errors.offset"
+	// DeadLetterGroupHeader names the queue.
+	DeadLetterGroupHeader = "__dlq.errors.group"
+	// DeadLetterAttemptsHeader is the number of attempts.
+	DeadLetterAttemptsHeader = "__dlq.errors.delivery.count"
+	// DeadLetterErrorHeader is the job's last error, truncated to 256 bytes.
+	DeadLetterErrorHeader = "__dlq.errors.message"
+)
+
+const (
+	deadHeaderPrefix = "__dlq.errors."
 	// deadCopyHeader marks a dead letter that includes its record, which may be entirely null.
 	deadCopyHeader = "leat-dead-letter-copy"
 )
@@ -144,12 +151,12 @@ func deadLetter(topic, group string, r Record, d *queue.Delivery, withCopy bool)
 		letter.Headers = append(ownHeaders(r.Headers), Header{Key: deadCopyHeader})
 	}
 	letter.Headers = append(letter.Headers,
-		Header{Key: deadTopicHeader, Value: []byte(r.Topic)},
-		Header{Key: deadPartitionHeader, Value: strconv.AppendInt(nil, int64(r.Partition), 10)},
-		Header{Key: deadOffsetHeader, Value: strconv.AppendInt(nil, int64(r.Offset), 10)},
-		Header{Key: deadGroupHeader, Value: []byte(group)},
-		Header{Key: deadCountHeader, Value: strconv.AppendInt(nil, int64(d.Count), 10)},
-		Header{Key: deadMessageHeader, Value: []byte(d.LastError)})
+		Header{Key: DeadLetterTopicHeader, Value: []byte(r.Topic)},
+		Header{Key: DeadLetterPartitionHeader, Value: strconv.AppendInt(nil, int64(r.Partition), 10)},
+		Header{Key: DeadLetterOffsetHeader, Value: strconv.AppendInt(nil, int64(r.Offset), 10)},
+		Header{Key: DeadLetterGroupHeader, Value: []byte(group)},
+		Header{Key: DeadLetterAttemptsHeader, Value: strconv.AppendInt(nil, int64(d.Count), 10)},
+		Header{Key: DeadLetterErrorHeader, Value: []byte(d.LastError)})
 	return letter
 }
 
@@ -196,19 +203,13 @@ func (l *Log) deadLetters(ctx context.Context, group string) (wire.DeadLetters, 
 		return dead, nil
 	}
 	for _, p := range t.state.Load().partitions {
-		// In this order, a concurrent Redrive cannot move the start beyond the end.
-		redriven, err := p.describeShare(ctx, group+redriveSuffix)
+		i, err := p.describeShare(ctx, group+redriveSuffix) // has no state before the first Redrive
 		if err != nil && !isQueueGone(err) {
 			return dead, err
 		}
-		low, end, err := p.leaderBounds(ctx)
-		if isGone(err) {
-			return wire.DeadLetters{Topic: dead.Topic}, nil
-		} else if err != nil {
-			return dead, err
-		}
-		if from := max(low, redriven.Start); from < end {
-			dead.Ranges = append(dead.Ranges, wire.OffsetRange{Partition: p.number, From: int64(from), To: int64(end)})
+		if n := i.UnreadRecords + i.Available + i.Acquired + i.Delayed; n > 0 {
+			dead.Count += n
+			dead.Ranges = append(dead.Ranges, wire.OffsetRange{Partition: p.number, From: int64(i.Start), To: int64(i.End)})
 		}
 	}
 	return dead, nil
@@ -251,8 +252,8 @@ func (l *Log) redrive(ctx context.Context, group string, authorize func(from str
 		return 0, err
 	}
 	defer l.end()
-	partitions, err := l.queuePartitions(ctx, group)
-	if err != nil {
+	partitions, err := l.sharedPartitions(ctx, group)
+	if err = cmp.Or(err, l.checkQueue(group, partitions)); err != nil {
 		return 0, err
 	}
 	targets := make(map[TopicPartition]bool, len(partitions))
@@ -369,10 +370,10 @@ func (r *redrive) jobOf(letter Record) (job Record, ok bool) {
 		headers[h.Key] = string(h.Value)
 	}
 	_, hasCopy := headers[deadCopyHeader]
-	number, err := strconv.ParseInt(headers[deadPartitionHeader], 10, 32)
-	if !hasCopy || headers[deadGroupHeader] != r.group || err != nil {
+	number, err := strconv.ParseInt(headers[DeadLetterPartitionHeader], 10, 32)
+	if !hasCopy || headers[DeadLetterGroupHeader] != r.group || err != nil {
 		return Record{}, false
 	}
-	return Record{Topic: headers[deadTopicHeader], Partition: int32(number), Key: letter.Key, Value: letter.Value,
-		Headers: append(ownHeaders(letter.Headers), Header{Key: queue.OnlyGroupHeader, Value: []byte(headers[deadTopicHeader] + "/" + r.group)})}, true
+	return Record{Topic: headers[DeadLetterTopicHeader], Partition: int32(number), Key: letter.Key, Value: letter.Value,
+		Headers: append(ownHeaders(letter.Headers), Header{Key: queue.OnlyGroupHeader, Value: []byte(headers[DeadLetterTopicHeader] + "/" + r.group)})}, true
 }

@@ -46,7 +46,7 @@ func TestGroupAdmin(t *testing.T) {
 
 	groups, err := l.Groups(ctx)
 	require.NoError(t, err)
-	require.Equal(t, []GroupInfo{{"g", GroupStable}}, groups)
+	require.Equal(t, []GroupInfo{{Group: "g", State: GroupStable}}, groups)
 	d, err := l.DescribeGroup(ctx, "g")
 	require.NoError(t, err)
 	require.Equal(t, GroupStable, d.State)
@@ -256,7 +256,7 @@ func TestDeleteGroupOffsetsAcrossRequests(t *testing.T) {
 	require.NoError(t, l.DeleteGroupOffsets(t.Context(), group, all...))
 	list, err := l.Groups(t.Context())
 	require.NoError(t, err)
-	require.Equal(t, []GroupInfo{{group, GroupEmpty}}, list)
+	require.Equal(t, []GroupInfo{{Group: group, State: GroupEmpty}}, list)
 	require.NoError(t, l.DeleteGroup(t.Context(), group))
 	require.ErrorIs(t, l.DeleteGroupOffsets(t.Context(), group, all...), ErrUnknownGroup)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/properties"
@@ -19,10 +20,10 @@ import (
 type QueueInfo struct {
 	Group  string
 	Config QueueConfig
-	// QueueCounts sums up the partitions.
+	// QueueCounts sums up the partitions. If one of them is unknown, so are the counts, and Oldest covers the others.
 	QueueCounts
-	// DeadLetters is the number of offsets in the dead letter topic that [Log.Redrive] has not covered. Like
-	// a consumer's lag it includes transaction markers, and any records that others write to the topic.
+	// DeadLetters is the number of records in the dead letter topic that [Log.Redrive] has not covered, or -1 if
+	// it is unknown. It includes any records that others write to the topic.
 	DeadLetters int64
 	// Partitions are sorted by topic and number.
 	Partitions []QueuePartitionInfo
@@ -31,35 +32,45 @@ type QueueInfo struct {
 // QueuePartitionInfo describes a queue in one partition.
 type QueuePartitionInfo struct {
 	TopicPartition
-	// Start is the offset of the first record that is not finished.
+	// Start is the offset of the first record that is not finished, or -1 if it is unknown.
 	Start Offset
 	QueueCounts
 }
 
-// QueueCounts counts the unfinished records of a queue by state.
+// QueueCounts counts the unfinished records of a queue by state. Each count is -1 if it is unknown.
+//
+// The counts of a long backlog are estimates. In each partition, transaction markers count as records after
+// the first 10,000 unread batches, and due records as delayed after the first 10,000.
 type QueueCounts struct {
-	// Ready records wait for a worker. The count includes the offsets that the queue has not read yet, even
-	// if they turn out to be delayed records, transaction markers or compacted. In a cluster, each transaction
-	// with [Tx.Ack] or dead letters adds a marker.
+	// Ready records wait for a worker. The count includes delayed records that no worker has read yet.
 	Ready int64
 	// InFlight records are held by workers.
 	InFlight int64
-	// Delayed records wait for their time or their next attempt, or have just become due.
+	// Delayed records wait for their time or their next attempt.
 	Delayed int64
 	// Blocked records wait for an earlier record with the same key.
 	Blocked int64
 	// Dead records wait to be moved to the dead letter topic.
 	Dead int64
-	// Oldest is the timestamp of the first unfinished record, or zero if there is none.
+	// Oldest is the time since which the oldest record that could run now has waited for a worker: its timestamp,
+	// or the end of its delay or backoff. It is zero if no such record is known.
 	Oldest time.Time
 }
 
+func unknownQueueCounts() QueueCounts {
+	return QueueCounts{Ready: -1, InFlight: -1, Delayed: -1, Blocked: -1, Dead: -1}
+}
+
 func (c *QueueCounts) add(o QueueCounts) {
-	c.Ready += o.Ready
-	c.InFlight += o.InFlight
-	c.Delayed += o.Delayed
-	c.Blocked += o.Blocked
-	c.Dead += o.Dead
+	if c.Ready < 0 || o.Ready < 0 {
+		c.Ready, c.InFlight, c.Delayed, c.Blocked, c.Dead = -1, -1, -1, -1, -1
+	} else {
+		c.Ready += o.Ready
+		c.InFlight += o.InFlight
+		c.Delayed += o.Delayed
+		c.Blocked += o.Blocked
+		c.Dead += o.Dead
+	}
 	if c.Oldest.IsZero() || !o.Oldest.IsZero() && o.Oldest.Before(c.Oldest) {
 		c.Oldest = o.Oldest
 	}
@@ -89,7 +100,7 @@ func (l *Log) Queues(ctx context.Context) ([]string, error) {
 			groups[group] = true
 		}
 	}
-	if err := l.eachShare(ctx, l.catalog.all(), func(_ *Partition, group string) { groups[group] = true }); err != nil {
+	if err := l.eachShare(ctx, shareablePartitions(l.catalog.all()), func(_ *Partition, group string) { groups[group] = true }); err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(groups)), isRedriveGroup), nil
@@ -97,44 +108,60 @@ func (l *Log) Queues(ctx context.Context) ([]string, error) {
 
 // DescribeQueue describes a group's queue. Each partition is described at its own point in time. It returns
 // [ErrUnknownGroup] or [ErrNoQueues].
+//
+// If a partition or the dead letter topic is corrupt, or unavailable until ctx is done or the request times out,
+// DescribeQueue returns an error along with what is known. Unknown values are -1.
 func (l *Log) DescribeQueue(ctx context.Context, group string) (QueueInfo, error) {
+	info := QueueInfo{Group: group, QueueCounts: unknownQueueCounts(), DeadLetters: -1}
 	if err := l.beginQueueCall(ctx, group); err != nil {
-		return QueueInfo{}, err
+		return info, err
 	}
 	defer l.end()
-	partitions, err := l.queuePartitions(ctx, group)
-	if err != nil {
-		return QueueInfo{}, err
+	info.Config = l.queueConfig(group)
+	partitions, err := l.registeredPartitions(ctx, group)
+	if err = cmp.Or(err, l.checkQueue(group, partitions)); err != nil {
+		return info, err
 	}
-	info := QueueInfo{Group: group, Config: l.queueConfig(group)}
-	for _, p := range partitions {
-		i, err := p.describeShare(ctx, group)
-		if isQueueGone(err) {
-			continue
-		} else if err != nil {
-			return QueueInfo{}, err
+	var deadErr error
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		dead, err := l.deadLetters(ctx, group)
+		if deadErr = err; err == nil {
+			info.DeadLetters = dead.Count
 		}
-		counts := QueueCounts{Ready: i.Unread + i.Available, InFlight: i.Acquired, Delayed: i.Delayed, Blocked: i.InLines, Dead: i.Dead, Oldest: timestamp(i.Oldest)}
-		info.add(counts)
-		info.Partitions = append(info.Partitions, QueuePartitionInfo{p.name(), i.Start, counts})
+	})
+	described, errs := make([]share.Info, len(partitions)), make([]error, len(partitions))
+	inParallel(len(partitions), func(i int) { described[i], errs[i] = partitions[i].describeShare(ctx, group) })
+	wg.Wait()
+	info.QueueCounts = QueueCounts{}
+	for i, p := range partitions {
+		part := QueuePartitionInfo{p.name(), -1, unknownQueueCounts()}
+		switch {
+		case isQueueGone(errs[i]):
+			continue
+		case errs[i] == nil:
+			c := shareCounts(&described[i])
+			part.Start, part.QueueCounts = described[i].Start, QueueCounts{c.Ready, c.InFlight, c.Delayed, c.Blocked, c.Dead, timestamp(c.Oldest)}
+		}
+		err = cmp.Or(err, errs[i])
+		info.add(part.QueueCounts)
+		info.Partitions = append(info.Partitions, part)
 	}
-	dead, err := l.deadLetters(ctx, group)
-	if err != nil {
-		return QueueInfo{}, err
-	}
-	info.DeadLetters = dead.Count()
-	return info, nil
+	return info, errors.Join(err, deadErr)
 }
 
-// DeleteQueue deletes a group's queue with its progress, delayed jobs and settings. The topics stay,
-// including the dead letter topic. It returns [ErrUnknownGroup], [ErrNoQueues], or [ErrGroupNotEmpty] while
-// the queue has a Kafka member, or a worker on any node. After any other error a part may be deleted; call it again.
+// DeleteQueue deletes a group's queue with its progress, delayed jobs and settings, even if they are corrupt.
+// The topics stay, including the dead letter topic.
+//
+// It returns [ErrUnknownGroup], [ErrNoQueues], or [ErrGroupNotEmpty] while the queue has a Kafka member, or a
+// worker on any node. After any other error a part may be deleted; call it again.
 func (l *Log) DeleteQueue(ctx context.Context, group string) error {
 	if err := l.beginQueueCall(ctx, group); err != nil {
 		return err
 	}
 	defer l.end()
-	if _, err := l.queuePartitions(ctx, group); err != nil {
+	partitions, err := l.registeredPartitions(ctx, group)
+	if err = cmp.Or(err, l.checkQueue(group, partitions)); err != nil {
 		return err
 	}
 	// Settings outlive their group, and a consumer group may have taken the name since.
@@ -170,32 +197,38 @@ func (l *Log) hasQueueConfig(group string) bool {
 	return ok
 }
 
-// queuePartitions is sharedPartitions, but returns ErrUnknownGroup for a group that is not a queue.
-func (l *Log) queuePartitions(ctx context.Context, group string) ([]*Partition, error) {
-	partitions, err := l.sharedPartitions(ctx, group)
-	if err == nil && len(partitions) == 0 && !l.hasQueueConfig(group) {
-		err = fmt.Errorf("%w: no queue %q", ErrUnknownGroup, group)
+// checkQueue returns ErrUnknownGroup if a group with these partitions is not a queue.
+func (l *Log) checkQueue(group string, partitions []*Partition) error {
+	if len(partitions) == 0 && !l.hasQueueConfig(group) {
+		return fmt.Errorf("%w: no queue %q", ErrUnknownGroup, group)
 	}
-	return partitions, err
+	return nil
 }
 
-// sharedPartitions returns the partitions in which a share group has state, sorted.
-func (l *Log) sharedPartitions(ctx context.Context, group string) (partitions []*Partition, err error) {
+// registeredPartitions returns the partitions in which a share group may have state, sorted. It asks only the
+// group's coordinator.
+func (l *Log) registeredPartitions(ctx context.Context, group string) ([]*Partition, error) {
 	c, err := l.groups.service(ctx, false)
 	if c == nil || err != nil {
 		return nil, err
 	}
-	names, err := c.ShareTopics(ctx, group) // other topics may be unavailable
-	if err != nil {
-		return nil, l.mapGroupError(err)
-	}
+	names, err := c.ShareTopics(ctx, group)
 	var topics []*Topic
 	for _, name := range names {
 		if t := l.catalog.topic(name); t != nil {
 			topics = append(topics, t)
 		}
 	}
-	err = l.eachShare(ctx, topics, func(p *Partition, name string) {
+	return shareablePartitions(topics), l.mapGroupError(err)
+}
+
+// sharedPartitions returns the partitions in which a share group has state, sorted.
+func (l *Log) sharedPartitions(ctx context.Context, group string) (partitions []*Partition, err error) {
+	registered, err := l.registeredPartitions(ctx, group) // other topics may be unavailable
+	if err != nil {
+		return nil, err
+	}
+	err = l.eachShare(ctx, registered, func(p *Partition, name string) {
 		if name == group {
 			partitions = append(partitions, p)
 		}
@@ -203,14 +236,17 @@ func (l *Log) sharedPartitions(ctx context.Context, group string) (partitions []
 	return partitions, err
 }
 
-// eachShare calls fn for the share partitions of the topics, in order.
-func (l *Log) eachShare(ctx context.Context, topics []*Topic, fn func(p *Partition, group string)) error {
-	var all []*Partition
+func shareablePartitions(topics []*Topic) (all []*Partition) {
 	for _, t := range topics {
 		if !isInternalTopic(t.name) {
 			all = append(all, t.state.Load().partitions...)
 		}
 	}
+	return all
+}
+
+// eachShare calls fn for the share partitions in the partitions, in order.
+func (l *Log) eachShare(ctx context.Context, all []*Partition, fn func(p *Partition, group string)) error {
 	for chunk := range slices.Chunk(all, parallelSharesMax) {
 		groups, errs := make([][]store.ShareGroup, len(chunk)), make([]error, len(chunk))
 		inParallel(len(chunk), func(i int) { groups[i], errs[i] = l.queues.ShareGroups(ctx, chunk[i].at) })
@@ -247,10 +283,16 @@ func (p *Partition) alterShare(ctx context.Context, group string, c share.Change
 	return leader.Alter(ctx, c)
 }
 
+// describeShare returns ErrUnknownGroup, along with a description, for a partition without state.
 func (p *Partition) describeShare(ctx context.Context, group string) (info share.Info, err error) {
 	leader, err := p.topic.log.queues.Share(p.at, group)
 	if err == nil {
 		info, err = leader.Describe(ctx)
+	}
+	if err == nil && !info.Exists {
+		err = share.ErrNoState
+	} else if err != nil {
+		info = share.Info{}
 	}
 	return info, p.shareError(group, err)
 }

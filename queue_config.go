@@ -51,8 +51,7 @@ type QueueConfig struct {
 	// cannot have. The Log creates that topic when it is needed, with a MaxMessageBytes of 4 MiB; any other
 	// must exist, and dead letters wait for it (errors.deadletterqueue.topic.name).
 	//
-	// A dead letter has the headers __dlq.errors.topic, .partition, .offset, .group, .delivery.count and
-	// .message (KIP-1191).
+	// A dead letter has [DeadLetterErrorHeader] and the other headers of KIP-1191.
 	DeadLetterTopic string
 	// DeadLetterCopy includes a job's key, value and headers in its dead letter, if they fit in the topic's
 	// MaxMessageBytes. [Log.Redrive] needs them. Default true (errors.deadletterqueue.copy.record.enable).

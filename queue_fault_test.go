@@ -3,6 +3,7 @@ package leat
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -13,8 +14,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // onFaultDisk moves the test to a new Log on a disk of smallVolumeBytes, whose scrub starts after a minute.
@@ -117,6 +121,129 @@ func TestQueueWithCorruptState(t *testing.T) {
 		mustTopic(x, x.l, "t", TopicConfig{})
 		x.produce(jobRecord("new"))
 		x.take(x.worker("q", "t"), "new")
+	})
+}
+
+// deleteAndReuse deletes the queue, and checks that its name and its topic work again.
+func (x *queueTest) deleteAndReuse() {
+	_, err := x.l.DescribeQueue(x.ctx, "q")
+	require.ErrorIs(x, err, ErrCorrupt)
+	require.NoError(x, x.l.DeleteQueue(x.ctx, "q"))
+	x.settle()
+	queues, err := x.l.Queues(x.ctx)
+	require.NoError(x, err)
+	require.Empty(x, queues)
+	_, err = x.l.catalog.topic("t").ApplyRetention(x.ctx)
+	require.NoError(x, err)
+	require.Equal(x, 1, x.take(x.worker("q", "t"), "a")[0].Attempt)
+}
+
+// corruptState corrupts the first block of the share partitions of "t".
+func (x *queueTest) corruptState(disk *faultdisk.Disk) {
+	dir, restart := volumeDir, func(stopped func()) {
+		require.NoError(x, x.l.Close())
+		stopped()
+		x.open()
+	}
+	if c := x.cluster; c != nil {
+		i := 1 - c.used
+		disk, dir, restart = c.disks[i], "/leat", func(stopped func()) {
+			require.NoError(x, c.logs[i].Close())
+			stopped()
+			require.NoError(x, x.openNode(i))
+		}
+	}
+	prefix := keys.Share(x.partition("t").at.ID(), "q")
+	restart(func() {
+		files, err := disk.Rot(dir, prefix[:len(prefix)-2], ".log", "")
+		require.NoError(x, err)
+		require.Len(x, files, 1)
+	})
+}
+
+func TestDeleteQueueWithCorruptFile(t *testing.T) {
+	onBothEngines(t, nil, func(x *queueTest) {
+		var disk *faultdisk.Disk
+		if x.cluster == nil {
+			disk = x.onFaultDisk(Hooks{})
+		}
+		x.produce(jobRecord("a"))
+		w := x.worker("q", "t")
+		x.take(w, "a")
+		require.NoError(x, w.Close())
+		x.corruptState(disk)
+		x.deleteAndReuse()
+	})
+}
+
+func TestDeleteQueueWithSharedCorruptBlock(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		disk := x.onFaultDisk(Hooks{})
+		x.produce(jobRecord("a"))
+		x.worker("r", "t")
+		w := x.worker("q", "t")
+		require.NoError(x, w.Finish(x.ctx, RetryAfter(time.Second, errors.New("stored error")), x.take(w, "a")...))
+		x.corrupt(disk, "stored error")
+		for _, group := range []string{"q", "r"} {
+			require.NoError(x, x.l.DeleteQueue(x.ctx, group))
+			x.restart()
+			x.take(x.worker(group, "t"), "a")
+		}
+	})
+}
+
+func TestDeleteQueueWithMalformedHead(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("a"))
+		require.NoError(x, x.worker("q", "t").Close())
+		w := queue.Write{Sequence: queue.AnySequence, Ops: []queue.Op{{Key: queue.HeadKey(), Value: []byte("malformed")}}}
+		require.NoError(x, x.partition("t").at.Opened().Share("q").Write(w, nil))
+		x.restart()
+		x.deleteAndReuse()
+	})
+}
+
+// unavailableTopics never describes the share partitions of some partitions.
+type unavailableTopics struct {
+	engine.Queues
+	down []engine.Partition
+}
+
+func (u unavailableTopics) Share(p engine.Partition, group string) (share.Leader, error) {
+	if slices.Contains(u.down, p) {
+		return new(unavailableShare), nil
+	}
+	return u.Queues.Share(p, group)
+}
+
+func (*unavailableShare) Describe(ctx context.Context) (share.Info, error) {
+	<-ctx.Done()
+	return share.Info{}, ctx.Err()
+}
+
+func TestDescribeQueueReturnsWhatIsKnown(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		mustTopic(x, x.l, "dlq.q", TopicConfig{})
+		require.NoError(x, x.l.AddPartitions(x.ctx, "t", 2))
+		produceTo(x, x.l, "t", 1, "a")
+		require.NoError(x, x.worker("q", "t").Close())
+		synctest.Wait()
+		describeWithout := func(topic string) QueueInfo {
+			defer func(all engine.Queues) { x.l.queues = all }(x.l.queues)
+			x.l.queues = unavailableTopics{x.l.queues, []engine.Partition{x.partition(topic).at}}
+			ctx, cancel := context.WithTimeout(x.ctx, time.Second)
+			defer cancel()
+			info, err := x.l.DescribeQueue(ctx, "q")
+			require.ErrorIs(x, err, context.DeadlineExceeded)
+			return info
+		}
+		info := describeWithout("dlq.q")
+		require.Equal(x, []int64{1, -1}, []int64{info.Ready, info.DeadLetters})
+		known := info.Partitions[1]
+		info = describeWithout("t")
+		require.Equal(x, []QueuePartitionInfo{{TopicPartition{Topic: "t"}, -1, unknownQueueCounts()}, known}, info.Partitions)
+		require.Equal(x, QueueCounts{-1, -1, -1, -1, -1, known.Oldest}, info.QueueCounts)
+		require.Zero(x, info.DeadLetters)
 	})
 }
 

@@ -427,7 +427,7 @@ func TestQueueIsAGroup(t *testing.T) {
 		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "a")...))
 		groups, err := x.l.Groups(x.ctx)
 		require.NoError(x, err)
-		require.Equal(x, []GroupInfo{{Group: "q", State: GroupEmpty}}, groups)
+		require.Equal(x, []GroupInfo{{Group: "q", State: GroupEmpty, Queue: true}}, groups)
 		mustJoin(x.T, x.l, "consumers", []string{"t"})
 		_, err = x.l.NewWorker(x.ctx, "consumers", []string{"t"})
 		require.ErrorIs(x, err, ErrUnknownGroup)
@@ -624,6 +624,7 @@ func TestQueueReadsCompressedAndTransactionalBatches(t *testing.T) {
 		for i := range values {
 			add(recordbatch.BuildMarker(recordbatch.Marker{Commit: i != 3}, int64(100+i), 0, ms), nil)
 		}
+		require.Equal(x, QueueCounts{Ready: 4}, x.counts(), "without markers and aborted records")
 		committed := append(values[:3], values[4])
 		require.NoError(x, w.Finish(x.ctx, Snooze(time.Second), x.take(w, committed...)...))
 		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, committed...)...))
@@ -719,5 +720,50 @@ func TestQueueDeadLettersHarmNoTopic(t *testing.T) {
 		sent, err := x.l.Redrive(x.ctx, "q")
 		require.NoError(x, err)
 		require.Equal(x, []any{0, Offset(1), Offset(1)}, []any{sent, x.end("table"), x.end("dlq.q")})
+	})
+}
+
+func TestQueueCountsRecords(t *testing.T) {
+	onBothEngines(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("dead"), jobRecord("acknowledged"))
+		w := x.worker("q", "t")
+		jobs := x.take(w, "dead", "acknowledged")
+		x.produce(jobRecord("a"), jobRecord("b"))
+		require.NoError(x, w.Finish(x.ctx, Reject(nil), jobs[0]))
+		require.NoError(x, x.l.Update(x.ctx, func(tx *Tx) error { return errors.Join(tx.Ack(jobs[1]), tx.Produce(jobRecord("c"))) }))
+		for redriven := range int64(2) {
+			require.Equal(x, QueueCounts{Ready: 3 + redriven}, x.counts())
+			info, err := x.l.DescribeQueue(x.ctx, "q")
+			require.NoError(x, err)
+			require.Equal(x, 1-redriven, info.DeadLetters)
+			_, err = x.l.Redrive(x.ctx, "q")
+			require.NoError(x, err)
+		}
+	})
+}
+
+func TestQueueOldestIsTheWaitForAWorker(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		due := time.UnixMilli(time.Now().UnixMilli()).Add(time.Minute)
+		x.produce(jobRecord("soon", NotBefore(due)), jobRecord("later", NotBefore(due.Add(time.Hour))), jobRecord("now"))
+		w := x.worker("q", "t")
+		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "now")...))
+		require.NoError(x, w.Close())
+		for _, want := range []QueueCounts{{Delayed: 2}, {Ready: 1, Delayed: 1, Oldest: due}} {
+			info, err := x.l.DescribeQueue(x.ctx, "q")
+			require.NoError(x, err)
+			require.Equal(x, want, info.QueueCounts)
+			time.Sleep(2 * time.Minute)
+		}
+	})
+}
+
+func TestQueueAutoCreatesTopics(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.change = func(c *Config) { c.AutoCreateTopics = true }
+		x.restart()
+		w := x.worker("q", "new")
+		x.produce(Record{Topic: "new", Value: []byte("a")})
+		x.take(w, "a")
 	})
 }

@@ -69,8 +69,7 @@ func (s sharePartitions) Describe(ctx context.Context, group string, tp coordina
 		}
 		if err == nil {
 			all[i].StartOffset, all[i].Lag = info.Start, info.Lag()
-			all[i].Counts = wire.QueueCounts{Ready: info.Unread + info.Available, InFlight: info.Acquired, Delayed: info.Delayed,
-				Blocked: info.InLines, Dead: info.Dead, Oldest: info.Oldest}
+			all[i].Counts = shareCounts(&info)
 			if at, err := s.l.broker.Locate(p.at); err == nil { // otherwise the epoch is unknown
 				all[i].LeaderEpoch = at.Epoch
 			}
@@ -79,6 +78,11 @@ func (s sharePartitions) Describe(ctx context.Context, group string, tp coordina
 		}
 	})
 	return all
+}
+
+func shareCounts(i *share.Info) wire.QueueCounts {
+	return wire.QueueCounts{Ready: i.UnreadRecords + i.Available + i.Due, InFlight: i.Acquired, Delayed: i.Delayed - i.Due,
+		Blocked: i.InLines, Dead: i.Dead, Oldest: i.Since}
 }
 
 func (s sharePartitions) partition(id coordinator.TopicID, number int32) (*Partition, error) {

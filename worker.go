@@ -50,8 +50,9 @@ type Worker struct {
 	demand
 }
 
-// NewWorker returns a worker of a group's queue for the topics, which must exist. It also reads
-// partitions that are added later. If the queue does not exist, it is created as by [Log.Work].
+// NewWorker returns a worker of a group's queue for the topics, which must exist unless
+// [Config.AutoCreateTopics] is set. It also reads partitions that are added later. If the queue does not
+// exist, it is created as by [Log.Work].
 //
 // NewWorker returns [ErrUnknownTopic], [ErrNoQueues], an [*InvalidNameError], a [*ConfigError], or
 // [ErrUnknownGroup] if a consumer group has that name.
@@ -77,6 +78,9 @@ func (l *Log) newWorker(ctx context.Context, group string, topics []string, opts
 	w.arrived.L = &w.mu
 	for _, name := range topics {
 		t, err := l.Topic(ctx, name)
+		if errors.Is(err, ErrUnknownTopic) && l.cfg.AutoCreateTopics && !isInternalTopic(name) {
+			t, err = l.topicForProduce(ctx, name)
+		}
 		if err = cmp.Or(err, rejectInternal(name, "cannot be a queue")); err != nil {
 			return nil, err
 		}

@@ -159,12 +159,12 @@ func (c *Console) redrive(ctx context.Context, w http.ResponseWriter, r *http.Re
 	return redirect(w, r, "queue", "name", q.Name, "redriven", strconv.Itoa(jobs))
 }
 
-// formatOldest formats the age of the oldest unfinished job.
+// formatOldest formats how long the oldest ready job has waited.
 func formatOldest(c admin.QueueCounts) string {
 	switch {
 	case c.OldestSeconds < 0:
 		return "unknown"
-	case c.Depth == 0 && c.Dead == 0:
+	case c.Ready == 0:
 		return "–"
 	}
 	return formatAgo(time.Duration(c.OldestSeconds) * time.Second)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unicode"
@@ -192,8 +193,14 @@ func (c *Collector) collectPartitions(out chan<- prometheus.Metric) (left int) {
 	return left
 }
 
-// groupsTimeout limits how long a scrape waits for group offsets, which may be on other nodes.
-const groupsTimeout = 5 * time.Second
+const (
+	// groupsTimeout limits how long a scrape waits for group offsets, which may be on other nodes.
+	groupsTimeout = 5 * time.Second
+	// queueTimeout is the part of it after which a queue's unavailable partitions are unknown.
+	queueTimeout = 2 * time.Second
+	// parallelQueuesMax limits the queues that a scrape describes at a time.
+	parallelQueuesMax = 16
+)
 
 // collectGroups sends the metrics of each consumer group and queue.
 func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
@@ -203,6 +210,14 @@ func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
 	if err != nil && !errors.Is(err, leat.ErrClosed) {
 		c.errors.Add(1)
 	}
+	count := func(err error) {
+		if err != nil && !errors.Is(err, leat.ErrUnknownGroup) { // a concurrently deleted group is not an error
+			c.errors.Add(1)
+		}
+	}
+	var queues sync.WaitGroup
+	defer queues.Wait()
+	slots := make(chan struct{}, parallelQueuesMax)
 	shown, left := 0, 0
 	for i := range groups {
 		name := groups[i].Group
@@ -214,13 +229,15 @@ func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
 			continue
 		}
 		shown++
-		err := c.collectLag(ctx, name, out)
-		if errors.Is(err, leat.ErrUnknownGroup) {
-			err = c.collectQueue(ctx, name, out)
+		if !groups[i].Queue {
+			count(c.collectLag(ctx, name, out))
+			continue
 		}
-		if err != nil && !errors.Is(err, leat.ErrUnknownGroup) { // a concurrently deleted group is not an error
-			c.errors.Add(1)
-		}
+		queues.Go(func() {
+			slots <- struct{}{}
+			defer func() { <-slots }()
+			count(c.collectQueue(ctx, name, out))
+		})
 	}
 	out <- prometheus.MustNewConstMetric(groupsOmitted.desc, groupsOmitted.kind, float64(left))
 }
@@ -238,20 +255,24 @@ func (c *Collector) collectLag(ctx context.Context, group string, out chan<- pro
 	return err
 }
 
+// collectQueue omits the series whose values are unknown.
 func (c *Collector) collectQueue(ctx context.Context, group string, out chan<- prometheus.Metric) error {
+	ctx, cancel := context.WithTimeout(ctx, queueTimeout)
+	defer cancel()
 	q, err := c.log.DescribeQueue(ctx, group)
-	if err != nil {
-		return err
-	}
 	label := groupLabel(group)
 	for state, n := range map[string]int64{"ready": q.Ready, "in_flight": q.InFlight, "delayed": q.Delayed, "blocked": q.Blocked, "dead": q.Dead} {
-		out <- prometheus.MustNewConstMetric(queueJobs.desc, queueJobs.kind, float64(n), label, state)
+		if n >= 0 {
+			out <- prometheus.MustNewConstMetric(queueJobs.desc, queueJobs.kind, float64(n), label, state)
+		}
 	}
 	if !q.Oldest.IsZero() {
 		out <- prometheus.MustNewConstMetric(queueOldest.desc, queueOldest.kind, float64(q.Oldest.UnixMilli())/1000, label)
 	}
-	out <- prometheus.MustNewConstMetric(queueDeadLetters.desc, queueDeadLetters.kind, float64(q.DeadLetters), label)
-	return nil
+	if q.DeadLetters >= 0 {
+		out <- prometheus.MustNewConstMetric(queueDeadLetters.desc, queueDeadLetters.kind, float64(q.DeadLetters), label)
+	}
+	return err
 }
 
 // groupLabel returns a label value that cannot control a terminal. Distinct names get distinct values,

@@ -299,6 +299,32 @@ func TestQueueMetrics(t *testing.T) {
 	require.Equal(t, []string{"0"}, samples(t, c, "leat_collect_errors_total"))
 }
 
+func TestQueueMetricsOmitUnknownValues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Groups.OffsetsPartitions = 1 }))
+		ctx, l := t.Context(), c.Node(1)
+		_, err := l.CreateTopic(ctx, "single", leat.TopicConfig{ReplicationFactor: 1})
+		require.NoError(t, err)
+		victim := c.Leader("single", 0)
+		l = c.Node(victim%3 + 1)
+		w, err := l.NewWorker(ctx, "down", []string{"single"})
+		require.NoError(t, err)
+		require.NoError(t, w.Close())
+		require.NoError(t, l.AlterQueue(ctx, "up", func(*leat.QueueConfig) {}))
+		c.Stop(victim)
+		require.Eventually(t, func() bool {
+			_, err := l.Groups(ctx)
+			return err == nil
+		}, time.Minute, 100*time.Millisecond)
+
+		start := time.Now()
+		got := samples(t, leatprom.NewCollector(l, leatprom.WithGroupLag(10, nil)), "leat_queue_")
+		require.Less(t, time.Since(start), 3*time.Second)
+		require.Subset(t, got, []string{`dead_letters{group="down"} 0`, `jobs{group="up",state="ready"} 0`})
+		require.NotContains(t, strings.Join(got, "\n"), `jobs{group="down"`)
+	})
+}
+
 func TestGroupLabelsHaveNoControlCharacters(t *testing.T) {
 	l := newLog(t)
 	for _, name := range []string{"a\x1b\r\n\u202e", `"a\x1b\r\n\u202e"`, `é \ "`} {

@@ -143,7 +143,7 @@ func oldestAge(c *admin.QueueCounts) string {
 	switch {
 	case c.OldestSeconds < 0:
 		return "-"
-	case c.Depth == 0 && c.Dead == 0:
+	case c.Ready == 0:
 		return "none"
 	}
 	return (time.Duration(c.OldestSeconds) * time.Second).String()

@@ -153,9 +153,9 @@ func TestQueuesInCluster(t *testing.T) {
 		c := memoryCluster{leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Groups.OffsetsPartitions = 1 })), t}
 		log := c.Node(1)
 		fillQueue(t, log, "mailer")
-		require.Regexp(t, `\nmailer +(9|1\d) +3 +2 +[1-9] `, c.must("", "queue", "list"), "counts may include markers")
+		require.Regexp(t, `\nmailer +9 +3 +2 +1 `, c.must("", "queue", "list"), "markers do not count")
 		require.Equal(t, "redrove 1 jobs of mailer\n", c.must("", "queue", "redrive", "mailer"))
-		require.Regexp(t, `\nmailer +1\d +3 +2 +0 `, c.must("", "queue", "list"))
+		require.Regexp(t, `\nmailer +10 +3 +2 +0 `, c.must("", "queue", "list"))
 
 		// A partition without a leader is unknown, and delays nothing else.
 		_, err := log.CreateTopic(t.Context(), "single", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1})
@@ -168,7 +168,7 @@ func TestQueuesInCluster(t *testing.T) {
 		c.Stop(victim)
 		time.Sleep(15 * time.Second)
 		list := c.must("", "queue", "list")
-		require.Regexp(t, `\nhalf +- +- +- +0 +-\nmailer +1\d `, list)
+		require.Regexp(t, `\nhalf +- +- +- +0 +-\nmailer +10 `, list)
 		require.Regexp(t, `unknown: queue "half": [12] of 3 partitions`, list)
 	})
 }

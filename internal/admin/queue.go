@@ -23,13 +23,13 @@ const ShareGroup = "share"
 type Queue struct {
 	Name string `json:"queue"`
 	QueueCounts
-	// DeadLetters counts the offsets of DeadLetterTopic that have not been redriven; -1 if unknown.
+	// DeadLetters counts the records of DeadLetterTopic that have not been redriven; -1 if unknown.
 	DeadLetters     int64            `json:"dead_letters"`
 	DeadLetterTopic string           `json:"dead_letter_topic"` // "" if there is none, or it is unknown
 	Partitions      []QueuePartition `json:"partitions"`        // sorted; never nil
 	Unknown         []string         `json:"unknown"`           // why values are unknown; never nil
 
-	DeadRanges []wire.OffsetRange `json:"-"` // the offsets that DeadLetters counts
+	DeadRanges []wire.OffsetRange `json:"-"` // the offsets of those records
 	Err        error              `json:"-"` // why everything is unknown
 	redriveAt  int32              // a broker that supports Redrive, or -1
 }
@@ -50,7 +50,7 @@ type QueueCounts struct {
 	Delayed       int64 `json:"delayed"`
 	Blocked       int64 `json:"blocked"`
 	Dead          int64 `json:"dead"`
-	OldestSeconds int64 `json:"oldest_seconds"` // the age of the oldest unfinished record; 0 if there is none
+	OldestSeconds int64 `json:"oldest_seconds"` // how long the oldest ready record has waited; 0 if there is none
 }
 
 func unknownCounts() QueueCounts { return QueueCounts{-1, -1, -1, -1, -1, -1, -1} }
@@ -135,7 +135,7 @@ func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int3
 	case dead.Error != "":
 		q.Unknown = append(q.Unknown, "dead letters: "+dead.Error)
 	default:
-		q.DeadLetters, q.DeadRanges = dead.Count(), dead.Ranges
+		q.DeadLetters, q.DeadRanges = dead.Count, dead.Ranges
 	}
 	q.DeadLetterTopic, q.redriveAt = dead.Topic, broker
 }
@@ -152,7 +152,7 @@ func readQueuePartition(topic string, r *kmsg.DescribeShareGroupOffsetsResponseG
 		return p, errors.New("the broker reports no lag")
 	}
 	if c, ok := wire.Queue[wire.QueueCounts](&r.UnknownTags); ok {
-		p.QueueCounts = QueueCounts{r.Lag, c.Ready, c.InFlight, c.Delayed, c.Blocked, c.Dead, 0}
+		p.QueueCounts = QueueCounts{c.Ready + c.InFlight + c.Delayed + c.Blocked, c.Ready, c.InFlight, c.Delayed, c.Blocked, c.Dead, 0}
 		if c.Oldest != -1 {
 			p.OldestSeconds = max(0, int64(time.Since(time.UnixMilli(c.Oldest)).Seconds()))
 		}

@@ -335,7 +335,7 @@ func TestQueueSurvivesGrowth(t *testing.T) {
 		awaitFactor(t, ctx, c.logs[1], 3)
 		c.stop(1, 2, 3)
 		require.NoError(t, c.start(2, 3))
-		require.Equal(t, leat.QueueCounts{Ready: 1, Delayed: 2}, queueCounts(ctx, t, c.logs[3]), "before any call raises the metadata version")
+		require.Equal(t, leat.QueueCounts{Ready: 2, Delayed: 1}, queueCounts(ctx, t, c.logs[3]), "before any call raises the metadata version")
 		w = newWorker(ctx, t, c.logs[2])
 		jobs = takeJobs(ctx, t, w, "retried", "unread")
 		require.Equal(t, []any{2, "failed"}, []any{jobs[0].Attempt, jobs[0].LastError})

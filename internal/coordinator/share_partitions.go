@@ -87,7 +87,7 @@ type ShareProgress struct {
 	LeaderEpoch base.LeaderEpoch
 	// Lag is the number of records below the high watermark that are not finished.
 	Lag int64
-	// Counts breaks down a Lag that is known.
+	// Counts is set if Lag is known. Unlike Lag, it excludes transaction markers.
 	Counts wire.QueueCounts
 	// Err, if not nil, is why the progress is unknown.
 	Err error

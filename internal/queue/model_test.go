@@ -253,7 +253,7 @@ func runModel(seed uint64, d defect) error {
 		m.round(false)
 	}
 	info, err := m.leaders[0].Describe()
-	m.check(err == nil && info == Info{Start: base.Offset(len(m.state))}, "at the end: %+v, %v", info, err)
+	m.check(err == nil && info == Info{Start: base.Offset(len(m.state)), End: base.Offset(len(m.state))}, "at the end: %+v, %v", info, err)
 	return m.err
 }
 

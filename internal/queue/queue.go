@@ -180,12 +180,31 @@ func (q *Queue) Delete(epoch int64) error {
 	return nil
 }
 
+// Discard returns the Write that deletes a corrupt share partition, regardless of its holds. It returns
+// ErrFencedEpoch only if the head is readable. With epoch 0 the stored epoch stays.
+func Discard(s Storage, epoch int64, now Time) (Write, error) {
+	value, unreadable := s.Get(HeadKey())
+	h, malformed := decodeHead(value)
+	if unreadable != nil || malformed != nil {
+		// No counter has grown this fast, so late writes and acknowledgements match nothing.
+		n := min(max(now.Wall, 1), 1<<45) << 16
+		h = head{sequence: n, lastID: n}
+	}
+	if epoch != 0 && epoch < h.epoch {
+		return Write{}, fmt.Errorf("%w: %d, not %d", ErrFencedEpoch, h.epoch, epoch)
+	}
+	h = head{sequence: h.sequence + 1, lastID: h.lastID, epoch: max(epoch, h.epoch)}
+	return Write{Sequence: AnySequence, Clear: true, Ops: []Op{{HeadKey(), h.encode()}}}, nil
+}
+
 // Info describes a share partition. The counts are of records.
 type Info struct {
 	Epoch int64
 	// Start is the first offset that is unfinished, or dead and not yet moved.
 	Start base.Offset
-	// Unread is the number of offsets that have not been read from the log, or 0 if they have no record.
+	// End is the end of Log.Bounds.
+	End base.Offset
+	// Unread is the number of offsets before End that have not been read from the log, or 0 if they have no record.
 	Unread int64
 	// Available includes suspects. Delayed includes records in backoff, and due ones that no request
 	// has reached. InLines wait for an earlier record with their key.
@@ -198,7 +217,7 @@ func (i Info) Lag() int64 { return i.Unread + i.Acquired + i.Available + i.Delay
 // Describe describes the share partition. Call it between rounds, once the last Write is stored.
 func (q *Queue) Describe() (Info, error) {
 	start, end := q.log.Bounds()
-	i := Info{Epoch: q.epoch, Start: max(q.floor, start), Unread: q.unread(max(q.cursor, start), end),
+	i := Info{Epoch: q.epoch, Start: max(q.floor, start), End: end, Unread: q.unread(max(q.cursor, start), end),
 		Acquired: int64(q.acquired), Available: q.lengths[availableList] + q.lengths[suspectList],
 		Delayed: q.lengths[delayedList], InLines: q.inLines, Dead: q.lengths[deadList] - int64(q.acquired)}
 	for _, l := range q.locks {
@@ -221,25 +240,6 @@ func (q *Queue) unread(from, end base.Offset) int64 {
 		return 0
 	}
 	return int64(end - from)
-}
-
-// Timestamp returns the timestamp of the first record from an offset on, or -1 if there is none. Call
-// it like Describe.
-func (q *Queue) Timestamp(offset base.Offset) (ms int64, err error) {
-	value, err := q.storage.Get(copyKey(offset))
-	if err != nil {
-		return -1, err
-	}
-	if value != nil {
-		r, err := decodeRecord(offset, value)
-		return r.Timestamp, err
-	}
-	ms = -1
-	_, err = q.log.Read(offset, func(r *Record) bool {
-		ms = r.Timestamp
-		return false
-	})
-	return ms, err
 }
 
 // skipTo moves the cursor past records that were removed from the log.

@@ -203,7 +203,7 @@ func TestDeleteRecordsRemovesWaitingRecords(t *testing.T) {
 	f.round(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, Ack{Type: Return, DelayMillis: 1000})) })
 	f.round(func(q *Queue) { q.DeleteRecords(2*n - 2) })
 	require.Greater(t, len(f.writes), 3)
-	require.Equal(t, Info{Epoch: 1, Start: 2*n - 2, Available: 1, Delayed: 1}, f.describe())
+	require.Equal(t, Info{Epoch: 1, Start: 2*n - 2, End: 2 * n, Available: 1, Delayed: 1}, f.describe())
 	require.Len(t, f.storage, 6, "the head, two items, their copies and a line")
 }
 
@@ -291,4 +291,66 @@ func roundTrip[T any](t *testing.T, value []byte, decode func([]byte) (T, error)
 	second, err := decode(encode(&first))
 	require.NoError(t, err)
 	require.Equal(t, first, second)
+}
+
+func TestBacklog(t *testing.T) {
+	f := newFixture(t, 0)
+	backlog := func(now int64) (b Backlog) {
+		f.now.Wall = now
+		f.round(func(q *Queue) {
+			var err error
+			b, err = q.Backlog()
+			require.NoError(t, err)
+		})
+		return b
+	}
+	add := func(timestamp, due int64) {
+		f.log.add(nil, due)
+		f.log.records[len(f.log.records)-1].Timestamp = timestamp
+	}
+	add(1, 300)
+	add(2, 200)
+	require.Equal(t, Backlog{Since: -1}, backlog(100), "unread and not due")
+	require.Equal(t, Backlog{Since: 200}, backlog(300), "unread and due")
+	add(250, 0)
+	require.Equal(t, Backlog{Since: 250}, backlog(199))
+	f.round(func(q *Queue) { require.Equal(t, []base.Offset{2}, acquire(q)) })
+	require.Equal(t, Backlog{Since: -1}, backlog(199), "delayed or acquired")
+	f.round(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, Ack{First: 2, Last: 2, Type: Return})) })
+	require.Equal(t, Backlog{Since: 250}, backlog(199), "available")
+	require.Equal(t, Backlog{Due: 1, Since: 200}, backlog(299))
+	require.Equal(t, Backlog{Due: 2, Since: 200}, backlog(300))
+
+	f = newFixture(t, 0)
+	add(1, 300)
+	add(2, 300)
+	f.log.records[0].Value = make([]byte, unreadBytesMax)
+	require.Equal(t, Backlog{Since: 1}, backlog(100), "a record that was not examined may be ready")
+}
+
+func TestDiscardKeepsFencing(t *testing.T) {
+	f := newFixture(t, 1)
+	f.round(func(q *Queue) { require.NoError(t, q.Create(5, 0)) })
+	_, err := Discard(f.storage, 4, f.now)
+	require.ErrorIs(t, err, ErrFencedEpoch)
+	for _, malformed := range []bool{false, true} {
+		var before int64
+		f.round(func(q *Queue) {
+			require.NoError(t, q.Create(6, 0))
+			require.Len(t, acquire(q), 1)
+			before = q.lastID
+		})
+		if malformed {
+			f.storage[string(HeadKey())] = []byte("x")
+		}
+		w, err := Discard(f.storage, 6, f.now)
+		require.NoError(t, err)
+		f.storage.apply(w)
+		require.Len(t, f.storage, 1)
+		f.round(func(q *Queue) {
+			require.GreaterOrEqual(t, q.lastID, before)
+			require.ErrorIs(t, q.Create(5, 0), ErrFencedEpoch)
+			require.False(t, q.Exists())
+		})
+	}
 }

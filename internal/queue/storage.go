@@ -3,6 +3,7 @@ package queue
 import (
 	"bytes"
 	"encoding/binary"
+	"math"
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
@@ -31,7 +32,8 @@ type Log interface {
 
 // Write is the atomic change that a round makes. A Write without Ops need not be stored.
 type Write struct {
-	// Sequence must equal the result of SequenceOf for the stored head, or the Write is rejected.
+	// Sequence must equal the result of SequenceOf for the stored head, or the Write is rejected,
+	// unless it is AnySequence.
 	Sequence uint64
 	// Clear deletes all keys of the share partition before Ops are applied.
 	Clear bool
@@ -39,6 +41,9 @@ type Write struct {
 	// Holds lists the holds that Ops create.
 	Holds []Hold
 }
+
+// AnySequence is the Write.Sequence of Discard. The store must not read the head, which may be corrupt.
+const AnySequence = math.MaxInt64
 
 // Op sets a key, or deletes it if Value is nil.
 type Op struct{ Key, Value []byte }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/store"
 )
 
 // ErrNoState is returned for a share partition that was deleted or never created.
@@ -22,7 +23,7 @@ type Leader interface {
 	Hold(ctx context.Context, m queue.Member, owner queue.Owner, acks []queue.Ack) (id int64, err error)
 	// Alter applies a change. It returns queue.ErrFencedEpoch, or queue.ErrHeld while a transaction is open.
 	Alter(ctx context.Context, c Change) error
-	// Describe describes the share partition. It returns ErrNoState.
+	// Describe describes the share partition. Without state, it describes one that starts at the log start.
 	Describe(ctx context.Context) (Info, error)
 }
 
@@ -80,7 +81,7 @@ const (
 	Create ChangeKind = iota + 1
 	// Reset creates the state, or replaces it.
 	Reset
-	// Delete deletes the state.
+	// Delete deletes the state, even if it is corrupt.
 	Delete
 	// DeleteRecords finishes the records below the offset, including copies. It ignores the epoch.
 	DeleteRecords
@@ -89,8 +90,11 @@ const (
 // Info describes a share partition.
 type Info struct {
 	queue.Info
-	// Oldest is the timestamp of the record at Start in Unix milliseconds, or -1.
-	Oldest int64
+	queue.Backlog
+	// Exists is false if the share partition was deleted or never created.
+	Exists bool
+	// UnreadRecords is Unread without transaction markers; see store.Partition.CountRecords.
+	UnreadRecords int64
 }
 
 // Local is the Leader on the node that leads the partition.
@@ -126,17 +130,22 @@ func (l *Local) Hold(ctx context.Context, m queue.Member, owner queue.Owner, ack
 
 // Alter implements Leader.
 func (l *Local) Alter(ctx context.Context, c Change) error {
-	return l.do(ctx, &call{alone: true, apply: func(p *partition) error { return p.alter(c) }})
+	err := l.do(ctx, &call{alone: true, apply: func(p *partition) error { return p.alter(c) }})
+	if c.Kind == Delete && errors.Is(err, store.ErrCorrupt) {
+		return l.do(ctx, &call{alone: true, instead: func(p *partition) error { return p.discard(c.Epoch) }})
+	}
+	return err
 }
 
 // Describe implements Leader.
 func (l *Local) Describe(ctx context.Context) (info Info, err error) {
 	err = l.do(ctx, &call{stored: func(p *partition) (err error) {
-		if !p.q.Exists() {
-			return ErrNoState
-		}
+		info.Exists = p.q.Exists()
 		if info.Info, err = p.q.Describe(); err == nil {
-			info.Oldest, err = p.q.Timestamp(info.Start)
+			info.Backlog, err = p.q.Backlog()
+		}
+		if err == nil {
+			info.UnreadRecords, err = p.Records.CountRecords(info.End-base.Offset(info.Unread), info.End, p.config.ReadCommitted)
 		}
 		return markCorrupt(err)
 	}})
@@ -225,4 +234,18 @@ func (p *partition) alter(c Change) error {
 		return queue.ErrFencedEpoch
 	}
 	return q.Reset(epoch, start)
+}
+
+// discard deletes the state without loading it.
+func (p *partition) discard(epoch int64) error {
+	if !p.recovered {
+		if _, err := p.Backend.Recover(); err != nil && !errors.Is(err, store.ErrCorrupt) {
+			return err
+		}
+	}
+	w, err := queue.Discard(p.Backend, epoch, p.m.now())
+	if err == nil {
+		err = p.Backend.Write(w, func() {})
+	}
+	return err
 }

@@ -25,11 +25,12 @@ const (
 
 // call is a request that waits for a round. Each function may be nil, and none runs after an error.
 type call struct {
-	apply  func(p *partition) error
-	then   func(p *partition)       // runs after apply of all calls in the round
-	stored func(p *partition) error // runs once the round is durable
-	early  bool                     // complete it when the round is applied; see Backend.Write
-	alone  bool                     // it shares its round with no other call
+	apply   func(p *partition) error
+	then    func(p *partition)       // runs after apply of all calls in the round
+	stored  func(p *partition) error // runs once the round is durable
+	instead func(p *partition) error // runs in place of a round, and unloads the state; needs alone
+	early   bool                     // complete it when the round is applied; see Backend.Write
+	alone   bool                     // it shares its round with no other call
 
 	err       error
 	completed bool
@@ -120,6 +121,8 @@ func (p *partition) run() {
 		switch {
 		case cause != nil:
 			p.fail(calls, cause)
+		case len(calls) > 0 && calls[0].instead != nil:
+			p.fail(calls, calls[0].instead(p))
 		case len(calls) > 0 || now.Steady >= p.expiry:
 			p.round(calls, now)
 		case len(p.waiting) > 0 || p.expiry != queue.Never:

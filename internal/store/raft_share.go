@@ -61,12 +61,14 @@ func (a *Apply) Round(id base.PartitionID, part []byte) error {
 		return errRound
 	}
 	x := t.p.Share(c.group)
-	head, err := a.get(x.key(queue.HeadKey()))
-	if err != nil {
-		return err
-	}
-	if stored, err := queue.SequenceOf(head); err != nil || stored != w.Sequence {
-		return queue.ErrStale // the leader reports a malformed head when it loads it
+	if w.Sequence != queue.AnySequence {
+		head, err := a.get(x.key(queue.HeadKey()))
+		if err != nil {
+			return err
+		}
+		if stored, err := queue.SequenceOf(head); err != nil || stored != w.Sequence {
+			return queue.ErrStale // the leader reports a malformed head when it loads it
+		}
 	}
 	err = errors.Join(a.markShares(), x.apply(a.rowsBatch(), w))
 	if w.Clear {

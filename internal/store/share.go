@@ -91,7 +91,7 @@ func (x Share) Write(w queue.Write, applied func()) error {
 	if err := x.Admit(w); err != nil {
 		return err
 	}
-	if err := s.EnableShares(); err != nil {
+	if err := errors.Join(s.EnableShares(), x.ExciseCorrupt(w)); err != nil {
 		return err
 	}
 	return s.commit(&task{wake: make(chan signal, 1), hooks: AppendHooks{Applied: applied}, build: func(b *pebble.Batch) error {
@@ -105,17 +105,44 @@ func (x Share) Write(w queue.Write, applied func()) error {
 	}})
 }
 
+// ExciseCorrupt prepares for a Write of queue.Discard, and does nothing for any other. It removes the share
+// partition's keys if an sstable of theirs is corrupt, which Pebble could never compact away. An sstable
+// stays if its corrupt block also holds other keys.
+func (x Share) ExciseCorrupt(w queue.Write) error {
+	if w.Sequence != queue.AnySequence {
+		return nil
+	}
+	s := x.p.store
+	if err := x.Scan(nil, queue.KeysEnd(), func(_, _ []byte) bool { return true }); !errors.Is(err, ErrCorrupt) {
+		return err
+	}
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	// An excise that overlaps a memtable becomes part of its flush, which would then fail forever.
+	if err := s.flush(); err != nil {
+		return err
+	}
+	if err := s.excise(x.prefix, x.key(queue.KeysEnd())); !pebble.IsCorruptionError(err) {
+		return err
+	}
+	return nil
+}
+
 // Admit returns queue.ErrStale if a round does not continue the stored state, or a *DiskFullError if it
 // does not fit on the disk.
 func (x Share) Admit(w queue.Write) error {
-	head, err := x.Get(queue.HeadKey())
-	if err != nil {
-		return err
-	}
-	if stored, err := queue.SequenceOf(head); err != nil {
-		return err
-	} else if stored != w.Sequence {
-		return queue.ErrStale
+	if w.Sequence != queue.AnySequence {
+		head, err := x.Get(queue.HeadKey())
+		if err != nil {
+			return err
+		}
+		if stored, err := queue.SequenceOf(head); err != nil {
+			return err
+		} else if stored != w.Sequence {
+			return queue.ErrStale
+		}
 	}
 	size := 0
 	for _, op := range w.Ops {

@@ -21,14 +21,15 @@ type QueueCounts struct {
 	Delayed  int64 `json:"delayed"`
 	Blocked  int64 `json:"blocked"`
 	Dead     int64 `json:"dead"`
-	Oldest   int64 `json:"oldest"` // Unix milliseconds, or -1 if no record is unfinished
+	Oldest   int64 `json:"oldest"` // Unix milliseconds, or -1 if no record could run
 }
 
 // DeadLetters locates the dead letters of a queue that have not been redriven.
 type DeadLetters struct {
 	Topic  string        `json:"topic"` // "" if the queue has none
+	Count  int64         `json:"count"` // of the records in Ranges
 	Ranges []OffsetRange `json:"ranges"`
-	Error  string        `json:"error,omitempty"` // why Ranges is unknown
+	Error  string        `json:"error,omitempty"` // why Count and Ranges are unknown
 }
 
 // OffsetRange is the offsets [From, To) of a partition.
@@ -36,14 +37,6 @@ type OffsetRange struct {
 	Partition int32 `json:"partition"`
 	From      int64 `json:"from"`
 	To        int64 `json:"to"`
-}
-
-// Count returns the number of offsets in the ranges.
-func (d *DeadLetters) Count() (n int64) {
-	for _, r := range d.Ranges {
-		n += r.To - r.From
-	}
-	return n
 }
 
 // Redriven is the result of a redrive, including one that failed halfway.
