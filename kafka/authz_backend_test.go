@@ -80,9 +80,13 @@ var needShareGroup = []string{"DescribeShareGroupOffsets all", "AlterShareGroupO
 
 // askAboutShareGroup sends the requests of needShareGroup, and deletes the group.
 func (k *externalKafka) askAboutShareGroup() {
-	beat := func(epoch int32) {
+	var epoch int32
+	beat := func() (assigned bool) {
 		req := &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: "g", MemberID: "m", MemberEpoch: epoch, SubscribedTopicNames: []string{"t"}}
-		require.Zero(k.t, ask[*kmsg.ShareGroupHeartbeatResponse](k.admin, req).ErrorCode)
+		resp := ask[*kmsg.ShareGroupHeartbeatResponse](k.admin, req)
+		require.Zero(k.t, resp.ErrorCode)
+		epoch = resp.MemberEpoch
+		return resp.Assignment != nil && len(resp.Assignment.TopicPartitions) > 0
 	}
 	k.await(func() bool {
 		ask[*kmsg.FindCoordinatorResponse](k.admin, &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{"g"}})
@@ -91,11 +95,12 @@ func (k *externalKafka) askAboutShareGroup() {
 	})
 	for i, name := range needShareGroup {
 		if i == len(needShareGroup)-1 {
-			beat(0)
+			k.await(beat) // Kafka checks only the assigned topics
 		}
 		k.askAll(func(other string) bool { return other == name })
 	}
-	beat(-1)
+	epoch = -1
+	beat()
 	k.await(func() bool {
 		return ask[*kmsg.DeleteGroupsResponse](k.admin, &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}).Groups[0].ErrorCode == 0
 	})
