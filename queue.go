@@ -136,10 +136,10 @@ func (l *Log) DescribeQueue(ctx context.Context, group string) (QueueInfo, error
 	info.QueueCounts = QueueCounts{}
 	for i, p := range partitions {
 		part := QueuePartitionInfo{p.name(), -1, unknownQueueCounts()}
-		switch {
-		case isQueueGone(errs[i]):
+		if errors.Is(errs[i], ErrTopicDeleted) {
 			continue
-		case errs[i] == nil:
+		} else if errs[i] == nil || errors.Is(errs[i], ErrUnknownGroup) { // without state, all records are ready
+			errs[i] = nil
 			c := shareCounts(&described[i])
 			part.Start, part.QueueCounts = described[i].Start, QueueCounts{c.Ready, c.InFlight, c.Delayed, c.Blocked, c.Dead, timestamp(c.Oldest)}
 		}

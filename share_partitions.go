@@ -67,13 +67,13 @@ func (s sharePartitions) Describe(ctx context.Context, group string, tp coordina
 		if err == nil {
 			info, err = p.describeShare(ctx, group)
 		}
-		if err == nil {
+		if all[i].NoState = errors.Is(err, ErrUnknownGroup); err == nil || all[i].NoState {
 			all[i].StartOffset, all[i].Lag = info.Start, info.Lag()
 			all[i].Counts = shareCounts(&info)
 			if at, err := s.l.broker.Locate(p.at); err == nil { // otherwise the epoch is unknown
 				all[i].LeaderEpoch = at.Epoch
 			}
-		} else if !errors.Is(err, ErrUnknownGroup) {
+		} else {
 			all[i].Err = err
 		}
 	})

@@ -19,6 +19,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/kafka"
@@ -444,6 +445,26 @@ func TestShareFetchQuota(t *testing.T) {
 		require.Empty(x, summarize(x, resp))
 		require.Positive(x, resp.ThrottleMillis)
 		require.Equal(x, leat.QueueCounts{Ready: 1}, x.counts())
+	})
+}
+
+// The records of a partition that was added while no worker ran are ready, although it has no offsets.
+func TestSharePartitionWithoutStateHasDepth(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		require.NoError(x, x.log.AddPartitions(x.Context(), "t", 2))
+		x.produce(1, "a", "b")
+		time.Sleep(time.Minute)
+		require.Equal(x, leat.QueueCounts{Ready: 2}, x.counts())
+		q := admin.DescribeQueues(x.Context(), x.client(), []string{"g"})[0]
+		require.Equal(x, admin.QueueCounts{Depth: 2, Ready: 2, OldestSeconds: 60}, q.QueueCounts)
+		resp := x.member("m").RoundTrip(&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}})
+		require.Len(x, resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics[0].Partitions, 1)
+
+		require.NoError(x, x.log.DeleteTopic(x.Context(), "t"))
+		_, err := x.log.CreateTopic(x.Context(), "t", leat.TopicConfig{})
+		require.NoError(x, err)
+		x.produce(0, "a")
+		require.Zero(x, x.counts(), "the queue does not read the new topic")
 	})
 }
 

@@ -49,11 +49,13 @@ func (c *Coordinator) RegisterShareGroup(ctx context.Context, group string, topi
 // none for any other group.
 func (c *Coordinator) ShareTopics(ctx context.Context, group string) ([]string, error) {
 	return submitRead(ctx, c, c.PartitionFor(group), func(t *tx) (names []string, _ error) {
-		for _, v := range cmp.Or(t.shares[group], &shareGroup{}).topics {
-			names = append(names, v.name)
+		for id, v := range cmp.Or(t.shares[group], &shareGroup{}).topics {
+			if topic, ok := t.shareableTopic(v.name); ok && topic.ID == id { // not a later topic of that name
+				names = append(names, v.name)
+			}
 		}
 		slices.Sort(names)
-		return slices.Compact(names), nil
+		return names, nil
 	})
 }
 

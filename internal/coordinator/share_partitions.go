@@ -47,8 +47,7 @@ type SharePartitions interface {
 	Reset(ctx context.Context, change ShareChange) []error
 	// Delete deletes the state of the partitions. It ignores ShareStart.Offset.
 	Delete(ctx context.Context, change ShareChange) []error
-	// Describe returns the group's progress in partitions of one topic. A partition without state
-	// has NoShareProgress.
+	// Describe returns the group's progress in partitions of one topic, including those without state.
 	Describe(ctx context.Context, group string, partitions TopicPartitions) []ShareProgress
 }
 
@@ -89,11 +88,14 @@ type ShareProgress struct {
 	Lag int64
 	// Counts is set if Lag is known. Unlike Lag, it excludes transaction markers.
 	Counts wire.QueueCounts
+	// NoState reports that the group has no state in the partition. The progress is then that of a group
+	// at the log start.
+	NoState bool
 	// Err, if not nil, is why the progress is unknown.
 	Err error
 }
 
-// NoShareProgress returns the progress of a partition in which a group has no state.
+// NoShareProgress returns the progress of a partition in a topic that a group does not read.
 func NoShareProgress() ShareProgress {
 	return ShareProgress{StartOffset: base.NoOffset, LeaderEpoch: -1, Lag: -1}
 }

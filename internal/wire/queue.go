@@ -10,7 +10,7 @@ import (
 // It is empty in a request, and JSON in a response:
 //
 //	request                            response
-//	DescribeShareGroupOffsets, group   group: DeadLetters; partition with state: QueueCounts
+//	DescribeShareGroupOffsets, group   group: DeadLetters; partition: QueueCounts
 //	AlterShareGroupOffsets             Redriven; the request redrives the group and alters no offset
 const queueTag = 1 << 20
 

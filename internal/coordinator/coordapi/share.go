@@ -159,6 +159,9 @@ func (b *Server) describeShareOffsetsOf(ctx context.Context, g *kmsg.DescribeSha
 	for _, t := range topics {
 		o := kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: t.Topic, TopicID: t.ID}
 		for i, r := range t.Progress {
+			if r.NoState && !wire.AsksQueue(&g.UnknownTags) { // Kafka reports no progress, but leat's tools count the records
+				r = coordinator.NoShareProgress()
+			}
 			if want == nil && r == coordinator.NoShareProgress() {
 				continue
 			}
