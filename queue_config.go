@@ -57,8 +57,11 @@ type QueueConfig struct {
 	// MaxMessageBytes. [Log.Redrive] needs them. Default true (errors.deadletterqueue.copy.record.enable).
 	DeadLetterCopy bool
 	// Keep makes retention wait for the records that the queue has not read or is running, so delete a queue
-	// that is no longer used. It does not affect compaction, or a partition that was added since a worker
-	// last ran. Default true (leat.share.keep).
+	// that is no longer used. It does not affect compaction. Default true (leat.share.keep).
+	//
+	// It protects only the partitions that a worker has attached to the queue: none after [Log.AlterQueue]
+	// alone, and not those added since a worker last ran. To attach topics without running a job, call
+	// [Log.NewWorker] and close the worker.
 	Keep bool
 }
 
