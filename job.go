@@ -52,7 +52,9 @@ func (j *Job) ack(t queue.AckType) queue.Ack {
 // partition's leader. The delay may have any length. A delayed record uses no memory, and blocks
 // neither other records nor retention. Consumers and consumer groups ignore the header.
 //
-// Kafka producers can set it too: the key is leat-not-before, and the value is decimal Unix milliseconds.
+// Kafka producers can set it too: the key is leat-not-before, and the value is Unix milliseconds as a
+// decimal integer. Any other value makes the record a dead letter, unless the queue has no dead letter topic
+// and so ignores the header.
 func NotBefore(t time.Time) Header {
 	ms := t.Add(time.Millisecond - 1).UnixMilli()
 	return Header{Key: queue.NotBeforeHeader, Value: strconv.AppendInt(nil, ms, 10)}
@@ -60,11 +62,15 @@ func NotBefore(t time.Time) Header {
 
 // RetryAfter returns an outcome that retries a job after d instead of the queue's backoff. The attempt
 // counts, so after the last one the job becomes a dead letter. The result wraps err, which may be nil.
+// d may be [Forever], as for [Snooze].
 func RetryAfter(d time.Duration, err error) error {
 	return &outcomeError{queue.ReleaseAfter, d, cmp.Or(err, errRetry)}
 }
 
 // Snooze returns an outcome that delivers a job again after d, without counting the attempt.
+//
+// With [Forever], the job stays delayed until [Partition.DeleteRecords] or [Log.DeleteQueue] removes it,
+// and with [QueueConfig.OrderByKey] it blocks its key that long. Any other negative d means no delay.
 func Snooze(d time.Duration) error { return &outcomeError{queue.Return, d, errSnoozed} }
 
 // Reject returns an outcome that makes a job a dead letter without further attempts. The result wraps
@@ -94,7 +100,9 @@ func ackOf(outcome error) queue.Ack {
 	a := queue.Ack{Type: queue.Release}
 	if special := (*outcomeError)(nil); errors.As(outcome, &special) {
 		a.Type, a.DelayMillis = special.ack, special.delay.Milliseconds()
-		if special.delay%time.Millisecond > 0 {
+		if special.delay == Forever {
+			a.DelayMillis = queue.Never
+		} else if special.delay%time.Millisecond > 0 {
 			a.DelayMillis++
 		}
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// Forever is an unlimited duration, for the [TopicConfig] fields that accept it.
+	// Forever is an unlimited duration, for the fields and functions that accept it.
 	Forever time.Duration = -1
 
 	// AtOnce is an explicit zero duration, for the [TopicConfig] fields that accept it. A plain 0

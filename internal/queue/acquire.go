@@ -101,7 +101,11 @@ func (a *acquisition) offerNew(r *Record) {
 		sum := sha256.Sum256(r.Key)
 		it.flags, it.hash = flagOrdered, [16]byte(sum[:])
 	}
-	if due > q.now.Wall {
+	if due == dueMalformed && q.config.DeadLetters {
+		it.lastError = "header " + NotBeforeHeader + " must be Unix milliseconds as a decimal 64-bit integer, such as 1798352831121"
+		q.copyRecord(&it, r)
+		q.retry(it, 0, true)
+	} else if due > q.now.Wall {
 		q.copyRecord(&it, r)
 		q.push(delayedList, due, it)
 	} else if q.joinLine(&it, r) {

@@ -10,13 +10,16 @@ import (
 )
 
 const (
-	// NotBeforeHeader delays a record until a time, in decimal Unix milliseconds. A malformed value is
-	// ignored.
+	// NotBeforeHeader delays a record until a time, in decimal Unix milliseconds. A malformed value makes
+	// the record dead. Without Config.DeadLetters it is ignored, because the record would be dropped.
 	NotBeforeHeader = "leat-not-before"
 	// OnlyGroupHeader names the only share group that receives a record, as topic/group. It is ignored in
 	// other topics, because consumers copy headers to the records that they produce.
 	OnlyGroupHeader = "leat-only-group"
 )
+
+// dueMalformed is the due time of a record whose NotBeforeHeader is malformed.
+const dueMalformed = math.MinInt64
 
 // Record is a record of the partition.
 type Record struct {
@@ -33,8 +36,9 @@ func (r *Record) routing(c *Config) (due int64, wanted bool) {
 	for key, value := range r.AllHeaders() {
 		switch string(key) {
 		case NotBeforeHeader:
+			due = dueMalformed
 			if ms, err := strconv.ParseInt(string(value), 10, 64); err == nil {
-				due = ms
+				due = max(ms, dueMalformed+1)
 			}
 		case OnlyGroupHeader:
 			if topic, group, ok := bytes.Cut(value, []byte("/")); ok && string(topic) == c.Topic {

@@ -1,0 +1,42 @@
+package leat
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/queue"
+)
+
+func TestQueueParksJobsForever(t *testing.T) {
+	onBothEngines(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("a"), jobRecord("b"), jobRecord("c"))
+		w := x.worker("q", "t")
+		jobs := x.take(w, "a", "b", "c")
+		for i, outcome := range []error{Snooze(Forever), RetryAfter(Forever, nil), Snooze(-time.Second)} {
+			require.NoError(x, w.Finish(x.ctx, outcome, jobs[i]))
+		}
+		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "c")...))
+		x.takeNothing(w, time.Second)
+		require.Equal(x, QueueCounts{Delayed: 2}, x.counts())
+		require.NoError(x, x.partition("t").DeleteRecords(x.ctx, 2))
+		require.Equal(x, QueueCounts{}, x.counts())
+	})
+}
+
+func TestQueueMalformedNotBefore(t *testing.T) {
+	inQueueTest(t, func(c *QueueConfig) { c.OrderByKey = true }, func(x *queueTest) {
+		values := []string{"1798352831121.0", "2027-01-01T00:00:00Z", "9223372036854775808", "", "-9223372036854775808"}
+		for _, v := range values {
+			x.produce(Record{Topic: "t", Key: []byte("k"), Value: []byte(v), Headers: []Header{{Key: queue.NotBeforeHeader, Value: []byte(v)}}})
+		}
+		x.take(x.worker("q", "t"), values[4])
+		require.Equal(x, QueueCounts{InFlight: 1}, x.counts())
+
+		require.NoError(x, x.l.AlterQueue(x.ctx, "audit", func(c *QueueConfig) { c.DeadLetterTopic = "" }))
+		for _, letter := range x.take(x.worker("audit", "dlq.q"), values[:4]...) {
+			require.Contains(x, string(letter.Headers[len(letter.Headers)-1].Value), "leat-not-before must be Unix milliseconds")
+		}
+	})
+}
