@@ -2,6 +2,8 @@ package leat
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"maps"
 	"math"
 	"slices"
@@ -47,8 +49,9 @@ type QueueConfig struct {
 	// (share.partition.max.record.locks).
 	MaxLocks int
 	// DeadLetterTopic receives the jobs that have failed permanently; with "" they are dropped. Its name must
-	// begin with "dlq.". The default is "dlq." and the group, with '_' for characters that a topic name
-	// cannot have. The Log creates that topic when it is needed, with a MaxMessageBytes of 4 MiB; any other
+	// begin with "dlq.". The default is "dlq." and the group. If that is not a valid topic name, it gets '_' for
+	// invalid characters, is shortened if necessary, and ends in '-' and a hash of the group.
+	// The Log creates that topic when it is needed, with a MaxMessageBytes of 4 MiB; any other
 	// must exist, and dead letters wait for it (errors.deadletterqueue.topic.name).
 	//
 	// A dead letter has [DeadLetterErrorHeader] and the other headers of KIP-1191.
@@ -143,7 +146,12 @@ func defaultDeadLetterTopic(group string) string {
 		}
 		return r
 	}, group)
-	return name[:min(len(name), topicNameBytesMax)]
+	if name == properties.DeadLetterPrefix+group && len(name) <= topicNameBytesMax {
+		return name
+	}
+	sum := sha256.Sum256([]byte(group))
+	suffix := "-" + hex.EncodeToString(sum[:4])
+	return name[:min(len(name), topicNameBytesMax-len(suffix))] + suffix
 }
 
 func groupResource(group string) raftmeta.Resource {

@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -39,4 +40,15 @@ func TestQueueMalformedNotBefore(t *testing.T) {
 			require.Contains(x, string(letter.Headers[len(letter.Headers)-1].Value), "leat-not-before must be Unix milliseconds")
 		}
 	})
+}
+
+func TestDefaultDeadLetterTopicsDiffer(t *testing.T) {
+	long, seen := strings.Repeat("x", topicNameBytesMax), make(map[string]bool)
+	for _, group := range []string{"a_b", "a/b", "a:b", long + "1", long + "2"} {
+		name := defaultDeadLetterTopic(group)
+		require.Regexp(t, `^dlq\.[\w-]{1,245}$`, name)
+		require.False(t, seen[name], name)
+		seen[name] = true
+	}
+	require.True(t, seen["dlq.a_b"])
 }
