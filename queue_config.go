@@ -34,8 +34,8 @@ type QueueConfig struct {
 	// 20 (share.delivery.count.limit).
 	MaxAttempts int
 	// Backoff is the delay after a job's first failure. It doubles with each attempt up to BackoffMax, and
-	// up to a quarter is added to spread the retries. Both are at most a year. Defaults 1 s and 1 h
-	// (leat.share.backoff.ms, leat.share.backoff.max.ms).
+	// up to a quarter is added to spread the retries. Backoff is at most BackoffMax, which is at most a year.
+	// Defaults 1 s and 1 h (leat.share.backoff.ms, leat.share.backoff.max.ms).
 	Backoff, BackoffMax time.Duration
 	// OrderByKey delivers the records of each key in a partition one at a time, in offset order, also across
 	// retries. A delayed record takes its place when it is due, and records without a key have no order. It
@@ -124,6 +124,29 @@ func (c *QueueConfig) texts() map[string]string {
 		properties.DeadLetterCopy:     strconv.FormatBool(c.DeadLetterCopy),
 		properties.ShareKeep:          strconv.FormatBool(c.Keep),
 	}
+}
+
+// queueFields names the fields whose properties can be invalid.
+var queueFields = map[string]string{
+	properties.ShareOffsetReset: "Start", properties.ShareDeliveryLimit: "MaxAttempts", properties.ShareBackoff: "Backoff",
+	properties.ShareBackoffMax: "BackoffMax", properties.ShareLockDuration: "LockDuration", properties.ShareMaxLocks: "MaxLocks",
+	properties.DeadLetterTopic: "DeadLetterTopic",
+}
+
+// validate checks the properties of c that have changed.
+func (c *QueueConfig) validate(changes map[string]string) error {
+	invalid := func(name, rule string) error {
+		return &ConfigError{Property: name, Value: c.texts()[name], Rule: rule + " (field QueueConfig." + queueFields[name] + ")"}
+	}
+	for _, name := range slices.Sorted(maps.Keys(changes)) {
+		if rule := properties.Group(name).Check(changes[name]); rule != "" {
+			return invalid(name, rule)
+		}
+	}
+	if c.Backoff > c.BackoffMax && (changes[properties.ShareBackoff] != "" || changes[properties.ShareBackoffMax] != "") {
+		return invalid(properties.ShareBackoff, "must not exceed BackoffMax, which is "+c.BackoffMax.String())
+	}
+	return nil
 }
 
 // queueDefaults returns the defaults of QueueConfig that differ from Kafka's.
@@ -219,10 +242,8 @@ func (l *Log) alterQueue(ctx context.Context, group string, alter func(*QueueCon
 		}()
 		changes = c.texts()
 		maps.DeleteFunc(changes, func(name, value string) bool { return value == before[name] })
-	}
-	for _, name := range slices.Sorted(maps.Keys(changes)) {
-		if rule := properties.Group(name).Check(changes[name]); rule != "" {
-			return &ConfigError{Property: name, Value: changes[name], Rule: rule}
+		if err := c.validate(changes); err != nil {
+			return err
 		}
 	}
 	if err := l.registerQueue(ctx, group); err != nil || len(defaults)+len(changes) == 0 {

@@ -52,3 +52,28 @@ func TestDefaultDeadLetterTopicsDiffer(t *testing.T) {
 	}
 	require.True(t, seen["dlq.a_b"])
 }
+
+func TestQueueErrorsNameTheirCause(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		for want, alter := range map[string]func(*QueueConfig){
+			"QueueConfig.MaxAttempts":            func(c *QueueConfig) { c.MaxAttempts = 1 },
+			"QueueConfig.LockDuration":           func(c *QueueConfig) { c.LockDuration = 0 },
+			"exceed BackoffMax, which is 1h0m0s": func(c *QueueConfig) { c.Backoff = 2 * time.Hour },
+			"exceed BackoffMax, which is 0s":     func(c *QueueConfig) { c.BackoffMax = 0 },
+		} {
+			require.ErrorContains(x, x.l.AlterQueue(x.ctx, "q", alter), want)
+		}
+
+		x.produce(jobRecord("poison"))
+		for range 2 {
+			x.take(x.worker("q", "t"), "poison")
+			x.crash()
+		}
+		w := x.worker("q", "t")
+		require.Contains(x, x.take(w, "poison")[0].LastError, "in 2 attempts: the job may be crashing")
+
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+		_, err := w.Take(x.ctx, 1)
+		require.ErrorContains(x, err, "start a new worker")
+	})
+}

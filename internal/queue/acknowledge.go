@@ -166,6 +166,9 @@ func (q *Queue) apply(l *lock, i int, a *Ack) {
 		it.losses++
 		if a.Error == "" {
 			it.lastError = "acquisition lock expired, or its member stopped"
+			if it.losses > 1 {
+				it.lastError += fmt.Sprintf(", in %d attempts: the job may be crashing or stalling its process", it.losses)
+			}
 		}
 		q.retry(it, 0, exhausted || l.member.Embedded && it.losses >= lossesMax)
 	}
