@@ -65,6 +65,12 @@ func describeMembers(ctx context.Context, adm *kadm.Client, group string) (admin
 	if g.State == "Dead" {
 		g, err = admin.Group{}, kerr.GroupIDNotFound
 	}
+	if errors.Is(err, kerr.GroupIDNotFound) {
+		shares, failed := adm.DescribeShareGroups(ctx, group) // fails on brokers without share groups
+		if s, ok := shares[group]; failed == nil && ok && s.Err == nil {
+			return g, hintf(fmt.Errorf("group %q is a queue (share group), not a consumer group", group), `see "leat queue describe %s"`, group)
+		}
+	}
 	return g, annotate(err, message, "group %q", group)
 }
 

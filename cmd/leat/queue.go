@@ -112,6 +112,9 @@ func writeQueue(w io.Writer, q *admin.Queue) {
 	if q.DeadLetterTopic != "" {
 		fmt.Fprintf(w, " (topic %s)", printable(q.DeadLetterTopic))
 	}
+	if q.Dead > 0 {
+		fmt.Fprintf(w, ", %d dead and not yet moved", q.Dead)
+	}
 	fmt.Fprintln(w)
 	if len(q.Partitions) > 0 {
 		fmt.Fprintln(w)

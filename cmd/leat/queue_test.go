@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -84,11 +85,21 @@ func TestQueues(t *testing.T) {
 			require.Contains(t, stderr, `hint: "leat queue list"`)
 		}
 	}
+	for _, args := range [][]string{{"group", "describe", "mailer"}, {"group", "reset", "mailer", "--topic", "mails", "--to-earliest"}} {
+		require.Regexp(t, `"mailer" is a queue.*\nhint: see "leat queue describe mailer"`, fail(exitFailed, args...))
+	}
 	require.Equal(t, "redrove 1 jobs of mailer\nredrove 0 jobs of new\n", in("", "queue", "redrive", "mailer", "new"))
 	require.Equal(t, []redrivenQueue{{"mailer", 0}}, parse[[]redrivenQueue](t, in("", "queue", "redrive", "mailer", "--json")))
 	require.Contains(t, in("", "queue", "describe", "mailer"), "depth 10, dead letters 0")
 	require.Len(t, parse[[]admin.Queue](t, in("", "queue", "list", "--json")), 2)
 	require.Equal(t, "mailer\nnew\n:4\n", mustLeat(t, "", "__complete", "queue", "describe", "--brokers", addr, ""))
+}
+
+func TestQueueHeadlineCountsUnmovedJobs(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	writeQueue(&out, &admin.Queue{Name: "q", DeadLetterTopic: "dlq.q", QueueCounts: admin.QueueCounts{Dead: 1}})
+	require.Equal(t, "q: depth 0, dead letters 0 (topic dlq.q), 1 dead and not yet moved\n", out.String())
 }
 
 // Other brokers skip leat's tagged fields.
