@@ -209,6 +209,7 @@ func TestQueueEffectsHappenOnceAcrossCrashes(t *testing.T) {
 		defer workers.Wait()
 		defer stop()
 		var runs, allowed atomic.Int64 // the jobs wait for each crash, so that all happen under load
+		var redriven atomic.Bool
 		work := func(id int) {
 			l := c.Node(id)
 			workers.Go(func() {
@@ -216,7 +217,7 @@ func TestQueueEffectsHappenOnceAcrossCrashes(t *testing.T) {
 					for turn := runs.Add(1); turn > allowed.Load() && ctx.Err() == nil; {
 						time.Sleep(50 * time.Millisecond)
 					}
-					if strings.HasSuffix(string(j.Value), "7") && len(j.Headers) == 0 {
+					if strings.HasSuffix(string(j.Value), "7") && !redriven.Load() {
 						return leat.Reject(nil)
 					}
 					return l.Update(ctx, func(tx *leat.Tx) error {
@@ -250,6 +251,7 @@ func TestQueueEffectsHappenOnceAcrossCrashes(t *testing.T) {
 		}
 		// A transaction of a crashed node hides later dead letters until it times out.
 		awaitCommitted(t, c.Node(1), "dlq.q", func(values map[string]int, _ int) bool { return len(values) == n/10 })
+		redriven.Store(true)
 		var sent atomic.Int64
 		for _, err := range onAll(c.Cluster, func(_ int, l *leat.Log) error {
 			n, err := l.Redrive(ctx, "q")
