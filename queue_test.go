@@ -427,7 +427,7 @@ func TestQueueIsAGroup(t *testing.T) {
 		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "a")...))
 		groups, err := x.l.Groups(x.ctx)
 		require.NoError(x, err)
-		require.Equal(x, []GroupInfo{{Group: "q", State: GroupEmpty, Queue: true}}, groups)
+		require.Equal(x, []GroupInfo{{Group: "q", State: GroupEmpty}}, groups)
 		mustJoin(x.T, x.l, "consumers", []string{"t"})
 		_, err = x.l.NewWorker(x.ctx, "consumers", []string{"t"})
 		require.ErrorIs(x, err, ErrUnknownGroup)

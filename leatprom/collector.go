@@ -229,8 +229,8 @@ func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
 			continue
 		}
 		shown++
-		if !groups[i].Queue {
-			count(c.collectLag(ctx, name, out))
+		if err := c.collectLag(ctx, name, out); !errors.Is(err, leat.ErrUnknownGroup) { // not a queue
+			count(err)
 			continue
 		}
 		queues.Go(func() {
