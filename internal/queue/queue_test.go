@@ -220,7 +220,7 @@ func TestLargeReleaseTakesSeveralRounds(t *testing.T) {
 		q.EndLocks(func(Member) bool { return true }, Return)
 	})
 	require.Len(t, f.writes, 5)
-	require.Equal(t, Info{Epoch: 1, Available: 3, Dead: 7}, f.describe())
+	require.Equal(t, Info{Epoch: 1, End: 10, Available: 3, Dead: 7}, f.describe())
 }
 
 func TestResetAndDelete(t *testing.T) {
