@@ -120,10 +120,6 @@ func (x Share) ExciseCorrupt(w queue.Write) error {
 		return err
 	}
 	defer s.endRead()
-	// An excise that overlaps a memtable becomes part of its flush, which would then fail forever.
-	if err := s.flush(); err != nil {
-		return err
-	}
 	if err := s.excise(x.prefix, x.key(queue.KeysEnd())); !pebble.IsCorruptionError(err) {
 		return err
 	}
