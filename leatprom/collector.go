@@ -211,7 +211,8 @@ func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
 		c.errors.Add(1)
 	}
 	count := func(err error) {
-		if err != nil && !errors.Is(err, leat.ErrUnknownGroup) { // a concurrently deleted group is not an error
+		// A concurrently deleted group is not an error. It is also looked up as a queue.
+		if err != nil && !errors.Is(err, leat.ErrUnknownGroup) && !errors.Is(err, leat.ErrNoQueues) {
 			c.errors.Add(1)
 		}
 	}
