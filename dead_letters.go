@@ -33,11 +33,7 @@ const (
 	DeadLetterErrorHeader = "__dlq.errors.message"
 )
 
-const (
-	deadHeaderPrefix = "__dlq.errors."
-	// deadCopyHeader marks a dead letter that includes its record, which may be entirely null.
-	deadCopyHeader = "leat-dead-letter-copy"
-)
+const deadHeaderPrefix = "__dlq.errors."
 
 // moveDead implements share.Options.MoveDead.
 func (l *Log) moveDead(ctx context.Context, from *share.Replica, m queue.Member, dead []queue.Delivery) (err error) {
@@ -148,7 +144,7 @@ func deadLetter(topic, group string, r Record, d *queue.Delivery, withCopy bool)
 	letter := Record{Topic: topic}
 	if withCopy {
 		letter.Key, letter.Value = r.Key, r.Value
-		letter.Headers = append(ownHeaders(r.Headers), Header{Key: deadCopyHeader})
+		letter.Headers = append(ownHeaders(r.Headers), Header{Key: queue.DeadCopyHeader})
 	}
 	letter.Headers = append(letter.Headers,
 		Header{Key: DeadLetterTopicHeader, Value: []byte(r.Topic)},
@@ -163,7 +159,7 @@ func deadLetter(topic, group string, r Record, d *queue.Delivery, withCopy bool)
 // ownHeaders removes, in place, the headers that a dead letter has added.
 func ownHeaders(headers []Header) []Header {
 	return slices.DeleteFunc(headers, func(h Header) bool {
-		return strings.HasPrefix(h.Key, deadHeaderPrefix) || h.Key == deadCopyHeader
+		return strings.HasPrefix(h.Key, deadHeaderPrefix) || h.Key == queue.DeadCopyHeader
 	})
 }
 
@@ -369,7 +365,7 @@ func (r *redrive) jobOf(letter Record) (job Record, ok bool) {
 	for _, h := range letter.Headers {
 		headers[h.Key] = string(h.Value)
 	}
-	_, hasCopy := headers[deadCopyHeader]
+	_, hasCopy := headers[queue.DeadCopyHeader]
 	number, err := strconv.ParseInt(headers[DeadLetterPartitionHeader], 10, 32)
 	if !hasCopy || headers[DeadLetterGroupHeader] != r.group || err != nil {
 		return Record{}, false

@@ -35,7 +35,6 @@ func TestQueueMalformedNotBefore(t *testing.T) {
 		x.take(x.worker("q", "t"), values[4])
 		require.Equal(x, QueueCounts{InFlight: 1}, x.counts())
 
-		require.NoError(x, x.l.AlterQueue(x.ctx, "audit", func(c *QueueConfig) { c.DeadLetterTopic = "" }))
 		for _, letter := range x.take(x.worker("audit", "dlq.q"), values[:4]...) {
 			require.Contains(x, string(letter.Headers[len(letter.Headers)-1].Value), "leat-not-before must be Unix milliseconds")
 		}

@@ -244,7 +244,7 @@ func TestQueueDeadLettersAndRedrive(t *testing.T) {
 		for _, h := range letters[0].Headers {
 			headers[strings.TrimPrefix(h.Key, "__dlq.errors.")] = string(h.Value)
 		}
-		require.Equal(x, map[string]string{"own": "1", deadCopyHeader: "", "topic": "t", "partition": "0", "offset": "0",
+		require.Equal(x, map[string]string{"own": "1", queue.DeadCopyHeader: "", "topic": "t", "partition": "0", "offset": "0",
 			"group": "q", "delivery.count": "2", "message": "second"}, headers)
 
 		for round := range 2 { // a redriven job can die and be redriven again
@@ -469,17 +469,20 @@ func TestQueueRejectionAllowsRollback(t *testing.T) {
 func TestQueueCloseWaitsForJobs(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		x.produce(jobRecord("a"))
-		results := make(chan error, 3)
+		results := make(chan error, 4)
 		go func() {
 			results <- x.l.Work(x.ctx, "q", []string{"t"}, func(ctx context.Context, j *Job) error {
 				results <- x.l.Close()
 				time.Sleep(time.Second)
+				_, err := x.l.NewWorker(ctx, "q", []string{"t"})
+				results <- err
 				results <- x.l.Update(ctx, func(tx *Tx) error { return tx.Ack(j) })
 				return errors.New("ignored")
 			})
 		}()
 		require.ErrorIs(x, <-results, ErrInCallback)
 		require.NoError(x, x.l.Close())
+		require.ErrorIs(x, <-results, ErrClosed, "a new worker")
 		require.NoError(x, <-results)
 		require.ErrorIs(x, <-results, ErrClosed)
 		x.open()

@@ -16,6 +16,9 @@ const (
 	// OnlyGroupHeader names the only share group that receives a record, as topic/group. It is ignored in
 	// other topics, because consumers copy headers to the records that they produce.
 	OnlyGroupHeader = "leat-only-group"
+	// DeadCopyHeader marks a dead letter that includes its record, which may be entirely null. It follows the
+	// record's own headers.
+	DeadCopyHeader = "leat-dead-letter-copy"
 )
 
 // dueMalformed is the due time of a record whose NotBeforeHeader is malformed.
@@ -39,6 +42,10 @@ func (r *Record) routing(c *Config) (due int64, wanted bool) {
 			due = dueMalformed
 			if ms, err := strconv.ParseInt(string(value), 10, 64); err == nil {
 				due = max(ms, dueMalformed+1)
+			}
+		case DeadCopyHeader:
+			if due == dueMalformed {
+				due = 0 // a queue that reads dead letters must get this one too
 			}
 		case OnlyGroupHeader:
 			if topic, group, ok := bytes.Cut(value, []byte("/")); ok && string(topic) == c.Topic {
