@@ -324,6 +324,9 @@ func (s *Store) exciseDamaged(kinds []byte, ids []base.PartitionID) error {
 // because diskfs.FailStopFS handles write errors and hides them from Pebble. They do not fail the
 // store, except in a flush, which reads nothing.
 func (s *Store) backgroundError(err error) {
+	if errors.Is(err, pebble.ErrCancelledCompaction) {
+		return // an excise has interrupted a flush, which Pebble repeats
+	}
 	switch backgroundWork() {
 	case "collectTableStats":
 		s.damages.pauseStats(err)

@@ -13,11 +13,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -185,4 +188,24 @@ func TestCorruptionRetriesBackOff(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestExciseDuringFlushDoesNotFailTheStore(t *testing.T) {
+	var f faults
+	s := openMem(t, f.wrap(vfs.NewMem()))
+	p, err := s.Partition(1)
+	require.NoError(t, err)
+	appendTo(t, p, sealed(t, -1, -1, -1, 1, "a"))
+	var tables atomic.Int64
+	f.set(func(op errorfs.Op) error {
+		if op.Kind != errorfs.OpCreate || path.Ext(op.Path) != ".sst" || tables.Add(1) > 1 {
+			return nil
+		}
+		// The range is empty, and within the bounds of the flush.
+		return s.db.Excise(t.Context(), pebble.KeyRange{Start: keys.Partition(keys.KindData, 2), End: keys.Partition(keys.KindData, 3)})
+	})
+	require.NoError(t, s.Flush())
+	require.NoError(t, s.Failure())
+	require.Greater(t, tables.Load(), int64(1))
+	require.Equal(t, []string{"a"}, values(t, p, 0))
 }
