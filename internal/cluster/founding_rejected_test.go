@@ -104,12 +104,19 @@ func TestFoundingRejectsTwoNodesWithTopics(t *testing.T) {
 	reported.Add(2)
 	for i, dir := range dirs {
 		all.Go(func() {
-			l, err := leat.Open(ctx, nodeConfig(t, uint64(i+1), dir, seeds))
-			if errs[i] = err; err == nil {
-				errs[i] = errors.Join(errors.New("it was opened"), l.Close())
-			}
-			if i < 2 {
-				reported.Done()
+			// A rejected node may stop before the other has heard from it, so it is started again.
+			for rejected := true; rejected; {
+				l, err := leat.Open(ctx, nodeConfig(t, uint64(i+1), dir, seeds))
+				if err == nil {
+					t.Errorf("node %d was opened; Close: %v", i+1, l.Close())
+					err = errors.New("it was opened")
+				}
+				if errs[i] == nil {
+					if errs[i] = err; i < 2 {
+						reported.Done()
+					}
+				}
+				_, rejected = errors.AsType[*leat.DirectoryError](err)
 			}
 		})
 	}
