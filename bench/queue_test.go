@@ -138,7 +138,7 @@ func (q leatQueue) work(n int, fn func(context.Context, *leat.Job) error) {
 
 // drain measures b.N jobs, and checks that each was finished in its first attempt.
 func (q leatQueue) drain(fn func(context.Context, *leat.Job) error) {
-	before := q.counts().Delayed
+	before := max(0, q.counts().Delayed) // -1 if the queue does not exist yet
 	timeJobs(q.b, func() { q.work(q.b.N, fn) })
 	if c := q.counts(); c.Ready+c.InFlight+c.Blocked+c.Dead > 0 || c.Delayed != before {
 		q.b.Fatalf("unfinished jobs: %+v", c)
