@@ -25,7 +25,8 @@ const warmUp = 6
 // shows latency that grows with the run's duration, and records/s below the rate.
 //
 // rate=half first measures the maximum throughput of the same producer and consumer for one second,
-// then offers half of it. This shows each system with the headroom that a service would leave.
+// then offers half of it. This shows each system with the headroom that a service would leave. The
+// plain file then gets the same load.
 func BenchmarkEndToEnd(b *testing.B) {
 	for _, rate := range rates(b) {
 		b.Run(fmt.Sprintf("rate=%s/size=%s", rate, size1KiB.name), func(b *testing.B) {
@@ -122,9 +123,38 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 	if rate == halfLoad {
 		// Skip disk-B/B, which would include the records sent by maxRate.
 		b.ReportMetric(full, "max-records/s")
+		plain := diskLatencies(b, sz, perSecond, records)
+		b.ReportMetric(float64(plain.Quantile(50).Microseconds()), "disk-p50-us")
+		b.ReportMetric(float64(plain.Quantile(99).Microseconds()), "disk-p99-us")
 		return
 	}
 	written.report(b, records*sz.bytes)
+}
+
+// diskLatencies offers the same load to the plain file, and measures the time until each record is durable.
+func diskLatencies(b *testing.B, sz size, perSecond int, records int64) *Latencies {
+	ctx := context.Background()
+	d, err := openDisk(Config{Dir: dataDir(b), RecordBytes: int(sz.bytes), RecycledBytes: 2 * records * sz.bytes})
+	must(b, err)
+	pacer, err := NewPacer(perSecond)
+	must(b, err)
+	defer pacer.Close()
+	values, latencies, base := NewValues(int(sz.bytes)), NewLatencies(), time.Now()
+	p := d.newProducer(Latency, func(c chunk) {
+		now := time.Since(base)
+		d.visit(c, func(value []byte) { latencies.Record(now - stamped(value)) })
+	})
+	for range records {
+		due, err := pacer.Wait()
+		if err == nil {
+			err = sendStamped(ctx, p, values, due.Sub(base))
+		}
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+	must(b, errors.Join(p.Flush(ctx), p.Close(), d.Close()))
+	return latencies
 }
 
 // loadRate is a number of records per second, or halfLoad.

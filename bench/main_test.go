@@ -33,6 +33,9 @@ var (
 	size20GiB = size{"20GiB", 20 << 30}
 )
 
+// recycledBytes is the Config.RecycledBytes of asynchronous workloads. It lasts for about a second.
+const recycledBytes = 512 << 20
+
 // stored returns the data sizes for benchmarks of a prefilled log.
 func stored() []size {
 	if os.Getenv(envBig) == "1" {

@@ -27,7 +27,7 @@ func benchProduceSync(b *testing.B, s System, sz size, writers int) {
 
 func benchProduceSyncTo(b *testing.B, s System, sz size, writers, partitions int) {
 	ctx := context.Background()
-	in := open(b, s, Config{Dir: dataDir(b), Partitions: partitions, RecordBytes: int(sz.bytes)})
+	in := open(b, s, Config{Dir: dataDir(b), Partitions: partitions, RecordBytes: int(sz.bytes), RecycledBytes: int64(b.N+writers) * diskBlockBytes})
 	p, err := in.NewSyncProducer(ctx, writers)
 	must(b, err)
 	values := make([]*Values, writers)

@@ -29,7 +29,7 @@ func BenchmarkProduce(b *testing.B) {
 // benchProduce measures asynchronous sends to a log prefilled with before bytes of values.
 func benchProduce(b *testing.B, s System, sz size, partitions, keys int, before int64) {
 	ctx := context.Background()
-	in := open(b, s, Config{Dir: dataDir(b), Partitions: partitions, RecordBytes: int(sz.bytes)})
+	in := open(b, s, Config{Dir: dataDir(b), Partitions: partitions, RecordBytes: int(sz.bytes), RecycledBytes: before + scaled[int64](recycledBytes)})
 	values, ks := NewValues(int(sz.bytes)), NewKeys(keys)
 	if before > 0 {
 		_, err := fill(ctx, in, values, before)

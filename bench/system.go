@@ -34,6 +34,9 @@ type Config struct {
 	// RecordBytes is the size of every value. Only the raw file, which has no
 	// framing, needs it.
 	RecordBytes int
+	// RecycledBytes is how much the raw file writes beforehand, so that records overwrite existing
+	// blocks. Other systems ignore it.
+	RecycledBytes int64
 }
 
 // Goal selects a Producer's tuning, in systems that support it.

@@ -2,153 +2,234 @@ package bench
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
 
 const (
-	// diskChunkBytes is the amount written between fdatasyncs by the asynchronous producer.
-	diskChunkBytes = 8 << 20
-	// diskBlockBytes is the minimum size of a synchronous append: one file system block.
+	// diskChunkBytes is the size of the largest write, and diskWriters the number of writes in flight.
+	diskChunkBytes, diskWriters = 4 << 20, 2
+	// diskBlockBytes is the unit of direct I/O, to which every chunk is padded.
 	diskBlockBytes = 4 << 10
-	// diskReadBytes is the size of a sequential read.
-	diskReadBytes = 1 << 20
+	// diskHeaderBytes is the size of the length that precedes the values of a chunk.
+	diskHeaderBytes = 4
 )
 
-// disk is the baseline. It appends the same bytes to one file with fdatasync, without framing,
-// checksums or an index, and reads them back sequentially.
+// disk is the baseline: the fastest known way to make the same bytes durable. It overwrites the
+// blocks of one file with direct I/O and fdatasync, without checksums or an index.
 func disk() System {
 	return System{
 		Name:       "disk",
 		Persistent: true,
-		Open: func(_ context.Context, cfg Config) (Instance, error) {
-			return diskInstance{path: filepath.Join(cfg.Dir, "raw"), recordBytes: cfg.RecordBytes}, nil
-		},
+		Open:       func(_ context.Context, cfg Config) (Instance, error) { return openDisk(cfg) },
 	}
 }
 
 type diskInstance struct {
-	path        string
+	file        *os.File
 	recordBytes int
+	end         atomic.Int64 // of the last chunk
 }
 
-func (d diskInstance) append() (*os.File, error) {
-	return os.OpenFile(d.path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-}
-
-func (d diskInstance) NewProducer(context.Context, Goal) (Producer, error) {
-	f, err := d.append()
+func openDisk(cfg Config) (*diskInstance, error) {
+	const flags = os.O_CREATE | os.O_WRONLY
+	path := filepath.Join(cfg.Dir, "raw")
+	f, err := os.OpenFile(path, flags|unix.O_DIRECT, 0o644)
+	if errors.Is(err, unix.EINVAL) { // the file system has no direct I/O
+		f, err = os.OpenFile(path, flags, 0o644)
+	}
 	if err != nil {
 		return nil, err
 	}
-	return &diskProducer{file: f, buf: make([]byte, 0, diskChunkBytes)}, nil
+	d := &diskInstance{file: f, recordBytes: cfg.RecordBytes}
+	end, err := f.Seek(0, io.SeekEnd)
+	d.end.Store(end)
+	for filler := newChunk(diskChunkBytes); err == nil && cfg.RecycledBytes > 0; cfg.RecycledBytes -= diskChunkBytes {
+		rand.Read(filler[:diskChunkBytes])
+		_, err = f.Write(filler[:diskChunkBytes])
+	}
+	if err = errors.Join(err, f.Sync()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return d, nil
 }
 
-func (d diskInstance) NewSyncProducer(_ context.Context, writers int) (SyncProducer, error) {
-	f, err := d.append()
-	if err != nil {
-		return nil, err
+func (d *diskInstance) Close() error {
+	return errors.Join(d.file.Truncate(d.end.Load()), d.file.Close())
+}
+
+// chunk is a header and the values that follow it.
+type chunk []byte
+
+// newChunk returns an empty chunk with room for n bytes, including the header. Go aligns an allocation
+// of more than 32 KiB to a page, as direct I/O requires.
+func newChunk(n int) chunk { return make(chunk, diskHeaderBytes, max(wholeBlocks(n), 64<<10)) }
+
+func wholeBlocks(n int) int { return (n + diskBlockBytes - 1) / diskBlockBytes * diskBlockBytes }
+
+// write makes a chunk durable. It may be called concurrently.
+func (d *diskInstance) write(c chunk) error {
+	binary.LittleEndian.PutUint32(c, uint32(len(c)))
+	size := int64(wholeBlocks(len(c)))
+	if _, err := d.file.WriteAt(c[:size], d.end.Add(size)-size); err != nil {
+		return err
 	}
-	p := &diskSyncProducer{file: f, blocks: make([][]byte, writers)}
-	for i := range p.blocks {
-		p.blocks[i] = make([]byte, 0, diskBlockBytes)
+	return unix.Fdatasync(int(d.file.Fd()))
+}
+
+// visit calls f with each value of a chunk, and returns their number.
+func (d *diskInstance) visit(c chunk, f func(value []byte)) (n int) {
+	for rest := c[diskHeaderBytes:]; len(rest) > 0; rest = rest[d.recordBytes:] {
+		f(rest[:d.recordBytes])
+		n++
+	}
+	return n
+}
+
+func (d *diskInstance) NewProducer(_ context.Context, goal Goal) (Producer, error) {
+	return d.newProducer(goal, func(chunk) {}), nil
+}
+
+// diskProducer fills one chunk while its writers write the ones before.
+type diskProducer struct {
+	writers sync.WaitGroup
+	eager   bool // write a chunk as soon as a writer is free
+
+	mu      sync.Mutex
+	changed sync.Cond // on mu
+	open    chunk
+	due     bool // open is to be written
+	writing int
+	closed  bool
+	err     error
+}
+
+// newProducer returns a producer that calls durable with each chunk, one at a time.
+func (d *diskInstance) newProducer(goal Goal, durable func(chunk)) *diskProducer {
+	p := &diskProducer{eager: goal == Latency, open: newChunk(diskChunkBytes)}
+	p.changed.L = &p.mu
+	for range diskWriters {
+		p.writers.Go(func() {
+			c := newChunk(diskChunkBytes)
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			for !p.closed {
+				if !p.due {
+					p.changed.Wait()
+					continue
+				}
+				c, p.open, p.due = p.open, c[:diskHeaderBytes], false
+				p.writing++
+				p.changed.Broadcast()
+				p.mu.Unlock()
+				err := d.write(c)
+				p.mu.Lock()
+				durable(c)
+				p.writing--
+				p.err = errors.Join(p.err, err)
+				p.changed.Broadcast()
+			}
+		})
+	}
+	return p
+}
+
+func (p *diskProducer) Send(_ context.Context, _, value []byte) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for len(p.open)+len(value) > cap(p.open) {
+		p.submitLocked()
+		p.changed.Wait()
+	}
+	p.open = append(p.open, value...)
+	if p.eager {
+		p.submitLocked()
+	}
+	return p.err
+}
+
+func (p *diskProducer) submitLocked() {
+	if !p.due && len(p.open) > diskHeaderBytes {
+		p.due = true
+		p.changed.Broadcast()
+	}
+}
+
+func (p *diskProducer) Flush(context.Context) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for p.submitLocked(); p.due || p.writing > 0; {
+		p.changed.Wait()
+	}
+	return p.err
+}
+
+func (p *diskProducer) Close() error {
+	p.mu.Lock()
+	p.closed = true
+	p.changed.Broadcast()
+	p.mu.Unlock()
+	p.writers.Wait()
+	return nil
+}
+
+func (d *diskInstance) NewSyncProducer(_ context.Context, writers int) (SyncProducer, error) {
+	p := diskSyncProducer{disk: d, chunks: make([]chunk, writers)}
+	for i := range p.chunks {
+		p.chunks[i] = newChunk(diskHeaderBytes + d.recordBytes)
 	}
 	return p, nil
 }
 
-func (d diskInstance) NewConsumer(context.Context) (Consumer, error) {
-	f, err := os.Open(d.path)
+// diskSyncProducer writes each record as a chunk of its own. A plain file has no group commit.
+type diskSyncProducer struct {
+	disk   *diskInstance
+	chunks []chunk // one per writer
+}
+
+func (p diskSyncProducer) SendSync(_ context.Context, writer int, value []byte) error {
+	return p.disk.write(append(p.chunks[writer], value...))
+}
+
+func (diskSyncProducer) Close() error { return nil }
+
+func (d *diskInstance) NewConsumer(context.Context) (Consumer, error) {
+	f, err := os.Open(d.file.Name())
 	if err != nil {
 		return nil, err
 	}
-	whole := diskReadBytes / d.recordBytes * d.recordBytes
-	return &diskConsumer{file: f, buf: make([]byte, whole), recordBytes: d.recordBytes}, nil
+	return &diskConsumer{disk: d, file: f, buf: newChunk(diskChunkBytes)}, nil
 }
 
-func (diskInstance) Close() error { return nil }
-
-// diskProducer buffers values and writes them in chunks.
-type diskProducer struct {
-	file *os.File
-	buf  []byte
-}
-
-func (p *diskProducer) Send(_ context.Context, _, value []byte) error {
-	p.buf = append(p.buf, value...)
-	if len(p.buf) < diskChunkBytes {
-		return nil
-	}
-	return p.write()
-}
-
-func (p *diskProducer) write() error {
-	if _, err := p.file.Write(p.buf); err != nil {
-		return err
-	}
-	p.buf = p.buf[:0]
-	return unix.Fdatasync(int(p.file.Fd()))
-}
-
-func (p *diskProducer) Flush(context.Context) error {
-	if len(p.buf) == 0 {
-		return nil
-	}
-	return p.write()
-}
-
-func (p *diskProducer) Close() error { return p.file.Close() }
-
-// diskSyncProducer writes each record serially, padded to whole blocks. A plain file has no group
-// commit.
-type diskSyncProducer struct {
-	blocks [][]byte // one per writer
-
-	mu   sync.Mutex
-	file *os.File
-}
-
-func (p *diskSyncProducer) SendSync(_ context.Context, writer int, value []byte) error {
-	block := append(p.blocks[writer][:0], value...)
-	if rest := len(block) % diskBlockBytes; rest != 0 {
-		block = append(block, make([]byte, diskBlockBytes-rest)...)
-	}
-	p.blocks[writer] = block
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if _, err := p.file.Write(block); err != nil {
-		return err
-	}
-	return unix.Fdatasync(int(p.file.Fd()))
-}
-
-func (p *diskSyncProducer) Close() error { return p.file.Close() }
-
-// diskConsumer reads the file in large chunks and splits them by the fixed record size, as the file
-// has no framing.
+// diskConsumer reads one chunk at a time, through the page cache.
 type diskConsumer struct {
-	file        *os.File
-	buf         []byte // a whole number of records
-	recordBytes int
+	disk *diskInstance
+	file *os.File
+	buf  chunk
+	at   int64
 }
 
 func (c *diskConsumer) Poll(_ context.Context, visit func([]byte)) (int, error) {
-	n, err := io.ReadFull(c.file, c.buf)
-	if n == 0 {
+	if c.at == c.disk.end.Load() {
+		return 0, io.EOF
+	}
+	if _, err := c.file.ReadAt(c.buf, c.at); err != nil {
 		return 0, err
 	}
-	if err != nil && err != io.ErrUnexpectedEOF {
+	whole := c.buf[:binary.LittleEndian.Uint32(c.buf)]
+	if _, err := c.file.ReadAt(whole, c.at); err != nil {
 		return 0, err
 	}
-	records := 0
-	for piece := c.buf[:n]; len(piece) >= c.recordBytes; piece = piece[c.recordBytes:] {
-		visit(piece[:c.recordBytes])
-		records++
-	}
-	return records, nil
+	c.at += int64(wholeBlocks(len(whole)))
+	return c.disk.visit(whole, visit), nil
 }
 
 func (c *diskConsumer) Pause(context.Context) error  { return nil }

@@ -17,7 +17,7 @@ func TestSystems(t *testing.T) {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
 			const size = 100
-			cfg := Config{Dir: dataDir(t), Partitions: 3, RecordBytes: size}
+			cfg := Config{Dir: dataDir(t), Partitions: 3, RecordBytes: size, RecycledBytes: 1 << 20}
 			in := open(t, s, cfg)
 			sent := multiset{}
 			values := NewValues(size)
@@ -143,7 +143,7 @@ func TestSyncProducers(t *testing.T) {
 	const (
 		writers = 4
 		each    = 20
-		size    = 4 << 10 // equals diskBlockBytes, so that the plain file adds no padding
+		size    = 4 << 10
 	)
 	for _, s := range Systems() {
 		t.Run(s.Name, func(t *testing.T) {
