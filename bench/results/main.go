@@ -90,7 +90,7 @@ func measure(ctx context.Context, r runner, only string, timeout time.Duration) 
 	return nil
 }
 
-// publish rewrites the pages from the samples in dir, or writes copies to dir if short is set. It
+// publish rewrites the pages and the chart from the samples in dir, or writes copies to dir if short is set. It
 // then returns an error if a figure is missing. Until every workload has been run, it only prints
 // the rows that have samples.
 func publish(dir string, short bool) error {
@@ -116,15 +116,17 @@ func publish(dir string, short bool) error {
 	for _, t := range tables() {
 		blocks[t.name] = t.markdown(s)
 	}
+	files := map[string]string{chartFile: chart(chartRows(), s)}
 	for _, path := range pages {
 		page, err := os.ReadFile(path)
 		if err != nil {
 			return err
 		}
-		text, err := replaceBlocks(string(page), blocks)
-		if err != nil {
+		if files[path], err = replaceBlocks(string(page), blocks); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
+	}
+	for path, text := range files {
 		if short {
 			path = filepath.Join(dir, filepath.Base(path)+".out")
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/xml"
 	"errors"
 	"maps"
 	"os"
@@ -41,6 +42,26 @@ BenchmarkB/system=leat-2 4 1500000 ns/op 0 errors
 	}
 	if err := s.missing([]table{all}); err == nil || err.Error() != "table t: no records/s for A/system=kafka" {
 		t.Errorf("missing: %v", err)
+	}
+}
+
+func TestChart(t *testing.T) {
+	s := &samples{values: make(map[series][]float64)}
+	s.parse("BenchmarkA/system=leat 1 1000 records/s\nBenchmarkA/system=disk 1 2000 records/s\n")
+	var image struct {
+		Texts []string `xml:"text"`
+		Rects []struct {
+			Width int `xml:"width,attr"`
+		} `xml:"rect"`
+	}
+	if err := xml.Unmarshal([]byte(chart([]row{newRow("a & b", "A", rate, "disk", "kafka")}, s)), &image); err != nil {
+		t.Fatal(err)
+	}
+	if want := []string{"a & b", "leat", "1,000", "plain file", "2,000", "Kafka", "failed"}; !slices.Equal(image.Texts[1:], want) {
+		t.Errorf("the texts are %q", image.Texts)
+	}
+	if bars := image.Rects[1:]; bars[0].Width != longestBar/2 || bars[1].Width != longestBar || bars[2].Width != 0 {
+		t.Errorf("the bars are %v", bars)
 	}
 }
 

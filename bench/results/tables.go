@@ -75,8 +75,11 @@ const (
 	wire3Failover   = "KafkaFailover/nodes=3/partitions=12"
 )
 
+// Units that many rows use.
+const rate, serverCPU = "records/s", "server-ns/record"
+
 func tables() []table {
-	const rate, serverCPU = "records/s", "server-ns/record"
+	const plainAtRate = "plain file at leat's rate"
 	plainJobs := newRow("", queuePlain, rate, "jetstream", "goqite")
 	return []table{
 		{name: "headline", headline: true, rows: []row{
@@ -97,8 +100,8 @@ func tables() []table {
 			newRow("consume 100 B from disk, records/s", consumeDisk, rate, "jetstream"),
 			newRow("consume 100 B from the tail, records/s", consumeTail, rate, "jetstream"),
 			newRow("end to end at half of each system's maximum, 1 KiB, records/s", endToEnd, rate, "jetstream"),
-			newRow("the same: p50, ms", endToEnd, "p50-us", "jetstream").dividedBy(1e3),
-			newRow("the same: p99, ms", endToEnd, "p99-us", "jetstream").dividedBy(1e3),
+			newRow("the same: p50, ms", endToEnd, "p50-us", "jetstream").against(plainAtRate, endToEnd, "disk-p50-us").dividedBy(1e3),
+			newRow("the same: p99, ms", endToEnd, "p99-us", "jetstream").against(plainAtRate, endToEnd, "disk-p99-us").dividedBy(1e3),
 			newRow("1,000 partitions, without keys, records/s", manyUnkeyed, rate).against("6 partitions", fewUnkeyed, rate),
 			newRow("1,000 partitions, 100,000 keys, records/s", manyKeyed, rate).against("6 partitions", fewKeyed, rate),
 			newRow("write amplification, 1 KiB", produce1KiB, "disk-B/B"),

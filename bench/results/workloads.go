@@ -88,13 +88,13 @@ func workloads() []workload {
 
 		{name: "kafka/produce-consume", rounds: 3, wire: "-only stream,sync -systems leat,leat-rights,kfake,kafka,kafka-flush"},
 		{name: "kafka/transactions", rounds: 1, wire: "-only transactions,streams -systems leat,kafka"},
-		{name: "kafka/share", rounds: 3, wire: "-only share -systems leat,kafka"},
+		{name: "kafka/share", rounds: 1, wire: "-only share -systems leat,kafka"},
 		{name: "kafka/start", rounds: 1, wire: "-only start -systems leat,kafka"},
 		{name: "kafka/idle", rounds: 1, wire: "-only idle -systems leat"},
 		{name: "kafka/three-nodes", rounds: 2, wire: "-only cluster,failover -systems leat,kafka"},
 
 		{name: "cluster/produce", rounds: 3, benchtime: "150000x", benchmarks: on(clusterProduce, "leat", "jetstream")},
-		{name: "cluster/sync-128", rounds: 1, benchtime: "30000x", benchmarks: on(clusterSync128, "leat", "jetstream")},
+		{name: "cluster/sync-128", rounds: 3, benchtime: "30000x", benchmarks: on(clusterSync128, "leat", "jetstream")},
 		{name: "cluster/sync-1", rounds: 3, benchtime: "1500x", benchmarks: on(clusterSync1, "leat", "jetstream", "jetstream-fsync")},
 		{name: "cluster/faults", rounds: 1, benchtime: "3x", benchmarks: onLeat("ClusterFailover", "ClusterRestart")},
 		{name: "cluster/idle", rounds: 1, benchtime: "1x", benchmarks: onLeat(clusterIdle)},
