@@ -54,13 +54,27 @@ func (l throughputLoad) run(ctx context.Context, on *cluster, topic string, r *r
 		err = errors.Join(err, deleteTopic(ctx, admin, topic))
 	}()
 	memory := watchMemory(ctx, on)
-	records, err := l.produce(ctx, on, topic, r)
-	if err == nil {
-		err = l.consume(ctx, on, topic, records, r)
-	}
+	err = l.produceAndConsume(ctx, on, topic, r)
 	peak, merr := memory.stop()
 	r.add(sample{bench: "KafkaMemory" + nodesSuffix(l.nodes) + "/load=" + l.size.name, system: on.system.name, value: peak, unit: "RSS-MiB"})
 	return errors.Join(err, merr)
+}
+
+// produceAndConsume also reports the brokers' CPU time per record over both phases, which includes
+// any work that a broker defers from one to the other.
+func (l throughputLoad) produceAndConsume(ctx context.Context, on *cluster, topic string, r *reporter) error {
+	m, err := on.measure()
+	if err != nil {
+		return err
+	}
+	records, err := l.produce(ctx, on, topic, r)
+	if err != nil {
+		return err
+	}
+	if err := l.consume(ctx, on, topic, records, r); err != nil {
+		return err
+	}
+	return m.endCPU(l.name("ProduceConsume"), records, r)
 }
 
 // measurement holds the wall-clock and CPU time at the start of a measurement.
@@ -78,9 +92,14 @@ func (c *cluster) measure() (measurement, error) {
 // end records records/s and the brokers' CPU time per record.
 func (m measurement) end(name string, records int, r *reporter) error {
 	took := time.Since(m.start)
-	cpu, err := m.on.cpuTime()
 	r.add(sample{bench: name, system: m.on.system.name, value: float64(records) / took.Seconds(), unit: "records/s",
 		operations: records, took: took})
+	return m.endCPU(name, records, r)
+}
+
+// endCPU records the brokers' CPU time per record.
+func (m measurement) endCPU(name string, records int, r *reporter) error {
+	cpu, err := m.on.cpuTime()
 	r.add(sample{bench: name, system: m.on.system.name, value: float64((cpu - m.server).Nanoseconds()) / float64(records), unit: "server-ns/record"})
 	return err
 }

@@ -31,6 +31,7 @@ func TestSmallRun(t *testing.T) {
 		"\nBenchmarkKafkaProduce/size=1KiB/partitions=6/system=leat\t600\t",
 		"\nBenchmarkKafkaProduce/size=1KiB/partitions=6/system=kfake-fsync\t600\t",
 		"\nBenchmarkKafkaConsume/size=100B/partitions=6/system=kfake\t3018\t",
+		"\nBenchmarkKafkaProduceConsume/size=100B/partitions=6/system=leat\t1\t",
 		"\nBenchmarkKafkaProduceSync/clients=64/size=1KiB/partitions=6/system=leat\t12\t",
 		"\nBenchmarkKafkaTransactions/records=100/size=1KiB/partitions=6/system=leat\t100\t",
 		"\nBenchmarkKafkaShare/size=200B/partitions=1/system=leat\t1000\t",
