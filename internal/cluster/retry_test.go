@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bufpool"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
@@ -56,7 +57,7 @@ func TestRetriesToARemoteLeader(t *testing.T) {
 		id, err := h.NewProducerID(t.Context())
 		require.NoError(t, err)
 		labels := goroutine.NewLabels("")
-		p := produce.New(produce.Config{Host: h, Appender: appendtest.NewFlaky(h.node, 1), Clock: base.SystemClock{}, Labels: &labels,
+		p := produce.New(produce.Config{Host: h, Appender: appendtest.NewFlaky(h.node, 1), Clock: base.SystemClock{}, Labels: &labels, Buffers: new(bufpool.Pool),
 			Callouts: new(goroutine.Callouts), Metrics: new(produce.Metrics), ID: id, BatchBytes: 2000, BufferBytes: 32 << 20, DeliveryTimeout: time.Minute})
 		const n = 300
 		for i := range n {

@@ -31,5 +31,6 @@ func (a *Append) Finish() bool {
 type Appender interface {
 	Append(appends []*Append, hooks store.AppendHooks) error
 	// RetainsBatches reports whether the batches' bytes are still referenced after Append returns.
+	// Such a reference must hold or share Append.Memory: the caller reuses the bytes otherwise.
 	RetainsBatches() bool
 }

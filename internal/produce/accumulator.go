@@ -12,13 +12,14 @@ import (
 
 // accumulator collects the batches of one partition.
 type accumulator struct {
-	topic    *Topic
-	number   int32
-	part     engine.Partition
-	full     []*batch // closed batches, oldest first
-	open     *batch   // accepts records; nil if there is none
-	queued   bool     // in Producer.ready, or held
-	inFlight int      // batches that were taken and have not completed
+	topic     *Topic
+	number    int32
+	part      engine.Partition
+	full      []*batch // closed batches, oldest first
+	open      *batch   // accepts records; nil if there is none
+	queued    bool     // in Producer.ready, or held
+	lastBytes int      // uncompressed size of the last batch that was taken
+	inFlight  int      // batches that were taken and have not completed
 	// held pauses the partition until its in-flight batches have completed. It is set for the first
 	// batch of an epoch, for a batch that needs a retry, and for batches that were sent after a
 	// failed batch.
@@ -55,7 +56,7 @@ const recordSizeSlack = 22
 // record's size, including a batch header.
 func (p *Producer) appendLocked(ctx context.Context, t *target, r *Record, size int64, c completion) error {
 	s := t.state
-	now := p.Clock.Now()
+	now := p.clock.now()
 	ts, err := s.admit(r, int(size), now)
 	if err != nil {
 		return err
@@ -73,7 +74,10 @@ func (p *Producer) appendLocked(ctx context.Context, t *target, r *Record, size 
 	}
 	if b == nil {
 		b = p.openBatchLocked(a, s)
-		b.since = now
+		b.since = p.Clock.Now()
+	}
+	if end := b.builder.Size() + need; end > b.builder.Cap() {
+		p.growLocked(b, end, limit)
 	}
 	if err := b.builder.Append(ts, r.Key, r.Value, r.Headers); err != nil {
 		p.dropEmptyLocked(a, b)
@@ -123,13 +127,6 @@ func (p *Producer) awaitLocked(b *batch, c completion) {
 func (p *Producer) openBatchLocked(a *accumulator, s *State) *batch {
 	b := &batch{producer: p, acc: a, topic: s, group: p.groups[len(p.groups)-1]}
 	b.group.batches++
-	if n := len(p.spareBuilders); n > 0 {
-		b.builder = p.spareBuilders[n-1]
-		p.spareBuilders = p.spareBuilders[:n-1]
-		p.spareBytes -= b.builder.Cap()
-	} else {
-		b.builder = new(recordbatch.Builder)
-	}
 	if n := len(p.spareCompletions); n > 0 {
 		b.completions = p.spareCompletions[n-1]
 		p.spareCompletions = p.spareCompletions[:n-1]
@@ -228,6 +225,8 @@ func (p *Producer) dropEmptyLocked(a *accumulator, b *batch) {
 		return
 	}
 	a.open = nil
+	p.guessed -= b.guessed
+	b.release()
 	b.group.batches--
 	p.endGroupLocked(b.group)
 }
@@ -289,7 +288,9 @@ func (p *Producer) drainLocked() []*batch {
 // takeLocked marks a batch as in flight.
 func (p *Producer) takeLocked(b *batch) {
 	b.acc.inFlight++
-	b.awaited = len(b.completions)
+	p.guessed -= b.guessed
+	b.acc.lastBytes = b.builder.Size()
+	b.records, b.awaited = b.builder.Len(), len(b.completions)
 	p.syncWaiting -= b.calls
 }
 

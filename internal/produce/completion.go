@@ -46,7 +46,7 @@ func (p *Producer) acknowledge(batches []*batch) {
 			if now.IsZero() {
 				now = p.Clock.Now()
 			}
-			p.Metrics.acknowledged(len(b.append.Batch), now.Sub(b.since))
+			p.Metrics.acknowledged(b.bytes, now.Sub(b.since))
 		}
 		b.reportedErr = b.err
 		for i := range b.completions {
@@ -75,18 +75,18 @@ func (p *Producer) acknowledge(batches []*batch) {
 func (p *Producer) complete(batches []*batch) {
 	for _, b := range batches {
 		if b.err != nil {
-			p.Metrics.FailedRecords.Add(int64(b.records()))
+			p.Metrics.FailedRecords.Add(int64(b.records))
 		}
+		b.release()
 	}
 	p.acknowledge(batches)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, b := range batches {
-		if b.err != nil && b.awaited < b.records() && p.silentErr == nil {
+		if b.err != nil && b.awaited < b.records && p.silentErr == nil {
 			p.silentErr = p.publicError(b.acc, b.err)
 		}
 		p.woken += b.calls
-		p.takeBackLocked(b)
 		p.releaseLocked(b.reserved)
 		p.batchDoneLocked(b.group)
 	}
@@ -118,4 +118,15 @@ func (p *Producer) completeUnacknowledgedLocked(b *batch, c completion) {
 		return
 	}
 	p.queueCallLocked(func() { c.waiter.Done(Callback, m, err) })
+}
+
+// spareCompletionsMax and spareCompletionsLenMax limit the number and capacity of the completion
+// slices that are kept for reuse.
+const spareCompletionsMax, spareCompletionsLenMax = 16, 16 << 10
+
+func (p *Producer) recycleLocked(cs []completion) {
+	if len(p.spareCompletions) < spareCompletionsMax && cap(cs) > 0 && cap(cs) <= spareCompletionsLenMax {
+		clear(cs)
+		p.spareCompletions = append(p.spareCompletions, cs[:0])
+	}
 }

@@ -93,7 +93,6 @@ func (p *Producer) nextRetry(a *accumulator, unavailable error) []*batch {
 		if p.startLocked() {
 			p.wg.Go(p.run)
 		}
-		p.trimSparesLocked()
 		return nil
 	}
 	p.takeLocked(b)
@@ -106,10 +105,8 @@ func (p *Producer) nextRetry(a *accumulator, unavailable error) []*batch {
 		b.err = b.seal(&p.compressor)
 		p.order.Unlock()
 	}
-	next := []*batch{b}
-	p.recycleBuilders(next)
 	b.append.Err = unavailable
-	return next
+	return []*batch{b}
 }
 
 // retryBatches retries a partition's batches until they are stored, fail permanently, or are

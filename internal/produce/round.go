@@ -127,7 +127,6 @@ func (p *Producer) runRoundOrdered() {
 			appends = append(appends, &b.append)
 		}
 	}
-	p.recycleBuilders(batches)
 	hooks := store.AppendHooks{Enqueued: p.order.Unlock}
 	if p.Acks == AcksLeader {
 		hooks.Applied = func() { p.applied(batches) }
@@ -144,7 +143,6 @@ func (p *Producer) runRoundOrdered() {
 		p.wg.Go(func() { p.retry(a) })
 	}
 	p.active = p.active[1:]
-	p.trimSparesLocked()
 	p.turn.Broadcast()
 	p.mu.Unlock()
 }

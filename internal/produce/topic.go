@@ -50,8 +50,11 @@ type target struct {
 
 // targetLocked looks up a topic. It may release p.mu temporarily.
 func (p *Producer) targetLocked(ctx context.Context, name string) (*target, error) {
-	t := p.topics[name]
-	if t.gone() {
+	t := p.recent
+	if t != nil && t.topic.Name == name && t.topic.now.Load() == t.state {
+		return t, nil
+	}
+	if t = p.topics[name]; t.gone() {
 		p.mu.Unlock()
 		topic, err := p.Host.Topic(ctx, name)
 		p.mu.Lock()
@@ -68,7 +71,11 @@ func (p *Producer) targetLocked(ctx context.Context, name string) (*target, erro
 			p.topics[name] = t
 		}
 	}
-	return t, t.refresh()
+	if err := t.refresh(); err != nil {
+		return nil, err
+	}
+	p.recent = t
+	return t, nil
 }
 
 func newTarget(topic *Topic) *target { return &target{topic: topic, sticky: -1} }
@@ -95,9 +102,11 @@ func (t *target) refresh() error {
 }
 
 // accumulatorLocked returns the accumulator of the record's partition. It may release p.mu.
-func (p *Producer) accumulatorLocked(ctx context.Context, t *target, r *Record, size int) (*accumulator, error) {
-	number, err := p.partitionLocked(r, int32(len(t.accs)))
-	if err != nil {
+func (p *Producer) accumulatorLocked(ctx context.Context, t *target, r *Record, size int) (_ *accumulator, err error) {
+	var number int32
+	if p.Partitioner == nil {
+		number = recordbatch.KeyPartition(r.Key, int32(len(t.accs)))
+	} else if number, err = p.partitionLocked(r, int32(len(t.accs))); err != nil {
 		return nil, err
 	}
 	if number == -1 {
@@ -106,8 +115,10 @@ func (p *Producer) accumulatorLocked(ctx context.Context, t *target, r *Record, 
 	if number < 0 || int(number) >= len(t.accs) {
 		return nil, fmt.Errorf("%w: topic %q has partitions 0 to %d, the partitioner chose %d", engine.ErrUnknownPartition, r.Topic, len(t.accs)-1, number)
 	}
-	if err := p.checkPlacementLocked(ctx, t.state, r, number); err != nil {
-		return nil, err
+	if p.Partitioner != nil && t.state.Table {
+		if err := p.checkPlacementLocked(ctx, t.state, r, number); err != nil {
+			return nil, err
+		}
 	}
 	if a := t.accs[number]; a != nil {
 		return a, nil

@@ -16,10 +16,10 @@ const maxBatchBytes = math.MaxInt32 - 64
 type Builder struct {
 	buf   []byte // HeaderSize reserved bytes, then the records; nil before the first record
 	n     int32
-	last  int32 // offset delta of the last record; valid if n > 0
-	base  int64 // timestamp of the first record, or the value from setBaseTimestamp
-	max   int64 // largest timestamp; valid if n > 0
-	fixed bool  // base was set by setBaseTimestamp
+	next  uint32 // offset delta after that of the last record
+	base  int64  // timestamp of the first record, or the value from setBaseTimestamp
+	max   int64  // largest timestamp; valid if n > 0
+	fixed bool   // base was set by setBaseTimestamp
 }
 
 // Reset discards the batch and uses buf, which may be nil, as the new buffer. The Builder
@@ -30,6 +30,13 @@ func (b *Builder) Reset(buf []byte) {
 		b.buf = buf[:HeaderSize]
 	}
 }
+
+// Bytes returns the used part of the Builder's buffer.
+func (b *Builder) Bytes() []byte { return b.buf }
+
+// Move continues the batch in buf, which must begin with a copy of Bytes. The Builder owns buf as
+// after Reset, and no longer uses its previous buffer.
+func (b *Builder) Move(buf []byte) { b.buf = buf[:b.Size()] }
 
 // setBaseTimestamp sets the base timestamp, which defaults to that of the first record. It must be
 // called before the first record is added.
@@ -47,12 +54,7 @@ func (b *Builder) Size() int { return max(len(b.buf), HeaderSize) }
 func (b *Builder) Cap() int { return cap(b.buf) }
 
 // LastOffsetDelta returns the offset delta of the last record, or -1.
-func (b *Builder) LastOffsetDelta() int32 {
-	if b.n == 0 {
-		return -1
-	}
-	return b.last
-}
+func (b *Builder) LastOffsetDelta() int32 { return int32(b.next - 1) }
 
 // MaxTimestamp returns the largest timestamp, or -1.
 func (b *Builder) MaxTimestamp() int64 {
@@ -85,11 +87,7 @@ func headersSize(headers []RecordHeader) int {
 //
 // If the batch would exceed 2 GiB, Append returns a *TooLargeError and leaves the batch unchanged.
 func (b *Builder) Append(ts int64, key, value []byte, headers []RecordHeader) error {
-	delta := b.last + 1
-	if b.n == 0 {
-		delta = 0
-	}
-	return b.AppendDelta(delta, ts, key, value, headers)
+	return b.AppendDelta(int32(b.next), ts, key, value, headers)
 }
 
 // AppendDelta is like Append, with an explicit offset delta. It returns ErrOffsetDelta unless the
@@ -127,7 +125,7 @@ func (b *Builder) AppendRecord(r *Record, delta int32) error {
 // append adds a record except for its last tail bytes (the header count and headers). It reserves
 // those bytes and returns their index.
 func (b *Builder) append(delta int32, ts int64, key, value []byte, tail int) (p int, err error) {
-	if delta < 0 || (b.n > 0 && delta <= b.last) {
+	if delta < 0 || uint32(delta) < b.next {
 		return 0, ErrOffsetDelta
 	}
 	firstTS, maxTS := b.base, max(b.max, ts)
@@ -169,7 +167,7 @@ func (b *Builder) append(delta int32, ts int64, key, value []byte, tail int) (p 
 	p += copy(buf[p:], key)
 	p = putVarint(buf, p, valueLen)
 	p += copy(buf[p:], value)
-	b.base, b.max, b.last = firstTS, maxTS, delta
+	b.base, b.max, b.next = firstTS, maxTS, uint32(delta)+1
 	b.n++
 	return p, nil
 }
@@ -240,7 +238,7 @@ func (b *Builder) Finish(o FinishOptions) ([]byte, error) {
 	h := Header{
 		BaseOffset:      o.BaseOffset,
 		LeaderEpoch:     o.LeaderEpoch,
-		LastOffsetDelta: b.last,
+		LastOffsetDelta: b.LastOffsetDelta(),
 		MaxTimestamp:    b.max,
 		ProducerID:      o.ProducerID,
 		ProducerEpoch:   o.ProducerEpoch,

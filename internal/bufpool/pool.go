@@ -1,0 +1,74 @@
+// Package bufpool reuses byte buffers, in size classes. At the rates at which batches are produced
+// and fetched, faulting in, zeroing and collecting their memory costs as much as storing them.
+package bufpool
+
+import (
+	"math/bits"
+	"sync"
+)
+
+const (
+	// bytesMin and bytesMax bound the size of pooled buffers. The maximum fits a Produce request
+	// with a batch of the default maximum size for each of six partitions.
+	bytesMin = 512
+	bytesMax = bytesMin << doublings
+	// doublings is the number of doublings from the smallest size to the largest.
+	doublings = 14
+	// steps is the number of size classes per doubling, so that at most a ninth of a buffer is
+	// wasted.
+	steps = 8
+)
+
+// Pool holds unused buffers. It never holds more than the peak usage of each size class, and the
+// garbage collector reclaims idle buffers. The zero value is ready to use, also concurrently.
+type Pool struct {
+	classes [steps*doublings + 1]sync.Pool // of *Buffer
+}
+
+// Buffer is a buffer from a Pool.
+type Buffer struct {
+	Bytes []byte     // at full length
+	class *sync.Pool // nil if too large to pool
+}
+
+// sizeClass returns the size class for n bytes, or -1, and its buffer size.
+func sizeClass(n int) (class, size int) {
+	if n <= bytesMin {
+		return 0, bytesMin
+	}
+	if n > bytesMax {
+		return -1, n
+	}
+	doubled := bits.Len(uint((n-1)/bytesMin)) - 1 // n-1 is in [bytesMin << doubled, twice that)
+	base := bytesMin << doubled
+	step := base / steps
+	up := (n - base + step - 1) / step
+	return doubled*steps + up, base + up*step
+}
+
+// Get returns a buffer of at least n bytes, with arbitrary contents.
+func (p *Pool) Get(n int) *Buffer { return p.Copy(nil, n) }
+
+// Copy is like Get, for a buffer that begins with a copy of src. n must be at least len(src).
+func (p *Pool) Copy(src []byte, n int) *Buffer {
+	var class *sync.Pool
+	i, size := sizeClass(n)
+	if i >= 0 {
+		class = &p.classes[i]
+		if b, ok := class.Get().(*Buffer); ok {
+			copy(b.Bytes, src)
+			return b
+		}
+	}
+	fresh := make([]byte, size)
+	copy(fresh, src) // directly after make, so that the compiler zeroes only the rest
+	return &Buffer{Bytes: fresh, class: class}
+}
+
+// Free returns the buffer to its pool. The bytes must no longer be in use. A buffer that is not
+// freed is left to the garbage collector. Free does not block, and may be called on nil.
+func (b *Buffer) Free() {
+	if b != nil && b.class != nil {
+		b.class.Put(b)
+	}
+}

@@ -1,0 +1,51 @@
+package bufpool
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestSizeClasses(t *testing.T) {
+	sizes := make(map[int]int)
+	last := 0
+	for n := 1; n <= bytesMax; n += 1 + n/1000 {
+		class, size := sizeClass(n)
+		require.GreaterOrEqual(t, size, n)
+		require.True(t, size == bytesMin || size-n <= size/9, "%d bytes get %d", n, size)
+		require.GreaterOrEqual(t, class, last, "%d bytes", n)
+		if known, ok := sizes[class]; ok {
+			require.Equal(t, known, size, "class %d", class)
+		}
+		sizes[class], last = size, class
+	}
+	class, size := sizeClass(bytesMax)
+	require.Equal(t, len(new(Pool).classes)-1, class, "the largest buffers are in the last class")
+	require.Equal(t, bytesMax, size)
+}
+
+func TestCopyIntoNewAndFreedBuffers(t *testing.T) {
+	var p Pool
+	seen, reused := make(map[*Buffer]bool), 0
+	for i := range byte(100) { // a sync.Pool may drop some
+		b := p.Copy([]byte{i, i}, 1000)
+		require.Equal(t, []byte{i, i}, b.Bytes[:2])
+		require.Len(t, b.Bytes, 1024)
+		other := p.Get(1000)
+		require.NotSame(t, b, other)
+		if seen[b] {
+			reused++
+		}
+		seen[b] = true
+		b.Free()
+	}
+	require.NotZero(t, reused)
+}
+
+func TestOversizedBufferIsNotPooled(t *testing.T) {
+	var p Pool
+	b := p.Get(bytesMax + 1)
+	require.Len(t, b.Bytes, bytesMax+1)
+	b.Free()
+	require.NotSame(t, b, p.Get(bytesMax+1))
+}
