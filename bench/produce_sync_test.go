@@ -43,15 +43,25 @@ func benchProduceSyncTo(b *testing.B, s System, sz size, writers, partitions int
 
 	written := startDiskMeter(b)
 	b.ReportAllocs()
-	b.ResetTimer()
+	// With b.N, package testing would first open the system for a trial of one record.
+	var loop sync.Mutex
+	ended := false
+	next := func() bool {
+		loop.Lock()
+		defer loop.Unlock()
+		if !ended && !b.Loop() {
+			ended = true
+			b.StartTimer() // Loop stopped the timer with records still in flight
+		}
+		return !ended
+	}
 	var (
-		sent   atomic.Int64
 		failed atomic.Pointer[error]
 		wg     sync.WaitGroup
 	)
 	for i := range writers {
 		wg.Go(func() {
-			for sent.Add(1) <= int64(b.N) && failed.Load() == nil {
+			for failed.Load() == nil && next() {
 				begin := time.Now()
 				if err := p.SendSync(ctx, i, values[i].Next()); err != nil {
 					failed.CompareAndSwap(nil, &err)
