@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -256,11 +257,12 @@ func (c *conn) admitTransactions(ctx context.Context, req *kmsg.ProduceRequest, 
 			partitions[i] = one.of
 		}
 		b := c.server.backend
+		id := strings.Clone(*req.TransactionID) // the coordinator may outlast the request frame
 		err := eventloop.AfterLastTransaction(ctx, b.Clock(), func(err error) bool { return b.Code(err) == ConcurrentTransactions }, func() error {
 			for _, one := range list {
 				_, one.append.Ended = one.append.Replica.Transaction(w.id)
 			}
-			return b.Transactions().Admit(ctx, TransactionalProducer{*req.TransactionID, w.id, w.epoch}, req.Version >= produceVersionAdds, partitions)
+			return b.Transactions().Admit(ctx, TransactionalProducer{id, w.id, w.epoch}, req.Version >= produceVersionAdds, partitions)
 		})
 		if err == nil {
 			continue

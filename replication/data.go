@@ -138,8 +138,9 @@ func (s *DataShard) Append(c AppendCommand) (*PendingAppend, error) {
 // transacts reports whether all nodes support transactions and tables.
 func (s *DataShard) transacts() bool { return s.node.cfg.Transacts != nil && s.node.cfg.Transacts() }
 
-// maxSpareCommandBytes limits the size of a pooled command buffer.
-const maxSpareCommandBytes = 1 << 20
+// maxSpareCommandBytes limits the capacity of a pooled command buffer. It leaves room for the header
+// of a 1 MiB batch, and for the growth of append.
+const maxSpareCommandBytes = 2 << 20
 
 // Wait blocks until the batch is durable on a quorum and readable on this node, and returns its
 // position. If ctx ends first, Wait returns an error that matches ErrTimeout and may be called

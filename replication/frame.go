@@ -40,6 +40,8 @@ const (
 	// frameStepBytes is the most that is allocated for a body before any of it arrives. To make the
 	// receiver allocate more, a peer must actually send the data.
 	frameStepBytes = 1 << 20
+	// frameGrowth is the size of a larger buffer, as a multiple of the data that the peer has sent.
+	frameGrowth = 4
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -120,7 +122,7 @@ func (h frameHeader) readBodyTo(r io.Reader, room []byte) ([]byte, error) {
 		if int64(filled) == h.size {
 			break
 		}
-		grown := make([]byte, min(h.size, 4*int64(filled)))
+		grown := make([]byte, min(h.size, frameGrowth*int64(filled)))
 		copy(grown, body)
 		body = grown
 	}

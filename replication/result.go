@@ -81,14 +81,16 @@ func decodeTransactionError(d *decoder) error {
 // rejection of the command.
 func encodeResult(at base.Offset, duplicate bool, err error) (r statemachine.Result, ok bool) {
 	r.Value = uint64(at)
+	if err == nil { // before the targets of errors.As are allocated
+		if duplicate {
+			r.Data = []byte{resultDuplicate}
+		}
+		return r, true
+	}
 	var sequence *store.SequenceError
 	var transaction *store.TransactionError
 	var outside *store.OffsetOutOfRangeError
 	switch {
-	case err == nil:
-		if duplicate {
-			r.Data = []byte{resultDuplicate}
-		}
 	case errors.As(err, &sequence):
 		rule := byte(ruleOutOfOrder)
 		if errors.Is(sequence.Rule, store.ErrInvalidProducerEpoch) {

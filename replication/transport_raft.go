@@ -252,12 +252,14 @@ func (c *conn) serveMessages() error {
 	if c.version >= versionResume {
 		types = append(types, framePacked)
 	}
-	for {
+	for largest := int64(0); ; {
 		h, err := c.header(c.t.timeouts.idle, c.t.cfg.MaxFrameBytes, types...)
 		if err != nil {
 			return err
 		}
-		body, err := h.readBody(c.r)
+		// Growing the buffer would copy most frames of a busy leader.
+		body, err := h.readBodyTo(c.r, make([]byte, min(h.size, max(frameStepBytes, frameGrowth*largest))))
+		largest = max(largest, h.size)
 		if err == nil && h.t == framePacked {
 			body, err = unpack(body)
 		}
