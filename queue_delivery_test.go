@@ -1,0 +1,166 @@
+package leat
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
+)
+
+func TestQueueSlowJobBlocksNoOther(t *testing.T) {
+	onBothEnginesInSoak(t, nil, func(x *queueTest) {
+		const n = 6000
+		rs := make([]Record, n)
+		for i := range rs {
+			rs[i] = jobRecord("v")
+		}
+		x.produce(rs...)
+		var runs [n]atomic.Int32
+		stop := x.work(func(ctx context.Context, j *Job) error {
+			if runs[j.Offset].Add(1); j.Offset == 0 {
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		})
+		time.Sleep(2 * time.Minute) // four lock durations
+		require.Equal(x, QueueCounts{InFlight: 1}, x.counts())
+		stop()
+		for i := range runs {
+			require.EqualValues(x, 1, runs[i].Load(), "offset %d", i)
+		}
+		require.Equal(x, 1, x.take(x.worker("q", "t"), "v")[0].Attempt, "the shutdown counts no attempt")
+	})
+}
+
+func TestQueueOrderByKeyAcrossRetries(t *testing.T) {
+	onBothEnginesInSoak(t, func(c *QueueConfig) { c.OrderByKey = true }, func(x *queueTest) {
+		var rs []Record
+		want := make(map[string][]Offset)
+		for i := range 200 {
+			key := strconv.Itoa(i % 7)
+			rs, want[key] = append(rs, Record{Topic: "t", Key: []byte(key)}), append(want[key], Offset(i))
+		}
+		x.produce(rs...)
+		var mu sync.Mutex
+		got := make(map[string][]Offset)
+		stop := x.work(func(_ context.Context, j *Job) error {
+			if j.Offset%20 == 0 && j.Attempt == 1 {
+				return errors.New("failed")
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			got[string(j.Key)] = append(got[string(j.Key)], j.Offset)
+			return nil
+		})
+		time.Sleep(time.Minute)
+		stop()
+		require.Equal(x, want, got)
+	})
+}
+
+func TestQueueDelaysAndTimeouts(t *testing.T) {
+	onBothEnginesInSoak(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("warm-up")) // a cluster takes time for its first record
+		w := x.worker("q", "t", WithJobTimeout(time.Minute))
+		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "warm-up")...))
+		start := time.Now()
+		x.produce(jobRecord("late", NotBefore(start.Add(10*time.Minute))), jobRecord("foreign", Header{Key: queue.OnlyGroupHeader, Value: []byte("t/other")}), jobRecord("now"))
+		require.NoError(x, w.Finish(x.ctx, Snooze(5*time.Second), x.take(w, "now")...))
+		require.Equal(x, QueueCounts{Delayed: 2}, x.counts())
+		snoozed := x.take(w, "now")[0]
+		require.Equal(x, []any{1, 5 * time.Second}, []any{snoozed.Attempt, time.Since(start)})
+
+		again := x.take(w, "now")[0]
+		require.InDelta(x, 66, time.Since(start).Seconds(), 0.3, "the timeout and the first backoff")
+		require.Equal(x, []any{2, errJobTimeout.Error()}, []any{again.Attempt, again.LastError})
+		require.ErrorIs(x, w.Finish(x.ctx, nil, snoozed, again), ErrLockLost)
+
+		x.take(w, "late")
+		require.Equal(x, 10*time.Minute, time.Since(start))
+		require.Equal(x, QueueCounts{InFlight: 1}, x.counts())
+	})
+}
+
+func TestQueueCloseWaitsForJobs(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("a"))
+		results := make(chan error, 4)
+		go func() {
+			results <- x.l.Work(x.ctx, "q", []string{"t"}, func(ctx context.Context, j *Job) error {
+				results <- x.l.Close()
+				time.Sleep(time.Second)
+				_, err := x.l.NewWorker(ctx, "q", []string{"t"})
+				results <- err
+				results <- x.l.Update(ctx, func(tx *Tx) error { return tx.Ack(j) })
+				return errors.New("ignored")
+			})
+		}()
+		require.ErrorIs(x, <-results, ErrInCallback)
+		require.NoError(x, x.l.Close())
+		require.ErrorIs(x, <-results, ErrClosed, "a new worker")
+		require.NoError(x, <-results)
+		require.ErrorIs(x, <-results, ErrClosed)
+		x.open()
+		require.Equal(x, QueueCounts{}, x.counts())
+	})
+}
+
+func TestQueueRetriesPanicAndGoexit(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("a"))
+		var seen []string
+		stop := x.work(func(_ context.Context, j *Job) error {
+			switch seen = append(seen, j.LastError); j.Attempt {
+			case 1:
+				panic("broken")
+			case 2:
+				runtime.Goexit()
+			}
+			return nil
+		}, WithWorkers(1))
+		time.Sleep(5 * time.Second)
+		stop()
+		require.Equal(x, []string{"", "panic: broken", errGoexit.Error()}, seen)
+		require.Equal(x, QueueCounts{}, x.counts())
+	})
+}
+
+func TestQueueLockExpires(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		w := x.worker("q", "t")
+		x.produce(jobRecord("a"))
+		leader, start := w.sources[0].leader, time.Now()
+		for _, m := range []queue.Member{{ID: "kafka"}, {ID: "dead worker", Embedded: true}} {
+			res, err := leader.Exchange(x.ctx, share.Request{Request: queue.Request{Member: m, MaxRecords: 1}})
+			require.NoError(x, err)
+			require.Len(x, res.Deliveries, 1)
+			x.produce(jobRecord("b"))
+		}
+		x.take(w, "b")
+		for _, j := range x.take(w, "a", "b") {
+			require.Equal(x, []any{2, 30 * time.Second}, []any{j.Attempt, time.Since(start)})
+			require.Contains(x, j.LastError, "lock expired")
+		}
+		require.NoError(x, w.Close())
+
+		causes := make(chan error, 3)
+		stop := x.work(func(ctx context.Context, _ *Job) error {
+			<-ctx.Done()
+			causes <- context.Cause(ctx)
+			return nil
+		})
+		require.Equal(x, QueueCounts{InFlight: 3}, x.counts())
+		require.NoError(x, leader.Alter(x.ctx, share.Change{Kind: share.Reset, Offset: 3}))
+		require.ErrorIs(x, <-causes, ErrLockLost)
+		stop()
+	})
+}

@@ -1,0 +1,139 @@
+package leat
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+)
+
+func TestQueueRetentionAndDeleteRecords(t *testing.T) {
+	onBothEngines(t, nil, func(x *queueTest) {
+		require.NoError(x, x.l.AlterTopic(x.ctx, "t", func(c *TopicConfig) { c.Retention = time.Second }))
+		later := NotBefore(time.Now().Add(time.Minute))
+		for _, r := range []Record{jobRecord("deleted", later), jobRecord("delayed", later), jobRecord("running"), jobRecord("unread")} {
+			x.produce(r)
+		}
+		w := x.worker("q", "t")
+		running := x.take(w, "running")
+		topic := x.l.catalog.topic("t")
+		p := topic.state.Load().partitions[0]
+		retain := func() Offset {
+			_, err := topic.ApplyRetention(x.ctx)
+			require.NoError(x, err)
+			start, _, err := p.at.Bounds(x.ctx)
+			require.NoError(x, err)
+			return start
+		}
+		time.Sleep(2 * time.Second)
+		require.EqualValues(x, 2, retain())
+		require.NoError(x, w.Finish(x.ctx, nil, running...))
+		require.EqualValues(x, 3, retain())
+		require.NoError(x, x.l.AlterQueue(x.ctx, "q", func(c *QueueConfig) { c.Keep = false }))
+		require.EqualValues(x, 4, retain())
+		require.NoError(x, p.DeleteRecords(x.ctx, 1))
+		require.Equal(x, QueueCounts{Delayed: 1}, x.counts())
+		x.take(w, "delayed")
+		require.Equal(x, QueueCounts{InFlight: 1}, x.counts())
+	})
+}
+
+func TestQueueFollowsTopics(t *testing.T) {
+	onBothEngines(t, func(c *QueueConfig) { c.Start = "latest" }, func(x *queueTest) {
+		x.produce(jobRecord("old"))
+		mustTopic(x, x.l, "urgent", TopicConfig{})
+		w, err := x.l.NewWorker(x.ctx, "q", []string{"urgent", "t"}, WithPriority())
+		require.NoError(x, err)
+		x.produce(jobRecord("normal"), Record{Topic: "urgent", Value: []byte("urgent")})
+		normal := x.take(w, "urgent", "normal")[1]
+		require.NoError(x, x.l.AddPartitions(x.ctx, "t", 2))
+		produceTo(x.T, x.l, "t", 1, "added")
+		x.take(w, "added")
+
+		id := x.l.catalog.topic("t").state.Load().partitions[0].at.ID()
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+		_, err = w.Take(x.ctx, 1)
+		require.ErrorIs(x, err, ErrTopicDeleted)
+		left, err := x.l.store.ShareGroups(id)
+		require.NoError(x, err)
+		require.Empty(x, left)
+
+		mustTopic(x, x.l, "t", TopicConfig{})
+		again := x.worker("q", "t")
+		x.produce(jobRecord("new"))
+		require.Equal(x, 1, x.take(again, "new")[0].Attempt)
+		require.Error(x, x.l.Update(x.ctx, func(tx *Tx) error { return tx.Ack(normal) }), "a job of the deleted topic")
+	})
+}
+
+func TestQueueReadsCompressedAndTransactionalBatches(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		stored, err := x.partition("t").local()
+		require.NoError(x, err)
+		add := func(batch []byte, err error) {
+			require.NoError(x, err)
+			a := store.Append{Partition: stored, Ended: -1, Batch: batch}
+			a.Header, err = recordbatch.ParseHeader(batch)
+			require.NoError(x, errors.Join(err, x.l.store.Append([]*store.Append{&a}, store.AppendHooks{}), a.Err))
+		}
+		ms := time.Now().UnixMilli()
+		var values []string
+		for i, codec := range []recordbatch.Codec{recordbatch.Gzip, recordbatch.Snappy, recordbatch.LZ4, recordbatch.Zstd, recordbatch.Zstd} {
+			values = append(values, strings.Repeat(strconv.Itoa(i), 200))
+			var b recordbatch.Builder
+			b.Reset(nil)
+			require.NoError(x, b.Append(ms, nil, []byte(values[i]), nil))
+			add(b.Finish(recordbatch.FinishOptions{Codec: codec, ProducerID: int64(100 + i), Transactional: true}))
+		}
+		w := x.worker("q", "t")
+		x.takeNothing(w, time.Second)
+		require.NoError(x, x.l.AlterQueue(x.ctx, "uncommitted", func(c *QueueConfig) { c.ReadCommitted = false }))
+		x.take(x.worker("uncommitted", "t"), values...)
+
+		for i := range values {
+			add(recordbatch.BuildMarker(recordbatch.Marker{Commit: i != 3}, int64(100+i), 0, ms), nil)
+		}
+		require.Equal(x, QueueCounts{Ready: 4}, x.counts(), "without markers and aborted records")
+		committed := append(values[:3], values[4])
+		require.NoError(x, w.Finish(x.ctx, Snooze(time.Second), x.take(w, committed...)...))
+		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, committed...)...))
+		x.takeNothing(w, time.Second)
+		require.Equal(x, QueueCounts{}, x.counts())
+	})
+}
+
+func TestQueueOfCompactedTopic(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		topic := mustTopic(x, x.l, "c", TopicConfig{CleanupPolicy: Compact, MinCleanableDirtyRatio: -1})
+		put := func(value string, headers ...Header) {
+			x.produce(Record{Topic: "c", Key: []byte("k"), Value: []byte(value), Headers: headers})
+		}
+		put("delayed", NotBefore(time.Now().Add(time.Minute)))
+		put("running")
+		x.take(x.worker("q", "c"), "running")
+		put("unread")
+		put("newest")
+		_, err := topic.Compact(x.ctx)
+		require.NoError(x, err)
+		x.crash()
+		w := x.worker("q", "c")
+		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "newest", "delayed")...))
+		require.Equal(x, QueueCounts{}, x.counts())
+	})
+}
+
+func TestQueueAutoCreatesTopics(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.change = func(c *Config) { c.AutoCreateTopics = true }
+		x.restart()
+		w := x.worker("q", "new")
+		x.produce(Record{Topic: "new", Value: []byte("a")})
+		x.take(w, "a")
+	})
+}
