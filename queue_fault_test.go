@@ -138,8 +138,9 @@ func (x *queueTest) deleteAndReuse() {
 	require.Equal(x, 1, x.take(x.worker("q", "t"), "a")[0].Attempt)
 }
 
-// corruptState corrupts the first block of the share partitions of "t".
-func (x *queueTest) corruptState(disk *faultdisk.Disk) {
+// corruptState corrupts the one sstable that has some bytes, on the node that stores "t". It returns a function
+// that reports whether the file still exists.
+func (x *queueTest) corruptState(disk *faultdisk.Disk, at []byte) (exists func() bool) {
 	dir, restart := volumeDir, func(stopped func()) {
 		require.NoError(x, x.l.Close())
 		stopped()
@@ -153,12 +154,18 @@ func (x *queueTest) corruptState(disk *faultdisk.Disk) {
 			require.NoError(x, x.openNode(i))
 		}
 	}
-	prefix := keys.Share(x.partition("t").at.ID(), "q")
+	var file string
 	restart(func() {
-		files, err := disk.Rot(dir, prefix[:len(prefix)-2], ".log", "")
+		files, err := disk.Rot(dir, at, ".log", ".blob", "") // also spares the Raft log
 		require.NoError(x, err)
 		require.Len(x, files, 1)
+		file = files[0]
 	})
+	return func() bool {
+		files, err := disk.Files(dir, "")
+		require.NoError(x, err)
+		return slices.Contains(files, file)
+	}
 }
 
 func TestDeleteQueueWithCorruptFile(t *testing.T) {
@@ -171,8 +178,39 @@ func TestDeleteQueueWithCorruptFile(t *testing.T) {
 		w := x.worker("q", "t")
 		x.take(w, "a")
 		require.NoError(x, w.Close())
-		x.corruptState(disk)
+		prefix := keys.Share(x.partition("t").at.ID(), "q")
+		x.corruptState(disk, prefix[:len(prefix)-2])
 		x.deleteAndReuse()
+	})
+}
+
+// The queue loads although a block in the middle of its copies is corrupt.
+func TestDeleteQueueWithCorruptCopies(t *testing.T) {
+	onBothEngines(t, nil, func(x *queueTest) {
+		var disk *faultdisk.Disk
+		if x.cluster == nil {
+			disk = x.onFaultDisk(Hooks{})
+		}
+		p, err := x.l.NewProducer(WithCompression(Zstd)) // only the copies have the values as they are
+		require.NoError(x, err)
+		value := func(i int) string { return strings.Repeat(strconv.Itoa(1000+i), 40) }
+		var rs []Record
+		for i := range 600 {
+			rs = append(rs, jobRecord(value(i), NotBefore(time.Now().Add(time.Hour))))
+		}
+		_, err = p.ProduceSync(x.ctx, append(rs, jobRecord("a"))...)
+		require.NoError(x, errors.Join(err, p.Close()))
+		w := x.worker("q", "t")
+		x.take(w, "a")
+		require.NoError(x, w.Close())
+		exists := x.corruptState(disk, []byte(value(300)))
+		require.Equal(x, QueueCounts{Ready: 1, Delayed: 600}, x.counts())
+
+		require.ErrorIs(x, x.partition("t").alterShare(x.ctx, "q", share.Change{Kind: share.Reset}), ErrCorrupt)
+		require.NoError(x, x.l.DeleteQueue(x.ctx, "q"))
+		x.settle()
+		require.False(x, exists())
+		x.take(x.worker("q", "t"), "a")
 	})
 }
 

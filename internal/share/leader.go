@@ -79,7 +79,7 @@ type ChangeKind int8
 const (
 	// Create creates the state, unless it exists.
 	Create ChangeKind = iota + 1
-	// Reset creates the state, or replaces it.
+	// Reset creates the state, or replaces it unless it is corrupt.
 	Reset
 	// Delete deletes the state, even if it is corrupt.
 	Delete
@@ -227,11 +227,19 @@ func (p *partition) alter(c Change) error {
 		q.DeleteRecords(c.Offset)
 		return nil
 	case c.Kind == Delete:
-		return q.Delete(epoch)
 	case q.Exists() && (c.Kind == Create || repeated):
 		return nil
 	case repeated:
 		return queue.ErrFencedEpoch
+	}
+	if q.Exists() {
+		// Loading reads few of the keys. Clearing them would hide a corrupt block, which only discard removes.
+		if err := p.Backend.Scan(nil, queue.KeysEnd(), func(_, _ []byte) bool { return true }); err != nil {
+			return err
+		}
+	}
+	if c.Kind == Delete {
+		return q.Delete(epoch)
 	}
 	return q.Reset(epoch, start)
 }
