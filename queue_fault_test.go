@@ -370,3 +370,37 @@ func TestQueueUnavailablePartitionBlocksNoOther(t *testing.T) {
 		x.take(w, "down")
 	})
 }
+
+// hangingRegistration keeps workers from adding partitions while it is set.
+type hangingRegistration struct {
+	engine.Queues
+	atomic.Bool
+}
+
+func (h *hangingRegistration) EnableQueues(ctx context.Context) error {
+	if h.Load() {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return h.Queues.EnableQueues(ctx)
+}
+
+func TestJobTimesOutWhilePartitionIsAdded(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("a"))
+		synctest.Wait()
+		hanging := &hangingRegistration{Queues: x.l.queues}
+		x.l.queues = hanging
+		w := x.worker("q", "t", WithJobTimeout(5*time.Second))
+		x.take(w, "a")
+		hanging.Store(true)
+		require.NoError(x, x.l.AddPartitions(x.ctx, "t", 2))
+		time.Sleep(5 * time.Second)
+		require.Equal(x, QueueCounts{Delayed: 1}, x.counts())
+
+		require.NoError(x, w.Finish(x.ctx, nil, x.take(w, "a")...))
+		hanging.Store(false)
+		produceTo(x, x.l, "t", 1, "added")
+		x.take(w, "added")
+	})
+}

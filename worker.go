@@ -27,7 +27,7 @@ type Worker struct {
 	member  queue.Member
 	cfg     workConfig
 	topics  []*Topic
-	sourced []int // the number of partitions of each topic that have a source; owned by maintain
+	sourced []int // the number of partitions of each topic that have a source; owned by followTopics
 	now     func() time.Time
 
 	// stopped is canceled, with mu held, when no further job may be taken. Its cause is the reason.
@@ -108,7 +108,8 @@ func (l *Log) newWorker(ctx context.Context, group string, topics []string, opts
 		w.stop(err)
 		return nil, err
 	}
-	w.wg.Go(func() { w.maintain(topicsChanged) })
+	w.wg.Go(w.maintain)
+	w.wg.Go(func() { w.followTopics(topicsChanged) })
 	for i := 0; fn != nil && i < cfg.workers; i++ {
 		w.handlers.Go(func() { w.handle(context.WithoutCancel(ctx), fn, nil, queue.Ack{}) })
 	}
@@ -282,15 +283,14 @@ func (w *Worker) stopLocked(cause error) {
 // renewalsPerLock is how often a lock is renewed within its duration.
 const renewalsPerLock = 3
 
-// maintain renews locks, times out jobs and follows the topics, until no job is running any more.
-func (w *Worker) maintain(topicsChanged <-chan struct{}) {
+// maintain renews locks and times out jobs, until no job is running any more. It never waits for a request.
+func (w *Worker) maintain() {
 	l := w.log
 	l.labels.Set(goroutine.Queue)
 	for {
 		configsChanged := l.configs.ConfigsChanged()
 		now := w.now()
-		interval := l.queueConfig(w.group).LockDuration / renewalsPerLock
-		delay := w.renew(now, interval)
+		delay := w.renew(now, l.queueConfig(w.group).LockDuration/renewalsPerLock)
 		timer := l.cfg.Clock.NewTimer(delay)
 		if leapt := w.now().Sub(now); leapt > time.Second { // a test's clock
 			timer.Reset(delay - leapt)
@@ -298,22 +298,11 @@ func (w *Worker) maintain(topicsChanged <-chan struct{}) {
 		select {
 		case <-timer.C():
 		case <-configsChanged:
-		case <-topicsChanged:
-			topicsChanged = l.catalog.changed.Next()
 		case <-w.drained:
 			timer.Stop()
 			return
 		}
 		timer.Stop()
-		ctx, cancel := context.WithTimeout(w.stopped, interval) // the next renewal must not be late
-		err := w.addSources(ctx)
-		if cancel(); isPermanent(err) {
-			w.mu.Lock()
-			w.stopLocked(err)
-			w.mu.Unlock()
-		} else if err != nil && w.stopped.Err() == nil {
-			l.cfg.Logger.Warn("adding partitions to a worker failed; retrying", "group", w.group, "err", err)
-		}
 	}
 }
 

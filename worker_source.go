@@ -25,6 +25,8 @@ const (
 	requestBytesMax = 4 << 20
 	// exchangeRetry is the delay after a temporary error, in real time.
 	exchangeRetry = time.Second
+	// addSourcesTimeout limits an attempt to add partitions, in real time, so that a lasting failure is logged.
+	addSourcesTimeout = 10 * time.Second
 	// heldRetry is the delay after an outcome has met the hold of a transaction, in real time.
 	heldRetry = 100 * time.Millisecond
 )
@@ -75,6 +77,38 @@ type heldAck struct {
 type ackWaiter struct {
 	call    *finishCall
 	renewed *Job
+}
+
+// followTopics adds the sources of new partitions until the worker stops, and stops it if a topic is deleted.
+func (w *Worker) followTopics(changed <-chan struct{}) {
+	l := w.log
+	l.labels.Set(goroutine.Queue)
+	var retry <-chan time.Time // nil unless the last attempt has failed
+	for {
+		select {
+		case <-changed:
+		case <-retry:
+		case <-w.stopped.Done():
+			return
+		}
+		changed = l.catalog.changed.Next()
+		ctx, cancel := context.WithTimeout(w.stopped, addSourcesTimeout)
+		err := w.addSources(ctx)
+		cancel()
+		switch {
+		case err == nil || w.stopped.Err() != nil:
+			retry = nil
+		case isPermanent(err):
+			w.mu.Lock()
+			w.stopLocked(err)
+			w.mu.Unlock()
+		default:
+			if retry == nil {
+				l.cfg.Logger.Warn("adding partitions to a worker failed; retrying", "group", w.group, "err", err)
+			}
+			retry = time.After(exchangeRetry)
+		}
+	}
 }
 
 // addSources creates the queue's state in the partitions that have no source yet, and their sources.
