@@ -3,6 +3,7 @@ package leat
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -402,5 +403,26 @@ func TestJobTimesOutWhilePartitionIsAdded(t *testing.T) {
 		hanging.Store(false)
 		produceTo(x, x.l, "t", 1, "added")
 		x.take(w, "added")
+	})
+}
+
+func TestQueueWarnsOnlyOfLastingMoveFailure(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		var logged strings.Builder
+		x.change = func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) }
+		x.restart()
+		for group, missing := range map[string]time.Duration{"brief": time.Millisecond, "lasting": 10 * time.Second} {
+			require.NoError(x, x.l.AlterQueue(x.ctx, group, func(c *QueueConfig) { c.DeadLetterTopic = "dlq.later-" + group }))
+			mustTopic(x, x.l, group, TopicConfig{})
+			produceTo(x, x.l, group, 0, "a")
+			w := x.worker(group, group)
+			require.NoError(x, w.Finish(x.ctx, Reject(nil), x.take(w, "a")...))
+			time.Sleep(missing)
+			mustTopic(x, x.l, "dlq.later-"+group, TopicConfig{})
+			x.take(x.worker("reader", "dlq.later-"+group), "a")
+		}
+		require.NoError(x, x.l.Close())
+		require.Contains(x, logged.String(), `moving dead letters failed; retrying" group=lasting`)
+		require.NotContains(x, logged.String(), `moving dead letters failed; retrying" group=brief`)
 	})
 }

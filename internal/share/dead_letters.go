@@ -24,7 +24,7 @@ var mover = queue.Member{ID: "dead-letters", Embedded: true}
 // dead letter topic delays no round.
 func (p *partition) moveDead() {
 	backoff := base.NewBackoff(p.m.opts.Clock, moveRetryMin, moveRetryMax)
-	for p.ctx.Err() == nil {
+	for failed := false; p.ctx.Err() == nil; {
 		res, err := p.Exchange(p.ctx, Request{Request: queue.Request{Member: mover, MaxRecords: moveRecordsMax, MaxBytes: moveBytesMax}, dead: true})
 		if len(res.Deliveries) > 0 {
 			if err = p.m.opts.MoveDead(p.ctx, &p.Replica, mover, res.Deliveries); err != nil {
@@ -33,12 +33,15 @@ func (p *partition) moveDead() {
 			}
 		}
 		if err != nil && !errors.Is(err, ErrNoState) {
-			if p.ctx.Err() == nil {
+			// A lost lock fails one attempt, and a lost leadership unloads the partition before the next.
+			if failed && p.ctx.Err() == nil {
 				p.m.opts.Logger.Warn("moving dead letters failed; retrying", "group", p.Group, "topic", p.Topic, "partition", p.Partition, "err", err)
 			}
+			failed = true
 			_ = backoff.Wait(p.ctx, nil) // the loop checks the context
 			continue
 		}
+		failed = false
 		backoff.Reset()
 		if len(res.Deliveries) == 0 && p.stopMoving() {
 			return
