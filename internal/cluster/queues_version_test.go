@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -34,5 +35,20 @@ func TestQueuesWaitForOlderNodes(t *testing.T) {
 		require.NoError(t, n.EnableQueues(t.Context()))
 		require.ErrorIs(t, register(raftmeta.MetadataV4), raftmeta.UnsupportedVersion)
 		require.False(t, n.store.HasShares())
+	})
+}
+
+func TestExportWithoutQueuesNeedsNoPartition(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := openNode(t)
+		req := share.ExportRequest{Pin: []share.ExportTopic{{ID: [16]byte{1}, Partitions: []int32{0}}}}
+		resp, err := n.ExportShares(t.Context(), req)
+		require.NoError(t, err)
+		require.Zero(t, resp)
+
+		require.NoError(t, n.EnableQueues(t.Context()))
+		_, err = n.ExportShares(t.Context(), req)
+		require.ErrorIs(t, err, engine.ErrTopicDeleted)
 	})
 }

@@ -17,6 +17,12 @@ import (
 
 // ExportShares implements engine.Queues.
 func (c *Node) ExportShares(ctx context.Context, req share.ExportRequest) (none share.ExportResponse, err error) {
+	if len(req.Pin) > 0 && !c.usesQueues() {
+		// One barrier for the metadata replaces those of the shards. If it fails, they still give the result.
+		if c.catchUp(ctx) == nil && !c.usesQueues() {
+			req.Pin = nil
+		}
+	}
 	var ids []base.PartitionID
 	replicas, shards := make(map[*Partition]*store.Partition), make(map[base.ShardID]routing.Leadership)
 	for _, pin := range req.Pin {

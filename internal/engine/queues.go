@@ -26,7 +26,8 @@ type Queues interface {
 	// HasRemoteWorker reports Host.HasWorker of the other nodes that are not fenced.
 	HasRemoteWorker(ctx context.Context, group string) (bool, error)
 	// ExportShares serves a backup's request to this node. A snapshot reflects every write that was
-	// acknowledged before the call. It fails unless this node leads all partitions of req.Pin.
+	// acknowledged before the call. Once queues are enabled, it fails unless this node leads all partitions
+	// of req.Pin.
 	ExportShares(ctx context.Context, req share.ExportRequest) (share.ExportResponse, error)
 }
 
