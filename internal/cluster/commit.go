@@ -152,7 +152,8 @@ func isFenced(err error) bool {
 		errors.Is(err, coordinator.ErrProducerEpoch) || errors.Is(err, coordinator.ErrTransactionEnded)
 }
 
-// partitionsOf returns the distinct partitions in an Update's transaction.
+// partitionsOf returns the partitions in an Update's transaction. One with both records and
+// acknowledgements is repeated; see admitRequest.
 func (cm *committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) ([]base.TopicPartition, error) {
 	var list []base.TopicPartition
 	to := slices.Collect(maps.Keys(only))
@@ -175,8 +176,7 @@ func (cm *committer) partitionsOf(ctx context.Context, batches []*engine.Append,
 		}
 		list = append(list, base.TopicPartition{Topic: p.topic.name, Partition: p.number})
 	}
-	slices.SortFunc(list, base.TopicPartition.Compare)
-	return slices.Compact(list), nil // a partition may have both records and acknowledgements
+	return list, nil
 }
 
 // storeAll writes an Update's batches, locks, holds and offsets within its transaction. It returns the
