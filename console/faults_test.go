@@ -341,13 +341,16 @@ func TestFaultsWithSeveralNodes(t *testing.T) {
 			for i := range r.Resources {
 				r.Resources[i].ErrorCode, r.Resources[i].Configs = 0, []kmsg.DescribeConfigsResponseResourceConfig{
 					{Name: "leat.node.draining", Value: new("true")}, {Name: "leat.node.shards", Value: new("3")},
-					{Name: "leat.node.transfers", Value: new(`[{"shard":5,"incoming":true,"bytes":1,"total":2}]`)},
+					{Name: "leat.node.transfers", Value: new(`[{"shard":5,"incoming":true,"bytes":1,"total":2},{"shard":6,"incoming":true}]`)},
 				}
 			}
 		case *kmsg.IncrementalAlterConfigsResponse:
 			r.Resources[0].ErrorCode = 0
 		}
 	})
+	c := b.connect(t)
+	require.Regexp(t, `(?s)<td>1 B of 2 B</td>.*<td>starting</td>`, request{page: "cluster"}.to(t, c).Body.String())
+	require.NoError(t, c.Close())
 	testSnapshotFaults(t, b, []request{{page: ""}, {page: "cluster"}}, func(f kafkatest.Fault) bool {
 		return f.Key == kmsg.DescribeConfigs || f.Key == kmsg.DescribeCluster
 	})
