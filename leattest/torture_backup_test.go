@@ -21,6 +21,7 @@ func (r *torture) backup() {
 	id := r.randomNode()
 	r.copies++
 	dir := fmt.Sprintf("/copy-%d", r.copies)
+	var checkQueue func(context.Context, *leat.Log) error
 	for range 1 + r.rng.IntN(2) { // the second backup is incremental
 		if node := r.c.Node(id); r.rng.IntN(2) == 0 {
 			wait := r.disturb(r.powerFailure(id, 100))
@@ -28,6 +29,7 @@ func (r *torture) backup() {
 			wait()
 		}
 		wait := r.disturb(r.disturbance(id))
+		checkQueue = r.queue.BeginBackup()
 		begun, err := r.checkpoint(r.c.Node(id), dir)
 		wait()
 		if err != nil {
@@ -37,7 +39,7 @@ func (r *torture) backup() {
 		r.hold(300)
 	}
 	disk := r.c.node(id).disk.FS()
-	r.readCopy(leat.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler), RetentionCheckInterval: -1, CompactionInterval: -1, Machine: seam.Machine{FS: disk}})
+	r.readCopy(leat.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler), RetentionCheckInterval: -1, CompactionInterval: -1, Machine: seam.Machine{FS: disk}}, checkQueue)
 	if err := disk.RemoveAll(dir); err != nil {
 		r.t.Errorf("removing a copy: %v", err)
 	}
@@ -65,9 +67,11 @@ func (r *torture) checkpoint(l *leat.Log, dir string) (begun time.Duration, err 
 
 // readCopy reads a whole backup, and records it in the history as a read at the time the backup
 // began.
-func (r *torture) readCopy(cfg leat.Config) {
+func (r *torture) readCopy(cfg leat.Config, checkQueue func(context.Context, *leat.Log) error) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), settleWithin)
 	defer cancel()
+	clock := new(wallClock)
+	cfg.Clock = clock
 	l, err := leat.Open(ctx, cfg)
 	if err != nil {
 		r.t.Errorf("opening a copy of the cluster: %v", err)
@@ -124,6 +128,10 @@ func (r *torture) readCopy(cfg leat.Config) {
 		return
 	}
 	r.checkBank(ctx, "a copy of the cluster", l, accounts, receipts)
+	clock.ahead.Store(3600) // a clock that was an hour ahead may have scheduled a retry
+	if err := checkQueue(ctx, l); err != nil {
+		r.t.Errorf("queue in a copy of the cluster: %v", err)
+	}
 }
 
 // readToEndOf reads a partition from start to end.

@@ -69,6 +69,7 @@ var exempt = map[string][]string{
 	"internal/admin":             {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
 	"internal/admin/accessadmin": {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
 	"internal/test/kafkatest":    {"github.com/twmb/franz-go/pkg/kgo"}, // a Kafka client
+	"internal/test/queuetest":    {"github.com/twmb/franz-go/pkg/kgo"}, // a share consumer
 	"internal/admin/partitioner": {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
 	"internal/admin/recordjson":  {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
 }

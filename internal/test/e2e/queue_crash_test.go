@@ -48,6 +48,7 @@ func TestQueuePowerLoss(t *testing.T) {
 						func() error { return queue.Produce(ctx, l, 5) },
 						func() error { return queue.Work(ctx, l, func() {}) },
 						func() error { return queue.Take(ctx, l, func() {}) },
+						func() error { return queue.Redrive(ctx, l) },
 					} {
 						clients.Go(func() {
 							for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {

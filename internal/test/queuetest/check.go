@@ -14,6 +14,8 @@ const violationsMax = 10
 type remains struct {
 	effects map[int][]int // the deliveries whose transactions committed
 	dead    map[int][]int // the attempts that each dead letter reports
+
+	redriven int // the records that redrives have added to rejectsTopic
 }
 
 // check returns the violations in a history.

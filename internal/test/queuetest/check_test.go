@@ -73,12 +73,36 @@ func TestCheck(t *testing.T) {
 				tc.next.offset = 1
 				jobs = append(jobs, &job{id: 1, key: "k", success: accept, deliveries: ds{tc.next}})
 			}
-			err := check(jobs, remains{map[int][]int{0: tc.effects}, map[int][]int{0: tc.dead}})
+			err := check(jobs, remains{effects: map[int][]int{0: tc.effects}, dead: map[int][]int{0: tc.dead}})
 			if tc.want == "" {
 				require.NoError(t, err)
 			} else {
 				require.ErrorContains(t, err, tc.want)
 			}
 		})
+	}
+}
+
+func TestCheckRestored(t *testing.T) {
+	accepted := job{deliveries: []*delivery{seenAt(1, 1, accept, unknown)}}
+	for i, tc := range []struct {
+		job    job
+		before progress
+		ran    bool
+		ends   int
+		want   string
+	}{
+		{},
+		{before: progress{produced: true}, ran: true},
+		{before: progress{produced: true}, ends: 1},
+		{job: accepted, before: progress{produced: true}},
+		{job: accepted, before: progress{produced: true}, ran: true},
+		{job: accepted, before: progress{true, true}, ran: true, want: "delivered again after it was finished"},
+		{ran: true, ends: 1, want: "delivered again after it was finished"},
+		{job: job{produced: failed}, ran: true, want: "delivered although its transaction failed"},
+		{ends: 2, want: "finished twice"},
+		{before: progress{produced: true}, want: "lost"},
+	} {
+		require.Equal(t, tc.want, tc.job.checkRestored(tc.before, tc.ran, tc.ends), "case %d", i)
 	}
 }

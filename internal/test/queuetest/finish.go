@@ -12,18 +12,28 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// pollInterval is the pause between two attempts of Finish.
+// pollInterval is the pause between two attempts of drain.
 const pollInterval = 250 * time.Millisecond
 
 // Report counts what a check has covered.
-type Report struct{ Jobs, Deliveries, Confirmed, Effects, Dead int }
+type Report struct{ Jobs, Deliveries, Confirmed, Effects, Dead, ShareConsumed, Redriven int }
 
-// Finish runs the remaining jobs and checks the history. All other calls must have returned. A transaction
-// becomes visible in one partition after another, so Finish reports a violation only when ctx is done.
+// Finish runs the remaining jobs and checks the history. All other calls must have returned. It reports a
+// violation only when ctx is done.
 func (w *Workload) Finish(ctx context.Context, l *leat.Log) (r Report, err error) {
 	w.mu.Lock()
 	w.draining = true
 	w.mu.Unlock()
+	err = drain(ctx, l, func(ctx context.Context) error { return w.Work(ctx, l, func() {}) }, func(left remains) (err error) {
+		r, err = w.check(left)
+		return err
+	})
+	return r, err
+}
+
+// drain calls work until the queue is empty and check passes, or ctx is done. A transaction becomes visible in
+// one partition after another, so a failed check is repeated.
+func drain(ctx context.Context, l *leat.Log, work func(context.Context) error, check func(remains) error) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -37,24 +47,27 @@ func (w *Workload) Finish(ctx context.Context, l *leat.Log) (r Report, err error
 	}
 	wg.Go(func() {
 		for ok := true; ok; ok = pause() {
-			_ = w.Work(ctx, l, func() {}) // a lasting failure leaves jobs in the queue
+			_ = work(ctx) // a lasting failure leaves jobs in the queue
 		}
 	})
 	for err = context.DeadlineExceeded; err != nil && pause(); {
 		left, failed := readRemains(ctx, l)
 		if failed == nil {
-			r, err = w.check(left)
+			left.redriven, failed = checkRedrives(ctx, l)
+		}
+		if failed == nil {
+			err = check(left)
 		} else if ctx.Err() == nil {
 			err = failed
 		}
 	}
-	return r, err
+	return err
 }
 
 func (w *Workload) check(left remains) (Report, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	r := Report{Jobs: len(w.jobs), Effects: len(left.effects), Dead: len(left.dead)}
+	r := Report{Jobs: len(w.jobs), Effects: len(left.effects), Dead: len(left.dead), ShareConsumed: w.shared, Redriven: left.redriven}
 	for _, j := range w.jobs {
 		for _, d := range j.deliveries {
 			if r.Deliveries++; d.result == confirmed {
@@ -67,7 +80,7 @@ func (w *Workload) check(left remains) (Report, error) {
 
 // readRemains reads the effects and the dead letters. It fails unless the queue is empty.
 func readRemains(ctx context.Context, l *leat.Log) (remains, error) {
-	left := remains{make(map[int][]int), make(map[int][]int)}
+	left := remains{effects: make(map[int][]int), dead: make(map[int][]int)}
 	info, err := l.DescribeQueue(ctx, Group)
 	if err != nil {
 		return left, err

@@ -22,7 +22,7 @@ var (
 // shift is the lifetime of one worker.
 type shift struct {
 	*Workload
-	log     *leat.Log
+	log     *leat.Log // nil for a share consumer
 	started moment
 	over    context.Context
 	point   func()

@@ -37,31 +37,38 @@ type Workload struct {
 	rand     *rand.Rand
 	now      moment
 	jobs     []*job // by ID
+	rejects  int    // the jobs of rejectsTopic so far
+	shared   int    // the deliveries to share consumers
 	draining bool   // see Finish
 	foreign  error  // about a record that the workload did not produce
 }
 
 // New returns a Workload. killed reports whether a Log has lost power; its results are then ignored.
 func New(seed uint64, killed func(*leat.Log) bool) *Workload {
-	return &Workload{killed: killed, rand: rand.New(rand.NewPCG(seed, 30))}
+	return &Workload{killed: func(l *leat.Log) bool { return l != nil && killed(l) }, rand: rand.New(rand.NewPCG(seed, 30))}
 }
 
-// Create creates the topics and the queue. It may be repeated after an error.
+// Create creates the topics and the queues. It may be repeated after an error.
 func (w *Workload) Create(ctx context.Context, l *leat.Log) error {
 	for name, cfg := range map[string]leat.TopicConfig{
 		jobsTopic:    {Partitions: 3, Retention: time.Millisecond}, // only the queue keeps the records
 		effectsTable: {Partitions: 2, CleanupPolicy: leat.Compact, Table: true},
+		rejectsTopic: {Partitions: 1},
 	} {
 		if _, err := l.CreateTopic(ctx, name, cfg); err != nil && !errors.Is(err, leat.ErrTopicExists) {
 			return err
 		}
 	}
-	if err := l.AlterQueue(ctx, Group, func(c *leat.QueueConfig) {
+	return errors.Join(createQueue(ctx, l, Group, jobsTopic), createQueue(ctx, l, rejectsGroup, rejectsTopic))
+}
+
+func createQueue(ctx context.Context, l *leat.Log, group, topic string) error {
+	if err := l.AlterQueue(ctx, group, func(c *leat.QueueConfig) {
 		c.OrderByKey, c.MaxAttempts, c.Backoff, c.LockDuration = true, maxAttempts, 10*time.Millisecond, lockDuration
 	}); err != nil {
 		return err
 	}
-	worker, err := l.NewWorker(ctx, Group, []string{jobsTopic})
+	worker, err := l.NewWorker(ctx, group, []string{topic})
 	if err != nil {
 		return err
 	}
