@@ -50,6 +50,7 @@ type route struct{ from, to string }
 
 type link struct {
 	cut        bool
+	rejects    bool        // refuses new connections
 	conditions *Conditions // nil means the network's default
 	freeAt     time.Time   // when the queued data has been transmitted at the bandwidth limit
 }
@@ -99,6 +100,10 @@ func (n *Network) CutOneWay(from, to string) { n.change(func() { n.cutLocked(fro
 func (n *Network) Join(a, b string) {
 	n.change(func() { n.cutLocked(a, b, false); n.cutLocked(b, a, false) })
 }
+
+// Reject refuses new connections from one node to another until Heal, like a firewall that rejects.
+// Open connections are unaffected.
+func (n *Network) Reject(from, to string) { n.change(func() { n.linkLocked(from, to).rejects = true }) }
 
 // Isolate cuts a node off from all other nodes, including nodes created later.
 func (n *Network) Isolate(node string) { n.change(func() { n.isolated[node] = true }) }
@@ -159,12 +164,12 @@ func (n *Network) keep(nodes []string, kept func(from, to int) bool) {
 	})
 }
 
-// Heal undoes all cuts. It does not change link conditions.
+// Heal undoes all cuts, and Reject. It does not change link conditions.
 func (n *Network) Heal() {
 	n.change(func() {
 		clear(n.isolated)
 		for _, l := range n.links {
-			l.cut = false
+			l.cut, l.rejects = false, false
 		}
 	})
 }

@@ -157,6 +157,26 @@ func TestDial(t *testing.T) {
 }
 
 // TestBacklog checks that Dial blocks when the listener does not accept.
+func TestReject(t *testing.T) {
+	t.Parallel()
+	n := New(1)
+	a, b := connect(t, n)
+	for _, host := range []string{"a", "b"} {
+		_, err := n.Node(host).Listen(":7")
+		require.NoError(t, err)
+	}
+	n.Reject("a", "b")
+	_, err := n.Node("a").Dial(t.Context(), "b:7")
+	require.ErrorIs(t, err, syscall.ECONNREFUSED)
+	_, err = n.Node("b").Dial(t.Context(), "a:7")
+	require.NoError(t, err)
+	write(t, a, "open")
+	read(t, b, "open")
+	n.Heal()
+	_, err = n.Node("a").Dial(t.Context(), "b:7")
+	require.NoError(t, err)
+}
+
 func TestBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)

@@ -125,8 +125,8 @@ func (n *Node) takePortLocked() int {
 }
 
 // Dial connects to addr. It blocks, until ctx is done, while the link is cut in either direction or
-// the listener's backlog is full. It fails with syscall.ECONNREFUSED if addr has no listener, and
-// with a *net.DNSError if the host is not a Node of the Network.
+// the listener's backlog is full. It fails with syscall.ECONNREFUSED if addr has no listener or the
+// link rejects, and with a *net.DNSError if the host is not a Node of the Network.
 func (n *Node) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return n.dial(ctx, nil, addr)
 }
@@ -163,7 +163,7 @@ func (n *Node) dial(ctx context.Context, p *Process, addr string) (net.Conn, err
 		case n.net.isCutLocked(n.name, host) || n.net.isCutLocked(host, n.name):
 			left = -1 // no response
 		case left > 0:
-		case l == nil:
+		case l == nil || n.net.linkLocked(n.name, host).rejects:
 			n.net.mu.Unlock()
 			return fail(os.NewSyscallError("connect", syscall.ECONNREFUSED))
 		default:
