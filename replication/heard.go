@@ -15,12 +15,7 @@ import (
 // that waits for a voter that was since removed, leaving a single voter, stays pending until the
 // leader changes.
 func (s *Shard) Heard(replica base.ReplicaID) {
-	r := s.node.cfg.Transport.raft.Load()
-	if r == nil {
-		return
-	}
 	// A message without a term counts for the current term, and one without a hint confirms no
 	// read.
-	answer := pb.Message{Type: pb.HeartbeatResp, ShardID: uint64(s.id), From: uint64(replica), To: uint64(s.replica)}
-	_ = r.deliver(func() { r.receive("", []pb.Message{answer}) }) // fails only if the node is closing
+	s.inject(pb.Message{Type: pb.HeartbeatResp, From: uint64(replica)}, 1)
 }

@@ -25,6 +25,8 @@ type Node struct {
 	fault *fault
 	logs  *logDB
 	host  *dragonboat.NodeHost
+	// opened is a time before the first tick of host.
+	opened time.Time
 	// outgoing holds the shard snapshots that are waiting to be sent.
 	outgoing *outgoing
 	files    *openfiles.Waiter
@@ -76,6 +78,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg:             c,
+		opened:          time.Now(),
 		fault:           newFault(c.Transport.seal),
 		outgoing:        newOutgoing(c.Transport.cfg.Clock),
 		done:            make(chan struct{}),

@@ -27,6 +27,10 @@ type Shard struct {
 	// transferring counts the leadership transfers in progress. Proposals are rejected while it is
 	// nonzero.
 	transferring atomic.Int32
+	// suspected is the term whose leader Suspect is replacing, or 0.
+	suspected atomic.Uint64
+	// forgotten is the last leader that Suspect forgot. Each call stores a new pointer.
+	forgotten atomic.Pointer[base.ReplicaID]
 
 	compacting base.WaitMutex // held while the log is compacted
 	// obsolete is the last entry that only other replicas can need. A snapshot covers it.
@@ -180,6 +184,7 @@ func (s *Shard) request(ctx context.Context, begin func(timeout time.Duration) (
 func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(context.Context) (bool, error)) error {
 	ctx, cancel := s.node.withTimeout(ctx)
 	defer cancel()
+	forgotten := s.forgotten.Load()
 	if s.IsLeader() && to != s.replica {
 		s.transferring.Add(1)
 		defer s.transferring.Add(-1)
@@ -193,6 +198,10 @@ func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(cont
 		defer cancel()
 	}
 	for {
+		// The target can win and fail between two polls. Further requests would block its successor.
+		if last := s.forgotten.Load(); last != forgotten && *last == to {
+			return fmt.Errorf("shard %d: replica %d is unreachable: %w", s.id, to, ErrNotReady)
+		}
 		if err := s.node.enter(); err != nil {
 			return err
 		}
