@@ -32,7 +32,8 @@
 //
 // A test can inject and repair faults, and so check within seconds how a program handles them:
 //
-//   - Kill and Crash simulate power loss, which discards unsynced data.
+//   - Kill and Crash simulate power loss, which discards unsynced data. Crash also simulates a
+//     killed process.
 //   - Cut, Isolate, Partition and related methods partition the network. Slow degrades it, and
 //     ResetConnections breaks connections.
 //   - FillDisk, FailDisk and HangDisk inject disk faults. Wipe erases a disk.

@@ -34,6 +34,7 @@ var nemesisFaults = []nemesisFault{
 	{"ring", (*torture).ring},
 	{"slow", (*torture).slow},
 	{"break", (*torture).breakConnections},
+	{"reject", (*torture).rejectConnections},
 	{"mix-messages", (*torture).mixMessages},
 	{"full-disk", (*torture).fullDisk},
 	{"failing-fsync", (*torture).failingFsync},
@@ -235,6 +236,20 @@ func (r *torture) breakConnections() {
 	r.hold(1500)
 	r.c.Fast()
 	r.c.ResetConnections()
+}
+
+// rejectConnections makes a live leader look like a killed process, to one follower or to both.
+func (r *torture) rejectConnections() {
+	id := r.leader()
+	a, b := r.others(id)
+	for _, other := range []int{a, b}[:1+r.rng.IntN(2)] {
+		r.fault("connections between node %d, a leader, and node %d are reset and refused", id, other)
+		r.c.net.Reject(name(id), name(other))
+		r.c.net.Reject(name(other), name(id))
+		r.c.net.Reset(name(id), name(other))
+	}
+	r.hold(1000)
+	r.c.Heal()
 }
 
 func (r *torture) fullDisk() {
