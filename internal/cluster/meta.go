@@ -300,7 +300,7 @@ type heartbeatReply struct {
 }
 
 // heartbeats sends heartbeats until the node closes or fails: at every interval, and immediately
-// when this node becomes a shard leader, so that nodes without a replica learn of it.
+// when this node becomes a shard leader, so that the controller learns of it.
 func (c *Node) heartbeats() {
 	timer := c.clock.NewTimer(0)
 	defer timer.Stop()

@@ -30,7 +30,7 @@ func NewSuspects() *Suspects {
 func (s *Suspects) Note(node base.NodeID) {
 	select {
 	case s.lost <- node:
-	default: // by the time the queue is probed, this node's failure is detected anyway
+	default: // an election timeout detects this node's failure anyway
 	}
 }
 
