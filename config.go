@@ -144,6 +144,17 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
+// Validate returns the error that [Open] would return for an invalid field, usually a
+// [*ConfigError]. It calls Cluster.TLS to check the node's certificate, but neither opens the directory
+// nor binds an address.
+func (c Config) Validate() error {
+	if err := c.validate(); err != nil || c.Cluster == nil {
+		return err
+	}
+	n := c.clusterConfig()
+	return public(n.CheckCertificate())
+}
+
 // validate returns a *ConfigError for the first invalid field.
 func (c Config) validate() error {
 	bad := func(field, value, rule string) error {

@@ -50,6 +50,26 @@ type Options struct {
 	Meter *Meter
 }
 
+// Validate returns a *[LimitError] for invalid limits, and another error for an invalid advertised
+// address or access policy.
+func (o Options) Validate() error {
+	if o.Access != nil && o.Access.Err != nil {
+		return o.Access.Err
+	}
+	limits := o.Limits.withDefaults()
+	if err := limits.validate(); err != nil || o.Advertised == "" {
+		return err
+	}
+	host, port, err := splitAddr(o.Advertised)
+	if err != nil {
+		return fmt.Errorf("kafka: invalid advertised address: %w", err)
+	}
+	if host == "" || port == 0 {
+		return fmt.Errorf("kafka: advertised address %q must have a host and a port", o.Advertised)
+	}
+	return nil
+}
+
 // Server serves the connections of one listener.
 type Server struct {
 	backend Backend
@@ -127,17 +147,11 @@ func NewServer(b Backend, o Options) (*Server, error) {
 	}
 	s := &Server{backend: b, self: b.NodeID(), meter: o.Meter, opts: o, limits: o.Limits.withDefaults(),
 		conns: make(map[*conn]struct{}), perAddr: make(map[string]*addrState)}
-	if err := s.limits.validate(); err != nil {
+	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	if o.Advertised != "" {
-		var err error
-		if s.host, s.port, err = splitAddr(o.Advertised); err != nil {
-			return nil, fmt.Errorf("kafka: invalid advertised address: %w", err)
-		}
-		if s.host == "" || s.port == 0 {
-			return nil, fmt.Errorf("kafka: advertised address %q must have a host and a port", o.Advertised)
-		}
+		s.host, s.port, _ = splitAddr(o.Advertised) // validated above
 	}
 	s.now = base.Steady(b.Clock())
 	if o.Access != nil {

@@ -23,6 +23,7 @@ type app struct {
 	stdin          io.Reader
 	stdout, stderr io.Writer
 	getenv         func(name string) string
+	environ        []string // as from os.Environ; only searched for misspelled names
 
 	client connection // flags shared by all commands that connect to brokers
 	json   bool

@@ -39,7 +39,7 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 		return a.serve(ctx, &c)
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := c.applyFile(cmd.LocalNonPersistentFlags()); err != nil {
+		if err := c.configure(cmd.LocalNonPersistentFlags(), a.getenv); err != nil {
 			return err
 		}
 		c.cluster.join = true

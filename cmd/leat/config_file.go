@@ -45,16 +45,16 @@ const (
 	otherSetting // nested
 )
 
-// applyFile sets flags from the config file, except those given on the command line. The file
+// applyFile sets flags from the config file, except those that are already set. The file
 // is either a Kafka broker's properties file, or one YAML mapping from names to a scalar, a list or
 // a map of scalars. In both formats a setting uses the flag's name or Kafka's. Errors include the
 // file, line and setting name.
-func (c *serveConfig) applyFile(flags *pflag.FlagSet) error {
+func (c *serveConfig) applyFile(flags *pflag.FlagSet, getenv func(string) string) error {
 	file := c.file
 	if file == "" {
 		return nil
 	}
-	settings, err := readConfigFile(file)
+	settings, err := readConfigFile(file, getenv)
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet) error {
 	for i := range settings {
 		s := &settings[i]
 		flag := flags.Lookup(s.flagName())
-		if flag == nil || flag.Name == "config" || flag.Name == "help" {
+		if flag == nil || flag.Name == "config" || !isSetting(flag) {
 			return s.problem(file, "unknown setting%s; use flag names without the leading dashes, or Kafka broker properties", newNearNames(flags).hint(s.name))
 		}
 		if first, twice := seen[flag.Name]; twice && !isRepeatable(flag) {
@@ -76,7 +76,7 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet) error {
 		}
 		seen[flag.Name] = s
 	}
-	changed := make(map[string]bool) // on the command line
+	changed := make(map[string]bool) // on the command line or in the environment
 	flags.VisitAll(func(f *pflag.Flag) { changed[f.Name] = f.Changed })
 	for i := range settings {
 		s := &settings[i]
@@ -138,7 +138,7 @@ func boolWord(s string) string {
 }
 
 // readConfigFile returns the file's settings in order.
-func readConfigFile(file string) ([]setting, error) {
+func readConfigFile(file string, getenv func(string) string) ([]setting, error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return nil, fmt.Errorf("config file: %w", err)
@@ -155,7 +155,11 @@ func readConfigFile(file string) ([]setting, error) {
 		return nil, usagef("%s:%w", file, err)
 	}
 	if !properties {
-		return parseYAML(file, text)
+		settings, err := parseYAML(file, text)
+		if err != nil {
+			return nil, err
+		}
+		return settings, expandEnv(file, settings, getenv)
 	}
 	settings, err := parseProperties(text)
 	if err != nil {

@@ -25,7 +25,7 @@ func configIn(t testing.TB, name, text string, args ...string) (*serveConfig, er
 	require.NoError(t, f.Parse(args))
 	c.file = filepath.Join(t.TempDir(), name)
 	require.NoError(t, os.WriteFile(c.file, []byte(text), 0o600))
-	return &c, c.applyFile(f)
+	return &c, c.applyFile(f, func(string) string { return "" })
 }
 
 const sampleServerProperties = `# The id of the broker.

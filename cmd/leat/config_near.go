@@ -24,6 +24,14 @@ func newNearNames(flags *pflag.FlagSet) nearNames {
 
 // hint returns "; did you mean ...?" if name looks like a misspelled setting, or else "".
 func (candidates nearNames) hint(name string) string {
+	if best := candidates.nearest(name); best != "" {
+		return "; did you mean " + best + "?"
+	}
+	return ""
+}
+
+// nearest returns the candidate of which name looks like a misspelling, or "".
+func (candidates nearNames) nearest(name string) string {
 	plain := strings.NewReplacer("_", "-", " ", "-").Replace(strings.ToLower(name))
 	best, distance := "", 3
 	for _, c := range candidates {
@@ -37,10 +45,7 @@ func (candidates nearNames) hint(name string) string {
 			best, distance = c, d
 		}
 	}
-	if best == "" {
-		return ""
-	}
-	return "; did you mean " + best + "?"
+	return best
 }
 
 // editDistance returns the Levenshtein distance between a and b.

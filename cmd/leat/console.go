@@ -117,17 +117,25 @@ func (c *consoleConfig) options(logger *slog.Logger) []console.Option {
 	return o
 }
 
+// checkLogin returns an error if the console's authentication does not fit that of serve.
+func (c *consoleConfig) checkLogin(s *serveConfig) error {
+	switch {
+	case s.access.option != nil && c.passwordFile == "" && !c.login:
+		return hintf(usagef("clients must authenticate, but --console would be open without authentication"),
+			"use --console-login, or --console-password-file; that password grants full access to the console")
+	case s.access.option == nil && c.login:
+		return hintf(usagef("--console-login requires authentication, which is not enabled"), "also set --admin")
+	}
+	return nil
+}
+
 // startFor serves the console of a Log.
 func (c *consoleConfig) startFor(ctx context.Context, log *leat.Log, s *serveConfig, t *tls.Config, logger *slog.Logger) (*consoleServer, error) {
-	if s.access.option != nil && c.passwordFile == "" && !c.login {
-		return nil, hintf(usagef("clients must authenticate, but --console would be open without authentication"),
-			"use --console-login, or --console-password-file; that password grants full access to the console")
+	if err := c.checkLogin(s); err != nil {
+		return nil, err
 	}
 	opts := c.options(logger)
 	if c.login {
-		if s.access.option == nil {
-			return nil, hintf(usagef("--console-login requires authentication, which is not enabled"), "also set --admin")
-		}
 		opts = append(opts, console.Login(s.access.option))
 	}
 	pages, err := console.New(log, opts...)
@@ -190,26 +198,34 @@ func (s *consoleServer) close() error { return errors.Join(s.pages.Close(), s.we
 
 // start serves pages on c.listen. t is the result of files.load.
 func (c *consoleConfig) start(ctx context.Context, flag string, pages http.Handler, files *serveTLS, t *tls.Config, insecure bool, logger *slog.Logger) (*webServer, error) {
-	password := ""
-	if c.passwordFile != "" {
-		var err error
-		if password, err = readSecret("--console-password-file", c.passwordFile, nil); err != nil {
-			return nil, err
-		}
-	}
-	ln, err := files.listen(flag, c.listen, insecure)
+	at, password, err := c.prepare(flag, files, insecure)
 	if err != nil {
 		return nil, err
 	}
-	if tcp, ok := ln.Addr().(*net.TCPAddr); c.login && t == nil && (!ok || !tcp.IP.IsLoopback()) {
-		err := usagef("%s %s: address is not loopback, and passwords would be sent in plaintext", flag, c.listen)
-		return nil, errors.Join(hintf(err, "set %s; --insecure does not allow logins without TLS", files.flags()), ln.Close())
-	}
-	if tcp, ok := ln.Addr().(*net.TCPAddr); password == "" && !c.login && !insecure && (!ok || !tcp.IP.IsLoopback()) {
-		err := usagef("%s %s: address is not loopback, and the console would grant full access without authentication", flag, c.listen)
-		return nil, errors.Join(hintf(err, "use --console-password-file, or --insecure to allow unauthenticated access"), ln.Close())
+	ln, err := bind(flag, at)
+	if err != nil {
+		return nil, err
 	}
 	return startWeb(ctx, "console", ln, t, "/", guardConsole(pages, password, ln.Addr()), logger), nil
+}
+
+// prepare reads the shared password, if there is one, and checks that c.listen is safe to serve.
+func (c *consoleConfig) prepare(flag string, files *serveTLS, insecure bool) (at *net.TCPAddr, password string, err error) {
+	if c.passwordFile != "" {
+		if password, err = readSecret("--console-password-file", c.passwordFile, nil); err != nil {
+			return nil, "", err
+		}
+	}
+	switch at, err = files.resolve(flag, c.listen, insecure); {
+	case err != nil, at.IP.IsLoopback():
+	case c.login && !files.isSet():
+		err = hintf(usagef("%s %s: address is not loopback, and passwords would be sent in plaintext", flag, c.listen),
+			"set %s; --insecure does not allow logins without TLS", files.flags())
+	case password == "" && !c.login && !insecure:
+		err = hintf(usagef("%s %s: address is not loopback, and the console would grant full access without authentication", flag, c.listen),
+			"use --console-password-file, or --insecure to allow unauthenticated access")
+	}
+	return at, password, err
 }
 
 // guardConsole requires the password, if one is set. On a loopback address it also rejects host

@@ -14,5 +14,7 @@ func main() {
 	// The first SIGINT or SIGTERM shuts the command down gracefully; the second kills the process.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
-	os.Exit(newApp(os.Stdin, os.Stdout, os.Stderr, os.Getenv).run(ctx, os.Args[1:]))
+	a := newApp(os.Stdin, os.Stdout, os.Stderr, os.Getenv)
+	a.environ = os.Environ()
+	os.Exit(a.run(ctx, os.Args[1:]))
 }

@@ -26,13 +26,15 @@ func (a *app) serveCommand() *cobra.Command {
 		Long: "Serve opens or creates a log and serves it to Kafka clients until SIGINT or SIGTERM; a second signal\n" +
 			"exits immediately. Once clients can connect, it prints a line with the address. Log messages go to\n" +
 			"stderr.\n\n" +
+			"Each flag has an environment variable, such as LEAT_NODE_ID for --node-id. Flags take precedence\n" +
+			"over variables, and variables over --config.\n\n" +
 			"There is no authentication or authorization unless --authorize or --admin is set. A non-loopback\n" +
 			"address requires --tls-cert and --tls-key, or --insecure.",
 		Example: "  leat serve --dir data\n" +
 			"  leat serve --dir data --console 127.0.0.1:8080\n" +
 			"  leat serve --dir data --metrics 127.0.0.1:9308\n" +
 			"  leat serve --dir data --admin root --admin-password-file root.txt\n" +
-			"  leat serve --config leat.yaml",
+			"  leat serve --config leat.yaml --check",
 		Args: cobra.NoArgs,
 	}
 	cmd.Flags().SortFlags = false
@@ -45,7 +47,7 @@ func (a *app) serveCommand() *cobra.Command {
 				return usagef("--%s is a client flag and does not apply to serve; see --listen, --tls-cert and --admin", name)
 			}
 		}
-		if err := c.applyFile(cmd.LocalNonPersistentFlags()); err != nil {
+		if err := c.configure(cmd.LocalNonPersistentFlags(), a.getenv); err != nil {
 			return err
 		}
 		return serve(cmd, args)
@@ -117,6 +119,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	for _, note := range c.notes {
 		logger.Warn("config file: behaviour differs from Kafka", "file", c.file, "difference", abridge(note, messageRunesMax))
 	}
+	warnOfMisspelledEnv(a.environ, logger)
 	if err := rejectKafkaDirectory(c.dir); err != nil {
 		return err
 	}
@@ -132,6 +135,9 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	var serveClients func(ctx context.Context, log *leat.Log, ready func()) error
 	if cfg.Cluster, err = c.cluster.config(c); err != nil {
 		return err
+	}
+	if c.check {
+		return a.checkConfig(c, cfg, tlsConfig)
 	}
 	if cfg.Cluster != nil {
 		r.Node = cfg.Cluster.NodeID
@@ -239,20 +245,36 @@ func (a *app) printReady(r ready) error {
 	return err
 }
 
-// listen binds addr, the value of flag. Without TLS, addr must be a loopback address unless
-// insecure is set.
+// listen binds addr, the value of flag, if resolve accepts it.
 func (t *serveTLS) listen(flag, addr string, insecure bool) (net.Listener, error) {
-	ln, err := net.Listen("tcp", addr)
+	at, err := t.resolve(flag, addr, insecure)
 	if err != nil {
-		if _, ok := errors.AsType[*net.AddrError](err); ok {
-			return nil, usagef("%s %q must have the form host:port: %w", flag, addr, err)
-		}
+		return nil, err
+	}
+	return bind(flag, at)
+}
+
+// resolve resolves addr, the value of flag. Without TLS, addr must be a loopback address unless
+// insecure is set.
+func (t *serveTLS) resolve(flag, addr string, insecure bool) (*net.TCPAddr, error) {
+	at, err := net.ResolveTCPAddr("tcp", addr)
+	if _, ok := errors.AsType[*net.AddrError](err); ok {
+		return nil, usagef("%s %q must have the form host:port: %w", flag, addr, err)
+	} else if err != nil {
 		return nil, hintf(fmt.Errorf("%s %s: %w", flag, addr, err), "choose another address with %s", flag)
 	}
-	if tcp, ok := ln.Addr().(*net.TCPAddr); !t.isSet() && !insecure && (!ok || !tcp.IP.IsLoopback()) {
+	if !t.isSet() && !insecure && !at.IP.IsLoopback() {
 		err := usagef("%s %s: address is not loopback, and TLS is not enabled", flag, addr)
-		err = hintf(err, "set %s, or --insecure to allow plaintext connections from any host", t.flags())
-		return nil, errors.Join(err, ln.Close())
+		return nil, hintf(err, "set %s, or --insecure to allow plaintext connections from any host", t.flags())
+	}
+	return at, nil
+}
+
+// bind listens on the address that flag has set.
+func bind(flag string, at *net.TCPAddr) (net.Listener, error) {
+	ln, err := net.Listen("tcp", at.String())
+	if err != nil {
+		return nil, hintf(fmt.Errorf("%s %s: %w", flag, at, err), "choose another address with %s", flag)
 	}
 	return ln, nil
 }

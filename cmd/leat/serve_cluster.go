@@ -15,6 +15,7 @@ import (
 // serveCluster holds the cluster flags of serve.
 type serveCluster struct {
 	nodeID            uint64 // 0 means standalone
+	nodeIDFromHost    bool
 	clusterID         string
 	raftListen        string
 	raftAdvertise     string
@@ -32,7 +33,9 @@ type serveCluster struct {
 }
 
 func (c *serveCluster) addFlags(f *pflag.FlagSet) {
-	f.Uint64Var(&c.nodeID, "node-id", 0, "`id` of this node; enables cluster mode (node.id)")
+	f.Uint64Var(&c.nodeID, "node-id", 0, "`id` of this node, from 1; enables cluster mode (node.id). \""+nodeIDFromHost+"\" takes it from a StatefulSet's host name: leat-0 is node 1")
+	id := f.Lookup("node-id")
+	id.Value = nodeIDFlag{id.Value, &c.nodeIDFromHost}
 	f.StringVar(&c.clusterID, "cluster-id", "", "cluster `id` (default generated at bootstrap)")
 	f.StringVar(&c.raftListen, "raft-listen", "", "`host:port` to listen on for Raft traffic (default --raft-advertise)")
 	f.StringVar(&c.raftAdvertise, "raft-advertise", "", "Raft `host:port` that other nodes connect to (default --raft-listen)")
@@ -55,7 +58,7 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 	if c.nodeID == 0 {
 		if c.clusterID != "" || c.raftListen != "" || c.raftAdvertise != "" || len(c.seeds) > 0 || c.join || c.rack != "" || c.replicationFactor != 0 || c.tlsCA != "" ||
 			c.shardsPerFactor != 0 || c.heartbeatInterval != 0 || c.sessionTimeout != 0 || c.snapshotRate != 0 || c.replaceAfter != 0 || c.noBalancing {
-			return nil, usagef("cluster flags require --node-id")
+			return nil, usagef("cluster flags require --node-id; node ids start at 1")
 		}
 		return nil, nil
 	}

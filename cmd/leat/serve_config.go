@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// serveConfig holds the flags of serve, which the config file can set by the same names.
+// serveConfig holds the flags of serve, which the environment and the config file can also set.
 type serveConfig struct {
 	dir      string
 	inMemory bool
@@ -47,6 +47,9 @@ type serveConfig struct {
 	file   string   // --config
 	unused []string // settings in the file that leat ignores
 	notes  []string // where leat differs from a Kafka broker with that file
+
+	check bool
+	given []givenSetting // the flags that are set, from any source
 }
 
 // serveMaintenance holds the flags for background maintenance.
@@ -112,7 +115,8 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	c.console.addFlags(f)
 	f.StringVar(&c.logLevel, "log-level", "info", "log level: debug, info, warn or error")
 	f.StringVar(&c.logFormat, "log-format", "text", "log format: text or json")
-	f.StringVar(&c.file, "config", "", "YAML `file` that sets flags by name, or a Kafka server.properties; flags take precedence")
+	f.StringVar(&c.file, "config", "", "YAML `file` that sets flags by name, or a Kafka server.properties; flags and variables take precedence")
+	f.BoolVar(&c.check, "check", false, "validate the configuration, print it without secrets and exit; binds no address and does not open --dir")
 }
 
 // logConfig returns the config of the Log, or a usageError.

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/leatlog/leat/internal/admin/bytesize"
+)
+
+const envPrefix = "LEAT_"
+
+// envName returns the environment variable of a flag of serve.
+func envName(flag string) string {
+	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// isSetting reports whether the environment and the config file can set a flag. The other flags
+// would keep the server from starting.
+func isSetting(f *pflag.Flag) bool { return f.Name != "help" && f.Name != "check" }
+
+// applyEnv sets flags from their variables, except those given on the command line. An empty
+// variable counts as unset. Other variables with the prefix are not errors: they may be meant for
+// the client commands, or come from Kubernetes, which describes a service named leat in LEAT_PORT.
+func applyEnv(flags *pflag.FlagSet, getenv func(string) string) (err error) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		value := getenv(envName(f.Name))
+		if err != nil || value == "" || f.Changed || !isSetting(f) {
+			return
+		}
+		s := setting{form: scalarSetting, values: []string{value}}
+		if isRepeatable(f) { // its values may contain commas
+			s = setting{form: listSetting}
+			for v := range strings.FieldsFuncSeq(value, func(r rune) bool { return r == ';' || r == '\n' }) {
+				if v = strings.TrimSpace(v); v != "" {
+					s.values = append(s.values, v)
+				}
+			}
+		}
+		if serr := s.set(flags, f); serr != nil {
+			err = usagef("%s: %s", envName(f.Name), abridge(serr.Error(), messageRunesMax))
+		}
+	})
+	return err
+}
+
+// warnOfMisspelledEnv logs the variables in environ whose names are close to that of a flag's.
+func warnOfMisspelledEnv(environ []string, logger *slog.Logger) {
+	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	new(serveConfig).addFlags(flags)
+	var names nearNames
+	flags.VisitAll(func(f *pflag.Flag) {
+		if isSetting(f) {
+			names = append(names, f.Name)
+		}
+	})
+	for _, entry := range environ {
+		variable, _, _ := strings.Cut(entry, "=")
+		name, ours := strings.CutPrefix(variable, envPrefix)
+		if near := names.nearest(name); ours && near != "" && envName(near) != variable {
+			logger.Warn("environment: ignoring unknown variable", "variable", variable, "did_you_mean", envName(near))
+		}
+	}
+}
+
+// envReference matches ${NAME} and ${NAME:-default}, and the same with a second $ in front. Every
+// other $ is literal, because passwords and certificate name rules contain them.
+var envReference = regexp.MustCompile(`\$?\$\{([A-Z_][A-Z0-9_]*)(:-[^}]*)?\}`)
+
+// expandEnv replaces the references to variables in the values of a YAML file. It runs after
+// parsing, so that a variable cannot change the file's structure. Results are not expanded again.
+func expandEnv(file string, settings []setting, getenv func(string) string) (err error) {
+	inserted := 0
+	expand := func(reference string) string {
+		if strings.HasPrefix(reference, "$$") {
+			return reference[1:]
+		}
+		m := envReference.FindStringSubmatch(reference)
+		value := cmp.Or(getenv(m[1]), strings.TrimPrefix(m[2], ":-"))
+		switch inserted += len(value); {
+		case err != nil:
+		case value == "" && m[2] == "":
+			err = fmt.Errorf("environment variable %s is not set; write ${%[1]s:-default} for a default, or $${%[1]s} for this text itself", m[1])
+		case inserted > configFileBytesMax:
+			err = fmt.Errorf("environment variables add more than %s to the file", bytesize.Format(configFileBytesMax))
+		default:
+			return value
+		}
+		return ""
+	}
+	for _, s := range settings {
+		for i := range s.values {
+			if s.values[i] = envReference.ReplaceAllStringFunc(s.values[i], expand); err != nil {
+				return s.problem(file, "%v", err)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/kafka"
+)
+
+// checkConfig implements serve --check: it makes the checks that are left after the files have been
+// loaded, and prints the settings. It binds no address and does not open the directory, so it works
+// beside a running server.
+func (a *app) checkConfig(c *serveConfig, cfg leat.Config, t *tls.Config) error {
+	if err := cfg.Validate(); err != nil {
+		return c.withFlagNames(err)
+	}
+	if cfg.Cluster == nil {
+		if _, err := c.tls.resolve("--listen", c.listen, c.insecure); err != nil {
+			return err
+		}
+		var o kafka.Options
+		for _, apply := range c.kafkaOptions(t) {
+			apply(&o)
+		}
+		if err := o.Validate(); err != nil {
+			return c.withFlagNames(err)
+		}
+	}
+	if c.metrics != "" {
+		if _, err := c.tls.resolve("--metrics", c.metrics, c.insecure); err != nil {
+			return err
+		}
+	}
+	if c.console.listen != "" {
+		if err := c.console.checkLogin(c); err != nil {
+			return err
+		}
+		if _, _, err := c.console.prepare("--console", &c.tls, c.insecure); err != nil {
+			return err
+		}
+	}
+	return a.print(nonNil(c.given), func(w io.Writer) {
+		for _, s := range c.given {
+			value := strconv.Quote(fmt.Sprint(s.Value))
+			if list, ok := s.Value.([]string); ok {
+				b, _ := json.Marshal(list) // strings always encode
+				value = string(b)
+			}
+			fmt.Fprintf(w, "%s: %s\t# %s\n", s.Name, value, printable(s.Source))
+		}
+		fmt.Fprintln(w, "# the configuration is valid")
+	})
+}
