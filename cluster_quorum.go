@@ -1,7 +1,6 @@
 package leat
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -14,23 +13,6 @@ import (
 // ErrNoQuorum is returned by [Log.Ready] on a node that cannot reach a majority of the metadata
 // voters, because they are down or the node is isolated.
 var ErrNoQuorum = engine.ErrNoQuorum
-
-// Ready returns nil if the Log can serve requests: it is open, its storage has not failed, and, in
-// a cluster, a metadata quorum confirms its leader. It is suitable for a readiness probe. It does
-// not check that every partition has a leader; see [Log.ClusterInfo].
-//
-// In a cluster, Ready takes a Raft round trip and waits up to 3 s for an election. It returns
-// [ErrNoQuorum], [ErrStorageFailed], [ErrNodeRemoved], [ErrClosed] or the context's error.
-func (l *Log) Ready(ctx context.Context) error {
-	if err := l.begin(ctx); err != nil {
-		return err
-	}
-	defer l.end()
-	if err := l.store.Failure(); err != nil {
-		return l.mapError(err)
-	}
-	return l.mapError(l.members.CheckQuorum(ctx))
-}
 
 // quorumAlerts returns alerts for lost metadata and partition quorums.
 func quorumAlerts(v *engine.View) (all []string) {

@@ -61,6 +61,8 @@ type Config struct {
 	Clock Clock
 	// Hooks notify the program of events in the Log.
 	Hooks Hooks
+	// Health, if not nil, reports the Log's state to probes, from before Open returns.
+	Health *Health
 
 	// CacheBytes is the size of the block cache. Table row lookups use up to half of it. Default 32
 	// MiB.

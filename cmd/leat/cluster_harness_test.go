@@ -16,13 +16,20 @@ import (
 // default replication factor is 2.
 type memoryCluster struct {
 	*leattest.Cluster
-	t *testing.T
+	t      *testing.T
+	probes *probes // of node 1
 }
 
 func newMemoryCluster(t *testing.T) memoryCluster {
+	p := &probes{serving: t.Context()}
+	p.accepting.Store(true)
 	return memoryCluster{leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
 		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, ReplicationFactor: 2}
-	})), t}
+	}), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+		if node == 1 {
+			cfg.Health = &p.health
+		}
+	})), t, p}
 }
 
 // run runs the program with node 1 as its seed broker.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -22,7 +21,7 @@ func TestClusterStatusWithoutQuorum(t *testing.T) {
 		c := newMemoryCluster(t)
 		probe := func(path string) int {
 			w := httptest.NewRecorder()
-			metricsHandler(c.Node(1), false, slog.New(slog.DiscardHandler)).ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
+			c.probes.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 			return w.Code
 		}
 		c.must("", "topic", "create", "t", "-p", "3", "-r", "3")

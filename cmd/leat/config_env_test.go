@@ -163,7 +163,7 @@ func TestServeCheckRejectsWhatServeRejects(t *testing.T) {
 	const node = "--node-id 1 --raft-listen 127.0.0.1:1 --seeds 1=127.0.0.1:1 --listen 127.0.0.1:2 "
 	cert, key, _, _ := certificateFiles(t)
 	for _, args := range []string{
-		"--listen 0.0.0.0:0", "--listen nowhere", "--metrics :0", "--advertise nowhere", "--max-connections -1", "--memtable-bytes 1",
+		"--listen 0.0.0.0:0", "--listen nowhere", "--metrics :0", "--probes nowhere", "--advertise nowhere", "--max-connections -1", "--memtable-bytes 1",
 		"--authorize --certificate-names x", "--tls-cert /nonexistent --tls-key " + key, "--console 127.0.0.1:0 --console-login",
 		"--console :0 --tls-cert " + cert + " --tls-key " + key, "--console 127.0.0.1:0 --console-password-file /nonexistent",
 		node + "--replication-factor 65", node + "--max-connections -1",

@@ -161,7 +161,7 @@ func TestQueueAccess(t *testing.T) {
 func TestQueuesInCluster(t *testing.T) {
 	testenv.SoakOnly(t, "a cluster runs for up to a minute of virtual time")
 	synctest.Test(t, func(t *testing.T) {
-		c := memoryCluster{leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Groups.OffsetsPartitions = 1 })), t}
+		c := memoryCluster{Cluster: leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Groups.OffsetsPartitions = 1 })), t: t}
 		log := c.Node(1)
 		fillQueue(t, log, "mailer")
 		require.Regexp(t, `\nmailer +9 +3 +2 +1 `, c.must("", "queue", "list"), "markers do not count")

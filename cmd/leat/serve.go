@@ -91,6 +91,7 @@ type ready struct {
 	Advertise string `json:"advertise,omitempty"` // the advertised address, if different
 	Dir       string `json:"dir,omitempty"`       // "" if in memory
 	Metrics   string `json:"metrics,omitempty"`   // URL
+	Probes    string `json:"probes,omitempty"`    // URL of /readyz
 	Console   string `json:"console,omitempty"`   // URL
 }
 
@@ -162,7 +163,33 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 			return c.withFlagNames(log.ServeKafka(ctx, &announced{ln, ready}, c.kafkaOptions(tlsConfig)...))
 		}
 	}
-	log, err := leat.Open(ctx, cfg)
+
+	// The probes and metrics are served from before the Log opens until after it has closed.
+	serving, cancel := context.WithCancel(ctx)
+	defer cancel()
+	state, registry := &probes{serving: serving}, newRegistry()
+	cfg.Health = &state.health
+	for _, web := range []struct {
+		addr  string
+		url   *string
+		start func() (*webServer, error)
+	}{
+		{c.probes, &r.Probes, func() (*webServer, error) { return state.start(c.probes, logger) }},
+		{c.metrics, &r.Metrics, func() (*webServer, error) { return startMetrics(registry, state, c, tlsConfig, logger) }},
+	} {
+		if web.addr == "" {
+			continue
+		}
+		server, serr := web.start()
+		if serr != nil {
+			return serr
+		}
+		defer func() { err = errors.Join(err, server.close()) }()
+		context.AfterFunc(server.ended, cancel) // serve stops if the server does
+		*web.url = server.url
+	}
+
+	log, err := leat.Open(serving, cfg)
 	err = c.withFlagNames(err)
 	if errors.Is(err, leat.ErrAuthenticationRequired) {
 		return hintf(err, "start this node with the same authentication flags as the other nodes, such as --admin, "+
@@ -171,19 +198,11 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, log.Close()) }()
-
-	serving, cancel := context.WithCancel(ctx)
-	defer cancel()
-	if c.metrics != "" {
-		metrics, merr := startMetrics(serving, log, c, tlsConfig, logger)
-		if merr != nil {
-			return merr
-		}
-		defer func() { err = errors.Join(err, metrics.close()) }()
-		context.AfterFunc(metrics.ended, cancel) // serve stops if the metrics server does
-		r.Metrics = metrics.url
-	}
+	defer func() {
+		cancel()
+		err = errors.Join(err, log.Close())
+	}()
+	registry.MustRegister(c.collector(log))
 	if c.console.listen != "" {
 		pages, perr := c.console.startFor(serving, log, c, tlsConfig, logger)
 		if perr != nil {
@@ -195,6 +214,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	}
 	var printErr error
 	err = serveClients(serving, log, func() {
+		state.accepting.Store(true)
 		if printErr = a.printReady(r); printErr != nil {
 			cancel()
 		}
@@ -237,6 +257,9 @@ func (a *app) printReady(r ready) error {
 	}
 	if r.Metrics != "" {
 		line += "; metrics at " + r.Metrics
+	}
+	if r.Probes != "" {
+		line += "; readiness at " + r.Probes
 	}
 	if r.Console != "" {
 		line += "; the console is at " + r.Console

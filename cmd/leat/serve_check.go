@@ -35,6 +35,11 @@ func (a *app) checkConfig(c *serveConfig, cfg leat.Config, t *tls.Config) error 
 			return err
 		}
 	}
+	if c.probes != "" {
+		if _, err := resolveProbes(c.probes); err != nil {
+			return err
+		}
+	}
 	if c.console.listen != "" {
 		if err := c.console.checkLogin(c); err != nil {
 			return err

@@ -38,6 +38,7 @@ type serveConfig struct {
 	requestBytes, fetchBytes, memoryBytes     byteSize
 
 	metrics string
+	probes  string
 	pprof   bool
 	console consoleConfig
 
@@ -110,6 +111,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.limits.IdleTimeout, "idle-timeout", 0, "close connections that are idle for this long (default 10m)")
 	f.DurationVar(&c.limits.RequestTimeout, "request-timeout", 0, "close connections that take longer to send or receive a chunk of data (default 30s)")
 	f.StringVar(&c.metrics, "metrics", "", "`host:port` for Prometheus /metrics, /healthz and /readyz, such as 127.0.0.1:9308")
+	f.StringVar(&c.probes, "probes", "", "`host:port` for only /healthz and /readyz, always in plain HTTP and allowed on any address, such as :9309")
 	f.BoolVar(&c.pprof, "pprof", false, "serve Go profiles under /debug/pprof/ on the --metrics address")
 	f.StringVar(&c.console.listen, "console", "", "`host:port` for the web console, such as "+defaultConsoleAddr)
 	c.console.addFlags(f)

@@ -1,9 +1,7 @@
 package main
 
 import (
-	"context"
 	"crypto/tls"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"net/http/pprof"
@@ -16,43 +14,34 @@ import (
 	"github.com/leatlog/leat/leatprom"
 )
 
-// startMetrics starts the HTTP server for metrics and health checks.
-func startMetrics(ctx context.Context, log *leat.Log, c *serveConfig, t *tls.Config, logger *slog.Logger) (*webServer, error) {
+// startMetrics starts the HTTP server for reg and the probes.
+func startMetrics(reg *prometheus.Registry, p *probes, c *serveConfig, t *tls.Config, logger *slog.Logger) (*webServer, error) {
 	ln, err := c.tls.listen("--metrics", c.metrics, c.insecure)
 	if err != nil {
 		return nil, err
 	}
-	return startWeb(ctx, "metrics", ln, t, "/metrics", metricsHandler(log, c.pprof, logger), logger), nil
+	return startWeb(p.serving, "metrics", ln, t, "/metrics", metricsHandler(reg, p, c.pprof, logger), logger), nil
+}
+
+// newRegistry returns the metrics of the process, which are served while the Log opens.
+func newRegistry() *prometheus.Registry {
+	reg := prometheus.NewRegistry()
+	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return reg
 }
 
 // groupLagMax bounds the groups that have their own lag metric.
 const groupLagMax = 1000
 
-func metricsHandler(log *leat.Log, profiles bool, logger *slog.Logger) http.Handler {
-	reg := prometheus.NewRegistry()
-	reg.MustRegister(leatprom.NewCollector(log, leatprom.WithGroupLag(groupLagMax, nil)), collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	mux := http.NewServeMux()
+// collector returns the metrics of the Log.
+func (c *serveConfig) collector(log *leat.Log) prometheus.Collector {
+	return leatprom.NewCollector(log, leatprom.WithGroupLag(groupLagMax, nil))
+}
+
+func metricsHandler(reg *prometheus.Registry, p *probes, profiles bool, logger *slog.Logger) http.Handler {
+	mux := p.handler()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(reg, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelWarn), MaxRequestsInFlight: 4}))
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, r *http.Request) {
-		_, err := log.Topics(r.Context())
-		switch {
-		case err != nil:
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		case log.Metrics().Storage.Failed:
-			http.Error(w, "storage failed: writes are rejected", http.StatusServiceUnavailable)
-		default:
-			fmt.Fprintln(w, "ok")
-		}
-	})
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		if err := log.Ready(r.Context()); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		fmt.Fprintln(w, "ok")
-	})
 	if profiles {
 		mux.HandleFunc("/debug/pprof/", pprof.Index)
 		mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)

@@ -11,11 +11,11 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// quorumCheckTimeout bounds CheckQuorum. It is longer than an election.
+// quorumCheckTimeout bounds checkQuorum. It is longer than an election.
 const quorumCheckTimeout = 3 * time.Second
 
-// CheckQuorum implements engine.Members with a ReadIndex on the metadata shard.
-func (c *Node) CheckQuorum(ctx context.Context) error {
+// checkQuorum returns engine.ErrNoQuorum unless a ReadIndex on the metadata shard succeeds.
+func (c *Node) checkQuorum(ctx context.Context) error {
 	if !c.noQuorum.Load() {
 		check, cancel := context.WithTimeout(ctx, quorumCheckTimeout)
 		defer cancel()

@@ -73,6 +73,8 @@ type shard struct {
 
 	// applied is the last term in which this node, as leader, had applied all earlier entries.
 	applied atomic.Uint64
+	// caughtUp is the result of the last confirmCaughtUp.
+	caughtUp atomic.Bool
 }
 
 // applyFormer waits until this node has applied all entries committed before its term. One

@@ -86,3 +86,6 @@ func IsRetriable(err error) bool {
 
 // ErrNoQuorum is exported by the root package under the same name.
 var ErrNoQuorum = errors.New("leat: no quorum")
+
+// ErrNotReady is matched by the error of a node that is starting or catching up.
+var ErrNotReady = errors.New("leat: not ready")

@@ -12,8 +12,9 @@ import (
 // Members administers the cluster's nodes. A standalone engine returns ErrNoCluster.
 type Members interface {
 	View() (View, error)
-	// CheckQuorum returns ErrNoQuorum unless a majority of the metadata voters responds; nil if standalone.
-	CheckQuorum(ctx context.Context) error
+	// CheckReady returns ErrNoQuorum unless a majority of the metadata voters responds, and ErrNotReady
+	// until this node's replicas have caught up; nil if standalone.
+	CheckReady(ctx context.Context) error
 	SetDraining(ctx context.Context, node uint64, draining bool) error
 	AwaitDrained(ctx context.Context, node uint64) error
 	RemoveNode(ctx context.Context, node uint64) error

@@ -1,0 +1,117 @@
+package leat
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"path"
+	"sync/atomic"
+
+	"github.com/leatlog/leat/internal/engine"
+)
+
+// ErrNotReady is returned by [Log.Ready] and [Health.Ready] while a Log is opening, or its replicas
+// are catching up.
+var ErrNotReady = engine.ErrNotReady
+
+// Health reports the state of a Log to liveness and readiness probes, also while [Open] is still
+// waiting for other nodes. Set Config.Health to it, and serve it before calling Open.
+//
+// The zero value reports a Log that is opening. A Health follows the latest Open that it was passed
+// to. It is safe for concurrent use, and must not be copied.
+type Health struct {
+	opened atomic.Pointer[openResult] // nil until Open returns
+}
+
+var _ http.Handler = (*Health)(nil)
+
+type openResult struct {
+	log *Log
+	err error
+}
+
+// Live returns nil unless the Log has ended, or cannot continue without a restart. It does not block
+// and does not depend on other nodes: a Log that is opening, closing or without a quorum is live.
+//
+// It returns the error of Open, [ErrStorageFailed], [ErrNodeRemoved] or, after Close has finished,
+// [ErrClosed].
+func (h *Health) Live() error {
+	r := h.opened.Load()
+	switch {
+	case r == nil:
+		return nil
+	case r.err != nil:
+		return r.err
+	}
+	select {
+	case <-r.log.closed:
+		return ErrClosed
+	default:
+	}
+	if err := r.log.engine.Err(); err != nil {
+		return err
+	}
+	return r.log.mapError(r.log.store.Failure())
+}
+
+// Ready returns [ErrNotReady] until Open has returned, and then Open's error or the result of
+// [Log.Ready].
+func (h *Health) Ready(ctx context.Context) error {
+	r := h.opened.Load()
+	switch {
+	case r == nil:
+		return fmt.Errorf("%w: starting; a cluster node also waits for the other nodes", ErrNotReady)
+	case r.err != nil:
+		return r.err
+	}
+	return r.log.Ready(ctx)
+}
+
+// ServeHTTP serves Live at paths that end in /healthz, and Ready at those that end in /readyz. The
+// response is 200 with "ok", or 503 with the error's text. Other paths get 404.
+func (h *Health) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var err error
+	switch path.Base(r.URL.Path) {
+	case "healthz":
+		err = h.Live()
+	case "readyz":
+		err = h.Ready(r.Context())
+	default:
+		http.NotFound(w, r)
+		return
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	fmt.Fprintln(w, "ok")
+}
+
+// Ready returns nil if the Log can serve requests: its storage has not failed, and Close has not
+// begun. A cluster node must also reach a metadata quorum, and its replicas must have caught up
+// with their leaders. A rolling restart that waits for Ready therefore keeps the quorum of every
+// partition with three or more replicas.
+//
+// Ready does not wait for partitions that have no quorum because other nodes are down, and does not
+// check that every partition has a leader; see [Log.ClusterInfo]. [Health] also covers the time before
+// Open returns.
+//
+// In a cluster, Ready takes a Raft round trip. It waits up to 3 s for an election, and then up to 1 s
+// for the replicas. It returns [ErrNotReady], [ErrNoQuorum], [ErrStorageFailed], [ErrNodeRemoved],
+// [ErrClosed] or the context's error.
+func (l *Log) Ready(ctx context.Context) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	l.mu.Lock()
+	leaving := l.leaving
+	l.mu.Unlock()
+	if leaving {
+		return ErrClosed
+	}
+	if err := l.store.Failure(); err != nil {
+		return l.mapError(err)
+	}
+	return l.mapError(l.members.CheckReady(ctx))
+}
