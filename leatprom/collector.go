@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/buildinfo"
 )
 
 // DefaultPartitionLimit is the default number of partitions for which a Collector exports
@@ -49,6 +50,12 @@ func WithGroupLag(limit int, want func(group string) bool) Option {
 	return func(c *Collector) { c.groups, c.groupLimit, c.wantGroup = true, limit, want }
 }
 
+// WithCertificateExpiry exports when the program's TLS certificates expire. expiry returns the times
+// by file name, or by any other name. It is called at every scrape, and may be called concurrently.
+func WithCertificateExpiry(expiry func() map[string]time.Time) Option {
+	return func(c *Collector) { c.expiry = expiry }
+}
+
 // Collector exports the metrics of a Log. It is safe for concurrent use. After the Log is closed,
 // it exports the metrics that are still available.
 type Collector struct {
@@ -56,6 +63,8 @@ type Collector struct {
 	limit  int
 	want   func(topic string) bool
 	errors atomic.Int64
+	build  prometheus.Metric
+	expiry func() map[string]time.Time
 
 	groups     bool
 	groupLimit int
@@ -66,7 +75,8 @@ var _ prometheus.Collector = (*Collector)(nil)
 
 // NewCollector returns a Collector for log. The caller must register it.
 func NewCollector(log *leat.Log, opts ...Option) *Collector {
-	c := &Collector{log: log, limit: DefaultPartitionLimit}
+	version, commit := buildinfo.Read()
+	c := &Collector{log: log, limit: DefaultPartitionLimit, build: prometheus.MustNewConstMetric(buildInfo.desc, buildInfo.kind, 1, version, commit)}
 	for _, o := range opts {
 		if o != nil {
 			o(c)
@@ -97,6 +107,12 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 		out <- queueDeadLetters.desc
 		out <- groupsOmitted.desc
 	}
+	if c.expiry != nil {
+		out <- certificateExpiry.desc
+	}
+	out <- buildInfo.desc
+	out <- diskFree.desc
+	out <- diskCapacity.desc
 	out <- closed.desc
 	out <- omitted.desc
 	out <- collectErrors.desc
@@ -114,6 +130,16 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 			continue
 		}
 		out <- prometheus.MustNewConstMetric(d.desc, d.kind, d.value(&m))
+	}
+	out <- c.build
+	if m.Storage.CapacityBytes > 0 {
+		out <- prometheus.MustNewConstMetric(diskFree.desc, diskFree.kind, float64(m.Storage.FreeBytes))
+		out <- prometheus.MustNewConstMetric(diskCapacity.desc, diskCapacity.kind, float64(m.Storage.CapacityBytes))
+	}
+	if c.expiry != nil {
+		for file, at := range c.expiry() {
+			out <- prometheus.MustNewConstMetric(certificateExpiry.desc, certificateExpiry.kind, float64(at.Unix()), strings.ToValidUTF8(file, "?"))
+		}
 	}
 	if m.Cluster.NodeID != 0 {
 		collectCluster(&m, out)

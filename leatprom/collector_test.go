@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/leatprom"
 	"github.com/leatlog/leat/leattest"
@@ -32,12 +33,19 @@ func newLog(t *testing.T) *leat.Log {
 	return l
 }
 
+// volumeBytes is the size of a cluster node's disk. A standalone Log is in memory.
+const volumeBytes = 4 << 30
+
 func openLog(t *testing.T, c *leat.ClusterConfig) *leat.Log {
 	t.Helper()
+	cfg := leat.Config{InMemory: true, RetentionCheckInterval: -1, CompactionInterval: -1, Cluster: c}
 	if c != nil {
 		c.Seeds = map[uint64]string{c.NodeID: c.RaftAddr}
+		disk := faultdisk.New(1)
+		disk.SetCapacity(volumeBytes)
+		cfg.Machine.FS = disk.FS()
 	}
-	l, err := leat.Open(t.Context(), leat.Config{InMemory: true, RetentionCheckInterval: -1, CompactionInterval: -1, Cluster: c})
+	l, err := leat.Open(t.Context(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, l.Close()) })
 	return l
@@ -386,6 +394,25 @@ func TestClusterPartitionMetrics(t *testing.T) {
 			return shown == 4 // 0 until the replicas exist; 8 if both nodes exported every partition
 		}, 10*time.Second, 10*time.Millisecond)
 	})
+}
+
+func TestVolumeAndBuildMetrics(t *testing.T) {
+	c := leatprom.NewCollector(newLog(t))
+	require.Empty(t, samples(t, c, "leat_disk_free_bytes"), "unknown in memory")
+	require.Regexp(t, `version=".+"} 1$`, strings.Join(samples(t, c, "leat_build_info"), ""))
+
+	disk := faultdisk.New(1)
+	disk.SetCapacity(volumeBytes)
+	cfg := leat.Config{}
+	cfg.Machine.FS = disk.FS()
+	l, err := leat.Open(t.Context(), cfg)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, l.Close()) }()
+	m := l.Metrics().Storage
+	require.EqualValues(t, int64(volumeBytes), m.CapacityBytes)
+	require.Less(t, m.FreeBytes, m.CapacityBytes)
+	require.Greater(t, m.FreeBytes, m.CapacityBytes/2)
+	require.Len(t, samples(t, leatprom.NewCollector(l), "leat_disk_free_bytes"), 1)
 }
 
 func TestLint(t *testing.T) {

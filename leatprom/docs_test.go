@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/require"
@@ -20,7 +21,8 @@ const docsHead = "# Metrics\n\n" +
 	"Package `leatprom` exports these metrics from `Log.Metrics()`, `Topic.StoredPartitionInfos` and, with\n" +
 	"`WithGroupLag`, `Log.GroupLag` and `Log.DescribeQueue`. Counters start at 0 when the Log is opened. Only cluster nodes export\n" +
 	"`leat_cluster_` metrics, and only the nodes that store a partition export its `leat_partition_`\n" +
-	"metrics. A test checks this page, and `go test ./leatprom -update` regenerates it.\n\n" +
+	"metrics. `leat_certificate_` metrics need `WithCertificateExpiry`, which `leat serve` sets.\n" +
+	"A test checks this page, and `go test ./leatprom -update` regenerates it.\n\n" +
 	"| metric | type | labels | description |\n" +
 	"|---|---|---|---|\n"
 
@@ -29,7 +31,8 @@ func TestDocs(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	l := newClusterLog(t)
 	fillQueue(t, l, "q")
-	c := leatprom.NewCollector(l, leatprom.WithGroupLag(10, nil))
+	c := leatprom.NewCollector(l, leatprom.WithGroupLag(10, nil),
+		leatprom.WithCertificateExpiry(func() map[string]time.Time { return map[string]time.Time{"cert.pem": time.Now()} }))
 	require.NoError(t, registry.Register(c))
 	families, err := registry.Gather()
 	require.NoError(t, err)

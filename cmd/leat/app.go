@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime/debug"
 	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat/internal/buildinfo"
 )
 
 const (
@@ -147,11 +148,11 @@ func noStrayArguments(cmd *cobra.Command) {
 	}
 }
 
-// version returns the module version from the build info.
+// version returns the output of --version, after the program's name.
 func version() string {
-	info, ok := debug.ReadBuildInfo()
-	if !ok || info.Main.Version == "" {
-		return "(devel)"
+	version, commit := buildinfo.Read()
+	if commit == "" {
+		return version
 	}
-	return info.Main.Version
+	return version + " commit " + commit
 }

@@ -85,6 +85,7 @@ type volume struct {
 type volumeState struct {
 	at    time.Duration // since volume.opened
 	free  int64
+	total int64 // the size of the volume; 0 if unknown
 	spare int64 // bytes available to internal writes
 	// keep is the part of the reserve that internal writes must leave.
 	keep int64
@@ -143,6 +144,15 @@ func (s *Store) DiskFull() (full *DiskFullError, changed <-chan struct{}) {
 	return st.full, st.changed
 }
 
+// VolumeBytes returns the free space, without the reserve, and the size of the volume at the last
+// probe. Both are 0 if they are unknown.
+func (s *Store) VolumeBytes() (free, total int64) {
+	if st := s.volume.state.Load(); st.total > 0 {
+		return st.free, st.total
+	}
+	return 0, 0
+}
+
 // SpareBytes returns the largest write that AdmitInternal accepted at the last probe.
 func (s *Store) SpareBytes() int64 { return max(0, s.volume.state.Load().spare/2) }
 
@@ -190,6 +200,7 @@ func (v *volume) probeLocked(next int64) *volumeState {
 	u, err := v.fs.GetDiskUsage(v.dir)
 	if err != nil {
 		v.faults.Begin(slog.LevelWarn, "usage", "", err, "free disk space is unknown; using the last measurement", "dir", v.dir)
+		st.total = 0
 		return &st
 	}
 	v.faults.End("usage")
@@ -199,7 +210,7 @@ func (v *volume) probeLocked(next int64) *volumeState {
 	} else if !v.reserve.unsupported {
 		v.faults.End("reserve")
 	}
-	st.free = max(0, free-v.inFlightLocked())
+	st.free, st.total = max(0, free-v.inFlightLocked()), int64(u.TotalBytes)
 	st.keep = v.logged.Load() - v.flushed.Load() + target/4
 	st.spare = free + v.reserve.bytes() - st.keep - v.inFlight.Load()
 	st.depleted = v.reserve.bytes() < target
