@@ -18,7 +18,8 @@ type Hooks struct {
 	// DataDamaged is called once for each corrupt file, when the corruption is detected: during
 	// Open, in the background, or by a read. See [Damage].
 	DataDamaged func(d Damage)
-	// TopicCreated and TopicDeleted are called once the change is durable.
+	// TopicCreated and TopicDeleted are called once the change is durable. A cluster node also calls
+	// TopicCreated during Open, for each existing topic.
 	TopicCreated func(topic string)
 	TopicDeleted func(topic string)
 	// RecordsRemoved is called when retention or DeleteRecords advances a log start offset.

@@ -3,9 +3,12 @@ package leattest
 import (
 	"context"
 	"crypto/rand"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -155,4 +158,29 @@ func TestHealthReportsFailedOpen(t *testing.T) {
 	require.Error(t, err)
 	require.Equal(t, err, health.Live())
 	require.Equal(t, err, health.Ready(t.Context()))
+}
+
+// countingWriter counts the writes that contain a text.
+type countingWriter struct {
+	text string
+	n    atomic.Int32
+}
+
+func (w *countingWriter) Write(b []byte) (int, error) {
+	if strings.Contains(string(b), w.text) {
+		w.n.Add(1)
+	}
+	return len(b), nil
+}
+
+func TestRestartDoesNotLogOldTopicsAsCreated(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		created := &countingWriter{text: "topic created"}
+		c := NewCluster(t, 1, WithConfig(func(cfg *leat.Config) { cfg.Logger = slog.New(slog.NewTextHandler(created, nil)) }))
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		c.Restart(1)
+		require.EqualValues(t, 1, created.n.Load())
+	})
 }

@@ -24,8 +24,8 @@ func (a *app) serveCommand() *cobra.Command {
 		Use:   "serve",
 		Short: "Run a Kafka-compatible broker",
 		Long: "Serve opens or creates a log and serves it to Kafka clients until SIGINT or SIGTERM; a second signal\n" +
-			"exits immediately. Once clients can connect, it prints a line with the address. Log messages go to\n" +
-			"stderr.\n\n" +
+			"exits immediately. SIGHUP reloads the certificates. Once clients can connect, it prints a line with\n" +
+			"the address. Log messages go to stderr.\n\n" +
 			"Each flag has an environment variable, such as LEAT_NODE_ID for --node-id. Flags take precedence\n" +
 			"over variables, and variables over --config.\n\n" +
 			"There is no authentication or authorization unless --authorize or --admin is set. A non-loopback\n" +
@@ -120,10 +120,14 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	for _, note := range c.notes {
 		logger.Warn("config file: behaviour differs from Kafka", "file", c.file, "difference", abridge(note, messageRunesMax))
 	}
+	if len(c.overriddenListen) > 0 {
+		logger.Warn("--listen is repeated; only the last address is used", "ignored", strings.Join(c.overriddenListen, ","))
+	}
 	warnOfMisspelledEnv(a.environ, logger)
 	if err := rejectKafkaDirectory(c.dir); err != nil {
 		return err
 	}
+	c.tls.certs = &certificates{logger: logger}
 	tlsConfig, err := c.tls.load()
 	if err != nil {
 		return err
@@ -189,7 +193,17 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		*web.url = server.url
 	}
 
+	endSupervision := supervise(state, c.tls.certs, a.getenv(notifySocketEnv), logger)
+	defer func() {
+		cancel()
+		endSupervision()
+	}()
+
 	log, err := leat.Open(serving, cfg)
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil { // a supervisor would count an error as a failed stop
+		logger.Info("shutting down", "listen", r.Listen, "err", err)
+		return nil
+	}
 	err = c.withFlagNames(err)
 	if errors.Is(err, leat.ErrAuthenticationRequired) {
 		return hintf(err, "start this node with the same authentication flags as the other nodes, such as --admin, "+

@@ -49,8 +49,25 @@ type serveConfig struct {
 	unused []string // settings in the file that leat ignores
 	notes  []string // where leat differs from a Kafka broker with that file
 
+	overriddenListen []string // the values of --listen before the last
+
 	check bool
 	given []givenSetting // the flags that are set, from any source
+}
+
+// lastWinsFlag wraps a flag that looks as if it could be repeated, and records the values that a
+// repetition overrides.
+type lastWinsFlag struct {
+	pflag.Value
+	isSet      *bool
+	overridden *[]string
+}
+
+func (f lastWinsFlag) Set(s string) error {
+	if *f.isSet && f.String() != s {
+		*f.overridden = append(*f.overridden, f.String())
+	}
+	return f.Value.Set(s)
 }
 
 // serveMaintenance holds the flags for background maintenance.
@@ -72,6 +89,8 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.dir, "dir", "", "data `directory`; created if missing")
 	f.BoolVar(&c.inMemory, "in-memory", false, "keep everything in memory only, instead of --dir")
 	f.StringVar(&c.listen, "listen", "127.0.0.1:9092", "`host:port` of the Kafka listener; port 0 picks a free port")
+	listen := f.Lookup("listen")
+	listen.Value = lastWinsFlag{listen.Value, &listen.Changed, &c.overriddenListen}
 	f.StringVar(&c.advertise, "advertise", "", "`host:port` advertised to clients (default --listen)")
 	f.StringVar(&c.tls.cert, "tls-cert", "", "PEM `file` with the server certificate; enables TLS")
 	f.StringVar(&c.tls.key, "tls-key", "", "PEM `file` with the key of --tls-cert")

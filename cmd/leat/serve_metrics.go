@@ -35,7 +35,7 @@ const groupLagMax = 1000
 
 // collector returns the metrics of the Log.
 func (c *serveConfig) collector(log *leat.Log) prometheus.Collector {
-	return leatprom.NewCollector(log, leatprom.WithGroupLag(groupLagMax, nil))
+	return leatprom.NewCollector(log, leatprom.WithGroupLag(groupLagMax, nil), leatprom.WithCertificateExpiry(c.tls.certs.expiry))
 }
 
 func metricsHandler(reg *prometheus.Registry, p *probes, profiles bool, logger *slog.Logger) http.Handler {

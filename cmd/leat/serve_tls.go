@@ -10,8 +10,9 @@ import (
 
 // serveTLS holds a server's TLS settings.
 type serveTLS struct {
-	cert, key, clientCA string // files
-	flagPrefix          string // precedes tls-cert and tls-key in the names of the command's flags
+	cert, key, clientCA string        // files
+	flagPrefix          string        // precedes tls-cert and tls-key in the names of the command's flags
+	certs               *certificates // tracks the loaded files; may be nil
 
 	// The other fields have no flags, only Kafka properties. Inline PEM text replaces the file.
 	certText, keyText, clientCAText string
@@ -38,7 +39,7 @@ func (t *serveTLS) source(nodesCA string) func() (*tls.Config, error) {
 	if t.clientCA != "" {
 		o.ClientCAs = []tlsfile.PEM{{File: t.clientCA, Text: t.clientCAText}}
 	}
-	return o.Source()
+	return t.certs.source(o)
 }
 
 // load returns the TLS configuration, or nil if TLS is not enabled.

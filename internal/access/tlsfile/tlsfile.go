@@ -4,7 +4,9 @@ package tlsfile
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
+	"log/slog"
 	"os"
 	"slices"
 	"sync"
@@ -53,7 +55,9 @@ type Options struct {
 }
 
 // Source is like the function Source, with all options.
-func (o Options) Source() func() (*tls.Config, error) { return (&files{Options: o}).config }
+func (o Options) Source() func() (*tls.Config, error) {
+	return NewFiles(o, slog.New(slog.DiscardHandler)).Config
+}
 
 // Listener returns the configuration of a listener that calls source for each connection.
 func Listener(source func() (*tls.Config, error)) (*tls.Config, error) {
@@ -66,13 +70,20 @@ func Listener(source func() (*tls.Config, error)) (*tls.Config, error) {
 	return c, nil
 }
 
-type files struct {
+// Files is a TLS configuration that follows its files. It is safe for concurrent use.
+type Files struct {
 	Options
+	logger *slog.Logger
 
-	mu     sync.Mutex
-	stamps []stamp
-	last   *tls.Config
+	mu      sync.Mutex
+	stamps  []stamp // of last
+	last    *tls.Config
+	expiry  map[string]time.Time // of last; replaced, never modified
+	failure string               // the error of the last reload, or ""
 }
+
+// NewFiles returns Files that log the outcome of each reload. The files are first read by Config.
+func NewFiles(o Options, logger *slog.Logger) *Files { return &Files{Options: o, logger: logger} }
 
 // stamp identifies a version of a file.
 type stamp struct {
@@ -80,28 +91,65 @@ type stamp struct {
 	size     int64
 }
 
-func (f *files) config() (*tls.Config, error) {
+// Config returns the configuration, after a reload if a file has changed. It fails only if the files
+// have never been valid. The caller must not modify the result.
+func (f *Files) Config() (*tls.Config, error) { return f.load(false) }
+
+// Reload reads the files even if their times and sizes are unchanged.
+func (f *Files) Reload() {
+	_, _ = f.load(true) // fails only where Config does
+}
+
+// Expiry returns, for each file, when the first of its certificates in Config expires. The caller must
+// not modify the map.
+func (f *Files) Expiry() map[string]time.Time {
+	if _, err := f.Config(); err != nil {
+		return nil // no certificate is in use
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.expiry
+}
+
+func (f *Files) load(force bool) (*tls.Config, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	stamps, err := f.stat()
-	if err == nil && f.last != nil && slices.Equal(stamps, f.stamps) {
+	if err == nil && f.last != nil && !force && f.failure == "" && slices.Equal(stamps, f.stamps) {
 		return f.last, nil
 	}
 	var c *tls.Config
+	expiry := make(expiries)
 	if err == nil {
-		c, err = f.read()
+		c, err = f.read(expiry)
 	}
-	if err != nil {
+	switch {
+	case err == nil:
 		if f.last != nil {
-			return f.last, nil
+			f.logger.Info("TLS files reloaded", "certificate", f.Cert.File, "expires", expiry[f.Cert.File])
 		}
+		f.stamps, f.last, f.expiry, f.failure = stamps, c, expiry, ""
+	case f.last == nil:
 		return nil, err
+	case force || err.Error() != f.failure: // every connection tries again
+		f.failure = err.Error()
+		f.logger.Warn("TLS reload failed; using the previous certificates", "certificate", f.Cert.File, "err", err)
 	}
-	f.stamps, f.last = stamps, c
-	return c, nil
+	return f.last, nil
 }
 
-func (f *files) stat() (stamps []stamp, err error) {
+// expiries maps a file to the earliest end of validity among its certificates.
+type expiries map[string]time.Time
+
+// add records a certificate. It ignores one that cannot be parsed, as x509.CertPool does.
+func (e expiries) add(file string, der []byte) {
+	c, err := x509.ParseCertificate(der)
+	if first, ok := e[file]; err == nil && (!ok || c.NotAfter.Before(first)) {
+		e[file] = c.NotAfter
+	}
+}
+
+func (f *Files) stat() (stamps []stamp, err error) {
 	all := append([]PEM{f.Cert, f.Key}, f.ClientCAs...)
 	if f.CA.File != "" {
 		all = append(all, f.CA)
@@ -119,15 +167,18 @@ func (f *files) stat() (stamps []stamp, err error) {
 	return stamps, nil
 }
 
-func (f *files) read() (*tls.Config, error) {
+func (f *Files) read(expiry expiries) (*tls.Config, error) {
 	cert, err := f.keyPair()
 	if err != nil {
 		return nil, fmt.Errorf("load certificate %s with key %s: %w", f.Cert.File, f.Key.File, err)
 	}
+	for _, der := range cert.Certificate {
+		expiry.add(f.Cert.File, der)
+	}
 	c := &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: f.MinVersion, MaxVersion: f.MaxVersion, CipherSuites: f.CipherSuites}
 	authorities := x509.NewCertPool()
 	if f.CA.File != "" {
-		if err := addAuthorities(authorities, f.CA); err != nil {
+		if err := addAuthorities(authorities, f.CA, expiry); err != nil {
 			return nil, err
 		}
 		c.RootCAs = authorities
@@ -138,7 +189,7 @@ func (f *files) read() (*tls.Config, error) {
 			c.ClientAuth = tls.VerifyClientCertIfGiven
 		}
 		for _, p := range f.ClientCAs {
-			if err := addAuthorities(c.ClientCAs, p); err != nil {
+			if err := addAuthorities(c.ClientCAs, p, expiry); err != nil {
 				return nil, err
 			}
 		}
@@ -146,7 +197,7 @@ func (f *files) read() (*tls.Config, error) {
 	return c, nil
 }
 
-func (f *files) keyPair() (tls.Certificate, error) {
+func (f *Files) keyPair() (tls.Certificate, error) {
 	cert, err := f.Cert.read()
 	if err != nil {
 		return tls.Certificate{}, err
@@ -162,13 +213,16 @@ func (f *files) keyPair() (tls.Certificate, error) {
 }
 
 // addAuthorities adds the certificates of a PEM file.
-func addAuthorities(to *x509.CertPool, p PEM) error {
-	pem, err := p.read()
+func addAuthorities(to *x509.CertPool, p PEM, expiry expiries) error {
+	text, err := p.read()
 	if err != nil {
 		return err
 	}
-	if !to.AppendCertsFromPEM(pem) {
+	if !to.AppendCertsFromPEM(text) {
 		return fmt.Errorf("%s contains no valid PEM certificate", p.File)
+	}
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		expiry.add(p.File, block.Bytes)
 	}
 	return nil
 }

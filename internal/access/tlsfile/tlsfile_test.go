@@ -2,10 +2,14 @@ package tlsfile
 
 import (
 	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/test/certtest"
 )
@@ -83,4 +87,12 @@ func TestCertificateIsReplaced(t *testing.T) {
 	if serial() == first {
 		t.Error("the new certificate is not in use")
 	}
+}
+
+func TestExpiryIsTheEarliestInEachFile(t *testing.T) {
+	a, soon := certtest.New(t), time.Now().Add(time.Minute).Truncate(time.Second)
+	leaf, cert, key := a.Sign(t)
+	_, expiring, _ := a.Sign(t, func(c *x509.Certificate) { c.NotAfter = soon })
+	o := Options{Cert: PEM{"cert", string(cert)}, Key: PEM{"key", string(key)}, ClientCAs: []PEM{{"ca", string(a.PEM) + string(expiring) + string(a.PEM)}}}
+	require.Equal(t, map[string]time.Time{"cert": leaf.Leaf.NotAfter, "ca": soon.UTC()}, NewFiles(o, slog.New(slog.DiscardHandler)).Expiry())
 }
