@@ -33,6 +33,9 @@ type KafkaAccess struct {
 	// Admin is the initial superuser, who can create the other users. It is stored with this
 	// password unless a user with that name already exists.
 	Admin KafkaUser
+	// ResetAdmin also stores Admin's password if the user exists with another one, and disconnects the
+	// user's clients. It recovers a lost password, in a cluster for all nodes.
+	ResetAdmin bool
 
 	// Users, if not nil, replaces the stored users for password authentication.
 	Users []KafkaUser
@@ -257,6 +260,12 @@ func (a *KafkaAccess) policy() (*access.Policy, error) {
 		p.Admin, p.AdminKeys = a.Admin.Name, keys
 		p.SuperUsers = append(p.SuperUsers, a.Admin.Name)
 	}
+	if a.ResetAdmin {
+		if p.Admin == "" || a.Users != nil {
+			return bad("ResetAdmin requires Admin, and stored users")
+		}
+		p.KeepAdmin = a.Admin.matches
+	}
 	for _, name := range p.SuperUsers {
 		if name == "" || name == access.AnyUser || strings.HasPrefix(name, access.Principal("")) {
 			return bad("SuperUsers: %q must be a user name without the prefix %q", name, access.Principal(""))
@@ -306,6 +315,11 @@ func (u KafkaUser) keys() (access.UserKeys, error) {
 		keys[m] = k
 	}
 	return keys, nil
+}
+
+// matches reports whether the keys of every SCRAM mechanism derive from the user's password.
+func (u KafkaUser) matches(keys access.UserKeys) bool {
+	return sasl.Matches(sasl.ScramSHA256, u.Password, keys[sasl.ScramSHA256]) && sasl.Matches(sasl.ScramSHA512, u.Password, keys[sasl.ScramSHA512])
 }
 
 func (r *KafkaRule) parse() (out access.Rule, err error) {
@@ -373,13 +387,7 @@ func (l *Log) ensureAdmin(ctx context.Context, o *kafka.Options) error {
 		return fmt.Errorf("leat: creating the inter-node secret: %w", l.mapError(err))
 	}
 	if p.Admin != "" && p.Users == nil {
-		err := l.accessCache.AlterUser(ctx, p.Admin, func(now access.UserKeys) (access.UserKeys, error) {
-			if len(now) > 0 {
-				return now, nil
-			}
-			return p.AdminKeys, nil
-		})
-		if err != nil {
+		if err := l.storeAdmin(ctx, p); err != nil {
 			return fmt.Errorf("leat: storing user %q: %w", p.Admin, l.mapError(err))
 		}
 	}
@@ -401,6 +409,28 @@ func (l *Log) ensureAdmin(ctx context.Context, o *kafka.Options) error {
 		return nil
 	}
 	return errNoAdmin
+}
+
+// storeAdmin creates the policy's admin user, or resets the password if the policy asks for that.
+func (l *Log) storeAdmin(ctx context.Context, p *access.Policy) error {
+	reset := false
+	err := l.accessCache.AlterUser(ctx, p.Admin, func(now access.UserKeys) (next access.UserKeys, _ error) {
+		if len(now) == 0 {
+			return p.AdminKeys, nil
+		}
+		if p.KeepAdmin == nil || p.KeepAdmin(now) {
+			return now, nil
+		}
+		reset = true
+		for mechanism, keys := range p.AdminKeys {
+			next = next.With(mechanism, keys) // a new generation, which ends the user's sessions
+		}
+		return next, nil
+	})
+	if reset && err == nil {
+		l.cfg.Logger.Warn("kafka: password was reset", "user", p.Admin)
+	}
+	return err
 }
 
 // warnOfUnenforcedAccess logs, once, that a listener ignores stored users or ACLs, as can happen

@@ -14,6 +14,7 @@ type serveAccess struct {
 	off       bool // withdraws the cluster's requirement
 
 	admin, adminPasswordFile string
+	resetAdmin               bool
 	superUsers               []string
 	anonymous                bool
 	withoutRule              bool
@@ -38,6 +39,7 @@ func (a *serveAccess) addFlags(f *pflag.FlagSet) {
 	f.BoolVar(&a.authorize, "authorize", false, "require authentication and enforce ACLs (see \"leat acl\"); implied by the flags from here to --token-user-claim")
 	f.StringVar(&a.admin, "admin", "", "`name` of a superuser to create if missing")
 	f.StringVar(&a.adminPasswordFile, "admin-password-file", "", "`file` with the initial password of --admin; or env "+adminPasswordEnv)
+	f.BoolVar(&a.resetAdmin, "reset-admin-password", false, "replace the stored password of --admin with the initial one, to recover a lost password")
 	f.StringArrayVar(&a.superUsers, "super-user", nil, "`user` who bypasses ACLs, such as CN=ops for a certificate (super.users); may be repeated")
 	f.BoolVar(&a.anonymous, "allow-anonymous", false, "accept unauthenticated clients as user ANONYMOUS")
 	f.BoolVar(&a.withoutRule, "allow-without-rule", false, "allow access to resources that have no ACL (allow.everyone.if.no.acl.found)")
@@ -56,6 +58,9 @@ func (a *serveAccess) addFlags(f *pflag.FlagSet) {
 func (a *serveAccess) load() error {
 	if a.tokens.Keys == "" && a.tokens != (leat.KafkaTokens{}) {
 		return usagef("token settings require --token-keys")
+	}
+	if a.resetAdmin && a.admin == "" {
+		return usagef("--reset-admin-password requires --admin")
 	}
 	on := a.authorize || a.admin != "" || len(a.superUsers) > 0 || a.anonymous || a.withoutRule || a.session != 0 ||
 		a.certificateNames != "" || a.tokens.Keys != "" || len(a.mechanisms) > 0 || a.requireSASL
@@ -85,6 +90,7 @@ func (a *serveAccess) load() error {
 	}
 	a.option = leat.WithKafkaAccess(access)
 	access.Mechanisms, access.RequireSASL, access.PlainUsers = a.mechanisms, a.requireSASL, a.plainUsers
+	access.ResetAdmin = a.resetAdmin
 	a.listenerOption = leat.WithKafkaAccess(access)
 	return nil
 }

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/leattest"
+)
+
+func TestServeResetsAdminPassword(t *testing.T) {
+	t.Parallel()
+	dir, lost, fresh := t.TempDir(), passwordFile(t, "lost"), passwordFile(t, "new")
+	for _, start := range []struct {
+		file, works, fails string
+		reset, logged      bool
+	}{
+		{file: lost, works: lost, fails: fresh},
+		{file: fresh, works: fresh, fails: lost, reset: true, logged: true},
+		{file: fresh, works: fresh, fails: lost, reset: true},
+		{file: lost, works: fresh, fails: lost},
+	} {
+		args := []string{"--dir", dir, "--admin", "root", "--admin-password-file", start.file}
+		if start.reset {
+			args = append(args, "--reset-admin-password")
+		}
+		p, r := startServe(t, args...)
+		list := []string{"user", "list", "--brokers", r.Listen, "--user", "root", "--password-file"}
+		mustLeat(t, "", append(list, start.works)...)
+		require.Contains(t, failLeat(t, exitFailed, append(list, start.fails)...), "SASL_AUTHENTICATION_FAILED")
+		require.Equal(t, exitOK, p.end(t, os.Interrupt))
+		require.Equal(t, start.logged, strings.Contains(p.diagnostics(), "password was reset"), p.diagnostics())
+	}
+	require.Contains(t, failLeat(t, exitUsage, "serve", "--in-memory", "--authorize", "--reset-admin-password"), "requires --admin")
+}
+
+func TestResetAdminAppliesToAllNodes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		access := leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "lost"}}
+		c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+			cfg.Cluster = &leat.ClusterConfig{Kafka: []leat.KafkaOption{leat.WithKafkaAccess(access)}}
+		}))
+		connect := func(password string) *kgo.Client {
+			return kafkatest.Client(t, c.ClientAddrs()[0], kgo.Dialer(c.Dial), kgo.SASL(scram.Auth{User: "root", Pass: password}.AsSha256Mechanism()))
+		}
+		old := connect("lost")
+		require.NoError(t, old.Ping(t.Context()))
+
+		access.Admin.Password, access.ResetAdmin = "new", true
+		c.Restart(3)
+		time.Sleep(time.Second)
+		require.Error(t, old.Ping(t.Context()), "its connection to node 1 is closed")
+		require.NoError(t, connect("new").Ping(t.Context()))
+	})
+}
