@@ -50,13 +50,17 @@ func (c *conn) credentials(stored bool, names []string) map[string]access.UserKe
 	return users
 }
 
-// describeUserSCRAMCredentials lists users' SCRAM mechanisms without revealing their keys
-// (KIP-554).
+// describeUserSCRAMCredentials lists users' SCRAM mechanisms (KIP-554). It includes their stored
+// keys only for a backup that asks, by a client that could also replace them.
 func describeUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	stored, err := c.storesCredentials()
 	if denied := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationDescribe)); denied != nil {
 		err = denied
+	}
+	exports := wire.AsksStoredKeys(req)
+	if exports && err == nil {
+		err = c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter))
 	}
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = c.describe(err)
@@ -79,6 +83,9 @@ func describeUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.Descri
 				info := kmsg.NewDescribeUserSCRAMCredentialsResponseResultCredentialInfo()
 				info.Mechanism, info.Iterations = int8(i+1), int32(k.Iterations)
 				wire.SetSalt(req, &info, k.Salt)
+				if exports && stored {
+					wire.SetStoredKeys(&info, k.Text())
+				}
 				r.CredentialInfos = append(r.CredentialInfos, info)
 			}
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -61,4 +62,28 @@ func TestResetAdminAppliesToAllNodes(t *testing.T) {
 		require.Error(t, old.Ping(t.Context()), "its connection to node 1 is closed")
 		require.NoError(t, connect("new").Ping(t.Context()))
 	})
+}
+
+func TestClusterBackupIncludesUsers(t *testing.T) {
+	t.Parallel()
+	root := leat.KafkaUser{Name: "root", Password: "r00t"}
+	addr, dir := leattest.ServeKafka(t, newLog(t), leat.WithKafkaAccess(leat.KafkaAccess{Admin: root})), filepath.Join(t.TempDir(), "copy")
+	as := func(user, password string, args ...string) []string {
+		return append(args, "--brokers", addr, "--user", user, "--password-file", passwordFile(t, password))
+	}
+	mustLeat(t, "b0b", as("root", "r00t", "user", "set", "bob")...)
+	mustLeat(t, "", as("root", "r00t", "acl", "allow", "bob", "describe", "cluster")...)
+	require.Contains(t, failLeat(t, exitFailed, as("bob", "b0b", "cluster", "backup", dir, "--users")...), "requires the alter ACL on the cluster")
+	require.Empty(t, parse[backupResult](t, mustLeat(t, "", as("root", "r00t", "cluster", "backup", dir, "--users", "--json")...)).LeftOut)
+
+	restored, err := leat.Open(t.Context(), leat.Config{Dir: dir})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, restored.Close()) }()
+	addr = leattest.ServeKafka(t, restored, leat.WithKafkaAccess(leat.KafkaAccess{SuperUsers: []string{"root"}}))
+	for _, mechanism := range mechanisms {
+		require.Regexp(t, `(?s)bob.*root`, mustLeat(t, "", as("bob", "b0b", "user", "list", "--sasl-mechanism", mechanism)...))
+	}
+
+	addr = leattest.ServeKafka(t, newLog(t), leat.WithKafkaAccess(leat.KafkaAccess{SuperUsers: []string{"root"}, Users: []leat.KafkaUser{root}}))
+	require.Contains(t, failLeat(t, exitFailed, as("root", "r00t", "cluster", "backup", dir+"2", "--users")...), "do not expose credentials")
 }

@@ -24,6 +24,7 @@ type backupResult struct {
 }
 
 func (a *app) clusterBackupCommand() *cobra.Command {
+	var users bool
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
 		Short: "Back up topics, consumer groups, queues and ACLs to a data directory",
@@ -34,12 +35,14 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 			"  read and describe-configs on all topics, describe on the cluster\n" +
 			"  read on the groups of all queues\n" +
 			"  describe-configs on the cluster and on all groups, or quotas and some configs are omitted\n" +
-			"  alter-configs on the cluster, to pause commits briefly if transactions or updates never pause",
+			"  alter-configs on the cluster, to pause commits briefly if transactions or updates never pause\n" +
+			"  alter on the cluster, for --users",
 		Example: "  leat cluster backup /backups/leat",
 		Args:    cobra.ExactArgs(1),
 	}
+	cmd.Flags().BoolVar(&users, "users", false, "include the users' SCRAM credentials; keep such a backup as secret as their passwords")
 	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
-		out, err := a.backUp(ctx, store.Disk(), args[0])
+		out, err := a.backUp(ctx, store.Disk(), args[0], users)
 		if err != nil {
 			return err
 		}
@@ -60,14 +63,15 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 	return cmd
 }
 
-// backUp backs up the cluster to dir.
-func (a *app) backUp(ctx context.Context, fsys store.FS, dir string) (backupResult, error) {
+// backUp backs up the cluster to dir, with or without its users.
+func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool) (backupResult, error) {
 	client, err := a.connect(ctx)
 	if err != nil {
 		return backupResult{}, err
 	}
 	defer client.Close()
 	src := newBackupSource(a, client)
+	src.withUsers = users
 	defer src.queues.Release(ctx)
 	if err := src.watchUpdates(ctx); err != nil {
 		return backupResult{}, err

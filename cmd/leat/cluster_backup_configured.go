@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -42,7 +43,8 @@ func (c configuredSet) AlterConfigured(_ context.Context, r raftmeta.Resource, f
 	return err
 }
 
-// readConfigured reads group configs, ACLs, quotas and the offset retention. Data that the user may
+// readConfigured reads group configs, ACLs, quotas, the offset retention and, if asked to, users.
+// Data that the user may
 // not read, or that leat cannot store, is recorded in leftOut. Any other failure is an error.
 func (s *backupSource) readConfigured(ctx context.Context) error {
 	type result struct {
@@ -77,6 +79,9 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 				return r, fmt.Errorf("%s: %w", part.key.Name(), err)
 			}
 		}
+		if s.withUsers {
+			return r, s.addUsers(ctx, r.set)
+		}
 		return r, nil
 	}
 	var r result
@@ -92,7 +97,42 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 		s.configured = append(s.configured, backup.Configured{Kind: resource.Kind, Name: resource.Name, Configs: configs})
 	}
 	s.defaults.OffsetsRetentionMinutes, s.leftOut = r.offsetsRetention, r.leftOut
-	s.noteUsers(ctx)
+	if !s.withUsers {
+		s.noteUsers(ctx)
+	}
+	return nil
+}
+
+// addUsers adds the SCRAM credentials of all users. It fails rather than omit any.
+func (s *backupSource) addUsers(ctx context.Context, set configuredSet) error {
+	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
+	wire.AskStoredKeys(req)
+	resp, err := req.RequestWith(ctx, s.client)
+	if err == nil {
+		err = annotate(kerr.ErrorForCode(resp.ErrorCode), wire.String(resp.ErrorMessage), "users")
+	}
+	if denied(err) {
+		return fmt.Errorf("--users requires the alter ACL on the cluster (leat acl allow USER alter cluster): %w", err)
+	} else if err != nil {
+		return err
+	}
+	for _, r := range resp.Results {
+		if err := annotate(kerr.ErrorForCode(r.ErrorCode), wire.String(r.ErrorMessage), "user %q", r.User); err != nil {
+			return err
+		}
+		keys := make(map[string]string)
+		for _, info := range r.CredentialInfos {
+			text, ok := wire.StoredKeys(&info)
+			if !ok {
+				return hintf(fmt.Errorf("--users: %w: the brokers do not expose credentials", errors.ErrUnsupported), "only a current leat that stores its users does; omit --users")
+			}
+			if _, err := access.ParseKeys(text); err != nil {
+				return fmt.Errorf("user %q: %w", r.User, err)
+			}
+			keys[kadm.ScramMechanism(info.Mechanism).String()] = text
+		}
+		set[raftmeta.Resource{Kind: raftmeta.ResourceUser, Name: r.User}] = keys
+	}
 	return nil
 }
 
@@ -103,8 +143,7 @@ func (s *backupSource) noteUsers(ctx context.Context) {
 	if users, err := s.adm.DescribeUserSCRAMs(ctx); err != nil && !s.lacks(ctx, kmsg.DescribeUserSCRAMCredentials, err) {
 		s.leftOut = append(s.leftOut, fmt.Sprintf("users: %v", err))
 	} else if len(users) > 0 {
-		s.leftOut = append(s.leftOut, fmt.Sprintf("%d users: SCRAM credentials cannot be read; recreate them with \"leat user\", or use Log.Checkpoint, "+
-			"which includes them", len(users)))
+		s.leftOut = append(s.leftOut, fmt.Sprintf("%d users: --users includes the credentials of leat's users; otherwise recreate them with \"leat user\"", len(users)))
 	}
 }
 

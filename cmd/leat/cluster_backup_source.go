@@ -28,6 +28,7 @@ type backupSource struct {
 	a                 *app
 	client            *kgo.Client
 	adm               *kadm.Client
+	withUsers         bool // --users
 	updates           bool // the broker reports updates; see watchUpdates
 	leftOut, warnings []string
 	queues            *backup.Queues

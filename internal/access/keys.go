@@ -61,8 +61,8 @@ func (u UserKeys) With(mechanism string, k Keys) UserKeys {
 	return next
 }
 
-// text returns the stored form of the keys, which follows Kafka's metadata format.
-func (k Keys) text() string {
+// Text returns the stored form of the keys, which follows Kafka's metadata format.
+func (k Keys) Text() string {
 	b64 := base64.StdEncoding.EncodeToString
 	text := fmt.Sprintf("salt=%s,stored_key=%s,server_key=%s,iterations=%d", b64(k.Salt), b64(k.Stored), b64(k.Server), k.Iterations)
 	if k.Change > 0 {
@@ -74,8 +74,8 @@ func (k Keys) text() string {
 	return text
 }
 
-// parseKeys is the inverse of text. Its errors never include key material.
-func parseKeys(text string) (k Keys, err error) {
+// ParseKeys is the inverse of Text. Its errors never include key material.
+func ParseKeys(text string) (k Keys, err error) {
 	for part := range strings.SplitSeq(text, ",") {
 		name, value, _ := strings.Cut(part, "=")
 		switch name {
@@ -107,7 +107,7 @@ func parseKeys(text string) (k Keys, err error) {
 func readKeys(configs map[string]string) UserKeys {
 	keys := make(UserKeys, len(configs))
 	for mechanism, text := range configs {
-		if k, err := parseKeys(text); err == nil {
+		if k, err := ParseKeys(text); err == nil {
 			keys[mechanism] = k
 		}
 	}
@@ -125,7 +125,7 @@ func (b *Book) AlterUser(ctx context.Context, name string, fn func(now UserKeys)
 		}
 		next := make(map[string]string, len(keys))
 		for mechanism, k := range keys {
-			next[mechanism] = k.text()
+			next[mechanism] = k.Text()
 		}
 		stored = len(next) > 0
 		return next, nil
