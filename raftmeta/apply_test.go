@@ -361,3 +361,31 @@ func TestSettings(t *testing.T) {
 		t.Errorf("%d shards, want 4", count())
 	}
 }
+
+func TestReleaseAddress(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 2)
+	again := func(node NodeID) *RegisterBroker {
+		r := register(node, "", 2, 1)
+		r.MaxVersion = MetadataV6
+		return r
+	}
+	old := BrokerEpoch{2, c.img().Broker(2).Epoch}
+	c.must(again(1))
+	current := BrokerEpoch{2, c.must(again(2)).Epoch}
+	c.must(&UnfenceBroker{current})
+	if c.apply(&ReleaseAddress{current}).Err() == nil {
+		t.Error("the command was applied before metadata version 6")
+	}
+	c.must(&SetClusterSetting{Setting: SettingMetadataVersion, Value: uint64(MetadataV6)})
+	if got := c.apply(&ReleaseAddress{old}).Code; got != StaleEpoch {
+		t.Errorf("for an earlier registration: got %v", got)
+	}
+	c.must(&ReleaseAddress{current})
+	if !c.img().Broker(2).Fenced {
+		t.Error("a node without an address is live")
+	}
+	moved := again(1)
+	moved.ClientAddr = again(2).ClientAddr
+	c.must(moved)
+}

@@ -16,7 +16,8 @@ type Broker struct {
 	Epoch RaftIndex
 
 	// RaftAddr and ClientAddr are the host:port addresses for peers and for Kafka clients. They are
-	// unique among brokers.
+	// unique among brokers. RaftAddr is fixed for the life of a directory: if the node moves, it
+	// remains the node's name in Raft.
 	RaftAddr   string
 	ClientAddr string
 	Rack       string // broker.rack; a node without a rack counts as its own rack

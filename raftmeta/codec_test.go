@@ -43,6 +43,7 @@ func samples() []Command {
 		&RebuildBroker{RegisterBroker{Node: 300, ClusterID: "4L6g3nShT-eMCtK--X86sw", Incarnation: Incarnation{1, 2}, Directory: Directory{3, 4},
 			RaftAddr: "10.0.0.3:7001", ClientAddr: "10.0.0.3:9092", Rack: "b", Software: "1.2.3", MinVersion: 1, MaxVersion: 7}},
 		&KeepReplicas{Lost: []BrokerEpoch{{300, 5003}, {2, 5004}}, Kept: []KeptShard{{KeptReplica{16, 300, 301}, []NodeID{1, 400}}}},
+		&ReleaseAddress{BrokerEpoch{300, 5002}},
 		&CreateTopic{
 			Name: "orders", ID: TopicID{9, 8, 7}, Internal: true, Configs: map[string]string{"retention.ms": "1000", "cleanup.policy": "compact"},
 			Factor: 3, CreatedMs: 1_700_000_000_000, FirstShard: 16,

@@ -31,6 +31,7 @@ const (
 	KindReplaceBroker       Kind = 9
 	KindRebuildBroker       Kind = 10
 	KindKeepReplicas        Kind = 11
+	KindReleaseAddress      Kind = 12
 	KindCreateTopic         Kind = 16
 	KindDeleteTopic         Kind = 17
 	KindAddPartitions       Kind = 18
@@ -63,6 +64,8 @@ func (k Kind) String() string {
 		return "RebuildBroker"
 	case KindKeepReplicas:
 		return "KeepReplicas"
+	case KindReleaseAddress:
+		return "ReleaseAddress"
 	case KindRegisterBroker:
 		return "RegisterBroker"
 	case KindUnfenceBroker:
@@ -164,6 +167,8 @@ func decodeCommand(b []byte) (Command, *Error) {
 		c = &RebuildBroker{*decodeRegisterBroker(d)}
 	case KindKeepReplicas:
 		c = decodeKeepReplicas(d)
+	case KindReleaseAddress:
+		c = &ReleaseAddress{decodeBrokerEpoch(d)}
 	case KindCreateTopic:
 		c = decodeCreateTopic(d)
 	case KindDeleteTopic:

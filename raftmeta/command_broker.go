@@ -1,6 +1,9 @@
 package raftmeta
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+)
 
 // RegisterBroker registers a node, initially and after each restart. The node is fenced until an
 // UnfenceBroker.
@@ -210,6 +213,24 @@ func (c *BrokerEpoch) fence(img *Image, fenced bool) *Error {
 	if err == nil && b.Fenced != fenced {
 		changed := *b
 		changed.Fenced = fenced
+		img.putBroker(&changed)
+	}
+	return err
+}
+
+// ReleaseAddress fences a node that is not running and replaces its client address with one that does
+// not resolve, so that another node can register with that address.
+type ReleaseAddress struct{ BrokerEpoch }
+
+func (*ReleaseAddress) header() (Kind, byte, MetadataVersion) {
+	return KindReleaseAddress, 1, MetadataV6
+}
+
+func (c *ReleaseAddress) apply(img *Image, _ *Result) *Error {
+	b, err := c.broker(img)
+	if err == nil {
+		changed := *b
+		changed.Fenced, changed.ClientAddr = true, fmt.Sprintf("node-%d.invalid:9092", b.ID)
 		img.putBroker(&changed)
 	}
 	return err

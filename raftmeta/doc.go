@@ -75,6 +75,7 @@
 //	10 RebuildBroker        as 2
 //	11 KeepReplicas         lost:[node:number epoch:number] kept:[shard:number replica:number
 //	                        next replica:number voters:[number]]
+//	12 ReleaseAddress       node:number epoch:number
 //	16 CreateTopic          name:string id:id internal:flag configs factor:number
 //	                        created:signed first shard:number
 //	                        new shards:[dedicated:flag nodes:[number]] shards:[number]

@@ -23,7 +23,7 @@ const (
 	// on the metadata; see [PlanMetadata].
 	MetadataV5 MetadataVersion = 5
 	// MetadataV6 adds share groups: their records in __consumer_offsets, and their commands and Raft
-	// snapshots in data shards.
+	// snapshots in data shards. It also adds [ReleaseAddress].
 	MetadataV6 MetadataVersion = 6
 
 	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.

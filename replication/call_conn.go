@@ -20,6 +20,7 @@ type callDial struct {
 // callPeer identifies the target of a call.
 type callPeer struct {
 	addr    string
+	at      string // what addr resolves to
 	cluster string // the cluster id sent in the handshake
 	kept    bool   // the connection is reused for successive calls
 }
@@ -57,7 +58,7 @@ func (t *Transport) dialForCall(to callPeer) (*callDial, error) {
 	if t.closed {
 		return nil, ErrClosed
 	}
-	to.cluster = t.ClusterID()
+	to.at, to.cluster = t.cfg.Resolve(to.addr), t.ClusterID()
 	if left := t.idleDials[to]; len(left) > 0 {
 		t.setIdleDials(to, left[1:])
 		return left[0], nil

@@ -13,10 +13,11 @@ import (
 
 // dial connects to a peer and performs the handshake. The connection is tracked; the caller must
 // call untrack once.
-func (t *Transport) dial(ctx context.Context, addr string, p purpose) (*conn, error) {
+func (t *Transport) dial(ctx context.Context, name string, p purpose) (*conn, error) {
 	if t.sealed.Load() && p != purposeCalls {
 		return nil, ErrClosed
 	}
+	addr := t.cfg.Resolve(name)
 	if !isAddress(addr) {
 		return nil, fmt.Errorf("replication: peer address %q is not host:port", addr)
 	}
@@ -44,7 +45,14 @@ func (t *Transport) dial(ctx context.Context, addr string, p purpose) (*conn, er
 		err = ctx.Err()
 	}
 	if err == nil {
+		c.peer.Addr = name
 		err = t.finishHandshake(c, p)
+	}
+	if err == nil && t.cfg.Resolve(name) != addr { // Reconnect may have missed the connection
+		err = errors.New("the node has moved")
+	}
+	if err == nil && t.cfg.Verify != nil {
+		err = t.cfg.Verify(name, c.peer.Node)
 	}
 	if err != nil {
 		if t.ctx.Err() != nil {

@@ -123,6 +123,18 @@ func (t *Transport) Listen() error {
 // until Listen is called.
 func (t *Transport) Addr() string { return *t.addr.Load() }
 
+// SetName replaces the result of Addr, by which Raft identifies this node, with a host:port that the
+// peers' TransportConfig.Resolve maps to the node's address. It must be called before a Node is opened.
+func (t *Transport) SetName(name string) { t.addr.Store(&name) }
+
+// Reconnect closes the Raft connections that this node has dialed to a peer, which has restarted or
+// moved. The next message opens a new one.
+func (t *Transport) Reconnect(node base.NodeID) {
+	t.closeConns(func(c *conn) bool {
+		return !c.accepted && (c.purpose == purposeMessages || c.purpose == purposeSnapshot) && c.peer.Node == node
+	})
+}
+
 // NodeID returns the configured node id.
 func (t *Transport) NodeID() base.NodeID { return t.cfg.NodeID }
 

@@ -60,6 +60,11 @@ type TransportConfig struct {
 	// NodeAt returns the id of the node at a Raft address, or 0 if unknown. It is used to name
 	// unreachable nodes in logs. If it is nil, only nodes that were reached are named.
 	NodeAt func(addr string) base.NodeID
+	// Resolve returns the address to dial for a Raft address, which then only names its node (see
+	// Transport.SetName). It is called for every connection. The default returns addr.
+	Resolve func(addr string) string
+	// Verify, if not nil, can reject the node that responded to a connection to a Raft address.
+	Verify func(addr string, node base.NodeID) error
 	// Clock defaults to the system clock. A nil Logger discards diagnostics.
 	Clock  base.Clock
 	Logger *slog.Logger
@@ -81,6 +86,9 @@ func (c TransportConfig) withDefaults() TransportConfig {
 	if c.NodeAt == nil {
 		c.NodeAt = func(string) base.NodeID { return 0 }
 	}
+	if c.Resolve == nil {
+		c.Resolve = func(addr string) string { return addr }
+	}
 	if c.Clock == nil {
 		c.Clock = base.SystemClock{}
 	}
@@ -98,7 +106,7 @@ func (c *TransportConfig) validate() error {
 		return &TooLargeError{What: "ClusterID", Size: len(c.ClusterID), Limit: maxClusterIDBytes}
 	case c.ListenAddr == "":
 		return errors.New("replication: neither RaftAddr nor ListenAddr is set")
-	case !isAddress(c.ListenAddr):
+	case !isAddress(c.ListenAddr) && !(c.RaftAddr != "" && c.ListenAddr[0] == ':'): // Listen checks a bare :port
 		return fmt.Errorf("replication: listen address %q is not host:port", c.ListenAddr)
 	case c.RaftAddr != "" && !isAddress(c.RaftAddr):
 		return fmt.Errorf("replication: RaftAddr %q is not host:port", c.RaftAddr)

@@ -152,7 +152,7 @@ func (r *raftTransport) connect(ctx context.Context, addr string, p purpose) (*s
 	c, err := r.t.dial(ctx, addr, p)
 	if err != nil {
 		if ctx.Err() == nil && !errors.Is(err, ErrClosed) { // otherwise this node is closing
-			r.t.stateLog.Begin(slog.LevelWarn, addr, "", err, "node unreachable", "peer", r.t.cfg.NodeAt(addr), "addr", addr)
+			r.t.stateLog.Begin(slog.LevelWarn, addr, "", err, "node unreachable", "peer", r.t.cfg.NodeAt(addr), "addr", r.t.cfg.Resolve(addr))
 		}
 		return nil, err
 	}

@@ -70,7 +70,7 @@ func TestJoinRejectsMisconfiguredNodes(t *testing.T) {
 					usable(t, first)
 					return intruder(func(cfg *leat.Config) { cfg.Dir, cfg.Cluster.RaftAddr = first.Dir, first.Cluster.RaftAddr })
 				}},
-				{name: "a directory at another address", is: leat.ErrForeignDirectory, has: []string{"node 9", "RaftAddr"}, cfg: func(t *testing.T) leat.Config {
+				{name: "a directory of another cluster, at another address", is: leat.ErrForeignDirectory, has: []string{"another cluster"}, cfg: func(t *testing.T) leat.Config {
 					first := own(9)
 					usable(t, first)
 					return intruder(func(cfg *leat.Config) { cfg.Dir = first.Dir })

@@ -110,7 +110,7 @@ func (q *quorumForcer) runOnce(ctx context.Context, keep *raftmeta.KeepReplicas)
 			left[k.Shard] = true
 			continue
 		}
-		f, err := replication.Force(q.c.store, store.LogReplica{Shard: k.Shard, Replica: k.Replica}, q.c.cfg.RaftAddr, true)
+		f, err := replication.Force(q.c.store, store.LogReplica{Shard: k.Shard, Replica: k.Replica}, q.c.name(), true)
 		if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -82,6 +83,8 @@ type helloReply struct {
 	Outdated bool `json:"outdated,omitempty"`
 	// Nodes is the cluster size last known to the responding node, or 0 if unknown.
 	Nodes int `json:"nodes,omitempty"`
+	// Locations lists the nodes that have moved. It is nil from builds that cannot reach such nodes.
+	Locations identity.Locations `json:"locations"`
 }
 
 // joinRequest asks a member to add the sender to the cluster, or to give it a new metadata replica
@@ -141,9 +144,13 @@ func (b *bootstrapper) bootstrapStep(ctx context.Context, planner *bootstrapPlan
 	if err != nil {
 		return false, "", err
 	}
+	moved := make(identity.Locations)
 	for _, g := range peers {
 		if g.err == nil && g.reply.ClusterID == plan.clusterID {
 			b.c.ages.observeOwn(g.reply.Last)
+			for _, at := range g.reply.Locations {
+				moved.Learn(at)
+			}
 		}
 	}
 	switch plan.action {
@@ -157,7 +164,10 @@ func (b *bootstrapper) bootstrapStep(ctx context.Context, planner *bootstrapPlan
 		if !b.c.cfg.Join && !b.c.identity.Rejoins {
 			req.Seeds = b.c.cfg.Seeds
 		}
-		if done, waiting, err = b.tryToJoin(ctx, plan.members, plan.lineage, req); !done && err == nil {
+		b.c.transport.SetName(cmp.Or(b.c.identity.RaftAddr, moved.NameFor(b.c.self, b.c.cfg.RaftAddr)))
+		if done, waiting, err = b.tryToJoin(ctx, plan.members, plan.lineage, req); done && err == nil {
+			err = b.c.locations.merge(moved, nil)
+		} else if err == nil {
 			waiting = fmt.Sprintf("a quorum of cluster %q, which must add this node because its directory is empty%s; last response: %s", plan.clusterID, unreachable(peers), waiting)
 		}
 		return done, waiting, err
@@ -232,7 +242,7 @@ func (b *bootstrapper) updateIdentityWith(change func(n *identity.Identity), mor
 	b.c.mu.Lock()
 	defer b.c.mu.Unlock()
 	next := b.c.identity
-	next.RaftAddr = b.c.cfg.RaftAddr
+	next.RaftAddr = b.c.name()
 	change(&next)
 	err := b.c.store.Update(func(tx *store.Tx) error {
 		if err := more(tx); err != nil {
@@ -321,7 +331,7 @@ func (b *bootstrapper) serveHello(_ context.Context, req helloRequest) (helloRep
 	}
 	b.c.mu.Lock()
 	r := helloReply{Node: b.c.self, ClusterID: b.c.identity.ClusterID, Founders: b.c.identity.Founders, Proposal: b.proposal, Incarnation: b.c.incarnation[:], Lineage: b.c.identity.Lineage,
-		Incarnations: b.c.identity.Incarnations, Outdated: b.outdated.Load()}
+		Incarnations: b.c.identity.Incarnations, Outdated: b.outdated.Load(), Locations: b.c.locations.all()}
 	replica := b.c.identity.Replica
 	b.c.mu.Unlock()
 	if len(r.Founders) > 0 {
@@ -371,16 +381,25 @@ func (b *bootstrapper) queryPeers(ctx context.Context) (there startupCheck, err 
 	defer cancel()
 	own := b.c.ages.own()
 	there.needed = b.c.peersNeeded()
+	moving := b.c.locations.former != ""
 	var removed, known bool
 	var other *replication.RefusedError
+	var failed error
+	responded := map[base.NodeID]bool{b.c.self: true} // a node may respond at another's former address too
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range b.c.otherSeeds() {
 		wg.Go(func() {
+			// Only the addresses that the operator has given show which cluster the node is meant for.
+			// Another cluster may use former ones.
+			seed, listed := b.c.cfg.Seeds[uint64(m.Node)]
+			intended := seed == b.c.locations.resolve(m.RaftAddr) || !listed && !moving
 			r, err := callJSON[helloReply](ctx, b.c.transport, m.RaftAddr, callHello, b.hello())
+			unlearned := b.c.locations.learnFrom(&r)
 			mu.Lock()
 			defer mu.Unlock()
-			if err != nil || r.ClusterID == "" {
+			failed = cmp.Or(failed, unlearned)
+			if err != nil || r.ClusterID == "" || r.Node != m.Node {
 				there.missing = append(there.missing, m.Node)
 			}
 			var rejected *replication.RefusedError
@@ -388,12 +407,16 @@ func (b *bootstrapper) queryPeers(ctx context.Context) (there startupCheck, err 
 			case err == nil && r.Removed:
 				removed = true
 				cancel()
-			case err == nil:
-				known = true
+			case err == nil && r.Locations == nil && b.c.name() != b.c.cfg.RaftAddr:
+				failed = &engine.DirectoryError{Dir: b.c.dir, Rule: fmt.Sprintf("RaftAddr of node %d cannot change from %s to %s until node %d is upgraded",
+					b.c.self, b.c.name(), b.c.cfg.RaftAddr, r.Node)}
+			case err == nil && !responded[r.Node]:
+				responded[r.Node] = true
+				known = known || listed || !moving
 				b.c.ages.observeOwn(r.Last)
-				there.outdated = there.outdated || r.Last.outdates(own)
+				there.outdated = there.outdated || r.Last.outdates(own) || b.c.locations.lastAge().outdates(own)
 				if r.Outdated {
-					there.old = append(there.old, m.Node)
+					there.old = append(there.old, r.Node)
 				}
 				if r.ClusterID != "" {
 					there.answered++
@@ -401,7 +424,7 @@ func (b *bootstrapper) queryPeers(ctx context.Context) (there startupCheck, err 
 				if r.Nodes > 0 { // nodes may have been removed since
 					there.needed = min(there.needed, othersNeeded(r.Nodes))
 				}
-			case errors.As(err, &rejected) && rejected.Reason == replication.RefusedCluster:
+			case errors.As(err, &rejected) && rejected.Reason == replication.RefusedCluster && intended:
 				other = rejected
 			}
 		})
@@ -416,7 +439,7 @@ func (b *bootstrapper) queryPeers(ctx context.Context) (there startupCheck, err 
 	if other != nil && !known {
 		return there, &engine.DirectoryError{Dir: b.c.dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", b.c.identity.ClusterID, other)}
 	}
-	return there, nil
+	return there, failed
 }
 
 // runs reports whether the last registered incarnation of a node responds at its address.
@@ -438,7 +461,7 @@ func (b *bootstrapper) members(img *raftmeta.Image) map[base.NodeID]string {
 		}
 	}
 	for broker := range img.Brokers() {
-		all[broker.ID] = broker.RaftAddr
+		all[broker.ID] = b.c.locations.resolve(broker.RaftAddr)
 	}
 	return all
 }

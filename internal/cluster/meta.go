@@ -240,7 +240,7 @@ func (c *Node) registration(clusterID string) raftmeta.RegisterBroker {
 		Node:        c.self,
 		ClusterID:   clusterID,
 		Incarnation: c.incarnation,
-		RaftAddr:    c.cfg.RaftAddr,
+		RaftAddr:    c.name(),
 		ClientAddr:  c.cfg.ClientAddr,
 		Rack:        c.cfg.Rack,
 		Software:    softwareVersion,
@@ -264,10 +264,15 @@ func (c *Node) register(ctx context.Context) error {
 		if res, _, err = c.changeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) { return &r, nil }); err == nil {
 			break
 		}
-		if !errors.Is(err, raftmeta.NodeIDInUse) {
+		retry := errors.Is(err, raftmeta.NodeIDInUse) // the previous incarnation holds the id until its session expires
+		if errors.Is(err, raftmeta.AddressInUse) {
+			var failed error
+			retry, failed = c.takeClientAddr(ctx)
+			err = errors.Join(err, failed)
+		}
+		if !retry {
 			return fmt.Errorf("leat: node %d cannot register with its cluster: %w", c.self, err)
 		}
-		// The previous incarnation holds the id until its session expires.
 		if perr := pause.Wait(ctx, nil); perr != nil {
 			return fmt.Errorf("leat: node %d cannot register with its cluster: %w", c.self, errors.Join(err, perr))
 		}

@@ -84,6 +84,9 @@ func (c *Node) checkMetaReplica(peer identity.Member) error {
 	// Replica ids only grow, so a peer with old metadata does no harm. The next check asks another
 	// peer if this one fails.
 	r, err := askJSON[helloReply](ctx, c.transport, peer.RaftAddr, callHello, c.boot.hello())
+	if err := c.locations.learnFrom(&r); err != nil {
+		return err
+	}
 	if err == nil && r.Replica > c.metaShard().Replica() && bytes.Equal(r.Directory, c.identity.Directory) {
 		if err := c.metaShard().Stop(c.ctx); err != nil {
 			return err

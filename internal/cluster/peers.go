@@ -69,6 +69,7 @@ func (c *Node) rememberPeers(img *raftmeta.Image) error {
 }
 
 // otherSeeds returns the seeds, founders and last known peers, without this node, sorted by id.
+// Nodes that are known to have moved are listed by their Raft names.
 func (c *Node) otherSeeds() []identity.Member {
 	all := make(map[base.NodeID]string)
 	for n, addr := range c.cfg.Seeds {
@@ -76,6 +77,11 @@ func (c *Node) otherSeeds() []identity.Member {
 	}
 	for _, m := range c.founders() {
 		all[m.Node] = m.RaftAddr
+	}
+	for n, at := range c.locations.all() {
+		if _, ok := all[n]; ok {
+			all[n] = at.Name
+		}
 	}
 	c.mu.Lock()
 	for _, m := range c.known {
@@ -91,7 +97,7 @@ func (c *Node) otherSeeds() []identity.Member {
 	return out
 }
 
-// nodeAt returns the node with the given Raft address, or 0 if unknown.
+// nodeAt returns the node with the given Raft name, or 0 if unknown.
 func (c *Node) nodeAt(addr string) base.NodeID {
 	for _, m := range c.otherSeeds() {
 		if m.RaftAddr == addr {

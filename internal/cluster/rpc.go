@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -39,6 +40,7 @@ const (
 	callRebuild   uint8 = 22 // callJoin for a stale directory; earlier versions would skip the safety check
 	callHold      uint8 = 23 // holdRequest: briefly pause transaction commits
 	callExport    uint8 = 24 // share.ExportRequest: queue state for a backup
+	callLocate    uint8 = 26 // locateRequest: the current Raft addresses
 	callDisk      uint8 = 30 // diskReport: the sender's disk is full, or no longer full
 )
 
@@ -95,6 +97,8 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 		return serveJSON(ctx, body, c.boot.serveJoin)
 	case callAge:
 		return serveJSON(ctx, body, c.ages.serveAge)
+	case callLocate:
+		return serveJSON(ctx, body, c.locations.serveLocate)
 	case callProgress:
 		return serveJSON(ctx, body, c.serveProgress)
 	case callAwait:
@@ -207,7 +211,7 @@ func (c *Node) toCallError(err error) error {
 	return err
 }
 
-// raftAddr returns a node's Raft address, or "" if unknown.
+// raftAddr returns a node's Raft name, which the transport resolves, or "" if unknown.
 func (c *Node) raftAddr(node base.NodeID) string {
 	if b := c.machine.Image().Broker(node); b != nil && !b.Removed {
 		return b.RaftAddr
@@ -217,7 +221,7 @@ func (c *Node) raftAddr(node base.NodeID) string {
 			return m.RaftAddr
 		}
 	}
-	return c.cfg.Seeds[uint64(node)]
+	return cmp.Or(c.locations.all()[node].Name, c.cfg.Seeds[uint64(node)])
 }
 
 // askLeader calls ask with the addresses of candidate controllers until one is the controller or
@@ -244,7 +248,7 @@ func (c *Node) askLeader(ctx context.Context, ask func(addr string) error) error
 		var remote *replication.RemoteError
 		switch {
 		case errors.As(err, &remote) && remote.Code == callNotLeader:
-			if remote.Message != "" && remote.Message != addr && remote.Message != c.cfg.RaftAddr {
+			if remote.Message != "" && remote.Message != addr && remote.Message != c.name() {
 				hint = remote.Message
 			}
 		case remote != nil && remote.Code != callRetry:

@@ -31,7 +31,7 @@ const (
 	agesSetting = "cluster-ages"
 	// ageInterval is the time between age increments.
 	ageInterval = time.Minute
-	// ageFanout is how many peers each increment is announced to, round-robin if there are more.
+	// ageFanout is how many peers a periodic increment is announced to, round-robin if there are more.
 	ageFanout = raftmeta.MetadataVotersMax - 1
 	// ageTimeout bounds the wait for those peers.
 	ageTimeout = 2 * time.Second
@@ -56,8 +56,8 @@ func (a age) outdates(own age) bool {
 type ageRequest struct {
 	Node base.NodeID `json:"node"`
 	age
-	// Opened asks the receiver to persist the age immediately. Periodic increments are persisted
-	// with the receiver's own.
+	// Opened is set by a starting node. The receiver persists the age immediately; periodic
+	// increments are persisted with the receiver's own.
 	Opened bool `json:"opened,omitempty"`
 }
 
@@ -158,6 +158,9 @@ func (b *ageTable) serveAge(_ context.Context, req ageRequest) (age, error) {
 		return b.knownAge(req.Node), nil
 	}
 	if req.Opened {
+		// If the node's name now has another IP address, nothing else would end the connections to
+		// its previous process for minutes.
+		b.c.transport.Reconnect(req.Node)
 		if err := b.save(req.Node, req.age); err != nil {
 			return age{}, err
 		}
@@ -190,8 +193,12 @@ func (b *ageTable) announce(ctx context.Context, req ageRequest) {
 	ctx, cancel := context.WithTimeout(ctx, ageTimeout)
 	defer cancel()
 	others := b.c.otherSeeds()
+	n := len(others)
+	if !req.Opened {
+		n = min(n, ageFanout)
+	}
 	var wg sync.WaitGroup
-	for range min(len(others), ageFanout) {
+	for range n {
 		b.turn++
 		m := others[b.turn%len(others)]
 		wg.Go(func() {
@@ -299,6 +306,9 @@ func othersNeeded(nodes int) int {
 // it. It retries until enough peers have responded to form a quorum with this node, which the node
 // needs anyway. The responses do not involve Raft, so all nodes can check at the same time.
 func (b *bootstrapper) checkNotStale(ctx context.Context) error {
+	if err := b.c.locations.checkVacated(ctx); err != nil {
+		return err
+	}
 	pause := base.NewBackoff(b.c.clock, 50*time.Millisecond, time.Second)
 	for {
 		met := b.c.ages.changed.Next()

@@ -34,6 +34,8 @@ type View struct {
 	Usage     *raftmeta.Usage // nil if unknown
 	Leader    func(base.ShardID) (node base.NodeID, term uint64)
 	Transfers []replication.Transfer
+	// RaftAddr returns the current address for a Raft name in Image or Transfers.
+	RaftAddr  func(name string) string
 	Alarm     string   // a fault of Self that needs an operator, or ""
 	FullDisks []string // an alert for each node whose disk is full
 	NoQuorum  bool     // Self has lost contact with the metadata quorum, so Image may be stale

@@ -1,5 +1,5 @@
-// Package identity stores which node and cluster a data directory belongs to, and rejects a
-// directory that belongs to another.
+// Package identity stores which node and cluster a data directory belongs to and where the nodes
+// are, and rejects a directory that belongs to another node or cluster.
 package identity
 
 import (
@@ -29,7 +29,7 @@ type Identity struct {
 	// Incarnations identifies the process of each seed that responded during bootstrap. Only the
 	// recorded process may start a seed's initial replica without first contacting all other seeds.
 	Incarnations map[base.NodeID][]byte `json:"incarnations,omitempty"`
-	// RaftAddr is the node's address when it became a member. It cannot change.
+	// RaftAddr is the node's Raft name; see Location.
 	RaftAddr string `json:"raft_addr,omitempty"`
 	Lineage
 	// Rejoins is set if the node must rejoin its cluster to get a new metadata replica. ClusterID
@@ -37,7 +37,7 @@ type Identity struct {
 	Rejoins bool `json:"rejoins,omitempty"`
 }
 
-// Member is a node id with its Raft address.
+// Member is a node id with its Raft name; see Location.
 type Member struct {
 	Node     base.NodeID `json:"node"`
 	RaftAddr string      `json:"raft_addr"`
@@ -60,8 +60,7 @@ const (
 type Config struct {
 	NodeID     base.NodeID
 	ClusterID  string // "" accepts any cluster
-	RaftAddr   string
-	Standalone bool // the directory has the state of a standalone Log
+	Standalone bool   // the directory has the state of a standalone Log
 }
 
 // Parse decodes the value of Setting. It returns store.ErrCorrupt or store.ErrNewerFormat.
@@ -95,9 +94,6 @@ func Load(s *store.Store, dir string, cfg Config) (id Identity, err error) {
 				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to node %d, not to node %d", id.NodeID, cfg.NodeID)}
 			case cfg.ClusterID != "" && id.ClusterID != "" && id.ClusterID != cfg.ClusterID:
 				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to cluster %q, not to %q", id.ClusterID, cfg.ClusterID)}
-			case id.RaftAddr != "" && id.RaftAddr != cfg.RaftAddr:
-				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("RaftAddr of node %d is %s and cannot change to %s: remove the node, and add it with a new id and an "+
-					"empty directory", id.NodeID, id.RaftAddr, cfg.RaftAddr)}
 			}
 			if id.ClusterID != "" || id.Rejoins {
 				return nil

@@ -163,17 +163,22 @@ func (e *MajorityError) Error() string {
 
 // checkSilent returns an error if a lost node accepts connections at its Raft address.
 func (r *recovery) checkSilent(ctx context.Context, addrs map[base.NodeID]string) error {
+	moved, err := identity.LoadLocations(r.store)
+	if err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, lostTimeout)
 	defer cancel()
 	errs := make([]error, len(r.lost))
 	var wg sync.WaitGroup
 	for i, id := range r.lost {
 		wg.Go(func() {
-			conn, err := r.cfg.Network.Dial(ctx, addrs[id])
+			addr := moved.Resolve(addrs[id])
+			conn, err := r.cfg.Network.Dial(ctx, addr)
 			if err != nil {
 				return // unreachable, as expected
 			}
-			errs[i] = errors.Join(fmt.Errorf("node %d is not lost: it responds at %s. To give it up, first stop it permanently", id, addrs[id]), conn.Close())
+			errs[i] = errors.Join(fmt.Errorf("node %d is not lost: it responds at %s. To give it up, first stop it permanently", id, addr), conn.Close())
 		})
 	}
 	wg.Wait()

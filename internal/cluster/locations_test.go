@@ -1,0 +1,258 @@
+package cluster_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/replication"
+)
+
+// movingCluster is a diskCluster whose nodes can start on other hosts.
+type movingCluster struct {
+	*diskCluster
+	hosts  map[int]string
+	topics []string
+}
+
+func newMovingCluster(t *testing.T) *movingCluster {
+	c := &movingCluster{diskCluster: newDiskCluster(t, 3, nil), hosts: map[int]string{1: "node1", 2: "node2", 3: "node3"}}
+	c.tune = func(cfg *leat.Config) { c.place(cfg, c.hosts[int(cfg.Cluster.NodeID)]) }
+	c.write(1)
+	return c
+}
+
+// place configures a node for a host.
+func (c *movingCluster) place(cfg *leat.Config, host string) {
+	n := cfg.Cluster
+	cfg.Machine.Network = c.net.Node(host).Process()
+	n.RaftAddr, n.ClientAddr, n.Seeds = host+":7001", host+":9092", maps.Clone(n.Seeds)
+	if !n.Join {
+		n.Seeds[n.NodeID] = n.RaftAddr
+	}
+}
+
+// move assigns hosts to nodes 1, 2, ... and updates the seeds, for the next start of each node.
+func (c *movingCluster) move(hosts ...string) {
+	c.seeds = make(map[uint64]string)
+	for i, host := range hosts {
+		c.hosts[i+1], c.seeds[uint64(i+1)] = host, host+":7001"
+	}
+}
+
+const recordsPerWrite = 6
+
+// write fills a new topic through a node.
+func (c *movingCluster) write(by int) {
+	c.t.Helper()
+	c.topics = append(c.topics, fmt.Sprint("t", len(c.topics)))
+	c.fill(by, c.topics[len(c.topics)-1], 1, recordsPerWrite)
+}
+
+// check writes through a node, and requires all running nodes to have all records and each other's
+// addresses.
+func (c *movingCluster) check(by int) {
+	c.t.Helper()
+	c.write(by)
+	for id, l := range c.logs {
+		var info leat.ClusterInfo
+		require.Eventually(c.t, func() bool {
+			info, _ = l.ClusterInfo(c.t.Context())
+			return len(c.logs) == len(slices.DeleteFunc(slices.Clone(info.Nodes), func(n leat.NodeInfo) bool {
+				host := c.hosts[int(n.ID)]
+				return c.logs[int(n.ID)] == nil || n.State == "fenced" || n.RaftAddr != host+":7001" || n.ClientAddr != host+":9092"
+			}))
+		}, time.Minute, 20*time.Millisecond, "node %d: %+v", id, &info.Nodes)
+		for _, topic := range c.topics {
+			require.Len(c.t, readAll(c.t, l, topic, recordsPerWrite), recordsPerWrite)
+		}
+	}
+}
+
+// open opens a node of which the cluster keeps no track, on its own disk.
+func (c *movingCluster) open(id int, host string, disk *faultdisk.Disk, change func(*leat.Config)) (*leat.Log, error) {
+	cfg := c.config(id)
+	cfg.Machine = seam.Machine{FS: disk.FS(), RaftFS: replication.NewFS(disk.FS())}
+	c.place(&cfg, host)
+	if change != nil {
+		change(&cfg)
+	}
+	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
+	defer cancel()
+	return leat.Open(ctx, cfg)
+}
+
+func (c *movingCluster) copyOf(id int) *faultdisk.Disk {
+	disk := faultdisk.New(99)
+	disk.Restore(c.disks[id].Save())
+	return disk
+}
+
+func TestAllNodesChangeAddresses(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMovingCluster(t)
+		c.stop(1, 2, 3)
+		other, err := c.open(3, "node3", faultdisk.New(9), func(cfg *leat.Config) { cfg.Cluster.Seeds = map[uint64]string{3: "node3:7001"} })
+		require.NoError(t, err, "another cluster, at a former address")
+		c.move("a", "b", "c")
+		require.NoError(t, c.start(1, 2))
+		c.check(1)
+		require.NoError(t, c.start(3))
+		c.check(3)
+		info, err := other.ClusterInfo(t.Context())
+		require.NoError(t, err)
+		require.Len(t, info.Nodes, 1)
+		require.NoError(t, other.Close())
+
+		t.Log("the nodes exchange their addresses after a power failure")
+		for _, d := range c.disks {
+			d.Crash(0)
+		}
+		c.stop(1, 2, 3)
+		c.move("b", "c", "a")
+		require.NoError(t, c.start(1, 2, 3))
+		c.check(2)
+
+		t.Log("a node takes the addresses of one that stays down")
+		c.stop(1, 2, 3)
+		c.move("a", "c", "node1")
+		require.NoError(t, c.start(1, 2))
+		c.check(1)
+		require.NoError(t, c.start(3)) // at the Raft name of node 1
+		c.check(3)
+	})
+}
+
+func TestOneNodeChangesAddress(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMovingCluster(t)
+		c.stop(2, 3)
+		c.hosts[3] = "c" // the other nodes keep their seeds
+		require.NoError(t, c.start(3))
+		c.check(3)
+		c.stop(1)
+		require.NoError(t, c.start(2), "node 2 missed the move, and needs node 3 for a quorum")
+		c.check(2)
+		require.NoError(t, c.start(1))
+		if !testenv.Soak() {
+			return
+		}
+
+		t.Log("a new node joins at the former address, and takes over replicas")
+		c.hosts[4] = "node3"
+		c.move("node1", "node2", "c")
+		require.NoError(t, c.start(4))
+		require.NoError(t, c.logs[4].DrainNode(t.Context(), 1))
+		c.check(4)
+
+		t.Log("the node that has moved loses its directory")
+		c.stop(3)
+		c.disks[3].Wipe()
+		require.NoError(t, c.start(3))
+		awaitFactor(t, t.Context(), c.logs[3], 3)
+		c.check(3)
+
+		t.Log("recovery looks for a lost node at its current address")
+		c.stop(1, 2, 3)
+		_, err := c.recover(2, []uint64{1, 3, 4}, false)
+		require.ErrorContains(t, err, "node 4 is not lost: it responds at node3:7001")
+	})
+}
+
+func TestCopyOfDirectoryAtAnotherAddress(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMovingCluster(t)
+		failed := make(chan error, 1)
+		place := c.tune
+		c.tune = func(cfg *leat.Config) {
+			place(cfg)
+			cfg.Hooks.StorageFailed = func(err error) { failed <- err }
+		}
+		c.stop(3)
+		stale := c.copyOf(3)
+		require.NoError(t, c.start(3))
+		c.tune = place
+		recent := c.copyOf(3)
+		for _, disk := range []*faultdisk.Disk{stale, recent} {
+			_, err := c.open(3, "c", disk, nil)
+			require.ErrorIs(t, err, leat.ErrForeignDirectory)
+			require.ErrorContains(t, err, "still running at node3:7001")
+		}
+		c.check(3)
+
+		t.Log("a recent copy starts while the node is unreachable, which stops once it learns of that")
+		c.net.Isolate("node3")
+		c.disks[3], c.hosts[3] = c.copyOf(3), "c"
+		original := c.logs[3]
+		require.NoError(t, c.start(3))
+		c.net.Heal()
+		require.ErrorContains(t, <-failed, "node 3 was started at c:7001")
+		if err := original.Close(); err != nil {
+			require.ErrorIs(t, err, leat.ErrStorageFailed)
+		}
+		c.check(3)
+
+		t.Log("a stale copy is rebuilt, also at a new address")
+		c.stop(3)
+		c.disks[3], c.hosts[3] = stale, "d"
+		before := c.setting(3, "cluster-identity")
+		require.NoError(t, c.start(3))
+		awaitFactor(t, t.Context(), c.logs[3], 3)
+		c.check(3)
+		c.stop(3)
+		require.NotEqual(t, before, c.setting(3, "cluster-identity"))
+	})
+}
+
+// resolving is a network on which a host name can stand for another host.
+type resolving struct {
+	replication.Network
+	names *sync.Map
+}
+
+func (r resolving) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	host, port, _ := net.SplitHostPort(addr)
+	if to, ok := r.names.Load(host); ok {
+		addr = net.JoinHostPort(to.(string), port)
+	}
+	return r.Network.Dial(ctx, addr)
+}
+
+// A machine vanishes without closing its connections, and its name moves to another, as that of a
+// Kubernetes pod does.
+func TestNameGetsAnotherIPAddress(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var names sync.Map
+		c := newDiskCluster(t, 3, func(cfg *leat.Config) { cfg.Machine.Network = resolving{cfg.Machine.Network, &names} })
+		c.fill(1, "before", 3, 6)
+		c.net.Isolate("node3")
+		c.disks[3].Crash(0)
+		c.stop(3)
+		names.Store("node3", "pod")
+		c.tune = func(cfg *leat.Config) {
+			cfg.Machine.Network = resolving{c.net.Node("pod").Process(), &names}
+			cfg.Cluster.RaftListen, cfg.Cluster.ClientListen = ":7001", ":9092"
+		}
+		began := time.Now()
+		require.NoError(t, c.start(3))
+		c.fill(3, "after", 3, 6)
+		require.Less(t, time.Since(began), 15*time.Second, "virtual time")
+		require.Len(t, readAll(t, c.logs[3], "before", 6), 6)
+	})
+}
