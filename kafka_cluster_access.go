@@ -28,7 +28,8 @@ var ErrAuthenticationRequired = errors.New("leat: the cluster requires clients t
 // In ClusterConfig.Kafka, this option withdraws the requirement of this node and of removed nodes.
 // All nodes stop authenticating when the last requirement is withdrawn, with one exception: if the
 // cluster requires only client certificates, this node follows its own TLS configuration
-// immediately. The option has no effect on ServeKafka and cannot be combined with WithKafkaAccess.
+// immediately. In KafkaListener.Kafka it does the same for the listeners of that name. The option
+// has no effect on ServeKafka and cannot be combined with WithKafkaAccess.
 func WithKafkaNoAuthentication() KafkaOption {
 	return func(o *kafka.Options) { o.NoAuthentication = true }
 }
@@ -99,11 +100,24 @@ func checkInheritance(own, required cluster.Authentication) error {
 	return err
 }
 
-// initNodeAccess prepares the client listener of a cluster node. It stores the initial admin user,
-// records the node's settings, and fails if they are weaker than the cluster's and those cannot be
-// inherited.
+// initNodeAccess prepares the client listeners of a cluster node. It stores the initial admin user,
+// records the listeners' settings, and fails if they are weaker than the cluster's and those cannot
+// be inherited.
 func (l *Log) initNodeAccess(ctx context.Context, n *cluster.Node) error {
-	opts, err := l.cfg.Cluster.withDefaults().listenerOptions()
+	if err := l.initListenerAccess(ctx, n, ""); err != nil {
+		return err
+	}
+	for _, listener := range l.cfg.Cluster.clusterListeners() {
+		if err := l.initListenerAccess(ctx, n, listener.Name); err != nil {
+			return fmt.Errorf("listener %q: %w", listener.Name, err)
+		}
+	}
+	return nil
+}
+
+// initListenerAccess is initNodeAccess for one listener; "" is the one at ClientAddr.
+func (l *Log) initListenerAccess(ctx context.Context, n *cluster.Node, name string) error {
+	opts, err := l.cfg.Cluster.listenerOptions(name)
 	if err != nil {
 		return err
 	}
@@ -123,53 +137,62 @@ func (l *Log) initNodeAccess(ctx context.Context, n *cluster.Node) error {
 	if err != nil {
 		return err
 	}
-	if own.Mode != cluster.AuthAccess {
+	own.Listener = name
+	if name == "" && own.Mode != cluster.AuthAccess {
 		l.inheritsAuthentication = func() (bool, <-chan struct{}) {
 			changed := n.ConfigsChanged() // subscribe before reading, so that no change is missed
-			required := n.RequiredAuthentication().Mode
+			required := n.RequiredAuthentication("").Mode
 			return required != cluster.AuthNone && required != own.Mode, changed
 		}
 	}
 	if err := n.DeclareAuthentication(ctx, own, o.NoAuthentication); err != nil {
 		return err
 	}
-	if o.Access != nil || o.NoAuthentication {
+	switch {
+	case o.Access != nil, o.NoAuthentication && l.cfg.Cluster.kafkaOptions().NoAuthentication:
 		return nil
+	case o.NoAuthentication: // withdraws only the requirement for the listener's name
+		return checkInheritance(own, n.RequiredAuthentication(""))
 	}
-	return checkInheritance(own, n.RequiredAuthentication())
+	return checkInheritance(own, n.RequiredAuthentication(name))
 }
 
-// serveNodeClients serves the client address of a cluster's node. Without a policy of its own the
-// node follows the cluster's: each change closes all connections and starts a new server.
-func (l *Log) serveNodeClients(ctx context.Context, n *cluster.Node, ln net.Listener) (err error) {
-	opts, err := l.cfg.Cluster.withDefaults().listenerOptions()
+// serveNodeClients serves a client listener of a cluster's node. Without a policy of its own the
+// listener follows the cluster's: each change closes all connections and starts a new server.
+func (l *Log) serveNodeClients(ctx context.Context, n *cluster.Node, name string, ln net.Listener) (err error) {
+	opts, err := l.cfg.Cluster.listenerOptions(name)
 	if err != nil {
 		return errors.Join(err, ln.Close())
 	}
 	o := kafkaOptions(kafka.Options{}, opts)
 	if o.Access != nil {
-		return l.ServeKafka(ctx, ln, opts...)
+		return l.serveKafka(ctx, ln, name, nil, opts)
 	}
 	own, err := declaredAuthentication(&o)
 	if err != nil {
 		return errors.Join(err, ln.Close())
 	}
+	own.Listener = name
+	logger := l.cfg.Logger
+	if name != "" {
+		logger = logger.With("listener", name)
+	}
 	shared := relisten.New(ln)
 	defer func() { err = errors.Join(err, shared.Close()) }()
 	for err == nil && ctx.Err() == nil {
-		required := n.RequiredAuthentication()
+		required := n.RequiredAuthentication(name)
 		policy, _ := inheritedPolicy(required) // the error is logged below
 		switch problem := checkInheritance(own, required); {
 		case problem != nil && o.NoAuthentication && policy != nil:
-			l.cfg.Logger.Warn("kafka: rejecting all clients until the other nodes have turned authentication off too", "required_by_node", required.Node)
+			logger.Warn("kafka: rejecting all clients until the other nodes have turned authentication off too", "required_by_node", required.Node)
 		case problem != nil && o.NoAuthentication:
-			l.cfg.Logger.Warn("kafka: accepting clients without a certificate, although other nodes still require one", "required_by_node", required.Node)
+			logger.Warn("kafka: accepting clients without a certificate, although other nodes still require one", "required_by_node", required.Node)
 		case problem != nil && policy != nil:
-			l.cfg.Logger.Error("kafka: rejecting all clients until this node is restarted with the cluster's authentication settings", "err", problem)
+			logger.Error("kafka: rejecting all clients until this node is restarted with the cluster's authentication settings", "err", problem)
 		case problem != nil:
-			l.cfg.Logger.Error("kafka: accepting clients without a certificate until this node is restarted with the cluster's TLS settings", "err", problem)
+			logger.Error("kafka: accepting clients without a certificate until this node is restarted with the cluster's TLS settings", "err", problem)
 		case policy != nil:
-			l.cfg.Logger.Info("kafka: clients must authenticate; settings inherited from the cluster", "from_node", required.Node)
+			logger.Info("kafka: clients must authenticate; settings inherited from the cluster", "from_node", required.Node)
 		}
 		serving, stop := context.WithCancel(ctx)
 		var watcher sync.WaitGroup
@@ -177,11 +200,11 @@ func (l *Log) serveNodeClients(ctx context.Context, n *cluster.Node, ln net.List
 			defer stop()
 			awaitOtherPolicy(serving, n, own, required)
 		})
-		err = l.serveKafka(serving, shared.Next(), policy, opts)
+		err = l.serveKafka(serving, shared.Next(), name, policy, opts)
 		stop()
 		watcher.Wait()
-		if err == nil && ctx.Err() == nil && policy != nil && n.RequiredAuthentication().Mode == cluster.AuthNone {
-			l.cfg.Logger.Warn("kafka: authentication was turned off in the cluster; accepting all clients")
+		if err == nil && ctx.Err() == nil && policy != nil && n.RequiredAuthentication(name).Mode == cluster.AuthNone {
+			logger.Warn("kafka: authentication was turned off in the cluster; accepting all clients")
 		}
 	}
 	return err
@@ -197,7 +220,7 @@ func awaitOtherPolicy(ctx context.Context, n *cluster.Node, own, served cluster.
 	}
 	for {
 		changed := n.ConfigsChanged() // subscribe before reading, so that no change is missed
-		if effective(n.RequiredAuthentication()) != effective(served) {
+		if effective(n.RequiredAuthentication(own.Listener)) != effective(served) {
 			return
 		}
 		select {

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -33,6 +34,9 @@ func metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Resp
 		broker.NodeID, broker.Rack = n.ID, rackOf(n)
 		broker.Host, broker.Port = c.endpoint(n)
 		resp.Brokers = append(resp.Brokers, broker)
+	}
+	if len(cluster.Unlisted) > 0 {
+		defer hideLeaders(resp, cluster.Unlisted, req.Version)
 	}
 	resp.ClusterID, resp.ControllerID = &cluster.ID, cluster.Controller
 	resp.AuthorizedOperations = c.authorizedClusterOperations(ctx, req.IncludeClusterAuthorizedOperations)
@@ -78,6 +82,21 @@ func metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Resp
 		resp.Topics = append(resp.Topics, c.findForMetadata(ctx, &req.Topics[i], create, denied.of(i)))
 	}
 	return resp
+}
+
+// hideLeaders reports an error for the partitions whose leader the client has no address for.
+func hideLeaders(resp *kmsg.MetadataResponse, unlisted []int32, version int16) {
+	code := ListenerNotFound
+	if version < 6 { // older clients do not know that code
+		code = LeaderNotAvailable
+	}
+	for _, t := range resp.Topics {
+		for i := range t.Partitions {
+			if p := &t.Partitions[i]; slices.Contains(unlisted, p.Leader) {
+				p.Leader, p.ErrorCode = NoNode, int16(code)
+			}
+		}
+	}
 }
 
 // findForMetadata describes one topic. denied is the authorization error for the topic, if any; it

@@ -15,6 +15,9 @@ type Cluster struct {
 	Nodes []Node
 	// Down lists the fenced nodes.
 	Down []Node
+	// Unlisted holds the IDs of the nodes that are in neither list because they lack the listener
+	// that the client uses.
+	Unlisted []int32
 }
 
 // Node is a cluster node as clients see it: a Kafka broker.

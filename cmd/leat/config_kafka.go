@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -84,7 +83,7 @@ func (s *setting) flagName() string { return cmp.Or(s.flag, s.name) }
 // of ignored settings, are stored in c.
 func fromKafka(c *serveConfig, in []setting, flags *pflag.FlagSet) ([]setting, error) {
 	b := newKafkaBroker(c.file, in, flags)
-	if err := b.readListeners(); err != nil {
+	if err := b.readListeners(in); err != nil {
 		return nil, err
 	}
 	defaults := make(map[string]setting) // topic defaults, by topic property
@@ -134,6 +133,7 @@ func fromKafka(c *serveConfig, in []setting, flags *pflag.FlagSet) ([]setting, e
 			return nil, err
 		}
 	}
+	b.unused = slices.DeleteFunc(b.unused, func(name string) bool { return name == b.mainSetting })
 	slices.Sort(b.unused)
 	c.unused, c.notes = b.unused, b.notes
 	return b.out, nil
@@ -173,6 +173,9 @@ type kafkaBroker struct {
 	// voter means standalone.
 	isNode              bool
 	clients, controller kafkaListener
+	// others are the client listeners besides the main one, which mainSetting may have selected.
+	others      []kafkaListener
+	mainSetting string
 
 	out    []setting // flag settings
 	unused []string  // names of settings without effect
@@ -288,18 +291,30 @@ func (b *kafkaBroker) node() error {
 // secure applies the settings that classify has collected.
 func (b *kafkaBroker) secure(c *serveConfig) (err error) {
 	b.pass("", "delete.topic.enable", "delete-topics")
-	if err := errors.Join(b.limitConnections(), b.checkController()); err != nil {
+	if err := b.checkController(); err != nil {
 		return err
 	}
-	usesTLS, certificates := b.clients.tls || b.own["tls-cert"], false
-	if usesTLS {
-		if certificates, err = b.readTLS(&c.tls); err != nil {
-			return err
-		}
-	}
-	authenticates, err := b.readAccess(&c.access, certificates)
+	usesTLS := b.clients.tls || b.own["tls-cert"]
+	authenticates, err := b.secureListener(usesTLS, &c.tls, &c.access)
 	if err != nil {
 		return err
 	}
+	if c.kafkaListeners, err = b.translateOthers(); err != nil {
+		return err
+	}
 	return b.accountForUnread(usesTLS, authenticates)
+}
+
+// secureListener applies the settings of b.clients, and reports whether they enable access control.
+func (b *kafkaBroker) secureListener(usesTLS bool, t *serveTLS, a *serveAccess) (authenticates bool, err error) {
+	if err := b.limitConnections(); err != nil {
+		return false, err
+	}
+	certificates := false
+	if usesTLS {
+		if certificates, err = b.readTLS(t); err != nil {
+			return false, err
+		}
+	}
+	return b.readAccess(a, certificates)
 }

@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strings"
+
+	"github.com/spf13/pflag"
 )
 
 // kafkaListener is an element of listeners.
@@ -28,8 +31,17 @@ func (b *kafkaBroker) addresses(property string) (out []kafkaListener, err error
 	return out, nil
 }
 
-// readListeners finds the client listener and the controller listener, and their protocols.
-func (b *kafkaBroker) readListeners() error {
+func named(name string) func(kafkaListener) bool {
+	return func(l kafkaListener) bool { return l.name == name }
+}
+
+// clientListeners returns the main listener and the other client listeners.
+func (b *kafkaBroker) clientListeners() []kafkaListener {
+	return append([]kafkaListener{b.clients}, b.others...)
+}
+
+// readListeners finds the client listeners and the controller listener, and their protocols.
+func (b *kafkaBroker) readListeners(in []setting) error {
 	listeners, err := b.addresses("listeners")
 	if err != nil {
 		return err
@@ -47,20 +59,28 @@ func (b *kafkaBroker) readListeners() error {
 	if names := b.list("controller.listener.names"); len(names) > 0 {
 		b.controller.name = strings.ToLower(names[0])
 	}
-	for _, l := range listeners {
+	for i, l := range listeners {
 		switch {
+		case slices.ContainsFunc(listeners[:i], named(l.name)):
+			return s.problem(b.file, "has two listeners named %s", strings.ToUpper(l.name))
 		case controllers[l.name]:
 			if !b.controller.stated {
 				b.controller = l
 			}
 		case b.clients.stated:
-			return s.problem(b.file, "has two client listeners, %s and %s, but leat supports only one: remove the other",
-				strings.ToUpper(b.clients.name), strings.ToUpper(l.name))
+			b.others = append(b.others, l)
 		default:
 			b.clients = l
 		}
 	}
-	for _, l := range []*kafkaListener{&b.clients, &b.controller} {
+	if err := b.chooseMain(in); err != nil {
+		return err
+	}
+	all := []*kafkaListener{&b.clients, &b.controller}
+	for i := range b.others {
+		all = append(all, &b.others[i])
+	}
+	for _, l := range all {
 		protocol, mapped := protocols[l.name]
 		if !mapped {
 			protocol = l.name
@@ -70,12 +90,115 @@ func (b *kafkaBroker) readListeners() error {
 		case "ssl", "sasl_plaintext", "sasl_ssl":
 			l.tls, l.sasl, l.stated = strings.HasSuffix(protocol, "ssl"), strings.HasPrefix(protocol, "sasl"), true
 		default:
-			if mapped || l == &b.clients { // Kafka's default for a controller is PLAINTEXT
+			if mapped || l != &b.controller { // Kafka's default for a controller is PLAINTEXT
 				return b.protocolSetting().problem(b.file, "listener.security.protocol.map must map %s to PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", strings.ToUpper(l.name))
 			}
 		}
 	}
 	return nil
+}
+
+// chooseMain makes the listener that Kafka's brokers would use among themselves the main one. The
+// default is the first.
+func (b *kafkaBroker) chooseMain(in []setting) error {
+	for _, property := range []string{"inter.broker.listener.name", "security.inter.broker.protocol"} {
+		i := slices.IndexFunc(in, func(s setting) bool { return s.name == property })
+		if i < 0 || len(b.others) == 0 {
+			continue
+		}
+		name := strings.ToLower(strings.TrimSpace(strings.Join(in[i].values, ",")))
+		switch k := slices.IndexFunc(b.others, named(name)); {
+		case name == "":
+			continue
+		case k >= 0:
+			b.clients, b.others[k] = b.others[k], b.clients
+		case name != b.clients.name:
+			return in[i].problem(b.file, "listeners has no client listener %s", strings.ToUpper(name))
+		}
+		b.mainSetting = property
+		break
+	}
+	return nil
+}
+
+// translatedListener holds the Kafka properties of an additional listener, as flag settings and as
+// values that have no flag.
+type translatedListener struct {
+	name     string
+	usesTLS  bool
+	settings []setting
+	tls      serveTLS
+	access   serveAccess
+	own      map[string]bool // as in kafkaBroker
+}
+
+// translateOthers translates the properties of each of b.others as if it were the only listener.
+func (b *kafkaBroker) translateOthers() (all []translatedListener, err error) {
+	for _, l := range b.others {
+		one, t := *b, translatedListener{name: l.name, usesTLS: l.tls, own: b.own}
+		one.clients, one.out, one.notes = l, nil, nil
+		var read []*securitySetting // a listener can unmark a setting that it has no use for
+		for _, s := range b.security {
+			if s.read {
+				read = append(read, s)
+			}
+		}
+		if err := one.listen(); err != nil {
+			return nil, err
+		}
+		if _, err := one.secureListener(l.tls, &t.tls, &t.access); err != nil {
+			return nil, err
+		}
+		for _, s := range read {
+			s.read = true
+		}
+		for _, note := range one.notes {
+			b.notes = append(b.notes, strings.ToUpper(l.name)+": "+note)
+		}
+		t.settings = one.out
+		all = append(all, t)
+	}
+	for _, property := range []string{"max.connections", "max.connections.per.ip"} {
+		if s := b.security[scope{property: property}]; len(all) > 0 && s != nil && s.read {
+			b.notes = append(b.notes, property+" applies to each listener separately")
+		}
+	}
+	return all, nil
+}
+
+// resolve returns the listener, once the flags of c are final. Flags that are set under their own
+// names apply to all listeners, except that they do not add TLS to a plaintext one.
+func (t *translatedListener) resolve(c *serveConfig) (*serveListener, error) {
+	l := &serveListener{serveConfig: *c, name: t.name}
+	l.listen, l.advertise, l.tls, l.access = "", "", t.tls, t.access
+	l.tls.certs, l.limits.Connections, l.limits.ConnectionsPerAddr = c.tls.certs, 0, 0
+	shared := func(flag string) bool {
+		return t.own[flag] && flag != "listen" && flag != "advertise" && (t.usesTLS || !strings.HasPrefix(flag, "tls-"))
+	}
+	from, to := c.flags(), l.flags()
+	for _, flag := range listenerFlags {
+		if !shared(flag) {
+			continue
+		}
+		var err error
+		if list, ok := from.Lookup(flag).Value.(pflag.SliceValue); ok {
+			err = to.Lookup(flag).Value.(pflag.SliceValue).Replace(list.GetSlice())
+		} else {
+			err = to.Set(flag, from.Lookup(flag).Value.String())
+		}
+		if err != nil {
+			return nil, l.named(err)
+		}
+	}
+	for _, s := range t.settings {
+		if shared(s.flag) {
+			continue
+		}
+		if err := s.set(to, to.Lookup(s.flag)); err != nil {
+			return nil, s.problem(c.file, "%v", err)
+		}
+	}
+	return l, nil
 }
 
 // protocolSetting is the setting that errors about a listener's protocol point to.
@@ -92,7 +215,7 @@ func (b *kafkaBroker) securesController() bool {
 	return b.isNode && (b.controller.tls || b.controller.sasl)
 }
 
-// listen sets the client listener's address and advertised address.
+// listen sets the address and the advertised address of b.clients.
 func (b *kafkaBroker) listen() error {
 	advertised, err := b.addresses("advertised.listeners")
 	if err != nil || b.clients.addr == "" {

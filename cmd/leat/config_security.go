@@ -166,8 +166,10 @@ func (b *kafkaBroker) scopeOf(name string) (at scope) {
 		return scope{property: name}
 	}
 	at.listener, at.property, _ = strings.Cut(rest, ".")
-	if n := len(b.clients.name); n > 0 && len(rest) > n && strings.EqualFold(rest[:n+1], b.clients.name+".") { // a listener name may contain dots
-		at.listener, at.property = rest[:n], rest[n+1:]
+	for _, l := range b.clientListeners() { // a listener name may contain dots
+		if n := len(l.name); n > len(at.listener) && len(rest) > n && strings.EqualFold(rest[:n+1], l.name+".") {
+			at.listener, at.property = rest[:n], rest[n+1:]
+		}
 	}
 	at.listener = strings.ToLower(at.listener)
 	if first, after, _ := strings.Cut(at.property, "."); oneOf("plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi")(first) {
@@ -176,8 +178,7 @@ func (b *kafkaBroker) scopeOf(name string) (at scope) {
 	return at
 }
 
-// isForController reports whether a name has the prefix of a controller listener. Apart from the
-// client listener, a file can define no others.
+// isForController reports whether a name has the prefix of a controller listener.
 func (b *kafkaBroker) isForController(name string) bool {
 	return slices.ContainsFunc(b.list("controller.listener.names"), func(listener string) bool {
 		return strings.HasPrefix(strings.ToLower(name), listenerNamePrefix+strings.ToLower(listener)+".")
@@ -202,7 +203,8 @@ func (b *kafkaBroker) classify(s setting) (bool, error) {
 	} else if at.listener != "" {
 		depth = listenerPrefix
 	}
-	ours := at.listener == "" || at.listener == b.clients.name || b.securesController() && at.listener == b.controller.name
+	ours := at.listener == "" || slices.ContainsFunc(b.clientListeners(), named(at.listener)) ||
+		b.securesController() && at.listener == b.controller.name
 	switch {
 	case p.use == harmless, at.mechanism == "gssapi", !ours && b.isForController(s.name):
 		b.unused = append(b.unused, s.name)
@@ -236,7 +238,7 @@ func (b *kafkaBroker) lookup(listener, mechanism, property string) *securitySett
 	return &securitySetting{setting: setting{name: property}}
 }
 
-// take looks up a property of the client listener and marks it as applied.
+// take looks up a property of b.clients and marks it as applied.
 func (b *kafkaBroker) take(mechanism, property string) *securitySetting {
 	s := b.lookup(b.clients.name, mechanism, property)
 	s.read = true

@@ -115,7 +115,7 @@ func TestConfigFailsClosed(t *testing.T) {
 		"listeners=SSL://:9092":                            "listeners: the listener uses TLS, but has no certificate",
 		"listener.security.protocol.map=PLAINTEXT:SSL":     "the listener uses TLS, but has no certificate",
 		"listeners=SECURE://:9092":                         "must map SECURE",
-		"listeners=PLAINTEXT://:1,SSL://:2":                "two client listeners, PLAINTEXT and SSL",
+		"listeners=PLAINTEXT://:1,SSL://:2":                "the listener uses TLS, but has no certificate",
 		"ssl.client.auth=required":                         "ssl.client.auth: may restrict access, but would have no effect",
 		"sasl.enabled.mechanisms=PLAIN":                    "sasl.enabled.mechanisms: may restrict access, but would have no effect",
 		"listener.name.a.ssl.client.auth=required":         "listeners does not define a",

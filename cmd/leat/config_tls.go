@@ -51,7 +51,8 @@ func (b *kafkaBroker) keystore(t *serveTLS) error {
 		return err
 	}
 	if file.value == "" {
-		return b.protocolSetting().problem(b.file, "the listener uses TLS, but has no certificate: set ssl.keystore.location, or tls-cert and tls-key")
+		return b.protocolSetting().problem(b.file, "the listener uses TLS, but has no certificate: set ssl.keystore.location, or tls-cert and tls-key, for %s",
+			strings.ToUpper(b.clients.name))
 	}
 	b.setFlag(file.setting, "tls-cert", file.value) // contains certificate and key
 	b.setFlag(file.setting, "tls-key", file.value)

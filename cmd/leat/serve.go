@@ -93,6 +93,8 @@ type ready struct {
 	Metrics   string `json:"metrics,omitempty"`   // URL
 	Probes    string `json:"probes,omitempty"`    // URL of /readyz
 	Console   string `json:"console,omitempty"`   // URL
+
+	Listeners []readyListener `json:"listeners,omitempty"` // the additional listeners
 }
 
 // unusedRunesMax bounds the warning about unused settings; all of Kafka's fit.
@@ -136,6 +138,9 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if err := c.access.load(); err != nil {
 		return err
 	}
+	if err := c.loadListeners(); err != nil {
+		return err
+	}
 	r := ready{Listen: c.listen, Advertise: c.advertise, Dir: c.dir}
 	var serveClients func(ctx context.Context, log *leat.Log, ready func()) error
 	if cfg.Cluster, err = c.cluster.config(c); err != nil {
@@ -153,6 +158,10 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 			return awaitEnd(ctx, failed)
 		}
 	} else {
+		defer func() { err = errors.Join(err, c.closeListeners()) }()
+		if err := c.bindListeners(); err != nil {
+			return err
+		}
 		ln, err := c.tls.listen("--listen", c.listen, c.insecure)
 		if err != nil {
 			return err
@@ -164,9 +173,10 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		}()
 		r.Listen = ln.Addr().String()
 		serveClients = func(ctx context.Context, log *leat.Log, ready func()) error {
-			return c.withFlagNames(log.ServeKafka(ctx, &announced{ln, ready}, c.kafkaOptions(tlsConfig)...))
+			return c.serveStandalone(ctx, log, ln, tlsConfig, ready)
 		}
 	}
+	r.Listeners = c.readyListeners()
 
 	// The probes and metrics are served from before the Log opens until after it has closed.
 	serving, cancel := context.WithCancel(ctx)
@@ -260,6 +270,12 @@ func (a *app) printReady(r ready) error {
 	line := "ready: Kafka clients can connect to " + r.Listen
 	if r.Advertise != "" {
 		line += ", which is advertised as " + r.Advertise
+	}
+	for _, l := range r.Listeners {
+		line += fmt.Sprintf("; listener %s is at %s", l.Name, l.Listen)
+		if l.Advertise != "" {
+			line += ", which is advertised as " + l.Advertise
+		}
 	}
 	if r.Node != 0 {
 		line += fmt.Sprintf("; this is node %d", r.Node)

@@ -19,15 +19,13 @@ func (a *app) checkConfig(c *serveConfig, cfg leat.Config, t *tls.Config) error 
 		return c.withFlagNames(err)
 	}
 	if cfg.Cluster == nil {
-		if _, err := c.tls.resolve("--listen", c.listen, c.insecure); err != nil {
+		if err := c.checkListener("--listen", t); err != nil {
 			return err
 		}
-		var o kafka.Options
-		for _, apply := range c.kafkaOptions(t) {
-			apply(&o)
-		}
-		if err := o.Validate(); err != nil {
-			return c.withFlagNames(err)
+		for _, l := range c.extra {
+			if err := l.checkListener(l.listenFlag(), l.tlsConfig); err != nil {
+				return l.named(err)
+			}
 		}
 	}
 	if c.metrics != "" {
@@ -59,4 +57,16 @@ func (a *app) checkConfig(c *serveConfig, cfg leat.Config, t *tls.Config) error 
 		}
 		fmt.Fprintln(w, "# the configuration is valid")
 	})
+}
+
+// checkListener checks a Kafka listener of a standalone Log, whose address flag has set.
+func (c *serveConfig) checkListener(flag string, t *tls.Config) error {
+	if _, err := c.tls.resolve(flag, c.listen, c.insecure); err != nil {
+		return err
+	}
+	var o kafka.Options
+	for _, apply := range c.kafkaOptions(t) {
+		apply(&o)
+	}
+	return c.withFlagNames(o.Validate())
 }

@@ -82,6 +82,7 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 		ShardsPerFactor:   c.shardsPerFactor,
 		Insecure:          s.insecure,
 		Kafka:             s.clusterKafkaOptions(),
+		Listeners:         s.clusterListeners(),
 
 		HeartbeatInterval:      c.heartbeatInterval,
 		SessionTimeout:         c.sessionTimeout,

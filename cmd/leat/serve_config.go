@@ -23,6 +23,10 @@ type serveConfig struct {
 	insecure  bool
 	access    serveAccess
 
+	listeners      []string // name.setting=value
+	kafkaListeners []translatedListener
+	extra          []*serveListener // set by loadListeners, from both
+
 	cluster serveCluster
 
 	autoCreateTopics   bool
@@ -96,6 +100,8 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.tls.key, "tls-key", "", "PEM `file` with the key of --tls-cert")
 	f.StringVar(&c.tls.clientCA, "tls-client-ca", "", "PEM `file` with the CA for client certificates, in addition to --raft-tls-ca in a cluster; enables mTLS")
 	f.BoolVar(&c.insecure, "insecure", false, "allow non-loopback addresses without TLS")
+	f.StringArrayVar(&c.listeners, "listener", nil, "`name.setting=value` of an additional Kafka listener, such as outside.listen=:9094 and "+
+		"outside.advertise=host:9094; its TLS, authentication and connection flags default to those of --listen; may be repeated")
 	c.access.addFlags(f)
 	c.cluster.addFlags(f)
 	f.BoolVar(&c.autoCreateTopics, "auto-create-topics", true, "create a topic on first use (auto.create.topics.enable)")

@@ -37,6 +37,7 @@ var fieldFlags = map[string]string{
 	"RaftListen":             "--raft-listen",
 	"ClientAddr":             "--advertise",
 	"ClientListen":           "--listen",
+	"Listeners":              "--listener",
 	"Seeds":                  "--seeds",
 	"Join":                   "--join",
 	"ReplicationFactor":      "--replication-factor",

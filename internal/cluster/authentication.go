@@ -44,7 +44,9 @@ func (m AuthMode) strength() int {
 // stores and older builds do not read.
 type Authentication struct {
 	Node base.NodeID
-	Mode AuthMode
+	// Listener names an additional listener, and limits the declaration to listeners of that name.
+	Listener string
+	Mode     AuthMode
 	// Policy is what other nodes need to enforce the same AuthAccess; empty if they cannot.
 	Policy string
 	// epoch is the node's broker epoch at the declaration; 0 if another node declared on its
@@ -54,8 +56,12 @@ type Authentication struct {
 
 const authenticationPrefix = "authentication/"
 
-func authenticationResource(node base.NodeID) raftmeta.Resource {
-	return raftmeta.Resource{Kind: raftmeta.ResourceNodes, Name: authenticationPrefix + strconv.FormatUint(uint64(node), 10)}
+func authenticationResource(node base.NodeID, listener string) raftmeta.Resource {
+	name := authenticationPrefix + strconv.FormatUint(uint64(node), 10)
+	if listener != "" {
+		name += "/" + listener
+	}
+	return raftmeta.Resource{Kind: raftmeta.ResourceNodes, Name: name}
 }
 
 func (a Authentication) configs() map[string]string {
@@ -63,21 +69,32 @@ func (a Authentication) configs() map[string]string {
 }
 
 // declaration returns a node's declaration. Mode is empty if there is none.
-func declaration(img *raftmeta.Image, node base.NodeID) Authentication {
-	set := img.Configured(authenticationResource(node))
+func declaration(img *raftmeta.Image, node base.NodeID, listener string) Authentication {
+	set := img.Configured(authenticationResource(node, listener))
 	if set == nil {
-		return Authentication{Node: node}
+		return Authentication{Node: node, Listener: listener}
 	}
 	epoch, _ := strconv.ParseUint(set.Configs["epoch"], 10, 64) // written by configs
-	return Authentication{Node: node, Mode: AuthMode(set.Configs["mode"]), Policy: set.Configs["policy"], epoch: raftmeta.RaftIndex(epoch)}
+	return Authentication{Node: node, Listener: listener, Mode: AuthMode(set.Configs["mode"]), Policy: set.Configs["policy"], epoch: raftmeta.RaftIndex(epoch)}
 }
 
-// RequiredAuthentication returns the strongest declaration; the most recent wins a tie.
-func (c *Node) RequiredAuthentication() Authentication {
+// RequiredAuthentication returns the strongest declaration that applies to a listener; "" is the main
+// one. In a tie, a declaration for the listener itself wins, and then the most recent.
+func (c *Node) RequiredAuthentication(listener string) Authentication {
 	img := c.machine.Image()
+	required := strongestDeclaration(img, "")
+	if listener != "" {
+		if own := strongestDeclaration(img, listener); own.Mode.strength() >= required.Mode.strength() {
+			return own
+		}
+	}
+	return required
+}
+
+func strongestDeclaration(img *raftmeta.Image, listener string) Authentication {
 	best := Authentication{Mode: AuthNone}
 	consider := func(b *raftmeta.Broker) bool {
-		a := declaration(img, b.ID)
+		a := declaration(img, b.ID, listener)
 		if by := a.Mode.strength() - best.Mode.strength(); by > 0 || by == 0 && a.Mode.strength() > 0 && a.epoch > best.epoch {
 			best = a
 		}
@@ -91,12 +108,12 @@ func (c *Node) RequiredAuthentication() Authentication {
 // DeclareAuthentication records what this node's configuration requires, and keeps the declarations
 // complete until the node closes. With withdraw, it replaces a stronger declaration of this node
 // and drops those of removed nodes. When it returns nil, RequiredAuthentication accounts for every
-// live node. It is called once, before ServeClients.
+// live node. It is called once for each listener, before ServeClients.
 func (c *Node) DeclareAuthentication(ctx context.Context, own Authentication, withdraw bool) error {
 	own.Node = c.self
 	if withdraw {
 		for b := range c.machine.Image().RemovedBrokers() {
-			err := c.AlterConfigured(ctx, authenticationResource(b.ID), func(map[string]string) (map[string]string, error) { return nil, nil })
+			err := c.AlterConfigured(ctx, authenticationResource(b.ID, own.Listener), func(map[string]string) (map[string]string, error) { return nil, nil })
 			if err != nil {
 				return fmt.Errorf("leat: node %d: withdrawing the authentication of removed node %d: %w", c.self, b.ID, err)
 			}
@@ -106,7 +123,9 @@ func (c *Node) DeclareAuthentication(ctx context.Context, own Authentication, wi
 	if err := d.run(ctx, false); err != nil {
 		return fmt.Errorf("leat: node %d: determining whether clients must authenticate: %w", c.self, err)
 	}
-	c.wg.Go(func() { _ = d.run(c.ctx, true) }) // fails only when the node closes
+	if own.Listener == "" {
+		c.wg.Go(func() { _ = d.run(c.ctx, true) }) // fails only when the node closes
+	}
 	return nil
 }
 
@@ -152,24 +171,24 @@ func (d *declarer) step(ctx context.Context) error {
 	c, img := d.c, d.c.machine.Image()
 	// Every build needs the secret for SASL. An open cluster with stored users also has it.
 	secret := access.Secret(c) != ""
-	stored := declaration(img, c.self)
+	stored := declaration(img, c.self, d.own.Listener)
 	d.own.epoch = raftmeta.RaftIndex(c.epoch.Load())
 	due := stored.epoch < d.own.epoch && (d.withdraw || d.own.Mode.strength() >= stored.Mode.strength())
 	// AuthNone only saves other nodes from probing this node, which may be waiting for them.
 	due = due && (secret || d.own.Mode != AuthNone || stored.Mode != "")
 	if _, tooOld := raftmeta.PlanVersion(img, raftmeta.MetadataV2); due && tooOld == nil {
-		if err := c.AlterConfigured(ctx, authenticationResource(c.self), func(map[string]string) (map[string]string, error) { return d.own.configs(), nil }); err != nil {
+		if err := c.AlterConfigured(ctx, authenticationResource(c.self, d.own.Listener), func(map[string]string) (map[string]string, error) { return d.own.configs(), nil }); err != nil {
 			return err
 		}
 	}
-	if !secret {
+	if !secret || d.own.Listener != "" { // older builds have only the main listener
 		return nil
 	}
 	for b := range img.Brokers() {
-		if c.RequiredAuthentication().Mode.strength() >= AuthAccess.strength() {
+		if c.RequiredAuthentication("").Mode.strength() >= AuthAccess.strength() {
 			break
 		}
-		if b.ID != c.self && !b.Fenced && d.open[b.ID] != b.Epoch && declaration(img, b.ID).epoch < b.Epoch {
+		if b.ID != c.self && !b.Fenced && d.open[b.ID] != b.Epoch && declaration(img, b.ID, "").epoch < b.Epoch {
 			if err := d.probe(ctx, b); err != nil {
 				return fmt.Errorf("node %d at %s: %w", b.ID, b.ClientAddr, err)
 			}
@@ -184,7 +203,7 @@ func (d *declarer) probe(ctx context.Context, b *raftmeta.Broker) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	defer cancel()
-	declared := func() bool { return declaration(d.c.machine.Image(), b.ID).epoch >= b.Epoch }
+	declared := func() bool { return declaration(d.c.machine.Image(), b.ID, "").epoch >= b.Epoch }
 	watcher.Go(func() { // a starting node declares itself before it responds
 		for changed := d.c.ConfigsChanged(); !declared(); changed = d.c.ConfigsChanged() {
 			select {
@@ -211,7 +230,7 @@ func (d *declarer) ask(ctx context.Context, b *raftmeta.Broker, declared func() 
 		d.open[b.ID] = b.Epoch
 		return nil
 	}
-	return d.c.AlterConfigured(ctx, authenticationResource(b.ID), func(now map[string]string) (map[string]string, error) {
+	return d.c.AlterConfigured(ctx, authenticationResource(b.ID, ""), func(now map[string]string) (map[string]string, error) {
 		if declared() {
 			return now, nil
 		}

@@ -19,9 +19,9 @@ import (
 
 // serveAsOlderBuild responds to ApiVersions at a node's client address, without a declaration.
 func serveAsOlderBuild(t *testing.T, n *Node, sasl *atomic.Bool) (stop func()) {
-	require.NoError(t, n.listener.close())
-	require.NoError(t, n.listenForClients())
-	ln := n.clients
+	require.NoError(t, n.listeners[0].close())
+	ln, err := n.cfg.Network.Listen(n.cfg.ClientListen)
+	require.NoError(t, err)
 	respond := func(conn net.Conn) {
 		defer conn.Close()
 		var size int32
@@ -76,15 +76,15 @@ func TestAuthenticationOfOlderBuild(t *testing.T) {
 				require.NoError(t, upgraded.DeclareAuthentication(t.Context(), Authentication{Mode: AuthNone}, false))
 				want := Authentication{Node: older.self, Mode: AuthAccess}
 				if !secured {
-					require.Equal(t, AuthNone, upgraded.RequiredAuthentication().Mode)
+					require.Equal(t, AuthNone, upgraded.RequiredAuthentication("").Mode)
 					sasl.Store(true) // the older build is restarted with authentication
 					stop()
 					c.stop(1)
 					require.NoError(t, c.open(1))
 					serveAsOlderBuild(t, c.nodes[1], &sasl)
-					require.Eventually(t, func() bool { return upgraded.RequiredAuthentication() == want }, time.Minute, 10*time.Millisecond)
+					require.Eventually(t, func() bool { return upgraded.RequiredAuthentication("") == want }, time.Minute, 10*time.Millisecond)
 				}
-				require.Equal(t, want, upgraded.RequiredAuthentication())
+				require.Equal(t, want, upgraded.RequiredAuthentication(""))
 			})
 		})
 	}

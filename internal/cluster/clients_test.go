@@ -210,8 +210,8 @@ func TestLeadershipTransferRequiresServingFollower(t *testing.T) {
 
 // ServeUntil runs a node's client listener until ctx ends, which stands for closing the node.
 func ServeUntil(ctx context.Context, host engine.Host, ln net.Listener) error {
-	l := &listener{cancel: func() {}, done: make(chan struct{})}
-	l.serve(ctx, host, ln)
+	l := &listener{ln: ln, cancel: func() {}, done: make(chan struct{})}
+	l.serve(ctx, host)
 	return l.close()
 }
 

@@ -78,7 +78,7 @@ type logHost struct {
 	log *leat.Log
 }
 
-func (h logHost) ServeKafka(ctx context.Context, ln net.Listener) error {
+func (h logHost) ServeKafka(ctx context.Context, _ string, ln net.Listener) error {
 	return h.log.ServeKafka(ctx, ln)
 }
 

@@ -48,8 +48,8 @@ type Host interface {
 	// yet and create is false.
 	Transactions(ctx context.Context, create bool) (*txn.Coordinator, error)
 
-	// ServeKafka serves the node's client address.
-	ServeKafka(ctx context.Context, ln net.Listener) error
+	// ServeKafka serves one of the node's client addresses. The main listener has no name.
+	ServeKafka(ctx context.Context, listener string, ln net.Listener) error
 }
 
 // SettingsHost is the part of a Host that interprets topic settings.

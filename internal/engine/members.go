@@ -38,5 +38,6 @@ type View struct {
 	RaftAddr  func(name string) string
 	Alarm     string   // a fault of Self that needs an operator, or ""
 	FullDisks []string // an alert for each node whose disk is full
+	Listeners []string // an alert for each node that some listener's clients cannot reach
 	NoQuorum  bool     // Self has lost contact with the metadata quorum, so Image may be stale
 }

@@ -219,7 +219,7 @@ func (e *Engine) CoordinatorOf(context.Context, string) (int32, error)          
 func (e *Engine) ReadBarrier(context.Context, []kafka.Replica) []error             { return nil }
 func (e *Engine) Reassignments([]kafka.TopicPartition) []kafka.OngoingReassignment { return nil }
 
-func (e *Engine) Describe() kafka.Cluster {
+func (e *Engine) Describe(string) kafka.Cluster {
 	id, _ := e.ClusterID(context.Background())
 	return kafka.Cluster{ID: id, Controller: nodeID, Nodes: []kafka.Node{{ID: nodeID}}}
 }

@@ -1,0 +1,200 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"github.com/spf13/pflag"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat"
+)
+
+// listenerFlags are the flags of serve that --listener can set for an additional listener.
+var listenerFlags = slices.Concat([]string{"listen", "advertise", "tls-cert", "tls-key", "tls-client-ca", "insecure"}, accessFlags,
+	[]string{"admin-password-file", "token-issuer", "token-audience", "token-user-claim", "no-authentication", "max-connections",
+		"max-connections-per-address"})
+
+// serveListener is an additional Kafka listener. Of its serveConfig, only the settings that concern a
+// listener are used.
+type serveListener struct {
+	serveConfig
+	name      string // in lower case
+	tlsConfig *tls.Config
+	ln        net.Listener // only of a standalone Log, after bindListeners
+}
+
+// readyListener describes an additional listener in ready.
+type readyListener struct {
+	Name      string `json:"name"`
+	Listen    string `json:"listen"`
+	Advertise string `json:"advertise,omitempty"`
+}
+
+// flags returns a flag set that reads and sets the fields of c.
+func (c *serveConfig) flags() *pflag.FlagSet {
+	values := *c
+	f := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	c.addFlags(f) // resets the fields
+	decimalFlags(f)
+	*c = values
+	return f
+}
+
+// loadListeners sets c.extra to the additional listeners, and loads their certificates and passwords.
+// A listener starts from its properties in a Kafka config file, or else from the main listener's
+// settings, so that an omitted setting never weakens it. The values of --listener then apply in order.
+func (c *serveConfig) loadListeners() error {
+	c.extra = nil
+	for _, k := range c.kafkaListeners {
+		l, err := k.resolve(c)
+		if err != nil {
+			return err
+		}
+		c.extra = append(c.extra, l)
+	}
+	flags := make(map[*serveListener]*pflag.FlagSet)
+	for _, text := range c.listeners {
+		key, value, ok := strings.Cut(text, "=")
+		dot := strings.LastIndex(key, ".")
+		if !ok || dot < 1 {
+			return usagef("--listener %q must have the form name.setting=value, such as outside.listen=:9094", abridge(text, nameRunesMax))
+		}
+		name := strings.ToLower(key[:dot])
+		i := slices.IndexFunc(c.extra, func(l *serveListener) bool { return l.name == name })
+		if i < 0 {
+			i, c.extra = len(c.extra), append(c.extra, &serveListener{serveConfig: *c, name: name})
+			c.extra[i].listen, c.extra[i].advertise = "", ""
+		}
+		l := c.extra[i]
+		if flags[l] == nil {
+			flags[l] = l.flags()
+		}
+		if err := l.set(flags[l], key[dot+1:], value); err != nil {
+			return usagef("--listener %s: %s", abridge(key, nameRunesMax), abridge(err.Error(), messageRunesMax))
+		}
+	}
+	for _, l := range c.extra {
+		if err := l.load(c.access.adminPassword); err != nil {
+			return l.named(err)
+		}
+	}
+	return nil
+}
+
+// named adds the listener's name to an error, which may be nil.
+func (l *serveListener) named(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("listener %q: %w", abridge(l.name, nameRunesMax), err)
+}
+
+// set applies one value of --listener. flags is the result of l.flags.
+func (l *serveListener) set(flags *pflag.FlagSet, key, value string) error {
+	switch key {
+	case "tls":
+		on, err := strconv.ParseBool(boolWord(value))
+		if err != nil || on {
+			return errors.New("can only be false; tls-cert and tls-key enable TLS")
+		}
+		l.tls = serveTLS{certs: l.tls.certs}
+		return nil
+	// A file replaces the inline PEM text of a property.
+	case "tls-cert":
+		l.tls.certText = ""
+	case "tls-key":
+		l.tls.keyText = ""
+	case "tls-client-ca":
+		l.tls.clientCAText, l.tls.optionalClientCert = "", false
+	}
+	if !slices.Contains(listenerFlags, key) {
+		return fmt.Errorf("unknown setting; a listener has tls, %s", strings.Join(listenerFlags, ", "))
+	}
+	s := setting{form: scalarSetting, values: []string{value}}
+	return s.set(flags, flags.Lookup(key))
+}
+
+func (l *serveListener) load(adminPassword string) (err error) {
+	if l.listen == "" {
+		return usagef("no address: set --listener %s.listen=host:port", abridge(l.name, nameRunesMax))
+	}
+	if l.tlsConfig, err = l.tls.load(); err != nil {
+		return err
+	}
+	l.access.adminPassword, l.access.option, l.access.listenerOption = adminPassword, nil, nil
+	return l.access.load()
+}
+
+// listenFlag names the listener's address in errors.
+func (l *serveListener) listenFlag() string { return "--listener " + l.name + ".listen" }
+
+// clusterListeners returns the additional listeners of a cluster node.
+func (c *serveConfig) clusterListeners() (all []leat.KafkaListener) {
+	for _, l := range c.extra {
+		all = append(all, leat.KafkaListener{Name: l.name, Addr: cmp.Or(l.advertise, l.listen), Listen: l.listen, Kafka: l.kafkaOptions(l.tlsConfig)})
+	}
+	return all
+}
+
+// bindListeners binds the additional listeners of a standalone Log. The caller must call
+// closeListeners, also after an error.
+func (c *serveConfig) bindListeners() (err error) {
+	for _, l := range c.extra {
+		if l.ln, err = l.tls.listen(l.listenFlag(), l.listen, l.insecure); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *serveConfig) closeListeners() (err error) {
+	for _, l := range c.extra {
+		if l.ln == nil {
+			continue
+		}
+		if cerr := l.ln.Close(); !errors.Is(cerr, net.ErrClosed) { // ServeKafka has closed it
+			err = errors.Join(err, cerr)
+		}
+	}
+	return err
+}
+
+// readyListeners describes the additional listeners.
+func (c *serveConfig) readyListeners() (all []readyListener) {
+	for _, l := range c.extra {
+		r := readyListener{Name: l.name, Listen: l.listen, Advertise: l.advertise}
+		if l.ln != nil {
+			r.Listen = l.ln.Addr().String()
+		}
+		all = append(all, r)
+	}
+	return all
+}
+
+// serveStandalone serves ln and the additional listeners until ctx is done or one of them fails. It
+// calls ready when all of them accept connections.
+func (c *serveConfig) serveStandalone(ctx context.Context, log *leat.Log, ln net.Listener, t *tls.Config, ready func()) error {
+	var accepting atomic.Int32
+	accepts := func() {
+		if int(accepting.Add(1)) > len(c.extra) {
+			ready()
+		}
+	}
+	all, ctx := errgroup.WithContext(ctx)
+	all.Go(func() error { return log.ServeKafka(ctx, &announced{ln, accepts}, c.kafkaOptions(t)...) })
+	for _, l := range c.extra {
+		all.Go(func() error {
+			return l.named(log.ServeKafka(ctx, &announced{l.ln, accepts}, l.kafkaOptions(l.tlsConfig)...))
+		})
+	}
+	return c.withFlagNames(all.Wait())
+}
