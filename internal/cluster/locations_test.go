@@ -163,12 +163,14 @@ func TestOneNodeChangesAddress(t *testing.T) {
 		c.stop(3)
 		c.disks[3].Wipe()
 		require.NoError(t, c.start(3))
+		require.NoError(t, c.logs[2].RemoveNode(t.Context(), 1)) // and its metadata replica
+		c.stop(1)
 		awaitFactor(t, t.Context(), c.logs[3], 3)
 		c.check(3)
 
 		t.Log("recovery looks for a lost node at its current address")
-		c.stop(1, 2, 3)
-		_, err := c.recover(2, []uint64{1, 3, 4}, false)
+		c.stop(2, 3)
+		_, err := c.recover(2, []uint64{3, 4}, false)
 		require.ErrorContains(t, err, "node 4 is not lost: it responds at node3:7001")
 	})
 }
