@@ -46,6 +46,9 @@ func (b *kafkaBroker) readListeners(in []setting) error {
 	if err != nil {
 		return err
 	}
+	if len(listeners) > listenersMax {
+		return b.problem("listeners", "has %d listeners, the limit is %d", len(listeners), listenersMax)
+	}
 	protocols, controllers := make(map[string]string), make(map[string]bool)
 	for _, name := range b.list("controller.listener.names") {
 		controllers[strings.ToLower(name)] = true

@@ -23,6 +23,9 @@ var listenerFlags = slices.Concat([]string{"listen", "advertise", "tls-cert", "t
 	[]string{"admin-password-file", "token-issuer", "token-audience", "token-user-claim", "no-authentication", "max-connections",
 		"max-connections-per-address"})
 
+// listenersMax bounds the listeners of a server.
+const listenersMax = 32
+
 // serveListener is an additional Kafka listener. Of its serveConfig, only the settings that concern a
 // listener are used.
 type serveListener struct {
@@ -70,6 +73,9 @@ func (c *serveConfig) loadListeners() error {
 		}
 		name := strings.ToLower(key[:dot])
 		i := slices.IndexFunc(c.extra, func(l *serveListener) bool { return l.name == name })
+		if i < 0 && len(c.extra)+1 >= listenersMax {
+			return usagef("--listener: the limit is %d listeners", listenersMax)
+		}
 		if i < 0 {
 			i, c.extra = len(c.extra), append(c.extra, &serveListener{serveConfig: *c, name: name})
 			c.extra[i].listen, c.extra[i].advertise = "", ""

@@ -49,6 +49,8 @@ advertised.listeners=OUTSIDE://outside.invalid:19092
 listener.security.protocol.map=INSIDE:PLAINTEXT,OUTSIDE:SASL_SSL
 inter.broker.listener.name=INSIDE
 listener.name.outside.plain.sasl.jaas.config=`+commonSecurity+`plain.PlainLoginModule required user_root="r00t";
+listener.name.outside.ssl.keystore.type=PEM
+listener.name.outside.ssl.keystore.location=replaced.pem
 `), "--listener=outside.tls-cert=" + cert, "--listener=outside.tls-key=" + key}
 		},
 	} {
