@@ -68,13 +68,19 @@ func parseRuleKey(key string) (access.Rule, error) {
 func (l ruleLine) rule() (r access.Rule, err error) {
 	r = access.Rule{User: strings.TrimPrefix(strings.TrimSpace(l.User), access.Principal("")), Host: strings.TrimSpace(l.Host), Deny: l.Deny}
 	r.Host = cmp.Or(r.Host, access.AnyHost)
-	if r.Resource, err = access.ParseResource(l.Resource); err == nil {
-		if r.Operation, err = access.ParseOperation(l.Operation); err == nil {
-			err = r.Validate()
-		}
+	if r.Resource, err = access.ParseResource(l.Resource); err != nil {
+		return r, invalid("name", "Invalid ACL: %v.", err)
 	}
-	if err != nil {
-		return r, badRequest("Invalid ACL: %v.", err)
+	if r.Operation, err = access.ParseOperation(l.Operation); err != nil {
+		return r, invalid("operation", "Invalid ACL: %v.", err)
+	}
+	anywhere := r
+	anywhere.Host = access.AnyHost
+	if err := anywhere.Validate(); err != nil {
+		return r, invalid("user", "Invalid ACL: %v.", err)
+	}
+	if err := r.Validate(); err != nil {
+		return r, invalid("from", "Invalid ACL: %v.", err)
 	}
 	return r, nil
 }
@@ -138,14 +144,15 @@ func (c *Console) acls(ctx context.Context, client *kgo.Client, w http.ResponseW
 		}
 		d.Change = newRuleLine(&rule)
 	}
+	var failed *form
 	if d.Question, err = checkAccess(q, rules); err != nil {
-		return err
+		failed = &form{name: "check", err: asPageError(err)}
 	}
 	notice := map[string]string{"added": "The ACL was added.", "changed": "The ACL was changed.", "deleted": "The ACL was deleted."}[q.Get("did")]
 	if q.Get("did") == "added" && d.Warning != "" {
 		notice = "The ACL was stored."
 	}
-	return c.render(w, r, "rights", http.StatusOK, page{Title: "ACLs", Section: "rights", Data: &d, Done: notice})
+	return c.render(w, r, "rights", http.StatusOK, page{Title: "ACLs", Section: "rights", Data: &d, Done: notice, failed: failed})
 }
 
 // storedRules returns all ACLs. Kafka returns SECURITY_DISABLED if it has no authorizer. Older leat
@@ -169,14 +176,14 @@ func checkAccess(q url.Values, rules []access.Rule) (a accessCheck, err error) {
 	}
 	op, err := access.ParseOperation(a.Operation)
 	if err != nil {
-		return a, badRequest("%v.", err)
+		return a, invalid("do", "%v.", err)
 	}
 	on, err := access.ParseResource(resourceText(a.Kind, a.Name))
 	if err == nil && (on.Name == access.AnyName || on.Pattern != kmsg.ACLResourcePatternTypeLiteral) {
 		err = errors.New("specify one " + a.Kind + ", without *")
 	}
 	if err != nil {
-		return a, badRequest("%v.", err)
+		return a, invalid("name", "%v.", err)
 	}
 	set := access.NewRules(rules)
 	users := []string{a.User}

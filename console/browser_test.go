@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -176,6 +177,37 @@ func TestBrowser(t *testing.T) {
 	b.until(`document.querySelector("#rows .record")`)
 	b.screenshot(filepath.Join(pictures, "records.png"))
 	fine("the search")
+
+	// Matches from several partitions are in time order, and continue on the next page.
+	b.open(base + "records?topic=clicks&text=lamp")
+	var times []string
+	for range 2 {
+		b.until(`document.querySelector("#stop").hidden && !document.querySelector("#more").hidden`)
+		times = append(times, strings.Split(b.eval(`[...document.querySelectorAll("#rows time")].map((e) => e.textContent).join()`), ",")...)
+		b.navigating(func() { b.eval(`document.querySelector("#more a").click()`) })
+	}
+	b.until(`document.querySelector("#stop").hidden`)
+	require.Len(t, times, 1000)
+	slices.Reverse(times)
+	require.True(t, slices.IsSorted(times), times)
+	fine("the pages of a search")
+
+	// A form that fails keeps its input, and focuses the field at fault.
+	b.open(base + "records?topic=orders")
+	b.navigating(func() {
+		b.eval(`(() => {
+			const form = document.querySelector("#produce form");
+			form.elements.value.value = "\n</textarea>\u200d";
+			form.elements.headers.value = "note";
+			form.requestSubmit();
+		})()`)
+	})
+	require.Equal(t, "headers", b.eval(`new Promise((done) => requestAnimationFrame(() => done(document.activeElement.name)))`))
+	require.Contains(t, b.text("#form-error"), "name=value")
+	require.Equal(t, "\n</textarea>\u200d", b.eval(`document.querySelector("#produce form").elements.value.value`))
+	for _, logged := range b.takeErrors() {
+		require.Contains(t, logged, "400") // Chromium logs the page's status
+	}
 
 	// Create an ACL in the form, which hides the name field for the cluster. Then check access.
 	b.open(base + "rights")

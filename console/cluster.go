@@ -117,7 +117,7 @@ func (c *Console) drain(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	id, err := strconv.ParseInt(r.PostForm.Get("node"), 10, 32)
 	at := slices.IndexFunc(s.Nodes, func(n *node) bool { return int64(n.ID) == id })
 	if err != nil || at < 0 {
-		return badRequest("Node %q does not exist.", r.PostForm.Get("node"))
+		return invalid("node", "Node %q does not exist.", r.PostForm.Get("node"))
 	}
 	n := s.Nodes[at]
 	if !n.Drains && s.NodesErr != nil {

@@ -277,6 +277,7 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request) error {
 		if err := c.admit(w, r); err != nil {
 			return err
 		}
+		return c.submit(w, r, name, serve)
 	}
 	return serve(w, r)
 }

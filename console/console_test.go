@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -107,24 +108,31 @@ func (v *visitor) send(page string, fields ...string) (status int, body string) 
 	return status, body
 }
 
-// find returns the events of a search.
+// find returns the rows of a search, arranged as script.js does, and its last event.
 func (v *visitor) find(query string) (rows string, last event) {
 	v.t.Helper()
 	status, body, _ := v.open("find?" + query)
 	require.Equal(v.t, http.StatusOK, status, body)
+	var shown []string
 	for line := range strings.Lines(body) {
 		last = event{}
 		require.NoError(v.t, json.Unmarshal([]byte(line), &last))
-		rows += last.Rows
+		added := strings.SplitAfter(last.Rows, "</tr>")
+		require.Len(v.t, last.Indexes, len(added)-1)
+		for i, at := range last.Indexes {
+			shown = slices.Insert(shown, at, added[i])
+		}
+		shown = shown[:min(len(shown), 500)]
 	}
-	return rows, last
+	return strings.Join(shown, ""), last
 }
 
 type event struct {
 	Rows           string
 	Found          int
 	Scanned, Total int64
-	End            string
+	End, Next      string
+	Indexes        []int
 }
 
 // words returns the text of a page, without its tags.
@@ -274,7 +282,7 @@ func TestProduceAndFind(t *testing.T) {
 	for _, bad := range []string{"partition=9", "from=offset&offset=x", "from=time&time=soon"} {
 		status, body, _ := v.open("records?topic=orders&" + bad)
 		require.Equal(t, http.StatusBadRequest, status, bad)
-		require.Contains(t, body, "Go back and correct it.")
+		require.Contains(t, body, `aria-invalid="true"`, bad)
 	}
 }
 

@@ -121,7 +121,7 @@ var (
 	// alarms may say anything, because they cannot be mistaken for health. variable matches text
 	// that changes with time.
 	alarms   = regexp.MustCompile(`(?s)<ul class="troubles">.*?</ul>|<div id="gaps".*?</div>|"(end|unread)":"(The result is incomplete|Aborted:)[^\n]*`)
-	variable = regexp.MustCompile(`(?s)<figure.*?</figure>|<header>.*?</header>|\d+ (s|min|h) ago|"(found|scanned|total)":\d+`)
+	variable = regexp.MustCompile(`(?s)<figure.*?</figure>|<header>.*?</header>|\d+ (s|min|h) ago|"(found|scanned|total)":\d+|"indexes":\[.*?]`)
 	clauses  = regexp.MustCompile(`<[^>]*>|, | with |\\n|[{}]|","`)
 )
 

@@ -213,7 +213,7 @@ func (c *Console) changeGroup(ctx context.Context, w http.ResponseWriter, r *htt
 		return redirect(w, r, "group", "name", g.Name, "did", "reset")
 	case "delete":
 		if typed := f.Get("confirm"); typed != g.Name && typed != oneLine(g.Name) {
-			return badRequest("Nothing was deleted: the confirmation does not match %s.", g.Name)
+			return invalid("confirm", "Nothing was deleted: the confirmation does not match %s.", g.Name)
 		}
 		result, err := adm.DeleteGroup(ctx, g.Name)
 		if err = cmp.Or(err, result.Err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
@@ -249,10 +249,10 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 	var err error
 	switch {
 	case !known:
-		return badRequest("Choose a position to reset to.")
+		return invalid("to", "Choose a position to reset to.")
 	case kind == admin.ToOffset, kind == admin.ShiftBy:
 		if reset.N, err = strconv.ParseInt(strings.TrimSpace(f.Get("number")), 10, 64); err != nil {
-			return badRequest("%q is not an integer.", f.Get("number"))
+			return invalid("number", "%q is not an integer.", f.Get("number"))
 		}
 	case kind == admin.ToTime:
 		at, err := parseTime(f.Get("time"))

@@ -258,10 +258,7 @@ func isConfidential(r *http.Request) bool {
 }
 
 // loginData is the data of the login page.
-type loginData struct {
-	To, User string
-	Err      string
-}
+type loginData struct{ To, User string }
 
 // login serves the login form and handles its submission.
 func (c *Console) login(w http.ResponseWriter, r *http.Request) error {
@@ -279,13 +276,14 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		switch {
 		case errors.Is(err, kerr.SaslAuthenticationFailed):
-			d.Err = "Incorrect user name or password."
+			err = &pageError{status: http.StatusForbidden, field: "password", text: "Incorrect user name or password."}
 		case errors.Is(err, kerr.UnsupportedSaslMechanism), errors.Is(err, kerr.IllegalSaslState):
-			d.Err = "These brokers do not support SCRAM authentication, which the console requires."
+			err = &pageError{status: http.StatusForbidden, text: "These brokers do not support SCRAM authentication, which the console requires."}
 		default:
-			return unreachable(r.Context(), err)
+			err = unreachable(r.Context(), err)
+			c.logger.Debug("console: request failed", "path", r.URL.Path, "err", err)
 		}
-		return c.render(w, r, "login", http.StatusForbidden, page{Title: "Log in", Data: &d})
+		return c.render(w, r, "login", http.StatusOK, page{Title: "Log in", Data: &d, failed: &form{name: "login", err: asPageError(err)}})
 	}
 	cookie, err := c.logins.add(one)
 	if err != nil {

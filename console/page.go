@@ -44,6 +44,7 @@ type page struct {
 	Done     string   // confirmation of the previous form
 	Gaps     []string // why values on the page are unknown
 	Data     any
+	failed   *form // the form whose submission failed; nil for none
 }
 
 // asset returns a handler that serves an embedded file.
@@ -93,7 +94,7 @@ func (c *Console) template(name string) (*template.Template, error) {
 	return c.pages.all[name], nil
 }
 
-// render writes a page.
+// render writes a page. With a failed form, the status is that of the form's error.
 func (c *Console) render(w http.ResponseWriter, r *http.Request, name string, status int, p page) error {
 	t, err := c.template(name)
 	if err != nil {
@@ -103,10 +104,19 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, name string, st
 	if apis := c.state.access.Load(); apis != nil {
 		p.Access = *apis
 	}
+	if posted, ok := r.Context().Value(failedForm{}).(*form); ok {
+		p.failed = posted
+	}
+	if p.failed != nil { // a refresh would request the form's address, which may not be the page's
+		status, p.Title, p.Live = p.failed.err.status, "Error: "+p.Title, 0
+	}
 	p.Token = c.token(w, r)
 	var b bytes.Buffer
 	if err := t.ExecuteTemplate(&b, "layout", &p); err != nil {
 		return err
+	}
+	if p.failed != nil && !p.failed.shown { // the page does not have the form now
+		return p.failed.err
 	}
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
@@ -117,12 +127,14 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, name string, st
 	return nil
 }
 
-// pageError is an error with an HTTP status and advice, rendered as an error page.
+// pageError is an error with an HTTP status and advice, rendered in a form or as an error page.
 type pageError struct {
 	status     int
 	text, todo string
-	command    string // shell command that fixes the problem
-	err        error  // the cause; nil if text states it
+	command    string           // shell command that fixes the problem
+	err        error            // the cause; nil if text states it
+	field      string           // the form field at fault; "" for none
+	input      map[string]typed // of a form that cannot be shown again
 }
 
 func (e *pageError) Error() string {
@@ -134,25 +146,38 @@ func (e *pageError) Error() string {
 
 func (e *pageError) Unwrap() error { return e.err }
 
-// fail renders err as an error page.
-func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
-	var p *pageError
-	if !errors.As(err, &p) {
+// reason returns the detail that follows the advice, or "".
+func (e *pageError) reason() string {
+	if e.command == "" && e.err != nil {
+		return e.err.Error()
+	}
+	return e.command
+}
+
+// asPageError returns the pageError in err, or one with general advice.
+func asPageError(err error) *pageError {
+	p, ok := errors.AsType[*pageError](err)
+	if !ok {
 		p = &pageError{status: http.StatusInternalServerError, text: "The request failed.", todo: "Nothing else was changed. Try again, or check the server's log.", err: err}
 		if _, ok := errors.AsType[*kerr.Error](err); ok {
-			p.status, p.todo = http.StatusBadGateway, "The brokers rejected the request. See their error below."
+			p.status, p.todo = http.StatusBadGateway, "The brokers rejected the request:"
 		}
 	}
+	return p
+}
+
+// fail renders err as an error page.
+func (c *Console) fail(w http.ResponseWriter, r *http.Request, err error) {
+	p := asPageError(err)
 	c.logger.Debug("console: request failed", "path", r.URL.Path, "err", err)
 	if errors.Is(err, kerr.SaslAuthenticationFailed) && c.expire != nil {
 		c.expire()
 		p = &pageError{status: http.StatusForbidden, text: "Your session has ended.", todo: "Your user was deleted, or your password was changed. Log in again."}
 	}
-	reason := p.command
-	if p.err != nil && reason == "" {
-		reason = p.err.Error()
-	}
-	data := struct{ Text, Todo, Reason string }{p.text, p.todo, reason}
+	data := struct {
+		Text, Todo, Reason string
+		Input              map[string]typed
+	}{p.text, p.todo, p.reason(), p.input}
 	if err := c.render(w, r, "error", p.status, page{Title: p.text, Data: data}); err != nil {
 		c.logger.Error("console: rendering error page failed", "err", err)
 		http.Error(w, p.text, p.status)

@@ -87,7 +87,7 @@ func quotaEntity(f url.Values) (e kadm.ClientQuotaEntity, err error) {
 		}
 	}
 	if len(e) == 0 {
-		return nil, badRequest("Enter a user, a client id or an address.")
+		return nil, invalid("user", "Enter a user, a client id or an address.")
 	}
 	return e, nil
 }
@@ -147,12 +147,12 @@ func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.R
 		}
 		op, err := accessadmin.QuotaOp(l.Key, text)
 		if err != nil {
-			return badRequest("%s: %v.", l.Label, err)
+			return invalid(l.Key, "%s: %v.", l.Label, err)
 		}
 		ops = append(ops, op)
 	}
 	if len(ops) == 0 {
-		return badRequest("Enter at least one limit.")
+		return invalid(quotaLimits[0].Key, "Enter at least one limit.")
 	}
 	if err := accessadmin.AlterQuotas(ctx, client, e, ops); err != nil {
 		return changeError("Setting the quota", c.explainDenied(err, alter), "")

@@ -36,9 +36,15 @@ type recordsQuery struct {
 	From      string // newest, oldest, offset or time
 	Offset    string
 	Time      string
-	At        string // pagination cursor
+	At        string // pagination cursor: a position for a search, otherwise offsets
 	Follow    bool
 	filter
+
+	// Set by resolve.
+	partitions []*partition
+	offset     int64
+	since      time.Time
+	after      *position
 }
 
 func parseRecordsQuery(q url.Values) recordsQuery {
@@ -74,8 +80,37 @@ func (q *recordsQuery) partitionsMax() int {
 	return math.MaxInt
 }
 
-func badRequest(format string, args ...any) error {
-	return &pageError{status: http.StatusBadRequest, text: fmt.Sprintf(format, args...), todo: "Go back and correct it."}
+// resolve validates the query for a topic, and parses its fields.
+func (q *recordsQuery) resolve(t *topic) (err error) {
+	q.partitions = t.Partitions
+	if q.Partition != "" {
+		n, err := strconv.ParseInt(q.Partition, 10, 32)
+		at := slices.IndexFunc(t.Partitions, func(p *partition) bool { return int64(p.Number) == n })
+		if err != nil || at < 0 {
+			return invalid("partition", "Topic %s has no partition %q.", t.Name, q.Partition)
+		}
+		q.partitions = t.Partitions[at : at+1]
+	}
+	switch q.From {
+	case "offset":
+		if q.offset, err = strconv.ParseInt(q.Offset, 10, 64); err != nil || q.offset < 0 {
+			return invalid("offset", "%q is not a valid offset. Enter a non-negative integer.", q.Offset)
+		}
+	case "time":
+		if q.since, err = parseTime(q.Time); err != nil {
+			return err
+		}
+	}
+	if q.At == "" || q.Follow || q.Empty() {
+		return nil
+	}
+	if q.after, err = parsePosition(q.At); err != nil {
+		return err
+	}
+	if q.From != "newest" && q.after.ms > max(q.since.UnixMilli(), 0) { // earlier records were on earlier pages
+		q.since = time.UnixMilli(q.after.ms)
+	}
+	return nil
 }
 
 // topicOf returns the current snapshot and the named topic, or a pageError.
@@ -97,41 +132,28 @@ func (c *Console) topicOf(ctx context.Context, name string) (*snapshot, *topic, 
 	return s, t, nil
 }
 
-// scanOf returns the scan for a query.
+// scanOf returns the scan for a resolved query.
 func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan, error) {
 	client, err := c.connect()
 	if err != nil {
 		return nil, err
 	}
-	partitions := t.Partitions
-	if q.Partition != "" {
-		n, err := strconv.ParseInt(q.Partition, 10, 32)
-		at := slices.IndexFunc(partitions, func(p *partition) bool { return int64(p.Number) == n })
-		if err != nil || at < 0 {
-			return nil, badRequest("Topic %s has no partition %q.", t.Name, q.Partition)
-		}
-		partitions = partitions[at : at+1]
+	partitions := q.partitions
+	s := &scan{console: c, topic: t, filter: q.filter, back: q.From == "newest", since: q.since}
+	var places map[int32]int64
+	if q.after == nil {
+		places = parseCursors(q.At)
 	}
-	s := &scan{console: c, topic: t, filter: q.filter, back: q.From == "newest"}
-	places := parseCursors(q.At)
 	var starts, ends map[int32]int64
 	switch {
 	case places != nil && q.From == "newest":
 		ends = places
 	case places != nil:
-		starts = places
+		starts, s.since = places, time.Time{}
 	case q.From == "offset":
-		from, err := strconv.ParseInt(q.Offset, 10, 64)
-		if err != nil || from < 0 {
-			return nil, badRequest("%q is not a valid offset. Enter a non-negative integer.", q.Offset)
-		}
 		starts = make(map[int32]int64)
 		for _, p := range partitions {
-			starts[p.Number] = from
-		}
-	case q.From == "time":
-		if s.since, err = parseTime(q.Time); err != nil {
-			return nil, err
+			starts[p.Number] = q.offset
 		}
 	}
 	partitions = slices.DeleteFunc(slices.Clone(partitions), func(p *partition) bool {
@@ -155,7 +177,7 @@ func sortNewestFirst(ctx context.Context, client *kgo.Client, t *topic, partitio
 	return times.err()
 }
 
-// parseTime parses RFC 3339, or a browser's date and time format as UTC.
+// parseTime parses the field "time": RFC 3339, or a browser's date and time format as UTC.
 func parseTime(s string) (time.Time, error) {
 	s = strings.TrimSpace(s)
 	for _, layout := range []string{time.RFC3339Nano, "2006-01-02T15:04:05.999999999", "2006-01-02T15:04", "2006-01-02 15:04:05.999999999", "2006-01-02 15:04", "2006-01-02"} {
@@ -163,7 +185,7 @@ func parseTime(s string) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, badRequest("%q is not a valid time. Use UTC, for example 2026-05-04 13:30.", s)
+	return time.Time{}, invalid("time", "%q is not a valid time. Use UTC, for example 2026-05-04 13:30.", s)
 }
 
 // acquireReader waits for one of the readersMax slots. The caller must call back to release it.
@@ -200,11 +222,16 @@ func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	d := recordsData{Query: q, Topic: t}
+	p := page{Title: t.Name + ": records", Section: "topics", Data: &d, Done: producedWhere(r.URL.Query())}
+	if err := q.resolve(t); err != nil {
+		p.failed = &form{name: "query", err: asPageError(err)}
+		return c.render(w, r, "records", http.StatusOK, p)
+	}
 	if most := q.partitionsMax(); len(t.Partitions) > most && q.Partition == "" {
 		d.Cut = most
 	}
 	if q.Streams() {
-		d.Stream = q.Link("find", "")
+		d.Stream = q.Link("find", q.At)
 	} else {
 		back, err := c.acquireReader(ctx)
 		if err != nil {
@@ -228,7 +255,8 @@ func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
 		}
 		d.Unordered = s.unordered
 	}
-	return c.render(w, r, "records", http.StatusOK, page{Title: t.Name + ": records", Section: "topics", Data: &d, Done: producedWhere(r.URL.Query()), Gaps: d.Unread})
+	p.Gaps = d.Unread
+	return c.render(w, r, "records", http.StatusOK, p)
 }
 
 // producedWhere returns the confirmation for a record that the form has produced.
@@ -243,12 +271,14 @@ func producedWhere(q url.Values) string {
 
 // event is one line of find's response.
 type event struct {
-	Rows    string `json:"rows,omitempty"` // HTML rendered by the rows template
+	Rows    string `json:"rows,omitempty"`    // HTML rendered by the rows template
+	Indexes []int  `json:"indexes,omitempty"` // where a search inserts each row; see search.news
 	Found   int    `json:"found"`
 	Scanned int64  `json:"scanned"`
 	Total   int64  `json:"total"`
 	Unread  string `json:"unread,omitempty"` // which partitions are skipped
 	End     string `json:"end,omitempty"`    // why the stream has ended
+	Next    string `json:"next,omitempty"`   // URL of the next page of a search
 }
 
 // find streams matching records and search progress as JSON lines.
@@ -258,6 +288,9 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	q := parseRecordsQuery(r.URL.Query())
 	_, t, err := c.topicOf(asked, q.Topic)
 	if err != nil {
+		return err
+	}
+	if err := q.resolve(t); err != nil {
 		return err
 	}
 	back, err := c.acquireReader(asked)
@@ -282,8 +315,8 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	}
 	var e event
 	reported := time.Time{}
-	report := func(rows []row) error {
-		e.Rows, e.Scanned, e.Total = "", s.scanned, s.total
+	report := func(rows []row, indexes []int) error {
+		e.Rows, e.Indexes, e.Scanned, e.Total = "", indexes, s.scanned, s.total
 		e.Unread = s.unread()
 		if len(rows) > 0 {
 			var b bytes.Buffer
@@ -302,21 +335,22 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 		return out.Flush()
 	}
 	var sent error
+	matches := &search{scan: s, after: q.after}
 	if q.Follow {
 		err = c.follow(r.Context(), s, func(rows []row) bool {
 			e.Found += len(rows)
-			sent = report(rows)
+			sent = report(rows, nil)
 			return sent == nil
 		})
 	} else {
-		err = s.search(r.Context(), func(rows []row) bool {
-			rows = rows[:min(len(rows), foundMax-e.Found)]
-			e.Found += len(rows)
-			if len(rows) > 0 || time.Since(reported) > progressPause {
-				sent = report(rows)
+		err = matches.run(r.Context(), func() bool {
+			if e.Found == 0 && matches.found() > 0 || time.Since(reported) > progressPause {
+				e.Found = matches.found()
+				sent = report(matches.news())
 			}
-			return sent == nil && e.Found < foundMax
+			return sent == nil
 		})
+		e.Found = matches.found()
 	}
 	switch {
 	case sent != nil || r.Context().Err() != nil:
@@ -325,14 +359,14 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 		e.End = "Aborted: " + oneLine(err.Error())
 	case s.unread() != "":
 		e.End = s.unread()
-	case e.Found >= foundMax:
-		e.End = fmt.Sprintf("Showing the first %d matches. Narrow the search to see others.", foundMax)
+	case matches.next() != "": // only after a complete scan, or the next page would skip records
+		e.End, e.Next = "More records match.", q.Link("records", matches.next())
 	case e.Found == 0:
 		e.End = "No record matches. The search is case-sensitive."
 	default:
 		e.End = "Search complete."
 	}
-	if err := report(nil); err != nil {
+	if err := report(matches.news()); err != nil {
 		c.logger.Debug("console: writing end of search failed", "err", err)
 	}
 	return nil
@@ -443,7 +477,7 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 	if p := f.Get("partition"); p != "" {
 		n, err := strconv.ParseInt(p, 10, 32)
 		if err != nil || n < 0 || int(n) >= len(t.Partitions) {
-			return badRequest("Topic %s has no partition %q.", t.Name, p)
+			return invalid("partition", "Topic %s has no partition %q.", t.Name, p)
 		}
 		rec.Partition = int32(n)
 	}
@@ -453,15 +487,20 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 		}
 		name, value, ok := strings.Cut(line, "=")
 		if !ok {
-			return badRequest("The header %q must have the form name=value.", line)
+			return invalid("headers", "The header %q must have the form name=value.", line)
 		}
 		rec.Headers = append(rec.Headers, kgo.RecordHeader{Key: strings.TrimSpace(name), Value: []byte(value)})
 	}
 	stored, err := client.ProduceSync(ctx, rec).First()
-	if err != nil && !isRejection(err) {
+	switch {
+	case err == nil:
+	case errors.Is(err, kerr.MessageTooLarge), errors.Is(err, kerr.RecordListTooLarge):
+		return &pageError{status: http.StatusRequestEntityTooLarge, field: "value", text: "The record is too large.", todo: "Shorten it, or raise the topic's max.message.bytes.", err: err}
+	case errors.Is(err, kerr.InvalidRecord) && rec.Key == nil: // compacted topics require a key
+		return blame(changeError("A record without a key", err, ""), "key", kerr.InvalidRecord)
+	case !isRejection(err):
 		return changeError("Producing the record", err, "")
-	}
-	if err != nil {
+	default:
 		return c.explainDenied(fmt.Errorf("the record was not stored in topic %q: %w", t.Name, err), access.OnTopic(kmsg.ACLOperationWrite, t.Name))
 	}
 	c.invalidate()

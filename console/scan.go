@@ -14,8 +14,7 @@ import (
 )
 
 const (
-	// rowsMax is the number of records on a page, and foundMax the maximum number of search
-	// results.
+	// rowsMax is the number of records on a page, and foundMax that of search results.
 	rowsMax  = 50
 	foundMax = 500
 	// partitionsMax bounds the partitions that are read at a time, and followedMax those in a live
@@ -75,6 +74,7 @@ type cursor struct {
 	located   bool  // if false, low and high are only the requested bounds
 	err       error // why the partition is skipped: its offsets are unknown
 	step      int64
+	skippedMs int64 // the time that skipOlder last applied
 	rows      []row // read but not yet returned; the next row is last
 }
 
@@ -110,23 +110,20 @@ func (s *scan) locate(ctx context.Context, places []*cursor) error {
 	if err != nil || len(places) == 0 {
 		return err
 	}
-	asked := &topic{Name: s.topic.Name}
-	for _, p := range places {
-		asked.Partitions = append(asked.Partitions, p.partition)
-	}
+	asked := s.topicOf(places)
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	stable := listOffsets(ctx, client, []*topic{asked}, latest, true)
+	stable := listOffsets(ctx, client, asked, latest, true)
 	var began offsets
 	if !s.since.IsZero() {
 		// Times before 1970 would be mistaken for the special negative timestamps.
-		began = listOffsets(ctx, client, []*topic{asked}, max(s.since.UnixMilli(), 0), false)
+		began = listOffsets(ctx, client, asked, max(s.since.UnixMilli(), 0), false)
 	}
 	for _, p := range places {
 		s.total -= p.guess()
-		end, from := stable.of(asked.Name, p.partition.Number), listed{}
+		end, from := stable.of(s.topic.Name, p.partition.Number), listed{}
 		if began != nil {
-			from = began.of(asked.Name, p.partition.Number)
+			from = began.of(s.topic.Name, p.partition.Number)
 		}
 		if p.located, p.err = true, cmp.Or(end.err, from.err); p.err != nil {
 			continue
@@ -139,6 +136,15 @@ func (s *scan) locate(ctx context.Context, places []*cursor) error {
 		s.total += max(p.high-p.low, 0)
 	}
 	return context.Cause(ctx)
+}
+
+// topicOf returns the partitions of cursors, as listOffsets takes them.
+func (s *scan) topicOf(places []*cursor) []*topic {
+	t := &topic{Name: s.topic.Name}
+	for _, p := range places {
+		t.Partitions = append(t.Partitions, p.partition)
+	}
+	return []*topic{t}
 }
 
 // unread returns a message that lists the skipped partitions, or "".
@@ -156,11 +162,9 @@ func (s *scan) unread() string {
 	return oneLine(fmt.Sprintf("The result is incomplete. These partitions were not read, because their offsets are unknown: %s (%v)", abbreviateList(numbers), err))
 }
 
-// advance reads the next chunk of each cursor into its rows. A small batch can hold millions of
-// matches, so a cursor keeps a bounded number and leaves the rest for its next chunk.
-func (s *scan) advance(ctx context.Context, places []*cursor) error {
+// nextSpans moves each cursor past its next chunk, and returns the chunks.
+func (s *scan) nextSpans(places []*cursor) []*span {
 	spans := make([]*span, len(places))
-	byNumber := make(map[int32]int, len(places))
 	for i, p := range places {
 		from, to := p.low, min(p.low+p.step, p.high)
 		if s.back {
@@ -171,18 +175,25 @@ func (s *scan) advance(ctx context.Context, places []*cursor) error {
 		}
 		spans[i] = &span{p.partition, from, to}
 		s.scanned += to - from
-		byNumber[p.partition.Number] = i
 		most := int64(math.MaxInt32)
 		if n := p.partition.Records(); n > 0 && p.partition.Bytes > 0 {
 			most = max(stepBytes*n/p.partition.Bytes, 1)
 		}
 		p.step = min(p.step*4, most)
 	}
+	return spans
+}
+
+// advance reads the next chunk of each cursor into its rows. A small batch can hold millions of
+// records, so a cursor keeps a bounded number and leaves the rest for its next chunk.
+func (s *scan) advance(ctx context.Context, places []*cursor) error {
+	spans := s.nextSpans(places)
+	byNumber := make(map[int32]int, len(places))
+	for i, p := range places {
+		byNumber[p.partition.Number] = i
+	}
 	keep := max(foundMax/max(len(places), 1), rowsMax)
 	err := s.console.read(ctx, s.topic, spans, func(partition int32, r *recordbatch.Record) bool {
-		if !s.filter.match(r) {
-			return true
-		}
 		i := byNumber[partition]
 		p, at := places[i], int64(r.Offset)
 		switch {
@@ -244,45 +255,6 @@ func (s *scan) before(a, b *row) bool {
 		return a.Time.After(b.Time)
 	}
 	return a.Time.Before(b.Time)
-}
-
-// search passes the matches to each, chunk by chunk, until the scan is complete or each returns
-// false.
-func (s *scan) search(ctx context.Context, each func(found []row) bool) error {
-	for {
-		var some []*cursor
-		for _, p := range s.cursors {
-			if p.left() && len(some) < partitionsMax {
-				some = append(some, p)
-			}
-		}
-		if len(some) == 0 {
-			return nil
-		}
-		if err := s.locate(ctx, some); err != nil {
-			return err
-		}
-		some = slices.DeleteFunc(some, func(p *cursor) bool { return !p.left() })
-		err := s.advance(ctx, some)
-		var found []row
-		for _, p := range some {
-			slices.Reverse(p.rows) // records with equal timestamps stay in scan order
-			found = append(found, p.rows...)
-			p.rows = nil
-		}
-		slices.SortStableFunc(found, func(a, b row) int {
-			if s.before(&a, &b) {
-				return -1
-			}
-			if s.before(&b, &a) {
-				return 1
-			}
-			return cmp.Compare(a.Partition, b.Partition)
-		})
-		if !each(found) || err != nil {
-			return err
-		}
-	}
 }
 
 // rest returns the position of the next page for parseCursors, or "" if there is none.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
@@ -127,18 +128,20 @@ func (c *Console) createTopic(ctx context.Context, w http.ResponseWriter, r *htt
 	partitions, replicas := int64(-1), int64(-1)
 	if v := f.Get("partitions"); v != "" {
 		if partitions, err = strconv.ParseInt(v, 10, 32); err != nil || partitions < 1 {
-			return badRequest("%q is not a valid number of partitions.", v)
+			return invalid("partitions", "%q is not a valid number of partitions.", v)
 		}
 	}
 	if v := f.Get("replicas"); v != "" {
 		if replicas, err = strconv.ParseInt(v, 10, 16); err != nil || replicas < 1 {
-			return badRequest("%q is not a valid replication factor.", v)
+			return invalid("replicas", "%q is not a valid replication factor.", v)
 		}
 	}
 	result, err := adm.CreateTopic(ctx, int32(partitions), int16(replicas), nil, name)
 	may := access.OnTopic(kmsg.ACLOperationCreate, name)
 	if err := changeError(fmt.Sprintf("Creating topic %q", name), c.explainDenied(err, may), result.ErrMessage); err != nil {
-		return err
+		err = blame(err, "name", kerr.TopicAlreadyExists, kerr.InvalidTopicException)
+		err = blame(err, "partitions", kerr.InvalidPartitions)
+		return blame(err, "replicas", kerr.InvalidReplicationFactor)
 	}
 	c.await(ctx, func(s *snapshot) bool { return s.topics[name] != nil })
 	return redirect(w, r, "topic", "name", name, "did", "created")
@@ -299,13 +302,13 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 			one = results[0]
 		}
 		if err := changeError("Changing "+a.Name, c.explainDenied(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
-			return err
+			return blame(err, "value", kerr.InvalidConfig, kerr.InvalidRequest, kerr.PolicyViolation)
 		}
 		return redirect(w, r, "topic", "name", t.Name, "did", did)
 	case "partitions":
 		n, err := strconv.ParseInt(f.Get("partitions"), 10, 32)
 		if err != nil || int(n) <= len(t.Partitions) {
-			return badRequest("The topic has %s, and the count can only be increased; got %q.", plural(len(t.Partitions), "partition", "partitions"), f.Get("partitions"))
+			return invalid("partitions", "The topic has %s, and the count can only be increased; got %q.", plural(len(t.Partitions), "partition", "partitions"), f.Get("partitions"))
 		}
 		results, err := adm.UpdatePartitions(ctx, int(n), t.Name)
 		may := access.OnTopic(kmsg.ACLOperationAlter, t.Name)
@@ -314,13 +317,13 @@ func (c *Console) changeTopic(ctx context.Context, w http.ResponseWriter, r *htt
 			one.Err = errIncomplete
 		}
 		if err := changeError("Increasing the topic to "+plural(n, "partition", "partitions"), c.explainDenied(cmp.Or(err, one.Err), may), one.ErrMessage); err != nil {
-			return err
+			return blame(err, "partitions", kerr.InvalidPartitions, kerr.InvalidRequest, kerr.PolicyViolation)
 		}
 		c.await(ctx, func(s *snapshot) bool { now := s.topics[t.Name]; return now != nil && len(now.Partitions) >= int(n) })
 		return redirect(w, r, "topic", "name", t.Name, "did", "partitions")
 	case "delete":
 		if f.Get("confirm") != t.Name {
-			return badRequest("Nothing was deleted: the confirmation does not match %s.", t.Name)
+			return invalid("confirm", "Nothing was deleted: the confirmation does not match %s.", t.Name)
 		}
 		result, err := adm.DeleteTopic(ctx, t.Name)
 		may := access.OnTopic(kmsg.ACLOperationDelete, t.Name)

@@ -81,20 +81,20 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 	f := r.PostForm
 	name := strings.TrimSpace(f.Get("name"))
 	if name == "" {
-		return badRequest("Enter a user name.")
+		return invalid("name", "Enter a user name.")
 	}
 	switch f.Get("action") {
 	case "set":
 		password := f.Get("password")
 		switch {
 		case password == "":
-			return badRequest("The password of %s is empty.", name)
+			return invalid("password", "The password of %s is empty.", name)
 		case password != f.Get("again"):
-			return badRequest("The passwords do not match. Nothing was changed.")
+			return invalid("again", "The passwords do not match. Nothing was changed.")
 		}
 		err := accessadmin.SetPassword(ctx, client, name, password)
 		if err = c.explainDenied(err, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
-			return changeError("Setting the password of "+name, err, "")
+			return blame(changeError("Setting the password of "+name, err, ""), "name", kerr.UnacceptableCredential)
 		}
 		return redirect(w, r, "users", "did", "set", "name", name)
 	case "delete":
@@ -104,7 +104,7 @@ func (c *Console) changeUser(ctx context.Context, client *kgo.Client, w http.Res
 		}
 		err = accessadmin.DeleteUser(ctx, client, name)
 		if errors.Is(err, kerr.ResourceNotFound) {
-			return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("User %q does not exist.", name), todo: "See the Users page."}
+			return &pageError{status: http.StatusNotFound, field: "name", text: fmt.Sprintf("User %q does not exist.", name), todo: "See the Users page."}
 		}
 		if err = c.explainDenied(err, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
 			return changeError("Deleting "+name, err, "")

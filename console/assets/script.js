@@ -105,6 +105,21 @@ async function follow() {
   const count = (n) => n.toLocaleString("en") + (n === 1 ? " record" : " records");
   let last = { found: 0, scanned: 0 };
   let end = "";
+  // A search says where each row belongs. The live view adds rows at the top.
+  const shown = [];
+  const insert = (html, indexes) => {
+    const parsed = document.createElement("template");
+    parsed.innerHTML = html;
+    [...parsed.content.children].forEach((row, i) => {
+      const at = indexes ? indexes[i] : i;
+      rows.insertBefore(row, shown[at] || null);
+      shown.splice(at, 0, row);
+    });
+    for (const row of shown.splice(rowsMax)) {
+      if (row.nextElementSibling?.classList.contains("opened")) row.nextElementSibling.remove();
+      row.remove();
+    }
+  };
   button.addEventListener("click", () => stop.abort());
   try {
     const answer = await fetch(progress.dataset.stream, { signal: stop.signal });
@@ -121,8 +136,11 @@ async function follow() {
       rest = lines.pop();
       for (const line of lines) {
         last = JSON.parse(line);
-        if (last.rows) rows.insertAdjacentHTML(live ? "afterbegin" : "beforeend", last.rows);
-        while (live && rows.rows.length > rowsMax) rows.rows[rows.rows.length - 1].remove();
+        if (last.rows) insert(last.rows, last.indexes);
+        if (last.next) {
+          find("#more a").href = last.next;
+          find("#more").hidden = false;
+        }
         end = last.end || "";
       }
       bar.value = last.total ? Math.min(last.scanned / last.total, 1) : 1;

@@ -1,0 +1,121 @@
+package console_test
+
+import (
+	"html"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/console"
+	"github.com/leatlog/leat/leattest"
+)
+
+var (
+	formPattern    = regexp.MustCompile(`(?s)(<details[^>]*>\s*<summary>[^<]*</summary>\s*)?<form.*?</form>`)
+	controlPattern = regexp.MustCompile(`(?s)<input[^>]*>|<textarea.*?</textarea>|<select.*?</select>`)
+	namePattern    = regexp.MustCompile(` name="([^"]*)"`)
+	valuePattern   = regexp.MustCompile(`(?s)^<input[^>]* value="([^"]*)"|^<textarea[^>]*>\n(.*)</textarea>|<option value="([^"]*)" selected|<option selected>([^<]*)`)
+	faultPattern   = regexp.MustCompile(`id="form-error" role="alert">[^<]+</span><\w+[^>]* name="([^"]*)"[^>]* aria-invalid="true" aria-describedby="form-error" autofocus`)
+)
+
+// failedForm returns the input of the form that shows an error, and the field that has the error.
+func failedForm(t *testing.T, page string) (input url.Values, field string) {
+	t.Helper()
+	require.Equal(t, 1, strings.Count(page, `id="form-error"`), words(page))
+	input = make(url.Values)
+	for _, m := range formPattern.FindAllStringSubmatch(page, -1) {
+		if !strings.Contains(m[0], `id="form-error"`) {
+			continue
+		}
+		if m[1] != "" {
+			require.Contains(t, m[1], " open>")
+		}
+		for _, control := range controlPattern.FindAllString(m[0], -1) {
+			if v := valuePattern.FindStringSubmatch(control); v != nil && strings.Contains(control, "checkbox") == strings.Contains(control, " checked") {
+				input.Set(namePattern.FindStringSubmatch(control)[1], html.UnescapeString(strings.Join(v[1:], "")))
+			}
+		}
+		if at := faultPattern.FindStringSubmatch(m[0]); at != nil {
+			field = at[1]
+		}
+	}
+	return input, field
+}
+
+func TestFormErrorsKeepInput(t *testing.T) {
+	log := leattest.New(t)
+	makeTopic(t, log, "t", 2)
+	_, err := log.CreateTopic(t.Context(), "small", leat.TopicConfig{Partitions: 1, MaxMessageBytes: 70})
+	require.NoError(t, err)
+	require.NoError(t, log.SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}, {Topic: "small"}: {}}))
+	c := newConsole(t, log, console.WithSharedTemplates())
+	require.Equal(t, http.StatusSeeOther, request{"topic", "name=t&action=set&setting=cleanup.policy&value=compact"}.to(t, c).Code)
+	text := url.QueryEscape("\"><b>x</b></textarea>\u200d\t&amp;")
+	rule := url.QueryEscape(`["ada","read","topic:t","*",false,false]`)
+	for _, tt := range []struct {
+		request
+		status int
+		field  string
+	}{
+		{request{"topics", "name=t&partitions=3"}, 400, "name"},
+		{request{"topics", "name=" + text}, 400, "name"},
+		{request{"topics", "name=new&partitions=0"}, 400, "partitions"},
+		{request{"topic", "name=t&action=set&setting=retention.bytes&value=" + text}, 400, "value"},
+		{request{"topic", "name=t&action=partitions&partitions=1"}, 400, "partitions"},
+		{request{"topic", "name=t&action=delete&confirm=" + text}, 400, "confirm"},
+		{request{"records", "topic=t&partition=1&tombstone=1&headers=h&key=" + text + "&value=%0A" + text}, 400, "headers"},
+		{request{"records", "topic=t&partition=2&value=v"}, 400, "partition"},
+		{request{"records", "topic=t&value=v"}, 400, "key"},
+		{request{"records", "topic=small&value=" + text}, 413, "value"},
+		{request{page: "records?topic=t&from=time&time=soon&text=a"}, 400, "time"},
+		{request{page: "records?topic=t&from=offset&offset=-1&where=key"}, 400, "offset"},
+		{request{page: "records?topic=t&partition=9"}, 400, "partition"},
+		{request{"group", "name=g&action=preview&topic=t&to=shift&number=x"}, 400, "number"},
+		{request{"group", "name=g&action=preview&to=time&time=" + text}, 400, "time"},
+		{request{"group", "name=g&action=delete&confirm=h"}, 400, "confirm"},
+		{request{"users", "action=set&name=ada&password=hush1&again=hush2"}, 400, "again"},
+		{request{"users", "action=delete&name=" + text}, 404, "name"},
+		{request{"rights", "user=&operation=write&kind=group&name=g&deny=1"}, 400, "user"},
+		{request{"rights", "user=ada&operation=all&kind=topic&name=a*b"}, 400, "name"},
+		{request{"rights", "rule=" + rule + "&user=bob&operation=write&kind=cluster&from=here"}, 400, "from"},
+		{request{page: "rights?user=ada&do=write&kind=group&name=a*"}, 400, "name"},
+		{request{"quotas", "producer_byte_rate=1"}, 400, "user"},
+		{request{"quotas", "user=ada&had=request_percentage&producer_byte_rate=1MiB&consumer_byte_rate=much"}, 400, "consumer_byte_rate"},
+		{request{"quotas", "user=ada&address=127.0.0.9&producer_byte_rate=1"}, 400, ""},
+	} {
+		t.Run(tt.String(), func(t *testing.T) {
+			w := tt.to(t, c)
+			page := w.Body.String()
+			assert.Equal(t, tt.status, w.Code)
+			assert.NotRegexp(t, `<b>x|hush|data-every|data-stream|class="answer"`, page)
+			input, field := failedForm(t, page)
+			assert.Equal(t, tt.field, field)
+			_, query, _ := strings.Cut(tt.page, "?")
+			sent, err := url.ParseQuery(query + tt.form)
+			require.NoError(t, err)
+			for name := range sent {
+				if name != "password" && name != "again" {
+					assert.Equal(t, sent.Get(name), input.Get(name), name)
+				}
+			}
+		})
+	}
+
+	// A prefilled name stays escaped, and the form's address still has the exact one.
+	page := request{"users?name=a%0Ab", `action=set&name=a\x0ab&password=p`}.to(t, c).Body.String()
+	input, _ := failedForm(t, page)
+	require.Equal(t, `a\x0ab`, input.Get("name"))
+	require.Contains(t, page, `action="users?name=a%0Ab"`)
+
+	// Without its page, the input is listed.
+	w := request{"records", "topic=gone&value=%3Cb%3Edraft&password=hush"}.to(t, c)
+	require.Equal(t, http.StatusNotFound, w.Code)
+	require.Contains(t, w.Body.String(), "&lt;b&gt;draft</textarea>")
+	require.NotContains(t, w.Body.String(), "hush")
+}
