@@ -33,6 +33,14 @@ type task struct {
 	wake chan signal // capacity 1: at most one signalLead, then one signalDone
 }
 
+// blind reports whether the task can be built without reading the database, from the append state of
+// its partitions alone. Only the commit leader calls it.
+func (t *task) blind() bool {
+	return t.build == nil && !slices.ContainsFunc(t.appends, func(a *Append) bool {
+		return a.Partition.rows.Load() != nil || len(a.Reads)+len(a.Ranges)+len(a.Holds) > 0
+	})
+}
+
 type signal int8
 
 const (
@@ -42,6 +50,10 @@ const (
 
 // committer implements group commit. It has no goroutine: the caller with the oldest task becomes
 // the leader, writes the queued tasks, and hands over leadership before waiting for its fsync.
+//
+// A commit with large batches can be applied to Pebble only after an fsync of the value log. If it is
+// blind, it hands over before that fsync too, so that the next commit writes its batches meanwhile.
+// The next commit waits for it before applying or, unless it is blind itself, before building.
 //
 // Commit 2 may observe its fsync before commit 1 does, although the log order made both durable.
 // Each commit therefore waits on the previous commit's done channel before publishing, so the high
@@ -53,6 +65,10 @@ type committer struct {
 	leading  bool
 	inFlight int
 	lastDone chan struct{} // closed when the newest commit has published
+
+	// unapplied is set by a leader that hands over before it has applied its commit, and closed by it
+	// when it has done so or failed. The next leader takes it.
+	unapplied chan struct{}
 
 	batches *batchPool
 
@@ -104,6 +120,24 @@ func (c *committer) takeLeadLocked() *task {
 	return c.queue[0]
 }
 
+// handOver passes leadership to the oldest waiting task, if another commit can start.
+func (c *committer) handOver() {
+	c.mu.Lock()
+	c.leading = false
+	next := c.takeLeadLocked()
+	c.mu.Unlock()
+	if next != nil {
+		next.wake <- signalLead
+	}
+}
+
+// await waits until ch is closed, unless it is nil.
+func await(ch <-chan struct{}) {
+	if ch != nil {
+		<-ch
+	}
+}
+
 // takeTasksLocked dequeues the oldest tasks for the next commit.
 func (c *committer) takeTasksLocked() []*task {
 	n, size, updated := 0, 0, false
@@ -137,7 +171,7 @@ func (s *Store) lead() {
 	c.mu.Unlock()
 
 	b := s.committer.batches.get()
-	began, err := s.write(b, tasks)
+	began, applied, err := s.write(b, tasks)
 	wrote := !began.IsZero()
 	if err == nil {
 		for _, t := range tasks {
@@ -146,13 +180,10 @@ func (s *Store) lead() {
 			}
 		}
 	}
-
-	c.mu.Lock()
-	c.leading = false
-	next := c.takeLeadLocked()
-	c.mu.Unlock()
-	if next != nil {
-		next.wake <- signalLead
+	if applied != nil {
+		close(applied)
+	} else {
+		c.handOver()
 	}
 
 	if err == nil && wrote {
@@ -160,9 +191,7 @@ func (s *Store) lead() {
 			err = s.fail(fmt.Errorf("fsync of the write-ahead log: %w", err))
 		}
 	}
-	if before != nil {
-		<-before
-	}
+	await(before)
 	// An earlier commit's failure also fails this commit, even if it wrote nothing or its own fsync
 	// succeeded. Also, diskfs.FailStopFS hides fsync errors from Pebble.
 	if err == nil {
@@ -183,7 +212,7 @@ func (s *Store) lead() {
 	if c.inFlight--; c.inFlight == 0 {
 		s.volume.idle.resume()
 	}
-	next = c.takeLeadLocked()
+	next := c.takeLeadLocked()
 	if c.inFlight == 0 && next == nil {
 		c.idle.Broadcast()
 	}
@@ -204,9 +233,18 @@ func (s *Store) lead() {
 // write builds the Pebble batch and applies it without waiting for its fsync. began is the time of
 // the first fsync request, or zero if the tasks wrote nothing. The batch cannot be checked for that
 // afterwards, because Pebble takes the contents of a large batch.
-func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err error) {
+//
+// If applied is not nil, write has handed over leadership, and the caller must close applied.
+func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, applied chan struct{}, err error) {
+	c := &s.committer
+	previous := c.unapplied
+	c.unapplied = nil
+	blind := !slices.ContainsFunc(tasks, func(t *task) bool { return !t.blind() })
+	if !blind {
+		await(previous)
+	}
 	if err := s.diskErr(); err != nil {
-		return began, err
+		return began, nil, err
 	}
 	defer s.failOnPanic("writing to the database", &err)
 	large := 0
@@ -217,12 +255,45 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err erro
 	}
 	apart, err := s.useValueLog(large)
 	if err != nil {
-		return began, err
+		return began, nil, err
 	}
 	if apart {
 		s.values.Commits.RLock()
 		defer s.values.Commits.RUnlock()
 	}
+	if err := s.build(b, tasks, apart); err != nil {
+		return began, nil, s.fail(err)
+	}
+	if b.Empty() {
+		await(previous) // a duplicate's original may be in that commit
+		return began, nil, s.diskErr()
+	}
+	began = time.Now() // real time, not the store's clock: this measures the disk
+	if apart {
+		if blind {
+			applied = make(chan struct{})
+			c.unapplied = applied
+			c.handOver()
+		}
+		if err := s.syncValues(); err != nil {
+			return began, applied, err
+		}
+	}
+	await(previous)
+	if err := s.diskErr(); err != nil {
+		return began, applied, err // this commit's offsets follow those of one that may have failed
+	}
+	err = s.writing("writing to the database", func() error {
+		return s.applyRemoving(b, func() error { return s.db.ApplyNoSyncWait(b, pebble.Sync) })
+	})
+	if !blind { // a blind commit has no rows, and may no longer lead
+		s.rows.applied()
+	}
+	return began, applied, err
+}
+
+// build adds the tasks to b. After an error, the append state is ahead of b.
+func (s *Store) build(b *pebble.Batch, tasks []*task, apart bool) error {
 	for _, t := range tasks {
 		if t.build != nil {
 			t.err = t.build(b)
@@ -233,30 +304,17 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, err erro
 			}
 			for _, a := range group {
 				if err := a.Partition.append(b, a, apart); err != nil {
-					return began, s.fail(err)
+					return err
 				}
 			}
 			if a := group[0]; len(a.Holds) > 0 && a.Err == nil {
 				if err := endHolds(b, a.Holds, true); err != nil {
-					return began, s.fail(err)
+					return err
 				}
 			}
 		}
 	}
-	if b.Empty() {
-		return began, nil
-	}
-	began = time.Now() // real time, not the store's clock: this measures the disk
-	if apart {
-		if err := s.syncValues(); err != nil {
-			return began, err
-		}
-	}
-	err = s.writing("writing to the database", func() error {
-		return s.applyRemoving(b, func() error { return s.db.ApplyNoSyncWait(b, pebble.Sync) })
-	})
-	s.rows.applied()
-	return began, err
+	return nil
 }
 
 // publish makes durable batches visible to readers. Only one commit publishes at a time.
