@@ -1,6 +1,7 @@
 package vlog
 
 import (
+	"bytes"
 	"errors"
 	"log/slog"
 	"strings"
@@ -20,10 +21,13 @@ func TestValueLogStaysFailed(t *testing.T) {
 	const fileBytes = 256 << 10
 	batch := make([]byte, fileBytes/2)
 	write := func(l *Log) error { _, err := l.Write(batch); return err }
+	buffer := func(l *Log) error { _, err := l.Write(batch[:1]); return err }
 	for name, do := range map[string]func(l *Log) error{
-		"write":                write,
-		"fsync":                (*Log).Sync,
-		"fsync of a full file": func(l *Log) error { return errors.Join(write(l), write(l)) },
+		"buffered write at Sync":  func(l *Log) error { return errors.Join(buffer(l), l.Sync()) },
+		"buffered write at Close": func(l *Log) error { return errors.Join(buffer(l), l.Close()) },
+		"write":                   write,
+		"fsync":                   (*Log).Sync,
+		"fsync of a full file":    func(l *Log) error { return errors.Join(write(l), write(l)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			var armed atomic.Bool
@@ -45,4 +49,46 @@ func TestValueLogStaysFailed(t *testing.T) {
 			require.ErrorIs(t, l.Close(), syscall.EIO)
 		})
 	}
+}
+
+// TestWritesAreCoalesced counts the writes for a mix of batches that spans two files. After Sync, a
+// power loss must leave every batch at its reference.
+func TestWritesAreCoalesced(t *testing.T) {
+	disk := vfs.NewCrashableMem()
+	writes := 0
+	fsys := errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileWrite {
+			writes++
+		}
+		return nil
+	}))
+	l, err := Open(fsys, "log", 2*bufferBytes, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	batches := make(map[Ref][]byte)
+	for _, step := range []struct{ batches, size, writes int }{
+		{17, bufferBytes / 16, 1}, // a full buffer
+		{1, maxBufferedBytes, 3},  // the rest of the buffer, then the batch
+		{12, bufferBytes / 16, 4}, // the last one starts a file
+	} {
+		for range step.batches {
+			b := bytes.Repeat([]byte{byte(1 + len(batches))}, step.size)
+			ref, err := l.Write(b)
+			require.NoError(t, err)
+			batches[ref] = bytes.Clone(b)
+			clear(b)
+		}
+		require.Equal(t, step.writes, writes)
+	}
+	require.NoError(t, l.Sync())
+	require.Equal(t, 5, writes)
+	crashed := disk.CrashClone(vfs.CrashCloneCfg{})
+	for ref, want := range batches {
+		f, err := crashed.Open(l.Path(ref.File))
+		require.NoError(t, err)
+		got := make([]byte, ref.Size)
+		_, err = f.ReadAt(got, int64(ref.Offset))
+		require.NoError(t, errors.Join(err, f.Close()))
+		require.True(t, bytes.Equal(want, got), "%+v", ref)
+	}
+	require.NoError(t, l.Close())
 }
