@@ -69,6 +69,8 @@ type committer struct {
 	// unapplied is set by a leader that hands over before it has applied its commit, and closed by it
 	// when it has done so or failed. The next leader takes it.
 	unapplied chan struct{}
+	// streamLeft is the number of commits to which minStreamCommit still applies. The leader owns it.
+	streamLeft int
 
 	batches *batchPool
 
@@ -253,7 +255,7 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, applied 
 			large += s.largeBytes(a.Batch)
 		}
 	}
-	apart, err := s.useValueLog(large)
+	apart, err := s.useValueLog(large, s.commitThreshold(large))
 	if err != nil {
 		return began, nil, err
 	}

@@ -198,7 +198,7 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 			large += s.largeBytes(updates[i].Entries[j].Payload)
 		}
 	}
-	apart, err := s.useValueLog(large)
+	apart, err := s.useValueLog(large, minValueLogCommit)
 	if err != nil {
 		return err
 	}

@@ -62,6 +62,31 @@ func TestLargeBatchesAreWrittenOnce(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
+// TestStreamLowersValueLogThreshold checks that medium commits use the value log only shortly after a
+// large one, and that each batch survives a power loss once it is acknowledged.
+func TestStreamLowersValueLogThreshold(t *testing.T) {
+	disk := faultdisk.NewMem()
+	s, p := openPartition(t, Options{FS: disk})
+	var acked acks
+	for _, step := range []struct{ commits, size, inValueLog int }{
+		{1, minStreamCommit, 0},
+		{1, minValueLogCommit, 1},
+		{1, minValueLogBytes, 1},
+		{streamCommits - 1, minStreamCommit, streamCommits},
+		{1, minStreamCommit, streamCommits},
+	} {
+		v := strings.Repeat("x", step.size)
+		for range step.commits {
+			acked.add(p.id, appendTo(t, p, sealed(t, -1, -1, -1, 1, v)), v)
+		}
+		require.Equal(t, step.inValueLog, countKeys(t, s, keys.KindValue), "%+v", step)
+		crashed, _ := openPartition(t, Options{FS: disk.CrashClone(vfs.CrashCloneCfg{})})
+		acked.require(t, crashed)
+		require.NoError(t, crashed.Close())
+	}
+	require.NoError(t, s.Close())
+}
+
 // fillValues appends to two partitions in turn, so that their batches share files.
 func fillValues(t *testing.T, a, b *Partition) {
 	t.Helper()

@@ -21,12 +21,29 @@ const (
 	// minValueLogCommit is the minimum total size of such batches in a commit. Below it, writing
 	// them twice is cheaper than an fsync of another file.
 	minValueLogCommit = 128 << 10
+	// minStreamCommit replaces minValueLogCommit for streamCommits commits after one that reached it.
+	// The commits of a steady stream vary around that size, and the smaller ones would fill memtables,
+	// whose flushes delay all commits.
+	minStreamCommit, streamCommits = 32 << 10, 16
 )
 
-// useValueLog reports whether a commit's large batches, largeBytes in total, go to the value log.
-// If so, the caller must hold vlog.Log.Commits until the commit is applied to Pebble.
-func (s *Store) useValueLog(largeBytes int) (bool, error) {
-	if largeBytes == 0 || s.opts.ApartBytes == 0 && int64(largeBytes) < s.opts.Shrink.values(minValueLogCommit) {
+// commitThreshold returns the size from which the next group commit, with largeBytes of large
+// batches, uses the value log. Only the commit leader calls it.
+func (s *Store) commitThreshold(largeBytes int) int64 {
+	switch left := &s.committer.streamLeft; {
+	case int64(largeBytes) >= s.opts.Shrink.values(minValueLogCommit):
+		*left = streamCommits
+	case *left > 0:
+		*left--
+		return minStreamCommit
+	}
+	return minValueLogCommit
+}
+
+// useValueLog reports whether a commit's large batches, largeBytes in total, reach least and go to the
+// value log. If so, the caller must hold vlog.Log.Commits until the commit is applied to Pebble.
+func (s *Store) useValueLog(largeBytes int, least int64) (bool, error) {
+	if largeBytes == 0 || s.opts.ApartBytes == 0 && int64(largeBytes) < s.opts.Shrink.values(least) {
 		return false, nil
 	}
 	return true, s.raiseFormat(formatValues)
