@@ -76,7 +76,8 @@ func (s *Shard) forgetLeader(term uint64) {
 func (s *Shard) expireElectionTimer() {
 	c := &s.node.cfg
 	// A tick also sets the clock of the replica's request deadlines, until the next real tick. This
-	// value is never behind that clock, which would make new requests expire early.
+	// value is never behind that clock, which would make new requests expire early. It is ahead by as
+	// long as the process has been paused, so requests to the suspected leader may expire sooner.
 	ticks := uint64(time.Since(s.node.opened) / c.Tick)
 	s.inject(pb.Message{Type: pb.LocalTick, From: uint64(s.replica), Hint: ticks}, 2*c.ElectionTicks-1)
 }
