@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"github.com/leatlog/leat/internal/bufpool"
 )
 
 const (
@@ -20,23 +22,21 @@ const (
 // frame is an undecoded request.
 type frame struct {
 	bytes  []byte
-	pooled *pooledBuffer // backs bytes if pooled; return it only when bytes is known to be unreferenced
-	held   int64         // bytes of the request budget
+	pooled *bufpool.Buffer // backs bytes if pooled; return it only when bytes is known to be unreferenced
+	held   int64           // bytes of the request budget
 }
 
 // grow increases the frame's capacity.
-func (f *frame) grow(from *bufferPool, capacity int64) {
+func (f *frame) grow(from *bufpool.Pool, capacity int64) {
 	var to frame
 	if capacity < pooledBytesMin {
 		to.bytes = make([]byte, len(f.bytes), capacity)
 	} else {
-		to.pooled = from.get(int(capacity))
-		to.bytes = to.pooled.b[:len(f.bytes):capacity]
+		to.pooled = from.Get(int(capacity))
+		to.bytes = to.pooled.Bytes[:len(f.bytes):capacity]
 	}
 	copy(to.bytes, f.bytes)
-	if f.pooled != nil {
-		from.put(f.pooled)
-	}
+	f.pooled.Free()
 	f.bytes, f.pooled = to.bytes, to.pooled
 }
 

@@ -140,7 +140,7 @@ func (c *conn) appendsOf(req *kmsg.ProduceRequest, all []produced, f frame) ([]*
 			bytes += len(one.append.Batch)
 		}
 	}
-	memory := c.frameMemory(f)
+	memory := f.memory()
 	for _, a := range appends {
 		if bytes < cap(f.bytes)/frameKeptDen*frameKeptNum {
 			a.Batch = append([]byte(nil), a.Batch...)
@@ -160,13 +160,13 @@ func growStack() {
 	runtime.KeepAlive(&room)
 }
 
-// frameMemory returns a reference-counted handle that returns the frame's buffer to the pool, or
+// memory returns a reference-counted handle that returns the frame's buffer to the pool, or
 // nil if the buffer is not pooled.
-func (c *conn) frameMemory(f frame) *store.Memory {
+func (f *frame) memory() *store.Memory {
 	if f.pooled == nil {
 		return nil
 	}
-	return store.NewMemory(func() { c.server.memory.put(f.pooled) })
+	return store.NewMemory(f.pooled.Free)
 }
 
 // addEndpoints adds the endpoints of the leaders named in the response (KIP-951).

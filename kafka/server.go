@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bufpool"
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
@@ -95,7 +96,7 @@ type Server struct {
 	recompressed *budget
 
 	buffers sync.Pool       // read buffers of connections
-	memory  bufferPool      // buffers for frames and for batches read from disk
+	memory  bufpool.Pool    // buffers for frames and for batches read from disk
 	labels  context.Context // pprof labels
 	ctx     context.Context // parent of all connection contexts
 	cancel  context.CancelCauseFunc

@@ -14,8 +14,8 @@ const (
 	bytesMax = bytesMin << doublings
 	// doublings is the number of doublings from the smallest size to the largest.
 	doublings = 14
-	// steps is the number of size classes per doubling, so that at most a ninth of a buffer is
-	// wasted.
+	// steps is the number of size classes per doubling, so that Copy wastes at most a ninth of a
+	// buffer.
 	steps = 8
 )
 
@@ -46,10 +46,19 @@ func sizeClass(n int) (class, size int) {
 	return doubled*steps + up, base + up*step
 }
 
-// Get returns a buffer of at least n bytes, with arbitrary contents.
-func (p *Pool) Get(n int) *Buffer { return p.Copy(nil, n) }
+// Get returns a buffer of at least n bytes, with arbitrary contents. It is for sizes that vary
+// widely, and uses only every second class: more buffers are reused, and up to a fifth of one is
+// wasted.
+func (p *Pool) Get(n int) *Buffer {
+	class, size := sizeClass(n)
+	if class > 0 && class%2 == 1 {
+		size++ // selects the next class
+	}
+	return p.Copy(nil, size)
+}
 
-// Copy is like Get, for a buffer that begins with a copy of src. n must be at least len(src).
+// Copy returns a buffer of the smallest class for n bytes, which begins with a copy of src. n must
+// be at least len(src).
 func (p *Pool) Copy(src []byte, n int) *Buffer {
 	var class *sync.Pool
 	i, size := sizeClass(n)

@@ -42,6 +42,13 @@ func TestCopyIntoNewAndFreedBuffers(t *testing.T) {
 	require.NotZero(t, reused)
 }
 
+func TestGetUsesEverySecondClass(t *testing.T) {
+	var p Pool
+	for n, want := range map[int]int{1: 512, 512: 512, 513: 640, 640: 640, 641: 768, 1024: 1024, 1025: 1280, bytesMax/8*7 + 1: bytesMax} {
+		require.Equal(t, want, len(p.Get(n).Bytes), "%d bytes", n)
+	}
+}
+
 func TestOversizedBufferIsNotPooled(t *testing.T) {
 	var p Pool
 	b := p.Get(bytesMax + 1)

@@ -4,31 +4,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/bufpool"
 )
 
-func TestBufferPoolSizeClasses(t *testing.T) {
-	sizes := make(map[int]int)
-	last := 0
-	for n := 1; n <= pooledBytesMax; n += 1 + n/1000 {
-		class, size := sizeClass(n)
-		require.GreaterOrEqual(t, size, n)
-		require.True(t, size == pooledBytesMin || size*3/4 < n, "%d bytes get %d", n, size)
-		require.GreaterOrEqual(t, class, last, "%d bytes", n)
-		if known, ok := sizes[class]; ok {
-			require.Equal(t, known, size, "class %d", class)
-		}
-		sizes[class], last = size, class
-	}
-	class, size := sizeClass(pooledBytesMax)
-	require.Equal(t, len(new(bufferPool).pools)-1, class, "the largest buffers are in the last class")
-	require.Equal(t, pooledBytesMax, size)
-	class, size = sizeClass(pooledBytesMax + 1)
-	require.Equal(t, -1, class)
-	require.Equal(t, pooledBytesMax+1, size)
-}
-
 func TestLease(t *testing.T) {
-	var l bufferPool
+	var l bufpool.Pool
 	borrowed := lease{from: &l}
 	seen := make(map[*byte]bool)
 	for _, n := range []int{1, 16 << 10, 16<<10 + 1, 1 << 20, 1<<20 + 1, 5 << 20} {
@@ -46,7 +27,7 @@ func TestLease(t *testing.T) {
 
 // Small allocations share a buffer, and releasing some buffers leaves the others intact.
 func TestLeaseSmallAllocations(t *testing.T) {
-	var l bufferPool
+	var l bufpool.Pool
 	borrowed := lease{from: &l}
 	first := borrowed.alloc(100)
 	for range 100 {
