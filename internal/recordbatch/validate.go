@@ -135,10 +135,13 @@ func validateRecords(b []byte, d *Decompressor, l *Limits) (int64, error) {
 	if l.MaxTimestamp != 0 {
 		hi = l.MaxTimestamp
 	}
-	maxTS := int64(math.MinInt64)
+	plain, maxTS := 0, int64(math.MinInt64)
+	if l.Placement.Partitions <= 1 {
+		plain, maxTS = it.skipPlain(lo, hi, l.RequireKeys)
+	}
 	var rejected *RefusedError
 	headers := 0
-	for i := 0; it.Next(); i++ {
+	for i := plain; it.Next(); i++ {
 		r := it.Record()
 		if r.Offset != base.Offset(i) {
 			return 0, &InvalidRecordError{Record: i, Rule: fmt.Sprintf("offset delta %d, must be %d", r.Offset, i)}
