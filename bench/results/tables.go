@@ -128,11 +128,11 @@ func tables() []table {
 		}},
 		{name: "kafka", rows: []row{
 			newRow("produce 1 KiB, acks=all, records/s", wireProduce1KiB, rate, "kafka", "kafka-flush", "kfake"),
-			newRow("the same: broker CPU, us per record", wireProduce1KiB, serverCPU, "kafka").dividedBy(1e3),
 			newRow("produce 100 B, records/s", wireProduce100B, rate, "kafka", "kafka-flush", "kfake"),
-			newRow("the same: broker CPU, us per record", wireProduce100B, serverCPU, "kafka").dividedBy(1e3),
 			newRow("consume 1 KiB, records/s", wireConsume1KiB, rate, "kafka", "kfake"),
 			newRow("consume 100 B, records/s", wireConsume100B, rate, "kafka", "kfake"),
+			newRow("broker CPU to produce and consume 1 KiB, us per record", "KafkaProduceConsume/size=1KiB/partitions=6", serverCPU, "kafka").dividedBy(1e3),
+			newRow("the same with 100 B, us per record", "KafkaProduceConsume/size=100B/partitions=6", serverCPU, "kafka").dividedBy(1e3),
 			newRow("one sync client, 1 KiB, p50, us", wireSync1, "p50-us", "kafka", "kafka-flush", "kfake"),
 			newRow("64 sync clients, 1 KiB, acks/s", "KafkaProduceSync/clients=64/size=1KiB/partitions=6", rate, "kafka", "kafka-flush"),
 			newRow("transactions of 100 records of 1 KiB, records/s", "KafkaTransactions/records=100/size=1KiB/partitions=6", rate, "kafka"),
