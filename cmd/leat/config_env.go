@@ -26,10 +26,12 @@ func isSetting(f *pflag.Flag) bool { return f.Name != "help" && f.Name != "check
 // applyEnv sets flags from their variables, except those given on the command line. An empty
 // variable counts as unset. Other variables with the prefix are not errors: they may be meant for
 // the client commands, or come from Kubernetes, which describes a service named leat in LEAT_PORT.
-func applyEnv(flags *pflag.FlagSet, getenv func(string) string) (err error) {
+func (c *serveConfig) applyEnv(flags *pflag.FlagSet, getenv func(string) string) (err error) {
+	apply, finish := c.beneath(flags)
+	defer finish()
 	flags.VisitAll(func(f *pflag.Flag) {
 		value := getenv(envName(f.Name))
-		if err != nil || value == "" || f.Changed || !isSetting(f) {
+		if err != nil || value == "" || !isSetting(f) {
 			return
 		}
 		s := setting{form: scalarSetting, values: []string{value}}
@@ -41,7 +43,7 @@ func applyEnv(flags *pflag.FlagSet, getenv func(string) string) (err error) {
 				}
 			}
 		}
-		if serr := s.set(flags, f); serr != nil {
+		if _, serr := apply(s, f); serr != nil {
 			err = usagef("%s: %s", envName(f.Name), abridge(serr.Error(), messageRunesMax))
 		}
 	})

@@ -177,3 +177,16 @@ func TestServeCheckRejectsWhatServeRejects(t *testing.T) {
 		require.Equal(t, strings.Replace(want.stderr, ": leat: ", ": ", 1), strings.Replace(got.stderr, ": leat: ", ": ", 1))
 	}
 }
+
+func TestListenerSettingsMergeAcrossSources(t *testing.T) {
+	t.Parallel()
+	file := fileWith(t, "leat.yaml", "listener: [a.listen=file:1, a.advertise=file:1, a.super-user=file, a.max-connections=7]")
+	e := env{"LEAT_LISTENER": "a.listen=env:1;a.advertise=env:1;a.require-sasl=true;a.super-user=env"}
+	c, err := e.configure(t, "--config", file, "--listener", "A.advertise=flag:1")
+	require.NoError(t, err)
+	require.NoError(t, c.loadListeners())
+	l := c.extra[0]
+	require.Equal(t, []any{"flag:1", "env:1", true, []string{"env"}, 7},
+		[]any{l.advertise, l.listen, l.access.requireSASL, l.access.superUsers, l.limits.Connections})
+	require.Equal(t, "flag, LEAT_LISTENER, "+file, c.given[1].Source)
+}

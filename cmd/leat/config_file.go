@@ -76,18 +76,11 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet, getenv func(string) string
 		}
 		seen[flag.Name] = s
 	}
-	changed := make(map[string]bool) // on the command line or in the environment
-	flags.VisitAll(func(f *pflag.Flag) { changed[f.Name] = f.Changed })
-	// --listener overrides single values, because dropping the file's could drop a listener's security.
-	overrides := c.listeners
-	c.listeners, changed["listener"] = nil, false
-	defer func() { c.listeners = append(c.listeners, overrides...) }()
-	for i := range settings {
-		s := &settings[i]
-		if flag := flags.Lookup(s.flagName()); !changed[flag.Name] {
-			if err := s.set(flags, flag); err != nil {
-				return s.problem(file, "%v", err)
-			}
+	apply, finish := c.beneath(flags)
+	defer finish()
+	for _, s := range settings {
+		if _, err := apply(s, flags.Lookup(s.flagName())); err != nil {
+			return s.problem(file, "%v", err)
 		}
 	}
 	return nil

@@ -2,6 +2,8 @@ package main
 
 import (
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/spf13/pflag"
 )
@@ -11,14 +13,19 @@ type givenSetting struct {
 	Name string `json:"name"`
 	// Value is a string, or a list of strings.
 	Value any `json:"value"`
-	// Source is "flag", the name of a variable, or the config file.
+	// Source is "flag", the name of a variable, or the config file. --listener can have several.
 	Source string `json:"source"`
 }
 
 // configure completes the command line with the environment, and both with the config file.
 func (c *serveConfig) configure(flags *pflag.FlagSet, getenv func(string) string) (err error) {
 	sources := make(map[string]string)
+	listeners := 0
 	credit := func(source func(flag string) string) {
+		if listeners > 0 && len(c.listeners) > listeners {
+			sources["listener"] += ", " + source("listener")
+		}
+		listeners = len(c.listeners)
 		flags.VisitAll(func(f *pflag.Flag) {
 			if f.Changed && sources[f.Name] == "" {
 				sources[f.Name] = source(f.Name)
@@ -26,7 +33,7 @@ func (c *serveConfig) configure(flags *pflag.FlagSet, getenv func(string) string
 		})
 	}
 	credit(func(string) string { return "flag" })
-	if err := applyEnv(flags, getenv); err != nil {
+	if err := c.applyEnv(flags, getenv); err != nil {
 		return err
 	}
 	credit(envName)
@@ -45,6 +52,34 @@ func (c *serveConfig) configure(flags *pflag.FlagSet, getenv func(string) string
 		}
 	})
 	return nil
+}
+
+// beneath starts a source of settings with lower precedence than the flags that are already set.
+// apply sets a flag, or reports that it is overridden. The values of --listener are overridden one by
+// one, because dropping the others could drop a listener's security. The caller must call finish.
+func (c *serveConfig) beneath(flags *pflag.FlagSet) (apply func(setting, *pflag.Flag) (overridden bool, err error), finish func()) {
+	changed := make(map[string]bool)
+	flags.VisitAll(func(f *pflag.Flag) { changed[f.Name] = f.Changed })
+	overrides := c.listeners
+	c.listeners = nil
+	apply = func(s setting, flag *pflag.Flag) (bool, error) {
+		if flag.Name == "listener" && len(s.values) > 0 {
+			s.values = slices.DeleteFunc(slices.Clone(s.values), func(v string) bool {
+				key, _, _ := strings.Cut(v, "=")
+				return slices.ContainsFunc(overrides, func(o string) bool {
+					other, _, _ := strings.Cut(o, "=")
+					return strings.EqualFold(key, other)
+				})
+			})
+			if len(s.values) == 0 {
+				return true, nil
+			}
+		} else if flag.Name != "listener" && changed[flag.Name] {
+			return true, nil
+		}
+		return false, s.set(flags, flag)
+	}
+	return apply, func() { c.listeners = append(c.listeners, overrides...) }
 }
 
 // publicValue returns the value of a flag without secrets.
