@@ -43,7 +43,7 @@ func (c *serveConfig) applyEnv(flags *pflag.FlagSet, getenv func(string) string)
 				}
 			}
 		}
-		if _, serr := apply(s, f); serr != nil {
+		if serr := apply(s, f); serr != nil {
 			err = usagef("%s: %s", envName(f.Name), abridge(serr.Error(), messageRunesMax))
 		}
 	})
@@ -75,31 +75,43 @@ var envReference = regexp.MustCompile(`\$?\$\{([A-Z_][A-Z0-9_]*)(:-[^}]*)?\}`)
 
 // expandEnv replaces the references to variables in the values of a YAML file. It runs after
 // parsing, so that a variable cannot change the file's structure. Results are not expanded again.
-func expandEnv(file string, settings []setting, getenv func(string) string) (err error) {
-	inserted := 0
+// A reference to an unset variable is kept, and recorded in the setting.
+func expandEnv(file string, settings []setting, getenv func(string) string) error {
+	inserted, unset := 0, ""
 	expand := func(reference string) string {
 		if strings.HasPrefix(reference, "$$") {
 			return reference[1:]
 		}
 		m := envReference.FindStringSubmatch(reference)
 		value := cmp.Or(getenv(m[1]), strings.TrimPrefix(m[2], ":-"))
-		switch inserted += len(value); {
-		case err != nil:
-		case value == "" && m[2] == "":
-			err = fmt.Errorf("environment variable %s is not set; write ${%[1]s:-default} for a default, or $${%[1]s} for this text itself", m[1])
-		case inserted > configFileBytesMax:
-			err = fmt.Errorf("environment variables add more than %s to the file", bytesize.Format(configFileBytesMax))
-		default:
-			return value
+		if value == "" && m[2] == "" {
+			unset = cmp.Or(unset, m[1])
+			return reference
 		}
-		return ""
+		if inserted += len(value); inserted > configFileBytesMax {
+			return ""
+		}
+		return value
 	}
-	for _, s := range settings {
+	for k := range settings {
+		s := &settings[k]
 		for i := range s.values {
-			if s.values[i] = envReference.ReplaceAllStringFunc(s.values[i], expand); err != nil {
-				return s.problem(file, "%v", err)
+			unset = ""
+			if s.values[i] = envReference.ReplaceAllStringFunc(s.values[i], expand); inserted > configFileBytesMax {
+				return s.problem(file, "environment variables add more than %s to the file", bytesize.Format(configFileBytesMax))
+			}
+			if unset != "" {
+				s.unset = append(s.unset, unsetVariable{unset, s.values[i]})
 			}
 		}
 	}
 	return nil
+}
+
+// unsetVariable is a variable that is not set, and the value of a setting that refers to it.
+type unsetVariable struct{ name, value string }
+
+// Error implements error.
+func (u unsetVariable) Error() string {
+	return fmt.Sprintf("environment variable %s is not set; write ${%[1]s:-default} for a default, or $${%[1]s} for this text itself", u.name)
 }

@@ -117,6 +117,7 @@ func FuzzExpandEnv(f *testing.F) {
 		s := []setting{{values: []string{escaped}}}
 		require.NoError(t, expandEnv("f", s, env{}.get))
 		require.Equal(t, text, s[0].values[0])
+		require.Empty(t, s[0].unset)
 	})
 }
 
@@ -189,4 +190,34 @@ func TestListenerSettingsMergeAcrossSources(t *testing.T) {
 	require.Equal(t, []any{"flag:1", "env:1", true, []string{"env"}, 7},
 		[]any{l.advertise, l.listen, l.access.requireSASL, l.access.superUsers, l.limits.Connections})
 	require.Equal(t, "flag, LEAT_LISTENER, "+file, c.given[1].Source)
+}
+
+func TestUnsetVariableFailsOnlyIfApplied(t *testing.T) {
+	t.Parallel()
+	for text, override := range map[string]string{
+		"dir: ${X}":                 "--dir=d",
+		"log.dirs: ${X}":            "--dir=d",
+		"num.partitions: ${X}":      "--default-partitions=2",
+		"log.retention.hours: ${X}": "--topic-default=retention.ms=1",
+		"listener:\n  a.listen: :1\n  a.advertise: ${X}:1":                    "--listener=a.advertise=h:1",
+		"listeners: PLAINTEXT://:1\nadvertised.listeners: PLAINTEXT://${X}:1": "--advertise=h:1",
+	} {
+		file := fileWith(t, "leat.yaml", text)
+		_, err := env{}.configure(t, "--config", file)
+		require.ErrorContains(t, err, "variable X is not set", text)
+		_, err = env{}.configure(t, "--config", file, override)
+		require.NoError(t, err, text)
+	}
+	_, err := env{"LEAT_DIR": "d"}.configure(t, "--config", fileWith(t, "leat.yaml", "dir: ${X}\nzookeeper.connect: ${X}\nbroker.rack: ${X}"))
+	require.NoError(t, err)
+
+	const ssl = "listeners: SSL://:1\ntls-cert: c\ntls-key: k\n"
+	for _, text := range []string{
+		ssl + "ssl.client.auth: ${X}", ssl + "ssl.key.password: ${X}", "authorizer.class.name: ${X}", "super.users: ${X}", "listeners: ${X}",
+		"listener:\n  a.advertise: ${Y}\n  a.admin: ${X}", "node.id: ${X}\ncontroller.quorum.voters: 1@a:1,2@b:1",
+		"listeners: SASL_PLAINTEXT://:1\nlistener.name.sasl_plaintext.plain.sasl.jaas.config: " + loginModules["plain"] + ` required user_a="${X}";`,
+	} {
+		_, err := env{}.configure(t, "--config", fileWith(t, "leat.yaml", text), "--listen=:2", "--listener=a.advertise=h:1", "--node-id=1")
+		require.ErrorContains(t, err, "variable X is not set", text)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -33,6 +34,8 @@ type setting struct {
 	form settingForm
 	// values holds one scalar, the elements of a list, or name=value for each entry of a map.
 	values []string
+	// unset is an error only if the setting is applied.
+	unset []unsetVariable
 }
 
 type settingForm uint8
@@ -54,14 +57,15 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet, getenv func(string) string
 	if file == "" {
 		return nil
 	}
-	settings, err := readConfigFile(file, getenv)
+	written, err := readConfigFile(file, getenv)
 	if err != nil {
 		return err
 	}
-	if len(settings) > settingsMax {
-		return usagef("config file %s has %d settings, the limit is %d", file, len(settings), settingsMax)
+	if len(written) > settingsMax {
+		return usagef("config file %s has %d settings, the limit is %d", file, len(written), settingsMax)
 	}
-	if settings, err = fromKafka(c, settings, flags); err != nil {
+	settings, err := fromKafka(c, written, flags)
+	if err != nil {
 		return err
 	}
 	seen := make(map[string]*setting)
@@ -78,16 +82,29 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet, getenv func(string) string
 	}
 	apply, finish := c.beneath(flags)
 	defer finish()
+	translated := make(map[string]bool)
 	for _, s := range settings {
-		if _, err := apply(s, flags.Lookup(s.flagName())); err != nil {
+		if err := apply(s, flags.Lookup(s.flagName())); err != nil {
 			return s.problem(file, "%v", err)
+		}
+		translated[s.name] = true
+	}
+	// Some properties take effect without a flag, or besides their flags.
+	for _, s := range written {
+		onlyFlags := translated[s.name] && s.name != "listeners" && s.name != "controller.quorum.voters"
+		if len(s.unset) > 0 && !onlyFlags && !slices.Contains(c.unused, s.name) {
+			return s.problem(file, "%v", s.unset[0])
 		}
 	}
 	return nil
 }
 
-// problem returns a usageError that points to the setting.
+// problem returns a usageError that points to the setting. If a variable is unset, it reports that
+// instead, as the likely cause.
 func (s *setting) problem(file, format string, args ...any) error {
+	if len(s.unset) > 0 && !slices.ContainsFunc(args, func(a any) bool { _, is := a.(unsetVariable); return is }) {
+		format, args = "%v", []any{s.unset[0]}
+	}
 	return usagef("%s:%d: %s: %s", file, s.line, abridge(s.name, nameRunesMax), abridge(fmt.Sprintf(format, args...), messageRunesMax))
 }
 
@@ -106,6 +123,8 @@ func isRepeatable(flag *pflag.Flag) bool { return flag.Value.Type() == "stringAr
 func (s *setting) set(flags *pflag.FlagSet, flag *pflag.Flag) error {
 	_, isList := flag.Value.(pflag.SliceValue)
 	switch {
+	case len(s.unset) > 0:
+		return s.unset[0]
 	case s.form == scalarSetting && flag.Value.Type() == "bool":
 		return flags.Set(flag.Name, boolWord(s.values[0]))
 	case s.form == scalarSetting:

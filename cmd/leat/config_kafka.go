@@ -110,7 +110,7 @@ func fromKafka(c *serveConfig, in []setting, flags *pflag.FlagSet) ([]setting, e
 			return nil, s.problem(b.file, "must be a value")
 		case k.property != "":
 			value, err := k.inProperty(s.values[0])
-			if err != nil {
+			if err != nil && len(s.unset) == 0 {
 				return nil, s.problem(b.file, "%v", err)
 			}
 			s.flag, s.values = "topic-default", []string{value}
@@ -271,6 +271,9 @@ func (b *kafkaBroker) node() error {
 		b.setFlag(b.settings["listeners"], "raft-listen", b.controller.addr)
 	}
 	const voters = "controller.quorum.voters"
+	if s := b.settings[id]; len(s.unset) > 0 && len(b.list(voters)) > 0 && !b.own["raft-advertise"] {
+		return s.problem(b.file, "%v", s.unset[0]) // the id also selects the node's address
+	}
 	var seeds []string
 	for _, v := range b.list(voters) {
 		n, addr, ok := strings.Cut(v, "@")

@@ -55,14 +55,14 @@ func (c *serveConfig) configure(flags *pflag.FlagSet, getenv func(string) string
 }
 
 // beneath starts a source of settings with lower precedence than the flags that are already set.
-// apply sets a flag, or reports that it is overridden. The values of --listener are overridden one by
+// apply sets a flag unless it is overridden. The values of --listener are overridden one by
 // one, because dropping the others could drop a listener's security. The caller must call finish.
-func (c *serveConfig) beneath(flags *pflag.FlagSet) (apply func(setting, *pflag.Flag) (overridden bool, err error), finish func()) {
+func (c *serveConfig) beneath(flags *pflag.FlagSet) (apply func(setting, *pflag.Flag) error, finish func()) {
 	changed := make(map[string]bool)
 	flags.VisitAll(func(f *pflag.Flag) { changed[f.Name] = f.Changed })
 	overrides := c.listeners
 	c.listeners = nil
-	apply = func(s setting, flag *pflag.Flag) (bool, error) {
+	apply = func(s setting, flag *pflag.Flag) error {
 		if flag.Name == "listener" && len(s.values) > 0 {
 			s.values = slices.DeleteFunc(slices.Clone(s.values), func(v string) bool {
 				key, _, _ := strings.Cut(v, "=")
@@ -71,13 +71,14 @@ func (c *serveConfig) beneath(flags *pflag.FlagSet) (apply func(setting, *pflag.
 					return strings.EqualFold(key, other)
 				})
 			})
+			s.unset = slices.DeleteFunc(slices.Clone(s.unset), func(u unsetVariable) bool { return !slices.Contains(s.values, u.value) })
 			if len(s.values) == 0 {
-				return true, nil
+				return nil
 			}
 		} else if flag.Name != "listener" && changed[flag.Name] {
-			return true, nil
+			return nil
 		}
-		return false, s.set(flags, flag)
+		return s.set(flags, flag)
 	}
 	return apply, func() { c.listeners = append(c.listeners, overrides...) }
 }
