@@ -60,7 +60,7 @@ func (a *serveAccess) load() error {
 		return usagef("token settings require --token-keys")
 	}
 	if a.resetAdmin && a.admin == "" {
-		return usagef("--reset-admin-password requires --admin")
+		return usagef("--reset-admin-password requires --admin; for the admin of one listener, use --listener name.reset-admin-password=true")
 	}
 	on := a.authorize || a.admin != "" || len(a.superUsers) > 0 || a.anonymous || a.withoutRule || a.session != 0 ||
 		a.certificateNames != "" || a.tokens.Keys != "" || len(a.mechanisms) > 0 || a.requireSASL

@@ -20,8 +20,8 @@ import (
 
 // listenerFlags are the flags of serve that --listener can set for an additional listener.
 var listenerFlags = slices.Concat([]string{"listen", "advertise", "tls-cert", "tls-key", "tls-client-ca", "insecure"}, accessFlags,
-	[]string{"admin-password-file", "token-issuer", "token-audience", "token-user-claim", "no-authentication", "max-connections",
-		"max-connections-per-address"})
+	[]string{"admin-password-file", "reset-admin-password", "token-issuer", "token-audience", "token-user-claim", "no-authentication",
+		"max-connections", "max-connections-per-address"})
 
 // listenersMax bounds the listeners of a server.
 const listenersMax = 32
@@ -89,6 +89,10 @@ func (c *serveConfig) loadListeners() error {
 		}
 	}
 	for _, l := range c.extra {
+		// The main listener's reset is meant for its own administrator and password.
+		if f := flags[l]; f != nil && (f.Changed("admin") || f.Changed("admin-password-file")) && !f.Changed("reset-admin-password") {
+			l.access.resetAdmin = false
+		}
 		if err := l.load(c.access.adminPassword); err != nil {
 			return l.named(err)
 		}
