@@ -101,8 +101,9 @@ func (b *kafkaBroker) readListeners(in []setting) error {
 	return nil
 }
 
-// chooseMain makes the listener that Kafka's brokers would use among themselves the main one. The
-// default is the first.
+// chooseMain keeps the first client listener as the main one. Earlier releases served only that one,
+// and its address must not change in a rolling upgrade. The exception is an address that other nodes
+// cannot have reached: the listener that Kafka's brokers use among themselves then replaces it.
 func (b *kafkaBroker) chooseMain(in []setting) error {
 	for _, property := range []string{"inter.broker.listener.name", "security.inter.broker.protocol"} {
 		i := slices.IndexFunc(in, func(s setting) bool { return s.name == property })
@@ -113,15 +114,41 @@ func (b *kafkaBroker) chooseMain(in []setting) error {
 		switch k := slices.IndexFunc(b.others, named(name)); {
 		case name == "":
 			continue
+		case name == b.clients.name:
+			b.mainSetting = property
+		case !b.isNode:
+		case len(in[i].unset) > 0:
+			return in[i].problem(b.file, "%v", in[i].unset[0])
+		case k >= 0 && b.isHiddenFromNodes():
+			b.clients, b.others[k], b.mainSetting = b.others[k], b.clients, property
 		case k >= 0:
-			b.clients, b.others[k] = b.others[k], b.clients
-		case name != b.clients.name:
-			return in[i].problem(b.file, "listeners has no client listener %s", strings.ToUpper(name))
+			b.notes = append(b.notes, fmt.Sprintf("%s: nodes connect to each other at the advertised address of %s, the first listener; "+
+				"if they cannot reach it, list %s first", property, strings.ToUpper(b.clients.name), strings.ToUpper(name)))
 		}
-		b.mainSetting = property
 		break
 	}
 	return nil
+}
+
+// isHiddenFromNodes reports whether b.clients is advertised on loopback although the voters are on
+// different hosts, as with a port that Docker publishes.
+func (b *kafkaBroker) isHiddenFromNodes() bool {
+	hosts := make(map[string]bool)
+	for _, voter := range b.list("controller.quorum.voters") {
+		if _, addr, _ := strings.Cut(voter, "@"); !isLoopbackAddr(addr) {
+			host, _, _ := net.SplitHostPort(addr) // validated with the seeds
+			hosts[host] = true
+		}
+	}
+	advertised, _ := b.addresses("advertised.listeners") // listen reports the error
+	i := slices.IndexFunc(advertised, named(b.clients.name))
+	return len(hosts) > 1 && i >= 0 && isLoopbackAddr(advertised[i].addr) && !b.own["listen"] && !b.own["advertise"] && !b.own["seeds"]
+}
+
+// isLoopbackAddr reports whether host:port names the local host. It does not resolve names.
+func isLoopbackAddr(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr) // an invalid address has no host
+	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 }
 
 // translatedListener holds the Kafka properties of an additional listener, as flag settings and as
@@ -232,7 +259,7 @@ func (b *kafkaBroker) listen() error {
 		host, port, _ := net.SplitHostPort(a.addr) // validated by addresses
 		if host == "" {
 			host, _, _ = net.SplitHostPort(b.clients.addr)
-			if host == "" || net.ParseIP(host).IsUnspecified() {
+			if isWildcard(host) {
 				if host, err = os.Hostname(); err != nil {
 					return fmt.Errorf("%s: advertised.listeners has no host: %w", b.file, err)
 				}

@@ -119,9 +119,6 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if len(c.unused) > 0 {
 		logger.Warn("config file: ignoring unsupported Kafka settings", "file", c.file, "settings", abridge(strings.Join(c.unused, ", "), unusedRunesMax))
 	}
-	for _, note := range c.notes {
-		logger.Warn("config file: behaviour differs from Kafka", "file", c.file, "difference", abridge(note, messageRunesMax))
-	}
 	if len(c.overriddenListen) > 0 {
 		logger.Warn("--listen is repeated; only the last address is used", "ignored", strings.Join(c.overriddenListen, ","))
 	}
@@ -140,6 +137,9 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	}
 	if err := c.loadListeners(); err != nil {
 		return err
+	}
+	for _, note := range c.notes {
+		logger.Warn("config file: behaviour differs from Kafka", "file", c.file, "difference", abridge(note, messageRunesMax))
 	}
 	r := ready{Listen: c.listen, Advertise: c.advertise, Dir: c.dir}
 	var serveClients func(ctx context.Context, log *leat.Log, ready func()) error

@@ -54,6 +54,12 @@ func (a *serveAccess) addFlags(f *pflag.FlagSet) {
 	f.BoolVar(&a.off, "no-authentication", false, "withdraw this node's requirement that clients authenticate; authentication ends once every node has this flag")
 }
 
+// isOn reports whether the flags enable access control.
+func (a *serveAccess) isOn() bool {
+	return a.authorize || a.admin != "" || len(a.superUsers) > 0 || a.anonymous || a.withoutRule || a.session != 0 ||
+		a.certificateNames != "" || a.tokens.Keys != "" || len(a.mechanisms) > 0 || a.requireSASL
+}
+
 // load validates the flags, reads the password file and sets the options.
 func (a *serveAccess) load() error {
 	if a.tokens.Keys == "" && a.tokens != (leat.KafkaTokens{}) {
@@ -62,8 +68,7 @@ func (a *serveAccess) load() error {
 	if a.resetAdmin && a.admin == "" {
 		return usagef("--reset-admin-password requires --admin; for the admin of one listener, use --listener name.reset-admin-password=true")
 	}
-	on := a.authorize || a.admin != "" || len(a.superUsers) > 0 || a.anonymous || a.withoutRule || a.session != 0 ||
-		a.certificateNames != "" || a.tokens.Keys != "" || len(a.mechanisms) > 0 || a.requireSASL
+	on := a.isOn()
 	if a.off {
 		if on {
 			return usagef("--no-authentication cannot be combined with --admin, --authorize or other settings that enable authentication")

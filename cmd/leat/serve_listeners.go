@@ -88,6 +88,14 @@ func (c *serveConfig) loadListeners() error {
 			return usagef("--listener %s: %s", abridge(key, nameRunesMax), abridge(err.Error(), messageRunesMax))
 		}
 	}
+	c.extra = slices.DeleteFunc(c.extra, func(l *serveListener) bool {
+		obstacle := c.obstacleTo(l)
+		if obstacle == "" || flags[l] != nil {
+			return false
+		}
+		c.notes = append(c.notes, fmt.Sprintf("listener %s is not served: %s", strings.ToUpper(l.name), obstacle))
+		return true
+	})
 	for _, l := range c.extra {
 		// The main listener's reset is meant for its own administrator and password.
 		if f := flags[l]; f != nil && (f.Changed("admin") || f.Changed("admin-password-file")) && !f.Changed("reset-admin-password") {
@@ -99,6 +107,31 @@ func (c *serveConfig) loadListeners() error {
 	}
 	return nil
 }
+
+// obstacleTo says why a listener of a Kafka config file is served only if --listener names it, or
+// returns "". Earlier releases ignored such listeners, so in an upgrade one must neither open a way
+// around the main listener's protection nor keep the server from starting.
+func (c *serveConfig) obstacleTo(l *serveListener) string {
+	host, port, _ := net.SplitHostPort(l.listen) // validated with the file
+	mainHost, mainPort, _ := net.SplitHostPort(c.listen)
+	exposed := isLoopbackAddr(c.listen) && !isLoopbackAddr(l.listen) && !c.insecure && (!l.tls.isSet() || !l.identifiesClients())
+	switch {
+	case exposed, c.tls.isSet() && !l.tls.isSet(), c.access.isOn() && !l.access.isOn(), c.identifiesClients() && !l.identifiesClients():
+		return fmt.Sprintf("it is less protected than the main listener; to serve it, set --listener %s.insecure=true", l.name)
+	case port == mainPort && port != "0" && (host == mainHost || isWildcard(host) || isWildcard(mainHost)):
+		return "the main listener has its port"
+	case c.cluster.nodeID != 0 && l.advertise == "" && isWildcard(host):
+		return "advertised.listeners has no address for it"
+	}
+	return ""
+}
+
+// identifiesClients reports whether the listener rejects anonymous clients.
+func (c *serveConfig) identifiesClients() bool {
+	return c.access.isOn() && !c.access.anonymous || c.tls.clientCA != "" && !c.tls.optionalClientCert
+}
+
+func isWildcard(host string) bool { return host == "" || net.ParseIP(host).IsUnspecified() }
 
 // named adds the listener's name to an error, which may be nil.
 func (l *serveListener) named(err error) error {

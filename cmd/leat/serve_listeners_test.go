@@ -3,6 +3,7 @@ package main
 import (
 	"crypto/tls"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -44,7 +45,7 @@ func TestServeInsideAndOutside(t *testing.T) {
 			return []string{"--config", yaml(a[0]), override, "--node-id=1", "--listen", a[1], "--raft-listen", a[2], "--seeds=1=" + a[2]}
 		},
 		"properties": func() []string {
-			return []string{"--config", tempFile(t, "server.properties", `listeners=OUTSIDE://127.0.0.1:0,INSIDE://127.0.0.1:0
+			return []string{"--config", tempFile(t, "server.properties", `listeners=INSIDE://127.0.0.1:0,OUTSIDE://127.0.0.1:0
 advertised.listeners=OUTSIDE://outside.invalid:19092
 listener.security.protocol.map=INSIDE:PLAINTEXT,OUTSIDE:SASL_SSL
 inter.broker.listener.name=INSIDE
@@ -90,7 +91,7 @@ func TestListenerDefaultsToMainListener(t *testing.T) {
 // Properties with a listener's prefix apply to it alone. Flags apply to all.
 func TestConfigSeveralListeners(t *testing.T) {
 	t.Parallel()
-	c, err := configIn(t, "server.properties", `listeners=A://:1,B://:2,PLAINTEXT://:3,C://:4
+	c, err := configIn(t, "server.properties", `listeners=PLAINTEXT://:3,B://:2,A://:1,C://:4
 controller.listener.names=C
 listener.security.protocol.map=A:SSL,B:SASL_SSL,PLAINTEXT:PLAINTEXT
 security.inter.broker.protocol=PLAINTEXT
@@ -126,9 +127,8 @@ super.users=User:ANONYMOUS;User:ops
 	}, got)
 
 	for text, want := range map[string]string{
-		"listeners=PLAINTEXT://:1,plaintext://:2":                         "two listeners named PLAINTEXT",
-		"listeners=PLAINTEXT://:1,OUT://:2":                               "must map OUT",
-		"listeners=PLAINTEXT://:1,SSL://:2\ninter.broker.listener.name=x": "no client listener X",
+		"listeners=PLAINTEXT://:1,plaintext://:2": "two listeners named PLAINTEXT",
+		"listeners=PLAINTEXT://:1,OUT://:2":       "must map OUT",
 	} {
 		_, err := configIn(t, "server.properties", text)
 		require.ErrorContains(t, err, want)
@@ -153,4 +153,48 @@ func TestServeRejectsInvalidListeners(t *testing.T) {
 		require.NotZero(t, r.status, args)
 		require.Contains(t, r.stderr, want, args)
 	}
+}
+
+// Release b91b3f9 served only the first client listener, and ignored inter.broker.listener.name.
+func TestPropertiesOfEarlierReleaseKeepTheirListener(t *testing.T) {
+	t.Parallel()
+	cert, key, _, _ := certificateFiles(t)
+	const (
+		two        = "listeners=CLIENT://:1,BROKER://:2,C://:3\ncontroller.listener.names=C\ninter.broker.listener.name=BROKER\n"
+		protocols  = "listener.security.protocol.map=BROKER:PLAINTEXT,CLIENT:"
+		open       = two + protocols + "PLAINTEXT\ninsecure=true\n"
+		sasl       = two + protocols + "SASL_PLAINTEXT\ninsecure=true\n"
+		node       = "node.id=1\ncontroller.quorum.voters=1@n1:3,2@n2:3\n"
+		advertised = "advertised.listeners=BROKER://n1:2,CLIENT://"
+		weaker     = "BROKER is not served: it is less protected"
+	)
+	ssl := two + protocols + "SSL\ntls-cert=" + filepath.ToSlash(cert) + "\ntls-key=" + filepath.ToSlash(key) + "\n"
+	for _, tt := range []struct{ text, args, want, note string }{
+		{open + node + advertised + "public:1", "", ":1 public:1 broker", "list BROKER first"},
+		{open + node + advertised + "localhost:1", "", ":2 n1:2 client", ""},
+		{open + node + advertised + "localhost:1", "--advertise=n1:1", ":1 n1:1 broker", "list BROKER first"},
+		{open + advertised + "localhost:1", "", ":1 localhost:1 broker", ""},
+		{open + node, "--advertise=n1:1", ":1 n1:1", "has no address for it"},
+		{open, "--listen=:2", ":2 ", "has its port"},
+		{open, "--listen=127.0.0.1:1 --insecure=false", "127.0.0.1:1 ", weaker},
+		{strings.Replace(open, "name=BROKER", "name=X", 1), "", ":1  broker", ""},
+		{ssl + node + advertised + "public:1", "", ":1 public:1", weaker},
+		{sasl, "", ":1 ", weaker},
+		{sasl + "authorizer.class.name=" + standardAuthorizers[0], "", ":1 ", weaker},
+		{sasl, "--listener=broker.insecure=true", ":1  broker", ""},
+	} {
+		c, err := configIn(t, "server.properties", tt.text, strings.Fields(tt.args)...)
+		require.NoError(t, err, tt)
+		require.NoError(t, c.loadListeners(), tt)
+		got := c.listen + " " + c.advertise
+		for _, l := range c.extra {
+			got += " " + l.name
+		}
+		require.Equal(t, tt.want, got, tt)
+		require.Contains(t, strings.Join(c.notes, "\n"), tt.note, tt)
+		require.Equal(t, tt.note == "", len(c.notes) == 0, "%v: %v", tt, c.notes)
+	}
+	r := leatIn(t, testContext(t), "", "serve", "--check", "--in-memory", "--config", tempFile(t, "server.properties", ssl))
+	require.Zero(t, r.status, r.stderr)
+	require.Contains(t, r.stderr, weaker)
 }
