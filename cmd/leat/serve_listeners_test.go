@@ -198,3 +198,17 @@ func TestPropertiesOfEarlierReleaseKeepTheirListener(t *testing.T) {
 	require.Zero(t, r.status, r.stderr)
 	require.Contains(t, r.stderr, weaker)
 }
+
+func TestServeCheckLoadsAdditionalListeners(t *testing.T) {
+	t.Parallel()
+	cert, key, _, _ := certificateFiles(t)
+	missing := filepath.Join(t.TempDir(), "missing")
+	valid := []string{"serve", "--check", "--in-memory", "--listener=a.listen=127.0.0.1:1", "--listener=a.tls-cert=" + cert, "--listener=a.tls-key=" + key,
+		"--listener=a.admin=root", "--listener=a.admin-password-file=" + passwordFile(t, "r00t")}
+	require.Contains(t, mustLeat(t, "", valid...), "a.listen=127.0.0.1:1")
+	for _, setting := range []string{"tls-cert", "tls-key", "tls-client-ca", "admin-password-file"} {
+		r := leatIn(t, testContext(t), "", append(valid, "--listener=a."+setting+"="+missing)...)
+		require.NotZero(t, r.status, setting)
+		require.Regexp(t, `listener "a": .*missing`, r.stderr)
+	}
+}

@@ -94,6 +94,20 @@ func TestServeWhileWaitingForOtherNodes(t *testing.T) {
 
 func TestServeReloadsCertificates(t *testing.T) {
 	t.Parallel()
+	testReload(t, func(addr, file string) []string {
+		return []string{"LEAT_LISTEN=" + addr, "LEAT_TLS_CERT=" + file, "LEAT_TLS_KEY=" + file}
+	})
+}
+
+func TestServeReloadsCertificatesOfAdditionalListener(t *testing.T) {
+	t.Parallel()
+	testReload(t, func(addr, file string) []string {
+		return []string{"LEAT_LISTEN=127.0.0.1:0", "LEAT_LISTENER=a.listen=" + addr + ";a.tls-cert=" + file + ";a.tls-key=" + file}
+	})
+}
+
+// testReload tests the listener that the variables from listener put at addr, with its certificate and key in file.
+func testReload(t *testing.T, listener func(addr, file string) []string) {
 	ca, file, addrs := certtest.New(t), filepath.Join(t.TempDir(), "node.pem"), addrtest.FreeN(t, 3)
 	issue := func(days int) time.Time {
 		end := time.Now().Add(time.Duration(days) * 24 * time.Hour).Truncate(time.Second)
@@ -113,7 +127,7 @@ func TestServeReloadsCertificates(t *testing.T) {
 		require.Contains(t, body, fmt.Sprintf("\nleat_certificate_expiry_timestamp_seconds{file=%q} %g\n", file, float64(end.Unix())))
 	}
 	first := issue(10)
-	s := startService(t, "LEAT_IN_MEMORY=true", "LEAT_LISTEN="+addrs[0], "LEAT_METRICS="+addrs[1], "LEAT_PROBES="+addrs[2], "LEAT_TLS_CERT="+file, "LEAT_TLS_KEY="+file)
+	s := startService(t, append(listener(addrs[0], file), "LEAT_IN_MEMORY=true", "LEAT_METRICS="+addrs[1], "LEAT_PROBES="+addrs[2])...)
 	s.awaitState(t, "READY=1\n")
 	status, body := get(t, http.DefaultClient, "http://"+addrs[2]+"/readyz")
 	require.Equal(t, http.StatusOK, status, body)
