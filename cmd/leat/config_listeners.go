@@ -76,9 +76,6 @@ func (b *kafkaBroker) readListeners(in []setting) error {
 			b.clients = l
 		}
 	}
-	if err := b.chooseMain(in); err != nil {
-		return err
-	}
 	all := []*kafkaListener{&b.clients, &b.controller}
 	for i := range b.others {
 		all = append(all, &b.others[i])
@@ -98,12 +95,13 @@ func (b *kafkaBroker) readListeners(in []setting) error {
 			}
 		}
 	}
-	return nil
+	return b.chooseMain(in)
 }
 
 // chooseMain keeps the first client listener as the main one. Earlier releases served only that one,
 // and its address must not change in a rolling upgrade. The exception is an address that other nodes
-// cannot have reached: the listener that Kafka's brokers use among themselves then replaces it.
+// cannot have reached: the listener that Kafka's brokers use among themselves then replaces it,
+// if both are PLAINTEXT, so that no port's protection changes.
 func (b *kafkaBroker) chooseMain(in []setting) error {
 	for _, property := range []string{"inter.broker.listener.name", "security.inter.broker.protocol"} {
 		i := slices.IndexFunc(in, func(s setting) bool { return s.name == property })
@@ -119,7 +117,7 @@ func (b *kafkaBroker) chooseMain(in []setting) error {
 		case !b.isNode:
 		case len(in[i].unset) > 0:
 			return in[i].problem(b.file, "%v", in[i].unset[0])
-		case k >= 0 && b.isHiddenFromNodes():
+		case k >= 0 && b.isHiddenFromNodes() && !b.clients.tls && !b.clients.sasl && !b.others[k].tls && !b.others[k].sasl:
 			b.clients, b.others[k], b.mainSetting = b.others[k], b.clients, property
 		case k >= 0:
 			b.notes = append(b.notes, fmt.Sprintf("%s: nodes connect to each other at the advertised address of %s, the first listener; "+

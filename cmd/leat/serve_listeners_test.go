@@ -179,6 +179,7 @@ func TestPropertiesOfEarlierReleaseKeepTheirListener(t *testing.T) {
 		{open, "--listen=127.0.0.1:1 --insecure=false", "127.0.0.1:1 ", weaker},
 		{strings.Replace(open, "name=BROKER", "name=X", 1), "", ":1  broker", ""},
 		{ssl + node + advertised + "public:1", "", ":1 public:1", weaker},
+		{sasl + node + advertised + "localhost:1", "", ":1 localhost:1", weaker},
 		{sasl, "", ":1 ", weaker},
 		{sasl + "authorizer.class.name=" + standardAuthorizers[0], "", ":1 ", weaker},
 		{sasl, "--listener=broker.insecure=true", ":1  broker", ""},
