@@ -381,7 +381,14 @@ func TestReleaseAddress(t *testing.T) {
 	if got := c.apply(&ReleaseAddress{old}).Code; got != StaleEpoch {
 		t.Errorf("for an earlier registration: got %v", got)
 	}
+	if got := c.apply(&ReleaseAddress{current}).Code; got != Stale {
+		t.Errorf("for a live node: got %v", got)
+	}
+	c.must(&FenceBroker{current})
 	c.must(&ReleaseAddress{current})
+	if got := c.apply(&UnfenceBroker{current}).Code; got != StaleEpoch {
+		t.Errorf("unfencing the released registration: got %v", got)
+	}
 	if !c.img().Broker(2).Fenced {
 		t.Error("a node without an address is live")
 	}

@@ -218,8 +218,9 @@ func (c *BrokerEpoch) fence(img *Image, fenced bool) *Error {
 	return err
 }
 
-// ReleaseAddress fences a node that is not running and replaces its client address with one that does
-// not resolve, so that another node can register with that address.
+// ReleaseAddress replaces a fenced node's client address with one that does not resolve, so that
+// another node can register with that address. It changes the broker epoch, so the node must register
+// again before it can be unfenced. It fails with Stale if the node is not fenced.
 type ReleaseAddress struct{ BrokerEpoch }
 
 func (*ReleaseAddress) header() (Kind, byte, MetadataVersion) {
@@ -228,12 +229,16 @@ func (*ReleaseAddress) header() (Kind, byte, MetadataVersion) {
 
 func (c *ReleaseAddress) apply(img *Image, _ *Result) *Error {
 	b, err := c.broker(img)
-	if err == nil {
-		changed := *b
-		changed.Fenced, changed.ClientAddr = true, fmt.Sprintf("node-%d.invalid:9092", b.ID)
-		img.putBroker(&changed)
+	switch {
+	case err != nil:
+		return err
+	case !b.Fenced:
+		return reject(Stale, "node %d is alive", c.Node)
 	}
-	return err
+	changed := *b
+	changed.Epoch, changed.ClientAddr = img.index, fmt.Sprintf("node-%d.invalid:9092", b.ID)
+	img.putBroker(&changed)
+	return nil
 }
 
 // DrainBroker marks a node as draining. With Cancel, it ends the drain, and the node keeps its
