@@ -19,6 +19,7 @@ type serveCluster struct {
 	clusterID         string
 	raftListen        string
 	raftAdvertise     string
+	movedFrom         string
 	seeds             []string // node=host:port
 	join              bool
 	rack              string
@@ -39,6 +40,7 @@ func (c *serveCluster) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.clusterID, "cluster-id", "", "cluster `id` (default generated at bootstrap)")
 	f.StringVar(&c.raftListen, "raft-listen", "", "`host:port` to listen on for Raft traffic (default --raft-advertise)")
 	f.StringVar(&c.raftAdvertise, "raft-advertise", "", "Raft `host:port` that other nodes connect to (default --raft-listen)")
+	f.StringVar(&c.movedFrom, "moved-from", "", "former Raft `host:port` at which this node is permanently stopped; lets it move while other nodes are down")
 	f.StringSliceVar(&c.seeds, "seeds", nil, "`node=host:port,...` of the nodes that bootstrap the cluster, including this one; with --join, of "+
 		"existing members")
 	f.BoolVar(&c.join, "join", false, "join an existing cluster")
@@ -57,7 +59,7 @@ func (c *serveCluster) addFlags(f *pflag.FlagSet) {
 func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 	if c.nodeID == 0 {
 		if c.clusterID != "" || c.raftListen != "" || c.raftAdvertise != "" || len(c.seeds) > 0 || c.join || c.rack != "" || c.replicationFactor != 0 || c.tlsCA != "" ||
-			c.shardsPerFactor != 0 || c.heartbeatInterval != 0 || c.sessionTimeout != 0 || c.snapshotRate != 0 || c.replaceAfter != 0 || c.noBalancing {
+			c.shardsPerFactor != 0 || c.heartbeatInterval != 0 || c.sessionTimeout != 0 || c.snapshotRate != 0 || c.replaceAfter != 0 || c.noBalancing || c.movedFrom != "" {
 			return nil, usagef("cluster flags require --node-id; node ids start at 1")
 		}
 		return nil, nil
@@ -73,6 +75,7 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 		ClusterID:         c.clusterID,
 		RaftAddr:          cmp.Or(c.raftAdvertise, c.raftListen),
 		RaftListen:        c.raftListen,
+		MovedFrom:         c.movedFrom,
 		ClientAddr:        cmp.Or(s.advertise, s.listen),
 		ClientListen:      s.listen,
 		Seeds:             make(map[uint64]string),

@@ -34,6 +34,7 @@ var fieldFlags = map[string]string{
 	"NodeID":                 "--node-id",
 	"ClusterID":              "--cluster-id",
 	"RaftAddr":               "--raft-advertise",
+	"MovedFrom":              "--moved-from",
 	"RaftListen":             "--raft-listen",
 	"ClientAddr":             "--advertise",
 	"ClientListen":           "--listen",

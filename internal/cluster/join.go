@@ -47,6 +47,8 @@ type helloRequest struct {
 	Holds bool `json:"holds,omitempty"`
 	// Outdated is as in helloReply.
 	Outdated bool `json:"outdated,omitempty"`
+	// Moving asks for helloReply.Peers and Gone.
+	Moving bool `json:"moving,omitempty"`
 }
 
 // helloReply describes the responding node and what it knows about the sender.
@@ -85,6 +87,10 @@ type helloReply struct {
 	Nodes int `json:"nodes,omitempty"`
 	// Locations lists the nodes that have moved. It is nil from builds that cannot reach such nodes.
 	Locations identity.Locations `json:"locations"`
+	// Peers are the responding node's last known peers, and Gone the nodes that it knows to be
+	// removed. The sender may have missed either change.
+	Peers []knownPeer   `json:"peers,omitempty"`
+	Gone  []base.NodeID `json:"gone,omitempty"`
 }
 
 // joinRequest asks a member to add the sender to the cluster, or to give it a new metadata replica
@@ -319,7 +325,8 @@ func (b *bootstrapper) tryToJoin(ctx context.Context, others []identity.Member, 
 func (b *bootstrapper) hello() helloRequest {
 	b.c.mu.Lock()
 	defer b.c.mu.Unlock()
-	return helloRequest{Node: b.c.self, MaxVersion: raftmeta.MetadataVersionMax, Holds: b.hasStandaloneTopics() && b.c.identity.ClusterID == "", Outdated: b.outdated.Load()}
+	return helloRequest{Node: b.c.self, MaxVersion: raftmeta.MetadataVersionMax, Holds: b.hasStandaloneTopics() && b.c.identity.ClusterID == "", Outdated: b.outdated.Load(),
+		Moving: b.c.locations.needsAll() && !b.c.locations.claimed.Load()}
 }
 
 func (b *bootstrapper) serveHello(_ context.Context, req helloRequest) (helloReply, error) {
@@ -353,6 +360,12 @@ func (b *bootstrapper) serveHello(_ context.Context, req helloRequest) (helloRep
 		}
 	}
 	img := b.c.machine.Image()
+	if req.Moving {
+		r.Peers = b.c.knownPeers()
+		for broker := range img.RemovedBrokers() {
+			r.Gone = append(r.Gone, broker.ID)
+		}
+	}
 	if broker := img.Broker(req.Node); broker != nil {
 		r.Known, r.Removed = true, broker.Removed
 		if on, ok := img.Shard(raftmeta.MetadataShard).On(req.Node); ok {
@@ -371,6 +384,9 @@ type startupCheck struct {
 	outdated         bool          // this node's directory is stale
 	old              []base.NodeID // peers with stale directories
 	missing          []base.NodeID // nodes that did not respond as cluster members
+	// members lists the other nodes, as known to this node or, if it is moving, to any peer. absent
+	// lists those that did not respond as cluster members.
+	members, absent []base.NodeID
 }
 
 // queryPeers asks the known peers whether this node's directory is stale, whether the node was
@@ -386,6 +402,8 @@ func (b *bootstrapper) queryPeers(ctx context.Context) (there startupCheck, err 
 	var other *replication.RefusedError
 	var failed error
 	responded := map[base.NodeID]bool{b.c.self: true} // a node may respond at another's former address too
+	peers := slices.Clone(b.c.knownPeers())
+	var present, gone []base.NodeID
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range b.c.otherSeeds() {
@@ -420,6 +438,7 @@ func (b *bootstrapper) queryPeers(ctx context.Context) (there startupCheck, err 
 				}
 				if r.ClusterID != "" {
 					there.answered++
+					present, peers, gone = append(present, r.Node), append(peers, r.Peers...), append(gone, r.Gone...)
 				}
 				if r.Nodes > 0 { // nodes may have been removed since
 					there.needed = min(there.needed, othersNeeded(r.Nodes))
@@ -430,6 +449,19 @@ func (b *bootstrapper) queryPeers(ctx context.Context) (there startupCheck, err 
 		})
 	}
 	wg.Wait()
+	slices.SortStableFunc(peers, func(a, b knownPeer) int { return cmp.Compare(a.Node, b.Node) })
+	for _, p := range slices.CompactFunc(peers, func(a, b knownPeer) bool { return a.Node == b.Node }) {
+		if p.Node == b.c.self || slices.Contains(gone, p.Node) {
+			continue
+		}
+		there.members = append(there.members, p.Node)
+		if !slices.Contains(present, p.Node) {
+			there.absent = append(there.absent, p.Node)
+		}
+		if !slices.ContainsFunc(b.c.otherSeeds(), func(m identity.Member) bool { return m.Node == p.Node }) {
+			b.c.ages.noteContact(p.Node, p.RaftAddr)
+		}
+	}
 	if err := b.c.checkLeftBehind(); err != nil { // regardless of what other peers responded
 		return there, err
 	}

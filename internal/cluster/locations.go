@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -22,18 +24,30 @@ import (
 // resolves it for every connection. The table that it uses is spread by RPCs, because Raft cannot run
 // until a quorum knows it. A node announces its location only after its directory has been found
 // current, so a stale copy never attracts the node's traffic.
+//
+// A directory at a new address may be a copy whose original still runs, out of reach. The original
+// could form a quorum of some shard with any one peer, so the node starts Raft only once every peer
+// has stored the new location and sends nothing to the former one.
 
 // locator holds the locations of the nodes that have moved, and announces this node's.
 type locator struct {
 	c *Node
 	// former is the address of this node's previous start, or "" if it is unchanged.
 	former string
+	// loaded is this node's stored location, if any. It stays the stored one until claimed is set, so
+	// a move that is interrupted starts over.
+	loaded  identity.Location
+	name    string // this node's Raft name, if it has moved
+	claimed atomic.Bool
+	// awaited lists the peers that must accept the move. It is owned by Open.
+	awaited []base.NodeID
 
 	table   atomic.Pointer[identity.Locations] // replaced, never modified
 	own     atomic.Pointer[identity.Location]  // nil until claim
 	changed engine.Broadcast                   // fires when table is replaced
 
 	updating base.WaitMutex
+	saved    *identity.Locations // the table that was stored last; guarded by updating
 }
 
 // locateRequest announces the sender's location and those that it knows.
@@ -46,6 +60,8 @@ type locateRequest struct {
 type locateReply struct {
 	Node  base.NodeID        `json:"node"`
 	Known identity.Locations `json:"known"`
+	// Last is the known age of the sender's latest directory.
+	Last age `json:"last,omitzero"`
 }
 
 // load reads the table. A node that has moved cannot know whether its peers have too, so it assumes
@@ -57,11 +73,12 @@ func (l *locator) load() error {
 		return err
 	}
 	l.table.Store(&table)
+	l.loaded = table[c.self]
 	last := table.Resolve(c.identity.RaftAddr)
 	if last == "" || last == c.cfg.RaftAddr {
 		return nil
 	}
-	l.former = last
+	l.former, l.name = last, c.identity.RaftAddr
 	for _, m := range c.otherSeeds() {
 		removed := len(c.known) > 0 && !slices.ContainsFunc(c.known, func(p knownPeer) bool { return p.Node == m.Node })
 		if seed := c.cfg.Seeds[uint64(m.Node)]; seed != "" && !removed && seed != cmp.Or(table[m.Node].Addr, m.RaftAddr) {
@@ -79,15 +96,24 @@ func (l *locator) all() identity.Locations {
 	return identity.Locations{}
 }
 
-func (l *locator) resolve(name string) string { return l.all().Resolve(name) }
+func (l *locator) resolve(name string) string {
+	if l.former != "" && name == l.name && !l.claimed.Load() {
+		return l.former // for checkVacated
+	}
+	return l.all().Resolve(name)
+}
+
+// needsAll reports whether this node has moved, and the operator has not asserted that it is stopped
+// at its former address.
+func (l *locator) needsAll() bool { return l.former != "" && l.former != l.c.cfg.MovedFrom }
 
 func (l *locator) verify(name string, node base.NodeID) error { return l.all().Verify(name, node) }
 
 // name returns this node's Raft name.
 func (c *Node) name() string { return c.transport.Addr() }
 
-// merge adds the locations that a peer knows, and the peer's own if it is not nil. Nothing is stored
-// before claim, so a directory that is rejected at startup stays unchanged.
+// merge adds the locations that a peer knows, and the peer's own if it is not nil. It stores nothing
+// before claim, so that checking a directory does not change it.
 func (l *locator) merge(known identity.Locations, sender *identity.Location) error {
 	if len(known) == 0 && sender == nil {
 		return nil
@@ -119,7 +145,32 @@ func (l *locator) merge(known identity.Locations, sender *identity.Location) err
 	if own == nil {
 		return nil
 	}
-	return c.store.Update(next.Save)
+	return l.saveLocked()
+}
+
+// save makes the table durable.
+func (l *locator) save() error {
+	l.updating.Lock()
+	defer l.updating.Unlock()
+	return l.saveLocked()
+}
+
+func (l *locator) saveLocked() error {
+	table := l.table.Load()
+	if table == l.saved || len(*table) == 0 {
+		return nil
+	}
+	stored := maps.Clone(*table)
+	if !l.claimed.Load() {
+		if delete(stored, l.c.self); l.loaded.Node != 0 {
+			stored[l.c.self] = l.loaded
+		}
+	}
+	if err := l.c.store.Update(stored.Save); err != nil {
+		return err
+	}
+	l.saved = table
+	return nil
 }
 
 // learnFrom merges the locations in a response, if it comes from a member of this node's cluster.
@@ -153,72 +204,130 @@ func (l *locator) checkVacated(ctx context.Context) error {
 	return nil
 }
 
-// claim records that this node runs at its configured address. The directory's age must have been
-// advanced for this start.
-func (l *locator) claim() error {
+// claim records that this node runs at its configured address, once the awaited peers have accepted
+// that. The directory's age must have been advanced for this start.
+func (l *locator) claim(ctx context.Context) error {
 	c := l.c
 	own := identity.Location{Node: c.self, Name: c.name(), Addr: c.cfg.RaftAddr, Age: c.ages.own().Age}
 	l.own.Store(&own)
-	if l.former != "" {
-		c.logger.Info("address changed", "from", l.former, "to", own.Addr)
-	}
 	if err := l.merge(nil, &own); err != nil {
 		return err
 	}
+	if err := l.awaitAccepted(ctx, own); err != nil {
+		return err
+	}
+	if l.former != "" {
+		c.logger.Info("address changed", "from", l.former, "to", own.Addr)
+	}
 	l.updating.Lock()
 	defer l.updating.Unlock()
-	if table := l.all(); len(table) > 0 { // with what was learned before
-		return c.store.Update(table.Save)
+	l.claimed.Store(true)
+	l.saved = nil
+	return l.saveLocked()
+}
+
+// awaitAccepted sends this node's location to the awaited peers until all have stored it.
+func (l *locator) awaitAccepted(ctx context.Context, own identity.Location) error {
+	c := l.c
+	pause := base.NewBackoff(c.clock, 50*time.Millisecond, time.Second)
+	for len(l.awaited) > 0 {
+		accepted := l.sendTo(ctx, func(node base.NodeID) bool { return slices.Contains(l.awaited, node) })
+		if l.all()[c.self] != own || c.ages.highest() > own.Age {
+			return &engine.DirectoryError{Dir: c.dir, Rule: fmt.Sprintf("node %d cannot move to %s because it has since run with another copy of this directory", c.self, own.Addr)}
+		}
+		if l.awaited = slices.DeleteFunc(l.awaited, func(node base.NodeID) bool { return slices.Contains(accepted, node) }); len(l.awaited) == 0 {
+			break
+		}
+		if err := l.waitFor(ctx, l.awaited, pause, nil); err != nil {
+			return err
+		}
+		if err := l.checkVacated(ctx); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-func (l *locator) serveLocate(_ context.Context, req locateRequest) (locateReply, error) {
-	err := l.merge(req.Known, &req.Own)
-	return locateReply{l.c.self, l.all()}, err
+// waitFor reports the peers that hold up this node's move, and pauses before the next attempt.
+func (l *locator) waitFor(ctx context.Context, missing []base.NodeID, pause *base.Backoff, early <-chan struct{}) error {
+	c := l.c
+	why := fmt.Errorf("no response from %s; if that is permanent, make sure that node %d is stopped at %s and set MovedFrom to that address",
+		recovery.NodeList(missing), c.self, l.former)
+	c.faults.Repeated(slog.LevelInfo, "move", why, "waiting for all peers to accept the new address", "missing", missing)
+	if err := pause.Wait(ctx, early); err != nil {
+		return fmt.Errorf("leat: node %d needs all peers to accept its new address: %w: %w", c.self, why, err)
+	}
+	return nil
 }
 
-// announce sends the table to every peer that does not have it yet, until the node closes. It stops
+// serveLocate responds once the locations are durable, because the sender relies on that.
+func (l *locator) serveLocate(_ context.Context, req locateRequest) (locateReply, error) {
+	if err := l.merge(req.Known, &req.Own); err != nil {
+		return locateReply{}, err
+	}
+	return locateReply{l.c.self, l.all(), l.c.ages.knownAge(req.Own.Node)}, l.save()
+}
+
+// announce sends the table to every peer until the node closes: when it changes, and again after a
+// SessionTimeout, because a peer whose directory was restored may be unable to find any node. It stops
 // the node if a copy of its directory has started elsewhere.
 func (l *locator) announce() {
 	c, own := l.c, *l.own.Load()
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	defer context.AfterFunc(c.failing, cancel)()
-	var sent sync.Map // the last *identity.Locations that each node has accepted
+	sent := make(map[base.NodeID]*identity.Locations) // the last table that each node has accepted
+	sentSince := c.clock.Now()
 	retry := base.NewBackoff(c.clock, 50*time.Millisecond, c.cfg.HeartbeatInterval)
+	idle := base.NewBackoff(c.clock, c.cfg.SessionTimeout, c.cfg.SessionTimeout)
 	for ctx.Err() == nil {
 		changed, table := l.changed.Next(), l.table.Load()
 		if at, ok := (*table)[c.self]; ok && at != own {
 			c.node.Fail(fmt.Errorf("node %d was started at %s with another directory", c.self, at.Addr))
 			return
 		}
-		var pending atomic.Bool
-		var calls sync.WaitGroup
-		for _, m := range c.otherSeeds() {
-			b := c.machine.Image().Broker(m.Node)
-			if last, _ := sent.Load(m.Node); len(*table) == 0 || last == table || b != nil && b.Removed {
-				continue
-			}
-			calls.Go(func() {
-				if err := l.send(ctx, m, locateRequest{own, *table}); err != nil {
-					c.logger.Debug("announcing addresses failed", "peer", m.Node, "err", err)
-					pending.Store(true)
-				} else {
-					sent.Store(m.Node, table)
-				}
-			})
+		due := func(node base.NodeID) bool {
+			b := c.machine.Image().Broker(node)
+			return len(*table) > 0 && sent[node] != table && (b == nil || !b.Removed)
 		}
-		if calls.Wait(); pending.Load() {
-			_ = retry.Wait(ctx, changed) // the loop checks ctx
-			continue
+		for _, node := range l.sendTo(ctx, due) {
+			sent[node] = table
 		}
-		retry.Reset()
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		pause := idle
+		if slices.ContainsFunc(c.otherSeeds(), func(m identity.Member) bool { return due(m.Node) }) {
+			pause = retry
+		} else {
+			retry.Reset()
+		}
+		_ = pause.Wait(ctx, changed) // the loop checks ctx
+		if now := c.clock.Now(); now.Sub(sentSince) >= c.cfg.SessionTimeout {
+			clear(sent)
+			sentSince = now
 		}
 	}
+}
+
+// sendTo sends the table to the chosen peers, and returns those that have stored it.
+func (l *locator) sendTo(ctx context.Context, chosen func(base.NodeID) bool) (accepted []base.NodeID) {
+	req := locateRequest{*l.own.Load(), l.all()}
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	for _, m := range l.c.otherSeeds() {
+		if !chosen(m.Node) {
+			continue
+		}
+		calls.Go(func() {
+			if err := l.send(ctx, m, req); err != nil {
+				l.c.logger.Debug("announcing addresses failed", "peer", m.Node, "err", err)
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			accepted = append(accepted, m.Node)
+		})
+	}
+	calls.Wait()
+	return accepted
 }
 
 func (l *locator) send(ctx context.Context, to identity.Member, req locateRequest) error {
@@ -228,14 +337,15 @@ func (l *locator) send(ctx context.Context, to identity.Member, req locateReques
 	if err != nil {
 		return err
 	}
+	l.c.ages.observeOwn(r.Last)
 	if err := l.merge(r.Known, nil); err != nil || r.Node == to.Node {
 		return err
 	}
 	return fmt.Errorf("node %d responded", r.Node)
 }
 
-// takeClientAddr makes the node that is registered with this node's client address release it, unless
-// that node is running. When nodes exchange addresses, none could register otherwise. It reports
+// takeClientAddr makes the node that is registered with this node's client address release it, once
+// that node is fenced and unless it responds. When nodes exchange addresses, none could register otherwise. It reports
 // whether the registration should be retried.
 func (c *Node) takeClientAddr(ctx context.Context) (retry bool, err error) {
 	if err := c.RefreshConfigs(ctx); err != nil {
@@ -253,6 +363,11 @@ func (c *Node) takeClientAddr(ctx context.Context) (retry bool, err error) {
 			if retry = !c.boot.runs(ctx, b); !retry {
 				break
 			}
+			if !b.Fenced {
+				c.faults.Repeated(slog.LevelInfo, "client address", fmt.Errorf("node %d is registered at %s", b.ID, b.ClientAddr),
+					"waiting for the node with this client address to be fenced", "peer", b.ID)
+				break
+			}
 			if raise, err := raftmeta.PlanVersion(img, raftmeta.MetadataV6); raise != nil || err != nil {
 				return raise, err
 			}
@@ -265,4 +380,14 @@ func (c *Node) takeClientAddr(ctx context.Context) (retry bool, err error) {
 		return true, nil
 	}
 	return retry && err == nil, err
+}
+
+// checkAddrKept stops this node if another has taken over its client address while it was fenced and
+// unreachable. Its registration has then ended.
+func (c *Node) checkAddrKept(img *raftmeta.Image) {
+	b, epoch := img.Broker(c.self), c.epoch.Load()
+	if b != nil && epoch > 0 && b.Incarnation == c.incarnation && uint64(b.Epoch) > epoch {
+		c.node.Fail(fmt.Errorf("another node took over client address %s while node %d was fenced; give each node its own address and restart this one",
+			c.cfg.ClientAddr, c.self))
+	}
 }

@@ -1,7 +1,9 @@
 package cluster_test
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -23,8 +25,10 @@ import (
 // movingCluster is a diskCluster whose nodes can start on other hosts.
 type movingCluster struct {
 	*diskCluster
-	hosts  map[int]string
-	topics []string
+	hosts map[int]string
+	// stopped holds the hosts that the nodes are asserted to have left.
+	stopped map[int]string
+	topics  []string
 }
 
 func newMovingCluster(t *testing.T) *movingCluster {
@@ -39,6 +43,9 @@ func (c *movingCluster) place(cfg *leat.Config, host string) {
 	n := cfg.Cluster
 	cfg.Machine.Network = c.net.Node(host).Process()
 	n.RaftAddr, n.ClientAddr, n.Seeds = host+":7001", host+":9092", maps.Clone(n.Seeds)
+	if from := c.stopped[int(n.NodeID)]; from != "" {
+		n.MovedFrom = from + ":7001"
+	}
 	if !n.Join {
 		n.Seeds[n.NodeID] = n.RaftAddr
 	}
@@ -83,13 +90,28 @@ func (c *movingCluster) check(by int) {
 
 // open opens a node of which the cluster keeps no track, on its own disk.
 func (c *movingCluster) open(id int, host string, disk *faultdisk.Disk, change func(*leat.Config)) (*leat.Log, error) {
+	return c.openWithin(30*time.Second, id, host, disk, change)
+}
+
+// blocked returns the error of a node that is expected to wait until its context ends.
+func (c *movingCluster) blocked(id int, host string, disk *faultdisk.Disk, change func(*leat.Config)) error {
+	c.t.Helper()
+	l, err := c.openWithin(5*time.Second, id, host, disk, change)
+	if err == nil {
+		require.NoError(c.t, l.Close())
+	}
+	require.ErrorIs(c.t, err, context.DeadlineExceeded)
+	return err
+}
+
+func (c *movingCluster) openWithin(timeout time.Duration, id int, host string, disk *faultdisk.Disk, change func(*leat.Config)) (*leat.Log, error) {
 	cfg := c.config(id)
 	cfg.Machine = seam.Machine{FS: disk.FS(), RaftFS: replication.NewFS(disk.FS())}
 	c.place(&cfg, host)
 	if change != nil {
 		change(&cfg)
 	}
-	ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(c.t.Context(), timeout)
 	defer cancel()
 	return leat.Open(ctx, cfg)
 }
@@ -108,6 +130,7 @@ func TestAllNodesChangeAddresses(t *testing.T) {
 		other, err := c.open(3, "node3", faultdisk.New(9), func(cfg *leat.Config) { cfg.Cluster.Seeds = map[uint64]string{3: "node3:7001"} })
 		require.NoError(t, err, "another cluster, at a former address")
 		c.move("a", "b", "c")
+		c.stopped = map[int]string{1: "node1", 2: "node2"}
 		require.NoError(t, c.start(1, 2))
 		c.check(1)
 		require.NoError(t, c.start(3))
@@ -129,6 +152,7 @@ func TestAllNodesChangeAddresses(t *testing.T) {
 		t.Log("a node takes the addresses of one that stays down")
 		c.stop(1, 2, 3)
 		c.move("a", "c", "node1")
+		c.stopped = map[int]string{1: "b"}
 		require.NoError(t, c.start(1, 2))
 		c.check(1)
 		require.NoError(t, c.start(3)) // at the Raft name of node 1
@@ -142,6 +166,10 @@ func TestOneNodeChangesAddress(t *testing.T) {
 		c := newMovingCluster(t)
 		c.stop(2, 3)
 		c.hosts[3] = "c" // the other nodes keep their seeds
+		c.stopped = map[int]string{3: "elsewhere"}
+		err := c.blocked(3, "c", c.disks[3], nil)
+		require.ErrorContains(t, err, "no response from node 2; if that is permanent, make sure that node 3 is stopped at node3:7001")
+		c.stopped[3] = "node3"
 		require.NoError(t, c.start(3))
 		c.check(3)
 		c.stop(1)
@@ -170,7 +198,7 @@ func TestOneNodeChangesAddress(t *testing.T) {
 
 		t.Log("recovery looks for a lost node at its current address")
 		c.stop(2, 3)
-		_, err := c.recover(2, []uint64{3, 4}, false)
+		_, err = c.recover(2, []uint64{3, 4}, false)
 		require.ErrorContains(t, err, "node 4 is not lost: it responds at node3:7001")
 	})
 }
@@ -218,6 +246,119 @@ func TestCopyOfDirectoryAtAnotherAddress(t *testing.T) {
 		c.check(3)
 		c.stop(3)
 		require.NotEqual(t, before, c.setting(3, "cluster-identity"))
+	})
+}
+
+func TestCopyInPartitionFormsNoQuorum(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMovingCluster(t)
+		disk := c.copyOf(1)
+		c.net.Partition([]string{"node1", "node3"}, []string{"node2", "copy"})
+		require.ErrorContains(t, c.blocked(1, "copy", disk, nil), "no response from node 3")
+
+		t.Log("the partition heals while the copy waits")
+		opened := make(chan error, 1)
+		go func() {
+			_, err := c.open(1, "copy", disk, nil)
+			opened <- err
+		}()
+		fillTopic(t, c.logs[1], "during", 1, recordsPerWrite)
+		c.topics = append(c.topics, "during")
+		c.net.Heal()
+		require.ErrorContains(t, <-opened, "still running at node1:7001")
+		c.check(1)
+	})
+}
+
+// withoutLocate is a network that drops the announcements of locations to one address.
+type withoutLocate struct {
+	replication.Network
+	addr string
+}
+
+func (n withoutLocate) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	conn, err := n.Network.Dial(ctx, addr)
+	if err != nil || addr != n.addr {
+		return conn, err
+	}
+	return noLocate{conn}, nil
+}
+
+type noLocate struct{ net.Conn }
+
+func (c noLocate) Write(b []byte) (int, error) {
+	if bytes.Contains(b, []byte(`"own":`)) {
+		return 0, errors.New("announcement dropped")
+	}
+	return c.Conn.Write(b)
+}
+
+func TestInterruptedMoveStartsOver(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMovingCluster(t)
+		c.stop(1)
+		for range 2 { // node 3 responds, but only node 2 accepts
+			err := c.blocked(1, "a", c.disks[1], func(cfg *leat.Config) { cfg.Machine.Network = withoutLocate{cfg.Machine.Network, "node3:7001"} })
+			require.ErrorContains(t, err, "no response from node 3")
+		}
+		require.NoError(t, c.start(1), "at the former address")
+		c.check(1)
+	})
+}
+
+func TestNodeThatLostLocationsFindsPeers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMovingCluster(t)
+		c.stop(1, 2, 3)
+		before := c.copyOf(3)
+		c.move("a", "b", "node3")
+		require.NoError(t, c.start(1, 2, 3))
+		c.check(1)
+		c.stop(3)
+		c.disks[3] = before
+		require.NoError(t, c.start(3))
+		c.check(3)
+	})
+}
+
+func TestClientAddressOfRunningNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMovingCluster(t)
+		controller := int(c.metadata(1).Leader)
+		taker, owner := controller%3+1, (controller+1)%3+1
+		failed := make(chan error, 1)
+		place := c.tune
+		c.tune = func(cfg *leat.Config) {
+			place(cfg)
+			cfg.Hooks.StorageFailed = func(err error) { failed <- err }
+		}
+		c.stop(owner)
+		require.NoError(t, c.start(owner))
+		c.tune = place
+		c.stop(taker)
+		addr := c.hosts[owner] + ":9092"
+		mistake := func(cfg *leat.Config) {
+			cfg.Cluster.ClientAddr, cfg.Cluster.ClientListen = addr, cfg.Cluster.ClientAddr
+		}
+		c.net.Cut(c.hosts[taker], c.hosts[owner])
+		require.ErrorIs(t, c.blocked(taker, c.hosts[taker], c.disks[taker], mistake), context.DeadlineExceeded)
+		info, err := c.logs[controller].ClusterInfo(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, addr, info.Nodes[owner-1].ClientAddr)
+
+		t.Log("the owner is fenced, loses its address, and stops when it returns")
+		c.net.Isolate(c.hosts[owner])
+		c.logs[taker], err = c.open(taker, c.hosts[taker], c.disks[taker], mistake)
+		require.NoError(t, err)
+		c.net.Heal()
+		require.ErrorContains(t, <-failed, "another node took over client address "+addr)
+		c.stop(taker, owner)
+		require.NoError(t, c.start(taker, owner))
+		c.check(owner)
 	})
 }
 

@@ -255,7 +255,9 @@ func (c *Node) registration(clusterID string) raftmeta.RegisterBroker {
 const softwareVersion = "leat/0"
 
 // register registers this incarnation of the node. The node stays fenced until its first heartbeat.
-func (c *Node) register(ctx context.Context) error {
+// It calls startController if it has to wait for another node to be fenced, since this node may lead
+// the metadata shard.
+func (c *Node) register(ctx context.Context, startController func()) error {
 	var res raftmeta.Result
 	pause := base.NewBackoff(c.clock, 100*time.Millisecond, time.Second)
 	for {
@@ -267,7 +269,9 @@ func (c *Node) register(ctx context.Context) error {
 		retry := errors.Is(err, raftmeta.NodeIDInUse) // the previous incarnation holds the id until its session expires
 		if errors.Is(err, raftmeta.AddressInUse) {
 			var failed error
-			retry, failed = c.takeClientAddr(ctx)
+			if retry, failed = c.takeClientAddr(ctx); retry {
+				startController()
+			}
 			err = errors.Join(err, failed)
 		}
 		if !retry {

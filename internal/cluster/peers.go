@@ -42,6 +42,13 @@ type knownPeer struct {
 	Optional bool `json:"optional,omitempty"`
 }
 
+// knownPeers returns the last known peers, which must not be modified.
+func (c *Node) knownPeers() []knownPeer {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.known
+}
+
 // rememberPeers persists the current peers. By the next start, all configured seeds and founders
 // may have been replaced.
 func (c *Node) rememberPeers(img *raftmeta.Image) error {

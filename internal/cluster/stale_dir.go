@@ -305,20 +305,32 @@ func othersNeeded(nodes int) int {
 // checkNotStale replaces the directory if it is stale, and returns an error if the node cannot use
 // it. It retries until enough peers have responded to form a quorum with this node, which the node
 // needs anyway. The responses do not involve Raft, so all nodes can check at the same time.
+//
+// A node that has moved waits for all peers. Until then it announces nothing, so a copy that is
+// started in a partition does not disturb the original.
 func (b *bootstrapper) checkNotStale(ctx context.Context) error {
-	if err := b.c.locations.checkVacated(ctx); err != nil {
-		return err
-	}
+	moves := &b.c.locations
 	pause := base.NewBackoff(b.c.clock, 50*time.Millisecond, time.Second)
 	for {
 		met := b.c.ages.changed.Next()
 		there, err := b.queryPeers(ctx)
+		if err == nil {
+			err = moves.checkVacated(ctx)
+		}
 		switch {
 		case err != nil:
 			return err
 		case there.outdated:
-			return b.rebuild(ctx, there)
+			return b.rebuild(ctx, there) // with new replicas, which share no vote with another copy
+		case moves.needsAll() && len(there.absent) > 0:
+			if err := moves.waitFor(ctx, there.absent, pause, met); err != nil {
+				return err
+			}
+			continue
 		case there.answered >= there.needed:
+			if moves.needsAll() {
+				moves.awaited = there.members
+			}
 			return nil
 		}
 		if pause.First() {
