@@ -1,0 +1,28 @@
+# Build from the repository's root:
+#
+#   docker build -f deploy/Dockerfile -t leat --build-arg COMMIT=$(git rev-parse HEAD) .
+
+FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+WORKDIR /src
+COPY go.mod go.sum ./
+RUN go mod download
+COPY . .
+ARG TARGETOS TARGETARCH VERSION COMMIT
+RUN info=github.com/leatlog/leat/internal/buildinfo && \
+    CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -buildvcs=false \
+    -ldflags "-s -w -X $info.version=$VERSION -X $info.commit=$COMMIT" -o /out/leat ./cmd/leat && \
+    mkdir /out/volume
+
+FROM scratch
+LABEL org.opencontainers.image.source=https://github.com/leatlog/leat org.opencontainers.image.licenses=Apache-2.0
+# For --token-keys with an https URL, and for the client commands' --tls.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+COPY --from=build /src/LICENSE /usr/share/doc/leat/
+COPY --from=build /out/leat /usr/local/bin/leat
+COPY --from=build --chown=65532:65532 /out/volume /var/lib/leat
+USER 65532:65532
+VOLUME /var/lib/leat
+# The server listens only on the container's loopback address until LEAT_LISTEN or --listen is set.
+# No LEAT_ variable is set here, because it would override a config file.
+ENTRYPOINT ["/usr/local/bin/leat"]
+CMD ["serve", "--dir", "/var/lib/leat/data"]

@@ -1,0 +1,190 @@
+{{- include "leat.validate" . -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ include "leat.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "leat.labels" . | nindent 4 }}
+spec:
+  serviceName: {{ include "leat.name" . }}-headless
+  replicas: {{ .Values.replicas }}
+  # No node is ready without its peers. Updates still replace one pod at a time.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels:
+      {{- include "leat.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "leat.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- with .Values.podAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 60
+      securityContext:
+        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.antiAffinity "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels:
+                  {{- include "leat.selector" . | nindent 18 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    {{- include "leat.selector" . | nindent 20 }}
+          {{- end }}
+      {{- range $key := list "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" }}
+      {{- with get $.Values $key }}
+      {{- dict $key . | toYaml | nindent 6 }}
+      {{- end }}
+      {{- end }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      containers:
+        - name: leat
+          image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args:
+            - serve
+            {{- range .Values.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.name
+            - name: LEAT_DIR
+              value: /var/lib/leat/data
+            - name: LEAT_NODE_ID
+              value: hostname
+            - name: LEAT_SEEDS
+              value: {{ include "leat.seeds" . }}
+            - name: LEAT_RAFT_LISTEN
+              value: ":7001"
+            - name: LEAT_RAFT_ADVERTISE
+              value: $(POD_NAME).{{ include "leat.podDomain" . }}:7001
+            - name: LEAT_LISTEN
+              value: ":9092"
+            - name: LEAT_ADVERTISE
+              value: $(POD_NAME).{{ include "leat.podDomain" . }}:9092
+            # For client commands under kubectl exec.
+            - name: LEAT_BROKERS
+              value: $(LEAT_ADVERTISE)
+            - name: LEAT_PROBES
+              value: ":9309"
+            {{- if .Values.metrics.enabled }}
+            - name: LEAT_METRICS
+              value: ":9308"
+            {{- end }}
+            {{- if .Values.tls.secretName }}
+            - name: LEAT_TLS_CERT
+              value: /etc/leat/tls/tls.crt
+            - name: LEAT_TLS_KEY
+              value: /etc/leat/tls/tls.key
+            - name: LEAT_RAFT_TLS_CA
+              value: /etc/leat/tls/ca.crt
+            {{- else }}
+            - name: LEAT_INSECURE
+              value: "true"
+            {{- end }}
+            {{- if .Values.auth.secretName }}
+            - name: LEAT_ADMIN
+              value: {{ quote .Values.auth.admin }}
+            - name: LEAT_ADMIN_PASSWORD_FILE
+              value: /etc/leat/auth/password
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+          ports:
+            - name: kafka
+              containerPort: 9092
+            - name: raft
+              containerPort: 7001
+            - name: probes
+              containerPort: 9309
+            {{- if .Values.metrics.enabled }}
+            - name: metrics
+              containerPort: 9308
+            {{- end }}
+          # /healthz succeeds while the node starts, so there is no startup probe.
+          livenessProbe:
+            httpGet:
+              path: /healthz
+              port: probes
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # /readyz takes up to 4 s during an election.
+          readinessProbe:
+            httpGet:
+              path: /readyz
+              port: probes
+            periodSeconds: 5
+            timeoutSeconds: 5
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - name: data
+              mountPath: /var/lib/leat
+            {{- range $name := list "tls" "auth" }}
+            {{- if (get $.Values $name).secretName }}
+            - name: {{ $name }}
+              mountPath: /etc/leat/{{ $name }}
+              readOnly: true
+            {{- end }}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- if or .Values.tls.secretName .Values.auth.secretName .Values.extraVolumes }}
+      volumes:
+        {{- range $name := list "tls" "auth" }}
+        {{- with (get $.Values $name).secretName }}
+        - name: {{ $name }}
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 288 # 0440
+        {{- end }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- end }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ quote .Values.storage.size }}

@@ -1,0 +1,72 @@
+# The chart does not render until image, tls and auth are set. See docs/deployment.md.
+
+image:
+  # An image built from deploy/Dockerfile.
+  repository: ""
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# The number of nodes. Pod N is node N+1. Drain and remove a node before you lower this.
+replicas: 3
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt, for mTLS between nodes and TLS for clients.
+  secretName: ""
+  # Run without TLS. Every pod that reaches the Raft port then has full access, whatever auth says.
+  insecure: false
+
+auth:
+  # A Secret whose key "password" is the initial password of the superuser.
+  secretName: ""
+  admin: admin
+  # Run without authentication. Every client can then read, write and delete everything.
+  disabled: false
+
+metrics:
+  # Serve /metrics on port 9308, without authentication, and over TLS if tls.secretName is set.
+  enabled: false
+  serviceMonitor:
+    # Needs the Prometheus Operator.
+    enabled: false
+    interval: 30s
+    labels: {}
+
+# Kubernetes does not allow changing these after the installation. Resize the claims instead.
+storage:
+  size: 20Gi
+  # Empty selects the default class.
+  className: ""
+
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+
+# "required" never places two nodes on one host. "preferred" does if there are too few hosts.
+antiAffinity: required
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+
+# On OpenShift, which assigns the ids, set runAsUser, runAsGroup and fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+clusterDomain: cluster.local
+
+# More flags of "leat serve", such as --default-partitions=6. $(POD_NAME) is the pod's name.
+extraArgs: []
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
