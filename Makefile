@@ -8,8 +8,8 @@ STATICCHECK := go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 each = @for d in $1; do echo "cd $$d && $2"; (cd $$d && $2) || exit 1; done
 
 .PHONY: test check gofmt tidy vet lint race adapters quickstart two-clients soak examples modules fuzz \
-	test-clients test-upgrade check-dashboard check-console torture years torture-netns torture-power \
-	torture-stopped scale stored bench results api
+	test-clients test-upgrade check-dashboard check-console check-deploy torture years torture-netns \
+	torture-power torture-stopped scale stored bench results api
 
 # The gate: deterministic checks that every change must pass.
 
@@ -87,6 +87,9 @@ check-dashboard:
 PICTURES ?=
 check-console:
 	LEAT_CHECK_CONSOLE=1 go test -count=1 -run 'TestBrowser$$' ./console -leat.pictures='$(if $(PICTURES),$(abspath $(PICTURES)))'
+
+check-deploy:
+	LEAT_CHECK_DEPLOY=1 go test -count=1 -v -timeout 30m ./deploy
 
 # make torture SEEDS=200 SEED=1 DURATION=30s FAULTS=kill-leader,isolate; DURATION=0 injects each fault once.
 FAULTS ?=

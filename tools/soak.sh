@@ -8,7 +8,7 @@
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
-all_parts=(tests modules race torture processes power clients console dashboard upgrade scale fuzz)
+all_parts=(tests modules race torture processes power clients console dashboard deploy upgrade scale fuzz)
 logs="soak-logs"
 seed=${SEED:-0}
 ((seed != 0)) || seed=$((RANDOM << 15 | RANDOM | 1))
@@ -51,6 +51,7 @@ part_power() { step power "make torture-power SEEDS=2 SEED=$seed DURATION=20s"; 
 part_clients() { step clients "make test-clients"; }
 part_console() { step console "make check-console"; }
 part_dashboard() { step dashboard "make check-dashboard"; }
+part_deploy() { step deploy "make check-deploy"; }
 
 # Each release has a testdata directory named after its commit or tag.
 part_upgrade() {
@@ -74,7 +75,7 @@ run() {
 	if ((status != 0)); then
 		result=FAILED
 		tail -n 30 "$log"
-	elif grep -q '^ *--- SKIP' "$log"; then # only single-test steps run verbosely
+	elif grep -q '^ *--- SKIP' "$log"; then # only steps that should skip nothing run verbosely
 		result=SKIPPED skipped=$((skipped + 1))
 	fi
 	summary+=("$(printf '%-8s %5d s  %s' "$result" $((SECONDS - began)) "$log")")

@@ -43,7 +43,7 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core iproute2 prometheus
+          apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core iproute2 prometheus systemd
       - run: tools/soak.sh
         env:
           SEED: ${{ inputs.seed }}

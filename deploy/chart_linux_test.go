@@ -1,0 +1,202 @@
+package deploy
+
+import (
+	"crypto/x509"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/test/certtest"
+)
+
+const (
+	chart     = "helm/leat"
+	namespace = "data"
+
+	withImage = "image.repository=example.com/leat,image.tag=test"
+	secure    = withImage + ",tls.secretName=leat-tls,auth.secretName=leat-admin"
+	open      = withImage + ",tls.insecure=true,auth.disabled=true"
+	// optional sets the other values that an upgrade can change, except the ServiceMonitor.
+	optional = ",replicas=5,metrics.enabled=true,antiAffinity=preferred,image.pullSecrets={pull},priorityClassName=system-cluster-critical," +
+		"nodeSelector.disk=ssd,tolerations[0].operator=Exists,podLabels.team=a,podAnnotations.note=b,auth.admin=root," +
+		"topologySpreadConstraints[0].maxSkew=1,topologySpreadConstraints[0].topologyKey=zone,topologySpreadConstraints[0].whenUnsatisfiable=ScheduleAnyway," +
+		"extraArgs={--listener=outside.listen=:9094,--listener=outside.advertise=$(POD_NAME).example.com:9094}," +
+		"extraEnv[0].name=LEAT_LOG_FORMAT,extraEnv[0].value=text,extraVolumes[0].name=more,extraVolumes[0].configMap.name=more," +
+		"extraVolumeMounts[0].name=more,extraVolumeMounts[0].mountPath=/more"
+	monitored = ",metrics.enabled=true,metrics.serviceMonitor.enabled=true,metrics.serviceMonitor.labels.release=prometheus"
+)
+
+func helm(t *testing.T, values string, args ...string) *exec.Cmd {
+	return command(t, "helm", append(args, chart, "--namespace", namespace, "--set", values)...)
+}
+
+// manifest has the fields of the chart's objects that the tests interpret.
+type manifest struct {
+	Kind     string
+	Metadata struct{ Name string }
+	Spec     struct {
+		// Of a Service.
+		PublishNotReady bool `yaml:"publishNotReadyAddresses"`
+		// Of a ServiceMonitor.
+		Endpoints []struct {
+			Port, Scheme string
+			TLS          struct {
+				ServerName string `yaml:"serverName"`
+			} `yaml:"tlsConfig"`
+		}
+		// Of a StatefulSet.
+		Replicas    int
+		ServiceName string `yaml:"serviceName"`
+		Policy      string `yaml:"podManagementPolicy"`
+		Template    struct{ Spec podSpec }
+	}
+}
+
+type podSpec struct {
+	GraceSeconds int `yaml:"terminationGracePeriodSeconds"`
+	Containers   []struct {
+		Args []string
+		Env  []struct {
+			Name, Value string
+			From        map[string]map[string]string `yaml:"valueFrom"`
+		}
+		Ports []struct {
+			Name   string
+			Number int `yaml:"containerPort"`
+		}
+		Liveness  probe `yaml:"livenessProbe"`
+		Readiness probe `yaml:"readinessProbe"`
+		Mounts    []struct {
+			Name string
+			Path string `yaml:"mountPath"`
+		} `yaml:"volumeMounts"`
+	}
+	Volumes []struct {
+		Name   string
+		Secret struct {
+			Name string `yaml:"secretName"`
+		}
+	}
+}
+
+type probe struct {
+	Get struct{ Path, Port string } `yaml:"httpGet"`
+}
+
+// release is the rendered chart, by kind and name.
+type release map[string]manifest
+
+func render(t *testing.T, values string) release {
+	r := release{}
+	for text := range strings.SplitSeq(output(t, helm(t, values, "template", "leat")), "\n---\n") {
+		m := decode[manifest](t, text)
+		r[m.Kind+"/"+m.Metadata.Name] = m
+	}
+	return r
+}
+
+// secrets holds the keys of Secrets, by name.
+type secrets map[string]map[string]string
+
+// newSecrets returns the Secrets that docs/deployment.md asks for.
+func newSecrets(t *testing.T, ca *certtest.Authority) secrets {
+	_, cert, key := ca.Sign(t, func(c *x509.Certificate) {
+		c.IPAddresses, c.DNSNames = nil, []string{"leat.data.svc.cluster.local", "*.leat-headless.data.svc.cluster.local"}
+	})
+	return secrets{
+		"leat-tls":   {"tls.crt": string(cert), "tls.key": string(key), "ca.crt": string(ca.PEM)},
+		"leat-admin": {"password": password},
+	}
+}
+
+// pods does the work of the StatefulSet controller and the kubelet: it names the pods, expands
+// their variables and projects their Secrets.
+func (r release) pods(t *testing.T, s secrets) (pods []container) {
+	set := r["StatefulSet/leat"].Spec
+	require.Equal(t, "Parallel", set.Policy, "the pods must start at once")
+	require.True(t, r["Service/"+set.ServiceName].Spec.PublishNotReady, "the names of unready pods must resolve")
+	spec := set.Template.Spec.Containers[0]
+	for i := range set.Replicas {
+		c := container{hostname: fmt.Sprint("leat-", i), files: map[string]string{}}
+		c.names = []string{fmt.Sprintf("%s.%s.%s.svc.cluster.local", c.hostname, set.ServiceName, namespace)}
+		var references []string
+		expand := func(s string) string { return strings.NewReplacer(references...).Replace(s) }
+		for _, v := range spec.Env {
+			value := expand(v.Value)
+			if v.From != nil {
+				require.Equal(t, "metadata.name", v.From["fieldRef"]["fieldPath"])
+				value = c.hostname
+			}
+			c.env, references = append(c.env, v.Name+"="+value), append(references, "$("+v.Name+")", value)
+		}
+		for _, arg := range spec.Args {
+			c.args = append(c.args, expand(arg))
+		}
+		for _, m := range spec.Mounts {
+			for _, v := range set.Template.Spec.Volumes {
+				if v.Name == m.Name {
+					for key, text := range s[v.Secret.Name] {
+						c.files[m.Path+"/"+key] = text
+					}
+				}
+			}
+		}
+		pods = append(pods, c)
+	}
+	return pods
+}
+
+// address returns the address of a pod's named port.
+func (r release) address(t *testing.T, in *instance, port string) string {
+	for _, p := range r["StatefulSet/leat"].Spec.Template.Spec.Containers[0].Ports {
+		if p.Name == port {
+			return fmt.Sprintf("%s:%d", in.ip, p.Number)
+		}
+	}
+	t.Fatalf("no port is named %q", port)
+	return ""
+}
+
+func TestChartRejectsValues(t *testing.T) {
+	needs(t, "helm")
+	for values, message := range map[string]string{
+		"tls.insecure=true,auth.disabled=true":          "set image.repository",
+		withImage + ",auth.secretName=a":                "set either tls.secretName",
+		withImage + ",tls.secretName=a":                 "set either auth.secretName",
+		secure + ",tls.insecure=true":                   "set either tls.secretName",
+		secure + ",auth.disabled=true":                  "set either auth.secretName",
+		secure + ",metrics.serviceMonitor.enabled=true": "requires metrics.enabled",
+		secure + ",replicas=0":                          "replicas",
+		secure + ",auth.secret=a":                       "secret",
+		withImage + ",auth.secretName=a,tls.insecure=n": "insecure",
+	} {
+		rejected(t, helm(t, values, "template", "leat"), message)
+	}
+}
+
+func TestChartConfig(t *testing.T) {
+	needs(t, "helm")
+	im, s := buildImage(t), newSecrets(t, certtest.New(t))
+	for _, values := range []string{secure, open, secure + optional + monitored, open + optional + monitored, secure + ",replicas=1,storage.className=ssd"} {
+		output(t, helm(t, values, "lint", "--strict", "--kube-version=1.30.0"))
+		r := render(t, values)
+		require.Equal(t, im.volume, r["StatefulSet/leat"].Spec.Template.Spec.Containers[0].Mounts[0].Path)
+		pods := r.pods(t, s)
+		require.NotEmpty(t, pods)
+		for _, c := range pods {
+			settings := im.check(t, c)
+			require.NotContains(t, settings, "$(")
+			require.Contains(t, settings, `dir: "`+im.volume+"/")
+			has := func(name string) bool {
+				return slices.ContainsFunc(strings.Split(settings, "\n"), func(l string) bool { return strings.HasPrefix(l, name+": ") })
+			}
+			require.Equal(t, strings.HasPrefix(values, open), has("insecure"), settings)
+			require.Equal(t, strings.HasPrefix(values, secure), has("admin"), settings)
+			require.Equal(t, strings.HasSuffix(values, monitored), has("metrics"), settings)
+		}
+	}
+}
