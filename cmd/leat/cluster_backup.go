@@ -40,7 +40,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 		Example: "  leat cluster backup /backups/leat",
 		Args:    cobra.ExactArgs(1),
 	}
-	cmd.Flags().BoolVar(&users, "users", false, "include the users' SCRAM credentials; keep such a backup as secret as their passwords")
+	cmd.Flags().BoolVar(&users, "users", false, "include the users' SCRAM credentials, and restrict DIR to its owner; a later backup without this flag drops them")
 	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
 		out, err := a.backUp(ctx, store.Disk(), args[0], users)
 		if err != nil {
@@ -78,8 +78,9 @@ func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool)
 	}
 	bar, began := &progress{end: func() {}}, time.Now()
 	result, err := backup.Run(ctx, src, backup.Options{
-		Dir: dir,
-		FS:  fsys,
+		Dir:     dir,
+		FS:      fsys,
+		Private: users,
 		Begin: func(partitions int, bytes int64) {
 			if bytes == 0 { // the brokers do not report sizes
 				bytes = -1

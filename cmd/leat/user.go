@@ -58,8 +58,10 @@ func (a *app) userSetCommand() *cobra.Command {
 		Use:   "set USER",
 		Short: "Create a user, or change a user's password",
 		Long: "The password is read from a prompt, from stdin or from --new-password-file. The brokers receive a\n" +
-			"salted hash, not the password, but the hash is enough to authenticate: use TLS. Clients that\n" +
-			"authenticated with the old password are disconnected.",
+			"salted hash, not the password, but the hash is enough to authenticate: use TLS. They store only a\n" +
+			"credential derived from it, which lets an attacker test guesses offline, impersonate a broker, and\n" +
+			"authenticate after observing one login. Clients that authenticated with the old password are\n" +
+			"disconnected.",
 		Example: "  leat user set alice\n" +
 			"  leat user set alice --new-password-file alice.txt",
 		Args: cobra.ExactArgs(1),

@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"os"
 	"syscall"
 	"time"
 
@@ -122,7 +123,7 @@ func (d *directory) open() (*store.Store, error) {
 	}
 	d.created = !begun
 	if !begun && whole {
-		if err := store.LinkDir(d.fs, d.dir, d.scratch()); err != nil {
+		if err := d.linkToScratch(); err != nil {
 			return nil, errors.Join(err, d.fs.RemoveAll(d.scratch()))
 		}
 		if err := d.rename(d.scratch(), d.unfinished()); err != nil {
@@ -137,6 +138,26 @@ func (d *directory) open() (*store.Store, error) {
 		}
 	}
 	return s, err
+}
+
+// linkToScratch links the backup into a directory that is no more accessible to others.
+func (d *directory) linkToScratch() error {
+	info, err := d.fs.Stat(d.dir)
+	if err != nil {
+		return err
+	}
+	if err := d.fs.MkdirAll(d.scratch(), info.Mode().Perm()&0o755|0o700); err != nil {
+		return err
+	}
+	return store.LinkDir(d.fs, d.dir, d.scratch())
+}
+
+// makePrivate restricts the unfinished backup to its owner. Only the OS file system has modes.
+func (d *directory) makePrivate() error {
+	if d.fs != store.Disk() {
+		return nil
+	}
+	return os.Chmod(d.unfinished(), 0o700)
 }
 
 func (d *directory) openStore() (*store.Store, error) {

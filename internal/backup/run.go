@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
 )
 
 const (
@@ -36,6 +37,8 @@ type Options struct {
 	FS     store.FS     // nil: the OS file system
 	Clock  base.Clock   // nil: the system clock
 	Logger *slog.Logger // nil: no logging
+	// Private restricts the directory to its owner. Later Runs keep the directory's mode.
+	Private bool
 	// Begin is called once with the total amount of work, and Progress with each increment of bytes
 	// done. Either may be nil.
 	Begin    func(partitions int, bytes int64)
@@ -155,6 +158,14 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	if is := r.contents.Cluster; r.record.Cluster != is {
 		return d.reject("directory is a backup of cluster %q, but the source is cluster %q; specify another directory", r.record.Cluster, is)
 	}
+	if r.Private {
+		if err := d.makePrivate(); err != nil {
+			r.warn("the directory could not be restricted to its owner: %v", err)
+		}
+	}
+	if had := countUsers(r.record.Configured); had > 0 && countUsers(r.contents.Configured) == 0 {
+		r.warn("the previous backup had the credentials of %d users; this one replaces it and has none", had)
+	}
 	if r.copier, err = r.s.NewCopier(); err != nil {
 		return err
 	}
@@ -186,6 +197,16 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 		return err
 	}
 	return errors.Join(r.record.save(r.s), d.mark(r.record))
+}
+
+// countUsers returns the number of users with credentials.
+func countUsers(all []Configured) (n int) {
+	for _, c := range all {
+		if c.Kind == raftmeta.ResourceUser {
+			n++
+		}
+	}
+	return n
 }
 
 // copy copies the records, and then the queues. A snapshot is lost if its round was long or its node has
