@@ -413,9 +413,9 @@ func (l *Log) ensureAdmin(ctx context.Context, o *kafka.Options) error {
 
 // storeAdmin creates the policy's admin user, or resets the password if the policy asks for that.
 func (l *Log) storeAdmin(ctx context.Context, p *access.Policy) error {
-	reset := false
+	reset, created := false, false
 	err := l.accessCache.AlterUser(ctx, p.Admin, func(now access.UserKeys) (next access.UserKeys, _ error) {
-		if len(now) == 0 {
+		if created = len(now) == 0; created {
 			return p.AdminKeys, nil
 		}
 		if p.KeepAdmin == nil || p.KeepAdmin(now) {
@@ -429,6 +429,9 @@ func (l *Log) storeAdmin(ctx context.Context, p *access.Policy) error {
 	})
 	if reset && err == nil {
 		l.cfg.Logger.Warn("kafka: password was reset", "user", p.Admin)
+	}
+	if created && p.KeepAdmin != nil && err == nil {
+		l.cfg.Logger.Warn("kafka: user to reset did not exist and was created as a superuser", "user", p.Admin)
 	}
 	return err
 }

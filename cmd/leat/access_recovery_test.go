@@ -3,6 +3,8 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -43,6 +45,15 @@ func TestServeResetsAdminPassword(t *testing.T) {
 	require.Contains(t, failLeat(t, exitUsage, "serve", "--in-memory", "--authorize", "--reset-admin-password"), "requires --admin")
 }
 
+func TestResetOfUnknownAdminWarns(t *testing.T) {
+	t.Parallel()
+	for _, reset := range []bool{false, true} {
+		p, _ := startServe(t, "--in-memory", "--admin=rot", "--admin-password-file", passwordFile(t, "new"), "--reset-admin-password="+strconv.FormatBool(reset))
+		require.Equal(t, exitOK, p.end(t, os.Interrupt))
+		require.Equal(t, reset, strings.Contains(p.diagnostics(), "did not exist and was created"), p.diagnostics())
+	}
+}
+
 func TestResetAdminAppliesToAllNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -75,6 +86,15 @@ func TestClusterBackupIncludesUsers(t *testing.T) {
 	mustLeat(t, "", as("root", "r00t", "acl", "allow", "bob", "describe", "cluster")...)
 	require.Contains(t, failLeat(t, exitFailed, as("bob", "b0b", "cluster", "backup", dir, "--users")...), "requires the alter ACL on the cluster")
 	require.Empty(t, parse[backupResult](t, mustLeat(t, "", as("root", "r00t", "cluster", "backup", dir, "--users", "--json")...)).LeftOut)
+	requirePrivate := func() {
+		info, err := os.Stat(dir)
+		require.NoError(t, err)
+		require.True(t, info.Mode().Perm() == 0o700 || runtime.GOOS == "windows", info.Mode())
+	}
+	requirePrivate()
+	require.Contains(t, mustLeat(t, "", as("root", "r00t", "cluster", "backup", dir)...), "warning: the previous backup had the credentials of 2 users")
+	requirePrivate()
+	require.NotContains(t, mustLeat(t, "", as("root", "r00t", "cluster", "backup", dir, "--users")...), "warning")
 
 	restored, err := leat.Open(t.Context(), leat.Config{Dir: dir})
 	require.NoError(t, err)

@@ -50,7 +50,10 @@ func (c *serveConfig) applyEnv(flags *pflag.FlagSet, getenv func(string) string)
 	return err
 }
 
-// warnOfMisspelledEnv logs the variables in environ whose names are close to that of a flag's.
+// serviceVariable matches the variables that Kubernetes defines for each service.
+var serviceVariable = regexp.MustCompile(`_PORT(_|$)|_SERVICE_HOST$`)
+
+// warnOfMisspelledEnv logs the variables in environ whose names are close to, or extend, that of a flag's.
 func warnOfMisspelledEnv(environ []string, logger *slog.Logger) {
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	new(serveConfig).addFlags(flags)
@@ -63,7 +66,18 @@ func warnOfMisspelledEnv(environ []string, logger *slog.Logger) {
 	for _, entry := range environ {
 		variable, _, _ := strings.Cut(entry, "=")
 		name, ours := strings.CutPrefix(variable, envPrefix)
-		if near := names.nearest(name); ours && near != "" && envName(near) != variable {
+		if !ours || variable == adminPasswordEnv || serviceVariable.MatchString(variable) {
+			continue
+		}
+		near := names.nearest(name)
+		if near == "" {
+			for _, flag := range names {
+				if strings.HasPrefix(variable, envName(flag)+"_") && len(flag) > len(near) {
+					near = flag
+				}
+			}
+		}
+		if near != "" && envName(near) != variable {
 			logger.Warn("environment: ignoring unknown variable", "variable", variable, "did_you_mean", envName(near))
 		}
 	}
@@ -97,6 +111,7 @@ func expandEnv(file string, settings []setting, getenv func(string) string) erro
 		s := &settings[k]
 		for i := range s.values {
 			unset = ""
+			s.unexpanded = s.unexpanded || strings.Contains(envReference.ReplaceAllString(s.values[i], " "), "${")
 			if s.values[i] = envReference.ReplaceAllStringFunc(s.values[i], expand); inserted > configFileBytesMax {
 				return s.problem(file, "environment variables add more than %s to the file", bytesize.Format(configFileBytesMax))
 			}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -80,6 +81,11 @@ func TestEnvMisspelledName(t *testing.T) {
 	warnOfMisspelledEnv([]string{"LEAT_AUTHORISE=secret", "LEAT_DIR=d", "LEAT_PORT=x", "LEAT_METRICS_PORT=x", "LEAT_SERVICE_HOST=x", "LEAT_BROKERS=x",
 		"LEAT_USER=x", "LEAT_PASSWORD=x", "LEAT_ADMIN_PASSWORD=x", "DIRS=x"}, slog.New(slog.NewTextHandler(&out, nil)))
 	require.Regexp(t, `^[^\n]* variable=LEAT_AUTHORISE did_you_mean=LEAT_AUTHORIZE\n$`, out.String())
+
+	out.Reset()
+	warnOfMisspelledEnv([]string{"LEAT_ADMIN_USER=x", "LEAT_LISTENER_OUTSIDE_LISTEN=x", "LEAT_ADMIN_PASSWORD_FILE=x", "LEAT_CONSOLE_SERVICE_HOST=x",
+		"LEAT_CONSOLE_SERVICE_PORT_HTTP=x", "LEAT_METRICS_PORT_9308_TCP_ADDR=x"}, slog.New(slog.NewTextHandler(&out, nil)))
+	require.Regexp(t, `^.*=LEAT_ADMIN_USER did_you_mean=LEAT_ADMIN\n.*_OUTSIDE_LISTEN did_you_mean=LEAT_LISTENER\n$`, out.String())
 }
 
 func TestConfigFileExpandsEnv(t *testing.T) {
@@ -219,5 +225,36 @@ func TestUnsetVariableFailsOnlyIfApplied(t *testing.T) {
 	} {
 		_, err := env{}.configure(t, "--config", fileWith(t, "leat.yaml", text), "--listen=:2", "--listener=a.advertise=h:1", "--node-id=1")
 		require.ErrorContains(t, err, "variable X is not set", text)
+	}
+}
+
+func TestServeCheckReportsMistakes(t *testing.T) {
+	t.Parallel()
+	const outside = "--listener=a.listen=127.0.0.1:1 --listener=a.admin=root "
+	yaml := func(text string) string { return "--admin=root --config " + fileWith(t, "leat.yaml", text) }
+	properties := "--config " + fileWith(t, "server.properties", "listeners=PLAINTEXT://127.0.0.1:1,SASL_PLAINTEXT://127.0.0.1:2")
+	for _, tt := range []struct {
+		args   string
+		status int
+		want   string
+	}{
+		{"", exitOK, "ignoring LEAT_ADMIN_PASSWORD"},
+		{outside, exitOK, "^$"},
+		{outside + "--no-authentication", exitOK, "^$"},
+		{outside + "--listener=a.no-authentication=true", exitUsage, "cannot be combined"},
+		{outside + "--console=127.0.0.1:0", exitUsage, "--console would be open"},
+		{outside + "--console=127.0.0.1:0 --console-password-file " + passwordFile(t, "p"), exitOK, "^$"},
+		{properties + " --console=127.0.0.1:0", exitOK, "not served: it requires authentication"},
+		{outside + "--metrics=127.0.0.1:1", exitUsage, "--metrics and --listener a.listen both listen on 127.0.0.1:1"},
+		{"--admin=root --metrics=127.0.0.1:0 --probes=127.0.0.1:0", exitOK, "^$"},
+		{"--node-id=1 --raft-listen=127.0.0.1:1 --moved-from=old", exitUsage, `--moved-from "old" must have the form`},
+		{yaml("super-user: secret${D:?x}"), exitOK, "as text.* line=1 setting=super-user"},
+		{yaml("super-user: ${D:-x}$${D}"), exitOK, "^$"},
+		{yaml("listener:\n  a:\n    listen: :1"), exitUsage, "such as outside.listen: "},
+	} {
+		r := env{adminPasswordEnv: "secret"}.run(t, strings.Fields("serve --check --in-memory "+tt.args)...)
+		assert.Equal(t, tt.status, r.status, "%s: %s", tt.args, r.stderr)
+		assert.Regexp(t, tt.want, r.stderr, tt.args)
+		assert.NotContains(t, r.stderr, "secret")
 	}
 }

@@ -36,6 +36,8 @@ type setting struct {
 	values []string
 	// unset is an error only if the setting is applied.
 	unset []unsetVariable
+	// unexpanded is set if a YAML value has a ${ that is not a reference to a variable.
+	unexpanded bool
 }
 
 type settingForm uint8
@@ -91,6 +93,9 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet, getenv func(string) string
 	}
 	// Some properties take effect without a flag, or besides their flags.
 	for _, s := range written {
+		if s.unexpanded {
+			c.unexpanded = append(c.unexpanded, s)
+		}
 		onlyFlags := translated[s.name] && s.name != "listeners" && s.name != "controller.quorum.voters"
 		if len(s.unset) > 0 && !onlyFlags && !slices.Contains(c.unused, s.name) {
 			return s.problem(file, "%v", s.unset[0])
@@ -129,6 +134,8 @@ func (s *setting) set(flags *pflag.FlagSet, flag *pflag.Flag) error {
 		return flags.Set(flag.Name, boolWord(s.values[0]))
 	case s.form == scalarSetting:
 		return flags.Set(flag.Name, s.values[0])
+	case s.form == otherSetting && flag.Name == "listener":
+		return errors.New(`must not be nested; write one dotted name for each value, such as outside.listen: ":9094"`)
 	case (s.form == otherSetting || s.form == nullSetting) && isList:
 		return errors.New("must be a list of plain values")
 	case s.form == listSetting && isList, s.form == mapSetting && isRepeatable(flag):

@@ -125,6 +125,9 @@ func (c *consoleConfig) checkLogin(s *serveConfig) error {
 			"use --console-login, or --console-password-file; that password grants full access to the console")
 	case s.access.option == nil && c.login:
 		return hintf(usagef("--console-login requires authentication, which is not enabled"), "also set --admin")
+	case s.anyListener((*serveAccess).isOn) && c.passwordFile == "" && !c.login:
+		return hintf(usagef("clients of a listener must authenticate, but --console would be open without authentication"),
+			"use --console-password-file; that password grants full access to the console")
 	}
 	return nil
 }

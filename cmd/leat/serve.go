@@ -138,6 +138,12 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if err := c.loadListeners(); err != nil {
 		return err
 	}
+	if c.access.adminPassword != "" && !c.anyListener(func(a *serveAccess) bool { return a.admin != "" }) {
+		logger.Warn("environment: ignoring "+adminPasswordEnv+" because --admin is not set", "authentication", c.anyListener((*serveAccess).isOn))
+	}
+	for _, s := range c.unexpanded {
+		logger.Warn("config file: keeping ${ as text; a reference is ${NAME} or ${NAME:-default}, in upper case", "file", c.file, "line", s.line, "setting", abridge(s.name, nameRunesMax))
+	}
 	for _, note := range c.notes {
 		logger.Warn("config file: behaviour differs from Kafka", "file", c.file, "difference", abridge(note, messageRunesMax))
 	}
@@ -146,6 +152,10 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if cfg.Cluster, err = c.cluster.config(c); err != nil {
 		return err
 	}
+	if err := c.checkDistinctAddresses(); err != nil {
+		return err
+	}
+	c.tls.certs.warnOfInvalid()
 	if c.check {
 		return a.checkConfig(c, cfg, tlsConfig)
 	}

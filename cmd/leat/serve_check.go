@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"strconv"
 
 	"github.com/leatlog/leat"
@@ -69,4 +71,30 @@ func (c *serveConfig) checkListener(flag string, t *tls.Config) error {
 		apply(&o)
 	}
 	return c.withFlagNames(o.Validate())
+}
+
+// checkDistinctAddresses rejects two settings that name the same host and port to listen on.
+func (c *serveConfig) checkDistinctAddresses() error {
+	raftFlag := "--raft-listen"
+	if c.cluster.raftListen == "" {
+		raftFlag = "--raft-advertise"
+	}
+	all := [][2]string{{"--listen", c.listen}, {raftFlag, cmp.Or(c.cluster.raftListen, c.cluster.raftAdvertise)},
+		{"--metrics", c.metrics}, {"--probes", c.probes}, {"--console", c.console.listen}}
+	for _, l := range c.extra {
+		all = append(all, [2]string{l.listenFlag(), l.listen})
+	}
+	flags := make(map[string]string) // by address
+	for _, s := range all {
+		flag, addr := s[0], s[1]
+		_, port, _ := net.SplitHostPort(addr) // an invalid address is reported when it is resolved
+		if n, _ := strconv.Atoi(port); n == 0 {
+			continue
+		}
+		if first, twice := flags[addr]; twice {
+			return usagef("%s and %s both listen on %s", first, flag, addr)
+		}
+		flags[addr] = flag
+	}
+	return nil
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"net"
 	"strconv"
 	"strings"
 	"time"
@@ -70,6 +71,9 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 	case (s.tls.isSet() || c.tlsCA != "") && (s.tls.cert == "" || s.tls.key == "" || c.tlsCA == ""):
 		return nil, usagef("TLS in a cluster requires --tls-cert, --tls-key and --raft-tls-ca")
 	}
+	if _, port, err := net.SplitHostPort(c.movedFrom); c.movedFrom != "" && (err != nil || port == "") {
+		return nil, usagef("--moved-from %q must have the form host:port", c.movedFrom)
+	}
 	cfg := &leat.ClusterConfig{
 		NodeID:            c.nodeID,
 		ClusterID:         c.clusterID,
@@ -105,7 +109,7 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 		cfg.Seeds[n] = strings.TrimSpace(addr)
 	}
 	if c.tlsCA != "" {
-		cfg.TLS = s.tls.source(c.tlsCA)
+		cfg.TLS = s.tls.source(c.tlsCA, nodeReloadCheck(*cfg))
 	}
 	return cfg, nil
 }

@@ -53,7 +53,8 @@ type serveConfig struct {
 	unused []string // settings in the file that leat ignores
 	notes  []string // where leat differs from a Kafka broker with that file
 
-	overriddenListen []string // the values of --listen before the last
+	unexpanded       []setting // those with a ${ that is not a reference
+	overriddenListen []string  // the values of --listen before the last
 
 	check bool
 	given []givenSetting // the flags that are set, from any source

@@ -101,6 +101,10 @@ func (c *serveConfig) loadListeners() error {
 		if f := flags[l]; f != nil && (f.Changed("admin") || f.Changed("admin-password-file")) && !f.Changed("reset-admin-password") {
 			l.access.resetAdmin = false
 		}
+		// So is its --no-authentication, if the listener has authentication settings of its own.
+		if f := flags[l]; l.access.isOn() && (f == nil || !f.Changed("no-authentication")) {
+			l.access.off = false
+		}
 		if err := l.load(c.access.adminPassword); err != nil {
 			return l.named(err)
 		}
@@ -122,8 +126,15 @@ func (c *serveConfig) obstacleTo(l *serveListener) string {
 		return "the main listener has its port"
 	case c.cluster.nodeID != 0 && l.advertise == "" && isWildcard(host):
 		return "advertised.listeners has no address for it"
+	case l.access.isOn() && !c.access.isOn() && c.console.listen != "" && c.console.passwordFile == "":
+		return "it requires authentication, and --console has none; set --console-password-file"
 	}
 	return ""
+}
+
+// anyListener reports whether the access settings of any listener, including the main one, match.
+func (c *serveConfig) anyListener(match func(*serveAccess) bool) bool {
+	return match(&c.access) || slices.ContainsFunc(c.extra, func(l *serveListener) bool { return match(&l.access) })
 }
 
 // identifiesClients reports whether the listener rejects anonymous clients.

@@ -29,12 +29,12 @@ func (t *serveTLS) flags() string {
 	return fmt.Sprintf("--%[1]stls-cert and --%[1]stls-key", t.flagPrefix)
 }
 
-// source returns a function that loads the files. nodesCA is empty for a standalone Log.
-func (t *serveTLS) source(nodesCA string) func() (*tls.Config, error) {
+// source returns a function that loads the files. nodesCA and check are set only for a cluster node.
+func (t *serveTLS) source(nodesCA string, check func(next, last *tls.Config) error) func() (*tls.Config, error) {
 	o := tlsfile.Options{
 		Cert: tlsfile.PEM{File: t.cert, Text: t.certText}, Key: tlsfile.PEM{File: t.key, Text: t.keyText}, CA: tlsfile.PEM{File: nodesCA},
 		KeyPassword: t.keyPassword, OptionalClientCert: t.optionalClientCert,
-		MinVersion: t.minVersion, MaxVersion: t.maxVersion, CipherSuites: t.cipherSuites,
+		MinVersion: t.minVersion, MaxVersion: t.maxVersion, CipherSuites: t.cipherSuites, CheckReload: check,
 	}
 	if t.clientCA != "" {
 		o.ClientCAs = []tlsfile.PEM{{File: t.clientCA, Text: t.clientCAText}}
@@ -50,7 +50,7 @@ func (t *serveTLS) load() (*tls.Config, error) {
 	case t.cert == "" || t.key == "":
 		return nil, usagef("TLS requires both %s", t.flags())
 	}
-	return tlsfile.Listener(t.source(""))
+	return tlsfile.Listener(t.source("", nil))
 }
 
 func (c *serveConfig) kafkaOptions(t *tls.Config) []leat.KafkaOption {

@@ -52,6 +52,9 @@ type Options struct {
 	// MinVersion, MaxVersion and CipherSuites are as in tls.Config.
 	MinVersion, MaxVersion uint16
 	CipherSuites           []uint16
+	// CheckReload, if set, can reject next as the replacement of last. The files are then read and
+	// checked again at each use, so those that change one after the other take effect together.
+	CheckReload func(next, last *tls.Config) error
 }
 
 // Source is like the function Source, with all options.
@@ -122,6 +125,9 @@ func (f *Files) load(force bool) (*tls.Config, error) {
 	expiry := make(expiries)
 	if err == nil {
 		c, err = f.read(expiry)
+	}
+	if err == nil && f.last != nil && f.CheckReload != nil {
+		err = f.CheckReload(c, f.last)
 	}
 	switch {
 	case err == nil:
