@@ -13,23 +13,30 @@ import (
 // reportLines is how many of the latest faults, and of each node's latest log lines, a failed run shows.
 const reportLines = 100
 
-// logTail keeps the last reportLines writes. A slog handler writes each line at once.
+// logTail keeps the last reportLines writes, and as many earlier warnings and errors. A slog handler
+// writes each line at once.
 type logTail struct {
-	mu    sync.Mutex
-	lines []string
+	mu              sync.Mutex
+	lines, warnings []string
 }
 
 func (l *logTail) Write(line []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.lines = append(l.lines[max(0, len(l.lines)+1-reportLines):], string(line))
+	l.lines = append(l.lines, string(line))
+	if len(l.lines) > reportLines {
+		if old := l.lines[0]; strings.Contains(old, " level=WARN ") || strings.Contains(old, " level=ERROR ") {
+			l.warnings = append(l.warnings[max(0, len(l.warnings)+1-reportLines):], old)
+		}
+		l.lines = l.lines[1:]
+	}
 	return len(line), nil
 }
 
 func (l *logTail) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return strings.Join(l.lines, "")
+	return strings.Join(l.warnings, "") + strings.Join(l.lines, "")
 }
 
 // logTailOf returns the log of all incarnations of a node.
