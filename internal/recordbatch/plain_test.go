@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 const plainTime = 1_700_000_000_000
@@ -61,6 +62,7 @@ func TestSkipPlainWithVarintsOfEachLength(t *testing.T) {
 }
 
 func TestSkipPlainWithAnyByteChanged(t *testing.T) {
+	testenv.Sequential(t)
 	records := plainRecords(5)
 	records[1].key, records[1].value, records[2].value, records[2].ts = nil, nil, bytes.Repeat([]byte{0x80}, 70), plainTime+9000
 	records[4].key, records[4].value = nil, nil
