@@ -42,7 +42,7 @@ func Open(opts Options) (_ *Store, err error) {
 		opts:        opts,
 		volume:      space,
 		files:       files,
-		garbage:     garbage{emptied: space.notify, passing: make(chan struct{}, 1), files: make(map[uint64]fileGarbage)},
+		garbage:     garbage{passing: make(chan struct{}, 1), files: make(map[uint64]fileGarbage)},
 		partitions:  make(map[base.PartitionID]*Partition),
 		tail:        tailCache{limitBytes: opts.TailCacheBytes},
 		damages:     corruptionTracker{closing: make(chan struct{})},
@@ -58,6 +58,7 @@ func Open(opts Options) (_ *Store, err error) {
 	s.fs = diskfs.NewFailStopFS(reserveFS{opts.FS, space}, opts.Dir, func(err error) { _ = s.fail(err) })
 	s.wal = &walFS{FS: s.fs, v: space, emptied: make(map[string]struct{})}
 	s.rounds.flushesMax, s.rounds.wake = opts.Shrink.share(roundFlushes), s.compactions.wake
+	s.garbage.emptied = s.partitionEmptied
 	s.committer.idle.L = &s.committer.mu
 	s.rows.init()
 	db, err := s.openDB()

@@ -37,8 +37,8 @@ const (
 // small that Pebble may never compact them while the Log is small or idle, so Reclaim compacts them
 // explicitly.
 type garbage struct {
-	// emptied is called when a partition has lost all its batches.
-	emptied func()
+	// emptied is called when a partition has lost all its batches, with the bytes of the last removal.
+	emptied func(bytes int64)
 	// searched and swept are owned by ReclaimPromptly. They record that it has scanned the value
 	// log since the disk became full, and has run compactDeletions since Open.
 	searched, swept bool
@@ -84,7 +84,7 @@ type garbageSpan struct {
 func (g *garbage) add(id base.PartitionID, bytes int64, upTo base.Offset, live int64) {
 	g.keep(id, bytes, upTo, live)
 	if live == 0 {
-		g.emptied()
+		g.emptied(bytes)
 	}
 }
 

@@ -19,6 +19,15 @@ const fullGarbageRatio = 0.1
 // dropped or emptied, or the disk became full. It supports one receiver.
 func (s *Store) SpaceNews() <-chan struct{} { return s.volume.reclaimSignal }
 
+// partitionEmptied signals SpaceNews. After a large removal the last value log file may be mostly garbage,
+// so it is rolled: ReclaimPromptly would otherwise move all that is appended until then into Pebble.
+func (s *Store) partitionEmptied(bytes int64) {
+	if bytes > s.values.FileBytes()/smallestValueFile {
+		s.values.Roll()
+	}
+	s.volume.notify()
+}
+
 // PromptBytes returns the minimum garbage that justifies a ReclaimPromptly.
 func (s *Store) PromptBytes() int64 { return s.volume.scaled(reclaimDueBytes, 32) }
 

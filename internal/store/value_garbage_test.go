@@ -82,6 +82,26 @@ func TestReclaimCostsWhatItRemoves(t *testing.T) {
 	}
 }
 
+func TestReclaimDoesNotMoveBatchesAppendedAfterDrop(t *testing.T) {
+	s, dropped := openPartition(t, Options{FS: NewMemFS(), ApartBytes: 1})
+	value := strings.Repeat("x", int(s.values.FileBytes()/smallestValueFile))
+	write := func(p *Partition, batches int) {
+		for range batches {
+			a := sealed(t, -1, -1, -1, 1, value)
+			a.Partition = p
+			require.NoError(t, s.Append([]*Append{a}, AppendHooks{}))
+		}
+	}
+	write(dropped, 10)
+	require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(dropped) }))
+	next, err := s.Partition(2)
+	require.NoError(t, err)
+	write(next, 4)
+	require.NoError(t, s.Reclaim(t.Context()))
+	require.Equal(t, next.SizeBytes(), s.values.Files.Total())
+	require.NoError(t, s.Close())
+}
+
 // TestReclaimFindsUncountedGarbage removes the newest files' batches in a process whose counts are
 // lost.
 func TestReclaimFindsUncountedGarbage(t *testing.T) {
