@@ -32,7 +32,7 @@ func (f *frame) grow(from *bufpool.Pool, capacity int64) {
 	if capacity < pooledBytesMin {
 		to.bytes = make([]byte, len(f.bytes), capacity)
 	} else {
-		to.pooled = from.Get(int(capacity))
+		to.pooled = from.GetLoose(int(capacity))
 		to.bytes = to.pooled.Bytes[:len(f.bytes):capacity]
 	}
 	copy(to.bytes, f.bytes)

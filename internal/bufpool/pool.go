@@ -57,6 +57,19 @@ func (p *Pool) Get(n int) *Buffer {
 	return p.Copy(nil, size)
 }
 
+// GetLoose is like Get, but prefers an unused buffer of up to twice n bytes to an allocation. It is for
+// buffers so large that few are in use, which leaves most classes empty.
+func (p *Pool) GetLoose(n int) *Buffer {
+	if first, _ := sizeClass(n); first >= 0 {
+		for i := first; i < min(first+steps, len(p.classes)); i++ {
+			if b, ok := p.classes[i].Get().(*Buffer); ok {
+				return b
+			}
+		}
+	}
+	return p.Get(n)
+}
+
 // Copy returns a buffer of the smallest class for n bytes, which begins with a copy of src. n must
 // be at least len(src).
 func (p *Pool) Copy(src []byte, n int) *Buffer {

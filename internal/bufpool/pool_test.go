@@ -49,6 +49,21 @@ func TestGetUsesEverySecondClass(t *testing.T) {
 	}
 }
 
+func TestGetLooseReusesUpToTwiceTheSize(t *testing.T) {
+	for n, want := range map[int]bool{2048: false, 2049: true, 4096: true, 4097: false, bytesMax: false, bytesMax + 1: false} {
+		var p Pool
+		reused := false
+		for range 20 { // a sync.Pool may drop some
+			free := p.Get(4096)
+			free.Free()
+			b := p.GetLoose(n)
+			require.GreaterOrEqual(t, len(b.Bytes), n)
+			reused = reused || b == free
+		}
+		require.Equal(t, want, reused, "%d bytes", n)
+	}
+}
+
 func TestOversizedBufferIsNotPooled(t *testing.T) {
 	var p Pool
 	b := p.Get(bytesMax + 1)
