@@ -100,7 +100,7 @@ func (c *contention) backOff(ctx context.Context, l *Log) error {
 func (c *contention) takeTurn(ctx context.Context, l *Log) (release func(), err error) {
 	defer func() { c.active = time.Now() }()
 	if t := l.turns.Enter(c.claim, nil); t != nil {
-		if release, ok := l.awaitTurn(ctx, t, func() time.Duration { return c.run }); ok {
+		if release, ok := l.awaitTurn(ctx, t, func() (int, time.Duration) { return 1, c.run }); ok {
 			return release, nil
 		}
 	}
@@ -110,13 +110,14 @@ func (c *contention) takeTurn(ctx context.Context, l *Log) (release func(), err 
 	return func() {}, l.committer.AwaitRetry(ctx, c.conflicts)
 }
 
-// awaitTurn waits for a ticket's turn on this Log, and then for the turn among the nodes. run returns how
-// long the ticket's functions are expected to run. Unless ok is true, the ticket has left the queue.
-func (l *Log) awaitTurn(ctx context.Context, t *turn.Ticket[*updateRound], run func() time.Duration) (release func(), ok bool) {
+// awaitTurn waits for a ticket's turn on this Log, and then for the turn among the nodes. load returns the
+// ticket's calls and their expected total run time. Unless ok is true, the ticket has left the queue.
+func (l *Log) awaitTurn(ctx context.Context, t *turn.Ticket[*updateRound], load func() (calls int, run time.Duration)) (release func(), ok bool) {
 	select {
 	case <-t.Granted():
-		lease := turn.Lease(run())
-		if releaseNode, ok := l.committer.TakeTurn(ctx, t.Claim(), lease); ok {
+		calls, run := load()
+		lease := turn.Lease(run)
+		if releaseNode, ok := l.committer.TakeTurn(ctx, turn.Request{Claim: t.Claim(), Lease: lease, Calls: calls}); ok {
 			t.ExpireIn(lease)
 			return func() { releaseNode(); t.Leave() }, true
 		}

@@ -212,7 +212,7 @@ func (r *updateRound) closeViewLocked() {
 // lead waits for the round's turn, has the functions run, and commits their transactions.
 func (r *updateRound) lead(t *turn.Ticket[*updateRound]) error {
 	l := r.log
-	release, ok := l.awaitTurn(r.ctx, t, func() time.Duration { return r.run })
+	release, ok := l.awaitTurn(r.ctx, t, func() (int, time.Duration) { return len(r.seats), r.run })
 	if !ok {
 		return errRoundMissed
 	}

@@ -91,6 +91,11 @@ func (cm *committer) tryCommit(ctx context.Context, batches []*engine.Append, se
 	if err := cm.c.enableConditions(ctx, batches); err != nil {
 		return nil, err
 	}
+	release, err := cm.c.extendTurn(batches)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	u, err := cm.take(ctx)
 	if err != nil {
 		return nil, err

@@ -119,6 +119,32 @@ func TestHotRowKeepsItsRate(t *testing.T) {
 	})
 }
 
+// Callers on different nodes share no commit, so their total depends on few handovers of the turn.
+func TestHotRowStaysOnNodeForSeveralCommits(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newContendedCluster(t, 1)
+		c.SlowAll(leattest.Link{Latency: time.Millisecond})
+		for _, callers := range []int{3, 6} {
+			var mu sync.Mutex
+			var nodes []int // of the commits, in order
+			stop := repeat(t, callers, func(g int) error {
+				err := c.increment(t.Context(), 1+g%3, "n")
+				mu.Lock()
+				defer mu.Unlock()
+				nodes = append(nodes, 1+g%3)
+				return err
+			})
+			time.Sleep(1500 * time.Millisecond)
+			calls := stop()
+			commits, turns := len(nodes), len(slices.Compact(nodes))
+			t.Logf("%d commits in %d turns; per caller %v", commits, turns, calls)
+			require.Greater(t, commits, 3*turns)
+			require.Greater(t, slices.Min(calls), 2, "no node keeps the turn indefinitely")
+		}
+	})
+}
+
 func TestSlowUpdateIsNotOvertakenByOtherNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

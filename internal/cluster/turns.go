@@ -55,16 +55,19 @@ func (c *Node) LocksReads() bool { return true }
 
 // TakeTurn implements engine.Committer. All nodes visit the shards in the same order, so their waits
 // form no cycle.
-func (c *Node) TakeTurn(ctx context.Context, claim turn.Claim, lease time.Duration) (release func(), ok bool) {
+func (c *Node) TakeTurn(ctx context.Context, r turn.Request) (release func(), ok bool) {
+	if release, ok := c.updates.kept.Reuse(r); ok {
+		return release, true
+	}
 	asked := make(map[turnID]base.NodeID)
 	release = func() {
 		for id, leader := range asked {
 			c.wg.Go(func() { _, _ = c.askTurn(c.ctx, leader, turnRequest{ID: id}) }) // on failure, the turn expires
 		}
 	}
-	byShard := c.splitByShard(claim)
+	byShard := c.splitByShard(r.Claim)
 	for _, shard := range slices.Sorted(maps.Keys(byShard)) {
-		req := turnRequest{Claim: byShard[shard], Lease: lease}
+		req := turnRequest{Claim: byShard[shard], Lease: r.Lease}
 		for granted := false; !granted; {
 			leader := c.leading(shard).Node
 			if leader == 0 || c.host.Draining().Err() != nil {
@@ -82,7 +85,20 @@ func (c *Node) TakeTurn(ctx context.Context, claim turn.Claim, lease time.Durati
 			}
 		}
 	}
-	return release, true
+	return c.updates.kept.Add(r, release), true
+}
+
+// extendTurn keeps this node's idle turn for rows that the batches write, if it has one, until release
+// is called.
+func (c *Node) extendTurn(batches []*engine.Append) (release func(), err error) {
+	if c.updates.kept.Empty() {
+		return func() {}, nil
+	}
+	claim, err := updateWrites(batches)
+	if err != nil {
+		return nil, err
+	}
+	return c.updates.kept.Extend(claim), nil
 }
 
 // splitByShard groups a claim's spans by shard. It omits those of deleted partitions.
@@ -186,10 +202,8 @@ func writesOf(in base.PartitionID, batch []byte) (claim turn.Claim, err error) {
 	return claim, it.Err()
 }
 
-// awaitWriteTurn waits before the next attempt of an update that read nothing and found a row locked.
-// The caller must call release after that attempt.
-func (c *Node) awaitWriteTurn(ctx context.Context, batches []*engine.Append, tries int) (release func(), err error) {
-	var claim turn.Claim
+// updateWrites returns the rows that an update's batches write, once conditionsOf has seen them.
+func updateWrites(batches []*engine.Append) (claim turn.Claim, err error) {
 	for _, a := range batches {
 		if a.Update != nil {
 			writes, err := writesOf(a.To.ID(), a.Batch)
@@ -199,12 +213,22 @@ func (c *Node) awaitWriteTurn(ctx context.Context, batches []*engine.Append, tri
 			claim = append(claim, writes...)
 		}
 	}
+	return claim, nil
+}
+
+// awaitWriteTurn waits before the next attempt of an update that read nothing and found a row locked.
+// The caller must call release after that attempt.
+func (c *Node) awaitWriteTurn(ctx context.Context, batches []*engine.Append, tries int) (release func(), err error) {
+	claim, err := updateWrites(batches)
+	if err != nil {
+		return nil, err
+	}
 	if turn.BacksOff(tries) {
 		if err := c.AwaitRetry(ctx, tries); err != nil {
 			return nil, err
 		}
 	}
-	if release, ok := c.TakeTurn(ctx, claim.Merge(nil), turn.Lease(0)); ok {
+	if release, ok := c.TakeTurn(ctx, turn.Request{Claim: claim.Merge(nil), Lease: turn.Lease(0), Calls: 1}); ok {
 		return release, nil
 	}
 	return func() {}, c.AwaitRetry(ctx, tries)

@@ -37,6 +37,7 @@ type committer struct {
 	slots chan struct{}      // semaphore of capacity updatesAtOnce
 	polls chan struct{}      // semaphore of capacity turnPollsMax
 	turns turn.Queue[turnID] // of all nodes, for the shards that this node leads
+	kept  turn.Keeper        // this node's turns
 
 	mu   sync.Mutex
 	made map[string]struct{}

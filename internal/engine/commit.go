@@ -3,7 +3,6 @@ package engine
 import (
 	"context"
 	"iter"
-	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -24,10 +23,10 @@ type Committer interface {
 	// AwaitRetry backs off before a retry after store.ErrRowChanged. tries is the number of
 	// attempts so far.
 	AwaitRetry(ctx context.Context, tries int) error
-	// TakeTurn blocks until no other node has a turn that conflicts with claim, and then keeps the
-	// updates of other nodes away from its rows until release is called or the lease ends. ok is false
-	// if ctx has ended or a leader cannot grant turns.
-	TakeTurn(ctx context.Context, claim turn.Claim, lease time.Duration) (release func(), ok bool)
+	// TakeTurn blocks until no other node has a turn that conflicts with r, and then keeps the
+	// updates of other nodes away from its rows until release is called, once, or the lease ends. ok is
+	// false if ctx has ended or a leader cannot grant turns.
+	TakeTurn(ctx context.Context, r turn.Request) (release func(), ok bool)
 	// LocksReads reports whether Commit locks the rows that were read, so that a reader can make a
 	// writer fail.
 	LocksReads() bool

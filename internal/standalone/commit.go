@@ -26,7 +26,7 @@ func (e *Engine) Rows(context.Context, bool) (engine.Rows, error) {
 func (e *Engine) AwaitRetry(ctx context.Context, _ int) error { return ctx.Err() }
 
 // TakeTurn implements engine.Committer. There are no other nodes.
-func (e *Engine) TakeTurn(context.Context, turn.Claim, time.Duration) (release func(), ok bool) {
+func (e *Engine) TakeTurn(context.Context, turn.Request) (release func(), ok bool) {
 	return func() {}, true
 }
 

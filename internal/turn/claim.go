@@ -46,6 +46,19 @@ func (c Claim) Conflicts(other Claim) bool {
 	return false
 }
 
+// Covers reports whether each span of other lies within a span of c, which is a write if that span is.
+// Whatever conflicts with other then conflicts with c.
+func (c Claim) Covers(other Claim) bool {
+	for _, b := range other {
+		if !slices.ContainsFunc(c, func(a Span) bool {
+			return a.Partition == b.Partition && (a.Write || !b.Write) && bytes.Compare(a.From, b.From) <= 0 && compareEnds(a.To, b.To, true) >= 0
+		}) {
+			return false
+		}
+	}
+	return true
+}
+
 // compareEnds compares the upper bound to with key, which is an upper bound too if isEnd is set.
 func compareEnds(to, key []byte, isEnd bool) int {
 	switch open := isEnd && key == nil; {

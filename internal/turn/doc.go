@@ -2,7 +2,7 @@
 //
 // A Claim names the rows that a transaction reads and writes. A Queue grants each claim a turn once
 // all earlier claims that conflict with it have left. A claim is granted as a whole, so the waiters
-// of one Queue cannot deadlock.
+// of one Queue cannot deadlock. A Keeper lets a node use one turn for several transactions.
 //
 // Turns are advisory: they make a conflict unlikely, and only the validation of a commit makes it
 // safe. A turn may therefore expire, or be lost with a leader, at any time.

@@ -19,6 +19,14 @@ const (
 // Lease returns how long a turn lasts for a function that is expected to run for the given time.
 func Lease(run time.Duration) time.Duration { return min(leaseMin+2*run, LeaseMax) }
 
+// Request describes the use of a turn.
+type Request struct {
+	Claim Claim
+	Lease time.Duration
+	// Calls is the number of calls that share the turn's commit, at least 1.
+	Calls int
+}
+
 // BacksOff reports whether a transaction pauses after the given number of conflicts, before it queues up
 // again. A first turn often fails on a commit that was already in flight, and a pause would admit the next
 // such commit. Two failed turns point to a writer that takes none.

@@ -46,6 +46,15 @@ func TestConflicts(t *testing.T) {
 	}
 }
 
+func TestCovers(t *testing.T) {
+	between, all := Claim{{Partition: 1, From: []byte("b"), To: []byte("d")}}, Claim{{Partition: 1}}
+	require.True(t, between.Covers(read("b").Merge(read("c"))))
+	require.True(t, all.Covers(between))
+	for _, c := range []Claim{read("a"), read("d"), write("c"), {Row(2, []byte("c"), false)}, {{Partition: 1, From: []byte("b")}}} {
+		require.False(t, between.Covers(c), "%v", c)
+	}
+}
+
 // A merged claim is bounded and covers its parts. Within the bounds it covers nothing else.
 func TestMergeCoversItsParts(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
@@ -67,6 +76,7 @@ func TestMergeCoversItsParts(t *testing.T) {
 		}
 		merged := parts[:c.spans/2].Merge(nil).Merge(parts[c.spans/2:])
 		require.LessOrEqual(t, len(merged), spansMax)
+		require.True(t, merged.Covers(parts))
 		for _, s := range merged {
 			require.LessOrEqual(t, max(len(s.From), len(s.To)), keyBytesMax)
 		}
