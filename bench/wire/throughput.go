@@ -20,6 +20,8 @@ const (
 	warmUpRecords = 18
 	// memoryInterval is the sampling interval for broker memory under load.
 	memoryInterval = 20 * time.Millisecond
+	// deletionPause lets a broker free a deleted topic's files before the next round is timed.
+	deletionPause = 500 * time.Millisecond
 )
 
 // throughputLoad is a workload that produces records at full speed and then consumes them from the start.
@@ -51,7 +53,7 @@ func (l throughputLoad) run(ctx context.Context, on *cluster, topic string, r *r
 	}
 	defer func() {
 		// Leftover data on disk or in kfake's memory would slow the next round.
-		err = errors.Join(err, deleteTopic(ctx, admin, topic))
+		err = errors.Join(err, deleteTopic(ctx, admin, topic), on.pause(ctx, deletionPause))
 	}()
 	memory := watchMemory(ctx, on)
 	err = l.produceAndConsume(ctx, on, topic, r)
