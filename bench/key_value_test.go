@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 
 	"golang.org/x/sync/errgroup"
@@ -70,7 +71,7 @@ func benchKeyValue(b *testing.B, nodes int) {
 		name string
 		run  func(b *testing.B, store keyValueStore, callers int)
 	}{{"get", benchGet}, {"put", benchPut}, {"increment", benchIncrement}} {
-		for _, callers := range []int{1, 64} {
+		for _, callers := range slices.Compact([]int{1, nodes, 64}) {
 			for _, s := range keyValueSystems(nodes) {
 				b.Run(fmt.Sprintf("op=%s/callers=%d/system=%s", op.name, callers, s.name), func(b *testing.B) {
 					raiseProcs(b, nodes)

@@ -131,6 +131,8 @@ func tables() []table {
 			standaloneRow("the same: CPU of all nodes, us per record", process, "cpu-ns/op").dividedBy(1e3),
 			standaloneRow("`Table.Get`, one caller, rows/s", kvGet, operations),
 			standaloneRow("increment one row, one caller, updates/s", kvIncrement1, operations),
+			newRow("increment one row, one caller on each node, updates/s", "Cluster"+kvIncrement3, operations).
+				against("one caller", "Cluster"+kvIncrement1, operations),
 			standaloneRow("increment one row, 64 callers, updates/s", kvIncrement64, operations).
 				against("one caller", "Cluster"+kvIncrement1, operations).withPeersOf(newRow("", "Cluster"+kvIncrement64, operations, "jetstream")),
 		}},

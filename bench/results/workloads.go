@@ -60,6 +60,7 @@ const (
 	kvPut1        = "KeyValue/op=put/callers=1"
 	kvPut64       = "KeyValue/op=put/callers=64"
 	kvIncrement1  = "KeyValue/op=increment/callers=1"
+	kvIncrement3  = "KeyValue/op=increment/callers=3"
 	kvIncrement64 = "KeyValue/op=increment/callers=64"
 
 	queuePlain   = "Queue/jobs=plain"
@@ -95,8 +96,9 @@ func workloads() []workload {
 
 		{name: "tables/update-64", rounds: 3, benchtime: "15000x", benchmarks: onLeat(update64)},
 		{name: "tables/process", rounds: 3, benchtime: "200000x", benchmarks: onLeat(process, "Cluster"+process)},
-		{name: "tables/cluster-update", rounds: 1, benchtime: "1s", benchmarks: append(
-			onLeat("Cluster"+kvGet, "Cluster"+update1, "Cluster"+update64, "Cluster"+kvIncrement1), on("Cluster"+kvIncrement64, "leat", "jetstream")...)},
+		{name: "tables/cluster-update", rounds: 1, benchtime: "1s", benchmarks: onLeat("Cluster"+kvGet, "Cluster"+update1, "Cluster"+update64)},
+		{name: "tables/hot-row", rounds: 3, benchtime: "1s", benchmarks: append(
+			onLeat("Cluster"+kvIncrement1, "Cluster"+kvIncrement3), on("Cluster"+kvIncrement64, "leat", "jetstream")...)},
 		{name: "tables/get", rounds: 1, benchtime: "500000x", benchmarks: onLeat(getWarm, getCold)},
 		{name: "tables/key-value", rounds: 2, benchtime: "500ms", benchmarks: slices.Concat(
 			on(kvGet, "leat", "jetstream", "bbolt"),
