@@ -41,6 +41,8 @@ type queueBackups struct {
 	addr  string
 	dial  func(ctx context.Context, network, addr string) (net.Conn, error)
 	dirs  int
+	// queues is how many queues the command must report.
+	queues int
 }
 
 // inQueueBackups runs fn on a standalone Log and on a cluster. With heavy, only the soak runs the cluster.
@@ -55,7 +57,7 @@ func inQueueBackups(t *testing.T, heavy bool, fn func(x *queueBackups)) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 				defer cancel()
-				x := &queueBackups{T: t, ctx: ctx, fs: store.NewMemFS()}
+				x := &queueBackups{T: t, queues: 1, ctx: ctx, fs: store.NewMemFS()}
 				if kind == "standalone" {
 					x.l = x.open("log", false)
 					t.Cleanup(func() { require.NoError(t, x.l.Close()) })
@@ -101,7 +103,7 @@ func (x *queueBackups) backUp(byCommand bool) (dir string) {
 		out, err := a.backUp(x.ctx, x.fs, "copy", false)
 		require.NoError(x, err)
 		require.Empty(x, append(out.Warnings, out.LeftOut...))
-		require.Equal(x, 1, out.Queues)
+		require.Equal(x, x.queues, out.Queues)
 	case x.nodes == nil:
 		require.NoError(x, x.l.Checkpoint(x.ctx, dir))
 		return dir
