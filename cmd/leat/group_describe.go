@@ -30,7 +30,7 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 			groups = append(groups, g)
 		}
 		if groups == nil || ctx.Err() != nil {
-			return errors.Join(errs...)
+			return cmp.Or(errors.Join(errs...), ctx.Err())
 		}
 		err := a.print(groups, func(w io.Writer) {
 			for i, g := range groups {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
@@ -152,6 +153,22 @@ func TestConsumeDoesNotEndAtEmptyFetch(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A context that ends during the client's backoff leaves a description with unknown offsets, and no error.
+func TestGroupDescribeIsNotSilentWhenInterrupted(t *testing.T) {
+	t.Parallel()
+	p := kafkatest.NewProxy(t, withData(t).addr)
+	ctx, cancel := context.WithCancel(testContext(t))
+	defer cancel()
+	p.Rewrite(func(req kmsg.Request, resp kmsg.Response) {
+		if list, ok := resp.(*kmsg.ListOffsetsResponse); ok && req.(*kmsg.ListOffsetsRequest).Topics[0].Partitions[0].Timestamp == -1 {
+			list.Topics[0].Partitions[0].ErrorCode = kerr.NotLeaderForPartition.Code
+			time.AfterFunc(50*time.Millisecond, cancel)
+		}
+	})
+	r := leatIn(t, ctx, "", "group", "describe", "idle", "--brokers", p.Addr())
+	require.True(t, r.status == exitFailed || strings.Contains(r.stdout, "unknown"), "%+v", r)
 }
 
 // No broker lists the groups in a partition of the offsets topic that has no leader.
