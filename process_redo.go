@@ -32,7 +32,7 @@ func (p *processing) redo(ctx context.Context, held []heldRecord) error {
 			return err
 		}
 		if failed, err := p.call(ctx, &h); !failed && err == nil && len(h.jobs) == 0 && p.do.Fits() {
-			if p.held = append(p.held, h); time.Since(p.rerun.began) >= roundTime {
+			if p.held = append(p.held, h); p.rerun.due() || p.do.NearReadLimit() {
 				if err := p.storeAgain(ctx); err != nil {
 					return err
 				}
@@ -62,8 +62,9 @@ func (p *processing) storeAgain(ctx context.Context) error {
 	if len(p.held) == 0 {
 		return p.drop(nil)
 	}
-	held := slices.Clone(p.held)
+	held, start := slices.Clone(p.held), time.Now()
 	err := p.drop(p.noteConflict(p.round, p.store(p.round)))
+	p.rerun.commit = time.Since(start)
 	p.endRerun()
 	if !needsRedo(err) {
 		p.rerun.conflicts = min(p.rerun.conflicts, 1) // later rounds take turns, but need not back off
@@ -111,6 +112,16 @@ type rerun struct {
 	contention
 	release func() // ends the turn; nil between reruns
 	began   time.Time
+	commit  time.Duration // how long the last round of reruns took to commit
+}
+
+// rerunCommitFactor is the length of a round of reruns, in commits. Such rounds do not overlap, and in a
+// cluster the first read of each shard takes a round trip, so roundTime could leave one record in each.
+const rerunCommitFactor = 4
+
+// due reports whether the current round of reruns should be committed.
+func (r *rerun) due() bool {
+	return time.Since(r.began) >= min(max(roundTime, rerunCommitFactor*r.commit), roundRunTimeout)
 }
 
 // noteConflict records err, the result of committing a round, if it is a conflict. It returns err.
