@@ -68,8 +68,7 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	err := u.attempt(false)
 	for errors.Is(err, store.ErrRowChanged) {
 		if err != errRoundMissed {
-			l.metrics.updates.conflicts.Add(1)
-			u.conflicted(u.rejected)
+			u.noteConflict()
 		}
 		err = u.retry()
 	}
@@ -121,7 +120,19 @@ func (u *updateCall) retry() error {
 		return err
 	}
 	defer release()
-	return u.attempt(true)
+	err = u.attempt(true)
+	// Commits of other nodes may have been in flight at the start of every turn so far. By now they have ended.
+	if errors.Is(err, store.ErrRowChanged) && turn.BacksOff(u.conflicts) && u.nesting.attempts == 0 && u.ctx.Err() == nil {
+		u.noteConflict()
+		return u.attempt(true)
+	}
+	return err
+}
+
+// noteConflict records that the last attempt was rejected.
+func (u *updateCall) noteConflict() {
+	u.log.metrics.updates.conflicts.Add(1)
+	u.conflicted(u.rejected)
 }
 
 // nestedInTurn reports whether the call was made by a function that has a turn.

@@ -64,9 +64,10 @@ func (c *transactionCounters) read() TransactionMetrics {
 // errTurnHeld rejects an attempt that would overtake the turn of another transaction of this Log.
 var errTurnHeld = fmt.Errorf("%w: another transaction has the turn for the row", store.ErrRowChanged)
 
-// checkTurn returns errTurnHeld if do must queue up instead of committing.
+// checkTurn returns errTurnHeld if do must queue up instead of committing. Waiting turns count too: otherwise
+// readers would keep passing a writer that waits behind other readers, and hold locks when its turn begins.
 func (l *Log) checkTurn(do *produce.Update) error {
-	if !l.turns.Empty() && !do.InTurn && l.turns.Held(do.Claim(), nil) {
+	if !l.turns.Empty() && !do.InTurn && l.turns.Claimed(do.Claim()) {
 		return errTurnHeld
 	}
 	return nil

@@ -95,13 +95,20 @@ func (q *Queue[T]) Find(match func(owner T) bool) *Ticket[T] {
 	return nil
 }
 
-// Held reports whether a granted ticket conflicts with c. It ignores the owners for which exempt, if not
-// nil, returns true.
+// Claimed reports whether any ticket, granted or waiting, conflicts with c.
+func (q *Queue[T]) Claimed(c Claim) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return lastConflict(q.tickets, c) != nil
+}
+
+// Held reports whether a granted ticket conflicts with c. It ignores the owners for which exempt returns
+// true.
 func (q *Queue[T]) Held(c Claim, exempt func(owner T) bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return slices.ContainsFunc(q.tickets, func(t *Ticket[T]) bool {
-		return t.blocker == nil && (exempt == nil || !exempt(t.Owner)) && t.claim.Conflicts(c)
+		return t.blocker == nil && !exempt(t.Owner) && t.claim.Conflicts(c)
 	})
 }
 

@@ -106,13 +106,15 @@ func TestQueueMatchesModel(t *testing.T) {
 		} else if step%2 == 0 || !q.Join(c, func(int) bool { return true }) {
 			model = append(model, q.Enter(c, step))
 		}
-		held := false
+		held, claimed := false, false
 		for i, ticket := range model {
 			blocked := slices.ContainsFunc(model[:i], func(earlier *Ticket[int]) bool { return earlier.Claim().Conflicts(ticket.Claim()) })
 			require.Equal(t, !blocked, granted(ticket), "step %d", step)
+			claimed = claimed || ticket.Claim().Conflicts(c)
 			held = held || !blocked && ticket.Claim().Conflicts(c)
 		}
-		require.Equal(t, held, q.Held(c, nil))
+		require.Equal(t, held, q.Held(c, func(int) bool { return false }))
+		require.Equal(t, claimed, q.Claimed(c))
 		require.Equal(t, len(model) == 0, q.Empty())
 	}
 }
