@@ -62,7 +62,8 @@ func (c *Node) TakeTurn(ctx context.Context, r turn.Request) (release func(), ok
 	asked := make(map[turnID]base.NodeID)
 	release = func() {
 		for id, leader := range asked {
-			c.wg.Go(func() { _, _ = c.askTurn(c.ctx, leader, turnRequest{ID: id}) }) // on failure, the turn expires
+			// Close waits for this call, since on failure the other nodes wait until the turn expires.
+			c.wg.Go(func() { _, _ = c.askTurn(context.WithoutCancel(c.ctx), leader, turnRequest{ID: id}) })
 		}
 	}
 	byShard := c.splitByShard(r.Claim)
