@@ -80,8 +80,13 @@ func (c *Node) Commit(ctx context.Context, batches []*engine.Append, seen engine
 
 // tryCommit is one attempt of Commit, in one transaction.
 func (cm *committer) tryCommit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
-	only, unlocked := cm.c.conditionsOf(batches, seen)
 	acks := seen.Acks
+	if len(batches)+len(acks)+len(seen.Ranges)+len(seen.Lasts) == 0 && offsets == nil {
+		if decided, err := cm.c.confirmRows(ctx, seen); decided {
+			return nil, err
+		}
+	}
+	only, unlocked := cm.c.conditionsOf(batches, seen)
 	if len(batches)+len(only)+len(acks) == 0 && offsets == nil { // needs no transaction
 		return nil, unlocked.check(ctx, recordbatch.NoProducerID)
 	}

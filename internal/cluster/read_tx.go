@@ -153,6 +153,31 @@ func (t *readTx) Validate() error {
 	return t.check(t.reads)
 }
 
+// confirmRows validates the rows of an update that stores nothing, by reading them again in a read-only
+// transaction. It leaves the update undecided if that transaction conflicts or is not supported.
+func (c *Node) confirmRows(ctx context.Context, seen engine.Seen) (decided bool, err error) {
+	if c.checkConditions() != nil {
+		return false, nil
+	}
+	t := &readTx{rows: c.newRows(ctx, true), reads: make(map[*Partition]*partitionReads)}
+	defer func() {
+		if closeErr := t.Close(); closeErr != nil {
+			decided, err = true, closeErr
+		}
+	}()
+	for _, read := range seen.Rows {
+		row, exists, err := t.Row(read.In, read.Key)
+		if err != nil {
+			return true, err
+		}
+		if exists != (read.Offset >= 0) || exists && row.Offset != read.Offset {
+			return true, store.ErrRowChanged
+		}
+	}
+	err = t.Validate()
+	return !errors.Is(err, store.ErrRowChanged), err
+}
+
 // singleRow returns the reads if they are of one row, and otherwise nil.
 func singleRow(reads map[*Partition]*partitionReads) *partitionReads {
 	for _, r := range reads {
