@@ -101,8 +101,8 @@ func TestGroupSurvivesCoordinatorReload(t *testing.T) {
 				case err != nil:
 					t.Error(err)
 				default:
+					g.Mark(r) // first, or Close could hand the last record to another member
 					ledger.process(r)
-					g.Mark(r)
 				}
 			}
 		}()
