@@ -121,7 +121,7 @@ func (u *updateCall) retry() error {
 	}
 	defer release()
 	err = u.attempt(true)
-	// Commits of other nodes may have been in flight at the start of every turn so far. By now they have ended.
+	// Commits of other nodes may have been in flight at the start of every turn so far. Most have ended by now.
 	if errors.Is(err, store.ErrRowChanged) && turn.BacksOff(u.conflicts) && u.nesting.attempts == 0 && u.ctx.Err() == nil {
 		u.noteConflict()
 		return u.attempt(true)

@@ -3,7 +3,6 @@ package cluster_test
 import (
 	"context"
 	"errors"
-	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -23,14 +22,11 @@ func TestProcessRerunsRecordsInFewCommits(t *testing.T) {
 		c := newContendedCluster(t, 1)
 		follower := 1 + c.leader%3
 		l := c.Node(follower)
-		_, err := l.CreateTopic(t.Context(), "in", leat.TopicConfig{})
-		require.NoError(t, err)
-		require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error {
-			return tx.Produce(slices.Repeat([]leat.Record{{Topic: "in"}}, records)...)
-		}))
+		createBacklog(t, l, records)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		conflict := sync.OnceValue(func() error { return c.increment(ctx, c.leader, "n") })
+		var err error
 		var processing sync.WaitGroup
 		processing.Go(func() {
 			err = l.Process(ctx, "g", []string{"in"}, func(tx *leat.Tx, _ leat.Record) error {

@@ -57,6 +57,15 @@ func (c *contendedCluster) increment(ctx context.Context, id int, key string) er
 	})
 }
 
+// createBacklog creates the topic "in" with that many empty records.
+func createBacklog(t *testing.T, l *leat.Log, records int) {
+	_, err := l.CreateTopic(t.Context(), "in", leat.TopicConfig{})
+	require.NoError(t, err)
+	require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error {
+		return tx.Produce(slices.Repeat([]leat.Record{{Topic: "in"}}, records)...)
+	}))
+}
+
 // repeat calls do from several goroutines until stop is called, which returns the number of calls by each.
 func repeat(t *testing.T, goroutines int, do func(g int) error) (stop func() []int) {
 	var all sync.WaitGroup
@@ -198,14 +207,11 @@ func TestProcessTakesTurnsWithOtherNodes(t *testing.T) {
 		c := newContendedCluster(t, 1)
 		follower := 1 + c.leader%3
 		l := c.Node(follower)
-		_, err := l.CreateTopic(t.Context(), "in", leat.TopicConfig{})
-		require.NoError(t, err)
-		require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error {
-			return tx.Produce(slices.Repeat([]leat.Record{{Topic: "in"}}, records)...)
-		}))
+		createBacklog(t, l, records)
 		stop := repeat(t, 2, func(int) error { return c.increment(t.Context(), c.leader, "n") })
 		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second)
 		defer cancel()
+		var err error
 		var processing sync.WaitGroup
 		processing.Go(func() {
 			err = l.Process(ctx, "g", []string{"in"}, func(tx *leat.Tx, _ leat.Record) error {
