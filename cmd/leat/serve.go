@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/base"
 )
 
 func (a *app) serveCommand() *cobra.Command {
@@ -79,8 +80,9 @@ func rejectKafkaDirectory(dir string) error {
 	if _, err := os.Stat(marker); err != nil {
 		return nil // not Kafka's, or missing; Open reports other problems
 	}
-	return hintf(fmt.Errorf("%s is a Kafka broker's log directory (it contains %s), which leat cannot read", dir, filepath.Base(marker)),
-		"use another --dir; to migrate a topic from the running broker, pipe \"leat consume --json\" into "+
+	err := fmt.Errorf("%s is a Kafka broker's log directory (it contains %s), which leat cannot read", dir, filepath.Base(marker))
+	return hintf(&base.SettingError{Err: err},
+		"use another --dir; to migrate a topic from the running broker, pipe \"leat consume --json --read-committed\" into "+
 			"\"leat produce --input json\"")
 }
 
