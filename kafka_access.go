@@ -381,7 +381,7 @@ func (l *Log) ensureAdmin(ctx context.Context, o *kafka.Options) error {
 		return nil
 	}
 	if p.Err != nil {
-		return p.Err
+		return o.Validate()
 	}
 	if err := l.accessCache.MakeSecret(ctx); err != nil {
 		return fmt.Errorf("leat: creating the inter-node secret: %w", l.mapError(err))

@@ -25,6 +25,23 @@ func TestSystemdUnit(t *testing.T) {
 	t.Log(regexp.MustCompile(`Overall exposure.*`).FindString(report))
 }
 
+// TestSystemdBootOrder checks that the boot starts the unit without waiting for it, and that the
+// shutdown stops it.
+func TestSystemdBootOrder(t *testing.T) {
+	needs(t, "systemd-analyze")
+	dir := t.TempDir()
+	text := strings.NewReplacer("/usr/bin/leat", "/bin/true", "/bin/kill", "/bin/true").Replace(read(t, "systemd/leat.service"))
+	write(t, filepath.Join(dir, "leat.service"), text)
+	target := write(t, filepath.Join(dir, "booted.target"), "[Unit]\nWants=leat.service\n") // as WantedBy does
+	cmd := command(t, "systemd-analyze", "verify", target, filepath.Join(dir, "leat.service"))
+	cmd.Env = append(cmd.Env, "SYSTEMD_LOG_LEVEL=debug") // prints each unit with its implicit dependencies
+	_, unit, _ := strings.Cut(output(t, cmd), "-> Unit leat.service:")
+	for _, dependency := range []string{"WantedBy: booted.target", "After: basic.target", "Conflicts: shutdown.target", "Before: shutdown.target"} {
+		require.Contains(t, unit, dependency)
+	}
+	require.NotContains(t, unit, "Before: booted.target")
+}
+
 // TestSystemdConfig checks the config file as it is shipped, and with its examples enabled.
 func TestSystemdConfig(t *testing.T) {
 	needs(t)

@@ -54,6 +54,13 @@ type Options struct {
 // Validate returns a *[LimitError] for invalid limits, and another error for an invalid advertised
 // address or access policy.
 func (o Options) Validate() error {
+	if err := o.validate(); err != nil {
+		return &base.SettingError{Err: err}
+	}
+	return nil
+}
+
+func (o Options) validate() error {
 	if o.Access != nil && o.Access.Err != nil {
 		return o.Access.Err
 	}

@@ -171,6 +171,6 @@ func TestServeAdmin(t *testing.T) {
 	require.Contains(t, mustLeat(t, "", "topic", "list", "--brokers", r.Listen, "--user", "root", "--password-file", file), "t")
 	require.Equal(t, exitOK, p.end(t, os.Interrupt))
 
-	require.Contains(t, failLeat(t, exitFailed, "serve", "--in-memory", "--listen", "127.0.0.1:0", "--authorize"), "no superuser can authenticate")
+	require.Contains(t, failLeat(t, exitUsage, "serve", "--in-memory", "--listen", "127.0.0.1:0", "--authorize"), "no superuser can authenticate")
 	require.Contains(t, failLeat(t, exitUsage, "serve", "--in-memory", "--admin", "root"), "--admin root requires an initial password")
 }

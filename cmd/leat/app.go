@@ -94,6 +94,9 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if status == exitUsage {
 		fmt.Fprintf(a.stderr, "usage: %s\nsee %q for details\n", cmd.UseLine(), cmd.CommandPath()+" --help")
 	}
+	if (cmd.Name() == "serve" || cmd.Name() == "join") && isInvalidSetting(err) {
+		return exitUsage // without the usage, because the command line is well-formed
+	}
 	return status
 }
 

@@ -240,7 +240,7 @@ func TestServeRejectsKafkaDirectory(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "meta.properties"), []byte("version=1\n"), 0o600))
 	r := leatIn(t, testContext(t), "", "serve", "--listen", "127.0.0.1:0", "--dir", dir)
-	require.Equal(t, exitFailed, r.status)
+	require.Equal(t, exitUsage, r.status)
 	require.Contains(t, r.stderr, dir+" is a Kafka broker's log directory")
 	entries, err := os.ReadDir(dir)
 	require.NoError(t, err)

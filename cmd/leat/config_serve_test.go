@@ -187,7 +187,7 @@ func TestServePropertiesWithoutAdmin(t *testing.T) {
 		"listeners=SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=SCRAM-SHA-512",
 		"listeners=PLAINTEXT://127.0.0.1:0\nauthorizer.class.name=" + standardAuthorizers[0],
 	} {
-		stderr := failLeat(t, exitFailed, "serve", "--in-memory", "--config", tempFile(t, "server.properties", text))
+		stderr := failLeat(t, exitUsage, "serve", "--in-memory", "--config", tempFile(t, "server.properties", text))
 		require.Contains(t, stderr, "--admin")
 		require.NotContains(t, stderr, "KafkaAccess")
 	}

@@ -47,7 +47,7 @@ func TestServeErrorsNameFlags(t *testing.T) {
 		seeded + "--replace-after 1ms":                     "must be more than --node-session-timeout",
 		seeded + "--cluster-id " + strings.Repeat("x", 65): "--cluster-id = ",
 	} {
-		stderr := failLeat(t, exitFailed, strings.Fields("serve --in-memory --listen 127.0.0.1:0 "+args)...)
+		stderr := failLeat(t, exitUsage, strings.Fields("serve --in-memory --listen 127.0.0.1:0 "+args)...)
 		require.Contains(t, stderr, want, args)
 		require.NotRegexp(t, `[a-z]{2}[A-Z]|\w\.[A-Z]`, stderr, "a Go name")
 	}

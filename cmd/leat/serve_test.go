@@ -85,7 +85,7 @@ func TestServeIsNotReady(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{{"--advertise", "example.org"}, {"--max-connections", "-1"}} {
 		r := leatIn(t, testContext(t), "", append([]string{"serve", "--in-memory", "--listen", "127.0.0.1:0"}, args...)...)
-		require.Equal(t, exitFailed, r.status, r.stderr)
+		require.Equal(t, exitUsage, r.status, r.stderr)
 		require.Empty(t, r.stdout)
 	}
 }
@@ -246,8 +246,8 @@ func TestServeRejectsInvalidFlags(t *testing.T) {
 		{"--in-memory --log-level loud", exitUsage, "debug, info, warn or error"},
 		{"--in-memory --log-format xml", exitUsage, "text or json"},
 		{"--in-memory --cache-bytes 1ZB", exitUsage, "is not a number of bytes"},
-		{"--in-memory --max-connections -1", exitFailed, "--max-connections must be at least 1"},
-		{"--in-memory --advertise nowhere", exitFailed, "advertise"},
+		{"--in-memory --max-connections -1", exitUsage, "--max-connections must be at least 1"},
+		{"--in-memory --advertise nowhere", exitUsage, "advertise"},
 		{"--in-memory --tls-cert " + certFile, exitUsage, "both --tls-cert and --tls-key"},
 		{"--in-memory --tls-cert " + certFile + " --tls-key " + certFile, exitFailed, "with key"},
 		{"--in-memory --tls-cert " + certFile + " --tls-key " + keyFile + " --tls-client-ca " + keyFile, exitFailed, "no valid PEM certificate"},

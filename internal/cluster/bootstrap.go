@@ -83,7 +83,7 @@ func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 	for _, g := range peers {
 		switch {
 		case isPermanentRejection(g.err):
-			misconfigured = cmp.Or(misconfigured, g.err)
+			misconfigured = cmp.Or[error](misconfigured, &base.SettingError{Err: g.err})
 		case g.err != nil:
 			silent = append(silent, g)
 		case g.reply.Node != g.Node:

@@ -301,7 +301,7 @@ func (b *bootstrapper) tryToJoin(ctx context.Context, others []identity.Member, 
 		var remote *replication.RemoteError
 		switch {
 		case errors.As(err, &remote) && remote.Code == callRejected:
-			return false, "", &joinRefusedError{b.c.self, remote.Message, err}
+			return false, "", &base.SettingError{Err: &joinRefusedError{b.c.self, remote.Message, err}}
 		case ctx.Err() != nil:
 			return false, "", fmt.Errorf("leat: node %d could not join its cluster: node %d at %s: %w", b.c.self, m.Node, m.RaftAddr, ctx.Err())
 		case err != nil:
