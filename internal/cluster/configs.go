@@ -50,7 +50,7 @@ func (c *Node) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn func
 			return err
 		}
 		if raised {
-			c.configsChanged.Fire() // follow may fire it only later
+			c.configsChanged.Fire(r) // follow may fire it only later
 			return nil
 		}
 	}
@@ -75,6 +75,11 @@ func (c *Node) RefreshConfigs(ctx context.Context) error {
 
 // ConfigsChanged implements engine.Configs.
 func (c *Node) ConfigsChanged() <-chan struct{} { return c.configsChanged.Next() }
+
+// ResourceChanged implements engine.Configs.
+func (c *Node) ResourceChanged(r raftmeta.Resource) <-chan struct{} {
+	return c.configsChanged.NextOf(r)
+}
 
 // throttle limits this node's snapshot transfers to the rates that Kafka's reassignment tool set
 // for this node, or else for all nodes.

@@ -38,7 +38,7 @@ const resourcesMax = 100_000
 type configs struct {
 	store *store.Store
 
-	changed engine.Broadcast
+	changed engine.ConfigBroadcast
 
 	mu  sync.RWMutex
 	all raftmeta.ConfigSet
@@ -113,7 +113,7 @@ func (c *configs) AlterConfigured(_ context.Context, r raftmeta.Resource, fn fun
 			c.mu.Lock()
 			c.all = c.all.With(r, next)
 			c.mu.Unlock()
-			c.changed.Fire()
+			c.changed.Fire(r)
 		})
 		return err
 	})
@@ -121,6 +121,9 @@ func (c *configs) AlterConfigured(_ context.Context, r raftmeta.Resource, fn fun
 
 // ConfigsChanged implements engine.Configs.
 func (c *configs) ConfigsChanged() <-chan struct{} { return c.changed.Next() }
+
+// ResourceChanged implements engine.Configs.
+func (c *configs) ResourceChanged(r raftmeta.Resource) <-chan struct{} { return c.changed.NextOf(r) }
 
 // RefreshConfigs implements engine.Configs.
 func (c *configs) RefreshConfigs(context.Context) error { return nil }
