@@ -19,7 +19,8 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// The headers of a dead letter (KIP-1191). Numbers are decimal.
+// The headers of a dead letter (KIP-1191). Numbers are decimal. If the job has such headers itself, its dead
+// letter has them with the prefix "__dlq.errors.original.", which [Log.Redrive] removes again.
 const (
 	// DeadLetterTopicHeader, DeadLetterPartitionHeader and DeadLetterOffsetHeader locate the job.
 	DeadLetterTopicHeader     = "__dlq.errors.topic"
@@ -33,7 +34,12 @@ const (
 	DeadLetterErrorHeader = "__dlq.errors.message"
 )
 
-const deadHeaderPrefix = "__dlq.errors."
+const (
+	deadHeaderPrefix = "__dlq.errors."
+	// originalHeaderPrefix escapes the headers that a job has from an earlier dead letter. Versions that do
+	// not know it drop them at a redrive.
+	originalHeaderPrefix = deadHeaderPrefix + "original."
+)
 
 // moveDead implements share.Options.MoveDead.
 func (l *Log) moveDead(ctx context.Context, from *share.Replica, m queue.Member, dead []queue.Delivery) (err error) {
@@ -155,7 +161,13 @@ func deadLetter(topic, group string, r Record, d *queue.Delivery, withCopy bool)
 	letter := Record{Topic: topic}
 	if withCopy {
 		letter.Key, letter.Value = r.Key, r.Value
-		letter.Headers = append(ownHeaders(slices.Clone(r.Headers)), Header{Key: queue.DeadCopyHeader})
+		for _, h := range r.Headers {
+			if isDeadLetterHeader(h.Key) {
+				h.Key = originalHeaderPrefix + h.Key
+			}
+			letter.Headers = append(letter.Headers, h)
+		}
+		letter.Headers = append(letter.Headers, Header{Key: queue.DeadCopyHeader})
 	}
 	letter.Headers = append(letter.Headers,
 		Header{Key: DeadLetterTopicHeader, Value: []byte(r.Topic)},
@@ -167,11 +179,18 @@ func deadLetter(topic, group string, r Record, d *queue.Delivery, withCopy bool)
 	return letter
 }
 
-// ownHeaders removes, in place, the headers that a dead letter has added.
-func ownHeaders(headers []Header) []Header {
-	return slices.DeleteFunc(headers, func(h Header) bool {
-		return strings.HasPrefix(h.Key, deadHeaderPrefix) || h.Key == queue.DeadCopyHeader
-	})
+func isDeadLetterHeader(key string) bool {
+	return strings.HasPrefix(key, deadHeaderPrefix) || key == queue.DeadCopyHeader
+}
+
+// ownHeaders returns the headers that a dead letter's job had.
+func ownHeaders(letter []Header) (own []Header) {
+	for _, h := range letter {
+		if key, escaped := strings.CutPrefix(h.Key, originalHeaderPrefix); escaped || !isDeadLetterHeader(key) {
+			own = append(own, Header{Key: key, Value: h.Value})
+		}
+	}
+	return own
 }
 
 // acceptWith accepts a member's deliveries in one transaction, together with what fn adds for each.

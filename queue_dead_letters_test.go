@@ -142,3 +142,28 @@ func TestQueueDeadLettersHarmNoTopic(t *testing.T) {
 		require.Equal(x, []any{0, Offset(1), Offset(1)}, []any{sent, x.end("table"), x.end("dlq.q")})
 	})
 }
+
+// The jobs of a queue that reads a dead letter topic have the headers of dead letters.
+func TestRedriveKeepsHeadersOfJob(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("a", Header{Key: "own"}, Header{Key: originalHeaderPrefix + "own", Value: []byte("1")}))
+		topic := "t"
+		for _, group := range []string{"q", "alerts", "audit"} {
+			w := x.worker(group, topic)
+			failed := x.take(w, "a")[0]
+			require.NoError(x, w.Finish(x.ctx, Reject(errors.New(group)), failed))
+			x.settle()
+			_, err := x.l.Redrive(x.ctx, group)
+			require.NoError(x, err)
+			require.Equal(x, failed.Headers, x.take(w, "a")[0].Headers, group)
+			topic = "dlq." + group
+		}
+		var messages []string
+		for _, h := range x.take(x.worker("reader", topic), "a")[0].Headers {
+			if h.Key == DeadLetterErrorHeader {
+				messages = append(messages, string(h.Value))
+			}
+		}
+		require.Equal(x, []string{"audit"}, messages)
+	})
+}
