@@ -22,19 +22,27 @@ type Job struct {
 	// LastError is the start of the error of an earlier attempt, at most 256 bytes, or "".
 	LastError string
 
-	self    *Job // differs in a copy
-	source  *workerSource
-	lock    int64
-	suspect bool // it holds the Log's suspectGate
+	self   *Job // differs in a copy
+	source *workerSource
+	lock   int64
 
 	// Guarded by Worker.mu.
-	done   bool
-	slot   int       // index in Worker.running, plus 1; 0 until it is taken
-	since  time.Time // when it was acquired, and then when it was taken
-	cancel context.CancelCauseFunc
+	done  bool
+	slot  int       // index in Worker.running, plus 1; 0 until it is taken
+	since time.Time // when it was acquired, and then when it was taken
 	// expires is the earliest time at which its lock may end, if Worker.lease is set.
-	expires time.Time
+	expires  time.Time
+	timedOut bool
+	suspect  *suspect // nil unless it holds the Log's suspectGate
+
+	// The state of its call by Work, guarded by Worker.mu.
+	cancel     context.CancelCauseFunc
+	cause      error // why its context was canceled, or nil
+	canceledAt time.Time
+	overdue    bool
 }
+
+func (j *Job) id() jobID { return jobID{j.source, j.Offset} }
 
 // worker returns the job's worker, or nil if the job does not come from one.
 func (j *Job) worker() *Worker {

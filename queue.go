@@ -180,17 +180,6 @@ func (l *Log) DeleteQueue(ctx context.Context, group string) error {
 	}))
 }
 
-func (l *Log) hasWorker(group string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for c := range l.children {
-		if w, ok := c.(*Worker); ok && w.group == group {
-			return true
-		}
-	}
-	return false
-}
-
 // hasQueueConfig reports whether a group was configured as a queue, even if it has read no topic.
 func (l *Log) hasQueueConfig(group string) bool {
 	_, ok := l.configs.Configured(groupResource(group))[properties.ShareKeep]

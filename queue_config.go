@@ -187,7 +187,7 @@ func (l *Log) queueConfig(group string) QueueConfig {
 
 // shareConfig implements share.Options.Config.
 func (l *Log) shareConfig(group string) (share.Config, <-chan struct{}) {
-	changed := l.configs.ConfigsChanged()
+	changed := l.configs.ResourceChanged(groupResource(group))
 	c := l.queueConfig(group)
 	if isRedriveGroup(group) {
 		c.ReadCommitted, c.MaxAttempts, c.MaxLocks = true, math.MaxInt32, redriveLeftMax
@@ -226,7 +226,7 @@ func (l *Log) alterQueue(ctx context.Context, group string, alter func(*QueueCon
 	defaults := queueDefaults(group)
 	maps.DeleteFunc(defaults, func(name, _ string) bool { _, set := stored[name]; return set })
 	if len(defaults) > 0 {
-		if partitions, err := l.sharedPartitions(ctx, group); err != nil {
+		if partitions, err := l.registeredPartitions(ctx, group); err != nil {
 			return err
 		} else if len(partitions) > 0 { // the queue is not new
 			defaults = nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/properties"
@@ -12,8 +13,12 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// parallelSharesMax limits the share partitions that one call changes at a time. They share fsyncs.
-const parallelSharesMax = 64
+const (
+	// parallelSharesMax limits the share partitions that one call changes at a time. They share fsyncs.
+	parallelSharesMax = 64
+	// parallelSharesWait is how long, in real time, those partitions can delay the next ones.
+	parallelSharesWait = 250 * time.Millisecond
+)
 
 // sharePartitions lets the group coordinator reach the state of share groups in the partitions.
 type sharePartitions struct{ l *Log }
@@ -103,13 +108,24 @@ func (p *Partition) shareStart(ctx context.Context, start string) (offset Offset
 	return offset, err
 }
 
-// inParallel calls fn for the indexes in [0, n).
+// inParallel calls fn for the indexes in [0, n). A call that waits for an unavailable partition must not keep
+// the others from starting.
 func inParallel(n int, fn func(i int)) {
+	var all sync.WaitGroup
+	defer all.Wait()
 	for lo := 0; lo < n; lo += parallelSharesMax {
-		var wg sync.WaitGroup
+		var chunk sync.WaitGroup
 		for i := lo; i < min(n, lo+parallelSharesMax); i++ {
-			wg.Go(func() { fn(i) })
+			chunk.Go(func() { fn(i) })
 		}
-		wg.Wait()
+		done := make(chan struct{})
+		all.Go(func() {
+			chunk.Wait()
+			close(done)
+		})
+		select {
+		case <-done:
+		case <-time.After(parallelSharesWait):
+		}
 	}
 }

@@ -3,12 +3,8 @@ package leat
 import (
 	"context"
 	"errors"
-	"fmt"
-	"runtime/debug"
 	"strconv"
 	"time"
-
-	"github.com/leatlog/leat/internal/queue"
 )
 
 // Work calls fn for each record of the topics, on several goroutines, until ctx is done. All workers of a
@@ -26,17 +22,21 @@ import (
 // crash; use [Tx.Ack] for effects that must happen exactly once. Each attempt is counted on disk before
 // fn is called, so a job that crashes the process is isolated and becomes a dead letter too.
 //
-// The context passed to fn has the values of ctx. It is canceled when the job times out or its lock is
-// lost, and fn's result is then ignored. In a cluster, a lock also counts as lost when the partition's leader
-// has not confirmed it for [QueueConfig.LockDuration]. Another worker may then run the job, and the later
-// jobs of its key, before fn has returned.
+// The context passed to fn has the values of ctx, and the deadline of [WithJobTimeout]. It also ends when the
+// job's lock is lost. In both cases fn's result is ignored. In a cluster, a lock also counts as lost when the
+// partition's leader has not confirmed it for [QueueConfig.LockDuration]. Another worker may then run the job,
+// and the later jobs of its key, before fn has returned.
+//
+// A call that is still running 5 seconds after its context ended is overdue: it is logged, and no longer counts
+// toward [WithWorkers]. While three calls of one job ignore their ended contexts, its further attempts in this
+// worker fail without a call. Failed attempts are logged too, at most once in 10 seconds.
 //
 // When ctx is done or the Log closes, Work starts no further job, and returns those that it acquired ahead
-// without counting an attempt. It waits for the running calls of fn, and cancels their contexts after
+// without counting an attempt. It waits for all calls of fn, and cancels their contexts after
 // [WithShutdownTimeout]. When Work returns, all outcomes are durable, unless its error says otherwise.
 //
 // Work returns the error of ctx, [ErrClosed] if the Log closed, or an error of [Log.NewWorker] or
-// [Worker.Take]. It outlasts a full disk.
+// [Worker.Take]. It outlasts a full disk, and serves the other partitions while one is unavailable.
 func (l *Log) Work(ctx context.Context, group string, topics []string, fn func(ctx context.Context, j *Job) error, opts ...WorkOption) error {
 	if err := l.beginQueueCall(ctx, group); err != nil {
 		return err
@@ -62,64 +62,6 @@ func (l *Log) Work(ctx context.Context, group string, topics []string, fn func(c
 	return err
 }
 
-// handle finishes j, if it is not nil, and then runs jobs one after another until the worker stops.
-func (w *Worker) handle(values context.Context, fn func(context.Context, *Job) error, j *Job, outcome queue.Ack) {
-	defer w.log.callouts.Enter(w)()
-	defer func() {
-		if j != nil { // fn has called runtime.Goexit, as testing.T.Fatal does
-			j.interrupt(errGoexit)
-			w.handlers.Go(func() { w.handle(values, fn, j, ackOf(errGoexit)) })
-		}
-	}()
-	for {
-		ctx, cancel := context.WithCancelCause(values)
-		if j = w.finishAndTake(j, outcome, cancel); j == nil {
-			cancel(nil)
-			return
-		}
-		outcome = w.run(ctx, j, fn)
-		cancel(nil)
-	}
-}
-
-var errGoexit = errors.New("leat: job called runtime.Goexit")
-
-// finishAndTake finishes the previous job, if any, and waits for the next. It returns nil once the worker
-// has stopped.
-func (w *Worker) finishAndTake(previous *Job, outcome queue.Ack, cancel context.CancelCauseFunc) *Job {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if previous != nil {
-		w.finished++
-		w.finishLocked(previous, outcome, nil)
-	}
-	if w.awaitLocked(context.Background(), 1) != nil {
-		return nil
-	}
-	j := w.takeLocked()
-	j.cancel = cancel
-	w.scheduleLocked()
-	return j
-}
-
-// run calls fn and returns the job's outcome.
-func (w *Worker) run(ctx context.Context, j *Job, fn func(context.Context, *Job) error) (outcome queue.Ack) {
-	defer func() {
-		if v := recover(); v != nil {
-			w.log.callbackPanicked("Work", v, debug.Stack())
-			outcome = ackOf(panicOutcome(v))
-		}
-	}()
-	outcome = ackOf(fn(ctx, j))
-	if cause := context.Cause(ctx); outcome.Type == queue.Release && cause == ErrClosed || errors.Is(cause, ErrLockLost) {
-		return queue.Ack{Type: queue.Return} // the interruption is not the job's fault
-	}
-	return outcome
-}
-
-// panicOutcome returns the outcome of a function that panicked with v.
-func panicOutcome(v any) error { return fmt.Errorf("panic: %v", v) }
-
 // WorkOption configures [Log.Work] or a [Worker].
 type WorkOption func(*workConfig)
 
@@ -133,15 +75,25 @@ type workConfig struct {
 const workersMax = 100_000
 
 // WithWorkers sets how many jobs Work runs at a time. Default 16; 1 to 100,000. A Worker ignores it.
+//
+// Overdue calls do not count, up to 1,000 of them or n if that is more; see [Log.Work].
 func WithWorkers(n int) WorkOption { return func(c *workConfig) { c.workers = n } }
 
 // WithJobTimeout sets how long a job may run, by the Log's clock. Until then its acquisition lock is
 // renewed; after that the attempt has failed. Default 10 minutes; at least 1 ms, or [Forever].
+//
+// The timeout also ends the context of a call whose job [Tx.Ack] has finished. With a [Config.Clock] other
+// than the system's, the context reports no deadline, and is canceled with a cause that matches
+// [context.DeadlineExceeded].
 func WithJobTimeout(d time.Duration) WorkOption { return func(c *workConfig) { c.jobTimeout = d } }
 
 // WithShutdownTimeout sets how long running jobs may continue after Work was told to stop, in real time.
-// Their contexts are then canceled with the cause [ErrClosed], and an error does not count as an attempt.
-// Default 10 s; 0 cancels them at once, and [Forever] never. A Worker ignores it.
+// Their contexts are then canceled with the cause [ErrClosed]. Default 10 s; 0 cancels them at once, and
+// [Forever] never. A Worker ignores it.
+//
+// A shutdown costs no attempt. After the cancellation, any failure returns the job to the queue, including
+// [Reject] and a panic. Before it, so does an error that matches [context.Canceled], ErrClosed, or the error or
+// cause of Work's context.
 func WithShutdownTimeout(d time.Duration) WorkOption {
 	return func(c *workConfig) { c.shutdownTimeout = d }
 }

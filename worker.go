@@ -2,6 +2,7 @@ package leat
 
 import (
 	"cmp"
+	"container/list"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -22,13 +23,11 @@ import (
 // The Worker renews the acquisition lock of each job until the job is finished or times out; see
 // [WithJobTimeout].
 type Worker struct {
-	log     *Log
-	group   string
-	member  queue.Member
-	cfg     workConfig
-	topics  []*Topic
-	sourced []int // the number of partitions of each topic that have a source; owned by followTopics
-	now     func() time.Time
+	log    *Log
+	group  string
+	member queue.Member
+	cfg    workConfig
+	now    func() time.Time
 
 	// stopped is canceled, with mu held, when no further job may be taken. Its cause is the reason.
 	stopped  context.Context
@@ -37,9 +36,11 @@ type Worker struct {
 	handlers sync.WaitGroup // the goroutines of Work
 	wg       sync.WaitGroup // all others
 	closing  base.WaitOnce
+	// interrupted tells maintain that another goroutine has canceled a call. It is never closed.
+	interrupted chan struct{}
 
 	mu       sync.Mutex
-	arrived  sync.Cond // on mu: ready has grown, the worker has stopped, or the context of a Take is done
+	idle     list.List // of chan struct{}: one for each goroutine that waits for a job, closed to wake it
 	sources  []*workerSource
 	ready    []*Job // acquired and not taken, oldest first
 	running  []*Job // taken and not finished
@@ -48,11 +49,16 @@ type Worker struct {
 	// standalone Log, whose leader is never out of reach, and pauses together with the worker.
 	lease time.Duration
 	demand
+	workCalls
+	failures, overruns, stalls jobReport
 }
 
 // NewWorker returns a worker of a group's queue for the topics, which must exist unless
 // [Config.AutoCreateTopics] is set. It also reads partitions that are added later. If the queue does not
 // exist, it is created as by [Log.Work].
+//
+// NewWorker blocks until the queue is attached to all partitions. If some stay unavailable for 10 seconds, it
+// logs a warning and returns a worker that attaches them once they are available.
 //
 // NewWorker returns [ErrUnknownTopic], [ErrNoQueues], an [*InvalidNameError], a [*ConfigError], or
 // [ErrUnknownGroup] if a consumer group has that name.
@@ -73,9 +79,7 @@ func (l *Log) newWorker(ctx context.Context, group string, topics []string, opts
 	if len(topics) == 0 {
 		return nil, &ConfigError{Property: "topics", Rule: "must name at least one topic"}
 	}
-	w := &Worker{log: l, group: group, member: queue.Member{ID: rand.Text(), Embedded: true}, cfg: cfg,
-		now: base.Steady(l.cfg.Clock), drained: make(chan struct{})}
-	w.arrived.L = &w.mu
+	var followed []*Topic
 	for _, name := range topics {
 		t, err := l.Topic(ctx, name)
 		if errors.Is(err, ErrUnknownTopic) && l.cfg.AutoCreateTopics && !isInternalTopic(name) {
@@ -84,36 +88,61 @@ func (l *Log) newWorker(ctx context.Context, group string, topics []string, opts
 		if err = cmp.Or(err, rejectInternal(name, "cannot be a queue")); err != nil {
 			return nil, err
 		}
-		if !slices.Contains(w.topics, t) {
-			w.topics = append(w.topics, t)
+		if !slices.Contains(followed, t) {
+			followed = append(followed, t)
 		}
 	}
-	w.sourced, w.acquiring = make([]int, len(w.topics)), make([]int, len(w.topics))
-	if err := l.alterQueue(ctx, group, nil); err != nil {
+	slow := time.AfterFunc(attachStall, func() {
+		l.cfg.Logger.Warn("starting a worker is delayed; waiting for the cluster or the group's coordinator", "group", group)
+	})
+	err = l.alterQueue(ctx, group, nil)
+	if slow.Stop(); err != nil {
 		return nil, err
+	}
+	w := &Worker{log: l, group: group, member: queue.Member{ID: rand.Text(), Embedded: true}, cfg: cfg,
+		now: base.Steady(l.cfg.Clock), drained: make(chan struct{}), interrupted: make(chan struct{}, 1),
+		demand:   demand{acquiring: make([]int, len(followed))},
+		failures: jobReport{message: "job failed"},
+		overruns: jobReport{message: "job ignores its context and is still running"},
+		stalls:   jobReport{message: "too many jobs ignore their context; running fewer jobs at a time"}}
+	if fn != nil {
+		w.workCalls = workCalls{fn: fn, work: ctx, calls: make(map[*Job]struct{}), canceled: make(map[jobID]int)}
 	}
 	if l.cfg.Cluster != nil {
 		w.lease = l.queueConfig(group).LockDuration
 	}
-	w.stopped, w.stop = context.WithCancelCause(context.Background())
-	topicsChanged := l.catalog.changed.Next()
-	err = w.addSources(ctx)
-
-	w.mu.Lock() // Log.Close must not close the worker before its goroutines have started
-	defer w.mu.Unlock()
-	if err == nil {
-		err = l.adopt(w)
-	}
-	if err != nil {
-		w.stop(err)
+	settled := make(chan error, len(followed))
+	if err := w.start(followed, settled); err != nil {
 		return nil, err
 	}
-	w.wg.Go(w.maintain)
-	w.wg.Go(func() { w.followTopics(topicsChanged) })
-	for i := 0; fn != nil && i < cfg.workers; i++ {
-		w.handlers.Go(func() { w.handle(context.WithoutCancel(ctx), fn, nil, queue.Ack{}) })
+	if err := w.awaitAttached(ctx, settled, len(followed)); err != nil {
+		_ = w.Close() // it has sent no request that could fail
+		return nil, err
+	}
+	if fn != nil {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.startHandlersLocked()
 	}
 	return w, nil
+}
+
+// start hands the worker to the Log, and starts attaching the topics.
+func (w *Worker) start(topics []*Topic, settled chan<- error) error {
+	w.mu.Lock() // Log.Close must not close the worker before its goroutines have started
+	defer w.mu.Unlock()
+	if err := w.log.adopt(w); err != nil {
+		return err
+	}
+	w.stopped, w.stop = context.WithCancelCause(context.Background())
+	w.wg.Go(w.maintain)
+	for rank, t := range topics {
+		if !w.cfg.priority {
+			rank = 0
+		}
+		w.wg.Go(func() { w.followTopic(t, rank, settled) })
+	}
+	return nil
 }
 
 // Take blocks until jobs are available, and returns from 1 to limit of them. Their attempts are counted
@@ -129,11 +158,6 @@ func (w *Worker) Take(ctx context.Context, limit int) ([]*Job, error) {
 	if limit < 1 {
 		return nil, &ConfigError{Property: "limit", Value: strconv.Itoa(limit), Rule: "must be at least 1"}
 	}
-	defer context.AfterFunc(ctx, func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.arrived.Broadcast()
-	})()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err := w.awaitLocked(ctx, min(limit, takeRecordsMax)); err != nil {
@@ -150,13 +174,31 @@ func (w *Worker) Take(ctx context.Context, limit int) ([]*Job, error) {
 // awaitLocked waits until a job is ready, and meanwhile asks for n.
 func (w *Worker) awaitLocked(ctx context.Context, n int) error {
 	for {
-		if err := cmp.Or(context.Cause(w.stopped), ctx.Err()); err != nil || w.hasReadyLocked() {
+		if err := cmp.Or(context.Cause(w.stopped), ctx.Err()); err != nil {
+			w.wakeIdleLocked(min(1, len(w.ready))) // this goroutine may have been woken for a job
 			return err
+		} else if w.hasReadyLocked() {
+			return nil
 		}
 		w.wanted += n
 		w.scheduleLocked()
-		w.arrived.Wait()
+		woken := make(chan struct{})
+		place := w.idle.PushBack(woken)
+		w.mu.Unlock()
+		select {
+		case <-woken:
+		case <-ctx.Done():
+		}
+		w.mu.Lock()
 		w.wanted -= n
+		w.idle.Remove(place)
+	}
+}
+
+// wakeIdleLocked wakes up to n of the goroutines that wait for a job, in the order of their arrival.
+func (w *Worker) wakeIdleLocked(n int) {
+	for range min(n, w.idle.Len()) {
+		close(w.idle.Remove(w.idle.Front()).(chan struct{}))
 	}
 }
 
@@ -174,6 +216,9 @@ func (w *Worker) takeLocked() *Job {
 	w.ready[0], w.ready = nil, w.ready[1:]
 	w.running = append(w.running, j)
 	j.slot, j.since = len(w.running), w.now()
+	if j.suspect != nil {
+		w.startProbationLocked(j)
+	}
 	return j
 }
 
@@ -234,6 +279,9 @@ func (w *Worker) finishLocked(j *Job, outcome queue.Ack, call *finishCall) bool 
 	if !w.forgetLocked(j) {
 		return false
 	}
+	if outcome.Type != queue.Accept && outcome.Type != queue.Return {
+		w.reportLocked(&w.failures, j, outcome.Error)
+	}
 	outcome.First, outcome.Last, outcome.Lock = j.Offset, j.Offset, j.lock
 	j.source.sendLocked(outcome, ackWaiter{call: call})
 	return true
@@ -251,9 +299,7 @@ func (w *Worker) forgetLocked(j *Job) bool {
 		w.running[j.slot-1], moved.slot = moved, j.slot
 		w.running[last], w.running = nil, w.running[:last]
 	}
-	if j.suspect {
-		w.wg.Go(w.log.suspect.release) // takes the locks of other workers
-	}
+	w.clearSuspectLocked(j)
 	return true
 }
 
@@ -271,13 +317,19 @@ func (w *Worker) returnReadyLocked(stale func(*Job) bool) {
 	}
 }
 
+func (w *Worker) stopWith(cause error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.stopLocked(cause)
+}
+
 func (w *Worker) stopLocked(cause error) {
 	w.stop(cause)
 	for _, j := range w.ready {
 		w.finishLocked(j, queue.Ack{Type: queue.Return}, nil)
 	}
 	w.ready = nil
-	w.arrived.Broadcast()
+	w.wakeIdleLocked(w.idle.Len())
 }
 
 // renewalsPerLock is how often a lock is renewed within its duration.
@@ -288,7 +340,7 @@ func (w *Worker) maintain() {
 	l := w.log
 	l.labels.Set(goroutine.Queue)
 	for {
-		configsChanged := l.configs.ConfigsChanged()
+		configsChanged := l.configs.ResourceChanged(groupResource(w.group))
 		now := w.now()
 		delay := w.renew(now, l.queueConfig(w.group).LockDuration/renewalsPerLock)
 		timer := l.cfg.Clock.NewTimer(delay)
@@ -298,6 +350,7 @@ func (w *Worker) maintain() {
 		select {
 		case <-timer.C():
 		case <-configsChanged:
+		case <-w.interrupted:
 		case <-w.drained:
 			timer.Stop()
 			return
@@ -318,43 +371,89 @@ func (w *Worker) renew(now time.Time, interval time.Duration) (next time.Duratio
 		w.lease = interval * renewalsPerLock
 	}
 	w.returnReadyLocked(func(j *Job) bool { return now.Sub(j.since) >= interval }) // another worker may have time for them
-	timeout := w.cfg.jobTimeout
-	if next = interval; timeout != Forever {
-		next = min(next, timeout)
+	if next = interval; w.cfg.jobTimeout != Forever {
+		next = min(next, w.cfg.jobTimeout)
 	}
 	for _, j := range slices.Clone(w.running) {
-		left := timeout - max(0, now.Sub(j.since))
-		if timeout != Forever && left <= 0 {
-			w.finishLocked(j, ackOf(errJobTimeout), nil)
-			j.interrupt(errJobTimeout)
+		if next = w.checkTimeoutLocked(j, now, next); j.done {
 			continue
-		}
-		if timeout != Forever {
-			next = min(next, left)
 		}
 		if locked := j.expires.Sub(now); w.lease > 0 && locked > 0 {
 			next = min(next, locked)
 		} else if w.lease > 0 {
-			j.interrupt(lockLost(j)) // if the lock has survived, the job keeps it until its function returns
+			w.interruptLocked(j, lockLost(j)) // if the lock has survived, the job keeps it until its function returns
 		}
 		j.source.sendLocked(j.ack(queue.Renew), ackWaiter{renewed: j})
 	}
+	return w.checkCallsLocked(now, next)
+}
+
+// checkTimeoutLocked times out a job that has run for too long. It returns the time until that, at most next.
+func (w *Worker) checkTimeoutLocked(j *Job, now time.Time, next time.Duration) time.Duration {
+	if w.cfg.jobTimeout == Forever {
+		return next
+	}
+	if left := w.cfg.jobTimeout - max(0, now.Sub(j.since)); left > 0 {
+		return min(next, left)
+	}
+	w.timeOutLocked(j)
 	return next
 }
 
-func (j *Job) interrupt(cause error) {
-	if j.cancel != nil {
-		j.cancel(cause)
+func (w *Worker) timeOutLocked(j *Job) {
+	if j.timedOut {
+		return
 	}
+	j.timedOut = true
+	w.log.workers.timedOut.Add(1)
+	if j.cause == ErrClosed {
+		w.finishLocked(j, queue.Ack{Type: queue.Return}, nil)
+	} else {
+		w.finishLocked(j, ackOf(errJobTimeout), nil)
+	}
+	w.interruptLocked(j, errJobTimeout)
+}
+
+// reportInterval is the least time between two lines of a jobReport, in real time.
+const reportInterval = 10 * time.Second
+
+// jobReport logs one kind of event at a limited rate. Each line describes the first event since the previous
+// line, and counts them all. It is guarded by Worker.mu.
+type jobReport struct {
+	message string
+	attrs   []any
+	count   int
+	busy    bool // it has a goroutine, so that a slow logger delays no job
+}
+
+func (w *Worker) reportLocked(r *jobReport, j *Job, err string) {
+	if r.count++; r.count == 1 {
+		r.attrs = []any{"group", w.group, "topic", j.Topic, "partition", j.Partition, "offset", j.Offset, "attempt", j.Attempt, "err", err}
+	}
+	if r.busy {
+		return
+	}
+	r.busy = true
+	w.wg.Go(func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		for r.count > 0 {
+			attrs := append(r.attrs, "count", r.count)
+			r.attrs, r.count = nil, 0
+			w.mu.Unlock()
+			w.log.cfg.Logger.Warn(r.message, attrs...)
+			w.pause(reportInterval)
+			w.mu.Lock()
+		}
+		r.busy = false
+	})
 }
 
 // Close returns the unfinished jobs to the queue without counting their attempts, and blocks until that
 // is durable. A blocked Take returns [ErrClosed]. Later calls return the same result.
 func (w *Worker) Close() error {
 	w.closing.Do(func() {
-		w.mu.Lock()
-		w.stopLocked(ErrClosed)
-		w.mu.Unlock()
+		w.stopWith(ErrClosed)
 		w.awaitHandlers()
 
 		w.mu.Lock()
@@ -367,27 +466,13 @@ func (w *Worker) Close() error {
 		}
 		w.mu.Unlock()
 		w.wg.Wait()
-		w.log.suspect.forget(w)
+		w.log.workers.suspect.forget(w)
 		w.log.release(w)
 	})
 	return w.closeErr
 }
 
 func (w *Worker) closeWithLog() error { return w.Close() }
-
-// awaitHandlers waits for the functions of Work, and interrupts them after the shutdown timeout.
-func (w *Worker) awaitHandlers() {
-	if d := w.cfg.shutdownTimeout; d != Forever {
-		defer time.AfterFunc(d, func() {
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			for _, j := range w.running {
-				j.interrupt(ErrClosed)
-			}
-		}).Stop()
-	}
-	w.handlers.Wait()
-}
 
 // isPermanent reports whether an error stops a worker.
 func isPermanent(err error) bool {

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sort"
-	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
@@ -19,14 +18,14 @@ const (
 	// aheadRecordsMax limits the jobs that Work acquires before it has goroutines for them. One request
 	// gets at most half, so that the next round is written while they run.
 	aheadRecordsMax = 1024
+	// aheadBytesMax limits those jobs in all queues of a Log, judging by the size of the recent ones.
+	aheadBytesMax = 32 << 20
 	// takeRecordsMax limits the jobs that one Take asks for.
 	takeRecordsMax = 4096
 	// requestBytesMax limits the records of one request.
 	requestBytesMax = 4 << 20
 	// exchangeRetry is the delay after a temporary error, in real time.
 	exchangeRetry = time.Second
-	// addSourcesTimeout limits an attempt to add partitions, in real time, so that a lasting failure is logged.
-	addSourcesTimeout = 10 * time.Second
 	// heldRetry is the delay after an outcome has met the hold of a transaction, in real time.
 	heldRetry = 100 * time.Millisecond
 )
@@ -37,6 +36,7 @@ type demand struct {
 	wanted    int   // by the goroutines that are waiting for a job
 	ahead     int   // to acquire beyond that; follows the number that Work finishes in a round
 	finished  int   // jobs that Work has finished so far
+	jobBytes  int   // the size of recent jobs; follows an increase at once, and a decrease slowly
 	granted   int   // the sum of all quotas
 	acquiring []int // the number of sources with a quota, by rank
 	// candidates may have records and have no quota. They are sorted by rank, and then take turns.
@@ -79,72 +79,21 @@ type ackWaiter struct {
 	renewed *Job
 }
 
-// followTopics adds the sources of new partitions until the worker stops, and stops it if a topic is deleted.
-func (w *Worker) followTopics(changed <-chan struct{}) {
-	l := w.log
-	l.labels.Set(goroutine.Queue)
-	var retry <-chan time.Time // nil unless the last attempt has failed
-	for {
-		select {
-		case <-changed:
-		case <-retry:
-		case <-w.stopped.Done():
-			return
-		}
-		changed = l.catalog.changed.Next()
-		ctx, cancel := context.WithTimeout(w.stopped, addSourcesTimeout)
-		err := w.addSources(ctx)
-		cancel()
-		switch {
-		case err == nil || w.stopped.Err() != nil:
-			retry = nil
-		case isPermanent(err):
-			w.mu.Lock()
-			w.stopLocked(err)
-			w.mu.Unlock()
-		default:
-			if retry == nil {
-				l.cfg.Logger.Warn("adding partitions to a worker failed; retrying", "group", w.group, "err", err)
-			}
-			retry = time.After(exchangeRetry)
-		}
-	}
-}
-
-// addSources creates the queue's state in the partitions that have no source yet, and their sources.
-func (w *Worker) addSources(ctx context.Context) error {
-	for i, t := range w.topics {
-		if t.deleted.Load() {
-			return topicError(t.name, ErrTopicDeleted)
-		}
-		added := t.state.Load().partitions[w.sourced[i]:]
-		if len(added) == 0 {
-			continue
-		}
-		if err := w.log.registerQueue(ctx, w.group, t.name); err != nil {
-			return err
-		}
-		for _, p := range added {
-			leader, err := w.log.queues.Share(p.at, w.group)
-			if err != nil {
-				return p.shareError(w.group, err)
-			}
-			s := &workerSource{w: w, partition: p, leader: leader}
-			if w.cfg.priority {
-				s.rank = i
-			}
-			w.mu.Lock()
-			w.sources = append(w.sources, s)
-			w.mu.Unlock()
-			w.sourced[i]++
-			s.wake()
-		}
-	}
-	return nil
-}
-
 // creditLocked returns the number of records that no source has been asked for yet.
 func (w *Worker) creditLocked() int { return w.wanted + w.ahead - len(w.ready) - w.granted }
+
+// adjustAheadLocked is called after a request for records, during which Work has finished a number of jobs.
+func (w *Worker) adjustAheadLocked(finished int, acquired []queue.Delivery) {
+	if len(acquired) > 0 {
+		bytes := 0
+		for i := range acquired {
+			bytes += len(acquired[i].Key) + len(acquired[i].Value) + len(acquired[i].RawHeaders)
+		}
+		w.jobBytes = max(bytes/len(acquired), w.jobBytes-w.jobBytes/8)
+	}
+	fitting := aheadBytesMax / max(1, int(w.log.workers.readers.Load())) / max(1, w.jobBytes)
+	w.ahead = min(aheadRecordsMax, fitting, w.ahead/2+2*finished)
+}
 
 // scheduleLocked divides the credit among the candidates.
 func (w *Worker) scheduleLocked() {
@@ -250,7 +199,7 @@ func (s *workerSource) run() {
 		recovered := s.failing && err == nil
 		s.failing = err != nil
 		if settles {
-			w.ahead = min(aheadRecordsMax, w.ahead/2+2*(w.finished-finished))
+			w.adjustAheadLocked(w.finished-finished, res.Deliveries)
 			s.settleLocked(jobs, len(jobs) > 0 || res.More || res.Suspects && !suspects)
 			s.suspects, s.warned = res.Suspects, s.warned && s.failing
 		}
@@ -266,10 +215,10 @@ func (s *workerSource) run() {
 // exchange sends a request and converts the deliveries.
 func (s *workerSource) exchange(req share.Request, suspects bool, expires time.Time) (share.Result, []Job, error) {
 	l, p := s.w.log, s.partition
-	req.Suspect = suspects && req.MaxRecords > 0 && l.suspect.acquire(s)
+	req.Suspect = suspects && req.MaxRecords > 0 && l.workers.suspect.acquire(s)
 	res, err := s.leader.Exchange(l.draining, req)
 	if req.Suspect && !slices.ContainsFunc(res.Deliveries, func(d queue.Delivery) bool { return d.Suspect }) {
-		l.suspect.release()
+		l.workers.suspect.release()
 	}
 	jobs, now := make([]Job, len(res.Deliveries)), s.w.now()
 	for i := range jobs {
@@ -278,8 +227,10 @@ func (s *workerSource) exchange(req share.Request, suspects bool, expires time.T
 		if malformed != nil {
 			res.ReadErr = malformed // stops the worker, which returns the jobs
 		}
-		jobs[i] = Job{Record: r, Attempt: d.Count, LastError: d.LastError, self: &jobs[i], source: s, lock: d.Lock, suspect: d.Suspect,
-			since: now, expires: expires}
+		jobs[i] = Job{Record: r, Attempt: d.Count, LastError: d.LastError, self: &jobs[i], source: s, lock: d.Lock, since: now, expires: expires}
+		if d.Suspect { // each earlier attempt may have been lost
+			jobs[i].suspect = &suspect{probation: probation(d.Count-1, d.Count >= l.queueConfig(s.w.group).MaxAttempts)}
+		}
 	}
 	res.ReadErr = p.mapError(res.ReadErr)
 	return res, jobs, p.shareError(s.w.group, err)
@@ -316,7 +267,8 @@ func (s *workerSource) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs 
 			if err == nil {
 				j.expires = expires
 			} else if !retry && w.forgetLocked(j) {
-				j.interrupt(lockLost(j))
+				w.interruptLocked(j, lockLost(j))
+				base.Signal(w.interrupted)
 			}
 		case retry:
 			s.sendLocked(acks[i], waiter)
@@ -387,47 +339,6 @@ func (s *workerSource) settleLocked(jobs []Job, more bool) {
 	if s.available = (s.available || more) && !s.failing; s.available {
 		s.nominateLocked()
 	}
-	if len(jobs) > 0 {
-		w.arrived.Broadcast()
-	}
+	w.wakeIdleLocked(len(jobs))
 	w.scheduleLocked()
-}
-
-// suspectGate lets a Log run one suspect at a time: a job that may have crashed the process before. If
-// the process crashes again, no other suspect gets the blame.
-type suspectGate struct {
-	mu      sync.Mutex // never held together with Worker.mu
-	taken   bool
-	waiting map[*workerSource]struct{}
-}
-
-// acquire takes the gate if it is free. Otherwise it wakes s when it is.
-func (g *suspectGate) acquire(s *workerSource) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if !g.taken {
-		g.taken = true
-		return true
-	}
-	if g.waiting == nil {
-		g.waiting = make(map[*workerSource]struct{})
-	}
-	g.waiting[s] = struct{}{}
-	return false
-}
-
-func (g *suspectGate) release() {
-	g.mu.Lock()
-	waiting := g.waiting
-	g.taken, g.waiting = false, nil
-	g.mu.Unlock()
-	for s := range waiting {
-		s.wake()
-	}
-}
-
-func (g *suspectGate) forget(w *Worker) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	maps.DeleteFunc(g.waiting, func(s *workerSource, _ struct{}) bool { return s.w == w })
 }
