@@ -1,8 +1,11 @@
 package leat
 
 import (
+	"bytes"
 	"encoding/json"
 	"reflect"
+	"slices"
+	"unicode/utf8"
 )
 
 // Codec converts the keys or values of a [TypedTopic] or [TypedTable] to and from bytes. It is safe
@@ -15,6 +18,7 @@ type Codec[T any] struct {
 	encode func(T) ([]byte, error)
 	decode func([]byte) (T, error)
 	tuple  tuple // set by TupleCodec
+	isJSON bool  // set by JSONCodec
 	err    error // why the codec is invalid
 }
 
@@ -29,14 +33,16 @@ func NewCodec[T any](encode func(T) ([]byte, error), decode func([]byte) (T, err
 	return Codec[T]{encode: encode, decode: decode}
 }
 
-// JSONCodec returns a codec that uses [encoding/json]. It does not preserve order.
+// JSONCodec returns a codec that uses [encoding/json]. It preserves neither order nor prefixes.
 func JSONCodec[T any]() Codec[T] {
-	return NewCodec(
+	c := NewCodec(
 		func(v T) ([]byte, error) { return json.Marshal(v) },
 		func(b []byte) (v T, err error) {
 			err = json.Unmarshal(b, &v)
 			return v, err
 		})
+	c.isJSON = true
+	return c
 }
 
 // StringCodec returns a codec that stores the bytes of a string, like Kafka's StringSerializer. The
@@ -88,6 +94,35 @@ func (c Codec[T]) Decode(b []byte) (zero T, err error) {
 		return zero, err
 	}
 	return v, nil
+}
+
+// breaksPrefix reports whether the longer keys that start with key are known not to start with its
+// encoding, as after a length, a closing quote or a hash. A codec may preserve only the prefixes that end
+// at a separator, so it tries each ASCII character. A codec that rejects such a key may preserve others.
+func (c Codec[T]) breaksPrefix(key T, encoded []byte) (breaks bool) {
+	if c.isJSON {
+		return true
+	}
+	defer func() { _ = recover() }() // a panic also rejects the key, which the caller did not choose
+	v := reflect.ValueOf(&key).Elem()
+	var extend func(suffix string)
+	switch {
+	case v.Kind() == reflect.String:
+		start := v.String()
+		extend = func(suffix string) { v.SetString(start + suffix) }
+	case v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
+		start := slices.Clip(v.Bytes())
+		extend = func(suffix string) { v.SetBytes(append(start, suffix...)) }
+	default:
+		return false
+	}
+	for next := range byte(utf8.RuneSelf) {
+		extend(string([]byte{next, next})) // a separator may be doubled, as in "::"
+		if longer, err := c.encode(key); err != nil || bytes.HasPrefix(longer, encoded) {
+			return false
+		}
+	}
+	return true
 }
 
 func (c Codec[T]) validate() error {

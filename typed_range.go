@@ -30,6 +30,10 @@ func (t *TypedTable[K, V]) All() TypedRange[K, V] { return TypedRange[K, V]{tabl
 // With [TupleCodec], the arguments are the leading fields of the key, and each matches a whole
 // field. With another codec, the only argument is a K, whose encoding is the prefix. Arguments of
 // another type or number cause a [*ConfigError].
+//
+// So does a codec that does not preserve prefixes: [JSONCodec], or a codec of strings or byte slices that
+// changes the start of the encoding whenever the key is extended. To find that out, Prefix encodes some
+// longer keys. It cannot check your own codec for another type.
 func (t *TypedTable[K, V]) Prefix(leading ...any) TypedRange[K, V] {
 	prefix, err := t.encodePrefix(leading)
 	return TypedRange[K, V]{t, Prefix(prefix), err}
@@ -43,7 +47,12 @@ func (t *TypedTable[K, V]) encodePrefix(leading []any) ([]byte, error) {
 	if len(leading) != 1 || !assign(reflect.ValueOf(&key).Elem(), leading[0]) {
 		return nil, &ConfigError{Property: "Prefix", Value: fmt.Sprint(leading), Rule: fmt.Sprintf("must be one %v, like the key", reflect.TypeFor[K]())}
 	}
-	return t.encodeKey(key)
+	prefix, err := t.encodeKey(key)
+	if err == nil && t.topic.keys.breaksPrefix(key, prefix) {
+		return nil, topicError(t.table.topic.name, &ConfigError{Property: "Prefix", Value: fmt.Sprint(key),
+			Rule: "needs a key codec that preserves prefixes, such as StringCodec, BytesCodec or TupleCodec"})
+	}
+	return prefix, err
 }
 
 // From removes the keys below key from the range.

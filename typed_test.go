@@ -10,6 +10,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -286,6 +287,48 @@ func TestTypedPrefix(t *testing.T) {
 		require.ErrorIs(t, firstError(table.Prefix(leading...).From(all[0]).Scan(ctx)), leat.ErrInvalidConfig, "%v", leading)
 		require.ErrorIs(t, firstError(numbers.Prefix(leading...).Scan(ctx)), leat.ErrInvalidConfig, "%v", leading)
 	}
+}
+
+// Prefix returns the rows or an error, whatever the key codec.
+func TestTypedPrefixNeedsCodecThatPreservesIt(t *testing.T) {
+	ctx, l := t.Context(), leattest.New(t)
+	around := func(before func(s string) string, after string) leat.Codec[string] {
+		return leat.NewCodec(func(s string) ([]byte, error) { return []byte(before(s) + s + after), nil },
+			func(b []byte) (string, error) { return strings.TrimSuffix(string(b[1:]), after), nil })
+	}
+	tag := func(string) string { return "#" }
+	for name, c := range map[string]struct {
+		codec leat.Codec[string]
+		want  []string // nil if Prefix is rejected
+	}{
+		"json":     {leat.JSONCodec[string](), nil},
+		"own-json": {leat.NewCodec(leat.JSONCodec[string]().Encode, leat.JSONCodec[string]().Decode), nil},
+		"length":   {around(func(s string) string { return string(rune(len(s))) }, ""), nil},
+		"tagged":   {around(tag, ""), []string{"a", "a::b", "ab"}},
+		"segments": {around(tag, "::"), []string{"a", "a::b"}},
+		"panics": {around(func(s string) string {
+			if strings.ContainsRune(s, 0) {
+				panic("invalid key")
+			}
+			return "#"
+		}, ""), []string{"a", "a::b", "ab"}},
+	} {
+		table, err := leat.OpenTable(ctx, l, name, c.codec, leat.StringCodec(), leat.TopicConfig{})
+		require.NoError(t, err)
+		for _, key := range []string{"a", "a::b", "ab", "b"} {
+			require.NoError(t, table.Put(ctx, key, ""))
+		}
+		if c.want != nil {
+			require.Equal(t, c.want, keysOf(t, table.Prefix("a").Scan(ctx)), name)
+			continue
+		}
+		require.ErrorIs(t, firstError(table.Prefix("a").Scan(ctx)), leat.ErrInvalidConfig, name)
+		require.ErrorContains(t, firstError(table.Prefix("a").Changes(ctx, leat.TablePosition{})), "preserves prefixes", name)
+		require.Len(t, keysOf(t, table.All().Scan(ctx)), 4)
+	}
+	ints, err := leat.OpenTable(ctx, l, "ints", leat.JSONCodec[int](), leat.StringCodec(), leat.TopicConfig{})
+	require.NoError(t, err)
+	require.ErrorIs(t, firstError(ints.Prefix(1).Scan(ctx)), leat.ErrInvalidConfig, "it would also match 10")
 }
 
 func TestTypedRowVersionsAndExpiry(t *testing.T) {
