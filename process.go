@@ -264,9 +264,6 @@ func (p *processing) call(ctx context.Context, h *heldRecord) (failed bool, err 
 		return p.fn(tx, h.Record)
 	})
 	returned, h.jobs = true, tx.jobs
-	if err == nil && p.member.cfg.failures.enabled() && p.alone() {
-		err = p.checkSize() // the record's failure, not that of its commit
-	}
 	switch commitErr := p.steps.Err(); {
 	case err == nil:
 	case commitErr != nil && errors.Is(err, commitErr): // returned by tx.Get

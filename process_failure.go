@@ -114,7 +114,7 @@ func (p *processing) deadLetter(ctx context.Context, h heldRecord, d *queue.Deli
 	add := func(withCopy bool) error {
 		p.reset()
 		letter := deadLetter(topic, group, h.Record, d, withCopy)
-		return cmp.Or(public(p.do.Add(ctx, (*produce.Record)(&letter))), p.checkSize())
+		return public(p.do.Add(ctx, (*produce.Record)(&letter)))
 	}
 	err := p.log.ensureDeadLetterTopic(ctx, group, topic)
 	whole := true
@@ -137,15 +137,6 @@ func (p *processing) deadLetter(ctx context.Context, h heldRecord, d *queue.Deli
 		p.warn(deadLetterTooLarge, h)
 	}
 	return nil
-}
-
-// checkSize returns the error that committing the current round would return for its size. No earlier
-// round may be committing.
-func (p *processing) checkSize() error {
-	if p.do.Fits() {
-		return nil
-	}
-	return public(p.log.updates.Batches().Add(p.do))
 }
 
 // checkDeadLetterTopic returns an error if the dead letter topic does not exist and will not be created.

@@ -35,8 +35,8 @@ import (
 // fn is converted into an error. If a method of tx fails because ctx is done or the Log is closing,
 // nothing is stored, regardless of what fn returns.
 //
-// A transaction is limited to 4 MiB, and to one batch of max.message.bytes per partition; beyond
-// that, Update returns a [*TxTooLargeError]. It returns [ErrTopicDeleted] if a topic is deleted
+// A transaction is limited to 4 MiB, and to one batch of max.message.bytes per partition; a write
+// beyond that returns a [*TxTooLargeError]. Update returns [ErrTopicDeleted] if a topic is deleted
 // before the commit, and a [*MemberLostError] if the member has lost its partitions. After
 // [ErrOutcomeUnknown], caused for example by a disk failure or by ctx ending during the commit, the
 // transaction may or may not have committed. After any other error it has not.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"hash/maphash"
-	"slices"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
@@ -199,7 +198,7 @@ func (u *Update) EndReads(durable bool) (err error) {
 		}
 		err = errors.Join(err, v.Close())
 	}
-	u.reads = reads{}
+	u.reads, u.resume = reads{}, nil
 	return err
 }
 
@@ -278,19 +277,6 @@ func (u *Update) noteNewest() {
 	r.row, r.before, row.newest = row.number, row.newest, n
 }
 
-// changed returns the rows in a key range of a partition that the transaction writes, in the range's
-// order. A nil Value is a deletion.
-func (u *Update) changed(p engine.Partition, keys store.KeyRange) []store.Row {
-	var rows []store.Row
-	for _, row := range u.rows.list {
-		if row.newest > 0 && row.in == p && keys.Contains(row.key) {
-			rows = append(rows, u.records[row.newest-1].asRow())
-		}
-	}
-	slices.SortFunc(rows, func(a, b store.Row) int { return keys.Compare(a.Key, b.Key) })
-	return rows
-}
-
 // Scan returns the rows in a key range from parts, which is indexed by partition number.
 // The result does not reflect the transaction's later writes.
 func (u *Update) Scan(parts []engine.Partition, keys store.KeyRange) (*Rows, error) {
@@ -298,9 +284,10 @@ func (u *Update) Scan(parts []engine.Partition, keys store.KeyRange) (*Rows, err
 	if err != nil {
 		return nil, err
 	}
+	u.puts.update(u.records)
 	rows := &Rows{keys: keys, read: read}
 	for n, p := range parts {
-		rows.add(int32(n), mergeChanges(u.reads.view.Rows(p, keys), u.changed(p, keys), keys))
+		rows.add(int32(n), u.rowsWithWrites(p, keys))
 	}
 	return rows, nil
 }

@@ -88,38 +88,6 @@ func (s *Rows) Next() (Row, bool, error) {
 	return Row{p.number, p.row}, true, nil
 }
 
-// mergeChanges overlays changes on rows. Both are in the order of keys.
-func mergeChanges(rows iter.Seq2[store.Row, error], changes []store.Row, keys store.KeyRange) iter.Seq2[store.Row, error] {
-	return func(yield func(store.Row, error) bool) {
-		// change yields the changes before key, or all remaining changes if key is nil.
-		change := func(key []byte) bool {
-			for len(changes) > 0 && (key == nil || keys.Compare(changes[0].Key, key) < 0) {
-				r := changes[0]
-				if changes = changes[1:]; r.Value != nil && !yield(copyRow(r), nil) {
-					return false
-				}
-			}
-			return true
-		}
-		for r, err := range rows {
-			if err != nil {
-				yield(r, err)
-				return
-			}
-			if !change(r.Key) {
-				return
-			}
-			if len(changes) > 0 && bytes.Equal(changes[0].Key, r.Key) {
-				continue // the next call to change yields its replacement
-			}
-			if !yield(r, nil) {
-				return
-			}
-		}
-		change(nil)
-	}
-}
-
 func copyRow(r store.Row) store.Row {
 	r.Key, r.Value, r.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), slices.Clone(r.Headers)
 	for i := range r.Headers {

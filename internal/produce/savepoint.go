@@ -34,7 +34,7 @@ func (u *Update) StoreUntil(s *Savepoint, store func(*Update) error) error {
 		return err
 	}
 	if u.reads.scans == s.reads.scans {
-		u.reads.tables = nil
+		u.reads.tables, u.resume = nil, nil
 	}
 	counts := make(map[*part]base.Offset)
 	for ; u.skip < s.records; u.skip++ {

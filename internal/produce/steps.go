@@ -53,8 +53,7 @@ func (s *Steps[K, V]) Add(u *Update, key K, mark V) error {
 	if s.err != nil {
 		return s.err
 	}
-	if err := s.batches.Add(u); err != nil { // the step is too large by itself, and no other step is pending
-		s.batches = s.updates.Batches()
+	if err := s.batches.Add(u); err != nil {
 		return err
 	}
 	u.Reset()

@@ -47,6 +47,8 @@ type Update struct {
 	bytes   int    // lower bound on the size of the records
 	memory  []byte // arena for the records' bytes; data added before it grew remains in its old arrays
 	rows    touchedRows
+	puts    putIndex
+	resume  map[scanStart][]byte // see rowsWithWrites
 	reads   reads
 	nested  map[nestedRow]string // see NoteNested
 	stored  *Batches             // the batches that hold the records
@@ -60,16 +62,19 @@ type part struct {
 	number  int32
 	to      engine.Partition
 	records int
-	bytes   int // upper bound on the size of the records
+	bytes   int   // upper bound on the size of the records, in any batch
+	exact   int   // size of the records in a batch of their own
+	firstMs int64 // timestamp of the first record
 }
 
 // placed is a record that has been assigned to a partition.
 type placed struct {
 	Record
-	ms   int64
-	size int // upper bound
-	part *part
-	nth  int // index among the records of its part, and after Batches.Add in its batch
+	ms    int64
+	size  int // upper bound
+	exact int // in a batch of only its part's records
+	part  *part
+	nth   int // index among the records of its part, and after Batches.Add in its batch
 	// row is the index of the row that the record writes, or -1. before is that row's previous
 	// touchedRow.newest.
 	row, before int32
@@ -127,23 +132,27 @@ func (u *Update) AddTo(ctx context.Context, r *Record, number int32) error {
 	}
 	p := u.parts[t.state.Parts[number]]
 	if p == nil {
-		p = &part{topic: t.topic, state: t.state, number: number, to: t.state.Parts[number]}
+		p = &part{topic: t.topic, state: t.state, number: number, to: t.state.Parts[number], firstMs: ms}
 	}
-	// Reject now if the size is certain to exceed a limit. The exact check happens when the batch
-	// is built.
-	if bytes := p.bytes + size - (p.records+1)*recordSizeSlack + recordbatch.HeaderSize; p.records > 0 && bytes > p.state.MaxMessageBytes {
+	// The check is exact, so that the records accepted so far can always commit.
+	exact := recordbatch.RecordSize(p.records, ms-p.firstMs, r.Key, r.Value, r.Headers)
+	if bytes := recordbatch.HeaderSize + p.exact + exact; bytes > p.state.MaxMessageBytes {
+		if p.records == 0 {
+			return p.state.tooLarge(r, bytes)
+		}
 		return p.tooLarge(bytes)
 	}
 	if bytes := u.bytes + size - recordSizeSlack; bytes > UpdateBytesMax {
 		return &TxTooLargeError{Bytes: bytes, Limit: UpdateBytesMax}
 	}
 	u.parts[p.to] = p
-	u.records = append(u.records, placed{Record: u.copy(r), ms: ms, size: size, part: p, nth: p.records, row: -1})
+	u.records = append(u.records, placed{Record: u.copy(r), ms: ms, size: size, exact: exact, part: p, nth: p.records, row: -1})
 	if t.state.Table {
 		u.noteNewest()
 	}
 	p.records++
 	p.bytes += size
+	p.exact += exact
 	u.bytes += size - recordSizeSlack
 	return nil
 }
@@ -172,6 +181,9 @@ func (u *Update) copyBytes(b []byte) []byte {
 
 // Undo drops the records from index n on.
 func (u *Update) Undo(n int) {
+	if n < u.puts.records {
+		u.puts, u.resume = putIndex{}, nil
+	}
 	for i := len(u.records) - 1; i >= n; i-- {
 		r := &u.records[i]
 		if r.row >= 0 {
@@ -179,6 +191,7 @@ func (u *Update) Undo(n int) {
 		}
 		u.bytes -= r.size - recordSizeSlack
 		r.part.bytes -= r.size
+		r.part.exact -= r.exact
 		if r.part.records--; r.part.records == 0 {
 			delete(u.parts, r.part.to)
 		}
@@ -193,6 +206,7 @@ func (u *Update) Reset() {
 	clear(u.parts)
 	u.records, u.bytes, u.memory = u.records[:0], 0, u.memory[:0]
 	u.rows.reset()
+	u.puts, u.resume = putIndex{}, nil
 	clear(u.nested)
 	u.Behind, u.stored, u.asOf, u.skip = nil, nil, 0, 0
 }
@@ -243,8 +257,8 @@ func (b *Batches) Fits(u *Update) bool {
 	return true
 }
 
-// Add copies the records and the read set of u. Unless Fits returned true, it may fail with a
-// *TxTooLargeError or a *RecordTooLargeError, after which b is unusable.
+// Add copies the records and the read set of u. Unless b is empty or Fits returned true, it may fail
+// with a *TxTooLargeError, after which b is unusable.
 func (b *Batches) Add(u *Update) error {
 	if len(b.all) == 0 {
 		b.since = u.Clock.Now()
@@ -266,9 +280,6 @@ func (b *Batches) Add(u *Update) error {
 			return err
 		}
 		if x.Size() > x.state.MaxMessageBytes {
-			if x.Len() == 1 {
-				return x.state.tooLarge(&r.Record, x.Size())
-			}
 			return x.tooLarge(x.Size())
 		}
 	}

@@ -72,6 +72,13 @@ func RecordSizeMax(key, value []byte, headers []RecordHeader) int {
 	return n + headersSize(headers)
 }
 
+// RecordSize returns the encoded size of a record, given its offset and timestamp relative to those of the
+// batch's first record.
+func RecordSize(offsetDelta int, timestampDelta int64, key, value []byte, headers []RecordHeader) int {
+	body := RecordSizeMax(key, value, headers) - (5 + 10 + 5) + varintLen(zigzag(timestampDelta)) + varintLen(uint64(offsetDelta)<<1)
+	return varintLen(uint64(body)<<1) + body
+}
+
 // headersSize returns the encoded size of the header count and the headers.
 func headersSize(headers []RecordHeader) int {
 	n := varintLen(uint64(len(headers)) << 1)

@@ -1,0 +1,83 @@
+package produce
+
+import (
+	"bytes"
+	"iter"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// scanStart is the bound at which scans of a partition start.
+type scanStart struct {
+	in                 engine.Partition
+	bound              string
+	unbounded, reverse bool
+}
+
+// rowsWithWrites returns the rows of a partition as the records so far leave them. u.puts must be current.
+//
+// A function that keeps deleting the first row of a range would step over all those rows in each scan.
+// So u.resume has, for the start of a scan, the bound up to which the transaction has replaced or deleted
+// every stored row.
+func (u *Update) rowsWithWrites(p engine.Partition, keys store.KeyRange) iter.Seq2[store.Row, error] {
+	puts, records := u.puts.roots[p], len(u.records)
+	rest := keys
+	bound := &rest.From
+	if keys.Reverse {
+		bound = &rest.To
+	}
+	start := scanStart{p, string(*bound), *bound == nil, keys.Reverse}
+	if resume, ok := u.resume[start]; ok {
+		*bound = resume
+	}
+	stored := u.reads.view.Rows(p, rest)
+	return func(yield func(store.Row, error) bool) {
+		next := puts.first(keys, nil)
+		// putsThrough yields the puts up to and including key, or all remaining puts if key is nil.
+		putsThrough := func(key []byte) bool {
+			for ; next != nil && (key == nil || keys.Compare(next.key, key) <= 0); next = puts.first(keys, next.key) {
+				if !yield(copyRow(u.records[next.record].asRow()), nil) {
+					return false
+				}
+			}
+			return true
+		}
+		leading := true // every stored row so far has been written
+		for r, err := range stored {
+			if err != nil {
+				yield(r, err)
+				return
+			}
+			written := u.wroteBefore(records, p, r.Key)
+			if leading = leading && written; leading {
+				u.resumeAfter(start, r.Key)
+			}
+			if !putsThrough(r.Key) || !written && !yield(r, nil) {
+				return
+			}
+		}
+		putsThrough(nil)
+	}
+}
+
+// resumeAfter makes the later scans from start skip the stored rows through key.
+func (u *Update) resumeAfter(start scanStart, key []byte) {
+	if u.resume == nil || len(u.resume) > scansMax {
+		u.resume = make(map[scanStart][]byte)
+	}
+	if start.reverse {
+		u.resume[start] = append([]byte{}, key...)
+	} else {
+		u.resume[start] = append(bytes.Clone(key), 0)
+	}
+}
+
+// wroteBefore reports whether a record with an index below n writes a row.
+func (u *Update) wroteBefore(n int, p engine.Partition, key []byte) bool {
+	r := u.latestWrite(p, key)
+	for int(r) > n {
+		r = u.records[r-1].before
+	}
+	return r > 0
+}
