@@ -73,7 +73,7 @@ func (k ChangeKind) String() string {
 //
 //   - [ErrWatchBehind], if DeleteRecords has removed unread changes, or if the position is older than
 //     TopicConfig.DeleteRetention and compaction has removed a tombstone after it. A node that has no
-//     replica, or has restarted since the compaction, cannot tell which records were removed, and
+//     replica, or has received it since the compaction, cannot tell which records were removed, and
 //     yields ErrWatchBehind whenever compaction has removed any record after the position.
 //   - [ErrInvalidPosition], if from belongs to another range or topic, including a deleted topic of
 //     the same name, or is ahead of the log after a restore from an older backup. If the restored log

@@ -337,6 +337,36 @@ func TestChangesProgress(t *testing.T) {
 	})
 }
 
+// A restart invalidates only the positions that a removed tombstone follows.
+func TestChangesResumeAfterCompactionAndRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := newTableFixture(t, false)
+		x.create("t", 1)
+		compact := func() {
+			time.Sleep(2 * time.Millisecond)
+			_, err := x.table(0, "t").Topic().Compact(x.ctx)
+			require.NoError(t, err)
+		}
+		var beforeDelete, afterDelete savedView
+		x.write(0, "t", "gone", "1")
+		_, err := beforeDelete.catchUp(t, x.ctx, x.table(0, "t"))
+		require.NoError(t, err)
+		x.write(0, "t", "gone", "")
+		_, err = afterDelete.catchUp(t, x.ctx, x.table(0, "t"))
+		require.NoError(t, err)
+		for i := range 3 {
+			x.write(0, "t", "a", strconv.Itoa(i))
+			compact()
+			x.restart(0)
+		}
+		_, err = beforeDelete.catchUp(t, x.ctx, x.table(0, "t"))
+		require.ErrorIs(t, err, leat.ErrWatchBehind)
+		got, err := afterDelete.catchUp(t, x.ctx, x.table(0, "t"))
+		require.NoError(t, err)
+		require.Equal(t, []string{"put a=2"}, got)
+	})
+}
+
 func TestChangesEndsWithLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newTableFixture(t, false)

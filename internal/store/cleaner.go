@@ -311,7 +311,7 @@ func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 		}
 		st.compactedTo = max(st.compactedTo, compactedTo)
 		if len(edits) == 0 {
-			return nil
+			return p.storeTombstonesTo(b, st)
 		}
 		if err := c.rows.remove(b); err != nil {
 			return err
@@ -342,6 +342,9 @@ func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 				return err
 			}
 			st.rewritten(int64(e.removedBytes), int64(e.removedRecords))
+		}
+		if err := p.storeTombstonesTo(b, st); err != nil {
+			return err
 		}
 		if removes && !c.snapshot {
 			// Producer state is replayed from the index entries after the last snapshot, so the

@@ -230,11 +230,13 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 	if err := p.loadRows(db); err != nil {
 		return err
 	}
+	if err := p.loadTombstonesTo(db); err != nil {
+		return err
+	}
 	p.setUnstable(p.app.producers.txns.unstable())
 	p.hw.Store(int64(st.next))
 	p.logStart.Store(int64(st.logStart))
 	p.compactedTo.Store(int64(st.compactedTo))
-	p.tombstonesTo.Store(int64(st.compactedTo)) // the exact offset is not stored
 	p.expired.to.Store(int64(st.compactedTo))
 	p.expired.basis.Store(int64(st.compactedTo))
 	p.publishTotals(st)

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -44,6 +46,44 @@ func (c *rowCleaner) tombstone(r *recordbatch.Record) {
 // TombstonesFrom returns an offset from which compaction has removed no tombstone. It advances before
 // a tombstone disappears from reads.
 func (p *Partition) TombstonesFrom() base.Offset { return base.Offset(p.tombstonesTo.Load()) }
+
+// storeTombstonesTo stores a table's TombstonesFrom with the state that a compaction has left:
+//
+//	uvarint  compactedTo, recordsRemoved and bytesRemoved of the state
+//	uvarint  TombstonesFrom
+//
+// Earlier versions compact without updating this key, and a Raft snapshot brings the sender's batches. So
+// the offset is valid only while the state matches.
+func (p *Partition) storeTombstonesTo(b *pebble.Batch, st *partitionState) error {
+	if p.rows.Load() == nil {
+		return nil
+	}
+	return b.Set(keys.Tombstones(p.id), binary.AppendUvarint(compactionStamp(st), uint64(p.TombstonesFrom())), nil)
+}
+
+func compactionStamp(st *partitionState) []byte {
+	return appendUvarints(nil, uint64(st.compactedTo), st.recordsRemoved, st.bytesRemoved)
+}
+
+// loadTombstonesTo sets TombstonesFrom. Without a valid stored offset, compaction may have removed any
+// tombstone that it has seen.
+func (p *Partition) loadTombstonesTo(db pebble.Reader) error {
+	st := &p.app.partitionState
+	to := st.compactedTo
+	if to > st.logStart && p.rows.Load() != nil {
+		v, _, err := p.store.getFrom(db, keys.Tombstones(p.id))
+		if err != nil {
+			return err
+		}
+		rest, valid := bytes.CutPrefix(v, compactionStamp(st))
+		d := varintDecoder{b: rest}
+		if stored := d.offset(); valid && !d.bad {
+			to = stored
+		}
+	}
+	p.tombstonesTo.Store(int64(to))
+	return nil
+}
 
 // readExisting reads the existing row for each candidate.
 func (c *rowCleaner) readExisting() (err error) {

@@ -54,6 +54,10 @@ func Partition(kind byte, p base.PartitionID) []byte {
 	return k
 }
 
+// Tombstones returns the key of the offset from which compaction has removed no tombstone of a table.
+// Every version deletes it with the partition's producer snapshot.
+func Tombstones(p base.PartitionID) []byte { return append(Partition(KindProducers, p), 1) }
+
 // PutEntry writes the key that Entry returns into k.
 func PutEntry(k []byte, kind byte, p base.PartitionID, o base.Offset) {
 	_ = k[EntryLen-1]
