@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"slices"
 	"strings"
 
@@ -17,7 +16,6 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/raftmeta"
@@ -27,18 +25,51 @@ import (
 // opening a Log, and runs again after a crash. If rows is set, table rows are built now instead of
 // on first use, as converting the directory to a cluster node requires.
 func Restore(ctx context.Context, host engine.SettingsHost, m engine.Machine, rows bool) error {
-	if err := restoreRecord(ctx, host, m, rows); err != nil {
+	r, err := backup.Load(m.Store)
+	if err != nil {
 		return err
 	}
-	return restoreDefaults(host, m)
+	source, err := backup.ReadDefaults(m.Store.FS(), m.Dir)
+	switch {
+	case err != nil:
+	case r != nil:
+		err = restoreRecord(ctx, host, m, r, rows)
+	case source != nil: // a standalone Log's checkpoint
+		err = restoreCheckpoint(ctx, m)
+	}
+	if err != nil || source == nil {
+		return err
+	}
+	return restoreDefaults(host, m, source)
 }
 
-// restoreRecord creates the topics and configs that the store's backup.Record lists.
-func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machine, rows bool) error {
-	r, err := backup.Load(m.Store)
-	if err != nil || r == nil {
+// restoreCheckpoint separates a standalone Log's checkpoint from the producers of its source.
+func restoreCheckpoint(ctx context.Context, m engine.Machine) error {
+	r := new(backup.Record)
+	err := m.Store.Scan(topicPrefix, func(name string, value []byte) error {
+		t, err := decode(name, value)
+		if err == nil {
+			r.Topics = append(r.Topics, &backup.RecordTopic{Name: t.Name, PartitionIDs: t.PartitionIDs})
+		}
+		return err
+	})
+	if err != nil {
 		return err
 	}
+	if _, err := abandonTransactions(ctx, m, r); err != nil {
+		return err
+	}
+	return m.Store.Update(func(tx *store.Tx) error {
+		next, err := number(tx.Get(producerIDsSetting))
+		if err != nil {
+			return fmt.Errorf("setting %q: %w", producerIDsSetting, err)
+		}
+		return skipProducerIDs(tx, m, int64(next))
+	})
+}
+
+// restoreRecord creates the topics and configs that the record of a cluster's backup lists.
+func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machine, r *backup.Record, rows bool) error {
 	if !r.Whole {
 		whole, _ := strings.CutSuffix(m.Dir, ".unfinished")
 		return &engine.DirectoryError{Dir: m.Dir, Rule: fmt.Sprintf("the backup is incomplete: run the backup again to resume it, then open %s", whole)}
@@ -51,14 +82,8 @@ func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machi
 	if err := diskfs.SyncDir(fsys, m.Dir); err != nil {
 		return err
 	}
-	outcomes, producers, err := abandonTransactions(ctx, m, r)
+	producers, err := abandonTransactions(ctx, m, r)
 	if err != nil {
-		return err
-	}
-	if err := endTransactions(m, r, outcomes); err != nil {
-		return err
-	}
-	if err := restoreQueues(m, r, outcomes); err != nil {
 		return err
 	}
 	for _, t := range r.Topics {
@@ -94,100 +119,13 @@ func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machi
 				return err
 			}
 		}
-		producers := max(r.HighestProducerID, producers) + 1
 		return errors.Join(
 			tx.Set(engine.NextPartitionIDSetting, binary.BigEndian.AppendUint64(nil, uint64(r.NextPartition))),
-			tx.Set(producerIDsSetting, binary.BigEndian.AppendUint64(nil, uint64(producers))),
+			skipProducerIDs(tx, m, max(r.HighestProducerID, producers)),
 			tx.Set(leaderEpochSetting, binary.BigEndian.AppendUint64(nil, uint64(r.LeaderEpoch+1))),
 			tx.Delete(backup.Setting),
 		)
 	})
-}
-
-// abandonBatchSize is the number of transactional id tombstones per batch.
-const abandonBatchSize = 1000
-
-// abandonTransactions deletes the transactional ids that had an open transaction. The backup may
-// lack some of its records, so no producer may continue it. It returns the outcomes of decided
-// transactions and the highest producer id that the coordinator knows.
-func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record) (outcomes map[int64]txn.Outcome, producers int64, err error) {
-	outcomes = make(map[int64]txn.Outcome)
-	i := slices.IndexFunc(r.Topics, func(t *backup.RecordTopic) bool { return t.Name == engine.TransactionsTopic })
-	if i < 0 {
-		return outcomes, 0, nil
-	}
-	for number, id := range r.Topics[i].PartitionIDs {
-		known := new(txn.Replayer)
-		p, err := m.Store.Partition(id)
-		if err == nil {
-			log := engine.OffsetsLog{Stored: p, Clock: m.Clock}
-			err = log.ReplayRecords(ctx, known.Add)
-			for records := range slices.Chunk(known.OpenTombstones(), abandonBatchSize) {
-				if err != nil {
-					break
-				}
-				a := &store.Append{Partition: p}
-				if a.Batch, a.Header, err = log.Encode(ctx, nil, records); err == nil {
-					err = appendAll(m, a)
-				}
-			}
-		}
-		if err != nil {
-			return nil, 0, engine.WithTopic(engine.TransactionsTopic, fmt.Errorf("partition %d: %w", number, err))
-		}
-		maps.Copy(outcomes, known.Outcomes())
-		producers = max(producers, known.HighestProducerID())
-	}
-	return outcomes, producers, nil
-}
-
-func appendAll(m engine.Machine, list ...*store.Append) error {
-	err := m.Store.Append(list, store.AppendHooks{})
-	for _, a := range list {
-		err = errors.Join(err, a.Err)
-	}
-	return err
-}
-
-// endTransactions writes markers for the transactions that are open in the backup's partitions. It
-// uses the decided outcome if there is one, and aborts otherwise.
-func endTransactions(m engine.Machine, r *backup.Record, outcomes map[int64]txn.Outcome) error {
-	now := m.Clock.Now().UnixMilli()
-	for _, t := range r.Topics {
-		for _, number := range t.Open {
-			p, err := m.Store.Partition(t.PartitionIDs[number])
-			if err != nil {
-				return engine.WithTopic(t.Name, fmt.Errorf("partition %d: %w", number, err))
-			}
-			producers, err := p.Producers()
-			if err != nil {
-				return err
-			}
-			var markers []*store.Append
-			for _, x := range producers {
-				if x.TransactionStart < 0 {
-					continue
-				}
-				is := txn.Outcome{Producer: txn.Producer{ID: x.ID, Epoch: x.Epoch}}
-				if o, ok := outcomes[x.ID]; ok && slices.Contains(o.Partitions, base.TopicPartition{Topic: t.Name, Partition: number}) {
-					is = o
-				}
-				a := &store.Append{Partition: p, Batch: recordbatch.BuildMarker(recordbatch.Marker{Commit: is.Commit}, x.ID, is.Producer.Epoch, now)}
-				_, a.Ended = p.Transaction(x.ID)
-				if a.Header, err = recordbatch.ParseHeader(a.Batch); err != nil {
-					return err
-				}
-				markers = append(markers, a)
-			}
-			if len(markers) == 0 {
-				continue
-			}
-			if err := appendAll(m, markers...); err != nil {
-				return engine.WithTopic(t.Name, fmt.Errorf("partition %d: ending a transaction: %w", number, err))
-			}
-		}
-	}
-	return nil
 }
 
 // restoreQueues commits the holds of the transactions that were decided to commit. The other holds are

@@ -16,15 +16,11 @@ import (
 )
 
 // restoreDefaults stores what the topics and groups of a backup inherited from its source. The file
-// is removed last, so a crash repeats the step.
-func restoreDefaults(host engine.SettingsHost, m engine.Machine) error {
+// is removed last, so a crash repeats the restore.
+func restoreDefaults(host engine.SettingsHost, m engine.Machine, source *engine.Defaults) error {
 	fsys := m.Store.FS()
-	source, err := backup.ReadDefaults(fsys, m.Dir)
-	if err != nil || source == nil {
-		return err
-	}
 	var topics []*record
-	err = m.Store.Scan(topicPrefix, func(name string, value []byte) error {
+	err := m.Store.Scan(topicPrefix, func(name string, value []byte) error {
 		r, err := decode(name, value)
 		if err != nil {
 			return err

@@ -54,13 +54,21 @@ func (s *Replayer) Outcomes() map[int64]Outcome {
 	return all
 }
 
-// OpenTombstones returns tombstones for the transactional ids with an open transaction. A producer
-// that continues such a transaction is then rejected and must start over.
-func (s *Replayer) OpenTombstones() (records []KV) {
-	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
-		if s.ids[id].state == StateOngoing {
-			records = append(records, (&record{id: id}).kv())
+// Unfinished returns the partitions of the transactions that are open or may lack markers.
+func (s *Replayer) Unfinished() (partitions []base.TopicPartition) {
+	for _, v := range s.ids {
+		if v.state == StateOngoing || v.state.preparing() {
+			partitions = append(partitions, v.partitions...)
 		}
+	}
+	return partitions
+}
+
+// Tombstones returns tombstones for all transactional ids. Their producers are then rejected and
+// must start over.
+func (s *Replayer) Tombstones() (records []KV) {
+	for _, id := range slices.Sorted(maps.Keys(s.ids)) {
+		records = append(records, (&record{id: id}).kv())
 	}
 	return records
 }

@@ -1,0 +1,133 @@
+package standalone
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// producerIDsSkipped is the least number of producer ids that a restore leaves to the backup's source.
+const producerIDsSkipped = 1 << 32
+
+// skipProducerIDs continues the producer ids far above the highest one in the backup. The source may
+// have issued more since, and if two producers share an id, the batches of one are dropped as
+// duplicates of the other's. The clock separates two restores of the same backup.
+func skipProducerIDs(tx *store.Tx, m engine.Machine, highest int64) error {
+	next := max(highest+1, highest+producerIDsSkipped, m.Clock.Now().UnixMicro()) // the second term can overflow
+	return tx.Set(producerIDsSetting, binary.BigEndian.AppendUint64(nil, uint64(next)))
+}
+
+// abandonBatchSize is the number of transactional id tombstones per batch.
+const abandonBatchSize = 1000
+
+// abandonTransactions ends the backup's unfinished transactions, and then deletes all transactional
+// ids. A producer that survives the source may be in a transaction of which the backup lacks records,
+// or even the beginning, so no producer may continue. It returns the highest producer id that the
+// coordinator knows.
+func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record) (producers int64, err error) {
+	var ids []base.PartitionID
+	if i := slices.IndexFunc(r.Topics, func(t *backup.RecordTopic) bool { return t.Name == engine.TransactionsTopic }); i >= 0 {
+		ids = r.Topics[i].PartitionIDs
+	}
+	failed := func(number int, err error) error {
+		return engine.WithTopic(engine.TransactionsTopic, fmt.Errorf("partition %d: %w", number, err))
+	}
+	logs, known := make([]engine.OffsetsLog, len(ids)), make([]txn.Replayer, len(ids))
+	unfinished, outcomes := make(map[string][]int32), make(map[int64]txn.Outcome)
+	for number, id := range ids {
+		p, err := m.Store.Partition(id)
+		if err != nil {
+			return 0, failed(number, err)
+		}
+		logs[number] = engine.OffsetsLog{Stored: p, Clock: m.Clock}
+		if err := logs[number].ReplayRecords(ctx, known[number].Add); err != nil {
+			return 0, failed(number, err)
+		}
+		for _, p := range known[number].Unfinished() {
+			unfinished[p.Topic] = append(unfinished[p.Topic], p.Partition)
+		}
+		maps.Copy(outcomes, known[number].Outcomes())
+		producers = max(producers, known[number].HighestProducerID())
+	}
+	if err := endTransactions(m, r, unfinished, outcomes); err != nil {
+		return 0, err
+	}
+	if err := restoreQueues(m, r, outcomes); err != nil {
+		return 0, err
+	}
+	// The ids go last, because a restore that is repeated after a crash needs their outcomes.
+	for number, log := range logs {
+		for records := range slices.Chunk(known[number].Tombstones(), abandonBatchSize) {
+			a := &store.Append{Partition: log.Stored}
+			if a.Batch, a.Header, err = log.Encode(ctx, nil, records); err == nil {
+				err = appendAll(m, a)
+			}
+			if err != nil {
+				return 0, failed(number, err)
+			}
+		}
+	}
+	return producers, nil
+}
+
+func appendAll(m engine.Machine, list ...*store.Append) error {
+	err := m.Store.Append(list, store.AppendHooks{})
+	for _, a := range list {
+		err = errors.Join(err, a.Err)
+	}
+	return err
+}
+
+// endTransactions writes markers for the transactions that are open in the partitions that the backup
+// or the coordinator lists. It uses the decided outcome if there is one, and aborts otherwise.
+func endTransactions(m engine.Machine, r *backup.Record, unfinished map[string][]int32, outcomes map[int64]txn.Outcome) error {
+	now := m.Clock.Now().UnixMilli()
+	for _, t := range r.Topics {
+		for _, number := range slices.Concat(t.Open, unfinished[t.Name]) {
+			if int(number) >= len(t.PartitionIDs) {
+				continue // of a deleted topic with the same name
+			}
+			p, err := m.Store.Partition(t.PartitionIDs[number])
+			if err != nil {
+				return engine.WithTopic(t.Name, fmt.Errorf("partition %d: %w", number, err))
+			}
+			producers, err := p.Producers()
+			if err != nil {
+				return err
+			}
+			var markers []*store.Append
+			for _, x := range producers {
+				if x.TransactionStart < 0 {
+					continue
+				}
+				is := txn.Outcome{Producer: txn.Producer{ID: x.ID, Epoch: x.Epoch}}
+				if o, ok := outcomes[x.ID]; ok && slices.Contains(o.Partitions, base.TopicPartition{Topic: t.Name, Partition: number}) {
+					is = o
+				}
+				a := &store.Append{Partition: p, Batch: recordbatch.BuildMarker(recordbatch.Marker{Commit: is.Commit}, x.ID, is.Producer.Epoch, now)}
+				_, a.Ended = p.Transaction(x.ID)
+				if a.Header, err = recordbatch.ParseHeader(a.Batch); err != nil {
+					return err
+				}
+				markers = append(markers, a)
+			}
+			if len(markers) == 0 {
+				continue
+			}
+			if err := appendAll(m, markers...); err != nil {
+				return engine.WithTopic(t.Name, fmt.Errorf("partition %d: ending a transaction: %w", number, err))
+			}
+		}
+	}
+	return nil
+}
