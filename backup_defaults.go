@@ -18,7 +18,7 @@ import (
 
 // Defaults implements engine.Host.
 func (h host) Defaults() engine.Defaults {
-	d := engine.Defaults{AsOf: h.l.cfg.Clock.Now().UTC(), Topics: make(map[string]string), OffsetsRetentionMinutes: wholeMinutes(h.l.offsetsRetention())}
+	d := engine.Defaults{AsOf: h.l.cfg.Clock.Now().UTC(), Topics: make(map[string]string), OffsetsRetentionMinutes: h.l.offsetsRetentionMinutes()}
 	for _, e := range topicConfigEntries(h.l, &TopicConfig{}) {
 		if backup.Inheritable(e.Name) {
 			d.Topics[e.Name] = e.Values[0].Value
@@ -94,15 +94,25 @@ func retentionLimit(value string) int64 {
 
 // offsetsRetention returns Config.Groups.OffsetsRetention if that is set, else the value restored
 // from a backup, else the default.
-func (l *Log) offsetsRetention() time.Duration {
+func (l *Log) offsetsRetention() (d time.Duration, isDefault bool) {
 	if d := l.cfg.Groups.OffsetsRetention; d != 0 {
-		return d
+		return d, false
 	}
 	restored := l.configs.Configured(raftmeta.Resource{Kind: raftmeta.ResourceNode})[properties.RestoredOffsetsRetention]
 	if restored == "" {
-		return properties.DefaultOffsetsRetention
+		return properties.DefaultOffsetsRetention, true
 	}
-	return time.Duration(min(retentionLimit(restored), math.MaxInt64/int64(time.Minute))) * time.Minute
+	return time.Duration(min(retentionLimit(restored), math.MaxInt64/int64(time.Minute))) * time.Minute, false
+}
+
+// offsetsRetentionMinutes returns offsetsRetention as Kafka's offsets.retention.minutes, which has no
+// value for Forever other than its maximum.
+func (l *Log) offsetsRetentionMinutes() int64 {
+	d, _ := l.offsetsRetention()
+	if d == Forever {
+		return math.MaxInt32
+	}
+	return wholeMinutes(d)
 }
 
 // wholeMinutes rounds a positive duration up to whole minutes.

@@ -40,8 +40,11 @@ type GroupsConfig struct {
 	// member may request (group.min.session.timeout.ms, group.max.session.timeout.ms). Defaults 6 s
 	// and 30 minutes.
 	MinSessionTimeout, MaxSessionTimeout time.Duration
-	// OffsetsRetention is how long an empty group's offsets are kept (offsets.retention.minutes).
-	// Default 7 days.
+	// OffsetsRetention is how long an empty group's offsets are kept (offsets.retention.minutes), or
+	// Forever. Offsets that Process or Tx.Mark committed never expire.
+	//
+	// By default, the offsets of Kafka clients are kept for 7 days. Those of the Go API are also kept
+	// after that, until their partition is empty or retention has passed them.
 	OffsetsRetention time.Duration
 }
 
@@ -90,8 +93,8 @@ func (c GroupsConfig) validate() error {
 		return bad("MinSessionTimeout", c.MinSessionTimeout.String(), "must not be negative")
 	case c.MaxSessionTimeout < 0:
 		return bad("MaxSessionTimeout", c.MaxSessionTimeout.String(), "must not be negative")
-	case c.OffsetsRetention < 0:
-		return bad("OffsetsRetention", c.OffsetsRetention.String(), "must not be negative")
+	case c.OffsetsRetention < 0 && c.OffsetsRetention != Forever:
+		return bad("OffsetsRetention", c.OffsetsRetention.String(), "must be positive or Forever")
 	case c.HeartbeatInterval >= c.SessionTimeout:
 		return bad("HeartbeatInterval", c.HeartbeatInterval.String(), fmt.Sprintf("must be less than the session timeout, %v", c.SessionTimeout))
 	case c.MinSessionTimeout < time.Millisecond || c.MinSessionTimeout > c.MaxSessionTimeout:
@@ -160,7 +163,8 @@ func (l *Log) groupSettings(group string) (session, heartbeat time.Duration) {
 // coordinatorSettings implements coordinator.Options.GroupSettings.
 func (l *Log) coordinatorSettings(group string) coordinator.GroupSettings {
 	set := l.configs.Configured(groupResource(group))
-	s := coordinator.GroupSettings{OffsetsRetention: l.offsetsRetention()}
+	var s coordinator.GroupSettings
+	s.OffsetsRetention, s.KeepProgramOffsets = l.offsetsRetention()
 	s.SessionTimeout, s.HeartbeatInterval = consumerTimers.parse(set)
 	// Versions without share groups accepted any positive values, so they are clamped instead of checked.
 	if session, heartbeat := shareTimers.parse(set); session != 0 || heartbeat != 0 {

@@ -120,7 +120,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.DurationVar(&c.groups.MaxSessionTimeout, "group-max-session-timeout", 0, "maximum session timeout of a classic group member (group.max.session.timeout.ms, default 30m)")
 	f.IntVar(&c.groups.OffsetsPartitions, "offsets-partitions", 0, "`partitions` of __consumer_offsets, fixed when the first group is created "+
 		"(offsets.topic.num.partitions, default 50)")
-	f.DurationVar(&c.groups.OffsetsRetention, "offsets-retention", 0, "`time` for which the offsets of an empty group are kept (offsets.retention.minutes, default 168h)")
+	f.Var((*retentionFlag)(&c.groups.OffsetsRetention), "offsets-retention", "`time` for which the offsets of an empty group are kept, or forever (offsets.retention.minutes, default 168h)")
 	f.DurationVar(&c.transactionTimeout, "max-transaction-timeout", 0, "longest transaction timeout that a producer may request (transaction.max.timeout.ms, default 1h)")
 	c.maintenance.addFlags(f)
 	f.Var(&c.cacheBytes, "cache-bytes", "size of the block cache (default 32MiB)")

@@ -122,7 +122,8 @@
 //	                                            commitTimestamp int64
 //	                                          version 4 (the topic id is known):
 //	                                            offset int64, leaderEpoch int32, metadata c-string,
-//	                                            commitTimestamp int64, tags {0: topicId uuid}
+//	                                            commitTimestamp int64, tags {0: topicId uuid,
+//	                                            10000: source int16}
 //	2  group string                           GroupMetadataValue, version 3 (the classic protocol):
 //	                                            protocolType string, generation int32,
 //	                                            protocol string?, leader string?, currentStateTimestamp int64,
@@ -168,8 +169,9 @@
 // Kafka writes a null tag 0 of keys 5 and 8 as the byte 0; leat omits the tag. The state of key 8
 // is 1 (stable), 2 (unrevoked) or 3 (unreleased); Kafka's 0, 1 and 2 are read too.
 //
-// Tag 10000 is specific to leat, and Kafka skips it. It holds the time the last member left, in
-// Unix milliseconds, from which offsets.retention.minutes counts. Key 0 and the other versions of
+// Tag 10000 is specific to leat, and Kafka skips it. In key 1 it says who committed the offset: 1
+// (a Kafka client), 2 (the Go API) or 3 (a transaction of the Go API). In key 3 it holds the time the
+// last member left, in Unix milliseconds, from which offsets.retention.minutes counts. Key 0 and the other versions of
 // OffsetCommitValue and GroupMetadataValue (0 to 4) are also read. Keys 10000 and 10001 are
 // specific to leat too, and replace Kafka's key 15. Keys that are not listed are skipped. A record
 // of a known type that cannot be decoded causes a [CorruptError], and the partition is not served.
@@ -180,5 +182,5 @@
 // Requests are neither retained nor modified, and responses belong to the caller. All methods are
 // safe for concurrent use. JoinGroup and SyncGroup block the calling goroutine; each member may
 // have one of each in flight, and a second call fails the first. Each loaded partition has one
-// goroutine, which Unload and Close stop and wait for.
+// goroutine, and another while it looks up bounds for offset expiry, which Unload and Close stop and wait for.
 package coordinator

@@ -9,33 +9,65 @@ import (
 )
 
 // expireOffsets deletes the offsets of deleted topics, expired offsets, and then groups with
-// neither members nor offsets. An offset of an empty group, or of a topic that no member subscribes
-// to, expires offsets.retention.minutes after the last member left or the commit, whichever is
-// later (KIP-211). An offset that an open transaction may change does not expire. expireOffsets
-// reports whether work remains that did not fit in this round.
+// neither members nor offsets. It reports whether work remains that did not fit in this round.
 func (t *tx) expireOffsets() (more bool) {
+	wanted := make(map[topicPartition]struct{})
 	for _, id := range slices.Sorted(maps.Keys(t.groups)) {
 		g := t.groups[id]
 		empty := !g.occupied() && (g.classic == nil || len(g.classic.pending) == 0)
-		read, known := g.subscribedTopicSet()
-		retention := t.opts.settings(id).OffsetsRetention
+		expired, count := t.expiryRule(g, empty, wanted), 0
 		for _, k := range g.sortedOffsets() {
-			v := g.offsets[k]
-			old := v != nil && g.pending[k] == nil && (empty || known && !read[k.Topic]) && retention >= 0 &&
-				t.date.Sub(time.UnixMilli(max(v.commitMs, g.emptyMs()))) >= retention
-			if !old && !t.topicDeleted(g, k) {
+			deleted := t.topicDeleted(g, k)
+			if !deleted && !expired(k) {
 				continue
 			}
-			if t.bytes > t.opts.MaxBatchBytes {
-				return true
+			if more = t.Full(); more {
+				break
 			}
 			t.emit(&offsetRecord{g.id, k.Topic, k.Partition, nil})
+			if !deleted {
+				count++
+			}
+		}
+		if count > 0 {
+			t.opts.Logger.Info("committed offsets expired", "group", id, "partitions", count)
+		}
+		if more {
+			return true
 		}
 		if t.groups[id] == g && empty && len(g.offsets) == 0 && len(g.pending) == 0 {
 			t.deleteGroup(g)
 		}
 	}
+	t.partition.bounds.start(wanted)
 	return false
+}
+
+// expiryRule returns a function that reports whether an offset of the group has expired. The function
+// adds a partition to wanted if its bounds decide.
+//
+// An offset of an empty group, or of a topic that no member subscribes to, expires
+// offsets.retention.minutes after the last member left or the commit, whichever is later (KIP-211). An
+// offset that an open transaction may change does not expire, and its offsetSource can keep it too.
+func (t *tx) expiryRule(g *group, empty bool, wanted map[topicPartition]struct{}) func(base.TopicPartition) bool {
+	read, known := g.subscribedTopicSet()
+	settings, lowest := t.opts.settings(g.id), g.lowestSource()
+	return func(k base.TopicPartition) bool {
+		v := g.offsets[k]
+		unused := v != nil && g.pending[k] == nil && (empty || known && !read[k.Topic])
+		if !unused || settings.OffsetsRetention < 0 || t.date.Sub(time.UnixMilli(max(v.commitMs, g.emptyMs()))) < settings.OffsetsRetention {
+			return false
+		}
+		source := max(g.sourceOf(v), lowest)
+		if source != sourceProgram || !settings.KeepProgramOffsets {
+			return source < sourceUpdate
+		}
+		topic, _ := t.opts.Topics.Topic(k.Topic)
+		p := topicPartition{topic.ID, k.Partition}
+		wanted[p] = struct{}{}
+		bounds, ok := t.partition.bounds.get(p)
+		return ok && !bounds.needs(v.offset)
+	}
 }
 
 // subscribedTopicSet returns the topics that members subscribe to. known is false if the members

@@ -33,6 +33,8 @@ var ErrLate = errors.New("the request may be older than one already applied")
 type Origin struct {
 	// Client identifies a client that is not a group member.
 	Client string
+	// Node is set if the client is another node, which forwards a call of the Go API.
+	Node bool
 	base.Arrival
 }
 

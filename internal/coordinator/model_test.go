@@ -43,7 +43,7 @@ func (s *state) dump() string {
 			}
 			for _, producer := range sortedKeys(g.pending[k]) {
 				v := *g.pending[k][producer]
-				v.local = false
+				v.local, v.by = false, nil
 				fmt.Fprintf(&out, "  pending %v of %d %+v newer=%t\n", k, producer, v, v.at > newest)
 			}
 		}
@@ -409,7 +409,7 @@ func (m *model) commit(t *rapid.T, p *modelProducer) {
 		Offsets: []OffsetCommit{{Topic: k.Topic, Partition: k.Partition, Offset: base.Offset(m.next), LeaderEpoch: -1}}}
 	done := func() { m.offsets[k], m.committed[k] = int64(m.next), m.clock.Now() }
 	if p != nil {
-		req.Producer = p.draw(t)
+		req.Producer, req.Origin = p.draw(t), kafkaProducer
 		done = func() { p.pending[k] = modelOffset{int64(m.next), m.clock.Now()} }
 	}
 	results, err := m.c.CommitOffsets(ctx, req)

@@ -18,8 +18,9 @@ type offsetValue struct {
 	offset      int64
 	leaderEpoch int32 // -1 if unknown
 	metadata    string
-	commitMs    int64   // commit time in Unix milliseconds
-	topicID     TopicID // zero if unknown
+	commitMs    int64        // commit time in Unix milliseconds
+	topicID     TopicID      // zero if unknown
+	source      offsetSource // stored only with a topic id, which every commit has
 
 	by    *committer // nil if unknown or in-process. Not durable.
 	local bool       // committed by an in-process caller. Not durable.
@@ -51,10 +52,17 @@ func (r *offsetRecord) kv() KV {
 		e.Int32(v.leaderEpoch)
 		e.Compact(v.metadata)
 		e.Int64(v.commitMs)
-		e.Uvarint(1) // one tagged field
+		tags := 1
+		if v.source != sourceUnknown {
+			tags++
+		}
+		e.Uvarint(tags)
 		e.Uvarint(0)
 		e.Uvarint(16)
 		e.UUID(v.topicID)
+		if v.source != sourceUnknown {
+			e.Tag16(tagOffsetSource, int16(v.source))
+		}
 	}
 	return KV{Key: k, Value: e}
 }
@@ -81,8 +89,11 @@ func getOffsetValue(d *eventloop.Decoder) *offsetValue {
 	}
 	if version >= 4 {
 		d.Tags(func(tag int, field *eventloop.Decoder) {
-			if tag == 0 {
+			switch tag {
+			case 0:
 				v.topicID = field.UUID()
+			case tagOffsetSource:
+				v.source = offsetSource(field.Int16())
 			}
 		})
 	}

@@ -100,7 +100,7 @@ func (c *Coordinator) CommitOffsets(ctx context.Context, req CommitRequest) ([]P
 		if err := t.checkOrder(g, by, &req); err != nil {
 			return nil, err
 		}
-		return t.commit(req.Group, req.Member, by, req.Offsets)
+		return t.commit(&req, by)
 	})
 }
 
@@ -121,7 +121,7 @@ func (c *Coordinator) ResetOffsets(ctx context.Context, req ResetRequest) ([]Par
 		if g := t.groups[req.Group]; g != nil && g.occupied() {
 			return nil, g.nonEmpty()
 		}
-		return t.commit(req.Group, "", nil, req.Offsets)
+		return t.commit(&CommitRequest{Group: req.Group, Offsets: req.Offsets}, nil)
 	})
 }
 
@@ -199,18 +199,18 @@ func (g *group) checkMember(id, memberID, instanceID string, epoch int32) error 
 }
 
 // commit emits records for the valid offsets, or nothing if they exceed the batch size.
-func (t *tx) commit(group, member string, by *committer, offsets []OffsetCommit) ([]PartitionResult, error) {
-	results, records, err := t.offsetRecords(group, member, by, offsets)
+func (t *tx) commit(req *CommitRequest, by *committer) ([]PartitionResult, error) {
+	results, records, err := t.offsetRecords(req, by)
 	for _, r := range records {
 		t.emit(r)
 	}
 	return results, err
 }
 
-// offsetRecords returns the records for the valid offsets. member is the committing member, or
-// empty.
-func (t *tx) offsetRecords(group, member string, by *committer, offsets []OffsetCommit) ([]PartitionResult, []*offsetRecord, error) {
-	if t.groups[group] == nil {
+// offsetRecords returns the records for the request's valid offsets.
+func (t *tx) offsetRecords(req *CommitRequest, by *committer) ([]PartitionResult, []*offsetRecord, error) {
+	group, offsets, g := req.Group, req.Offsets, t.groups[req.Group]
+	if g == nil {
 		if err := cmp.Or(t.checkNotShare(group, ErrGroupNotFound), t.checkNewGroup(group)); err != nil {
 			return nil, nil, err
 		}
@@ -219,16 +219,17 @@ func (t *tx) offsetRecords(group, member string, by *committer, offsets []Offset
 	records := make([]*offsetRecord, 0, len(offsets))
 	size := 0
 	for i, o := range offsets {
-		topic, err := t.checkOffset(group, member, by, &o)
+		topic, err := t.checkOffset(group, req.Member, by, &o)
 		results[i] = PartitionResult{Topic: o.Topic, ID: topic.ID, Partition: o.Partition, Err: err}
 		if err != nil {
 			results[i].ID = o.ID
 			continue
 		}
+		source := g.sourceAfter(req, base.TopicPartition{Topic: o.Topic, Partition: o.Partition})
 		r := &offsetRecord{group, o.Topic, o.Partition, &offsetValue{offset: int64(o.Offset), leaderEpoch: int32(o.LeaderEpoch),
-			metadata: o.Metadata, commitMs: t.nowMs(), topicID: topic.ID, by: by, local: by == nil}}
+			metadata: o.Metadata, commitMs: t.nowMs(), topicID: topic.ID, source: source, by: by, local: by == nil}}
 		records = append(records, r)
-		size += len(group) + len(o.Topic) + len(o.Metadata) + 60 + recordOverheadBytes
+		size += len(group) + len(o.Topic) + len(o.Metadata) + 65 + recordOverheadBytes
 	}
 	if size > t.opts.MaxBatchBytes {
 		return nil, nil, &RequestError{"Offsets", fmt.Sprintf("at most %d bytes encoded, got %d: commit them in several requests",

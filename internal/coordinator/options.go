@@ -50,6 +50,9 @@ type Options struct {
 	Logs func(ctx context.Context, partition int32) (Log, error)
 	// Topics is the view of the topics. Required.
 	Topics Topics
+	// Bounds returns the log start offset and the high watermark of a partition, which may be stale.
+	// It may block. See GroupSettings.KeepProgramOffsets.
+	Bounds func(ctx context.Context, topic TopicID, partition int32) (start, end base.Offset, err error)
 	// Clock defaults to the system clock.
 	Clock base.Clock
 	// Alive reports whether a member is running in this process, in which case its session does not
@@ -85,7 +88,8 @@ type Options struct {
 	OffsetMetadataMaxBytes int
 	// OffsetsRetention is how long an empty group's offsets are kept after the commit or after the
 	// last member left, whichever is later; default 7 days (offsets.retention.minutes). Negative
-	// means forever.
+	// means forever. Offsets that were committed with a Payload, or in a transaction of the Go API,
+	// never expire.
 	OffsetsRetention time.Duration
 	// OffsetsRetentionCheckInterval is how often offsets are checked for expiry; default 10 min
 	// (offsets.retention.check.interval.ms).

@@ -15,6 +15,7 @@ type partition struct {
 	state     *state
 	changed   <-chan struct{} // closed at the next topic change
 	nextCheck time.Time       // time of the next offset expiry check
+	bounds    boundsLookup
 }
 
 var _ eventloop.StateMachine[*tx] = (*partition)(nil)
@@ -26,7 +27,7 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 	if err != nil {
 		return nil, err
 	}
-	p := &partition{c: c, log: log, state: newState()}
+	p := &partition{c: c, log: log, state: newState(), bounds: boundsLookup{ctx: ctx, lookUp: c.opts.Bounds}}
 	if p.state.since = log.Since(); ended.After(p.state.since) {
 		p.state.since = ended
 	}
@@ -84,8 +85,8 @@ func (p *partition) Wake() <-chan struct{} { return p.changed }
 // is not replayed for every request and every reload advances state.since.
 func (p *partition) Empty() bool { return false }
 
-// Close implements eventloop.StateMachine. A partition has no background work.
-func (p *partition) Close() {}
+// Close implements eventloop.StateMachine.
+func (p *partition) Close() { p.bounds.wg.Wait() }
 
 func (p *partition) newTx() *tx {
 	return &tx{state: p.state, partition: p, opts: &p.c.opts, now: p.c.opts.steady(), date: p.c.opts.Clock.Now()}

@@ -117,7 +117,7 @@ func (c *Coordinator) commitPending(ctx context.Context, req *CommitRequest) ([]
 		if err := t.checkOrder(g, by, req); err != nil {
 			return nil, err
 		}
-		results, records, err := t.offsetRecords(req.Group, req.Member, by, req.Offsets)
+		results, records, err := t.offsetRecords(req, by)
 		if err == nil && len(records) > 0 {
 			t.hold(PendingBatch{Producer: *req.Producer}, records)
 		}
@@ -134,7 +134,7 @@ func (c *Coordinator) commitWithPayload(ctx context.Context, req *CommitRequest)
 		if err := t.mayCommit(t.groups[req.Group], req); err != nil {
 			return nil, err
 		}
-		results, records, err := t.offsetRecords(req.Group, req.Member, nil, req.Offsets)
+		results, records, err := t.offsetRecords(req, nil)
 		if err != nil {
 			return nil, err
 		}

@@ -235,6 +235,9 @@ func (s *script) run(words []string) string {
 		return s.heartbeat(m, HeartbeatRequest{Epoch: epoch})
 	case "commit":
 		req := CommitRequest{Group: arg(1), Offsets: s.offsets(plain[3:], args["metadata"]), Producer: s.producer(args)}
+		if req.Producer != nil {
+			req.Origin = kafkaProducer
+		}
 		if arg(2) != "-" {
 			m := s.client(arg(1), arg(2))
 			req.Member, req.Epoch, req.InstanceID = m.id, m.epoch, m.instance

@@ -2,7 +2,9 @@ package coordapi
 
 import (
 	"errors"
+	"strings"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
@@ -29,5 +31,5 @@ func isLate(err error) bool {
 
 // origin identifies the sender of a request to the group coordinator.
 func origin(c kafka.Client, a base.Arrival) coordinator.Origin {
-	return coordinator.Origin{Client: c.ID + "@" + c.Host, Arrival: a}
+	return coordinator.Origin{Client: c.ID + "@" + c.Host, Node: strings.HasPrefix(c.ID, access.NodeClient), Arrival: a}
 }
