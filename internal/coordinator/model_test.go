@@ -37,8 +37,8 @@ func (s *state) dump() string {
 			newest := base.Offset(-1)
 			if v := g.offsets[k]; v != nil {
 				known := *v
-				newest, known.at = v.at, 0 // may be lower than the real offset
-				known.local = false        // not durable
+				newest, known.at = v.at, 0         // may be lower than the real offset
+				known.local, known.by = false, nil // not durable
 				fmt.Fprintf(&out, "  offset %v %+v\n", k, known)
 			}
 			for _, producer := range sortedKeys(g.pending[k]) {
