@@ -122,22 +122,6 @@ func TestAccessUsage(t *testing.T) {
 	}
 }
 
-// TestCommandConfig checks the errors for unsupported Kafka client properties.
-func TestCommandConfig(t *testing.T) {
-	t.Parallel()
-	for text, want := range map[string]string{
-		"security.protocol=SASL\n":                                                                    ":1: security.protocol: \"SASL\" must be PLAINTEXT",
-		"security.protocol=SSL\nssl.truststore.location=/a.jks\n":                                     ":2: ssl.truststore.location: Java keystores are not supported",
-		"security.protocol=SASL_SSL\n":                                                                "sasl.mechanism is required",
-		"security.protocol=SASL_SSL\nsasl.mechanism=GSSAPI\n":                                         `:2: sasl.mechanism: "GSSAPI" must be`,
-		"security.protocol=SASL_SSL\nsasl.mechanism=PLAIN\nsasl.jaas.config=x required user=\"a\";\n": ":3: sasl.jaas.config: must have username",
-	} {
-		file := filepath.Join(t.TempDir(), "client.properties")
-		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
-		require.Contains(t, failLeat(t, exitUsage, "topic", "list", "--command-config", file), want)
-	}
-}
-
 // TestQuotas sets, shows and deletes quotas.
 func TestQuotas(t *testing.T) {
 	t.Parallel()

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat/internal/access/tlsfile"
 	"github.com/leatlog/leat/internal/properties"
 )
 
@@ -23,13 +24,14 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 			"--brokers for the cluster id and the Raft addresses that --seeds would list. It serves until\n" +
 			"SIGINT or SIGTERM. Replicas move to the new node automatically; \"leat cluster status\" shows\n" +
 			"how many it has.\n\n" +
+			"The global flags, such as --user, apply only to that query. With TLS it presents --tls-cert, and\n" +
+			"trusts --tls-ca or else --raft-tls-ca.\n\n" +
 			"To restart the node, run \"leat serve\" or this command with the same flags.",
 		Example: "  leat cluster join --brokers h1:9092 --node-id 4 --dir data --listen h4:9092 --raft-listen h4:7001",
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().SortFlags = false
 	c.addFlags(cmd.Flags())
-	hideInherited(cmd, "json", "brokers", "timeout")
 	join := a.runE(func(ctx context.Context, _ []string) error {
 		if len(c.cluster.seeds) == 0 {
 			if err := a.findCluster(ctx, &c); err != nil {
@@ -54,7 +56,10 @@ func (a *app) clusterJoinCommand() *cobra.Command {
 // findCluster queries the brokers for the cluster id and the Raft addresses. With TLS it presents
 // the node's own certificate.
 func (a *app) findCluster(ctx context.Context, c *serveConfig) error {
-	a.client.tlsCA, a.client.tlsCert, a.client.tlsKey = c.cluster.tlsCA, c.tls.cert, c.tls.key
+	t := &a.client.tlsFiles
+	t.CA.File = cmp.Or(t.CA.File, c.cluster.tlsCA)
+	t.Cert, t.Key = tlsfile.PEM{File: c.tls.cert, Text: c.tls.certText}, tlsfile.PEM{File: c.tls.key, Text: c.tls.keyText}
+	t.KeyPassword = c.tls.keyPassword
 	client, err := a.connect(ctx)
 	if err != nil {
 		return err

@@ -6,14 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/leatlog/leat/internal/cluster/recovery"
+	"github.com/leatlog/leat/internal/textfile"
 )
 
 func (a *app) clusterRecoverCommand() *cobra.Command {
@@ -41,6 +42,11 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&cfg.Execute, "execute", false, "perform the recovery")
 	hideInherited(cmd, "json")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
+		cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
+			if f.Changed && f.Name != "json" {
+				fmt.Fprintf(a.stderr, "warning: --%s is a client flag and does not apply to recover, which works on --dir\n", f.Name)
+			}
+		})
 		switch {
 		case cfg.Dir == "":
 			return usagef("--dir must name the data directory of a surviving node")
@@ -54,7 +60,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 			cfg.Lost = append(cfg.Lost, uint64(n))
 		}
 		for _, name := range others {
-			b, err := os.ReadFile(name)
+			b, err := textfile.Read(name)
 			if err != nil {
 				return err
 			}

@@ -10,11 +10,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/textfile"
 )
 
 const (
@@ -32,6 +34,8 @@ type setting struct {
 	flag string // the flag it sets; "" means the flag of the same name
 	line int
 	form settingForm
+	// isYAML is set unless the setting is from a properties file.
+	isYAML bool
 	// values holds one scalar, the elements of a list, or name=value for each entry of a map.
 	values []string
 	// unset is an error only if the setting is applied.
@@ -63,8 +67,8 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet, getenv func(string) string
 	if err != nil {
 		return err
 	}
-	if len(written) > settingsMax {
-		return usagef("config file %s has %d settings, the limit is %d", file, len(written), settingsMax)
+	if err := checkSettingCount(file, written); err != nil {
+		return err
 	}
 	settings, err := fromKafka(c, written, flags, getenv)
 	if err != nil {
@@ -100,6 +104,13 @@ func (c *serveConfig) applyFile(flags *pflag.FlagSet, getenv func(string) string
 		if len(s.unset) > 0 && !onlyFlags && !slices.Contains(c.unused, s.name) {
 			return s.problem(file, "%v", s.unset[0])
 		}
+	}
+	return nil
+}
+
+func checkSettingCount(file string, settings []setting) error {
+	if len(settings) > settingsMax {
+		return usagef("config file %s has %d settings, the limit is %d", file, len(settings), settingsMax)
 	}
 	return nil
 }
@@ -162,6 +173,25 @@ func boolWord(s string) string {
 
 // readConfigFile returns the file's settings in order.
 func readConfigFile(file string, getenv func(string) string) ([]setting, error) {
+	text, err := readConfigText(file)
+	if err != nil {
+		return nil, err
+	}
+	if isProperties(file, text) {
+		return readProperties(file, text)
+	}
+	if line := firstLine(text, func(l []byte) bool { return !utf8.Valid(l) }); line > 0 {
+		return nil, usagef("%s:%d: is not UTF-8: save the file as UTF-8", file, line)
+	}
+	settings, err := parseYAML(file, text)
+	if err != nil {
+		return nil, err
+	}
+	return settings, expandEnv(file, settings, getenv)
+}
+
+// readConfigText returns the decoded text of a server's or a client's config file.
+func readConfigText(file string) ([]byte, error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return nil, fmt.Errorf("config file: %w", err)
@@ -173,22 +203,22 @@ func readConfigFile(file string, getenv func(string) string) ([]setting, error) 
 	if len(text) > configFileBytesMax {
 		return nil, usagef("config file %s is larger than %s", file, bytesize.Format(configFileBytesMax))
 	}
-	properties := isProperties(file, text)
-	if text, err = decodeText(text, properties); err != nil {
-		return nil, usagef("%s:%w", file, err)
+	text = textfile.Decode(text)
+	if line := firstLine(text, func(l []byte) bool { return bytes.IndexByte(l, 0) >= 0 }); line > 0 {
+		return nil, usagef("%s:%d: contains a NUL byte, as UTF-16 without a byte-order mark does: save the file as UTF-8", file, line)
 	}
-	if !properties {
-		settings, err := parseYAML(file, text)
-		if err != nil {
-			return nil, err
+	return text, nil
+}
+
+// firstLine returns the number of the first line that matches, or 0.
+func firstLine(text []byte, match func(line []byte) bool) int {
+	n := 0
+	for line := range bytes.Lines(text) {
+		if n++; match(line) {
+			return n
 		}
-		return settings, expandEnv(file, settings, getenv)
 	}
-	settings, err := parseProperties(text)
-	if err != nil {
-		return nil, usagef("%s:%w", file, err)
-	}
-	return settings, nil
+	return 0
 }
 
 // isProperties distinguishes a Java properties file from YAML, by its extension or else by its
@@ -239,7 +269,7 @@ func parseYAML(file string, text []byte) ([]setting, error) {
 	size := 0
 	for i := 0; i+1 < len(m.Content); i += 2 {
 		key, value := m.Content[i], m.Content[i+1]
-		s := setting{name: key.Value, line: key.Line}
+		s := setting{name: key.Value, line: key.Line, isYAML: true}
 		s.form, s.values = valuesOf(value)
 		if first, twice := lines[s.name]; twice {
 			return nil, s.problem(file, "already set on line %d", first)

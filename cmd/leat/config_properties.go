@@ -7,7 +7,25 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf16"
+	"unicode/utf8"
+
+	"golang.org/x/text/encoding/charmap"
 )
+
+// readProperties returns the settings in the text of a properties file. Text that is not UTF-8 is
+// Latin-1, as in Java.
+func readProperties(file string, text []byte) (settings []setting, err error) {
+	if !utf8.Valid(text) {
+		text, err = charmap.ISO8859_1.NewDecoder().Bytes(text)
+	}
+	if err == nil {
+		settings, err = parseProperties(text)
+	}
+	if err != nil {
+		return nil, usagef("%s:%w", file, err)
+	}
+	return settings, nil
+}
 
 // parseProperties parses the java.util.Properties format in UTF-8: "name=value", "name: value" or
 // "name value" lines, # and ! comments, backslash continuations, and the escapes \t, \n, \r, \f and

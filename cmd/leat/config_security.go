@@ -138,12 +138,15 @@ func findSecurityProperty(name string) (p securityProperty, ok bool) {
 	if p, ok = securityProperties[name]; ok {
 		return p, true
 	}
-	if slices.ContainsFunc(harmlessProperties, func(h string) bool {
-		return h == name || strings.HasSuffix(h, ".") && strings.HasPrefix(name, h)
-	}) {
+	if matchesProperty(harmlessProperties, name) {
 		return securityProperty{use: harmless}, true
 	}
 	return securityProperty{advice: "leat does not know this property"}, securityWords.MatchString(name)
+}
+
+// matchesProperty reports whether list has name, or a prefix of it that ends in a dot.
+func matchesProperty(list []string, name string) bool {
+	return slices.ContainsFunc(list, func(h string) bool { return h == name || strings.HasSuffix(h, ".") && strings.HasPrefix(name, h) })
 }
 
 // scope is a property name split into its parts. Listener and mechanism are in lower case.

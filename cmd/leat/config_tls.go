@@ -2,6 +2,8 @@ package main
 
 import (
 	"crypto/tls"
+	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,7 +12,7 @@ import (
 // readTLS applies the ssl.* properties of the client listener. It reports whether clients must
 // present a certificate.
 func (b *kafkaBroker) readTLS(t *serveTLS) (certificates bool, err error) {
-	for _, step := range []func(*serveTLS) error{b.keystore, b.clientAuth, b.protocols, b.cipherSuites} {
+	for _, step := range []func(*serveTLS) error{b.keystore, b.clientAuth, b.versions} {
 		if err := step(t); err != nil {
 			return false, err
 		}
@@ -107,21 +109,46 @@ func (b *kafkaBroker) inlinePEM(s *securitySetting, flag string) (string, error)
 	if b.own[flag] {
 		return "", nil
 	}
+	text, err := restorePEM(s.value)
+	if err != nil {
+		return "", s.problem(b.file, "%v", err)
+	}
+	b.setFlag(s.setting, flag, s.name)
+	return text, nil
+}
+
+// restorePEM returns the PEM blocks in a property's value, with their line breaks.
+func restorePEM(value string) (string, error) {
 	var text strings.Builder
-	for _, block := range pemBlock.FindAllStringSubmatch(s.value, -1) {
+	for _, block := range pemBlock.FindAllStringSubmatch(value, -1) {
 		text.WriteString(block[1] + "\n" + strings.Join(strings.Fields(block[2]), "") + "\n" + block[3] + "\n")
 	}
 	if text.Len() == 0 {
-		return "", s.problem(b.file, "must contain PEM text")
+		return "", errors.New("must contain PEM text")
 	}
-	b.setFlag(s.setting, flag, s.name)
 	return text.String(), nil
 }
 
-// protocols never enables a version below TLS 1.2.
-func (b *kafkaBroker) protocols(t *serveTLS) error {
-	s := b.take("", "ssl.enabled.protocols")
-	names := splitList(s.value)
+func (b *kafkaBroker) versions(t *serveTLS) error {
+	protocols, suites := b.take("", "ssl.enabled.protocols"), b.take("", "ssl.cipher.suites")
+	if err := t.setProtocols(protocols.value); err != nil {
+		return protocols.problem(b.file, "%v", err)
+	}
+	if err := t.setCipherSuites(suites.value); err != nil {
+		return suites.problem(b.file, "%v", err)
+	}
+	return nil
+}
+
+// tlsVersions holds the TLS versions and suites that a server or a client allows, as in tls.Config.
+type tlsVersions struct {
+	minVersion, maxVersion uint16
+	cipherSuites           []uint16
+}
+
+// setProtocols applies ssl.enabled.protocols. It never enables a version below TLS 1.2.
+func (t *tlsVersions) setProtocols(value string) error {
+	names := splitList(value)
 	switch v12, v13 := slices.Contains(names, "TLSv1.2"), slices.Contains(names, "TLSv1.3"); {
 	case len(names) == 0, v12 && v13:
 	case v12:
@@ -129,15 +156,15 @@ func (b *kafkaBroker) protocols(t *serveTLS) error {
 	case v13:
 		t.minVersion = tls.VersionTLS13
 	default:
-		return s.problem(b.file, "must include TLSv1.2 or TLSv1.3")
+		return errors.New("must include TLSv1.2 or TLSv1.3")
 	}
 	return nil
 }
 
-// cipherSuites restricts the TLS 1.2 suites. Go cannot disable individual TLS 1.3 suites.
-func (b *kafkaBroker) cipherSuites(t *serveTLS) error {
-	s := b.take("", "ssl.cipher.suites")
-	names := splitList(s.value)
+// setCipherSuites applies ssl.cipher.suites, after setProtocols. It restricts the TLS 1.2 suites; Go
+// cannot disable individual TLS 1.3 suites.
+func (t *tlsVersions) setCipherSuites(value string) error {
+	names := splitList(value)
 	if len(names) == 0 {
 		return nil
 	}
@@ -161,9 +188,9 @@ func (b *kafkaBroker) cipherSuites(t *serveTLS) error {
 	}
 	switch only12 := t.maxVersion == tls.VersionTLS12; {
 	case only12 && t.minVersion == tls.VersionTLS13:
-		return s.problem(b.file, "has no suite that leat supports in an enabled TLS version")
+		return errors.New("has no suite that leat supports in an enabled TLS version")
 	case !only12 && len(missing13) > 0:
-		return s.problem(b.file, "individual TLS 1.3 suites cannot be disabled: add %s, or remove all TLS 1.3 suites", strings.Join(missing13, " and "))
+		return fmt.Errorf("individual TLS 1.3 suites cannot be disabled: add %s, or remove all TLS 1.3 suites", strings.Join(missing13, " and "))
 	}
 	return nil
 }

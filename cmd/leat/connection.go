@@ -15,6 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/access/tlsfile"
 )
 
 const (
@@ -25,15 +27,14 @@ const (
 
 // connection holds the client connection flags.
 type connection struct {
-	brokers []string
-	tls     bool
-	tlsCA   string
-	tlsCert string
-	tlsKey  string
-	login   login
-	file    string         // --command-config
-	flags   *pflag.FlagSet // to check which flags were set
-	timeout time.Duration  // for broker requests; positive
+	brokers     []string
+	tls         bool
+	tlsFiles    tlsfile.Options
+	login       login
+	file        string // --command-config
+	fileApplied bool
+	flags       *pflag.FlagSet // to check which flags were set
+	timeout     time.Duration  // for broker requests; positive
 
 	// dial replaces the operating system's network in tests. It cannot be combined with TLS.
 	dial func(ctx context.Context, network, addr string) (net.Conn, error)
@@ -43,9 +44,9 @@ func (c *connection) addFlags(f *pflag.FlagSet, getenv func(string) string) {
 	brokers := cmp.Or(getenv(brokersEnv), defaultBrokers)
 	f.StringSliceVar(&c.brokers, "brokers", splitList(brokers), "`host:port` of one or more brokers; env "+brokersEnv)
 	f.BoolVar(&c.tls, "tls", false, "use TLS, trusting the system's certificate authorities")
-	f.StringVar(&c.tlsCA, "tls-ca", "", "trust the certificate authorities in this PEM `file` instead; implies --tls")
-	f.StringVar(&c.tlsCert, "tls-cert", "", "PEM `file` with the client certificate for mTLS; implies --tls")
-	f.StringVar(&c.tlsKey, "tls-key", "", "PEM `file` with the key of --tls-cert")
+	f.StringVar(&c.tlsFiles.CA.File, "tls-ca", "", "trust the certificate authorities in this PEM `file` instead; implies --tls")
+	f.StringVar(&c.tlsFiles.Cert.File, "tls-cert", "", "PEM `file` with the client certificate for mTLS; implies --tls")
+	f.StringVar(&c.tlsFiles.Key.File, "tls-key", "", "PEM `file` with the key of --tls-cert")
 	c.login.addFlags(f, getenv)
 	c.flags = f
 	f.StringVar(&c.file, "command-config", "", "Kafka client properties `file`, as for Kafka's tools; flags take precedence")
@@ -81,28 +82,21 @@ func (c *connection) options() ([]kgo.Opt, error) {
 	if c.dial != nil {
 		o = append(o, kgo.Dialer(c.dial))
 	}
-	if !c.tls && c.tlsCA == "" && c.tlsCert == "" && c.tlsKey == "" {
+	if !c.usesTLS() {
 		return o, nil
 	}
-	t := &tls.Config{MinVersion: tls.VersionTLS12}
-	if (c.tlsCert == "") != (c.tlsKey == "") {
-		return nil, usagef("--tls-cert and --tls-key must be given together")
+	if (c.tlsFiles.Cert.File == "") != (c.tlsFiles.Key.File == "") {
+		return nil, usagef("--tls-cert and --tls-key must be given together, as must ssl.keystore.certificate.chain and ssl.keystore.key")
 	}
-	if c.tlsCA != "" {
-		pool, err := loadPool(c.tlsCA)
-		if err != nil {
-			return nil, err
-		}
-		t.RootCAs = pool
-	}
-	if c.tlsCert != "" {
-		cert, err := loadCertificate(c.tlsCert, c.tlsKey)
-		if err != nil {
-			return nil, err
-		}
-		t.Certificates = []tls.Certificate{cert}
+	t, err := c.tlsFiles.Client()
+	if err != nil {
+		return nil, err
 	}
 	return append(o, kgo.DialTLSConfig(t)), nil
+}
+
+func (c *connection) usesTLS() bool {
+	return c.tls || c.tlsFiles.CA.File != "" || c.tlsFiles.Cert.File != "" || c.tlsFiles.Key.File != ""
 }
 
 // connect returns a client that has reached a broker; the caller closes it.

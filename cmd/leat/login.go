@@ -17,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"golang.org/x/term"
+
+	"github.com/leatlog/leat/internal/textfile"
 )
 
 const (
@@ -109,8 +111,7 @@ func readSecret(flag, file string, stdin io.Reader) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%s %s: %w", flag, file, err)
 	}
-	secret := strings.TrimPrefix(string(b), "\ufeff")
-	secret = strings.TrimRight(secret, "\r\n")
+	secret := strings.TrimRight(string(textfile.Decode(b)), "\r\n")
 	switch {
 	case len(b) > secretBytesMax:
 		return "", usagef("%s %s is larger than %d KiB, too large for a password or token", flag, file, secretBytesMax>>10)

@@ -18,8 +18,7 @@ type serveTLS struct {
 	certText, keyText, clientCAText string
 	keyPassword                     string
 	optionalClientCert              bool
-	minVersion, maxVersion          uint16
-	cipherSuites                    []uint16
+	tlsVersions
 }
 
 func (t *serveTLS) isSet() bool { return t.cert != "" || t.key != "" || t.clientCA != "" }

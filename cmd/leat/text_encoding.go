@@ -2,14 +2,10 @@ package main
 
 import (
 	"bufio"
-	"bytes"
-	"errors"
 	"fmt"
 	"io"
-	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -55,25 +51,3 @@ func (m *markedReader) Read(b []byte) (int, error) {
 	}
 	return m.decoded.Read(b)
 }
-
-// decodeText is decodeInput for a config file. Invalid UTF-8 is decoded as Latin-1 if latin1 is
-// set; otherwise it is an error that begins with the line number.
-func decodeText(text []byte, latin1 bool) ([]byte, error) {
-	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), text)
-	if err != nil || utf8.Valid(text) {
-		return text, err
-	}
-	if latin1 {
-		return charmap.ISO8859_1.NewDecoder().Bytes(text)
-	}
-	line := 1
-	for l := range bytes.Lines(text) {
-		if !utf8.Valid(l) {
-			break
-		}
-		line++
-	}
-	return nil, fmt.Errorf("%d: %w", line, errNotUTF8)
-}
-
-var errNotUTF8 = errors.New("is not UTF-8: save the file as UTF-8")

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/leatlog/leat/internal/textfile"
 )
 
 // Source returns a function that loads a certificate, its key and the RootCAs from PEM files, and
@@ -38,10 +40,10 @@ func (p PEM) read() ([]byte, error) {
 	if p.Text != "" {
 		return []byte(p.Text), nil
 	}
-	return os.ReadFile(p.File)
+	return textfile.Read(p.File)
 }
 
-// Options holds the arguments of Source and the other TLS settings of a Kafka broker.
+// Options holds the arguments of Source and the other TLS settings of a Kafka broker or client.
 type Options struct {
 	Cert, Key, CA PEM
 	ClientCAs     []PEM
@@ -49,6 +51,8 @@ type Options struct {
 	KeyPassword string
 	// OptionalClientCert also admits clients without a certificate.
 	OptionalClientCert bool
+	// AnyServerName makes a Client accept a trusted certificate that names another host.
+	AnyServerName bool
 	// MinVersion, MaxVersion and CipherSuites are as in tls.Config.
 	MinVersion, MaxVersion uint16
 	CipherSuites           []uint16
@@ -176,7 +180,7 @@ func (f *Files) stat() (stamps []stamp, err error) {
 func (f *Files) read(expiry expiries) (*tls.Config, error) {
 	cert, err := f.keyPair()
 	if err != nil {
-		return nil, fmt.Errorf("load certificate %s with key %s: %w", f.Cert.File, f.Key.File, err)
+		return nil, err
 	}
 	for _, der := range cert.Certificate {
 		expiry.add(f.Cert.File, der)
@@ -203,19 +207,22 @@ func (f *Files) read(expiry expiries) (*tls.Config, error) {
 	return c, nil
 }
 
-func (f *Files) keyPair() (tls.Certificate, error) {
-	cert, err := f.Cert.read()
-	if err != nil {
-		return tls.Certificate{}, err
-	}
-	key, err := f.Key.read()
+func (o Options) keyPair() (pair tls.Certificate, err error) {
+	var key []byte
+	cert, err := o.Cert.read()
 	if err == nil {
-		key, err = decryptKey(key, f.KeyPassword)
+		key, err = o.Key.read()
+	}
+	if err == nil {
+		key, err = decryptKey(key, o.KeyPassword)
+	}
+	if err == nil {
+		pair, err = tls.X509KeyPair(cert, key)
 	}
 	if err != nil {
-		return tls.Certificate{}, err
+		return pair, fmt.Errorf("load certificate %s with key %s: %w", o.Cert.File, o.Key.File, err)
 	}
-	return tls.X509KeyPair(cert, key)
+	return pair, nil
 }
 
 // addAuthorities adds the certificates of a PEM file.
