@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -50,14 +51,18 @@ func bytesOf(text *string, base64 []byte, field string) ([]byte, error) {
 }
 
 // Parse parses a line of JSON. A missing partition becomes -1, and a missing timestamp is zero.
-// Topic and offset are ignored.
+// Topic and offset are ignored. The value is required, so that only an explicit null is a tombstone.
 func Parse(line []byte) (*kgo.Record, error) {
+	if !utf8.Valid(line) { // package json would replace the bytes
+		return nil, errors.New("is not UTF-8; use key_base64 and value_base64 for binary data")
+	}
 	if e := unpairedSurrogate(line); e != "" {
 		return nil, fmt.Errorf("has the unpaired surrogate %s; use key_base64 and value_base64 for binary data", e)
 	}
 	var j struct {
 		Record
 		Timestamp *timestamp `json:"timestamp"`
+		Value     value      `json:"value"`
 	}
 	dec := json.NewDecoder(bytes.NewReader(line))
 	dec.DisallowUnknownFields()
@@ -72,7 +77,7 @@ func Parse(line []byte) (*kgo.Record, error) {
 	if r.Key, err = bytesOf(j.Key, j.KeyBase64, "key"); err != nil {
 		return nil, err
 	}
-	if r.Value, err = bytesOf(j.Value, j.ValueBase64, "value"); err != nil {
+	if r.Value, err = bytesOf(j.Value.text, j.ValueBase64, "value"); err != nil {
 		return nil, err
 	}
 	for _, h := range j.Headers {
@@ -91,7 +96,27 @@ func Parse(line []byte) (*kgo.Record, error) {
 	if j.Timestamp != nil {
 		r.Timestamp = j.Timestamp.Time
 	}
+	if r.Value == nil && !j.Value.given {
+		return nil, errors.New(`has no value or value_base64; for a tombstone, write "value":null`)
+	}
 	return r, nil
+}
+
+// value tells a null value from a missing one.
+type value struct {
+	text  *string
+	given bool
+}
+
+func (v *value) UnmarshalJSON(b []byte) error {
+	if v.given {
+		return errors.New("value appears twice")
+	}
+	v.given = true
+	if err := json.Unmarshal(b, &v.text); err != nil {
+		return fmt.Errorf("value must be a string or null: %w", err)
+	}
+	return nil
 }
 
 // timestamp reads RFC 3339 with all the separators that section 5.6 allows: T, t or a space

@@ -64,22 +64,29 @@ func TestParseTimestampSeparators(t *testing.T) {
 	want := time.Date(2026, 1, 2, 3, 4, 5, 678e6, time.UTC)
 	for _, separator := range []string{"T", "t", " "} {
 		for _, clock := range []string{"03:04:05.678Z", "03:04:05.678z", "04:04:05.678000+01:00"} {
-			r, err := recordjson.Parse([]byte(`{"timestamp":"2026-01-02` + separator + clock + `"}`))
+			r, err := recordjson.Parse([]byte(`{"value":"","timestamp":"2026-01-02` + separator + clock + `"}`))
 			require.NoError(t, err)
 			require.True(t, want.Equal(r.Timestamp), r.Timestamp)
 		}
 	}
-	r, err := recordjson.Parse([]byte(`{"timestamp":null}`))
+	r, err := recordjson.Parse([]byte(`{"value":"","timestamp":null}`))
 	require.NoError(t, err)
 	require.Zero(t, r.Timestamp)
 	for _, bad := range []string{`""`, `12345678901234`, `"2026-01-02 "`, `"2026-01-02 03:04:05"`, `"2026-01-02  03:04:05Z"`} {
-		_, err := recordjson.Parse([]byte(`{"timestamp":` + bad + `}`))
+		_, err := recordjson.Parse([]byte(`{"value":"","timestamp":` + bad + `}`))
 		require.Error(t, err, bad)
 	}
 }
 
 func TestParseRejectsInvalidInput(t *testing.T) {
 	for line, want := range map[string]string{
+		`{"key":"a"}`:                     "has no value",
+		`{"key":"a","value_base64":null}`: "has no value",
+		`{}`:                              "has no value",
+		`null`:                            "has no value",
+		`{"value":"a","value":null}`:      "value appears twice",
+		`{"value":{"a":1}}`:               "value must be a string or null",
+		"{\"value\":\"\xe9\"}":            "is not UTF-8",
 		`{"value":"a"} {}`:                "more than one JSON value",
 		`{"valeu":"a"}`:                   `unknown field "valeu"`,
 		`{"key":"a","key_base64":"Yg=="}`: "both key and key_base64",
