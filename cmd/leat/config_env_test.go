@@ -190,7 +190,7 @@ func TestServeCheckRejectsWhatServeRejects(t *testing.T) {
 	const node = "--node-id 1 --raft-listen 127.0.0.1:1 --seeds 1=127.0.0.1:1 --listen 127.0.0.1:2 "
 	cert, key, _, _ := certificateFiles(t)
 	for _, args := range []string{
-		"--listen 0.0.0.0:0", "--listen nowhere", "--metrics :0", "--probes nowhere", "--advertise nowhere", "--max-connections -1", "--memtable-bytes 1",
+		"--listen 0.0.0.0:0", "--listen nowhere", "--metrics :0", "--probes nowhere", "--advertise nowhere", "--advertise 0.0.0.0:1", "--max-connections -1", "--memtable-bytes 1",
 		"--authorize --certificate-names x", "--tls-cert /nonexistent --tls-key " + key, "--console 127.0.0.1:0 --console-login",
 		"--console :0 --tls-cert " + cert + " --tls-key " + key, "--console 127.0.0.1:0 --console-password-file /nonexistent",
 		node + "--replication-factor 65", node + "--max-connections -1",
@@ -269,6 +269,12 @@ func TestServeCheckReportsMistakes(t *testing.T) {
 		{outside + "--console=127.0.0.1:0 --console-password-file " + passwordFile(t, "p"), exitOK, "^$"},
 		{properties + " --console=127.0.0.1:0", exitOK, "not served: it requires authentication"},
 		{outside + "--metrics=127.0.0.1:1", exitUsage, "--metrics and --listener a.listen both listen on 127.0.0.1:1"},
+		{outside + "--probes=:1", exitUsage, "--probes and --listener a.listen both listen on"},
+		{outside + "--metrics=localhost:1", exitUsage, "--metrics and --listener a.listen both listen on"},
+		{outside + "--metrics=127.0.0.2:1", exitOK, "^$"},
+		{outside + "--listener=a.advertise=[::]:1", exitUsage, "a.advertise .* must be an address that clients can reach"},
+		{"--in-memory=false --dir " + passwordFile(t, "p"), exitUsage, "is not a directory"},
+		{"--in-memory=false --dir " + filepath.Join(passwordFile(t, "p"), "data"), exitUsage, "is not a directory"},
 		{"--admin=root --metrics=127.0.0.1:0 --probes=127.0.0.1:0", exitOK, "^$"},
 		{"--node-id=1 --raft-listen=127.0.0.1:1 --moved-from=old", exitUsage, `--moved-from "old" must have the form`},
 		{yaml("super-user: secret${D:?x}"), exitOK, "as text.* line=1 setting=super-user"},

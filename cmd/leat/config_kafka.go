@@ -83,6 +83,7 @@ func (s *setting) flagName() string { return cmp.Or(s.flag, s.name) }
 // of ignored settings, are stored in c.
 func fromKafka(c *serveConfig, in []setting, flags *pflag.FlagSet, getenv func(string) string) (_ []setting, err error) {
 	b := newKafkaBroker(c.file, in, flags)
+	b.listenerNames = append(b.listenerNames, listenerNames(c.listeners)...)
 	if b.isNode {
 		if b.nodeID, err = c.cluster.resolveNodeID(flags, in, getenv); err != nil {
 			return nil, err
@@ -174,6 +175,8 @@ type kafkaBroker struct {
 	security map[scope]*securitySetting
 	near     nearNames
 
+	listenerNames []string // those that --listener configures, in the file or with higher precedence
+
 	// isNode is set if the file or the command line configures a cluster node. A single quorum
 	// voter means standalone.
 	isNode              bool
@@ -198,6 +201,9 @@ func newKafkaBroker(file string, in []setting, flags *pflag.FlagSet) *kafkaBroke
 		security: make(map[scope]*securitySetting), near: newNearNames(flags)}
 	flags.VisitAll(func(f *pflag.Flag) { b.own[f.Name] = f.Changed })
 	for _, s := range in {
+		if s.name == "listener" {
+			b.listenerNames = listenerNames(s.values)
+		}
 		if flags.Lookup(s.name) != nil {
 			b.own[s.name] = true
 		} else if slices.Contains(kafkaBrokerConfigs, s.name) {
@@ -232,6 +238,9 @@ func (b *kafkaBroker) problem(name, format string, args ...any) error {
 
 // other handles a setting that has no flag.
 func (b *kafkaBroker) other(s setting) error {
+	if err := b.rejectMisplaced(s); err != nil {
+		return err
+	}
 	if security, err := b.classify(s); security {
 		return err
 	}

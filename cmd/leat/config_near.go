@@ -33,10 +33,14 @@ func (candidates nearNames) hint(name string) string {
 // nearest returns the candidate of which name looks like a misspelling, or "".
 func (candidates nearNames) nearest(name string) string {
 	plain := strings.NewReplacer("_", "-", " ", "-").Replace(strings.ToLower(name))
+	dashed := strings.ReplaceAll(plain, ".", "-") // a flag, written like a property
 	best, distance := "", 3
 	for _, c := range candidates {
 		if c == name {
 			return "" // a known Kafka property that leat ignores
+		}
+		if c == dashed {
+			best, distance = c, 0
 		}
 		if max(len(plain)-len(c), len(c)-len(plain)) >= distance {
 			continue

@@ -4,10 +4,14 @@ import (
 	"cmp"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"strconv"
+	"strings"
+	"syscall"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/kafka"
@@ -19,6 +23,9 @@ import (
 func (a *app) checkConfig(c *serveConfig, cfg leat.Config, t *tls.Config) error {
 	if err := cfg.Validate(); err != nil {
 		return c.withFlagNames(err)
+	}
+	if err := checkDirectory(c.dir); err != nil {
+		return err
 	}
 	if cfg.Cluster == nil {
 		if err := c.checkListener("--listen", t); err != nil {
@@ -57,8 +64,30 @@ func (a *app) checkConfig(c *serveConfig, cfg leat.Config, t *tls.Config) error 
 			}
 			fmt.Fprintf(w, "%s: %s\t# %s\n", s.Name, value, printable(s.Source))
 		}
+		if len(c.unused) > 0 {
+			fmt.Fprintln(w, "# ignored: "+printable(abridge(strings.Join(c.unused, ", "), unusedRunesMax)))
+		}
 		fmt.Fprintln(w, "# the configuration is valid")
 	})
+}
+
+// checkDirectory rejects a --dir that is a file, or is below one. Other errors may only mean that the
+// server runs as another user.
+func checkDirectory(dir string) error {
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() || errors.Is(err, syscall.ENOTDIR) {
+		return usagef("--dir %s is not a directory", dir)
+	}
+	return nil
+}
+
+// checkAdvertised rejects a wildcard in flag, the advertised address of a standalone Log's listener. Open
+// does so for a cluster node.
+func (c *serveConfig) checkAdvertised(flag string) error {
+	if host, _, _ := net.SplitHostPort(c.advertise); c.cluster.nodeID == 0 && net.ParseIP(host).IsUnspecified() {
+		return hintf(usagef("%s %s must be an address that clients can reach", flag, c.advertise),
+			"without it, each client is given the address that it connected to")
+	}
+	return nil
 }
 
 // checkListener checks a Kafka listener of a standalone Log, whose address flag has set.
@@ -73,7 +102,7 @@ func (c *serveConfig) checkListener(flag string, t *tls.Config) error {
 	return c.withFlagNames(o.Validate())
 }
 
-// checkDistinctAddresses rejects two settings that name the same host and port to listen on.
+// checkDistinctAddresses rejects two settings that would listen on the same host and port.
 func (c *serveConfig) checkDistinctAddresses() error {
 	raftFlag := "--raft-listen"
 	if c.cluster.raftListen == "" {
@@ -84,17 +113,28 @@ func (c *serveConfig) checkDistinctAddresses() error {
 	for _, l := range c.extra {
 		all = append(all, [2]string{l.listenFlag(), l.listen})
 	}
-	flags := make(map[string]string) // by address
-	for _, s := range all {
-		flag, addr := s[0], s[1]
-		_, port, _ := net.SplitHostPort(addr) // an invalid address is reported when it is resolved
-		if n, _ := strconv.Atoi(port); n == 0 {
-			continue
+	for i, s := range all {
+		for _, first := range all[:i] {
+			if overlap(first[1], s[1]) {
+				return usagef("%s and %s both listen on %s", first[0], s[0], s[1])
+			}
 		}
-		if first, twice := flags[addr]; twice {
-			return usagef("%s and %s both listen on %s", first, flag, addr)
-		}
-		flags[addr] = flag
 	}
 	return nil
+}
+
+// overlap reports whether two addresses cannot both be bound. An invalid address is reported when it is
+// resolved.
+func overlap(a, b string) bool {
+	split := func(addr string) (string, int) {
+		host, port, _ := net.SplitHostPort(addr)
+		if strings.EqualFold(host, "localhost") {
+			host = "127.0.0.1"
+		}
+		n, _ := strconv.Atoi(port)
+		return host, n
+	}
+	hostA, portA := split(a)
+	hostB, portB := split(b)
+	return portA == portB && portA != 0 && (hostA == hostB || isWildcard(hostA) || isWildcard(hostB))
 }

@@ -116,13 +116,12 @@ func (c *serveConfig) loadListeners() error {
 // returns "". Earlier releases ignored such listeners, so in an upgrade one must neither open a way
 // around the main listener's protection nor keep the server from starting.
 func (c *serveConfig) obstacleTo(l *serveListener) string {
-	host, port, _ := net.SplitHostPort(l.listen) // validated with the file
-	mainHost, mainPort, _ := net.SplitHostPort(c.listen)
+	host, _, _ := net.SplitHostPort(l.listen) // validated with the file
 	exposed := isLoopbackAddr(c.listen) && !isLoopbackAddr(l.listen) && !c.insecure && (!l.tls.isSet() || !l.identifiesClients())
 	switch {
 	case exposed, c.tls.isSet() && !l.tls.isSet(), c.access.isOn() && !l.access.isOn(), c.identifiesClients() && !l.identifiesClients():
 		return fmt.Sprintf("it is less protected than the main listener; to serve it, set --listener %s.insecure=true", l.name)
-	case port == mainPort && port != "0" && (host == mainHost || isWildcard(host) || isWildcard(mainHost)):
+	case overlap(l.listen, c.listen):
 		return "the main listener has its port"
 	case c.cluster.nodeID != 0 && l.advertise == "" && isWildcard(host):
 		return "advertised.listeners has no address for it"
@@ -180,6 +179,9 @@ func (l *serveListener) set(flags *pflag.FlagSet, key, value string) error {
 func (l *serveListener) load(adminPassword string) (err error) {
 	if l.listen == "" {
 		return usagef("no address: set --listener %s.listen=host:port", abridge(l.name, nameRunesMax))
+	}
+	if err := l.checkAdvertised("--listener " + abridge(l.name, nameRunesMax) + ".advertise"); err != nil {
+		return err
 	}
 	if l.tlsConfig, err = l.tls.load(); err != nil {
 		return err
