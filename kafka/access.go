@@ -202,10 +202,11 @@ func (c *conn) authorizeProduce(ctx context.Context) error {
 	return c.authorize(ctx, idempotent)
 }
 
-// authorizeNodes returns an error if the client is not authorized to change the cluster's
-// membership. It checks the ACLs or, without Options.Access, the client certificate.
-func (c *conn) authorizeNodes(ctx context.Context, members Membership) error {
-	if c.server.opts.Access == nil {
+// authorizeNodes returns an error if the client is not authorized to change the cluster's nodes, or the
+// replicas and leaders on them. It checks the ACLs or, in a cluster without Options.Access, the client
+// certificate.
+func (c *conn) authorizeNodes(ctx context.Context) error {
+	if members := c.server.backend.Membership(); members != nil && c.server.opts.Access == nil {
 		return members.Authorize(c.tlsState())
 	}
 	return c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter))

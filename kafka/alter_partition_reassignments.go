@@ -4,15 +4,13 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/leatlog/leat/internal/access"
 )
 
 // alterPartitionReassignments starts or cancels partition reassignments (KIP-455).
 func alterPartitionReassignments(ctx context.Context, c *conn, req *kmsg.AlterPartitionAssignmentsRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
-	if err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
+	if err := c.authorizeNodes(ctx); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = c.describe(err)
 		return resp
 	}

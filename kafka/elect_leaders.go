@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/leatlog/leat/internal/access"
 )
 
 // electLeaders triggers leader elections (KIP-183, KIP-460).
@@ -20,7 +18,7 @@ func electLeaders(ctx context.Context, c *conn, req *kmsg.ElectLeadersRequest) k
 	}
 	kind := ElectionType(req.ElectionType)
 	var results []PartitionResult
-	err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter))
+	err := c.authorizeNodes(ctx)
 	switch {
 	case err != nil:
 	case kind != PreferredElection && kind != UncleanElection:

@@ -12,8 +12,8 @@ import (
 // The methods are safe for concurrent use. They can be called on any node and for any node, whether
 // that node is up or down.
 type Membership interface {
-	// Authorize returns an error if a client is not allowed to change the membership. client is the
-	// TLS state of its connection, or nil without TLS.
+	// Authorize returns an error if a client is not allowed to change nodes, or to move replicas or
+	// leaders. client is the TLS state of its connection, or nil without TLS.
 	Authorize(client *tls.ConnectionState) error
 	// Member returns the cluster's metadata about a node, and whether the node is a member. It does
 	// not block.

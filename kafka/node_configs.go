@@ -202,7 +202,7 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 	// Alter.
 	moves := slices.ContainsFunc(a.Changes, func(p ConfigChange) bool { return p.Name == factorProperty || p.Name == properties.Draining })
 	if members != nil && (moves || c.server.opts.Access == nil) {
-		if err := c.authorizeNodes(ctx, members); err != nil {
+		if err := c.authorizeNodes(ctx); err != nil {
 			return err
 		}
 	}

@@ -10,10 +10,9 @@ import (
 // cluster.
 func unregisterBroker(ctx context.Context, c *conn, req *kmsg.UnregisterBrokerRequest) kmsg.Response {
 	resp := kmsg.NewPtrUnregisterBrokerResponse()
-	members := c.server.backend.Membership()
-	err := c.authorizeNodes(ctx, members)
+	err := c.authorizeNodes(ctx)
 	if err == nil {
-		err = members.Remove(ctx, req.BrokerID)
+		err = c.server.backend.Membership().Remove(ctx, req.BrokerID)
 	}
 	resp.ErrorCode, resp.ErrorMessage = c.describe(err)
 	return resp

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -12,10 +13,14 @@ import (
 
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // pemFiles writes a certificate signed by a, its key, and the CA certificate.
@@ -89,7 +94,8 @@ func TestServeClusterClientCA(t *testing.T) {
 // even if other requests do not.
 func TestClusterDrainNeedsCertificate(t *testing.T) {
 	t.Parallel()
-	cert, key, ca := pemFiles(t, certtest.New(t))
+	authority := certtest.New(t)
+	cert, key, ca := pemFiles(t, authority)
 	addrs := addrtest.FreeN(t, 2)
 	_, err := openNode(t, "--node-id", "1", "--raft-listen", addrs[0], "--listen", addrs[1], "--seeds", "1="+addrs[0],
 		"--tls-cert", cert, "--tls-key", key, "--raft-tls-ca", ca)
@@ -98,6 +104,17 @@ func TestClusterDrainNeedsCertificate(t *testing.T) {
 	mustLeat(t, "", append([]string{"topic", "create", "t"}, brokers...)...)
 	for _, args := range [][]string{{"cluster", "drain", "1"}, {"cluster", "remove", "1"}, {"cluster", "replicate", "1"}} {
 		require.Contains(t, failLeat(t, exitFailed, append(args, brokers...)...), "or with --tls-cert and --tls-key", args)
+	}
+	pair, err := tls.LoadX509KeyPair(cert, key)
+	require.NoError(t, err)
+	for want, certificates := range map[int16][]tls.Certificate{kerr.ClusterAuthorizationFailed.Code: nil, 0: {pair}} {
+		client := kafkatest.Client(t, addrs[1], kgo.DialTLSConfig(&tls.Config{RootCAs: authority.Pool, Certificates: certificates}))
+		reassigned, err := kmsg.NewPtrAlterPartitionAssignmentsRequest().RequestWith(testContext(t), client)
+		require.NoError(t, err)
+		require.Equal(t, want, reassigned.ErrorCode)
+		elected, err := kmsg.NewPtrElectLeadersRequest().RequestWith(testContext(t), client)
+		require.NoError(t, err)
+		require.Equal(t, want, elected.ErrorCode)
 	}
 	mustLeat(t, "", append([]string{"cluster", "drain", "1", "--wait=false", "--tls-cert", cert, "--tls-key", key}, brokers...)...)
 }
