@@ -2,6 +2,7 @@ package kafka_test
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -79,4 +80,40 @@ func TestACLsForProducerAndConsumer(t *testing.T) {
 		described += len(l.Described)
 	}
 	require.Equal(t, 6, described)
+}
+
+// As in Kafka, a KIP-848 pattern matches internal topics too, if the client may describe them.
+func TestPatternSubscriptionMatchesInternalTopics(t *testing.T) {
+	log := leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.Groups.OffsetsPartitions = 1 }))
+	ctx := kafkatest.Context(t)
+	_, err := log.CreateTopic(ctx, "orders", leat.TopicConfig{})
+	require.NoError(t, err)
+	allowing := func(topics string) leat.KafkaOption {
+		return leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, Users: []leat.KafkaUser{{Name: "ann", Password: "ann"}}, Rules: []leat.KafkaRule{
+			{User: "ANONYMOUS", Operation: "read", Resource: "group:*"}, {User: "ANONYMOUS", Operation: "read", Resource: topics}}})
+	}
+	callback := func(o *kafka.Options) {
+		o.Access = &access.Policy{Anonymous: true, AllowWithoutRule: true, Allow: func(_ context.Context, _ access.Identity, _ string, a []access.Action) []bool {
+			return slices.Repeat([]bool{true}, len(a))
+		}}
+	}
+	both, regular := []string{"__consumer_offsets", "orders"}, []string{"orders"}
+	for group, tt := range map[string]struct {
+		option leat.KafkaOption
+		want   []string
+	}{
+		"open": {nil, both}, "wildcard": {allowing("topic:*"), both}, "prefix": {allowing("topic:o*"), regular}, "callback": {callback, regular},
+	} {
+		client := kafkatest.Client(t, leattest.ServeKafka(t, log, tt.option))
+		req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+		req.Group, req.MemberID, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = group, "m", 60_000, new(".*")
+		req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+		resp, err := req.RequestWith(ctx, client)
+		require.NoError(t, err, group)
+		require.NoError(t, kerr.ErrorForCode(resp.ErrorCode), group)
+		described, err := kadm.NewClient(client).DescribeConsumerGroups(ctx, group)
+		require.NoError(t, err, group)
+		require.Len(t, described[group].Members, 1, group)
+		require.ElementsMatch(t, tt.want, described[group].Members[0].Assignment.Topics(), group)
+	}
 }

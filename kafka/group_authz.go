@@ -51,8 +51,11 @@ func serveGroup(ctx context.Context, c *conn, req kmsg.Request) kmsg.Response {
 // enforced at fetch time instead.
 func (c *conn) topicFilter() *access.Sight {
 	p, identity := c.server.opts.Access, c.currentIdentity()
-	if p.Allow != nil || c.server.isSuperuser(identity) {
+	switch {
+	case c.server.isSuperuser(identity):
 		return nil
+	case p.Allow != nil:
+		return &access.Sight{Unknown: true}
 	}
 	return &access.Sight{Rules: c.server.rules(), User: identity.User, Host: c.client.Host, AllowWithoutRule: p.AllowWithoutRule}
 }

@@ -42,7 +42,7 @@ type HeartbeatRequest struct {
 	// Topics are the names of the subscribed topics, which need not exist yet. Nil means unchanged.
 	Topics []string
 	// TopicRegex is an RE2 expression of at most 1,024 bytes. The member also subscribes to every
-	// existing or future non-internal topic whose whole name matches. A group may have 100 distinct
+	// existing or future topic, internal or not, whose whole name matches. A group may have 100 distinct
 	// expressions. Nil means unchanged, and empty means none. A joining member must set Topics or
 	// TopicRegex.
 	TopicRegex *string

@@ -34,8 +34,8 @@ type Topic struct {
 type Topics interface {
 	// Topic returns the named topic and whether it exists.
 	Topic(name string) (Topic, bool)
-	// Names returns the non-internal topics, which a regular expression may match, in ascending
-	// order. The caller must not modify the slice.
+	// Names returns all topics, which a regular expression may match, in ascending order.
+	// The caller must not modify the slice.
 	Names() []string
 	// Changed returns a channel that is closed the next time a topic is created, is deleted or
 	// gains partitions.
