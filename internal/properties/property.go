@@ -37,7 +37,8 @@ type Property struct {
 	Default string
 	// Idle is true for a Text property that has no effect.
 	Idle bool
-	// Old is true if Kafka has removed the property. It is described only where it is set.
+	// Old is true if Kafka 4.3 lacks the property, usually because it was removed. It is described only where
+	// it is set.
 	Old bool
 
 	lo, hi  int64    // range of a number; both 0 if unbounded

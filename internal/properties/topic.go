@@ -10,7 +10,7 @@ import (
 const unlimited = "9223372036854775807"
 
 // Topics lists the topic properties, sorted by name: all those of Kafka 4.3, some that Kafka
-// removed but clients still set, and leat's own.
+// removed but clients still set, that of KIP-1191, and leat's own.
 var Topics = []Property{
 	used("cleanup.policy", List, "log.cleanup.policy",
 		"The cleanup policy for old records: delete removes them by age and size, and compact keeps the "+
@@ -26,6 +26,9 @@ var Topics = []Property{
 		"The compression level if the topic's compression.type is zstd.").within(-131072, 22),
 	used("delete.retention.ms", Long, "log.cleaner.delete.retention.ms",
 		"How long compaction retains a tombstone after first encountering it."),
+	ignored("errors.deadletterqueue.group.enable", Boolean, "false", "",
+		"Whether share groups may use the topic for dead letters (KIP-1191). In leat they may use any topic whose "+
+			"name begins with "+DeadLetterPrefix+" if the ACLs allow it.").old(),
 	ignored("file.delete.delay.ms", Long, "60000", "log.segment.delete.delay.ms",
 		"How long the file of a deleted segment stays on disk.").atLeast(0),
 	stored("flush.messages", Long, unlimited, "log.flush.interval.messages",
