@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
 )
@@ -57,14 +58,18 @@ func (j *Job) ack(t queue.AckType) queue.Ack {
 }
 
 // NotBefore returns a header that delays a record: no queue delivers it before t, by the clock of the
-// partition's leader. The delay may have any length. A delayed record uses no memory, and blocks
-// neither other records nor retention. Consumers and consumer groups ignore the header.
+// partition's leader. The delay may have any length; a time beyond the range of Unix milliseconds means never.
+// A delayed record uses no memory, and blocks neither other records nor retention. Consumers and consumer
+// groups ignore the header.
 //
 // Kafka producers can set it too: the key is leat-not-before, and the value is Unix milliseconds as a
 // decimal integer. Any other value makes the record a dead letter, unless the queue has no dead letter topic
 // and so ignores the header.
 func NotBefore(t time.Time) Header {
-	ms := t.Add(time.Millisecond - 1).UnixMilli()
+	ms := base.UnixMillis(t)
+	if ms < queue.Never && t.Nanosecond()%int(time.Millisecond) > 0 {
+		ms++
+	}
 	return Header{Key: queue.NotBeforeHeader, Value: strconv.AppendInt(nil, ms, 10)}
 }
 

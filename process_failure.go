@@ -179,7 +179,7 @@ func (p *processing) postpone(h heldRecord, millis int64) error {
 	if err := cmp.Or(p.member.Pause(tp), p.member.Seek(tp, h.Offset)); errors.Is(err, ErrNotAssigned) {
 		h.of.abandoned = true // the member is lost, or the topic was deleted
 		return nil
-	} else if err != nil || millis == queue.Never {
+	} else if err != nil || millis > millisMax { // never, or too long for a Duration
 		return err
 	}
 	ctx, cancel := context.WithCancel(p.stopping)

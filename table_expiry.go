@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/expiry"
 	"github.com/leatlog/leat/internal/produce"
@@ -19,7 +20,7 @@ import (
 //
 // Kafka producers can set it too: the key is leat-expires-at, and the value is Unix milliseconds as a
 // decimal integer. With any other value, RowTTL applies and the partition's leader logs a warning.
-func ExpiresAt(t time.Time) Header { return expiresAtMillis(t.UnixMilli()) }
+func ExpiresAt(t time.Time) Header { return expiresAtMillis(base.UnixMillis(t)) }
 
 func expiresAtMillis(ms int64) Header {
 	return Header{Key: expiry.Header, Value: strconv.AppendInt(nil, ms, 10)}

@@ -2,6 +2,7 @@ package base
 
 import (
 	"context"
+	"math"
 	"time"
 )
 
@@ -35,6 +36,17 @@ func Steady(c Clock) func() time.Time {
 	}
 	start := c.Now().Add(-e.Elapsed())
 	return func() time.Time { return start.Add(e.Elapsed()) }
+}
+
+// UnixMillis is t.UnixMilli, but returns the nearest value for a time that is out of range.
+func UnixMillis(t time.Time) int64 {
+	switch seconds := t.Unix(); {
+	case seconds >= math.MaxInt64/1000:
+		return math.MaxInt64
+	case seconds < math.MinInt64/1000:
+		return math.MinInt64
+	}
+	return t.UnixMilli()
 }
 
 // Sleep blocks until d has elapsed on c. It returns ctx's cause if ctx ends first.
