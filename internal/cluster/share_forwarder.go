@@ -20,6 +20,9 @@ const (
 	// shareCallsAtOnce bounds a node's forwarded requests in flight. It is half of what the transport
 	// allows, so that heartbeats get through while a leader hangs.
 	shareCallsAtOnce = 32
+	// fencedCallsAtOnce is the separate bound for requests to fenced nodes. They usually hang until their
+	// timeout, and must not delay the requests to other nodes.
+	fencedCallsAtOnce = 4
 	// replyPartBytes is the most that a response carries in one frame.
 	replyPartBytes = 8 << 20
 	// ackErrorBytes is more of an acknowledgement's error than a queue keeps.
@@ -29,9 +32,10 @@ const (
 // shareForwarder carries requests for share partitions between nodes. No call waits for records: the
 // leader calls back when a request that acquired nothing is worth repeating.
 type shareForwarder struct {
-	c     *Node
-	slots chan struct{} // semaphore of capacity shareCallsAtOnce
-	seed  maphash.Seed  // for shareRequest.Waiter
+	c           *Node
+	slots       chan struct{} // semaphore of capacity shareCallsAtOnce
+	fencedSlots chan struct{} // semaphore of capacity fencedCallsAtOnce
+	seed        maphash.Seed  // for shareRequest.Waiter
 
 	mu sync.Mutex
 	// waiters holds the local members that wait for another node, for at most sharePollInterval.
@@ -51,14 +55,19 @@ type shareWaiter struct {
 
 func (f *shareForwarder) init(c *Node) {
 	f.c, f.slots, f.seed = c, make(chan struct{}, shareCallsAtOnce), maphash.MakeSeed()
+	f.fencedSlots = make(chan struct{}, fencedCallsAtOnce)
 	f.waiters, f.parts, f.due = make(map[uint64]shareWaiter), make(map[uint64]map[uint64][]byte), make(map[base.NodeID][]uint64)
 }
 
 // send makes one attempt to have another node serve a request.
 func (f *shareForwarder) send(ctx context.Context, node base.NodeID, p *Partition, req shareRequest) (reply shareReply, err error) {
+	slots := f.slots
+	if b := f.c.machine.Image().Broker(node); b != nil && b.Fenced {
+		slots = f.fencedSlots
+	}
 	select {
-	case f.slots <- struct{}{}:
-		defer func() { <-f.slots }()
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
 	case <-ctx.Done():
 		return reply, ctx.Err()
 	}
