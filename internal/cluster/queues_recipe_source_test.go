@@ -1,0 +1,72 @@
+package cluster_test
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/leatlog/leat"
+)
+
+// These are the recipes of docs/queues.md. TestQueueRecipesMatchDocs keeps them identical.
+
+func enqueueUnique(ctx context.Context, log *leat.Log, pending *leat.Table, key []byte, at time.Time) error {
+	job := leat.Record{Topic: "reports", Key: key, Value: []byte(rand.Text()), Headers: []leat.Header{leat.NotBefore(at)}}
+	return log.Update(ctx, func(tx *leat.Tx) error {
+		if _, ok, err := tx.Get(pending, key); ok || err != nil {
+			return err
+		}
+		return errors.Join(tx.Put(pending, key, job.Value), tx.Produce(job))
+	})
+}
+
+func workUnique(ctx context.Context, log *leat.Log, pending *leat.Table, run func(ctx context.Context, key []byte) error) error {
+	return log.Work(ctx, "reporter", []string{"reports"}, func(ctx context.Context, j *leat.Job) error {
+		var wanted bool
+		err := log.Update(ctx, func(tx *leat.Tx) error {
+			id, ok, err := tx.Get(pending, j.Key)
+			if wanted = ok && string(id) == string(j.Value); wanted || err != nil {
+				return err
+			}
+			return tx.Ack(j) // the job was canceled
+		})
+		if !wanted || err != nil {
+			return err
+		}
+		if err := run(ctx, j.Key); err != nil {
+			return err
+		}
+		return log.Update(ctx, func(tx *leat.Tx) error {
+			id, _, err := tx.Get(pending, j.Key)
+			if err == nil && string(id) == string(j.Value) { // otherwise it was canceled while it ran
+				err = tx.Delete(pending, j.Key)
+			}
+			return errors.Join(err, tx.Ack(j))
+		})
+	})
+}
+
+func schedule(ctx context.Context, log *leat.Log, ticks *leat.Table, period time.Duration) error {
+	for {
+		tick := time.Now().Truncate(period)
+		key := []byte(tick.UTC().Format(time.RFC3339Nano))
+		err := log.Update(ctx, func(tx *leat.Tx) error {
+			if _, ok, err := tx.Get(ticks, key); ok || err != nil {
+				return err
+			}
+			return errors.Join(tx.Put(ticks, key, key), tx.Produce(leat.Record{Topic: "cron", Value: key}))
+		})
+		if errors.Is(err, leat.ErrClosed) || ctx.Err() != nil {
+			return cmp.Or(ctx.Err(), err)
+		} else if err != nil {
+			slog.Warn("scheduling a job failed; retrying", "err", err)
+		}
+		select {
+		case <-time.After(min(time.Until(tick.Add(period)), time.Minute)):
+		case <-ctx.Done():
+		}
+	}
+}
