@@ -14,9 +14,10 @@ var ErrDiskFull = store.ErrDiskFull
 // syscall.ENOSPC. Unless the error also matches ErrDeliveryTimeout or ErrClosed, the records are
 // not stored.
 //
-// The Log stays open. Consumers, offset commits, transaction commits and aborts, DeleteTopic,
-// DeleteRecords and retention keep working, and records are accepted again once NeededBytes are
-// free. In a cluster, a partition rejects records while any of its replicas is on a full volume.
+// The Log stays open. Consumers, offset commits, transaction commits and aborts, and whatever frees
+// space keep working: deletions of rows, records, topics, groups and queues, row expiry, retention,
+// compaction and finishing jobs. Records are accepted again once NeededBytes are free. In a cluster, a
+// partition rejects records unless a quorum of its replicas has space.
 type DiskFullError struct {
 	// Node is the node whose volume is full; 0 for a standalone Log.
 	Node uint64

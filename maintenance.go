@@ -17,13 +17,13 @@ type maintenance struct {
 	// retaining is a mutex whose waiters can give up when their context is done.
 	retaining  chan struct{}
 	compacting *compactionLanes
-	// rowTTLChanged holds a signal for sweepExpired. It is never closed.
-	rowTTLChanged chan struct{}
+	started    time.Time
+	ttlChanges *ttlChanges
 }
 
 func newMaintenance(cfg *Config) maintenance {
 	return maintenance{retaining: make(chan struct{}, 1), compacting: newCompactionLanes(cfg.CompactionBytesPerSecond),
-		rowTTLChanged: make(chan struct{}, 1)}
+		started: cfg.Clock.Now(), ttlChanges: newTTLChanges()}
 }
 
 // startMaintenance starts the background goroutines. Their timers are running when it returns.
@@ -124,7 +124,11 @@ const deferredBytesMin = 16 << 20
 // reclaim frees disk space at the end of a maintenance round.
 func (l *Log) reclaim(ctx context.Context) {
 	l.engine.ReleaseSpace(ctx, deferredBytesMin)
-	err := l.store.ReclaimDue(ctx)
+	l.reportReclaim(ctx, l.store.ReclaimDue(ctx))
+	l.wg.Go(func() { l.reportReclaim(l.ctx, l.store.Sweep(l.ctx)) }) // too slow in a large store for the round to wait
+}
+
+func (l *Log) reportReclaim(ctx context.Context, err error) {
 	if err != nil && ctx.Err() == nil && l.store.Failure() == nil {
 		l.cfg.Logger.Warn("reclaiming space failed", "err", err)
 	}

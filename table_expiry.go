@@ -103,6 +103,15 @@ type txExpiry struct {
 	conflict error
 }
 
+// next returns the check for the attempt after this one. After an overflow it keeps the time: rows may
+// expire so fast that every attempt with a later time would find too many.
+func (x *txExpiry) next() expiryCheck {
+	if x.overflowed && x.conflict == nil {
+		return x.expiryCheck
+	}
+	return expiryCheck{}
+}
+
 // hideExpired reports whether a row that the transaction has read is expired, and if so deletes it
 // unless the transaction is read-only.
 func (tx *Tx) hideExpired(t *Table, r *produce.Row) (expired bool, err error) {
@@ -133,7 +142,7 @@ func (tx *Tx) hideExpired(t *Table, r *produce.Row) (expired bool, err error) {
 	keys := x.keys
 	x.keys, x.bytes, x.overflowed = nil, 0, true
 	for p, keys := range keys {
-		if err := p.deleteExpired(tx.ctx, keys, x.expiryCheck); err != nil {
+		if err := p.deleteExpired(tx.ctx, keys, x.expiryCheck, tx.do.InTurn); err != nil {
 			if errors.Is(err, store.ErrRowChanged) {
 				x.conflict = err
 			}
@@ -148,12 +157,13 @@ const expiryConflictsMax = 16
 
 // deleteExpired deletes those of the rows that are still expired at the commit. It retries a failed
 // commit in halves, so that a locked row does not hold up the others, and returns store.ErrRowChanged
-// if conflicts have left some rows.
-func (p *Partition) deleteExpired(ctx context.Context, keys [][]byte, check expiryCheck) (left error) {
+// if conflicts have left some rows. Unless the caller has a turn, the turn of another transaction is a
+// conflict, so that expiry does not starve a slow one.
+func (p *Partition) deleteExpired(ctx context.Context, keys [][]byte, check expiryCheck, inTurn bool) (left error) {
 	conflicts := 0
 	for todo := [][][]byte{keys}; len(todo) > 0; {
 		keys, todo = todo[len(todo)-1], todo[:len(todo)-1]
-		err := p.tryDeleteExpired(ctx, keys, &check)
+		err := p.tryDeleteExpired(ctx, keys, &check, inTurn)
 		if errors.Is(err, store.ErrRowChanged) {
 			conflicts++
 		} else if err != nil && !isTooLarge(err) {
@@ -173,9 +183,10 @@ func (p *Partition) deleteExpired(ctx context.Context, keys [][]byte, check expi
 }
 
 // tryDeleteExpired runs one transaction that reads the rows and deletes the expired ones.
-func (p *Partition) tryDeleteExpired(ctx context.Context, keys [][]byte, check *expiryCheck) (err error) {
+func (p *Partition) tryDeleteExpired(ctx context.Context, keys [][]byte, check *expiryCheck, inTurn bool) (err error) {
 	l, t := p.topic.log, &Table{topic: p.topic}
 	do := l.updates.New()
+	do.InTurn = inTurn
 	do.View = func() (engine.Rows, error) { return l.committer.Rows(ctx, true) }
 	defer func() { err = cmp.Or(err, l.mapError(do.EndReads(false))) }()
 	for _, key := range keys {
@@ -189,6 +200,9 @@ func (p *Partition) tryDeleteExpired(ctx context.Context, keys [][]byte, check *
 	}
 	if do.Len() == 0 {
 		return nil
+	}
+	if err := l.checkTurn(do); err != nil {
+		return err
 	}
 	batches := l.updates.Batches()
 	if err := batches.Add(do); err != nil {

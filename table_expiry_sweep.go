@@ -3,9 +3,12 @@ package leat
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
+	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/expiry"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -37,12 +40,31 @@ type partitionSweep struct {
 	failing, warned bool // the last step failed; a malformed header was logged
 }
 
-// noteRowTTL tells sweepExpired that the tables with a TTL have changed.
-func (l *Log) noteRowTTL() {
-	select {
-	case l.maintenance.rowTTLChanged <- struct{}{}:
-	default:
+// ttlChanges holds the topics whose TTL may have changed since sweepExpired last looked.
+type ttlChanges struct {
+	signal chan struct{} // capacity 1; never closed
+
+	mu     sync.Mutex
+	topics map[TopicID]struct{}
+}
+
+func newTTLChanges() *ttlChanges { return &ttlChanges{signal: make(chan struct{}, 1)} }
+
+func (c *ttlChanges) add(id TopicID) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.topics == nil {
+		c.topics = make(map[TopicID]struct{})
 	}
+	c.topics[id] = struct{}{}
+	base.Signal(c.signal)
+}
+
+func (c *ttlChanges) take() (topics map[TopicID]struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	topics, c.topics = c.topics, nil
+	return topics
 }
 
 // sweepExpired deletes the expired rows of the partitions that this node leads, until the Log closes.
@@ -51,7 +73,7 @@ func (l *Log) sweepExpired() {
 	l.labels.Set(goroutine.Retention)
 	for {
 		select {
-		case <-l.maintenance.rowTTLChanged:
+		case <-l.maintenance.ttlChanges.signal:
 		case <-l.ctx.Done():
 			return
 		}
@@ -66,49 +88,56 @@ func (l *Log) sweepTables() {
 	defer timer.Stop()
 	busy := make(chan struct{})
 	close(busy)
-	tables := l.tablesToSweep(nil)
+	tables := make(map[TopicID]*tableSweep)
+	active := make(map[TopicID]*tableSweep) // may have work left in this interval
+	l.updateSweeps(tables, active)
 	for len(tables) > 0 {
-		var more <-chan struct{}
 		d := recordbatch.NewDecompressor(recordbatch.DefaultMaxDecompressedBytes)
-		for _, t := range tables {
-			if t.wasted < sweepWasteBytes && t.round(d) {
-				more = busy
-			}
+		maps.DeleteFunc(active, func(_ TopicID, t *tableSweep) bool { return t.wasted >= sweepWasteBytes || !t.round(d) })
+		var more <-chan struct{}
+		if len(active) > 0 {
+			more = busy
 		}
 		select {
 		case <-more:
 		case <-timer.C():
 			timer.Reset(sweepInterval)
-			for _, t := range tables {
+			for id, t := range tables {
 				t.active, t.wasted = append(t.active[:0], t.partitions...), max(0, t.wasted-sweepWasteBytes)
+				active[id] = t
 			}
-		case <-l.maintenance.rowTTLChanged:
-			tables = l.tablesToSweep(tables)
+		case <-l.maintenance.ttlChanges.signal:
+			l.updateSweeps(tables, active)
 		case <-l.ctx.Done():
 			return
 		}
 	}
 }
 
-// tablesToSweep returns the tables with a TTL. Those in known keep their state if their TTL is the same.
-func (l *Log) tablesToSweep(known map[*Topic]*tableSweep) map[*Topic]*tableSweep {
-	tables := make(map[*Topic]*tableSweep)
-	for _, topic := range l.catalog.all() {
-		s := topic.state.Load()
-		t, ttl := known[topic], expiry.TTL(s.config.RowTTL)
-		if ttl == 0 || !s.config.Table {
+// updateSweeps applies the changes of topics to the tables with a TTL. A table keeps its state if its TTL is
+// the same, and otherwise becomes active.
+func (l *Log) updateSweeps(tables, active map[TopicID]*tableSweep) {
+	for id := range l.maintenance.ttlChanges.take() {
+		var s *topicState
+		if topic := l.catalog.topicByID(id); topic != nil {
+			s = topic.state.Load()
+		}
+		if s == nil || s.config.RowTTL == 0 || !s.config.Table {
+			delete(tables, id)
+			delete(active, id)
 			continue
 		}
-		if t == nil || t.ttl != ttl {
-			t = &tableSweep{ttl: ttl}
-			for _, p := range s.partitions {
-				t.partitions = append(t.partitions, &partitionSweep{Sweeper: expiry.Sweeper{TTL: ttl}, p: p})
-			}
-			t.active = slices.Clone(t.partitions)
+		ttl := expiry.TTL(s.config.RowTTL)
+		if old := tables[id]; old != nil && old.ttl == ttl {
+			continue
 		}
-		tables[topic] = t
+		t := &tableSweep{ttl: ttl}
+		for _, p := range s.partitions {
+			t.partitions = append(t.partitions, &partitionSweep{Sweeper: expiry.Sweeper{TTL: ttl}, p: p})
+		}
+		t.active = slices.Clone(t.partitions)
+		tables[id], active[id] = t, t
 	}
-	return tables
 }
 
 // round takes one step in each active partition, and reports whether any has work left.
@@ -139,7 +168,7 @@ func (s *partitionSweep) step(d *recordbatch.Decompressor) (expiry.Result, error
 	res, err := s.Step(local, now.UnixMilli(), d, func(keys [][]byte) error {
 		ctx, cancel := context.WithTimeout(l.ctx, sweepTimeout)
 		defer cancel()
-		return s.p.deleteExpired(ctx, keys, expiryCheck{now})
+		return s.p.deleteExpired(ctx, keys, expiryCheck{now}, false)
 	})
 	return res, s.p.mapError(err)
 }

@@ -311,7 +311,7 @@ func TestDeleteExpiredKeepsRewrittenRow(t *testing.T) {
 		clock.ms.Store(1000)
 		l.committer = &interposedCommitter{l.committer, func() { put(t, table, "a=2") }}
 		p := table.topic.state.Load().partitions[0]
-		require.NoError(t, p.deleteExpired(t.Context(), [][]byte{[]byte("a"), []byte("b")}, expiryCheck{time.UnixMilli(1000)}))
+		require.NoError(t, p.deleteExpired(t.Context(), [][]byte{[]byte("a"), []byte("b")}, expiryCheck{time.UnixMilli(1000)}, false))
 		require.Equal(t, []string{"a=1", "b=1", "a=2", "b"}, recordedChanges(t, l))
 	})
 }

@@ -88,9 +88,10 @@ type updateCall struct {
 
 	contention
 	nesting   nestedConflicts
-	enclosing []*Tx      // the transactions whose functions have made this call
-	ran       bool       // fn has been called
-	rejected  turn.Claim // the rows of the last attempt that may have been rejected
+	expiry    expiryCheck // for the next attempt
+	enclosing []*Tx       // the transactions whose functions have made this call
+	ran       bool        // fn has been called
+	rejected  turn.Claim  // the rows of the last attempt that may have been rejected
 	// blind is the transaction of a function that read nothing. It stays valid, so fn does not run again.
 	blind  *Tx
 	alone  bool // the call cannot share a commit; see updateRound
@@ -143,7 +144,8 @@ func (u *updateCall) nestedInTurn() bool {
 // attempt runs the function and commits its transaction. inTurn is set after a conflict.
 func (u *updateCall) attempt(inTurn bool) (err error) {
 	l, ctx := u.log, u.ctx
-	tx, err := u.runFunction(inTurn, expiryCheck{}, func() (engine.Rows, error) { return l.committer.Rows(ctx, inTurn) })
+	tx, err := u.runFunction(inTurn, u.expiry, func() (engine.Rows, error) { return l.committer.Rows(ctx, inTurn) })
+	u.expiry = tx.expiry.next()
 	committing := false
 	defer func() {
 		if errors.Is(err, store.ErrRowChanged) {
@@ -179,7 +181,7 @@ func (u *updateCall) attempt(inTurn bool) (err error) {
 }
 
 // runFunction returns the function's transaction and its result. The caller must call endReads.
-// check is zero unless view returns a snapshot that already exists.
+// check is zero unless view returns a snapshot that already exists, or the time is that of an earlier attempt.
 func (u *updateCall) runFunction(inTurn bool, check expiryCheck, view func() (engine.Rows, error)) (*Tx, error) {
 	if u.blind != nil {
 		u.blind.do.InTurn = inTurn

@@ -181,10 +181,18 @@ func (c *Node) votersWithSpace(img *raftmeta.Image, shard base.ShardID) (nodes [
 
 // admitRecords returns an error if a shard that this node leads cannot store a producer's batch: a
 // *store.DiskFullError, or a retriable error while the leadership moves to a node with space.
-func (c *Node) admitRecords(shard base.ShardID, bytes int) error {
-	own := c.onThisNode(c.store.AdmitRecords(bytes))
+func (c *Node) admitRecords(shard base.ShardID, a *store.Append) error {
+	own := c.onThisNode(c.store.AdmitRecords(len(a.Batch)))
 	if own == nil && c.fullDisks.reports.Load() == nil {
 		return nil
+	}
+	if a.OnlyDeletes() { // full followers store it from their headroom too
+		if own != nil {
+			own = c.onThisNode(c.store.AdmitTombstones(len(a.Batch)))
+		}
+		if own == nil {
+			return nil
+		}
 	}
 	nodes, err := c.votersWithSpace(c.machine.Image(), shard)
 	switch {

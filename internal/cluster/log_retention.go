@@ -33,6 +33,11 @@ const (
 	// if that is unknown.
 	retainShare        = 4
 	retainBytesDefault = 8 << 30
+	// logAgeMin is the time, by the Log's clock, after which an entry that holds back space is removed
+	// although the log is short.
+	logAgeMin = 10 * time.Minute
+	// agedRoundBytesMin keeps the no-op that precedes such a removal from causing the next one.
+	agedRoundBytesMin = 64 << 10
 	// logHeaderBytes is the approximate stored size of a Raft log entry without its batch.
 	logHeaderBytes = 80
 )
@@ -248,7 +253,8 @@ func (c *Node) retainLimit() int64 {
 }
 
 // ReleaseSpace compacts the Raft logs of local shards that pin at least bytesMin of deleted
-// batches. A batch stays on disk while its entry is in the log.
+// batches, or anything for longer than logAgeMin. A batch stays on disk, and cannot be compacted, while its
+// entry is in the log.
 func (c *Node) ReleaseSpace(ctx context.Context, bytesMin int64) {
 	for _, s := range c.shards.all() {
 		if err := s.releaseSpace(ctx, bytesMin); err != nil && ctx.Err() == nil {
@@ -257,10 +263,45 @@ func (c *Node) ReleaseSpace(ctx context.Context, bytesMin int64) {
 	}
 }
 
+// logMark is a shard's applied index at some time.
+type logMark struct {
+	index base.RaftIndex
+	at    time.Time
+}
+
+// agedIndex returns, once per logAgeMin, an index up to which the Raft log is at least that old. It returns 0
+// at other times, and if the log holds back no space.
+func (s *shard) agedIndex() (base.RaftIndex, error) {
+	c := s.cluster
+	old, now := s.mark.Load(), c.clock.Now()
+	if old != nil && now.Sub(old.at).Abs() < c.store.Pace(0, logAgeMin) {
+		return 0, nil
+	}
+	applied, err := c.store.AppliedIndex(s.id)
+	if err != nil || !s.mark.CompareAndSwap(old, &logMark{applied, now}) || old == nil {
+		return 0, err
+	}
+	first, _, err := s.raft.RetainedLog()
+	if err != nil || old.index < first {
+		return 0, err
+	}
+	held, err := s.heldBytes()
+	rounds, failed := c.store.LoggedRoundBytes(store.LogReplica{Shard: s.id, Replica: s.replica}, first, old.index)
+	if err = cmp.Or(err, failed); err != nil || held == 0 && rounds < agedRoundBytesMin {
+		return 0, err
+	}
+	return old.index, nil
+}
+
 func (s *shard) releaseSpace(ctx context.Context, bytesMin int64) error {
 	bytes, index, err := s.cluster.store.HeldByLog(s.id)
-	if err != nil || bytes < bytesMin {
+	if err != nil {
 		return err
+	}
+	if bytes < bytesMin {
+		if index, err = s.agedIndex(); err != nil || index == 0 {
+			return err
+		}
 	}
 	first, obsolete, err := s.raft.RetainedLog()
 	if err != nil {

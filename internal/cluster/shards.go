@@ -70,6 +70,7 @@ type shard struct {
 	lag     followerLag
 	// readers holds the other replicas' positions, for Raft log retention. Only logReaders accesses it.
 	readers map[base.ReplicaID]logReader
+	mark    atomic.Pointer[logMark] // see agedIndex
 
 	// applied is the last term in which this node, as leader, had applied all earlier entries.
 	applied atomic.Uint64

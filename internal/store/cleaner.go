@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -48,6 +49,7 @@ type cleaner struct {
 	stable   base.Offset // the batch that ends here is kept for read_committed readers
 	horizon  int64       // the delete horizon that the current chunk sets
 	snapshot bool        // a producer snapshot covers every batch that this run removes
+	revisit  int64       // see Partition.Revisit
 	txns     txnCleaner
 	rows     rowCleaner
 }
@@ -134,6 +136,7 @@ func (c *cleaner) round(ctx context.Context, from, upTo base.Offset, maySpill bo
 	}
 	pause := func() error { return c.pause(ctx) }
 	c.txns.begin()
+	c.revisit = math.MaxInt64
 	for at := c.p.LogStart(); at < c.end; at = max(at, c.p.LogStart()) {
 		// Pass the offsets that retention has removed here, because a chunk blocks retention.
 		if err := c.keys.SkipTo(max(0, at-skipMargin), pause); err != nil {
@@ -210,7 +213,7 @@ func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 		edits = append(edits, e)
 		written += int64(len(out))
 		next = b.header.NextOffset()
-		return read < c.chunkBytes && written < chunkWriteBytes && len(edits) < chunkEdits && c.rows.bytes < chunkReadBytes, nil
+		return read < c.chunkBytes && written < p.store.volume.scaled(chunkWriteBytes, 16) && len(edits) < chunkEdits && c.rows.bytes < chunkReadBytes, nil
 	})
 	c.stats.BytesRead += read
 	if err != nil {
@@ -258,7 +261,7 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 	}
 	tombstonesGo := h.HasDeleteHorizon() && h.BaseTimestamp <= c.o.Now
 	var keysErr error
-	out, _, err := recordbatch.Filter(b.bytes, c.unpack, func(r *recordbatch.Record) bool {
+	out, kept, err := recordbatch.Filter(b.bytes, c.unpack, func(r *recordbatch.Record) bool {
 		switch {
 		case aborted || keysErr != nil:
 			return false
@@ -274,6 +277,8 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 			c.stats.Tombstones++
 			c.rows.tombstone(r)
 			return false
+		case r.Value == nil:
+			c.keepUntilHorizon(h)
 		}
 		return true
 	}, recordbatch.FilterOptions{
@@ -287,7 +292,19 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 	if err != nil {
 		return nil, c.p.readError(b.at, err)
 	}
+	if h.IsTransactional() && h.NumRecords > 0 && kept == 0 {
+		c.revisit = min(c.revisit, c.o.Now) // the next run may find that the marker has no records
+	}
 	return out, nil
+}
+
+// keepUntilHorizon records that a batch keeps a tombstone or a marker that a later run can remove.
+func (c *cleaner) keepUntilHorizon(h *recordbatch.Header) {
+	if h.HasDeleteHorizon() {
+		c.revisit = min(c.revisit, h.BaseTimestamp)
+	} else {
+		c.revisit = min(c.revisit, c.horizon)
+	}
 }
 
 // commit atomically writes the edits of one chunk, and that the log is compacted below an offset. So
@@ -298,7 +315,7 @@ func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 	for i := range edits {
 		bytes += len(edits[i].batch)
 	}
-	if len(edits) > 0 {
+	if bytes > 0 { // deletions are always admitted
 		if err := p.store.AdmitInternal(bytes); err != nil {
 			return err
 		}

@@ -19,7 +19,7 @@ type counters struct {
 	commits         base.Histogram
 
 	// Tests check that these do not grow with the stored size.
-	valueFilesExamined, valueLookups, indexEntriesRead atomic.Int64
+	valueFilesExamined, valueLookups, indexEntriesRead, censusKeys atomic.Int64
 }
 
 // CommitLatencyUnit is the upper bound of the first bucket of Metrics.CommitLatency.
@@ -56,7 +56,7 @@ type Metrics struct {
 	TailBytes  int64
 	TailHits   int64
 	TailMisses int64
-	// GarbageBytes is the size of removed data that awaits Reclaim.
+	// GarbageBytes is the size of removed data that awaits Reclaim or Sweep.
 	GarbageBytes int64
 	// ScrubbedBytes were read by Scrub. Damages is the number of corruptions found by any means.
 	ScrubbedBytes int64

@@ -30,6 +30,7 @@ type Partition struct {
 	records  atomic.Int64
 	// compactedTo is the first offset that compaction has not seen.
 	compactedTo atomic.Int64
+	revisit     atomic.Pointer[revisit]
 	// tombstonesTo is above every tombstone that compaction has removed.
 	tombstonesTo atomic.Int64
 	expired      expiry
@@ -237,6 +238,7 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 	p.hw.Store(int64(st.next))
 	p.logStart.Store(int64(st.logStart))
 	p.compactedTo.Store(int64(st.compactedTo))
+	p.revisit.Store(nil)
 	p.expired.to.Store(int64(st.compactedTo))
 	p.expired.basis.Store(int64(st.compactedTo))
 	p.publishTotals(st)

@@ -78,7 +78,10 @@ func (s *Store) events() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: s.backgroundError,
 		DataCorruption:  s.fileDamaged, // the affected read also returns the error
-		WALCreated:      func(pebble.WALCreateInfo) { s.wal.created() },
+		WALCreated: func(pebble.WALCreateInfo) {
+			s.wal.created()
+			s.rangeDeletions.Store(0)
+		},
 		FlushBegin: func(pebble.FlushInfo) {
 			s.wal.flushBegan()
 			s.group.stale.Store(true)
@@ -87,10 +90,16 @@ func (s *Store) events() *pebble.EventListener {
 			s.wal.flushEnded()
 			s.blobs.flushed(f)
 			s.rounds.flushed()
+			s.census.wrote(f.Output)
 		},
 		TableIngested:   func(pebble.TableIngestInfo) { s.rounds.flushed() },
 		CompactionBegin: s.blobs.compactionBegan,
-		CompactionEnd:   s.blobs.compactionEnded,
+		CompactionEnd: func(c pebble.CompactionInfo) {
+			s.blobs.compactionEnded(c)
+			for _, level := range c.Input {
+				s.census.wrote(level.Tables)
+			}
+		},
 	}
 }
 

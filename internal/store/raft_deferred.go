@@ -118,7 +118,7 @@ func (s *Store) LoggedBytes(id base.PartitionID) (bytes int64, err error) {
 	s.mu.Lock()
 	p := s.partitions[id]
 	s.mu.Unlock()
-	if p == nil {
+	if p == nil || p.CompactedTo() >= p.HighWatermark() {
 		return 0, nil
 	}
 	from, err := p.unloggedEnd()

@@ -39,9 +39,9 @@ const (
 type garbage struct {
 	// emptied is called when a partition has lost all its batches, with the bytes of the last removal.
 	emptied func(bytes int64)
-	// searched and swept are owned by ReclaimPromptly. They record that it has scanned the value
-	// log since the disk became full, and has run compactDeletions since Open.
-	searched, swept bool
+	// searched is owned by ReclaimPromptly. It records that the value log was scanned since the disk
+	// became full.
+	searched bool
 
 	// passing is held during reclaimValues, which owns searchFrom: the file at which the search for
 	// unknown garbage resumes.
@@ -126,12 +126,17 @@ func (g *garbage) take(bytesMin int64) (spans map[base.PartitionID]garbageSpan) 
 	return spans
 }
 
-// GarbageBytes returns the approximate bytes that trims, compactions and partition drops have
-// removed since Open, and that Reclaim has yet to free.
+// GarbageBytes returns the approximate bytes of deleted and overwritten data that Reclaim and Sweep have
+// yet to free. Batches count as soon as they are removed, and other keys once Sweep has measured them.
 func (s *Store) GarbageBytes() int64 {
-	s.garbage.mu.Lock()
-	defer s.garbage.mu.Unlock()
-	return s.garbage.bytes + s.garbage.left
+	return max(s.garbage.total(), s.census.batchBytes.Load()) + s.census.otherBytes.Load()
+}
+
+// total returns the bytes of removed batches that Reclaim has yet to free.
+func (g *garbage) total() int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.bytes + g.left
 }
 
 // Reclaim frees the disk space of removed data, and returns when files that hold only garbage are
@@ -192,8 +197,12 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 }
 
 func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
-	for _, kind := range []byte{keys.KindData, keys.KindIndex} {
-		from, to := keys.Entry(kind, r.ids[0], 0), keys.Entry(kind, r.ids[len(r.ids)-1], r.upTo)
+	first, last := r.ids[0], r.ids[len(r.ids)-1]
+	for _, kind := range s.kindsToReclaim(r.ids) {
+		from, to := keys.Partition(kind, first), keys.PartitionEnd(kind, last)
+		if isBatchKind(kind) {
+			from, to = keys.Entry(kind, first, 0), keys.Entry(kind, last, r.upTo)
+		}
 		if err := s.compact(ctx, from, to); err != nil {
 			if errors.Is(err, pebble.ErrClosed) {
 				return ErrClosed
@@ -201,10 +210,26 @@ func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
 			if pebble.IsCorruptionError(err) {
 				continue // other ranges are unaffected
 			}
-			return fmt.Errorf("reclaiming space of partitions %d to %d: %w", r.ids[0], r.ids[len(r.ids)-1], err)
+			return fmt.Errorf("reclaiming space of partitions %d to %d: %w", first, last, err)
 		}
 	}
 	return nil
+}
+
+// kindsToReclaim returns the key kinds that lose data along with the batches of the partitions.
+func (s *Store) kindsToReclaim(ids []base.PartitionID) []byte {
+	kinds := []byte{keys.KindData, keys.KindIndex, keys.KindRows, keys.KindShare}
+	n := 2
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, id := range ids {
+		if p := s.partitions[id]; p == nil { // dropped
+			return kinds
+		} else if p.rows.Load() != nil {
+			n = 3
+		}
+	}
+	return kinds[:n]
 }
 
 // dueBytes returns the garbage that justifies rewriting all keys: a sixteenth of the disk usage.

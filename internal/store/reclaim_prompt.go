@@ -6,10 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // fullGarbageRatio replaces blobGarbageRatio while the disk is full.
@@ -77,13 +74,12 @@ func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
 	if search {
 		g.requestScan()
 	}
-	due := search || s.GarbageBytes() >= s.PromptBytes()
+	due := search || g.total() >= s.PromptBytes()
 	if due {
 		err = errors.Join(s.closeOldViews(s.opts.Clock.Now(), false), s.Reclaim(ctx))
 	}
-	if search && err == nil && !g.swept {
-		err = s.compactDeletions(ctx)
-		g.swept, g.searched = err == nil, err == nil
+	if full != nil {
+		err = errors.Join(err, s.Sweep(ctx))
 	}
 	logged := s.volume.logged.Load() - s.wal.shrunk.Load()
 	if logged >= s.PromptBytes() && (due && !search || full != nil && s.volume.state.Load().depleted) {
@@ -92,25 +88,4 @@ func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
 	m := s.db.Metrics()
 	s.volume.measured(int64(s.dbBytes(m)))
 	return errors.Join(err, s.rewriteBlobs(m, s.PromptBytes()))
-}
-
-// compactDeletions compacts the sstables that contain batch deletions. This is the only way to find
-// garbage from deletions before Open.
-func (s *Store) compactDeletions(ctx context.Context) error {
-	levels, err := s.db.SSTables(pebble.WithProperties(), pebble.WithKeyRangeFilter([]byte{keys.KindData}, []byte{keys.KindData + 1}))
-	if err != nil {
-		return s.readError("sstable properties", err)
-	}
-	for _, level := range levels {
-		for _, t := range level {
-			if t.Properties.NumDeletions == 0 {
-				continue
-			}
-			end := append(t.Largest.Clone().UserKey, 0)
-			if err := s.compact(ctx, t.Smallest.UserKey, end); err != nil && !pebble.IsCorruptionError(err) {
-				return err
-			}
-		}
-	}
-	return nil
 }

@@ -28,6 +28,7 @@ type Store struct {
 	tail       tailCache
 	counters   counters
 	garbage    garbage
+	census     census
 	raft       raftRegistry
 	values     *vlog.Log
 	damages    corruptionTracker
@@ -42,6 +43,8 @@ type Store struct {
 	blobs       blobMerger
 	group       tableGroup
 	bulkShares  bulkShares
+	// rangeDeletions counts those in the mutable memtable; see limitRangeDeletions.
+	rangeDeletions atomic.Int64
 
 	direct *batchPool // for writeDirectly and Apply
 	format formatMark

@@ -78,6 +78,7 @@ func (c *cleaner) filterMarker(b *storedBatch) ([]byte, error) {
 	if h.HasDeleteHorizon() && h.BaseTimestamp <= c.o.Now && c.p.expire(h.NextOffset()) {
 		return nil, nil
 	}
+	c.keepUntilHorizon(h)
 	out, _, err := recordbatch.Filter(b.bytes, c.unpack, func(*recordbatch.Record) bool { return true },
 		recordbatch.FilterOptions{DeleteHorizon: c.horizon})
 	if err != nil {

@@ -80,10 +80,14 @@ type removal struct {
 // applyRemoving calls apply, which writes b, and has the value log bytes that b's deletions release
 // counted in the background. It does not see a reference that b overwrites without deleting it.
 func (s *Store) applyRemoving(b *pebble.Batch, apply func() error) error {
-	spans, err := deletedData(b)
+	spans, kinds, ranges, err := inspectBatch(b)
 	if err != nil {
 		return err
 	}
+	if err := s.limitRangeDeletions(ranges); err != nil {
+		return err
+	}
+	defer s.census.changed(kinds)
 	if len(spans) == 0 || s.values.Files.Total() == 0 {
 		return apply()
 	}
@@ -106,19 +110,27 @@ func (s *Store) applyRemoving(b *pebble.Batch, apply func() error) error {
 	return err
 }
 
-// deletedData returns the spans of data keys that b deletes.
-func deletedData(b *pebble.Batch) (spans []pebble.KeyRange, err error) {
+// inspectBatch returns the spans of data keys that b deletes, a bit for each key kind that it writes, and
+// its number of range deletions.
+func inspectBatch(b *pebble.Batch) (spans []pebble.KeyRange, kinds uint64, ranges int64, err error) {
 	r := b.Reader()
 	for {
 		kind, key, end, ok, err := r.Next()
+		if !ok {
+			return spans, kinds, ranges, err
+		}
+		if kind == pebble.InternalKeyKindLogData {
+			continue
+		}
+		kinds |= 1 << key[0]
 		switch {
-		case !ok:
-			return spans, err
 		case kind == pebble.InternalKeyKindDelete && key[0] == keys.KindData:
 			both := append(bytes.Clone(key), 0)
 			spans = append(spans, pebble.KeyRange{Start: both[:len(key)], End: both})
-		case kind == pebble.InternalKeyKindRangeDelete && key[0] == keys.KindData:
-			spans = append(spans, pebble.KeyRange{Start: bytes.Clone(key), End: bytes.Clone(end)})
+		case kind == pebble.InternalKeyKindRangeDelete:
+			if ranges++; key[0] == keys.KindData {
+				spans = append(spans, pebble.KeyRange{Start: bytes.Clone(key), End: bytes.Clone(end)})
+			}
 		}
 	}
 }
@@ -133,7 +145,7 @@ func writtenAndDeleted(b *pebble.Batch, deleted []pebble.KeyRange) map[uint64]in
 	out := make(map[uint64]int64)
 	r := b.Reader()
 	for {
-		kind, key, value, ok, _ := r.Next() // deletedData has read b without an error
+		kind, key, value, ok, _ := r.Next() // inspectBatch has read b without an error
 		if !ok {
 			return out
 		}

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/statelog"
 )
 
@@ -50,9 +52,11 @@ func (e *DiskFullError) Error() string {
 // Unwrap returns ErrDiskFull and syscall.ENOSPC.
 func (e *DiskFullError) Unwrap() []error { return []error{ErrDiskFull, syscall.ENOSPC} }
 
-// volume keeps a store from filling its file system. Writes have three priorities:
+// volume keeps a store from filling its file system. Writes have four priorities:
 //
 //   - Records are rejected while less than the headroom is free.
+//   - Tombstones can use the headroom and half of the reserve. They leave the rest to the compaction that
+//     turns them into free space.
 //   - Internal writes, such as committed offsets and compactions, can use the headroom and most of the reserve.
 //   - All other writes, such as deletions, flushes and Raft's state, can use everything.
 //
@@ -81,6 +85,15 @@ type volume struct {
 	aged    time.Duration // the idle time at which inFlight was last aged
 }
 
+// priority is that of a write which can be rejected; see volume.
+type priority int8
+
+const (
+	priorityRecords priority = iota
+	priorityTombstones
+	priorityInternal
+)
+
 // volumeState is the result of a probe.
 type volumeState struct {
 	at    time.Duration // since volume.opened
@@ -89,6 +102,8 @@ type volumeState struct {
 	spare int64 // bytes available to internal writes
 	// keep is the part of the reserve that internal writes must leave.
 	keep int64
+	// margin is the part of spare that tombstones must leave.
+	margin int64
 	// depleted reports that the reserve is smaller than it should be.
 	depleted bool
 	full     *DiskFullError
@@ -123,11 +138,33 @@ func (v *volume) scaled(bytes, share int64) int64 {
 }
 
 // AdmitRecords returns a *DiskFullError if the volume has no space for that many bytes of records.
-func (s *Store) AdmitRecords(bytes int) error { return s.volume.admit(int64(bytes), true) }
+func (s *Store) AdmitRecords(bytes int) error { return s.volume.admit(int64(bytes), priorityRecords) }
+
+// AdmitTombstones is AdmitRecords for a batch that OnlyDeletes.
+func (s *Store) AdmitTombstones(bytes int) error {
+	return s.volume.admit(int64(bytes), priorityTombstones)
+}
+
+// OnlyDeletes reports whether a batch has only tombstones, for a partition in which they free space.
+func (a *Append) OnlyDeletes() bool {
+	if p := a.Partition; p == nil || p.rows.Load() == nil && p.CompactedTo() <= p.LogStart() {
+		return false
+	}
+	var it recordbatch.Iterator
+	if it.Reset(a.Batch, nil) != nil {
+		return false
+	}
+	for it.Next() {
+		if r := it.Record(); r.Key == nil || r.Value != nil {
+			return false
+		}
+	}
+	return it.Err() == nil
+}
 
 // AdmitInternal is AdmitRecords for writes that continue while records are rejected. It fails only
 // when the remaining space is needed to delete data and to restart.
-func (s *Store) AdmitInternal(bytes int) error { return s.volume.admit(int64(bytes), false) }
+func (s *Store) AdmitInternal(bytes int) error { return s.volume.admit(int64(bytes), priorityInternal) }
 
 // DiskFull returns why records are rejected, or nil, and a channel that is closed when that changes.
 func (s *Store) DiskFull() (full *DiskFullError, changed <-chan struct{}) {
@@ -160,7 +197,7 @@ func (v *volume) stale(st *volumeState) bool {
 	return st.full != nil || v.allowance.Load() < 0 || time.Since(v.opened)-st.at >= probeInterval
 }
 
-func (v *volume) admit(bytes int64, records bool) error {
+func (v *volume) admit(bytes int64, p priority) error {
 	if v.headroom == 0 {
 		return nil
 	}
@@ -170,10 +207,13 @@ func (v *volume) admit(bytes int64, records bool) error {
 		st = v.probe(bytes)
 	}
 	need := 2 * bytes // in the write-ahead log and in a table
+	if p == priorityTombstones {
+		need += st.margin
+	}
 	switch {
-	case records && st.full != nil:
+	case p == priorityRecords && st.full != nil:
 		return st.full
-	case records && need > st.free:
+	case p == priorityRecords && need > st.free:
 		return &DiskFullError{Dir: v.dir, FreeBytes: st.free, NeededBytes: need}
 	case need > st.spare:
 		return &DiskFullError{Dir: v.dir, FreeBytes: st.free, NeededBytes: st.free + need - st.spare}
@@ -211,7 +251,7 @@ func (v *volume) probeLocked(next int64) *volumeState {
 		v.faults.End("reserve")
 	}
 	st.free, st.total = max(0, free-v.inFlightLocked()), int64(u.TotalBytes)
-	st.keep = v.logged.Load() - v.flushed.Load() + target/4
+	st.keep, st.margin = v.logged.Load()-v.flushed.Load()+target/4, target/4
 	st.spare = free + v.reserve.bytes() - st.keep - v.inFlight.Load()
 	st.depleted = v.reserve.bytes() < target
 
@@ -281,6 +321,9 @@ func (s *Store) admitSpace(group []*Append) bool {
 		return true
 	}
 	err := s.AdmitRecords(bytes)
+	if err != nil && !slices.ContainsFunc(group, func(a *Append) bool { return a.Records && !a.OnlyDeletes() }) {
+		err = s.AdmitTombstones(bytes)
+	}
 	if err != nil {
 		for _, a := range group {
 			a.Err = err

@@ -24,7 +24,6 @@ type walFS struct {
 	// memtable ended.
 	rotated, flushing atomic.Int64
 	shrunk            atomic.Int64 // volume.logged at the last shrinkWAL
-	emptiedFiles      atomic.Int64 // len(emptied)
 
 	mu      sync.Mutex // held while a file is emptied, reused or removed
 	emptied map[string]struct{}
@@ -36,7 +35,7 @@ var _ vfs.FS = (*walFS)(nil)
 func (w *walFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.forgetLocked(oldname)
+	delete(w.emptied, oldname)
 	return w.FS.ReuseForWrite(oldname, newname, category)
 }
 
@@ -45,18 +44,13 @@ func (w *walFS) Remove(name string) error {
 	if isWALFile(name) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.forgetLocked(name)
+		delete(w.emptied, name)
 	}
 	return w.FS.Remove(name)
 }
 
 // Unwrap returns the underlying file system.
 func (w *walFS) Unwrap() vfs.FS { return w.FS }
-
-func (w *walFS) forgetLocked(name string) {
-	delete(w.emptied, name)
-	w.emptiedFiles.Store(int64(len(w.emptied)))
-}
 
 // empty replaces an obsolete file by an empty one. Pebble, and a checkpoint in progress, still find the name.
 func (w *walFS) empty(name string) error {
@@ -80,7 +74,6 @@ func (w *walFS) empty(name string) error {
 		return err
 	}
 	w.emptied[name] = struct{}{}
-	w.emptiedFiles.Store(int64(len(w.emptied)))
 	return nil
 }
 
@@ -122,8 +115,7 @@ func (s *Store) emptyWAL() error {
 func (s *Store) dbBytes(m *pebble.Metrics) uint64 {
 	// Pebble v2.1.7 starts Local.LiveSize at zero on Open, so it wraps around when older blob files are deleted.
 	bytes := m.DiskSpaceUsage() - m.BlobFiles.Local.LiveSize + m.BlobFiles.LiveSize
-	if kept := m.WAL.ObsoleteFiles; kept > 0 {
-		bytes -= m.WAL.ObsoletePhysicalSize / uint64(kept) * uint64(min(kept, s.wal.emptiedFiles.Load()))
-	}
-	return bytes
+	// The obsolete files hold no more than was written since the last shrinkWAL.
+	logged := uint64(s.volume.logged.Load() - s.wal.shrunk.Load())
+	return bytes - m.WAL.ObsoletePhysicalSize + min(m.WAL.ObsoletePhysicalSize, logged)
 }

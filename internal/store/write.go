@@ -49,6 +49,23 @@ func (s *Store) apply(b *pebble.Batch, o *pebble.WriteOptions) error {
 	})
 }
 
+// rangeDeletionsMax bounds the range deletions in a memtable. After each new one, the next read sorts
+// all of them again, so deleting many topics or trimming many partitions would take quadratic time.
+const rangeDeletionsMax = 256
+
+// limitRangeDeletions prepares for a write with n range deletions. It starts a new memtable if the
+// current one has too many.
+func (s *Store) limitRangeDeletions(n int64) (err error) {
+	if n == 0 {
+		return nil
+	}
+	if s.rangeDeletions.Load() >= rangeDeletionsMax {
+		_, err = s.db.AsyncFlush()
+	}
+	s.rangeDeletions.Add(n)
+	return err
+}
+
 // writing calls do, which modifies the database, and fails the store on an error or panic. Pebble
 // panics on unrecoverable errors, with its locks held.
 func (s *Store) writing(doing string, do func() error) (err error) {

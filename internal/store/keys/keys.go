@@ -32,6 +32,9 @@ const (
 	KindRows byte = 0x0f
 	// KindShare keys hold the state of share groups in a partition.
 	KindShare byte = 0x10
+
+	// Kinds is above every kind.
+	Kinds = 0x11
 )
 
 // Key lengths.

@@ -70,8 +70,8 @@ func TestCompactionInTheBackground(t *testing.T) {
 	topic := create(t, l, "t", leat.TopicConfig{CleanupPolicy: leat.Compact, SegmentBytes: 1, DeleteRetention: time.Hour})
 	deletes := create(t, l, "deletes", leat.TopicConfig{})
 	lagging := create(t, l, "lagging", leat.TopicConfig{CleanupPolicy: leat.Compact, SegmentBytes: 1, MinCompactionLag: time.Hour, MinCleanableDirtyRatio: -1})
-	// The dirty ratio is never reached, but the max compaction lag is one day.
-	overdue := create(t, l, "overdue", leat.TopicConfig{CleanupPolicy: leat.Compact, MinCleanableDirtyRatio: 1, MaxCompactionLag: 24 * time.Hour})
+	// The dirty ratio is never reached, but the max compaction lag is half an hour.
+	overdue := create(t, l, "overdue", leat.TopicConfig{CleanupPolicy: leat.Compact, MinCleanableDirtyRatio: 1, MaxCompactionLag: 30 * time.Minute})
 	round := func(d time.Duration) { // advances the clock by d and waits for one round
 		t.Helper()
 		require.NoError(t, clock.BlockUntil(t.Context(), 1))
@@ -96,10 +96,11 @@ func TestCompactionInTheBackground(t *testing.T) {
 	round(time.Hour)
 	require.Equal(t, compacted{leat.TopicPartition{Topic: "lagging"}, 1}, <-done)
 	require.Equal(t, []string{"1 a=2", "2 b=1"}, contents(t, l, lagging, 0))
+	require.Equal(t, compacted{leat.TopicPartition{Topic: "t"}, 2}, <-done, "an hour overrides the ratio, and the tombstone has expired")
 
-	put(t, l, "t", 0, "a", "4", "a", "5") // the tombstone has also expired
+	put(t, l, "t", 0, "a", "4", "a", "5")
 	round(15 * time.Second)
-	require.Equal(t, compacted{leat.TopicPartition{Topic: "t"}, 4}, <-done)
+	require.Equal(t, compacted{leat.TopicPartition{Topic: "t"}, 2}, <-done)
 	require.Equal(t, []string{"6 a=5"}, contents(t, l, topic, 0))
 
 	_, err := overdue.Compact(t.Context())
@@ -108,9 +109,9 @@ func TestCompactionInTheBackground(t *testing.T) {
 	_, err = overdue.Compact(t.Context())
 	require.NoError(t, err)
 	put(t, l, "overdue", 0, "a", "2")
-	round(23 * time.Hour)
+	round(29 * time.Minute)
 	require.Empty(t, done)
-	round(2 * time.Hour)
+	round(2 * time.Minute)
 	require.Equal(t, compacted{leat.TopicPartition{Topic: "overdue"}, 1}, <-done)
 
 	require.Equal(t, []string{"0 a=1", "1 a=2"}, contents(t, l, deletes, 0))

@@ -1,0 +1,274 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/store/keys"
+)
+
+const (
+	// censusIntervalMin is the shortest time between two measurements of a key kind.
+	censusIntervalMin = time.Minute
+	// censusKeys is the number of keys after which a measurement takes a new iterator, so that it does not
+	// keep obsolete files on disk.
+	censusKeys = 1 << 16
+	// staleShare is the share of a key range, as a divisor, that must be garbage before it is rewritten.
+	staleShare = 16
+	// urgency divides the intervals of maintenance while the disk is full.
+	urgency = 64
+	// quietShare is the share of a memtable, as a divisor, that a quiet store writes between two sweeps.
+	quietShare = 256
+)
+
+// Pace returns the time between two passes that read the given bytes in search of garbage: an hour for
+// each GiB, and no less than least. It is shorter while the disk is full.
+func (s *Store) Pace(bytes int64, least time.Duration) time.Duration {
+	d := max(least, time.Duration(bytes>>20)*(time.Hour>>10))
+	if s.volume.state.Load().full != nil {
+		return d / urgency
+	}
+	return d
+}
+
+// census measures the garbage in Pebble: the size of the entries in its sstables, less that of the entries
+// that an iterator returns. It therefore needs no help from the code that deletes or overwrites a key,
+// covers every key kind, and finds what an earlier process has left.
+type census struct {
+	// unchanged has a bit for each key kind that was not written or compacted since it was measured.
+	unchanged atomic.Uint64
+	// batchBytes is the measured garbage of the batches and their index, and otherBytes that of the rest.
+	batchBytes, otherBytes atomic.Int64
+
+	mu     sync.Mutex // held during a sweep
+	kinds  [keys.Kinds]kindCensus
+	logged int64 // volume.logged at the last sweep
+}
+
+// kindCensus is the last measurement of a key kind.
+type kindCensus struct {
+	at    time.Time // zero before the first sweep
+	stale []tableRun
+}
+
+// tableRun is a set of sstables that overlap each other and no others.
+type tableRun struct {
+	from, to  []byte // inclusive
+	fileBytes int64
+	stored    int64 // keys and values, including those in blob files
+	deletions bool
+	unknown   bool // Pebble has yet to load the statistics of an sstable
+	garbage   int64
+}
+
+// changed records writes to the key kinds whose bits are set.
+func (c *census) changed(kinds uint64) {
+	if c.unchanged.Load()&kinds != 0 {
+		c.unchanged.And(^kinds)
+	}
+}
+
+// wrote records that a flush has added sstables, or that a compaction has replaced them.
+func (c *census) wrote(tables []pebble.TableInfo) {
+	for i := range tables {
+		c.changed(1 << tables[i].Smallest.UserKey[0])
+	}
+}
+
+// isBatchKind reports whether garbage.spans tracks the removals from a key kind.
+func isBatchKind(kind byte) bool { return kind == keys.KindData || kind == keys.KindIndex }
+
+// publish updates the totals.
+func (c *census) publish() {
+	var batches, others int64
+	for kind := range c.kinds {
+		for _, r := range c.kinds[kind].stale {
+			if isBatchKind(byte(kind)) {
+				batches += r.garbage
+			} else {
+				others += r.garbage
+			}
+		}
+	}
+	c.batchBytes.Store(batches)
+	c.otherBytes.Store(others)
+}
+
+// Sweep measures the garbage of the key kinds that have changed, as often as Pace allows, and frees it once
+// there is as much as ReclaimDue waits for. In a quiet store it also empties the write-ahead log. It reads
+// keys, which takes long in a large store, and does nothing during another call.
+func (s *Store) Sweep(ctx context.Context) (err error) {
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	defer s.recoverPanic("reclaiming space", &err)
+	c := &s.census
+	if !c.mu.TryLock() {
+		return nil
+	}
+	defer c.mu.Unlock()
+	defer c.publish()
+	if err := s.diskErr(); err != nil {
+		return err
+	}
+	logged := s.volume.logged.Load()
+	if logged-c.logged < s.opts.MemTableBytes/quietShare && logged-s.wal.shrunk.Load() >= s.opts.MemTableBytes/4 &&
+		s.volume.state.Load().full == nil { // ReclaimPromptly decides then
+		if err := s.shrinkWAL(); err != nil {
+			return err
+		}
+	}
+	c.logged = logged
+	if err := s.takeCensus(ctx); err != nil {
+		return err
+	}
+	c.publish()
+	garbage, due := c.batchBytes.Load()+c.otherBytes.Load(), s.PromptBytes()
+	if garbage >= due && s.volume.state.Load().full == nil {
+		due = s.dueBytes(s.db.Metrics())
+	}
+	if garbage < due {
+		return nil
+	}
+	return errors.Join(s.compactStale(ctx), s.diskErr())
+}
+
+// takeCensus measures the key kinds that are due.
+func (s *Store) takeCensus(ctx context.Context) error {
+	c := &s.census
+	if c.unchanged.Load() == 1<<keys.Kinds-1 {
+		return nil
+	}
+	all, err := s.tableRuns()
+	if err != nil {
+		return err
+	}
+	for kind, runs := range all {
+		k, bit := &c.kinds[kind], uint64(1)<<kind
+		if isBatchKind(byte(kind)) { // never overwritten without a deletion
+			runs = slices.DeleteFunc(runs, func(r tableRun) bool { return !r.deletions && !r.unknown })
+		}
+		var size int64
+		for _, r := range runs {
+			size += r.fileBytes
+		}
+		now := s.opts.Clock.Now()
+		wait := now.Sub(k.at).Abs() < s.Pace(size, censusIntervalMin)
+		if k.at.IsZero() { // a large store is not read at every start
+			k.at, wait = now, s.Pace(size, 0) > censusIntervalMin
+		}
+		if wait || c.unchanged.Or(bit)&bit != 0 {
+			continue
+		}
+		k.at, k.stale = now, nil
+		for _, r := range runs {
+			if r.unknown {
+				c.changed(bit)
+				continue
+			}
+			live, err := s.liveBytes(ctx, r.from, r.to)
+			if errors.Is(err, ErrCorrupt) {
+				continue // cannot be compacted either, and is listed by Damages
+			}
+			if err != nil {
+				c.changed(bit)
+				return err
+			}
+			if r.garbage = r.stored - live; r.garbage > r.stored/staleShare {
+				k.stale = append(k.stale, r)
+			}
+		}
+	}
+	return nil
+}
+
+// tableRuns returns the runs of each key kind, in key order.
+func (s *Store) tableRuns() (all [keys.Kinds][]tableRun, err error) {
+	levels, err := s.db.SSTables()
+	if err != nil {
+		return all, s.readError("the list of sstables", err)
+	}
+	var tables []*pebble.SSTableInfo
+	for _, level := range levels {
+		for i := range level {
+			tables = append(tables, &level[i])
+		}
+	}
+	slices.SortFunc(tables, func(a, b *pebble.SSTableInfo) int { return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
+	var r *tableRun
+	for _, t := range tables {
+		from, to := t.Smallest.UserKey, t.Largest.UserKey
+		if r == nil || bytes.Compare(from, r.to) > 0 {
+			runs := &all[min(from[0], keys.Kinds-1)]
+			*runs = append(*runs, tableRun{from: from})
+			r = &(*runs)[len(*runs)-1]
+		}
+		if bytes.Compare(to, r.to) > 0 {
+			r.to = to
+		}
+		r.fileBytes += int64(t.Size)
+		r.stored += int64(t.TableStats.RawKeySize + t.TableStats.RawValueSize)
+		r.deletions = r.deletions || t.TableStats.NumDeletions > 0
+		r.unknown = r.unknown || t.TableStats.NumEntries == 0
+	}
+	return all, nil
+}
+
+// liveBytes returns the size of the keys from one key to another, inclusive, and of their values. It reads
+// no blob file.
+func (s *Store) liveBytes(ctx context.Context, from, to []byte) (live int64, err error) {
+	const trailerBytes = 8 // Pebble counts it as part of a key
+	for end := append(slices.Clip(to), 0); from != nil; {
+		if err := errors.Join(ctx.Err(), s.usable()); err != nil {
+			return 0, err
+		}
+		it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: end})
+		if err != nil {
+			return 0, s.readError("keys", err)
+		}
+		n, ok := 0, it.First()
+		for ; ok && n < censusKeys; n, ok = n+1, it.Next() {
+			v := it.LazyValue()
+			live += int64(len(it.Key()) + trailerBytes + v.Len())
+		}
+		s.counters.censusKeys.Add(int64(n))
+		if from = nil; ok {
+			from = bytes.Clone(it.Key())
+		}
+		if err := s.readError("keys", it.Close()); err != nil {
+			return 0, err
+		}
+	}
+	return live, nil
+}
+
+// compactStale compacts the runs that hold garbage. A run that fails, as for lack of space, does not keep
+// the others from being freed.
+func (s *Store) compactStale(ctx context.Context) (err error) {
+	if err := s.garbage.awaitRemovals(ctx); err != nil { // their Pebble snapshots would keep the garbage
+		return err
+	}
+	for kind := range s.census.kinds {
+		k := &s.census.kinds[kind]
+		k.stale = slices.DeleteFunc(k.stale, func(r tableRun) bool {
+			failed := ctx.Err()
+			if failed == nil {
+				failed = s.compact(ctx, r.from, append(slices.Clip(r.to), 0))
+			}
+			if failed != nil && err == nil && !pebble.IsCorruptionError(failed) {
+				err = fmt.Errorf("reclaiming space of keys %x to %x: %w", r.from, r.to, failed)
+			}
+			return failed == nil || pebble.IsCorruptionError(failed)
+		})
+	}
+	return err
+}

@@ -1,0 +1,95 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/alloctest"
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+// adminCall is a call on the i-th of several objects.
+type adminCall func(ctx context.Context, l *leat.Log, i int) error
+
+func objectName(i int) string { return fmt.Sprint("object.", i) }
+
+func createWith(cfg leat.TopicConfig) adminCall {
+	return func(ctx context.Context, l *leat.Log, i int) error {
+		_, err := l.CreateTopic(ctx, objectName(i), cfg)
+		return err
+	}
+}
+
+func alterWith(alter func(*leat.TopicConfig)) adminCall {
+	return func(ctx context.Context, l *leat.Log, i int) error { return l.AlterTopic(ctx, objectName(i), alter) }
+}
+
+func deleteTopic(ctx context.Context, l *leat.Log, i int) error {
+	return l.DeleteTopic(ctx, objectName(i))
+}
+
+func commitOffset(ctx context.Context, l *leat.Log, i int) error {
+	return l.SetGroupOffsets(ctx, objectName(i), map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "shared"}: {}})
+}
+
+// TestAdminCostIsConstant makes a call for each of N objects, and of 10 N. The allocated bytes per call,
+// which include the background work that it causes, must not grow with the number of objects.
+func TestAdminCostIsConstant(t *testing.T) {
+	testenv.Sequential(t)
+	createTopic := createWith(leat.TopicConfig{})
+	createTable := createWith(leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact, RowTTL: time.Hour})
+	for _, c := range []struct {
+		name          string
+		n             int
+		prepare, call adminCall
+	}{
+		{"CreateTopic", 40, nil, createTopic},
+		{"CreateTopic with RowTTL", 40, nil, createTable},
+		{"AlterTopic", 40, createTopic, alterWith(func(c *leat.TopicConfig) { c.Retention = day })},
+		{"AlterTopic with RowTTL", 40, createTable, alterWith(func(c *leat.TopicConfig) { c.RowTTL = day })},
+		{"AddPartitions", 40, createTopic, func(ctx context.Context, l *leat.Log, i int) error {
+			return l.AddPartitions(ctx, objectName(i), 2)
+		}},
+		{"DeleteTopic", 64, createTopic, deleteTopic},
+		{"DeleteTopic with RowTTL", 64, createTable, deleteTopic},
+		{"SetGroupOffsets", 40, nil, commitOffset},
+		{"DescribeGroup", 40, commitOffset, func(ctx context.Context, l *leat.Log, i int) error {
+			_, err := l.DescribeGroup(ctx, objectName(i))
+			return err
+		}},
+		{"DeleteGroup", 40, commitOffset, func(ctx context.Context, l *leat.Log, i int) error {
+			return l.DeleteGroup(ctx, objectName(i))
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			few, many := costPerCall(t, c.n, c.prepare, c.call), costPerCall(t, 10*c.n, c.prepare, c.call)
+			t.Logf("%d bytes per call for %d objects, %d for %d", few, c.n, many, 10*c.n)
+			require.Less(t, many, 2*few)
+		})
+	}
+}
+
+// costPerCall returns the mean bytes that call allocates for each of n prepared objects.
+func costPerCall(t *testing.T, n int, prepare, call adminCall) (bytes uint64) {
+	synctest.Test(t, func(t *testing.T) {
+		// Small memtables keep their allocation from hiding that of the calls.
+		l := open(t, leat.Config{MemTableBytes: 1 << 20})
+		create(t, l, "shared", leat.TopicConfig{})
+		require.NoError(t, commitOffset(t.Context(), l, -1)) // starts the coordinator
+		forAll := func(call adminCall) {
+			for i := 0; i < n && call != nil; i++ {
+				require.NoError(t, call(t.Context(), l, i))
+				synctest.Wait()
+			}
+		}
+		forAll(prepare)
+		bytes = alloctest.Of(func() { forAll(call) }) / uint64(n)
+	})
+	return bytes
+}
