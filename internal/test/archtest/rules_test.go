@@ -21,7 +21,7 @@ var layers = [][]string{
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
 	{""},
 	{"leattest", "leatprom", "console", "internal/test/queuetest"},
-	{"cmd/leat/internal/..."},
+	{"cmd/leat/internal/...", "internal/test/clocktest"},
 	{"cmd/...", "examples/...", "internal/test/scale"},
 	// Packages that contain only tests.
 	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/e2e", "docs/dashboard", "deploy"},

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/clocktest"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -27,7 +28,7 @@ type offsetsTest struct {
 
 func runOffsetsTest(t *testing.T, nodes int, retention time.Duration, fn func(x *offsetsTest)) {
 	synctest.Test(t, func(t *testing.T) {
-		x := &offsetsTest{T: t, clock: runningClock(t)}
+		x := &offsetsTest{T: t, clock: clocktest.Running(t)}
 		options := []leattest.Option{leattest.WithoutLeakCheck(), leattest.WithClock(x.clock), leattest.WithConfig(func(c *leat.Config) {
 			c.Logger, c.Groups = nil, leat.GroupsConfig{OffsetsPartitions: 1, OffsetsRetention: retention}
 		})}
@@ -110,23 +111,4 @@ func TestOffsetsRetentionThatIsSet(t *testing.T) {
 	t.Parallel()
 	runOffsetsTest(t, 0, day, func(x *offsetsTest) { x.requireAfterMonth("update") })
 	runOffsetsTest(t, 0, leat.Forever, func(x *offsetsTest) { x.requireAfterMonth("client", "plain", "update") })
-}
-
-// runningClock returns a clock that follows the bubble's time, and that the test can also advance.
-func runningClock(t *testing.T) *leattest.Clock {
-	const step = 5 * time.Millisecond
-	clock, stop, stopped := leattest.NewClock(start), make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(stopped)
-		for tick := time.Tick(step); ; {
-			select {
-			case <-tick:
-				clock.Advance(step)
-			case <-stop:
-				return
-			}
-		}
-	}()
-	t.Cleanup(func() { close(stop); <-stopped })
-	return clock
 }
