@@ -250,11 +250,12 @@ type marker struct {
 	err     *error // receives the result
 	part    *Partition
 	replica *store.Partition
+	ended   base.Offset // the producer's previous marker, as proposed; see store.Append.Ended
 	pending *replication.PendingAppend
 }
 
-// WriteMarkers implements engine.TransactionBackend. Shards proceed independently. No marker is proposed twice,
-// because a duplicate could end the producer's next transaction.
+// WriteMarkers implements engine.TransactionBackend. Shards proceed independently. A marker that may have been
+// written is not proposed again, because a duplicate could end the producer's next transaction.
 func (c *Node) WriteMarkers(ctx context.Context, list []txn.Markers) [][]error {
 	ctx, cancel := context.WithTimeout(ctx, appendTimeout)
 	defer cancel()
@@ -293,7 +294,7 @@ func (w *markerWriter) writeMarkersOf(ctx context.Context, at routing.Leadership
 	}
 	for _, m := range markers {
 		if *m.err == nil {
-			*m.err = w.awaitMarker(ctx, m)
+			*m.err = w.awaitMarker(ctx, at, m)
 		}
 	}
 }
@@ -302,17 +303,30 @@ func (w *markerWriter) proposeMarker(at routing.Leadership, m *marker) error {
 	if m.replica = w.c.stored(m.part); m.replica == nil {
 		return w.c.notLeader(at.Shard)
 	}
-	_, ended := m.replica.Transaction(m.of.Producer.ID)
+	_, m.ended = m.replica.Transaction(m.of.Producer.ID)
+	return w.submitMarker(at, m)
+}
+
+func (w *markerWriter) submitMarker(at routing.Leadership, m *marker) error {
 	batch := recordbatch.BuildMarker(recordbatch.Marker{Commit: m.of.Commit, CoordinatorEpoch: m.of.CoordinatorEpoch},
 		m.of.Producer.ID, m.of.Producer.Epoch, w.c.clock.Now().UnixMilli())
 	var err error
-	m.pending, err = w.c.proposeAppend(at.Shard, replication.AppendCommand{Partition: m.part.id, Epoch: at.Epoch(), Batch: batch, Ended: ended, NewEpoch: m.of.TV2})
+	m.pending, err = w.c.proposeAppend(at.Shard, replication.AppendCommand{Partition: m.part.id, Epoch: at.Epoch(), Batch: batch, Ended: m.ended, NewEpoch: m.of.TV2})
 	return w.c.kafkaError(at.Shard, err)
 }
 
 // awaitMarker waits until a marker is written and the local group coordinator is notified.
-func (w *markerWriter) awaitMarker(ctx context.Context, m *marker) error {
+func (w *markerWriter) awaitMarker(ctx context.Context, at routing.Leadership, m *marker) error {
 	r, err := m.pending.Wait(ctx)
+	if _, ended := m.replica.Transaction(m.of.Producer.ID); errors.Is(err, store.ErrTransactionEnded) && ended < 0 && m.ended >= 0 {
+		// No other marker came first: the partition forgot the idle producer as it applied this one. The
+		// transaction has no records here, but its holds and row locks wait for the marker.
+		m.ended = ended
+		if err := w.submitMarker(at, m); err != nil {
+			return err
+		}
+		r, err = m.pending.Wait(ctx)
+	}
 	groups := w.c.host.ExistingCoordinator()
 	if m.in.Topic != engine.OffsetsTopic {
 		groups = nil
