@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Performs a rolling upgrade, downgrade and second upgrade of a three-node cluster under load. Checks that no
 # record is lost, duplicated or reordered, and that transactions and queues are rejected until all nodes support
-# them and work afterwards. OLD may already support them.
+# them and work afterwards. If OLD supports them, they must work throughout, and not prevent the downgrade.
 #
 #   tools/upgrade.sh OLD [NEW]
 #

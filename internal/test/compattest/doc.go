@@ -11,8 +11,11 @@
 // The directories of b91b3f9 also hold a table, transactions, users, an ACL and a quota, and
 // "backup" is a Checkpoint of its cluster. NAME.json summarizes them; see features_test.go.
 //
-// Later releases also have "queues", a standalone directory of format 5 with a record in each state of
-// a queue; see queues_test.go.
+// Those of 27ad065 hold typed rows with deadlines, a table position, an expected offset and a queue;
+// see jobs_and_rows_test.go.
+//
+// From 27ad065 on, releases also have "queues", a standalone directory of format 5 with a record in
+// each state of a queue; see queues_test.go.
 //
 // To add a release, check out its commit, run
 //

@@ -13,7 +13,7 @@ import (
 )
 
 // TestQueuesOfUpgrade is a step of tools/upgrade.sh. Share groups must be rejected until all nodes
-// support them, and must work afterwards.
+// support them, and must work afterwards, also between two versions.
 func TestQueuesOfUpgrade(t *testing.T) {
 	if *brokers == "" {
 		t.Skip("-leat.brokers is not set")
@@ -21,13 +21,16 @@ func TestQueuesOfUpgrade(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	const topic, group = "upgrade", "upgrade-queue" // the script keeps producing to the topic
-	if !*mixed {
+	work := func() {
 		c := client(t, kgo.ShareGroup(group), kgo.ConsumeTopics(topic))
 		fetches := c.PollFetches(ctx)
 		require.NoError(t, fetches.Err())
 		require.NotZero(t, fetches.NumRecords())
 		c.MarkAcks(kgo.AckAccept)
 		require.NoError(t, c.FlushAcks(ctx))
+	}
+	if !*mixed {
+		work()
 		return
 	}
 	c := client(t)
@@ -43,7 +46,8 @@ func TestQueuesOfUpgrade(t *testing.T) {
 		}
 	}
 	if len(upgraded) == len(nodes) {
-		return // the older commit also supports share groups
+		work() // the older commit also supports share groups
+		return
 	}
 	require.NotEmpty(t, upgraded)
 	for _, id := range upgraded {

@@ -22,15 +22,14 @@ var (
 )
 
 // TestTransactionsOfUpgrade is a step of tools/upgrade.sh. Transactions must be rejected until all
-// nodes support them, and must work afterwards.
+// nodes support them, and must work afterwards, also between two versions.
 func TestTransactionsOfUpgrade(t *testing.T) {
 	if *brokers == "" {
 		t.Skip("-leat.brokers is not set")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if *mixed {
-		checkTransactionsRejected(ctx, t)
+	if *mixed && !supportTransactions(ctx, t) {
 		return
 	}
 	for _, versions := range []*kversion.Versions{kversion.V3_5_0(), kversion.Stable()} { // both protocols
@@ -48,8 +47,9 @@ func client(t *testing.T, opts ...kgo.Opt) *kgo.Client {
 	return c
 }
 
-// checkTransactionsRejected sends each node a FindCoordinator request for a transactional ID.
-func checkTransactionsRejected(ctx context.Context, t *testing.T) {
+// supportTransactions sends each node a FindCoordinator request for a transactional ID. All nodes
+// must accept it, or none.
+func supportTransactions(ctx context.Context, t *testing.T) bool {
 	c := client(t)
 	nodes, err := kadm.NewClient(c).ListBrokers(ctx)
 	if err != nil {
@@ -80,6 +80,7 @@ func checkTransactionsRejected(ctx context.Context, t *testing.T) {
 	case !reported:
 		t.Error("no node returned UNSUPPORTED_VERSION")
 	}
+	return accepted == len(nodes)
 }
 
 // transact commits a transaction, aborts a second, commits a third, and reads the committed
