@@ -5,6 +5,7 @@ project_name: leat
 before:
   hooks:
     - deploy/package/completions.sh
+    - deploy/package/notices.sh bin/THIRD_PARTY_NOTICES linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 
 builds:
   - main: ./cmd/leat
@@ -25,6 +26,8 @@ archives:
         formats: [zip]
     files:
       - LICENSE
+      - src: bin/THIRD_PARTY_NOTICES
+        strip_parent: true
       - README.md
       - CHANGELOG.md
       - src: bin/completions/leat.*
@@ -49,6 +52,8 @@ nfpms:
         type: config|noreplace
       - src: LICENSE
         dst: /usr/share/doc/leat/copyright
+      - src: bin/THIRD_PARTY_NOTICES
+        dst: /usr/share/doc/leat/THIRD_PARTY_NOTICES
       - src: bin/completions/leat.bash
         dst: /usr/share/bash-completion/completions/leat
       - src: bin/completions/leat.fish

@@ -11,13 +11,15 @@ ARG TARGETOS TARGETARCH VERSION COMMIT
 RUN info=github.com/leatlog/leat/internal/buildinfo && \
     CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -buildvcs=false \
     -ldflags "-s -w -X $info.version=$VERSION -X $info.commit=$COMMIT" -o /out/leat ./cmd/leat && \
+    deploy/package/notices.sh /out/THIRD_PARTY_NOTICES $TARGETOS/$TARGETARCH && \
     mkdir /out/volume
 
 FROM scratch
 LABEL org.opencontainers.image.source=https://github.com/leatlog/leat org.opencontainers.image.licenses=Apache-2.0
 # For --token-keys with an https URL, and for the client commands' --tls.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
-COPY --from=build /src/LICENSE /usr/share/doc/leat/
+COPY --from=build /usr/share/doc/ca-certificates/copyright /usr/share/doc/ca-certificates/
+COPY --from=build /src/LICENSE /out/THIRD_PARTY_NOTICES /usr/share/doc/leat/
 COPY --from=build /out/leat /usr/local/bin/leat
 COPY --from=build --chown=65532:65532 /out/volume /var/lib/leat
 USER 65532:65532

@@ -20,8 +20,8 @@ import (
 	"github.com/leatlog/leat/internal/test/addrtest"
 )
 
-// binaryBytesMax is the limit of 20 MB for the compressed image, less its CA certificates and license.
-const binaryBytesMax = 20_000_000 - 250_000
+// binaryBytesMax is the limit of 20 MB for the compressed image, less its CA certificates and licenses.
+const binaryBytesMax = 20_000_000 - 300_000
 
 func goreleaser(args ...string) *exec.Cmd {
 	cmd := exec.Command("goreleaser", args...)
@@ -34,6 +34,15 @@ func goreleaser(args ...string) *exec.Cmd {
 func TestReleaseConfig(t *testing.T) {
 	needs(t, "goreleaser")
 	output(t, goreleaser("check"))
+	text := read(t, "../.goreleaser.yaml")
+	build := decode[struct {
+		Builds []struct{ Goos, Goarch []string }
+	}](t, text).Builds[0]
+	for _, system := range build.Goos {
+		for _, arch := range build.Goarch {
+			require.Contains(t, strings.Fields(line(t, text, "    - deploy/package/notices.sh ")), system+"/"+arch)
+		}
+	}
 }
 
 // TestReleaseSnapshot builds the release for this platform, and unpacks and runs its deb.
@@ -70,6 +79,10 @@ func TestReleaseSnapshot(t *testing.T) {
 	commit := output(t, exec.Command("git", "rev-parse", "HEAD"))[:12]
 	require.Regexp(t, `^leat v\S+-SNAPSHOT-\S+ commit `+commit, output(t, command(t, binary, "--version")))
 	checkBinary(t, binary)
+	notices := read(t, root+"/usr/share/doc/leat/THIRD_PARTY_NOTICES")
+	checkNotices(t, notices, binary)
+	require.Equal(t, notices, output(t, command(t, "tar", "-xOf", artifacts["tar.gz"], "THIRD_PARTY_NOTICES")))
+	require.Contains(t, read(t, artifacts["rpm"]), "THIRD_PARTY_NOTICES") // the header lists the files
 	runUnit(t, root, unit)
 }
 
