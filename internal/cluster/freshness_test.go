@@ -225,6 +225,47 @@ func TestProcessWritesLockedRow(t *testing.T) {
 	})
 }
 
+// A Watch continues on every node, also without a replica, if compaction has removed no tombstone.
+func TestWatchSkipsCompactedValuesOverNodes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := newCluster(t, 3), kafkatest.Context(t)
+		topic, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{ReplicationFactor: 2, CleanupPolicy: leat.Compact, Table: true})
+		require.NoError(t, err)
+		p, err := c.Node(1).NewProducer()
+		require.NoError(t, err)
+		write := func(value int) {
+			_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Key: []byte("a"), Value: fmt.Append(nil, value)})
+			require.NoError(t, err)
+		}
+		write(0)
+		var watches []func() (leat.Record, error, bool)
+		for id := 1; id <= c.Len(); id++ {
+			table, err := c.Node(id).Table(ctx, "t")
+			require.NoError(t, err)
+			next, stop := iter.Pull2(table.Watch(ctx, nil, nil))
+			defer stop()
+			_, err, _ = next()
+			require.NoError(t, err)
+			watches = append(watches, next)
+		}
+		for n, removed := 1, int64(0); removed < 6; n++ {
+			write(n)
+			for id := 1; id <= c.Len(); id++ {
+				c.at(id).ReleaseSpace(ctx, 0) // compaction leaves what is in the Raft log
+			}
+			result, err := topic.Compact(ctx)
+			require.NoError(t, err)
+			removed += result.RecordsRemoved
+		}
+		for i, next := range watches {
+			r, err, _ := next()
+			require.NoError(t, err, "node %d", i+1)
+			require.Greater(t, r.Offset, leat.Offset(1), "node %d", i+1)
+		}
+	})
+}
+
 // A Watch that compaction has overtaken fails on the leader, on a follower and without a replica.
 func TestWatchBehindCompactionOverNodes(t *testing.T) {
 	t.Parallel()

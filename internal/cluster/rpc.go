@@ -47,6 +47,7 @@ const (
 
 	callValidate   uint8 = 40 // validateRequest, to a partition leader
 	callLastRecord uint8 = 41 // partitionRequest: the last committed record, to a partition leader
+	callTombstones uint8 = 46 // tombstonesRequest, to a node with replicas
 )
 
 // The codes of a CallError.
@@ -92,7 +93,7 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 	}
 	c.heard(from.Node)
 	switch kind {
-	case callRetain, callElect, callCompact, callRows, callActivity, callLock, callTurn, callValidate, callLastRecord, callShare, callGroup, callSpace, callHold, callExport: // these need state that Open sets last
+	case callRetain, callElect, callCompact, callRows, callActivity, callLock, callTurn, callValidate, callLastRecord, callTombstones, callShare, callGroup, callSpace, callHold, callExport: // these need state that Open sets last
 		if !c.serving.Load() {
 			return nil, c.starting()
 		}
@@ -126,6 +127,8 @@ func (c *Node) serveCall(ctx context.Context, from replication.Peer, kind uint8,
 		return serveJSON(ctx, body, c.serveValidate)
 	case callLastRecord:
 		return serveJSON(ctx, body, c.serveLastRecord)
+	case callTombstones:
+		return serveJSON(ctx, body, c.serveTombstones)
 	case callShare:
 		return c.forwarder.serve(ctx, from.Node, body)
 	case callNotify:
