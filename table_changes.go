@@ -7,11 +7,10 @@ import (
 	"iter"
 	"slices"
 	"strconv"
-	"sync/atomic"
-	"time"
 
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/watch"
 )
 
 // Change is an element of [Table.Changes].
@@ -37,8 +36,8 @@ const (
 	// that were missed.
 	ChangeReady
 	// ChangeProgress only advances the position, past other keys' records and transaction markers. It
-	// occurs at most once a second. Saving it keeps the position of a rarely changed range from
-	// falling behind compaction.
+	// occurs at most once a second, and less often if the table has over 1,000 loops on this node. Saving
+	// it keeps the position of a rarely changed range from falling behind compaction.
 	ChangeProgress
 )
 
@@ -69,12 +68,17 @@ func (k ChangeKind) String() string {
 // [TopicConfig].RowTTL restores the expired rows that have no tombstone yet, but is not a change: a copy
 // whose initial rows omitted them lacks them until it is rebuilt from the zero position.
 //
+// All loops over a table share one reader, and a write wakes only those whose range has its key. A slow
+// loop delays no other: once the Log's buffer is full, it rereads its changes from the log. On a node that is
+// cut off from a partition's leader, the loop keeps waiting; the Log warns of that within 30 s, and counts
+// it in [TableMetrics].StaleTables.
+//
 // Two errors mean that the state must be discarded and rebuilt from the zero position:
 //
 //   - [ErrWatchBehind], if DeleteRecords has removed unread changes, or if the position is older than
-//     TopicConfig.DeleteRetention and compaction has removed a tombstone after it. A node that has no
-//     replica, or has received it since the compaction, cannot tell which records were removed, and
-//     yields ErrWatchBehind whenever compaction has removed any record after the position.
+//     TopicConfig.DeleteRetention and compaction has removed a tombstone after it. A replica that was
+//     transferred since a compaction cannot tell which records that removed, and causes ErrWatchBehind
+//     if it removed any record after the position.
 //   - [ErrInvalidPosition], if from belongs to another range or topic, including a deleted topic of
 //     the same name, or is ahead of the log after a restore from an older backup. If the restored log
 //     has grown past the position, Changes detects that by the last record that it read from each
@@ -94,46 +98,26 @@ func (t *Table) Changes(ctx context.Context, keys KeyRange, from TablePosition) 
 // errLoopEnded unwinds a changeFeed whose caller has left the loop.
 var errLoopEnded = errors.New("leat: loop ended")
 
-// progressInterval is the least time between two elements of kind ChangeProgress.
-const progressInterval = time.Second
-
 // changeFeed is one iteration of Table.Changes.
 type changeFeed struct {
 	t     *Table
 	keys  KeyRange
 	yield func(Change, error) bool
 
-	consumer *Consumer
-	parts    []*assignedPartition
+	watcher  *watch.Watcher
 	cursors  []changeCursor // what has been read, by partition
 	reported []changeCursor // the cursors of position
 	position TablePosition  // of the last element
-	// ends holds, for a resumed iteration, the offset that each partition must reach before ChangeReady.
-	ends []Offset
-
-	progress    *time.Timer // sets progressDue; nil unless a ChangeProgress is scheduled
-	progressDue atomic.Bool
 }
 
 func (f *changeFeed) run(ctx context.Context, from TablePosition) (err error) {
-	if f.consumer, err = f.t.topic.log.NewConsumer(WithResetPolicy(ResetNone)); err != nil {
+	if f.watcher, err = f.t.newWatcher(ctx); err != nil {
 		return err
 	}
-	defer f.consumer.Close()
-	defer func() {
-		if f.progress != nil {
-			f.progress.Stop()
-		}
-	}()
-	f.consumer.cfg.beforeWait = func(context.Context) error {
-		if f.progress == nil && f.readPositions() {
-			f.scheduleProgress()
-		}
-		return nil
-	}
-	// Position the consumer before the scan takes its snapshot, so that the snapshot covers
-	// everything before that position.
-	if err := f.open(ctx, from); err != nil {
+	defer f.watcher.Close()
+	// Set the cursors before the scan takes its snapshot, so that the snapshot covers everything before them.
+	ends, err := f.open(ctx, from)
+	if err != nil {
 		return err
 	}
 	if from.IsZero() || from.scanning {
@@ -141,49 +125,49 @@ func (f *changeFeed) run(ctx context.Context, from TablePosition) (err error) {
 			return err
 		}
 	}
-	if err := f.follow(ctx, f.caughtUp); err != nil {
-		return err
+	if from.IsZero() {
+		if err := f.emitAll(ChangeReady); err != nil {
+			return err
+		}
 	}
-	if err := f.emitAll(ChangeReady); err != nil {
-		return err
+	offsets := make([]Offset, len(f.cursors))
+	for i, c := range f.cursors {
+		offsets[i] = c.next
 	}
-	return f.follow(ctx, func() bool { return false })
+	if err := f.watcher.Start(store.KeyRange(f.keys), offsets, ends); err != nil {
+		return f.t.watchError(err)
+	}
+	return f.follow(ctx)
 }
 
-// open assigns every partition to the consumer: at from or, if that is zero, at its last stable offset.
-func (f *changeFeed) open(ctx context.Context, from TablePosition) error {
+// open sets the cursors to from or, if that is zero, to the last stable offsets. For a resumed iteration,
+// it returns the offset that each partition must reach before ChangeReady.
+func (f *changeFeed) open(ctx context.Context, from TablePosition) (ends []Offset, err error) {
 	topic := f.t.topic
 	if err := topic.log.begin(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	defer topic.log.end()
 	parts, err := f.t.partitions()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if from.IsZero() {
 		f.cursors = make([]changeCursor, len(parts))
 		for i, p := range parts {
 			if f.cursors[i].next, err = p.end(ctx, true); err != nil {
-				return err
+				return nil, err
 			}
 		}
 	} else {
-		if f.ends, err = f.t.checkPosition(ctx, parts, f.keys, from); err != nil {
-			return err
+		if ends, err = f.t.checkPosition(ctx, parts, f.keys, from); err != nil {
+			return nil, err
 		}
 		f.cursors = from.cursors()
 	}
 	f.reported = slices.Clone(f.cursors)
 	f.position = TablePosition{topic: topic.id, keys: f.keys.fingerprint(), base: slices.Clone(f.cursors)}
-	for i, p := range parts {
-		a, err := f.consumer.assign(&Partition{topic: topic, number: p.number, at: watchedPartition{p.at}}, f.cursors[i].next)
-		if err != nil {
-			return err
-		}
-		f.parts = append(f.parts, a)
-	}
-	return nil
+	return ends, nil
 }
 
 // scan yields the initial rows that follow from. Changes to the rows before them, which an earlier
@@ -209,81 +193,58 @@ func (f *changeFeed) scan(ctx context.Context, from TablePosition) error {
 	return nil
 }
 
-// caughtUp reports whether the consumer has reached f.ends.
-func (f *changeFeed) caughtUp() bool {
-	for i, end := range f.ends {
-		if Offset(f.parts[i].position.Load()) < end {
-			return false
-		}
-	}
-	return true
-}
-
-// follow yields changes until done returns true.
-func (f *changeFeed) follow(ctx context.Context, done func() bool) error {
-	if done() {
-		return nil
-	}
-	for r, err := range f.consumer.records(ctx, done) {
+// follow yields the watcher's events until there is an error.
+func (f *changeFeed) follow(ctx context.Context) error {
+	for {
+		event, r, err := f.watcher.Next(ctx)
 		switch {
-		case err == nil:
+		case err != nil:
+			err = f.t.watchError(err)
+		case event == watch.Changed:
 			err = f.change(ctx, r)
-		case err == errInterrupted: // by the progress timer
-			err = nil
-		case errors.Is(err, ErrOffsetOutOfRange): // DeleteRecords has removed changes
-			err = ErrWatchBehind
-		}
-		if err == nil && f.progressDue.Load() {
-			f.progressDue.Store(false)
-			if f.progress = nil; f.readPositions() {
-				err = f.emitAll(ChangeProgress)
-			}
+		case event == watch.Reached:
+			f.readCursors()
+			err = f.emitAll(ChangeReady)
+		case f.readCursors():
+			err = f.emitAll(ChangeProgress)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return nil
 }
 
-// change yields a consumed record, unless it is outside the range or older than an initial row.
-func (f *changeFeed) change(ctx context.Context, r Record) error {
+// change yields a record, unless it is older than an initial row.
+func (f *changeFeed) change(ctx context.Context, shared *watch.Record) error {
+	own, topic := shared.Clone(), f.t.topic
+	r := Record{Topic: topic.name, Partition: own.Partition, Offset: own.Offset, LeaderEpoch: own.LeaderEpoch,
+		Timestamp: timestamp(own.Timestamp), Key: own.Key, Value: own.Value, Headers: own.Headers}
+	topic.log.metrics.delivered(1)
 	c := &f.cursors[r.Partition]
-	skip := !store.KeyRange(f.keys).Contains(r.Key)
-	if !skip && r.Offset+1 < c.seen {
+	c.see(&r)
+	if c.next = r.Offset + 1; c.next < c.seen {
 		now, err := f.t.newest(ctx, &r)
 		if err != nil {
 			return err
 		}
-		if skip = now > r.Offset; skip && f.ends != nil {
-			f.ends[r.Partition] = max(f.ends[r.Partition], now+1) // the row is not current before that change
+		if now > r.Offset {
+			f.watcher.Extend(r.Partition, now+1) // the row is not current before that change
+			return nil
 		}
 	}
-	c.see(&r)
-	c.next = Offset(f.parts[r.Partition].position.Load())
-	if skip {
-		f.scheduleProgress()
-		return nil
-	}
-	return f.emitRecord(cloneRecord(r))
+	return f.emitRecord(r)
 }
 
-// readPositions copies the consumer's positions to the cursors, and reports whether any cursor is
-// ahead of the last element.
-func (f *changeFeed) readPositions() bool {
-	for i, p := range f.parts {
-		f.cursors[i].next = Offset(p.position.Load())
-	}
+// readCursors moves the cursors past the other records that the watcher has passed, and reports whether
+// any is ahead of the last element.
+func (f *changeFeed) readCursors() bool {
+	f.watcher.Cursors(func(partition int32, to watch.Cursor) {
+		c := &f.cursors[partition]
+		if c.next = max(c.next, to.Next); to.Seen > c.seen {
+			c.seen, c.sum = to.Seen, to.Sum
+		}
+	})
 	return !slices.Equal(f.cursors, f.reported)
-}
-
-func (f *changeFeed) scheduleProgress() {
-	if f.progress == nil {
-		f.progress = time.AfterFunc(progressInterval, func() {
-			f.progressDue.Store(true)
-			f.consumer.interrupt()
-		})
-	}
 }
 
 // emitRecord yields a put or a delete. Only its own partition advances in the position, so the cost
@@ -298,7 +259,6 @@ func (f *changeFeed) emitRecord(r Record) error {
 
 // emitAll yields an element without a record, at the current position of every partition.
 func (f *changeFeed) emitAll(kind ChangeKind) error {
-	f.readPositions()
 	for i := range f.cursors {
 		f.report(int32(i))
 	}

@@ -10,6 +10,8 @@ import (
 	"hash/fnv"
 	"math"
 	"slices"
+
+	"github.com/leatlog/leat/internal/watch"
 )
 
 // ErrInvalidPosition is matched by the error for a [TablePosition] that is malformed, belongs to
@@ -23,6 +25,9 @@ var ErrInvalidPosition = errors.New("leat: invalid table position")
 // A position is valid on every node and after a restart, for the same topic ID and [KeyRange]. It is
 // immutable and safe for concurrent use. Its text form takes about 50 bytes, plus 15 for each
 // partition. Among the initial rows it also contains the last key.
+//
+// Do not give a position to an untrusted client. It contains a checksum of the last record read from each
+// partition, which may be outside its range, and a short value can be recovered from that.
 type TablePosition struct {
 	topic TopicID
 	keys  uint64 // KeyRange.fingerprint
@@ -52,14 +57,13 @@ func (c *changeCursor) see(r *Record) {
 	}
 }
 
-// recordChecksum distinguishes a record from one that takes its offset after a restore. It is part
-// of stored positions and must not change.
+// recordChecksum is watch.Checksum of a record.
 func recordChecksum(r *Record) uint32 {
 	ms := int64(-1)
 	if !r.Timestamp.IsZero() {
 		ms = r.Timestamp.UnixMilli()
 	}
-	return crc32.Update(crc32.Update(uint32(ms), crc32.IEEETable, r.Key), crc32.IEEETable, r.Value)
+	return watch.Checksum(ms, r.Key, r.Value)
 }
 
 // fingerprint identifies the range in stored positions and must not change.
@@ -75,7 +79,7 @@ type cursorMove struct {
 }
 
 // cursorMovesMin is the least number of moves between two copies of the cursors.
-const cursorMovesMin = 64
+const cursorMovesMin = 16
 
 // move sets a partition's cursor in amortized constant time. It leaves earlier copies of p
 // unchanged, provided that only the latest copy is moved.

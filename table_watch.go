@@ -1,15 +1,12 @@
 package leat
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"iter"
-	"slices"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/watch"
 )
 
 // ErrWatchBehind ends a [Table.Watch] or [Table.Changes] that may have missed a delete, because
@@ -53,49 +50,41 @@ func (t *Table) newest(ctx context.Context, r *Record) (Offset, error) {
 	return row.Offset, p.mapError(err)
 }
 
-// cloneRecord copies the bytes that a consumer's record shares with other readers.
-func cloneRecord(r Record) Record {
-	r.Key, r.Value, r.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), slices.Clone(r.Headers)
-	for i := range r.Headers {
-		r.Headers[i].Value = bytes.Clone(r.Headers[i].Value)
+// newWatchHub returns the hub that serves all loops of Table.Changes.
+func (l *Log) newWatchHub() *watch.Hub {
+	return watch.NewHub(watch.Options{Closing: l.stopping, Begin: l.begin, End: l.end, Fetched: l.metrics.fetched,
+		Logger: l.cfg.Logger, Labels: &l.labels, BufferBytes: watch.BufferBytes})
+}
+
+// newWatcher returns a watcher of the table that has not started yet.
+func (t *Table) newWatcher(ctx context.Context) (*watch.Watcher, error) {
+	l := t.topic.log
+	if err := l.begin(ctx); err != nil {
+		return nil, err
 	}
-	return r
+	defer l.end()
+	parts, err := t.open()
+	if err != nil {
+		return nil, err
+	}
+	return l.watches.Watch(watch.Table{ID: engine.TopicID(t.topic.id), Name: t.topic.name, Partitions: parts,
+		Err: t.topic.state.Load().partitions[0].checkDeleted,
+		Notify: func(wake chan<- struct{}) func() {
+			l.catalog.watch(wake)
+			return func() { l.catalog.unwatch(wake) }
+		}})
 }
 
-// watchedPartition is a partition that is read through a watchReader.
-type watchedPartition struct{ engine.Partition }
-
-func (p watchedPartition) Reader(wake chan<- struct{}, maxBytes int, committed bool) (engine.Reader, error) {
-	r, err := p.Partition.Reader(wake, maxBytes, committed)
-	return watchReader{r}, err
-}
-
-// watchReader fails a read that may have skipped a removed tombstone.
-type watchReader struct{ engine.Reader }
-
-func (r watchReader) Read(f *store.Fetch, from Offset, maxBytes int) error {
-	err := r.Reader.Read(f, from, maxBytes)
-	if (err == nil || len(f.Batches) > 0) && from < r.TombstonesFrom() && hasGap(f, from) {
-		f.Batches = f.Batches[:0]
+// watchError translates the error of a watcher.
+func (t *Table) watchError(err error) error {
+	read, ok := errors.AsType[*watch.ReadError](err)
+	switch {
+	case err == watch.ErrBehind:
 		return ErrWatchBehind
+	case !ok:
+		return err
+	case read.Next > 0:
+		return &CorruptRecordsError{Topic: t.topic.name, Partition: read.Partition, Offset: read.Offset, Next: read.Next, Err: read.Err}
 	}
-	return err
-}
-
-// hasGap reports whether a read of committed records from an offset skips compacted offsets.
-func hasGap(f *store.Fetch, from Offset) bool {
-	if len(f.Batches) == 0 {
-		return min(f.HighWatermark, f.LastStable) > from
-	}
-	for _, b := range f.Batches {
-		h, err := recordbatch.ParseHeader(b)
-		if err != nil {
-			return false // the consumer stops at this batch with the error
-		}
-		if h.BaseOffset > from || h.NumRecords <= h.LastOffsetDelta {
-			return true
-		}
-		from = h.NextOffset()
-	}
-	return false
+	return mapPartitionError(t.topic.name, read.Partition, read.Err)
 }

@@ -23,11 +23,12 @@ const (
 	Scrub                  // checks for corruption
 	Member                 // sends a group member's heartbeats and commits
 	Queue                  // runs a share partition or a worker
+	Watch                  // reads or monitors a watched table
 	roles
 )
 
 // roleNames is indexed by role.
-var roleNames = [roles]string{"append", "callback", "linger", "retention", "compaction", "scrub", "member", "queue"}
+var roleNames = [roles]string{"append", "callback", "linger", "retention", "compaction", "scrub", "member", "queue", "watch"}
 
 // Labels holds one context per role that carries only pprof labels. The contexts are created once,
 // so labeling a goroutine does not allocate.

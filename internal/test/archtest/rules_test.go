@@ -16,7 +16,7 @@ var layers = [][]string{
 	{"internal/admin", "internal/access/sasl", "internal/expiry", "internal/share"},
 	{"internal/admin/accessadmin", "internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
 	{"internal/seam", "internal/engine", "internal/coordinator/coordapi"},
-	{"internal/backup", "internal/cluster/identity", "internal/cluster/routing"},
+	{"internal/backup", "internal/watch", "internal/cluster/identity", "internal/cluster/routing"},
 	{"internal/cluster/recovery"},
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
 	{""},
@@ -24,7 +24,7 @@ var layers = [][]string{
 	{"cmd/leat/internal/...", "internal/test/clocktest"},
 	{"cmd/...", "examples/...", "internal/test/scale"},
 	// Packages that contain only tests.
-	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/e2e", "docs/dashboard", "deploy"},
+	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/tablerecipes", "internal/test/e2e", "docs/dashboard", "deploy"},
 }
 
 // public lists the packages intended for users. Examples may import no other package of the module.

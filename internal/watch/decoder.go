@@ -1,0 +1,166 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+)
+
+const (
+	// fetchBytes limits a read, unless its first batch is larger.
+	fetchBytes = 1 << 20
+	// decodersMax is the size of a decoderPool.
+	decodersMax = 4
+)
+
+// ErrBehind means that a read may have skipped a tombstone, which compaction or a trim has removed.
+var ErrBehind = errors.New("a tombstone may have been removed")
+
+var errOverflow = errors.New("its buffer is full")
+
+// ReadError is the failure to read a partition.
+type ReadError struct {
+	Partition int32
+	// Offset is that of the read. Next follows the records if they are corrupt, and is 0 otherwise.
+	Offset, Next base.Offset
+	Err          error
+}
+
+func (e *ReadError) Error() string {
+	return fmt.Sprintf("partition %d offset %d: %v", e.Partition, e.Offset, e.Err)
+}
+
+func (e *ReadError) Unwrap() error { return e.Err }
+
+// decoderPool bounds the number of concurrent reads, and so their memory. It is never closed.
+type decoderPool chan *recordbatch.Decompressor
+
+func newDecoderPool() decoderPool {
+	pool := make(decoderPool, decodersMax)
+	for range decodersMax {
+		pool <- recordbatch.NewDecompressor(engine.MaxDecompressedBytes)
+	}
+	return pool
+}
+
+// partitionRead is one read of a partition.
+type partitionRead struct {
+	reader    engine.Reader
+	partition int32
+	maxBytes  int
+	// visit receives each committed record, which is valid until it returns. It reports whether to continue.
+	visit func(*Record) bool
+	// Cursor is where the read starts. It advances past the visited records.
+	Cursor
+}
+
+// ready reports whether the read would not have to wait. If not, the reader sends on its channel later.
+func (r *partitionRead) ready() bool {
+	if r.reader.AtEnd(r.Next) {
+		return false
+	}
+	first, open := r.reader.Unstable()
+	return !open || r.Next < first || r.Next > r.reader.HighWatermark()
+}
+
+// read runs a read that is ready. It returns a *ReadError only if the cursor has not advanced: otherwise
+// the next read meets the error.
+func (h *Hub) read(ctx context.Context, pool decoderPool, r *partitionRead) error {
+	var unpack *recordbatch.Decompressor
+	select {
+	case unpack = <-pool:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { pool <- unpack }()
+	from, f := r.Next, store.Fetch{Committed: true}
+	err := r.reader.Read(&f, from, r.maxBytes)
+	switch {
+	case err != nil && len(f.Batches) == 0:
+		return r.fetchError(err)
+	case from < r.reader.TombstonesFrom() && engine.HasGap(&f, from):
+		return ErrBehind
+	case len(f.Batches) == 0:
+		r.Next = max(from, min(f.HighWatermark, f.LastStable))
+		return nil
+	}
+	h.Fetched(f.Bytes)
+	for _, batch := range f.Batches {
+		more, err := r.decode(&f, batch, unpack)
+		if err != nil && r.Next == from {
+			return err
+		} else if !more {
+			break
+		}
+	}
+	return nil
+}
+
+func (r *partitionRead) fetchError(err error) error {
+	if _, trimmed := errors.AsType[*store.OffsetOutOfRangeError](err); trimmed {
+		return ErrBehind
+	}
+	var next base.Offset
+	if bad, ok := errors.AsType[*store.CorruptBatchError](err); ok {
+		var nextErr error
+		if next, nextErr = r.reader.NextBatch(bad.Offset); nextErr != nil {
+			return r.failure(0, errors.Join(err, nextErr))
+		}
+	}
+	return r.failure(next, err)
+}
+
+func (r *partitionRead) failure(next base.Offset, err error) error {
+	return &ReadError{Partition: r.partition, Offset: r.Next, Next: next, Err: err}
+}
+
+// decode visits the records of a batch, and reports whether the read continues.
+func (r *partitionRead) decode(f *store.Fetch, batch []byte, unpack *recordbatch.Decompressor) (more bool, err error) {
+	h, err := recordbatch.ParseHeader(batch)
+	if err != nil {
+		return false, r.failure(r.Next+1, err)
+	}
+	if h.LastOffset() < r.Next || h.IsControl() || f.IsAborted(&h) {
+		r.Next = max(r.Next, h.NextOffset())
+		return true, nil
+	}
+	var it recordbatch.Iterator
+	if err := it.Reset(batch, unpack); err != nil {
+		return false, r.failure(h.NextOffset(), err)
+	}
+	if it.Bytes() > fetchBytes {
+		unpack.Detach() // or the pool would keep the buffer
+	}
+	last := Record{Row: store.Row{Offset: -1}, Partition: r.partition, LeaderEpoch: h.LeaderEpoch}
+	defer func() {
+		if last.Offset >= 0 {
+			r.Seen, r.Sum = last.Offset+1, Checksum(last.Timestamp, last.Key, last.Value)
+		}
+	}()
+	for it.Next() {
+		in := it.Record()
+		if in.Offset < r.Next {
+			continue
+		}
+		var headers []recordbatch.RecordHeader
+		if in.NumHeaders > 0 {
+			if headers, err = in.Headers(nil); err != nil {
+				return false, r.failure(in.Offset+1, err)
+			}
+		}
+		last.Row = store.Row{Key: in.Key, Value: in.Value, Headers: headers, Offset: in.Offset, Timestamp: in.Timestamp}
+		if r.Next = in.Offset + 1; !r.visit(&last) {
+			return false, nil
+		}
+	}
+	if err := it.Err(); err != nil {
+		return false, r.failure(h.NextOffset(), err)
+	}
+	r.Next = h.NextOffset()
+	return true, nil
+}
