@@ -1,0 +1,211 @@
+package tablerecipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat"
+)
+
+// This file has the code of the docs. TestRecipesMatchDocs fails if they differ.
+
+type Order struct {
+	SKU   string
+	Count uint
+}
+
+var ErrOutOfStock = errors.New("out of stock")
+
+type Shop struct {
+	log    *leat.Log
+	stock  *leat.TypedTable[string, uint]
+	orders *leat.TypedTable[string, Order]
+}
+
+func (s Shop) sell(ctx context.Context, id string, o Order) error {
+	return s.log.Update(ctx, func(tx *leat.Tx) error {
+		if _, sold, err := s.orders.GetTx(tx, id); err != nil || sold {
+			return err
+		}
+		left, _, err := s.stock.GetTx(tx, o.SKU)
+		if err != nil {
+			return err
+		}
+		if left < o.Count {
+			return fmt.Errorf("%w: only %d left", ErrOutOfStock, left)
+		}
+		return errors.Join(s.stock.PutTx(tx, o.SKU, left-o.Count), s.orders.PutTx(tx, id, o))
+	})
+}
+
+type Inbox struct {
+	log      *leat.Log
+	seen     *leat.TypedTable[string, string]
+	webhooks *leat.TypedTopic[string, []byte]
+}
+
+// Call accept from the HTTP handler, and respond with 200 unless it returns an error.
+func (in Inbox) accept(ctx context.Context, id string, payload []byte) (duplicate bool, err error) {
+	err = in.log.Update(ctx, func(tx *leat.Tx) (err error) {
+		if _, duplicate, err = in.seen.GetTx(tx, id); err != nil || duplicate {
+			return err
+		}
+		return errors.Join(in.seen.PutTx(tx, id, ""), in.webhooks.ProduceTx(tx, id, payload))
+	})
+	return duplicate, err
+}
+
+type EventID struct {
+	Account string
+	Version int
+}
+
+type Event struct {
+	Command string
+	Cents   int
+}
+
+type Account struct {
+	Version, Balance int
+	Done             map[string]bool // by command
+}
+
+var ErrOverdrawn = errors.New("insufficient funds")
+
+type Bank struct {
+	log    *leat.Log
+	events *leat.TypedTable[EventID, Event]
+}
+
+func (b Bank) load(ctx context.Context, name string) (a Account, err error) {
+	err = b.log.View(ctx, func(tx *leat.Tx) error {
+		a = Account{Done: make(map[string]bool)} // the function may run again
+		for e, err := range b.events.Prefix(name).ScanTx(tx) {
+			if err != nil {
+				return err
+			}
+			a.Version, a.Balance, a.Done[e.Value.Command] = e.Key.Version, a.Balance+e.Value.Cents, true
+		}
+		return nil
+	})
+	return a, err
+}
+
+func (b Bank) execute(ctx context.Context, name string, e Event) error {
+	for {
+		a, err := b.load(ctx, name)
+		if err != nil || a.Done[e.Command] {
+			return err
+		}
+		if a.Balance+e.Cents < 0 {
+			return ErrOverdrawn
+		}
+		next := EventID{name, a.Version + 1}
+		err = b.log.Update(ctx, func(tx *leat.Tx) error {
+			if err := b.events.ExpectRowTx(tx, next, leat.NoOffset); err != nil {
+				return err
+			}
+			return b.events.PutTx(tx, next, e)
+		})
+		if !errors.Is(err, leat.ErrConflict) {
+			return err
+		}
+	}
+}
+
+type Window struct {
+	Page  string
+	Start time.Time
+}
+
+func count(tx *leat.Tx, counts *leat.TypedTable[Window, int], view leat.TypedRecord[string, time.Time]) error {
+	w := Window{view.Key, view.Value.Truncate(time.Minute)}
+	n, _, err := counts.GetTx(tx, w)
+	if err != nil {
+		return err
+	}
+	return counts.PutTx(tx, w, n+1)
+}
+
+type PriceList struct {
+	prices   map[string]int
+	position leat.TablePosition
+}
+
+func (v *PriceList) catchUp(ctx context.Context, table *leat.TypedTable[string, int]) error {
+	if v.position.IsZero() {
+		v.prices = make(map[string]int)
+	}
+	for c, err := range table.All().Changes(ctx, v.position) {
+		if errors.Is(err, leat.ErrWatchBehind) || errors.Is(err, leat.ErrInvalidPosition) {
+			v.position = leat.TablePosition{}
+			return v.catchUp(ctx, table)
+		} else if err != nil {
+			return err
+		}
+		switch v.position = c.Position; c.Kind {
+		case leat.ChangePut:
+			v.prices[c.Key] = c.Value
+		case leat.ChangeDelete:
+			delete(v.prices, c.Key)
+		case leat.ChangeReady:
+			return nil // a service would report that it is ready, and stay in the loop
+		}
+	}
+	return nil
+}
+
+func deposit(ctx context.Context, log *leat.Log) error {
+	type Account struct{ Cents int }
+
+	accounts, err := leat.OpenTable(ctx, log, "accounts", leat.StringCodec(), leat.JSONCodec[Account](), leat.TopicConfig{})
+	if err != nil {
+		return err
+	}
+	return log.Update(ctx, func(tx *leat.Tx) error { // runs again after a conflict
+		a, _, err := accounts.GetTx(tx, "alice") // the zero value and false if there is no row
+		if err != nil {
+			return err
+		}
+		a.Cents += 100
+		return accounts.PutTx(tx, "alice", a)
+	})
+}
+
+func rename(ctx context.Context, log *leat.Log, names *leat.TypedTable[string, string], id, name string, seen leat.Offset) (leat.Offset, error) {
+	stored, err := log.UpdateWithMetadata(ctx, func(tx *leat.Tx) error {
+		if err := names.ExpectRowTx(tx, id, seen); err != nil { // seen is the Offset from GetRecord
+			return err
+		}
+		return names.PutTx(tx, id, name)
+	})
+	if err != nil {
+		return leat.NoOffset, err // matches leat.ErrConflict if the row has changed
+	}
+	return stored[0].Offset, nil
+}
+
+func total(ctx context.Context, log *leat.Log, balances *leat.TypedTable[string, int]) (sum int, err error) {
+	err = log.View(ctx, func(tx *leat.Tx) error {
+		sum = 0 // the function may run again
+		for row, err := range balances.All().ScanTx(tx) {
+			if err != nil {
+				return err
+			}
+			sum += row.Value
+		}
+		return nil
+	})
+	return sum, err
+}
+
+func bill(ctx context.Context, log *leat.Log) error {
+	return log.Process(ctx, "billing", []string{"orders"}, func(tx *leat.Tx, order leat.Record) error {
+		if len(order.Value) == 0 {
+			return leat.Reject(errors.New("empty order")) // a dead letter at once
+		}
+		return tx.Produce(leat.Record{Topic: "invoices", Key: order.Key, Value: order.Value})
+	}, leat.WithRetry(leat.RetryConfig{MaxAttempts: 5}), leat.WithDeadLetters("")) // "" selects dlq.billing
+}
