@@ -166,10 +166,10 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		return a.checkConfig(c, cfg, tlsConfig)
 	}
 	if cfg.Cluster != nil {
-		r.Node = cfg.Cluster.NodeID
 		failed := make(chan error, 1)
 		cfg.Hooks.StorageFailed = func(err error) { failed <- err } // called at most once
-		serveClients = func(ctx context.Context, _ *leat.Log, ready func()) error {
+		serveClients = func(ctx context.Context, log *leat.Log, ready func()) error {
+			r.Node = log.Metrics().Cluster.NodeID // it may have been renewed
 			ready()
 			return awaitEnd(ctx, failed)
 		}
@@ -230,7 +230,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		logger.Info("shutting down", "listen", r.Listen, "err", err)
 		return nil
 	}
-	err = c.withFlagNames(err)
+	err = c.cluster.explainOpen(c.withFlagNames(err))
 	if errors.Is(err, leat.ErrAuthenticationRequired) {
 		return hintf(err, "start this node with the same authentication flags as the other nodes, such as --admin, "+
 			"--token-keys or --tls-client-ca; to disable authentication, set --no-authentication on every node")

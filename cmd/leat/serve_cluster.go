@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
 )
 
 // serveCluster holds the cluster flags of serve.
@@ -37,7 +38,7 @@ type serveCluster struct {
 }
 
 func (c *serveCluster) addFlags(f *pflag.FlagSet) {
-	f.Uint64Var(&c.nodeID, "node-id", 0, "`id` of this node, from 1; enables cluster mode (node.id). \""+nodeIDFromHost+"\" takes it from a StatefulSet's host name: leat-0 is node 1")
+	f.Uint64Var(&c.nodeID, "node-id", 0, "`id` of this node, from 1; enables cluster mode (node.id). \""+nodeIDFromHost+"\" takes it from a StatefulSet's host name: leat-0 is node 1, or 1001 once node 1 has been removed")
 	id := f.Lookup("node-id")
 	id.Value = nodeIDFlag{id.Value, &c.nodeIDFromHost}
 	f.StringVar(&c.clusterID, "cluster-id", "", "cluster `id` (default generated at bootstrap)")
@@ -78,6 +79,7 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 	}
 	cfg := &leat.ClusterConfig{
 		NodeID:            c.nodeID,
+		RenewNodeID:       c.nodeIDFromHost && c.nodeID <= identity.RenewalStep, // larger ordinals, as in h-1001 and h-2001, could collide
 		ClusterID:         c.clusterID,
 		RaftAddr:          cmp.Or(c.raftAdvertise, c.raftListen),
 		RaftListen:        c.raftListen,
@@ -114,6 +116,14 @@ func (c *serveCluster) config(s *serveConfig) (*leat.ClusterConfig, error) {
 		cfg.TLS = s.tls.source(c.tlsCA, nodeReloadCheck(*cfg))
 	}
 	return cfg, nil
+}
+
+// explainOpen adds advice to an error of leat.Open.
+func (c *serveCluster) explainOpen(err error) error {
+	if c.nodeIDFromHost && errors.Is(err, leat.ErrNodeRemoved) {
+		return hintf(err, "to add this host again, start it with an empty directory; in Kubernetes, delete the pod and its PersistentVolumeClaim")
+	}
+	return err
 }
 
 // awaitEnd blocks until ctx is done or the node fails. A cluster node's Log runs its own listener,

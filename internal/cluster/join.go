@@ -145,6 +145,7 @@ func (b *bootstrapper) bootstrapStep(ctx context.Context, planner *bootstrapPlan
 			return false, "", fmt.Errorf("leat: node %d could not join its cluster: %v: %w", b.c.self, &g, ctx.Err())
 		}
 	}
+	b.acceptRenewed(peers)
 	planner.otherHolder = base.NodeID(b.otherHolder.Load())
 	plan, err := planner.decide(peers)
 	if err != nil {
@@ -173,6 +174,8 @@ func (b *bootstrapper) bootstrapStep(ctx context.Context, planner *bootstrapPlan
 		b.c.transport.SetName(cmp.Or(b.c.identity.RaftAddr, moved.NameFor(b.c.self, b.c.cfg.RaftAddr)))
 		if done, waiting, err = b.tryToJoin(ctx, plan.members, plan.lineage, req); done && err == nil {
 			err = b.c.locations.merge(moved, nil)
+		} else if errors.As(err, new(*joinRefusedError)) {
+			err = b.explainRefusal(ctx, plan.members, err)
 		} else if err == nil {
 			waiting = fmt.Sprintf("a quorum of cluster %q, which must add this node because its directory is empty%s; last response: %s", plan.clusterID, unreachable(peers), waiting)
 		}

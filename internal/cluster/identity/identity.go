@@ -61,6 +61,7 @@ type Config struct {
 	NodeID     base.NodeID
 	ClusterID  string // "" accepts any cluster
 	Standalone bool   // the directory has the state of a standalone Log
+	Renew      bool   // the directory may have one of the ids that follow NodeID
 }
 
 // Parse decodes the value of Setting. It returns store.ErrCorrupt or store.ErrNewerFormat.
@@ -76,7 +77,7 @@ func Parse(v []byte) (id Identity, err error) {
 
 // Load returns the directory's identity, creating one for a new directory. A standalone
 // Log's directory stays unchanged until the cluster is formed. A directory of another node or
-// cluster is rejected.
+// cluster is rejected, with a *RenewedError if cfg.Renew accepts its id.
 func Load(s *store.Store, dir string, cfg Config) (id Identity, err error) {
 	err = s.Update(func(tx *store.Tx) error {
 		v, ok, err := tx.Get(Setting)
@@ -87,15 +88,21 @@ func Load(s *store.Store, dir string, cfg Config) (id Identity, err error) {
 			if id, err = Parse(v); err != nil {
 				return err
 			}
+			member := id.ClusterID != "" || id.Rejoins
+			if cfg.Renew && !member && (Renews(id.NodeID, cfg.NodeID) || Renews(cfg.NodeID, id.NodeID)) {
+				id.NodeID = cfg.NodeID // the stored id was only tried
+			}
 			switch {
 			case len(id.Directory) != len(raftmeta.Directory{}) || id.ClusterID != "" && id.Replica == 0:
 				return fmt.Errorf("%w: setting %q is incomplete", store.ErrCorrupt, Setting)
+			case cfg.Renew && Renews(id.NodeID, cfg.NodeID):
+				return &RenewedError{id.NodeID}
 			case id.NodeID != cfg.NodeID:
 				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to node %d, not to node %d", id.NodeID, cfg.NodeID)}
 			case cfg.ClusterID != "" && id.ClusterID != "" && id.ClusterID != cfg.ClusterID:
 				return &engine.DirectoryError{Dir: dir, Rule: fmt.Sprintf("directory belongs to cluster %q, not to %q", id.ClusterID, cfg.ClusterID)}
 			}
-			if id.ClusterID != "" || id.Rejoins {
+			if member {
 				return nil
 			}
 			// This may be a copy from before the node joined, which the cluster would mistake for
