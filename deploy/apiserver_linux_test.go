@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"net"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -66,8 +67,9 @@ func (a *apiServer) do(method, path, body string) string {
 }
 
 const (
-	core = "/api/v1/namespaces/" + namespace
-	apps = "/apis/apps/v1/namespaces/" + namespace
+	core  = "/api/v1/namespaces/" + namespace
+	batch = "/apis/batch/v1/namespaces/" + namespace
+	apps  = "/apis/apps/v1/namespaces/" + namespace
 )
 
 // createPod creates a pod of a StatefulSet, because admission and most validation apply only to pods.
@@ -83,7 +85,7 @@ func (a *apiServer) createPod(set string) {
 }
 
 func TestAPIServer(t *testing.T) {
-	needs(t, "helm", "etcd", "kube-apiserver")
+	needs(t, "helm", "etcd", "kube-apiserver", "git", "tar")
 	a := startAPIServer(t)
 	a.do("POST", "/api/v1/namespaces", "metadata: {name: "+namespace+"}")
 
@@ -95,10 +97,27 @@ func TestAPIServer(t *testing.T) {
 	a.createPod("orders")
 
 	a.do("PUT", core, "metadata: {name: "+namespace+", labels: {pod-security.kubernetes.io/enforce: restricted}}")
+	// A release of the first chart upgrades with its own values, and keeps its pods and claims.
+	first := t.TempDir()
+	output(t, exec.Command("git", "-C", "..", "archive", "--output", first+"/chart.tar", "27ad065:deploy/"+chart))
+	output(t, command(t, "tar", "-C", first, "-xf", first+"/chart.tar"))
+	output(t, command(t, "helm", "install", "--kubeconfig", a.kubeconfig, "--namespace", namespace, "leat", first, "--set", secure+optional))
+	type object struct{ Spec map[string]any }
+	before := decode[object](t, a.do("GET", apps+"/statefulsets/leat", ""))
+	output(t, helm(t, withImage, "upgrade", "--reuse-values", "--kubeconfig", a.kubeconfig, "leat"))
+	require.Equal(t, before, decode[object](t, a.do("GET", apps+"/statefulsets/leat", "")))
+
 	// Each upgrade also shows that no immutable field depends on these values.
-	for _, values := range []string{secure, secure + optional, open} {
-		output(t, helm(t, values, "upgrade", "--install", "--kubeconfig", a.kubeconfig, "leat"))
+	for _, values := range []string{secure + ",stopped=true", secure + optional + backedUp, open + backedUp} {
+		output(t, helm(t, values, "upgrade", "--kubeconfig", a.kubeconfig, "leat"))
 		a.createPod("leat")
 	}
+	a.do("GET", batch+"/cronjobs/leat-backup", "")
+	claim, job, _ := strings.Cut(output(t, helm(t, secure+optional+backedUp+",job.command=cluster restore /backup/leat,job.createClaim=true",
+		"template", "--show-only=templates/job.yaml", "leat")), "\n---\n")
+	a.do("POST", core+"/persistentvolumeclaims", claim)
+	a.do("GET", core+"/persistentvolumeclaims/data-leat-0", "")
+	pod := decode[object](t, a.do("POST", batch+"/jobs", job)).Spec["template"].(map[string]any)
+	a.do("POST", core+"/pods", "metadata: {name: job}\n"+encode(t, map[string]any{"spec": pod["spec"]}))
 	a.do("GET", "/apis/policy/v1/namespaces/"+namespace+"/poddisruptionbudgets/leat", "")
 }

@@ -27,6 +27,7 @@ const (
 		"extraArgs={--listener=outside.listen=:9094,--listener=outside.advertise=$(POD_NAME).example.com:9094}," +
 		"extraEnv[0].name=LEAT_LOG_FORMAT,extraEnv[0].value=text,extraVolumes[0].name=more,extraVolumes[0].configMap.name=more," +
 		"extraVolumeMounts[0].name=more,extraVolumeMounts[0].mountPath=/more"
+	backedUp  = ",backup.claimName=leat-backups"
 	monitored = ",metrics.enabled=true,metrics.serviceMonitor.enabled=true,metrics.serviceMonitor.labels.release=prometheus"
 )
 
@@ -48,7 +49,11 @@ type manifest struct {
 				ServerName string `yaml:"serverName"`
 			} `yaml:"tlsConfig"`
 		}
-		// Of a StatefulSet.
+		// Of a CronJob.
+		Job struct {
+			Spec struct{ Template struct{ Spec podSpec } }
+		} `yaml:"jobTemplate"`
+		// Of a StatefulSet; a Job has only the template.
 		Replicas    int
 		ServiceName string `yaml:"serviceName"`
 		Policy      string `yaml:"podManagementPolicy"`
@@ -80,6 +85,9 @@ type podSpec struct {
 		Secret struct {
 			Name string `yaml:"secretName"`
 		}
+		Claim struct {
+			Name string `yaml:"claimName"`
+		} `yaml:"persistentVolumeClaim"`
 	}
 }
 
@@ -90,9 +98,9 @@ type probe struct {
 // release is the rendered chart, by kind and name.
 type release map[string]manifest
 
-func render(t *testing.T, values string) release {
+func render(t *testing.T, values string, args ...string) release {
 	r := release{}
-	for text := range strings.SplitSeq(output(t, helm(t, values, "template", "leat")), "\n---\n") {
+	for text := range strings.SplitSeq(output(t, helm(t, values, append(args, "template", "leat")...)), "\n---\n") {
 		m := decode[manifest](t, text)
 		r[m.Kind+"/"+m.Metadata.Name] = m
 	}
@@ -113,41 +121,51 @@ func newSecrets(t *testing.T, ca *certtest.Authority) secrets {
 	}
 }
 
-// pods does the work of the StatefulSet controller and the kubelet: it names the pods, expands
-// their variables and projects their Secrets.
+// pods does the work of the StatefulSet controller: it names the pods and their claims.
 func (r release) pods(t *testing.T, s secrets) (pods []container) {
 	set := r["StatefulSet/leat"].Spec
 	require.Equal(t, "Parallel", set.Policy, "the pods must start at once")
 	require.True(t, r["Service/"+set.ServiceName].Spec.PublishNotReady, "the names of unready pods must resolve")
-	spec := set.Template.Spec.Containers[0]
 	for i := range set.Replicas {
-		c := container{hostname: fmt.Sprint("leat-", i), files: map[string]string{}}
+		c := set.Template.Spec.container(t, fmt.Sprint("leat-", i), s)
 		c.names = []string{fmt.Sprintf("%s.%s.%s.svc.cluster.local", c.hostname, set.ServiceName, namespace)}
-		var references []string
-		expand := func(s string) string { return strings.NewReplacer(references...).Replace(s) }
-		for _, v := range spec.Env {
-			value := expand(v.Value)
-			if v.From != nil {
-				require.Equal(t, "metadata.name", v.From["fieldRef"]["fieldPath"])
-				value = c.hostname
-			}
-			c.env, references = append(c.env, v.Name+"="+value), append(references, "$("+v.Name+")", value)
-		}
-		for _, arg := range spec.Args {
-			c.args = append(c.args, expand(arg))
-		}
-		for _, m := range spec.Mounts {
-			for _, v := range set.Template.Spec.Volumes {
-				if v.Name == m.Name {
-					for key, text := range s[v.Secret.Name] {
-						c.files[m.Path+"/"+key] = text
-					}
-				}
-			}
-		}
+		data := set.Template.Spec.Containers[0].Mounts[0]
+		c.claims[data.Path] = data.Name + "-" + c.hostname
 		pods = append(pods, c)
 	}
 	return pods
+}
+
+// container does the work of the kubelet: it expands a pod's variables and projects its Secrets.
+func (p podSpec) container(t *testing.T, hostname string, s secrets) container {
+	c, spec := container{hostname: hostname, files: map[string]string{}, claims: map[string]string{}}, p.Containers[0]
+	var references []string
+	expand := func(s string) string { return strings.NewReplacer(references...).Replace(s) }
+	for _, v := range spec.Env {
+		value := expand(v.Value)
+		if v.From != nil {
+			require.Equal(t, "metadata.name", v.From["fieldRef"]["fieldPath"])
+			value = c.hostname
+		}
+		c.env, references = append(c.env, v.Name+"="+value), append(references, "$("+v.Name+")", value)
+	}
+	for _, arg := range spec.Args {
+		c.args = append(c.args, expand(arg))
+	}
+	for _, m := range spec.Mounts {
+		for _, v := range p.Volumes {
+			if v.Name != m.Name {
+				continue
+			}
+			for key, text := range s[v.Secret.Name] {
+				c.files[m.Path+"/"+key] = text
+			}
+			if v.Claim.Name != "" {
+				c.claims[m.Path] = v.Claim.Name
+			}
+		}
+	}
+	return c
 }
 
 // address returns the address of a pod's named port.
@@ -181,7 +199,7 @@ func TestChartRejectsValues(t *testing.T) {
 func TestChartConfig(t *testing.T) {
 	needs(t, "helm")
 	im, s := buildImage(t), newSecrets(t, certtest.New(t))
-	for _, values := range []string{secure, open, secure + optional + monitored, open + optional + monitored, secure + ",replicas=1,storage.className=ssd"} {
+	for _, values := range []string{secure, open, secure + optional + backedUp + monitored, open + optional + backedUp + monitored, secure + ",replicas=1,storage.className=ssd"} {
 		output(t, helm(t, values, "lint", "--strict", "--kube-version=1.30.0"))
 		r := render(t, values)
 		require.Equal(t, im.volume, r["StatefulSet/leat"].Spec.Template.Spec.Containers[0].Mounts[0].Path)

@@ -23,7 +23,7 @@ const insideEnv = "LEAT_TEST_NAMESPACES"
 
 // engine stands in for a container engine. A container runs as the image's user, in a network
 // namespace on a bridge, and in a root directory that has only the binary, its files, /etc/hosts
-// and the volume. Only the volume is writable. Each start gets a new IP address.
+// and the volumes. Only the volumes are writable. Each start gets a new IP address.
 type engine struct {
 	t       *testing.T
 	image   image
@@ -76,7 +76,7 @@ func (e *engine) ip(format string, args ...any) {
 	output(e.t, exec.Command("ip", strings.Fields(fmt.Sprintf(format, args...))...))
 }
 
-// start starts a container on the volume of its host name.
+// start starts a container on its claims, or else on the volume of its host name.
 func (e *engine) start(c container) *instance {
 	t := e.t
 	t.Helper()
@@ -95,6 +95,13 @@ func (e *engine) start(c container) *instance {
 	}
 	require.NoError(t, os.MkdirAll(in.root+e.image.volume, 0o755))
 	output(t, exec.Command("chown", e.image.user, in.root+e.image.volume))
+	for path, claim := range c.claims {
+		volume := filepath.Join(e.dir, "claims", claim)
+		require.NoError(t, errors.Join(os.MkdirAll(volume, 0o755), os.MkdirAll(in.root+path, 0o755)))
+		output(t, exec.Command("chown", e.image.user, volume))
+		require.NoError(t, syscall.Mount(volume, in.root+path, "", syscall.MS_BIND, ""))
+		t.Cleanup(func() { require.NoError(t, syscall.Unmount(in.root+path, syscall.MNT_DETACH)) })
+	}
 
 	e.running[c.hostname] = in
 	e.publish()
@@ -105,12 +112,32 @@ func (e *engine) start(c container) *instance {
 	return in
 }
 
-// stop stops a container gracefully. Its names no longer resolve, and packets to its address are lost.
+// run runs a container, which must succeed, and returns its output.
+func (e *engine) run(c container) string {
+	e.t.Helper()
+	in := e.start(c)
+	require.NoError(e.t, in.wait(e.t))
+	e.remove(c.hostname)
+	return in.out.String()
+}
+
+// deleteClaims empties persistent volumes.
+func (e *engine) deleteClaims(names ...string) {
+	for _, name := range names {
+		output(e.t, exec.Command("find", filepath.Join(e.dir, "claims", name), "-mindepth", "1", "-delete"))
+	}
+}
+
+// stop stops a container gracefully, and removes it.
 func (e *engine) stop(hostname string, grace time.Duration) {
 	e.t.Helper()
-	in := e.running[hostname]
-	in.stop(e.t, grace)
-	e.ip("link del %s", in.namespace)
+	e.running[hostname].stop(e.t, grace)
+	e.remove(hostname)
+}
+
+// remove removes a container that has exited. Its names no longer resolve, and packets to its address are lost.
+func (e *engine) remove(hostname string) {
+	e.ip("link del %s", e.running[hostname].namespace)
 	delete(e.running, hostname)
 	e.publish()
 }

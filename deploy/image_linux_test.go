@@ -47,6 +47,7 @@ type container struct {
 	args     []string          // nil selects the image's
 	env      []string          // NAME=value; overrides the image's
 	files    map[string]string // contents by path
+	claims   map[string]string // names of persistent volumes by path
 }
 
 // check passes a configuration to serve --check, which must not warn, and returns the settings.

@@ -75,8 +75,9 @@ func rejected(t *testing.T, cmd *exec.Cmd, message string) {
 // process is a server that runs until stop is called or the test ends.
 type process struct {
 	cmd  *exec.Cmd
-	done chan struct{} // closed when the process has exited and err is set
+	done chan struct{} // closed when the process has exited and err and out are set
 	err  error
+	out  *bytes.Buffer
 }
 
 // start starts cmd. If the test fails, it logs the end of the output.
@@ -85,7 +86,7 @@ func start(t *testing.T, name string, cmd *exec.Cmd) *process {
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
 	require.NoError(t, cmd.Start())
-	p := &process{cmd: cmd, done: make(chan struct{})}
+	p := &process{cmd: cmd, done: make(chan struct{}), out: &out}
 	go func() {
 		p.err = cmd.Wait()
 		close(p.done)
@@ -110,6 +111,17 @@ func (p *process) stop(t *testing.T, grace time.Duration) {
 	case <-time.After(grace):
 		t.Fatalf("still running %s after SIGTERM", grace)
 	}
+}
+
+// wait waits for the process to exit by itself.
+func (p *process) wait(t *testing.T) error {
+	t.Helper()
+	select {
+	case <-p.done:
+	case <-time.After(hang):
+		t.Fatalf("still running after %s", hang)
+	}
+	return p.err
 }
 
 // await polls until check succeeds. The test fails if the process exits first.

@@ -8,8 +8,10 @@ image:
   # Names of Secrets.
   pullSecrets: []
 
-# The number of nodes. Pod N is node N+1. Drain and remove a node before you lower this.
+# The number of nodes. Drain and remove a node before you lower this.
 replicas: 3
+# Stop all pods and suspend the backups. The volumes are kept.
+stopped: false
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt, for mTLS between nodes and TLS for clients.
@@ -38,6 +40,23 @@ storage:
   size: 20Gi
   # Empty selects the default class.
   className: ""
+
+backup:
+  # An existing PersistentVolumeClaim, mounted at /backup. It enables the CronJob.
+  claimName: ""
+  # The directory in that volume. Each backup updates it.
+  directory: leat
+  schedule: "0 3 * * *"
+  # More flags of "leat cluster backup".
+  extraArgs: []
+
+# Only for "helm template --show-only templates/job.yaml": runs a command on a stopped pod's volume.
+job:
+  # The arguments of leat, such as "cluster recover --lost 2,3". --dir is added.
+  command: ""
+  pod: 0
+  # Create the pod's claim too.
+  createClaim: false
 
 resources:
   requests:

@@ -8,7 +8,7 @@ metadata:
     {{- include "leat.labels" . | nindent 4 }}
 spec:
   serviceName: {{ include "leat.name" . }}-headless
-  replicas: {{ .Values.replicas }}
+  replicas: {{ if .Values.stopped }}0{{ else }}{{ .Values.replicas }}{{ end }}
   # No node is ready without its peers. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
   selector:
@@ -26,11 +26,8 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
+      {{- include "leat.podSettings" . | nindent 6 }}
       terminationGracePeriodSeconds: 60
-      securityContext:
-        {{- toYaml .Values.podSecurityContext | nindent 8 }}
       affinity:
         podAntiAffinity:
           {{- if eq .Values.antiAffinity "required" }}
@@ -48,21 +45,13 @@ spec:
                   matchLabels:
                     {{- include "leat.selector" . | nindent 20 }}
           {{- end }}
-      {{- range $key := list "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" }}
-      {{- with get $.Values $key }}
-      {{- dict $key . | toYaml | nindent 6 }}
-      {{- end }}
-      {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ quote . }}
-        {{- end }}
+      {{- with .Values.topologySpreadConstraints }}
+      topologySpreadConstraints:
+        {{- toYaml . | nindent 8 }}
       {{- end }}
       containers:
         - name: leat
-          image: {{ printf "%s:%s" .Values.image.repository .Values.image.tag | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "leat.containerSettings" . | nindent 10 }}
           args:
             - serve
             {{- range .Values.extraArgs }}
@@ -141,39 +130,13 @@ spec:
               port: probes
             periodSeconds: 5
             timeoutSeconds: 5
-          resources:
-            {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities:
-              drop: [ALL]
           volumeMounts:
             - name: data
               mountPath: /var/lib/leat
-            {{- range $name := list "tls" "auth" }}
-            {{- if (get $.Values $name).secretName }}
-            - name: {{ $name }}
-              mountPath: /etc/leat/{{ $name }}
-              readOnly: true
-            {{- end }}
-            {{- end }}
-            {{- with .Values.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
-      {{- if or .Values.tls.secretName .Values.auth.secretName .Values.extraVolumes }}
+            {{- include "leat.mounts" . | trim | nindent 12 }}
+      {{- with include "leat.volumes" . | trim }}
       volumes:
-        {{- range $name := list "tls" "auth" }}
-        {{- with (get $.Values $name).secretName }}
-        - name: {{ $name }}
-          secret:
-            secretName: {{ quote . }}
-            defaultMode: 288 # 0440
-        {{- end }}
-        {{- end }}
-        {{- with .Values.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- . | nindent 8 }}
       {{- end }}
   volumeClaimTemplates:
     - apiVersion: v1
@@ -181,10 +144,4 @@ spec:
       metadata:
         name: data
       spec:
-        accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
-        storageClassName: {{ quote . }}
-        {{- end }}
-        resources:
-          requests:
-            storage: {{ quote .Values.storage.size }}
+        {{- include "leat.claim" . | nindent 8 }}

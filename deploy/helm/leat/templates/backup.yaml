@@ -1,0 +1,29 @@
+{{- /* A release from before these values existed lacks them under --reuse-values. */ -}}
+{{- $backup := .Values.backup | default dict }}
+{{- if $backup.claimName }}
+{{- $args := list "cluster" "backup" (printf "/backup/%s" ($backup.directory | default "leat")) (printf "--brokers=%s:9092" (include "leat.host" .)) }}
+{{- if .Values.tls.secretName }}
+{{- $args = append $args "--tls-ca=/etc/leat/tls/ca.crt" }}
+{{- end }}
+{{- if .Values.auth.secretName }}
+{{- $args = concat $args (list (printf "--user=%s" .Values.auth.admin) "--password-file=/etc/leat/auth/password" "--users") }}
+{{- else if .Values.tls.secretName }}
+{{- $args = concat $args (list "--tls-cert=/etc/leat/tls/tls.crt" "--tls-key=/etc/leat/tls/tls.key") }}
+{{- end }}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  # The name of a CronJob has at most 52 characters.
+  name: {{ include "leat.name" . | trunc 45 | trimSuffix "-" }}-backup
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "leat.labels" . | nindent 4 }}
+spec:
+  schedule: {{ $backup.schedule | default "0 3 * * *" | quote }}
+  suspend: {{ .Values.stopped | default false }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      template:
+        {{- include "leat.commandPod" (dict "chart" . "args" (concat $args ($backup.extraArgs | default list))) | nindent 8 }}
+{{- end }}
