@@ -1,6 +1,10 @@
 package queue
 
-import "crypto/sha256"
+import (
+	"crypto/sha256"
+
+	"github.com/leatlog/leat/internal/base"
+)
 
 // Request asks for records.
 type Request struct {
@@ -34,9 +38,19 @@ type acquisition struct {
 	bytes   int
 }
 
-// Acquire appends the records that a member acquires to dst: those to deliver again, then those that
-// have become due, then new ones. They are not sorted by offset. If Full is true afterwards, the next
-// round may find more.
+// The sources of records, which take turns.
+const (
+	availableSource = iota
+	dueSource
+	unreadSource
+	sources
+)
+
+// Acquire appends the records that a member acquires to dst. They are not sorted by offset. If Full is true
+// afterwards, the next round may find more.
+//
+// Available, due and unread records take turns, also from one request to the next, so none of the three
+// starves another.
 func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
 	if !q.exists {
 		return dst
@@ -44,20 +58,48 @@ func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
 	a := acquisition{Request: r, q: q, out: dst}
 	more := func() bool { return a.wantsMore() && q.acquired < q.config.MaxLocks }
 	q.take(suspectList, Never-1, func() bool { return a.Suspect && more() }, func(it item) { a.offer(it, true) })
-	offer := func(it item) { a.offer(it, false) }
-	q.take(availableList, Never-1, more, offer)
-	for len(q.ready) > 0 && more() {
-		it := q.ready[0]
-		q.ready = q.ready[1:]
-		offer(it)
+	for exhausted := 0; more(); q.turn = (q.turn + 1) % sources {
+		work, limit := q.work, a.records+max(1, r.MaxRecords/sources)
+		a.takeTurn(func() bool { return a.records < limit && more() })
+		if q.work > work {
+			exhausted = 0
+		} else if exhausted++; exhausted > sources { // one more, as orderedEnd depends on the due records' turn
+			q.turn = availableSource // no record is left to be owed a turn
+			break
+		}
 	}
-	q.take(delayedList, q.now.Wall, more, offer)
+	return a.out
+}
 
+// takeTurn offers the records of the source whose turn it is, for as long as more returns true.
+func (a *acquisition) takeTurn(more func() bool) {
+	q := a.q
+	offer := func(it item) { a.offer(it, false) }
+	switch q.turn {
+	case availableSource:
+		q.take(availableList, Never-1, more, offer)
+		for len(q.ready) > 0 && more() {
+			it := q.ready[0]
+			q.ready = q.ready[1:]
+			offer(it)
+		}
+	case dueSource:
+		q.take(delayedList, q.now.Wall, more, offer)
+	case unreadSource:
+		a.readLog(more)
+	}
+}
+
+func (a *acquisition) readLog(more func() bool) {
+	q := a.q
 	start, end := q.log.Bounds()
 	q.skipTo(start)
+	if q.config.OrderByKey {
+		end = q.orderedEnd(end)
+	}
 	for q.cursor < end && more() {
 		next, err := q.log.Read(q.cursor, func(r *Record) bool {
-			if !more() {
+			if r.Offset >= end || !more() {
 				return false
 			}
 			a.offerNew(r)
@@ -69,7 +111,25 @@ func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
 		q.work++ // a read may find only markers and aborted records
 		q.cursor = next
 	}
-	return a.out
+}
+
+// orderedEnd returns the offset up to which the log can be read without overtaking a delayed record that was
+// due before. Such a record joins its key's line only when a request reaches it. Records that become due
+// later do not count, so they cannot starve the log.
+func (q *Queue) orderedEnd(end base.Offset) base.Offset {
+	if q.cursor >= q.seenEnd || q.NextDue() > q.now.Wall {
+		q.seenEnd, q.seenAt = end, q.now.Wall
+	}
+	if q.seenAt = min(q.seenAt, q.now.Wall); q.NextDue() <= q.seenAt { // the clock may have been set back
+		return q.cursor
+	}
+	return min(q.seenEnd, end)
+}
+
+// CanAcquire reports whether a request may find a record. Call it between rounds.
+func (q *Queue) CanAcquire() bool {
+	_, end := q.log.Bounds()
+	return q.acquired < q.config.MaxLocks && (q.cursor < end || q.lengths[availableList] > 0 || q.HasSuspects() || q.NextDue() <= q.now.Wall)
 }
 
 // AcquireDead is Acquire for dead records. Accepting or rejecting one forgets it. After any other

@@ -26,6 +26,11 @@
 //
 // A round without a Write does not prove that its caller still leads. A renewal is such a round.
 //
+// # Fairness
+//
+// Available, due and unread records take turns, and each of the three is served oldest first. Timestamps
+// play no part, because producers choose them.
+//
 // # Order by key
 //
 // With Config.OrderByKey, one record of a key is deliverable at a time, in offset order, also across

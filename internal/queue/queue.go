@@ -42,6 +42,10 @@ type Queue struct {
 	places     []place // reused by locate
 	err        error   // the first failure, after which the Queue is unusable
 
+	turn    int         // the source of records that is next
+	seenEnd base.Offset // the end of the log at seenAt; see orderedEnd
+	seenAt  int64       // a Time.Wall
+
 	// The current round.
 	config      Config
 	now         Time

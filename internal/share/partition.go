@@ -258,7 +258,7 @@ func (p *partition) round(calls []*call, now queue.Time) {
 		}
 		c.complete()
 	}
-	if wrote {
+	if wrote && (p.q.CanAcquire() || !p.q.Exists()) {
 		p.notify()
 	}
 	// A record that was due in this round and is still waiting needs a free lock, and so a write.
