@@ -2,6 +2,8 @@ package leat
 
 import (
 	"context"
+	"crypto/sha512"
+	"encoding/base32"
 	"errors"
 	"log/slog"
 	"slices"
@@ -19,7 +21,6 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
-	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // onFaultDisk moves the test to a new Log on a disk of smallVolumeBytes, whose scrub starts after a minute.
@@ -169,6 +170,12 @@ func (x *queueTest) corruptState(disk *faultdisk.Disk, at []byte) (exists func()
 	}
 }
 
+// unrepeated returns a text that stays as it is in a queue's sstables, but not in a batch with Zstd.
+func unrepeated(seed int) string {
+	sum := sha512.Sum512([]byte(strconv.Itoa(seed)))
+	return base32.StdEncoding.EncodeToString(sum[:])
+}
+
 func TestDeleteQueueWithCorruptFile(t *testing.T) {
 	onBothEngines(t, nil, func(x *queueTest) {
 		var disk *faultdisk.Disk
@@ -177,10 +184,10 @@ func TestDeleteQueueWithCorruptFile(t *testing.T) {
 		}
 		x.produce(jobRecord("a"))
 		w := x.worker("q", "t")
-		x.take(w, "a")
+		// The error is long enough to put the Raft entry in a blob file.
+		require.NoError(x, w.Finish(x.ctx, RetryAfter(time.Second, errors.New(unrepeated(1)+unrepeated(2)+unrepeated(3))), x.take(w, "a")...))
 		require.NoError(x, w.Close())
-		prefix := keys.Share(x.partition("t").at.ID(), "q")
-		x.corruptState(disk, prefix[:len(prefix)-2])
+		x.corruptState(disk, []byte(unrepeated(1)[20:36]))
 		x.deleteAndReuse()
 	})
 }
@@ -194,17 +201,16 @@ func TestDeleteQueueWithCorruptCopies(t *testing.T) {
 		}
 		p, err := x.l.NewProducer(WithCompression(Zstd)) // only the copies have the values as they are
 		require.NoError(x, err)
-		value := func(i int) string { return strings.Repeat(strconv.Itoa(1000+i), 40) }
 		var rs []Record
 		for i := range 600 {
-			rs = append(rs, jobRecord(value(i), NotBefore(time.Now().Add(time.Hour))))
+			rs = append(rs, jobRecord(unrepeated(i), NotBefore(time.Now().Add(time.Hour))))
 		}
 		_, err = p.ProduceSync(x.ctx, append(rs, jobRecord("a"))...)
 		require.NoError(x, errors.Join(err, p.Close()))
 		w := x.worker("q", "t")
 		x.take(w, "a")
 		require.NoError(x, w.Close())
-		exists := x.corruptState(disk, []byte(value(300)))
+		exists := x.corruptState(disk, []byte(unrepeated(300)[20:36]))
 		require.Equal(x, QueueCounts{Ready: 1, Delayed: 600}, x.counts())
 
 		require.ErrorIs(x, x.partition("t").alterShare(x.ctx, "q", share.Change{Kind: share.Reset}), ErrCorrupt)

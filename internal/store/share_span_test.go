@@ -1,6 +1,8 @@
 package store
 
 import (
+	"encoding/binary"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -24,4 +26,24 @@ func TestBulkSharesSeparateCopies(t *testing.T) {
 	require.Equal(t, key(1, to), b.spanEnd(key(1, from), end))
 	require.Equal(t, end, b.spanEnd(key(bulkSharesMax, to), end))
 	require.Equal(t, []byte{keys.KindShare}, b.spanEnd([]byte{keys.KindRows}, []byte{keys.KindShare}))
+}
+
+// Similar records compress only together, as they did in their batch.
+func TestCopiesAreCompressed(t *testing.T) {
+	s := openMem(t, NewMemFS())
+	p, err := s.Partition(1)
+	require.NoError(t, err)
+	const copies, size = 2000, 500
+	value := make([]byte, size)
+	rand.NewChaCha8([32]byte{}).Read(value)
+	from, _ := queue.CopyKeys()
+	var ops []queue.Op
+	for i := range uint64(copies) {
+		ops = append(ops, queue.Op{Key: binary.BigEndian.AppendUint64(slices.Clip(from), i), Value: value})
+	}
+	x := p.Share("g")
+	require.NoError(t, x.Write(nextRound(t, x, ops...), nil))
+	require.NoError(t, s.db.Flush())
+	m := s.db.Metrics()
+	require.Less(t, m.Total().TablesSize+int64(m.BlobFiles.LiveSize), int64(copies*size/4))
 }

@@ -72,6 +72,11 @@ func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err
 	}
 	// The index is most of the keys that the compactions of a large store rewrite.
 	policy.PreferFastCompression = from[0] == keys.KindIndex && s.blobs.fragmented()
+	// A queue copies records out of batches that may be compressed. Only sstables can be compressed by key
+	// range, so the copies stay out of blob files.
+	if from[0] == keys.KindShare {
+		policy.PreferFastCompression, policy.ValueStoragePolicy = true, pebble.ValueStorageLowReadLatency
+	}
 	to = []byte{from[0] + 1}
 	switch kind := from[0]; kind {
 	case keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows, keys.KindShare:
