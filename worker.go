@@ -45,6 +45,8 @@ type Worker struct {
 	ready    []*Job // acquired and not taken, oldest first
 	running  []*Job // taken and not finished
 	closeErr error
+	// readyTimer is nil unless it is running; see watchReadyLocked.
+	readyTimer *time.Timer
 	// lease is how long a lock lasts after the request that acquired or renewed it was sent. It is 0 in a
 	// standalone Log, whose leader is never out of reach, and pauses together with the worker.
 	lease time.Duration
@@ -323,8 +325,24 @@ func (w *Worker) stopWith(cause error) {
 	w.stopLocked(cause)
 }
 
+// watchReadyLocked returns the jobs that are not taken within readyWaitMax.
+func (w *Worker) watchReadyLocked() {
+	if w.readyTimer != nil || len(w.ready) == 0 {
+		return
+	}
+	w.readyTimer = time.AfterFunc(readyWaitMax/2, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.readyTimer = nil
+		w.returnReadyLocked(func(j *Job) bool { return w.now().Sub(j.since) >= readyWaitMax })
+		w.watchReadyLocked()
+	})
+}
+
 func (w *Worker) stopLocked(cause error) {
-	w.stop(cause)
+	if w.stop(cause); w.readyTimer != nil {
+		w.readyTimer.Stop()
+	}
 	for _, j := range w.ready {
 		w.finishLocked(j, queue.Ack{Type: queue.Return}, nil)
 	}
@@ -370,7 +388,7 @@ func (w *Worker) renew(now time.Time, interval time.Duration) (next time.Duratio
 	if w.lease > 0 {
 		w.lease = interval * renewalsPerLock
 	}
-	w.returnReadyLocked(func(j *Job) bool { return now.Sub(j.since) >= interval }) // another worker may have time for them
+	w.returnReadyLocked(func(j *Job) bool { return now.Sub(j.since) >= interval }) // their locks are not renewed
 	if next = interval; w.cfg.jobTimeout != Forever {
 		next = min(next, w.cfg.jobTimeout)
 	}

@@ -20,6 +20,8 @@ const (
 	aheadRecordsMax = 1024
 	// aheadBytesMax limits those jobs in all queues of a Log, judging by the size of the recent ones.
 	aheadBytesMax = 32 << 20
+	// readyWaitMax is how long an acquired job waits to be taken, before other workers get their chance.
+	readyWaitMax = 2 * time.Second
 	// takeRecordsMax limits the jobs that one Take asks for.
 	takeRecordsMax = 4096
 	// requestBytesMax limits the records of one request.
@@ -339,6 +341,7 @@ func (s *workerSource) settleLocked(jobs []Job, more bool) {
 	if s.available = (s.available || more) && !s.failing; s.available {
 		s.nominateLocked()
 	}
+	w.watchReadyLocked()
 	w.wakeIdleLocked(len(jobs))
 	w.scheduleLocked()
 }
