@@ -48,7 +48,8 @@ type QueueCounts struct {
 	InFlight int64
 	// Delayed records wait for their time or their next attempt.
 	Delayed int64
-	// Blocked records wait for an earlier record with the same key.
+	// Blocked records wait for an earlier record with the same key or, with [QueueConfig.ReadCommitted], for the end
+	// of a transaction that has written an earlier record.
 	Blocked int64
 	// Dead records wait to be moved to the dead letter topic.
 	Dead int64

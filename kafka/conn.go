@@ -163,6 +163,9 @@ func (c *conn) read() (err error) {
 	wait := c.server.limits.RequestTimeout // the first request has a shorter timeout
 	for {
 		f, err := c.readFrame(wait)
+		if errors.Is(err, errIdle) && wait == c.server.limits.IdleTimeout && c.server.shareSessions.holdsLocks(c) {
+			continue // the client is processing records
+		}
 		if err != nil {
 			c.requests.release(f.held)
 			return err

@@ -43,7 +43,8 @@ type Limits struct {
 	// limits their partitions separately. The default is 2,000.
 	ShareSessions int
 	// IdleTimeout is how long a connection may go without a request before it is closed
-	// (connections.max.idle.ms). The default is 10 minutes.
+	// (connections.max.idle.ms), unless its share consumer holds valid record locks. The default is
+	// 10 minutes.
 	IdleTimeout time.Duration
 	// RequestTimeout is how long a client may take to complete the TLS handshake, to send its first
 	// request, and to send or read each 256 KiB chunk of a request or response. A whole request may

@@ -116,6 +116,8 @@ func (s *shareCall) close(epoch int32) {
 	defer s.turn.end()
 	if epoch == sessionEpochNone {
 		s.session.release(s.conn, queue.Release)
+	} else {
+		s.conn.server.shareSessions.noteLocks(s.session)
 	}
 }
 
@@ -211,6 +213,7 @@ func (s *shareCall) exchange(ctx context.Context) {
 			p.fail(err)
 			return
 		}
+		p.lockedUntil = s.conn.server.backend.Clock().Now().Add(res.Locked)
 		if p.acks = nil; res.AckErrs != nil {
 			p.ackErr = res.AckErrs[0]
 		}

@@ -23,6 +23,9 @@ const (
 	// shareQuotaBytesMin is the least that one of several partitions may acquire. Each may exceed its
 	// quota by a record.
 	shareQuotaBytesMin = 256 << 10
+	// leaderlessWaitMax limits the wait of a ShareFetch for a partition without a known leader, which no
+	// election ends.
+	leaderlessWaitMax = 500 * time.Millisecond
 )
 
 // shareFetch applies a share group member's acknowledgements, and acquires records for it.
@@ -128,6 +131,9 @@ func (f *shareFetcher) await(ctx context.Context, poll *longPoll) error {
 		} else if n > 0 {
 			base.Signal(f.session.wake) // others may be ready
 		}
+		if slices.ContainsFunc(f.parts, f.isLeaderless) {
+			poll.shorten(leaderlessWaitMax)
+		}
 		if !poll.wait(f.session.wake, f.turn.superseded) {
 			return nil
 		}
@@ -141,14 +147,26 @@ func (f *shareFetcher) await(ctx context.Context, poll *longPoll) error {
 	}
 }
 
-// isUrgent reports whether a partition's result ends the wait. An error that the client has already
-// seen does not, because clients repeat such a request at once.
+// isUrgent reports whether a partition's result ends the wait. Clients repeat a failed request at once, so
+// an error does not if the client has already seen it, or has no other leader to ask.
 func (f *shareFetcher) isUrgent(p *sharePart) bool {
 	if p.err == nil {
 		return len(p.deliveries) > 0
 	}
+	if code, _ := f.describe(p.err); Code(code) != NotLeaderOrFollower {
+		return Code(code) != p.code
+	}
+	return !f.isLeaderless(p)
+}
+
+// isLeaderless reports whether the response sends the client away from a partition without naming a leader.
+func (f *shareFetcher) isLeaderless(p *sharePart) bool {
+	if p.err == nil {
+		return false
+	}
 	code, _ := f.describe(p.err)
-	return Code(code) != p.code || p.code == NotLeaderOrFollower
+	leader, _ := f.leader(p, code, make(map[int32]struct{}))
+	return Code(code) == NotLeaderOrFollower && leader == NoNode
 }
 
 // divide divides the limits among the next partitions that may have records, and returns their number.
@@ -247,6 +265,16 @@ func (l *longPoll) wait(wake, canceled <-chan struct{}) bool {
 		return true
 	}
 	return false
+}
+
+// shorten makes the poll end after at most d, unless its duration is no longer than that.
+func (l *longPoll) shorten(d time.Duration) {
+	if l.duration <= d {
+		return
+	}
+	if l.duration = d; l.timer != nil {
+		l.timer.Reset(d)
+	}
 }
 
 func (l *longPoll) stop() {

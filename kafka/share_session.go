@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -27,9 +28,10 @@ type shareSession struct {
 	wake   chan struct{} // capacity 1; signaled when a partition becomes ready
 
 	// Guarded by shareSessions.mu:
-	owner *conn
-	epoch int32      // expected in the next request
-	last  *shareTurn // nil before the first request
+	owner       *conn
+	epoch       int32      // expected in the next request
+	last        *shareTurn // nil before the first request
+	lockedUntil time.Time  // the latest of its partitions
 
 	// Owned by the request whose turn it is:
 	parts   map[sharePlace]*sharePartition // includes forgotten partitions that may have locks
@@ -55,6 +57,8 @@ type sharePartition struct {
 	suspects bool             // as in the last share.Result
 	epoch    base.LeaderEpoch // of the last request
 	code     Code             // of the last ShareFetch response
+	// lockedUntil is when the member's last lock in the partition expires, by the Backend's clock.
+	lockedUntil time.Time
 }
 
 // shareTurn is one request's exclusive use of a session. Requests take their turns in epoch order,
@@ -133,6 +137,31 @@ func (ss *shareSessions) take(c *conn, key shareKey, epoch int32) (*shareTurn, e
 func (ss *shareSessions) removeLocked(s *shareSession) {
 	delete(ss.byKey, s.key)
 	delete(s.owner.shareSessions, s)
+}
+
+// noteLocks records how long a session's locks last. It must be the caller's turn.
+func (ss *shareSessions) noteLocks(s *shareSession) {
+	var until time.Time
+	for _, p := range s.parts {
+		if p.lockedUntil.After(until) {
+			until = p.lockedUntil
+		}
+	}
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	s.lockedUntil = until
+}
+
+// holdsLocks reports whether closing a connection would end valid locks.
+func (ss *shareSessions) holdsLocks(c *conn) bool {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	for s := range c.shareSessions {
+		if s.lockedUntil.After(c.server.backend.Clock().Now()) {
+			return true
+		}
+	}
+	return false
 }
 
 // resize accounts for added or, if n is negative, removed partitions. It fails if they do not fit.

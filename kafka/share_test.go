@@ -451,20 +451,60 @@ func TestShareFetchQuota(t *testing.T) {
 // The records of a partition that was added while no worker ran are ready, although it has no offsets.
 func TestSharePartitionWithoutStateHasDepth(t *testing.T) {
 	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
-		require.NoError(x, x.log.AddPartitions(x.Context(), "t", 2))
+		require.NoError(x, x.log.AddPartitions(x.Context(), "t", 3))
 		x.produce(1, "a", "b")
 		time.Sleep(time.Minute)
 		require.Equal(x, leat.QueueCounts{Ready: 2}, x.counts())
 		q := admin.DescribeQueues(x.Context(), x.client(), []string{"g"})[0]
 		require.Equal(x, admin.QueueCounts{Depth: 2, Ready: 2, OldestSeconds: 60}, q.QueueCounts)
-		resp := x.member("m").RoundTrip(&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}})
-		require.Len(x, resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics[0].Partitions, 1)
+		resp := x.member("m").RoundTrip(&kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}})
+		partitions := resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics[0].Partitions
+		require.Len(x, partitions, 2, "the third has neither state nor records")
+		require.Equal(x, []int64{0, 2}, []int64{partitions[1].StartOffset, partitions[1].Lag})
 
 		require.NoError(x, x.log.DeleteTopic(x.Context(), "t"))
 		_, err := x.log.CreateTopic(x.Context(), "t", leat.TopicConfig{})
 		require.NoError(x, err)
 		x.produce(0, "a")
 		require.Zero(x, x.counts(), "the queue does not read the new topic")
+	})
+}
+
+func TestShareLockOutlastsIdleTimeout(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		x.alter(func(c *leat.QueueConfig) { c.LockDuration = 10 * time.Minute })
+		x.produce(0, "a", "b", "c")
+		done, renews, hangs := x.member("done"), x.member("renews"), x.member("hangs")
+		require.Equal(x, "a#1", done.fetch(done.request(1, 0)))
+		require.Equal(x, "b#1", renews.fetch(renews.request(1, 0)))
+		require.Equal(x, "c#1", hangs.fetch(hangs.request(1, 0)))
+		require.Empty(x, done.fetch(done.acknowledging(0, 0, 0, kgo.AckAccept)))
+		time.Sleep(9 * time.Minute)
+		require.Equal(x, leat.QueueCounts{InFlight: 2}, x.counts())
+		require.EqualValues(x, 2, x.log.Metrics().Kafka.Connections, "a member without locks is idle")
+
+		req := renews.acknowledging(0, 1, 1, kgo.AckRenew)
+		req.IsRenewAck, req.MaxBytes, req.MaxWaitMillis = true, 0, 0
+		require.Empty(x, renews.fetch(req))
+		time.Sleep(9 * time.Minute)
+		require.Equal(x, leat.QueueCounts{InFlight: 1, Ready: 1}, x.counts())
+		require.EqualValues(x, 1, x.log.Metrics().Kafka.Connections, "so is one whose locks have expired")
+	}, leat.WithKafkaLimits(leat.KafkaLimits{IdleTimeout: time.Minute}))
+}
+
+// Committed records behind an open transaction wait, although no member can read them.
+func TestShareLagIncludesRecordsBehindOpenTransaction(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		c := x.client(kgo.TransactionalID("open"))
+		require.NoError(x, c.BeginTransaction())
+		require.NoError(x, c.ProduceSync(x.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+		require.Zero(x, x.counts())
+		x.produce(0, "a", "b")
+		require.Equal(x, leat.QueueCounts{Blocked: 2}, x.counts())
+		resp := x.member("m").RoundTrip(&kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}})
+		require.EqualValues(x, 2, resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics[0].Partitions[0].Lag)
+		require.NoError(x, c.EndTransaction(x.Context(), kgo.TryCommit))
+		require.Equal(x, leat.QueueCounts{Ready: 3}, x.counts())
 	})
 }
 
@@ -589,5 +629,30 @@ func TestShareGroupInCluster(t *testing.T) {
 		require.NoError(x, c.FlushAcks(x.Context()))
 		c.Close()
 		require.Zero(x, x.counts())
+	})
+}
+
+// A client repeats a failed request at once, so one that cannot be sent to another leader waits.
+func TestShareFetchWithoutQuorumWaits(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithConfig(func(c *leat.Config) { c.Groups.OffsetsPartitions = 1 }))
+		x := &shareTest{T: t, log: cluster.Node(1), dial: cluster.Dial}
+		x.createQueue(leat.TopicConfig{})
+		leader := cluster.Leader("t", 0)
+		x.addr = cluster.ClientAddrs()[leader-1]
+		m := x.member("m")
+		m.Send(m.request(10, 0))
+		synctest.Wait()
+		cluster.Kill(leader%3 + 1)
+		cluster.Kill((leader+1)%3 + 1)
+		began := time.Now()
+		require.Equal(x, "partition error 6", m.receive())
+		require.Less(x, time.Since(began), 30*time.Second, "a long poll ends early")
+		for _, m := range []*shareMember{m, m, x.member("new")} {
+			began := time.Now()
+			require.Equal(x, "partition error 6", m.fetch(m.request(10, 0)))
+			require.InDelta(x, 0.5, time.Since(began).Seconds(), 0.1)
+		}
 	})
 }

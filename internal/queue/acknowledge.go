@@ -140,29 +140,28 @@ func (q *Queue) apply(l *lock, i int, a *Ack) {
 		if a.Type == Accept || a.Type == Reject {
 			q.finish(it)
 		} else {
-			q.retry(it, 0, true)
+			q.push(deadList, q.sequence, it)
 		}
 		return
 	}
 	it.setError(a.Error)
-	exhausted := it.deliveries >= q.config.DeliveryLimit
 	switch a.Type {
 	case Accept:
-		q.counts.Accepted++
+		q.report.Accepted++
 		q.finish(it)
 	case Release:
-		q.counts.Released++
-		q.retry(it, q.config.Backoff(it.offset, it.deliveries), exhausted)
+		q.report.Released++
+		q.retryOrKill(it, q.config.Backoff(it.offset, it.deliveries))
 	case ReleaseAfter:
-		q.counts.Released++
-		q.retry(it, a.DelayMillis, exhausted)
+		q.report.Released++
+		q.retryOrKill(it, a.DelayMillis)
 	case Reject:
-		q.retry(it, 0, true)
+		q.kill(it, Rejected)
 	case Return:
 		it.deliveries--
-		q.retry(it, a.DelayMillis, false)
+		q.retry(it, a.DelayMillis)
 	default:
-		q.counts.Lost++
+		q.report.lost(it.offset)
 		it.losses++
 		if a.Error == "" {
 			it.lastError = "acquisition lock expired, or its member stopped"
@@ -170,6 +169,10 @@ func (q *Queue) apply(l *lock, i int, a *Ack) {
 				it.lastError += fmt.Sprintf(", in %d attempts: the job may be crashing or stalling its process", it.losses)
 			}
 		}
-		q.retry(it, 0, exhausted || l.member.Embedded && it.losses >= lossesMax)
+		if l.member.Embedded && it.losses >= lossesMax {
+			q.kill(it, LossLimit)
+		} else {
+			q.retryOrKill(it, 0)
+		}
 	}
 }

@@ -164,7 +164,7 @@ func (a *acquisition) offerNew(r *Record) {
 	if due == dueMalformed && q.config.DeadLetters {
 		it.lastError = "header " + NotBeforeHeader + " must be Unix milliseconds as a decimal 64-bit integer, such as 1798352831121"
 		q.copyRecord(&it, r)
-		q.retry(it, 0, true)
+		q.kill(it, Malformed)
 	} else if due > q.now.Wall {
 		q.copyRecord(&it, r)
 		q.push(delayedList, due, it)
@@ -209,7 +209,7 @@ func (a *acquisition) deliver(it item, r *Record, suspect bool) {
 	}
 	q.addToLock(a.lock, it)
 	a.records++
-	a.bytes += r.size()
+	a.bytes += r.Size()
 	a.out = append(a.out, Delivery{Record: *r, Lock: a.lock.id, Count: it.deliveries, Suspect: suspect, LastError: it.lastError})
 }
 

@@ -69,7 +69,7 @@ func (q *Queue) addUnread(b *Backlog) error {
 			if wanted && due <= q.now.Wall {
 				b.waitsSince(r.readyAt(due))
 			}
-			found, bytes, last = wanted && due <= 0, bytes+r.size(), r.Timestamp
+			found, bytes, last = wanted && due <= 0, bytes+r.Size(), r.Timestamp
 			return !found && bytes < unreadBytesMax
 		})
 		switch {

@@ -22,7 +22,7 @@ func (q *Queue) dropDeleted(it item) bool {
 	if it.offset >= q.deletedBefore {
 		return false
 	}
-	q.counts.Removed++
+	q.report.removed(it.offset, it.offset)
 	q.finish(it)
 	return true
 }

@@ -95,27 +95,46 @@ func (q *Queue) finish(it item) {
 	q.leaveLine(&it)
 }
 
-// retry makes an item that has left its lock deliverable after a delay, or dead.
-func (q *Queue) retry(it item, delay int64, dead bool) {
-	switch {
-	case it.flags&flagDead != 0:
-		q.push(deadList, q.sequence, it)
-	case dead && !q.config.DeadLetters:
-		q.counts.Dropped++
+// retry makes an item that has left its lock deliverable after a delay.
+func (q *Queue) retry(it item, delay int64) {
+	if !q.keepCopy(&it) {
+		return
+	}
+	if q.keepLine(&it); delay > 0 {
+		q.push(delayedList, q.now.Wall+min(delay, Never-max(q.now.Wall, 0)), it)
+	} else {
+		q.ready = append(q.ready, it)
+	}
+}
+
+// retryOrKill is retry, but kills an item at the delivery limit.
+func (q *Queue) retryOrKill(it item, delay int64) {
+	if it.deliveries >= q.config.DeliveryLimit {
+		q.kill(it, DeliveryLimit)
+	} else {
+		q.retry(it, delay)
+	}
+}
+
+// kill makes an item that is in no lock or list dead, or drops it.
+func (q *Queue) kill(it item, cause Cause) {
+	if !q.config.DeadLetters {
+		q.report.died(&it, cause, true)
 		q.finish(it)
-	case !q.ensureCopy(&it):
-		q.counts.Removed++
-		q.finish(it)
-	case dead:
-		q.counts.Dead++
+	} else if q.keepCopy(&it) {
+		q.report.died(&it, cause, false)
 		q.leaveLine(&it)
 		it.flags = flagCopied | flagDead
 		q.push(deadList, q.sequence, it)
-	case delay > 0:
-		q.keepLine(&it)
-		q.push(delayedList, q.now.Wall+min(delay, Never-max(q.now.Wall, 0)), it)
-	default:
-		q.keepLine(&it)
-		q.ready = append(q.ready, it)
 	}
+}
+
+// keepCopy is ensureCopy, but finishes an item whose record is gone.
+func (q *Queue) keepCopy(it *item) bool {
+	if q.ensureCopy(it) {
+		return true
+	}
+	q.report.removed(it.offset, it.offset)
+	q.finish(*it)
+	return false
 }

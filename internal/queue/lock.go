@@ -172,6 +172,16 @@ func (q *Queue) Extend(millis int64) {
 	}
 }
 
+// LockedMillis returns the time until a member's last lock expires, or 0 if it has none. Call it between rounds.
+func (q *Queue) LockedMillis(m Member) (millis int64) {
+	for _, l := range q.locks {
+		if l.member == m {
+			millis = max(millis, l.deadline-q.now.Steady)
+		}
+	}
+	return millis
+}
+
 // NextExpiry returns the Time.Steady at which a round must run to end a lock, or Never.
 func (q *Queue) NextExpiry() int64 {
 	next := int64(Never)

@@ -54,16 +54,7 @@ type Queue struct {
 	newHolds    []Hold
 	ready       []item // became available; End stores those that no request has acquired
 	work, bytes int
-	counts      Counts
-}
-
-// Counts are the events of a round, in records.
-type Counts struct {
-	Accepted, Released, Lost int64
-	// Dead records wait for AcquireDead. Dropped ones died without Config.DeadLetters.
-	Dead, Dropped int64
-	// Removed counts the unfinished records and unread offsets that were removed from the log.
-	Removed int64
+	report      Report
 }
 
 // Load reads a share partition, which need not exist. Its locks get their full duration from now on.
@@ -92,10 +83,13 @@ func Load(s Storage, log Log, c Config, now Time) (*Queue, error) {
 	return q, nil
 }
 
-// Begin starts a round. It applies the outcome of ended transactions and ends expired locks.
+// Begin starts a round. It follows retention, applies the outcome of ended transactions and ends expired locks.
 func (q *Queue) Begin(c Config, now Time) {
 	q.config, q.now = c, now
-	q.work, q.bytes, q.counts = 0, 0, Counts{}
+	q.work, q.bytes, q.report = 0, 0, Report{}
+	if start, _ := q.log.Bounds(); q.exists {
+		q.skipTo(start)
+	}
 	q.continueSweep()
 	q.settleHolds()
 	q.applyPostponed()
@@ -115,14 +109,14 @@ func (q *Queue) Full() bool {
 
 // End ends a round. It returns ErrStale, ErrCorrupt, or an error of the Storage or the Log; all results
 // of the round are then void.
-func (q *Queue) End() (Write, Counts, error) {
+func (q *Queue) End() (Write, Report, error) {
 	for _, it := range q.ready {
 		q.push(availableList, q.sequence, it)
 	}
 	q.endLists()
 	q.endLocks()
 	if q.err != nil {
-		return Write{}, Counts{}, q.failure()
+		return Write{}, Report{}, q.failure()
 	}
 	w := Write{Sequence: uint64(q.sequence), Clear: q.cleared, Holds: q.newHolds}
 	if len(q.changes.index) > 0 || q.cleared || q.head != q.stored {
@@ -134,7 +128,7 @@ func (q *Queue) End() (Write, Counts, error) {
 		q.lines = nil // a map does not shrink
 	}
 	q.stored, q.ready, q.newHolds, q.cleared = q.head, nil, nil, false
-	return w, q.counts, nil
+	return w, q.report, nil
 }
 
 // Exists reports whether the share partition has been created and not deleted.
@@ -249,7 +243,7 @@ func (q *Queue) unread(from, end base.Offset) int64 {
 // skipTo moves the cursor past records that were removed from the log.
 func (q *Queue) skipTo(start base.Offset) {
 	if q.cursor < start {
-		q.counts.Removed += int64(start - q.cursor)
+		q.report.removed(q.cursor, start-1)
 		q.cursor = start
 	}
 }

@@ -100,7 +100,7 @@ func newFixture(t *testing.T, records int) *fixture {
 	return f
 }
 
-func (f *fixture) round(fn func(q *Queue)) (Write, Counts) {
+func (f *fixture) round(fn func(q *Queue)) (Write, Report) {
 	c := Config{DeliveryLimit: 20, MaxLocks: 100, LockMillis: 30, DeadLetters: true, OrderByKey: f.ordered}
 	q, err := Load(f.storage, &f.log, c, f.now)
 	require.NoError(f.t, err)

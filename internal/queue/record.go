@@ -30,7 +30,22 @@ type Record struct {
 	LeaderEpoch base.LeaderEpoch
 }
 
-func (r *Record) size() int { return len(r.Key) + len(r.Value) + len(r.RawHeaders) }
+// Size returns the size of the record's key, value and headers.
+func (r *Record) Size() int { return len(r.Key) + len(r.Value) + len(r.RawHeaders) }
+
+// MoveTo copies the record's bytes to the end of buf, which should have room for Size, and returns the
+// extended buffer.
+func (r *Record) MoveTo(buf []byte) []byte {
+	for _, b := range []*[]byte{&r.Key, &r.Value, &r.RawHeaders} {
+		if n := len(buf); len(*b) > 0 {
+			buf = append(buf, *b...)
+			*b = buf[n:len(buf):len(buf)]
+		} else if *b != nil {
+			*b = []byte{} // an empty slice also keeps its array alive
+		}
+	}
+	return buf
+}
 
 // routing returns when a record is due, and whether it is for the group. Of repeated headers, the
 // last counts.
@@ -57,7 +72,7 @@ func (r *Record) routing(c *Config) (due int64, wanted bool) {
 }
 
 func (r *Record) encode() []byte {
-	b := append(make([]byte, 0, r.size()+32), version)
+	b := append(make([]byte, 0, r.Size()+32), version)
 	b = appendBytes(appendBytes(appendNumbers(b, r.Timestamp, int64(r.LeaderEpoch)), r.Key), r.Value)
 	return appendBytes(appendNumbers(b, int64(r.NumHeaders)), r.RawHeaders)
 }

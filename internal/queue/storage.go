@@ -26,7 +26,7 @@ type Log interface {
 	// Read calls fn for the records from an offset on, without markers and, for read_committed,
 	// aborted records. It returns the offset of the record for which fn returned false, or else the
 	// offset at which to continue, which is above from unless from is at the end. The bytes of a
-	// record must stay valid. Consecutive calls often read the same batch.
+	// record must stay valid, except in Describe and Backlog. Consecutive calls often read the same batch.
 	Read(from base.Offset, fn func(r *Record) bool) (next base.Offset, err error)
 }
 

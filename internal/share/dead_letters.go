@@ -35,7 +35,7 @@ func (p *partition) moveDead() {
 		if err != nil && !errors.Is(err, ErrNoState) {
 			// A lost lock fails one attempt, and a lost leadership unloads the partition before the next.
 			if failed && p.ctx.Err() == nil {
-				p.m.opts.Logger.Warn("moving dead letters failed; retrying", "group", p.Group, "topic", p.Topic, "partition", p.Partition, "err", err)
+				p.reportFailedMove(res.Deliveries, err)
 			}
 			failed = true
 			_ = backoff.Wait(p.ctx, nil) // the loop checks the context
@@ -47,6 +47,17 @@ func (p *partition) moveDead() {
 			return
 		}
 	}
+}
+
+func (p *partition) reportFailedMove(dead []queue.Delivery, err error) {
+	args := []any{"err", err}
+	if len(dead) > 0 { // otherwise they could not be acquired
+		args = append([]any{"offset", dead[0].Offset, "count", len(dead)}, args...)
+	}
+	p.warn("moving dead letters failed; retrying", args...)
+	p.m.mu.Lock()
+	defer p.m.mu.Unlock()
+	p.m.totals.FailedMoves++
 }
 
 // stopMoving reports whether no dead record is waiting. The next one then starts a new goroutine.

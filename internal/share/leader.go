@@ -3,6 +3,7 @@ package share
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/queue"
@@ -59,6 +60,8 @@ type Result struct {
 	More bool
 	// Suspects reports that suspects are waiting for a request that allows one.
 	Suspects bool
+	// Locked is the time until the last lock of a Kafka client expires, or 0 if it has none.
+	Locked time.Duration
 }
 
 // Change is an administrative change to a share partition.
@@ -87,7 +90,8 @@ const (
 	DeleteRecords
 )
 
-// Info describes a share partition.
+// Info describes a share partition. InLines, and so Lag, also counts the records that read_committed cannot
+// reach, because they follow a record of an open transaction.
 type Info struct {
 	queue.Info
 	queue.Backlog
@@ -116,6 +120,9 @@ func (l *Local) Exchange(ctx context.Context, r Request) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	if r.Member.Embedded {
+		detach(res.Deliveries)
+	}
 	return res, nil
 }
 
@@ -139,16 +146,7 @@ func (l *Local) Alter(ctx context.Context, c Change) error {
 
 // Describe implements Leader.
 func (l *Local) Describe(ctx context.Context) (info Info, err error) {
-	err = l.do(ctx, &call{stored: func(p *partition) (err error) {
-		info.Exists = p.q.Exists()
-		if info.Info, err = p.q.Describe(); err == nil {
-			info.Backlog, err = p.q.Backlog()
-		}
-		if err == nil {
-			info.UnreadRecords, err = p.Records.CountRecords(info.End-base.Offset(info.Unread), info.End, p.config.ReadCommitted)
-		}
-		return markCorrupt(err)
-	}})
+	err = l.do(ctx, &call{stored: func(p *partition) error { return markCorrupt(p.describe(&info)) }})
 	return info, err
 }
 
@@ -198,21 +196,53 @@ func (p *partition) acquire(r *Request, res *Result) {
 	default:
 		// An unreadable batch must not void the acknowledgements, or the records before it.
 		p.log.deferErrors = true
-		p.deliveries = p.q.Acquire(p.deliveries[:0], r.Request)
-		if res.Deliveries = append(res.Deliveries, p.deliveries...); len(res.Deliveries) == 0 {
+		res.Deliveries = p.q.Acquire(make([]queue.Delivery, 0, min(p.acquired, r.MaxRecords)), r.Request)
+		if p.acquired = len(res.Deliveries); p.acquired == 0 {
 			res.ReadErr = p.log.deferred
 		}
 		p.log.deferErrors, p.log.deferred = false, nil
 	}
 	res.More = p.q.Full()
-	clear(p.deliveries) // they keep their batches in memory
+}
+
+// detach copies the bytes of deliveries, so that a job that runs for long keeps no window in memory.
+func detach(deliveries []queue.Delivery) {
+	size := 0
+	for i := range deliveries {
+		size += deliveries[i].Size()
+	}
+	buf := make([]byte, 0, size)
+	for i := range deliveries {
+		buf = deliveries[i].MoveTo(buf)
+	}
 }
 
 func (p *partition) register(r *Request, res *Result) {
-	res.Suspects = p.q.HasSuspects()
+	if res.Suspects = p.q.HasSuspects(); !r.Member.Embedded {
+		res.Locked = time.Duration(p.q.LockedMillis(r.Member)) * time.Millisecond
+	}
 	if r.Notify != nil && r.MaxRecords > 0 && r.Leave == 0 && len(res.Deliveries) == 0 {
 		p.waiting[r.Member] = r.Notify
 	}
+}
+
+func (p *partition) describe(info *Info) (err error) {
+	p.log.peeks = true
+	defer func() { p.log.peeks = false }()
+	info.Exists = p.q.Exists()
+	if info.Info, err = p.q.Describe(); err != nil {
+		return err
+	}
+	if info.Backlog, err = p.q.Backlog(); err != nil {
+		return err
+	}
+	committed := p.config.ReadCommitted
+	if info.UnreadRecords, _, err = p.Records.CountRecords(info.End-base.Offset(info.Unread), info.End, committed); err != nil || !committed {
+		return err
+	}
+	behind, open, err := p.Records.CountRecords(max(info.End, info.Start), p.Records.HighWatermark(), true)
+	info.InLines += behind - open
+	return err
 }
 
 func (p *partition) alter(c Change) error {

@@ -3,6 +3,7 @@ package share
 import (
 	"errors"
 	"sort"
+	"unsafe"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/queue"
@@ -11,20 +12,27 @@ import (
 )
 
 const (
-	// windowBytes is the size at which a window takes no further batch, before and after decompression.
-	windowBytes = 256 << 10
-	// decompressedBytesMax limits one batch, as it does for a consumer.
-	decompressedBytesMax = 1 << 30
+	// readBytes is the size at which a read takes no further batch, before and after decompression.
+	readBytes = 256 << 10
+	// peekBytes replaces it for a description, which mostly needs one record.
+	peekBytes = 64 << 10
+	// chunkBytes is the largest allocation that the small records of a window share.
+	chunkBytes = 64 << 10
+	// recordBytes is the size of a decoded record, without its contents.
+	recordBytes = int(unsafe.Sizeof(queue.Record{}))
 )
 
 // logReader implements queue.Log. It keeps two windows of decoded records, so that copying a released
 // record does not evict the records at the cursor.
 type logReader struct {
-	records      *store.Partition
-	fetch        store.Fetch
-	decompressor *recordbatch.Decompressor // created on first use
-	windows      [2]window                 // the more recently used one first
+	records   *store.Partition
+	budget    *readAhead
+	committed bool
+	slots     [2]slot
+	recent    int // the index of the more recently used slot
 
+	// With peeks, Read keeps no records, and those that it passes on are valid only during the call.
+	peeks bool
 	// With deferErrors, Read reports no progress instead of an error, and sets deferred.
 	deferErrors bool
 	deferred    error
@@ -32,44 +40,49 @@ type logReader struct {
 
 var _ queue.Log = (*logReader)(nil)
 
-// window holds the deliverable records with offsets in [from, to).
+// window holds the deliverable records with offsets in [from, to). It owns their bytes, and is immutable.
 type window struct {
 	from, to base.Offset
 	records  []queue.Record
+	bytes    int // its size in memory
 }
 
-func (w *window) contains(offset base.Offset) bool { return w.from <= offset && offset < w.to }
-
 func (l *logReader) setCommitted(committed bool) {
-	if l.fetch.Committed != committed {
-		l.fetch.Committed = committed
+	if l.committed != committed {
+		l.committed = committed
 		l.release()
 	}
 }
 
 // release frees the reader's memory.
 func (l *logReader) release() {
-	l.fetch, l.decompressor, l.windows = store.Fetch{Committed: l.fetch.Committed}, nil, [2]window{}
+	for i := range l.slots {
+		l.budget.release(&l.slots[i])
+	}
 }
 
-func (l *logReader) hasRecords() bool { return len(l.windows[0].records) > 0 }
+func (l *logReader) hasRecords() bool {
+	w := l.slots[l.recent].window.Load()
+	return w != nil && len(w.records) > 0
+}
 
 // Bounds implements queue.Log.
 func (l *logReader) Bounds() (start, end base.Offset) {
-	if l.fetch.Committed {
+	if l.committed {
 		return l.records.LogStart(), l.records.LastStable()
 	}
 	return l.records.LogStart(), l.records.HighWatermark()
 }
 
 // Read implements queue.Log.
-func (l *logReader) Read(from base.Offset, fn func(r *queue.Record) bool) (base.Offset, error) {
-	w := &l.windows[0]
-	if !w.contains(from) {
-		l.windows[0], l.windows[1] = l.windows[1], l.windows[0]
+func (l *logReader) Read(from base.Offset, fn func(r *queue.Record) bool) (next base.Offset, err error) {
+	w := l.find(from)
+	if w == nil && l.peeks {
+		_, next, err = l.scan(from, peekBytes, 0, fn)
+		return next, err
 	}
-	if !w.contains(from) {
-		if err := l.fill(w, from); err != nil && l.deferErrors {
+	if w == nil {
+		if w, err = l.fill(from); err != nil && l.deferErrors {
 			l.deferred = err
 			return from, nil
 		} else if err != nil {
@@ -85,66 +98,105 @@ func (l *logReader) Read(from base.Offset, fn func(r *queue.Record) bool) (base.
 	return w.to, nil
 }
 
-// fill reads the window that contains from. It is empty at the end of the log, and after an error.
-func (l *logReader) fill(w *window, from base.Offset) error {
-	*w = window{from, from, w.records[:0]}
-	f := &l.fetch
-	err := l.records.Read(f, from, windowBytes)
-	if len(f.Batches) == 0 {
-		var outside *store.OffsetOutOfRangeError
-		switch {
-		case l.records.Leaving():
-			return store.ErrPartitionDropped
-		case errors.As(err, &outside):
-			w.to = max(from, outside.LogStart)
-		case err != nil:
-			return err
-		case f.Committed: // compaction has removed everything up to the end
-			w.to = max(from, f.LastStable)
-		default:
-			w.to = max(from, f.HighWatermark)
+// find returns the window that contains an offset, or nil.
+func (l *logReader) find(offset base.Offset) *window {
+	for _, i := range [...]int{l.recent, 1 - l.recent} {
+		if w := l.slots[i].window.Load(); w != nil && w.from <= offset && offset < w.to {
+			l.recent = i
+			return w
 		}
-		return nil
-	}
-	// An error after the first batch recurs when a window begins there.
-	for i, size := 0, 0; i < len(f.Batches) && size < windowBytes; i++ {
-		n, err := l.decode(w, f.Batches[i])
-		if err != nil && i == 0 {
-			return &store.CorruptBatchError{Partition: l.records.ID(), Offset: from, Cause: err}
-		} else if err != nil {
-			break
-		}
-		size += n
 	}
 	return nil
 }
 
-// decode extends a window by a batch, and returns the size of the batch's records.
-func (l *logReader) decode(w *window, batch []byte) (size int, err error) {
-	h, err := recordbatch.ParseHeader(batch)
-	if err != nil {
-		return 0, err
+// fill replaces the less recently used window with the one that contains from, which is empty at the end of the
+// log. It exceeds its share of the budget by at most a record.
+func (l *logReader) fill(from base.Offset) (w *window, err error) {
+	l.recent = 1 - l.recent
+	s := &l.slots[l.recent]
+	limit := l.budget.reserve(s)
+	scratch := l.budget.scratch.Get().(*[]queue.Record)
+	defer l.budget.scratch.Put(scratch)
+	w = &window{records: *scratch}
+	var chunk []byte
+	w.from, w.to, err = l.scan(from, min(readBytes, limit), limit, func(r *queue.Record) bool {
+		if n := len(w.records); n > 0 && w.records[n-1].Offset >= from && w.bytes+n*recordBytes >= limit {
+			return false
+		}
+		if size := r.Size(); size > cap(chunk)-len(chunk) {
+			// Whole records of this size, so that equal ones waste nothing.
+			chunk = make([]byte, 0, size*max(1, min(chunkBytes, w.bytes/4)/size))
+			w.bytes += cap(chunk)
+		}
+		w.records = append(w.records, *r)
+		chunk = w.records[len(w.records)-1].MoveTo(chunk)
+		return true
+	})
+	grown := w.records
+	w.records, *scratch = append([]queue.Record(nil), grown...), grown[:0]
+	if clear(grown); err != nil {
+		return nil, err
 	}
-	if !h.IsControl() && !l.fetch.IsAborted(&h) {
-		if h.Codec() != recordbatch.None {
-			if l.decompressor == nil {
-				l.decompressor = recordbatch.NewDecompressor(decompressedBytesMax)
+	w.bytes += len(w.records) * recordBytes
+	l.budget.store(s, w)
+	return w, nil
+}
+
+// scan is Read without a window. It reads about maxBytes, and the records are valid only during the call of fn.
+// It starts at first, which is the start of the batch at from if that takes at most wholeBytes in memory.
+func (l *logReader) scan(from base.Offset, maxBytes, wholeBytes int, fn func(r *queue.Record) bool) (first, next base.Offset, err error) {
+	f := store.Fetch{Committed: l.committed}
+	if err = l.records.Read(&f, from, maxBytes); len(f.Batches) == 0 {
+		next, err = l.skip(&f, from, err)
+		return from, next, err
+	}
+	var d *recordbatch.Decompressor
+	var it recordbatch.Iterator
+	var r queue.Record
+	first, next = from, from
+	for i, size := 0, 0; i < len(f.Batches) && size < maxBytes; i++ {
+		h, err := recordbatch.ParseHeader(f.Batches[i])
+		if err == nil && !h.IsControl() && !f.IsAborted(&h) {
+			if d == nil && h.Codec() != recordbatch.None {
+				d = l.budget.borrowDecompressor()
+				defer l.budget.returnDecompressor(d)
 			}
-			defer l.decompressor.Detach() // deliveries alias its buffer
+			err = it.Reset(f.Batches[i], d)
+			if size += it.Bytes(); i == 0 && size+it.Left()*recordBytes <= wholeBytes {
+				first = min(first, h.BaseOffset) // records are released in any order
+			}
+			for err == nil && it.Next() {
+				if r.Record, r.LeaderEpoch = *it.Record(), h.LeaderEpoch; r.Offset < first {
+					continue
+				} else if !fn(&r) {
+					return first, r.Offset, nil
+				}
+				next = max(next, r.Offset+1)
+			}
+			err = it.Err()
 		}
-		var it recordbatch.Iterator
-		if err := it.Reset(batch, l.decompressor); err != nil {
-			return 0, err
+		if err != nil && next == from {
+			return from, from, &store.CorruptBatchError{Partition: l.records.ID(), Offset: from, Cause: err}
+		} else if err != nil {
+			break // the error recurs when a read begins there
 		}
-		records := w.records
-		for size = it.Bytes(); it.Next(); {
-			records = append(records, queue.Record{Record: *it.Record(), LeaderEpoch: h.LeaderEpoch})
-		}
-		if err := it.Err(); err != nil {
-			return 0, err
-		}
-		w.records = records
+		next = max(next, h.NextOffset())
 	}
-	w.from, w.to = min(w.from, h.BaseOffset), max(w.to, h.NextOffset())
-	return size, nil
+	return first, next, nil
+}
+
+// skip returns the offset at which to continue after a read that has returned no batch, and err.
+func (l *logReader) skip(f *store.Fetch, from base.Offset, err error) (base.Offset, error) {
+	var outside *store.OffsetOutOfRangeError
+	switch {
+	case l.records.Leaving():
+		return from, store.ErrPartitionDropped
+	case errors.As(err, &outside):
+		return max(from, outside.LogStart), nil
+	case err != nil:
+		return from, err
+	case f.Committed: // compaction has removed everything up to the end
+		return max(from, f.LastStable), nil
+	}
+	return max(from, f.HighWatermark), nil
 }

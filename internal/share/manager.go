@@ -41,7 +41,7 @@ type Config struct {
 	ReadCommitted bool
 	// Keep reports that retention waits for the group.
 	Keep bool
-	// Internal excludes the group from Manager.Totals.
+	// Internal excludes the group from Manager.Totals and from log lines about jobs.
 	Internal bool
 }
 
@@ -66,14 +66,17 @@ type Manager struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
+	readAhead *readAhead
+
 	mu         sync.Mutex
 	partitions map[base.PartitionID]map[string]*partition
-	totals     queue.Counts
+	totals     Totals
 }
 
 // NewManager returns a Manager, which must be closed.
 func NewManager(o Options) *Manager {
-	m := &Manager{opts: o, steady: base.Steady(o.Clock), partitions: make(map[base.PartitionID]map[string]*partition)}
+	m := &Manager{opts: o, steady: base.Steady(o.Clock), readAhead: newReadAhead(readAheadBytes),
+		partitions: make(map[base.PartitionID]map[string]*partition)}
 	m.epoch = m.steady()
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	return m
@@ -81,13 +84,6 @@ func NewManager(o Options) *Manager {
 
 // Local returns a handle to a share partition. It loads nothing.
 func (m *Manager) Local(r Replica) *Local { return &Local{m, r} }
-
-// Totals counts the events of all rounds that this Manager has stored.
-func (m *Manager) Totals() queue.Counts {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.totals
-}
 
 // Settle starts a round that applies the outcome of ended transactions. It does not block.
 func (m *Manager) Settle(id base.PartitionID, group string) {

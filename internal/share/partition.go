@@ -66,12 +66,13 @@ type partition struct {
 	due           int64                   // the Time.Wall at which to notify them
 	expiry        int64                   // the Time.Steady of the next round without a call
 	seen          int64                   // the Time.Steady of the last call of now
-	deliveries    []queue.Delivery        // reused by acquire
+	nextLossLog   int64                   // the Time.Steady from which lost deliveries are logged again
+	acquired      int                     // by the last request
 }
 
 func newPartition(l *Local) *partition {
 	p := &partition{Local: l, called: make(chan struct{}, 1), appended: make(chan struct{}, 1),
-		log: logReader{records: l.Records}, waiting: make(map[queue.Member]func()), due: queue.Never, expiry: queue.Never}
+		log: logReader{records: l.Records, budget: l.m.readAhead}, waiting: make(map[queue.Member]func()), due: queue.Never, expiry: queue.Never}
 	p.ctx, p.stop = context.WithCancelCause(context.Background())
 	p.configure()
 	return p
@@ -170,7 +171,6 @@ func (p *partition) takeCalls() (calls []*call, ok bool) {
 	lingers := len(p.waiting) == 0 && p.log.hasRecords() && p.ctx.Err() == nil
 	if len(p.calls) == 0 && p.expiry == queue.Never && !lingers {
 		p.log.release()
-		p.deliveries = nil
 		if len(p.waiting) == 0 {
 			p.running = false
 			if p.q != nil && !p.q.Exists() {
@@ -277,7 +277,7 @@ func (p *partition) store(calls []*call, now queue.Time) (wrote bool, err error)
 		}
 	}
 	for {
-		w, counts, err := p.q.End()
+		w, report, err := p.q.End()
 		if err == nil {
 			err = p.Backend.Write(w, applied)
 		}
@@ -285,7 +285,7 @@ func (p *partition) store(calls []*call, now queue.Time) (wrote bool, err error)
 			return false, err
 		}
 		p.recovered, wrote = true, wrote || len(w.Ops) > 0
-		if p.count(counts); !p.q.Continues() {
+		if p.report(&report, now); !p.q.Continues() {
 			return wrote, nil
 		}
 		if err := context.Cause(p.ctx); err != nil {
@@ -330,7 +330,7 @@ func (p *partition) fail(calls []*call, err error) {
 		err = store.ErrPartitionDropped // its keys may have vanished in the middle of the round
 	}
 	if len(calls) == 0 && p.ctx.Err() == nil && !p.Records.Leaving() {
-		p.m.opts.Logger.Warn("expiring acquisition locks failed", "group", p.Group, "topic", p.Topic, "partition", p.Partition, "err", err)
+		p.warn("expiring acquisition locks failed", "err", err)
 	}
 	for _, c := range calls {
 		if !c.completed {
@@ -347,19 +347,4 @@ func markCorrupt(err error) error {
 		return fmt.Errorf("%w: %w", store.ErrCorrupt, err)
 	}
 	return err
-}
-
-func (p *partition) count(c queue.Counts) {
-	if c == (queue.Counts{}) || p.config.Internal {
-		return
-	}
-	p.m.mu.Lock()
-	defer p.m.mu.Unlock()
-	t := &p.m.totals
-	t.Accepted += c.Accepted
-	t.Released += c.Released
-	t.Lost += c.Lost
-	t.Dead += c.Dead
-	t.Dropped += c.Dropped
-	t.Removed += c.Removed
 }

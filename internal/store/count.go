@@ -6,32 +6,36 @@ import "github.com/leatlog/leat/internal/base"
 const countBatchesMax = 10_000
 
 // CountRecords returns the number of records in [from, to), without transaction markers and, if committed
-// is set, aborted records. to must be the end of a batch.
+// is set, aborted records. open is how many of them belong to transactions without a marker in the range.
+// to must be the end of a batch.
 //
 // The totals in the index include markers, so CountRecords reads an entry for each batch. The offsets before
 // the first entry and after the last one that it reads count as records.
-func (p *Partition) CountRecords(from, to base.Offset, committed bool) (int64, error) {
+func (p *Partition) CountRecords(from, to base.Offset, committed bool) (n, open int64, err error) {
 	if from >= to {
-		return 0, nil
+		return 0, 0, nil
 	}
 	n, next, batches := int64(to-from), base.NoOffset, 0
-	open := make(map[int64]int64) // the records of each producer's transaction
-	err := p.scanIndex(from, to, func(at base.Offset, e *indexEntry) bool {
+	unended := make(map[int64]int64) // the records of each producer's transaction
+	err = p.scanIndex(from, to, func(at base.Offset, e *indexEntry) bool {
 		if next == base.NoOffset {
 			next = at
 		}
 		records := int64(e.records)
 		if e.txn.isMarker() {
 			if records = 0; committed && e.txn != txnCommit {
-				n -= open[e.producerID]
+				n -= unended[e.producerID]
 			}
-			delete(open, e.producerID)
+			delete(unended, e.producerID)
 		} else if e.txn == txnData {
-			open[e.producerID] += records
+			unended[e.producerID] += records
 		}
 		end := e.lastOffset(at) + 1
 		n, next, batches = n+records-int64(end-next), end, batches+1
 		return batches < countBatchesMax
 	})
-	return n, err
+	for _, records := range unended {
+		open += records
+	}
+	return n, open, err
 }

@@ -159,7 +159,8 @@ func (b *Server) describeShareOffsetsOf(ctx context.Context, g *kmsg.DescribeSha
 	for _, t := range topics {
 		o := kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: t.Topic, TopicID: t.ID}
 		for i, r := range t.Progress {
-			if r.NoState && !wire.AsksQueue(&g.UnknownTags) { // Kafka reports no progress, but leat's tools count the records
+			// Kafka reports no progress without state, but records that wait must not look like an empty queue.
+			if r.NoState && r.Lag == 0 && !wire.AsksQueue(&g.UnknownTags) {
 				r = coordinator.NoShareProgress()
 			}
 			if want == nil && r == coordinator.NoShareProgress() {
