@@ -60,6 +60,9 @@ func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
 	q.take(suspectList, Never-1, func() bool { return a.Suspect && more() }, func(it item) { a.offer(it, true) })
 	for exhausted := 0; more(); q.turn = (q.turn + 1) % sources {
 		work, limit := q.work, a.records+max(1, r.MaxRecords/sources)
+		if exhausted >= sources-1 { // the others have no records
+			limit = r.MaxRecords
+		}
 		a.takeTurn(func() bool { return a.records < limit && more() })
 		if q.work > work {
 			exhausted = 0

@@ -41,7 +41,7 @@ func (q *Queue) take(from int, maxRank int64, more func() bool, fn func(item)) {
 		return
 	}
 	l.rank = Never
-	q.scan(l.from, func(key, value []byte) bool {
+	each := func(key, value []byte) bool {
 		if rank := q.keyNumber(key); rank > maxRank || !more() {
 			l.rank = rank
 			return false
@@ -55,7 +55,8 @@ func (q *Queue) take(from int, maxRank int64, more func() bool, fn func(item)) {
 		l.from = append(bytes.Clone(key), 0)
 		fn(it)
 		return true
-	})
+	}
+	q.withCopies(func() { q.scan(l.from, each) })
 }
 
 // endLists makes the items that this round has pushed visible to take.

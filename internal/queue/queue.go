@@ -55,6 +55,7 @@ type Queue struct {
 	ready       []item // became available; End stores those that no request has acquired
 	work, bytes int
 	report      Report
+	getCopy     func(key []byte) ([]byte, error) // set by withCopies
 }
 
 // Load reads a share partition, which need not exist. Its locks get their full duration from now on.

@@ -34,6 +34,11 @@ func (m memoryStorage) Scan(from, to []byte, fn func(key, value []byte) bool) er
 	return nil
 }
 
+func (m memoryStorage) Lookup(_, _ []byte, fn func(func([]byte) ([]byte, error))) error {
+	fn(m.Get)
+	return nil
+}
+
 func (m memoryStorage) apply(w Write) {
 	if w.Clear {
 		clear(m)

@@ -16,6 +16,9 @@ type Storage interface {
 	// Scan calls fn for the keys in [from, to) in ascending order, until fn returns false. fn does
 	// not retain its arguments, and may call Get.
 	Scan(from, to []byte, fn func(key, value []byte) bool) error
+	// Lookup calls fn with a function like Get for the keys in [from, to), which is faster if they are close
+	// to each other. fn may call Get and Scan.
+	Lookup(from, to []byte, fn func(get func(key []byte) ([]byte, error))) error
 }
 
 // Log reads the partition's records.
@@ -105,9 +108,23 @@ func (q *Queue) get(key []byte) []byte {
 	if q.cleared {
 		return nil
 	}
-	v, err := q.storage.Get(key)
+	get := q.getCopy
+	if get == nil || key[0] != kindCopy {
+		get = q.storage.Get
+	}
+	v, err := get(key)
 	q.fail(err)
 	return v
+}
+
+// withCopies runs fn, which reads many copies. Separate reads would each search the whole database.
+func (q *Queue) withCopies(fn func()) {
+	from, to := CopyKeys()
+	q.fail(q.storage.Lookup(from, to, func(get func([]byte) ([]byte, error)) {
+		q.getCopy = get
+		fn()
+	}))
+	q.getCopy = nil
 }
 
 // set changes a key in this round, and retains value. A nil value deletes it.

@@ -2,6 +2,7 @@ package share
 
 import (
 	"errors"
+	"slices"
 	"sort"
 	"unsafe"
 
@@ -115,11 +116,14 @@ func (l *logReader) fill(from base.Offset) (w *window, err error) {
 	l.recent = 1 - l.recent
 	s := &l.slots[l.recent]
 	limit := l.budget.reserve(s)
-	scratch := l.budget.scratch.Get().(*[]queue.Record)
-	defer l.budget.scratch.Put(scratch)
-	w = &window{records: *scratch}
+	w = new(window)
+	var scratch *[]queue.Record
 	var chunk []byte
 	w.from, w.to, err = l.scan(from, min(readBytes, limit), limit, func(r *queue.Record) bool {
+		if scratch == nil { // only now, so that readers that wait for the disk have none
+			scratch = l.budget.scratch.Get().(*[]queue.Record)
+			w.records = *scratch
+		}
 		if n := len(w.records); n > 0 && w.records[n-1].Offset >= from && w.bytes+n*recordBytes >= limit {
 			return false
 		}
@@ -132,9 +136,12 @@ func (l *logReader) fill(from base.Offset) (w *window, err error) {
 		chunk = w.records[len(w.records)-1].MoveTo(chunk)
 		return true
 	})
-	grown := w.records
-	w.records, *scratch = append([]queue.Record(nil), grown...), grown[:0]
-	if clear(grown); err != nil {
+	if grown := w.records; scratch != nil {
+		w.records, *scratch = slices.Clone(grown), grown[:0]
+		clear(grown)
+		l.budget.scratch.Put(scratch)
+	}
+	if err != nil {
 		return nil, err
 	}
 	w.bytes += len(w.records) * recordBytes

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -148,5 +149,22 @@ func TestWriteWakesMembersOnlyForRecords(t *testing.T) {
 			synctest.Wait()
 			require.Len(x, woken, offset)
 		}
+	})
+}
+
+// Reading each copy by itself would search the sstables for every record.
+func TestDueRecordsShareBlockReads(t *testing.T) {
+	const records = 2000
+	inManagerTest(t, readAheadBytes, func(x *managerTest) {
+		l := x.queueOf(1, records)
+		require.Len(x, x.exchange(l, records), records)
+		x.exchange(l, 0, queue.Ack{Last: records - 1, Type: queue.Return, DelayMillis: 1000})
+		require.NoError(x, x.store.Flush())
+		time.Sleep(time.Second)
+		before := x.store.Metrics()
+		require.Len(x, x.exchange(l, records), records)
+		after := x.store.Metrics()
+		require.Positive(x, after.CacheMisses-before.CacheMisses)
+		require.Less(x, after.CacheHits+after.CacheMisses-before.CacheHits-before.CacheMisses, int64(records/5))
 	})
 }

@@ -70,10 +70,11 @@ func (a *Apply) Round(id base.PartitionID, part []byte) error {
 			return queue.ErrStale // the leader reports a malformed head when it loads it
 		}
 	}
-	err = errors.Join(a.markShares(), x.apply(a.rowsBatch(), w))
 	if w.Clear {
-		err = errors.Join(err, a.removeParts(id, c.group))
+		err = a.removeParts(id, c.group)
 	}
+	w.Clear = x.needsClear(a.rowsBatch(), w)
+	err = errors.Join(err, a.markShares(), x.apply(a.rowsBatch(), w))
 	for _, h := range w.Holds {
 		err = errors.Join(err, a.addHold(x, c.group, h))
 	}
@@ -140,7 +141,11 @@ func (a *Apply) joinRound(id base.PartitionID, c *roundPart) (err error) {
 }
 
 func (a *Apply) removeParts(id base.PartitionID, group string) error {
-	return a.rowsBatch().DeleteRange(keys.SharePart(id, group, 0), keys.SharePart(id, group, math.MaxUint32), nil)
+	from, to := keys.SharePart(id, group, 0), keys.SharePart(id, group, math.MaxUint32)
+	if !a.s.mayHaveKeys(a.rowsBatch(), from, to) { // see Share.needsClear
+		return nil
+	}
+	return a.rowsBatch().DeleteRange(from, to, nil)
 }
 
 // addHold lists a new hold for its transaction's marker, or deletes it if the marker came first.

@@ -63,6 +63,22 @@ func (x Share) Scan(from, to []byte, fn func(key, value []byte) bool) error {
 	})
 }
 
+// Lookup implements queue.Storage. Its iterator keeps the blocks of the last key, even if the block cache
+// does not.
+func (x Share) Lookup(from, to []byte, fn func(get func(key []byte) ([]byte, error))) error {
+	s := x.p.store
+	return s.iterateShares(s.db, x.key(from), x.key(to), func(it *pebble.Iterator) error {
+		fn(func(key []byte) ([]byte, error) {
+			if key = x.key(key); !it.SeekGE(key) || !slices.Equal(it.Key(), key) {
+				return nil, s.readError("a share partition", it.Error())
+			}
+			v, err := it.ValueAndErr()
+			return slices.Clone(v), s.readError("a share partition", err)
+		})
+		return nil
+	})
+}
+
 // iterateShares calls fn with an iterator over [from, to).
 func (s *Store) iterateShares(db pebble.Reader, from, to []byte, fn func(it *pebble.Iterator) error) (err error) {
 	if err := s.beginRead(); err != nil {
@@ -94,6 +110,7 @@ func (x Share) Write(w queue.Write, applied func()) error {
 	if err := errors.Join(s.EnableShares(), x.ExciseCorrupt(w)); err != nil {
 		return err
 	}
+	w.Clear = x.needsClear(s.db, w)
 	return s.commit(&task{wake: make(chan signal, 1), hooks: AppendHooks{Applied: applied}, build: func(b *pebble.Batch) error {
 		if err := x.writable(); err != nil {
 			return err
@@ -103,6 +120,21 @@ func (x Share) Write(w queue.Write, applied func()) error {
 		}
 		return nil
 	}})
+}
+
+// needsClear reports whether a round clears keys besides the head, which it replaces. Otherwise its range
+// deletion can be left out: each one makes the next read of the memtable sort all earlier ones.
+func (x Share) needsClear(db pebble.Reader, w queue.Write) bool {
+	return w.Clear && (w.Sequence == queue.AnySequence || x.p.store.mayHaveKeys(db, append(x.key(queue.HeadKey()), 0), x.key(queue.KeysEnd())))
+}
+
+// mayHaveKeys reports whether [from, to) has a key or cannot be read.
+func (s *Store) mayHaveKeys(db pebble.Reader, from, to []byte) (found bool) {
+	err := s.iterateShares(db, from, to, func(it *pebble.Iterator) error {
+		found = it.First()
+		return nil
+	})
+	return found || err != nil
 }
 
 // ExciseCorrupt prepares for a Write of queue.Discard, and does nothing for any other. It removes the share
