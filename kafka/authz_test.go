@@ -88,6 +88,13 @@ func TestPatternSubscriptionMatchesInternalTopics(t *testing.T) {
 	ctx := kafkatest.Context(t)
 	_, err := log.CreateTopic(ctx, "orders", leat.TopicConfig{})
 	require.NoError(t, err)
+	// Looking up a coordinator creates the internal topic.
+	admin := kadm.NewClient(kafkatest.Client(t, leattest.ServeKafka(t, log)))
+	require.NoError(t, admin.FindGroupCoordinators(ctx, "g").Error())
+	topics, err := admin.ListTopicsWithInternal(ctx)
+	require.NoError(t, err)
+	require.True(t, topics["__consumer_offsets"].IsInternal)
+
 	allowing := func(topics string) leat.KafkaOption {
 		return leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, Users: []leat.KafkaUser{{Name: "ann", Password: "ann"}}, Rules: []leat.KafkaRule{
 			{User: "ANONYMOUS", Operation: "read", Resource: "group:*"}, {User: "ANONYMOUS", Operation: "read", Resource: topics}}})
