@@ -67,7 +67,7 @@ func (f *clientFile) problem(name, format string, args ...any) error {
 // applyFile applies --command-config. Explicit flags take precedence. Only the first call reads the
 // file, which may be a pipe.
 func (c *connection) applyFile() error {
-	if c.file == "" && c.flags != nil && c.flags.Changed("command-config") {
+	if c.file == "" && c.flags != nil && c.flags.Changed("command-config") && !c.flags.Changed("brokers") {
 		return usagef("--command-config must name a file")
 	}
 	if c.file == "" || c.fileApplied {
@@ -88,6 +88,9 @@ func (c *connection) readFile() (err error) {
 	}
 	if f.settings, err = readProperties(c.file, text); err != nil {
 		return err
+	}
+	if len(f.settings) == 0 && !c.flags.Changed("brokers") { // a failed export must not select the default brokers
+		return usagef("%s has no properties; fix the file, or set --brokers", c.file)
 	}
 	if err := checkSettingCount(c.file, f.settings); err != nil {
 		return err

@@ -59,7 +59,7 @@ func TestFilesWithByteOrderMark(t *testing.T) {
 		require.Equal(t, "pässword", password, e)
 
 		cert, key, ca := file(string(certPEM)), file(string(keyPEM)), file(string(authority.PEM))
-		_, _, err = connectionWith(t, "", "--tls-ca", ca, "--tls-cert", cert, "--tls-key", key)
+		_, _, err = connectionWith(t, "", "--brokers=b:1", "--tls-ca", ca, "--tls-cert", cert, "--tls-key", key)
 		require.NoError(t, err, e)
 		keys := file(`{"keys":[{"kty":"OKP","crv":"Ed25519","x":"O2onvM62pC1io6jQKm8Nc2UyFXcd4kOmOsBIoYtZ2ik"}]}`)
 		mustLeat(t, "", "serve", "--check", "--in-memory", "--tls-client-ca", ca, "--tls-cert", cert, "--tls-key", key, "--token-keys", keys)
@@ -72,6 +72,7 @@ func TestCommandConfigRejectsWhatItCannotHonor(t *testing.T) {
 	for text, want := range map[string]string{
 		"b\x00o\x00":                       ":1: contains a NUL byte",
 		"a=b\n\xff\xfeb\x00":               ":2: contains a NUL byte",
+		"# only a comment":                 "has no properties",
 		"bootstrap.servers=":               ":1: bootstrap.servers: must name at least one broker",
 		"bootstrap.server=b:1":             "did you mean bootstrap.servers?",
 		"BOOTSTRAP_SERVERS=b:1":            "did you mean bootstrap.servers?",
