@@ -38,6 +38,20 @@ func commitOffset(ctx context.Context, l *leat.Log, i int) error {
 	return l.SetGroupOffsets(ctx, objectName(i), map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "shared"}: {}})
 }
 
+// startWorker leaves the worker to Log.Close.
+func startWorker(ctx context.Context, l *leat.Log, i int) error {
+	_, err := l.NewWorker(ctx, objectName(i), []string{"shared"})
+	return err
+}
+
+func createQueue(ctx context.Context, l *leat.Log, i int) error {
+	w, err := l.NewWorker(ctx, objectName(i), []string{"shared"})
+	if err != nil {
+		return err
+	}
+	return w.Close()
+}
+
 // TestAdminCostIsConstant makes a call for each of N objects, and of 10 N. The allocated bytes per call,
 // which include the background work that it causes, must not grow with the number of objects.
 func TestAdminCostIsConstant(t *testing.T) {
@@ -56,8 +70,9 @@ func TestAdminCostIsConstant(t *testing.T) {
 		{"AddPartitions", 40, createTopic, func(ctx context.Context, l *leat.Log, i int) error {
 			return l.AddPartitions(ctx, objectName(i), 2)
 		}},
-		{"DeleteTopic", 64, createTopic, deleteTopic},
-		{"DeleteTopic with RowTTL", 64, createTable, deleteTopic},
+		// The cost of a deletion levels off once a memtable has its 256 range deletions.
+		{"DeleteTopic", 100, createTopic, deleteTopic},
+		{"DeleteTopic with RowTTL", 100, createTable, deleteTopic},
 		{"SetGroupOffsets", 40, nil, commitOffset},
 		{"DescribeGroup", 40, commitOffset, func(ctx context.Context, l *leat.Log, i int) error {
 			_, err := l.DescribeGroup(ctx, objectName(i))
@@ -65,6 +80,17 @@ func TestAdminCostIsConstant(t *testing.T) {
 		}},
 		{"DeleteGroup", 40, commitOffset, func(ctx context.Context, l *leat.Log, i int) error {
 			return l.DeleteGroup(ctx, objectName(i))
+		}},
+		{"NewWorker", 30, nil, startWorker},
+		{"AlterTopic beside queues", 30, createQueue, func(ctx context.Context, l *leat.Log, i int) error {
+			return l.AlterTopic(ctx, "shared", func(c *leat.TopicConfig) { c.Retention = day + time.Duration(i)*time.Hour })
+		}},
+		{"AlterQueue", 30, startWorker, func(ctx context.Context, l *leat.Log, i int) error {
+			return l.AlterQueue(ctx, objectName(i), func(c *leat.QueueConfig) { c.Keep = !c.Keep })
+		}},
+		{"DescribeQueue", 30, createQueue, func(ctx context.Context, l *leat.Log, i int) error {
+			_, err := l.DescribeQueue(ctx, objectName(i))
+			return err
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
