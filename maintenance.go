@@ -17,13 +17,12 @@ type maintenance struct {
 	// retaining is a mutex whose waiters can give up when their context is done.
 	retaining  chan struct{}
 	compacting *compactionLanes
-	started    time.Time
 	ttlChanges *ttlChanges
 }
 
 func newMaintenance(cfg *Config) maintenance {
 	return maintenance{retaining: make(chan struct{}, 1), compacting: newCompactionLanes(cfg.CompactionBytesPerSecond),
-		started: cfg.Clock.Now(), ttlChanges: newTTLChanges()}
+		ttlChanges: newTTLChanges()}
 }
 
 // startMaintenance starts the background goroutines. Their timers are running when it returns.

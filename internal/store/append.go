@@ -260,6 +260,15 @@ func (p *Partition) snapshotProducers(b *pebble.Batch) error {
 	return b.Set(keys.Partition(keys.KindProducers, p.id), p.app.producers.encode(p.app.next), nil)
 }
 
+// snapshotActiveProducers is snapshotProducers for a removal. It first expires the idle producers of a
+// standalone partition, which may get no more appends. Replicas must all expire them at the same command.
+func (p *Partition) snapshotActiveProducers(b *pebble.Batch) error {
+	if o := &p.store.opts; p.sh == nil {
+		p.app.producers.expire(o.Clock.Now().Add(-o.ProducerIDExpiration).UnixMilli())
+	}
+	return p.snapshotProducers(b)
+}
+
 func (p *Partition) publish(a *Append) {
 	last := a.BaseOffset + base.Offset(a.Header.LastOffsetDelta)
 	a.Memory.Hold()

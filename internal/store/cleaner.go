@@ -368,7 +368,7 @@ func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 			// snapshot must cover the entries being removed. One snapshot suffices, because this
 			// run only removes batches appended before now.
 			c.snapshot = true
-			return p.snapshotProducers(b)
+			return p.snapshotActiveProducers(b)
 		}
 		return nil
 	}, func() {

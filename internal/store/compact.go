@@ -120,34 +120,13 @@ func (p *Partition) Compact(ctx context.Context, o CompactOptions) (CompactStats
 		})
 	}
 	if err == nil {
-		p.revisit.Store(&revisit{c.revisit, start})
-	} else {
+		err = c.storeRevisit(start)
+	}
+	if err != nil {
 		p.revisit.Store(nil)
 	}
 	c.stats.CompactedTo = p.CompactedTo()
 	return c.stats, err
-}
-
-// revisit is what a complete compaction has left for a later one.
-type revisit struct {
-	at       int64       // the earliest delete horizon in ms, or math.MaxInt64
-	logStart base.Offset // no row is below it
-}
-
-// Revisit returns the time (ms) from which a compaction can remove something although no record is
-// appended: tombstones, transaction markers, or rows below the log start offset. It is math.MaxInt64 if
-// there is nothing to remove. The time is not stored, so known is false until a compaction has completed.
-func (p *Partition) Revisit() (ms int64, known bool) {
-	r, start := p.revisit.Load(), p.LogStart()
-	switch {
-	case p.Records() == 0 || p.CompactedTo() == 0:
-		return math.MaxInt64, true
-	case r == nil:
-		return 0, false
-	case r.logStart < start && p.rows.Load() != nil:
-		return 0, true
-	}
-	return r.at, true
 }
 
 // CompactedTo is the offset below which compaction has seen every record. It advances with each chunk.

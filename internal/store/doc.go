@@ -99,6 +99,7 @@
 //	0x02  partition                  partition state: log start and totals of the removed prefix
 //	0x03  partition                  producer snapshot: the producer state at an offset
 //	0x03  partition | 1              table: the offset from which compaction has removed no tombstone
+//	0x03  partition | 2              when compaction can remove the next tombstone or marker
 //	0x04  shard | replica | type     Raft: 1 bootstrap record, 2 state, 3 snapshot record, 4 first index, 5 votes,
 //	                                 6 corruption mark
 //	0x05  shard | replica | index    Raft log entry

@@ -234,11 +234,15 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 	if err := p.loadTombstonesTo(db); err != nil {
 		return err
 	}
+	revisit, err := p.store.readRevisit(db, p.id, st)
+	if err != nil {
+		return err
+	}
 	p.setUnstable(p.app.producers.txns.unstable())
 	p.hw.Store(int64(st.next))
 	p.logStart.Store(int64(st.logStart))
 	p.compactedTo.Store(int64(st.compactedTo))
-	p.revisit.Store(nil)
+	p.revisit.Store(revisit)
 	p.expired.to.Store(int64(st.compactedTo))
 	p.expired.basis.Store(int64(st.compactedTo))
 	p.publishTotals(st)

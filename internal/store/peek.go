@@ -18,6 +18,7 @@ type Peek struct {
 	CompactedTo   base.Offset
 	Bytes         int64 // as Partition.SizeBytes
 	Records       int64 // as Partition.Records
+	Revisit       int64 // as Partition.Revisit
 	MaxTimestamp  int64 // as Partition.MaxTimestamp
 	// OldestTimestamp is the maximum timestamp (ms) of the first batch, or -1 if there is no batch.
 	// No batch expires before the first.
@@ -112,12 +113,22 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 			CompactedTo:     p.CompactedTo(),
 			Bytes:           p.SizeBytes(),
 			Records:         p.Records(),
+			Revisit:         p.Revisit(),
 			MaxTimestamp:    p.MaxTimestamp(),
 			OldestTimestamp: oldest,
 			StartEpoch:      epoch,
 		}, nil
 	}
+	var revisit int64
+	if st.recordsTotal > st.recordsRemoved && st.compactedTo > 0 {
+		r, err := s.readRevisit(s.db, id, &st)
+		if err != nil {
+			return Peek{}, err
+		}
+		revisit = r.due(st.logStart)
+	}
 	return Peek{
+		Revisit:         revisit,
 		LogStart:        st.logStart,
 		HighWatermark:   st.next,
 		CompactedTo:     st.compactedTo,

@@ -57,6 +57,7 @@ func TestPeekMatchesOpenPartition(t *testing.T) {
 		require.Equal(t, Peek{
 			LogStart: p.LogStart(), HighWatermark: p.HighWatermark(), CompactedTo: p.CompactedTo(),
 			Bytes: p.SizeBytes(), Records: p.Records(), MaxTimestamp: p.MaxTimestamp(), OldestTimestamp: oldest[id], StartEpoch: epoch,
+			Revisit: p.Revisit(),
 		}, closed[i], "partition %d", id)
 	}
 	require.Equal(t, closed, look())

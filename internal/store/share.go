@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -172,14 +173,18 @@ func (x Share) Admit(w queue.Write) error {
 			return queue.ErrStale
 		}
 	}
-	size := 0
+	size, priority := 0, priorityInternal
+	from, to := queue.CopyKeys()
 	for _, op := range w.Ops {
 		size += len(x.prefix) + len(op.Key) + len(op.Value)
+		if op.Value != nil && bytes.Compare(op.Key, from) >= 0 && bytes.Compare(op.Key, to) < 0 {
+			priority = priorityLow
+		}
 	}
 	if size == 0 {
 		return nil
 	}
-	return x.p.store.AdmitInternal(size)
+	return x.p.store.volume.admit(int64(size), priority)
 }
 
 // writable returns why the commit leader cannot write the share partition, or nil.

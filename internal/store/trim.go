@@ -61,7 +61,7 @@ func (p *Partition) Trim(to base.Offset) (TrimStats, error) {
 		return errors.Join(
 			p.removeBatches(b, x.first, x.cut),
 			// Producer state must outlive the index entries that it was derived from.
-			p.snapshotProducers(b),
+			p.snapshotActiveProducers(b),
 			p.trimRows(b, to),
 		)
 	}, nil)

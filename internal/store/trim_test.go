@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/stretchr/testify/require"
@@ -240,4 +242,18 @@ func BenchmarkTrimOfManyPartitions(b *testing.B) {
 		require.NoError(b, s.Close())
 		b.StartTimer()
 	}
+}
+
+func TestTrimExpiresIdleProducers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, p := openPartition(t, Options{})
+		appendTo(t, p, sealed(t, 1, 0, 0, 1, "idle"))
+		time.Sleep(25 * time.Hour)
+		appendTo(t, p, sealed(t, 2, 0, 0, 1, "active"))
+		require.NoError(t, p.TrimTo(2))
+		s, p = reopen(t, s, p.id)
+		require.Len(t, p.app.producers.entries, 1)
+		require.Contains(t, p.app.producers.entries, int64(2))
+		require.NoError(t, s.Close())
+	})
 }

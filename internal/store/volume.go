@@ -55,8 +55,8 @@ func (e *DiskFullError) Unwrap() []error { return []error{ErrDiskFull, syscall.E
 // volume keeps a store from filling its file system. Writes have four priorities:
 //
 //   - Records are rejected while less than the headroom is free.
-//   - Tombstones can use the headroom and half of the reserve. They leave the rest to the compaction that
-//     turns them into free space.
+//   - Tombstones and copies of jobs can use the headroom and half of the reserve. They leave the rest to what
+//     frees their space: compaction, and the outcomes of jobs.
 //   - Internal writes, such as committed offsets and compactions, can use the headroom and most of the reserve.
 //   - All other writes, such as deletions, flushes and Raft's state, can use everything.
 //
@@ -90,7 +90,7 @@ type priority int8
 
 const (
 	priorityRecords priority = iota
-	priorityTombstones
+	priorityLow
 	priorityInternal
 )
 
@@ -102,7 +102,7 @@ type volumeState struct {
 	spare int64 // bytes available to internal writes
 	// keep is the part of the reserve that internal writes must leave.
 	keep int64
-	// margin is the part of spare that tombstones must leave.
+	// margin is the part of spare that priorityLow must leave.
 	margin int64
 	// depleted reports that the reserve is smaller than it should be.
 	depleted bool
@@ -142,7 +142,7 @@ func (s *Store) AdmitRecords(bytes int) error { return s.volume.admit(int64(byte
 
 // AdmitTombstones is AdmitRecords for a batch that OnlyDeletes.
 func (s *Store) AdmitTombstones(bytes int) error {
-	return s.volume.admit(int64(bytes), priorityTombstones)
+	return s.volume.admit(int64(bytes), priorityLow)
 }
 
 // OnlyDeletes reports whether a batch has only tombstones, for a partition in which they free space.
@@ -207,7 +207,7 @@ func (v *volume) admit(bytes int64, p priority) error {
 		st = v.probe(bytes)
 	}
 	need := 2 * bytes // in the write-ahead log and in a table
-	if p == priorityTombstones {
+	if p == priorityLow {
 		need += st.margin
 	}
 	switch {

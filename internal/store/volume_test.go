@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
@@ -76,6 +77,33 @@ func TestInternalWritesLeaveSpaceForRecovery(t *testing.T) {
 	require.NoError(t, s.Update(func(tx *Tx) error { return tx.DropPartition(p) }))
 	require.NoError(t, s.ReclaimPromptly(t.Context()))
 	require.NoError(t, s.Close())
+}
+
+// Writes that free space only later must not use up the space of the writes that complete them.
+func TestLowPriorityWritesLeaveSpaceForInternalWrites(t *testing.T) {
+	const size = 4 << 10
+	copyKey, _ := queue.CopyKeys()
+	round := func(p *Partition, key []byte) error {
+		return p.Share("g").Admit(queue.Write{Sequence: queue.AnySequence, Ops: []queue.Op{{Key: key, Value: make([]byte, size)}}})
+	}
+	for name, admit := range map[string]func(*Partition) error{
+		"tombstones":     func(p *Partition) error { return p.store.AdmitTombstones(size) },
+		"copies of jobs": func(p *Partition) error { return round(p, copyKey) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := quotaDisk(32 << 20)
+			s, p := openPartition(t, Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+			disk.Occupy()
+			err := admit(p)
+			require.NoError(t, err)
+			for err == nil {
+				err = admit(p)
+			}
+			require.ErrorIs(t, err, ErrDiskFull)
+			require.NoError(t, round(p, queue.HeadKey()))
+			require.NoError(t, s.Close())
+		})
+	}
 }
 
 // TestCompactionWithoutSpaceKeepsStore compacts more data than fits in the volume and the reserve.

@@ -11,7 +11,7 @@ import (
 // A negative size would make the store release its whole reserve.
 func TestDBBytesCountsBlobFilesOfEarlierOpen(t *testing.T) {
 	t.Parallel()
-	s := &Store{wal: new(walFS)}
+	s := &Store{wal: new(walFS), volume: new(volume)}
 	var m pebble.Metrics
 	m.BlobFiles.LiveSize, m.BlobFiles.Local.LiveSize = 1000, math.MaxUint64-5000
 	require.EqualValues(t, 1000, s.dbBytes(&m))

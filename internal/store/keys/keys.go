@@ -61,6 +61,10 @@ func Partition(kind byte, p base.PartitionID) []byte {
 // Every version deletes it with the partition's producer snapshot.
 func Tombstones(p base.PartitionID) []byte { return append(Partition(KindProducers, p), 1) }
 
+// Revisit returns the key of the time at which a partition needs its next compaction. It is deleted like
+// Tombstones.
+func Revisit(p base.PartitionID) []byte { return append(Partition(KindProducers, p), 2) }
+
 // PutEntry writes the key that Entry returns into k.
 func PutEntry(k []byte, kind byte, p base.PartitionID, o base.Offset) {
 	_ = k[EntryLen-1]

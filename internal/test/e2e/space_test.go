@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/test/clocktest"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/replication"
 )
@@ -24,9 +25,7 @@ const (
 	loadRows, valueBytes = 128, 32 << 10
 	leftBytes            = 1 << 20
 
-	largeVolume, smallVolume = 1 << 30, 16 << 20
-
-	clockTick = 10 * time.Millisecond
+	largeVolume, smallVolume = 1 << 30, 12 << 20
 )
 
 // unattended is a standalone Log or a cluster that only its background maintenance looks after.
@@ -49,19 +48,7 @@ func eachEngine(t *testing.T, capacity int64, fn func(u *unattended)) {
 }
 
 func newUnattended(t *testing.T, nodes int, capacity int64) *unattended {
-	u := &unattended{T: t, clock: leattest.NewClock(time.Now())}
-	var ticking sync.WaitGroup
-	var closed atomic.Bool
-	ticking.Go(func() {
-		for !closed.Load() {
-			time.Sleep(clockTick)
-			u.clock.Advance(clockTick)
-		}
-	})
-	t.Cleanup(func() {
-		closed.Store(true)
-		ticking.Wait()
-	})
+	u := &unattended{T: t, clock: clocktest.Running(t)}
 	for range nodes {
 		disk := faultdisk.New(1)
 		disk.SetCapacity(capacity)
@@ -200,7 +187,7 @@ func TestQuietTableFreesDeletedRowsAfterRestart(t *testing.T) {
 		u.restart()
 		u.pass(6, 15*time.Minute)
 		u.requireDiskBelow(leftBytes)
-		u.restart() // forgets when the tombstones expire
+		u.restart()
 		u.pass(3, 9*time.Hour)
 		u.requireRecords(0)
 	})
