@@ -48,7 +48,7 @@ func openTopic[V any](t *testing.T, l *leat.Log, name string, values leat.Codec[
 }
 
 func openBank(t *testing.T, l *leat.Log) Bank {
-	return Bank{l, openTable(t, l, "events", leat.TupleCodec[EventID](), leat.JSONCodec[Event](), leat.TopicConfig{Partitions: 6})}
+	return Bank{l, openTable(t, l, "events", leat.TupleCodec[EventID](), leat.JSONCodec[Event](), leat.TopicConfig{Partitions: 12})}
 }
 
 func openApp(t *testing.T, l *leat.Log) *app {
@@ -266,8 +266,8 @@ func TestLoadSeesNoHoleInHistory(t *testing.T) {
 			name := strconv.Itoa(i)
 			var other sync.WaitGroup
 			other.Go(func() {
-				time.Sleep(25 * time.Millisecond)
-				assert.NoError(t, errors.Join(near.execute(ctx, name, Event{"a", 1}), near.execute(ctx, name, Event{"b", 1})))
+				time.Sleep(time.Duration(5+i%8*10) * time.Millisecond)
+				assert.NoError(t, errors.Join(near.events.Put(ctx, EventID{name, 1}, Event{"a", 1}), near.events.Put(ctx, EventID{name, 2}, Event{"b", 1})))
 			})
 			a, err := far.load(ctx, name)
 			other.Wait()
