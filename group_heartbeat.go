@@ -82,7 +82,9 @@ func (g *ConsumerGroup) run() {
 			retry = base.NextDelay(retry, retryMin, interval)
 			beat.Reset(retry)
 			if errors.Is(err, errHeartbeatTimeout) {
+				g.log.metrics.heartbeatTimeouts.Add(1)
 				if timeouts++; timeouts <= g.cfg.toleratedTimeouts {
+					g.log.cfg.Logger.Warn("group heartbeat timed out; retrying", "group", g.group, "member", g.id, "timeouts", timeouts, "err", err)
 					continue
 				}
 			}

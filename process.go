@@ -44,7 +44,8 @@ import (
 //
 // Process waits for a coordinator failover. It returns [ErrGroupNotAvailable] after six consecutive
 // heartbeats have timed out, which takes about 30 s by default. A commit in progress delays that
-// error, because it continues to wait for a quorum.
+// error, because it continues to wait for a quorum. Each timeout, and each commit that takes over 5 s, is
+// logged and counted in [GroupMetrics].
 //
 // The options are those of [Log.JoinGroup], except that [WithAutoCommit] has no effect. With
 // [WithRetry] or [WithDeadLetters], Process continues after fn fails. Process waits for topics that do

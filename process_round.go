@@ -200,6 +200,7 @@ func (p *processing) commitWithGrace(batches []*engine.Append, seen engine.Seen,
 	grace := time.AfterFunc(math.MaxInt64, cancel)
 	defer grace.Stop()
 	defer context.AfterFunc(p.stopping, func() { grace.Reset(groupCallTimeout) })()
+	defer p.reportIfStalled()()
 	err := p.member.commitWith(ctx, batches, seen, marks)
 	if err == nil {
 		p.log.metrics.process.commits.Add(1)
@@ -207,4 +208,21 @@ func (p *processing) commitWithGrace(batches []*engine.Append, seen engine.Seen,
 		return fmt.Errorf("%w: %w", errCommitAbandoned, err)
 	}
 	return err
+}
+
+// reportIfStalled logs and counts a commit that takes longer than groupCallTimeout. It may then wait for
+// minutes while the member's heartbeats succeed. The caller must call done when the commit has ended.
+func (p *processing) reportIfStalled() (done func()) {
+	l, start, reported := p.log, time.Now(), make(chan struct{})
+	timer := time.AfterFunc(groupCallTimeout, func() {
+		defer close(reported)
+		l.metrics.stalledCommits.Add(1)
+		l.cfg.Logger.Warn("commit of Process is stalled", "group", p.member.group, "member", p.member.id, "waited", groupCallTimeout)
+	})
+	return func() {
+		if !timer.Stop() {
+			<-reported
+			l.cfg.Logger.Info("stalled commit of Process has ended", "group", p.member.group, "member", p.member.id, "lasted", time.Since(start).Round(time.Millisecond))
+		}
+	}
 }

@@ -5,19 +5,25 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/leattest"
 )
 
 // savedView is a materialized view that stores its position, as text, with its rows.
@@ -381,5 +387,137 @@ func TestChangesEndsWithLog(t *testing.T) {
 		require.ErrorIs(t, err, leat.ErrClosed)
 		_, _, more := next()
 		require.False(t, more)
+	})
+}
+
+// follow runs a loop that has passed ChangeReady until the test ends. fn receives its puts and deletes.
+func (x *tableFixture) follow(table *leat.Table, keys leat.KeyRange, fn func(leat.Change)) {
+	ctx, cancel := context.WithCancel(x.ctx)
+	var loop sync.WaitGroup
+	x.t.Cleanup(func() { cancel(); loop.Wait() })
+	ready := make(chan struct{})
+	loop.Go(func() {
+		for c, err := range table.Changes(ctx, keys, leat.TablePosition{}) {
+			switch {
+			case err != nil:
+				assert.ErrorIs(x.t, err, context.Canceled)
+			case c.Kind == leat.ChangeReady:
+				close(ready)
+			case c.Kind != leat.ChangeProgress:
+				fn(c)
+			}
+		}
+	})
+	<-ready
+}
+
+// A write is read once, however many loops there are, and a blocked loop delays no other.
+func TestChangesShareOneReader(t *testing.T) {
+	withTableFixtures(t, func(t *testing.T, x *tableFixture) {
+		const loops = 20
+		x.create("t", 3)
+		table, blocked := x.table(0, "t"), make(chan struct{})
+		var got [loops + 1]atomic.Int64
+		for i := range loops {
+			x.follow(table, leat.Prefix(fmt.Appendf(nil, "%d/", i)), func(leat.Change) { got[i].Add(1) })
+		}
+		x.follow(table, leat.KeyRange{}, func(leat.Change) { <-blocked; got[loops].Add(1) })
+		time.Sleep(time.Second)
+		before := x.node(0).Metrics()
+		for i := range loops {
+			x.write(1, "t", fmt.Sprintf("%d/a", i), "1")
+			time.Sleep(10 * time.Millisecond)
+		}
+		time.Sleep(time.Second)
+		after := x.node(0).Metrics()
+		close(blocked)
+		for i := range loops {
+			require.EqualValues(t, 1, got[i].Load())
+		}
+		require.LessOrEqual(t, after.Fetch.Fetches-before.Fetch.Fetches, int64(2*loops), "a record and its marker")
+		require.Equal(t, loops+1, after.Tables.Watchers)
+		require.Positive(t, after.Tables.WatchBufferBytes)
+		synctest.Wait()
+		require.EqualValues(t, loops, got[loops].Load())
+		require.Zero(t, x.node(0).Metrics().Tables.WatchBufferBytes)
+	})
+}
+
+// warnings collects the log of all nodes.
+type warnings struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (w *warnings) Write(b []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.text.Write(b)
+}
+
+func (w *warnings) String() string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.text.String()
+}
+
+// A node without a quorum names the tables and groups that it cannot serve, also for a loop that is starting.
+func TestIsolatedNodeReportsChangesAndProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var logged warnings
+		ctx, cancel := context.WithCancel(t.Context())
+		x := &tableFixture{t: t, ctx: ctx, cluster: leattest.NewCluster(t, 3,
+			leattest.WithConfig(func(c *leat.Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) }))}
+		var running sync.WaitGroup
+		defer running.Wait()
+		defer cancel()
+		l := x.node(0)
+		for _, name := range []string{"followed", "starting"} {
+			_, err := l.CreateTopic(ctx, name, leat.TopicConfig{CleanupPolicy: leat.Compact, Table: true})
+			require.NoError(t, err)
+		}
+		var changes atomic.Int64
+		x.follow(x.table(0, "followed"), leat.KeyRange{}, func(leat.Change) { changes.Add(1) })
+		called, isolated := make(chan struct{}, 1), make(chan struct{})
+		running.Go(func() {
+			_ = l.Process(ctx, "billing", []string{"followed"}, func(*leat.Tx, leat.Record) error {
+				select {
+				case called <- struct{}{}:
+				default:
+				}
+				<-isolated
+				return nil
+			})
+		})
+		x.write(0, "followed", "a", "1")
+		<-called
+		time.Sleep(11 * time.Second)
+		require.Zero(t, l.Metrics().Tables.StaleTables)
+
+		starting := x.table(0, "starting")
+		x.cluster.Isolate(1)
+		close(isolated)
+		running.Go(func() {
+			for range starting.Watch(ctx, nil, nil) {
+			}
+		})
+		time.Sleep(25 * time.Second)
+		m := l.Metrics()
+		require.Equal(t, 2, m.Tables.StaleTables)
+		require.Positive(t, m.Groups.HeartbeatTimeouts)
+		require.EqualValues(t, 1, m.Groups.StalledCommits)
+		for _, line := range []string{
+			`"watched table is stale" node=1 topic=followed`, `"watched table is stale" node=1 topic=starting`,
+			`"group heartbeat timed out; retrying" node=1 group=billing`, `"commit of Process is stalled" node=1 group=billing`,
+		} {
+			require.Contains(t, logged.String(), line)
+		}
+
+		x.write(1, "followed", "a", "2")
+		x.cluster.Heal()
+		time.Sleep(20 * time.Second)
+		require.Zero(t, l.Metrics().Tables.StaleTables)
+		require.Contains(t, logged.String(), `"resolved: watched table is stale" node=1 topic=followed`)
+		require.EqualValues(t, 2, changes.Load())
 	})
 }
