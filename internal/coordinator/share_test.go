@@ -546,3 +546,18 @@ func TestShareLateAdminRequests(t *testing.T) {
 		require.Equal(t, "[-1 -1 -1]", w.starts())
 	})
 }
+
+func TestShareStateReachesTopicsBehindUnavailableOnes(t *testing.T) {
+	runShare(t, nil, func(t *testing.T, w *shareWorld) {
+		w.leaders.down[1] = true
+		var topics []string
+		for i := range shareConcurrency + 2 {
+			topics = append(topics, fmt.Sprint("t", i))
+			w.topics.set(topics[i], 2)
+		}
+		for range 30 {
+			require.ErrorIs(t, w.c.RegisterShareGroup(t.Context(), "g", topics), ErrNotAvailable)
+		}
+		require.Len(t, w.leaders.states, len(topics))
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -100,8 +101,9 @@ func (t *tx) unreadyTopics(g *shareGroup, names []string) (unready []string) {
 
 // createShareState creates a group's state in the partitions of the named topics that have none.
 func (c *Coordinator) createShareState(ctx context.Context, deadline time.Time, group string, names []string) error {
+	order := rand.Perm(len(names)) // or else the same topics with unavailable partitions would use up each call's time
 	return firstError(eachTopic(len(names), deadline, func(i int) error {
-		in, err := c.useShareTopic(ctx, deadline, group, names[i], false)
+		in, err := c.useShareTopic(ctx, deadline, group, names[order[i]], false)
 		if err != nil {
 			return err
 		}
