@@ -76,3 +76,13 @@ func TestQueueErrorsNameTheirCause(t *testing.T) {
 		require.ErrorContains(x, err, "start a new worker")
 	})
 }
+
+func TestQueueWithoutDeadLettersParksJobsOfTooLargeTime(t *testing.T) {
+	inQueueTest(t, func(c *QueueConfig) { c.DeadLetterTopic = "" }, func(x *queueTest) {
+		for _, v := range []string{"9223372036854775808", "-9223372036854775809", "soon"} {
+			x.produce(jobRecord(v, Header{Key: queue.NotBeforeHeader, Value: []byte(v)}))
+		}
+		x.take(x.worker("q", "t"), "-9223372036854775809", "soon")
+		require.Equal(x, QueueCounts{InFlight: 2, Delayed: 1}, x.counts())
+	})
+}

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"bytes"
+	"errors"
 	"math"
 	"strconv"
 
@@ -11,7 +12,8 @@ import (
 
 const (
 	// NotBeforeHeader delays a record until a time, in decimal Unix milliseconds. A malformed value makes
-	// the record dead. Without Config.DeadLetters it is ignored, because the record would be dropped.
+	// the record dead. Without Config.DeadLetters it is ignored, because the record would be dropped, and
+	// a number that is too large means never.
 	NotBeforeHeader = "leat-not-before"
 	// OnlyGroupHeader names the only share group that receives a record, as topic/group. It is ignored in
 	// other topics, because consumers copy headers to the records that they produce.
@@ -57,6 +59,8 @@ func (r *Record) routing(c *Config) (due int64, wanted bool) {
 			due = dueMalformed
 			if ms, err := strconv.ParseInt(string(value), 10, 64); err == nil {
 				due = max(ms, dueMalformed+1)
+			} else if errors.Is(err, strconv.ErrRange) && ms > 0 && !c.DeadLetters {
+				due = Never
 			}
 		case DeadCopyHeader:
 			if due == dueMalformed {
