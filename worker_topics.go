@@ -65,6 +65,7 @@ func (w *Worker) followTopic(t *Topic, rank int, settled chan<- error) {
 func (a *attachment) run() {
 	w := a.w
 	for {
+		before := len(a.pending)
 		err := a.attempt()
 		switch {
 		case w.stopped.Err() != nil:
@@ -75,7 +76,8 @@ func (a *attachment) run() {
 		case err == nil:
 			a.settle(nil)
 			return
-		case errors.Is(err, context.DeadlineExceeded): // probe reports a lack of progress
+		case len(a.pending) < before, errors.Is(err, context.DeadlineExceeded):
+			// Many partitions can take several attempts. probe reports a lack of progress.
 		default:
 			a.warn(err)
 			a.settle(err)
