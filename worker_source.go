@@ -230,8 +230,9 @@ func (s *workerSource) exchange(req share.Request, suspects bool, expires time.T
 			res.ReadErr = malformed // stops the worker, which returns the jobs
 		}
 		jobs[i] = Job{Record: r, Attempt: d.Count, LastError: d.LastError, self: &jobs[i], source: s, lock: d.Lock, since: now, expires: expires}
-		if d.Suspect { // each earlier attempt may have been lost
-			jobs[i].suspect = &suspect{probation: probation(d.Count-1, d.Count >= l.queueConfig(s.w.group).MaxAttempts)}
+		if d.Suspect {
+			losses := cmp.Or(d.Losses, d.Count-1) // a leader of an earlier version does not report them
+			jobs[i].suspect = &suspect{probation: probation(losses, d.Count >= l.queueConfig(s.w.group).MaxAttempts)}
 		}
 	}
 	res.ReadErr = p.mapError(res.ReadErr)

@@ -20,6 +20,10 @@ func TestSuspectsDelayOthersForTheirProbation(t *testing.T) {
 	for crashes, want := range map[int]time.Duration{2: 100 * time.Millisecond, 3: 10 * time.Second, 4: 10 * time.Minute} {
 		inQueueTest(t, nil, func(x *queueTest) {
 			x.produce(jobRecord("a"))
+			w := x.worker("q", "t")
+			for range 3 { // failures are no reason for suspicion
+				require.NoError(x, w.Finish(x.ctx, RetryAfter(0, nil), x.take(w, "a")...))
+			}
 			for range crashes {
 				x.take(x.worker("q", "t", WithJobTimeout(Forever)), "a")
 				x.take(x.worker("other", "t"), "a")

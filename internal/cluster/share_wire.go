@@ -77,6 +77,8 @@ type wireReply struct {
 	ReadErr  *wireError   `json:"read_error,omitempty"`
 	More     bool         `json:"more,omitempty"`
 	Suspects bool         `json:"suspects,omitempty"`
+	// Losses are those of the suspect among the deliveries. Earlier versions omit them.
+	Losses int `json:"losses,omitempty"`
 }
 
 var errShareReply = errors.New("malformed response from the leader of a share partition")
@@ -86,6 +88,9 @@ func (r *shareReply) appendTo(b []byte) ([]byte, error) {
 	w := wireReply{shareReply: *r, ReadErr: encodeError(res.ReadErr), More: res.More, Suspects: res.Suspects}
 	for _, err := range res.AckErrs {
 		w.AckErrs = append(w.AckErrs, encodeError(err))
+	}
+	for i := range res.Deliveries {
+		w.Losses += res.Deliveries[i].Losses
 	}
 	head, err := json.Marshal(w)
 	size := len(head)
@@ -122,7 +127,9 @@ func (r *shareReply) decode(b []byte, acks int) error {
 		var d queue.Delivery
 		d.Offset, d.Timestamp, d.Lock = base.Offset(in.Varlong()), in.Varlong(), in.Varlong()
 		d.LeaderEpoch, d.Count, d.NumHeaders = base.LeaderEpoch(in.Varint()), int(in.Varint()), int(in.Varint())
-		d.Attributes, d.Suspect = in.Int8(), in.Bool()
+		if d.Attributes, d.Suspect = in.Int8(), in.Bool(); d.Suspect {
+			d.Losses, w.Losses = w.Losses, 0
+		}
 		d.Key, d.Value, d.RawHeaders, d.LastError = in.VarintBytes(), in.VarintBytes(), in.VarintBytes(), in.VarintString()
 		if !in.Ok() || d.NumHeaders < 0 || d.NumHeaders > len(d.RawHeaders)/2 {
 			return errShareReply

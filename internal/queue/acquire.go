@@ -24,6 +24,7 @@ type Delivery struct {
 	Record
 	Lock      int64
 	Count     int // deliveries, including this one
+	Losses    int // of a suspect; otherwise 0
 	Suspect   bool
 	LastError string
 }
@@ -214,6 +215,9 @@ func (a *acquisition) deliver(it item, r *Record, suspect bool) {
 	a.records++
 	a.bytes += r.Size()
 	a.out = append(a.out, Delivery{Record: *r, Lock: a.lock.id, Count: it.deliveries, Suspect: suspect, LastError: it.lastError})
+	if suspect {
+		a.out[len(a.out)-1].Losses = it.losses
+	}
 }
 
 // NextDue returns a Time.Wall before which no delayed record is due, or Never. It may be too early
