@@ -52,6 +52,20 @@ func createQueue(ctx context.Context, l *leat.Log, i int) error {
 	return w.Close()
 }
 
+func addSharedPartition(ctx context.Context, l *leat.Log, i int) error {
+	return l.AddPartitions(ctx, "shared", i+2)
+}
+
+// once is for a single call that covers all objects.
+func once(call adminCall) adminCall {
+	return func(ctx context.Context, l *leat.Log, i int) error {
+		if i > 0 {
+			return nil
+		}
+		return call(ctx, l, i)
+	}
+}
+
 // TestAdminCostIsConstant makes a call for each of N objects, and of 10 N. The allocated bytes per call,
 // which include the background work that it causes, must not grow with the number of objects.
 func TestAdminCostIsConstant(t *testing.T) {
@@ -82,6 +96,7 @@ func TestAdminCostIsConstant(t *testing.T) {
 			return l.DeleteGroup(ctx, objectName(i))
 		}},
 		{"NewWorker", 30, nil, startWorker},
+		{"NewWorker per partition", 40, addSharedPartition, once(startWorker)},
 		{"AlterTopic beside queues", 30, createQueue, func(ctx context.Context, l *leat.Log, i int) error {
 			return l.AlterTopic(ctx, "shared", func(c *leat.TopicConfig) { c.Retention = day + time.Duration(i)*time.Hour })
 		}},
@@ -91,6 +106,9 @@ func TestAdminCostIsConstant(t *testing.T) {
 		{"DescribeQueue", 30, createQueue, func(ctx context.Context, l *leat.Log, i int) error {
 			_, err := l.DescribeQueue(ctx, objectName(i))
 			return err
+		}},
+		{"DeleteQueue", 150, createQueue, func(ctx context.Context, l *leat.Log, i int) error {
+			return l.DeleteQueue(ctx, objectName(i))
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
