@@ -85,7 +85,9 @@ func keysOf(t *testing.T, l *leat.Log, topic string) map[string]int {
 // on other nodes.
 func TestRecipesWithFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, c := t.Context(), leattest.NewCluster(t, nodes, leattest.WithSeed(testenv.Seed()))
+		ctx, c := t.Context(), leattest.NewCluster(t, nodes, leattest.WithSeed(testenv.Seed()), leattest.WithConfig(func(c *leat.Config) {
+			c.Groups.SessionTimeout, c.Groups.HeartbeatInterval = 6*time.Second, time.Second
+		}))
 		var apps [nodes]atomic.Pointer[app]
 		for i := range apps {
 			apps[i].Store(openApp(t, c.Node(i+1)))
