@@ -127,8 +127,7 @@ func TestProcessOutcomes(t *testing.T) {
 			{"long error", first(2, errors.New(strings.Repeat("e", 300))), 2, "2", strings.Repeat("e", 256), 0},
 			{"unknown topic", func(tx *leat.Tx, _ int) error { return tx.Produce(leat.Record{Topic: "none"}) }, 2, "2", "unknown topic", 0},
 			{"too large only when encoded", func(tx *leat.Tx, _ int) error {
-				require.NoError(x, tx.Produce(slices.Repeat([]leat.Record{{Topic: "small", Value: make([]byte, 88)}}, 10)...))
-				return nil
+				return tx.Produce(slices.Repeat([]leat.Record{{Topic: "small", Value: make([]byte, 88)}}, 10)...)
 			}, 2, "2", "1000", 0},
 			{strings.Repeat("large", 200), first(0, nil), 2, "2", "poison", 0},
 		}
