@@ -24,7 +24,7 @@ var layers = [][]string{
 	{"cmd/leat/internal/...", "internal/test/clocktest"},
 	{"cmd/...", "examples/...", "internal/test/scale"},
 	// Packages that contain only tests.
-	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/tablerecipes", "internal/test/e2e", "docs/dashboard", "deploy"},
+	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/tablerecipes", "internal/test/e2e", "internal/test/unattended", "docs/dashboard", "deploy"},
 }
 
 // public lists the packages intended for users. Examples may import no other package of the module.

@@ -67,8 +67,14 @@ func SoakOnly(t testing.TB, reason string) {
 // only without the race detector, which makes it about seven times slower and has little to find.
 func Sequential(t testing.TB) {
 	t.Helper()
+	SkipUnderRace(t, "sequential")
+}
+
+// SkipUnderRace skips the test in the gate's run with the race detector.
+func SkipUnderRace(t testing.TB, reason string) {
+	t.Helper()
 	if raceDetector && !Soak() {
-		t.Skipf("sequential; needs %s=1 under the race detector", soakEnv)
+		t.Skipf("needs %s=1 under the race detector: %s", soakEnv, reason)
 	}
 }
 

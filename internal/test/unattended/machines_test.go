@@ -1,0 +1,144 @@
+package unattended
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/replication"
+)
+
+var diskBytes = testenv.Size[int64](48<<20, 256<<20)
+
+// machines runs a standalone Log or a cluster, with default settings and small disks.
+type machines struct {
+	t       *testing.T
+	clock   *leattest.Clock
+	seed    uint64
+	disks   []*faultdisk.Disk
+	journal journal
+
+	logs    []*leat.Log       // nil while the machines are down
+	cluster *leattest.Cluster // nil for one machine
+}
+
+func newMachines(t *testing.T, clock *leattest.Clock, n int, seed uint64) *machines {
+	m := &machines{t: t, clock: clock, seed: seed}
+	for i := range n {
+		m.disks = append(m.disks, faultdisk.New(seed+uint64(i)))
+		m.disks[i].SetCapacity(diskBytes)
+	}
+	return m
+}
+
+func (m *machines) configure(id int, cfg *leat.Config) {
+	fs := m.disks[id-1].FS()
+	machine := cfg.Machine
+	machine.FS, machine.RaftFS = fs, replication.NewFS(fs)
+	*cfg = leat.Config{Dir: "/leat", Clock: m.clock, Logger: slog.New(slog.NewTextHandler(&m.journal, &slog.HandlerOptions{Level: slog.LevelWarn})), Machine: machine}
+	if len(m.disks) > 1 {
+		cfg.Cluster = new(leat.ClusterConfig)
+	}
+}
+
+func (m *machines) start() {
+	switch {
+	case len(m.disks) == 1:
+		var cfg leat.Config
+		m.configure(1, &cfg)
+		l, err := leat.Open(m.t.Context(), cfg)
+		require.NoError(m.t, err)
+		m.logs = []*leat.Log{l}
+		return
+	case m.cluster == nil:
+		m.cluster = leattest.NewCluster(m.t, len(m.disks), leattest.WithSeed(m.seed), leattest.WithoutLeakCheck(), leattest.WithNodeConfig(m.configure))
+	default:
+		m.cluster.Start(m.ids()...)
+	}
+	for _, id := range m.ids() {
+		m.logs = append(m.logs, m.cluster.Node(id))
+	}
+}
+
+func (m *machines) ids() (ids []int) {
+	for i := range m.disks {
+		ids = append(ids, i+1)
+	}
+	return ids
+}
+
+// log returns the Log of the i-th machine, counting round.
+func (m *machines) log(i int) *leat.Log { return m.logs[i%len(m.logs)] }
+
+// stop shuts all machines down gracefully.
+func (m *machines) stop() {
+	for i, l := range m.logs {
+		if m.cluster != nil {
+			m.cluster.Stop(i + 1)
+		} else {
+			require.NoError(m.t, l.Close())
+		}
+	}
+	m.logs = nil
+}
+
+// losePower discards what the machines have not fsynced.
+func (m *machines) losePower() {
+	if m.cluster != nil {
+		m.cluster.Kill(m.ids()...)
+	}
+	for _, d := range m.disks {
+		d.Crash(0)
+	}
+	if m.cluster == nil {
+		_ = m.logs[0].Close() // its disk is gone
+	}
+	m.logs = nil
+}
+
+// sum adds up a metric of all machines.
+func (m *machines) sum(metric func(leat.Metrics) int64) (n int64) {
+	for _, l := range m.logs {
+		n += metric(l.Metrics())
+	}
+	return n
+}
+
+// journal keeps the lines that the Logs write.
+type journal struct {
+	mu    sync.Mutex
+	lines []string
+}
+
+func (j *journal) Write(line []byte) (int, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.lines = append(j.lines, string(line))
+	return len(line), nil
+}
+
+// has reports whether a line contains all of the words.
+func (j *journal) has(words ...string) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.ContainsFunc(j.lines, func(line string) bool {
+		return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(line, w) })
+	})
+}
+
+// take empties the journal and returns its lines.
+func (j *journal) take() []string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	lines := j.lines
+	j.lines = nil
+	return lines
+}

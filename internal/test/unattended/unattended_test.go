@@ -1,0 +1,241 @@
+package unattended
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/clocktest"
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+const (
+	day  = 24 * time.Hour
+	year = 365 * day
+
+	// The limits for one machine at the end of an idle period.
+	idleDiskBytes    = 12 << 20
+	idleHeapBytes    = 96 << 20  // the default caches, and the memtables
+	idleWrittenBytes = 256 << 10 // in a month
+	// goroutineSlack is how many more goroutines may run than after the first idle period.
+	goroutineSlack = 20
+)
+
+// The tests measure the process's heap, so they do not run in parallel.
+
+func TestStandalone(t *testing.T) { simulate(t, 1) }
+
+func TestCluster(t *testing.T) {
+	testenv.SkipUnderRace(t, "takes minutes")
+	simulate(t, 3)
+}
+
+// simulation is a run of the schedule.
+type simulation struct {
+	model
+	goroutines int // after the first idle period
+}
+
+func simulate(t *testing.T, n int) {
+	seed, cycles := testenv.Seed(), testenv.Size(1, 8)
+	synctest.Test(t, func(t *testing.T) {
+		machines := newMachines(t, clocktest.Running(t), n, seed)
+		machines.start()
+		s := &simulation{model: model{program: newProgram(machines), bytes: rand.NewChaCha8([32]byte{}), rng: rand.New(rand.NewPCG(seed, 0)),
+			balances: make(map[string]int), jobs: make(map[string]jobKind)}}
+		s.launch()
+		defer s.end()
+		for range cycles {
+			s.cycle(2 * year / time.Duration(cycles))
+		}
+		require.GreaterOrEqual(t, s.clock.Elapsed(), 2*year)
+	})
+}
+
+func (s *simulation) end() {
+	if lines := s.journal.take(); s.t.Failed() {
+		s.t.Logf("the last warnings:\n%s", strings.Join(lines[max(0, len(lines)-40):], ""))
+	}
+	s.cancel()
+	s.running.Wait()
+	s.stop()
+}
+
+// cycle runs each incident once, in a random order, and then fills the disk. It lasts at least d.
+func (s *simulation) cycle(d time.Duration) {
+	ends := s.clock.Elapsed() + d
+	incidents := []func(){s.failingJobs, s.restart, s.downtime, s.clockJumps}
+	for _, i := range s.rng.Perm(len(incidents)) {
+		s.burst()
+		incidents[i]()
+		s.awaitWork(plain)
+	}
+	s.burst()
+	s.idle(0)
+	s.fullDisk()
+	s.idle(ends - s.clock.Elapsed())
+}
+
+func (s *simulation) begin(incident string) {
+	s.t.Logf("day %d, at %s: %s", s.clock.Elapsed()/day, time.Now().Format(time.TimeOnly), incident)
+}
+
+// skip lets n periods of d pass, and the program run for a second after each.
+func (s *simulation) skip(n int, d time.Duration) {
+	for range n {
+		s.clock.Advance(d)
+		time.Sleep(time.Second)
+	}
+}
+
+// burst writes to every topic, and waits until the program has caught up.
+func (s *simulation) burst() {
+	for range 1 + s.rng.IntN(4) {
+		s.addEvents()
+		require.NoError(s.t, s.addSessions())
+		s.addJobs(chunk, job{Kind: delayed, NotBefore: s.clock.Now().Add(20 * day)})
+	}
+	s.addJobs(10, job{Kind: plain})
+	s.addJobs(3, job{Kind: flaky})
+	s.awaitWork(plain, flaky)
+}
+
+// failingJobs checks that jobs which snooze, hang and fail delay no others, and that they are visible.
+func (s *simulation) failingJobs() {
+	s.begin("failing jobs")
+	s.journal.take()
+	s.addJobs(48, job{Kind: snoozing, Until: s.clock.Elapsed() + time.Hour}) // enough to keep all workers busy
+	time.Sleep(5 * jobTime)
+	s.addJobs(10, job{Kind: plain})
+	s.awaitWork(plain)
+	s.skip(7, 9*time.Minute) // each is less than the timeout of a job
+	s.awaitWork(snoozing)
+
+	deadLetters := s.sum(func(m leat.Metrics) int64 { return m.Queues.Dead })
+	s.addJobs(1, job{Kind: poison})
+	s.addJobs(1, job{Kind: hanging, Until: s.clock.Elapsed() + 5*day})
+	time.Sleep(time.Second)
+	s.skip(26, 90*time.Minute) // the timeout and the backoff of all attempts
+	s.addJobs(10, job{Kind: plain})
+	s.awaitWork(plain, poison)
+	require.Greater(s.t, s.sum(func(m leat.Metrics) int64 { return m.Queues.Dead }), deadLetters)
+	for _, event := range []string{"the poison job failed", "dead letter", "ignores its context"} {
+		assert.True(s.t, s.journal.has(queue, event), "no warning with the queue's name and %q", event)
+	}
+}
+
+// restart stops the program for a few minutes, after compaction has removed the first of two writes
+// that the watchers have not read.
+func (s *simulation) restart() {
+	s.begin("restart")
+	s.cancel()
+	s.running.Wait()
+	key := s.newKey(watched[:1])
+	for range 2 {
+		require.NoError(s.t, s.write([]leat.Record{{Topic: sessions, Key: key, Value: s.noise(valueBytes)}}))
+	}
+	s.skip(3, 6*time.Minute)
+	s.stop()
+	s.start()
+	s.launch()
+}
+
+// downtime cuts the power for a month, while the program has unfinished work.
+func (s *simulation) downtime() {
+	s.begin("downtime")
+	s.addJobs(10, job{Kind: plain})
+	s.cancel()
+	s.losePower()
+	s.running.Wait()
+	s.clock.Advance(time.Duration(30+s.rng.IntN(15)) * day)
+	s.start()
+	s.launch()
+	s.awaitWork(plain)
+
+	// The Log also runs for a while without the program.
+	s.cancel()
+	s.running.Wait()
+	s.skip(4, 3*day)
+	s.launch()
+}
+
+func (s *simulation) clockJumps() {
+	s.begin("clock jumps")
+	for _, d := range []time.Duration{-time.Hour, 10 * day, -10 * day} {
+		s.clock.Jump(d)
+		s.skip(2, 10*time.Minute)
+		s.addJobs(10, job{Kind: plain})
+		s.addEvents()
+		s.awaitWork(plain)
+	}
+}
+
+// fullDisk fills the disks with rows. Their expiry must free the space.
+func (s *simulation) fullDisk() {
+	s.begin("full disk")
+	s.journal.take()
+	for written := int64(0); ; written += chunk * valueBytes {
+		err := s.addSessions()
+		if errors.Is(err, leat.ErrDiskFull) {
+			break
+		}
+		require.NoError(s.t, err)
+		require.Less(s.t, written, diskBytes, "the disk does not fill")
+		time.Sleep(50 * time.Millisecond)
+	}
+	s.await(func() error {
+		if !s.journal.has("disk full") {
+			return errors.New("no warning about the full disk")
+		}
+		return nil
+	})
+	s.skip(6, sessionTTL/2)
+	s.await(s.addSessions)
+	s.burst()
+}
+
+// idle lets at least two months pass without writes, and checks the resources that remain in use.
+func (s *simulation) idle(d time.Duration) {
+	s.begin("idle")
+	s.skip(4, 8*day) // all delays end
+	s.awaitWork(plain, flaky, poison, hanging, snoozing, delayed)
+	s.skip(6, 2*day) // retention, the TTL and the retention of tombstones end
+	s.awaitWork()
+	written := func(m leat.Metrics) int64 { return m.Storage.WALBytes + m.Storage.CompactedBytes }
+	before := s.sum(written)
+	s.skip(4, max(d, 30*day)/4)
+	machines := int64(len(s.disks))
+	require.LessOrEqual(s.t, s.sum(written)-before, machines*idleWrittenBytes, "an idle Log writes")
+
+	var used int64
+	s.await(func() error {
+		used = 0
+		for i, d := range s.disks {
+			if d.Used() > idleDiskBytes {
+				return fmt.Errorf("machine %d uses %d KiB of its disk: %+v", i+1, d.Used()>>10, s.log(i).Metrics().Storage)
+			}
+			used += d.Used()
+		}
+		return nil
+	})
+	runtime.GC()
+	runtime.GC() // empties the pools
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
+	heap, goroutines := int64(memory.HeapAlloc)/machines, runtime.NumGoroutine()
+	s.t.Logf("each machine uses %d KiB of disk and %d MiB of heap; %d goroutines run", used/machines>>10, heap>>20, goroutines)
+	require.LessOrEqual(s.t, heap, int64(idleHeapBytes), "heap")
+	if s.goroutines == 0 {
+		s.goroutines = goroutines
+	}
+	require.LessOrEqual(s.t, goroutines, s.goroutines+goroutineSlack, "goroutines")
+}
