@@ -24,7 +24,7 @@ const (
 
 	// The limits for one machine at the end of an idle period.
 	idleDiskBytes    = 12 << 20
-	idleHeapBytes    = 96 << 20  // the default caches, and the memtables
+	idleHeapBytes    = 160 << 20 // caches, memtables, the queues of Raft and the simulated disk
 	idleWrittenBytes = 256 << 10 // in a month
 	// goroutineSlack is how many more goroutines may run than after the first idle period.
 	goroutineSlack = 20
