@@ -190,7 +190,7 @@ func TestServeCheckRejectsWhatServeRejects(t *testing.T) {
 	const node = "--node-id 1 --raft-listen 127.0.0.1:1 --seeds 1=127.0.0.1:1 --listen 127.0.0.1:2 "
 	cert, key, _, _ := certificateFiles(t)
 	for _, args := range []string{
-		"--listen 0.0.0.0:0", "--listen nowhere", "--metrics :0", "--probes nowhere", "--advertise nowhere", "--advertise 0.0.0.0:1", "--max-connections -1", "--memtable-bytes 1",
+		"--listen 0.0.0.0:0", "--listen nowhere", "--metrics :0", "--probes nowhere", "--advertise nowhere", "--max-connections -1", "--memtable-bytes 1",
 		"--authorize --certificate-names x", "--tls-cert /nonexistent --tls-key " + key, "--console 127.0.0.1:0 --console-login",
 		"--console :0 --tls-cert " + cert + " --tls-key " + key, "--console 127.0.0.1:0 --console-password-file /nonexistent",
 		node + "--replication-factor 65", node + "--max-connections -1",
@@ -202,6 +202,15 @@ func TestServeCheckRejectsWhatServeRejects(t *testing.T) {
 		require.Equal(t, want.status, got.status, args)
 		require.Empty(t, got.stdout)
 		require.Equal(t, strings.Replace(want.stderr, ": leat: ", ": ", 1), strings.Replace(got.stderr, ": leat: ", ": ", 1))
+	}
+}
+
+func TestServeCheckRejectsAdvertisedWildcard(t *testing.T) {
+	t.Parallel()
+	for _, args := range []string{"--advertise 0.0.0.0:1", "--listener a.listen=127.0.0.1:1 --listener a.advertise=[::]:1"} {
+		got := env{}.run(t, strings.Fields("serve --in-memory --listen 127.0.0.1:0 --check "+args)...)
+		require.Equal(t, exitUsage, got.status, args)
+		require.Regexp(t, "advertise .* must be an address that clients can reach", got.stderr)
 	}
 }
 
@@ -272,7 +281,6 @@ func TestServeCheckReportsMistakes(t *testing.T) {
 		{outside + "--probes=:1", exitUsage, "--probes and --listener a.listen both listen on"},
 		{outside + "--metrics=localhost:1", exitUsage, "--metrics and --listener a.listen both listen on"},
 		{outside + "--metrics=127.0.0.2:1", exitOK, "^$"},
-		{outside + "--listener=a.advertise=[::]:1", exitUsage, "a.advertise .* must be an address that clients can reach"},
 		{"--in-memory=false --dir " + passwordFile(t, "p"), exitUsage, "is not a directory"},
 		{"--in-memory=false --dir " + filepath.Join(passwordFile(t, "p"), "data"), exitUsage, "is not a directory"},
 		{"--admin=root --metrics=127.0.0.1:0 --probes=127.0.0.1:0", exitOK, "^$"},

@@ -161,6 +161,11 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if err := c.checkDistinctAddresses(); err != nil {
 		return err
 	}
+	if err := c.checkAdvertised(); err != nil && c.check {
+		return err
+	} else if err != nil { // clients on this host can connect, so a running setup must keep starting
+		logger.Warn("only clients on this host can use the advertised address", "err", err)
+	}
 	c.tls.certs.warnOfInvalid()
 	if c.check {
 		return a.checkConfig(c, cfg, tlsConfig)

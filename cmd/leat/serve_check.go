@@ -80,12 +80,18 @@ func checkDirectory(dir string) error {
 	return nil
 }
 
-// checkAdvertised rejects a wildcard in flag, the advertised address of a standalone Log's listener. Open
-// does so for a cluster node.
-func (c *serveConfig) checkAdvertised(flag string) error {
-	if host, _, _ := net.SplitHostPort(c.advertise); c.cluster.nodeID == 0 && net.ParseIP(host).IsUnspecified() {
-		return hintf(usagef("%s %s must be an address that clients can reach", flag, c.advertise),
-			"without it, each client is given the address that it connected to")
+// checkAdvertised rejects a wildcard as the advertised address of a standalone Log's listener. Open does
+// so for a cluster node.
+func (c *serveConfig) checkAdvertised() error {
+	all := [][2]string{{"--advertise", c.advertise}}
+	for _, l := range c.extra {
+		all = append(all, [2]string{"--listener " + abridge(l.name, nameRunesMax) + ".advertise", l.advertise})
+	}
+	for _, s := range all {
+		if host, _, _ := net.SplitHostPort(s[1]); c.cluster.nodeID == 0 && net.ParseIP(host).IsUnspecified() {
+			return hintf(usagef("%s %s must be an address that clients can reach", s[0], s[1]),
+				"without it, each client is given the address that it connected to")
+		}
 	}
 	return nil
 }

@@ -178,7 +178,7 @@ func (c *serveConfig) logConfig(logger *slog.Logger) (leat.Config, error) {
 			return cfg, usagef("--topic-default: %w", err)
 		}
 	}
-	return cfg, c.checkAdvertised("--advertise")
+	return cfg, nil
 }
 
 func (c *serveConfig) logger(w io.Writer) (*slog.Logger, error) {

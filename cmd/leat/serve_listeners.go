@@ -180,9 +180,6 @@ func (l *serveListener) load(adminPassword string) (err error) {
 	if l.listen == "" {
 		return usagef("no address: set --listener %s.listen=host:port", abridge(l.name, nameRunesMax))
 	}
-	if err := l.checkAdvertised("--listener " + abridge(l.name, nameRunesMax) + ".advertise"); err != nil {
-		return err
-	}
 	if l.tlsConfig, err = l.tls.load(); err != nil {
 		return err
 	}
