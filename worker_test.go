@@ -2,9 +2,7 @@ package leat
 
 import (
 	"context"
-	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -13,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -101,25 +100,17 @@ func TestStartingQueueWakesNoOther(t *testing.T) {
 
 func TestWorkReadsAheadWithinBudget(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
-		const queues, size = 32, 64 << 10
-		for i := range queues - 1 {
-			_, err := x.l.newWorker(x.ctx, "idle", []string{mustTopic(x, x.l, strconv.Itoa(i), TopicConfig{}).name}, nil,
-				func(context.Context, *Job) error { return nil })
+		const size = 1 << 20
+		large := make([]queue.Delivery, 2)
+		large[0].Value, large[1].Value = make([]byte, size), make([]byte, size)
+		for queues := 1; queues <= 4; queues++ {
+			w, err := x.l.newWorker(x.ctx, strconv.Itoa(queues), []string{"t"}, nil, func(context.Context, *Job) error { return nil })
 			require.NoError(x, err)
-		}
-		for range 20 {
-			x.produce(slices.Repeat([]Record{jobRecord(strings.Repeat("x", size))}, 10)...)
-		}
-		var most int
-		stop := x.work(func(_ context.Context, j *Job) error {
-			w := j.source.w
 			w.mu.Lock()
-			defer w.mu.Unlock()
-			most = max(most, len(w.ready))
-			return nil
-		}, WithWorkers(1))
-		require.Zero(x, x.counts())
-		stop()
-		require.LessOrEqual(x, most, aheadBytesMax/queues/size)
+			w.adjustAheadLocked(aheadRecordsMax, large)
+			ahead := w.ahead
+			w.mu.Unlock()
+			require.Equal(x, aheadBytesMax/queues/size, ahead)
+		}
 	})
 }
