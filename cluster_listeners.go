@@ -16,7 +16,7 @@ import (
 // KafkaListener is an additional Kafka listener of a cluster node, for example for clients outside
 // the nodes' network. Its clients are given each node's address for the listener with the same
 // name. A node without one is hidden from them, and the partitions that it leads report
-// LISTENER_NOT_FOUND.
+// LISTENER_NOT_FOUND. If at least half of the nodes have the listener, they take over its leaderships.
 type KafkaListener struct {
 	// Name identifies the listener on all nodes: up to 64 letters, digits, '.', '_' and '-', in any
 	// case. Required.

@@ -28,7 +28,7 @@ func quorumAlerts(v *engine.View) (all []string) {
 	counts := make(map[string]int) // partitions per advice
 	for s := range v.Image.Shards() {
 		left, offline := v.Image.Remaining(s, down)
-		if offline && s.Kind != raftmeta.ShardMetadata && s.Partitions > 0 {
+		if offline && s.Kind != raftmeta.ShardMetadata && s.Partitions > 0 && !hasLeader(v, s.ID) {
 			counts[offlineAdvice(s.Replicas, left, down)] += s.Partitions
 		}
 	}
@@ -36,6 +36,11 @@ func quorumAlerts(v *engine.View) (all []string) {
 		all = append(all, fmt.Sprintf("%d partitions are offline and have no quorum without nodes %s", counts[advice], advice))
 	}
 	return all
+}
+
+func hasLeader(v *engine.View, shard base.ShardID) bool {
+	leader, _ := v.Leader(shard)
+	return leader != 0
 }
 
 // offlineAdvice names the nodes that a shard needs for a quorum, and what to do. left are its

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -22,6 +23,7 @@ type livenessState struct {
 	term    uint64 // the controller's Raft term
 	tracker *raftmeta.Liveness
 	inSync  syncTracker
+	reports routing.Reports
 	// nextSpaceCheck is the earliest time to check again whether the live nodes have space for a
 	// dead node's replicas. It is owned by controller.run.
 	nextSpaceCheck time.Time
@@ -50,6 +52,18 @@ func (ctl *controller) recordProgress(node base.NodeID, applied appliedIndexes) 
 	}
 	leaderOf := func(s base.ShardID) base.NodeID { return c.leaders.Get(s).Node }
 	return ctl.liveness.inSync.observe(c.machine.Image(), node, applied, leaderOf, c.clock.Now())
+}
+
+// recordReport records the report in a node's heartbeat, and returns those of all nodes.
+func (ctl *controller) recordReport(node base.NodeID, r routing.Report) routing.Reports {
+	c := ctl.c
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if ctl.liveness == nil { // just elected
+		return c.offline.lastReports()
+	}
+	ctl.liveness.reports = ctl.liveness.reports.With(c.machine.Image(), node, r)
+	return ctl.liveness.reports
 }
 
 // controlInterval is how often the controller runs in the absence of metadata changes.
@@ -91,7 +105,7 @@ func (ctl *controller) runOnce(ctx context.Context) error {
 	img := ctl.c.forPlanning(ctl.c.machine.Image())
 	ctl.c.mu.Lock()
 	if ctl.liveness == nil || ctl.liveness.term != term {
-		ctl.liveness = &livenessState{term: term, tracker: raftmeta.NewLiveness(ctl.c.cfg.SessionTimeout, now),
+		ctl.liveness = &livenessState{term: term, tracker: raftmeta.NewLiveness(ctl.c.cfg.SessionTimeout, now), reports: ctl.c.offline.lastReports(),
 			inSync: syncTracker{lagMax: ctl.c.cfg.SessionTimeout, lagging: ctl.c.lastLagging(), nodes: make(map[base.NodeID]nodeProgress)}}
 	}
 	state := ctl.liveness

@@ -126,6 +126,50 @@ func clientAddr(img *raftmeta.Image, b *raftmeta.Broker, listener string) string
 	return listenerConfigs(img, b)[listenerPrefix+listener]
 }
 
+// missingListener returns the name of a listener that a node lacks although at least half of the nodes
+// have it, or "". While a listener is added or removed node by node, at least half of the nodes
+// therefore lack none.
+func missingListener(img *raftmeta.Image, node raftmeta.NodeID) string {
+	nodes, have := 0, make(map[string]int)
+	for b := range img.Brokers() {
+		nodes++
+		for key := range listenerConfigs(img, b) {
+			if name, ok := strings.CutPrefix(key, listenerPrefix); ok {
+				have[name]++
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(have)) {
+		if b := img.Broker(node); b != nil && 2*have[name] >= nodes && clientAddr(img, b, name) == "" {
+			return name
+		}
+	}
+	return ""
+}
+
+// preferListeners returns order from its first eligible node that misses no listener, if the first node
+// misses one.
+func preferListeners(img *raftmeta.Image, order []raftmeta.NodeID) []raftmeta.NodeID {
+	if len(order) == 0 || missingListener(img, order[0]) == "" {
+		return order
+	}
+	for i, node := range order {
+		if b := img.Broker(node); b != nil && b.Eligible() && missingListener(img, node) == "" {
+			return order[i:]
+		}
+	}
+	return order
+}
+
+// logMissingListener logs while this node lacks a listener.
+func (c *Node) logMissingListener() {
+	var err error
+	if name := missingListener(c.machine.Image(), c.self); name != "" {
+		err = fmt.Errorf("clients of listener %q cannot use the partitions that no other node can lead", name)
+	}
+	c.reportBlocked("node lacks a listener that other nodes have; transferring its leaderships", err)
+}
+
 // listenerAlerts describes the live nodes that the clients of some listener cannot reach.
 func listenerAlerts(img *raftmeta.Image) (alerts []string) {
 	var live []*raftmeta.Broker

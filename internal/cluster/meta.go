@@ -300,12 +300,16 @@ type heartbeatRequest struct {
 	Stopping bool `json:"stopping,omitempty"`
 	// Applied is ignored by earlier versions.
 	Applied appliedIndexes `json:"applied"`
+	// Report is ignored by earlier versions.
+	Report routing.Report `json:"report,omitzero"`
 }
 
-// heartbeatReply lists all leaders known to the controller, and the replicas that are out of sync.
+// heartbeatReply lists all leaders known to the controller, the replicas that are out of sync, and
+// the nodes' reports.
 type heartbeatReply struct {
 	Leaders []routing.Leadership `json:"leaders,omitempty"`
 	Lagging laggingReplicas      `json:"lagging,omitempty"`
+	Reports routing.Reports      `json:"reports,omitempty"`
 }
 
 // heartbeats sends heartbeats until the node closes or fails: at every interval, and immediately
@@ -326,6 +330,8 @@ func (c *Node) heartbeats() {
 		case <-c.ctx.Done():
 			return
 		}
+		c.surveyLeaders()
+		c.logMissingListener()
 		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.HeartbeatInterval)
 		err := c.heartbeat(ctx)
 		cancel()
@@ -358,7 +364,8 @@ func (c *Node) announceFailure() {
 }
 
 func (c *Node) heartbeat(ctx context.Context) error {
-	req := heartbeatRequest{Node: c.self, Epoch: c.brokerEpoch().Epoch, Led: c.leaders.Led(c.self), Stopping: c.stopping.Load(), Applied: c.appliedIndexes()}
+	req := heartbeatRequest{Node: c.self, Epoch: c.brokerEpoch().Epoch, Led: c.leaders.Led(c.self), Stopping: c.stopping.Load(), Applied: c.appliedIndexes(),
+		Report: c.offline.ownReport()}
 	return c.askLeader(ctx, func(addr string) error {
 		var reply heartbeatReply
 		var err error
@@ -370,6 +377,7 @@ func (c *Node) heartbeat(ctx context.Context) error {
 		}
 		if err == nil {
 			c.lagging.Store(&reply.Lagging)
+			c.offline.reports.Store(&reply.Reports)
 			for _, l := range reply.Leaders {
 				if c.shards.get(l.Shard) == nil && l.Shard != raftmeta.MetadataShard {
 					c.leaders.Learn(l)
@@ -414,5 +422,5 @@ func (c *Node) serveHeartbeat(ctx context.Context, req heartbeatRequest) (heartb
 			return heartbeatReply{}, err
 		}
 	}
-	return heartbeatReply{Leaders: c.leaders.All(), Lagging: lagging}, nil
+	return heartbeatReply{Leaders: c.leaders.All(), Lagging: lagging, Reports: c.controller.recordReport(req.Node, req.Report)}, nil
 }

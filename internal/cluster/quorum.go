@@ -30,11 +30,11 @@ func (c *Node) checkQuorum(ctx context.Context) error {
 	return c.orClosed(fmt.Errorf("%w: node %d cannot reach a majority of the metadata voters, or its own disk is stalled", engine.ErrNoQuorum, c.self))
 }
 
-// currentLeader is like leading, but returns no leader where the node's knowledge may be stale.
-// Leaders of shards without a local replica are learned from heartbeat responses, and a
-// metadata observer never times out its leader; without a quorum nothing corrects either.
+// currentLeader is like leading, but returns no leader for a shard that is offline, or where the node's
+// knowledge may be stale. Leaders of shards without a local replica are learned from heartbeat
+// responses, and a metadata observer never times out its leader; without a quorum nothing corrects either.
 func (c *Node) currentLeader(shard base.ShardID) routing.Leadership {
-	at := c.leading(shard)
+	at := c.ifOnline(c.machine.Image(), c.leading(shard))
 	if c.noQuorum.Load() && (shard == raftmeta.MetadataShard || c.shards.get(shard) == nil) {
 		at.Node = 0
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -22,13 +23,7 @@ func (c *Node) CheckReady(ctx context.Context) error {
 		return err
 	}
 	img := c.machine.Image() // current, after that check
-	var down []base.NodeID
-	for b := range img.Brokers() {
-		if b.Fenced {
-			down = append(down, b.ID)
-		}
-	}
-	if slices.Contains(down, c.self) {
+	if b := img.Broker(c.self); b != nil && b.Fenced {
 		return c.orClosed(fmt.Errorf("%w: node %d is fenced", engine.ErrNotReady, c.self))
 	}
 	check, cancel := context.WithTimeout(ctx, readyLagMax)
@@ -37,7 +32,7 @@ func (c *Node) CheckReady(ctx context.Context) error {
 	var behind atomic.Int64
 	var checks sync.WaitGroup
 	for s := range img.ShardsOn(c.self) {
-		if _, offline := img.Remaining(s, down); offline {
+		if !routing.HasQuorum(img, s) {
 			continue // nothing to catch up with, and no quorum to lose
 		}
 		r, _ := s.On(c.self)

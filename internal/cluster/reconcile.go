@@ -111,10 +111,10 @@ func (s *shard) reconcilePartitions(ctx context.Context, img *raftmeta.Image) er
 const partitionChangesMax = 64
 
 // restorePreferredLeader transfers leadership to the first node in the shard's preference order
-// that is live and has disk space.
+// that is live, has disk space and, if possible, has all listeners.
 func (s *shard) restorePreferredLeader(ctx context.Context, img *raftmeta.Image) (again bool, err error) {
 	order := slices.DeleteFunc(img.LeaderPreference(s.id), func(n base.NodeID) bool { return s.cluster.fullDisk(n) != nil })
-	if len(order) == 0 || order[0] == s.cluster.self {
+	if order = preferListeners(img, order); len(order) == 0 || order[0] == s.cluster.self {
 		s.transferTarget = 0
 		return false, nil
 	}

@@ -1,5 +1,6 @@
-// Package routing tracks where a cluster node sends requests: the known leader of each shard, and
-// the nodes that have just become unreachable. It does no I/O, and is safe for concurrent use.
+// Package routing tracks where a cluster node sends requests: the known leader of each shard, the
+// shards that are offline, and the nodes that have just become unreachable. It does no I/O, and is safe
+// for concurrent use.
 package routing
 
 import (

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/raftmeta"
 )
 
 // lostQueueMax bounds the nodes waiting to be probed; further ones are dropped.
@@ -17,13 +18,14 @@ const lostQueueMax = 16
 type Suspects struct {
 	lost chan base.NodeID // capacity lostQueueMax
 
-	mu    sync.Mutex
-	until map[base.NodeID]time.Time
+	mu     sync.Mutex
+	until  map[base.NodeID]time.Time
+	fenced map[base.NodeID]bool // as of the last AddFenced
 }
 
 // NewSuspects returns an empty set.
 func NewSuspects() *Suspects {
-	return &Suspects{lost: make(chan base.NodeID, lostQueueMax), until: make(map[base.NodeID]time.Time)}
+	return &Suspects{lost: make(chan base.NodeID, lostQueueMax), until: make(map[base.NodeID]time.Time), fenced: make(map[base.NodeID]bool)}
 }
 
 // Note queues a node whose connection ended, to be probed. It does not block.
@@ -42,6 +44,21 @@ func (s *Suspects) Add(node base.NodeID, until time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.until[node] = until
+}
+
+// AddFenced suspects the nodes that have been fenced since the last call, until the given time.
+func (s *Suspects) AddFenced(img *raftmeta.Image, until time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for b := range img.Brokers() {
+		switch {
+		case b.Fenced && !s.fenced[b.ID]:
+			s.fenced[b.ID], s.until[b.ID] = true, until
+		case !b.Fenced && s.fenced[b.ID]:
+			delete(s.fenced, b.ID)
+			delete(s.until, b.ID)
+		}
+	}
 }
 
 // At returns the nodes that are suspected at now, or nil.

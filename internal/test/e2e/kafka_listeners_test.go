@@ -144,6 +144,16 @@ func TestClientsGetAddressesOfTheirListener(t *testing.T) {
 
 		t.Log("a node restarts without the listener")
 		c.restartWith(3, nodeListeners{noOutside: true})
+		time.Sleep(time.Minute)
+		m, _ := c.awaitLeader(outsideAddr(1), func(kmsg.MetadataResponseTopicPartition) bool { return true })
+		for _, p := range m.Topics[0].Partitions {
+			require.Contains(t, []int32{1, 2}, p.Leader)
+		}
+
+		t.Log("no other node can lead its partition")
+		require.NoError(t, c.Node(1).DeleteTopic(t.Context(), "t"))
+		_, err = c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1})
+		require.NoError(t, err)
 		m, hidden := c.awaitLeader(outsideAddr(1), func(p kmsg.MetadataResponseTopicPartition) bool { return p.ErrorCode == kerr.ListenerNotFound.Code })
 		require.EqualValues(t, -1, hidden.Leader)
 		require.Len(t, m.Brokers, 2)

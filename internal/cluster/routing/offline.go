@@ -1,0 +1,62 @@
+package routing
+
+import (
+	"maps"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// Report lists the shards in which a node's Raft state has contradicted the metadata for a while. The
+// values are Raft terms. It is immutable.
+type Report struct {
+	// Leaderless has the shards in which the node's replica knows no leader.
+	Leaderless map[base.ShardID]uint64 `json:"leaderless,omitempty"`
+	// Leading has the shards that the node leads with the votes of fenced nodes, which are cut off
+	// only from the controller.
+	Leading map[base.ShardID]uint64 `json:"leading,omitempty"`
+}
+
+// Reports holds each node's last Report, unless it is empty. It is immutable.
+type Reports map[base.NodeID]Report
+
+// With returns the reports after a node's heartbeat, without those of nodes that are not live.
+func (all Reports) With(img *raftmeta.Image, node base.NodeID, r Report) Reports {
+	next := Reports{}
+	maps.Copy(next, all)
+	next[node] = r
+	maps.DeleteFunc(next, func(id base.NodeID, r Report) bool { return !isLive(img, id) || len(r.Leaderless)+len(r.Leading) == 0 })
+	return next
+}
+
+// Online reports whether a data shard counts as led by at.Node. It is the rule for every report of a
+// leader or an offline partition; see docs/decisions/0047-one-rule-for-offline-partitions.md.
+func (all Reports) Online(img *raftmeta.Image, at Leadership) bool {
+	s := img.Shard(at.Shard)
+	if s == nil || !isLive(img, at.Node) {
+		return false
+	}
+	if !HasQuorum(img, s) {
+		_, leading := all[at.Node].Leading[s.ID]
+		return leading
+	}
+	term, leaderless := all[at.Node].Leaderless[s.ID]
+	return !leaderless || at.Term > term
+}
+
+// HasQuorum reports whether a majority of a shard's voters is neither lost nor on a fenced node.
+func HasQuorum(img *raftmeta.Image, s *raftmeta.Shard) bool {
+	var fenced []base.NodeID
+	for _, r := range s.Replicas {
+		if !isLive(img, r.Node) {
+			fenced = append(fenced, r.Node)
+		}
+	}
+	_, offline := img.Remaining(s, fenced)
+	return !offline
+}
+
+func isLive(img *raftmeta.Image, node base.NodeID) bool {
+	b := img.Broker(node)
+	return b != nil && b.Live()
+}
