@@ -222,17 +222,20 @@ func (c *Collector) collectPartitions(out chan<- prometheus.Metric) (left int) {
 const (
 	// groupsTimeout limits how long a scrape waits for group offsets, which may be on other nodes.
 	groupsTimeout = 5 * time.Second
-	// queueTimeout is the part of it after which a queue's unavailable partitions are unknown.
-	queueTimeout = 2 * time.Second
-	// parallelQueuesMax limits the queues that a scrape describes at a time.
-	parallelQueuesMax = 16
+	// groupTimeout is the part of it after which unavailable coordinators and partitions are unknown,
+	// so that time is left for the others.
+	groupTimeout = 2 * time.Second
+	// parallelGroupsMax limits the groups and queues that a scrape describes at a time.
+	parallelGroupsMax = 16
 )
 
 // collectGroups sends the metrics of each consumer group and queue.
 func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), groupsTimeout)
 	defer cancel()
-	groups, err := c.log.Groups(ctx)
+	listing, cancel := context.WithTimeout(ctx, groupTimeout)
+	defer cancel()
+	groups, err := c.log.Groups(listing)
 	if err != nil && !errors.Is(err, leat.ErrClosed) {
 		c.errors.Add(1)
 	}
@@ -242,9 +245,9 @@ func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
 			c.errors.Add(1)
 		}
 	}
-	var queues sync.WaitGroup
-	defer queues.Wait()
-	slots := make(chan struct{}, parallelQueuesMax)
+	var running sync.WaitGroup
+	defer running.Wait()
+	slots := make(chan struct{}, parallelGroupsMax)
 	shown, left := 0, 0
 	for i := range groups {
 		name := groups[i].Group
@@ -256,35 +259,40 @@ func (c *Collector) collectGroups(out chan<- prometheus.Metric) {
 			continue
 		}
 		shown++
-		if err := c.collectLag(ctx, name, out); !errors.Is(err, leat.ErrUnknownGroup) { // not a queue
-			count(err)
-			continue
-		}
-		queues.Go(func() {
-			slots <- struct{}{}
+		slots <- struct{}{}
+		running.Go(func() {
 			defer func() { <-slots }()
-			count(c.collectQueue(ctx, name, out))
+			err := c.collectLag(ctx, name, out)
+			if errors.Is(err, leat.ErrUnknownGroup) { // a queue
+				err = c.collectQueue(ctx, name, out)
+			}
+			count(err)
 		})
 	}
 	out <- prometheus.MustNewConstMetric(groupsOmitted.desc, groupsOmitted.kind, float64(left))
 }
 
+// collectLag omits the topics in which the lag of a partition is unknown.
 func (c *Collector) collectLag(ctx context.Context, group string, out chan<- prometheus.Metric) error {
+	ctx, cancel := context.WithTimeout(ctx, groupTimeout)
+	defer cancel()
 	lags, err := c.log.GroupLag(ctx, group)
 	for len(lags) > 0 { // lags is sorted by topic
-		topic, sum := lags[0].Topic, int64(0)
+		topic, sum, known := lags[0].Topic, int64(0), true
 		for len(lags) > 0 && lags[0].Topic == topic {
-			sum += lags[0].Lag
+			sum, known = sum+lags[0].Lag, known && lags[0].Lag >= 0
 			lags = lags[1:]
 		}
-		out <- prometheus.MustNewConstMetric(groupLag.desc, groupLag.kind, float64(sum), groupLabel(group), topic)
+		if known {
+			out <- prometheus.MustNewConstMetric(groupLag.desc, groupLag.kind, float64(sum), groupLabel(group), topic)
+		}
 	}
 	return err
 }
 
 // collectQueue omits the series whose values are unknown.
 func (c *Collector) collectQueue(ctx context.Context, group string, out chan<- prometheus.Metric) error {
-	ctx, cancel := context.WithTimeout(ctx, queueTimeout)
+	ctx, cancel := context.WithTimeout(ctx, groupTimeout)
 	defer cancel()
 	q, err := c.log.DescribeQueue(ctx, group)
 	label := groupLabel(group)

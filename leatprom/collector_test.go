@@ -307,7 +307,7 @@ func TestQueueMetrics(t *testing.T) {
 	require.Equal(t, []string{"0"}, samples(t, c, "leat_collect_errors_total"))
 }
 
-func TestQueueMetricsOmitUnknownValues(t *testing.T) {
+func TestGroupMetricsOmitUnknownValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Groups.OffsetsPartitions = 1 }))
 		ctx, l := t.Context(), c.Node(1)
@@ -319,6 +319,11 @@ func TestQueueMetricsOmitUnknownValues(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, w.Close())
 		require.NoError(t, l.AlterQueue(ctx, "up", func(*leat.QueueConfig) {}))
+		_, err = l.CreateTopic(ctx, "replicated", leat.TopicConfig{})
+		require.NoError(t, err)
+		for _, group := range []string{"a", "b", "c"} {
+			require.NoError(t, l.SetGroupOffsets(ctx, group, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "single"}: {}, {Topic: "replicated"}: {}}))
+		}
 		c.Stop(victim)
 		require.Eventually(t, func() bool {
 			_, err := l.Groups(ctx)
@@ -330,6 +335,8 @@ func TestQueueMetricsOmitUnknownValues(t *testing.T) {
 		require.Less(t, time.Since(start), 3*time.Second)
 		require.Subset(t, got, []string{`dead_letters{group="down"} 0`, `jobs{group="up",state="ready"} 0`})
 		require.NotContains(t, strings.Join(got, "\n"), `jobs{group="down"`)
+		require.Equal(t, []string{`{group="a",topic="replicated"} 0`, `{group="b",topic="replicated"} 0`, `{group="c",topic="replicated"} 0`},
+			samples(t, leatprom.NewCollector(l, leatprom.WithGroupLag(10, nil)), "leat_group_lag_records"))
 	})
 }
 
@@ -339,9 +346,9 @@ func TestGroupLabelsHaveNoControlCharacters(t *testing.T) {
 		require.NoError(t, l.SetGroupOffsets(t.Context(), name, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "a"}: {}}))
 	}
 	require.ElementsMatch(t, []string{
-		`{group="\"a\\x1b\\r\\n\\u202e\"",topic="a"} 0`,
-		`{group="\"\\\"a\\\\x1b\\\\r\\\\n\\\\u202e\\\"\"",topic="a"} 0`,
-		`{group="é \\ \"",topic="a"} 0`,
+		`{group="\"a\\x1b\\r\\n\\u202e\"",topic="a"} 1`,
+		`{group="\"\\\"a\\\\x1b\\\\r\\\\n\\\\u202e\\\"\"",topic="a"} 1`,
+		`{group="é \\ \"",topic="a"} 1`,
 	}, samples(t, leatprom.NewCollector(l, leatprom.WithGroupLag(10, nil)), "leat_group_lag_records"))
 }
 
@@ -356,7 +363,7 @@ leat_cluster_controller 1
 # HELP leat_cluster_nodes Nodes in the cluster.
 # TYPE leat_cluster_nodes gauge
 leat_cluster_nodes 1
-# HELP leat_cluster_offline_partitions Partitions in the cluster with no leader known to this node.
+# HELP leat_cluster_offline_partitions Partitions in the cluster with no quorum, a fenced leader, or no leader known to this node.
 # TYPE leat_cluster_offline_partitions gauge
 leat_cluster_offline_partitions 0
 # HELP leat_cluster_partition_leaders Partitions led by this node.
