@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // noOperations means that the authorized operations are omitted.
@@ -53,9 +54,14 @@ func metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Resp
 	}
 
 	if req.Topics == nil || (req.Version == 0 && len(req.Topics) == 0) {
-		all := visible(ctx, c, b.Topics(), func(t *Topic) access.Action { return access.OnTopic(kmsg.ACLOperationDescribe, (*t).Name()) })
+		topics := b.Topics()
+		all := visible(ctx, c, topics, func(t *Topic) access.Action { return access.OnTopic(kmsg.ACLOperationDescribe, (*t).Name()) })
 		for _, t := range all {
 			resp.Topics = append(resp.Topics, describeTopic(t))
+		}
+		if wire.AsksHidden(req) && (c.isAllowedQuietly(ctx, access.OnCluster(kmsg.ACLOperationDescribe)) ||
+			c.isAllowedQuietly(ctx, access.OnCluster(kmsg.ACLOperationDescribeConfigs))) {
+			wire.SetHidden(resp, countHidden(topics, all))
 		}
 		return resp
 	}
@@ -82,6 +88,26 @@ func metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Resp
 		resp.Topics = append(resp.Topics, c.findForMetadata(ctx, &req.Topics[i], create, denied.of(i)))
 	}
 	return resp
+}
+
+// countHidden counts the partitions of the topics that are not in shown, which is a subsequence of them.
+func countHidden(topics, shown []Topic) (h wire.HiddenPartitions) {
+	for _, t := range topics {
+		if len(shown) > 0 && shown[0].UniqueID() == t.UniqueID() {
+			shown = shown[1:]
+			continue
+		}
+		for _, at := range t.Placements() {
+			h.Partitions++
+			if len(at.InSync) < len(at.Replicas) {
+				h.UnderReplicated++
+			}
+			if at.Leader == NoNode {
+				h.WithoutLeader++
+			}
+		}
+	}
+	return h
 }
 
 // hideLeaders reports an error for the partitions whose leader the client has no address for.
