@@ -47,7 +47,7 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 	nodeCtx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	for i, n := range d.Nodes {
-		if !n.Down && n.Drains {
+		if errs[i] = n.unreachable; errs[i] == nil && !n.Down && n.Drains {
 			wg.Go(func() {
 				var values map[string]string
 				if values, errs[i] = admin.OwnProperties(nodeCtx, client, n.ID, properties.Transfers); errs[i] == nil {
@@ -74,7 +74,7 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 func askNodes(ctx context.Context, client *kgo.Client, nodes []*node, req kmsg.Request) (resp kmsg.Response, err error) {
 	err = errors.New("no node is available")
 	for _, n := range nodes {
-		if n.Down {
+		if n.Down || n.unreachable != nil {
 			continue
 		}
 		if resp, err = client.Broker(int(n.ID)).Request(ctx, req); err == nil || ctx.Err() != nil {

@@ -1,12 +1,17 @@
 package console_test
 
 import (
+	"context"
 	"fmt"
+	"net"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/console"
@@ -61,5 +66,55 @@ func TestCluster(t *testing.T) {
 			return containsAll(words(v.see("")), "Node 3 at node3:", "is down. Restart it.")
 		}, time.Minute, time.Second)
 		require.Contains(t, words(v.see("topic?name=t")), "in sync: ")
+	})
+}
+
+// Nodes accept the console's connections but do not respond, as starting nodes do.
+func TestPagesWithSilentNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := leattest.NewCluster(t, 3, leattest.WithConfig(func(c *leat.Config) { c.Groups.OffsetsPartitions = 1 }))
+		ctx, l := t.Context(), nodes.Node(1)
+		_, err := l.CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 3})
+		require.NoError(t, err)
+		p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+		require.NoError(t, err)
+		for i := range int32(6) {
+			_, err := p.ProduceSync(ctx, leat.Record{Topic: "t", Partition: i % 3, Value: []byte("needle")})
+			require.NoError(t, err)
+		}
+		require.NoError(t, l.SetGroupOffsets(ctx, "stopped", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {Offset: 1}}))
+		member, err := l.JoinGroup(ctx, "new", []string{"t"}, leat.WithAutoCommit(time.Hour))
+		require.NoError(t, err)
+		_, err = member.Poll(ctx, 1)
+		require.NoError(t, err)
+		visit := func(silent ...int) *visitor {
+			c, err := console.Connect([]kgo.Opt{kgo.SeedBrokers(nodes.ClientAddrs()...), kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+				if slices.ContainsFunc(silent, func(n int) bool { return strings.HasPrefix(addr, fmt.Sprintf("node%d:", n)) }) {
+					conn, _ := net.Pipe()
+					return conn, nil
+				}
+				return nodes.Dial(ctx, network, addr)
+			})}, console.WithSharedTemplates())
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, c.Close()) })
+			return visitInMemory(t, c)
+		}
+		v := visit()
+		require.Contains(t, words(v.see("group?name=stopped")), "lag of 5 records", "partitions without a commit count")
+		require.Contains(t, words(v.see("group?name=new")), "lag of 6 records", "topics without a commit count")
+		require.NoError(t, member.Close())
+
+		time.Sleep(5 * time.Second) // until the preferred replicas lead
+		silent := nodes.Leader("__consumer_offsets", 0)%3 + 1
+		v = visit(silent)
+		require.Regexp(t, fmt.Sprintf(`Node %d at \S+ is unreachable`, silent), words(v.see("")))
+		require.Contains(t, v.see("records?topic=t"), "needle")
+		for _, page := range []string{"cluster", "topics", "topic?name=t", "groups", "group?name=stopped", "queues"} {
+			require.Contains(t, v.see(page), "unknown", page)
+		}
+
+		nodes.Kill(2, 3)
+		time.Sleep(15 * time.Second)
+		require.True(t, containsAll(words(visit(2, 3).see("")), "has no controller", "cannot be read or written: ", "t (3 of 3)"))
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"path"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/partitioner"
 )
 
@@ -179,13 +181,28 @@ func (c *Console) connect() (*kgo.Client, error) {
 	if c.client != nil {
 		return c.client, nil
 	}
-	client, err := kgo.NewClient(c.clientOptions()...)
+	client, err := newClient(c.clientOptions())
 	if err != nil {
 		return nil, err
 	}
 	c.serveMemory()
 	c.client = client
 	return client, nil
+}
+
+// newClient returns a client that does not wait for silent nodes.
+func newClient(opts []kgo.Opt) (*kgo.Client, error) {
+	plain, err := kgo.NewClient(opts...) // only a client reveals the dialer that opts result in
+	if err != nil {
+		return nil, err
+	}
+	dial, ok := plain.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error))
+	if !ok {
+		return plain, nil
+	}
+	dial = admin.FailSilent(dial, len(plain.SeedBrokers()), probeTimeout, shunTime)
+	plain.Close()
+	return kgo.NewClient(append(opts, kgo.DialTLSConfig(nil), kgo.Dialer(dial))...)
 }
 
 // serveMemory starts serving the Log on the in-memory listener. c.mu must be held.

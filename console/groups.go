@@ -113,9 +113,14 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 	if r.Method == http.MethodPost {
 		return c.changeGroup(ctx, w, r, s, g)
 	}
-	described, err := c.describe(ctx, g)
-	if err != nil {
+	describing, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	gaps := s.Gaps
+	described, err := c.describe(describing, g)
+	if isDenied(err) {
 		return err
+	} else if err != nil {
+		gaps, described.State = append(slices.Clip(gaps), "The members are unknown: "+err.Error()), g.State
 	}
 	d := groupData{Group: g, State: described.State, Members: described.Members, Topics: g.Topics, Chart: lagChart(c.samples(), name, s.At)}
 	if topic := properties.DeadLetterPrefix + name; s.topics[topic] != nil {
@@ -124,6 +129,13 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 	owners := make(map[base.TopicPartition]string)
 	for tp := range g.commits.all() {
 		owners[tp] = ""
+	}
+	for _, name := range g.Topics {
+		if t := s.topics[name]; t != nil {
+			for _, p := range t.Partitions {
+				owners[base.TopicPartition{Topic: name, Partition: p.Number}] = ""
+			}
+		}
 	}
 	maps.Copy(owners, described.Owners())
 	for tp, owner := range owners {
@@ -144,7 +156,7 @@ func (c *Console) group(w http.ResponseWriter, r *http.Request) error {
 	if r.URL.Query().Get("did") == "reset" {
 		notice = "The offsets were reset."
 	}
-	return c.render(w, r, "group", http.StatusOK, page{Title: name, Section: "groups", Live: s.refreshSeconds(), Data: &d, Done: notice, Gaps: s.Gaps})
+	return c.render(w, r, "group", http.StatusOK, page{Title: name, Section: "groups", Live: s.refreshSeconds(), Data: &d, Done: notice, Gaps: gaps})
 }
 
 // move is the planned offset reset of one partition.
@@ -251,7 +263,7 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 	}
 	kind, known := resetKinds[f.Get("to")]
 	reset := admin.Reset{Kind: kind}
-	var times offsets
+	var times admin.Offsets
 	var err error
 	switch {
 	case !known:
@@ -271,7 +283,7 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 		}
 		// Negative timestamps have other meanings.
 		times = listOffsets(ctx, client, topics, max(at.UnixMilli(), 0), false)
-		if err := times.err(); err != nil {
+		if err := times.Err(); err != nil {
 			return unavailable(err, "The offsets at that time are unknown, so no reset can be planned.")
 		}
 	}
@@ -284,7 +296,7 @@ func (c *Console) previewReset(ctx context.Context, w http.ResponseWriter, r *ht
 				m.From = at
 			}
 			var ok bool
-			if m.To, ok = reset.Offset(m.From, p.Start, p.End, times.of(t.Name, p.Number).offset()); !ok {
+			if m.To, ok = reset.Offset(m.From, p.Start, p.End, times.Of(t.Name, p.Number).Offset()); !ok {
 				continue
 			}
 			m.Left = p.End - m.To

@@ -191,13 +191,13 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 	}
 	from := now.At.Add(-historySpan)
 	began := listOffsets(ctx, client, topics, from.UnixMilli(), false)
-	if began.err() != nil {
+	if began.Err() != nil {
 		return
 	}
 	added := 0
 	topics = slices.DeleteFunc(topics, func(t *topic) bool {
 		for _, p := range t.Partitions {
-			if began.of(t.Name, p.Number).offset() >= 0 {
+			if began.Of(t.Name, p.Number).Offset() >= 0 {
 				added += len(t.Partitions)
 				return false
 			}
@@ -214,7 +214,7 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 		if i > 0 {
 			then = listOffsets(ctx, client, topics, at.UnixMilli(), false)
 		}
-		if then.err() != nil {
+		if then.Err() != nil {
 			h.samples, h.marks = nil, nil
 			return
 		}
@@ -223,7 +223,7 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 		for _, t := range topics {
 			ends := t.ends
 			for _, p := range t.Partitions {
-				o := then.of(t.Name, p.Number).offset()
+				o := then.Of(t.Name, p.Number).Offset()
 				if later := p.End - o; o >= 0 && later > 0 {
 					ends -= later
 					if n := p.Records(); p.Bytes < 0 {

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -170,11 +171,11 @@ func (c *Console) scanOf(ctx context.Context, t *topic, q *recordsQuery) (*scan,
 
 // sortNewestFirst sorts partitions by their newest records. After an error the order is approximate.
 func sortNewestFirst(ctx context.Context, client *kgo.Client, t *topic, partitions []*partition) error {
-	times := listOffsets(ctx, client, []*topic{{Name: t.Name, Partitions: partitions}}, newest, false)
+	times := listOffsets(ctx, client, []*topic{{Name: t.Name, Partitions: partitions}}, admin.Newest, false)
 	slices.SortStableFunc(partitions, func(a, b *partition) int {
-		return int(max(min(times.of(t.Name, b.Number).time-times.of(t.Name, a.Number).time, 1), -1))
+		return int(max(min(times.Of(t.Name, b.Number).Time-times.Of(t.Name, a.Number).Time, 1), -1))
 	})
-	return times.err()
+	return times.Err()
 }
 
 // parseTime parses the field "time": RFC 3339, or a browser's date and time format as UTC.

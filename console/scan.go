@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -113,23 +114,23 @@ func (s *scan) locate(ctx context.Context, places []*cursor) error {
 	asked := s.topicOf(places)
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	stable := listOffsets(ctx, client, asked, latest, true)
-	var began offsets
+	stable := listOffsets(ctx, client, asked, admin.Latest, true)
+	var began admin.Offsets
 	if !s.since.IsZero() {
 		// Times before 1970 would be mistaken for the special negative timestamps.
 		began = listOffsets(ctx, client, asked, max(s.since.UnixMilli(), 0), false)
 	}
 	for _, p := range places {
 		s.total -= p.guess()
-		end, from := stable.of(s.topic.Name, p.partition.Number), listed{}
+		end, from := stable.Of(s.topic.Name, p.partition.Number), admin.Listed{}
 		if began != nil {
-			from = began.of(s.topic.Name, p.partition.Number)
+			from = began.Of(s.topic.Name, p.partition.Number)
 		}
-		if p.located, p.err = true, cmp.Or(end.err, from.err); p.err != nil {
+		if p.located, p.err = true, cmp.Or(end.Err, from.Err); p.err != nil {
 			continue
 		}
-		if p.high = min(p.high, end.at); from.at >= 0 {
-			p.low = max(p.low, from.at)
+		if p.high = min(p.high, end.At); from.At >= 0 {
+			p.low = max(p.low, from.At)
 		} else {
 			p.low = forever // no record at or after that time
 		}

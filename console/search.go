@@ -125,13 +125,13 @@ func (s *search) skipOlder(ctx context.Context, places []*cursor) error {
 	firsts := listOffsets(ctx, client, s.topicOf(places), s.limit.ms, false)
 	for _, p := range places {
 		p.skippedMs = s.limit.ms
-		first := firsts.of(s.topic.Name, p.partition.Number)
-		if first.err != nil {
+		first := firsts.Of(s.topic.Name, p.partition.Number)
+		if first.Err != nil {
 			continue // reading the whole partition gives the same result
 		}
 		low := p.high
-		if first.at >= 0 {
-			low = min(max(p.low, first.at), p.high)
+		if first.At >= 0 {
+			low = min(max(p.low, first.At), p.high)
 		}
 		s.total -= low - p.low
 		p.low = low

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // freshness is how long a snapshot is cached and shared between requests.
@@ -25,6 +26,13 @@ const (
 
 // slowFreshness is how long slowly changing values are cached: log start offsets and disk usage.
 const slowFreshness = 10 * time.Second
+
+// probeTimeout is how long a node may take to respond before it counts as unreachable. If it accepted no
+// connection, no other is tried for shunTime.
+const (
+	probeTimeout = 3 * time.Second
+	shunTime     = 10 * time.Second
+)
 
 // nodeTimeout bounds the wait for all nodes, once one node has responded.
 const nodeTimeout = 4 * time.Second
@@ -59,6 +67,7 @@ type snapshot struct {
 	NodesErr   error          // why Nodes may lack fenced nodes or drain states
 	Gaps       []string       // see gaps
 
+	hidden *wire.HiddenPartitions // nil if the brokers do not report it
 	topics map[string]*topic
 	groups map[string]*group
 	slow   time.Time     // when log start offsets and disk usage were fetched
@@ -95,6 +104,8 @@ type node struct {
 	Total, Usable     int64 // disk space; -1 if unknown
 	DirErr            error // a failed log directory
 	DirsErr           error // why its disks are unknown
+
+	unreachable error // why it did not respond to this snapshot's first request
 }
 
 type topic struct {
@@ -139,11 +150,12 @@ func (p *partition) Behind() bool { return len(p.on.inSync) < len(p.on.replicas)
 
 type group struct {
 	Name, State, Type string
-	Lag               int64 // sum over the partitions with a committed offset, or unknown
-	Topics            []string
-	Err               error // why commits may be incomplete
+	Lag               int64    // sum over all partitions of Topics, or unknown
+	Topics            []string // assigned, or with a committed offset
+	Err               error    // why commits may be incomplete
 
-	commits commits
+	commits    commits
+	membersErr error // why Topics may lack assigned topics
 }
 
 // Idle reports whether a group has no members.
@@ -210,6 +222,8 @@ func (c *Console) loadSnapshot(ctx context.Context) (*snapshot, error) {
 		return nil, unreachable(ctx, err)
 	}
 	if s.access.Load() == nil {
+		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+		defer cancel()
 		s.access.Store(askAccessAPIs(ctx, client))
 	}
 	counted := c.traffic()

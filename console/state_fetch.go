@@ -10,13 +10,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // fetchSnapshot queries the brokers for a new snapshot. It reuses the slowly changing values of
@@ -24,50 +24,36 @@ import (
 func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*snapshot, error) {
 	at := time.Now()
 	s := &snapshot{At: at, asked: at, topics: make(map[string]*topic), groups: make(map[string]*group)}
-	m, err := kadm.NewClient(client).BrokerMetadata(ctx)
+	m, err := admin.DescribeCluster(ctx, client, probeTimeout, 0)
 	if err != nil {
 		return nil, err
 	}
-	s.Cluster, s.Controller = m.Cluster, m.Controller
+	s.Cluster, s.Controller, s.hidden = wire.String(m.ClusterID), m.ControllerID, m.Hidden
 	for i := range m.Brokers {
 		b := &m.Brokers[i]
-		s.Nodes = append(s.Nodes, newNode(b.NodeID, b.Host, b.Port, b.Rack, b.NodeID == m.Controller))
+		n := newNode(b.NodeID, b.Host, b.Port, b.Rack, b.NodeID == m.ControllerID)
+		n.unreachable = m.Unreachable[n.ID]
+		s.Nodes = append(s.Nodes, n)
 	}
-	// Query a node directly, because kgo would cache the metadata of all topics.
-	all := kmsg.NewPtrMetadataRequest()
-	all.Topics = nil
-	result, err := askNodes(ctx, client, s.Nodes, all)
-	if err != nil {
-		return nil, err
-	}
-	metadata := result.(*kmsg.MetadataResponse)
-	if err := kerr.ErrorForCode(metadata.ErrorCode); err != nil {
-		return nil, err
-	}
-	if metadata.ControllerID < 0 { // this node is the source of all that follows
-		s.Controller = unknown
-	}
-	s.addTopics(metadata.Topics)
+	s.addTopics(m.Topics)
 
 	// A dead node does not respond, but the responses of the other nodes are still shown.
 	whole := ctx
 	ctx, cancel := context.WithTimeout(whole, nodeTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
-	var starts, ends offsets
+	var starts, ends admin.Offsets
 	var dirs []kgo.ResponseShard
 	var down []*node
-	wg.Go(func() { ends = listOffsets(ctx, client, s.Topics, latest, false) })
+	wg.Go(func() { ends = listOffsets(ctx, client, s.Topics, admin.Latest, false) })
 	asksSlow := before == nil || s.At.Sub(before.slow) >= slowFreshness || !before.hasSlowFor(s)
 	if asksSlow {
-		wg.Go(func() { starts = listOffsets(ctx, client, s.Topics, earliest, false) })
+		wg.Go(func() { starts = listOffsets(ctx, client, s.Topics, admin.Earliest, false) })
 		wg.Go(func() {
-			req := kmsg.NewPtrDescribeLogDirsRequest()
-			req.Topics = nil
-			dirs = client.RequestSharded(ctx, req)
+			dirs = s.askAll(ctx, client, func() kmsg.Request { return kmsg.NewPtrDescribeLogDirsRequest() })
 		})
 	}
-	wg.Go(func() { down, s.NodesErr = downNodes(ctx, client, s.Nodes) })
+	wg.Go(func() { down, s.NodesErr = downNodes(ctx, m.Source, s.Nodes) })
 	var queues []string
 	wg.Go(func() { queues = s.addGroups(ctx, client) })
 	wg.Wait()
@@ -92,6 +78,9 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 	} else {
 		s.keepSlow(before)
 	}
+	for _, n := range s.Nodes {
+		n.Silent = n.Silent || n.unreachable != nil
+	}
 	for _, t := range s.Topics {
 		t.addOffsets(starts, ends)
 	}
@@ -101,18 +90,32 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 	return s, nil
 }
 
+// askAll sends a request to each of the nodes concurrently. It does not wait for those that are unreachable.
+func (s *snapshot) askAll(ctx context.Context, client *kgo.Client, request func() kmsg.Request) []kgo.ResponseShard {
+	shards := make([]kgo.ResponseShard, len(s.Nodes))
+	var wg sync.WaitGroup
+	for i, n := range s.Nodes {
+		shard := &shards[i]
+		if shard.Meta.NodeID, shard.Err = n.ID, n.unreachable; shard.Err == nil {
+			wg.Go(func() { shard.Resp, shard.Err = client.Broker(int(n.ID)).RetriableRequest(ctx, request()) })
+		}
+	}
+	wg.Wait()
+	return shards
+}
+
 // addOffsets sets the offsets of the partitions and the totals. If starts is nil, it keeps the
 // current log start offsets.
-func (t *topic) addOffsets(starts, ends offsets) {
+func (t *topic) addOffsets(starts, ends admin.Offsets) {
 	if t.Err != nil {
 		t.Records, t.Bytes, t.ends = unknown, unknown, unknown
 	}
 	for _, p := range t.Partitions {
-		end := ends.of(t.Name, p.Number)
-		p.End, t.offsetsErr = end.offset(), cmp.Or(t.offsetsErr, end.err)
+		end := ends.Of(t.Name, p.Number)
+		p.End, t.offsetsErr = end.Offset(), cmp.Or(t.offsetsErr, end.Err)
 		if starts != nil {
-			start := starts.of(t.Name, p.Number)
-			p.Start, t.offsetsErr = start.offset(), cmp.Or(t.offsetsErr, start.err)
+			start := starts.Of(t.Name, p.Number)
+			p.Start, t.offsetsErr = start.Offset(), cmp.Or(t.offsetsErr, start.Err)
 		} else if p.Start < 0 {
 			t.offsetsErr = cmp.Or(t.offsetsErr, errIncomplete)
 		}
@@ -281,7 +284,7 @@ func (s *snapshot) countReplicas() {
 
 // downNodes returns the fenced nodes, which Metadata responses omit. It returns no error if the
 // brokers do not support DescribeCluster.
-func downNodes(ctx context.Context, client *kgo.Client, known []*node) (down []*node, err error) {
+func downNodes(ctx context.Context, client kmsg.Requestor, known []*node) (down []*node, err error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.EndpointType, req.IncludeFencedBrokers = 1, true
 	resp, err := req.RequestWith(ctx, client)
@@ -306,7 +309,7 @@ func downNodes(ctx context.Context, client *kgo.Client, known []*node) (down []*
 }
 
 // mayServe returns false only if a broker says that it does not serve an API.
-func mayServe(ctx context.Context, client *kgo.Client, key kmsg.Key) bool {
+func mayServe(ctx context.Context, client kmsg.Requestor, key kmsg.Key) bool {
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName, req.ClientSoftwareVersion = "leat-console", "1"
 	resp, err := req.RequestWith(ctx, client)
@@ -320,7 +323,7 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) (queues []
 		s.GroupsErr = kerr.CoordinatorNotAvailable
 	}
 	coordinated := make(map[int32][]string) // by coordinator
-	for _, shard := range client.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
+	for _, shard := range s.askAll(ctx, client, func() kmsg.Request { return kmsg.NewPtrListGroupsRequest() }) {
 		resp, ok := shard.Resp.(*kmsg.ListGroupsResponse)
 		if err := shard.Err; err != nil || !ok {
 			s.GroupsErr = cmp.Or(s.GroupsErr, err, errIncomplete)
@@ -346,6 +349,7 @@ func (s *snapshot) addGroups(ctx context.Context, client *kgo.Client) (queues []
 	// fetch and cache the metadata of the groups' topics.
 	var left []string
 	for id, names := range coordinated {
+		s.addAssignedTopics(ctx, client.Broker(int(id)), names)
 		result, err := client.Broker(int(id)).RetriableRequest(ctx, commitsOf(names))
 		resp, ok := result.(*kmsg.OffsetFetchResponse)
 		if err != nil || !ok || resp.Version < 8 { // older versions support only one group
@@ -435,26 +439,32 @@ func (p *partition) lag(from int64) int64 {
 	return max(p.End-max(from, p.Start), 0)
 }
 
-// lagIn returns the lag of a group in a topic, or unknown. Offsets of a deleted topic do not count.
+// lagIn returns the lag of a group in a topic, or unknown. A partition without a committed offset counts
+// from its log start. Offsets of a deleted topic do not count.
 func (s *snapshot) lagIn(g *group, topic string) (lag int64) {
-	if g.Err != nil {
+	t := s.topics[topic]
+	switch {
+	case g.Err != nil || t != nil && t.Err != nil:
 		return unknown
-	}
-	if s.topics[topic] == nil {
+	case t == nil:
 		return 0
 	}
-	for _, c := range g.commits[topic] {
-		lag = sum(lag, s.find(base.TopicPartition{Topic: topic, Partition: c.partition}).lag(c.at))
+	if list := g.commits[topic]; len(list) > 0 && int(list[len(list)-1].partition) >= len(t.Partitions) {
+		return unknown // the metadata is older than the commit
+	}
+	for _, p := range t.Partitions {
+		at, _ := g.commits.of(base.TopicPartition{Topic: topic, Partition: p.Number})
+		lag = sum(lag, p.lag(at))
 	}
 	return lag
 }
 
 func (s *snapshot) countLag() {
 	for _, g := range s.Groups {
-		if g.Err != nil {
+		if g.Err != nil || g.membersErr != nil {
 			g.Lag = unknown
 		}
-		g.Topics = slices.Sorted(maps.Keys(g.commits))
+		g.Topics = slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(g.Topics, maps.Keys(g.commits)))))
 		for _, topic := range g.Topics {
 			g.Lag = sum(g.Lag, s.lagIn(g, topic))
 		}

@@ -195,11 +195,14 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 			d.Groups = append(d.Groups, topicGroup{g, s.lagIn(g, t.Name)})
 		}
 	}
-	d.Settings, err = c.settings(ctx, t.Name)
+	gaps := s.Gaps
+	describing, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	d.Settings, err = c.settings(describing, t.Name)
 	if err = c.explainDenied(err, access.OnTopic(kmsg.ACLOperationDescribeConfigs, t.Name)); isDenied(err) {
 		d.SettingsErr = errorSentence(err)
 	} else if err != nil {
-		return err
+		d.SettingsErr, gaps = "The configs are unknown.", append(slices.Clip(gaps), "The configs are unknown: "+err.Error())
 	}
 	for i := range d.Settings {
 		if d.Settings[i].Set {
@@ -208,7 +211,7 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 		d.IsTable = d.IsTable || d.Settings[i].Name == "leat.table" && d.Settings[i].Value == "true"
 	}
 	notice := map[string]string{"created": "The topic was created.", "set": "The config was changed.", "inherited": "The config was reset to its default.", "partitions": "The partitions were added."}
-	return c.render(w, r, "topic", http.StatusOK, page{Title: t.Name, Section: "topics", Live: max(s.refreshSeconds(), 5), Data: &d, Done: notice[r.URL.Query().Get("did")], Gaps: s.Gaps})
+	return c.render(w, r, "topic", http.StatusOK, page{Title: t.Name, Section: "topics", Live: max(s.refreshSeconds(), 5), Data: &d, Done: notice[r.URL.Query().Get("did")], Gaps: gaps})
 }
 
 // settings returns the configs of a topic, overrides first.

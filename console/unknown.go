@@ -46,8 +46,12 @@ func (s *snapshot) gaps() (out []string) {
 	if s.NoQuorum() {
 		out = append(out, "The cluster has no controller and may have lost its quorum. The state of nodes, leaders and replicas is unknown; pages show the last known one.")
 	}
-	var topics, groups []string
-	var topicErr, groupErr error
+	if h := s.hidden; h != nil && h.UnderReplicated+h.WithoutLeader > 0 {
+		out = append(out, fmt.Sprintf("In topics that you may not describe, %d partitions are under-replicated and %d have no leader. Their names are unknown.",
+			h.UnderReplicated, h.WithoutLeader))
+	}
+	var topics, groups, members []string
+	var topicErr, groupErr, membersErr error
 	for _, t := range s.Topics {
 		if err := t.gap(); err != nil {
 			topics, topicErr = append(topics, t.Name), err
@@ -56,11 +60,14 @@ func (s *snapshot) gaps() (out []string) {
 	for _, g := range s.Groups {
 		if g.Err != nil {
 			groups, groupErr = append(groups, g.Name), g.Err
+		} else if g.membersErr != nil {
+			members, membersErr = append(members, g.Name), g.membersErr
 		}
 	}
 	note(topicErr, "Partitions or offsets of these topics are unknown: %s", abbreviateList(topics))
 	note(s.GroupsErr, "Some groups may be unknown")
 	note(groupErr, "The committed offsets of these groups are unknown: %s", abbreviateList(groups))
+	note(membersErr, "The assignments of these groups are unknown: %s", abbreviateList(members))
 	var queues, letters []string
 	var queueErr, lettersErr error
 	for _, q := range s.Queues {

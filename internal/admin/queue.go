@@ -31,7 +31,9 @@ type Queue struct {
 
 	DeadRanges []wire.OffsetRange `json:"-"` // the offsets of those records
 	Err        error              `json:"-"` // why everything is unknown
-	redriveAt  int32              // a broker that supports Redrive, or -1
+	// Failed is the first fault that left a value unknown. It is nil if the brokers do not have the value.
+	Failed    error `json:"-"`
+	redriveAt int32 // a broker that supports Redrive, or -1
 }
 
 // QueuePartition describes a queue in one partition.
@@ -97,7 +99,7 @@ func DescribeQueues(ctx context.Context, client *kgo.Client, names []string) []*
 	}
 	for _, q := range queues {
 		if q.Err != nil {
-			q.Unknown = append(q.Unknown, q.Err.Error())
+			q.Unknown, q.Failed = append(q.Unknown, q.Err.Error()), q.Err
 		}
 	}
 	return queues
@@ -115,7 +117,10 @@ func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int3
 		for j := range t.Partitions {
 			p, err := readQueuePartition(t.Topic, &t.Partitions[j])
 			if err != nil {
-				failed, first = failed+1, cmp.Or(first, fmt.Errorf("topic %q partition %d: %w", p.Topic, p.Partition, err))
+				err = fmt.Errorf("topic %q partition %d: %w", p.Topic, p.Partition, err)
+				if failed, first = failed+1, cmp.Or(first, err); t.Partitions[j].ErrorCode != 0 {
+					q.Failed = cmp.Or(q.Failed, err)
+				}
 			}
 			q.add(&p.QueueCounts)
 			q.Partitions = append(q.Partitions, p)
@@ -125,7 +130,7 @@ func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int3
 		return base.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(base.TopicPartition{Topic: b.Topic, Partition: b.Partition})
 	})
 	if failed > 0 {
-		q.Unknown = append(q.Unknown, fmt.Sprintf("%d of %d partitions, such as %v", failed, len(q.Partitions), first))
+		q.Unknown = append(q.Unknown, fmt.Sprintf("%d of %d partitions, such as %v", failed, len(q.Partitions), cmp.Or(q.Failed, first)))
 	}
 	dead, ok := wire.Queue[wire.DeadLetters](&g.UnknownTags)
 	switch {
@@ -134,6 +139,7 @@ func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int3
 		return
 	case dead.Error != "":
 		q.Unknown = append(q.Unknown, "dead letters: "+dead.Error)
+		q.Failed = cmp.Or(q.Failed, errors.New("dead letters: "+dead.Error))
 	default:
 		q.DeadLetters, q.DeadRanges = dead.Count, dead.Ranges
 	}
