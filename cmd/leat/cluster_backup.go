@@ -65,6 +65,7 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 
 // backUp backs up the cluster to dir, with or without its users.
 func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool) (backupResult, error) {
+	a.client.failSilent = true // without shunning: the broker may return before the next attempt
 	client, err := a.connect(ctx)
 	if err != nil {
 		return backupResult{}, err

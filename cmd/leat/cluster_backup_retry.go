@@ -18,14 +18,23 @@ func (s *backupSource) retry(ctx context.Context, try func(context.Context) erro
 	defer cancel()
 	err := try(ctx)
 	for pause := newRetryPause(); err != nil && isRetriable(err); {
-		if ended := pause.Wait(ctx, nil); ended != nil {
-			return errors.Join(ended, err)
+		if pause.Wait(ctx, nil) != nil {
+			return timedOut(ctx, err)
 		}
 		if again := try(ctx); again == nil || ctx.Err() == nil { // otherwise the previous error is more informative
 			err = again
 		}
 	}
 	return err
+}
+
+// timedOut returns the error of a request that was retried until ctx ended.
+func timedOut(ctx context.Context, last error) error {
+	err := fmt.Errorf("%w: %w", ctx.Err(), last)
+	if errors.Is(ctx.Err(), context.Canceled) || hintOf(last) != "" {
+		return err
+	}
+	return hintf(err, "a backup needs every partition, and every broker that is not fenced: see \"leat cluster status\", or increase --timeout")
 }
 
 // isRetriable reports whether a failed request may succeed later.

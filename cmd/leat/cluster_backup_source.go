@@ -1,10 +1,10 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -173,48 +173,38 @@ func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) er
 	if len(topics) == 0 {
 		return nil
 	}
-	var names []string
+	leaders := make(map[base.TopicPartition]int32)
 	for _, t := range topics {
-		names = append(names, t.Name)
+		for i := range int32(len(t.Partitions)) {
+			leaders[base.TopicPartition{Topic: t.Name, Partition: i}] = s.leader(t, i)
+		}
 	}
-	starts, err := s.adm.ListStartOffsets(ctx, names...)
-	if err != nil {
-		return err
-	}
-	ends, err := s.adm.ListEndOffsets(ctx, names...)
-	if err != nil {
-		return err
-	}
+	listing, cancel := halfOfRest(ctx) // leaves time for another attempt, with new leaders
+	defer cancel()
+	var bounds partitionBounds
+	bounds.starts = admin.ListOffsets(listing, s.client, maps.All(leaders), admin.Earliest, false) // first, so that end >= start
+	bounds.ends = admin.ListOffsets(listing, s.client, maps.All(leaders), admin.Latest, false)
 	var now *topicListing
 	for _, t := range topics {
 		for i := range t.Partitions {
-			low, lowErr := listedOffset(starts, t.Name, int32(i))
-			end, endErr := listedOffset(ends, t.Name, int32(i))
-			failed := cmp.Or(endErr, lowErr)
+			low, end, failed := bounds.of(base.TopicPartition{Topic: t.Name, Partition: int32(i)})
 			if failed == nil {
-				t.Partitions[i].LogStart, t.Partitions[i].End = low, end
+				t.Partitions[i].LogStart, t.Partitions[i].End = base.Offset(low), base.Offset(end)
 				continue
 			}
 			if now == nil {
+				var err error
 				if now, err = s.list(ctx, nil); err != nil {
-					return err
+					return errors.Join(failed, err)
 				}
 			}
 			if now.has(t) {
-				return fmt.Errorf("topic %q partition %d: %w", t.Name, i, failed)
+				return failed
 			}
 			t.Partitions[i].Gone = true
 		}
 	}
 	return nil
-}
-
-func listedOffset(all kadm.ListedOffsets, topic string, partition int32) (base.Offset, error) {
-	o, ok := all.Lookup(topic, partition)
-	if o.Err == nil && (!ok || o.Offset < 0) {
-		return 0, admin.ErrNoResult
-	}
-	return base.Offset(o.Offset), o.Err
 }
 
 // Fetch implements backup.Source. Transient errors, such as a leader change, are retried until
@@ -241,8 +231,8 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 		if !isRetriable(err) {
 			return nil, err
 		}
-		if ended := pause.Wait(within, nil); ended != nil {
-			return nil, errors.Join(ended, err)
+		if pause.Wait(within, nil) != nil {
+			return nil, timedOut(within, err)
 		}
 		found, merr := s.adm.ListTopicsWithInternal(within, t.Name)
 		if merr != nil {

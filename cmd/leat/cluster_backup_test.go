@@ -75,7 +75,6 @@ func TestClusterBackup(t *testing.T) {
 	in(lines.String(), "produce", "t", "-K", `\t`)
 	in("k\tv\n", "produce", "rows", "-K", `\t`)
 	in("", "consume", "t", "-g", "g", "-n", "100")
-	offsets := in("", "group", "describe", "g", "--json")
 
 	dir := filepath.Join(t.TempDir(), "copy")
 	first := parse[backupResult](t, in("", "cluster", "backup", dir, "--json"))
@@ -86,6 +85,7 @@ func TestClusterBackup(t *testing.T) {
 	require.Positive(t, second.Bytes)
 	require.Zero(t, second.Anew)
 	require.Empty(t, second.LeftOut)
+	offsets := in("", "group", "describe", "g", "--json")
 	want := strings.Split(in("", "consume", "t", "-e", "--format", `%p %o %k %v\n`), "\n")
 
 	addr := addrtest.Free(t)

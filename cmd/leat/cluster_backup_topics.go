@@ -150,8 +150,9 @@ func (l *topicListing) add(resp *kmsg.MetadataResponse) error {
 		now.id = t.TopicID
 		for _, p := range t.Partitions {
 			now.partitions = max(now.partitions, int(p.Partition)+1)
-			if p.Leader >= 0 { // Fetch corrects a stale leader
-				l.leaders[base.TopicPartition{Topic: name, Partition: p.Partition}] = p.Leader
+			tp := base.TopicPartition{Topic: name, Partition: p.Partition}
+			if _, listed := l.leaders[tp]; p.Leader >= 0 || !listed { // Fetch corrects a stale leader
+				l.leaders[tp] = p.Leader
 			}
 		}
 		l.topics[name] = now

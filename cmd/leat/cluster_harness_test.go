@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -18,26 +20,35 @@ type memoryCluster struct {
 	*leattest.Cluster
 	t      *testing.T
 	probes *probes // of node 1
+	dial   admin.DialFunc
 }
 
-func newMemoryCluster(t *testing.T) memoryCluster {
+func newMemoryCluster(t *testing.T, changes ...func(*leat.Config)) memoryCluster {
 	p := &probes{serving: t.Context()}
 	p.accepting.Store(true)
-	return memoryCluster{leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
+	c := leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
 		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, ReplicationFactor: 2}
+		for _, change := range changes {
+			change(cfg)
+		}
 	}), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
 		if node == 1 {
 			cfg.Health = &p.health
 		}
-	})), t, p}
+	}))
+	return memoryCluster{c, t, p, c.Dial}
+}
+
+func (c memoryCluster) app(stdin string, stdout, stderr io.Writer) *app {
+	a := newApp(strings.NewReader(stdin), stdout, stderr, func(string) string { return "" })
+	a.client.dial = c.dial
+	return a
 }
 
 // run runs the program with node 1 as its seed broker.
 func (c memoryCluster) run(stdin string, args ...string) result {
 	var stdout, stderr bytes.Buffer
-	a := newApp(strings.NewReader(stdin), &stdout, &stderr, func(string) string { return "" })
-	a.client.dial = c.Dial
-	status := a.run(testContext(c.t), append(args, "--brokers", c.ClientAddrs()[0]))
+	status := c.app(stdin, &stdout, &stderr).run(testContext(c.t), append(args, "--brokers", c.ClientAddrs()[0]))
 	return result{status, stdout.String(), stderr.String()}
 }
 
@@ -57,7 +68,8 @@ func (c memoryCluster) fail(args ...string) string {
 	return r.stderr
 }
 
+// status returns the status, even if it reports a fault.
 func (c memoryCluster) status() clusterStatus {
 	c.t.Helper()
-	return parse[clusterStatus](c.t, c.must("", "cluster", "status", "--json"))
+	return parse[clusterStatus](c.t, c.run("", "cluster", "status", "--json").stdout)
 }

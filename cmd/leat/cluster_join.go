@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/access/tlsfile"
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/properties"
 )
 
@@ -72,7 +73,7 @@ func (a *app) findCluster(ctx context.Context, c *serveConfig) error {
 		return err
 	}
 	if len(m.Brokers) == 0 {
-		return errNoBrokers
+		return admin.ErrNoBrokers
 	}
 	// After a restart the list may include this node.
 	self := int32(c.cluster.nodeID)

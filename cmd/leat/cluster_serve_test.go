@@ -29,7 +29,7 @@ func TestServeCluster(t *testing.T) {
 	mustLeat(t, "a\nb\nc\n", "produce", "t", brokers)
 
 	status := func() (s clusterStatus) {
-		require.NoError(t, json.Unmarshal([]byte(mustLeat(t, "", "cluster", "status", "--json", brokers)), &s))
+		require.NoError(t, json.Unmarshal([]byte(leatIn(t, testContext(t), "", "cluster", "status", "--json", brokers).stdout), &s))
 		return s
 	}
 	require.Eventually(t, func() bool {
@@ -45,7 +45,7 @@ func TestServeCluster(t *testing.T) {
 		s := status()
 		return len(s.Brokers) == 3 && s.Brokers[2].Down && s.Brokers[2].Replicas > 0
 	}, 30*time.Second, 100*time.Millisecond)
-	require.Regexp(t, `: 3 brokers, .*, broker 3 is down\n(?s:.*)\n3 +`+regexp.QuoteMeta(addrs[5])+` .* down\n`, mustLeat(t, "", "cluster", "status", brokers))
+	require.Regexp(t, `: 3 brokers, .*, broker 3 is down\n(?s:.*)\n3 +`+regexp.QuoteMeta(addrs[5])+` .* down\n`, leatIn(t, testContext(t), "", "cluster", "status", brokers).stdout)
 	for _, p := range nodes {
 		require.Zero(t, p.end(t, syscall.SIGTERM), p.diagnostics())
 	}

@@ -26,22 +26,24 @@ import (
 
 // clusterStatus is the JSON output of cluster status.
 type clusterStatus struct {
-	Cluster         string               `json:"cluster"`         // "" if the brokers do not report it
-	Controller      int32                `json:"controller"`      // -1 if there is none
-	Quorum          bool                 `json:"quorum"`          // if false, the other fields are the last known state
-	MetadataVoters  []int32              `json:"metadata_voters"` // null if unknown
-	Brokers         []brokerStatus       `json:"brokers"`
-	Topics          int                  `json:"topics"` // including internal topics
-	Partitions      int                  `json:"partitions"`
-	UnderReplicated []unhealthyPartition `json:"under_replicated"`
-	WithoutLeader   []unhealthyPartition `json:"without_leader"`
-	OneReplica      int                  `json:"one_replica"` // partitions with a single replica
-	ShardBytes      map[uint64]int64     `json:"shard_bytes"` // the size of one replica, for the shards whose size is known
-	Transfers       []admin.Transfer     `json:"transfers"`
-	Troubles        []string             `json:"troubles"` // alerts: corruption, dead nodes and their repair
-	Unknown         []string             `json:"unknown"`  // what could not be determined, and why
+	Cluster         string                 `json:"cluster"`         // "" if the brokers do not report it
+	Controller      int32                  `json:"controller"`      // -1 if there is none
+	Quorum          bool                   `json:"quorum"`          // if false, the other fields are the last known state
+	MetadataVoters  []int32                `json:"metadata_voters"` // null if unknown
+	Brokers         []brokerStatus         `json:"brokers"`
+	Topics          int                    `json:"topics"` // including internal topics
+	Partitions      int                    `json:"partitions"`
+	UnderReplicated []unhealthyPartition   `json:"under_replicated"`
+	WithoutLeader   []unhealthyPartition   `json:"without_leader"`
+	OneReplica      int                    `json:"one_replica"` // partitions with a single replica
+	Hidden          *wire.HiddenPartitions `json:"hidden"`      // partitions that the user may not describe, which the other fields omit; null if unknown
+	ShardBytes      map[uint64]int64       `json:"shard_bytes"` // the size of one replica, for the shards whose size is known
+	Transfers       []admin.Transfer       `json:"transfers"`
+	Troubles        []string               `json:"troubles"` // alerts: corruption, dead nodes and their repair
+	Unknown         []string               `json:"unknown"`  // what could not be determined, and why
 
 	replicas map[int32]int // replica count by broker, including dead brokers
+	failed   error         // the first fault that added to Unknown
 }
 
 type brokerStatus struct {
@@ -72,32 +74,42 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 	}
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
 		step := a.client.timeout / statusSteps
-		v, err := viewCluster(ctx, client, step)
+		v, err := admin.DescribeCluster(ctx, client, step, step)
 		if err != nil {
 			return err
 		}
 		s := newClusterStatus(v)
 		s.addDetails(ctx, client, step)
-		s.addDown(ctx, client, step)
-		if err := a.print(s, s.write); err != nil || s.Quorum {
-			return err
-		}
-		return hintf(errors.New("the cluster has no quorum: no reachable broker knows a controller"),
-			"start the nodes that are down, or repair the network between them")
+		s.addDown(ctx, v.Source, step)
+		return cmp.Or(a.print(s, s.write), s.err())
 	})
 	return cmd
+}
+
+// err returns an error unless all partitions are known to be available.
+func (s *clusterStatus) err() error {
+	offline := len(s.WithoutLeader)
+	if s.Hidden != nil {
+		offline += s.Hidden.WithoutLeader
+	}
+	const hint = "start the nodes that are down, or repair the network between them"
+	switch {
+	case !s.Quorum:
+		return hintf(errors.New("the cluster has no quorum: no reachable broker knows a controller"), hint)
+	case offline > 0:
+		return hintf(fmt.Errorf("%d partitions have no leader", offline), hint)
+	}
+	return annotate(s.failed, "", "the status is incomplete")
 }
 
 // statusSteps divides --timeout among the steps of cluster status, so that a broker that hangs
 // leaves time to report it.
 const statusSteps = 5
 
-func newClusterStatus(v clusterView) *clusterStatus {
-	s := &clusterStatus{Cluster: wire.String(v.ClusterID), Controller: v.ControllerID, Quorum: v.ControllerID >= 0, Topics: len(v.Topics),
+func newClusterStatus(v *admin.Cluster) *clusterStatus {
+	s := &clusterStatus{Cluster: wire.String(v.ClusterID), Controller: v.ControllerID, Quorum: v.Quorum(), Hidden: v.Hidden, Topics: len(v.Topics),
 		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []admin.Transfer{}, Troubles: []string{}, Unknown: []string{},
 		ShardBytes: make(map[uint64]int64), replicas: make(map[int32]int)}
-	// Without a quorum no controller fences a dead node, so the metadata still lists its replicas.
-	isDown := func(id int32) bool { return !s.Quorum && v.unreachable[id] != nil }
 	leaders := make(map[int32]int)
 	for _, t := range v.Topics {
 		name := wire.String(t.Topic)
@@ -105,13 +117,10 @@ func newClusterStatus(v clusterView) *clusterStatus {
 			s.addUnknown(cmp.Or(kerr.ErrorForCode(t.ErrorCode), admin.ErrNoResult), "partitions of topic %q", name)
 		}
 		for _, p := range t.Partitions {
-			if isDown(p.Leader) {
-				p.Leader = -1
-			}
 			if p.ErrorCode != 0 && len(p.Replicas) == 0 {
 				s.addUnknown(kerr.ErrorForCode(p.ErrorCode), "replicas of topic %q partition %d", name, p.Partition)
 			}
-			s.count(unhealthyPartition{name, p.Partition, p.Leader, nonNil(p.Replicas), nonNil(slices.DeleteFunc(p.ISR, isDown))}, leaders)
+			s.count(unhealthyPartition{name, p.Partition, p.Leader, nonNil(p.Replicas), nonNil(p.ISR)}, leaders)
 		}
 	}
 	for _, list := range [][]unhealthyPartition{s.UnderReplicated, s.WithoutLeader} {
@@ -119,14 +128,17 @@ func newClusterStatus(v clusterView) *clusterStatus {
 			return base.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(base.TopicPartition{Topic: b.Topic, Partition: b.Partition})
 		})
 	}
+	if h := s.Hidden; h != nil && h.UnderReplicated+h.WithoutLeader > 0 {
+		s.addUnknown(kerr.TopicAuthorizationFailed, "which hidden partitions are under-replicated (%d) or have no leader (%d)", h.UnderReplicated, h.WithoutLeader)
+	}
 	if n := s.Partitions - len(s.WithoutLeader); !s.Quorum && n > 0 {
 		s.addUnknown(errors.New("no quorum"), "whether %d more partitions have a leader", n)
 	}
 	for _, b := range v.Brokers {
-		err := v.unreachable[b.NodeID]
+		err := v.Unreachable[b.NodeID]
 		s.Brokers = append(s.Brokers, brokerStatus{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Rack: b.Rack,
-			Leaders: leaders[b.NodeID], Replicas: s.replicas[b.NodeID], Down: isDown(b.NodeID), Unreachable: err != nil})
-		if !isDown(b.NodeID) {
+			Leaders: leaders[b.NodeID], Replicas: s.replicas[b.NodeID], Down: v.Down(b.NodeID), Unreachable: err != nil})
+		if !v.Down(b.NodeID) {
 			s.addUnknown(err, "state of unreachable broker %d", b.NodeID)
 		}
 	}
@@ -137,7 +149,8 @@ func newClusterStatus(v clusterView) *clusterStatus {
 // addUnknown records that err prevented something from being determined. It ignores a nil err.
 func (s *clusterStatus) addUnknown(err error, format string, args ...any) {
 	if err != nil {
-		s.Unknown = append(s.Unknown, annotate(err, "", format, args...).Error())
+		err = annotate(err, "", format, args...)
+		s.Unknown, s.failed = append(s.Unknown, err.Error()), cmp.Or(s.failed, err)
 	}
 }
 
@@ -146,14 +159,7 @@ func (s *clusterStatus) sortBrokers() {
 }
 
 // addDown adds the fenced brokers, which Metadata responses omit.
-func (s *clusterStatus) addDown(ctx context.Context, client *kgo.Client, timeout time.Duration) {
-	var from kmsg.Requestor = client
-	if i := slices.IndexFunc(s.Brokers, func(b brokerStatus) bool { return !b.Unreachable }); i >= 0 {
-		from = client.Broker(int(s.Brokers[i].ID))
-	}
-	if i := slices.IndexFunc(s.Brokers, func(b brokerStatus) bool { return !b.Unreachable && b.ID == s.Controller }); i >= 0 {
-		from = client.Broker(int(s.Controller))
-	}
+func (s *clusterStatus) addDown(ctx context.Context, from kmsg.Requestor, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	req := kmsg.NewPtrDescribeClusterRequest()
@@ -161,6 +167,10 @@ func (s *clusterStatus) addDown(ctx context.Context, client *kgo.Client, timeout
 	resp, err := req.RequestWith(ctx, from)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	if err != nil && lacksAPI(ctx, from, kmsg.DescribeCluster) { // no fault
+		s.Unknown = append(s.Unknown, "which brokers are fenced: the brokers do not support DescribeCluster")
+		return
 	}
 	if err != nil {
 		s.addUnknown(err, "which brokers are fenced")
@@ -180,7 +190,7 @@ func (s *clusterStatus) addDown(ctx context.Context, client *kgo.Client, timeout
 func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, timeout time.Duration) {
 	transfers, alerts := make([][]admin.Transfer, len(s.Brokers)), make([][]string, len(s.Brokers))
 	sizes, voters := make([]map[uint64]int64, len(s.Brokers)), make([][]int32, len(s.Brokers))
-	errs := eachBroker(ctx, timeout, len(s.Brokers), func(ctx context.Context, i int) error {
+	errs := admin.EachBroker(ctx, timeout, len(s.Brokers), func(ctx context.Context, i int) error {
 		b := &s.Brokers[i]
 		if b.Unreachable {
 			return nil // already reported
@@ -284,11 +294,14 @@ func (s *clusterStatus) write(w io.Writer) {
 		}
 		row(w, b.ID, b.Address, rack, b.Leaders, b.Replicas, size, strings.Join(notes, ", "))
 	}
-	atLeast := ""
-	if !s.Quorum {
+	atLeast, hidden := "", s.Hidden != nil && s.Hidden.Partitions > 0
+	if !s.Quorum || hidden && s.Hidden.UnderReplicated+s.Hidden.WithoutLeader > 0 {
 		atLeast = "at least "
 	}
 	fmt.Fprintf(w, "\n%s%d partitions are under-replicated, %s%d have no leader\n", atLeast, len(s.UnderReplicated), atLeast, len(s.WithoutLeader))
+	if hidden {
+		fmt.Fprintf(w, "%d more partitions are hidden: this user may not describe their topics\n", s.Hidden.Partitions)
+	}
 	if len(s.ShardBytes) > 0 {
 		sizes := slices.Collect(maps.Values(s.ShardBytes))
 		fmt.Fprintf(w, "shard sizes at the last measurement: smallest %s, largest %s\n", bytesize.Format(slices.Min(sizes)), bytesize.Format(slices.Max(sizes)))

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"net"
@@ -187,7 +188,7 @@ func TestCommandConfigTLS(t *testing.T) {
 		require.NoError(t, err, name)
 		client, err := kgo.NewClient(opts...)
 		require.NoError(t, err, name)
-		conn, err := tls.Dial("tcp", ln.Addr().String(), client.OptValue(kgo.DialTLSConfig).(*tls.Config))
+		conn, err := client.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error))(t.Context(), "tcp", ln.Addr().String())
 		client.Close()
 		if tt.want != "" {
 			assert.ErrorContains(t, err, tt.want, name)

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/access/tlsfile"
+	"github.com/leatlog/leat/internal/admin"
 )
 
 const (
@@ -37,7 +38,10 @@ type connection struct {
 	timeout     time.Duration  // for broker requests; positive
 
 	// dial replaces the operating system's network in tests. It cannot be combined with TLS.
-	dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	dial admin.DialFunc
+	// failSilent is set by the commands that must work while some brokers hang; see admin.FailSilent.
+	failSilent bool
+	shun       time.Duration
 }
 
 func (c *connection) addFlags(f *pflag.FlagSet, getenv func(string) string) {
@@ -68,7 +72,6 @@ func (c *connection) options() ([]kgo.Opt, error) {
 	o := []kgo.Opt{
 		kgo.SeedBrokers(c.brokers...),
 		kgo.ClientID("leat-cli"),
-		kgo.DialTimeout(c.timeout),
 		kgo.RetryTimeout(c.timeout),
 		kgo.MetadataMinAge(50 * time.Millisecond), // commands read metadata right after changing it
 		// kgo refreshes no sooner after a response that omitted a topic.
@@ -79,11 +82,8 @@ func (c *connection) options() ([]kgo.Opt, error) {
 		return nil, err
 	}
 	o = append(o, login...)
-	if c.dial != nil {
-		o = append(o, kgo.Dialer(c.dial))
-	}
 	if !c.usesTLS() {
-		return o, nil
+		return append(o, kgo.Dialer(c.dialer(nil))), nil
 	}
 	if (c.tlsFiles.Cert.File == "") != (c.tlsFiles.Key.File == "") {
 		return nil, usagef("--tls-cert and --tls-key must be given together, as must ssl.keystore.certificate.chain and ssl.keystore.key")
@@ -92,7 +92,22 @@ func (c *connection) options() ([]kgo.Opt, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append(o, kgo.DialTLSConfig(t)), nil
+	return append(o, kgo.Dialer(c.dialer(t))), nil
+}
+
+// dialer returns the function that connects to brokers, with TLS if config is not nil.
+func (c *connection) dialer(config *tls.Config) admin.DialFunc {
+	plain := &net.Dialer{Timeout: c.timeout}
+	dial := plain.DialContext
+	if config != nil {
+		dial = (&tls.Dialer{NetDialer: plain, Config: config}).DialContext
+	} else if c.dial != nil {
+		dial = c.dial
+	}
+	if c.failSilent {
+		return admin.FailSilent(dial, len(c.brokers), max(c.timeout/8, time.Second), c.shun)
+	}
+	return dial
 }
 
 func (c *connection) usesTLS() bool {
@@ -159,9 +174,23 @@ func (a *app) withAdmin(f func(ctx context.Context, adm *kadm.Client, args []str
 
 // withClient is withAdmin with a kgo client, for requests that kadm does not cover.
 func (a *app) withClient(f func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
-	return a.withConnection(func(ctx context.Context, c *kgo.Client, args []string) error {
+	run := a.withConnection(func(ctx context.Context, c *kgo.Client, args []string) error {
 		return a.within(ctx, func(ctx context.Context) error { return f(ctx, c, args) })
 	})
+	return func(cmd *cobra.Command, args []string) error {
+		a.client.failSilent, a.client.shun = true, a.client.timeout
+		return run(cmd, args)
+	}
+}
+
+// halfOfRest returns a context for a step that may wait for a broker in vain. It ends when half of ctx's
+// remaining time has passed, so that the following steps can still run.
+func halfOfRest(ctx context.Context) (context.Context, context.CancelFunc) {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, time.Until(deadline)/2)
 }
 
 // within calls f, which must finish within --timeout.
@@ -170,7 +199,11 @@ func (a *app) within(ctx context.Context, f func(ctx context.Context) error) err
 	defer cancel()
 	err := f(within)
 	if errors.Is(err, context.DeadlineExceeded) && context.Cause(within) != nil && ctx.Err() == nil {
-		err = hintf(context.Cause(within), "increase --timeout to wait longer")
+		cause := context.Cause(within)
+		if err.Error() != context.DeadlineExceeded.Error() { // it says what is missing
+			cause = fmt.Errorf("%w: %w", cause, err)
+		}
+		err = hintf(cause, "increase --timeout to wait longer")
 	}
 	return err
 }

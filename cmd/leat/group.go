@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 func (a *app) groupCommand() *cobra.Command {
@@ -55,7 +56,7 @@ type groupPartition struct {
 func describeMembers(ctx context.Context, adm *kadm.Client, group string) (admin.Group, error) {
 	g, err := admin.DescribeConsumerGroup(ctx, adm, group)
 	if err == nil || ctx.Err() != nil {
-		return g, err
+		return g, annotate(err, "", "group %q", group)
 	}
 	if !errors.Is(err, kerr.GroupIDNotFound) && !errors.Is(err, kerr.UnsupportedVersion) && !someBrokerLacks(ctx, adm, kmsg.ConsumerGroupDescribe) {
 		return g, annotate(err, "", "group %q", group) // DescribeGroups would not find a KIP-848 group
@@ -124,11 +125,10 @@ func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) err
 	return kerr.ErrorForCode(resp.Groups[0].ErrorCode)
 }
 
-// describeGroup describes a group, including its assigned partitions and those with committed
-// offsets.
+// describeGroup describes a group in all partitions of the topics that it is assigned or has committed
+// offsets for. If the lag of some is unknown, it returns the group and an error.
 func describeGroup(ctx context.Context, client *kgo.Client, group string) (*describedGroup, error) {
-	adm := kadm.NewClient(client)
-	d, err := describeMembers(ctx, adm, group)
+	d, err := describeMembers(ctx, kadm.NewClient(client), group)
 	if err != nil {
 		return nil, err
 	}
@@ -136,56 +136,72 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 	if err != nil {
 		return nil, err
 	}
-	g := &describedGroup{Group: group, State: d.State, Type: d.Type, Assignor: d.Assignor, Coordinator: d.Coordinator, Members: d.Members}
-	owner := make(map[base.TopicPartition]string)
-	commits.Each(func(o kadm.OffsetResponse) { owner[base.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = "" })
-	maps.Copy(owner, d.Owners())
-	var names []string
-	for tp := range owner {
-		names = append(names, tp.Topic)
+	g := &describedGroup{Group: group, State: d.State, Type: d.Type, Assignor: d.Assignor, Coordinator: d.Coordinator,
+		Members: nonNil(d.Members), Partitions: []groupPartition{}}
+	owners, leaders := d.Owners(), make(map[base.TopicPartition]int32)
+	commits.Each(func(o kadm.OffsetResponse) { leaders[base.TopicPartition{Topic: o.Topic, Partition: o.Partition}] = -1 })
+	for tp := range owners {
+		leaders[tp] = -1
 	}
-	slices.Sort(names)
-	names = slices.Compact(names)
-	var starts, ends kadm.ListedOffsets
-	if len(names) > 0 { // an empty list would mean all topics
-		var startsErr, endsErr error
-		starts, startsErr = adm.ListStartOffsets(ctx, names...)
-		ends, endsErr = adm.ListEndOffsets(ctx, names...)
-		if err := errors.Join(startsErr, endsErr); err != nil && ctx.Err() != nil {
-			return nil, err
-		} // offsets that failed, such as those of a deleted topic, are null
-	}
-	for tp, member := range owner {
-		p := groupPartition{Topic: tp.Topic, Partition: tp.Partition, Member: member,
-			LogStart: offsetPointer(starts, tp), End: offsetPointer(ends, tp)}
+	topicErrs := findLeaders(ctx, client, leaders)
+	bounds := listBounds(ctx, client, leaders)
+	var unknown unknownOffsets
+	for _, tp := range slices.SortedFunc(maps.Keys(leaders), base.TopicPartition.Compare) {
+		start, end, err := bounds.of(tp)
+		p := groupPartition{Topic: tp.Topic, Partition: tp.Partition, Member: owners[tp], LogStart: knownOffset(start), End: knownOffset(end)}
 		if o, ok := commits.Lookup(tp.Topic, tp.Partition); ok && o.At >= 0 {
-			p.Committed = &o.At
+			p.Committed, start = &o.At, max(start, o.At)
 		}
-		if p.End != nil && p.LogStart != nil {
-			from := *p.LogStart
-			if p.Committed != nil {
-				from = *p.Committed
-			}
-			lag := max(0, *p.End-from)
-			p.Lag = &lag
-			g.Lag += lag
-		} else {
-			g.LagUnknown++
+		if err == nil {
+			p.Lag = new(max(0, end-start))
+			g.Lag += *p.Lag
+		} else if g.LagUnknown++; !errors.Is(topicErrs[tp.Topic], kerr.UnknownTopicOrPartition) { // a deleted topic is no fault
+			unknown.add(cmp.Or(topicErrs[tp.Topic], err))
 		}
 		g.Partitions = append(g.Partitions, p)
 	}
-	slices.SortFunc(g.Partitions, func(a, b groupPartition) int {
-		return base.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(base.TopicPartition{Topic: b.Topic, Partition: b.Partition})
-	})
-	g.Members, g.Partitions = nonNil(g.Members), nonNil(g.Partitions)
-	return g, nil
+	return g, annotate(unknown.err(), "", "group %q", group)
 }
 
-func offsetPointer(l kadm.ListedOffsets, tp base.TopicPartition) *int64 {
-	if o := offsetOr(l, tp.Topic, tp.Partition, -1); o >= 0 {
-		return &o
+// findLeaders sets the leaders of partitions, and adds the other partitions of their topics. It returns
+// the errors by topic.
+func findLeaders(ctx context.Context, client *kgo.Client, leaders map[base.TopicPartition]int32) map[string]error {
+	if len(leaders) == 0 {
+		return nil
 	}
-	return nil
+	errs := make(map[string]error)
+	for tp := range leaders {
+		errs[tp.Topic] = admin.ErrNoResult
+	}
+	req := kmsg.NewPtrMetadataRequest() // kadm would fail all topics if one is denied
+	req.AllowAutoTopicCreation = false
+	for name := range errs {
+		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	if m, err := req.RequestWith(ctx, client); err != nil {
+		for name := range errs {
+			errs[name] = err
+		}
+	} else {
+		for _, t := range m.Topics {
+			errs[wire.String(t.Topic)] = kerr.ErrorForCode(t.ErrorCode)
+			for _, p := range t.Partitions {
+				leaders[base.TopicPartition{Topic: wire.String(t.Topic), Partition: p.Partition}] = p.Leader
+			}
+		}
+	}
+	for name, err := range errs {
+		errs[name] = annotate(err, "", "topic %q", name)
+	}
+	return errs
+}
+
+// knownOffset returns nil for a negative offset.
+func knownOffset(offset int64) *int64 {
+	if offset < 0 {
+		return nil
+	}
+	return &offset
 }
 
 // formatOptional formats *n, or "-" if n is nil.

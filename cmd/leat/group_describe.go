@@ -6,10 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sync/errgroup"
 )
+
+// groupsAtOnce bounds the groups that are described concurrently.
+const groupsAtOnce = 64
 
 func (a *app) groupDescribeCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -19,18 +24,18 @@ func (a *app) groupDescribeCommand() *cobra.Command {
 		ValidArgsFunction: a.completeGroups,
 	}
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, names []string) error {
-		var groups []*describedGroup
-		var errs []error
-		for _, name := range names {
-			g, err := describeGroup(ctx, client, name)
-			if err != nil {
-				errs = append(errs, err)
-				continue
-			}
-			groups = append(groups, g)
+		groups, errs := make([]*describedGroup, len(names)), make([]error, len(names))
+		var all errgroup.Group // so that a group without a coordinator leaves time for the others
+		all.SetLimit(groupsAtOnce)
+		for i, name := range names {
+			all.Go(func() error {
+				groups[i], errs[i] = describeGroup(ctx, client, name)
+				return nil
+			})
 		}
-		if groups == nil || ctx.Err() != nil {
-			return cmp.Or(errors.Join(errs...), ctx.Err())
+		_ = all.Wait() // the errors are in errs
+		if groups = slices.DeleteFunc(groups, func(g *describedGroup) bool { return g == nil }); len(groups) == 0 {
+			return errors.Join(errs...)
 		}
 		err := a.print(groups, func(w io.Writer) {
 			for i, g := range groups {
@@ -55,8 +60,15 @@ func (g *describedGroup) write(w io.Writer) {
 		fmt.Fprintln(w)
 		row(w, "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER")
 	}
+	uncommitted := 0
 	for _, p := range g.Partitions {
+		if p.Committed == nil {
+			uncommitted++
+		}
 		row(w, p.Topic, p.Partition, formatOptional(p.Committed), formatOptional(p.End), formatOptional(p.Lag), cmp.Or(p.Member, "-"))
+	}
+	if uncommitted > 0 {
+		fmt.Fprintf(w, "%d partitions have no committed offset; their lag counts from the log start\n", uncommitted)
 	}
 	if len(g.Members) > 0 {
 		fmt.Fprintln(w)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,22 +36,33 @@ func (a *app) groupListCommand() *cobra.Command {
 	}
 	cmd.Flags().StringSliceVar(&states, "state", nil, "list only groups in these `states`: Stable, Empty, ...")
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
-		groups, err := awaitGroups(ctx, client, states)
-		if err != nil {
-			return err
+		groups, failed := awaitGroups(ctx, client, states)
+		if failed != nil && len(groups) == 0 {
+			return failed
 		}
-		return a.print(groups, func(w io.Writer) {
+		return errors.Join(failed, a.print(groups, func(w io.Writer) {
 			row(w, "GROUP", "STATE", "COORDINATOR")
 			for _, g := range groups {
 				row(w, g.Group, g.State, g.Coordinator)
 			}
-		})
+			writeIncomplete(w, failed)
+		}))
 	})
 	return cmd
 }
 
-// awaitGroups is listGroups, but retries while a coordinator is loading or moving.
+// writeIncomplete marks a list that failed has cut short.
+func writeIncomplete(w io.Writer, failed error) {
+	if failed != nil {
+		fmt.Fprintln(w, "unknown: whether there are more")
+	}
+}
+
+// awaitGroups is listGroups, but retries for half of the remaining time while a coordinator is loading or
+// moving.
 func awaitGroups(ctx context.Context, client *kgo.Client, states []string) ([]listedGroup, error) {
+	ctx, cancel := halfOfRest(ctx)
+	defer cancel()
 	groups, err := listGroups(ctx, client, states)
 	for again := newPace(5); kerr.IsRetriable(err) && again.wait(ctx) == nil; {
 		next, nextErr := listGroups(ctx, client, states)
@@ -58,23 +70,22 @@ func awaitGroups(ctx context.Context, client *kgo.Client, states []string) ([]li
 			groups, err = next, nextErr
 		}
 	}
-	if err != nil {
-		return nil, fmt.Errorf("the list of groups is incomplete: %w", err)
-	}
-	return groups, nil
+	return groups, annotate(err, "", "the list of groups is incomplete")
 }
 
-// listGroups returns the groups of all coordinators, sorted. It does not use kadm, which ignores
-// the error code of a ListGroups response.
+// listGroups returns the groups of all coordinators, sorted. With an error, it returns those of the
+// coordinators that responded. It does not use kadm, which ignores the error code of a ListGroups response.
 func listGroups(ctx context.Context, client *kgo.Client, states []string) ([]listedGroup, error) {
 	groups, asked := []listedGroup{}, make(map[int32][]int32)
+	var failed error
 	for _, shard := range client.RequestSharded(ctx, peer.NewListGroupsRequest(states, nil)) {
 		resp, _ := shard.Resp.(*kmsg.ListGroupsResponse)
 		if shard.Err == nil {
 			shard.Err = kerr.ErrorForCode(resp.ErrorCode)
 		}
 		if shard.Err != nil {
-			return nil, fmt.Errorf("broker %d: %w", shard.Meta.NodeID, shard.Err)
+			failed = cmp.Or(failed, fmt.Errorf("broker %d: %w", shard.Meta.NodeID, shard.Err))
+			continue
 		}
 		asked[shard.Meta.NodeID] = peer.ListedPartitions(resp)
 		for _, g := range resp.Groups {
@@ -82,10 +93,13 @@ func listGroups(ctx context.Context, client *kgo.Client, states []string) ([]lis
 		}
 	}
 	if len(asked) == 0 {
-		return nil, errNoBrokers
+		return nil, cmp.Or(failed, admin.ErrNoBrokers)
+	}
+	if failed == nil {
+		failed = checkCoordinators(ctx, client, asked)
 	}
 	slices.SortFunc(groups, func(a, b listedGroup) int { return strings.Compare(a.Group, b.Group) })
-	return slices.CompactFunc(groups, func(a, b listedGroup) bool { return a.Group == b.Group }), checkCoordinators(ctx, client, asked)
+	return slices.CompactFunc(groups, func(a, b listedGroup) bool { return a.Group == b.Group }), failed
 }
 
 // checkCoordinators returns an error if a partition of the offsets topic is not covered by its

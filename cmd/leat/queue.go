@@ -34,15 +34,12 @@ func (a *app) queueListCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 	}
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
-		names, err := queueNames(ctx, client)
-		if err != nil {
-			return err
+		names, failed := queueNames(ctx, client)
+		if failed != nil && len(names) == 0 {
+			return failed
 		}
 		queues := admin.DescribeQueues(ctx, client, names)
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		return a.print(queues, func(w io.Writer) {
+		return errors.Join(failed, queueFaults(queues), a.print(queues, func(w io.Writer) {
 			row(w, "QUEUE", "DEPTH", "IN FLIGHT", "DELAYED", "DEAD LETTERS", "OLDEST")
 			for _, q := range queues {
 				row(w, q.Name, knownCount(q.Depth), knownCount(q.InFlight), knownCount(q.Delayed), knownCount(q.DeadLetters), oldestAge(&q.QueueCounts))
@@ -50,12 +47,22 @@ func (a *app) queueListCommand() *cobra.Command {
 			for _, q := range queues {
 				writeUnknown(w, q)
 			}
-		})
+			writeIncomplete(w, failed)
+		}))
 	})
 	return cmd
 }
 
-// queueNames returns the names of all share groups, sorted.
+// queueFaults returns an error if a fault has left values of the queues unknown.
+func queueFaults(queues []*admin.Queue) error {
+	var errs []error
+	for _, q := range queues {
+		errs = append(errs, annotate(q.Failed, "", "queue %q", q.Name))
+	}
+	return errors.Join(errs...)
+}
+
+// queueNames returns the names of all share groups, sorted. With an error, some may be missing.
 func queueNames(ctx context.Context, client *kgo.Client) (names []string, err error) {
 	groups, err := awaitGroups(ctx, client, nil)
 	for _, g := range groups {
@@ -75,10 +82,10 @@ func (a *app) queueDescribeCommand() *cobra.Command {
 	}
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, names []string) error {
 		queues, failed := describeQueues(ctx, client, names)
-		if len(queues) == 0 || ctx.Err() != nil {
-			return cmp.Or(failed, ctx.Err())
+		if len(queues) == 0 {
+			return failed
 		}
-		return errors.Join(failed, a.print(queues, func(w io.Writer) {
+		return errors.Join(failed, queueFaults(queues), a.print(queues, func(w io.Writer) {
 			for i, q := range queues {
 				if i > 0 {
 					fmt.Fprintln(w)

@@ -1,22 +1,23 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 )
 
 // Package kadm returns whatever a response lists. The functions here turn an omission into an
 // error, so that no command reports it as empty or successful.
-
-// errNoBrokers is returned for a Metadata response without content.
-var errNoBrokers = errors.New("the Metadata response lists no brokers")
 
 // missingResults returns an error for each of names that has no entry in results.
 func missingResults[V any](kind string, names []string, results map[string]V) error {
@@ -52,7 +53,7 @@ func allTopics(ctx context.Context, adm *kadm.Client) (kadm.TopicDetails, error)
 		return nil, err
 	}
 	if len(m.Brokers) == 0 {
-		return nil, errNoBrokers
+		return nil, admin.ErrNoBrokers
 	}
 	var errs []error
 	for _, d := range m.Topics.Sorted() {
@@ -68,7 +69,7 @@ func allTopics(ctx context.Context, adm *kadm.Client) (kadm.TopicDetails, error)
 func listBrokers(ctx context.Context, adm *kadm.Client) ([]int32, error) {
 	brokers, err := adm.ListBrokers(ctx)
 	if err == nil && len(brokers) == 0 {
-		err = errNoBrokers
+		err = admin.ErrNoBrokers
 	}
 	return brokers.NodeIDs(), err
 }
@@ -95,4 +96,41 @@ func listOffsets(ctx context.Context, partitions map[string][]int32, list func(c
 		}
 	}
 	return offsets, nil
+}
+
+// partitionBounds holds the log start offsets and high watermarks of partitions.
+type partitionBounds struct{ starts, ends admin.Offsets }
+
+// listBounds queries the leaders of partitions, for at most half of the remaining time.
+func listBounds(ctx context.Context, client *kgo.Client, leaders map[base.TopicPartition]int32) (b partitionBounds) {
+	ctx, cancel := halfOfRest(ctx)
+	defer cancel()
+	var starts sync.WaitGroup
+	starts.Go(func() { b.starts = admin.ListOffsets(ctx, client, maps.All(leaders), admin.Earliest, false) })
+	b.ends = admin.ListOffsets(ctx, client, maps.All(leaders), admin.Latest, false)
+	starts.Wait()
+	return b
+}
+
+// of returns the offsets of a partition. Each is -1 if it is unknown, and err then says why.
+func (b *partitionBounds) of(tp base.TopicPartition) (start, end int64, err error) {
+	first, last := b.starts.Of(tp.Topic, tp.Partition), b.ends.Of(tp.Topic, tp.Partition)
+	return first.Offset(), last.Offset(), annotate(cmp.Or(last.Err, first.Err), "", "topic %q partition %d", tp.Topic, tp.Partition)
+}
+
+// unknownOffsets counts the partitions that a result lacks offsets for.
+type unknownOffsets struct {
+	partitions int
+	first      error
+}
+
+// add counts a partition unless err is nil.
+func (u *unknownOffsets) add(err error) {
+	if err != nil {
+		u.partitions, u.first = u.partitions+1, cmp.Or(u.first, err)
+	}
+}
+
+func (u *unknownOffsets) err() error {
+	return annotate(u.first, "", "offsets of %d partitions are unknown", u.partitions)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,10 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 )
 
 // describedTopic is a topic in the JSON output of topic describe.
@@ -22,7 +25,7 @@ type describedTopic struct {
 	ID         string               `json:"id"`
 	Internal   bool                 `json:"internal"`
 	Partitions []describedPartition `json:"partitions"`
-	Configs    []describedConfig    `json:"configs"`
+	Configs    []describedConfig    `json:"configs"` // null if unknown
 }
 
 type describedPartition struct {
@@ -52,8 +55,8 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 		ValidArgsFunction: a.completeTopics,
 	}
 	cmd.Flags().BoolVar(&allConfigs, "all-configs", false, "also show properties with default values; --json always does")
-	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, names []string) error {
-		topics, failed := describeTopics(ctx, adm, names)
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, names []string) error {
+		topics, failed := describeTopics(ctx, client, names)
 		if topics == nil {
 			return failed
 		}
@@ -71,8 +74,9 @@ func (a *app) topicDescribeCommand() *cobra.Command {
 }
 
 // describeTopics returns the topics that could be described, or nil if none could. The error covers
-// the rest.
-func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]describedTopic, error) {
+// the rest, and their unknown offsets and configs.
+func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]describedTopic, error) {
+	adm := kadm.NewClient(client)
 	details, err := adm.ListTopicsWithInternal(ctx, names...)
 	if err != nil {
 		return nil, err
@@ -82,45 +86,46 @@ func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]de
 		return nil, missing
 	}
 	names = nil
+	leaders := make(map[base.TopicPartition]int32)
 	for _, d := range found {
 		names = append(names, d.Topic)
+		for _, p := range d.Partitions {
+			leaders[base.TopicPartition{Topic: d.Topic, Partition: p.Partition}] = p.Leader
+		}
 	}
-	// Partitions without a leader have no offsets, but are still shown.
-	starts, startsErr := adm.ListStartOffsets(ctx, names...)
-	ends, endsErr := adm.ListEndOffsets(ctx, names...)
-	if err := errors.Join(startsErr, endsErr); err != nil && ctx.Err() != nil {
-		return nil, err
-	}
-	configs, err := adm.DescribeTopicConfigs(ctx, names...)
-	if err != nil {
-		return nil, err
-	}
+	bounds := listBounds(ctx, client, leaders)
+	configs, configsErr := adm.DescribeTopicConfigs(ctx, names...)
+	var unknown unknownOffsets
 	var out []describedTopic
 	errs := []error{missing}
 	for _, d := range found {
-		t := describedTopic{Name: d.Topic, ID: leat.TopicID(d.ID).String(), Internal: d.IsInternal, Configs: []describedConfig{}, Partitions: []describedPartition{}}
+		t := describedTopic{Name: d.Topic, ID: leat.TopicID(d.ID).String(), Internal: d.IsInternal, Partitions: []describedPartition{}}
 		for _, p := range d.Partitions.Sorted() {
+			start, end, err := bounds.of(base.TopicPartition{Topic: d.Topic, Partition: p.Partition})
+			unknown.add(err)
 			t.Partitions = append(t.Partitions, describedPartition{
 				Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
 				Replicas: nonNil(p.Replicas), InSync: nonNil(p.ISR), Offline: nonNil(p.OfflineReplicas),
-				LogStartOffset: offsetOr(starts, d.Topic, p.Partition, -1), HighWatermark: offsetOr(ends, d.Topic, p.Partition, -1),
+				LogStartOffset: start, HighWatermark: end,
 			})
 		}
 		rc, err := configs.On(d.Topic, nil)
 		if err != nil { // kadm reports a missing result as an unknown topic
-			rc.Err = admin.ErrNoResult
+			rc.Err = cmp.Or(configsErr, admin.ErrNoResult)
 		}
 		if err := rc.Err; err != nil {
 			errs = append(errs, annotate(err, rc.ErrMessage, "configs of topic %q", d.Topic))
+			out = append(out, t)
 			continue
 		}
+		t.Configs = []describedConfig{}
 		for _, c := range rc.Configs {
 			t.Configs = append(t.Configs, describedConfig{c.Key, c.Value, c.Source.String(), c.Source == kmsg.ConfigSourceDefaultConfig})
 		}
 		slices.SortFunc(t.Configs, func(a, b describedConfig) int { return strings.Compare(a.Name, b.Name) })
 		out = append(out, t)
 	}
-	return out, errors.Join(errs...)
+	return out, errors.Join(append(errs, unknown.err())...)
 }
 
 // offsetOr returns a listed offset, or none if it is missing or failed.
@@ -141,6 +146,9 @@ func (t *describedTopic) write(w io.Writer, allConfigs bool) {
 			leader = "none"
 		}
 		row(w, p.Partition, leader, brokerIDs(p.Replicas), brokerIDs(p.InSync), formatOffset(p.LogStartOffset), formatOffset(p.HighWatermark))
+	}
+	if t.Configs == nil {
+		fmt.Fprintln(w, "\nunknown: configs")
 	}
 	shown := 0
 	for _, c := range t.Configs {

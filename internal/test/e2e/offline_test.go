@@ -126,6 +126,7 @@ func TestOnlinePartitionsWithFencedVoter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newOfflineCluster(t, 3, 2)
+		time.Sleep(2 * offlineSession) // until the preferred replicas lead
 		controller, a, b := c.roles()
 		if c.Leader("t", c.with(a, b)[0]) == b {
 			a, b = b, a
