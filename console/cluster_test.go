@@ -72,7 +72,9 @@ func TestCluster(t *testing.T) {
 // Nodes accept the console's connections but do not respond, as starting nodes do.
 func TestPagesWithSilentNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := leattest.NewCluster(t, 3, leattest.WithConfig(func(c *leat.Config) { c.Groups.OffsetsPartitions = 1 }))
+		nodes := leattest.NewCluster(t, 3, leattest.WithConfig(func(c *leat.Config) {
+			c.Cluster, c.Groups.OffsetsPartitions = &leat.ClusterConfig{DisableBalancing: true}, 1
+		}))
 		ctx, l := t.Context(), nodes.Node(1)
 		_, err := l.CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 3})
 		require.NoError(t, err)

@@ -51,7 +51,9 @@ func (c memoryCluster) backUp() error {
 func TestDiagnosticsWithOfflinePartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Cluster.ReplicationFactor, cfg.Groups.OffsetsPartitions = 3, 1 })
+		c := newMemoryCluster(t, func(cfg *leat.Config) {
+			cfg.Cluster.ReplicationFactor, cfg.Cluster.DisableBalancing, cfg.Groups.OffsetsPartitions = 3, true, 1
+		})
 		ctx, l := t.Context(), c.Node(1)
 		c.must("", "topic", "create", "t", "-p", "3", "-r", "1")
 		w, err := l.NewWorker(ctx, "q", []string{"t"})
@@ -72,6 +74,7 @@ func TestDiagnosticsWithOfflinePartition(t *testing.T) {
 		require.NoError(t, l.SetGroupOffsets(ctx, "g", map[leat.TopicPartition]leat.OffsetAndMetadata{committed: {Offset: 1}}))
 		require.Regexp(t, `(?s), lag 5, .*\n2 partitions have no committed offset`, c.must("", "group", "describe", "g"))
 
+		require.NotEqual(t, victim, c.Leader("__consumer_offsets", 0))
 		check := func(c memoryCluster) {
 			topics, stderr := partial[[]describedTopic](c, "topic", "describe", "t")
 			require.Contains(t, stderr, fmt.Sprintf(`topic "t" partition %d`, lost))
