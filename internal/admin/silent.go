@@ -35,8 +35,19 @@ type silentBrokers struct {
 
 // errorFor returns the kind of error after which kgo tries another broker.
 func (s *silentBrokers) errorFor(addr string) error {
-	return &net.OpError{Op: "connect to", Net: addr, Err: fmt.Errorf("no response within %v", s.limit)}
+	return &net.OpError{Op: "connect to", Net: addr, Err: silentError{s.limit, s.shun > 0}}
 }
+
+type silentError struct {
+	limit   time.Duration
+	shunned bool
+}
+
+func (e silentError) Error() string { return fmt.Sprintf("no response within %v", e.limit) }
+
+// Temporary makes kgo retry, without which a coordinator lookup would end at the first silent broker. A
+// retry costs no time only if that broker is shunned.
+func (e silentError) Temporary() bool { return e.shunned }
 
 func (s *silentBrokers) note(addr string) error {
 	s.until.Store(addr, time.Now().Add(s.shun))
