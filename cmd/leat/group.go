@@ -125,10 +125,17 @@ func confirmNoCommits(ctx context.Context, client *kgo.Client, group string) err
 	return kerr.ErrorForCode(resp.Groups[0].ErrorCode)
 }
 
+// lookupAttempts is how often a group's coordinator is looked up. Each lookup starts at another broker,
+// and can end at one that is down.
+const lookupAttempts = 5
+
 // describeGroup describes a group in all partitions of the topics that it is assigned or has committed
 // offsets for. If the lag of some is unknown, it returns the group and an error.
 func describeGroup(ctx context.Context, client *kgo.Client, group string) (*describedGroup, error) {
 	d, err := describeMembers(ctx, kadm.NewClient(client), group)
+	for i := 1; i < lookupAttempts && ctx.Err() == nil && errors.As(err, new(*kadm.ShardErrors)); i++ {
+		d, err = describeMembers(ctx, kadm.NewClient(client), group)
+	}
 	if err != nil {
 		return nil, err
 	}
