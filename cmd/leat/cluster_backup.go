@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/store"
@@ -70,6 +72,9 @@ func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool)
 	if err != nil {
 		return backupResult{}, err
 	}
+	var refreshing sync.WaitGroup
+	refreshing.Go(func() { admin.RefreshBrokers(client) })
+	defer refreshing.Wait()
 	defer client.Close()
 	src := newBackupSource(a, client)
 	src.withUsers = users

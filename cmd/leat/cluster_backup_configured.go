@@ -85,7 +85,14 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 		return r, nil
 	}
 	var r result
+	retried := false
 	err := s.retry(ctx, func(ctx context.Context) (err error) {
+		if retried { // a listed broker may have been fenced
+			if _, err := s.list(ctx, nil); err != nil {
+				return err
+			}
+		}
+		retried = true
 		r, err = readTwice("ACLs, quotas or configs", func() (result, error) { return read(ctx) })
 		return err
 	})

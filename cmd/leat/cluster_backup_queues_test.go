@@ -254,14 +254,6 @@ func TestBackupDuringTransactionalAcks(t *testing.T) {
 			if i == 6 && x.nodes != nil {
 				x.nodes.Kill(3)
 			}
-			if i == 7 && x.nodes != nil {
-				for id := 1; id <= 2; id++ { // the command needs every broker that is not fenced
-					require.Eventually(x, func() bool {
-						info, err := x.nodes.Node(id).ClusterInfo(x.ctx)
-						return err == nil && info.Nodes[2].State == "fenced"
-					}, time.Minute, 100*time.Millisecond)
-				}
-			}
 			for before, began := acked[0].Load(), time.Now(); acked[0].Load() == before; {
 				if time.Since(began) > time.Minute {
 					x.Fatalf("chain 0 is stuck at %d before backup %d: %+v", before, i, x.describe(x.l).QueueCounts)

@@ -92,6 +92,9 @@ func (s *backupSource) addTopics(ctx context.Context, all *backup.Contents) (err
 			func(topics []*backup.Topic) error { return s.pinQueues(ctx, topics) })
 		return err
 	})
+	if err == nil && dirs.lostBroker(s.brokers()) {
+		err = fmt.Errorf("DescribeLogDirs: %w", dirs.err)
+	}
 	if err == nil {
 		err = s.describe(ctx, all.Topics)
 	}
@@ -149,6 +152,13 @@ type logDirs struct {
 	topics map[string]topicShape
 	bytes  map[base.TopicPartition]int64
 	err    error // why the result may be incomplete; hosted services may reject the request
+}
+
+// lostBroker reports whether the request failed for a broker that is not among the live ones, so that
+// another attempt may have a complete result.
+func (d logDirs) lostBroker(live []int32) bool {
+	shards, ok := errors.AsType[*kadm.ShardErrors](d.err)
+	return ok && slices.ContainsFunc(shards.Errs, func(e kadm.ShardError) bool { return !slices.Contains(live, e.Broker.NodeID) })
 }
 
 func (s *backupSource) readLogDirs(ctx context.Context) (logDirs, error) {
@@ -220,7 +230,8 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 		case errors.Is(err, kerr.OffsetOutOfRange): // retention has deleted the offset
 			starts, lerr := s.adm.ListStartOffsets(within, t.Name)
 			if lerr != nil {
-				return nil, errors.Join(err, lerr)
+				err = fmt.Errorf("log start offset: %w", lerr)
+				break
 			}
 			if low, _ := starts.Lookup(t.Name, number); low.Err == nil && base.Offset(low.Offset) > from {
 				from = base.Offset(low.Offset)

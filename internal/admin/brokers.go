@@ -1,0 +1,45 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	brokersRefreshInterval = time.Second
+	// brokersRefreshesMax bounds the refreshes in flight. They overlap because one may wait for a dead broker.
+	brokersRefreshesMax = 8
+)
+
+// RefreshBrokers keeps the client's list of brokers current, and returns once the client is closed.
+//
+// kgo does not refresh the list while it waits for a broker or retries a request to it, so it would do
+// that until its timeout although the broker has been fenced. A refresh that no longer lists the broker
+// fails those requests.
+func RefreshBrokers(client *kgo.Client) {
+	ctx := client.Context()
+	var inFlight errgroup.Group
+	inFlight.SetLimit(brokersRefreshesMax)
+	ticker := time.NewTicker(brokersRefreshInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			inFlight.TryGo(func() error { return refreshBrokers(ctx, client) })
+		case <-ctx.Done():
+			_ = inFlight.Wait() // the client's other requests report an unreachable cluster
+			return
+		}
+	}
+}
+
+func refreshBrokers(ctx context.Context, client *kgo.Client) error {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{} // nil means all topics
+	_, err := req.RequestWith(ctx, client)
+	return err
+}
