@@ -13,7 +13,7 @@ func TestCompactionRoundsStart(t *testing.T) {
 	for name, start := range map[string]func(*compactionRounds){
 		"enough flushes":    func(r *compactionRounds) { r.flushed() },
 		"interval":          func(*compactionRounds) { time.Sleep(roundInterval); synctest.Wait() },
-		"manual compaction": func(r *compactionRounds) { r.addManual(1) },
+		"manual compaction": func(r *compactionRounds) { r.addManual(func(error) {}) },
 		"not fragmented":    func(r *compactionRounds) { r.admit(false, true, false) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -31,7 +31,7 @@ func TestCompactionRoundsStart(t *testing.T) {
 				require.True(t, woken.Load())
 				require.True(t, r.admit(true, true, false))
 				r.admit(true, false, false)
-				require.Equal(t, r.manual > 0, r.admit(true, true, false), "only a manual compaction prolongs the round")
+				require.Equal(t, len(r.manual) > 0, r.admit(true, true, false), "only a manual compaction prolongs the round")
 			})
 		})
 	}

@@ -333,6 +333,9 @@ func (s *Store) backgroundError(err error) {
 	case "flush":
 		_ = s.fail(fmt.Errorf("background flush: %w", err))
 	default:
+		if errors.Is(err, diskfs.ErrNoSpaceForTable) {
+			s.rounds.lackedSpace(err)
+		}
 		pause := s.damages.pauseCompactions()
 		if pause == 0 {
 			return

@@ -1,0 +1,59 @@
+package e2e
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultdisk"
+)
+
+// The copies of retried jobs leave no space for a compaction. Retention must not wait for that
+// compaction, because only retention can free the space.
+func TestRetentionRunsWhileCompactionsLackSpace(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		disk := faultdisk.New(1)
+		disk.SetCapacity(24 << 20)
+		var cfg leat.Config
+		cfg.Dir, cfg.Machine.FS = "/leat", disk.FS()
+		l := open(t, cfg)
+		create(t, l, "jobs", leat.TopicConfig{Retention: time.Hour})
+		logs := create(t, l, "logs", leat.TopicConfig{Retention: 100 * time.Minute})
+		p, err := l.NewProducer()
+		require.NoError(t, err)
+		send := func(topic string) error {
+			rs := make([]leat.Record, 4)
+			for i := range rs {
+				rs[i] = leat.Record{Topic: topic, Value: make([]byte, 30_000)}
+				rand.Read(rs[i].Value)
+			}
+			time.Sleep(time.Millisecond)
+			return onlyError(p.ProduceSync(t.Context(), rs...))
+		}
+		for range 75 {
+			require.NoError(t, send("logs"))
+		}
+		for err == nil {
+			err = send("jobs")
+		}
+		require.ErrorIs(t, err, leat.ErrDiskFull)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
+		defer cancel()
+		err = l.Work(ctx, "q", []string{"jobs"}, func(_ context.Context, j *leat.Job) error {
+			if j.Attempt < 3 {
+				return errors.New("failed")
+			}
+			return nil
+		})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, [2]leat.Offset{300, 300}, bounds(t, logs, 0))
+	})
+}
