@@ -72,6 +72,10 @@ func contentKeys(t testing.TB, s *Store) map[string]string {
 		switch k[0] {
 		case keys.KindMeta, keys.KindRaftMeta, keys.KindRaftEntry, keys.KindDeferred:
 			continue
+		case keys.KindProducers:
+			if id := entryPartition(it.Key()); k == string(keys.Revisit(id)) || k == string(keys.Tombstones(id)) {
+				continue // describes this replica's compaction
+			}
 		case keys.KindData:
 			if !used[k] {
 				continue
