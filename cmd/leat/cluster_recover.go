@@ -42,11 +42,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&cfg.Execute, "execute", false, "perform the recovery")
 	hideInherited(cmd, "json")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
-			if f.Changed && f.Name != "json" {
-				fmt.Fprintf(a.stderr, "warning: --%s is a client flag and does not apply to recover, which works on --dir\n", f.Name)
-			}
-		})
+		a.warnOfClientFlags(cmd)
 		switch {
 		case cfg.Dir == "":
 			return usagef("--dir must name the data directory of a surviving node")
@@ -170,4 +166,13 @@ func partitionNames(all []recovery.RemainingPartition) string {
 		}
 	}
 	return s.String()
+}
+
+// warnOfClientFlags is for a command that works on a directory, and connects to no broker.
+func (a *app) warnOfClientFlags(cmd *cobra.Command) {
+	cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
+		if f.Changed && f.Name != "json" {
+			fmt.Fprintf(a.stderr, "warning: --%s is a client flag and does not apply to %s, which works on --dir\n", f.Name, cmd.Name())
+		}
+	})
 }

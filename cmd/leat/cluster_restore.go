@@ -22,7 +22,10 @@ func (a *app) clusterRestoreCommand() *cobra.Command {
 		Long: "Restore copies a directory that \"leat cluster backup\" has written, and leaves it unchanged. Serve\n" +
 			"the copy standalone, or as one seed of a new cluster whose other nodes have empty directories.",
 		Example: "  leat cluster restore /backups/leat --dir data",
-		Args:    cobra.ExactArgs(1),
+		Args: func(cmd *cobra.Command, args []string) error {
+			a.warnOfClientFlags(cmd)
+			return cobra.ExactArgs(1)(cmd, args)
+		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "data `directory` to create")
 	hideInherited(cmd, "json")

@@ -83,6 +83,7 @@ var scenarios = []scenario{
 var withoutScenario = map[string]string{
 	"serve":           "sends no request",
 	"cluster recover": "sends no request",
+	"cluster restore": "sends no request",
 	"completion":      "sends no request",
 	"cluster join":    "serves until it is stopped; see TestFindClusterWithFaultyResponses",
 	"console":         "is tested in its package",
