@@ -144,8 +144,8 @@ func TestGracefulStopShowsNoOfflinePartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newOfflineCluster(t, 3, 3)
+		time.Sleep(4 * offlineSession) // a transfer to a preferred replica that is closing would need an election
 		controller, _, b := c.roles()
-		time.Sleep(offlineSession)
 		c.SlowAll(leattest.Link{Latency: 10 * time.Millisecond})
 		stopping, stopped := context.WithCancel(t.Context())
 		go func() {
@@ -153,6 +153,7 @@ func TestGracefulStopShowsNoOfflinePartition(t *testing.T) {
 			c.Stop(b)
 		}()
 		defer func() { <-stopping.Done() }()
+		time.Sleep(time.Microsecond) // a request that arrives in the very instant of the fencing does not wait
 		for ; stopping.Err() == nil; time.Sleep(5 * time.Millisecond) {
 			for _, p := range c.metadata(controller) {
 				require.Positive(t, p.Leader)

@@ -91,7 +91,7 @@ func TestProcessDeadLetter(t *testing.T) {
 		require.Len(x, letters, 1)
 		require.Equal(x, "k=bad", string(letters[0].Key)+"="+string(letters[0].Value))
 		require.Len(x, letters[0].Headers, 9)
-		require.Subset(x, headerMap(letters[0]), map[string]string{"trace": "1", "__dlq.errors.original.message": "older",
+		require.Subset(x, headerMap(letters[0]), map[string]string{"trace": "1", "__dlq.errors.original." + leat.DeadLetterErrorHeader: "older",
 			leat.DeadLetterTopicHeader: "in", leat.DeadLetterPartitionHeader: "0",
 			leat.DeadLetterOffsetHeader: "1", leat.DeadLetterGroupHeader: "g", leat.DeadLetterAttemptsHeader: "3", leat.DeadLetterErrorHeader: "poison"})
 	})
