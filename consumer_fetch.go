@@ -201,7 +201,12 @@ func (c *Consumer) failedLocked(p *assignedPartition, at Offset, err error) (mov
 			p.behind.Store(&end)
 		}
 		p.position.CompareAndSwap(int64(at), int64(to))
-		c.log.cfg.Logger.Warn("consumer position reset", "topic", p.tp.Topic, "partition", p.tp.Partition,
+		c.log.metrics.skippedOffsets.Add(int64(max(0, to-at)))
+		logger := c.log.cfg.Logger
+		if c.cfg.group != "" {
+			logger = logger.With("group", c.cfg.group)
+		}
+		logger.Warn("consumer position reset", "topic", p.tp.Topic, "partition", p.tp.Partition,
 			"offset", at, "to", to, "log_start", oor.LogStart, "high_watermark", oor.HighWatermark)
 		return true, nil
 	case errors.As(err, &bad):

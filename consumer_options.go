@@ -97,6 +97,7 @@ type consumerConfig struct {
 	maxPollRecords int
 	maxPollBytes   int
 	fetchBytes     int
+	group          string // of a member's consumer, for the log
 	// beforeWait is called before a Poll blocks. If it returns an error, the Poll fails with it.
 	beforeWait func(ctx context.Context) error
 }

@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 	"testing"
@@ -111,4 +113,22 @@ func TestOffsetsRetentionThatIsSet(t *testing.T) {
 	t.Parallel()
 	runOffsetsTest(t, 0, day, func(x *offsetsTest) { x.requireAfterMonth("update") })
 	runOffsetsTest(t, 0, leat.Forever, func(x *offsetsTest) { x.requireAfterMonth("client", "plain", "update") })
+}
+
+func TestRecordsThatGroupLosesAreVisible(t *testing.T) {
+	t.Parallel()
+	var logged bytes.Buffer
+	l := open(t, leat.Config{Logger: slog.New(slog.NewTextHandler(&logged, nil))})
+	p, err := create(t, l, "in", leat.TopicConfig{}).Partition(0)
+	require.NoError(t, err)
+	produce(t, l, "in", 0, "a", "b", "c", "d")
+	require.NoError(t, l.SetGroupOffsets(t.Context(), "billing", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "in"}: {Offset: 1}}))
+	require.NoError(t, p.DeleteRecords(t.Context(), 3))
+	g, err := l.JoinGroup(t.Context(), "billing", []string{"in"})
+	require.NoError(t, err)
+	_, err = g.Poll(t.Context(), 1)
+	require.NoError(t, err)
+	require.EqualValues(t, 2, l.Metrics().Fetch.SkippedOffsets)
+	require.NoError(t, l.Close())
+	require.Contains(t, logged.String(), `msg="consumer position reset" group=billing topic=in`)
 }
