@@ -77,7 +77,8 @@ type Config struct {
 
 	// RetentionCheckInterval is the time between retention checks
 	// (log.retention.check.interval.ms). Default 5 minutes. If negative, retention runs only
-	// through [Topic.ApplyRetention].
+	// through [Topic.ApplyRetention]. The first check is that long after Open, which lets consumers
+	// catch up after downtime. A program that exits sooner must call ApplyRetention.
 	RetentionCheckInterval time.Duration
 	// CompactionInterval is the time between checks for partitions to compact
 	// (log.cleaner.backoff.ms). Default 15 s. If negative, compaction runs only through
