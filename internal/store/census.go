@@ -62,11 +62,14 @@ type kindCensus struct {
 // tableRun is a set of sstables that overlap each other and no others.
 type tableRun struct {
 	from, to  []byte // inclusive
+	tables    int
+	newest    pebble.SeqNum
 	fileBytes int64
 	stored    int64 // keys and values, including those in blob files
 	deletions bool
 	unknown   bool // Pebble has yet to load the statistics of an sstable
 	garbage   int64
+	compacted bool // but a snapshot kept garbage, which counts until the next measurement
 }
 
 // changed records writes to the key kinds whose bits are set.
@@ -215,10 +218,13 @@ func (s *Store) tableRuns() (all [keys.Kinds][]tableRun, err error) {
 		if bytes.Compare(to, r.to) > 0 {
 			r.to = to
 		}
+		r.tables++
+		r.newest = max(r.newest, t.LargestSeqNum)
 		r.fileBytes += int64(t.Size)
 		r.stored += int64(t.TableStats.RawKeySize + t.TableStats.RawValueSize)
 		r.deletions = r.deletions || t.TableStats.NumDeletions > 0
-		r.unknown = r.unknown || t.TableStats.NumEntries == 0
+		// An sstable with only a deletion of range keys has no entries; see compactRun.
+		r.unknown = r.unknown || t.TableStats.NumEntries == 0 && t.TableStats.CompressionType == nil
 	}
 	return all, nil
 }
@@ -259,16 +265,55 @@ func (s *Store) compactStale(ctx context.Context) (err error) {
 	}
 	for kind := range s.census.kinds {
 		k := &s.census.kinds[kind]
-		k.stale = slices.DeleteFunc(k.stale, func(r tableRun) bool {
-			failed := ctx.Err()
-			if failed == nil {
-				failed = s.compact(ctx, r.from, append(slices.Clip(r.to), 0))
+		var left []tableRun
+		for _, r := range k.stale {
+			freed, failed := s.compactRun(ctx, &r)
+			if pebble.IsCorruptionError(failed) {
+				continue
 			}
-			if failed != nil && err == nil && !pebble.IsCorruptionError(failed) {
+			if failed != nil && err == nil {
 				err = fmt.Errorf("reclaiming space of keys %x to %x: %w", r.from, r.to, failed)
 			}
-			return failed == nil || pebble.IsCorruptionError(failed)
-		})
+			if !freed {
+				left = append(left, r)
+			}
+		}
+		k.stale = left
 	}
 	return err
+}
+
+// compactRun compacts a run, and reports whether that has freed its garbage.
+//
+// A compaction keeps the entries that a Pebble snapshot can read, in the same sstable as those that replace
+// them. Pebble only moves an sstable that overlaps no other, or leaves it in the bottom level. Once the
+// snapshot is closed, compactRun therefore writes something that overlaps it: a deletion of range keys, of
+// which the store has none. It does not affect other keys.
+func (s *Store) compactRun(ctx context.Context, r *tableRun) (freed bool, err error) {
+	if err := ctx.Err(); err != nil || r.compacted {
+		return false, err
+	}
+	end, before := append(slices.Clip(r.to), 0), s.db.Metrics().Snapshots
+	if r.tables == 1 && r.newest > 0 { // Pebble zeroes the sequence number of an entry that hides no other
+		if before.Count > 0 && before.EarliestSeqNum <= r.newest {
+			return false, nil
+		}
+		to := r.to // stays clear of the next sstable
+		if bytes.Equal(r.from, to) {
+			to = end
+		}
+		if err := s.writeDirectly(false, func(b *pebble.Batch) error { return b.RangeKeyDelete(r.from, to, nil) }); err != nil {
+			return false, err
+		}
+		r.tables++
+	}
+	if err := s.compact(ctx, r.from, end); err != nil {
+		return false, err
+	}
+	if s.db.Metrics().Snapshots.PinnedKeys == before.PinnedKeys {
+		return true, nil
+	}
+	r.compacted = true
+	s.census.changed(1 << r.from[0])
+	return false, nil
 }

@@ -86,3 +86,112 @@ func TestSweepReadsOnlyChangedKinds(t *testing.T) {
 		}
 	})
 }
+
+// A compaction keeps the entries that a snapshot can read, in the same sstable as those that replace them.
+func TestSweepFreesWhatASnapshotKept(t *testing.T) {
+	const value = 32 << 10
+	for name, c := range map[string]struct {
+		size   int // of the new values
+		reopen bool
+	}{
+		"overwritten":              {size: 1},
+		"deleted":                  {size: -1},
+		"overwritten and reopened": {size: 1, reopen: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				opts := Options{Dir: "log", FS: NewMemFS()}
+				s, err := Open(opts)
+				require.NoError(t, err)
+				defer func() { require.NoError(t, s.Close()) }()
+				requireIdle := func() {
+					t.Helper()
+					work := func() [3]int64 {
+						m := s.db.Metrics()
+						return [3]int64{m.Flush.Count, m.Compact.Count, s.counters.censusKeys.Load()}
+					}
+					sweepAfter(t, s, time.Minute)
+					before := work()
+					sweepAfter(t, s, time.Hour)
+					require.Equal(t, before, work())
+				}
+				writeKeys(t, s, keys.KindRows, 64, value)
+				require.NoError(t, s.Flush())
+				view := s.RowView()
+				writeKeys(t, s, keys.KindRows, 64, c.size)
+				for range 3 {
+					sweepAfter(t, s, time.Minute)
+					require.InEpsilon(t, 64*value, s.GarbageBytes(), 0.01)
+				}
+				requireIdle()
+
+				require.NoError(t, view.Close())
+				if c.reopen {
+					require.NoError(t, s.Close())
+					s, err = Open(opts)
+					require.NoError(t, err)
+				}
+				sweepAfter(t, s, time.Minute)
+				require.Zero(t, s.db.Metrics().BlobFiles.LiveSize)
+				require.Zero(t, s.GarbageBytes())
+				requireIdle()
+				live, err := s.liveBytes(t.Context(), []byte{keys.KindRows}, []byte{keys.KindRows + 1})
+				require.NoError(t, err)
+				require.Equal(t, c.size > 0, live > 0)
+			})
+		})
+	}
+}
+
+func TestSweepUnderOverlappingSnapshots(t *testing.T) {
+	const value = 32 << 10
+	synctest.Test(t, func(t *testing.T) {
+		s, err := Open(Options{Dir: "log", FS: NewMemFS()})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, s.Close()) }()
+		writeKeys(t, s, keys.KindRows, 64, value)
+		require.NoError(t, s.Flush())
+		view := s.RowView()
+		writeKeys(t, s, keys.KindRows, 64, 1)
+		for range 4 {
+			sweepAfter(t, s, time.Minute)
+			next := s.RowView()
+			require.NoError(t, view.Close())
+			view = next
+		}
+		require.Zero(t, s.db.Metrics().BlobFiles.LiveSize)
+		require.Zero(t, s.GarbageBytes())
+
+		// What is left of the rewrite must not keep the census from completing.
+		require.NoError(t, s.writeDirectly(false, func(b *pebble.Batch) error {
+			return b.RangeKeyDelete(keys.Partition(keys.KindAborted, 1), keys.Partition(keys.KindAborted, 2), nil)
+		}))
+		require.NoError(t, s.Flush())
+		sweepAfter(t, s, time.Minute)
+		sweepAfter(t, s, time.Minute)
+		require.EqualValues(t, 1<<keys.Kinds-1, s.census.unchanged.Load())
+	})
+}
+
+func TestGarbageInPartlyUsedBlobFiles(t *testing.T) {
+	const value = 32 << 10
+	synctest.Test(t, func(t *testing.T) {
+		s, err := Open(Options{Dir: "log", FS: NewMemFS()})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, s.Close()) }()
+		garbageAfter := func(overwritten int) int64 {
+			writeKeys(t, s, keys.KindRows, overwritten, 1)
+			for range 3 {
+				sweepAfter(t, s, time.Minute)
+				require.NoError(t, s.ReclaimDue(t.Context()))
+				synctest.Wait()
+			}
+			return s.Metrics().GarbageBytes
+		}
+		writeKeys(t, s, keys.KindRows, 128, value)
+		require.NoError(t, s.Flush())
+		require.InEpsilon(t, 48*value, garbageAfter(48), 0.01, "too little to rewrite the file")
+		require.Zero(t, garbageAfter(96))
+		require.InEpsilon(t, 32*value, s.db.Metrics().BlobFiles.LiveSize, 0.01)
+	})
+}

@@ -260,11 +260,16 @@ func (s *Store) ReclaimDue(ctx context.Context) error {
 
 // rewriteBlobs has Pebble rewrite blob files if enough of their values, and at least bytesMin, are unused.
 func (s *Store) rewriteBlobs(m *pebble.Metrics, bytesMin int64) error {
-	all, used := m.BlobFiles.ValueSize, m.BlobFiles.ReferencedValueSize
-	if all > used && all-used >= uint64(bytesMin) && float64(all-used) > s.blobRewriteRatio()*float64(all) {
+	unused := unusedBlobBytes(m)
+	if unused >= uint64(bytesMin) && float64(unused) > s.blobRewriteRatio()*float64(m.BlobFiles.ValueSize) {
 		return s.Flush() // a flush makes Pebble check for compactions
 	}
 	return nil
+}
+
+// unusedBlobBytes returns the size of the values in blob files that no sstable references.
+func unusedBlobBytes(m *pebble.Metrics) uint64 {
+	return m.BlobFiles.ValueSize - min(m.BlobFiles.ValueSize, m.BlobFiles.ReferencedValueSize)
 }
 
 // reclaimRange covers partitions with consecutive IDs, from the start of the first to offset upTo
