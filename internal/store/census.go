@@ -51,6 +51,9 @@ type census struct {
 	mu     sync.Mutex // held during a sweep
 	kinds  [keys.Kinds]kindCensus
 	logged int64 // volume.logged at the last sweep
+	// wroteWAL records that compactRun has written since the write-ahead log was emptied. Each such write is
+	// flushed, and so takes a whole file.
+	wroteWAL bool
 }
 
 // kindCensus is the last measurement of a key kind.
@@ -124,11 +127,12 @@ func (s *Store) Sweep(ctx context.Context) (err error) {
 		return err
 	}
 	logged := s.volume.logged.Load()
-	if logged-c.logged < s.opts.MemTableBytes/quietShare && logged-s.wal.shrunk.Load() >= s.opts.MemTableBytes/4 &&
+	if logged-c.logged < s.opts.MemTableBytes/quietShare && (c.wroteWAL || logged-s.wal.shrunk.Load() >= s.opts.MemTableBytes/4) &&
 		s.volume.state.Load().full == nil { // ReclaimPromptly decides then
 		if err := s.shrinkWAL(); err != nil {
 			return err
 		}
+		c.wroteWAL = false
 	}
 	c.logged = logged
 	if err := s.takeCensus(ctx); err != nil {
@@ -306,6 +310,7 @@ func (s *Store) compactRun(ctx context.Context, r *tableRun) (freed bool, err er
 			return false, err
 		}
 		r.tables++
+		s.census.wroteWAL = true
 	}
 	if err := s.compact(ctx, r.from, end); err != nil {
 		return false, err
