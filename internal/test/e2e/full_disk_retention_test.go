@@ -26,10 +26,13 @@ func TestRetentionRunsWhileCompactionsLackSpace(t *testing.T) {
 		l := open(t, cfg)
 		create(t, l, "jobs", leat.TopicConfig{Retention: time.Hour})
 		logs := create(t, l, "logs", leat.TopicConfig{Retention: 100 * time.Minute})
+		w, err := l.NewWorker(t.Context(), "q", []string{"jobs"})
+		require.NoError(t, err)
+		require.NoError(t, w.Close())
 		p, err := l.NewProducer()
 		require.NoError(t, err)
-		send := func(topic string) error {
-			rs := make([]leat.Record, 4)
+		send := func(topic string, n int) error {
+			rs := make([]leat.Record, n)
 			for i := range rs {
 				rs[i] = leat.Record{Topic: topic, Value: make([]byte, 30_000)}
 				rand.Read(rs[i].Value)
@@ -37,11 +40,11 @@ func TestRetentionRunsWhileCompactionsLackSpace(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			return onlyError(p.ProduceSync(t.Context(), rs...))
 		}
-		for range 75 {
-			require.NoError(t, send("logs"))
+		for range 300 {
+			require.NoError(t, send("logs", 1))
 		}
 		for err == nil {
-			err = send("jobs")
+			err = send("jobs", 4)
 		}
 		require.ErrorIs(t, err, leat.ErrDiskFull)
 
