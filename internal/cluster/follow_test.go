@@ -53,6 +53,8 @@ func TestReconcileDoesNotRecreateDeletedPartition(t *testing.T) {
 		require.NoError(t, sh.raft.ReadIndex(t.Context())) // the applied index trails the stored data
 		before, err := c.store.AppliedIndex(sh.id)
 		require.NoError(t, err)
+		sh.stopReconciling()
+		sh.matched = matchedImage{} // as on a new leader
 		require.NoError(t, sh.reconcilePartitions(t.Context(), lagging))
 		after, err := c.store.AppliedIndex(sh.id)
 		require.NoError(t, err)

@@ -48,6 +48,7 @@ const reconcileRetry = 200 * time.Millisecond
 // nothing unless this node leads the shard.
 func (s *shard) reconcile(ctx context.Context) (again bool, err error) {
 	if !s.raft.IsLeader() {
+		s.matched = matchedImage{}
 		return false, nil
 	}
 	img := s.cluster.machine.Image()
@@ -68,43 +69,104 @@ func (s *shard) reconcile(ctx context.Context) (again bool, err error) {
 	return s.restorePreferredLeader(ctx, img)
 }
 
-// reconcilePartitions creates and drops partitions so that the shard matches the metadata.
+// matchedImage records that a shard had exactly the partitions of img when its
+// store.Store.ShardAdditions was additions. img is nil if no such image is known.
+type matchedImage struct {
+	img       *raftmeta.Image
+	additions uint64
+}
+
+// reconcilePartitions creates and drops partitions so that the shard matches the metadata. It lists all
+// partitions only if the shard may have changed since the last call, for example by a late proposal of
+// an earlier leader.
 func (s *shard) reconcilePartitions(ctx context.Context, img *raftmeta.Image) error {
-	have, err := s.cluster.store.ShardPartitions(s.id)
+	last := s.matched
+	s.matched = matchedImage{}
+	additions, err := s.cluster.store.ShardAdditions(s.id) // before the partitions are listed
 	if err != nil {
 		return err
 	}
-	var missing []base.PartitionID
-	for id := range img.PartitionsOf(s.id) {
-		if _, ok := slices.BinarySearch(have, id); !ok {
-			missing = append(missing, id)
-		}
+	var missing, extra []base.PartitionID
+	if last.img != nil && last.additions == additions {
+		missing, extra = changedPartitions(raftmeta.Delta{From: last.img, To: img}, s.id)
+	} else if missing, extra, err = s.comparePartitions(img); err != nil {
+		return err
 	}
+	newest := img
 	if len(missing) > 0 {
 		// An earlier leader may have dropped these partitions for a topic deletion that this node
 		// has not seen yet. Recreated empty, they would reuse offsets.
 		if err := s.cluster.metaShard().ReadIndex(ctx); err != nil {
 			return err
 		}
-		img = s.cluster.machine.Image()
+		newest = s.cluster.machine.Image()
 	}
+	matches := true
 	work, ctx := errgroup.WithContext(ctx)
 	work.SetLimit(partitionChangesMax)
 	for _, id := range missing {
-		if of, ok := img.PartitionIn(s.id, id); ok {
-			create := s.raft.CreatePartition
-			if s.cluster.isTable(img.TopicByID(of.Topic)) {
-				create = s.raft.CreateTable
+		of, ok := newest.PartitionIn(s.id, id)
+		if !ok {
+			matches = false
+			continue
+		}
+		create := s.raft.CreatePartition
+		if s.cluster.isTable(newest.TopicByID(of.Topic)) {
+			create = s.raft.CreateTable
+		}
+		work.Go(func() error { return create(ctx, id) })
+	}
+	for _, id := range extra {
+		if id >= img.NextPartition() { // newer than img
+			matches = false
+			continue
+		}
+		work.Go(func() error { return s.raft.DropPartition(ctx, id) })
+	}
+	if err = work.Wait(); err == nil && matches {
+		s.matched = matchedImage{img, additions + uint64(len(missing))}
+	}
+	return err
+}
+
+// comparePartitions returns the shard's partitions that only img has, and those that only the local
+// replica has.
+func (s *shard) comparePartitions(img *raftmeta.Image) (missing, extra []base.PartitionID, err error) {
+	have, err := s.cluster.store.ShardPartitions(s.id)
+	if err != nil {
+		return nil, nil, err
+	}
+	for id := range img.PartitionsOf(s.id) {
+		if _, ok := slices.BinarySearch(have, id); !ok {
+			missing = append(missing, id)
+		}
+	}
+	return missing, slices.DeleteFunc(have, func(id base.PartitionID) bool {
+		_, ok := img.PartitionIn(s.id, id)
+		return ok
+	}), nil
+}
+
+// changedPartitions returns the partitions that d adds to a shard and removes from it.
+func changedPartitions(d raftmeta.Delta, shard base.ShardID) (added, removed []base.PartitionID) {
+	appendAbsent := func(ids []base.PartitionID, t *raftmeta.Topic, img *raftmeta.Image) []base.PartitionID {
+		if t == nil {
+			return ids
+		}
+		for _, p := range t.Partitions {
+			if p.Shard != shard {
+				continue
 			}
-			work.Go(func() error { return create(ctx, id) })
+			if _, ok := img.PartitionIn(shard, p.ID); !ok {
+				ids = append(ids, p.ID)
+			}
 		}
+		return ids
 	}
-	for _, id := range have {
-		if _, ok := img.PartitionIn(s.id, id); !ok && id < img.NextPartition() {
-			work.Go(func() error { return s.raft.DropPartition(ctx, id) })
-		}
+	for t := range d.Topics() {
+		added, removed = appendAbsent(added, t.New, d.From), appendAbsent(removed, t.Old, d.To)
 	}
-	return work.Wait()
+	return added, removed
 }
 
 // partitionChangesMax is how many partitions are created or dropped at a time.

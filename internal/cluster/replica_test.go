@@ -46,9 +46,10 @@ func awaitLocking(t *testing.T, function string) {
 // awayPartition returns a partition of a known topic whose shard is not local.
 func awayPartition() (*Node, *Partition) {
 	topic := &Topic{name: "t"}
-	c := &Node{table: topicTable{byID: map[engine.TopicID]*Topic{{1}: topic}}}
+	c := &Node{table: newTopicTable()}
 	p := &Partition{c: c, topic: topic, shard: 16}
 	topic.state.Store(&topicState{partitions: []*Partition{p}})
+	c.table.put(topic, []*Partition{p})
 	return c, p
 }
 

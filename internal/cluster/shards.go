@@ -67,6 +67,8 @@ type shard struct {
 	// joining maps each new replica to the index that it must reach before promotion. It is owned
 	// by the same goroutine.
 	joining map[base.ReplicaID]base.RaftIndex
+	// matched is the result of the last reconcilePartitions. It is owned by the same goroutine.
+	matched matchedImage
 	lag     followerLag
 	// readers holds the other replicas' positions, for Raft log retention. Only logReaders accesses it.
 	readers map[base.ReplicaID]logReader

@@ -53,6 +53,59 @@ type topicTable struct {
 	byName map[string]*Topic
 	byID   map[engine.TopicID]*Topic
 	last   *raftmeta.Image
+	// inShard holds the partitions of each shard, and unbound those of them that replicasChanged has
+	// not bound to a local replica. A partition stays bound until its shard leaves this node.
+	inShard, unbound partitionsByShard
+}
+
+// partitionsByShard holds a set of partitions for each shard. No set is empty.
+type partitionsByShard map[base.ShardID]map[*Partition]struct{}
+
+func (m partitionsByShard) add(p *Partition) {
+	if m[p.shard] == nil {
+		m[p.shard] = make(map[*Partition]struct{})
+	}
+	m[p.shard][p] = struct{}{}
+}
+
+func (m partitionsByShard) remove(p *Partition) {
+	if delete(m[p.shard], p); len(m[p.shard]) == 0 {
+		delete(m, p.shard)
+	}
+}
+
+func newTopicTable() topicTable {
+	return topicTable{byName: make(map[string]*Topic), byID: make(map[engine.TopicID]*Topic),
+		inShard: make(partitionsByShard), unbound: make(partitionsByShard)}
+}
+
+// put publishes a topic, to which the given partitions are new.
+func (t *topicTable) put(topic *Topic, added []*Partition) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.byName[topic.name], t.byID[topic.id] = topic, topic
+	for _, p := range added {
+		t.inShard.add(p)
+		t.unbound.add(p)
+	}
+}
+
+// unboundIn returns the unbound partitions of a shard. With reset, it first marks all as unbound.
+func (t *topicTable) unboundIn(shard base.ShardID, reset bool) []*Partition {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if reset {
+		for p := range t.inShard[shard] {
+			t.unbound.add(p)
+		}
+	}
+	return slices.Collect(maps.Keys(t.unbound[shard]))
+}
+
+func (t *topicTable) markBound(p *Partition) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.unbound.remove(p)
 }
 
 func (c *Node) topic(name string) *Topic {
@@ -82,13 +135,12 @@ func (c *Node) update(new *raftmeta.Topic) *Topic {
 	if old := t.state.Load(); old != nil {
 		s.partitions = append(s.partitions, old.partitions...)
 	}
-	for i := len(s.partitions); i < len(new.Partitions); i++ {
+	known := len(s.partitions)
+	for i := known; i < len(new.Partitions); i++ {
 		s.partitions = append(s.partitions, &Partition{c: c, topic: t, number: int32(i), id: new.Partitions[i].ID, shard: new.Partitions[i].Shard})
 	}
 	t.state.Store(s)
-	c.table.mu.Lock()
-	defer c.table.mu.Unlock()
-	c.table.byName[t.name], c.table.byID[t.id] = t, t
+	c.table.put(t, s.partitions[known:])
 	return t
 }
 
@@ -100,6 +152,10 @@ func (c *Node) drop(t *Topic) {
 		delete(c.table.byName, t.name)
 	}
 	delete(c.table.byID, t.id)
+	for _, p := range t.state.Load().partitions {
+		c.table.inShard.remove(p)
+		c.table.unbound.remove(p)
+	}
 }
 
 // partition returns a partition, or nil.

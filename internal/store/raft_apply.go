@@ -203,6 +203,9 @@ func (a *Apply) publish() {
 		if t.trimmed || t.dropped {
 			t.publishRemoval()
 		}
+		if t.created {
+			a.sh.created.Add(1)
+		}
 	}
 }
 

@@ -36,6 +36,8 @@ type shard struct {
 	// imports is incremented when an import starts and when it ends. While it is odd, including
 	// after a crash during an import, the partitions are inconsistent.
 	imports atomic.Uint64
+	// created counts the partitions that an Apply has created and published.
+	created atomic.Uint64
 	// staging is held by a ShardReceiver, and only acquired with TryLock.
 	staging base.WaitMutex
 	// expiryHeldTo is the time, in Unix nanoseconds, at which the last expiryHold ends.
@@ -124,6 +126,20 @@ func (s *Store) AppliedIndex(id base.ShardID) (base.RaftIndex, error) {
 		return 0, err
 	}
 	return base.RaftIndex(sh.applied.Load()), sh.regressed
+}
+
+// ShardAdditions returns a counter that grows by one after each partition is created in a shard, and
+// also grows with each import. While it is unchanged, the shard has gained no partition.
+func (s *Store) ShardAdditions(id base.ShardID) (uint64, error) {
+	if err := s.beginRead(); err != nil {
+		return 0, err
+	}
+	defer s.endRead()
+	sh, err := s.shard(id)
+	if err != nil {
+		return 0, err
+	}
+	return sh.created.Load() + sh.imports.Load(), nil
 }
 
 // ShardPartitions returns the ids of a shard's local partitions in ascending order.

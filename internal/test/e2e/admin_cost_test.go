@@ -3,15 +3,18 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/alloctest"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/leattest"
 )
 
 // adminCall is a call on the i-th of several objects.
@@ -28,6 +31,10 @@ func createWith(cfg leat.TopicConfig) adminCall {
 
 func alterWith(alter func(*leat.TopicConfig)) adminCall {
 	return func(ctx context.Context, l *leat.Log, i int) error { return l.AlterTopic(ctx, objectName(i), alter) }
+}
+
+func addPartition(ctx context.Context, l *leat.Log, i int) error {
+	return l.AddPartitions(ctx, objectName(i), 2)
 }
 
 func deleteTopic(ctx context.Context, l *leat.Log, i int) error {
@@ -81,9 +88,7 @@ func TestAdminCostIsConstant(t *testing.T) {
 		{"CreateTopic with RowTTL", 40, nil, createTable},
 		{"AlterTopic", 40, createTopic, alterWith(func(c *leat.TopicConfig) { c.Retention = day })},
 		{"AlterTopic with RowTTL", 40, createTable, alterWith(func(c *leat.TopicConfig) { c.RowTTL = day })},
-		{"AddPartitions", 40, createTopic, func(ctx context.Context, l *leat.Log, i int) error {
-			return l.AddPartitions(ctx, objectName(i), 2)
-		}},
+		{"AddPartitions", 40, createTopic, addPartition},
 		// The cost of a deletion levels off once a memtable has its 256 range deletions.
 		{"DeleteTopic", 100, createTopic, deleteTopic},
 		{"DeleteTopic with RowTTL", 100, createTable, deleteTopic},
@@ -116,6 +121,42 @@ func TestAdminCostIsConstant(t *testing.T) {
 			t.Logf("%d bytes per call for %d objects, %d for %d", few, c.n, many, 10*c.n)
 			require.Less(t, many, 2*few)
 		})
+	}
+	t.Run("in a cluster", func(t *testing.T) { synctest.Test(t, testClusterAdminCost) })
+}
+
+// testClusterAdminCost changes topics in a shard without other partitions, and then beside many.
+func testClusterAdminCost(t *testing.T) {
+	const topics, others = 10, 2000
+	l := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
+		cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 1}
+	})).Node(1)
+	costs := func() map[string]uint64 {
+		bytes := make(map[string]uint64)
+		for _, c := range []struct {
+			name string
+			call adminCall
+		}{
+			{"CreateTopic", createWith(leat.TopicConfig{})},
+			{"AlterTopic", alterWith(func(c *leat.TopicConfig) { c.Retention = day })},
+			{"AddPartitions", addPartition},
+			{"DeleteTopic", deleteTopic},
+		} {
+			bytes[c.name] = math.MaxUint64
+			for i := range topics { // the minimum omits periodic work, such as a new memtable
+				bytes[c.name] = min(bytes[c.name], alloctest.Of(func() {
+					require.NoError(t, c.call(t.Context(), l, i))
+					synctest.Wait()
+				}))
+			}
+		}
+		return bytes
+	}
+	few := costs()
+	create(t, l, "others", leat.TopicConfig{Partitions: others})
+	for name, many := range costs() {
+		t.Logf("%s: %d bytes per call, %d beside %d partitions", name, few[name], many, others)
+		assert.Less(t, many, 2*few[name], name)
 	}
 }
 
