@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 	"unicode/utf8"
+
+	"github.com/leatlog/leat/internal/binfmt"
 )
 
 // stringBytesMax is the maximum length of a string in the metadata, as in the Kafka protocol.
@@ -32,34 +34,21 @@ func (e *encoder) bool(v bool) {
 	}
 }
 
-func (e *encoder) string(s string) {
-	e.uvarint(uint64(len(s)))
-	*e = append(*e, s...)
-}
+func (e *encoder) string(s string) { *e = binfmt.AppendBytes(*e, s) }
 
-// decoder consumes fields from the front of b. After the first error, every read returns zero and
-// finish returns the error. It allocates at most a small multiple of len(b), whatever lengths the
-// input declares.
-type decoder struct {
-	b   []byte
-	err error
-}
+// decoder reads the fields of encoder. It accepts one encoding for each value, and allocates at most
+// a small multiple of its input, whatever lengths the input declares.
+type decoder struct{ binfmt.Decoder }
 
-func (d *decoder) fail(format string, args ...any) {
-	if d.err == nil {
-		d.err = fmt.Errorf("%w: %s", errMalformed, fmt.Sprintf(format, args...))
-	}
-	d.b = nil
-}
+func newDecoder(b []byte) *decoder { return &decoder{binfmt.NewDecoder(b).Wrapping(errMalformed)} }
+
+func (d *decoder) fail(format string, args ...any) { d.Fail(fmt.Sprintf(format, args...)) }
 
 func (d *decoder) byte() byte {
-	if len(d.b) == 0 {
-		d.fail("unexpected end of input")
-		return 0
+	if d.Len() == 0 {
+		d.Fail("unexpected end of input")
 	}
-	b := d.b[0]
-	d.b = d.b[1:]
-	return b
+	return d.Uint8()
 }
 
 func (d *decoder) bool() bool {
@@ -70,15 +59,7 @@ func (d *decoder) bool() bool {
 	return b == 1
 }
 
-func (d *decoder) uvarint() uint64 {
-	v, n := binary.Uvarint(d.b)
-	if n <= 0 || (n > 1 && d.b[n-1] == 0) { // only the shortest encoding is valid
-		d.fail("invalid varint")
-		return 0
-	}
-	d.b = d.b[n:]
-	return v
-}
+func (d *decoder) uvarint() uint64 { return d.ShortestUvarint() }
 
 func (d *decoder) varint() int64 {
 	v := d.uvarint()
@@ -96,23 +77,20 @@ func (d *decoder) int32() int32 {
 }
 
 func (d *decoder) id() (v [16]byte) {
-	if len(d.b) < len(v) {
+	if d.Len() < len(v) {
 		d.fail("truncated id")
 		return v
 	}
-	copy(v[:], d.b)
-	d.b = d.b[len(v):]
-	return v
+	return [16]byte(d.Take(len(v)))
 }
 
 func (d *decoder) string() string {
 	n := d.uvarint()
-	if n > uint64(len(d.b)) || n > stringBytesMax {
+	if n > uint64(d.Len()) || n > stringBytesMax {
 		d.fail("invalid string length %d", n)
 		return ""
 	}
-	s := string(d.b[:n])
-	d.b = d.b[n:]
+	s := string(d.Take(int(n)))
 	if !utf8.ValidString(s) {
 		d.fail("string is not valid UTF-8")
 		return ""
@@ -123,8 +101,8 @@ func (d *decoder) string() string {
 // count reads the length of a list whose elements occupy at least elementBytes each.
 func (d *decoder) count(elementBytes int) int {
 	n := d.uvarint()
-	if n > uint64(len(d.b)/elementBytes) {
-		d.fail("list of %d elements does not fit in %d bytes", n, len(d.b))
+	if n > uint64(d.Len()/elementBytes) {
+		d.fail("list of %d elements does not fit in %d bytes", n, d.Len())
 		return 0
 	}
 	return int(n)
@@ -132,10 +110,10 @@ func (d *decoder) count(elementBytes int) int {
 
 // finish returns the first error. Trailing bytes are an error.
 func (d *decoder) finish() error {
-	if d.err == nil && len(d.b) > 0 {
-		d.fail("%d trailing bytes", len(d.b))
+	if d.Len() > 0 {
+		d.fail("%d trailing bytes", d.Len())
 	}
-	return d.err
+	return d.Err()
 }
 
 // list appends a list, encoding each element with put.
@@ -155,7 +133,7 @@ func takeList[T any](d *decoder, elementBytes int, take func(*decoder) T) []T {
 	elements := make([]T, 0, n)
 	for range n {
 		elements = append(elements, take(d))
-		if d.err != nil {
+		if d.Failed() {
 			return nil
 		}
 	}

@@ -132,9 +132,9 @@ func DecodeCommand(b []byte) (Command, error) {
 }
 
 func decodeCommand(b []byte) (Command, *Error) {
-	d := &decoder{b: b}
+	d := newDecoder(b)
 	kind, version := Kind(d.byte()), d.byte()
-	if d.err != nil {
+	if d.Failed() {
 		return nil, reject(Malformed, "command of %s is too short", plural(len(b), "byte"))
 	}
 	if kind == KindUser || kind == KindACL {

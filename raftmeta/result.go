@@ -49,18 +49,18 @@ func (r Result) Encode() []byte {
 // DecodeResult decodes the output of Encode. For any other input, it returns an *Error with code
 // Malformed or Unsupported.
 func DecodeResult(b []byte) (Result, error) {
-	d := decoder{b: b}
-	if v := d.byte(); d.err == nil && v != resultVersion {
+	d := newDecoder(b)
+	if v := d.byte(); !d.Failed() && v != resultVersion {
 		return Result{}, reject(Unsupported, "unsupported result version %d", v)
 	}
 	r := Result{
 		Code:            Code(d.byte()),
 		Message:         d.string(),
-		Index:           takeNumber[RaftIndex](&d),
-		Epoch:           takeNumber[RaftIndex](&d),
+		Index:           takeNumber[RaftIndex](d),
+		Epoch:           takeNumber[RaftIndex](d),
 		FirstProducerID: d.varint(),
-		FirstPartition:  takeNumber[PartitionID](&d),
-		FirstShard:      takeNumber[ShardID](&d),
+		FirstPartition:  takeNumber[PartitionID](d),
+		FirstShard:      takeNumber[ShardID](d),
 	}
 	if err := d.finish(); err != nil {
 		return Result{}, reject(Malformed, "result: %v", err)

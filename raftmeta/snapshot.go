@@ -182,7 +182,7 @@ func (s *snapshotReader) image() (*Image, error) {
 			return nil, fmt.Errorf("%w: unexpected record of kind %d after kind %d", errMalformed, kind, last)
 		}
 		last = kind
-		d := &decoder{b: payload}
+		d := newDecoder(payload)
 		s.put(img, kind, d)
 		if err := d.finish(); err != nil {
 			return nil, err
@@ -212,25 +212,25 @@ func (s *snapshotReader) put(img *Image, kind byte, d *decoder) {
 		img.nextShard = takeNumber[ShardID](d)
 		img.nextPartition = takeNumber[PartitionID](d)
 		img.nextProducerID = d.varint()
-		if len(d.b) > 0 {
+		if d.Len() > 0 {
 			img.settings.GrowTo = int(d.int32())
 		}
 	case recordBroker:
-		if b := decodeBroker(d); d.err == nil {
+		if b := decodeBroker(d); !d.Failed() {
 			if img.Broker(b.ID) != nil {
 				d.fail("duplicate node %d", b.ID)
 			}
 			img.putBroker(b)
 		}
 	case recordShard:
-		if sh := decodeShard(d); d.err == nil {
+		if sh := decodeShard(d); !d.Failed() {
 			if img.Shard(sh.ID) != nil {
 				d.fail("duplicate shard %d", sh.ID)
 			}
 			img.putShard(sh)
 		}
 	case recordTopic:
-		if t := decodeTopic(d); d.err == nil {
+		if t := decodeTopic(d); !d.Failed() {
 			if img.Topic(t.Name) != nil || img.TopicByID(t.ID) != nil {
 				d.fail("duplicate topic %q", t.Name)
 			}
@@ -244,7 +244,7 @@ func (s *snapshotReader) put(img *Image, kind byte, d *decoder) {
 			img.addPartitions(t, 0)
 		}
 	case recordConfigs:
-		if c := decodeConfigured(d); d.err == nil {
+		if c := decodeConfigured(d); !d.Failed() {
 			if img.Configured(c.Resource) != nil || len(c.Configs) == 0 {
 				d.fail("configs of %q are duplicated or empty", c.Name)
 			}

@@ -87,10 +87,10 @@ func takeConfigs(d *decoder) map[string]string {
 	last := ""
 	for i := range n {
 		name, value := d.string(), d.string()
-		if d.err == nil && i > 0 && name <= last {
+		if !d.Failed() && i > 0 && name <= last {
 			d.fail("configs out of order")
 		}
-		if d.err != nil {
+		if d.Failed() {
 			return nil
 		}
 		configs[name], last = value, name

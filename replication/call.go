@@ -108,15 +108,15 @@ func (t *Transport) exchange(ctx context.Context, c *conn, kind uint8, body []by
 }
 
 func decodeReply(addr string, reply []byte) ([]byte, error) {
-	d := decoder{buf: reply}
-	if status := d.uint8(); d.err == nil && status == 0 {
-		return d.buf, nil
+	d := newDecoder(reply)
+	if status := d.Uint8(); !d.Failed() && status == 0 {
+		return d.Rest(), nil
 	}
-	remote := &RemoteError{Addr: addr, Code: d.uint16()}
-	if d.err != nil {
-		return nil, d.err
+	remote := &RemoteError{Addr: addr, Code: d.Uint16()}
+	if d.Failed() {
+		return nil, d.Err()
 	}
-	remote.Message = string(d.buf)
+	remote.Message = string(d.Rest())
 	return nil, remote
 }
 
@@ -127,13 +127,13 @@ func (c *conn) serveCalls() error {
 		if err != nil {
 			return err
 		}
-		d := decoder{buf: body}
-		kind := d.uint8()
-		timeout := time.Duration(d.uint32()) * time.Millisecond
-		if d.err != nil {
-			return d.err
+		d := newDecoder(body)
+		kind := d.Uint8()
+		timeout := time.Duration(d.Uint32()) * time.Millisecond
+		if d.Failed() {
+			return d.Err()
 		}
-		answer, err := c.answer(kind, min(timeout, callTimeout), d.buf)
+		answer, err := c.answer(kind, min(timeout, callTimeout), d.Rest())
 		if err == nil && len(answer) >= c.t.cfg.MaxFrameBytes {
 			err = &TooLargeError{What: "reply", Size: len(answer), Limit: c.t.cfg.MaxFrameBytes - 1}
 		}

@@ -155,42 +155,42 @@ func splitAppend(b []byte) (partition base.PartitionID, batch []byte) {
 
 // decodeCommand decodes a command. It returns ErrUnknownCommand for a command of a newer version.
 func decodeCommand(b []byte) (command, error) {
-	d := decoder{buf: b}
-	c := command{kind: commandKind(d.uint8())}
-	v := d.uint8()
-	if d.err != nil {
-		return c, d.err
+	d := newDecoder(b)
+	c := command{kind: commandKind(d.Uint8())}
+	v := d.Uint8()
+	if d.Failed() {
+		return c, d.Err()
 	}
 	if v != commandVersion || c.kind < kindAppend || c.kind > kindShare {
 		return c, fmt.Errorf("%w: kind %d, version %d", ErrUnknownCommand, c.kind, v)
 	}
 	if c.kind < kindBarrier || c.kind >= kindTransaction {
-		c.partition = base.PartitionID(d.uint64())
+		c.partition = base.PartitionID(d.Uint64())
 	}
 	switch c.kind {
 	case kindFence:
-		c.epoch = base.LeaderEpoch(d.uint32())
+		c.epoch = base.LeaderEpoch(d.Uint32())
 	case kindAppend, kindTransaction, kindUpdate:
-		c.epoch = base.LeaderEpoch(d.uint32())
-		c.nowMillis = int64(d.uint64())
+		c.epoch = base.LeaderEpoch(d.Uint32())
+		c.nowMillis = int64(d.Uint64())
 		if c.kind != kindAppend {
-			c.ended = base.Offset(d.uint64())
-			flags := d.uint8()
+			c.ended = base.Offset(d.Uint64())
+			flags := d.Uint8()
 			c.newEpoch, c.lastRecord = flags&flagNewEpoch != 0, flags&flagLastRecord != 0
-			if d.err == nil && (flags&^(flagNewEpoch|flagLastRecord) != 0 || c.lastRecord && c.kind != kindUpdate) {
+			if !d.Failed() && (flags&^(flagNewEpoch|flagLastRecord) != 0 || c.lastRecord && c.kind != kindUpdate) {
 				return c, fmt.Errorf("%w: kind %d, flags %#x", ErrUnknownCommand, c.kind, flags)
 			}
 		}
 		if c.kind == kindUpdate {
-			c.producer, c.producerEpoch = int64(d.uint64()), int16(d.uint16())
-			c.conditions = d.take(int(d.uint32()))
+			c.producer, c.producerEpoch = int64(d.Uint64()), int16(d.Uint16())
+			c.conditions = d.Take(int(d.Uint32()))
 		}
-		c.batch, d.buf = d.buf, nil
+		c.batch = d.Rest()
 	case kindTrim:
-		c.offset = base.Offset(d.uint64())
+		c.offset = base.Offset(d.Uint64())
 	case kindShare:
-		c.epoch = base.LeaderEpoch(d.uint32())
-		c.round, d.buf = d.buf, nil
+		c.epoch = base.LeaderEpoch(d.Uint32())
+		c.round = d.Rest()
 	}
-	return c, d.finish()
+	return c, d.Finish()
 }

@@ -45,9 +45,9 @@ func (m *dataMachine) loadFence() error {
 	if err != nil || !ok {
 		return err
 	}
-	d := decoder{buf: v}
-	m.fence = base.LeaderEpoch(d.uint32())
-	return d.finish()
+	d := newDecoder(v)
+	m.fence = base.LeaderEpoch(d.Uint32())
+	return d.Finish()
 }
 
 var _ statemachine.IOnDiskStateMachine = (*dataMachine)(nil)

@@ -9,6 +9,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 )
 
 // The dialer opens a connection with the preamble and a hello. The acceptor responds with the
@@ -119,8 +120,8 @@ func (h *hello) append(b []byte) []byte {
 	b = append(b, byte(h.purpose))
 	b = binary.BigEndian.AppendUint32(b, h.raftTypes)
 	b = binary.BigEndian.AppendUint64(b, uint64(h.peer.Node))
-	b = appendString(b, h.peer.ClusterID)
-	b = appendString(b, h.peer.Addr)
+	b = binfmt.AppendBytes(b, h.peer.ClusterID)
+	b = binfmt.AppendBytes(b, h.peer.Addr)
 	if h.versions.newest != h.versions.oldest {
 		b = binary.BigEndian.AppendUint16(b, h.versions.newest)
 	}
@@ -129,20 +130,20 @@ func (h *hello) append(b []byte) []byte {
 
 // decodeHello decodes a hello, ignoring fields added by newer builds.
 func decodeHello(body []byte) (hello, error) {
-	d := decoder{buf: body}
+	d := newDecoder(body)
 	var h hello
-	h.versions.oldest = d.uint16()
-	h.purpose = purpose(d.uint8())
-	h.raftTypes = d.uint32()
-	h.peer.Node = base.NodeID(d.uint64())
-	h.peer.ClusterID = d.string(maxClusterIDBytes)
-	h.peer.Addr = d.string(maxAddressBytes)
+	h.versions.oldest = d.Uint16()
+	h.purpose = purpose(d.Uint8())
+	h.raftTypes = d.Uint32()
+	h.peer.Node = base.NodeID(d.Uint64())
+	h.peer.ClusterID = d.Text(maxClusterIDBytes)
+	h.peer.Addr = d.Text(maxAddressBytes)
 	h.versions.newest = h.versions.oldest
-	if len(d.buf) > 0 {
-		h.versions.newest = d.uint16()
+	if d.Len() > 0 {
+		h.versions.newest = d.Uint16()
 	}
-	if d.err != nil {
-		return hello{}, d.err
+	if d.Failed() {
+		return hello{}, d.Err()
 	}
 	if h.purpose < purposeMessages || h.purpose > purposeCalls || h.peer.Node == 0 || !isAddress(h.peer.Addr) {
 		return hello{}, fmt.Errorf("%w: hello lacks a valid purpose, node id or address", ErrBadFrame)
@@ -160,25 +161,25 @@ func appendWelcome(b []byte, version uint16, refused *RefusedError, self Peer) [
 		detail = refused.Detail
 	}
 	b = binary.BigEndian.AppendUint16(b, version)
-	b = appendString(b, detail[:min(len(detail), maxDetailBytes)])
+	b = binfmt.AppendBytes(b, detail[:min(len(detail), maxDetailBytes)])
 	b = binary.BigEndian.AppendUint64(b, uint64(self.Node))
-	return appendString(b, self.ClusterID)
+	return binfmt.AppendBytes(b, self.ClusterID)
 }
 
 // decodeWelcome decodes a welcome from the peer at addr, and the version that the peer chose. A
 // refusal is returned as a *RefusedError.
 func decodeWelcome(body []byte, addr string) (Peer, uint16, error) {
-	d := decoder{buf: body}
-	reason := RefusalReason(d.uint8())
-	version := d.uint16()
-	detail := d.string(maxDetailBytes)
-	if d.err != nil {
-		return Peer{}, 0, d.err
+	d := newDecoder(body)
+	reason := RefusalReason(d.Uint8())
+	version := d.Uint16()
+	detail := d.Text(maxDetailBytes)
+	if d.Failed() {
+		return Peer{}, 0, d.Err()
 	}
 	if reason != 0 {
 		refused := &RefusedError{Addr: addr, Reason: reason, Detail: detail}
-		d.uint64() // the peer's node id
-		if id := d.string(maxClusterIDBytes); d.err == nil {
+		d.Uint64() // the peer's node id
+		if id := d.Text(maxClusterIDBytes); !d.Failed() {
 			refused.ClusterID = id
 		}
 		return Peer{}, 0, refused
@@ -186,8 +187,8 @@ func decodeWelcome(body []byte, addr string) (Peer, uint16, error) {
 	if supportedVersions.common(versions{version, version}) == 0 {
 		return Peer{}, 0, fmt.Errorf("%w: peer chose version %d, but this node supports %v", ErrBadFrame, version, supportedVersions)
 	}
-	p := Peer{Addr: addr, Node: base.NodeID(d.uint64()), ClusterID: d.string(maxClusterIDBytes)}
-	if err := d.finish(); err != nil {
+	p := Peer{Addr: addr, Node: base.NodeID(d.Uint64()), ClusterID: d.Text(maxClusterIDBytes)}
+	if err := d.Finish(); err != nil {
 		return Peer{}, 0, err
 	}
 	if p.Node == 0 {

@@ -43,25 +43,25 @@ func appendLogHead(b []byte, e *pb.Entry, n int) []byte {
 
 // decodeLogHead reconstructs an entry from the log. The result does not alias le.
 func decodeLogHead(le store.LogEntry) (pb.Entry, error) {
-	d := decoder{buf: le.Head}
+	d := newDecoder(le.Head)
 	e := pb.Entry{Index: uint64(le.Index)}
-	if v := d.uint8(); d.err == nil && v != logHeadVersion {
+	if v := d.Uint8(); !d.Failed() && v != logHeadVersion {
 		return e, fmt.Errorf("%w: entry %d has version %d", ErrUnknownCommand, le.Index, v)
 	}
-	e.Term = d.uvarint()
-	e.Type = pb.EntryType(d.uvarint())
-	e.Key = d.uvarint()
-	e.ClientID = d.uvarint()
-	e.SeriesID = d.uvarint()
-	e.RespondedTo = d.uvarint()
-	if d.err != nil {
-		return e, fmt.Errorf("entry %d: %w", le.Index, d.err)
+	e.Term = d.Uvarint()
+	e.Type = pb.EntryType(d.Uvarint())
+	e.Key = d.Uvarint()
+	e.ClientID = d.Uvarint()
+	e.SeriesID = d.Uvarint()
+	e.RespondedTo = d.Uvarint()
+	if d.Failed() {
+		return e, fmt.Errorf("entry %d: %w", le.Index, d.Err())
 	}
 	if le.Unreadable {
 		e.Cmd = unreadableCommand
-	} else if n := len(d.buf) + len(le.Payload); n > 0 {
+	} else if n := d.Len() + len(le.Payload); n > 0 {
 		e.Cmd = make([]byte, 0, n)
-		e.Cmd = append(append(e.Cmd, d.buf...), le.Payload...)
+		e.Cmd = append(append(e.Cmd, d.Rest()...), le.Payload...)
 	}
 	return e, nil
 }
@@ -95,10 +95,10 @@ func encodeRaftState(s pb.State) []byte {
 }
 
 func decodeRaftState(b []byte) (pb.State, error) {
-	d := decoder{buf: b}
-	if v := d.uint8(); d.err == nil && v != raftStateVersion {
+	d := newDecoder(b)
+	if v := d.Uint8(); !d.Failed() && v != raftStateVersion {
 		return pb.State{}, fmt.Errorf("stored Raft state has format version %d, written by a newer version", v)
 	}
-	s := pb.State{Term: d.uvarint(), Vote: d.uvarint(), Commit: d.uvarint()}
-	return s, d.finish()
+	s := pb.State{Term: d.Uvarint(), Vote: d.Uvarint(), Commit: d.Uvarint()}
+	return s, d.Finish()
 }

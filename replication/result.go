@@ -10,6 +10,7 @@ import (
 	"github.com/lni/dragonboat/v4/statemachine"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -56,18 +57,18 @@ func encodeTransactionError(e *store.TransactionError) []byte {
 	return binary.BigEndian.AppendUint32(b, uint32(e.CoordinatorEpoch))
 }
 
-func decodeTransactionError(d *decoder) error {
-	rule := int(d.uint8())
+func decodeTransactionError(d *binfmt.Decoder) error {
+	rule := int(d.Uint8())
 	e := &store.TransactionError{
-		Partition:        base.PartitionID(d.uint64()),
-		ProducerID:       int64(d.uint64()),
-		Epoch:            int16(d.uint16()),
-		First:            base.Offset(d.uint64()),
-		Ended:            base.Offset(d.uint64()),
-		Expected:         base.Offset(d.uint64()),
-		CoordinatorEpoch: int32(d.uint32()),
+		Partition:        base.PartitionID(d.Uint64()),
+		ProducerID:       int64(d.Uint64()),
+		Epoch:            int16(d.Uint16()),
+		First:            base.Offset(d.Uint64()),
+		Ended:            base.Offset(d.Uint64()),
+		Expected:         base.Offset(d.Uint64()),
+		CoordinatorEpoch: int32(d.Uint32()),
 	}
-	if err := d.finish(); err != nil {
+	if err := d.Finish(); err != nil {
 		return err
 	}
 	if rule >= len(transactionRules) {
@@ -139,25 +140,25 @@ func decodeResult(r statemachine.Result) (at base.Offset, duplicate bool, err er
 	if len(r.Data) == 0 {
 		return at, false, nil
 	}
-	d := decoder{buf: r.Data}
-	switch code := d.uint8(); code {
+	d := newDecoder(r.Data)
+	switch code := d.Uint8(); code {
 	case resultDuplicate:
 		return at, true, nil
 	case resultSequence:
 		rule := store.ErrOutOfOrderSequence
-		if d.uint8() == ruleInvalidEpoch {
+		if d.Uint8() == ruleInvalidEpoch {
 			rule = store.ErrInvalidProducerEpoch
 		}
 		e := &store.SequenceError{
-			Partition:     base.PartitionID(d.uint64()),
-			ProducerID:    int64(d.uint64()),
-			Epoch:         int16(d.uint16()),
-			Sequence:      int32(d.uint32()),
-			ExpectedEpoch: int16(d.uint16()),
-			ExpectedNext:  int32(d.uint32()),
+			Partition:     base.PartitionID(d.Uint64()),
+			ProducerID:    int64(d.Uint64()),
+			Epoch:         int16(d.Uint16()),
+			Sequence:      int32(d.Uint32()),
+			ExpectedEpoch: int16(d.Uint16()),
+			ExpectedNext:  int32(d.Uint32()),
 			Rule:          rule,
 		}
-		if err := d.finish(); err != nil {
+		if err := d.Finish(); err != nil {
 			return 0, false, err
 		}
 		return 0, false, e
@@ -165,12 +166,12 @@ func decodeResult(r statemachine.Result) (at base.Offset, duplicate bool, err er
 		return 0, false, decodeTransactionError(&d)
 	case resultOutOfRange:
 		e := &store.OffsetOutOfRangeError{
-			Partition:     base.PartitionID(d.uint64()),
-			Offset:        base.Offset(d.uint64()),
-			LogStart:      base.Offset(d.uint64()),
-			HighWatermark: base.Offset(d.uint64()),
+			Partition:     base.PartitionID(d.Uint64()),
+			Offset:        base.Offset(d.Uint64()),
+			LogStart:      base.Offset(d.Uint64()),
+			HighWatermark: base.Offset(d.Uint64()),
 		}
-		if err := d.finish(); err != nil {
+		if err := d.Finish(); err != nil {
 			return 0, false, err
 		}
 		return 0, false, e
@@ -187,9 +188,9 @@ func decodeResult(r statemachine.Result) (at base.Offset, duplicate bool, err er
 	case resultNoRows:
 		return 0, false, store.ErrNoRows
 	case resultTooLarge:
-		return 0, false, fmt.Errorf("%w%s", recordbatch.ErrTooLarge, strings.TrimPrefix(string(d.buf), recordbatch.ErrTooLarge.Error()))
+		return 0, false, fmt.Errorf("%w%s", recordbatch.ErrTooLarge, strings.TrimPrefix(string(d.Rest()), recordbatch.ErrTooLarge.Error()))
 	case resultInvalidRecord:
-		return 0, false, fmt.Errorf("%w: %s", recordbatch.ErrInvalidRecord, d.buf)
+		return 0, false, fmt.Errorf("%w: %s", recordbatch.ErrInvalidRecord, d.Rest())
 	default:
 		return 0, false, fmt.Errorf("replication: unknown result code %d", code)
 	}

@@ -12,6 +12,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -72,8 +73,8 @@ func (r *snapshotReceiver) begin(t Transfer) {
 	}
 }
 
-func decodeTransfer(d *decoder) Transfer {
-	return Transfer{Shard: base.ShardID(d.uint64()), Replica: base.ReplicaID(d.uint64()), Index: base.RaftIndex(d.uint64())}
+func decodeTransfer(d *binfmt.Decoder) Transfer {
+	return Transfer{Shard: base.ShardID(d.Uint64()), Replica: base.ReplicaID(d.Uint64()), Index: base.RaftIndex(d.Uint64())}
 }
 
 // admit returns an error unless the peer may send a shard.
@@ -158,9 +159,9 @@ func (r *snapshotReceiver) nextHeader(limit int, types ...frameType) (frameHeade
 
 // offer responds with what this node has of a shard.
 func (r *snapshotReceiver) offer(body []byte) (err error) {
-	d := decoder{buf: body}
+	d := newDecoder(body)
 	t := decodeTransfer(&d)
-	if err := cmp.Or(d.finish(), r.admit(t)); err != nil {
+	if err := cmp.Or(d.Finish(), r.admit(t)); err != nil {
 		return err
 	}
 	if err := r.beginStaging(t); err != nil {
@@ -176,9 +177,9 @@ func (r *snapshotReceiver) offer(body []byte) (err error) {
 
 // stage receives a stream of a shard's partitions and stages it in the store.
 func (r *snapshotReceiver) stage(head []byte) error {
-	d := decoder{buf: head}
-	t, missing := decodeTransfer(&d), int64(d.uint64())
-	if err := cmp.Or(d.finish(), r.admit(t)); err != nil {
+	d := newDecoder(head)
+	t, missing := decodeTransfer(&d), int64(d.Uint64())
+	if err := cmp.Or(d.Finish(), r.admit(t)); err != nil {
 		return err
 	}
 	if missing < 0 || r.receiver != nil && t.Shard != r.shard {
@@ -387,10 +388,10 @@ func noEOF(err error) error {
 // (the chunk without its data, in dragonboat's encoding), and the data. The returned data aliases
 // body.
 func decodeChunk(body []byte) (chunk pb.Chunk, err error) {
-	d := decoder{buf: body}
-	head := d.bytes()
-	if d.err != nil {
-		return pb.Chunk{}, d.err
+	d := newDecoder(body)
+	head := d.Bytes()
+	if d.Failed() {
+		return pb.Chunk{}, d.Err()
 	}
 	if len(head) > maxChunkHeadBytes {
 		return pb.Chunk{}, fmt.Errorf("%w: chunk header of %d bytes is too large", ErrBadFrame, len(head))
@@ -415,6 +416,6 @@ func decodeChunk(body []byte) (chunk pb.Chunk, err error) {
 			return pb.Chunk{}, fmt.Errorf("%w: chunk has invalid file name %q", ErrBadFrame, name)
 		}
 	}
-	chunk.Data = d.buf
+	chunk.Data = d.Rest()
 	return chunk, nil
 }

@@ -40,12 +40,12 @@ func decodeSnapshotRef(b []byte) (t snapshotRef, err error) {
 	if len(b) < snapshotRefBytes || string(b[:len(snapshotRefMagic)]) != snapshotRefMagic {
 		return t, fmt.Errorf("%w: data shard's Raft snapshot is not a snapshot reference", ErrBadFrame)
 	}
-	d := decoder{buf: b[len(snapshotRefMagic):snapshotRefBytes]}
-	if v := d.uint8(); v != snapshotRefVersion {
+	d := newDecoder(b[len(snapshotRefMagic):snapshotRefBytes])
+	if v := d.Uint8(); v != snapshotRefVersion {
 		return t, fmt.Errorf("%w: snapshot reference has version %d, want %d", ErrBadFrame, v, snapshotRefVersion)
 	}
-	t.shard = base.ShardID(d.uint64())
-	t.applied = base.RaftIndex(d.uint64())
-	t.number = d.uint64()
-	return t, d.finish()
+	t.shard = base.ShardID(d.Uint64())
+	t.applied = base.RaftIndex(d.Uint64())
+	t.number = d.Uint64()
+	return t, d.Finish()
 }

@@ -270,9 +270,9 @@ func (s *snapshotConn) offer(head []byte) ([]byte, error) {
 	defer s.closeWhenIdle()()
 	select {
 	case body := <-s.held:
-		d := decoder{buf: body}
-		s.t.transfers.resume(s.transfer, int64(d.uint64()))
-		return d.buf, d.err
+		d := newDecoder(body)
+		s.t.transfers.resume(s.transfer, int64(d.Uint64()))
+		return d.Rest(), d.Err()
 	case <-s.ended:
 		return nil, s.broken()
 	}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/klauspost/compress/s2"
 	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/leatlog/leat/internal/binfmt"
 )
 
 const (
@@ -60,18 +62,18 @@ func appendEntryHead(b []byte, e *pb.Entry) []byte {
 	return b
 }
 
-func (d *decoder) entryHead(e *pb.Entry) {
-	e.Term = d.uvarint()
-	e.Index = d.uvarint()
-	t := d.uvarint()
+func decodeEntryHead(d *binfmt.Decoder, e *pb.Entry) {
+	e.Term = d.Uvarint()
+	e.Index = d.Uvarint()
+	t := d.Uvarint()
 	if t > uint64(pb.MetadataEntry) {
-		d.fail("unknown entry type")
+		d.Fail("unknown entry type")
 	}
 	e.Type = pb.EntryType(t)
-	e.Key = d.uvarint()
-	e.ClientID = d.uvarint()
-	e.SeriesID = d.uvarint()
-	e.RespondedTo = d.uvarint()
+	e.Key = d.Uvarint()
+	e.ClientID = d.Uvarint()
+	e.SeriesID = d.Uvarint()
+	e.RespondedTo = d.Uvarint()
 }
 
 // isWireMessage reports whether messages of type t are sent between nodes. The other types are
@@ -91,48 +93,48 @@ func isWireMessage(t pb.MessageType) bool {
 
 // decodeMessages decodes the body of a messages frame. The entries' commands alias body.
 func decodeMessages(body []byte) ([]pb.Message, error) {
-	d := decoder{buf: body}
-	messages := make([]pb.Message, 0, d.count(minMessageBytes, maxFrameMessages))
+	d := newDecoder(body)
+	messages := make([]pb.Message, 0, d.Count(minMessageBytes, maxFrameMessages))
 	entriesLeft := maxMessageEntries
 	for range cap(messages) {
 		var m pb.Message
-		t := d.uvarint()
+		t := d.Uvarint()
 		if t > uint64(pb.LogQuery) || !isWireMessage(pb.MessageType(t)) {
-			d.fail(fmt.Sprintf("message type %d is not valid between nodes", t))
+			d.Fail(fmt.Sprintf("message type %d is not valid between nodes", t))
 		}
 		m.Type = pb.MessageType(t)
-		m.To = d.uvarint()
-		m.From = d.uvarint()
-		m.ShardID = d.uvarint()
-		m.Term = d.uvarint()
-		m.LogTerm = d.uvarint()
-		m.LogIndex = d.uvarint()
-		m.Commit = d.uvarint()
-		m.Reject = d.uvarint()&flagReject != 0
-		m.Hint = d.uvarint()
-		m.HintHigh = d.uvarint()
+		m.To = d.Uvarint()
+		m.From = d.Uvarint()
+		m.ShardID = d.Uvarint()
+		m.Term = d.Uvarint()
+		m.LogTerm = d.Uvarint()
+		m.LogIndex = d.Uvarint()
+		m.Commit = d.Uvarint()
+		m.Reject = d.Uvarint()&flagReject != 0
+		m.Hint = d.Uvarint()
+		m.HintHigh = d.Uvarint()
 		if m.To == 0 {
-			d.fail("message has no recipient")
+			d.Fail("message has no recipient")
 		}
-		if n := d.count(minEntryBytes, entriesLeft); n > 0 {
+		if n := d.Count(minEntryBytes, entriesLeft); n > 0 {
 			entriesLeft -= n
 			m.Entries = make([]pb.Entry, n)
 			for i := range m.Entries {
-				d.entryHead(&m.Entries[i])
-				if cmd := d.bytes(); len(cmd) > 0 {
+				decodeEntryHead(&d, &m.Entries[i])
+				if cmd := d.Bytes(); len(cmd) > 0 {
 					m.Entries[i].Cmd = cmd
 				}
 				if i > 0 && m.Type == pb.Replicate && m.Entries[i].Index != m.Entries[i-1].Index+1 {
-					d.fail("entries out of order")
+					d.Fail("entries out of order")
 				}
 			}
 		}
-		if d.err != nil {
-			return nil, d.err
+		if d.Failed() {
+			return nil, d.Err()
 		}
 		messages = append(messages, m)
 	}
-	if err := d.finish(); err != nil {
+	if err := d.Finish(); err != nil {
 		return nil, err
 	}
 	return messages, nil
@@ -292,3 +294,6 @@ func (f *messageFrames) flush(emit func(parts [][]byte) error) error {
 	f.reset()
 	return err
 }
+
+// newDecoder returns a decoder whose errors wrap ErrBadFrame.
+func newDecoder(b []byte) binfmt.Decoder { return binfmt.NewDecoder(b).Wrapping(ErrBadFrame) }

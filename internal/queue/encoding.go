@@ -3,6 +3,8 @@ package queue
 import (
 	"encoding/binary"
 	"fmt"
+
+	"github.com/leatlog/leat/internal/binfmt"
 )
 
 const version = 1
@@ -33,60 +35,34 @@ func boolNumber(b bool) int64 {
 	return 0
 }
 
-// decoder reads a value. After a failure it returns zero values.
-type decoder struct {
-	b   []byte
-	bad bool
-}
+// decoder reads a value, all of whose numbers are signed varints.
+type decoder struct{ binfmt.Decoder }
 
 func newDecoder(value []byte) decoder {
-	if len(value) == 0 || value[0] != version {
-		return decoder{bad: true}
-	}
-	return decoder{b: value[1:]}
-}
-
-func (d *decoder) fail() { d.b, d.bad = nil, true }
-
-func (d *decoder) more() bool { return len(d.b) > 0 }
-
-func (d *decoder) signed() int64 {
-	n, size := binary.Varint(d.b)
-	if size <= 0 {
-		d.fail()
-		return 0
-	}
-	d.b = d.b[size:]
-	return n
+	d := decoder{binfmt.NewDecoder(value)}
+	d.Require(d.Uint8() == version)
+	return d
 }
 
 // number reads a number that must not be negative.
 func (d *decoder) number() int64 {
-	n := d.signed()
-	if n < 0 {
-		d.fail()
-		return 0
-	}
-	return n
+	n := d.Varint()
+	d.Require(n >= 0)
+	return max(n, 0)
 }
 
-// bytes returns a slice of the value.
+// bytes reads the result of appendBytes, and returns a slice of the value.
 func (d *decoder) bytes() []byte {
-	n := d.signed()
-	if n < -1 || n > int64(len(d.b)) {
-		d.fail()
-	}
-	if d.bad || n == -1 {
+	n := d.Varint()
+	if n == -1 {
 		return nil
 	}
-	v := d.b[:n:n]
-	d.b = d.b[n:]
-	return v
+	return d.Take(int(n))
 }
 
 // end returns an error unless the whole value was read without a failure.
 func (d *decoder) end(what string) error {
-	if d.bad || d.more() {
+	if !d.Done() {
 		return corrupt(what)
 	}
 	return nil

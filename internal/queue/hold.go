@@ -55,7 +55,7 @@ func (q *Queue) Hold(m Member, owner Owner, acks ...Ack) (id int64, err error) {
 func FirstHeld(value []byte) (base.Offset, error) {
 	d := newDecoder(value)
 	_, offset := d.number(), d.number()
-	for d.more() {
+	for d.Len() > 0 {
 		d.number()
 	}
 	return base.Offset(offset), d.end("hold")
@@ -68,10 +68,10 @@ func (q *Queue) loadHold(key, value []byte) bool {
 		return true // committed between the scans of holds and receipts
 	}
 	d := newDecoder(value)
-	for d.more() {
+	for d.Len() > 0 {
 		p := place{lock: q.lockByID(d.number()), offset: base.Offset(d.number())}
 		if i := p.lock.find(p.offset); i < 0 || p.lock.items[i].held {
-			d.fail()
+			d.Fail("invalid field")
 		} else {
 			p.lock.items[i].held = true
 			h.places = append(h.places, p)

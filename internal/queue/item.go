@@ -62,15 +62,15 @@ func (it *item) appendTo(b []byte, previous base.Offset) []byte {
 func (it *item) encode() []byte { return it.appendTo(newValue(), 0) }
 
 func (d *decoder) item(previous base.Offset) (it item) {
-	it.offset = previous + base.Offset(d.signed())
+	it.offset = previous + base.Offset(d.Varint())
 	it.deliveries, it.losses, it.flags = int(d.number()), int(d.number()), d.number()
 	if it.offset < 0 || it.flags >= flagError<<1 {
-		d.fail()
+		d.Fail("invalid field")
 	}
 	if it.flags&flagOrdered != 0 {
 		hash := d.bytes()
 		if len(hash) != len(it.hash) {
-			d.fail()
+			d.Fail("invalid field")
 		}
 		copy(it.hash[:], hash)
 	}

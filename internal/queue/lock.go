@@ -100,7 +100,7 @@ func (l *lock) encode() []byte {
 func decodeLock(value []byte) (m Member, items []item, err error) {
 	d := newDecoder(value)
 	m = Member{ID: string(d.bytes()), Embedded: d.number() != 0}
-	for previous := base.Offset(0); d.more() && len(items) < lockRecordsMax; {
+	for previous := base.Offset(0); d.Len() > 0 && len(items) < lockRecordsMax; {
 		it := d.item(previous)
 		items, previous = append(items, it), it.offset
 	}

@@ -84,11 +84,11 @@ func (r *Record) encode() []byte {
 // decodeRecord returns a record that aliases value.
 func decodeRecord(offset base.Offset, value []byte) (r Record, err error) {
 	d := newDecoder(value)
-	r.Offset, r.Timestamp, r.LeaderEpoch = offset, d.signed(), base.LeaderEpoch(d.signed())
+	r.Offset, r.Timestamp, r.LeaderEpoch = offset, d.Varint(), base.LeaderEpoch(d.Varint())
 	r.Key, r.Value = d.bytes(), d.bytes()
 	headers := d.number()
 	if r.RawHeaders = d.bytes(); headers > int64(min(len(r.RawHeaders)/2, math.MaxInt32)) {
-		d.fail()
+		d.Fail("invalid field")
 	}
 	r.NumHeaders = int(headers)
 	return r, d.end("copy of a record")

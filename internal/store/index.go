@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 )
 
 const (
@@ -94,50 +95,47 @@ func (e *indexEntry) decode(b []byte) error {
 		return errIndexEntry
 	}
 	flags := b[1]
-	d := varintDecoder{b: b[2:]}
-	e.lastOffsetDelta = int32(d.uvarint(1<<31 - 1))
-	e.records = int32(d.uvarint(1<<31 - 1))
-	e.size = int32(d.uvarint(1<<31 - 1))
-	e.epoch = base.LeaderEpoch(int64(d.uvarint(1<<31)) - 1)
-	e.maxTimestamp = d.varint()
-	e.bytesTotal = d.uvarint(1<<63 - 1)
-	e.recordsTotal = d.uvarint(1<<63 - 1)
+	d := binfmt.NewDecoder(b[2:])
+	e.lastOffsetDelta = int32(d.UvarintUpTo(math.MaxInt32))
+	e.records = int32(d.UvarintUpTo(math.MaxInt32))
+	e.size = int32(d.UvarintUpTo(math.MaxInt32))
+	e.epoch = base.LeaderEpoch(int64(d.UvarintUpTo(1<<31)) - 1)
+	e.maxTimestamp = d.Varint()
+	e.bytesTotal = d.UvarintUpTo(math.MaxInt64)
+	e.recordsTotal = d.UvarintUpTo(math.MaxInt64)
 	e.producerID, e.producerEpoch, e.baseSequence = -1, -1, -1
 	if flags&indexHasProducer != 0 {
-		e.producerID = int64(d.uvarint(1<<63 - 1))
-		e.producerEpoch = int16(d.uvarint(1<<15 - 1))
-		e.baseSequence = int32(d.uvarint(1<<31 - 1))
+		e.producerID = int64(d.UvarintUpTo(math.MaxInt64))
+		e.producerEpoch = int16(d.UvarintUpTo(math.MaxInt16))
+		e.baseSequence = int32(d.UvarintUpTo(math.MaxInt32))
 	}
 	e.position, e.appendedAt = 0, 0
 	if flags&indexHasPosition != 0 {
-		e.position = base.RaftIndex(d.uvarint(math.MaxUint64))
-		e.appendedAt = d.varint()
-		d.bad = d.bad || e.position == 0
+		e.position = base.RaftIndex(d.Uvarint())
+		e.appendedAt = d.Varint()
+		d.Require(e.position != 0)
 	}
 	e.txn, e.coordinatorEpoch = txnNone, 0
 	if flags&indexHasTransaction != 0 {
 		e.decodeTransaction(&d, flags&indexHasProducer != 0)
 	}
-	if d.bad || len(d.b) != 0 {
+	if !d.Done() {
 		return errIndexEntry
 	}
 	return nil
 }
 
-func (e *indexEntry) decodeTransaction(d *varintDecoder, sequenced bool) {
-	if len(d.b) == 0 || txnKind(d.b[0]) == txnNone || txnKind(d.b[0]) > txnCommit || sequenced != (txnKind(d.b[0]) == txnData) {
-		d.bad = true
-		return
-	}
-	e.txn, d.b = txnKind(d.b[0]), d.b[1:]
+func (e *indexEntry) decodeTransaction(d *binfmt.Decoder, sequenced bool) {
+	e.txn = txnKind(d.Uint8())
+	d.Require(e.txn != txnNone && e.txn <= txnCommit && sequenced == (e.txn == txnData))
 	if !sequenced {
-		e.producerID = int64(d.uvarint(1<<63 - 1))
-		e.producerEpoch = int16(d.uvarint(1<<15 - 1))
+		e.producerID = int64(d.UvarintUpTo(math.MaxInt64))
+		e.producerEpoch = int16(d.UvarintUpTo(math.MaxInt16))
 	}
 	if e.txn.isMarker() {
-		v := d.varint()
+		v := d.Varint()
 		e.coordinatorEpoch = int32(v)
-		d.bad = d.bad || int64(e.coordinatorEpoch) != v
+		d.Require(int64(e.coordinatorEpoch) == v)
 	}
 }
 
@@ -147,31 +145,4 @@ func (e *indexEntry) implied(at base.Offset) {
 	if e.position == 0 {
 		e.position = base.RaftIndex(at)
 	}
-}
-
-// varintDecoder reads varints. After an invalid one, it returns only 0.
-type varintDecoder struct {
-	b   []byte
-	bad bool
-}
-
-// uvarint reads a value that must not exceed limit.
-func (d *varintDecoder) uvarint(limit uint64) uint64 {
-	v, n := binary.Uvarint(d.b)
-	if n <= 0 || v > limit {
-		d.bad, d.b = true, nil
-		return 0
-	}
-	d.b = d.b[n:]
-	return v
-}
-
-func (d *varintDecoder) varint() int64 {
-	v, n := binary.Varint(d.b)
-	if n <= 0 {
-		d.bad, d.b = true, nil
-		return 0
-	}
-	d.b = d.b[n:]
-	return v
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 )
 
 // partitionState holds what cannot be derived from a partition's index entries: the log start
@@ -102,26 +103,26 @@ func (s *partitionState) decode(b []byte) error {
 	if s.tracksLast, s.lastRecord = version > stateVersionReplicated, 0; s.tracksLast {
 		version -= stateTracksLast
 	}
-	d := varintDecoder{b: b[1:]}
-	s.logStart = base.Offset(d.uvarint(1<<63 - 1))
-	s.next = base.Offset(d.uvarint(1<<63 - 1))
-	s.maxTimestamp = d.varint()
-	s.bytesTotal = d.uvarint(1<<63 - 1)
-	s.recordsTotal = d.uvarint(1<<63 - 1)
-	s.bytesRemoved = d.uvarint(1<<63 - 1)
-	s.recordsRemoved = d.uvarint(1<<63 - 1)
-	s.compactedTo = base.Offset(d.uvarint(1<<63 - 1))
+	d := binfmt.NewDecoder(b[1:])
+	s.logStart = d.Offset()
+	s.next = d.Offset()
+	s.maxTimestamp = d.Varint()
+	s.bytesTotal = d.UvarintUpTo(math.MaxInt64)
+	s.recordsTotal = d.UvarintUpTo(math.MaxInt64)
+	s.bytesRemoved = d.UvarintUpTo(math.MaxInt64)
+	s.recordsRemoved = d.UvarintUpTo(math.MaxInt64)
+	s.compactedTo = d.Offset()
 	s.epoch, s.shard, s.appendedAt = 0, 0, 0
 	if version == stateVersionReplicated {
-		s.shard = base.ShardID(d.uvarint(math.MaxUint64))
-		s.epoch = base.LeaderEpoch(int64(d.uvarint(1<<31)) - 1)
-		s.appendedAt = d.varint()
-		d.bad = d.bad || s.shard == 0
+		s.shard = base.ShardID(d.Uvarint())
+		s.epoch = base.LeaderEpoch(int64(d.UvarintUpTo(1<<31)) - 1)
+		s.appendedAt = d.Varint()
+		d.Require(s.shard != 0)
 	}
 	if s.tracksLast {
-		s.lastRecord = base.Offset(d.uvarint(math.MaxInt64)) - 1
+		s.lastRecord = d.Offset() - 1
 	}
-	if d.bad || len(d.b) != 0 {
+	if !d.Done() {
 		return errPartitionState
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -279,32 +280,33 @@ func (t *producerTable) decode(b []byte) (base.Offset, error) {
 		return 0, errProducerSnapshot
 	}
 	withTransactions := b[0] == producersVersionTransactions
-	d := varintDecoder{b: b[1:]}
-	next := base.Offset(d.uvarint(math.MaxInt64))
+	d := binfmt.NewDecoder(b[1:])
+	next := d.Offset()
 	most := uint64(maxProducersPerPartition)
 	if withTransactions { // producers with open transactions are exempt from the limit
-		most = uint64(len(d.b))
+		most = uint64(d.Len())
 	}
-	n := d.uvarint(most)
-	t.entries = make(map[int64]*producerEntry, min(n, uint64(len(d.b))))
+	n := d.UvarintUpTo(most)
+	t.entries = make(map[int64]*producerEntry, min(n, uint64(d.Len())))
 	for range n {
-		id := int64(d.uvarint(math.MaxInt64))
-		e := &producerEntry{id: id, epoch: int16(d.uvarint(math.MaxInt16)), lastTimestamp: d.varint()}
-		if d.bad || len(d.b) == 0 || d.b[0] > sequenceWindow || (withTransactions && t.entries[id] != nil) {
+		id := int64(d.UvarintUpTo(math.MaxInt64))
+		e := &producerEntry{id: id, epoch: int16(d.UvarintUpTo(math.MaxInt16)), lastTimestamp: d.Varint()}
+		count := d.Uint8()
+		if d.Failed() || count > sequenceWindow || (withTransactions && t.entries[id] != nil) {
 			return 0, errProducerSnapshot
 		}
-		e.count, d.b = int8(d.b[0]), d.b[1:]
+		e.count = int8(count)
 		for i := range e.count {
 			e.batches[i] = producedBatch{
-				firstSequence: int32(d.uvarint(math.MaxInt32)),
-				lastSequence:  int32(d.uvarint(math.MaxInt32)),
-				baseOffset:    base.Offset(d.uvarint(math.MaxInt64)),
+				firstSequence: int32(d.UvarintUpTo(math.MaxInt32)),
+				lastSequence:  int32(d.UvarintUpTo(math.MaxInt32)),
+				baseOffset:    d.Offset(),
 			}
 		}
 		t.entries[id] = e
 		if withTransactions {
-			x := transaction{first: base.Offset(d.uvarint(math.MaxInt64)) - 1, ended: base.Offset(d.uvarint(math.MaxInt64)) - 1}
-			x.coordinatorEpoch = int32(d.varint())
+			x := transaction{first: d.Offset() - 1, ended: d.Offset() - 1}
+			x.coordinatorEpoch = int32(d.Varint())
 			if x.first >= 0 || x.ended >= 0 {
 				t.txns.set(id, x)
 			}
@@ -313,7 +315,7 @@ func (t *producerTable) decode(b []byte) (base.Offset, error) {
 			return 0, errProducerSnapshot
 		}
 	}
-	if d.bad || len(d.b) != 0 || withTransactions != (len(t.txns.producers) > 0) || len(t.entries)-len(t.txns.open) > maxProducersPerPartition {
+	if !d.Done() || withTransactions != (len(t.txns.producers) > 0) || len(t.entries)-len(t.txns.open) > maxProducersPerPartition {
 		return 0, errProducerSnapshot
 	}
 	t.idle = make(idleProducers, 0, len(t.entries))

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -50,9 +51,9 @@ func (s *Store) removeDeferred(b *pebble.Batch, id base.ShardID, index base.Raft
 		if err != nil {
 			return nil, s.readError("deferred removals", err)
 		}
-		d := varintDecoder{b: v}
-		r := removed{bytes: int64(d.uvarint(math.MaxInt64))}
-		if d.bad {
+		d := binfmt.NewDecoder(v)
+		r := removed{bytes: int64(d.UvarintUpTo(math.MaxInt64))}
+		if d.Failed() {
 			return nil, &CorruptLogError{Shard: id, Cause: errors.New("malformed deferred removal")}
 		}
 		position := base.RaftIndex(binary.BigEndian.Uint64(k[9:]))

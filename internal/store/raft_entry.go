@@ -8,6 +8,7 @@ import (
 	"math/bits"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 )
 
 const (
@@ -62,14 +63,13 @@ func (e *raftEntry) decode(b []byte) error {
 		e.head = b[2:]
 		return nil
 	}
-	d := varintDecoder{b: b[2:]}
-	e.partition = base.PartitionID(d.uvarint(math.MaxUint64))
-	e.payloadSize = int(d.uvarint(math.MaxInt32))
-	if d.bad || e.payloadSize == 0 || len(d.b) < 4 {
+	d := binfmt.NewDecoder(b[2:])
+	e.partition = base.PartitionID(d.Uvarint())
+	e.payloadSize = int(d.UvarintUpTo(math.MaxInt32))
+	e.payloadCRC, e.head = d.Uint32(), d.Rest()
+	if d.Failed() || e.payloadSize == 0 {
 		return errRaftEntry
 	}
-	e.payloadCRC = binary.BigEndian.Uint32(d.b)
-	e.head = d.b[4:]
 	return nil
 }
 
@@ -88,12 +88,12 @@ func decodeRaftSnapshot(b []byte) (index base.RaftIndex, meta []byte, err error)
 	if len(b) == 0 || b[0] != raftSnapshotVersion {
 		return 0, nil, errors.New("malformed Raft snapshot record")
 	}
-	d := varintDecoder{b: b[1:]}
-	index = base.RaftIndex(d.uvarint(math.MaxUint64))
-	if d.bad {
+	d := binfmt.NewDecoder(b[1:])
+	index = base.RaftIndex(d.Uvarint())
+	if d.Failed() {
 		return 0, nil, errors.New("malformed Raft snapshot record")
 	}
-	return index, d.b, nil
+	return index, d.Rest(), nil
 }
 
 const raftStartVersion = 1
@@ -108,9 +108,9 @@ func encodeRaftStart(first, applied base.RaftIndex) []byte {
 
 func decodeRaftStart(b []byte) (first, applied base.RaftIndex, err error) {
 	if len(b) > 0 && b[0] == raftStartVersion {
-		d := varintDecoder{b: b[1:]}
-		first, applied = base.RaftIndex(d.uvarint(math.MaxUint64)), base.RaftIndex(d.uvarint(math.MaxUint64))
-		if !d.bad && len(d.b) == 0 && first > 0 && applied < first {
+		d := binfmt.NewDecoder(b[1:])
+		first, applied = base.RaftIndex(d.Uvarint()), base.RaftIndex(d.Uvarint())
+		if d.Done() && first > 0 && applied < first {
 			return first, applied, nil
 		}
 	}

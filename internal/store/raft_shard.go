@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -198,9 +198,9 @@ func (r *shardRecord) encode() []byte {
 
 func (r *shardRecord) decode(b []byte) error {
 	if len(b) >= 2 && b[0] == shardVersion && b[1]&^shardImporting == 0 {
-		d := varintDecoder{b: b[2:]}
+		d := binfmt.NewDecoder(b[2:])
 		r.importing = b[1]&shardImporting != 0
-		if r.applied = base.RaftIndex(d.uvarint(math.MaxUint64)); !d.bad && len(d.b) == 0 {
+		if r.applied = base.RaftIndex(d.Uvarint()); d.Done() {
 			return nil
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -166,7 +167,7 @@ func (a *Apply) addHold(x Share, group string, h queue.Hold) error {
 	if list == nil {
 		list = []byte{shareOwnerVersion}
 	}
-	return a.rowsBatch().Set(key, appendUvarints(appendString(list, []byte(group)), uint64(h.ID), uint64(h.Owner.Epoch)), nil)
+	return a.rowsBatch().Set(key, binfmt.AppendUvarints(binfmt.AppendBytes(list, []byte(group)), uint64(h.ID), uint64(h.Owner.Epoch)), nil)
 }
 
 // resolveHolds ends the holds of a marker's producer. A commit turns them into receipts.
@@ -211,11 +212,11 @@ func (s *Store) eachHold(db pebble.Reader, id base.PartitionID, fn func(group st
 
 // eachOwnedHold calls fn for the holds in the value of a keys.ShareOwner.
 func eachOwnedHold(id base.PartitionID, producer int64, list []byte, fn func(group string, h queue.Hold) error) error {
-	d := varintDecoder{b: list}
-	for version := d.uvarint(shareOwnerVersion); d.bad || len(d.b) > 0; {
-		group := string(d.string())
-		h := queue.Hold{ID: int64(d.uvarint(math.MaxInt64)), Owner: queue.Owner{ProducerID: producer, Epoch: int16(d.uvarint(math.MaxInt16))}}
-		if d.bad || version != shareOwnerVersion {
+	d := binfmt.NewDecoder(list)
+	for version := d.UvarintUpTo(shareOwnerVersion); d.Failed() || d.Len() > 0; {
+		group := string(d.Bytes())
+		h := queue.Hold{ID: int64(d.UvarintUpTo(math.MaxInt64)), Owner: queue.Owner{ProducerID: producer, Epoch: int16(d.UvarintUpTo(math.MaxInt16))}}
+		if d.Failed() || version != shareOwnerVersion {
 			return fmt.Errorf("%w: holds of producer %d in partition %d cannot be decoded", ErrCorrupt, producer, id)
 		}
 		if err := fn(group, h); err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -53,7 +54,7 @@ func (c *cleaner) storeRevisit(logStart base.Offset) error {
 		if err := c.replaced(); err != nil {
 			return err
 		}
-		return b.Set(keys.Revisit(p.id), binary.AppendVarint(appendUvarints(nil, uint64(st.compactedTo), uint64(r.rowsFrom)), r.at), nil)
+		return b.Set(keys.Revisit(p.id), binary.AppendVarint(binfmt.AppendUvarints(nil, uint64(st.compactedTo), uint64(r.rowsFrom)), r.at), nil)
 	}, func() { p.revisit.Store(r) })
 }
 
@@ -66,9 +67,9 @@ func (s *Store) readRevisit(db pebble.Reader, id base.PartitionID, st *partition
 	if !ok {
 		return nil, err
 	}
-	d := varintDecoder{b: v}
-	compactedTo, r := d.offset(), &revisit{rowsFrom: d.offset(), at: d.varint()}
-	if d.bad || compactedTo != st.compactedTo {
+	d := binfmt.NewDecoder(v)
+	compactedTo, r := d.Offset(), &revisit{rowsFrom: d.Offset(), at: d.Varint()}
+	if d.Failed() || compactedTo != st.compactedTo {
 		return nil, err
 	}
 	return r, err

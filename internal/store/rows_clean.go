@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -62,7 +63,7 @@ func (p *Partition) storeTombstonesTo(b *pebble.Batch, st *partitionState) error
 }
 
 func compactionStamp(st *partitionState) []byte {
-	return appendUvarints(nil, uint64(st.compactedTo), st.recordsRemoved, st.bytesRemoved)
+	return binfmt.AppendUvarints(nil, uint64(st.compactedTo), st.recordsRemoved, st.bytesRemoved)
 }
 
 // loadTombstonesTo sets TombstonesFrom. Without a valid stored offset, compaction may have removed any
@@ -76,8 +77,8 @@ func (p *Partition) loadTombstonesTo(db pebble.Reader) error {
 			return err
 		}
 		rest, valid := bytes.CutPrefix(v, compactionStamp(st))
-		d := varintDecoder{b: rest}
-		if stored := d.offset(); valid && !d.bad {
+		d := binfmt.NewDecoder(rest)
+		if stored := d.Offset(); valid && !d.Failed() {
 			to = stored
 		}
 	}

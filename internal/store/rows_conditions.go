@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -57,11 +58,11 @@ func (c *UpdateConditions) AppendTo(b []byte) []byte {
 	}
 	if c.Last != nil {
 		b[flags] |= conditionsLast
-		b = appendUvarints(b, uint64(c.Last.Offset+1), uint64(c.Last.Newest+1))
+		b = binfmt.AppendUvarints(b, uint64(c.Last.Offset+1), uint64(c.Last.Newest+1))
 	}
 	b = binary.AppendUvarint(b, uint64(len(c.Rows)))
 	for i := range c.Rows {
-		b = binary.AppendUvarint(appendString(b, c.Rows[i].Key), uint64(c.Rows[i].Offset+1))
+		b = binary.AppendUvarint(binfmt.AppendBytes(b, c.Rows[i].Key), uint64(c.Rows[i].Offset+1))
 	}
 	return b
 }
@@ -72,27 +73,27 @@ func DecodeUpdateConditions(b []byte) (*UpdateConditions, error) {
 	if len(b) < 3 || b[0] != conditionsVersion || b[1]&^(conditionsRanges|conditionsLast) != 0 {
 		return nil, errConditions
 	}
-	d := varintDecoder{b: b[2:]}
+	d := binfmt.NewDecoder(b[2:])
 	c := &UpdateConditions{Ranges: b[1]&conditionsRanges != 0}
 	if c.Ranges {
-		c.Newest = base.Offset(d.uvarint(math.MaxInt64)) - 1
+		c.Newest = d.Offset() - 1
 	}
 	if b[1]&conditionsLast != 0 {
-		c.Last = &LastRecord{Offset: base.Offset(d.uvarint(math.MaxInt64)) - 1, Newest: base.Offset(d.uvarint(math.MaxInt64)) - 1}
-		d.bad = d.bad || c.Last.Offset > c.Last.Newest
+		c.Last = &LastRecord{Offset: d.Offset() - 1, Newest: d.Offset() - 1}
+		d.Require(c.Last.Offset <= c.Last.Newest)
 	}
-	n := d.uvarint(math.MaxInt32)
-	if d.bad || n > uint64(len(d.b)) { // each row takes at least one byte
+	n := d.UvarintUpTo(math.MaxInt32)
+	if d.Failed() || n > uint64(d.Len()) { // each row takes at least one byte
 		return nil, errConditions
 	}
 	if n > 0 {
 		c.Rows = make([]RowCondition, n)
 	}
 	for i := range c.Rows {
-		c.Rows[i].Key = d.string()
-		c.Rows[i].Offset = base.Offset(d.uvarint(math.MaxInt64)) - 1
+		c.Rows[i].Key = d.Bytes()
+		c.Rows[i].Offset = d.Offset() - 1
 	}
-	if d.bad || len(d.b) != 0 {
+	if !d.Done() {
 		return nil, errConditions
 	}
 	return c, nil

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -107,20 +108,17 @@ func (r *storedRow) decode(b []byte) error {
 		visibleAt: base.Offset(binary.BigEndian.Uint64(b[10:])),
 		timestamp: int64(binary.BigEndian.Uint64(b[18:])),
 	}
-	d := varintDecoder{b: b[rowHeadBytes:]}
+	d := binfmt.NewDecoder(b[rowHeadBytes:])
 	if b[1]&rowHasHeaders != 0 {
-		r.numHeaders = int(d.uvarint(math.MaxInt32))
-		n := d.uvarint(uint64(len(d.b)))
-		if d.bad || n > uint64(len(d.b)) || r.numHeaders == 0 {
-			return errRow
-		}
-		r.headers, d.b = d.b[:n:n], d.b[n:]
+		r.numHeaders = int(d.UvarintUpTo(math.MaxInt32))
+		r.headers = d.Bytes()
+		d.Require(r.numHeaders > 0)
 	}
-	if r.offset < 0 || r.visibleAt < 0 || (r.deleted && len(d.b) > 0) {
+	if d.Failed() || r.offset < 0 || r.visibleAt < 0 || (r.deleted && d.Len() > 0) {
 		return errRow
 	}
 	if !r.deleted {
-		r.value = d.b[:len(d.b):len(d.b)]
+		r.value = d.Take(d.Len())
 	}
 	return nil
 }
@@ -204,16 +202,16 @@ func (s *rowsState) decode(b []byte) error {
 	if len(b) < 2 || b[0] != rowsStateVersion || b[1]&^(rowsLostFlag|rowsChangedFlag) != 0 {
 		return errRowsState
 	}
-	d := varintDecoder{b: b[2:]}
+	d := binfmt.NewDecoder(b[2:])
 	*s = rowsState{lost: b[1]&rowsLostFlag != 0}
-	s.built = base.Offset(d.uvarint(math.MaxInt64))
-	s.end = base.Offset(d.uvarint(math.MaxInt64))
-	s.swept = base.Offset(d.uvarint(math.MaxInt64))
+	s.built = d.Offset()
+	s.end = d.Offset()
+	s.swept = d.Offset()
 	if b[1]&rowsChangedFlag != 0 {
-		s.changed = base.Offset(d.uvarint(math.MaxInt64))
-		d.bad = d.bad || s.changed == 0
+		s.changed = d.Offset()
+		d.Require(s.changed != 0)
 	}
-	if d.bad || len(d.b) != 0 || s.built > s.end {
+	if !d.Done() || s.built > s.end {
 		return errRowsState
 	}
 	return nil

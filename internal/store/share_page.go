@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -58,8 +59,8 @@ func (s *Store) appendShareKeys(page []byte, db pebble.Reader, prefix []byte, fr
 			}
 			value, from.Skip = value[from.Skip:], 0
 			n := min(len(value), maxBytes-len(page))
-			page = appendString(appendUvarints(page, uint64(from.Share)), it.Key()[len(prefix):])
-			page = appendString(appendUvarints(page, uint64(len(value)-n)), value[:n])
+			page = binfmt.AppendBytes(binfmt.AppendUvarints(page, uint64(from.Share)), it.Key()[len(prefix):])
+			page = binfmt.AppendBytes(binfmt.AppendUvarints(page, uint64(len(value)-n)), value[:n])
 			if full = n < len(value); full {
 				break
 			}
@@ -123,9 +124,9 @@ func (c *ShareCopier) Add(page []byte) (last bool, err error) {
 	defer c.s.endRead()
 	last = page[n] == 1
 	err = c.s.writeDirectly(false, func(b *pebble.Batch) error {
-		for d := (varintDecoder{b: page[:n]}); len(d.b) > 0; {
-			share, key, left, part := int(d.uvarint(math.MaxInt32)), d.string(), d.uvarint(math.MaxInt64), d.string()
-			if d.bad || len(part) == 0 || !c.continues(share, key) {
+		for d := binfmt.NewDecoder(page[:n]); d.Len() > 0; {
+			share, key, left, part := int(d.UvarintUpTo(math.MaxInt32)), d.Bytes(), d.UvarintUpTo(math.MaxInt64), d.Bytes()
+			if d.Failed() || len(part) == 0 || !c.continues(share, key) {
 				return errSharePage
 			}
 			c.value = append(c.value[:c.next.Skip], part...)

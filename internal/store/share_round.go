@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"math"
 
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/queue"
 )
 
@@ -46,17 +47,17 @@ func EncodeRound(group string, w queue.Write) (parts [][]byte) {
 }
 
 func (p *roundPart) appendTo(b []byte) []byte {
-	b = appendUvarints(appendString(b, []byte(p.group)), uint64(p.number), flagNumber(p.more), uint64(p.sum))
+	b = binfmt.AppendUvarints(binfmt.AppendBytes(b, []byte(p.group)), uint64(p.number), flagNumber(p.more), uint64(p.sum))
 	return append(b, p.data...)
 }
 
 // decode decodes b, which p.data aliases.
 func (p *roundPart) decode(b []byte) bool {
-	d := varintDecoder{b: b}
-	p.group, p.number = string(d.string()), uint32(d.uvarint(math.MaxInt32))
-	p.more, p.sum = d.uvarint(1) == 1, uint32(d.uvarint(math.MaxUint32))
-	p.data = d.b
-	return !d.bad && p.group != "" && len(p.group) <= math.MaxUint16
+	d := binfmt.NewDecoder(b)
+	p.group, p.number = string(d.Bytes()), uint32(d.UvarintUpTo(math.MaxInt32))
+	p.more, p.sum = d.UvarintUpTo(1) == 1, uint32(d.UvarintUpTo(math.MaxUint32))
+	p.data = d.Rest()
+	return !d.Failed() && p.group != "" && len(p.group) <= math.MaxUint16
 }
 
 func flagNumber(set bool) uint64 {
@@ -67,28 +68,28 @@ func flagNumber(set bool) uint64 {
 }
 
 func appendRound(b []byte, w queue.Write) []byte {
-	b = appendUvarints(b, w.Sequence, flagNumber(w.Clear), uint64(len(w.Holds)))
+	b = binfmt.AppendUvarints(b, w.Sequence, flagNumber(w.Clear), uint64(len(w.Holds)))
 	for _, h := range w.Holds {
-		b = appendUvarints(b, uint64(h.ID), uint64(h.Owner.ProducerID))
+		b = binfmt.AppendUvarints(b, uint64(h.ID), uint64(h.Owner.ProducerID))
 		b = binary.AppendUvarint(b, uint64(h.Owner.Epoch))
 	}
 	for _, op := range w.Ops {
-		b = appendString(appendString(b, op.Key), op.Value)
+		b = binfmt.AppendBytes(binfmt.AppendBytes(b, op.Key), op.Value)
 	}
 	return b
 }
 
 // decodeRound returns a round whose operations alias b.
 func decodeRound(b []byte) (w queue.Write, ok bool) {
-	d := varintDecoder{b: b}
-	w.Sequence, w.Clear = d.uvarint(math.MaxInt64), d.uvarint(1) == 1
-	for n := d.uvarint(math.MaxInt32); n > 0 && !d.bad; n-- {
-		id := int64(d.uvarint(math.MaxInt64))
-		w.Holds = append(w.Holds, queue.Hold{ID: id, Owner: queue.Owner{ProducerID: int64(d.uvarint(math.MaxInt64)), Epoch: int16(d.uvarint(math.MaxInt16))}})
+	d := binfmt.NewDecoder(b)
+	w.Sequence, w.Clear = d.UvarintUpTo(math.MaxInt64), d.UvarintUpTo(1) == 1
+	for n := d.UvarintUpTo(math.MaxInt32); n > 0 && !d.Failed(); n-- {
+		id := int64(d.UvarintUpTo(math.MaxInt64))
+		w.Holds = append(w.Holds, queue.Hold{ID: id, Owner: queue.Owner{ProducerID: int64(d.UvarintUpTo(math.MaxInt64)), Epoch: int16(d.UvarintUpTo(math.MaxInt16))}})
 	}
 	var previous []byte
-	for end := queue.KeysEnd(); len(d.b) > 0; {
-		op := queue.Op{Key: d.string(), Value: d.string()}
+	for end := queue.KeysEnd(); d.Len() > 0; {
+		op := queue.Op{Key: d.Bytes(), Value: d.Bytes()}
 		if bytes.Compare(op.Key, previous) <= 0 || bytes.Compare(op.Key, end) >= 0 {
 			return w, false
 		}
@@ -97,5 +98,5 @@ func decodeRound(b []byte) (w queue.Write, ok bool) {
 		}
 		w.Ops, previous = append(w.Ops, op), op.Key
 	}
-	return w, !d.bad && len(w.Ops) > 0 && bytes.Equal(w.Ops[0].Key, queue.HeadKey()) && w.Ops[0].Value != nil
+	return w, !d.Failed() && len(w.Ops) > 0 && bytes.Equal(w.Ops[0].Key, queue.HeadKey()) && w.Ops[0].Value != nil
 }

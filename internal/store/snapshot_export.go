@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -35,7 +36,7 @@ func (v *View) exportSnapshot(f *frameWriter, held map[base.PartitionID]holding)
 				}
 			}
 			return v.settings(func(name, value []byte) error {
-				e.buf = appendString(appendString(e.buf, name), value)
+				e.buf = binfmt.AppendBytes(binfmt.AppendBytes(e.buf, name), value)
 				return e.frame(frameSetting)
 			})
 		})
@@ -82,9 +83,9 @@ func (v *View) export(f *frameWriter, head byte, body func(e *exporter) error) e
 	if err := f.begin(version); err != nil {
 		return err
 	}
-	e := &exporter{v: v, f: f, buf: appendUvarints(newFrame(nil), uint64(v.sh.id), uint64(v.applied))}
+	e := &exporter{v: v, f: f, buf: binfmt.AppendUvarints(newFrame(nil), uint64(v.sh.id), uint64(v.applied))}
 	if head == frameSegment {
-		e.buf = appendUvarints(e.buf, v.sender())
+		e.buf = binfmt.AppendUvarints(e.buf, v.sender())
 	}
 	if err := e.frame(head); err != nil {
 		return err
@@ -95,7 +96,7 @@ func (v *View) export(f *frameWriter, head byte, body func(e *exporter) error) e
 	if v.sh.imports.Load() != v.imports && len(v.s.Damages()) > 0 {
 		return ErrShardImporting // exciseDamaged may have removed keys from the View
 	}
-	e.buf = appendUvarints(e.buf, e.partitions, e.batches)
+	e.buf = binfmt.AppendUvarints(e.buf, e.partitions, e.batches)
 	return e.frame(frameEnd)
 }
 

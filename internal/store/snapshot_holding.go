@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -126,32 +127,32 @@ func (h *holding) rowsAsOf() base.Offset {
 }
 
 func (h *holding) appendTo(b []byte) []byte {
-	b = appendString(binary.AppendUvarint(b, uint64(h.at)), h.last.appendTo(nil))
-	b = appendUvarints(b, uint64(h.installed), uint64(h.installedPosition), uint64(h.compactedTo), h.sender,
+	b = binfmt.AppendBytes(binary.AppendUvarint(b, uint64(h.at)), h.last.appendTo(nil))
+	b = binfmt.AppendUvarints(b, uint64(h.installed), uint64(h.installedPosition), uint64(h.compactedTo), h.sender,
 		uint64(h.rows.to), uint64(h.rows.passes), uint64(h.rows.next))
-	b = binary.AppendUvarint(appendString(b, h.rows.cursor), uint64(len(h.unended)))
+	b = binary.AppendUvarint(binfmt.AppendBytes(b, h.rows.cursor), uint64(len(h.unended)))
 	for producer, at := range h.unended {
-		b = appendUvarints(b, uint64(producer), uint64(at))
+		b = binfmt.AppendUvarints(b, uint64(producer), uint64(at))
 	}
 	return b
 }
 
 // decode reads a holding, which does not alias the input.
-func (h *holding) decode(d *varintDecoder) {
-	h.at = d.offset()
-	if h.last.decode(d.string()) != nil || h.end() < 0 {
-		d.bad = true
+func (h *holding) decode(d *binfmt.Decoder) {
+	h.at = d.Offset()
+	if h.last.decode(d.Bytes()) != nil || h.end() < 0 {
+		d.Fail("invalid field")
 	}
-	h.installed, h.installedPosition, h.compactedTo = d.offset(), base.RaftIndex(d.uvarint(math.MaxUint64-1)), d.offset()
-	h.sender = d.uvarint(math.MaxUint64)
-	h.rows = rowProgress{to: d.offset(), passes: int(d.uvarint(maxRowPasses)), next: d.offset(), cursor: append([]byte(nil), d.string()...)}
+	h.installed, h.installedPosition, h.compactedTo = d.Offset(), base.RaftIndex(d.UvarintUpTo(math.MaxUint64-1)), d.Offset()
+	h.sender = d.Uvarint()
+	h.rows = rowProgress{to: d.Offset(), passes: int(d.UvarintUpTo(maxRowPasses)), next: d.Offset(), cursor: append([]byte(nil), d.Bytes()...)}
 	if len(h.rows.cursor) > 0 && h.rows.cursor[0] != rowCommitted {
-		d.bad = true
+		d.Fail("invalid field")
 	}
 	h.unended = make(map[int64]base.Offset)
-	for range d.uvarint(uint64(len(d.b))) {
-		producer := int64(d.uvarint(math.MaxInt64))
-		h.unended[producer] = d.offset()
+	for range d.UvarintUpTo(uint64(d.Len())) {
+		producer := int64(d.UvarintUpTo(math.MaxInt64))
+		h.unended[producer] = d.Offset()
 	}
 }
 
@@ -179,15 +180,15 @@ func (all *holdings) decode(b []byte) error {
 	if len(b) == 0 {
 		return nil
 	}
-	d := varintDecoder{b: b}
-	all.applied = base.RaftIndex(d.uvarint(math.MaxUint64))
-	for len(d.b) > 0 && !d.bad {
-		id := base.PartitionID(d.uvarint(math.MaxUint64))
+	d := binfmt.NewDecoder(b)
+	all.applied = base.RaftIndex(d.Uvarint())
+	for d.Len() > 0 {
+		id := base.PartitionID(d.Uvarint())
 		var h holding
 		h.decode(&d)
 		all.partitions[id] = h
 	}
-	if d.bad {
+	if d.Failed() {
 		return errors.New("receiver's description of its partitions is malformed")
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -34,16 +35,16 @@ type mergedPartition struct {
 }
 
 func (m *mergedPartition) appendTo(b []byte) []byte {
-	b = appendUvarints(b, uint64(m.id), uint64(m.installed), uint64(m.installedPosition), m.bytes, m.records)
-	return appendString(b, m.state.encode())
+	b = binfmt.AppendUvarints(b, uint64(m.id), uint64(m.installed), uint64(m.installedPosition), m.bytes, m.records)
+	return binfmt.AppendBytes(b, m.state.encode())
 }
 
-func (m *mergedPartition) decode(d *varintDecoder) {
-	m.id, m.installed = base.PartitionID(d.uvarint(math.MaxUint64)), d.offset()
-	m.installedPosition = base.RaftIndex(d.uvarint(math.MaxUint64 - 1))
-	m.bytes, m.records = d.uvarint(math.MaxInt64), d.uvarint(math.MaxInt64)
-	if m.state.decode(d.string()) != nil {
-		d.bad = true
+func (m *mergedPartition) decode(d *binfmt.Decoder) {
+	m.id, m.installed = base.PartitionID(d.Uvarint()), d.Offset()
+	m.installedPosition = base.RaftIndex(d.UvarintUpTo(math.MaxUint64 - 1))
+	m.bytes, m.records = d.UvarintUpTo(math.MaxInt64), d.UvarintUpTo(math.MaxInt64)
+	if m.state.decode(d.Bytes()) != nil {
+		d.Fail("invalid field")
 	}
 }
 

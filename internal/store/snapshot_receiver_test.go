@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/binfmt"
 )
 
 // Compaction can grow batches, which changes the cumulative bytes in a replica's later index entries.
@@ -59,7 +61,7 @@ func FuzzTransfer(f *testing.F) {
 		in := frameReader{r: bytes.NewReader(stream.Bytes()), resumes: true}
 		require.NoError(f, in.begin())
 		for kind, body, err := in.frame(); err == nil; kind, body, err = in.frame() {
-			frames = appendString(append(frames, kind), body)
+			frames = binfmt.AppendBytes(append(frames, kind), body)
 		}
 	}
 	to, err := x.to.ReceiveShard(16, 1)
@@ -75,12 +77,12 @@ func FuzzTransfer(f *testing.F) {
 		new(segment).decode(frames)
 		var in bytes.Buffer
 		w := frameWriter{w: &in}
-		for d := (varintDecoder{b: frames}); len(d.b) > 0; {
-			kind := byte(d.uvarint(math.MaxUint8))
+		for d := binfmt.NewDecoder(frames); d.Len() > 0; {
+			kind := byte(d.UvarintUpTo(math.MaxUint8))
 			if kind == frameHead || kind == frameSegment {
 				require.NoError(t, w.begin(streamVersionTransactions))
 			}
-			require.NoError(t, w.frame(kind, append(newFrame(nil), d.string()...)))
+			require.NoError(t, w.frame(kind, append(newFrame(nil), d.Bytes()...)))
 		}
 		s := receiver(t)
 		to, err := s.ReceiveShard(16, 1)

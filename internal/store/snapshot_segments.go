@@ -18,6 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
@@ -61,25 +62,25 @@ func (x *segment) appendTo(b []byte) []byte {
 	if x.restart {
 		restart = 1
 	}
-	b = appendUvarints(b, x.number, uint64(x.applied), uint64(x.partition), uint64(x.logStart), restart, uint64(x.layer),
+	b = binfmt.AppendUvarints(b, x.number, uint64(x.applied), uint64(x.partition), uint64(x.logStart), restart, uint64(x.layer),
 		x.bytes, x.records, uint64(x.streamBytes))
 	for _, n := range x.tables[:stagedKindsV2] {
-		b = appendUvarints(b, uint64(n))
+		b = binfmt.AppendUvarints(b, uint64(n))
 	}
 	return x.holding.appendTo(b)
 }
 
 func (x *segment) decode(b []byte) bool {
-	d := varintDecoder{b: b}
-	x.number, x.applied = d.uvarint(math.MaxInt64), base.RaftIndex(d.uvarint(math.MaxUint64))
-	x.partition, x.logStart = base.PartitionID(d.uvarint(math.MaxUint64)), d.offset()
-	x.restart, x.layer = d.uvarint(1) == 1, int(d.uvarint(maxRowPasses))
-	x.bytes, x.records, x.streamBytes = d.uvarint(math.MaxInt64), d.uvarint(math.MaxInt64), int64(d.uvarint(math.MaxInt64))
+	d := binfmt.NewDecoder(b)
+	x.number, x.applied = d.UvarintUpTo(math.MaxInt64), base.RaftIndex(d.Uvarint())
+	x.partition, x.logStart = base.PartitionID(d.Uvarint()), d.Offset()
+	x.restart, x.layer = d.UvarintUpTo(1) == 1, int(d.UvarintUpTo(maxRowPasses))
+	x.bytes, x.records, x.streamBytes = d.UvarintUpTo(math.MaxInt64), d.UvarintUpTo(math.MaxInt64), int64(d.UvarintUpTo(math.MaxInt64))
 	for i := range stagedKindsV2 {
-		x.tables[i] = int(d.uvarint(math.MaxInt32))
+		x.tables[i] = int(d.UvarintUpTo(math.MaxInt32))
 	}
 	x.holding.decode(&d)
-	return !d.bad && len(d.b) == 0
+	return d.Done()
 }
 
 // segments is the set of a shard's segments. It is guarded by shard.staging.
@@ -159,11 +160,11 @@ func (all *segments) replay(r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	d := varintDecoder{b: body}
-	if kind != journalHead || d.uvarint(math.MaxUint64) != segmentsVersion {
+	d := binfmt.NewDecoder(body)
+	if kind != journalHead || d.Uvarint() != segmentsVersion {
 		return f.corrupt("unknown journal version")
 	}
-	all.replica = base.ReplicaID(d.uvarint(math.MaxUint64))
+	all.replica = base.ReplicaID(d.Uvarint())
 	for {
 		if kind, body, err = f.frame(); err != nil {
 			return err
@@ -220,7 +221,7 @@ func (all *segments) open() error {
 	}
 	var out bytes.Buffer
 	w := frameWriter{w: &out}
-	err := w.frame(journalHead, appendUvarints(newFrame(nil), segmentsVersion, uint64(all.replica)))
+	err := w.frame(journalHead, binfmt.AppendUvarints(newFrame(nil), segmentsVersion, uint64(all.replica)))
 	wanted := map[string]bool{segmentsJournal: true}
 	for _, x := range all.sorted() {
 		err = errors.Join(err, w.frame(journalSegment, x.appendTo(newFrame(nil))))

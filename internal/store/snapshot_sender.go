@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -254,7 +255,7 @@ func (o *segmentWriter) forget(v *View, ids ...base.PartitionID) error {
 			continue
 		}
 		err := o.write(v, func(e *exporter) error {
-			e.buf = appendUvarints(e.buf, uint64(id))
+			e.buf = binfmt.AppendUvarints(e.buf, uint64(id))
 			return e.frame(frameForget)
 		})
 		if err != nil {
@@ -305,7 +306,7 @@ func (o *segmentWriter) next(v *View, t sendTask) (done bool, err error) {
 			return err
 		}
 		h.rows.advance(p.LastStable(), cursor)
-		e.buf = appendString(appendUvarints(e.buf, uint64(p.LastStable())), cursor)
+		e.buf = binfmt.AppendBytes(binfmt.AppendUvarints(e.buf, uint64(p.LastStable())), cursor)
 		return e.frame(framePass)
 	})
 	h.sender = v.sender()

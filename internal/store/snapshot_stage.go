@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -183,13 +184,13 @@ func (g *stager) head(want base.ShardID) error {
 	if err != nil {
 		return err
 	}
-	d := varintDecoder{b: body}
-	g.rec.shard = base.ShardID(d.uvarint(math.MaxUint64))
-	g.rec.applied = base.RaftIndex(d.uvarint(math.MaxUint64 - 1))
+	d := binfmt.NewDecoder(body)
+	g.rec.shard = base.ShardID(d.Uvarint())
+	g.rec.applied = base.RaftIndex(d.UvarintUpTo(math.MaxUint64 - 1))
 	if g.isSegment = kind == frameSegment; g.isSegment {
-		g.sender = d.uvarint(math.MaxUint64)
+		g.sender = d.Uvarint()
 	}
-	if kind != frameHead && !g.isSegment || d.bad || len(d.b) != 0 {
+	if kind != frameHead && !g.isSegment || !d.Done() {
 		return g.f.corrupt("first frame (kind %d) is not a valid head frame", kind)
 	}
 	if g.rec.shard != want {
@@ -206,7 +207,7 @@ func (g *stager) frame() (end bool, err error) {
 	if !g.expects(kind) {
 		return false, g.f.corrupt("unexpected frame of kind %d", kind)
 	}
-	d := varintDecoder{b: body}
+	d := binfmt.NewDecoder(body)
 	switch kind {
 	case framePartition, frameResume:
 		var p streamPartition
@@ -215,7 +216,7 @@ func (g *stager) frame() (end bool, err error) {
 		}
 		return false, g.partition(&p)
 	case frameBatches:
-		for len(d.b) > 0 {
+		for d.Len() > 0 {
 			var x streamBatch
 			if !x.next(&d) {
 				return false, g.f.corrupt("malformed batch of partition %d", g.part.partition)
@@ -226,7 +227,7 @@ func (g *stager) frame() (end bool, err error) {
 		}
 		return false, nil
 	case frameAborted:
-		for len(d.b) > 0 {
+		for d.Len() > 0 {
 			var x streamAborted
 			if !x.next(&d) {
 				return false, g.f.corrupt("malformed aborted transaction of partition %d", g.part.partition)
@@ -241,7 +242,7 @@ func (g *stager) frame() (end bool, err error) {
 		if kind == frameShares {
 			stage = g.shareKey
 		}
-		for len(d.b) > 0 {
+		for d.Len() > 0 {
 			var x streamRow
 			if !x.next(&d) {
 				return false, g.f.corrupt("malformed key of partition %d", g.part.partition)
@@ -252,23 +253,23 @@ func (g *stager) frame() (end bool, err error) {
 		}
 		return false, nil
 	case framePass:
-		stable, cursor := d.offset(), bytes.Clone(d.string())
+		stable, cursor := d.Offset(), bytes.Clone(d.Bytes())
 		rows := &g.part.holding.rows
-		if d.bad || len(d.b) != 0 || !rows.canAdvance() || len(cursor) > 0 && (cursor[0] != rowCommitted || bytes.Compare(cursor, g.row) <= 0) {
+		if !d.Done() || !rows.canAdvance() || len(cursor) > 0 && (cursor[0] != rowCommitted || bytes.Compare(cursor, g.row) <= 0) {
 			return false, g.f.corrupt("invalid end of the rows of partition %d", g.part.partition)
 		}
 		rows.advance(stable, cursor)
 		g.part.layer = rows.passes
 		return false, nil
 	case frameForget:
-		g.part = segment{partition: base.PartitionID(d.uvarint(math.MaxUint64)), restart: true}
-		if d.bad || len(d.b) != 0 {
+		g.part = segment{partition: base.PartitionID(d.Uvarint()), restart: true}
+		if !d.Done() {
 			return false, g.f.corrupt("malformed partition id")
 		}
 		return false, nil
 	case frameSetting:
-		name, value := string(d.string()), d.string()
-		if d.bad || len(d.b) != 0 {
+		name, value := string(d.Bytes()), d.Bytes()
+		if !d.Done() {
 			return false, g.f.corrupt("malformed setting")
 		}
 		if g.settings > 0 && name <= g.setting {
@@ -278,8 +279,8 @@ func (g *stager) frame() (end bool, err error) {
 		g.rec.shares = g.rec.shares || name == sharesSetting
 		return false, g.table(keys.KindShardSetting).set(keys.ShardSetting(g.rec.shard, name), value)
 	default:
-		partitions, batches := d.uvarint(math.MaxUint64), d.uvarint(math.MaxUint64)
-		if d.bad || len(d.b) != 0 || partitions != uint64(len(g.rec.partitions)) || batches != g.batches {
+		partitions, batches := d.Uvarint(), d.Uvarint()
+		if !d.Done() || partitions != uint64(len(g.rec.partitions)) || batches != g.batches {
 			return false, g.f.corrupt("stream has %d partitions and %d batches, but its end frame says %d and %d",
 				len(g.rec.partitions), g.batches, partitions, batches)
 		}

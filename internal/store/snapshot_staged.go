@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -114,32 +115,32 @@ func (r *stagedRecord) decode(b []byte) error {
 	default:
 		return fmt.Errorf("%w: manifest has version %d, but this build supports up to %d", ErrNewerFormat, body[0], stagedVersionShares)
 	}
-	d := varintDecoder{b: body[1:]}
-	r.shard = base.ShardID(d.uvarint(math.MaxUint64))
-	r.applied = base.RaftIndex(d.uvarint(math.MaxUint64))
+	d := binfmt.NewDecoder(body[1:])
+	r.shard = base.ShardID(d.Uvarint())
+	r.applied = base.RaftIndex(d.Uvarint())
 	for i := range tables {
-		tables[i] = int(d.uvarint(math.MaxInt32))
+		tables[i] = int(d.UvarintUpTo(math.MaxInt32))
 	}
-	n := d.uvarint(math.MaxUint64)
-	if n > uint64(len(d.b)) { // each id takes at least one byte
-		return fmt.Errorf("%w: %d partitions in %d bytes", ErrCorrupt, n, len(d.b))
+	n := d.Uvarint()
+	if n > uint64(d.Len()) { // each id takes at least one byte
+		return fmt.Errorf("%w: %d partitions in %d bytes", ErrCorrupt, n, d.Len())
 	}
 	r.partitions = make([]base.PartitionID, n)
 	for i := range r.partitions {
-		r.partitions[i] = base.PartitionID(d.uvarint(math.MaxUint64))
+		r.partitions[i] = base.PartitionID(d.Uvarint())
 	}
 	if body[0] >= stagedVersionMerged {
-		r.transacts = d.uvarint(1) == 1
+		r.transacts = d.UvarintUpTo(1) == 1
 		for i := range r.layers {
-			r.layers[i] = int(d.uvarint(math.MaxInt32))
+			r.layers[i] = int(d.UvarintUpTo(math.MaxInt32))
 		}
-		for len(d.b) > 0 && !d.bad {
+		for d.Len() > 0 {
 			var m mergedPartition
 			m.decode(&d)
 			r.merged = append(r.merged, m)
 		}
 	}
-	if d.bad || len(d.b) != 0 {
+	if !d.Done() {
 		return fmt.Errorf("%w: malformed manifest", ErrCorrupt)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 )
 
 // A shard's snapshot is sent as a stream of frames:
@@ -118,17 +119,6 @@ func frameSum(head, body []byte) uint32 {
 // newFrame resets b to an empty frame header, to which the caller appends the body.
 func newFrame(b []byte) []byte { return append(b[:0], make([]byte, frameHeaderLen)...) }
 
-func appendString(b, s []byte) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
-}
-
-func appendUvarints(b []byte, all ...uint64) []byte {
-	for _, n := range all {
-		b = binary.AppendUvarint(b, n)
-	}
-	return b
-}
-
 // frameReader reads a stream.
 type frameReader struct {
 	r        io.Reader
@@ -211,20 +201,6 @@ func (f *frameReader) corrupt(format string, args ...any) error {
 	return fmt.Errorf("%w: at byte %d of the stream: %s", ErrCorrupt, f.read, fmt.Sprintf(format, args...))
 }
 
-// string reads a length-prefixed byte slice, which aliases the input.
-func (d *varintDecoder) string() []byte {
-	n := d.uvarint(math.MaxInt32)
-	if d.bad || n > uint64(len(d.b)) {
-		d.bad, d.b = true, nil
-		return nil
-	}
-	s := d.b[:n:n]
-	d.b = d.b[n:]
-	return s
-}
-
-func (d *varintDecoder) offset() base.Offset { return base.Offset(d.uvarint(math.MaxInt64)) }
-
 // streamPartition is the frame that starts a partition.
 type streamPartition struct {
 	id               base.PartitionID
@@ -241,7 +217,7 @@ func (p *streamPartition) kind() byte {
 
 func (p *streamPartition) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(p.id))
-	b = appendString(appendString(b, p.state), p.producers)
+	b = binfmt.AppendBytes(binfmt.AppendBytes(b, p.state), p.producers)
 	if p.from > 0 {
 		b = binary.AppendUvarint(b, uint64(p.from))
 	}
@@ -249,13 +225,13 @@ func (p *streamPartition) appendTo(b []byte) []byte {
 }
 
 func (p *streamPartition) decode(kind byte, body []byte) bool {
-	d := varintDecoder{b: body}
-	p.id = base.PartitionID(d.uvarint(math.MaxUint64))
-	p.state, p.producers = d.string(), d.string()
+	d := binfmt.NewDecoder(body)
+	p.id = base.PartitionID(d.Uvarint())
+	p.state, p.producers = d.Bytes(), d.Bytes()
 	if kind == frameResume {
-		p.from = d.offset()
+		p.from = d.Offset()
 	}
-	return !d.bad && len(d.b) == 0 && p.kind() == kind
+	return d.Done() && p.kind() == kind
 }
 
 // streamAborted is one aborted transaction in a frame.
@@ -265,22 +241,24 @@ type streamAborted struct {
 }
 
 func (s *streamAborted) appendTo(b []byte) []byte {
-	return appendString(binary.AppendUvarint(b, uint64(s.marker)), s.record)
+	return binfmt.AppendBytes(binary.AppendUvarint(b, uint64(s.marker)), s.record)
 }
 
-func (s *streamAborted) next(d *varintDecoder) bool {
-	s.marker, s.record = base.Offset(d.uvarint(math.MaxInt64)), d.string()
-	return !d.bad
+func (s *streamAborted) next(d *binfmt.Decoder) bool {
+	s.marker, s.record = d.Offset(), d.Bytes()
+	return !d.Failed()
 }
 
 // streamRow is one key and value of a partition's rows or share groups.
 type streamRow struct{ key, value []byte }
 
-func (s *streamRow) appendTo(b []byte) []byte { return appendString(appendString(b, s.key), s.value) }
+func (s *streamRow) appendTo(b []byte) []byte {
+	return binfmt.AppendBytes(binfmt.AppendBytes(b, s.key), s.value)
+}
 
-func (s *streamRow) next(d *varintDecoder) bool {
-	s.key, s.value = d.string(), d.string()
-	return !d.bad
+func (s *streamRow) next(d *binfmt.Decoder) bool {
+	s.key, s.value = d.Bytes(), d.Bytes()
+	return !d.Failed()
 }
 
 // streamBatch is one batch in a frame.
@@ -291,11 +269,11 @@ type streamBatch struct {
 
 func (s *streamBatch) appendTo(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(s.at))
-	return appendString(appendString(b, s.entry), s.data)
+	return binfmt.AppendBytes(binfmt.AppendBytes(b, s.entry), s.data)
 }
 
-func (s *streamBatch) next(d *varintDecoder) bool {
-	s.at = base.Offset(d.uvarint(math.MaxInt64))
-	s.entry, s.data = d.string(), d.string()
-	return !d.bad
+func (s *streamBatch) next(d *binfmt.Decoder) bool {
+	s.at = d.Offset()
+	s.entry, s.data = d.Bytes(), d.Bytes()
+	return !d.Failed()
 }

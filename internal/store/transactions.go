@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -256,11 +257,11 @@ func (e *abortedEntry) decode(b []byte) error {
 	if len(b) == 0 || b[0] != abortedVersion {
 		return errAborted
 	}
-	d := varintDecoder{b: b[1:]}
-	e.producer = int64(d.uvarint(1<<63 - 1))
-	e.first = base.Offset(d.uvarint(1<<63 - 1))
-	e.stable = base.Offset(d.uvarint(1<<63 - 1))
-	if d.bad || len(d.b) != 0 {
+	d := binfmt.NewDecoder(b[1:])
+	e.producer = int64(d.UvarintUpTo(math.MaxInt64))
+	e.first = d.Offset()
+	e.stable = d.Offset()
+	if !d.Done() {
 		return errAborted
 	}
 	return nil
