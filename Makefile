@@ -71,7 +71,7 @@ FUZZTIME ?= 5s
 fuzz:
 	FUZZTIME=$(FUZZTIME) tools/fuzz.sh
 
-# make test-clients CLIENTS='-only sarama,kafka-clients -v'; see docs/clients.md.
+# make test-clients CLIENTS='-only sarama,kafka-clients -v'; see docs/reference/clients.md.
 CLIENTS ?=
 test-clients:
 	cd clients/run && go run . $(CLIENTS)
@@ -109,7 +109,7 @@ STOPPED ?= 30s
 torture-stopped:
 	$(SOAK_TEST) ./leattest -run 'TestStoppedProcesses$$' -leat.stopped=$(STOPPED)
 
-# make scale SCALE='-size 1TiB'; make scale SCALE='-real -size 30GiB -dir /data'; see docs/capacity.md.
+# make scale SCALE='-size 1TiB'; make scale SCALE='-real -size 30GiB -dir /data'; see docs/reference/capacity.md.
 SCALE ?=
 scale:
 	go run ./internal/test/scale $(SCALE)
@@ -126,7 +126,7 @@ BENCHTIME ?= 1s
 bench:
 	cd bench && go test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -timeout 0 ./...
 
-# Measures leat and its peers, and rewrites the tables of bench/RESULTS.md, docs/tables.md and README.md.
+# Measures leat and its peers, and rewrites the tables of bench/RESULTS.md, docs/how-to/tables.md and README.md.
 # make results RESULTS='-only ^kafka/'; see bench/README.md.
 RESULTS ?=
 results:

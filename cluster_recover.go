@@ -60,7 +60,7 @@ type RemainingPartition struct {
 // reconfiguration onto the surviving nodes. Records held only by the lost nodes are lost, even if
 // they were acknowledged, and those nodes get [ErrNodeRemoved] from then on. Run it only on an
 // operator's decision: a program cannot distinguish lost nodes from unreachable ones. See
-// docs/disaster-recovery.md for the procedure.
+// docs/how-to/disaster-recovery.md for the procedure.
 //
 // cfg is the Open config of a surviving node, which must not be open. Call Recover without Execute
 // first to inspect the state.

@@ -42,7 +42,7 @@ type Option func(*Console)
 func ReadOnly() Option { return func(c *Console) { c.readOnly = true } }
 
 // Login requires users to log in with their broker credentials, using SCRAM. Every request is then
-// made as that user and is subject to the user's ACLs; see docs/access.md. A session expires after
+// made as that user and is subject to the user's ACLs; see docs/how-to/access.md. A session expires after
 // 30 minutes of inactivity, or 12 hours after login.
 //
 // With [New], pass the options of a Kafka listener, including [leat.WithKafkaAccess]. With

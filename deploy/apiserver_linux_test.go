@@ -89,7 +89,7 @@ func TestAPIServer(t *testing.T) {
 	a := startAPIServer(t)
 	a.do("POST", "/api/v1/namespaces", "metadata: {name: "+namespace+"}")
 
-	_, example, _ := strings.Cut(read(t, "../docs/deployment.md"), "```yaml\napiVersion:")
+	_, example, _ := strings.Cut(read(t, "../docs/how-to/deployment.md"), "```yaml\napiVersion:")
 	example, _, _ = strings.Cut(example, "```")
 	service, set, _ := strings.Cut("apiVersion:"+example, "---\n")
 	a.do("POST", core+"/services", service)

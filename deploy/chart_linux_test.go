@@ -110,7 +110,7 @@ func render(t *testing.T, values string, args ...string) release {
 // secrets holds the keys of Secrets, by name.
 type secrets map[string]map[string]string
 
-// newSecrets returns the Secrets that docs/deployment.md asks for.
+// newSecrets returns the Secrets that docs/how-to/deployment.md asks for.
 func newSecrets(t *testing.T, ca *certtest.Authority) secrets {
 	_, cert, key := ca.Sign(t, func(c *x509.Certificate) {
 		c.IPAddresses, c.DNSNames = nil, []string{"leat.data.svc.cluster.local", "*.leat-headless.data.svc.cluster.local"}

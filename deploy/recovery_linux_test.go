@@ -49,9 +49,9 @@ func (i installation) stopAll() {
 	}
 }
 
-// job runs the first command in docs/deployment.md that matches a pattern, and returns its output.
+// job runs the first command in docs/how-to/deployment.md that matches a pattern, and returns its output.
 func (i installation) job(pattern string) string {
-	m := regexp.MustCompile(`(?m)^\s*job '(` + pattern + `)' --set (\S+)`).FindStringSubmatch(read(i.t, "../docs/deployment.md"))
+	m := regexp.MustCompile(`(?m)^\s*job '(` + pattern + `)' --set (\S+)`).FindStringSubmatch(read(i.t, "../docs/how-to/deployment.md"))
 	require.NotNil(i.t, m, pattern)
 	r := render(i.t, secure+backedUp+","+m[2], "--show-only=templates/job.yaml", "--set-literal=job.command="+m[1])
 	return i.run(r["Job/"].Spec.Template.Spec.container(i.t, "job", i.secrets))
@@ -88,7 +88,7 @@ func (i installation) requireCluster(pods []container, records [partitions][]str
 	require.Equal(t, records, readAll(t, client))
 }
 
-// TestRecovery follows the procedures of docs/deployment.md: it backs up a release, recovers it from
+// TestRecovery follows the procedures of docs/how-to/deployment.md: it backs up a release, recovers it from
 // the loss of two volumes, removes a pod and adds it again, and restores the backup to new volumes.
 func TestRecovery(t *testing.T) {
 	needs(t, "helm")

@@ -96,7 +96,7 @@ func TestRollout(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []int32{1, 2, 3, 4}, brokers.NodeIDs())
 
-		status := line(t, read(t, "../docs/deployment.md"), "kubectl -n data exec leat-0 -- ")
+		status := line(t, read(t, "../docs/how-to/deployment.md"), "kubectl -n data exec leat-0 -- ")
 		in := e.running["leat-0"]
 		in.await(t, func() error {
 			out, err := e.command(in, strings.Fields(status)...).CombinedOutput()

@@ -36,7 +36,7 @@
 //
 // Without Options.Access there is no authentication or authorization: every client that can connect
 // has full access. The transaction APIs are served only if [Backend.Transactions] is not nil.
-// docs/kafka-protocol.md lists the supported APIs and versions.
+// docs/reference/kafka-protocol.md lists the supported APIs and versions.
 //
 // # Buffer ownership
 //

@@ -22,9 +22,9 @@ var docNames = map[string]string{
 	"DeleteACLs":                   "DeleteAcls",
 }
 
-// docs/kafka-protocol.md lists exactly the supported APIs.
+// docs/reference/kafka-protocol.md lists exactly the supported APIs.
 func TestDocumentListsEveryAPI(t *testing.T) {
-	text, err := os.ReadFile("../docs/kafka-protocol.md")
+	text, err := os.ReadFile("../docs/reference/kafka-protocol.md")
 	require.NoError(t, err)
 	var listed []string
 	for _, row := range regexp.MustCompile(`(?m)^\| (\d+) \| (\w+) \| (\d+(?:-\d+)?) \|`).FindAllStringSubmatch(string(text), -1) {

@@ -15,7 +15,7 @@ import (
 //	reader := metric.NewPeriodicReader(exporter, metric.WithProducer(leatotel.NewMetricProducer(log)))
 //	provider := metric.NewMeterProvider(metric.WithReader(reader))
 //
-// The metrics and options are those of leatprom; see docs/metrics.md. The producer does no work
+// The metrics and options are those of leatprom; see docs/reference/metrics.md. The producer does no work
 // between collections.
 func NewMetricProducer(log *leat.Log, opts ...leatprom.Option) metric.Producer {
 	registry := prometheus.NewRegistry()

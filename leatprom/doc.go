@@ -8,6 +8,6 @@
 //
 //	prometheus.WrapRegistererWith(prometheus.Labels{"log": "orders"}, registry).MustRegister(...)
 //
-// The metrics are listed in docs/metrics.md. The cardinality of per-partition metrics is limited;
+// The metrics are listed in docs/reference/metrics.md. The cardinality of per-partition metrics is limited;
 // see WithPartitionLimit.
 package leatprom

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/leatprom"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/metrics.md")
+var update = flag.Bool("update", false, "rewrite docs/reference/metrics.md")
 
 const docsHead = "# Metrics\n\n" +
 	"Package `leatprom` exports these metrics from `Log.Metrics()`, `Topic.StoredPartitionInfos` and, with\n" +
@@ -26,7 +26,7 @@ const docsHead = "# Metrics\n\n" +
 	"| metric | type | labels | description |\n" +
 	"|---|---|---|---|\n"
 
-// TestDocs checks that docs/metrics.md matches the metrics that a registry gathers.
+// TestDocs checks that docs/reference/metrics.md matches the metrics that a registry gathers.
 func TestDocs(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	l := newClusterLog(t)
@@ -50,7 +50,7 @@ func TestDocs(t *testing.T) {
 		slices.Reverse(labels)
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", f.GetName(), strings.ToLower(f.GetType().String()), strings.Join(labels, ", "), f.GetHelp())
 	}
-	const path = "../docs/metrics.md"
+	const path = "../docs/reference/metrics.md"
 	if *update {
 		require.NoError(t, os.WriteFile(path, []byte(b.String()), 0o644))
 	}

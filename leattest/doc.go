@@ -46,7 +46,7 @@
 //
 // Run a cluster inside [testing/synctest.Test], so that elections and timeouts take no real time
 // and a slow machine cannot trigger them. In a bubble, loops must sleep and sockets must not be
-// used; see docs/testing.md for the rules.
+// used; see docs/how-to/testing.md for the rules.
 //
 // Go Kafka clients connect to the nodes with ClientAddrs and Dial:
 //

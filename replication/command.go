@@ -35,7 +35,7 @@ import (
 //
 // Nodes without transaction support stop at kinds 7 to 9; see Config.Transacts. Nodes without share
 // groups stop at kind 10, and nodes without conditions on the last record at flag 2. Timestamps, limits
-// and authorization are handled before a command is proposed. docs/architecture-cluster.md explains
+// and authorization are handled before a command is proposed. docs/internals/cluster.md explains
 // how to add a command.
 
 type commandKind uint8

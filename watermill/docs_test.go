@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestDocs checks that every Go snippet in docs/adapters.md appears line by line in the examples.
+// TestDocs checks that every Go snippet in docs/reference/adapters.md appears line by line in the examples.
 // The snippets are tagged golang, because the root module's test compiles those tagged go and does
 // not have these modules.
 func TestDocs(t *testing.T) {
@@ -22,7 +22,7 @@ func TestDocs(t *testing.T) {
 		return lines.String()
 	}
 	examples := read("example/main.go") + read("../leatotel/example/main.go")
-	blocks := strings.Split(read("../docs/adapters.md"), "```golang\n")[1:]
+	blocks := strings.Split(read("../docs/reference/adapters.md"), "```golang\n")[1:]
 	require.NotEmpty(t, blocks)
 	for _, b := range blocks {
 		code, _, _ := strings.Cut(b, "```")

@@ -29,7 +29,7 @@ func TestDocumentedCopiesOmitAbortedRecords(t *testing.T) {
 
 	kafkaDir := filepath.Dir(tempFile(t, "meta.properties", ""))
 	texts := map[string]string{"help": mustLeat(t, "", "produce", "--help"), "hint": hintOf(rejectKafkaDirectory(kafkaDir))}
-	pages, err := filepath.Glob("../../docs/*.md")
+	pages, err := filepath.Glob("../../docs/*/*.md")
 	require.NoError(t, err)
 	for _, page := range append(pages, "../../README.md") {
 		text, err := os.ReadFile(page)

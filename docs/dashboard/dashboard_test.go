@@ -72,11 +72,11 @@ func names(expr string) []string {
 // runtimeMetrics are the Go and process collector metrics that the dashboard uses.
 var runtimeMetrics = []string{"go_goroutines", "process_cpu_seconds_total", "process_open_fds", "process_resident_memory_bytes"}
 
-// documented returns the metrics listed in docs/metrics.md, under their scraped names. The tests of
+// documented returns the metrics listed in docs/reference/metrics.md, under their scraped names. The tests of
 // leatprom check that list against the exported metrics.
 func documented(t testing.TB) []string {
 	t.Helper()
-	b, err := os.ReadFile("../metrics.md")
+	b, err := os.ReadFile("../reference/metrics.md")
 	require.NoError(t, err)
 	all := slices.Clone(runtimeMetrics)
 	for _, row := range regexp.MustCompile("(?m)^\\| `(leat_[a-z0-9_]+)` \\| ([a-z]+) \\|").FindAllStringSubmatch(string(b), -1) {

@@ -32,7 +32,7 @@ type founding struct {
 }
 
 // moveTopics is the advice for topics that cannot be converted.
-const moveTopics = "open an empty directory instead, and copy the topics as described in docs/coming-from-kafka.md " +
+const moveTopics = "open an empty directory instead, and copy the topics as described in docs/how-to/coming-from-kafka.md " +
 	"under \"Migrate a topic\""
 
 // newFounding plans the conversion of a standalone directory, or returns the reason that it is
@@ -137,7 +137,7 @@ func (b *bootstrapPlanner) checkFounding(formed, fresh []helloResult) error {
 	case rival != 0:
 		return &engine.DirectoryError{Dir: b.dir, Rule: fmt.Sprintf("directory has the topics of a standalone Log, and so does the directory of node %d: a cluster can "+
 			"be bootstrapped from only one. Start all other nodes with empty directories; to migrate their "+
-			"topics, see docs/coming-from-kafka.md under \"Migrate a topic\"", rival)}
+			"topics, see docs/how-to/coming-from-kafka.md under \"Migrate a topic\"", rival)}
 	}
 	return nil
 }

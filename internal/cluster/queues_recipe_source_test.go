@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat"
 )
 
-// These are the recipes of docs/queues.md. TestQueueRecipesMatchDocs keeps them identical.
+// These are the recipes of docs/how-to/queues.md. TestQueueRecipesMatchDocs keeps them identical.
 
 func enqueueUnique(ctx context.Context, log *leat.Log, pending *leat.Table, key []byte, at time.Time) error {
 	job := leat.Record{Topic: "reports", Key: key, Value: []byte(rand.Text()), Headers: []leat.Header{leat.NotBefore(at)}}

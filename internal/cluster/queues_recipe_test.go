@@ -20,7 +20,7 @@ import (
 )
 
 func TestQueueRecipesMatchDocs(t *testing.T) {
-	docs, err := os.ReadFile("../../docs/queues.md")
+	docs, err := os.ReadFile("../../docs/how-to/queues.md")
 	require.NoError(t, err)
 	source, err := os.ReadFile("queues_recipe_source_test.go")
 	require.NoError(t, err)

@@ -17,7 +17,7 @@ import (
 // readyLagMax is how long CheckReady waits for a replica to apply what its shard has committed.
 const readyLagMax = time.Second
 
-// CheckReady implements engine.Members; see docs/decisions/0037-readiness-includes-catch-up.md.
+// CheckReady implements engine.Members; see docs/internals/decisions/0037-readiness-includes-catch-up.md.
 func (c *Node) CheckReady(ctx context.Context) error {
 	if err := c.checkQuorum(ctx); err != nil {
 		return err

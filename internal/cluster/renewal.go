@@ -12,7 +12,7 @@ import (
 )
 
 // With Config.RenewNodeID, a host whose node was removed returns under a later id, while the seeds of
-// all nodes keep naming its first. See docs/decisions/0048-renew-removed-node-ids.md.
+// all nodes keep naming its first. See docs/internals/decisions/0048-renew-removed-node-ids.md.
 
 // renewSeeds replaces the ids in the seeds by those that the last known peers have now.
 func (c *Node) renewSeeds() {

@@ -360,7 +360,7 @@ func (b *bootstrapper) rebuild(ctx context.Context, there startupCheck) error {
 		switch {
 		case errors.As(err, &rejected):
 			return &engine.DirectoryError{Dir: b.c.dir, Rule: fmt.Sprintf("data directory is stale, and node %d cannot rebuild its replicas: %s. Nothing was changed. Start "+
-				"the node with its most recent directory, or see docs/disaster-recovery.md under \"Stale data directories\"", b.c.self, strings.TrimPrefix(rejected.text, "raftmeta: "))}
+				"the node with its most recent directory, or see docs/how-to/disaster-recovery.md under \"Stale data directories\"", b.c.self, strings.TrimPrefix(rejected.text, "raftmeta: "))}
 		case done || err != nil:
 			return err
 		}

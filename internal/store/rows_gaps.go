@@ -15,7 +15,7 @@ import (
 // A deleted row stays in the key space until compaction removes its tombstone, and then as a Pebble
 // tombstone until Pebble compacts that. Scans therefore remember the gaps that they have crossed, and
 // later scans seek past them. Gaps are a cache: forgetting one changes no result. See
-// docs/decisions/0032-scans.md.
+// docs/internals/decisions/0032-scans.md.
 
 const (
 	// gapKeysMin is the number of Pebble keys that a scan must step over before it remembers a gap.

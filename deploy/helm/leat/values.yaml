@@ -1,4 +1,4 @@
-# The chart does not render until image, tls and auth are set. See docs/deployment.md.
+# The chart does not render until image, tls and auth are set. See docs/how-to/deployment.md.
 
 image:
   # An image built from deploy/Dockerfile.

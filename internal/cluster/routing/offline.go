@@ -30,7 +30,7 @@ func (all Reports) With(img *raftmeta.Image, node base.NodeID, r Report) Reports
 }
 
 // Online reports whether a data shard counts as led by at.Node. It is the rule for every report of a
-// leader or an offline partition; see docs/decisions/0047-one-rule-for-offline-partitions.md.
+// leader or an offline partition; see docs/internals/decisions/0047-one-rule-for-offline-partitions.md.
 func (all Reports) Online(img *raftmeta.Image, at Leadership) bool {
 	s := img.Shard(at.Shard)
 	if s == nil || !isLive(img, at.Node) {

@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// TestLogMessages checks that every log message listed in docs/troubleshooting.md occurs verbatim in
+// TestLogMessages checks that every log message listed in docs/how-to/troubleshooting.md occurs verbatim in
 // the source, because operators search for and alert on them.
 func TestLogMessages(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "troubleshooting.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "how-to", "troubleshooting.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,19 +25,19 @@ func TestLogMessages(t *testing.T) {
 			messages++
 			// "... panicked" messages are built from the callback's name.
 			if !strings.Contains(source, `"`+m[1]+`"`) && !strings.Contains(source, `"`+strings.TrimSuffix(m[1], " panicked")+`"`) {
-				t.Errorf("docs/troubleshooting.md: nothing logs %q", m[1])
+				t.Errorf("docs/how-to/troubleshooting.md: nothing logs %q", m[1])
 			}
 		}
 	}
 	if messages == 0 {
-		t.Error("docs/troubleshooting.md lists no message")
+		t.Error("docs/how-to/troubleshooting.md lists no message")
 	}
 }
 
-// TestErrorMessages checks that every error text listed in docs/troubleshooting.md occurs in the
+// TestErrorMessages checks that every error text listed in docs/how-to/troubleshooting.md occurs in the
 // source.
 func TestErrorMessages(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "troubleshooting.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "how-to", "troubleshooting.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,12 +47,12 @@ func TestErrorMessages(t *testing.T) {
 	}
 	rows := regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllStringSubmatch(string(page), -1)
 	if len(rows) == 0 {
-		t.Error("docs/troubleshooting.md lists no error")
+		t.Error("docs/how-to/troubleshooting.md lists no error")
 	}
 	for _, row := range rows {
 		for text := range strings.SplitSeq(row[1], "`, `") {
 			if !strings.Contains(source, `"`+text) {
-				t.Errorf("docs/troubleshooting.md: no error starts with %q", text)
+				t.Errorf("docs/how-to/troubleshooting.md: no error starts with %q", text)
 			}
 		}
 	}

@@ -1,7 +1,7 @@
 //go:build unix
 
 // Command scale measures what grows with the amount that a store holds, and exits with status 1 if a
-// counted target is missed. Times are printed, but never checked. docs/capacity.md explains the model
+// counted target is missed. Times are printed, but never checked. docs/reference/capacity.md explains the model
 // and its figures.
 //
 //	scale                      as if 1 and 10 TiB, with shrunk units

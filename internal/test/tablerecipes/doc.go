@@ -1,2 +1,2 @@
-// Package tablerecipes runs the code of docs/tables.md and docs/transactions.md on a cluster with faults.
+// Package tablerecipes runs the code of docs/how-to/tables.md and docs/how-to/transactions.md on a cluster with faults.
 package tablerecipes

@@ -25,7 +25,7 @@ func TestRecipesMatchDocs(t *testing.T) {
 	block := regexp.MustCompile("(?s)```go\n(.*?)```")
 	program := regexp.MustCompile(`(?s)^package main\n.*?\n\)\n(.*)\nfunc main\(\)`)
 	for _, page := range []string{"tables.md", "transactions.md"} {
-		blocks := block.FindAllStringSubmatch(read("../../../docs/"+page), -1)
+		blocks := block.FindAllStringSubmatch(read("../../../docs/how-to/"+page), -1)
 		require.NotEmpty(t, blocks)
 		for _, b := range blocks {
 			code := b[1]
