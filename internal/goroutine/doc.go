@@ -1,3 +1,3 @@
 // Package goroutine provides pprof labels for leat's goroutines, deadlock detection for calls made
-// from user callbacks, and low-priority background threads.
+// from user callbacks, an error for their panics, and low-priority background threads.
 package goroutine
