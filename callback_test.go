@@ -15,6 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // Calls that wait for a produce callback fail inside it, and work from other goroutines.
@@ -85,7 +87,7 @@ func TestHooksPanicOrCloseLog(t *testing.T) {
 		panic("hook")
 	}
 	failed := make(chan struct{})
-	l, err := Open(t.Context(), Config{fs: fs, Logger: slog.New(slog.NewTextHandler(&logged, nil)), Hooks: Hooks{
+	l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: fs}, Logger: slog.New(slog.NewTextHandler(&logged, nil)), Hooks: Hooks{
 		TopicCreated:     func(string) { misbehave() },
 		TopicDeleted:     func(string) { misbehave() },
 		RecordsRemoved:   func(TopicPartition, Offset, Offset) { misbehave() },

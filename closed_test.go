@@ -79,7 +79,7 @@ func arguments(t *testing.T, f reflect.Type) []reflect.Value {
 		case a.Type() == reflect.TypeFor[[]string]():
 			a.Set(reflect.ValueOf([]string{"t"}))
 		case a.Type() == reflect.TypeFor[TopicPartition]():
-			a.Set(reflect.ValueOf(TopicPartition{"t", 0}))
+			a.Set(reflect.ValueOf(TopicPartition{Topic: "t", Partition: 0}))
 		case a.Type() == reflect.TypeFor[Start]():
 			a.Set(reflect.ValueOf(Start(Earliest)))
 		case variadic && a.Type() != reflect.TypeFor[TopicPartition](): // options

@@ -12,14 +12,14 @@ import (
 )
 
 // inTransaction stores transactional records, and endTransaction stores the marker.
-func inTransaction(t testing.TB, topic *Topic, producer int64, seq int32, values ...string) {
+func inTransaction(t testing.TB, l *Log, topic *Topic, producer int64, seq int32, values ...string) {
 	t.Helper()
-	appendBatch(t, topic, 0, batchtest.OfValues(t, recordbatch.FinishOptions{ProducerID: producer, BaseSequence: seq, Transactional: true}, 1, values...))
+	appendBatch(t, l, topic, 0, batchtest.OfValues(t, recordbatch.FinishOptions{ProducerID: producer, BaseSequence: seq, Transactional: true}, 1, values...))
 }
 
-func endTransaction(t testing.TB, topic *Topic, producer int64, commit bool) {
+func endTransaction(t testing.TB, l *Log, topic *Topic, producer int64, commit bool) {
 	t.Helper()
-	appendBatch(t, topic, 0, recordbatch.BuildMarker(recordbatch.Marker{Commit: commit}, producer, 0, 1))
+	appendBatch(t, l, topic, 0, recordbatch.BuildMarker(recordbatch.Marker{Commit: commit}, producer, 0, 1))
 }
 
 // A consumer gets a transaction's records when it commits, and waits for that without a timer. With
@@ -28,10 +28,10 @@ func TestConsumersReadCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openTest(t, Config{})
 		topic := mustTopic(t, l, "t", TopicConfig{})
-		tp := TopicPartition{"t", 0}
+		tp := TopicPartition{Topic: "t", Partition: 0}
 		produceTo(t, l, "t", 0, "a")
-		inTransaction(t, topic, 7, 0, "aborted", "aborted")
-		inTransaction(t, topic, 8, 0, "b")
+		inTransaction(t, l, topic, 7, 0, "aborted", "aborted")
+		inTransaction(t, l, topic, 8, 0, "b")
 		produceTo(t, l, "t", 0, "c")
 
 		all := mustConsumer(t, l, Assign("t"), WithUncommitted())
@@ -71,10 +71,10 @@ func TestConsumersReadCommitted(t *testing.T) {
 			}()
 		}
 		synctest.Wait()
-		endTransaction(t, topic, 8, true)
+		endTransaction(t, l, topic, 8, true)
 		synctest.Wait()
 		require.Empty(t, got, "an older transaction is open")
-		endTransaction(t, topic, 7, false)
+		endTransaction(t, l, topic, 7, false)
 		for range 2 {
 			require.Equal(t, []string{"0:3=b", "0:4=c"}, <-got, "also for a consumer that started at the end")
 		}
@@ -100,13 +100,13 @@ func TestReadCommittedSeekWithinFetch(t *testing.T) {
 	for i := range int32(20) {
 		commit := i%3 == 0
 		for j := range int32(2) {
-			inTransaction(t, topic, 7, 2*i+j, fmt.Sprint(commit))
+			inTransaction(t, l, topic, 7, 2*i+j, fmt.Sprint(commit))
 			if commit {
 				want = append(want, fmt.Sprintf("0:%d=true", at))
 			}
 			at++
 		}
-		endTransaction(t, topic, 7, commit)
+		endTransaction(t, l, topic, 7, commit)
 		at++
 	}
 	c := mustConsumer(t, l, Assign("t"))
@@ -116,7 +116,7 @@ func TestReadCommittedSeekWithinFetch(t *testing.T) {
 				rs, err := c.Poll(t.Context(), 1)
 				require.NoError(t, err)
 				require.Equal(t, want[i:i+1], values(rs))
-				require.NoError(t, c.Seek(TopicPartition{"t", 0}, rs[0].Offset))
+				require.NoError(t, c.Seek(TopicPartition{Topic: "t", Partition: 0}, rs[0].Offset))
 			}
 			_, err := c.Poll(t.Context(), 1)
 			require.NoError(t, err)
@@ -128,12 +128,12 @@ func TestReadCommittedSeekWithinFetch(t *testing.T) {
 func TestGroupsReadCommitted(t *testing.T) {
 	l := openTest(t, Config{})
 	topic := mustTopic(t, l, "t", TopicConfig{})
-	inTransaction(t, topic, 7, 0, "aborted")
-	inTransaction(t, topic, 8, 0, "b")
-	endTransaction(t, topic, 8, true)
+	inTransaction(t, l, topic, 7, 0, "aborted")
+	inTransaction(t, l, topic, 8, 0, "b")
+	endTransaction(t, l, topic, 8, true)
 	all := mustJoin(t, l, "all", []string{"t"}, WithUncommitted())
 	require.Equal(t, []string{"0:0=aborted", "0:1=b"}, values(collect(t, all, 2)))
-	endTransaction(t, topic, 7, false)
+	endTransaction(t, l, topic, 7, false)
 	g := mustJoin(t, l, "g", []string{"t"})
 	require.Equal(t, []string{"0:1=b"}, values(collect(t, g, 1)))
 }

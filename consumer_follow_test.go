@@ -35,7 +35,7 @@ func TestConsumerDiscoversNewPartitions(t *testing.T) {
 			require.NoError(t, l.AddPartitions(t.Context(), "t", 3))
 			produceTo(t, l, "t", 1, "a", "b")
 			produceTo(t, l, "t", 2, "c")
-			require.Equal(t, int64(2), c.Lag()[TopicPartition{"t", 1}])
+			require.Equal(t, int64(2), c.Lag()[TopicPartition{Topic: "t", Partition: 1}])
 			got, errs := toEnd(t, c)
 			require.Empty(t, errs)
 			if name == "earliest" {
@@ -56,7 +56,7 @@ func TestConsumerMethodsSeeNewPartitions(t *testing.T) {
 		require.NoError(t, l.AddPartitions(t.Context(), "t", total))
 		last := int32(total - 1)
 		produceTo(t, l, "t", last, fmt.Sprint("a", last), fmt.Sprint("b", last))
-		return TopicPartition{"t", last}
+		return TopicPartition{Topic: "t", Partition: last}
 	}
 	tp := grow(2)
 	require.Contains(t, c.Assignment(), tp)
@@ -85,7 +85,7 @@ func TestConsumerMethodsSeeNewPartitions(t *testing.T) {
 
 	require.NoError(t, l.AddPartitions(t.Context(), "t", 6))
 	produceTo(t, l, "t", 5, "before")
-	require.NoError(t, c.AddPartitions(Latest, TopicPartition{"t", 5}), "an explicit AddPartitions sets the start")
+	require.NoError(t, c.AddPartitions(Latest, TopicPartition{Topic: "t", Partition: 5}), "an explicit AddPartitions sets the start")
 	produceTo(t, l, "t", 5, "after")
 	got, _ = toEnd(t, c)
 	require.Equal(t, []string{"5:1=after"}, got)
@@ -136,7 +136,7 @@ func TestConsumerFollowsRecreatedTopic(t *testing.T) {
 	require.Empty(t, errs, "the deletion was already reported")
 	require.Equal(t, []string{"0:0=second"}, got)
 
-	require.NoError(t, c.RemovePartitions(TopicPartition{"t", 0}))
+	require.NoError(t, c.RemovePartitions(TopicPartition{Topic: "t", Partition: 0}))
 	recreate("third")
 	require.Empty(t, c.Assignment())
 }

@@ -22,7 +22,7 @@ func trim(t *testing.T, topic *Topic, before Offset) {
 // A loop that logs errors and continues sees any persistent error a few times a minute, keeps
 // getting other partitions' records, and resumes as soon as the error clears.
 func TestConsumerRepeatsPersistentErrorsWithBackoff(t *testing.T) {
-	tp := TopicPartition{"t", 0}
+	tp := TopicPartition{Topic: "t", Partition: 0}
 	for name, tt := range map[string]struct {
 		spoil func(t *testing.T, l *Log, c *Consumer)
 		mend  func(t *testing.T, l *Log, c *Consumer)

@@ -85,7 +85,7 @@ func TestRecordsBreakKeepsThePosition(t *testing.T) {
 				break
 			}
 		}
-		at, err := c.Position(TopicPartition{"t", 0})
+		at, err := c.Position(TopicPartition{Topic: "t", Partition: 0})
 		require.NoError(t, err)
 		require.Equal(t, Offset(next), at)
 		if next%3 == 0 && next < 1000 {

@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // This test flips a bit in each file of a closed Log. At most one topic is affected, and it is
@@ -18,10 +20,10 @@ func TestCorruptionAffectsOneTopic(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	old := slices.Repeat([]string{string(make([]byte, 400))}, 3)
 	for range 2 {
-		l, err := Open(t.Context(), Config{fs: disk.FS()})
+		l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: disk.FS()}})
 		require.NoError(t, err)
 		for _, name := range names {
-			if l.catalog.topic(name) == nil {
+			if _, err := l.Topic(t.Context(), name); errors.Is(err, ErrUnknownTopic) {
 				mustTopic(t, l, name, TopicConfig{})
 			}
 			produceTo(t, l, name, 0, old...)
@@ -41,7 +43,7 @@ func TestCorruptionAffectsOneTopic(t *testing.T) {
 		require.NoError(t, err)
 		what := fmt.Sprintf("%s at %d", file, at)
 		reported := make(chan Damage, 100)
-		l, err := Open(t.Context(), Config{fs: disk.FS(), Hooks: Hooks{DataDamaged: func(d Damage) { reported <- d }}})
+		l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: disk.FS()}, Hooks: Hooks{DataDamaged: func(d Damage) { reported <- d }}})
 		require.NoError(t, err, what)
 		bad := ""
 		for _, name := range names {
@@ -74,10 +76,10 @@ func TestCorruptionAffectsOneTopic(t *testing.T) {
 		}
 		require.NoError(t, l.Close(), what)
 
-		l, err = Open(t.Context(), Config{fs: disk.FS()})
+		l, err = Open(t.Context(), Config{Machine: seam.Machine{FS: disk.FS()}})
 		require.NoError(t, err, what)
 		for _, name := range names {
-			infos, err := l.catalog.topic(name).PartitionInfos(t.Context())
+			infos, err := topicOf(t, l, name).PartitionInfos(t.Context())
 			require.NoError(t, err, what)
 			if name == bad {
 				require.EqualValues(t, 1, infos[0].Records, what)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // TestFullDisk uses a disk that reports no size, so no space is reserved. Once a write runs out of
@@ -26,7 +27,7 @@ func TestFullDisk(t *testing.T) {
 		return nil
 	}))
 	failed := make(chan error, 10)
-	l, err := Open(t.Context(), Config{fs: fs, Hooks: Hooks{StorageFailed: func(err error) { failed <- err }}})
+	l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: fs}, Hooks: Hooks{StorageFailed: func(err error) { failed <- err }}})
 	require.NoError(t, err)
 	topic := mustTopic(t, l, "t", TopicConfig{})
 	produceTo(t, l, "t", 0, "a", "b")
@@ -76,7 +77,7 @@ func TestFullDisk(t *testing.T) {
 	require.Empty(t, failed, "the hook is called once")
 
 	full.Store(false)
-	l = openTest(t, Config{fs: disk})
+	l = openTest(t, Config{Machine: seam.Machine{FS: disk}})
 	rs, err = mustConsumer(t, l, Assign("t")).Poll(t.Context(), 10)
 	require.NoError(t, err)
 	require.Equal(t, []string{"0:0=a", "0:1=b"}, values(rs))

@@ -16,6 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -26,11 +28,12 @@ const (
 
 // smallVolume is a Log on a disk with a quota, and a model of what the Log has acknowledged.
 type smallVolume struct {
-	t    *testing.T
-	disk *faultdisk.Disk
-	log  *Log
-	p    *Producer
-	logs volumeLogs
+	t     *testing.T
+	disk  *faultdisk.Disk
+	log   *Log
+	store *store.Store
+	p     *Producer
+	logs  volumeLogs
 
 	serial uint64
 	topics map[string]*volumeTopic
@@ -77,7 +80,7 @@ func newSmallVolume(t *testing.T, capacity int64, topics ...string) *smallVolume
 
 func (v *smallVolume) open() {
 	v.t.Helper()
-	l, err := Open(v.t.Context(), Config{Dir: volumeDir, fs: v.disk.FS(), Logger: slog.New(slog.NewTextHandler(&v.logs, nil)),
+	l, err := Open(v.t.Context(), Config{Dir: volumeDir, Machine: seam.Machine{FS: v.disk.FS(), StoreOpened: func(s *store.Store) { v.store = s }}, Logger: slog.New(slog.NewTextHandler(&v.logs, nil)),
 		RetentionCheckInterval: -1, CompactionInterval: -1, ScrubBytesPerSecond: -1, TailCacheBytes: 1 << 20})
 	require.NoError(v.t, err)
 	v.log = l
@@ -155,7 +158,7 @@ func (v *smallVolume) fill(size int, topics ...string) {
 func (v *smallVolume) await(what string, cond func() bool) {
 	v.t.Helper()
 	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(10 * time.Millisecond) {
-		require.NoError(v.t, v.log.store.Failure())
+		require.NoError(v.t, v.store.Failure())
 		require.True(v.t, time.Now().Before(deadline), "waiting until %s", what)
 	}
 }
@@ -168,7 +171,7 @@ func (v *smallVolume) awaitSpace(topic string) {
 // verify checks that the topics hold exactly the acknowledged records.
 func (v *smallVolume) verify() {
 	v.t.Helper()
-	require.NoError(v.t, v.log.store.Failure())
+	require.NoError(v.t, v.store.Failure())
 	for name, want := range v.topics {
 		info, err := v.partition(name).Info(v.t.Context())
 		require.NoError(v.t, err)
@@ -200,7 +203,7 @@ func TestFullVolumeRecovers(t *testing.T) {
 		},
 		"retention": func(v *smallVolume) {
 			require.NoError(v.t, v.log.AlterTopic(v.t.Context(), "big", func(c *TopicConfig) { c.RetentionBytes = 1 }))
-			_, err := v.partition("big").topic.ApplyRetention(v.t.Context())
+			_, err := v.partition("big").Topic().ApplyRetention(v.t.Context())
 			require.NoError(v.t, err)
 			v.topics["big"].start = Offset(len(v.topics["big"].ids) - 1)
 		},

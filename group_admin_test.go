@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -60,7 +61,7 @@ func TestGroupAdmin(t *testing.T) {
 	require.Equal(t, parts("t", 0, 1), m.Assigned)
 	require.Equal(t, parts("t", 0, 1), m.Target)
 	require.Empty(t, m.Revoking)
-	require.Equal(t, defaultMaxPollInterval/4*5, m.RebalanceTimeout)
+	require.Equal(t, 5*time.Minute/4*5, m.RebalanceTimeout)
 
 	lags, err := l.GroupLag(ctx, "g")
 	require.NoError(t, err)
@@ -68,8 +69,8 @@ func TestGroupAdmin(t *testing.T) {
 	require.False(t, lags[0].CommittedAt.IsZero())
 	lags[0].CommittedAt = lags[1].CommittedAt
 	require.Equal(t, []PartitionLag{
-		{TopicPartition: TopicPartition{"t", 0}, Committed: 1, Metadata: "note", HighWatermark: 3, Lag: 2, Member: g.MemberID()},
-		{TopicPartition: TopicPartition{"t", 1}, Committed: -1, Member: g.MemberID()},
+		{TopicPartition: TopicPartition{Topic: "t", Partition: 0}, Committed: 1, Metadata: "note", HighWatermark: 3, Lag: 2, Member: g.MemberID()},
+		{TopicPartition: TopicPartition{Topic: "t", Partition: 1}, Committed: -1, Member: g.MemberID()},
 	}, lags)
 	require.Equal(t, map[TopicPartition]int64{{"t", 0}: 1, {"t", 1}: 0}, g.Lag(), "from the position")
 
@@ -172,7 +173,7 @@ func TestGroupBadInput(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	produceTo(t, l, "t", 0, "a")
 	_ = collect(t, g, 1)
-	tp := TopicPartition{"t", 0}
+	tp := TopicPartition{Topic: "t", Partition: 0}
 	require.ErrorIs(t, g.CommitOffsets(ctx, map[TopicPartition]OffsetAndMetadata{tp: {Metadata: strings.Repeat("m", 5000)}}), ErrOffsetMetadataTooLarge)
 	err = g.CommitOffsets(ctx, map[TopicPartition]OffsetAndMetadata{tp: {Offset: -1}})
 	var oe *OffsetError
@@ -204,7 +205,7 @@ func TestGroupSeekAndMarks(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
 	produceTo(t, l, "t", 0, "a", "b", "c", "d")
-	tp := TopicPartition{"t", 0}
+	tp := TopicPartition{Topic: "t", Partition: 0}
 	g := mustJoin(t, l, "g", []string{"t"}, WithAutoCommit(0), OnAssigned(func(context.Context, []TopicPartition) {}))
 	rs := collect(t, g, 3)
 	commit := func(want Offset) {
@@ -238,7 +239,7 @@ func TestGroupSeekAndMarks(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	require.NoError(t, g.Resume(tp))
 	require.Equal(t, []string{"0:2=c", "0:3=d"}, values(collect(t, g, 2)))
-	require.ErrorIs(t, g.Seek(TopicPartition{"t", 1}, 0), ErrNotAssigned)
+	require.ErrorIs(t, g.Seek(TopicPartition{Topic: "t", Partition: 1}, 0), ErrNotAssigned)
 }
 
 // The deletion takes several requests, and the first removes the group's last offset. As in Kafka,
@@ -250,7 +251,7 @@ func TestDeleteGroupOffsetsAcrossRequests(t *testing.T) {
 	require.NoError(t, l.SetGroupOffsets(t.Context(), group, map[TopicPartition]OffsetAndMetadata{{Topic: "t"}: {}}))
 	var all []TopicPartition
 	for n := range int32(100) {
-		all = append(all, TopicPartition{"t", n})
+		all = append(all, TopicPartition{Topic: "t", Partition: n})
 	}
 	require.NoError(t, l.DeleteGroupOffsets(t.Context(), group, all...))
 	require.NoError(t, l.DeleteGroupOffsets(t.Context(), group, all...))

@@ -1,10 +1,12 @@
 package leat
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,6 +19,7 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/kafka"
@@ -35,7 +38,7 @@ func TestGroupOnAFailedDisk(t *testing.T) {
 		}
 		return nil
 	}))
-	l, err := Open(t.Context(), Config{fs: fs})
+	l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: fs}})
 	require.NoError(t, err)
 	mustTopic(t, l, "t", TopicConfig{})
 	produceTo(t, l, "t", 0, "a", "b", "c")
@@ -60,12 +63,12 @@ func TestGroupOnAFailedDisk(t *testing.T) {
 	require.ErrorIs(t, err, ErrStorageFailed)
 	offsets, err := l.GroupOffsets(within(t), "g")
 	require.NoError(t, err, "what is durable can be read")
-	require.Equal(t, Offset(1), offsets[TopicPartition{"t", 0}].Offset)
+	require.Equal(t, Offset(1), offsets[TopicPartition{Topic: "t", Partition: 0}].Offset)
 	require.ErrorIs(t, g.Close(), ErrStorageFailed)
 	require.Error(t, l.Close())
 
 	// Unsynced writes may or may not survive; here they are dropped.
-	l = openTest(t, Config{fs: mem.CrashClone(vfs.CrashCloneCfg{})})
+	l = openTest(t, Config{Machine: seam.Machine{FS: mem.CrashClone(vfs.CrashCloneCfg{})}})
 	g = mustJoin(t, l, "g", []string{"t"})
 	require.Equal(t, []string{"0:1=b"}, values(collect(t, g, 1)))
 }
@@ -139,10 +142,10 @@ func TestOffsetsAreCompacted(t *testing.T) {
 	offsets, err := l.Topic(t.Context(), offsetsTopic)
 	require.NoError(t, err)
 	require.True(t, offsets.Info().Internal)
-	part, err := offsets.Partition(l.groups.instance.Load().PartitionFor("g"))
+	infos, err := offsets.PartitionInfos(t.Context())
 	require.NoError(t, err)
-	r, err := part.local()
-	require.NoError(t, err)
+	largest := slices.MaxFunc(infos, func(a, b PartitionInfo) int { return cmp.Compare(a.Records, b.Records) })
+	r := storedPartition(t, l, offsetsTopic, largest.Partition)
 	before := r.Records()
 	require.Greater(t, before, int64(200))
 	_, err = r.Compact(t.Context(), store.CompactOptions{})
@@ -165,8 +168,7 @@ func TestGroupLostWhileClosing(t *testing.T) {
 	events, on := recordEvents()
 	var g *ConsumerGroup
 	g = mustJoin(t, l, "g", []string{"t"}, append(on, WithAutoCommit(0), OnRevoked(func(ctx context.Context, tps []TopicPartition) {
-		_, err := g.coord.Heartbeat(ctx, coordinator.HeartbeatRequest{Group: "g", Member: g.id, Epoch: coordinator.LeaveEpoch})
-		require.NoError(t, err)
+		removeMember(t, l, "g", g.MemberID())
 	}))...)
 	_ = collect(t, g, 1)
 	err := g.Close()
@@ -179,8 +181,7 @@ func TestGroupLostWhileClosing(t *testing.T) {
 	events, on = recordEvents()
 	g = mustJoin(t, l, "g", []string{"t"}, append(on, WithAutoCommit(0))...)
 	_ = collect(t, g, 1)
-	_, err = g.coord.Heartbeat(t.Context(), coordinator.HeartbeatRequest{Group: "g", Member: g.id, Epoch: coordinator.LeaveEpoch})
-	require.NoError(t, err)
+	removeMember(t, l, "g", g.MemberID())
 	require.ErrorIs(t, g.Commit(t.Context()), ErrMemberLost)
 	require.ErrorIs(t, g.Close(), ErrMemberLost)
 	require.Equal(t, "assigned", await(t, events).what)
@@ -212,11 +213,11 @@ func TestGroupCommitsSurviveACrash(t *testing.T) {
 func commitAndCrash(t *testing.T, opts ...GroupOption) {
 	fs := faultdisk.NewMem()
 	rng := rand.New(rand.NewPCG(1, 2))
-	tp := TopicPartition{"t", 0}
+	tp := TopicPartition{Topic: "t", Partition: 0}
 	rounds := testenv.Size(4, 15)
 	var acked, asked atomic.Int64
 	for round := range rounds {
-		l, err := Open(t.Context(), Config{fs: fs})
+		l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: fs}})
 		require.NoError(t, err)
 		if round == 0 {
 			mustTopic(t, l, "t", TopicConfig{})
@@ -264,7 +265,7 @@ func commitAndCrash(t *testing.T, opts ...GroupOption) {
 		asked.Store(possible)
 		fs = crashed
 	}
-	l := openTest(t, Config{fs: fs})
+	l := openTest(t, Config{Machine: seam.Machine{FS: fs}})
 	offsets, err := l.GroupOffsets(t.Context(), "g")
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, offsets[tp].Offset, Offset(acked.Load()))

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/coordinator"
 )
@@ -68,7 +69,7 @@ func await[T any](t testing.TB, c <-chan T) T {
 func parts(topic string, numbers ...int32) []TopicPartition {
 	var tps []TopicPartition
 	for _, n := range numbers {
-		tps = append(tps, TopicPartition{topic, n})
+		tps = append(tps, TopicPartition{Topic: topic, Partition: n})
 	}
 	return tps
 }
@@ -139,9 +140,8 @@ func TestGroupMemberFenced(t *testing.T) {
 	rs := collect(t, g, 2)
 	require.Equal(t, "assigned", await(t, events).what)
 
-	_, err := g.coord.Heartbeat(t.Context(), coordinator.HeartbeatRequest{Group: "g", Member: g.id, Epoch: coordinator.LeaveEpoch})
-	require.NoError(t, err)
-	err = g.Commit(t.Context())
+	removeMember(t, l, "g", g.MemberID())
+	err := g.Commit(t.Context())
 	var lost *MemberLostError
 	require.ErrorAs(t, err, &lost)
 	require.ErrorIs(t, err, ErrMemberLost)
@@ -208,13 +208,12 @@ func TestGroupDuplicateInstanceID(t *testing.T) {
 	require.NoError(t, g.Commit(t.Context()))
 	require.Equal(t, "assigned", await(t, events).what)
 	// Simulate a temporary leave, which frees the instance ID.
-	_, err := g.coord.Heartbeat(t.Context(), coordinator.HeartbeatRequest{Group: "g", Member: g.id, InstanceID: "one", Epoch: coordinator.StaticLeaveEpoch})
-	require.NoError(t, err)
+	sendHeartbeat(t, l, &kmsg.ConsumerGroupHeartbeatRequest{Group: "g", MemberID: g.MemberID(), InstanceID: new("one"), MemberEpoch: int32(coordinator.StaticLeaveEpoch)})
 	twin := mustJoin(t, l, "g", []string{"t"}, WithInstanceID("one"), WithAutoCommit(0))
 	require.Equal(t, []string{"0:1=b"}, values(collect(t, twin, 1)))
 	require.NoError(t, twin.Commit(t.Context()))
 
-	tp := TopicPartition{"t", 0}
+	tp := TopicPartition{Topic: "t", Partition: 0}
 	g.Mark(rs...)
 	require.ErrorIs(t, g.CommitOffsets(t.Context(), map[TopicPartition]OffsetAndMetadata{tp: {Offset: 0}}), ErrMemberLost)
 	offsets, err := l.GroupOffsets(t.Context(), "g")
@@ -378,7 +377,7 @@ func TestGroupMarksAfterOffsetBeyondEnd(t *testing.T) {
 		_, err = p.ProduceSync(t.Context(), Record{Topic: "t"})
 		require.NoError(t, err)
 	}
-	tp := TopicPartition{"t", 0}
+	tp := TopicPartition{Topic: "t", Partition: 0}
 	require.NoError(t, l.SetGroupOffsets(t.Context(), "g", map[TopicPartition]OffsetAndMetadata{tp: {Offset: 100}}))
 	g, err := l.JoinGroup(t.Context(), "g", []string{"t"}, WithResetPolicy(ResetEarliest))
 	require.NoError(t, err)

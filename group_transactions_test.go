@@ -47,7 +47,7 @@ func TestGroupWaitsForTransactions(t *testing.T) {
 
 			began := time.Now()
 			number := c.PartitionFor("g")
-			part, err := l.partition(TopicPartition{offsetsTopic, number})
+			part, err := l.partition(TopicPartition{Topic: offsetsTopic, Partition: number})
 			require.NoError(t, err)
 			stored, err := part.local()
 			require.NoError(t, err)

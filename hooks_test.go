@@ -28,5 +28,5 @@ func TestHooks(t *testing.T) {
 	require.NoError(t, part.DeleteRecords(t.Context(), 1)) // nothing to do
 	require.NoError(t, l.DeleteTopic(t.Context(), "t"))
 	require.ErrorIs(t, l.DeleteTopic(t.Context(), "t"), ErrUnknownTopic)
-	require.Equal(t, []string{"created t", "created auto", "removed " + (TopicPartition{"t", 0}).String() + " [0,2)", "deleted t"}, got)
+	require.Equal(t, []string{"created t", "created auto", "removed " + (TopicPartition{Topic: "t", Partition: 0}).String() + " [0,2)", "deleted t"}, got)
 }

@@ -8,13 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // This test requests the sizes and offsets of unopened partitions, and compares them with the
 // results once the partitions are open.
 func TestMonitoringOpensNoPartitions(t *testing.T) {
-	cfg := Config{fs: vfs.NewMem()}
+	cfg := Config{Machine: seam.Machine{FS: vfs.NewMem()}}
 	l, err := Open(t.Context(), cfg)
 	require.NoError(t, err)
 	const partitions = 5

@@ -26,17 +26,17 @@ func TestScanSkipsDeletedRows(t *testing.T) {
 	for n := range deleted {
 		keys = append(keys, fmt.Sprintf("job-%06d", n))
 	}
-	put(t, table, keys...)
+	put(t, l, table, keys...)
 	require.Empty(t, rows(t, table.Scan(t.Context(), KeyRange{})))
 	for n := range 100 {
 		job, in := fmt.Sprintf("job-%06d", deleted+n), KeyRange{Reverse: n%2 == 1}
-		put(t, table, job+"=v")
-		before := l.store.Metrics().RowKeysScanned
+		put(t, l, table, job+"=v")
+		before := storeOf(l).Metrics().RowKeysScanned
 		require.Equal(t, []string{job + "=v"}, rows(t, table.Scan(t.Context(), in)))
 		require.NoError(t, l.Update(t.Context(), func(tx *Tx) error {
 			require.Equal(t, []string{job + "=v"}, rows(t, tx.Scan(table, in)))
 			return tx.Delete(table, []byte(job))
 		}))
-		require.Less(t, l.store.Metrics().RowKeysScanned-before, uint64(deleted/10), job)
+		require.Less(t, storeOf(l).Metrics().RowKeysScanned-before, uint64(deleted/10), job)
 	}
 }

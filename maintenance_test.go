@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // Maintenance rounds do not open unused partitions.
@@ -24,7 +25,7 @@ func TestMaintenanceOpensNoPartitions(t *testing.T) {
 	fs := vfs.NewMem()
 	clock := &setClock{}
 	clock.now.Store(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano())
-	cfg := Config{fs: fs, Clock: clock, RetentionCheckInterval: -1, CompactionInterval: -1}
+	cfg := Config{Machine: seam.Machine{FS: fs}, Clock: clock, RetentionCheckInterval: -1, CompactionInterval: -1}
 	l, err := Open(t.Context(), cfg)
 	require.NoError(t, err)
 	mustTopic(t, l, "t", TopicConfig{Partitions: 600, CleanupPolicy: CompactDelete, SegmentBytes: 1, RetentionBytes: 1000, Retention: time.Hour})
@@ -209,7 +210,7 @@ func TestMaintenanceReportsErrorsAndContinues(t *testing.T) {
 	fs := vfs.NewMem()
 	clock := &setClock{}
 	clock.now.Store(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano())
-	cfg := Config{fs: fs, Clock: clock, RetentionCheckInterval: -1, CompactionInterval: time.Hour, TailCacheBytes: 1}
+	cfg := Config{Machine: seam.Machine{FS: fs}, Clock: clock, RetentionCheckInterval: -1, CompactionInterval: time.Hour, TailCacheBytes: 1}
 	l, err := Open(t.Context(), cfg)
 	require.NoError(t, err)
 	write := func(l *Log, topic string) {
@@ -260,7 +261,7 @@ func TestMaintenanceReportsErrorsAndContinues(t *testing.T) {
 	l.compactAll(t.Context())
 	require.Equal(t, int64(2), l.Metrics().Compaction.Errors)
 
-	_, err = l.catalog.topic("a-damaged").Compact(t.Context())
+	_, err = topicOf(t, l, "a-damaged").Compact(t.Context())
 	require.ErrorIs(t, err, ErrCorrupt)
 	require.ErrorContains(t, err, `"a-damaged" partition 0`)
 }

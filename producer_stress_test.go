@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -89,7 +90,7 @@ func TestProducerStress(t *testing.T) {
 
 func stressProducer(t *testing.T, end string, opts ...ProducerOption) {
 	disk := &failingFS{FS: vfs.NewMem()}
-	l, err := Open(t.Context(), Config{fs: disk, AutoCreateTopics: true})
+	l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: disk}, AutoCreateTopics: true})
 	require.NoError(t, err)
 	mustTopic(t, l, "small", TopicConfig{Partitions: 5, MaxMessageBytes: 2000})
 	mustTopic(t, l, "large", TopicConfig{Partitions: 2})

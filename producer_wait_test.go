@@ -12,6 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // A blocked callback stalls the producer, but not a call whose context is done or a call from the
@@ -102,7 +104,7 @@ func TestRejectedRecordsWaitForCallbacks(t *testing.T) {
 func TestProduceSyncCancelsDuringHungFsync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
-		l := openTest(t, Config{fs: disk})
+		l := openTest(t, Config{Machine: seam.Machine{FS: disk}})
 		mustTopic(t, l, "t", TopicConfig{})
 		p, err := l.NewProducer()
 		require.NoError(t, err)
@@ -123,7 +125,7 @@ func TestProduceSyncCancelsDuringHungFsync(t *testing.T) {
 // A record acknowledged before its fsync is not visible to readers.
 func TestNothingIsReadableBeforeItIsDurable(t *testing.T) {
 	disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
-	l := openTest(t, Config{fs: disk})
+	l := openTest(t, Config{Machine: seam.Machine{FS: disk}})
 	topic := mustTopic(t, l, "t", TopicConfig{})
 	p, err := l.NewProducer(WithAcks(AcksLeader))
 	require.NoError(t, err)

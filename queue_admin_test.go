@@ -51,7 +51,7 @@ func TestQueueRejectionAllowsRollback(t *testing.T) {
 		mustJoin(x.T, x.l, "consumers", []string{"t"})
 		_, err := x.l.NewWorker(x.ctx, "consumers", []string{"t"})
 		require.ErrorIs(x, err, ErrUnknownGroup)
-		require.False(x, x.l.store.HasShares())
+		require.False(x, storeOf(x.l).HasShares())
 	})
 }
 
@@ -82,7 +82,7 @@ func TestQueueRejectsInvalidArguments(t *testing.T) {
 		require.ErrorIs(x, work("q", nil), ErrInvalidConfig)
 		require.ErrorIs(x, work("q", []string{"t", "missing"}), ErrUnknownTopic)
 		require.ErrorIs(x, work("", []string{"t"}), ErrInvalidName)
-		require.ErrorIs(x, work("q"+redriveSuffix, []string{"t"}), ErrInvalidName)
+		require.ErrorIs(x, work("q\x00redrive", []string{"t"}), ErrInvalidName)
 		require.ErrorIs(x, x.l.Work(x.ctx, "q", []string{"t"}, nil), ErrInvalidConfig)
 		_, err := x.l.Redrive(x.ctx, "q")
 		require.ErrorIs(x, err, ErrUnknownGroup)

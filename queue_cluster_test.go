@@ -44,6 +44,7 @@ type queueCluster struct {
 
 func queueNodeName(i int) string { return fmt.Sprint("node", i+1) }
 
+// openCluster starts the cluster and creates the topic "t".
 func (x *queueTest) openCluster() {
 	c := &queueCluster{net: faultnet.New(1), disks: [2]*faultdisk.Disk{faultdisk.New(1), faultdisk.New(2)}}
 	x.cluster = c
@@ -55,9 +56,9 @@ func (x *queueTest) openCluster() {
 	both.Wait()
 	require.NoError(x, errors.Join(errs[:]...))
 	x.Cleanup(func() { require.NoError(x, errors.Join(c.logs[c.used].Close(), c.logs[1-c.used].Close())) })
-	_, err := c.logs[0].groups.get(x.ctx, true)
+	infos, err := mustTopic(x, c.logs[0], "t", TopicConfig{}).PartitionInfos(x.ctx)
 	require.NoError(x, err)
-	if c.logs[0].engine.Stores(c.logs[0].catalog.topic(offsetsTopic).state.Load().partitions[0].at) {
+	if infos[0].Replicas[0] == 1 {
 		c.used = 1
 	}
 	x.l = c.logs[c.used]
@@ -76,6 +77,8 @@ func (x *queueTest) openNode(i int) (err error) {
 // crashNode restarts the test's node after a power loss, and waits until its locks have expired.
 func (x *queueTest) crashNode() {
 	c, name := x.cluster, queueNodeName(x.cluster.used)
+	before, err := x.l.DescribeQueue(x.ctx, "q")
+	require.NoError(x, err)
 	c.net.Isolate(name)
 	c.net.Node(name).Crash()
 	c.disks[c.used].Crash(0)
@@ -83,7 +86,7 @@ func (x *queueTest) crashNode() {
 	c.net.Rejoin(name)
 	require.NoError(x, x.openNode(c.used))
 	x.l = c.logs[c.used]
-	time.Sleep(x.l.queueConfig("q").LockDuration)
+	time.Sleep(before.Config.LockDuration)
 }
 
 // settle waits for the work in the background. In a cluster, some of it waits for timers.

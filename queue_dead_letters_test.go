@@ -146,7 +146,7 @@ func TestQueueDeadLettersHarmNoTopic(t *testing.T) {
 // The jobs of a queue that reads a dead letter topic have the headers of dead letters.
 func TestRedriveKeepsHeadersOfJob(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
-		x.produce(jobRecord("a", Header{Key: "own"}, Header{Key: originalHeaderPrefix + "own", Value: []byte("1")}))
+		x.produce(jobRecord("a", Header{Key: "own"}, Header{Key: "__dlq.errors.original.own", Value: []byte("1")}))
 		topic := "t"
 		for _, group := range []string{"q", "alerts", "audit"} {
 			w := x.worker(group, topic)

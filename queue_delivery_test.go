@@ -81,7 +81,7 @@ func TestQueueDelaysAndTimeouts(t *testing.T) {
 
 		again := x.take(w, "now")[0]
 		require.InDelta(x, 66, time.Since(start).Seconds(), 0.3, "the timeout and the first backoff")
-		require.Equal(x, []any{2, errJobTimeout.Error()}, []any{again.Attempt, again.LastError})
+		require.Equal(x, []any{2, "leat: job timed out: context deadline exceeded"}, []any{again.Attempt, again.LastError})
 		require.ErrorIs(x, w.Finish(x.ctx, nil, snoozed, again), ErrLockLost)
 
 		x.take(w, "late")
@@ -129,7 +129,7 @@ func TestQueueRetriesPanicAndGoexit(t *testing.T) {
 		}, WithWorkers(1))
 		time.Sleep(5 * time.Second)
 		stop()
-		require.Equal(x, []string{"", "panic: broken", errGoexit.Error()}, seen)
+		require.Equal(x, []string{"", "panic: broken", "leat: job called runtime.Goexit"}, seen)
 		require.Equal(x, QueueCounts{}, x.counts())
 	})
 }

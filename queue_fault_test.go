@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/share"
 )
 
@@ -28,7 +29,7 @@ func (x *queueTest) onFaultDisk(hooks Hooks) *faultdisk.Disk {
 	disk := faultdisk.New(1)
 	disk.SetCapacity(smallVolumeBytes)
 	x.change = func(c *Config) {
-		c.Dir, c.fs, c.Hooks, c.Machine.ScrubDelay = volumeDir, disk.FS(), hooks, time.Minute
+		c.Dir, c.Machine.FS, c.Hooks, c.Machine.ScrubDelay = volumeDir, disk.FS(), hooks, time.Minute
 	}
 	x.restart()
 	mustTopic(x, x.l, "t", TopicConfig{})
@@ -78,7 +79,7 @@ func TestQueueOnFullDisk(t *testing.T) {
 func TestQueueStopsWhenStorageFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.New(1)
-		l, err := Open(t.Context(), Config{fs: disk.FS(), Groups: GroupsConfig{OffsetsPartitions: 1}})
+		l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: disk.FS()}, Groups: GroupsConfig{OffsetsPartitions: 1}})
 		require.NoError(t, err)
 		mustTopic(t, l, "t", TopicConfig{})
 		produceTo(t, l, "t", 0, "a")
@@ -135,7 +136,7 @@ func (x *queueTest) deleteAndReuse() {
 	queues, err := x.l.Queues(x.ctx)
 	require.NoError(x, err)
 	require.Empty(x, queues)
-	_, err = x.l.catalog.topic("t").ApplyRetention(x.ctx)
+	_, err = topicOf(x, x.l, "t").ApplyRetention(x.ctx)
 	require.NoError(x, err)
 	require.Equal(x, 1, x.take(x.worker("q", "t"), "a")[0].Attempt)
 }
@@ -242,7 +243,7 @@ func TestDeleteQueueWithMalformedHead(t *testing.T) {
 		x.produce(jobRecord("a"))
 		require.NoError(x, x.worker("q", "t").Close())
 		w := queue.Write{Sequence: queue.AnySequence, Ops: []queue.Op{{Key: queue.HeadKey(), Value: []byte("malformed")}}}
-		require.NoError(x, x.partition("t").at.Opened().Share("q").Write(w, nil))
+		require.NoError(x, storedPartition(x, x.l, "t", 0).Share("q").Write(w, nil))
 		x.restart()
 		x.deleteAndReuse()
 	})

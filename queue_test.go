@@ -9,6 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // queueTest is a Log in a bubble, with the topic "t" and the queue "q".
@@ -33,7 +35,9 @@ func runQueueTest(t *testing.T, open func(*queueTest), alter func(*QueueConfig),
 		defer cancel()
 		x := &queueTest{T: t, ctx: ctx, fs: vfs.NewCrashableMem()}
 		open(x)
-		mustTopic(t, x.l, "t", TopicConfig{})
+		if x.cluster == nil {
+			mustTopic(t, x.l, "t", TopicConfig{})
+		}
 		if alter != nil {
 			require.NoError(t, x.l.AlterQueue(ctx, "q", alter))
 		}
@@ -42,7 +46,7 @@ func runQueueTest(t *testing.T, open func(*queueTest), alter func(*QueueConfig),
 }
 
 func (x *queueTest) open() {
-	cfg := Config{fs: x.fs, Logger: slog.New(slog.DiscardHandler), Groups: GroupsConfig{OffsetsPartitions: 1}}
+	cfg := Config{Machine: seam.Machine{FS: x.fs}, Logger: slog.New(slog.DiscardHandler), Groups: GroupsConfig{OffsetsPartitions: 1}}
 	if x.change != nil {
 		x.change(&cfg)
 	}
@@ -117,7 +121,7 @@ func (x *queueTest) counts() QueueCounts {
 }
 
 func (x *queueTest) partition(topic string) *Partition {
-	return x.l.catalog.topic(topic).state.Load().partitions[0]
+	return topicPartition(x, x.l, topic, 0)
 }
 
 // end returns the end offset of a topic, as if transactions had no markers.
@@ -125,7 +129,9 @@ func (x *queueTest) end(topic string) Offset {
 	if x.cluster != nil {
 		return x.countRecords(topic)
 	}
-	return x.partition(topic).at.HighWatermark()
+	info, err := x.partition(topic).Info(x.ctx)
+	require.NoError(x, err)
+	return info.HighWatermark
 }
 
 // work runs Work until the returned function is called.

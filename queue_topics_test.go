@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -22,14 +23,14 @@ func TestQueueRetentionAndDeleteRecords(t *testing.T) {
 		}
 		w := x.worker("q", "t")
 		running := x.take(w, "running")
-		topic := x.l.catalog.topic("t")
-		p := topic.state.Load().partitions[0]
+		topic := topicOf(x, x.l, "t")
+		p := x.partition("t")
 		retain := func() Offset {
 			_, err := topic.ApplyRetention(x.ctx)
 			require.NoError(x, err)
-			start, _, err := p.at.Bounds(x.ctx)
+			info, err := p.Info(x.ctx)
 			require.NoError(x, err)
-			return start
+			return info.LogStart
 		}
 		time.Sleep(2 * time.Second)
 		require.EqualValues(x, 2, retain())
@@ -56,13 +57,18 @@ func TestQueueFollowsTopics(t *testing.T) {
 		produceTo(x.T, x.l, "t", 1, "added")
 		x.take(w, "added")
 
-		id := x.l.catalog.topic("t").state.Load().partitions[0].at.ID()
+		var id base.PartitionID // in a cluster, the test's node stores no partition
+		if x.cluster == nil {
+			id = storedPartition(x, x.l, "t", 0).ID()
+		}
 		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
 		_, err = w.Take(x.ctx, 1)
 		require.ErrorIs(x, err, ErrTopicDeleted)
-		left, err := x.l.store.ShareGroups(id)
-		require.NoError(x, err)
-		require.Empty(x, left)
+		if x.cluster == nil {
+			left, err := storeOf(x.l).ShareGroups(id)
+			require.NoError(x, err)
+			require.Empty(x, left)
+		}
 
 		mustTopic(x, x.l, "t", TopicConfig{})
 		again := x.worker("q", "t")
@@ -74,13 +80,12 @@ func TestQueueFollowsTopics(t *testing.T) {
 
 func TestQueueReadsCompressedAndTransactionalBatches(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
-		stored, err := x.partition("t").local()
-		require.NoError(x, err)
+		stored := storedPartition(x, x.l, "t", 0)
 		add := func(batch []byte, err error) {
 			require.NoError(x, err)
 			a := store.Append{Partition: stored, Ended: -1, Batch: batch}
 			a.Header, err = recordbatch.ParseHeader(batch)
-			require.NoError(x, errors.Join(err, x.l.store.Append([]*store.Append{&a}, store.AppendHooks{}), a.Err))
+			require.NoError(x, errors.Join(err, storeOf(x.l).Append([]*store.Append{&a}, store.AppendHooks{}), a.Err))
 		}
 		ms := time.Now().UnixMilli()
 		var values []string

@@ -31,8 +31,8 @@ func TestRetentionFreesSpace(t *testing.T) {
 		p.Produce(t.Context(), Record{Topic: name, Value: value}, nil)
 	}
 	require.NoError(t, p.Flush(t.Context()))
-	require.NoError(t, l.store.Flush())
-	before := l.store.Metrics().DiskBytes
+	require.NoError(t, storeOf(l).Flush())
+	before := storeOf(l).Metrics().DiskBytes
 	require.Greater(t, before, uint64(total))
 
 	require.NoError(t, l.AlterTopic(t.Context(), "t", func(c *TopicConfig) { c.RetentionBytes = 1 << 20 }))
@@ -49,7 +49,7 @@ func TestRetentionFreesSpace(t *testing.T) {
 	defer tick.Stop()
 	var after uint64
 	for {
-		if after = l.store.Metrics().DiskBytes; after < total/2 {
+		if after = storeOf(l).Metrics().DiskBytes; after < total/2 {
 			break
 		}
 		require.True(t, time.Now().Before(deadline), "%d of %d bytes are still on disk", after, before)

@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -140,14 +141,14 @@ func TestExpiryUsesTimeOfSnapshot(t *testing.T) {
 				mustTopic(t, l, "in", TopicConfig{})
 				produceTo(t, l, "in", 0, numbers(1)...)
 				table, other := mustTableWithTTL(t, l, TopicConfig{RowTTL: time.Minute}), mustTable(t, l, "other", 1)
-				put(t, table, "lease=1")
+				put(t, l, table, "lease=1")
 				time.Sleep(time.Minute - 10*time.Second)
 				held := errors.New("lease is held")
 				require.ErrorIs(t, run(l, t.Context(), func(tx *Tx) error {
 					if _, _, err := tx.Get(other, []byte("k")); err != nil {
 						return err
 					}
-					put(t, table, "lease=2")
+					put(t, l, table, "lease=2")
 					time.Sleep(11 * time.Second)
 					if _, ok, err := tx.Get(table, []byte("lease")); !ok {
 						return errors.Join(err, errors.New("lease has expired"))
@@ -175,11 +176,11 @@ func TestChangesOmitExpiredInitialRows(t *testing.T) {
 			}
 			return changes, at
 		}
-		put(t, table, "a=1")
+		put(t, l, table, "a=1")
 		clock.ms.Store(1000)
 		changes, at := untilReady(TablePosition{})
 		require.Empty(t, changes)
-		put(t, table, "b=2")
+		put(t, l, table, "b=2")
 		clock.ms.Store(2000)
 		changes, _ = untilReady(at)
 		require.Equal(t, []string{"b=2"}, changes, "a later write is reported although it has expired")
@@ -202,7 +203,7 @@ func TestExpiryOverflowConflictIsRetried(t *testing.T) {
 					table := mustTableWithTTL(t, l, TopicConfig{RowTTL: time.Second})
 					synctest.Wait()
 					for i := range 9 {
-						put(t, table, fmt.Sprintf("%0*d=", txTombstoneBytes/8, i))
+						put(t, l, table, fmt.Sprintf("%0*d=", txTombstoneBytes/8, i))
 					}
 					clock.ms.Store(1000)
 					committer := &conflictingCommitter{Committer: l.committer}
@@ -252,7 +253,7 @@ func TestExpiryKeepsTransactionsSerializable(t *testing.T) {
 				for i := range others {
 					changes = append(changes, strconv.Itoa(i)+"=")
 				}
-				put(t, table, changes...)
+				put(t, l, table, changes...)
 				attempts := 0
 				read, released := make(chan struct{}), make(chan error, 1)
 				go func() {
@@ -288,7 +289,7 @@ func TestExpiredRowCountsAsAbsentForExpectRow(t *testing.T) {
 		l := openTest(t, Config{Clock: clock})
 		table := mustTableWithTTL(t, l, TopicConfig{RowTTL: time.Second})
 		synctest.Wait()
-		put(t, table, "k=1")
+		put(t, l, table, "k=1")
 		clock.ms.Store(1000)
 		stored, err := l.UpdateWithMetadata(t.Context(), func(tx *Tx) error {
 			require.ErrorIs(t, tx.ExpectRow(table, []byte("k"), 0), ErrConflict)
@@ -307,9 +308,9 @@ func TestDeleteExpiredKeepsRewrittenRow(t *testing.T) {
 		l := openTest(t, Config{Clock: clock})
 		table := mustTableWithTTL(t, l, TopicConfig{RowTTL: time.Second})
 		synctest.Wait()
-		put(t, table, "a=1", "b=1")
+		put(t, l, table, "a=1", "b=1")
 		clock.ms.Store(1000)
-		l.committer = &interposedCommitter{l.committer, func() { put(t, table, "a=2") }}
+		l.committer = &interposedCommitter{l.committer, func() { put(t, l, table, "a=2") }}
 		p := table.topic.state.Load().partitions[0]
 		require.NoError(t, p.deleteExpired(t.Context(), [][]byte{[]byte("a"), []byte("b")}, expiryCheck{time.UnixMilli(1000)}, false))
 		require.Equal(t, []string{"a=1", "b=1", "a=2", "b"}, recordedChanges(t, l))
@@ -336,7 +337,7 @@ func TestExpiryModel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const tableTTL = 5 * time.Second
 		ctx, rng := t.Context(), rand.New(rand.NewPCG(testenv.Seed(), 0))
-		cfg := Config{Dir: "/0", fs: vfs.NewMem()}
+		cfg := Config{Dir: "/0", Machine: seam.Machine{FS: vfs.NewMem()}}
 		l := openTest(t, cfg)
 		table := mustTableWithTTL(t, l, TopicConfig{Partitions: 2, RowTTL: tableTTL, MaxMessageBytes: 110})
 		deadlines := make(map[string]time.Time)
@@ -353,7 +354,7 @@ func TestExpiryModel(t *testing.T) {
 			key := strconv.Itoa(rng.IntN(40))
 			switch op := rng.IntN(100); {
 			case op < 40:
-				put(t, table, key+"=")
+				put(t, l, table, key+"=")
 				deadlines[key] = time.Now().Add(tableTTL)
 			case op < 70:
 				ttl := time.Duration(1+rng.IntN(15_000)) * time.Millisecond
@@ -365,10 +366,10 @@ func TestExpiryModel(t *testing.T) {
 				}))
 				deadlines[key] = time.Now().Add(ttl)
 			case op < 75:
-				put(t, table, key)
+				put(t, l, table, key)
 				delete(deadlines, key)
 			case op < 77:
-				_, err := table.topic.Compact(ctx)
+				_, err := table.Topic().Compact(ctx)
 				require.NoError(t, err)
 			case op < 79:
 				if op == 78 {

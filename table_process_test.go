@@ -16,8 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // TestProcessTables counts words. Each record reads and writes a row in the same commit as its
@@ -138,7 +138,7 @@ func TestProcessBatchesCommits(t *testing.T) {
 				}
 				require.Equal(t, c.failures > 0, failures > 0)
 				require.GreaterOrEqual(t, calls, c.calls)
-				require.LessOrEqual(t, int(l.groups.commits.Load()), c.commits)
+				require.LessOrEqual(t, int(l.Metrics().Groups.CommittedOffsets), c.commits)
 			})
 		})
 	}
@@ -149,7 +149,7 @@ func TestProcessBatchesCommits(t *testing.T) {
 func TestProcessTablesSurvivePowerLoss(t *testing.T) {
 	const records = 150
 	disk := faultdisk.NewMem()
-	l, err := Open(t.Context(), Config{fs: disk})
+	l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: disk}})
 	require.NoError(t, err)
 	mustTopic(t, l, "in", TopicConfig{Partitions: 4})
 	mustTopic(t, l, "out", TopicConfig{Partitions: 2})
@@ -194,9 +194,7 @@ func TestProcessTablesSurvivePowerLoss(t *testing.T) {
 		}
 		<-enough
 		if thrown == 0 || rnd.IntN(2) == 0 {
-			g := l.groupMember()
-			_, err := g.coord.Heartbeat(t.Context(), coordinator.HeartbeatRequest{Group: "g", Member: g.id, Epoch: coordinator.LeaveEpoch})
-			require.NoError(t, err)
+			removeAnyMember(t, l, "g")
 			thrown++
 		}
 		crashed := disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: []int{0, 50, 100}[rnd.IntN(3)], RNG: rnd})
@@ -205,7 +203,7 @@ func TestProcessTablesSurvivePowerLoss(t *testing.T) {
 		if crashes == 0 || rnd.IntN(3) > 0 {
 			require.NoError(t, l.Close())
 			disk = crashed
-			l, err = Open(t.Context(), Config{fs: disk})
+			l, err = Open(t.Context(), Config{Machine: seam.Machine{FS: disk}})
 			require.NoError(t, err)
 			table, err = l.Table(t.Context(), "counts")
 			require.NoError(t, err)
@@ -278,7 +276,7 @@ func TestProcessRounds(t *testing.T) {
 				out := stored(t, l, "out")
 				require.Len(t, out, records)
 				require.Len(t, slices.Compact(out), records, "none saw the same number as another")
-				require.Greater(t, int(l.groups.commits.Load()), 5, "some rounds")
+				require.Greater(t, int(l.Metrics().Groups.CommittedOffsets), 5, "some rounds")
 			})
 		})
 	}

@@ -49,7 +49,7 @@ func TestTableKeepsPolicyWithOtherDefaults(t *testing.T) {
 		},
 		"stored by an earlier version": func(t *testing.T, l *Log) {
 			mustTable(t, l, "t", 1)
-			require.NoError(t, l.store.Update(func(tx *store.Tx) error {
+			require.NoError(t, storeOf(l).Update(func(tx *store.Tx) error {
 				stored, _, err := tx.Get("topic/t")
 				require.NoError(t, err)
 				var fields map[string]json.RawMessage
@@ -134,7 +134,7 @@ func TestUpdateWaitsForOpenTransaction(t *testing.T) {
 					ctx, cancel := context.WithCancel(kafkatest.Context(t))
 					defer cancel()
 					table := mustTable(t, l, topic, 1)
-					put(t, table, "a=1")
+					put(t, l, table, "a=1")
 					input := mustTopic(t, l, topic+"-in", TopicConfig{}).Name()
 					output := mustTopic(t, l, topic+"-out", TopicConfig{}).Name()
 					require.NoError(t, l.Update(ctx, func(tx *Tx) error { return tx.Produce(Record{Topic: input}) }))
@@ -309,7 +309,7 @@ func appendRow(t *testing.T, p *store.Partition, l *Log, key string) error {
 	h, err := recordbatch.ParseHeader(batch)
 	require.NoError(t, err)
 	a := &store.Append{Partition: p, Batch: batch, Header: h}
-	require.NoError(t, l.store.Append([]*store.Append{a}, store.AppendHooks{}))
+	require.NoError(t, storeOf(l).Append([]*store.Append{a}, store.AppendHooks{}))
 	return a.Err
 }
 
@@ -324,10 +324,9 @@ func TestTableDeletesMisplacedRows(t *testing.T) {
 		for n := range 6 * placementScanRows {
 			others = append(others, strconv.Itoa(n)+"=")
 		}
-		put(t, table, others...)
+		put(t, l, table, others...)
 		for _, n := range []int32{(home + 1) % 3, (home + 2) % 3} {
-			p, err := table.topic.state.Load().partitions[n].local()
-			require.NoError(t, err)
+			p := storedPartition(t, l, name, n)
 			require.ErrorIs(t, appendRow(t, p, l, key), recordbatch.ErrInvalidRecord, "a batch that was in flight")
 			p.SetPlacement(recordbatch.Placement{})
 			require.NoError(t, appendRow(t, p, l, key))
@@ -337,9 +336,9 @@ func TestTableDeletesMisplacedRows(t *testing.T) {
 	for earlierDeletes := range 5 {
 		table := legacy(fmt.Sprint("delete", earlierDeletes))
 		for n := range earlierDeletes {
-			put(t, table, fmt.Sprint("absent", n))
+			put(t, l, table, fmt.Sprint("absent", n))
 		}
-		put(t, table, key)
+		put(t, l, table, key)
 		require.Empty(t, rows(t, table.Range(ctx, []byte(key), nil)), "after %d deletes", earlierDeletes)
 	}
 	for name, write := range placementWriters(t, l) {
@@ -408,13 +407,13 @@ func TestWatchBehindDeleteRecords(t *testing.T) {
 	l := openTest(t, Config{})
 	ctx := kafkatest.Context(t)
 	table := mustTable(t, l, "t", 1)
-	put(t, table, "a=1")
+	put(t, l, table, "a=1")
 	next, stop := iter.Pull2(table.Watch(ctx, nil, nil))
 	defer stop()
 	_, err, _ := next()
 	require.NoError(t, err)
-	put(t, table, "a")
-	put(t, table, "b=1")
+	put(t, l, table, "a")
+	put(t, l, table, "b=1")
 	p, err := table.Topic().Partition(0)
 	require.NoError(t, err)
 	require.NoError(t, p.DeleteRecords(ctx, 2))
@@ -440,13 +439,13 @@ func TestWatchBehindCompaction(t *testing.T) {
 		l := openTest(t, Config{TopicDefaults: TopicConfig{DeleteRetention: AtOnce}})
 		ctx := kafkatest.Context(t)
 		table := mustTable(t, l, "t", 1)
-		put(t, table, "a=1", "gone") // a tombstone before the Watch starts does not matter
+		put(t, l, table, "a=1", "gone") // a tombstone before the Watch starts does not matter
 		next, stop := iter.Pull2(table.Watch(ctx, nil, nil))
 		defer stop()
 		_, err, _ := next()
 		require.NoError(t, err)
 		for _, update := range strings.Fields(c.changes) {
-			put(t, table, strings.Split(update, ",")...)
+			put(t, l, table, strings.Split(update, ",")...)
 		}
 		for range c.compactions {
 			time.Sleep(2 * time.Millisecond) // the delete horizon has a resolution of 1 ms

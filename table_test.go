@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
 )
 
 func mustTable(t testing.TB, l *Log, name string, partitions int) *Table {
@@ -43,9 +44,9 @@ func rows(t testing.TB, seq iter.Seq2[Record, error]) []string {
 }
 
 // put applies changes to a table: "key=value" sets a row, and "key" deletes it.
-func put(t testing.TB, table *Table, changes ...string) {
+func put(t testing.TB, l *Log, table *Table, changes ...string) {
 	t.Helper()
-	require.NoError(t, table.topic.log.Update(t.Context(), func(tx *Tx) error {
+	require.NoError(t, l.Update(t.Context(), func(tx *Tx) error {
 		for _, c := range changes {
 			key, value, ok := strings.Cut(c, "=")
 			if !ok {
@@ -197,13 +198,13 @@ func TestUpdateRetriesOnConflict(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := openTest(t, Config{})
 			table := mustTable(t, l, "t", 1)
-			put(t, table, "a=1", "b=1")
+			put(t, l, table, "a=1", "b=1")
 			runs := 0
 			require.NoError(t, l.Update(t.Context(), func(tx *Tx) error {
 				runs++
 				c.does[0](tx, table)
 				if runs == 1 {
-					put(t, table, c.other)
+					put(t, l, table, c.other)
 				}
 				for _, do := range c.does[1:] {
 					do(tx, table)
@@ -226,7 +227,7 @@ func TestUpdateRetriesEndWithContext(t *testing.T) {
 			defer cancel()
 		}
 		_, _, err := tx.Get(table, []byte("a"))
-		put(t, table, "a="+strconv.Itoa(runs))
+		put(t, l, table, "a="+strconv.Itoa(runs))
 		return errors.Join(err, tx.Put(table, []byte("b"), nil))
 	})
 	require.ErrorIs(t, err, context.Canceled)
@@ -246,7 +247,7 @@ func TestUpdateLargeReadSet(t *testing.T) {
 			require.NoError(t, err)
 		}
 		if runs == 1 {
-			put(t, table, "10040=1")
+			put(t, l, table, "10040=1")
 		}
 		return tx.Put(table, []byte("a"), nil)
 	}))
@@ -261,7 +262,7 @@ func TestTableTransfers(t *testing.T) {
 	table := mustTable(t, l, "accounts", 3)
 	mustTopic(t, l, "receipts", TopicConfig{Partitions: 2})
 	for i := range accounts {
-		put(t, table, fmt.Sprintf("%d=100", i))
+		put(t, l, table, fmt.Sprintf("%d=100", i))
 	}
 	sum := func(seq iter.Seq2[Record, error]) (n int) {
 		for r, err := range seq {
@@ -320,12 +321,12 @@ func transfer(tx *Tx, table *Table, from, to, amount int) error {
 func TestTableSurvivesPowerLoss(t *testing.T) {
 	const accounts = 5
 	disk := faultdisk.NewMem()
-	l, err := Open(t.Context(), Config{fs: disk})
+	l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: disk}})
 	require.NoError(t, err)
 	table := mustTable(t, l, "accounts", 2)
 	mustTopic(t, l, "receipts", TopicConfig{})
 	for i := range accounts {
-		put(t, table, fmt.Sprintf("%d=100", i))
+		put(t, l, table, fmt.Sprintf("%d=100", i))
 	}
 	rnd := rand.New(rand.NewPCG(5, 5))
 	for acknowledged := 0; acknowledged < 200; {
@@ -352,7 +353,7 @@ func TestTableSurvivesPowerLoss(t *testing.T) {
 		wg.Wait()
 		require.NoError(t, l.Close())
 		disk = crashed
-		l, err = Open(t.Context(), Config{fs: disk})
+		l, err = Open(t.Context(), Config{Machine: seam.Machine{FS: disk}})
 		require.NoError(t, err)
 		table, err = l.Table(t.Context(), "accounts")
 		require.NoError(t, err)
@@ -463,7 +464,7 @@ func TestTableRejectsInvalidUse(t *testing.T) {
 func TestTableClosed(t *testing.T) {
 	l := openTest(t, Config{})
 	table := mustTable(t, l, "t", 2)
-	put(t, table, "a=1", "b=1", "c=1")
+	put(t, l, table, "a=1", "b=1", "c=1")
 	var got []error
 	for _, err := range table.Range(t.Context(), nil, nil) {
 		if got = append(got, err); len(got) == 1 {
@@ -480,7 +481,7 @@ func TestTableClosed(t *testing.T) {
 func TestTableWatch(t *testing.T) {
 	l := openTest(t, Config{})
 	table := mustTable(t, l, "t", 3)
-	put(t, table, "a=0", "b=0", "x=0")
+	put(t, l, table, "a=0", "b=0", "x=0")
 	ctx, cancel := context.WithCancel(within(t))
 	defer cancel()
 	const last = 50
@@ -490,10 +491,10 @@ func TestTableWatch(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for i := range last {
-			put(t, table, "a="+strconv.Itoa(i+1), "x="+strconv.Itoa(i+1))
+			put(t, l, table, "a="+strconv.Itoa(i+1), "x="+strconv.Itoa(i+1))
 		}
 		<-seen // a row deleted before the loop starts would not be yielded
-		put(t, table, "b")
+		put(t, l, table, "b")
 	})
 	at, deleted := 0, false
 	for r, err := range table.Watch(ctx, nil, []byte("c")) {

@@ -12,7 +12,7 @@ import (
 func TestTxGetRecord(t *testing.T) {
 	l := openTest(t, Config{})
 	table := mustTable(t, l, "t", 1)
-	put(t, table, "other=0")
+	put(t, l, table, "other=0")
 	written := Record{Topic: "t", Key: []byte("k"), Value: []byte("v"), Timestamp: time.UnixMilli(1000), Headers: []Header{{Key: "h", Value: []byte("1")}}}
 	require.NoError(t, l.Update(t.Context(), func(tx *Tx) error {
 		_, ok, err := tx.GetRecord(table, written.Key)
@@ -38,7 +38,7 @@ func TestTxGetRecordHasOffsetInProcess(t *testing.T) {
 		l := openTest(t, Config{})
 		mustTopic(t, l, "in", TopicConfig{})
 		table := mustTable(t, l, "t", 1)
-		put(t, table, "k=")
+		put(t, l, table, "k=")
 		produceTo(t, l, "in", 0, numbers(5)...)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

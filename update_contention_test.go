@@ -26,7 +26,7 @@ func withHotRow(t *testing.T, fn func(h *hotRow)) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &hotRow{T: t, log: openTest(t, Config{})}
 		h.table = mustTable(t, h.log, "t", 1)
-		put(t, h.table, "n=0")
+		put(t, h.log, h.table, "n=0")
 		defer h.calls.Wait()
 		fn(h)
 	})
@@ -60,7 +60,7 @@ func (h *hotRow) holdTurn() (release func()) {
 	h.start(h.Context(), func(tx *Tx) error {
 		_, _, err := tx.GetRecord(h.table, []byte("n"))
 		if runs++; runs == 1 {
-			put(h, h.table, "n=0")
+			put(h, h.log, h.table, "n=0")
 			return errors.Join(err, h.increment(tx))
 		}
 		<-released
@@ -179,7 +179,7 @@ func TestRoundResultDependsOnItsCommit(t *testing.T) {
 		second := h.start(h.Context(), h.inRound(func(tx *Tx) error {
 			v, _, err := tx.Get(h.table, []byte("n"))
 			if seen = append(seen, string(v)); len(seen) == 1 {
-				put(h, h.table, "n=10")
+				put(h, h.log, h.table, "n=10")
 			}
 			return errors.Join(err, errors.New(string(v)))
 		}))
@@ -253,7 +253,7 @@ func TestTurnOfBlockedFunctionExpires(t *testing.T) {
 	withHotRow(t, func(h *hotRow) {
 		defer h.holdTurn()()
 		start := time.Now()
-		put(h, h.table, "other=1")
+		put(h, h.log, h.table, "other=1")
 		require.NoError(h, h.log.Update(h.Context(), func(tx *Tx) error {
 			_, _, err := tx.Get(h.table, []byte("n"))
 			return err

@@ -20,8 +20,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -146,24 +146,12 @@ func TestProcessLarge(t *testing.T) {
 	require.Len(t, stored(t, l, "out"), 120)
 }
 
-// groupMember returns the Log's only group member.
-func (l *Log) groupMember() *ConsumerGroup {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for c := range l.children {
-		if g, ok := c.(*ConsumerGroup); ok {
-			return g
-		}
-	}
-	return nil
-}
-
 // Process calls start, stop and are removed from their group, with occasional power losses. Each
 // input record must be processed exactly once.
 func TestProcessSurvivesPowerLoss(t *testing.T) {
 	const records = 1500
 	disk := faultdisk.NewMem()
-	l, err := Open(t.Context(), Config{fs: disk})
+	l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: disk}})
 	require.NoError(t, err)
 	mustTopic(t, l, "in", TopicConfig{Partitions: 4})
 	mustTopic(t, l, "out", TopicConfig{Partitions: 3})
@@ -199,9 +187,7 @@ func TestProcessSurvivesPowerLoss(t *testing.T) {
 		}
 		<-enough
 		if thrown == 0 || rnd.IntN(2) == 0 {
-			g := l.groupMember()
-			_, err := g.coord.Heartbeat(t.Context(), coordinator.HeartbeatRequest{Group: "g", Member: g.id, Epoch: coordinator.LeaveEpoch})
-			require.NoError(t, err)
+			removeAnyMember(t, l, "g")
 			thrown++
 		}
 		crashed := disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: []int{0, 50, 100}[rnd.IntN(3)], RNG: rnd})
@@ -210,7 +196,7 @@ func TestProcessSurvivesPowerLoss(t *testing.T) {
 		if crashes == 0 || rnd.IntN(3) > 0 {
 			require.NoError(t, l.Close())
 			disk = crashed
-			l, err = Open(t.Context(), Config{fs: disk})
+			l, err = Open(t.Context(), Config{Machine: seam.Machine{FS: disk}})
 			require.NoError(t, err)
 			crashes++
 		}

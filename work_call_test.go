@@ -124,7 +124,7 @@ func TestWorkContextHasDeadline(t *testing.T) {
 			return nil
 		}, WithJobTimeout(time.Minute))()
 		require.Equal(x, []any{time.Minute, context.DeadlineExceeded, ""}, <-seen)
-		require.Equal(x, []any{time.Minute, nil, errJobTimeout.Error()}, <-seen)
+		require.Equal(x, []any{time.Minute, nil, "leat: job timed out: context deadline exceeded"}, <-seen)
 		require.EqualValues(x, 1, x.l.Metrics().Queues.TimedOut)
 	})
 }
