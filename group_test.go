@@ -4,161 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/kafka"
 )
-
-// within returns a context with the tests' default timeout.
-func within(t testing.TB) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	t.Cleanup(cancel)
-	return ctx
-}
-
-func mustJoin(t testing.TB, l *Log, group string, topics []string, opts ...GroupOption) *ConsumerGroup {
-	t.Helper()
-	g, err := l.JoinGroup(within(t), group, topics, opts...)
-	require.NoError(t, err)
-	return g
-}
-
-// collect polls and marks until it has n records.
-func collect(t testing.TB, g *ConsumerGroup, n int) []Record {
-	t.Helper()
-	var out []Record
-	for len(out) < n {
-		rs, err := g.Poll(within(t), n-len(out))
-		require.NoError(t, err)
-		out = append(out, slices.Clone(rs)...)
-		g.Mark(rs...)
-	}
-	return out
-}
-
-func TestGroupSingleMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := openTest(t, Config{})
-		mustTopic(t, l, "t", TopicConfig{Partitions: 2})
-		produceTo(t, l, "t", 0, "a", "b")
-		produceTo(t, l, "t", 1, "x")
-
-		start := time.Now()
-		g := mustJoin(t, l, "g", []string{"t"})
-		require.Empty(t, g.Assignment())
-		rs := collect(t, g, 3)
-		require.Less(t, time.Since(start), 2*time.Second, "the first assignment does not wait for heartbeats")
-		require.ElementsMatch(t, []string{"0:0=a", "0:1=b", "1:0=x"}, values(rs))
-		require.Equal(t, []TopicPartition{{"t", 0}, {"t", 1}}, g.Assignment())
-
-		require.NoError(t, g.Commit(t.Context()))
-		committed, err := g.Committed(t.Context())
-		require.NoError(t, err)
-		require.Equal(t, map[TopicPartition]OffsetAndMetadata{{"t", 0}: {Offset: 2}, {"t", 1}: {Offset: 1}}, committed)
-		require.NoError(t, g.Close())
-		require.NoError(t, g.Close())
-		_, err = g.Poll(t.Context(), 0)
-		require.ErrorIs(t, err, ErrClosed)
-
-		produceTo(t, l, "t", 0, "c")
-		g = mustJoin(t, l, "g", []string{"t"})
-		require.Equal(t, []string{"0:2=c"}, values(collect(t, g, 1)))
-		require.NoError(t, g.Close())
-	})
-}
-
-func TestGroupResumesAfterReopen(t *testing.T) {
-	dir := t.TempDir()
-	l := openTest(t, Config{Dir: dir})
-	mustTopic(t, l, "t", TopicConfig{})
-	produceTo(t, l, "t", 0, "a", "b", "c")
-	g := mustJoin(t, l, "g", []string{"t"})
-	rs := collect(t, g, 2)
-	require.Len(t, rs, 2)
-	require.NoError(t, l.Close()) // commits the marks
-
-	l = openTest(t, Config{Dir: dir})
-	g = mustJoin(t, l, "g", []string{"t"})
-	require.Equal(t, []string{"0:2=c"}, values(collect(t, g, 1)))
-}
-
-// Several members read a topic while it is written, and one leaves halfway. Records arrive in
-// order, with no loss or duplicates.
-func TestGroupMembersJoinAndLeave(t *testing.T) {
-	const partitions, perPartition, members = 6, 500, 3
-	l := openTest(t, Config{})
-	mustTopic(t, l, "t", TopicConfig{Partitions: partitions})
-	ctx, cancel := context.WithCancel(within(t))
-	defer cancel()
-
-	var mu sync.Mutex
-	next := make([]Offset, partitions)
-	total := 0
-	owners := newOwners()
-	var wg sync.WaitGroup
-	for m := range members {
-		g := mustJoin(t, l, "g", []string{"t"}, owners.options(m)...)
-		wg.Go(func() {
-			defer func() {
-				if err := g.Close(); err != nil {
-					t.Error(err)
-				}
-			}()
-			mine := 0
-			for r, err := range g.Records(ctx) {
-				if err != nil {
-					if !errors.Is(err, context.Canceled) {
-						t.Error(err)
-					}
-					return
-				}
-				mu.Lock()
-				if r.Offset != next[r.Partition] {
-					t.Errorf("member %d: partition %d: offset %d, want %d", m, r.Partition, r.Offset, next[r.Partition])
-				}
-				next[r.Partition] = r.Offset + 1
-				total++
-				done := total == partitions*perPartition
-				mu.Unlock()
-				g.Mark(r)
-				if mine++; m == 1 && mine == 100 {
-					return
-				}
-				if done {
-					cancel()
-				}
-			}
-		})
-	}
-	wg.Go(func() {
-		p, err := l.NewProducer(WithPartitioner(ManualPartitioner))
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		for i := range perPartition {
-			for part := range partitions {
-				p.Produce(ctx, Record{Topic: "t", Partition: int32(part), Value: fmt.Append(nil, i)}, nil)
-			}
-			if i%10 == 0 {
-				if err := p.Flush(ctx); err != nil {
-					t.Error(err)
-				}
-			}
-		}
-		if err := p.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	wg.Wait()
-	require.Equal(t, partitions*perPartition, total)
-	owners.check(t)
-}
 
 // owners tracks each partition's owner, from OnAssigned to the end of OnRevoked.
 type owners struct {
@@ -209,4 +66,171 @@ func (o *owners) check(t *testing.T) {
 	require.Empty(t, o.problems)
 	require.Empty(t, o.of, "all are given back")
 	require.NotZero(t, o.changes)
+}
+
+// ledger checks that each record of a topic is processed once and in order.
+type ledger struct {
+	t     *testing.T
+	mu    sync.Mutex
+	next  []Offset
+	total int
+	want  int
+	done  chan struct{} // closed when all records are processed
+}
+
+func newLedger(t *testing.T, partitions, want int) *ledger {
+	return &ledger{t: t, next: make([]Offset, partitions), want: want, done: make(chan struct{})}
+}
+
+func (l *ledger) process(r Record) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if r.Offset != l.next[r.Partition] {
+		l.t.Errorf("partition %d: offset %d, want %d", r.Partition, r.Offset, l.next[r.Partition])
+	}
+	l.next[r.Partition] = r.Offset + 1
+	if l.total++; l.total == l.want {
+		close(l.done)
+	}
+}
+
+func (l *ledger) wait(t *testing.T) {
+	t.Helper()
+	select {
+	case <-l.done:
+	case <-within(t).Done():
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		t.Fatalf("%d of %d processed: %v", l.total, l.want, l.next)
+	}
+}
+
+func produceMany(t *testing.T, l *Log, topic string, partitions, perPartition int) {
+	p, err := l.NewProducer(WithPartitioner(ManualPartitioner))
+	require.NoError(t, err)
+	for i := range perPartition {
+		for part := range partitions {
+			p.Produce(context.Background(), Record{Topic: topic, Partition: int32(part), Value: fmt.Append(nil, i)}, func(_ RecordMetadata, err error) {
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		if i%8 == 0 {
+			require.NoError(t, p.Flush(context.Background()))
+		}
+	}
+	require.NoError(t, p.Close())
+}
+
+// Members keep working when the group's offsets partition is unloaded and reloaded, interrupting a
+// request in flight.
+func TestGroupSurvivesCoordinatorReload(t *testing.T) {
+	l := openTest(t, Config{})
+	mustTopic(t, l, "t", TopicConfig{Partitions: 4})
+	ledger, owners := newLedger(t, 4, 4*300), newOwners()
+	done := make(chan struct{})
+	for m := range 3 {
+		g := mustJoin(t, l, "g", []string{"t"}, append(owners.options(m), WithAutoCommit(time.Millisecond))...)
+		go func() {
+			defer func() { done <- struct{}{} }()
+			for r, err := range g.Records(context.Background()) {
+				switch {
+				case errors.Is(err, ErrClosed):
+					return
+				case errors.Is(err, coordinator.ErrNotCoordinator):
+					// The member keeps retrying.
+				case err != nil:
+					t.Error(err)
+				default:
+					g.Mark(r) // first, or Close could hand the last record to another member
+					ledger.process(r)
+				}
+			}
+		}()
+	}
+	c := l.groups.instance.Load()
+	for range 10 {
+		unloaded := make(chan struct{})
+		go func() {
+			c.Unload(c.PartitionFor("g"))
+			close(unloaded)
+		}()
+		produceMany(t, l, "t", 4, 30)
+		<-unloaded
+	}
+	ledger.wait(t)
+	require.NoError(t, l.Close())
+	for range 3 {
+		<-done
+	}
+	owners.check(t)
+}
+
+// Whatever made the coordinator unavailable, the code makes members on other nodes look it up
+// again.
+func TestKafkaCodeCoordinatorNotAvailable(t *testing.T) {
+	t.Parallel()
+	l := openTest(t, Config{})
+	b := newKafkaBackend(l)
+	late := fmt.Errorf("%w: appending: %w", coordinator.ErrNotAvailable, context.DeadlineExceeded)
+	require.Equal(t, kafka.CoordinatorNotAvailable, b.Code(late))
+	require.NoError(t, l.Close())
+	_, err := b.coordinator(t.Context(), "g", true)
+	require.Equal(t, kafka.NotCoordinator, b.Code(err))
+}
+
+// An open transaction may change a partition's committed offset. The member reads its other
+// partitions in the meantime, and starts on that one as soon as the transaction ends.
+func TestGroupWaitsForTransactions(t *testing.T) {
+	for _, commits := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			l, err := Open(t.Context(), Config{InMemory: true})
+			require.NoError(t, err)
+			defer l.Close()
+			mustTopic(t, l, "t", TopicConfig{Partitions: 2})
+			for p := range int32(2) {
+				produceTo(t, l, "t", p, "a", "b", "c")
+			}
+			c, err := l.groups.get(t.Context(), true)
+			require.NoError(t, err)
+			_, err = c.CommitOffsets(t.Context(), coordinator.CommitRequest{Group: "g", Epoch: -1, Producer: &coordinator.Producer{ID: 7, Ended: -1},
+				Offsets: []coordinator.OffsetCommit{{Topic: "t", Offset: 2, LeaderEpoch: -1}}})
+			require.NoError(t, err)
+
+			g, err := l.JoinGroup(t.Context(), "g", []string{"t"}, StartAt(Earliest))
+			require.NoError(t, err)
+			rs, err := g.Poll(t.Context(), 10)
+			require.NoError(t, err)
+			require.Len(t, rs, 3)
+			require.EqualValues(t, 1, rs[0].Partition)
+			require.Equal(t, []TopicPartition{{"t", 1}}, g.Assignment())
+			polled := make(chan []Record)
+			go func() {
+				rs, err := g.Poll(t.Context(), 10)
+				require.NoError(t, err)
+				polled <- rs
+			}()
+			synctest.Wait()
+
+			began := time.Now()
+			number := c.PartitionFor("g")
+			part, err := l.partition(TopicPartition{Topic: offsetsTopic, Partition: number})
+			require.NoError(t, err)
+			stored, err := part.local()
+			require.NoError(t, err)
+			a := store.Append{Partition: stored, Ended: -1,
+				Batch: recordbatch.BuildMarker(recordbatch.Marker{Commit: commits}, 7, 0, time.Now().UnixMilli())}
+			a.Header, err = recordbatch.ParseHeader(a.Batch)
+			require.NoError(t, err)
+			require.NoError(t, l.store.Append([]*store.Append{&a}, store.AppendHooks{}))
+			require.NoError(t, a.Err)
+			c.EndTransaction(number, 7, commits, a.BaseOffset)
+			rs = <-polled
+			require.Len(t, rs, map[bool]int{false: 3, true: 1}[commits])
+			require.Zero(t, rs[0].Partition)
+			require.Zero(t, time.Since(began), "the member was notified")
+			require.NoError(t, g.Close())
+		})
+	}
 }

@@ -1,9 +1,185 @@
 package leat
 
 import (
+	"bytes"
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+// openTest opens a Log that is closed when the test ends. It is in memory unless cfg names a
+// directory or a file system.
+func openTest(t testing.TB, cfg Config) *Log {
+	t.Helper()
+	if cfg.Dir == "" && cfg.Machine.FS == nil {
+		cfg.InMemory = true
+	}
+	l, err := Open(t.Context(), cfg)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, l.Close()) })
+	return l
+}
+
+func storeOf(l *Log) *store.Store { return l.store }
+
+// topicOf returns an existing topic.
+func topicOf(t testing.TB, l *Log, name string) *Topic {
+	t.Helper()
+	topic, err := l.Topic(context.Background(), name)
+	require.NoError(t, err)
+	return topic
+}
+
+// topicPartition returns an existing partition.
+func topicPartition(t testing.TB, l *Log, topic string, number int32) *Partition {
+	t.Helper()
+	p, err := topicOf(t, l, topic).Partition(number)
+	require.NoError(t, err)
+	return p
+}
+
+func mustTopic(t testing.TB, l *Log, name string, cfg TopicConfig) *Topic {
+	t.Helper()
+	topic, err := l.CreateTopic(t.Context(), name, cfg)
+	require.NoError(t, err)
+	return topic
+}
+
+// within returns a context with the tests' default timeout.
+func within(t testing.TB) context.Context {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func mustJoin(t testing.TB, l *Log, group string, topics []string, opts ...GroupOption) *ConsumerGroup {
+	t.Helper()
+	g, err := l.JoinGroup(within(t), group, topics, opts...)
+	require.NoError(t, err)
+	return g
+}
+
+// lockedBuffer is a buffer that is safe for concurrent use.
+type lockedBuffer struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.b.Write(p)
+}
+
+func (b *lockedBuffer) Bytes() []byte {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return bytes.Clone(b.b.Bytes())
+}
+
+// produceTo stores values in one partition, each call a batch of its own.
+func produceTo(t testing.TB, l *Log, topic string, partition int32, values ...string) {
+	t.Helper()
+	p, err := l.NewProducer(WithPartitioner(ManualPartitioner))
+	require.NoError(t, err)
+	rs := make([]Record, len(values))
+	for i, v := range values {
+		rs[i] = Record{Topic: topic, Partition: partition, Value: []byte(v)}
+	}
+	_, err = p.ProduceSync(context.Background(), rs...)
+	require.NoError(t, err)
+	require.NoError(t, p.Close())
+}
+
+func mustConsumer(t testing.TB, l *Log, opts ...ConsumerOption) *Consumer {
+	t.Helper()
+	c, err := l.NewConsumer(opts...)
+	require.NoError(t, err)
+	return c
+}
+
+// values returns the records as "partition:offset=value".
+func values(rs []Record) []string {
+	var out []string
+	for _, r := range rs {
+		out = append(out, fmt.Sprintf("%d:%d=%s", r.Partition, r.Offset, r.Value))
+	}
+	return out
+}
+
+// nodeConfig returns the config of a single-node cluster.
+func nodeConfig(raft, client string) *ClusterConfig {
+	return &ClusterConfig{NodeID: 1, RaftAddr: raft, ClientAddr: client, Insecure: true, Seeds: map[uint64]string{1: raft}}
+}
+
+func parts(topic string, numbers ...int32) []TopicPartition {
+	var tps []TopicPartition
+	for _, n := range numbers {
+		tps = append(tps, TopicPartition{Topic: topic, Partition: n})
+	}
+	return tps
+}
+
+func mustTable(t testing.TB, l *Log, name string, partitions int) *Table {
+	t.Helper()
+	mustTopic(t, l, name, TopicConfig{Partitions: partitions, CleanupPolicy: Compact, Table: true})
+	table, err := l.Table(t.Context(), name)
+	require.NoError(t, err)
+	require.Equal(t, name, table.Topic().Name())
+	return table
+}
+
+// rows returns "key=value" for each record, in order.
+func rows(t testing.TB, seq iter.Seq2[Record, error]) []string {
+	t.Helper()
+	out := []string{}
+	for r, err := range seq {
+		require.NoError(t, err)
+		out = append(out, fmt.Sprintf("%s=%s", r.Key, r.Value))
+	}
+	return out
+}
+
+// put applies changes to a table: "key=value" sets a row, and "key" deletes it.
+func put(t testing.TB, l *Log, table *Table, changes ...string) {
+	t.Helper()
+	require.NoError(t, l.Update(t.Context(), func(tx *Tx) error {
+		for _, c := range changes {
+			key, value, ok := strings.Cut(c, "=")
+			if !ok {
+				require.NoError(t, tx.Delete(table, []byte(key)))
+				continue
+			}
+			require.NoError(t, tx.Put(table, []byte(key), []byte(value)))
+		}
+		return nil
+	}))
+}
+
+func numbers(n int) []string {
+	out := make([]string, n)
+	for i := range out {
+		out[i] = strconv.Itoa(i)
+	}
+	slices.Sort(out)
+	return out
+}
+
+const (
+	smallVolumeBytes = 24 << 20
+	volumeDir        = "/volume/leat"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }

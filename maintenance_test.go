@@ -3,14 +3,13 @@ package leat
 import (
 	"bytes"
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -75,135 +74,6 @@ type setClock struct {
 
 func (c *setClock) Now() time.Time                 { return time.Unix(0, c.now.Load()) }
 func (c *setClock) NewTimer(d time.Duration) Timer { return base.SystemClock{}.NewTimer(d) }
-
-// This test appends and reads while retention and compaction run continuously, and checks their
-// invariants.
-func TestMaintenanceDuringTraffic(t *testing.T) {
-	l := openTest(t, Config{MemTableBytes: 1 << 20, TailCacheBytes: 64 << 10,
-		RetentionCheckInterval: time.Millisecond, CompactionInterval: time.Millisecond, CompactionBytesPerSecond: -1})
-	const limit = 64 << 10
-	trimmed := mustTopic(t, l, "trimmed", TopicConfig{Partitions: 2, RetentionBytes: limit})
-	compacted := mustTopic(t, l, "compacted", TopicConfig{Partitions: 2, CleanupPolicy: Compact, SegmentBytes: 1, MinCleanableDirtyRatio: -1, DeleteRetention: AtOnce})
-
-	const records = 10_000
-	var last [2]sync.Map // key -> offset of its last record, by partition
-	var done atomic.Bool
-	var wg sync.WaitGroup
-	for part := range int32(2) {
-		wg.Go(func() {
-			p, err := l.NewProducer(WithPartitioner(ManualPartitioner))
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			rng := rand.New(rand.NewPCG(uint64(part), 1))
-			for i := range records {
-				value := fmt.Appendf(nil, "%d %0200d", i, 0)
-				p.Produce(t.Context(), Record{Topic: "trimmed", Partition: part, Value: value}, nil)
-				key := fmt.Sprint(rng.IntN(40))
-				if rng.IntN(10) == 0 {
-					value = nil
-				}
-				p.Produce(t.Context(), Record{Topic: "compacted", Partition: part, Key: []byte(key), Value: value}, func(m RecordMetadata, err error) {
-					if err != nil {
-						t.Error(err)
-					}
-					last[part].Store(key, m.Offset)
-				})
-				if i%50 == 0 {
-					if err := p.Flush(t.Context()); err != nil {
-						t.Error(err)
-					}
-				}
-			}
-			if err := p.Close(); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	var readers sync.WaitGroup
-	readers.Go(func() { // checks that records are intact and in order
-		c, err := l.NewConsumer(Assign("trimmed"), StartAt(Earliest), WithResetPolicy(ResetEarliest))
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		next := [2]Offset{}
-		for !done.Load() {
-			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
-			rs, err := c.Poll(ctx, 0)
-			cancel()
-			if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-				t.Error(err)
-				return
-			}
-			for _, r := range rs {
-				if r.Offset < next[r.Partition] || !strings.HasPrefix(string(r.Value), fmt.Sprint(r.Offset, " ")) {
-					t.Errorf("partition %d: got offset %d with %.10q, after %d", r.Partition, r.Offset, r.Value, next[r.Partition])
-				}
-				next[r.Partition] = r.Offset + 1
-			}
-		}
-	})
-	wg.Wait()
-	// Retention and compaction both made progress during the traffic.
-	require.Eventually(t, func() bool {
-		m := l.Metrics()
-		return m.Retention.RecordsRemoved > 0 && m.Compaction.RecordsRemoved > 0
-	}, 30*time.Second, time.Millisecond)
-	done.Store(true)
-	readers.Wait()
-
-	_, err := trimmed.ApplyRetention(t.Context())
-	require.NoError(t, err)
-	_, err = compacted.Compact(t.Context())
-	require.NoError(t, err)
-	_, err = compacted.Compact(t.Context())
-	require.NoError(t, err)
-	for part := range int32(2) {
-		p, err := trimmed.Partition(part)
-		require.NoError(t, err)
-		info, err := p.Info(t.Context())
-		require.NoError(t, err)
-		require.Equal(t, Offset(records), info.HighWatermark)
-		require.GreaterOrEqual(t, info.Bytes, int64(limit), "retention went below the limit")
-		require.Less(t, info.Bytes, int64(3*limit))
-		require.NotZero(t, info.LogStart)
-
-		// Only the last record of each key remains, apart from tombstones and the newest batch.
-		c, err := l.NewConsumer(Assign("compacted", part), StartAt(Earliest))
-		require.NoError(t, err)
-		seen := map[string]Offset{}
-		tp := TopicPartition{Topic: "compacted", Partition: part}
-		for {
-			at, err := c.Position(tp)
-			require.NoError(t, err)
-			if at >= records {
-				break
-			}
-			rs, err := c.Poll(t.Context(), 0)
-			require.NoError(t, err)
-			for _, r := range rs {
-				want, ok := last[part].Load(string(r.Key))
-				require.True(t, ok)
-				require.Equal(t, want, r.Offset, "key %s is not the last", r.Key)
-				if r.Value != nil {
-					seen[string(r.Key)] = r.Offset
-				}
-			}
-			if len(rs) == 0 {
-				break
-			}
-		}
-		require.NoError(t, c.Close())
-		require.NotEmpty(t, seen)
-	}
-	m := l.Metrics()
-	require.Positive(t, m.Retention.RecordsRemoved)
-	require.Positive(t, m.Compaction.RecordsRemoved)
-	require.Zero(t, m.Retention.Errors)
-	require.Zero(t, m.Compaction.Errors)
-}
 
 // This test corrupts the batches of one topic.
 func TestMaintenanceReportsErrorsAndContinues(t *testing.T) {
@@ -302,5 +172,136 @@ func BenchmarkRetentionRound(b *testing.B) {
 		for b.Loop() {
 			l.retainAll(b.Context())
 		}
+	})
+}
+
+// fillKey produces versions of one key, each in a batch of a little more than 1 KiB.
+func fillKey(t *testing.T, l *Log, topic string, versions int) {
+	t.Helper()
+	p, err := l.NewProducer()
+	require.NoError(t, err)
+	value := make([]byte, 1<<10)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value)
+	for range versions {
+		_, err := p.ProduceSync(t.Context(), Record{Topic: topic, Key: []byte("k"), Value: value})
+		require.NoError(t, err)
+	}
+	require.NoError(t, p.Close())
+}
+
+func TestLargeCompactionDelaysNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		compactions := map[string]int{}
+		count := func(topic string) int {
+			mu.Lock()
+			defer mu.Unlock()
+			return compactions[topic]
+		}
+		l := openTest(t, Config{CompactionBytesPerSecond: 400, Hooks: Hooks{Compacted: func(tp TopicPartition, _, _ int64) {
+			mu.Lock()
+			defer mu.Unlock()
+			compactions[tp.Topic]++
+		}}})
+		lanes := l.maintenance.compacting
+		lanes.smallBytes, lanes.largeBytes = 16<<10, 128<<10
+		compacts := TopicConfig{CleanupPolicy: Compact, SegmentBytes: 1}
+		large := mustTopic(t, l, "large", compacts)
+		mustTopic(t, l, "small", compacts)
+		manual := mustTopic(t, l, "manual", TopicConfig{CleanupPolicy: Compact})
+		fillKey(t, l, "large", 256) // takes 23 minutes
+		time.Sleep(time.Minute)
+		require.NotNil(t, large.state.Load().partitions[0].compaction.running.Load())
+		require.Positive(t, l.Metrics().Compaction.BytesRead, "progress is visible")
+
+		for round := 1; round <= 2; round++ {
+			for i := range 5 {
+				require.NoError(t, l.SetGroupOffsets(t.Context(), "g", map[TopicPartition]OffsetAndMetadata{{Topic: "large"}: {Offset: Offset(i)}}))
+			}
+			time.Sleep(20 * time.Second)
+			require.GreaterOrEqual(t, count(offsetsTopic), round)
+			fillKey(t, l, "small", 3)
+			time.Sleep(time.Minute)
+			require.Equal(t, round, count("small"))
+		}
+		fillKey(t, l, "manual", 2)
+		res, err := manual.Compact(t.Context())
+		require.NoError(t, err)
+		require.EqualValues(t, 1, res.RecordsRemoved)
+
+		// A second compaction of the large partition waits, and can give up.
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = large.Compact(ctx)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Zero(t, count("large"))
+
+		// The compaction ends before it removes records from a topic that is no longer compacted.
+		require.NoError(t, l.AlterTopic(t.Context(), "large", func(c *TopicConfig) { c.CleanupPolicy = Delete }))
+		time.Sleep(15 * time.Minute)
+		require.False(t, lanes.large.busy.Load())
+		require.Zero(t, count("large"))
+		require.Zero(t, l.Metrics().Compaction.Errors)
+	})
+}
+
+// Close cancels the context of a Compact call, which may be between two partitions.
+func TestCompactReportsCloseBetweenPartitions(t *testing.T) {
+	l := openTest(t, Config{})
+	topic, err := l.CreateTopic(t.Context(), "t", TopicConfig{Partitions: 1, CleanupPolicy: Compact})
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(ErrClosed)
+	_, err = topic.state.Load().partitions[0].compactNow(ctx)
+	require.ErrorIs(t, err, ErrClosed)
+}
+
+func TestCompactedHookIsSequential(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var running, calls, overlaps atomic.Int32
+		l := openTest(t, Config{Hooks: Hooks{Compacted: func(TopicPartition, int64, int64) {
+			if running.Add(1) > 1 {
+				overlaps.Add(1)
+			}
+			time.Sleep(time.Second)
+			running.Add(-1)
+			calls.Add(1)
+		}}})
+		l.maintenance.compacting.smallBytes = 4 << 10
+		var wg sync.WaitGroup
+		for name, versions := range map[string]int{"small": 2, "medium": 8} {
+			topic := mustTopic(t, l, name, TopicConfig{CleanupPolicy: Compact})
+			fillKey(t, l, name, versions)
+			wg.Go(func() {
+				if _, err := topic.Compact(t.Context()); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		require.EqualValues(t, 2, calls.Load())
+		require.Zero(t, overlaps.Load())
+	})
+}
+
+func TestCompactionLanesShareTheRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rate = 1 << 20
+		lanes, began := newCompactionLanes(rate), time.Now()
+		var wg sync.WaitGroup
+		spend := func(lane *compactionLane, bytes int64, wantSeconds float64) {
+			wg.Go(func() {
+				if err := lanes.spend(t.Context(), lane, bytes); err != nil {
+					t.Error(err)
+				}
+				if took := time.Since(began).Seconds(); took < wantSeconds-0.1 || took > wantSeconds+0.1 {
+					t.Errorf("%d bytes took %.2f s, want %.2f s", bytes, took, wantSeconds)
+				}
+			})
+		}
+		spend(&lanes.large, 8*rate, 11)
+		spend(&lanes.small, 2*rate, 5)
+		spend(&lanes.internal, rate, 1)
+		wg.Wait()
 	})
 }

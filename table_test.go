@@ -1,527 +1,284 @@
 package leat
 
 import (
-	"bytes"
 	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"iter"
-	"maps"
-	"math/rand/v2"
-	"slices"
-	"strconv"
-	"strings"
-	"sync"
+	"hash/crc32"
+	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/faultdisk"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
 )
 
-func mustTable(t testing.TB, l *Log, name string, partitions int) *Table {
+// manualClock has the time that a test sets, and timers that never fire, so that only transactions
+// delete expired rows.
+type manualClock struct {
+	base.SystemClock
+	ms atomic.Int64
+}
+
+func (c *manualClock) Now() time.Time { return time.UnixMilli(c.ms.Load()) }
+
+func (c *manualClock) NewTimer(d time.Duration) base.Timer {
+	if d == sweepInterval {
+		d = 1000 * time.Hour
+	}
+	return c.SystemClock.NewTimer(d)
+}
+
+func mustTableWithTTL(t *testing.T, l *Log, cfg TopicConfig) *Table {
 	t.Helper()
-	mustTopic(t, l, name, TopicConfig{Partitions: partitions, CleanupPolicy: Compact, Table: true})
-	table, err := l.Table(t.Context(), name)
+	cfg.CleanupPolicy, cfg.Table = Compact, true
+	mustTopic(t, l, "t", cfg)
+	table, err := l.Table(t.Context(), "t")
 	require.NoError(t, err)
-	require.Equal(t, name, table.Topic().Name())
 	return table
 }
 
-// rows returns "key=value" for each record, in order.
-func rows(t testing.TB, seq iter.Seq2[Record, error]) []string {
+// recordedChanges returns the records of topic "t" in the notation of put.
+func recordedChanges(t *testing.T, l *Log) (changes []string) {
 	t.Helper()
-	out := []string{}
-	for r, err := range seq {
-		require.NoError(t, err)
-		out = append(out, fmt.Sprintf("%s=%s", r.Key, r.Value))
-	}
-	return out
-}
-
-// put applies changes to a table: "key=value" sets a row, and "key" deletes it.
-func put(t testing.TB, l *Log, table *Table, changes ...string) {
-	t.Helper()
-	require.NoError(t, l.Update(t.Context(), func(tx *Tx) error {
-		for _, c := range changes {
-			key, value, ok := strings.Cut(c, "=")
-			if !ok {
-				require.NoError(t, tx.Delete(table, []byte(key)))
-				continue
-			}
-			require.NoError(t, tx.Put(table, []byte(key), []byte(value)))
-		}
-		return nil
-	}))
-}
-
-func TestTable(t *testing.T) {
-	l := openTest(t, Config{})
-	table := mustTable(t, l, "t", 4)
-	ctx := t.Context()
-	key := []byte("b")
-	require.NoError(t, l.Update(ctx, func(tx *Tx) error {
-		_, ok, err := tx.Get(table, key)
-		require.NoError(t, err)
-		require.False(t, ok)
-		require.NoError(t, tx.Put(table, key, []byte("1")))
-		require.NoError(t, tx.Put(table, []byte("a"), nil))
-		require.NoError(t, tx.Put(table, []byte("c"), []byte("3")))
-		v, ok, err := tx.Get(table, key)
-		require.NoError(t, err)
-		require.True(t, ok)
-		require.Equal(t, "1", string(v), "a transaction reads its own writes")
-		require.NoError(t, tx.Delete(table, []byte("c")))
-		_, ok, err = tx.Get(table, []byte("c"))
-		require.NoError(t, err)
-		require.False(t, ok)
-		require.Equal(t, []string{"a=", "b=1"}, rows(t, tx.Range(table, nil, nil)))
-		_, ok, err = table.Get(ctx, key)
-		require.NoError(t, err)
-		require.False(t, ok, "not before it is stored")
-		return nil
-	}))
-	r, ok, err := table.Get(ctx, key)
+	c, err := l.NewConsumer(Assign("t"))
 	require.NoError(t, err)
-	require.True(t, ok)
-	require.Equal(t, "1", string(r.Value))
-	require.Equal(t, "t", r.Topic)
-	require.WithinDuration(t, time.Now(), r.Timestamp, time.Minute)
-	r, ok, err = table.Get(ctx, []byte("a"))
-	require.NoError(t, err)
-	require.True(t, ok)
-	require.Empty(t, r.Value)
-
-	// A producer's records are rows too.
-	p, err := l.NewProducer()
-	require.NoError(t, err)
-	m, err := p.ProduceSync(ctx, Record{Topic: "t", Key: key, Value: []byte("2"), Headers: []Header{{Key: "h", Value: []byte("x")}}},
-		Record{Topic: "t", Key: []byte("a")}, Record{Topic: "t", Key: []byte("d"), Value: []byte("4")})
-	require.NoError(t, err)
-	r, ok, err = table.Get(ctx, key)
-	require.NoError(t, err)
-	require.True(t, ok)
-	require.Equal(t, []Header{{Key: "h", Value: []byte("x")}}, r.Headers)
-	require.Equal(t, m[0].Offset, r.Offset)
-	require.Equal(t, m[0].Partition, r.Partition)
-	require.Equal(t, []string{"b=2", "d=4"}, rows(t, table.Range(ctx, nil, nil)))
-	require.Equal(t, []string{"b=2"}, rows(t, table.Range(ctx, key, []byte("d"))))
-	require.Empty(t, rows(t, table.Range(ctx, []byte("c"), []byte("d"))))
+	defer c.Close()
+	for r, err := range c.RecordsToEnd(t.Context()) {
+		require.NoError(t, err)
+		changes = append(changes, putNotation(r))
+	}
+	return changes
 }
 
-// TestTxRange compares a transaction's view with a map, over more than one page of rows.
-func TestTxRange(t *testing.T) {
-	l := openTest(t, Config{})
-	table := mustTable(t, l, "t", 3)
-	rnd := rand.New(rand.NewPCG(1, 2))
-	want := make(map[string]string)
-	change := func(tx *Tx, n int) {
-		for range n {
-			key := fmt.Sprintf("%04d", rnd.IntN(2000))
-			if rnd.IntN(3) == 0 {
-				delete(want, key)
-				require.NoError(t, tx.Delete(table, []byte(key)))
-				continue
-			}
-			want[key] = strconv.Itoa(rnd.Int())
-			require.NoError(t, tx.Put(table, []byte(key), []byte(want[key])))
-		}
+func putNotation(r Record) string {
+	if r.Value == nil {
+		return string(r.Key)
 	}
-	same := func(seq iter.Seq2[Record, error], from, to string) {
-		t.Helper()
-		var expected []string
-		for _, key := range slices.Sorted(maps.Keys(want)) {
-			if key >= from && key < to {
-				expected = append(expected, key+"="+want[key])
-			}
-		}
-		require.Equal(t, expected, rows(t, seq))
-	}
-	for range 2 {
-		require.NoError(t, l.Update(t.Context(), func(tx *Tx) error {
-			for range 3 {
-				change(tx, 700)
-				same(tx.Range(table, nil, nil), "", "z")
-				same(tx.Range(table, []byte("05"), []byte("1234")), "05", "1234")
-			}
-			// Writes in the loop body do not affect the iteration.
-			before, n := len(want), 0
-			for r, err := range tx.Range(table, nil, nil) {
-				require.NoError(t, err)
-				n++
-				if n%3 == 0 {
-					require.NoError(t, tx.Delete(table, r.Key))
-					require.NoError(t, tx.Put(table, append(r.Key, 'x'), nil))
-					delete(want, string(r.Key))
-					want[string(r.Key)+"x"] = ""
-				}
-			}
-			require.Equal(t, before, n)
-			for range tx.Range(table, nil, nil) {
-				break
-			}
-			return nil
-		}))
-		same(table.Range(t.Context(), nil, nil), "", "z")
-	}
+	return fmt.Sprintf("%s=%s", r.Key, r.Value)
 }
 
-// The function runs again if and only if something that it read has changed.
-func TestUpdateRetriesOnConflict(t *testing.T) {
-	get := func(key string) func(*Tx, *Table) {
-		return func(tx *Tx, table *Table) {
-			_, _, err := tx.Get(table, []byte(key))
-			require.NoError(t, err)
-		}
-	}
-	all := func(tx *Tx, table *Table) { rows(t, tx.Range(table, nil, nil)) }
-	write := func(tx *Tx, table *Table) { require.NoError(t, tx.Put(table, []byte("mine"), nil)) }
-	for name, c := range map[string]struct {
-		does  []func(*Tx, *Table)
-		other string // concurrent change
-		runs  int
-	}{
-		"changed":         {[]func(*Tx, *Table){get("a"), write}, "a=2", 2},
-		"deleted":         {[]func(*Tx, *Table){get("a"), write}, "a", 2},
-		"created":         {[]func(*Tx, *Table){get("none"), write}, "none=1", 2},
-		"of no concern":   {[]func(*Tx, *Table){get("a"), write}, "b=2", 1},
-		"a range":         {[]func(*Tx, *Table){all, write}, "b=2", 2},
-		"only read":       {[]func(*Tx, *Table){get("a"), all}, "a=2", 1},
-		"only written":    {[]func(*Tx, *Table){write}, "mine=2", 1},
-		"its own":         {[]func(*Tx, *Table){write, get("mine")}, "mine=2", 1},
-		"read after that": {[]func(*Tx, *Table){get("b"), get("a"), write}, "a=2", 2},
-	} {
-		t.Run(name, func(t *testing.T) {
-			l := openTest(t, Config{})
-			table := mustTable(t, l, "t", 1)
-			put(t, l, table, "a=1", "b=1")
-			runs := 0
-			require.NoError(t, l.Update(t.Context(), func(tx *Tx) error {
-				runs++
-				c.does[0](tx, table)
-				if runs == 1 {
-					put(t, l, table, c.other)
-				}
-				for _, do := range c.does[1:] {
-					do(tx, table)
-				}
-				return nil
-			}))
-			require.Equal(t, c.runs, runs)
-		})
-	}
-}
-
-// An Update that always conflicts ends with its context.
-func TestUpdateRetriesEndWithContext(t *testing.T) {
-	l := openTest(t, Config{})
-	table := mustTable(t, l, "t", 1)
-	ctx, cancel := context.WithCancel(t.Context())
-	runs := 0
-	err := l.Update(ctx, func(tx *Tx) error {
-		if runs++; runs == 5 {
-			defer cancel()
-		}
-		_, _, err := tx.Get(table, []byte("a"))
-		put(t, l, table, "a="+strconv.Itoa(runs))
-		return errors.Join(err, tx.Put(table, []byte("b"), nil))
-	})
-	require.ErrorIs(t, err, context.Canceled)
-	require.NotErrorIs(t, err, ErrOutcomeUnknown)
-	require.Equal(t, []string{"a=5"}, rows(t, table.Range(t.Context(), nil, nil)))
-}
-
-// The transaction reads more rows than it tracks individually.
-func TestUpdateLargeReadSet(t *testing.T) {
-	l := openTest(t, Config{})
-	table := mustTable(t, l, "t", 1)
-	runs := 0
-	require.NoError(t, l.Update(t.Context(), func(tx *Tx) error {
-		runs++
-		for i := range 10_050 {
-			_, _, err := tx.Get(table, strconv.AppendInt(nil, int64(i), 10))
-			require.NoError(t, err)
-		}
-		if runs == 1 {
-			put(t, l, table, "10040=1")
-		}
-		return tx.Put(table, []byte("a"), nil)
-	}))
-	require.Equal(t, 2, runs)
-}
-
-// TestTableTransfers moves money between accounts from many goroutines. The total never changes,
-// and no reader sees a partial transfer.
-func TestTableTransfers(t *testing.T) {
-	const accounts, movers, moves = 8, 6, 40
-	l := openTest(t, Config{})
-	table := mustTable(t, l, "accounts", 3)
-	mustTopic(t, l, "receipts", TopicConfig{Partitions: 2})
-	for i := range accounts {
-		put(t, l, table, fmt.Sprintf("%d=100", i))
-	}
-	sum := func(seq iter.Seq2[Record, error]) (n int) {
-		for r, err := range seq {
-			if err != nil {
-				t.Error(err)
-			}
-			v, _ := strconv.Atoi(string(r.Value))
-			n += v
-		}
-		return n
-	}
-	var runs atomic.Int64
-	var wg sync.WaitGroup
-	for m := range movers {
-		wg.Go(func() {
-			rnd := rand.New(rand.NewPCG(uint64(m), 0))
-			for range moves {
-				from, to := rnd.IntN(accounts), rnd.IntN(accounts)
-				err := l.Update(t.Context(), func(tx *Tx) error {
-					runs.Add(1)
-					return transfer(tx, table, from, to, 1+rnd.IntN(50))
-				})
-				if err != nil {
-					t.Error(err)
-				}
-				if got := sum(table.Range(t.Context(), nil, nil)); got != accounts*100 {
-					t.Errorf("there are %d", got)
-				}
-			}
-		})
-	}
-	wg.Wait()
-	require.Equal(t, accounts*100, sum(table.Range(t.Context(), nil, nil)))
-	require.Len(t, stored(t, l, "receipts"), movers*moves)
-	t.Logf("%d runs of %d updates", runs.Load(), movers*moves)
-}
-
-// transfer moves an amount if the balance covers it, and writes a receipt.
-func transfer(tx *Tx, table *Table, from, to, amount int) error {
-	account := func(i int) []byte { return strconv.AppendInt(nil, int64(i), 10) }
-	add := func(i, n int) error {
-		v, _, err := tx.Get(table, account(i))
-		if err != nil {
+// transactionRunners run a function once, in each kind of transaction. Process reads topic "in".
+var transactionRunners = map[string]func(*Log, context.Context, func(*Tx) error) error{
+	"View":   (*Log).View,
+	"Update": (*Log).Update,
+	"Process": func(l *Log, ctx context.Context, fn func(*Tx) error) error {
+		ctx, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		if err := l.Process(ctx, "g", []string{"in"}, func(tx *Tx, _ Record) error { return fn(tx) }); !errors.Is(err, context.DeadlineExceeded) {
 			return err
 		}
-		has, err := strconv.Atoi(string(v))
-		if err != nil {
-			return err
-		}
-		return tx.Put(table, account(i), strconv.AppendInt(nil, int64(has+n), 10))
-	}
-	return errors.Join(add(from, -amount), add(to, amount), tx.Produce(Record{Topic: "receipts", Value: []byte("moved")}))
+		return nil
+	},
 }
 
-// After a power loss, the rows match the topic's records and no transfer is partial.
-func TestTableSurvivesPowerLoss(t *testing.T) {
-	const accounts = 5
-	disk := faultdisk.NewMem()
-	l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: disk}})
-	require.NoError(t, err)
-	table := mustTable(t, l, "accounts", 2)
-	mustTopic(t, l, "receipts", TopicConfig{})
-	for i := range accounts {
-		put(t, l, table, fmt.Sprintf("%d=100", i))
-	}
-	rnd := rand.New(rand.NewPCG(5, 5))
-	for acknowledged := 0; acknowledged < 200; {
-		ctx, cancel := context.WithCancel(t.Context())
-		var done atomic.Int64
-		var wg sync.WaitGroup
-		enough := make(chan struct{})
-		until := 1 + rnd.Int64N(30)
-		for m := range 3 {
-			rnd := rand.New(rand.NewPCG(uint64(m), uint64(acknowledged)))
-			wg.Go(func() {
-				for ctx.Err() == nil {
-					err := l.Update(ctx, func(tx *Tx) error { return transfer(tx, table, rnd.IntN(accounts), rnd.IntN(accounts), 1) })
-					if err == nil && done.Add(1) == until {
-						close(enough)
+// The separate deletion of many expired rows conflicts, and the function hides or ignores that error.
+func TestExpiryOverflowConflictIsRetried(t *testing.T) {
+	for _, name := range []string{"Update", "Process"} {
+		for _, result := range []error{errors.New("scan failed"), nil} {
+			t.Run(fmt.Sprint(name, " ", result), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					clock := new(manualClock)
+					l := openTest(t, Config{Clock: clock})
+					mustTopic(t, l, "in", TopicConfig{})
+					produceTo(t, l, "in", 0, numbers(1)...)
+					table := mustTableWithTTL(t, l, TopicConfig{RowTTL: time.Second})
+					synctest.Wait()
+					for i := range 9 {
+						put(t, l, table, fmt.Sprintf("%0*d=", txTombstoneBytes/8, i))
 					}
-				}
+					clock.ms.Store(1000)
+					committer := &conflictingCommitter{Committer: l.committer}
+					committer.conflicts.Store(true)
+					l.committer = committer
+					scanned := false
+					require.NoError(t, transactionRunners[name](l, t.Context(), func(tx *Tx) error {
+						for _, err := range tx.Scan(table, KeyRange{}) {
+							require.Error(t, err)
+							committer.conflicts.Store(false)
+							return result
+						}
+						scanned = true
+						return nil
+					}))
+					require.False(t, committer.conflicts.Load())
+					require.True(t, scanned)
+				})
 			})
 		}
-		<-enough
-		acknowledged += int(until)
-		crashed := disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: []int{0, 50, 100}[rnd.IntN(3)], RNG: rnd})
-		cancel()
-		wg.Wait()
-		require.NoError(t, l.Close())
-		disk = crashed
-		l, err = Open(t.Context(), Config{Machine: seam.Machine{FS: disk}})
-		require.NoError(t, err)
-		table, err = l.Table(t.Context(), "accounts")
-		require.NoError(t, err)
-
-		newest := make(map[string]string)
-		c, err := l.NewConsumer(Assign("accounts"))
-		require.NoError(t, err)
-		for r, err := range c.RecordsToEnd(t.Context()) {
-			require.NoError(t, err)
-			newest[string(r.Key)] = string(r.Value)
-		}
-		sum := 0
-		for r, err := range table.Range(t.Context(), nil, nil) {
-			require.NoError(t, err)
-			require.Equal(t, newest[string(r.Key)], string(r.Value))
-			v, err := strconv.Atoi(string(r.Value))
-			require.NoError(t, err)
-			sum += v
-		}
-		require.Equal(t, accounts*100, sum)
-		require.GreaterOrEqual(t, len(stored(t, l, "receipts")), acknowledged)
-		acknowledged = len(stored(t, l, "receipts"))
 	}
-	require.NoError(t, l.Close())
 }
 
-// A topic becomes a table, with rows from its existing records, and then a plain topic again.
-func TestTableAltered(t *testing.T) {
-	l := openTest(t, Config{})
-	ctx := t.Context()
-	mustTopic(t, l, "t", TopicConfig{Partitions: 2, CleanupPolicy: Compact})
-	produce := func(value string) {
-		p, err := l.NewProducer()
-		require.NoError(t, err)
-		for i := range 5 {
-			_, err := p.ProduceSync(ctx, Record{Topic: "t", Key: strconv.AppendInt(nil, int64(i), 10), Value: []byte(value)})
-			require.NoError(t, err)
-		}
-		require.NoError(t, p.Close())
-	}
-	alter := func(on bool) { require.NoError(t, l.AlterTopic(ctx, "t", func(c *TopicConfig) { c.Table = on })) }
-	produce("x")
-	_, err := l.Table(ctx, "t")
-	require.ErrorIs(t, err, ErrInvalidConfig)
-	alter(true)
-	table, err := l.Table(ctx, "t")
-	require.NoError(t, err)
-	require.Equal(t, []string{"0=x", "1=x", "2=x", "3=x", "4=x"}, rows(t, table.Range(ctx, nil, nil)))
-	alter(false)
-	produce("y")
-	_, _, err = table.Get(ctx, []byte("1"))
-	require.ErrorIs(t, err, ErrInvalidConfig)
-	alter(true)
-	require.Equal(t, []string{"0=y", "1=y", "2=y", "3=y", "4=y"}, rows(t, table.Range(ctx, nil, nil)))
-
-	require.NoError(t, l.DeleteTopic(ctx, "t"))
-	_, _, err = table.Get(ctx, []byte("1"))
-	require.ErrorIs(t, err, ErrTopicDeleted)
-	require.ErrorIs(t, l.Update(ctx, func(tx *Tx) error { return tx.Put(table, []byte("1"), nil) }), ErrTopicDeleted)
+// conflictingCommitter rejects every commit while conflicts is set.
+type conflictingCommitter struct {
+	engine.Committer
+	conflicts atomic.Bool
 }
 
-// Invalid table configs and operations are rejected.
-func TestTableRejectsInvalidUse(t *testing.T) {
-	l := openTest(t, Config{})
-	ctx := t.Context()
-	table := mustTable(t, l, "t", 1)
-	rejected := func(err error, text string) {
-		t.Helper()
-		require.ErrorIs(t, err, ErrInvalidConfig)
-		require.ErrorContains(t, err, text)
+func (c *conflictingCommitter) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
+	if c.conflicts.Load() {
+		return nil, store.ErrRowChanged
 	}
-	for _, c := range []TopicConfig{{Table: true}, {Table: true, CleanupPolicy: Delete}, {Table: true, CleanupPolicy: CompactDelete}} {
-		_, err := l.CreateTopic(ctx, "new", c)
-		rejected(err, "requires cleanup.policy compact")
-	}
-	rejected(l.AlterTopic(ctx, "t", func(c *TopicConfig) { c.CleanupPolicy = Delete }), "leat.table")
-	rejected(l.AddPartitions(ctx, "t", 2), "is a table")
-	_, err := Open(ctx, Config{InMemory: true, TopicDefaults: TopicConfig{Table: true}})
-	rejected(err, "TopicDefaults.Table")
-	_, err = l.Table(ctx, "none")
-	require.ErrorIs(t, err, ErrUnknownTopic)
-
-	_, _, err = table.Get(ctx, nil)
-	require.ErrorIs(t, err, ErrInvalidRecord)
-	other := mustTable(t, openTest(t, Config{}), "t", 1)
-	var kept *Tx
-	require.NoError(t, l.Update(ctx, func(tx *Tx) error {
-		kept = tx
-		require.ErrorIs(t, tx.Put(table, nil, nil), ErrInvalidRecord)
-		require.ErrorIs(t, tx.Delete(table, nil), ErrInvalidRecord)
-		_, _, err := tx.Get(nil, []byte("a"))
-		rejected(err, "Log.Table")
-		rejected(tx.Put(other, []byte("a"), nil), "the same Log as the transaction")
-		for _, err := range tx.Range(new(Table), nil, nil) {
-			rejected(err, "Log.Table")
-		}
-		return nil
-	}))
-	_, _, err = kept.Get(table, []byte("a"))
-	require.ErrorIs(t, err, ErrTxDone)
-	for _, err := range kept.Range(table, nil, nil) {
-		require.ErrorIs(t, err, ErrTxDone)
-	}
-	require.Empty(t, rows(t, table.Range(ctx, nil, nil)))
+	return c.Committer.Commit(ctx, batches, seen, offsets)
 }
 
-// A row iteration ends when the Log closes, and does not block Close.
-func TestTableClosed(t *testing.T) {
-	l := openTest(t, Config{})
-	table := mustTable(t, l, "t", 2)
-	put(t, l, table, "a=1", "b=1", "c=1")
-	var got []error
-	for _, err := range table.Range(t.Context(), nil, nil) {
-		if got = append(got, err); len(got) == 1 {
-			require.NoError(t, l.Close())
-		}
-	}
-	require.Len(t, got, 2)
-	require.ErrorIs(t, got[1], ErrClosed)
-	_, _, err := table.Get(t.Context(), []byte("a"))
-	require.ErrorIs(t, err, ErrClosed)
-}
-
-// A watcher eventually sees every row, and never an older value after a newer one.
-func TestTableWatch(t *testing.T) {
-	l := openTest(t, Config{})
-	table := mustTable(t, l, "t", 3)
-	put(t, l, table, "a=0", "b=0", "x=0")
-	ctx, cancel := context.WithCancel(within(t))
-	defer cancel()
-	const last = 50
-	seen := make(chan struct{})
-	see := sync.OnceFunc(func() { close(seen) })
-	defer see()
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for i := range last {
-			put(t, l, table, "a="+strconv.Itoa(i+1), "x="+strconv.Itoa(i+1))
-		}
-		<-seen // a row deleted before the loop starts would not be yielded
-		put(t, l, table, "b")
+func TestDeleteExpiredKeepsRewrittenRow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clock := new(manualClock)
+		l := openTest(t, Config{Clock: clock})
+		table := mustTableWithTTL(t, l, TopicConfig{RowTTL: time.Second})
+		synctest.Wait()
+		put(t, l, table, "a=1", "b=1")
+		clock.ms.Store(1000)
+		l.committer = &interposedCommitter{l.committer, func() { put(t, l, table, "a=2") }}
+		p := table.topic.state.Load().partitions[0]
+		require.NoError(t, p.deleteExpired(t.Context(), [][]byte{[]byte("a"), []byte("b")}, expiryCheck{time.UnixMilli(1000)}, false))
+		require.Equal(t, []string{"a=1", "b=1", "a=2", "b"}, recordedChanges(t, l))
 	})
-	at, deleted := 0, false
-	for r, err := range table.Watch(ctx, nil, []byte("c")) {
-		if errors.Is(err, context.Canceled) {
-			require.True(t, deleted)
-			break
-		}
-		require.NoError(t, err)
-		if bytes.Equal(r.Key, []byte("a")) {
-			v, err := strconv.Atoi(string(r.Value))
-			require.NoError(t, err)
-			require.GreaterOrEqual(t, v, at)
-			at = v
-		} else {
-			require.Equal(t, "b", string(r.Key))
-			see()
-			deleted = r.Value == nil
-		}
-		if deleted && at == last {
-			cancel()
-		}
-	}
-	wg.Wait()
-	require.Equal(t, last, at)
+}
 
-	require.NoError(t, l.DeleteTopic(t.Context(), "t"))
-	for _, err := range table.Watch(t.Context(), nil, nil) {
-		require.Error(t, err)
+// interposedCommitter calls before at the first commit.
+type interposedCommitter struct {
+	engine.Committer
+	before func()
+}
+
+func (c *interposedCommitter) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
+	if before := c.before; before != nil {
+		c.before = nil
+		before()
 	}
+	return c.Committer.Commit(ctx, batches, seen, offsets)
+}
+
+// listenForTables serves Kafka clients until the test ends, and returns the address.
+func listenForTables(t *testing.T, l *Log, opts ...KafkaOption) string {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error)
+	go func() { done <- l.ServeKafka(ctx, ln, opts...) }()
+	t.Cleanup(func() { cancel(); <-done })
+	return ln.Addr().String()
+}
+
+func TestTableKeepsPolicyWithOtherDefaults(t *testing.T) {
+	origins := map[string]func(t *testing.T, l *Log){
+		"created": func(t *testing.T, l *Log) { mustTopic(t, l, "t", TopicConfig{Table: true}) },
+		"altered": func(t *testing.T, l *Log) {
+			mustTopic(t, l, "t", TopicConfig{})
+			require.NoError(t, l.AlterTopic(t.Context(), "t", func(c *TopicConfig) { c.Table = true }))
+		},
+		"policy reset": func(t *testing.T, l *Log) {
+			mustTable(t, l, "t", 1)
+			require.NoError(t, l.AlterTopic(t.Context(), "t", func(c *TopicConfig) { c.CleanupPolicy = 0 }))
+		},
+		"stored by an earlier version": func(t *testing.T, l *Log) {
+			mustTable(t, l, "t", 1)
+			require.NoError(t, storeOf(l).Update(func(tx *store.Tx) error {
+				stored, _, err := tx.Get("topic/t")
+				require.NoError(t, err)
+				var fields map[string]json.RawMessage
+				require.NoError(t, json.Unmarshal(stored, &fields))
+				fields["config"] = json.RawMessage(`{"table":true}`)
+				stored, err = json.Marshal(fields)
+				require.NoError(t, err)
+				return tx.Set("topic/t", stored)
+			}))
+		},
+	}
+	for name, create := range origins {
+		t.Run(name, func(t *testing.T) {
+			dir, ctx := t.TempDir(), t.Context()
+			l, err := Open(ctx, Config{Dir: dir, TopicDefaults: TopicConfig{CleanupPolicy: Compact}})
+			require.NoError(t, err)
+			create(t, l)
+			require.NoError(t, l.Update(ctx, func(tx *Tx) error {
+				return tx.Produce(Record{Topic: "t", Key: []byte("a"), Value: []byte("1"), Timestamp: time.Unix(1, 0)})
+			}))
+			require.NoError(t, l.Close())
+			for _, policy := range []CleanupPolicy{0, CompactDelete} {
+				l, err := Open(ctx, Config{Dir: dir, TopicDefaults: TopicConfig{CleanupPolicy: policy}})
+				require.NoError(t, err)
+				defer l.Close()
+				table, err := l.Table(ctx, "t")
+				require.NoError(t, err)
+				_, err = table.Topic().ApplyRetention(ctx)
+				require.NoError(t, err)
+				require.Equal(t, []string{"a=1"}, rows(t, table.Range(ctx, nil, nil)))
+				// A cluster's metadata reaches the Log in this form.
+				require.Equal(t, Compact, l.configOf("t", engine.Settings{Properties: map[string]string{tableProperty: "true"}}).CleanupPolicy)
+				require.NoError(t, l.Close())
+			}
+		})
+	}
+}
+
+// storedPosition must stay readable, and mean the same, in every later version.
+const storedPosition = "AQEBAgMAAAAAAAAAAAAAAAAAeiKSlEhz38ECAAAArAKRA-TLjucDYWJ1wEzR"
+
+func TestTablePositionText(t *testing.T) {
+	want := TablePosition{topic: TopicID{1, 2, 3}, keys: Prefix([]byte("a")).fingerprint(), scanning: true, lastKey: "ab", base: []changeCursor{{}, {next: 300}}}
+	want.base[1].see(&Record{Offset: 400, Timestamp: time.UnixMilli(1e12), Key: []byte("ab"), Value: []byte("value")})
+	text, err := want.MarshalText()
+	require.NoError(t, err)
+	require.Equal(t, storedPosition, string(text))
+	var got TablePosition
+	require.NoError(t, got.UnmarshalText(text))
+	for i := range text[1:] {
+		require.ErrorIs(t, got.UnmarshalText(text[:i+1]), ErrInvalidPosition)
+		changed := []byte(storedPosition)
+		changed[i] ^= 1
+		require.ErrorIs(t, got.UnmarshalText(changed), ErrInvalidPosition)
+	}
+	require.Equal(t, want, got)
+	require.NoError(t, got.UnmarshalText(nil))
+	require.True(t, got.IsZero())
+}
+
+// Moving a position leaves its earlier copies unchanged, and copies the cursors only once in many moves.
+func TestTablePositionMove(t *testing.T) {
+	const partitions = 100
+	p := TablePosition{base: make([]changeCursor, partitions)}
+	var copies []TablePosition
+	for n := range 5 * partitions {
+		p.move(int32(n%partitions), changeCursor{next: Offset(n/partitions + 1)})
+		copies = append(copies, p)
+	}
+	for n, c := range copies {
+		sum := 0
+		for _, cursor := range c.cursors() {
+			sum += int(cursor.next)
+		}
+		require.Equal(t, n+1, sum)
+	}
+	require.Zero(t, testing.AllocsPerRun(1000, func() { p.move(0, changeCursor{}) }))
+}
+
+func FuzzTablePosition(f *testing.F) {
+	b, err := base64.RawURLEncoding.DecodeString(storedPosition)
+	require.NoError(f, err)
+	f.Add(b[:len(b)-crc32.Size])
+	f.Fuzz(func(t *testing.T, b []byte) {
+		var p, again TablePosition
+		b = binary.BigEndian.AppendUint32(b[:len(b):len(b)], crc32.ChecksumIEEE(b))
+		if err := p.UnmarshalText(base64.RawURLEncoding.AppendEncode(nil, b)); err != nil {
+			require.ErrorIs(t, err, ErrInvalidPosition)
+			return
+		}
+		text, err := p.MarshalText()
+		require.NoError(t, err)
+		require.NoError(t, again.UnmarshalText(text))
+		require.Equal(t, p, again)
+	})
 }

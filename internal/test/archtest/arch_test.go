@@ -103,7 +103,7 @@ func check(pkgs []pkg) []string {
 			if i := importOf(p.Imports, o.dependency); i != "" && !slices.Contains(o.from, path) {
 				problem("%s imports %s, which only %v may import", p.ImportPath, i, o.from)
 			}
-			if i := importOf(slices.Concat(p.TestImports, p.XTestImports), o.dependency); i != "" && !slices.Contains(mayInTests, path) {
+			if i := importOf(slices.Concat(p.TestImports, p.XTestImports), o.dependency); i != "" && !listed(mayInTests, path) {
 				problem("the tests of %s import %s, which only the tests of %q may import", p.ImportPath, i, mayInTests)
 			}
 		}
@@ -129,11 +129,14 @@ func local(path string) string {
 
 // layerOf returns the index in layers of the package at path, or -1.
 func layerOf(path string) int {
-	return slices.IndexFunc(layers, func(layer []string) bool {
-		return slices.ContainsFunc(layer, func(entry string) bool {
-			parent, all := strings.CutSuffix(entry, "/...")
-			return entry == path || (all && within(path, parent))
-		})
+	return slices.IndexFunc(layers, func(layer []string) bool { return listed(layer, path) })
+}
+
+// listed reports whether an entry matches the package at path.
+func listed(entries []string, path string) bool {
+	return slices.ContainsFunc(entries, func(entry string) bool {
+		parent, all := strings.CutSuffix(entry, "/...")
+		return entry == path || (all && within(path, parent))
 	})
 }
 

@@ -22,10 +22,10 @@ var layers = [][]string{
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
 	{""},
 	{"leattest", "leatprom", "console", "internal/test/queuetest"},
-	{"cmd/leat/internal/...", "internal/test/clocktest"},
+	{"cmd/leat/internal/...", "internal/test/clocktest", "internal/test/e2e/fixture"},
 	{"cmd/...", "examples/...", "internal/test/scale"},
 	// Packages that contain only tests.
-	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/tablerecipes", "internal/test/e2e", "internal/test/unattended", "docs/dashboard", "deploy"},
+	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/tablerecipes", "internal/test/e2e/...", "internal/test/unattended", "docs/dashboard", "deploy"},
 }
 
 // public lists the packages intended for users. Examples may import no other package of the module.
@@ -40,7 +40,7 @@ var owners = []struct {
 	{
 		dependency: "github.com/cockroachdb/pebble",
 		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/vlog", "internal/faultdisk", "internal/test/scale"},
-		inTests:    []string{"", "internal/backup", "internal/test/e2e"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
+		inTests:    []string{"", "internal/backup", "internal/test/e2e/..."}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{
 		dependency: "github.com/lni/dragonboat",
@@ -65,14 +65,15 @@ var banned = []string{
 // exempt lists the exceptions to banned. Commands are never imported, test helpers are imported
 // only by tests, and importing the console is opt-in.
 var exempt = map[string][]string{
-	"console":                    {"github.com/twmb/franz-go/pkg/kgo"}, // a Kafka client
-	"cmd/leat":                   {"github.com/twmb/franz-go/pkg/kgo"}, // a client of any broker
-	"internal/admin":             {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
-	"internal/admin/accessadmin": {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
-	"internal/test/kafkatest":    {"github.com/twmb/franz-go/pkg/kgo"}, // a Kafka client
-	"internal/test/queuetest":    {"github.com/twmb/franz-go/pkg/kgo"}, // a share consumer
-	"internal/admin/partitioner": {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
-	"internal/admin/recordjson":  {"github.com/twmb/franz-go/pkg/kgo"}, // client-side code
+	"console":                    {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
+	"cmd/leat":                   {"github.com/twmb/franz-go/pkg/kgo"},                                // a client of any broker
+	"internal/admin":             {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"internal/admin/accessadmin": {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"internal/test/kafkatest":    {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
+	"internal/test/e2e/fixture":  {"github.com/twmb/franz-go/pkg/kgo", "github.com/stretchr/testify"}, // only tests import it
+	"internal/test/queuetest":    {"github.com/twmb/franz-go/pkg/kgo"},                                // a share consumer
+	"internal/admin/partitioner": {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"internal/admin/recordjson":  {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
 }
 
 // pure lists the packages that must be deterministic and free of side effects.

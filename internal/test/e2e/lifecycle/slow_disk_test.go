@@ -1,0 +1,145 @@
+package lifecycle
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+)
+
+// ProduceSync returns when its context is done, even during a hung fsync.
+func TestProduceSyncCancelsDuringHungFsync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
+		l := fixture.Open(t, leat.Config{Machine: seam.Machine{FS: disk}})
+		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
+		p, err := l.NewProducer()
+		require.NoError(t, err)
+		free := sync.OnceFunc(func() { close(disk.hold) })
+		defer free()
+		disk.holding.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+		defer cancel()
+		_, err = p.ProduceSync(ctx, leat.Record{Topic: "t", Value: []byte("first")})
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		free()
+		m, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("second")})
+		require.NoError(t, err)
+		require.Equal(t, leat.Offset(1), m[0].Offset, "the buffered record is still stored")
+	})
+}
+
+// A record acknowledged before its fsync is not visible to readers.
+func TestNothingIsReadableBeforeItIsDurable(t *testing.T) {
+	disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
+	l := fixture.Open(t, leat.Config{Machine: seam.Machine{FS: disk}})
+	topic := fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
+	p, err := l.NewProducer(leat.WithAcks(leat.AcksLeader))
+	require.NoError(t, err)
+	c, err := l.NewConsumer(leat.Assign("t"), leat.StartAt(leat.Earliest))
+	require.NoError(t, err)
+	part, err := topic.Partition(0)
+	require.NoError(t, err)
+
+	free := sync.OnceFunc(func() { close(disk.hold) })
+	defer free()
+	disk.holding.Store(true)
+	waitCtx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	m, err := p.ProduceSync(waitCtx, leat.Record{Topic: "t"})
+	require.NoError(t, err, "acks=1 does not wait for the disk")
+	require.Equal(t, leat.Offset(0), m[0].Offset)
+	info, err := part.Info(t.Context())
+	require.NoError(t, err)
+	require.Zero(t, info.HighWatermark)
+	require.Zero(t, info.Records)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	_, err = c.Poll(ctx, 0)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
+	cancel()
+	free()
+	rs, err := c.Poll(t.Context(), 0)
+	require.NoError(t, err)
+	require.Len(t, rs, 1)
+}
+
+// slowFS blocks fsyncs of the write-ahead log.
+type slowFS struct {
+	vfs.FS
+	holding atomic.Bool
+	hold    chan struct{} // closed to release them
+}
+
+func (f *slowFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	file, err := f.FS.Create(name, c)
+	if err != nil || !strings.HasSuffix(name, ".log") {
+		return file, err
+	}
+	return &slowFile{file, f}, nil
+}
+
+type slowFile struct {
+	vfs.File
+	fs *slowFS
+}
+
+func (f *slowFile) wait() {
+	if f.fs.holding.Load() {
+		<-f.fs.hold
+	}
+}
+
+func (f *slowFile) Sync() error { f.wait(); return f.File.Sync() }
+
+func (f *slowFile) SyncData() error { f.wait(); return f.File.SyncData() }
+
+// A topic's records disappear before its deletion is durable and announced. A reader must not
+// mistake them for an offset gap.
+func TestReadingWhileATopicIsBeingDeleted(t *testing.T) {
+	disk := &slowFS{FS: vfs.NewMem(), hold: make(chan struct{})}
+	l := fixture.Open(t, leat.Config{Machine: seam.Machine{FS: disk}, TailCacheBytes: 1})
+	topic := fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
+	for range 3 {
+		fixture.Produce(t, l, "t", 0, "a")
+	}
+	part, err := topic.Partition(0)
+	require.NoError(t, err)
+	c := fixture.NewConsumer(t, l, leat.Assign("t"))
+	disk.holding.Store(true)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	free := sync.OnceFunc(func() { close(disk.hold) })
+	defer free()
+	wg.Go(func() {
+		if err := l.DeleteTopic(context.Background(), "t"); err != nil {
+			t.Error(err)
+		}
+	})
+	require.Eventually(t, func() bool {
+		_, there, err := fixture.Store(l).Get("topic/" + "t")
+		return err == nil && !there
+	}, 10*time.Second, time.Millisecond)
+
+	_, _, err = part.OffsetForTime(t.Context(), time.UnixMilli(0))
+	require.ErrorIs(t, err, leat.ErrTopicDeleted)
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
+	defer cancel()
+	_, err = c.Poll(ctx, 0)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
+	at, err := c.Position(leat.TopicPartition{Topic: "t", Partition: 0})
+	require.NoError(t, err)
+	require.Zero(t, at, "the position passed undelivered records")
+	free()
+	_, err = c.Poll(t.Context(), 0)
+	require.ErrorIs(t, err, leat.ErrTopicDeleted)
+}
