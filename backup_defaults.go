@@ -9,9 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -19,7 +21,7 @@ import (
 // Defaults implements engine.Host.
 func (h host) Defaults() engine.Defaults {
 	d := engine.Defaults{AsOf: h.l.cfg.Clock.Now().UTC(), Topics: make(map[string]string), OffsetsRetentionMinutes: h.l.offsetsRetentionMinutes()}
-	for _, e := range topicConfigEntries(h.l, &TopicConfig{}) {
+	for _, e := range topicConfigEntries(h.l, &topicconfig.Config{}) {
 		if backup.Inheritable(e.Name) {
 			d.Topics[e.Name] = e.Values[0].Value
 		}
@@ -31,11 +33,11 @@ func (h host) Defaults() engine.Defaults {
 // source's value becomes the topic's own. An explicit Config.TopicDefaults takes precedence unless
 // it would delete records that the source keeps.
 func (h host) RestoredSettings(topic string, s engine.Settings, source engine.Defaults) engine.Settings {
-	if isInternalTopic(topic) {
+	if catalog.IsInternal(topic) {
 		return s // internal topics set their own cleanup policy
 	}
 	logger := h.l.cfg.Logger.With("topic", topic)
-	c := h.l.configOf(topic, s)
+	c := h.l.catalog.ConfigOf(topic, s)
 	restored := make(map[string]string)
 	for _, e := range topicConfigEntries(h.l, &c) {
 		value, ok := source.Topics[e.Name]
@@ -43,7 +45,7 @@ func (h host) RestoredSettings(topic string, s engine.Settings, source engine.De
 			continue
 		}
 		next := c
-		err := cmp.Or(setKafkaProperty(&next, e.Name, value), next.validate())
+		err := cmp.Or(next.SetKafkaProperty(e.Name, value), next.Validate())
 		if err != nil {
 			logger.Warn("restore: inherited config rejected", "property", e.Name, "value", value, "err", err)
 			continue
@@ -56,12 +58,12 @@ func (h host) RestoredSettings(topic string, s engine.Settings, source engine.De
 	if len(restored) > 0 {
 		logger.Info("restore: inherited configs set on the topic", "configs", restored)
 	}
-	effective, age := effectiveTopicConfig(h.l, c), h.l.cfg.Clock.Now().Sub(source.AsOf)
+	effective, age := h.l.catalog.Effective(c), h.l.cfg.Clock.Now().Sub(source.AsOf)
 	if effective.CleanupPolicy.Deletes() && effective.Retention != Forever && age > effective.Retention {
 		logger.Warn("restore: the backup is older than the topic's retention; raise retention.ms before the next retention check to keep its records",
 			"age", age.Round(time.Second), "retention", effective.Retention)
 	}
-	return settingsOf(c)
+	return c.Settings()
 }
 
 // overrides reports whether the source's default of a property replaces the value that a topic has

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/ratelimit"
 )
 
@@ -64,7 +65,7 @@ func (c *compactionLanes) laneFor(p *Partition, bytes int64) *compactionLane {
 	switch running := p.compaction.running.Load(); {
 	case running != nil:
 		return running
-	case isInternalTopic(p.topic.name):
+	case catalog.IsInternal(p.topic.entry.Name):
 		return &c.internal
 	case bytes < c.smallBytes:
 		return &c.small

@@ -200,5 +200,5 @@ func (c Config) validate() error {
 	if d := c.TopicDefaults.RowTTL; d != 0 {
 		return bad("TopicDefaults.RowTTL", d.String(), "must be set per topic")
 	}
-	return c.TopicDefaults.validate()
+	return public(c.TopicDefaults.internal().Validate())
 }

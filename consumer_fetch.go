@@ -113,7 +113,7 @@ func (c *Consumer) takeLocked(dst []Record, limit int) ([]Record, run, error) {
 func (c *Consumer) takeFromLocked(p *assignedPartition, dst []Record, limit int) ([]Record, run, error) {
 	n := len(dst)
 	for !p.paused {
-		if p.part.topic.deleted.Load() {
+		if p.part.topic.entry.Deleted() {
 			return dst, run{}, topicError(p.tp.Topic, ErrTopicDeleted)
 		}
 		at := Offset(p.position.Load())

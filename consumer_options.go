@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/leatlog/leat/internal/topicconfig"
 )
 
 // A Start returns the offset at which a consumer starts reading a partition. Use [Earliest],
@@ -82,7 +84,7 @@ const (
 var resetPolicyNames = []string{"none", "earliest", "latest"}
 
 // String returns Kafka's spelling.
-func (r ResetPolicy) String() string { return enumString(resetPolicyNames, r) }
+func (r ResetPolicy) String() string { return topicconfig.EnumString(resetPolicyNames, r) }
 
 // ConsumerOption configures a [Consumer].
 type ConsumerOption func(*consumerConfig)

@@ -182,7 +182,7 @@ func (c *Consumer) takeLeftLocked(dst []Record, limit int) ([]Record, run) {
 		return dst, run{}
 	}
 	p := l.p
-	if p.paused || p.position.Load() != int64(l.at) || l.at < p.r.LogStart() || p.part.topic.deleted.Load() {
+	if p.paused || p.position.Load() != int64(l.at) || l.at < p.r.LogStart() || p.part.topic.entry.Deleted() {
 		c.dropLeftLocked()
 		return dst, run{}
 	}

@@ -42,7 +42,7 @@ func TestConsumerOptionsAreChecked(t *testing.T) {
 		require.ErrorIs(t, err, tt.want)
 	}
 	require.Empty(t, l.children)
-	require.Empty(t, l.catalog.watchers)
+	require.Zero(t, l.catalog.Watchers())
 	c := mustConsumer(t, l, nil, Assign("t"), Assign("t", 1))
 	require.Equal(t, []TopicPartition{{"t", 0}, {"t", 1}}, c.Assignment())
 }
@@ -140,7 +140,7 @@ func TestConcurrentPollIsRejected(t *testing.T) {
 		require.ErrorIs(t, c.Pause(), ErrClosed)
 		require.ErrorIs(t, c.AddPartitions(nil, TopicPartition{Topic: "t", Partition: 0}), ErrClosed)
 		require.Empty(t, l.children)
-		require.Empty(t, l.catalog.watchers)
+		require.Zero(t, l.catalog.Watchers())
 	})
 }
 
@@ -222,7 +222,7 @@ func TestConsumerRepeatsPersistentErrorsWithBackoff(t *testing.T) {
 		want  error
 	}{
 		"out of range": {
-			func(t *testing.T, l *Log, _ *Consumer) { trim(t, l.catalog.topic("t"), 2) },
+			func(t *testing.T, l *Log, _ *Consumer) { trim(t, l.topic(l.catalog.Topic("t")), 2) },
 			func(t *testing.T, _ *Log, c *Consumer) { require.NoError(t, c.Seek(tp, 2)) },
 			ErrOffsetOutOfRange,
 		},

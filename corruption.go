@@ -89,9 +89,9 @@ func (l *Log) reportDamage() {
 	found := l.store.Damages()
 	for _, f := range found[l.damages.reported:] {
 		d := Damage{File: f.File, Err: f.Err}
-		for _, t := range l.catalog.all() {
-			for _, p := range t.state.Load().partitions {
-				if f.Touches(p.at.ID()) {
+		for _, t := range l.allTopics() {
+			for _, p := range t.partitions() {
+				if f.Touches(p.entry.At.ID()) {
 					d.Partitions = append(d.Partitions, p.name())
 				}
 			}

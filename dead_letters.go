@@ -48,7 +48,7 @@ func (l *Log) moveDead(ctx context.Context, from *share.Replica, m queue.Member,
 			<-ctx.Done() // not a failure to report: the Manager is about to close
 		}
 	}()
-	t := l.catalog.topic(from.Topic)
+	t := l.topic(l.catalog.Topic(from.Topic))
 	if t == nil {
 		return ErrTopicDeleted
 	}
@@ -96,7 +96,7 @@ const deadLetterTooLarge = "dead letter is too large; stored without its record"
 
 // ensureDeadLetterTopic creates a group's dead letter topic if it is the default one and does not exist.
 func (l *Log) ensureDeadLetterTopic(ctx context.Context, group, name string) error {
-	if name != defaultDeadLetterTopic(group) || l.catalog.topic(name) != nil {
+	if name != defaultDeadLetterTopic(group) || l.topic(l.catalog.Topic(name)) != nil {
 		return nil
 	}
 	// A dead letter is larger than its record, whose topic may also have a higher limit than the default.
@@ -114,14 +114,14 @@ const resumeDelay = time.Second
 func (l *Log) followQueueLeaders() {
 	for {
 		changed := l.members.LeadersChanged()
-		if l.resumeQueues(l.ctx); changed == nil {
+		if l.resumeQueues(l.calls.Context()); changed == nil {
 			return
 		}
 		select {
 		case <-changed:
-		case <-l.ctx.Done():
+		case <-l.calls.Context().Done():
 		}
-		if base.Sleep(l.ctx, base.SystemClock{}, resumeDelay) != nil {
+		if base.Sleep(l.calls.Context(), base.SystemClock{}, resumeDelay) != nil {
 			return
 		}
 	}
@@ -133,9 +133,9 @@ func (l *Log) resumeQueues(ctx context.Context) {
 	if !l.store.HasShares() {
 		return
 	}
-	for _, t := range l.catalog.all() {
-		for _, p := range l.ledPartitions(t.state.Load().partitions) {
-			groups, err := l.store.ShareGroups(p.at.ID())
+	for _, t := range l.allTopics() {
+		for _, p := range l.ledPartitions(t.partitions()) {
+			groups, err := l.store.ShareGroups(p.entry.At.ID())
 			for _, g := range groups {
 				if g.Pending {
 					_, failed := p.describeShare(ctx, g.Name)
@@ -146,7 +146,7 @@ func (l *Log) resumeQueues(ctx context.Context) {
 				return
 			}
 			if err != nil && !isQueueGone(err) && !errors.Is(err, ErrClosed) {
-				l.cfg.Logger.Warn("loading a queue failed", "topic", t.name, "partition", p.number, "err", err)
+				l.cfg.Logger.Warn("loading a queue failed", "topic", t.entry.Name, "partition", p.entry.Number, "err", err)
 			}
 		}
 	}
@@ -197,7 +197,7 @@ func ownHeaders(letter []Header) (own []Header) {
 func (p *Partition) acceptWith(ctx context.Context, group string, m queue.Member, deliveries []queue.Delivery,
 	fn func(tx *Tx, r Record, d *queue.Delivery) error) error {
 	return p.topic.log.Update(ctx, func(tx *Tx) error {
-		acks := engine.Acks{In: p.at, Group: group, Member: m}
+		acks := engine.Acks{In: p.entry.At, Group: group, Member: m}
 		for i := range deliveries {
 			d := &deliveries[i]
 			r, err := recordOf(p.name(), d)
@@ -224,18 +224,18 @@ func isRedriveGroup(group string) bool { return strings.HasSuffix(group, redrive
 // also set after an error.
 func (l *Log) deadLetters(ctx context.Context, group string) (wire.DeadLetters, error) {
 	dead := wire.DeadLetters{Topic: l.queueConfig(group).DeadLetterTopic}
-	t := l.catalog.topic(dead.Topic)
+	t := l.topic(l.catalog.Topic(dead.Topic))
 	if t == nil {
 		return dead, nil
 	}
-	for _, p := range t.state.Load().partitions {
+	for _, p := range t.partitions() {
 		i, err := p.describeShare(ctx, group+redriveSuffix) // has no state before the first Redrive
 		if err != nil && !isQueueGone(err) {
 			return dead, err
 		}
 		if n := i.UnreadRecords + i.Available + i.Acquired + i.Delayed; n > 0 {
 			dead.Count += n
-			dead.Ranges = append(dead.Ranges, wire.OffsetRange{Partition: p.number, From: int64(i.Start), To: int64(i.End)})
+			dead.Ranges = append(dead.Ranges, wire.OffsetRange{Partition: p.entry.Number, From: int64(i.Start), To: int64(i.End)})
 		}
 	}
 	return dead, nil
@@ -286,17 +286,17 @@ func (l *Log) redrive(ctx context.Context, group string, authorize func(from str
 	var topics []string
 	for _, p := range partitions {
 		targets[p.name()] = !p.topic.Config().Table
-		topics = append(topics, p.topic.name)
+		topics = append(topics, p.topic.entry.Name)
 	}
-	t := l.catalog.topic(l.queueConfig(group).DeadLetterTopic)
+	t := l.topic(l.catalog.Topic(l.queueConfig(group).DeadLetterTopic))
 	if t == nil {
 		return 0, nil
 	}
-	if err := authorize(t.name, slices.Compact(topics)); err != nil {
+	if err := authorize(t.entry.Name, slices.Compact(topics)); err != nil {
 		return 0, err
 	}
 	r := redrive{group: group, targets: targets, member: queue.Member{ID: rand.Text()}}
-	for _, r.p = range t.state.Load().partitions {
+	for _, r.p = range t.partitions() {
 		if err := r.run(ctx); err != nil {
 			return r.sent, err
 		}
@@ -325,7 +325,7 @@ func (r *redrive) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	leader, err := l.queues.Share(p.at, r.group+redriveSuffix)
+	leader, err := l.queues.Share(p.entry.At, r.group+redriveSuffix)
 	if err == nil {
 		err = leader.Alter(ctx, share.Change{Kind: share.Create})
 	}
@@ -333,7 +333,7 @@ func (r *redrive) run(ctx context.Context) (err error) {
 		return p.mapError(err)
 	}
 	defer func() {
-		_, left := leader.Exchange(l.draining, share.Request{Request: queue.Request{Member: r.member}, Leave: queue.Return})
+		_, left := leader.Exchange(l.calls.Draining(), share.Request{Request: queue.Request{Member: r.member}, Leave: queue.Return})
 		err = cmp.Or(err, p.mapError(left))
 	}()
 	for {

@@ -64,7 +64,7 @@ func (l *Log) reclaimPromptly() {
 			next = time.After(pause)
 		}
 		select {
-		case <-l.ctx.Done():
+		case <-l.calls.Context().Done():
 			return
 		case <-l.store.SpaceNews():
 			rounds = reclaimRounds
@@ -72,9 +72,9 @@ func (l *Log) reclaimPromptly() {
 		case <-next:
 		}
 		began := time.Now()
-		l.engine.ReleaseSpace(l.ctx, l.store.PromptBytes())
-		err := l.store.ReclaimPromptly(l.ctx)
-		if l.ctx.Err() != nil || l.store.Failure() != nil {
+		l.engine.ReleaseSpace(l.calls.Context(), l.store.PromptBytes())
+		err := l.store.ReclaimPromptly(l.calls.Context())
+		if l.calls.Context().Err() != nil || l.store.Failure() != nil {
 			return
 		}
 		if err != nil && !failed {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/assignor"
 	"github.com/leatlog/leat/internal/properties"
@@ -378,9 +379,9 @@ func (c *groupConfig) validate() error {
 		return bad("Assign", c.consumer.assign[0].topic, "must not be used: the group assigns partitions")
 	case c.assignor != "" && !c.assignor.known():
 		return bad("group.remote.assignor", string(c.assignor), "must be "+assignor.ServerNames)
-	case len(c.instanceID) > groupIDBytesMax:
+	case len(c.instanceID) > catalog.GroupIDBytesMax:
 		return bad("group.instance.id", strconv.Itoa(len(c.instanceID))+" bytes", "must not be longer than 32767 bytes")
-	case len(c.clientID) > groupIDBytesMax:
+	case len(c.clientID) > catalog.GroupIDBytesMax:
 		return bad("client.id", strconv.Itoa(len(c.clientID))+" bytes", "must not be longer than 32767 bytes")
 	case c.sessionTimeout != 0 && (c.sessionTimeout < sessionTimeoutMin || c.sessionTimeout > sessionTimeoutMax):
 		return bad("session.timeout.ms", c.sessionTimeout.String(), fmt.Sprintf("must be from %v to %v", sessionTimeoutMin, sessionTimeoutMax))

@@ -286,8 +286,8 @@ func (g *ConsumerGroup) setTargetLocked(given []coordinator.TopicPartitions) boo
 // assign a new partition before it does. The assignment is sent only once, so the member must
 // request it again with a full heartbeat. The coordinator revokes deleted partitions itself.
 func (g *ConsumerGroup) knows(tp TopicPartition, id coordinator.TopicID) bool {
-	p, err := g.log.partition(tp)
-	return err == nil && coordinator.TopicID(p.topic.id) == id
+	p, err := g.log.findPartition(tp)
+	return err == nil && coordinator.TopicID(p.topic.ID()) == id
 }
 
 func (g *ConsumerGroup) targetsLocked(tp TopicPartition, id coordinator.TopicID) bool {

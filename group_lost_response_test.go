@@ -41,7 +41,7 @@ func unknownOutcomeCluster(t *testing.T) (*Log, *atomic.Bool) {
 	first, err := l.groups.get(t.Context(), true)
 	require.NoError(t, err)
 	unsure := new(atomic.Bool)
-	o := l.cfg.Groups.options(l, l.catalog.topic(offsetsTopic))
+	o := l.cfg.Groups.options(l, l.catalog.Topic(engine.OffsetsTopic))
 	logs := o.Logs
 	o.Logs = func(ctx context.Context, n int32) (coordinator.Log, error) {
 		log, err := logs(ctx, n)

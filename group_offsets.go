@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/coordinator"
 )
 
@@ -20,7 +21,7 @@ func (l *Log) ResetGroupOffsets(ctx context.Context, group string, to Start, top
 	if to == nil {
 		return nil, &ConfigError{Property: "to", Value: "nil", Rule: "must be a Start, such as Earliest"}
 	}
-	if err := validateGroupID(group); err != nil {
+	if err := public(catalog.ValidateGroupID(group)); err != nil {
 		return nil, err
 	}
 	if err := l.begin(ctx); err != nil {
@@ -34,7 +35,7 @@ func (l *Log) ResetGroupOffsets(ctx context.Context, group string, to Start, top
 	at := make(map[TopicPartition]Offset, len(tps))
 	offsets := make(map[TopicPartition]OffsetAndMetadata, len(tps))
 	for _, tp := range tps {
-		part, err := l.partition(tp)
+		part, err := l.findPartition(tp)
 		if err != nil {
 			return nil, err
 		}
@@ -57,7 +58,7 @@ func (l *Log) ResetGroupOffsets(ctx context.Context, group string, to Start, top
 func (l *Log) resettable(ctx context.Context, group string, topics []string) ([]TopicPartition, error) {
 	var tps []TopicPartition
 	for _, name := range topics {
-		t := l.catalog.topic(name)
+		t := l.topic(l.catalog.Topic(name))
 		if t == nil {
 			return nil, topicError(name, ErrUnknownTopic)
 		}
@@ -91,7 +92,7 @@ func (l *Log) resettable(ctx context.Context, group string, topics []string) ([]
 // If it fails with [ErrGroupNotEmpty], [ErrUnknownTopic] or [ErrUnknownPartition], nothing changes.
 // Failures of individual offsets are returned as joined [*OffsetError] values.
 func (l *Log) SetGroupOffsets(ctx context.Context, group string, offsets map[TopicPartition]OffsetAndMetadata) error {
-	if err := validateGroupID(group); err != nil {
+	if err := public(catalog.ValidateGroupID(group)); err != nil {
 		return err
 	}
 	if err := l.begin(ctx); err != nil {
@@ -100,12 +101,12 @@ func (l *Log) SetGroupOffsets(ctx context.Context, group string, offsets map[Top
 	defer l.end()
 	var list []coordinator.OffsetCommit
 	for _, tp := range sorted(slices.Collect(maps.Keys(offsets))) {
-		part, err := l.partition(tp)
+		part, err := l.findPartition(tp)
 		if err != nil {
 			return err
 		}
 		o := offsets[tp]
-		list = append(list, coordinator.OffsetCommit{Topic: tp.Topic, ID: coordinator.TopicID(part.topic.id), Partition: tp.Partition,
+		list = append(list, coordinator.OffsetCommit{Topic: tp.Topic, ID: coordinator.TopicID(part.topic.ID()), Partition: tp.Partition,
 			Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata})
 	}
 	c, err := l.groups.service(ctx, true)
@@ -131,7 +132,7 @@ func (l *Log) SetGroupOffsets(ctx context.Context, group string, offsets map[Top
 // GroupOffsets returns a group's committed offsets for existing topics. The result is empty for a
 // group that does not exist.
 func (l *Log) GroupOffsets(ctx context.Context, group string) (map[TopicPartition]OffsetAndMetadata, error) {
-	if err := validateGroupID(group); err != nil {
+	if err := public(catalog.ValidateGroupID(group)); err != nil {
 		return nil, err
 	}
 	c, end, err := l.existing(ctx)
@@ -162,7 +163,7 @@ func (l *Log) DeleteGroupOffsets(ctx context.Context, group string, tps ...Topic
 		return err
 	}
 	var errs []error
-	n := max(1, coordinator.CommitBytesMax/(len(group)+topicNameBytesMax+100))
+	n := max(1, coordinator.CommitBytesMax/(len(group)+catalog.TopicNameBytesMax+100))
 	for part := range slices.Chunk(sorted(slices.Clone(tps)), n) {
 		req := coordinator.DeleteRequest{Group: group}
 		for _, tp := range part {

@@ -226,11 +226,11 @@ func (g *ConsumerGroup) take(ctx context.Context) error {
 // takeOne starts reading a partition at the given offset or, if start is not nil, at the offset
 // that start returns.
 func (g *ConsumerGroup) takeOne(ctx context.Context, o *ownedPartition, at Offset, start Start) error {
-	part, err := g.log.partition(o.tp)
+	part, err := g.log.findPartition(o.tp)
 	if err != nil {
 		return err
 	}
-	if coordinator.TopicID(part.topic.id) != o.topicID {
+	if coordinator.TopicID(part.topic.ID()) != o.topicID {
 		return topicError(o.tp.Topic, ErrTopicDeleted)
 	}
 	o.next, o.committed = at, at
@@ -251,7 +251,7 @@ func (g *ConsumerGroup) takeOne(ctx context.Context, o *ownedPartition, at Offse
 
 // dropDeleted stops reading deleted topics. The coordinator revokes their partitions.
 func (g *ConsumerGroup) dropDeleted() {
-	g.consumer.unassign(g.consumer.partitionsWhere(func(p *assignedPartition) bool { return p.part.topic.deleted.Load() })...)
+	g.consumer.unassign(g.consumer.partitionsWhere(func(p *assignedPartition) bool { return p.part.topic.entry.Deleted() })...)
 }
 
 // depart revokes all partitions and leaves the group. The caller holds g.pollLock.

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/kafka"
@@ -215,7 +216,7 @@ func TestGroupWaitsForTransactions(t *testing.T) {
 
 			began := time.Now()
 			number := c.PartitionFor("g")
-			part, err := l.partition(TopicPartition{Topic: offsetsTopic, Partition: number})
+			part, err := l.findPartition(TopicPartition{Topic: engine.OffsetsTopic, Partition: number})
 			require.NoError(t, err)
 			stored, err := part.local()
 			require.NoError(t, err)

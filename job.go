@@ -160,9 +160,9 @@ func lockLost(j *Job) error {
 func appendAcks(all []engine.Acks, jobs []*Job) []engine.Acks {
 	for _, j := range jobs {
 		s := j.source
-		i := slices.IndexFunc(all, func(a engine.Acks) bool { return a.In == s.partition.at && a.Member == s.w.member })
+		i := slices.IndexFunc(all, func(a engine.Acks) bool { return a.In == s.partition.entry.At && a.Member == s.w.member })
 		if i < 0 {
-			i, all = len(all), append(all, engine.Acks{In: s.partition.at, Group: s.w.group, Member: s.w.member})
+			i, all = len(all), append(all, engine.Acks{In: s.partition.entry.At, Group: s.w.group, Member: s.w.member})
 		}
 		all[i].List = append(all[i].List, j.ack(queue.Accept))
 	}

@@ -31,7 +31,7 @@ func TestMonitoringOpensNoPartitions(t *testing.T) {
 	}
 	for i, trim := range []Offset{0, 1, 3} { // the others have never had a record
 		store(l, int32(i))
-		require.NoError(t, topic.state.Load().partitions[i].DeleteRecords(t.Context(), trim))
+		require.NoError(t, topic.partitions()[i].DeleteRecords(t.Context(), trim))
 	}
 	require.NoError(t, l.Close())
 
@@ -86,11 +86,11 @@ func TestMonitoringOpensNoPartitions(t *testing.T) {
 		}
 		return out
 	}
-	all := l.catalog.topic("t").state.Load().partitions
+	all := l.topic(l.catalog.Topic("t")).partitions()
 	resting := ask()
 	require.Equal(t, resting, ask())
 	for _, p := range all {
-		require.Nil(t, p.at.Opened())
+		require.Nil(t, p.entry.At.Opened())
 	}
 	for i, want := range [partitions][2]int64{{0, 3}, {1, 3}, {3, 3}} {
 		require.Equal(t, want, [2]int64{resting[i].Start, resting[i].End}, i)

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/kafka"
 )
 
@@ -74,10 +76,10 @@ func (b *kafkaBackend) Text(err error) string {
 	var name *InvalidNameError
 	var config *ConfigError
 	switch {
-	case errors.As(err, &name) && name.Kind == "topic" && validateTopicName(name.Name) != nil:
-		return "Topic name is invalid: " + kafkaNameRule(name.Name)
+	case errors.As(err, &name) && name.Kind == "topic" && public(catalog.ValidateTopicName(name.Name)) != nil:
+		return "Topic name is invalid: " + catalog.KafkaNameRule(name.Name)
 	case errors.As(err, &config) && config.Property != "partitions":
-		if _, unknown := findTopicProperty(config.Property, config.Value); unknown != nil && !errors.Is(err, ErrUnusedProperty) {
+		if unknown := topicconfig.CheckName(config.Property, config.Value); unknown != nil && !errors.Is(err, ErrUnusedProperty) {
 			return "Unknown topic config name: " + config.Property
 		}
 		return invalidValueText(config)

@@ -3,6 +3,7 @@ package leat
 import (
 	"context"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/kafka"
@@ -13,7 +14,7 @@ import (
 func (b *kafkaBackend) ShareGroups() bool { return b.log.groups.shares.Supported() }
 
 func (b *kafkaBackend) ShareConfig(group string) (c share.Config, renewable bool, err error) {
-	if err := validateGroupID(group); err != nil {
+	if err := public(catalog.ValidateGroupID(group)); err != nil {
 		return c, false, err
 	}
 	c, _ = b.log.shareConfig(group)
@@ -42,7 +43,7 @@ func (b *kafkaBackend) ExchangeShare(ctx context.Context, t kafka.Topic, partiti
 		return share.Result{}, err
 	}
 	defer b.log.end()
-	leader, err := b.log.queues.Share(p.at, group)
+	leader, err := b.log.queues.Share(p.entry.At, group)
 	if err != nil {
 		return share.Result{}, err
 	}

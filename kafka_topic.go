@@ -6,8 +6,10 @@ import (
 	"errors"
 	"time"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/kafka"
 )
 
@@ -16,12 +18,12 @@ type kafkaTopic struct{ *Topic }
 
 var _ kafka.Topic = kafkaTopic{}
 
-func (t kafkaTopic) UniqueID() [16]byte { return t.id }
+func (t kafkaTopic) UniqueID() [16]byte { return t.ID() }
 
-func (t kafkaTopic) IsInternal() bool { return isInternalTopic(t.name) }
+func (t kafkaTopic) IsInternal() bool { return catalog.IsInternal(t.entry.Name) }
 
 func (t kafkaTopic) Placements() []kafka.Placement {
-	return t.log.broker.Placements(engine.TopicID(t.id))
+	return t.log.broker.Placements(t.entry.ID)
 }
 
 func (t kafkaTopic) Locate(partition int32) (kafka.Location, error) {
@@ -29,7 +31,7 @@ func (t kafkaTopic) Locate(partition int32) (kafka.Location, error) {
 	if err != nil {
 		return kafka.Location{Leader: t.log.broker.NodeID()}, err
 	}
-	return t.log.broker.Locate(p.at)
+	return t.log.broker.Locate(p.entry.At)
 }
 
 func (t kafkaTopic) Resting(partition int32) (kafka.Resting, bool) {
@@ -37,7 +39,7 @@ func (t kafkaTopic) Resting(partition int32) (kafka.Resting, bool) {
 	if err != nil {
 		return kafka.Resting{}, false
 	}
-	return t.log.broker.Resting(p.at)
+	return t.log.broker.Resting(p.entry.At)
 }
 
 func (t kafkaTopic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err error) {
@@ -45,11 +47,11 @@ func (t kafkaTopic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err e
 		return nil, err
 	}
 	defer t.log.end()
-	partitions := t.state.Load().partitions
+	partitions := t.partitions()
 	sizes = make([]kafka.ReplicaSize, 0, len(partitions))
 	for _, p := range partitions {
-		if r, ok := t.log.broker.Resting(p.at); ok {
-			sizes = append(sizes, kafka.ReplicaSize{Partition: p.number, Bytes: r.Bytes})
+		if r, ok := t.log.broker.Resting(p.entry.At); ok {
+			sizes = append(sizes, kafka.ReplicaSize{Partition: p.entry.Number, Bytes: r.Bytes})
 			continue
 		}
 		r, err := p.local()
@@ -58,30 +60,29 @@ func (t kafkaTopic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err e
 		case err != nil:
 			return sizes, err
 		default:
-			sizes = append(sizes, kafka.ReplicaSize{Partition: p.number, Bytes: r.SizeBytes()})
+			sizes = append(sizes, kafka.ReplicaSize{Partition: p.entry.Number, Bytes: r.SizeBytes()})
 		}
 	}
 	return sizes, nil
 }
 
 func (t kafkaTopic) Rules() kafka.Rules {
-	s := t.state.Load()
-	c := &s.config
+	c := t.entry.Config()
 	now := t.log.cfg.Clock.Now()
 	r := kafka.Rules{
 		Limits: recordbatch.Limits{
 			MaxBatchBytes: c.MaxMessageBytes,
 			RequireKeys:   c.CleanupPolicy.Compacts(),
-			LogAppendTime: c.TimestampType == LogAppendTime,
+			LogAppendTime: c.TimestampType == topicconfig.LogAppendTime,
 		},
-		Recompress: c.Compression != ProducerCompression,
-		Codec:      c.Compression.codec(),
+		Recompress: c.Compression != topicconfig.ProducerCompression,
+		Codec:      c.Compression.Codec(),
 		AppendTime: now.UnixMilli(),
-		Flush:      s.flushes,
-		AheadMax:   c.timestampAhead().Milliseconds(),
+		Flush:      t.entry.FlushesEachRecord(),
+		AheadMax:   c.TimestampAhead().Milliseconds(),
 	}
 	if c.Table {
-		r.Limits.Placement.Partitions = int32(len(s.partitions))
+		r.Limits.Placement.Partitions = int32(t.NumPartitions())
 	}
 	bound := func(limit time.Duration, sign time.Duration) int64 {
 		if limit == Forever {
@@ -96,5 +97,5 @@ func (t kafkaTopic) Rules() kafka.Rules {
 }
 
 func (t kafkaTopic) Configs() []kafka.ConfigEntry {
-	return topicConfigEntries(t.log, &t.state.Load().given)
+	return topicConfigEntries(t.log, t.entry.Given())
 }

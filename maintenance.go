@@ -27,18 +27,18 @@ func newMaintenance(cfg *Config) maintenance {
 
 // startMaintenance starts the background goroutines. Their timers are running when it returns.
 func (l *Log) startMaintenance() {
-	l.wg.Go(l.followQueueLeaders)
+	l.calls.Go(l.followQueueLeaders)
 	l.every(l.cfg.RetentionCheckInterval, goroutine.Retention, func(ctx context.Context) {
 		l.resumeQueues(ctx) // an earlier attempt may have failed
 		l.retainAll(ctx)
 	})
 	l.every(l.cfg.CompactionInterval, goroutine.Compaction, l.compactAll)
-	l.wg.Go(l.reclaimPromptly)
-	l.wg.Go(l.sweepExpired)
+	l.calls.Go(l.reclaimPromptly)
+	l.calls.Go(l.sweepExpired)
 	if l.cfg.ScrubBytesPerSecond >= 0 {
-		l.wg.Go(func() {
+		l.calls.Go(func() {
 			l.labels.Set(goroutine.Scrub)
-			l.store.Scrub(l.ctx, store.ScrubOptions{BytesPerSecond: l.cfg.ScrubBytesPerSecond, Delay: l.cfg.Machine.ScrubDelay})
+			l.store.Scrub(l.calls.Context(), store.ScrubOptions{BytesPerSecond: l.cfg.ScrubBytesPerSecond, Delay: l.cfg.Machine.ScrubDelay})
 		})
 	}
 }
@@ -50,16 +50,16 @@ func (l *Log) every(d time.Duration, r goroutine.Role, fn func(ctx context.Conte
 		return
 	}
 	timer := l.cfg.Clock.NewTimer(d)
-	l.wg.Go(func() {
+	l.calls.Go(func() {
 		l.labels.Set(r)
 		defer timer.Stop()
 		for {
 			select {
 			case <-timer.C():
-			case <-l.ctx.Done():
+			case <-l.calls.Context().Done():
 				return
 			}
-			fn(l.ctx)
+			fn(l.calls.Context())
 			timer.Reset(d)
 		}
 	})
@@ -72,7 +72,7 @@ func (l *Log) beginWork(ctx context.Context, turn chan struct{}) (work context.C
 		return nil, nil, err
 	}
 	work, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(l.ctx, func() { cancel(ErrClosed) })
+	stop := context.AfterFunc(l.calls.Context(), func() { cancel(ErrClosed) })
 	select {
 	case turn <- struct{}{}:
 	case <-work.Done():
@@ -109,7 +109,7 @@ func (l *Log) ledPartitions(partitions []*Partition) []*Partition {
 
 func where(partitions []*Partition, pred func(engine.Partition) bool) (out []*Partition) {
 	for _, p := range partitions {
-		if pred(p.at) {
+		if pred(p.entry.At) {
 			out = append(out, p)
 		}
 	}
@@ -124,7 +124,7 @@ const deferredBytesMin = 16 << 20
 func (l *Log) reclaim(ctx context.Context) {
 	l.engine.ReleaseSpace(ctx, deferredBytesMin)
 	l.reportReclaim(ctx, l.store.ReclaimDue(ctx))
-	l.wg.Go(func() { l.reportReclaim(l.ctx, l.store.Sweep(l.ctx)) }) // too slow in a large store for the round to wait
+	l.calls.Go(func() { l.reportReclaim(l.calls.Context(), l.store.Sweep(l.calls.Context())) }) // too slow in a large store for the round to wait
 }
 
 func (l *Log) reportReclaim(ctx context.Context, err error) {

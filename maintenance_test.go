@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/seam"
 )
 
@@ -39,10 +40,10 @@ func TestMaintenanceOpensNoPartitions(t *testing.T) {
 	require.NoError(t, l.Close())
 
 	l = openTest(t, cfg)
-	topic := l.catalog.topic("t")
+	topic := l.topic(l.catalog.Topic("t"))
 	opened := func() (n int) {
-		for _, p := range topic.state.Load().partitions {
-			if p.at.Opened() != nil {
+		for _, p := range topic.partitions() {
+			if p.entry.At.Opened() != nil {
 				n++
 			}
 		}
@@ -211,7 +212,7 @@ func TestLargeCompactionDelaysNoOther(t *testing.T) {
 		manual := mustTopic(t, l, "manual", TopicConfig{CleanupPolicy: Compact})
 		fillKey(t, l, "large", 256) // takes 23 minutes
 		time.Sleep(time.Minute)
-		require.NotNil(t, large.state.Load().partitions[0].compaction.running.Load())
+		require.NotNil(t, large.partitions()[0].compaction.running.Load())
 		require.Positive(t, l.Metrics().Compaction.BytesRead, "progress is visible")
 
 		for round := 1; round <= 2; round++ {
@@ -219,7 +220,7 @@ func TestLargeCompactionDelaysNoOther(t *testing.T) {
 				require.NoError(t, l.SetGroupOffsets(t.Context(), "g", map[TopicPartition]OffsetAndMetadata{{Topic: "large"}: {Offset: Offset(i)}}))
 			}
 			time.Sleep(20 * time.Second)
-			require.GreaterOrEqual(t, count(offsetsTopic), round)
+			require.GreaterOrEqual(t, count(engine.OffsetsTopic), round)
 			fillKey(t, l, "small", 3)
 			time.Sleep(time.Minute)
 			require.Equal(t, round, count("small"))
@@ -252,7 +253,7 @@ func TestCompactReportsCloseBetweenPartitions(t *testing.T) {
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cancel(ErrClosed)
-	_, err = topic.state.Load().partitions[0].compactNow(ctx)
+	_, err = topic.partitions()[0].compactNow(ctx)
 	require.ErrorIs(t, err, ErrClosed)
 }
 

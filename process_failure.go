@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topicconfig"
 )
 
 // failingRecord is the last record of a partition that has failed.
@@ -40,7 +41,7 @@ func (p *processing) applyFailurePolicy(ctx context.Context, h heldRecord, faile
 	}
 	both := errors.Join(err, p.tx.failure) // the function may not have wrapped the error of a Tx method
 	permanent := isPermanent(both)
-	if errors.Is(both, ErrClosed) && p.log.stopping.Err() == nil { // from a closed Producer or another Log
+	if errors.Is(both, ErrClosed) && p.log.calls.Stopping().Err() == nil { // from a closed Producer or another Log
 		permanent = isPermanent(p.tx.failure)
 	}
 	if own == nil || !policy.enabled() || permanent || errors.Is(both, store.ErrRowChanged) {
@@ -179,7 +180,7 @@ func (p *processing) postpone(h heldRecord, millis int64) error {
 	if err := cmp.Or(p.member.Pause(tp), p.member.Seek(tp, h.Offset)); errors.Is(err, ErrNotAssigned) {
 		h.of.abandoned = true // the member is lost, or the topic was deleted
 		return nil
-	} else if err != nil || millis > millisMax { // never, or too long for a Duration
+	} else if err != nil || millis > topicconfig.MillisMax { // never, or too long for a Duration
 		return err
 	}
 	ctx, cancel := context.WithCancel(p.stopping)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/topicconfig"
 )
 
 // Acks determines when a producer considers a record acknowledged.
@@ -42,7 +43,7 @@ type producerConfig struct {
 
 const (
 	defaultBatchBytes      = 1 << 20
-	batchBytesMax          = messageBytesMax
+	batchBytesMax          = topicconfig.MessageBytesMax
 	defaultBufferBytes     = 32 << 20
 	bufferBytesMin         = 64 << 10
 	defaultDeliveryTimeout = 2 * time.Minute
@@ -135,7 +136,7 @@ func (c *producerConfig) validate() error {
 func (c *producerConfig) on(l *Log, id int64) produce.Config {
 	out := produce.Config{
 		Host: host{l}, Appender: l.appender, Clock: l.cfg.Clock, Labels: &l.labels, Callouts: &l.callouts, Metrics: &l.metrics.produce, Buffers: &l.buffers,
-		ID: id, Acks: produce.Acks(c.acks), Codec: c.compression.codec(), Level: c.level, Linger: c.linger,
+		ID: id, Acks: produce.Acks(c.acks), Codec: topicconfig.Compression(c.compression).Codec(), Level: c.level, Linger: c.linger,
 		BatchBytes: c.batchBytes, BufferBytes: c.bufferBytes, NonBlocking: c.nonBlocking, DeliveryTimeout: c.deliveryTimeout,
 	}
 	if p := c.partitioner; p != nil {

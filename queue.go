@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/store"
@@ -82,7 +83,7 @@ func (l *Log) beginQueueCall(ctx context.Context, group string) error {
 	if err := l.begin(ctx); err != nil {
 		return err
 	}
-	err := cmp.Or(validateGroupID(group), l.queues.CheckQueues())
+	err := cmp.Or(public(catalog.ValidateGroupID(group)), l.queues.CheckQueues())
 	if err != nil {
 		l.end()
 	}
@@ -101,7 +102,7 @@ func (l *Log) Queues(ctx context.Context) ([]string, error) {
 			groups[group] = true
 		}
 	}
-	if err := l.eachShare(ctx, shareablePartitions(l.catalog.all()), func(_ *Partition, group string) { groups[group] = true }); err != nil {
+	if err := l.eachShare(ctx, shareablePartitions(l.allTopics()), func(_ *Partition, group string) { groups[group] = true }); err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(groups)), isRedriveGroup), nil
@@ -205,7 +206,7 @@ func (l *Log) registeredPartitions(ctx context.Context, group string) ([]*Partit
 	names, err := c.ShareTopics(ctx, group)
 	var topics []*Topic
 	for _, name := range names {
-		if t := l.catalog.topic(name); t != nil {
+		if t := l.topic(l.catalog.Topic(name)); t != nil {
 			topics = append(topics, t)
 		}
 	}
@@ -228,8 +229,8 @@ func (l *Log) sharedPartitions(ctx context.Context, group string) (partitions []
 
 func shareablePartitions(topics []*Topic) (all []*Partition) {
 	for _, t := range topics {
-		if !isInternalTopic(t.name) {
-			all = append(all, t.state.Load().partitions...)
+		if !catalog.IsInternal(t.entry.Name) {
+			all = append(all, t.partitions()...)
 		}
 	}
 	return all
@@ -239,7 +240,7 @@ func shareablePartitions(topics []*Topic) (all []*Partition) {
 func (l *Log) eachShare(ctx context.Context, all []*Partition, fn func(p *Partition, group string)) error {
 	for chunk := range slices.Chunk(all, parallelSharesMax) {
 		groups, errs := make([][]store.ShareGroup, len(chunk)), make([]error, len(chunk))
-		inParallel(len(chunk), func(i int) { groups[i], errs[i] = l.queues.ShareGroups(ctx, chunk[i].at) })
+		inParallel(len(chunk), func(i int) { groups[i], errs[i] = l.queues.ShareGroups(ctx, chunk[i].entry.At) })
 		for i, p := range chunk {
 			if err := cmp.Or(ctx.Err(), p.mapError(errs[i])); err != nil && !errors.Is(err, ErrTopicDeleted) {
 				return err
@@ -266,7 +267,7 @@ func (l *Log) registerQueue(ctx context.Context, group string, topics ...string)
 
 // alterShare returns the errors of the engine; see shareError.
 func (p *Partition) alterShare(ctx context.Context, group string, c share.Change) error {
-	leader, err := p.topic.log.queues.Share(p.at, group)
+	leader, err := p.topic.log.queues.Share(p.entry.At, group)
 	if err != nil {
 		return err
 	}
@@ -275,7 +276,7 @@ func (p *Partition) alterShare(ctx context.Context, group string, c share.Change
 
 // describeShare returns ErrUnknownGroup, along with a description, for a partition without state.
 func (p *Partition) describeShare(ctx context.Context, group string) (info share.Info, err error) {
-	leader, err := p.topic.log.queues.Share(p.at, group)
+	leader, err := p.topic.log.queues.Share(p.entry.At, group)
 	if err == nil {
 		info, err = leader.Describe(ctx)
 	}

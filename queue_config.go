@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
@@ -164,17 +165,17 @@ func queueDefaults(group string) map[string]string {
 
 func defaultDeadLetterTopic(group string) string {
 	name := properties.DeadLetterPrefix + strings.Map(func(r rune) rune {
-		if notInTopicName(r) {
+		if catalog.NotInTopicName(r) {
 			return '_'
 		}
 		return r
 	}, group)
-	if name == properties.DeadLetterPrefix+group && len(name) <= topicNameBytesMax {
+	if name == properties.DeadLetterPrefix+group && len(name) <= catalog.TopicNameBytesMax {
 		return name
 	}
 	sum := sha256.Sum256([]byte(group))
 	suffix := "-" + hex.EncodeToString(sum[:4])
-	return name[:min(len(name), topicNameBytesMax-len(suffix))] + suffix
+	return name[:min(len(name), catalog.TopicNameBytesMax-len(suffix))] + suffix
 }
 
 func groupResource(group string) raftmeta.Resource {

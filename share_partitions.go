@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/wire"
@@ -75,7 +76,7 @@ func (s sharePartitions) Describe(ctx context.Context, group string, tp coordina
 		if all[i].NoState = errors.Is(err, ErrUnknownGroup); err == nil || all[i].NoState {
 			all[i].StartOffset, all[i].Lag = info.Start, info.Lag()
 			all[i].Counts = shareCounts(&info)
-			if at, err := s.l.broker.Locate(p.at); err == nil { // otherwise the epoch is unknown
+			if at, err := s.l.broker.Locate(p.entry.At); err == nil { // otherwise the epoch is unknown
 				all[i].LeaderEpoch = at.Epoch
 			}
 		} else {
@@ -91,7 +92,7 @@ func shareCounts(i *share.Info) wire.QueueCounts {
 }
 
 func (s sharePartitions) partition(id coordinator.TopicID, number int32) (*Partition, error) {
-	t := s.l.catalog.topicByID(TopicID(id))
+	t := s.l.topic(s.l.catalog.ByID(engine.TopicID(id)))
 	if t == nil {
 		return nil, ErrTopicDeleted
 	}
@@ -101,9 +102,9 @@ func (s sharePartitions) partition(id coordinator.TopicID, number int32) (*Parti
 // shareStart resolves a value of share.auto.offset.reset.
 func (p *Partition) shareStart(ctx context.Context, start string) (offset Offset, err error) {
 	if d, ok := properties.ShareResetDuration(start); ok {
-		offset, _, err = p.at.OffsetForTime(ctx, p.topic.log.cfg.Clock.Now().Add(-d).UnixMilli())
+		offset, _, err = p.entry.At.OffsetForTime(ctx, p.topic.log.cfg.Clock.Now().Add(-d).UnixMilli())
 	} else if start == "latest" {
-		offset, err = p.at.StableEnd(ctx)
+		offset, err = p.entry.At.StableEnd(ctx)
 	}
 	return offset, err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topicconfig"
 )
 
 // Table is a key-value view of a topic that has TopicConfig.Table set. The latest record of each
@@ -48,15 +49,14 @@ func (t *Table) Topic() *Topic { return t.topic }
 
 // partitions returns the topic's partitions, or an error if the topic is not a table.
 func (t *Table) partitions() ([]*Partition, error) {
-	if t.topic.deleted.Load() {
-		return nil, topicError(t.topic.name, ErrTopicDeleted)
+	if t.topic.entry.Deleted() {
+		return nil, topicError(t.topic.entry.Name, ErrTopicDeleted)
 	}
-	s := t.topic.state.Load()
-	if !s.config.Table {
-		return nil, topicError(t.topic.name, &ConfigError{Property: tableProperty, Value: "false",
+	if !t.topic.entry.Config().Table {
+		return nil, topicError(t.topic.entry.Name, &ConfigError{Property: topicconfig.TableProperty, Value: "false",
 			Rule: "must be true for a table: set TopicConfig.Table"})
 	}
-	return s.partitions, nil
+	return t.topic.partitions(), nil
 }
 
 // open opens the local partitions, so that a later engine.Rows view includes all their rows, and
@@ -71,7 +71,7 @@ func (t *Table) open() ([]engine.Partition, error) {
 		if _, err := p.local(); err != nil && !errors.Is(err, engine.ErrNoReplica) {
 			return nil, err
 		}
-		at[i] = p.at
+		at[i] = p.entry.At
 	}
 	return at, nil
 }
@@ -79,7 +79,7 @@ func (t *Table) open() ([]engine.Partition, error) {
 // partition returns the partition that holds the row for key.
 func (t *Table) partition(key []byte) (*Partition, error) {
 	if key == nil {
-		return nil, &InvalidRecordError{Topic: t.topic.name, Rule: "row key must not be nil (it may be empty)"}
+		return nil, &InvalidRecordError{Topic: t.topic.entry.Name, Rule: "row key must not be nil (it may be empty)"}
 	}
 	parts, err := t.partitions()
 	if err != nil {
@@ -91,7 +91,7 @@ func (t *Table) partition(key []byte) (*Partition, error) {
 // record converts a row to a Record. The caller owns the bytes.
 func (t *Table) record(r *produce.Row) Record {
 	t.notePlacement(r.Partition, r.Key)
-	return Record{Topic: t.topic.name, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time(), Key: r.Key, Value: r.Value, Headers: r.Headers}
+	return Record{Topic: t.topic.entry.Name, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time(), Key: r.Key, Value: r.Value, Headers: r.Headers}
 }
 
 // mapError translates a store error into this package's errors, adding the topic name.
@@ -127,11 +127,11 @@ func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err err
 		return Record{}, false, err
 	}
 	check := t.startExpiryCheck()
-	row, ok, err := p.at.Row(ctx, key)
+	row, ok, err := p.entry.At.Row(ctx, key)
 	if err != nil || !ok || check.expired(t, &row) {
 		return Record{}, false, p.mapError(err)
 	}
-	return t.record(&produce.Row{Partition: p.number, Row: row}), true, nil
+	return t.record(&produce.Row{Partition: p.entry.Number, Row: row}), true, nil
 }
 
 // Range is [Table.Scan] of the keys in [from, to), in ascending order. A nil bound is unbounded.

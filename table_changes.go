@@ -166,7 +166,7 @@ func (f *changeFeed) open(ctx context.Context, from TablePosition) (ends []Offse
 		f.cursors = from.cursors()
 	}
 	f.reported = slices.Clone(f.cursors)
-	f.position = TablePosition{topic: topic.id, keys: f.keys.fingerprint(), base: slices.Clone(f.cursors)}
+	f.position = TablePosition{topic: topic.ID(), keys: f.keys.fingerprint(), base: slices.Clone(f.cursors)}
 	return ends, nil
 }
 
@@ -217,7 +217,7 @@ func (f *changeFeed) follow(ctx context.Context) error {
 // change yields a record, unless it is older than an initial row.
 func (f *changeFeed) change(ctx context.Context, shared *watch.Record) error {
 	own, topic := shared.Clone(), f.t.topic
-	r := Record{Topic: topic.name, Partition: own.Partition, Offset: own.Offset, LeaderEpoch: own.LeaderEpoch,
+	r := Record{Topic: topic.entry.Name, Partition: own.Partition, Offset: own.Offset, LeaderEpoch: own.LeaderEpoch,
 		Timestamp: timestamp(own.Timestamp), Key: own.Key, Value: own.Value, Headers: own.Headers}
 	topic.log.metrics.delivered(1)
 	c := &f.cursors[r.Partition]
@@ -283,8 +283,8 @@ func (f *changeFeed) emit(kind ChangeKind, r Record) error {
 // checkPosition returns an error unless Changes can resume at from. It returns the high watermarks.
 func (t *Table) checkPosition(ctx context.Context, parts []*Partition, keys KeyRange, from TablePosition) (ends []Offset, err error) {
 	switch {
-	case from.topic != t.topic.id:
-		return nil, t.positionError("has ID %v, but the position belongs to ID %v: another table, or a deleted one", t.topic.id, from.topic)
+	case from.topic != t.topic.ID():
+		return nil, t.positionError("has ID %v, but the position belongs to ID %v: another table, or a deleted one", t.topic.ID(), from.topic)
 	case from.keys != keys.fingerprint():
 		return nil, t.positionError("was read with another key range")
 	case len(from.base) != len(parts):
@@ -311,7 +311,7 @@ func (t *Table) checkPosition(ctx context.Context, parts []*Partition, keys KeyR
 			if _, err := lastRead.assign(p, c.seen-1); err != nil {
 				return nil, err
 			}
-			unverified[p.number] = true
+			unverified[p.entry.Number] = true
 		}
 		ends = append(ends, end)
 	}
@@ -333,7 +333,7 @@ func (t *Table) checkPosition(ctx context.Context, parts []*Partition, keys KeyR
 		}
 	}
 	for n := range unverified { // the offset has no record: either it was removed, or it is now a marker
-		if p := parts[n].at.Opened(); p != nil && hasMarkerAt(p, cursors[n].seen-1) {
+		if p := parts[n].entry.At.Opened(); p != nil && hasMarkerAt(p, cursors[n].seen-1) {
 			return nil, replaced(n)
 		}
 	}
@@ -352,5 +352,5 @@ func hasMarkerAt(p *store.Partition, offset Offset) bool {
 }
 
 func (t *Table) positionError(format string, args ...any) error {
-	return fmt.Errorf("%w: topic %q %s", ErrInvalidPosition, t.topic.name, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%w: topic %q %s", ErrInvalidPosition, t.topic.entry.Name, fmt.Sprintf(format, args...))
 }

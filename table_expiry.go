@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/expiry"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topicconfig"
 )
 
 // ExpiresAt returns a header that makes a record's row expire at t, rounded down to a millisecond,
@@ -37,7 +38,7 @@ func (tx *Tx) PutWithTTL(t *Table, key, value []byte, ttl time.Duration) error {
 	}
 	switch {
 	case t.ttl() == 0:
-		return topicError(t.topic.name, &ConfigError{Property: rowTTLProperty, Value: "0",
+		return topicError(t.topic.entry.Name, &ConfigError{Property: topicconfig.RowTTLProperty, Value: "0",
 			Rule: "must be set for rows to expire: set TopicConfig.RowTTL to a duration, or to Forever (-1) for no default TTL"})
 	case ttl == Forever:
 		return tx.put(t, key, value, expiresAtMillis(expiry.Never))
@@ -47,7 +48,7 @@ func (tx *Tx) PutWithTTL(t *Table, key, value []byte, ttl time.Duration) error {
 	return tx.put(t, key, value, ExpiresAt(tx.log.cfg.Clock.Now().Add(ttl)))
 }
 
-func (t *Table) ttl() expiry.TTL { return expiry.TTL(t.topic.state.Load().config.RowTTL) }
+func (t *Table) ttl() expiry.TTL { return expiry.TTL(t.topic.entry.Config().RowTTL) }
 
 // expiryCheck checks the rows of one read operation against a single time, so that the operation
 // sees a snapshot.
@@ -119,13 +120,13 @@ func (tx *Tx) hideExpired(t *Table, r *produce.Row) (expired bool, err error) {
 	if expired := x.expired(t, &r.Row); !expired || tx.readOnly {
 		return expired, nil
 	}
-	p := t.topic.state.Load().partitions[r.Partition]
-	if r.Offset < 0 || tx.do.WroteSince(0, p.at, r.Key) {
+	p := t.topic.partitions()[r.Partition]
+	if r.Offset < 0 || tx.do.WroteSince(0, p.entry.At, r.Key) {
 		// The function may have rewritten the row since the scan began.
-		if latest, ok, err := tx.do.Get(p.at, r.Key); err != nil || !ok || !x.expired(t, &latest) {
+		if latest, ok, err := tx.do.Get(p.entry.At, r.Key); err != nil || !ok || !x.expired(t, &latest) {
 			return true, p.mapError(err)
 		}
-		return true, public(tx.do.Expire(tx.ctx, t.topic.name, p.number, r.Key))
+		return true, public(tx.do.Expire(tx.ctx, t.topic.entry.Name, p.entry.Number, r.Key))
 	}
 	if x.keys == nil {
 		x.keys = make(map[*Partition][][]byte)
@@ -133,7 +134,7 @@ func (tx *Tx) hideExpired(t *Table, r *produce.Row) (expired bool, err error) {
 	x.keys[p] = append(x.keys[p], bytes.Clone(r.Key)) // the row's key shares memory with its value
 	if x.bytes += len(r.Key) + tombstoneOverhead; x.bytes <= txTombstoneBytes {
 		if !x.overflowed {
-			err = public(tx.do.Expire(tx.ctx, t.topic.name, p.number, r.Key))
+			err = public(tx.do.Expire(tx.ctx, t.topic.entry.Name, p.entry.Number, r.Key))
 		}
 		if !isTooLarge(err) {
 			return true, err
@@ -190,9 +191,9 @@ func (p *Partition) tryDeleteExpired(ctx context.Context, keys [][]byte, check *
 	do.View = func() (engine.Rows, error) { return l.committer.Rows(ctx, true) }
 	defer func() { err = cmp.Or(err, l.mapError(do.EndReads(false))) }()
 	for _, key := range keys {
-		row, ok, err := do.Get(p.at, key)
+		row, ok, err := do.Get(p.entry.At, key)
 		if ok && check.expired(t, &row) {
-			err = cmp.Or(err, do.Expire(ctx, p.topic.name, p.number, key))
+			err = cmp.Or(err, do.Expire(ctx, p.topic.entry.Name, p.entry.Number, key))
 		}
 		if err != nil {
 			return p.mapError(err)
@@ -212,15 +213,4 @@ func (p *Partition) tryDeleteExpired(ctx context.Context, keys [][]byte, check *
 		_, err := l.committer.Commit(ctx, list, seen, nil)
 		return l.mapError(err)
 	})
-}
-
-// warnOfIgnoredRetention logs that a table sets a retention limit. Rejecting the limit would break
-// existing programs, and enforcing it would delete their rows. old is nil for a new Topic.
-func (t *Topic) warnOfIgnoredRetention(old, now *topicState) {
-	ignores := func(s *topicState) bool {
-		return s != nil && s.given.Table && (s.given.Retention > 0 || s.given.RetentionBytes > 0)
-	}
-	if ignores(now) && !ignores(old) {
-		t.log.cfg.Logger.Warn("retention has no effect on a table; to expire rows, set TopicConfig.RowTTL ("+rowTTLProperty+")", "topic", t.name)
-	}
 }

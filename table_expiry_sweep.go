@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/expiry"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topicconfig"
 )
 
 const (
@@ -74,7 +76,7 @@ func (l *Log) sweepExpired() {
 	for {
 		select {
 		case <-l.maintenance.ttlChanges.signal:
-		case <-l.ctx.Done():
+		case <-l.calls.Context().Done():
 			return
 		}
 		l.sweepTables()
@@ -108,7 +110,7 @@ func (l *Log) sweepTables() {
 			}
 		case <-l.maintenance.ttlChanges.signal:
 			l.updateSweeps(tables, active)
-		case <-l.ctx.Done():
+		case <-l.calls.Context().Done():
 			return
 		}
 	}
@@ -118,21 +120,22 @@ func (l *Log) sweepTables() {
 // the same, and otherwise becomes active.
 func (l *Log) updateSweeps(tables, active map[TopicID]*tableSweep) {
 	for id := range l.maintenance.ttlChanges.take() {
-		var s *topicState
-		if topic := l.catalog.topicByID(id); topic != nil {
-			s = topic.state.Load()
+		var s *topicconfig.Config
+		topic := l.topic(l.catalog.ByID(engine.TopicID(id)))
+		if topic != nil {
+			s = topic.entry.Config()
 		}
-		if s == nil || s.config.RowTTL == 0 || !s.config.Table {
+		if s == nil || s.RowTTL == 0 || !s.Table {
 			delete(tables, id)
 			delete(active, id)
 			continue
 		}
-		ttl := expiry.TTL(s.config.RowTTL)
+		ttl := expiry.TTL(s.RowTTL)
 		if old := tables[id]; old != nil && old.ttl == ttl {
 			continue
 		}
 		t := &tableSweep{ttl: ttl}
-		for _, p := range s.partitions {
+		for _, p := range topic.partitions() {
 			t.partitions = append(t.partitions, &partitionSweep{Sweeper: expiry.Sweeper{TTL: ttl}, p: p})
 		}
 		t.active = slices.Clone(t.partitions)
@@ -143,7 +146,7 @@ func (l *Log) updateSweeps(tables, active map[TopicID]*tableSweep) {
 // round takes one step in each active partition, and reports whether any has work left.
 func (t *tableSweep) round(d *recordbatch.Decompressor) (more bool) {
 	t.active = slices.DeleteFunc(t.active, func(s *partitionSweep) bool {
-		if !s.p.topic.log.engine.Leads(s.p.at) {
+		if !s.p.topic.log.engine.Leads(s.p.entry.At) {
 			return true
 		}
 		res, err := s.step(d)
@@ -156,7 +159,7 @@ func (t *tableSweep) round(d *recordbatch.Decompressor) (more bool) {
 
 func (s *partitionSweep) step(d *recordbatch.Decompressor) (expiry.Result, error) {
 	l := s.p.topic.log
-	if err := l.begin(l.ctx); err != nil {
+	if err := l.begin(l.calls.Context()); err != nil {
 		return expiry.Result{}, err
 	}
 	defer l.end()
@@ -166,7 +169,7 @@ func (s *partitionSweep) step(d *recordbatch.Decompressor) (expiry.Result, error
 	}
 	now := l.cfg.Clock.Now()
 	res, err := s.Step(local, now.UnixMilli(), d, func(keys [][]byte) error {
-		ctx, cancel := context.WithTimeout(l.ctx, sweepTimeout)
+		ctx, cancel := context.WithTimeout(l.calls.Context(), sweepTimeout)
 		defer cancel()
 		return s.p.deleteExpired(ctx, keys, expiryCheck{now}, false)
 	})
@@ -179,12 +182,12 @@ func (s *partitionSweep) report(res expiry.Result, err error) {
 	if res.Malformed && !s.warned {
 		s.warned = true
 		t.log.cfg.Logger.Warn("ignoring header "+expiry.Header+", which must be Unix milliseconds as a decimal integer",
-			"topic", t.name, "partition", s.p.number, "offset", res.MalformedAt)
+			"topic", t.entry.Name, "partition", s.p.entry.Number, "offset", res.MalformedAt)
 	}
-	failing := err != nil && t.log.ctx.Err() == nil &&
+	failing := err != nil && t.log.calls.Context().Err() == nil &&
 		!errors.Is(err, store.ErrRowChanged) && !errors.Is(err, ErrTopicDeleted) && !errors.Is(err, ErrClosed)
 	if failing && !s.failing {
-		t.log.cfg.Logger.Warn("deleting expired rows failed", "topic", t.name, "partition", s.p.number, "err", err)
+		t.log.cfg.Logger.Warn("deleting expired rows failed", "topic", t.entry.Name, "partition", s.p.entry.Number, "err", err)
 	}
 	s.failing = failing
 }

@@ -26,7 +26,7 @@ type placementScan struct {
 
 // misplacedCopies returns the partitions other than home that have a row with the key.
 func (t *Table) misplacedCopies(ctx context.Context, home *Partition, key []byte) (numbers []int32, err error) {
-	parts := t.topic.state.Load().partitions
+	parts := t.topic.partitions()
 	for _, p := range parts {
 		if p == home {
 			continue
@@ -43,12 +43,12 @@ func (t *Table) misplacedCopies(ctx context.Context, home *Partition, key []byte
 		if scan.done && !scan.found {
 			continue
 		}
-		_, exists, err := p.at.Row(ctx, key)
+		_, exists, err := p.entry.At.Row(ctx, key)
 		if err != nil {
 			return nil, p.mapError(err)
 		}
 		if exists {
-			numbers = append(numbers, p.number)
+			numbers = append(numbers, p.entry.Number)
 		}
 	}
 	return numbers, nil
@@ -56,7 +56,7 @@ func (t *Table) misplacedCopies(ctx context.Context, home *Partition, key []byte
 
 // scanPlacement scans the next page of rows. A nil scan starts at the first row.
 func (p *Partition) scanPlacement(ctx context.Context, scan *placementScan, partitions int) (_ *placementScan, err error) {
-	if _, err := p.at.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) { // opens the partition for the view
+	if _, err := p.entry.At.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) { // opens the partition for the view
 		return nil, err
 	}
 	view, err := p.topic.log.committer.Rows(ctx, true)
@@ -68,8 +68,8 @@ func (p *Partition) scanPlacement(ctx context.Context, scan *placementScan, part
 	if scan != nil {
 		from = scan.next
 	}
-	at, scanned := recordbatch.Placement{Partition: p.number, Partitions: int32(partitions)}, 0
-	for row, err := range view.Rows(p.at, store.KeyRange{From: from}) {
+	at, scanned := recordbatch.Placement{Partition: p.entry.Number, Partitions: int32(partitions)}, 0
+	for row, err := range view.Rows(p.entry.At, store.KeyRange{From: from}) {
 		switch {
 		case err != nil:
 			return nil, err
@@ -86,7 +86,7 @@ func (p *Partition) scanPlacement(ctx context.Context, scan *placementScan, part
 // notePlacement records that a read has found a misplaced row. During a rolling upgrade, a leader of
 // an earlier version can still accept one after the scan has ended.
 func (t *Table) notePlacement(number int32, key []byte) {
-	parts := t.topic.state.Load().partitions
+	parts := t.topic.partitions()
 	if at := (recordbatch.Placement{Partition: number, Partitions: int32(len(parts))}); !at.Holds(key) {
 		parts[number].placement.Store(&placementScan{done: true, found: true})
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topicconfig"
 )
 
 // manualClock has the time that a test sets, and timers that never fire, so that only transactions
@@ -140,7 +141,7 @@ func TestDeleteExpiredKeepsRewrittenRow(t *testing.T) {
 		put(t, l, table, "a=1", "b=1")
 		clock.ms.Store(1000)
 		l.committer = &interposedCommitter{l.committer, func() { put(t, l, table, "a=2") }}
-		p := table.topic.state.Load().partitions[0]
+		p := table.topic.partitions()[0]
 		require.NoError(t, p.deleteExpired(t.Context(), [][]byte{[]byte("a"), []byte("b")}, expiryCheck{time.UnixMilli(1000)}, false))
 		require.Equal(t, []string{"a=1", "b=1", "a=2", "b"}, recordedChanges(t, l))
 	})
@@ -217,7 +218,7 @@ func TestTableKeepsPolicyWithOtherDefaults(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, []string{"a=1"}, rows(t, table.Range(ctx, nil, nil)))
 				// A cluster's metadata reaches the Log in this form.
-				require.Equal(t, Compact, l.configOf("t", engine.Settings{Properties: map[string]string{tableProperty: "true"}}).CleanupPolicy)
+				require.Equal(t, topicconfig.Compact, l.catalog.ConfigOf("t", engine.Settings{Properties: map[string]string{topicconfig.TableProperty: "true"}}).CleanupPolicy)
 				require.NoError(t, l.Close())
 			}
 		})

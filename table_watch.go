@@ -5,7 +5,7 @@ import (
 	"errors"
 	"iter"
 
-	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/watch"
 )
 
@@ -43,7 +43,7 @@ func (t *Table) newest(ctx context.Context, r *Record) (Offset, error) {
 	if err != nil {
 		return 0, err
 	}
-	row, ok, err := p.at.Row(ctx, r.Key)
+	row, ok, err := p.entry.At.Row(ctx, r.Key)
 	if !ok {
 		row.Offset = -1
 	}
@@ -52,7 +52,7 @@ func (t *Table) newest(ctx context.Context, r *Record) (Offset, error) {
 
 // newWatchHub returns the hub that serves all loops of Table.Changes.
 func (l *Log) newWatchHub() *watch.Hub {
-	return watch.NewHub(watch.Options{Closing: l.stopping, Begin: l.begin, End: l.end, Fetched: l.metrics.fetched,
+	return watch.NewHub(watch.Options{Closing: l.calls.Stopping(), Begin: l.begin, End: l.end, Fetched: l.metrics.fetched,
 		Logger: l.cfg.Logger, Labels: &l.labels, BufferBytes: watch.BufferBytes})
 }
 
@@ -67,11 +67,11 @@ func (t *Table) newWatcher(ctx context.Context) (*watch.Watcher, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l.watches.Watch(watch.Table{ID: engine.TopicID(t.topic.id), Name: t.topic.name, Partitions: parts,
-		Err: t.topic.state.Load().partitions[0].checkDeleted,
+	return l.watches.Watch(watch.Table{ID: t.topic.entry.ID, Name: t.topic.entry.Name, Partitions: parts,
+		Err: t.topic.partitions()[0].checkDeleted,
 		Notify: func(wake chan<- struct{}) func() {
-			l.catalog.watch(wake)
-			return func() { l.catalog.unwatch(wake) }
+			l.catalog.Watch("", wake)
+			return func() { l.catalog.Unwatch("", wake) }
 		}})
 }
 
@@ -84,7 +84,7 @@ func (t *Table) watchError(err error) error {
 	case !ok:
 		return err
 	case read.Next > 0:
-		return &CorruptRecordsError{Topic: t.topic.name, Partition: read.Partition, Offset: read.Offset, Next: read.Next, Err: read.Err}
+		return &CorruptRecordsError{Topic: t.topic.entry.Name, Partition: read.Partition, Offset: read.Offset, Next: read.Next, Err: read.Err}
 	}
-	return mapPartitionError(t.topic.name, read.Partition, read.Err)
+	return public(catalog.PartitionError(t.topic.entry.Name, read.Partition, read.Err))
 }

@@ -1,9 +1,9 @@
 package leat
 
 import (
-	"cmp"
-	"strconv"
 	"time"
+
+	"github.com/leatlog/leat/internal/topicconfig"
 )
 
 const (
@@ -17,15 +17,6 @@ const (
 	// Unlimited is an unlimited size.
 	Unlimited int64 = -1
 )
-
-// The limits of TopicConfig.
-const (
-	partitionsMax        = 100_000
-	messageBytesMax      = 256 << 20
-	minInSyncReplicasMax = 1<<15 - 1
-)
-
-const messageTimestampAfterMaxDefault = time.Hour
 
 // TopicConfig configures a topic. A zero field inherits from Config.TopicDefaults or, if that is
 // also zero, takes the default documented on the field. Durations must be whole milliseconds; sizes
@@ -147,83 +138,180 @@ type TopicConfig struct {
 	RowTTL time.Duration `json:"row_ttl_ns,omitempty"`
 
 	// texts holds the property values that Kafka clients set and the fields cannot represent.
-	texts configTexts
+	texts topicconfig.Texts
 }
 
-// defaultTopicConfig returns the built-in defaults.
-func defaultTopicConfig() TopicConfig {
+// Properties returns every topic property under its Kafka name, with defaults for those that c does
+// not set. The caller owns the map.
+func (c TopicConfig) Properties() map[string]string { return c.internal().Properties() }
+
+// SetProperty sets the field for the Kafka property name. value is in Kafka's format; surrounding
+// whitespace is ignored. Values that Kafka accepts but the field cannot represent are rounded: 0
+// becomes 1 byte or 1 ms, and durations above 292 years become Forever.
+//
+// It returns a [*ConfigError] and leaves c unchanged for an invalid value, an unknown property, or
+// a Kafka property that does not apply to leat. The last also matches [ErrUnusedProperty], so that
+// callers importing a Kafka config can skip it. Cross-field rules are checked when the config is
+// used.
+func (c *TopicConfig) SetProperty(name, value string) error {
+	return c.edit(func(c *topicconfig.Config) error { return c.SetProperty(name, value) })
+}
+
+// ResetProperty zeroes the field for the Kafka property name, so that it inherits again. For a name
+// without a field it returns the same errors as SetProperty.
+func (c *TopicConfig) ResetProperty(name string) error {
+	return c.edit(func(c *topicconfig.Config) error { return c.ResetProperty(name) })
+}
+
+func (c *TopicConfig) edit(fn func(*topicconfig.Config) error) error {
+	edited := c.internal()
+	err := fn(&edited)
+	*c = publicTopicConfig(&edited)
+	return public(err)
+}
+
+func (c TopicConfig) internal() topicconfig.Config {
+	return topicconfig.Config{
+		Partitions:                c.Partitions,
+		ReplicationFactor:         c.ReplicationFactor,
+		CleanupPolicy:             topicconfig.CleanupPolicy(c.CleanupPolicy),
+		Retention:                 c.Retention,
+		RetentionBytes:            c.RetentionBytes,
+		MaxMessageBytes:           c.MaxMessageBytes,
+		MinCompactionLag:          c.MinCompactionLag,
+		MaxCompactionLag:          c.MaxCompactionLag,
+		SegmentAge:                c.SegmentAge,
+		SegmentBytes:              c.SegmentBytes,
+		DeleteRetention:           c.DeleteRetention,
+		MinCleanableDirtyRatio:    c.MinCleanableDirtyRatio,
+		Compression:               topicconfig.Compression(c.Compression),
+		TimestampType:             topicconfig.TimestampType(c.TimestampType),
+		MessageTimestampBeforeMax: c.MessageTimestampBeforeMax,
+		MessageTimestampAfterMax:  c.MessageTimestampAfterMax,
+		MinInSyncReplicas:         c.MinInSyncReplicas,
+		DedicatedShards:           c.DedicatedShards,
+		Table:                     c.Table,
+		RowTTL:                    c.RowTTL,
+		Texts:                     c.texts,
+	}
+}
+
+func publicTopicConfig(c *topicconfig.Config) TopicConfig {
 	return TopicConfig{
-		Partitions:                1,
-		CleanupPolicy:             Delete,
-		Retention:                 7 * 24 * time.Hour,
-		RetentionBytes:            Unlimited,
-		MaxMessageBytes:           1_048_588,
-		MinCompactionLag:          AtOnce,
-		MaxCompactionLag:          Forever,
-		SegmentAge:                10 * time.Minute,
-		SegmentBytes:              16 << 20,
-		DeleteRetention:           24 * time.Hour,
-		MinCleanableDirtyRatio:    0.5,
-		Compression:               ProducerCompression,
-		TimestampType:             CreateTime,
-		MessageTimestampBeforeMax: Forever,
-		MessageTimestampAfterMax:  messageTimestampAfterMaxDefault,
-		MinInSyncReplicas:         1,
-		DedicatedShards:           -1,
+		Partitions:                c.Partitions,
+		ReplicationFactor:         c.ReplicationFactor,
+		CleanupPolicy:             CleanupPolicy(c.CleanupPolicy),
+		Retention:                 c.Retention,
+		RetentionBytes:            c.RetentionBytes,
+		MaxMessageBytes:           c.MaxMessageBytes,
+		MinCompactionLag:          c.MinCompactionLag,
+		MaxCompactionLag:          c.MaxCompactionLag,
+		SegmentAge:                c.SegmentAge,
+		SegmentBytes:              c.SegmentBytes,
+		DeleteRetention:           c.DeleteRetention,
+		MinCleanableDirtyRatio:    c.MinCleanableDirtyRatio,
+		Compression:               Compression(c.Compression),
+		TimestampType:             TimestampType(c.TimestampType),
+		MessageTimestampBeforeMax: c.MessageTimestampBeforeMax,
+		MessageTimestampAfterMax:  c.MessageTimestampAfterMax,
+		MinInSyncReplicas:         c.MinInSyncReplicas,
+		DedicatedShards:           c.DedicatedShards,
+		Table:                     c.Table,
+		RowTTL:                    c.RowTTL,
+		texts:                     c.Texts,
 	}
 }
 
-// inherit returns c with each zero field taken from parent.
-func (c TopicConfig) inherit(parent TopicConfig) TopicConfig {
-	c.Partitions = cmp.Or(c.Partitions, parent.Partitions)
-	c.ReplicationFactor = cmp.Or(c.ReplicationFactor, parent.ReplicationFactor)
-	for i := range topicProperties {
-		topicProperties[i].inherit(&c, &parent)
-	}
-	return c
+// CleanupPolicy determines how a topic's old records are removed. Kafka's cleanup.policy.
+type CleanupPolicy uint8
+
+// The cleanup policies. The zero value inherits.
+const (
+	// Delete removes records that are older than TopicConfig.Retention or that
+	// make the partition larger than TopicConfig.RetentionBytes. The default.
+	Delete CleanupPolicy = iota + 1
+	// Compact keeps at least the last record of each key.
+	Compact
+	// CompactDelete does both.
+	CompactDelete
+)
+
+// Deletes reports whether the policy deletes old records regardless of their key.
+func (p CleanupPolicy) Deletes() bool { return topicconfig.CleanupPolicy(p).Deletes() }
+
+// Compacts reports whether the policy removes records superseded by a later record with the same
+// key.
+func (p CleanupPolicy) Compacts() bool { return topicconfig.CleanupPolicy(p).Compacts() }
+
+// String returns Kafka's spelling, and "default" for the zero value.
+func (p CleanupPolicy) String() string { return topicconfig.CleanupPolicy(p).String() }
+
+// MarshalText encodes the policy as String does. It returns a [*ConfigError] for an unknown value.
+func (p CleanupPolicy) MarshalText() ([]byte, error) {
+	text, err := topicconfig.CleanupPolicy(p).MarshalText()
+	return text, public(err)
 }
 
-// withDefaults returns c with each zero field set to its built-in default. Apply the Log's defaults
-// first: c.inherit(defaults).withDefaults().
-func (c TopicConfig) withDefaults() TopicConfig { return c.inherit(defaultTopicConfig()) }
-
-// timestampAhead returns how far ahead of the clock a timestamp is still plausible. Later
-// timestamps were accepted under another config or a wrong clock. For a topic that accepts any
-// timestamp, the default limit applies.
-func (c *TopicConfig) timestampAhead() time.Duration {
-	if c.MessageTimestampAfterMax == Forever {
-		return messageTimestampAfterMaxDefault
-	}
-	return c.MessageTimestampAfterMax
+// UnmarshalText accepts what MarshalText returns.
+func (p *CleanupPolicy) UnmarshalText(text []byte) error {
+	return public((*topicconfig.CleanupPolicy)(p).UnmarshalText(text))
 }
 
-// validate returns a *ConfigError for the first invalid field. Zero fields are valid, and
-// cross-field rules apply only to fields that are set; validate the result of withDefaults to check
-// them all.
-func (c TopicConfig) validate() error {
-	if c.Partitions < 0 || c.Partitions > partitionsMax {
-		return &ConfigError{Property: "partitions", Value: strconv.Itoa(c.Partitions), Rule: "must be from 1 to 100000"}
-	}
-	if c.ReplicationFactor < 0 || c.ReplicationFactor > replicationFactorMax {
-		return &ConfigError{Property: "replication.factor", Value: strconv.Itoa(c.ReplicationFactor), Rule: "must be from 1 to 64"}
-	}
-	for i := range topicProperties {
-		p := &topicProperties[i]
-		if p.valid(&c) {
-			continue
-		}
-		return &ConfigError{Property: p.name, Value: p.show(&c), Rule: p.rule}
-	}
-	if c.MinCompactionLag > 0 && c.MaxCompactionLag > 0 && c.MinCompactionLag > c.MaxCompactionLag {
-		return &ConfigError{
-			Property: "min.compaction.lag.ms",
-			Value:    strconv.FormatInt(c.MinCompactionLag.Milliseconds(), 10),
-			Rule:     "must not be greater than max.compaction.lag.ms, which is " + strconv.FormatInt(c.MaxCompactionLag.Milliseconds(), 10),
-		}
-	}
-	if c.Table && c.CleanupPolicy != Compact && c.CleanupPolicy != 0 {
-		return &ConfigError{Property: tableProperty, Value: "true", Rule: "requires cleanup.policy compact, not " + c.CleanupPolicy.String() +
-			"; to expire rows, set " + rowTTLProperty}
-	}
-	return nil
+// Compression is the compression codec of a record batch. Kafka's compression.type.
+type Compression uint8
+
+// The compression codecs. The zero value inherits.
+const (
+	// ProducerCompression stores batches as the producer compressed them. It is the default for
+	// topics and is not valid for producers.
+	ProducerCompression Compression = iota + 1
+	// Uncompressed stores and sends records as they are.
+	Uncompressed
+	// Gzip compresses with gzip.
+	Gzip
+	// Snappy compresses with Snappy in the framing that Kafka's clients use.
+	Snappy
+	// LZ4 compresses with LZ4's frame format.
+	LZ4
+	// Zstd compresses with Zstandard.
+	Zstd
+)
+
+// String returns Kafka's spelling, and "default" for the zero value.
+func (c Compression) String() string { return topicconfig.Compression(c).String() }
+
+// MarshalText encodes the codec as String does. It returns a [*ConfigError] for an unknown value.
+func (c Compression) MarshalText() ([]byte, error) {
+	text, err := topicconfig.Compression(c).MarshalText()
+	return text, public(err)
+}
+
+// UnmarshalText accepts what MarshalText returns.
+func (c *Compression) UnmarshalText(text []byte) error {
+	return public((*topicconfig.Compression)(c).UnmarshalText(text))
+}
+
+// TimestampType selects the source of a topic's record timestamps. Kafka's message.timestamp.type.
+type TimestampType uint8
+
+// The timestamp types. The zero value inherits.
+const (
+	// CreateTime keeps the producer's timestamp. The default.
+	CreateTime TimestampType = iota + 1
+	// LogAppendTime replaces the producer's timestamp with the time of the append.
+	LogAppendTime
+)
+
+// String returns Kafka's spelling, and "default" for the zero value.
+func (t TimestampType) String() string { return topicconfig.TimestampType(t).String() }
+
+// MarshalText encodes the type as String does. It returns a [*ConfigError] for an unknown value.
+func (t TimestampType) MarshalText() ([]byte, error) {
+	text, err := topicconfig.TimestampType(t).MarshalText()
+	return text, public(err)
+}
+
+// UnmarshalText accepts what MarshalText returns.
+func (t *TimestampType) UnmarshalText(text []byte) error {
+	return public((*topicconfig.TimestampType)(t).UnmarshalText(text))
 }

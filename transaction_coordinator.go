@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/engine"
 )
 
 // transactionsPartitions is the partition count of __transaction_state
@@ -25,7 +26,7 @@ func (t *transactions) get(ctx context.Context, create bool) (*txn.Coordinator, 
 	if c := t.instance.Load(); c != nil {
 		return c, nil
 	}
-	topic, err := t.log.internalTopic(ctx, transactionsTopic, transactionsPartitions, create)
+	topic, err := t.log.admin.Internal(ctx, engine.TransactionsTopic, transactionsPartitions, create)
 	if topic == nil || err != nil {
 		return nil, err
 	}
@@ -40,7 +41,7 @@ func (t *transactions) get(ctx context.Context, create bool) (*txn.Coordinator, 
 		MaxTimeout:    t.log.cfg.MaxTransactionTimeout,
 		Clock:         t.log.cfg.Clock,
 		Logger:        t.log.cfg.Logger,
-		Partitions:    int32(topic.NumPartitions()), // fixed at creation, so a transactional ID never moves
+		Partitions:    int32(len(topic.Partitions())), // fixed at creation, so a transactional ID never moves
 	})
 	if err != nil {
 		return nil, err
@@ -52,7 +53,7 @@ func (t *transactions) get(ctx context.Context, create bool) (*txn.Coordinator, 
 // resume loads the transaction state after Open, so that transactions left open can time out.
 func (t *transactions) resume(ctx context.Context) {
 	c, err := t.get(ctx, false)
-	for n := 0; c != nil && err == nil && n < t.log.catalog.topic(transactionsTopic).NumPartitions(); n++ {
+	for n := 0; c != nil && err == nil && n < t.log.topic(t.log.catalog.Topic(engine.TransactionsTopic)).NumPartitions(); n++ {
 		if err = c.Load(ctx, int32(n)); errors.Is(err, txn.ErrNotCoordinator) {
 			err = nil // another node loads this partition
 		}

@@ -35,7 +35,7 @@ func (tx *Tx) Context() context.Context {
 		s.cancel(ErrTxDone)
 		return s.ctx
 	}
-	s.endWithLocked(tx.log.stopping)
+	s.endWithLocked(tx.log.calls.Stopping())
 	if s.member != nil {
 		s.endWithLocked(s.member.currentMembership())
 	}

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/catalog"
 )
 
 // NoOffset is the expected offset of a row that must not exist, or of a partition that must never
@@ -64,15 +65,15 @@ func (tx *Tx) ExpectRow(t *Table, key []byte, offset Offset) error {
 	if err != nil {
 		return err
 	}
-	if tx.do.WroteSince(tx.first, p.at, key) {
-		return topicError(t.topic.name, &ConfigError{Property: "key", Value: strconv.Quote(string(key)),
+	if tx.do.WroteSince(tx.first, p.entry.At, key) {
+		return topicError(t.topic.entry.Name, &ConfigError{Property: "key", Value: strconv.Quote(string(key)),
 			Rule: "must not have been written by the transaction: call ExpectRow first"})
 	}
 	if !ok {
 		r.Offset = NoOffset
 	}
 	if r.Offset != offset {
-		return &ConflictError{Topic: t.topic.name, Partition: p.number, Key: append([]byte{}, key...), Expected: offset, Actual: r.Offset}
+		return &ConflictError{Topic: t.topic.entry.Name, Partition: p.entry.Number, Key: append([]byte{}, key...), Expected: offset, Actual: r.Offset}
 	}
 	return nil
 }
@@ -107,7 +108,7 @@ func (tx *Tx) ExpectPartition(tp TopicPartition, offset Offset) error {
 	defer tx.use.Unlock()
 	last, err := tx.do.LastRecord(tx.ctx, tp.Topic, tp.Partition, offset, tx.first)
 	if err != nil {
-		return tx.fail(mapPartitionError(tp.Topic, tp.Partition, err))
+		return tx.fail(public(catalog.PartitionError(tp.Topic, tp.Partition, err)))
 	}
 	if last != offset {
 		return &ConflictError{Topic: tp.Topic, Partition: tp.Partition, Expected: offset, Actual: last}

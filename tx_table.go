@@ -48,15 +48,15 @@ func (tx *Tx) getRow(t *Table, key []byte, needOffset bool) (r Record, ok bool, 
 	if !needOffset {
 		tx.noteCombinable()
 	}
-	row, ok, err := tx.do.Get(p.at, key)
+	row, ok, err := tx.do.Get(p.entry.At, key)
 	if err != nil || !ok {
 		return r, false, tx.fail(p.mapError(err))
 	}
-	found := produce.Row{Partition: p.number, Row: row}
+	found := produce.Row{Partition: p.entry.Number, Row: row}
 	if expired, err := tx.hideExpired(t, &found); expired {
 		return r, false, tx.fail(err)
 	}
-	if needOffset && row.Offset < 0 && !tx.do.WroteSince(tx.first, p.at, key) {
+	if needOffset && row.Offset < 0 && !tx.do.WroteSince(tx.first, p.entry.At, key) {
 		return r, false, tx.fail(errOffsetPending)
 	}
 	return t.record(&found), true, nil
@@ -68,7 +68,7 @@ func (tx *Tx) checkTable(t *Table) error {
 		return &ConfigError{Property: "t", Value: "nil", Rule: "must be a table returned by Log.Table"}
 	}
 	if t.topic.log != tx.log {
-		return &ConfigError{Property: "t", Value: t.topic.name, Rule: "must belong to the same Log as the transaction"}
+		return &ConfigError{Property: "t", Value: t.topic.entry.Name, Rule: "must belong to the same Log as the transaction"}
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func (tx *Tx) next(t *Table, rows **produce.Rows, keys KeyRange) (r produce.Row,
 		}
 		at := make([]engine.Partition, len(parts))
 		for i, p := range parts {
-			at[i] = p.at
+			at[i] = p.entry.At
 		}
 		if *rows, err = tx.do.Scan(at, keys.internal()); err != nil {
 			return r, false, tx.fail(t.mapError(err))
@@ -156,7 +156,7 @@ func (tx *Tx) put(t *Table, key, value []byte, headers ...Header) error {
 	if _, err := t.partition(key); err != nil {
 		return err
 	}
-	return tx.Produce(Record{Topic: t.topic.name, Key: key, Value: value, Headers: headers})
+	return tx.Produce(Record{Topic: t.topic.entry.Name, Key: key, Value: value, Headers: headers})
 }
 
 // Delete deletes the row for key, if any. It produces a tombstone and returns the same errors as
@@ -183,7 +183,7 @@ func (tx *Tx) Delete(t *Table, key []byte) error {
 	}
 	before := tx.do.Len()
 	for _, number := range append(misplaced, -1) {
-		if err := tx.do.AddTo(tx.ctx, &produce.Record{Topic: t.topic.name, Key: key}, number); err != nil {
+		if err := tx.do.AddTo(tx.ctx, &produce.Record{Topic: t.topic.entry.Name, Key: key}, number); err != nil {
 			tx.do.Undo(before)
 			return tx.fail(public(err))
 		}

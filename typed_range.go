@@ -49,7 +49,7 @@ func (t *TypedTable[K, V]) encodePrefix(leading []any) ([]byte, error) {
 	}
 	prefix, err := t.encodeKey(key)
 	if err == nil && t.topic.keys.breaksPrefix(key, prefix) {
-		return nil, topicError(t.table.topic.name, &ConfigError{Property: "Prefix", Value: fmt.Sprint(key),
+		return nil, topicError(t.table.topic.entry.Name, &ConfigError{Property: "Prefix", Value: fmt.Sprint(key),
 			Rule: "needs a key codec that preserves prefixes, such as StringCodec, BytesCodec or TupleCodec"})
 	}
 	return prefix, err

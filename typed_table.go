@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -20,8 +21,8 @@ type TypedTable[K, V any] struct {
 // Compact. It returns a [*ConfigError] if the topic exists and is not a table, or has no RowTTL
 // although cfg has one.
 func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTable[K, V], error) {
-	cfg.Table = true
-	topic, err := OpenTopic(ctx, l, name, keys, values, withTablePolicy(cfg))
+	cfg.Table, cfg.CleanupPolicy = true, cmp.Or(cfg.CleanupPolicy, Compact)
+	topic, err := OpenTopic(ctx, l, name, keys, values, cfg)
 	if err != nil {
 		return nil, err
 	}

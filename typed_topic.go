@@ -59,11 +59,11 @@ func (t *TypedTopic[K, V]) Encode(key K, value V) (Record, error) {
 	if err != nil {
 		return Record{}, t.encodeError("value", err)
 	}
-	return Record{Topic: t.topic.name, Key: k, Value: nonNil(v)}, nil
+	return Record{Topic: t.topic.entry.Name, Key: k, Value: nonNil(v)}, nil
 }
 
 func (t *TypedTopic[K, V]) encodeError(field string, err error) error {
-	return fmt.Errorf("%w: %w", &InvalidRecordError{Topic: t.topic.name, Rule: field + " cannot be encoded"}, err)
+	return fmt.Errorf("%w: %w", &InvalidRecordError{Topic: t.topic.entry.Name, Rule: field + " cannot be encoded"}, err)
 }
 
 // nonNil returns b, or an empty slice if b is nil.
@@ -121,7 +121,7 @@ func decodeEach[E, T any](invalid error, seq iter.Seq2[E, error], decode func(E)
 // calls are batched: all typed topics of a Log share one Producer with default options. On error,
 // the offset is -1.
 func (t *TypedTopic[K, V]) Produce(ctx context.Context, key K, value V) (RecordMetadata, error) {
-	failed := RecordMetadata{Topic: t.topic.name, Offset: -1}
+	failed := RecordMetadata{Topic: t.topic.entry.Name, Offset: -1}
 	r, err := t.Encode(key, value)
 	if err != nil {
 		return failed, err
@@ -152,7 +152,7 @@ func (l *Log) sharedProducer(ctx context.Context) (*Producer, error) {
 // ProduceTx adds a record to a transaction; see [Tx.Produce].
 func (t *TypedTopic[K, V]) ProduceTx(tx *Tx, key K, value V) error {
 	if tx.log != t.topic.log {
-		return &ConfigError{Property: "t", Value: t.topic.name, Rule: "must belong to the same Log as the transaction"}
+		return &ConfigError{Property: "t", Value: t.topic.entry.Name, Rule: "must belong to the same Log as the transaction"}
 	}
 	r, err := t.Encode(key, value)
 	if err != nil {
@@ -169,7 +169,7 @@ func (t *TypedTopic[K, V]) Process(ctx context.Context, group string, fn func(tx
 	if fn == nil {
 		return errNoFunction
 	}
-	return t.topic.log.Process(ctx, group, []string{t.topic.name}, func(tx *Tx, r Record) error {
+	return t.topic.log.Process(ctx, group, []string{t.topic.entry.Name}, func(tx *Tx, r Record) error {
 		typed, err := t.Decode(r)
 		if err != nil {
 			return Reject(err)
@@ -184,7 +184,7 @@ func (t *TypedTopic[K, V]) Work(ctx context.Context, group string, fn func(ctx c
 	if fn == nil {
 		return errNoFunction
 	}
-	return t.topic.log.Work(ctx, group, []string{t.topic.name}, func(ctx context.Context, j *Job) error {
+	return t.topic.log.Work(ctx, group, []string{t.topic.entry.Name}, func(ctx context.Context, j *Job) error {
 		typed, err := t.Decode(j.Record)
 		if err != nil {
 			return Reject(err)

@@ -101,7 +101,7 @@ type updateCall struct {
 // retry waits for the call's turn, and makes the next attempt.
 func (u *updateCall) retry() error {
 	l := u.log
-	if l.draining.Err() != nil {
+	if l.calls.Draining().Err() != nil {
 		return ErrClosed
 	}
 	if err := cmp.Or(u.nesting.err(), u.backOff(u.ctx, l)); err != nil {

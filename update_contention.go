@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/turn"
@@ -105,7 +106,7 @@ func (c *contention) takeTurn(ctx context.Context, l *Log) (release func(), err 
 			return release, nil
 		}
 	}
-	if l.draining.Err() != nil {
+	if l.calls.Draining().Err() != nil {
 		return nil, ErrClosed
 	}
 	return func() {}, l.committer.AwaitRetry(ctx, c.conflicts)
@@ -123,7 +124,7 @@ func (l *Log) awaitTurn(ctx context.Context, t *turn.Ticket[*updateRound], load 
 			return func() { releaseNode(); t.Leave() }, true
 		}
 	case <-ctx.Done():
-	case <-l.draining.Done():
+	case <-l.calls.Draining().Done():
 	}
 	t.Leave()
 	return nil, false
@@ -148,20 +149,17 @@ func (c *contention) explain(ctx context.Context, l *Log, err error) error {
 	if !errors.Is(err, ctx.Err()) {
 		return err
 	}
-	return &ContentionError{Tables: l.catalog.tablesOf(c.claim), Attempts: c.conflicts, Err: err}
+	return &ContentionError{Tables: l.tablesOf(c.claim), Attempts: c.conflicts, Err: err}
 }
 
 // tablesOf returns the sorted names of the tables in a claim.
-func (c *catalog) tablesOf(claim turn.Claim) (names []string) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	for name, t := range c.topics {
-		if slices.ContainsFunc(t.state.Load().partitions, func(p *Partition) bool {
-			return slices.ContainsFunc(claim, func(s turn.Span) bool { return s.Partition == p.at.ID() })
+func (l *Log) tablesOf(claim turn.Claim) (names []string) {
+	for _, t := range l.catalog.All() {
+		if slices.ContainsFunc(t.Partitions(), func(p *catalog.Partition) bool {
+			return slices.ContainsFunc(claim, func(s turn.Span) bool { return s.Partition == p.At.ID() })
 		}) {
-			names = append(names, name)
+			names = append(names, t.Name)
 		}
 	}
-	slices.Sort(names)
 	return names
 }

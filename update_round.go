@@ -80,7 +80,7 @@ func (u *updateCall) attemptInRound() error {
 			u.alone = true
 			return errRoundMissed
 		}
-		l.calls.Go(func() {
+		l.calls.Continue(func() {
 			defer close(r.done)
 			l.labels.Set(goroutine.Append)
 			r.err = r.lead(t)

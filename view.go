@@ -54,7 +54,7 @@ func (l *Log) View(ctx context.Context, fn func(tx *Tx) error) error {
 	reads := l.committer.ReadTx(ctx, u)
 	for {
 		conflict, err := u.attemptView(reads)
-		if conflict && l.draining.Err() != nil {
+		if conflict && l.calls.Draining().Err() != nil {
 			return ErrClosed
 		}
 		if conflict {

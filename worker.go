@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/queue"
 )
@@ -84,10 +85,11 @@ func (l *Log) newWorker(ctx context.Context, group string, topics []string, opts
 	var followed []*Topic
 	for _, name := range topics {
 		t, err := l.Topic(ctx, name)
-		if errors.Is(err, ErrUnknownTopic) && l.cfg.AutoCreateTopics && !isInternalTopic(name) {
-			t, err = l.topicForProduce(ctx, name)
+		if errors.Is(err, ErrUnknownTopic) && l.cfg.AutoCreateTopics && !catalog.IsInternal(name) {
+			created, createErr := l.admin.ForProduce(ctx, name)
+			t, err = l.topic(created), public(createErr)
 		}
-		if err = cmp.Or(err, rejectInternal(name, "cannot be a queue")); err != nil {
+		if err = cmp.Or(err, public(catalog.RejectInternal(name, "cannot be a queue"))); err != nil {
 			return nil, err
 		}
 		if !slices.Contains(followed, t) {

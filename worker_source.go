@@ -218,7 +218,7 @@ func (s *workerSource) run() {
 func (s *workerSource) exchange(req share.Request, suspects bool, expires time.Time) (share.Result, []Job, error) {
 	l, p := s.w.log, s.partition
 	req.Suspect = suspects && req.MaxRecords > 0 && l.workers.suspect.acquire(s)
-	res, err := s.leader.Exchange(l.draining, req)
+	res, err := s.leader.Exchange(l.calls.Draining(), req)
 	if req.Suspect && !slices.ContainsFunc(res.Deliveries, func(d queue.Delivery) bool { return d.Suspect }) {
 		l.workers.suspect.release()
 	}

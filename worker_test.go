@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/properties"
@@ -214,7 +215,7 @@ func TestDescribeQueueReturnsWhatIsKnown(t *testing.T) {
 		synctest.Wait()
 		describeWithout := func(topic string) QueueInfo {
 			defer func(all engine.Queues) { x.l.queues = all }(x.l.queues)
-			x.l.queues = unavailableTopics{x.l.queues, []engine.Partition{x.partition(topic).at}}
+			x.l.queues = unavailableTopics{x.l.queues, []engine.Partition{x.partition(topic).entry.At}}
 			ctx, cancel := context.WithTimeout(x.ctx, time.Second)
 			defer cancel()
 			info, err := x.l.DescribeQueue(ctx, "q")
@@ -297,7 +298,7 @@ func TestJobTimesOutWhilePartitionIsAdded(t *testing.T) {
 }
 
 func TestDefaultDeadLetterTopicsDiffer(t *testing.T) {
-	long, seen := strings.Repeat("x", topicNameBytesMax), make(map[string]bool)
+	long, seen := strings.Repeat("x", catalog.TopicNameBytesMax), make(map[string]bool)
 	for _, group := range []string{"a_b", "a/b", "a:b", long + "1", long + "2"} {
 		name := defaultDeadLetterTopic(group)
 		require.Regexp(t, `^dlq\.[\w-]{1,245}$`, name)
@@ -358,7 +359,7 @@ func TestWorkOutcomeWaitsForHold(t *testing.T) {
 		}()
 		require.Empty(x, <-seen)
 		time.Sleep(3 * time.Second)
-		p := x.partition("t").at
+		p := x.partition("t").entry.At
 		require.NoError(x, x.l.store.AbortHolds([]store.ShareHold{{Share: p.Opened().Share("q"), ID: <-holds}}))
 		x.l.shares.Settle(p.ID(), "q")
 		require.Equal(x, "failed", <-seen)

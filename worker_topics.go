@@ -44,12 +44,12 @@ type attachment struct {
 func (w *Worker) followTopic(t *Topic, rank int, settled chan<- error) {
 	w.log.labels.Set(goroutine.Queue)
 	for known := 0; ; settled = nil {
-		changed := t.changed.Next()
-		if t.deleted.Load() {
-			w.stopWith(topicError(t.name, ErrTopicDeleted))
+		changed := t.entry.Changed()
+		if t.entry.Deleted() {
+			w.stopWith(topicError(t.entry.Name, ErrTopicDeleted))
 			return
 		}
-		if added := t.state.Load().partitions[known:]; len(added) > 0 {
+		if added := t.partitions()[known:]; len(added) > 0 {
 			known += len(added)
 			w.wg.Go((&attachment{w: w, topic: t, rank: rank, pending: slices.Clone(added), settled: settled}).run)
 		}
@@ -92,7 +92,7 @@ func (a *attachment) attempt() error {
 	ctx, cancel := context.WithTimeout(w.stopped, attachTimeout)
 	var probing sync.WaitGroup
 	probing.Go(func() { a.probe(ctx) })
-	err := w.log.registerQueue(ctx, w.group, a.topic.name)
+	err := w.log.registerQueue(ctx, w.group, a.topic.entry.Name)
 	cancel()
 	probing.Wait()
 	for err == nil && len(a.pending) > 0 {
@@ -139,7 +139,7 @@ func (a *attachment) probe(ctx context.Context) {
 
 func (a *attachment) addSource(p *Partition) error {
 	w := a.w
-	leader, err := w.log.queues.Share(p.at, w.group)
+	leader, err := w.log.queues.Share(p.entry.At, w.group)
 	if err != nil {
 		return p.shareError(w.group, err)
 	}
@@ -154,7 +154,7 @@ func (a *attachment) addSource(p *Partition) error {
 func (a *attachment) warn(err error) {
 	if !a.warned {
 		a.warned = true
-		a.w.log.cfg.Logger.Warn("adding partitions to a worker failed; retrying", "group", a.w.group, "topic", a.topic.name,
+		a.w.log.cfg.Logger.Warn("adding partitions to a worker failed; retrying", "group", a.w.group, "topic", a.topic.entry.Name,
 			"partitions", len(a.pending), "err", err)
 	}
 }

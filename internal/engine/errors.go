@@ -3,6 +3,9 @@ package engine
 import (
 	"errors"
 	"fmt"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store"
 )
 
 // Errors shared by the engines and the root package.
@@ -21,15 +24,25 @@ var (
 	ErrOutcomeUnknown    = errors.New("leat: commit outcome unknown")
 	ErrNotEnoughReplicas = errors.New("leat: not enough replicas")
 	ErrNoReplica         = errors.New("leat: this node has no replica of the partition")
+	ErrOffsetOutOfRange  = errors.New("leat: offset out of range")
+	ErrInvalidConfig     = errors.New("leat: invalid config")
+	ErrUnusedProperty    = errors.New("leat: property does not apply to leat")
+	ErrInvalidName       = errors.New("leat: invalid name")
+	ErrForeignDirectory  = errors.New("leat: unusable directory")
 	ErrValidateOnly      = errors.New("validate only")
 )
 
-// ConfigError, DirectoryError, LeaderError and NotEnoughReplicasError are converted to the root
-// package's errors of the same names.
+// These errors mirror the root package's errors of the same names; see base.AsPublic.
 type (
-	ConfigError    struct{ Property, Value, Rule string }
-	DirectoryError struct{ Dir, Rule string }
-	LeaderError    struct {
+	ConfigError           struct{ Property, Value, Rule string }
+	InvalidNameError      struct{ Kind, Name, Rule string }
+	DirectoryError        struct{ Dir, Rule string }
+	OffsetOutOfRangeError struct {
+		Topic                           string
+		Partition                       int32
+		Offset, LogStart, HighWatermark base.Offset
+	}
+	LeaderError struct {
 		Topic     string
 		Partition int32
 		Rule      string
@@ -43,8 +56,36 @@ type (
 	}
 )
 
-func (e *ConfigError) Error() string    { return fmt.Sprintf("%s = %q: %s", e.Property, e.Value, e.Rule) }
-func (e *DirectoryError) Error() string { return e.Dir + ": " + e.Rule }
+// RuleUnused is the Rule of a ConfigError that matches ErrUnusedProperty.
+const RuleUnused = "this Kafka property does not apply to leat"
+
+func (e *ConfigError) Error() string {
+	return fmt.Sprintf("%v: %s = %s: %s", ErrInvalidConfig, base.QuoteShort(e.Property), base.QuoteShort(e.Value), e.Rule)
+}
+func (e *ConfigError) Is(target error) bool {
+	return target == ErrInvalidConfig || target == ErrUnusedProperty && e.Rule == RuleUnused
+}
+func (e *ConfigError) As(target any) bool { return base.AsPublic(e, target) }
+
+func (e *InvalidNameError) Error() string {
+	return fmt.Sprintf("%v: %s %s: %s", ErrInvalidName, e.Kind, base.QuoteShort(e.Name), e.Rule)
+}
+func (e *InvalidNameError) Is(target error) bool { return target == ErrInvalidName }
+func (e *InvalidNameError) As(target any) bool   { return base.AsPublic(e, target) }
+
+func (e *DirectoryError) Error() string {
+	return fmt.Sprintf("%v: %s: %s", ErrForeignDirectory, e.Dir, e.Rule)
+}
+func (e *DirectoryError) Is(target error) bool { return target == ErrForeignDirectory }
+func (e *DirectoryError) As(target any) bool   { return base.AsPublic(e, target) }
+
+func (e *OffsetOutOfRangeError) Error() string {
+	return fmt.Sprintf("%v: topic %q partition %d: offset %d is not in [%d, %d]",
+		ErrOffsetOutOfRange, e.Topic, e.Partition, e.Offset, e.LogStart, e.HighWatermark)
+}
+func (e *OffsetOutOfRangeError) Is(target error) bool { return target == ErrOffsetOutOfRange }
+func (e *OffsetOutOfRangeError) As(target any) bool   { return base.AsPublic(e, target) }
+
 func (e *LeaderError) Error() string {
 	s := fmt.Sprintf("leat: topic %q partition %d %s", e.Topic, e.Partition, e.Rule)
 	if e.Err != nil {
@@ -52,13 +93,16 @@ func (e *LeaderError) Error() string {
 	}
 	return s
 }
-func (e *LeaderError) Unwrap() error   { return e.Err }
-func (e *LeaderError) Retriable() bool { return true }
+func (e *LeaderError) Unwrap() error      { return e.Err }
+func (e *LeaderError) Retriable() bool    { return true }
+func (e *LeaderError) As(target any) bool { return base.AsPublic(e, target) }
+
 func (e *NotEnoughReplicasError) Error() string {
 	return fmt.Sprintf("%v: topic %q partition %d: %d live, min.insync.replicas is %d", ErrNotEnoughReplicas, e.Topic, e.Partition, e.InSync, e.MinInSync)
 }
 func (e *NotEnoughReplicasError) Retriable() bool      { return true }
 func (e *NotEnoughReplicasError) Is(target error) bool { return target == ErrNotEnoughReplicas }
+func (e *NotEnoughReplicasError) As(target any) bool   { return base.AsPublic(e, target) }
 
 // WithTopic annotates err with a topic name.
 func WithTopic(topic string, err error) error { return &TopicError{topic, err} }
@@ -89,3 +133,23 @@ var ErrNoQuorum = errors.New("leat: no quorum")
 
 // ErrNotReady is matched by the error of a node that is starting or catching up.
 var ErrNotReady = errors.New("leat: not ready")
+
+// MapError returns ErrClosed for the error of a closed store. If err wraps an error that describes the whole
+// failure, such as a ConfigError, it returns that one without the context that internal layers have added.
+func MapError(err error) error {
+	switch about, ok := err.(*TopicError); {
+	case err == nil:
+		return nil
+	case errors.Is(err, store.ErrClosed):
+		return ErrClosed
+	case ok:
+		return WithTopic(about.Topic, MapError(about.Err))
+	}
+	if e, ok := errors.AsType[*ConfigError](err); ok {
+		return e
+	}
+	if e, ok := errors.AsType[*DirectoryError](err); ok {
+		return e
+	}
+	return err
+}

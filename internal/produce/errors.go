@@ -3,6 +3,8 @@ package produce
 import (
 	"errors"
 	"fmt"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // Errors that this package shares with the root package.
@@ -33,9 +35,15 @@ func (e *RecordTooLargeError) Error() string {
 	return fmt.Sprintf("%v: topic %q: %d bytes with its batch header, %s allows %d", ErrRecordTooLarge, e.Topic, e.Bytes, e.Setting, e.Limit)
 }
 
+// As makes errors.As find the public error.
+func (e *RecordTooLargeError) As(target any) bool { return base.AsPublic(e, target) }
+
 func (e *InvalidRecordError) Error() string {
 	return fmt.Sprintf("%v: topic %q: %s", ErrInvalidRecord, e.Topic, e.Rule)
 }
+
+// As makes errors.As find the public error.
+func (e *InvalidRecordError) As(target any) bool { return base.AsPublic(e, target) }
 
 func (e *TxTooLargeError) Error() string {
 	if e.Topic == "" {
@@ -45,3 +53,6 @@ func (e *TxTooLargeError) Error() string {
 		"bytes, but the topic's max.message.bytes allows %d: split the transaction or raise the limit",
 		e.Topic, e.Partition, e.Bytes, e.Limit)
 }
+
+// As makes errors.As find the public error.
+func (e *TxTooLargeError) As(target any) bool { return base.AsPublic(e, target) }

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/statelog"
 )
@@ -48,6 +49,9 @@ func (e *DiskFullError) Error() string {
 	return fmt.Sprintf("%v: %s%s has %d bytes free and needs %d; delete topics or records, or enlarge the volume",
 		ErrDiskFull, e.Dir, node, e.FreeBytes, e.NeededBytes)
 }
+
+// As makes errors.As find the public error.
+func (e *DiskFullError) As(target any) bool { return base.AsPublic(new(*e), target) }
 
 // Unwrap returns ErrDiskFull and syscall.ENOSPC.
 func (e *DiskFullError) Unwrap() []error { return []error{ErrDiskFull, syscall.ENOSPC} }

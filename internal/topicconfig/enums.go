@@ -1,18 +1,19 @@
-package leat
+package topicconfig
 
 import (
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // enumDefault is the name of an enumeration's zero value.
 const enumDefault = "default"
 
-// enumString returns the name of v, or its number when it has none.
-func enumString[E ~uint8](names []string, v E) string {
+// EnumString returns the name of v, or its number when it has none.
+func EnumString[E ~uint8](names []string, v E) string {
 	if int(v) < len(names) {
 		return names[v]
 	}
@@ -21,7 +22,7 @@ func enumString[E ~uint8](names []string, v E) string {
 
 func enumMarshal[E ~uint8](property string, names []string, v E) ([]byte, error) {
 	if int(v) >= len(names) {
-		return nil, &ConfigError{Property: property, Value: enumString(names, v), Rule: enumRule(names)}
+		return nil, &engine.ConfigError{Property: property, Value: EnumString(names, v), Rule: enumRule(names)}
 	}
 	return []byte(names[v]), nil
 }
@@ -29,7 +30,7 @@ func enumMarshal[E ~uint8](property string, names []string, v E) ([]byte, error)
 func enumUnmarshal[E ~uint8](property string, names []string, v *E, text []byte) error {
 	i := slices.Index(names, string(text))
 	if i < 0 {
-		return &ConfigError{Property: property, Value: string(text), Rule: enumRule(names)}
+		return &engine.ConfigError{Property: property, Value: string(text), Rule: enumRule(names)}
 	}
 	*v = E(i)
 	return nil
@@ -43,12 +44,8 @@ type CleanupPolicy uint8
 
 // The cleanup policies. The zero value inherits.
 const (
-	// Delete removes records that are older than TopicConfig.Retention or that
-	// make the partition larger than TopicConfig.RetentionBytes. The default.
 	Delete CleanupPolicy = iota + 1
-	// Compact keeps at least the last record of each key.
 	Compact
-	// CompactDelete does both.
 	CompactDelete
 )
 
@@ -63,9 +60,9 @@ func (p CleanupPolicy) Deletes() bool { return p == Delete || p == CompactDelete
 func (p CleanupPolicy) Compacts() bool { return p == Compact || p == CompactDelete }
 
 // String returns Kafka's spelling, and "default" for the zero value.
-func (p CleanupPolicy) String() string { return enumString(cleanupPolicyNames, p) }
+func (p CleanupPolicy) String() string { return EnumString(cleanupPolicyNames, p) }
 
-// MarshalText encodes the policy as String does. It returns a [*ConfigError] for an unknown value.
+// MarshalText encodes the policy as String does. It returns a ConfigError for an unknown value.
 func (p CleanupPolicy) MarshalText() ([]byte, error) {
 	return enumMarshal("cleanup.policy", cleanupPolicyNames, p)
 }
@@ -80,18 +77,11 @@ type Compression uint8
 
 // The compression codecs. The zero value inherits.
 const (
-	// ProducerCompression stores batches as the producer compressed them. It is the default for
-	// topics and is not valid for producers.
 	ProducerCompression Compression = iota + 1
-	// Uncompressed stores and sends records as they are.
 	Uncompressed
-	// Gzip compresses with gzip.
 	Gzip
-	// Snappy compresses with Snappy in the framing that Kafka's clients use.
 	Snappy
-	// LZ4 compresses with LZ4's frame format.
 	LZ4
-	// Zstd compresses with Zstandard.
 	Zstd
 )
 
@@ -99,9 +89,9 @@ const (
 var compressionNames = []string{enumDefault, "producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"}
 
 // String returns Kafka's spelling, and "default" for the zero value.
-func (c Compression) String() string { return enumString(compressionNames, c) }
+func (c Compression) String() string { return EnumString(compressionNames, c) }
 
-// MarshalText encodes the codec as String does. It returns a [*ConfigError] for an unknown value.
+// MarshalText encodes the codec as String does. It returns a ConfigError for an unknown value.
 func (c Compression) MarshalText() ([]byte, error) {
 	return enumMarshal("compression.type", compressionNames, c)
 }
@@ -111,8 +101,8 @@ func (c *Compression) UnmarshalText(text []byte) error {
 	return enumUnmarshal("compression.type", compressionNames, c, text)
 }
 
-// codec returns the record batch codec for c.
-func (c Compression) codec() recordbatch.Codec {
+// Codec returns the record batch codec for c.
+func (c Compression) Codec() recordbatch.Codec {
 	switch c {
 	case Gzip:
 		return recordbatch.Gzip
@@ -132,9 +122,7 @@ type TimestampType uint8
 
 // The timestamp types. The zero value inherits.
 const (
-	// CreateTime keeps the producer's timestamp. The default.
 	CreateTime TimestampType = iota + 1
-	// LogAppendTime replaces the producer's timestamp with the time of the append.
 	LogAppendTime
 )
 
@@ -142,9 +130,9 @@ const (
 var timestampTypeNames = []string{enumDefault, "CreateTime", "LogAppendTime"}
 
 // String returns Kafka's spelling, and "default" for the zero value.
-func (t TimestampType) String() string { return enumString(timestampTypeNames, t) }
+func (t TimestampType) String() string { return EnumString(timestampTypeNames, t) }
 
-// MarshalText encodes the type as String does. It returns a [*ConfigError] for an unknown value.
+// MarshalText encodes the type as String does. It returns a ConfigError for an unknown value.
 func (t TimestampType) MarshalText() ([]byte, error) {
 	return enumMarshal("message.timestamp.type", timestampTypeNames, t)
 }

@@ -1,9 +1,11 @@
-package leat
+package catalog
 
 import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/leatlog/leat/internal/engine"
 )
 
 func TestValidateTopicName(t *testing.T) {
@@ -38,8 +40,8 @@ func TestValidateTopicName(t *testing.T) {
 		{"\xff", false, false},
 		{"a,b", false, false},
 	} {
-		checkName(t, "topic", tt.name, validateTopicName(tt.name), tt.ok)
-		checkName(t, "topic", tt.name, validateNewTopicName(tt.name), tt.newOK)
+		checkName(t, "topic", tt.name, ValidateTopicName(tt.name), tt.ok)
+		checkName(t, "topic", tt.name, ValidateNewTopicName(tt.name), tt.newOK)
 	}
 }
 
@@ -57,7 +59,7 @@ func TestValidateGroupID(t *testing.T) {
 		{"a\x00b", false},
 		{"\xff", false},
 	} {
-		checkName(t, "group", tt.id, validateGroupID(tt.id), tt.ok)
+		checkName(t, "group", tt.id, ValidateGroupID(tt.id), tt.ok)
 	}
 }
 
@@ -69,9 +71,9 @@ func checkName(t *testing.T, kind, name string, err error, ok bool) {
 		}
 		return
 	}
-	var ne *InvalidNameError
-	if !errors.As(err, &ne) || !errors.Is(err, ErrInvalidName) {
-		t.Errorf("%.40q: got %v, want a *InvalidNameError that is ErrInvalidName", name, err)
+	var ne *engine.InvalidNameError
+	if !errors.As(err, &ne) || !errors.Is(err, engine.ErrInvalidName) {
+		t.Errorf("%.40q: got %v, want a *engine.InvalidNameError that is engine.ErrInvalidName", name, err)
 		return
 	}
 	if ne.Kind != kind || ne.Name != name || ne.Rule == "" {

@@ -1,0 +1,220 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/leatlog/leat/internal/calls"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/topicconfig"
+)
+
+// Admin validates changes of topics and has the engine apply them. Each method is a call of the Log, and
+// blocks until its change is durable. With validateOnly, a method stores nothing.
+type Admin struct {
+	Catalog    *Catalog
+	Calls      *calls.Gate
+	Topics     engine.Topics
+	Members    engine.Members
+	AutoCreate bool // see ForProduce
+}
+
+// Lookup returns an existing topic, or ErrUnknownTopic.
+func (a *Admin) Lookup(ctx context.Context, name string) (*Topic, error) {
+	if err := a.Calls.Begin(ctx); err != nil {
+		return nil, err
+	}
+	defer a.Calls.End()
+	if err := ValidateTopicName(name); err != nil {
+		return nil, err
+	}
+	if t := a.Catalog.Topic(name); t != nil {
+		return t, nil
+	}
+	if view, err := a.Members.View(); err == nil && view.NoQuorum {
+		return nil, engine.WithTopic(name, fmt.Errorf("%w, so this node's list of topics may be stale: %w", engine.ErrNoQuorum, engine.ErrUnknownTopic))
+	}
+	return nil, engine.WithTopic(name, engine.ErrUnknownTopic)
+}
+
+// ForProduce looks up a topic, creating it if AutoCreate is set. It rejects internal
+// topics, because a foreign record would prevent the coordinator from loading its own.
+func (a *Admin) ForProduce(ctx context.Context, name string) (*Topic, error) {
+	if err := RejectInternal(name, "cannot be produced to"); err != nil {
+		return nil, err
+	}
+	if t := a.Catalog.Topic(name); t != nil {
+		return t, nil
+	}
+	if err := ValidateTopicName(name); err != nil {
+		return nil, err
+	}
+	if !a.AutoCreate {
+		return nil, engine.WithTopic(name, engine.ErrUnknownTopic)
+	}
+	t, err := a.create(ctx, name, topicconfig.Config{}, false)
+	if err != nil {
+		if t := a.Catalog.Topic(name); t != nil { // created concurrently
+			return t, nil
+		}
+	}
+	return t, err
+}
+
+// Internal returns a coordinator's state topic, or nil if it does not exist and create is false.
+func (a *Admin) Internal(ctx context.Context, name string, partitions int, create bool) (*Topic, error) {
+	if t := a.Catalog.Topic(name); t != nil || !create {
+		return t, nil
+	}
+	cfg := topicconfig.Default() // overrides every default of the Log that could affect how the state is kept
+	cfg.Partitions, cfg.CleanupPolicy = partitions, topicconfig.Compact
+	cfg.SegmentAge, cfg.SegmentBytes = 0, 0 // inherited; see Catalog.set
+	t, err := a.create(ctx, name, cfg, false)
+	if errors.Is(err, engine.ErrTopicExists) {
+		t, err = a.Lookup(ctx, name) // created concurrently
+	}
+	return t, err
+}
+
+// Create creates a topic that is not internal. With validateOnly, it returns a nil topic.
+func (a *Admin) Create(ctx context.Context, name string, cfg topicconfig.Config, validateOnly bool) (*Topic, error) {
+	if err := ValidateNewTopicName(name); err != nil {
+		return nil, err
+	}
+	return a.create(ctx, name, cfg, validateOnly)
+}
+
+func (a *Admin) create(ctx context.Context, name string, cfg topicconfig.Config, validateOnly bool) (*Topic, error) {
+	if err := a.Calls.Begin(ctx); err != nil {
+		return nil, err
+	}
+	defer a.Calls.End()
+	if err := a.checkConfig(name, cfg); err != nil {
+		return nil, engine.WithTopic(name, err)
+	}
+	effective := a.Catalog.Effective(cfg)
+	n := engine.NewTopic{Name: name, Internal: IsInternal(name), Number: effective.Partitions, Settings: cfg.Settings()}
+	n.Factor = effective.ReplicationFactor
+	_, _ = rand.Read(n.ID[:]) // documented never to fail
+	err := a.Topics.CreateTopic(ctx, n, validateOnly)
+	if validateOnly && errors.Is(err, engine.ErrValidateOnly) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, engine.MapError(err)
+	}
+	t := a.Catalog.ByID(n.ID)
+	if t == nil {
+		return nil, engine.WithTopic(name, engine.ErrTopicDeleted)
+	}
+	return t, nil
+}
+
+// checkConfig returns a ConfigError if cfg is invalid for a topic of this Log.
+func (a *Admin) checkConfig(topic string, cfg topicconfig.Config) error {
+	effective := a.Catalog.Effective(cfg)
+	if err := cmp.Or(cfg.Validate(), effective.Validate()); err != nil {
+		return err
+	}
+	if effective.Table && IsInternal(topic) {
+		return &engine.ConfigError{Property: topicconfig.TableProperty, Value: "true", Rule: "must be false for an internal topic"}
+	}
+	if cfg.RowTTL != 0 && !cfg.Table {
+		return &engine.ConfigError{Property: topicconfig.RowTTLProperty, Value: cfg.Properties()[topicconfig.RowTTLProperty], Rule: "requires " + topicconfig.TableProperty + " true"}
+	}
+	if most := a.Topics.MaxBatchBytes(); most > 0 && effective.MaxMessageBytes > most {
+		return &engine.ConfigError{Property: "max.message.bytes", Value: strconv.Itoa(effective.MaxMessageBytes),
+			Rule: fmt.Sprintf("must be at most %d in a cluster", most)}
+	}
+	return nil
+}
+
+// Alter changes a topic's explicit settings with alter, which runs again if they changed concurrently.
+func (a *Admin) Alter(ctx context.Context, t *Topic, alter func(*topicconfig.Config) error, validateOnly bool) error {
+	if err := a.Calls.Begin(ctx); err != nil {
+		return err
+	}
+	defer a.Calls.End()
+	err := a.Topics.AlterTopic(ctx, t.ID, func(now engine.Settings) (engine.Settings, error) {
+		cfg, err := a.altered(t.Name, a.Catalog.ConfigOf(t.Name, now), alter)
+		switch {
+		case err != nil:
+			return engine.Settings{}, engine.WithTopic(t.Name, err)
+		case validateOnly:
+			return engine.Settings{}, engine.ErrValidateOnly
+		}
+		return cfg.Settings(), nil
+	})
+	if validateOnly && errors.Is(err, engine.ErrValidateOnly) {
+		return nil
+	}
+	return t.MapError(err)
+}
+
+// altered applies alter to cfg and validates the result.
+func (a *Admin) altered(topic string, cfg topicconfig.Config, alter func(*topicconfig.Config) error) (topicconfig.Config, error) {
+	partitions := cfg.Partitions
+	if err := alter(&cfg); err != nil {
+		return cfg, err
+	}
+	if cfg.Partitions != partitions {
+		return cfg, &engine.ConfigError{Property: "partitions", Value: fmt.Sprint(cfg.Partitions), Rule: "cannot be altered; use AddPartitions"}
+	}
+	if err := a.checkConfig(topic, cfg); err != nil {
+		return cfg, err
+	}
+	if policy := a.Catalog.Effective(cfg).CleanupPolicy; IsInternal(topic) && policy != topicconfig.Compact {
+		return cfg, &engine.ConfigError{Property: "cleanup.policy", Value: policy.String(),
+			Rule: "must be compact for an internal topic, or retention would delete its state"}
+	}
+	return cfg, nil
+}
+
+// AddPartitions increases a topic's partition count to total.
+func (a *Admin) AddPartitions(ctx context.Context, name string, total int, validateOnly bool) error {
+	t, err := a.Lookup(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err := RejectInternal(name, "cannot get more partitions: its keys are located by partition count"); err != nil {
+		return err
+	}
+	if validateOnly {
+		return t.checkGrowth(len(t.Partitions()), total)
+	}
+	if err := a.Calls.Begin(ctx); err != nil {
+		return err
+	}
+	defer a.Calls.End()
+	return t.MapError(a.Topics.AddPartitions(ctx, t.ID, func(now int) (int, error) { return total, t.checkGrowth(now, total) }))
+}
+
+// checkGrowth returns a ConfigError if the topic cannot grow from n to total partitions.
+func (t *Topic) checkGrowth(n, total int) error {
+	rule := ""
+	switch {
+	case t.Config().Table:
+		rule = fmt.Sprintf("must stay %d: the topic is a table, whose rows are partitioned by key", n)
+	case total <= n || total > topicconfig.PartitionsMax:
+		rule = fmt.Sprintf("must be greater than the current %d and at most %d", n, topicconfig.PartitionsMax)
+	default:
+		return nil
+	}
+	return engine.WithTopic(t.Name, &engine.ConfigError{Property: "partitions", Value: fmt.Sprint(total), Rule: rule})
+}
+
+// Delete deletes t, and never a later topic with the same name.
+func (a *Admin) Delete(ctx context.Context, t *Topic) error {
+	if err := RejectInternal(t.Name, "cannot be deleted"); err != nil {
+		return err
+	}
+	if err := a.Calls.Begin(ctx); err != nil {
+		return err
+	}
+	defer a.Calls.End()
+	return t.MapError(a.Topics.DeleteTopic(ctx, t.ID))
+}

@@ -1,0 +1,206 @@
+// Package catalog holds the topics and partitions of a Log in memory, and validates changes to them.
+//
+// A change takes two steps. [Admin] validates it and hands it to the engine. Once it is durable, the engine
+// reports it to [Catalog.Apply] on every node. The package has no goroutines.
+package catalog
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/topicconfig"
+)
+
+// Catalog is the index of a Log's topics. It is safe for concurrent use.
+type Catalog struct {
+	defaults topicconfig.Config
+	logger   *slog.Logger
+	changed  engine.Broadcast
+	version  atomic.Uint64
+
+	mu     sync.RWMutex
+	topics map[string]*Topic
+	byID   map[engine.TopicID]*Topic
+	// byMetricName holds the names that contain '.' or '_', under their metricName.
+	byMetricName map[string][]string
+	watchers     map[string]map[chan<- struct{}]struct{} // by topic name
+}
+
+// New returns an empty Catalog whose topics inherit from defaults.
+func New(defaults topicconfig.Config, logger *slog.Logger) *Catalog {
+	return &Catalog{defaults: defaults, logger: logger, topics: make(map[string]*Topic), byID: make(map[engine.TopicID]*Topic),
+		byMetricName: make(map[string][]string), watchers: make(map[string]map[chan<- struct{}]struct{})}
+}
+
+// Topic returns a topic, or nil.
+func (c *Catalog) Topic(name string) *Topic {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.topics[name]
+}
+
+// ByID returns a topic, or nil.
+func (c *Catalog) ByID(id engine.TopicID) *Topic {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.byID[id]
+}
+
+// Partition returns a partition, or ErrTopicDeleted or ErrUnknownPartition.
+func (c *Catalog) Partition(id engine.TopicID, number int32) (*Partition, error) {
+	t := c.ByID(id)
+	if t == nil {
+		return nil, engine.ErrTopicDeleted
+	}
+	return t.Partition(number)
+}
+
+// All returns the topics sorted by name.
+func (c *Catalog) All() []*Topic {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return slices.SortedFunc(maps.Values(c.topics), func(a, b *Topic) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// Count returns the number of topics and of their partitions.
+func (c *Catalog) Count() (topics, partitions int) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, t := range c.topics {
+		partitions += len(t.Partitions())
+	}
+	return len(c.topics), partitions
+}
+
+// Colliding returns the name of a topic that differs from name only in '.' and '_', or "".
+func (c *Catalog) Colliding(name string) string {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, other := range c.byMetricName[metricName(name)] {
+		if other != name {
+			return other
+		}
+	}
+	return ""
+}
+
+// metricName returns a topic's name as Kafka's metrics spell it.
+func metricName(topic string) string { return strings.ReplaceAll(topic, ".", "_") }
+
+// Defaults returns the settings that topics inherit from the Log.
+func (c *Catalog) Defaults() topicconfig.Config { return c.defaults }
+
+// Effective returns cfg with inherited and default values filled in.
+func (c *Catalog) Effective(cfg topicconfig.Config) topicconfig.Config {
+	return cfg.Inherit(c.defaults).WithDefaults()
+}
+
+// ConfigOf returns the config that an engine keeps as s.
+func (c *Catalog) ConfigOf(topic string, s engine.Settings) topicconfig.Config {
+	return topicconfig.FromSettings(topic, s, c.logger)
+}
+
+// Version returns a number that every change increments.
+func (c *Catalog) Version() uint64 { return c.version.Load() }
+
+// Changed returns a channel that is closed when a topic is created, is deleted or gains partitions.
+func (c *Catalog) Changed() <-chan struct{} { return c.changed.Next() }
+
+// Watch sends on wake, without blocking, after each change of a topic with the given name, until Unwatch is
+// called. The empty name matches all topics.
+func (c *Catalog) Watch(name string, wake chan<- struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.watchers[name] == nil {
+		c.watchers[name] = make(map[chan<- struct{}]struct{})
+	}
+	c.watchers[name][wake] = struct{}{}
+}
+
+// Unwatch undoes Watch.
+func (c *Catalog) Unwatch(name string, wake chan<- struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if delete(c.watchers[name], wake); len(c.watchers[name]) == 0 {
+		delete(c.watchers, name)
+	}
+}
+
+// Watchers returns the number of topic names that are watched.
+func (c *Catalog) Watchers() int {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return len(c.watchers)
+}
+
+// Apply records that a topic was durably created, changed or, with gone, deleted. It does not block.
+func (c *Catalog) Apply(r *engine.Topic, gone bool) {
+	switch t := c.ByID(r.ID); {
+	case t == nil && gone:
+	case t == nil:
+		c.add(r)
+	case gone:
+		c.drop(t)
+	default:
+		c.update(t, r)
+	}
+}
+
+func (c *Catalog) add(r *engine.Topic) {
+	t := &Topic{Name: r.Name, ID: r.ID, producerView: produce.Topic{Name: r.Name}}
+	c.set(t, r)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if key := metricName(t.Name); c.topics[t.Name] == nil && strings.Contains(key, "_") {
+		c.byMetricName[key] = append(c.byMetricName[key], t.Name)
+	}
+	c.topics[t.Name], c.byID[t.ID] = t, t
+	c.announceLocked(t, false)
+}
+
+func (c *Catalog) update(t *Topic, r *engine.Topic) {
+	partitions := len(t.Partitions())
+	c.set(t, r)
+	t.changed.Fire()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.announceLocked(t, len(t.Partitions()) == partitions)
+}
+
+func (c *Catalog) drop(t *Topic) {
+	t.deleted.Store(true)
+	t.producerView.Set(nil)
+	t.changed.Fire()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.topics[t.Name] == t {
+		delete(c.topics, t.Name)
+		key := metricName(t.Name)
+		if names := slices.DeleteFunc(c.byMetricName[key], func(n string) bool { return n == t.Name }); len(names) > 0 {
+			c.byMetricName[key] = names
+		} else {
+			delete(c.byMetricName, key)
+		}
+	}
+	delete(c.byID, t.ID)
+	c.announceLocked(t, false)
+}
+
+func (c *Catalog) announceLocked(t *Topic, onlyConfig bool) {
+	c.version.Add(1)
+	if !onlyConfig {
+		c.changed.Fire()
+	}
+	for _, name := range [...]string{t.Name, ""} {
+		for wake := range c.watchers[name] {
+			base.Signal(wake)
+		}
+	}
+}
