@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/txbuf"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -100,7 +101,7 @@ func (l *Log) ensureDeadLetterTopic(ctx context.Context, group, name string) err
 		return nil
 	}
 	// A dead letter is larger than its record, whose topic may also have a higher limit than the default.
-	_, err := l.CreateTopic(ctx, name, TopicConfig{Partitions: 1, CleanupPolicy: Delete, MaxMessageBytes: produce.UpdateBytesMax})
+	_, err := l.CreateTopic(ctx, name, TopicConfig{Partitions: 1, CleanupPolicy: Delete, MaxMessageBytes: txbuf.BytesMax})
 	if errors.Is(err, ErrTopicExists) {
 		return nil
 	}

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/txbuf"
 )
 
 // Process consumes topics as a member of group and processes each record exactly once, across
@@ -69,7 +69,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	p := &processing{log: l, fn: fn, stopping: ctx, stop: stop, ended: make(chan struct{}),
 		failing: make(map[TopicPartition]*failingRecord)}
 	defer close(p.ended)
-	p.steps = produce.NewSteps(&l.updates, p.commit, func() { p.member.triggerReconcile() })
+	p.steps = txbuf.NewSteps(&l.updates, p.commit, func() { p.member.triggerReconcile() })
 	for i := range p.rounds {
 		do := l.updates.New()
 		do.BeforeReads = p.steps.Settle
@@ -92,8 +92,8 @@ type processing struct {
 	log    *Log
 	fn     func(tx *Tx, r Record) error
 	member *ConsumerGroup
-	steps  *produce.Steps[*ownedPartition, mark] // commits records that read no rows
-	tx     *Tx                                   // of the latest call
+	steps  *txbuf.Steps[*ownedPartition, mark] // commits records that read no rows
+	tx     *Tx                                 // of the latest call
 
 	failing  map[TopicPartition]*failingRecord
 	backoffs sync.WaitGroup // at most one goroutine for each entry of failing

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/goroutine"
-	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/txbuf"
 )
 
 // overdueTime is how long a call may delay the commit of the held records. It is real time, since a test's
@@ -53,7 +53,7 @@ func (p *processing) commitOverdue() {
 		return
 	}
 	defer p.tx.suspend()()
-	p.rejected = p.do.StoreUntil(&p.start, func(head *produce.Update) error { return p.storeRecords(head, p.held) })
+	p.rejected = p.do.StoreUntil(&p.start, func(head *txbuf.Buffer) error { return p.storeRecords(head, p.held) })
 	switch {
 	case p.rejected != nil:
 	case p.tx.used:

@@ -11,23 +11,23 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/turn"
+	"github.com/leatlog/leat/internal/txbuf"
 )
 
 // round is a group of records that commit together. It reads one snapshot of all tables, overlaid
 // with the previous round's writes.
 type round struct {
-	do    *produce.Update // covers the current record and the held ones
+	do    *txbuf.Buffer // covers the current record and the held ones
 	held  []heldRecord
 	since time.Time     // when the call for the first record began
 	done  chan struct{} // closed when the commit has finished and err is set
 	err   error
 	rows  turn.Claim // what the round had read and written when it conflicted
 
-	start   produce.Savepoint // where the latest call began
-	largest int               // the most bytes that one call has added
+	start   txbuf.Savepoint // where the latest call began
+	largest int             // the most bytes that one call has added
 
 	// The result of commitOverdue.
 	partial  bool  // do has records that are stored
@@ -146,7 +146,7 @@ func (p *processing) reset() {
 	p.do.Reset()
 	clear(p.held)
 	p.held = p.held[:0]
-	p.start, p.largest, p.partial, p.rejected = produce.Savepoint{}, 0, false, nil
+	p.start, p.largest, p.partial, p.rejected = txbuf.Savepoint{}, 0, false, nil
 }
 
 // store commits a round atomically.
@@ -162,7 +162,7 @@ func (p *processing) store(r *round) error {
 }
 
 // storeRecords commits the writes of do with the offsets and jobs of held.
-func (p *processing) storeRecords(do *produce.Update, held []heldRecord) error {
+func (p *processing) storeRecords(do *txbuf.Buffer, held []heldRecord) error {
 	marks := make(map[*ownedPartition]mark)
 	var jobs []*Job
 	for i := range held {

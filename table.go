@@ -7,10 +7,10 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/txbuf"
 )
 
 // Table is a key-value view of a topic that has TopicConfig.Table set. The latest record of each
@@ -89,7 +89,7 @@ func (t *Table) partition(key []byte) (*Partition, error) {
 }
 
 // record converts a row to a Record. The caller owns the bytes.
-func (t *Table) record(r *produce.Row) Record {
+func (t *Table) record(r *txbuf.Row) Record {
 	t.notePlacement(r.Partition, r.Key)
 	return Record{Topic: t.topic.entry.Name, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time(), Key: r.Key, Value: r.Value, Headers: r.Headers}
 }
@@ -131,7 +131,7 @@ func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err err
 	if err != nil || !ok || check.expired(t, &row) {
 		return Record{}, false, p.mapError(err)
 	}
-	return t.record(&produce.Row{Partition: p.entry.Number, Row: row}), true, nil
+	return t.record(&txbuf.Row{Partition: p.entry.Number, Row: row}), true, nil
 }
 
 // Range is [Table.Scan] of the keys in [from, to), in ascending order. A nil bound is unbounded.
@@ -163,7 +163,7 @@ func (t *Table) Scan(ctx context.Context, keys KeyRange) iter.Seq2[Record, error
 type tableScan struct {
 	t      *Table
 	view   engine.Rows
-	rows   *produce.Rows
+	rows   *txbuf.Rows
 	expiry expiryCheck
 }
 
@@ -187,7 +187,7 @@ func (t *Table) newScan(ctx context.Context, keys KeyRange) (*tableScan, error) 
 			return nil, t.mapError(errors.Join(err, view.Close()))
 		}
 	}
-	return &tableScan{t: t, view: view, rows: produce.NewRows(view, parts, keys.internal()), expiry: check}, nil
+	return &tableScan{t: t, view: view, rows: txbuf.NewRows(view, parts, keys.internal()), expiry: check}, nil
 }
 
 // each yields the rows and closes the scan.
@@ -212,15 +212,15 @@ func (s *tableScan) each(ctx context.Context, yield func(Record, error) bool) {
 	}
 }
 
-func (s *tableScan) next(ctx context.Context) (produce.Row, bool, error) {
+func (s *tableScan) next(ctx context.Context) (txbuf.Row, bool, error) {
 	if err := s.t.topic.log.begin(ctx); err != nil {
-		return produce.Row{}, false, err
+		return txbuf.Row{}, false, err
 	}
 	defer s.t.topic.log.end()
 	r, ok, err := s.rows.Next()
 	for ok && s.expiry.expired(s.t, &r.Row) {
 		if err := ctx.Err(); err != nil {
-			return produce.Row{}, false, err
+			return txbuf.Row{}, false, err
 		}
 		r, ok, err = s.rows.Next()
 	}

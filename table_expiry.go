@@ -11,9 +11,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/expiry"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/txbuf"
 )
 
 // ExpiresAt returns a header that makes a record's row expire at t, rounded down to a millisecond,
@@ -115,7 +115,7 @@ func (x *txExpiry) next() expiryCheck {
 
 // hideExpired reports whether a row that the transaction has read is expired, and if so deletes it
 // unless the transaction is read-only.
-func (tx *Tx) hideExpired(t *Table, r *produce.Row) (expired bool, err error) {
+func (tx *Tx) hideExpired(t *Table, r *txbuf.Row) (expired bool, err error) {
 	x := &tx.expiry
 	if expired := x.expired(t, &r.Row); !expired || tx.readOnly {
 		return expired, nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/txbuf"
 )
 
 // Tx is a transaction, passed to the function of [Log.Update], [Log.Process] or [Log.View]. After
@@ -21,7 +22,7 @@ import (
 type Tx struct {
 	log *Log
 	ctx context.Context // the call's context, for auto-creating topics
-	do  *produce.Update
+	do  *txbuf.Buffer
 	// first is the index in do of the function's first record. In Process, earlier calls added the ones before it.
 	first int
 	// readOnly is set in View.
@@ -70,7 +71,7 @@ func (tx *Tx) runUpdate(fn func(tx *Tx) error) (enclosing []any, err error) {
 func (tx *Tx) running() *Tx { return tx }
 
 // noteNested records the writes of an Update that the running function has called.
-func (tx *Tx) noteNested(inner *produce.Update) {
+func (tx *Tx) noteNested(inner *txbuf.Buffer) {
 	if tx.tryLock() {
 		defer tx.use.Unlock()
 		tx.do.NoteNested(inner)

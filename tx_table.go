@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/txbuf"
 )
 
 // Get returns the value for key, or false if there is no such row. It reads from a snapshot taken
@@ -52,7 +53,7 @@ func (tx *Tx) getRow(t *Table, key []byte, needOffset bool) (r Record, ok bool, 
 	if err != nil || !ok {
 		return r, false, tx.fail(p.mapError(err))
 	}
-	found := produce.Row{Partition: p.entry.Number, Row: row}
+	found := txbuf.Row{Partition: p.entry.Number, Row: row}
 	if expired, err := tx.hideExpired(t, &found); expired {
 		return r, false, tx.fail(err)
 	}
@@ -91,7 +92,7 @@ func (tx *Tx) Range(t *Table, from, to []byte) iter.Seq2[Record, error] {
 // runs a version that does not validate ranges.
 func (tx *Tx) Scan(t *Table, keys KeyRange) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		var rows *produce.Rows
+		var rows *txbuf.Rows
 		defer func() {
 			if rows != nil {
 				rows.Close()
@@ -111,7 +112,7 @@ func (tx *Tx) Scan(t *Table, keys KeyRange) iter.Seq2[Record, error] {
 }
 
 // next returns the next row, creating the iterator *rows on the first call.
-func (tx *Tx) next(t *Table, rows **produce.Rows, keys KeyRange) (r produce.Row, ok bool, err error) {
+func (tx *Tx) next(t *Table, rows **txbuf.Rows, keys KeyRange) (r txbuf.Row, ok bool, err error) {
 	if err := tx.enter(); err != nil {
 		return r, false, err
 	}

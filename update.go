@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/turn"
+	"github.com/leatlog/leat/internal/txbuf"
 )
 
 // Update runs fn in a read-write transaction and commits it atomically. A transaction can include
@@ -247,7 +247,7 @@ type nestedConflicts struct {
 }
 
 // note records an attempt after its function has returned.
-func (n *nestedConflicts) note(do *produce.Update) {
+func (n *nestedConflicts) note(do *txbuf.Buffer) {
 	if n.table = do.ConflictWithNested(); n.table == "" {
 		n.attempts = 0
 	} else {
@@ -266,7 +266,7 @@ func (n *nestedConflicts) err() error {
 // unlessChanged validates the reads of a function that stores nothing. It returns
 // store.ErrRowChanged if they were stale, which happens only in a cluster, and otherwise err, the
 // function's result. failed reports whether a Tx method returned an error.
-func (l *Log) unlessChanged(ctx context.Context, do *produce.Update, failed bool, err error) error {
+func (l *Log) unlessChanged(ctx context.Context, do *txbuf.Buffer, failed bool, err error) error {
 	if failed || !do.HasRead() || ctx.Err() != nil {
 		return err
 	}

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/catalog"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/turn"
+	"github.com/leatlog/leat/internal/txbuf"
 )
 
 // ContentionError is returned by [Log.Update] or [Log.View] when its context ends after conflicts: other transactions
@@ -67,7 +67,7 @@ var errTurnHeld = fmt.Errorf("%w: another transaction has the turn for the row",
 
 // checkTurn returns errTurnHeld if do must queue up instead of committing. Waiting turns count too: otherwise
 // readers would keep passing a writer that waits behind other readers, and hold locks when its turn begins.
-func (l *Log) checkTurn(do *produce.Update) error {
+func (l *Log) checkTurn(do *txbuf.Buffer) error {
 	if !l.turns.Empty() && !do.InTurn && l.turns.Claimed(do.Claim()) {
 		return errTurnHeld
 	}

@@ -10,9 +10,9 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/turn"
+	"github.com/leatlog/leat/internal/txbuf"
 )
 
 // The limits of an updateRound.
@@ -46,7 +46,7 @@ type updateRound struct {
 	present int           // calls that have not left
 	view    engine.Rows   // nil until the turn has begun
 	expiry  expiryCheck   // for view
-	overlay *produce.Overlay
+	overlay *txbuf.Overlay
 	added   int   // transactions in overlay
 	broken  error // from overlay.Add
 	sealed  bool  // no further function may start or be added

@@ -49,15 +49,15 @@ func (a *accumulator) advance(n int32) {
 	a.sequence = int32((int64(a.sequence) + int64(n)) & (1<<31 - 1))
 }
 
-// recordSizeSlack is the most by which recordbatch.RecordSizeMax overestimates.
-const recordSizeSlack = 22
+// RecordSizeSlack is the most by which recordbatch.RecordSizeMax overestimates.
+const RecordSizeSlack = 22
 
 // appendLocked appends a record to its partition's open batch. size is an upper bound on the
 // record's size, including a batch header.
-func (p *Producer) appendLocked(ctx context.Context, t *target, r *Record, size int64, c completion) error {
-	s := t.state
+func (p *Producer) appendLocked(ctx context.Context, t *Target, r *Record, size int64, c completion) error {
+	s := t.State
 	now := p.clock.now()
-	ts, err := s.admit(r, int(size), now)
+	ts, err := s.Admit(r, int(size), now)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (p *Producer) appendLocked(ctx context.Context, t *target, r *Record, size 
 		bytes := b.builder.Size()
 		b.builder.Reset(nil)
 		p.dropEmptyLocked(a, b)
-		return s.tooLarge(r, bytes)
+		return s.TooLarge(r, bytes)
 	}
 	b.reserved += size
 	if !a.held {

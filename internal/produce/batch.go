@@ -40,7 +40,7 @@ type batch struct {
 // seal finishes the batch for the store. The caller holds Producer.order.
 func (b *batch) seal(c *recordbatch.Compressor) error {
 	p, a := b.producer, b.acc
-	codec, level := b.topic.compression(p.Codec, p.Level)
+	codec, level := b.topic.Compression(p.Codec, p.Level)
 	buf, err := b.builder.Finish(recordbatch.FinishOptions{
 		Codec:         codec,
 		Level:         level,
@@ -53,7 +53,7 @@ func (b *batch) seal(c *recordbatch.Compressor) error {
 		return err
 	}
 	buf, memory := b.handOver(buf)
-	x, err := b.topic.toAppend(buf, a.part, p.Clock)
+	x, err := b.topic.ToAppend(buf, a.part, p.Clock)
 	if err != nil {
 		return err
 	}

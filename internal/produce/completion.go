@@ -46,7 +46,7 @@ func (p *Producer) acknowledge(batches []*batch) {
 			if now.IsZero() {
 				now = p.Clock.Now()
 			}
-			p.Metrics.acknowledged(b.bytes, now.Sub(b.since))
+			p.Metrics.Acknowledged(b.bytes, now.Sub(b.since))
 		}
 		b.reportedErr = b.err
 		for i := range b.completions {

@@ -21,7 +21,8 @@ type Metrics struct {
 	Latency       base.Histogram // from a batch's first record until it is acknowledged
 }
 
-func (m *Metrics) acknowledged(bytes int, took time.Duration) {
+// Acknowledged counts a batch that has been stored.
+func (m *Metrics) Acknowledged(bytes int, took time.Duration) {
 	m.BatchBytes.Observe(int64(bytes), BatchBytesUnit)
 	m.Latency.Observe(int64(took), int64(LatencyUnit))
 }

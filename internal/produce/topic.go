@@ -39,22 +39,22 @@ type State struct {
 // Set replaces the topic's state. Nil marks the topic as deleted.
 func (t *Topic) Set(s *State) { t.now.Store(s) }
 
-// target is one producer's state for a topic.
-type target struct {
-	topic      *Topic
-	state      *State // the state that accs corresponds to
+// Target is the state that one producer or transaction keeps for a topic.
+type Target struct {
+	Topic      *Topic
+	State      *State // the state that accs corresponds to
 	accs       []*accumulator
 	sticky     int32 // current partition for records without a key
 	stickyDone int   // bytes sent to sticky since it was chosen
 }
 
 // targetLocked looks up a topic. It may release p.mu temporarily.
-func (p *Producer) targetLocked(ctx context.Context, name string) (*target, error) {
+func (p *Producer) targetLocked(ctx context.Context, name string) (*Target, error) {
 	t := p.recent
-	if t != nil && t.topic.Name == name && t.topic.now.Load() == t.state {
+	if t != nil && t.Topic.Name == name && t.Topic.now.Load() == t.State {
 		return t, nil
 	}
-	if t = p.topics[name]; t.gone() {
+	if t = p.topics[name]; t.Gone() {
 		p.mu.Unlock()
 		topic, err := p.Host.Topic(ctx, name)
 		p.mu.Lock()
@@ -66,31 +66,32 @@ func (p *Producer) targetLocked(ctx context.Context, name string) (*target, erro
 			return nil, engine.ErrClosed
 		}
 		// Another goroutine may have added the target in the meantime.
-		if t = p.topics[name]; t == nil || t.topic != topic {
-			t = newTarget(topic)
+		if t = p.topics[name]; t == nil || t.Topic != topic {
+			t = NewTarget(topic)
 			p.topics[name] = t
 		}
 	}
-	if err := t.refresh(); err != nil {
+	if err := t.Refresh(); err != nil {
 		return nil, err
 	}
 	p.recent = t
 	return t, nil
 }
 
-func newTarget(topic *Topic) *target { return &target{topic: topic, sticky: -1} }
+// NewTarget returns a Target, which needs a Refresh before use.
+func NewTarget(topic *Topic) *Target { return &Target{Topic: topic, sticky: -1} }
 
-// gone reports whether the topic must be looked up again. t may be nil.
-func (t *target) gone() bool { return t == nil || t.topic.now.Load() == nil }
+// Gone reports whether the topic must be looked up again. t may be nil.
+func (t *Target) Gone() bool { return t == nil || t.Topic.now.Load() == nil }
 
-// refresh updates t to the topic's current state.
-func (t *target) refresh() error {
-	s := t.topic.now.Load()
+// Refresh updates t to the topic's current state.
+func (t *Target) Refresh() error {
+	s := t.Topic.now.Load()
 	if s == nil {
-		return engine.WithTopic(t.topic.Name, engine.ErrTopicDeleted)
+		return engine.WithTopic(t.Topic.Name, engine.ErrTopicDeleted)
 	}
-	if s != t.state {
-		t.state = s
+	if s != t.State {
+		t.State = s
 		for len(t.accs) < len(s.Parts) {
 			t.accs = append(t.accs, nil)
 		}
@@ -102,7 +103,7 @@ func (t *target) refresh() error {
 }
 
 // accumulatorLocked returns the accumulator of the record's partition. It may release p.mu.
-func (p *Producer) accumulatorLocked(ctx context.Context, t *target, r *Record, size int) (_ *accumulator, err error) {
+func (p *Producer) accumulatorLocked(ctx context.Context, t *Target, r *Record, size int) (_ *accumulator, err error) {
 	var number int32
 	if p.Partitioner == nil {
 		number = recordbatch.KeyPartition(r.Key, int32(len(t.accs)))
@@ -110,20 +111,20 @@ func (p *Producer) accumulatorLocked(ctx context.Context, t *target, r *Record, 
 		return nil, err
 	}
 	if number == -1 {
-		number = t.nextSticky(size)
+		number = t.NextSticky(size)
 	}
 	if number < 0 || int(number) >= len(t.accs) {
 		return nil, fmt.Errorf("%w: topic %q has partitions 0 to %d, the partitioner chose %d", engine.ErrUnknownPartition, r.Topic, len(t.accs)-1, number)
 	}
-	if p.Partitioner != nil && t.state.Table {
-		if err := p.checkPlacementLocked(ctx, t.state, r, number); err != nil {
+	if p.Partitioner != nil && t.State.Table {
+		if err := p.checkPlacementLocked(ctx, t.State, r, number); err != nil {
 			return nil, err
 		}
 	}
 	if a := t.accs[number]; a != nil {
 		return a, nil
 	}
-	a := &accumulator{topic: t.topic, number: number, part: t.state.Parts[number], id: p.ID}
+	a := &accumulator{topic: t.Topic, number: number, part: t.State.Parts[number], id: p.ID}
 	t.accs[number] = a
 	return a, nil
 }
@@ -135,10 +136,10 @@ const (
 	stickyBytesMax = 256 << 10
 )
 
-// nextSticky returns the partition for a record without a key (KIP-794). It switches partitions
+// NextSticky returns the partition for a record without a key (KIP-794). It switches partitions
 // after stickyBytes, or later if the partition's batch is still waiting to be stored, which makes
 // batches fuller under load.
-func (t *target) nextSticky(size int) int32 {
+func (t *Target) NextSticky(size int) int32 {
 	if a := t.accs[t.sticky]; t.stickyDone >= stickyBytesMax || (t.stickyDone >= stickyBytes && (a == nil || a.open == nil)) {
 		t.sticky = (t.sticky + 1) % int32(len(t.accs))
 		t.stickyDone = 0
@@ -147,11 +148,11 @@ func (t *target) nextSticky(size int) int32 {
 	return t.sticky
 }
 
-// admit validates a record and returns its timestamp. size is an upper bound on the record's size,
+// Admit validates a record and returns its timestamp. size is an upper bound on the record's size,
 // including a batch header.
-func (s *State) admit(r *Record, size int, now time.Time) (ms int64, err error) {
-	if size > s.MaxMessageBytes+recordSizeSlack {
-		return 0, s.tooLarge(r, size)
+func (s *State) Admit(r *Record, size int, now time.Time) (ms int64, err error) {
+	if size > s.MaxMessageBytes+RecordSizeSlack {
+		return 0, s.TooLarge(r, size)
 	}
 	if r.Key == nil && s.NeedsKeys {
 		return 0, &InvalidRecordError{Topic: r.Topic, Rule: "records of a compacted topic need a key"}
@@ -162,20 +163,21 @@ func (s *State) admit(r *Record, size int, now time.Time) (ms int64, err error) 
 	return r.Timestamp.UnixMilli(), s.checkTimestamp(r, now)
 }
 
-func (s *State) tooLarge(r *Record, size int) error {
+// TooLarge returns the error for a record whose batch would have the given size.
+func (s *State) TooLarge(r *Record, size int) error {
 	return &RecordTooLargeError{Topic: r.Topic, Bytes: size, Limit: s.MaxMessageBytes, Setting: "the topic's max.message.bytes"}
 }
 
-// compression returns the codec and level to use, given the producer's settings.
-func (s *State) compression(codec recordbatch.Codec, level int) (recordbatch.Codec, int) {
+// Compression returns the codec and level to use, given the producer's settings.
+func (s *State) Compression(codec recordbatch.Codec, level int) (recordbatch.Codec, int) {
 	if s.Recompress && s.Codec != codec {
 		return s.Codec, 0
 	}
 	return codec, level
 }
 
-// toAppend builds the engine.Append for a finished batch. The caller adds the producer's settings.
-func (s *State) toAppend(buf []byte, to engine.Partition, clock base.Clock) (engine.Append, error) {
+// ToAppend builds the engine.Append for a finished batch. The caller adds the producer's settings.
+func (s *State) ToAppend(buf []byte, to engine.Partition, clock base.Clock) (engine.Append, error) {
 	if s.AppendTime {
 		recordbatch.SetLogAppendTime(buf, clock.Now().UnixMilli())
 		recordbatch.Reseal(buf)

@@ -20,6 +20,7 @@ var layers = [][]string{
 	{"internal/calls", "internal/topicconfig", "internal/backup", "internal/groupconfig", "internal/watch", "internal/cluster/identity", "internal/cluster/routing"},
 	{"internal/cluster/recovery"},
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
+	{"internal/txbuf"},
 	{"internal/catalog"},
 	{""},
 	{"leattest", "leatprom", "console", "internal/test/queuetest"},

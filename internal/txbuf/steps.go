@@ -1,4 +1,4 @@
-package produce
+package txbuf
 
 import (
 	"sync"
@@ -16,7 +16,7 @@ const stepsBytes = 1 << 20
 // Invariants: the commit goroutine runs as long as there are marks and no error, and steps are
 // committed in order.
 type Steps[K comparable, V any] struct {
-	updates *Updates
+	updates *Factory
 	commit  func(batches []*engine.Append, seen engine.Seen, marks map[K]V) error
 	failed  func()
 
@@ -32,7 +32,7 @@ type Steps[K comparable, V any] struct {
 
 // NewSteps returns a Steps that stores through commit, which is never called concurrently. failed
 // is called once Err reports a commit error, and must not call methods of the Steps.
-func NewSteps[K comparable, V any](updates *Updates, commit func(batches []*engine.Append, seen engine.Seen, marks map[K]V) error, failed func()) *Steps[K, V] {
+func NewSteps[K comparable, V any](updates *Factory, commit func(batches []*engine.Append, seen engine.Seen, marks map[K]V) error, failed func()) *Steps[K, V] {
 	s := &Steps[K, V]{updates: updates, commit: commit, failed: failed}
 	s.turn.L = &s.mu
 	s.beginLocked()
@@ -44,7 +44,7 @@ func (s *Steps[K, V]) beginLocked() { s.batches, s.marks = s.updates.Batches(), 
 // Add takes the records of u and queues them for the next commit. It blocks while too much data is
 // pending. If an earlier commit has failed, it returns that error, and neither this step nor any
 // other step after that commit is stored.
-func (s *Steps[K, V]) Add(u *Update, key K, mark V) error {
+func (s *Steps[K, V]) Add(u *Buffer, key K, mark V) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.err == nil && len(s.marks) > 0 && (s.batches.Bytes() >= stepsBytes || !s.batches.Fits(u)) {

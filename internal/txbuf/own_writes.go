@@ -1,4 +1,4 @@
-package produce
+package txbuf
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ type scanStart struct {
 // A function that keeps deleting the first row of a range would step over all those rows in each scan.
 // So u.resume has, for the start of a scan, the bound up to which the transaction has replaced or deleted
 // every stored row.
-func (u *Update) rowsWithWrites(p engine.Partition, keys store.KeyRange) iter.Seq2[store.Row, error] {
+func (u *Buffer) rowsWithWrites(p engine.Partition, keys store.KeyRange) iter.Seq2[store.Row, error] {
 	puts, records := u.puts.roots[p], len(u.records)
 	rest := keys
 	bound := &rest.From
@@ -62,7 +62,7 @@ func (u *Update) rowsWithWrites(p engine.Partition, keys store.KeyRange) iter.Se
 }
 
 // resumeAfter makes the later scans from start skip the stored rows through key.
-func (u *Update) resumeAfter(start scanStart, key []byte) {
+func (u *Buffer) resumeAfter(start scanStart, key []byte) {
 	if u.resume == nil || len(u.resume) > scansMax {
 		u.resume = make(map[scanStart][]byte)
 	}
@@ -74,7 +74,7 @@ func (u *Update) resumeAfter(start scanStart, key []byte) {
 }
 
 // wroteBefore reports whether a record with an index below n writes a row.
-func (u *Update) wroteBefore(n int, p engine.Partition, key []byte) bool {
+func (u *Buffer) wroteBefore(n int, p engine.Partition, key []byte) bool {
 	r := u.latestWrite(p, key)
 	for int(r) > n {
 		r = u.records[r-1].before

@@ -1,4 +1,4 @@
-package produce
+package txbuf
 
 import "github.com/leatlog/leat/internal/engine"
 
@@ -12,7 +12,7 @@ type nestedRow struct {
 // NoteNested records the rows that inner writes, and their tables. inner commits on the goroutine
 // of u's function, while that function runs. Writes that precede u's first read are visible to u,
 // and cause no conflict.
-func (u *Update) NoteNested(inner *Update) {
+func (u *Buffer) NoteNested(inner *Buffer) {
 	if !u.HasRead() {
 		return
 	}
@@ -30,7 +30,7 @@ func (u *Update) NoteNested(inner *Update) {
 
 // ConflictWithNested returns a table in which u has read a row that a nested transaction wrote, or
 // "". It must be called before EndReads.
-func (u *Update) ConflictWithNested() (table string) {
+func (u *Buffer) ConflictWithNested() (table string) {
 	if len(u.nested) == 0 {
 		return ""
 	}

@@ -1,4 +1,4 @@
-package produce
+package txbuf
 
 import (
 	"github.com/leatlog/leat/internal/engine"
@@ -7,7 +7,7 @@ import (
 )
 
 // Claim returns the rows that the transaction has read or written. It must be called before EndReads.
-func (u *Update) Claim() turn.Claim {
+func (u *Buffer) Claim() turn.Claim {
 	claim := make(turn.Claim, 0, len(u.rows.list))
 	for i := range u.rows.list {
 		if r := &u.rows.list[i]; r.newest > 0 || r.read != unread {
@@ -29,7 +29,7 @@ func (u *Update) Claim() turn.Claim {
 }
 
 // ReadsOnlyRows reports whether the read set consists of individual rows.
-func (u *Update) ReadsOnlyRows() bool {
+func (u *Buffer) ReadsOnlyRows() bool {
 	return len(u.reads.ranges)+len(u.reads.tables)+len(u.reads.last) == 0
 }
 
@@ -47,7 +47,7 @@ type Overlay struct {
 type snapshot = engine.Rows
 
 // Overlay returns an empty Overlay on a view, which the caller must close.
-func (s *Updates) Overlay(view engine.Rows) *Overlay {
+func (s *Factory) Overlay(view engine.Rows) *Overlay {
 	return &Overlay{snapshot: view, Batches: s.Batches(), written: make(map[nestedRow]store.Row)}
 }
 
@@ -64,14 +64,14 @@ func (o *Overlay) Close() error { return nil }
 
 // Fits reports whether u can be added: it has read only single rows, and the commit stays within the
 // limits of one transaction.
-func (o *Overlay) Fits(u *Update) bool {
+func (o *Overlay) Fits(u *Buffer) bool {
 	return u.ReadsOnlyRows() && len(o.Batches.seen.Rows)+u.reads.single <= rowsReadMax &&
-		o.Batches.Fits(u) && o.Batches.Bytes()+u.bytes <= UpdateBytesMax
+		o.Batches.Fits(u) && o.Batches.Bytes()+u.bytes <= BytesMax
 }
 
 // Add adds a transaction that has read from o and fits. Its records must not be modified afterwards.
 // After an error, o is unusable.
-func (o *Overlay) Add(u *Update) error {
+func (o *Overlay) Add(u *Buffer) error {
 	for i := range u.rows.list {
 		r := &u.rows.list[i]
 		row := nestedRow{r.in, string(r.key)}

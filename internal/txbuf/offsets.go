@@ -1,4 +1,4 @@
-package produce
+package txbuf
 
 import (
 	"context"
@@ -18,15 +18,15 @@ var errLastPending = errors.New("last offset is unknown until the previous trans
 // LastRecord returns the offset of the last committed record of a partition, or -1, and makes the
 // commit depend on how it compares with expected. The records of u from index first on belong to the
 // caller's transaction and do not count. It may auto-create the topic.
-func (u *Update) LastRecord(ctx context.Context, topic string, number int32, expected base.Offset, first int) (base.Offset, error) {
+func (u *Buffer) LastRecord(ctx context.Context, topic string, number int32, expected base.Offset, first int) (base.Offset, error) {
 	t, err := u.target(ctx, topic)
 	if err != nil {
 		return 0, err
 	}
-	if number < 0 || int(number) >= len(t.state.Parts) {
-		return 0, engine.NoPartition(topic, len(t.state.Parts), number)
+	if number < 0 || int(number) >= len(t.State.Parts) {
+		return 0, engine.NoPartition(topic, len(t.State.Parts), number)
 	}
-	p := t.state.Parts[number]
+	p := t.State.Parts[number]
 	if u.appendsBefore(first, p) {
 		return 0, errLastPending
 	}
@@ -53,7 +53,7 @@ func (u *Update) LastRecord(ctx context.Context, topic string, number int32, exp
 }
 
 // appendsBefore reports whether u.Behind, or a record of u below index n, appends to a partition.
-func (u *Update) appendsBefore(n int, p engine.Partition) bool {
+func (u *Buffer) appendsBefore(n int, p engine.Partition) bool {
 	if u.Behind != nil && u.Behind.parts[p] != nil {
 		return true
 	}
@@ -78,7 +78,7 @@ type Position struct {
 }
 
 // Positions yields the positions of the records. u must have been stored.
-func (u *Update) Positions() iter.Seq[Position] {
+func (u *Buffer) Positions() iter.Seq[Position] {
 	return func(yield func(Position) bool) {
 		for i := range u.records {
 			r := &u.records[i]

@@ -1,4 +1,4 @@
-package produce
+package txbuf
 
 import (
 	"strconv"
@@ -35,7 +35,7 @@ func (*busyLeader) AsOf() uint64 { return 0 }
 
 // A whole partition in the read set covers only the rows that were read after its end offset.
 func TestReadSetKeepsRowsReadBeforeTheLimit(t *testing.T) {
-	u := new(Updates).New()
+	u := new(Factory).New()
 	u.View = func() (engine.Rows, error) { return new(busyLeader), nil }
 	var read []base.Offset
 	for i := range rowsReadMax + 5 {

@@ -1,4 +1,4 @@
-package produce
+package txbuf
 
 import (
 	"bytes"
@@ -11,15 +11,15 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// rowsReadMax is the number of row reads that an Update tracks individually. Beyond that, it
+// rowsReadMax is the number of row reads that a Buffer tracks individually. Beyond that, it
 // depends on the whole partition of each further row.
 const rowsReadMax = 10_000
 
-// errBehind is returned for a range read while Update.Behind is set, because the end offsets of
+// errBehind is returned for a range read while Buffer.Behind is set, because the end offsets of
 // that transaction are not known yet. The transaction's function must be run again.
 var errBehind = errors.New("cannot read a range while the previous transaction is committing: retry the read")
 
-// touchedRows indexes, by key, the table rows that an Update has read or written.
+// touchedRows indexes, by key, the table rows that a Buffer has read or written.
 type touchedRows struct {
 	seed maphash.Seed
 	at   map[uint64]int32 // key hash to 1 + index in list of the last row with that hash
@@ -31,7 +31,7 @@ type touchedRow struct {
 	in  engine.Partition
 	key []byte
 	// read is the offset of the row that was read, -1 if the row did not exist, or unread. A value
-	// below unread refers to a record of Update.Behind; see behind.
+	// below unread refers to a record of Buffer.Behind; see behind.
 	read   base.Offset
 	newest int32 // 1 + index of the latest record that writes the row, or 0
 	number int32 // index in list
@@ -40,7 +40,7 @@ type touchedRow struct {
 
 const unread base.Offset = -2
 
-// behind returns a placeholder for the offset, not yet known, of a record of Update.Behind.
+// behind returns a placeholder for the offset, not yet known, of a record of Buffer.Behind.
 func behind(record int32) base.Offset { return unread - 1 - base.Offset(record) }
 
 // find returns the row with the given key, or nil.
@@ -78,7 +78,7 @@ func (t *touchedRows) reset() {
 	t.keys = make([]byte, 0, len(t.keys)) // the commit may still reference the old keys
 }
 
-// reads is the read set of an Update, apart from the individual rows in touchedRows. The commit is
+// reads is the read set of a Buffer, apart from the individual rows in touchedRows. The commit is
 // rejected if any of it has changed.
 type reads struct {
 	view          engine.Rows                      // nil before the first read
@@ -93,7 +93,7 @@ type reads struct {
 
 // noteRow adds a row to the read set. A view that reads from a leader is no snapshot, so the row may
 // differ from an earlier read, and may be older than a later result of Newest.
-func (u *Update) noteRow(p engine.Partition, key []byte, at base.Offset) error {
+func (u *Buffer) noteRow(p engine.Partition, key []byte, at base.Offset) error {
 	r := u.rows.find(p, key)
 	if r != nil && r.read != unread {
 		u.reads.changed = u.reads.changed || r.read != at
@@ -117,7 +117,7 @@ func (u *Update) noteRow(p engine.Partition, key []byte, at base.Offset) error {
 
 // noteRange adds a whole partition to the read set, so that any further write to it is a conflict. It
 // covers only later reads.
-func (u *Update) noteRange(p engine.Partition) error {
+func (u *Buffer) noteRange(p engine.Partition) error {
 	if _, all := u.reads.ranges[p]; all {
 		return nil
 	}
@@ -137,7 +137,7 @@ func (u *Update) noteRange(p engine.Partition) error {
 }
 
 // appendReadSet appends the transaction's read set to seen. u.Behind must already be stored.
-func (u *Update) appendReadSet(seen engine.Seen) engine.Seen {
+func (u *Buffer) appendReadSet(seen engine.Seen) engine.Seen {
 	if u.reads.view != nil {
 		u.asOf = u.reads.view.AsOf()
 	} else if u.Behind != nil {
@@ -170,14 +170,14 @@ func (u *Update) appendReadSet(seen engine.Seen) engine.Seen {
 }
 
 // HasRead reports whether the transaction has read any rows.
-func (u *Update) HasRead() bool { return u.reads.view != nil || u.reads.single > 0 }
+func (u *Buffer) HasRead() bool { return u.reads.view != nil || u.reads.single > 0 }
 
 // WantsRange reports whether a range read, or a read beyond rowsReadMax, failed because Behind is
 // set.
-func (u *Update) WantsRange() bool { return u.reads.rangeRejected }
+func (u *Buffer) WantsRange() bool { return u.reads.rangeRejected }
 
 // Fits reports whether the records are certain to fit in one batch per partition.
-func (u *Update) Fits() bool {
+func (u *Buffer) Fits() bool {
 	for _, p := range u.parts {
 		if recordbatch.HeaderSize+p.bytes > p.state.MaxMessageBytes {
 			return false
@@ -187,11 +187,11 @@ func (u *Update) Fits() bool {
 }
 
 // Bytes returns a lower bound on the size of the records.
-func (u *Update) Bytes() int { return u.bytes }
+func (u *Buffer) Bytes() int { return u.bytes }
 
 // EndReads closes the view and ends read tracking. If durable is set, it first blocks until the
 // data that was read is durable. Callers set it when they use that data for anything but a commit.
-func (u *Update) EndReads(durable bool) (err error) {
+func (u *Buffer) EndReads(durable bool) (err error) {
 	if v := u.reads.view; v != nil {
 		if durable {
 			err = v.Durable()
@@ -204,7 +204,7 @@ func (u *Update) EndReads(durable bool) (err error) {
 
 // readView returns the transaction's view of the tables. It opens the partition first, as the view
 // requires.
-func (u *Update) readView(p engine.Partition) (engine.Rows, error) {
+func (u *Buffer) readView(p engine.Partition) (engine.Rows, error) {
 	_, err := p.Local()
 	if errors.Is(err, engine.ErrNoReplica) {
 		err = nil // another node has a replica
@@ -219,7 +219,7 @@ func (u *Update) readView(p engine.Partition) (engine.Rows, error) {
 }
 
 // Get returns a row, whose bytes the caller owns. Its Offset is -1 if u or u.Behind wrote it.
-func (u *Update) Get(p engine.Partition, key []byte) (row store.Row, ok bool, err error) {
+func (u *Buffer) Get(p engine.Partition, key []byte) (row store.Row, ok bool, err error) {
 	if r := u.latestWrite(p, key); r > 0 {
 		row = u.records[r-1].asRow()
 		return copyRow(row), row.Value != nil, nil
@@ -248,7 +248,7 @@ func (u *Update) Get(p engine.Partition, key []byte) (row store.Row, ok bool, er
 }
 
 // WroteSince reports whether a record with index n or higher writes a row. Expire does not count.
-func (u *Update) WroteSince(n int, p engine.Partition, key []byte) bool {
+func (u *Buffer) WroteSince(n int, p engine.Partition, key []byte) bool {
 	r := u.latestWrite(p, key)
 	return int(r) > n && !u.records[r-1].expires
 }
@@ -259,7 +259,7 @@ func (r *placed) asRow() store.Row {
 }
 
 // latestWrite returns 1 + the index of the latest record that writes a row, or 0.
-func (u *Update) latestWrite(p engine.Partition, key []byte) int32 {
+func (u *Buffer) latestWrite(p engine.Partition, key []byte) int32 {
 	if r := u.rows.find(p, key); r != nil {
 		return r.newest
 	}
@@ -267,7 +267,7 @@ func (u *Update) latestWrite(p engine.Partition, key []byte) int32 {
 }
 
 // noteNewest makes the last record the latest write of its row.
-func (u *Update) noteNewest() {
+func (u *Buffer) noteNewest() {
 	n := int32(len(u.records))
 	r := &u.records[n-1]
 	row := u.rows.find(r.part.to, r.Key)
@@ -279,7 +279,7 @@ func (u *Update) noteNewest() {
 
 // Scan returns the rows in a key range from parts, which is indexed by partition number.
 // The result does not reflect the transaction's later writes.
-func (u *Update) Scan(parts []engine.Partition, keys store.KeyRange) (*Rows, error) {
+func (u *Buffer) Scan(parts []engine.Partition, keys store.KeyRange) (*Rows, error) {
 	read, err := u.noteScan(parts, keys)
 	if err != nil {
 		return nil, err

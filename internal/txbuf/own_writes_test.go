@@ -1,4 +1,4 @@
-package produce
+package txbuf
 
 import (
 	"context"
@@ -13,29 +13,30 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
 
 // sortedTable is the host and the view of a table with one partition.
 type sortedTable struct {
-	Host
+	produce.Host
 	snapshot
-	topic Topic
+	topic produce.Topic
 	keys  []string // sorted; each is also its row's value
 	read  int      // rows yielded
 }
 
 var oneRemotePartition = []engine.Partition{remotePartition{}}
 
-func (s *sortedTable) begin() *Update {
-	s.topic.Set(&State{Parts: oneRemotePartition, MaxMessageBytes: UpdateBytesMax, Table: true})
-	u := (&Updates{Host: s, Clock: base.SystemClock{}}).New()
+func (s *sortedTable) begin() *Buffer {
+	s.topic.Set(&produce.State{Parts: oneRemotePartition, MaxMessageBytes: BytesMax, Table: true})
+	u := (&Factory{Host: s, Clock: base.SystemClock{}}).New()
 	u.View = func() (engine.Rows, error) { return s, nil }
 	return u
 }
 
-func (s *sortedTable) Topic(context.Context, string) (*Topic, error) { return &s.topic, nil }
+func (s *sortedTable) Topic(context.Context, string) (*produce.Topic, error) { return &s.topic, nil }
 
 func (*sortedTable) Newest(engine.Partition) (base.Offset, error) { return 0, nil }
 
@@ -95,7 +96,7 @@ func TestScanOfOwnWritesModel(t *testing.T) {
 			switch n := rnd.IntN(100); {
 			case n < 25:
 				history = append(history, maps.Clone(model))
-				r := Record{Key: []byte(all[rnd.IntN(len(all))])}
+				r := produce.Record{Key: []byte(all[rnd.IntN(len(all))])}
 				if delete(model, string(r.Key)); n < 10 {
 					r.Value, model[string(r.Key)] = fmt.Append(nil, step), fmt.Sprint(step)
 				}
@@ -133,12 +134,12 @@ func TestScanCostIsIndependentOfWrites(t *testing.T) {
 	key := func(i int) []byte { return fmt.Appendf(nil, "%06d", i) }
 	for name, c := range map[string]struct {
 		keys  store.KeyRange
-		write func(i, n int) Record
+		write func(i, n int) produce.Record
 	}{
-		"append":       {store.KeyRange{Reverse: true}, func(i, n int) Record { return Record{Key: key(n + i), Value: []byte{}} }},
-		"delete first": {store.KeyRange{}, func(i, _ int) Record { return Record{Key: key(i)} }},
-		"delete last":  {store.KeyRange{Reverse: true}, func(i, n int) Record { return Record{Key: key(n - 1 - i)} }},
-		"replace":      {store.KeyRange{}, func(i, _ int) Record { return Record{Key: key(i), Value: []byte{}} }},
+		"append":       {store.KeyRange{Reverse: true}, func(i, n int) produce.Record { return produce.Record{Key: key(n + i), Value: []byte{}} }},
+		"delete first": {store.KeyRange{}, func(i, _ int) produce.Record { return produce.Record{Key: key(i)} }},
+		"delete last":  {store.KeyRange{Reverse: true}, func(i, n int) produce.Record { return produce.Record{Key: key(n - 1 - i)} }},
+		"replace":      {store.KeyRange{}, func(i, _ int) produce.Record { return produce.Record{Key: key(i), Value: []byte{}} }},
 	} {
 		bytesPerRow := func(n int) uint64 {
 			table := &sortedTable{}

@@ -1,4 +1,4 @@
-package produce
+package txbuf
 
 import (
 	"github.com/leatlog/leat/internal/base"
@@ -6,11 +6,11 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// scansMax is the number of scans that an Update tracks by key range. Beyond that, it depends on the
+// scansMax is the number of scans that a Buffer tracks by key range. Beyond that, it depends on the
 // whole table of each further scan.
 const scansMax = 10_000
 
-// tableScans is the key ranges that an Update has read in one table.
+// tableScans is the key ranges that a Buffer has read in one table.
 type tableScans struct {
 	parts  []engine.Partition
 	newest []base.Offset // by partition, before the first scan
@@ -25,7 +25,7 @@ type scan struct {
 }
 
 // noteScan adds an iteration to the read set. The result is nil if its progress does not matter.
-func (u *Update) noteScan(parts []engine.Partition, keys store.KeyRange) (*scan, error) {
+func (u *Buffer) noteScan(parts []engine.Partition, keys store.KeyRange) (*scan, error) {
 	for _, p := range parts {
 		if _, err := u.readView(p); err != nil {
 			return nil, err
@@ -94,7 +94,7 @@ func (t *tableScans) keys() []store.KeyRange {
 }
 
 // rangesRead returns the ranges and whole partitions in the read set, by partition.
-func (u *Update) rangesRead() map[engine.Partition]store.RangeCondition {
+func (u *Buffer) rangesRead() map[engine.Partition]store.RangeCondition {
 	if len(u.reads.tables) == 0 && len(u.reads.ranges) == 0 {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package produce
+package txbuf
 
 import (
 	"bytes"
@@ -8,14 +8,14 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// putIndex orders the rows that an Update has put and not deleted again. Only scans need it, so it is
+// putIndex orders the rows that a Buffer has put and not deleted again. Only scans need it, so it is
 // updated when one starts.
 //
 // Each partition has a treap. An update copies the nodes that it changes, so a scan keeps its version
 // whatever is written while it runs.
 type putIndex struct {
 	roots   map[engine.Partition]*putNode
-	records int // the number of the Update's records that are indexed
+	records int // the number of the Buffer's records that are indexed
 }
 
 type putNode struct {
