@@ -204,7 +204,7 @@ func (p *Producer) resumeLocked(a *accumulator) {
 	p.pending += bytes
 }
 
-// waiting returns the number of due batches, and the bytes of all batches that no round has taken.
+// waiting returns the number of due batches, and the bytes of all batches that no dispatch has taken.
 func (a *accumulator) waiting() (due int, bytes int64) {
 	due = len(a.full)
 	for _, b := range a.full {
@@ -231,7 +231,7 @@ func (p *Producer) dropEmptyLocked(a *accumulator, b *batch) {
 	p.endGroupLocked(b.group)
 }
 
-// drainLocked takes the due batches, up to about maxRoundBytes. It preserves the order within each
+// drainLocked takes the due batches, up to about maxDispatchBytes. It preserves the order within each
 // partition.
 func (p *Producer) drainLocked() []*batch {
 	var out []*batch
@@ -250,11 +250,11 @@ func (p *Producer) drainLocked() []*batch {
 	}
 	keep := p.ready[:0]
 	for _, a := range p.ready {
-		n, most := 0, maxRoundBatches
+		n, most := 0, maxDispatchBatches
 		if p.ID >= 0 && !a.known {
 			most = 1
 		}
-		for n < len(a.full) && n < most && bytes < maxRoundBytes {
+		for n < len(a.full) && n < most && bytes < maxDispatchBytes {
 			take(a.full[n])
 			n++
 		}
@@ -263,7 +263,7 @@ func (p *Producer) drainLocked() []*batch {
 		} else {
 			a.full = a.full[n:]
 		}
-		if b := a.open; b != nil && a.full == nil && n < most && bytes < maxRoundBytes &&
+		if b := a.open; b != nil && a.full == nil && n < most && bytes < maxDispatchBytes &&
 			(b.due || p.flushing > 0 || now.Sub(b.since) >= p.Linger) {
 			take(b)
 			a.open = nil
@@ -294,7 +294,7 @@ func (p *Producer) takeLocked(b *batch) {
 	p.syncWaiting -= b.calls
 }
 
-// lingerLoop starts a round when a batch's linger time has expired. It runs as long as any batch is
+// lingerLoop starts a dispatch when a batch's linger time has expired. It runs as long as any batch is
 // lingering.
 func (p *Producer) lingerLoop() {
 	p.Labels.Set(goroutine.Linger)

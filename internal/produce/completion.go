@@ -33,7 +33,7 @@ func (p *Producer) applied(batches []*batch) {
 }
 
 // acknowledge notifies the synchronous waiters of batches and queues their callbacks. It skips
-// batches that are already acknowledged, and does not block. A round calls it only for its own
+// batches that are already acknowledged, and does not block. A dispatch calls it only for its own
 // batches, and not concurrently.
 func (p *Producer) acknowledge(batches []*batch) {
 	callbacks := false

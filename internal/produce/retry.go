@@ -20,10 +20,10 @@ const (
 	retryBackoffMax = 200 * time.Millisecond
 )
 
-// deferRetries hands a round's retriable batches, and the batches sent after them, to their
+// deferRetries hands a dispatch's retriable batches, and the batches sent after them, to their
 // partitions' retry queues, so that other partitions need not wait. It returns the finished
 // batches, and the partitions for which the caller must start retry after completing those batches.
-// The round must be the oldest, and failed must be in the order of batches.
+// The dispatch must be the oldest, and failed must be in the order of batches.
 func (p *Producer) deferRetries(batches, failed []*batch) (done []*batch, failing []*accumulator) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -52,7 +52,7 @@ func (p *Producer) deferRetries(batches, failed []*batch) (done []*batch, failin
 }
 
 // retry retries the failed batches of a partition, which is held in the meantime. A batch that a
-// later round has already sent fails on the sequence gap, joins the retry queue in order, and
+// later dispatch has already sent fails on the sequence gap, joins the retry queue in order, and
 // succeeds once the gap is closed.
 func (p *Producer) retry(a *accumulator) {
 	p.Labels.Set(goroutine.Append)
@@ -68,7 +68,7 @@ func (p *Producer) retry(a *accumulator) {
 }
 
 // nextRetry returns the next batches for retryBatches. While the partition is unavailable according
-// to the last attempt, it also returns unsent batches, one at a time, because in a round they would
+// to the last attempt, it also returns unsent batches, one at a time, because in a dispatch they would
 // delay other partitions. When no batch is left, it resumes the partition.
 func (p *Producer) nextRetry(a *accumulator, unavailable error) []*batch {
 	p.mu.Lock()

@@ -11,69 +11,70 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
+// A dispatch takes the due batches of all partitions, and stores them with one call of the Appender.
 const (
-	// maxRounds is the maximum number of concurrent rounds: one is built while the previous one is
+	// maxDispatches is the maximum number of concurrent dispatches: one is built while the previous one is
 	// fsynced.
-	maxRounds = 2
-	// pipelineBytes is the amount of pending data that is required to start a second round. With
-	// less, a second round would only split what one fsync can handle.
+	maxDispatches = 2
+	// pipelineBytes is the amount of pending data that is required to start a second dispatch. With
+	// less, a second dispatch would only split what one fsync can handle.
 	pipelineBytes = 128 << 10
-	// maxRoundBytes limits the size of a round.
-	maxRoundBytes = 4 << 20
-	// maxRoundBatches limits a round's batches per partition. All rounds together must stay within
+	// maxDispatchBytes limits the size of a dispatch.
+	maxDispatchBytes = 4 << 20
+	// maxDispatchBatches limits a dispatch's batches per partition. All dispatches together must stay within
 	// the five batches that a partition remembers per producer, or a retry of the oldest would be
 	// indistinguishable from a gap (max.in.flight.requests.per.connection).
-	maxRoundBatches = 2
+	maxDispatchBatches = 2
 )
 
-// startLocked reserves a round slot if there is work for a new round.
+// startLocked reserves a dispatch slot if there is work for a new dispatch.
 func (p *Producer) startLocked() bool {
 	if p.dueCount == 0 && !(p.flushing > 0 && len(p.ready) > 0) {
 		return false
 	}
-	if p.rounds > 0 && (p.rounds >= maxRounds || p.pending < pipelineBytes) {
+	if p.dispatches > 0 && (p.dispatches >= maxDispatches || p.pending < pipelineBytes) {
 		return false
 	}
-	p.rounds++
+	p.dispatches++
 	return true
 }
 
-// run runs rounds until there is no more work for its slot.
+// run runs dispatches until there is no more work for its slot.
 func (p *Producer) run() {
 	p.Labels.Set(goroutine.Append)
 	for again := true; again; {
-		p.runRound()
-		again = p.endRound(false)
+		p.runDispatch()
+		again = p.endDispatch(false)
 	}
 }
 
-// runInline runs a round on a synchronous caller's goroutine. It uses a new goroutine instead if
+// runInline runs a dispatch on a synchronous caller's goroutine. It uses a new goroutine instead if
 // the caller would otherwise wait for an fsync that its acks do not require, or could outlast its
 // context.
 func (p *Producer) runInline(ctx context.Context) {
 	if p.Acks == AcksAll && ctx.Done() == nil && p.order.TryLock() {
-		p.runRoundOrdered()
-		p.endRound(true) // records added in the meantime are stored on another goroutine
+		p.runDispatchOrdered()
+		p.endDispatch(true) // records added in the meantime are stored on another goroutine
 		return
 	}
 	p.wg.Go(p.run) // Close waits for the caller's records first
 }
 
-// endRound releases a round slot, and reserves it again if there is more work. The next round then
+// endDispatch releases a dispatch slot, and reserves it again if there is more work. The next dispatch then
 // runs on a new goroutine if spawn is set, and otherwise must be run by the caller.
-func (p *Producer) endRound(spawn bool) (again bool) {
+func (p *Producer) endDispatch(spawn bool) (again bool) {
 	p.gather()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.rounds--
+	p.dispatches--
 	if again = p.startLocked(); again && spawn {
 		p.wg.Go(p.run)
 	}
 	return again
 }
 
-// gather yields to the synchronous callers that a round has woken, so that their next records share
-// the next round and its fsync. Otherwise, that round would start with the first caller, and the
+// gather yields to the synchronous callers that a dispatch has woken, so that their next records share
+// the next dispatch and its fsync. Otherwise, that dispatch would start with the first caller, and the
 // rest would wait for two fsyncs. It gives up after a few yields without a new record.
 func (p *Producer) gather() {
 	const turnsWithoutNewsMax = 4
@@ -101,14 +102,14 @@ func (p *Producer) gather() {
 	}
 }
 
-// runRound takes the batches that are due, stores them and completes them.
-func (p *Producer) runRound() {
+// runDispatch takes the batches that are due, stores them and completes them.
+func (p *Producer) runDispatch() {
 	p.order.Lock()
-	p.runRoundOrdered()
+	p.runDispatchOrdered()
 }
 
-// runRoundOrdered is runRound for a caller that holds p.order. It releases p.order.
-func (p *Producer) runRoundOrdered() {
+// runDispatchOrdered is runDispatch for a caller that holds p.order. It releases p.order.
+func (p *Producer) runDispatchOrdered() {
 	p.mu.Lock()
 	batches := p.drainLocked()
 	if len(batches) == 0 {
@@ -116,8 +117,8 @@ func (p *Producer) runRoundOrdered() {
 		p.order.Unlock()
 		return
 	}
-	number := p.nextRound
-	p.nextRound++
+	number := p.nextDispatch
+	p.nextDispatch++
 	p.active = append(p.active, number)
 	p.mu.Unlock()
 
@@ -147,7 +148,7 @@ func (p *Producer) runRoundOrdered() {
 	p.mu.Unlock()
 }
 
-// waitTurn blocks until the round is the oldest incomplete round. Otherwise a later round could
+// waitTurn blocks until the dispatch is the oldest incomplete dispatch. Otherwise a later dispatch could
 // overtake it, and a partition's callbacks would run out of order.
 func (p *Producer) waitTurn(number uint64) {
 	p.mu.Lock()
