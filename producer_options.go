@@ -136,7 +136,8 @@ func (c *producerConfig) validate() error {
 func (c *producerConfig) on(l *Log, id int64) produce.Config {
 	out := produce.Config{
 		Host: host{l}, Appender: l.appender, Clock: l.cfg.Clock, Labels: &l.labels, Callouts: &l.callouts, Metrics: &l.metrics.produce, Buffers: &l.buffers,
-		ID: id, Acks: produce.Acks(c.acks), Codec: topicconfig.Compression(c.compression).Codec(), Level: c.level, Linger: c.linger,
+		CatalogVersion: l.catalog.Version,
+		ID:             id, Acks: produce.Acks(c.acks), Codec: topicconfig.Compression(c.compression).Codec(), Level: c.level, Linger: c.linger,
 		BatchBytes: c.batchBytes, BufferBytes: c.bufferBytes, NonBlocking: c.nonBlocking, DeliveryTimeout: c.deliveryTimeout,
 	}
 	if p := c.partitioner; p != nil {

@@ -111,6 +111,7 @@ func (p *Producer) runDispatch() {
 // runDispatchOrdered is runDispatch for a caller that holds p.order. It releases p.order.
 func (p *Producer) runDispatchOrdered() {
 	p.mu.Lock()
+	p.forgetDeletedLocked()
 	batches := p.drainLocked()
 	if len(batches) == 0 {
 		p.mu.Unlock()

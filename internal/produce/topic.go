@@ -3,6 +3,7 @@ package produce
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -76,6 +77,24 @@ func (p *Producer) targetLocked(ctx context.Context, name string) (*Target, erro
 	}
 	p.recent = t
 	return t, nil
+}
+
+// forgetDeletedLocked releases the targets of deleted topics; their remaining batches do not need
+// them. It waits until half of the targets could be stale, so that its cost per change of the
+// catalog is constant.
+func (p *Producer) forgetDeletedLocked() {
+	if p.CatalogVersion == nil {
+		return
+	}
+	version := p.CatalogVersion()
+	if 2*(version-p.swept) < uint64(len(p.topics)) {
+		return
+	}
+	p.swept = version
+	maps.DeleteFunc(p.topics, func(_ string, t *Target) bool { return t.Gone() })
+	if p.recent.Gone() {
+		p.recent = nil
+	}
 }
 
 // NewTarget returns a Target, which needs a Refresh before use.
