@@ -48,10 +48,11 @@ func (a *app) serveCommand() *cobra.Command {
 				return usagef("--%s is a client flag and does not apply to serve; see --listen, --tls-cert and --admin", name)
 			}
 		}
-		if err := c.configure(cmd.LocalNonPersistentFlags(), a.getenv); err != nil {
-			return err
+		err := c.configure(cmd.LocalNonPersistentFlags(), a.getenv)
+		if err == nil {
+			err = serve(cmd, args)
 		}
-		return serve(cmd, args)
+		return explainCurlyQuotes(err)
 	}
 	return cmd
 }
@@ -114,6 +115,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if err != nil {
 		return err
 	}
+	c.warnOfLiteralCharacters(logger)
 	cfg, err := c.logConfig(logger)
 	if err != nil {
 		return err
