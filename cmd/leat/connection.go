@@ -203,6 +203,9 @@ func (a *app) within(ctx context.Context, f func(ctx context.Context) error) err
 		if err.Error() != context.DeadlineExceeded.Error() { // it says what is missing
 			cause = fmt.Errorf("%w: %w", cause, err)
 		}
+		if errors.As(err, new(*hintError)) { // it names the cause
+			return cause
+		}
 		err = hintf(cause, "increase --timeout to wait longer")
 	}
 	return err

@@ -137,11 +137,11 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 		d, err = describeMembers(ctx, kadm.NewClient(client), group)
 	}
 	if err != nil {
-		return nil, err
+		return nil, explainNoCoordinator(err)
 	}
 	commits, err := committed(ctx, client, group)
 	if err != nil {
-		return nil, err
+		return nil, explainNoCoordinator(err)
 	}
 	g := &describedGroup{Group: group, State: d.State, Type: d.Type, Assignor: d.Assignor, Coordinator: d.Coordinator,
 		Members: nonNil(d.Members), Partitions: []groupPartition{}}
@@ -168,6 +168,14 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 		g.Partitions = append(g.Partitions, p)
 	}
 	return g, annotate(unknown.err(), "", "group %q", group)
+}
+
+// explainNoCoordinator adds a hint to err if it means that no coordinator of a group has responded.
+func explainNoCoordinator(err error) error {
+	if hintOf(err) != "" || !errors.As(err, new(*kadm.ShardErrors)) && !kerr.IsRetriable(err) {
+		return err
+	}
+	return hintf(err, "the group's coordinator is unavailable: \"leat cluster status\" shows whether nodes are down or the cluster has lost its quorum")
 }
 
 // findLeaders sets the leaders of partitions, and adds the other partitions of their topics. It returns

@@ -128,6 +128,24 @@ func TestClusterStatusWithStartingNodes(t *testing.T) {
 	})
 }
 
+func TestGroupDescribeWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Cluster.ReplicationFactor, cfg.Groups.OffsetsPartitions = 3, 3 })
+		c.must("a\n", "produce", "t", "--create")
+		groups := []string{"a", "b", "c"} // one in each partition of the offsets topic
+		for _, g := range groups {
+			require.NoError(t, c.Node(1).SetGroupOffsets(t.Context(), g, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
+		}
+		c.Kill(2, 3)
+		for _, c := range []memoryCluster{c, c.withSilent(2, 3)} {
+			for _, g := range groups {
+				require.Regexp(t, `\nhint: .*quorum`, c.fail("group", "describe", g))
+			}
+		}
+	})
+}
+
 // The command starts before the node is fenced.
 func TestBackupWaitsForDeadBrokerToBeFenced(t *testing.T) {
 	t.Parallel()
