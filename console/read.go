@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 )
 
@@ -106,59 +107,47 @@ func (c *Console) followLeaders(ctx context.Context, topic string, spans []*span
 // fetch sends one Fetch request to leader, and advances the spans. It returns errIncomplete if no
 // span advances although records may remain.
 func (c *Console) fetch(ctx context.Context, client *kgo.Client, t *topic, leader int32, spans []*span, wait time.Duration, d *decoder) error {
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = int32(wait.Milliseconds()), 1, fetchBytes, 1
-	rt := kmsg.NewFetchRequestTopic()
-	rt.Topic, rt.TopicID = t.Name, t.ID
+	req := admin.Fetch{Topic: t.Name, TopicID: t.ID, MaxBytes: fetchBytes, PartitionMaxBytes: partitionBytes, MaxWait: wait, Committed: true, Retry: true}
 	byNumber := make(map[int32]*span, len(spans))
 	for _, s := range spans {
-		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = s.partition.Number, s.from, partitionBytes
-		rt.Partitions = append(rt.Partitions, p)
-		byNumber[p.Partition] = s
+		req.From = append(req.From, admin.Position{Partition: s.partition.Number, Offset: s.from})
+		byNumber[s.partition.Number] = s
 	}
-	req.Topics = append(req.Topics, rt)
-	result, err := client.Broker(int(leader)).RetriableRequest(ctx, req)
+	partitions, err := req.Send(ctx, client, leader)
 	if err != nil {
 		return err
 	}
-	resp := result.(*kmsg.FetchResponse)
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return err
-	}
 	moved, finished := false, 0
-	for i := range resp.Topics {
-		for j := range resp.Topics[i].Partitions {
-			rp := &resp.Topics[i].Partitions[j]
-			s := byNumber[rp.Partition]
-			if s == nil {
-				continue
-			}
-			from, err := s.from, kerr.ErrorForCode(rp.ErrorCode)
-			if errors.Is(err, kerr.OffsetOutOfRange) && rp.LogStartOffset > s.from { // retention has deleted the offset
-				s.from, moved = rp.LogStartOffset, true
-				continue
-			}
-			if err == nil {
-				err = d.partition(ctx, s, rp)
-			}
-			if err != nil {
-				return c.explainDenied(fmt.Errorf("topic %q partition %d at offset %d: %w", t.Name, rp.Partition, s.from, err), access.OnTopic(kmsg.ACLOperationRead, t.Name))
-			}
-			if d.ended {
-				return nil
-			}
-			end := rp.LastStableOffset
-			if end < 0 {
-				end = rp.HighWatermark
-			}
-			if end >= 0 && s.from >= end {
-				if finished++; s.to < forever { // the partition ends before the span does
-					s.from = s.to
-				}
-			}
-			moved = moved || s.from > from
+	for i := range partitions {
+		rp := &partitions[i]
+		s := byNumber[rp.Partition]
+		if s == nil {
+			continue
 		}
+		from, err := s.from, kerr.ErrorForCode(rp.ErrorCode)
+		if errors.Is(err, kerr.OffsetOutOfRange) && rp.LogStartOffset > s.from { // retention has deleted the offset
+			s.from, moved = rp.LogStartOffset, true
+			continue
+		}
+		if err == nil {
+			err = d.partition(ctx, s, rp)
+		}
+		if err != nil {
+			return c.explainDenied(fmt.Errorf("topic %q partition %d at offset %d: %w", t.Name, rp.Partition, s.from, err), access.OnTopic(kmsg.ACLOperationRead, t.Name))
+		}
+		if d.ended {
+			return nil
+		}
+		end := rp.LastStableOffset
+		if end < 0 {
+			end = rp.HighWatermark
+		}
+		if end >= 0 && s.from >= end {
+			if finished++; s.to < forever { // the partition ends before the span does
+				s.from = s.to
+			}
+		}
+		moved = moved || s.from > from
 	}
 	if !moved && finished < len(spans) {
 		return fmt.Errorf("fetching topic %q from node %d: %w", t.Name, leader, errIncomplete)

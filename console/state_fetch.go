@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -29,10 +30,9 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 		return nil, err
 	}
 	s.Cluster, s.Controller, s.hidden = wire.String(m.ClusterID), m.ControllerID, m.Hidden
-	for i := range m.Brokers {
-		b := &m.Brokers[i]
-		n := newNode(b.NodeID, b.Host, b.Port, b.Rack, b.NodeID == m.ControllerID)
-		n.unreachable = m.Unreachable[n.ID]
+	for _, b := range m.Nodes() {
+		n := newNode(b)
+		n.Controller, n.unreachable = n.ID == m.ControllerID, m.Unreachable[n.ID]
 		s.Nodes = append(s.Nodes, n)
 	}
 	s.addTopics(m.Topics)
@@ -53,7 +53,7 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 			dirs = s.askAll(ctx, client, func() kmsg.Request { return kmsg.NewPtrDescribeLogDirsRequest() })
 		})
 	}
-	wg.Go(func() { down, s.NodesErr = downNodes(ctx, m.Source, s.Nodes) })
+	wg.Go(func() { down, s.NodesErr = downNodes(ctx, m) })
 	var queues []string
 	wg.Go(func() { queues = s.addGroups(ctx, client) })
 	wg.Wait()
@@ -71,7 +71,7 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 		defer cancel()
 		s.NodesErr = cmp.Or(s.NodesErr, drainStates(ctx, client, s.Nodes))
 	}
-	s.countReplicas()
+	s.hideIncompleteCounts()
 	if asksSlow {
 		s.slow = s.At
 		s.addDirs(dirs)
@@ -123,11 +123,9 @@ func (t *topic) addOffsets(starts, ends admin.Offsets) {
 	}
 }
 
-func newNode(id int32, host string, port int32, rack *string, controller bool) *node {
-	n := &node{ID: id, Addr: hostPort(host, port), Controller: controller, Bytes: unknown, Total: unknown, Usable: unknown}
-	if rack != nil {
-		n.Rack = *rack
-	}
+func newNode(b admin.Node) *node {
+	n := &node{ID: b.ID, Addr: hostPort(b.Host, b.Port), Rack: wire.String(b.Rack), Leaders: b.Leaders, Replicas: b.Replicas,
+		Bytes: unknown, Total: unknown, Usable: unknown}
 	if n.Addr == memoryAddr {
 		n.Addr = "this process"
 	}
@@ -255,65 +253,33 @@ func (s *snapshot) addDirsOf(n *node, resp *kmsg.DescribeLogDirsResponse) {
 	}
 }
 
-func (s *snapshot) countReplicas() {
-	byID := make(map[int32]*node)
-	for _, n := range s.Nodes {
-		byID[n.ID] = n
-	}
-	complete := true
-	for _, t := range s.Topics {
-		complete = complete && t.Err == nil
-		for _, p := range t.Partitions {
-			complete = complete && len(p.on.replicas) > 0
-			if n := byID[p.Leader]; n != nil {
-				n.Leaders++
-			}
-			for _, id := range p.on.replicas {
-				if n := byID[id]; n != nil {
-					n.Replicas++
-				}
-			}
-		}
-	}
-	if !complete {
+// hideIncompleteCounts marks the nodes' partition counts as unknown unless the metadata describes every
+// partition.
+func (s *snapshot) hideIncompleteCounts() {
+	if slices.ContainsFunc(s.Topics, func(t *topic) bool {
+		return t.Err != nil || slices.ContainsFunc(t.Partitions, func(p *partition) bool { return len(p.on.replicas) == 0 })
+	}) {
 		for _, n := range s.Nodes {
 			n.Leaders, n.Replicas = unknown, unknown
 		}
 	}
 }
 
-// downNodes returns the fenced nodes, which Metadata responses omit. It returns no error if the
-// brokers do not support DescribeCluster.
-func downNodes(ctx context.Context, client kmsg.Requestor, known []*node) (down []*node, err error) {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType, req.IncludeFencedBrokers = 1, true
-	resp, err := req.RequestWith(ctx, client)
-	if err != nil {
-		if !mayServe(ctx, client, kmsg.DescribeCluster) {
-			return nil, nil
-		}
-		return nil, err
+// downNodes returns the fenced nodes. It returns no error if the brokers cannot list them.
+func downNodes(ctx context.Context, m *admin.Cluster) (down []*node, err error) {
+	fenced, err := m.Fenced(ctx)
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
+		return nil, nil
+	case errors.Is(err, admin.ErrNoResult):
+		return nil, errIncomplete
 	}
-	if len(resp.Brokers) == 0 {
-		return nil, cmp.Or(kerr.ErrorForCode(resp.ErrorCode), errIncomplete)
+	for _, b := range fenced {
+		n := newNode(b)
+		n.Down = true
+		down = append(down, n)
 	}
-	for i := range resp.Brokers {
-		b := &resp.Brokers[i]
-		if b.IsFenced && !slices.ContainsFunc(known, func(n *node) bool { return n.ID == b.NodeID }) {
-			n := newNode(b.NodeID, b.Host, b.Port, b.Rack, false)
-			n.Down = true
-			down = append(down, n)
-		}
-	}
-	return down, nil
-}
-
-// mayServe returns false only if a broker says that it does not serve an API.
-func mayServe(ctx context.Context, client kmsg.Requestor, key kmsg.Key) bool {
-	req := kmsg.NewPtrApiVersionsRequest()
-	req.ClientSoftwareName, req.ClientSoftwareVersion = "leat-console", "1"
-	resp, err := req.RequestWith(ctx, client)
-	return err != nil || resp.ErrorCode != 0 || slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
+	return down, err
 }
 
 // addGroups adds the groups and their committed offsets, except for the queues, whose sorted names it returns.
@@ -433,10 +399,10 @@ func (s *snapshot) find(tp base.TopicPartition) *partition {
 
 // lag returns the number of offsets between from and the end, or unknown.
 func (p *partition) lag(from int64) int64 {
-	if p == nil || p.Start < 0 || p.End < 0 {
+	if p == nil {
 		return unknown
 	}
-	return max(p.End-max(from, p.Start), 0)
+	return admin.Lag(from, p.Start, p.End)
 }
 
 // lagIn returns the lag of a group in a topic, or unknown. A partition without a committed offset counts

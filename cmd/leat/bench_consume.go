@@ -42,19 +42,18 @@ func (h fetchHook) OnBrokerE2E(_ kgo.BrokerMetadata, key int16, e2e kgo.BrokerE2
 
 // remaining returns the offset ranges of the topic's non-empty partitions.
 func (a *app) remaining(ctx context.Context, topic string) (spans, error) {
-	admin, err := a.connect(ctx)
+	client, err := a.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer admin.Close()
+	defer client.Close()
 	within, cancel := a.withTimeout(ctx)
 	defer cancel()
-	adm := kadm.NewClient(admin)
-	chosen, err := choosePartitions(within, adm, []string{topic}, nil)
+	chosen, err := choosePartitions(within, kadm.NewClient(client), []string{topic}, nil)
 	if err != nil {
 		return nil, err
 	}
-	left, err := start{kind: fromEarliest}.resolve(within, adm, chosen, false)
+	left, err := start{kind: fromEarliest}.resolve(within, client, chosen, false)
 	if err != nil {
 		return nil, err
 	}

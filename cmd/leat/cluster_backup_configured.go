@@ -165,14 +165,7 @@ func (s *backupSource) lacks(ctx context.Context, key kmsg.Key, err error) bool 
 	if code := new(kerr.Error); errors.As(err, &code) {
 		return code == kerr.SecurityDisabled || code == kerr.UnsupportedVersion
 	}
-	return lacksAPI(ctx, s.client, key)
-}
-
-// lacksAPI reports whether a broker does not advertise an API. The client then sends no such request.
-func lacksAPI(ctx context.Context, broker kmsg.Requestor, key kmsg.Key) bool {
-	resp, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, broker)
-	return err == nil && resp.ErrorCode == 0 &&
-		!slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
+	return admin.LacksAPI(ctx, s.client, key)
 }
 
 // unsupported joins errs, which concern data that leat cannot store, and wraps them in

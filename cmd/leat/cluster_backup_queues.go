@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/share"
@@ -51,7 +52,7 @@ func (s *backupSource) exportShares(ctx context.Context, node int32, export shar
 	req, broker := kmsg.NewPtrDescribeShareGroupOffsetsRequest(), s.client.Broker(int(node))
 	wire.SetShareExport(&req.UnknownTags, message)
 	resp, err := req.RequestWith(ctx, broker)
-	if err != nil && !lacksAPI(ctx, broker, kmsg.DescribeShareGroupOffsets) {
+	if err != nil && !admin.LacksAPI(ctx, broker, kmsg.DescribeShareGroupOffsets) {
 		return result, err
 	}
 	if err == nil {

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/admin"
@@ -191,13 +191,13 @@ func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) er
 	}
 	listing, cancel := halfOfRest(ctx) // leaves time for another attempt, with new leaders
 	defer cancel()
-	var bounds partitionBounds
-	bounds.starts = admin.ListOffsets(listing, s.client, maps.All(leaders), admin.Earliest, false) // first, so that end >= start
-	bounds.ends = admin.ListOffsets(listing, s.client, maps.All(leaders), admin.Latest, false)
+	var bounds admin.Bounds
+	bounds.Starts = admin.ListOffsets(listing, s.client, maps.All(leaders), admin.Earliest, false) // first, so that end >= start
+	bounds.Ends = admin.ListOffsets(listing, s.client, maps.All(leaders), admin.Latest, false)
 	var now *topicListing
 	for _, t := range topics {
 		for i := range t.Partitions {
-			low, end, failed := bounds.of(base.TopicPartition{Topic: t.Name, Partition: int32(i)})
+			low, end, failed := bounds.Of(base.TopicPartition{Topic: t.Name, Partition: int32(i)})
 			if failed == nil {
 				t.Partitions[i].LogStart, t.Partitions[i].End = base.Offset(low), base.Offset(end)
 				continue
@@ -228,16 +228,16 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 		case err == nil || ctx.Err() != nil:
 			return batches, err
 		case errors.Is(err, kerr.OffsetOutOfRange): // retention has deleted the offset
-			starts, lerr := s.adm.ListStartOffsets(within, t.Name)
-			if lerr != nil {
-				err = fmt.Errorf("log start offset: %w", lerr)
+			low := admin.ListOffsets(within, s.client, admin.AtAnyLeader(map[string][]int32{t.Name: {number}}), admin.Earliest, false).Of(t.Name, number)
+			if low.Err != nil {
+				err = fmt.Errorf("log start offset: %w", low.Err)
 				break
 			}
-			if low, _ := starts.Lookup(t.Name, number); low.Err == nil && base.Offset(low.Offset) > from {
-				from = base.Offset(low.Offset)
-				continue
+			if base.Offset(low.At) <= from {
+				return nil, err
 			}
-			return nil, err
+			from = base.Offset(low.At)
+			continue
 		}
 		if !isRetriable(err) {
 			return nil, err
@@ -262,26 +262,16 @@ func (s *backupSource) fetch(ctx context.Context, t *backup.Topic, number int32,
 	if leader < 0 {
 		return nil, kerr.LeaderNotAvailable
 	}
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.SessionEpoch = 500, 1, int32(maxBytes), -1
-	topic := kmsg.NewFetchRequestTopic()
-	topic.Topic, topic.TopicID = t.Name, t.ID
-	p := kmsg.NewFetchRequestTopicPartition()
-	p.Partition, p.FetchOffset, p.CurrentLeaderEpoch, p.PartitionMaxBytes = number, int64(from), -1, int32(maxBytes)
-	topic.Partitions = append(topic.Partitions, p)
-	req.Topics = append(req.Topics, topic)
-	result, err := s.client.Broker(int(leader)).Request(ctx, req)
+	req := admin.Fetch{Topic: t.Name, TopicID: t.ID, From: []admin.Position{{Partition: number, Offset: int64(from)}},
+		MaxBytes: int32(maxBytes), PartitionMaxBytes: int32(maxBytes), MaxWait: 500 * time.Millisecond}
+	partitions, err := req.Send(ctx, s.client, leader)
 	if err != nil {
 		return nil, err
 	}
-	resp := result.(*kmsg.FetchResponse)
-	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
-		return nil, err
-	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+	if len(partitions) != 1 {
 		return nil, fmt.Errorf("broker %d: %w", leader, admin.ErrNoResult)
 	}
-	got := &resp.Topics[0].Partitions[0]
+	got := &partitions[0]
 	if err := kerr.ErrorForCode(got.ErrorCode); err != nil {
 		return nil, err
 	}

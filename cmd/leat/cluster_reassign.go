@@ -125,11 +125,11 @@ func (a *app) planReassignment(ctx context.Context, client *kgo.Client, topics [
 		}
 		others = slices.DeleteFunc(all.Sorted(), func(d kadm.TopicDetail) bool { return slices.Contains(topics, d.Topic) })
 	}
-	var fenced clusterStatus
+	var fenced []admin.Node
 	if slices.ContainsFunc(to, func(id int32) bool { return !slices.Contains(m.Brokers.NodeIDs(), id) }) {
-		fenced.addDown(ctx, client, a.client.timeout) // planMoves rejects the broker even if this fails
+		fenced, _ = admin.FencedNodes(ctx, client) // planMoves rejects the broker even if this fails
 	}
-	for _, b := range fenced.Brokers {
+	for _, b := range fenced {
 		if slices.Contains(to, b.ID) {
 			return nil, hintf(fmt.Errorf("broker %d is down", b.ID), "start it, or omit it from --to")
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/bytesize"
@@ -42,8 +41,7 @@ type clusterStatus struct {
 	Troubles        []string               `json:"troubles"` // alerts: corruption, dead nodes and their repair
 	Unknown         []string               `json:"unknown"`  // what could not be determined, and why
 
-	replicas map[int32]int // replica count by broker, including dead brokers
-	failed   error         // the first fault that added to Unknown
+	failed error // the first fault that added to Unknown
 }
 
 type brokerStatus struct {
@@ -80,7 +78,7 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 		}
 		s := newClusterStatus(v)
 		s.addDetails(ctx, client, step)
-		s.addDown(ctx, v.Source, step)
+		s.addFenced(ctx, v, step)
 		return cmp.Or(a.print(s, s.write), s.err())
 	})
 	return cmd
@@ -109,8 +107,7 @@ const statusSteps = 5
 func newClusterStatus(v *admin.Cluster) *clusterStatus {
 	s := &clusterStatus{Cluster: wire.String(v.ClusterID), Controller: v.ControllerID, Quorum: v.Quorum(), Hidden: v.Hidden, Topics: len(v.Topics),
 		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []admin.Transfer{}, Troubles: []string{}, Unknown: []string{},
-		ShardBytes: make(map[uint64]int64), replicas: make(map[int32]int)}
-	leaders := make(map[int32]int)
+		ShardBytes: make(map[uint64]int64)}
 	for _, t := range v.Topics {
 		name := wire.String(t.Topic)
 		if t.ErrorCode != 0 || len(t.Partitions) == 0 {
@@ -120,7 +117,7 @@ func newClusterStatus(v *admin.Cluster) *clusterStatus {
 			if p.ErrorCode != 0 && len(p.Replicas) == 0 {
 				s.addUnknown(kerr.ErrorForCode(p.ErrorCode), "replicas of topic %q partition %d", name, p.Partition)
 			}
-			s.count(unhealthyPartition{name, p.Partition, p.Leader, nonNil(p.Replicas), nonNil(p.ISR)}, leaders)
+			s.count(unhealthyPartition{name, p.Partition, p.Leader, nonNil(p.Replicas), nonNil(p.ISR)})
 		}
 	}
 	for _, list := range [][]unhealthyPartition{s.UnderReplicated, s.WithoutLeader} {
@@ -134,15 +131,12 @@ func newClusterStatus(v *admin.Cluster) *clusterStatus {
 	if n := s.Partitions - len(s.WithoutLeader); !s.Quorum && n > 0 {
 		s.addUnknown(errors.New("no quorum"), "whether %d more partitions have a leader", n)
 	}
-	for _, b := range v.Brokers {
-		err := v.Unreachable[b.NodeID]
-		s.Brokers = append(s.Brokers, brokerStatus{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Rack: b.Rack,
-			Leaders: leaders[b.NodeID], Replicas: s.replicas[b.NodeID], Down: v.Down(b.NodeID), Unreachable: err != nil})
-		if !v.Down(b.NodeID) {
-			s.addUnknown(err, "state of unreachable broker %d", b.NodeID)
+	for _, n := range v.Nodes() {
+		s.addBroker(v, n)
+		if !v.Down(n.ID) {
+			s.addUnknown(v.Unreachable[n.ID], "state of unreachable broker %d", n.ID)
 		}
 	}
-	s.sortBrokers()
 	return s
 }
 
@@ -154,35 +148,25 @@ func (s *clusterStatus) addUnknown(err error, format string, args ...any) {
 	}
 }
 
-func (s *clusterStatus) sortBrokers() {
-	slices.SortFunc(s.Brokers, func(a, b brokerStatus) int { return int(a.ID) - int(b.ID) })
+// addBroker inserts a broker in the order of ids.
+func (s *clusterStatus) addBroker(v *admin.Cluster, n admin.Node) {
+	at, _ := slices.BinarySearchFunc(s.Brokers, n.ID, func(b brokerStatus, id int32) int { return cmp.Compare(b.ID, id) })
+	s.Brokers = slices.Insert(s.Brokers, at, brokerStatus{ID: n.ID, Address: fmt.Sprintf("%s:%d", n.Host, n.Port), Rack: n.Rack,
+		Leaders: n.Leaders, Replicas: n.Replicas, Down: v.Down(n.ID), Unreachable: v.Unreachable[n.ID] != nil})
 }
 
-// addDown adds the fenced brokers, which Metadata responses omit.
-func (s *clusterStatus) addDown(ctx context.Context, from kmsg.Requestor, timeout time.Duration) {
+func (s *clusterStatus) addFenced(ctx context.Context, v *admin.Cluster, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.EndpointType, req.IncludeFencedBrokers = 1, true
-	resp, err := req.RequestWith(ctx, from)
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
-	if err != nil && lacksAPI(ctx, from, kmsg.DescribeCluster) { // no fault
+	fenced, err := v.Fenced(ctx)
+	if errors.Is(err, errors.ErrUnsupported) { // no fault
 		s.Unknown = append(s.Unknown, "which brokers are fenced: the brokers do not support DescribeCluster")
 		return
 	}
-	if err != nil {
-		s.addUnknown(err, "which brokers are fenced")
-		return
+	s.addUnknown(err, "which brokers are fenced")
+	for _, n := range fenced {
+		s.addBroker(v, n)
 	}
-	for _, b := range resp.Brokers {
-		if b.IsFenced && !slices.ContainsFunc(s.Brokers, func(known brokerStatus) bool { return known.ID == b.NodeID }) {
-			s.Brokers = append(s.Brokers, brokerStatus{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Rack: b.Rack,
-				Replicas: s.replicas[b.NodeID], Down: true})
-		}
-	}
-	s.sortBrokers()
 }
 
 // addDetails adds what each reachable node of a leat cluster reports about itself. Other brokers
@@ -243,14 +227,9 @@ func (s *clusterStatus) addSizes(sizes []map[uint64]int64) {
 	}
 }
 
-func (s *clusterStatus) count(p unhealthyPartition, leaders map[int32]int) {
+func (s *clusterStatus) count(p unhealthyPartition) {
 	s.Partitions++
-	for _, id := range p.Replicas {
-		s.replicas[id]++
-	}
-	if p.Leader >= 0 {
-		leaders[p.Leader]++
-	} else {
+	if p.Leader < 0 {
 		s.WithoutLeader = append(s.WithoutLeader, p)
 	}
 	if len(p.Replicas) == 1 {

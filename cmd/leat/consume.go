@@ -140,15 +140,14 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 // consumeClient returns a client configured by c, or nil if there is nothing to consume. With
 // --exit-at-end it sets the end offsets in p.
 func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, p *recordPrinter, opts ...kgo.Opt) (*kgo.Client, error) {
-	admin, err := a.connect(ctx)
+	client, err := a.connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer admin.Close()
+	defer client.Close()
 	within, cancel := a.withTimeout(ctx)
 	defer cancel()
-	adm := kadm.NewClient(admin)
-	chosen, err := choosePartitions(within, adm, c.topics, c.partitions)
+	chosen, err := choosePartitions(within, kadm.NewClient(client), c.topics, c.partitions)
 	if err != nil {
 		return nil, err
 	}
@@ -162,11 +161,11 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	if c.exitAtEnd {
-		if p.left, err = begin.resolve(within, adm, chosen, c.committed); err != nil {
+		if p.left, err = begin.resolve(within, client, chosen, c.committed); err != nil {
 			return nil, err
 		}
 		if c.group != "" {
-			if err := p.left.from(within, admin, c.group); err != nil {
+			if err := p.left.from(within, client, c.group); err != nil {
 				return nil, err
 			}
 		}

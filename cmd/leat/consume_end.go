@@ -5,14 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 )
 
@@ -57,16 +57,15 @@ func (s spans) skipTo(offset func(topic string, partition int32) int64) {
 // as brokers also send one while their storage is slow. Empty responses for longer than the timeout
 // are an error.
 func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) error {
-	s, adm := p.left, kadm.NewClient(client)
-	names := slices.Collect(maps.Keys(s))
-	starts, err := adm.ListStartOffsets(ctx, names...)
+	s, numbers := p.left, make(map[string][]int32)
+	for topic, partitions := range s {
+		numbers[topic] = slices.Collect(maps.Keys(partitions))
+	}
+	starts := admin.ListOffsets(ctx, client, admin.AtAnyLeader(numbers), admin.Earliest, false)
+	s.skipTo(func(topic string, partition int32) int64 { return starts.Of(topic, partition).Offset() })
+	topics, err := kadm.NewClient(client).ListTopicsWithInternal(ctx, slices.Collect(maps.Keys(s))...)
 	if err != nil {
 		return nil // retried on the next check
-	}
-	s.skipTo(func(topic string, partition int32) int64 { return offsetOr(starts, topic, partition, 0) })
-	topics, err := adm.ListTopicsWithInternal(ctx, names...)
-	if err != nil {
-		return nil
 	}
 	for topic, partitions := range s {
 		for n, sp := range partitions {
@@ -95,25 +94,18 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 // offset.
 func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, partition int32, sp span) (offset int64, empty bool) {
 	of := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Topic: topic.Topic, Partition: partition}
-	req := kmsg.NewPtrFetchRequest()
 	if p.config.committed {
-		of.IsolationLevel, req.IsolationLevel = kgo.ReadCommitted(), 1
+		of.IsolationLevel = kgo.ReadCommitted()
 	}
+	req := admin.Fetch{Topic: topic.Topic, TopicID: topic.ID, MaxBytes: math.MaxInt32, PartitionMaxBytes: 64 << 10, Committed: p.config.committed}
 	for sp.from < sp.to {
-		rp := kmsg.NewFetchRequestTopicPartition()
-		rp.Partition, rp.FetchOffset, rp.PartitionMaxBytes = partition, sp.from, 64<<10
-		t := kmsg.NewFetchRequestTopic()
-		t.Topic, t.TopicID, t.Partitions = topic.Topic, topic.ID, []kmsg.FetchRequestTopicPartition{rp}
-		req.Topics = []kmsg.FetchRequestTopic{t}
-		resp, err := req.RequestWith(ctx, client.Broker(int(topic.Partitions[partition].Leader)))
-		if err != nil || kerr.ErrorForCode(resp.ErrorCode) != nil {
-			return sp.from, false
-		}
-		if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-			return sp.from, true
+		req.From = []admin.Position{{Partition: partition, Offset: sp.from}}
+		partitions, err := req.Send(ctx, client, topic.Partitions[partition].Leader)
+		if err != nil || len(partitions) != 1 {
+			return sp.from, err == nil
 		}
 		of.Offset = sp.from
-		got, next := kgo.ProcessFetchPartition(of, &resp.Topics[0].Partitions[0], newDecodeBudget(p.config.batchBytesMax), nil)
+		got, next := kgo.ProcessFetchPartition(of, &partitions[0], newDecodeBudget(p.config.batchBytesMax), nil)
 		switch {
 		case len(got.Records) > 0:
 			return got.Records[0].Offset, false

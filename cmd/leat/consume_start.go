@@ -6,8 +6,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/admin"
 )
 
 // start is the position at which consume starts in a partition.
@@ -107,25 +108,18 @@ type spans map[string]map[int32]span
 
 // resolve returns the span from s to the current end of each partition. If committed is set, the
 // end is the last stable offset.
-func (s start) resolve(ctx context.Context, adm *kadm.Client, partitions map[string][]int32, committed bool) (spans, error) {
-	first, err := listOffsets(ctx, partitions, adm.ListStartOffsets)
+func (s start) resolve(ctx context.Context, client *kgo.Client, partitions map[string][]int32, committed bool) (spans, error) {
+	first, err := listOffsets(ctx, client, partitions, admin.Earliest, false)
 	if err != nil {
 		return nil, fmt.Errorf("listing start offsets: %w", err)
 	}
-	listEnds := adm.ListEndOffsets
-	if committed {
-		listEnds = adm.ListCommittedOffsets
-	}
-	ends, err := listOffsets(ctx, partitions, listEnds)
+	ends, err := listOffsets(ctx, client, partitions, admin.Latest, committed)
 	if err != nil {
 		return nil, fmt.Errorf("listing end offsets: %w", err)
 	}
-	var times kadm.ListedOffsets
+	var times admin.Offsets
 	if s.kind == fromTime {
-		times, err = listOffsets(ctx, partitions, func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
-			return adm.ListOffsetsAfterMilli(ctx, s.at.UnixMilli(), topics...)
-		})
-		if err != nil {
+		if times, err = listOffsets(ctx, client, partitions, s.at.UnixMilli(), false); err != nil {
 			return nil, fmt.Errorf("listing offsets by time: %w", err)
 		}
 	}
@@ -133,8 +127,8 @@ func (s start) resolve(ctx context.Context, adm *kadm.Client, partitions map[str
 	for topic, numbers := range partitions {
 		out[topic] = make(map[int32]span)
 		for _, n := range numbers {
-			lowest := first[topic][n].Offset
-			sp := span{from: lowest, to: ends[topic][n].Offset}
+			lowest := first.Of(topic, n).At
+			sp := span{from: lowest, to: ends.Of(topic, n).At}
 			switch s.kind {
 			case fromLatest:
 				sp.from = sp.to
@@ -143,7 +137,9 @@ func (s start) resolve(ctx context.Context, adm *kadm.Client, partitions map[str
 			case fromTail:
 				sp.from = sp.to - s.offset
 			case fromTime:
-				sp.from = times[topic][n].Offset
+				if sp.from = times.Of(topic, n).At; sp.from < 0 { // all records are older
+					sp.from = sp.to
+				}
 			}
 			sp.from = min(max(sp.from, lowest), max(sp.to, lowest))
 			out[topic][n] = sp

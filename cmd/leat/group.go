@@ -154,13 +154,14 @@ func describeGroup(ctx context.Context, client *kgo.Client, group string) (*desc
 	bounds := listBounds(ctx, client, leaders)
 	var unknown unknownOffsets
 	for _, tp := range slices.SortedFunc(maps.Keys(leaders), base.TopicPartition.Compare) {
-		start, end, err := bounds.of(tp)
+		start, end, err := bounds.Of(tp)
 		p := groupPartition{Topic: tp.Topic, Partition: tp.Partition, Member: owners[tp], LogStart: knownOffset(start), End: knownOffset(end)}
-		if o, ok := commits.Lookup(tp.Topic, tp.Partition); ok && o.At >= 0 {
-			p.Committed, start = &o.At, max(start, o.At)
+		o, ok := commits.Lookup(tp.Topic, tp.Partition)
+		if ok {
+			p.Committed = knownOffset(o.At)
 		}
 		if err == nil {
-			p.Lag = new(max(0, end-start))
+			p.Lag = new(admin.Lag(o.At, start, end))
 			g.Lag += *p.Lag
 		} else if g.LagUnknown++; !errors.Is(topicErrs[tp.Topic], kerr.UnknownTopicOrPartition) { // a deleted topic is no fault
 			unknown.add(cmp.Or(topicErrs[tp.Topic], err))

@@ -145,7 +145,7 @@ func (a *app) groupReset(ctx context.Context, client *kgo.Client, group string, 
 	}
 	r := resetGroup{Group: group, Executed: c.execute, Partitions: []resetPartition{}}
 	if len(chosen) > 0 {
-		if r.Partitions, err = c.resolve(ctx, adm, chosen, commits); err != nil {
+		if r.Partitions, err = c.resolve(ctx, client, chosen, commits); err != nil {
 			return err
 		}
 	}
@@ -191,14 +191,14 @@ func (c *resetConfig) partitions(ctx context.Context, adm *kadm.Client, commits 
 }
 
 // resolve returns the new offsets, by topic and partition.
-func (c *resetConfig) resolve(ctx context.Context, adm *kadm.Client, chosen map[string][]int32, commits kadm.OffsetResponses) ([]resetPartition, error) {
-	all, err := start{kind: fromEarliest}.resolve(ctx, adm, chosen, false)
+func (c *resetConfig) resolve(ctx context.Context, client *kgo.Client, chosen map[string][]int32, commits kadm.OffsetResponses) ([]resetPartition, error) {
+	all, err := start{kind: fromEarliest}.resolve(ctx, client, chosen, false)
 	if err != nil {
 		return nil, err
 	}
 	times := all
 	if !c.at.IsZero() {
-		if times, err = (start{kind: fromTime, at: c.at}).resolve(ctx, adm, chosen, false); err != nil {
+		if times, err = (start{kind: fromTime, at: c.at}).resolve(ctx, client, chosen, false); err != nil {
 			return nil, err
 		}
 	}

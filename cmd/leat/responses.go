@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/admin"
@@ -74,48 +74,27 @@ func listBrokers(ctx context.Context, adm *kadm.Client) ([]int32, error) {
 	return brokers.NodeIDs(), err
 }
 
-// listOffsets calls one of kadm's functions that list offsets, and returns an error unless the
-// result has an offset for each of the partitions.
-func listOffsets(ctx context.Context, partitions map[string][]int32, list func(context.Context, ...string) (kadm.ListedOffsets, error)) (kadm.ListedOffsets, error) {
-	topics := slices.Sorted(maps.Keys(partitions))
-	offsets, listErr := list(ctx, topics...)
-	for _, topic := range topics {
-		if o, ok := offsets.Lookup(topic, -1); ok { // kadm reports a topic error as partition -1
-			return nil, annotate(o.Err, "", "topic %q", topic)
-		}
+// listOffsets is admin.ListOffsets, but fails unless it has a result for each of the partitions.
+func listOffsets(ctx context.Context, client *kgo.Client, partitions map[string][]int32, time int64, committed bool) (admin.Offsets, error) {
+	offsets := admin.ListOffsets(ctx, client, admin.AtAnyLeader(partitions), time, committed)
+	for _, topic := range slices.Sorted(maps.Keys(partitions)) {
 		for _, n := range partitions[topic] {
-			o, ok := offsets.Lookup(topic, n)
-			if o.Err == nil && (!ok || o.Offset < 0) {
-				if o.Err = listErr; o.Err == nil {
-					o.Err = admin.ErrNoResult
+			if err := offsets.Of(topic, n).Err; err != nil {
+				if !errors.As(err, new(*kerr.Error)) {
+					err = cmp.Or(ctx.Err(), err) // callers report timeouts and interrupts as such
 				}
-			}
-			if o.Err != nil {
-				return nil, annotate(o.Err, "", "topic %q partition %d", topic, n)
+				return nil, annotate(err, "", "topic %q partition %d", topic, n)
 			}
 		}
 	}
 	return offsets, nil
 }
 
-// partitionBounds holds the log start offsets and high watermarks of partitions.
-type partitionBounds struct{ starts, ends admin.Offsets }
-
-// listBounds queries the leaders of partitions, for at most half of the remaining time.
-func listBounds(ctx context.Context, client *kgo.Client, leaders map[base.TopicPartition]int32) (b partitionBounds) {
+// listBounds is admin.ListBounds for at most half of the remaining time.
+func listBounds(ctx context.Context, client *kgo.Client, leaders map[base.TopicPartition]int32) admin.Bounds {
 	ctx, cancel := halfOfRest(ctx)
 	defer cancel()
-	var starts sync.WaitGroup
-	starts.Go(func() { b.starts = admin.ListOffsets(ctx, client, maps.All(leaders), admin.Earliest, false) })
-	b.ends = admin.ListOffsets(ctx, client, maps.All(leaders), admin.Latest, false)
-	starts.Wait()
-	return b
-}
-
-// of returns the offsets of a partition. Each is -1 if it is unknown, and err then says why.
-func (b *partitionBounds) of(tp base.TopicPartition) (start, end int64, err error) {
-	first, last := b.starts.Of(tp.Topic, tp.Partition), b.ends.Of(tp.Topic, tp.Partition)
-	return first.Offset(), last.Offset(), annotate(cmp.Or(last.Err, first.Err), "", "topic %q partition %d", tp.Topic, tp.Partition)
+	return admin.ListBounds(ctx, client, maps.All(leaders))
 }
 
 // unknownOffsets counts the partitions that a result lacks offsets for.

@@ -101,7 +101,7 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 	for _, d := range found {
 		t := describedTopic{Name: d.Topic, ID: leat.TopicID(d.ID).String(), Internal: d.IsInternal, Partitions: []describedPartition{}}
 		for _, p := range d.Partitions.Sorted() {
-			start, end, err := bounds.of(base.TopicPartition{Topic: d.Topic, Partition: p.Partition})
+			start, end, err := bounds.Of(base.TopicPartition{Topic: d.Topic, Partition: p.Partition})
 			unknown.add(err)
 			t.Partitions = append(t.Partitions, describedPartition{
 				Partition: p.Partition, Leader: p.Leader, LeaderEpoch: p.LeaderEpoch,
@@ -126,15 +126,6 @@ func describeTopics(ctx context.Context, client *kgo.Client, names []string) ([]
 		out = append(out, t)
 	}
 	return out, errors.Join(append(errs, unknown.err())...)
-}
-
-// offsetOr returns a listed offset, or none if it is missing or failed.
-func offsetOr(l kadm.ListedOffsets, topic string, partition int32, none int64) int64 {
-	o, ok := l.Lookup(topic, partition)
-	if !ok || o.Err != nil {
-		return none
-	}
-	return o.Offset
 }
 
 func (t *describedTopic) write(w io.Writer, allConfigs bool) {

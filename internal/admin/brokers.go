@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -42,4 +43,14 @@ func refreshBrokers(ctx context.Context, client *kgo.Client) error {
 	req.Topics = []kmsg.MetadataRequestTopic{} // nil means all topics
 	_, err := req.RequestWith(ctx, client)
 	return err
+}
+
+// LacksAPI reports whether a broker is known not to serve an API. kgo sends no request for such an API, and
+// returns an error that cannot be matched.
+func LacksAPI(ctx context.Context, broker kmsg.Requestor, key kmsg.Key) bool {
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.ClientSoftwareName, req.ClientSoftwareVersion = "leat", "1" // Kafka rejects empty values
+	resp, err := req.RequestWith(ctx, broker)
+	return err == nil && resp.ErrorCode == 0 &&
+		!slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == key.Int16() })
 }

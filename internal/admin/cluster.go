@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,18 @@ type Cluster struct {
 	// Hidden counts the partitions that the user may not describe. It is nil if the brokers do not
 	// report it.
 	Hidden *wire.HiddenPartitions
+
+	leaders, replicas map[int32]int // partition counts by broker
+}
+
+// Node is a broker of a Cluster.
+type Node struct {
+	ID   int32
+	Host string
+	Port int32
+	Rack *string
+	// Leaders and Replicas count the node's partitions among those that the metadata describes.
+	Leaders, Replicas int
 }
 
 // electionPoll is how often DescribeCluster looks for a controller.
@@ -56,6 +69,7 @@ func DescribeCluster(ctx context.Context, client *kgo.Client, timeout, election 
 	}
 	c.Hidden = wire.Hidden(c.MetadataResponse)
 	c.removeDeadLeaders()
+	c.countPartitions()
 	return c, nil
 }
 
@@ -96,7 +110,11 @@ func (c *Cluster) Quorum() bool { return c.ControllerID >= 0 }
 
 // Down reports whether a broker is fenced or, if no controller could fence it, unreachable.
 func (c *Cluster) Down(id int32) bool {
-	return !c.Quorum() && c.Unreachable[id] != nil || !slices.ContainsFunc(c.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == id })
+	return !c.Quorum() && c.Unreachable[id] != nil || !c.lists(id)
+}
+
+func (c *Cluster) lists(id int32) bool {
+	return slices.ContainsFunc(c.Brokers, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == id })
 }
 
 // removeDeadLeaders applies the brokers' rule for offline partitions where they cannot: without a
@@ -117,6 +135,60 @@ func (c *Cluster) removeDeadLeaders() {
 			}
 		}
 	}
+}
+
+func (c *Cluster) countPartitions() {
+	c.leaders, c.replicas = make(map[int32]int), make(map[int32]int)
+	for i := range c.Topics {
+		for j := range c.Topics[i].Partitions {
+			p := &c.Topics[i].Partitions[j]
+			c.leaders[p.Leader]++
+			for _, id := range p.Replicas {
+				c.replicas[id]++
+			}
+		}
+	}
+}
+
+// Nodes returns the brokers that are not fenced.
+func (c *Cluster) Nodes() []Node {
+	nodes := make([]Node, len(c.Brokers))
+	for i, b := range c.Brokers {
+		nodes[i] = Node{b.NodeID, b.Host, b.Port, b.Rack, c.leaders[b.NodeID], c.replicas[b.NodeID]}
+	}
+	return nodes
+}
+
+// Fenced returns the brokers that Nodes omits, or the error of [FencedNodes].
+func (c *Cluster) Fenced(ctx context.Context) ([]Node, error) {
+	fenced, err := FencedNodes(ctx, c.Source)
+	for i := range fenced {
+		fenced[i].Replicas = c.replicas[fenced[i].ID]
+	}
+	return slices.DeleteFunc(fenced, func(n Node) bool { return c.lists(n.ID) }), err
+}
+
+// FencedNodes returns the fenced brokers, without partition counts. It returns errors.ErrUnsupported if
+// from does not serve DescribeCluster.
+func FencedNodes(ctx context.Context, from kmsg.Requestor) (fenced []Node, err error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.EndpointType, req.IncludeFencedBrokers = 1, true
+	resp, err := req.RequestWith(ctx, from)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.ErrorCode)
+	}
+	switch {
+	case err != nil && LacksAPI(ctx, from, kmsg.DescribeCluster):
+		return nil, errors.ErrUnsupported
+	case err != nil || len(resp.Brokers) == 0:
+		return nil, cmp.Or(err, ErrNoResult)
+	}
+	for _, b := range resp.Brokers {
+		if b.IsFenced {
+			fenced = append(fenced, Node{ID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
+		}
+	}
+	return fenced, nil
 }
 
 const (

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -22,6 +23,9 @@ const (
 	Earliest = -2
 	Newest   = -3 // the record with the largest timestamp
 )
+
+// anyLeader stands for a leader that the client must find.
+const anyLeader = -2
 
 // Listed is the ListOffsets result for one partition.
 type Listed struct {
@@ -42,7 +46,7 @@ func (l Listed) Offset() int64 {
 
 // final reports whether a retry would not change the result.
 func (l *Listed) final() bool {
-	return l.Err == nil || l.leader < 0 || errors.As(l.Err, new(*kerr.Error)) && !kerr.IsRetriable(l.Err)
+	return l.Err == nil || l.leader == -1 || errors.As(l.Err, new(*kerr.Error)) && !kerr.IsRetriable(l.Err)
 }
 
 // Offsets holds ListOffsets results by topic, sorted by partition.
@@ -113,14 +117,17 @@ const listedAtOnce = 1000
 // ListOffsets lists one offset for each partition: the first at or after time, or the one that a special
 // timestamp selects. If committed is set, Latest means the last stable offset.
 //
-// leaders yields each partition with its leader, or -1. A partition without a leader gets an error at
-// once, and one whose leader does not respond gets an error when ctx ends. Neither affects the others.
+// leaders yields each partition with its leader, or -1; see also [AtAnyLeader]. A partition without a leader
+// gets an error at once, and one whose leader does not respond gets an error when ctx ends. Neither affects
+// the others.
 func ListOffsets(ctx context.Context, client *kgo.Client, leaders iter.Seq2[base.TopicPartition, int32], time int64, committed bool) Offsets {
 	out, brokers := make(Offsets), make(map[int32]bool)
 	for tp, leader := range leaders {
-		l := Listed{Err: kerr.LeaderNotAvailable, partition: tp.Partition, leader: leader}
+		l := Listed{Err: ErrNoResult, partition: tp.Partition, leader: leader}
 		if leader >= 0 {
-			l.Err, brokers[leader] = ErrNoResult, true
+			brokers[leader] = true
+		} else if leader != anyLeader {
+			l.Err = kerr.LeaderNotAvailable
 		}
 		out[tp.Topic] = append(out[tp.Topic], l)
 	}
@@ -141,7 +148,7 @@ func ListOffsets(ctx context.Context, client *kgo.Client, leaders iter.Seq2[base
 		})
 	}
 	inFlight.Wait()
-	// Retry partitions whose leader has changed, and let kgo find the new one.
+	// kgo finds the leaders that the caller did not know, and those that have changed.
 	for req := range out.requests(time, committed, func(l *Listed) bool { return !l.final() && ctx.Err() == nil }) {
 		for _, shard := range client.RequestSharded(ctx, req) {
 			if part, ok := shard.Req.(*kmsg.ListOffsetsRequest); ok {
@@ -150,6 +157,19 @@ func ListOffsets(ctx context.Context, client *kgo.Client, leaders iter.Seq2[base
 		}
 	}
 	return out
+}
+
+// AtAnyLeader returns the argument of [ListOffsets] for partitions whose leaders the caller does not know.
+func AtAnyLeader(partitions map[string][]int32) iter.Seq2[base.TopicPartition, int32] {
+	return func(yield func(base.TopicPartition, int32) bool) {
+		for topic, numbers := range partitions {
+			for _, n := range slices.Compact(slices.Sorted(slices.Values(numbers))) {
+				if !yield(base.TopicPartition{Topic: topic, Partition: n}, anyLeader) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // requests yields the requests for the wanted partitions.
@@ -191,4 +211,34 @@ func (o Offsets) requests(time int64, committed bool, wanted func(*Listed) bool)
 			yield(req)
 		}
 	}
+}
+
+// Bounds holds the log start offsets and high watermarks of partitions.
+type Bounds struct{ Starts, Ends Offsets }
+
+// ListBounds lists both offsets of partitions concurrently. leaders is as for [ListOffsets].
+func ListBounds(ctx context.Context, client *kgo.Client, leaders iter.Seq2[base.TopicPartition, int32]) (b Bounds) {
+	var starts sync.WaitGroup
+	starts.Go(func() { b.Starts = ListOffsets(ctx, client, leaders, Earliest, false) })
+	b.Ends = ListOffsets(ctx, client, leaders, Latest, false)
+	starts.Wait()
+	return b
+}
+
+// Of returns the offsets of a partition. Each is -1 if it is unknown, and err then says why.
+func (b Bounds) Of(tp base.TopicPartition) (start, end int64, err error) {
+	first, last := b.Starts.Of(tp.Topic, tp.Partition), b.Ends.Of(tp.Topic, tp.Partition)
+	if err = cmp.Or(last.Err, first.Err); err != nil {
+		err = fmt.Errorf("topic %q partition %d: %w", tp.Topic, tp.Partition, err)
+	}
+	return first.Offset(), last.Offset(), err
+}
+
+// Lag returns the number of offsets in [start, end) that a group has not consumed, or -1 if start or end is
+// unknown. Without a committed offset, or with one that retention has deleted, it counts from start.
+func Lag(committed, start, end int64) int64 {
+	if start < 0 || end < 0 {
+		return -1
+	}
+	return max(end-max(committed, start), 0)
 }
