@@ -82,7 +82,7 @@ func newBenchResult(workload, topic string, records, bytes int64, took time.Dura
 	return &benchResult{
 		Workload: workload, Topic: topic, Records: records, Bytes: bytes, Seconds: took.Seconds(),
 		RecordsPerSecond: float64(records) / s, MiBPerSecond: float64(bytes) / s / (1 << 20),
-		Latency: benchLatency{ms(l.quantile(0.5)), ms(l.quantile(0.99)), ms(l.quantile(0.999)), ms(l.largest())},
+		Latency: benchLatency{ms(l.percentile(50)), ms(l.percentile(99)), ms(l.percentile(99.9)), ms(l.percentile(100))},
 	}
 }
 

@@ -69,7 +69,7 @@ func (a *app) benchConsume(ctx context.Context, c *benchConfig, budget *decodeBu
 	if err != nil {
 		return err
 	}
-	l := new(latencies)
+	l := newLatencies()
 	client, err := a.connect(ctx, append(budget.options(), kgo.ConsumePartitions(left.clientOffsets()), kgo.KeepControlRecords(), kgo.WithHooks(fetchHook{l}))...)
 	if err != nil {
 		return err

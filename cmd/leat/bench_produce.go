@@ -99,7 +99,7 @@ func (a *app) benchProduce(ctx context.Context, c *benchProduceConfig) (err erro
 	if _, err := rand.Read(value); err != nil {
 		return err
 	}
-	l := new(latencies)
+	l := newLatencies()
 	bar := a.progress(c.total(), "records")
 	defer bar.end()
 	began := time.Now()
