@@ -50,7 +50,7 @@ func readSubscription(metadata []byte) (s consumerSubscription, ok bool) {
 	d := eventloop.NewDecoder(metadata)
 	s.version, s.topics = getSubscription(d)
 	if n := d.Int32(); n >= 0 { // -1 is null
-		d.Skip(int(n), "user data")
+		d.Skip(int(n))
 	}
 	if s.version >= 1 {
 		s.owned = getTopicPartitions(d)
