@@ -9,4 +9,7 @@
 // Every package that is not a command, an example or internal counts as public, so new packages are
 // listed automatically. If an exported name is an alias of an internal type, the listing includes
 // that type and its methods, since users call them.
+//
+// testdata has a copy of the listing for each release. Every name in those copies must keep its type, and
+// the packages kafka, raftmeta and replication must not gain names.
 package apitest
