@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -31,17 +32,6 @@ func (c *conn) member(members Membership, name string) (node int32, m Member, er
 	return int32(n), m, nil
 }
 
-// configs returns the listener's limits under Kafka's property names.
-func (l *Limits) configs() []ConfigValue {
-	return []ConfigValue{
-		{Name: "connections.max.idle.ms", Value: strconv.FormatInt(l.IdleTimeout.Milliseconds(), 10)},
-		{Name: "fetch.max.bytes", Value: strconv.Itoa(l.FetchBytes)},
-		{Name: "max.connections", Value: strconv.Itoa(l.Connections)},
-		{Name: "max.connections.per.ip", Value: strconv.Itoa(l.ConnectionsPerAddr)},
-		{Name: "socket.request.max.bytes", Value: strconv.Itoa(l.RequestBytes)},
-	}
-}
-
 // StaticConfig returns a read-only entry for a property of a node's static configuration. def is
 // the property's default.
 func StaticConfig(name, value, def string) ConfigEntry {
@@ -67,9 +57,9 @@ func (c *conn) ownConfigs() []ConfigEntry {
 		e.ReadOnly = true
 		all = append(all, e)
 	}
-	defaults := (&Limits{}).withDefaults()
-	for i, v := range c.server.limits.configs() {
-		all = append(all, StaticConfig(v.Name, v.Value, defaults.configs()[i].Value))
+	defaults := maps.Collect(properties.Describe("KafkaLimits.", (&Limits{}).withDefaults()))
+	for name, value := range properties.Describe("KafkaLimits.", c.server.limits) {
+		all = append(all, StaticConfig(name, value, defaults[name]))
 	}
 	return append(all, c.server.backend.NodeConfig()...)
 }

@@ -26,42 +26,19 @@ type kafkaConfig struct {
 // kafkaConfigs lists the configs that map one-to-one. Interdependent configs are handled by
 // kafkaBroker, and security configs by securityProperties. If a property has several names, the one
 // with the smallest unit wins, as in Kafka.
-var kafkaConfigs = map[string]kafkaConfig{
-	"auto.create.topics.enable":           {flag: "auto-create-topics"},
-	"num.partitions":                      {flag: "default-partitions"},
-	"log.retention.check.interval.ms":     {flag: "retention-check-interval", unit: "ms"},
-	"log.cleaner.backoff.ms":              {flag: "compaction-interval", unit: "ms"},
-	"log.cleaner.io.max.bytes.per.second": {flag: "compaction-bytes-per-second"},
-	"transaction.max.timeout.ms":          {flag: "max-transaction-timeout", unit: "ms"},
-	"producer.id.expiration.ms":           {flag: "producer-id-expiration", unit: "ms"},
-
-	"offsets.topic.num.partitions":              {flag: "offsets-partitions"},
-	"offsets.retention.minutes":                 {flag: "offsets-retention", unit: "m"},
-	"group.consumer.heartbeat.interval.ms":      {flag: "group-heartbeat-interval", unit: "ms"},
-	"group.consumer.session.timeout.ms":         {flag: "group-session-timeout", unit: "ms"},
-	"group.consumer.max.size":                   {flag: "group-max-members"},
-	"group.initial.rebalance.delay.ms":          {flag: "group-initial-rebalance-delay", unit: "ms"},
-	"group.min.session.timeout.ms":              {flag: "group-min-session-timeout", unit: "ms"},
-	"group.max.session.timeout.ms":              {flag: "group-max-session-timeout", unit: "ms"},
-	"connections.max.idle.ms":                   {flag: "idle-timeout", unit: "ms"},
-	"socket.request.max.bytes":                  {flag: "max-request-bytes"},
-	"queued.max.request.bytes":                  {flag: "max-memory-bytes"},
-	"fetch.max.bytes":                           {flag: "max-fetch-bytes"},
-	"max.incremental.fetch.session.cache.slots": {flag: "max-fetch-sessions"},
-	"group.share.max.share.sessions":            {flag: "max-share-sessions"},
-
-	"broker.rack":                       {flag: "rack", cluster: true},
-	"cluster.id":                        {flag: "cluster-id", cluster: true},
-	"default.replication.factor":        {flag: "replication-factor", cluster: true},
-	"broker.heartbeat.interval.ms":      {flag: "node-heartbeat-interval", unit: "ms", cluster: true},
-	"broker.session.timeout.ms":         {flag: "node-session-timeout", unit: "ms", cluster: true},
-	"leader.replication.throttled.rate": {flag: "snapshot-bytes-per-second", cluster: true},
-
-	// These are in addition to the broker defaults named in properties.Topics.
-	"log.retention.hours":   {property: "retention.ms", millis: 60 * 60 * 1000},
-	"log.retention.minutes": {property: "retention.ms", millis: 60 * 1000},
-	"log.roll.hours":        {property: "segment.ms", millis: 60 * 60 * 1000},
-}
+var kafkaConfigs = func() map[string]kafkaConfig {
+	all := map[string]kafkaConfig{ // in addition to the broker defaults named in properties.Topics
+		"log.retention.hours":   {property: "retention.ms", millis: 60 * 60 * 1000},
+		"log.retention.minutes": {property: "retention.ms", millis: 60 * 1000},
+		"log.roll.hours":        {property: "segment.ms", millis: 60 * 60 * 1000},
+	}
+	for _, s := range properties.Settings {
+		if s.Name != "" && !s.Joint {
+			all[s.Name] = kafkaConfig{flag: s.Flag, unit: s.Unit, cluster: strings.HasPrefix(s.Field, "Cluster.")}
+		}
+	}
+	return all
+}()
 
 // findKafkaConfig returns the leat equivalent of a Kafka broker config.
 func findKafkaConfig(name string) (kafkaConfig, bool) {

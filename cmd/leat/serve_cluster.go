@@ -38,7 +38,7 @@ type serveCluster struct {
 }
 
 func (c *serveCluster) addFlags(f *pflag.FlagSet) {
-	f.Uint64Var(&c.nodeID, "node-id", 0, "`id` of this node, from 1; enables cluster mode (node.id). \""+nodeIDFromHost+"\" takes it from a StatefulSet's host name: leat-0 is node 1, or 1001 once node 1 has been removed")
+	f.Uint64Var(&c.nodeID, "node-id", 0, "`id` of this node, from 1; enables cluster mode. \""+nodeIDFromHost+"\" takes it from a StatefulSet's host name: leat-0 is node 1, or 1001 once node 1 has been removed")
 	id := f.Lookup("node-id")
 	id.Value = nodeIDFlag{id.Value, &c.nodeIDFromHost}
 	f.StringVar(&c.clusterID, "cluster-id", "", "cluster `id` (default generated at bootstrap)")
@@ -48,13 +48,13 @@ func (c *serveCluster) addFlags(f *pflag.FlagSet) {
 	f.StringSliceVar(&c.seeds, "seeds", nil, "`node=host:port,...` of the nodes that bootstrap the cluster, including this one; with --join, of "+
 		"existing members")
 	f.BoolVar(&c.join, "join", false, "join an existing cluster")
-	f.StringVar(&c.rack, "rack", "", "`rack` of this node; replicas are spread over racks (broker.rack)")
+	f.StringVar(&c.rack, "rack", "", "`rack` of this node; replicas are spread over racks")
 	f.IntVar(&c.replicationFactor, "replication-factor", 0, "default number of `replicas`, set at bootstrap (default 3, or the number of seeds if smaller)")
 	f.IntVar(&c.shardsPerFactor, "shards-per-factor", 0, "fixed number of `shards` per replication factor, set at bootstrap (default 4 per node, at least 12)")
 	f.StringVar(&c.tlsCA, "raft-tls-ca", "", "PEM `file` with the CA that signs the nodes' certificates (--tls-cert), for mTLS between nodes")
-	f.DurationVar(&c.heartbeatInterval, "node-heartbeat-interval", 0, "`interval` between node heartbeats (broker.heartbeat.interval.ms, default 2s)")
-	f.DurationVar(&c.sessionTimeout, "node-session-timeout", 0, "`time` without a heartbeat after which a node is fenced (broker.session.timeout.ms, default 9s)")
-	f.Var(&c.snapshotRate, "snapshot-bytes-per-second", "rate limit for snapshots sent to new replicas (leader.replication.throttled.rate, default 112MiB)")
+	f.DurationVar(&c.heartbeatInterval, "node-heartbeat-interval", 0, "`interval` between node heartbeats (default 2s)")
+	f.DurationVar(&c.sessionTimeout, "node-session-timeout", 0, "`time` without a heartbeat after which a node is fenced (default 9s)")
+	f.Var(&c.snapshotRate, "snapshot-bytes-per-second", "rate limit for snapshots sent to new replicas (default 112MiB)")
 	f.DurationVar(&c.replaceAfter, "replace-after", 0, "`time` after which a dead node's replicas are rebuilt on other nodes; negative for never (default 30m)")
 	f.BoolVar(&c.noBalancing, "no-balancing", false, "do not balance replicas and leaders automatically, so that reassignments stay; set it on every node")
 }

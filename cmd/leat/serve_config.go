@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // serveConfig holds the flags of serve, which the environment and the config file can also set.
@@ -83,11 +84,11 @@ type serveMaintenance struct {
 }
 
 func (u *serveMaintenance) addFlags(f *pflag.FlagSet) {
-	f.DurationVar(&u.retentionInterval, "retention-check-interval", 0, "`interval` between retention checks (log.retention.check.interval.ms, default 5m)")
-	f.DurationVar(&u.compactionInterval, "compaction-interval", 0, "`interval` between compaction checks (log.cleaner.backoff.ms, default 15s)")
-	f.Var(&u.compactionRate, "compaction-bytes-per-second", "rate limit for compaction reads and writes (log.cleaner.io.max.bytes.per.second, default 64MiB)")
+	f.DurationVar(&u.retentionInterval, "retention-check-interval", 0, "`interval` between retention checks (default 5m)")
+	f.DurationVar(&u.compactionInterval, "compaction-interval", 0, "`interval` between compaction checks (default 15s)")
+	f.Var(&u.compactionRate, "compaction-bytes-per-second", "rate limit for compaction reads and writes (default 64MiB)")
 	f.Var(&u.scrubRate, "scrub-bytes-per-second", "read rate of the weekly scrub that detects corruption (default: enough for the stored size, at least 4MiB)")
-	f.DurationVar(&u.producerIDExpiration, "producer-id-expiration", 0, "`time` for which an idle producer's sequence numbers are kept (producer.id.expiration.ms, default 24h)")
+	f.DurationVar(&u.producerIDExpiration, "producer-id-expiration", 0, "`time` for which an idle producer's sequence numbers are kept (default 24h)")
 }
 
 func (c *serveConfig) addFlags(f *pflag.FlagSet) {
@@ -105,23 +106,19 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 		"outside.advertise=host:9094; its TLS, authentication and connection flags default to those of --listen; may be repeated")
 	c.access.addFlags(f)
 	c.cluster.addFlags(f)
-	f.BoolVar(&c.autoCreateTopics, "auto-create-topics", true, "create a topic on first use (auto.create.topics.enable)")
-	f.BoolVar(&c.deleteTopics, "delete-topics", true, "allow clients and the console to delete topics (delete.topic.enable)")
-	f.IntVar(&c.defaultPartitions, "default-partitions", 1, "default number of `partitions` of a topic (num.partitions)")
+	f.BoolVar(&c.autoCreateTopics, "auto-create-topics", true, "create a topic on first use")
+	f.BoolVar(&c.deleteTopics, "delete-topics", true, "allow clients and the console to delete topics")
+	f.IntVar(&c.defaultPartitions, "default-partitions", 1, "default number of `partitions` of a topic")
 	f.StringArrayVar(&c.topicDefaults, "topic-default", nil, "default topic config as `property=value`, such as retention.ms=86400000; may be repeated")
-	f.DurationVar(&c.groups.HeartbeatInterval, "group-heartbeat-interval", 0, "heartbeat `interval` of KIP-848 group members, which paces rebalances "+
-		"(group.consumer.heartbeat.interval.ms, default 5s)")
-	f.DurationVar(&c.groups.SessionTimeout, "group-session-timeout", 0, "`time` without a heartbeat after which a KIP-848 member is removed "+
-		"(group.consumer.session.timeout.ms, default 45s)")
-	f.DurationVar(&c.groups.InitialRebalanceDelay, "group-initial-rebalance-delay", 0, "`time` that an empty classic group waits for more members; negative for none "+
-		"(group.initial.rebalance.delay.ms, default 3s)")
-	f.IntVar(&c.groups.MaxMembers, "group-max-members", 0, "maximum `members` of a group (group.consumer.max.size, default 1000)")
-	f.DurationVar(&c.groups.MinSessionTimeout, "group-min-session-timeout", 0, "minimum session timeout of a classic group member (group.min.session.timeout.ms, default 6s)")
-	f.DurationVar(&c.groups.MaxSessionTimeout, "group-max-session-timeout", 0, "maximum session timeout of a classic group member (group.max.session.timeout.ms, default 30m)")
-	f.IntVar(&c.groups.OffsetsPartitions, "offsets-partitions", 0, "`partitions` of __consumer_offsets, fixed when the first group is created "+
-		"(offsets.topic.num.partitions, default 50)")
-	f.Var((*retentionFlag)(&c.groups.OffsetsRetention), "offsets-retention", "`time` for which the offsets of an empty group are kept, or forever (offsets.retention.minutes, default 168h)")
-	f.DurationVar(&c.transactionTimeout, "max-transaction-timeout", 0, "longest transaction timeout that a producer may request (transaction.max.timeout.ms, default 1h)")
+	f.DurationVar(&c.groups.HeartbeatInterval, "group-heartbeat-interval", 0, "heartbeat `interval` of KIP-848 group members, which paces rebalances (default 5s)")
+	f.DurationVar(&c.groups.SessionTimeout, "group-session-timeout", 0, "`time` without a heartbeat after which a KIP-848 member is removed (default 45s)")
+	f.DurationVar(&c.groups.InitialRebalanceDelay, "group-initial-rebalance-delay", 0, "`time` that an empty classic group waits for more members; negative for none (default 3s)")
+	f.IntVar(&c.groups.MaxMembers, "group-max-members", 0, "maximum `members` of a group (default 1000)")
+	f.DurationVar(&c.groups.MinSessionTimeout, "group-min-session-timeout", 0, "minimum session timeout of a classic group member (default 6s)")
+	f.DurationVar(&c.groups.MaxSessionTimeout, "group-max-session-timeout", 0, "maximum session timeout of a classic group member (default 30m)")
+	f.IntVar(&c.groups.OffsetsPartitions, "offsets-partitions", 0, "`partitions` of __consumer_offsets, fixed when the first group is created (default 50)")
+	f.Var((*retentionFlag)(&c.groups.OffsetsRetention), "offsets-retention", "`time` for which the offsets of an empty group are kept, or forever (default 168h)")
+	f.DurationVar(&c.transactionTimeout, "max-transaction-timeout", 0, "longest transaction timeout that a producer may request (default 1h)")
 	c.maintenance.addFlags(f)
 	f.Var(&c.cacheBytes, "cache-bytes", "size of the block cache (default 32MiB)")
 	f.Var(&c.tailCacheBytes, "tail-cache-bytes", "size of the cache of the newest batches, for consumers that keep up (default 16MiB)")
@@ -129,8 +126,8 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.IntVar(&c.limits.Connections, "max-connections", 0, "maximum number of connections (default 10000)")
 	f.IntVar(&c.limits.ConnectionsPerAddr, "max-connections-per-address", 0, "maximum number of connections from one address (default 5000)")
 	f.IntVar(&c.limits.InFlight, "max-in-flight", 0, "maximum in-flight requests per connection (default 16)")
-	f.IntVar(&c.limits.FetchSessions, "max-fetch-sessions", 0, "maximum cached fetch sessions (max.incremental.fetch.session.cache.slots, default 1000)")
-	f.IntVar(&c.limits.ShareSessions, "max-share-sessions", 0, "maximum members of share groups that fetch from the node (group.share.max.share.sessions, default 2000)")
+	f.IntVar(&c.limits.FetchSessions, "max-fetch-sessions", 0, "maximum cached fetch sessions (default 1000)")
+	f.IntVar(&c.limits.ShareSessions, "max-share-sessions", 0, "maximum members of share groups that fetch from the node (default 2000)")
 	f.Var(&c.requestBytes, "max-request-bytes", "maximum size of a request (default 100MiB)")
 	f.Var(&c.fetchBytes, "max-fetch-bytes", "maximum size of the records in a Fetch response (default 16MiB)")
 	f.Var(&c.memoryBytes, "max-memory-bytes", "memory limit for all requests, and separately for all responses (default 256MiB)")
@@ -145,6 +142,22 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.logFormat, "log-format", "text", "log format: text or json")
 	f.StringVar(&c.file, "config", "", "YAML `file` that sets flags by name, or a Kafka server.properties; flags and variables take precedence")
 	f.BoolVar(&c.check, "check", false, "validate the configuration, print it without secrets and exit; binds no address and does not open --dir")
+	addKafkaNames(f)
+}
+
+// addKafkaNames adds Kafka's property to the help of each flag that has one, before the default if there is one.
+func addKafkaNames(f *pflag.FlagSet) {
+	for _, s := range properties.Settings {
+		if s.Name == "" {
+			continue
+		}
+		flag := f.Lookup(s.Flag)
+		if text, rest, ok := strings.Cut(flag.Usage, "(default "); ok {
+			flag.Usage = text + "(" + s.Name + ", default " + rest
+		} else {
+			flag.Usage += " (" + s.Name + ")"
+		}
+	}
 }
 
 // logConfig returns the config of the Log, or a usageError.

@@ -4,74 +4,39 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"slices"
 	"strings"
+
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // fieldFlags maps the Go names in the library's errors and log messages to the flags of serve that set them.
-var fieldFlags = map[string]string{
-	"Dir":                   "--dir",
-	"InMemory":              "--in-memory",
-	"AutoCreateTopics":      "--auto-create-topics",
-	"Log.CreateTopic":       `"leat topic create"`,
-	"CacheBytes":            "--cache-bytes",
-	"TailCacheBytes":        "--tail-cache-bytes",
-	"MemTableBytes":         "--memtable-bytes",
-	"ProducerIDExpiration":  "--producer-id-expiration",
-	"MaxTransactionTimeout": "--max-transaction-timeout",
-
-	"TopicDefaults.ReplicationFactor": "--topic-default replication.factor",
-	"TopicDefaults.Table":             "--topic-default leat.table",
-	"TopicDefaults.RowTTL":            "--topic-default leat.row.ttl.ms",
-
-	"Groups.HeartbeatInterval": "--group-heartbeat-interval",
-	"Groups.SessionTimeout":    "--group-session-timeout",
-	"MaxMembers":               "--group-max-members",
-	"MinSessionTimeout":        "--group-min-session-timeout",
-	"MaxSessionTimeout":        "--group-max-session-timeout",
-	"OffsetsPartitions":        "--offsets-partitions",
-	"OffsetsRetention":         "--offsets-retention",
-
-	"Cluster":                "--node-id",
-	"NodeID":                 "--node-id",
-	"ClusterID":              "--cluster-id",
-	"RaftAddr":               "--raft-advertise",
-	"MovedFrom":              "--moved-from",
-	"RaftListen":             "--raft-listen",
-	"ClientAddr":             "--advertise",
-	"ClientListen":           "--listen",
-	"Listeners":              "--listener",
-	"Seeds":                  "--seeds",
-	"Join":                   "--join",
-	"ReplicationFactor":      "--replication-factor",
-	"ShardsPerFactor":        "--shards-per-factor",
-	"HeartbeatInterval":      "--node-heartbeat-interval",
-	"SessionTimeout":         "--node-session-timeout",
-	"SnapshotBytesPerSecond": "--snapshot-bytes-per-second",
-	"ReplaceAfter":           "--replace-after",
-	"Insecure":               "--insecure",
-	"Cluster.TLS":            "TLS (--tls-cert, --tls-key, --raft-tls-ca)",
-	"RootCAs":                "--raft-tls-ca",
-	"ClientCAs":              "--tls-client-ca",
-
-	"Limits.Connections": "--max-connections",
-	"ConnectionsPerAddr": "--max-connections-per-address",
-	"InFlight":           "--max-in-flight",
-	"FetchSessions":      "--max-fetch-sessions",
-	"ShareSessions":      "--max-share-sessions",
-	"RequestBytes":       "--max-request-bytes",
-	"FetchBytes":         "--max-fetch-bytes",
-	"MemoryBytes":        "--max-memory-bytes",
-	"IdleTimeout":        "--idle-timeout",
-	"RequestTimeout":     "--request-timeout",
-
-	"WithKafkaAccess":  "authentication flags",
-	"Admin":            "--admin",
-	"SuperUsers":       "--super-user",
-	"CertificateNames": "--certificate-names",
-	"Mechanisms":       "--sasl-enabled-mechanisms",
-	"Tokens":           "--token-keys",
-	"PlainUsers":       "sasl.jaas.config",
-}
+var fieldFlags = func() map[string]string {
+	all := map[string]string{ // names that are not settings, or have no flag of their own
+		"Log.CreateTopic":                 `"leat topic create"`,
+		"TopicDefaults.ReplicationFactor": "--topic-default replication.factor",
+		"TopicDefaults.Table":             "--topic-default leat.table",
+		"TopicDefaults.RowTTL":            "--topic-default leat.row.ttl.ms",
+		"Cluster":                         "--node-id",
+		"Cluster.TLS":                     "TLS (--tls-cert, --tls-key, --raft-tls-ca)",
+		"RootCAs":                         "--raft-tls-ca",
+		"ClientCAs":                       "--tls-client-ca",
+		"Limits.Connections":              "--max-connections",
+		"WithKafkaAccess":                 "authentication flags",
+		"Tokens":                          "--token-keys",
+		"PlainUsers":                      "sasl.jaas.config",
+	}
+	// Texts also name a field without its struct. SessionTimeout and HeartbeatInterval are then the cluster's,
+	// which come later in the table. These words usually mean something else:
+	ambiguous := []string{"Audience", "Connections", "Issuer", "Keys", "Partitions", "Rack", "Session"}
+	for _, s := range properties.Settings {
+		all[s.Field] = "--" + s.Flag
+		if name := s.Field[strings.LastIndex(s.Field, ".")+1:]; !slices.Contains(ambiguous, name) {
+			all[name] = "--" + s.Flag
+		}
+	}
+	return all
+}()
 
 // errorWord matches the quoted property of a leat.ConfigError, any other quoted text, or a word,
 // which may be a path or a qualified name.

@@ -2,12 +2,17 @@ package main
 
 import (
 	"errors"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/properties"
 )
 
 func TestServeErrorsNameFlags(t *testing.T) {
@@ -88,5 +93,25 @@ func TestFieldFlagsExist(t *testing.T) {
 		for _, m := range regexp.MustCompile(`--([a-z-]+)`).FindAllStringSubmatch(text, -1) {
 			require.NotNil(t, flags.Lookup(m[1]), "%s: %s", field, m[0])
 		}
+	}
+}
+
+func TestSettingsNameExistingFields(t *testing.T) {
+	type roots struct {
+		leat.Config
+		KafkaLimits leat.KafkaLimits
+		KafkaAccess leat.KafkaAccess
+	}
+	for _, s := range properties.Settings {
+		typ := reflect.TypeFor[roots]()
+		for name := range strings.SplitSeq(s.Field, ".") {
+			if typ.Kind() == reflect.Pointer {
+				typ = typ.Elem()
+			}
+			f, ok := typ.FieldByName(name)
+			require.True(t, ok, s.Field)
+			typ = f.Type
+		}
+		require.Equal(t, s.Name != "" && typ == reflect.TypeFor[time.Duration](), s.Unit != "", "the unit of %s", s.Field)
 	}
 }

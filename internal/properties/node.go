@@ -73,21 +73,8 @@ func Node(name string) *Property { return nodes[name] }
 
 // nodeDocs documents the read-only and static node properties. The types are those that Kafka
 // reports.
-var nodeDocs = index([]Property{
-	used("auto.create.topics.enable", Boolean, "", "Whether a topic is created automatically on first use."),
-	used("broker.heartbeat.interval.ms", Int, "", "The interval between a node's heartbeats."),
-	used("broker.rack", String, "", "The node's rack. The replicas of a partition are spread across racks."),
-	used("broker.session.timeout.ms", Int, "", "The time without a heartbeat after which a node is fenced."),
-	used("connections.max.idle.ms", Long, "", "The idle time after which a connection is closed."),
-	used("default.replication.factor", Int, "", "The default replication factor of topics."),
-	used("fetch.max.bytes", Int, "", "The maximum number of bytes in a Fetch response."),
-	used("group.consumer.heartbeat.interval.ms", Int, "", "The heartbeat interval for group members."),
-	used("group.consumer.max.size", Int, "", "The maximum number of members in a group."),
-	used("group.consumer.session.timeout.ms", Int, "", "The time without a heartbeat after which a group member is removed."),
+var nodeDocs = index(append(settingDocs(), []Property{
 	used("group.coordinator.rebalance.protocols", List, "", "The enabled rebalance protocols."),
-	used("group.initial.rebalance.delay.ms", Int, "", "How long an empty classic group waits for more members."),
-	used("group.max.session.timeout.ms", Int, "", "The maximum session timeout that a member of a classic group may request."),
-	used("group.min.session.timeout.ms", Int, "", "The minimum session timeout that a member of a classic group may request."),
 	used("inter.broker.protocol.version", String, "", "The Kafka release whose protocol the node implements, for tools that check it."),
 	used(Draining, Boolean, "", "Whether the node is being drained: its replicas are moved to other nodes."),
 	used(DrainObstacle, String, "", "What blocks the node's drain from completing."),
@@ -101,19 +88,7 @@ var nodeDocs = index([]Property{
 	used(Alerts, String, "", "The node's current faults: losses that are being repaired or that need an operator."),
 	used(Transfers, String, "", "The progress of the replica transfers that the node sends and receives."),
 	used(RestoredOffsetsRetention, Int, "", "The offsets.retention.minutes of the source of a restored backup. It applies to nodes that set none."),
-	used("log.cleaner.backoff.ms", Long, "", "The interval between checks for partitions to compact."),
-	used("log.cleaner.io.max.bytes.per.second", Double, "", "The maximum I/O rate of compaction, in bytes per second."),
-	used("log.dirs", List, "", "The node's data directory."),
-	used("log.retention.check.interval.ms", Long, "", "The interval between retention checks."),
-	used("max.connections", Int, "", "The maximum number of connections to the node."),
-	used("max.connections.per.ip", Int, "", "The maximum number of connections to the node from one address."),
-	used("node.id", Int, "", "The node's ID."),
-	used("num.partitions", Int, "", "The default number of partitions per topic."),
-	used(OffsetsRetention, Int, "", "How long the committed offsets of an empty group are retained."),
-	used("offsets.topic.num.partitions", Int, "", "The number of partitions of the committed offsets topic."),
-	used("producer.id.expiration.ms", Int, "", "How long the sequence state of an inactive producer is retained."),
-	used("socket.request.max.bytes", Int, "", "The maximum size of a request."),
-})
+}...))
 
 // ofTopics maps the node properties that provide topic defaults to the topic properties, whose type
 // and documentation they share.
