@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/binary"
@@ -405,4 +406,37 @@ func (c *conn) sessionLeft() time.Duration {
 		return 0
 	}
 	return max(c.login.until.Sub(c.server.auth.now()), time.Millisecond)
+}
+
+// saslHandshake selects a SASL mechanism. Without Options.Access it responds like a Kafka listener
+// without SASL, so that clients configured for SASL report the error and stop instead of
+// reconnecting in a loop.
+func saslHandshake(_ context.Context, c *conn, req *kmsg.SASLHandshakeRequest) kmsg.Response {
+	resp := kmsg.NewPtrSASLHandshakeResponse()
+	if c.server.auth == nil {
+		resp.ErrorCode = int16(IllegalSASLState)
+		return resp
+	}
+	resp.ErrorCode = int16(c.selectMechanism(req.Mechanism, req.Version))
+	resp.SupportedMechanisms = c.server.auth.mechanisms()
+	return resp
+}
+
+// saslAuthenticate processes one SASL message; see authState.
+func saslAuthenticate(_ context.Context, c *conn, req *kmsg.SASLAuthenticateRequest) kmsg.Response {
+	resp := kmsg.NewPtrSASLAuthenticateResponse()
+	var err error = &Error{IllegalSASLState, "SaslAuthenticate request received after successful authentication"}
+	if c.login.stage == stageAuthenticating {
+		resp.SASLAuthBytes, err = c.authenticate(req.SASLAuthBytes)
+	}
+	if err != nil {
+		text := err.Error()
+		resp.ErrorCode, resp.ErrorMessage = int16(SASLAuthenticationFailed), &text
+		if code, known := CodeOf(err); known {
+			resp.ErrorCode = int16(code)
+		}
+		return resp
+	}
+	resp.SessionLifetimeMillis = c.sessionLeft().Milliseconds()
+	return resp
 }

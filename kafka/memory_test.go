@@ -1,15 +1,20 @@
 package kafka
 
 import (
+	"context"
+	"errors"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/bufpool"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/kafkatest"
@@ -201,4 +206,115 @@ func TestFetchWaitsWithoutMemory(t *testing.T) {
 	require.GreaterOrEqual(t, looks, 3)
 	require.Len(t, f.parts[0].fetch.Batches, 3)
 	c.responses.release(held)
+}
+
+func TestBudgetIsFIFO(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudget(10)
+		require.True(t, b.try(8))
+		require.False(t, b.try(3))
+		var order []string
+		var mu sync.Mutex
+		wait := func(name string, n int64) {
+			go func() {
+				got, err := b.acquire(context.Background(), n)
+				if err != nil {
+					t.Error(err)
+				}
+				mu.Lock()
+				order = append(order, name)
+				mu.Unlock()
+				time.Sleep(time.Second)
+				b.release(got)
+			}()
+			synctest.Wait()
+		}
+		got := func() []string {
+			mu.Lock()
+			defer mu.Unlock()
+			return slices.Clone(order)
+		}
+		wait("large", 100) // capped at the total
+		wait("small", 1)   // would fit, but waits in FIFO order
+		require.False(t, b.try(1))
+		require.Empty(t, got())
+		b.release(8)
+		time.Sleep(500 * time.Millisecond)
+		synctest.Wait()
+		require.Equal(t, []string{"large"}, got())
+		time.Sleep(time.Second)
+		synctest.Wait()
+		require.Equal(t, []string{"large", "small"}, got())
+		time.Sleep(time.Second)
+		synctest.Wait()
+		require.True(t, b.try(10))
+	})
+}
+
+func TestBudgetCanceledWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudget(10)
+		require.True(t, b.try(6))
+		cause := errors.New("closed")
+		ctx, cancel := context.WithCancelCause(context.Background())
+		failed := make(chan error, 1)
+		go func() {
+			_, err := b.acquire(ctx, 10)
+			failed <- err
+		}()
+		synctest.Wait()
+		behind := make(chan struct{})
+		go func() {
+			_, err := b.acquire(context.Background(), 4)
+			if err != nil {
+				t.Error(err)
+			}
+			close(behind)
+		}()
+		synctest.Wait()
+		cancel(cause)
+		require.ErrorIs(t, <-failed, cause)
+		<-behind // the next waiter proceeds
+		b.release(10)
+		require.True(t, b.try(10))
+	})
+}
+
+func TestLease(t *testing.T) {
+	var l bufpool.Pool
+	borrowed := lease{from: &l}
+	seen := make(map[*byte]bool)
+	for _, n := range []int{1, 16 << 10, 16<<10 + 1, 1 << 20, 1<<20 + 1, 5 << 20} {
+		b := borrowed.alloc(n)
+		require.Len(t, b, n)
+		require.False(t, seen[&b[0]], "leased buffers do not overlap")
+		seen[&b[0]] = true
+	}
+	borrowed.release()
+	require.Empty(t, borrowed.buffers)
+	borrowed.release() // a second release is a no-op
+	a, b := borrowed.alloc(100<<10), borrowed.alloc(100<<10)
+	require.NotSame(t, &a[0], &b[0])
+}
+
+// Small allocations share a buffer, and releasing some buffers leaves the others intact.
+func TestLeaseSmallAllocations(t *testing.T) {
+	var l bufpool.Pool
+	borrowed := lease{from: &l}
+	first := borrowed.alloc(100)
+	for range 100 {
+		copy(borrowed.alloc(100), "other")
+	}
+	require.Equal(t, pooledBytesMin, borrowed.bytes)
+	require.Len(t, append(first, 1), 101)
+	copy(first, "mine")
+	mark := len(borrowed.buffers)
+	borrowed.alloc(pooledBytesMin - 1)
+	borrowed.alloc(1 << 20)
+	borrowed.cut(mark)
+	require.Equal(t, pooledBytesMin, borrowed.bytes)
+	copy(borrowed.alloc(100), "other")
+	require.Equal(t, "mine", string(first[:4]))
+	borrowed.release()
+	require.Zero(t, borrowed.bytes)
 }

@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"net"
 	"runtime"
@@ -212,4 +214,213 @@ func (c *conn) finishProduce(version int16, all []produced, failed error) bool {
 		ok = ok && p.ErrorCode == 0
 	}
 	return ok
+}
+
+// prepareProduce validates the batches of a request and records failures in the response.
+func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, []produced) {
+	resp := kmsg.NewPtrProduceResponse()
+	var all []produced
+	rejected := c.authorizeTransaction(c.ctx, req.TransactionID)
+	errorsLeft := recordErrorsMax
+	resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))
+	denied := c.authorizeTopics(c.ctx, kmsg.ACLOperationWrite, len(req.Topics), func(i int) string {
+		if req.Version >= produceVersionIDs {
+			return c.topicName(req.Topics[i].TopicID)
+		}
+		return req.Topics[i].Topic
+	})
+	for i := range req.Topics {
+		t := &req.Topics[i]
+		out := &resp.Topics[i]
+		out.Topic, out.TopicID = t.Topic, t.TopicID
+		out.Partitions = make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
+		topic, code := c.produceTopic(req, t)
+		if denied.of(i) != nil {
+			code = TopicAuthorizationFailed
+		}
+		if rejected != nil {
+			code = c.code(rejected)
+		}
+		for j := range t.Partitions {
+			out.Partitions[j] = kmsg.NewProduceResponseTopicPartition()
+			p := &out.Partitions[j]
+			p.Partition = t.Partitions[j].Partition
+			p.BaseOffset, p.LogAppendTime, p.LogStartOffset = -1, -1, -1
+			one := produced{partition: p}
+			if topic != nil {
+				one.of = TopicPartition{topic.Name(), p.Partition}
+			}
+			if code != None {
+				p.ErrorCode = int16(code)
+			} else if err := c.prepare(&one, req, topic, &t.Partitions[j], errorsLeft); err != nil {
+				c.rejectBatch(req.Version, p, err)
+				errorsLeft = max(0, errorsLeft-len(p.ErrorRecords))
+			}
+			all = append(all, one)
+		}
+	}
+	return resp, all
+}
+
+// produceTopic resolves a topic of a request, or returns the error code for all of its partitions.
+func (c *conn) produceTopic(req *kmsg.ProduceRequest, t *kmsg.ProduceRequestTopic) (Topic, Code) {
+	switch {
+	case req.Version < produceVersionMin:
+		return nil, UnsupportedVersion
+	case req.Acks < -1 || req.Acks > 1:
+		return nil, InvalidRequiredAcks
+	}
+	var topic Topic
+	missing := UnknownTopicOrPartition
+	if req.Version >= produceVersionIDs {
+		topic, missing = c.server.backend.TopicByID(t.TopicID), UnknownTopicID
+	} else {
+		topic = c.server.backend.Topic(t.Topic)
+	}
+	switch {
+	case topic == nil:
+		return nil, missing
+	case topic.IsInternal():
+		return nil, InvalidTopic
+	}
+	return topic, None
+}
+
+// rowReader is a Replica that stores the rows of a table.
+type rowReader interface {
+	Row(key []byte) (r store.Row, ok bool, err error)
+}
+
+// rowChecker implements recordbatch.Limits.Rows.
+type rowChecker struct{ rowReader }
+
+func (r rowChecker) HasRow(key []byte) (bool, error) {
+	_, exists, err := r.Row(key)
+	return exists, err
+}
+
+// errOneBatch corresponds to Kafka's InvalidRecordException for a partition without exactly one
+// batch.
+var errOneBatch = &recordbatch.InvalidRecordError{Record: recordbatch.NoRecord, Rule: "a Produce request must have exactly one batch per partition"}
+
+// prepare validates a partition's batch and converts it to its stored form. The error lists up to
+// errorsLeft rejected records.
+func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg.ProduceRequestTopicPartition, errorsLeft int) error {
+	at, err := c.leading(t, p.Partition, noEpoch)
+	if err != nil {
+		return err
+	}
+	if len(p.Records) == 0 {
+		return errOneBatch
+	}
+	batch, rest, err := recordbatch.Next(p.Records)
+	switch {
+	case err != nil:
+		return err
+	case len(rest) > 0:
+		return errOneBatch
+	}
+	h, err := recordbatch.ParseHeader(batch)
+	switch {
+	case err != nil:
+		return err
+	case h.IsTransactional() && req.TransactionID == nil:
+		return errorf(TransactionalIDAuthorization, "a transactional batch requires a transactional ID in the request")
+	case h.Codec() == recordbatch.Zstd && req.Version < produceVersionZstd:
+		return &recordbatch.CodecError{Codec: h.Codec()}
+	}
+	rules := t.Rules()
+	one.flush = rules.Flush
+	rules.Limits.RefusedMax = errorsLeft
+	rules.Limits.Placement.Partition = p.Partition
+	if rows, ok := at.Replica.(rowReader); ok && rules.Limits.Placement.Partitions > 1 {
+		rules.Limits.Rows = rowChecker{rows}
+	}
+	recode := rules.Recompress && rules.Codec != h.Codec()
+	if h.Codec() != recordbatch.None || recode {
+		d, err := c.server.acquireDecompressor(c.ctx)
+		if err != nil {
+			return err
+		}
+		defer c.server.releaseDecompressor(d)
+		rules.Limits.Decompressor = d
+	}
+	if h, err = recordbatch.Validate(batch, rules.Limits); err != nil {
+		return err
+	}
+	if recode {
+		received := len(batch)
+		if batch, err = recompress(batch, &h, rules.Limits.Decompressor, rules.Codec); err != nil {
+			return err
+		}
+		if limit := rules.Limits.MaxBatchBytes; limit > 0 && len(batch) > limit {
+			return &recordbatch.TooLargeError{Size: len(batch), Limit: limit}
+		}
+		batch = bytes.Clone(batch) // its buffer was sized for the decompressed records
+		grown := min(int64(max(0, len(batch)-received)), c.server.recompressed.total)
+		if !c.server.recompressed.try(grown) {
+			return errorf(RequestTimedOut, "not enough memory to recompress the batch to the topic's compression.type; retry")
+		}
+		one.grown = grown
+	}
+	if rules.Limits.LogAppendTime {
+		recordbatch.SetLogAppendTime(batch, rules.AppendTime)
+		recordbatch.Reseal(batch)
+	}
+	if h, err = recordbatch.ParseHeader(batch); err != nil {
+		return err
+	}
+	one.append = &Append{Replica: at.Replica, Append: store.Append{Batch: batch, Header: h, Epoch: at.Epoch, AheadMax: rules.AheadMax}}
+	return nil
+}
+
+// recompress re-encodes a batch with the codec of the topic's compression.type.
+func recompress(batch []byte, h *recordbatch.Header, d *recordbatch.Decompressor, codec recordbatch.Codec) ([]byte, error) {
+	var it recordbatch.Iterator
+	if err := it.Reset(batch, d); err != nil {
+		return nil, err
+	}
+	var b recordbatch.Builder
+	b.Reset(nil)
+	var headers []recordbatch.RecordHeader
+	for it.Next() {
+		rec := it.Record()
+		var err error
+		if headers, err = rec.Headers(headers[:0]); err != nil {
+			return nil, err
+		}
+		if err := b.Append(rec.Timestamp, rec.Key, rec.Value, headers); err != nil {
+			return nil, err
+		}
+	}
+	if err := it.Err(); err != nil {
+		return nil, err
+	}
+	return b.Finish(recordbatch.FinishOptions{Codec: codec, Transactional: h.IsTransactional(),
+		ProducerID: h.ProducerID, ProducerEpoch: h.ProducerEpoch, BaseSequence: h.BaseSequence})
+}
+
+// rejectBatch records a batch's error in the partition's response.
+func (c *conn) rejectBatch(version int16, p *kmsg.ProduceResponseTopicPartition, err error) {
+	p.ErrorCode = int16(c.batchCode(err))
+	text := err.Error()
+	p.ErrorMessage = &text
+	var rejected *recordbatch.RefusedError
+	var invalid *recordbatch.InvalidRecordError
+	name := func(record int, rule *string) {
+		r := kmsg.NewProduceResponseTopicPartitionErrorRecord()
+		r.RelativeOffset, r.ErrorMessage = int32(record), rule
+		p.ErrorRecords = append(p.ErrorRecords, r)
+	}
+	if errors.As(err, &rejected) {
+		for i := range rejected.Records {
+			name(rejected.Records[i].Record, &rejected.Records[i].Rule)
+		}
+	} else if errors.As(err, &invalid) && invalid.Record != recordbatch.NoRecord {
+		name(invalid.Record, &invalid.Rule)
+	}
+	var moved *NotLeaderError
+	if version >= produceVersionLeader && errors.As(err, &moved) && moved.Leader != NoNode {
+		p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = moved.Leader, moved.Epoch
+	}
 }

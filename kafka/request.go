@@ -2,11 +2,17 @@ package kafka
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io"
+	"net"
+	"os"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/bufpool"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -110,4 +116,217 @@ func (r *request) encode(resp kmsg.Response) []byte {
 // requestTimeout converts a client's timeout to a duration of at most 30 minutes.
 func requestTimeout(millis int32) time.Duration {
 	return min(max(time.Duration(millis)*time.Millisecond, 0), 30*time.Minute)
+}
+
+const (
+	// frameBytesFirst is the initial size of a frame's buffer, which grows by a factor of
+	// frameGrowth whenever it is full. After a connection has sent a larger frame, its buffers
+	// start at that size.
+	frameBytesFirst = 64 << 10
+	frameGrowth     = 16
+)
+
+// frame is an undecoded request.
+type frame struct {
+	bytes  []byte
+	pooled *bufpool.Buffer // backs bytes if pooled; return it only when bytes is known to be unreferenced
+	held   int64           // bytes of the request budget
+}
+
+// grow increases the frame's capacity.
+func (f *frame) grow(from *bufpool.Pool, capacity int64) {
+	var to frame
+	if capacity < pooledBytesMin {
+		to.bytes = make([]byte, len(f.bytes), capacity)
+	} else {
+		to.pooled = from.GetLoose(int(capacity))
+		to.bytes = to.pooled.Bytes[:len(f.bytes):capacity]
+	}
+	copy(to.bytes, f.bytes)
+	f.pooled.Free()
+	f.bytes, f.pooled = to.bytes, to.pooled
+}
+
+// readFrame reads the next request. The caller must release f.held, even on error.
+func (c *conn) readFrame(wait time.Duration) (f frame, err error) {
+	if err := c.net.SetReadDeadline(time.Now().Add(wait)); err != nil {
+		return f, err
+	}
+	if err := c.in.wait(); err != nil {
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			err = errIdle
+		}
+		return f, err
+	}
+	if err := c.net.SetReadDeadline(time.Now().Add(c.server.limits.RequestTimeout)); err != nil {
+		return f, err
+	}
+	var size [4]byte
+	if err := c.in.full(size[:]); err != nil {
+		return f, cutShort(err)
+	}
+	n := int64(int32(binary.BigEndian.Uint32(size[:])))
+	if smallest, largest := c.frameSizes(); n < smallest || n > largest {
+		return f, fmt.Errorf("%w: frame size %d is outside the range %d to %d (Limits.RequestBytes; lower before authentication)", errMalformed, n, smallest, largest)
+	}
+	end := c.transferDeadline(n, frameChunkTime)
+	for size := min(n, max(frameBytesFirst, c.frameBytesMax)); int64(len(f.bytes)) < n; size = min(n, frameGrowth*size) {
+		more, err := c.acquire(c.requests, size-int64(cap(f.bytes)))
+		if err != nil {
+			return f, err
+		}
+		f.held += more
+		f.grow(&c.server.memory, size)
+		for len(f.bytes) < cap(f.bytes) {
+			piece := f.bytes[len(f.bytes):min(cap(f.bytes), len(f.bytes)+chunkBytes)]
+			if err := c.net.SetReadDeadline(c.chunkDeadline(end)); err != nil {
+				return f, err
+			}
+			if err := c.in.full(piece); err != nil {
+				return f, cutShort(err)
+			}
+			f.bytes = f.bytes[:len(f.bytes)+len(piece)]
+		}
+	}
+	c.frameBytesMax = max(c.frameBytesMax, n)
+	c.in.release() // the request may take a long time
+	c.server.meter.bytesIn.Add(4 + n)
+	return f, nil
+}
+
+// cutShort converts an EOF inside a frame to io.ErrUnexpectedEOF.
+func cutShort(err error) error {
+	if errors.Is(err, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}
+
+// handle serves one request and releases its memory, possibly asynchronously. An error closes the
+// connection.
+func (c *conn) handle(f frame) (err error) {
+	release := true
+	defer func() {
+		if release {
+			c.requests.release(f.held)
+		}
+	}()
+	if c.login.stage == stageAuthenticating && c.login.bare {
+		return c.handleBare(f.bytes)
+	}
+	begun := time.Now()
+	r, err := parseRequest(f.bytes)
+	if err != nil {
+		return err
+	}
+	if c.client.ID != string(r.clientID) {
+		c.client.ID = string(r.clientID)
+	}
+	if r.api == nil || !r.api.served(c.server) {
+		return fmt.Errorf("%w: unsupported API key %d", errMalformed, r.key)
+	}
+	r.begun, c.serving = begun, r.api
+	if r.api.Key != kmsg.Produce { // otherwise requests would pile up behind a slow append
+		if err := c.pipeline.awaitResponses(c.ctx); err != nil {
+			return err
+		}
+	}
+	if !r.supported {
+		if r.api.Key == kmsg.ApiVersions {
+			r.version = 0 // every client can parse version 0
+			return c.send(&r, &response{failed: true, build: func() net.Buffers { return net.Buffers{r.encode(unsupportedVersions())} }})
+		}
+		return fmt.Errorf("%w: %s supports versions %d to %d, got %d", errMalformed, r.api.Key.Name(), r.api.Min, r.api.Max, r.version)
+	}
+	if rejection, err := c.admit(&r); err != nil {
+		if rejection != nil {
+			err = errors.Join(err, c.send(&r, &response{failed: true, build: func() net.Buffers { return net.Buffers{r.encode(rejection)} }}))
+		}
+		return err
+	}
+	if r.cost > 0 {
+		more, err := c.acquire(c.requests, r.cost)
+		if err != nil {
+			return err
+		}
+		f.held += more
+	}
+	c.beginUse(&r)
+	req, err := r.decode()
+	if err != nil {
+		return err
+	}
+	switch req := req.(type) {
+	case *kmsg.ProduceRequest:
+		release = false
+		return c.produce(&r, req, f)
+	case *kmsg.FetchRequest:
+		return c.fetch(&r, req)
+	}
+	a, err := c.respond(&r, req)
+	if err != nil {
+		return err
+	}
+	if err := c.send(&r, a); err != nil {
+		return err
+	}
+	return c.login.ended
+}
+
+// repeatableAPIs are the read-only APIs with potentially large responses, which are safe to
+// rebuild.
+var repeatableAPIs = []kmsg.Key{kmsg.Metadata, kmsg.OffsetFetch, kmsg.DescribeGroups, kmsg.ListGroups, kmsg.DescribeACLs, kmsg.DescribeConfigs,
+	kmsg.DescribeLogDirs, kmsg.DescribeProducers, kmsg.DescribeClientQuotas, kmsg.ConsumerGroupDescribe, kmsg.DescribeTopicPartitions, kmsg.DescribeUserSCRAMCredentials,
+	kmsg.ShareGroupDescribe, kmsg.DescribeShareGroupOffsets}
+
+// respond handles a request and returns the response, with memory reserved for it. The size is
+// known only after encoding. If the response of a repeatable API must wait for memory, it is
+// dropped and rebuilt afterwards, so that any number of waiters hold no memory.
+func (c *conn) respond(r *request, req kmsg.Request) (*response, error) {
+	held := int64(0)
+	for {
+		resp := r.api.handle(c.ctx, c, req)
+		reserved := c.reserved > 0
+		held, c.reserved = held+c.reserved, 0
+		if c.ctx.Err() != nil {
+			c.responses.release(held)
+			return nil, c.ctx.Err() // the response would only reflect the cancellation
+		}
+		if resp == nil {
+			c.responses.release(held)
+			return nil, errLate
+		}
+		c.endUse(r)
+		a := &response{failed: failed(r.api.Key, resp)}
+		encoded := r.encode(resp)
+		a.build = func() net.Buffers { return net.Buffers{encoded} }
+		a.held = min(int64(len(encoded)), c.responses.addr.total)
+		if held >= a.held {
+			c.responses.release(held - a.held)
+			return a, nil
+		}
+		if reserved {
+			// Waiting for the rest could deadlock, and releasing first would let every waiter build a response.
+			if !c.responses.try(a.held - held) {
+				a.held = held
+			}
+			return a, nil
+		}
+		c.responses.release(held)
+		var err error
+		if !slices.Contains(repeatableAPIs, r.api.Key) {
+			a.held, err = c.acquire(c.responses, a.held)
+			return a, err
+		}
+		if c.responses.try(a.held) {
+			return a, nil
+		}
+		if held, err = c.acquire(c.responses, a.held); err != nil {
+			return nil, err
+		}
+		if req, err = r.decode(); err != nil { // the handler may have modified req
+			c.responses.release(held)
+			return nil, err
+		}
+	}
 }
