@@ -2,10 +2,13 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/admin"
@@ -21,6 +25,8 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // backupSource implements backup.Source over the Kafka protocol.
@@ -287,4 +293,168 @@ func (s *backupSource) fetch(ctx context.Context, t *backup.Topic, number int32,
 		batches, rest = append(batches, batch), more
 	}
 	return batches, nil
+}
+
+// pinQueues takes the snapshots of queue state for one round.
+func (s *backupSource) pinQueues(ctx context.Context, topics []*backup.Topic) error {
+	s.queuesHidden.Store(false)
+	err := s.queues.Pin(ctx, topics, s.leader)
+	if errors.Is(err, kerr.GroupAuthorizationFailed) {
+		return fmt.Errorf("backup of queues requires the read ACL on their groups (leat acl allow USER read 'group:*'): %w", err)
+	}
+	return err
+}
+
+// leader returns the last known leader of a partition, or -1.
+func (s *backupSource) leader(t *backup.Topic, partition int32) int32 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if node, ok := s.leaders[base.TopicPartition{Topic: t.Name, Partition: partition}]; ok {
+		return node
+	}
+	return -1
+}
+
+// exportShares sends one request for queue state. For a broker that does not expose any, it sets
+// queuesHidden and returns an empty response.
+func (s *backupSource) exportShares(ctx context.Context, node int32, export share.ExportRequest) (result share.ExportResponse, err error) {
+	if node < 0 {
+		return result, kerr.LeaderNotAvailable
+	}
+	message, err := json.Marshal(export)
+	if err != nil {
+		return result, err
+	}
+	ctx, cancel := s.a.withTimeout(ctx)
+	defer cancel()
+	req, broker := kmsg.NewPtrDescribeShareGroupOffsetsRequest(), s.client.Broker(int(node))
+	wire.SetShareExport(&req.UnknownTags, message)
+	resp, err := req.RequestWith(ctx, broker)
+	if err != nil && !admin.LacksAPI(ctx, broker, kmsg.DescribeShareGroupOffsets) {
+		return result, err
+	}
+	if err == nil {
+		if message, ok := wire.ShareExport(&resp.UnknownTags); ok {
+			err := json.Unmarshal(message, &result)
+			return result, err
+		}
+		for _, g := range resp.Groups {
+			if err := kerr.ErrorForCode(g.ErrorCode); err != nil {
+				return result, annotate(err, wire.String(g.ErrorMessage), "broker %d", node)
+			}
+		}
+	}
+	s.queuesHidden.Store(true)
+	return result, nil
+}
+
+// hiddenQueues returns an error that names the share groups whose state the backup lacks, if there are any.
+func (s *backupSource) hiddenQueues(ctx context.Context) error {
+	if !s.queuesHidden.Load() {
+		return nil
+	}
+	names, err := queueNames(ctx, s.client)
+	if err != nil || len(names) == 0 {
+		return err
+	}
+	return unsupported([]error{fmt.Errorf("the brokers do not expose which records are acknowledged in %s", strings.Join(names, ", "))})
+}
+
+// watchUpdates detects a standalone Log, whose updates do not use Kafka transactions. It adds a
+// warning if the user is not authorized to check.
+func (s *backupSource) watchUpdates(ctx context.Context) error {
+	err := s.retry(ctx, func(ctx context.Context) (err error) {
+		s.updates, err = readTwice("brokers", func() (bool, error) {
+			m, err := s.adm.BrokerMetadata(ctx)
+			if err != nil || !slices.Equal(m.Brokers.NodeIDs(), []int32{engine.StandaloneID}) {
+				return false, annotate(err, "", "listing brokers")
+			}
+			if _, err = s.lastUpdate(ctx); errors.Is(err, errors.ErrUnsupported) {
+				return false, nil
+			}
+			return err == nil, err
+		})
+		return err
+	})
+	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		s.warnings = append(s.warnings, "concurrent Log.Update or Log.Process transactions may be backed up partially: a consistent backup "+
+			"requires the describe-configs ACL on the cluster")
+		return nil
+	}
+	return err
+}
+
+// updatedDuring calls fn, and reports whether a standalone Log committed an update in the meantime.
+func (s *backupSource) updatedDuring(ctx context.Context, fn func() error) (bool, error) {
+	if !s.updates {
+		return false, fn()
+	}
+	before, err := s.lastUpdate(ctx)
+	if err != nil {
+		return false, err
+	}
+	if err := fn(); err != nil {
+		return false, err
+	}
+	after, err := s.lastUpdate(ctx)
+	return after == "" || after != before, err
+}
+
+func (s *backupSource) lastUpdate(ctx context.Context) (mark string, err error) {
+	if mark, err = ownProperty(ctx, s.client, engine.StandaloneID, properties.LastUpdate); err != nil {
+		return "", fmt.Errorf("node %d does not report %s: %w", engine.StandaloneID, properties.LastUpdate, err)
+	}
+	return mark, nil
+}
+
+// retry calls try until it succeeds, fails permanently, or --timeout has passed.
+func (s *backupSource) retry(ctx context.Context, try func(context.Context) error) error {
+	ctx, cancel := s.a.withTimeout(ctx)
+	defer cancel()
+	err := try(ctx)
+	for pause := newRetryPause(); err != nil && isRetriable(err); {
+		if pause.Wait(ctx, nil) != nil {
+			return timedOut(ctx, err)
+		}
+		if again := try(ctx); again == nil || ctx.Err() == nil { // otherwise the previous error is more informative
+			err = again
+		}
+	}
+	return err
+}
+
+// timedOut returns the error of a request that was retried until ctx ended.
+func timedOut(ctx context.Context, last error) error {
+	err := fmt.Errorf("%w: %w", ctx.Err(), last)
+	if errors.Is(ctx.Err(), context.Canceled) || hintOf(last) != "" {
+		return err
+	}
+	return hintf(err, "a backup needs every partition, and every broker that is not fenced: see \"leat cluster status\", or increase --timeout")
+}
+
+// isRetriable reports whether a failed request may succeed later.
+func isRetriable(err error) bool {
+	if code, ok := errors.AsType[*kerr.Error](err); ok {
+		return code.Retriable || errors.Is(err, kerr.UnknownTopicID)
+	}
+	return !errors.Is(err, errors.ErrUnsupported)
+}
+
+// newRetryPause returns the backoff for the retries of one request.
+func newRetryPause() *base.Backoff {
+	return base.NewBackoff(base.SystemClock{}, 100*time.Millisecond, 100*time.Millisecond)
+}
+
+// readTwice calls read twice, and fails if the results differ. There is no other way to detect a
+// stale or incomplete list of configs, ACLs or quotas.
+func readTwice[T any](what string, read func() (T, error)) (T, error) {
+	first, err := read()
+	if err != nil {
+		return first, err
+	}
+	second, err := read()
+	if err == nil && !reflect.DeepEqual(first, second) {
+		err = fmt.Errorf("%s differ between two requests", what)
+	}
+	return second, err
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -188,4 +189,88 @@ func (b *kafkaBroker) least(property string, scopes ...scope) (least *securitySe
 		}
 	}
 	return least, value, nil
+}
+
+type loginOption struct{ name, value string }
+
+// errJAAS does not quote the text, which contains passwords.
+var errJAAS = errors.New(`must have the form: module required name="value" ... ;`)
+
+// parseJAAS parses a JAAS configuration with one login module. The last of duplicate options wins.
+func parseJAAS(text string) (module string, options []loginOption, err error) {
+	var tokens []jaasToken
+	for {
+		var t jaasToken
+		if t, text, err = nextJAASToken(text); err != nil {
+			return "", nil, err
+		}
+		if t == (jaasToken{}) {
+			break
+		}
+		tokens = append(tokens, t)
+	}
+	if len(tokens) < 3 || len(tokens)%3 != 0 || tokens[len(tokens)-1].kind != ';' || tokens[0].kind != 'w' ||
+		!oneOf("required", "requisite", "sufficient", "optional")(tokens[1].text) {
+		return "", nil, errJAAS
+	}
+	index := make(map[string]int)
+	for rest := tokens[2 : len(tokens)-1]; len(rest) > 0; rest = rest[3:] {
+		if rest[0].kind != 'w' || rest[1].kind != '=' || rest[2].kind != 'w' {
+			return "", nil, errJAAS
+		}
+		if i, ok := index[rest[0].text]; ok {
+			options[i].value = rest[2].text
+			continue
+		}
+		index[rest[0].text] = len(options)
+		options = append(options, loginOption{rest[0].text, rest[2].text})
+	}
+	return tokens[0].text, options, nil
+}
+
+type jaasToken struct {
+	kind byte // '=', ';', 'w' for a word or quoted string, 0 at the end
+	text string
+}
+
+func nextJAASToken(s string) (t jaasToken, rest string, err error) {
+	const blanks = " \t\r\n\f"
+	for {
+		if s = strings.TrimLeft(s, blanks); strings.HasPrefix(s, "/*") {
+			_, s, _ = strings.Cut(s[2:], "*/")
+		} else if strings.HasPrefix(s, "//") {
+			_, s, _ = strings.Cut(s, "\n")
+		} else {
+			break
+		}
+	}
+	switch {
+	case s == "":
+		return t, "", nil
+	case s[0] == '=' || s[0] == ';':
+		return jaasToken{kind: s[0]}, s[1:], nil
+	case s[0] != '"' && s[0] != '\'':
+		end := strings.IndexAny(s, blanks+`=;"'`)
+		if end < 0 {
+			end = len(s)
+		}
+		return jaasToken{'w', s[:end]}, s[end:], nil
+	}
+	var text strings.Builder
+	for quote, s := s[0], s[1:]; s != ""; {
+		switch {
+		case s[0] == quote:
+			return jaasToken{'w', text.String()}, s[1:], nil
+		case s[0] == '\\' && len(s) > 1:
+			if r, _, tail, err := strconv.UnquoteChar(s, quote); err == nil && strings.IndexByte("abfnrtv0123", s[1]) >= 0 {
+				text.WriteRune(r)
+				s = tail
+				continue
+			}
+			s = s[1:] // any other character stands for itself
+		}
+		text.WriteByte(s[0])
+		s = s[1:]
+	}
+	return t, "", errJAAS
 }

@@ -5,17 +5,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -226,4 +230,217 @@ func formatOptional(n *int64) string {
 		return "-"
 	}
 	return fmt.Sprint(*n)
+}
+
+// groupsAtOnce bounds the groups that are described concurrently.
+const groupsAtOnce = 64
+
+func (a *app) groupDescribeCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:               "describe GROUP...",
+		Short:             "Show members, committed offsets and lag of groups",
+		Args:              cobra.MinimumNArgs(1),
+		ValidArgsFunction: a.completeGroups,
+	}
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, names []string) error {
+		groups, errs := make([]*describedGroup, len(names)), make([]error, len(names))
+		var all errgroup.Group // so that a group without a coordinator leaves time for the others
+		all.SetLimit(groupsAtOnce)
+		for i, name := range names {
+			all.Go(func() error {
+				groups[i], errs[i] = describeGroup(ctx, client, name)
+				return nil
+			})
+		}
+		_ = all.Wait() // the errors are in errs
+		if groups = slices.DeleteFunc(groups, func(g *describedGroup) bool { return g == nil }); len(groups) == 0 {
+			return errors.Join(errs...)
+		}
+		err := a.print(groups, func(w io.Writer) {
+			for i, g := range groups {
+				if i > 0 {
+					fmt.Fprintln(w)
+				}
+				g.write(w)
+			}
+		})
+		return errors.Join(append(errs, err)...)
+	})
+	return cmd
+}
+
+func (g *describedGroup) write(w io.Writer) {
+	lag := fmt.Sprint(g.Lag)
+	if g.LagUnknown > 0 {
+		lag = fmt.Sprintf("at least %d (unknown for %d partitions)", g.Lag, g.LagUnknown)
+	}
+	fmt.Fprintf(w, "%s: %s (%s), %d members, lag %s, coordinator %d\n", printable(g.Group), printable(g.State), g.Type, len(g.Members), lag, g.Coordinator)
+	if len(g.Partitions) > 0 {
+		fmt.Fprintln(w)
+		row(w, "TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER")
+	}
+	uncommitted := 0
+	for _, p := range g.Partitions {
+		if p.Committed == nil {
+			uncommitted++
+		}
+		row(w, p.Topic, p.Partition, formatOptional(p.Committed), formatOptional(p.End), formatOptional(p.Lag), cmp.Or(p.Member, "-"))
+	}
+	if uncommitted > 0 {
+		fmt.Fprintf(w, "%d partitions have no committed offset; their lag counts from the log start\n", uncommitted)
+	}
+	if len(g.Members) > 0 {
+		fmt.Fprintln(w)
+		row(w, "MEMBER", "CLIENT", "HOST", "PARTITIONS")
+	}
+	for _, m := range g.Members {
+		row(w, m.ID, m.Client, m.Host, len(m.Partitions))
+	}
+}
+
+// listedGroup is a group in the JSON output of group list.
+type listedGroup struct {
+	Group        string `json:"group"`
+	State        string `json:"state"`
+	ProtocolType string `json:"protocol_type"` // consumer, connect, ...; "" for offsets only
+	Coordinator  int32  `json:"coordinator"`
+}
+
+func (a *app) groupListCommand() *cobra.Command {
+	var states []string
+	cmd := &cobra.Command{
+		Use:     "list",
+		Aliases: []string{"ls"},
+		Short:   "List consumer groups",
+		Args:    cobra.NoArgs,
+	}
+	cmd.Flags().StringSliceVar(&states, "state", nil, "list only groups in these `states`: Stable, Empty, ...")
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
+		groups, failed := awaitGroups(ctx, client, states)
+		if failed != nil && len(groups) == 0 {
+			return failed
+		}
+		return errors.Join(failed, a.print(groups, func(w io.Writer) {
+			row(w, "GROUP", "STATE", "COORDINATOR")
+			for _, g := range groups {
+				row(w, g.Group, g.State, g.Coordinator)
+			}
+			writeIncomplete(w, failed)
+		}))
+	})
+	return cmd
+}
+
+// writeIncomplete marks a list that failed has cut short.
+func writeIncomplete(w io.Writer, failed error) {
+	if failed != nil {
+		fmt.Fprintln(w, "unknown: whether there are more")
+	}
+}
+
+// awaitGroups is listGroups, but retries for half of the remaining time while a coordinator is loading or
+// moving.
+func awaitGroups(ctx context.Context, client *kgo.Client, states []string) ([]listedGroup, error) {
+	ctx, cancel := halfOfRest(ctx)
+	defer cancel()
+	groups, err := listGroups(ctx, client, states)
+	for again := newPace(5); kerr.IsRetriable(err) && again.wait(ctx) == nil; {
+		next, nextErr := listGroups(ctx, client, states)
+		if nextErr == nil || ctx.Err() == nil { // otherwise the previous error names the cause
+			groups, err = next, nextErr
+		}
+	}
+	return groups, annotate(err, "", "the list of groups is incomplete")
+}
+
+// listGroups returns the groups of all coordinators, sorted. With an error, it returns those of the
+// coordinators that responded. It does not use kadm, which ignores the error code of a ListGroups response.
+func listGroups(ctx context.Context, client *kgo.Client, states []string) ([]listedGroup, error) {
+	groups, asked := []listedGroup{}, make(map[int32][]int32)
+	var failed error
+	for _, shard := range client.RequestSharded(ctx, peer.NewListGroupsRequest(states, nil)) {
+		resp, _ := shard.Resp.(*kmsg.ListGroupsResponse)
+		if shard.Err == nil {
+			shard.Err = kerr.ErrorForCode(resp.ErrorCode)
+		}
+		if shard.Err != nil {
+			failed = cmp.Or(failed, fmt.Errorf("broker %d: %w", shard.Meta.NodeID, shard.Err))
+			continue
+		}
+		asked[shard.Meta.NodeID] = peer.ListedPartitions(resp)
+		for _, g := range resp.Groups {
+			groups = append(groups, listedGroup{g.Group, g.GroupState, g.ProtocolType, shard.Meta.NodeID})
+		}
+	}
+	if len(asked) == 0 {
+		return nil, cmp.Or(failed, admin.ErrNoBrokers)
+	}
+	if failed == nil {
+		failed = checkCoordinators(ctx, client, asked)
+	}
+	slices.SortFunc(groups, func(a, b listedGroup) int { return strings.Compare(a.Group, b.Group) })
+	return slices.CompactFunc(groups, func(a, b listedGroup) bool { return a.Group == b.Group }), failed
+}
+
+// checkCoordinators returns an error if a partition of the offsets topic is not covered by its
+// leader's response, as happens while it moves. asked has the partitions that each broker covered, or
+// nil for a broker that does not report them. The check is skipped if the client may not describe the topic.
+func checkCoordinators(ctx context.Context, client *kgo.Client, asked map[int32][]int32) error {
+	const offsetsTopic = "__consumer_offsets"
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr(offsetsTopic)}}
+	m, err := req.RequestWith(ctx, client)
+	if err != nil {
+		return err
+	}
+	if len(m.Topics) == 0 {
+		return annotate(admin.ErrNoResult, "", "topic %q", offsetsTopic)
+	}
+	if err := kerr.ErrorForCode(m.Topics[0].ErrorCode); !errors.Is(err, kerr.UnknownTopicOrPartition) && !errors.Is(err, kerr.TopicAuthorizationFailed) && err != nil {
+		return annotate(err, "", "topic %q", offsetsTopic)
+	}
+	for _, p := range m.Topics[0].Partitions {
+		if covered, ok := asked[p.Leader]; !ok || covered != nil && !slices.Contains(covered, p.Partition) {
+			return annotate(kerr.LeaderNotAvailable, "", "topic %q partition %d", offsetsTopic, p.Partition)
+		}
+	}
+	return nil
+}
+
+// deletedGroup is a group in the JSON output of group delete.
+type deletedGroup struct {
+	Group   string `json:"group"`
+	Deleted bool   `json:"deleted"`
+}
+
+func (a *app) groupDeleteCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:               "delete GROUP...",
+		Aliases:           []string{"rm"},
+		Short:             "Delete empty groups and their committed offsets",
+		Args:              cobra.MinimumNArgs(1),
+		ValidArgsFunction: a.completeGroups,
+	}
+	cmd.RunE = a.withAdmin(func(ctx context.Context, adm *kadm.Client, groups []string) error {
+		results, err := adm.DeleteGroups(ctx, groups...)
+		if err != nil {
+			return err
+		}
+		done := []deletedGroup{}
+		errs := []error{missingResults("group", groups, results)}
+		for _, r := range results.Sorted() {
+			if r.Err != nil {
+				errs = append(errs, annotate(r.Err, "", "group %q", r.Group))
+				continue
+			}
+			done = append(done, deletedGroup{r.Group, true})
+		}
+		err = a.print(done, func(w io.Writer) {
+			for _, g := range done {
+				row(w, "deleted "+g.Group)
+			}
+		})
+		return errors.Join(append(errs, err)...)
+	})
+	return cmd
 }

@@ -4,8 +4,19 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
+	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"text/tabwriter"
+	"time"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/schollz/progressbar/v3"
+	"golang.org/x/term"
 )
 
 // print prints v as JSON with --json. Otherwise it calls text, and aligns its tab-separated
@@ -51,4 +62,124 @@ func nonNil[S ~[]E, E any](s S) S {
 		return S{}
 	}
 	return s
+}
+
+// Clients choose group ids, member ids, client ids, user names and config values, and brokers
+// repeat them in error messages. None of that may control a terminal or forge a line of output.
+
+// isUnsafe reports whether r is a control or format character, or a line separator.
+func isUnsafe(r rune) bool { return !unicode.IsGraphic(r) }
+
+func isSafe(s string) bool { return utf8.ValidString(s) && !strings.ContainsFunc(s, isUnsafe) }
+
+// printable returns s, as a Go string literal if it has unsafe characters.
+func printable(s string) string {
+	if isSafe(s) {
+		return s
+	}
+	return strconv.QuoteToGraphic(s)
+}
+
+// escape replaces unsafe characters, except those in keep, with escapes that are valid in JSON.
+func escape(s, keep string) string {
+	var b strings.Builder
+	for _, r := range s { // invalid UTF-8 becomes U+FFFD
+		if !isUnsafe(r) || strings.ContainsRune(keep, r) {
+			b.WriteRune(r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			fmt.Fprintf(&b, `\u%04x`, unit)
+		}
+	}
+	return b.String()
+}
+
+// escapingWriter escapes unsafe characters other than newline and tab. JSON keeps its meaning;
+// it needs this because encoding/json leaves DEL, C1 and bidirectional controls as they are.
+// A write must not end inside a character.
+type escapingWriter struct{ w io.Writer }
+
+func (e escapingWriter) Write(b []byte) (int, error) {
+	if _, err := io.WriteString(e.w, escape(string(b), "\n\t")); err != nil {
+		return 0, err
+	}
+	return len(b), nil
+}
+
+// errorText returns the message of err, escaped. It keeps only the newlines that errors.Join
+// put between errors.
+func errorText(err error) string {
+	var causes []error
+	switch e := err.(type) {
+	case *flagError:
+		return nameFlags(errorText(e.err), e.dir)
+	case interface{ Unwrap() []error }:
+		causes = e.Unwrap()
+	case interface{ Unwrap() error }:
+		causes = []error{e.Unwrap()}
+	}
+	var b strings.Builder
+	rest := err.Error()
+	for i, cause := range causes {
+		if cause == nil {
+			continue
+		}
+		before, after, found := strings.Cut(rest, cause.Error())
+		if !found {
+			continue
+		}
+		if i == 0 || before != "\n" {
+			before = escape(before, "")
+		}
+		b.WriteString(before + errorText(cause))
+		rest = after
+	}
+	return b.String() + escape(rest, "")
+}
+
+// progress is a progress bar that is shown only on a terminal. It is safe for concurrent use.
+type progress struct {
+	bar *progressbar.ProgressBar // nil if hidden
+	end func()                   // removes the bar; idempotent
+}
+
+// isTerminal reports whether stream is a terminal.
+func isTerminal(stream any) bool {
+	f, ok := stream.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// progress starts a progress bar; total is -1 if unknown. The bar is hidden if stderr is not a
+// terminal, or if a stream in others is one, because its text would mix with the bar.
+func (a *app) progress(total int64, what string, others ...any) *progress {
+	if !isTerminal(a.stderr) || slices.ContainsFunc(others, isTerminal) {
+		return &progress{end: func() {}}
+	}
+	bar := progressbar.NewOptions64(total,
+		progressbar.OptionSetWriter(a.stderr),
+		progressbar.OptionSetDescription(what),
+		progressbar.OptionShowCount(),
+		progressbar.OptionShowIts(),
+		progressbar.OptionSetItsString(what),
+		progressbar.OptionThrottle(100*time.Millisecond),
+		progressbar.OptionSetSpinnerChangeInterval(0), // avoids a background goroutine
+		progressbar.OptionClearOnFinish(),
+	)
+	_ = bar.RenderBlank() // the first step may take a long time
+	return &progress{bar: bar, end: sync.OnceFunc(func() { _ = bar.Finish() })}
+}
+
+// add advances the bar by n.
+func (p *progress) add(n int) {
+	if p.bar != nil {
+		_ = p.bar.Add(n) // a display error must not fail the command
+	}
+}
+
+// clear erases the bar until the next add, so that a line can be printed.
+func (p *progress) clear() {
+	if p.bar != nil {
+		_ = p.bar.Clear()
+	}
 }

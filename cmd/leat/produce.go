@@ -2,16 +2,21 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin/partitioner"
 )
@@ -239,4 +244,323 @@ func (c *produceConfig) batchBytes(rules *topicRules) int32 {
 		return batchBytesDefault
 	}
 	return longest
+}
+
+// producerFlags holds the flags shared by the commands that produce.
+type producerFlags struct {
+	compression string
+	acks        string
+}
+
+var compressions = []struct {
+	name  string
+	codec func() kgo.CompressionCodec
+}{
+	{"none", kgo.NoCompression}, {"gzip", kgo.GzipCompression}, {"snappy", kgo.SnappyCompression},
+	{"lz4", kgo.Lz4Compression}, {"zstd", kgo.ZstdCompression},
+}
+
+func compressionNames() (names []string) {
+	for _, c := range compressions {
+		names = append(names, c.name)
+	}
+	return names
+}
+
+func (p *producerFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVarP(&p.compression, "compression", "z", "none", "compression `codec`: "+strings.Join(compressionNames(), ", "))
+	cmd.Flags().StringVar(&p.acks, "acks", "all", "wait for `all` in-sync replicas, for the leader (1), or not at all (0)")
+	completeWords(cmd, "compression", compressionNames()...)
+	completeWords(cmd, "acks", "all", "1", "0")
+}
+
+// options returns the client's options, or a usageError.
+func (p *producerFlags) options() ([]kgo.Opt, error) {
+	i := slices.Index(compressionNames(), p.compression)
+	if i < 0 {
+		return nil, usagef("--compression %q must be one of %s", p.compression, strings.Join(compressionNames(), ", "))
+	}
+	o := []kgo.Opt{kgo.ProducerBatchCompression(compressions[i].codec())}
+	switch p.acks {
+	case "all", "-1":
+		return append(o, kgo.RequiredAcks(kgo.AllISRAcks())), nil
+	case "1":
+		return append(o, kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite()), nil
+	case "0":
+		return append(o, kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite()), nil
+	}
+	return nil, usagef("--acks %q must be all, 1 or 0", p.acks)
+}
+
+// stored is a record in the JSON output of produce --offsets.
+type stored struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"` // -1 with --acks 0
+}
+
+// production tracks the outcome of the records of one produce command.
+type production struct {
+	topic   string
+	reader  *recordReader
+	bar     *progress
+	report  func(*kgo.Record) error // prints an acknowledged record; may be nil
+	warning string                  // warning about the input
+
+	mu      sync.Mutex
+	records int64 // acknowledged
+	bytes   int64
+	err     error // the first error
+	failed  int64 // 1-based input position of the first rejected record; 0 if none
+	// pending counts the records without an outcome. progress is the time of the last outcome, or
+	// when the first record became pending.
+	pending  int64
+	progress time.Time
+}
+
+// stored describes how much of the input was stored: all records before the failed one, and those
+// that were in flight after it.
+func (p *production) stored() string {
+	if p.failed == 0 || p.records < p.failed {
+		return fmt.Sprintf("%d records were stored", p.records)
+	}
+	return fmt.Sprintf("the %d records before it were stored, and %d after it", p.failed-1, p.records-p.failed+1)
+}
+
+// produceAll passes each record of reader to prepare and produces it, until the input ends, ctx is
+// done or a record fails. It then waits for the records in flight, for at most --timeout after ctx
+// is done. The error is a *stallError if the brokers stop acknowledging.
+func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *recordReader, p *production, prepare func(*kgo.Record) error, pace pace) error {
+	reading, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	// Detached from ctx, so that records already read are still delivered after an interrupt.
+	sending, stall := context.WithCancelCause(context.WithoutCancel(ctx))
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer stall(nil)
+	watch.Go(func() {
+		if err := p.awaitStall(sending, a.stallLimit()); err != nil {
+			stall(err)
+			stop(err)
+		}
+	})
+	type input struct {
+		r   *kgo.Record
+		at  int64
+		odd string
+		err error
+	}
+	inputs, ended := make(chan input), make(chan struct{})
+	go func() {
+		defer close(ended)
+		for {
+			r, at, err := reader.next()
+			select {
+			case inputs <- input{r, at, reader.warning, err}:
+			case <-reading.Done():
+				return
+			}
+			if err != nil {
+				return
+			}
+		}
+	}()
+	defer func() {
+		stop(nil)
+		a.endInput(ended)
+	}()
+
+	err := func() error {
+		for n := int64(1); ; n++ {
+			var in input
+			select {
+			case in = <-inputs:
+			case <-reading.Done():
+				return context.Cause(reading)
+			}
+			p.warning = in.odd
+			if errors.Is(in.err, io.EOF) {
+				return nil
+			}
+			if in.err != nil {
+				return in.err
+			}
+			if err := prepare(in.r); err != nil {
+				return fmt.Errorf("%s: %w", reader.position(in.at), err)
+			}
+			if err := pace.wait(reading); err != nil {
+				return context.Cause(reading)
+			}
+			p.sending()
+			client.Produce(sending, in.r, func(r *kgo.Record, err error) {
+				if err != nil && sending.Err() != nil {
+					return // abandoned; the stall is the error
+				}
+				if err := p.done(r, n, in.at, err); err != nil {
+					stop(err)
+				}
+			})
+		}
+	}()
+	if ferr := a.flush(ctx, sending, client); sending.Err() != nil {
+		err = context.Cause(sending)
+	} else if ferr != nil && err == nil {
+		err = fmt.Errorf("waiting for acknowledgements: %w", ferr)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.failed != 0 || err == nil { // the first failure in input order, which may not be the first reported
+		err = p.err
+	}
+	return err
+}
+
+// flush waits for all acknowledgements until limit is done, but for at most --timeout after ctx is
+// done.
+func (a *app) flush(ctx, limit context.Context, client *kgo.Client) error {
+	interruptible, interrupt := context.WithCancel(limit)
+	defer interrupt()
+	defer context.AfterFunc(ctx, interrupt)()
+	if err := client.Flush(interruptible); err == nil || ctx.Err() == nil {
+		return err
+	}
+	grace, cancel := a.withTimeout(limit)
+	defer cancel()
+	return client.Flush(grace)
+}
+
+// done records the outcome of the nth record, which came from input position at. A returned error
+// stops the command.
+func (p *production) done(r *kgo.Record, n, at int64, err error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	defer func() { p.pending, p.progress = p.pending-1, time.Now() }() // after report, which can block
+	if err != nil {
+		err = fmt.Errorf("%s: topic %q partition %d: %w", p.reader.position(at), p.topic, r.Partition, err)
+		if p.failed == 0 || n < p.failed {
+			p.failed, p.err = n, err
+		}
+		return err
+	}
+	p.records++
+	p.bytes += payloadBytes(r)
+	p.bar.add(1)
+	if p.report != nil {
+		err = p.report(r)
+	}
+	if p.err == nil {
+		p.err = err
+	}
+	return err
+}
+
+// payloadBytes is the length of a record's key, value and headers.
+func payloadBytes(r *kgo.Record) int64 {
+	n := len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		n += len(h.Key) + len(h.Value)
+	}
+	return int64(n)
+}
+
+func (a *app) printStored(r *kgo.Record) error {
+	if a.json {
+		return json.NewEncoder(a.stdout).Encode(stored{r.Topic, r.Partition, r.Offset})
+	}
+	_, err := fmt.Fprintf(a.stdout, "%d\t%d\n", r.Partition, r.Offset)
+	return err
+}
+
+// endInput waits for the goroutine that reads stdin, which has been cancelled. A blocked read of a
+// terminal or pipe cannot be interrupted, and is left to process exit.
+func (a *app) endInput(ended <-chan struct{}) {
+	if _, ok := a.stdin.(*os.File); ok {
+		return
+	}
+	if c, ok := a.stdin.(io.Closer); ok {
+		_ = c.Close() // unblocks the read; the rest is discarded
+	}
+	<-ended
+}
+
+// diagnosisTimeout bounds the search for the cause of a stall.
+const diagnosisTimeout = 2 * time.Second
+
+// stallError is returned when the brokers stop acknowledging records. kgo would retry some errors
+// forever.
+type stallError struct {
+	topic   string
+	limit   time.Duration
+	pending int64
+}
+
+func (e *stallError) Error() string {
+	return fmt.Sprintf("topic %q: no record was acknowledged for %v; %d pending records may or may not be stored", e.topic, e.limit, e.pending)
+}
+
+// stallLimit returns --timeout if it is set. The default is long enough for a broker to restart.
+func (a *app) stallLimit() time.Duration {
+	if a.client.flags != nil && a.client.flags.Changed("timeout") {
+		return a.client.timeout
+	}
+	return max(a.client.timeout, deliveryTimeoutMin)
+}
+
+// sending counts a record that is handed to the client.
+func (p *production) sending() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.pending++; p.pending == 1 {
+		p.progress = time.Now()
+	}
+}
+
+// awaitStall returns a *stallError when records have been pending for limit without any outcome, or nil
+// when ctx ends.
+func (p *production) awaitStall(ctx context.Context, limit time.Duration) error {
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+			return nil
+		}
+		p.mu.Lock()
+		pending, left := p.pending, limit-time.Since(p.progress)
+		p.mu.Unlock()
+		switch {
+		case pending == 0:
+			timer.Reset(limit)
+		case left > 0:
+			timer.Reset(left)
+		default:
+			return &stallError{p.topic, limit, pending}
+		}
+	}
+}
+
+// withFullDisks adds to err the nearly full disks that the brokers report for a topic's replicas.
+// kgo does not pass on the message of an error that it retries.
+func withFullDisks(ctx context.Context, client *kgo.Client, topic string, partitions int, err error) error {
+	ctx, cancel := context.WithTimeout(ctx, diagnosisTimeout)
+	defer cancel()
+	req := kmsg.NewPtrDescribeLogDirsRequest()
+	req.Topics = []kmsg.DescribeLogDirsRequestTopic{{Topic: topic}}
+	for n := range int32(partitions) {
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, n)
+	}
+	for _, shard := range client.RequestSharded(ctx, req) {
+		resp, ok := shard.Resp.(*kmsg.DescribeLogDirsResponse)
+		if !ok || shard.Err != nil {
+			continue
+		}
+		for _, d := range resp.Dirs {
+			if d.TotalBytes > 0 && d.UsableBytes >= 0 && d.UsableBytes < min(d.TotalBytes/8, 1<<30) {
+				err = fmt.Errorf("%w; the disk of broker %d is nearly full: %q has %d of %d bytes free",
+					err, shard.Meta.NodeID, d.Dir, d.UsableBytes, d.TotalBytes)
+			}
+		}
+	}
+	return err
 }

@@ -1,8 +1,14 @@
 package main
 
 import (
+	"bytes"
 	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
+	"time"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access/tlsfile"
@@ -78,4 +84,129 @@ func (c *serveConfig) clusterKafkaOptions() []leat.KafkaOption {
 	clients := *c
 	clients.advertise = ""
 	return clients.kafkaOptions(nil)
+}
+
+// certificates holds the TLS files that a server uses. All are added before it starts serving.
+type certificates struct {
+	logger *slog.Logger
+	all    []*tlsfile.Files
+	node   *tlsfile.Files // those of all that identify a cluster node, or nil
+}
+
+// source adds files, and returns the function that loads them. Only a cluster node's own files come
+// with a CheckReload. c may be nil.
+func (c *certificates) source(o tlsfile.Options) func() (*tls.Config, error) {
+	if c == nil {
+		return o.Source()
+	}
+	isNode := o.CheckReload != nil
+	if !isNode {
+		o.CheckReload = func(next, last *tls.Config) error { return c.checkReload(o.Cert, next, last) }
+	}
+	files := tlsfile.NewFiles(o, c.logger)
+	if isNode {
+		c.node = files
+	}
+	c.all = append(c.all, files)
+	return files.Config
+}
+
+// reload reads all files again, and logs the outcome.
+func (c *certificates) reload() {
+	if len(c.all) == 0 {
+		c.logger.Info("SIGHUP ignored: TLS is not enabled, and other settings need a restart")
+	}
+	for _, files := range slices.Backward(c.all) { // the node's are last, and the others follow them
+		files.Reload()
+	}
+}
+
+// checkReload keeps a listener from replacing a certificate that is within its validity period by one
+// that is not. A listener that shares the node's certificate accepts only what the node accepts.
+func (c *certificates) checkReload(cert tlsfile.PEM, next, last *tls.Config) error {
+	if c.node != nil && c.node.Cert == cert {
+		node, err := c.node.Config()
+		if err == nil && !bytes.Equal(node.Certificates[0].Certificate[0], next.Certificates[0].Certificate[0]) {
+			err = errors.New("the cluster node has not accepted this certificate")
+		}
+		return err
+	}
+	if err := checkValidity(next); err != nil && checkValidity(last) == nil {
+		return err
+	}
+	return nil
+}
+
+// checkValidity returns an error if the certificate is outside its validity period.
+func checkValidity(t *tls.Config) error {
+	leaf, err := x509.ParseCertificate(t.Certificates[0].Certificate[0])
+	switch now := time.Now(); {
+	case err != nil:
+		return err
+	case now.After(leaf.NotAfter):
+		return fmt.Errorf("certificate expired on %s", leaf.NotAfter.Format(time.RFC3339))
+	case now.Before(leaf.NotBefore):
+		return fmt.Errorf("certificate is not valid before %s", leaf.NotBefore.Format(time.RFC3339))
+	}
+	return nil
+}
+
+// warnOfInvalid logs each certificate in use that is outside its validity period.
+func (c *certificates) warnOfInvalid() {
+	seen := make(map[string]bool)
+	for _, files := range c.all {
+		t, err := files.Config()
+		if err == nil {
+			err = checkValidity(t)
+		}
+		if err != nil && !seen[files.Cert.File] {
+			seen[files.Cert.File] = true
+			c.logger.Warn("TLS certificate is invalid; clients will reject it", "certificate", files.Cert.File, "err", err)
+		}
+	}
+}
+
+// nodeReloadCheck returns the CheckReload of a cluster node. It makes the checks of startup, and keeps
+// the certificate and the nodes' CA consistent while they are replaced one after the other.
+func nodeReloadCheck(node leat.ClusterConfig) func(next, last *tls.Config) error {
+	node.Kafka, node.Listeners = nil, nil
+	return func(next, last *tls.Config) error {
+		node := node
+		node.TLS = func() (*tls.Config, error) { return next, nil }
+		if err := (leat.Config{InMemory: true, Cluster: &node}).Validate(); err != nil {
+			return err
+		}
+		// A node may run with a certificate that only the other nodes' CA files can verify.
+		if err := checkIssuer(next); err != nil && !errors.As(checkIssuer(last), new(x509.UnknownAuthorityError)) {
+			return fmt.Errorf("certificate cannot be verified with --raft-tls-ca: %w", err)
+		}
+		return nil
+	}
+}
+
+// checkIssuer verifies the certificate against RootCAs.
+func checkIssuer(t *tls.Config) error {
+	chain, err := x509.ParseCertificates(slices.Concat(t.Certificates[0].Certificate...))
+	if err != nil {
+		return err
+	}
+	o := x509.VerifyOptions{Roots: t.RootCAs, Intermediates: x509.NewCertPool()}
+	for _, c := range chain[1:] {
+		o.Intermediates.AddCert(c)
+	}
+	_, err = chain[0].Verify(o)
+	return err
+}
+
+// expiry returns when the first certificate in use from each file expires.
+func (c *certificates) expiry() map[string]time.Time {
+	first := make(map[string]time.Time)
+	for _, files := range c.all {
+		for file, at := range files.Expiry() {
+			if other, ok := first[file]; !ok || at.Before(other) {
+				first[file] = at
+			}
+		}
+	}
+	return first
 }

@@ -2,6 +2,8 @@ package main
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
@@ -101,4 +104,127 @@ func (a *app) withTable(ctx context.Context, topic string, f func(*admin.Table) 
 		return hintf(err, "increase --timeout to wait longer")
 	}
 	return err
+}
+
+// errNoRow makes the program exit with exitNoRow.
+var errNoRow = errors.New("no row")
+
+func (a *app) tableGetCommand() *cobra.Command {
+	var flags tableFlags
+	cmd := &cobra.Command{
+		Use:   "get TABLE KEY",
+		Short: "Print the value of a key",
+		Long: "Get prints the current value of a key. If the table has no such row, the exit status is 3.\n\n" +
+			"Verbs of --format: " + formatHelp,
+		Example: "  leat table get accounts alice\n" +
+			"  leat table get accounts 000000000000002a --key-encoding hex --json\n" +
+			"  leat table get images logo --format %v > logo.png",
+		Args:              cobra.ExactArgs(2),
+		ValidArgsFunction: a.completeTopic,
+	}
+	flags.add(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		a.running = true // runE would drop a key that equals the table's name
+		return a.tableGet(cmd.Context(), args[0], args[1], &flags)
+	}
+	return cmd
+}
+
+func (a *app) tableGet(ctx context.Context, topic, keyText string, flags *tableFlags) error {
+	key, err := flags.key("key", keyText)
+	if err != nil {
+		return err
+	}
+	printRows, err := a.rowPrinter(topic, flags.format, func(r *kgo.Record) string {
+		if isTerminal(a.stdout) {
+			return escape(string(r.Value), "\n\t")
+		}
+		return string(r.Value)
+	})
+	if err != nil {
+		return err
+	}
+	return a.withTable(ctx, topic, func(table *admin.Table) error {
+		ctx, cancel := a.withTimeout(ctx) // unlike a scan, a get does not wait out a longer throttle
+		defer cancel()
+		row, err := table.Get(ctx, key)
+		if err != nil {
+			return err
+		}
+		if row == nil {
+			return fmt.Errorf("%w with the key %q", errNoRow, keyText)
+		}
+		return printRows([]tableapi.Row{*row})
+	})
+}
+
+// scanConfig holds the flags of table scan.
+type scanConfig struct {
+	tableFlags
+	prefix, from, to string
+	reverse          bool
+	limit            int64
+}
+
+func (a *app) tableScanCommand() *cobra.Command {
+	var c scanConfig
+	cmd := &cobra.Command{
+		Use:   "scan TABLE",
+		Short: "Print rows in key order",
+		Long: "Scan prints the key and the value of each row, separated by a tab, in the order of the keys' bytes.\n" +
+			"It reads the rows in pages, each from a separate snapshot.\n\n" +
+			"Verbs of --format: " + formatHelp,
+		Example: "  leat table scan accounts --limit 20\n" +
+			"  leat table scan orders --prefix alice/ --reverse --limit 1\n" +
+			"  leat table scan readings --from 2026-01 --to 2026-02 --json",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: a.completeTopic,
+	}
+	c.add(cmd)
+	f := cmd.Flags()
+	f.StringVar(&c.prefix, "prefix", "", "only keys that start with this `prefix`")
+	f.StringVar(&c.from, "from", "", "only this `key` and higher ones")
+	f.StringVar(&c.to, "to", "", "only keys below this `key`")
+	f.BoolVar(&c.reverse, "reverse", false, "print the highest key first")
+	f.Int64VarP(&c.limit, "limit", "n", 0, "exit after this many `rows`")
+	cmd.RunE = a.runE(func(ctx context.Context, args []string) error { return a.tableScan(ctx, args[0], &c) })
+	return cmd
+}
+
+func (a *app) tableScan(ctx context.Context, topic string, c *scanConfig) error {
+	keys, err := c.keyRange()
+	if err != nil {
+		return err
+	}
+	if c.limit < 0 {
+		return usagef("--limit must not be negative")
+	}
+	printRows, err := a.rowPrinter(topic, c.format, func(r *kgo.Record) string {
+		return printable(c.keys.Encode(r.Key)) + "\t" + printable(string(r.Value))
+	})
+	if err != nil {
+		return err
+	}
+	return a.withTable(ctx, topic, func(table *admin.Table) error { return table.Scan(ctx, keys, c.limit, printRows) })
+}
+
+// keyRange returns the keys that satisfy --prefix, --from and --to together, or a usageError.
+func (c *scanConfig) keyRange() (tableapi.Range, error) {
+	prefix, prefixErr := c.key("--prefix", c.prefix)
+	from, fromErr := c.key("--from", c.from)
+	to, toErr := c.key("--to", c.to)
+	if err := cmp.Or(prefixErr, fromErr, toErr); err != nil {
+		return tableapi.Range{}, err
+	}
+	if len(to) > 0 && bytes.Compare(from, to) > 0 {
+		return tableapi.Range{}, usagef("--from must not be above --to, even with --reverse")
+	}
+	keys := leat.Prefix(prefix)
+	if bytes.Compare(from, keys.From) > 0 {
+		keys.From = from
+	}
+	if len(to) > 0 && (keys.To == nil || bytes.Compare(to, keys.To) < 0) {
+		keys.To = to
+	}
+	return tableapi.Range{From: keys.From, To: keys.To, Reverse: c.reverse}, nil
 }

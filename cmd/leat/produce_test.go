@@ -1,16 +1,28 @@
 package main
 
 import (
+	"bytes"
+	"context"
+	"encoding/binary"
 	"fmt"
+	"io"
+	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -117,4 +129,103 @@ func TestProduceRejectsInvalidInput(t *testing.T) {
 	require.Equal(t, exitFailed, r.status)
 	require.Contains(t, r.stderr, "line 1 of the input looks like UTF-16 without a byte-order mark")
 	require.Contains(t, r.stderr, "hint: use --encoding utf-16be to decode it")
+}
+
+// produceDropper is a connection that loses Produce requests.
+type produceDropper struct{ net.Conn }
+
+func (c produceDropper) Write(frame []byte) (int, error) {
+	if kmsg.Key(binary.BigEndian.Uint16(frame[4:])) == kmsg.Produce {
+		return len(frame), nil
+	}
+	return c.Conn.Write(frame)
+}
+
+// The interrupt comes after the last record was sent, while the command waits for acknowledgements.
+func TestInterruptBoundsWaitForAcknowledgements(t *testing.T) {
+	t.Parallel()
+	for _, line := range []string{"produce t", "bench produce --topic t --records 3"} {
+		t.Run(line, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				log := newLog(t)
+				_, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+				require.NoError(t, err)
+				addr, dial := leattest.ServeKafkaInMemory(t, log)
+				var stderr bytes.Buffer
+				a := newApp(strings.NewReader("a\n"), io.Discard, &stderr, func(string) string { return "" })
+				a.client.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+					conn, err := dial(ctx, network, addr)
+					return produceDropper{conn}, err
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				began := time.Now()
+				status := a.run(ctx, append(strings.Fields(line), "--brokers", addr))
+				require.NotEqual(t, exitOK, status)
+				require.InDelta(t, (time.Second + defaultTimeout).Seconds(), time.Since(began).Seconds(), 0.5, stderr.String())
+			})
+		})
+	}
+}
+
+// stalledProduce runs produce until it fails with want, and returns its stderr. On a slow machine a short
+// --timeout can end it earlier, so the timeout grows.
+func stalledProduce(t *testing.T, brokers, want, stdin string, args ...string) (stderr string) {
+	t.Helper()
+	for timeout := 500 * time.Millisecond; timeout < 20*time.Second; timeout *= 3 {
+		ctx := testContext(t)
+		r := leatIn(t, ctx, stdin, append([]string{"produce", "t", "--brokers", brokers, "--timeout", timeout.String()}, args...)...)
+		require.NoError(t, ctx.Err(), "produce did not end by itself")
+		require.NotZero(t, r.status)
+		if stderr = r.stderr; strings.Contains(stderr, want) {
+			break
+		}
+	}
+	require.Contains(t, stderr, want)
+	return stderr
+}
+
+func TestProduceTimeoutOnRetriableErrors(t *testing.T) {
+	t.Parallel()
+	inputs := map[string]string{"lines": "v\n", "json": `{"value":"v"}` + "\n"}
+	// kgo retries each error differently, and retries the last two forever.
+	for i, cause := range []*kerr.Error{kerr.KafkaStorageError, kerr.NotLeaderForPartition, kerr.NotEnoughReplicas, kerr.RequestTimedOut, kerr.NotEnoughReplicasAfterAppend} {
+		t.Run(cause.Message, func(t *testing.T) {
+			t.Parallel()
+			c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+			c.ControlKey(kmsg.Produce.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+				c.KeepControl()
+				topic := r.(*kmsg.ProduceRequest).Topics[0]
+				resp := r.ResponseKind().(*kmsg.ProduceResponse)
+				p := kmsg.NewProduceResponseTopicPartition()
+				p.ErrorCode = cause.Code
+				resp.Topics = []kmsg.ProduceResponseTopic{{Topic: topic.Topic, TopicID: topic.TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{p}}}
+				return resp, nil, true
+			})
+			input := []string{"lines", "json"}[i%2]
+			stalledProduce(t, brokers, "no record was acknowledged", inputs[input], "--input", input)
+		})
+	}
+}
+
+func TestProduceNamesFullDisk(t *testing.T) {
+	t.Parallel()
+	disk := faultdisk.New(1)
+	disk.SetCapacity(32 << 20)
+	l, err := leat.Open(t.Context(), leat.Config{Dir: "/volume", Machine: seam.Machine{FS: disk.FS()}})
+	require.NoError(t, err)
+	_, err = l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+	require.NoError(t, err)
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	served := make(chan error, 1)
+	go func() { served <- l.ServeKafka(t.Context(), ln) }()
+	defer func() {
+		require.NoError(t, l.Close())
+		<-served
+	}()
+	disk.Occupy()
+	require.Eventually(t, func() bool { return l.Metrics().Storage.DiskFull }, time.Minute, 10*time.Millisecond)
+
+	require.Contains(t, stalledProduce(t, ln.Addr().String(), "is nearly full", "v\n"), `"/volume"`)
 }

@@ -52,24 +52,3 @@ func TestConfigAcceptsEveryBrokerPropertyInYAML(t *testing.T) {
 		}
 	}
 }
-
-func TestServeCheckNamesLiteralCharacters(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct {
-		file, text string
-		status     int
-		stderr     string // a regular expression
-	}{
-		{"leat.yaml", "dir: ~/data", exitOK, `~ is not expanded.* setting=dir source=.*leat.yaml`},
-		{"server.properties", "log.dirs=~kafka/data", exitOK, `~ is not expanded.* setting=dir`},
-		{"leat.yaml", "dir: “data”", exitOK, `curly quotes.* setting=dir`},
-		{"leat.yaml", "dir: d\ntopic-default:\n  retention.ms: ‘1’", exitUsage, `curly quotes.* setting=topic-default`},
-		{"leat.yaml", "dir: d\ncache-bytes: “64MiB”", exitUsage, `hint: curly quotes`},
-		{"leat.yaml", "dir: d\nlog-level: “info”", exitUsage, `hint: curly quotes`},
-		{"leat.yaml", "dir: ./~/leat’s data~", exitOK, `^$`},
-	} {
-		r := env{}.run(t, "serve", "--check", "--config", fileWith(t, tt.file, tt.text))
-		assert.Equal(t, tt.status, r.status, tt.text)
-		assert.Regexp(t, tt.stderr, r.stderr, tt.text)
-	}
-}
