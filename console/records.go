@@ -403,8 +403,8 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 		return len(rows) < foundMax
 	})
 	for {
-		// Fetch one round at a time, so that records are shown as soon as they arrive.
-		failed, err := c.round(ctx, s.topic, spans, d)
+		// Query each leader once, so that records are shown as soon as they arrive.
+		failed, err := c.fetchOnce(ctx, s.topic, spans, d)
 		if failed == nil {
 			failingSince = time.Time{}
 		} else if failingSince.IsZero() {
@@ -426,9 +426,9 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 	}
 }
 
-// round sends one Fetch request to each leader. failed is a transient error that a later round may
+// fetchOnce sends one Fetch request to each leader. failed is a transient error that a later call may
 // not have.
-func (c *Console) round(ctx context.Context, t *topic, spans []*span, d *decoder) (failed, err error) {
+func (c *Console) fetchOnce(ctx context.Context, t *topic, spans []*span, d *decoder) (failed, err error) {
 	client, err := c.connect()
 	if err != nil {
 		return nil, err

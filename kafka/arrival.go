@@ -15,11 +15,11 @@ const (
 	confirmWaitMax = 250 * time.Millisecond
 )
 
-// confirmRoundsStrict is the number of consecutive waits that confirm the connection as of their
+// strictWaits is the number of consecutive waits that confirm the connection as of their
 // start. If a client's other requests overtake a request during every wait, the client does not
 // send one request at a time. Later waits therefore count as of their end, so that the request does
 // not starve.
-const confirmRoundsStrict = 2
+const strictWaits = 2
 
 // Arrivals yields the arrival of the request that is being served. If a coordinator finds that the
 // request may be late, the caller continues the loop: Arrivals then waits briefly and yields a newer
@@ -34,11 +34,11 @@ func (c Client) Arrivals(yield func(base.Arrival) bool) {
 		return
 	}
 	drained := c.conn.drained // the waits below say nothing about when this request was sent
-	for round := 0; yield(base.Arrival{Connected: c.Connected, Confirmed: c.conn.confirmed, Drained: drained, Received: time.Now()}); round++ {
+	for waits := 0; yield(base.Arrival{Connected: c.Connected, Confirmed: c.conn.confirmed, Drained: drained, Received: time.Now()}); waits++ {
 		if !c.conn.confirm() {
 			return
 		}
-		if round >= confirmRoundsStrict {
+		if waits >= strictWaits {
 			c.conn.confirmed = time.Now()
 		}
 	}

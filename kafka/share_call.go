@@ -33,8 +33,8 @@ func (s *Server) hasShareGroups() bool { return s.shares != nil && s.shares.Shar
 const (
 	// shareMemberBytesMax is the length of the longest member ID, a UUID in its text form.
 	shareMemberBytesMax = 36
-	// exchangesMax limits the partitions in which one request waits for a round at a time. Concurrent
-	// rounds share an fsync.
+	// exchangesMax limits the partitions in which one request waits for a step at a time. Concurrent
+	// steps share an fsync.
 	exchangesMax = 64
 )
 

@@ -39,8 +39,8 @@ type backupSource struct {
 	leftOut, warnings []string
 	queues            *backup.Queues
 	queuesHidden      atomic.Bool // a broker does not expose queue state
-	// These fields are read once per backup, not in every round.
-	read       bool // set by the first round
+	// These fields are read once per backup, not in every iteration.
+	read       bool // set by the first iteration
 	described  map[engine.TopicID]*backup.Topic
 	configured []backup.Configured
 	groups     []string // the queues that existed then; configs are read again if they change
@@ -295,7 +295,7 @@ func (s *backupSource) fetch(ctx context.Context, t *backup.Topic, number int32,
 	return batches, nil
 }
 
-// pinQueues takes the snapshots of queue state for one round.
+// pinQueues takes the snapshots of queue state for one iteration.
 func (s *backupSource) pinQueues(ctx context.Context, topics []*backup.Topic) error {
 	s.queuesHidden.Store(false)
 	err := s.queues.Pin(ctx, topics, s.leader)

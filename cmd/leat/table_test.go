@@ -134,10 +134,10 @@ func checkTableModel(t *testing.T, log *leat.Log, run func(args ...string) resul
 	table, err := log.Table(t.Context(), "accounts")
 	require.NoError(t, err)
 	model := make(map[string]string)
-	for round := range testenv.Size(12, 200) {
+	for iteration := range testenv.Size(12, 200) {
 		for i := range 3 {
 			key := randomKey()
-			model[key] = fmt.Sprint(round, ".", i)
+			model[key] = fmt.Sprint(iteration, ".", i)
 			putRows(t, log, key, model[key])
 		}
 		deleted := randomKey()
@@ -153,7 +153,7 @@ func checkTableModel(t *testing.T, log *leat.Log, run func(args ...string) resul
 		}
 
 		prefix, from, to, reverse, limit := randomKey(), randomKey(), randomKey(), rng.IntN(2) == 0, rng.IntN(2)*rng.IntN(6)
-		if prefix = prefix[:len(prefix)/2]; round%3 == 0 {
+		if prefix = prefix[:len(prefix)/2]; iteration%3 == 0 {
 			prefix, from, to = "", "", ""
 		} else if to != "" && from > to {
 			from, to = to, from

@@ -158,7 +158,7 @@ func TestRestoreKeepsOffsetsRetention(t *testing.T) {
 			restored := open(t, cfg)
 			_, err = restored.Groups(t.Context()) // loads the coordinator
 			require.NoError(t, err)
-			clock.Advance(time.Hour) // its next round checks the retention first
+			clock.Advance(time.Hour) // its next pass checks the retention first
 			offsets, err := restored.GroupOffsets(t.Context(), "g")
 			require.NoError(t, err)
 			require.Len(t, offsets, row.kept, "%+v", row)

@@ -20,17 +20,17 @@
 // Files that contain records are immutable. A later backup therefore writes only new data, and
 // tools that compare names, sizes and times transfer only the new files.
 //
-// # Rounds
+// # Iterations
 //
-// A backup proceeds in rounds, like the live migration of a virtual machine. Each round lists the
-// end offsets of all partitions and copies up to them, and is shorter than the previous round. The
-// final round must establish two conditions:
+// A backup proceeds in iterations, like the live migration of a virtual machine. Each iteration lists the
+// end offsets of all partitions and copies up to them, and is shorter than the previous iteration. The
+// final iteration must establish two conditions:
 //
-//   - The range that it copied has no offset gaps. While an earlier round read a partition,
+//   - The range that it copied has no offset gaps. While an earlier iteration read a partition,
 //     compaction may have removed a record in favor of a newer record that was not yet copied. The
-//     newer record existed before this round listed the end offset, so it is below that offset:
+//     newer record existed before this iteration listed the end offset, so it is below that offset:
 //     either it was copied, or it was in turn replaced by a record for which the same holds.
-//     Nothing was removed from this round's range, so the backup has the latest record of each key
+//     Nothing was removed from this iteration's range, so the backup has the latest record of each key
 //     below the end offset.
 //   - According to __transaction_state, no transaction committed while the end offsets were listed.
 //     Each transaction therefore either committed earlier and has all its records below the end
@@ -39,12 +39,12 @@
 //     Source to pause them briefly.
 //
 // Tombstones expire. If a range has an offset gap, and the tombstone retention has elapsed since
-// the range's starting offset was listed, the next round copies the partition from the beginning.
+// the range's starting offset was listed, the next iteration copies the partition from the beginning.
 //
 // # Queues
 //
-// Before it lists the end offsets, each round has the partition leaders pin a snapshot of their share
-// partitions. Those of the final round are then copied whole, page by page. That round must establish
+// Before it lists the end offsets, each iteration has the partition leaders pin a snapshot of their share
+// partitions. Those of the final iteration are then copied whole, page by page. That iteration must establish
 // two more conditions:
 //
 //   - The backup has the records that the snapshots need from the log, even if retention has removed
@@ -52,7 +52,7 @@
 //   - According to __consumer_offsets, no share partition was created, reset or deleted meanwhile. The
 //     coordinator's records then agree with the snapshots as they would after a crash.
 //
-// A transaction that was decided before the round may still have a hold in a snapshot. The Record lists
+// A transaction that was decided before the iteration may still have a hold in a snapshot. The Record lists
 // such holds, and a restore commits them together with the transaction's records.
 //
 // # Guarantees

@@ -21,21 +21,21 @@ const (
 	// partitionsAtOnce is the number of partitions fetched concurrently while one is written. With
 	// fetchBytes it bounds a backup's memory: up to three responses per partition.
 	partitionsAtOnce = 4
-	// stallMax is how long a round waits for records that the Source reported. They may have been
-	// removed since, which the next round detects. The backup fails after stallsMax stalled rounds
+	// stallMax is how long an iteration waits for records that the Source reported. They may have been
+	// removed since, which the next iteration detects. The backup fails after stallsMax stalled iterations
 	// with unchanged bounds.
 	stallMax   = 5 * time.Second
 	stallPause = 100 * time.Millisecond
 	stallsMax  = 6
 )
 
-// job is the copy of one partition in one round.
+// job is the copy of one partition in one iteration.
 type job struct {
 	topic       *Topic
 	recordTopic *RecordTopic
 	number      int32
 	id          base.PartitionID
-	prev        *copied // state after the previous round; nil in the first
+	prev        *copied // state after the previous iteration; nil in the first
 
 	// ready is closed once the existing backup data has been examined; have is nil if that failed.
 	// batches is closed after the last batch is sent or err is set.
@@ -53,7 +53,7 @@ type job struct {
 	// gap reports that some offset between the resume point and the end offset has no record.
 	gap       bool
 	stalled   bool // the Source did not deliver up to the end offset
-	gone      bool // the topic was deleted during the round
+	gone      bool // the topic was deleted during the iteration
 	committed bool // a transaction committed while end offsets were listed
 	altered   bool // share partitions were created, reset or deleted in that time
 }
@@ -197,7 +197,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 	b := j.bounds()
 	r.copier.Begin(j.have, b.LogStart)
 	left := b.Bytes
-	if r.round > 0 {
+	if r.iteration > 0 {
 		left = 0
 	}
 	report := func(n int64) {

@@ -124,7 +124,7 @@ func (q *Queues) Groups() (groups []string) {
 
 // keepFloors lowers the listed log start offsets to the records that the snapshots need. Since its
 // snapshot, a queue may have copied a delayed record, and retention may have removed it. If the backup
-// does not have that record yet, the round finds an offset gap.
+// does not have that record yet, the iteration finds an offset gap.
 func (q *Queues) keepFloors() {
 	for _, p := range q.nodes {
 		for _, x := range p.Shares {
@@ -135,7 +135,7 @@ func (q *Queues) keepFloors() {
 	}
 }
 
-// copyQueues replaces the backup's share partitions with those of the last round.
+// copyQueues replaces the backup's share partitions with those of the last iteration.
 func (r *run) copyQueues(ctx context.Context) error {
 	q, enabled := r.contents.Queues, r.s.HasShares()
 	for _, p := range q.nodes {
@@ -158,7 +158,7 @@ func (r *run) copyQueues(ctx context.Context) error {
 		targets := make([]store.ShareTarget, len(p.Shares))
 		for i, x := range p.Shares {
 			at := p.partitions[x.Partition]
-			if ids[at.topic.ID] == nil { // deleted during the round
+			if ids[at.topic.ID] == nil { // deleted during the iteration
 				continue
 			}
 			targets[i] = store.ShareTarget{Partition: ids[at.topic.ID][at.number], Group: string(x.Group)}

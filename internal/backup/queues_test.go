@@ -54,7 +54,7 @@ func newQueueSource(t *testing.T, values ...string) *queueSource {
 		}
 		return resp, err
 	})
-	c.round(func(q *queue.Queue) { require.NoError(t, q.Create(0, 0)) })
+	c.step(func(q *queue.Queue) { require.NoError(t, q.Create(0, 0)) })
 	return c
 }
 
@@ -68,7 +68,7 @@ func (c *queueSource) Read(from base.Offset, fn func(*queue.Record) bool) (base.
 	return from, nil
 }
 
-func (c *queueSource) round(fn func(q *queue.Queue)) {
+func (c *queueSource) step(fn func(q *queue.Queue)) {
 	config := queue.Config{MaxLocks: 100, DeliveryLimit: 5, LockMillis: 1000}
 	q, err := queue.Load(c.state, c, config, queue.Time{})
 	require.NoError(c.t, err)
@@ -88,7 +88,7 @@ func (d *disk) jobs(t *testing.T) (values []string) {
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	jobs, err := w.Take(ctx, 100) // one round acquires all
+	jobs, err := w.Take(ctx, 100) // one step acquires all
 	require.NoError(t, err)
 	for _, j := range jobs {
 		values = append(values, string(j.Value))
@@ -101,7 +101,7 @@ func TestRunWhenRetentionOvertakesQueueSnapshot(t *testing.T) {
 	t.Parallel()
 	d, c := newDisk(), newQueueSource(t, "a", "b")
 	c.asking = func(string, int) {
-		c.round(func(q *queue.Queue) {
+		c.step(func(q *queue.Queue) {
 			q.Acquire(nil, queue.Request{MaxRecords: 1})
 			require.NoError(t, q.Acknowledge(queue.Member{}, queue.Ack{Type: queue.Release}))
 		})
@@ -120,13 +120,13 @@ func TestRunWithLostQueueSnapshot(t *testing.T) {
 			return nil
 		}
 		losses--
-		c.round(func(q *queue.Queue) { require.NoError(t, q.Reset(0, 1)) })
+		c.step(func(q *queue.Queue) { require.NoError(t, q.Reset(0, 1)) })
 		return lost
 	}
 	_, err := d.run(t, c.cluster)
 	require.ErrorIs(t, err, lost)
 	losses = 1
-	c.round(func(q *queue.Queue) { require.NoError(t, q.Reset(0, 0)) })
+	c.step(func(q *queue.Queue) { require.NoError(t, q.Reset(0, 0)) })
 	d.mustRun(t, c.cluster)
 	require.Equal(t, []string{"b"}, d.jobs(t))
 }
@@ -162,7 +162,7 @@ func TestRestoreEndsHolds(t *testing.T) {
 	states.put(state(t, 12, prepareAbort, 0))
 	states.put(state(t, 13, prepareCommit))
 	var holds []queue.Hold
-	c.round(func(q *queue.Queue) {
+	c.step(func(q *queue.Queue) {
 		for _, job := range q.Acquire(nil, queue.Request{Member: queue.Member{Embedded: true}, MaxRecords: 10}) {
 			owner := queue.Owner{ProducerID: 10 + int64(job.Offset)}
 			id, err := q.Hold(queue.Member{Embedded: true}, owner, queue.Ack{First: job.Offset, Last: job.Offset, Type: queue.Accept})

@@ -18,12 +18,12 @@ import (
 )
 
 const (
-	// roundsMax and roundsTimeMax limit the rounds after the first while compaction outpaces the
+	// iterationsMax and iterationsTimeMax limit the iterations after the first while compaction outpaces the
 	// backup.
-	roundsMax     = 100
-	roundsTimeMax = 10 * time.Minute
-	// triesMax is the number of rounds with concurrent transaction commits after which the backup
-	// is accepted with a warning. After triesBeforeHold such rounds, the Source is asked to pause
+	iterationsMax     = 100
+	iterationsTimeMax = 10 * time.Minute
+	// triesMax is the number of iterations with concurrent transaction commits after which the backup
+	// is accepted with a warning. After triesBeforeHold such iterations, the Source is asked to pause
 	// commits.
 	triesMax        = 20
 	triesBeforeHold = 2
@@ -78,29 +78,29 @@ type Result struct {
 // run is the state of one Run.
 type run struct {
 	Options
-	src      Source
-	s        *store.Store
-	copier   *store.Copier
-	unpack   *recordbatch.Decompressor
-	memories memoryPool
-	record   *Record
-	contents *Contents
-	listedAt time.Time // just before contents was listed
-	round    int       // 0 is the first
-	copied   map[base.PartitionID]*copied
-	stale    bool // data of the previous backup was removed
-	result   Result
+	src       Source
+	s         *store.Store
+	copier    *store.Copier
+	unpack    *recordbatch.Decompressor
+	memories  memoryPool
+	record    *Record
+	contents  *Contents
+	listedAt  time.Time // just before contents was listed
+	iteration int       // 0 is the first
+	copied    map[base.PartitionID]*copied
+	stale     bool // data of the previous backup was removed
+	result    Result
 }
 
-// copied is the state of a partition after the rounds so far.
+// copied is the state of a partition after the iterations so far.
 type copied struct {
 	Bounds
 	listedAt time.Time // when the Source reported the end offset
 	had      bool      // the previous backup had data for the partition
 	scratch  bool      // the partition was copied from the beginning
 	open     bool      // a transaction is open
-	recopy   bool      // the next round must copy from the beginning
-	stalls   int       // consecutive rounds that did not reach the end offset
+	recopy   bool      // the next iteration must copy from the beginning
+	stalls   int       // consecutive iterations that did not reach the end offset
 }
 
 // Run creates a backup of src, or updates the existing backup. It returns an *engine.DirectoryError
@@ -209,11 +209,11 @@ func countUsers(all []Configured) (n int) {
 	return n
 }
 
-// copy copies the records, and then the queues. A snapshot is lost if its round was long or its node has
-// stopped; further rounds then take new ones.
+// copy copies the records, and then the queues. A snapshot is lost if its iteration was long or its node has
+// stopped; further iterations then take new ones.
 func (r *run) copy(ctx context.Context) error {
 	for lost := 1; ; lost++ {
-		if err := r.rounds(ctx); err != nil {
+		if err := r.iterations(ctx); err != nil {
 			return err
 		}
 		err := r.copyQueues(ctx)
@@ -221,15 +221,15 @@ func (r *run) copy(ctx context.Context) error {
 			return err
 		}
 		r.Logger.Debug("copying queue state for backup failed; retrying", "dir", r.Dir, "err", err)
-		r.round++
+		r.iteration++
 		if err := r.listContents(ctx); err != nil {
 			return err
 		}
 	}
 }
 
-// rounds repeatedly copies new data until the backup is consistent at one point in time.
-func (r *run) rounds(ctx context.Context) error {
+// iterations repeatedly copies new data until the backup is consistent at one point in time.
+func (r *run) iterations(ctx context.Context) error {
 	var release func() // ends the commit pause
 	var unheld error   // why the pause failed
 	defer func() {
@@ -237,8 +237,8 @@ func (r *run) rounds(ctx context.Context) error {
 			release()
 		}
 	}()
-	var first time.Time // when the first round ended
-	for tries := 0; ; r.round++ {
+	var first time.Time // when the first iteration ended
+	for tries := 0; ; r.iteration++ {
 		jobs, err := r.plan()
 		if err == nil {
 			err = r.copyAll(ctx, jobs)
@@ -280,10 +280,10 @@ func (r *run) rounds(ctx context.Context) error {
 					"those may lack their state", tries)
 			}
 			return nil
-		case hole != nil && (r.round >= roundsMax || r.Clock.Now().Sub(first) > roundsTimeMax):
+		case hole != nil && (r.iteration >= iterationsMax || r.Clock.Now().Sub(first) > iterationsTimeMax):
 			return fmt.Errorf("topic %q partition %d: new records were still compacted before they could be copied after %d "+
 				"rounds; increase the topic's min.compaction.lag.ms",
-				hole.topic.Name, hole.number, r.round+1)
+				hole.topic.Name, hole.number, r.iteration+1)
 		}
 		if tries >= triesBeforeHold && release == nil {
 			release, unheld = r.hold(ctx)
@@ -301,11 +301,11 @@ func (r *run) warn(format string, args ...any) {
 }
 
 // plan updates the Record from the current contents and returns a job for each partition that
-// changed since the previous round, ordered by partition ID.
+// changed since the previous iteration, ordered by partition ID.
 func (r *run) plan() (jobs []*job, err error) {
 	old := r.record
 	r.record = &Record{Version: recordVersion, Cluster: old.Cluster, AsOf: old.AsOf, NextPartition: old.NextPartition, Configured: r.contents.Configured}
-	if r.round > 0 {
+	if r.iteration > 0 {
 		r.record.HighestProducerID, r.record.LeaderEpoch = old.HighestProducerID, old.LeaderEpoch
 	}
 	had := make(map[engine.TopicID]*RecordTopic, len(old.Topics))
@@ -342,7 +342,7 @@ func (r *run) plan() (jobs []*job, err error) {
 		}
 	}
 	slices.SortFunc(jobs, func(a, b *job) int { return cmp.Compare(a.id, b.id) })
-	if r.round == 0 || r.record.NextPartition > old.NextPartition {
+	if r.iteration == 0 || r.record.NextPartition > old.NextPartition {
 		// Persist the new IDs so that they are never reused.
 		if err := r.record.save(r.s); err != nil {
 			return nil, err
@@ -353,7 +353,7 @@ func (r *run) plan() (jobs []*job, err error) {
 			return nil, err
 		}
 	}
-	if r.round == 0 && r.Begin != nil {
+	if r.iteration == 0 && r.Begin != nil {
 		total := int64(0)
 		for _, j := range jobs {
 			total += j.bounds().Bytes
@@ -400,7 +400,7 @@ func (r *run) copyAll(ctx context.Context, jobs []*job) error {
 	return r.copier.Flush()
 }
 
-// dropGone removes the topics that were deleted during the round.
+// dropGone removes the topics that were deleted during the iteration.
 func (r *run) dropGone(jobs []*job) error {
 	gone := make(map[*RecordTopic]bool)
 	for _, j := range jobs {

@@ -17,7 +17,7 @@ var ErrGone = errors.New("topic was deleted during the backup")
 // Source provides the data to back up. Its methods may be called concurrently.
 type Source interface {
 	// Contents returns the current topics and offsets, in the manner of List. It is called once per
-	// round.
+	// iteration.
 	Contents(ctx context.Context) (*Contents, error)
 	// Fetch returns complete batches as stored, in offset order, starting with the batch that
 	// contains from or the next existing one. It returns about maxBytes, and at least one batch
