@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 const (
@@ -69,10 +70,10 @@ func (r abortedRun) join(next abortedRun) abortedRun {
 
 // skip returns the offset above e's marker at which a scan for transactions that began below hi continues.
 // It moves the iterator.
-func (x *abortedIndex) skip(p *Partition, it *pebble.Iterator, gen generation, e *abortedEntry, hi base.Offset) (base.Offset, error) {
+func (x *abortedIndex) skip(p *Partition, it *pebble.Iterator, gen generation, e *layout.Aborted, hi base.Offset) (base.Offset, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	at := e.marker + 1
+	at := e.Marker + 1
 	if !p.isCurrent(gen) {
 		return at, nil // the index may lack entries that the iterator still sees
 	}
@@ -81,7 +82,7 @@ func (x *abortedIndex) skip(p *Partition, it *pebble.Iterator, gen generation, e
 	}
 	if len(x.runs) == 0 || x.imports != gen.imports || at < x.from {
 		// Starting at the long transaction serves every reader that is behind it.
-		x.imports, x.from, x.runs, x.entries = gen.imports, min(e.stable, at), nil, abortedRunEntries
+		x.imports, x.from, x.runs, x.entries = gen.imports, min(e.Stable, at), nil, abortedRunEntries
 	}
 	for {
 		for _, r := range x.runs[x.above(at):] {
@@ -117,13 +118,13 @@ func (x *abortedIndex) extend(p *Partition, it *pebble.Iterator) (bool, error) {
 		x.coarsen()
 	}
 	run := abortedRun{first: math.MaxInt64}
-	var e abortedEntry
+	var e layout.Aborted
 	n := 0
 	for ok := it.SeekGE(keys.Entry(keys.KindAborted, p.id, x.end())); ok; ok = it.Next() {
 		if err := p.decodeAborted(it, &e); err != nil {
 			return false, err
 		}
-		run = run.join(abortedRun{to: e.marker + 1, first: e.first, stable: e.stable})
+		run = run.join(abortedRun{to: e.Marker + 1, first: e.First, stable: e.Stable})
 		if n++; n == x.entries {
 			x.runs = append(x.runs, run)
 			return true, nil

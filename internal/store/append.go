@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // AppendHooks are called as an Append progresses. Each may be nil, and none may block.
@@ -144,27 +145,27 @@ func (p *Partition) append(b *pebble.Batch, a *Append, apart bool) error {
 			return nil
 		}
 	}
-	if kind != txnNone || (idempotent && app.producers.txns.isOpen(h.ProducerID)) {
+	if kind != layout.TxnNone || (idempotent && app.producers.txns.isOpen(h.ProducerID)) {
 		if a.Err = app.producers.admit(a, kind, marker); a.Err != nil {
 			return nil
 		}
 	}
-	a.BaseOffset = app.next
+	a.BaseOffset = app.Next
 	if h.TimestampType() == recordbatch.LogAppendTime {
 		if app.appendTime == 0 { // first such batch since the partition was opened
-			app.appendTime = app.maxTimestamp
+			app.appendTime = app.MaxTimestamp
 		}
 		app.appendTime = a.KeepTime(app.appendTime)
 	}
-	a.Epoch = max(a.Epoch, app.epoch) // batches restored from a cluster backup have higher epochs
-	app.epoch = a.Epoch
+	a.Epoch = max(a.Epoch, app.Epoch) // batches restored from a cluster backup have higher epochs
+	app.Epoch = a.Epoch
 	recordbatch.SetBaseOffset(a.Batch, a.BaseOffset)
 	recordbatch.SetLeaderEpoch(a.Batch, a.Epoch)
 	if err := p.store.setData(b, p.id, a.BaseOffset, a.Batch, apart); err != nil {
 		return err
 	}
 	e := app.extend(h, len(a.Batch), idempotent)
-	e.ofTransaction(kind, h, marker)
+	e.SetTransaction(kind, h, marker)
 	if err := p.writeRows(b, a, kind); err != nil {
 		return err
 	}
@@ -176,7 +177,7 @@ func (p *Partition) append(b *pebble.Batch, a *Append, apart bool) error {
 
 // inspect classifies a batch, or returns why it cannot be appended regardless of producer state.
 // Only the commit leader calls it.
-func (a *Append) inspect() (kind txnKind, m recordbatch.Marker, idempotent bool, err error) {
+func (a *Append) inspect() (kind layout.TxnKind, m recordbatch.Marker, idempotent bool, err error) {
 	if a.Partition.app.dropped {
 		return kind, m, false, ErrPartitionDropped
 	}
@@ -193,25 +194,25 @@ func (a *Append) inspect() (kind txnKind, m recordbatch.Marker, idempotent bool,
 }
 
 // extend assigns the next offsets to a batch and returns its index entry.
-func (a *appendState) extend(h *recordbatch.Header, size int, idempotent bool) indexEntry {
-	at := a.next
-	a.next += base.Offset(h.LastOffsetDelta) + 1
+func (a *appendState) extend(h *recordbatch.Header, size int, idempotent bool) layout.IndexEntry {
+	at := a.Next
+	a.Next += base.Offset(h.LastOffsetDelta) + 1
 	a.trackTimestamp(at, h.MaxTimestamp)
-	a.bytesTotal += uint64(size)
-	a.recordsTotal += uint64(h.NumRecords)
-	e := indexEntry{
-		lastOffsetDelta: h.LastOffsetDelta,
-		records:         h.NumRecords,
-		size:            int32(size),
-		epoch:           a.epoch,
-		maxTimestamp:    a.maxTimestamp,
-		bytesTotal:      a.bytesTotal,
-		recordsTotal:    a.recordsTotal,
-		producerID:      recordbatch.NoProducerID,
-		baseSequence:    recordbatch.NoSequence,
+	a.BytesTotal += uint64(size)
+	a.RecordsTotal += uint64(h.NumRecords)
+	e := layout.IndexEntry{
+		LastOffsetDelta: h.LastOffsetDelta,
+		Records:         h.NumRecords,
+		Size:            int32(size),
+		Epoch:           a.Epoch,
+		MaxTimestamp:    a.MaxTimestamp,
+		BytesTotal:      a.BytesTotal,
+		RecordsTotal:    a.RecordsTotal,
+		ProducerID:      recordbatch.NoProducerID,
+		BaseSequence:    recordbatch.NoSequence,
 	}
 	if idempotent {
-		e.producerID, e.producerEpoch, e.baseSequence = h.ProducerID, h.ProducerEpoch, h.BaseSequence
+		e.ProducerID, e.ProducerEpoch, e.BaseSequence = h.ProducerID, h.ProducerEpoch, h.BaseSequence
 	}
 	return e
 }
@@ -219,7 +220,7 @@ func (a *appendState) extend(h *recordbatch.Header, size int, idempotent bool) i
 // indexBatch writes the index entry of a new batch and records its producer as active at now (ms).
 // Periodically it expires producers that have been idle for longer than long and writes a producer
 // snapshot.
-func (p *Partition) indexBatch(b *pebble.Batch, at base.Offset, e *indexEntry, now int64, long time.Duration) error {
+func (p *Partition) indexBatch(b *pebble.Batch, at base.Offset, e *layout.IndexEntry, now int64, long time.Duration) error {
 	if err := p.setIndex(b, at, e); err != nil {
 		return err
 	}
@@ -234,8 +235,8 @@ func (p *Partition) indexBatch(b *pebble.Batch, at base.Offset, e *indexEntry, n
 
 // checkNumbers rejects a batch with invalid header fields and reports whether it is idempotent.
 // Transaction markers (KIP-98) and transactional offset commits have a producer ID but no sequence.
-func checkNumbers(h *recordbatch.Header, epoch base.LeaderEpoch, kind txnKind) (idempotent bool, err error) {
-	idempotent = h.ProducerID >= 0 && !h.IsControl() && kind != txnPlain
+func checkNumbers(h *recordbatch.Header, epoch base.LeaderEpoch, kind layout.TxnKind) (idempotent bool, err error) {
+	idempotent = h.ProducerID >= 0 && !h.IsControl() && kind != layout.TxnPlain
 	if h.LastOffsetDelta < 0 || h.LastOffsetDelta == math.MaxInt32 || epoch < -1 ||
 		(idempotent && (h.ProducerEpoch < 0 || h.BaseSequence < 0)) {
 		return false, fmt.Errorf("%w: last offset delta %d, leader epoch %d, producer %d with epoch %d and sequence %d",
@@ -244,9 +245,9 @@ func checkNumbers(h *recordbatch.Header, epoch base.LeaderEpoch, kind txnKind) (
 	return idempotent, nil
 }
 
-func (p *Partition) setIndex(b *pebble.Batch, at base.Offset, e *indexEntry) error {
+func (p *Partition) setIndex(b *pebble.Batch, at base.Offset, e *layout.IndexEntry) error {
 	var buf [128]byte
-	v := e.appendTo(buf[:0])
+	v := e.AppendTo(buf[:0])
 	op := b.SetDeferred(keys.EntryLen, len(v))
 	keys.PutEntry(op.Key, keys.KindIndex, p.id, at)
 	copy(op.Value, v)
@@ -257,7 +258,7 @@ func (p *Partition) setIndex(b *pebble.Batch, at base.Offset, e *indexEntry) err
 // entry. Only the commit leader calls it.
 func (p *Partition) snapshotProducers(b *pebble.Batch) error {
 	p.app.sinceSnapshot = 0
-	return b.Set(keys.Partition(keys.KindProducers, p.id), p.app.producers.encode(p.app.next), nil)
+	return b.Set(keys.Partition(keys.KindProducers, p.id), p.app.producers.encode(p.app.Next), nil)
 }
 
 // snapshotActiveProducers is snapshotProducers for a removal. It first expires the idle producers of a

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // The batches of an atomic group (Append.With) share one commit, so a crash leaves all or none.
@@ -34,7 +35,7 @@ func admitAtomicGroup(group []*Append) bool {
 	}
 	for _, bad := range group {
 		kind, _, idempotent, err := bad.inspect()
-		if err == nil && (kind != txnNone || idempotent) {
+		if err == nil && (kind != layout.TxnNone || idempotent) {
 			err = fmt.Errorf("%w: batch of producer %d cannot be part of an atomic write", recordbatch.ErrInvalidRecord, bad.Header.ProducerID)
 		}
 		if err == nil {

@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // Cleanable describes the part of a partition that is eligible for compaction.
@@ -47,9 +48,9 @@ func (p *Partition) Cleanable(o CompactOptions) (out Cleanable, err error) {
 	defer func() { err = errors.Join(err, it.Close()) }()
 	// These entries give the cumulative bytes before the first dirty batch, through the last
 	// cleanable batch, and through the end of the log.
-	var first, last, end indexEntry
+	var first, last, end layout.IndexEntry
 	for _, at := range []struct {
-		e    *indexEntry
+		e    *layout.IndexEntry
 		seek func() bool
 	}{
 		{&first, func() bool { return it.SeekGE(keys.Entry(keys.KindIndex, p.id, from)) }},
@@ -63,9 +64,9 @@ func (p *Partition) Cleanable(o CompactOptions) (out Cleanable, err error) {
 			return out, err
 		}
 	}
-	before := int64(first.bytesTotal) - int64(first.size)
-	out.Bytes = int64(last.bytesTotal) - before
-	clean := max(0, p.SizeBytes()-(int64(end.bytesTotal)-before))
+	before := int64(first.BytesTotal) - int64(first.Size)
+	out.Bytes = int64(last.BytesTotal) - before
+	clean := max(0, p.SizeBytes()-(int64(end.BytesTotal)-before))
 	if out.Bytes <= 0 {
 		return Cleanable{}, nil
 	}
@@ -73,10 +74,10 @@ func (p *Partition) Cleanable(o CompactOptions) (out Cleanable, err error) {
 	return out, nil
 }
 
-func (p *Partition) decodeIndex(it *pebble.Iterator, e *indexEntry) error {
+func (p *Partition) decodeIndex(it *pebble.Iterator, e *layout.IndexEntry) error {
 	v, err := it.ValueAndErr()
 	if err == nil {
-		err = e.decode(v)
+		err = e.Decode(v)
 	}
 	if err != nil {
 		return &CorruptBatchError{p.id, keys.EntryOffset(it.Key()), err}

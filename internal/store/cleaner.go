@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // Compaction rewrites the log in chunks. A chunk ends at any of these limits, so that appends and
@@ -58,14 +59,14 @@ type cleaner struct {
 type edit struct {
 	at    base.Offset
 	batch []byte // nil: delete the batch
-	entry indexEntry
+	entry layout.IndexEntry
 
 	removedBytes   int32
 	removedRecords int32
 }
 
 // removesMarker reports whether the edit deletes a transaction marker.
-func (e *edit) removesMarker() bool { return e.batch == nil && e.entry.txn.isMarker() }
+func (e *edit) removesMarker() bool { return e.batch == nil && e.entry.Txn.IsMarker() }
 
 func (c *cleaner) run(ctx context.Context) error {
 	upTo, err := c.cleanableEnd()
@@ -198,7 +199,7 @@ func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 			return read < c.chunkBytes, nil
 		}
 		e := edit{at: b.at, batch: out, entry: *b.entry}
-		e.entry.size, e.entry.records = int32(len(out)), 0
+		e.entry.Size, e.entry.Records = int32(len(out)), 0
 		if out == nil {
 			removed++
 		} else {
@@ -206,10 +207,10 @@ func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 			if err != nil {
 				return false, p.readError(b.at, err)
 			}
-			e.entry.records = h.NumRecords
+			e.entry.Records = h.NumRecords
 		}
-		e.removedBytes = b.entry.size - e.entry.size
-		e.removedRecords = b.entry.records - e.entry.records
+		e.removedBytes = b.entry.Size - e.entry.Size
+		e.removedRecords = b.entry.Records - e.entry.Records
 		edits = append(edits, e)
 		written += int64(len(out))
 		next = b.header.NextOffset()
@@ -322,11 +323,11 @@ func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 	}
 	removes := slices.ContainsFunc(edits, func(e edit) bool { return e.batch == nil })
 	markers := slices.ContainsFunc(edits, func(e edit) bool { return e.removesMarker() })
-	return p.change(func(b *pebble.Batch, st *partitionState) error {
+	return p.change(func(b *pebble.Batch, st *layout.PartitionState) error {
 		if err := c.replaced(); err != nil {
 			return err
 		}
-		st.compactedTo = max(st.compactedTo, compactedTo)
+		st.CompactedTo = max(st.CompactedTo, compactedTo)
 		if len(edits) == 0 {
 			return p.storeTombstonesTo(b, st)
 		}
@@ -340,15 +341,15 @@ func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 			e := &edits[i]
 			key, index := keys.Entry(keys.KindData, p.id, e.at), keys.Entry(keys.KindIndex, p.id, e.at)
 			if p.sh != nil {
-				if e.entry.lastOffset(e.at) < st.logStart {
+				if e.entry.LastOffset(e.at) < st.LogStart {
 					continue // trimmed by a Raft command since it was read
 				}
-				key = keys.Position(p.id, e.entry.position)
+				key = keys.Position(p.id, e.entry.Position)
 			}
 			var err error
 			if e.batch == nil {
 				err = errors.Join(b.Delete(key, nil), b.Delete(index, nil))
-				if e.entry.txn == txnAbort {
+				if e.entry.Txn == layout.TxnAbort {
 					err = errors.Join(err, b.Delete(keys.Entry(keys.KindAborted, p.id, e.at), nil))
 				}
 			} else {
@@ -358,7 +359,7 @@ func (c *cleaner) commit(edits []edit, compactedTo base.Offset) error {
 			if err != nil {
 				return err
 			}
-			st.rewritten(int64(e.removedBytes), int64(e.removedRecords))
+			st.RecordRewrite(int64(e.removedBytes), int64(e.removedRecords))
 		}
 		if err := p.storeTombstonesTo(b, st); err != nil {
 			return err

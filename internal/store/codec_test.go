@@ -14,46 +14,47 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
 var update = flag.Bool("store.update", false, "rewrite the golden files of the on-disk format")
 
 // golden returns values whose encoding must never change, because stored data must stay readable.
-func golden() (entries map[string]indexEntry, states map[string]partitionState, producers map[string]*producerTable) {
-	entries = map[string]indexEntry{
-		"entry-zero": {producerID: -1, producerEpoch: -1, baseSequence: -1},
-		"entry-plain": {lastOffsetDelta: 9, records: 10, size: 1000, epoch: 3, maxTimestamp: 1_700_000_000_000,
-			bytesTotal: 123_456, recordsTotal: 789, producerID: -1, producerEpoch: -1, baseSequence: -1},
-		"entry-producer": {lastOffsetDelta: 300, records: 200, size: 70_000, epoch: -1, maxTimestamp: -1,
-			bytesTotal: 1 << 40, recordsTotal: 1 << 33, producerID: 4000, producerEpoch: 7, baseSequence: 99},
-		"entry-max": {lastOffsetDelta: math.MaxInt32, records: math.MaxInt32, size: math.MaxInt32, epoch: math.MaxInt32 - 1,
-			maxTimestamp: math.MaxInt64, bytesTotal: math.MaxInt64, recordsTotal: math.MaxInt64,
-			producerID: math.MaxInt64, producerEpoch: math.MaxInt16, baseSequence: math.MaxInt32},
-		"entry-replicated": {lastOffsetDelta: 9, records: 10, size: 1000, epoch: 3, maxTimestamp: 1_700_000_000_000,
-			bytesTotal: 123_456, recordsTotal: 789, producerID: -1, producerEpoch: -1, baseSequence: -1,
-			position: 70_000, appendedAt: 1_700_000_000_123},
-		"entry-replicated-max": {lastOffsetDelta: math.MaxInt32, records: math.MaxInt32, size: math.MaxInt32, epoch: math.MaxInt32 - 1,
-			maxTimestamp: math.MaxInt64, bytesTotal: math.MaxInt64, recordsTotal: math.MaxInt64,
-			producerID: math.MaxInt64, producerEpoch: math.MaxInt16, baseSequence: math.MaxInt32,
-			position: math.MaxUint64, appendedAt: math.MinInt64},
-		"entry-transactional": {lastOffsetDelta: 9, records: 10, size: 1000, epoch: 3, maxTimestamp: 1_700_000_000_000,
-			bytesTotal: 123_456, recordsTotal: 789, producerID: 4000, producerEpoch: 7, baseSequence: 99, txn: txnData},
-		"entry-group-offsets": {size: 100, epoch: 3, producerID: 4000, producerEpoch: 7, baseSequence: -1, txn: txnPlain},
-		"entry-abort":         {records: 1, size: 78, epoch: 3, producerID: 4000, producerEpoch: 8, baseSequence: -1, txn: txnAbort, coordinatorEpoch: 300},
-		"entry-commit-max": {lastOffsetDelta: math.MaxInt32, records: math.MaxInt32, size: math.MaxInt32, epoch: math.MaxInt32 - 1,
-			maxTimestamp: math.MaxInt64, bytesTotal: math.MaxInt64, recordsTotal: math.MaxInt64,
-			producerID: math.MaxInt64, producerEpoch: math.MaxInt16, baseSequence: -1, txn: txnCommit, coordinatorEpoch: math.MinInt32,
-			position: math.MaxUint64, appendedAt: math.MinInt64},
+func golden() (entries map[string]layout.IndexEntry, states map[string]layout.PartitionState, producers map[string]*producerTable) {
+	entries = map[string]layout.IndexEntry{
+		"entry-zero": {ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1},
+		"entry-plain": {LastOffsetDelta: 9, Records: 10, Size: 1000, Epoch: 3, MaxTimestamp: 1_700_000_000_000,
+			BytesTotal: 123_456, RecordsTotal: 789, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1},
+		"entry-producer": {LastOffsetDelta: 300, Records: 200, Size: 70_000, Epoch: -1, MaxTimestamp: -1,
+			BytesTotal: 1 << 40, RecordsTotal: 1 << 33, ProducerID: 4000, ProducerEpoch: 7, BaseSequence: 99},
+		"entry-max": {LastOffsetDelta: math.MaxInt32, Records: math.MaxInt32, Size: math.MaxInt32, Epoch: math.MaxInt32 - 1,
+			MaxTimestamp: math.MaxInt64, BytesTotal: math.MaxInt64, RecordsTotal: math.MaxInt64,
+			ProducerID: math.MaxInt64, ProducerEpoch: math.MaxInt16, BaseSequence: math.MaxInt32},
+		"entry-replicated": {LastOffsetDelta: 9, Records: 10, Size: 1000, Epoch: 3, MaxTimestamp: 1_700_000_000_000,
+			BytesTotal: 123_456, RecordsTotal: 789, ProducerID: -1, ProducerEpoch: -1, BaseSequence: -1,
+			Position: 70_000, AppendedAt: 1_700_000_000_123},
+		"entry-replicated-max": {LastOffsetDelta: math.MaxInt32, Records: math.MaxInt32, Size: math.MaxInt32, Epoch: math.MaxInt32 - 1,
+			MaxTimestamp: math.MaxInt64, BytesTotal: math.MaxInt64, RecordsTotal: math.MaxInt64,
+			ProducerID: math.MaxInt64, ProducerEpoch: math.MaxInt16, BaseSequence: math.MaxInt32,
+			Position: math.MaxUint64, AppendedAt: math.MinInt64},
+		"entry-transactional": {LastOffsetDelta: 9, Records: 10, Size: 1000, Epoch: 3, MaxTimestamp: 1_700_000_000_000,
+			BytesTotal: 123_456, RecordsTotal: 789, ProducerID: 4000, ProducerEpoch: 7, BaseSequence: 99, Txn: layout.TxnData},
+		"entry-group-offsets": {Size: 100, Epoch: 3, ProducerID: 4000, ProducerEpoch: 7, BaseSequence: -1, Txn: layout.TxnPlain},
+		"entry-abort":         {Records: 1, Size: 78, Epoch: 3, ProducerID: 4000, ProducerEpoch: 8, BaseSequence: -1, Txn: layout.TxnAbort, CoordinatorEpoch: 300},
+		"entry-commit-max": {LastOffsetDelta: math.MaxInt32, Records: math.MaxInt32, Size: math.MaxInt32, Epoch: math.MaxInt32 - 1,
+			MaxTimestamp: math.MaxInt64, BytesTotal: math.MaxInt64, RecordsTotal: math.MaxInt64,
+			ProducerID: math.MaxInt64, ProducerEpoch: math.MaxInt16, BaseSequence: -1, Txn: layout.TxnCommit, CoordinatorEpoch: math.MinInt32,
+			Position: math.MaxUint64, AppendedAt: math.MinInt64},
 	}
-	states = map[string]partitionState{
+	states = map[string]layout.PartitionState{
 		"state-zero": {},
-		"state-plain": {logStart: 5, next: 500, maxTimestamp: 1_700_000_000_000, bytesTotal: 10_000, recordsTotal: 495,
-			bytesRemoved: 3000, recordsRemoved: 20, compactedTo: 400},
-		"state-max": {logStart: math.MaxInt64, next: math.MaxInt64, maxTimestamp: math.MinInt64, bytesTotal: math.MaxInt64,
-			recordsTotal: math.MaxInt64, bytesRemoved: math.MaxInt64, recordsRemoved: math.MaxInt64, compactedTo: math.MaxInt64},
-		"state-replicated": {logStart: 5, next: 500, maxTimestamp: 1_700_000_000_000, bytesTotal: 10_000, recordsTotal: 495,
-			bytesRemoved: 3000, recordsRemoved: 20, compactedTo: 400, shard: 16, epoch: 7, appendedAt: 1_700_000_000_123},
+		"state-plain": {LogStart: 5, Next: 500, MaxTimestamp: 1_700_000_000_000, BytesTotal: 10_000, RecordsTotal: 495,
+			BytesRemoved: 3000, RecordsRemoved: 20, CompactedTo: 400},
+		"state-max": {LogStart: math.MaxInt64, Next: math.MaxInt64, MaxTimestamp: math.MinInt64, BytesTotal: math.MaxInt64,
+			RecordsTotal: math.MaxInt64, BytesRemoved: math.MaxInt64, RecordsRemoved: math.MaxInt64, CompactedTo: math.MaxInt64},
+		"state-replicated": {LogStart: 5, Next: 500, MaxTimestamp: 1_700_000_000_000, BytesTotal: 10_000, RecordsTotal: 495,
+			BytesRemoved: 3000, RecordsRemoved: 20, CompactedTo: 400, Shard: 16, Epoch: 7, AppendedAt: 1_700_000_000_123},
 	}
 	one := &producerTable{}
 	for i := range int32(7) {
@@ -67,8 +68,8 @@ func golden() (entries map[string]indexEntry, states map[string]partitionState, 
 	}
 	transactional := &producerTable{}
 	transactional.record(5, 0, 0, 1, 0, 1_700_000_000_000)
-	transactional.trackBatch(1, &indexEntry{producerID: 7, producerEpoch: 1, txn: txnData}, 1_700_000_000_001)
-	transactional.trackBatch(3, &indexEntry{producerID: 8, producerEpoch: 3, baseSequence: -1, txn: txnAbort, coordinatorEpoch: 4}, 1_700_000_000_003)
+	transactional.trackBatch(1, &layout.IndexEntry{ProducerID: 7, ProducerEpoch: 1, Txn: layout.TxnData}, 1_700_000_000_001)
+	transactional.trackBatch(3, &layout.IndexEntry{ProducerID: 8, ProducerEpoch: 3, BaseSequence: -1, Txn: layout.TxnAbort, CoordinatorEpoch: 4}, 1_700_000_000_003)
 	producers = map[string]*producerTable{"producers-none": {}, "producers-one": one, "producers-wrapped": wrapped, "producers-several": several,
 		"producers-transactional": transactional}
 	return entries, states, producers
@@ -91,17 +92,17 @@ func goldenBytes(t *testing.T, name string, encoded []byte) {
 func TestGoldenBytes(t *testing.T) {
 	entries, states, producers := golden()
 	for name, want := range entries {
-		b := want.appendTo(nil)
+		b := want.AppendTo(nil)
 		goldenBytes(t, name, b)
-		var got indexEntry
-		require.NoError(t, got.decode(b))
+		var got layout.IndexEntry
+		require.NoError(t, got.Decode(b))
 		require.Equal(t, want, got)
 	}
 	for name, want := range states {
-		b := want.encode()
+		b := want.Encode()
 		goldenBytes(t, name, b)
-		var got partitionState
-		require.NoError(t, got.decode(b))
+		var got layout.PartitionState
+		require.NoError(t, got.Decode(b))
 		require.Equal(t, want, got)
 	}
 	for name, want := range producers {
@@ -119,17 +120,17 @@ func TestGoldenBytes(t *testing.T) {
 		require.Equal(t, want.txns.open, got.txns.open)
 	}
 	for name, want := range goldenRaft() {
-		b := want.appendTo(nil)
-		require.Len(t, b, want.size())
+		b := want.AppendTo(nil)
+		require.Len(t, b, want.Size())
 		goldenBytes(t, name, b)
-		var got raftEntry
-		require.NoError(t, got.decode(b))
+		var got layout.RaftEntry
+		require.NoError(t, got.Decode(b))
 		require.Equal(t, want, got)
 	}
-	goldenBytes(t, "raft-snapshot", encodeRaftSnapshot(300, []byte("meta")))
-	goldenBytes(t, "raft-start", encodeRaftStart(300, 299))
-	goldenBytes(t, "shard-record", (&shardRecord{applied: 300}).encode())
-	goldenBytes(t, "shard-record-importing", (&shardRecord{applied: 300, importing: true}).encode())
+	goldenBytes(t, "raft-snapshot", layout.EncodeRaftSnapshot(300, []byte("meta")))
+	goldenBytes(t, "raft-start", layout.EncodeRaftStart(300, 299))
+	goldenBytes(t, "shard-record", (&layout.ShardRecord{Applied: 300}).Encode())
+	goldenBytes(t, "shard-record-importing", (&layout.ShardRecord{Applied: 300, Importing: true}).Encode())
 	goldenBytes(t, "key-raft-state", keys.RaftMeta(16, 3, keys.RaftState))
 	goldenBytes(t, "key-raft-entry", keys.RaftEntry(16, 3, 258))
 	goldenBytes(t, "key-shard", keys.Shard(keys.KindShard, 16))
@@ -143,10 +144,10 @@ func TestGoldenBytes(t *testing.T) {
 	goldenBytes(t, "key-setting", keys.Meta("topic/a"))
 	goldenBytes(t, "key-value", keys.Value(3, 258, 772))
 	goldenBytes(t, "key-aborted", keys.Entry(keys.KindAborted, 258, 772))
-	aborted := abortedEntry{producer: 4000, first: 300, stable: 70_000}
-	goldenBytes(t, "aborted", aborted.encode())
-	var same abortedEntry
-	require.NoError(t, same.decode(aborted.encode()))
+	aborted := layout.Aborted{Producer: 4000, First: 300, Stable: 70_000}
+	goldenBytes(t, "aborted", aborted.Encode())
+	var same layout.Aborted
+	require.NoError(t, same.Decode(aborted.Encode()))
 	require.Equal(t, aborted, same)
 	ref := vlog.Ref{File: 3, Offset: 258, Size: 70_000, Head: 0x01020304}
 	b := make([]byte, vlog.RefLen)
@@ -158,58 +159,58 @@ func TestGoldenBytes(t *testing.T) {
 }
 
 // goldenRaft returns sample Raft log entries.
-func goldenRaft() map[string]raftEntry {
-	return map[string]raftEntry{
-		"raft-entry-empty":   {head: []byte{}},
-		"raft-entry-head":    {head: []byte("head")},
-		"raft-entry-payload": {hasPayload: true, partition: 300, payloadSize: 70_000, payloadCRC: 0x01020304, head: []byte("head")},
-		"raft-entry-max":     {hasPayload: true, partition: math.MaxUint64, payloadSize: math.MaxInt32, payloadCRC: math.MaxUint32, head: []byte{}},
+func goldenRaft() map[string]layout.RaftEntry {
+	return map[string]layout.RaftEntry{
+		"raft-entry-empty":   {Head: []byte{}},
+		"raft-entry-head":    {Head: []byte("head")},
+		"raft-entry-payload": {HasPayload: true, Partition: 300, PayloadSize: 70_000, PayloadCRC: 0x01020304, Head: []byte("head")},
+		"raft-entry-max":     {HasPayload: true, Partition: math.MaxUint64, PayloadSize: math.MaxInt32, PayloadCRC: math.MaxUint32, Head: []byte{}},
 	}
 }
 
 func FuzzRaftEntry(f *testing.F) {
 	for _, e := range goldenRaft() {
-		f.Add(e.appendTo(nil))
+		f.Add(e.AppendTo(nil))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var e, again raftEntry
-		if e.decode(b) != nil {
+		var e, again layout.RaftEntry
+		if e.Decode(b) != nil {
 			return
 		}
-		out := e.appendTo(nil)
-		if len(out) != e.size() || len(out) > len(b) {
-			t.Fatalf("%d bytes became %d, size says %d", len(b), len(out), e.size())
+		out := e.AppendTo(nil)
+		if len(out) != e.Size() || len(out) > len(b) {
+			t.Fatalf("%d bytes became %d, size says %d", len(b), len(out), e.Size())
 		}
-		if err := again.decode(out); err != nil || !bytes.Equal(again.head, e.head) || again.partition != e.partition ||
-			again.payloadSize != e.payloadSize || again.payloadCRC != e.payloadCRC || again.hasPayload != e.hasPayload {
+		if err := again.Decode(out); err != nil || !bytes.Equal(again.Head, e.Head) || again.Partition != e.Partition ||
+			again.PayloadSize != e.PayloadSize || again.PayloadCRC != e.PayloadCRC || again.HasPayload != e.HasPayload {
 			t.Fatalf("%+v became %+v, %v", e, again, err)
 		}
-		if e.hasPayload != (e.payloadSize > 0) || len(e.head) > len(b) {
+		if e.HasPayload != (e.PayloadSize > 0) || len(e.Head) > len(b) {
 			t.Fatalf("impossible %+v", e)
 		}
 	})
 }
 
 func FuzzRaftRecords(f *testing.F) {
-	f.Add(encodeRaftSnapshot(300, []byte("meta")))
-	f.Add(encodeRaftStart(300, 299))
-	f.Add((&shardRecord{applied: 300, importing: true}).encode())
+	f.Add(layout.EncodeRaftSnapshot(300, []byte("meta")))
+	f.Add(layout.EncodeRaftStart(300, 299))
+	f.Add((&layout.ShardRecord{Applied: 300, Importing: true}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if index, meta, err := decodeRaftSnapshot(b); err == nil {
-			i, m, err := decodeRaftSnapshot(encodeRaftSnapshot(index, meta))
+		if index, meta, err := layout.DecodeRaftSnapshot(b); err == nil {
+			i, m, err := layout.DecodeRaftSnapshot(layout.EncodeRaftSnapshot(index, meta))
 			if err != nil || i != index || !bytes.Equal(m, meta) {
 				t.Fatalf("%d %x became %d %x, %v", index, meta, i, m, err)
 			}
 		}
-		if first, applied, err := decodeRaftStart(b); err == nil {
-			fi, a, err := decodeRaftStart(encodeRaftStart(first, applied))
+		if first, applied, err := layout.DecodeRaftStart(b); err == nil {
+			fi, a, err := layout.DecodeRaftStart(layout.EncodeRaftStart(first, applied))
 			if err != nil || fi != first || a != applied || a >= fi {
 				t.Fatalf("%d %d became %d %d, %v", first, applied, fi, a, err)
 			}
 		}
-		var r, again shardRecord
-		if r.decode(b) == nil {
-			if err := again.decode(r.encode()); err != nil || again != r {
+		var r, again layout.ShardRecord
+		if r.Decode(b) == nil {
+			if err := again.Decode(r.Encode()); err != nil || again != r {
 				t.Fatalf("%+v became %+v, %v", r, again, err)
 			}
 		}
@@ -222,31 +223,31 @@ func FuzzRaftRecords(f *testing.F) {
 func FuzzIndexEntry(f *testing.F) {
 	entries, _, _ := golden()
 	for _, e := range entries {
-		f.Add(e.appendTo(nil))
+		f.Add(e.AppendTo(nil))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var e, again indexEntry
-		if e.decode(b) != nil {
+		var e, again layout.IndexEntry
+		if e.Decode(b) != nil {
 			return
 		}
-		out := e.appendTo(nil)
-		if err := again.decode(out); err != nil || again != e || len(out) > len(b) || len(out) > 128 {
+		out := e.AppendTo(nil)
+		if err := again.Decode(out); err != nil || again != e || len(out) > len(b) || len(out) > 128 {
 			t.Fatalf("%+v became %+v, %v", e, again, err)
 		}
-		if e.lastOffsetDelta < 0 || e.records < 0 || e.size < 0 || e.epoch < -1 || e.producerID < -1 {
+		if e.LastOffsetDelta < 0 || e.Records < 0 || e.Size < 0 || e.Epoch < -1 || e.ProducerID < -1 {
 			t.Fatalf("impossible %+v", e)
 		}
 	})
 }
 
 func FuzzAbortedTransaction(f *testing.F) {
-	f.Add((&abortedEntry{producer: 4000, first: 300, stable: 70_000}).encode())
+	f.Add((&layout.Aborted{Producer: 4000, First: 300, Stable: 70_000}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var e, again abortedEntry
-		if e.decode(b) != nil {
+		var e, again layout.Aborted
+		if e.Decode(b) != nil {
 			return
 		}
-		if err := again.decode(e.encode()); err != nil || again != e || e.producer < 0 || e.first < 0 || e.stable < 0 {
+		if err := again.Decode(e.Encode()); err != nil || again != e || e.Producer < 0 || e.First < 0 || e.Stable < 0 {
 			t.Fatalf("%+v became %+v, %v", e, again, err)
 		}
 	})
@@ -255,17 +256,17 @@ func FuzzAbortedTransaction(f *testing.F) {
 func FuzzPartitionState(f *testing.F) {
 	_, states, _ := golden()
 	for _, s := range states {
-		f.Add(s.encode())
+		f.Add(s.Encode())
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var s, again partitionState
-		if s.decode(b) != nil {
+		var s, again layout.PartitionState
+		if s.Decode(b) != nil {
 			return
 		}
-		if err := again.decode(s.encode()); err != nil || again != s {
+		if err := again.Decode(s.Encode()); err != nil || again != s {
 			t.Fatalf("%+v became %+v, %v", s, again, err)
 		}
-		if s.logStart < 0 || s.next < 0 || s.compactedTo < 0 {
+		if s.LogStart < 0 || s.Next < 0 || s.CompactedTo < 0 {
 			t.Fatalf("impossible %+v", s)
 		}
 	})
@@ -297,7 +298,7 @@ func FuzzProducerTable(f *testing.F) {
 			// The decoded table must be usable without a panic.
 			_, _ = p.check(1, id, e.epoch, 0, 1)
 			p.record(id, e.epoch, 5, 1, next, 0)
-			p.trackBatch(next, &indexEntry{producerID: id, producerEpoch: e.epoch, baseSequence: -1, txn: txnCommit}, 0)
+			p.trackBatch(next, &layout.IndexEntry{ProducerID: id, ProducerEpoch: e.epoch, BaseSequence: -1, Txn: layout.TxnCommit}, 0)
 		}
 		if err := p.valid(); err != nil {
 			t.Fatal(err)
@@ -321,14 +322,14 @@ func TestDecodersRequireExactInput(t *testing.T) {
 		require.Error(t, decode(other))
 	}
 	for _, e := range entries {
-		check(e.appendTo(nil), new(indexEntry).decode)
+		check(e.AppendTo(nil), new(layout.IndexEntry).Decode)
 	}
 	for _, s := range states {
-		check(s.encode(), new(partitionState).decode)
+		check(s.Encode(), new(layout.PartitionState).Decode)
 	}
-	check(encodeRaftStart(300, 299), func(b []byte) error { _, _, err := decodeRaftStart(b); return err })
-	check((&shardRecord{applied: 300}).encode(), new(shardRecord).decode)
-	check((&abortedEntry{producer: 4000, first: 300, stable: 70_000}).encode(), new(abortedEntry).decode)
+	check(layout.EncodeRaftStart(300, 299), func(b []byte) error { _, _, err := layout.DecodeRaftStart(b); return err })
+	check((&layout.ShardRecord{Applied: 300}).Encode(), new(layout.ShardRecord).Decode)
+	check((&layout.Aborted{Producer: 4000, First: 300, Stable: 70_000}).Encode(), new(layout.Aborted).Decode)
 	for _, p := range producers {
 		check(p.encode(9), func(b []byte) error { _, err := new(producerTable).decode(b); return err })
 	}

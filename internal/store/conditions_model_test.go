@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // lastRecord returns the offset of the last committed record, including removed ones.
@@ -57,7 +58,7 @@ func (m *txnModel) checkLastRecord(p *Partition) error {
 
 // expect sometimes adds a condition on the last record to a request, usually a valid one.
 func (x *raftTxnRun) expect(m *txnModel, q *txnRequest) {
-	if q.kind != txnData || q.holds || x.r.IntN(4) > 0 {
+	if q.kind != layout.TxnData || q.holds || x.r.IntN(4) > 0 {
 		return
 	}
 	var u UpdateConditions // a repeated request shares its conditions

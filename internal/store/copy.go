@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
@@ -130,8 +131,8 @@ func (s *Store) TrimCopied(id base.PartitionID, to base.Offset) error {
 // start offset to logStart, if that is higher; records below it are unreadable.
 func (c *Copier) Begin(have *CopiedPartition, logStart base.Offset) {
 	c.p, c.lastAppendTime = have.p, 0
-	st := &c.p.app.partitionState
-	st.logStart = max(st.logStart, logStart)
+	st := &c.p.app.PartitionState
+	st.LogStart = max(st.LogStart, logStart)
 	for _, e := range c.p.app.producers.entries {
 		c.lastAppendTime = max(c.lastAppendTime, e.lastTimestamp)
 	}
@@ -150,13 +151,13 @@ func (c *Copier) Add(batch []byte) (err error) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	app, at := &c.p.app, h.BaseOffset
-	if at < app.next {
-		return &CorruptBatchError{c.p.id, at, fmt.Errorf("overlaps the previous batch, which ends at %d", app.next)}
+	if at < app.Next {
+		return &CorruptBatchError{c.p.id, at, fmt.Errorf("overlaps the previous batch, which ends at %d", app.Next)}
 	}
 	a := Append{Batch: batch, Header: h, Partition: c.p}
 	kind, marker, err := a.transactional()
 	if h.IsControl() && h.NumRecords == 0 { // compaction removed the marker record and all of its transaction
-		kind, err = txnCommit, nil
+		kind, err = layout.TxnCommit, nil
 	}
 	marker.CoordinatorEpoch = 0 // the coordinators of a standalone Log use epoch 0
 	idempotent := false
@@ -169,10 +170,10 @@ func (c *Copier) Add(batch []byte) (err error) {
 	if err := c.data(at, batch); err != nil {
 		return err
 	}
-	app.next, app.epoch = at, h.LeaderEpoch
+	app.Next, app.Epoch = at, h.LeaderEpoch
 	e := app.extend(&h, len(batch), idempotent)
-	e.ofTransaction(kind, &h, marker)
-	c.buf = e.appendTo(c.buf[:0])
+	e.SetTransaction(kind, &h, marker)
+	c.buf = e.AppendTo(c.buf[:0])
 	if err := c.table(keys.KindIndex).set(keys.Entry(keys.KindIndex, c.p.id, at), c.buf); err != nil {
 		return err
 	}
@@ -180,12 +181,12 @@ func (c *Copier) Add(batch []byte) (err error) {
 	// The append time is unknown. Clamp the timestamp between the previous batch's time and now.
 	c.lastAppendTime = max(c.lastAppendTime, min(h.MaxTimestamp, c.s.opts.Clock.Now().UnixMilli()))
 	app.producers.trackBatch(at, &e, c.lastAppendTime)
-	if kind == txnAbort && first >= 0 {
-		x := abortedEntry{marker: at, producer: h.ProducerID, first: first, stable: app.next}
+	if kind == layout.TxnAbort && first >= 0 {
+		x := layout.Aborted{Marker: at, Producer: h.ProducerID, First: first, Stable: app.Next}
 		if open := app.producers.txns.unstable(); open >= 0 {
-			x.stable = open
+			x.Stable = open
 		}
-		if err := c.table(keys.KindAborted).set(keys.Entry(keys.KindAborted, c.p.id, at), x.encode()); err != nil {
+		if err := c.table(keys.KindAborted).set(keys.Entry(keys.KindAborted, c.p.id, at), x.Encode()); err != nil {
 			return err
 		}
 	}
@@ -223,10 +224,10 @@ type CopiedEnd struct {
 // that is higher.
 func (c *Copier) End(end base.Offset) (e CopiedEnd, err error) {
 	app := &c.p.app
-	app.next = max(app.next, end)
+	app.Next = max(app.Next, end)
 	err = c.state()
 	c.p = nil
-	e.Open, e.LeaderEpoch = len(app.producers.txns.open) > 0, app.epoch
+	e.Open, e.LeaderEpoch = len(app.producers.txns.open) > 0, app.Epoch
 	for id := range app.producers.entries {
 		e.HighestProducerID = max(e.HighestProducerID, id)
 	}
@@ -237,8 +238,8 @@ func (c *Copier) End(end base.Offset) (e CopiedEnd, err error) {
 func (c *Copier) state() error {
 	app := &c.p.app
 	return errors.Join(
-		c.table(keys.KindState).set(keys.Partition(keys.KindState, c.p.id), app.partitionState.encode()),
-		c.table(keys.KindProducers).set(keys.Partition(keys.KindProducers, c.p.id), app.producers.encode(app.next)),
+		c.table(keys.KindState).set(keys.Partition(keys.KindState, c.p.id), app.PartitionState.Encode()),
+		c.table(keys.KindProducers).set(keys.Partition(keys.KindProducers, c.p.id), app.producers.encode(app.Next)),
 	)
 }
 

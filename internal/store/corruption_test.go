@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -157,7 +158,7 @@ func outcome(t *testing.T, fl files, h []history) (prefix int, err error) {
 				at = head.NextOffset()
 			}
 		}
-		if err := p.scanIndex(0, p.HighWatermark(), func(base.Offset, *indexEntry) bool { return true }); err != nil {
+		if err := p.scanIndex(0, p.HighWatermark(), func(base.Offset, *layout.IndexEntry) bool { return true }); err != nil {
 			return 0, err
 		}
 		if _, _, err := p.OffsetForTime(500); err != nil {

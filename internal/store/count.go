@@ -1,6 +1,9 @@
 package store
 
-import "github.com/leatlog/leat/internal/base"
+import (
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/layout"
+)
 
 // countBatchesMax limits the index entries that CountRecords reads.
 const countBatchesMax = 10_000
@@ -17,20 +20,20 @@ func (p *Partition) CountRecords(from, to base.Offset, committed bool) (n, open 
 	}
 	n, next, batches := int64(to-from), base.NoOffset, 0
 	unended := make(map[int64]int64) // the records of each producer's transaction
-	err = p.scanIndex(from, to, func(at base.Offset, e *indexEntry) bool {
+	err = p.scanIndex(from, to, func(at base.Offset, e *layout.IndexEntry) bool {
 		if next == base.NoOffset {
 			next = at
 		}
-		records := int64(e.records)
-		if e.txn.isMarker() {
-			if records = 0; committed && e.txn != txnCommit {
-				n -= unended[e.producerID]
+		records := int64(e.Records)
+		if e.Txn.IsMarker() {
+			if records = 0; committed && e.Txn != layout.TxnCommit {
+				n -= unended[e.ProducerID]
 			}
-			delete(unended, e.producerID)
-		} else if e.txn == txnData {
-			unended[e.producerID] += records
+			delete(unended, e.ProducerID)
+		} else if e.Txn == layout.TxnData {
+			unended[e.ProducerID] += records
 		}
-		end := e.lastOffset(at) + 1
+		end := e.LastOffset(at) + 1
 		n, next, batches = n+records-int64(end-next), end, batches+1
 		return batches < countBatchesMax
 	})

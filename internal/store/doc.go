@@ -60,14 +60,6 @@
 //   - Retention may advance past the start of an open transaction. The transaction stays open, and
 //     the last stable offset is then the log start offset.
 //
-// An aborted transaction is encoded as
-//
-//	version  1 byte    1
-//	uvarint  producer ID
-//	uvarint  first offset
-//	uvarint  last stable offset after the marker: no transaction that ends later has
-//	         records below it
-//
 // # Replicated partitions
 //
 // A shard is a Raft group that replicates partitions. The store holds its Raft log, and stores the
@@ -92,7 +84,8 @@
 //
 // # Keys
 //
-// Integers are big-endian, so that a partition is one range in offset order.
+// Integers are big-endian, so that a partition is one range in offset order. Package keys encodes
+// the keys, and package layout the values.
 //
 //	kind  key                        value
 //	0x01  name                       node setting: format, topics, producer IDs
@@ -132,15 +125,6 @@
 // in a replicated partition. Batches written before a partition became replicated (see AdoptShard)
 // stay at their base offsets, which are below all Raft indexes.
 //
-// A Raft log entry is encoded as
-//
-//	version  1 byte    1
-//	flags    1 byte    bit 0: a payload is under the partition's data key
-//	uvarint  partition                                   (flag bit 0)
-//	uvarint  payload size                                (flag bit 0)
-//	4 bytes  CRC-32C of the payload, big-endian          (flag bit 0)
-//	the rest           entry data, opaque to the store
-//
 // # The value log
 //
 // A large batch is stored in a value log file, and its data key holds a reference:
@@ -159,49 +143,7 @@
 // Other values under 0x07 go to Pebble's blob files, which compactions rewrite only in a large store
 // with many partitions; see blobMerger.
 //
-// # The index
-//
-// Index entries are small and are stored inline in sstables. Recovery, timestamp lookup, retention
-// and producer state use them instead of reading batches:
-//
-//	version  1 byte    1
-//	flags    1 byte    bit 0: producer fields follow; bit 1: position fields follow;
-//	                   bit 2: transaction fields follow
-//	uvarint  last offset delta
-//	uvarint  records in the batch
-//	uvarint  batch size
-//	uvarint  leader epoch + 1
-//	varint   running maximum timestamp, ms; see timeBlock
-//	uvarint  cumulative bytes appended to the partition, including this batch
-//	uvarint  cumulative records appended to the partition
-//	uvarint  producer ID, producer epoch, base sequence   (flag bit 0)
-//	uvarint  position of the data                         (flag bit 1)
-//	varint   command time, ms; never decreases            (flag bit 1)
-//	1 byte   1 transactional records, 2 the same without sequences,
-//	         3 abort marker, 4 commit marker              (flag bit 2)
-//	uvarint  producer ID, producer epoch                  (for 2, 3 and 4)
-//	varint   coordinator epoch                            (for 3 and 4)
-//
-// # Rows
-//
-// A row (see KeepRows) is encoded as
-//
-//	version  1 byte    1
-//	flags    1 byte    bit 0: the key was deleted; bit 1: headers follow
-//	8 bytes  offset of the record
-//	8 bytes  base offset of its batch, or of the marker that committed it
-//	8 bytes  timestamp, ms
-//	uvarint  header count, header bytes, headers as in the record (flag bit 1)
-//	the rest           the value
-//
-// A partition's row state is encoded as
-//
-//	version  1 byte    1
-//	flags    1 byte    bit 0: corruption was found, rows must be rebuilt; bit 1: the last field is present
-//	uvarint  offset up to which preexisting records have been materialized
-//	uvarint  end offset of the preexisting records, stored before rows were enabled
-//	uvarint  a log start offset below which no row exists
-//	uvarint  1 + base offset of the last batch or marker that changed rows (flag bit 1)
+// # Read sets
 //
 // An update's read set blocks conflicting updates until its transaction ends; see UpdateConditions.
 // It is encoded as

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // EpochAt returns the leader epoch of the batch that contains an offset or, if none does, of the
@@ -29,11 +30,11 @@ func (p *Partition) EpochAt(offset base.Offset) (epoch base.LeaderEpoch, err err
 	if !it.Last() {
 		return -1, it.Error()
 	}
-	var e indexEntry
-	if err := e.decode(it.Value()); err != nil {
+	var e layout.IndexEntry
+	if err := e.Decode(it.Value()); err != nil {
 		return -1, &CorruptBatchError{p.id, keys.EntryOffset(it.Key()), err}
 	}
-	return e.epoch, nil
+	return e.Epoch, nil
 }
 
 // EpochEnd returns the largest leader epoch at or below epoch that has batches, and its end offset:
@@ -65,11 +66,11 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 
-	var e indexEntry
+	var e layout.IndexEntry
 	var bad error
 	key := keys.Entry(keys.KindIndex, p.id, 0)
 	decode := func() bool {
-		if err := e.decode(it.Value()); err != nil {
+		if err := e.Decode(it.Value()); err != nil {
 			bad = &CorruptBatchError{p.id, keys.EntryOffset(it.Key()), err}
 		}
 		return bad == nil
@@ -84,7 +85,7 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 			bad = it.Error() // the next seek would clear the error
 			return true
 		}
-		return !decode() || e.epoch > epoch
+		return !decode() || e.Epoch > epoch
 	})
 	if bad != nil {
 		return -1, -1, bad
@@ -102,8 +103,8 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 	if !decode() {
 		return -1, -1, bad
 	}
-	if e.epoch > epoch { // the log starts within a batch of a later epoch
+	if e.Epoch > epoch { // the log starts within a batch of a later epoch
 		return epoch, lo, nil
 	}
-	return e.epoch, end, nil
+	return e.Epoch, end, nil
 }

@@ -72,9 +72,9 @@ func (k KeyRange) clone() KeyRange {
 
 // stored converts a range of a partition's row keys to a range of Pebble keys, which is bounded.
 func (k KeyRange) stored(p base.PartitionID) KeyRange {
-	to := append(keys.Partition(keys.KindRows, p), rowCommitted+1)
+	to := append(keys.Partition(keys.KindRows, p), keys.RowCommitted+1)
 	if k.To != nil {
-		to = appendRowKey(nil, p, k.To)
+		to = keys.AppendRow(nil, p, k.To)
 	}
-	return KeyRange{From: appendRowKey(nil, p, k.From), To: to, Reverse: k.Reverse}
+	return KeyRange{From: keys.AppendRow(nil, p, k.From), To: to, Reverse: k.Reverse}
 }

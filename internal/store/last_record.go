@@ -8,12 +8,13 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // A commit can depend on the offset of a partition's last committed record, which transaction markers
 // and aborted records do not change. The index cannot decide that condition: retention removes the
 // record, and replicas compact independently. So the first such commit makes the partition track the
-// offset in its partitionState. Other partitions keep their encoding and pay nothing.
+// offset in its PartitionState. Other partitions keep their encoding and pay nothing.
 
 // LastRecord is the result of reading the offset of a partition's last committed record.
 type LastRecord struct {
@@ -43,11 +44,11 @@ func (v *RowView) LastRecord(p *Partition) (last LastRecord, err error) {
 		if last.Newest, err = v.newest(p); err != nil {
 			return err
 		}
-		if last.Offset = st.lastRecord; !st.tracksLast {
+		if last.Offset = st.LastRecord; !st.TracksLast {
 			last.Offset, err = v.findLastRecord(p, last.Newest)
-			last.Offset = max(last.Offset, st.logStart-1)
+			last.Offset = max(last.Offset, st.LogStart-1)
 		}
-		v.observe(p, &storedRow{visibleAt: last.Newest}) // for Durable
+		v.observe(p, &layout.Row{VisibleAt: last.Newest}) // for Durable
 		return err
 	})
 	return last, err
@@ -55,10 +56,10 @@ func (v *RowView) LastRecord(p *Partition) (last LastRecord, err error) {
 
 // state returns the partition's stored state. The snapshot of a replica may predate the partition, or
 // have been taken during an import.
-func (v *RowView) state(p *Partition) (st partitionState, err error) {
+func (v *RowView) state(p *Partition) (st layout.PartitionState, err error) {
 	b, ok, err := v.s.getFrom(v.snapshot, keys.Partition(keys.KindState, p.id))
 	if err == nil && ok {
-		err = rowError(st.decode(b))
+		err = rowError(st.Decode(b))
 	}
 	if err != nil || p.sh == nil {
 		return st, err
@@ -66,7 +67,7 @@ func (v *RowView) state(p *Partition) (st partitionState, err error) {
 	if b, _, err = v.s.getFrom(v.snapshot, keys.Shard(keys.KindShard, p.sh.id)); err != nil {
 		return st, err
 	}
-	if rec := (shardRecord{}); !ok || rec.decode(b) == nil && rec.importing {
+	if rec := (layout.ShardRecord{}); !ok || rec.Decode(b) == nil && rec.Importing {
 		return st, ErrShardImporting
 	}
 	return st, nil
@@ -81,18 +82,18 @@ func (v *RowView) findLastRecord(p *Partition, at base.Offset) (_ base.Offset, e
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	committed := make(map[int64]bool)
-	var e indexEntry
+	var e layout.IndexEntry
 	for ok := it.Last(); ok; ok = it.Prev() {
 		if err := p.decodeIndex(it, &e); err != nil {
 			return 0, err
 		}
 		first := keys.EntryOffset(it.Key())
-		if e.lastOffset(first) < at { // the missing batch may have been a committed tombstone
+		if e.LastOffset(first) < at { // the missing batch may have been a committed tombstone
 			break
 		}
-		if e.txn.isMarker() {
-			committed[e.producerID] = e.txn == txnCommit
-		} else if e.txn == txnNone || committed[e.producerID] {
+		if e.Txn.IsMarker() {
+			committed[e.ProducerID] = e.Txn == layout.TxnCommit
+		} else if e.Txn == layout.TxnNone || committed[e.ProducerID] {
 			break
 		}
 		at = first - 1
@@ -104,7 +105,7 @@ func (v *RowView) findLastRecord(p *Partition, at base.Offset) (_ base.Offset, e
 // *RowLockedError if a transaction of another producer may still commit one. The caller owns p.app.
 func (p *Partition) checkLastRecord(last LastRecord, producer int64) error {
 	app := &p.app
-	if app.tracksLast && app.lastRecord != last.Offset || !app.tracksLast && app.next != last.Newest+1 {
+	if app.TracksLast && app.LastRecord != last.Offset || !app.TracksLast && app.Next != last.Newest+1 {
 		return ErrRowChanged
 	}
 	for _, txn := range app.producers.txns.open {
@@ -118,32 +119,32 @@ func (p *Partition) checkLastRecord(last LastRecord, producer int64) error {
 // trackLastRecord starts tracking at a LastRecord that checkLastRecord has accepted. The directory
 // must have formatLastRecords.
 func (p *Partition) trackLastRecord(b *pebble.Batch, last LastRecord) error {
-	if p.app.tracksLast {
+	if p.app.TracksLast {
 		return nil
 	}
-	p.app.tracksLast, p.app.lastRecord = true, last.Offset
-	return b.Set(keys.Partition(keys.KindState, p.id), p.app.encode(), nil)
+	p.app.TracksLast, p.app.LastRecord = true, last.Offset
+	return b.Set(keys.Partition(keys.KindState, p.id), p.app.Encode(), nil)
 }
 
 // advanceLastRecord updates the tracked offset for the new batch at offset at. It must be called
 // before the producer's state is updated.
-func (p *Partition) advanceLastRecord(b *pebble.Batch, at base.Offset, e *indexEntry) error {
+func (p *Partition) advanceLastRecord(b *pebble.Batch, at base.Offset, e *layout.IndexEntry) error {
 	app := &p.app
-	if !app.tracksLast {
+	if !app.TracksLast {
 		return nil
 	}
 	last := base.NoOffset
 	switch {
-	case e.txn == txnNone:
-		last = e.lastOffset(at)
-	case e.txn == txnCommit && app.producers.txns.isOpen(e.producerID):
-		last = app.producers.entries[e.producerID].lastOffset()
+	case e.Txn == layout.TxnNone:
+		last = e.LastOffset(at)
+	case e.Txn == layout.TxnCommit && app.producers.txns.isOpen(e.ProducerID):
+		last = app.producers.entries[e.ProducerID].lastOffset()
 	}
-	if last <= app.lastRecord {
+	if last <= app.LastRecord {
 		return nil
 	}
-	app.lastRecord = last
-	return b.Set(keys.Partition(keys.KindState, p.id), app.encode(), nil)
+	app.LastRecord = last
+	return b.Set(keys.Partition(keys.KindState, p.id), app.Encode(), nil)
 }
 
 // lastOffset returns the last offset of the producer's latest batch with sequences, or -1.

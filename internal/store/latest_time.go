@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // latestTime caches the maximum timestamp of a partition's records. It is recomputed on demand
@@ -84,7 +85,7 @@ func (t *timeScan) latest() (ms int64, found bool, err error) {
 		if !t.before(end) {
 			break
 		}
-		b.last, b.bound = t.at, t.e.maxTimestamp
+		b.last, b.bound = t.at, t.e.MaxTimestamp
 		blocks = append(blocks, b)
 		ok = t.from(end)
 	}
@@ -105,14 +106,14 @@ func (t *timeScan) latest() (ms int64, found bool, err error) {
 		if found && b.bound <= ms {
 			break
 		}
-		if !t.first(b.first, b.last, func(e *indexEntry) bool { return e.maxTimestamp >= b.bound }) {
+		if !t.first(b.first, b.last, func(e *layout.IndexEntry) bool { return e.MaxTimestamp >= b.bound }) {
 			return 0, false, t.err
 		}
 		if err := look(); err != nil {
 			return 0, false, err
 		}
 		// The record that set the bound may have been removed; then any batch may have the maximum.
-		for ok := t.before(b.last + 1); ok && t.at >= b.first && (!found || t.e.maxTimestamp > ms); ok = t.prev() {
+		for ok := t.before(b.last + 1); ok && t.at >= b.first && (!found || t.e.MaxTimestamp > ms); ok = t.prev() {
 			if err := look(); err != nil {
 				return 0, false, err
 			}

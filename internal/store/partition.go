@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // Partition is one partition's key range. Store.Partition returns one instance per ID. All methods
@@ -76,7 +77,7 @@ type Partition struct {
 
 // appendState is the state needed to append the next batch.
 type appendState struct {
-	partitionState
+	layout.PartitionState
 	appendTime    int64 // of the latest LogAppendTime batch, or 0
 	producers     producerTable
 	sinceSnapshot int
@@ -86,7 +87,7 @@ type appendState struct {
 
 // reset restores the zero state. The transaction state may be read concurrently.
 func (a *appendState) reset() {
-	a.partitionState = partitionState{}
+	a.PartitionState = layout.PartitionState{}
 	a.producers.entries, a.producers.idle = nil, nil
 	a.producers.txns.reset()
 	a.appendTime, a.sinceSnapshot, a.timeBlock, a.dropped = 0, 0, 0, false
@@ -160,16 +161,16 @@ func (p *Partition) load() error { return p.loadFrom(p.store.db) }
 
 // loadFrom reads the partition's state from the database or a Pebble snapshot.
 func (p *Partition) loadFrom(db pebble.Reader) error {
-	st := &p.app.partitionState
-	st.maxTimestamp = -1
+	st := &p.app.PartitionState
+	st.MaxTimestamp = -1
 	if v, ok, err := p.store.getFrom(db, keys.Partition(keys.KindState, p.id)); err != nil {
 		return err
 	} else if ok {
-		if err := st.decode(v); err != nil {
+		if err := st.Decode(v); err != nil {
 			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
-		if st.shard != 0 && p.sh == nil {
-			if p.sh, err = p.store.shard(st.shard); err != nil {
+		if st.Shard != 0 && p.sh == nil {
+			if p.sh, err = p.store.shard(st.Shard); err != nil {
 				return err
 			}
 			if p.sh.regressed != nil {
@@ -192,32 +193,32 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 	if err != nil {
 		return err
 	}
-	var e indexEntry
-	st.maxTimestamp = -1 // the stored maximum may belong to a removed batch
+	var e layout.IndexEntry
+	st.MaxTimestamp = -1 // the stored maximum may belong to a removed batch
 	if it.Last() {
 		last := keys.EntryOffset(it.Key())
-		if err := e.decode(it.Value()); err != nil {
+		if err := e.Decode(it.Value()); err != nil {
 			return errors.Join(&CorruptBatchError{p.id, last, err}, it.Close())
 		}
-		st.next = max(st.next, last+base.Offset(e.lastOffsetDelta)+1)
-		st.maxTimestamp, p.app.timeBlock = e.maxTimestamp, last/timeBlock
-		st.bytesTotal = max(st.bytesTotal, e.bytesTotal)
-		st.recordsTotal = max(st.recordsTotal, e.recordsTotal)
-		st.epoch = max(st.epoch, e.epoch)
-		st.appendedAt = max(st.appendedAt, e.appendedAt)
+		st.Next = max(st.Next, last+base.Offset(e.LastOffsetDelta)+1)
+		st.MaxTimestamp, p.app.timeBlock = e.MaxTimestamp, last/timeBlock
+		st.BytesTotal = max(st.BytesTotal, e.BytesTotal)
+		st.RecordsTotal = max(st.RecordsTotal, e.RecordsTotal)
+		st.Epoch = max(st.Epoch, e.Epoch)
+		st.AppendedAt = max(st.AppendedAt, e.AppendedAt)
 	} else if it.Error() != nil { // the next seek would clear the error
 		return it.Close()
 	}
 	now := p.store.opts.Clock.Now().UnixMilli()
 	for ok := it.SeekGE(keys.Entry(keys.KindIndex, p.id, snapshotTo)); ok; ok = it.Next() {
 		at := keys.EntryOffset(it.Key())
-		if err := e.decode(it.Value()); err != nil {
+		if err := e.Decode(it.Value()); err != nil {
 			return errors.Join(&CorruptBatchError{p.id, at, err}, it.Close())
 		}
 		heard := now // the actual append time is not stored
 		if p.sh != nil {
-			heard = e.appendedAt
-			p.app.producers.forgetExpired(e.producerID, heard)
+			heard = e.AppendedAt
+			p.app.producers.forgetExpired(e.ProducerID, heard)
 		}
 		p.app.producers.trackBatch(at, &e, heard)
 		p.app.sinceSnapshot++
@@ -239,21 +240,21 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 		return err
 	}
 	p.setUnstable(p.app.producers.txns.unstable())
-	p.hw.Store(int64(st.next))
-	p.logStart.Store(int64(st.logStart))
-	p.compactedTo.Store(int64(st.compactedTo))
+	p.hw.Store(int64(st.Next))
+	p.logStart.Store(int64(st.LogStart))
+	p.compactedTo.Store(int64(st.CompactedTo))
 	p.revisit.Store(revisit)
-	p.expired.to.Store(int64(st.compactedTo))
-	p.expired.basis.Store(int64(st.compactedTo))
+	p.expired.to.Store(int64(st.CompactedTo))
+	p.expired.basis.Store(int64(st.CompactedTo))
 	p.publishTotals(st)
 	return nil
 }
 
-func (p *Partition) publishTotals(st *partitionState) {
-	p.bytes.Store(st.stored())
-	p.records.Store(int64(st.recordsTotal - st.recordsRemoved))
+func (p *Partition) publishTotals(st *layout.PartitionState) {
+	p.bytes.Store(st.StoredBytes())
+	p.records.Store(int64(st.RecordsTotal - st.RecordsRemoved))
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.latest.ms = st.maxTimestamp
-	p.latest.known = st.boundsAreTimes()
+	p.latest.ms = st.MaxTimestamp
+	p.latest.known = boundsAreTimes(st)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // Peek is the partition state that is available without opening the partition.
@@ -53,20 +54,20 @@ func (s *Store) Peek(ids []base.PartitionID, fn func(i int, p Peek, err error)) 
 }
 
 func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
-	var st partitionState
+	var st layout.PartitionState
 	if v, ok, err := s.get(keys.Partition(keys.KindState, id)); err != nil {
 		return Peek{}, err
 	} else if ok {
-		if err := st.decode(v); err != nil {
+		if err := st.Decode(v); err != nil {
 			return Peek{}, fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 	}
 	oldest, latest, epoch := int64(-1), int64(-1), base.LeaderEpoch(-1)
-	var e indexEntry
+	var e layout.IndexEntry
 	decode := func() error {
 		v, err := it.ValueAndErr()
 		if err == nil {
-			err = e.decode(v)
+			err = e.Decode(v)
 		}
 		if err != nil {
 			return &CorruptBatchError{id, keys.EntryOffset(it.Key()), err}
@@ -77,24 +78,24 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 		if err := decode(); err != nil {
 			return Peek{}, err
 		}
-		oldest = e.maxTimestamp
-		if keys.EntryOffset(it.Key()) <= st.logStart {
-			epoch = e.epoch
+		oldest = e.MaxTimestamp
+		if keys.EntryOffset(it.Key()) <= st.LogStart {
+			epoch = e.Epoch
 		}
 		if it.SeekLT(keys.Entry(keys.KindIndex, id+1, 0)) && entryPartition(it.Key()) == id {
 			if err := decode(); err != nil {
 				return Peek{}, err
 			}
-			st.next = max(st.next, keys.EntryOffset(it.Key())+base.Offset(e.lastOffsetDelta)+1)
-			latest, st.maxTimestamp = e.maxTimestamp, e.maxTimestamp
-			st.bytesTotal = max(st.bytesTotal, e.bytesTotal)
-			st.recordsTotal = max(st.recordsTotal, e.recordsTotal)
+			st.Next = max(st.Next, keys.EntryOffset(it.Key())+base.Offset(e.LastOffsetDelta)+1)
+			latest, st.MaxTimestamp = e.MaxTimestamp, e.MaxTimestamp
+			st.BytesTotal = max(st.BytesTotal, e.BytesTotal)
+			st.RecordsTotal = max(st.RecordsTotal, e.RecordsTotal)
 		}
 	}
 	if err := it.Error(); err != nil {
 		return Peek{}, fmt.Errorf("reading the index: %w", err)
 	}
-	if !st.boundsAreTimes() {
+	if !boundsAreTimes(&st) {
 		var err error
 		if oldest, latest, err = s.peekTimes(id, &st); err != nil {
 			return Peek{}, err
@@ -120,20 +121,20 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 		}, nil
 	}
 	var revisit int64
-	if st.recordsTotal > st.recordsRemoved && st.compactedTo > 0 {
+	if st.RecordsTotal > st.RecordsRemoved && st.CompactedTo > 0 {
 		r, err := s.readRevisit(s.db, id, &st)
 		if err != nil {
 			return Peek{}, err
 		}
-		revisit = r.due(st.logStart)
+		revisit = r.due(st.LogStart)
 	}
 	return Peek{
 		Revisit:         revisit,
-		LogStart:        st.logStart,
-		HighWatermark:   st.next,
-		CompactedTo:     st.compactedTo,
-		Bytes:           st.stored(),
-		Records:         int64(st.recordsTotal - st.recordsRemoved),
+		LogStart:        st.LogStart,
+		HighWatermark:   st.Next,
+		CompactedTo:     st.CompactedTo,
+		Bytes:           st.StoredBytes(),
+		Records:         int64(st.RecordsTotal - st.RecordsRemoved),
 		MaxTimestamp:    latest,
 		OldestTimestamp: oldest,
 		StartEpoch:      epoch,
@@ -142,14 +143,14 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 
 // peekTimes returns the maximum timestamps of a partition's first batch and of all its batches, or
 // -1 for none.
-func (s *Store) peekTimes(id base.PartitionID, st *partitionState) (oldest, latest int64, err error) {
-	t, err := s.newTimeScan(id, st.logStart, st.next)
+func (s *Store) peekTimes(id base.PartitionID, st *layout.PartitionState) (oldest, latest int64, err error) {
+	t, err := s.newTimeScan(id, st.LogStart, st.Next)
 	if err != nil {
 		return 0, 0, err
 	}
 	defer func() { err = errors.Join(err, t.close()) }()
 	oldest = -1
-	if t.holding(st.logStart) {
+	if t.holding(st.LogStart) {
 		if oldest, _, err = t.time(); err != nil {
 			return 0, 0, err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 const (
@@ -209,15 +210,15 @@ func (t *producerTable) expire(before int64) {
 }
 
 // trackBatch updates the producer state from the index entry of an appended batch.
-func (t *producerTable) trackBatch(at base.Offset, e *indexEntry, now int64) {
-	if e.producerID < 0 {
+func (t *producerTable) trackBatch(at base.Offset, e *layout.IndexEntry, now int64) {
+	if e.ProducerID < 0 {
 		return
 	}
-	if e.baseSequence >= 0 {
+	if e.BaseSequence >= 0 {
 		// The last offset delta survives compaction, the record count does not.
-		t.record(e.producerID, e.producerEpoch, e.baseSequence, e.lastOffsetDelta+1, at, now)
+		t.record(e.ProducerID, e.ProducerEpoch, e.BaseSequence, e.LastOffsetDelta+1, at, now)
 	}
-	if e.txn != txnNone {
+	if e.Txn != layout.TxnNone {
 		t.trackTxnBatch(at, e, now)
 	}
 }

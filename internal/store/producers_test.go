@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -33,14 +34,14 @@ func (m *scanningProducers) evictIfFull() {
 	m.evictions++
 }
 
-func (m *scanningProducers) track(id int64, kind txnKind, now int64) {
-	if _, known := m.last[id]; !known || kind.isMarker() && m.open[id] {
+func (m *scanningProducers) track(id int64, kind layout.TxnKind, now int64) {
+	if _, known := m.last[id]; !known || kind.IsMarker() && m.open[id] {
 		m.evictIfFull()
 	}
 	m.last[id] = now
-	if kind.isMarker() {
+	if kind.IsMarker() {
 		delete(m.open, id)
-	} else if kind != txnNone {
+	} else if kind != layout.TxnNone {
 		m.open[id] = true
 	}
 }
@@ -56,17 +57,17 @@ func TestProducerEvictionMatchesEarlierVersions(t *testing.T) {
 	rng := rand.New(rand.NewPCG(uint64(testenv.Seed()), 0))
 	table, model := new(producerTable), scanningProducers{last: make(map[int64]int64), open: make(map[int64]bool)}
 	var at base.Offset
-	track := func(id int64, kind txnKind, now int64) {
-		e := indexEntry{producerID: id, producerEpoch: int16(rng.IntN(2)), baseSequence: -1, txn: kind}
-		if kind == txnNone || kind == txnData {
-			e.baseSequence = 0
+	track := func(id int64, kind layout.TxnKind, now int64) {
+		e := layout.IndexEntry{ProducerID: id, ProducerEpoch: int16(rng.IntN(2)), BaseSequence: -1, Txn: kind}
+		if kind == layout.TxnNone || kind == layout.TxnData {
+			e.BaseSequence = 0
 		}
 		at++
 		table.trackBatch(at, &e, now)
 		model.track(id, kind, now)
 	}
 	for _, id := range rng.Perm(maxProducersPerPartition) {
-		track(int64(id), txnNone, int64(id/100+rng.IntN(2))) // with many ties
+		track(int64(id), layout.TxnNone, int64(id/100+rng.IntN(2))) // with many ties
 	}
 	steps := int64(testenv.Size(2000, 50_000))
 	for step := range steps {
@@ -77,11 +78,11 @@ func TestProducerEvictionMatchesEarlierVersions(t *testing.T) {
 		}
 		switch x := rng.IntN(100); {
 		case x < 25:
-			track(maxProducersPerPartition+step, txnNone, now)
+			track(maxProducersPerPartition+step, layout.TxnNone, now)
 		case x < 35:
-			track(maxProducersPerPartition+step, txnKind(rng.IntN(5)), now)
+			track(maxProducersPerPartition+step, layout.TxnKind(rng.IntN(5)), now)
 		case x < 95:
-			track(id, txnKind(rng.IntN(5)), now)
+			track(id, layout.TxnKind(rng.IntN(5)), now)
 		default:
 			table.forgetExpired(id, now+replicatedProducerExpiration.Milliseconds())
 			model.expire(id, now)

@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // AdoptedShard describes the shard that Tx.AdoptShard creates from unreplicated partitions.
@@ -61,22 +62,22 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		if p.sh != nil {
 			return &AdoptError{id, ErrReplicated}
 		}
-		unused := p.app.next == 0 && p.rows.Load() == nil // a table's partition gets its rows when it is first opened
+		unused := p.app.Next == 0 && p.rows.Load() == nil // a table's partition gets its rows when it is first opened
 		if x.Table && !unused && !p.rowsAre(true) {
 			return &AdoptError{id, fmt.Errorf("%w, or they are incomplete: open the log standalone once more", ErrNoRows)}
 		}
-		index = max(index, base.RaftIndex(p.app.next))
-		epoch = max(epoch, p.app.epoch, x.Epoch)
+		index = max(index, base.RaftIndex(p.app.Next))
+		epoch = max(epoch, p.app.Epoch, x.Epoch)
 		// The existing index entries have no append times. The producer snapshot makes them
 		// unnecessary, so no producer that may still retry a batch is expired.
-		p.app.shard, p.app.appendedAt = a.Shard, now
+		p.app.Shard, p.app.AppendedAt = a.Shard, now
 		err := errors.Join(
-			tx.b.Set(keys.Partition(keys.KindState, id), p.app.encode(), nil),
+			tx.b.Set(keys.Partition(keys.KindState, id), p.app.Encode(), nil),
 			p.snapshotProducers(tx.b),
 			tx.b.Set(keys.Member(a.Shard, id), []byte{memberVersion}, nil),
 		)
 		if x.Table && unused {
-			err = errors.Join(err, tx.b.Set(keys.Partition(keys.KindRows, id), new(rowsState).encode(), nil))
+			err = errors.Join(err, tx.b.Set(keys.Partition(keys.KindRows, id), new(layout.RowsState).Encode(), nil))
 		}
 		if !x.Table && p.rows.Load() != nil { // a former table that has not been opened since
 			err = errors.Join(err, tx.b.DeleteRange(keys.Partition(keys.KindRows, id), keys.PartitionEnd(keys.KindRows, id), nil))
@@ -92,7 +93,7 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 	if err != nil {
 		return err
 	}
-	rec := shardRecord{applied: index}
+	rec := layout.ShardRecord{Applied: index}
 	format := max(s.format.version.Load(), formatTransactions)
 	tx.OnDurable(func() {
 		s.format.version.Store(format)
@@ -104,13 +105,13 @@ func (tx *Tx) AdoptShard(a AdoptedShard) error {
 		}
 	})
 	return errors.Join(
-		tx.b.Set(keys.Shard(keys.KindShard, a.Shard), rec.encode(), nil),
+		tx.b.Set(keys.Shard(keys.KindShard, a.Shard), rec.Encode(), nil),
 		// Assume transactions: only a full index scan could rule them out.
 		tx.b.Set(keys.ShardSetting(a.Shard, transactionsSetting), nil, nil),
 		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftBootstrap), r.Bootstrap, nil),
 		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftState), r.State, nil),
-		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftSnapshot), encodeRaftSnapshot(index, r.Snapshot), nil),
-		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftStart), encodeRaftStart(index+1, index), nil),
+		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftSnapshot), layout.EncodeRaftSnapshot(index, r.Snapshot), nil),
+		tx.b.Set(keys.RaftMeta(a.Shard, a.Replica, keys.RaftStart), layout.EncodeRaftStart(index+1, index), nil),
 		setMeta(tx.b, formatKey, []byte{byte(format)}),
 	)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // Apply accumulates the changes that committed Raft entries make to a shard's partitions. Commit
@@ -46,7 +47,7 @@ type touched struct {
 	dropped bool
 	trimmed bool
 
-	rowsChanged bool // the rowsState must be stored
+	rowsChanged bool // the RowsState must be stored
 
 	bytesRemoved   uint64
 	recordsRemoved uint64
@@ -170,7 +171,7 @@ func (a *Apply) write(index base.RaftIndex) error {
 	for _, t := range a.order {
 		// Readers must see the new log start offset before the data is deleted; see Read.
 		if t.trimmed {
-			t.p.logStart.Store(int64(t.p.app.logStart))
+			t.p.logStart.Store(int64(t.p.app.LogStart))
 		}
 		if t.dropped {
 			t.p.removing.Add(1) // its aborted transactions are about to be deleted
@@ -179,8 +180,8 @@ func (a *Apply) write(index base.RaftIndex) error {
 	if err := a.writeRowStates(); err != nil {
 		return err
 	}
-	rec := shardRecord{applied: index}
-	if err := a.b.Set(keys.Shard(keys.KindShard, a.sh.id), rec.encode(), nil); err != nil {
+	rec := layout.ShardRecord{Applied: index}
+	if err := a.b.Set(keys.Shard(keys.KindShard, a.sh.id), rec.Encode(), nil); err != nil {
 		return err
 	}
 	return a.s.apply(a.b, pebble.NoSync)
@@ -213,7 +214,7 @@ func (t *touched) publishRemoval() {
 	p := t.p
 	p.bytes.Add(-int64(t.bytesRemoved))
 	p.records.Add(-int64(t.recordsRemoved))
-	p.compactedTo.Store(int64(p.app.compactedTo))
+	p.compactedTo.Store(int64(p.app.CompactedTo))
 	p.mu.Lock()
 	p.latest.forget()
 	if t.dropped {

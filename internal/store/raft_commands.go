@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // AppendCommand is the batch of a committed Raft entry.
@@ -59,14 +60,14 @@ func (a *Apply) CreatePartition(id base.PartitionID) error {
 		}
 	}
 	p := &Partition{id: id, store: a.s, sh: a.sh, hidden: true}
-	p.app.shard, p.app.maxTimestamp = a.sh.id, -1
-	p.publishTotals(&p.app.partitionState)
+	p.app.Shard, p.app.MaxTimestamp = a.sh.id, -1
+	p.publishTotals(&p.app.PartitionState)
 	a.s.mu.Lock()
 	a.s.partitions[id] = p
 	a.s.mu.Unlock()
 	a.touch(p).created = true
 	err = errors.Join(
-		a.b.Set(keys.Partition(keys.KindState, id), p.app.encode(), nil),
+		a.b.Set(keys.Partition(keys.KindState, id), p.app.Encode(), nil),
 		a.b.Set(keys.Member(a.sh.id, id), []byte{memberVersion}, nil),
 	)
 	if err != nil {
@@ -123,8 +124,8 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 		return 0, false, err
 	}
 	span := h.LastOffsetDelta + 1
-	now := max(app.appendedAt, c.NowMillis)
-	if idempotent || kind != txnNone {
+	now := max(app.AppendedAt, c.NowMillis)
+	if idempotent || kind != layout.TxnNone {
 		app.producers.forgetExpired(h.ProducerID, now)
 	}
 	if idempotent {
@@ -136,7 +137,7 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 			return retry.baseOffset, true, nil
 		}
 	}
-	if kind != txnNone || (idempotent && app.producers.txns.isOpen(h.ProducerID)) {
+	if kind != layout.TxnNone || (idempotent && app.producers.txns.isOpen(h.ProducerID)) {
 		x := Append{Partition: p, Header: *h, Ended: c.Ended, NewEpoch: c.NewEpoch}
 		if err := app.producers.admit(&x, kind, marker); err != nil {
 			return 0, false, a.reject(p, h.ProducerID, now, err)
@@ -150,7 +151,7 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 		err = p.checkLastRecord(*c.Update.Last, h.ProducerID)
 	}
 	if err != nil {
-		if idempotent || kind != txnNone {
+		if idempotent || kind != layout.TxnNone {
 			err = a.reject(p, h.ProducerID, now, err)
 		}
 		return 0, false, err
@@ -158,17 +159,17 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 	if err := a.beginTracking(p, c); err != nil {
 		return 0, false, a.broken(err)
 	}
-	at = app.next
-	app.epoch = max(app.epoch, c.Epoch)
-	app.appendedAt = now
+	at = app.Next
+	app.Epoch = max(app.Epoch, c.Epoch)
+	app.AppendedAt = now
 	e := app.extend(h, len(c.Batch), idempotent)
-	e.ofTransaction(kind, h, marker)
-	e.position, e.appendedAt = c.Position, now
+	e.SetTransaction(kind, h, marker)
+	e.Position, e.AppendedAt = c.Position, now
 	if err := a.writeRows(t, c, kind, at, rows); err != nil {
 		return 0, false, a.broken(err)
 	}
-	if kind.isMarker() {
-		if err := a.resolveHolds(p, h, kind == txnCommit); err != nil {
+	if kind.IsMarker() {
+		if err := a.resolveHolds(p, h, kind == layout.TxnCommit); err != nil {
 			return 0, false, a.broken(err)
 		}
 	}
@@ -177,7 +178,7 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 		return 0, false, a.broken(err)
 	}
 	// Clip the capacity, because the memory after the batch belongs to other data.
-	tail := tailBatch{base: at, last: at + base.Offset(h.LastOffsetDelta), bytes: c.Batch[:len(c.Batch):len(c.Batch)], proposed: true, epoch: app.epoch}
+	tail := tailBatch{base: at, last: at + base.Offset(h.LastOffsetDelta), bytes: c.Batch[:len(c.Batch):len(c.Batch)], proposed: true, epoch: app.Epoch}
 	if len(c.Batch) < keepProposedBytes {
 		tail = tail.stamped()
 	}
@@ -186,7 +187,7 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 }
 
 // inspect classifies the batch, or returns an error if it is invalid.
-func (c *AppendCommand) inspect() (kind txnKind, m recordbatch.Marker, idempotent bool, err error) {
+func (c *AppendCommand) inspect() (kind layout.TxnKind, m recordbatch.Marker, idempotent bool, err error) {
 	if len(c.Batch) != c.Header.Size() {
 		return kind, m, false, fmt.Errorf("%w: batch has %d bytes, but its header says %d", recordbatch.ErrInvalidRecord, len(c.Batch), c.Header.Size())
 	}
@@ -212,8 +213,8 @@ func (a *Apply) reject(p *Partition, producer, now int64, err error) error {
 // it just expired. A replica that reloads the partition from disk then expires the producer too. A
 // replica that expired the producer earlier stores the same time.
 func (a *Apply) storeAppendTime(p *Partition, now int64) error {
-	p.app.appendedAt = now
-	if err := a.b.Set(keys.Partition(keys.KindState, p.id), p.app.encode(), nil); err != nil {
+	p.app.AppendedAt = now
+	if err := a.b.Set(keys.Partition(keys.KindState, p.id), p.app.Encode(), nil); err != nil {
 		return a.broken(err)
 	}
 	return nil
@@ -248,11 +249,11 @@ func (a *Apply) Trim(id base.PartitionID, to base.Offset) (logStart base.Offset,
 		return 0, err
 	}
 	app := &t.p.app
-	if to <= app.logStart {
-		return app.logStart, nil
+	if to <= app.LogStart {
+		return app.LogStart, nil
 	}
-	if to > app.next {
-		return 0, &OffsetOutOfRangeError{Partition: id, Offset: to, LogStart: app.logStart, HighWatermark: app.next}
+	if to > app.Next {
+		return 0, &OffsetOutOfRangeError{Partition: id, Offset: to, LogStart: app.LogStart, HighWatermark: app.Next}
 	}
 	if err := a.trim(t, to); err != nil {
 		return 0, a.broken(err)
@@ -266,14 +267,14 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 	// Skip batches below the log start offset. An earlier trim removed them, but they are still in
 	// the index if that trim is part of this Apply.
 	if !t.created { // otherwise the index on disk belongs to a dropped partition
-		if err := x.addStored(p, &app.partitionState, app.logStart); err != nil {
+		if err := x.addStored(p, &app.PartitionState, app.LogStart); err != nil {
 			return err
 		}
 	}
 	for i := range a.batches {
-		if b := &a.batches[i]; b.t == t && b.tail.last >= app.logStart {
-			x.add(b.tail.base, &indexEntry{
-				lastOffsetDelta: b.header.LastOffsetDelta, records: b.header.NumRecords, size: int32(len(b.tail.bytes)), position: b.position,
+		if b := &a.batches[i]; b.t == t && b.tail.last >= app.LogStart {
+			x.add(b.tail.base, &layout.IndexEntry{
+				LastOffsetDelta: b.header.LastOffsetDelta, Records: b.header.NumRecords, Size: int32(len(b.tail.bytes)), Position: b.position,
 			})
 		}
 	}
@@ -282,16 +283,16 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 			return err
 		}
 	}
-	app.logStart = to
-	app.bytesRemoved += x.bytes
-	app.recordsRemoved += x.records
-	app.compactedTo = max(app.compactedTo, to)
+	app.LogStart = to
+	app.BytesRemoved += x.bytes
+	app.RecordsRemoved += x.records
+	app.CompactedTo = max(app.CompactedTo, to)
 	t.trimmed = true
 	t.bytesRemoved += x.bytes
 	t.recordsRemoved += x.records
 	t.garbage += x.bytes - x.logged
 	t.garbageTo = max(t.garbageTo, to, base.Offset(x.position)+1)
-	if to == app.next { // otherwise reads skip the trimmed rows until compaction removes them
+	if to == app.Next { // otherwise reads skip the trimmed rows until compaction removes them
 		if err := a.removeRows(t, false); err != nil {
 			return err
 		}
@@ -301,7 +302,7 @@ func (a *Apply) trim(t *touched, to base.Offset) error {
 		a.removeData(p.id, x.position, x.firstLogged, int64(x.logged)),
 		// The idempotence state outlives the index entries that it was built from.
 		p.snapshotProducers(a.b),
-		a.b.Set(keys.Partition(keys.KindState, p.id), app.encode(), nil),
+		a.b.Set(keys.Partition(keys.KindState, p.id), app.Encode(), nil),
 	)
 }
 
@@ -316,7 +317,7 @@ func (a *Apply) DropPartition(id base.PartitionID, position base.RaftIndex) erro
 	t.dropped = true
 	t.p.app.dropped = true
 	// Later entries may already have stored more data for the partition.
-	size, first := t.p.app.stored(), a.s.firstLogged(a.sh.id)
+	size, first := t.p.app.StoredBytes(), a.s.firstLogged(a.sh.id)
 	if position < first {
 		t.garbage = uint64(max(0, size))
 	}

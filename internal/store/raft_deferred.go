@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // Kinds of deferred removal. A deferred removal runs once the Raft log has no entries at or below
@@ -137,7 +138,7 @@ func (s *Store) LoggedBytes(id base.PartitionID) (bytes int64, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	var first, last indexEntry
+	var first, last layout.IndexEntry
 	if !it.First() {
 		return 0, nil
 	}
@@ -147,7 +148,7 @@ func (s *Store) LoggedBytes(id base.PartitionID) (bytes int64, err error) {
 	if err := p.decodeIndex(it, &last); err != nil {
 		return 0, err
 	}
-	return int64(last.bytesTotal-first.bytesTotal) + int64(first.size), nil
+	return int64(last.BytesTotal-first.BytesTotal) + int64(first.Size), nil
 }
 
 func (s *Store) deferred(id base.ShardID) (total int64, last base.RaftIndex, err error) {

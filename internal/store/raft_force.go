@@ -5,6 +5,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // ForcedReplica holds the Raft records that Tx.ForceReplica writes for a forced reconfiguration.
@@ -32,14 +33,14 @@ func (tx *Tx) ForceReplica(f ForcedReplica) error {
 		set(keys.RaftState, f.State)
 	}
 	if f.Snapshot != nil {
-		set(keys.RaftSnapshot, encodeRaftSnapshot(f.SnapshotIndex, f.Snapshot))
+		set(keys.RaftSnapshot, layout.EncodeRaftSnapshot(f.SnapshotIndex, f.Snapshot))
 	}
 	if f.Votes {
 		set(keys.RaftVotes, nil)
 	}
 	for _, e := range f.Entries {
-		out := raftEntry{head: e.Head}
-		errs = append(errs, tx.b.Set(keys.RaftEntry(f.Shard, f.Replica, e.Index), out.appendTo(nil), nil))
+		out := layout.RaftEntry{Head: e.Head}
+		errs = append(errs, tx.b.Set(keys.RaftEntry(f.Shard, f.Replica, e.Index), out.AppendTo(nil), nil))
 	}
 	return errors.Join(errs...)
 }
@@ -63,7 +64,7 @@ func (s *Store) LogHeads(shard base.ShardID, replica base.ReplicaID, fn func(e L
 		return err
 	}
 	at := *l.written.Load()
-	return l.scan(s, at.first, at.last, func(index base.RaftIndex, e *raftEntry) (bool, error) {
-		return true, fn(LogEntry{Index: index, Head: e.head, Partition: e.partition})
+	return l.scan(s, at.first, at.last, func(index base.RaftIndex, e *layout.RaftEntry) (bool, error) {
+		return true, fn(LogEntry{Index: index, Head: e.Head, Partition: e.Partition})
 	})
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keymap"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // ShardHash returns View.Hash of a shard's current state, and the applied index of that state.
@@ -79,16 +81,16 @@ func (v *View) hashPartition(h contentHash, id base.PartitionID, compacted bool)
 	if err != nil {
 		return err
 	}
-	st := &p.app.partitionState
-	h.numbers(uint64(id), uint64(st.logStart), uint64(st.next), uint64(st.epoch),
-		uint64(st.appendedAt), st.recordsTotal)
-	if st.tracksLast { // other partitions hash the same as in earlier versions
-		h.numbers(uint64(st.lastRecord))
+	st := &p.app.PartitionState
+	h.numbers(uint64(id), uint64(st.LogStart), uint64(st.Next), uint64(st.Epoch),
+		uint64(st.AppendedAt), st.RecordsTotal)
+	if st.TracksLast { // other partitions hash the same as in earlier versions
+		h.numbers(uint64(st.LastRecord))
 	}
 	producers := &p.app.producers
 	// Replicas drop expired producers at different times.
-	producers.expire(st.appendedAt - replicatedProducerExpiration.Milliseconds())
-	h.bytes(producers.encode(st.next))
+	producers.expire(st.AppendedAt - replicatedProducerExpiration.Milliseconds())
+	h.bytes(producers.encode(st.Next))
 	if err := v.hashRows(h, p); err != nil {
 		return err
 	}
@@ -113,7 +115,7 @@ func (v *View) hashPartition(h contentHash, id base.PartitionID, compacted bool)
 		return err
 	}
 	return v.eachBatch(p, func(j *batchJoin, b []byte) error {
-		h.numbers(uint64(j.at), uint64(j.entry.position), uint64(j.entry.epoch))
+		h.numbers(uint64(j.at), uint64(j.entry.Position), uint64(j.entry.Epoch))
 		h.bytes(b[batchStampedBytes:])
 		return nil
 	})
@@ -126,14 +128,14 @@ func (v *View) hashRows(h contentHash, p *Partition) error {
 	return v.eachRow(p, rowSpan{}, func(key, value []byte) error {
 		switch {
 		case len(key) == 0:
-			h.numbers(uint64(p.rows.Load().changed))
+			h.numbers(uint64(p.rows.Load().Changed))
 			return nil
-		case key[0] == rowCommitted:
-			var r storedRow
-			if err := r.decode(value); err != nil {
+		case key[0] == keys.RowCommitted:
+			var r layout.Row
+			if err := r.Decode(value); err != nil {
 				return rowError(err)
 			}
-			if r.deleted || r.offset < p.LogStart() {
+			if r.Deleted || r.Offset < p.LogStart() {
 				return nil
 			}
 		}
@@ -166,11 +168,11 @@ func (v *View) eachBatch(p *Partition, fn func(j *batchJoin, b []byte) error) er
 func (v *View) abortedRecords(p *Partition) (func(h *recordbatch.Header) bool, error) {
 	var f Fetch
 	err := v.eachAborted(p, 0, p.HighWatermark(), func(marker base.Offset, record []byte) error {
-		var e abortedEntry
-		if err := e.decode(record); err != nil {
+		var e layout.Aborted
+		if err := e.Decode(record); err != nil {
 			return &CorruptBatchError{p.id, marker, err}
 		}
-		f.Aborted = append(f.Aborted, AbortedTransaction{ProducerID: e.producer, First: e.first, Marker: marker})
+		f.Aborted = append(f.Aborted, AbortedTransaction{ProducerID: e.Producer, First: e.First, Marker: marker})
 		return nil
 	})
 	return f.IsAborted, err

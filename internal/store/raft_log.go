@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // LogEntry is one entry of a shard's Raft log.
@@ -131,14 +132,14 @@ func (s *Store) loadRaftLog(l *raftLog) (err error) {
 	if v, ok, err := s.get(keys.RaftMeta(l.shard, l.replica, keys.RaftStart)); err != nil {
 		return err
 	} else if ok {
-		if l.next.first, l.next.applied, err = decodeRaftStart(v); err != nil {
+		if l.next.first, l.next.applied, err = layout.DecodeRaftStart(v); err != nil {
 			return l.corrupt(0, err)
 		}
 	}
 	if v, ok, err := s.get(keys.RaftMeta(l.shard, l.replica, keys.RaftSnapshot)); err != nil {
 		return err
 	} else if ok {
-		if l.next.snapshot, _, err = decodeRaftSnapshot(v); err != nil {
+		if l.next.snapshot, _, err = layout.DecodeRaftSnapshot(v); err != nil {
 			return l.corrupt(0, err)
 		}
 	}
@@ -250,7 +251,7 @@ func (l *raftLog) save(s *Store, b *pebble.Batch, u *LogUpdate, apart bool) erro
 	}
 	if u.Snapshot != nil && (u.SnapshotIndex > l.next.snapshot || u.SnapshotInstalled) {
 		l.next.snapshot = u.SnapshotIndex
-		if err := b.Set(keys.RaftMeta(l.shard, l.replica, keys.RaftSnapshot), encodeRaftSnapshot(u.SnapshotIndex, u.Snapshot), nil); err != nil {
+		if err := b.Set(keys.RaftMeta(l.shard, l.replica, keys.RaftSnapshot), layout.EncodeRaftSnapshot(u.SnapshotIndex, u.Snapshot), nil); err != nil {
 			return err
 		}
 		if u.SnapshotInstalled {
@@ -292,17 +293,17 @@ func (l *raftLog) save(s *Store, b *pebble.Batch, u *LogUpdate, apart bool) erro
 }
 
 func (l *raftLog) saveEntry(s *Store, b *pebble.Batch, e *LogEntry, apart bool) error {
-	out := raftEntry{head: e.Head}
+	out := layout.RaftEntry{Head: e.Head}
 	if len(e.Payload) > 0 {
-		out.hasPayload, out.partition = true, e.Partition
-		out.payloadSize, out.payloadCRC = len(e.Payload), crc32.Checksum(e.Payload, castagnoli)
+		out.HasPayload, out.Partition = true, e.Partition
+		out.PayloadSize, out.PayloadCRC = len(e.Payload), crc32.Checksum(e.Payload, castagnoli)
 		if err := s.setData(b, e.Partition, base.Offset(e.Index), e.Payload, apart); err != nil {
 			return err
 		}
 	}
-	op := b.SetDeferred(keys.RaftEntryLen, out.size())
+	op := b.SetDeferred(keys.RaftEntryLen, out.Size())
 	keys.PutRaftEntry(op.Key, l.shard, l.replica, e.Index)
-	out.appendTo(op.Value[:0])
+	out.AppendTo(op.Value[:0])
 	return op.Finish()
 }
 
@@ -329,7 +330,7 @@ func (l *raftLog) reset(s *Store, b *pebble.Batch, first base.RaftIndex) error {
 	l.next.first, l.next.last, l.next.applied = first, first-1, 0
 	return errors.Join(
 		b.DeleteRange(keys.RaftEntry(l.shard, l.replica, 0), keys.RaftEntryEnd(l.shard, l.replica), nil),
-		b.Set(keys.RaftMeta(l.shard, l.replica, keys.RaftStart), encodeRaftStart(first, 0), nil),
+		b.Set(keys.RaftMeta(l.shard, l.replica, keys.RaftStart), layout.EncodeRaftStart(first, 0), nil),
 	)
 }
 
@@ -344,9 +345,9 @@ func (l *raftLog) dropPayloads(s *Store, b *pebble.Batch, lo, hi base.RaftIndex,
 	if strict && lo <= applied {
 		return fmt.Errorf("%w: shard %d replica %d, entry %d, applied up to %d", ErrLogApplied, l.shard, l.replica, lo, applied)
 	}
-	return l.scan(s, max(lo, applied+1), hi, func(at base.RaftIndex, e *raftEntry) (bool, error) {
-		if e.hasPayload {
-			return true, b.Delete(keys.Position(e.partition, at), nil)
+	return l.scan(s, max(lo, applied+1), hi, func(at base.RaftIndex, e *layout.RaftEntry) (bool, error) {
+		if e.HasPayload {
+			return true, b.Delete(keys.Position(e.Partition, at), nil)
 		}
 		return true, nil
 	})
@@ -354,7 +355,7 @@ func (l *raftLog) dropPayloads(s *Store, b *pebble.Batch, lo, hi base.RaftIndex,
 
 // scan calls fn for each stored entry in [lo, hi] until fn returns false. The entry is valid until
 // fn returns.
-func (l *raftLog) scan(s *Store, lo, hi base.RaftIndex, fn func(at base.RaftIndex, e *raftEntry) (bool, error)) (err error) {
+func (l *raftLog) scan(s *Store, lo, hi base.RaftIndex, fn func(at base.RaftIndex, e *layout.RaftEntry) (bool, error)) (err error) {
 	if lo > hi {
 		return nil
 	}
@@ -364,14 +365,14 @@ func (l *raftLog) scan(s *Store, lo, hi base.RaftIndex, fn func(at base.RaftInde
 		return s.readError("Raft log", err)
 	}
 	defer func() { err = errors.Join(err, s.readError("Raft log", it.Close())) }()
-	var e raftEntry
+	var e layout.RaftEntry
 	for ok := it.First(); ok; ok = it.Next() {
 		at := keys.RaftEntryIndex(it.Key())
 		v, err := it.ValueAndErr()
 		if err != nil {
 			return s.readError("Raft log", err)
 		}
-		if err := e.decode(v); err != nil {
+		if err := e.Decode(v); err != nil {
 			return l.corrupt(at, err)
 		}
 		if more, err := fn(at, &e); err != nil || !more {
@@ -384,3 +385,6 @@ func (l *raftLog) scan(s *Store, lo, hi base.RaftIndex, fn func(at base.RaftInde
 func (l *raftLog) outOfRange(at base.RaftIndex) error {
 	return &LogRangeError{Shard: l.shard, Replica: l.replica, Index: at, First: l.next.first, Last: l.next.last}
 }
+
+// castagnoli is the CRC-32C table. It is never modified.
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // LogEntries calls fn for the entries [lo, hi) of a replica's Raft log, in order. It stops when fn
@@ -56,7 +57,7 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 			err = errors.Join(err, s.readError("Raft entry payload", data.Close()))
 		}
 	}()
-	var e raftEntry
+	var e layout.RaftEntry
 	sum := uint64(0)
 	next := lo
 	for ok := it.First(); ok; ok = it.Next() {
@@ -67,14 +68,14 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 		if keys.RaftEntryIndex(it.Key()) != next {
 			return l.missing(next)
 		}
-		if err := e.decode(v); err != nil {
+		if err := e.Decode(v); err != nil {
 			return l.corrupt(next, err)
 		}
-		if sum += uint64(len(e.head) + e.payloadSize); next > lo && sum > maxBytes {
+		if sum += uint64(len(e.Head) + e.PayloadSize); next > lo && sum > maxBytes {
 			return nil
 		}
-		out := LogEntry{Index: next, Head: e.head}
-		if e.hasPayload {
+		out := LogEntry{Index: next, Head: e.Head}
+		if e.HasPayload {
 			if data == nil {
 				clone, err := it.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{
 					LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1},
@@ -84,10 +85,10 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 				}
 				data = &dataIter{Iterator: clone, values: s.values}
 			}
-			out.Partition = e.partition
+			out.Partition = e.Partition
 			out.Payload, err = l.payload(s, data, next, &e)
 			if errors.Is(err, ErrCorrupt) && s.hasApplied(shard, next) {
-				s.payloadDamaged(shard, e.partition, err)
+				s.payloadDamaged(shard, e.Partition, err)
 				_ = data.Close() // would return the same error
 				data, out.Unreadable, err = nil, true, nil
 			}
@@ -128,13 +129,13 @@ func (l *raftLog) missing(at base.RaftIndex) error {
 }
 
 // payload reads and verifies an entry's payload.
-func (l *raftLog) payload(s *Store, data *dataIter, at base.RaftIndex, e *raftEntry) ([]byte, error) {
-	key := keys.Position(e.partition, at)
+func (l *raftLog) payload(s *Store, data *dataIter, at base.RaftIndex, e *layout.RaftEntry) ([]byte, error) {
+	key := keys.Position(e.Partition, at)
 	if !data.SeekGE(key) || !bytes.Equal(data.Key(), key) {
 		if err := data.Error(); err != nil {
 			return nil, s.readError("Raft entry payload", err)
 		}
-		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d is missing", e.partition))
+		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d is missing", e.Partition))
 	}
 	v, err := data.batch()
 	switch {
@@ -142,10 +143,10 @@ func (l *raftLog) payload(s *Store, data *dataIter, at base.RaftIndex, e *raftEn
 		return nil, l.corrupt(at, err)
 	case err != nil:
 		return nil, s.readError("Raft entry payload", err)
-	case len(v) != e.payloadSize:
-		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d has %d bytes, not %d", e.partition, len(v), e.payloadSize))
-	case crc32.Checksum(v, castagnoli) != e.payloadCRC:
-		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d does not match its checksum", e.partition))
+	case len(v) != e.PayloadSize:
+		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d has %d bytes, not %d", e.Partition, len(v), e.PayloadSize))
+	case crc32.Checksum(v, castagnoli) != e.PayloadCRC:
+		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d does not match its checksum", e.Partition))
 	}
 	return v, nil
 }
@@ -178,7 +179,7 @@ func (s *Store) LogSnapshot(shard base.ShardID, replica base.ReplicaID) (snapsho
 	if err != nil || !ok {
 		return nil, 0, false, err
 	}
-	if index, snapshot, err = decodeRaftSnapshot(v); err != nil {
+	if index, snapshot, err = layout.DecodeRaftSnapshot(v); err != nil {
 		return nil, 0, false, &CorruptLogError{Shard: shard, Replica: replica, Cause: err}
 	}
 	return snapshot, index, true, nil

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // logEntries returns the entries [first, first+n), with payloads for partition p.
@@ -71,8 +72,8 @@ func setApplied(t testing.TB, s *Store, id base.ShardID, to base.RaftIndex) {
 	t.Helper()
 	sh, err := s.shard(id)
 	require.NoError(t, err)
-	rec := shardRecord{applied: to}
-	require.NoError(t, s.writeDirectly(false, func(b *pebble.Batch) error { return b.Set(keys.Shard(keys.KindShard, id), rec.encode(), nil) }))
+	rec := layout.ShardRecord{Applied: to}
+	require.NoError(t, s.writeDirectly(false, func(b *pebble.Batch) error { return b.Set(keys.Shard(keys.KindShard, id), rec.Encode(), nil) }))
 	sh.applied.Store(uint64(to))
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -284,7 +285,7 @@ func TestReadOfCorruptReplicatedBatch(t *testing.T) {
 		"missing": func() error { return s.db.Delete(keys.Position(7, 4), nil) },
 		"index":   func() error { return s.db.Set(keys.Entry(keys.KindIndex, 7, 4), []byte{1}, nil) },
 		"position": func() error {
-			return s.db.Set(keys.Entry(keys.KindIndex, 7, 4), (&indexEntry{producerID: -1}).appendTo(nil), nil)
+			return s.db.Set(keys.Entry(keys.KindIndex, 7, 4), (&layout.IndexEntry{ProducerID: -1}).AppendTo(nil), nil)
 		},
 		"longer": func() error { return s.db.Set(keys.Position(7, 4), append(bytes.Clone(other), other...), nil) },
 	} {

@@ -84,7 +84,7 @@ func (s *Store) vacate(id base.PartitionID) error {
 		return ErrPartitionExists
 	}
 	t := &task{wake: make(chan signal, 1), build: func(*pebble.Batch) error {
-		if old.app.next > 0 {
+		if old.app.Next > 0 {
 			return ErrPartitionExists
 		}
 		old.app.dropped = true

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 const (
@@ -24,7 +26,7 @@ type pendingRows struct {
 	overflow bool // list is incomplete, and was dropped
 }
 
-// pendingRow is a record key and its encoded storedRow.
+// pendingRow is a record key and its encoded layout.Row.
 type pendingRow struct{ key, value []byte }
 
 // add copies a row.
@@ -68,7 +70,7 @@ func (a *Apply) eachPendingRow(p *Partition, producer int64, fn func(pendingRow)
 	}
 	defer a.s.recoverPanic("reading rows of a transaction", &err)
 	it, err := a.rowsBatch().NewIter(&pebble.IterOptions{
-		LowerBound: appendOpenRowKey(nil, p.id, producer, nil), UpperBound: appendOpenRowKey(nil, p.id, producer+1, nil),
+		LowerBound: keys.AppendOpenRow(nil, p.id, producer, nil), UpperBound: keys.AppendOpenRow(nil, p.id, producer+1, nil),
 	})
 	if err != nil {
 		return a.s.readError("rows of a transaction", err)
@@ -79,7 +81,7 @@ func (a *Apply) eachPendingRow(p *Partition, producer int64, fn func(pendingRow)
 		if err != nil {
 			return a.s.readError("rows of a transaction", err)
 		}
-		if err := fn(pendingRow{it.Key()[openRowKeyLen:], v}); err != nil {
+		if err := fn(pendingRow{it.Key()[keys.OpenRowLen:], v}); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // RemoveLogTo removes the entries up to and including index from a replica's Raft log, and the
@@ -56,14 +57,14 @@ func (s *Store) removeLogTo(id base.ShardID, replica base.ReplicaID, index base.
 	next.first, next.applied = index+1, min(applied, index)
 	var removed func()
 	err = s.writeDirectly(true, func(b *pebble.Batch) (err error) {
-		err = l.scan(s, max(next.applied+1, l.next.first), index, func(at base.RaftIndex, e *raftEntry) (bool, error) {
+		err = l.scan(s, max(next.applied+1, l.next.first), index, func(at base.RaftIndex, e *layout.RaftEntry) (bool, error) {
 			switch {
-			case !e.hasPayload:
+			case !e.HasPayload:
 				return true, nil
 			case partitions:
 				return false, fmt.Errorf("%w: shard %d replica %d, entry %d, applied up to %d", ErrNotApplied, id, replica, at, applied)
 			}
-			return true, b.Delete(keys.Position(e.partition, at), nil)
+			return true, b.Delete(keys.Position(e.Partition, at), nil)
 		})
 		if err != nil {
 			return err
@@ -71,7 +72,7 @@ func (s *Store) removeLogTo(id base.ShardID, replica base.ReplicaID, index base.
 		removed, err = s.removeDeferred(b, id, index)
 		return errors.Join(err,
 			b.DeleteRange(keys.RaftEntry(id, replica, 0), keys.RaftEntry(id, replica, index+1), nil),
-			b.Set(keys.RaftMeta(id, replica, keys.RaftStart), encodeRaftStart(next.first, next.applied), nil),
+			b.Set(keys.RaftMeta(id, replica, keys.RaftStart), layout.EncodeRaftStart(next.first, next.applied), nil),
 		)
 	})
 	if err == nil {

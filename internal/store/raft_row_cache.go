@@ -5,13 +5,15 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // The row cache holds the committed rows of a replicated partition that updates have read, so that
 // neither the function nor the validation on each replica has to read the database again.
 //
 //   - Only an Apply writes these entries, so each is the latest version of its row.
-//   - Their clock is the partition's rowsState.changed, which a RowView finds in its snapshot.
+//   - Their clock is the partition's RowsState.Changed, which a RowView finds in its snapshot.
 //   - Their keys start with partitionRows.cacheID. Reloading the partition, after a discarded Apply or a
 //     Raft snapshot, therefore hides all earlier entries.
 //   - Trims and compaction leave them alone, because they remove only rows that already count as absent.
@@ -32,7 +34,7 @@ func (v *RowView) cachedReplicatedRow(p *Partition, key []byte) (row []byte, ok 
 	if r == nil || v.serial <= r.gaps.loaded {
 		return nil, false
 	}
-	var buf [rowKeyLen + 64]byte
+	var buf [keys.RowLen + 64]byte
 	return v.s.rows.cache.Get(nil, r.appendCacheKey(buf[:0], key), uint64(v.changed[p]), r.cacheGeneration.Load())
 }
 
@@ -47,10 +49,10 @@ func (a *Apply) rowVersion(p *Partition, key []byte) (rowAt, error) {
 	row, ok := cache.Get(a.value[:0], a.key, math.MaxUint64, r.cacheGeneration.Load())
 	if a.value = row; !ok {
 		var err error
-		if row, _, err = a.s.getFrom(a.rowsBatch(), appendRowKey(nil, p.id, key)); err != nil {
+		if row, _, err = a.s.getFrom(a.rowsBatch(), keys.AppendRow(nil, p.id, key)); err != nil {
 			return noRow, err
 		}
-		cache.Put(a.key, row, uint64(r.changed))
+		cache.Put(a.key, row, uint64(r.Changed))
 	}
 	if len(row) == 0 {
 		return noRow, nil
@@ -59,13 +61,13 @@ func (a *Apply) rowVersion(p *Partition, key []byte) (rowAt, error) {
 }
 
 // commitRow writes the committed row of a key, for the batch or marker at an offset.
-func (a *Apply) commitRow(t *touched, key []byte, row *storedRow, at base.Offset) error {
+func (a *Apply) commitRow(t *touched, key []byte, row *layout.Row, at base.Offset) error {
 	r := t.p.rows.Load()
-	row.visibleAt, r.fresh, t.rowsChanged = at, false, true
+	row.VisibleAt, r.fresh, t.rowsChanged = at, false, true
 	a.s.rowChanges.add(r, key, at)
-	a.key = appendRowKey(a.key[:0], t.p.id, key)
+	a.key = keys.AppendRow(a.key[:0], t.p.id, key)
 	value, err := t.p.setRow(a.rowsBatch(), a.key, row)
 	a.key = r.appendCacheKey(a.key[:0], key)
-	a.s.rows.cache.Replace(a.key, value, uint64(r.changed), r.cacheGeneration.Load())
+	a.s.rows.cache.Replace(a.key, value, uint64(r.Changed), r.cacheGeneration.Load())
 	return err
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // A replicated partition that is created as a table has rows from its first batch. An Apply reads
@@ -68,7 +69,7 @@ func (a *Apply) rowsBatch() *pebble.Batch {
 func (a *Apply) writeRowStates() error {
 	for _, t := range a.order {
 		if r := t.p.rows.Load(); t.rowsChanged && !t.dropped {
-			if err := a.rowsBatch().Set(keys.Partition(keys.KindRows, t.p.id), r.encode(), nil); err != nil {
+			if err := a.rowsBatch().Set(keys.Partition(keys.KindRows, t.p.id), r.Encode(), nil); err != nil {
 				return err
 			}
 		}
@@ -88,8 +89,8 @@ func (a *Apply) removeRows(t *touched, all bool) error {
 	if all {
 		return a.rowsBatch().DeleteRange(keys.Partition(keys.KindRows, t.p.id), keys.PartitionEnd(keys.KindRows, t.p.id), nil)
 	}
-	r.swept, t.rowsChanged = t.p.app.logStart, true
-	return a.rowsBatch().DeleteRange(appendRowKey(nil, t.p.id, nil), append(keys.Partition(keys.KindRows, t.p.id), rowCommitted+1), nil)
+	r.Swept, t.rowsChanged = t.p.app.LogStart, true
+	return a.rowsBatch().DeleteRange(keys.AppendRow(nil, t.p.id, nil), append(keys.Partition(keys.KindRows, t.p.id), keys.RowCommitted+1), nil)
 }
 
 // rowLocks returns the row locks of a partition's open transactions, loading them on first use.
@@ -100,7 +101,7 @@ func (a *Apply) rowLocks(p *Partition) (l *rowLocks, err error) {
 	}
 	defer a.s.recoverPanic("reading the rows of open transactions", &err)
 	it, err := a.rowsBatch().NewIter(&pebble.IterOptions{
-		LowerBound: append(keys.Partition(keys.KindRows, p.id), rowOpen), UpperBound: keys.PartitionEnd(keys.KindRows, p.id),
+		LowerBound: append(keys.Partition(keys.KindRows, p.id), keys.RowOpen), UpperBound: keys.PartitionEnd(keys.KindRows, p.id),
 	})
 	if err != nil {
 		return nil, a.s.readError("rows of open transactions", err)
@@ -124,16 +125,16 @@ func (a *Apply) rowLocks(p *Partition) (l *rowLocks, err error) {
 // prefix.
 func (l *rowLocks) load(key, value []byte) error {
 	if len(key) < 1+8 {
-		return errRow
+		return layout.ErrRow
 	}
 	h := l.holder(int64(binary.BigEndian.Uint64(key[1:])))
-	if key[0] == rowOpen {
+	if key[0] == keys.RowOpen {
 		l.write(h, key[1+8:], value)
 		return nil
 	}
 	var r rowReadsRecord
-	if err := r.decode(value); err != nil || key[0] != rowReads || len(key) != 1+8 {
-		return cmp.Or(err, errRow)
+	if err := r.decode(value); err != nil || key[0] != keys.RowReads || len(key) != 1+8 {
+		return cmp.Or(err, layout.ErrRow)
 	}
 	h.epoch = r.epoch
 	for k := range r.reads {
@@ -147,8 +148,8 @@ func (l *rowLocks) load(key, value []byte) error {
 
 // admitRows checks a batch, or a command without a batch, against the partition's rows and locks,
 // and returns the records that will become rows. A rejection changes nothing.
-func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind txnKind) (rows *batchRows, err error) {
-	if c.Update != nil && (kind == txnNone || kind.isMarker()) {
+func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind layout.TxnKind) (rows *batchRows, err error) {
+	if c.Update != nil && (kind == layout.TxnNone || kind.IsMarker()) {
 		return nil, fmt.Errorf("%w: non-transactional batch or transaction marker has update conditions", recordbatch.ErrInvalidRecord)
 	}
 	r := p.rows.Load()
@@ -166,7 +167,7 @@ func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind txnKind) (rows *b
 			return nil, fmt.Errorf("%w: batch would write more than %d bytes of rows to a table: send smaller batches", recordbatch.ErrTooLarge, rowsBytesMax)
 		}
 	}
-	if kind == txnNone {
+	if kind == layout.TxnNone {
 		return rows, nil
 	}
 	l, err := a.rowLocks(p)
@@ -180,7 +181,7 @@ func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind txnKind) (rows *b
 }
 
 // admit checks a command against the locks of its own producer.
-func (l *rowLocks) admit(p *Partition, c *AppendCommand, kind txnKind, rows *batchRows) error {
+func (l *rowLocks) admit(p *Partition, c *AppendCommand, kind layout.TxnKind, rows *batchRows) error {
 	h := l.holders[c.Header.ProducerID]
 	if h == nil {
 		return nil
@@ -188,10 +189,10 @@ func (l *rowLocks) admit(p *Partition, c *AppendCommand, kind txnKind, rows *bat
 	// A read-only transaction leaves no producer state, but is fenced by epoch like a batch.
 	switch epoch := c.Header.ProducerEpoch; {
 	case h.epoch < 0:
-	case epoch < h.epoch, kind.isMarker() && c.NewEpoch && epoch == h.epoch:
+	case epoch < h.epoch, kind.IsMarker() && c.NewEpoch && epoch == h.epoch:
 		return &SequenceError{Partition: p.id, ProducerID: c.Header.ProducerID, Epoch: epoch, Sequence: c.Header.BaseSequence,
 			ExpectedEpoch: h.epoch, Rule: ErrInvalidProducerEpoch}
-	case epoch > h.epoch && !kind.isMarker():
+	case epoch > h.epoch && !kind.IsMarker():
 		x := p.app.producers.txns.of(c.Header.ProducerID)
 		return &TransactionError{Partition: p.id, ProducerID: c.Header.ProducerID, Epoch: epoch,
 			First: x.first, Ended: x.ended, Expected: c.Ended, CoordinatorEpoch: x.coordinatorEpoch, Rule: ErrInvalidTransactionState}
@@ -205,8 +206,8 @@ func (l *rowLocks) admit(p *Partition, c *AppendCommand, kind txnKind, rows *bat
 // checkUpdate returns ErrRowChanged if an update's reads are stale, or if the update conflicts with
 // the reads or writes of another open transaction.
 func (a *Apply) checkUpdate(p *Partition, c *AppendCommand, rows *batchRows) error {
-	r, u, producer, start := p.rows.Load(), c.Update, c.Header.ProducerID, p.app.logStart
-	if u.Ranges && (r.changed > u.Newest+1 || r.locks.othersWrite(producer)) {
+	r, u, producer, start := p.rows.Load(), c.Update, c.Header.ProducerID, p.app.LogStart
+	if u.Ranges && (r.Changed > u.Newest+1 || r.locks.othersWrite(producer)) {
 		return ErrRowChanged
 	}
 	contended := r.locks.heldByOthers(producer) // otherwise no key needs to be hashed
@@ -237,24 +238,24 @@ func (a *Apply) checkUpdate(p *Partition, c *AppendCommand, rows *batchRows) err
 
 // writeRows writes the rows of the batch at offset at. A transaction's rows stay pending until its
 // marker.
-func (a *Apply) writeRows(t *touched, c *AppendCommand, kind txnKind, at base.Offset, rows *batchRows) error {
+func (a *Apply) writeRows(t *touched, c *AppendCommand, kind layout.TxnKind, at base.Offset, rows *batchRows) error {
 	p := t.p
 	r, h := p.rows.Load(), &c.Header
 	if r == nil {
 		return nil
 	}
-	if kind.isMarker() {
-		return a.resolveTxnRows(t, h.ProducerID, at, kind == txnCommit)
+	if kind.IsMarker() {
+		return a.resolveTxnRows(t, h.ProducerID, at, kind == layout.TxnCommit)
 	}
 	if rows == nil {
 		return nil
 	}
 	// A plain batch stays unsorted, because a long run of ascending keys displaces gaps; see gapSplitsMax.
-	err := rows.each(h, at, kind != txnNone, func(key []byte, row *storedRow) error {
-		if kind == txnNone {
+	err := rows.each(h, at, kind != layout.TxnNone, func(key []byte, row *layout.Row) error {
+		if kind == layout.TxnNone {
 			return a.commitRow(t, key, row, at)
 		}
-		a.key = appendOpenRowKey(a.key[:0], p.id, h.ProducerID, key)
+		a.key = keys.AppendOpenRow(a.key[:0], p.id, h.ProducerID, key)
 		value, err := p.setRow(a.rowsBatch(), a.key, row)
 		r.locks.write(r.locks.holder(h.ProducerID), key, value)
 		return err
@@ -270,11 +271,11 @@ const sortedRowsMax = 8192
 
 // each calls fn for the rows of the batch with header h at an offset. If sorted is set, they come in runs of
 // ascending keys, which Pebble inserts faster. The rows of one key keep their order.
-func (r *batchRows) each(h *recordbatch.Header, at base.Offset, sorted bool, fn func(key []byte, row *storedRow) error) error {
+func (r *batchRows) each(h *recordbatch.Header, at base.Offset, sorted bool, fn func(key []byte, row *layout.Row) error) error {
 	type keyedRow struct {
 		key   []byte
 		index int
-		storedRow
+		layout.Row
 	}
 	rows := make([]keyedRow, min(r.count, sortedRowsMax))
 	run := make([]*keyedRow, 0, len(rows))
@@ -292,7 +293,7 @@ func (r *batchRows) each(h *recordbatch.Header, at base.Offset, sorted bool, fn 
 			slices.SortFunc(run, func(a, b *keyedRow) int { return cmp.Or(bytes.Compare(a.key, b.key), a.index-b.index) })
 		}
 		for _, row := range run {
-			if err := fn(row.key, &row.storedRow); err != nil {
+			if err := fn(row.key, &row.Row); err != nil {
 				return err
 			}
 		}
@@ -314,7 +315,7 @@ func (a *Apply) lockReads(p *Partition, c *AppendCommand) error {
 	if u.Ranges {
 		l.readAll(h)
 	}
-	return a.rowsBatch().Set(appendRowReadsKey(nil, p.id, c.Header.ProducerID), h.encode(), nil)
+	return a.rowsBatch().Set(keys.AppendRowReads(nil, p.id, c.Header.ProducerID), h.encode(), nil)
 }
 
 // resolveTxnRows ends a producer's transaction and releases its locks. On commit its pending rows
@@ -333,22 +334,22 @@ func (a *Apply) resolveTxnRows(t *touched, producer int64, at base.Offset, commi
 		}
 	}
 	err = a.eachPendingRow(p, producer, func(x pendingRow) error {
-		a.key = appendOpenRowKey(a.key[:0], p.id, producer, x.key)
+		a.key = keys.AppendOpenRow(a.key[:0], p.id, producer, x.key)
 		return a.rowsBatch().Delete(a.key, nil)
 	})
 	if err != nil || h.epoch < 0 {
 		return err
 	}
-	return a.rowsBatch().Delete(appendRowReadsKey(nil, p.id, producer), nil)
+	return a.rowsBatch().Delete(keys.AppendRowReads(nil, p.id, producer), nil)
 }
 
 // commitPendingRow makes a row visible at its marker's offset, unless it was trimmed or a newer row exists.
 func (a *Apply) commitPendingRow(t *touched, x pendingRow, at base.Offset) error {
-	var row storedRow
-	if err := row.decode(x.value); err != nil || row.offset < t.p.app.logStart {
+	var row layout.Row
+	if err := row.Decode(x.value); err != nil || row.Offset < t.p.app.LogStart {
 		return rowError(err)
 	}
-	if now, err := a.rowVersion(t.p, x.key); err != nil || now.offset > row.offset {
+	if now, err := a.rowVersion(t.p, x.key); err != nil || now.offset > row.Offset {
 		return err
 	}
 	return a.commitRow(t, x.key, &row, at)
@@ -375,11 +376,11 @@ func (a *Apply) lockRows(c *AppendCommand) error {
 		return fmt.Errorf("%w: row reads with invalid producer %d, epoch %d", recordbatch.ErrInvalidRecord, c.Producer, c.ProducerEpoch)
 	}
 	c.Header = recordbatch.Header{ProducerID: c.Producer, ProducerEpoch: c.ProducerEpoch, BaseSequence: recordbatch.NoSequence}
-	now := max(p.app.appendedAt, c.NowMillis)
+	now := max(p.app.AppendedAt, c.NowMillis)
 	p.app.producers.forgetExpired(c.Producer, now)
-	err = p.app.producers.admit(&Append{Partition: p, Header: c.Header, Ended: c.Ended, NewEpoch: c.NewEpoch}, txnPlain, recordbatch.Marker{})
+	err = p.app.producers.admit(&Append{Partition: p, Header: c.Header, Ended: c.Ended, NewEpoch: c.NewEpoch}, layout.TxnPlain, recordbatch.Marker{})
 	if err == nil {
-		_, err = a.admitRows(p, c, txnPlain)
+		_, err = a.admitRows(p, c, layout.TxnPlain)
 	}
 	if err == nil {
 		if err := a.lockReads(p, c); err != nil {

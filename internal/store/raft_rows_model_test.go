@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // tableModel models a replicated table's rows and row locks. It is nil for a partition that is not
@@ -42,14 +43,14 @@ func (m *tableModel) read(key string, start base.Offset) base.Offset {
 
 // admit checks an otherwise valid request against the rows and locks.
 func (m *tableModel) admit(a txnRequest, start base.Offset) error {
-	if m == nil || a.kind == txnNone {
+	if m == nil || a.kind == layout.TxnNone {
 		return nil
 	}
 	if h := m.held[a.producer]; h != nil && h.epoch >= 0 {
 		switch {
-		case a.epoch < h.epoch, a.kind.isMarker() && a.newEpoch && a.epoch == h.epoch:
+		case a.epoch < h.epoch, a.kind.IsMarker() && a.newEpoch && a.epoch == h.epoch:
 			return ErrInvalidProducerEpoch
-		case a.epoch > h.epoch && !a.kind.isMarker():
+		case a.epoch > h.epoch && !a.kind.IsMarker():
 			return ErrInvalidTransactionState
 		}
 	}
@@ -91,8 +92,8 @@ func (m *tableModel) follow(a txnRequest, at, start base.Offset) {
 	if m == nil {
 		return
 	}
-	if a.kind.isMarker() {
-		if h := m.held[a.producer]; h != nil && a.kind == txnCommit {
+	if a.kind.IsMarker() {
+		if h := m.held[a.producer]; h != nil && a.kind == layout.TxnCommit {
 			for key, r := range h.writes {
 				if now, ok := m.rows[key]; r.offset >= start && (!ok || now.offset < r.offset) {
 					m.rows[key], m.changed = r, at
@@ -103,7 +104,7 @@ func (m *tableModel) follow(a txnRequest, at, start base.Offset) {
 		delete(m.held, a.producer)
 		return
 	}
-	if a.kind == txnNone {
+	if a.kind == layout.TxnNone {
 		for i, r := range a.records {
 			m.rows[r.key], m.changed = rowAt{at + base.Offset(i), r.value == "-"}, at
 			m.changes = append(m.changes, modelChange{at, r.key})
@@ -146,7 +147,7 @@ func (m *txnModel) hold(a txnRequest) error {
 
 // decide turns a request into an update, usually with valid conditions.
 func (x *raftTxnRun) decide(m *txnModel, q *txnRequest) {
-	if q.kind != txnData || q.update != nil || x.r.IntN(3) == 0 {
+	if q.kind != layout.TxnData || q.update != nil || x.r.IntN(3) == 0 {
 		return
 	}
 	q.update = new(UpdateConditions)

@@ -12,6 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keymap"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -232,7 +234,7 @@ func TestTableImportDetectsCorruption(t *testing.T) {
 	require.Equal(t, contentKeys(t, source), contentKeys(t, s))
 
 	// An invalid row is rejected even if its checksum is valid.
-	state, row := (&rowsState{}).encode(), (&storedRow{value: []byte("v")}).appendTo(nil)
+	state, row := (&layout.RowsState{}).Encode(), (&layout.Row{Value: []byte("v")}).AppendTo(nil)
 	reads := (&rowReadsRecord{ranges: true}).encode()
 	require.NoError(t, checkStoredRow(nil, state, 1))
 	require.NoError(t, checkStoredRow([]byte("\x01a"), row, 1))
@@ -242,8 +244,8 @@ func TestTableImportDetectsCorruption(t *testing.T) {
 		key   string
 		value []byte
 	}{
-		{"", (&rowsState{lost: true}).encode()}, {"", (&rowsState{end: 1}).encode()}, {"", (&rowsState{changed: 2}).encode()}, {"", nil},
-		{"\x01a", (&storedRow{offset: 1}).appendTo(nil)}, {"\x01a", (&storedRow{visibleAt: 1}).appendTo(nil)}, {"\x01a", state},
+		{"", (&layout.RowsState{Lost: true}).Encode()}, {"", (&layout.RowsState{End: 1}).Encode()}, {"", (&layout.RowsState{Changed: 2}).Encode()}, {"", nil},
+		{"\x01a", (&layout.Row{Offset: 1}).AppendTo(nil)}, {"\x01a", (&layout.Row{VisibleAt: 1}).AppendTo(nil)}, {"\x01a", state},
 		{"\x02a", row}, {"\x0200000001a", state}, {"\x0300000001a", reads}, {"\x0300000001", row}, {"\x04a", row},
 	} {
 		require.Error(t, checkStoredRow([]byte(x.key), x.value, 1), "%q: %x", x.key, x.value)
@@ -266,8 +268,8 @@ func TestGoldenConditions(t *testing.T) {
 	var got rowReadsRecord
 	require.NoError(t, got.decode(reads.encode()))
 	require.Equal(t, reads, got)
-	goldenBytes(t, "key-row-reads", appendRowReadsKey(nil, 258, 4000))
-	goldenBytes(t, "rows-state-changed", (&rowsState{changed: 300}).encode())
+	goldenBytes(t, "key-row-reads", keys.AppendRowReads(nil, 258, 4000))
+	goldenBytes(t, "rows-state-changed", (&layout.RowsState{Changed: 300}).Encode())
 }
 
 func FuzzConditions(f *testing.F) {

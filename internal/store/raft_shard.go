@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // shard is the in-memory state of a shard, apart from its partitions. A node has at most one
@@ -76,12 +76,12 @@ func (s *Store) shard(id base.ShardID) (*shard, error) {
 		return nil, err
 	}
 	if ok {
-		var rec shardRecord
-		if err := rec.decode(v); err != nil {
+		var rec layout.ShardRecord
+		if err := rec.Decode(v); err != nil {
 			return nil, &CorruptLogError{Shard: id, Cause: err}
 		}
-		sh.applied.Store(uint64(rec.applied))
-		if rec.importing {
+		sh.applied.Store(uint64(rec.Applied))
+		if rec.Importing {
 			sh.applied.Store(0)
 			sh.imports.Store(1)
 		}
@@ -174,37 +174,6 @@ func (s *Store) ShardSetting(id base.ShardID, name string) (value []byte, ok boo
 	}
 	defer s.endRead()
 	return s.get(keys.ShardSetting(id, name))
-}
-
-const (
-	shardVersion   = 1
-	shardImporting = 1 << 0
-)
-
-// shardRecord is the stored state of a shard.
-type shardRecord struct {
-	applied base.RaftIndex
-	// importing marks an incomplete import, during which the partitions are inconsistent.
-	importing bool
-}
-
-func (r *shardRecord) encode() []byte {
-	flags := byte(0)
-	if r.importing {
-		flags |= shardImporting
-	}
-	return binary.AppendUvarint([]byte{shardVersion, flags}, uint64(r.applied))
-}
-
-func (r *shardRecord) decode(b []byte) error {
-	if len(b) >= 2 && b[0] == shardVersion && b[1]&^shardImporting == 0 {
-		d := binfmt.NewDecoder(b[2:])
-		r.importing = b[1]&shardImporting != 0
-		if r.applied = base.RaftIndex(d.Uvarint()); d.Done() {
-			return nil
-		}
-	}
-	return errors.New("malformed shard record")
 }
 
 func sortReplicas(r []LogReplica) {

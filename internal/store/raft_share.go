@@ -155,7 +155,7 @@ func (a *Apply) addHold(x Share, group string, h queue.Hold) error {
 	// Each transaction of an update has its own epoch, and its marker has the next. Replicas forget
 	// expired producers at different times, so those must not count.
 	if e := app.producers.entries[h.Owner.ProducerID]; e != nil && e.epoch > h.Owner.Epoch &&
-		e.lastTimestamp >= app.appendedAt-replicatedProducerExpiration.Milliseconds() {
+		e.lastTimestamp >= app.AppendedAt-replicatedProducerExpiration.Milliseconds() {
 		a.settled = append(a.settled, shareID{x.p.id, group})
 		return a.rowsBatch().Delete(x.key(queue.HoldKey(h.ID)), nil)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // txnCommand is a committed entry of a shard whose partitions have transactions.
@@ -236,7 +237,7 @@ func (x *raftTxnRun) applyOne(a *Apply, i base.RaftIndex) error {
 		return err
 	}
 	cmd := AppendCommand{Partition: c.p, Position: i, Epoch: 1, NowMillis: c.now,
-		Transactional: c.q.kind != txnNone, Ended: c.q.ended, NewEpoch: c.q.newEpoch, Update: c.q.update}
+		Transactional: c.q.kind != layout.TxnNone, Ended: c.q.ended, NewEpoch: c.q.newEpoch, Update: c.q.update}
 	if c.q.holds {
 		cmd.Producer, cmd.ProducerEpoch = c.q.producer, c.q.epoch
 	} else {

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // batchJoin iterates over the batches of a replicated partition in offset order, by joining index
@@ -22,7 +23,7 @@ type batchJoin struct {
 	index *pebble.Iterator
 	data  *dataIter
 	at    base.Offset // base offset of the current batch
-	entry indexEntry
+	entry layout.IndexEntry
 	key   [keys.EntryLen]byte
 	ok    bool
 	err   error
@@ -50,7 +51,7 @@ func (p *Partition) join(r pebble.Reader, hi base.Offset) (*batchJoin, error) {
 func (j *batchJoin) seek(from base.Offset) bool {
 	// Start at the last batch that begins at or before from. It may also end before from.
 	j.ok = j.index.SeekLT(keys.Entry(keys.KindIndex, j.p.id, from+1)) || j.index.First()
-	for j.load() && j.entry.lastOffset(j.at) < from {
+	for j.load() && j.entry.LastOffset(j.at) < from {
 		j.ok = j.index.Next()
 	}
 	return j.ok
@@ -72,13 +73,13 @@ func (j *batchJoin) load() bool {
 	j.at = keys.EntryOffset(j.index.Key())
 	v, err := j.index.ValueAndErr()
 	if err == nil {
-		err = j.entry.decode(v)
+		err = j.entry.Decode(v)
 	}
 	if err != nil {
 		j.err = j.p.indexError(j.at, err)
 		j.ok = false
 	}
-	j.entry.implied(j.at)
+	j.entry.ImplyPosition(j.at)
 	return j.ok
 }
 
@@ -95,7 +96,7 @@ func (j *batchJoin) bytes() ([]byte, recordbatch.Header, error) {
 
 // find positions the data iterator at the current batch.
 func (j *batchJoin) find() error {
-	keys.PutEntry(j.key[:], keys.KindData, j.p.id, base.Offset(j.entry.position))
+	keys.PutEntry(j.key[:], keys.KindData, j.p.id, base.Offset(j.entry.Position))
 	// Usually the next data key is the next batch.
 	j.found = j.found && j.data.Next() && bytes.Equal(j.data.Key(), j.key[:])
 	if !j.found {
@@ -105,7 +106,7 @@ func (j *batchJoin) find() error {
 		if err := j.data.Error(); err != nil {
 			return j.p.readError(j.at, err)
 		}
-		return &CorruptBatchError{j.p.id, j.at, fmt.Errorf("batch data at position %d is missing", j.entry.position)}
+		return &CorruptBatchError{j.p.id, j.at, fmt.Errorf("batch data at position %d is missing", j.entry.Position)}
 	}
 	return nil
 }
@@ -119,12 +120,12 @@ func (j *batchJoin) verified(v []byte, err error) (h recordbatch.Header, _ error
 	if err != nil {
 		return h, j.p.readError(j.at, err)
 	}
-	if int(j.entry.size) != len(v) || j.entry.lastOffsetDelta != h.LastOffsetDelta {
+	if int(j.entry.Size) != len(v) || j.entry.LastOffsetDelta != h.LastOffsetDelta {
 		return h, &CorruptBatchError{j.p.id, j.at,
 			fmt.Errorf("batch data has %d bytes and last offset delta %d, but its index entry has %d and %d",
-				len(v), h.LastOffsetDelta, j.entry.size, j.entry.lastOffsetDelta)}
+				len(v), h.LastOffsetDelta, j.entry.Size, j.entry.LastOffsetDelta)}
 	}
-	h.BaseOffset, h.LeaderEpoch = j.at, j.entry.epoch
+	h.BaseOffset, h.LeaderEpoch = j.at, j.entry.Epoch
 	return h, nil
 }
 
@@ -132,7 +133,7 @@ func (j *batchJoin) verified(v []byte, err error) (h recordbatch.Header, _ error
 // checksum covers neither.
 func (j *batchJoin) stamp(b []byte) {
 	recordbatch.SetBaseOffset(b, j.at)
-	recordbatch.SetLeaderEpoch(b, j.entry.epoch)
+	recordbatch.SetLeaderEpoch(b, j.entry.Epoch)
 }
 
 func (j *batchJoin) close() error { return errors.Join(j.data.Close(), j.index.Close()) }
@@ -178,7 +179,7 @@ func (p *Partition) readReplicated(f *Fetch, from base.Offset, maxBytes int) (er
 func (j *batchJoin) read(f *Fetch, from base.Offset, maxBytes int) error {
 	var arena []byte
 	for ok := j.seek(from); ok; ok = j.next() {
-		size := int(j.entry.size)
+		size := int(j.entry.Size)
 		if f.Bytes > 0 && f.Bytes+size > maxBytes {
 			break
 		}
@@ -242,7 +243,7 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	var e indexEntry
+	var e layout.IndexEntry
 	var bad error
 	lo := p.LogStart()
 	key := keys.Entry(keys.KindIndex, p.id, 0)
@@ -257,7 +258,7 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 		if bad = p.decodeIndex(it, &e); bad != nil {
 			return true
 		}
-		return e.position >= first
+		return e.Position >= first
 	})
 	if bad != nil {
 		return 0, bad
@@ -269,7 +270,7 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 			if err := p.decodeIndex(it, &e); err != nil {
 				return 0, err
 			}
-			if e.position >= first {
+			if e.Position >= first {
 				return keys.EntryOffset(it.Key()), nil
 			}
 		} else if err := it.Error(); err != nil {

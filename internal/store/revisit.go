@@ -9,15 +9,16 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // revisit is what a complete compaction has left for a later one. It is stored as
 //
-//	uvarint  compactedTo of the partition's state
+//	uvarint  CompactedTo of the partition's state
 //	uvarint  rowsFrom
 //	varint   at
 //
-// Earlier versions compact without updating it, so it is valid only while compactedTo matches.
+// Earlier versions compact without updating it, so it is valid only while CompactedTo matches.
 type revisit struct {
 	at       int64       // the earliest delete horizon in ms, or math.MaxInt64
 	rowsFrom base.Offset // no row is below it
@@ -50,17 +51,17 @@ func (c *cleaner) storeRevisit(logStart base.Offset) error {
 	if p.rows.Load() == nil {
 		r.rowsFrom = math.MaxInt64
 	}
-	return p.change(func(b *pebble.Batch, st *partitionState) error {
+	return p.change(func(b *pebble.Batch, st *layout.PartitionState) error {
 		if err := c.replaced(); err != nil {
 			return err
 		}
-		return b.Set(keys.Revisit(p.id), binary.AppendVarint(binfmt.AppendUvarints(nil, uint64(st.compactedTo), uint64(r.rowsFrom)), r.at), nil)
+		return b.Set(keys.Revisit(p.id), binary.AppendVarint(binfmt.AppendUvarints(nil, uint64(st.CompactedTo), uint64(r.rowsFrom)), r.at), nil)
 	}, func() { p.revisit.Store(r) })
 }
 
 // readRevisit returns the stored revisit of a partition with the given state, or nil.
-func (s *Store) readRevisit(db pebble.Reader, id base.PartitionID, st *partitionState) (*revisit, error) {
-	if st.compactedTo == 0 {
+func (s *Store) readRevisit(db pebble.Reader, id base.PartitionID, st *layout.PartitionState) (*revisit, error) {
+	if st.CompactedTo == 0 {
 		return nil, nil
 	}
 	v, ok, err := s.getFrom(db, keys.Revisit(id))
@@ -69,7 +70,7 @@ func (s *Store) readRevisit(db pebble.Reader, id base.PartitionID, st *partition
 	}
 	d := binfmt.NewDecoder(v)
 	compactedTo, r := d.Offset(), &revisit{rowsFrom: d.Offset(), at: d.Varint()}
-	if d.Failed() || compactedTo != st.compactedTo {
+	if d.Failed() || compactedTo != st.CompactedTo {
 		return nil, err
 	}
 	return r, err

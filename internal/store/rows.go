@@ -8,7 +8,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // A partition can materialize the latest value of each key as a row, for lookups by key. Rows are
@@ -42,7 +45,7 @@ var (
 //
 // Invariants: built <= end; from is 0 while built < end, and rowsLost once lost is set.
 type partitionRows struct {
-	rowsState
+	layout.RowsState
 	// from is the lowest RowView clock at which the rows are complete. If it is 0 or rowsLost, no
 	// RowView can read them.
 	from atomic.Uint64
@@ -137,4 +140,44 @@ func (p *Partition) changeRows(build func(b *pebble.Batch) error) error {
 		}
 		return build(b)
 	}})
+}
+
+// setRow writes a row under a key of keys.KindRows. It returns the encoded value, which aliases the
+// batch.
+func (p *Partition) setRow(b *pebble.Batch, key []byte, r *layout.Row) ([]byte, error) {
+	p.rows.Load().gaps.put(key, r)
+	op := b.SetDeferred(len(key), r.Size())
+	copy(op.Key, key)
+	r.AppendTo(op.Value[:0])
+	return op.Value, op.Finish()
+}
+
+// Row is the latest value of a key. The holder of a Row owns its slices.
+type Row struct {
+	Key, Value []byte // Value is never nil
+	Headers    []recordbatch.RecordHeader
+	Offset     base.Offset
+	Timestamp  int64 // Unix milliseconds
+}
+
+// newRow converts a row that is not deleted. The result aliases key and r.
+func newRow(key []byte, r *layout.Row) (Row, error) {
+	out := Row{Key: key, Value: r.Value, Offset: r.Offset, Timestamp: r.Timestamp}
+	if r.NumHeaders == 0 {
+		return out, nil
+	}
+	record := recordbatch.Record{Offset: r.Offset, NumHeaders: r.NumHeaders, RawHeaders: r.Headers}
+	var err error
+	if out.Headers, err = record.Headers(nil); err != nil {
+		return Row{}, fmt.Errorf("%w: %w", layout.ErrRow, err)
+	}
+	return out, nil
+}
+
+// rowError wraps a row decoding error in ErrCorrupt.
+func rowError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // RowActivity describes the writes to some key ranges of a replicated partition, so that a reader
@@ -33,9 +34,9 @@ func (v *RowView) Activity(p *Partition, ranges []KeyRange, since base.Offset) (
 			return err
 		}
 		for id, ranges := range pending {
-			err := v.visit(appendOpenRowKey(nil, p.id, id, nil), appendOpenRowKey(nil, p.id, id+1, nil), ranges, func(r *storedRow) bool {
-				if a.Pending < 0 || r.offset < a.Pending {
-					a.Pending = r.offset
+			err := v.visit(keys.AppendOpenRow(nil, p.id, id, nil), keys.AppendOpenRow(nil, p.id, id+1, nil), ranges, func(r *layout.Row) bool {
+				if a.Pending < 0 || r.Offset < a.Pending {
+					a.Pending = r.Offset
 				}
 				return true
 			})
@@ -111,8 +112,8 @@ func (v *RowView) changedAfter(p *Partition, ranges []KeyRange, at base.Offset) 
 	if max(p.TombstonesFrom(), p.LogStart()) > at+1 { // a changed row may be gone
 		return true, nil
 	}
-	err = v.visit(appendRowKey(nil, p.id, nil), append(keys.Partition(keys.KindRows, p.id), rowCommitted+1), ranges, func(r *storedRow) bool {
-		changed = r.visibleAt > at
+	err = v.visit(keys.AppendRow(nil, p.id, nil), append(keys.Partition(keys.KindRows, p.id), keys.RowCommitted+1), ranges, func(r *layout.Row) bool {
+		changed = r.VisibleAt > at
 		return !changed
 	})
 	return changed, err
@@ -120,7 +121,7 @@ func (v *RowView) changedAfter(p *Partition, ranges []KeyRange, at base.Offset) 
 
 // visit calls fn, until it returns false, for the stored rows in [prefix, end) whose keys are in the ranges,
 // none of which may be empty.
-func (v *RowView) visit(prefix, end []byte, ranges []KeyRange, fn func(*storedRow) bool) (err error) {
+func (v *RowView) visit(prefix, end []byte, ranges []KeyRange, fn func(*layout.Row) bool) (err error) {
 	it, err := v.snapshot.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: end})
 	if err != nil {
 		return v.s.readError("rows", err)
@@ -138,8 +139,8 @@ func (v *RowView) visit(prefix, end []byte, ranges []KeyRange, fn func(*storedRo
 			if err != nil {
 				return v.s.readError("rows", err)
 			}
-			var r storedRow
-			if err := r.decode(b); err != nil || !fn(&r) {
+			var r layout.Row
+			if err := r.Decode(b); err != nil || !fn(&r) {
 				return rowError(err)
 			}
 		}

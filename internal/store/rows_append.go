@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // batchRows is a parsed batch for a partition with rows. The caller of Append validates it, to keep
@@ -23,7 +24,7 @@ type batchRows struct {
 }
 
 // storedBytes returns the most that the rows add to a commit.
-func (r *batchRows) storedBytes() int { return r.bytes + r.count*(openRowKeyLen+rowHeadBytes) }
+func (r *batchRows) storedBytes() int { return r.bytes + r.count*(keys.OpenRowLen+layout.RowHeadBytes) }
 
 // readRows validates and measures the records of a batch, once. A nil d decompresses into a new buffer.
 func (a *Append) readRows(d *recordbatch.Decompressor) *batchRows {
@@ -101,22 +102,22 @@ func (a *Append) rowBytes() int {
 
 // writeRows adds a batch's rows to the commit or, for a marker, resolves the pending rows. It must
 // be called before the producer's transaction state is updated.
-func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind txnKind) error {
+func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind layout.TxnKind) error {
 	r := p.rows.Load()
-	if r == nil || r.lost {
+	if r == nil || r.Lost {
 		return nil
 	}
 	l := &p.store.rows
-	if kind.isMarker() {
+	if kind.IsMarker() {
 		delete(l.open, a.Header.ProducerID)
-		err := p.resolveTxnRows(r, b, a, kind == txnCommit)
+		err := p.resolveTxnRows(r, b, a, kind == layout.TxnCommit)
 		if errors.Is(err, ErrCorrupt) {
 			return p.markRowsLost(r, b)
 		}
 		return err
 	}
 	l.bytes += a.rows.storedBytes()
-	if kind != txnNone {
+	if kind != layout.TxnNone {
 		if l.open == nil {
 			l.open = make(map[int64]int)
 		}
@@ -132,11 +133,11 @@ func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind txnKind) error {
 			continue
 		}
 		row := rowOfRecord(&it, &a.Header, a.BaseOffset)
-		if kind == txnNone {
-			l.key = appendRowKey(l.key[:0], p.id, x.Key)
+		if kind == layout.TxnNone {
+			l.key = keys.AppendRow(l.key[:0], p.id, x.Key)
 			p.store.rowChanges.add(r, x.Key, a.BaseOffset)
 		} else {
-			l.key = appendOpenRowKey(l.key[:0], p.id, a.Header.ProducerID, x.Key)
+			l.key = keys.AppendOpenRow(l.key[:0], p.id, a.Header.ProducerID, x.Key)
 			r.opened, l.pending = l.nextClock(), append(l.pending, bytes.Clone(l.key))
 		}
 		if err := p.putRow(b, l.key, &row); err != nil {
@@ -148,21 +149,21 @@ func (p *Partition) writeRows(b *pebble.Batch, a *Append, kind txnKind) error {
 
 // rowOfRecord returns the row of the iterator's record, for a batch that is stored at an offset. h is the
 // batch's header, whose timestamp may have changed since the batch was parsed.
-func rowOfRecord(it *recordbatch.Iterator, h *recordbatch.Header, at base.Offset) storedRow {
+func rowOfRecord(it *recordbatch.Iterator, h *recordbatch.Header, at base.Offset) layout.Row {
 	x := it.Record()
-	row := storedRow{offset: at + x.Offset - it.Header().BaseOffset, visibleAt: at}
-	row.set(x)
+	row := layout.Row{Offset: at + x.Offset - it.Header().BaseOffset, VisibleAt: at}
+	fillRow(&row, x)
 	if h.TimestampType() == recordbatch.LogAppendTime {
-		row.timestamp = h.MaxTimestamp
+		row.Timestamp = h.MaxTimestamp
 	}
 	return row
 }
 
-// set copies a record's fields except its offset.
-func (r *storedRow) set(x *recordbatch.Record) {
-	r.timestamp, r.deleted, r.value, r.numHeaders, r.headers = x.Timestamp, x.Value == nil, x.Value, x.NumHeaders, x.RawHeaders
-	if r.deleted {
-		r.numHeaders, r.headers = 0, nil
+// fillRow copies a record's fields except its offset.
+func fillRow(r *layout.Row, x *recordbatch.Record) {
+	r.Timestamp, r.Deleted, r.Value, r.NumHeaders, r.Headers = x.Timestamp, x.Value == nil, x.Value, x.NumHeaders, x.RawHeaders
+	if r.Deleted {
+		r.NumHeaders, r.Headers = 0, nil
 	}
 }
 
@@ -173,28 +174,28 @@ func (p *Partition) resolveTxnRows(r *partitionRows, b *pebble.Batch, a *Append,
 	if first < 0 {
 		return nil
 	}
-	from := appendOpenRowKey(nil, p.id, a.Header.ProducerID, nil)
+	from := keys.AppendOpenRow(nil, p.id, a.Header.ProducerID, nil)
 	settle := func(key, value []byte) error {
-		var row storedRow
-		if err := row.decode(value); err != nil {
+		var row layout.Row
+		if err := row.Decode(value); err != nil {
 			return rowError(err)
 		}
-		if row.offset < first {
+		if row.Offset < first {
 			return nil // belongs to the previous transaction, which ended in this commit
 		}
-		if err := p.removeRow(b, key); err != nil || !commit || row.offset < p.app.logStart {
+		if err := p.removeRow(b, key); err != nil || !commit || row.Offset < p.app.LogStart {
 			return err
 		}
-		key = appendRowKey(nil, p.id, key[len(from):])
-		if now, err := p.store.rowNow(p.id, key, 0, noRow); err != nil || now.offset > row.offset {
+		key = keys.AppendRow(nil, p.id, key[len(from):])
+		if now, err := p.store.rowNow(p.id, key, 0, noRow); err != nil || now.offset > row.Offset {
 			return err
 		}
-		row.visibleAt = a.BaseOffset
-		p.store.rowChanges.add(r, key[rowKeyLen:], a.BaseOffset)
+		row.VisibleAt = a.BaseOffset
+		p.store.rowChanges.add(r, key[keys.RowLen:], a.BaseOffset)
 		return p.putRow(b, key, &row)
 	}
 	own := b.Reader()
-	it, err := p.store.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: appendOpenRowKey(nil, p.id, a.Header.ProducerID+1, nil)})
+	it, err := p.store.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: keys.AppendOpenRow(nil, p.id, a.Header.ProducerID+1, nil)})
 	if err != nil {
 		return p.store.readError("rows of a transaction", err)
 	}
@@ -228,10 +229,10 @@ func (p *Partition) resolveTxnRows(r *partitionRows, b *pebble.Batch, a *Append,
 // markRowsLost records that the rows are invalid and must be rebuilt.
 func (p *Partition) markRowsLost(r *partitionRows, b *pebble.Batch) error {
 	p.store.rowChanges.mu.Lock() // a scan may be reading r.changed
-	r.rowsState = rowsState{lost: true}
+	r.RowsState = layout.RowsState{Lost: true}
 	p.store.rowChanges.mu.Unlock()
 	r.from.Store(rowsLost)
-	return b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil)
+	return b.Set(keys.Partition(keys.KindRows, p.id), r.Encode(), nil)
 }
 
 // readRowsError handles an error from a row read. It records corruption, so that the rows are
@@ -245,7 +246,7 @@ func (p *Partition) readRowsError(err error) error {
 
 func (p *Partition) commitLostRows() error {
 	return p.store.commit(&task{wake: make(chan signal, 1), build: func(b *pebble.Batch) error {
-		if r := p.rows.Load(); !p.app.dropped && r != nil && !r.lost {
+		if r := p.rows.Load(); !p.app.dropped && r != nil && !r.Lost {
 			return p.markRowsLost(r, b)
 		}
 		return nil
@@ -303,12 +304,12 @@ func (s *Store) checkReads(a *Append) error {
 		if err := c.Partition.hasRows(); err != nil {
 			return err
 		}
-		s.rows.key = appendRowKey(s.rows.key[:0], c.Partition.id, c.Key)
+		s.rows.key = keys.AppendRow(s.rows.key[:0], c.Partition.id, c.Key)
 		now, err := s.rowNow(c.Partition.id, s.rows.key, a.AsOf, rowAt{offset: c.Offset})
 		if err != nil {
 			return err
 		}
-		if now.differs(c.Offset, c.Partition.app.logStart) {
+		if now.differs(c.Offset, c.Partition.app.LogStart) {
 			return ErrRowChanged
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // beginRows makes the partition write rows for new batches. buildRows covers the existing ones.
@@ -37,9 +38,9 @@ func (p *Partition) beginRows() error {
 		}
 		s.rows.forget(p.id)
 		r := s.newPartitionRows()
-		r.built, r.end, r.swept = p.app.logStart, p.app.next, p.app.logStart
-		r.fresh = r.built == r.end
-		if err := b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil); err != nil {
+		r.Built, r.End, r.Swept = p.app.LogStart, p.app.Next, p.app.LogStart
+		r.fresh = r.Built == r.End
+		if err := b.Set(keys.Partition(keys.KindRows, p.id), r.Encode(), nil); err != nil {
 			return err
 		}
 		p.rows.Store(r)
@@ -50,7 +51,7 @@ func (p *Partition) beginRows() error {
 
 // ready makes the rows readable from the current commit on, if the build is complete.
 func (r *partitionRows) ready(l *rowLog) {
-	if r.built == r.end {
+	if r.Built == r.End {
 		l.begin()
 		r.from.Store(l.nextClock())
 	}
@@ -59,7 +60,7 @@ func (r *partitionRows) ready(l *rowLog) {
 // builtRow is a row produced by buildRows.
 type builtRow struct {
 	key   []byte // Pebble key
-	value storedRow
+	value layout.Row
 	read  rowAt // the existing row
 }
 
@@ -97,7 +98,7 @@ func (c *rowBuilder) find() error {
 	p := c.p
 	err := p.store.commit(&task{wake: make(chan signal, 1), build: func(*pebble.Batch) error {
 		r := p.rows.Load()
-		c.at, c.next = min(max(r.built, p.app.logStart), r.end), r.end
+		c.at, c.next = min(max(r.Built, p.app.LogStart), r.End), r.End
 		c.open = slices.Clone(p.app.producers.txns.open)
 		return nil
 	}})
@@ -134,23 +135,23 @@ func (c *rowBuilder) commit() (done bool, err error) {
 			}
 		}
 		r := p.rows.Load()
-		if r.lost {
+		if r.Lost {
 			return ErrRowsLost
 		}
 		for _, row := range c.rows {
 			if now, err := s.rowNow(p.id, row.key, c.asOf, row.read); err != nil {
 				return err
-			} else if now.offset >= row.value.offset {
+			} else if now.offset >= row.value.Offset {
 				continue
 			}
 			if err := p.putRow(b, row.key, &row.value); err != nil {
 				return err
 			}
 		}
-		r.built = c.next
+		r.Built = c.next
 		r.ready(&s.rows)
-		done = r.built == r.end
-		return b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil)
+		done = r.Built == r.End
+		return b.Set(keys.Partition(keys.KindRows, p.id), r.Encode(), nil)
 	}})
 	return done && err == nil, err
 }
@@ -181,21 +182,21 @@ func (c *rowBuilder) add(b *storedBatch) error {
 		if x.Key == nil || x.Offset < c.at {
 			continue
 		}
-		row := storedRow{offset: x.Offset, visibleAt: b.at}
-		row.set(x)
-		row.value, row.headers = slices.Clone(row.value), slices.Clone(row.headers)
-		key := appendRowKey(nil, p.id, x.Key)
+		row := layout.Row{Offset: x.Offset, VisibleAt: b.at}
+		fillRow(&row, x)
+		row.Value, row.Headers = slices.Clone(row.Value), slices.Clone(row.Headers)
+		key := keys.AppendRow(nil, p.id, x.Key)
 		if open >= 0 {
-			key = appendOpenRowKey(nil, p.id, h.ProducerID, x.Key)
+			key = keys.AppendOpenRow(nil, p.id, h.ProducerID, x.Key)
 		}
 		if was := c.rows[string(key)]; was != nil {
-			c.bytes -= was.value.size()
+			c.bytes -= was.value.Size()
 			was.value = row
 		} else {
 			c.rows[string(key)] = &builtRow{key: key, value: row}
 			c.bytes += len(key)
 		}
-		c.bytes += row.size()
+		c.bytes += row.Size()
 	}
 	if err := it.Err(); err != nil {
 		return p.readError(b.at, err)
@@ -220,7 +221,7 @@ func (c *rowBuilder) readExisting() (err error) {
 	return nil
 }
 
-// loadRows loads the partition's rowsState.
+// loadRows loads the partition's RowsState.
 func (p *Partition) loadRows(db pebble.Reader) error {
 	if p.store.format.version.Load() < formatTransactions {
 		return nil
@@ -231,12 +232,12 @@ func (p *Partition) loadRows(db pebble.Reader) error {
 		return err
 	}
 	r := p.store.newPartitionRows()
-	if err := r.decode(v); err != nil {
+	if err := r.Decode(v); err != nil {
 		return rowError(err)
 	}
-	if r.lost {
+	if r.Lost {
 		r.from.Store(rowsLost)
-	} else if r.built == r.end {
+	} else if r.Built == r.End {
 		r.from.Store(1)
 	}
 	p.rows.Store(r)

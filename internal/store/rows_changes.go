@@ -27,7 +27,7 @@ type changeBlock struct {
 }
 
 // rowChange is a change of one row. prev and changed are the partition's lastChange and
-// rowsState.changed before it.
+// RowsState.Changed before it.
 type rowChange struct {
 	prev     uint64
 	changed  base.Offset
@@ -44,9 +44,9 @@ func (c *rowChanges) add(r *partitionRows, key []byte, at base.Offset) {
 	if len(b.list)*rowChangeBytes+len(b.keys) >= changeBlockBytes {
 		c.now, c.old = changeBlock{after: b.after + uint64(len(b.list)), list: c.old.list[:0], keys: c.old.keys[:0]}, c.now
 	}
-	b.list = append(b.list, rowChange{r.lastChange, r.changed, uint32(len(b.keys)), uint32(len(b.keys) + len(key))})
+	b.list = append(b.list, rowChange{r.lastChange, r.Changed, uint32(len(b.keys)), uint32(len(b.keys) + len(key))})
 	b.keys = append(b.keys, key...)
-	r.lastChange, r.changed = b.after+uint64(len(b.list)), at+1
+	r.lastChange, r.Changed = b.after+uint64(len(b.list)), at+1
 }
 
 // mayAffect reports whether a row that was read has changed, or the changes since are no longer known.
@@ -59,7 +59,7 @@ func (c *rowChanges) mayAffect(r *partitionRows, read *RangeCondition) bool {
 func (c *rowChanges) each(r *partitionRows, newest base.Offset, fn func(key []byte) bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for n, changed := r.lastChange, r.changed; changed > newest+1; {
+	for n, changed := r.lastChange, r.Changed; changed > newest+1; {
 		b := &c.now
 		if n <= b.after {
 			b = &c.old

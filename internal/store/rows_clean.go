@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // staleRow is a candidate for removal: the row under key, unless its offset is above upTo.
@@ -39,8 +40,8 @@ func (c *rowCleaner) begin(p *Partition) {
 func (c *rowCleaner) tombstone(r *recordbatch.Record) {
 	c.p.tombstonesTo.Store(max(c.p.tombstonesTo.Load(), int64(r.Offset)+1))
 	if c.p.rows.Load() != nil {
-		c.stale = append(c.stale, staleRow{key: appendRowKey(nil, c.p.id, r.Key), upTo: r.Offset})
-		c.bytes += rowKeyLen + len(r.Key)
+		c.stale = append(c.stale, staleRow{key: keys.AppendRow(nil, c.p.id, r.Key), upTo: r.Offset})
+		c.bytes += keys.RowLen + len(r.Key)
 	}
 }
 
@@ -50,28 +51,28 @@ func (p *Partition) TombstonesFrom() base.Offset { return base.Offset(p.tombston
 
 // storeTombstonesTo stores a table's TombstonesFrom with the state that a compaction has left:
 //
-//	uvarint  compactedTo, recordsRemoved and bytesRemoved of the state
+//	uvarint  CompactedTo, RecordsRemoved and BytesRemoved of the state
 //	uvarint  TombstonesFrom
 //
 // Earlier versions compact without updating this key, and a Raft snapshot brings the sender's batches. So
 // the offset is valid only while the state matches.
-func (p *Partition) storeTombstonesTo(b *pebble.Batch, st *partitionState) error {
+func (p *Partition) storeTombstonesTo(b *pebble.Batch, st *layout.PartitionState) error {
 	if p.rows.Load() == nil {
 		return nil
 	}
 	return b.Set(keys.Tombstones(p.id), binary.AppendUvarint(compactionStamp(st), uint64(p.TombstonesFrom())), nil)
 }
 
-func compactionStamp(st *partitionState) []byte {
-	return binfmt.AppendUvarints(nil, uint64(st.compactedTo), st.recordsRemoved, st.bytesRemoved)
+func compactionStamp(st *layout.PartitionState) []byte {
+	return binfmt.AppendUvarints(nil, uint64(st.CompactedTo), st.RecordsRemoved, st.BytesRemoved)
 }
 
 // loadTombstonesTo sets TombstonesFrom. Without a valid stored offset, compaction may have removed any
 // tombstone that it has seen.
 func (p *Partition) loadTombstonesTo(db pebble.Reader) error {
-	st := &p.app.partitionState
-	to := st.compactedTo
-	if to > st.logStart && p.rows.Load() != nil {
+	st := &p.app.PartitionState
+	to := st.CompactedTo
+	if to > st.LogStart && p.rows.Load() != nil {
 		v, _, err := p.store.getFrom(db, keys.Tombstones(p.id))
 		if err != nil {
 			return err
@@ -107,7 +108,7 @@ func (c *rowCleaner) readExisting() (err error) {
 
 // remove deletes the candidates that have not been rewritten. Only the commit leader calls it.
 func (c *rowCleaner) remove(b *pebble.Batch) error {
-	if r := c.p.rows.Load(); r == nil || r.lost {
+	if r := c.p.rows.Load(); r == nil || r.Lost {
 		return nil
 	}
 	for _, x := range c.stale {
@@ -145,8 +146,8 @@ func (p *Partition) sweepRows(pause func(read int64) error) error {
 	var swept base.Offset
 	var rows *partitionRows
 	err := p.changeRows(func(*pebble.Batch) error {
-		if rows = p.rows.Load(); rows != nil && !rows.lost {
-			swept = rows.swept
+		if rows = p.rows.Load(); rows != nil && !rows.Lost {
+			swept = rows.Swept
 		} else {
 			swept = start
 		}
@@ -155,7 +156,7 @@ func (p *Partition) sweepRows(pause func(read int64) error) error {
 	if err != nil || swept >= start {
 		return err
 	}
-	next := appendRowKey(nil, p.id, nil)
+	next := keys.AppendRow(nil, p.id, nil)
 	var c rowCleaner
 	for next != nil {
 		c.begin(p)
@@ -165,15 +166,15 @@ func (p *Partition) sweepRows(pause func(read int64) error) error {
 		}
 		err = p.changeRows(func(b *pebble.Batch) error {
 			r := p.rows.Load()
-			if p.app.dropped || r != rows || r.lost {
+			if p.app.dropped || r != rows || r.Lost {
 				next = nil // the rows were dropped, or replaced by a Raft snapshot
 				return nil
 			}
 			if err := c.remove(b); err != nil || next != nil {
 				return err
 			}
-			r.swept = start
-			return b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil)
+			r.Swept = start
+			return b.Set(keys.Partition(keys.KindRows, p.id), r.Encode(), nil)
 		})
 		if err == nil {
 			err = pause(int64(read))
@@ -194,7 +195,7 @@ func (c *rowCleaner) findExpired(from []byte, start base.Offset) (next []byte, r
 	}
 	defer s.endRead()
 	defer c.p.recoverPanic(&err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: append(keys.Partition(keys.KindRows, c.p.id), rowCommitted+1)})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: append(keys.Partition(keys.KindRows, c.p.id), keys.RowCommitted+1)})
 	if err != nil {
 		return nil, 0, s.readError("rows", err)
 	}
@@ -208,12 +209,12 @@ func (c *rowCleaner) findExpired(from []byte, start base.Offset) (next []byte, r
 			return nil, 0, s.readError("rows", err)
 		}
 		read += len(it.Key()) + len(v)
-		var r storedRow
-		if err := r.decode(v); err != nil {
+		var r layout.Row
+		if err := r.Decode(v); err != nil {
 			return nil, 0, rowError(err)
 		}
-		if r.offset < start {
-			c.stale = append(c.stale, staleRow{append([]byte(nil), it.Key()...), start - 1, rowAt{r.offset, r.deleted}})
+		if r.Offset < start {
+			c.stale = append(c.stale, staleRow{append([]byte(nil), it.Key()...), start - 1, rowAt{r.Offset, r.Deleted}})
 		}
 	}
 	return nil, read, nil
@@ -223,12 +224,12 @@ func (c *rowCleaner) findExpired(from []byte, start base.Offset) (next []byte, r
 // the log start offset until compaction removes them.
 func (p *Partition) trimRows(b *pebble.Batch, to base.Offset) error {
 	r := p.rows.Load()
-	if r == nil || r.lost || to < p.app.next {
+	if r == nil || r.Lost || to < p.app.Next {
 		return nil
 	}
-	r.swept = to
+	r.Swept = to
 	return errors.Join(
-		b.DeleteRange(appendRowKey(nil, p.id, nil), append(keys.Partition(keys.KindRows, p.id), rowCommitted+1), nil),
-		b.Set(keys.Partition(keys.KindRows, p.id), r.encode(), nil),
+		b.DeleteRange(keys.AppendRow(nil, p.id, nil), append(keys.Partition(keys.KindRows, p.id), keys.RowCommitted+1), nil),
+		b.Set(keys.Partition(keys.KindRows, p.id), r.Encode(), nil),
 	)
 }

@@ -10,6 +10,8 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // A deleted row stays in the key space until compaction removes its tombstone, and then as a Pebble
@@ -55,8 +57,8 @@ type rowGaps struct {
 
 // put splits the gap that contains the Pebble key of a row. It must be called after rowChanges.add, and
 // before the write is applied.
-func (g *rowGaps) put(key []byte, r *storedRow) {
-	if r.deleted || !isRow(key) {
+func (g *rowGaps) put(key []byte, r *layout.Row) {
+	if r.Deleted || !keys.IsRow(key) {
 		return
 	}
 	g.mu.Lock()
@@ -105,7 +107,7 @@ func (p *Partition) addGaps(r *partitionRows, found []KeyRange, serial uint64, n
 	left, key := gapChangesMax, []byte(nil)
 	ranges := RangeCondition{Keys: MergeKeyRanges(found)}
 	complete := p.store.rowChanges.each(r, newest, func(changed []byte) bool {
-		if key = appendRowKey(key[:0], p.id, changed); ranges.Contains(key) {
+		if key = keys.AppendRow(key[:0], p.id, changed); ranges.Contains(key) {
 			later = append(later, bytes.Clone(key))
 		}
 		left--

@@ -11,7 +11,7 @@ import (
 )
 
 // rowLocks tracks the row locks of a replicated partition: the pending writes of all open
-// transactions, and the read sets of updates. It is derived from the rowOpen and rowReads keys, so
+// transactions, and the read sets of updates. It is derived from the RowOpen and RowReads keys, so
 // it is the same on every replica.
 //
 // Invariants: writers and readers count the holders that have a key in rows and reads,

@@ -11,6 +11,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/rowcache"
 )
 
@@ -157,7 +159,7 @@ func (s *Store) rowNow(p base.PartitionID, key []byte, asOf uint64, read rowAt) 
 			return read, nil
 		}
 	}
-	if isRow(key) {
+	if keys.IsRow(key) {
 		if v, ok := l.cache.Get(l.value[:0], key, l.clock.Load(), 0); ok {
 			if l.value = v; len(v) == 0 {
 				return noRow, nil
@@ -169,9 +171,9 @@ func (s *Store) rowNow(p base.PartitionID, key []byte, asOf uint64, read rowAt) 
 }
 
 func decodeRowAt(v []byte) (rowAt, error) {
-	var row storedRow
-	err := row.decode(v)
-	return rowAt{row.offset, row.deleted}, rowError(err)
+	var row layout.Row
+	err := row.Decode(v)
+	return rowAt{row.Offset, row.Deleted}, rowError(err)
 }
 
 // readRowAt reads the version under a key of keys.KindRows from r.
@@ -188,8 +190,8 @@ func (s *Store) readRowAt(r pebble.Reader, key []byte) (at rowAt, err error) {
 }
 
 // putRow writes a row and updates the rowLog and the cache.
-func (p *Partition) putRow(b *pebble.Batch, key []byte, r *storedRow) error {
-	p.store.rows.wrote(p.id, key, rowAt{r.offset, r.deleted})
+func (p *Partition) putRow(b *pebble.Batch, key []byte, r *layout.Row) error {
+	p.store.rows.wrote(p.id, key, rowAt{r.Offset, r.Deleted})
 	v, err := p.setRow(b, key, r)
 	p.cacheRow(key, v)
 	return err
@@ -204,7 +206,7 @@ func (p *Partition) removeRow(b *pebble.Batch, key []byte) error {
 
 // cacheRow passes a row write of the current commit to the cache.
 func (p *Partition) cacheRow(key, value []byte) {
-	if !isRow(key) {
+	if !keys.IsRow(key) {
 		return
 	}
 	l, r := &p.store.rows, p.rows.Load()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // RowLockedError rejects an update that overlaps with the uncommitted writes
@@ -81,7 +82,7 @@ func (s *Store) checkPendingWrites(first *Append, group []*Append) error {
 func (p *Partition) checkUnlocked(key []byte) error {
 	l := &p.store.rows
 	for _, txn := range p.app.producers.txns.open {
-		l.key = appendOpenRowKey(l.key[:0], p.id, txn.producer, key)
+		l.key = keys.AppendOpenRow(l.key[:0], p.id, txn.producer, key)
 		pending, err := p.store.rowNow(p.id, l.key, 0, noRow)
 		if err != nil {
 			return err

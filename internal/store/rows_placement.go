@@ -27,15 +27,15 @@ func (p *Partition) MisplacedKey(at recordbatch.Placement) (key []byte, err erro
 	if err := p.rowsSince(0); err != nil {
 		return nil, err
 	}
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: appendRowKey(nil, p.id, nil), UpperBound: append(keys.Partition(keys.KindRows, p.id), rowReads)})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: keys.AppendRow(nil, p.id, nil), UpperBound: append(keys.Partition(keys.KindRows, p.id), keys.RowReads)})
 	if err != nil {
 		return nil, s.readError("rows", err)
 	}
 	defer func() { err = errors.Join(err, s.readError("rows", it.Close())) }()
 	for ok := it.First(); ok; ok = it.Next() {
-		prefix := openRowKeyLen
-		if isRow(it.Key()) {
-			prefix = rowKeyLen
+		prefix := keys.OpenRowLen
+		if keys.IsRow(it.Key()) {
+			prefix = keys.RowLen
 		}
 		if at.Holds(it.Key()[prefix:]) {
 			continue

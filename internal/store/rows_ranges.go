@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 // RangeCondition is the key ranges that a transaction has read in one partition.
@@ -71,7 +72,7 @@ func (p *Partition) hasPendingRow(producer int64, c *RangeCondition) (found bool
 		return true, nil
 	}
 	if p.sh == nil { // the database does not show the current commit yet
-		prefix := appendOpenRowKey(nil, p.id, producer, nil)
+		prefix := keys.AppendOpenRow(nil, p.id, producer, nil)
 		for _, key := range p.store.rows.pending {
 			if key, own := bytes.CutPrefix(key, prefix); own && c.Contains(key) {
 				return true, nil
@@ -88,11 +89,11 @@ func (p *Partition) hasPendingRow(producer int64, c *RangeCondition) (found bool
 	}
 	defer func() { err = errors.Join(err, p.store.closeRowIter("rows of a transaction", it)) }()
 	for _, k := range c.Keys {
-		end := appendOpenRowKey(nil, p.id, producer+1, nil)
+		end := keys.AppendOpenRow(nil, p.id, producer+1, nil)
 		if k.To != nil {
-			end = appendOpenRowKey(nil, p.id, producer, k.To)
+			end = keys.AppendOpenRow(nil, p.id, producer, k.To)
 		}
-		it.SetBounds(appendOpenRowKey(nil, p.id, producer, k.From), end)
+		it.SetBounds(keys.AppendOpenRow(nil, p.id, producer, k.From), end)
 		if found = it.First(); found || it.Error() != nil {
 			break
 		}

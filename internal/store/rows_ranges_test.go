@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 var rangeOfB = []KeyRange{{From: []byte("b"), To: []byte("c")}}
@@ -52,14 +53,14 @@ func TestLastRecordEncodings(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, conditions, decoded)
 
-	for stored, want := range map[string]partitionState{
-		"\x03\x00\x09\x00\x00\x00\x00\x00\x00\x08":             {next: 9, lastRecord: 7, tracksLast: true},
-		"\x04\x00\x09\x00\x00\x00\x00\x00\x00\x10\x01\x00\x00": {next: 9, lastRecord: -1, tracksLast: true, shard: 16},
+	for stored, want := range map[string]layout.PartitionState{
+		"\x03\x00\x09\x00\x00\x00\x00\x00\x00\x08":             {Next: 9, LastRecord: 7, TracksLast: true},
+		"\x04\x00\x09\x00\x00\x00\x00\x00\x00\x10\x01\x00\x00": {Next: 9, LastRecord: -1, TracksLast: true, Shard: 16},
 	} {
-		require.Equal(t, []byte(stored), want.encode())
-		var got partitionState
-		require.NoError(t, got.decode([]byte(stored)))
+		require.Equal(t, []byte(stored), want.Encode())
+		var got layout.PartitionState
+		require.NoError(t, got.Decode([]byte(stored)))
 		require.Equal(t, want, got)
-		require.Error(t, got.decode([]byte(stored[:len(stored)-1])))
+		require.Error(t, got.Decode([]byte(stored[:len(stored)-1])))
 	}
 }

@@ -5,6 +5,9 @@ import (
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // rowScan visits the stored rows in a range of a partition. It seeks past the known gaps, and collects
@@ -32,7 +35,7 @@ func (p *Partition) newRowScan(in KeyRange, serial uint64) *rowScan {
 
 // run calls visit for each stored row outside the known gaps, including deleted ones. The arguments are
 // valid until visit returns. If visit returns false, the scan stops, and s.rest starts with that row.
-func (s *rowScan) run(snapshot *pebble.Snapshot, visit func(key, value []byte, row *storedRow) bool) (err error) {
+func (s *rowScan) run(snapshot *pebble.Snapshot, visit func(key, value []byte, row *layout.Row) bool) (err error) {
 	if s.rest.empty() {
 		return nil
 	}
@@ -49,7 +52,7 @@ func (s *rowScan) run(snapshot *pebble.Snapshot, visit func(key, value []byte, r
 }
 
 // runToGap visits the rows up to the next known gap. It returns false if the scan must stop.
-func (s *rowScan) runToGap(it *pebble.Iterator, visit func(key, value []byte, row *storedRow) bool) (bool, error) {
+func (s *rowScan) runToGap(it *pebble.Iterator, visit func(key, value []byte, row *layout.Row) bool) (bool, error) {
 	part, enclosed := s.rows.gaps.skip(s.rest, s.serial)
 	if part.empty() {
 		s.rest = part
@@ -67,7 +70,7 @@ func (s *rowScan) runToGap(it *pebble.Iterator, visit func(key, value []byte, ro
 		counted = it.Stats().InternalStats.PointCount
 		return counted-was >= gapKeysMin
 	}
-	var row storedRow
+	var row layout.Row
 	var last []byte // the key that ended the previous run of dead rows, followed by a zero byte
 	for ok := first(); ok; ok = next() {
 		key := it.Key()
@@ -75,12 +78,12 @@ func (s *rowScan) runToGap(it *pebble.Iterator, visit func(key, value []byte, ro
 		if err != nil {
 			return false, s.p.store.readError("rows", err)
 		}
-		if err := row.decode(value); err != nil {
+		if err := row.Decode(value); err != nil {
 			return false, rowError(err)
 		}
-		more := visit(key[rowKeyLen:], value, &row)
+		more := visit(key[keys.RowLen:], value, &row)
 		// A deletion that is not published stays outside the gaps: a view must wait until it is durable.
-		if more && (row.deleted || row.offset < s.p.LogStart()) && row.visibleAt < s.p.HighWatermark() {
+		if more && (row.Deleted || row.Offset < s.p.LogStart()) && row.VisibleAt < s.p.HighWatermark() {
 			continue
 		}
 		if isGap := long(); isGap || !more {

@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // tables returns partitions that keep rows.
@@ -287,44 +288,44 @@ type movingClock struct {
 func (c *movingClock) Now() time.Time { return c.SystemClock.Now().Add(time.Duration(c.ahead.Load())) }
 
 func TestGoldenRows(t *testing.T) {
-	for name, want := range map[string]storedRow{
-		"row-plain":   {offset: 300, visibleAt: 300, timestamp: 1_700_000_000_000, value: []byte("value")},
-		"row-empty":   {value: []byte{}},
-		"row-deleted": {offset: 300, visibleAt: 70_000, timestamp: -1, deleted: true},
-		"row-headers": {offset: math.MaxInt64, visibleAt: math.MaxInt64, timestamp: math.MinInt64, numHeaders: 1, headers: []byte("\x02h\x02v"), value: []byte("value")},
+	for name, want := range map[string]layout.Row{
+		"row-plain":   {Offset: 300, VisibleAt: 300, Timestamp: 1_700_000_000_000, Value: []byte("value")},
+		"row-empty":   {Value: []byte{}},
+		"row-deleted": {Offset: 300, VisibleAt: 70_000, Timestamp: -1, Deleted: true},
+		"row-headers": {Offset: math.MaxInt64, VisibleAt: math.MaxInt64, Timestamp: math.MinInt64, NumHeaders: 1, Headers: []byte("\x02h\x02v"), Value: []byte("value")},
 	} {
-		b := want.appendTo(nil)
-		require.Len(t, b, want.size())
+		b := want.AppendTo(nil)
+		require.Len(t, b, want.Size())
 		goldenBytes(t, name, b)
-		var got storedRow
-		require.NoError(t, got.decode(b))
+		var got layout.Row
+		require.NoError(t, got.Decode(b))
 		require.Equal(t, want, got)
 	}
-	for name, want := range map[string]rowsState{"rows-state": {built: 300, end: 70_000, swept: 5}, "rows-state-lost": {lost: true}} {
-		goldenBytes(t, name, want.encode())
-		var got rowsState
-		require.NoError(t, got.decode(want.encode()))
+	for name, want := range map[string]layout.RowsState{"rows-state": {Built: 300, End: 70_000, Swept: 5}, "rows-state-lost": {Lost: true}} {
+		goldenBytes(t, name, want.Encode())
+		var got layout.RowsState
+		require.NoError(t, got.Decode(want.Encode()))
 		require.Equal(t, want, got)
 	}
-	goldenBytes(t, "key-row", appendRowKey(nil, 258, []byte("key")))
-	goldenBytes(t, "key-row-open", appendOpenRowKey(nil, 258, 4000, []byte("key")))
+	goldenBytes(t, "key-row", keys.AppendRow(nil, 258, []byte("key")))
+	goldenBytes(t, "key-row-open", keys.AppendOpenRow(nil, 258, 4000, []byte("key")))
 }
 
 func FuzzRow(f *testing.F) {
-	f.Add((&storedRow{offset: 1, numHeaders: 1, headers: []byte("\x02h\x02v"), value: []byte("value")}).appendTo(nil))
-	f.Add((&rowsState{built: 1, end: 2, swept: 1}).encode())
-	f.Add((&rowsState{changed: 3}).encode())
+	f.Add((&layout.Row{Offset: 1, NumHeaders: 1, Headers: []byte("\x02h\x02v"), Value: []byte("value")}).AppendTo(nil))
+	f.Add((&layout.RowsState{Built: 1, End: 2, Swept: 1}).Encode())
+	f.Add((&layout.RowsState{Changed: 3}).Encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var r storedRow
-		if r.decode(b) == nil {
-			var same storedRow
-			require.NoError(t, same.decode(r.appendTo(nil)))
+		var r layout.Row
+		if r.Decode(b) == nil {
+			var same layout.Row
+			require.NoError(t, same.Decode(r.AppendTo(nil)))
 			require.Equal(t, r, same)
 		}
-		var s rowsState
-		if s.decode(b) == nil {
-			var same rowsState
-			require.NoError(t, same.decode(s.encode()))
+		var s layout.RowsState
+		if s.Decode(b) == nil {
+			var same layout.RowsState
+			require.NoError(t, same.Decode(s.Encode()))
 			require.Equal(t, s, same)
 		}
 	})
@@ -447,7 +448,7 @@ func TestRowReadMarksCorruptRowsLost(t *testing.T) {
 		s := openMem(t, NewMemFS())
 		p := tables(t, s, 2)[0]
 		put(t, p, "a", "1", "b", "1")
-		require.NoError(t, s.db.Set(appendRowKey(nil, p.id, []byte("a")), []byte("damaged"), pebble.Sync))
+		require.NoError(t, s.db.Set(keys.AppendRow(nil, p.id, []byte("a")), []byte("damaged"), pebble.Sync))
 		v := s.RowView()
 		err := read(v, p)
 		require.ErrorIs(t, err, ErrCorrupt)
@@ -486,7 +487,7 @@ func TestRowsLost(t *testing.T) {
 	p := tables(t, s, 2)[0]
 	put(t, p, "a", "1")
 	appendTo(t, p, withEnded(keyed(t, recordbatch.FinishOptions{ProducerID: 7, Transactional: true}, 1, pairs([]string{"a", "2", "b", "2"})...), -1))
-	require.NoError(t, s.db.Set(appendOpenRowKey(nil, p.id, 7, []byte("a")), []byte("damaged"), pebble.Sync))
+	require.NoError(t, s.db.Set(keys.AppendOpenRow(nil, p.id, 7, []byte("a")), []byte("damaged"), pebble.Sync))
 	require.NoError(t, endTransaction(t, p, 7, -1, true).Err)
 	put(t, p, "c", "1")
 	for range 2 {

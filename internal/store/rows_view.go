@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // rowViewMax is the lifetime of a RowView, during which the database must retain overwritten and
@@ -38,7 +39,7 @@ type RowView struct {
 	snapshot *pebble.Snapshot           // nil once closed
 	old      bool                       // closed because it expired
 	ahead    map[*Partition]base.Offset // highest offset read that was not yet durable
-	changed  map[*Partition]base.Offset // rowsState.changed of the replicated partitions that were read
+	changed  map[*Partition]base.Offset // RowsState.changed of the replicated partitions that were read
 }
 
 // rowViews tracks the open RowViews.
@@ -176,22 +177,22 @@ func (v *RowView) checkReplicatedRows(p *Partition) error {
 		return err
 	}
 	if !ok {
-		var rec shardRecord
+		var rec layout.ShardRecord
 		if b, _, err := v.s.getFrom(v.snapshot, keys.Shard(keys.KindShard, p.sh.id)); err != nil {
 			return err
-		} else if rec.decode(b) == nil && rec.importing {
+		} else if rec.Decode(b) == nil && rec.Importing {
 			return ErrShardImporting
 		}
 		return ErrNoRows
 	}
-	var state rowsState
-	if err := state.decode(stored); err != nil {
+	var state layout.RowsState
+	if err := state.Decode(stored); err != nil {
 		return p.readRowsError(rowError(err))
 	}
 	if v.changed == nil {
 		v.changed = make(map[*Partition]base.Offset)
 	}
-	v.changed[p] = state.changed
+	v.changed[p] = state.Changed
 	return nil
 }
 
@@ -203,12 +204,12 @@ func (v *RowView) Row(p *Partition, key []byte) (r Row, ok bool, err error) {
 		if err != nil || !found {
 			return p.readRowsError(err)
 		}
-		var at storedRow
-		if err := at.decode(b); err != nil {
+		var at layout.Row
+		if err := at.Decode(b); err != nil {
 			return p.readRowsError(rowError(err))
 		}
 		if ok = v.observe(p, &at); ok {
-			r, err = at.row(append(make([]byte, 0, len(key)), key...))
+			r, err = newRow(append(make([]byte, 0, len(key)), key...), &at)
 		}
 		return rowError(err)
 	})
@@ -217,8 +218,8 @@ func (v *RowView) Row(p *Partition, key []byte) (r Row, ok bool, err error) {
 
 // find returns the encoded row of a key.
 func (v *RowView) find(p *Partition, key []byte) (b []byte, ok bool, err error) {
-	var room [rowKeyLen + 64]byte
-	own := appendRowKey(room[:0], p.id, key)
+	var room [keys.RowLen + 64]byte
+	own := keys.AppendRow(room[:0], p.id, key)
 	if p.sh != nil {
 		if b, ok := v.cachedReplicatedRow(p, key); ok {
 			return b, len(b) > 0, nil
@@ -248,14 +249,14 @@ func (p *Partition) cached() (whole uint64) {
 }
 
 // observe reports whether a stored row is live, and records the read if the row is not durable yet.
-func (v *RowView) observe(p *Partition, r *storedRow) bool {
-	if r.visibleAt >= p.HighWatermark() {
+func (v *RowView) observe(p *Partition, r *layout.Row) bool {
+	if r.VisibleAt >= p.HighWatermark() {
 		if v.ahead == nil {
 			v.ahead = make(map[*Partition]base.Offset)
 		}
-		v.ahead[p] = max(v.ahead[p], r.visibleAt)
+		v.ahead[p] = max(v.ahead[p], r.VisibleAt)
 	}
-	return !r.deleted && r.offset >= p.LogStart()
+	return !r.Deleted && r.Offset >= p.LogStart()
 }
 
 // Durable blocks until every row that was read is durable and its record is readable in its
@@ -312,29 +313,29 @@ func (p *Partition) Row(key []byte) (r Row, ok bool, err error) {
 	if err := p.rowsSince(0); err != nil {
 		return Row{}, false, err
 	}
-	own := appendRowKey(make([]byte, 0, rowKeyLen+len(key)+rowValueSizeHint), p.id, key)
+	own := keys.AppendRow(make([]byte, 0, keys.RowLen+len(key)+rowValueSizeHint), p.id, key)
 	v, ok, err := p.newestRow(own)
 	if err != nil || !ok {
 		return Row{}, false, err
 	}
-	var at storedRow
-	if err := at.decode(v); err != nil {
+	var at layout.Row
+	if err := at.Decode(v); err != nil {
 		return Row{}, false, p.readRowsError(rowError(err))
 	}
-	if at.visibleAt >= p.HighWatermark() {
+	if at.VisibleAt >= p.HighWatermark() {
 		if p.sh != nil {
 			p.sh.awaitApplied()
 		} else {
 			s.committer.awaitApplied()
 		}
-		if err := s.diskErr(); err != nil && at.visibleAt >= p.HighWatermark() {
+		if err := s.diskErr(); err != nil && at.VisibleAt >= p.HighWatermark() {
 			return Row{}, false, err
 		}
 	}
-	if at.deleted || at.offset < p.LogStart() {
+	if at.Deleted || at.Offset < p.LogStart() {
 		return Row{}, false, nil
 	}
-	r, err = at.row(own[rowKeyLen:len(own):len(own)])
+	r, err = newRow(own[keys.RowLen:len(own):len(own)], &at)
 	return r, err == nil, rowError(err)
 }
 
@@ -408,7 +409,7 @@ func (v *RowView) page(p *Partition, page []Row, in KeyRange, most int) (_ []Row
 	scan := p.newRowScan(in, v.serial)
 	var malformed error
 	bytes, deleted := 0, 0
-	err = scan.run(v.snapshot, func(key, value []byte, at *storedRow) bool {
+	err = scan.run(v.snapshot, func(key, value []byte, at *layout.Row) bool {
 		if len(page) == most || len(page) > 0 && bytes+len(key)+len(value) > rowsPageBytes || deleted == rowsPageDeleted {
 			return false
 		}
@@ -435,11 +436,11 @@ func (v *RowView) page(p *Partition, page []Row, in KeyRange, most int) (_ []Row
 // copyRow decodes a stored row into one new allocation.
 func copyRow(key, value []byte) (Row, error) {
 	own := append(append(make([]byte, 0, len(key)+len(value)), key...), value...)
-	var at storedRow
-	if err := at.decode(own[len(key):]); err != nil {
+	var at layout.Row
+	if err := at.Decode(own[len(key):]); err != nil {
 		return Row{}, err
 	}
-	return at.row(own[:len(key):len(key)])
+	return newRow(own[:len(key):len(key)], &at)
 }
 
 // Newest returns the partition's last offset in the view, for a RangeRead, or -1 if it had no
@@ -453,11 +454,11 @@ func (v *RowView) Newest(p *Partition) (at base.Offset, err error) {
 }
 
 func (v *RowView) newest(p *Partition) (at base.Offset, err error) {
-	var st partitionState
+	var st layout.PartitionState
 	if b, ok, err := v.s.getFrom(v.snapshot, keys.Partition(keys.KindState, p.id)); err != nil {
 		return 0, err
 	} else if ok {
-		if err := st.decode(b); err != nil {
+		if err := st.Decode(b); err != nil {
 			return 0, rowError(err)
 		}
 	}
@@ -466,13 +467,13 @@ func (v *RowView) newest(p *Partition) (at base.Offset, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	at = st.next - 1
+	at = st.Next - 1
 	if it.Last() {
-		var e indexEntry
+		var e layout.IndexEntry
 		if err := p.decodeIndex(it, &e); err != nil {
 			return 0, err
 		}
-		at = max(at, e.lastOffset(keys.EntryOffset(it.Key())))
+		at = max(at, e.LastOffset(keys.EntryOffset(it.Key())))
 	}
 	return at, it.Error()
 }

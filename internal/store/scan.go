@@ -9,11 +9,12 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // scanIndex calls fn for the index entries with base offsets in [lo, hi) until it returns false.
 // The entry is valid only during the call.
-func (p *Partition) scanIndex(lo, hi base.Offset, fn func(at base.Offset, e *indexEntry) bool) (err error) {
+func (p *Partition) scanIndex(lo, hi base.Offset, fn func(at base.Offset, e *layout.IndexEntry) bool) (err error) {
 	if err := p.store.beginRead(); err != nil {
 		return err
 	}
@@ -31,14 +32,14 @@ func (p *Partition) scanIndex(lo, hi base.Offset, fn func(at base.Offset, e *ind
 		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	var e indexEntry
+	var e layout.IndexEntry
 	for ok := it.First(); ok; ok = it.Next() {
 		at := keys.EntryOffset(it.Key())
 		v, err := it.ValueAndErr()
 		if err != nil {
 			return fmt.Errorf("reading the index entry of offset %d: %w", at, err)
 		}
-		if err := e.decode(v); err != nil {
+		if err := e.Decode(v); err != nil {
 			return &CorruptBatchError{p.id, at, err}
 		}
 		if !fn(at, &e) {
@@ -54,7 +55,7 @@ type storedBatch struct {
 	at     base.Offset
 	header recordbatch.Header
 	bytes  []byte
-	entry  *indexEntry
+	entry  *layout.IndexEntry
 }
 
 // scanBatches calls fn for each verified batch, from the batch that contains lo up to hi, until fn
@@ -80,7 +81,7 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 	}
 	defer func() { err = errors.Join(err, index.Close()) }()
 	ok := data.SeekLT(keys.Entry(keys.KindData, p.id, lo+1)) || data.First()
-	var e indexEntry
+	var e layout.IndexEntry
 	for seek := true; ok; ok = data.Next() {
 		at := keys.EntryOffset(data.Key())
 		v, err := data.batch()
@@ -103,7 +104,7 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 		}
 		iv, err := index.ValueAndErr()
 		if err == nil {
-			err = e.decode(iv)
+			err = e.Decode(iv)
 		}
 		if err != nil {
 			return &CorruptBatchError{p.id, at, err}

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/ratelimit"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // ScrubOptions configure scrubbing, which reads all stored data to find corruption before a reader
@@ -202,11 +203,11 @@ func (x *scrub) next() (id base.PartitionID, sh *shard, ok bool, err error) {
 		return 0, nil, false, err
 	}
 	v, ok, err := s.get(keys.Partition(keys.KindState, id))
-	var st partitionState
-	if err != nil || !ok || st.decode(v) != nil || st.shard == 0 {
+	var st layout.PartitionState
+	if err != nil || !ok || st.Decode(v) != nil || st.Shard == 0 {
 		return id, nil, true, nil // a corrupt state was already reported
 	}
-	sh, err = s.shard(st.shard)
+	sh, err = s.shard(st.Shard)
 	return id, sh, true, err
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 const (
@@ -85,11 +86,11 @@ func (s *Store) describeShares(db pebble.Reader, id base.PartitionID) (shares []
 	if err != nil || len(groups) == 0 {
 		return nil, err
 	}
-	var st partitionState
+	var st layout.PartitionState
 	if b, ok, err := s.getFrom(db, keys.Partition(keys.KindState, id)); err != nil {
 		return nil, err
 	} else if ok {
-		if err := st.decode(b); err != nil {
+		if err := st.Decode(b); err != nil {
 			return nil, fmt.Errorf("%w: state of partition %d: %w", ErrCorrupt, id, err)
 		}
 	}
@@ -99,7 +100,7 @@ func (s *Store) describeShares(db pebble.Reader, id base.PartitionID) (shares []
 		return nil
 	})
 	for _, g := range groups {
-		shares = append(shares, PinnedShare{Group: []byte(g.Name), Floor: max(g.Floor, st.logStart), Holds: holds[g.Name]})
+		shares = append(shares, PinnedShare{Group: []byte(g.Name), Floor: max(g.Floor, st.LogStart), Holds: holds[g.Name]})
 	}
 	return shares, err
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // ExportShard streams the View's partitions to w, for StageShard on another store. The stream has
@@ -131,7 +132,7 @@ func (e *exporter) rest(id base.PartitionID, h holding) error {
 	var state, producers []byte
 	if resume {
 		// The stored records are completed from index entries, which may differ on the receiver.
-		state, producers = p.app.encode(), p.app.producers.encode(p.app.next)
+		state, producers = p.app.Encode(), p.app.producers.encode(p.app.Next)
 	} else {
 		h = noHolding()
 		if state, _, err = e.v.s.getFrom(e.v.snapshot, keys.Partition(keys.KindState, id)); err != nil {
@@ -193,7 +194,7 @@ func (e *exporter) batchesAfter(p *Partition, h *holding, enough func() bool) (e
 		if err != nil {
 			return err
 		}
-		entry = j.entry.appendTo(entry[:0])
+		entry = j.entry.AppendTo(entry[:0])
 		b := streamBatch{at: j.at, entry: entry, data: data}
 		e.buf = b.appendTo(e.buf)
 		h.add(j.at, &j.entry)
@@ -223,13 +224,13 @@ func (e *exporter) batchesAfter(p *Partition, h *holding, enough func() bool) (e
 // A nil to means no upper bound.
 type rowSpan struct{ from, to []byte }
 
-var committedRows = rowSpan{[]byte{rowCommitted}, []byte{rowCommitted + 1}}
+var committedRows = rowSpan{[]byte{keys.RowCommitted}, []byte{keys.RowCommitted + 1}}
 
 // rowsUnchangedSince reports whether a View's partition has no committed row from an offset on. It
 // may return false regardless.
 func (p *Partition) rowsUnchangedSince(at base.Offset) bool {
 	r := p.rows.Load()
-	return r == nil || at > 0 && r.changed <= at
+	return r == nil || at > 0 && r.Changed <= at
 }
 
 // keepAliveBytes is how many bytes of rows are skipped before a frame is written even if it is empty,
@@ -254,11 +255,11 @@ func (e *exporter) rows(p *Partition, span rowSpan, since base.Offset, enough fu
 		}
 		first = false
 		if since > 0 {
-			var r storedRow
-			if err := r.decode(value); err != nil {
+			var r layout.Row
+			if err := r.Decode(value); err != nil {
 				return rowError(err)
 			}
-			if r.offset < since {
+			if r.Offset < since {
 				if skipped += len(key) + len(value); skipped < keepAliveBytes {
 					return nil
 				}

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // holding describes the prefix of a partition that the receiver of a snapshot already has, installed
@@ -25,8 +26,8 @@ import (
 //	          uvarint rows.to, rows.passes, rows.next, string rows.cursor
 //	          uvarint count of unended, and for each uvarint producer, offset
 type holding struct {
-	at   base.Offset // base offset of the last batch
-	last indexEntry  // its size is 0 if nothing is held
+	at   base.Offset       // base offset of the last batch
+	last layout.IndexEntry // its size is 0 if nothing is held
 
 	// installed is where the receiver's installed batches end and its segments begin, or 0.
 	// installedPosition is the position of the last installed batch.
@@ -48,10 +49,10 @@ func noHolding() holding { return holding{compactedTo: math.MaxInt64} }
 
 // end returns the offset at which the prefix ends, or 0 if it is empty.
 func (h *holding) end() base.Offset {
-	if h.last.size == 0 {
+	if h.last.Size == 0 {
 		return 0
 	}
-	return h.last.lastOffset(h.at) + 1
+	return h.last.LastOffset(h.at) + 1
 }
 
 // hasSegments reports whether a part of the prefix is staged.
@@ -66,12 +67,12 @@ func (h *holding) extendFrom(compactedTo base.Offset) {
 }
 
 // add extends the prefix by a batch, after extendFrom.
-func (h *holding) add(at base.Offset, e *indexEntry) {
+func (h *holding) add(at base.Offset, e *layout.IndexEntry) {
 	h.at, h.last = at, *e
-	if e.txn.isMarker() {
-		delete(h.unended, e.producerID)
-	} else if e.txn == txnData && e.records > 0 {
-		h.unended[e.producerID] = at
+	if e.Txn.IsMarker() {
+		delete(h.unended, e.ProducerID)
+	} else if e.Txn == layout.TxnData && e.Records > 0 {
+		h.unended[e.ProducerID] = at
 	}
 }
 
@@ -115,7 +116,7 @@ func (r *rowProgress) canAdvance() bool { return len(r.cursor) > 0 || r.passes <
 
 // rowsAsOf returns the offset from which the receiver needs the deleted row of every tombstone: to
 // replace a held row, or to pass it on to a lagging replica, because the receiver will assume that no
-// tombstone from compactedTo on has expired.
+// tombstone from CompactedTo on has expired.
 func (h *holding) rowsAsOf() base.Offset {
 	switch {
 	case h.installed == 0 && h.rows.passes == 0:
@@ -127,7 +128,7 @@ func (h *holding) rowsAsOf() base.Offset {
 }
 
 func (h *holding) appendTo(b []byte) []byte {
-	b = binfmt.AppendBytes(binary.AppendUvarint(b, uint64(h.at)), h.last.appendTo(nil))
+	b = binfmt.AppendBytes(binary.AppendUvarint(b, uint64(h.at)), h.last.AppendTo(nil))
 	b = binfmt.AppendUvarints(b, uint64(h.installed), uint64(h.installedPosition), uint64(h.compactedTo), h.sender,
 		uint64(h.rows.to), uint64(h.rows.passes), uint64(h.rows.next))
 	b = binary.AppendUvarint(binfmt.AppendBytes(b, h.rows.cursor), uint64(len(h.unended)))
@@ -140,13 +141,13 @@ func (h *holding) appendTo(b []byte) []byte {
 // decode reads a holding, which does not alias the input.
 func (h *holding) decode(d *binfmt.Decoder) {
 	h.at = d.Offset()
-	if h.last.decode(d.Bytes()) != nil || h.end() < 0 {
+	if h.last.Decode(d.Bytes()) != nil || h.end() < 0 {
 		d.Fail("invalid field")
 	}
 	h.installed, h.installedPosition, h.compactedTo = d.Offset(), base.RaftIndex(d.UvarintUpTo(math.MaxUint64-1)), d.Offset()
 	h.sender = d.Uvarint()
 	h.rows = rowProgress{to: d.Offset(), passes: int(d.UvarintUpTo(maxRowPasses)), next: d.Offset(), cursor: append([]byte(nil), d.Bytes()...)}
-	if len(h.rows.cursor) > 0 && h.rows.cursor[0] != rowCommitted {
+	if len(h.rows.cursor) > 0 && h.rows.cursor[0] != keys.RowCommitted {
 		d.Fail("invalid field")
 	}
 	h.unended = make(map[int64]base.Offset)
@@ -199,7 +200,7 @@ func (all *holdings) decode(b []byte) error {
 const expiryHold = 5 * time.Minute
 
 // expiry bounds the tombstones and transaction markers that compaction has removed from a replicated
-// partition. It is not stored: both offsets start at the partition's compactedTo.
+// partition. It is not stored: both offsets start at the partition's CompactedTo.
 type expiry struct {
 	// to is above all of them. basis is above them and the records that made them removable.
 	to, basis atomic.Int64
@@ -226,8 +227,8 @@ func (e *expiry) raise(to, basis base.Offset) {
 }
 
 // removedTo returns an offset above all records that compaction has removed from [lo, hi), or 0 if it
-// has removed none. From compactedTo on, those may be tombstones that expiry does not cover: earlier
-// versions did not advance compactedTo in a run that was interrupted.
+// has removed none. From CompactedTo on, those may be tombstones that expiry does not cover: earlier
+// versions did not advance CompactedTo in a run that was interrupted.
 func (p *Partition) removedTo(db pebble.Reader, lo, hi base.Offset) (to base.Offset, err error) {
 	if lo >= hi {
 		return 0, nil
@@ -237,14 +238,14 @@ func (p *Partition) removedTo(db pebble.Reader, lo, hi base.Offset) (to base.Off
 		return 0, p.store.readError("the index", err)
 	}
 	defer func() { err = errors.Join(err, p.store.readError("the index", it.Close())) }()
-	var e indexEntry
+	var e layout.IndexEntry
 	for ok := it.SeekLT(keys.Entry(keys.KindIndex, p.id, lo+1)) || it.First(); ok; ok = it.Next() {
 		if err := p.decodeIndex(it, &e); err != nil {
 			return 0, err
 		}
 		at := keys.EntryOffset(it.Key())
-		end := e.lastOffset(at) + 1
-		if end > lo && e.records <= e.lastOffsetDelta {
+		end := e.LastOffset(at) + 1
+		if end > lo && e.Records <= e.LastOffsetDelta {
 			to = end
 		} else if at > lo {
 			to = at
@@ -314,9 +315,9 @@ func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
 		return false, v.s.readError("the index", err)
 	}
 	defer func() { err = errors.Join(err, v.s.readError("the index", it.Close())) }()
-	var e indexEntry
+	var e layout.IndexEntry
 	// Reject the prefix if this replica may have removed the marker of a transaction that is open in
-	// it: a replay, as in a backup, would never end that transaction. compactedTo does not reveal this,
+	// it: a replay, as in a backup, would never end that transaction. CompactedTo does not reveal this,
 	// because tombstone expiry and interrupted compactions remove records without advancing it.
 	for _, at := range h.unended {
 		if to <= h.end() || at < p.LogStart() {
@@ -325,7 +326,7 @@ func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
 		if !it.SeekGE(keys.Entry(keys.KindIndex, p.id, at)) || keys.EntryOffset(it.Key()) != at {
 			return false, nil
 		}
-		if err := p.decodeIndex(it, &e); err != nil || e.records == 0 {
+		if err := p.decodeIndex(it, &e); err != nil || e.Records == 0 {
 			return false, err
 		}
 	}
@@ -335,7 +336,7 @@ func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
 		if err := p.decodeIndex(it, &e); err != nil {
 			return false, err
 		}
-		if p.app.recordsRemoved != e.recordsTotal-uint64(e.records) {
+		if p.app.RecordsRemoved != e.RecordsTotal-uint64(e.Records) {
 			from := max(p.CompactedTo(), p.LogStart(), min(h.end(), h.rowsAsOf()))
 			if to, err := p.removedTo(v.snapshot, from, p.HighWatermark()); err != nil || to > 0 {
 				return false, err
@@ -349,12 +350,12 @@ func (v *View) continues(p *Partition, h *holding) (ok bool, err error) {
 		return false, fmt.Errorf("comparing with the receiver's last batch: %w", err)
 	}
 	at := keys.EntryOffset(it.Key())
-	e.implied(at)
+	e.ImplyPosition(at)
 	if at != h.at {
 		// Compaction has removed the prefix's last batch here. If the partition had been dropped and
 		// created again instead, all its positions would be higher.
-		return e.lastOffset(at) < h.at && e.position < h.last.position, nil
+		return e.LastOffset(at) < h.at && e.Position < h.last.Position, nil
 	}
-	return e.position == h.last.position && e.epoch == h.last.epoch && e.appendedAt == h.last.appendedAt &&
-		e.lastOffsetDelta == h.last.lastOffsetDelta && e.recordsTotal == h.last.recordsTotal, nil
+	return e.Position == h.last.Position && e.Epoch == h.last.Epoch && e.AppendedAt == h.last.AppendedAt &&
+		e.LastOffsetDelta == h.last.LastOffsetDelta && e.RecordsTotal == h.last.RecordsTotal, nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // A prefix is not kept if the sender has removed a tombstone or marker that applies to it.
@@ -46,7 +47,7 @@ func TestTransferAfterExpiry(t *testing.T) {
 	}
 }
 
-// An interrupted run of an earlier version has removed a tombstone without advancing compactedTo.
+// An interrupted run of an earlier version has removed a tombstone without advancing CompactedTo.
 func TestTransferAfterExpiryInEarlierVersion(t *testing.T) {
 	t.Parallel()
 	for _, records := range [][]string{{"key0001", "-"}, {"key0001", "-", "other", "v"}} {
@@ -60,7 +61,7 @@ func TestTransferAfterExpiryInEarlierVersion(t *testing.T) {
 			r.fill(7, 5, 7)
 			require.EqualValues(t, 1, r.compact(7))
 			p := r.partition(7)
-			require.NoError(t, p.change(func(_ *pebble.Batch, st *partitionState) error { st.compactedTo = 0; return nil }, nil))
+			require.NoError(t, p.change(func(_ *pebble.Batch, st *layout.PartitionState) error { st.CompactedTo = 0; return nil }, nil))
 			require.NoError(t, p.reload())
 			require.Zero(t, p.CompactedTo())
 			if compactedAgain {
@@ -86,7 +87,7 @@ func TestSegmentsAfterExpiryInEarlierVersion(t *testing.T) {
 	r.fill(7, 20, 22)
 	require.EqualValues(t, 1, r.compact(7))
 	p := r.partition(7)
-	require.NoError(t, p.change(func(_ *pebble.Batch, st *partitionState) error { st.compactedTo = 0; return nil }, nil))
+	require.NoError(t, p.change(func(_ *pebble.Batch, st *layout.PartitionState) error { st.CompactedTo = 0; return nil }, nil))
 	require.NoError(t, p.reload())
 
 	x.from = r.s
@@ -171,13 +172,13 @@ func TestTransferLeavesNoTransactionWithoutMarker(t *testing.T) {
 		x := newTransfer(t, r.s, openMem(t, NewMemFS()), 4<<10)
 		x.interrupt(t, 3)
 		r.partition(7).sh.expiryHeldTo.Store(0)
-		require.NotZero(t, r.compact(7)) // does not advance compactedTo
+		require.NotZero(t, r.compact(7)) // does not advance CompactedTo
 		x.sent = 0
 		x.complete(t, true)
 
 		open := false
-		require.NoError(t, newReplica(t, x.to, 16).partition(7).scanIndex(0, math.MaxInt64, func(_ base.Offset, e *indexEntry) bool {
-			open = e.txn == txnData || open && !e.txn.isMarker()
+		require.NoError(t, newReplica(t, x.to, 16).partition(7).scanIndex(0, math.MaxInt64, func(_ base.Offset, e *layout.IndexEntry) bool {
+			open = e.Txn == layout.TxnData || open && !e.Txn.IsMarker()
 			return true
 		}))
 		require.False(t, open, value)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // importer holds the state of one InstallShard call.
@@ -75,11 +76,11 @@ func (s *Store) install(sh *shard, applied base.RaftIndex) (err error) {
 		}
 	}
 	var interrupted base.RaftIndex // index of an incomplete import
-	var rec shardRecord
+	var rec layout.ShardRecord
 	if v, ok, err := s.get(keys.Shard(keys.KindShard, id)); err != nil {
 		return err
-	} else if ok && rec.decode(v) == nil && rec.importing {
-		interrupted = rec.applied
+	} else if ok && rec.Decode(v) == nil && rec.Importing {
+		interrupted = rec.Applied
 	}
 	if len(i.kept) > 0 && interrupted != 0 && interrupted != applied {
 		// Raft has moved on to this snapshot, but the other one has deleted prefixes that it relies on.
@@ -166,7 +167,7 @@ func (i *importer) open() (out []*Partition) {
 
 // clear deletes the old partitions, except kept prefixes, writes the given state records, and marks
 // the import as incomplete. It syncs, because the ingestion that follows bypasses the write-ahead log.
-func (i *importer) clear(upTo base.RaftIndex, states map[base.PartitionID]partitionState) error {
+func (i *importer) clear(upTo base.RaftIndex, states map[base.PartitionID]layout.PartitionState) error {
 	id := i.sh.id
 	members, err := i.s.members(i.s.db, id)
 	if err != nil {
@@ -188,9 +189,9 @@ func (i *importer) clear(upTo base.RaftIndex, states map[base.PartitionID]partit
 	}
 	var removed func()
 	err = i.s.writeDirectly(true, func(b *pebble.Batch) (err error) {
-		rec := shardRecord{applied: upTo, importing: true}
+		rec := layout.ShardRecord{Applied: upTo, Importing: true}
 		removed, err = i.s.removeDeferred(b, id, math.MaxUint64)
-		err = errors.Join(err, b.Set(keys.Shard(keys.KindShard, id), rec.encode(), nil))
+		err = errors.Join(err, b.Set(keys.Shard(keys.KindShard, id), rec.Encode(), nil))
 		for _, p := range members {
 			if m := i.kept[p]; m != nil {
 				err = errors.Join(err, i.cut(b, m, upTo))
@@ -207,7 +208,7 @@ func (i *importer) clear(upTo base.RaftIndex, states map[base.PartitionID]partit
 		for _, m := range i.staged.merged {
 			err = errors.Join(err, b.Set(keys.Member(id, m.id), []byte{memberVersion}, nil))
 			if st, ok := states[m.id]; ok {
-				err = errors.Join(err, b.Set(keys.Partition(keys.KindState, m.id), st.encode(), nil))
+				err = errors.Join(err, b.Set(keys.Partition(keys.KindState, m.id), st.Encode(), nil))
 			}
 		}
 		for _, l := range logs {
@@ -251,16 +252,16 @@ func (i *importer) forgetLog(b *pebble.Batch, l *raftLog) error {
 	if index < l.next.first {
 		return nil
 	}
-	err := l.scan(i.s, l.next.first, min(index, l.next.last), func(at base.RaftIndex, e *raftEntry) (bool, error) {
-		if m := i.kept[e.partition]; e.hasPayload && (m == nil || at > m.installedPosition) {
-			return true, b.Delete(keys.Position(e.partition, at), nil)
+	err := l.scan(i.s, l.next.first, min(index, l.next.last), func(at base.RaftIndex, e *layout.RaftEntry) (bool, error) {
+		if m := i.kept[e.Partition]; e.HasPayload && (m == nil || at > m.installedPosition) {
+			return true, b.Delete(keys.Position(e.Partition, at), nil)
 		}
 		return true, nil
 	})
 	l.next.first, l.next.last, l.next.applied = index+1, max(l.next.last, index), 0
 	return errors.Join(err,
 		b.DeleteRange(keys.RaftEntry(l.shard, l.replica, 0), keys.RaftEntry(l.shard, l.replica, index+1), nil),
-		b.Set(keys.RaftMeta(l.shard, l.replica, keys.RaftStart), encodeRaftStart(l.next.first, 0), nil),
+		b.Set(keys.RaftMeta(l.shard, l.replica, keys.RaftStart), layout.EncodeRaftStart(l.next.first, 0), nil),
 	)
 }
 

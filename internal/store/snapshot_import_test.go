@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/alloctest"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -62,9 +63,9 @@ func contentKeys(t testing.TB, s *Store) map[string]string {
 	require.NoError(t, err)
 	for ok := it.First(); ok; ok = it.Next() {
 		if k := it.Key(); k[0] == keys.KindIndex {
-			var e indexEntry
-			require.NoError(t, e.decode(it.Value()))
-			used[string(keys.Position(entryPartition(k), e.position))] = true
+			var e layout.IndexEntry
+			require.NoError(t, e.Decode(it.Value()))
+			used[string(keys.Position(entryPartition(k), e.Position))] = true
 		}
 	}
 	for ok := it.First(); ok; ok = it.Next() {

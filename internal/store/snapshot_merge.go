@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // A snapshot that continues prefixes is installed in three steps, all of which are repeated after a
@@ -28,22 +29,22 @@ type mergedPartition struct {
 	// installed and installedPosition are as in holding.
 	installed         base.Offset
 	installedPosition base.RaftIndex
-	// state is the sender's, except that compactedTo covers only the staged batches. bytes and records
+	// state is the sender's, except that CompactedTo covers only the staged batches. bytes and records
 	// count those batches.
-	state          partitionState
+	state          layout.PartitionState
 	bytes, records uint64
 }
 
 func (m *mergedPartition) appendTo(b []byte) []byte {
 	b = binfmt.AppendUvarints(b, uint64(m.id), uint64(m.installed), uint64(m.installedPosition), m.bytes, m.records)
-	return binfmt.AppendBytes(b, m.state.encode())
+	return binfmt.AppendBytes(b, m.state.Encode())
 }
 
 func (m *mergedPartition) decode(d *binfmt.Decoder) {
 	m.id, m.installed = base.PartitionID(d.Uvarint()), d.Offset()
 	m.installedPosition = base.RaftIndex(d.UvarintUpTo(math.MaxUint64 - 1))
 	m.bytes, m.records = d.UvarintUpTo(math.MaxInt64), d.UvarintUpTo(math.MaxInt64)
-	if m.state.decode(d.Bytes()) != nil {
+	if m.state.Decode(d.Bytes()) != nil {
 		d.Fail("invalid field")
 	}
 }
@@ -51,8 +52,8 @@ func (m *mergedPartition) decode(d *binfmt.Decoder) {
 // mergedStates returns the state records of the merged partitions, which count all their installed and
 // staged batches. If an interrupted install has cut the installed partitions, it omits those: their
 // records are written already.
-func (i *importer) mergedStates(cut bool) (map[base.PartitionID]partitionState, error) {
-	states := make(map[base.PartitionID]partitionState)
+func (i *importer) mergedStates(cut bool) (map[base.PartitionID]layout.PartitionState, error) {
+	states := make(map[base.PartitionID]layout.PartitionState)
 	for _, m := range i.staged.merged {
 		st, bytes, records := m.state, m.bytes, m.records
 		if m.installed > 0 {
@@ -65,8 +66,8 @@ func (i *importer) mergedStates(cut bool) (map[base.PartitionID]partitionState, 
 				if err := i.markCorrupt(err); err != nil {
 					return nil, err
 				}
-				st.bytesTotal, st.compactedTo = max(st.bytesTotal, bytes), st.logStart
-				st.bytesRemoved, st.recordsRemoved = 0, 0
+				st.BytesTotal, st.CompactedTo = max(st.BytesTotal, bytes), st.LogStart
+				st.BytesRemoved, st.RecordsRemoved = 0, 0
 				states[m.id] = st
 				continue
 			}
@@ -83,11 +84,11 @@ func (i *importer) mergedStates(cut bool) (map[base.PartitionID]partitionState, 
 			}
 			bytes += uint64(p.SizeBytes()) - later.bytes
 			// later is too low if count stopped at a corrupt entry.
-			records = min(records+uint64(p.Records())-later.records, st.recordsTotal)
-			st.bytesTotal, st.compactedTo = max(st.bytesTotal, p.app.bytesTotal), min(st.compactedTo, p.CompactedTo())
+			records = min(records+uint64(p.Records())-later.records, st.RecordsTotal)
+			st.BytesTotal, st.CompactedTo = max(st.BytesTotal, p.app.BytesTotal), min(st.CompactedTo, p.CompactedTo())
 		}
-		st.bytesTotal, st.compactedTo = max(st.bytesTotal, bytes), max(st.compactedTo, st.logStart)
-		st.bytesRemoved, st.recordsRemoved = st.bytesTotal-bytes, st.recordsTotal-records
+		st.BytesTotal, st.CompactedTo = max(st.BytesTotal, bytes), max(st.CompactedTo, st.LogStart)
+		st.BytesRemoved, st.RecordsRemoved = st.BytesTotal-bytes, st.RecordsTotal-records
 		states[m.id] = st
 	}
 	return states, nil
@@ -107,12 +108,12 @@ type batchCount struct {
 // the snapshot, so an error would fail the node, and again on every start.
 func (i *importer) count(id base.PartitionID, lo, hi base.Offset) (n batchCount, err error) {
 	p := &Partition{id: id, store: i.s}
-	err = p.scanIndex(lo, hi, func(at base.Offset, e *indexEntry) bool {
-		if e.lastOffset(at) >= hi {
+	err = p.scanIndex(lo, hi, func(at base.Offset, e *layout.IndexEntry) bool {
+		if e.LastOffset(at) >= hi {
 			return false
 		}
-		e.implied(at)
-		n = batchCount{n.bytes + uint64(e.size), n.records + uint64(e.records), e.lastOffset(at) + 1, e.position}
+		e.ImplyPosition(at)
+		n = batchCount{n.bytes + uint64(e.Size), n.records + uint64(e.Records), e.LastOffset(at) + 1, e.Position}
 		return true
 	})
 	if errors.Is(err, ErrCorrupt) {
@@ -173,15 +174,15 @@ func (i *importer) merge() error {
 				return err
 			}
 		}
-		rec := shardRecord{applied: i.applied}
-		return b.Set(keys.Shard(keys.KindShard, i.sh.id), rec.encode(), nil)
+		rec := layout.ShardRecord{Applied: i.applied}
+		return b.Set(keys.Shard(keys.KindShard, i.sh.id), rec.Encode(), nil)
 	})
 	if err != nil {
 		return err
 	}
 	for n, m := range i.staged.merged {
 		r := removed[n]
-		i.s.garbage.add(m.id, int64(r.bytes), max(r.end, base.Offset(r.position)+1), m.state.stored())
+		i.s.garbage.add(m.id, int64(r.bytes), max(r.end, base.Offset(r.position)+1), m.state.StoredBytes())
 	}
 	return nil
 }
@@ -212,22 +213,22 @@ func (i *importer) trim(b *pebble.Batch, id base.PartitionID) (batchCount, error
 	if err != nil {
 		return batchCount{}, err
 	}
-	var st partitionState
-	if err := st.decode(v); err != nil {
+	var st layout.PartitionState
+	if err := st.Decode(v); err != nil {
 		return batchCount{}, fmt.Errorf("%w: partition %d: %w", ErrCorrupt, id, err)
 	}
-	n, err := i.count(id, 0, st.logStart)
+	n, err := i.count(id, 0, st.LogStart)
 	if err != nil || n.bytes == 0 {
 		return n, err
 	}
-	st.bytesRemoved += n.bytes
-	st.recordsRemoved += n.records
+	st.BytesRemoved += n.bytes
+	st.RecordsRemoved += n.records
 	if i.staged.transacts {
 		err = b.DeleteRange(keys.Entry(keys.KindAborted, id, 0), keys.Entry(keys.KindAborted, id, n.end), nil)
 	}
 	return n, errors.Join(err,
 		b.DeleteRange(keys.Entry(keys.KindIndex, id, 0), keys.Entry(keys.KindIndex, id, n.end), nil),
 		b.DeleteRange(keys.Position(id, 0), keys.Position(id, n.position+1), nil),
-		b.Set(key, st.encode(), nil),
+		b.Set(key, st.Encode(), nil),
 	)
 }

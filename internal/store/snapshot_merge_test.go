@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -35,7 +36,7 @@ func TestChangeAfterFailedInstall(t *testing.T) {
 	table := s.fs.PathJoin(s.stagedDir(16, applied), layerTableName(0, 0))
 	require.NoError(t, s.fs.Rename(table, table+".away"))
 	require.Error(t, s.InstallShard(16, applied))
-	changed := p.change(func(*pebble.Batch, *partitionState) error { return nil }, nil)
+	changed := p.change(func(*pebble.Batch, *layout.PartitionState) error { return nil }, nil)
 
 	require.NoError(t, s.fs.Rename(table+".away", table))
 	require.NoError(t, s.InstallShard(16, applied))

@@ -176,8 +176,8 @@ func (r *ShardReceiver) addInstalled(v *View, id base.PartitionID) (err error) {
 		return err
 	}
 	h.at = keys.EntryOffset(it.Key())
-	h.last.implied(h.at)
-	h.installed, h.installedPosition, h.rows.to = h.end(), h.last.position, p.LastStable()
+	h.last.ImplyPosition(h.at)
+	h.installed, h.installedPosition, h.rows.to = h.end(), h.last.Position, p.LastStable()
 	r.held.partitions[id] = h
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 const (
@@ -195,16 +196,16 @@ func (v *View) bytesFrom(p *Partition, from base.Offset) (sum int64, err error) 
 		return 0, v.s.readError("the index", err)
 	}
 	defer func() { err = errors.Join(err, v.s.readError("the index", it.Close())) }()
-	var e, last indexEntry
+	var e, last layout.IndexEntry
 	for ok := it.First(); ok; ok = it.Next() {
 		if err := p.decodeIndex(it, &e); err != nil {
 			return 0, err
 		}
-		sum += int64(e.size)
+		sum += int64(e.Size)
 		// The totals in the index include what compaction has removed.
 		if keys.EntryOffset(it.Key()) >= p.CompactedTo() && it.Last() {
 			err := p.decodeIndex(it, &last)
-			return min(p.SizeBytes(), sum+max(0, int64(last.bytesTotal-e.bytesTotal))), err
+			return min(p.SizeBytes(), sum+max(0, int64(last.BytesTotal-e.BytesTotal))), err
 		}
 	}
 	return sum, nil
@@ -290,7 +291,7 @@ func (o *segmentWriter) next(v *View, t sendTask) (done bool, err error) {
 	clock := v.s.opts.Clock
 	deadline := clock.Now().Add(segmentTime)
 	err = o.write(v, func(e *exporter) error {
-		if err := e.partition(&streamPartition{id: t.id, state: p.app.encode(), from: h.end()}); err != nil {
+		if err := e.partition(&streamPartition{id: t.id, state: p.app.Encode(), from: h.end()}); err != nil {
 			return err
 		}
 		enough := func() bool { return e.written() >= o.x.segmentBytes || clock.Now().After(deadline) }

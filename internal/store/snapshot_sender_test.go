@@ -162,7 +162,7 @@ func TestTransferSendsOnlyWhatIsMissing(t *testing.T) {
 	x.sent = 0
 	x.complete(t, false)
 	require.Less(t, x.sent, 24_000, "15 batches and 5 rows of 1 KB are missing")
-	require.Equal(t, r.partition(7).app.partitionState, newReplica(t, x.to, 16).partition(7).app.partitionState)
+	require.Equal(t, r.partition(7).app.PartitionState, newReplica(t, x.to, 16).partition(7).app.PartitionState)
 }
 
 // An interruption costs at most one segment, whichever side restarts and whichever replica continues.

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // stager validates one stream and writes its contents to sstables outside the database.
@@ -36,7 +37,7 @@ type stager struct {
 
 	// The remaining fields describe the current partition.
 	part   segment // what the stream has of it; restart is set unless it continues a prefix
-	state  partitionState
+	state  layout.PartitionState
 	shift  uint64      // added to the cumulative bytes of its index entries
 	marker base.Offset // its aborted transactions so far have markers up to this offset
 	row    []byte      // its last row key
@@ -108,7 +109,7 @@ func (g *stager) sealSegment() (err error) {
 	if err := g.r.checkHeld(); err != nil {
 		return err
 	}
-	x.number, x.applied, x.logStart, x.streamBytes = g.r.segments.next, g.rec.applied, g.state.logStart, g.f.read
+	x.number, x.applied, x.logStart, x.streamBytes = g.r.segments.next, g.rec.applied, g.state.LogStart, g.f.read
 	g.r.held.applied, g.r.held.partitions[x.partition] = x.applied, x.holding
 	return g.r.segments.append(x)
 }
@@ -122,8 +123,8 @@ func (g *stager) sealSnapshot() (err error) {
 		return err
 	}
 	if len(g.rec.merged) == 0 {
-		rec := shardRecord{applied: g.rec.applied}
-		if err := g.table(keys.KindShard).set(keys.Shard(keys.KindShard, sh.id), rec.encode()); err != nil {
+		rec := layout.ShardRecord{Applied: g.rec.applied}
+		if err := g.table(keys.KindShard).set(keys.Shard(keys.KindShard, sh.id), rec.Encode()); err != nil {
 			return err
 		}
 	}
@@ -150,13 +151,13 @@ func (g *stager) endPartition() error {
 		return nil
 	}
 	h := &g.part.holding
-	if h.end() != g.state.next {
-		return g.f.corrupt("batches of partition %d end at %d, but the partition at %d", g.part.partition, h.end(), g.state.next)
+	if h.end() != g.state.Next {
+		return g.f.corrupt("batches of partition %d end at %d, but the partition at %d", g.part.partition, h.end(), g.state.Next)
 	}
 	m := mergedPartition{id: g.part.partition, installed: h.installed, installedPosition: h.installedPosition,
 		state: g.state, bytes: g.part.bytes, records: g.part.records}
-	m.state.compactedTo = min(h.compactedTo, h.end())
-	m.state.bytesTotal = max(m.state.bytesTotal, h.last.bytesTotal)
+	m.state.CompactedTo = min(h.compactedTo, h.end())
+	m.state.BytesTotal = max(m.state.BytesTotal, h.last.BytesTotal)
 	for _, x := range g.r.segments.live[m.id] {
 		m.bytes, m.records = m.bytes+x.bytes, m.records+x.records
 		for _, path := range tablePaths(g.s, g.r.segments.dirOf(x.number), x.tables) {
@@ -255,7 +256,7 @@ func (g *stager) frame() (end bool, err error) {
 	case framePass:
 		stable, cursor := d.Offset(), bytes.Clone(d.Bytes())
 		rows := &g.part.holding.rows
-		if !d.Done() || !rows.canAdvance() || len(cursor) > 0 && (cursor[0] != rowCommitted || bytes.Compare(cursor, g.row) <= 0) {
+		if !d.Done() || !rows.canAdvance() || len(cursor) > 0 && (cursor[0] != keys.RowCommitted || bytes.Compare(cursor, g.row) <= 0) {
 			return false, g.f.corrupt("invalid end of the rows of partition %d", g.part.partition)
 		}
 		rows.advance(stable, cursor)
@@ -312,10 +313,10 @@ func (g *stager) partition(p *streamPartition) error {
 	if err := g.endPartition(); err != nil {
 		return err
 	}
-	if err := g.state.decode(p.state); err != nil || g.state.shard != g.rec.shard {
-		return g.f.corrupt("state of partition %d is malformed or belongs to another shard (%d)", p.id, g.state.shard)
+	if err := g.state.Decode(p.state); err != nil || g.state.Shard != g.rec.shard {
+		return g.f.corrupt("state of partition %d is malformed or belongs to another shard (%d)", p.id, g.state.Shard)
 	}
-	if g.state.tracksLast { // before the manifest, so that no earlier version installs the state
+	if g.state.TracksLast { // before the manifest, so that no earlier version installs the state
 		if err := g.s.raiseFormat(formatLastRecords); err != nil {
 			return err
 		}
@@ -334,7 +335,7 @@ func (g *stager) partition(p *streamPartition) error {
 			return g.f.corrupt("partition %d resumes at offset %d, but its prefix ends at %d", p.id, p.from, h.end())
 		}
 	}
-	h.extendFrom(g.state.compactedTo)
+	h.extendFrom(g.state.CompactedTo)
 	g.part = segment{partition: p.id, restart: p.from == 0, holding: h}
 	g.shift, g.marker, g.row, g.rows, g.share = 0, p.from-1, nil, false, nil
 	g.rec.partitions = append(g.rec.partitions, p.id)
@@ -355,10 +356,10 @@ func (g *stager) partition(p *streamPartition) error {
 }
 
 func (g *stager) aborted(x *streamAborted) error {
-	var e abortedEntry
-	if err := e.decode(x.record); err != nil || e.first > x.marker || x.marker <= g.marker || x.marker >= g.part.holding.end() {
+	var e layout.Aborted
+	if err := e.Decode(x.record); err != nil || e.First > x.marker || x.marker <= g.marker || x.marker >= g.part.holding.end() {
 		return g.f.corrupt("invalid aborted transaction of partition %d from %d to %d (previous marker %d, batches end at %d): %v",
-			g.part.partition, e.first, x.marker, g.marker, g.part.holding.end(), err)
+			g.part.partition, e.First, x.marker, g.marker, g.part.holding.end(), err)
 	}
 	g.marker = x.marker
 	return g.table(keys.KindAborted).set(keys.Entry(keys.KindAborted, g.part.partition, x.marker), x.record)
@@ -366,20 +367,20 @@ func (g *stager) aborted(x *streamAborted) error {
 
 // rowOf validates and stages one key of keys.KindRows.
 func (g *stager) rowOf(x *streamRow) error {
-	valid := g.rows != (len(x.key) == 0) // the rowsState comes first
+	valid := g.rows != (len(x.key) == 0) // the RowsState comes first
 	if g.isSegment {
-		valid = len(x.key) > 0 && x.key[0] == rowCommitted && bytes.Compare(x.key, g.part.holding.rows.cursor) >= 0
+		valid = len(x.key) > 0 && x.key[0] == keys.RowCommitted && bytes.Compare(x.key, g.part.holding.rows.cursor) >= 0
 	}
 	if !valid || g.rows && bytes.Compare(x.key, g.row) <= 0 {
 		return g.f.corrupt("row %x of partition %d follows %x", x.key, g.part.partition, g.row)
 	}
-	if err := checkStoredRow(x.key, x.value, max(g.state.next, g.part.holding.end())); err != nil {
+	if err := checkStoredRow(x.key, x.value, max(g.state.Next, g.part.holding.end())); err != nil {
 		return g.f.corrupt("row %x of partition %d: %v", x.key, g.part.partition, err)
 	}
-	var state rowsState
-	if len(x.key) == 0 && !g.part.restart && state.decode(x.value) == nil {
-		state.swept = 0 // the prefix may have rows below the log start offset
-		x.value = state.encode()
+	var state layout.RowsState
+	if len(x.key) == 0 && !g.part.restart && state.Decode(x.value) == nil {
+		state.Swept = 0 // the prefix may have rows below the log start offset
+		x.value = state.Encode()
 	}
 	g.row, g.rows = append(g.row[:0], x.key...), true
 	return g.table(keys.KindRows).set(append(keys.Partition(keys.KindRows, g.part.partition), x.key...), x.value)
@@ -395,24 +396,24 @@ func (g *stager) shareKey(x *streamRow) error {
 	return g.table(keys.KindShare).set(key, x.value)
 }
 
-// checkStoredRow validates a key of keys.KindRows, without the partition prefix, and its value, for
+// checklayout.Row validates a key of keys.KindRows, without the partition prefix, and its value, for
 // a partition that ends at offset end.
 func checkStoredRow(key, value []byte, end base.Offset) error {
 	if len(key) == 0 {
-		var s rowsState
-		if err := s.decode(value); err != nil || s.lost || s.built != s.end || s.changed > end {
-			return cmp.Or(err, errRowsState)
+		var s layout.RowsState
+		if err := s.Decode(value); err != nil || s.Lost || s.Built != s.End || s.Changed > end {
+			return cmp.Or(err, layout.ErrRowsState)
 		}
 		return nil
 	}
-	if key[0] != rowCommitted {
-		if err := newRowLocks().load(key, value); err != nil || key[0] == rowReads {
+	if key[0] != keys.RowCommitted {
+		if err := newRowLocks().load(key, value); err != nil || key[0] == keys.RowReads {
 			return err
 		}
 	}
-	var r storedRow
-	if err := r.decode(value); err != nil || r.offset >= end || r.visibleAt >= end {
-		return cmp.Or(err, errRow)
+	var r layout.Row
+	if err := r.Decode(value); err != nil || r.Offset >= end || r.VisibleAt >= end {
+		return cmp.Or(err, layout.ErrRow)
 	}
 	return nil
 }
@@ -421,50 +422,50 @@ func (g *stager) batch(x *streamBatch) error {
 	bad := func(format string, args ...any) error {
 		return g.f.corrupt("batch at offset %d of partition %d: %s", x.at, g.part.partition, fmt.Sprintf(format, args...))
 	}
-	var e indexEntry
-	if err := e.decode(x.entry); err != nil {
+	var e layout.IndexEntry
+	if err := e.Decode(x.entry); err != nil {
 		return bad("%v", err)
 	}
-	if e.txn != txnNone && !g.f.transacts() {
+	if e.Txn != layout.TxnNone && !g.f.transacts() {
 		return bad("transactional batch in a stream without transactions")
 	}
-	e.implied(x.at)
+	e.ImplyPosition(x.at)
 	h, err := recordbatch.Verify(x.data)
 	if err != nil {
 		return bad("%v", err)
 	}
 	switch {
-	case e.lastOffsetDelta != h.LastOffsetDelta || e.records != h.NumRecords || int(e.size) != len(x.data):
+	case e.LastOffsetDelta != h.LastOffsetDelta || e.Records != h.NumRecords || int(e.Size) != len(x.data):
 		return bad("index entry does not match the batch")
-	case x.at < g.part.holding.end() || x.at > math.MaxInt64-base.Offset(e.lastOffsetDelta)-1:
+	case x.at < g.part.holding.end() || x.at > math.MaxInt64-base.Offset(e.LastOffsetDelta)-1:
 		return bad("previous batch ends at %d", g.part.holding.end())
-	case e.position <= g.part.holding.last.position && e.position > 0 || e.position > g.rec.applied:
-		return bad("position %d is out of order (previous %d, applied index %d)", e.position, g.part.holding.last.position, g.rec.applied)
+	case e.Position <= g.part.holding.last.Position && e.Position > 0 || e.Position > g.rec.applied:
+		return bad("position %d is out of order (previous %d, applied index %d)", e.Position, g.part.holding.last.Position, g.rec.applied)
 	}
 	if !g.part.restart {
 		g.rebase(x, &e)
 	}
 	g.part.holding.add(x.at, &e)
-	g.part.bytes, g.part.records = g.part.bytes+uint64(e.size), g.part.records+uint64(e.records)
+	g.part.bytes, g.part.records = g.part.bytes+uint64(e.Size), g.part.records+uint64(e.Records)
 	g.batches++
 	return errors.Join(
-		g.table(keys.KindData).set(keys.Position(g.part.partition, e.position), x.data),
+		g.table(keys.KindData).set(keys.Position(g.part.partition, e.Position), x.data),
 		g.table(keys.KindIndex).set(keys.Entry(keys.KindIndex, g.part.partition, x.at), x.entry),
 	)
 }
 
 // rebase adjusts the index entry of a batch that follows a prefix, so that the cumulative bytes and the
 // timestamp bound do not decrease. Both depend on what the replica that wrote them has compacted.
-func (g *stager) rebase(x *streamBatch, e *indexEntry) {
+func (g *stager) rebase(x *streamBatch, e *layout.IndexEntry) {
 	h, was := &g.part.holding, *e
-	if least := h.last.bytesTotal + uint64(e.size); g.part.bytes == 0 && e.bytesTotal < least {
-		g.shift = least - e.bytesTotal
+	if least := h.last.BytesTotal + uint64(e.Size); g.part.bytes == 0 && e.BytesTotal < least {
+		g.shift = least - e.BytesTotal
 	}
-	e.bytesTotal += g.shift
+	e.BytesTotal += g.shift
 	if x.at/timeBlock == h.at/timeBlock {
-		e.maxTimestamp = max(e.maxTimestamp, h.last.maxTimestamp)
+		e.MaxTimestamp = max(e.MaxTimestamp, h.last.MaxTimestamp)
 	}
 	if *e != was {
-		x.entry = e.appendTo(nil)
+		x.entry = e.AppendTo(nil)
 	}
 }

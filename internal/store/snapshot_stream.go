@@ -33,7 +33,7 @@ import (
 //	6     aborted transactions of that partition, after its batches and in marker order,
 //	      each: uvarint offset of the marker, string record. Not in version 1
 //	7     rows of that partition, after its batches and in key order, starting with
-//	      the rowsState, each: string key without kind and partition, string value. Not in version 1
+//	      the RowsState, each: string key without kind and partition, string value. Not in version 1
 //	12    all keys of share groups in that partition, in key order, each as in kind 7. Only in
 //	      version 3, and not in a segment
 //

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // timeBlock is the number of offsets that share a running maximum timestamp.
@@ -23,20 +24,20 @@ import (
 // record with a future timestamp inflates the bound of its own block only.
 const timeBlock base.Offset = 1 << 18
 
-// trackTimestamp updates maxTimestamp for a batch appended at an offset.
+// trackTimestamp updates MaxTimestamp for a batch appended at an offset.
 func (a *appendState) trackTimestamp(at base.Offset, ms int64) {
 	if block := at / timeBlock; block != a.timeBlock {
-		a.timeBlock, a.maxTimestamp = block, ms
+		a.timeBlock, a.MaxTimestamp = block, ms
 		return
 	}
-	a.maxTimestamp = max(a.maxTimestamp, ms)
+	a.MaxTimestamp = max(a.MaxTimestamp, ms)
 }
 
 // boundsAreTimes reports whether the first and last index entries hold the exact maximum timestamps
 // of the first batch and of the partition. That requires that nothing was removed, that there is
 // only one block, and that the bound is above its initial value of -1.
-func (s *partitionState) boundsAreTimes() bool {
-	return s.next == 0 || s.logStart == 0 && s.bytesRemoved == 0 && s.next <= timeBlock && s.maxTimestamp >= 0
+func boundsAreTimes(s *layout.PartitionState) bool {
+	return s.Next == 0 || s.LogStart == 0 && s.BytesRemoved == 0 && s.Next <= timeBlock && s.MaxTimestamp >= 0
 }
 
 // timeScan is a cursor over index entries that finds a partition's batches by timestamp.
@@ -49,7 +50,7 @@ type timeScan struct {
 	unpack    *recordbatch.Decompressor
 
 	at  base.Offset
-	e   indexEntry
+	e   layout.IndexEntry
 	err error // once set, all moves fail
 
 	read int64 // number of entries decoded
@@ -109,7 +110,7 @@ func (t *timeScan) load(moved bool) bool {
 	t.at = keys.EntryOffset(t.index.Key())
 	v, err := t.index.ValueAndErr()
 	if err == nil {
-		err = t.e.decode(v)
+		err = t.e.Decode(v)
 	}
 	if err != nil {
 		t.err = &CorruptBatchError{t.id, t.at, err}
@@ -132,7 +133,7 @@ func (t *timeScan) before(at base.Offset) bool {
 
 // holding moves to the batch that contains an offset, or else the next batch.
 func (t *timeScan) holding(at base.Offset) bool {
-	if t.before(at+1) && t.e.lastOffset(t.at) >= at {
+	if t.before(at+1) && t.e.LastOffset(t.at) >= at {
 		return true
 	}
 	return t.from(at + 1)
@@ -140,7 +141,7 @@ func (t *timeScan) holding(at base.Offset) bool {
 
 // first moves to the first batch in [lo, hi] for which reached returns true. reached must be
 // monotonic, and true for the batch at hi.
-func (t *timeScan) first(lo, hi base.Offset, reached func(e *indexEntry) bool) bool {
+func (t *timeScan) first(lo, hi base.Offset, reached func(e *layout.IndexEntry) bool) bool {
 	i := sort.Search(int(hi-lo), func(i int) bool { return !t.from(lo+base.Offset(i)) || reached(&t.e) })
 	return t.from(lo + base.Offset(i))
 }
@@ -156,7 +157,7 @@ func (t *timeScan) time() (ms int64, records bool, err error) {
 	}
 	if err != nil {
 		if err = readError(t.at, err, t.id); errors.Is(err, ErrCorrupt) {
-			return t.e.maxTimestamp, true, nil
+			return t.e.MaxTimestamp, true, nil
 		}
 	}
 	return ms, records, err
@@ -173,8 +174,8 @@ func (t *timeScan) batch() ([]byte, recordbatch.Header, error) {
 		t.data = data
 	}
 	key := keys.Entry(keys.KindData, t.id, t.at)
-	if t.e.position > 0 {
-		key = keys.Position(t.id, t.e.position)
+	if t.e.Position > 0 {
+		key = keys.Position(t.id, t.e.Position)
 	}
 	if !t.data.SeekGE(key) || string(t.data.Key()) != string(key) {
 		return nil, recordbatch.Header{}, cmp.Or(t.data.Error(), error(&CorruptBatchError{t.id, t.at, errors.New("batch data is missing")}))
@@ -212,15 +213,15 @@ func (t *timeScan) find(from base.Offset, lo, hi int64, withRecords bool) (found
 	for ok := t.holding(from); ok; {
 		first := t.at
 		end := (first/timeBlock + 1) * timeBlock
-		if t.e.maxTimestamp < lo {
+		if t.e.MaxTimestamp < lo {
 			if !t.before(end) {
 				break
 			}
-			if t.e.maxTimestamp < lo { // nothing in this block
+			if t.e.MaxTimestamp < lo { // nothing in this block
 				ok = t.from(end)
 				continue
 			}
-			t.first(first, t.at, func(e *indexEntry) bool { return e.maxTimestamp >= lo })
+			t.first(first, t.at, func(e *layout.IndexEntry) bool { return e.MaxTimestamp >= lo })
 		}
 		for ok = t.err == nil; ok && t.at < end; ok = t.next() {
 			ms, records, err := t.time()
@@ -247,7 +248,7 @@ func (t *timeScan) oldTo(from base.Offset, ms, ahead int64) (base.Offset, error)
 	if found {
 		end = t.at
 	}
-	for ok := ahead < math.MaxInt64 && t.before(end); ok && t.e.lastOffset(t.at) >= from && t.e.maxTimestamp > ahead; ok = t.prev() {
+	for ok := ahead < math.MaxInt64 && t.before(end); ok && t.e.LastOffset(t.at) >= from && t.e.MaxTimestamp > ahead; ok = t.prev() {
 		at, _, err := t.time()
 		if err != nil {
 			return 0, err
@@ -266,8 +267,8 @@ func (t *timeScan) newest(bytes int64) base.Offset {
 	if !t.before(t.hw) || t.at < t.start {
 		return t.hw
 	}
-	last, total := t.at, int64(t.e.bytesTotal)
-	if !t.first(t.start, last+1, func(e *indexEntry) bool { return total-int64(e.bytesTotal)+int64(e.size) <= bytes }) {
+	last, total := t.at, int64(t.e.BytesTotal)
+	if !t.first(t.start, last+1, func(e *layout.IndexEntry) bool { return total-int64(e.BytesTotal)+int64(e.Size) <= bytes }) {
 		return t.hw
 	}
 	return t.at

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -35,11 +36,11 @@ func spanning(t testing.TB, span int32, first, last int64) *Append {
 func rewriteLegacyTimestamps(t testing.TB, p *Partition, highest int64) {
 	t.Helper()
 	require.NoError(t, p.store.commit(&task{wake: make(chan signal, 1), build: func(b *pebble.Batch) error {
-		return p.scanIndex(0, p.HighWatermark(), func(at base.Offset, e *indexEntry) bool {
-			e.maxTimestamp = max(highest, e.maxTimestamp)
-			highest = e.maxTimestamp
+		return p.scanIndex(0, p.HighWatermark(), func(at base.Offset, e *layout.IndexEntry) bool {
+			e.MaxTimestamp = max(highest, e.MaxTimestamp)
+			highest = e.MaxTimestamp
 			require.NoError(t, p.setIndex(b, at, e))
-			p.app.maxTimestamp = highest
+			p.app.MaxTimestamp = highest
 			return true
 		})
 	}}))

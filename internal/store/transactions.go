@@ -2,7 +2,6 @@ package store
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -13,23 +12,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
-
-// txnKind is a batch's role in a transaction. It is stored in the index.
-type txnKind byte
-
-const (
-	txnNone  txnKind = iota
-	txnData          // transactional records
-	txnPlain         // transactional records without sequences, written by a coordinator
-	txnAbort         // a marker
-	txnCommit
-)
-
-func (k txnKind) isMarker() bool { return k >= txnAbort }
 
 // transaction is a partition's transaction state for one producer.
 type transaction struct {
@@ -158,30 +144,30 @@ func (p *Partition) setUnstable(first base.Offset) {
 }
 
 // transactional returns a batch's role in a transaction and, for a marker, its contents.
-func (a *Append) transactional() (kind txnKind, m recordbatch.Marker, err error) {
+func (a *Append) transactional() (kind layout.TxnKind, m recordbatch.Marker, err error) {
 	h := &a.Header
 	switch {
 	case !h.IsTransactional() && !h.IsControl():
-		return txnNone, m, nil
+		return layout.TxnNone, m, nil
 	case h.IsControl():
 		if m, err = recordbatch.ParseMarker(a.Batch); err != nil {
-			return txnNone, m, err
+			return layout.TxnNone, m, err
 		}
 		if m.Commit {
-			return txnCommit, m, nil
+			return layout.TxnCommit, m, nil
 		}
-		return txnAbort, m, nil
+		return layout.TxnAbort, m, nil
 	case h.ProducerID < 0 || h.ProducerEpoch < 0:
-		return txnNone, m, fmt.Errorf("%w: transactional batch has producer ID %d and epoch %d", recordbatch.ErrInvalidRecord, h.ProducerID, h.ProducerEpoch)
+		return layout.TxnNone, m, fmt.Errorf("%w: transactional batch has producer ID %d and epoch %d", recordbatch.ErrInvalidRecord, h.ProducerID, h.ProducerEpoch)
 	case h.BaseSequence == recordbatch.NoSequence:
-		return txnPlain, m, nil
+		return layout.TxnPlain, m, nil
 	}
-	return txnData, m, nil
+	return layout.TxnData, m, nil
 }
 
 // admit checks a batch against its producer's transaction state. If the batch has sequences, its
 // epoch and sequence have already been validated.
-func (t *producerTable) admit(a *Append, kind txnKind, m recordbatch.Marker) error {
+func (t *producerTable) admit(a *Append, kind layout.TxnKind, m recordbatch.Marker) error {
 	h := &a.Header
 	x := t.txns.of(h.ProducerID)
 	fail := func(rule error) error {
@@ -190,20 +176,20 @@ func (t *producerTable) admit(a *Append, kind txnKind, m recordbatch.Marker) err
 	}
 	e := t.entries[h.ProducerID]
 	switch {
-	case kind == txnNone:
+	case kind == layout.TxnNone:
 		if x.first >= 0 {
 			return fail(ErrInvalidTransactionState)
 		}
-	case kind == txnPlain && e != nil && h.ProducerEpoch < e.epoch:
+	case kind == layout.TxnPlain && e != nil && h.ProducerEpoch < e.epoch:
 		return t.staleEpoch(a)
 	case a.Ended != x.ended:
 		return fail(ErrTransactionEnded)
-	case !kind.isMarker() && x.first >= 0 && e != nil && h.ProducerEpoch > e.epoch:
+	case !kind.IsMarker() && x.first >= 0 && e != nil && h.ProducerEpoch > e.epoch:
 		return fail(ErrInvalidTransactionState) // the previous transaction's marker is in flight and would end both
-	case kind == txnData && a.NewEpoch && e == nil && h.BaseSequence != 0:
+	case kind == layout.TxnData && a.NewEpoch && e == nil && h.BaseSequence != 0:
 		return &SequenceError{Partition: a.Partition.id, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence,
 			ExpectedEpoch: h.ProducerEpoch, Rule: ErrOutOfOrderSequence}
-	case !kind.isMarker():
+	case !kind.IsMarker():
 	case e != nil && (h.ProducerEpoch < e.epoch || a.NewEpoch && h.ProducerEpoch == e.epoch):
 		return t.staleEpoch(a)
 	case m.CoordinatorEpoch < x.coordinatorEpoch:
@@ -219,68 +205,28 @@ func (t *producerTable) staleEpoch(a *Append) error {
 }
 
 // trackTxnBatch updates the transaction state for a transactional batch or marker.
-func (t *producerTable) trackTxnBatch(at base.Offset, e *indexEntry, now int64) {
-	x := t.txns.of(e.producerID)
-	if e.txn.isMarker() {
+func (t *producerTable) trackTxnBatch(at base.Offset, e *layout.IndexEntry, now int64) {
+	x := t.txns.of(e.ProducerID)
+	if e.Txn.IsMarker() {
 		if x.first >= 0 {
 			t.evictIfFull() // the producer is about to count toward the limit
 		}
-		x = transaction{first: -1, ended: at, coordinatorEpoch: e.coordinatorEpoch}
+		x = transaction{first: -1, ended: at, coordinatorEpoch: e.CoordinatorEpoch}
 	} else if x.first < 0 {
 		x.first = at
 	}
-	producer := t.entry(e.producerID, e.producerEpoch)
-	t.txns.set(e.producerID, x)
+	producer := t.entry(e.ProducerID, e.ProducerEpoch)
+	t.txns.set(e.ProducerID, x)
 	t.touch(producer, now)
-}
-
-const abortedVersion = 1
-
-var errAborted = errors.New("aborted transaction cannot be decoded")
-
-// abortedEntry is a stored aborted transaction, keyed by its marker's offset. It exists as long as
-// the marker does.
-type abortedEntry struct {
-	marker   base.Offset
-	producer int64
-	first    base.Offset
-	stable   base.Offset // the last stable offset after the marker
-}
-
-func (e *abortedEntry) encode() []byte {
-	b := binary.AppendUvarint([]byte{abortedVersion}, uint64(e.producer))
-	b = binary.AppendUvarint(b, uint64(e.first))
-	return binary.AppendUvarint(b, uint64(e.stable))
-}
-
-func (e *abortedEntry) decode(b []byte) error {
-	if len(b) == 0 || b[0] != abortedVersion {
-		return errAborted
-	}
-	d := binfmt.NewDecoder(b[1:])
-	e.producer = int64(d.UvarintUpTo(math.MaxInt64))
-	e.first = d.Offset()
-	e.stable = d.Offset()
-	if !d.Done() {
-		return errAborted
-	}
-	return nil
-}
-
-// ofTransaction sets the transaction fields of an index entry.
-func (e *indexEntry) ofTransaction(kind txnKind, h *recordbatch.Header, m recordbatch.Marker) {
-	if kind != txnNone {
-		e.txn, e.producerID, e.producerEpoch, e.coordinatorEpoch = kind, h.ProducerID, h.ProducerEpoch, m.CoordinatorEpoch
-	}
 }
 
 // indexTxnBatch is indexBatch for a batch that may be transactional. It returns the first offset of
 // the oldest transaction that is open afterwards, or -1.
-func (p *Partition) indexTxnBatch(b *pebble.Batch, at base.Offset, e *indexEntry, now int64, long time.Duration) (unstable base.Offset, err error) {
+func (p *Partition) indexTxnBatch(b *pebble.Batch, at base.Offset, e *layout.IndexEntry, now int64, long time.Duration) (unstable base.Offset, err error) {
 	txns := &p.app.producers.txns
 	first := base.Offset(-1)
-	if e.txn == txnAbort {
-		first = txns.of(e.producerID).first
+	if e.Txn == layout.TxnAbort {
+		first = txns.of(e.ProducerID).first
 	}
 	if err := p.advanceLastRecord(b, at, e); err != nil {
 		return -1, err
@@ -294,16 +240,16 @@ func (p *Partition) indexTxnBatch(b *pebble.Batch, at base.Offset, e *indexEntry
 	}
 	stable := unstable
 	if stable < 0 {
-		stable = p.app.next
+		stable = p.app.Next
 	}
-	return unstable, p.noteAborted(b, abortedEntry{marker: at, producer: e.producerID, first: first, stable: stable})
+	return unstable, p.noteAborted(b, layout.Aborted{Marker: at, Producer: e.ProducerID, First: first, Stable: stable})
 }
 
 // noteAborted stores an aborted transaction with its marker.
-func (p *Partition) noteAborted(b *pebble.Batch, e abortedEntry) error {
+func (p *Partition) noteAborted(b *pebble.Batch, e layout.Aborted) error {
 	// Update abortedTo first, so that no reader misses the entry.
-	p.abortedTo.Store(int64(e.marker) + 1)
-	return b.Set(keys.Entry(keys.KindAborted, p.id, e.marker), e.encode(), nil)
+	p.abortedTo.Store(int64(e.Marker) + 1)
+	return b.Set(keys.Entry(keys.KindAborted, p.id, e.Marker), e.Encode(), nil)
 }
 
 // loadAborted initializes abortedTo from the last aborted transaction.
@@ -324,19 +270,19 @@ func (p *Partition) loadAborted(db pebble.Reader) error {
 // scanAborted calls fn for the aborted transactions that have offsets in [lo, hi), excluding
 // transactions that are still open. The iterator must cover the partition's aborted transactions,
 // and must have been created after gen was taken.
-func (p *Partition) scanAborted(it *pebble.Iterator, gen generation, lo, hi base.Offset, fn func(e *abortedEntry)) error {
-	var e abortedEntry
+func (p *Partition) scanAborted(it *pebble.Iterator, gen generation, lo, hi base.Offset, fn func(e *layout.Aborted)) error {
+	var e layout.Aborted
 	unrelated := 0
 	for ok := it.SeekGE(keys.Entry(keys.KindAborted, p.id, lo)); ok; {
 		if err := p.decodeAborted(it, &e); err != nil {
 			return err
 		}
-		if e.first < hi {
+		if e.First < hi {
 			fn(&e)
 		} else {
 			unrelated++
 		}
-		if e.stable >= hi {
+		if e.Stable >= hi {
 			break // every transaction that began below hi had ended
 		}
 		if unrelated < abortedRunEntries {
@@ -354,15 +300,15 @@ func (p *Partition) scanAborted(it *pebble.Iterator, gen generation, lo, hi base
 }
 
 // decodeAborted decodes the aborted transaction at the iterator's position.
-func (p *Partition) decodeAborted(it *pebble.Iterator, e *abortedEntry) error {
+func (p *Partition) decodeAborted(it *pebble.Iterator, e *layout.Aborted) error {
 	p.abortedIndex.decoded.Add(1)
-	e.marker = keys.EntryOffset(it.Key())
+	e.Marker = keys.EntryOffset(it.Key())
 	v, err := it.ValueAndErr()
 	if err == nil {
-		err = e.decode(v)
+		err = e.Decode(v)
 	}
 	if err != nil {
-		return &CorruptBatchError{p.id, e.marker, err}
+		return &CorruptBatchError{p.id, e.Marker, err}
 	}
 	return nil
 }
@@ -403,8 +349,8 @@ func (p *Partition) readAborted(f *Fetch, view *pebble.Iterator, from base.Offse
 	if err != nil {
 		return err
 	}
-	return p.scanAborted(view, f.gen, from, last.NextOffset(), func(e *abortedEntry) {
-		f.Aborted = append(f.Aborted, AbortedTransaction{ProducerID: e.producer, First: e.first, Marker: e.marker})
+	return p.scanAborted(view, f.gen, from, last.NextOffset(), func(e *layout.Aborted) {
+		f.Aborted = append(f.Aborted, AbortedTransaction{ProducerID: e.Producer, First: e.First, Marker: e.Marker})
 	})
 }
 

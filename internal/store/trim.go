@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // TrimTo advances the log start offset to the given offset and deletes the batches entirely below
@@ -51,11 +52,11 @@ func (p *Partition) Trim(to base.Offset) (TrimStats, error) {
 	if err != nil {
 		return none, err
 	}
-	err = p.change(func(b *pebble.Batch, st *partitionState) error {
-		st.logStart = to
-		st.bytesRemoved += x.bytes
-		st.recordsRemoved += x.records
-		st.compactedTo = max(st.compactedTo, to)
+	err = p.change(func(b *pebble.Batch, st *layout.PartitionState) error {
+		st.LogStart = to
+		st.BytesRemoved += x.bytes
+		st.RecordsRemoved += x.records
+		st.CompactedTo = max(st.CompactedTo, to)
 		// Readers must see the new log start offset before the data is removed; see Read.
 		p.logStart.Store(int64(to))
 		return errors.Join(
@@ -123,7 +124,7 @@ func (p *Partition) trimStep(to base.Offset, entriesMax int) (base.Offset, error
 	}
 	err = p.scanTimes(func(t *timeScan) error {
 		ok := t.holding(t.start)
-		if ok && st.asAppended(&t.e) {
+		if ok && st.AsAppended(&t.e) {
 			return nil
 		}
 		for n := 0; ok && n < entriesMax && t.at < to; n++ {
@@ -154,7 +155,7 @@ func (p *Partition) storedBelow(to base.Offset) (trimCount, error) {
 
 // storedState reads the partition's state record. Unlike p.app, any goroutine may read it, but its
 // totals of appended data are out of date.
-func (p *Partition) storedState() (st partitionState, err error) {
+func (p *Partition) storedState() (st layout.PartitionState, err error) {
 	if err := p.store.beginRead(); err != nil {
 		return st, err
 	}
@@ -163,7 +164,7 @@ func (p *Partition) storedState() (st partitionState, err error) {
 	if err != nil || !ok {
 		return st, err
 	}
-	if err := st.decode(v); err != nil {
+	if err := st.Decode(v); err != nil {
 		return st, fmt.Errorf("%w: partition %d: %w", ErrCorrupt, p.id, err)
 	}
 	return st, nil
@@ -182,16 +183,16 @@ type trimCount struct {
 }
 
 // add counts the next batch, or returns false if it is not entirely below x.to.
-func (x *trimCount) add(at base.Offset, e *indexEntry) bool {
-	if e.lastOffset(at) >= x.to {
+func (x *trimCount) add(at base.Offset, e *layout.IndexEntry) bool {
+	if e.LastOffset(at) >= x.to {
 		x.cut = min(x.cut, at)
 		return false
 	}
-	e.implied(at)
-	x.bytes += uint64(e.size)
-	x.records += uint64(e.records)
-	if x.position = e.position; e.position >= x.firstLogged {
-		x.logged += uint64(e.size)
+	e.ImplyPosition(at)
+	x.bytes += uint64(e.Size)
+	x.records += uint64(e.Records)
+	if x.position = e.Position; e.Position >= x.firstLogged {
+		x.logged += uint64(e.Size)
 	}
 	if len(x.first) <= trimKeysMax {
 		x.first = append(x.first, at)
@@ -201,12 +202,12 @@ func (x *trimCount) add(at base.Offset, e *indexEntry) bool {
 
 // addStored counts the batches in the index, from the one that contains from. It reads a bounded
 // number of entries, unless compaction has changed the partition.
-func (x *trimCount) addStored(p *Partition, st *partitionState, from base.Offset) error {
+func (x *trimCount) addStored(p *Partition, st *layout.PartitionState, from base.Offset) error {
 	return p.scanTimes(func(t *timeScan) error {
 		below := p.bounds(keys.KindIndex, 0, x.to) // corruption further on must not prevent the trim
 		t.index.SetBounds(below.LowerBound, below.UpperBound)
 		ok := t.holding(from)
-		asAppended := ok && st.asAppended(&t.e)
+		asAppended := ok && st.AsAppended(&t.e)
 		for ; ok && x.add(t.at, &t.e); ok = t.next() {
 			if asAppended && len(x.first) > trimKeysMax {
 				x.addByTotals(t)
@@ -220,7 +221,7 @@ func (x *trimCount) addStored(p *Partition, st *partitionState, from base.Offset
 // addByTotals counts the batches after the current one from the totals in their index entries.
 func (x *trimCount) addByTotals(t *timeScan) {
 	at, counted := t.at, t.e
-	if t.before(x.to) && t.e.lastOffset(t.at) >= x.to {
+	if t.before(x.to) && t.e.LastOffset(t.at) >= x.to {
 		x.cut = t.at
 		t.prev()
 	}
@@ -228,22 +229,22 @@ func (x *trimCount) addByTotals(t *timeScan) {
 		return
 	}
 	last := t.e
-	last.implied(t.at)
-	x.bytes += last.bytesTotal - counted.bytesTotal
-	x.records += last.recordsTotal - counted.recordsTotal
-	x.position = last.position
-	logged := func(e *indexEntry) bool {
-		e.implied(t.at)
-		return e.position >= x.firstLogged
+	last.ImplyPosition(t.at)
+	x.bytes += last.BytesTotal - counted.BytesTotal
+	x.records += last.RecordsTotal - counted.RecordsTotal
+	x.position = last.Position
+	logged := func(e *layout.IndexEntry) bool {
+		e.ImplyPosition(t.at)
+		return e.Position >= x.firstLogged
 	}
-	if last.position >= x.firstLogged && t.first(at+1, t.at, logged) {
-		x.logged += last.bytesTotal - t.e.bytesTotal + uint64(t.e.size)
+	if last.Position >= x.firstLogged && t.first(at+1, t.at, logged) {
+		x.logged += last.BytesTotal - t.e.BytesTotal + uint64(t.e.Size)
 	}
 }
 
 // change commits a change to the partition together with its state record. fn runs exclusively; see
 // task.build. published, if not nil, runs with p.mu held once the change is durable.
-func (p *Partition) change(fn func(b *pebble.Batch, st *partitionState) error, published func()) error {
+func (p *Partition) change(fn func(b *pebble.Batch, st *layout.PartitionState) error, published func()) error {
 	var bytesRemoved, recordsRemoved int64
 	var compactedTo base.Offset
 	t := &task{
@@ -252,17 +253,17 @@ func (p *Partition) change(fn func(b *pebble.Batch, st *partitionState) error, p
 			if p.app.dropped {
 				return ErrPartitionDropped
 			}
-			st := p.app.partitionState
+			st := p.app.PartitionState
 			if err := fn(b, &st); err != nil {
 				return err
 			}
-			if err := b.Set(keys.Partition(keys.KindState, p.id), st.encode(), nil); err != nil {
+			if err := b.Set(keys.Partition(keys.KindState, p.id), st.Encode(), nil); err != nil {
 				return err
 			}
-			bytesRemoved = p.app.stored() - st.stored()
-			recordsRemoved = int64(st.recordsRemoved - p.app.recordsRemoved)
-			compactedTo = st.compactedTo
-			p.app.partitionState = st
+			bytesRemoved = p.app.StoredBytes() - st.StoredBytes()
+			recordsRemoved = int64(st.RecordsRemoved - p.app.RecordsRemoved)
+			compactedTo = st.CompactedTo
+			p.app.PartitionState = st
 			return nil
 		},
 		hooks: AppendHooks{Published: func() {
@@ -296,9 +297,9 @@ func (p *Partition) changeReplicated(t *task) error {
 	if p.sh.importing() {
 		return ErrShardImporting // p.app would overwrite the state record of the incomplete import
 	}
-	before := p.app.partitionState
+	before := p.app.PartitionState
 	if err := p.store.writeDirectly(false, t.build); err != nil {
-		p.app.partitionState = before
+		p.app.PartitionState = before
 		return err
 	}
 	if t.hooks.Published != nil {
@@ -336,19 +337,19 @@ func (p *Partition) OffsetForSize(limit int64) (base.Offset, error) {
 	err = p.scanTimes(func(t *timeScan) error {
 		goOn() // the iterator has a consistent view from here on
 		ok := t.from(0)
-		if ok && st.asAppended(&t.e) {
+		if ok && st.AsAppended(&t.e) {
 			end := t.hw
-			if t.first(t.at, t.hw, func(e *indexEntry) bool { return e.bytesTotal-st.bytesRemoved > uint64(over) }) {
+			if t.first(t.at, t.hw, func(e *layout.IndexEntry) bool { return e.BytesTotal-st.BytesRemoved > uint64(over) }) {
 				end = t.at
 			}
 			if t.before(end) {
-				to = max(to, t.e.lastOffset(t.at)+1)
+				to = max(to, t.e.LastOffset(t.at)+1)
 			}
 			return nil
 		}
-		for ; ok && over >= int64(t.e.size); ok = t.next() {
-			over -= int64(t.e.size)
-			to = max(to, t.e.lastOffset(t.at)+1)
+		for ; ok && over >= int64(t.e.Size); ok = t.next() {
+			over -= int64(t.e.Size)
+			to = max(to, t.e.LastOffset(t.at)+1)
 		}
 		return nil
 	})

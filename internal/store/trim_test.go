@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -51,15 +52,15 @@ func TestTrimLeavesNoRangeForFewBatches(t *testing.T) {
 // countByScan is the oracle of trimCount.addStored. It reads every entry.
 func countByScan(t *testing.T, p *Partition, to base.Offset, firstLogged base.RaftIndex) trimCount {
 	x := trimCount{to: to, cut: to, firstLogged: firstLogged}
-	require.NoError(t, p.scanIndex(0, to, func(at base.Offset, e *indexEntry) bool {
-		if e.lastOffset(at) >= to {
+	require.NoError(t, p.scanIndex(0, to, func(at base.Offset, e *layout.IndexEntry) bool {
+		if e.LastOffset(at) >= to {
 			x.cut = at
 			return false
 		}
-		e.implied(at)
-		x.bytes, x.records, x.position = x.bytes+uint64(e.size), x.records+uint64(e.records), e.position
-		if e.position >= firstLogged {
-			x.logged += uint64(e.size)
+		e.ImplyPosition(at)
+		x.bytes, x.records, x.position = x.bytes+uint64(e.Size), x.records+uint64(e.Records), e.Position
+		if e.Position >= firstLogged {
+			x.logged += uint64(e.Size)
 		}
 		x.first = append(x.first, at)
 		return true
@@ -71,9 +72,9 @@ func countByScan(t *testing.T, p *Partition, to base.Offset, firstLogged base.Ra
 // offsetForSizeByScan is the oracle of OffsetForSize.
 func offsetForSizeByScan(t *testing.T, p *Partition, limit int64) base.Offset {
 	to, over := p.LogStart(), p.SizeBytes()-limit
-	require.NoError(t, p.scanIndex(0, p.HighWatermark(), func(at base.Offset, e *indexEntry) bool {
-		if over -= int64(e.size); over >= 0 {
-			to = max(to, e.lastOffset(at)+1)
+	require.NoError(t, p.scanIndex(0, p.HighWatermark(), func(at base.Offset, e *layout.IndexEntry) bool {
+		if over -= int64(e.Size); over >= 0 {
+			to = max(to, e.LastOffset(at)+1)
 		}
 		return over > 0
 	}))
@@ -112,7 +113,7 @@ func TestTrimByTotalsMatchesScan(t *testing.T) {
 			to := min(start+n, p.HighWatermark())
 			first := base.RaftIndex(rng.IntN(1600))
 			x := trimCount{to: to, cut: to, firstLogged: first}
-			require.NoError(t, x.addStored(p, &p.app.partitionState, start))
+			require.NoError(t, x.addStored(p, &p.app.PartitionState, start))
 			require.Equal(t, countByScan(t, p, to, first), x)
 			limit := rng.Int64N(p.SizeBytes())
 			for _, limit := range []int64{0, limit, p.SizeBytes() - int64(x.bytes)} {
@@ -171,7 +172,7 @@ func TestTrimInStepsBoundsEachApply(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []base.Offset{600}, steps, "the totals are valid")
 
-	require.NoError(t, p.change(func(_ *pebble.Batch, st *partitionState) error { st.compactedTo = 1200; return nil }, nil))
+	require.NoError(t, p.change(func(_ *pebble.Batch, st *layout.PartitionState) error { st.CompactedTo = 1200; return nil }, nil))
 	_, err = trim(1201)
 	require.ErrorAs(t, err, new(*OffsetOutOfRangeError))
 	require.Equal(t, base.Offset(600), p.LogStart())
@@ -204,11 +205,11 @@ func TestTrimAfterIncompleteCompaction(t *testing.T) {
 		batch := sealed(t, -1, -1, -1, 1, value).Batch
 		recordbatch.SetBaseOffset(batch, at)
 		recordbatch.SetLeaderEpoch(batch, 0)
-		var e indexEntry
-		require.NoError(t, p.scanIndex(at, at+1, func(_ base.Offset, x *indexEntry) bool { e = *x; return false }))
-		require.NoError(t, p.change(func(b *pebble.Batch, st *partitionState) error {
-			st.rewritten(int64(e.size)-int64(len(batch)), 0)
-			e.size = int32(len(batch))
+		var e layout.IndexEntry
+		require.NoError(t, p.scanIndex(at, at+1, func(_ base.Offset, x *layout.IndexEntry) bool { e = *x; return false }))
+		require.NoError(t, p.change(func(b *pebble.Batch, st *layout.PartitionState) error {
+			st.RecordRewrite(int64(e.Size)-int64(len(batch)), 0)
+			e.Size = int32(len(batch))
 			return errors.Join(b.Set(keys.Entry(keys.KindData, p.id, at), batch, nil), p.setIndex(b, at, &e))
 		}, nil))
 		appendTo(t, p, sealed(t, -1, -1, -1, 1, "later"))

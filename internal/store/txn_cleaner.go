@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // abortedWindow is the number of offsets for which a compaction loads aborted transactions at a
@@ -19,7 +20,7 @@ const abortedWindow base.Offset = 1 << 16
 type txnCleaner struct {
 	// known holds the aborted transactions with offsets in [from, to), per producer in marker
 	// order.
-	known    map[int64][]abortedEntry
+	known    map[int64][]layout.Aborted
 	from, to base.Offset
 	// data is the set of producers that have had records since their last marker.
 	data map[int64]struct{}
@@ -46,8 +47,8 @@ func (t *txnCleaner) aborted(p *Partition, b *storedBatch) (bool, error) {
 		}
 	}
 	known := t.known[b.header.ProducerID]
-	i := sort.Search(len(known), func(i int) bool { return known[i].marker >= b.at })
-	return i < len(known) && known[i].first <= b.at, nil
+	i := sort.Search(len(known), func(i int) bool { return known[i].Marker >= b.at })
+	return i < len(known) && known[i].First <= b.at, nil
 }
 
 func (t *txnCleaner) load(p *Partition, from base.Offset) (err error) {
@@ -59,9 +60,9 @@ func (t *txnCleaner) load(p *Partition, from base.Offset) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	t.known, t.from, t.to = make(map[int64][]abortedEntry), from, from+abortedWindow
-	return p.scanAborted(it, gen, t.from, t.to, func(e *abortedEntry) {
-		t.known[e.producer] = append(t.known[e.producer], *e)
+	t.known, t.from, t.to = make(map[int64][]layout.Aborted), from, from+abortedWindow
+	return p.scanAborted(it, gen, t.from, t.to, func(e *layout.Aborted) {
+		t.known[e.Producer] = append(t.known[e.Producer], *e)
 	})
 }
 
@@ -72,7 +73,7 @@ func (c *cleaner) filterMarker(b *storedBatch) ([]byte, error) {
 	h := &b.header
 	_, needed := c.txns.data[h.ProducerID]
 	delete(c.txns.data, h.ProducerID)
-	if needed || !b.entry.txn.isMarker() || c.mustKeep(h) {
+	if needed || !b.entry.Txn.IsMarker() || c.mustKeep(h) {
 		return b.bytes, nil
 	}
 	if h.HasDeleteHorizon() && h.BaseTimestamp <= c.o.Now && c.p.expire(h.NextOffset()) {

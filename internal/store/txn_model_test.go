@@ -16,11 +16,12 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // txnRequest is a batch or marker request, which may be sent more than once.
 type txnRequest struct {
-	kind     txnKind
+	kind     layout.TxnKind
 	producer int64
 	epoch    int16
 	seq      int32
@@ -75,7 +76,7 @@ func (m *txnModel) producer(id int64) txnModelProducer {
 func (m *txnModel) append(a txnRequest) (at base.Offset, dup bool, err error) {
 	p := m.producer(a.producer)
 	at = m.next()
-	if a.kind.isMarker() {
+	if a.kind.IsMarker() {
 		switch {
 		case a.ended != p.ended:
 			return 0, false, ErrTransactionEnded
@@ -106,11 +107,11 @@ func (m *txnModel) append(a txnRequest) (at base.Offset, dup bool, err error) {
 		return 0, false, ErrInvalidProducerEpoch
 	case a.seq != next && p.epoch >= 0:
 		return 0, false, ErrOutOfOrderSequence
-	case a.kind == txnNone && p.first >= 0:
+	case a.kind == layout.TxnNone && p.first >= 0:
 		return 0, false, ErrInvalidTransactionState
-	case a.kind == txnData && a.ended != p.ended:
+	case a.kind == layout.TxnData && a.ended != p.ended:
 		return 0, false, ErrTransactionEnded
-	case a.kind == txnData && p.first >= 0 && a.epoch > p.epoch:
+	case a.kind == layout.TxnData && p.first >= 0 && a.epoch > p.epoch:
 		return 0, false, ErrInvalidTransactionState
 	}
 	if err := m.table.admit(a, m.start); err != nil {
@@ -121,7 +122,7 @@ func (m *txnModel) append(a txnRequest) (at base.Offset, dup bool, err error) {
 			return 0, false, err
 		}
 	}
-	if a.kind == txnData && p.first < 0 {
+	if a.kind == layout.TxnData && p.first < 0 {
 		p.first = at
 	}
 	if a.epoch != p.epoch {
@@ -154,7 +155,7 @@ func (m *txnModel) appendAt(a txnRequest, now int64) (at base.Offset, dup bool, 
 }
 
 func (m *txnModel) add(a txnRequest, p txnModelProducer, at base.Offset, n int) {
-	if a.epoch != p.epoch && a.kind.isMarker() {
+	if a.epoch != p.epoch && a.kind.IsMarker() {
 		p.window = nil
 	}
 	p.epoch = a.epoch
@@ -194,10 +195,10 @@ func (m *txnModel) counts() []bool {
 	counts := make([]bool, len(m.log))
 	committed := map[int64]bool{} // by the producer's next marker
 	for i, b := range slices.Backward(m.log) {
-		if b.kind.isMarker() {
-			committed[b.producer] = b.kind == txnCommit
+		if b.kind.IsMarker() {
+			committed[b.producer] = b.kind == layout.TxnCommit
 		}
-		counts[i] = b.kind == txnNone || b.kind == txnData && committed[b.producer]
+		counts[i] = b.kind == layout.TxnNone || b.kind == layout.TxnData && committed[b.producer]
 	}
 	return counts
 }
@@ -325,10 +326,10 @@ func (x *txnRun) request(m *txnModel) txnRequest {
 	}
 	id := int64(1 + x.r.IntN(4))
 	p := m.producer(id)
-	a := txnRequest{producer: id, epoch: max(0, p.epoch), ended: p.ended, kind: txnData, epochOf: max(0, p.coordinatorOf)}
+	a := txnRequest{producer: id, epoch: max(0, p.epoch), ended: p.ended, kind: layout.TxnData, epochOf: max(0, p.coordinatorOf)}
 	switch x.r.IntN(12) {
 	case 0, 1, 2:
-		a.kind = []txnKind{txnAbort, txnCommit}[x.r.IntN(2)]
+		a.kind = []layout.TxnKind{layout.TxnAbort, layout.TxnCommit}[x.r.IntN(2)]
 		if a.newEpoch = x.r.IntN(2) == 0; a.newEpoch {
 			a.epoch++
 		}
@@ -336,7 +337,7 @@ func (x *txnRun) request(m *txnModel) txnRequest {
 		return a
 	case 3, 4:
 		if p.first < 0 || x.r.IntN(4) == 0 {
-			a.kind = txnNone
+			a.kind = layout.TxnNone
 		}
 	case 5:
 		a.epoch = max(0, a.epoch+int16(x.r.IntN(3))-1)
@@ -357,10 +358,10 @@ func (x *txnRun) request(m *txnModel) txnRequest {
 
 // build returns the batch of a request.
 func (q *txnRequest) build(t testing.TB) *Append {
-	if q.kind.isMarker() {
-		return toAppend(t, recordbatch.BuildMarker(recordbatch.Marker{Commit: q.kind == txnCommit, CoordinatorEpoch: q.epochOf}, q.producer, q.epoch, 5))
+	if q.kind.IsMarker() {
+		return toAppend(t, recordbatch.BuildMarker(recordbatch.Marker{Commit: q.kind == layout.TxnCommit, CoordinatorEpoch: q.epochOf}, q.producer, q.epoch, 5))
 	}
-	return keyed(t, recordbatch.FinishOptions{ProducerID: q.producer, ProducerEpoch: q.epoch, BaseSequence: q.seq, Transactional: q.kind == txnData}, 5, q.records...)
+	return keyed(t, recordbatch.FinishOptions{ProducerID: q.producer, ProducerEpoch: q.epoch, BaseSequence: q.seq, Transactional: q.kind == layout.TxnData}, 5, q.records...)
 }
 
 func (x *txnRun) append() {

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // inTransaction returns a transactional batch whose Ended matches the partition's current state.
@@ -272,18 +273,18 @@ func TestCompactRemovesTransactions(t *testing.T) {
 // producer with an open transaction.
 func TestOpenTransactionsAreNotEvicted(t *testing.T) {
 	var p producerTable
-	enter := func(id int64, kind txnKind, at base.Offset, now int64) {
+	enter := func(id int64, kind layout.TxnKind, at base.Offset, now int64) {
 		seq := int32(recordbatch.NoSequence)
-		if !kind.isMarker() {
+		if !kind.IsMarker() {
 			seq = 0
 		}
-		p.trackBatch(at, &indexEntry{producerID: id, baseSequence: seq, txn: kind}, now)
+		p.trackBatch(at, &layout.IndexEntry{ProducerID: id, BaseSequence: seq, Txn: kind}, now)
 	}
-	enter(1, txnData, 0, 1)
-	enter(2, txnData, 1, 1)
-	enter(2, txnCommit, 2, 1)
+	enter(1, layout.TxnData, 0, 1)
+	enter(2, layout.TxnData, 1, 1)
+	enter(2, layout.TxnCommit, 2, 1)
 	for i := range int64(maxProducersPerPartition + 1) {
-		enter(10+i, txnNone, 3+base.Offset(i), 2+i)
+		enter(10+i, layout.TxnNone, 3+base.Offset(i), 2+i)
 	}
 	require.NoError(t, p.valid())
 	require.Contains(t, p.entries, int64(1))
@@ -291,9 +292,9 @@ func TestOpenTransactionsAreNotEvicted(t *testing.T) {
 	var again producerTable
 	_, err := again.decode(p.encode(7))
 	require.NoError(t, err, "one more than the bound")
-	enter(1, txnAbort, 20_000, 20_000)
+	enter(1, layout.TxnAbort, 20_000, 20_000)
 	require.NoError(t, p.valid())
-	enter(2, txnData, 20_001, 20_000)
+	enter(2, layout.TxnData, 20_001, 20_000)
 	p.expire(1 << 60)
 	require.NoError(t, p.valid())
 	require.Len(t, p.entries, 1)
@@ -370,14 +371,14 @@ func (x *hangState) table() *producerTable {
 }
 
 // append simulates an append.
-func (x *hangState) append(kind txnKind, epoch int16, noted base.Offset, newEpoch bool) error {
+func (x *hangState) append(kind layout.TxnKind, epoch int16, noted base.Offset, newEpoch bool) error {
 	t := x.table()
 	a := &Append{Partition: &Partition{id: 1}, Ended: noted, NewEpoch: newEpoch}
 	a.Header.ProducerID, a.Header.ProducerEpoch, a.Header.BaseSequence = 1, epoch, recordbatch.NoSequence
 	if err := t.admit(a, kind, recordbatch.Marker{}); err != nil {
 		return err
 	}
-	t.trackTxnBatch(x.ended+1, &indexEntry{producerID: 1, producerEpoch: epoch, baseSequence: -1, txn: kind}, 0)
+	t.trackTxnBatch(x.ended+1, &layout.IndexEntry{ProducerID: 1, ProducerEpoch: epoch, BaseSequence: -1, Txn: kind}, 0)
 	known := t.txns.of(1)
 	x.open, x.ended, x.last = known.first >= 0, known.ended, t.entries[1].epoch
 	return nil
@@ -421,7 +422,7 @@ func (x hangState) next(newEpochs bool, refused *int) (out []hangState) {
 				if newEpochs {
 					marks++
 				}
-				if err := n.append(txnCommit, marks, n.ended, newEpochs); err != nil {
+				if err := n.append(layout.TxnCommit, marks, n.ended, newEpochs); err != nil {
 					panic(errors.Join(errors.New("the marker was refused"), err))
 				}
 			}
@@ -452,7 +453,7 @@ func (x hangState) next(newEpochs bool, refused *int) (out []hangState) {
 		case 3:
 			add(func(n *hangState) {
 				n.r[i].stage = 4
-				if n.append(txnPlain, epoch(r.txn), r.noted, false) != nil {
+				if n.append(layout.TxnPlain, epoch(r.txn), r.noted, false) != nil {
 					*refused++
 				}
 			})

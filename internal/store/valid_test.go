@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
@@ -42,18 +43,18 @@ func (p *Partition) valid() error {
 			return bad("ends at %d, the high watermark is %d", b.header.NextOffset(), hw)
 		case b.header.NextOffset() <= start:
 			return bad("is below the log start %d", start)
-		case e.lastOffsetDelta != b.header.LastOffsetDelta || e.records != b.header.NumRecords || int(e.size) != len(b.bytes):
+		case e.LastOffsetDelta != b.header.LastOffsetDelta || e.Records != b.header.NumRecords || int(e.Size) != len(b.bytes):
 			return bad("index says %+v, header %+v", *e, b.header)
-		case (e.producerID != b.header.ProducerID && !b.header.IsControl()) || e.epoch != b.header.LeaderEpoch:
+		case (e.ProducerID != b.header.ProducerID && !b.header.IsControl()) || e.Epoch != b.header.LeaderEpoch:
 			return bad("index says %+v, header %+v", *e, b.header)
-		case e.maxTimestamp < b.header.MaxTimestamp || (b.at/timeBlock == lastBlock && e.maxTimestamp < lastTime):
-			return bad("timestamp %d, bound %d after %d", b.header.MaxTimestamp, e.maxTimestamp, lastTime)
-		case e.bytesTotal < lastBytes || e.recordsTotal < lastRecords:
-			return bad("totals %d, %d after %d, %d", e.bytesTotal, e.recordsTotal, lastBytes, lastRecords)
+		case e.MaxTimestamp < b.header.MaxTimestamp || (b.at/timeBlock == lastBlock && e.MaxTimestamp < lastTime):
+			return bad("timestamp %d, bound %d after %d", b.header.MaxTimestamp, e.MaxTimestamp, lastTime)
+		case e.BytesTotal < lastBytes || e.RecordsTotal < lastRecords:
+			return bad("totals %d, %d after %d, %d", e.BytesTotal, e.RecordsTotal, lastBytes, lastRecords)
 		}
-		next, lastBlock, lastTime, lastBytes, lastRecords = b.header.NextOffset(), b.at/timeBlock, e.maxTimestamp, e.bytesTotal, e.recordsTotal
-		bytes += int64(e.size)
-		records += int64(e.records)
+		next, lastBlock, lastTime, lastBytes, lastRecords = b.header.NextOffset(), b.at/timeBlock, e.MaxTimestamp, e.BytesTotal, e.RecordsTotal
+		bytes += int64(e.Size)
+		records += int64(e.Records)
 		stored[b.at] = slices.Clone(b.bytes)
 		return true, nil
 	})
@@ -67,7 +68,7 @@ func (p *Partition) valid() error {
 		return fmt.Errorf("%d bytes and %d records are stored, the totals say %d and %d", bytes, records, p.SizeBytes(), p.Records())
 	}
 	entries := 0
-	if err := p.scanIndex(0, hw, func(base.Offset, *indexEntry) bool { entries++; return true }); err != nil {
+	if err := p.scanIndex(0, hw, func(base.Offset, *layout.IndexEntry) bool { entries++; return true }); err != nil {
 		return err
 	}
 	if entries != len(stored) {

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
@@ -423,7 +424,7 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	err = p.change(func(b *pebble.Batch, _ *partitionState) error {
+	err = p.change(func(b *pebble.Batch, _ *layout.PartitionState) error {
 		for i, v := range live {
 			key := keys.Entry(keys.KindData, p.id, v.at)
 			now, ok, err := p.store.get(key)

@@ -1,0 +1,149 @@
+package layout
+
+import (
+	"encoding/binary"
+	"errors"
+	"math"
+	"math/bits"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
+)
+
+const (
+	raftEntryVersion    = 1
+	raftEntryHasPayload = 1 << 0
+)
+
+var errRaftEntry = errors.New("malformed Raft log entry")
+
+// RaftEntry is the stored form of a Raft log entry. The index is in the key.
+type RaftEntry struct {
+	HasPayload  bool
+	Partition   base.PartitionID
+	PayloadSize int
+	PayloadCRC  uint32 // CRC-32C of the whole payload
+	Head        []byte
+}
+
+func uvarintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
+
+// Size returns the encoded size.
+func (e *RaftEntry) Size() int {
+	n := 2 + len(e.Head)
+	if e.HasPayload {
+		n += uvarintLen(uint64(e.Partition)) + uvarintLen(uint64(e.PayloadSize)) + 4
+	}
+	return n
+}
+
+// AppendTo appends the stored form of e to b.
+func (e *RaftEntry) AppendTo(b []byte) []byte {
+	if !e.HasPayload {
+		return append(append(b, raftEntryVersion, 0), e.Head...)
+	}
+	b = append(b, raftEntryVersion, raftEntryHasPayload)
+	b = binary.AppendUvarint(b, uint64(e.Partition))
+	b = binary.AppendUvarint(b, uint64(e.PayloadSize))
+	b = binary.BigEndian.AppendUint32(b, e.PayloadCRC)
+	return append(b, e.Head...)
+}
+
+// Decode decodes b. e.Head aliases b.
+func (e *RaftEntry) Decode(b []byte) error {
+	*e = RaftEntry{}
+	if len(b) < 2 || b[0] != raftEntryVersion || b[1]&^raftEntryHasPayload != 0 {
+		return errRaftEntry
+	}
+	e.HasPayload = b[1]&raftEntryHasPayload != 0
+	if !e.HasPayload {
+		e.Head = b[2:]
+		return nil
+	}
+	d := binfmt.NewDecoder(b[2:])
+	e.Partition = base.PartitionID(d.Uvarint())
+	e.PayloadSize = int(d.UvarintUpTo(math.MaxInt32))
+	e.PayloadCRC, e.Head = d.Uint32(), d.Rest()
+	if d.Failed() || e.PayloadSize == 0 {
+		return errRaftEntry
+	}
+	return nil
+}
+
+const raftSnapshotVersion = 1
+
+// EncodeRaftSnapshot encodes a Raft snapshot record: the last index that the snapshot covers, and
+// the caller's opaque metadata.
+func EncodeRaftSnapshot(index base.RaftIndex, meta []byte) []byte {
+	b := append(make([]byte, 0, 1+binary.MaxVarintLen64+len(meta)), raftSnapshotVersion)
+	b = binary.AppendUvarint(b, uint64(index))
+	return append(b, meta...)
+}
+
+// DecodeRaftSnapshot decodes a Raft snapshot record. meta aliases b.
+func DecodeRaftSnapshot(b []byte) (index base.RaftIndex, meta []byte, err error) {
+	if len(b) == 0 || b[0] != raftSnapshotVersion {
+		return 0, nil, errors.New("malformed Raft snapshot record")
+	}
+	d := binfmt.NewDecoder(b[1:])
+	index = base.RaftIndex(d.Uvarint())
+	if d.Failed() {
+		return 0, nil, errors.New("malformed Raft snapshot record")
+	}
+	return index, d.Rest(), nil
+}
+
+const raftStartVersion = 1
+
+// EncodeRaftStart encodes the start of a Raft log: the index of its first entry (the next entry if
+// it is empty), and a lower bound of the applied index at the time that earlier entries were
+// removed.
+func EncodeRaftStart(first, applied base.RaftIndex) []byte {
+	b := binary.AppendUvarint([]byte{raftStartVersion}, uint64(first))
+	return binary.AppendUvarint(b, uint64(applied))
+}
+
+// DecodeRaftStart decodes the result of EncodeRaftStart.
+func DecodeRaftStart(b []byte) (first, applied base.RaftIndex, err error) {
+	if len(b) > 0 && b[0] == raftStartVersion {
+		d := binfmt.NewDecoder(b[1:])
+		first, applied = base.RaftIndex(d.Uvarint()), base.RaftIndex(d.Uvarint())
+		if d.Done() && first > 0 && applied < first {
+			return first, applied, nil
+		}
+	}
+	return 0, 0, errors.New("malformed Raft log start record")
+}
+
+const (
+	shardVersion   = 1
+	shardImporting = 1 << 0
+)
+
+// ShardRecord is the stored state of a shard.
+type ShardRecord struct {
+	Applied base.RaftIndex
+	// Importing marks an incomplete import, during which the partitions are inconsistent.
+	Importing bool
+}
+
+// Encode returns the stored form of r.
+func (r *ShardRecord) Encode() []byte {
+	flags := byte(0)
+	if r.Importing {
+		flags |= shardImporting
+	}
+	return binary.AppendUvarint([]byte{shardVersion, flags}, uint64(r.Applied))
+}
+
+// Decode decodes b into r.
+func (r *ShardRecord) Decode(b []byte) error {
+	if len(b) >= 2 && b[0] == shardVersion && b[1]&^shardImporting == 0 {
+		d := binfmt.NewDecoder(b[2:])
+		r.Importing = b[1]&shardImporting != 0
+		if r.Applied = base.RaftIndex(d.Uvarint()); d.Done() {
+			return nil
+		}
+	}
+	return errors.New("malformed shard record")
+}
