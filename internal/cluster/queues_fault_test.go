@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/producers"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -104,7 +104,7 @@ func TestHangingHoldCanBeAborted(t *testing.T) {
 		require.NoError(t, err)
 		states, err := stored.Producers()
 		require.NoError(t, err)
-		i := slices.IndexFunc(states, func(s store.ProducerState) bool { return s.TransactionStart == 1 })
+		i := slices.IndexFunc(states, func(s producers.State) bool { return s.TransactionStart == 1 })
 		require.GreaterOrEqual(t, i, 0, "%+v", states)
 		require.NoError(t, c.at(1).WriteMarkers(ctx, []txn.Markers{{Producer: txn.Producer{ID: states[i].ID, Epoch: states[i].Epoch},
 			Partitions: []base.TopicPartition{{Topic: "t"}}}})[0][0])

@@ -11,7 +11,12 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
+	"github.com/leatlog/leat/internal/store/producers"
 )
+
+// producerSnapshotEvery is the number of batches between producer snapshots. It bounds the index
+// entries replayed when a partition is opened.
+const producerSnapshotEvery = 4096
 
 // AppendHooks are called as an Append progresses. Each may be nil, and none may block.
 type AppendHooks struct {
@@ -133,22 +138,17 @@ func (p *Partition) append(b *pebble.Batch, a *Append, apart bool) error {
 		a.Err = err
 		return nil
 	}
-	span := h.LastOffsetDelta + 1
-	if idempotent {
-		retry, err := app.producers.check(p.id, h.ProducerID, h.ProducerEpoch, h.BaseSequence, span)
-		if err != nil {
-			a.Err = err
-			return nil
-		}
-		if retry != nil {
-			a.Duplicate, a.BaseOffset = true, retry.baseOffset
-			return nil
-		}
+	original, duplicate, err := app.producers.Admit(producers.Batch{
+		Partition: p.id, Header: h, Kind: kind, Idempotent: idempotent,
+		CoordinatorEpoch: marker.CoordinatorEpoch, Ended: a.Ended, NewEpoch: a.NewEpoch,
+	})
+	if err != nil {
+		a.Err = err
+		return nil
 	}
-	if kind != layout.TxnNone || (idempotent && app.producers.txns.isOpen(h.ProducerID)) {
-		if a.Err = app.producers.admit(a, kind, marker); a.Err != nil {
-			return nil
-		}
+	if duplicate {
+		a.Duplicate, a.BaseOffset = true, original
+		return nil
 	}
 	a.BaseOffset = app.Next
 	if h.TimestampType() == recordbatch.LogAppendTime {
@@ -225,11 +225,11 @@ func (p *Partition) indexBatch(b *pebble.Batch, at base.Offset, e *layout.IndexE
 		return err
 	}
 	app := &p.app
-	app.producers.trackBatch(at, e, now)
+	app.producers.Track(at, e, now)
 	if app.sinceSnapshot++; app.sinceSnapshot < producerSnapshotEvery {
 		return nil
 	}
-	app.producers.expire(now - long.Milliseconds())
+	app.producers.Expire(now - long.Milliseconds())
 	return p.snapshotProducers(b)
 }
 
@@ -258,14 +258,14 @@ func (p *Partition) setIndex(b *pebble.Batch, at base.Offset, e *layout.IndexEnt
 // entry. Only the commit leader calls it.
 func (p *Partition) snapshotProducers(b *pebble.Batch) error {
 	p.app.sinceSnapshot = 0
-	return b.Set(keys.Partition(keys.KindProducers, p.id), p.app.producers.encode(p.app.Next), nil)
+	return b.Set(keys.Partition(keys.KindProducers, p.id), p.app.producers.Encode(p.app.Next), nil)
 }
 
 // snapshotActiveProducers is snapshotProducers for a removal. It first expires the idle producers of a
 // standalone partition, which may get no more appends. Replicas must all expire them at the same command.
 func (p *Partition) snapshotActiveProducers(b *pebble.Batch) error {
 	if o := &p.store.opts; p.sh == nil {
-		p.app.producers.expire(o.Clock.Now().Add(-o.ProducerIDExpiration).UnixMilli())
+		p.app.producers.Expire(o.Clock.Now().Add(-o.ProducerIDExpiration).UnixMilli())
 	}
 	return p.snapshotProducers(b)
 }

@@ -133,8 +133,8 @@ func (c *Copier) Begin(have *CopiedPartition, logStart base.Offset) {
 	c.p, c.lastAppendTime = have.p, 0
 	st := &c.p.app.PartitionState
 	st.LogStart = max(st.LogStart, logStart)
-	for _, e := range c.p.app.producers.entries {
-		c.lastAppendTime = max(c.lastAppendTime, e.lastTimestamp)
+	for _, e := range c.p.app.producers.States() {
+		c.lastAppendTime = max(c.lastAppendTime, e.LastTimestamp)
 	}
 }
 
@@ -177,13 +177,13 @@ func (c *Copier) Add(batch []byte) (err error) {
 	if err := c.table(keys.KindIndex).set(keys.Entry(keys.KindIndex, c.p.id, at), c.buf); err != nil {
 		return err
 	}
-	first := app.producers.txns.of(h.ProducerID).first
+	first := app.producers.Transaction(h.ProducerID).First
 	// The append time is unknown. Clamp the timestamp between the previous batch's time and now.
 	c.lastAppendTime = max(c.lastAppendTime, min(h.MaxTimestamp, c.s.opts.Clock.Now().UnixMilli()))
-	app.producers.trackBatch(at, &e, c.lastAppendTime)
+	app.producers.Track(at, &e, c.lastAppendTime)
 	if kind == layout.TxnAbort && first >= 0 {
 		x := layout.Aborted{Marker: at, Producer: h.ProducerID, First: first, Stable: app.Next}
-		if open := app.producers.txns.unstable(); open >= 0 {
+		if open := app.producers.Unstable(); open >= 0 {
 			x.Stable = open
 		}
 		if err := c.table(keys.KindAborted).set(keys.Entry(keys.KindAborted, c.p.id, at), x.Encode()); err != nil {
@@ -227,9 +227,9 @@ func (c *Copier) End(end base.Offset) (e CopiedEnd, err error) {
 	app.Next = max(app.Next, end)
 	err = c.state()
 	c.p = nil
-	e.Open, e.LeaderEpoch = len(app.producers.txns.open) > 0, app.Epoch
-	for id := range app.producers.entries {
-		e.HighestProducerID = max(e.HighestProducerID, id)
+	e.Open, e.LeaderEpoch = len(app.producers.OpenTransactions()) > 0, app.Epoch
+	for _, producer := range app.producers.States() {
+		e.HighestProducerID = max(e.HighestProducerID, producer.ID)
 	}
 	return e, err
 }
@@ -239,7 +239,7 @@ func (c *Copier) state() error {
 	app := &c.p.app
 	return errors.Join(
 		c.table(keys.KindState).set(keys.Partition(keys.KindState, c.p.id), app.PartitionState.Encode()),
-		c.table(keys.KindProducers).set(keys.Partition(keys.KindProducers, c.p.id), app.producers.encode(app.Next)),
+		c.table(keys.KindProducers).set(keys.Partition(keys.KindProducers, c.p.id), app.producers.Encode(app.Next)),
 	)
 }
 

@@ -108,8 +108,8 @@ func (p *Partition) checkLastRecord(last LastRecord, producer int64) error {
 	if app.TracksLast && app.LastRecord != last.Offset || !app.TracksLast && app.Next != last.Newest+1 {
 		return ErrRowChanged
 	}
-	for _, txn := range app.producers.txns.open {
-		if txn.producer != producer {
+	for _, txn := range app.producers.OpenTransactions() {
+		if txn.ProducerID != producer {
 			return &RowLockedError{p, txn}
 		}
 	}
@@ -137,23 +137,14 @@ func (p *Partition) advanceLastRecord(b *pebble.Batch, at base.Offset, e *layout
 	switch {
 	case e.Txn == layout.TxnNone:
 		last = e.LastOffset(at)
-	case e.Txn == layout.TxnCommit && app.producers.txns.isOpen(e.ProducerID):
-		last = app.producers.entries[e.ProducerID].lastOffset()
+	case e.Txn == layout.TxnCommit && app.producers.Transaction(e.ProducerID).First >= 0:
+		last = app.producers.LastOffset(e.ProducerID)
 	}
 	if last <= app.LastRecord {
 		return nil
 	}
 	app.LastRecord = last
 	return b.Set(keys.Partition(keys.KindState, p.id), app.Encode(), nil)
-}
-
-// lastOffset returns the last offset of the producer's latest batch with sequences, or -1.
-func (e *producerEntry) lastOffset() base.Offset {
-	if e.count == 0 {
-		return base.NoOffset
-	}
-	b := e.batches[e.count-1]
-	return b.baseOffset + base.Offset((b.lastSequence-b.firstSequence)&math.MaxInt32) // sequences wrap
 }
 
 // beginTracking is trackLastRecord for an accepted command.

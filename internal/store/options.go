@@ -37,7 +37,7 @@ type Options struct {
 	TailCacheBytes int64
 	// ProducerIDExpiration is how long the state of an idle producer is kept
 	// (producer.id.expiration.ms). Default one day. Replicated partitions always use one day; see
-	// replicatedProducerExpiration.
+	// producers.ReplicatedExpiration.
 	ProducerIDExpiration time.Duration
 	// ApartBytes lets tests exercise the value log: every batch of at least this size goes there,
 	// and its files are small. With the default of 0, minValueLogBytes and minValueLogCommit

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
+	"github.com/leatlog/leat/internal/store/producers"
 )
 
 // Partition is one partition's key range. Store.Partition returns one instance per ID. All methods
@@ -79,7 +80,7 @@ type Partition struct {
 type appendState struct {
 	layout.PartitionState
 	appendTime    int64 // of the latest LogAppendTime batch, or 0
-	producers     producerTable
+	producers     producers.Table
 	sinceSnapshot int
 	timeBlock     base.Offset // of the last batch; see trackTimestamp
 	dropped       bool
@@ -88,8 +89,7 @@ type appendState struct {
 // reset restores the zero state. The transaction state may be read concurrently.
 func (a *appendState) reset() {
 	a.PartitionState = layout.PartitionState{}
-	a.producers.entries, a.producers.idle = nil, nil
-	a.producers.txns.reset()
+	a.producers.Reset()
 	a.appendTime, a.sinceSnapshot, a.timeBlock, a.dropped = 0, 0, 0, false
 }
 
@@ -182,7 +182,7 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 	if v, ok, err := p.store.getFrom(db, keys.Partition(keys.KindProducers, p.id)); err != nil {
 		return err
 	} else if ok {
-		if snapshotTo, err = p.app.producers.decode(v); err != nil {
+		if snapshotTo, err = p.app.producers.Decode(v); err != nil {
 			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 	}
@@ -218,9 +218,9 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 		heard := now // the actual append time is not stored
 		if p.sh != nil {
 			heard = e.AppendedAt
-			p.app.producers.forgetExpired(e.ProducerID, heard)
+			p.app.producers.ForgetExpired(e.ProducerID, heard)
 		}
-		p.app.producers.trackBatch(at, &e, heard)
+		p.app.producers.Track(at, &e, heard)
 		p.app.sinceSnapshot++
 	}
 	if err := it.Close(); err != nil {
@@ -239,7 +239,7 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 	if err != nil {
 		return err
 	}
-	p.setUnstable(p.app.producers.txns.unstable())
+	p.setUnstable(p.app.producers.Unstable())
 	p.hw.Store(int64(st.Next))
 	p.logStart.Store(int64(st.LogStart))
 	p.compactedTo.Store(int64(st.CompactedTo))

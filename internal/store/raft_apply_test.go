@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/producers"
 )
 
 // replica drives one shard of a store as Raft would.
@@ -620,7 +621,7 @@ func TestProducersWaitsForApply(t *testing.T) {
 	r := newReplica(t, s, 16)
 	r.create(7)
 	p := r.partition(7)
-	got := make(chan []ProducerState, 1)
+	got := make(chan []producers.State, 1)
 	x := sealed(t, 5, 0, 0, r.now, "v")
 	i := r.save(7, x)
 	r.apply(func(a *Apply) {

@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
+	"github.com/leatlog/leat/internal/store/producers"
 )
 
 // AppendCommand is the batch of a committed Raft entry.
@@ -123,25 +124,21 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 	if err != nil {
 		return 0, false, err
 	}
-	span := h.LastOffsetDelta + 1
 	now := max(app.AppendedAt, c.NowMillis)
 	if idempotent || kind != layout.TxnNone {
-		app.producers.forgetExpired(h.ProducerID, now)
+		app.producers.ForgetExpired(h.ProducerID, now)
 	}
-	if idempotent {
-		retry, err := app.producers.check(p.id, h.ProducerID, h.ProducerEpoch, h.BaseSequence, span)
-		if err != nil {
-			return 0, false, err
-		}
-		if retry != nil {
-			return retry.baseOffset, true, nil
-		}
+	original, duplicate, err := app.producers.Admit(producers.Batch{
+		Partition: p.id, Header: h, Kind: kind, Idempotent: idempotent,
+		CoordinatorEpoch: marker.CoordinatorEpoch, Ended: c.Ended, NewEpoch: c.NewEpoch,
+	})
+	if err != nil {
+		return 0, false, a.reject(p, h.ProducerID, now, err)
 	}
-	if kind != layout.TxnNone || (idempotent && app.producers.txns.isOpen(h.ProducerID)) {
-		x := Append{Partition: p, Header: *h, Ended: c.Ended, NewEpoch: c.NewEpoch}
-		if err := app.producers.admit(&x, kind, marker); err != nil {
-			return 0, false, a.reject(p, h.ProducerID, now, err)
-		}
+	if duplicate {
+		return original, true, nil
+	}
+	if kind != layout.TxnNone {
 		if err := a.markTransactions(); err != nil {
 			return 0, false, err
 		}
@@ -173,7 +170,7 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 			return 0, false, a.broken(err)
 		}
 	}
-	unstable, err := p.indexTxnBatch(a.b, at, &e, now, replicatedProducerExpiration)
+	unstable, err := p.indexTxnBatch(a.b, at, &e, now, producers.ReplicatedExpiration)
 	if err != nil {
 		return 0, false, a.broken(err)
 	}
@@ -203,7 +200,7 @@ func (c *AppendCommand) inspect() (kind layout.TxnKind, m recordbatch.Marker, id
 
 // reject returns err for a producer's command, after storing the time if the producer is unknown.
 func (a *Apply) reject(p *Partition, producer, now int64, err error) error {
-	if a.err == nil && p.app.producers.entries[producer] == nil {
+	if _, known := p.app.producers.State(producer); a.err == nil && !known {
 		err = cmp.Or(a.storeAppendTime(p, now), err)
 	}
 	return err

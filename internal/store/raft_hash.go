@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
+	"github.com/leatlog/leat/internal/store/producers"
 )
 
 // ShardHash returns View.Hash of a shard's current state, and the applied index of that state.
@@ -87,10 +88,10 @@ func (v *View) hashPartition(h contentHash, id base.PartitionID, compacted bool)
 	if st.TracksLast { // other partitions hash the same as in earlier versions
 		h.numbers(uint64(st.LastRecord))
 	}
-	producers := &p.app.producers
+	table := &p.app.producers
 	// Replicas drop expired producers at different times.
-	producers.expire(st.AppendedAt - replicatedProducerExpiration.Milliseconds())
-	h.bytes(producers.encode(st.Next))
+	table.Expire(st.AppendedAt - producers.ReplicatedExpiration.Milliseconds())
+	h.bytes(table.Encode(st.Next))
 	if err := v.hashRows(h, p); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
+	"github.com/leatlog/leat/internal/store/producers"
 )
 
 // A replicated partition that is created as a table has rows from its first batch. An Apply reads
@@ -193,9 +194,9 @@ func (l *rowLocks) admit(p *Partition, c *AppendCommand, kind layout.TxnKind, ro
 		return &SequenceError{Partition: p.id, ProducerID: c.Header.ProducerID, Epoch: epoch, Sequence: c.Header.BaseSequence,
 			ExpectedEpoch: h.epoch, Rule: ErrInvalidProducerEpoch}
 	case epoch > h.epoch && !kind.IsMarker():
-		x := p.app.producers.txns.of(c.Header.ProducerID)
+		x := p.app.producers.Transaction(c.Header.ProducerID)
 		return &TransactionError{Partition: p.id, ProducerID: c.Header.ProducerID, Epoch: epoch,
-			First: x.first, Ended: x.ended, Expected: c.Ended, CoordinatorEpoch: x.coordinatorEpoch, Rule: ErrInvalidTransactionState}
+			First: x.First, Ended: x.Ended, Expected: c.Ended, CoordinatorEpoch: x.CoordinatorEpoch, Rule: ErrInvalidTransactionState}
 	}
 	if rows != nil && h.bytes+rows.bytes > rowsBytesMax {
 		return fmt.Errorf("%w: a transaction may write at most %d bytes of rows to a partition: end it earlier", recordbatch.ErrTooLarge, rowsBytesMax)
@@ -377,8 +378,8 @@ func (a *Apply) lockRows(c *AppendCommand) error {
 	}
 	c.Header = recordbatch.Header{ProducerID: c.Producer, ProducerEpoch: c.ProducerEpoch, BaseSequence: recordbatch.NoSequence}
 	now := max(p.app.AppendedAt, c.NowMillis)
-	p.app.producers.forgetExpired(c.Producer, now)
-	err = p.app.producers.admit(&Append{Partition: p, Header: c.Header, Ended: c.Ended, NewEpoch: c.NewEpoch}, layout.TxnPlain, recordbatch.Marker{})
+	p.app.producers.ForgetExpired(c.Producer, now)
+	_, _, err = p.app.producers.Admit(producers.Batch{Partition: p.id, Header: &c.Header, Kind: layout.TxnPlain, Ended: c.Ended, NewEpoch: c.NewEpoch})
 	if err == nil {
 		_, err = a.admitRows(p, c, layout.TxnPlain)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/store/keymap"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
+	"github.com/leatlog/leat/internal/test/golden"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -219,7 +220,7 @@ func TestTableImportDetectsCorruption(t *testing.T) {
 	r.put(7, "a", "1")
 	require.NoError(t, r.update(7, 1, 0, wasRead("a", 0, "b", -1), "c", "1"))
 	stream := export(t, source, 16)
-	goldenBytes(t, "shard-stream-table", stream)
+	golden.Hex(t, "shard-stream-table", stream)
 	s := openMem(t, NewMemFS())
 	for i := 0; i < len(stream); i += testenv.Size(3, 1) {
 		bad := bytes.Clone(stream)
@@ -258,18 +259,17 @@ func TestGoldenConditions(t *testing.T) {
 		"conditions-rows":  {Rows: []RowCondition{{Key: []byte("a"), Offset: -1}, {Key: []byte{}, Offset: 300}}},
 		"conditions-range": {Rows: []RowCondition{{Key: []byte("a"), Offset: 0}}, Ranges: true, Newest: 300},
 	} {
-		goldenBytes(t, name, want.AppendTo(nil))
+		golden.Hex(t, name, want.AppendTo(nil))
 		got, err := DecodeUpdateConditions(want.AppendTo(nil))
 		require.NoError(t, err)
 		require.Equal(t, want, got)
 	}
 	reads := rowReadsRecord{epoch: 258, ranges: true, reads: map[keymap.Hash]struct{}{keymap.HashKey([]byte("a")): {}, keymap.HashKey([]byte("b")): {}}}
-	goldenBytes(t, "row-reads", reads.encode())
+	golden.Hex(t, "row-reads", reads.encode())
 	var got rowReadsRecord
 	require.NoError(t, got.decode(reads.encode()))
 	require.Equal(t, reads, got)
-	goldenBytes(t, "key-row-reads", keys.AppendRowReads(nil, 258, 4000))
-	goldenBytes(t, "rows-state-changed", (&layout.RowsState{Changed: 300}).Encode())
+	golden.Hex(t, "key-row-reads", keys.AppendRowReads(nil, 258, 4000))
 }
 
 func FuzzConditions(f *testing.F) {

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/producers"
 )
 
 // The leader of a replicated partition decides the rounds of its share partitions. A replica only
@@ -154,8 +155,8 @@ func (a *Apply) addHold(x Share, group string, h queue.Hold) error {
 	app := &x.p.app
 	// Each transaction of an update has its own epoch, and its marker has the next. Replicas forget
 	// expired producers at different times, so those must not count.
-	if e := app.producers.entries[h.Owner.ProducerID]; e != nil && e.epoch > h.Owner.Epoch &&
-		e.lastTimestamp >= app.AppendedAt-replicatedProducerExpiration.Milliseconds() {
+	if e, known := app.producers.State(h.Owner.ProducerID); known && e.Epoch > h.Owner.Epoch &&
+		e.LastTimestamp >= app.AppendedAt-producers.ReplicatedExpiration.Milliseconds() {
 		a.settled = append(a.settled, shareID{x.p.id, group})
 		return a.rowsBatch().Delete(x.key(queue.HoldKey(h.ID)), nil)
 	}

@@ -266,7 +266,7 @@ func (x *raftTxnRun) checkReplica(r *txnReplica) {
 		p, m := x.partition(r, id), x.at(id, r.applied)
 		m.compactedTo = x.compactedTo[id]
 		x.ok(p.valid())
-		x.ok(p.app.producers.valid())
+		x.ok(p.app.producers.Validate())
 		x.ok(m.check(p, m.start, 1<<20))
 		x.ok(m.checkLastRecord(p))
 		for producer, want := range m.producers {

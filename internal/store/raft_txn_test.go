@@ -17,6 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/producers"
+	"github.com/leatlog/leat/internal/test/golden"
 )
 
 // transact saves and applies a batch that may be transactional.
@@ -94,7 +96,7 @@ func TestSnapshotWithOpenTransactions(t *testing.T) {
 			r := newReplica(t, s, 16)
 			p := r.partition(7)
 			require.NoError(t, p.valid())
-			require.NoError(t, p.app.producers.valid())
+			require.NoError(t, p.app.producers.Validate())
 			require.Equal(t, base.Offset(3), p.LastStable())
 			for producer, want := range map[int64][2]base.Offset{1: {-1, 5}, 2: {-1, 6}, 3: {3, -1}, 4: {8, -1}, 5: {-1, 7}, 6: {10, -1}, 9: {-1, -1}} {
 				first, ended := p.Transaction(producer)
@@ -172,7 +174,7 @@ func TestImportWithTransactionsDetectsCorruption(t *testing.T) {
 	r.mustTransact(7, inTransaction(t, r.partition(7), 1, 0, 0, kv{"a", "aborted", 0}))
 	r.mustTransact(7, marker(t, r.partition(7), 1, 0, aborts))
 	stream := export(t, source, 16)
-	goldenBytes(t, "shard-stream-transactions", stream)
+	golden.Hex(t, "shard-stream-transactions", stream)
 	s := openMem(t, NewMemFS())
 	for i := range stream {
 		bad := bytes.Clone(stream)
@@ -248,7 +250,7 @@ func TestApplyRejectsMalformedMarkers(t *testing.T) {
 			}
 		}
 	}
-	require.NoError(t, r.partition(7).app.producers.valid())
+	require.NoError(t, r.partition(7).app.producers.Validate())
 }
 
 // Readers see each committed record once and in order, and no aborted record, while the replica
@@ -372,9 +374,9 @@ func TestProducerExpiryIsEqualOnAllReplicas(t *testing.T) {
 		r.mustTransact(7, inTransaction(t, p, 1, 0, 0, kv{"a", "1", 0}))
 		r.mustTransact(7, marker(t, p, 1, 0, commits))
 		began, late := r.now, inTransaction(t, p, 1, 0, 1, kv{"a", "2", 0})
-		r.now += replicatedProducerExpiration.Milliseconds() + 1
+		r.now += producers.ReplicatedExpiration.Milliseconds() + 1
 		if i == 2 {
-			p.app.producers.expire(r.now - replicatedProducerExpiration.Milliseconds())
+			p.app.producers.Expire(r.now - producers.ReplicatedExpiration.Milliseconds())
 		}
 		_, err = r.transact(7, late)
 		require.ErrorIs(t, err, ErrTransactionEnded, "the coordinator is asked again")

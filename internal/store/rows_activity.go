@@ -85,8 +85,8 @@ func (v *RowView) narrow(p *Partition, ranges []KeyRange, at base.Offset) (commi
 		committed = ranges
 	}
 	pending = make(map[int64][]KeyRange)
-	for id, x := range p.app.producers.txns.producers {
-		if x.first < 0 && x.ended <= at {
+	for id, x := range p.app.producers.Transactions() {
+		if x.First < 0 && x.Ended <= at {
 			continue
 		}
 		pending[id] = slices.Clip(committed)

@@ -170,7 +170,7 @@ func fillRow(r *layout.Row, x *recordbatch.Record) {
 // resolveTxnRows resolves the pending rows of a producer's transaction. On commit they replace any
 // older rows; on abort they are discarded.
 func (p *Partition) resolveTxnRows(r *partitionRows, b *pebble.Batch, a *Append, commit bool) (err error) {
-	first := p.app.producers.txns.of(a.Header.ProducerID).first
+	first := p.app.producers.Transaction(a.Header.ProducerID).First
 	if first < 0 {
 		return nil
 	}

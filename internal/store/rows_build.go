@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
+	"github.com/leatlog/leat/internal/store/producers"
 )
 
 // beginRows makes the partition write rows for new batches. buildRows covers the existing ones.
@@ -67,9 +68,9 @@ type builtRow struct {
 // rowBuilder builds rows from a run of batches that were stored before rows were enabled.
 type rowBuilder struct {
 	p        *Partition
-	at, next base.Offset       // offset range of the batches
-	open     []openTransaction // transactions open at the start
-	openSeen []openTransaction // those of open that have records in the range
+	at, next base.Offset                 // offset range of the batches
+	open     []producers.OpenTransaction // transactions open at the start
+	openSeen []producers.OpenTransaction // those of open that have records in the range
 	aborted  txnCleaner
 	unpack   *recordbatch.Decompressor
 	rows     map[string]*builtRow
@@ -99,7 +100,7 @@ func (c *rowBuilder) find() error {
 	err := p.store.commit(&task{wake: make(chan signal, 1), build: func(*pebble.Batch) error {
 		r := p.rows.Load()
 		c.at, c.next = min(max(r.Built, p.app.LogStart), r.End), r.End
-		c.open = slices.Clone(p.app.producers.txns.open)
+		c.open = slices.Clone(p.app.producers.OpenTransactions())
 		return nil
 	}})
 	if err != nil {
@@ -130,7 +131,7 @@ func (c *rowBuilder) commit() (done bool, err error) {
 			return ErrPartitionDropped
 		}
 		for _, o := range c.openSeen {
-			if p.app.producers.txns.of(o.producer).first != o.first {
+			if p.app.producers.Transaction(o.ProducerID).First != o.First {
 				return nil
 			}
 		}
@@ -164,7 +165,7 @@ func (c *rowBuilder) add(b *storedBatch) error {
 	}
 	open := -1
 	if h.IsTransactional() {
-		open = slices.IndexFunc(c.open, func(o openTransaction) bool { return o.producer == h.ProducerID && o.first <= b.at })
+		open = slices.IndexFunc(c.open, func(o producers.OpenTransaction) bool { return o.ProducerID == h.ProducerID && o.First <= b.at })
 		if open < 0 {
 			if aborted, err := c.aborted.aborted(p, b); err != nil || aborted {
 				return err

@@ -6,25 +6,26 @@ import (
 
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/producers"
 )
 
 // RowLockedError rejects an update that overlaps with the uncommitted writes
 // of an open transaction. It matches ErrRowChanged, but retries fail until the transaction ends.
 type RowLockedError struct {
 	partition *Partition
-	txn       openTransaction
+	txn       producers.OpenTransaction
 }
 
 // Error implements error.
 func (e *RowLockedError) Error() string {
-	return fmt.Sprintf("row is locked by the open transaction of producer %d", e.txn.producer)
+	return fmt.Sprintf("row is locked by the open transaction of producer %d", e.txn.ProducerID)
 }
 
 // Unwrap returns ErrRowChanged.
 func (e *RowLockedError) Unwrap() error { return ErrRowChanged }
 
 // Producer returns the producer ID of the transaction.
-func (e *RowLockedError) Producer() int64 { return e.txn.producer }
+func (e *RowLockedError) Producer() int64 { return e.txn.ProducerID }
 
 // Wait blocks until the transaction has ended, its partition is dropped, or ctx ends.
 func (e *RowLockedError) Wait(ctx context.Context) {
@@ -32,7 +33,7 @@ func (e *RowLockedError) Wait(ctx context.Context) {
 	p.Watch(wake)
 	defer p.Unwatch(wake)
 	for !p.Leaving() {
-		if first, _ := p.Transaction(e.txn.producer); first != e.txn.first {
+		if first, _ := p.Transaction(e.txn.ProducerID); first != e.txn.First {
 			return
 		}
 		select {
@@ -62,7 +63,7 @@ func (s *Store) checkPendingWrites(first *Append, group []*Append) error {
 		}
 	}
 	for _, a := range group {
-		if a.Partition.rows.Load() == nil || len(a.Partition.app.producers.txns.open) == 0 {
+		if a.Partition.rows.Load() == nil || len(a.Partition.app.producers.OpenTransactions()) == 0 {
 			continue
 		}
 		it, err := a.rowRecords()
@@ -81,13 +82,13 @@ func (s *Store) checkPendingWrites(first *Append, group []*Append) error {
 // checkUnlocked returns a *RowLockedError if an open transaction has written the key.
 func (p *Partition) checkUnlocked(key []byte) error {
 	l := &p.store.rows
-	for _, txn := range p.app.producers.txns.open {
-		l.key = keys.AppendOpenRow(l.key[:0], p.id, txn.producer, key)
+	for _, txn := range p.app.producers.OpenTransactions() {
+		l.key = keys.AppendOpenRow(l.key[:0], p.id, txn.ProducerID, key)
 		pending, err := p.store.rowNow(p.id, l.key, 0, noRow)
 		if err != nil {
 			return err
 		}
-		if pending.offset >= txn.first {
+		if pending.offset >= txn.First {
 			return &RowLockedError{p, txn}
 		}
 	}

@@ -53,11 +53,11 @@ func (c *RangeCondition) Contains(key []byte) bool {
 // checkPendingRanges returns a *RowLockedError if an open transaction of another producer has written
 // a row in the ranges. The caller owns p.app.
 func (p *Partition) checkPendingRanges(c *RangeCondition, producer int64) error {
-	for _, txn := range p.app.producers.txns.open {
-		if txn.producer == producer {
+	for _, txn := range p.app.producers.OpenTransactions() {
+		if txn.ProducerID == producer {
 			continue
 		}
-		if written, err := p.hasPendingRow(txn.producer, c); err != nil {
+		if written, err := p.hasPendingRow(txn.ProducerID, c); err != nil {
 			return err
 		} else if written {
 			return &RowLockedError{p, txn}

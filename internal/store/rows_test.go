@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"runtime"
 	"strconv"
@@ -23,7 +22,6 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
-	"github.com/leatlog/leat/internal/store/layout"
 )
 
 // tables returns partitions that keep rows.
@@ -286,50 +284,6 @@ type movingClock struct {
 }
 
 func (c *movingClock) Now() time.Time { return c.SystemClock.Now().Add(time.Duration(c.ahead.Load())) }
-
-func TestGoldenRows(t *testing.T) {
-	for name, want := range map[string]layout.Row{
-		"row-plain":   {Offset: 300, VisibleAt: 300, Timestamp: 1_700_000_000_000, Value: []byte("value")},
-		"row-empty":   {Value: []byte{}},
-		"row-deleted": {Offset: 300, VisibleAt: 70_000, Timestamp: -1, Deleted: true},
-		"row-headers": {Offset: math.MaxInt64, VisibleAt: math.MaxInt64, Timestamp: math.MinInt64, NumHeaders: 1, Headers: []byte("\x02h\x02v"), Value: []byte("value")},
-	} {
-		b := want.AppendTo(nil)
-		require.Len(t, b, want.Size())
-		goldenBytes(t, name, b)
-		var got layout.Row
-		require.NoError(t, got.Decode(b))
-		require.Equal(t, want, got)
-	}
-	for name, want := range map[string]layout.RowsState{"rows-state": {Built: 300, End: 70_000, Swept: 5}, "rows-state-lost": {Lost: true}} {
-		goldenBytes(t, name, want.Encode())
-		var got layout.RowsState
-		require.NoError(t, got.Decode(want.Encode()))
-		require.Equal(t, want, got)
-	}
-	goldenBytes(t, "key-row", keys.AppendRow(nil, 258, []byte("key")))
-	goldenBytes(t, "key-row-open", keys.AppendOpenRow(nil, 258, 4000, []byte("key")))
-}
-
-func FuzzRow(f *testing.F) {
-	f.Add((&layout.Row{Offset: 1, NumHeaders: 1, Headers: []byte("\x02h\x02v"), Value: []byte("value")}).AppendTo(nil))
-	f.Add((&layout.RowsState{Built: 1, End: 2, Swept: 1}).Encode())
-	f.Add((&layout.RowsState{Changed: 3}).Encode())
-	f.Fuzz(func(t *testing.T, b []byte) {
-		var r layout.Row
-		if r.Decode(b) == nil {
-			var same layout.Row
-			require.NoError(t, same.Decode(r.AppendTo(nil)))
-			require.Equal(t, r, same)
-		}
-		var s layout.RowsState
-		if s.Decode(b) == nil {
-			var same layout.RowsState
-			require.NoError(t, same.Decode(s.Encode()))
-			require.Equal(t, s, same)
-		}
-	})
-}
 
 // Rows for existing records are built correctly during concurrent appends, deletes, compactions and
 // trims, and after a power loss during the build.

@@ -132,7 +132,7 @@ func (e *exporter) rest(id base.PartitionID, h holding) error {
 	var state, producers []byte
 	if resume {
 		// The stored records are completed from index entries, which may differ on the receiver.
-		state, producers = p.app.Encode(), p.app.producers.encode(p.app.Next)
+		state, producers = p.app.Encode(), p.app.producers.Encode(p.app.Next)
 	} else {
 		h = noHolding()
 		if state, _, err = e.v.s.getFrom(e.v.snapshot, keys.Partition(keys.KindState, id)); err != nil {

@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/test/alloctest"
+	"github.com/leatlog/leat/internal/test/golden"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -445,7 +446,7 @@ func TestGoldenStream(t *testing.T) {
 	r.save(0, nil)
 	r.apply(func(a *Apply) { require.NoError(t, a.Set("k", []byte("v"))) })
 	stream := export(t, s, 16)
-	goldenBytes(t, "shard-stream", stream)
+	golden.Hex(t, "shard-stream", stream)
 	to := openMem(t, NewMemFS())
 	_, err = importShard(to, 16, bytes.NewReader(stream), nil, nil)
 	require.NoError(t, err)

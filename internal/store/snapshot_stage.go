@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
+	"github.com/leatlog/leat/internal/store/producers"
 )
 
 // stager validates one stream and writes its contents to sstables outside the database.
@@ -325,7 +326,7 @@ func (g *stager) partition(p *streamPartition) error {
 		return g.f.corrupt("partition %d follows %d", p.id, g.part.partition)
 	}
 	if len(p.producers) > 0 {
-		if _, err := new(producerTable).decode(p.producers); err != nil {
+		if _, err := new(producers.Table).Decode(p.producers); err != nil {
 			return g.f.corrupt("malformed producer snapshot of partition %d", p.id)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -17,99 +16,14 @@ import (
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
-// transaction is a partition's transaction state for one producer.
-type transaction struct {
-	first            base.Offset // first offset of the open transaction, or -1
-	ended            base.Offset // offset of the last marker, or -1
-	coordinatorEpoch int32       // of the last marker, or -1
-}
-
-// openTransaction is a transaction that has no marker yet.
-type openTransaction struct {
-	producer int64
-	first    base.Offset
-}
-
-// transactions is the transaction state of one partition. The only writer is the commit leader or,
-// in a replicated partition, the holder of sh.mu. The writer needs mu only to write; other
-// goroutines need it to read.
-//
-// Invariants: open holds the transactions whose first is not -1, by ascending first offset; every
-// producer here is also in the producerTable.
-type transactions struct {
-	mu        sync.RWMutex
-	producers map[int64]transaction
-	open      []openTransaction
-}
-
-// of returns a producer's transaction state.
-func (t *transactions) of(id int64) transaction {
-	if x, ok := t.producers[id]; ok {
-		return x
-	}
-	return transaction{first: -1, ended: -1, coordinatorEpoch: -1}
-}
-
-// set updates a producer's transaction state.
-func (t *transactions) set(id int64, x transaction) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.producers == nil {
-		t.producers = make(map[int64]transaction)
-	}
-	before := t.of(id)
-	t.producers[id] = x
-	if before.first == x.first {
-		return
-	}
-	if before.first >= 0 {
-		t.open = slices.DeleteFunc(t.open, func(o openTransaction) bool { return o.producer == id })
-	}
-	if x.first >= 0 {
-		i, _ := slices.BinarySearchFunc(t.open, x.first, func(o openTransaction, at base.Offset) int { return cmp.Compare(o.first, at) })
-		t.open = slices.Insert(t.open, i, openTransaction{id, x.first})
-	}
-}
-
-// reset clears all state.
-func (t *transactions) reset() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.producers, t.open = nil, nil
-}
-
-// forget drops a producer that has no open transaction.
-func (t *transactions) forget(id int64) {
-	if _, ok := t.producers[id]; !ok {
-		return
-	}
-	t.mu.Lock()
-	delete(t.producers, id)
-	t.mu.Unlock()
-}
-
-// isOpen reports whether a producer has an open transaction.
-func (t *transactions) isOpen(id int64) bool { return len(t.open) > 0 && t.of(id).first >= 0 }
-
-// unstable returns the first offset of the oldest open transaction, or -1.
-func (t *transactions) unstable() base.Offset {
-	if len(t.open) == 0 {
-		return -1
-	}
-	return t.open[0].first
-}
-
 // Transaction returns the first offset of a producer's open transaction and the offset of its last
 // marker, each -1 if there is none. Before appending a transactional batch, call Transaction and
 // then consult the transaction coordinator; see Append.Ended. The result may be ahead of the
 // readable data. In a replicated partition it may lag other replicas; an append based on a stale
 // result is rejected.
 func (p *Partition) Transaction(producerID int64) (first, ended base.Offset) {
-	t := &p.app.producers.txns
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	x := t.of(producerID)
-	return x.first, x.ended
+	x := p.app.producers.PeekTransaction(producerID)
+	return x.First, x.Ended
 }
 
 // LastStable returns the last stable offset, the limit for read_committed readers. With an open
@@ -165,68 +79,12 @@ func (a *Append) transactional() (kind layout.TxnKind, m recordbatch.Marker, err
 	return layout.TxnData, m, nil
 }
 
-// admit checks a batch against its producer's transaction state. If the batch has sequences, its
-// epoch and sequence have already been validated.
-func (t *producerTable) admit(a *Append, kind layout.TxnKind, m recordbatch.Marker) error {
-	h := &a.Header
-	x := t.txns.of(h.ProducerID)
-	fail := func(rule error) error {
-		return &TransactionError{Partition: a.Partition.id, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch,
-			First: x.first, Ended: x.ended, Expected: a.Ended, CoordinatorEpoch: x.coordinatorEpoch, Rule: rule}
-	}
-	e := t.entries[h.ProducerID]
-	switch {
-	case kind == layout.TxnNone:
-		if x.first >= 0 {
-			return fail(ErrInvalidTransactionState)
-		}
-	case kind == layout.TxnPlain && e != nil && h.ProducerEpoch < e.epoch:
-		return t.staleEpoch(a)
-	case a.Ended != x.ended:
-		return fail(ErrTransactionEnded)
-	case !kind.IsMarker() && x.first >= 0 && e != nil && h.ProducerEpoch > e.epoch:
-		return fail(ErrInvalidTransactionState) // the previous transaction's marker is in flight and would end both
-	case kind == layout.TxnData && a.NewEpoch && e == nil && h.BaseSequence != 0:
-		return &SequenceError{Partition: a.Partition.id, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence,
-			ExpectedEpoch: h.ProducerEpoch, Rule: ErrOutOfOrderSequence}
-	case !kind.IsMarker():
-	case e != nil && (h.ProducerEpoch < e.epoch || a.NewEpoch && h.ProducerEpoch == e.epoch):
-		return t.staleEpoch(a)
-	case m.CoordinatorEpoch < x.coordinatorEpoch:
-		return fail(ErrCoordinatorFenced)
-	}
-	return nil
-}
-
-func (t *producerTable) staleEpoch(a *Append) error {
-	h, e := &a.Header, t.entries[a.Header.ProducerID]
-	return &SequenceError{Partition: a.Partition.id, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence,
-		ExpectedEpoch: e.epoch, ExpectedNext: e.nextSequence(), Rule: ErrInvalidProducerEpoch}
-}
-
-// trackTxnBatch updates the transaction state for a transactional batch or marker.
-func (t *producerTable) trackTxnBatch(at base.Offset, e *layout.IndexEntry, now int64) {
-	x := t.txns.of(e.ProducerID)
-	if e.Txn.IsMarker() {
-		if x.first >= 0 {
-			t.evictIfFull() // the producer is about to count toward the limit
-		}
-		x = transaction{first: -1, ended: at, coordinatorEpoch: e.CoordinatorEpoch}
-	} else if x.first < 0 {
-		x.first = at
-	}
-	producer := t.entry(e.ProducerID, e.ProducerEpoch)
-	t.txns.set(e.ProducerID, x)
-	t.touch(producer, now)
-}
-
 // indexTxnBatch is indexBatch for a batch that may be transactional. It returns the first offset of
 // the oldest transaction that is open afterwards, or -1.
 func (p *Partition) indexTxnBatch(b *pebble.Batch, at base.Offset, e *layout.IndexEntry, now int64, long time.Duration) (unstable base.Offset, err error) {
-	txns := &p.app.producers.txns
 	first := base.Offset(-1)
 	if e.Txn == layout.TxnAbort {
-		first = txns.of(e.ProducerID).first
+		first = p.app.producers.Transaction(e.ProducerID).First
 	}
 	if err := p.advanceLastRecord(b, at, e); err != nil {
 		return -1, err
@@ -234,7 +92,7 @@ func (p *Partition) indexTxnBatch(b *pebble.Batch, at base.Offset, e *layout.Ind
 	if err := p.indexBatch(b, at, e, now, long); err != nil {
 		return -1, err
 	}
-	unstable = txns.unstable()
+	unstable = p.app.producers.Unstable()
 	if first < 0 {
 		return unstable, nil
 	}

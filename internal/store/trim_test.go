@@ -253,8 +253,8 @@ func TestTrimExpiresIdleProducers(t *testing.T) {
 		appendTo(t, p, sealed(t, 2, 0, 0, 1, "active"))
 		require.NoError(t, p.TrimTo(2))
 		s, p = reopen(t, s, p.id)
-		require.Len(t, p.app.producers.entries, 1)
-		require.Contains(t, p.app.producers.entries, int64(2))
+		require.Len(t, p.app.producers.States(), 1)
+		require.Equal(t, int64(2), p.app.producers.States()[0].ID)
 		require.NoError(t, s.Close())
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/layout"
+	"github.com/leatlog/leat/internal/store/producers"
 )
 
 // txnRequest is a batch or marker request, which may be sent more than once.
@@ -138,7 +139,7 @@ func (m *txnModel) append(a txnRequest) (at base.Offset, dup bool, err error) {
 // day at the command's time.
 func (m *txnModel) appendAt(a txnRequest, now int64) (at base.Offset, dup bool, err error) {
 	now = max(now, m.appendedAt)
-	if p := m.producers[a.producer]; p != nil && p.first < 0 && p.heard < now-replicatedProducerExpiration.Milliseconds() {
+	if p := m.producers[a.producer]; p != nil && p.first < 0 && p.heard < now-producers.ReplicatedExpiration.Milliseconds() {
 		delete(m.producers, a.producer)
 	}
 	if a.holds {
@@ -306,7 +307,7 @@ func (x *txnRun) open(disk *faultdisk.Mem) {
 func (x *txnRun) checkAll() {
 	x.t.Helper()
 	x.ok(x.p.valid())
-	x.ok(x.p.app.producers.valid())
+	x.ok(x.p.app.producers.Validate())
 	x.ok(x.m.check(x.p, x.m.start, 1<<20))
 	x.ok(x.m.checkLastRecord(x.p))
 	if x.rows {

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -113,64 +112,4 @@ func (s *Store) validGarbage() error {
 		}
 	}
 	return err
-}
-
-// stored returns the part of the entry that a snapshot holds.
-func (e *producerEntry) stored() producerEntry {
-	out := *e
-	out.slot = 0
-	return out
-}
-
-// valid checks the invariants of the idempotence state.
-func (t *producerTable) valid() error {
-	if len(t.entries)-len(t.txns.open) > maxProducersPerPartition {
-		return fmt.Errorf("%d producers", len(t.entries))
-	}
-	if err := t.txns.valid(); err != nil {
-		return err
-	}
-	for id := range t.txns.producers {
-		if t.entries[id] == nil {
-			return fmt.Errorf("producer %d has transactions only", id)
-		}
-	}
-	if len(t.idle) != len(t.entries)-len(t.txns.open) {
-		return fmt.Errorf("%d of %d producers are idle, and %d transactions open", len(t.idle), len(t.entries), len(t.txns.open))
-	}
-	for i, e := range t.idle {
-		if e.slot != i+1 || t.entries[e.id] != e || t.txns.isOpen(e.id) || i > 0 && t.idle.Less(i, (i-1)/2) {
-			return fmt.Errorf("idle producer at index %d: %+v", i, e)
-		}
-	}
-	for id, e := range t.entries {
-		_, txn := t.txns.producers[id]
-		if id < 0 || e.epoch < 0 || e.count < 0 || (e.count == 0 && !txn) || e.count > sequenceWindow {
-			return fmt.Errorf("producer %d: %+v", id, e)
-		}
-		for i := range e.count {
-			if b := &e.batches[i]; b.firstSequence < 0 || b.lastSequence < 0 || b.baseOffset < 0 {
-				return fmt.Errorf("producer %d: %+v", id, e)
-			}
-		}
-	}
-	return nil
-}
-
-// valid checks that the list of open transactions matches the per-producer state.
-func (t *transactions) valid() error {
-	open := 0
-	for id, x := range t.producers {
-		if x.first < 0 {
-			continue
-		}
-		open++
-		if !slices.Contains(t.open, openTransaction{id, x.first}) {
-			return fmt.Errorf("producer %d: %+v is not among the open ones", id, x)
-		}
-	}
-	if open != len(t.open) || !slices.IsSortedFunc(t.open, func(a, b openTransaction) int { return cmp.Compare(a.first, b.first) }) {
-		return fmt.Errorf("%d transactions are open, the list says %v", open, t.open)
-	}
-	return nil
 }

@@ -1,0 +1,114 @@
+package producers
+
+import (
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/layout"
+)
+
+// Batch describes a batch or marker that a producer wants to append.
+type Batch struct {
+	Partition base.PartitionID // for errors
+	Header    *recordbatch.Header
+	Kind      layout.TxnKind
+	// Idempotent reports that the batch has a producer ID and sequences.
+	Idempotent bool
+	// CoordinatorEpoch is that of a marker.
+	CoordinatorEpoch int32
+	// Ended is the offset of the producer's last marker when its transaction coordinator was consulted.
+	Ended base.Offset
+	// NewEpoch reports that each of the producer's transactions has its own epoch.
+	NewEpoch bool
+}
+
+// Admit decides whether a batch may be appended, without changing the table. If the batch is a
+// duplicate, Admit returns the base offset of the original. An error is a *SequenceError or a
+// *TransactionError.
+func (t *Table) Admit(b Batch) (original base.Offset, duplicate bool, err error) {
+	h := b.Header
+	if b.Idempotent {
+		retry, err := t.checkSequence(b.Partition, h.ProducerID, h.ProducerEpoch, h.BaseSequence, h.LastOffsetDelta+1)
+		if err != nil {
+			return 0, false, err
+		}
+		if retry != nil {
+			return retry.baseOffset, true, nil
+		}
+	}
+	if b.Kind != layout.TxnNone || b.Idempotent && t.txns.isOpen(h.ProducerID) {
+		err = t.checkTransaction(&b)
+	}
+	return 0, false, err
+}
+
+// checkTransaction checks a batch against its producer's transaction state. If the batch has sequences, its
+// epoch and sequence have already been validated.
+func (t *Table) checkTransaction(b *Batch) error {
+	h, kind := b.Header, b.Kind
+	x := t.txns.of(h.ProducerID)
+	fail := func(rule error) error {
+		return &TransactionError{Partition: b.Partition, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch,
+			First: x.First, Ended: x.Ended, Expected: b.Ended, CoordinatorEpoch: x.CoordinatorEpoch, Rule: rule}
+	}
+	e := t.entries[h.ProducerID]
+	switch {
+	case kind == layout.TxnNone:
+		if x.First >= 0 {
+			return fail(ErrInvalidTransactionState)
+		}
+	case kind == layout.TxnPlain && e != nil && h.ProducerEpoch < e.epoch:
+		return t.staleEpoch(b)
+	case b.Ended != x.Ended:
+		return fail(ErrTransactionEnded)
+	case !kind.IsMarker() && x.First >= 0 && e != nil && h.ProducerEpoch > e.epoch:
+		return fail(ErrInvalidTransactionState) // the previous transaction's marker is in flight and would end both
+	case kind == layout.TxnData && b.NewEpoch && e == nil && h.BaseSequence != 0:
+		return &SequenceError{Partition: b.Partition, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence,
+			ExpectedEpoch: h.ProducerEpoch, Rule: ErrOutOfOrderSequence}
+	case !kind.IsMarker():
+	case e != nil && (h.ProducerEpoch < e.epoch || b.NewEpoch && h.ProducerEpoch == e.epoch):
+		return t.staleEpoch(b)
+	case b.CoordinatorEpoch < x.CoordinatorEpoch:
+		return fail(ErrCoordinatorFenced)
+	}
+	return nil
+}
+
+func (t *Table) staleEpoch(b *Batch) error {
+	h, e := b.Header, t.entries[b.Header.ProducerID]
+	return &SequenceError{Partition: b.Partition, ProducerID: h.ProducerID, Epoch: h.ProducerEpoch, Sequence: h.BaseSequence,
+		ExpectedEpoch: e.epoch, ExpectedNext: e.nextSequence(), Rule: ErrInvalidProducerEpoch}
+}
+
+// checkSequence validates a batch's epoch and sequence. For a duplicate, it returns the original batch from
+// the sequence window.
+func (t *Table) checkSequence(p base.PartitionID, id int64, epoch int16, firstSequence, records int32) (retry *producedBatch, err error) {
+	e := t.entries[id]
+	if e == nil {
+		return nil, nil // as in Kafka, an unknown producer may start at any sequence
+	}
+	fail := func(rule error, expectedNext int32) error {
+		return &SequenceError{Partition: p, ProducerID: id, Epoch: epoch, Sequence: firstSequence,
+			ExpectedEpoch: e.epoch, ExpectedNext: expectedNext, Rule: rule}
+	}
+	next := e.nextSequence()
+	switch {
+	case epoch < e.epoch:
+		return nil, fail(ErrInvalidProducerEpoch, next)
+	case epoch > e.epoch:
+		if firstSequence != 0 {
+			return nil, fail(ErrOutOfOrderSequence, 0)
+		}
+		return nil, nil
+	}
+	last := sequenceAfter(firstSequence, records-1)
+	for i := range e.count {
+		if b := &e.batches[i]; b.firstSequence == firstSequence && b.lastSequence == last {
+			return b, nil
+		}
+	}
+	if firstSequence != next {
+		return nil, fail(ErrOutOfOrderSequence, next)
+	}
+	return nil, nil
+}
