@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -22,8 +23,8 @@ import (
 // in a synctest bubble.
 type spread struct {
 	*Store
-	t      *testing.T
-	rounds int // batches per partition
+	t       *testing.T
+	batches int // batches per partition
 }
 
 const spreadPartitions = 32
@@ -32,7 +33,7 @@ func (s *spread) open(fs FS, fragmented int64) {
 	if s.Store != nil {
 		require.NoError(s.t, s.Close())
 	}
-	opened, err := Open(Options{Dir: "log", FS: fs, TailCacheBytes: 1, Shrink: Shrink{Tables: 768, Share: 4}, fragmentedReferences: fragmented, blobMinAge: 1})
+	opened, err := Open(Options{Dir: "log", FS: fs, TailCacheBytes: 1, Shrink: tuning.Shrink{Tables: 768, Share: 4}, fragmentedReferences: fragmented, blobMinAge: 1})
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { require.NoError(s.t, opened.Close()) })
 	s.Store = opened
@@ -55,10 +56,10 @@ func (s *spread) settle() {
 
 // grow appends batches until each partition has n.
 func (s *spread) grow(n int) {
-	for ; s.rounds < n; s.rounds++ {
+	for ; s.batches < n; s.batches++ {
 		var commit []*Append
 		for i := range spreadPartitions {
-			a := sealed(s.t, -1, -1, -1, 1, spreadValue(i, s.rounds))
+			a := sealed(s.t, -1, -1, -1, 1, spreadValue(i, s.batches))
 			a.Partition = s.partition(i)
 			commit = append(commit, a)
 		}
@@ -94,7 +95,7 @@ func TestBlobReferencesStayBounded(t *testing.T) {
 		before := s.references()
 		require.Greater(t, before, int64(limit))
 		s.open(fs, limit)
-		time.Sleep(2 * roundInterval)
+		time.Sleep(2 * tuning.PassInterval)
 		require.Equal(t, before, s.references())
 		require.Zero(t, s.Metrics().CompactedBytes)
 
@@ -115,7 +116,7 @@ func TestBlobReferencesStayBounded(t *testing.T) {
 		require.NoError(t, err)
 		began := time.Now()
 		require.NoError(t, s.Reclaim(t.Context()))
-		require.Less(t, time.Since(began), roundInterval)
+		require.Less(t, time.Since(began), tuning.PassInterval)
 		s.references()
 		for i := 1; i < spreadPartitions; i++ {
 			got := values(t, s.partition(i), 0)
@@ -144,7 +145,7 @@ func TestCompactionContinuesAfterMergeOfCorruptBlobFile(t *testing.T) {
 				require.NoError(t, errors.Join(err, f.Close()))
 			}
 		}
-		time.Sleep(mergePause / 2)
+		time.Sleep(tuning.MergePause / 2)
 		s.settle()
 		require.Positive(t, s.db.Metrics().Compact.FailedCount, "a merge has read the files")
 		require.Zero(t, level0())
@@ -156,7 +157,7 @@ func TestOnlyIndexOfFragmentedStoreIsCompressed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs, s := NewMemFS(), &spread{t: t}
 		compressedKinds := func() map[byte]bool {
-			s.grow(s.rounds + 4)
+			s.grow(s.batches + 4)
 			levels, err := s.db.SSTables(pebble.WithProperties())
 			require.NoError(t, err)
 			kinds := make(map[byte]bool)
@@ -181,29 +182,32 @@ func TestBlobMergerLeavesSpaceFree(t *testing.T) {
 		s.grow(10)
 		levels, err := s.db.SSTables()
 		require.NoError(t, err)
-		c := pebble.CompactionInfo{Input: []pebble.LevelInfo{{Level: 0}}, Output: pebble.LevelInfo{Level: bottomLevel}}
+		c := pebble.CompactionInfo{Input: []pebble.LevelInfo{{Level: 0}}, Output: pebble.LevelInfo{Level: len(levels) - 1}}
 		for _, tables := range levels {
 			for _, table := range tables {
 				c.Input[0].Tables = append(c.Input[0].Tables, table.TableInfo)
 			}
 		}
-		require.True(t, s.blobs.shouldMerge(c))
-		full := *s.volume.state.Load()
-		full.free = s.blobs.tableBytes
-		s.volume.state.Store(&full)
-		require.False(t, s.blobs.shouldMerge(c))
+		merges := func(spare int64) bool {
+			m := tuning.NewBlobMerger(tuning.BlobOptions{Shrink: s.opts.Shrink, TableBytes: 1 << 20, FragmentedReferences: 1, SpareBytes: func() int64 { return spare }})
+			require.NoError(t, m.Measure(s.db))
+			m.CompactionBegan(c)
+			return m.ReferenceDepth() == 1
+		}
+		require.True(t, merges(math.MaxInt64))
+		require.False(t, merges(1<<20))
 	})
 }
 
 func TestTableGroupsFollowSizeWithoutReopening(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: 1 << 20, Shrink: Shrink{Tables: 16 << 10}}) // groups up to 64 KiB
+		s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: 1 << 20, Shrink: tuning.Shrink{Tables: 16 << 10}}) // groups up to 64 KiB
 		require.NoError(t, err)
 		defer func() { require.NoError(t, s.Close()) }()
 		w := &spread{Store: s, t: t}
 		grouped := func() bool {
 			w.settle()
-			w.grow(w.rounds + 1)
+			w.grow(w.batches + 1)
 			require.NoError(t, s.Flush())
 			_, end, err := s.tableSpan([]byte("\x07\x00\x00\x00\x00\x00\x00\x00\x01"))
 			require.NoError(t, err)
@@ -214,7 +218,7 @@ func TestTableGroupsFollowSizeWithoutReopening(t *testing.T) {
 		require.NoError(t, s.Flush())
 		require.False(t, grouped())
 		for i := range spreadPartitions {
-			_, err := w.partition(i).Trim(base.Offset(w.rounds))
+			_, err := w.partition(i).Trim(base.Offset(w.batches))
 			require.NoError(t, err)
 		}
 		require.NoError(t, s.Reclaim(t.Context()))

@@ -33,7 +33,7 @@ const (
 // each GiB, and no less than least. It is shorter while the disk is full.
 func (s *Store) Pace(bytes int64, least time.Duration) time.Duration {
 	d := max(least, time.Duration(bytes>>20)*(time.Hour>>10))
-	if s.volume.state.Load().full != nil {
+	if s.volume.Full() {
 		return d / urgency
 	}
 	return d
@@ -126,9 +126,9 @@ func (s *Store) Sweep(ctx context.Context) (err error) {
 	if err := s.diskErr(); err != nil {
 		return err
 	}
-	logged := s.volume.logged.Load()
-	if logged-c.logged < s.opts.MemTableBytes/quietShare && (c.wroteWAL || logged-s.wal.shrunk.Load() >= s.opts.MemTableBytes/4) &&
-		s.volume.state.Load().full == nil { // ReclaimPromptly decides then
+	logged := s.wal.Written()
+	if logged-c.logged < s.opts.MemTableBytes/quietShare && (c.wroteWAL || s.wal.Shrinkable() >= s.opts.MemTableBytes/4) &&
+		!s.volume.Full() { // ReclaimPromptly decides then
 		if err := s.shrinkWAL(); err != nil {
 			return err
 		}
@@ -140,7 +140,7 @@ func (s *Store) Sweep(ctx context.Context) (err error) {
 	}
 	c.publish()
 	garbage, due := c.batchBytes.Load()+c.otherBytes.Load(), s.PromptBytes()
-	if garbage >= due && s.volume.state.Load().full == nil {
+	if garbage >= due && !s.volume.Full() {
 		due = s.dueBytes(s.db.Metrics())
 	}
 	if garbage < due {
@@ -312,7 +312,7 @@ func (s *Store) compactRun(ctx context.Context, r *tableRun) (freed bool, err er
 		r.tables++
 		s.census.wroteWAL = true
 	}
-	if err := s.compact(ctx, r.from, end); err != nil {
+	if err := s.compactions.Compact(ctx, s.db, r.from, end); err != nil {
 		return false, err
 	}
 	if s.db.Metrics().Snapshots.PinnedKeys == before.PinnedKeys {

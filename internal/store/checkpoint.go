@@ -102,7 +102,7 @@ func (s *Store) flush() (err error) {
 	if err := s.diskErr(); err != nil {
 		return err
 	}
-	defer s.rounds.start() // the caller may rely on the compactions that follow a flush
+	defer s.compactions.StartPass() // the caller may rely on the compactions that follow a flush
 	// After a failure the flush goes to memory.
 	return errors.Join(s.db.Flush(), s.diskErr())
 }

@@ -112,14 +112,14 @@ func (c *cleaner) mapBatch(b *storedBatch) error {
 // volume within one headroom of rejecting records.
 func (c *cleaner) checkSpillSpace(bytes int64) error {
 	s := c.p.store
-	if s.volume.headroom == 0 {
+	if s.volume.Headroom() == 0 {
 		return nil
 	}
 	if err := s.beginRead(); err != nil {
 		return err
 	}
 	defer s.endRead()
-	if s.volume.probe(0).free-bytes < 2*s.volume.headroom {
+	if s.volume.Probe().Free-bytes < 2*s.volume.Headroom() {
 		return errNoSpaceToSpill
 	}
 	return nil

@@ -168,7 +168,7 @@ func (s *Store) lead() {
 	done := make(chan struct{})
 	c.lastDone = done
 	if c.inFlight++; c.inFlight == 1 {
-		s.volume.idle.pause()
+		s.volume.CommitsBegan()
 	}
 	c.mu.Unlock()
 
@@ -212,7 +212,7 @@ func (s *Store) lead() {
 
 	c.mu.Lock()
 	if c.inFlight--; c.inFlight == 0 {
-		s.volume.idle.resume()
+		s.volume.CommitsEnded()
 	}
 	next := c.takeLeadLocked()
 	if c.inFlight == 0 && next == nil {

@@ -334,7 +334,7 @@ func (s *Store) backgroundError(err error) {
 		_ = s.fail(fmt.Errorf("background flush: %w", err))
 	default:
 		if errors.Is(err, diskfs.ErrNoSpaceForTable) {
-			s.rounds.lackedSpace(err)
+			s.compactions.LackedSpace(err)
 		}
 		pause := s.damages.pauseCompactions()
 		if pause == 0 {

@@ -141,7 +141,7 @@
 // files that are mostly garbage. A batch may therefore be in either place; dataIter reads both.
 //
 // Other values under 0x07 go to Pebble's blob files, which compactions rewrite only in a large store
-// with many partitions; see blobMerger.
+// with many partitions; see tuning.BlobMerger.
 //
 // # Read sets
 //

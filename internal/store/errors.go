@@ -6,6 +6,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/producers"
+	"github.com/leatlog/leat/internal/store/volume"
 )
 
 // Partition errors do not name the partition: its ID means nothing to a user, and the caller knows
@@ -72,6 +73,7 @@ var (
 	ErrInvalidTransactionState = producers.ErrInvalidTransactionState
 	ErrTransactionEnded        = producers.ErrTransactionEnded
 	ErrCoordinatorFenced       = producers.ErrCoordinatorFenced
+	ErrDiskFull                = volume.ErrDiskFull
 )
 
 type (
@@ -79,6 +81,8 @@ type (
 	SequenceError = producers.SequenceError
 	// TransactionError rejects a batch or marker for the state of its producer's transaction.
 	TransactionError = producers.TransactionError
+	// DiskFullError rejects a write before any of it is stored. It matches ErrDiskFull.
+	DiskFullError = volume.DiskFullError
 )
 
 // OffsetOutOfRangeError is returned for a read outside

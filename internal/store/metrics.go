@@ -76,7 +76,7 @@ func (s *Store) Metrics() Metrics {
 	m.TailBytes = s.counters.tailBytes.Load()
 	m.TailHits = s.counters.tailHits.Load()
 	m.TailMisses = s.counters.tailMisses.Load()
-	m.BlobReferences = s.blobs.references.Load()
+	m.BlobReferences = s.blobs.References()
 	m.GarbageBytes = s.GarbageBytes()
 	m.ScrubbedBytes = s.counters.scrubbedBytes.Load()
 	m.RowKeysScanned = s.counters.rowKeysScanned.Load()
@@ -99,7 +99,7 @@ func (s *Store) Metrics() Metrics {
 	// Pebble also counts the blob files of a flush as compacted bytes.
 	m.CompactedBytes -= min(blobsFlushed, m.CompactedBytes)
 	m.FlushedBytes += s.values.WrittenBytes()
-	m.DiskBytes = s.dbBytes(pm) + uint64(s.values.Files.Total())
+	m.DiskBytes = s.wal.DatabaseBytes(pm) + uint64(s.values.Files.Total())
 	m.GarbageBytes += int64(unusedBlobBytes(pm))
 	m.MemTableBytes = pm.MemTable.Size
 	m.CacheBytes = pm.BlockCache.Size

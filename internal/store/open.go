@@ -12,10 +12,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/vlog"
+	"github.com/leatlog/leat/internal/store/volume"
 )
 
 // spareFiles is the number of file descriptors that a store on the OS file system reserves. It
@@ -28,7 +29,7 @@ const spareFiles = 16
 func Open(opts Options) (_ *Store, err error) {
 	opts = opts.withDefaults()
 	defer func() {
-		if isNoSpace(err) {
+		if volume.IsNoSpace(err) {
 			err = fmt.Errorf("%w: free at least the total size of the *.log files on the volume of %s: %w", ErrDiskFull, opts.Dir, err)
 		}
 	}()
@@ -36,28 +37,29 @@ func Open(opts Options) (_ *Store, err error) {
 		return nil, err
 	}
 	files := openfiles.NewWaiter(opts.Logger)
-	space := newVolume(&opts)
+	space := volume.New(volume.Options{
+		FS: opts.FS, Dir: opts.Dir, Logger: opts.Logger, Clock: opts.Clock, Guard: opts.GuardSpace, MemTableBytes: opts.MemTableBytes,
+	})
+	opts.MemTableBytes = space.MemTableBytes(opts.MemTableBytes)
 	opts.FS = diskfs.RetryFS{FS: opts.FS, Files: files}
 	s := &Store{
-		opts:        opts,
-		volume:      space,
-		files:       files,
-		garbage:     garbage{passing: make(chan struct{}, 1), files: make(map[uint64]fileGarbage)},
-		partitions:  make(map[base.PartitionID]*Partition),
-		tail:        tailCache{limitBytes: opts.TailCacheBytes},
-		damages:     corruptionTracker{closing: make(chan struct{})},
-		compactions: newCompactionScheduler(),
-		blobs: blobMerger{
-			shrink:     opts.Shrink,
-			limit:      opts.fragmentedReferences,
-			tableBytes: space.scaled(opts.Shrink.tables(tableBytes), 2),
-			volume:     space,
-			merging:    make(map[goroutine.ID]struct{}),
-		},
+		opts:       opts,
+		volume:     space,
+		files:      files,
+		garbage:    garbage{passing: make(chan struct{}, 1), files: make(map[uint64]fileGarbage)},
+		partitions: make(map[base.PartitionID]*Partition),
+		tail:       tailCache{limitBytes: opts.TailCacheBytes},
+		damages:    corruptionTracker{closing: make(chan struct{})},
+		blobs: tuning.NewBlobMerger(tuning.BlobOptions{
+			Shrink:               opts.Shrink,
+			TableBytes:           space.Scaled(opts.Shrink.TableSize(tuning.TableBytes), 2),
+			FragmentedReferences: opts.fragmentedReferences,
+			SpareBytes:           func() int64 { return space.Usage().Free - space.Headroom() },
+		}),
 	}
-	s.fs = diskfs.NewFailStopFS(reserveFS{opts.FS, space}, opts.Dir, func(err error) { _ = s.fail(err) })
-	s.wal = &walFS{FS: s.fs, v: space, emptied: make(map[string]struct{})}
-	s.rounds.flushesMax, s.rounds.wake = opts.Shrink.share(roundFlushes), s.compactions.wake
+	s.fs = diskfs.NewFailStopFS(space.ReserveFS(opts.FS), opts.Dir, func(err error) { _ = s.fail(err) })
+	s.wal = volume.NewWAL(space, diskfs.MarkerFS{FS: s.fs})
+	s.compactions = tuning.NewScheduler(s.blobs, s.compactionsHeld)
 	s.garbage.emptied = s.partitionEmptied
 	s.committer.idle.L = &s.committer.mu
 	s.rows.init()
@@ -74,7 +76,7 @@ func Open(opts Options) (_ *Store, err error) {
 			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close())
 		}
 	}
-	space.measured(int64(s.dbBytes(s.db.Metrics())))
+	space.SetDatabaseBytes(int64(s.wal.DatabaseBytes(s.db.Metrics())))
 	s.DiskFull() // probes, and so creates the reserve
 	s.opened.Store(true)
 	s.damages.opened.Store(true) // enables compactions, which split sstables as set by groupTables
@@ -131,18 +133,18 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 		return nil, err
 	}
 	s.prepareSpace(lock, names)
-	fileBytes := s.opts.Shrink.values(valueFileBytes)
+	fileBytes := s.opts.Shrink.ValueSize(valueFileBytes)
 	if s.opts.ApartBytes > 0 {
 		fileBytes = smallValueFileBytes
 	}
-	if s.values, err = vlog.Open(s.fs, s.opts.Dir, s.volume.scaled(fileBytes, 2), s.opts.Logger); err != nil {
+	if s.values, err = vlog.Open(s.fs, s.opts.Dir, s.volume.Scaled(fileBytes, 2), s.opts.Logger); err != nil {
 		return nil, s.openError(err)
 	}
 	o := s.pebbleOptions()
 	o.Lock, o.Cache = lock, pebble.NewCache(s.opts.CacheBytes)
 	defer o.Cache.Unref() // the database holds its own reference
 	s.rows.cache.Init(s.opts.CacheBytes/2, func(bytes int) { o.Cache.Reserve(bytes) })
-	o.Experimental.CompactionScheduler = pausingScheduler{s.compactions, s}
+	o.Experimental.CompactionScheduler = s.compactions
 	defer func() {
 		if db == nil {
 			s.fs.Release()
@@ -157,12 +159,20 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 
 // prepareSpace frees the space needed to open a directory on a full volume. names lists the directory.
 func (s *Store) prepareSpace(lock *pebble.Lock, names []string) {
-	if _, free, err := s.DiskUsage(); err == nil && free < uint64(s.volume.headroom) {
+	if _, free, err := s.DiskUsage(); err == nil && free < uint64(s.volume.Headroom()) {
 		if err := s.removeObsolete(lock, names); err != nil { // if it matters, Pebble's Open fails too
 			s.opts.Logger.Warn("removing obsolete files before opening failed", "dir", s.opts.Dir, "err", err)
 		}
 	}
-	s.volume.reserve.adopt(names)
+	s.volume.AdoptReserve(names)
+}
+
+func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
+	never := tuning.NewScheduler(s.blobs, func() bool { return true })
+	defer never.Unregister()
+	o := s.pebbleOptions()
+	o.Lock, o.Experimental.CompactionScheduler = lock, never
+	return volume.RemoveObsolete(s.opts.FS, s.opts.Dir, names, o, s.diskErr)
 }
 
 // checkFiles detects conditions that Pebble would miss or report obscurely: a newer format, and a
@@ -178,7 +188,7 @@ func (s *Store) checkFiles(names []string) error {
 		}
 	}
 	if slices.ContainsFunc(names, func(name string) bool {
-		return strings.HasPrefix(name, manifestMarkerPrefix) && strings.Contains(name, ".MANIFEST-")
+		return strings.HasPrefix(name, diskfs.ManifestMarkerPrefix) && strings.Contains(name, ".MANIFEST-")
 	}) {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/tuning"
 )
 
 // FS is the file system of a Store.
@@ -44,9 +45,9 @@ type Options struct {
 	// decide.
 	ApartBytes int
 	// Shrink lets tests model a large store.
-	Shrink Shrink
+	Shrink tuning.Shrink
 	// GuardSpace makes the store reserve disk space and reject writes before its volume is full; see
-	// volume. On a small volume it lowers MemTableBytes.
+	// package volume. On a small volume it lowers MemTableBytes.
 	GuardSpace bool
 	// OnDamage is called when new corruption is recorded; see Damages. The restrictions on OnFail
 	// apply.
@@ -61,7 +62,7 @@ type Options struct {
 	// blobMinAge is the minimum age for rewriting a blob file. The default is one second, so that
 	// deleting a topic frees the files that it shares with other topics.
 	blobMinAge time.Duration
-	// fragmentedReferences replaces the constant of that name.
+	// fragmentedReferences is tuning.BlobOptions.FragmentedReferences.
 	fragmentedReferences int64
 }
 
@@ -79,7 +80,7 @@ func (o Options) withDefaults() Options {
 		o.CacheBytes = 32 << 20
 	}
 	if o.MemTableBytes == 0 {
-		o.MemTableBytes = o.Shrink.tables(16 << 20)
+		o.MemTableBytes = o.Shrink.TableSize(16 << 20)
 	}
 	if o.TailCacheBytes == 0 {
 		o.TailCacheBytes = 32 << 20
@@ -89,9 +90,6 @@ func (o Options) withDefaults() Options {
 	}
 	if o.blobMinAge == 0 {
 		o.blobMinAge = time.Second
-	}
-	if o.fragmentedReferences == 0 {
-		o.fragmentedReferences = o.Shrink.share(fragmentedReferences)
 	}
 	return o
 }

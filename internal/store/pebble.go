@@ -8,67 +8,32 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store/diskfs"
-)
-
-const (
-	// tableBytes is the target size of an sstable, including the values that it references.
-	tableBytes = 64 << 20
-	// largeTableLevel is the first level, counting only those in use, whose sstables are largeTableFactor
-	// times as large. It exists from about 70 GiB, where each file's heap and time in Open begin to matter.
-	largeTableLevel, largeTableFactor = 5, 4
-	// bottomLevel is the last level of the LSM tree.
-	bottomLevel = 6
-	// manifestBytes is the size above which Pebble starts a new manifest, once the changes outweigh the
-	// list of files. Open replays all changes.
-	manifestBytes = 4 << 20
+	"github.com/leatlog/leat/internal/store/tuning"
 )
 
 // blobGarbageRatio is the fraction of all values that must be garbage before partially used files
 // are rewritten.
 const blobGarbageRatio = 0.5
 
-// pebbleOptions returns Pebble's options, whose values were chosen by measurement.
+// pebbleOptions returns Pebble's options.
 func (s *Store) pebbleOptions() *pebble.Options {
-	k := s.opts.Shrink
 	o := &pebble.Options{
-		FS:                          diskfs.TableBufferFS{FS: logStepFS{markerFS{s.wal}, s.volume}},
-		FormatMajorVersion:          pebble.FormatNewest,
-		MemTableSize:                uint64(s.opts.MemTableBytes),
-		MemTableStopWritesThreshold: 4,
-		MaxOpenFiles:                int(k.share(int64(openfiles.Tables()))),
-		MaxManifestFileSize:         k.share(manifestBytes),
-		LBaseMaxBytes:               k.share(k.tables(tableBytes)),
-		FlushSplitBytes:             k.tables(2 * tableBytes),
-		// Free the space of range deletions from retention without waiting for a regular flush.
-		FlushDelayDeleteRange:      5 * time.Second,
-		CompactionConcurrencyRange: func() (int, int) { return 1, 2 },
-		L0CompactionThreshold:      2,
-		L0StopWritesThreshold:      1000,
-		Logger:                     pebbleLogger{s},
+		FS:           diskfs.TableBufferFS{FS: s.wal.FS()},
+		Logger:       pebbleLogger{s},
+		MemTableSize: uint64(s.opts.MemTableBytes),
 	}
-	for i := range o.TargetFileSizes {
-		o.TargetFileSizes[i] = s.blobs.tableBytes
-		if i >= largeTableLevel {
-			o.TargetFileSizes[i] *= largeTableFactor
-		}
-	}
-	o.EnsureDefaults()
+	tuning.Configure(o, s.blobs)
 	o.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{
 			Enabled:               true,
 			MinimumSize:           256,
-			MaxBlobReferenceDepth: s.blobs.depth(),
+			MaxBlobReferenceDepth: s.blobs.ReferenceDepth(),
 			TargetGarbageRatio:    s.blobRewriteRatio(),
 			RewriteMinimumAge:     s.opts.blobMinAge,
 		}
 	}
 	o.Experimental.SpanPolicyFunc = s.tableSpan
-	// Batches are either already compressed or intentionally uncompressed. The profile is a copy, because
-	// Pebble ignores tableSpan's request to compress the index if it finds the address of its own.
-	uncompressed := *pebble.DBCompressionNone.Levels[0]
-	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.UniformDBCompressionSettings(&uncompressed) })
 	o.EventListener = s.events()
 	return o
 }
@@ -79,23 +44,23 @@ func (s *Store) events() *pebble.EventListener {
 		BackgroundError: s.backgroundError,
 		DataCorruption:  s.fileDamaged, // the affected read also returns the error
 		WALCreated: func(pebble.WALCreateInfo) {
-			s.wal.created()
+			s.wal.Created()
 			s.rangeDeletions.Store(0)
 		},
 		FlushBegin: func(pebble.FlushInfo) {
-			s.wal.flushBegan()
+			s.wal.FlushBegan()
 			s.group.stale.Store(true)
 		},
 		FlushEnd: func(f pebble.FlushInfo) {
-			s.wal.flushEnded()
-			s.blobs.flushed(f)
-			s.rounds.flushed()
+			s.wal.FlushEnded()
+			s.blobs.Flushed(f)
+			s.compactions.Flushed()
 			s.census.wrote(f.Output)
 		},
-		TableIngested:   func(pebble.TableIngestInfo) { s.rounds.flushed() },
-		CompactionBegin: s.blobs.compactionBegan,
+		TableIngested:   func(pebble.TableIngestInfo) { s.compactions.Flushed() },
+		CompactionBegin: s.blobs.CompactionBegan,
 		CompactionEnd: func(c pebble.CompactionInfo) {
-			s.blobs.compactionEnded(c)
+			s.blobs.CompactionEnded(c)
 			for _, level := range c.Input {
 				s.census.wrote(level.Tables)
 			}
@@ -121,4 +86,38 @@ func (l pebbleLogger) Errorf(format string, args ...any) {
 
 func (l pebbleLogger) Fatalf(format string, args ...any) {
 	_ = l.s.fail(fmt.Errorf(format, args...))
+}
+
+// Settle waits until no flush or compaction is running or ready to start, and the statistics of all
+// sstables are loaded. Measurements use it to model a disk that keeps up with the writes.
+func (s *Store) Settle() error {
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	for ; s.diskErr() == nil; time.Sleep(100 * time.Microsecond) {
+		if s.compactions.Running() { // Metrics is expensive, and delays the compaction
+			time.Sleep(time.Millisecond)
+			continue
+		}
+		if m := s.db.Metrics(); m.Flush.NumInProgress > 0 || m.Compact.NumInProgress > 0 || !m.Table.InitialStatsCollectionComplete {
+			continue
+		}
+		if s.compactions.Idle() {
+			break
+		}
+	}
+	return s.diskErr()
+}
+
+// measureBlobs counts the references to blob files after Open.
+func (s *Store) measureBlobs() error {
+	return s.readError("the list of sstables", s.blobs.Measure(s.db))
+}
+
+// compactionsHeld reports that no compaction may start: during a corruption pause, and before the store
+// is open. A failing pebble.Open does not wait for compactions that it started, and they crash the
+// process. Compactions before groupTables would also mix partitions in one sstable.
+func (s *Store) compactionsHeld() bool {
+	return !s.damages.opened.Load() || s.damages.compactionsIn() > 0
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/volume"
 )
 
 const (
@@ -17,8 +18,6 @@ const (
 	stagedTableBytes = 64 << 20
 	// stagedLevel is the LSM level whose options staged sstables use: the bottom level.
 	stagedLevel = 6
-	// stageCategory is the disk write category of staged sstables.
-	stageCategory vfs.DiskWriteCategory = "raft-stage"
 )
 
 // tableSequence writes sorted keys of one kind to sstables that Pebble can ingest. Values are
@@ -45,14 +44,14 @@ func (t *tableSequence) set(key, value []byte) error {
 	if err := t.w.Set(key, value); err != nil {
 		return err
 	}
-	if t.bytes += len(key) + len(value); int64(t.bytes) < t.s.opts.Shrink.tables(stagedTableBytes) {
+	if t.bytes += len(key) + len(value); int64(t.bytes) < t.s.opts.Shrink.TableSize(stagedTableBytes) {
 		return nil
 	}
 	return t.finish()
 }
 
 func (t *tableSequence) begin() error {
-	f, err := t.s.fs.Create(t.s.fs.PathJoin(t.dir, tableName(t.kind, t.tables)), stageCategory)
+	f, err := t.s.fs.Create(t.s.fs.PathJoin(t.dir, tableName(t.kind, t.tables)), volume.StageCategory)
 	if err != nil {
 		return err
 	}

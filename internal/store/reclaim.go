@@ -159,7 +159,7 @@ func (s *Store) Reclaim(ctx context.Context) error {
 	}
 	m := s.db.Metrics()
 	keyBytes := m.Total().TablesSize
-	if keyBytes <= smallStoreMemTables*s.opts.MemTableBytes || s.volume.state.Load().full != nil {
+	if keyBytes <= smallStoreMemTables*s.opts.MemTableBytes || s.volume.Full() {
 		keyBytes = 0
 	}
 	return s.reclaimAbove(ctx, min(keyBytes, s.dueBytes(m)), 1)
@@ -203,7 +203,7 @@ func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
 		if isBatchKind(kind) {
 			from, to = keys.Entry(kind, first, 0), keys.Entry(kind, last, r.upTo)
 		}
-		if err := s.compact(ctx, from, to); err != nil {
+		if err := s.compactions.Compact(ctx, s.db, from, to); err != nil {
 			if errors.Is(err, pebble.ErrClosed) {
 				return ErrClosed
 			}
@@ -234,7 +234,7 @@ func (s *Store) kindsToReclaim(ids []base.PartitionID) []byte {
 
 // dueBytes returns the garbage that justifies rewriting all keys: a sixteenth of the disk usage.
 func (s *Store) dueBytes(m *pebble.Metrics) int64 {
-	return max(reclaimDueBytes, (int64(s.dbBytes(m))+s.values.Files.Total())/16)
+	return max(reclaimDueBytes, (int64(s.wal.DatabaseBytes(m))+s.values.Files.Total())/16)
 }
 
 // ReclaimDue is like Reclaim, but waits until there is dueBytes of garbage, or until the value log
@@ -250,7 +250,7 @@ func (s *Store) ReclaimDue(ctx context.Context) error {
 	if err := s.closeOldViews(s.opts.Clock.Now(), false); err != nil {
 		return err
 	}
-	s.volume.measured(int64(s.dbBytes(m)))
+	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(m)))
 	due := s.dueBytes(m)
 	if err := s.reclaimAbove(ctx, due, min(due, dueValueFiles*s.values.FileBytes())); err != nil {
 		return err

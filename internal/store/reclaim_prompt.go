@@ -14,7 +14,7 @@ const fullGarbageRatio = 0.1
 
 // SpaceNews returns a channel that is signaled when ReclaimPromptly may have work: a partition was
 // dropped or emptied, or the disk became full. It supports one receiver.
-func (s *Store) SpaceNews() <-chan struct{} { return s.volume.reclaimSignal }
+func (s *Store) SpaceNews() <-chan struct{} { return s.volume.News() }
 
 // partitionEmptied signals SpaceNews. After a large removal the last value log file may be mostly garbage,
 // so it is rolled: ReclaimPromptly would otherwise move all that is appended until then into Pebble.
@@ -22,11 +22,11 @@ func (s *Store) partitionEmptied(bytes int64) {
 	if bytes > s.values.FileBytes()/smallestValueFile {
 		s.values.Roll()
 	}
-	s.volume.notify()
+	s.volume.Notify()
 }
 
 // PromptBytes returns the minimum garbage that justifies a ReclaimPromptly.
-func (s *Store) PromptBytes() int64 { return s.volume.scaled(reclaimDueBytes, 32) }
+func (s *Store) PromptBytes() int64 { return s.volume.Scaled(reclaimDueBytes, 32) }
 
 // LogsHoldSpace reports whether a Raft log keeps at least PromptBytes from being reclaimed.
 func (s *Store) LogsHoldSpace() bool {
@@ -41,7 +41,7 @@ func (s *Store) LogsHoldSpace() bool {
 
 // garbageRatio is the share of a file's values that must be unused before the file is rewritten.
 func (s *Store) garbageRatio() float64 {
-	if s.volume.state.Load().full != nil {
+	if s.volume.Full() {
 		return fullGarbageRatio
 	}
 	return blobGarbageRatio
@@ -49,10 +49,10 @@ func (s *Store) garbageRatio() float64 {
 
 // blobRewriteRatio is garbageRatio for Pebble, which cannot abandon a rewrite that runs out of space.
 func (s *Store) blobRewriteRatio() float64 {
-	if s.volume.state.Load().spare < s.opts.MemTableBytes {
+	if s.volume.Usage().Spare < s.opts.MemTableBytes {
 		return 1 // never
 	}
-	return min(s.garbageRatio(), s.blobs.garbageRatio())
+	return min(s.garbageRatio(), s.blobs.GarbageRatio())
 }
 
 // ReclaimPromptly is Reclaim for a caller that is waiting for the space. It also shrinks the
@@ -81,11 +81,11 @@ func (s *Store) ReclaimPromptly(ctx context.Context) (err error) {
 	if full != nil {
 		err = errors.Join(err, s.Sweep(ctx))
 	}
-	logged := s.volume.logged.Load() - s.wal.shrunk.Load()
-	if logged >= s.PromptBytes() && (due && !search || full != nil && s.volume.state.Load().depleted) {
+	logged := s.wal.Shrinkable()
+	if logged >= s.PromptBytes() && (due && !search || full != nil && s.volume.Usage().Depleted) {
 		err = errors.Join(err, s.shrinkWAL())
 	}
 	m := s.db.Metrics()
-	s.volume.measured(int64(s.dbBytes(m)))
+	s.volume.SetDatabaseBytes(int64(s.wal.DatabaseBytes(m)))
 	return errors.Join(err, s.rewriteBlobs(m, s.PromptBytes()))
 }

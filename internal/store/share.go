@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/volume"
 )
 
 // Share is the stored state of a share partition: one share group's keys in one partition. Its reads
@@ -173,18 +174,18 @@ func (x Share) Admit(w queue.Write) error {
 			return queue.ErrStale
 		}
 	}
-	size, priority := 0, priorityInternal
+	size, priority := 0, volume.PriorityInternal
 	from, to := queue.CopyKeys()
 	for _, op := range w.Ops {
 		size += len(x.prefix) + len(op.Key) + len(op.Value)
 		if op.Value != nil && bytes.Compare(op.Key, from) >= 0 && bytes.Compare(op.Key, to) < 0 {
-			priority = priorityLow
+			priority = volume.PriorityLow
 		}
 	}
 	if size == 0 {
 		return nil
 	}
-	return x.p.store.volume.admit(int64(size), priority)
+	return x.p.store.volume.Admit(int64(size), priority)
 }
 
 // writable returns why the commit leader cannot write the share partition, or nil.

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/volume"
 )
 
 // A ShardReceiver keeps a shard's segments in the directory stagedRoot/shard.segments. Each segment
@@ -231,7 +232,7 @@ func (all *segments) open() error {
 		return err
 	}
 	name := fs.PathJoin(all.dir, segmentsJournal)
-	if all.journal, err = fs.Create(name+unfinishedSuffix, stageCategory); err != nil {
+	if all.journal, err = fs.Create(name+unfinishedSuffix, volume.StageCategory); err != nil {
 		return err
 	}
 	if _, err := all.journal.Write(out.Bytes()); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/volume"
 )
 
 // StageShard creates the directory stagedRoot/shard-index. It holds sstables, named by key kind and
@@ -175,7 +176,7 @@ func (s *Store) stagedDir(id base.ShardID, applied base.RaftIndex) string {
 
 // seal writes the manifest and renames dir, whose sstables must be durable, to final.
 func (s *Store) seal(dir, final string, r *stagedRecord) error {
-	f, err := s.fs.Create(s.fs.PathJoin(dir, stagedFile), stageCategory)
+	f, err := s.fs.Create(s.fs.PathJoin(dir, stagedFile), volume.StageCategory)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,9 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/vlog"
+	"github.com/leatlog/leat/internal/store/volume"
 )
 
 // Store is the database of one node. All methods may be called concurrently.
@@ -21,8 +23,8 @@ type Store struct {
 	publishSeq atomic.Uint64 // odd while an atomic group is being published; see atomic_group.go
 	db         *pebble.DB
 	fs         *diskfs.FailStopFS
-	wal        *walFS
-	volume     *volume
+	wal        *volume.WAL
+	volume     *volume.Volume
 	files      *openfiles.Waiter
 	committer  committer
 	tail       tailCache
@@ -38,9 +40,8 @@ type Store struct {
 	// shareSnapshots are those of backups.
 	shareSnapshots shareSnapshots
 	// compactions schedules Pebble's compactions.
-	compactions *compactionScheduler
-	rounds      compactionRounds
-	blobs       blobMerger
+	compactions *tuning.Scheduler
+	blobs       *tuning.BlobMerger
 	group       tableGroup
 	bulkShares  bulkShares
 	// rangeDeletions counts those in the mutable memtable; see limitRangeDeletions.
@@ -87,7 +88,7 @@ func (s *Store) Close() (err error) {
 		err = errors.Join(err, s.db.Flush())
 	}
 	err = errors.Join(err, s.db.Close())
-	s.rounds.start() // stops its timer
+	s.compactions.StartPass() // stops its timer
 	if s.diskErr() != nil {
 		err = errors.Join(s.diskErr(), err)
 	}

@@ -58,7 +58,7 @@ func (s *Store) groupTables() error {
 // measureTables records whether the database is too large for groups.
 func (s *Store) measureTables() {
 	m, k := s.db.Metrics(), s.opts.Shrink
-	s.group.large.Store(m.Total().TablesSize+int64(m.BlobFiles.LiveSize) > k.share(k.tables(groupedBytes)))
+	s.group.large.Store(m.Total().TablesSize+int64(m.BlobFiles.LiveSize) > k.StoreLimit(k.TableSize(groupedBytes)))
 }
 
 // tableSpan tells Pebble where an sstable must end. Each sstable holds one key kind and, in a small
@@ -71,7 +71,7 @@ func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err
 		s.measureTables()
 	}
 	// The index is most of the keys that the compactions of a large store rewrite.
-	policy.PreferFastCompression = from[0] == keys.KindIndex && s.blobs.fragmented()
+	policy.PreferFastCompression = from[0] == keys.KindIndex && s.blobs.Fragmented()
 	// A queue copies records out of batches that may be compressed. Only sstables can be compressed by key
 	// range, so the copies stay out of blob files.
 	if from[0] == keys.KindShare {

@@ -274,7 +274,7 @@ func (s *Store) saveGarbage() error {
 	for _, n := range s.values.Files.UpTo(math.MaxUint64) {
 		known = known || !files[n].Unknown
 	}
-	if !known || s.volume.state.Load().full != nil {
+	if !known || s.volume.Full() {
 		return nil
 	}
 	now, err := s.sequence()

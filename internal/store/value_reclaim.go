@@ -152,7 +152,7 @@ func (x *valuePass) run(ctx context.Context) error {
 		return s.fail(err)
 	}
 	from, budget := g.searchFrom, unknownFilesPerPass
-	if g.searchFrom = 0; s.volume.state.Load().full != nil {
+	if g.searchFrom = 0; s.volume.Full() {
 		from, budget = 0, math.MaxInt
 	}
 	for _, n := range s.values.Files.UpTo(last) {
@@ -389,7 +389,7 @@ func (x *valuePass) liveValues(file uint64) (live []liveValue, used int64, err e
 func (s *Store) moveValues(live []liveValue) (all bool, err error) {
 	for len(live) > 0 {
 		n, size := 0, 0
-		for n < len(live) && live[n].p == live[0].p && (n == 0 || int64(size) < s.volume.scaled(chunkWriteBytes, 16)) {
+		for n < len(live) && live[n].p == live[0].p && (n == 0 || int64(size) < s.volume.Scaled(chunkWriteBytes, 16)) {
 			size += int(live[n].ref.Size)
 			n++
 		}

@@ -31,7 +31,7 @@ const (
 // batches, uses the value log. Only the commit leader calls it.
 func (s *Store) commitThreshold(largeBytes int) int64 {
 	switch left := &s.committer.streamLeft; {
-	case int64(largeBytes) >= s.opts.Shrink.values(minValueLogCommit):
+	case int64(largeBytes) >= s.opts.Shrink.ValueSize(minValueLogCommit):
 		*left = streamCommits
 	case *left > 0:
 		*left--
@@ -43,7 +43,7 @@ func (s *Store) commitThreshold(largeBytes int) int64 {
 // useValueLog reports whether a commit's large batches, largeBytes in total, reach least and go to the
 // value log. If so, the caller must hold vlog.Log.Commits until the commit is applied to Pebble.
 func (s *Store) useValueLog(largeBytes int, least int64) (bool, error) {
-	if largeBytes == 0 || s.opts.ApartBytes == 0 && int64(largeBytes) < s.opts.Shrink.values(least) {
+	if largeBytes == 0 || s.opts.ApartBytes == 0 && int64(largeBytes) < s.opts.Shrink.ValueSize(least) {
 		return false, nil
 	}
 	return true, s.raiseFormat(formatValues)
@@ -51,7 +51,7 @@ func (s *Store) useValueLog(largeBytes int, least int64) (bool, error) {
 
 // largeBytes returns the size of a batch that is eligible for the value log, or 0.
 func (s *Store) largeBytes(b []byte) int {
-	if least := cmp.Or(s.opts.ApartBytes, int(s.opts.Shrink.values(minValueLogBytes))); len(b) < least {
+	if least := cmp.Or(s.opts.ApartBytes, int(s.opts.Shrink.ValueSize(minValueLogBytes))); len(b) < least {
 		return 0
 	}
 	return len(b)

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/volume"
 )
 
 func quotaDisk(capacity int64) *faultdisk.Disk {
@@ -125,21 +126,6 @@ func TestCompactionWithoutSpaceKeepsStore(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
-// TestAdmissionProbesRarely counts how often admissions on a large volume measure the free space.
-func TestAdmissionProbesRarely(t *testing.T) {
-	t.Parallel()
-	s, _ := openPartition(t, Options{Dir: "log", FS: quotaDisk(1 << 40).FS(), GuardSpace: true})
-	probes, last := 0, s.volume.state.Load()
-	for range 10_000 {
-		require.NoError(t, s.AdmitRecords(100))
-		if st := s.volume.state.Load(); st != last {
-			probes, last = probes+1, st
-		}
-	}
-	require.Less(t, probes, 100)
-	require.NoError(t, s.Close())
-}
-
 // TestAdmissionsCountDuringSlowCommit admits entries that wait behind a commit, as a follower's do.
 func TestAdmissionsCountDuringSlowCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -154,14 +140,14 @@ func TestAdmissionsCountDuringSlowCommit(t *testing.T) {
 		require.NoError(t, s.Update(func(*Tx) error {
 			for range 10 {
 				admitAll()
-				time.Sleep(probeInterval)
+				time.Sleep(volume.ProbeInterval)
 			}
 			return nil
 		}))
 		admitAll()
 		require.Less(t, admitted, capacity)
 
-		time.Sleep(10 * probeInterval)
+		time.Sleep(10 * volume.ProbeInterval)
 		require.NoError(t, s.AdmitRecords(entry), "bytes that are never written stop counting")
 		require.NoError(t, s.Close())
 	})

@@ -12,7 +12,8 @@ var layers = [][]string{
 	{"internal/admin/bytesize", "internal/bufpool", "internal/buildinfo", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten", "internal/textfile"},
 	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "raftmeta"},
 	{"internal/queue", "internal/turn", "internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/rowcache", "internal/wire/tableapi"},
-	{"internal/store/producers", "internal/store/vlog"},
+	{"internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
+	{"internal/store/volume"},
 	{"internal/access", "internal/access/accesstest", "internal/test/batchtest", "internal/store"},
 	{"internal/admin", "internal/access/sasl", "internal/expiry", "internal/share"},
 	{"internal/admin/accessadmin", "internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
@@ -41,7 +42,7 @@ var owners = []struct {
 }{
 	{
 		dependency: "github.com/cockroachdb/pebble",
-		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/vlog", "internal/faultdisk", "internal/test/scale"},
+		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/faultdisk", "internal/test/scale"},
 		inTests:    []string{"", "internal/backup", "internal/test/e2e/..."}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{

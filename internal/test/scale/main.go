@@ -16,14 +16,14 @@ import (
 	"os"
 
 	"github.com/leatlog/leat/internal/admin/bytesize"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/tuning"
 )
 
 // The model stores one of eight parts of the partitions. Small batches keep their size, because their keys
 // do, and Pebble's units shrink. Large batches shrink with the value log, and Pebble keeps its units.
 var (
-	smallModel = store.Shrink{Share: 8, Tables: 256}
-	largeModel = store.Shrink{Share: 8, Values: 2048}
+	smallModel = tuning.Shrink{Share: 8, Tables: 256}
+	largeModel = tuning.Shrink{Share: 8, Values: 2048}
 )
 
 func main() {
@@ -67,7 +67,7 @@ func run() error {
 		}
 		w.partitions, w.sizes, w.paced = *partitions, [2]int64{size / 10, size}, *paced
 		if *realUnits {
-			w.shrink, w.sizes[0], w.paced = store.Shrink{}, min(1<<30, size/2), false
+			w.shrink, w.sizes[0], w.paced = tuning.Shrink{}, min(1<<30, size/2), false
 			w.commitBatches = max(w.commitBatches, (512<<10)/w.batchBytes)
 		}
 		results, err := w.run(*dir)

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
@@ -28,13 +29,13 @@ type workload struct {
 	commitBatches int
 	partitions    int
 	sizes         [2]int64 // bytes of batches at which the store is measured
-	shrink        store.Shrink
+	shrink        tuning.Shrink
 	paced         bool
 }
 
 func (w *workload) share() int64  { return max(w.shrink.Share, 1) }
 func (w *workload) values() int64 { return max(w.shrink.Values, 1) }
-func (w *workload) real() bool    { return w.shrink == store.Shrink{} }
+func (w *workload) real() bool    { return w.shrink == tuning.Shrink{} }
 
 // batches returns how many batches stand for that many bytes.
 func (w *workload) batches(size int64) int64 {

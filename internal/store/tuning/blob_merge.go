@@ -1,6 +1,7 @@
-package store
+package tuning
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"sync"
@@ -20,35 +21,35 @@ const (
 	// into the bottom level merges. Each level above is smaller, and allows levelReferenceFactor times
 	// as many.
 	bottomReferences, levelReferenceFactor = 48, 8
-	// mergedGarbageRatio replaces blobGarbageRatio in a store that merges. A merge leaves unused values
+	// mergedGarbageRatio replaces the usual ratio in a store that merges. A merge leaves unused values
 	// in its input files, which the sstables of other partitions keep alive.
 	mergedGarbageRatio = 0.15
-	// mergePause is how long no compaction merges after a merge has failed. Unlike other compactions a
+	// MergePause is how long no compaction merges after a merge has failed. Unlike other compactions a
 	// merge reads values, so a corrupt blob file would otherwise stop the compaction of its keys.
-	mergePause = time.Hour
+	MergePause = time.Hour
 )
 
-// blobMerger bounds the number of references from sstables to blob files, all of which Pebble keeps in
+// BlobMerger bounds the number of references from sstables to blob files, all of which Pebble keeps in
 // memory and loads in Open.
 //
 // A flush writes the small batches of all partitions to one blob file. Compactions sort the keys by
 // partition and leave the values in place, so in the end each partition has a reference to each
 // memtable. A compaction can instead merge: it copies its values, in key order, to one new blob file per
 // sstable. Pebble's own rule, a limit on the depth of references, makes it copy the large and already
-// merged output level again and again. blobMerger decides for each compaction, and only while the store
+// merged output level again and again. BlobMerger decides for each compaction, and only while the store
 // is fragmented:
 //
-//   - A compaction out of L0 merges. It has many memtables (see compactionRounds) and little else to
+//   - A compaction out of L0 merges. It has many memtables (see passes) and little else to
 //     copy.
 //   - Any other compaction merges if that removes many references per sstable.
 //
 // Pebble has no option for this. It reports CompactionBegin and then asks for its value separation policy
 // on the compaction's goroutine, which therefore identifies the compaction.
-type blobMerger struct {
+type BlobMerger struct {
 	shrink     Shrink
 	limit      int64 // references above which the store is fragmented
 	tableBytes int64 // target size of an sstable with its values
-	volume     *volume
+	spareBytes func() int64
 
 	references atomic.Int64 // too high until the next Open after an excise, which Pebble does not report
 
@@ -60,11 +61,33 @@ type blobMerger struct {
 	openGarbage float64
 }
 
-// measureBlobs initializes the merger from the opened database.
-func (s *Store) measureBlobs() error {
-	levels, err := s.db.SSTables()
+// BlobOptions configure a BlobMerger.
+type BlobOptions struct {
+	Shrink Shrink
+	// TableBytes is the target size of an sstable with its values.
+	TableBytes int64
+	// FragmentedReferences is the number of references above which the store is fragmented; 0 selects the default.
+	FragmentedReferences int64
+	// SpareBytes returns the disk space that a merge may use. It must not call Pebble.
+	SpareBytes func() int64
+}
+
+// NewBlobMerger returns a BlobMerger that has counted no references; see Measure.
+func NewBlobMerger(o BlobOptions) *BlobMerger {
+	return &BlobMerger{
+		shrink:     o.Shrink,
+		limit:      cmp.Or(o.FragmentedReferences, o.Shrink.StoreLimit(fragmentedReferences)),
+		tableBytes: o.TableBytes,
+		spareBytes: o.SpareBytes,
+		merging:    make(map[goroutine.ID]struct{}),
+	}
+}
+
+// Measure initializes the merger from the opened database.
+func (m *BlobMerger) Measure(db *pebble.DB) error {
+	levels, err := db.SSTables()
 	if err != nil {
-		return s.readError("the list of sstables", err)
+		return err
 	}
 	var n int64
 	for _, tables := range levels {
@@ -72,19 +95,23 @@ func (s *Store) measureBlobs() error {
 			n += int64(len(tables[i].GetBlobReferenceFiles()))
 		}
 	}
-	s.blobs.references.Store(n)
-	if b := s.db.Metrics().BlobFiles; b.ValueSize > 0 {
-		s.blobs.mu.Lock()
-		defer s.blobs.mu.Unlock()
-		s.blobs.openGarbage = 1 - float64(b.ReferencedValueSize)/float64(b.ValueSize)
+	m.references.Store(n)
+	if b := db.Metrics().BlobFiles; b.ValueSize > 0 {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.openGarbage = 1 - float64(b.ReferencedValueSize)/float64(b.ValueSize)
 	}
 	return nil
 }
 
-func (m *blobMerger) fragmented() bool { return m.references.Load() > m.limit }
+// References returns the number of references from sstables to blob files.
+func (m *BlobMerger) References() int64 { return m.references.Load() }
 
-// depth returns Pebble's MaxBlobReferenceDepth for the compaction on the calling goroutine.
-func (m *blobMerger) depth() int {
+// Fragmented reports whether there are too many references.
+func (m *BlobMerger) Fragmented() bool { return m.references.Load() > m.limit }
+
+// ReferenceDepth returns Pebble's MaxBlobReferenceDepth for the compaction on the calling goroutine.
+func (m *BlobMerger) ReferenceDepth() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.merging) > 0 {
@@ -95,8 +122,8 @@ func (m *blobMerger) depth() int {
 	return math.MaxInt32
 }
 
-// garbageRatio returns the share of unused values above which blob files are rewritten because of merges.
-func (m *blobMerger) garbageRatio() float64 {
+// GarbageRatio returns the share of unused values above which blob files are rewritten because of merges.
+func (m *BlobMerger) GarbageRatio() float64 {
 	if m.references.Load() <= m.limit/2 { // merges hold the count near the limit, on either side
 		return 1
 	}
@@ -105,8 +132,9 @@ func (m *blobMerger) garbageRatio() float64 {
 	return max(mergedGarbageRatio, m.openGarbage)
 }
 
-func (m *blobMerger) compactionBegan(c pebble.CompactionInfo) {
-	if !m.fragmented() || !m.shouldMerge(c) {
+// CompactionBegan decides whether a compaction merges. It must be called on the compaction's goroutine.
+func (m *BlobMerger) CompactionBegan(c pebble.CompactionInfo) {
+	if !m.Fragmented() || !m.shouldMerge(c) {
 		return
 	}
 	m.mu.Lock()
@@ -116,7 +144,8 @@ func (m *blobMerger) compactionBegan(c pebble.CompactionInfo) {
 	}
 }
 
-func (m *blobMerger) compactionEnded(c pebble.CompactionInfo) {
+// CompactionEnded counts the references that a compaction has added and removed.
+func (m *BlobMerger) CompactionEnded(c pebble.CompactionInfo) {
 	if c.Err == nil {
 		_, removed := countReferences(c.Input...)
 		_, added := countReferences(c.Output)
@@ -129,24 +158,25 @@ func (m *blobMerger) compactionEnded(c pebble.CompactionInfo) {
 	}
 	id := goroutine.Current()
 	if _, ok := m.merging[id]; ok && c.Err != nil && !errors.Is(c.Err, pebble.ErrCancelledCompaction) {
-		m.pausedUntil = time.Now().Add(mergePause)
+		m.pausedUntil = time.Now().Add(MergePause)
 	}
 	delete(m.merging, id)
 }
 
-func (m *blobMerger) flushed(f pebble.FlushInfo) {
+// Flushed counts the references that a flush has added.
+func (m *BlobMerger) Flushed(f pebble.FlushInfo) {
 	_, added := countReferences(pebble.LevelInfo{Tables: f.Output})
 	m.references.Add(added)
 }
 
-func (m *blobMerger) shouldMerge(c pebble.CompactionInfo) bool {
+func (m *BlobMerger) shouldMerge(c pebble.CompactionInfo) bool {
 	tables, references := countReferences(c.Input...)
-	if references == 0 || c.Output.Level == 0 || m.volume.state.Load().free-m.volume.headroom < m.valueBytesMax(c.Input) {
+	if references == 0 || c.Output.Level == 0 || m.spareBytes() < m.valueBytesMax(c.Input) {
 		return false
 	}
 	if c.Input[0].Level == 0 {
 		_, memtables := countReferences(c.Input[0])
-		return memtables >= max(2, m.shrink.share(roundFlushes)/16)
+		return memtables >= max(2, m.shrink.StoreLimit(passFlushes)/16)
 	}
 	perTable := int64(bottomReferences)
 	for range bottomLevel - c.Output.Level {
@@ -156,7 +186,7 @@ func (m *blobMerger) shouldMerge(c pebble.CompactionInfo) bool {
 }
 
 // valueBytesMax bounds the space that a merge needs; its inputs are deleted only afterwards.
-func (m *blobMerger) valueBytesMax(levels []pebble.LevelInfo) (bytes int64) {
+func (m *BlobMerger) valueBytesMax(levels []pebble.LevelInfo) (bytes int64) {
 	for _, l := range levels {
 		perTable := 2 * m.tableBytes // an sstable may have twice its target size
 		if l.Level > 0 {

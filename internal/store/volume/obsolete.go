@@ -1,4 +1,4 @@
-package store
+package volume
 
 import (
 	"errors"
@@ -11,24 +11,22 @@ import (
 	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
-// removeObsolete removes the files that Pebble's Open would remove only after it has written new
+// RemoveObsolete removes the files that Pebble's Open would remove only after it has written new
 // ones: flushed write-ahead logs, and the output of unfinished flushes and compactions. On a full
-// volume without a reserve, no other space can be freed. names lists the directory.
-func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
-	fsys := s.opts.FS
-	desc, err := pebble.Peek(s.opts.Dir, fsys)
+// volume without a reserve, no other space can be freed.
+//
+// names lists the directory. RemoveObsolete opens the database read-only with o, which it modifies.
+// It removes nothing if failure then returns an error.
+func RemoveObsolete(fsys vfs.FS, dir string, names []string, o *pebble.Options, failure func() error) error {
+	desc, err := pebble.Peek(dir, fsys)
 	if err != nil || !desc.Exists {
 		return err
 	}
 	// A read-only Open reads the write-ahead logs that are needed, and the tables that they add.
 	used := &openedFS{FS: fsys}
-	compactions := newCompactionScheduler()
-	defer compactions.Unregister()
-	o := s.pebbleOptions()
-	o.FS, o.Lock, o.ReadOnly = used, lock, true
-	o.Experimental.CompactionScheduler = pausingScheduler{compactions, s}
+	o.FS, o.ReadOnly = used, true
 	o.EventListener = &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}} // Open returns it
-	db, err := pebble.Open(s.opts.Dir, o)
+	db, err := pebble.Open(dir, o)
 	if err != nil {
 		return err
 	}
@@ -41,7 +39,7 @@ func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
 	for b := range version.BlobFiles.All() {
 		used.add(fmt.Sprintf("%s.blob", b.Physical.FileNum))
 	}
-	if err := errors.Join(db.Close(), s.diskErr()); err != nil {
+	if err := errors.Join(db.Close(), failure()); err != nil {
 		return err
 	}
 	// The process that wrote the manifest may have ended before its fsync.
@@ -49,12 +47,12 @@ func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(manifest.Sync(), manifest.Close(), diskfs.SyncDir(fsys, s.opts.Dir)); err != nil {
+	if err := errors.Join(manifest.Sync(), manifest.Close(), diskfs.SyncDir(fsys, dir)); err != nil {
 		return err
 	}
 	for _, name := range names {
 		if _, ok := used.names.Load(name); !ok && (isWALFile(name) || diskfs.IsTable(name)) {
-			if err := fsys.Remove(fsys.PathJoin(s.opts.Dir, name)); err != nil {
+			if err := fsys.Remove(fsys.PathJoin(dir, name)); err != nil {
 				return err
 			}
 		}

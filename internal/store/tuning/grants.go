@@ -1,4 +1,4 @@
-package store
+package tuning
 
 import (
 	"strings"
@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// compactionScheduler lets Pebble run as many compactions as its options allow. It replaces
+// granter lets Pebble run as many compactions as its options allow. It replaces
 // Pebble's equivalent scheduler, whose goroutine, and everything that it references, leaks when
 // Open fails.
 //
@@ -16,7 +16,7 @@ import (
 // does every finished compaction. The goroutine then checks for waiting compactions, which include
 // all denied earlier. This avoids the lost wakeups that are possible when two code paths issue
 // grants and each relies on the other.
-type compactionScheduler struct {
+type granter struct {
 	poke chan struct{} // capacity 1: a compaction may be waiting, or a slot may be free
 	stop chan struct{} // closed by Unregister
 	wg   sync.WaitGroup
@@ -28,16 +28,16 @@ type compactionScheduler struct {
 }
 
 var (
-	_ pebble.CompactionScheduler   = (*compactionScheduler)(nil)
-	_ pebble.CompactionGrantHandle = (*compactionScheduler)(nil)
+	_ pebble.CompactionScheduler   = (*granter)(nil)
+	_ pebble.CompactionGrantHandle = (*granter)(nil)
 )
 
-func newCompactionScheduler() *compactionScheduler {
-	return &compactionScheduler{poke: make(chan struct{}, 1), stop: make(chan struct{})}
+func newGranter() *granter {
+	return &granter{poke: make(chan struct{}, 1), stop: make(chan struct{})}
 }
 
 // Register starts scheduling for a database.
-func (g *compactionScheduler) Register(_ int, db pebble.DBForCompaction) {
+func (g *granter) Register(_ int, db pebble.DBForCompaction) {
 	g.db = db
 	g.wg.Go(func() {
 		for {
@@ -53,13 +53,13 @@ func (g *compactionScheduler) Register(_ int, db pebble.DBForCompaction) {
 
 // Unregister stops the scheduler; no grant is issued after it returns. It may be called twice, or
 // without Register.
-func (g *compactionScheduler) Unregister() {
+func (g *granter) Unregister() {
 	g.stopOnce.Do(func() { close(g.stop) })
 	g.wg.Wait()
 }
 
 // grant starts compactions until no slot is free or none is waiting.
-func (g *compactionScheduler) grant() {
+func (g *granter) grant() {
 	// Always allow one compaction, because its completion triggers the next check.
 	for int(g.running.Load()) < max(1, g.db.GetAllowedWithoutPermission()) {
 		if waiting, _ := g.db.GetWaitingCompaction(); !waiting {
@@ -82,7 +82,7 @@ const canceledCompactionPanic = "did not find manual compaction"
 // Pebble v2.1.7 keeps the compaction that it picked for a Compact call whose context has ended, and
 // panics when that compaction is granted. By then it has discarded the pick and changed nothing
 // else, and it releases its locks, so the next check finds the compactions that are really waiting.
-func (g *compactionScheduler) schedule() bool {
+func (g *granter) schedule() bool {
 	defer func() {
 		r := recover()
 		if err, ok := r.(error); ok && strings.HasPrefix(err.Error(), canceledCompactionPanic) {
@@ -94,7 +94,7 @@ func (g *compactionScheduler) schedule() bool {
 	return g.db.Schedule(g)
 }
 
-func (g *compactionScheduler) wake() {
+func (g *granter) wake() {
 	select {
 	case g.poke <- struct{}{}:
 	default:
@@ -103,54 +103,25 @@ func (g *compactionScheduler) wake() {
 
 // TrySchedule always denies the request. Pebble then marks the compaction as waiting, and until
 // then holds the lock that GetWaitingCompaction needs.
-func (g *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
+func (g *granter) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	g.wake()
 	return false, nil
 }
 
 // UpdateGetAllowedWithoutPermission signals that more compactions may be allowed.
-func (g *compactionScheduler) UpdateGetAllowedWithoutPermission() { g.wake() }
+func (g *granter) UpdateGetAllowedWithoutPermission() { g.wake() }
 
 // Started implements pebble.CompactionGrantHandle. It does nothing.
-func (g *compactionScheduler) Started() {}
+func (g *granter) Started() {}
 
 // MeasureCPU implements pebble.CompactionGrantHandle. It does nothing.
-func (g *compactionScheduler) MeasureCPU(pebble.CompactionGoroutineKind) {}
+func (g *granter) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
 // CumulativeStats implements pebble.CompactionGrantHandle. It does nothing.
-func (g *compactionScheduler) CumulativeStats(pebble.CompactionGrantHandleStats) {}
+func (g *granter) CumulativeStats(pebble.CompactionGrantHandleStats) {}
 
 // Done releases a finished compaction's slot.
-func (g *compactionScheduler) Done() {
+func (g *granter) Done() {
 	g.running.Add(-1)
 	g.wake()
-}
-
-// pausingScheduler is a compactionScheduler that starts no compactions between rounds, during a
-// corruption pause or before the store is open. A failing pebble.Open does not wait for compactions
-// that it started, and they crash the process. Compactions before groupTables would also mix
-// partitions in one sstable.
-type pausingScheduler struct {
-	*compactionScheduler
-	store *Store
-}
-
-// Register starts scheduling for a database.
-func (s pausingScheduler) Register(n int, db pebble.DBForCompaction) {
-	s.compactionScheduler.Register(n, pausingDB{db, s.store})
-}
-
-type pausingDB struct {
-	pebble.DBForCompaction
-	store *Store
-}
-
-// GetWaitingCompaction reports whether a compaction can run.
-func (d pausingDB) GetWaitingCompaction() (bool, pebble.WaitingCompaction) {
-	s := d.store
-	if !s.damages.opened.Load() || s.damages.compactionsIn() > 0 {
-		return false, pebble.WaitingCompaction{}
-	}
-	waiting, c := d.DBForCompaction.GetWaitingCompaction()
-	return s.rounds.admit(s.blobs.fragmented(), waiting, s.compactions.running.Load() > 0), c
 }

@@ -1,4 +1,4 @@
-package store
+package tuning
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 // compactingDB requests compactions like a pebble.DB: a denied compaction waits, and no further
 // request is made while one is waiting.
 type compactingDB struct {
-	g       *compactionScheduler
+	g       *granter
 	allowed int
 	// asked is called after the scheduler has checked for a waiting compaction, before it can act
 	// on the result.
@@ -82,7 +82,7 @@ func (d *compactingDB) Schedule(pebble.CompactionGrantHandle) bool {
 // A compaction may be requested just after the scheduler has found none waiting.
 func TestSchedulerNoLostWakeup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newCompactionScheduler()
+		g := newGranter()
 		db := &compactingDB{g: g, allowed: 1}
 		var once sync.Once
 		db.asked = func() { once.Do(func() { db.add(1) }) }
@@ -97,7 +97,7 @@ func TestSchedulerNoLostWakeup(t *testing.T) {
 func TestSchedulerConcurrencyLimit(t *testing.T) {
 	for _, allowed := range []int{1, 2, 5} {
 		synctest.Test(t, func(t *testing.T) {
-			g := newCompactionScheduler()
+			g := newGranter()
 			db := &compactingDB{g: g, allowed: allowed}
 			g.Register(1, db)
 			for range 4 {
@@ -129,7 +129,7 @@ func TestSchedulerConcurrencyLimit(t *testing.T) {
 
 // manualScheduler issues grants only when the test triggers them.
 type manualScheduler struct {
-	*compactionScheduler
+	*granter
 	asked chan struct{}
 }
 
@@ -146,7 +146,7 @@ func (g manualScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 // Closing a Log cancels Reclaim, possibly while its compaction is waiting for a grant.
 func TestSchedulerAfterCanceledCompaction(t *testing.T) {
 	t.Parallel()
-	g := manualScheduler{newCompactionScheduler(), make(chan struct{}, 1)}
+	g := manualScheduler{newGranter(), make(chan struct{}, 1)}
 	opts := &pebble.Options{FS: vfs.NewMem(), DisableAutomaticCompactions: true}
 	opts.Experimental.CompactionScheduler = g
 	db, err := pebble.Open("db", opts)

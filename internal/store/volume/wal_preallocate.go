@@ -1,4 +1,4 @@
-package store
+package volume
 
 import (
 	"os"
@@ -6,8 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// logStepBytes is the preallocation increment of write-ahead log files.
-const logStepBytes = 4 << 20
+// WALStepBytes is the preallocation increment of write-ahead log files.
+const WALStepBytes = 4 << 20
 
 // logStepFS preallocates write-ahead log files incrementally. Pebble would preallocate a full
 // memtable's size for each file and keep several for recycling, so a Log with a few records would
@@ -18,7 +18,7 @@ const logStepBytes = 4 << 20
 // not write the inode.
 type logStepFS struct {
 	vfs.FS
-	v *volume
+	v *Volume
 }
 
 var _ vfs.FS = logStepFS{}
@@ -55,7 +55,7 @@ func (s logStepFS) asLogFile(f vfs.File, name string, err error) (vfs.File, erro
 // logFile is a write-ahead log file, written sequentially by one goroutine.
 type logFile struct {
 	vfs.File
-	v     *volume
+	v     *Volume
 	path  string // "" unless on the OS file system
 	end   int64  // bytes written
 	taken int64  // bytes allocated
@@ -70,7 +70,7 @@ func (*logFile) Preallocate(int64, int64) error { return nil }
 func (l *logFile) Write(p []byte) (int, error) {
 	if need := l.end + int64(len(p)); need > l.taken {
 		from := l.taken
-		step := l.v.scaled(logStepBytes, 16)
+		step := l.v.Scaled(WALStepBytes, 16)
 		l.taken = (need/step + 1) * step
 		// Both calls are only optimizations. If the disk is full, the write reports it.
 		_ = l.File.Preallocate(from, l.taken-from)

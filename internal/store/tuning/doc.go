@@ -1,0 +1,12 @@
+// Package tuning decides how Pebble lays out a store's data and when it compacts, so that the heap, the
+// open files and the time of Open stay bounded as the store grows. The values were chosen by
+// measurement; make scale checks them.
+//
+// Configure sets Pebble's static options. A BlobMerger counts the references from sstables to blob
+// files; a store with too many is fragmented, and its compactions then merge blob files. A Scheduler
+// starts Pebble's compactions, and in a fragmented store groups them into passes. Shrink scales all
+// units down for tests.
+//
+// The store forwards Pebble's events to the BlobMerger and the Scheduler. Those methods may be called
+// under Pebble's locks. A Scheduler runs one goroutine from pebble.Open until Unregister.
+package tuning

@@ -1,0 +1,50 @@
+package tuning
+
+import (
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/openfiles"
+)
+
+const (
+	// TableBytes is the target size of an sstable, including the values that it references.
+	TableBytes = 64 << 20
+	// largeTableLevel is the first level, counting only those in use, whose sstables are largeTableFactor
+	// times as large. It exists from about 70 GiB, where each file's heap and time in Open begin to matter.
+	largeTableLevel, largeTableFactor = 5, 4
+	// bottomLevel is the last level of the LSM tree.
+	bottomLevel = 6
+	// manifestBytes is the size above which Pebble starts a new manifest, once the changes outweigh the
+	// list of files. Open replays all changes.
+	manifestBytes = 4 << 20
+)
+
+// Configure sets the format, the sizes of files and levels, and the thresholds of compactions, for the
+// database of a BlobMerger. It fills in Pebble's defaults, so the file system and logger must be set.
+func Configure(o *pebble.Options, blobs *BlobMerger) {
+	k := blobs.shrink
+	o.FormatMajorVersion = pebble.FormatNewest
+	o.MemTableStopWritesThreshold = 4
+	o.MaxOpenFiles = int(k.StoreLimit(int64(openfiles.Tables())))
+	o.MaxManifestFileSize = k.StoreLimit(manifestBytes)
+	o.LBaseMaxBytes = k.StoreLimit(k.TableSize(TableBytes))
+	o.FlushSplitBytes = k.TableSize(2 * TableBytes)
+	// Free the space of range deletions from retention without waiting for a regular flush.
+	o.FlushDelayDeleteRange = 5 * time.Second
+	o.CompactionConcurrencyRange = func() (int, int) { return 1, 2 }
+	o.L0CompactionThreshold = 2
+	o.L0StopWritesThreshold = 1000
+	for i := range o.TargetFileSizes {
+		o.TargetFileSizes[i] = blobs.tableBytes
+		if i >= largeTableLevel {
+			o.TargetFileSizes[i] *= largeTableFactor
+		}
+	}
+	o.EnsureDefaults()
+	// Batches are either already compressed or intentionally uncompressed. The profile is a copy, because
+	// Pebble ignores a span policy's request to compress the index if it finds the address of its own.
+	uncompressed := *pebble.DBCompressionNone.Levels[0]
+	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.UniformDBCompressionSettings(&uncompressed) })
+}

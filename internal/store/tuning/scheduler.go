@@ -1,0 +1,66 @@
+package tuning
+
+import (
+	"context"
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// Scheduler is Pebble's compaction scheduler for one database. It starts no compaction between passes,
+// or while its owner holds them back.
+type Scheduler struct {
+	*granter
+	passes
+	blobs *BlobMerger
+	held  func() bool
+}
+
+var _ pebble.CompactionScheduler = (*Scheduler)(nil)
+
+// NewScheduler returns a Scheduler that starts no compaction while held returns true. After held has
+// become false, call UpdateGetAllowedWithoutPermission.
+func NewScheduler(blobs *BlobMerger, held func() bool) *Scheduler {
+	g := newGranter()
+	return &Scheduler{granter: g, passes: passes{flushesMax: blobs.shrink.StoreLimit(passFlushes), wake: g.wake}, blobs: blobs, held: held}
+}
+
+// Register starts scheduling for a database.
+func (s *Scheduler) Register(n int, db pebble.DBForCompaction) { s.granter.Register(n, heldDB{db, s}) }
+
+// Running reports whether a compaction is running.
+func (s *Scheduler) Running() bool { return s.running.Load() > 0 }
+
+// Idle reports whether no compaction is running or ready to start.
+func (s *Scheduler) Idle() bool {
+	waiting, _ := s.db.GetWaitingCompaction()
+	return !waiting && !s.Running()
+}
+
+// Compact compacts the keys from one key to another, inclusive. Pebble runs a manual compaction only after
+// the automatic ones, so a pass lasts as long as the call.
+func (s *Scheduler) Compact(ctx context.Context, db *pebble.DB, from, to []byte) error {
+	waiting, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer s.addManual(cancel)()
+	err := db.Compact(waiting, from, to, false)
+	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		return context.Cause(waiting)
+	}
+	return err
+}
+
+// heldDB hides the compactions that must not start yet.
+type heldDB struct {
+	pebble.DBForCompaction
+	s *Scheduler
+}
+
+// GetWaitingCompaction reports whether a compaction can run.
+func (d heldDB) GetWaitingCompaction() (bool, pebble.WaitingCompaction) {
+	if d.s.held() {
+		return false, pebble.WaitingCompaction{}
+	}
+	waiting, c := d.DBForCompaction.GetWaitingCompaction()
+	return d.s.admit(d.s.blobs.Fragmented(), waiting, d.s.Running()), c
+}

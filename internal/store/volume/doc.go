@@ -1,0 +1,17 @@
+// Package volume keeps a store from filling its file system. Writes have four priorities:
+//
+//   - Records are rejected while less than the headroom is free.
+//   - Tombstones and copies of jobs can use the headroom and half of the reserve. They leave the rest to what
+//     frees their space: compaction, and the outcomes of jobs.
+//   - Internal writes, such as committed offsets and compactions, can use the headroom and most of the reserve.
+//   - All other writes, such as deletions, flushes and Raft's state, can use everything.
+//
+// An admission costs a few atomic operations. The file system is asked again when the writes
+// since the last probe have used their allowance, or after probeInterval.
+//
+// The headroom is free space that records must leave. The reserve is space that the store has
+// allocated in files, and releases when a write fails for lack of space; see Volume.ReserveFS. A WAL
+// limits the space of Pebble's write-ahead log. RemoveObsolete frees space before Pebble opens.
+//
+// The package starts no goroutines. A probe runs on the goroutine of the call that needs it.
+package volume

@@ -1,0 +1,269 @@
+package volume
+
+import (
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/statelog"
+)
+
+const (
+	// memTablesPerHeadroom sizes the headroom: four memtables can wait for a flush, and their
+	// write-ahead logs take as much again.
+	memTablesPerHeadroom = 8
+	// On a small volume the headroom is 1/headroomShare of its size.
+	headroomShare = 16
+	// The lower bounds of the headroom, regardless of the memtable size.
+	minSmallHeadroom, minLargeHeadroom = 2 << 20, 128 << 20
+	// minReserveBytes is the reserve of an empty store.
+	minReserveBytes = 1 << 20
+	// ProbeInterval is how long a measurement of the free space is trusted.
+	ProbeInterval = time.Second
+)
+
+// Options configure a Volume.
+type Options struct {
+	FS     vfs.FS
+	Dir    string // the data directory, which exists
+	Logger *slog.Logger
+	Clock  base.Clock // paces log messages
+	// Guard enables the reserve and the rejection of writes.
+	Guard bool
+	// MemTableBytes is the size of a memtable that the store would like; see Volume.MemTableBytes.
+	MemTableBytes int64
+}
+
+// Volume is the free space of a data directory. All methods may be called concurrently.
+type Volume struct {
+	fs     vfs.FS
+	dir    string
+	faults *statelog.Log
+	// headroom is 0 if nothing is rejected or reserved, as on a file system that reports no size.
+	headroom      int64
+	opened        time.Time
+	reclaimSignal chan struct{} // capacity 1; see News
+
+	state     atomic.Pointer[Usage]
+	allowance atomic.Int64 // bytes that can be admitted before the next probe
+	inFlight  atomic.Int64 // bytes that are admitted and not written yet
+	// logged counts the bytes written to the write-ahead log, and flushed those of them that are in tables.
+	logged, flushed atomic.Int64
+	// dbBytes plus logged estimates the size of the database, without the value log.
+	dbBytes atomic.Int64
+	idle    stopwatch // runs while no commit is in progress
+
+	mu      sync.Mutex // taken under Pebble's locks, so its holder must not call Pebble
+	reserve reserve
+	aged    time.Duration // the idle time at which inFlight was last aged
+}
+
+// Priority is that of a write which can be rejected; see the package documentation.
+type Priority int8
+
+// The priorities, the lowest first.
+const (
+	PriorityRecords Priority = iota
+	PriorityLow
+	PriorityInternal
+)
+
+// Usage is the result of a probe. Free and Spare are math.MaxInt64 until the first one.
+type Usage struct {
+	Free  int64 // without the reserve and the admitted bytes
+	Total int64 // the size of the volume; 0 if unknown
+	Spare int64 // bytes available to internal writes
+	// Depleted reports that the reserve is smaller than it should be.
+	Depleted bool
+	Full     *DiskFullError // why records are rejected, or nil
+	Changed  chan struct{}  // closed when Full changes between nil and not nil
+
+	at     time.Duration // since Volume.opened
+	keep   int64         // the part of the reserve that internal writes must leave
+	margin int64         // the part of Spare that PriorityLow must leave
+}
+
+// New measures the volume. The reserve is created by the first probe.
+func New(o Options) *Volume {
+	v := &Volume{fs: o.FS, dir: o.Dir, faults: statelog.New(o.Logger, o.Clock), opened: time.Now(), reclaimSignal: make(chan struct{}, 1)}
+	v.reserve = reserve{fs: o.FS, dir: o.Dir}
+	v.idle.resume()
+	v.state.Store(&Usage{Free: math.MaxInt64, Spare: math.MaxInt64, Changed: make(chan struct{})})
+	if !o.Guard {
+		return v
+	}
+	u, err := o.FS.GetDiskUsage(o.Dir)
+	if err != nil || u.TotalBytes == 0 {
+		return v
+	}
+	v.headroom = min(max(memTablesPerHeadroom*o.MemTableBytes, minLargeHeadroom), max(int64(u.TotalBytes/headroomShare), minSmallHeadroom))
+	v.reserve.fileBytes = v.headroom / reserveFiles
+	return v
+}
+
+// Headroom returns the free space below which records are rejected, or 0 if the volume is not guarded.
+func (v *Volume) Headroom() int64 { return v.headroom }
+
+// MemTableBytes lowers the size of a memtable if it is too large for the volume.
+func (v *Volume) MemTableBytes(wanted int64) int64 { return v.Scaled(wanted, memTablesPerHeadroom) }
+
+// Scaled returns bytes, or 1/share of the headroom if that is less.
+func (v *Volume) Scaled(bytes, share int64) int64 {
+	if v.headroom == 0 {
+		return bytes
+	}
+	return min(bytes, v.headroom/share)
+}
+
+// Usage returns the result of the last probe.
+func (v *Volume) Usage() Usage { return *v.state.Load() }
+
+// Full reports whether records were rejected at the last probe.
+func (v *Volume) Full() bool { return v.state.Load().Full != nil }
+
+// Probe measures the free space now.
+func (v *Volume) Probe() Usage { return *v.probe(0) }
+
+// Stale reports whether the last probe should be repeated.
+func (v *Volume) Stale() bool { return v.headroom > 0 && v.stale(v.state.Load()) }
+
+// TryProbe probes, unless a probe is in progress: its disk may hang.
+func (v *Volume) TryProbe() {
+	if v.mu.TryLock() {
+		defer v.mu.Unlock()
+		v.probeLocked(0)
+	}
+}
+
+func (v *Volume) stale(st *Usage) bool {
+	return st.Full != nil || v.allowance.Load() < 0 || time.Since(v.opened)-st.at >= ProbeInterval
+}
+
+// Admit returns a *DiskFullError if the volume has no space for a write.
+func (v *Volume) Admit(bytes int64, p Priority) error {
+	if v.headroom == 0 {
+		return nil
+	}
+	v.allowance.Add(-bytes)
+	st := v.state.Load()
+	if v.stale(st) {
+		st = v.probe(bytes)
+	}
+	need := 2 * bytes // in the write-ahead log and in a table
+	if p == PriorityLow {
+		need += st.margin
+	}
+	switch {
+	case p == PriorityRecords && st.Full != nil:
+		return st.Full
+	case p == PriorityRecords && need > st.Free:
+		return &DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: need}
+	case need > st.Spare:
+		return &DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: st.Free + need - st.Spare}
+	}
+	v.inFlight.Add(bytes)
+	return nil
+}
+
+func (v *Volume) probe(next int64) *Usage {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.probeLocked(next)
+}
+
+// probeLocked measures the free space and sizes the reserve, before a write of next bytes.
+func (v *Volume) probeLocked(next int64) *Usage {
+	old := v.state.Load()
+	st := *old
+	st.at = time.Since(v.opened)
+	// A store needs no more space for recovery than it takes to rewrite its database.
+	target := min(v.headroom, minReserveBytes+2*(v.dbBytes.Load()+v.logged.Load()+next))
+	v.allowance.Store(target / 16)
+	defer v.state.Store(&st)
+	u, err := v.fs.GetDiskUsage(v.dir)
+	if err != nil {
+		v.faults.Begin(slog.LevelWarn, "usage", "", err, "free disk space is unknown; using the last measurement", "dir", v.dir)
+		st.Total = 0
+		return &st
+	}
+	v.faults.End("usage")
+	free, err := v.reserve.resize(target, int64(u.AvailBytes))
+	if err != nil {
+		v.faults.Begin(slog.LevelWarn, "reserve", "", err, "disk space cannot be reserved", "dir", v.dir)
+	} else if !v.reserve.unsupported {
+		v.faults.End("reserve")
+	}
+	st.Free, st.Total = max(0, free-v.inFlightLocked()), int64(u.TotalBytes)
+	st.keep, st.margin = v.logged.Load()-v.flushed.Load()+target/4, target/4
+	st.Spare = free + v.reserve.bytes() - st.keep - v.inFlight.Load()
+	st.Depleted = v.reserve.bytes() < target
+
+	resume := v.headroom + v.headroom/4 // above the threshold, so that the state does not flap
+	if st.Full = nil; st.Free < v.headroom || old.Full != nil && st.Free < resume {
+		st.Full = &DiskFullError{Dir: v.dir, FreeBytes: st.Free, NeededBytes: resume}
+	}
+	if (st.Full == nil) == (old.Full == nil) {
+		return &st
+	}
+	if st.Full != nil {
+		v.faults.Begin(slog.LevelError, "full", "", st.Full, "disk full; records are rejected", "dir", v.dir)
+		v.Notify()
+	} else {
+		v.faults.End("full")
+	}
+	st.Changed = make(chan struct{})
+	v.state.Store(&st)
+	close(old.Changed)
+	return &st
+}
+
+// inFlightLocked returns the admitted bytes that are still to be written. Some never are, such as
+// duplicates and proposals that Raft drops, so the count halves with every ProbeInterval of idle time.
+// Time spent in commits does not count: on a slow disk the admitted bytes wait behind them.
+func (v *Volume) inFlightLocked() int64 {
+	n := v.inFlight.Load()
+	intervals := (v.idle.elapsed() - v.aged) / ProbeInterval
+	v.aged += intervals * ProbeInterval
+	left := n >> min(intervals, 63)
+	v.inFlight.Add(left - n)
+	return left
+}
+
+// CommitsBegan records that commits are in progress, behind which admitted bytes may wait. Its calls
+// alternate with those of CommitsEnded.
+func (v *Volume) CommitsBegan() { v.idle.pause() }
+
+// CommitsEnded records that no commit is in progress.
+func (v *Volume) CommitsEnded() { v.idle.resume() }
+
+// written records that admitted bytes have reached the file system.
+func (v *Volume) written(bytes int64) {
+	for {
+		n := v.inFlight.Load()
+		if n == 0 || v.inFlight.CompareAndSwap(n, max(0, n-bytes)) {
+			return
+		}
+	}
+}
+
+// SetDatabaseBytes records the size of the database, which determines that of the reserve.
+func (v *Volume) SetDatabaseBytes(bytes int64) {
+	v.dbBytes.Store(bytes - v.logged.Load())
+	v.allowance.Store(-1)
+}
+
+// News returns a channel that is signaled when space should be reclaimed. It supports one receiver.
+func (v *Volume) News() <-chan struct{} { return v.reclaimSignal }
+
+// Notify signals News. It does not block.
+func (v *Volume) Notify() {
+	select {
+	case v.reclaimSignal <- struct{}{}:
+	default:
+	}
+}

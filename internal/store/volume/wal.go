@@ -1,0 +1,143 @@
+package volume
+
+import (
+	"errors"
+	"io/fs"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// emptyWALName is the name of an empty file until it replaces a file of the write-ahead log.
+const emptyWALName = "EMPTY-WAL"
+
+func isWALFile(name string) bool { return strings.HasSuffix(name, ".log") }
+
+// WAL limits the space that Pebble's write-ahead log takes. All methods may be called concurrently.
+type WAL struct {
+	fs *walFS
+	v  *Volume
+	// rotated is Volume.logged when the newest file began, and flushing when the running flush's last
+	// memtable ended.
+	rotated, flushing atomic.Int64
+	shrunk            atomic.Int64 // Volume.logged at the last Shrink
+}
+
+// NewWAL returns the WAL of a database on fsys.
+func NewWAL(v *Volume, fsys vfs.FS) *WAL {
+	return &WAL{fs: &walFS{FS: fsys, emptied: make(map[string]struct{})}, v: v}
+}
+
+// FS returns the file system that Pebble must use.
+func (w *WAL) FS() vfs.FS { return logStepFS{w.fs, w.v} }
+
+// Created records that Pebble has begun a file. With FlushBegan and FlushEnded, it tracks how much of
+// the log is not flushed yet.
+func (w *WAL) Created() { w.rotated.Store(w.Written()) }
+
+// FlushBegan records the start of a flush.
+func (w *WAL) FlushBegan() { w.flushing.Store(w.rotated.Load()) }
+
+// FlushEnded records the end of a flush.
+func (w *WAL) FlushEnded() { w.v.flushed.Store(w.flushing.Load()) }
+
+// Written returns the bytes written to the log since Open.
+func (w *WAL) Written() int64 { return w.v.logged.Load() }
+
+// Shrinkable returns the bytes written since the last Shrink, which bound what the next can free.
+func (w *WAL) Shrinkable() int64 { return w.Written() - w.shrunk.Load() }
+
+// Shrink frees the space of the log, given a function that flushes the memtables. It takes two passes,
+// because the flush of the first reuses a file that is not empty yet.
+func (w *WAL) Shrink(flush func() error) error {
+	w.shrunk.Store(w.Written())
+	if err := w.emptyFiles(flush); err != nil {
+		return err
+	}
+	return w.emptyFiles(flush)
+}
+
+// emptyFiles flushes, which makes every existing file of the log obsolete, and empties those files.
+func (w *WAL) emptyFiles(flush func() error) error {
+	names, err := w.fs.List(w.v.dir)
+	if err != nil {
+		return err
+	}
+	if err := flush(); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if isWALFile(name) {
+			if err := w.fs.empty(w.fs.PathJoin(w.v.dir, name)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// DatabaseBytes returns the size of Pebble's files. Pebble counts emptied files at their former size.
+func (w *WAL) DatabaseBytes(m *pebble.Metrics) uint64 {
+	// Pebble v2.1.7 starts Local.LiveSize at zero on Open, so it wraps around when older blob files are deleted.
+	bytes := m.DiskSpaceUsage() - m.BlobFiles.Local.LiveSize + m.BlobFiles.LiveSize
+	return bytes - m.WAL.ObsoletePhysicalSize + min(m.WAL.ObsoletePhysicalSize, uint64(w.Shrinkable()))
+}
+
+// walFS can empty obsolete write-ahead log files, of which Pebble keeps five for recycling.
+type walFS struct {
+	vfs.FS
+
+	mu      sync.Mutex // held while a file is emptied, reused or removed
+	emptied map[string]struct{}
+}
+
+var _ vfs.FS = (*walFS)(nil)
+
+// ReuseForWrite renames a file and opens it for writing.
+func (w *walFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delete(w.emptied, oldname)
+	return w.FS.ReuseForWrite(oldname, newname, category)
+}
+
+// Remove removes a file.
+func (w *walFS) Remove(name string) error {
+	if isWALFile(name) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		delete(w.emptied, name)
+	}
+	return w.FS.Remove(name)
+}
+
+// Unwrap returns the underlying file system.
+func (w *walFS) Unwrap() vfs.FS { return w.FS }
+
+// empty replaces an obsolete file by an empty one. Pebble, and a checkpoint in progress, still find the name.
+func (w *walFS) empty(name string) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if _, ok := w.emptied[name]; ok {
+		return nil
+	}
+	if _, err := w.FS.Stat(name); errors.Is(err, fs.ErrNotExist) {
+		return nil // reused or removed since it was listed
+	}
+	temp := w.PathJoin(w.PathDir(name), emptyWALName)
+	f, err := w.FS.Create(temp, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	if err := f.Close(); err != nil {
+		return err
+	}
+	if err := w.FS.Rename(temp, name); err != nil {
+		return err
+	}
+	w.emptied[name] = struct{}{}
+	return nil
+}
