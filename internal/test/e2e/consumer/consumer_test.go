@@ -24,7 +24,7 @@ func TestPoll(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"0:2=c", "1:0=x"}, fixture.Values(rs))
 	require.Equal(t, "t", rs[0].Topic)
-	require.Equal(t, map[leat.TopicPartition]int64{{"t", 0}: 0, {"t", 1}: 0}, c.Lag())
+	require.Equal(t, map[leat.TopicPartition]int64{{Topic: "t", Partition: 0}: 0, {Topic: "t", Partition: 1}: 0}, c.Lag())
 
 	got := make(chan []string)
 	go func() {

@@ -45,7 +45,7 @@ func TestConsumerDiscoversNewPartitions(t *testing.T) {
 				got = got[1:]
 			}
 			require.ElementsMatch(t, []string{"1:0=a", "1:1=b", "2:0=c"}, got)
-			require.Equal(t, []leat.TopicPartition{{"t", 0}}, named.Assignment(), "explicitly assigned partitions do not change")
+			require.Equal(t, []leat.TopicPartition{{Topic: "t", Partition: 0}}, named.Assignment(), "explicitly assigned partitions do not change")
 		})
 	}
 }

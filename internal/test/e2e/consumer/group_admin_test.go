@@ -46,7 +46,7 @@ func TestGroupAdmin(t *testing.T) {
 	fixture.Produce(t, l, "u", 0, "x", "y")
 	g := fixture.JoinGroup(t, l, "g", []string{"t"}, leat.WithClientID("me"), leat.WithAssignor(leat.Range), leat.WithAutoCommit(0))
 	_ = fixture.Collect(t, g, 2)
-	require.NoError(t, g.CommitOffsets(ctx, map[leat.TopicPartition]leat.OffsetAndMetadata{{"t", 0}: {Offset: 1, LeaderEpoch: 0, Metadata: "note"}}))
+	require.NoError(t, g.CommitOffsets(ctx, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t", Partition: 0}: {Offset: 1, LeaderEpoch: 0, Metadata: "note"}}))
 
 	groups, err := l.Groups(ctx)
 	require.NoError(t, err)
@@ -75,7 +75,7 @@ func TestGroupAdmin(t *testing.T) {
 		{TopicPartition: leat.TopicPartition{Topic: "t", Partition: 0}, Committed: 1, Metadata: "note", HighWatermark: 3, Lag: 2, Member: g.MemberID()},
 		{TopicPartition: leat.TopicPartition{Topic: "t", Partition: 1}, Committed: -1, Member: g.MemberID()},
 	}, lags)
-	require.Equal(t, map[leat.TopicPartition]int64{{"t", 0}: 1, {"t", 1}: 0}, g.Lag(), "from the position")
+	require.Equal(t, map[leat.TopicPartition]int64{{Topic: "t", Partition: 0}: 1, {Topic: "t", Partition: 1}: 0}, g.Lag(), "from the position")
 
 	// Admin calls cannot change offsets while the group has members.
 	_, err = l.ResetGroupOffsets(ctx, "g", leat.Earliest)
@@ -83,7 +83,7 @@ func TestGroupAdmin(t *testing.T) {
 	var ge *leat.GroupError
 	require.ErrorAs(t, err, &ge)
 	require.Equal(t, "g", ge.Group)
-	require.ErrorIs(t, l.SetGroupOffsets(ctx, "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{"t", 0}: {}}), leat.ErrGroupNotEmpty)
+	require.ErrorIs(t, l.SetGroupOffsets(ctx, "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t", Partition: 0}: {}}), leat.ErrGroupNotEmpty)
 	require.ErrorIs(t, l.DeleteGroup(ctx, "g"), leat.ErrGroupNotEmpty)
 	require.ErrorIs(t, l.DeleteGroupOffsets(ctx, "g", parts("t", 0)...), leat.ErrGroupSubscribed)
 	require.Equal(t, 1, l.Metrics().GroupMembers)
@@ -94,11 +94,11 @@ func TestGroupAdmin(t *testing.T) {
 
 	at, err := l.ResetGroupOffsets(ctx, "g", leat.AtOffset(99))
 	require.NoError(t, err)
-	require.Equal(t, map[leat.TopicPartition]leat.Offset{{"t", 0}: 3, {"t", 1}: 0}, mergeOffsets(at, map[leat.TopicPartition]leat.Offset{{"t", 1}: 0}))
+	require.Equal(t, map[leat.TopicPartition]leat.Offset{{Topic: "t", Partition: 0}: 3, {Topic: "t", Partition: 1}: 0}, mergeOffsets(at, map[leat.TopicPartition]leat.Offset{{Topic: "t", Partition: 1}: 0}))
 	at, err = l.ResetGroupOffsets(ctx, "g", leat.Latest, "t", "u")
 	require.NoError(t, err)
-	require.Equal(t, map[leat.TopicPartition]leat.Offset{{"t", 0}: 3, {"t", 1}: 0, {"u", 0}: 2}, at)
-	require.NoError(t, l.SetGroupOffsets(ctx, "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{"u", 0}: {Offset: 1, Metadata: "from u"}}))
+	require.Equal(t, map[leat.TopicPartition]leat.Offset{{Topic: "t", Partition: 0}: 3, {Topic: "t", Partition: 1}: 0, {Topic: "u", Partition: 0}: 2}, at)
+	require.NoError(t, l.SetGroupOffsets(ctx, "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "u", Partition: 0}: {Offset: 1, Metadata: "from u"}}))
 	require.ErrorIs(t, l.DeleteGroupOffsets(ctx, "g", parts("nope", 0)...), leat.ErrUnknownTopic)
 	require.NoError(t, l.DeleteGroupOffsets(ctx, "g", parts("t", 0, 1)...))
 
@@ -106,7 +106,7 @@ func TestGroupAdmin(t *testing.T) {
 	l = fixture.Open(t, leat.Config{Dir: dir})
 	offsets, err := l.GroupOffsets(ctx, "g")
 	require.NoError(t, err)
-	require.Equal(t, map[leat.TopicPartition]leat.OffsetAndMetadata{{"u", 0}: {Offset: 1, Metadata: "from u"}}, offsets)
+	require.Equal(t, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "u", Partition: 0}: {Offset: 1, Metadata: "from u"}}, offsets)
 	require.NoError(t, l.DeleteGroup(ctx, "g"))
 	require.ErrorIs(t, l.DeleteGroup(ctx, "g"), leat.ErrUnknownGroup)
 	groups, err = l.Groups(ctx)
@@ -181,7 +181,7 @@ func TestGroupBadInput(t *testing.T) {
 	err = g.CommitOffsets(ctx, map[leat.TopicPartition]leat.OffsetAndMetadata{tp: {Offset: -1}})
 	var oe *leat.OffsetError
 	require.ErrorAs(t, err, &oe)
-	require.ErrorIs(t, g.CommitOffsets(ctx, map[leat.TopicPartition]leat.OffsetAndMetadata{{"t", 7}: {}}), leat.ErrNotAssigned)
+	require.ErrorIs(t, g.CommitOffsets(ctx, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t", Partition: 7}: {}}), leat.ErrNotAssigned)
 	g.Mark(leat.Record{Topic: "t", Offset: 1 << 40}, leat.Record{Topic: "nope"}, leat.Record{Topic: "t", Partition: -1}, leat.Record{Topic: "t", Offset: -5})
 	require.NoError(t, g.Commit(ctx))
 	committed, err := g.Committed(ctx)
@@ -194,7 +194,7 @@ func TestGroupBadInput(t *testing.T) {
 	_, err = p.ProduceSync(ctx, leat.Record{Topic: offsetsTopic, Key: []byte("k")})
 	require.ErrorIs(t, err, leat.ErrInvalidName)
 	require.NoError(t, p.Close())
-	require.ErrorIs(t, l.SetGroupOffsets(ctx, "h", map[leat.TopicPartition]leat.OffsetAndMetadata{{"nope", 0}: {}}), leat.ErrUnknownTopic)
+	require.ErrorIs(t, l.SetGroupOffsets(ctx, "h", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "nope", Partition: 0}: {}}), leat.ErrUnknownTopic)
 	_, err = l.ResetGroupOffsets(ctx, "h", nil, "t")
 	require.ErrorIs(t, err, leat.ErrInvalidConfig)
 	_, err = l.ResetGroupOffsets(ctx, "h", leat.Latest, "nope")

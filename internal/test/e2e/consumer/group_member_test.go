@@ -151,7 +151,7 @@ func TestGroupMemberFenced(t *testing.T) {
 	require.Equal(t, parts("t", 0), lost.Partitions)
 	require.Empty(t, g.Assignment())
 	g.Mark(rs...)
-	require.ErrorIs(t, g.CommitOffsets(t.Context(), map[leat.TopicPartition]leat.OffsetAndMetadata{{"t", 0}: {Offset: 1}}), leat.ErrMemberLost)
+	require.ErrorIs(t, g.CommitOffsets(t.Context(), map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t", Partition: 0}: {Offset: 1}}), leat.ErrMemberLost)
 
 	_, err = g.Poll(t.Context(), 0)
 	require.ErrorIs(t, err, leat.ErrMemberLost)
@@ -279,7 +279,7 @@ func TestGroupCallbackPanics(t *testing.T) {
 	require.EqualError(t, g.Close(), "leat: OnRevoked function panicked: mine")
 	committed, err := l.GroupOffsets(t.Context(), "g")
 	require.NoError(t, err)
-	require.Equal(t, map[leat.TopicPartition]leat.OffsetAndMetadata{{"t", 0}: {Offset: 1}}, committed, "the member still left gracefully")
+	require.Equal(t, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t", Partition: 0}: {Offset: 1}}, committed, "the member still left gracefully")
 	d, err := l.DescribeGroup(t.Context(), "g")
 	require.NoError(t, err)
 	require.Empty(t, d.Members)
@@ -303,11 +303,11 @@ func TestLogCloseEndsMembers(t *testing.T) {
 	for len(seen) < 4 || slices.ContainsFunc(parts("t", 0, 1, 2, 3), func(tp leat.TopicPartition) bool { return seen[tp] != 2 }) {
 		select {
 		case r := <-got[0]:
-			seen[leat.TopicPartition{r.Topic, r.Partition}] = r.Offset + 1
+			seen[leat.TopicPartition{Topic: r.Topic, Partition: r.Partition}] = r.Offset + 1
 		case r := <-got[1]:
-			seen[leat.TopicPartition{r.Topic, r.Partition}] = r.Offset + 1
+			seen[leat.TopicPartition{Topic: r.Topic, Partition: r.Partition}] = r.Offset + 1
 		case r := <-got[2]:
-			seen[leat.TopicPartition{r.Topic, r.Partition}] = r.Offset + 1
+			seen[leat.TopicPartition{Topic: r.Topic, Partition: r.Partition}] = r.Offset + 1
 		case <-fixture.Context(t).Done():
 			t.Fatal("timed out")
 		}

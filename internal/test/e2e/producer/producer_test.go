@@ -122,9 +122,7 @@ func BenchmarkProduceAsync(b *testing.B) {
 func BenchmarkProduceSync(b *testing.B) {
 	for _, writers := range []int{1, 64} {
 		b.Run(fmt.Sprint(writers), func(b *testing.B) {
-			l, err := leat.Open(b.Context(), leat.Config{Dir: b.TempDir()})
-			require.NoError(b, err)
-			defer l.Close()
+			l := fixture.Open(b, leat.Config{Dir: b.TempDir()})
 			fixture.CreateTopic(b, l, "t", leat.TopicConfig{Partitions: 6})
 			p, err := l.NewProducer()
 			require.NoError(b, err)
@@ -205,8 +203,7 @@ func TestCallbacksMayPanicAndCallBackIn(t *testing.T) {
 
 func TestLingerBatchesRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, err := leat.Open(t.Context(), leat.Config{InMemory: true})
-		require.NoError(t, err)
+		l := fixture.Open(t, leat.Config{})
 		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 		p, err := l.NewProducer(leat.WithLinger(10 * time.Millisecond))
 		require.NoError(t, err)
