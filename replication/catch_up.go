@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// catchUpRoundBytes limits the entries in flight to one peer, across all shards. A round is sent
+	// catchUpBurstBytes limits the entries in flight to one peer, across all shards. A burst is sent
 	// in messages of catchUpMessageBytes, so that the follower writes while the leader reads.
-	catchUpRoundBytes   = 8 << 20
+	catchUpBurstBytes   = 8 << 20
 	catchUpMessageBytes = 1 << 20
 	// barrierIndex and the indexes above it are in no log. A follower rejects a message that refers
 	// to one and echoes the index, after it has responded to all earlier messages.
@@ -46,13 +46,13 @@ type catchUp struct {
 
 	// Guarded by all.mu.
 	barrier    uint64 // index of the last barrier sent
-	backlogged bool   // the follower's unapplied entries exceed a round
+	backlogged bool   // the follower's unapplied entries exceed a burst
 	lost       bool   // the follower's log ends before the index that it acknowledged
 
 	synced bool // nothing is in flight; owned by run
 }
 
-// run sends rounds until the follower is close to the leader, and then returns it to dragonboat.
+// run sends bursts until the follower is close to the leader, and then returns it to dragonboat.
 func (c *catchUp) run() {
 	defer c.cancel()
 	l := c.all.joinLane(c.addr)
@@ -71,7 +71,7 @@ func (c *catchUp) run() {
 		}
 		var done bool
 		var err error
-		progressed, done, err = c.round(l)
+		progressed, done, err = c.burst(l)
 		if c.ctx.Err() != nil {
 			return
 		}
@@ -83,15 +83,15 @@ func (c *catchUp) run() {
 			return
 		}
 		select {
-		case <-c.heard: // predates the end of the round
+		case <-c.heard: // predates the end of the burst
 		default:
 		}
 	}
 }
 
-// round sends up to catchUpRoundBytes and waits until the follower has stored or dropped them. done
-// reports that it has all the entries that were applied when the round began, or has lost its log.
-func (c *catchUp) round(l *lane) (progressed, done bool, err error) {
+// burst sends up to catchUpBurstBytes and waits until the follower has stored or dropped them. done
+// reports that it has all the entries that were applied when the burst began, or has lost its log.
+func (c *catchUp) burst(l *lane) (progressed, done bool, err error) {
 	if !c.synced {
 		if err := c.probe(l); err != nil {
 			return false, false, err
@@ -103,7 +103,7 @@ func (c *catchUp) round(l *lane) (progressed, done bool, err error) {
 	defer l.release()
 	from, backlogged, lost := c.position()
 	if lost {
-		// It would reject every round. Once dragonboat knows the acknowledged index, its heartbeats
+		// It would reject every burst. Once dragonboat knows the acknowledged index, its heartbeats
 		// fail the follower's node; see Node.checkMessage.
 		return false, true, nil
 	}
@@ -182,7 +182,7 @@ func (c *catchUp) await(barrier uint64) error {
 	return nil
 }
 
-// sendEntries sends the committed entries (from, end], or a round's worth of them.
+// sendEntries sends the committed entries (from, end], or a burst's worth of them.
 func (c *catchUp) sendEntries(l *lane, from, end uint64) error {
 	m := pb.Message{LogIndex: from, Commit: end}
 	if from > 0 {
@@ -192,7 +192,7 @@ func (c *catchUp) sendEntries(l *lane, from, end uint64) error {
 		}
 		m.LogTerm = previous[0].Term
 	}
-	for sent := 0; sent < catchUpRoundBytes && m.LogIndex < end; sent += m.SizeUpperLimit() {
+	for sent := 0; sent < catchUpBurstBytes && m.LogIndex < end; sent += m.SizeUpperLimit() {
 		entries, err := c.read(m.LogIndex+1, end)
 		if err != nil {
 			return err
@@ -279,7 +279,7 @@ func (c *catchUp) response(t pb.MessageType, index uint64) pb.Message {
 func (c *catchUp) observeLocked(m *pb.Message, progressed bool) {
 	switch {
 	case m.Type == pb.RateLimit:
-		c.backlogged = m.Hint > catchUpRoundBytes
+		c.backlogged = m.Hint > catchUpBurstBytes
 	case m.Reject && m.LogIndex == c.barrier:
 		c.lost = m.Hint < c.follower.acked // a rejection has the follower's last index
 		select {
@@ -300,9 +300,9 @@ func (c *catchUp) wake() {
 }
 
 // lane is the connection that the catchUps to one peer share. It is separate from dragonboat's, so
-// that heartbeats and other shards' entries do not queue behind a round.
+// that heartbeats and other shards' entries do not queue behind a burst.
 type lane struct {
-	turn  chan struct{} // capacity 1; held for a round
+	turn  chan struct{} // capacity 1; held for a burst
 	conn  *messageConn  // guarded by turn; nil until needed
 	users int           // guarded by followers.mu
 }

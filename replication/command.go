@@ -26,8 +26,8 @@ import (
 //	                  | producer id i64 | producer epoch i16 |
 //	                  | length of the conditions u32 | the conditions, as store.UpdateConditions |
 //	                  | the record batch, if any; producer id and epoch are used only without one |
-//	share round:      | kind 10 u8 | version u8 | partition u64 | leader epoch i32 |
-//	                  | one part from store.EncodeRound ... |
+//	share step:      | kind 10 u8 | version u8 | partition u64 | leader epoch i32 |
+//	                  | one part from store.EncodeStep ... |
 //
 // The batch of an append is stored with its partition, not in the Raft log. splitAppend locates the
 // batch by this layout, also in logs written by earlier releases, so the layout of an append can
@@ -82,7 +82,7 @@ type command struct {
 	lastRecord    bool
 	conditions    []byte // aliases the decoded buffer
 
-	round []byte // set for kindShare; aliases the decoded buffer
+	step []byte // set for kindShare; aliases the decoded buffer
 }
 
 // appendTo appends the encoded command to b.
@@ -119,7 +119,7 @@ func (c *command) appendTo(b []byte) []byte {
 	case kindTrim:
 		b = binary.BigEndian.AppendUint64(b, uint64(c.offset))
 	case kindShare:
-		b = append(binary.BigEndian.AppendUint32(b, uint32(c.epoch)), c.round...)
+		b = append(binary.BigEndian.AppendUint32(b, uint32(c.epoch)), c.step...)
 	}
 	return b
 }
@@ -190,7 +190,7 @@ func decodeCommand(b []byte) (command, error) {
 		c.offset = base.Offset(d.Uint64())
 	case kindShare:
 		c.epoch = base.LeaderEpoch(d.Uint32())
-		c.round = d.Rest()
+		c.step = d.Rest()
 	}
 	return c, d.Finish()
 }

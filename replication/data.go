@@ -200,12 +200,12 @@ func (s *DataShard) Trim(ctx context.Context, id base.PartitionID, to base.Offse
 	return s.run(ctx, &command{kind: kindTrim, partition: id, offset: to})
 }
 
-// WriteShare stores a round of a share group in a partition, and blocks until it is durable on a quorum
-// and readable on this node. The round must have operations, and all nodes must support share groups.
+// WriteShare stores a step of a share group in a partition, and blocks until it is durable on a quorum
+// and readable on this node. The step must have operations, and all nodes must support share groups.
 // The rejections are queue.ErrStale, store.ErrUnknownPartition and, for a fenced epoch, ErrNotLeader.
 func (s *DataShard) WriteShare(ctx context.Context, id base.PartitionID, epoch base.LeaderEpoch, group string, w queue.Write) error {
-	for _, part := range store.EncodeRound(group, w) {
-		_, err := s.run(ctx, &command{kind: kindShare, partition: id, epoch: epoch, round: part})
+	for _, part := range store.EncodeStep(group, w) {
+		_, err := s.run(ctx, &command{kind: kindShare, partition: id, epoch: epoch, step: part})
 		if errors.Is(err, errFenced) {
 			return &NotLeaderError{Shard: s.id}
 		} else if err != nil {
@@ -215,7 +215,7 @@ func (s *DataShard) WriteShare(ctx context.Context, id base.PartitionID, epoch b
 	return nil
 }
 
-// Fence makes the shard reject later appends and rounds with a lower leader epoch with ErrNotLeader, so
+// Fence makes the shard reject later appends and steps with a lower leader epoch with ErrNotLeader, so
 // that a former leader's in-flight proposals have no effect. Fence also acts as a Barrier.
 func (s *DataShard) Fence(ctx context.Context, epoch base.LeaderEpoch) error {
 	_, err := s.run(ctx, &command{kind: kindFence, epoch: epoch})

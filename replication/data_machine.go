@@ -147,7 +147,7 @@ func (m *dataMachine) applyOne(a *store.Apply, e *statemachine.Entry) (statemach
 			at, err = a.Trim(c.partition, c.offset)
 		case kindShare:
 			if err = errFenced; c.epoch >= m.fence {
-				err = a.Round(c.partition, c.round)
+				err = a.Step(c.partition, c.step)
 			}
 		case kindFence:
 			if c.epoch > m.fence {

@@ -44,7 +44,7 @@ func TestFormatsDoNotChange(t *testing.T) {
 			"0901" + "0000000000000003" + "00000004" + "0000000000000005" + "0000000000000006" + "01" + "0000000000000007" + "0008" + "00000001" + "ee" + "ff"},
 		{"append that expects the last record", expecting.appendTo(nil),
 			"0901" + "0000000000000003" + "00000000" + "0000000000000000" + "0000000000000000" + "02" + "0000000000000000" + "0000" + "00000005" + "0102070900" + "ff"},
-		{"share round", (&command{kind: kindShare, partition: 3, epoch: 4, round: store.EncodeRound("g", queue.Write{Sequence: 5, Clear: true,
+		{"share step", (&command{kind: kindShare, partition: 3, epoch: 4, step: store.EncodeStep("g", queue.Write{Sequence: 5, Clear: true,
 			Holds: []queue.Hold{{ID: 6, Owner: queue.Owner{ProducerID: 7, Epoch: 8}}},
 			Ops:   []queue.Op{{Key: []byte{0}, Value: []byte{0xee}}, {Key: []byte{1}}}})[0]}).appendTo(nil),
 			"0a01" + "0000000000000003" + "00000004" + "0167" + "000000" + "0501" + "01060708" + "010001ee" + "010100"},
@@ -127,7 +127,7 @@ func TestHandshakeWithNewerBuilds(t *testing.T) {
 func FuzzCommand(f *testing.F) {
 	for kind := kindAppend; kind <= kindShare; kind++ {
 		f.Add((&command{kind: kind, partition: 1, epoch: 2, nowMillis: 3, offset: 4, ended: 5, newEpoch: true, batch: []byte("b"),
-			producer: 6, producerEpoch: 7, conditions: []byte("c"), round: []byte("r")}).appendTo(nil))
+			producer: 6, producerEpoch: 7, conditions: []byte("c"), step: []byte("r")}).appendTo(nil))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		c, err := decodeCommand(b)

@@ -314,7 +314,7 @@ func (s *saveScratch) add(kind shardKind, e *pb.Entry) error {
 }
 
 // IterateEntries appends the entries in [low, high), up to and including the first entry that takes
-// the total size above maxSize. It stops at catchUpRoundBytes, because all shards wait for it.
+// the total size above maxSize. It stops at catchUpBurstBytes, because all shards wait for it.
 func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, high, maxSize uint64) ([]pb.Entry, uint64, error) {
 	termOnly := maxSize == 0 && high == low+1 // how dragonboat asks for a term
 	if termOnly {
@@ -331,9 +331,9 @@ func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, hi
 			}
 			entries = append(entries, e)
 			size += uint64(e.SizeUpperLimit())
-			return size <= min(maxSize, catchUpRoundBytes), nil
+			return size <= min(maxSize, catchUpBurstBytes), nil
 		})
-	if size > catchUpRoundBytes && uint64(len(entries)) < high-low {
+	if size > catchUpBurstBytes && uint64(len(entries)) < high-low {
 		size = max(size, maxSize+1) // dragonboat would mistake fewer entries than fit for a gap
 	}
 	if termOnly && err == nil && len(entries) == 1 {

@@ -34,7 +34,7 @@ const (
 	resultStale            = 12
 )
 
-// errFenced is the result of an append or a round with a fenced leader epoch.
+// errFenced is the result of an append or a step with a fenced leader epoch.
 var errFenced = errors.New("leader epoch fenced by a newer leader")
 
 // Codes for the Rule of a store.SequenceError.

@@ -110,7 +110,7 @@ func TestBlobReferencesStayBounded(t *testing.T) {
 		}
 		require.Less(t, copied, 3*m.BlobFiles.ReferencedValueSize)
 
-		// Reclaim does not wait for a round.
+		// Reclaim does not wait for a pass.
 		s.grow(n + 2)
 		_, err := s.partition(0).Trim(base.Offset(n))
 		require.NoError(t, err)
@@ -134,7 +134,7 @@ func TestCompactionContinuesAfterMergeOfCorruptBlobFile(t *testing.T) {
 		s.open(fs, 1)
 		s.grow(8)
 		level0 := func() int64 { return s.db.Metrics().Levels[0].TablesCount }
-		require.Positive(t, level0(), "the memtables wait for a round")
+		require.Positive(t, level0(), "the memtables wait for a pass")
 		names, err := fs.List("log")
 		require.NoError(t, err)
 		for _, name := range names {

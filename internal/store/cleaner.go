@@ -45,7 +45,7 @@ type cleaner struct {
 
 	limit    base.Offset // batches from this offset on are still in the Raft log and must not change
 	imports  uint64      // shard.imports at the start of the run
-	end      base.Offset // the current round covers offsets below end
+	end      base.Offset // the current pass covers offsets below end
 	logEnd   base.Offset // the batch that ends here is the last and is kept
 	stable   base.Offset // the batch that ends here is kept for read_committed readers
 	horizon  int64       // the delete horizon that the current chunk sets
@@ -86,9 +86,9 @@ func (c *cleaner) run(ctx context.Context) error {
 	}
 	maySpill := true
 	for from := c.p.CompactedTo(); from < upTo || c.stats.Rounds == 0; from = c.p.CompactedTo() {
-		err := c.round(ctx, from, max(from, upTo), maySpill)
+		err := c.pass(ctx, from, max(from, upTo), maySpill)
 		c.stats.Rounds++
-		// A round whose temporary files fail is followed by one without, which always makes progress.
+		// A pass whose temporary files fail is followed by one without, which always makes progress.
 		if maySpill = !errors.Is(err, keymap.ErrSpill); !maySpill {
 			c.spillFailed(err)
 		} else if err != nil {
@@ -122,9 +122,9 @@ func (c *cleaner) cleanableEnd() (end base.Offset, err error) {
 	return end, err
 }
 
-// round finds the last record of each key in [from, upTo), and then removes superseded records from
+// pass finds the last record of each key in [from, upTo), and then removes superseded records from
 // the whole log below upTo. It covers a shorter range if the keys fit neither in memory nor on disk.
-func (c *cleaner) round(ctx context.Context, from, upTo base.Offset, maySpill bool) (err error) {
+func (c *cleaner) pass(ctx context.Context, from, upTo base.Offset, maySpill bool) (err error) {
 	c.keys = keymap.New(int64(upTo-from), c.o.MemoryBytes, c.createSpillFile)
 	defer func() {
 		if closeErr := c.keys.Close(); closeErr != nil {
@@ -221,7 +221,7 @@ func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 		return 0, err
 	}
 	if len(edits) == 0 && (next <= p.CompactedTo() || read < c.chunkBytes) {
-		return next, nil // there is no progress to record, or the round is about to end
+		return next, nil // there is no progress to record, or the pass is about to end
 	}
 	if err := c.rows.readExisting(); err != nil {
 		return 0, err

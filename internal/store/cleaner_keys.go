@@ -125,7 +125,7 @@ func (c *cleaner) checkSpillSpace(bytes int64) error {
 	return nil
 }
 
-// spillFailed logs why the run needs more than one round, once.
+// spillFailed logs why the run needs more than one pass, once.
 func (c *cleaner) spillFailed(err error) {
 	if s := c.p.store; !c.warned && s.usable() == nil {
 		c.warned = true

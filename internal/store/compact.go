@@ -64,7 +64,7 @@ func (o *CompactOptions) ahead() int64 {
 // CompactStats summarizes a compaction.
 type CompactStats struct {
 	Rounds           int   // each reads the log at most twice; 1 unless temporary files cannot be used
-	BytesRead        int64 // of batches and rows, over all rounds
+	BytesRead        int64 // of batches and rows, over all passes
 	BytesWritten     int64 // size of the rewritten batches
 	BatchesRewritten int64
 	BatchesRemoved   int64
@@ -92,7 +92,7 @@ type CompactStats struct {
 // records, for readers that are partway through the transaction.
 //
 // Compact reads the partition at most twice. Keys that exceed MemoryBytes go to temporary files. If
-// those fail or the volume is nearly full, it takes a round for each MemoryBytes of keys instead.
+// those fail or the volume is nearly full, it takes a pass for each MemoryBytes of keys instead.
 //
 // Appends and reads continue; readers see old records until the chunk that removes them is written.
 // After an error or crash, the log is valid and partially compacted. Compactions of one partition

@@ -70,7 +70,7 @@ type corruptionTracker struct {
 	shards       map[base.ShardID]error
 	checkedCount int
 
-	round map[string]bool // corrupt sstables seen in the current statistics pass
+	pass map[string]bool // corrupt sstables seen in the current statistics pass
 
 	compactionsPause time.Duration
 	compactionsFrom  time.Time // when compactions resume
@@ -373,11 +373,11 @@ func (d *corruptionTracker) pauseStats(err error) {
 		table = info.Path
 	}
 	d.mu.Lock()
-	again := d.round[table]
-	if again || d.round == nil {
-		d.round = make(map[string]bool)
+	again := d.pass[table]
+	if again || d.pass == nil {
+		d.pass = make(map[string]bool)
 	}
-	d.round[table] = true
+	d.pass[table] = true
 	d.mu.Unlock()
 	if !again {
 		return

@@ -119,7 +119,7 @@
 //	0x10  partition | "" | 1 | producer ID
 //	                                 holds of an open transaction in a replicated partition
 //	0x10  partition | "" | 2 | group | number
-//	                                 part of a round whose last part is not applied yet
+//	                                 part of a step whose last part is not applied yet
 //
 // A position is the batch's base offset in a standalone partition, and the Raft index of its entry
 // in a replicated partition. Batches written before a partition became replicated (see AdoptShard)

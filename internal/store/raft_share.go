@@ -17,8 +17,8 @@ import (
 	"github.com/leatlog/leat/internal/store/producers"
 )
 
-// The leader of a replicated partition decides the rounds of its share partitions. A replica only
-// compares a round's sequence and writes its keys, so the result does not depend on local compaction.
+// The leader of a replicated partition decides the steps of its share partitions. A replica only
+// compares a step's sequence and writes its keys, so the result does not depend on local compaction.
 //
 // A hold belongs to a transaction that includes the partition. The producer's keys.ShareOwner lists its
 // holds, for the marker that ends them:
@@ -37,30 +37,30 @@ type shareID struct {
 	group     string
 }
 
-var errRound = fmt.Errorf("%w: malformed round of a share partition", recordbatch.ErrInvalidRecord)
+var errStep = fmt.Errorf("%w: malformed step of a share partition", recordbatch.ErrInvalidRecord)
 
-// Round applies a part from EncodeRound. The last part applies the round. A hold whose transaction has
+// Step applies a part from EncodeStep. The last part applies the step. A hold whose transaction has
 // already ended is aborted at once.
 //
 // The rejections are queue.ErrStale, ErrUnknownPartition and recordbatch.ErrInvalidRecord. After any
 // other error the Apply can only be discarded.
-func (a *Apply) Round(id base.PartitionID, part []byte) error {
+func (a *Apply) Step(id base.PartitionID, part []byte) error {
 	t, err := a.partition(id)
 	if err != nil {
 		return err
 	}
-	var c roundPart
+	var c stepPart
 	if !c.decode(part) {
-		return errRound
+		return errStep
 	}
 	if c.number > 0 || c.more {
-		if err := a.joinRound(id, &c); err != nil || c.more {
+		if err := a.joinStep(id, &c); err != nil || c.more {
 			return err
 		}
 	}
-	w, ok := decodeRound(c.data)
+	w, ok := decodeStep(c.data)
 	if !ok {
-		return errRound
+		return errStep
 	}
 	x := t.p.Share(c.group)
 	if w.Sequence != queue.AnySequence {
@@ -108,10 +108,10 @@ func (a *Apply) markShares() error {
 	return nil
 }
 
-// joinRound stores a part that is not the last. For the last one, it replaces c.data with the whole
-// round. The parts of an abandoned round stay until the group's next round that has several, or that
+// joinStep stores a part that is not the last. For the last one, it replaces c.data with the whole
+// step. The parts of an abandoned step stay until the group's next step that has several, or that
 // clears the share partition.
-func (a *Apply) joinRound(id base.PartitionID, c *roundPart) (err error) {
+func (a *Apply) joinStep(id base.PartitionID, c *stepPart) (err error) {
 	if err := a.markShares(); err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func (a *Apply) joinRound(id base.PartitionID, c *roundPart) (err error) {
 		return a.broken(err)
 	}
 	if c.data = append(whole, c.data...); !c.more && crc32.Checksum(c.data, castagnoli) != c.sum {
-		return queue.ErrStale // another round's parts came in between
+		return queue.ErrStale // another step's parts came in between
 	}
 	return nil
 }
@@ -250,7 +250,7 @@ func (v *View) shareBytes(id base.PartitionID) (int64, error) {
 }
 
 // LoggedRoundBytes estimates the size of the entries [first, last] of a Raft log, without their batches.
-// It returns 0 for a store without share groups, where entries have no rounds and are all small.
+// It returns 0 for a store without share groups, where entries have no steps and are all small.
 func (s *Store) LoggedRoundBytes(r LogReplica, first, last base.RaftIndex) (int64, error) {
 	if err := s.beginRead(); err != nil {
 		return 0, err

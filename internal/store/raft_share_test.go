@@ -19,8 +19,8 @@ type headOnly struct{ Share }
 
 func (headOnly) Scan([]byte, []byte, func(key, value []byte) bool) error { return nil }
 
-// nextRound returns a round that continues a share partition with ops.
-func nextRound(t testing.TB, x Share, ops ...queue.Op) queue.Write {
+// nextStep returns a step that continues a share partition with ops.
+func nextStep(t testing.TB, x Share, ops ...queue.Op) queue.Write {
 	t.Helper()
 	q, err := queue.Load(headOnly{x}, nil, queue.Config{}, queue.Time{})
 	require.NoError(t, err)
@@ -33,28 +33,28 @@ func nextRound(t testing.TB, x Share, ops ...queue.Op) queue.Write {
 
 func shareOp(key string, value []byte) queue.Op { return queue.Op{Key: []byte(key), Value: value} }
 
-// parts applies parts of rounds in one Apply, and returns the result of the last.
+// parts applies parts of steps in one Apply, and returns the result of the last.
 func (r *replica) parts(id base.PartitionID, parts ...[]byte) (err error) {
 	r.t.Helper()
 	r.save(0, nil)
 	r.apply(func(a *Apply) {
 		for _, part := range parts {
-			err = a.Round(id, part)
+			err = a.Step(id, part)
 		}
 	})
 	return err
 }
 
-func (r *replica) round(id base.PartitionID, ops ...queue.Op) {
+func (r *replica) step(id base.PartitionID, ops ...queue.Op) {
 	r.t.Helper()
-	require.NoError(r.t, r.parts(id, EncodeRound("g", nextRound(r.t, r.partition(id).Share("g"), ops...))...))
+	require.NoError(r.t, r.parts(id, EncodeStep("g", nextStep(r.t, r.partition(id).Share("g"), ops...))...))
 }
 
 func (r *replica) hold(id base.PartitionID, hold, producer int64, epoch int16) {
 	r.t.Helper()
-	w := nextRound(r.t, r.partition(id).Share("g"), queue.Op{Key: queue.HoldKey(hold), Value: []byte("held")})
+	w := nextStep(r.t, r.partition(id).Share("g"), queue.Op{Key: queue.HoldKey(hold), Value: []byte("held")})
 	w.Holds = []queue.Hold{{ID: hold, Owner: queue.Owner{ProducerID: producer, Epoch: epoch}}}
-	require.NoError(r.t, r.parts(id, EncodeRound("g", w)...))
+	require.NoError(r.t, r.parts(id, EncodeStep("g", w)...))
 }
 
 func (r *replica) shareValue(id base.PartitionID, key []byte) string {
@@ -64,13 +64,13 @@ func (r *replica) shareValue(id base.PartitionID, key []byte) string {
 	return string(v)
 }
 
-func TestRoundOfDeposedLeaderIsRejected(t *testing.T) {
+func TestStepOfDeposedLeaderIsRejected(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
 	r.create(7)
 	x := r.partition(7).Share("g")
-	first := EncodeRound("g", nextRound(t, x, shareOp("k", []byte("first"))))[0]
-	late := EncodeRound("g", nextRound(t, x, shareOp("k", []byte("late"))))[0]
+	first := EncodeStep("g", nextStep(t, x, shareOp("k", []byte("first"))))[0]
+	late := EncodeStep("g", nextStep(t, x, shareOp("k", []byte("late"))))[0]
 	require.ErrorIs(t, r.parts(8, first), ErrUnknownPartition)
 	require.ErrorIs(t, r.parts(7, first[:len(first)-1]), recordbatch.ErrInvalidRecord)
 	require.False(t, r.s.HasShares(), "earlier versions still open the directory")
@@ -80,21 +80,21 @@ func TestRoundOfDeposedLeaderIsRejected(t *testing.T) {
 	require.Equal(t, "first", r.shareValue(7, []byte("k")))
 	require.True(t, r.s.HasShares())
 
-	last := EncodeRound("g", nextRound(t, x, shareOp("l", []byte("last"))))[0]
+	last := EncodeStep("g", nextStep(t, x, shareOp("l", []byte("last"))))[0]
 	r.save(0, nil)
 	r.apply(func(a *Apply) {
-		require.NoError(t, a.Round(7, last))
+		require.NoError(t, a.Step(7, last))
 		require.NoError(t, a.DropPartition(7, r.last))
 	})
 	require.Zero(t, countKeys(t, r.s, keys.KindShare))
 }
 
-func TestRoundInPartsIsAtomic(t *testing.T) {
+func TestStepInPartsIsAtomic(t *testing.T) {
 	t.Parallel()
 	r := newReplica(t, openMem(t, NewMemFS()), 16)
 	r.create(7)
 	large := func(b byte) [][]byte {
-		return EncodeRound("g", nextRound(t, r.partition(7).Share("g"), shareOp("k", bytes.Repeat([]byte{b}, roundPartBytes))))
+		return EncodeStep("g", nextStep(t, r.partition(7).Share("g"), shareOp("k", bytes.Repeat([]byte{b}, stepPartBytes))))
 	}
 	a, b := large('a'), large('b')
 	require.Len(t, a, 2)
@@ -104,12 +104,12 @@ func TestRoundInPartsIsAtomic(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, groups)
 	require.NoError(t, r.parts(7, b[1]))
-	require.Equal(t, roundPartBytes, bytes.Count([]byte(r.shareValue(7, []byte("k"))), []byte("b")))
+	require.Equal(t, stepPartBytes, bytes.Count([]byte(r.shareValue(7, []byte("k"))), []byte("b")))
 	require.Equal(t, 2, countKeys(t, r.s, keys.KindShare))
 
-	w := nextRound(t, r.partition(7).Share("g"))
+	w := nextStep(t, r.partition(7).Share("g"))
 	w.Clear = true
-	require.NoError(t, r.parts(7, a[0], EncodeRound("g", w)[0]))
+	require.NoError(t, r.parts(7, a[0], EncodeStep("g", w)[0]))
 	require.Equal(t, 1, countKeys(t, r.s, keys.KindShare), "only the head is left")
 }
 
@@ -142,10 +142,10 @@ func TestTransferIncludesSharePartitions(t *testing.T) {
 	r.create(7, 8)
 	r.fill(7, 0, 20)
 	without := hashOf(t, r.s, 16, nil)
-	r.round(7, shareOp("finished", []byte("v")))
-	r.round(8)
+	r.step(7, shareOp("finished", []byte("v")))
+	r.step(8)
 	with := hashOf(t, r.s, 16, nil)
-	r.round(8, shareOp("k", []byte("v")))
+	r.step(8, shareOp("k", []byte("v")))
 	require.NotEqual(t, without, with)
 	require.NotEqual(t, with, hashOf(t, r.s, 16, nil))
 	stream := export(t, r.s, 16)
@@ -158,7 +158,7 @@ func TestTransferIncludesSharePartitions(t *testing.T) {
 	require.NoError(t, err)
 	requireSameShard(t, r.s, openMem(t, disk.CrashClone(vfs.CrashCloneCfg{})), false)
 
-	r.round(7, shareOp("finished", nil))
+	r.step(7, shareOp("finished", nil))
 	r.hold(7, 1, 10, 0)
 	r.fill(7, 20, 60)
 	for _, to := range []*Store{to, openMem(t, NewMemFS())} {
@@ -183,7 +183,7 @@ func TestAdoptShardAbortsHolds(t *testing.T) {
 	p, err := s.Partition(7)
 	require.NoError(t, err)
 	x := p.Share("g")
-	require.NoError(t, x.Write(nextRound(t, x, queue.Op{Key: queue.HoldKey(1), Value: []byte("open")}, queue.Op{Key: queue.ReceiptKey(2), Value: []byte("committed")}), nil))
+	require.NoError(t, x.Write(nextStep(t, x, queue.Op{Key: queue.HoldKey(1), Value: []byte("open")}, queue.Op{Key: queue.ReceiptKey(2), Value: []byte("committed")}), nil))
 	require.NoError(t, s.Update(func(tx *Tx) error {
 		return tx.AdoptShard(AdoptedShard{Shard: 16, Replica: 1, Partitions: []AdoptedPartition{{ID: 7}},
 			Records: func(base.RaftIndex, uint64) (AdoptedRecords, error) {
@@ -197,18 +197,18 @@ func TestAdoptShardAbortsHolds(t *testing.T) {
 	require.Equal(t, "committed", r.shareValue(7, queue.ReceiptKey(2)))
 }
 
-func FuzzRound(f *testing.F) {
-	f.Add(EncodeRound("g", queue.Write{Sequence: 5, Clear: true, Holds: []queue.Hold{{ID: 6, Owner: queue.Owner{ProducerID: 7, Epoch: 8}}},
+func FuzzStep(f *testing.F) {
+	f.Add(EncodeStep("g", queue.Write{Sequence: 5, Clear: true, Holds: []queue.Hold{{ID: 6, Owner: queue.Owner{ProducerID: 7, Epoch: 8}}},
 		Ops: []queue.Op{{Key: queue.HeadKey(), Value: []byte{1}}, {Key: queue.HoldKey(6)}}})[0])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		var part, again roundPart
+		var part, again stepPart
 		if !part.decode(b) {
 			return
 		}
 		require.True(t, again.decode(part.appendTo(nil)))
 		require.Equal(t, part, again)
-		if w, ok := decodeRound(part.data); ok {
-			same, ok := decodeRound(appendRound(nil, w))
+		if w, ok := decodeStep(part.data); ok {
+			same, ok := decodeStep(appendStep(nil, w))
 			require.True(t, ok)
 			require.Equal(t, w, same)
 		}

@@ -95,7 +95,7 @@ func (s *Store) iterateShares(db pebble.Reader, from, to []byte, fn func(it *peb
 	return errors.Join(fn(it), s.readError("a share partition", it.Close()))
 }
 
-// Write stores a round of a standalone partition in a group commit, and returns when it is durable.
+// Write stores a step of a standalone partition in a group commit, and returns when it is durable.
 // applied, if not nil, is called like AppendHooks.Applied. Calls for one share partition must not
 // overlap.
 //
@@ -118,13 +118,13 @@ func (x Share) Write(w queue.Write, applied func()) error {
 			return err
 		}
 		if err := x.apply(b, w); err != nil {
-			return s.fail(err) // the commit has a part of the round
+			return s.fail(err) // the commit has a part of the step
 		}
 		return nil
 	}})
 }
 
-// needsClear reports whether a round clears keys besides the head, which it replaces. Otherwise its range
+// needsClear reports whether a step clears keys besides the head, which it replaces. Otherwise its range
 // deletion can be left out: each one makes the next read of the memtable sort all earlier ones.
 func (x Share) needsClear(db pebble.Reader, w queue.Write) bool {
 	return w.Clear && (w.Sequence == queue.AnySequence || x.p.store.mayHaveKeys(db, append(x.key(queue.HeadKey()), 0), x.key(queue.KeysEnd())))
@@ -160,7 +160,7 @@ func (x Share) ExciseCorrupt(w queue.Write) error {
 	return nil
 }
 
-// Admit returns queue.ErrStale if a round does not continue the stored state, or a *DiskFullError if it
+// Admit returns queue.ErrStale if a step does not continue the stored state, or a *DiskFullError if it
 // does not fit on the disk.
 func (x Share) Admit(w queue.Write) error {
 	if w.Sequence != queue.AnySequence {
@@ -199,7 +199,7 @@ func (x Share) writable() error {
 	return nil
 }
 
-// apply adds a round to a batch, without checking its sequence.
+// apply adds a step to a batch, without checking its sequence.
 func (x Share) apply(b *pebble.Batch, w queue.Write) (err error) {
 	if w.Clear {
 		err = b.DeleteRange(x.prefix, x.key(queue.KeysEnd()), nil)

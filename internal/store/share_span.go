@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// bulkOps is the size of a round that works through a backlog of delayed or blocked records.
+	// bulkOps is the size of a step that works through a backlog of delayed or blocked records.
 	bulkOps = 4096
 	// bulkSharesMax limits bulkShares, since each adds two sstables to a flush.
 	bulkSharesMax = 16
 )
 
-// bulkShares are the share partitions that last wrote large rounds. Their copies get sstables of their own.
-// Every round also writes keys before and after the copies, so each flush would otherwise overlap all earlier
+// bulkShares are the share partitions that last wrote large steps. Their copies get sstables of their own.
+// Every step also writes keys before and after the copies, so each flush would otherwise overlap all earlier
 // copies, and compactions would rewrite them again and again.
 type bulkShares struct {
 	mu     sync.Mutex

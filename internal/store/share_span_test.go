@@ -42,7 +42,7 @@ func TestCopiesAreCompressed(t *testing.T) {
 		ops = append(ops, queue.Op{Key: binary.BigEndian.AppendUint64(slices.Clip(from), i), Value: value})
 	}
 	x := p.Share("g")
-	require.NoError(t, x.Write(nextRound(t, x, ops...), nil))
+	require.NoError(t, x.Write(nextStep(t, x, ops...), nil))
 	require.NoError(t, s.db.Flush())
 	m := s.db.Metrics()
 	require.Less(t, m.Total().TablesSize+int64(m.BlobFiles.LiveSize), int64(copies*size/4))

@@ -23,9 +23,9 @@ func TestClearingEmptyShareDeletesNoRange(t *testing.T) {
 		require.NoError(t, err)
 		x := p.Share("g")
 		for _, key := range []string{"a", "b"} {
-			w := nextRound(t, x, shareOp(key, []byte{1}))
+			w := nextStep(t, x, shareOp(key, []byte{1}))
 			if w.Clear = true; replicated {
-				require.NoError(t, r.parts(7, EncodeRound("g", w)...))
+				require.NoError(t, r.parts(7, EncodeStep("g", w)...))
 			} else {
 				require.NoError(t, x.Write(w, nil))
 			}

@@ -84,12 +84,12 @@ func TestInternalWritesLeaveSpaceForRecovery(t *testing.T) {
 func TestLowPriorityWritesLeaveSpaceForInternalWrites(t *testing.T) {
 	const size = 4 << 10
 	copyKey, _ := queue.CopyKeys()
-	round := func(p *Partition, key []byte) error {
+	step := func(p *Partition, key []byte) error {
 		return p.Share("g").Admit(queue.Write{Sequence: queue.AnySequence, Ops: []queue.Op{{Key: key, Value: make([]byte, size)}}})
 	}
 	for name, admit := range map[string]func(*Partition) error{
 		"tombstones":     func(p *Partition) error { return p.store.AdmitTombstones(size) },
-		"copies of jobs": func(p *Partition) error { return round(p, copyKey) },
+		"copies of jobs": func(p *Partition) error { return step(p, copyKey) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := quotaDisk(32 << 20)
@@ -101,7 +101,7 @@ func TestLowPriorityWritesLeaveSpaceForInternalWrites(t *testing.T) {
 				err = admit(p)
 			}
 			require.ErrorIs(t, err, ErrDiskFull)
-			require.NoError(t, round(p, queue.HeadKey()))
+			require.NoError(t, step(p, queue.HeadKey()))
 			require.NoError(t, s.Close())
 		})
 	}

@@ -144,7 +144,7 @@ func ShareOwner(p base.PartitionID, producer int64) []byte {
 	return binary.BigEndian.AppendUint64(append(Share(p, ""), shareOwner), uint64(producer))
 }
 
-// SharePart returns the key of a part of a round that is not complete yet.
+// SharePart returns the key of a part of a step that is not complete yet.
 func SharePart(p base.PartitionID, group string, number uint32) []byte {
 	k := append(append(Share(p, ""), sharePart), Share(p, group)[PartitionLen:]...)
 	return binary.BigEndian.AppendUint32(k, number)

@@ -10,20 +10,20 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 )
 
-// A round of a replicated share partition is proposed in parts, one for each Raft entry. It has a single
+// A step of a replicated share partition is proposed in parts, one for each Raft entry. It has a single
 // part unless it copies large records. Numbers are uvarints, and a string follows its length:
 //
 //	part:   string group | number of the part, from 0 | 1 if more parts follow, else 0 |
-//	        CRC-32C of the round if it has several parts, else 0 | bytes of the round ...
-//	round:  sequence | 1 to clear the share partition, else 0 | hold count |
+//	        CRC-32C of the step if it has several parts, else 0 | bytes of the step ...
+//	step:  sequence | 1 to clear the share partition, else 0 | hold count |
 //	        for each hold: ID, producer ID, producer epoch |
 //	        for each operation, starting with the head: string key, string value; empty to delete the key
 
-// roundPartBytes limits the bytes of a round in one part. It is below the smallest frame of a cluster.
-const roundPartBytes = 2 << 20
+// stepPartBytes limits the bytes of a step in one part. It is below the smallest frame of a cluster.
+const stepPartBytes = 2 << 20
 
-// roundPart is a decoded part.
-type roundPart struct {
+// stepPart is a decoded part.
+type stepPart struct {
 	group  string
 	number uint32
 	more   bool
@@ -31,28 +31,28 @@ type roundPart struct {
 	data   []byte
 }
 
-// EncodeRound returns the parts of a round that has operations, for Apply.Round.
-func EncodeRound(group string, w queue.Write) (parts [][]byte) {
-	round := appendRound(nil, w)
-	p := roundPart{group: group, more: true}
-	if len(round) > roundPartBytes {
-		p.sum = crc32.Checksum(round, castagnoli)
+// EncodeStep returns the parts of a step that has operations, for Apply.Step.
+func EncodeStep(group string, w queue.Write) (parts [][]byte) {
+	step := appendStep(nil, w)
+	p := stepPart{group: group, more: true}
+	if len(step) > stepPartBytes {
+		p.sum = crc32.Checksum(step, castagnoli)
 	}
 	for ; p.more; p.number++ {
-		n := min(len(round), roundPartBytes)
-		p.data, p.more, round = round[:n], n < len(round), round[n:]
+		n := min(len(step), stepPartBytes)
+		p.data, p.more, step = step[:n], n < len(step), step[n:]
 		parts = append(parts, p.appendTo(nil))
 	}
 	return parts
 }
 
-func (p *roundPart) appendTo(b []byte) []byte {
+func (p *stepPart) appendTo(b []byte) []byte {
 	b = binfmt.AppendUvarints(binfmt.AppendBytes(b, []byte(p.group)), uint64(p.number), flagNumber(p.more), uint64(p.sum))
 	return append(b, p.data...)
 }
 
 // decode decodes b, which p.data aliases.
-func (p *roundPart) decode(b []byte) bool {
+func (p *stepPart) decode(b []byte) bool {
 	d := binfmt.NewDecoder(b)
 	p.group, p.number = string(d.Bytes()), uint32(d.UvarintUpTo(math.MaxInt32))
 	p.more, p.sum = d.UvarintUpTo(1) == 1, uint32(d.UvarintUpTo(math.MaxUint32))
@@ -67,7 +67,7 @@ func flagNumber(set bool) uint64 {
 	return 0
 }
 
-func appendRound(b []byte, w queue.Write) []byte {
+func appendStep(b []byte, w queue.Write) []byte {
 	b = binfmt.AppendUvarints(b, w.Sequence, flagNumber(w.Clear), uint64(len(w.Holds)))
 	for _, h := range w.Holds {
 		b = binfmt.AppendUvarints(b, uint64(h.ID), uint64(h.Owner.ProducerID))
@@ -79,8 +79,8 @@ func appendRound(b []byte, w queue.Write) []byte {
 	return b
 }
 
-// decodeRound returns a round whose operations alias b.
-func decodeRound(b []byte) (w queue.Write, ok bool) {
+// decodeStep returns a step whose operations alias b.
+func decodeStep(b []byte) (w queue.Write, ok bool) {
 	d := binfmt.NewDecoder(b)
 	w.Sequence, w.Clear = d.UvarintUpTo(math.MaxInt64), d.UvarintUpTo(1) == 1
 	for n := d.UvarintUpTo(math.MaxInt32); n > 0 && !d.Failed(); n-- {
