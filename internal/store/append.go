@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -291,4 +292,87 @@ func (p *Partition) publishBatch(b tailBatch, h *recordbatch.Header) {
 	p.store.counters.appendedBatches.Add(1)
 	p.store.counters.appendedRecords.Add(int64(h.NumRecords))
 	p.store.counters.appendedBytes.Add(int64(len(b.bytes)))
+}
+
+// AppendTimes tracks the latest LogAppendTime timestamp assigned by the leader of a replicated
+// partition. The lock holder's batch is next in the log.
+type AppendTimes struct {
+	base.WaitMutex
+	Epoch base.LeaderEpoch // the epoch in which Last is valid; 0 for none
+	Last  int64            // Unix milliseconds
+}
+
+// KeepTime raises the timestamp of a LogAppendTime batch to before, the previous batch's timestamp,
+// if that is later by at most AheadMax. It returns the resulting timestamp.
+func (a *Append) KeepTime(before int64) int64 {
+	if now := a.Header.MaxTimestamp; before > now && before-now <= a.AheadMax {
+		a.Header.MaxTimestamp = before
+		recordbatch.SetLogAppendTime(a.Batch, before)
+		recordbatch.Reseal(a.Batch)
+	}
+	return a.Header.MaxTimestamp
+}
+
+// Recall sets Header.MaxTimestamp of a duplicate LogAppendTime batch to the timestamp of the
+// original batch, or to -1 if that batch was removed.
+func (a *Append) Recall(p *Partition) {
+	if a.Header.TimestampType() != recordbatch.LogAppendTime {
+		return
+	}
+	var err error
+	if a.Header.MaxTimestamp, err = p.BatchTime(a.BaseOffset); err != nil {
+		a.Header.MaxTimestamp = -1
+	}
+}
+
+// BatchTime returns the maximum timestamp of the batch that contains an offset.
+func (p *Partition) BatchTime(at base.Offset) (int64, error) {
+	var f Fetch
+	if err := p.Read(&f, at, 1); err != nil || len(f.Batches) == 0 {
+		return -1, err
+	}
+	h, err := recordbatch.ParseHeader(f.Batches[0])
+	return h.MaxTimestamp, err
+}
+
+// The batches of an atomic group (Append.With) share one commit, so a crash leaves all or none.
+// They must also become visible atomically: a reader that has seen one batch must find the others
+// in their partitions. High watermarks advance one at a time, so Store.publishSeq acts as a
+// seqlock: it is odd during publication, and HighWatermark waits until it is even. Without atomic
+// groups, a read costs two extra loads of a value that rarely changes.
+
+// ErrRefusedWith is the error of a batch that was rejected because another batch in its atomic
+// group was.
+var ErrRefusedWith = errors.New("another batch in the same atomic write was rejected")
+
+// nextAtomicGroup splits off the first batch and the rest of its atomic group.
+func nextAtomicGroup(appends []*Append) (group, rest []*Append) {
+	if len(appends) == 0 {
+		return nil, nil
+	}
+	n := 1 + appends[0].With
+	return appends[:n], appends[n:]
+}
+
+// admitAtomicGroup reports whether all batches of a group can be appended, and rejects all of them
+// otherwise. It does not check a group of one. Only the commit leader calls it.
+func admitAtomicGroup(group []*Append) bool {
+	if len(group) == 1 {
+		return true
+	}
+	for _, bad := range group {
+		kind, _, idempotent, err := bad.inspect()
+		if err == nil && (kind != layout.TxnNone || idempotent) {
+			err = fmt.Errorf("%w: batch of producer %d cannot be part of an atomic write", recordbatch.ErrInvalidRecord, bad.Header.ProducerID)
+		}
+		if err == nil {
+			continue
+		}
+		for _, a := range group {
+			a.Err = ErrRefusedWith
+		}
+		bad.Err = err
+		return false
+	}
+	return true
 }

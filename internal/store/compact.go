@@ -3,11 +3,18 @@ package store
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
+	"errors"
 	"math"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 )
 
 const defaultCompactMemoryBytes = 32 << 20
@@ -146,4 +153,144 @@ func (p *Partition) OldestDirty(ahead int64) (ms int64, found bool, err error) {
 		return err
 	})
 	return ms, found, err
+}
+
+// Cleanable describes the part of a partition that is eligible for compaction.
+type Cleanable struct {
+	// Bytes is the size of the batches appended since the last compaction that are old enough to
+	// compact and, in a cluster, no longer in the Raft log.
+	Bytes int64
+	// Ratio is Bytes as a fraction (0 to 1) of the stored bytes, excluding batches too recent to
+	// compact. It is compared with min.cleanable.dirty.ratio.
+	Ratio float64
+}
+
+// Cleanable returns how much a compaction with the given options could clean. It reads little
+// besides index entries.
+func (p *Partition) Cleanable(o CompactOptions) (out Cleanable, err error) {
+	from := p.CompactedTo()
+	c := cleaner{p: p, o: o.withDefaults(p.store.opts.Clock)}
+	upTo, err := c.cleanableEnd()
+	if err != nil || upTo <= from {
+		return out, err
+	}
+	limit, err := p.unloggedEnd()
+	if upTo = min(upTo, limit); err != nil || upTo <= from {
+		return out, err
+	}
+	if err := p.store.beginRead(); err != nil {
+		return out, err
+	}
+	defer p.store.endRead()
+	defer p.recoverPanic(&err)
+	defer p.guardImport(&err)()
+	if err != nil {
+		return out, err
+	}
+	it, err := p.store.db.NewIter(p.bounds(keys.KindIndex, 0, p.HighWatermark()))
+	if err != nil {
+		return out, err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	// These entries give the cumulative bytes before the first dirty batch, through the last
+	// cleanable batch, and through the end of the log.
+	var first, last, end layout.IndexEntry
+	for _, at := range []struct {
+		e    *layout.IndexEntry
+		seek func() bool
+	}{
+		{&first, func() bool { return it.SeekGE(keys.Entry(keys.KindIndex, p.id, from)) }},
+		{&last, func() bool { return it.SeekLT(keys.Entry(keys.KindIndex, p.id, upTo)) }},
+		{&end, it.Last},
+	} {
+		if !at.seek() {
+			return out, it.Error() // all batches were removed
+		}
+		if err := p.decodeIndex(it, at.e); err != nil {
+			return out, err
+		}
+	}
+	before := int64(first.BytesTotal) - int64(first.Size)
+	out.Bytes = int64(last.BytesTotal) - before
+	clean := max(0, p.SizeBytes()-(int64(end.BytesTotal)-before))
+	if out.Bytes <= 0 {
+		return Cleanable{}, nil
+	}
+	out.Ratio = float64(out.Bytes) / float64(clean+out.Bytes)
+	return out, nil
+}
+
+func (p *Partition) decodeIndex(it *pebble.Iterator, e *layout.IndexEntry) error {
+	v, err := it.ValueAndErr()
+	if err == nil {
+		err = e.Decode(v)
+	}
+	if err != nil {
+		return &CorruptBatchError{p.id, keys.EntryOffset(it.Key()), err}
+	}
+	return nil
+}
+
+// revisit is what a complete compaction has left for a later one. It is stored as
+//
+//	uvarint  CompactedTo of the partition's state
+//	uvarint  rowsFrom
+//	varint   at
+//
+// Earlier versions compact without updating it, so it is valid only while CompactedTo matches.
+type revisit struct {
+	at       int64       // the earliest delete horizon in ms, or math.MaxInt64
+	rowsFrom base.Offset // no row is below it
+}
+
+// Revisit returns the time (ms) from which a compaction can remove something although no record is
+// appended: tombstones, transaction markers, or rows below the log start offset. It is 0 if there is nothing
+// to remove, and in the past if that is unknown.
+func (p *Partition) Revisit() int64 {
+	if p.Records() == 0 || p.CompactedTo() == 0 {
+		return 0
+	}
+	return p.revisit.Load().due(p.LogStart())
+}
+
+// due implements Revisit. r is nil if it is unknown.
+func (r *revisit) due(logStart base.Offset) int64 {
+	switch {
+	case r == nil || r.rowsFrom < logStart:
+		return 1
+	case r.at == math.MaxInt64:
+		return 0
+	}
+	return max(1, r.at)
+}
+
+// storeRevisit ends a complete compaction, which began at the given log start offset.
+func (c *cleaner) storeRevisit(logStart base.Offset) error {
+	p, r := c.p, &revisit{at: c.revisit, rowsFrom: logStart}
+	if p.rows.Load() == nil {
+		r.rowsFrom = math.MaxInt64
+	}
+	return p.change(func(b *pebble.Batch, st *layout.PartitionState) error {
+		if err := c.replaced(); err != nil {
+			return err
+		}
+		return b.Set(keys.Revisit(p.id), binary.AppendVarint(binfmt.AppendUvarints(nil, uint64(st.CompactedTo), uint64(r.rowsFrom)), r.at), nil)
+	}, func() { p.revisit.Store(r) })
+}
+
+// readRevisit returns the stored revisit of a partition with the given state, or nil.
+func (s *Store) readRevisit(db pebble.Reader, id base.PartitionID, st *layout.PartitionState) (*revisit, error) {
+	if st.CompactedTo == 0 {
+		return nil, nil
+	}
+	v, ok, err := s.getFrom(db, keys.Revisit(id))
+	if !ok {
+		return nil, err
+	}
+	d := binfmt.NewDecoder(v)
+	compactedTo, r := d.Offset(), &revisit{rowsFrom: d.Offset(), at: d.Varint()}
+	if d.Failed() || compactedTo != st.CompactedTo {
+		return nil, err
+	}
+	return r, err
 }

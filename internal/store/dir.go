@@ -1,7 +1,11 @@
 package store
 
 import (
+	"errors"
+	"fmt"
+	"io/fs"
 	"path/filepath"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -65,4 +69,102 @@ func ResolvePath(fsys FS, path string) (string, error) {
 		return filepath.Abs(path)
 	}
 	return fsys.PathJoin(path), nil
+}
+
+// Checkpoint creates a consistent copy of the store in dir, which must not exist, while writes
+// continue. The copy contains everything that was durable at the time of the call and opens as an
+// independent Store. Files are hard-linked if the file system supports it. Each amend function may
+// add files to the copy before it is renamed to dir.
+func (s *Store) Checkpoint(dir string, amend ...func(unfinished string) error) (err error) {
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	// Pebble panics when it cannot sync the new directory.
+	defer s.recoverPanic("creating a checkpoint", &err)
+	if err := s.diskErr(); err != nil {
+		return err
+	}
+	if err := s.checkpoint(dir, amend); err != nil {
+		return fmt.Errorf("checkpoint to %s: %w", dir, err)
+	}
+	return nil
+}
+
+func (s *Store) checkpoint(dir string, amend []func(unfinished string) error) error {
+	fsys := s.opts.FS
+	if _, err := fsys.Stat(dir); err == nil {
+		return fs.ErrExist
+	}
+	parent := fsys.PathDir(dir)
+	if err := diskfs.MakeDir(fsys, parent); err != nil {
+		return err
+	}
+	// Rename the directory into place only when it is complete.
+	unfinished := dir + unfinishedSuffix
+	if err := fsys.RemoveAll(unfinished); err != nil {
+		return err
+	}
+	files := s.values.Files.Hold()
+	defer s.values.Files.Release(files)
+	err := s.flush()
+	if err == nil {
+		err = s.db.Checkpoint(unfinished)
+	}
+	if err == nil {
+		err = removeLogs(fsys, unfinished)
+	}
+	if err == nil {
+		err = s.values.LinkTo(fsys, unfinished)
+	}
+	for _, fn := range amend {
+		if err == nil {
+			err = fn(unfinished)
+		}
+	}
+	// After a failure nothing reaches the disk, so the copy may lack durable data.
+	if err = errors.Join(err, s.diskErr()); err == nil {
+		err = fsys.Rename(unfinished, dir)
+	}
+	if err != nil {
+		return errors.Join(err, fsys.RemoveAll(unfinished))
+	}
+	return diskfs.SyncDir(fsys, parent)
+}
+
+// removeLogs removes the write-ahead logs from a checkpoint, whose sstables hold everything flushed
+// earlier. Pebble copies a write-ahead log during concurrent writes, so the copy may have a hole
+// and fail to open.
+func removeLogs(fsys FS, dir string) error {
+	names, err := fsys.List(dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if strings.HasSuffix(name, ".log") {
+			if err := fsys.Remove(fsys.PathJoin(dir, name)); err != nil {
+				return err
+			}
+		}
+	}
+	return diskfs.SyncDir(fsys, dir)
+}
+
+// Flush writes the memtables to sstables and returns when they are durable.
+func (s *Store) Flush() error {
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	return s.flush()
+}
+
+func (s *Store) flush() (err error) {
+	defer s.failOnPanic("flushing", &err)
+	if err := s.diskErr(); err != nil {
+		return err
+	}
+	defer s.compactions.StartPass() // the caller may rely on the compactions that follow a flush
+	// After a failure the flush goes to memory.
+	return errors.Join(s.db.Flush(), s.diskErr())
 }

@@ -2,13 +2,17 @@ package store
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/tuning"
 )
 
@@ -120,4 +124,82 @@ func (s *Store) measureBlobs() error {
 // process. Compactions before groupTables would also mix partitions in one sstable.
 func (s *Store) compactionsHeld() bool {
 	return !s.damages.opened.Load() || s.damages.compactionsIn() > 0
+}
+
+const (
+	// tableGroups is the approximate number of groups into which partitions are divided.
+	tableGroups = 8
+	// groupedBytes is the database size up to which partitions are grouped. Each flush writes
+	// separate files per group, which would be too many in a large database.
+	groupedBytes = 1 << 30
+)
+
+// tableGroup holds the number of consecutive partition IDs that share sstables.
+type tableGroup struct {
+	size  atomic.Uint64 // 0 until a partition is in use
+	large atomic.Bool   // the database exceeds groupedBytes, so all partitions share sstables
+	stale atomic.Bool   // a flush has begun since large was set
+
+	// Guarded by Store.mu:
+	low, high base.PartitionID // the IDs in use are in [low, high]
+}
+
+// add records that a partition is in use.
+func (g *tableGroup) add(id base.PartitionID) {
+	if g.high == 0 {
+		g.low = id
+	}
+	g.low, g.high = min(g.low, id), max(g.high, id)
+	g.size.Store((uint64(g.high-g.low) + tableGroups) / tableGroups)
+}
+
+// groupTables sets how many partitions share sstables.
+func (s *Store) groupTables() error {
+	s.measureTables()
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindIndex}, UpperBound: []byte{keys.KindIndex + 1}})
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, to := range []func() bool{it.First, it.Last} {
+		if to() {
+			s.group.add(base.PartitionID(binary.BigEndian.Uint64(it.Key()[1:])))
+		}
+	}
+	_ = it.Close() // corruption is reported when the data is read
+	return nil
+}
+
+// measureTables records whether the database is too large for groups.
+func (s *Store) measureTables() {
+	m, k := s.db.Metrics(), s.opts.Shrink
+	s.group.large.Store(m.Total().TablesSize+int64(m.BlobFiles.LiveSize) > k.StoreLimit(k.TableSize(groupedBytes)))
+}
+
+// tableSpan tells Pebble where an sstable must end. Each sstable holds one key kind and, in a small
+// store, only a few partitions, usually one. A corrupt sstable therefore affects only some
+// partitions and never topic metadata, does not block the compaction of other partitions, and can
+// be removed unread along with its partitions.
+func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err error) {
+	// Pebble holds no lock here, unlike in its events.
+	if s.opened.Load() && s.group.stale.Swap(false) {
+		s.measureTables()
+	}
+	// The index is most of the keys that the compactions of a large store rewrite.
+	policy.PreferFastCompression = from[0] == keys.KindIndex && s.blobs.Fragmented()
+	// A queue copies records out of batches that may be compressed. Only sstables can be compressed by key
+	// range, so the copies stay out of blob files.
+	if from[0] == keys.KindShare {
+		policy.PreferFastCompression, policy.ValueStoragePolicy = true, pebble.ValueStorageLowReadLatency
+	}
+	to = []byte{from[0] + 1}
+	switch kind := from[0]; kind {
+	case keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows, keys.KindShare:
+		if size := s.group.size.Load(); size > 0 && !s.group.large.Load() && len(from) >= keys.PartitionLen {
+			group := binary.BigEndian.Uint64(from[1:]) / size
+			to = keys.Partition(kind, base.PartitionID((group+1)*size))
+		}
+	}
+	return policy, s.bulkShares.spanEnd(from, to), nil
 }

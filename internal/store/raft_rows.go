@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -389,4 +390,145 @@ func (a *Apply) lockRows(c *AppendCommand) error {
 		}
 	}
 	return a.reject(p, c.Producer, now, err) // also on success, which records the time nowhere else
+}
+
+const (
+	// pendingRowsBytesMax limits the memory of a pendingRows. Each row counts as its key and stored value
+	// plus pendingRowBytes.
+	pendingRowsBytesMax = 2 << 20
+	pendingRowBytes     = 64
+)
+
+// pendingRows holds a copy of an open transaction's pending rows, unless they are too large. In Pebble
+// those rows lie among the tombstones of all the producer's earlier transactions, which an iterator
+// would have to step over.
+type pendingRows struct {
+	list     []pendingRow // the rows of one key are in offset order
+	bytes    int
+	overflow bool // list is incomplete, and was dropped
+}
+
+// pendingRow is a record key and its encoded layout.Row.
+type pendingRow struct{ key, value []byte }
+
+// add copies a row.
+func (r *pendingRows) add(key, value []byte) {
+	if r.bytes += pendingRowBytes + len(key) + len(value); r.overflow || r.bytes > pendingRowsBytesMax {
+		*r = pendingRows{overflow: true}
+		return
+	}
+	b := slices.Concat(key, value)
+	r.list = append(r.list, pendingRow{b[:len(key):len(key)], b[len(key):]})
+}
+
+// within reports whether any key is in the ranges. It requires that overflow is not set.
+func (r *pendingRows) within(c *RangeCondition) bool {
+	return slices.ContainsFunc(r.list, func(row pendingRow) bool { return c.Contains(row.key) })
+}
+
+// latest returns the last row of each key, in key order.
+func (r *pendingRows) latest() []pendingRow {
+	slices.SortStableFunc(r.list, func(a, b pendingRow) int { return bytes.Compare(a.key, b.key) })
+	kept := r.list[:0]
+	for i, row := range r.list {
+		if i+1 == len(r.list) || !bytes.Equal(row.key, r.list[i+1].key) {
+			kept = append(kept, row)
+		}
+	}
+	r.list = kept
+	return kept
+}
+
+// eachPendingRow calls fn for the pending rows of a producer's transaction, in key order. It does not
+// see the writes of fn.
+func (a *Apply) eachPendingRow(p *Partition, producer int64, fn func(pendingRow) error) (err error) {
+	if copied := &p.rows.Load().locks.holders[producer].pending; !copied.overflow {
+		for _, row := range copied.latest() {
+			if err := fn(row); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	defer a.s.recoverPanic("reading rows of a transaction", &err)
+	it, err := a.rowsBatch().NewIter(&pebble.IterOptions{
+		LowerBound: keys.AppendOpenRow(nil, p.id, producer, nil), UpperBound: keys.AppendOpenRow(nil, p.id, producer+1, nil),
+	})
+	if err != nil {
+		return a.s.readError("rows of a transaction", err)
+	}
+	defer func() { err = errors.Join(err, a.s.closeRowIter("rows of a transaction", it)) }()
+	for ok := it.First(); ok; ok = it.Next() {
+		v, err := it.ValueAndErr()
+		if err != nil {
+			return a.s.readError("rows of a transaction", err)
+		}
+		if err := fn(pendingRow{it.Key()[keys.OpenRowLen:], v}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// The row cache holds the committed rows of a replicated partition that updates have read, so that
+// neither the function nor the validation on each replica has to read the database again.
+//
+//   - Only an Apply writes these entries, so each is the latest version of its row.
+//   - Their clock is the partition's RowsState.Changed, which a RowView finds in its snapshot.
+//   - Their keys start with partitionRows.cacheID. Reloading the partition, after a discarded Apply or a
+//     Raft snapshot, therefore hides all earlier entries.
+//   - Trims and compaction leave them alone, because they remove only rows that already count as absent.
+
+// appendCacheKey appends the cache key of a row to b. No Pebble key starts with 0.
+func (r *partitionRows) appendCacheKey(b, key []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(append(b, 0), r.cacheID), key...)
+}
+
+// cachedReplicatedRow returns the encoded row of a key in the view, which is empty if there is none. ok is
+// false if the database must be read.
+func (v *RowView) cachedReplicatedRow(p *Partition, key []byte) (row []byte, ok bool) {
+	// In this order: an import replaces the stored rows, then p.rows, and then ends.
+	if p.sh.importing() {
+		return nil, false
+	}
+	r := p.rows.Load()
+	if r == nil || v.serial <= r.gaps.loaded {
+		return nil, false
+	}
+	var buf [keys.RowLen + 64]byte
+	return v.s.rows.cache.Get(nil, r.appendCacheKey(buf[:0], key), uint64(v.changed[p]), r.cacheGeneration.Load())
+}
+
+// rowVersion returns the version of a committed row, including the writes of the Apply.
+func (a *Apply) rowVersion(p *Partition, key []byte) (rowAt, error) {
+	r, cache := p.rows.Load(), &a.s.rows.cache
+	if r.fresh {
+		r.fresh = false
+		r.cacheGeneration.Store(cache.Generation())
+	}
+	a.key = r.appendCacheKey(a.key[:0], key)
+	row, ok := cache.Get(a.value[:0], a.key, math.MaxUint64, r.cacheGeneration.Load())
+	if a.value = row; !ok {
+		var err error
+		if row, _, err = a.s.getFrom(a.rowsBatch(), keys.AppendRow(nil, p.id, key)); err != nil {
+			return noRow, err
+		}
+		cache.Put(a.key, row, uint64(r.Changed))
+	}
+	if len(row) == 0 {
+		return noRow, nil
+	}
+	return decodeRowAt(row)
+}
+
+// commitRow writes the committed row of a key, for the batch or marker at an offset.
+func (a *Apply) commitRow(t *touched, key []byte, row *layout.Row, at base.Offset) error {
+	r := t.p.rows.Load()
+	row.VisibleAt, r.fresh, t.rowsChanged = at, false, true
+	a.s.rowChanges.add(r, key, at)
+	a.key = keys.AppendRow(a.key[:0], t.p.id, key)
+	value, err := t.p.setRow(a.rowsBatch(), a.key, row)
+	a.key = r.appendCacheKey(a.key[:0], key)
+	a.s.rows.cache.Replace(a.key, value, uint64(r.Changed), r.cacheGeneration.Load())
+	return err
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -180,4 +181,122 @@ func rowError(err error) error {
 		return nil
 	}
 	return fmt.Errorf("%w: %w", ErrCorrupt, err)
+}
+
+// SetPlacement makes Store.Append reject values whose keys belong in another partition, while the
+// partition keeps rows. Producers check placement first; this check catches batches that were in
+// flight when the topic became a table. Replicated partitions ignore it, because every build must
+// apply a command identically.
+func (p *Partition) SetPlacement(at recordbatch.Placement) { p.placement.Store(&at) }
+
+// MisplacedKey returns the key of a row that belongs in another partition, or nil if there is none.
+// Rows of open transactions count. It scans all rows of the partition.
+func (p *Partition) MisplacedKey(at recordbatch.Placement) (key []byte, err error) {
+	s := p.store
+	if err := s.beginRead(); err != nil {
+		return nil, err
+	}
+	defer s.endRead()
+	defer p.recoverPanic(&err)
+	if err := p.rowsSince(0); err != nil {
+		return nil, err
+	}
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: keys.AppendRow(nil, p.id, nil), UpperBound: append(keys.Partition(keys.KindRows, p.id), keys.RowReads)})
+	if err != nil {
+		return nil, s.readError("rows", err)
+	}
+	defer func() { err = errors.Join(err, s.readError("rows", it.Close())) }()
+	for ok := it.First(); ok; ok = it.Next() {
+		prefix := keys.OpenRowLen
+		if keys.IsRow(it.Key()) {
+			prefix = keys.RowLen
+		}
+		if at.Holds(it.Key()[prefix:]) {
+			continue
+		}
+		v, err := it.ValueAndErr()
+		if err != nil {
+			return nil, s.readError("rows", err)
+		}
+		row, err := decodeRowAt(v)
+		if err != nil {
+			return nil, err
+		}
+		if !row.deleted && row.offset >= p.LogStart() {
+			return append([]byte{}, it.Key()[prefix:]...), nil
+		}
+	}
+	return nil, nil
+}
+
+// KeyRange selects the rows with keys in [From, To). A nil To means no upper bound. Reverse selects
+// descending order.
+type KeyRange struct {
+	From, To []byte
+	Reverse  bool
+}
+
+// Contains reports whether key is in the range.
+func (k KeyRange) Contains(key []byte) bool {
+	return bytes.Compare(key, k.From) >= 0 && (k.To == nil || bytes.Compare(key, k.To) < 0)
+}
+
+// Through returns the part of k that a scan has read once it has returned key. It copies key.
+func (k KeyRange) Through(key []byte) KeyRange {
+	if k.Reverse {
+		return k.endingAt(bytes.Clone(key))
+	}
+	return k.endingAt(append(bytes.Clone(key), 0))
+}
+
+// Compare compares two keys in the order of the range.
+func (k KeyRange) Compare(a, b []byte) int {
+	if k.Reverse {
+		return bytes.Compare(b, a)
+	}
+	return bytes.Compare(a, b)
+}
+
+// empty reports whether the range contains no key.
+func (k KeyRange) empty() bool { return !k.Contains(k.From) }
+
+// edges returns the bounds of [from, to) in the order in which a scan of k reaches them.
+func (k KeyRange) edges(from, to []byte) (near, far []byte) {
+	if k.Reverse {
+		return to, from
+	}
+	return from, to
+}
+
+// endingAt returns the part of the range that a scan visits before it reaches a bound.
+func (k KeyRange) endingAt(bound []byte) KeyRange {
+	if k.Reverse {
+		k.From = bound
+	} else {
+		k.To = bound
+	}
+	return k
+}
+
+// startingAt returns the part of the range that a scan visits once it has reached a bound.
+func (k KeyRange) startingAt(bound []byte) KeyRange {
+	if k.Reverse {
+		k.To = bound
+	} else {
+		k.From = bound
+	}
+	return k
+}
+
+func (k KeyRange) clone() KeyRange {
+	return KeyRange{From: bytes.Clone(k.From), To: bytes.Clone(k.To), Reverse: k.Reverse}
+}
+
+// stored converts a range of a partition's row keys to a range of Pebble keys, which is bounded.
+func (k KeyRange) stored(p base.PartitionID) KeyRange {
+	to := append(keys.Partition(keys.KindRows, p), keys.RowCommitted+1)
+	if k.To != nil {
+		to = keys.AppendRow(nil, p, k.To)
+	}
+	return KeyRange{From: keys.AppendRow(nil, p, k.From), To: to, Reverse: k.Reverse}
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -119,4 +120,170 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 // bounds returns the iterator bounds for the entries of one kind in [lo, hi).
 func (p *Partition) bounds(kind byte, lo, hi base.Offset) *pebble.IterOptions {
 	return &pebble.IterOptions{LowerBound: keys.Entry(kind, p.id, lo), UpperBound: keys.Entry(kind, p.id, hi)}
+}
+
+// NextBatch returns the base offset of the first batch that begins after the given offset, or the
+// high watermark if there is none. It reads only the index, so a reader can use it to skip a
+// corrupt batch.
+func (p *Partition) NextBatch(after base.Offset) (next base.Offset, err error) {
+	if err := p.store.beginRead(); err != nil {
+		return 0, err
+	}
+	defer p.store.endRead()
+	hw := p.HighWatermark()
+	if after >= hw {
+		return hw, nil
+	}
+	defer p.guardImport(&err)()
+	if err != nil {
+		return 0, err
+	}
+	it, err := p.store.db.NewIter(&pebble.IterOptions{
+		LowerBound: keys.Entry(keys.KindIndex, p.id, after+1),
+		UpperBound: keys.Entry(keys.KindIndex, p.id, hw),
+	})
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	if it.First() {
+		return keys.EntryOffset(it.Key()), nil
+	}
+	return hw, it.Error()
+}
+
+// countBatchesMax limits the index entries that CountRecords reads.
+const countBatchesMax = 10_000
+
+// CountRecords returns the number of records in [from, to), without transaction markers and, if committed
+// is set, aborted records. open is how many of them belong to transactions without a marker in the range.
+// to must be the end of a batch.
+//
+// The totals in the index include markers, so CountRecords reads an entry for each batch. The offsets before
+// the first entry and after the last one that it reads count as records.
+func (p *Partition) CountRecords(from, to base.Offset, committed bool) (n, open int64, err error) {
+	if from >= to {
+		return 0, 0, nil
+	}
+	n, next, batches := int64(to-from), base.NoOffset, 0
+	unended := make(map[int64]int64) // the records of each producer's transaction
+	err = p.scanIndex(from, to, func(at base.Offset, e *layout.IndexEntry) bool {
+		if next == base.NoOffset {
+			next = at
+		}
+		records := int64(e.Records)
+		if e.Txn.IsMarker() {
+			if records = 0; committed && e.Txn != layout.TxnCommit {
+				n -= unended[e.ProducerID]
+			}
+			delete(unended, e.ProducerID)
+		} else if e.Txn == layout.TxnData {
+			unended[e.ProducerID] += records
+		}
+		end := e.LastOffset(at) + 1
+		n, next, batches = n+records-int64(end-next), end, batches+1
+		return batches < countBatchesMax
+	})
+	for _, records := range unended {
+		open += records
+	}
+	return n, open, err
+}
+
+// EpochAt returns the leader epoch of the batch that contains an offset or, if none does, of the
+// preceding batch. It returns -1 if there is no such batch.
+func (p *Partition) EpochAt(offset base.Offset) (epoch base.LeaderEpoch, err error) {
+	if err := p.store.beginRead(); err != nil {
+		return -1, err
+	}
+	defer p.store.endRead()
+	defer p.recoverPanic(&err)
+	it, err := p.store.db.NewIter(&pebble.IterOptions{
+		LowerBound: keys.Entry(keys.KindIndex, p.id, 0),
+		UpperBound: keys.Entry(keys.KindIndex, p.id, offset+1),
+	})
+	if err != nil {
+		return -1, err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	if !it.Last() {
+		return -1, it.Error()
+	}
+	var e layout.IndexEntry
+	if err := e.Decode(it.Value()); err != nil {
+		return -1, &CorruptBatchError{p.id, keys.EntryOffset(it.Key()), err}
+	}
+	return e.Epoch, nil
+}
+
+// EpochEnd returns the largest leader epoch at or below epoch that has batches, and its end offset:
+// the start of the next epoch, or the high watermark (OffsetForLeaderEpoch, KIP-101).
+//
+// If all such batches were removed, it returns the given epoch and the offset at which the log
+// continues, like Kafka's LeaderEpochFileCache.endOffsetFor. Returning -1 would signal data loss
+// and make the client skip unread records. For a negative (undefined) epoch it returns -1, -1.
+func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end base.Offset, err error) {
+	if err := p.store.beginRead(); err != nil {
+		return -1, -1, err
+	}
+	defer p.store.endRead()
+	defer p.recoverPanic(&err)
+	defer p.guardImport(&err)()
+	if err != nil {
+		return -1, -1, err
+	}
+	if epoch < 0 {
+		return -1, -1, nil
+	}
+	lo, hi := p.LogStart(), p.HighWatermark()
+	it, err := p.store.db.NewIter(&pebble.IterOptions{
+		LowerBound: keys.Entry(keys.KindIndex, p.id, 0),
+		UpperBound: keys.Entry(keys.KindIndex, p.id, hi),
+	})
+	if err != nil {
+		return -1, -1, err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+
+	var e layout.IndexEntry
+	var bad error
+	key := keys.Entry(keys.KindIndex, p.id, 0)
+	decode := func() bool {
+		if err := e.Decode(it.Value()); err != nil {
+			bad = &CorruptBatchError{p.id, keys.EntryOffset(it.Key()), err}
+		}
+		return bad == nil
+	}
+	// Epochs never decrease from one batch to the next.
+	i := sort.Search(int(hi-lo), func(i int) bool {
+		if bad != nil {
+			return true
+		}
+		keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
+		if !it.SeekGE(key) {
+			bad = it.Error() // the next seek would clear the error
+			return true
+		}
+		return !decode() || e.Epoch > epoch
+	})
+	if bad != nil {
+		return -1, -1, bad
+	}
+	end = hi
+	keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
+	if it.SeekGE(key) {
+		end = keys.EntryOffset(it.Key())
+	} else if err := it.Error(); err != nil {
+		return -1, -1, err
+	}
+	if !it.SeekLT(key) {
+		return epoch, end, it.Error()
+	}
+	if !decode() {
+		return -1, -1, bad
+	}
+	if e.Epoch > epoch { // the log starts within a batch of a later epoch
+		return epoch, lo, nil
+	}
+	return e.Epoch, end, nil
 }

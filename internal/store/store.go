@@ -20,7 +20,7 @@ import (
 // Store is the database of one node. All methods may be called concurrently.
 type Store struct {
 	opts       Options
-	publishSeq atomic.Uint64 // odd while an atomic group is being published; see atomic_group.go
+	publishSeq atomic.Uint64 // odd while an atomic group is being published; see append.go
 	db         *pebble.DB
 	fs         *diskfs.FailStopFS
 	wal        *volume.WAL
@@ -151,4 +151,94 @@ func (s *Store) getFrom(r pebble.Reader, key []byte) (value []byte, ok bool, err
 	}
 	value = append([]byte(nil), v...)
 	return value, true, closer.Close()
+}
+
+// gate keeps the database open while operations are in progress, and admits no new ones once shut.
+type gate struct {
+	closed   atomic.Bool
+	entering sync.RWMutex // held by beginRead and shut, so that every later beginRead sees closed
+	inside   sync.WaitGroup
+}
+
+// usable returns ErrClosed after Close.
+func (g *gate) usable() error {
+	if g.closed.Load() {
+		return ErrClosed
+	}
+	return nil
+}
+
+// beginRead keeps the database open until endRead. It succeeds after a write failure, because
+// durable data stays readable.
+func (g *gate) beginRead() error {
+	g.entering.RLock()
+	defer g.entering.RUnlock()
+	if err := g.usable(); err != nil {
+		return err
+	}
+	g.inside.Add(1)
+	return nil
+}
+
+func (g *gate) endRead() { g.inside.Done() }
+
+// shut closes the gate and reports whether it was open. It does not wait for operations in
+// progress.
+func (g *gate) shut() bool {
+	g.entering.Lock()
+	defer g.entering.Unlock()
+	return !g.closed.Swap(true)
+}
+
+// Failure returns the error that stopped the store from accepting writes, or nil.
+func (s *Store) Failure() error { return s.diskErr() }
+
+// diskErr returns the first disk failure, or nil.
+func (s *Store) diskErr() error {
+	if f := s.failure.Load(); f != nil {
+		return *f
+	}
+	return nil
+}
+
+// fail makes the store reject all further writes and freezes the directory. Only the first cause is
+// kept.
+func (s *Store) fail(cause error) error {
+	err := fmt.Errorf("%w: %w", ErrFailed, cause)
+	first := s.failure.CompareAndSwap(nil, &err)
+	s.fs.Freeze()
+	if first {
+		s.opts.Logger.Error("storage failed; rejecting all writes", "dir", s.opts.Dir, "err", cause)
+		if s.opts.OnFail != nil && s.opened.Load() {
+			s.opts.OnFail(err)
+		}
+	}
+	return *s.failure.Load()
+}
+
+// failOnPanic, when deferred, fails the store if the write path panics.
+func (s *Store) failOnPanic(doing string, err *error) {
+	if r := recover(); r != nil {
+		*err = s.fail(fmt.Errorf("%s: %v", doing, r))
+	}
+}
+
+// recoverPanic, when deferred, converts a panic to ErrCorrupt. Pebble panics on some kinds of
+// corruption.
+func (s *Store) recoverPanic(doing string, err *error) {
+	if r := recover(); r != nil {
+		*err = errors.Join(*err, fmt.Errorf("%s in %s: %w: %v", doing, s.opts.Dir, ErrCorrupt, r))
+	}
+}
+
+// readError adds context to a database error, and wraps ErrCorrupt if a file is corrupt.
+func (s *Store) readError(what string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case pebble.IsCorruptionError(err):
+		return fmt.Errorf("reading %s from %s: %w: %w", what, s.opts.Dir, ErrCorrupt, err)
+	default:
+		return fmt.Errorf("reading %s from %s: %w", what, s.opts.Dir, err)
+	}
 }
