@@ -215,7 +215,7 @@ func (c *Coordinator) DeleteGroup(ctx context.Context, group string, from Origin
 // errShareGroup tells DeleteGroup that the group is a share group.
 var errShareGroup = errors.New("the group is a share group")
 
-// deleteGroup emits as many of an empty group's tombstones as fit in the round. It reports whether
+// deleteGroup emits as many of an empty group's tombstones as fit in the cycle. It reports whether
 // the group is fully deleted.
 func (t *tx) deleteGroup(g *group) bool {
 	for _, k := range g.sortedOffsets() {

@@ -47,7 +47,7 @@ func (a *alarms) next() (time.Time, bool) {
 }
 
 // fireAlarms fires all due alarms, including those that a callback schedules for a time already
-// reached. Alarms that do not fit in this round wait for the next.
+// reached. Alarms that do not fit in this cycle wait for the next.
 func (t *tx) fireAlarms() {
 	for t.bytes <= t.opts.MaxBatchBytes {
 		at, any := t.alarms.next()

@@ -175,9 +175,9 @@ func TestCommitsShareAppends(t *testing.T) {
 	})
 }
 
-// A fetch that shares a round with a commit returns only durable state if the commit's append
+// A fetch that shares a cycle with a commit returns only durable state if the commit's append
 // fails.
-func TestFetchInRoundWithFailedAppend(t *testing.T) {
+func TestFetchInCycleWithFailedAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)
 		defer w.close(t)

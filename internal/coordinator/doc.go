@@ -98,7 +98,7 @@
 // # Caveats
 //
 // Session and rebalance timeouts use [Options.Clock]. They are checked when its timer fires and
-// before each round of requests. A single change is always one append, so a change to a group with
+// before each cycle of requests. A single change is always one append, so a change to a group with
 // thousands of members and topics can exceed Options.MaxBatchBytes.
 //
 // After a failover between a downgrade and the next generation, the coordinator rejects commits

@@ -9,7 +9,7 @@ import (
 )
 
 // expireOffsets deletes the offsets of deleted topics, expired offsets, and then groups with
-// neither members nor offsets. It reports whether work remains that did not fit in this round.
+// neither members nor offsets. It reports whether work remains that did not fit in this cycle.
 func (t *tx) expireOffsets() (more bool) {
 	wanted := make(map[topicPartition]struct{})
 	for _, id := range slices.Sorted(maps.Keys(t.groups)) {

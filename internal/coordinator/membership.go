@@ -56,7 +56,7 @@ func (t *tx) remove(g *group, m *member) {
 }
 
 // expireMembers removes members whose session or rebalance timeout has expired, one group at a
-// time. Groups that do not fit in this round wait for the next.
+// time. Groups that do not fit in this cycle wait for the next.
 func (t *tx) expireMembers(log func(g *group, m *member)) {
 	for t.bytes <= t.opts.MaxBatchBytes && len(t.timers) > 0 && !t.timers[0].due().After(t.now) {
 		g := t.groups[t.timers[0].group]

@@ -141,7 +141,7 @@ func (s *state) valid(t require.TestingT) {
 	require.Len(t, s.alarms.heap, alarms)
 }
 
-// inside runs fn on the state between rounds. fn runs on the partition's goroutine, so it must fail
+// inside runs fn on the state between cycles. fn runs on the partition's goroutine, so it must fail
 // through the t passed to it, whose panic is recovered there.
 func (w *world) inside(t require.TestingT, fn func(t require.TestingT, s *state)) {
 	_, err := submit(context.Background(), w.c, 0, func(tx *tx) (_ struct{}, err error) {

@@ -58,7 +58,7 @@ func (p *partition) Begin() *tx {
 	return t
 }
 
-// Commit implements eventloop.StateMachine. A round has either records or held batches.
+// Commit implements eventloop.StateMachine. A cycle has either records or held batches.
 func (p *partition) Commit(ctx context.Context, t *tx, _ func()) error {
 	if len(t.held) > 0 {
 		return p.appendHeld(ctx, t.held)
@@ -123,7 +123,7 @@ func (p *partition) maintain(t *tx) {
 			more = t.dropDeletedTopics(t.shares[id]) || more
 		}
 		if more {
-			p.changed = nil // check the topics again in the next round
+			p.changed = nil // check the topics again in the next cycle
 		}
 		more = t.expireDeleted() || more
 	}

@@ -24,7 +24,7 @@ type state struct {
 	// since is the time from which the origin of every commit is known, or zero for always. For
 	// earlier commits only the log's contents are known.
 	since time.Time
-	// touched are the groups whose members may have updates since the last round. gone are the
+	// touched are the groups whose members may have updates since the last cycle. gone are the
 	// removed members.
 	touched map[string]struct{}
 	gone    []memberName

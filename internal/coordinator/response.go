@@ -17,7 +17,7 @@ func newPendingResponse[T any]() *pendingResponse[T] {
 // Done implements eventloop.Future.
 func (a *pendingResponse[T]) Done() <-chan struct{} { return a.done }
 
-// reply clears slot and completes its pending response, if any, at the end of the round.
+// reply clears slot and completes its pending response, if any, at the end of the cycle.
 func reply[T any](t *tx, slot **pendingResponse[T], value T, err error) {
 	a := *slot
 	if a == nil {

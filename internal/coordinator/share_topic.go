@@ -15,9 +15,9 @@ import (
 // A share group's state in a topic changes in three steps, so that the event loop never waits for a
 // partition leader and a failure leaves no state that the coordinator does not know:
 //
-//  1. A round stores the intent and its state epoch in a shareTopic.
+//  1. A cycle stores the intent and its state epoch in a shareTopic.
 //  2. The request's goroutine calls the leaders.
-//  3. A round stores the result, unless the shareTopic has another epoch by then.
+//  3. A cycle stores the result, unless the shareTopic has another epoch by then.
 //
 // The next request that needs the topic repeats steps 2 and 3 of an interrupted creation or
 // deletion.
@@ -259,7 +259,7 @@ func (c *Coordinator) completeShareDeletion(ctx context.Context, deadline time.T
 }
 
 // dropDeletedTopics removes the group's deleted topics, whose state was deleted with their
-// partitions. It reports whether work remains that did not fit in this round.
+// partitions. It reports whether work remains that did not fit in this cycle.
 func (t *tx) dropDeletedTopics(g *shareGroup) (more bool) {
 	before := len(g.topics)
 	for _, id := range sortedTopicIDs(g.topics) {

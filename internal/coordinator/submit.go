@@ -41,7 +41,7 @@ func submitConfirmed[T any](ctx context.Context, c *Coordinator, number int32, d
 }
 
 // submitPending is like submit for a commit with a Producer or a Payload, which may call
-// tx.hold once. Such commits run after the other requests of their round, because the log may reject
+// tx.hold once. Such commits run after the other requests of their cycle, because the log may reject
 // each one individually and their preconditions must hold at the time of the append.
 func submitPending(ctx context.Context, c *Coordinator, number int32, decide func(*tx) ([]PartitionResult, error)) ([]PartitionResult, error) {
 	var held *heldBatch
@@ -59,7 +59,7 @@ func submitPending(ctx context.Context, c *Coordinator, number int32, decide fun
 	return results, err
 }
 
-// await is like submit for a request whose response may come in a later round. It returns when the
+// await is like submit for a request whose response may come in a later cycle. It returns when the
 // response is ready, ctx is done, or the partition is unloaded or fails. Canceling ctx does not
 // undo the request.
 func await[T any](ctx context.Context, c *Coordinator, number int32, decide func(*tx) (*pendingResponse[T], error)) (T, error) {

@@ -19,7 +19,7 @@ func (t *tx) rebalance(g *group) {
 
 // refresh rebalances the group if a subscribed topic was created, deleted, recreated or given more
 // partitions since the group epoch was set. It reports whether the rebalance must wait because this
-// round is full.
+// cycle is full.
 func (t *tx) refresh(g *group) (later bool) {
 	if len(g.members) == 0 || t.readTopics(g) == g.meta.hash {
 		return false

@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
-// tx is one round of a partition's event loop: the records emitted by its requests, and the state
+// tx is one cycle of a partition's event loop: the records emitted by its requests, and the state
 // with those records applied. Each request sees the changes of earlier ones. No response is sent
 // before the records are durable; if the append fails, the state is discarded and reloaded. A
 // rejected request emits nothing.
@@ -23,15 +23,15 @@ type tx struct {
 	responses []func()
 }
 
-var _ eventloop.Round = (*tx)(nil)
+var _ eventloop.Cycle = (*tx)(nil)
 
-// Written implements eventloop.Round. A held batch counts as one record, even if it has none.
+// Written implements eventloop.Cycle. A held batch counts as one record, even if it has none.
 func (t *tx) Written() int { return len(t.records) + len(t.held) }
 
-// Full implements eventloop.Round.
+// Full implements eventloop.Cycle.
 func (t *tx) Full() bool { return t.bytes > t.opts.MaxBatchBytes }
 
-// finish completes the pending responses and signals the watchers, once the round is durable.
+// finish completes the pending responses and signals the watchers, once the cycle is durable.
 func (t *tx) finish() {
 	for _, respond := range t.responses {
 		respond()
@@ -42,7 +42,7 @@ func (t *tx) finish() {
 // recordOverheadBytes is the approximate size of a record in a batch, excluding its key and value.
 const recordOverheadBytes = 16
 
-// emit adds a record to the round and applies it.
+// emit adds a record to the cycle and applies it.
 func (t *tx) emit(r record) {
 	kv := r.kv()
 	t.records = append(t.records, kv)

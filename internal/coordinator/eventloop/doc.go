@@ -5,11 +5,11 @@
 //
 // A [Runtime] serves the partitions of one topic that this node leads. Each partition has a
 // [StateMachine], which Options.Open builds from its records, and one goroutine that handles its
-// requests serially. The requests of a [Round] share one commit, and get their responses only once
+// requests serially. The requests of a [Cycle] share one commit, and get their responses only once
 // it is durable. The group coordinator and the transaction coordinator are such state machines.
 //
 // [Submit] is the basic request. [SubmitPlaced] responds earlier, [SubmitDeferred] is for records
-// that the log may reject, [Await] waits for a response from a later round, and [Runtime.Notify]
+// that the log may reject, [Await] waits for a response from a later cycle, and [Runtime.Notify]
 // does not wait at all.
 //
 // # Guarantees

@@ -19,11 +19,11 @@ var errEmpty = errors.New("state machine is empty")
 
 // partitionLoop is the event loop of one partition. Only its goroutine uses the state machine, so
 // requests run serially. Requests that queue up during a commit share the next commit.
-type partitionLoop[R Round] struct {
-	rt     *Runtime[R]
+type partitionLoop[C Cycle] struct {
+	rt     *Runtime[C]
 	number int32
 
-	ops chan *op[R] // request queue
+	ops chan *op[C] // request queue
 	// ready is closed once the state machine is loaded, and done when the goroutine exits.
 	ready, done chan struct{}
 	cancel      context.CancelFunc
@@ -31,7 +31,7 @@ type partitionLoop[R Round] struct {
 	mu  sync.Mutex
 	err error // first reason for stopping; returned to requests after done
 
-	machine StateMachine[R] // owned by the goroutine; nil until loaded
+	machine StateMachine[C] // owned by the goroutine; nil until loaded
 }
 
 // mode selects when a request runs and when it gets its response.
@@ -44,11 +44,11 @@ const (
 )
 
 // op is one request to a partition.
-type op[R Round] struct {
+type op[C Cycle] struct {
 	ctx context.Context
 	// run handles the request and writes records. Variables that it captures may be read once done
 	// is closed.
-	run func(R)
+	run func(C)
 	// done is closed once run has returned and its records are durable, or once err is set.
 	done   chan struct{}
 	err    error
@@ -57,14 +57,14 @@ type op[R Round] struct {
 	queued bool // enqueued when the loop was created
 }
 
-func (o *op[R]) execute(r R) {
-	before := r.Written()
-	o.run(r)
-	o.wrote = r.Written() > before
+func (o *op[C]) execute(cy C) {
+	before := cy.Written()
+	o.run(cy)
+	o.wrote = cy.Written() > before
 }
 
 // respond completes the requests.
-func respond[R Round](ops []*op[R], err error) {
+func respond[C Cycle](ops []*op[C], err error) {
 	for _, o := range ops {
 		o.err = err
 		close(o.done)
@@ -73,7 +73,7 @@ func respond[R Round](ops []*op[R], err error) {
 
 // do enqueues the request and waits for it. If it returns ctx's error, the request may still take
 // effect. ran is false if the request has changed nothing and never will.
-func (s *partitionLoop[R]) do(o *op[R]) (ran bool, err error) {
+func (s *partitionLoop[C]) do(o *op[C]) (ran bool, err error) {
 	if !o.queued {
 		if err := o.ctx.Err(); err != nil {
 			return false, err
@@ -91,7 +91,7 @@ func (s *partitionLoop[R]) do(o *op[R]) (ran bool, err error) {
 		return o.err == nil || o.wrote, o.err
 	case <-s.done:
 		select {
-		case <-o.done: // completed in the final round
+		case <-o.done: // completed in the final cycle
 			return o.err == nil || o.wrote, o.err
 		default:
 			return false, s.reason()
@@ -102,7 +102,7 @@ func (s *partitionLoop[R]) do(o *op[R]) (ran bool, err error) {
 }
 
 // stop tells the goroutine to exit. Later requests fail with reason.
-func (s *partitionLoop[R]) stop(reason error) {
+func (s *partitionLoop[C]) stop(reason error) {
 	s.mu.Lock()
 	if s.err == nil {
 		s.err = reason
@@ -111,7 +111,7 @@ func (s *partitionLoop[R]) stop(reason error) {
 	s.cancel()
 }
 
-func (s *partitionLoop[R]) reason() error {
+func (s *partitionLoop[C]) reason() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err
@@ -119,7 +119,7 @@ func (s *partitionLoop[R]) reason() error {
 
 // failedAfterLoad reports whether err means that the partition failed after it was loaded, rather
 // than being unloaded or closed. If so, it waits until the partition can be reloaded.
-func (s *partitionLoop[R]) failedAfterLoad(err error) bool {
+func (s *partitionLoop[C]) failedAfterLoad(err error) bool {
 	if !errors.Is(err, s.rt.opts.Unavailable) {
 		return false
 	}
@@ -133,7 +133,7 @@ func (s *partitionLoop[R]) failedAfterLoad(err error) bool {
 }
 
 // run is the partition's goroutine.
-func (s *partitionLoop[R]) run(ctx context.Context) {
+func (s *partitionLoop[C]) run(ctx context.Context) {
 	pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("leat", s.rt.opts.Label, "partition", strconv.Itoa(int(s.number)))))
 	s.rt.mu.Lock()
 	ended := s.rt.ended[s.number]
@@ -158,7 +158,7 @@ func (s *partitionLoop[R]) run(ctx context.Context) {
 }
 
 // failed wraps a log error for returning to requests.
-func (s *partitionLoop[R]) failed(doing string, err error) error {
+func (s *partitionLoop[C]) failed(doing string, err error) error {
 	if errors.Is(err, s.rt.opts.NotCoordinator) {
 		return err
 	}
@@ -166,13 +166,13 @@ func (s *partitionLoop[R]) failed(doing string, err error) error {
 }
 
 // loop serves requests until the partition is stopped, its log fails or the state machine is empty.
-func (s *partitionLoop[R]) loop(ctx context.Context) error {
-	timer := s.rt.opts.Clock.NewTimer(time.Hour) // set after each round
+func (s *partitionLoop[C]) loop(ctx context.Context) error {
+	timer := s.rt.opts.Clock.NewTimer(time.Hour) // set after each cycle
 	defer timer.Stop()
 	loaded := make(chan struct{}, 1) // work may have become due since the log was written
 	loaded <- struct{}{}
 	for {
-		var first *op[R]
+		var first *op[C]
 		select {
 		case <-loaded:
 		case <-ctx.Done():
@@ -181,7 +181,7 @@ func (s *partitionLoop[R]) loop(ctx context.Context) error {
 		case <-timer.C():
 		case <-s.machine.Wake():
 		}
-		if err := s.round(ctx, first); err != nil {
+		if err := s.cycle(ctx, first); err != nil {
 			if ctx.Err() == nil && !errors.Is(err, ErrLeaderChange) {
 				s.rt.opts.Failed(s.number, err)
 			}
@@ -197,11 +197,11 @@ func (s *partitionLoop[R]) loop(ctx context.Context) error {
 	}
 }
 
-// round runs due work and the queued requests, starting with first, then commits and sends the
+// cycle runs due work and the queued requests, starting with first, then commits and sends the
 // responses. An error means that the state may no longer match the log.
-func (s *partitionLoop[R]) round(ctx context.Context, first *op[R]) error {
-	r := s.machine.Begin()
-	var ops, early, deferred []*op[R]
+func (s *partitionLoop[C]) cycle(ctx context.Context, first *op[C]) error {
+	cy := s.machine.Begin()
+	var ops, early, deferred []*op[C]
 	for o := first; o != nil; {
 		switch err := o.ctx.Err(); {
 		case err != nil:
@@ -210,13 +210,13 @@ func (s *partitionLoop[R]) round(ctx context.Context, first *op[R]) error {
 		case o.mode == modeDeferred:
 			deferred = append(deferred, o)
 		case o.mode == modePlaced:
-			o.execute(r)
+			o.execute(cy)
 			early = append(early, o)
 		default:
-			o.execute(r)
+			o.execute(cy)
 			ops = append(ops, o)
 		}
-		if o = nil; !r.Full() && len(ops)+len(early)+len(deferred) < maxQueuedRequests {
+		if o = nil; !cy.Full() && len(ops)+len(early)+len(deferred) < maxQueuedRequests {
 			select {
 			case o = <-s.ops:
 			default:
@@ -226,10 +226,10 @@ func (s *partitionLoop[R]) round(ctx context.Context, first *op[R]) error {
 
 	var err error
 	if len(early) == 0 {
-		err = s.commit(ctx, r, func() {})
+		err = s.commit(ctx, cy, func() {})
 	} else {
 		var once sync.Once
-		err = s.commit(ctx, r, func() { once.Do(func() { respond(early, nil) }) })
+		err = s.commit(ctx, cy, func() { once.Do(func() { respond(early, nil) }) })
 		once.Do(func() { respond(early, err) })
 	}
 	respond(ops, err)
@@ -237,26 +237,26 @@ func (s *partitionLoop[R]) round(ctx context.Context, first *op[R]) error {
 		return err // the deferred requests have not run, and are resubmitted
 	}
 	if finish := s.rt.opts.Finish; finish != nil {
-		finish(r)
+		finish(cy)
 	}
-	return s.runDeferred(ctx, r, deferred)
+	return s.runDeferred(ctx, cy, deferred)
 }
 
-// runDeferred runs and commits the requests that were deferred until after a round, in as many
-// rounds as their size requires.
-func (s *partitionLoop[R]) runDeferred(ctx context.Context, after R, ops []*op[R]) error {
+// runDeferred runs and commits the requests that were deferred until after a cycle, in as many
+// cycles as their size requires.
+func (s *partitionLoop[C]) runDeferred(ctx context.Context, after C, ops []*op[C]) error {
 	for len(ops) > 0 {
-		r := s.rt.opts.BeginDeferred(after)
-		var waiting []*op[R]
-		for ; len(ops) > 0 && !r.Full(); ops = ops[1:] {
+		cy := s.rt.opts.BeginDeferred(after)
+		var waiting []*op[C]
+		for ; len(ops) > 0 && !cy.Full(); ops = ops[1:] {
 			o := ops[0]
-			if o.execute(r); o.wrote {
+			if o.execute(cy); o.wrote {
 				waiting = append(waiting, o)
 			} else {
 				close(o.done) // it observed only durable state
 			}
 		}
-		err := s.commit(ctx, r, func() {})
+		err := s.commit(ctx, cy, func() {})
 		respond(waiting, err)
 		if err != nil {
 			return err
@@ -265,12 +265,12 @@ func (s *partitionLoop[R]) runDeferred(ctx context.Context, after R, ops []*op[R
 	return nil
 }
 
-// commit makes a round's records, if any, durable. It returns the error for the round's requests.
-func (s *partitionLoop[R]) commit(ctx context.Context, r R, placed func()) error {
-	if r.Written() == 0 {
+// commit makes a cycle's records, if any, durable. It returns the error for the cycle's requests.
+func (s *partitionLoop[C]) commit(ctx context.Context, cy C, placed func()) error {
+	if cy.Written() == 0 {
 		return nil
 	}
-	switch err := s.machine.Commit(ctx, r, placed); {
+	switch err := s.machine.Commit(ctx, cy, placed); {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:

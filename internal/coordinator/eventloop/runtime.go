@@ -14,25 +14,25 @@ import (
 // ErrLeaderChange is wrapped by the error of a commit that failed because leadership is moving.
 var ErrLeaderChange = errors.New("leader change")
 
-// Round collects the writes of the requests that share a commit. Each request sees the changes of
+// Cycle collects the writes of the requests that share a commit. Each request sees the changes of
 // earlier ones. A rejected request writes nothing.
-type Round interface {
-	// Written returns the number of records in the round.
+type Cycle interface {
+	// Written returns the number of records in the cycle.
 	Written() int
-	// Full reports whether the round should take no further requests.
+	// Full reports whether the cycle should take no further requests.
 	Full() bool
 }
 
 // StateMachine is the in-memory state and the log of one partition. Its methods are never called
 // concurrently.
-type StateMachine[R Round] interface {
-	// Begin starts a round and performs any work that is due.
-	Begin() R
-	// Commit makes the round's records durable. After an error the state may differ from the log,
+type StateMachine[C Cycle] interface {
+	// Begin starts a cycle and performs any work that is due.
+	Begin() C
+	// Commit makes the cycle's records durable. After an error the state may differ from the log,
 	// and the state machine is closed. Before returning, Commit may call placed once the records
 	// are ordered in storage, meaning that later appends by this process are durable only if these
 	// records are.
-	Commit(ctx context.Context, round R, placed func()) error
+	Commit(ctx context.Context, cycle C, placed func()) error
 	// Due returns when Begin next has work to do without a request, or zero for never.
 	Due() time.Time
 	// Wake returns a channel that is signaled or closed when Begin has work to do now. It may
@@ -46,7 +46,7 @@ type StateMachine[R Round] interface {
 }
 
 // Options configure a Runtime. Fields are required unless marked optional.
-type Options[R Round] struct {
+type Options[C Cycle] struct {
 	// Topic is the name of the topic, for error messages.
 	Topic string
 	// Label names the goroutines in profiles.
@@ -58,27 +58,27 @@ type Options[R Round] struct {
 	// Open loads a partition. It may block, and is called by one goroutine per partition. ended is
 	// when the partition's last non-empty state machine stopped in this process, or zero. If this
 	// node does not serve the partition, the error wraps NotCoordinator.
-	Open func(ctx context.Context, number int32, ended time.Time) (StateMachine[R], error)
+	Open func(ctx context.Context, number int32, ended time.Time) (StateMachine[C], error)
 	// Closed and NotCoordinator are the errors that requests get after Close and Unload. If a log
 	// fails, requests get an error that wraps Unavailable and the cause.
 	Closed, NotCoordinator, Unavailable error
 	// Failed is called when the log of a loaded partition fails, except with ErrLeaderChange. It must not block.
 	Failed func(number int32, err error)
 
-	// Finish, which is optional, is called on the partition's goroutine once a round from
+	// Finish, which is optional, is called on the partition's goroutine once a cycle from
 	// StateMachine.Begin is durable and its requests have their responses, even if it wrote nothing.
-	Finish func(R)
-	// BeginDeferred starts an empty round that follows the given one, without performing due work.
+	Finish func(C)
+	// BeginDeferred starts an empty cycle that follows the given one, without performing due work.
 	// It is required only for SubmitDeferred.
-	BeginDeferred func(after R) R
+	BeginDeferred func(after C) C
 	// Stopped, which is optional, is called after a partition has stopped or has failed to load, once
 	// a request would load it again. It must not block.
 	Stopped func(number int32)
 }
 
 // Runtime serves the partitions of a topic that this node leads.
-type Runtime[R Round] struct {
-	opts Options[R]
+type Runtime[C Cycle] struct {
+	opts Options[C]
 
 	ctx    context.Context // parent of all partitions' contexts; canceled by Close
 	cancel context.CancelFunc
@@ -86,13 +86,13 @@ type Runtime[R Round] struct {
 
 	mu     sync.Mutex
 	closed bool
-	loops  map[int32]*partitionLoop[R] // partitions with a running goroutine
+	loops  map[int32]*partitionLoop[C] // partitions with a running goroutine
 	ended  map[int32]time.Time         // see Options.Open
 }
 
 // New returns a Runtime. It does not load any partition.
-func New[R Round](opts Options[R]) *Runtime[R] {
-	l := &Runtime[R]{opts: opts, loops: make(map[int32]*partitionLoop[R]), ended: make(map[int32]time.Time)}
+func New[C Cycle](opts Options[C]) *Runtime[C] {
+	l := &Runtime[C]{opts: opts, loops: make(map[int32]*partitionLoop[C]), ended: make(map[int32]time.Time)}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
@@ -100,7 +100,7 @@ func New[R Round](opts Options[R]) *Runtime[R] {
 // Load loads a partition if needed and returns once it can be served. It fails with
 // Options.NotCoordinator, Unavailable (wrapping the cause), Closed or ctx's error. If ctx is done,
 // loading continues in the background.
-func (l *Runtime[R]) Load(ctx context.Context, number int32) error {
+func (l *Runtime[C]) Load(ctx context.Context, number int32) error {
 	s, err := l.loopFor(number, nil)
 	if err != nil {
 		return err
@@ -123,7 +123,7 @@ func (l *Runtime[R]) Load(ctx context.Context, number int32) error {
 // Unload stops serving a partition, for example after losing its leadership. Waiting requests fail
 // with Options.NotCoordinator, an in-flight commit is canceled, and the in-memory state is
 // discarded. Unload returns once the StateMachine is closed. A later request reloads the partition.
-func (l *Runtime[R]) Unload(number int32) {
+func (l *Runtime[C]) Unload(number int32) {
 	if s := l.running(number); s != nil {
 		s.stop(l.opts.NotCoordinator)
 		<-s.done
@@ -132,7 +132,7 @@ func (l *Runtime[R]) Unload(number int32) {
 
 // Close stops all partitions and waits for them. Later requests fail with Options.Closed. Close may
 // be called more than once.
-func (l *Runtime[R]) Close() {
+func (l *Runtime[C]) Close() {
 	l.mu.Lock()
 	l.closed = true
 	loops := slices.Collect(maps.Values(l.loops))
@@ -145,7 +145,7 @@ func (l *Runtime[R]) Close() {
 }
 
 // running returns a partition's event loop, or nil if it has none.
-func (l *Runtime[R]) running(number int32) *partitionLoop[R] {
+func (l *Runtime[C]) running(number int32) *partitionLoop[C] {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.loops[number]
@@ -153,7 +153,7 @@ func (l *Runtime[R]) running(number int32) *partitionLoop[R] {
 
 // loopFor returns a partition's event loop, starting it if needed. A new loop starts with first, if
 // not nil, already queued.
-func (l *Runtime[R]) loopFor(number int32, first *op[R]) (*partitionLoop[R], error) {
+func (l *Runtime[C]) loopFor(number int32, first *op[C]) (*partitionLoop[C], error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -161,7 +161,7 @@ func (l *Runtime[R]) loopFor(number int32, first *op[R]) (*partitionLoop[R], err
 	}
 	s := l.loops[number]
 	if s == nil {
-		s = &partitionLoop[R]{rt: l, number: number, ops: make(chan *op[R], maxQueuedRequests),
+		s = &partitionLoop[C]{rt: l, number: number, ops: make(chan *op[C], maxQueuedRequests),
 			ready: make(chan struct{}), done: make(chan struct{})}
 		if first != nil {
 			s.ops <- first
@@ -176,7 +176,7 @@ func (l *Runtime[R]) loopFor(number int32, first *op[R]) (*partitionLoop[R], err
 }
 
 // remove unregisters an event loop whose goroutine is exiting.
-func (l *Runtime[R]) remove(s *partitionLoop[R]) {
+func (l *Runtime[C]) remove(s *partitionLoop[C]) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.loops, s.number)

@@ -49,40 +49,40 @@ type wordMachine struct {
 	words []string // in-memory copy of the disk's words
 }
 
-type wordRound struct {
+type wordCycle struct {
 	*wordMachine
 	added []string
 }
 
-func (r *wordRound) Written() int { return len(r.added) }
-func (r *wordRound) Full() bool   { return len(r.added) >= 3 }
+func (cy *wordCycle) Written() int { return len(cy.added) }
+func (cy *wordCycle) Full() bool   { return len(cy.added) >= 3 }
 
-func (r *wordRound) add(word string) int {
-	r.added = append(r.added, word)
-	r.words = append(r.words, word)
-	return len(r.words)
+func (cy *wordCycle) add(word string) int {
+	cy.added = append(cy.added, word)
+	cy.words = append(cy.words, word)
+	return len(cy.words)
 }
 
-func (p *wordMachine) Begin() *wordRound {
-	r := &wordRound{wordMachine: p}
+func (p *wordMachine) Begin() *wordCycle {
+	cy := &wordCycle{wordMachine: p}
 	if !p.due.IsZero() && !time.Now().Before(p.due) {
 		p.due = time.Time{}
-		r.add("due")
+		cy.add("due")
 	}
-	return r
+	return cy
 }
 
-func (p *wordMachine) Commit(ctx context.Context, r *wordRound, placed func()) error {
+func (p *wordMachine) Commit(ctx context.Context, cy *wordCycle, placed func()) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	bad := slices.Contains(r.added, "bad")
+	bad := slices.Contains(cy.added, "bad")
 	if !bad || p.landed {
-		p.disk.words = append(p.disk.words, r.added...)
+		p.disk.words = append(p.disk.words, cy.added...)
 	}
 	if bad {
 		return errDisk
 	}
-	if slices.Contains(r.added, "moved") {
+	if slices.Contains(cy.added, "moved") {
 		return ErrLeaderChange
 	}
 	placed()
@@ -101,9 +101,9 @@ func (p *wordMachine) Wake() <-chan struct{} { return nil }
 func (p *wordMachine) Empty() bool           { return len(p.words) == 0 }
 func (p *wordMachine) Close()                {}
 
-func open(t *testing.T, d *disk) *Runtime[*wordRound] {
-	l := New(Options[*wordRound]{Topic: "words", Label: "test", Clock: base.SystemClock{}, Now: time.Now,
-		Open: func(_ context.Context, number int32, _ time.Time) (StateMachine[*wordRound], error) {
+func open(t *testing.T, d *disk) *Runtime[*wordCycle] {
+	l := New(Options[*wordCycle]{Topic: "words", Label: "test", Clock: base.SystemClock{}, Now: time.Now,
+		Open: func(_ context.Context, number int32, _ time.Time) (StateMachine[*wordCycle], error) {
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			if d.opened++; number == 1 {
@@ -120,8 +120,8 @@ func open(t *testing.T, d *disk) *Runtime[*wordRound] {
 	return l
 }
 
-func add(ctx context.Context, l *Runtime[*wordRound], word string) (int, error) {
-	n, _, err := Submit(ctx, l, 0, func(r *wordRound) (int, error) { return r.add(word), nil })
+func add(ctx context.Context, l *Runtime[*wordCycle], word string) (int, error) {
+	n, _, err := Submit(ctx, l, 0, func(cy *wordCycle) (int, error) { return cy.add(word), nil })
 	return n, err
 }
 
@@ -148,7 +148,7 @@ func TestSubmitPlacedReturnsBeforeDurable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{hold: make(chan struct{})}
 		l := open(t, d)
-		n, wrote, err := SubmitPlaced(t.Context(), l, 0, func(r *wordRound) (int, error) { return r.add("a"), nil })
+		n, wrote, err := SubmitPlaced(t.Context(), l, 0, func(cy *wordCycle) (int, error) { return cy.add("a"), nil })
 		require.NoError(t, err)
 		require.True(t, wrote)
 		require.Equal(t, 1, n)
@@ -201,7 +201,7 @@ func TestFailedCommit(t *testing.T) {
 				})
 				synctest.Wait()
 				wg.Go(func() {
-					n, wrote, err := Submit(t.Context(), l, 0, func(r *wordRound) (int, error) { return len(r.words), nil })
+					n, wrote, err := Submit(t.Context(), l, 0, func(cy *wordCycle) (int, error) { return len(cy.words), nil })
 					require.NoError(t, err)
 					require.False(t, wrote)
 					require.Equal(t, map[bool]int{false: 1, true: 2}[landed], n)
@@ -218,7 +218,7 @@ func TestFailedCommit(t *testing.T) {
 func TestSubmitReturnsRejectionUnchanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, &disk{})
-		_, _, err := Submit(t.Context(), l, 0, func(*wordRound) (int, error) { return 1, errDisk })
+		_, _, err := Submit(t.Context(), l, 0, func(*wordCycle) (int, error) { return 1, errDisk })
 		require.Equal(t, errDisk, err)
 	})
 }
@@ -232,7 +232,7 @@ func TestEmptyStateMachineHasNoGoroutine(t *testing.T) {
 			require.NoError(t, l.Load(t.Context(), 0))
 			synctest.Wait()
 			require.Empty(t, l.loops)
-			_, _, err := Submit(t.Context(), l, 0, func(r *wordRound) (int, error) { return 0, nil })
+			_, _, err := Submit(t.Context(), l, 0, func(cy *wordCycle) (int, error) { return 0, nil })
 			require.NoError(t, err)
 			synctest.Wait()
 			require.Equal(t, 2*(n+1), d.opened)

@@ -12,7 +12,7 @@ const maxResubmits = 3
 // wrote, and all state it observed, are durable. wrote reports whether it wrote any records. After
 // Options.Unavailable, NotCoordinator or ctx's error the outcome may be unknown. decide may run
 // again after a failure caused by another request.
-func Submit[R Round, T any](ctx context.Context, l *Runtime[R], number int32, decide func(R) (T, error)) (value T, wrote bool, err error) {
+func Submit[C Cycle, T any](ctx context.Context, l *Runtime[C], number int32, decide func(C) (T, error)) (value T, wrote bool, err error) {
 	value, wrote, _, err = submit(ctx, l, number, modeDurable, decide)
 	return value, wrote, err
 }
@@ -20,20 +20,20 @@ func Submit[R Round, T any](ctx context.Context, l *Runtime[R], number int32, de
 // SubmitPlaced is like Submit but may return as soon as the records are ordered in storage, meaning
 // that later appends by this process are durable only if these records are. It is for callers that
 // append to the same storage next.
-func SubmitPlaced[R Round, T any](ctx context.Context, l *Runtime[R], number int32, decide func(R) (T, error)) (value T, wrote bool, err error) {
+func SubmitPlaced[C Cycle, T any](ctx context.Context, l *Runtime[C], number int32, decide func(C) (T, error)) (value T, wrote bool, err error) {
 	value, wrote, _, err = submit(ctx, l, number, modePlaced, decide)
 	return value, wrote, err
 }
 
 // SubmitDeferred is like Submit for records that the log may reject. decide runs once the other
-// requests of its round are durable, in a round from Options.BeginDeferred. It must not change the
+// requests of its cycle are durable, in a cycle from Options.BeginDeferred. It must not change the
 // state: StateMachine.Commit applies the records that the log accepted.
-func SubmitDeferred[R Round, T any](ctx context.Context, l *Runtime[R], number int32, decide func(R) (T, error)) (T, error) {
+func SubmitDeferred[C Cycle, T any](ctx context.Context, l *Runtime[C], number int32, decide func(C) (T, error)) (T, error) {
 	value, _, _, err := submit(ctx, l, number, modeDeferred, decide)
 	return value, err
 }
 
-// Future is a response that the state machine may complete in a later round.
+// Future is a response that the state machine may complete in a later cycle.
 type Future interface {
 	// Done returns a channel that is closed once the response is complete.
 	Done() <-chan struct{}
@@ -41,7 +41,7 @@ type Future interface {
 
 // Await is like Submit, and then waits until the Future is complete, ctx is done, or the partition
 // is unloaded or fails. Canceling ctx does not undo the request.
-func Await[R Round, F Future](ctx context.Context, l *Runtime[R], number int32, decide func(R) (F, error)) (F, error) {
+func Await[C Cycle, F Future](ctx context.Context, l *Runtime[C], number int32, decide func(C) (F, error)) (F, error) {
 	var zero F
 	future, _, s, err := submit(ctx, l, number, modeDurable, decide)
 	if err != nil {
@@ -55,7 +55,7 @@ func Await[R Round, F Future](ctx context.Context, l *Runtime[R], number int32, 
 	case <-s.done:
 	}
 	select {
-	case <-future.Done(): // completed in the final round
+	case <-future.Done(): // completed in the final cycle
 		return future, nil
 	default:
 		return zero, s.reason()
@@ -64,21 +64,21 @@ func Await[R Round, F Future](ctx context.Context, l *Runtime[R], number int32, 
 
 // Notify enqueues run ahead of all later requests, and does not wait for it to run. It blocks while
 // the queue is full. If the partition is neither loaded nor loading, or stops first, run is dropped.
-func (l *Runtime[R]) Notify(number int32, run func(R)) {
+func (l *Runtime[C]) Notify(number int32, run func(C)) {
 	if s := l.running(number); s != nil {
 		select {
-		case s.ops <- &op[R]{ctx: l.ctx, done: make(chan struct{}), run: run}:
+		case s.ops <- &op[C]{ctx: l.ctx, done: make(chan struct{}), run: run}:
 		case <-s.done:
 		}
 	}
 }
 
 // submit also returns the event loop that ran decide.
-func submit[R Round, T any](ctx context.Context, l *Runtime[R], number int32, m mode, decide func(R) (T, error)) (_ T, wrote bool, _ *partitionLoop[R], _ error) {
+func submit[C Cycle, T any](ctx context.Context, l *Runtime[C], number int32, m mode, decide func(C) (T, error)) (_ T, wrote bool, _ *partitionLoop[C], _ error) {
 	var zero, value T
 	var rejected error
 	for again := maxResubmits; ; again-- {
-		o := &op[R]{ctx: ctx, mode: m, done: make(chan struct{}), run: func(r R) { value, rejected = decide(r) }}
+		o := &op[C]{ctx: ctx, mode: m, done: make(chan struct{}), run: func(cy C) { value, rejected = decide(cy) }}
 		s, err := l.loopFor(number, o)
 		if err != nil {
 			return zero, false, nil, err

@@ -9,21 +9,21 @@ import (
 )
 
 // openWithDeferred returns a Runtime that supports SubmitDeferred.
-func openWithDeferred(t *testing.T, d *disk) *Runtime[*wordRound] {
+func openWithDeferred(t *testing.T, d *disk) *Runtime[*wordCycle] {
 	l := open(t, d)
-	l.opts.BeginDeferred = func(after *wordRound) *wordRound { return &wordRound{wordMachine: after.wordMachine} }
+	l.opts.BeginDeferred = func(after *wordCycle) *wordCycle { return &wordCycle{wordMachine: after.wordMachine} }
 	return l
 }
 
 // enqueue submits the words in order, and returns a function that waits for their errors. Words that
 // start with d are deferred.
-func enqueue(t *testing.T, l *Runtime[*wordRound], words ...string) (wait func() []error) {
+func enqueue(t *testing.T, l *Runtime[*wordCycle], words ...string) (wait func() []error) {
 	var wg sync.WaitGroup
 	errs := make([]error, len(words))
 	for i, word := range words {
 		wg.Go(func() {
 			if word[0] == 'd' {
-				_, errs[i] = SubmitDeferred(t.Context(), l, 0, func(r *wordRound) (int, error) { return r.add(word), nil })
+				_, errs[i] = SubmitDeferred(t.Context(), l, 0, func(cy *wordCycle) (int, error) { return cy.add(word), nil })
 			} else {
 				_, errs[i] = add(t.Context(), l, word)
 			}
@@ -36,11 +36,11 @@ func enqueue(t *testing.T, l *Runtime[*wordRound], words ...string) (wait func()
 	}
 }
 
-func TestSubmitDeferredRunsAfterItsRound(t *testing.T) {
+func TestSubmitDeferredRunsAfterItsCycle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{hold: make(chan struct{})}
 		wait := enqueue(t, openWithDeferred(t, d), "a", "d1", "d2", "d3", "d4", "b")
-		for range 4 { // a; b; d1 to d3, which fill a round; d4
+		for range 4 { // a; b; d1 to d3, which fill a cycle; d4
 			d.hold <- struct{}{}
 		}
 		require.Equal(t, make([]error, 6), wait())
@@ -48,7 +48,7 @@ func TestSubmitDeferredRunsAfterItsRound(t *testing.T) {
 	})
 }
 
-func TestSubmitDeferredResubmittedAfterFailedRound(t *testing.T) {
+func TestSubmitDeferredResubmittedAfterFailedCycle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{hold: make(chan struct{})}
 		wait := enqueue(t, openWithDeferred(t, d), "a", "d1", "bad")
@@ -69,7 +69,7 @@ func TestAwaitEndsWithFutureOrUnload(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l, f, result := open(t, &disk{words: []string{"a"}}), make(future), make(chan error, 1)
 			go func() {
-				_, err := Await(t.Context(), l, 0, func(*wordRound) (future, error) { return f, nil })
+				_, err := Await(t.Context(), l, 0, func(*wordCycle) (future, error) { return f, nil })
 				result <- err
 			}()
 			synctest.Wait()
@@ -87,9 +87,9 @@ func TestNotifyRunsOnlyOnLoadedPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &disk{words: []string{"a"}}
 		l := open(t, d)
-		l.Notify(0, func(r *wordRound) { r.add("dropped") })
+		l.Notify(0, func(cy *wordCycle) { cy.add("dropped") })
 		require.NoError(t, l.Load(t.Context(), 0))
-		l.Notify(0, func(r *wordRound) { r.add("b") })
+		l.Notify(0, func(cy *wordCycle) { cy.add("b") })
 		_, err := add(t.Context(), l, "c")
 		require.NoError(t, err)
 		require.Equal(t, []string{"a", "b", "c"}, d.has())

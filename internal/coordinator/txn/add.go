@@ -47,18 +47,18 @@ func (c *Coordinator) add(ctx context.Context, req AddRequest, early bool) (stru
 			return struct{}{}, &RequestError{"Partitions", "valid topic partitions"}
 		}
 	}
-	return submitForID(ctx, c, req.TransactionalID, early, func(r *round, _ int64) (struct{}, error) { return struct{}{}, r.add(&req) })
+	return submitForID(ctx, c, req.TransactionalID, early, func(cy *cycle, _ int64) (struct{}, error) { return struct{}{}, cy.add(&req) })
 }
 
-func (r *round) add(req *AddRequest) error {
-	t, err := r.current(req)
+func (cy *cycle) add(req *AddRequest) error {
+	t, err := cy.current(req)
 	if err != nil {
 		return err
 	}
 	no := func(err error, detail string) error {
 		return newTransactionError(req.TransactionalID, &req.Producer, t, err, detail)
 	}
-	if !req.TV2 && r.late(t, req.Arrival) {
+	if !req.TV2 && cy.late(t, req.Arrival) {
 		return no(ErrLate, "")
 	}
 	ongoing := t.state == StateOngoing
@@ -67,27 +67,27 @@ func (r *round) add(req *AddRequest) error {
 	}
 	v := t.value
 	v.partitions = join(v.partitions, req.Partitions)
-	if n := len(v.partitions); n > r.c.opts.MaxPartitions {
-		return no(ErrLimit, fmt.Sprintf("the transaction would have %d partitions, limit is %d: use smaller transactions", n, r.c.opts.MaxPartitions))
+	if n := len(v.partitions); n > cy.c.opts.MaxPartitions {
+		return no(ErrLimit, fmt.Sprintf("the transaction would have %d partitions, limit is %d: use smaller transactions", n, cy.c.opts.MaxPartitions))
 	}
-	v.state, v.previous, v.last, v.updated, v.version = StateOngoing, v.producer.ID, none, r.nowMs(), version(req.TV2)
+	v.state, v.previous, v.last, v.updated, v.version = StateOngoing, v.producer.ID, none, cy.nowMs(), version(req.TV2)
 	if !ongoing {
 		v.started = v.updated
 	}
-	if kv, most := (&record{t.id, &v}).kv(), r.c.opts.MaxBatchBytes/2; kv.Bytes() > most {
+	if kv, most := (&record{t.id, &v}).kv(), cy.c.opts.MaxBatchBytes/2; kv.Bytes() > most {
 		return no(ErrLimit, fmt.Sprintf("the transaction's partition list takes %d bytes, limit is %d: use smaller transactions", kv.Bytes(), most))
 	}
-	r.write(t.id, &v)
+	cy.write(t.id, &v)
 	if !ongoing {
-		r.startTimeout(t, r.now)
+		cy.startTimeout(t, cy.now)
 	}
 	return nil
 }
 
 // current returns the transaction if the request's producer owns the transactional id and may
 // write.
-func (r *round) current(req *AddRequest) (*transaction, error) {
-	t := r.ids[req.TransactionalID]
+func (cy *cycle) current(req *AddRequest) (*transaction, error) {
+	t := cy.ids[req.TransactionalID]
 	no := func(err error) (*transaction, error) {
 		return nil, newTransactionError(req.TransactionalID, &req.Producer, t, err, "")
 	}
@@ -121,8 +121,8 @@ func version(tv2 bool) int16 {
 // It fails with a *TransactionError wrapping ErrIDMapping, ErrProducerFenced or ErrConcurrent, or
 // with a *RequestError.
 func (c *Coordinator) Verify(ctx context.Context, req AddRequest) (missing []base.TopicPartition, err error) {
-	return submitForID(ctx, c, req.TransactionalID, false, func(r *round, _ int64) ([]base.TopicPartition, error) {
-		t, err := r.current(&req)
+	return submitForID(ctx, c, req.TransactionalID, false, func(cy *cycle, _ int64) ([]base.TopicPartition, error) {
+		t, err := cy.current(&req)
 		if err != nil {
 			return nil, err
 		}

@@ -33,8 +33,8 @@ type Description struct {
 // Describe returns the state of a transactional id. It fails with a *TransactionError wrapping
 // ErrNotFound, or with a *RequestError.
 func (c *Coordinator) Describe(ctx context.Context, transactionalID string) (Description, error) {
-	return submitForID(ctx, c, transactionalID, false, func(r *round, _ int64) (Description, error) {
-		t := r.ids[transactionalID]
+	return submitForID(ctx, c, transactionalID, false, func(cy *cycle, _ int64) (Description, error) {
+		t := cy.ids[transactionalID]
 		if t == nil {
 			return Description{}, newTransactionError(transactionalID, nil, nil, ErrNotFound, "")
 		}
@@ -92,7 +92,7 @@ func (c *Coordinator) List(ctx context.Context, filter ListFilter) (ListResult, 
 	asked.SetLimit(listConcurrency)
 	for p := range c.opts.Partitions {
 		asked.Go(func() error {
-			lists[p], errs[p] = confirmed(ctx, c, p, eventloop.Submit[*round, []Description], func(r *round) ([]Description, error) { return r.list(&filter, pattern), nil })
+			lists[p], errs[p] = confirmed(ctx, c, p, eventloop.Submit[*cycle, []Description], func(cy *cycle) ([]Description, error) { return cy.list(&filter, pattern), nil })
 			return nil
 		})
 	}
@@ -107,11 +107,11 @@ func (c *Coordinator) List(ctx context.Context, filter ListFilter) (ListResult, 
 	return listed, err
 }
 
-func (r *round) list(filter *ListFilter, pattern *regexp.Regexp) (list []Description) {
-	for id, t := range r.ids {
+func (cy *cycle) list(filter *ListFilter, pattern *regexp.Regexp) (list []Description) {
+	for id, t := range cy.ids {
 		if len(filter.States) > 0 && !slices.Contains(filter.States, t.state.String()) ||
 			len(filter.ProducerIDs) > 0 && !slices.Contains(filter.ProducerIDs, t.producer.ID) ||
-			filter.LongerThan != nil && time.Duration(r.nowMs()-t.started)*time.Millisecond <= *filter.LongerThan ||
+			filter.LongerThan != nil && time.Duration(cy.nowMs()-t.started)*time.Millisecond <= *filter.LongerThan ||
 			filter.Pattern != "" && !pattern.MatchString(id) {
 			continue
 		}

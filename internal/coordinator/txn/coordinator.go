@@ -15,7 +15,7 @@ import (
 type Coordinator struct {
 	opts    Options
 	steady  func() time.Time // monotonic time of Options.Clock; see base.Steady
-	runtime *eventloop.Runtime[*round]
+	runtime *eventloop.Runtime[*cycle]
 	gate    *Gate
 }
 
@@ -27,7 +27,7 @@ func New(opts Options) (*Coordinator, error) {
 		return nil, err
 	}
 	c := &Coordinator{opts: opts, steady: base.Steady(opts.Clock), gate: NewGate(opts.Clock)}
-	c.runtime = eventloop.New(eventloop.Options[*round]{
+	c.runtime = eventloop.New(eventloop.Options[*cycle]{
 		Topic: eventloop.TransactionsTopic, Label: "transaction-coordinator", Clock: opts.Clock, Now: c.steady,
 		Open: c.open, Closed: ErrClosed, NotCoordinator: ErrNotCoordinator, Unavailable: ErrNotAvailable,
 		Failed: func(number int32, err error) {
@@ -69,7 +69,7 @@ func (c *Coordinator) Close() error {
 // submitForID runs decide on the transactional id's partition. It returns the result once it is
 // durable or, if early is set, ordered in storage before later appends. If decide returns
 // errNeedsID, it runs again with a new producer id in fresh.
-func submitForID[T any](ctx context.Context, c *Coordinator, transactionalID string, early bool, decide func(r *round, fresh int64) (T, error)) (T, error) {
+func submitForID[T any](ctx context.Context, c *Coordinator, transactionalID string, early bool, decide func(cy *cycle, fresh int64) (T, error)) (T, error) {
 	var zero T
 	switch {
 	case transactionalID == "":
@@ -77,12 +77,12 @@ func submitForID[T any](ctx context.Context, c *Coordinator, transactionalID str
 	case len(transactionalID) > eventloop.MaxTextBytes:
 		return zero, &RequestError{"TransactionalID", "at most 32767 bytes"}
 	}
-	submit := eventloop.Submit[*round, T]
+	submit := eventloop.Submit[*cycle, T]
 	if early {
-		submit = eventloop.SubmitPlaced[*round, T]
+		submit = eventloop.SubmitPlaced[*cycle, T]
 	}
 	for fresh := int64(none); ; {
-		value, err := confirmed(ctx, c, c.PartitionFor(transactionalID), submit, func(r *round) (T, error) { return decide(r, fresh) })
+		value, err := confirmed(ctx, c, c.PartitionFor(transactionalID), submit, func(cy *cycle) (T, error) { return decide(cy, fresh) })
 		if !errors.Is(err, errNeedsID) {
 			return value, err
 		}
@@ -109,16 +109,16 @@ func (c *Coordinator) newProducerID(ctx context.Context) (int64, error) {
 	return id, nil
 }
 
-type submitter[T any] = func(context.Context, *eventloop.Runtime[*round], int32, func(*round) (T, error)) (T, bool, error)
+type submitter[T any] = func(context.Context, *eventloop.Runtime[*cycle], int32, func(*cycle) (T, error)) (T, bool, error)
 
 // confirmed calls submit and, if the request wrote no record, confirms that this node is still the
 // coordinator. A deposed coordinator may not know that it was replaced.
-func confirmed[T any](ctx context.Context, c *Coordinator, number int32, submit submitter[T], decide func(*round) (T, error)) (T, error) {
+func confirmed[T any](ctx context.Context, c *Coordinator, number int32, submit submitter[T], decide func(*cycle) (T, error)) (T, error) {
 	var zero T
 	var log Log
-	value, wrote, err := submit(ctx, c.runtime, number, func(r *round) (T, error) {
-		log = r.log
-		return decide(r)
+	value, wrote, err := submit(ctx, c.runtime, number, func(cy *cycle) (T, error) {
+		log = cy.log
+		return decide(cy)
 	})
 	if wrote || errors.Is(err, errNeedsID) {
 		return value, err

@@ -36,22 +36,22 @@ func (c *Coordinator) End(ctx context.Context, req EndRequest) (Producer, error)
 		}
 	}
 	var settled, lost <-chan struct{}
-	p, err := submitForID(ctx, c, req.TransactionalID, false, func(r *round, fresh int64) (Producer, error) {
-		t := r.ids[req.TransactionalID]
+	p, err := submitForID(ctx, c, req.TransactionalID, false, func(cy *cycle, fresh int64) (Producer, error) {
+		t := cy.ids[req.TransactionalID]
 		err := error(nil)
 		p := Producer{}
 		if t == nil {
 			err = ErrIDMapping
 		} else if req.TV2 {
-			p, err = r.endTV2(t, &req, fresh)
+			p, err = cy.endTV2(t, &req, fresh)
 		} else {
-			p, err = r.endTV1(t, &req)
+			p, err = cy.endTV1(t, &req)
 		}
 		if err != nil && err != errNeedsID {
 			return Producer{}, newTransactionError(req.TransactionalID, &req.Producer, t, err, "")
 		}
 		if err == nil && t.state.preparing() {
-			settled, lost = t.settled, r.ctx.Done()
+			settled, lost = t.settled, cy.ctx.Done()
 		}
 		return p, err
 	})
@@ -70,20 +70,20 @@ func (c *Coordinator) End(ctx context.Context, req EndRequest) (Producer, error)
 
 // endTV1 implements End for TV1. The epoch does not change, so only the requested outcome
 // distinguishes a retry from an invalid request.
-func (r *round) endTV1(t *transaction, req *EndRequest) (Producer, error) {
+func (cy *cycle) endTV1(t *transaction, req *EndRequest) (Producer, error) {
 	switch {
 	case req.Producer.ID != t.producer.ID:
 		return Producer{}, ErrIDMapping
 	case req.Producer.Epoch != t.producer.Epoch:
 		return Producer{}, ErrProducerFenced
-	case r.late(t, req.Arrival):
+	case cy.late(t, req.Arrival):
 		return Producer{}, ErrLate
-	case t.inherited && req.Arrival.MayBeSentBefore(r.since): // it may be meant for an earlier transaction
+	case t.inherited && req.Arrival.MayBeSentBefore(cy.since): // it may be meant for an earlier transaction
 		return Producer{}, fmt.Errorf("%w: %w", ErrNotAvailable, base.ErrUnordered)
 	}
 	switch {
 	case t.state == StateOngoing:
-		return r.finish(t, ending{commit: req.Commit, fresh: none}), nil
+		return cy.finish(t, ending{commit: req.Commit, fresh: none}), nil
 	case t.state == StateEmpty || t.state.committing() != req.Commit:
 		return Producer{}, ErrState
 	case t.state.preparing():
@@ -94,7 +94,7 @@ func (r *round) endTV1(t *transaction, req *EndRequest) (Producer, error) {
 
 // endTV2 implements End for TV2. Each transaction bumps the epoch, so the request's epoch shows
 // whether it refers to the previous transaction.
-func (r *round) endTV2(t *transaction, req *EndRequest, fresh int64) (Producer, error) {
+func (cy *cycle) endTV2(t *transaction, req *EndRequest, fresh int64) (Producer, error) {
 	p := t.producer
 	// Kafka treats any request with the previous epoch as a retry. A producer fenced by a TV1
 	// producer would then learn that producer's epoch and share it.
@@ -117,7 +117,7 @@ func (r *round) endTV2(t *transaction, req *EndRequest, fresh int64) (Producer, 
 	case t.exhausted() && fresh == none:
 		return Producer{}, errNeedsID
 	}
-	return r.finish(t, ending{commit: req.Commit, tv2: true, fresh: fresh}), nil
+	return cy.finish(t, ending{commit: req.Commit, tv2: true, fresh: fresh}), nil
 }
 
 // ending describes how a transaction ends.
@@ -130,9 +130,9 @@ type ending struct {
 
 // finish ends a transaction and returns the id's resulting Producer. TV2 can also abort when no
 // transaction is open.
-func (r *round) finish(t *transaction, e ending) Producer {
+func (cy *cycle) finish(t *transaction, e ending) Producer {
 	v := t.value
-	v.state, v.updated, v.version, v.last = StatePrepareAbort, r.nowMs(), version(e.tv2), none
+	v.state, v.updated, v.version, v.last = StatePrepareAbort, cy.nowMs(), version(e.tv2), none
 	if e.commit {
 		v.state = StatePrepareCommit
 	}
@@ -152,14 +152,14 @@ func (r *round) finish(t *transaction, e ending) Producer {
 	completed.complete()
 	switch {
 	case len(v.partitions) == 0:
-		r.write(t.id, &completed)
-	case r.log.SeparateMarkers(v.partitions):
+		cy.write(t.id, &completed)
+	case cy.log.SeparateMarkers(v.partitions):
 		v.previous = v.producer.ID
-		r.write(t.id, &v)
+		cy.write(t.id, &v)
 	default:
-		r.ending = append(r.ending, r.markersOf(&v))
-		r.bytes += len(v.partitions) * markerBytes
-		r.write(t.id, &completed)
+		cy.ending = append(cy.ending, cy.markersOf(&v))
+		cy.bytes += len(v.partitions) * markerBytes
+		cy.write(t.id, &completed)
 	}
 	return completed.producer
 }

@@ -280,4 +280,4 @@ func tps(topic string, n int) (list []base.TopicPartition) {
 	return list
 }
 
-var _ eventloop.Round = (*round)(nil)
+var _ eventloop.Cycle = (*cycle)(nil)

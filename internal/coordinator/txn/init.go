@@ -36,35 +36,35 @@ func (c *Coordinator) InitProducerID(ctx context.Context, req InitRequest) (Prod
 	if f := req.Expected; f != nil && (f.ID < 0 || f.Epoch < 0) {
 		return Producer{}, &RequestError{"Expected", "a producer id and an epoch, or nil"}
 	}
-	p, err := submitForID(ctx, c, req.TransactionalID, false, func(r *round, fresh int64) (initialized, error) { return r.init(&req, fresh) })
+	p, err := submitForID(ctx, c, req.TransactionalID, false, func(cy *cycle, fresh int64) (initialized, error) { return cy.init(&req, fresh) })
 	if err == nil && p.aborted {
 		return Producer{}, newTransactionError(req.TransactionalID, req.Expected, nil, ErrConcurrent, "the open transaction was aborted")
 	}
 	return p.Producer, err
 }
 
-// initialized is the result of round.init.
+// initialized is the result of cycle.init.
 type initialized struct {
 	Producer
 	aborted bool // an open transaction was aborted, and the id was not assigned yet
 }
 
-func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
-	t := r.ids[req.TransactionalID]
+func (cy *cycle) init(req *InitRequest, fresh int64) (initialized, error) {
+	t := cy.ids[req.TransactionalID]
 	no := func(err error, detail string) (initialized, error) {
 		return initialized{}, newTransactionError(req.TransactionalID, req.Expected, t, err, detail)
 	}
 	if t == nil {
-		if len(r.ids) >= r.c.opts.MaxIDs {
+		if len(cy.ids) >= cy.c.opts.MaxIDs {
 			return no(ErrLimit, fmt.Sprintf("partition %d of __transaction_state has %d transactional ids, which is the limit",
-				r.c.PartitionFor(req.TransactionalID), len(r.ids)))
+				cy.c.PartitionFor(req.TransactionalID), len(cy.ids)))
 		}
 		if fresh == none {
 			return initialized{}, errNeedsID
 		}
-		return r.assignProducer(req, value{producer: Producer{ID: fresh}, previous: none, last: none}), nil
+		return cy.assignProducer(req, value{producer: Producer{ID: fresh}, previous: none, last: none}), nil
 	}
-	if r.late(t, req.Arrival) {
+	if cy.late(t, req.Arrival) {
 		return no(ErrLate, "")
 	}
 	v := t.value
@@ -73,14 +73,14 @@ func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 	case v.state.preparing():
 		return no(ErrConcurrent, "")
 	case expected != nil && v.retries(*expected):
-		return r.assignProducer(req, v), nil
+		return cy.assignProducer(req, v), nil
 	case expected != nil && *expected != v.producer:
 		return no(ErrProducerFenced, "")
 	case v.state == StateOngoing:
 		if v.exhausted() && fresh == none {
 			return initialized{}, errNeedsID
 		}
-		r.finish(t, ending{tv2: true, fresh: fresh, fenced: expected == nil})
+		cy.finish(t, ending{tv2: true, fresh: fresh, fenced: expected == nil})
 		return initialized{aborted: true}, nil
 	case v.exhausted():
 		if fresh == none {
@@ -95,25 +95,25 @@ func (r *round) init(req *InitRequest, fresh int64) (initialized, error) {
 	if expected == nil {
 		v.last = none
 	}
-	return r.assignProducer(req, v), nil
+	return cy.assignProducer(req, v), nil
 }
 
 // assignProducer records the new owner of the transactional id.
-func (r *round) assignProducer(req *InitRequest, v value) initialized {
-	r.write(req.TransactionalID, &value{producer: v.producer, previous: v.previous, next: none, last: v.last, timeout: req.Timeout,
-		state: StateEmpty, started: none, updated: r.nowMs()})
-	r.ids[req.TransactionalID].arrival = req.Arrival
+func (cy *cycle) assignProducer(req *InitRequest, v value) initialized {
+	cy.write(req.TransactionalID, &value{producer: v.producer, previous: v.previous, next: none, last: v.last, timeout: req.Timeout,
+		state: StateEmpty, started: none, updated: cy.nowMs()})
+	cy.ids[req.TransactionalID].arrival = req.Arrival
 	return initialized{Producer: v.producer}
 }
 
 // late reports whether a request may have been abandoned before another request was applied, by
 // this coordinator or an earlier one. The epoch cannot show this, because TV1 uses one epoch for
 // many transactions. A request that is not late is recorded as the last applied request.
-func (r *round) late(t *transaction, a base.Arrival) bool {
+func (cy *cycle) late(t *transaction, a base.Arrival) bool {
 	switch {
 	case a.Local():
 		return false
-	case a.MayPrecede(t.arrival) || a.MayBeAbandonedBy(r.since):
+	case a.MayPrecede(t.arrival) || a.MayBeAbandonedBy(cy.since):
 		return true
 	}
 	t.arrival = a

@@ -85,17 +85,17 @@ func (b *partitionState) writeUntilDone(id string, m Markers) bool {
 }
 
 // completeWritten completes the transactions whose markers have been written.
-func (r *round) completeWritten() {
-	w := &r.markers
+func (cy *cycle) completeWritten() {
+	w := &cy.markers
 	w.mu.Lock()
 	written := w.written
 	w.written = nil
 	w.mu.Unlock()
 	for _, id := range written {
 		delete(w.busy, id)
-		v := r.preparing[id].value // only this function ends the Prepare states
+		v := cy.preparing[id].value // only this function ends the Prepare states
 		v.complete()
-		v.updated = r.nowMs()
-		r.write(id, &v)
+		v.updated = cy.nowMs()
+		cy.write(id, &v)
 	}
 }

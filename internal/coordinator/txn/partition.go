@@ -27,10 +27,10 @@ type partitionState struct {
 	markers markerWriters
 }
 
-var _ eventloop.StateMachine[*round] = (*partitionState)(nil)
+var _ eventloop.StateMachine[*cycle] = (*partitionState)(nil)
 
-// round collects the writes of the requests that share a commit.
-type round struct {
+// cycle collects the writes of the requests that share a commit.
+type cycle struct {
 	*partitionState
 	now     time.Time // monotonic time, for timeouts
 	date    time.Time // wall-clock time, for stored timestamps; may jump
@@ -39,14 +39,14 @@ type round struct {
 	ending  []Markers
 }
 
-var _ eventloop.Round = (*round)(nil)
+var _ eventloop.Cycle = (*cycle)(nil)
 
 // checkInterval is how often idle ids are checked for expiry
 // (transaction.remove.expired.transaction.cleanup.interval.ms).
 const checkInterval = time.Hour
 
 // open loads a partition.
-func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (eventloop.StateMachine[*round], error) {
+func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (eventloop.StateMachine[*cycle], error) {
 	begin := c.steady()
 	log, err := c.opts.Logs(ctx, number)
 	if err != nil {
@@ -119,16 +119,16 @@ func (b *partitionState) startTimeout(t *transaction, now time.Time) {
 }
 
 // Begin implements eventloop.StateMachine.
-func (b *partitionState) Begin() *round {
-	r := &round{partitionState: b, now: b.c.steady(), date: b.c.opts.Clock.Now()}
-	r.completeWritten()
-	if !b.nextTimeout.IsZero() && !r.now.Before(b.nextTimeout) {
-		r.abortTimedOut()
+func (b *partitionState) Begin() *cycle {
+	cy := &cycle{partitionState: b, now: b.c.steady(), date: b.c.opts.Clock.Now()}
+	cy.completeWritten()
+	if !b.nextTimeout.IsZero() && !cy.now.Before(b.nextTimeout) {
+		cy.abortTimedOut()
 	}
-	if !r.now.Before(b.nextCheck) {
-		r.expireIdle()
+	if !cy.now.Before(b.nextCheck) {
+		cy.expireIdle()
 	}
-	return r
+	return cy
 }
 
 // Due implements eventloop.StateMachine.
@@ -149,12 +149,12 @@ func (b *partitionState) Empty() bool { return len(b.ids) == 0 }
 func (b *partitionState) Close() { b.markers.wg.Wait() }
 
 // Commit implements eventloop.StateMachine.
-func (b *partitionState) Commit(ctx context.Context, r *round, placed func()) error {
+func (b *partitionState) Commit(ctx context.Context, cy *cycle, placed func()) error {
 	var err error
-	if len(r.ending) > 0 {
-		err = b.log.Finish(ctx, r.records, r.ending, placed)
+	if len(cy.ending) > 0 {
+		err = b.log.Finish(ctx, cy.records, cy.ending, placed)
 	} else {
-		err = b.log.Append(ctx, r.records, placed)
+		err = b.log.Append(ctx, cy.records, placed)
 	}
 	if err != nil {
 		return err
@@ -163,21 +163,21 @@ func (b *partitionState) Commit(ctx context.Context, r *round, placed func()) er
 	return nil
 }
 
-// Written implements eventloop.Round.
-func (r *round) Written() int { return len(r.records) }
+// Written implements eventloop.Cycle.
+func (cy *cycle) Written() int { return len(cy.records) }
 
-// Full implements eventloop.Round.
-func (r *round) Full() bool { return r.bytes > r.c.opts.MaxBatchBytes }
+// Full implements eventloop.Cycle.
+func (cy *cycle) Full() bool { return cy.bytes > cy.c.opts.MaxBatchBytes }
 
-func (r *round) nowMs() int64 { return r.date.UnixMilli() }
+func (cy *cycle) nowMs() int64 { return cy.date.UnixMilli() }
 
-// write adds a record to the round and applies it.
-func (r *round) write(id string, v *value) {
+// write adds a record to the cycle and applies it.
+func (cy *cycle) write(id string, v *value) {
 	rec := &record{id, v}
 	kv := rec.kv()
-	r.records = append(r.records, kv)
-	r.bytes += kv.Bytes()
-	r.apply(rec)
+	cy.records = append(cy.records, kv)
+	cy.bytes += kv.Bytes()
+	cy.apply(rec)
 }
 
 // newTransactionError returns a *TransactionError. t is nil if the transactional id is unknown.
