@@ -12,15 +12,15 @@ import (
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/kafka"
-	"github.com/leatlog/leat/raftmeta"
 )
 
 // Defaults implements engine.Host.
 func (h host) Defaults() engine.Defaults {
-	d := engine.Defaults{AsOf: h.l.cfg.Clock.Now().UTC(), Topics: make(map[string]string), OffsetsRetentionMinutes: h.l.offsetsRetentionMinutes()}
+	d := engine.Defaults{AsOf: h.l.cfg.Clock.Now().UTC(), Topics: make(map[string]string), OffsetsRetentionMinutes: (*groupconfig.Config)(&h.l.cfg.Groups).RetentionMinutes(h.l.configs)}
 	for _, e := range topicConfigEntries(h.l, &topicconfig.Config{}) {
 		if backup.Inheritable(e.Name) {
 			d.Topics[e.Name] = e.Values[0].Value
@@ -93,29 +93,3 @@ func retentionLimit(value string) int64 {
 	}
 	return n
 }
-
-// offsetsRetention returns Config.Groups.OffsetsRetention if that is set, else the value restored
-// from a backup, else the default.
-func (l *Log) offsetsRetention() (d time.Duration, isDefault bool) {
-	if d := l.cfg.Groups.OffsetsRetention; d != 0 {
-		return d, false
-	}
-	restored := l.configs.Configured(raftmeta.Resource{Kind: raftmeta.ResourceNode})[properties.RestoredOffsetsRetention]
-	if restored == "" {
-		return properties.DefaultOffsetsRetention, true
-	}
-	return time.Duration(min(retentionLimit(restored), math.MaxInt64/int64(time.Minute))) * time.Minute, false
-}
-
-// offsetsRetentionMinutes returns offsetsRetention as Kafka's offsets.retention.minutes, which has no
-// value for Forever other than its maximum.
-func (l *Log) offsetsRetentionMinutes() int64 {
-	d, _ := l.offsetsRetention()
-	if d == Forever {
-		return math.MaxInt32
-	}
-	return wholeMinutes(d)
-}
-
-// wholeMinutes rounds a positive duration up to whole minutes.
-func wholeMinutes(d time.Duration) int64 { return int64((d-1)/time.Minute) + 1 }

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/catalog"
-	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/assignor"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/kafka"
@@ -159,23 +158,6 @@ func (t groupTimers) check(c *GroupsConfig, set map[string]string) error {
 // groupSettings returns the values set for a consumer group through the Kafka admin API; 0 means not set.
 func (l *Log) groupSettings(group string) (session, heartbeat time.Duration) {
 	return consumerTimers.parse(l.configs.Configured(groupResource(group)))
-}
-
-// coordinatorSettings implements coordinator.Options.GroupSettings.
-func (l *Log) coordinatorSettings(group string) coordinator.GroupSettings {
-	set := l.configs.Configured(groupResource(group))
-	var s coordinator.GroupSettings
-	s.OffsetsRetention, s.KeepProgramOffsets = l.offsetsRetention()
-	s.SessionTimeout, s.HeartbeatInterval = consumerTimers.parse(set)
-	// Versions without share groups accepted any positive values, so they are clamped instead of checked.
-	if session, heartbeat := shareTimers.parse(set); session != 0 || heartbeat != 0 {
-		session = min(max(cmp.Or(session, l.cfg.Groups.SessionTimeout), sessionTimeoutMin), sessionTimeoutMax)
-		if heartbeat = max(cmp.Or(heartbeat, l.cfg.Groups.HeartbeatInterval), groupHeartbeatMin); heartbeat >= session {
-			heartbeat = session / 3
-		}
-		s.ShareSessionTimeout, s.ShareHeartbeatInterval = session, heartbeat
-	}
-	return s
 }
 
 // groupConfigEntries describes the config of a group whose explicit settings are set.

@@ -190,7 +190,7 @@ func (g *ConsumerGroup) sendHeartbeat(ctx context.Context) error {
 	switch {
 	case joins:
 		req.Epoch = coordinator.JoinEpoch
-		req.InstanceID, req.ClientID, req.ClientHost = g.cfg.instanceID, g.cfg.clientID, g.log.groups.opening
+		req.InstanceID, req.ClientID, req.ClientHost = g.cfg.instanceID, g.cfg.clientID, g.log.groups.ClientHost()
 		req.Assignor = string(g.cfg.assignor)
 	case g.state == memberJoined:
 		req.Epoch = g.epoch
@@ -223,7 +223,7 @@ func (g *ConsumerGroup) sendHeartbeat(ctx context.Context) error {
 	g.state, g.epoch, g.full, g.pendingErr = memberJoined, resp.Epoch, false, nil
 	g.reported = statelog.Pace{}
 	g.membership.confirm(sent)
-	g.log.groups.working.Store(memberKey{g.group, g.id}, nil)
+	g.log.groups.SetActive(g.group, g.id, true)
 	if joins {
 		g.lost = nil
 	}
@@ -316,7 +316,7 @@ func (g *ConsumerGroup) lose(why error) {
 		g.mu.Unlock()
 		return
 	}
-	g.log.groups.working.Delete(memberKey{g.group, g.id})
+	g.log.groups.SetActive(g.group, g.id, false)
 	lost := sortedPartitions(g.owned, func(*ownedPartition) bool { return true })
 	g.unreportedLost = sortedPartitions(g.owned, func(o *ownedPartition) bool { return !o.revoking })
 	g.state = memberLost
@@ -359,7 +359,7 @@ func (g *ConsumerGroup) leaveOnPollTimeout() {
 
 // sendLeave leaves the group, temporarily for a static member.
 func (g *ConsumerGroup) sendLeave(ctx context.Context) error {
-	g.log.groups.working.Delete(memberKey{g.group, g.id})
+	g.log.groups.SetActive(g.group, g.id, false)
 	req := coordinator.HeartbeatRequest{Group: g.group, Member: g.id, Epoch: coordinator.LeaveEpoch, InstanceID: g.cfg.instanceID}
 	if req.InstanceID != "" {
 		req.Epoch = coordinator.StaticLeaveEpoch

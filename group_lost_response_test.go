@@ -10,8 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/seam"
 )
 
@@ -30,6 +32,16 @@ func (u unknownOutcomeLog) Append(ctx context.Context, records []coordinator.KV)
 	return err
 }
 
+type unknownOutcomeBackend struct {
+	engine.GroupBackend
+	unsure *atomic.Bool
+}
+
+func (b unknownOutcomeBackend) GroupLog(ctx context.Context, n int32) (coordinator.Log, error) {
+	log, err := b.GroupBackend.GroupLog(ctx, n)
+	return unknownOutcomeLog{log, b.unsure}, err
+}
+
 // unknownOutcomeCluster returns a single-node cluster, and a flag that makes its coordinator's next
 // append report an unknown outcome.
 func unknownOutcomeCluster(t *testing.T) (*Log, *atomic.Bool) {
@@ -38,19 +50,10 @@ func unknownOutcomeCluster(t *testing.T) (*Log, *atomic.Bool) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, l.Close()) })
 	mustTopic(t, l, "t", TopicConfig{Partitions: 2})
-	first, err := l.groups.get(t.Context(), true)
-	require.NoError(t, err)
 	unsure := new(atomic.Bool)
-	o := l.cfg.Groups.options(l, l.catalog.Topic(engine.OffsetsTopic))
-	logs := o.Logs
-	o.Logs = func(ctx context.Context, n int32) (coordinator.Log, error) {
-		log, err := logs(ctx, n)
-		return unknownOutcomeLog{log, unsure}, err
-	}
-	c, err := coordinator.New(o)
-	require.NoError(t, err)
-	l.groups.instance.Store(c)
-	require.NoError(t, first.Close())
+	synctest.Wait() // no goroutine is reading l.groups
+	l.groups.Groups = coordhost.NewGroups(coordhost.GroupOptions{Config: (*groupconfig.Config)(&l.cfg.Groups), Admin: l.admin,
+		Backend: unknownOutcomeBackend{l.groupBackend, unsure}, Configs: l.configs, Clock: l.cfg.Clock, Logger: l.cfg.Logger})
 	return l, unsure
 }
 
@@ -117,7 +120,7 @@ func (d *lossyCoordinator) Heartbeat(ctx context.Context, req coordinator.Heartb
 func TestGroupRevokesAssignmentFromLostResponse(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{Partitions: 2})
-	service, err := l.groups.service(t.Context(), true)
+	service, err := l.groups.Service(t.Context(), true)
 	require.NoError(t, err)
 	d := &lossyCoordinator{Groups: service}
 	a := memberOf(t, l, d)

@@ -69,7 +69,7 @@ func (l *Log) resettable(ctx context.Context, group string, topics []string) ([]
 	if len(topics) > 0 {
 		return sorted(tps), nil
 	}
-	c, err := l.groups.service(ctx, false)
+	c, err := l.groups.Service(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -109,11 +109,11 @@ func (l *Log) SetGroupOffsets(ctx context.Context, group string, offsets map[Top
 		list = append(list, coordinator.OffsetCommit{Topic: tp.Topic, ID: coordinator.TopicID(part.topic.ID()), Partition: tp.Partition,
 			Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata})
 	}
-	c, err := l.groups.service(ctx, true)
+	c, err := l.groups.Service(ctx, true)
 	if err != nil {
 		return err
 	}
-	if err := l.groups.sweep(ctx, c, group); err != nil {
+	if err := l.groups.Sweep(ctx, c, group); err != nil {
 		return l.mapGroupError(err)
 	}
 	var errs []error

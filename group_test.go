@@ -150,7 +150,7 @@ func TestGroupSurvivesCoordinatorReload(t *testing.T) {
 			}
 		}()
 	}
-	c := l.groups.instance.Load()
+	c := l.groups.Existing()
 	for range 10 {
 		unloaded := make(chan struct{})
 		go func() {
@@ -193,7 +193,7 @@ func TestGroupWaitsForTransactions(t *testing.T) {
 			for p := range int32(2) {
 				produceTo(t, l, "t", p, "a", "b", "c")
 			}
-			c, err := l.groups.get(t.Context(), true)
+			c, err := l.groups.Local(t.Context(), true)
 			require.NoError(t, err)
 			_, err = c.CommitOffsets(t.Context(), coordinator.CommitRequest{Group: "g", Epoch: -1, Producer: &coordinator.Producer{ID: 7, Ended: -1},
 				Offsets: []coordinator.OffsetCommit{{Topic: "t", Offset: 2, LeaderEpoch: -1}}})

@@ -11,7 +11,7 @@ import (
 
 // The methods in this file are the optional part of kafka.Backend for share groups.
 
-func (b *kafkaBackend) ShareGroups() bool { return b.log.groups.shares.Supported() }
+func (b *kafkaBackend) ShareGroups() bool { return b.log.queues.CheckQueues() == nil }
 
 func (b *kafkaBackend) ShareConfig(group string) (c share.Config, renewable bool, err error) {
 	if err := public(catalog.ValidateGroupID(group)); err != nil {
@@ -27,7 +27,7 @@ func (b *kafkaBackend) ShareTopics(ctx context.Context, group string) ([]string,
 		return nil, err
 	}
 	defer b.log.end()
-	c, err := b.log.groups.service(ctx, false)
+	c, err := b.log.groups.Service(ctx, false)
 	if c == nil || err != nil {
 		return nil, err
 	}

@@ -199,7 +199,7 @@ func (l *Log) checkQueue(group string, partitions []*Partition) error {
 // registeredPartitions returns the partitions in which a share group may have state, sorted. It asks only the
 // group's coordinator.
 func (l *Log) registeredPartitions(ctx context.Context, group string) ([]*Partition, error) {
-	c, err := l.groups.service(ctx, false)
+	c, err := l.groups.Service(ctx, false)
 	if c == nil || err != nil {
 		return nil, err
 	}
@@ -255,7 +255,7 @@ func (l *Log) eachShare(ctx context.Context, all []*Partition, fn func(p *Partit
 
 // registerQueue creates a share group, and its state in the partitions of the topics, where they are missing.
 func (l *Log) registerQueue(ctx context.Context, group string, topics ...string) error {
-	c, err := l.groups.service(ctx, true)
+	c, err := l.groups.Service(ctx, true)
 	if err != nil {
 		return err
 	}
