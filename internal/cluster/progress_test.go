@@ -12,7 +12,6 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
-	"github.com/leatlog/leat/replication"
 )
 
 // While a replica is built on a new node, ClusterInfo, the metrics and Kafka's protocol report
@@ -98,7 +97,7 @@ func TestMoveShowsProgress(t *testing.T) {
 		v, err := c.at(four).View()
 		require.NoError(t, err)
 		for _, tr := range v.Transfers {
-			if tr.Total >= size && tr.State == replication.TransferDone {
+			if tr.Total >= size && tr.Done {
 				took := tr.Updated.Sub(tr.Started)
 				require.Greater(t, took, time.Duration(float64(tr.Bytes)/limit*0.9*float64(time.Second)))
 				return

@@ -3,10 +3,10 @@ package engine
 import (
 	"context"
 	"net"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Members administers the cluster's nodes. A standalone engine returns ErrNoCluster.
@@ -33,11 +33,24 @@ type View struct {
 	Image     *raftmeta.Image
 	Usage     *raftmeta.Usage // nil if unknown
 	Leader    func(base.ShardID) (node base.NodeID, term uint64)
-	Transfers []replication.Transfer
+	Transfers []Transfer
 	// RaftAddr returns the current address for a Raft name in Image or Transfers.
 	RaftAddr  func(name string) string
 	Alarm     string   // a fault of Self that needs an operator, or ""
 	FullDisks []string // an alert for each node whose disk is full
 	Listeners []string // an alert for each node that some listener's clients cannot reach
 	NoQuorum  bool     // Self has lost contact with the metadata quorum, so Image may be stale
+}
+
+// Transfer is a current or recent transfer of a Raft snapshot. It has the fields of
+// replication.Transfer, which this package cannot import without depending on dragonboat.
+type Transfer struct {
+	Shard                 base.ShardID
+	Incoming              bool
+	Peer                  string
+	Bytes, Resumed, Total int64
+	Remaining             time.Duration
+	Started, Updated      time.Time
+	Running, Done         bool   // neither if it failed or was rejected
+	Refused               string // why this node rejected it, or ""
 }

@@ -18,7 +18,7 @@ var layers = [][]string{
 	{"internal/admin", "internal/access/sasl", "internal/expiry", "internal/share"},
 	{"internal/admin/accessadmin", "internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
 	{"internal/seam", "internal/engine", "internal/coordinator/coordapi"},
-	{"internal/calls", "internal/topicconfig", "internal/backup", "internal/groupconfig", "internal/watch", "internal/cluster/identity", "internal/cluster/routing"},
+	{"internal/calls", "internal/topicconfig", "internal/backup", "internal/clusterinfo", "internal/groupconfig", "internal/watch", "internal/cluster/identity", "internal/cluster/routing"},
 	{"internal/cluster/recovery"},
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
 	{"internal/txbuf"},
