@@ -2,13 +2,20 @@ package doctest
 
 import (
 	"bytes"
+	"context"
+	"encoding/json"
 	"fmt"
+	"go/parser"
+	"go/token"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -76,7 +83,7 @@ var imports = map[string]string{
 	"tls":      "crypto/tls",
 }
 
-// fragmentsFile combines fragments into one source file. Functions are copied unchanged; any other
+// fragmentsFile combines fragments into one source file. Declarations are copied unchanged; any other
 // fragment becomes the body of a function with the parameters ctx and log. Compiler errors point to
 // the Markdown file.
 func fragmentsFile(fragments []snippet) string {
@@ -88,7 +95,7 @@ func fragmentsFile(fragments []snippet) string {
 				used[name] = true
 			}
 		}
-		if strings.HasPrefix(f.text, "func ") {
+		if declarations(f.text) {
 			fmt.Fprintf(&body, "\n//line %s:%d\n%s\n//line generated:1\n", f.path, f.line, f.text)
 			continue
 		}
@@ -103,18 +110,19 @@ func fragmentsFile(fragments []snippet) string {
 	return file.String() + ")\n" + body.String()
 }
 
+// declarations reports whether a fragment consists of declarations, as opposed to statements.
+func declarations(fragment string) bool {
+	_, err := parser.ParseFile(token.NewFileSet(), "", "package p\n"+fragment, 0)
+	return err == nil && (strings.HasPrefix(fragment, "func ") || strings.HasPrefix(fragment, "type "))
+}
+
 // TestSnippets compiles every Go block in the Markdown files. A complete program is also run in an
 // empty directory, and its output must match the text block after it. Other blocks must be
-// functions or function bodies.
+// declarations or function bodies.
 func TestSnippets(t *testing.T) {
 	testenv.Sequential(t)
-	absolute, err := filepath.Abs(root)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var fragments []snippet
-	programs := 0
-	err = walkMarkdown(func(path string) error {
+	var programs, fragments []snippet
+	err := walkMarkdown(func(path string) error {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			return err
@@ -124,50 +132,103 @@ func TestSnippets(t *testing.T) {
 			return err
 		}
 		for _, s := range snippets(name, string(text)) {
-			if !s.program() {
+			if s.program() {
+				programs = append(programs, s)
+			} else {
 				fragments = append(fragments, s)
-				continue
 			}
-			programs++
-			t.Run(fmt.Sprintf("%s:%d", name, s.line), func(t *testing.T) { runProgram(t, absolute, s) })
 		}
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if programs == 0 {
-		t.Error("no Markdown file has a program")
+	if len(programs) == 0 {
+		t.Fatal("no Markdown file has a program")
 	}
-	if len(fragments) > 0 {
-		t.Run("fragments", func(t *testing.T) {
-			if out, err := build(t, absolute, os.DevNull, fragmentsFile(fragments)); err != nil {
-				t.Errorf("%v\n%s", err, out)
-			}
+	executable := build(t, programs, fragments)
+	for i, s := range programs {
+		t.Run(fmt.Sprintf("%s:%d", s.path, s.line), func(t *testing.T) {
+			t.Parallel()
+			runProgram(t, executable, i, s)
 		})
 	}
 }
 
-// build compiles a source file within the module.
-func build(t *testing.T, module, output, source string) ([]byte, error) {
-	file := filepath.Join(t.TempDir(), "snippet.go")
-	if err := os.WriteFile(file, []byte(source), 0o644); err != nil {
-		t.Fatal(err)
+// snippetsDir is the directory of the module in which an overlay places the snippets.
+const snippetsDir = "internal/test/doctest/snippets"
+
+// build compiles the fragments and each program as packages, and returns an executable that runs the
+// program whose index is its argument. One executable serves all programs because linking takes most
+// of the time.
+func build(t *testing.T, programs, fragments []snippet) string {
+	const prefix = "github.com/leatlog/leat/" + snippetsDir
+	sources := map[string]string{"fragments": fragmentsFile(fragments)}
+	var imported, cases strings.Builder
+	for i, s := range programs {
+		name := fmt.Sprint("program", i)
+		body := withFreePorts(t, strings.TrimPrefix(s.text, "package main\n"))
+		sources[name] = fmt.Sprintf("//line %s:%d\npackage %s\n%s\nfunc Main() { main() }\n", s.path, s.line, name, body)
+		fmt.Fprintf(&imported, "%q\n", prefix+"/"+name)
+		fmt.Fprintf(&cases, "case \"%d\": %s.Main()\n", i, name)
 	}
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s", "-o", output, file)
-	cmd.Dir = module
-	return cmd.CombinedOutput()
+	sources["."] = fmt.Sprintf("package main\nimport (\n\"os\"\n_ %q\n%s)\nfunc main() { switch os.Args[1] {\n%s} }\n",
+		prefix+"/fragments", &imported, &cases)
+
+	executable := filepath.Join(t.TempDir(), "snippets.exe")
+	cmd := exec.CommandContext(t.Context(), "go", "build", "-ldflags=-s", "-overlay", writeOverlay(t, sources), "-o", executable, "./"+snippetsDir)
+	cmd.Dir = root
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return executable
 }
 
-func runProgram(t *testing.T, module string, s snippet) {
+// writeOverlay returns a file for the go command's -overlay flag. The keys of sources are package
+// directories below snippetsDir.
+func writeOverlay(t *testing.T, sources map[string]string) string {
+	dir := t.TempDir()
+	write := func(name string, data []byte) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, data, 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	replace := make(map[string]string)
+	for pkg, source := range sources {
+		replace[filepath.Join(snippetsDir, pkg, "snippet.go")] = write(fmt.Sprintf("%d.go", len(replace)), []byte(source))
+	}
+	overlay, err := json.Marshal(map[string]any{"Replace": replace})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return write("overlay.json", overlay)
+}
+
+var loopbackAddr = regexp.MustCompile(`127\.0\.0\.1:\d+`)
+
+// withFreePorts replaces each loopback address in a program with one whose port is free.
+func withFreePorts(t *testing.T, program string) string {
+	var replacements []string
+	for _, addr := range loopbackAddr.FindAllString(program, -1) {
+		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer ln.Close() // only on return, so that all ports differ
+		replacements = append(replacements, addr, ln.Addr().String())
+	}
+	return strings.NewReplacer(replacements...).Replace(program)
+}
+
+func runProgram(t *testing.T, executable string, index int, s snippet) {
 	if !s.expected {
 		t.Fatal("a program must be followed by a text block with its output")
 	}
-	program := filepath.Join(t.TempDir(), "program.exe")
-	if out, err := build(t, module, program, fmt.Sprintf("//line %s:%d\n%s", s.path, s.line, s.text)); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	cmd := exec.CommandContext(t.Context(), program)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // only catches a hang
+	defer cancel()
+	cmd := exec.CommandContext(ctx, executable, strconv.Itoa(index))
 	cmd.Dir = t.TempDir()
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
