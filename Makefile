@@ -126,7 +126,7 @@ BENCHTIME ?= 1s
 bench:
 	cd bench && go test -run '^$$' -bench '$(BENCH)' -benchtime $(BENCHTIME) -timeout 0 ./...
 
-# Measures leat and its peers, and rewrites the tables of bench/RESULTS.md, docs/how-to/tables.md and README.md.
+# Measures leat and its peers, and rewrites the tables of bench/RESULTS.md, docs/reference/comparison.md and README.md.
 # make results RESULTS='-only ^kafka/'; see bench/README.md.
 RESULTS ?=
 results:

@@ -84,7 +84,7 @@ type TopicConfig struct {
 	// MinCleanableDirtyRatio is the fraction of a partition that must have been written since the
 	// last compaction before it is compacted again: in (0, 1], or -1 for no minimum. Default 0.5.
 	// Kafka's min.cleanable.dirty.ratio, where 0 corresponds to -1. Unlike in Kafka, a partition below
-	// the ratio is compacted too, but at most hourly; see "Compaction" in docs/how-to/operations.md.
+	// the ratio is compacted too, but at most hourly; see "Compaction" in docs/reference/storage.md.
 	MinCleanableDirtyRatio float64 `json:"min_cleanable_dirty_ratio,omitempty"`
 
 	// Compression is the codec of stored batches. Default ProducerCompression. Kafka's

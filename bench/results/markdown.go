@@ -8,7 +8,7 @@ import (
 )
 
 // pages lists the files with generated blocks, relative to the bench directory.
-var pages = []string{"RESULTS.md", "../README.md", "../docs/how-to/tables.md"}
+var pages = []string{"RESULTS.md", "../README.md", "../docs/reference/comparison.md"}
 
 // block matches a generated part of a page, with its markers.
 var block = regexp.MustCompile(`(?s)<!-- make results: (\S+) -->\n.*?<!-- end -->`)

@@ -27,6 +27,34 @@ func TestLinks(t *testing.T) {
 	}
 }
 
+var (
+	// pagePath matches the path of a page, relative to the root of the repository.
+	pagePath = regexp.MustCompile(`\bdocs/[\w/.-]+\.md(#[\w-]+)?`)
+	// sourceExtensions are those of the files that refer to pages, in comments, messages and links.
+	sourceExtensions = []string{".go", ".html", ".service", ".yaml"}
+)
+
+// TestLinksFromSource checks the pages and headings that files other than Markdown refer to.
+func TestLinksFromSource(t *testing.T) {
+	for _, ext := range sourceExtensions {
+		err := walk(ext, func(path string) error {
+			if strings.HasSuffix(path, "_test.go") {
+				return nil
+			}
+			text, err := os.ReadFile(path)
+			for _, target := range pagePath.FindAllString(string(text), -1) {
+				if why := broken(filepath.Join(root, "README.md"), target); why != "" {
+					t.Errorf("%s: broken link to %s: %s", path, target, why)
+				}
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // walkMarkdown calls fn for every Markdown file of the repository.
 func walkMarkdown(fn func(path string) error) error { return walk(".md", fn) }
 

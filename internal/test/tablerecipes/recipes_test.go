@@ -174,6 +174,15 @@ func deposit(ctx context.Context, log *leat.Log) error {
 	})
 }
 
+func placeOrder(ctx context.Context, log *leat.Log) error {
+	return log.Update(ctx, func(tx *leat.Tx) error {
+		return tx.Produce(
+			leat.Record{Topic: "orders", Key: []byte("ada"), Value: []byte("a chair")},
+			leat.Record{Topic: "audit", Key: []byte("ada"), Value: []byte("order placed")},
+		)
+	})
+}
+
 func rename(ctx context.Context, log *leat.Log, names *leat.TypedTable[string, string], id, name string, seen leat.Offset) (leat.Offset, error) {
 	stored, err := log.UpdateWithMetadata(ctx, func(tx *leat.Tx) error {
 		if err := names.ExpectRowTx(tx, id, seen); err != nil { // seen is the Offset from GetRecord

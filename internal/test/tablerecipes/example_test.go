@@ -1,0 +1,135 @@
+package tablerecipes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat"
+)
+
+// These examples show how a program opens the tables of each recipe and calls it.
+
+func Example_inventory() {
+	ctx := context.Background()
+	log := must(leat.Open(ctx, leat.Config{InMemory: true}))
+	defer log.Close()
+	shop := Shop{log,
+		must(leat.OpenTable(ctx, log, "stock", leat.StringCodec(), leat.JSONCodec[uint](), leat.TopicConfig{})),
+		must(leat.OpenTable(ctx, log, "orders", leat.StringCodec(), leat.JSONCodec[Order](), leat.TopicConfig{}))}
+
+	fmt.Println("initial stock:", shop.stock.Put(ctx, "lamp", 10))
+	fmt.Println("order 1:", shop.sell(ctx, "1", Order{"lamp", 8}))
+	fmt.Println("order 1 again:", shop.sell(ctx, "1", Order{"lamp", 8}))
+	fmt.Println("order 2:", shop.sell(ctx, "2", Order{"lamp", 3}))
+	// Output:
+	// initial stock: <nil>
+	// order 1: <nil>
+	// order 1 again: <nil>
+	// order 2: out of stock: only 2 left
+}
+
+func Example_webhookDeduplicator() {
+	ctx := context.Background()
+	log := must(leat.Open(ctx, leat.Config{InMemory: true}))
+	defer log.Close()
+	text := leat.StringCodec()
+	inbox := Inbox{log,
+		must(leat.OpenTable(ctx, log, "seen", text, text, leat.TopicConfig{RowTTL: 72 * time.Hour})),
+		must(leat.OpenTopic(ctx, log, "webhooks", text, leat.BytesCodec(), leat.TopicConfig{}))}
+
+	for _, id := range []string{"evt_1", "evt_2", "evt_1"} {
+		fmt.Println(id, "duplicate:", must(inbox.accept(ctx, id, []byte(`{"paid":true}`))))
+	}
+	// Output:
+	// evt_1 duplicate: false
+	// evt_2 duplicate: false
+	// evt_1 duplicate: true
+}
+
+func Example_eventSourcedAggregate() {
+	ctx := context.Background()
+	log := must(leat.Open(ctx, leat.Config{InMemory: true}))
+	defer log.Close()
+	bank := Bank{log, must(leat.OpenTable(ctx, log, "events", leat.TupleCodec[EventID](), leat.JSONCodec[Event](), leat.TopicConfig{}))}
+
+	for _, e := range []Event{{"deposit", 100}, {"rent", -70}, {"rent", -70}, {"lamp", -40}} {
+		fmt.Println(e.Command, bank.execute(ctx, "alice", e))
+	}
+	fmt.Println("balance:", must(bank.load(ctx, "alice")).Balance)
+	// Output:
+	// deposit <nil>
+	// rent <nil>
+	// rent <nil>
+	// lamp insufficient funds
+	// balance: 30
+}
+
+func Example_windowedCounter() {
+	ctx := context.Background()
+	log := must(leat.Open(ctx, leat.Config{InMemory: true}))
+	defer log.Close()
+	views := must(leat.OpenTopic(ctx, log, "views", leat.StringCodec(), leat.JSONCodec[time.Time](), leat.TopicConfig{}))
+	counts := must(leat.OpenTable(ctx, log, "counts", leat.TupleCodec[Window](), leat.JSONCodec[int](),
+		leat.TopicConfig{RowTTL: 24 * time.Hour}))
+	for _, second := range []int{5, 70, 20} {
+		must(views.Produce(ctx, "/docs", time.Date(2026, 1, 1, 12, 0, second, 0, time.UTC)))
+	}
+
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	fmt.Println(views.Process(running, "counter", func(tx *leat.Tx, view leat.TypedRecord[string, time.Time]) error {
+		if view.Offset == 2 {
+			defer stop() // a service would keep running
+		}
+		return count(tx, counts, view)
+	}))
+
+	for row, err := range counts.Prefix("/docs").Reverse().Scan(ctx) { // newest first
+		row = must(row, err)
+		fmt.Println(row.Key.Start.Format("15:04"), row.Value)
+	}
+	// Output:
+	// context canceled
+	// 12:01 1
+	// 12:00 2
+}
+
+func Example_materializedView() {
+	ctx := context.Background()
+	log := must(leat.Open(ctx, leat.Config{InMemory: true}))
+	defer log.Close()
+	prices := must(leat.OpenTable(ctx, log, "prices", leat.StringCodec(), leat.JSONCodec[int](), leat.TopicConfig{}))
+
+	var view PriceList
+	err := errors.Join(prices.Put(ctx, "lamp", 40), prices.Put(ctx, "desk", 200), view.catchUp(ctx, prices))
+	fmt.Println(must(view.prices, err))
+	err = errors.Join(prices.Put(ctx, "lamp", 35), prices.Delete(ctx, "desk"), view.catchUp(ctx, prices))
+	fmt.Println(must(view.prices, err))
+	// Output:
+	// map[desk:200 lamp:40]
+	// map[lamp:35]
+}
+
+func Example_atomicWrite() {
+	ctx := context.Background()
+	log := must(leat.Open(ctx, leat.Config{InMemory: true}))
+	defer log.Close()
+	orders := must(log.CreateTopic(ctx, "orders", leat.TopicConfig{}))
+	stored := func() leat.Offset { return must(orders.PartitionInfos(ctx))[0].HighWatermark }
+
+	fmt.Println("without the audit topic:", placeOrder(ctx, log) == nil, stored())
+	must(log.CreateTopic(ctx, "audit", leat.TopicConfig{}))
+	fmt.Println("with it:", placeOrder(ctx, log) == nil, stored())
+	// Output:
+	// without the audit topic: false 0
+	// with it: true 1
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
