@@ -399,13 +399,7 @@ func TestRecordsEndWhileTheLogCloses(t *testing.T) {
 	l := openTest(t, Config{})
 	mustTopic(t, l, "t", TopicConfig{})
 	c := mustConsumer(t, l, Assign("t"))
-	closing := func(is bool) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.closing = is
-	}
-	closing(true)
-	defer closing(false)
+	l.calls.Stop()
 	reported := 0
 	for _, err := range c.Records(t.Context()) {
 		require.ErrorIs(t, err, ErrClosed)

@@ -1,6 +1,10 @@
 package leat
 
-import "runtime/debug"
+import (
+	"runtime/debug"
+
+	"github.com/leatlog/leat/internal/base"
+)
 
 // Hooks are callbacks for events in a Log. Any of them may be nil.
 //
@@ -74,4 +78,17 @@ func (l *Log) callbackPanicked(what string, recovered any, stack []byte) {
 		}
 	}()
 	h(recovered, stack)
+}
+
+// recordsRemoved calls the RecordsRemoved hook if the log start offset advanced.
+func (l *Log) recordsRemoved(tp base.TopicPartition, from, to Offset) {
+	if h := l.cfg.Hooks.RecordsRemoved; h != nil && to > from {
+		l.hook(func() { h(TopicPartition(tp), from, to) })
+	}
+}
+
+func (l *Log) compacted(tp base.TopicPartition, records, bytes int64) {
+	if h := l.cfg.Hooks.Compacted; h != nil {
+		l.hook(func() { h(TopicPartition(tp), records, bytes) })
+	}
 }

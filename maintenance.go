@@ -2,133 +2,115 @@ package leat
 
 import (
 	"context"
-	"errors"
 	"time"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/maintenance"
 	"github.com/leatlog/leat/internal/store"
 )
 
-// maintenance schedules retention and compaction, whether they run in the background or on demand.
-// Each has a background goroutine, driven by the Log's clock and stopped by its context. Scrubbing
-// is implemented by Store.Scrub.
-type maintenance struct {
-	// retaining is a mutex whose waiters can give up when their context is done.
-	retaining  chan struct{}
-	compacting *compactionLanes
-	ttlChanges *ttlChanges
+// RetentionResult is the result of [Topic.ApplyRetention].
+type RetentionResult struct {
+	// Partitions is the number of partitions whose log start offset advanced.
+	Partitions int
+	// RecordsRemoved and BytesRemoved are the record count and stored size of the deleted batches,
+	// excluding storage overhead.
+	RecordsRemoved int64
+	BytesRemoved   int64
+	// Failed is the number of partitions that could not be inspected or trimmed.
+	Failed int
 }
 
-func newMaintenance(cfg *Config) maintenance {
-	return maintenance{retaining: make(chan struct{}, 1), compacting: newCompactionLanes(cfg.CompactionBytesPerSecond),
-		ttlChanges: newTTLChanges()}
+// ApplyRetention enforces the topic's Retention and RetentionBytes immediately, instead of at the
+// next RetentionCheckInterval, and blocks until the new log start offsets are durable. It does
+// nothing if the topic's CleanupPolicy does not delete or its retention is unlimited.
+//
+// Retention deletes whole batches, oldest first, and never at or above the high watermark:
+//
+//   - By time, a batch is deleted once its largest timestamp is older than Retention by the Log's
+//     clock, and all earlier batches are deleted. As in Kafka, this includes the newest batch; the
+//     partition is then empty and its offsets continue. A timestamp further in the future than
+//     MessageTimestampAfterMax, or one hour if that is Forever, is ignored, and its batch is
+//     deleted with the next one.
+//   - By size, batches are deleted as long as at least RetentionBytes remain, so a partition never
+//     shrinks below the limit and keeps its newest batch.
+//
+// Retention stops at the first record that a queue with [QueueConfig].Keep still needs.
+//
+// Files that hold only deleted records are removed before the call returns or soon after. A file
+// shared with other topics is rewritten in the background once more than half of the stored data is
+// garbage. A large Log frees a small amount of small batches later; see "Reclaiming disk space" in
+// docs/reference/storage.md.
+//
+// In a cluster, ApplyRetention can be called on any node; each partition's leader applies it to all
+// replicas. A Log runs one retention pass at a time, including background passes; concurrent calls
+// wait.
+//
+// A failing partition does not stop the others. The first error is returned and names its
+// partition. It may be the context's error, [ErrTopicDeleted], [ErrClosed], [ErrStorageFailed],
+// [ErrCorrupt] or, for a partition that has no leader for a minute, a [*LeaderError].
+func (t *Topic) ApplyRetention(ctx context.Context) (RetentionResult, error) {
+	r, err := t.log.maintenance.Retain(ctx, t.entry)
+	return RetentionResult(r), public(err)
 }
 
-// startMaintenance starts the background goroutines. Their timers are running when it returns.
-func (l *Log) startMaintenance() {
-	l.calls.Go(l.followQueueLeaders)
-	l.every(l.cfg.RetentionCheckInterval, goroutine.Retention, func(ctx context.Context) {
-		l.resumeQueues(ctx) // an earlier attempt may have failed
-		l.retainAll(ctx)
+// CompactionResult is the result of [Topic.Compact]. In a cluster, all fields are summed over the
+// replicas.
+type CompactionResult struct {
+	// Partitions is the number of partitions compacted, whether or not records were removed.
+	Partitions int
+	// RecordsRemoved counts superseded records, expired tombstones and records without a key.
+	// BytesRemoved is their stored size.
+	RecordsRemoved int64
+	BytesRemoved   int64
+	// BytesRead and BytesWritten are the I/O that Config.CompactionBytesPerSecond limits, including
+	// that of temporary files.
+	BytesRead    int64
+	BytesWritten int64
+}
+
+// Compact compacts the topic's partitions immediately, regardless of their dirty ratio, and blocks
+// until it is done. It keeps only the latest record of each key, and removes a tombstone once
+// TopicConfig.DeleteRetention has passed since compaction first saw it. Records newer than
+// MinCompactionLag are kept; SegmentAge and SegmentBytes apply only to background compaction.
+// Offsets do not change.
+//
+// Partitions are compacted one at a time, throttled by Config.CompactionBytesPerSecond, while
+// appends and reads continue. A partition waits for any other compaction in its size class: below
+// 256 MiB, below 16 GiB, or larger. Internal topics have a class of their own. A partition is read
+// at most twice; with more than about 900,000 keys, compaction uses temporary files in Config.Dir.
+//
+// Compact returns a [*ConfigError] if the topic's CleanupPolicy does not compact. Otherwise its
+// error names the partition and is the context's error, [ErrTopicDeleted], [ErrClosed],
+// [ErrStorageFailed] or [ErrCorrupt]. Work completed before an error is kept.
+//
+// In a cluster, Compact can be called on any node and compacts all replicas in parallel. Records
+// still in a shard's Raft log, roughly the last 20,000 entries, are skipped until that log is
+// truncated. A node that is down, or too old to support the call, does not block the others, and
+// compacts in the background once it is back. The error names the failed nodes and their
+// partitions, but matches the errors above only for local failures. Other nodes may continue for a
+// few seconds after ctx is done.
+func (t *Topic) Compact(ctx context.Context) (CompactionResult, error) {
+	r, err := t.log.maintenance.Compact(ctx, t.entry)
+	return CompactionResult(r), public(err)
+}
+
+func (l *Log) newMaintenance(e engine.Engine) *maintenance.Manager {
+	cfg := &l.cfg
+	return maintenance.New(maintenance.Options{
+		Catalog: l.catalog, Calls: l.calls, Store: l.store, Engine: e, Clock: cfg.Clock, Logger: cfg.Logger, Labels: &l.labels,
+		RetentionInterval:        cfg.RetentionCheckInterval,
+		CompactionInterval:       cfg.CompactionInterval,
+		CompactionBytesPerSecond: cfg.CompactionBytesPerSecond,
+		CompactionLaneBytes:      cfg.Machine.CompactionLaneBytes,
+		Scrub:                    store.ScrubOptions{BytesPerSecond: cfg.ScrubBytesPerSecond, Delay: cfg.Machine.ScrubDelay},
+		ShareGroups:              e.ShareGroups,
+		Queues:                   retainedQueues{l},
+		DeleteExpired: func(ctx context.Context, p *catalog.Partition, keys [][]byte, now time.Time) error {
+			return l.partition(p).deleteExpired(ctx, keys, expiryCheck{now}, false)
+		},
+		OnRemoved:   l.recordsRemoved,
+		OnCompacted: l.compacted,
 	})
-	l.every(l.cfg.CompactionInterval, goroutine.Compaction, l.compactAll)
-	l.calls.Go(l.reclaimPromptly)
-	l.calls.Go(l.sweepExpired)
-	if l.cfg.ScrubBytesPerSecond >= 0 {
-		l.calls.Go(func() {
-			l.labels.Set(goroutine.Scrub)
-			l.store.Scrub(l.calls.Context(), store.ScrubOptions{BytesPerSecond: l.cfg.ScrubBytesPerSecond, Delay: l.cfg.Machine.ScrubDelay})
-		})
-	}
-}
-
-// every calls fn on a background goroutine, waiting d before each call, until the Log closes. A
-// negative d disables it.
-func (l *Log) every(d time.Duration, r goroutine.Role, fn func(ctx context.Context)) {
-	if d < 0 {
-		return
-	}
-	timer := l.cfg.Clock.NewTimer(d)
-	l.calls.Go(func() {
-		l.labels.Set(r)
-		defer timer.Stop()
-		for {
-			select {
-			case <-timer.C():
-			case <-l.calls.Context().Done():
-				return
-			}
-			fn(l.calls.Context())
-			timer.Reset(d)
-		}
-	})
-}
-
-// beginWork registers a call like begin and acquires turn. The returned context is canceled with
-// ctx or when the Log closes. If err is nil, the caller must call endWork.
-func (l *Log) beginWork(ctx context.Context, turn chan struct{}) (work context.Context, endWork func(), err error) {
-	if err := l.begin(ctx); err != nil {
-		return nil, nil, err
-	}
-	work, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(l.calls.Context(), func() { cancel(ErrClosed) })
-	select {
-	case turn <- struct{}{}:
-	case <-work.Done():
-		stop()
-		cancel(nil)
-		l.end()
-		return nil, nil, context.Cause(work)
-	}
-	return work, func() {
-		<-turn
-		stop()
-		cancel(nil)
-		l.end()
-	}, nil
-}
-
-// mapWorkError is like mapError but replaces the context's error with its cause.
-func (l *Log) mapWorkError(ctx context.Context, err error) error {
-	if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-		return context.Cause(ctx)
-	}
-	return l.mapError(err)
-}
-
-// storedPartitions filters for partitions stored on this node. Each node compacts its own replicas.
-func (l *Log) storedPartitions(partitions []*Partition) []*Partition {
-	return where(partitions, l.engine.Stores)
-}
-
-// ledPartitions filters for partitions that this node leads, and so applies retention to.
-func (l *Log) ledPartitions(partitions []*Partition) []*Partition {
-	return where(partitions, l.engine.Leads)
-}
-
-func where(partitions []*Partition, pred func(engine.Partition) bool) (out []*Partition) {
-	for _, p := range partitions {
-		if pred(p.entry.At) {
-			out = append(out, p)
-		}
-	}
-	return out
-}
-
-// deferredBytesMin is how much reclaimable space a shard's Raft log must be holding back before the
-// log is compacted to release it.
-const deferredBytesMin = 16 << 20
-
-// reclaim frees disk space at the end of a maintenance round.
-func (l *Log) reclaim(ctx context.Context) {
-	l.engine.ReleaseSpace(ctx, deferredBytesMin)
-	l.reportReclaim(ctx, l.store.ReclaimDue(ctx))
-	l.calls.Go(func() { l.reportReclaim(l.calls.Context(), l.store.Sweep(l.calls.Context())) }) // too slow in a large store for the round to wait
-}
-
-func (l *Log) reportReclaim(ctx context.Context, err error) {
-	if err != nil && ctx.Err() == nil && l.store.Failure() == nil {
-		l.cfg.Logger.Warn("reclaiming space failed", "err", err)
-	}
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/properties"
@@ -129,4 +130,25 @@ func inParallel(n int, fn func(i int)) {
 		case <-time.After(parallelSharesWait):
 		}
 	}
+}
+
+// retainedQueues implements maintenance.Queues.
+type retainedQueues struct{ l *Log }
+
+func (q retainedQueues) Resume(ctx context.Context) { q.l.resumeQueues(ctx) }
+func (q retainedQueues) Keeps(group string) bool    { return q.l.queueConfig(group).Keep }
+
+func (q retainedQueues) Overtaken(ctx context.Context, p *catalog.Partition, group string) error {
+	if isRedriveGroup(group) {
+		return nil
+	}
+	if _, err := q.l.partition(p).describeShare(ctx, group); !isQueueGone(err) {
+		return err
+	}
+	return nil
+}
+
+// ledPartitions filters for partitions that this node leads.
+func (l *Log) ledPartitions(partitions []*Partition) []*Partition {
+	return slices.DeleteFunc(slices.Clone(partitions), func(p *Partition) bool { return !l.engine.Leads(p.entry.At) })
 }

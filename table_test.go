@@ -33,7 +33,7 @@ type manualClock struct {
 func (c *manualClock) Now() time.Time { return time.UnixMilli(c.ms.Load()) }
 
 func (c *manualClock) NewTimer(d time.Duration) base.Timer {
-	if d == sweepInterval {
+	if d == time.Second {
 		d = 1000 * time.Hour
 	}
 	return c.SystemClock.NewTimer(d)

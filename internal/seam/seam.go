@@ -21,6 +21,8 @@ type Machine struct {
 	ApartBytes int
 	// ScrubDelay is passed to store.ScrubOptions.
 	ScrubDelay time.Duration
+	// CompactionLaneBytes is passed to maintenance.Options.
+	CompactionLaneBytes [2]int64
 	// RaftFS is the file system for a cluster node's Raft files outside the store.
 	RaftFS *replication.FS
 	// Network connects the cluster's nodes, at both their Raft and client addresses.

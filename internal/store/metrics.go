@@ -8,15 +8,16 @@ import (
 )
 
 type counters struct {
-	appendedBatches atomic.Int64
-	appendedRecords atomic.Int64
-	appendedBytes   atomic.Int64
-	tailHits        atomic.Int64
-	tailMisses      atomic.Int64
-	scrubbedBytes   atomic.Int64
-	tailBytes       atomic.Int64
-	rowKeysScanned  atomic.Uint64
-	commits         base.Histogram
+	appendedBatches  atomic.Int64
+	appendedRecords  atomic.Int64
+	appendedBytes    atomic.Int64
+	tailHits         atomic.Int64
+	tailMisses       atomic.Int64
+	scrubbedBytes    atomic.Int64
+	tailBytes        atomic.Int64
+	rowKeysScanned   atomic.Uint64
+	partitionsOpened atomic.Int64
+	commits          base.Histogram
 
 	// Tests check that these do not grow with the stored size.
 	valueFilesExamined, valueLookups, indexEntriesRead, censusKeys atomic.Int64
@@ -30,6 +31,8 @@ type Metrics struct {
 	AppendedBatches int64
 	AppendedRecords int64
 	AppendedBytes   int64
+	// PartitionsOpened counts the partitions that Store.Partition has loaded.
+	PartitionsOpened int64
 	// CommitLatency is a histogram, in nanoseconds, of the time from submitting a commit to the
 	// write-ahead log until it is durable and readable. It includes Raft log writes, measured until
 	// they are durable.
@@ -79,6 +82,7 @@ func (s *Store) Metrics() Metrics {
 	m.BlobReferences = s.blobs.References()
 	m.GarbageBytes = s.GarbageBytes()
 	m.ScrubbedBytes = s.counters.scrubbedBytes.Load()
+	m.PartitionsOpened = s.counters.partitionsOpened.Load()
 	m.RowKeysScanned = s.counters.rowKeysScanned.Load()
 	s.damages.mu.Lock()
 	m.Damages = len(s.damages.known)

@@ -124,6 +124,7 @@ func (s *Store) Partition(id base.PartitionID) (p *Partition, err error) {
 	}
 	s.partitions[id] = p
 	s.group.add(id)
+	s.counters.partitionsOpened.Add(1)
 	return p, nil
 }
 

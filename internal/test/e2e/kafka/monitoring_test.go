@@ -1,4 +1,4 @@
-package leat
+package kafka
 
 import (
 	"net"
@@ -8,34 +8,36 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 // This test requests the sizes and offsets of unopened partitions, and compares them with the
 // results once the partitions are open.
 func TestMonitoringOpensNoPartitions(t *testing.T) {
-	cfg := Config{Machine: seam.Machine{FS: vfs.NewMem()}}
-	l, err := Open(t.Context(), cfg)
+	cfg := leat.Config{Machine: seam.Machine{FS: vfs.NewMem()}}
+	l, err := leat.Open(t.Context(), cfg)
 	require.NoError(t, err)
 	const partitions = 5
-	topic := mustTopic(t, l, "t", TopicConfig{Partitions: partitions})
-	store := func(l *Log, partition int32) {
+	fixture.CreateTopic(t, l, "t", leat.TopicConfig{Partitions: partitions})
+	store := func(l *leat.Log, partition int32) {
 		t.Helper()
-		p, err := l.NewProducer(WithPartitioner(ManualPartitioner))
+		p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 		require.NoError(t, err)
 		for range 3 {
-			p.Produce(t.Context(), Record{Topic: "t", Partition: partition, Value: []byte("v")}, nil)
+			p.Produce(t.Context(), leat.Record{Topic: "t", Partition: partition, Value: []byte("v")}, nil)
 		}
 		require.NoError(t, p.Close())
 	}
-	for i, trim := range []Offset{0, 1, 3} { // the others have never had a record
+	for i, trim := range []leat.Offset{0, 1, 3} { // the others have never had a record
 		store(l, int32(i))
-		require.NoError(t, topic.partitions()[i].DeleteRecords(t.Context(), trim))
+		require.NoError(t, fixture.Partition(t, l, "t", int32(i)).DeleteRecords(t.Context(), trim))
 	}
 	require.NoError(t, l.Close())
 
-	l = openTest(t, cfg)
+	l = fixture.Open(t, cfg)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	ended := make(chan error, 1)
@@ -86,20 +88,17 @@ func TestMonitoringOpensNoPartitions(t *testing.T) {
 		}
 		return out
 	}
-	all := l.topic(l.catalog.Topic("t")).partitions()
 	resting := ask()
 	require.Equal(t, resting, ask())
-	for _, p := range all {
-		require.Nil(t, p.entry.At.Opened())
-	}
+	require.Zero(t, fixture.Store(l).Metrics().PartitionsOpened)
 	for i, want := range [partitions][2]int64{{0, 3}, {1, 3}, {3, 3}} {
 		require.Equal(t, want, [2]int64{resting[i].Start, resting[i].End}, i)
 		require.Equal(t, i < 2, resting[i].Bytes > 0, i)
 	}
-	for _, p := range all {
-		_, err := p.local()
-		require.NoError(t, err)
+	for i := range int32(partitions) {
+		fixture.Bounds(t, fixture.Topic(t, l, "t"), i)
 	}
+	require.EqualValues(t, partitions, fixture.Store(l).Metrics().PartitionsOpened)
 	require.Equal(t, resting, ask())
 	store(l, 4)
 	require.EqualValues(t, 3, ask()[4].End)

@@ -1,6 +1,7 @@
-package leat
+package maintenance
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -30,10 +31,6 @@ type compactionLanes struct {
 	// rate limits the I/O of all lanes, and internalRate that of the internal lane. They use real time
 	// rather than the Log's clock, because they protect the disk.
 	rate, internalRate *ratelimit.Limiter
-	// reclaims counts the calls of reclaimAfterCompaction that are not served yet.
-	reclaims atomic.Int64
-	// hookTurn is held during Hooks.Compacted, whose calls are sequential.
-	hookTurn chan struct{}
 }
 
 type compactionLane struct {
@@ -43,10 +40,10 @@ type compactionLane struct {
 	busy atomic.Bool
 }
 
-func newCompactionLanes(bytesPerSecond int64) *compactionLanes {
+func newCompactionLanes(bytesPerSecond int64, limits [2]int64) *compactionLanes {
 	o := ratelimit.Options{CatchUp: compactionCatchUp}
 	c := &compactionLanes{
-		smallBytes: smallPartitionBytes, largeBytes: largePartitionBytes, hookTurn: make(chan struct{}, 1),
+		smallBytes: cmp.Or(limits[0], smallPartitionBytes), largeBytes: cmp.Or(limits[1], largePartitionBytes),
 		rate: ratelimit.New(max(0, bytesPerSecond), o), internalRate: ratelimit.New(max(0, bytesPerSecond), o),
 	}
 	for _, lane := range c.all() {
@@ -61,11 +58,11 @@ func (c *compactionLanes) all() []*compactionLane {
 
 // laneFor returns the lane for a partition of the given size. A partition keeps its lane while it is
 // being compacted, although it shrinks.
-func (c *compactionLanes) laneFor(p *Partition, bytes int64) *compactionLane {
-	switch running := p.compaction.running.Load(); {
+func (c *compactionLanes) laneFor(p *catalog.Partition, bytes int64) *compactionLane {
+	switch running := compactionOf(p).running.Load(); {
 	case running != nil:
 		return running
-	case catalog.IsInternal(p.topic.entry.Name):
+	case catalog.IsInternal(p.Topic.Name):
 		return &c.internal
 	case bytes < c.smallBytes:
 		return &c.small
@@ -93,15 +90,4 @@ func (c *compactionLanes) spend(ctx context.Context, lane *compactionLane, bytes
 		}
 	}
 	return nil
-}
-
-// reclaimAfterCompaction calls reclaim, or leaves that to a call in progress.
-func (l *Log) reclaimAfterCompaction(ctx context.Context) {
-	requests := &l.maintenance.compacting.reclaims
-	if requests.Add(1) > 1 {
-		return
-	}
-	for n := int64(1); n > 0; n = requests.Add(-n) {
-		l.reclaim(ctx)
-	}
 }

@@ -1,4 +1,4 @@
-package leat
+package maintenance
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/expiry"
 	"github.com/leatlog/leat/internal/goroutine"
@@ -38,7 +39,7 @@ type tableSweep struct {
 // partitionSweep stays valid when the leadership moves, because all replicas have the same records.
 type partitionSweep struct {
 	expiry.Sweeper
-	p               *Partition
+	p               *catalog.Partition
 	failing, warned bool // the last step failed; a malformed header was logged
 }
 
@@ -47,22 +48,23 @@ type ttlChanges struct {
 	signal chan struct{} // capacity 1; never closed
 
 	mu     sync.Mutex
-	topics map[TopicID]struct{}
+	topics map[engine.TopicID]struct{}
 }
 
-func newTTLChanges() *ttlChanges { return &ttlChanges{signal: make(chan struct{}, 1)} }
+// TTLChanged reports that the RowTTL of a topic in the catalog may have changed. It does not block.
+func (m *Manager) TTLChanged(id engine.TopicID) { m.ttlChanges.add(id) }
 
-func (c *ttlChanges) add(id TopicID) {
+func (c *ttlChanges) add(id engine.TopicID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.topics == nil {
-		c.topics = make(map[TopicID]struct{})
+		c.topics = make(map[engine.TopicID]struct{})
 	}
 	c.topics[id] = struct{}{}
 	base.Signal(c.signal)
 }
 
-func (c *ttlChanges) take() (topics map[TopicID]struct{}) {
+func (c *ttlChanges) take() (topics map[engine.TopicID]struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	topics, c.topics = c.topics, nil
@@ -71,31 +73,36 @@ func (c *ttlChanges) take() (topics map[TopicID]struct{}) {
 
 // sweepExpired deletes the expired rows of the partitions that this node leads, until the Log closes.
 // While no table has a TTL, it has no timer.
-func (l *Log) sweepExpired() {
-	l.labels.Set(goroutine.Retention)
+func (m *Manager) sweepExpired() {
+	m.o.Labels.Set(goroutine.Retention)
+	for _, t := range m.o.Catalog.All() {
+		if t.Config().RowTTL != 0 {
+			m.ttlChanges.add(t.ID)
+		}
+	}
 	for {
 		select {
-		case <-l.maintenance.ttlChanges.signal:
-		case <-l.calls.Context().Done():
+		case <-m.ttlChanges.signal:
+		case <-m.o.Calls.Context().Done():
 			return
 		}
-		l.sweepTables()
+		m.sweepTables()
 	}
 }
 
 // sweepTables returns when no table has a TTL, or the Log closes.
-func (l *Log) sweepTables() {
+func (m *Manager) sweepTables() {
 	// The timer is set before the clock is read, so that a test's clock cannot advance unnoticed.
-	timer := l.cfg.Clock.NewTimer(sweepInterval)
+	timer := m.o.Clock.NewTimer(sweepInterval)
 	defer timer.Stop()
 	busy := make(chan struct{})
 	close(busy)
-	tables := make(map[TopicID]*tableSweep)
-	active := make(map[TopicID]*tableSweep) // may have work left in this interval
-	l.updateSweeps(tables, active)
+	tables := make(map[engine.TopicID]*tableSweep)
+	active := make(map[engine.TopicID]*tableSweep) // may have work left in this interval
+	m.updateSweeps(tables, active)
 	for len(tables) > 0 {
 		d := recordbatch.NewDecompressor(recordbatch.DefaultMaxDecompressedBytes)
-		maps.DeleteFunc(active, func(_ TopicID, t *tableSweep) bool { return t.wasted >= sweepWasteBytes || !t.round(d) })
+		maps.DeleteFunc(active, func(_ engine.TopicID, t *tableSweep) bool { return t.wasted >= sweepWasteBytes || !m.sweepTable(t, d) })
 		var more <-chan struct{}
 		if len(active) > 0 {
 			more = busy
@@ -108,9 +115,9 @@ func (l *Log) sweepTables() {
 				t.active, t.wasted = append(t.active[:0], t.partitions...), max(0, t.wasted-sweepWasteBytes)
 				active[id] = t
 			}
-		case <-l.maintenance.ttlChanges.signal:
-			l.updateSweeps(tables, active)
-		case <-l.calls.Context().Done():
+		case <-m.ttlChanges.signal:
+			m.updateSweeps(tables, active)
+		case <-m.o.Calls.Context().Done():
 			return
 		}
 	}
@@ -118,12 +125,12 @@ func (l *Log) sweepTables() {
 
 // updateSweeps applies the changes of topics to the tables with a TTL. A table keeps its state if its TTL is
 // the same, and otherwise becomes active.
-func (l *Log) updateSweeps(tables, active map[TopicID]*tableSweep) {
-	for id := range l.maintenance.ttlChanges.take() {
+func (m *Manager) updateSweeps(tables, active map[engine.TopicID]*tableSweep) {
+	for id := range m.ttlChanges.take() {
 		var s *topicconfig.Config
-		topic := l.topic(l.catalog.ByID(engine.TopicID(id)))
+		topic := m.o.Catalog.ByID(id)
 		if topic != nil {
-			s = topic.entry.Config()
+			s = topic.Config()
 		}
 		if s == nil || s.RowTTL == 0 || !s.Table {
 			delete(tables, id)
@@ -135,7 +142,7 @@ func (l *Log) updateSweeps(tables, active map[TopicID]*tableSweep) {
 			continue
 		}
 		t := &tableSweep{ttl: ttl}
-		for _, p := range topic.partitions() {
+		for _, p := range topic.Partitions() {
 			t.partitions = append(t.partitions, &partitionSweep{Sweeper: expiry.Sweeper{TTL: ttl}, p: p})
 		}
 		t.active = slices.Clone(t.partitions)
@@ -143,51 +150,50 @@ func (l *Log) updateSweeps(tables, active map[TopicID]*tableSweep) {
 	}
 }
 
-// round takes one step in each active partition, and reports whether any has work left.
-func (t *tableSweep) round(d *recordbatch.Decompressor) (more bool) {
+// sweepTable takes one step in each active partition, and reports whether any has work left.
+func (m *Manager) sweepTable(t *tableSweep, d *recordbatch.Decompressor) (more bool) {
 	t.active = slices.DeleteFunc(t.active, func(s *partitionSweep) bool {
-		if !s.p.topic.log.engine.Leads(s.p.entry.At) {
+		if !m.o.Engine.Leads(s.p.At) {
 			return true
 		}
-		res, err := s.step(d)
-		s.report(res, err)
+		res, err := m.sweepPartition(s, d)
+		m.reportSweep(s, res, err)
 		t.wasted += res.WastedBytes
 		return err != nil || !res.More
 	})
 	return len(t.active) > 0
 }
 
-func (s *partitionSweep) step(d *recordbatch.Decompressor) (expiry.Result, error) {
-	l := s.p.topic.log
-	if err := l.begin(l.calls.Context()); err != nil {
+func (m *Manager) sweepPartition(s *partitionSweep, d *recordbatch.Decompressor) (expiry.Result, error) {
+	if err := m.o.Calls.Begin(m.o.Calls.Context()); err != nil {
 		return expiry.Result{}, err
 	}
-	defer l.end()
-	local, err := s.p.local()
+	defer m.o.Calls.End()
+	local, err := s.p.Local()
 	if err != nil {
 		return expiry.Result{}, err
 	}
-	now := l.cfg.Clock.Now()
+	now := m.o.Clock.Now()
 	res, err := s.Step(local, now.UnixMilli(), d, func(keys [][]byte) error {
-		ctx, cancel := context.WithTimeout(l.calls.Context(), sweepTimeout)
+		ctx, cancel := context.WithTimeout(m.o.Calls.Context(), sweepTimeout)
 		defer cancel()
-		return s.p.deleteExpired(ctx, keys, expiryCheck{now}, false)
+		return m.o.DeleteExpired(ctx, s.p, keys, now)
 	})
-	return res, s.p.mapError(err)
+	return res, s.p.MapError(err)
 }
 
-// report logs the first of consecutive failures, and the partition's first malformed header.
-func (s *partitionSweep) report(res expiry.Result, err error) {
-	t := s.p.topic
+// reportSweep logs the first of consecutive failures, and the partition's first malformed header.
+func (m *Manager) reportSweep(s *partitionSweep, res expiry.Result, err error) {
+	t := s.p.Topic
 	if res.Malformed && !s.warned {
 		s.warned = true
-		t.log.cfg.Logger.Warn("ignoring header "+expiry.Header+", which must be Unix milliseconds as a decimal integer",
-			"topic", t.entry.Name, "partition", s.p.entry.Number, "offset", res.MalformedAt)
+		m.o.Logger.Warn("ignoring header "+expiry.Header+", which must be Unix milliseconds as a decimal integer",
+			"topic", t.Name, "partition", s.p.Number, "offset", res.MalformedAt)
 	}
-	failing := err != nil && t.log.calls.Context().Err() == nil &&
-		!errors.Is(err, store.ErrRowChanged) && !errors.Is(err, ErrTopicDeleted) && !errors.Is(err, ErrClosed)
+	failing := err != nil && m.o.Calls.Context().Err() == nil &&
+		!errors.Is(err, store.ErrRowChanged) && !errors.Is(err, engine.ErrTopicDeleted) && !errors.Is(err, engine.ErrClosed)
 	if failing && !s.failing {
-		t.log.cfg.Logger.Warn("deleting expired rows failed", "topic", t.entry.Name, "partition", s.p.entry.Number, "err", err)
+		m.o.Logger.Warn("deleting expired rows failed", "topic", t.Name, "partition", s.p.Number, "err", err)
 	}
 	s.failing = failing
 }
