@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -376,64 +377,19 @@ var errNoAdmin = fmt.Errorf("leat: WithKafkaAccess: %w: set KafkaAccess.Admin to
 
 // ensureAdmin stores the initial admin user and checks that an administrator can authenticate.
 func (l *Log) ensureAdmin(ctx context.Context, o *kafka.Options) error {
-	p := o.Access
-	if p == nil {
+	if o.Access == nil {
 		return nil
 	}
-	if p.Err != nil {
+	if o.Access.Err != nil {
 		return o.Validate()
 	}
-	if err := l.accessCache.MakeSecret(ctx); err != nil {
-		return fmt.Errorf("leat: creating the inter-node secret: %w", l.mapError(err))
+	switch err := l.accessCache.EnsureAdmin(ctx, o.Access, o.TLS != nil && o.TLS.ClientAuth != tls.NoClientCert, l.cfg.Logger); {
+	case errors.Is(err, access.ErrNoAdmin):
+		return errNoAdmin
+	case err != nil:
+		return fmt.Errorf("leat: %w", l.mapError(err))
 	}
-	if p.Admin != "" && p.Users == nil {
-		if err := l.storeAdmin(ctx, p); err != nil {
-			return fmt.Errorf("leat: storing user %q: %w", p.Admin, l.mapError(err))
-		}
-	}
-	certificates := o.TLS != nil && o.TLS.ClientAuth != tls.NoClientCert
-	fixed := p.Users != nil && (p.Rules != nil || p.Allow != nil)
-	if fixed || p.Login != nil || p.Keys != nil || p.Tokens != nil || certificates && !p.RequireSASL && (len(p.SuperUsers) > 0 || p.AllowWithoutRule) {
-		return nil // the users are fixed or managed outside the Log
-	}
-	users := p.Users
-	if users == nil {
-		users = l.accessCache.Users()
-	}
-	exists := func(name string) bool {
-		_, plain := p.PlainUsers[name]
-		return plain || len(users[name]) > 0 || p.Anonymous && name == access.Anonymous.User
-	}
-	anyUser := p.Anonymous || len(p.PlainUsers) > 0 || len(users) > 0
-	if slices.ContainsFunc(p.SuperUsers, exists) || p.AllowWithoutRule && anyUser {
-		return nil
-	}
-	return errNoAdmin
-}
-
-// storeAdmin creates the policy's admin user, or resets the password if the policy asks for that.
-func (l *Log) storeAdmin(ctx context.Context, p *access.Policy) error {
-	reset, created := false, false
-	err := l.accessCache.AlterUser(ctx, p.Admin, func(now access.UserKeys) (next access.UserKeys, _ error) {
-		if created = len(now) == 0; created {
-			return p.AdminKeys, nil
-		}
-		if p.KeepAdmin == nil || p.KeepAdmin(now) {
-			return now, nil
-		}
-		reset = true
-		for mechanism, keys := range p.AdminKeys {
-			next = next.With(mechanism, keys) // a new generation, which ends the user's sessions
-		}
-		return next, nil
-	})
-	if reset && err == nil {
-		l.cfg.Logger.Warn("kafka: password was reset", "user", p.Admin)
-	}
-	if created && p.KeepAdmin != nil && err == nil {
-		l.cfg.Logger.Warn("kafka: user to reset did not exist and was created as a superuser", "user", p.Admin)
-	}
-	return err
+	return nil
 }
 
 // warnOfUnenforcedAccess logs, once, that a listener ignores stored users or ACLs, as can happen

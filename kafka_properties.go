@@ -1,50 +1,14 @@
 package leat
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/kafka"
 )
-
-// topicConfigEntries describes a topic's config and the source of each value: the topic, the Log's
-// TopicDefaults (under Kafka's broker property names), or the built-in default.
-func topicConfigEntries(l *Log, own *topicconfig.Config) []kafka.ConfigEntry {
-	builtin := topicconfig.Default()
-	set, node, rest := own.Written(), new(l.catalog.Defaults()).Written(), builtin.Written()
-	var all []kafka.ConfigEntry
-	for i := range properties.Topics {
-		p := &properties.Topics[i]
-		value, isSet := set[p.Name]
-		if !p.Text && !topicconfig.HasField(p.Name) || p.Old && !isSet {
-			continue
-		}
-		e := kafka.ConfigEntry{Name: p.Name}
-		add := func(name, value string, source kmsg.ConfigSource) {
-			e.Values = append(e.Values, kafka.ConfigValue{Name: name, Value: value, Source: source})
-		}
-		if isSet {
-			add(p.Name, value, kmsg.ConfigSourceDynamicTopicConfig)
-		}
-		inherited := cmp.Or(p.Node, p.Name)
-		if value, ok := node[p.Name]; ok {
-			add(inherited, value, kmsg.ConfigSourceStaticBrokerConfig)
-		}
-		if value, ok := rest[p.Name]; ok {
-			add(inherited, value, kmsg.ConfigSourceDefaultConfig)
-		} else if p.Node != "" || !isSet {
-			add(inherited, p.Default, kmsg.ConfigSourceDefaultConfig)
-		}
-		all = append(all, e)
-	}
-	return all
-}
 
 // changeTopic applies one change to a topic's config.
 func changeTopic(l *Log, c *topicconfig.Config, p kafka.ConfigChange) error {
@@ -58,7 +22,7 @@ func changeTopic(l *Log, c *topicconfig.Config, p kafka.ConfigChange) error {
 	if known == nil {
 		return topicconfig.CheckName(p.Name, p.Value)
 	}
-	entries := topicConfigEntries(l, c)
+	entries := c.Entries(l.catalog.Defaults())
 	now := ""
 	if i := slices.IndexFunc(entries, func(e kafka.ConfigEntry) bool { return e.Name == p.Name }); i >= 0 {
 		now = entries[i].Values[0].Value

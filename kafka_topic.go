@@ -97,5 +97,5 @@ func (t kafkaTopic) Rules() kafka.Rules {
 }
 
 func (t kafkaTopic) Configs() []kafka.ConfigEntry {
-	return topicConfigEntries(t.log, t.entry.Given())
+	return t.entry.Given().Entries(t.log.catalog.Defaults())
 }

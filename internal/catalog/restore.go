@@ -1,4 +1,4 @@
-package leat
+package catalog
 
 import (
 	"cmp"
@@ -9,61 +9,61 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/backup"
-	"github.com/leatlog/leat/internal/catalog"
-	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/kafka"
 )
 
-// Defaults implements engine.Host.
-func (h host) Defaults() engine.Defaults {
-	d := engine.Defaults{AsOf: h.l.cfg.Clock.Now().UTC(), Topics: make(map[string]string), OffsetsRetentionMinutes: (*groupconfig.Config)(&h.l.cfg.Groups).RetentionMinutes(h.l.configs)}
-	for _, e := range topicConfigEntries(h.l, &topicconfig.Config{}) {
+// Inherited returns the values that topics inherit from this Log, for a backup to record.
+func (c *Catalog) Inherited() map[string]string {
+	values := make(map[string]string)
+	for _, e := range new(topicconfig.Config).Entries(c.defaults) {
 		if backup.Inheritable(e.Name) {
-			d.Topics[e.Name] = e.Values[0].Value
+			values[e.Name] = e.Values[0].Value
 		}
 	}
-	return d
+	return values
 }
 
-// RestoredSettings implements engine.Host. Where this Log's default differs from the source's, the
+// Restored returns the settings that make a topic from a backup behave as it did in its source, but with
+// batches of at most batchBytesMax.
+//
+// Where this Log's default differs from the source's, the
 // source's value becomes the topic's own. An explicit Config.TopicDefaults takes precedence unless
 // it would delete records that the source keeps.
-func (h host) RestoredSettings(topic string, s engine.Settings, source engine.Defaults) engine.Settings {
-	if catalog.IsInternal(topic) {
+func (c *Catalog) Restored(topic string, s engine.Settings, source engine.Defaults, now time.Time, batchBytesMax int) engine.Settings {
+	if IsInternal(topic) {
 		return s // internal topics set their own cleanup policy
 	}
-	logger := h.l.cfg.Logger.With("topic", topic)
-	c := h.l.catalog.ConfigOf(topic, s)
+	logger := c.logger.With("topic", topic)
+	cfg := c.ConfigOf(topic, s)
 	restored := make(map[string]string)
-	for _, e := range topicConfigEntries(h.l, &c) {
+	for _, e := range cfg.Entries(c.defaults) {
 		value, ok := source.Topics[e.Name]
 		if !ok || !overrides(e.Name, value, e.Values[0]) {
 			continue
 		}
-		next := c
+		next := cfg
 		err := cmp.Or(next.SetKafkaProperty(e.Name, value), next.Validate())
 		if err != nil {
 			logger.Warn("restore: inherited config rejected", "property", e.Name, "value", value, "err", err)
 			continue
 		}
-		if e.Name == "max.message.bytes" && h.l.cfg.Cluster != nil {
-			next.MaxMessageBytes = min(next.MaxMessageBytes, cluster.MaxBatchBytes)
+		if e.Name == "max.message.bytes" {
+			next.MaxMessageBytes = min(next.MaxMessageBytes, batchBytesMax)
 		}
-		c, restored[e.Name] = next, value
+		cfg, restored[e.Name] = next, value
 	}
 	if len(restored) > 0 {
 		logger.Info("restore: inherited configs set on the topic", "configs", restored)
 	}
-	effective, age := h.l.catalog.Effective(c), h.l.cfg.Clock.Now().Sub(source.AsOf)
-	if effective.CleanupPolicy.Deletes() && effective.Retention != Forever && age > effective.Retention {
+	effective, age := c.Effective(cfg), now.Sub(source.AsOf)
+	if effective.CleanupPolicy.Deletes() && effective.Retention != topicconfig.Forever && age > effective.Retention {
 		logger.Warn("restore: the backup is older than the topic's retention; raise retention.ms before the next retention check to keep its records",
 			"age", age.Round(time.Second), "retention", effective.Retention)
 	}
-	return c.Settings()
+	return cfg.Settings()
 }
 
 // overrides reports whether the source's default of a property replaces the value that a topic has
