@@ -4,9 +4,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/consume"
 	"github.com/leatlog/leat/internal/topicconfig"
 )
 
@@ -18,15 +19,18 @@ import (
 // as the error of the assigning call.
 type Start func(p *Partition) (Offset, error)
 
-// in calls the Start, which may be user code, and converts a panic into an error.
-func (s Start) in(p *Partition) (at Offset, err error) {
-	defer p.topic.log.callouts.Enter(p)()
-	defer func() {
-		if v := recover(); v != nil {
-			err = p.mapError(fmt.Errorf("Start function panicked: %v", v))
-		}
-	}()
-	return s(p)
+// on adapts the Start, which may be user code, to the partitions of l. It converts a panic into an error.
+func (s Start) on(l *Log) consume.Start {
+	return func(ctx context.Context, entry *catalog.Partition, committed bool) (at Offset, err error) {
+		p := l.partition(entry).forStart(ctx, committed)
+		defer l.callouts.Enter(p)()
+		defer func() {
+			if v := recover(); v != nil {
+				err = entry.MapError(fmt.Errorf("Start function panicked: %v", v))
+			}
+		}()
+		return s(p)
+	}
 }
 
 // Earliest starts at the log start offset. A cluster node without a replica of the partition
@@ -90,18 +94,10 @@ func (r ResetPolicy) String() string { return topicconfig.EnumString(resetPolicy
 type ConsumerOption func(*consumerConfig)
 
 type consumerConfig struct {
-	assign         []topicAssignment
-	start          Start
-	startGiven     bool // by StartAt
-	reset          ResetPolicy
-	reuse          bool
-	uncommitted    bool
-	maxPollRecords int
-	maxPollBytes   int
-	fetchBytes     int
-	group          string // of a member's consumer, for the log
-	// beforeWait is called before a Poll blocks. If it returns an error, the Poll fails with it.
-	beforeWait func(ctx context.Context) error
+	consume.Options
+	assign     []topicAssignment
+	start      Start
+	startGiven bool // by StartAt
 }
 
 // topicAssignment holds the arguments of one Assign.
@@ -110,21 +106,8 @@ type topicAssignment struct {
 	partitions []int32 // empty means all
 }
 
-const (
-	defaultMaxPollRecords = 500
-	maxPollRecordsMax     = 1 << 20
-	defaultMaxPollBytes   = 50 << 20
-	defaultFetchBytes     = 1 << 20
-	fetchBytesMax         = 1 << 30
-)
-
 func defaultConsumerConfig() consumerConfig {
-	return consumerConfig{
-		start:          Earliest,
-		maxPollRecords: defaultMaxPollRecords,
-		maxPollBytes:   defaultMaxPollBytes,
-		fetchBytes:     defaultFetchBytes,
-	}
+	return consumerConfig{Options: consume.DefaultOptions(), start: Earliest}
 }
 
 // Assign assigns partitions of a topic to the consumer. It may be given more than once.
@@ -145,49 +128,39 @@ func StartAt(s Start) ConsumerOption {
 
 // WithResetPolicy sets the policy for out-of-range offsets (auto.offset.reset). The default is
 // ResetNone for a Consumer and ResetEarliest for a ConsumerGroup.
-func WithResetPolicy(r ResetPolicy) ConsumerOption { return func(c *consumerConfig) { c.reset = r } }
+func WithResetPolicy(r ResetPolicy) ConsumerOption {
+	return func(c *consumerConfig) { c.Reset = consume.ResetPolicy(r) }
+}
 
 // WithMaxPollRecords sets the maximum number of records returned by a Poll that has no limit of its
 // own (max.poll.records). Default 500; 1 to 1048576.
 func WithMaxPollRecords(n int) ConsumerOption {
-	return func(c *consumerConfig) { c.maxPollRecords = n }
+	return func(c *consumerConfig) { c.MaxPollRecords = n }
 }
 
 // WithRecordReuse saves allocations by making each Poll overwrite the slice that the previous Poll
 // returned. No goroutine may use that slice, or any part of it, once the next Poll starts. Keys,
 // values, headers and copies of a Record remain valid.
-func WithRecordReuse() ConsumerOption { return func(c *consumerConfig) { c.reuse = true } }
+func WithRecordReuse() ConsumerOption { return func(c *consumerConfig) { c.Reuse = true } }
 
 // WithUncommitted makes the consumer also read the records of open and aborted transactions
 // (isolation.level=read_uncommitted, Kafka's default). By default, a consumer reads only up to the
 // last stable offset and skips aborted records.
-func WithUncommitted() ConsumerOption { return func(c *consumerConfig) { c.uncommitted = true } }
+func WithUncommitted() ConsumerOption { return func(c *consumerConfig) { c.Uncommitted = true } }
 
 // WithMaxPollBytes makes a Poll stop fetching once it has read n bytes, measured as stored
 // (fetch.max.bytes). Default 50 MiB; 1 byte to 1 GiB. A Poll also stops opening batches once it has
 // decompressed 64 MiB.
-func WithMaxPollBytes(n int) ConsumerOption { return func(c *consumerConfig) { c.maxPollBytes = n } }
+func WithMaxPollBytes(n int) ConsumerOption { return func(c *consumerConfig) { c.MaxPollBytes = n } }
 
 // WithFetchBytes sets approximately how much is read from one partition before moving to the next
 // (max.partition.fetch.bytes). A larger batch is still read in full. A consumer buffers one such
 // fetch and decompresses it one batch at a time. Default 1 MiB; 1 byte to 1 GiB.
-func WithFetchBytes(n int) ConsumerOption { return func(c *consumerConfig) { c.fetchBytes = n } }
+func WithFetchBytes(n int) ConsumerOption { return func(c *consumerConfig) { c.FetchBytes = n } }
 
 func (c *consumerConfig) validate() error {
-	bad := func(name string, value int, rule string) error {
-		return &ConfigError{Property: name, Value: strconv.Itoa(value), Rule: rule}
-	}
-	switch {
-	case c.start == nil:
+	if c.start == nil {
 		return &ConfigError{Property: "StartAt", Value: "nil", Rule: "must be a function"}
-	case int(c.reset) >= len(resetPolicyNames):
-		return bad("auto.offset.reset", int(c.reset), "must be ResetNone, ResetEarliest or ResetLatest")
-	case c.maxPollRecords < 1 || c.maxPollRecords > maxPollRecordsMax:
-		return bad("max.poll.records", c.maxPollRecords, "must be from 1 to 1048576")
-	case c.maxPollBytes < 1 || c.maxPollBytes > fetchBytesMax:
-		return bad("fetch.max.bytes", c.maxPollBytes, "must be from 1 to 1073741824 bytes")
-	case c.fetchBytes < 1 || c.fetchBytes > fetchBytesMax:
-		return bad("max.partition.fetch.bytes", c.fetchBytes, "must be from 1 to 1073741824 bytes")
 	}
-	return nil
+	return public(c.Validate())
 }

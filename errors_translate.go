@@ -1,6 +1,7 @@
 package leat
 
 import (
+	"github.com/leatlog/leat/internal/consume"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
@@ -27,6 +28,8 @@ func public(err error) error {
 		return (*LeaderError)(e)
 	case *engine.NotEnoughReplicasError:
 		return (*NotEnoughReplicasError)(e)
+	case *consume.CorruptRecordsError:
+		return (*CorruptRecordsError)(e)
 	case *produce.RecordTooLargeError:
 		return (*RecordTooLargeError)(e)
 	case *produce.InvalidRecordError:

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/consume"
 	"github.com/leatlog/leat/internal/coordinator/assignor"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/kafka"
@@ -268,7 +269,7 @@ func defaultGroupConfig() groupConfig {
 		maxPollInterval: defaultMaxPollInterval,
 		autoCommit:      defaultAutoCommit,
 	}
-	c.consumer.reset = ResetEarliest
+	c.consumer.Reset = consume.ResetEarliest
 	return c
 }
 

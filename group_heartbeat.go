@@ -134,7 +134,7 @@ func (g *ConsumerGroup) heartbeatInterval() time.Duration {
 }
 
 // polls reports whether a poll is in progress.
-func (g *ConsumerGroup) polls() bool { return g.inside.Load() || g.consumer.polling.Load() }
+func (g *ConsumerGroup) polls() bool { return g.inside.Load() || g.consumer.do.Polling() }
 
 // report makes the next Poll return a background error, unless the same error was returned
 // recently.
@@ -155,7 +155,7 @@ func (g *ConsumerGroup) report(err error) {
 // triggerReconcile makes a blocked Poll, or the next one, run reconcile.
 func (g *ConsumerGroup) triggerReconcile() {
 	g.pending.Store(true)
-	g.consumer.interrupt()
+	g.consumer.do.Interrupt()
 }
 
 // triggerHeartbeat makes the goroutine send a heartbeat.
@@ -325,7 +325,7 @@ func (g *ConsumerGroup) lose(why error) {
 	clear(g.owned)
 	g.given, g.target, g.marked, g.full, g.pendingErr = nil, nil, nil, false, nil
 	g.mu.Unlock()
-	g.consumer.unassign(g.consumer.Assignment()...)
+	g.consumer.do.Unassign(g.consumer.do.Assignment()...)
 	g.log.groups.lost.Add(int64(len(lost)))
 	g.log.cfg.Logger.Warn("group member lost its partitions", "group", g.group, "member", g.id, "partitions", len(lost), "err", why)
 	g.triggerReconcile()

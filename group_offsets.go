@@ -39,7 +39,7 @@ func (l *Log) ResetGroupOffsets(ctx context.Context, group string, to Start, top
 		if err != nil {
 			return nil, err
 		}
-		o, err := to.in(part.forStart(ctx, false))
+		o, err := to.on(l)(ctx, part.entry, false)
 		if err != nil {
 			return nil, err
 		}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/statelog"
 )
@@ -45,7 +47,7 @@ func (g *ConsumerGroup) awaitRetry(ctx context.Context) error {
 		if left == 0 {
 			return nil
 		}
-		if err := g.consumer.sleep(ctx, left); err != nil {
+		if err := g.consumer.do.Sleep(ctx, left); err != nil {
 			return err
 		}
 		g.mu.Lock()
@@ -145,7 +147,7 @@ func (g *ConsumerGroup) revoke(ctx context.Context, tps []TopicPartition) error 
 	if err = done(err); err != nil && !errors.Is(err, ErrMemberLost) {
 		return errors.Join(panicked, err)
 	}
-	g.consumer.unassign(tps...)
+	g.consumer.do.Unassign(internalPartitions(tps)...)
 	g.mu.Lock()
 	for _, tp := range tps {
 		delete(g.owned, tp)
@@ -198,7 +200,7 @@ func (g *ConsumerGroup) take(ctx context.Context) error {
 			}
 		}
 		if err = g.takeOne(bounded, o, at.Offset, start); err != nil {
-			if isGone(err) && !g.knows(tp, o.topicID) {
+			if catalog.IsGone(err) && !g.knows(tp, o.topicID) {
 				err = nil // the coordinator will revoke it
 				continue
 			}
@@ -215,7 +217,7 @@ func (g *ConsumerGroup) take(ctx context.Context) error {
 		}
 		g.mu.Unlock()
 		if !keep {
-			g.consumer.unassign(tp)
+			g.consumer.do.Unassign(base.TopicPartition(tp))
 		}
 	}
 	err = done(err)
@@ -235,7 +237,7 @@ func (g *ConsumerGroup) takeOne(ctx context.Context, o *ownedPartition, at Offse
 	}
 	o.next, o.committed = at, at
 	if start != nil {
-		if at, err = start.in(part.forStart(ctx, !g.cfg.consumer.uncommitted)); err != nil {
+		if at, err = start.on(g.log)(ctx, part.entry, !g.cfg.consumer.Uncommitted); err != nil {
 			return err
 		}
 		o.next, o.committed = 0, 0
@@ -245,13 +247,13 @@ func (g *ConsumerGroup) takeOne(ctx context.Context, o *ownedPartition, at Offse
 			o.next, o.committed, o.epoch = at, -1, -1
 		}
 	}
-	o.assigned, err = g.consumer.assign(part, at)
-	return err
+	o.assigned, err = g.consumer.do.Assign(part.entry, at)
+	return public(err)
 }
 
 // dropDeleted stops reading deleted topics. The coordinator revokes their partitions.
 func (g *ConsumerGroup) dropDeleted() {
-	g.consumer.unassign(g.consumer.partitionsWhere(func(p *assignedPartition) bool { return p.part.topic.entry.Deleted() })...)
+	g.consumer.do.UnassignDeleted()
 }
 
 // depart revokes all partitions and leaves the group. The caller holds g.pollLock.
@@ -269,7 +271,7 @@ func (g *ConsumerGroup) depart(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, groupCallTimeout)
 	defer cancel()
 	err = errors.Join(err, g.sendCommit(bounded, g.dirty(nil)))
-	g.consumer.unassign(g.consumer.Assignment()...)
+	g.consumer.do.Unassign(g.consumer.do.Assignment()...)
 	g.mu.Lock()
 	state, lost, unreported := g.state, g.lost, g.unreportedLost
 	g.state, g.marked, g.pendingErr, g.unreportedLost = memberLeft, nil, nil, nil

@@ -103,22 +103,6 @@ func produceTo(t testing.TB, l *Log, topic string, partition int32, values ...st
 	require.NoError(t, p.Close())
 }
 
-func mustConsumer(t testing.TB, l *Log, opts ...ConsumerOption) *Consumer {
-	t.Helper()
-	c, err := l.NewConsumer(opts...)
-	require.NoError(t, err)
-	return c
-}
-
-// values returns the records as "partition:offset=value".
-func values(rs []Record) []string {
-	var out []string
-	for _, r := range rs {
-		out = append(out, fmt.Sprintf("%d:%d=%s", r.Partition, r.Offset, r.Value))
-	}
-	return out
-}
-
 // nodeConfig returns the config of a single-node cluster.
 func nodeConfig(raft, client string) *ClusterConfig {
 	return &ClusterConfig{NodeID: 1, RaftAddr: raft, ClientAddr: client, Insecure: true, Seeds: map[uint64]string{1: raft}}

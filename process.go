@@ -160,7 +160,7 @@ func (p *processing) configure(c *groupConfig) {
 	onAssigned, onRevoked := c.onAssigned, c.onRevoked
 	c.autoCommit, c.failures.allowed = 0, true
 	c.toleratedTimeouts = 5 // an error ends Process, and a failover must not
-	c.consumer.beforeWait = p.beforeWait
+	c.consumer.BeforeWait = p.beforeWait
 	c.closeWithLog = p.closeWithLog
 	if onAssigned != nil {
 		c.onAssigned = func(ctx context.Context, tps []TopicPartition) {

@@ -2,10 +2,13 @@ package leat
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 	"time"
+	"unsafe"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -75,3 +78,56 @@ type RecordMetadata struct {
 	Offset    Offset
 	Timestamp time.Time
 }
+
+// publicRecords converts a slice of the internal mirror of Record without copying it. The conversion of the pointer
+// makes the compiler check that the two types have the same fields.
+func publicRecords(rs []produce.Record) []Record {
+	return unsafe.Slice((*Record)(unsafe.SliceData(rs)), cap(rs))[:len(rs)]
+}
+
+// publicSeq converts the records and errors of a consumer's iterator.
+func publicSeq(seq iter.Seq2[*produce.Record, error]) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		seq(func(r *produce.Record, err error) bool {
+			if err != nil {
+				return yield(Record{}, public(err))
+			}
+			return yield(*(*Record)(r), nil)
+		})
+	}
+}
+
+func publicPartitions(tps []base.TopicPartition) []TopicPartition {
+	return convertEach(tps, func(tp base.TopicPartition) TopicPartition { return TopicPartition(tp) })
+}
+
+func internalPartitions(tps []TopicPartition) []base.TopicPartition {
+	return convertEach(tps, func(tp TopicPartition) base.TopicPartition { return base.TopicPartition(tp) })
+}
+
+// publicKeys converts the keys of a map.
+func publicKeys[V any](m map[base.TopicPartition]V) map[TopicPartition]V {
+	if m == nil {
+		return nil
+	}
+	out := make(map[TopicPartition]V, len(m))
+	for tp, v := range m {
+		out[TopicPartition(tp)] = v
+	}
+	return out
+}
+
+// convertEach applies convert to each element. It returns nil for a nil slice.
+func convertEach[From, To any](from []From, convert func(From) To) []To {
+	if from == nil {
+		return nil
+	}
+	to := make([]To, len(from))
+	for i := range from {
+		to[i] = convert(from[i])
+	}
+	return to
+}
+
+// timestamp converts ms to a time. -1 becomes the zero time.
+func timestamp(ms int64) time.Time { return base.FromUnixMillis(ms) }

@@ -219,7 +219,7 @@ func (f *changeFeed) change(ctx context.Context, shared *watch.Record) error {
 	own, topic := shared.Clone(), f.t.topic
 	r := Record{Topic: topic.entry.Name, Partition: own.Partition, Offset: own.Offset, LeaderEpoch: own.LeaderEpoch,
 		Timestamp: timestamp(own.Timestamp), Key: own.Key, Value: own.Value, Headers: own.Headers}
-	topic.log.metrics.delivered(1)
+	topic.log.metrics.fetch.Delivered(1)
 	c := &f.cursors[r.Partition]
 	c.see(&r)
 	if c.next = r.Offset + 1; c.next < c.seen {
@@ -308,8 +308,8 @@ func (t *Table) checkPosition(ctx context.Context, parts []*Partition, keys KeyR
 		case c.next < start:
 			return nil, ErrWatchBehind
 		case c.seen > start:
-			if _, err := lastRead.assign(p, c.seen-1); err != nil {
-				return nil, err
+			if _, err := lastRead.do.Assign(p.entry, c.seen-1); err != nil {
+				return nil, public(err)
 			}
 			unverified[p.entry.Number] = true
 		}

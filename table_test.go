@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"net"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -159,18 +158,6 @@ func (c *interposedCommitter) Commit(ctx context.Context, batches []*engine.Appe
 		before()
 	}
 	return c.Committer.Commit(ctx, batches, seen, offsets)
-}
-
-// listenForTables serves Kafka clients until the test ends, and returns the address.
-func listenForTables(t *testing.T, l *Log, opts ...KafkaOption) string {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan error)
-	go func() { done <- l.ServeKafka(ctx, ln, opts...) }()
-	t.Cleanup(func() { cancel(); <-done })
-	return ln.Addr().String()
 }
 
 func TestTableKeepsPolicyWithOtherDefaults(t *testing.T) {

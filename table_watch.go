@@ -52,7 +52,7 @@ func (t *Table) newest(ctx context.Context, r *Record) (Offset, error) {
 
 // newWatchHub returns the hub that serves all loops of Table.Changes.
 func (l *Log) newWatchHub() *watch.Hub {
-	return watch.NewHub(watch.Options{Closing: l.calls.Stopping(), Begin: l.begin, End: l.end, Fetched: l.metrics.fetched,
+	return watch.NewHub(watch.Options{Closing: l.calls.Stopping(), Begin: l.begin, End: l.end, Fetched: l.metrics.fetch.Fetched,
 		Logger: l.cfg.Logger, Labels: &l.labels, BufferBytes: watch.BufferBytes})
 }
 

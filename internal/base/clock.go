@@ -49,6 +49,14 @@ func UnixMillis(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
+// FromUnixMillis is time.UnixMilli, but returns the zero time for -1, Kafka's missing timestamp.
+func FromUnixMillis(ms int64) time.Time {
+	if ms == -1 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms)
+}
+
 // Sleep blocks until d has elapsed on c. It returns ctx's cause if ctx ends first.
 func Sleep(ctx context.Context, c Clock, d time.Duration) error {
 	t := c.NewTimer(d)

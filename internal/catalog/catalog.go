@@ -5,6 +5,7 @@
 package catalog
 
 import (
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -60,6 +61,20 @@ func (c *Catalog) Partition(id engine.TopicID, number int32) (*Partition, error)
 		return nil, engine.ErrTopicDeleted
 	}
 	return t.Partition(number)
+}
+
+// Find returns a partition by name, or an error for which IsGone is true.
+func (c *Catalog) Find(tp base.TopicPartition) (*Partition, error) {
+	t := c.Topic(tp.Topic)
+	if t == nil {
+		return nil, engine.WithTopic(tp.Topic, engine.ErrUnknownTopic)
+	}
+	return t.Partition(tp.Partition)
+}
+
+// IsGone reports whether err means that a topic or partition does not exist.
+func IsGone(err error) bool {
+	return errors.Is(err, engine.ErrTopicDeleted) || errors.Is(err, engine.ErrUnknownTopic) || errors.Is(err, engine.ErrUnknownPartition)
 }
 
 // All returns the topics sorted by name.

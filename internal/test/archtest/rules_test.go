@@ -23,7 +23,7 @@ var layers = [][]string{
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
 	{"internal/txbuf"},
 	{"internal/catalog"},
-	{"internal/coordinator/coordhost", "internal/maintenance"},
+	{"internal/consume", "internal/coordinator/coordhost", "internal/maintenance", "internal/test/enginetest"},
 	{""},
 	{"leattest", "leatprom", "console", "internal/test/queuetest"},
 	{"cmd/leat/internal/...", "internal/test/clocktest", "internal/test/e2e/fixture"},

@@ -2,8 +2,12 @@ package consumer
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -131,4 +135,128 @@ func TestRecordReuse(t *testing.T) {
 	require.Equal(t, []string{"0:2=c"}, fixture.Values(second))
 	require.Same(t, &first[0], &second[0])
 	require.Equal(t, []string{"0:0=a"}, fixture.Values([]leat.Record{kept}))
+}
+
+func TestConsumerOptionsAreChecked(t *testing.T) {
+	l := fixture.Open(t, leat.Config{})
+	fixture.CreateTopic(t, l, "t", leat.TopicConfig{Partitions: 2})
+	for _, tt := range []struct {
+		opt  leat.ConsumerOption
+		want error
+	}{
+		{leat.Assign("nope"), leat.ErrUnknownTopic},
+		{leat.Assign("nope", 0), leat.ErrUnknownTopic},
+		{leat.Assign("t", 2), leat.ErrUnknownPartition},
+		{leat.Assign("t", -1), leat.ErrUnknownPartition},
+		{leat.StartAt(nil), leat.ErrInvalidConfig},
+		{leat.WithResetPolicy(3), leat.ErrInvalidConfig},
+		{leat.WithMaxPollRecords(0), leat.ErrInvalidConfig},
+		{leat.WithMaxPollRecords(1 << 30), leat.ErrInvalidConfig},
+		{leat.WithMaxPollBytes(-1), leat.ErrInvalidConfig},
+		{leat.WithFetchBytes(0), leat.ErrInvalidConfig},
+		{leat.StartAt(leat.AtOffset(-1)), leat.ErrOffsetOutOfRange},
+	} {
+		_, err := l.NewConsumer(leat.Assign("t"), tt.opt)
+		require.ErrorIs(t, err, tt.want)
+	}
+	require.Zero(t, l.Metrics().Consumers)
+	c := fixture.NewConsumer(t, l, nil, leat.Assign("t"), leat.Assign("t", 1))
+	require.Equal(t, parts("t", 0, 1), c.Assignment())
+}
+
+func TestPollWakes(t *testing.T) {
+	tp := leat.TopicPartition{Topic: "t", Partition: 1}
+	for name, event := range map[string]struct {
+		do   func(t *testing.T, l *leat.Log, c *leat.Consumer) error
+		want error
+	}{
+		"produce": {func(t *testing.T, l *leat.Log, _ *leat.Consumer) error {
+			fixture.Produce(t, l, "t", 0, "new")
+			return nil
+		}, nil},
+		"seek": {func(_ *testing.T, _ *leat.Log, c *leat.Consumer) error {
+			return c.Seek(leat.TopicPartition{Topic: "t", Partition: 0}, 0)
+		}, nil},
+		"seek to":   {func(_ *testing.T, _ *leat.Log, c *leat.Consumer) error { return c.SeekToBeginning() }, nil},
+		"add":       {func(_ *testing.T, _ *leat.Log, c *leat.Consumer) error { return c.AddPartitions(leat.Earliest, tp) }, nil},
+		"resume":    {func(_ *testing.T, _ *leat.Log, c *leat.Consumer) error { return c.Resume() }, nil},
+		"close":     {func(_ *testing.T, _ *leat.Log, c *leat.Consumer) error { return c.Close() }, leat.ErrClosed},
+		"close log": {func(_ *testing.T, l *leat.Log, _ *leat.Consumer) error { return l.Close() }, leat.ErrClosed},
+		"delete":    {func(t *testing.T, l *leat.Log, _ *leat.Consumer) error { return l.DeleteTopic(t.Context(), "t") }, leat.ErrTopicDeleted},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l, err := leat.Open(t.Context(), leat.Config{InMemory: true})
+				require.NoError(t, err)
+				defer l.Close()
+				fixture.CreateTopic(t, l, "t", leat.TopicConfig{Partitions: 3})
+				fixture.Produce(t, l, "t", 0, "old")
+				fixture.Produce(t, l, "t", 1, "old")
+				fixture.Produce(t, l, "t", 2, "old")
+				c := fixture.NewConsumer(t, l, leat.Assign("t", 0, 2), leat.StartAt(leat.Latest))
+				require.NoError(t, c.Seek(leat.TopicPartition{Topic: "t", Partition: 2}, 0))
+				require.NoError(t, c.Pause(leat.TopicPartition{Topic: "t", Partition: 2}))
+				var rs []leat.Record
+				done := false
+				go func() {
+					rs, err = c.Poll(context.Background(), 0)
+					done = true
+				}()
+				synctest.Wait()
+				require.False(t, done, "it must wait")
+				if name == "delete" {
+					require.NoError(t, c.RemovePartitions(leat.TopicPartition{Topic: "t", Partition: 2}))
+				}
+				before := time.Now()
+				require.NoError(t, event.do(t, l, c))
+				synctest.Wait()
+				require.True(t, done, "it must have been woken")
+				require.Zero(t, time.Since(before), "by the event, not by a timer")
+				if event.want != nil {
+					require.ErrorIs(t, err, event.want)
+					return
+				}
+				require.NoError(t, err)
+				require.Len(t, rs, 1)
+			})
+		})
+	}
+}
+
+func TestConcurrentPollIsRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, err := leat.Open(t.Context(), leat.Config{InMemory: true})
+		require.NoError(t, err)
+		defer l.Close()
+		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
+		c := fixture.NewConsumer(t, l, leat.Assign("t"))
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			_, err := c.Poll(context.Background(), 0)
+			if !errors.Is(err, leat.ErrClosed) {
+				t.Error(err)
+			}
+		})
+		synctest.Wait()
+		_, err = c.Poll(t.Context(), 0)
+		require.ErrorIs(t, err, leat.ErrConcurrentPoll)
+		n := 0
+		for _, err := range c.Records(t.Context()) {
+			require.ErrorIs(t, err, leat.ErrConcurrentPoll)
+			n++
+		}
+		require.Equal(t, 1, n)
+		require.NoError(t, c.Close())
+		require.NoError(t, c.Close())
+		wg.Wait()
+		for _, err := range c.Records(t.Context()) {
+			require.ErrorIs(t, err, leat.ErrClosed)
+			n++
+		}
+		require.Equal(t, 2, n)
+		require.ErrorIs(t, c.Seek(leat.TopicPartition{Topic: "t", Partition: 0}, 0), leat.ErrClosed)
+		require.ErrorIs(t, c.Pause(), leat.ErrClosed)
+		require.ErrorIs(t, c.AddPartitions(nil, leat.TopicPartition{Topic: "t", Partition: 0}), leat.ErrClosed)
+		require.Zero(t, l.Metrics().Consumers)
+	})
 }

@@ -1,41 +1,40 @@
-package leat
+package consume
 
 import (
 	"context"
 	"errors"
 	"iter"
 	"math"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/calls"
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
 )
 
 // recordsAhead is how many records Records decodes at a time.
 const recordsAhead = 256
 
-// Records returns an iterator over the consumer's records, which blocks until the next record is
-// available. Partitions are read round-robin, as in Poll. The position advances with each yielded
-// record, so a later Poll or Records continues after the last one. Seek, Pause and RemovePartitions
-// in the loop body take effect at the next record. Records remain valid after the loop.
-//
-// An error is yielded with an empty Record. [ErrClosed], [ErrConcurrentPoll] and the context's
-// error end the iteration. Other errors concern one partition, as in Poll: if the loop continues,
-// it gets the other partitions' records, and the error recurs until Seek or RemovePartitions
-// resolves it.
-func (c *Consumer) Records(ctx context.Context) iter.Seq2[Record, error] {
+// Records returns an iterator that blocks until the next record is available, and advances the position with each
+// record. It yields either a record, which is valid until the loop continues, or an error. engine.ErrClosed,
+// ErrConcurrentPoll and the context's error end the iteration.
+func (c *Consumer) Records(ctx context.Context) iter.Seq2[*produce.Record, error] {
 	return c.records(ctx, func() bool { return false })
 }
 
-// RecordsToEnd is like Records, but ends once every unpaused partition has reached the end offset
-// it had when iteration started. Use it to build state from the existing records. It may also yield
-// some newer records.
-func (c *Consumer) RecordsToEnd(ctx context.Context) iter.Seq2[Record, error] {
-	return func(yield func(Record, error) bool) {
+// RecordsToEnd is like Records, but ends once every unpaused partition has reached the end offset that it had when
+// the iteration started.
+func (c *Consumer) RecordsToEnd(ctx context.Context) iter.Seq2[*produce.Record, error] {
+	return func(yield func(*produce.Record, error) bool) {
 		ends, err := c.ends(ctx)
 		if err != nil {
-			yield(Record{}, err)
+			yield(nil, err)
 			return
 		}
 		c.records(ctx, func() bool {
 			for _, p := range c.turns {
-				if end, ok := ends[p]; ok && !p.paused && Offset(p.position.Load()) < end {
+				if end, ok := ends[p]; ok && !p.paused && p.Position() < end {
 					return false
 				}
 			}
@@ -45,21 +44,21 @@ func (c *Consumer) RecordsToEnd(ctx context.Context) iter.Seq2[Record, error] {
 }
 
 // ends returns the current end offset of each assigned partition.
-func (c *Consumer) ends(ctx context.Context) (map[*assignedPartition]Offset, error) {
-	if err := c.log.begin(ctx); err != nil {
+func (c *Consumer) ends(ctx context.Context) (map[*Cursor]base.Offset, error) {
+	if err := c.env.Calls.Begin(ctx); err != nil {
 		return nil, c.ended(err)
 	}
-	defer c.log.end()
+	defer c.env.Calls.End()
 	c.mu.Lock()
 	ps, err := c.selectLocked(nil)
 	c.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
-	ends := make(map[*assignedPartition]Offset, len(ps))
+	ends := make(map[*Cursor]base.Offset, len(ps))
 	for _, p := range ps {
-		end, err := p.part.end(ctx, !c.cfg.uncommitted)
-		if isGone(err) {
+		end, err := p.part.End(ctx, !c.opts.Uncommitted)
+		if catalog.IsGone(err) {
 			end = math.MaxInt64 // never reached; the iteration yields the error
 		} else if err != nil {
 			return nil, err
@@ -73,10 +72,10 @@ func (c *Consumer) ends(ctx context.Context) (map[*assignedPartition]Offset, err
 var errAtEnd = errors.New("leat: end of records")
 
 // records is like Records but ends when atEnd, called with c.mu held, returns true.
-func (c *Consumer) records(ctx context.Context, atEnd func() bool) iter.Seq2[Record, error] {
-	return func(yield func(Record, error) bool) {
+func (c *Consumer) records(ctx context.Context, atEnd func() bool) iter.Seq2[*produce.Record, error] {
+	return func(yield func(*produce.Record, error) bool) {
 		if ctx == nil {
-			yield(Record{}, contextError(ctx))
+			yield(nil, calls.ContextError(ctx))
 			return
 		}
 		buffer := c.takeSpare()
@@ -91,7 +90,7 @@ func (c *Consumer) records(ctx context.Context, atEnd func() bool) iter.Seq2[Rec
 				if !c.yieldRun(ctx, &rest, changes, yield) {
 					return
 				}
-			case !yield(Record{}, err), err == ctx.Err(), err == ErrConcurrentPoll, errors.Is(err, ErrClosed):
+			case !yield(nil, err), err == ctx.Err(), err == ErrConcurrentPoll, errors.Is(err, engine.ErrClosed):
 				return
 			}
 		}
@@ -100,7 +99,7 @@ func (c *Consumer) records(ctx context.Context, atEnd func() bool) iter.Seq2[Rec
 
 // nextRun decodes the next run into buffer and stores it in rest. It returns the value of c.changes
 // at that time, or errAtEnd if atEnd returns true.
-func (c *Consumer) nextRun(ctx context.Context, buffer []Record, rest *run, atEnd func() bool) (changes uint64, err error) {
+func (c *Consumer) nextRun(ctx context.Context, buffer []produce.Record, rest *run, atEnd func() bool) (changes uint64, err error) {
 	err = c.await(ctx, func() (bool, error) {
 		changes = c.changes.Load()
 		*rest = run{}
@@ -119,11 +118,11 @@ func (c *Consumer) nextRun(ctx context.Context, buffer []Record, rest *run, atEn
 
 // yieldRun yields the records of rest until the position or c.changes invalidates them, leaving the
 // remainder in rest. It reports whether iteration continues.
-func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yield func(Record, error) bool) bool {
+func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yield func(*produce.Record, error) bool) bool {
 	done := ctx.Done()
 	p, at, records := rest.p, rest.at, rest.records
 	defer func() {
-		c.log.metrics.delivered(len(rest.records) - len(records))
+		c.env.Metrics.Delivered(len(rest.records) - len(records))
 		rest.at, rest.records = at, records
 	}()
 	for len(records) > 0 {
@@ -141,7 +140,7 @@ func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yiel
 			return true
 		}
 		at, records = to, records[1:]
-		if !yield(*r, nil) {
+		if !yield(r, nil) {
 			return false
 		}
 	}
@@ -149,19 +148,19 @@ func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yiel
 }
 
 // takeSpare returns a buffer for recordsAhead records.
-func (c *Consumer) takeSpare() []Record {
+func (c *Consumer) takeSpare() []produce.Record {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if b := c.spare; b != nil {
 		c.spare = nil
 		return b
 	}
-	return make([]Record, 0, recordsAhead)
+	return make([]produce.Record, 0, recordsAhead)
 }
 
 // keep reclaims the buffer of an ended Records loop, along with its undelivered records, so that a
 // caller who reads one record per loop does not decode the rest again each time.
-func (c *Consumer) keep(rest run, buffer []Record) {
+func (c *Consumer) keep(rest run, buffer []produce.Record) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -176,13 +175,13 @@ func (c *Consumer) keep(rest run, buffer []Record) {
 }
 
 // takeLeftLocked is takeLocked for the records left over from a Records loop.
-func (c *Consumer) takeLeftLocked(dst []Record, limit int) ([]Record, run) {
+func (c *Consumer) takeLeftLocked(dst []produce.Record, limit int) ([]produce.Record, run) {
 	l := &c.left
 	if l.p == nil {
 		return dst, run{}
 	}
 	p := l.p
-	if p.paused || p.position.Load() != int64(l.at) || l.at < p.r.LogStart() || p.part.topic.entry.Deleted() {
+	if p.paused || p.position.Load() != int64(l.at) || l.at < p.r.LogStart() || p.part.Topic.Deleted() {
 		c.dropLeftLocked()
 		return dst, run{}
 	}

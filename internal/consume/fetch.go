@@ -1,10 +1,13 @@
-package leat
+package consume
 
 import (
 	"errors"
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/statelog"
 	"github.com/leatlog/leat/internal/store"
@@ -13,14 +16,14 @@ import (
 // fetchBuffer holds the batches fetched from one partition while they are being delivered. A
 // consumer has only one, so its memory does not grow with the number of partitions.
 type fetchBuffer struct {
-	p       *assignedPartition // nil if the buffer is empty
+	p       *Cursor // nil if the buffer is empty
 	fetch   store.Fetch
-	from    Offset // offset of the fetch
-	batch   int    // index of the next batch to open
-	open    bool   // the iterator is inside a batch
+	from    base.Offset // offset of the fetch
+	batch   int         // index of the next batch to open
+	open    bool        // the iterator is inside a batch
 	it      recordbatch.Iterator
-	next    Offset // position after the records decoded so far
-	failure error  // error to return after the decoded records, or nil
+	next    base.Offset // position after the records decoded so far
+	failure error       // error to return after the decoded records, or nil
 }
 
 // decompressedBytesMax ends a Poll, or the read-ahead of Records, once it has decompressed this much. The
@@ -30,9 +33,9 @@ const decompressedBytesMax = 64 << 20
 // run is a sequence of decoded records of one partition. Delivering it moves the position from at
 // to next.
 type run struct {
-	p        *assignedPartition
-	at, next Offset
-	records  []Record // set only if the run is retained
+	p        *Cursor
+	at, next base.Offset
+	records  []produce.Record // set only if the run is retained
 }
 
 // reset empties the buffer.
@@ -47,7 +50,7 @@ func (pc *fetchBuffer) exhausted() bool {
 }
 
 // goTo repositions the buffer and reports whether it covers the position.
-func (pc *fetchBuffer) goTo(p *assignedPartition, at Offset) bool {
+func (pc *fetchBuffer) goTo(p *Cursor, at base.Offset) bool {
 	switch {
 	case pc.p != p || at < pc.from || at > pc.next && pc.exhausted():
 		return false
@@ -63,7 +66,7 @@ func (pc *fetchBuffer) goTo(p *assignedPartition, at Offset) bool {
 // takeLocked appends one run to dst, up to limit records in total, from the next partition in
 // round-robin order that has records. The caller must advance the position. An error is returned
 // only if dst is empty, and is repeated only after its backoff.
-func (c *Consumer) takeLocked(dst []Record, limit int) ([]Record, run, error) {
+func (c *Consumer) takeLocked(dst []produce.Record, limit int) ([]produce.Record, run, error) {
 	if len(dst) == 0 {
 		c.decompressed = 0
 	}
@@ -110,13 +113,13 @@ func (c *Consumer) takeLocked(dst []Record, limit int) ([]Record, run, error) {
 }
 
 // takeFromLocked is takeLocked for one partition.
-func (c *Consumer) takeFromLocked(p *assignedPartition, dst []Record, limit int) ([]Record, run, error) {
+func (c *Consumer) takeFromLocked(p *Cursor, dst []produce.Record, limit int) ([]produce.Record, run, error) {
 	n := len(dst)
 	for !p.paused {
-		if p.part.topic.entry.Deleted() {
-			return dst, run{}, topicError(p.tp.Topic, ErrTopicDeleted)
+		if p.part.Topic.Deleted() {
+			return dst, run{}, engine.WithTopic(p.tp.Topic, engine.ErrTopicDeleted)
 		}
-		at := Offset(p.position.Load())
+		at := p.Position()
 		if at < p.r.LogStart() || !c.buffered.goTo(p, at) {
 			if p.r.AtEnd(at) || c.waitsForTransaction(p, at) {
 				break
@@ -150,21 +153,21 @@ func (c *Consumer) takeFromLocked(p *assignedPartition, dst []Record, limit int)
 
 // waitsForTransaction reports whether an open transaction blocks reading at the offset. The end of
 // the transaction wakes the consumer.
-func (c *Consumer) waitsForTransaction(p *assignedPartition, at Offset) bool {
+func (c *Consumer) waitsForTransaction(p *Cursor, at base.Offset) bool {
 	first, open := p.r.Unstable()
-	return open && !c.cfg.uncommitted && at >= first && at <= p.r.HighWatermark()
+	return open && !c.opts.Uncommitted && at >= first && at <= p.r.HighWatermark()
 }
 
 // readLocked fetches from a partition into the buffer. moved reports that nothing was fetched and
 // the position changed instead.
-func (c *Consumer) readLocked(p *assignedPartition, at Offset) (moved bool, err error) {
+func (c *Consumer) readLocked(p *Cursor, at base.Offset) (moved bool, err error) {
 	pc := &c.buffered
 	pc.reset()
-	pc.fetch.Committed = !c.cfg.uncommitted
-	err = p.r.Read(&pc.fetch, at, c.cfg.fetchBytes)
+	pc.fetch.Committed = !c.opts.Uncommitted
+	err = p.r.Read(&pc.fetch, at, c.opts.FetchBytes)
 	c.read += pc.fetch.Bytes
 	if len(pc.fetch.Batches) > 0 {
-		c.log.metrics.fetched(pc.fetch.Bytes)
+		c.env.Metrics.Fetched(pc.fetch.Bytes)
 		// Deliver these batches first; the next read hits any error again.
 		pc.p, pc.from, pc.next = p, at, at
 		return false, nil
@@ -184,15 +187,15 @@ func (c *Consumer) readLocked(p *assignedPartition, at Offset) (moved bool, err 
 }
 
 // failedLocked applies the reset policy to a read error, or translates the error.
-func (c *Consumer) failedLocked(p *assignedPartition, at Offset, err error) (moved bool, _ error) {
+func (c *Consumer) failedLocked(p *Cursor, at base.Offset, err error) (moved bool, _ error) {
 	var oor *store.OffsetOutOfRangeError
 	var bad *store.CorruptBatchError
 	switch {
-	case errors.As(err, &oor) && c.cfg.reset != ResetNone:
+	case errors.As(err, &oor) && c.opts.Reset != ResetNone:
 		to := oor.LogStart
-		if c.cfg.reset == ResetLatest {
+		if c.opts.Reset == ResetLatest {
 			to = oor.HighWatermark
-			if first, open := p.r.Unstable(); open && !c.cfg.uncommitted {
+			if first, open := p.r.Unstable(); open && !c.opts.Uncommitted {
 				to = min(to, first)
 			}
 		}
@@ -201,31 +204,27 @@ func (c *Consumer) failedLocked(p *assignedPartition, at Offset, err error) (mov
 			p.behind.Store(&end)
 		}
 		p.position.CompareAndSwap(int64(at), int64(to))
-		c.log.metrics.skippedOffsets.Add(int64(max(0, to-at)))
-		logger := c.log.cfg.Logger
-		if c.cfg.group != "" {
-			logger = logger.With("group", c.cfg.group)
-		}
-		logger.Warn("consumer position reset", "topic", p.tp.Topic, "partition", p.tp.Partition,
+		c.env.Metrics.SkippedOffsets.Add(int64(max(0, to-at)))
+		c.env.Logger.Warn("consumer position reset", "topic", p.tp.Topic, "partition", p.tp.Partition,
 			"offset", at, "to", to, "log_start", oor.LogStart, "high_watermark", oor.HighWatermark)
 		return true, nil
 	case errors.As(err, &bad):
 		next, nextErr := p.r.NextBatch(bad.Offset)
 		if nextErr != nil {
-			return false, errors.Join(p.part.mapError(err), nextErr)
+			return false, errors.Join(p.part.MapError(err), nextErr)
 		}
 		return false, c.corrupt(p, at, next, err)
 	}
-	return false, p.part.mapError(err)
+	return false, p.part.MapError(err)
 }
 
-func (c *Consumer) corrupt(p *assignedPartition, at, next Offset, err error) error {
+func (c *Consumer) corrupt(p *Cursor, at, next base.Offset, err error) error {
 	return &CorruptRecordsError{Topic: p.tp.Topic, Partition: p.tp.Partition, Offset: at, Next: next, Err: err}
 }
 
 // decode appends records until dst has limit records or the buffer is exhausted. It returns an
 // error only after all records before the error have been returned.
-func (pc *fetchBuffer) decode(c *Consumer, dst []Record, limit int) ([]Record, error) {
+func (pc *fetchBuffer) decode(c *Consumer, dst []produce.Record, limit int) ([]produce.Record, error) {
 	n := len(dst)
 	for len(dst) < limit && pc.failure == nil {
 		if !pc.open {
@@ -286,7 +285,7 @@ func (pc *fetchBuffer) openBatch(c *Consumer, batch []byte) {
 }
 
 // decodeBatch appends records of the open batch.
-func (pc *fetchBuffer) decodeBatch(c *Consumer, dst []Record, limit int) []Record {
+func (pc *fetchBuffer) decodeBatch(c *Consumer, dst []produce.Record, limit int) []produce.Record {
 	// Copy the iterator to the stack to avoid GC write barriers.
 	it := pc.it
 	h := it.Header()
@@ -316,7 +315,7 @@ func (pc *fetchBuffer) decodeBatch(c *Consumer, dst []Record, limit int) []Recor
 		out.Topic, out.Partition = topic, number
 		out.Offset, out.LeaderEpoch = in.Offset, epoch
 		if in.Timestamp != ms {
-			ms, at = in.Timestamp, timestamp(in.Timestamp)
+			ms, at = in.Timestamp, base.FromUnixMillis(in.Timestamp)
 		}
 		out.Timestamp = at
 		out.Key, out.Value, out.Headers = in.Key, in.Value, nil
@@ -335,20 +334,12 @@ func (pc *fetchBuffer) decodeBatch(c *Consumer, dst []Record, limit int) []Recor
 	return dst
 }
 
-// timestamp converts ms to a time. -1 becomes the zero time.
-func timestamp(ms int64) time.Time {
-	if ms == -1 {
-		return time.Time{}
-	}
-	return time.UnixMilli(ms)
-}
-
 // headersChunk is the number of headers allocated at once.
 const headersChunk = 64
 
-func (c *Consumer) decodeHeaders(r *recordbatch.Record) ([]Header, error) {
+func (c *Consumer) decodeHeaders(r *recordbatch.Record) ([]recordbatch.RecordHeader, error) {
 	if cap(c.headers)-len(c.headers) < r.NumHeaders {
-		c.headers = make([]Header, 0, max(headersChunk, r.NumHeaders))
+		c.headers = make([]recordbatch.RecordHeader, 0, max(headersChunk, r.NumHeaders))
 	}
 	n := len(c.headers)
 	hs, err := r.Headers(c.headers)
@@ -371,18 +362,18 @@ func (c *Consumer) inBackoffLocked(r *statelog.Pace) bool {
 
 // noteErrorLocked records a partition's error and reports whether Poll should return it. A topic's
 // deletion is reported once, not once per partition.
-func (c *Consumer) noteErrorLocked(p *assignedPartition, err error) bool {
+func (c *Consumer) noteErrorLocked(p *Cursor, err error) bool {
 	if p.failure == nil {
 		p.failure = &statelog.Pace{}
 	}
-	if errors.Is(err, ErrTopicDeleted) {
+	if errors.Is(err, engine.ErrTopicDeleted) {
 		for _, q := range c.turns {
-			if q.part.topic == p.part.topic {
+			if q.part.Topic == p.part.Topic {
 				q.failure = p.failure
 			}
 		}
 	}
-	report := p.failure.Failed(err, ErrTopicDeleted)
+	report := p.failure.Failed(err, engine.ErrTopicDeleted)
 	if !report {
 		c.inBackoffLocked(p.failure)
 	}
