@@ -32,8 +32,12 @@ func (c *Consumer) AssignTopic(name string, numbers []int32, start Start) error 
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.closed {
+		return engine.ErrClosed
+	}
 	if whole != nil && !slices.ContainsFunc(c.follows, func(f *followedTopic) bool { return f.topic.Name == name }) {
 		c.follows = append(c.follows, whole)
+		c.watchLocked(name)
 	}
 	return nil
 }
@@ -115,8 +119,27 @@ func (c *Consumer) replaceLocked(f *followedTopic, t *catalog.Topic) {
 // unfollowLocked stops following topics that have no assigned partitions left.
 func (c *Consumer) unfollowLocked() {
 	c.follows = slices.DeleteFunc(c.follows, func(f *followedTopic) bool {
-		return !slices.ContainsFunc(c.turns, func(p *Cursor) bool { return p.part.Topic == f.topic })
+		if slices.ContainsFunc(c.turns, func(p *Cursor) bool { return p.part.Topic == f.topic }) {
+			return false
+		}
+		c.unwatchLocked(f.topic.Name)
+		return true
 	})
+}
+
+// watchLocked makes the changes of a topic wake the consumer, until the matching call of unwatchLocked. A Poll
+// must notice that a topic was deleted, and that a followed topic has grown or was recreated.
+func (c *Consumer) watchLocked(topic string) {
+	if c.watched[topic]++; c.watched[topic] == 1 {
+		c.env.Catalog.Watch(topic, c.wake)
+	}
+}
+
+func (c *Consumer) unwatchLocked(topic string) {
+	if c.watched[topic]--; c.watched[topic] == 0 {
+		delete(c.watched, topic)
+		c.env.Catalog.Unwatch(topic, c.wake)
+	}
 }
 
 func (c *Consumer) add(tp base.TopicPartition, start Start) error {
@@ -167,6 +190,7 @@ func (c *Consumer) assignLocked(part *catalog.Partition, at base.Offset) (_ *Cur
 	p.position.Store(int64(at))
 	c.assigned[tp] = p
 	c.turns = append(c.turns, p)
+	c.watchLocked(tp.Topic)
 	c.wakeUp()
 	return p, true, nil
 }
@@ -195,6 +219,7 @@ func (c *Consumer) unassignLocked(tps []base.TopicPartition) {
 		}
 		p.position.Store(Unassigned)
 		delete(c.assigned, tp)
+		c.unwatchLocked(tp.Topic)
 		c.removeTurnLocked(p)
 		c.forgetLocked(p)
 	}

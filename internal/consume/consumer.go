@@ -36,6 +36,7 @@ type Consumer struct {
 	turn         int              // index in turns of the partition to read; 0 when empty
 	follows      []*followedTopic // topics assigned as a whole
 	followed     uint64           // catalog version that follows was last checked against
+	watched      map[string]int   // number of cursors and follows, by topic name
 	pendingErrs  []error          // errors from following topics, for Poll to return
 	pausedAll    bool             // also pause new partitions of followed topics
 	retryIn      time.Duration    // time until a failed partition is retried; 0 if none
@@ -55,17 +56,15 @@ type Consumer struct {
 // New returns a consumer that has no partitions. opts must be valid. The caller must close the consumer before
 // env.Calls waits for the calls in flight.
 func New(env Env, opts Options) *Consumer {
-	c := &Consumer{
+	return &Consumer{
 		env:          env,
 		opts:         opts,
 		wake:         make(chan struct{}, 1),
 		done:         make(chan struct{}),
 		assigned:     make(map[base.TopicPartition]*Cursor),
+		watched:      make(map[string]int),
 		decompressor: recordbatch.NewDecompressor(engine.MaxDecompressedBytes),
 	}
-	// Deleting a topic must wake a Poll that is waiting for its records.
-	env.Catalog.Watch("", c.wake)
-	return c
 }
 
 // Poll returns between 1 and max records, or up to Options.MaxPollRecords if max is not positive. It blocks while
@@ -198,7 +197,9 @@ func (c *Consumer) Close() {
 	c.closed = true
 	c.changes.Add(1)
 	close(c.done)
-	c.env.Catalog.Unwatch("", c.wake)
+	for name := range c.watched {
+		c.env.Catalog.Unwatch(name, c.wake)
+	}
 	for _, p := range c.turns {
 		p.r.Close()
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,6 +64,38 @@ func TestInterruptEndsBlockedPoll(t *testing.T) {
 		require.False(t, c.Polling())
 		require.ErrorIs(t, <-ended, ErrInterrupted)
 		c.Close()
+		require.Zero(t, l.Catalog.Watchers())
+	})
+}
+
+func TestPollWakesOnlyForItsTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := enginetest.Open(t)
+		l.CreateTopic("t", 1)
+		l.CreateTopic("removed", 1)
+		var waits atomic.Int32
+		opts := DefaultOptions()
+		opts.BeforeWait = func(context.Context) error { waits.Add(1); return nil }
+		c := follow(t, l, opts, "t", "removed")
+		require.NoError(t, c.RemovePartitions(base.TopicPartition{Topic: "removed"}))
+		polled := make(chan []produce.Record, 1)
+		go func() {
+			rs, _ := c.Poll(t.Context(), 0)
+			polled <- rs
+		}()
+		synctest.Wait()
+		before := waits.Load()
+		l.CreateTopic("other", 1)
+		l.AddPartitions("other", 2)
+		l.DeleteTopic("other")
+		l.DeleteTopic("removed")
+		synctest.Wait()
+		require.Equal(t, before, waits.Load())
+
+		l.AddPartitions("t", 2)
+		l.Produce("t", 1, "new")
+		require.Equal(t, []string{"1:0=new"}, values(<-polled))
+		require.NoError(t, c.RemovePartitions(c.Assignment()...))
 		require.Zero(t, l.Catalog.Watchers())
 	})
 }

@@ -9,5 +9,5 @@
 // records, but must not modify their bytes, which other readers may share.
 //
 // The package has no goroutines. Fetching and decoding run in the calls that return records, and a call that finds
-// none sleeps until a partition or the catalog wakes it.
+// none sleeps until one of its partitions gains records or one of its topics changes.
 package consume
