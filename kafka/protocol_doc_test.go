@@ -1,12 +1,16 @@
 package kafka
 
 import (
+	"cmp"
+	"flag"
 	"fmt"
-	"os"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/test/golden"
 )
 
 // docNames maps kmsg's API names to Kafka's, which the document uses, where they differ.
@@ -22,26 +26,29 @@ var docNames = map[string]string{
 	"DeleteACLs":                   "DeleteAcls",
 }
 
-// docs/reference/kafka-protocol.md lists exactly the supported APIs.
+var updateDocs = flag.Bool("update", false, "rewrite the table of docs/reference/kafka-protocol.md")
+
+// TestDocumentListsEveryAPI checks the keys, names and versions in the manual's table of APIs. The
+// notes are written in the page, and an update keeps them.
 func TestDocumentListsEveryAPI(t *testing.T) {
-	text, err := os.ReadFile("../docs/reference/kafka-protocol.md")
-	require.NoError(t, err)
-	var listed []string
-	for _, row := range regexp.MustCompile(`(?m)^\| (\d+) \| (\w+) \| (\d+(?:-\d+)?) \|`).FindAllStringSubmatch(string(text), -1) {
-		listed = append(listed, fmt.Sprintf("%s %s %s", row[1], row[2], row[3]))
-	}
-	var served []string
-	for _, a := range apis {
-		name, versions := a.Key.Name(), fmt.Sprintf("%d-%d", a.Min, a.Max)
-		if other, ok := docNames[name]; ok {
-			name = other
+	const command = "go test ./kafka -run TestDocument -update"
+	golden.Section(t, "../docs/reference/kafka-protocol.md", command, *updateDocs, func(current string) string {
+		notes := make(map[string]string) // by key
+		for _, row := range regexp.MustCompile(`(?m)^\| (\d+) \|[^|]*\|[^|]*\|(.*)\|$`).FindAllStringSubmatch(current, -1) {
+			notes[row[1]] = row[2]
 		}
-		if a.Min == a.Max {
-			versions = fmt.Sprint(a.Min)
+		var table strings.Builder
+		table.WriteString("| Key | API | Versions | Notes |\n|---:|---|---|---|\n")
+		for _, a := range apis {
+			key, versions := fmt.Sprint(int16(a.Key)), fmt.Sprintf("%d-%d", a.Min, a.Max)
+			if a.Min == a.Max {
+				versions = fmt.Sprint(a.Min)
+			}
+			name := cmp.Or(docNames[a.Key.Name()], a.Key.Name())
+			fmt.Fprintf(&table, "| %s | %s | %s |%s|\n", key, name, versions, cmp.Or(notes[key], " "))
 		}
-		served = append(served, fmt.Sprintf("%d %s %s", a.Key, name, versions))
-	}
-	require.Equal(t, served, listed)
+		return table.String()
+	})
 }
 
 // Clients infer features from an API's minimum version. They also need a certain maximum version,

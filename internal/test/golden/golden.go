@@ -1,4 +1,5 @@
-// Package golden compares encodings that must never change with files in testdata.
+// Package golden compares results with files in the repository: encodings that must never change,
+// and the generated sections of the manual.
 package golden
 
 import (
