@@ -210,7 +210,7 @@ func (p *Partition) acceptWith(ctx context.Context, group string, m queue.Member
 			}
 			acks.List = append(acks.List, queue.Ack{First: d.Offset, Last: d.Offset, Lock: d.Lock, Type: queue.Accept})
 		}
-		tx.acks = append(tx.acks, acks)
+		tx.inner.Accept(acks)
 		return nil
 	})
 }
@@ -380,10 +380,10 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 		} else if !writable {
 			return nil
 		}
-		return public(tx.do.AddTo(ctx, (*produce.Record)(&job), job.Partition))
+		return tx.inner.ProduceTo((*produce.Record)(&job), job.Partition)
 	})
 	if err == nil {
-		r.sent += last.do.Len()
+		r.sent += last.inner.Len()
 	} else if errors.Is(err, ErrOutcomeUnknown) {
 		err = fmt.Errorf("up to %d more dead letters may have been sent: %w", len(letters), err)
 	}

@@ -5,6 +5,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/update"
 )
 
 // topicError annotates err with a topic name.
@@ -36,6 +37,10 @@ func public(err error) error {
 		return (*InvalidRecordError)(e)
 	case *produce.TxTooLargeError:
 		return (*TxTooLargeError)(e)
+	case *update.ContentionError:
+		return (*ContentionError)(e)
+	case *update.ConflictError:
+		return (*ConflictError)(e)
 	case *store.DiskFullError:
 		return new(DiskFullError(*e)) // the store shares its error between callers
 	}

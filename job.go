@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/update"
 )
 
 // Job is a record that a worker has acquired from a queue. Its key, value and headers stay valid
@@ -134,63 +135,42 @@ func ackOf(outcome error) queue.Ack {
 // [*ConfigError] if a job is not from a worker of this Log. Process commits such a transaction at once,
 // instead of batching it with later ones.
 func (tx *Tx) Ack(jobs ...*Job) error {
-	if err := tx.enterWrite(); err != nil {
-		return err
-	}
-	defer tx.use.Unlock()
-	for _, j := range jobs {
-		if w := j.worker(); w == nil || w.log != tx.log {
-			tx.interrupted = &ConfigError{Property: "jobs", Rule: "must come from a worker of the same Log as the transaction"}
-		} else if !w.holds(j) {
-			tx.interrupted = lockLost(j)
-		} else {
-			continue
-		}
-		return tx.fail(tx.interrupted) // the other effects must not commit without the acknowledgement
-	}
-	tx.jobs = append(tx.jobs, jobs...)
-	return nil
+	return tx.inner.Ack(len(jobs), func(i int) update.Job { return (*txJob)(jobs[i]) })
 }
 
 func lockLost(j *Job) error {
 	return fmt.Errorf("%w: topic %q partition %d offset %d", ErrLockLost, j.Topic, j.Partition, j.Offset)
 }
 
-// appendAcks adds the acknowledgements of jobs to those of a transaction, by member and partition.
-func appendAcks(all []engine.Acks, jobs []*Job) []engine.Acks {
-	for _, j := range jobs {
-		s := j.source
-		i := slices.IndexFunc(all, func(a engine.Acks) bool { return a.In == s.partition.entry.At && a.Member == s.w.member })
-		if i < 0 {
-			i, all = len(all), append(all, engine.Acks{In: s.partition.entry.At, Group: s.w.group, Member: s.w.member})
-		}
-		all[i].List = append(all[i].List, j.ack(queue.Accept))
-	}
-	for i := range all {
-		slices.SortFunc(all[i].List, func(a, b queue.Ack) int { return cmp.Compare(a.First, b.First) })
-		all[i].List = slices.Compact(all[i].List)
-	}
-	return all
-}
+// txJob is a Job as transactions see it.
+type txJob Job
 
-// jobsCommitted reports the result of a commit to the workers of its jobs, and translates it.
-func jobsCommitted(jobs []*Job, err error) error {
-	if err != nil {
-		return ackError(err)
-	}
-	for _, j := range jobs {
-		w := j.source.w
-		w.mu.Lock()
-		w.forgetLocked(j)
-		w.mu.Unlock()
+var _ update.Job = (*txJob)(nil)
+
+func (t *txJob) CheckHeld(r *update.Runner) error {
+	j := (*Job)(t)
+	if w := j.worker(); w == nil || w.log.updates != r {
+		return &ConfigError{Property: "jobs", Rule: "must come from a worker of the same Log as the transaction"}
+	} else if !w.holds(j) {
+		return lockLost(j)
 	}
 	return nil
 }
 
-// ackError translates the rejection of an acknowledgement. An invalid one names two deliveries of a record.
-func ackError(err error) error {
-	if errors.Is(err, queue.ErrNotAcquired) || errors.Is(err, queue.ErrHeld) || errors.Is(err, queue.ErrInvalidAck) {
-		return fmt.Errorf("%w: %w", ErrLockLost, err)
+func (t *txJob) AppendAck(all []engine.Acks) []engine.Acks {
+	j := (*Job)(t)
+	s := j.source
+	i := slices.IndexFunc(all, func(a engine.Acks) bool { return a.In == s.partition.entry.At && a.Member == s.w.member })
+	if i < 0 {
+		i, all = len(all), append(all, engine.Acks{In: s.partition.entry.At, Group: s.w.group, Member: s.w.member})
 	}
-	return err
+	all[i].List = append(all[i].List, j.ack(queue.Accept))
+	return all
+}
+
+func (t *txJob) Committed() {
+	w := t.source.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.forgetLocked((*Job)(t))
 }

@@ -2,9 +2,7 @@ package leat
 
 import (
 	"context"
-	"time"
 
-	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/maintenance"
 	"github.com/leatlog/leat/internal/store"
@@ -107,10 +105,8 @@ func (l *Log) newMaintenance(e engine.Engine) *maintenance.Manager {
 		Scrub:                    store.ScrubOptions{BytesPerSecond: cfg.ScrubBytesPerSecond, Delay: cfg.Machine.ScrubDelay},
 		ShareGroups:              e.ShareGroups,
 		Queues:                   retainedQueues{l},
-		DeleteExpired: func(ctx context.Context, p *catalog.Partition, keys [][]byte, now time.Time) error {
-			return l.partition(p).deleteExpired(ctx, keys, expiryCheck{now}, false)
-		},
-		OnRemoved:   l.recordsRemoved,
-		OnCompacted: l.compacted,
+		DeleteExpired:            l.updates.DeleteExpired,
+		OnRemoved:                l.recordsRemoved,
+		OnCompacted:              l.compacted,
 	})
 }

@@ -9,9 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/txbuf"
+	"github.com/leatlog/leat/internal/update"
 )
 
 // Process consumes topics as a member of group and processes each record exactly once, across
@@ -69,12 +71,12 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	p := &processing{log: l, fn: fn, stopping: ctx, stop: stop, ended: make(chan struct{}),
 		failing: make(map[TopicPartition]*failingRecord)}
 	defer close(p.ended)
-	p.steps = txbuf.NewSteps(&l.updates, p.commit, func() { p.member.triggerReconcile() })
+	p.steps = txbuf.NewSteps(l.updates.Buffers, p.commit, func() { p.member.triggerReconcile() })
 	for i := range p.rounds {
-		do := l.updates.New()
+		do := l.updates.Buffers.New()
 		do.BeforeReads = p.steps.Settle
 		do.View = func() (engine.Rows, error) {
-			p.tx.expiry.start(l)
+			p.tx.StartExpiryCheck()
 			return l.committer.Rows(ctx, p.again)
 		}
 		p.rounds[i].do = do
@@ -82,7 +84,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	p.round, p.overdue = &p.rounds[0], newOverdue(p.commitOverdue)
 	var err error
 	if p.member, err = l.JoinGroup(ctx, group, topics, append(slices.Clone(opts), groupOption(p.configure))...); err != nil {
-		return closedError(ctx, err)
+		return calls.ClosedError(ctx, err)
 	}
 	return p.run(ctx)
 }
@@ -93,7 +95,7 @@ type processing struct {
 	fn     func(tx *Tx, r Record) error
 	member *ConsumerGroup
 	steps  *txbuf.Steps[*ownedPartition, mark] // commits records that read no rows
-	tx     *Tx                                 // of the latest call
+	tx     *update.Tx                          // of the latest call
 
 	failing  map[TopicPartition]*failingRecord
 	backoffs sync.WaitGroup // at most one goroutine for each entry of failing
@@ -195,7 +197,7 @@ func (p *processing) beforeWait(ctx context.Context) error {
 // still takes part in the cluster. The wait is bounded because fn may be blocked in a call that only the rest
 // of Log.Close ends.
 func (p *processing) closeWithLog() error {
-	p.stop(errLogClosing)
+	p.stop(calls.ErrClosing)
 	timer := time.NewTimer(min(p.log.engine.CloseTimeout(), groupCallTimeout))
 	defer timer.Stop()
 	select {
@@ -249,7 +251,7 @@ func (p *processing) step(ctx context.Context, r Record) error {
 
 // call runs fn for a record, and sets its jobs. failed reports whether a Tx method returned an error.
 func (p *processing) call(ctx context.Context, h *heldRecord) (failed bool, err error) {
-	tx := &Tx{log: p.log, ctx: ctx, do: p.do, member: p.member, scope: txScope{member: p.member}}
+	tx := p.log.updates.NewTx(ctx, p.do, (*txMember)(p.member))
 	p.tx, p.start = tx, p.do.Savepoint()
 	returned := false
 	defer func() {
@@ -257,24 +259,25 @@ func (p *processing) call(ctx context.Context, h *heldRecord) (failed bool, err 
 			p.undo()
 		}
 	}()
-	err = tx.run("Process", func() error {
+	err = tx.Run("Process", func() error {
 		if len(p.held) > 0 {
 			p.overdue.start()
 			defer p.overdue.stop()
 		}
-		return p.fn(tx, h.Record)
+		return p.fn(publicTx(tx), h.Record)
 	})
-	returned, h.jobs = true, tx.jobs
+	state := tx.State()
+	returned, h.jobs = true, state.Jobs
 	switch commitErr := p.steps.Err(); {
 	case err == nil:
 	case commitErr != nil && errors.Is(err, commitErr): // returned by tx.Get
 		err = commitErr
-	case tx.interrupted != nil && errors.Is(err, tx.interrupted):
-		err = tx.interrupted
+	case state.Interrupted != nil && errors.Is(err, state.Interrupted):
+		err = state.Interrupted
 	default:
 		err = newProcessError(&h.Record, err)
 	}
-	return tx.failed, err
+	return state.Failed, err
 }
 
 // alone reports whether the latest call is independent of the calls for other records.
@@ -283,11 +286,11 @@ func (p *processing) alone() bool {
 }
 
 // undo discards the writes of the latest call.
-func (p *processing) undo() { p.do.Undo(p.tx.first) }
+func (p *processing) undo() { p.tx.Rollback() }
 
-// running returns the transaction of the running function, or nil in a rebalance callback.
-func (p *processing) running() *Tx {
-	if p.tx == nil || !p.tx.open {
+// Running implements update.Callout. It returns nil in a rebalance callback.
+func (p *processing) Running() *update.Tx {
+	if p.tx == nil || !p.tx.Open() {
 		return nil
 	}
 	return p.tx
@@ -324,7 +327,7 @@ func (p *processing) end(ctx context.Context, err error) error {
 	defer p.backoffs.Wait()
 	defer p.stop(nil)
 	abandoned := errors.Is(errors.Join(err, flushed, stored), errCommitAbandoned)
-	err, flushed = closedError(ctx, err), closedError(ctx, flushed)
+	err, flushed = calls.ClosedError(ctx, err), calls.ClosedError(ctx, flushed)
 	for _, e := range []error{flushed, stored, p.member.close(!abandoned)} {
 		if e != nil && !errors.Is(e, ErrMemberLost) && !errors.Is(err, e) {
 			err = errors.Join(err, e)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
@@ -39,13 +40,14 @@ func (p *processing) applyFailurePolicy(ctx context.Context, h heldRecord, faile
 	if own == nil && errors.Is(err, errSessionExpired) {
 		return cmp.Or(p.drop(nil), p.postponeForOutage(h, err))
 	}
-	both := errors.Join(err, p.tx.failure) // the function may not have wrapped the error of a Tx method
+	failure := p.tx.State().Failure
+	both := errors.Join(err, failure) // the function may not have wrapped the error of a Tx method
 	permanent := isPermanent(both)
 	if errors.Is(both, ErrClosed) && p.log.calls.Stopping().Err() == nil { // from a closed Producer or another Log
-		permanent = isPermanent(p.tx.failure)
+		permanent = isPermanent(failure)
 	}
 	if own == nil || !policy.enabled() || permanent || errors.Is(both, store.ErrRowChanged) {
-		if err = p.log.unlessChanged(ctx, p.do, failed, err); errors.Is(err, store.ErrRowChanged) {
+		if err = p.log.updates.UnlessChanged(ctx, p.do, failed, err); errors.Is(err, store.ErrRowChanged) {
 			return cmp.Or(p.drop(nil), err)
 		}
 		return p.drop(p.unlessStepsLost(err))
@@ -53,12 +55,12 @@ func (p *processing) applyFailurePolicy(ctx context.Context, h heldRecord, faile
 	if ctx.Err() != nil { // the record's next owner applies the policy
 		return p.drop(ctx.Err())
 	}
-	if isOutage(err) || p.tx.failure != nil && !isInvalidWrite(p.tx.failure) {
-		return cmp.Or(p.drop(nil), p.postponeForOutage(h, cmp.Or(p.tx.failure, own.Err)))
+	if isOutage(err) || failure != nil && !isInvalidWrite(failure) {
+		return cmp.Or(p.drop(nil), p.postponeForOutage(h, cmp.Or(failure, own.Err)))
 	}
 
 	// The attempt counts only if the rows that it read were current and are durable.
-	unconfirmed := cmp.Or(p.log.unlessChanged(ctx, p.do, false, nil), ctx.Err())
+	unconfirmed := cmp.Or(p.log.updates.UnlessChanged(ctx, p.do, false, nil), ctx.Err())
 	if errors.Is(unconfirmed, store.ErrRowChanged) {
 		return cmp.Or(p.drop(nil), unconfirmed)
 	}
@@ -87,9 +89,9 @@ func (p *processing) countAttempt(ctx context.Context, h heldRecord, failure *Pr
 	if outcome.Type == queue.Return {
 		return p.postpone(h, outcome.DelayMillis)
 	}
-	if panicked, ok := failure.Err.(*panicError); ok {
-		p.log.callbackPanicked("Process", panicked.value, panicked.stack)
-		outcome = ackOf(panicOutcome(panicked.value))
+	if panicked, ok := failure.Err.(*goroutine.PanicError); ok {
+		p.log.callbackPanicked("Process", panicked.Value, panicked.Stack)
+		outcome = ackOf(panicOutcome(panicked.Value))
 	}
 	p.log.groups.failedAttempts.Add(1)
 	if f.attempts++; f.attempts < policy.MaxAttempts && outcome.Type != queue.Reject {

@@ -52,43 +52,16 @@ func (p *processing) commitOverdue() {
 	if p.storing != nil && p.storing.err != nil || p.rejected != nil {
 		return
 	}
-	defer p.tx.suspend()()
+	defer p.tx.Suspend()()
 	p.rejected = p.do.StoreUntil(&p.start, func(head *txbuf.Buffer) error { return p.storeRecords(head, p.held) })
 	switch {
 	case p.rejected != nil:
-	case p.tx.used:
+	case p.tx.State().Used:
 		clear(p.held)
 		p.held, p.partial = p.held[:0], true
 	default: // the call depends on nothing yet, and gets a new snapshot
 		p.rejected = p.drop(nil)
-		p.storing, p.tx.first = nil, 0
+		p.storing = nil
+		p.tx.BufferReset()
 	}
-}
-
-// suspend waits for a running method of tx, and makes later ones block until resume is called. It may be
-// called once. Neither side waits on tx.use, because that would stop the time in a synctest bubble.
-func (tx *Tx) suspend() (resume func()) {
-	resumed := make(chan struct{})
-	tx.resumed.Store(&resumed)
-	for !tx.use.TryLock() {
-		time.Sleep(time.Millisecond)
-	}
-	return func() {
-		tx.use.Unlock()
-		close(resumed)
-	}
-}
-
-// tryLock locks tx.use, unless another method holds it.
-func (tx *Tx) tryLock() bool {
-	locked := tx.use.TryLock()
-	resumed := tx.resumed.Load()
-	if resumed == nil {
-		return locked
-	}
-	if locked {
-		tx.use.Unlock()
-	}
-	<-*resumed
-	return tx.use.TryLock()
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/update"
 )
 
 // needsRedo reports whether some records of a round that has failed may commit without the others.
@@ -67,7 +68,7 @@ func (p *processing) storeAgain(ctx context.Context) error {
 	p.rerun.commit = time.Since(start)
 	p.endRerun()
 	if !needsRedo(err) {
-		p.rerun.conflicts = min(p.rerun.conflicts, 1) // later rounds take turns, but need not back off
+		p.rerun.Conflicts = min(p.rerun.Conflicts, 1) // later rounds take turns, but need not back off
 		return p.unlessLost(err)
 	}
 	half := len(held) / 2
@@ -81,9 +82,9 @@ func (p *processing) storeAgain(ctx context.Context) error {
 // partition the member no longer owns; the new owner will process it.
 func (p *processing) single(ctx context.Context, h heldRecord) error {
 	defer p.endRerun()
-	var nesting nestedConflicts
+	var nesting update.NestedConflicts
 	for ; ; p.endRerun() {
-		if err := nesting.err(); err != nil {
+		if err := nesting.Err(); err != nil {
 			return newProcessError(&h.Record, err)
 		}
 		if err := p.beginRerun(ctx); err != nil {
@@ -93,7 +94,7 @@ func (p *processing) single(ctx context.Context, h heldRecord) error {
 			return nil
 		}
 		failed, err := p.call(ctx, &h)
-		nesting.note(p.do)
+		nesting.Note(p.do)
 		if err != nil {
 			if err = p.fail(ctx, h, failed, err); !errors.Is(err, store.ErrRowChanged) {
 				return err
@@ -109,7 +110,7 @@ func (p *processing) single(ctx context.Context, h heldRecord) error {
 
 // rerun is the state of the reruns since the last new record.
 type rerun struct {
-	contention
+	update.Contention
 	release func() // ends the turn; nil between reruns
 	began   time.Time
 	commit  time.Duration // how long the last round of reruns took to commit
@@ -119,16 +120,19 @@ type rerun struct {
 // cluster the first read of each shard takes a round trip, so roundTime could leave one record in each.
 const rerunCommitFactor = 4
 
+// rerunTimeMax limits that length.
+const rerunTimeMax = time.Second
+
 // due reports whether the current round of reruns should be committed.
 func (r *rerun) due() bool {
-	return time.Since(r.began) >= min(max(roundTime, rerunCommitFactor*r.commit), roundRunTimeout)
+	return time.Since(r.began) >= min(max(roundTime, rerunCommitFactor*r.commit), rerunTimeMax)
 }
 
 // noteConflict records err, the result of committing a round, if it is a conflict. It returns err.
 func (p *processing) noteConflict(r *round, err error) error {
 	if errors.Is(err, store.ErrRowChanged) {
-		p.log.metrics.process.conflicts.Add(1)
-		p.rerun.conflicted(r.rows)
+		p.log.metrics.process.Conflicts.Add(1)
+		p.rerun.Conflicted(r.rows)
 	}
 	return err
 }
@@ -138,23 +142,23 @@ func (p *processing) noteConflict(r *round, err error) error {
 func (p *processing) beginRerun(ctx context.Context) (err error) {
 	if r := &p.rerun; r.release == nil {
 		release := func() {}
-		if err = r.backOff(ctx, p.log); err == nil && r.conflicts > 0 {
-			release, err = r.takeTurn(ctx, p.log)
+		if err = r.BackOff(ctx, p.log.updates); err == nil && r.Conflicts > 0 {
+			release, err = r.TakeTurn(ctx, p.log.updates)
 		}
 		if err != nil {
 			return err
 		}
 		r.release, r.began = release, time.Now()
-		p.again, p.do.InTurn = true, r.conflicts > 0
+		p.again, p.do.InTurn = true, r.Conflicts > 0
 	}
-	p.log.metrics.process.retries.Add(1)
+	p.log.metrics.process.Retries.Add(1)
 	return nil
 }
 
 func (p *processing) endRerun() {
 	if r := &p.rerun; r.release != nil {
 		r.release()
-		r.release, r.run = nil, time.Since(r.began)
+		r.release, r.Run = nil, time.Since(r.began)
 		p.again, p.do.InTurn = false, false
 	}
 }

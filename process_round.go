@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/turn"
 	"github.com/leatlog/leat/internal/txbuf"
+	"github.com/leatlog/leat/internal/update"
 )
 
 // round is a group of records that commit together. It reads one snapshot of all tables, overlaid
@@ -40,7 +41,7 @@ type heldRecord struct {
 	mark
 	// jobs are those that fn has acknowledged. Such a record ends its round, so that a later Tx.Ack of the
 	// same job fails.
-	jobs []*Job
+	jobs []update.Job
 }
 
 // A round is committed after roundTime if no other round is committing. Otherwise it grows until it is
@@ -164,23 +165,19 @@ func (p *processing) store(r *round) error {
 // storeRecords commits the writes of do with the offsets and jobs of held.
 func (p *processing) storeRecords(do *txbuf.Buffer, held []heldRecord) error {
 	marks := make(map[*ownedPartition]mark)
-	var jobs []*Job
+	var jobs []update.Job
 	for i := range held {
 		marks[held[i].of], jobs = held[i].mark, append(jobs, held[i].jobs...)
 	}
 	if do.HasRead() { // otherwise no rerun is expected
-		if err := p.log.checkTurn(do); err != nil {
+		if err := p.log.updates.CheckTurn(do); err != nil {
 			return err
 		}
 	}
-	batches := p.log.updates.Batches()
-	if err := batches.Add(do); err != nil {
-		return public(err)
-	}
-	return jobsCommitted(jobs, batches.Store(func(list []*engine.Append, seen engine.Seen) error {
-		seen.Acks, seen.CallerRetries = appendAcks(nil, jobs), do.InTurn // Commit would queue behind that turn
-		return p.commitWithGrace(list, seen, marks)
-	}))
+	return p.log.updates.Commit(do, jobs, func(batches []*engine.Append, seen engine.Seen) error {
+		seen.CallerRetries = do.InTurn // Commit would queue behind that turn
+		return p.commitWithGrace(batches, seen, marks)
+	})
 }
 
 // commit is the commit function of p.steps.
@@ -203,7 +200,7 @@ func (p *processing) commitWithGrace(batches []*engine.Append, seen engine.Seen,
 	defer p.reportIfStalled()()
 	err := p.member.commitWith(ctx, batches, seen, marks)
 	if err == nil {
-		p.log.metrics.process.commits.Add(1)
+		p.log.metrics.process.Commits.Add(1)
 	} else if ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", errCommitAbandoned, err)
 	}

@@ -1,16 +1,14 @@
 package leat
 
 import (
+	"bytes"
 	"context"
-	"errors"
 	"iter"
-	"sync"
+	"time"
 
-	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/topicconfig"
-	"github.com/leatlog/leat/internal/txbuf"
+	"github.com/leatlog/leat/internal/table"
 )
 
 // Table is a key-value view of a topic that has TopicConfig.Table set. The latest record of each
@@ -24,7 +22,10 @@ import (
 //
 // Rows expire if the topic has [TopicConfig].RowTTL set. Lookups, scans and the initial rows of Watch
 // and Changes never include an expired row; see [Table.Changes] for later changes.
-type Table struct{ topic *Topic }
+type Table struct {
+	topic *Topic
+	rows  *table.Table
+}
 
 // Table returns the table of a topic. It returns [ErrUnknownTopic], or a [*ConfigError] if the
 // topic does not have TopicConfig.Table set.
@@ -33,74 +34,23 @@ func (l *Log) Table(ctx context.Context, topic string) (*Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := l.begin(ctx); err != nil {
-		return nil, err
+	rows, err := l.tables.Open(ctx, t.entry)
+	if err != nil {
+		return nil, public(err)
 	}
-	defer l.end()
-	table := &Table{t}
-	if _, err := table.open(); err != nil {
-		return nil, err
+	return &Table{t, rows}, nil
+}
+
+// inner returns nil unless t comes from Log.Table.
+func (t *Table) inner() *table.Table {
+	if t == nil {
+		return nil
 	}
-	return table, nil
+	return t.rows
 }
 
 // Topic returns the table's topic.
 func (t *Table) Topic() *Topic { return t.topic }
-
-// partitions returns the topic's partitions, or an error if the topic is not a table.
-func (t *Table) partitions() ([]*Partition, error) {
-	if t.topic.entry.Deleted() {
-		return nil, topicError(t.topic.entry.Name, ErrTopicDeleted)
-	}
-	if !t.topic.entry.Config().Table {
-		return nil, topicError(t.topic.entry.Name, &ConfigError{Property: topicconfig.TableProperty, Value: "false",
-			Rule: "must be true for a table: set TopicConfig.Table"})
-	}
-	return t.topic.partitions(), nil
-}
-
-// open opens the local partitions, so that a later engine.Rows view includes all their rows, and
-// returns all partitions.
-func (t *Table) open() ([]engine.Partition, error) {
-	parts, err := t.partitions()
-	if err != nil {
-		return nil, err
-	}
-	at := make([]engine.Partition, len(parts))
-	for i, p := range parts {
-		if _, err := p.local(); err != nil && !errors.Is(err, engine.ErrNoReplica) {
-			return nil, err
-		}
-		at[i] = p.entry.At
-	}
-	return at, nil
-}
-
-// partition returns the partition that holds the row for key.
-func (t *Table) partition(key []byte) (*Partition, error) {
-	if key == nil {
-		return nil, &InvalidRecordError{Topic: t.topic.entry.Name, Rule: "row key must not be nil (it may be empty)"}
-	}
-	parts, err := t.partitions()
-	if err != nil {
-		return nil, err
-	}
-	return parts[recordbatch.KeyPartition(key, int32(len(parts)))], nil
-}
-
-// record converts a row to a Record. The caller owns the bytes.
-func (t *Table) record(r *txbuf.Row) Record {
-	t.notePlacement(r.Partition, r.Key)
-	return Record{Topic: t.topic.entry.Name, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time(), Key: r.Key, Value: r.Value, Headers: r.Headers}
-}
-
-// mapError translates a store error into this package's errors, adding the topic name.
-func (t *Table) mapError(err error) error {
-	if errors.Is(err, store.ErrPartitionDropped) {
-		err = ErrTopicDeleted
-	}
-	return t.topic.mapError(err)
-}
 
 // Get returns the row for key, or false if there is none. The row is durable, and the caller owns
 // its bytes.
@@ -114,29 +64,8 @@ func (t *Table) mapError(err error) error {
 // the transaction in another partition. [Log.Update] waits for its markers, unless they take seconds or
 // its coordinator fails. For a linearizable read on any node, use [Log.View].
 func (t *Table) Get(ctx context.Context, key []byte) (r Record, ok bool, err error) {
-	l := t.topic.log
-	if err := l.begin(ctx); err != nil {
-		return Record{}, false, err
-	}
-	defer l.end()
-	p, err := t.partition(key)
-	if err != nil {
-		return Record{}, false, err
-	}
-	if err := p.checkDeleted(); err != nil {
-		return Record{}, false, err
-	}
-	check := t.startExpiryCheck()
-	row, ok, err := p.entry.At.Row(ctx, key)
-	if err != nil || !ok || check.expired(t, &row) {
-		return Record{}, false, p.mapError(err)
-	}
-	return t.record(&txbuf.Row{Partition: p.entry.Number, Row: row}), true, nil
-}
-
-// Range is [Table.Scan] of the keys in [from, to), in ascending order. A nil bound is unbounded.
-func (t *Table) Range(ctx context.Context, from, to []byte) iter.Seq2[Record, error] {
-	return t.Scan(ctx, KeyRange{From: from, To: to})
+	row, ok, err := t.rows.Get(ctx, key)
+	return Record(row), ok, public(err)
 }
 
 // Scan iterates over the rows in a key range, in the range's order, from a snapshot taken when
@@ -150,82 +79,53 @@ func (t *Table) Range(ctx context.Context, from, to []byte) iter.Seq2[Record, er
 // [errors.ErrUnsupported].
 func (t *Table) Scan(ctx context.Context, keys KeyRange) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		s, err := t.newScan(ctx, keys)
-		if err != nil {
-			yield(Record{}, err)
-			return
-		}
-		s.each(ctx, yield)
-	}
-}
-
-// tableScan iterates over a snapshot of a table's rows.
-type tableScan struct {
-	t      *Table
-	view   engine.Rows
-	rows   *txbuf.Rows
-	expiry expiryCheck
-}
-
-func (t *Table) newScan(ctx context.Context, keys KeyRange) (*tableScan, error) {
-	l := t.topic.log
-	if err := l.begin(ctx); err != nil {
-		return nil, err
-	}
-	defer l.end()
-	parts, err := t.open()
-	if err != nil {
-		return nil, err
-	}
-	check := t.startExpiryCheck()
-	view, err := l.committer.Rows(ctx, true)
-	if err != nil {
-		return nil, t.mapError(err)
-	}
-	for _, p := range parts { // chooses between the replica and the leader before the first row
-		if _, err := view.Newest(p); err != nil {
-			return nil, t.mapError(errors.Join(err, view.Close()))
-		}
-	}
-	return &tableScan{t: t, view: view, rows: txbuf.NewRows(view, parts, keys.internal()), expiry: check}, nil
-}
-
-// each yields the rows and closes the scan.
-func (s *tableScan) each(ctx context.Context, yield func(Record, error) bool) {
-	end := sync.OnceValue(func() error {
-		s.rows.Close()
-		return s.view.Close()
-	})
-	defer end()
-	for {
-		r, ok, err := s.next(ctx)
-		if err == nil && !ok {
-			err = s.t.mapError(end())
-		}
-		if err != nil {
-			yield(Record{}, err)
-			return
-		}
-		if !ok || !yield(s.t.record(&r), nil) {
-			return
+		for r, err := range t.rows.Scan(ctx, keys.internal()) {
+			if !yield(Record(r), public(err)) {
+				return
+			}
 		}
 	}
 }
 
-func (s *tableScan) next(ctx context.Context) (txbuf.Row, bool, error) {
-	if err := s.t.topic.log.begin(ctx); err != nil {
-		return txbuf.Row{}, false, err
-	}
-	defer s.t.topic.log.end()
-	r, ok, err := s.rows.Next()
-	for ok && s.expiry.expired(s.t, &r.Row) {
-		if err := ctx.Err(); err != nil {
-			return txbuf.Row{}, false, err
+// KeyRange selects the rows with keys in [From, To), and their order. Keys compare as
+// [bytes.Compare] does. The zero value selects all rows in ascending order.
+type KeyRange struct {
+	// From is the lowest key of the range.
+	From []byte
+	// To is the lowest key above the range. If it is nil, the range has no upper bound. If it is not
+	// above From, the range is empty.
+	To []byte
+	// Reverse selects descending order. It does not change the meaning of From and To.
+	Reverse bool
+}
+
+// Prefix returns the range of the keys that start with prefix. It copies prefix.
+func Prefix(prefix []byte) KeyRange {
+	keys := KeyRange{From: bytes.Clone(prefix)}
+	for i := len(prefix) - 1; i >= 0; i-- {
+		if prefix[i] < 0xff {
+			keys.To = append(prefix[:i:i], prefix[i]+1)
+			break
 		}
-		r, ok, err = s.rows.Next()
 	}
-	if err == nil {
-		err = s.view.Durable()
-	}
-	return r, ok, s.t.mapError(err)
+	return keys
+}
+
+// internal returns a copy of the range for the lower layers, which retain its bounds.
+func (k KeyRange) internal() store.KeyRange {
+	return store.KeyRange{From: bytes.Clone(k.From), To: bytes.Clone(k.To), Reverse: k.Reverse}
+}
+
+// ExpiresAt returns a header that makes a record's row expire at t, rounded down to a millisecond,
+// instead of after [TopicConfig].RowTTL. Tables without RowTTL and other topics ignore the header.
+//
+// Kafka producers can set it too: the key is leat-expires-at, and the value is Unix milliseconds as a
+// decimal integer. With any other value, RowTTL applies and the partition's leader logs a warning.
+func ExpiresAt(t time.Time) Header { return table.ExpiresAt(base.UnixMillis(t)) }
+
+// newTables returns the set that serves the reads of the Log's tables.
+func (l *Log) newTables() *table.Set {
+	return table.NewSet(table.Options{Calls: l.calls, Catalog: l.catalog, Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels,
+		View:   l.committer.Rows,
+		ReadAt: l.readAt, Fetched: l.metrics.fetch.Fetched, Delivered: l.metrics.fetch.Delivered})
 }

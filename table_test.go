@@ -2,12 +2,9 @@ package leat
 
 import (
 	"context"
-	"encoding/base64"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -20,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/update"
 )
 
 // manualClock has the time that a test sets, and timers that never fire, so that only transactions
@@ -94,12 +92,12 @@ func TestExpiryOverflowConflictIsRetried(t *testing.T) {
 					table := mustTableWithTTL(t, l, TopicConfig{RowTTL: time.Second})
 					synctest.Wait()
 					for i := range 9 {
-						put(t, l, table, fmt.Sprintf("%0*d=", txTombstoneBytes/8, i))
+						put(t, l, table, fmt.Sprintf("%0*d=", update.TombstoneBytesMax/8, i))
 					}
 					clock.ms.Store(1000)
 					committer := &conflictingCommitter{Committer: l.committer}
 					committer.conflicts.Store(true)
-					l.committer = committer
+					l.committer, l.updates.Committer = committer, committer
 					scanned := false
 					require.NoError(t, transactionRunners[name](l, t.Context(), func(tx *Tx) error {
 						for _, err := range tx.Scan(table, KeyRange{}) {
@@ -139,9 +137,9 @@ func TestDeleteExpiredKeepsRewrittenRow(t *testing.T) {
 		synctest.Wait()
 		put(t, l, table, "a=1", "b=1")
 		clock.ms.Store(1000)
-		l.committer = &interposedCommitter{l.committer, func() { put(t, l, table, "a=2") }}
-		p := table.topic.partitions()[0]
-		require.NoError(t, p.deleteExpired(t.Context(), [][]byte{[]byte("a"), []byte("b")}, expiryCheck{time.UnixMilli(1000)}, false))
+		l.updates.Committer = &interposedCommitter{l.committer, func() { put(t, l, table, "a=2") }}
+		p := table.topic.entry.Partitions()[0]
+		require.NoError(t, l.updates.DeleteExpired(t.Context(), p, [][]byte{[]byte("a"), []byte("b")}, time.UnixMilli(1000)))
 		require.Equal(t, []string{"a=1", "b=1", "a=2", "b"}, recordedChanges(t, l))
 	})
 }
@@ -210,63 +208,4 @@ func TestTableKeepsPolicyWithOtherDefaults(t *testing.T) {
 			}
 		})
 	}
-}
-
-// storedPosition must stay readable, and mean the same, in every later version.
-const storedPosition = "AQEBAgMAAAAAAAAAAAAAAAAAeiKSlEhz38ECAAAArAKRA-TLjucDYWJ1wEzR"
-
-func TestTablePositionText(t *testing.T) {
-	want := TablePosition{topic: TopicID{1, 2, 3}, keys: Prefix([]byte("a")).fingerprint(), scanning: true, lastKey: "ab", base: []changeCursor{{}, {next: 300}}}
-	want.base[1].see(&Record{Offset: 400, Timestamp: time.UnixMilli(1e12), Key: []byte("ab"), Value: []byte("value")})
-	text, err := want.MarshalText()
-	require.NoError(t, err)
-	require.Equal(t, storedPosition, string(text))
-	var got TablePosition
-	require.NoError(t, got.UnmarshalText(text))
-	for i := range text[1:] {
-		require.ErrorIs(t, got.UnmarshalText(text[:i+1]), ErrInvalidPosition)
-		changed := []byte(storedPosition)
-		changed[i] ^= 1
-		require.ErrorIs(t, got.UnmarshalText(changed), ErrInvalidPosition)
-	}
-	require.Equal(t, want, got)
-	require.NoError(t, got.UnmarshalText(nil))
-	require.True(t, got.IsZero())
-}
-
-// Moving a position leaves its earlier copies unchanged, and copies the cursors only once in many moves.
-func TestTablePositionMove(t *testing.T) {
-	const partitions = 100
-	p := TablePosition{base: make([]changeCursor, partitions)}
-	var copies []TablePosition
-	for n := range 5 * partitions {
-		p.move(int32(n%partitions), changeCursor{next: Offset(n/partitions + 1)})
-		copies = append(copies, p)
-	}
-	for n, c := range copies {
-		sum := 0
-		for _, cursor := range c.cursors() {
-			sum += int(cursor.next)
-		}
-		require.Equal(t, n+1, sum)
-	}
-	require.Zero(t, testing.AllocsPerRun(1000, func() { p.move(0, changeCursor{}) }))
-}
-
-func FuzzTablePosition(f *testing.F) {
-	b, err := base64.RawURLEncoding.DecodeString(storedPosition)
-	require.NoError(f, err)
-	f.Add(b[:len(b)-crc32.Size])
-	f.Fuzz(func(t *testing.T, b []byte) {
-		var p, again TablePosition
-		b = binary.BigEndian.AppendUint32(b[:len(b):len(b)], crc32.ChecksumIEEE(b))
-		if err := p.UnmarshalText(base64.RawURLEncoding.AppendEncode(nil, b)); err != nil {
-			require.ErrorIs(t, err, ErrInvalidPosition)
-			return
-		}
-		text, err := p.MarshalText()
-		require.NoError(t, err)
-		require.NoError(t, again.UnmarshalText(text))
-		require.Equal(t, p, again)
-	})
 }

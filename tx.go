@@ -1,125 +1,51 @@
 package leat
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"maps"
-	"runtime/debug"
-	"strconv"
-	"sync"
-	"sync/atomic"
+	"fmt"
+	"iter"
+	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
-	"github.com/leatlog/leat/internal/txbuf"
+	"github.com/leatlog/leat/internal/update"
 )
 
 // Tx is a transaction, passed to the function of [Log.Update], [Log.Process] or [Log.View]. After
 // that function returns, its methods return [ErrTxDone].
 //
 // A Tx is not safe for concurrent use; concurrent calls return [ErrConcurrentTx].
-type Tx struct {
-	log *Log
-	ctx context.Context // the call's context, for auto-creating topics
-	do  *txbuf.Buffer
-	// first is the index in do of the function's first record. In Process, earlier calls added the ones before it.
-	first int
-	// readOnly is set in View.
-	readOnly bool
+type Tx struct{ inner update.Tx }
 
-	use    sync.Mutex // held during a method call
-	open   bool       // the function is running
-	used   bool       // a method has been called
-	failed bool       // a method has returned an error
-	// interrupted is the error of Ack, or of a method that failed because the context ended or the Log is closing.
-	interrupted error
-	// exclusiveCalls counts the method calls that need a commit of their own; see combinable.
-	exclusiveCalls int
-	failure        error // the first error that fail has recorded
-	scope          txScope
-	resumed        atomic.Pointer[chan struct{}] // see suspend
-
-	expiry txExpiry
-
-	member *ConsumerGroup
-	marks  map[*ownedPartition]mark
-
-	jobs []*Job
-	acks []engine.Acks // of dead letters, which are not jobs
+// allocateTx implements update.Options.Allocate.
+func allocateTx() (*update.Tx, any) {
+	tx := new(Tx)
+	return &tx.inner, tx
 }
 
-// mark is a member's processed position in a partition.
-type mark struct {
-	next  Offset
-	epoch LeaderEpoch // of the record before next
-}
+// publicTx returns the Tx that contains tx.
+func publicTx(tx *update.Tx) *Tx { return tx.Handle().(*Tx) }
 
-// runUpdate runs the function of an Update as a callout, since Log.Close waits for it. It returns
-// the owners of the enclosing callouts.
-func (tx *Tx) runUpdate(fn func(tx *Tx) error) (enclosing []any, err error) {
-	enclosing, leave := tx.log.callouts.EnterNested(tx)
-	defer leave()
-	name := "Update"
-	if tx.readOnly {
-		name = "View"
-	}
-	return enclosing, tx.run(name, func() error { return fn(tx) })
-}
-
-// running returns the transaction of the running function.
-func (tx *Tx) running() *Tx { return tx }
-
-// noteNested records the writes of an Update that the running function has called.
-func (tx *Tx) noteNested(inner *txbuf.Buffer) {
-	if tx.tryLock() {
-		defer tx.use.Unlock()
-		tx.do.NoteNested(inner)
-	}
-}
-
-// run calls fn and converts a panic into an error. name is the method that fn was passed to.
-func (tx *Tx) run(name string, fn func() error) (err error) {
-	tx.open, tx.first = true, tx.do.Len()
-	defer func() {
-		if v := recover(); v != nil {
-			err = &panicError{name, v, debug.Stack()}
-		}
-		tx.use.Lock() // another goroutine may be in a method
-		tx.open = false
-		err = cmp.Or(tx.endScope(err), tx.interrupted) // the function may have ignored the error and done only part of its work
-		if tx.expiry.conflict != nil && tx.interrupted == nil {
-			err = tx.expiry.conflict
-		}
-		tx.use.Unlock()
-	}()
-	return fn()
-}
-
-// fail records the error of a Tx method and returns it.
-func (tx *Tx) fail(err error) error {
-	if err == nil {
-		return nil
-	}
-	tx.failed, tx.failure = true, cmp.Or(tx.failure, err)
-	if err = closedError(tx.ctx, err); tx.ctx.Err() != nil || errors.Is(err, ErrClosed) {
-		tx.interrupted = err
-	}
-	return err
-}
-
-// enter starts a method call. If it returns nil, the caller must unlock tx.use.
-func (tx *Tx) enter() error {
-	if !tx.tryLock() {
-		return ErrConcurrentTx
-	}
-	if !tx.open {
-		tx.use.Unlock()
-		return ErrTxDone
-	}
-	tx.exclusiveCalls++
-	tx.used = true
-	return nil
+// Context returns a context for the calls that the transaction function makes, such as a request to
+// another service. It has the values and deadline of the context passed to [Log.Update] or
+// [Log.Process]. [context.Cause] reports why it has ended:
+//
+//   - The cause of that context, if it ended.
+//   - An error that matches [ErrClosed], if the Log is closing.
+//   - A [*MemberLostError], if the member has lost its partitions. The member is that of Process, or
+//     the one passed to [Tx.Mark]. An orderly revocation does not end the context: it waits for the
+//     function.
+//   - An error that matches [ErrGroupNotAvailable], if none of the member's heartbeats has succeeded
+//     for a session timeout, so that its partitions may have been reassigned.
+//   - [ErrTxDone], once the function has returned.
+//
+// If the function fails after Close or the member has ended the context, Update returns an error that
+// matches the cause. Process treats the call as interrupted, and the record is redelivered.
+//
+// Unlike the other methods, Context is safe for concurrent use.
+func (tx *Tx) Context() context.Context {
+	return tx.inner.Context()
 }
 
 // Produce adds records to the transaction, in order. On error it adds none of them. The caller may
@@ -131,19 +57,7 @@ func (tx *Tx) enter() error {
 // Return the error from the transaction function: if that function returns nil, the rest of the
 // transaction commits.
 func (tx *Tx) Produce(rs ...Record) error {
-	if err := tx.enterWrite(); err != nil {
-		return err
-	}
-	defer tx.use.Unlock()
-	tx.noteCombinable()
-	before := tx.do.Len()
-	for i := range rs {
-		if err := tx.do.Add(tx.ctx, (*produce.Record)(&rs[i])); err != nil {
-			tx.do.Undo(before)
-			return tx.fail(public(err))
-		}
-	}
-	return nil
+	return tx.inner.Produce(len(rs), func(i int) *produce.Record { return (*produce.Record)(&rs[i]) })
 }
 
 // Mark adds the offsets of records polled from g to the transaction, so that each record is
@@ -158,37 +72,181 @@ func (tx *Tx) Produce(rs ...Record) error {
 // owns. On error it marks none of the records. A transaction holds the offsets of only one member;
 // Process marks its records itself.
 func (tx *Tx) Mark(g *ConsumerGroup, rs ...Record) error {
-	if err := tx.enterWrite(); err != nil {
+	if g == nil {
+		return tx.inner.Mark(nil, nil, 0, nil)
+	}
+	return tx.inner.Mark((*txMember)(g), g.log.updates, len(rs), func(i int) *produce.Record { return (*produce.Record)(&rs[i]) })
+}
+
+// Get returns the value for key, or false if there is no such row. It reads from a snapshot taken
+// at the transaction's first read, and sees the transaction's own writes. The caller owns the
+// value. If the row has changed by commit time, the transaction function runs again.
+func (tx *Tx) Get(t *Table, key []byte) (value []byte, ok bool, err error) {
+	r, ok, err := tx.getRow(t, key)
+	return r.Value, ok, err
+}
+
+// getRow is GetRecord for a caller that does not need the offset.
+func (tx *Tx) getRow(t *Table, key []byte) (Record, bool, error) {
+	r, ok, err := tx.inner.GetRow(t.inner(), key, false)
+	return Record(r), ok, err
+}
+
+// GetRecord is like [Tx.Get], but returns the row's record, with its offset, timestamp and headers.
+// Offset is [NoOffset] if there is no row, or if the transaction itself wrote it.
+//
+// [Log.Process] commits the transactions of several records together. If one of them has written
+// the row and has no offset yet, GetRecord returns an error, and Process commits that transaction
+// and runs the function again. For a row that consecutive records write, Get is therefore faster.
+func (tx *Tx) GetRecord(t *Table, key []byte) (r Record, ok bool, err error) {
+	row, ok, err := tx.inner.GetRecord(t.inner(), key)
+	return Record(row), ok, err
+}
+
+// Scan iterates over the rows in a key range, in the range's order, as Get sees them when iteration
+// starts. The caller owns the records. Rows written by the transaction itself have Offset -1. An
+// error is yielded with an empty Record and ends the iteration.
+//
+// A write to a key in the range before the commit is a conflict, and the transaction function runs
+// again. A loop that stops early has read the range only up to its last row.
+//
+// A write to any key of the table's partitions may be a conflict after a transaction's first 10,000
+// scans, and if the Log has changed more than about 100,000 rows since the transaction's first read. In a
+// cluster, that also holds if the bounds of the table's ranges exceed 1 MiB in total, and while a node
+// runs a version that does not validate ranges.
+func (tx *Tx) Scan(t *Table, keys KeyRange) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		for r, err := range tx.inner.Scan(t.inner(), keys.internal()) {
+			if !yield(Record(r), err) {
+				return
+			}
+		}
+	}
+}
+
+// Put sets the value for key. A nil value is stored as an empty value. Put produces a record to the
+// table's topic and returns the same errors as [Tx.Produce].
+func (tx *Tx) Put(t *Table, key, value []byte) error {
+	return tx.inner.Put(t.inner(), key, value)
+}
+
+// PutWithTTL is like [Tx.Put], but the row expires ttl after the call, or never if ttl is [Forever].
+// It sets the [ExpiresAt] header, which overrides the table's TTL until the row is written again.
+//
+// It returns a [*ConfigError] if ttl is less than a millisecond, or if the table has no
+// [TopicConfig].RowTTL. Set RowTTL to Forever if only some rows should expire.
+func (tx *Tx) PutWithTTL(t *Table, key, value []byte, ttl time.Duration) error {
+	return tx.inner.PutWithTTL(t.inner(), key, value, ttl)
+}
+
+// Delete deletes the row for key, if any. It produces a tombstone and returns the same errors as
+// [Tx.Produce].
+//
+// Delete also removes copies of the row that an earlier version stored in other partitions, so it
+// reads those partitions until they are known to have no misplaced rows.
+func (tx *Tx) Delete(t *Table, key []byte) error {
+	return tx.inner.Delete(t.inner(), key)
+}
+
+// ExpectRow returns a [*ConflictError] unless the row for key has the given offset. [NoOffset] expects
+// that there is no row. The offset comes from an earlier read, such as [Table.Get], or from
+// [Log.UpdateWithMetadata].
+//
+// Return the error from the transaction function: [Log.Update] then stores nothing, and returns it
+// without a retry. If the row changes between ExpectRow and the commit, the function runs again, and
+// ExpectRow then fails.
+//
+// ExpectRow must precede the transaction's own writes to the row. In [Log.Process] it behaves like
+// [Tx.GetRecord].
+func (tx *Tx) ExpectRow(t *Table, key []byte, offset Offset) error {
+	if err := checkExpected(offset); err != nil {
 		return err
 	}
-	defer tx.use.Unlock()
-	switch {
-	case g == nil:
-		return &ConfigError{Property: "g", Value: "nil", Rule: "must be the member that returned the records"}
-	case g.log != tx.log:
-		return &ConfigError{Property: "g", Value: g.group, Rule: "must belong to the same Log as the transaction"}
-	case tx.member != nil && tx.member != g:
-		return &ConfigError{Property: "g", Value: g.group, Rule: "must be the transaction's only member, but it already has offsets of another member, in group " +
-			strconv.Quote(tx.member.group) + "; Process marks its records itself"}
-	}
-	if err := g.lostError(); err != nil {
+	return tx.inner.ExpectRow(t.inner(), key, offset)
+}
+
+// ExpectPartition returns a [*ConflictError] unless the last committed record of a partition has the
+// given offset. [NoOffset] expects that the partition has never had a record. The offset is that of the
+// last record consumed with read_committed, or comes from [Log.UpdateWithMetadata]. Transaction markers,
+// aborted records and the transaction's own records do not count. [Tx.Produce] chooses a record's
+// partition with [KeyPartitioner].
+//
+// Return the error from the transaction function: [Log.Update] then stores nothing, and returns it
+// without a retry. If a record is committed between ExpectPartition and the commit, the function runs
+// again, and ExpectPartition then fails. So of several transactions that expect the same offset and
+// append, only one commits. The commit waits for open Kafka transactions in the partition.
+//
+// From the first such append on, the partition remembers the offset even after retention or compaction
+// has removed the record. Until then, and after a restore from a cluster backup, an offset that they have
+// removed counts as a committed record, even if it was aborted; [ConflictError.Actual] reports it. The
+// first append also raises the on-disk format and a cluster's metadata version, which prevents a
+// downgrade. While any node is too old, the error matches [errors.ErrUnsupported].
+//
+// Topic auto-creation and its errors are those of Tx.Produce. In [Log.Process], if an earlier record's
+// transaction has appended to the partition and is not committed yet, ExpectPartition returns an error,
+// and Process commits that transaction and runs the function again.
+func (tx *Tx) ExpectPartition(tp TopicPartition, offset Offset) error {
+	if err := checkExpected(offset); err != nil {
 		return err
 	}
-	marks := make(map[*ownedPartition]mark, len(rs))
-	for i := range rs {
-		o, m, err := g.markOf(&rs[i])
-		if err != nil {
-			return err
-		}
-		if m.next > max(marks[o].next, tx.marks[o].next) {
-			marks[o] = m
-		}
+	return tx.inner.ExpectPartition(base.TopicPartition(tp), offset)
+}
+
+func checkExpected(offset Offset) error {
+	if offset < NoOffset {
+		return &ConfigError{Property: "offset", Value: fmt.Sprint(int64(offset)), Rule: "must be a record's offset or NoOffset"}
 	}
-	if tx.marks == nil {
-		tx.marks = marks
-	}
-	maps.Copy(tx.marks, marks)
-	tx.member = g
-	tx.scope.follow(g)
 	return nil
+}
+
+// NoOffset is the expected offset of a row that must not exist, or of a partition that must never
+// have had a record.
+const NoOffset Offset = base.NoOffset
+
+// ErrConflict is matched by a [*ConflictError].
+var ErrConflict = update.ErrConflict
+
+// ConflictError is returned by [Tx.ExpectRow] and [Tx.ExpectPartition] for a row or partition that is
+// not at the expected offset. It matches [ErrConflict].
+type ConflictError struct {
+	Topic     string
+	Partition int32
+	// Key is the row's key, or nil for a partition.
+	Key []byte
+	// Expected and Actual are record offsets, or [NoOffset].
+	Expected, Actual Offset
+}
+
+// Error implements error.
+func (e *ConflictError) Error() string { return (*update.ConflictError)(e).Error() }
+
+// Unwrap returns [ErrConflict].
+func (e *ConflictError) Unwrap() error { return ErrConflict }
+
+// mark is a member's processed position in a partition.
+type mark struct {
+	next  Offset
+	epoch LeaderEpoch // of the record before next
+}
+
+// txMember is a ConsumerGroup as transactions see it.
+type txMember ConsumerGroup
+
+var _ update.Member = (*txMember)(nil)
+
+func (m *txMember) Group() string               { return m.group }
+func (m *txMember) Err() error                  { return (*ConsumerGroup)(m).lostError() }
+func (m *txMember) Membership() context.Context { return (*ConsumerGroup)(m).currentMembership() }
+
+func (m *txMember) MarkOf(r produce.Record) (update.Assignment, update.Mark, error) {
+	o, at, err := (*ConsumerGroup)(m).markOf((*Record)(&r))
+	return o, update.Mark{Next: at.next, Epoch: at.epoch}, err
+}
+
+func (m *txMember) CommitWith(ctx context.Context, batches []*engine.Append, seen engine.Seen, marks map[update.Assignment]update.Mark) error {
+	own := make(map[*ownedPartition]mark, len(marks))
+	for o, at := range marks {
+		own[o.(*ownedPartition)] = mark{at.Next, at.Epoch}
+	}
+	return (*ConsumerGroup)(m).commitWith(ctx, batches, seen, own)
 }

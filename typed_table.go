@@ -52,7 +52,7 @@ func (t *TypedTable[K, V]) Get(ctx context.Context, key K) (value V, ok bool, er
 
 // GetTx is Get in a transaction; see [Tx.Get].
 func (t *TypedTable[K, V]) GetTx(tx *Tx, key K) (value V, ok bool, err error) {
-	r, ok, err := t.get(key, func(k []byte) (Record, bool, error) { return tx.getRow(t.table, k, false) })
+	r, ok, err := t.get(key, func(k []byte) (Record, bool, error) { return tx.getRow(t.table, k) })
 	return r.Value, ok, err
 }
 

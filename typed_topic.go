@@ -151,7 +151,7 @@ func (l *Log) sharedProducer(ctx context.Context) (*Producer, error) {
 
 // ProduceTx adds a record to a transaction; see [Tx.Produce].
 func (t *TypedTopic[K, V]) ProduceTx(tx *Tx, key K, value V) error {
-	if tx.log != t.topic.log {
+	if !tx.inner.BelongsTo(t.topic.log.updates) {
 		return &ConfigError{Property: "t", Value: t.topic.entry.Name, Rule: "must belong to the same Log as the transaction"}
 	}
 	r, err := t.Encode(key, value)

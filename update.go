@@ -1,17 +1,11 @@
 package leat
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"time"
 
-	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/turn"
 	"github.com/leatlog/leat/internal/txbuf"
+	"github.com/leatlog/leat/internal/update"
 )
 
 // Update runs fn in a read-write transaction and commits it atomically. A transaction can include
@@ -61,254 +55,112 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	if fn == nil {
 		return errNoFunction
 	}
-	if err := l.committer.CheckCommit(ctx); err != nil {
-		return err
-	}
-	u := updateCall{log: l, ctx: ctx, fn: fn}
-	err := u.attempt(false)
-	for errors.Is(err, store.ErrRowChanged) {
-		if err != errRoundMissed {
-			u.noteConflict()
-		}
-		err = u.retry()
-	}
-	if u.stored {
-		l.metrics.updates.commits.Add(1)
-	}
-	return u.explain(ctx, l, err)
+	return l.updates.Update(ctx, func(tx *update.Tx) error { return fn(publicTx(tx)) })
 }
 
-// updateCall is the state of an Update call. Its attempts return store.ErrRowChanged if another is needed.
-type updateCall struct {
-	log *Log
-	ctx context.Context
-	fn  func(tx *Tx) error
-	// readOnly is set for a View, which shares runFunction and the turns.
-	readOnly bool
-
-	contention
-	nesting   nestedConflicts
-	expiry    expiryCheck // for the next attempt
-	enclosing []*Tx       // the transactions whose functions have made this call
-	ran       bool        // fn has been called
-	rejected  turn.Claim  // the rows of the last attempt that may have been rejected
-	// blind is the transaction of a function that read nothing. It stays valid, so fn does not run again.
-	blind  *Tx
-	alone  bool // the call cannot share a commit; see updateRound
-	stored bool
-}
-
-// retry waits for the call's turn, and makes the next attempt.
-func (u *updateCall) retry() error {
-	l := u.log
-	if l.calls.Draining().Err() != nil {
-		return ErrClosed
+// UpdateWithMetadata is like [Log.Update], and also returns where the transaction's records were
+// stored: one entry for each record of [Tx.Produce], [Tx.Put] and [Tx.Delete], in the order of the
+// calls. A Delete that finds misplaced copies of its row has an entry for each. The result is nil after
+// an error.
+func (l *Log) UpdateWithMetadata(ctx context.Context, fn func(tx *Tx) error) ([]RecordMetadata, error) {
+	if fn == nil {
+		return nil, l.Update(ctx, nil)
 	}
-	if err := cmp.Or(u.nesting.err(), u.backOff(u.ctx, l)); err != nil {
-		return err
-	}
-	if u.nestedInTurn() { // it could be waiting for its own caller
-		if err := l.committer.AwaitRetry(u.ctx, u.conflicts); err != nil {
-			return err
-		}
-		return u.attempt(true)
-	}
-	if !u.alone && u.conflicts < roundConflictsMax && u.run <= roundRunMax {
-		return u.attemptInRound()
-	}
-	release, err := u.takeTurn(u.ctx, l)
+	var last *Tx // the attempt that committed
+	err := l.Update(ctx, func(tx *Tx) error {
+		last = tx
+		return fn(tx)
+	})
 	if err != nil {
+		return nil, err
+	}
+	var stored []RecordMetadata
+	for at := range last.inner.Positions() {
+		stored = append(stored, RecordMetadata(at))
+	}
+	return stored, nil
+}
+
+// View runs fn in a read-only transaction and returns its error. Methods of tx that write return
+// [ErrReadOnlyTx]. A panic in fn is converted into an error.
+//
+// View is strictly serializable across tables and partitions, on any node: all reads see the state at
+// one point in time during the call. That state is durable. It includes every transaction whose commit
+// has returned, or of which a committed read or a consumer has seen any part, before the call. A View
+// with one [Tx.Get] is therefore a linearizable read; compare [Table.Get].
+//
+// On a standalone Log, fn runs once, on a snapshot, and waits for no other transaction.
+//
+// In a cluster, View stores nothing and locks no rows. It reads current replicas, and then confirms that
+// no row that fn read, including the absent rows of a scanned range, has changed or has a write in an
+// open transaction. Otherwise fn runs again. So fn may see inconsistent rows in a run whose result is
+// discarded, and must reset what it collects at the start of each run.
+//
+// If the rows keep changing, View takes a turn as [Log.Update] does, which pauses the Updates of those
+// rows for a few round trips or, on a node without their replicas, while fn runs. A View of a single row
+// needs no turn, and runs fn at most twice. Producers take no turns, so a steady stream of their records
+// can starve a View of several rows; [Table.Scan] never retries. An open Kafka transaction that has
+// written one of the rows delays View until it ends. If ctx ends after a conflict, View returns a
+// [*ContentionError]. Without a quorum it returns a [*LeaderError], as Table.Get does.
+//
+// During a rolling upgrade, a node without a current replica may have to ask a leader that does not
+// support View. The error then matches [errors.ErrUnsupported].
+func (l *Log) View(ctx context.Context, fn func(tx *Tx) error) error {
+	if err := l.begin(ctx); err != nil {
 		return err
 	}
-	defer release()
-	err = u.attempt(true)
-	// Commits of other nodes may have been in flight at the start of every turn so far. Most have ended by now.
-	if errors.Is(err, store.ErrRowChanged) && turn.BacksOff(u.conflicts) && u.nesting.attempts == 0 && u.ctx.Err() == nil {
-		u.noteConflict()
-		return u.attempt(true)
+	defer l.end()
+	if fn == nil {
+		return errNoFunction
 	}
-	return err
-}
-
-// noteConflict records that the last attempt was rejected.
-func (u *updateCall) noteConflict() {
-	u.log.metrics.updates.conflicts.Add(1)
-	u.conflicted(u.rejected)
-}
-
-// nestedInTurn reports whether the call was made by a function that has a turn.
-func (u *updateCall) nestedInTurn() bool {
-	return slices.ContainsFunc(u.enclosing, func(outer *Tx) bool { return outer.do.InTurn })
-}
-
-// attempt runs the function and commits its transaction. inTurn is set after a conflict.
-func (u *updateCall) attempt(inTurn bool) (err error) {
-	l, ctx := u.log, u.ctx
-	tx, err := u.runFunction(inTurn, u.expiry, func() (engine.Rows, error) { return l.committer.Rows(ctx, inTurn) })
-	u.expiry = tx.expiry.next()
-	committing := false
-	defer func() {
-		if errors.Is(err, store.ErrRowChanged) {
-			u.rejected = tx.do.Claim()
-		}
-		err = cmp.Or(err, u.endReads(tx, !committing))
-	}()
-	if ctx.Err() != nil {
-		return u.interruptedError(tx, err)
-	}
-	if err != nil || tx.do.Len() == 0 && len(tx.marks) == 0 && len(tx.jobs) == 0 && len(tx.acks) == 0 {
-		return l.unlessChanged(ctx, tx.do, tx.failed, err)
-	}
-	if err := l.checkTurn(tx.do); err != nil {
-		return err
-	}
-	batches := l.updates.Batches()
-	if err := batches.Add(tx.do); err != nil {
-		return public(err)
-	}
-	committing = true
-	u.noteNested(tx)
-	err = jobsCommitted(tx.jobs, batches.Store(func(list []*engine.Append, seen engine.Seen) error {
-		seen.Acks, seen.CallerRetries = appendAcks(tx.acks, tx.jobs), true
-		if tx.member != nil {
-			return tx.member.commitWith(ctx, list, seen, tx.marks)
-		}
-		_, err := l.committer.Commit(ctx, list, seen, nil)
-		return l.mapError(err)
-	}))
-	u.stored = err == nil
-	return err
-}
-
-// runFunction returns the function's transaction and its result. The caller must call endReads.
-// check is zero unless view returns a snapshot that already exists, or the time is that of an earlier attempt.
-func (u *updateCall) runFunction(inTurn bool, check expiryCheck, view func() (engine.Rows, error)) (*Tx, error) {
-	if u.blind != nil {
-		u.blind.do.InTurn = inTurn
-		return u.blind, nil
-	}
-	if u.ran && !u.readOnly {
-		u.log.metrics.updates.retries.Add(1)
-	}
-	tx := &Tx{log: u.log, ctx: u.ctx, do: u.log.updates.New(), readOnly: u.readOnly}
-	tx.expiry.expiryCheck, tx.do.InTurn = check, inTurn
-	tx.do.View = func() (engine.Rows, error) {
-		tx.expiry.start(tx.log)
-		return view()
-	}
-	start, returned := time.Now(), false
-	defer func() {
-		if !returned { // runtime.Goexit
-			_ = tx.do.EndReads(false) // no caller is left to return an error to
-		}
-	}()
-	owners, err := tx.runUpdate(u.fn)
-	returned = true
-	if u.run = time.Since(start); !tx.failed {
-		u.active = start.Add(u.run)
-	}
-	for _, owner := range owners {
-		if outer, ok := owner.(interface{ running() *Tx }); ok && !u.ran && outer.running() != nil {
-			u.enclosing = append(u.enclosing, outer.running())
-		}
-	}
-	u.ran, u.alone = true, u.alone || !tx.combinable()
-	tx.do.InTurn = inTurn || u.nestedInTurn()
-	u.nesting.note(tx.do)
-	if err == nil && !tx.do.HasRead() {
-		u.blind = tx
-	}
-	return tx, err
-}
-
-// endReads closes an attempt's view; see produce.Update.EndReads.
-func (u *updateCall) endReads(tx *Tx, durable bool) error {
-	if tx == u.blind {
-		return nil
-	}
-	return u.log.mapError(tx.do.EndReads(durable))
-}
-
-// noteNested shows the writes of tx, which is about to commit, to the enclosing transactions.
-func (u *updateCall) noteNested(tx *Tx) {
-	for _, outer := range u.enclosing {
-		outer.noteNested(tx.do)
-	}
-}
-
-// nestedConflictsMax is how often in a row a function may conflict with an Update nested in it. One that nests
-// the Update only while a row is missing succeeds at its second attempt.
-const nestedConflictsMax = 10
-
-// nestedConflicts counts the consecutive attempts that read a row which a nested Update wrote.
-type nestedConflicts struct {
-	attempts int
-	table    string
-}
-
-// note records an attempt after its function has returned.
-func (n *nestedConflicts) note(do *txbuf.Buffer) {
-	if n.table = do.ConflictWithNested(); n.table == "" {
-		n.attempts = 0
-	} else {
-		n.attempts++
-	}
-}
-
-// err returns ErrNestedUpdate if another attempt is pointless.
-func (n *nestedConflicts) err() error {
-	if n.attempts < nestedConflictsMax {
-		return nil
-	}
-	return fmt.Errorf("%w: table %q, %d attempts; write the row with the outer Tx", ErrNestedUpdate, n.table, n.attempts)
-}
-
-// unlessChanged validates the reads of a function that stores nothing. It returns
-// store.ErrRowChanged if they were stale, which happens only in a cluster, and otherwise err, the
-// function's result. failed reports whether a Tx method returned an error.
-func (l *Log) unlessChanged(ctx context.Context, do *txbuf.Buffer, failed bool, err error) error {
-	if failed || !do.HasRead() || ctx.Err() != nil {
-		return err
-	}
-	do.Undo(0)
-	if l.committer.LocksReads() {
-		if err := l.checkTurn(do); err != nil {
-			return err
-		}
-	}
-	batches := l.updates.Batches()
-	unseen := batches.Add(do)
-	if unseen == nil {
-		unseen = batches.Store(func(list []*engine.Append, seen engine.Seen) error {
-			_, err := l.committer.Commit(ctx, list, seen, nil)
-			return l.mapError(err)
-		})
-	}
-	switch {
-	case errors.Is(unseen, store.ErrRowChanged):
-		return unseen
-	case unseen == nil, errors.Is(unseen, ErrOutcomeUnknown): // the reads were validated; only the empty commit is in doubt
-		return err
-	}
-	return unvalidatedError(err, unseen)
-}
-
-// unvalidatedError returns the error of a call whose reads could not be validated because of cause. The
-// function's result may be due to inconsistent rows, so only its text is kept.
-func unvalidatedError(result, cause error) error {
-	if result == nil {
-		return cause
-	}
-	return fmt.Errorf("%w; the function returned %q for reads that could not be validated", cause, result)
-}
-
-// interruptedError returns the error of a call whose context ended before its function returned result.
-func (u *updateCall) interruptedError(tx *Tx, result error) error {
-	if ended := u.ctx.Err(); u.log.committer.LocksReads() && tx.do.HasRead() && !tx.failed && !errors.Is(result, ended) {
-		return unvalidatedError(result, ended)
-	}
-	return cmp.Or(result, u.ctx.Err())
+	return l.updates.View(ctx, func(tx *update.Tx) error { return fn(publicTx(tx)) })
 }
 
 // errNoFunction is returned when Update or Process is called with a nil function.
 var errNoFunction = &ConfigError{Property: "fn", Value: "nil", Rule: "must be a function"}
+
+// ErrReadOnlyTx is returned by the methods of a [Tx] that write, mark or acknowledge, and by
+// [Tx.ExpectPartition], inside [Log.View].
+var ErrReadOnlyTx = update.ErrReadOnlyTx
+
+// ContentionError is returned by [Log.Update] or [Log.View] when its context ends after conflicts: other transactions
+// kept changing or locking the rows that it uses, or were ahead of it in the queue for those rows.
+type ContentionError struct {
+	// Tables are the tables whose rows the rejected attempts read or wrote, and the topics of
+	// their expected offsets, sorted by name.
+	Tables []string
+	// Attempts is the number of rejected attempts.
+	Attempts int
+	// Err matches the context's error. It also matches [ErrOutcomeUnknown] if the context ended during
+	// the last commit.
+	Err error
+}
+
+func (e *ContentionError) Error() string { return (*update.ContentionError)(e).Error() }
+
+// Unwrap returns Err.
+func (e *ContentionError) Unwrap() error { return e.Err }
+
+// TransactionMetrics describes the transactions of [Log.Update] or of [Log.Process] on this Log.
+type TransactionMetrics struct {
+	// Commits counts the calls of Update that stored something. For Process it counts commits, each of
+	// which covers one record or more.
+	Commits int64
+	// Conflicts counts the attempts to commit that were rejected because another transaction had changed
+	// or locked a row, or had the turn for it.
+	Conflicts int64
+	// Retries counts the calls of transaction functions that repeat a discarded call. It omits the records
+	// that Process delivers again after a failure.
+	Retries int64
+}
+
+// newUpdates returns the runner of the Log's transactions. It needs the engine and the tables.
+func (l *Log) newUpdates() *update.Runner {
+	return update.NewRunner(update.Options{
+		Committer: l.committer, Tables: l.tables, Catalog: l.catalog,
+		Buffers: &txbuf.Factory{Host: host{l}, Clock: l.cfg.Clock, Metrics: &l.metrics.produce},
+		Calls:   l.calls, Callouts: &l.callouts, Labels: &l.labels, Clock: l.cfg.Clock, Logger: l.cfg.Logger,
+		Allocate: allocateTx, Public: public,
+		IsLeaderError: func(err error) bool { return errors.As(err, new(*LeaderError)) },
+	})
+}

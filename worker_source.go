@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/update"
 )
 
 const (
@@ -258,7 +259,7 @@ func (s *workerSource) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs 
 	for i, waiter := range waiters {
 		err := failed
 		if errs != nil {
-			err = ackError(errs[i])
+			err = update.AckError(errs[i])
 		}
 		held := errors.Is(err, queue.ErrHeld)
 		switch j := waiter.renewed; {

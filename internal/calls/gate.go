@@ -6,6 +6,8 @@ package calls
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync"
 
 	"github.com/leatlog/leat/internal/engine"
@@ -93,4 +95,18 @@ func ContextError(ctx context.Context) error {
 		return &engine.ConfigError{Property: "ctx", Value: "nil", Rule: "must not be nil"}
 	}
 	return ctx.Err()
+}
+
+// ErrClosing is the cause of a context that Log.Close has canceled.
+var ErrClosing = fmt.Errorf("%w", engine.ErrClosed)
+
+// ClosedError returns ErrClosed in place of the error of a context that Log.Close has canceled.
+func ClosedError(ctx context.Context, err error) error {
+	if !errors.Is(err, context.Canceled) || context.Cause(ctx) != ErrClosing {
+		return err
+	}
+	if errors.Is(err, engine.ErrOutcomeUnknown) {
+		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, engine.ErrClosed)
+	}
+	return engine.ErrClosed
 }

@@ -24,6 +24,8 @@ var layers = [][]string{
 	{"internal/txbuf"},
 	{"internal/catalog"},
 	{"internal/consume", "internal/coordinator/coordhost", "internal/maintenance", "internal/test/enginetest"},
+	{"internal/table"},
+	{"internal/update"},
 	{""},
 	{"leattest", "leatprom", "console", "internal/test/queuetest"},
 	{"cmd/leat/internal/...", "internal/test/clocktest", "internal/test/e2e/fixture"},

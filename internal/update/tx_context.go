@@ -1,29 +1,16 @@
-package leat
+package update
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+
+	"github.com/leatlog/leat/internal/goroutine"
 )
 
-// Context returns a context for the calls that the transaction function makes, such as a request to
-// another service. It has the values and deadline of the context passed to [Log.Update] or
-// [Log.Process]. [context.Cause] reports why it has ended:
-//
-//   - The cause of that context, if it ended.
-//   - An error that matches [ErrClosed], if the Log is closing.
-//   - A [*MemberLostError], if the member has lost its partitions. The member is that of Process, or
-//     the one passed to [Tx.Mark]. An orderly revocation does not end the context: it waits for the
-//     function.
-//   - An error that matches [ErrGroupNotAvailable], if none of the member's heartbeats has succeeded
-//     for a session timeout, so that its partitions may have been reassigned.
-//   - [ErrTxDone], once the function has returned.
-//
-// If the function fails after Close or the member has ended the context, Update returns an error that
-// matches the cause. Process treats the call as interrupted, and the record is redelivered.
-//
-// Unlike the other methods, Context is safe for concurrent use.
+// Context returns a context that ends with the call, the Log, the membership or the function. Unlike the other
+// methods, it is safe for concurrent use.
 func (tx *Tx) Context() context.Context {
 	s := &tx.scope
 	s.mu.Lock()
@@ -35,9 +22,9 @@ func (tx *Tx) Context() context.Context {
 		s.cancel(ErrTxDone)
 		return s.ctx
 	}
-	s.endWithLocked(tx.log.calls.Stopping())
+	s.endWithLocked(tx.runner.Calls.Stopping())
 	if s.member != nil {
-		s.endWithLocked(s.member.currentMembership())
+		s.endWithLocked(s.member.Membership())
 	}
 	return s.ctx
 }
@@ -45,7 +32,7 @@ func (tx *Tx) Context() context.Context {
 // txScope is the context of a transaction. It is created on first use.
 type txScope struct {
 	mu     sync.Mutex
-	member *ConsumerGroup
+	member Member
 	ended  bool // the function has returned
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -53,11 +40,11 @@ type txScope struct {
 }
 
 // follow ends the context when g loses its partitions.
-func (s *txScope) follow(g *ConsumerGroup) {
+func (s *txScope) follow(g Member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.member == nil && s.ctx != nil {
-		s.endWithLocked(g.currentMembership())
+		s.endWithLocked(g.Membership())
 	}
 	s.member = g
 }
@@ -90,7 +77,7 @@ func (s *txScope) end() error {
 // had ended the context, it attributes the error to that: not every library wraps a context's error.
 func (tx *Tx) endScope(err error) error {
 	cause := tx.scope.end()
-	if _, panicked := err.(*panicError); cause == nil || err == nil || panicked || tx.ctx.Err() != nil {
+	if _, panicked := err.(*goroutine.PanicError); cause == nil || err == nil || panicked || tx.ctx.Err() != nil {
 		return err
 	}
 	if errors.Is(err, context.Canceled) { // the caller's context was not canceled

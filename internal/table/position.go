@@ -1,4 +1,4 @@
-package leat
+package table
 
 import (
 	"bytes"
@@ -11,54 +11,49 @@ import (
 	"math"
 	"slices"
 
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/watch"
 )
 
-// ErrInvalidPosition is matched by the error for a [TablePosition] that is malformed, belongs to
-// another topic or key range, or refers to records that the table does not have, as after a restore
-// from an older backup. Discard the state that was saved with it, and start from the zero position.
+// ErrInvalidPosition is matched by the error for a Position that is malformed or does not fit the table.
 var ErrInvalidPosition = errors.New("leat: invalid table position")
 
-// TablePosition is a point in the iteration of [Table.Changes], from which a later iteration can
-// resume. The zero value precedes the initial rows.
-//
-// A position is valid on every node and after a restart, for the same topic ID and [KeyRange]. It is
-// immutable and safe for concurrent use. Its text form takes about 50 bytes, plus 15 for each
-// partition. Among the initial rows it also contains the last key.
-//
-// Do not give a position to an untrusted client. It contains a checksum of the last record read from each
-// partition, which may be outside its range, and a short value can be recovered from that.
-type TablePosition struct {
-	topic TopicID
-	keys  uint64 // KeyRange.fingerprint
+// Position is a point in the iteration of Table.Changes, from which a later iteration can resume. The zero value
+// precedes the initial rows. A copy is not affected by the progress of the iteration.
+type Position struct {
+	topic engine.TopicID
+	keys  uint64 // fingerprint of the key range
 
 	// The cursors are those of base, overridden by moves in order. Successive positions share both
 	// arrays, so that a change does not cost a copy of all cursors.
-	base  []changeCursor
+	base  []cursor
 	moves []cursorMove
 
 	scanning bool   // the initial rows are incomplete
 	lastKey  string // of the initial rows so far, while scanning
 }
 
-// changeCursor is the part of a TablePosition that concerns one partition.
-type changeCursor struct {
-	next Offset // the offset at which changes resume
+// cursor is the part of a Position that concerns one partition.
+type cursor struct {
+	next base.Offset // the offset at which changes resume
 	// seen is one more than the highest offset that was read, as a row or as a change, or 0. It exceeds
 	// next while the initial rows are ahead of the changes.
-	seen Offset
+	seen base.Offset
 	sum  uint32 // recordChecksum of the record at seen-1
 }
 
 // see notes that r was read.
-func (c *changeCursor) see(r *Record) {
+func (c *cursor) see(r *produce.Record) {
 	if r.Offset >= c.seen {
 		c.seen, c.sum = r.Offset+1, recordChecksum(r)
 	}
 }
 
 // recordChecksum is watch.Checksum of a record.
-func recordChecksum(r *Record) uint32 {
+func recordChecksum(r *produce.Record) uint32 {
 	ms := int64(-1)
 	if !r.Timestamp.IsZero() {
 		ms = r.Timestamp.UnixMilli()
@@ -67,7 +62,7 @@ func recordChecksum(r *Record) uint32 {
 }
 
 // fingerprint identifies the range in stored positions and must not change.
-func (k KeyRange) fingerprint() uint64 {
+func fingerprint(k store.KeyRange) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%x/%x/%t/%t", k.From, k.To, k.To == nil, k.Reverse)
 	return h.Sum64()
@@ -75,7 +70,7 @@ func (k KeyRange) fingerprint() uint64 {
 
 type cursorMove struct {
 	partition int32
-	to        changeCursor
+	to        cursor
 }
 
 // cursorMovesMin is the least number of moves between two copies of the cursors.
@@ -83,7 +78,7 @@ const cursorMovesMin = 16
 
 // move sets a partition's cursor in amortized constant time. It leaves earlier copies of p
 // unchanged, provided that only the latest copy is moved.
-func (p *TablePosition) move(partition int32, to changeCursor) {
+func (p *Position) move(partition int32, to cursor) {
 	if len(p.moves) == cap(p.moves) {
 		p.base, p.moves = p.cursors(), make([]cursorMove, 0, max(cursorMovesMin, len(p.base)))
 	}
@@ -91,7 +86,7 @@ func (p *TablePosition) move(partition int32, to changeCursor) {
 }
 
 // cursors returns a copy of the cursors, indexed by partition.
-func (p TablePosition) cursors() []changeCursor {
+func (p Position) cursors() []cursor {
 	all := slices.Clone(p.base)
 	for _, m := range p.moves {
 		all[m.partition] = m.to
@@ -100,14 +95,14 @@ func (p TablePosition) cursors() []changeCursor {
 }
 
 // IsZero reports whether p is the zero position.
-func (p TablePosition) IsZero() bool { return len(p.base) == 0 }
+func (p Position) IsZero() bool { return len(p.base) == 0 }
 
-// The text form of a TablePosition is the unpadded URL-safe base64 of:
+// The text form of a Position is the unpadded URL-safe base64 of:
 //
 //	version   1 byte    1
 //	flags     1 byte    bit 0: the initial rows are incomplete
 //	topic ID  16 bytes
-//	range     8 bytes   KeyRange.fingerprint
+//	range     8 bytes   fingerprint of the key range
 //	uvarint   number of partitions, and for each: uvarint next, uvarint seen, uvarint sum
 //	last key  the remaining bytes                                          (flag bit 0)
 //	CRC-32    4 bytes   IEEE, of all preceding bytes
@@ -119,7 +114,7 @@ const (
 
 // MarshalText implements [encoding.TextMarshaler]. The text is safe in URLs, and empty for the zero
 // position. The error is always nil.
-func (p TablePosition) MarshalText() ([]byte, error) {
+func (p Position) MarshalText() ([]byte, error) {
 	if p.IsZero() {
 		return []byte{}, nil
 	}
@@ -140,10 +135,10 @@ func (p TablePosition) MarshalText() ([]byte, error) {
 }
 
 // UnmarshalText implements [encoding.TextUnmarshaler]. Empty text is the zero position. An error
-// matches [ErrInvalidPosition] and leaves p unchanged.
-func (p *TablePosition) UnmarshalText(text []byte) error {
+// matches ErrInvalidPosition and leaves p unchanged.
+func (p *Position) UnmarshalText(text []byte) error {
 	if len(text) == 0 {
-		*p = TablePosition{}
+		*p = Position{}
 		return nil
 	}
 	b, err := base64.RawURLEncoding.AppendDecode(nil, text)
@@ -154,7 +149,7 @@ func (p *TablePosition) UnmarshalText(text []byte) error {
 	if b[0] != positionVersion || b[1]&^positionScanning != 0 {
 		return fmt.Errorf("%w: format version %d with flags %#x is not supported by this version", ErrInvalidPosition, b[0], b[1])
 	}
-	out := TablePosition{topic: TopicID(b[2:]), keys: binary.BigEndian.Uint64(b[18:]), scanning: b[1] == positionScanning}
+	out := Position{topic: engine.TopicID(b[2:]), keys: binary.BigEndian.Uint64(b[18:]), scanning: b[1] == positionScanning}
 	rest, bad := bytes.NewBuffer(b[positionHeadBytes:end]), false
 	number := func(limit uint64) uint64 {
 		n, err := binary.ReadUvarint(rest)
@@ -163,9 +158,9 @@ func (p *TablePosition) UnmarshalText(text []byte) error {
 		}
 		return n
 	}
-	out.base = make([]changeCursor, number(uint64(rest.Len())))
+	out.base = make([]cursor, number(uint64(rest.Len())))
 	for i := range out.base {
-		out.base[i] = changeCursor{next: Offset(number(math.MaxInt64)), seen: Offset(number(math.MaxInt64)), sum: uint32(number(math.MaxUint32))}
+		out.base[i] = cursor{next: base.Offset(number(math.MaxInt64)), seen: base.Offset(number(math.MaxInt64)), sum: uint32(number(math.MaxUint32))}
 	}
 	if out.lastKey = rest.String(); bad || out.IsZero() || !out.scanning && out.lastKey != "" {
 		return errMalformedPosition

@@ -1,16 +1,17 @@
-package leat
+package table
 
 import (
 	"bytes"
 	"context"
 	"errors"
 
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Earlier versions accepted a key in any partition of a table, so Tx.Delete must look for the key in
+// Earlier versions accepted a key in any partition of a table, so a Delete must look for the key in
 // all of them. Each Delete also scans a page of every partition. Once the scan of a partition ends
 // without finding a misplaced row, Delete skips that partition until the Log is closed.
 
@@ -24,42 +25,47 @@ type placementScan struct {
 	found bool // the partition has a misplaced row
 }
 
-// misplacedCopies returns the partitions other than home that have a row with the key.
-func (t *Table) misplacedCopies(ctx context.Context, home *Partition, key []byte) (numbers []int32, err error) {
-	parts := t.topic.partitions()
+// MisplacedCopies returns the partitions other than home that have a row with the key.
+func (t *Table) MisplacedCopies(ctx context.Context, home *catalog.Partition, key []byte) (numbers []int32, err error) {
+	parts := t.Topic.Partitions()
 	for _, p := range parts {
 		if p == home {
 			continue
 		}
-		scan := p.placement.Load()
+		known, _ := t.placement.Load(p)
+		scan, _ := known.(*placementScan)
 		if scan == nil || !scan.done {
-			next, err := p.scanPlacement(ctx, scan, len(parts))
+			next, err := t.scanPlacement(ctx, p, scan, len(parts))
 			if err != nil {
-				return nil, p.mapError(err)
+				return nil, p.MapError(err)
 			}
-			p.placement.CompareAndSwap(scan, next)
+			if scan == nil {
+				t.placement.LoadOrStore(p, next)
+			} else {
+				t.placement.CompareAndSwap(p, scan, next)
+			}
 			scan = next
 		}
 		if scan.done && !scan.found {
 			continue
 		}
-		_, exists, err := p.entry.At.Row(ctx, key)
+		_, exists, err := p.At.Row(ctx, key)
 		if err != nil {
-			return nil, p.mapError(err)
+			return nil, p.MapError(err)
 		}
 		if exists {
-			numbers = append(numbers, p.entry.Number)
+			numbers = append(numbers, p.Number)
 		}
 	}
 	return numbers, nil
 }
 
 // scanPlacement scans the next page of rows. A nil scan starts at the first row.
-func (p *Partition) scanPlacement(ctx context.Context, scan *placementScan, partitions int) (_ *placementScan, err error) {
-	if _, err := p.entry.At.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) { // opens the partition for the view
+func (t *Table) scanPlacement(ctx context.Context, p *catalog.Partition, scan *placementScan, partitions int) (_ *placementScan, err error) {
+	if _, err := p.At.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) { // opens the partition for the view
 		return nil, err
 	}
-	view, err := p.topic.log.committer.Rows(ctx, true)
+	view, err := t.set.opts.View(ctx, true)
 	if err != nil {
 		return nil, err
 	}
@@ -68,8 +74,8 @@ func (p *Partition) scanPlacement(ctx context.Context, scan *placementScan, part
 	if scan != nil {
 		from = scan.next
 	}
-	at, scanned := recordbatch.Placement{Partition: p.entry.Number, Partitions: int32(partitions)}, 0
-	for row, err := range view.Rows(p.entry.At, store.KeyRange{From: from}) {
+	at, scanned := recordbatch.Placement{Partition: p.Number, Partitions: int32(partitions)}, 0
+	for row, err := range view.Rows(p.At, store.KeyRange{From: from}) {
 		switch {
 		case err != nil:
 			return nil, err
@@ -86,8 +92,8 @@ func (p *Partition) scanPlacement(ctx context.Context, scan *placementScan, part
 // notePlacement records that a read has found a misplaced row. During a rolling upgrade, a leader of
 // an earlier version can still accept one after the scan has ended.
 func (t *Table) notePlacement(number int32, key []byte) {
-	parts := t.topic.partitions()
+	parts := t.Topic.Partitions()
 	if at := (recordbatch.Placement{Partition: number, Partitions: int32(len(parts))}); !at.Holds(key) {
-		parts[number].placement.Store(&placementScan{done: true, found: true})
+		t.placement.Store(parts[number], &placementScan{done: true, found: true})
 	}
 }

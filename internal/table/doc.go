@@ -1,0 +1,9 @@
+// Package table reads tables: compacted topics whose latest record for each key is a row.
+//
+// A Set holds the tables of a Log. A Table looks up a row (Get), iterates over a snapshot of a key range (Scan), and
+// follows a range from a Position (Changes). It also has the rules that transactions share with these reads: which
+// partition holds a key, and whether a row has expired. The store keeps the rows, and package update writes them.
+//
+// Reads return only durable rows, and never an expired one. The caller owns the bytes of every record. A read runs
+// on its caller's goroutine; package watch has the goroutines that serve Changes.
+package table

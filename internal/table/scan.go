@@ -1,0 +1,96 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"sync"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/txbuf"
+)
+
+// Scan iterates over a snapshot of the rows in a key range, whose bounds it retains. An error ends the iteration.
+func (t *Table) Scan(ctx context.Context, keys store.KeyRange) iter.Seq2[produce.Record, error] {
+	return func(yield func(produce.Record, error) bool) {
+		s, err := t.newScan(ctx, keys)
+		if err != nil {
+			yield(produce.Record{}, err)
+			return
+		}
+		s.each(ctx, yield)
+	}
+}
+
+// scan iterates over a snapshot of a table's rows.
+type scan struct {
+	t      *Table
+	view   engine.Rows
+	rows   *txbuf.Rows
+	expiry ExpiryCheck
+}
+
+func (t *Table) newScan(ctx context.Context, keys store.KeyRange) (*scan, error) {
+	gate := t.set.opts.Calls
+	if err := gate.Begin(ctx); err != nil {
+		return nil, err
+	}
+	defer gate.End()
+	parts, err := t.open()
+	if err != nil {
+		return nil, err
+	}
+	check := t.startExpiryCheck()
+	view, err := t.set.opts.View(ctx, true)
+	if err != nil {
+		return nil, t.MapError(err)
+	}
+	for _, p := range parts { // chooses between the replica and the leader before the first row
+		if _, err := view.Newest(p); err != nil {
+			return nil, t.MapError(errors.Join(err, view.Close()))
+		}
+	}
+	return &scan{t: t, view: view, rows: txbuf.NewRows(view, parts, keys), expiry: check}, nil
+}
+
+// each yields the rows and closes the scan.
+func (s *scan) each(ctx context.Context, yield func(produce.Record, error) bool) {
+	end := sync.OnceValue(func() error {
+		s.rows.Close()
+		return s.view.Close()
+	})
+	defer end()
+	for {
+		r, ok, err := s.next(ctx)
+		if err == nil && !ok {
+			err = s.t.MapError(end())
+		}
+		if err != nil {
+			yield(produce.Record{}, err)
+			return
+		}
+		if !ok || !yield(s.t.Record(&r), nil) {
+			return
+		}
+	}
+}
+
+func (s *scan) next(ctx context.Context) (txbuf.Row, bool, error) {
+	if err := s.t.set.opts.Calls.Begin(ctx); err != nil {
+		return txbuf.Row{}, false, err
+	}
+	defer s.t.set.opts.Calls.End()
+	r, ok, err := s.rows.Next()
+	for ok && s.expiry.Expired(s.t, &r.Row) {
+		if err := ctx.Err(); err != nil {
+			return txbuf.Row{}, false, err
+		}
+		r, ok, err = s.rows.Next()
+	}
+	if err == nil {
+		err = s.view.Durable()
+	}
+	return r, ok, s.t.MapError(err)
+}

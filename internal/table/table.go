@@ -1,0 +1,196 @@
+package table
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"log/slog"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/calls"
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/expiry"
+	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/txbuf"
+	"github.com/leatlog/leat/internal/watch"
+)
+
+// Options configures a Set.
+type Options struct {
+	Calls   *calls.Gate
+	Catalog *catalog.Catalog
+	Clock   base.Clock
+	Logger  *slog.Logger
+	Labels  *goroutine.Labels
+	// View is engine.Committer.Rows.
+	View func(ctx context.Context, current bool) (engine.Rows, error)
+	// ReadAt yields, for each partition that has one, the first record at or after the given offset, whether or
+	// not it is committed.
+	ReadAt func(ctx context.Context, offsets map[*catalog.Partition]base.Offset) iter.Seq2[produce.Record, error]
+	// Fetched counts a read of the log that has returned data, and Delivered counts changes.
+	Fetched   func(bytes int)
+	Delivered func(records int)
+}
+
+// Set holds the tables of a Log. It is safe for concurrent use, and needs no closing.
+type Set struct {
+	opts    Options
+	watches *watch.Hub
+}
+
+// NewSet returns the Set of a Log.
+func NewSet(o Options) *Set {
+	return &Set{opts: o, watches: watch.NewHub(watch.Options{Closing: o.Calls.Stopping(), Begin: o.Calls.Begin, End: o.Calls.End,
+		Fetched: o.Fetched, Logger: o.Logger, Labels: o.Labels, BufferBytes: watch.BufferBytes})}
+}
+
+// Metrics describes the iterations of Table.Changes.
+func (s *Set) Metrics() watch.Metrics { return s.watches.Metrics() }
+
+// Of returns the Table of a topic, which is always the same. Its reads fail while the topic is not a table.
+func (s *Set) Of(topic *catalog.Topic) *Table {
+	return catalog.Attached(topic, func() *Table { return &Table{Topic: topic, set: s} })
+}
+
+// Open is like Of, but returns an error unless the topic is a table whose local partitions can be read.
+func (s *Set) Open(ctx context.Context, topic *catalog.Topic) (*Table, error) {
+	if err := s.opts.Calls.Begin(ctx); err != nil {
+		return nil, err
+	}
+	defer s.opts.Calls.End()
+	t := s.Of(topic)
+	if _, err := t.open(); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// Has reports whether t belongs to the set.
+func (s *Set) Has(t *Table) bool { return t.set == s }
+
+// Table is the key-value view of a topic. It is safe for concurrent use.
+type Table struct {
+	Topic *catalog.Topic
+
+	set       *Set
+	placement sync.Map // *catalog.Partition to *placementScan; empty until a row is deleted
+}
+
+// Partitions returns the topic's partitions, or an error if the topic is not a table.
+func (t *Table) Partitions() ([]*catalog.Partition, error) {
+	if err := t.Topic.Err(); err != nil {
+		return nil, err
+	}
+	if !t.Topic.Config().Table {
+		return nil, engine.WithTopic(t.Topic.Name, &engine.ConfigError{Property: topicconfig.TableProperty, Value: "false",
+			Rule: "must be true for a table: set TopicConfig.Table"})
+	}
+	return t.Topic.Partitions(), nil
+}
+
+// open opens the local partitions, so that a later engine.Rows view includes all their rows, and
+// returns all partitions.
+func (t *Table) open() ([]engine.Partition, error) {
+	parts, err := t.Partitions()
+	if err != nil {
+		return nil, err
+	}
+	at := make([]engine.Partition, len(parts))
+	for i, p := range parts {
+		if _, err := p.Local(); err != nil && !errors.Is(err, engine.ErrNoReplica) {
+			return nil, err
+		}
+		at[i] = p.At
+	}
+	return at, nil
+}
+
+// PartitionOf returns the partition that holds the row for key.
+func (t *Table) PartitionOf(key []byte) (*catalog.Partition, error) {
+	if key == nil {
+		return nil, &produce.InvalidRecordError{Topic: t.Topic.Name, Rule: "row key must not be nil (it may be empty)"}
+	}
+	parts, err := t.Partitions()
+	if err != nil {
+		return nil, err
+	}
+	return parts[recordbatch.KeyPartition(key, int32(len(parts)))], nil
+}
+
+// Record converts a row that a read has found. The record shares the row's bytes.
+func (t *Table) Record(r *txbuf.Row) produce.Record {
+	t.notePlacement(r.Partition, r.Key)
+	return produce.Record{Topic: t.Topic.Name, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time(), Key: r.Key, Value: r.Value, Headers: r.Headers}
+}
+
+// MapError translates the error of a read of several partitions.
+func (t *Table) MapError(err error) error {
+	if errors.Is(err, store.ErrPartitionDropped) {
+		err = engine.ErrTopicDeleted
+	}
+	return t.Topic.MapError(err)
+}
+
+// Get returns the row for key, or false if there is none.
+func (t *Table) Get(ctx context.Context, key []byte) (r produce.Record, ok bool, err error) {
+	if err := t.set.opts.Calls.Begin(ctx); err != nil {
+		return r, false, err
+	}
+	defer t.set.opts.Calls.End()
+	p, err := t.PartitionOf(key)
+	if err != nil {
+		return r, false, err
+	}
+	check := t.startExpiryCheck()
+	row, ok, err := p.At.Row(ctx, key)
+	if err != nil || !ok || check.Expired(t, &row) {
+		return r, false, p.MapError(err)
+	}
+	return t.Record(&txbuf.Row{Partition: p.Number, Row: row}), true, nil
+}
+
+// TTL returns the table's default TTL, which is 0 if its rows never expire.
+func (t *Table) TTL() expiry.TTL { return expiry.TTL(t.Topic.Config().RowTTL) }
+
+// ExpiryCheck checks the rows of one read operation against a single time, so that the operation
+// sees a snapshot. The zero value takes that time when it is first needed.
+type ExpiryCheck struct{ Now time.Time }
+
+// Start takes the time, unless c has one. Call it before taking the snapshot: at a later time, a row
+// that has been renewed since the snapshot would count as expired.
+func (c *ExpiryCheck) Start(clock base.Clock) {
+	if c.Now.IsZero() {
+		c.Now = clock.Now()
+	}
+}
+
+// Expired reports whether a row of t has expired.
+func (c *ExpiryCheck) Expired(t *Table, r *store.Row) bool {
+	ttl := t.TTL()
+	if ttl == 0 {
+		return false
+	}
+	c.Start(t.set.opts.Clock)
+	return ttl.Expired(r, c.Now.UnixMilli())
+}
+
+// startExpiryCheck returns the check for a read of this table alone.
+func (t *Table) startExpiryCheck() (c ExpiryCheck) {
+	if t.TTL() != 0 {
+		c.Start(t.set.opts.Clock)
+	}
+	return c
+}
+
+// ExpiresAt returns the header that makes a row expire at a time in Unix milliseconds.
+func ExpiresAt(ms int64) recordbatch.RecordHeader {
+	return recordbatch.RecordHeader{Key: expiry.Header, Value: strconv.AppendInt(nil, ms, 10)}
+}

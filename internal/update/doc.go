@@ -1,0 +1,14 @@
+// Package update runs the transactions of a Log, with optimistic concurrency control.
+//
+// A Runner calls a function with a Tx (tx.go), which keeps its writes and its read set in a txbuf.Buffer. Each run
+// of the function is an attempt (call.go). The engine commits the attempt atomically if nothing that it read has
+// changed (commit.go); otherwise there is a conflict, and the function runs again.
+//
+// After a conflict, a call waits for a turn for its rows (contention.go). Calls that wait for the same rows form a
+// commit group, which shares one turn and one commit (group.go). Turns only make conflicts rare: validation alone
+// makes transactions serializable.
+//
+// A function always runs on its caller's goroutine. Each commit group has one goroutine, which counts as a call of
+// the Log. Errors of this package reach the function, and may come back from it, so all are converted with
+// Options.Public where they arise. The function's own error is never converted.
+package update
