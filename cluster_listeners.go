@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/kafka"
 )
 
@@ -83,34 +82,4 @@ func hostOf(addr string) (host string, ok bool) {
 	host, port, err := net.SplitHostPort(addr)
 	n, portErr := strconv.ParseUint(port, 10, 16)
 	return host, err == nil && portErr == nil && n != 0
-}
-
-// clusterListeners converts c.Listeners. Names are in lower case from here on.
-func (c *ClusterConfig) clusterListeners() (all []cluster.Listener) {
-	for _, l := range c.Listeners {
-		all = append(all, cluster.Listener{Name: strings.ToLower(l.Name), Addr: l.Addr, Listen: cmp.Or(l.Listen, l.Addr)})
-	}
-	return all
-}
-
-// listenerOptions returns the options of one of c.Listeners or, for the name "", of the listener at
-// ClientAddr.
-func (c *ClusterConfig) listenerOptions(name string) (opts []KafkaOption, err error) {
-	if c.Insecure {
-		opts = append(opts, WithKafkaInsecure())
-	}
-	for _, l := range c.Listeners {
-		if strings.EqualFold(l.Name, name) {
-			return append(opts, l.Kafka...), nil
-		}
-	}
-	opts = append(opts, WithKafkaAdvertised(c.ClientAddr))
-	if c.TLS != nil {
-		cfg, err := cluster.ListenerTLS(c.TLS)
-		if err != nil {
-			return nil, fmt.Errorf("leat: Config.Cluster.TLS: %w", err)
-		}
-		opts = append(opts, WithKafkaTLS(cfg))
-	}
-	return append(opts, c.Kafka...), nil
 }

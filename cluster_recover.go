@@ -3,12 +3,7 @@ package leat
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
 	"time"
-
-	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster/recovery"
 )
 
 // RecoverConfig configures [Recover].
@@ -73,46 +68,5 @@ func Recover(ctx context.Context, cfg Config, what RecoverConfig) (Recovery, err
 		return Recovery{}, err
 	}
 	cfg = cfg.withDefaults()
-	asked := recovery.Config{Dir: cfg.Dir, Lost: what.Lost, Execute: what.Execute,
-		FS: cfg.fs, RaftFS: cfg.Machine.RaftFS, Network: cfg.Machine.Network, Clock: cfg.Clock, Logger: cfg.Logger}
-	for i, report := range what.Others {
-		other, err := recovery.ParseRemains(report)
-		if err != nil {
-			return Recovery{}, &ConfigError{Property: fmt.Sprintf("RecoverConfig.Others[%d]", i), Value: fmt.Sprintf("%.20q", report), Rule: "must be a Recovery.Report: " + err.Error()}
-		}
-		asked.Others = append(asked.Others, other)
-	}
-	found, err := recovery.Recover(ctx, asked)
-	if err != nil {
-		return Recovery{}, public(fmt.Errorf("leat: %w", err))
-	}
-	return recoveryOf(found)
-}
-
-func recoveryOf(found *recovery.Report) (r Recovery, err error) {
-	names := func(partitions []recovery.RemainingPartition) (all []TopicPartition) {
-		for _, p := range partitions {
-			all = append(all, TopicPartition{Topic: p.Topic, Partition: p.Partition})
-		}
-		return all
-	}
-	numbers := func(nodes []base.NodeID) (all []uint64) {
-		for _, n := range nodes {
-			all = append(all, uint64(n))
-		}
-		return all
-	}
-	r = Recovery{Node: uint64(found.Node), Gone: names(found.Gone), Anew: names(found.Anew), Several: names(found.Several),
-		Left: numbers(found.Left), First: uint64(found.First), Next: numbers(found.Next), Copy: found.Copy}
-	for _, s := range found.Shards {
-		for _, p := range s.Partitions {
-			has := RemainingPartition{TopicPartition: TopicPartition{Topic: p.Topic, Partition: p.Partition}, Records: p.Records}
-			if p.NewestMs != -1 {
-				has.Newest = time.UnixMilli(p.NewestMs)
-			}
-			r.Partitions = append(r.Partitions, has)
-		}
-	}
-	r.Report, err = json.Marshal(found)
-	return r, err
+	return recoverNode(ctx, cfg, what)
 }

@@ -131,6 +131,9 @@ func IsRetriable(err error) bool {
 // ErrNoQuorum is exported by the root package under the same name.
 var ErrNoQuorum = errors.New("leat: no quorum")
 
+// ErrAuthenticationRequired is exported by the root package under the same name.
+var ErrAuthenticationRequired = errors.New("leat: the cluster requires clients to authenticate")
+
 // ErrNotReady is matched by the error of a node that is starting or catching up.
 var ErrNotReady = errors.New("leat: not ready")
 

@@ -22,7 +22,7 @@ var layers = [][]string{
 	{"internal/cluster/recovery"},
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
 	{"internal/txbuf"},
-	{"internal/catalog"},
+	{"internal/catalog", "internal/clientauth"},
 	{"internal/consume", "internal/coordinator/coordhost", "internal/maintenance", "internal/test/enginetest"},
 	{"internal/table"},
 	{"internal/update"},

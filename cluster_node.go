@@ -1,0 +1,196 @@
+package leat
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clientauth"
+	"github.com/leatlog/leat/internal/cluster"
+	"github.com/leatlog/leat/internal/cluster/recovery"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/standalone"
+	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/replication"
+)
+
+// openNode opens the cluster engine, and starts serving its client listeners.
+func (l *Log) openNode(ctx context.Context, m engine.Machine) (err error) {
+	cfg := l.cfg.clusterConfig()
+	if cfg.Held, err = standalone.Holdings(host{l}, l.store); err != nil {
+		return fmt.Errorf("leat: %s: %w", l.cfg.Dir, err)
+	}
+	n, err := cluster.Open(ctx, host{l}, m, cfg)
+	if err != nil {
+		return err
+	}
+	l.setEngine(n)
+	if f := l.cfg.Machine.Opened; f != nil {
+		f(n)
+	}
+	if err := l.initListener(ctx, n, ""); err != nil {
+		return errors.Join(err, n.Close())
+	}
+	for _, listener := range cfg.Listeners {
+		if err := l.initListener(ctx, n, listener.Name); err != nil {
+			return errors.Join(fmt.Errorf("listener %q: %w", listener.Name, err), n.Close())
+		}
+	}
+	return n.ServeClients()
+}
+
+// initListener prepares a client listener; "" is the one at ClientAddr. It stores the initial admin
+// user and declares the listener's authentication to the cluster.
+func (l *Log) initListener(ctx context.Context, n *cluster.Node, name string) error {
+	opts, err := l.cfg.Cluster.listenerOptions(name)
+	if err != nil {
+		return err
+	}
+	o := kafkaOptions(kafka.Options{}, opts)
+	if o.Access != nil && o.NoAuthentication {
+		return &ConfigError{Property: "Cluster.Kafka", Value: "WithKafkaNoAuthentication", Rule: "must not be combined with WithKafkaAccess"}
+	}
+	if o.Access != nil && l.accessCache.Secret() == "" {
+		if err := n.AwaitFounders(ctx); err != nil {
+			return err
+		}
+	}
+	if err := l.ensureAdmin(ctx, &o); err != nil {
+		return err
+	}
+	auth, err := l.listenerAuthentication(n, name, o)
+	if err != nil {
+		return err
+	}
+	if name == "" {
+		l.inheritsAuthentication = auth.Inherits
+	}
+	return auth.Declare(ctx, l.cfg.Cluster.kafkaOptions().NoAuthentication)
+}
+
+func (l *Log) listenerAuthentication(n *cluster.Node, name string, o kafka.Options) (*clientauth.Listener, error) {
+	return clientauth.NewListener(clientauth.Options{Name: name, Kafka: o, Declarations: n, Changed: n.ConfigsChanged, Logger: l.cfg.Logger})
+}
+
+// ServeKafka implements engine.Host. Only a cluster node calls it.
+func (h host) ServeKafka(ctx context.Context, name string, ln net.Listener) error {
+	opts, err := h.l.cfg.Cluster.listenerOptions(name)
+	if err != nil {
+		return errors.Join(err, ln.Close())
+	}
+	auth, err := h.l.listenerAuthentication(h.l.engine.(*cluster.Node), name, kafkaOptions(kafka.Options{}, opts))
+	if err != nil {
+		return errors.Join(err, ln.Close())
+	}
+	return auth.Serve(ctx, ln, func(ctx context.Context, ln net.Listener, inherited *access.Policy) error {
+		return h.l.serveKafka(ctx, ln, name, inherited, opts)
+	})
+}
+
+// growTo returns the target replication factor for data taken over from a standalone Log. A single
+// seed does not limit it, since more nodes are expected to join.
+func (c *ClusterConfig) growTo(given int) int {
+	if given == 0 && len(c.Seeds) == 1 {
+		return defaultReplicationFactor
+	}
+	return c.ReplicationFactor
+}
+
+// clusterConfig converts a validated config to a cluster.Config.
+func (c *Config) clusterConfig() cluster.Config {
+	n := c.Cluster.withDefaults()
+	fs := c.Machine.RaftFS
+	if fs == nil && c.fs != nil {
+		fs = replication.NewMemFS()
+	}
+	return cluster.Config{NodeID: n.NodeID, RenewNodeID: n.RenewNodeID, ClusterID: n.ClusterID, RaftAddr: n.RaftAddr, ClientAddr: n.ClientAddr,
+		RaftListen: n.RaftListen, ClientListen: n.ClientListen, Listeners: n.clusterListeners(),
+		Seeds: n.Seeds, Join: n.Join, MovedFrom: n.MovedFrom, Rack: n.Rack, TLS: n.TLS, Insecure: n.Insecure,
+		ReplicationFactor: n.ReplicationFactor, ShardsPerFactor: n.ShardsPerFactor, HeartbeatInterval: n.HeartbeatInterval,
+		SessionTimeout: n.SessionTimeout, CloseTimeout: n.CloseTimeout, SnapshotBytesPerSecond: n.SnapshotBytesPerSecond,
+		ReplaceAfter: n.ReplaceAfter, DisableBalancing: n.DisableBalancing, GrowTo: n.growTo(c.Cluster.ReplicationFactor),
+		Network: c.Machine.Network, RaftFS: fs, RaftLogEntries: c.Machine.RaftLogEntries, Numbers: c.Machine.Numbers}
+}
+
+// clusterListeners converts c.Listeners. Names are in lower case from here on.
+func (c *ClusterConfig) clusterListeners() (all []cluster.Listener) {
+	for _, l := range c.Listeners {
+		all = append(all, cluster.Listener{Name: strings.ToLower(l.Name), Addr: l.Addr, Listen: cmp.Or(l.Listen, l.Addr)})
+	}
+	return all
+}
+
+// listenerOptions returns the options of one of c.Listeners or, for the name "", of the listener at
+// ClientAddr.
+func (c *ClusterConfig) listenerOptions(name string) (opts []KafkaOption, err error) {
+	if c.Insecure {
+		opts = append(opts, WithKafkaInsecure())
+	}
+	for _, l := range c.Listeners {
+		if strings.EqualFold(l.Name, name) {
+			return append(opts, l.Kafka...), nil
+		}
+	}
+	opts = append(opts, WithKafkaAdvertised(c.ClientAddr))
+	if c.TLS != nil {
+		cfg, err := cluster.ListenerTLS(c.TLS)
+		if err != nil {
+			return nil, fmt.Errorf("leat: Config.Cluster.TLS: %w", err)
+		}
+		opts = append(opts, WithKafkaTLS(cfg))
+	}
+	return append(opts, c.Kafka...), nil
+}
+
+// recoverNode implements Recover. cfg is validated and has its defaults.
+func recoverNode(ctx context.Context, cfg Config, what RecoverConfig) (Recovery, error) {
+	asked := recovery.Config{Dir: cfg.Dir, Lost: what.Lost, Execute: what.Execute,
+		FS: cfg.fs, RaftFS: cfg.Machine.RaftFS, Network: cfg.Machine.Network, Clock: cfg.Clock, Logger: cfg.Logger}
+	for i, report := range what.Others {
+		other, err := recovery.ParseRemains(report)
+		if err != nil {
+			return Recovery{}, &ConfigError{Property: fmt.Sprintf("RecoverConfig.Others[%d]", i), Value: fmt.Sprintf("%.20q", report), Rule: "must be a Recovery.Report: " + err.Error()}
+		}
+		asked.Others = append(asked.Others, other)
+	}
+	found, err := recovery.Recover(ctx, asked)
+	if err != nil {
+		return Recovery{}, public(fmt.Errorf("leat: %w", err))
+	}
+	return recoveryOf(found)
+}
+
+func recoveryOf(found *recovery.Report) (r Recovery, err error) {
+	names := func(partitions []recovery.RemainingPartition) (all []TopicPartition) {
+		for _, p := range partitions {
+			all = append(all, TopicPartition{Topic: p.Topic, Partition: p.Partition})
+		}
+		return all
+	}
+	numbers := func(nodes []base.NodeID) (all []uint64) {
+		for _, n := range nodes {
+			all = append(all, uint64(n))
+		}
+		return all
+	}
+	r = Recovery{Node: uint64(found.Node), Gone: names(found.Gone), Anew: names(found.Anew), Several: names(found.Several),
+		Left: numbers(found.Left), First: uint64(found.First), Next: numbers(found.Next), Copy: found.Copy}
+	for _, s := range found.Shards {
+		for _, p := range s.Partitions {
+			has := RemainingPartition{TopicPartition: TopicPartition{Topic: p.Topic, Partition: p.Partition}, Records: p.Records}
+			if p.NewestMs != -1 {
+				has.Newest = time.UnixMilli(p.NewestMs)
+			}
+			r.Partitions = append(r.Partitions, has)
+		}
+	}
+	r.Report, err = json.Marshal(found)
+	return r, err
+}
