@@ -107,7 +107,7 @@ func (c *ClusterConfig) growTo(given int) int {
 func (c *Config) clusterConfig() cluster.Config {
 	n := c.Cluster.withDefaults()
 	fs := c.Machine.RaftFS
-	if fs == nil && c.fs != nil {
+	if fs == nil && c.Machine.FS != nil {
 		fs = replication.NewMemFS()
 	}
 	return cluster.Config{NodeID: n.NodeID, RenewNodeID: n.RenewNodeID, ClusterID: n.ClusterID, RaftAddr: n.RaftAddr, ClientAddr: n.ClientAddr,
@@ -152,7 +152,7 @@ func (c *ClusterConfig) listenerOptions(name string) (opts []KafkaOption, err er
 // recoverNode implements Recover. cfg is validated and has its defaults.
 func recoverNode(ctx context.Context, cfg Config, what RecoverConfig) (Recovery, error) {
 	asked := recovery.Config{Dir: cfg.Dir, Lost: what.Lost, Execute: what.Execute,
-		FS: cfg.fs, RaftFS: cfg.Machine.RaftFS, Network: cfg.Machine.Network, Clock: cfg.Clock, Logger: cfg.Logger}
+		FS: cfg.Machine.FS, RaftFS: cfg.Machine.RaftFS, Network: cfg.Machine.Network, Clock: cfg.Clock, Logger: cfg.Logger}
 	for i, report := range what.Others {
 		other, err := recovery.ParseRemains(report)
 		if err != nil {

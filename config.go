@@ -110,8 +110,6 @@ type Config struct {
 	// Machine lets package leattest substitute the disk and the network. Applications leave it
 	// zero.
 	Machine seam.Machine
-
-	fs store.FS // nil: chosen by InMemory
 }
 
 const (
@@ -135,13 +133,10 @@ func (c Config) withDefaults() Config {
 	c.CompactionInterval = cmp.Or(c.CompactionInterval, defaultCompactionInterval)
 	c.CompactionBytesPerSecond = cmp.Or(c.CompactionBytesPerSecond, defaultCompactionRate)
 	c.Groups = c.Groups.withDefaults()
-	if c.fs == nil {
-		c.fs = c.Machine.FS
+	if c.Machine.FS == nil && c.InMemory {
+		c.Machine.FS = store.NewMemFS()
 	}
-	if c.fs == nil && c.InMemory {
-		c.fs = store.NewMemFS()
-	}
-	if c.Dir == "" && c.fs != nil {
+	if c.Dir == "" && c.Machine.FS != nil {
 		c.Dir = "leat"
 	}
 	return c
@@ -165,7 +160,7 @@ func (c Config) validate() error {
 	}
 	number := func(n int64) string { return strconv.FormatInt(n, 10) }
 	switch {
-	case c.Dir == "" && c.fs == nil && c.Machine.FS == nil && !c.InMemory:
+	case c.Dir == "" && c.Machine.FS == nil && !c.InMemory:
 		return bad("Dir", "", "must name a directory, or InMemory must be set")
 	case c.Dir != "" && c.InMemory:
 		return bad("Dir", c.Dir, "must be empty when InMemory is set")
