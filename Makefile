@@ -7,7 +7,7 @@ STATICCHECK := go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 # each runs a command ($2) in each of some directories ($1).
 each = @for d in $1; do echo "cd $$d && $2"; (cd $$d && $2) || exit 1; done
 
-.PHONY: test check gofmt tidy vet lint race adapters quickstart two-clients soak examples modules fuzz \
+.PHONY: test check gofmt tidy vet lint race adapters quickstart nocluster two-clients soak examples modules fuzz \
 	test-clients test-upgrade check-dashboard check-console check-deploy torture years torture-netns \
 	torture-power torture-stopped scale stored bench results api
 
@@ -40,6 +40,9 @@ adapters:
 
 quickstart:
 	go run ./examples/quickstart
+
+nocluster:
+	go test -count=1 -tags leat_nocluster ./internal/test/nocluster
 
 GATE_SCENARIOS := create,none,zstd,idempotent,from-start,group-classic,group-consumer,commit-resume,share,admin,transactions
 two-clients:

@@ -1,3 +1,7 @@
+//go:build !leat_nocluster
+
+// This is the only file of the package that depends on dragonboat. cluster_none.go replaces it.
+
 package leat
 
 import (
@@ -20,6 +24,12 @@ import (
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/replication"
 )
+
+// The two limits must be equal, or this does not compile.
+var _ [engine.ClusterBatchBytesMax]struct{} = [cluster.MaxBatchBytes]struct{}{}
+
+// checkClusterSupport returns an error if this build cannot run a cluster node.
+func checkClusterSupport() error { return nil }
 
 // openNode opens the cluster engine, and starts serving its client listeners.
 func (l *Log) openNode(ctx context.Context, m engine.Machine) (err error) {
@@ -106,17 +116,32 @@ func (c *ClusterConfig) growTo(given int) int {
 // clusterConfig converts a validated config to a cluster.Config.
 func (c *Config) clusterConfig() cluster.Config {
 	n := c.Cluster.withDefaults()
-	fs := c.Machine.RaftFS
-	if fs == nil && c.Machine.FS != nil {
-		fs = replication.NewMemFS()
-	}
 	return cluster.Config{NodeID: n.NodeID, RenewNodeID: n.RenewNodeID, ClusterID: n.ClusterID, RaftAddr: n.RaftAddr, ClientAddr: n.ClientAddr,
 		RaftListen: n.RaftListen, ClientListen: n.ClientListen, Listeners: n.clusterListeners(),
 		Seeds: n.Seeds, Join: n.Join, MovedFrom: n.MovedFrom, Rack: n.Rack, TLS: n.TLS, Insecure: n.Insecure,
 		ReplicationFactor: n.ReplicationFactor, ShardsPerFactor: n.ShardsPerFactor, HeartbeatInterval: n.HeartbeatInterval,
 		SessionTimeout: n.SessionTimeout, CloseTimeout: n.CloseTimeout, SnapshotBytesPerSecond: n.SnapshotBytesPerSecond,
 		ReplaceAfter: n.ReplaceAfter, DisableBalancing: n.DisableBalancing, GrowTo: n.growTo(c.Cluster.ReplicationFactor),
-		Network: c.Machine.Network, RaftFS: fs, RaftLogEntries: c.Machine.RaftLogEntries, Numbers: c.Machine.Numbers}
+		Network: c.Machine.Network, RaftFS: c.raftFS(), RaftLogEntries: c.Machine.RaftLogEntries, Numbers: c.Machine.Numbers}
+}
+
+// raftFS returns the file system for dragonboat's files; nil is the operating system's.
+func (c *Config) raftFS() *replication.FS {
+	switch fs, _ := c.Machine.RaftFS.(*replication.FS); {
+	case fs != nil:
+		return fs
+	case c.InMemory:
+		return replication.NewMemFS()
+	case c.Machine.FS != nil:
+		return replication.NewFS(c.Machine.FS)
+	}
+	return nil
+}
+
+// checkNodeCertificate checks that the node's certificate is valid for its addresses.
+func (c *Config) checkNodeCertificate() error {
+	n := c.clusterConfig()
+	return public(n.CheckCertificate())
 }
 
 // clusterListeners converts c.Listeners. Names are in lower case from here on.
@@ -152,7 +177,7 @@ func (c *ClusterConfig) listenerOptions(name string) (opts []KafkaOption, err er
 // recoverNode implements Recover. cfg is validated and has its defaults.
 func recoverNode(ctx context.Context, cfg Config, what RecoverConfig) (Recovery, error) {
 	asked := recovery.Config{Dir: cfg.Dir, Lost: what.Lost, Execute: what.Execute,
-		FS: cfg.Machine.FS, RaftFS: cfg.Machine.RaftFS, Network: cfg.Machine.Network, Clock: cfg.Clock, Logger: cfg.Logger}
+		FS: cfg.Machine.FS, RaftFS: cfg.raftFS(), Network: cfg.Machine.Network, Clock: cfg.Clock, Logger: cfg.Logger}
 	for i, report := range what.Others {
 		other, err := recovery.ParseRemains(report)
 		if err != nil {

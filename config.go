@@ -105,6 +105,9 @@ type Config struct {
 	Groups GroupsConfig
 
 	// Cluster makes the Log a cluster node. If nil, the Log is standalone.
+	//
+	// The build tag leat_nocluster leaves out clustering and its Raft library, dragonboat, which
+	// does not compile with Pebble v1. In such a program, Cluster must be nil.
 	Cluster *ClusterConfig
 
 	// Machine lets package leattest substitute the disk and the network. Applications leave it
@@ -149,8 +152,7 @@ func (c Config) Validate() error {
 	if err := c.validate(); err != nil || c.Cluster == nil {
 		return err
 	}
-	n := c.clusterConfig()
-	return public(n.CheckCertificate())
+	return c.checkNodeCertificate()
 }
 
 // validate returns a *ConfigError for the first invalid field.
@@ -183,7 +185,7 @@ func (c Config) validate() error {
 		return err
 	}
 	if c.Cluster != nil {
-		if err := c.Cluster.validate(); err != nil {
+		if err := cmp.Or(checkClusterSupport(), c.Cluster.validate()); err != nil {
 			return err
 		}
 	} else if n := c.TopicDefaults.ReplicationFactor; n > 1 {

@@ -145,7 +145,7 @@ func (i *diskCluster) appliedEqual(s leat.ShardInfo) bool {
 // recover runs recovery.Recover on a stopped node's directory.
 func (i *diskCluster) recover(id int, lost []uint64, execute bool, others ...*recovery.Report) (*recovery.Report, error) {
 	m := i.config(id).Machine
-	cfg := recovery.Config{Dir: diskClusterDir, Lost: lost, Execute: execute, FS: m.FS, RaftFS: m.RaftFS, Network: m.Network}
+	cfg := recovery.Config{Dir: diskClusterDir, Lost: lost, Execute: execute, FS: m.FS, RaftFS: replication.NewFS(m.FS), Network: m.Network}
 	for _, o := range others {
 		cfg.Others = append(cfg.Others, o.Remains)
 	}

@@ -27,6 +27,10 @@ type Members interface {
 	LeadersChanged() <-chan struct{}
 }
 
+// ClusterBatchBytesMax is the largest record batch that a cluster stores: a frame of the Raft
+// transport, less room for headers.
+const ClusterBatchBytesMax = 16<<20 - 4<<10
+
 // View is one node's view of the cluster.
 type View struct {
 	Self      base.NodeID

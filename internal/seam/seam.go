@@ -4,13 +4,14 @@
 package seam
 
 import (
+	"context"
 	"crypto/sha256"
+	"net"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
-	"github.com/leatlog/leat/replication"
 )
 
 // Machine is the environment of a Log. Zero values select the operating system's.
@@ -23,10 +24,11 @@ type Machine struct {
 	ScrubDelay time.Duration
 	// CompactionLaneBytes is passed to maintenance.Options.
 	CompactionLaneBytes [2]int64
-	// RaftFS is the file system for a cluster node's Raft files outside the store.
-	RaftFS *replication.FS
+	// RaftFS is the file system for a cluster node's Raft files outside the store. It is a
+	// *replication.FS, or nil to keep them on FS.
+	RaftFS RaftFS
 	// Network connects the cluster's nodes, at both their Raft and client addresses.
-	Network replication.Network
+	Network Network
 	// RaftLogEntries is the number of entries between Raft log compactions, and the number
 	// retained, so a log has at most twice as many. 0 selects package replication's default.
 	RaftLogEntries int
@@ -37,6 +39,19 @@ type Machine struct {
 	StoreOpened func(*store.Store)
 	// Opened is called for each cluster node that is opened.
 	Opened func(Node)
+}
+
+// RaftFS stands for *replication.FS. This package cannot import replication, which the build tag
+// leat_nocluster leaves out.
+type RaftFS interface {
+	Crash(with func())
+	Restart()
+}
+
+// Network has the methods of replication.Network.
+type Network interface {
+	Listen(addr string) (net.Listener, error)
+	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // Node is the test interface of a *cluster.Node.

@@ -31,7 +31,7 @@ var layers = [][]string{
 	{"cmd/leat/internal/...", "internal/test/clocktest", "internal/test/e2e/fixture"},
 	{"cmd/...", "examples/...", "internal/test/scale"},
 	// Packages that contain only tests.
-	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/tablerecipes", "internal/test/e2e/...", "internal/test/unattended", "docs/dashboard", "deploy"},
+	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/nocluster", "internal/test/tablerecipes", "internal/test/e2e/...", "internal/test/unattended", "docs/dashboard", "deploy"},
 }
 
 // public lists the packages intended for users. Examples may import no other package of the module.
@@ -55,7 +55,7 @@ var owners = []struct {
 	{
 		dependency: "github.com/prometheus/client_golang",
 		from:       []string{"leatprom", "cmd/leat"},
-		inTests:    []string{"docs/dashboard"},
+		inTests:    []string{"docs/dashboard", "internal/test/nocluster"},
 	},
 }
 

@@ -1,0 +1,29 @@
+//go:build leat_nocluster
+
+package leat
+
+import (
+	"context"
+	"errors"
+	"net"
+
+	"github.com/leatlog/leat/internal/engine"
+)
+
+const noClusterSupport = "this program was built with the tag leat_nocluster, which leaves out clustering"
+
+// checkClusterSupport rejects Config.Cluster before Open touches the directory.
+func checkClusterSupport() error {
+	return &ConfigError{Property: "Cluster", Value: "set", Rule: "must be nil: " + noClusterSupport}
+}
+
+func (*Log) openNode(context.Context, engine.Machine) error { return checkClusterSupport() }
+func (*Config) checkNodeCertificate() error                 { return checkClusterSupport() }
+
+func (host) ServeKafka(_ context.Context, _ string, ln net.Listener) error {
+	return errors.Join(checkClusterSupport(), ln.Close())
+}
+
+func recoverNode(context.Context, Config, RecoverConfig) (Recovery, error) {
+	return Recovery{}, errors.New("leat: cannot recover a cluster: " + noClusterSupport)
+}
