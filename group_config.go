@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/consume"
 	"github.com/leatlog/leat/internal/coordinator/assignor"
+	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/kafka"
 )
@@ -158,7 +159,7 @@ func (t groupTimers) check(c *GroupsConfig, set map[string]string) error {
 
 // groupSettings returns the values set for a consumer group through the Kafka admin API; 0 means not set.
 func (l *Log) groupSettings(group string) (session, heartbeat time.Duration) {
-	return consumerTimers.parse(l.configs.Configured(groupResource(group)))
+	return consumerTimers.parse(l.configs.Configured(groupconfig.Resource(group)))
 }
 
 // groupConfigEntries describes the config of a group whose explicit settings are set.

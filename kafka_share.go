@@ -4,7 +4,9 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/queueconfig"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/kafka"
 )
@@ -17,8 +19,8 @@ func (b *kafkaBackend) ShareConfig(group string) (c share.Config, renewable bool
 	if err := public(catalog.ValidateGroupID(group)); err != nil {
 		return c, false, err
 	}
-	c, _ = b.log.shareConfig(group)
-	renew := b.log.configs.Configured(groupResource(group))[properties.ShareRenew]
+	c, _ = queueconfig.ForShare(b.log.configs, group)
+	renew := b.log.configs.Configured(groupconfig.Resource(group))[properties.ShareRenew]
 	return c, properties.Group(properties.ShareRenew).Normal(renew) != "false", nil
 }
 

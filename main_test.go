@@ -41,14 +41,6 @@ func topicOf(t testing.TB, l *Log, name string) *Topic {
 	return topic
 }
 
-// topicPartition returns an existing partition.
-func topicPartition(t testing.TB, l *Log, topic string, number int32) *Partition {
-	t.Helper()
-	p, err := topicOf(t, l, topic).Partition(number)
-	require.NoError(t, err)
-	return p
-}
-
 func mustTopic(t testing.TB, l *Log, name string, cfg TopicConfig) *Topic {
 	t.Helper()
 	topic, err := l.CreateTopic(t.Context(), name, cfg)
@@ -160,10 +152,5 @@ func numbers(n int) []string {
 	slices.Sort(out)
 	return out
 }
-
-const (
-	smallVolumeBytes = 24 << 20
-	volumeDir        = "/volume/leat"
-)
 
 func TestMain(m *testing.M) { testenv.Main(m) }

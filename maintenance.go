@@ -104,7 +104,7 @@ func (l *Log) newMaintenance(e engine.Engine) *maintenance.Manager {
 		CompactionLaneBytes:      cfg.Machine.CompactionLaneBytes,
 		Scrub:                    store.ScrubOptions{BytesPerSecond: cfg.ScrubBytesPerSecond, Delay: cfg.Machine.ScrubDelay},
 		ShareGroups:              e.ShareGroups,
-		Queues:                   retainedQueues{l},
+		Queues:                   l.queueMaintainer,
 		DeleteExpired:            l.updates.DeleteExpired,
 		OnRemoved:                l.recordsRemoved,
 		OnCompacted:              l.compacted,

@@ -9,11 +9,14 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/deadletter"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/queueconfig"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/worker"
 )
 
 // failingRecord is the last record of a partition that has failed.
@@ -42,9 +45,9 @@ func (p *processing) applyFailurePolicy(ctx context.Context, h heldRecord, faile
 	}
 	failure := p.tx.State().Failure
 	both := errors.Join(err, failure) // the function may not have wrapped the error of a Tx method
-	permanent := isPermanent(both)
+	permanent := worker.IsPermanent(both)
 	if errors.Is(both, ErrClosed) && p.log.calls.Stopping().Err() == nil { // from a closed Producer or another Log
-		permanent = isPermanent(failure)
+		permanent = worker.IsPermanent(failure)
 	}
 	if own == nil || !policy.enabled() || permanent || errors.Is(both, store.ErrRowChanged) {
 		if err = p.log.updates.UnlessChanged(ctx, p.do, failed, err); errors.Is(err, store.ErrRowChanged) {
@@ -85,13 +88,13 @@ func isInvalidWrite(err error) bool {
 
 // countAttempt retries a record, dead-letters it, or returns its error.
 func (p *processing) countAttempt(ctx context.Context, h heldRecord, failure *ProcessError) error {
-	policy, f, outcome := &p.member.cfg.failures, p.failingRecord(h), ackOf(failure.Err)
+	policy, f, outcome := &p.member.cfg.failures, p.failingRecord(h), worker.AckOf(failure.Err)
 	if outcome.Type == queue.Return {
 		return p.postpone(h, outcome.DelayMillis)
 	}
 	if panicked, ok := failure.Err.(*goroutine.PanicError); ok {
 		p.log.callbackPanicked("Process", panicked.Value, panicked.Stack)
-		outcome = ackOf(panicOutcome(panicked.Value))
+		outcome = worker.AckOf(worker.PanicOutcome(panicked.Value))
 	}
 	p.log.groups.failedAttempts.Add(1)
 	if f.attempts++; f.attempts < policy.MaxAttempts && outcome.Type != queue.Reject {
@@ -116,10 +119,10 @@ func (p *processing) deadLetter(ctx context.Context, h heldRecord, d *queue.Deli
 	topic, group := p.member.cfg.failures.deadLetterTopic, p.member.group
 	add := func(withCopy bool) error {
 		p.reset()
-		letter := deadLetter(topic, group, h.Record, d, withCopy)
-		return public(p.do.Add(ctx, (*produce.Record)(&letter)))
+		letter := deadletter.New(topic, group, produce.Record(h.Record), d, withCopy)
+		return public(p.do.Add(ctx, &letter))
 	}
-	err := p.log.ensureDeadLetterTopic(ctx, group, topic)
+	err := p.log.deadLetters.EnsureTopic(ctx, group, topic)
 	whole := true
 	if err == nil {
 		if err = add(true); isTooLarge(err) {
@@ -137,7 +140,7 @@ func (p *processing) deadLetter(ctx context.Context, h heldRecord, d *queue.Deli
 	p.log.groups.deadLetters.Add(1)
 	p.warn("processing a record failed; moved to the dead letter topic", h, "attempts", d.Count, "err", d.LastError)
 	if !whole {
-		p.warn(deadLetterTooLarge, h)
+		p.warn(deadletter.TooLargeMessage, h)
 	}
 	return nil
 }
@@ -145,7 +148,7 @@ func (p *processing) deadLetter(ctx context.Context, h heldRecord, d *queue.Deli
 // checkDeadLetterTopic returns an error if the dead letter topic does not exist and will not be created.
 func (p *processing) checkDeadLetterTopic(ctx context.Context) error {
 	name := p.member.cfg.failures.deadLetterTopic
-	if name == "" || name == defaultDeadLetterTopic(p.member.group) || p.log.cfg.AutoCreateTopics {
+	if name == "" || name == queueconfig.DefaultDeadLetterTopic(p.member.group) || p.log.cfg.AutoCreateTopics {
 		return nil
 	}
 	if _, err := p.log.Topic(ctx, name); err != nil {
@@ -160,7 +163,7 @@ func (p *processing) postponeOrEnd(ctx context.Context, h heldRecord, err error)
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case !isPermanent(err) && (isOutage(err) || errors.Is(err, ErrUnknownTopic)):
+	case !worker.IsPermanent(err) && (isOutage(err) || errors.Is(err, ErrUnknownTopic)):
 		return p.postponeForOutage(h, err)
 	}
 	return newProcessError(&h.Record, err)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/queueconfig"
 )
 
 // RetryConfig configures [WithRetry]. Zero values select the defaults of [QueueConfig], with which a
@@ -80,7 +81,7 @@ func (c failurePolicy) withDefaults(group string) failurePolicy {
 	if !c.enabled() {
 		return c
 	}
-	queue := parseQueueConfig(queueDefaults(group))
+	queue := queueconfig.Parse(queueconfig.Defaults(group))
 	if !c.retries {
 		c.MaxAttempts = 1
 	}

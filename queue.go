@@ -3,19 +3,99 @@ package leat
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"maps"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/catalog"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/deadletter"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/queueadmin"
+	"github.com/leatlog/leat/internal/queueconfig"
 	"github.com/leatlog/leat/internal/share"
-	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/internal/worker"
 )
+
+// QueueConfig holds the settings of a queue, which all its workers share. They are the properties of the
+// queue's share group, so Kafka's tools can change them too. Every field has its effective value: zero
+// does not select a default. Durations are truncated to milliseconds.
+//
+// The defaults below are stored when this package creates a queue, except for properties that are already
+// set. A share group that a Kafka client creates has Kafka's defaults instead.
+type QueueConfig struct {
+	// Start is where the queue starts in a topic that it has not read before: "earliest", the default,
+	// "latest", or a duration such as "by_duration:PT1H" (share.auto.offset.reset).
+	Start string
+	// ReadCommitted skips the records of aborted transactions, and waits for open ones. Default true
+	// (share.isolation.level).
+	ReadCommitted bool
+	// MaxAttempts is the number of attempts after which a job becomes a dead letter: 2 to 32,767. Default
+	// 20 (share.delivery.count.limit).
+	MaxAttempts int
+	// Backoff is the delay after a job's first failure. It doubles with each attempt up to BackoffMax, and
+	// up to a quarter is added to spread the retries. Backoff is at most BackoffMax, which is at most a year.
+	// Defaults 1 s and 1 h (leat.share.backoff.ms, leat.share.backoff.max.ms).
+	Backoff, BackoffMax time.Duration
+	// OrderByKey delivers the records of each key in a partition one at a time, in offset order, also across
+	// retries. A delayed record takes its place when it is due, and records without a key have no order. It
+	// applies to the records that the queue reads from then on. Default false (leat.share.order).
+	OrderByKey bool
+	// LockDuration is how long a job stays with a worker that has stopped responding: 1 s to 12 h. In a
+	// cluster it must be at least three times the latency of a write. Default 30 s
+	// (share.record.lock.duration.ms).
+	LockDuration time.Duration
+	// MaxLocks limits the jobs of one partition that workers hold at a time: 100 to 100,000. Default 2,000
+	// (share.partition.max.record.locks).
+	MaxLocks int
+	// DeadLetterTopic receives the jobs that have failed permanently; with "" they are dropped. Its name must
+	// begin with "dlq.". The default is "dlq." and the group. If that is not a valid topic name, it gets '_' for
+	// invalid characters, is shortened if necessary, and ends in '-' and a hash of the group.
+	// The Log creates that topic when it is needed, with a MaxMessageBytes of 4 MiB; any other
+	// must exist, and dead letters wait for it (errors.deadletterqueue.topic.name).
+	//
+	// A dead letter has [DeadLetterErrorHeader] and the other headers of KIP-1191.
+	DeadLetterTopic string
+	// DeadLetterCopy includes a job's key, value and headers in its dead letter, if they fit in the topic's
+	// MaxMessageBytes. [Log.Redrive] needs them. Default true (errors.deadletterqueue.copy.record.enable).
+	DeadLetterCopy bool
+	// Keep makes retention wait for the records that the queue has not read or is running, so delete a queue
+	// that is no longer used. It does not affect compaction. Default true (leat.share.keep).
+	//
+	// It protects only the partitions that a worker has attached to the queue: none after [Log.AlterQueue]
+	// alone, and not those added since a worker last ran. To attach topics without running a job, call
+	// [Log.NewWorker] and close the worker.
+	Keep bool
+}
+
+// AlterQueue changes the settings of a group's queue, and blocks until the change is durable. Running
+// workers follow it at once. To configure a queue before it reads anything, call AlterQueue before its
+// first worker starts.
+//
+// alter receives the current settings, or the defaults for a new queue. Only the fields that it changes
+// are stored. AlterQueue returns [ErrNoQueues], an [*InvalidNameError], a [*ConfigError], or
+// [ErrUnknownGroup] for the name of a consumer group, and then changes nothing.
+func (l *Log) AlterQueue(ctx context.Context, group string, alter func(*QueueConfig)) error {
+	if err := l.beginQueueCall(ctx, group); err != nil {
+		return err
+	}
+	defer l.end()
+	if alter == nil {
+		return &ConfigError{Property: "alter", Value: "nil", Rule: "must be a function"}
+	}
+	return public(l.queueAdmin.Alter(ctx, group, func(c *queueconfig.Config) {
+		defer l.callouts.Enter(c)()
+		alter((*QueueConfig)(c))
+	}))
+}
+
+// Queues returns the sorted group names of all queues, including the share groups of Kafka clients.
+func (l *Log) Queues(ctx context.Context) ([]string, error) {
+	if err := l.begin(ctx); err != nil {
+		return nil, err
+	}
+	defer l.end()
+	groups, err := l.queueAdmin.List(ctx)
+	return groups, public(err)
+}
 
 // QueueInfo describes a queue.
 type QueueInfo struct {
@@ -59,23 +139,39 @@ type QueueCounts struct {
 	Oldest time.Time
 }
 
-func unknownQueueCounts() QueueCounts {
-	return QueueCounts{Ready: -1, InFlight: -1, Delayed: -1, Blocked: -1, Dead: -1}
+// DescribeQueue describes a group's queue. Each partition is described at its own point in time. It returns
+// [ErrUnknownGroup] or [ErrNoQueues].
+//
+// If a partition or the dead letter topic is corrupt, or unavailable until ctx is done or the request times out,
+// DescribeQueue returns an error along with what is known. Unknown values are -1.
+func (l *Log) DescribeQueue(ctx context.Context, group string) (QueueInfo, error) {
+	if err := l.beginQueueCall(ctx, group); err != nil {
+		return queueInfo(group, queueadmin.UnknownInfo()), err
+	}
+	defer l.end()
+	info, err := l.queueAdmin.Describe(ctx, group)
+	return queueInfo(group, info), public(err)
 }
 
-func (c *QueueCounts) add(o QueueCounts) {
-	if c.Ready < 0 || o.Ready < 0 {
-		c.Ready, c.InFlight, c.Delayed, c.Blocked, c.Dead = -1, -1, -1, -1, -1
-	} else {
-		c.Ready += o.Ready
-		c.InFlight += o.InFlight
-		c.Delayed += o.Delayed
-		c.Blocked += o.Blocked
-		c.Dead += o.Dead
+func queueInfo(group string, from queueadmin.Info) QueueInfo {
+	info := QueueInfo{Group: group, Config: QueueConfig(from.Config), QueueCounts: QueueCounts(from.Counts), DeadLetters: from.DeadLetters}
+	for _, p := range from.Partitions {
+		info.Partitions = append(info.Partitions, QueuePartitionInfo{TopicPartition(p.TopicPartition), p.Start, QueueCounts(p.Counts)})
 	}
-	if c.Oldest.IsZero() || !o.Oldest.IsZero() && o.Oldest.Before(c.Oldest) {
-		c.Oldest = o.Oldest
+	return info
+}
+
+// DeleteQueue deletes a group's queue with its progress, delayed jobs and settings, even if they are corrupt.
+// The topics stay, including the dead letter topic.
+//
+// It returns [ErrUnknownGroup], [ErrNoQueues], or [ErrGroupNotEmpty] while the queue has a Kafka member, or a
+// worker on any node. After any other error a part may be deleted; call it again.
+func (l *Log) DeleteQueue(ctx context.Context, group string) error {
+	if err := l.beginQueueCall(ctx, group); err != nil {
+		return err
 	}
+	defer l.end()
+	return public(l.queueAdmin.Delete(ctx, group))
 }
 
 // beginQueueCall is begin for a call that concerns one queue.
@@ -90,213 +186,29 @@ func (l *Log) beginQueueCall(ctx context.Context, group string) error {
 	return err
 }
 
-// Queues returns the sorted group names of all queues, including the share groups of Kafka clients.
-func (l *Log) Queues(ctx context.Context) ([]string, error) {
-	if err := l.begin(ctx); err != nil {
-		return nil, err
-	}
-	defer l.end()
-	groups := make(map[string]bool)
-	for _, group := range l.configs.AllConfigured(raftmeta.ResourceGroup) {
-		if l.hasQueueConfig(group) {
-			groups[group] = true
-		}
-	}
-	if err := l.eachShare(ctx, shareablePartitions(l.allTopics()), func(_ *Partition, group string) { groups[group] = true }); err != nil {
-		return nil, err
-	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(groups)), isRedriveGroup), nil
+// initQueues creates the components of queues. It needs the Log's topics, groups and transactions.
+func (l *Log) initQueues(e engine.Engine) {
+	l.queueAdmin = &queueadmin.Admin{Catalog: l.catalog, Queues: e, Configs: e, Groups: l.groups.Groups, DeleteGroup: l.DeleteGroup}
+	l.queueMaintainer = &queueadmin.Maintainer{Catalog: l.catalog, Store: l.store, Queues: e, Configs: e, Members: e, Leads: e.Leads, Logger: l.cfg.Logger}
+	l.deadLetters = deadletter.NewMover(deadletter.Options{Topics: l.admin, Admin: l.queueAdmin, Queues: e, Configs: e, Updates: l.updates,
+		Calls: l.calls, Logger: l.cfg.Logger, IsTooLarge: isTooLarge})
+	l.workers = worker.NewSet(worker.Options{Topics: l.admin, Admin: l.queueAdmin, Queues: e, Configs: e, Leads: e.Leads,
+		Clustered: l.cfg.Cluster != nil, Updates: l.updates, Calls: l.calls, Callouts: &l.callouts, Labels: &l.labels, Clock: l.cfg.Clock,
+		Logger: l.cfg.Logger, Panicked: l.callbackPanicked, SetHandles: setJobHandles})
 }
 
-// DescribeQueue describes a group's queue. Each partition is described at its own point in time. It returns
-// [ErrUnknownGroup] or [ErrNoQueues].
-//
-// If a partition or the dead letter topic is corrupt, or unavailable until ctx is done or the request times out,
-// DescribeQueue returns an error along with what is known. Unknown values are -1.
-func (l *Log) DescribeQueue(ctx context.Context, group string) (QueueInfo, error) {
-	info := QueueInfo{Group: group, QueueCounts: unknownQueueCounts(), DeadLetters: -1}
-	if err := l.beginQueueCall(ctx, group); err != nil {
-		return info, err
-	}
-	defer l.end()
-	info.Config = l.queueConfig(group)
-	partitions, err := l.registeredPartitions(ctx, group)
-	if err = cmp.Or(err, l.checkQueue(group, partitions)); err != nil {
-		return info, err
-	}
-	var deadErr error
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		dead, err := l.deadLetters(ctx, group)
-		if deadErr = err; err == nil {
-			info.DeadLetters = dead.Count
-		}
-	})
-	described, errs := make([]share.Info, len(partitions)), make([]error, len(partitions))
-	inParallel(len(partitions), func(i int) { described[i], errs[i] = partitions[i].describeShare(ctx, group) })
-	wg.Wait()
-	info.QueueCounts = QueueCounts{}
-	for i, p := range partitions {
-		part := QueuePartitionInfo{p.name(), -1, unknownQueueCounts()}
-		if errors.Is(errs[i], ErrTopicDeleted) {
-			continue
-		} else if errs[i] == nil || errors.Is(errs[i], ErrUnknownGroup) { // without state, all records are ready
-			errs[i] = nil
-			c := shareCounts(&described[i])
-			part.Start, part.QueueCounts = described[i].Start, QueueCounts{c.Ready, c.InFlight, c.Delayed, c.Blocked, c.Dead, timestamp(c.Oldest)}
-		}
-		err = cmp.Or(err, errs[i])
-		info.add(part.QueueCounts)
-		info.Partitions = append(info.Partitions, part)
-	}
-	return info, errors.Join(err, deadErr)
+func (l *Log) newSharePartitions(e engine.Engine) *queueadmin.SharePartitions {
+	return &queueadmin.SharePartitions{Catalog: l.catalog, Queues: e, Configs: e, Broker: e, Clock: l.cfg.Clock, HasLocalWorker: l.hasWorker}
 }
 
-// DeleteQueue deletes a group's queue with its progress, delayed jobs and settings, even if they are corrupt.
-// The topics stay, including the dead letter topic.
-//
-// It returns [ErrUnknownGroup], [ErrNoQueues], or [ErrGroupNotEmpty] while the queue has a Kafka member, or a
-// worker on any node. After any other error a part may be deleted; call it again.
-func (l *Log) DeleteQueue(ctx context.Context, group string) error {
-	if err := l.beginQueueCall(ctx, group); err != nil {
-		return err
-	}
-	defer l.end()
-	partitions, err := l.registeredPartitions(ctx, group)
-	if err = cmp.Or(err, l.checkQueue(group, partitions)); err != nil {
-		return err
-	}
-	// Settings outlive their group, and a consumer group may have taken the name since.
-	if err := l.registerQueue(ctx, group); err != nil {
-		return err
-	}
-	if err := l.DeleteGroup(ctx, group); err != nil {
-		return err
-	}
-	return l.mapError(l.configs.AlterConfigured(ctx, groupResource(group), func(now map[string]string) (map[string]string, error) {
-		next := maps.Clone(now)
-		for name := range new(QueueConfig).texts() {
-			delete(next, name)
-		}
-		return next, nil
-	}))
-}
+// hasWorker may be called while the engine opens.
+func (l *Log) hasWorker(group string) bool { return l.opened.Load() && l.workers.Has(group) }
 
-// hasQueueConfig reports whether a group was configured as a queue, even if it has read no topic.
-func (l *Log) hasQueueConfig(group string) bool {
-	_, ok := l.configs.Configured(groupResource(group))[properties.ShareKeep]
-	return ok
-}
-
-// checkQueue returns ErrUnknownGroup if a group with these partitions is not a queue.
-func (l *Log) checkQueue(group string, partitions []*Partition) error {
-	if len(partitions) == 0 && !l.hasQueueConfig(group) {
-		return fmt.Errorf("%w: no queue %q", ErrUnknownGroup, group)
-	}
-	return nil
-}
-
-// registeredPartitions returns the partitions in which a share group may have state, sorted. It asks only the
-// group's coordinator.
-func (l *Log) registeredPartitions(ctx context.Context, group string) ([]*Partition, error) {
-	c, err := l.groups.Service(ctx, false)
-	if c == nil || err != nil {
-		return nil, err
-	}
-	names, err := c.ShareTopics(ctx, group)
-	var topics []*Topic
-	for _, name := range names {
-		if t := l.topic(l.catalog.Topic(name)); t != nil {
-			topics = append(topics, t)
-		}
-	}
-	return shareablePartitions(topics), l.mapGroupError(err)
-}
-
-// sharedPartitions returns the partitions in which a share group has state, sorted.
-func (l *Log) sharedPartitions(ctx context.Context, group string) (partitions []*Partition, err error) {
-	registered, err := l.registeredPartitions(ctx, group) // other topics may be unavailable
-	if err != nil {
-		return nil, err
-	}
-	err = l.eachShare(ctx, registered, func(p *Partition, name string) {
-		if name == group {
-			partitions = append(partitions, p)
-		}
-	})
-	return partitions, err
-}
-
-func shareablePartitions(topics []*Topic) (all []*Partition) {
-	for _, t := range topics {
-		if !catalog.IsInternal(t.entry.Name) {
-			all = append(all, t.partitions()...)
-		}
-	}
-	return all
-}
-
-// eachShare calls fn for the share partitions in the partitions, in order.
-func (l *Log) eachShare(ctx context.Context, all []*Partition, fn func(p *Partition, group string)) error {
-	for chunk := range slices.Chunk(all, parallelSharesMax) {
-		groups, errs := make([][]store.ShareGroup, len(chunk)), make([]error, len(chunk))
-		inParallel(len(chunk), func(i int) { groups[i], errs[i] = l.queues.ShareGroups(ctx, chunk[i].entry.At) })
-		for i, p := range chunk {
-			if err := cmp.Or(ctx.Err(), p.mapError(errs[i])); err != nil && !errors.Is(err, ErrTopicDeleted) {
-				return err
-			}
-			for _, g := range groups[i] {
-				fn(p, g.Name)
-			}
-		}
-	}
-	return nil
-}
-
-// registerQueue creates a share group, and its state in the partitions of the topics, where they are missing.
-func (l *Log) registerQueue(ctx context.Context, group string, topics ...string) error {
-	c, err := l.groups.Service(ctx, true)
-	if err != nil {
-		return err
-	}
-	if err := c.RegisterShareGroup(ctx, group, topics); err != nil {
-		return l.mapGroupError(err)
-	}
-	return l.mapError(l.queues.EnableQueues(ctx)) // the coordinator has, but this node may not know yet
-}
-
-// alterShare returns the errors of the engine; see shareError.
-func (p *Partition) alterShare(ctx context.Context, group string, c share.Change) error {
-	leader, err := p.topic.log.queues.Share(p.entry.At, group)
-	if err != nil {
-		return err
-	}
-	return leader.Alter(ctx, c)
-}
-
-// describeShare returns ErrUnknownGroup, along with a description, for a partition without state.
-func (p *Partition) describeShare(ctx context.Context, group string) (info share.Info, err error) {
-	leader, err := p.topic.log.queues.Share(p.entry.At, group)
-	if err == nil {
-		info, err = leader.Describe(ctx)
-	}
-	if err == nil && !info.Exists {
-		err = share.ErrNoState
-	} else if err != nil {
-		info = share.Info{}
-	}
-	return info, p.shareError(group, err)
-}
-
-// shareError is mapError for the errors of a share partition.
-func (p *Partition) shareError(group string, err error) error {
-	if errors.Is(err, share.ErrNoState) {
-		err = fmt.Errorf("%w: queue %q was deleted", ErrUnknownGroup, group)
-	}
-	return p.mapError(err)
-}
-
-// isQueueGone reports whether err means that a queue's state in a partition was deleted.
-func isQueueGone(err error) bool {
-	return errors.Is(err, ErrTopicDeleted) || errors.Is(err, ErrUnknownGroup)
+// newShareManager is called before the engine exists. The Manager calls its functions only after initQueues.
+func (l *Log) newShareManager() *share.Manager {
+	return share.NewManager(share.Options{Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels,
+		Config: func(group string) (share.Config, <-chan struct{}) { return queueconfig.ForShare(l.configs, group) },
+		MoveDead: func(ctx context.Context, from *share.Replica, m queue.Member, dead []queue.Delivery) error {
+			return l.deadLetters.Move(ctx, from, m, dead)
+		}})
 }

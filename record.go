@@ -128,6 +128,3 @@ func convertEach[From, To any](from []From, convert func(From) To) []To {
 	}
 	return to
 }
-
-// timestamp converts ms to a time. -1 becomes the zero time.
-func timestamp(ms int64) time.Time { return base.FromUnixMillis(ms) }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -37,6 +38,8 @@ type Machine struct {
 	Numbers raftmeta.Numbers
 	// StoreOpened is called with the Log's store before Open returns successfully.
 	StoreOpened func(*store.Store)
+	// WrapEngine returns the engine that the Log uses in place of its own, to observe or disturb its calls.
+	WrapEngine func(engine.Engine) engine.Engine
 	// Opened is called for each cluster node that is opened.
 	Opened func(Node)
 }

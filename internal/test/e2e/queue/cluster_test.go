@@ -38,10 +38,11 @@ func onBothEnginesInSoak(t *testing.T, alter func(*leat.QueueConfig), fn func(x 
 
 // queueCluster has two nodes and one data shard, with one replica.
 type queueCluster struct {
-	net   *faultnet.Network
-	disks [2]*faultdisk.Disk
-	logs  [2]*leat.Log
-	used  int // the index of the node without the replica
+	net     *faultnet.Network
+	disks   [2]*faultdisk.Disk
+	logs    [2]*leat.Log
+	engines [2]*engineSpy
+	used    int // the index of the node without the replica
 }
 
 func queueNodeName(i int) string { return fmt.Sprint("node", i+1) }
@@ -63,14 +64,15 @@ func (x *queueTest) openCluster() {
 	if infos[0].Replicas[0] == 1 {
 		c.used = 1
 	}
-	x.l = c.logs[c.used]
+	x.l, x.engine = c.logs[c.used], c.engines[c.used]
 }
 
 func (x *queueTest) openNode(i int) (err error) {
 	c, name := x.cluster, queueNodeName(i)
 	fs := c.disks[i].FS()
+	c.engines[i] = new(engineSpy)
 	c.logs[i], err = leat.Open(x.ctx, leat.Config{Dir: "/leat", Logger: slog.New(slog.DiscardHandler), Groups: leat.GroupsConfig{OffsetsPartitions: 1},
-		Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: c.net.Node(name).Process()},
+		Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: c.net.Node(name).Process(), WrapEngine: c.engines[i].observe},
 		Cluster: &leat.ClusterConfig{NodeID: uint64(i + 1), RaftAddr: name + ":7001", ClientAddr: name + ":9092", Insecure: true,
 			Seeds: map[uint64]string{1: "node1:7001", 2: "node2:7001"}, ReplicationFactor: 1, ShardsPerFactor: 1, DisableBalancing: true}})
 	return err
@@ -87,7 +89,7 @@ func (x *queueTest) crashNode() {
 	_ = x.l.Close() // its disk and network are gone
 	c.net.Rejoin(name)
 	require.NoError(x, x.openNode(c.used))
-	x.l = c.logs[c.used]
+	x.l, x.engine = c.logs[c.used], c.engines[c.used]
 	time.Sleep(before.Config.LockDuration)
 }
 

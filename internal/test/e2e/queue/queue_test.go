@@ -24,6 +24,7 @@ type queueTest struct {
 	// change, if not nil, changes the Config of each Open.
 	change func(*leat.Config)
 
+	engine  *engineSpy    // of l
 	cluster *queueCluster // nil for a standalone Log
 }
 
@@ -48,7 +49,8 @@ func runQueueTest(t *testing.T, open func(*queueTest), alter func(*leat.QueueCon
 }
 
 func (x *queueTest) open() {
-	cfg := leat.Config{Machine: seam.Machine{FS: x.fs}, Logger: slog.New(slog.DiscardHandler), Groups: leat.GroupsConfig{OffsetsPartitions: 1}}
+	x.engine = new(engineSpy)
+	cfg := leat.Config{Machine: seam.Machine{FS: x.fs, WrapEngine: x.engine.observe}, Logger: slog.New(slog.DiscardHandler), Groups: leat.GroupsConfig{OffsetsPartitions: 1}}
 	if x.change != nil {
 		x.change(&cfg)
 	}

@@ -1,4 +1,4 @@
-package leat
+package worker
 
 import (
 	"cmp"
@@ -9,7 +9,10 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/queueadmin"
 )
 
 // These durations are in real time.
@@ -29,10 +32,10 @@ const (
 // attachment is the work of creating a queue's state in partitions of one topic, and their sources.
 type attachment struct {
 	w     *Worker
-	topic *Topic
+	topic *catalog.Topic
 	rank  int
 	// pending are the partitions without a source. They are owned by probe while it runs.
-	pending []*Partition
+	pending []*catalog.Partition
 	// settled, unless it is nil, receives one result: nil once the partitions are attached or count as
 	// unavailable, or the first error.
 	settled chan<- error
@@ -41,15 +44,15 @@ type attachment struct {
 
 // followTopic attaches a topic's partitions until the worker stops, and stops it if the topic is deleted.
 // settled is for the partitions that exist now.
-func (w *Worker) followTopic(t *Topic, rank int, settled chan<- error) {
-	w.log.labels.Set(goroutine.Queue)
+func (w *Worker) followTopic(t *catalog.Topic, rank int, settled chan<- error) {
+	w.set.o.Labels.Set(goroutine.Queue)
 	for known := 0; ; settled = nil {
-		changed := t.entry.Changed()
-		if t.entry.Deleted() {
-			w.stopWith(topicError(t.entry.Name, ErrTopicDeleted))
+		changed := t.Changed()
+		if t.Deleted() {
+			w.stopWith(t.Err())
 			return
 		}
-		if added := t.partitions()[known:]; len(added) > 0 {
+		if added := t.Partitions()[known:]; len(added) > 0 {
 			known += len(added)
 			w.wg.Go((&attachment{w: w, topic: t, rank: rank, pending: slices.Clone(added), settled: settled}).run)
 		}
@@ -70,7 +73,7 @@ func (a *attachment) run() {
 		switch {
 		case w.stopped.Err() != nil:
 			return
-		case isPermanent(err):
+		case IsPermanent(err):
 			w.stopWith(err)
 			return
 		case err == nil:
@@ -92,7 +95,7 @@ func (a *attachment) attempt() error {
 	ctx, cancel := context.WithTimeout(w.stopped, attachTimeout)
 	var probing sync.WaitGroup
 	probing.Go(func() { a.probe(ctx) })
-	err := w.log.registerQueue(ctx, w.group, a.topic.entry.Name)
+	err := w.set.o.Admin.Register(ctx, w.group, a.topic.Name)
 	cancel()
 	probing.Wait()
 	for err == nil && len(a.pending) > 0 {
@@ -104,46 +107,46 @@ func (a *attachment) attempt() error {
 }
 
 // probe adds the sources of the partitions in which the coordinator has already created the state, until ctx
-// is done. Any earlier request for records would create the state itself, without regard to QueueConfig.Start.
+// is done. Any earlier request for records would create the state itself, without regard to the queue's Start.
 func (a *attachment) probe(ctx context.Context) {
 	progress, delay := time.Now(), probeInterval
-	if len(a.w.log.ledPartitions(a.pending)) == len(a.pending) { // they are available, and at most slow
+	if !slices.ContainsFunc(a.pending, func(p *catalog.Partition) bool { return !a.w.set.o.Leads(p.At) }) { // they are available, and at most slow
 		delay = attachStall
 	}
 	for ; base.Sleep(ctx, base.SystemClock{}, delay) == nil; delay = probeInterval {
 		errs := make([]error, len(a.pending))
-		inParallel(len(errs), func(i int) {
+		queueadmin.InParallel(len(errs), func(i int) {
 			ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 			defer cancel()
-			if _, errs[i] = a.pending[i].describeShare(ctx, a.w.group); errs[i] == nil {
+			if _, errs[i] = queueadmin.DescribeShare(ctx, a.w.set.o.Queues, a.pending[i], a.w.group); errs[i] == nil {
 				errs[i] = a.addSource(a.pending[i])
 			}
 		})
-		var left []*Partition
+		var left []*catalog.Partition
 		var last error
 		for i, p := range a.pending {
 			if errs[i] == nil {
 				progress = time.Now()
-			} else if left = append(left, p); !isQueueGone(errs[i]) {
+			} else if left = append(left, p); !queueadmin.IsGone(errs[i]) {
 				last = errs[i]
 			}
 		}
 		if a.pending = left; len(left) == 0 {
 			return
 		} else if ctx.Err() == nil && time.Since(progress) >= attachStall {
-			a.warn(cmp.Or(last, ErrGroupNotAvailable))
+			a.warn(cmp.Or(last, coordinator.ErrNotAvailable))
 			a.settle(nil)
 		}
 	}
 }
 
-func (a *attachment) addSource(p *Partition) error {
+func (a *attachment) addSource(p *catalog.Partition) error {
 	w := a.w
-	leader, err := w.log.queues.Share(p.entry.At, w.group)
+	leader, err := w.set.o.Queues.Share(p.At, w.group)
 	if err != nil {
-		return p.shareError(w.group, err)
+		return queueadmin.ShareError(p, w.group, err)
 	}
-	s := &workerSource{w: w, partition: p, leader: leader, rank: a.rank}
+	s := &source{w: w, partition: p, leader: leader, rank: a.rank}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.sources = append(w.sources, s)
@@ -154,7 +157,7 @@ func (a *attachment) addSource(p *Partition) error {
 func (a *attachment) warn(err error) {
 	if !a.warned {
 		a.warned = true
-		a.w.log.cfg.Logger.Warn("adding partitions to a worker failed; retrying", "group", a.w.group, "topic", a.topic.entry.Name,
+		a.w.set.o.Logger.Warn("adding partitions to a worker failed; retrying", "group", a.w.group, "topic", a.topic.Name,
 			"partitions", len(a.pending), "err", err)
 	}
 }
@@ -167,7 +170,7 @@ func (a *attachment) settle(err error) {
 }
 
 // awaitAttached waits for the results of the topics' first attachments. Work waits only briefly, which keeps the
-// order of WithPriority while all partitions are available.
+// order of Config.Priority while all partitions are available.
 func (w *Worker) awaitAttached(ctx context.Context, settled <-chan error, topics int) error {
 	var waited <-chan time.Time
 	if w.fn != nil {

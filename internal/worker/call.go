@@ -1,20 +1,22 @@
-package leat
+package worker
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"runtime/debug"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/update"
 )
 
 const (
 	// overdueAfter is how long a call may take to return once its context is canceled, by the Log's clock.
 	overdueAfter = 5 * time.Second
-	// replacedCallsMax limits the overdue calls whose goroutines a worker replaces, unless WithWorkers is higher.
+	// replacedCallsMax limits the overdue calls whose goroutines a worker replaces, unless Config.Workers is higher.
 	replacedCallsMax = 1000
 	// canceledPerJobMax limits the canceled calls of one job that a worker lets pile up.
 	canceledPerJobMax = 3
@@ -28,7 +30,7 @@ var (
 // workCalls tracks the calls of Work's function. A call may outlast its job's lock: after Tx.Ack, a timeout or
 // the loss of the lock.
 type workCalls struct {
-	fn   func(context.Context, *Job) error // nil for a worker from NewWorker
+	fn   func(context.Context, *Job) error // nil if the program takes the jobs itself
 	work context.Context                   // the context of Work
 
 	// Guarded by Worker.mu.
@@ -40,20 +42,20 @@ type workCalls struct {
 
 // jobID is the same for all attempts of a job in one worker.
 type jobID struct {
-	source *workerSource
-	offset Offset
+	source *source
+	offset base.Offset
 }
 
 // hasDeadlines reports whether the contexts of calls time out by themselves. A deadline is in real time, so
 // it cannot follow another clock.
 func (w *Worker) hasDeadlines() bool {
-	_, system := w.log.cfg.Clock.(base.SystemClock)
-	return system && w.cfg.jobTimeout != Forever
+	_, system := w.set.o.Clock.(base.SystemClock)
+	return system && w.cfg.JobTimeout != topicconfig.Forever
 }
 
 // goroutinesWantedLocked returns the number of goroutines that Work needs.
 func (w *Worker) goroutinesWantedLocked() int {
-	return w.cfg.workers + min(w.overdue, max(replacedCallsMax, w.cfg.workers))
+	return w.cfg.Workers + min(w.overdue, max(replacedCallsMax, w.cfg.Workers))
 }
 
 // startHandlersLocked starts the goroutines that Work lacks.
@@ -65,7 +67,7 @@ func (w *Worker) startHandlersLocked() {
 
 // handle finishes j, if it is not nil, and then runs jobs one after another.
 func (w *Worker) handle(j *Job, outcome queue.Ack) {
-	defer w.log.callouts.Enter(w)()
+	defer w.set.o.Callouts.Enter(w)()
 	defer func() {
 		if j != nil { // the function has called runtime.Goexit, as testing.T.Fatal does
 			w.handlers.Go(func() { w.handle(j, outcome) })
@@ -93,7 +95,7 @@ func (w *Worker) finishAndTake(previous *Job, outcome queue.Ack, cancel context.
 	for w.goroutines <= w.goroutinesWantedLocked() && w.awaitLocked(context.Background(), 1) == nil {
 		j := w.takeLocked()
 		if w.canceled[j.id()] >= canceledPerJobMax {
-			w.finishLocked(j, ackOf(errStillRunning), nil)
+			w.finishLocked(j, AckOf(errStillRunning), nil)
 			continue
 		}
 		j.cancel, w.calls[j] = cancel, struct{}{}
@@ -109,34 +111,31 @@ func (w *Worker) call(ctx context.Context, j *Job, outcome *queue.Ack) {
 	defer j.cancel(nil)
 	if w.hasDeadlines() {
 		var stop context.CancelFunc
-		ctx, stop = context.WithDeadlineCause(ctx, j.since.Add(w.cfg.jobTimeout), errJobTimeout)
+		ctx, stop = context.WithDeadlineCause(ctx, j.since.Add(w.cfg.JobTimeout), errJobTimeout)
 		defer stop()
 	}
 	err := errGoexit
 	defer func() { *outcome = w.outcomeOf(j, err, context.Cause(ctx)) }()
 	defer func() {
 		if v := recover(); v != nil {
-			w.log.callbackPanicked("Work", v, debug.Stack())
-			err = panicOutcome(v)
+			w.set.o.Panicked("Work", v, debug.Stack())
+			err = PanicOutcome(v)
 		}
 	}()
 	err = w.fn(ctx, j)
 }
 
-// panicOutcome returns the outcome of a function that panicked with v.
-func panicOutcome(v any) error { return fmt.Errorf("panic: %v", v) }
-
 // outcomeOf returns the outcome of a call that ended with err. cause is that of the call's context.
 func (w *Worker) outcomeOf(j *Job, err, cause error) queue.Ack {
-	outcome := ackOf(err)
+	outcome := AckOf(err)
 	switch {
 	case cause == errJobTimeout: // the deadline may have passed before maintain noticed
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.timeOutLocked(j)
-	case cause != nil && errors.Is(cause, ErrLockLost):
+	case cause != nil && errors.Is(cause, update.ErrLockLost):
 		return queue.Ack{Type: queue.Return}
-	case err != nil && (cause == ErrClosed || w.isDueToShutdown(err)):
+	case err != nil && (cause == engine.ErrClosed || w.isDueToShutdown(err)):
 		return queue.Ack{Type: queue.Return, DelayMillis: outcome.DelayMillis}
 	}
 	return outcome
@@ -149,7 +148,7 @@ func (w *Worker) isDueToShutdown(err error) bool {
 	if ended != nil && (errors.Is(err, ended) || errors.Is(err, context.Cause(w.work))) {
 		return true
 	}
-	return (ended != nil || w.stopped.Err() != nil) && (errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed))
+	return (ended != nil || w.stopped.Err() != nil) && (errors.Is(err, context.Canceled) || errors.Is(err, engine.ErrClosed))
 }
 
 func (w *Worker) endCallLocked(j *Job, outcome queue.Ack) {
@@ -161,7 +160,7 @@ func (w *Worker) endCallLocked(j *Job, outcome queue.Ack) {
 	}
 	if j.overdue {
 		w.overdue--
-		w.log.workers.overdue.Add(-1)
+		w.set.overdue.Add(-1)
 	}
 	w.finished++
 	w.finishLocked(j, outcome, nil)
@@ -177,7 +176,7 @@ func (w *Worker) interruptLocked(j *Job, cause error) {
 	if cause != errJobTimeout || !w.hasDeadlines() { // otherwise the error must be context.DeadlineExceeded
 		j.cancel(cause)
 	}
-	if errors.Is(cause, ErrLockLost) {
+	if errors.Is(cause, update.ErrLockLost) {
 		w.reportLocked(&w.failures, j, cause.Error())
 	}
 }
@@ -198,9 +197,9 @@ func (w *Worker) checkCallsLocked(now time.Time, next time.Duration) time.Durati
 		}
 		j.overdue = true
 		w.overdue++
-		w.log.workers.overdue.Add(1)
+		w.set.overdue.Add(1)
 		w.startHandlersLocked()
-		if w.overdue > w.goroutinesWantedLocked()-w.cfg.workers {
+		if w.overdue > w.goroutinesWantedLocked()-w.cfg.Workers {
 			w.reportLocked(&w.stalls, j, j.cause.Error())
 		} else {
 			w.reportLocked(&w.overruns, j, j.cause.Error())
@@ -211,12 +210,12 @@ func (w *Worker) checkCallsLocked(now time.Time, next time.Duration) time.Durati
 
 // awaitHandlers waits for the calls of Work, and interrupts them after the shutdown timeout.
 func (w *Worker) awaitHandlers() {
-	if d := w.cfg.shutdownTimeout; d != Forever {
+	if d := w.cfg.ShutdownTimeout; d != topicconfig.Forever {
 		defer time.AfterFunc(d, func() {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			for j := range w.calls {
-				w.interruptLocked(j, ErrClosed)
+				w.interruptLocked(j, engine.ErrClosed)
 			}
 			base.Signal(w.interrupted)
 		}).Stop()

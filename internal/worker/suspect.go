@@ -1,51 +1,17 @@
-package leat
+package worker
 
 import (
 	"maps"
 	"sync"
-	"sync/atomic"
 	"time"
 )
-
-// workerSet is the state that the workers of a Log share.
-type workerSet struct {
-	suspect suspectGate
-
-	timedOut, overdue atomic.Int64 // see QueueMetrics
-	readers           atomic.Int64 // the calls of Work, which divide aheadBytesMax
-
-	byGroup map[string]int // guarded by Log.mu
-}
-
-// countLocked adds c with n = 1, and removes it with n = -1, if it is a worker.
-func (s *workerSet) countLocked(c child, n int) {
-	w, ok := c.(*Worker)
-	if !ok {
-		return
-	}
-	if w.fn != nil {
-		s.readers.Add(int64(n))
-	}
-	if s.byGroup == nil {
-		s.byGroup = make(map[string]int)
-	}
-	if s.byGroup[w.group] += n; s.byGroup[w.group] == 0 {
-		delete(s.byGroup, w.group)
-	}
-}
-
-func (l *Log) hasWorker(group string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.workers.byGroup[group] > 0
-}
 
 // suspectGate staggers a Log's suspects: jobs that may have crashed the process before. The next one starts
 // once the last has finished or outlasted its probation, so that another crash is not blamed on it.
 type suspectGate struct {
 	mu      sync.Mutex // never held together with Worker.mu
 	taken   bool
-	waiting map[*workerSource]struct{}
+	waiting map[*source]struct{}
 }
 
 // suspect is the state of a job that holds the suspectGate.
@@ -63,7 +29,7 @@ func (w *Worker) clearSuspectLocked(j *Job) {
 		j.suspect.timer.Stop()
 	}
 	j.suspect = nil
-	w.wg.Go(w.log.workers.suspect.release) // takes the locks of other workers
+	w.wg.Go(w.set.suspects.release) // takes the locks of other workers
 }
 
 // startProbationLocked releases the suspectGate later, if j still holds it then.
@@ -89,7 +55,7 @@ func probation(losses int, lastAttempt bool) time.Duration {
 }
 
 // acquire takes the gate if it is free. Otherwise it wakes s when it is.
-func (g *suspectGate) acquire(s *workerSource) bool {
+func (g *suspectGate) acquire(s *source) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.taken {
@@ -97,7 +63,7 @@ func (g *suspectGate) acquire(s *workerSource) bool {
 		return true
 	}
 	if g.waiting == nil {
-		g.waiting = make(map[*workerSource]struct{})
+		g.waiting = make(map[*source]struct{})
 	}
 	g.waiting[s] = struct{}{}
 	return false
@@ -116,5 +82,5 @@ func (g *suspectGate) release() {
 func (g *suspectGate) forget(w *Worker) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	maps.DeleteFunc(g.waiting, func(s *workerSource, _ struct{}) bool { return s.w == w })
+	maps.DeleteFunc(g.waiting, func(s *source, _ struct{}) bool { return s.w == w })
 }

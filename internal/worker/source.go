@@ -1,4 +1,4 @@
-package leat
+package worker
 
 import (
 	"cmp"
@@ -9,15 +9,17 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/queueadmin"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/update"
 )
 
 const (
 	// aheadRecordsMax limits the jobs that Work acquires before it has goroutines for them. One request
-	// gets at most half, so that the next round is written while they run.
+	// gets at most half, so that the next step is written while they run.
 	aheadRecordsMax = 1024
 	// aheadBytesMax limits those jobs in all queues of a Log, judging by the size of the recent ones.
 	aheadBytesMax = 32 << 20
@@ -37,22 +39,22 @@ const (
 // Worker.mu.
 type demand struct {
 	wanted    int   // by the goroutines that are waiting for a job
-	ahead     int   // to acquire beyond that; follows the number that Work finishes in a round
+	ahead     int   // to acquire beyond that; follows the number that Work finishes during a request
 	finished  int   // jobs that Work has finished so far
 	jobBytes  int   // the size of recent jobs; follows an increase at once, and a decrease slowly
 	granted   int   // the sum of all quotas
 	acquiring []int // the number of sources with a quota, by rank
 	// candidates may have records and have no quota. They are sorted by rank, and then take turns.
-	candidates []*workerSource
+	candidates []*source
 }
 
-// workerSource is a worker's link to one partition. It has a goroutine while it has something to send,
+// source is a worker's link to one partition. It has a goroutine while it has something to send,
 // and sends outcomes and the request for more records together, so that they share an fsync.
-type workerSource struct {
+type source struct {
 	w         *Worker
-	partition *Partition
+	partition *catalog.Partition
 	leader    share.Leader
-	rank      int // the index of its topic with WithPriority, else 0
+	rank      int // the index of its topic with Config.Priority, else 0
 
 	// Guarded by Worker.mu.
 	busy      bool // it has a goroutine
@@ -94,7 +96,7 @@ func (w *Worker) adjustAheadLocked(finished int, acquired []queue.Delivery) {
 		}
 		w.jobBytes = max(bytes/len(acquired), w.jobBytes-w.jobBytes/8)
 	}
-	fitting := aheadBytesMax / max(1, int(w.log.workers.readers.Load())) / max(1, w.jobBytes)
+	fitting := aheadBytesMax / max(1, int(w.set.readers.Load())) / max(1, w.jobBytes)
 	w.ahead = min(aheadRecordsMax, fitting, w.ahead/2+2*finished)
 }
 
@@ -117,7 +119,7 @@ func (w *Worker) candidatesUpToLocked(rank int) int {
 	return sort.Search(len(w.candidates), func(i int) bool { return w.candidates[i].rank > rank })
 }
 
-func (s *workerSource) grantLocked(n int) {
+func (s *source) grantLocked(n int) {
 	w := s.w
 	n = min(n, max(w.wanted, aheadRecordsMax/2)-s.quota)
 	if n > 0 {
@@ -126,13 +128,13 @@ func (s *workerSource) grantLocked(n int) {
 }
 
 // wake notes that the partition may have records.
-func (s *workerSource) wake() {
+func (s *source) wake() {
 	s.w.mu.Lock()
 	defer s.w.mu.Unlock()
 	s.wakeLocked()
 }
 
-func (s *workerSource) wakeLocked() {
+func (s *source) wakeLocked() {
 	if !s.available && !s.failing {
 		if s.available = true; s.quota == 0 {
 			s.nominateLocked()
@@ -141,24 +143,24 @@ func (s *workerSource) wakeLocked() {
 	s.w.scheduleLocked()
 }
 
-func (s *workerSource) nominateLocked() {
+func (s *source) nominateLocked() {
 	w := s.w
 	w.candidates = slices.Insert(w.candidates, w.candidatesUpToLocked(s.rank), s)
 }
 
-func (s *workerSource) sendLocked(a queue.Ack, waiter ackWaiter) {
+func (s *source) sendLocked(a queue.Ack, waiter ackWaiter) {
 	s.acks, s.waiters = append(s.acks, a), append(s.waiters, waiter)
 	s.startLocked()
 }
 
-func (s *workerSource) leaveLocked() {
+func (s *source) leaveLocked() {
 	s.resendHeldLocked()
 	if s.leaving = true; s.used {
 		s.startLocked()
 	}
 }
 
-func (s *workerSource) startLocked() {
+func (s *source) startLocked() {
 	if !s.busy {
 		s.busy = true
 		s.w.wg.Go(s.run)
@@ -166,9 +168,9 @@ func (s *workerSource) startLocked() {
 }
 
 // run sends requests until there is nothing left to send.
-func (s *workerSource) run() {
+func (s *source) run() {
 	w := s.w
-	w.log.labels.Set(goroutine.Queue)
+	w.set.o.Labels.Set(goroutine.Queue)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var acks []queue.Ack
@@ -193,10 +195,10 @@ func (s *workerSource) run() {
 
 		s.reportLocked(acks, waiters, res.AckErrs, err, expires)
 		err = cmp.Or(err, res.ReadErr)
-		if s.leaving && !isQueueGone(err) {
+		if s.leaving && !queueadmin.IsGone(err) {
 			w.closeErr = cmp.Or(w.closeErr, err)
 		}
-		if isPermanent(err) {
+		if IsPermanent(err) {
 			w.stopLocked(err)
 		}
 		recovered := s.failing && err == nil
@@ -208,7 +210,7 @@ func (s *workerSource) run() {
 		}
 		if recovered {
 			s.wakeLocked()
-		} else if s.failing && !s.leaving && !isPermanent(err) {
+		} else if s.failing && !s.leaving && !IsPermanent(err) {
 			s.pauseLocked(err)
 		}
 	}
@@ -216,46 +218,33 @@ func (s *workerSource) run() {
 }
 
 // exchange sends a request and converts the deliveries.
-func (s *workerSource) exchange(req share.Request, suspects bool, expires time.Time) (share.Result, []Job, error) {
-	l, p := s.w.log, s.partition
-	req.Suspect = suspects && req.MaxRecords > 0 && l.workers.suspect.acquire(s)
-	res, err := s.leader.Exchange(l.calls.Draining(), req)
+func (s *source) exchange(req share.Request, suspects bool, expires time.Time) (share.Result, []Job, error) {
+	set, p := s.w.set, s.partition
+	req.Suspect = suspects && req.MaxRecords > 0 && set.suspects.acquire(s)
+	res, err := s.leader.Exchange(set.o.Calls.Draining(), req)
 	if req.Suspect && !slices.ContainsFunc(res.Deliveries, func(d queue.Delivery) bool { return d.Suspect }) {
-		l.workers.suspect.release()
+		set.suspects.release()
 	}
 	jobs, now := make([]Job, len(res.Deliveries)), s.w.now()
 	for i := range jobs {
 		d := &res.Deliveries[i]
-		r, malformed := recordOf(p.name(), d)
-		if malformed != nil {
-			res.ReadErr = malformed // stops the worker, which returns the jobs
-		}
-		jobs[i] = Job{Record: r, Attempt: d.Count, LastError: d.LastError, self: &jobs[i], source: s, lock: d.Lock, since: now, expires: expires}
+		jobs[i] = Job{offset: d.Offset, attempt: d.Count, source: s, lock: d.Lock, since: now, expires: expires}
 		if d.Suspect {
 			losses := cmp.Or(d.Losses, d.Count-1) // a leader of an earlier version does not report them
-			jobs[i].suspect = &suspect{probation: probation(losses, d.Count >= l.queueConfig(s.w.group).MaxAttempts)}
+			jobs[i].suspect = &suspect{probation: probation(losses, d.Count >= s.w.queueConfig().MaxAttempts)}
 		}
 	}
-	res.ReadErr = p.mapError(res.ReadErr)
-	return res, jobs, p.shareError(s.w.group, err)
-}
-
-func recordOf(tp TopicPartition, d *queue.Delivery) (r Record, err error) {
-	r = Record{Topic: tp.Topic, Partition: tp.Partition, Offset: d.Offset, LeaderEpoch: d.LeaderEpoch,
-		Timestamp: timestamp(d.Timestamp), Key: d.Key, Value: d.Value}
-	if d.NumHeaders > 0 {
-		if r.Headers, err = d.Headers(make([]Header, 0, d.NumHeaders)); err != nil {
-			err = errors.Join(ErrCorrupt, err)
-		}
-		r.Headers = slices.DeleteFunc(r.Headers, func(h Header) bool { return h.Key == queue.OnlyGroupHeader })
+	if malformed := set.o.SetHandles(jobs, p.Name(), res.Deliveries); malformed != nil {
+		res.ReadErr = malformed // stops the worker, which returns the jobs
 	}
-	return r, err
+	res.ReadErr = p.MapError(res.ReadErr)
+	return res, jobs, queueadmin.ShareError(p, s.w.group, err)
 }
 
 // reportLocked handles the results of acknowledgements. failed is the error of the whole request.
-func (s *workerSource) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs []error, failed error, expires time.Time) {
+func (s *source) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs []error, failed error, expires time.Time) {
 	w := s.w
-	retry := failed != nil && !isPermanent(failed) && !s.leaving
+	retry := failed != nil && !IsPermanent(failed) && !s.leaving
 	for i, waiter := range waiters {
 		err := failed
 		if errs != nil {
@@ -276,7 +265,7 @@ func (s *workerSource) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs 
 			}
 		case retry:
 			s.sendLocked(acks[i], waiter)
-		case failed != nil && !isQueueGone(failed),
+		case failed != nil && !queueadmin.IsGone(failed),
 			held && (acks[i].Type != queue.Return || acks[i].DelayMillis > 0): // leaving only returns the job
 			w.closeErr = cmp.Or(w.closeErr, err)
 		}
@@ -284,7 +273,7 @@ func (s *workerSource) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs 
 }
 
 // postponeLocked sends an outcome again after a pause, which delays no other job.
-func (s *workerSource) postponeLocked(a heldAck) {
+func (s *source) postponeLocked(a heldAck) {
 	if s.held = append(s.held, a); len(s.held) == 1 {
 		s.w.wg.Go(func() {
 			s.w.pause(heldRetry)
@@ -295,7 +284,7 @@ func (s *workerSource) postponeLocked(a heldAck) {
 	}
 }
 
-func (s *workerSource) resendHeldLocked() {
+func (s *source) resendHeldLocked() {
 	for _, a := range s.held {
 		// Otherwise the lock may have expired when the transaction aborts.
 		s.sendLocked(queue.Ack{First: a.First, Last: a.Last, Lock: a.Lock, Type: queue.Renew}, ackWaiter{})
@@ -305,13 +294,13 @@ func (s *workerSource) resendHeldLocked() {
 }
 
 // pauseLocked waits after a temporary error, with Worker.mu unlocked.
-func (s *workerSource) pauseLocked(err error) {
+func (s *source) pauseLocked(err error) {
 	w, first := s.w, !s.warned
 	s.warned = true
 	w.mu.Unlock()
 	defer w.mu.Lock()
 	if first {
-		w.log.cfg.Logger.Warn("queue request failed; retrying", "group", w.group, "err", err)
+		w.set.o.Logger.Warn("queue request failed; retrying", "group", w.group, "err", err)
 	}
 	w.pause(exchangeRetry)
 }
@@ -328,7 +317,7 @@ func (w *Worker) pause(d time.Duration) {
 
 // settleLocked exchanges the source's quota for the jobs that it acquired. more reports whether another
 // request is worthwhile without a notification.
-func (s *workerSource) settleLocked(jobs []Job, more bool) {
+func (s *source) settleLocked(jobs []Job, more bool) {
 	w := s.w
 	w.granted -= s.quota
 	w.acquiring[s.rank]--

@@ -1,0 +1,159 @@
+package deadletter
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/queueconfig"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/update"
+)
+
+// The limits of one transaction of Redrive.
+const (
+	redriveRecordsMax = 256
+	redriveBytesMax   = 256 << 10
+)
+
+// Redrive sends a queue's dead letters back to their partitions, if authorize allows it to read the dead letter topic
+// and to write to the queue's topics. It returns the number sent, also with an error.
+func (m *Mover) Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (sent int, err error) {
+	partitions, err := m.o.Admin.Partitions(ctx, group)
+	if err != nil {
+		return 0, err
+	}
+	targets := make(map[base.TopicPartition]bool, len(partitions))
+	var topics []string
+	for _, p := range partitions {
+		targets[p.Name()] = !p.Topic.Config().Table
+		topics = append(topics, p.Topic.Name)
+	}
+	t := m.o.Topics.Catalog.Topic(queueconfig.Read(m.o.Configs, group).DeadLetterTopic)
+	if t == nil {
+		return 0, nil
+	}
+	if err := authorize(t.Name, slices.Compact(topics)); err != nil {
+		return 0, err
+	}
+	r := redrive{m: m, group: group, targets: targets, member: queue.Member{ID: rand.Text()}}
+	for _, r.p = range t.Partitions() {
+		if err := r.run(ctx); err != nil {
+			return r.sent, err
+		}
+	}
+	return r.sent, r.left
+}
+
+// redrive is a call of Redrive.
+type redrive struct {
+	m     *Mover
+	p     *catalog.Partition // the current one of the dead letter topic
+	group string
+	// targets are the queue's partitions. A producer of the dead letter topic must not reach others through it.
+	targets map[base.TopicPartition]bool
+	member  queue.Member
+	sent    int
+	// left is the error of a letter for a later call. The letter stays acquired until the end of its partition.
+	left error
+}
+
+// leavesLetter reports whether err concerns one letter, which a later call may be able to send.
+func (m *Mover) leavesLetter(err error) bool {
+	return m.o.IsTooLarge(err) || errors.Is(err, engine.ErrUnknownPartition)
+}
+
+func (r *redrive) run(ctx context.Context) (err error) {
+	m, p := r.m, r.p
+	end, err := p.End(ctx, true)
+	if err != nil {
+		return err
+	}
+	leader, err := m.o.Queues.Share(p.At, queueconfig.RedriveGroup(r.group))
+	if err == nil {
+		err = leader.Alter(ctx, share.Change{Kind: share.Create})
+	}
+	if err != nil {
+		return p.MapError(err)
+	}
+	defer func() {
+		_, left := leader.Exchange(m.o.Calls.Draining(), share.Request{Request: queue.Request{Member: r.member}, Leave: queue.Return})
+		err = cmp.Or(err, p.MapError(left))
+	}()
+	for {
+		res, err := leader.Exchange(ctx, share.Request{Request: queue.Request{Member: r.member, MaxRecords: redriveRecordsMax, MaxBytes: redriveBytesMax, Suspect: true}})
+		if err = cmp.Or(err, res.ReadErr); err != nil {
+			return p.MapError(err)
+		}
+		// A job that fails again must not be redriven by the same call.
+		letters := slices.DeleteFunc(res.Deliveries, func(d queue.Delivery) bool { return d.Offset >= end })
+		if len(letters) == 0 && (len(res.Deliveries) > 0 || !res.More && !res.Suspects) {
+			return nil
+		}
+		if err = r.send(ctx, letters); m.leavesLetter(err) {
+			err = nil
+			for one := range slices.Chunk(letters, 1) {
+				if failed := r.send(ctx, one); m.leavesLetter(failed) {
+					r.left = failed
+				} else if failed != nil && !errors.Is(failed, update.ErrLockLost) {
+					return failed
+				}
+			}
+		}
+		if err != nil && !errors.Is(err, update.ErrLockLost) { // a new leader delivers the letters again
+			return err
+		}
+	}
+}
+
+func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
+	if len(letters) == 0 {
+		return nil
+	}
+	var last *update.Tx
+	err := r.m.acceptWith(ctx, r.p, queueconfig.RedriveGroup(r.group), r.member, letters, func(tx *update.Tx, letter produce.Record, _ *queue.Delivery) error {
+		last = tx
+		job, ok := r.jobOf(letter)
+		if !ok {
+			return nil
+		}
+		if writable, read := r.targets[base.TopicPartition{Topic: job.Topic, Partition: job.Partition}]; !read {
+			return fmt.Errorf("%w: queue %q does not read topic %q partition %d; start a worker, then redrive again",
+				engine.ErrUnknownPartition, r.group, job.Topic, job.Partition)
+		} else if !writable {
+			return nil
+		}
+		return tx.ProduceTo(&job, job.Partition)
+	})
+	if err == nil {
+		r.sent += last.Len()
+	} else if errors.Is(err, engine.ErrOutcomeUnknown) {
+		err = fmt.Errorf("up to %d more dead letters may have been sent: %w", len(letters), err)
+	}
+	return err
+}
+
+// jobOf returns the record to produce for a dead letter, if there is one.
+func (r *redrive) jobOf(letter produce.Record) (job produce.Record, ok bool) {
+	headers := make(map[string]string, len(letter.Headers))
+	for _, h := range letter.Headers {
+		headers[h.Key] = string(h.Value)
+	}
+	_, hasCopy := headers[queue.DeadCopyHeader]
+	number, err := strconv.ParseInt(headers[PartitionHeader], 10, 32)
+	if !hasCopy || headers[GroupHeader] != r.group || err != nil {
+		return produce.Record{}, false
+	}
+	return produce.Record{Topic: headers[TopicHeader], Partition: int32(number), Key: letter.Key, Value: letter.Value,
+		Headers: append(jobHeaders(letter.Headers), recordbatch.RecordHeader{Key: queue.OnlyGroupHeader, Value: []byte(headers[TopicHeader] + "/" + r.group)})}, true
+}

@@ -1,0 +1,193 @@
+package queueadmin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/coordhost"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/queueconfig"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// Admin creates, alters, describes and deletes queues. It is safe for concurrent use. Its caller registers each
+// call with the Log, and validates the group's name.
+type Admin struct {
+	Catalog *catalog.Catalog
+	Queues  engine.Queues
+	Configs engine.Configs
+	Groups  *coordhost.Groups
+	// DeleteGroup deletes a group of any kind from its coordinator.
+	DeleteGroup func(ctx context.Context, group string) error
+}
+
+// Alter stores the defaults of a new queue, and the changes of alter, which may be nil.
+func (a *Admin) Alter(ctx context.Context, group string, alter func(*queueconfig.Config)) error {
+	if err := a.Configs.RefreshConfigs(ctx); err != nil { // a change may look like none to a node that lags
+		return engine.MapError(err)
+	}
+	stored := a.Configs.Configured(groupconfig.Resource(group))
+	defaults := queueconfig.Defaults(group)
+	maps.DeleteFunc(defaults, func(name, _ string) bool { _, set := stored[name]; return set })
+	if len(defaults) > 0 {
+		if partitions, err := a.registeredPartitions(ctx, group); err != nil {
+			return err
+		} else if len(partitions) > 0 { // the queue is not new
+			defaults = nil
+		}
+	}
+	changes := make(map[string]string)
+	if alter != nil {
+		c := queueconfig.Parse(overlay(defaults, stored))
+		before := c.Properties()
+		alter(&c)
+		changes = c.Properties()
+		maps.DeleteFunc(changes, func(name, value string) bool { return value == before[name] })
+		if err := c.Validate(changes); err != nil {
+			return err
+		}
+	}
+	if err := a.Register(ctx, group); err != nil || len(defaults)+len(changes) == 0 {
+		return err
+	}
+	return engine.MapError(a.Configs.AlterConfigured(ctx, groupconfig.Resource(group), func(now map[string]string) (map[string]string, error) {
+		return overlay(defaults, now, changes), nil
+	}))
+}
+
+// overlay merges properties; later ones win.
+func overlay(layers ...map[string]string) map[string]string {
+	all := make(map[string]string)
+	for _, layer := range layers {
+		maps.Copy(all, layer)
+	}
+	return all
+}
+
+// Register creates a share group, and its state in the partitions of the topics, where they are missing.
+func (a *Admin) Register(ctx context.Context, group string, topics ...string) error {
+	c, err := a.Groups.Service(ctx, true)
+	if err != nil {
+		return err
+	}
+	if err := c.RegisterShareGroup(ctx, group, topics); err != nil {
+		return coordhost.MapError(err)
+	}
+	return engine.MapError(a.Queues.EnableQueues(ctx)) // the coordinator has, but this node may not know yet
+}
+
+// Delete deletes a queue's group, state and settings.
+func (a *Admin) Delete(ctx context.Context, group string) error {
+	partitions, err := a.registeredPartitions(ctx, group)
+	if err = cmp.Or(err, a.checkExists(group, partitions)); err != nil {
+		return err
+	}
+	// Settings outlive their group, and a consumer group may have taken the name since.
+	if err := a.Register(ctx, group); err != nil {
+		return err
+	}
+	if err := a.DeleteGroup(ctx, group); err != nil {
+		return err
+	}
+	return engine.MapError(a.Configs.AlterConfigured(ctx, groupconfig.Resource(group), func(now map[string]string) (map[string]string, error) {
+		next := maps.Clone(now)
+		for name := range new(queueconfig.Config).Properties() {
+			delete(next, name)
+		}
+		return next, nil
+	}))
+}
+
+// List returns the sorted names of the groups that are configured as queues or have state in a partition.
+func (a *Admin) List(ctx context.Context) ([]string, error) {
+	groups := make(map[string]bool)
+	for _, group := range a.Configs.AllConfigured(raftmeta.ResourceGroup) {
+		if a.isConfigured(group) {
+			groups[group] = true
+		}
+	}
+	if err := a.eachShare(ctx, shareablePartitions(a.Catalog.All()), func(_ *catalog.Partition, group string) { groups[group] = true }); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(groups)), queueconfig.IsRedriveGroup), nil
+}
+
+// isConfigured reports whether a group was configured as a queue, even if it has read no topic.
+func (a *Admin) isConfigured(group string) bool {
+	_, ok := a.Configs.Configured(groupconfig.Resource(group))[properties.ShareKeep]
+	return ok
+}
+
+// checkExists returns ErrGroupNotFound if a group with these partitions is not a queue.
+func (a *Admin) checkExists(group string, partitions []*catalog.Partition) error {
+	if len(partitions) == 0 && !a.isConfigured(group) {
+		return fmt.Errorf("%w: no queue %q", coordinator.ErrGroupNotFound, group)
+	}
+	return nil
+}
+
+// registeredPartitions returns the partitions in which a share group may have state, sorted. It asks only the
+// group's coordinator.
+func (a *Admin) registeredPartitions(ctx context.Context, group string) ([]*catalog.Partition, error) {
+	c, err := a.Groups.Service(ctx, false)
+	if c == nil || err != nil {
+		return nil, err
+	}
+	names, err := c.ShareTopics(ctx, group)
+	var topics []*catalog.Topic
+	for _, name := range names {
+		if t := a.Catalog.Topic(name); t != nil {
+			topics = append(topics, t)
+		}
+	}
+	return shareablePartitions(topics), coordhost.MapError(err)
+}
+
+// Partitions returns the partitions in which a queue has state, sorted, or ErrGroupNotFound.
+func (a *Admin) Partitions(ctx context.Context, group string) (partitions []*catalog.Partition, err error) {
+	registered, err := a.registeredPartitions(ctx, group) // other topics may be unavailable
+	if err != nil {
+		return nil, err
+	}
+	err = a.eachShare(ctx, registered, func(p *catalog.Partition, name string) {
+		if name == group {
+			partitions = append(partitions, p)
+		}
+	})
+	return partitions, cmp.Or(err, a.checkExists(group, partitions))
+}
+
+func shareablePartitions(topics []*catalog.Topic) (all []*catalog.Partition) {
+	for _, t := range topics {
+		if !catalog.IsInternal(t.Name) {
+			all = append(all, t.Partitions()...)
+		}
+	}
+	return all
+}
+
+// eachShare calls fn for the share partitions in the partitions, in order.
+func (a *Admin) eachShare(ctx context.Context, all []*catalog.Partition, fn func(p *catalog.Partition, group string)) error {
+	for chunk := range slices.Chunk(all, parallelSharesMax) {
+		groups, errs := make([][]store.ShareGroup, len(chunk)), make([]error, len(chunk))
+		InParallel(len(chunk), func(i int) { groups[i], errs[i] = a.Queues.ShareGroups(ctx, chunk[i].At) })
+		for i, p := range chunk {
+			if err := cmp.Or(ctx.Err(), p.MapError(errs[i])); err != nil && !errors.Is(err, engine.ErrTopicDeleted) {
+				return err
+			}
+			for _, g := range groups[i] {
+				fn(p, g.Name)
+			}
+		}
+	}
+	return nil
+}

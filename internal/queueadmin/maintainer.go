@@ -1,0 +1,87 @@
+package queueadmin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/queueconfig"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// resumeDelay lets a new leader apply its log, and combines a burst of leader changes.
+const resumeDelay = time.Second
+
+// Maintainer does the work that would otherwise wait for a queue's next use. It implements maintenance.Queues.
+type Maintainer struct {
+	Catalog *catalog.Catalog
+	Store   *store.Store
+	Queues  engine.Queues
+	Configs engine.Configs
+	Members engine.Members
+	Leads   func(engine.Partition) bool
+	Logger  *slog.Logger
+}
+
+// FollowLeaders calls Resume now and, in a cluster, after leader changes until ctx is done.
+func (m *Maintainer) FollowLeaders(ctx context.Context) {
+	for {
+		changed := m.Members.LeadersChanged()
+		if m.Resume(ctx); changed == nil {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		if base.Sleep(ctx, base.SystemClock{}, resumeDelay) != nil {
+			return
+		}
+	}
+}
+
+// Resume loads the share partitions that this node leads and that have locks to expire or dead letters to move.
+func (m *Maintainer) Resume(ctx context.Context) {
+	if !m.Store.HasShares() {
+		return
+	}
+	for _, t := range m.Catalog.All() {
+		for _, p := range t.Partitions() {
+			if !m.Leads(p.At) {
+				continue
+			}
+			groups, err := m.Store.ShareGroups(p.At.ID())
+			for _, g := range groups {
+				if g.Pending {
+					_, failed := DescribeShare(ctx, m.Queues, p, g.Name)
+					err = cmp.Or(err, failed)
+				}
+			}
+			if ctx.Err() != nil || m.Store.Failure() != nil {
+				return
+			}
+			if err != nil && !IsGone(err) && !errors.Is(err, engine.ErrClosed) {
+				m.Logger.Warn("loading a queue failed", "topic", t.Name, "partition", p.Number, "err", err)
+			}
+		}
+	}
+}
+
+// Keeps reports whether retention must wait for a queue's unfinished records.
+func (m *Maintainer) Keeps(group string) bool { return queueconfig.Read(m.Configs, group).Keep }
+
+// Overtaken makes a queue log and count the unfinished records that retention has removed from p.
+func (m *Maintainer) Overtaken(ctx context.Context, p *catalog.Partition, group string) error {
+	if queueconfig.IsRedriveGroup(group) {
+		return nil
+	}
+	if _, err := DescribeShare(ctx, m.Queues, p, group); !IsGone(err) {
+		return err
+	}
+	return nil
+}

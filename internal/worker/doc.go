@@ -1,0 +1,18 @@
+// Package worker runs the members of queues that are part of the program: Log.Work and Log.NewWorker.
+//
+// A [Worker] attaches each partition of its topics to the queue (attach.go), and then reaches it through a source
+// (source.go). The sources acquire only as many records as the worker has demand for. Each acquired record is a [Job]:
+// it is ready until a goroutine takes it, and then running until it has an outcome (outcome.go). Meanwhile the worker
+// renews its lock, or times it out (renew.go). The program takes jobs with [Take], or has the worker call a
+// function for each (call.go).
+//
+// Delivery is at least once: an attempt is durable before its job is taken, and an outcome is stored afterwards,
+// unless a transaction commits it; see update.Job.
+//
+// A [Set] holds the workers of a Log. They share one budget for the jobs that they acquire ahead, and take turns
+// with jobs that may have crashed the process (suspect.go).
+//
+// A worker has one goroutine for its timers, one for each topic, one for each source with something to send, and
+// those that call its function. Close waits for all of them. Worker.mu guards the state of the worker, its sources
+// and its jobs, and is never held during a request or a call of the function.
+package worker

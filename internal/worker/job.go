@@ -1,0 +1,99 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/update"
+)
+
+// Job is a worker's hold on one delivery of a record.
+type Job struct {
+	// Handle is the program's view of the job, which has the record; see Options.SetHandles.
+	Handle any
+
+	source  *source
+	offset  base.Offset
+	attempt int
+	lock    int64
+
+	// Guarded by Worker.mu.
+	done  bool
+	slot  int       // index in Worker.running, plus 1; 0 until it is taken
+	since time.Time // when it was acquired, and then when it was taken
+	// expires is the earliest time at which its lock may end, if Worker.lease is set.
+	expires  time.Time
+	timedOut bool
+	suspect  *suspect // nil unless it holds the Log's suspectGate
+
+	// The state of its call by Work, guarded by Worker.mu.
+	cancel     context.CancelCauseFunc
+	cause      error // why its context was canceled, or nil
+	canceledAt time.Time
+	overdue    bool
+}
+
+var _ update.Job = (*Job)(nil)
+
+func (j *Job) id() jobID { return jobID{j.source, j.offset} }
+
+func (j *Job) ack(t queue.AckType) queue.Ack {
+	return queue.Ack{First: j.offset, Last: j.offset, Lock: j.lock, Type: t}
+}
+
+func lockLost(j *Job) error {
+	return fmt.Errorf("%w: topic %q partition %d offset %d", update.ErrLockLost, j.source.partition.Topic.Name, j.source.partition.Number, j.offset)
+}
+
+// CheckHeld implements update.Job. j is nil for an invalid handle.
+func (j *Job) CheckHeld(r *update.Runner) error {
+	if j == nil || j.source.w.set.o.Updates != r {
+		return &engine.ConfigError{Property: "jobs", Rule: "must come from a worker of the same Log as the transaction"}
+	}
+	if !j.source.w.holds(j) {
+		return lockLost(j)
+	}
+	return nil
+}
+
+// AppendAck implements update.Job.
+func (j *Job) AppendAck(all []engine.Acks) []engine.Acks {
+	s := j.source
+	i := slices.IndexFunc(all, func(a engine.Acks) bool { return a.In == s.partition.At && a.Member == s.w.member })
+	if i < 0 {
+		i, all = len(all), append(all, engine.Acks{In: s.partition.At, Group: s.w.group, Member: s.w.member})
+	}
+	all[i].List = append(all[i].List, j.ack(queue.Accept))
+	return all
+}
+
+// Committed implements update.Job.
+func (j *Job) Committed() {
+	w := j.source.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.forgetLocked(j)
+}
+
+// RecordOf returns the record of a delivery, without the header that addresses it to one queue. The record shares
+// the memory of d. If its headers are malformed, RecordOf also returns ErrCorrupt.
+func RecordOf(tp base.TopicPartition, d *queue.Delivery) (r produce.Record, err error) {
+	r = produce.Record{Topic: tp.Topic, Partition: tp.Partition, Offset: d.Offset, LeaderEpoch: d.LeaderEpoch,
+		Timestamp: base.FromUnixMillis(d.Timestamp), Key: d.Key, Value: d.Value}
+	if d.NumHeaders > 0 {
+		if r.Headers, err = d.Headers(make([]recordbatch.RecordHeader, 0, d.NumHeaders)); err != nil {
+			err = errors.Join(store.ErrCorrupt, err)
+		}
+		r.Headers = slices.DeleteFunc(r.Headers, func(h recordbatch.RecordHeader) bool { return h.Key == queue.OnlyGroupHeader })
+	}
+	return r, err
+}

@@ -1,0 +1,26 @@
+package worker
+
+import (
+	"context"
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
+)
+
+func TestWorkReadsAheadWithinBudget(t *testing.T) {
+	const size = 1 << 20
+	large := make([]queue.Delivery, 2)
+	large[0].Value, large[1].Value = make([]byte, size), make([]byte, size)
+	set := NewSet(Options{Clock: base.SystemClock{}})
+	for queues := 1; queues <= 4; queues++ {
+		w := newWorker(set, strconv.Itoa(queues), 1, DefaultConfig())
+		w.fn = func(context.Context, *Job) error { return nil }
+		require.NoError(t, set.add(w))
+		w.adjustAheadLocked(aheadRecordsMax, large)
+		require.Equal(t, aheadBytesMax/queues/size, w.ahead)
+	}
+}
