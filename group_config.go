@@ -10,10 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/catalog"
-	"github.com/leatlog/leat/internal/consume"
-	"github.com/leatlog/leat/internal/coordinator/assignor"
-	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/member"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/kafka"
 )
@@ -157,11 +155,6 @@ func (t groupTimers) check(c *GroupsConfig, set map[string]string) error {
 	return nil
 }
 
-// groupSettings returns the values set for a consumer group through the Kafka admin API; 0 means not set.
-func (l *Log) groupSettings(group string) (session, heartbeat time.Duration) {
-	return consumerTimers.parse(l.configs.Configured(groupconfig.Resource(group)))
-}
-
 // groupConfigEntries describes the config of a group whose explicit settings are set.
 func groupConfigEntries(c *GroupsConfig, set map[string]string) []kafka.ConfigEntry {
 	unset := GroupsConfig{}.withDefaults()
@@ -232,46 +225,41 @@ const (
 	Sticky = Uniform
 )
 
-// known reports whether the coordinator has the assignor.
-func (a Assignor) known() bool {
-	_, ok := assignor.Server(string(a))
-	return ok
-}
-
-type partitionsCallback func(ctx context.Context, tps []TopicPartition)
-
 type groupConfig struct {
-	consumer         consumerConfig
-	onAssigned       partitionsCallback
-	onRevoked        partitionsCallback
-	onLost           partitionsCallback
-	closeWithLog     func() error // if not nil, replaces Close when the Log closes
-	assignor         Assignor
-	instanceID       string
-	clientID         string
-	sessionTimeout   time.Duration // 0: the Log's default
-	rebalanceTimeout time.Duration // 0: derived from maxPollInterval
-	maxPollInterval  time.Duration
-	autoCommit       time.Duration // disabled if not positive
-
-	// toleratedTimeouts is how many consecutive heartbeats may time out before Poll returns an error.
-	toleratedTimeouts int
-	failures          failurePolicy
+	consumer     consumerConfig
+	member       member.Options // without Consumer and Start, which on derives from consumer
+	failures     failurePolicy
+	closeWithLog func() error // if not nil, replaces Close when the Log closes
 }
-
-const (
-	defaultMaxPollInterval = 5 * time.Minute
-	defaultAutoCommit      = 5 * time.Second
-)
 
 func defaultGroupConfig() groupConfig {
-	c := groupConfig{
-		consumer:        defaultConsumerConfig(),
-		maxPollInterval: defaultMaxPollInterval,
-		autoCommit:      defaultAutoCommit,
+	o := member.DefaultOptions()
+	return groupConfig{consumer: consumerConfig{Options: o.Consumer, start: Earliest}, member: o}
+}
+
+func (c *groupConfig) validate() error {
+	if len(c.consumer.assign) > 0 {
+		return &ConfigError{Property: "Assign", Value: c.consumer.assign[0].topic, Rule: "must not be used: the group assigns partitions"}
 	}
-	c.consumer.Reset = consume.ResetEarliest
-	return c
+	return cmp.Or(c.member.Validate(), c.consumer.validate())
+}
+
+// on returns the options of a member of l.
+func (c *groupConfig) on(l *Log) member.Options {
+	o := c.member
+	o.Consumer = c.consumer.Options
+	if c.consumer.startGiven {
+		o.Start = c.consumer.start.on(l)
+	}
+	return o
+}
+
+// rebalanceCallback adapts a callback of the program, which may be nil.
+func rebalanceCallback(fn func(context.Context, []TopicPartition)) member.Callback {
+	if fn == nil {
+		return nil
+	}
+	return func(ctx context.Context, tps []base.TopicPartition) { fn(ctx, publicPartitions(tps)) }
 }
 
 // OnAssigned sets a callback for newly assigned partitions. It runs before their first record is
@@ -282,7 +270,7 @@ func defaultGroupConfig() groupConfig {
 // methods, but Poll and Records return [ErrConcurrentPoll], and Close and Log.Close return
 // [ErrInCallback]. A panic in a callback is returned as an error of the enclosing call.
 func OnAssigned(fn func(ctx context.Context, tps []TopicPartition)) GroupOption {
-	return groupOption(func(c *groupConfig) { c.onAssigned = fn })
+	return groupOption(func(c *groupConfig) { c.member.OnAssigned = rebalanceCallback(fn) })
 }
 
 // OnRevoked sets a callback for partitions that are being revoked. The member still owns them: no
@@ -290,31 +278,31 @@ func OnAssigned(fn func(ctx context.Context, tps []TopicPartition)) GroupOption 
 // their records is delivered after the callback starts. See [OnAssigned] for the rules on
 // callbacks.
 func OnRevoked(fn func(ctx context.Context, tps []TopicPartition)) GroupOption {
-	return groupOption(func(c *groupConfig) { c.onRevoked = fn })
+	return groupOption(func(c *groupConfig) { c.member.OnRevoked = rebalanceCallback(fn) })
 }
 
 // OnLost sets a callback for partitions that the member has lost without a revocation. It runs just
 // before Poll returns a [*MemberLostError]. It is too late to commit, as other members may already
 // be reading them. See [OnAssigned] for the rules on callbacks.
 func OnLost(fn func(ctx context.Context, tps []TopicPartition)) GroupOption {
-	return groupOption(func(c *groupConfig) { c.onLost = fn })
+	return groupOption(func(c *groupConfig) { c.member.OnLost = rebalanceCallback(fn) })
 }
 
 // WithAssignor requests an assignor (group.remote.assignor). Default Uniform.
 func WithAssignor(a Assignor) GroupOption {
-	return groupOption(func(c *groupConfig) { c.assignor = a })
+	return groupOption(func(c *groupConfig) { c.member.Assignor = string(a) })
 }
 
 // WithInstanceID enables static membership (group.instance.id, KIP-345). When the member closes,
 // its partitions stay reserved until its session timeout expires, and a member that joins with the
 // same ID in that time gets them without a rebalance. Only one member at a time can use an ID.
 func WithInstanceID(id string) GroupOption {
-	return groupOption(func(c *groupConfig) { c.instanceID = id })
+	return groupOption(func(c *groupConfig) { c.member.InstanceID = id })
 }
 
 // WithClientID sets the name that DescribeGroup shows for the member (client.id).
 func WithClientID(id string) GroupOption {
-	return groupOption(func(c *groupConfig) { c.clientID = id })
+	return groupOption(func(c *groupConfig) { c.member.ClientID = id })
 }
 
 // WithSessionTimeout sets how long the member may go without a heartbeat before it is removed from
@@ -324,7 +312,7 @@ func WithClientID(id string) GroupOption {
 //
 // The value is not stored: a new coordinator applies the default until the member's next heartbeat.
 func WithSessionTimeout(d time.Duration) GroupOption {
-	return groupOption(func(c *groupConfig) { c.sessionTimeout = d })
+	return groupOption(func(c *groupConfig) { c.member.SessionTimeout = d })
 }
 
 // WithMaxPollInterval sets the maximum time between Poll calls, or between iterations of Records
@@ -333,7 +321,7 @@ func WithSessionTimeout(d time.Duration) GroupOption {
 // interval longer. A static member's partitions are reassigned only after its session timeout has
 // also expired. Default 5 minutes; 1 ms to 24 days.
 func WithMaxPollInterval(d time.Duration) GroupOption {
-	return groupOption(func(c *groupConfig) { c.maxPollInterval = d })
+	return groupOption(func(c *groupConfig) { c.member.MaxPollInterval = d })
 }
 
 // WithRebalanceTimeout sets how long the member may take to revoke partitions before it is removed
@@ -341,49 +329,12 @@ func WithMaxPollInterval(d time.Duration) GroupOption {
 // OnRevoked has returned and the marks are committed. Default 1.25 times the max poll interval; 1
 // ms to 24 days.
 func WithRebalanceTimeout(d time.Duration) GroupOption {
-	return groupOption(func(c *groupConfig) { c.rebalanceTimeout = d })
+	return groupOption(func(c *groupConfig) { c.member.RebalanceTimeout = d })
 }
 
 // WithAutoCommit sets the interval at which marks are committed in the background
 // (enable.auto.commit, auto.commit.interval.ms). Default 5 s. With 0 or less, marks are committed
 // only by Commit, revocation and Close.
 func WithAutoCommit(every time.Duration) GroupOption {
-	return groupOption(func(c *groupConfig) { c.autoCommit = every })
-}
-
-const groupTimeoutMax = math.MaxInt32 * time.Millisecond
-
-func (c *groupConfig) validate() error {
-	bad := func(name, value, rule string) error {
-		return &ConfigError{Property: name, Value: value, Rule: rule}
-	}
-	timeout := func(d time.Duration) bool { return d >= time.Millisecond && d <= groupTimeoutMax }
-	switch {
-	case len(c.consumer.assign) > 0:
-		return bad("Assign", c.consumer.assign[0].topic, "must not be used: the group assigns partitions")
-	case c.assignor != "" && !c.assignor.known():
-		return bad("group.remote.assignor", string(c.assignor), "must be "+assignor.ServerNames)
-	case len(c.instanceID) > catalog.GroupIDBytesMax:
-		return bad("group.instance.id", strconv.Itoa(len(c.instanceID))+" bytes", "must not be longer than 32767 bytes")
-	case len(c.clientID) > catalog.GroupIDBytesMax:
-		return bad("client.id", strconv.Itoa(len(c.clientID))+" bytes", "must not be longer than 32767 bytes")
-	case c.sessionTimeout != 0 && (c.sessionTimeout < sessionTimeoutMin || c.sessionTimeout > sessionTimeoutMax):
-		return bad("session.timeout.ms", c.sessionTimeout.String(), fmt.Sprintf("must be from %v to %v", sessionTimeoutMin, sessionTimeoutMax))
-	case !timeout(c.maxPollInterval):
-		return bad("max.poll.interval.ms", c.maxPollInterval.String(), "must be from 1 ms to 24 days")
-	case c.rebalanceTimeout != 0 && !timeout(c.rebalanceTimeout):
-		return bad("rebalance.timeout.ms", c.rebalanceTimeout.String(), "must be from 1 ms to 24 days")
-	}
-	return c.consumer.validate()
-}
-
-func (c *groupConfig) withDefaults() groupConfig {
-	out := *c
-	if out.rebalanceTimeout == 0 {
-		// Let a member that stops polling detect and report that itself, before the coordinator
-		// removes it for revoking too slowly.
-		out.rebalanceTimeout = min(out.maxPollInterval/4*5, groupTimeoutMax)
-	}
-	out.rebalanceTimeout = out.rebalanceTimeout.Truncate(time.Millisecond)
-	return out
+	return groupOption(func(c *groupConfig) { c.member.AutoCommit = every })
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/coordhost"
 )
 
 // ResetGroupOffsets resets the committed offsets of an empty group to the offsets that to returns
@@ -80,11 +81,11 @@ func (l *Log) resettable(ctx context.Context, group string, topics []string) ([]
 	if len(d.Members) > 0 { // even if it has no committed offsets
 		return nil, &GroupError{Group: group, State: d.State, Err: ErrGroupNotEmpty}
 	}
-	committed, err := fetchCommitted(ctx, c, coordinator.FetchRequest{Group: group}, nil)
+	committed, _, err := coordhost.FetchCommitted(ctx, c, coordinator.FetchRequest{Group: group}, nil)
 	if err != nil {
 		return nil, l.mapGroupError(err)
 	}
-	return sorted(slices.Collect(maps.Keys(committed))), nil
+	return sorted(slices.Collect(maps.Keys(publicKeys(committed)))), nil
 }
 
 // SetGroupOffsets commits offsets for an empty group, creating the group if necessary.
@@ -143,8 +144,8 @@ func (l *Log) GroupOffsets(ctx context.Context, group string) (map[TopicPartitio
 	if c == nil {
 		return map[TopicPartition]OffsetAndMetadata{}, nil
 	}
-	m, err := fetchCommitted(ctx, c, coordinator.FetchRequest{Group: group}, nil)
-	return m, l.mapGroupError(err)
+	m, _, err := coordhost.FetchCommitted(ctx, c, coordinator.FetchRequest{Group: group}, nil)
+	return publicOffsets(m), l.mapGroupError(err)
 }
 
 // DeleteGroupOffsets deletes committed offsets (kafka-consumer-groups --delete-offsets). A

@@ -4,168 +4,119 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/kafka"
 )
 
-// owners tracks each partition's owner, from OnAssigned to the end of OnRevoked.
-type owners struct {
-	mu       sync.Mutex
-	of       map[TopicPartition]int
-	problems []string
-	changes  int
+// unknownOutcomeLog stores every append but reports an unknown outcome once, as when the shard's
+// leadership is lost before Raft returns the result.
+type unknownOutcomeLog struct {
+	coordinator.Log
+	unsure *atomic.Int32
 }
 
-func newOwners() *owners { return &owners{of: make(map[TopicPartition]int)} }
-
-func (o *owners) options(member int) []GroupOption {
-	return []GroupOption{
-		OnAssigned(func(_ context.Context, tps []TopicPartition) {
-			o.mu.Lock()
-			defer o.mu.Unlock()
-			o.changes++
-			for _, tp := range tps {
-				if other, ok := o.of[tp]; ok {
-					o.problems = append(o.problems, fmt.Sprintf("%v assigned to %d, %d has it", tp, member, other))
-				}
-				o.of[tp] = member
-			}
-		}),
-		OnRevoked(func(_ context.Context, tps []TopicPartition) {
-			o.mu.Lock()
-			defer o.mu.Unlock()
-			o.changes++
-			for _, tp := range tps {
-				if owner, ok := o.of[tp]; !ok || owner != member {
-					o.problems = append(o.problems, fmt.Sprintf("%v revoked from %d, which did not have it", tp, member))
-				}
-				delete(o.of, tp)
-			}
-		}),
-		OnLost(func(_ context.Context, tps []TopicPartition) {
-			o.mu.Lock()
-			defer o.mu.Unlock()
-			o.problems = append(o.problems, fmt.Sprintf("%d lost %v", member, tps))
-		}),
+func (u unknownOutcomeLog) Append(ctx context.Context, records []coordinator.KV) error {
+	err := u.Log.Append(ctx, records)
+	if err == nil && u.unsure.Add(-1) == 0 {
+		err = errors.New("leadership lost, the outcome is not known")
 	}
+	return err
 }
 
-func (o *owners) check(t *testing.T) {
-	t.Helper()
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	require.Empty(t, o.problems)
-	require.Empty(t, o.of, "all are given back")
-	require.NotZero(t, o.changes)
+type unknownOutcomeBackend struct {
+	engine.GroupBackend
+	unsure *atomic.Int32
 }
 
-// ledger checks that each record of a topic is processed once and in order.
-type ledger struct {
-	t     *testing.T
-	mu    sync.Mutex
-	next  []Offset
-	total int
-	want  int
-	done  chan struct{} // closed when all records are processed
+func (b unknownOutcomeBackend) GroupLog(ctx context.Context, n int32) (coordinator.Log, error) {
+	log, err := b.GroupBackend.GroupLog(ctx, n)
+	return unknownOutcomeLog{log, b.unsure}, err
 }
 
-func newLedger(t *testing.T, partitions, want int) *ledger {
-	return &ledger{t: t, next: make([]Offset, partitions), want: want, done: make(chan struct{})}
-}
-
-func (l *ledger) process(r Record) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if r.Offset != l.next[r.Partition] {
-		l.t.Errorf("partition %d: offset %d, want %d", r.Partition, r.Offset, l.next[r.Partition])
-	}
-	l.next[r.Partition] = r.Offset + 1
-	if l.total++; l.total == l.want {
-		close(l.done)
-	}
-}
-
-func (l *ledger) wait(t *testing.T) {
-	t.Helper()
-	select {
-	case <-l.done:
-	case <-within(t).Done():
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		t.Fatalf("%d of %d processed: %v", l.total, l.want, l.next)
-	}
-}
-
-func produceMany(t *testing.T, l *Log, topic string, partitions, perPartition int) {
-	p, err := l.NewProducer(WithPartitioner(ManualPartitioner))
+// unknownOutcomeCluster returns a single-node cluster, and a countdown. Set to n, it makes the
+// coordinator's nth append from then on report an unknown outcome.
+func unknownOutcomeCluster(t *testing.T) (*Log, *atomic.Int32) {
+	l, err := Open(t.Context(), Config{Dir: t.TempDir(), Machine: seam.Machine{Network: faultnet.New(1).Node("127.0.0.1")},
+		Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")})
 	require.NoError(t, err)
-	for i := range perPartition {
-		for part := range partitions {
-			p.Produce(context.Background(), Record{Topic: topic, Partition: int32(part), Value: fmt.Append(nil, i)}, func(_ RecordMetadata, err error) {
-				if err != nil {
-					t.Error(err)
-				}
-			})
-		}
-		if i%8 == 0 {
-			require.NoError(t, p.Flush(context.Background()))
-		}
-	}
-	require.NoError(t, p.Close())
+	t.Cleanup(func() { require.NoError(t, l.Close()) })
+	mustTopic(t, l, "t", TopicConfig{Partitions: 2})
+	unsure := new(atomic.Int32)
+	synctest.Wait() // no goroutine is reading l.groups
+	l.groups.Groups = coordhost.NewGroups(coordhost.GroupOptions{Config: (*groupconfig.Config)(&l.cfg.Groups), Admin: l.admin,
+		Backend: unknownOutcomeBackend{l.groupBackend, unsure}, Configs: l.configs, Clock: l.cfg.Clock, Logger: l.cfg.Logger})
+	return l, unsure
 }
 
-// Members keep working when the group's offsets partition is unloaded and reloaded, interrupting a
-// request in flight.
-func TestGroupSurvivesCoordinatorReload(t *testing.T) {
-	l := openTest(t, Config{})
-	mustTopic(t, l, "t", TopicConfig{Partitions: 4})
-	ledger, owners := newLedger(t, 4, 4*300), newOwners()
-	done := make(chan struct{})
-	for m := range 3 {
-		g := mustJoin(t, l, "g", []string{"t"}, append(owners.options(m), WithAutoCommit(time.Millisecond))...)
-		go func() {
-			defer func() { done <- struct{}{} }()
-			for r, err := range g.Records(context.Background()) {
-				switch {
-				case errors.Is(err, ErrClosed):
-					return
-				case errors.Is(err, coordinator.ErrNotCoordinator):
-					// The member keeps retrying.
-				case err != nil:
-					t.Error(err)
-				default:
-					g.Mark(r) // first, or Close could hand the last record to another member
-					ledger.process(r)
-				}
-			}
-		}()
-	}
-	c := l.groups.Existing()
-	for range 10 {
-		unloaded := make(chan struct{})
-		go func() {
-			c.Unload(c.PartitionFor("g"))
-			close(unloaded)
-		}()
-		produceMany(t, l, "t", 4, 30)
-		<-unloaded
-	}
-	ledger.wait(t)
-	require.NoError(t, l.Close())
-	for range 3 {
-		<-done
-	}
-	owners.check(t)
+// settle polls empty topics for two heartbeat intervals, and returns the member's assignment.
+func settle(t *testing.T, g *ConsumerGroup) []TopicPartition {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*g.log.cfg.Groups.HeartbeatInterval)
+	defer cancel()
+	_, err := g.Poll(ctx, 0)
+	require.Equal(t, context.DeadlineExceeded, err)
+	return g.Assignment()
+}
+
+// A member waits for a partition that another member owns. The response that assigns it, in the
+// same epoch, is lost inside the node.
+func TestClusterGroupAssignmentResponseLost(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l, unsure := unknownOutcomeCluster(t)
+		a := mustJoin(t, l, "g", []string{"t"})
+		require.Equal(t, parts("t", 0, 1), settle(t, a))
+		b := mustJoin(t, l, "g", []string{"t"})
+		require.Empty(t, settle(t, b))
+		unsure.Store(2) // a's acknowledgement of the revocation, then b's assignment
+		require.Len(t, settle(t, a), 1)
+		require.LessOrEqual(t, unsure.Load(), int32(0))
+		require.Len(t, settle(t, b), 1, "nobody reads the partition")
+	})
+}
+
+// Retrying a heartbeat whose lost response carried a new epoch must not fence the member.
+func TestClusterGroupRetriedHeartbeatDoesNotFence(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l, unsure := unknownOutcomeCluster(t)
+		a := mustJoin(t, l, "g", []string{"t"})
+		b := mustJoin(t, l, "g", []string{"other"})
+		require.Equal(t, parts("t", 0, 1), settle(t, a))
+		unsure.Store(2) // b's departure, then a's new epoch
+		require.NoError(t, b.Close())
+		require.Equal(t, parts("t", 0, 1), settle(t, a))
+		require.LessOrEqual(t, unsure.Load(), int32(0))
+	})
+}
+
+// If the response to DeleteGroup is lost, the retry must not fail because the group is gone.
+func TestClusterDeleteGroupResponseLost(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l, unsure := unknownOutcomeCluster(t)
+		at := map[TopicPartition]OffsetAndMetadata{{Topic: "t"}: {Offset: 0}}
+		require.NoError(t, l.SetGroupOffsets(t.Context(), "g", at))
+		unsure.Store(1)
+		require.NoError(t, l.DeleteGroupOffsets(t.Context(), "g", TopicPartition{Topic: "t"}))
+		require.LessOrEqual(t, unsure.Load(), int32(0))
+		require.NoError(t, l.SetGroupOffsets(t.Context(), "g", at))
+		unsure.Store(1)
+		require.NoError(t, l.DeleteGroup(t.Context(), "g"))
+		require.LessOrEqual(t, unsure.Load(), int32(0))
+		require.ErrorIs(t, l.DeleteGroup(t.Context(), "g"), ErrUnknownGroup)
+	})
 }
 
 // Whatever made the coordinator unavailable, the code makes members on other nodes look it up
@@ -179,59 +130,4 @@ func TestKafkaCodeCoordinatorNotAvailable(t *testing.T) {
 	require.NoError(t, l.Close())
 	_, err := b.coordinator(t.Context(), "g", true)
 	require.Equal(t, kafka.NotCoordinator, b.Code(err))
-}
-
-// An open transaction may change a partition's committed offset. The member reads its other
-// partitions in the meantime, and starts on that one as soon as the transaction ends.
-func TestGroupWaitsForTransactions(t *testing.T) {
-	for _, commits := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			l, err := Open(t.Context(), Config{InMemory: true})
-			require.NoError(t, err)
-			defer l.Close()
-			mustTopic(t, l, "t", TopicConfig{Partitions: 2})
-			for p := range int32(2) {
-				produceTo(t, l, "t", p, "a", "b", "c")
-			}
-			c, err := l.groups.Local(t.Context(), true)
-			require.NoError(t, err)
-			_, err = c.CommitOffsets(t.Context(), coordinator.CommitRequest{Group: "g", Epoch: -1, Producer: &coordinator.Producer{ID: 7, Ended: -1},
-				Offsets: []coordinator.OffsetCommit{{Topic: "t", Offset: 2, LeaderEpoch: -1}}})
-			require.NoError(t, err)
-
-			g, err := l.JoinGroup(t.Context(), "g", []string{"t"}, StartAt(Earliest))
-			require.NoError(t, err)
-			rs, err := g.Poll(t.Context(), 10)
-			require.NoError(t, err)
-			require.Len(t, rs, 3)
-			require.EqualValues(t, 1, rs[0].Partition)
-			require.Equal(t, []TopicPartition{{"t", 1}}, g.Assignment())
-			polled := make(chan []Record)
-			go func() {
-				rs, err := g.Poll(t.Context(), 10)
-				require.NoError(t, err)
-				polled <- rs
-			}()
-			synctest.Wait()
-
-			began := time.Now()
-			number := c.PartitionFor("g")
-			part, err := l.findPartition(TopicPartition{Topic: engine.OffsetsTopic, Partition: number})
-			require.NoError(t, err)
-			stored, err := part.local()
-			require.NoError(t, err)
-			a := store.Append{Partition: stored, Ended: -1,
-				Batch: recordbatch.BuildMarker(recordbatch.Marker{Commit: commits}, 7, 0, time.Now().UnixMilli())}
-			a.Header, err = recordbatch.ParseHeader(a.Batch)
-			require.NoError(t, err)
-			require.NoError(t, l.store.Append([]*store.Append{&a}, store.AppendHooks{}))
-			require.NoError(t, a.Err)
-			c.EndTransaction(number, 7, commits, a.BaseOffset)
-			rs = <-polled
-			require.Len(t, rs, map[bool]int{false: 3, true: 1}[commits])
-			require.Zero(t, rs[0].Partition)
-			require.Zero(t, time.Since(began), "the member was notified")
-			require.NoError(t, g.Close())
-		})
-	}
 }

@@ -33,14 +33,6 @@ func openTest(t testing.TB, cfg Config) *Log {
 
 func storeOf(l *Log) *store.Store { return l.store }
 
-// topicOf returns an existing topic.
-func topicOf(t testing.TB, l *Log, name string) *Topic {
-	t.Helper()
-	topic, err := l.Topic(context.Background(), name)
-	require.NoError(t, err)
-	return topic
-}
-
 func mustTopic(t testing.TB, l *Log, name string, cfg TopicConfig) *Topic {
 	t.Helper()
 	topic, err := l.CreateTopic(t.Context(), name, cfg)

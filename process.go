@@ -9,8 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/member"
+	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/txbuf"
 	"github.com/leatlog/leat/internal/update"
@@ -69,9 +72,9 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	p := &processing{log: l, fn: fn, stopping: ctx, stop: stop, ended: make(chan struct{}),
-		failing: make(map[TopicPartition]*failingRecord)}
+		failing: make(map[TopicPartition]*failingRecord), abandoned: make(map[base.TopicPartition]*member.Partition)}
 	defer close(p.ended)
-	p.steps = txbuf.NewSteps(l.updates.Buffers, p.commit, func() { p.member.triggerReconcile() })
+	p.steps = txbuf.NewSteps(l.updates.Buffers, p.commit, func() { p.member.do.TriggerReconcile() })
 	for i := range p.rounds {
 		do := l.updates.Buffers.New()
 		do.BeforeReads = p.steps.Settle
@@ -94,11 +97,14 @@ type processing struct {
 	log    *Log
 	fn     func(tx *Tx, r Record) error
 	member *ConsumerGroup
-	steps  *txbuf.Steps[*ownedPartition, mark] // commits records that read no rows
-	tx     *update.Tx                          // of the latest call
+	steps  *txbuf.Steps[*member.Partition, member.Mark] // commits records that read no rows
+	tx     *update.Tx                                   // of the latest call
 
 	failing  map[TopicPartition]*failingRecord
 	backoffs sync.WaitGroup // at most one goroutine for each entry of failing
+	// abandoned holds the partitions with a failed record that cannot be redelivered, so that later records do
+	// not commit without it.
+	abandoned map[base.TopicPartition]*member.Partition
 
 	// Only the goroutine of Process flushes and closes the member, between two records. Log.Close calls stop.
 	stopping context.Context // canceled with the caller's context or by stop
@@ -159,21 +165,21 @@ func (p *processing) run(ctx context.Context) (err error) {
 
 // configure is applied as the member's last option.
 func (p *processing) configure(c *groupConfig) {
-	onAssigned, onRevoked := c.onAssigned, c.onRevoked
-	c.autoCommit, c.failures.allowed = 0, true
-	c.toleratedTimeouts = 5 // an error ends Process, and a failover must not
+	onAssigned, onRevoked := c.member.OnAssigned, c.member.OnRevoked
+	c.member.AutoCommit, c.failures.allowed = 0, true
+	c.member.ToleratedTimeouts = 5 // an error ends Process, and a failover must not
 	c.consumer.BeforeWait = p.beforeWait
 	c.closeWithLog = p.closeWithLog
 	if onAssigned != nil {
-		c.onAssigned = func(ctx context.Context, tps []TopicPartition) {
+		c.member.OnAssigned = func(ctx context.Context, tps []base.TopicPartition) {
 			p.err = cmp.Or(p.err, p.flush(ctx)) // the callback may block
 			onAssigned(ctx, tps)
 		}
 	}
-	c.onRevoked = func(ctx context.Context, tps []TopicPartition) {
+	c.member.OnRevoked = func(ctx context.Context, tps []base.TopicPartition) {
 		_ = p.steps.Settle() // the next step, or end, returns the error
 		p.err = cmp.Or(p.err, p.flush(ctx))
-		p.forgetFailures(tps)
+		p.forgetFailures(publicPartitions(tps))
 		if onRevoked != nil {
 			onRevoked(ctx, tps)
 		}
@@ -198,7 +204,7 @@ func (p *processing) beforeWait(ctx context.Context) error {
 // of Log.Close ends.
 func (p *processing) closeWithLog() error {
 	p.stop(calls.ErrClosing)
-	timer := time.NewTimer(min(p.log.engine.CloseTimeout(), groupCallTimeout))
+	timer := time.NewTimer(min(p.log.engine.CloseTimeout(), member.RequestTimeout))
 	defer timer.Stop()
 	select {
 	case <-p.ended:
@@ -210,12 +216,12 @@ func (p *processing) closeWithLog() error {
 // step calls fn for a record and queues the result for commit: in the current round if fn read
 // rows, otherwise in p.steps.
 func (p *processing) step(ctx context.Context, r Record) error {
-	o, m, err := p.member.markOf(&r)
+	o, m, err := p.member.do.MarkOf((*produce.Record)(&r))
 	if err == nil {
 		err = cmp.Or(p.err, p.steps.Err())
 	}
 	if err != nil {
-		return p.unlessLost(err)
+		return p.unlessLost(public(err))
 	}
 	if len(p.held) == 0 {
 		p.since = p.log.cfg.Clock.Now()
@@ -251,7 +257,7 @@ func (p *processing) step(ctx context.Context, r Record) error {
 
 // call runs fn for a record, and sets its jobs. failed reports whether a Tx method returned an error.
 func (p *processing) call(ctx context.Context, h *heldRecord) (failed bool, err error) {
-	tx := p.log.updates.NewTx(ctx, p.do, (*txMember)(p.member))
+	tx := p.log.updates.NewTx(ctx, p.do, p.member.do)
 	p.tx, p.start = tx, p.do.Savepoint()
 	returned := false
 	defer func() {
@@ -303,7 +309,7 @@ func (p *processing) unlessLost(err error) error {
 	if err == nil {
 		return nil
 	}
-	if lost := p.member.lostError(); errors.Is(lost, ErrMemberLost) {
+	if lost := p.member.do.Err(); errors.Is(lost, ErrMemberLost) {
 		return nil
 	} else if lost != nil {
 		return lost
@@ -327,8 +333,13 @@ func (p *processing) end(ctx context.Context, err error) error {
 	defer p.backoffs.Wait()
 	defer p.stop(nil)
 	abandoned := errors.Is(errors.Join(err, flushed, stored), errCommitAbandoned)
+	leave := p.member.do.Close
+	if abandoned {
+		leave = p.member.do.Abandon
+	}
+	defer p.log.release(p.member)
 	err, flushed = calls.ClosedError(ctx, err), calls.ClosedError(ctx, flushed)
-	for _, e := range []error{flushed, stored, p.member.close(!abandoned)} {
+	for _, e := range []error{flushed, stored, leave()} {
 		if e != nil && !errors.Is(e, ErrMemberLost) && !errors.Is(err, e) {
 			err = errors.Join(err, e)
 		}

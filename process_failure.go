@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/deadletter"
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/member"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queueconfig"
@@ -40,7 +41,7 @@ func (p *processing) fail(ctx context.Context, h heldRecord, failed bool, err er
 func (p *processing) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool, err error) error {
 	policy := &p.member.cfg.failures
 	own, _ := err.(*ProcessError)
-	if own == nil && errors.Is(err, errSessionExpired) {
+	if own == nil && errors.Is(err, member.ErrSessionExpired) {
 		return cmp.Or(p.drop(nil), p.postponeForOutage(h, err))
 	}
 	failure := p.tx.State().Failure
@@ -116,7 +117,7 @@ func (p *processing) deadLetter(ctx context.Context, h heldRecord, d *queue.Deli
 	if err := p.steps.Settle(); err != nil { // the offset must not pass their records
 		return p.unlessLost(err)
 	}
-	topic, group := p.member.cfg.failures.deadLetterTopic, p.member.group
+	topic, group := p.member.cfg.failures.deadLetterTopic, p.member.Group()
 	add := func(withCopy bool) error {
 		p.reset()
 		letter := deadletter.New(topic, group, produce.Record(h.Record), d, withCopy)
@@ -148,7 +149,7 @@ func (p *processing) deadLetter(ctx context.Context, h heldRecord, d *queue.Deli
 // checkDeadLetterTopic returns an error if the dead letter topic does not exist and will not be created.
 func (p *processing) checkDeadLetterTopic(ctx context.Context) error {
 	name := p.member.cfg.failures.deadLetterTopic
-	if name == "" || name == queueconfig.DefaultDeadLetterTopic(p.member.group) || p.log.cfg.AutoCreateTopics {
+	if name == "" || name == queueconfig.DefaultDeadLetterTopic(p.member.Group()) || p.log.cfg.AutoCreateTopics {
 		return nil
 	}
 	if _, err := p.log.Topic(ctx, name); err != nil {
@@ -181,9 +182,9 @@ func (p *processing) postponeForOutage(h heldRecord, err error) error {
 // polling meanwhile. Later records of the partition that await a rerun are now beyond the member's
 // position, so redo and single skip them.
 func (p *processing) postpone(h heldRecord, millis int64) error {
-	tp := h.of.tp
+	tp := TopicPartition(h.of.Name())
 	if err := cmp.Or(p.member.Pause(tp), p.member.Seek(tp, h.Offset)); errors.Is(err, ErrNotAssigned) {
-		h.of.abandoned = true // the member is lost, or the topic was deleted
+		p.abandoned[h.of.Name()] = h.of // the member is lost, or the topic was deleted
 		return nil
 	} else if err != nil || millis > topicconfig.MillisMax { // never, or too long for a Duration
 		return err
@@ -201,10 +202,10 @@ func (p *processing) postpone(h heldRecord, millis int64) error {
 
 // failingRecord returns the state of a record that has failed.
 func (p *processing) failingRecord(h heldRecord) *failingRecord {
-	f := p.failing[h.of.tp]
+	f := p.failing[TopicPartition(h.of.Name())]
 	if f == nil || f.offset != h.Offset {
 		f = &failingRecord{offset: h.Offset, cancel: func() {}}
-		p.failing[h.of.tp] = f
+		p.failing[TopicPartition(h.of.Name())] = f
 	}
 	return f
 }
@@ -220,5 +221,5 @@ func (p *processing) forgetFailures(tps []TopicPartition) {
 }
 
 func (p *processing) warn(message string, h heldRecord, attrs ...any) {
-	p.log.cfg.Logger.Warn(message, append([]any{"group", p.member.group, "topic", h.Topic, "partition", h.Partition, "offset", h.Offset}, attrs...)...)
+	p.log.cfg.Logger.Warn(message, append([]any{"group", p.member.Group(), "topic", h.Topic, "partition", h.Partition, "offset", h.Offset}, attrs...)...)
 }

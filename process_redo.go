@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/update"
 )
@@ -54,8 +55,8 @@ func (p *processing) redo(ctx context.Context, held []heldRecord) error {
 // mayRerun reports whether the member still owns a record's partition, and no earlier record of that
 // partition has been postponed.
 func (p *processing) mayRerun(h heldRecord) bool {
-	o, _, err := p.member.markOf(&h.Record)
-	return err == nil && o == h.of && !o.abandoned
+	o, _, err := p.member.do.MarkOf((*produce.Record)(&h.Record))
+	return err == nil && o == h.of && p.abandoned[o.Name()] != o
 }
 
 // storeAgain commits the records that redo has rerun.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/member"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/turn"
 	"github.com/leatlog/leat/internal/txbuf"
@@ -37,8 +38,8 @@ type round struct {
 
 type heldRecord struct {
 	Record
-	of *ownedPartition
-	mark
+	of   *member.Partition
+	mark member.Mark
 	// jobs are those that fn has acknowledged. Such a record ends its round, so that a later Tx.Ack of the
 	// same job fails.
 	jobs []update.Job
@@ -56,7 +57,7 @@ const (
 func (p *processing) hold(ctx context.Context, h heldRecord) error {
 	p.held, p.largest = append(p.held, h), max(p.largest, p.do.BytesSince(&p.start))
 	switch {
-	case p.member.pending.Load() || len(h.jobs) > 0 || p.partial || p.rejected != nil:
+	case p.member.do.ReconcilePending() || len(h.jobs) > 0 || p.partial || p.rejected != nil:
 		return p.flush(ctx)
 	case p.do.Bytes() >= roundBytes && p.do.NearSizeLimit(p.largest), p.do.NearReadLimit(),
 		p.storing.stored() && p.log.cfg.Clock.Now().Sub(p.since) >= roundTime:
@@ -164,7 +165,7 @@ func (p *processing) store(r *round) error {
 
 // storeRecords commits the writes of do with the offsets and jobs of held.
 func (p *processing) storeRecords(do *txbuf.Buffer, held []heldRecord) error {
-	marks := make(map[*ownedPartition]mark)
+	marks := make(map[*member.Partition]member.Mark)
 	var jobs []update.Job
 	for i := range held {
 		marks[held[i].of], jobs = held[i].mark, append(jobs, held[i].jobs...)
@@ -181,24 +182,24 @@ func (p *processing) storeRecords(do *txbuf.Buffer, held []heldRecord) error {
 }
 
 // commit is the commit function of p.steps.
-func (p *processing) commit(batches []*engine.Append, seen engine.Seen, marks map[*ownedPartition]mark) error {
+func (p *processing) commit(batches []*engine.Append, seen engine.Seen, marks map[*member.Partition]member.Mark) error {
 	p.log.labels.Set(goroutine.Append)
 	return p.commitWithGrace(batches, seen, marks)
 }
 
 // errCommitAbandoned is returned when a stopped Process gives up waiting for a commit.
-var errCommitAbandoned = fmt.Errorf("leat: commit abandoned %v after Process was stopped", groupCallTimeout)
+var errCommitAbandoned = fmt.Errorf("leat: commit abandoned %v after Process was stopped", member.RequestTimeout)
 
 // commitWithGrace commits processed records. Once Process is stopped, it waits for at most
-// groupCallTimeout.
-func (p *processing) commitWithGrace(batches []*engine.Append, seen engine.Seen, marks map[*ownedPartition]mark) error {
+// member.RequestTimeout.
+func (p *processing) commitWithGrace(batches []*engine.Append, seen engine.Seen, marks map[*member.Partition]member.Mark) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	grace := time.AfterFunc(math.MaxInt64, cancel)
 	defer grace.Stop()
-	defer context.AfterFunc(p.stopping, func() { grace.Reset(groupCallTimeout) })()
+	defer context.AfterFunc(p.stopping, func() { grace.Reset(member.RequestTimeout) })()
 	defer p.reportIfStalled()()
-	err := p.member.commitWith(ctx, batches, seen, marks)
+	err := public(p.member.do.CommitWith(ctx, batches, seen, marks))
 	if err == nil {
 		p.log.metrics.process.Commits.Add(1)
 	} else if ctx.Err() != nil {
@@ -207,19 +208,19 @@ func (p *processing) commitWithGrace(batches []*engine.Append, seen engine.Seen,
 	return err
 }
 
-// reportIfStalled logs and counts a commit that takes longer than groupCallTimeout. It may then wait for
+// reportIfStalled logs and counts a commit that takes longer than member.RequestTimeout. It may then wait for
 // minutes while the member's heartbeats succeed. The caller must call done when the commit has ended.
 func (p *processing) reportIfStalled() (done func()) {
 	l, start, reported := p.log, time.Now(), make(chan struct{})
-	timer := time.AfterFunc(groupCallTimeout, func() {
+	timer := time.AfterFunc(member.RequestTimeout, func() {
 		defer close(reported)
 		l.metrics.stalledCommits.Add(1)
-		l.cfg.Logger.Warn("commit of Process is stalled", "group", p.member.group, "member", p.member.id, "waited", groupCallTimeout)
+		l.cfg.Logger.Warn("commit of Process is stalled", "group", p.member.Group(), "member", p.member.MemberID(), "waited", member.RequestTimeout)
 	})
 	return func() {
 		if !timer.Stop() {
 			<-reported
-			l.cfg.Logger.Info("stalled commit of Process has ended", "group", p.member.group, "member", p.member.id, "lasted", time.Since(start).Round(time.Millisecond))
+			l.cfg.Logger.Info("stalled commit of Process has ended", "group", p.member.Group(), "member", p.member.MemberID(), "lasted", time.Since(start).Round(time.Millisecond))
 		}
 	}
 }

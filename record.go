@@ -85,6 +85,11 @@ func publicRecords(rs []produce.Record) []Record {
 	return unsafe.Slice((*Record)(unsafe.SliceData(rs)), cap(rs))[:len(rs)]
 }
 
+// internalRecords is the inverse of publicRecords.
+func internalRecords(rs []Record) []produce.Record {
+	return unsafe.Slice((*produce.Record)(unsafe.SliceData(rs)), len(rs))
+}
+
 // publicSeq converts the records and errors of a consumer's iterator.
 func publicSeq(seq iter.Seq2[*produce.Record, error]) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/update"
 )
@@ -73,9 +72,9 @@ func (tx *Tx) Produce(rs ...Record) error {
 // Process marks its records itself.
 func (tx *Tx) Mark(g *ConsumerGroup, rs ...Record) error {
 	if g == nil {
-		return tx.inner.Mark(nil, nil, 0, nil)
+		return tx.inner.Mark(nil, nil, nil)
 	}
-	return tx.inner.Mark((*txMember)(g), g.log.updates, len(rs), func(i int) *produce.Record { return (*produce.Record)(&rs[i]) })
+	return tx.inner.Mark(g.do, g.log.updates, internalRecords(rs))
 }
 
 // Get returns the value for key, or false if there is no such row. It reads from a snapshot taken
@@ -222,31 +221,3 @@ func (e *ConflictError) Error() string { return (*update.ConflictError)(e).Error
 
 // Unwrap returns [ErrConflict].
 func (e *ConflictError) Unwrap() error { return ErrConflict }
-
-// mark is a member's processed position in a partition.
-type mark struct {
-	next  Offset
-	epoch LeaderEpoch // of the record before next
-}
-
-// txMember is a ConsumerGroup as transactions see it.
-type txMember ConsumerGroup
-
-var _ update.Member = (*txMember)(nil)
-
-func (m *txMember) Group() string               { return m.group }
-func (m *txMember) Err() error                  { return (*ConsumerGroup)(m).lostError() }
-func (m *txMember) Membership() context.Context { return (*ConsumerGroup)(m).currentMembership() }
-
-func (m *txMember) MarkOf(r produce.Record) (update.Assignment, update.Mark, error) {
-	o, at, err := (*ConsumerGroup)(m).markOf((*Record)(&r))
-	return o, update.Mark{Next: at.next, Epoch: at.epoch}, err
-}
-
-func (m *txMember) CommitWith(ctx context.Context, batches []*engine.Append, seen engine.Seen, marks map[update.Assignment]update.Mark) error {
-	own := make(map[*ownedPartition]mark, len(marks))
-	for o, at := range marks {
-		own[o.(*ownedPartition)] = mark{at.Next, at.Epoch}
-	}
-	return (*ConsumerGroup)(m).commitWith(ctx, batches, seen, own)
-}

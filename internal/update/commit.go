@@ -7,35 +7,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/txbuf"
 )
-
-// Member is a group member, whose offsets can commit with a transaction. Its dynamic type must be comparable.
-type Member interface {
-	Group() string
-	// Err returns an error if the member is lost or closed.
-	Err() error
-	// Membership returns a context that ends when the member loses its partitions.
-	Membership() context.Context
-	// MarkOf returns the offset to commit for a record that the member has delivered.
-	MarkOf(r produce.Record) (Assignment, Mark, error)
-	// CommitWith is engine.Committer.Commit with the member's offsets.
-	CommitWith(ctx context.Context, batches []*engine.Append, seen engine.Seen, marks map[Assignment]Mark) error
-}
-
-// Assignment identifies one period in which a Member owns a partition. It is opaque and comparable.
-type Assignment any
-
-// Mark is a member's processed position in a partition.
-type Mark struct {
-	Next  base.Offset
-	Epoch base.LeaderEpoch // of the record before Next
-}
 
 // Job is a record that a worker has acquired from a queue, whose acknowledgement can commit with a transaction.
 type Job interface {

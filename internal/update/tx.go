@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/member"
 	"github.com/leatlog/leat/internal/txbuf"
 )
 
@@ -40,19 +41,19 @@ type Tx struct {
 
 	expiry txExpiry
 
-	member Member
-	marks  map[Assignment]Mark
+	member *member.Member
+	marks  map[*member.Partition]member.Mark
 
 	jobs []Job
 	acks []engine.Acks // of dead letters, which are not jobs
 }
 
 // NewTx returns a transaction that adds to buf, which may hold earlier transactions. The caller calls Run, and then
-// commits buf together with the offsets of member.
-func (r *Runner) NewTx(ctx context.Context, buf *txbuf.Buffer, member Member) *Tx {
+// commits buf together with the offsets of m.
+func (r *Runner) NewTx(ctx context.Context, buf *txbuf.Buffer, m *member.Member) *Tx {
 	tx, handle := r.Allocate()
 	tx.runner, tx.handle, tx.ctx, tx.buf = r, handle, ctx, buf
-	tx.member, tx.scope.member = member, member
+	tx.member, tx.scope.member = m, m
 	return tx
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/member"
 )
 
 // Context returns a context that ends with the call, the Log, the membership or the function. Unlike the other
@@ -32,7 +33,7 @@ func (tx *Tx) Context() context.Context {
 // txScope is the context of a transaction. It is created on first use.
 type txScope struct {
 	mu     sync.Mutex
-	member Member
+	member *member.Member
 	ended  bool // the function has returned
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -40,7 +41,7 @@ type txScope struct {
 }
 
 // follow ends the context when g loses its partitions.
-func (s *txScope) follow(g Member) {
+func (s *txScope) follow(g *member.Member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.member == nil && s.ctx != nil {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/member"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/txbuf"
 )
@@ -39,8 +40,8 @@ func (tx *Tx) Len() int { return tx.buf.Len() - tx.first }
 // Positions yields where the records were stored. The transaction must have committed.
 func (tx *Tx) Positions() iter.Seq[txbuf.Position] { return tx.buf.Positions() }
 
-// Mark adds the offsets of n records that g has delivered. owner is the Runner of g's Log.
-func (tx *Tx) Mark(g Member, owner *Runner, n int, record func(i int) *produce.Record) error {
+// Mark adds the offsets of records that g has delivered. owner is the Runner of g's Log.
+func (tx *Tx) Mark(g *member.Member, owner *Runner, rs []produce.Record) error {
 	if err := tx.enterWrite(); err != nil {
 		return err
 	}
@@ -57,11 +58,11 @@ func (tx *Tx) Mark(g Member, owner *Runner, n int, record func(i int) *produce.R
 	if err := g.Err(); err != nil {
 		return err
 	}
-	marks := make(map[Assignment]Mark, n)
-	for i := range n {
-		o, m, err := g.MarkOf(*record(i))
+	marks := make(map[*member.Partition]member.Mark, len(rs))
+	for i := range rs {
+		o, m, err := g.MarkOf(&rs[i])
 		if err != nil {
-			return err
+			return tx.runner.Public(err)
 		}
 		if m.Next > max(marks[o].Next, tx.marks[o].Next) {
 			marks[o] = m

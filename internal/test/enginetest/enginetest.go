@@ -22,13 +22,14 @@ import (
 
 // Log is an engine with its catalog. Its methods fail the test on an error.
 type Log struct {
+	Store   *store.Store
 	Engine  engine.Engine
 	Catalog *catalog.Catalog
+	Admin   *catalog.Admin
 	Calls   *calls.Gate
 	Logger  *slog.Logger
 
-	t     testing.TB
-	admin *catalog.Admin
+	t testing.TB
 }
 
 // Open returns an empty Log that is closed when the test ends.
@@ -38,9 +39,10 @@ func Open(t testing.TB) *Log {
 	l.Catalog = catalog.New(topicconfig.Config{}, l.Logger)
 	s, err := store.Open(store.Options{Dir: "/leat", FS: store.NewMemFS(), Clock: base.SystemClock{}, Logger: l.Logger})
 	l.check(err)
+	l.Store = s
 	l.Engine, err = standalone.Open(host{catalog: l.Catalog}, engine.Machine{Store: s, Clock: base.SystemClock{}, Logger: l.Logger})
 	l.check(err)
-	l.admin = &catalog.Admin{Catalog: l.Catalog, Calls: l.Calls, Topics: l.Engine, Members: l.Engine}
+	l.Admin = &catalog.Admin{Catalog: l.Catalog, Calls: l.Calls, Topics: l.Engine, Members: l.Engine}
 	t.Cleanup(func() {
 		l.Calls.Stop()
 		l.Calls.Close()
@@ -59,7 +61,7 @@ func (l *Log) check(err error) {
 // CreateTopic creates a topic.
 func (l *Log) CreateTopic(name string, partitions int) *catalog.Topic {
 	l.t.Helper()
-	t, err := l.admin.Create(l.t.Context(), name, topicconfig.Config{Partitions: partitions}, false)
+	t, err := l.Admin.Create(l.t.Context(), name, topicconfig.Config{Partitions: partitions}, false)
 	l.check(err)
 	return t
 }
@@ -67,13 +69,13 @@ func (l *Log) CreateTopic(name string, partitions int) *catalog.Topic {
 // AddPartitions grows a topic to total partitions.
 func (l *Log) AddPartitions(topic string, total int) {
 	l.t.Helper()
-	l.check(l.admin.AddPartitions(l.t.Context(), topic, total, false))
+	l.check(l.Admin.AddPartitions(l.t.Context(), topic, total, false))
 }
 
 // DeleteTopic deletes a topic.
 func (l *Log) DeleteTopic(name string) {
 	l.t.Helper()
-	l.check(l.admin.Delete(l.t.Context(), l.Catalog.Topic(name)))
+	l.check(l.Admin.Delete(l.t.Context(), l.Catalog.Topic(name)))
 }
 
 // Produce stores values in a partition, as one batch.

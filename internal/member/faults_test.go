@@ -1,19 +1,19 @@
-package leat
+package member
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/statelog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -73,47 +73,43 @@ func (s *flakyCoordinator) FetchOffsets(ctx context.Context, req coordinator.Fet
 
 // Despite lost messages and coordinator moves, each partition has exactly one owner soon after the
 // last fault.
-func TestGroupConvergesAfterFaults(t *testing.T) {
+func TestMemberConvergesAfterFaults(t *testing.T) {
 	for seed := range testenv.Size[uint64](15, 100) {
-		healGroup(t, seed)
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { healGroup(t, seed) })
 	}
 }
 
 func healGroup(t *testing.T, seed uint64) {
 	const heartbeat, session = 300 * time.Millisecond, 3 * time.Second
 	clock := new(steppedClock)
-	l, err := Open(t.Context(), Config{Machine: seam.Machine{FS: vfs.NewMem()}, Clock: clock, Groups: GroupsConfig{OffsetsPartitions: 1, SessionTimeout: session, HeartbeatInterval: heartbeat}})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, l.Close()) }()
+	l := openWith(t, groupconfig.Config{OffsetsPartitions: 1, SessionTimeout: session, HeartbeatInterval: heartbeat}, clock)
 	partitions := 4
-	mustTopic(t, l, "t", TopicConfig{Partitions: partitions})
-	service, err := l.groups.Service(t.Context(), true)
-	require.NoError(t, err)
+	l.CreateTopic("t", partitions)
 	rng := rand.New(rand.NewPCG(seed, 1))
-	s := &flakyCoordinator{Groups: service, rng: rng, healed: true}
-	join := func() *ConsumerGroup {
+	s := &flakyCoordinator{Groups: l.service, rng: rng, healed: true}
+	join := func() *Member {
 		s.healed = true
 		defer func() { s.healed = false }()
 		return memberOf(t, l, s)
 	}
-	settle := func(g *ConsumerGroup) {
-		g.reconcileFailure = statelog.Pace{} // skip the error backoff
-		_ = g.reconcile(t.Context())
+	settle := func(m *Member) {
+		m.reconcileFailure = statelog.Pace{} // skip the error backoff
+		_ = m.reconcile(t.Context())
 	}
-	members := []*ConsumerGroup{join(), join(), join()}
+	members := []*Member{join(), join(), join()}
 	for range 30 + rng.IntN(150) {
 		i := rng.IntN(len(members))
-		g := members[i]
+		m := members[i]
 		switch rng.IntN(20) {
 		case 0:
-			_ = g.sendLeave(t.Context()) // otherwise it dies without leaving
+			_ = m.sendLeave(t.Context()) // otherwise it dies without leaving
 			members[i] = join()
 		case 1:
-			l.groups.Existing().Unload(0)
+			l.env.Groups.Existing().Unload(0)
 		case 2:
 			if partitions < 8 {
 				partitions++
-				require.NoError(t, l.AddPartitions(t.Context(), "t", partitions))
+				l.AddPartitions("t", partitions)
 			}
 		case 3:
 			clock.passed.Add(rng.Int64N(int64(session)))
@@ -124,9 +120,9 @@ func healGroup(t *testing.T, seed uint64) {
 				s.late = append(s.late[:n], s.late[n+1:]...)
 			}
 		case 5, 6, 7, 8, 9, 10:
-			settle(g)
+			settle(m)
 		default:
-			_ = g.heartbeat(t.Context())
+			_ = m.heartbeat(t.Context())
 			clock.passed.Add(rng.Int64N(int64(heartbeat)))
 		}
 	}
@@ -136,18 +132,59 @@ func healGroup(t *testing.T, seed uint64) {
 	}
 	for range 2 * session / heartbeat {
 		clock.passed.Add(int64(heartbeat))
-		for _, g := range members {
-			settle(g)
-			require.NoError(t, g.heartbeat(t.Context()))
+		for _, m := range members {
+			settle(m)
+			require.NoError(t, m.heartbeat(t.Context()))
 		}
 	}
-	readers := make(map[TopicPartition]int)
-	for i, g := range members {
-		for _, tp := range g.Assignment() {
+	readers := make(map[base.TopicPartition]int)
+	for i, m := range members {
+		for _, tp := range m.Assignment() {
 			require.NotContains(t, readers, tp, "seed %d", seed)
 			readers[tp] = i
 		}
-		require.Equal(t, g.Assignment(), g.consumer.Assignment(), "seed %d", seed)
+		require.Equal(t, m.Assignment(), m.consumer.Assignment(), "seed %d", seed)
 	}
 	require.Len(t, readers, partitions, "seed %d: %v", seed, readers)
+}
+
+// lossyCoordinator handles a heartbeat and drops the response.
+type lossyCoordinator struct {
+	engine.Groups
+	deaf bool
+}
+
+func (d *lossyCoordinator) Heartbeat(ctx context.Context, req coordinator.HeartbeatRequest) (coordinator.HeartbeatResponse, error) {
+	resp, err := d.Groups.Heartbeat(ctx, req)
+	if d.deaf {
+		d.deaf = false
+		return coordinator.HeartbeatResponse{}, context.DeadlineExceeded
+	}
+	return resp, err
+}
+
+// A partition is assigned in a lost response and revoked before the next heartbeat. The member
+// never saw it, so it never explicitly acknowledges the revocation.
+func TestMemberRevokesAssignmentFromLostResponse(t *testing.T) {
+	l := open(t)
+	l.CreateTopic("t", 2)
+	d := &lossyCoordinator{Groups: l.service}
+	a := memberOf(t, l, d)
+	require.NoError(t, a.reconcile(t.Context()))
+	b := memberOf(t, l, l.service)
+	require.NoError(t, a.heartbeat(t.Context()))
+	require.NoError(t, a.reconcile(t.Context()))
+	require.NoError(t, a.heartbeat(t.Context()))
+	require.Len(t, a.Assignment(), 1)
+	require.NoError(t, b.sendLeave(t.Context()))
+	d.deaf = true
+	require.Error(t, a.heartbeat(t.Context())) // assigns the other partition; the response is lost
+	c := memberOf(t, l, l.service)             // the partition's new target
+	for range 20 {
+		require.NoError(t, a.heartbeat(t.Context()))
+		require.NoError(t, a.reconcile(t.Context()))
+		require.NoError(t, c.heartbeat(t.Context()))
+		require.NoError(t, c.reconcile(t.Context()))
+	}
+	require.Len(t, c.Assignment(), 1, "nobody reads the partition until a's rebalance timeout")
 }
