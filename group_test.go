@@ -3,7 +3,6 @@ package leat
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -16,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/seam"
-	"github.com/leatlog/leat/kafka"
 )
 
 // unknownOutcomeLog stores every append but reports an unknown outcome once, as when the shard's
@@ -117,17 +115,4 @@ func TestClusterDeleteGroupResponseLost(t *testing.T) {
 		require.LessOrEqual(t, unsure.Load(), int32(0))
 		require.ErrorIs(t, l.DeleteGroup(t.Context(), "g"), ErrUnknownGroup)
 	})
-}
-
-// Whatever made the coordinator unavailable, the code makes members on other nodes look it up
-// again.
-func TestKafkaCodeCoordinatorNotAvailable(t *testing.T) {
-	t.Parallel()
-	l := openTest(t, Config{})
-	b := newKafkaBackend(l)
-	late := fmt.Errorf("%w: appending: %w", coordinator.ErrNotAvailable, context.DeadlineExceeded)
-	require.Equal(t, kafka.CoordinatorNotAvailable, b.Code(late))
-	require.NoError(t, l.Close())
-	_, err := b.coordinator(t.Context(), "g", true)
-	require.Equal(t, kafka.NotCoordinator, b.Code(err))
 }

@@ -84,9 +84,8 @@ func (l *Log) callbackPanicked(what string, recovered any, stack []byte) {
 	h(recovered, stack)
 }
 
-// recordsRemoved calls the RecordsRemoved hook if the log start offset advanced.
 func (l *Log) recordsRemoved(tp base.TopicPartition, from, to Offset) {
-	if h := l.cfg.Hooks.RecordsRemoved; h != nil && to > from {
+	if h := l.cfg.Hooks.RecordsRemoved; h != nil {
 		l.hook(func() { h(TopicPartition(tp), from, to) })
 	}
 }

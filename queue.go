@@ -1,11 +1,9 @@
 package leat
 
 import (
-	"cmp"
 	"context"
 	"time"
 
-	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/deadletter"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
@@ -176,14 +174,7 @@ func (l *Log) DeleteQueue(ctx context.Context, group string) error {
 
 // beginQueueCall is begin for a call that concerns one queue.
 func (l *Log) beginQueueCall(ctx context.Context, group string) error {
-	if err := l.begin(ctx); err != nil {
-		return err
-	}
-	err := cmp.Or(public(catalog.ValidateGroupID(group)), l.queues.CheckQueues())
-	if err != nil {
-		l.end()
-	}
-	return err
+	return public(queueadmin.Begin(ctx, l.calls, l.queues, group))
 }
 
 // initQueues creates the components of queues. It needs the Log's topics, groups and transactions.

@@ -39,13 +39,13 @@ type Options struct {
 	// DeleteExpired deletes those of a table's rows that are still expired at now.
 	DeleteExpired func(ctx context.Context, p *catalog.Partition, keys [][]byte, now time.Time) error
 
-	// OnRemoved is called when retention has advanced a log start offset.
+	// OnRemoved is called when retention or DeleteRecords has advanced a log start offset.
 	OnRemoved func(tp base.TopicPartition, from, to base.Offset)
 	// OnCompacted is called when compaction has changed a partition. Calls are sequential.
 	OnCompacted func(tp base.TopicPartition, recordsRemoved, bytesRemoved int64)
 }
 
-// Queues is what retention needs from the queues that read a partition.
+// Queues is what maintenance needs from the queues that read a partition.
 type Queues interface {
 	// Resume is called before each background pass, to continue work that has failed before.
 	Resume(ctx context.Context)
@@ -54,6 +54,8 @@ type Queues interface {
 	// Overtaken makes a queue log and count the unfinished records that retention has removed. A queue without
 	// workers would not notice them otherwise.
 	Overtaken(ctx context.Context, p *catalog.Partition, group string) error
+	// DeleteRecords makes a queue drop the records below an offset, including its copies of them.
+	DeleteRecords(ctx context.Context, p *catalog.Partition, group string, before base.Offset) error
 }
 
 // Manager runs the maintenance of one Log. It is safe for concurrent use.

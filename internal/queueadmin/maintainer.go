@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queueconfig"
+	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -84,4 +85,9 @@ func (m *Maintainer) Overtaken(ctx context.Context, p *catalog.Partition, group 
 		return err
 	}
 	return nil
+}
+
+// DeleteRecords makes a queue drop the records below an offset.
+func (m *Maintainer) DeleteRecords(ctx context.Context, p *catalog.Partition, group string, before base.Offset) error {
+	return AlterShare(ctx, m.Queues, p, group, share.Change{Kind: share.DeleteRecords, Offset: before})
 }

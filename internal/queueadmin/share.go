@@ -1,12 +1,14 @@
 package queueadmin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
@@ -77,4 +79,16 @@ func InParallel(n int, fn func(i int)) {
 		case <-time.After(parallelSharesWait):
 		}
 	}
+}
+
+// Begin admits a call that concerns a queue. If it returns nil, the caller must call gate.End.
+func Begin(ctx context.Context, gate *calls.Gate, queues engine.Queues, group string) error {
+	if err := gate.Begin(ctx); err != nil {
+		return err
+	}
+	err := cmp.Or(catalog.ValidateGroupID(group), queues.CheckQueues())
+	if err != nil {
+		gate.End()
+	}
+	return err
 }

@@ -30,6 +30,7 @@ var layers = [][]string{
 	{"internal/queueadmin"},
 	{"internal/worker"},
 	{"internal/deadletter"},
+	{"internal/kafkabackend"},
 	{""},
 	{"leattest", "leatprom", "console", "internal/test/queuetest"},
 	{"cmd/leat/internal/...", "internal/test/clocktest", "internal/test/e2e/fixture"},

@@ -1,4 +1,4 @@
-package leat
+package kafkabackend
 
 import (
 	"errors"
@@ -8,37 +8,39 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/kafka"
 )
 
-// kafkaCodes maps sentinel errors to Kafka error codes. The first match wins.
-var kafkaCodes = []struct {
+// codes maps sentinel errors to Kafka error codes. The first match wins.
+var codes = []struct {
 	err  error
 	code kafka.Code
 }{
-	{ErrUnknownTopic, kafka.UnknownTopicOrPartition},
-	{ErrUnknownPartition, kafka.UnknownTopicOrPartition},
-	{ErrTopicDeleted, kafka.UnknownTopicOrPartition},
-	{ErrTopicExists, kafka.TopicAlreadyExists},
-	{ErrTooFewNodes, kafka.InvalidReplicationFactor},
-	{ErrNotEnoughReplicas, kafka.NotEnoughReplicas},
-	{ErrOffsetOutOfRange, kafka.OffsetOutOfRange},
-	{ErrRecordTooLarge, kafka.MessageTooLarge},
-	{ErrInvalidRecord, kafka.InvalidRecord},
-	{ErrNoTransactions, kafka.InvalidConfig}, // when creating a table
+	{engine.ErrUnknownTopic, kafka.UnknownTopicOrPartition},
+	{engine.ErrUnknownPartition, kafka.UnknownTopicOrPartition},
+	{engine.ErrTopicDeleted, kafka.UnknownTopicOrPartition},
+	{engine.ErrTopicExists, kafka.TopicAlreadyExists},
+	{engine.ErrTooFewNodes, kafka.InvalidReplicationFactor},
+	{engine.ErrNotEnoughReplicas, kafka.NotEnoughReplicas},
+	{engine.ErrOffsetOutOfRange, kafka.OffsetOutOfRange},
+	{produce.ErrRecordTooLarge, kafka.MessageTooLarge},
+	{produce.ErrInvalidRecord, kafka.InvalidRecord},
+	{engine.ErrNoTransactions, kafka.InvalidConfig}, // when creating a table
 	{coordinator.ErrShareUnsupported, kafka.UnsupportedVersion},
-	{ErrStorageFailed, kafka.StorageError},
-	{ErrCorrupt, kafka.StorageError},
-	{ErrClosed, kafka.StorageError},
+	{store.ErrFailed, kafka.StorageError},
+	{store.ErrCorrupt, kafka.StorageError},
+	{engine.ErrClosed, kafka.StorageError},
 }
 
-func (b *kafkaBackend) Code(err error) kafka.Code {
+func (b *backend) Code(err error) kafka.Code {
 	if err == nil {
 		return kafka.None
 	}
-	var name *InvalidNameError
-	var config *ConfigError
+	var name *engine.InvalidNameError
+	var config *engine.ConfigError
 	switch {
 	case errors.Is(err, coordinator.ErrNotAvailable), errors.Is(err, txn.ErrNotAvailable):
 		return kafka.CoordinatorNotAvailable // regardless of the cause, such as a context error
@@ -54,14 +56,14 @@ func (b *kafkaBackend) Code(err error) kafka.Code {
 	if code, known := kafka.CodeOf(err); known {
 		return code
 	}
-	for _, codes := range [...][]engine.ErrorCode{engine.GroupCodes, engine.TransactionCodes} {
-		for _, c := range codes {
+	for _, list := range [...][]engine.ErrorCode{engine.GroupCodes, engine.TransactionCodes} {
+		for _, c := range list {
 			if errors.Is(err, c.Err) {
 				return c.Code
 			}
 		}
 	}
-	for _, c := range kafkaCodes {
+	for _, c := range codes {
 		if errors.Is(err, c.err) {
 			return c.code
 		}
@@ -71,27 +73,27 @@ func (b *kafkaBackend) Code(err error) kafka.Code {
 
 // Text returns the message for err. For the most common admin errors it uses Kafka's wording,
 // because programs match on it.
-func (b *kafkaBackend) Text(err error) string {
+func (b *backend) Text(err error) string {
 	var about *engine.TopicError
-	var name *InvalidNameError
-	var config *ConfigError
+	var name *engine.InvalidNameError
+	var config *engine.ConfigError
 	switch {
-	case errors.As(err, &name) && name.Kind == "topic" && public(catalog.ValidateTopicName(name.Name)) != nil:
+	case errors.As(err, &name) && name.Kind == "topic" && catalog.ValidateTopicName(name.Name) != nil:
 		return "Topic name is invalid: " + catalog.KafkaNameRule(name.Name)
 	case errors.As(err, &config) && config.Property != "partitions":
-		if unknown := topicconfig.CheckName(config.Property, config.Value); unknown != nil && !errors.Is(err, ErrUnusedProperty) {
+		if unknown := topicconfig.CheckName(config.Property, config.Value); unknown != nil && !errors.Is(err, engine.ErrUnusedProperty) {
 			return "Unknown topic config name: " + config.Property
 		}
 		return invalidValueText(config)
 	case !errors.As(err, &about):
-	case errors.Is(err, ErrTopicExists):
+	case errors.Is(err, engine.ErrTopicExists):
 		return fmt.Sprintf("Topic '%s' already exists.", about.Topic)
-	case errors.Is(err, ErrUnknownTopic), errors.Is(err, ErrTopicDeleted):
+	case errors.Is(err, engine.ErrUnknownTopic), errors.Is(err, engine.ErrTopicDeleted):
 		return fmt.Sprintf("The topic '%s' does not exist.", about.Topic)
 	}
 	return err.Error()
 }
 
-func invalidValueText(e *ConfigError) string {
+func invalidValueText(e *engine.ConfigError) string {
 	return fmt.Sprintf("Invalid value %s for configuration %s: %s", e.Value, e.Property, e.Rule)
 }

@@ -1,0 +1,103 @@
+// Package kafkabackend presents a Log to package kafka, which speaks the protocol.
+//
+// It has the rules that apply only to Kafka's clients: error codes and texts, the configs of topics, groups and
+// nodes as Kafka describes them, and the checks of a produced batch. It keeps no state and runs no goroutines.
+package kafkabackend
+
+import (
+	"context"
+	"time"
+
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/calls"
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/coordinator/coordapi"
+	"github.com/leatlog/leat/internal/coordinator/coordhost"
+	"github.com/leatlog/leat/internal/deadletter"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/maintenance"
+	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/queueadmin"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/table"
+	"github.com/leatlog/leat/kafka"
+)
+
+// Options holds the components of a Log.
+type Options struct {
+	Admin        *catalog.Admin
+	Calls        *calls.Gate
+	Engine       engine.Engine
+	Store        *store.Store
+	Book         *access.Book
+	Clock        base.Clock
+	ProducerIDs  *produce.IDs
+	Groups       *coordhost.Groups
+	GroupConfig  *groupconfig.Config
+	Transactions *coordhost.Transactions
+	Maintenance  *maintenance.Manager
+	Tables       *table.Set
+	Queues       *queueadmin.Admin
+	DeadLetters  *deadletter.Mover
+
+	Dir                  string
+	DisableTopicDeletion bool
+	// Settings and DefaultSettings are the Log's static settings and their defaults, by Kafka's property name.
+	Settings, DefaultSettings map[string]string
+}
+
+type backend struct {
+	engine.Broker
+	o            Options
+	listener     string
+	groups       coordapi.Server
+	transactions coordapi.Transactions
+}
+
+// New returns the backend of one listener. A node's main listener has no name.
+func New(o Options, listener string) kafka.Backend {
+	b := &backend{Broker: o.Engine, o: o, listener: listener}
+	b.groups = coordapi.Server{Coordinator: b.coordinator, CheckGroup: catalog.ValidateGroupID, Code: b.Code, TopicName: b.topicName,
+		Verify: b.admitOffsets, ShareGroups: b.ShareGroups, DeadLetters: b.deadLetters}
+	b.transactions = coordapi.Transactions{Coordinator: b.transactionCoordinator, GroupPartition: o.Groups.PartitionFor, Engine: o.Engine,
+		HoldCommits: o.Engine.HoldCommits, Code: b.Code}
+	return b
+}
+
+func (b *backend) Clock() base.Clock { return b.o.Clock }
+
+func (b *backend) Book() *access.Book { return b.o.Book }
+
+func (b *backend) Cluster() kafka.Cluster {
+	return b.Broker.Describe(b.listener)
+}
+
+func (b *backend) Append(ctx context.Context, appends []*kafka.Append, timeout time.Duration, hooks store.AppendHooks) error {
+	return b.Broker.AppendHere(ctx, appends, timeout, hooks)
+}
+
+func (b *backend) NewProducerID(ctx context.Context) (int64, error) {
+	return b.o.ProducerIDs.Next(ctx)
+}
+
+func (b *backend) LogDir(ctx context.Context) (kafka.LogDir, error) {
+	if err := b.o.Calls.Begin(ctx); err != nil {
+		return kafka.LogDir{}, err
+	}
+	defer b.o.Calls.End()
+	d := kafka.LogDir{Path: b.o.Dir, TotalBytes: -1, UsableBytes: -1, Err: b.o.Store.Failure()}
+	if total, usable, err := b.o.Store.DiskUsage(); err == nil { // otherwise report the sizes as unknown
+		d.TotalBytes, d.UsableBytes = int64(total), int64(usable)
+	}
+	return d, nil
+}
+
+func (b *backend) ElectLeaders(ctx context.Context, kind kafka.ElectionType, partitions []kafka.TopicPartition, timeout time.Duration) ([]kafka.PartitionResult, error) {
+	return b.Broker.ElectLeaders(ctx, kind, partitions, timeout), nil
+}
+
+func (b *backend) Reassignments(_ context.Context, partitions []kafka.TopicPartition) ([]kafka.OngoingReassignment, error) {
+	return b.Broker.Reassignments(partitions), nil
+}

@@ -1,0 +1,235 @@
+package kafkabackend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/clusterinfo"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// NodeConfig describes the Log's settings that have a Kafka broker property.
+func (b *backend) NodeConfig() []kafka.ConfigEntry {
+	var all []kafka.ConfigEntry
+	for name, value := range b.o.Settings {
+		all = append(all, kafka.StaticConfig(name, value, b.o.DefaultSettings[name]))
+	}
+	all = append(all, kafka.StaticConfig("default.replication.factor", strconv.Itoa(b.o.Engine.ReplicationFactor(engine.TopicID{})), "1"))
+	all = append(all, kafka.StaticConfig(properties.OffsetsRetention, strconv.FormatInt(b.o.GroupConfig.RetentionMinutes(b.o.Engine), 10),
+		strconv.FormatInt(int64(properties.DefaultOffsetsRetention/time.Minute), 10)))
+	if v, err := b.o.Engine.View(); err == nil {
+		all = append(all, kafka.StaticConfig(properties.Transfers, clusterinfo.EncodeTransfers(&v, b.o.Clock.Now()), "[]"),
+			kafka.StaticConfig(properties.ShardBytes, clusterinfo.EncodeShardBytes(&v), "{}"),
+			kafka.StaticConfig(properties.MetadataVoters, clusterinfo.EncodeMetadataVoters(&v), "[]"),
+			kafka.StaticConfig(properties.Alerts, clusterinfo.EncodeAlerts(&v), "[]"))
+	}
+	if mark, ok := b.o.Engine.LastUpdate(); ok {
+		all = append(all, kafka.StaticConfig(properties.LastUpdate, mark, mark))
+	}
+	return all
+}
+
+// configResource returns the key under which the configs of a Kafka resource are stored.
+func configResource(kind kmsg.ConfigResourceType, name string) raftmeta.Resource {
+	return raftmeta.Resource{Kind: raftmeta.ResourceKind(kind), Name: name}
+}
+
+func (b *backend) Configs(kind kmsg.ConfigResourceType, name string) (all []kafka.ConfigEntry, err error) {
+	if kind == kmsg.ConfigResourceTypeGroupConfig {
+		if err := catalog.ValidateGroupID(name); err != nil {
+			return nil, err
+		}
+		return b.o.GroupConfig.Entries(b.o.Engine.Configured(configResource(kind, name))), nil
+	}
+	entries := make(map[string]*kafka.ConfigEntry)
+	add := func(resource string, source kmsg.ConfigSource) {
+		for p, value := range b.o.Engine.Configured(configResource(kind, resource)) {
+			if entries[p] == nil {
+				entries[p] = &kafka.ConfigEntry{Name: p}
+			}
+			entries[p].Values = append(entries[p].Values, kafka.ConfigValue{Name: p, Value: value, Source: source})
+		}
+	}
+	if name != "" {
+		add(name, kmsg.ConfigSourceDynamicBrokerConfig)
+	}
+	add("", kmsg.ConfigSourceDynamicDefaultBrokerConfig)
+	for _, e := range entries {
+		if p := properties.Node(e.Name); p != nil && p.Default != "" {
+			e.Values = append(e.Values, kafka.ConfigValue{Name: e.Name, Value: p.Default, Source: kmsg.ConfigSourceDefaultConfig})
+		}
+		all = append(all, *e)
+	}
+	return all, nil
+}
+
+func (b *backend) Configured(kind kmsg.ConfigResourceType) []string {
+	return b.o.Engine.AllConfigured(raftmeta.ResourceKind(kind))
+}
+
+func (b *backend) AlterConfigs(ctx context.Context, kind kmsg.ConfigResourceType, name string, a kafka.ConfigAlteration) error {
+	switch kind {
+	case kmsg.ConfigResourceTypeTopic:
+		return b.alterTopicConfigs(ctx, name, a)
+	case kmsg.ConfigResourceTypeGroupConfig:
+		if err := catalog.ValidateGroupID(name); err != nil {
+			return err
+		}
+		return b.alterConfigured(ctx, configResource(kind, name), func(now map[string]string) (map[string]string, error) {
+			next, err := changeTexts(now, a, groupconfig.FindProperty)
+			if err == nil {
+				err = groupconfig.ConsumerTimers.Check(b.o.GroupConfig, next)
+			}
+			if config := (*engine.ConfigError)(nil); errors.As(err, &config) { // Text would take it for a topic's
+				err = &kafka.Error{Code: kafka.InvalidConfig, Text: invalidValueText(config)}
+			}
+			return next, err
+		}, a.ValidateOnly)
+	}
+	return b.alterConfigured(ctx, configResource(kind, name), func(now map[string]string) (map[string]string, error) {
+		for _, p := range a.Changes {
+			if _, err := findNodeProperty(p.Name, p.Value); err != nil {
+				return nil, err
+			}
+		}
+		next, err := changeTexts(now, a, findNodeProperty)
+		if config := (*engine.ConfigError)(nil); errors.As(err, &config) {
+			err = &kafka.Error{Code: kafka.InvalidRequest, Text: err.Error()} // Kafka's code for broker configs
+		}
+		return next, err
+	}, a.ValidateOnly)
+}
+
+// findNodeProperty looks up a node property that can be changed at run time.
+func findNodeProperty(name, _ string) (*properties.Property, error) {
+	if p := properties.Node(name); p != nil {
+		return p, nil
+	}
+	text := fmt.Sprintf("unknown node property %s", base.QuoteShort(name))
+	if properties.OfNode(name) != nil {
+		text = fmt.Sprintf("%s cannot be altered while the node is running; set it in the node's configuration", base.QuoteShort(name))
+	}
+	return nil, &kafka.Error{Code: kafka.InvalidRequest, Text: text}
+}
+
+func (b *backend) alterTopicConfigs(ctx context.Context, name string, a kafka.ConfigAlteration) error {
+	t, err := b.o.Admin.Lookup(ctx, name)
+	if err != nil {
+		return err
+	}
+	if err := catalog.RejectInternal(name, "has a fixed config"); err != nil {
+		return err
+	}
+	return b.o.Admin.Alter(ctx, t, func(c *topicconfig.Config) error {
+		if a.Replace {
+			c.ResetAll()
+		}
+		for _, p := range a.Changes {
+			if err := changeTopic(c, b.o.Admin.Catalog.Defaults(), p); err != nil {
+				return err
+			}
+		}
+		return nil
+	}, a.ValidateOnly)
+}
+
+// alterConfigured replaces the config of a group or node with the result of fn, and blocks until
+// that is durable. With validateOnly, it stores nothing. fn may be called more than once.
+func (b *backend) alterConfigured(ctx context.Context, r raftmeta.Resource, fn func(now map[string]string) (map[string]string, error), validateOnly bool) error {
+	if err := b.o.Calls.Begin(ctx); err != nil {
+		return err
+	}
+	defer b.o.Calls.End()
+	if validateOnly {
+		_, err := fn(b.o.Engine.Configured(r))
+		return err
+	}
+	return engine.MapError(b.o.Engine.AlterConfigured(ctx, r, fn))
+}
+
+// changeTopic applies one change to a topic's config.
+func changeTopic(c *topicconfig.Config, defaults topicconfig.Config, p kafka.ConfigChange) error {
+	switch p.Op {
+	case kafka.ConfigDelete:
+		return c.ResetKafkaProperty(p.Name)
+	case kafka.ConfigSet:
+		return c.SetKafkaProperty(p.Name, p.Value)
+	}
+	known := properties.Topic(p.Name)
+	if known == nil {
+		return topicconfig.CheckName(p.Name, p.Value)
+	}
+	entries := c.Entries(defaults)
+	now := ""
+	if i := slices.IndexFunc(entries, func(e kafka.ConfigEntry) bool { return e.Name == p.Name }); i >= 0 {
+		now = entries[i].Values[0].Value
+	}
+	value, err := changeList(known, now, p)
+	if err != nil {
+		return err
+	}
+	return c.SetKafkaProperty(p.Name, value)
+}
+
+// changeList appends to or subtracts from a list property.
+func changeList(known *properties.Property, now string, p kafka.ConfigChange) (string, error) {
+	if known.Type != properties.List {
+		return "", &engine.ConfigError{Property: p.Name, Value: p.Value, Rule: "is not a list and does not support append or subtract"}
+	}
+	list := properties.Split(now)
+	for _, element := range properties.Split(p.Value) {
+		at := slices.Index(list, element)
+		switch {
+		case p.Op == kafka.ConfigAppend && at < 0:
+			list = append(list, element)
+		case p.Op == kafka.ConfigSubtract && at >= 0:
+			list = slices.Delete(list, at, at+1)
+		}
+	}
+	return strings.Join(list, ","), nil
+}
+
+// changeTexts applies changes to a config stored as strings. find looks up a property, and returns
+// an error if it cannot be set.
+func changeTexts(now map[string]string, a kafka.ConfigAlteration, find func(name, value string) (*properties.Property, error)) (map[string]string, error) {
+	next := make(map[string]string)
+	if !a.Replace {
+		maps.Copy(next, now)
+	}
+	for _, p := range a.Changes {
+		if p.Op == kafka.ConfigDelete {
+			delete(next, p.Name)
+			continue
+		}
+		known, err := find(p.Name, p.Value)
+		if err != nil {
+			return nil, err
+		}
+		value := p.Value
+		if p.Op != kafka.ConfigSet {
+			if value, err = changeList(known, next[p.Name], p); err != nil {
+				return nil, err
+			}
+		}
+		if rule := known.Check(known.Clamp(value)); rule != "" {
+			return nil, &engine.ConfigError{Property: p.Name, Value: p.Value, Rule: rule}
+		}
+		next[p.Name] = known.Normal(value)
+	}
+	return next, nil
+}

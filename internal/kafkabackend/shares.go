@@ -1,0 +1,83 @@
+package kafkabackend
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/queueadmin"
+	"github.com/leatlog/leat/internal/queueconfig"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/kafka"
+)
+
+// The methods in this file are the optional part of kafka.Backend for share groups.
+
+func (b *backend) ShareGroups() bool { return b.o.Engine.CheckQueues() == nil }
+
+func (b *backend) ShareConfig(group string) (c share.Config, renewable bool, err error) {
+	if err := catalog.ValidateGroupID(group); err != nil {
+		return c, false, err
+	}
+	c, _ = queueconfig.ForShare(b.o.Engine, group)
+	renew := b.o.Engine.Configured(groupconfig.Resource(group))[properties.ShareRenew]
+	return c, properties.Group(properties.ShareRenew).Normal(renew) != "false", nil
+}
+
+func (b *backend) ShareTopics(ctx context.Context, group string) ([]string, error) {
+	if err := b.o.Calls.Begin(ctx); err != nil {
+		return nil, err
+	}
+	defer b.o.Calls.End()
+	c, err := b.o.Groups.Service(ctx, false)
+	if c == nil || err != nil {
+		return nil, err
+	}
+	return c.ShareTopics(ctx, group)
+}
+
+func (b *backend) ExchangeShare(ctx context.Context, t kafka.Topic, partition int32, group string, r share.Request) (share.Result, error) {
+	p, err := t.(topic).entry.Partition(partition)
+	if err != nil {
+		return share.Result{}, err
+	}
+	if err := b.o.Calls.Begin(ctx); err != nil {
+		return share.Result{}, err
+	}
+	defer b.o.Calls.End()
+	leader, err := b.o.Engine.Share(p.At, group)
+	if err != nil {
+		return share.Result{}, err
+	}
+	r.Direct = true
+	return leader.Exchange(ctx, r)
+}
+
+// ExportShares serves a backup's request for queue state.
+func (b *backend) ExportShares(ctx context.Context, req share.ExportRequest) (share.ExportResponse, error) {
+	if err := b.o.Calls.Begin(ctx); err != nil {
+		return share.ExportResponse{}, err
+	}
+	defer b.o.Calls.End()
+	return b.o.Engine.ExportShares(ctx, req)
+}
+
+// Redrive serves leat's extension of AlterShareGroupOffsets.
+func (b *backend) Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (int, error) {
+	if err := queueadmin.Begin(ctx, b.o.Calls, b.o.Engine, group); err != nil {
+		return 0, err
+	}
+	defer b.o.Calls.End()
+	return b.o.DeadLetters.Redrive(ctx, group, authorize)
+}
+
+// deadLetters implements coordapi.Server.DeadLetters.
+func (b *backend) deadLetters(ctx context.Context, group string) (wire.DeadLetters, error) {
+	if err := queueadmin.Begin(ctx, b.o.Calls, b.o.Engine, group); err != nil {
+		return wire.DeadLetters{}, err
+	}
+	defer b.o.Calls.End()
+	return b.o.Queues.DeadLetters(ctx, group)
+}

@@ -1,0 +1,56 @@
+package kafkabackend
+
+import (
+	"context"
+	"errors"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/wire/tableapi"
+	"github.com/leatlog/leat/kafka"
+)
+
+// ReadTable is the optional part of kafka.Backend for tables.
+func (b *backend) ReadTable(ctx context.Context, req *tableapi.Request, page *tableapi.Builder) error {
+	err := b.readPage(ctx, req, page)
+	if _, ok := errors.AsType[*engine.LeaderError](err); ok {
+		return &kafka.Error{Code: kafka.LeaderNotAvailable, Text: err.Error()}
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		return &kafka.Error{Code: kafka.UnsupportedVersion, Text: err.Error()}
+	}
+	return err
+}
+
+func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tableapi.Builder) error {
+	topic, err := b.o.Admin.Lookup(ctx, req.Topic)
+	if err != nil {
+		return err
+	}
+	t, err := b.o.Tables.Open(ctx, topic)
+	if err != nil {
+		return err
+	}
+	add := func(r produce.Record) (bool, error) {
+		return page.Add(r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers)
+	}
+	switch req.Op {
+	case tableapi.Get:
+		r, ok, err := t.Get(ctx, req.Key)
+		if ok {
+			_, err = add(r)
+		}
+		return err
+	case tableapi.Scan:
+		for r, err := range t.Scan(ctx, store.KeyRange{From: req.From, To: req.To, Reverse: req.Reverse}) {
+			if err != nil {
+				return err
+			}
+			if added, err := add(r); !added {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,108 @@
+package kafkabackend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/kafka"
+)
+
+// topic adapts a catalog.Topic to kafka.Topic.
+type topic struct {
+	b     *backend
+	entry *catalog.Topic
+}
+
+var _ kafka.Topic = topic{}
+
+func (t topic) Name() string { return t.entry.Name }
+
+func (t topic) NumPartitions() int { return len(t.entry.Partitions()) }
+
+func (t topic) UniqueID() [16]byte { return t.entry.ID }
+
+func (t topic) IsInternal() bool { return catalog.IsInternal(t.entry.Name) }
+
+func (t topic) Placements() []kafka.Placement {
+	return t.b.Broker.Placements(t.entry.ID)
+}
+
+func (t topic) Locate(partition int32) (kafka.Location, error) {
+	p, err := t.entry.Partition(partition)
+	if err != nil {
+		return kafka.Location{Leader: t.b.Broker.NodeID()}, err
+	}
+	return t.b.Broker.Locate(p.At)
+}
+
+func (t topic) Resting(partition int32) (kafka.Resting, bool) {
+	p, err := t.entry.Partition(partition)
+	if err != nil {
+		return kafka.Resting{}, false
+	}
+	return t.b.Broker.Resting(p.At)
+}
+
+func (t topic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err error) {
+	if err := t.b.o.Calls.Begin(ctx); err != nil {
+		return nil, err
+	}
+	defer t.b.o.Calls.End()
+	partitions := t.entry.Partitions()
+	sizes = make([]kafka.ReplicaSize, 0, len(partitions))
+	for _, p := range partitions {
+		if r, ok := t.b.Broker.Resting(p.At); ok {
+			sizes = append(sizes, kafka.ReplicaSize{Partition: p.Number, Bytes: r.Bytes})
+			continue
+		}
+		r, err := p.Local()
+		switch {
+		case errors.Is(err, engine.ErrNoReplica):
+		case err != nil:
+			return sizes, err
+		default:
+			sizes = append(sizes, kafka.ReplicaSize{Partition: p.Number, Bytes: r.SizeBytes()})
+		}
+	}
+	return sizes, nil
+}
+
+func (t topic) Rules() kafka.Rules {
+	c := t.entry.Config()
+	now := t.b.o.Clock.Now()
+	r := kafka.Rules{
+		Limits: recordbatch.Limits{
+			MaxBatchBytes: c.MaxMessageBytes,
+			RequireKeys:   c.CleanupPolicy.Compacts(),
+			LogAppendTime: c.TimestampType == topicconfig.LogAppendTime,
+		},
+		Recompress: c.Compression != topicconfig.ProducerCompression,
+		Codec:      c.Compression.Codec(),
+		AppendTime: now.UnixMilli(),
+		Flush:      t.entry.FlushesEachRecord(),
+		AheadMax:   c.TimestampAhead().Milliseconds(),
+	}
+	if c.Table {
+		r.Limits.Placement.Partitions = int32(len(t.entry.Partitions()))
+	}
+	bound := func(limit time.Duration, sign time.Duration) int64 {
+		if limit == topicconfig.Forever {
+			return 0
+		}
+		// Avoid 0, which means no bound. -1, the null timestamp, passes any bound.
+		return cmp.Or(now.Add(sign*limit).UnixMilli(), -1)
+	}
+	r.Limits.MinTimestamp = bound(c.MessageTimestampBeforeMax, -1)
+	r.Limits.MaxTimestamp = bound(c.MessageTimestampAfterMax, 1)
+	return r
+}
+
+func (t topic) Configs() []kafka.ConfigEntry {
+	return t.entry.Given().Entries(t.b.o.Admin.Catalog.Defaults())
+}
