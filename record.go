@@ -3,7 +3,6 @@ package leat
 import (
 	"fmt"
 	"iter"
-	"slices"
 	"time"
 	"unsafe"
 
@@ -61,14 +60,6 @@ type TopicPartition struct {
 
 // String returns "topic/partition".
 func (tp TopicPartition) String() string { return fmt.Sprintf("%s/%d", tp.Topic, tp.Partition) }
-
-// sorted sorts tps in place by topic and partition, and returns it.
-func sorted(tps []TopicPartition) []TopicPartition {
-	slices.SortFunc(tps, func(a, b TopicPartition) int {
-		return base.TopicPartition(a).Compare(base.TopicPartition(b))
-	})
-	return tps
-}
 
 // RecordMetadata describes where a record was stored.
 type RecordMetadata struct {

@@ -24,7 +24,7 @@ var layers = [][]string{
 	{"internal/txbuf"},
 	{"internal/catalog", "internal/clientauth"},
 	{"internal/consume", "internal/coordinator/coordhost", "internal/maintenance", "internal/test/enginetest"},
-	{"internal/member", "internal/table"},
+	{"internal/groupadmin", "internal/member", "internal/table"},
 	{"internal/update"},
 	{"internal/queueconfig"},
 	{"internal/queueadmin"},
