@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -135,7 +136,7 @@ func (c Config) withDefaults() Config {
 	c.RetentionCheckInterval = cmp.Or(c.RetentionCheckInterval, defaultRetentionCheck)
 	c.CompactionInterval = cmp.Or(c.CompactionInterval, defaultCompactionInterval)
 	c.CompactionBytesPerSecond = cmp.Or(c.CompactionBytesPerSecond, defaultCompactionRate)
-	c.Groups = c.Groups.withDefaults()
+	c.Groups = GroupsConfig(groupconfig.Config(c.Groups).WithDefaults())
 	if c.Machine.FS == nil && c.InMemory {
 		c.Machine.FS = store.NewMemFS()
 	}
@@ -181,8 +182,8 @@ func (c Config) validate() error {
 	case c.MaxTransactionTimeout != 0 && c.MaxTransactionTimeout < clusterTransactionTimeoutMin && c.Cluster != nil:
 		return bad("MaxTransactionTimeout", c.MaxTransactionTimeout.String(), "must be at least 10s in a cluster, the transaction timeout of Update and Process")
 	}
-	if err := c.Groups.validate(); err != nil {
-		return err
+	if err := groupconfig.Config(c.Groups).Validate(); err != nil {
+		return public(err)
 	}
 	if c.Cluster != nil {
 		if err := cmp.Or(checkClusterSupport(), c.Cluster.validate()); err != nil {

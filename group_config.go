@@ -3,17 +3,10 @@ package leat
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"math"
-	"strconv"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/member"
-	"github.com/leatlog/leat/internal/properties"
-	"github.com/leatlog/leat/kafka"
 )
 
 // GroupsConfig configures the group coordinator. Zero values select Kafka's defaults.
@@ -46,140 +39,6 @@ type GroupsConfig struct {
 	// By default, the offsets of Kafka clients are kept for 7 days. Those of the Go API are also kept
 	// after that, until their partition is empty or retention has passed them.
 	OffsetsRetention time.Duration
-}
-
-const (
-	defaultOffsetsPartitions = 50
-	offsetsPartitionsMax     = 1000
-
-	defaultSessionTimeout    = 45 * time.Second
-	defaultHeartbeatInterval = 5 * time.Second
-	// sessionTimeoutMin and sessionTimeoutMax limit the session timeout of an in-process member.
-	sessionTimeoutMin = time.Second
-	sessionTimeoutMax = 30 * time.Minute
-	// groupHeartbeatMin is the shortest heartbeat interval that a group config may set.
-	groupHeartbeatMin = 100 * time.Millisecond
-
-	defaultClassicSessionTimeoutMin = 6 * time.Second
-	defaultClassicSessionTimeoutMax = 30 * time.Minute
-)
-
-// withDefaults fills in the fields that the Log itself uses. The coordinator defaults the rest.
-func (c GroupsConfig) withDefaults() GroupsConfig {
-	c.OffsetsPartitions = cmp.Or(c.OffsetsPartitions, defaultOffsetsPartitions)
-	c.SessionTimeout = cmp.Or(c.SessionTimeout, defaultSessionTimeout)
-	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, defaultHeartbeatInterval)
-	c.MinSessionTimeout = cmp.Or(c.MinSessionTimeout, defaultClassicSessionTimeoutMin)
-	c.MaxSessionTimeout = cmp.Or(c.MaxSessionTimeout, defaultClassicSessionTimeoutMax)
-	return c
-}
-
-// validate returns a *ConfigError for the first invalid field.
-func (c GroupsConfig) validate() error {
-	bad := func(field, value, rule string) error {
-		return &ConfigError{Property: "Groups." + field, Value: value, Rule: rule}
-	}
-	c = c.withDefaults()
-	switch {
-	case c.OffsetsPartitions < 0 || c.OffsetsPartitions > offsetsPartitionsMax:
-		return bad("OffsetsPartitions", strconv.Itoa(c.OffsetsPartitions), "must be from 1 to 1000")
-	case c.SessionTimeout < 0:
-		return bad("SessionTimeout", c.SessionTimeout.String(), "must not be negative")
-	case c.HeartbeatInterval < 0:
-		return bad("HeartbeatInterval", c.HeartbeatInterval.String(), "must not be negative")
-	case c.MaxMembers < 0:
-		return bad("MaxMembers", strconv.Itoa(c.MaxMembers), "must not be negative")
-	case c.MinSessionTimeout < 0:
-		return bad("MinSessionTimeout", c.MinSessionTimeout.String(), "must not be negative")
-	case c.MaxSessionTimeout < 0:
-		return bad("MaxSessionTimeout", c.MaxSessionTimeout.String(), "must not be negative")
-	case c.OffsetsRetention < 0 && c.OffsetsRetention != Forever:
-		return bad("OffsetsRetention", c.OffsetsRetention.String(), "must be positive or Forever")
-	case c.HeartbeatInterval >= c.SessionTimeout:
-		return bad("HeartbeatInterval", c.HeartbeatInterval.String(), fmt.Sprintf("must be less than the session timeout, %v", c.SessionTimeout))
-	case c.MinSessionTimeout < time.Millisecond || c.MinSessionTimeout > c.MaxSessionTimeout:
-		return bad("MinSessionTimeout", c.MinSessionTimeout.String(), fmt.Sprintf("must be from 1 ms to MaxSessionTimeout, %v", c.MaxSessionTimeout))
-	case c.MaxSessionTimeout > math.MaxInt32*time.Millisecond:
-		return bad("MaxSessionTimeout", c.MaxSessionTimeout.String(), "must be at most 24 days")
-	}
-	return nil
-}
-
-// findGroupProperty looks up a Kafka group property.
-func findGroupProperty(name, value string) (*properties.Property, error) {
-	if p := properties.Group(name); p != nil {
-		return p, nil
-	}
-	return nil, &ConfigError{Property: name, Value: value, Rule: "unknown group property"}
-}
-
-// groupTimers names the group properties for the session timeout and heartbeat interval of one kind of
-// member. The defaults of both kinds are those of GroupsConfig.
-type groupTimers struct{ session, heartbeat string }
-
-var (
-	consumerTimers = groupTimers{properties.SessionTimeout, properties.HeartbeatInterval}
-	shareTimers    = groupTimers{properties.ShareSessionTimeout, properties.ShareHeartbeatInterval}
-)
-
-// parse returns a group's own values; 0 means not set.
-func (t groupTimers) parse(set map[string]string) (session, heartbeat time.Duration) {
-	if len(set) == 0 {
-		return 0, 0
-	}
-	millis := func(name string) time.Duration {
-		n, _ := strconv.ParseInt(set[name], 10, 64) // validated before it was stored
-		return time.Duration(n) * time.Millisecond
-	}
-	return millis(t.session), millis(t.heartbeat)
-}
-
-// check returns a *ConfigError if a group's own values are invalid.
-func (t groupTimers) check(c *GroupsConfig, set map[string]string) error {
-	session, heartbeat := t.parse(set)
-	_, ownSession := set[t.session]
-	_, ownHeartbeat := set[t.heartbeat]
-	if ownSession && (session < sessionTimeoutMin || session > sessionTimeoutMax) {
-		return &ConfigError{Property: t.session, Value: set[t.session],
-			Rule: fmt.Sprintf("must be from %d to %d", sessionTimeoutMin.Milliseconds(), sessionTimeoutMax.Milliseconds())}
-	}
-	if ownHeartbeat && heartbeat < groupHeartbeatMin {
-		return &ConfigError{Property: t.heartbeat, Value: set[t.heartbeat],
-			Rule: fmt.Sprintf("must be at least %d", groupHeartbeatMin.Milliseconds())}
-	}
-	session, heartbeat = cmp.Or(session, c.SessionTimeout), cmp.Or(heartbeat, c.HeartbeatInterval)
-	if (ownSession || ownHeartbeat) && heartbeat >= session {
-		return &ConfigError{Property: t.heartbeat, Value: strconv.FormatInt(heartbeat.Milliseconds(), 10),
-			Rule: fmt.Sprintf("must be less than %s, which is %d", t.session, session.Milliseconds())}
-	}
-	return nil
-}
-
-// groupConfigEntries describes the config of a group whose explicit settings are set.
-func groupConfigEntries(c *GroupsConfig, set map[string]string) []kafka.ConfigEntry {
-	unset := GroupsConfig{}.withDefaults()
-	node := map[string][2]time.Duration{ // the Log's value and the default
-		properties.SessionTimeout:         {c.SessionTimeout, unset.SessionTimeout},
-		properties.HeartbeatInterval:      {c.HeartbeatInterval, unset.HeartbeatInterval},
-		properties.ShareSessionTimeout:    {c.SessionTimeout, unset.SessionTimeout},
-		properties.ShareHeartbeatInterval: {c.HeartbeatInterval, unset.HeartbeatInterval},
-	}
-	all := make([]kafka.ConfigEntry, 0, len(properties.Groups))
-	for i := range properties.Groups {
-		p := &properties.Groups[i]
-		var e kafka.ConfigEntry
-		if d, ok := node[p.Name]; ok {
-			e = kafka.StaticConfig(p.Node, strconv.FormatInt(d[0].Milliseconds(), 10), strconv.FormatInt(d[1].Milliseconds(), 10))
-		} else {
-			e = kafka.NewConfigEntry(p.Node, p.Default, kmsg.ConfigSourceDefaultConfig)
-		}
-		e.Name, e.ReadOnly = p.Name, false
-		if value, ok := set[p.Name]; ok {
-			e.Values = append([]kafka.ConfigValue{{Name: p.Name, Value: value, Source: kmsg.ConfigSourceGroupConfig}}, e.Values...)
-		}
-		all = append(all, e)
-	}
-	return all
 }
 
 // GroupOption configures a [ConsumerGroup].
