@@ -18,6 +18,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/clientauth"
 	"github.com/leatlog/leat/internal/cluster"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/cluster/recovery"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/standalone"
@@ -26,7 +28,7 @@ import (
 )
 
 // The two limits must be equal, or this does not compile.
-var _ [engine.ClusterBatchBytesMax]struct{} = [cluster.MaxBatchBytes]struct{}{}
+var _ [engine.ClusterBatchBytesMax]struct{} = [core.MaxBatchBytes]struct{}{}
 
 // checkClusterSupport returns an error if this build cannot run a cluster node.
 func checkClusterSupport() error { return nil }
@@ -68,7 +70,7 @@ func (l *Log) initListener(ctx context.Context, n *cluster.Node, name string) er
 		return &ConfigError{Property: "Cluster.Kafka", Value: "WithKafkaNoAuthentication", Rule: "must not be combined with WithKafkaAccess"}
 	}
 	if o.Access != nil && l.accessCache.Secret() == "" {
-		if err := n.AwaitFounders(ctx); err != nil {
+		if err := n.Core.AwaitFounders(ctx); err != nil {
 			return err
 		}
 	}
@@ -86,7 +88,7 @@ func (l *Log) initListener(ctx context.Context, n *cluster.Node, name string) er
 }
 
 func (l *Log) listenerAuthentication(n *cluster.Node, name string, o kafka.Options) (*clientauth.Listener, error) {
-	return clientauth.NewListener(clientauth.Options{Name: name, Kafka: o, Declarations: n, Changed: n.ConfigsChanged, Logger: l.cfg.Logger})
+	return clientauth.NewListener(clientauth.Options{Name: name, Kafka: o, Declarations: n.Parts.Declarations, Changed: n.ConfigsChanged, Logger: l.cfg.Logger})
 }
 
 // ServeKafka implements engine.Host. Only a cluster node calls it.
@@ -113,10 +115,10 @@ func (c *ClusterConfig) growTo(given int) int {
 	return c.ReplicationFactor
 }
 
-// clusterConfig converts a validated config to a cluster.Config.
-func (c *Config) clusterConfig() cluster.Config {
+// clusterConfig converts a validated config to a core.Config.
+func (c *Config) clusterConfig() core.Config {
 	n := c.Cluster.withDefaults()
-	return cluster.Config{NodeID: n.NodeID, RenewNodeID: n.RenewNodeID, ClusterID: n.ClusterID, RaftAddr: n.RaftAddr, ClientAddr: n.ClientAddr,
+	return core.Config{NodeID: n.NodeID, RenewNodeID: n.RenewNodeID, ClusterID: n.ClusterID, RaftAddr: n.RaftAddr, ClientAddr: n.ClientAddr,
 		RaftListen: n.RaftListen, ClientListen: n.ClientListen, Listeners: n.clusterListeners(),
 		Seeds: n.Seeds, Join: n.Join, MovedFrom: n.MovedFrom, Rack: n.Rack, TLS: n.TLS, Insecure: n.Insecure,
 		ReplicationFactor: n.ReplicationFactor, ShardsPerFactor: n.ShardsPerFactor, HeartbeatInterval: n.HeartbeatInterval,
@@ -141,13 +143,13 @@ func (c *Config) raftFS() *replication.FS {
 // checkNodeCertificate checks that the node's certificate is valid for its addresses.
 func (c *Config) checkNodeCertificate() error {
 	n := c.clusterConfig()
-	return public(n.CheckCertificate())
+	return public(listen.CheckCertificate(&n))
 }
 
 // clusterListeners converts c.Listeners. Names are in lower case from here on.
-func (c *ClusterConfig) clusterListeners() (all []cluster.Listener) {
+func (c *ClusterConfig) clusterListeners() (all []core.Listener) {
 	for _, l := range c.Listeners {
-		all = append(all, cluster.Listener{Name: strings.ToLower(l.Name), Addr: l.Addr, Listen: cmp.Or(l.Listen, l.Addr)})
+		all = append(all, core.Listener{Name: strings.ToLower(l.Name), Addr: l.Addr, Listen: cmp.Or(l.Listen, l.Addr)})
 	}
 	return all
 }
@@ -165,7 +167,7 @@ func (c *ClusterConfig) listenerOptions(name string) (opts []KafkaOption, err er
 	}
 	opts = append(opts, WithKafkaAdvertised(c.ClientAddr))
 	if c.TLS != nil {
-		cfg, err := cluster.ListenerTLS(c.TLS)
+		cfg, err := listen.TLSConfig(c.TLS)
 		if err != nil {
 			return nil, fmt.Errorf("leat: Config.Cluster.TLS: %w", err)
 		}

@@ -8,15 +8,15 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/cluster"
+	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/relisten"
 	"github.com/leatlog/leat/kafka"
 )
 
 // Declarations are the authentication requirements in the cluster's metadata.
 type Declarations interface {
-	DeclareAuthentication(ctx context.Context, own cluster.Authentication, withdraw bool) error
-	RequiredAuthentication(listener string) cluster.Authentication
+	Declare(ctx context.Context, own listen.Authentication, withdraw bool) error
+	Required(listener string) listen.Authentication
 }
 
 // Options describe a listener and its node.
@@ -33,7 +33,7 @@ type Options struct {
 
 // Listener is the authentication of one client listener of a node.
 type Listener struct {
-	own          cluster.Authentication
+	own          listen.Authentication
 	withdraw     bool // the options turn authentication off
 	declarations Declarations
 	changed      func() <-chan struct{}
@@ -54,24 +54,24 @@ func NewListener(o Options) (*Listener, error) {
 	return l, nil
 }
 
-func (l *Listener) hasPolicy() bool { return l.own.Mode == cluster.AuthAccess }
+func (l *Listener) hasPolicy() bool { return l.own.Mode == listen.AuthAccess }
 
-func (l *Listener) required() cluster.Authentication {
-	return l.declarations.RequiredAuthentication(l.own.Listener)
+func (l *Listener) required() listen.Authentication {
+	return l.declarations.Required(l.own.Listener)
 }
 
 // Declare records the listener's requirement. It returns engine.ErrAuthenticationRequired if the
 // cluster requires more, and the listener cannot inherit it. nodeWithdraws reports whether the
 // node's main listener turns authentication off.
 func (l *Listener) Declare(ctx context.Context, nodeWithdraws bool) error {
-	if err := l.declarations.DeclareAuthentication(ctx, l.own, l.withdraw); err != nil {
+	if err := l.declarations.Declare(ctx, l.own, l.withdraw); err != nil {
 		return err
 	}
 	switch {
 	case l.hasPolicy(), l.withdraw && nodeWithdraws:
 		return nil
 	case l.withdraw: // withdraws only the requirement for the listener's name
-		return checkInheritance(l.own, l.declarations.RequiredAuthentication(""))
+		return checkInheritance(l.own, l.declarations.Required(""))
 	}
 	return checkInheritance(l.own, l.required())
 }
@@ -84,7 +84,7 @@ func (l *Listener) Inherits() (inherits bool, changed <-chan struct{}) {
 	}
 	changed = l.changed() // subscribe before reading, so that no change is missed
 	required := l.required().Mode
-	return required != cluster.AuthNone && required != l.own.Mode, changed
+	return required != listen.AuthNone && required != l.own.Mode, changed
 }
 
 // ServeFunc serves Kafka clients on ln until ctx is done, and closes ln. inherited is the policy to
@@ -111,7 +111,7 @@ func (l *Listener) Serve(ctx context.Context, ln net.Listener, serve ServeFunc) 
 		err = serve(serving, shared.Next(), policy)
 		stop()
 		watcher.Wait()
-		if err == nil && ctx.Err() == nil && policy != nil && l.required().Mode == cluster.AuthNone {
+		if err == nil && ctx.Err() == nil && policy != nil && l.required().Mode == listen.AuthNone {
 			l.logger.Warn("kafka: authentication was turned off in the cluster; accepting all clients")
 		}
 	}
@@ -119,7 +119,7 @@ func (l *Listener) Serve(ctx context.Context, ln net.Listener, serve ServeFunc) 
 }
 
 // inherit returns the policy to enforce for a requirement, and logs what it means for clients.
-func (l *Listener) inherit(required cluster.Authentication) *access.Policy {
+func (l *Listener) inherit(required listen.Authentication) *access.Policy {
 	policy, _ := inheritedPolicy(required) // checkInheritance returns the same error
 	switch problem := checkInheritance(l.own, required); {
 	case problem != nil && l.withdraw && policy != nil:
@@ -137,9 +137,9 @@ func (l *Listener) inherit(required cluster.Authentication) *access.Policy {
 }
 
 // awaitChange blocks until the cluster's requirement differs from served, or ctx is done.
-func (l *Listener) awaitChange(ctx context.Context, served cluster.Authentication) {
-	effective := func(a cluster.Authentication) [2]string {
-		if a.Mode == cluster.AuthNone {
+func (l *Listener) awaitChange(ctx context.Context, served listen.Authentication) {
+	effective := func(a listen.Authentication) [2]string {
+		if a.Mode == listen.AuthNone {
 			a.Mode = l.own.Mode // the node's own certificate requirement is not a change
 		}
 		return [2]string{string(a.Mode), a.Policy}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/cluster"
+	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/kafka"
 )
@@ -25,33 +25,33 @@ type sharedPolicy struct {
 }
 
 // declaredAuthentication returns the authentication that a listener's options require.
-func declaredAuthentication(o *kafka.Options) (cluster.Authentication, error) {
+func declaredAuthentication(o *kafka.Options) (listen.Authentication, error) {
 	p := o.Access
 	certificates := o.TLS != nil && o.TLS.ClientAuth == tls.RequireAndVerifyClientCert
 	switch {
 	case p == nil && certificates:
-		return cluster.Authentication{Mode: cluster.AuthCertificate}, nil
+		return listen.Authentication{Mode: listen.AuthCertificate}, nil
 	case p == nil:
-		return cluster.Authentication{Mode: cluster.AuthNone}, nil
+		return listen.Authentication{Mode: listen.AuthNone}, nil
 	case certificates, p.Users != nil, p.PlainUsers != nil, p.Tokens != nil, p.Rules != nil, p.Login != nil, p.Keys != nil, p.Allow != nil:
-		return cluster.Authentication{Mode: cluster.AuthAccess}, nil // depends on the node's files or program
+		return listen.Authentication{Mode: listen.AuthAccess}, nil // depends on the node's files or program
 	}
 	text, err := json.Marshal(sharedPolicy{SuperUsers: p.SuperUsers, Anonymous: p.Anonymous, AllowWithoutRule: p.AllowWithoutRule,
 		Session: p.Session, CertificateNames: p.CertificateNames, Mechanisms: p.Mechanisms, RequireSASL: p.RequireSASL})
-	return cluster.Authentication{Mode: cluster.AuthAccess, Policy: string(text)}, err
+	return listen.Authentication{Mode: listen.AuthAccess, Policy: string(text)}, err
 }
 
 // inheritedPolicy returns the policy for a node that has none of its own; nil if the cluster
 // requires none. If the node cannot enforce the cluster's, the error says so and the policy admits
 // only other nodes.
-func inheritedPolicy(required cluster.Authentication) (*access.Policy, error) {
-	if required.Mode == cluster.AuthNone || required.Mode == cluster.AuthCertificate {
+func inheritedPolicy(required listen.Authentication) (*access.Policy, error) {
+	if required.Mode == listen.AuthNone || required.Mode == listen.AuthCertificate {
 		return nil, nil
 	}
 	var s sharedPolicy
 	in := json.NewDecoder(strings.NewReader(required.Policy))
 	in.DisallowUnknownFields() // an unknown field is a restriction from a newer version
-	if required.Mode != cluster.AuthAccess || in.Decode(&s) != nil {
+	if required.Mode != listen.AuthAccess || in.Decode(&s) != nil {
 		return &access.Policy{Users: map[string]access.UserKeys{}, Rules: access.NewRules(nil), RequireSASL: true},
 			fmt.Errorf("%w, and this node cannot inherit the settings of node %d: give it the same WithKafkaAccess", engine.ErrAuthenticationRequired, required.Node)
 	}
@@ -60,8 +60,8 @@ func inheritedPolicy(required cluster.Authentication) (*access.Policy, error) {
 }
 
 // checkInheritance returns why a node without a policy cannot enforce what the cluster requires.
-func checkInheritance(own, required cluster.Authentication) error {
-	if required.Mode == cluster.AuthCertificate && own.Mode == cluster.AuthNone {
+func checkInheritance(own, required listen.Authentication) error {
+	if required.Mode == listen.AuthCertificate && own.Mode == listen.AuthNone {
 		return fmt.Errorf("%w: node %d requires client certificates, and the TLS configuration of this node does not", engine.ErrAuthenticationRequired, required.Node)
 	}
 	_, err := inheritedPolicy(required)

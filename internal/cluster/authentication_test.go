@@ -1,4 +1,4 @@
-package cluster
+package cluster_test
 
 import (
 	"context"
@@ -15,12 +15,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/cluster"
+	"github.com/leatlog/leat/internal/cluster/clustertest"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/listen"
 )
 
 // serveAsOlderBuild responds to ApiVersions at a node's client address, without a declaration.
-func serveAsOlderBuild(t *testing.T, n *Node, sasl *atomic.Bool) (stop func()) {
-	require.NoError(t, n.listeners[0].close())
-	ln, err := n.cfg.Network.Listen(n.cfg.ClientListen)
+func serveAsOlderBuild(t *testing.T, n *cluster.Node, sasl *atomic.Bool) (stop func()) {
+	require.NoError(t, n.Parts.Listeners.Close())
+	ln, err := n.Core.Config.Network.Listen(n.Core.Config.ClientListen)
 	require.NoError(t, err)
 	respond := func(conn net.Conn) {
 		defer conn.Close()
@@ -62,29 +66,29 @@ func TestAuthenticationOfOlderBuild(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				c := openNodes(t, 2, func(cfg *Config) { cfg.SessionTimeout = time.Minute })
-				upgraded, older := c.nodes[0], c.nodes[1]
+				c := clustertest.Open(t, 2, func(cfg *core.Config) { cfg.SessionTimeout = time.Minute })
+				upgraded, older := c.Nodes[0], c.Nodes[1]
 				require.NoError(t, access.NewBook(upgraded).MakeSecret(t.Context()))
 
 				short, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 				defer cancel()
-				require.Error(t, upgraded.DeclareAuthentication(short, Authentication{Mode: AuthNone}, false), "a live node that does not respond must not count as open")
+				require.Error(t, upgraded.Parts.Declarations.Declare(short, listen.Authentication{Mode: listen.AuthNone}, false), "a live node that does not respond must not count as open")
 
 				var sasl atomic.Bool
 				sasl.Store(secured)
 				stop := serveAsOlderBuild(t, older, &sasl)
-				require.NoError(t, upgraded.DeclareAuthentication(t.Context(), Authentication{Mode: AuthNone}, false))
-				want := Authentication{Node: older.self, Mode: AuthAccess}
+				require.NoError(t, upgraded.Parts.Declarations.Declare(t.Context(), listen.Authentication{Mode: listen.AuthNone}, false))
+				want := listen.Authentication{Node: older.Core.Self, Mode: listen.AuthAccess}
 				if !secured {
-					require.Equal(t, AuthNone, upgraded.RequiredAuthentication("").Mode)
+					require.Equal(t, listen.AuthNone, upgraded.Parts.Declarations.Required("").Mode)
 					sasl.Store(true) // the older build is restarted with authentication
 					stop()
-					c.stop(1)
-					require.NoError(t, c.open(1))
-					serveAsOlderBuild(t, c.nodes[1], &sasl)
-					require.Eventually(t, func() bool { return upgraded.RequiredAuthentication("") == want }, time.Minute, 10*time.Millisecond)
+					c.Stop(1)
+					require.NoError(t, c.Start(1))
+					serveAsOlderBuild(t, c.Nodes[1], &sasl)
+					require.Eventually(t, func() bool { return upgraded.Parts.Declarations.Required("") == want }, time.Minute, 10*time.Millisecond)
 				}
-				require.Equal(t, want, upgraded.RequiredAuthentication(""))
+				require.Equal(t, want, upgraded.Parts.Declarations.Required(""))
 			})
 		})
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/cluster"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/leattest"
 )
@@ -72,22 +73,22 @@ func TestConcurrentCloseCommitsMarks(t *testing.T) {
 	})
 }
 
-// logHost is an engine.Host that serves clients from a Log.
+// logHost is an engine.Host that serves clients from a Log, but begins only once it is told to stop.
 type logHost struct {
 	engine.Host
 	log *leat.Log
 }
 
 func (h logHost) ServeKafka(ctx context.Context, _ string, ln net.Listener) error {
+	<-ctx.Done()
 	return h.log.ServeKafka(ctx, ln)
 }
 
 // Closing a node before its listener starts serving returns no error.
 func TestCloseBeforeServing(t *testing.T) {
 	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	require.NoError(t, cluster.ServeUntil(ctx, logHost{log: leattest.New(t)}, ln))
+	ls := listen.NewListeners(core.New(logHost{log: leattest.New(t)}, engine.Machine{}, core.Config{ClientListen: "127.0.0.1:0"}))
+	require.NoError(t, ls.Bind())
+	ls.Serve()
+	require.NoError(t, ls.Close())
 }

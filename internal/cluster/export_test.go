@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/routing"
-	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
 )
 
 // Internals of Node, exported for package cluster_test.
@@ -15,45 +17,9 @@ import (
 // Leadership is a shard's leader and term.
 type Leadership = routing.Leadership
 
-// Partition returns the node's view of a partition, or nil if unknown.
-func (c *Node) Partition(topic string, number int32) *Partition {
-	if t := c.topic(topic); t != nil {
-		return t.partition(number)
-	}
-	return nil
-}
-
-// Shard returns the partition's Raft group.
-func (p *Partition) Shard() base.ShardID { return p.shard }
-
-// Leadership returns the partition's known leader.
-func (p *Partition) Leadership() Leadership { return p.c.leaderOf(p) }
-
-// Learn adds a leadership to the node's leader table.
-func (c *Node) Learn(l Leadership) { c.leaders.Learn(l) }
-
-// KnownLeader returns a shard's entry in the node's leader table.
-func (c *Node) KnownLeader(shard base.ShardID) Leadership { return c.leaders.Get(shard) }
-
-// GroupPartition returns a group's __consumer_offsets partition.
-func (c *Node) GroupPartition(ctx context.Context, group string) (*Partition, error) {
-	return c.groupPartition(ctx, group)
-}
-
-// ListGroupsOnce is one attempt of ListGroups for one __consumer_offsets partition.
-func (c *Node) ListGroupsOnce(ctx context.Context, p *Partition) (all []coordinator.GroupListing, listed bool, err error) {
-	coord, err := c.host.Coordinator(ctx, true)
-	if err != nil {
-		return nil, false, err
-	}
-	l := groupLister{g: groups{c}, coord: coord, left: map[int32]*Partition{p.number: p}}
-	l.round(ctx)
-	return l.all, len(l.left) == 0, nil
-}
-
 // Replace replaces the node's replica of a shard with a copy of itself, as a Raft snapshot does.
 func (c *Node) Replace(shard base.ShardID) error {
-	v, err := c.store.View(shard)
+	v, err := c.Core.Store.View(shard)
 	if err != nil {
 		return err
 	}
@@ -61,12 +27,62 @@ func (c *Node) Replace(shard base.ShardID) error {
 	if err := errors.Join(v.ExportShard(&stream, nil, nil), v.Close()); err != nil {
 		return err
 	}
-	applied, _, err := c.store.StageShard(shard, &stream, nil, nil)
+	applied, _, err := c.Core.Store.StageShard(shard, &stream, nil, nil)
 	if err != nil {
 		return err
 	}
-	return c.store.InstallShard(shard, applied)
+	return c.Core.Store.InstallShard(shard, applied)
 }
 
 // RowKeysScanned returns the number of keys that the node's scans of rows have stepped over.
-func (c *Node) RowKeysScanned() uint64 { return c.store.Metrics().RowKeysScanned }
+func (c *Node) RowKeysScanned() uint64 { return c.Core.Store.Metrics().RowKeysScanned }
+
+// TransferLeadership transfers the partition's shard from this node to another.
+func (p *Partition) TransferLeadership(ctx context.Context, to base.NodeID) error {
+	r, ok := p.node.Core.Machine.Image().Shard(p.Shard()).On(to)
+	if !ok {
+		return fmt.Errorf("node %d has no replica of shard %d", to, p.Shard())
+	}
+	return p.node.Core.Shards.Get(p.Shard()).Raft.Transfer(ctx, r.ID, nil)
+}
+
+// DeferredBytes returns the size of the shard's deleted data that is still on this node's disk.
+func (p *Partition) DeferredBytes() (int64, error) { return p.node.Core.Store.DeferredBytes(p.Shard()) }
+
+// ReleaseLog truncates the Raft log of the partition's shard on this node, even if a replica needs it.
+func (p *Partition) ReleaseLog(ctx context.Context) error {
+	raft := p.node.Core.Shards.Get(p.Shard()).Raft
+	return errors.Join(raft.CompactLog(ctx), raft.ReleaseLog(ctx, true))
+}
+
+// LastBatch returns the header of the last batch in this node's replica.
+func (p *Partition) LastBatch() (recordbatch.Header, error) {
+	var f store.Fetch
+	if err := p.Here().Read(&f, p.HighWatermark()-1, 1); err != nil {
+		return recordbatch.Header{}, err
+	}
+	return recordbatch.ParseHeader(f.Batches[0])
+}
+
+// Partition is a node's view of a partition.
+type Partition struct {
+	*partitionHandle
+	node *Node
+}
+
+// Partition returns the node's view of a partition, or nil if unknown.
+func (c *Node) Partition(topic string, number int32) *Partition {
+	if p := c.Core.Partition(base.TopicPartition{Topic: topic, Partition: number}); p != nil {
+		return &Partition{p.Handle().(*partitionHandle), c}
+	}
+	return nil
+}
+
+// Shard returns the partition's Raft group.
+func (p *Partition) Shard() base.ShardID { return p.Partition.Shard }
+
+// Leadership returns the partition's known leader.
+func (p *Partition) Leadership() Leadership { return p.Leader() }
+
+// StopReconciling stops this node from transferring the shard back to its preferred leader.
+func (p *Partition) StopReconciling() { p.node.Parts.Replicas.StopReconciling(p.Shard()) }

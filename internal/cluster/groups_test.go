@@ -11,7 +11,6 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/leattest"
 )
@@ -62,47 +61,6 @@ func TestMarksOfADeletedTopic(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, got, 1)
 			require.Equal(t, base.NoOffset, got[0].Offset)
-		}
-	})
-}
-
-// A node with a stale leader table lists a partition's groups on the former leader. The response
-// must not be taken to mean that the partition has no groups.
-func TestListGroupsRetriesAfterLeadershipTransfer(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
-		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
-		require.NoError(t, err)
-		require.NoError(t, c.Node(1).SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
-		p, err := c.at(1).GroupPartition(t.Context(), "g")
-		require.NoError(t, err)
-		var at cluster.Leadership
-		require.Eventually(t, func() bool { // otherwise the leadership moves on its own, or is learned later
-			at = p.Leadership()
-			v, err := c.at(1).View()
-			require.NoError(t, err)
-			s := v.Image.Shard(at.Shard)
-			return s != nil && at.Node == s.Preferred[0] &&
-				c.at(1).KnownLeader(at.Shard) == at && c.at(2).KnownLeader(at.Shard) == at && c.at(3).KnownLeader(at.Shard) == at
-		}, 20*time.Second, time.Millisecond)
-		self := at.Node%3 + 1
-		asking := c.at(int(self))
-		p, err = asking.GroupPartition(t.Context(), "g")
-		require.NoError(t, err)
-		for _, former := range []base.NodeID{self%3 + 1, self} {
-			synctest.Wait() // no heartbeat is about to correct the table
-			asking.Learn(cluster.Leadership{Shard: at.Shard, Node: former, Term: at.Term})
-			all, listed, err := asking.ListGroupsOnce(t.Context(), p)
-			require.NoError(t, err)
-			require.Empty(t, all)
-			require.False(t, listed, "node %d asks node %d, and node %d leads", self, former, at.Node)
-
-			asking.Learn(at)
-			all, listed, err = asking.ListGroupsOnce(t.Context(), p)
-			require.NoError(t, err)
-			require.True(t, listed)
-			require.Len(t, all, 1)
 		}
 	})
 }

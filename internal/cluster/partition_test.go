@@ -8,6 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/clustertest"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -50,5 +53,19 @@ func TestPartitionInfo(t *testing.T) {
 		agree(func(n uint64) bool { return n == lead })
 		c.Stop(int(lead))
 		agree(func(n uint64) bool { return n != 0 && n != lead })
+	})
+}
+
+// A new local replica may lag behind bounds that the leader reported earlier. The reported bounds
+// never decrease.
+func TestPartitionInfoIsMonotonic(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := clustertest.CreateTopic(t, clustertest.OpenNode(t), engine.NewTopic{Name: "t", Number: 1}).Partition(0)
+		require.NotNil(t, p.Here())
+		p.Learn(3, 9)
+		info, err := p.Handle().Info(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, [2]base.Offset{3, 9}, [2]base.Offset{info.LogStart, info.HighWatermark})
 	})
 }

@@ -19,8 +19,16 @@ var layers = [][]string{
 	{"internal/admin/accessadmin", "internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
 	{"internal/engine", "internal/coordinator/coordapi"},
 	{"internal/calls", "internal/seam", "internal/topicconfig", "internal/backup", "internal/clusterinfo", "internal/groupconfig", "internal/watch", "internal/cluster/identity", "internal/cluster/routing"},
-	{"internal/cluster/recovery"},
+	{"internal/cluster/recovery", "internal/cluster/rpc"},
+	{"internal/cluster/core"},
+	{"internal/cluster/core/coretest", "internal/cluster/fetch", "internal/cluster/join", "internal/cluster/listen", "internal/cluster/repair"},
+	{"internal/cluster/health"},
+	{"internal/cluster/appends", "internal/cluster/coordinators", "internal/cluster/replicas"},
+	{"internal/cluster/cleanup", "internal/cluster/controller", "internal/cluster/queues"},
+	{"internal/cluster/admin", "internal/cluster/checkpoint", "internal/cluster/updates"},
+	{"internal/cluster/broker"},
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
+	{"internal/cluster/clustertest"},
 	{"internal/txbuf"},
 	{"internal/catalog", "internal/clientauth"},
 	{"internal/consume", "internal/coordinator/coordhost", "internal/maintenance", "internal/test/enginetest"},
@@ -76,15 +84,17 @@ var banned = []string{
 // exempt lists the exceptions to banned. Commands are never imported, test helpers are imported
 // only by tests, and importing the console is opt-in.
 var exempt = map[string][]string{
-	"console":                    {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
-	"cmd/leat":                   {"github.com/twmb/franz-go/pkg/kgo"},                                // a client of any broker
-	"internal/admin":             {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
-	"internal/admin/accessadmin": {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
-	"internal/test/kafkatest":    {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
-	"internal/test/e2e/fixture":  {"github.com/twmb/franz-go/pkg/kgo", "github.com/stretchr/testify"}, // only tests import it
-	"internal/test/queuetest":    {"github.com/twmb/franz-go/pkg/kgo"},                                // a share consumer
-	"internal/admin/partitioner": {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
-	"internal/admin/recordjson":  {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"console":                        {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
+	"cmd/leat":                       {"github.com/twmb/franz-go/pkg/kgo"},                                // a client of any broker
+	"internal/admin":                 {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"internal/admin/accessadmin":     {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"internal/test/kafkatest":        {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
+	"internal/test/e2e/fixture":      {"github.com/twmb/franz-go/pkg/kgo", "github.com/stretchr/testify"}, // only tests import it
+	"internal/test/queuetest":        {"github.com/twmb/franz-go/pkg/kgo"},                                // a share consumer
+	"internal/cluster/clustertest":   {"github.com/stretchr/testify"},                                     // only tests import it
+	"internal/cluster/core/coretest": {"github.com/stretchr/testify"},                                     // only tests import it
+	"internal/admin/partitioner":     {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"internal/admin/recordjson":      {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
 }
 
 // pure lists the packages that must be deterministic and free of side effects.

@@ -1,0 +1,251 @@
+package appends
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/health"
+	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/peer"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/replication"
+)
+
+// Appender hands batches to their partition leaders, and proposes those of the partitions that this
+// node leads.
+type Appender struct {
+	core   *core.Core
+	health *health.Monitor
+	disks  *health.Disks
+	admit  admitFunc
+}
+
+// New returns an Appender.
+func New(c *core.Core, health *health.Monitor, disks *health.Disks, admit admitFunc) *Appender {
+	return &Appender{core: c, health: health, disks: disks, admit: admit}
+}
+
+// admitFunc is a leader's check of a batch from a node before it proposes the batch. in is nil until the
+// replica exists, and reads is nil unless the batch is an update of a table.
+type admitFunc func(from base.NodeID, in *store.Partition, reads *store.UpdateConditions, batch []byte) error
+
+var _ engine.Appender = (*Appender)(nil)
+
+// AppendTransactional makes one attempt to store the batch of a transactional id at a leader.
+func (ap *Appender) AppendTransactional(ctx context.Context, at routing.Leadership, id string, a *engine.Append) error {
+	s := sentAppend{a: a, to: core.PartitionOf(a.To), at: at, transaction: id}
+	if err := ap.send(ctx, &s); err != nil {
+		return err
+	}
+	ap.await(ctx, &s)
+	return a.Err
+}
+
+// appendGroupWait is how long the batches of one Append wait for each other. It is well above the latency
+// of a shard that has a quorum.
+const appendGroupWait = 250 * time.Millisecond
+
+// sentAppend is a batch that was handed to its partition leader. It is acknowledged once a quorum
+// has fsynced it and the leader has applied it. acks=1 behaves like acks=all, so Enqueued is the
+// only hook called.
+type sentAppend struct {
+	a       *engine.Append
+	to      *core.Partition
+	at      routing.Leadership
+	pending *replication.PendingAppend
+	remote  *peer.ProduceCall
+	// transaction is the transactional id of the batch's producer, or empty.
+	transaction string
+}
+
+// RetainsBatches implements engine.Appender: a batch is copied when it is proposed or sent.
+func (ap *Appender) RetainsBatches() bool { return false }
+
+// Append implements engine.Appender. Batches of one partition stay in order: the leader proposes
+// them sequentially, and forwarded batches share one connection. Batches not acknowledged within
+// appendGroupWait are left to engine.Append.Wait.
+func (ap *Appender) Append(appends []*engine.Append, hooks store.AppendHooks) error {
+	ctx, cancel := context.WithTimeout(ap.core.Host.Draining(), appendGroupWait)
+	defer cancel()
+	sent := make([]sentAppend, 0, len(appends))
+	for _, a := range appends {
+		s := sentAppend{a: a, to: core.PartitionOf(a.To), at: core.PartitionOf(a.To).Leader()}
+		if ap.core.Host.Draining().Err() != nil {
+			a.Err = engine.ErrClosed
+			continue
+		}
+		if a.Err = ap.send(ctx, &s); a.Err == nil {
+			sent = append(sent, s)
+		}
+	}
+	if hooks.Enqueued != nil {
+		hooks.Enqueued()
+	}
+	for i := range sent {
+		s := &sent[i]
+		if ap.await(ctx, s); s.a.Err != nil && ctx.Err() != nil {
+			s.a.Wait = func() {
+				ctx, cancel := context.WithTimeout(ap.core.Host.Draining(), core.AppendTimeout)
+				defer cancel()
+				ap.await(ctx, s)
+			}
+		}
+	}
+	return nil
+}
+
+// send hands a batch to the leader of its partition.
+func (ap *Appender) send(ctx context.Context, s *sentAppend) (err error) {
+	to := s.to
+	if s.a.AcksAll {
+		if err := ap.health.CheckInSync(to); err != nil {
+			return err
+		}
+	}
+	switch s.at.Node {
+	case 0:
+		return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: "has no leader"}
+	case ap.core.Self:
+		if stored := to.Here(); stored != nil {
+			s.a.Partition = stored
+		}
+		if err = ap.admit(ap.core.Self, s.a.Partition, s.a.Update, s.a.Batch); err == nil {
+			s.pending, err = ap.ProposeBatch(ctx, s.at.Shard, to.ID(), s.at.Epoch(), &s.a.Append)
+		}
+	default:
+		var conditions []byte
+		if s.a.Update != nil {
+			conditions = s.a.Update.AppendTo(nil)
+		}
+		s.remote, err = ap.core.Peers.StartProduce(ctx, s.at.Node, peer.ProduceRequest{Conditions: conditions, PartitionRef: to.Ref(), Batch: s.a.Batch, Timeout: core.AppendTimeout, Leader: !s.a.AcksAll, TransactionalID: s.transaction})
+	}
+	return ap.appendError(s, err)
+}
+
+// ProposeBatch is ProposeAppend for a producer's batch. With LogAppendTime, timestamps never
+// decrease, and a.Partition is the local replica. The timestamp is part of the command, so applying
+// it reads no clock.
+func (ap *Appender) ProposeBatch(ctx context.Context, shard base.ShardID, to base.PartitionID, epoch base.LeaderEpoch, a *store.Append) (*replication.PendingAppend, error) {
+	if err := ap.disks.AdmitRecords(shard, a); err != nil {
+		return nil, err
+	}
+	cmd := replication.AppendCommand{Partition: to, Epoch: epoch, Batch: a.Batch, Ended: a.Ended, NewEpoch: a.NewEpoch, Update: a.Update}
+	if a.Header.TimestampType() != recordbatch.LogAppendTime || a.Partition == nil {
+		return ap.core.ProposeAppend(shard, cmd)
+	}
+	clock := &a.Partition.Times
+	clock.Lock()
+	defer clock.Unlock()
+	if clock.Epoch != epoch { // another node may have led since: apply its writes first
+		sh := ap.core.Shards.Get(shard)
+		if sh == nil {
+			return nil, &replication.NotLeaderError{Shard: shard}
+		}
+		if err := sh.Raft.ReadIndex(ctx); err != nil {
+			return nil, err
+		}
+		clock.Last = -1
+		if end := a.Partition.HighWatermark(); end > a.Partition.LogStart() {
+			var err error
+			if clock.Last, err = a.Partition.BatchTime(end - 1); err != nil {
+				return nil, err
+			}
+		}
+		clock.Epoch = epoch
+	}
+	last := a.KeepTime(clock.Last)
+	pending, err := ap.core.ProposeAppend(shard, cmd)
+	if err == nil {
+		clock.Last = last
+	}
+	return pending, err
+}
+
+// Await waits for a proposed batch and stores the result in a.
+func Await(ctx context.Context, p *replication.PendingAppend, a *store.Append) error {
+	r, err := p.Wait(ctx)
+	a.BaseOffset, a.Duplicate = r.Offset, r.Duplicate
+	if err == nil && a.Duplicate && a.Partition != nil {
+		a.Recall(a.Partition)
+	}
+	return err
+}
+
+// await waits for a sent batch and stores the result in s.a. It may be called again after ctx ends.
+func (ap *Appender) await(ctx context.Context, s *sentAppend) {
+	a := s.a
+	limit := core.AppendTimeout
+	if a.Timeout > 0 {
+		limit = min(limit, a.Timeout)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	defer ap.core.Leaders.OnLeaderChange(s.at, cancel)()
+	if s.remote != nil {
+		r, err := s.remote.Wait(ctx)
+		a.BaseOffset, a.Err = r.BaseOffset, ap.appendError(s, err)
+		if err == nil && a.Header.TimestampType() == recordbatch.LogAppendTime {
+			a.Header.MaxTimestamp = r.LogAppendTime
+		}
+		return
+	}
+	a.Err = ap.appendError(s, Await(ctx, s.pending, &a.Append))
+}
+
+// appendError translates an attempt's error for the producer, and updates the leader table if the
+// leader was wrong.
+func (ap *Appender) appendError(s *sentAppend, err error) error {
+	if err == nil {
+		return nil
+	}
+	to := s.to
+	if errors.Is(err, store.ErrUnknownPartition) {
+		// The leader has not created the partition yet, or has dropped it.
+		if to.Topic.Deleted() {
+			return store.ErrPartitionDropped
+		}
+		return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: "is being created", Err: err}
+	}
+	if full := remoteDiskFull(err); full != nil {
+		return full
+	}
+	ap.core.NoteLeaderError(s.at, err)
+	switch { // same errors as with a local leader
+	case errors.Is(err, kerr.OutOfOrderSequenceNumber):
+		return fmt.Errorf("%w: %w", store.ErrOutOfOrderSequence, err)
+	case errors.Is(err, kerr.InvalidProducerEpoch):
+		return fmt.Errorf("%w: %w", store.ErrInvalidProducerEpoch, err)
+	}
+	if replication.Retriable(err) || engine.IsRetriable(err) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: fmt.Sprintf("got no acknowledgement from node %d", s.at.Node), Err: err}
+	}
+	return err
+}
+
+// remoteDiskFull returns the *store.DiskFullError behind a leader's Produce response, or nil.
+// Kafka's protocol has one code for all disk errors, so the message is parsed.
+func remoteDiskFull(err error) error {
+	response, ok := errors.AsType[*peer.Error](err)
+	if !ok || response.Code != kerr.KafkaStorageError.Code {
+		return nil
+	}
+	_, text, ok := strings.Cut(response.Message, store.ErrDiskFull.Error()+": ")
+	at := strings.LastIndex(text, " on node ")
+	if !ok || at < 0 {
+		return nil
+	}
+	full := &store.DiskFullError{Dir: text[:at]}
+	if _, err := fmt.Sscanf(text[at:], " on node %d has %d bytes free and needs %d", &full.Node, &full.FreeBytes, &full.NeededBytes); err != nil {
+		return nil
+	}
+	return full
+}

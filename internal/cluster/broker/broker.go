@@ -1,0 +1,196 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/admin"
+	"github.com/leatlog/leat/internal/cluster/appends"
+	"github.com/leatlog/leat/internal/cluster/coordinators"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/health"
+	"github.com/leatlog/leat/internal/cluster/join"
+	"github.com/leatlog/leat/internal/cluster/listen"
+	"github.com/leatlog/leat/internal/cluster/replicas"
+	"github.com/leatlog/leat/internal/cluster/updates"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// Broker serves the parts of Kafka's protocol that the Log's API does not cover.
+type Broker struct {
+	core      *core.Core
+	joiner    *join.Joiner
+	health    *health.Monitor
+	replicas  *replicas.Manager
+	appender  *appends.Appender
+	admission *updates.Admission
+	groups    *coordinators.Groups
+	members   *admin.Members
+}
+
+// New returns a Broker.
+func New(c *core.Core, joiner *join.Joiner, health *health.Monitor, replicas *replicas.Manager, appender *appends.Appender, admission *updates.Admission, groups *coordinators.Groups, members *admin.Members) *Broker {
+	return &Broker{core: c, joiner: joiner, health: health, replicas: replicas, appender: appender, admission: admission, groups: groups, members: members}
+}
+
+var _ engine.Broker = (*Broker)(nil)
+
+// SettleLeaders implements engine.Broker.
+func (br *Broker) SettleLeaders(ctx context.Context) { br.health.SettleLeaders(ctx) }
+
+// Describe implements engine.Broker.
+func (br *Broker) Describe(listener string) kafka.Cluster {
+	img := br.core.Machine.Image()
+	k := kafka.Cluster{ID: br.joiner.ClusterID(), Controller: core.KafkaNode(br.health.CurrentLeader(raftmeta.MetadataShard).Node)}
+	for b := range img.Brokers() {
+		host, port, err := net.SplitHostPort(listen.ClientAddr(img, b, listener))
+		if err != nil { // there is no address
+			k.Unlisted = append(k.Unlisted, int32(b.ID))
+			if k.Controller == int32(b.ID) {
+				k.Controller = int32(br.core.Self) // clients send admin requests there, and every node serves them
+			}
+			continue
+		}
+		n, _ := strconv.Atoi(port)
+		node := kafka.Node{ID: int32(b.ID), Host: host, Port: int32(n), Rack: b.Rack}
+		if b.Live() {
+			k.Nodes = append(k.Nodes, node)
+		} else {
+			k.Down = append(k.Down, node)
+		}
+	}
+	return k
+}
+
+// Placements returns the placement of each of a topic's partitions. Partitions of one shard share
+// their slices.
+func (br *Broker) Placements(topic engine.TopicID) []kafka.Placement {
+	t := br.core.TopicByID(topic)
+	if t == nil {
+		return nil
+	}
+	partitions := t.Partitions()
+	img := br.core.Machine.Image() // loaded after the partitions, so that it has the topic's shards
+	by := make(map[base.ShardID]kafka.Placement)
+	all := make([]kafka.Placement, len(partitions))
+	for i, part := range partitions {
+		shard := part.Shard
+		p, ok := by[shard]
+		if !ok {
+			p = br.health.Placement(img, shard)
+			by[shard] = p
+		}
+		all[i] = p
+	}
+	return all
+}
+
+// Locate returns a partition's leader and its local replica.
+func (br *Broker) Locate(part engine.Partition) (kafka.Location, error) {
+	p := core.PartitionOf(part)
+	at := p.Leader()
+	l := kafka.Location{Leader: core.KafkaNode(at.Node), Epoch: at.Epoch()}
+	if r := p.Here(); r != nil && (at.Node == br.core.Self || p.Complete() != nil) {
+		l.Replica = engine.Replica{Partition: r}
+	} else if at.Node == br.core.Self {
+		l.Leader = kafka.NoNode // the partition is not created yet
+	}
+	if at.Node == br.core.Self {
+		l.InSync = func() []int32 { return br.replicas.Readable(p.Shard) }
+	}
+	return l, nil
+}
+
+// Resting implements engine.Broker. A cluster node has no unopened partitions.
+func (br *Broker) Resting(engine.Partition) (kafka.Resting, bool) { return kafka.Resting{}, false }
+
+// AppendHere stores batches in partitions that this node leads. It does not retain the batches: a
+// proposal is a copy.
+func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeout time.Duration, hooks store.AppendHooks) error {
+	ctx, cancel := context.WithTimeout(ctx, min(max(timeout, time.Millisecond), core.AppendTimeout))
+	defer cancel()
+	type sent struct {
+		a       *kafka.Append
+		pending *replication.PendingAppend
+	}
+	all := make([]sent, 0, len(batches))
+	for _, a := range batches {
+		p := a.Replica.(engine.Replica).Partition
+		a.Partition = p
+		if a.AcksAll {
+			if a.Err = br.health.CheckStoredInSync(p); a.Err != nil {
+				continue
+			}
+		}
+		if a.Update != nil {
+			if a.Err = br.core.KafkaError(p.Shard(), br.admission.AdmitUpdate(updates.NodeOfUpdater(a.Updater), p, a.Update, a.Batch)); a.Err != nil {
+				continue
+			}
+		}
+		pending, err := br.appender.ProposeBatch(ctx, p.Shard(), p.ID(), a.Epoch, &a.Append)
+		if a.Err = br.core.KafkaError(p.Shard(), err); err == nil {
+			all = append(all, sent{a, pending})
+		}
+	}
+	if hooks.Enqueued != nil {
+		hooks.Enqueued()
+	}
+	for _, s := range all {
+		s.a.Err = br.core.KafkaError(s.a.Partition.Shard(), appends.Await(ctx, s.pending, &s.a.Append))
+	}
+	if hooks.Applied != nil {
+		hooks.Applied()
+	}
+	if hooks.Published != nil {
+		hooks.Published()
+	}
+	return nil
+}
+
+// ReadBarrier waits until replicas have applied all acknowledged writes.
+func (br *Broker) ReadBarrier(ctx context.Context, replicas []kafka.Replica) []error {
+	byShard := make(map[base.ShardID]*error)
+	for _, r := range replicas {
+		byShard[r.(engine.Replica).Shard()] = new(error)
+	}
+	var all sync.WaitGroup
+	for id, err := range byShard {
+		if len(byShard) == 1 {
+			*err = br.core.Barrier(ctx, id)
+		} else {
+			all.Go(func() { *err = br.core.Barrier(ctx, id) })
+		}
+	}
+	all.Wait()
+	errs := make([]error, len(replicas))
+	for i, r := range replicas {
+		errs[i] = *byShard[r.(engine.Replica).Shard()]
+	}
+	return errs
+}
+
+// NodeID implements engine.Broker.
+func (br *Broker) NodeID() int32 { return int32(br.core.Self) }
+
+// CoordinatorOf returns the node that coordinates a group.
+func (br *Broker) CoordinatorOf(ctx context.Context, group string) (int32, error) {
+	p, err := br.groups.GroupPartition(ctx, group)
+	if err != nil {
+		return 0, errors.Join(kafka.ErrCoordinatorNotAvailable, err)
+	}
+	br.health.SettleLeaders(ctx)
+	at := br.health.AwaitAdvertisedLeader(ctx, p.Shard)
+	if at.Node == 0 {
+		return 0, kafka.ErrCoordinatorNotAvailable
+	}
+	return int32(at.Node), nil
+}

@@ -1,0 +1,255 @@
+package checkpoint
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/queues"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/peer"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// Checkpointer copies the cluster's data, and serves the copies that other nodes make.
+type Checkpointer struct {
+	core   *core.Core
+	queues *queues.Router
+}
+
+// New returns a Checkpointer, and registers the calls that it serves.
+func New(c *core.Core, queues *queues.Router) *Checkpointer {
+	cp := &Checkpointer{core: c, queues: queues}
+	c.Handle(rpc.KindHold, rpc.ToMembersOnceServing, rpc.JSONHandler(cp.serveHold))
+	c.Handle(rpc.KindExport, rpc.ToMembersOnceServing, rpc.JSONHandler(cp.serveExport))
+	return cp
+}
+
+// Checkpoint is engine.Lifecycle.Checkpoint. It copies the whole cluster's data, from local replicas
+// where possible.
+func (cp *Checkpointer) Checkpoint(ctx context.Context, dir string, progress func(done, total int64)) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(cp.core.Changing, func() { cancel(engine.ErrClosed) })()
+	var done, total int64
+	src := source{cp.core, cp, backup.NewQueues(cp.exportFrom)}
+	defer src.queues.Release(ctx)
+	_, err := backup.Run(ctx, src, backup.Options{Dir: dir, FS: cp.core.Store.FS(), Clock: cp.core.Clock, Logger: cp.core.Logger,
+		Begin: func(_ int, bytes int64) {
+			total = bytes
+			progress(0, total)
+		},
+		Progress: func(bytes int64) {
+			done += bytes
+			progress(done, total)
+		},
+	})
+	if err != nil && context.Cause(ctx) == engine.ErrClosed {
+		return errors.Join(engine.ErrClosed, err)
+	}
+	return err
+}
+
+// holdRequest asks a node to briefly pause transaction commits, or to resume them.
+type holdRequest struct {
+	On bool `json:"on"`
+}
+
+type holdReply struct{}
+
+func (cp *Checkpointer) serveHold(ctx context.Context, req holdRequest) (holdReply, error) {
+	return holdReply{}, engine.HoldTransactions(ctx, cp.core.Host, req.On)
+}
+
+// source adapts the cluster to backup.Source.
+type source struct {
+	core         *core.Core
+	checkpointer *Checkpointer
+	queues       *backup.Queues
+}
+
+var _ backup.Source = source{}
+
+// Contents implements backup.Source.
+func (s source) Contents(ctx context.Context) (*backup.Contents, error) {
+	topics, err := s.list(ctx)
+	if err != nil {
+		return nil, err
+	}
+	img := s.core.Machine.Image()
+	all := &backup.Contents{Cluster: img.ClusterID(), Topics: topics, Queues: s.queues, Defaults: s.core.Host.Defaults()}
+	// Node configs and the inter-node secret do not belong in the copy.
+	for _, kind := range []raftmeta.ResourceKind{raftmeta.ResourceGroup, raftmeta.ResourceUser, raftmeta.ResourceRules, raftmeta.ResourceQuota} {
+		for r := range img.AllConfigured(kind) {
+			all.Configured = append(all.Configured, backup.Configured{Kind: r.Kind, Name: r.Name, Configs: r.Configs})
+		}
+	}
+	return all, nil
+}
+
+// list is backup.List. It starts over while a leader is unavailable for a snapshot of its queues.
+func (s source) list(ctx context.Context) ([]*backup.Topic, error) {
+	for pause := base.NewBackoff(s.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax); ; {
+		changed, again := s.core.Leaders.Next(), false
+		topics, err := backup.List(func() ([]*backup.Topic, error) { return s.topics(ctx) },
+			func(topics []*backup.Topic) error { return s.ask(ctx, topics) },
+			func(topics []*backup.Topic) error {
+				if !s.core.UsesQueues() { // other nodes may not know the call
+					return nil
+				}
+				err := s.queues.Pin(ctx, topics, s.leader)
+				again = err != nil && isTransientExportError(err)
+				return err
+			})
+		if !again {
+			return topics, err
+		}
+		if ended := pause.Wait(ctx, changed); ended != nil {
+			return nil, errors.Join(ended, err)
+		}
+	}
+}
+
+// leader returns the node that leads a partition, or 0.
+func (s source) leader(t *backup.Topic, number int32) int32 {
+	p, err := s.partition(t, number)
+	if err != nil {
+		return 0 // the next listing lacks the topic
+	}
+	return int32(p.Leader().Node)
+}
+
+// topics returns the current topics.
+func (s source) topics(ctx context.Context) (all []*backup.Topic, err error) {
+	if err := s.core.CatchUp(ctx); err != nil {
+		return nil, err
+	}
+	// The image may be newer than the one that CatchUp adopted. A partition that the node does not
+	// know yet would look like one of a deleted topic.
+	img := s.core.Machine.Image()
+	s.core.AdoptTopics(img)
+	for t := range img.Topics() {
+		rules := s.core.Host.Rules(core.TopicOf(t))
+		all = append(all, &backup.Topic{Name: t.Name, ID: t.ID, Created: core.TopicOf(t).Created, Properties: t.Configs,
+			Compacts: rules.Compacts, TombstonesKept: rules.TombstonesKept, Partitions: make([]backup.Bounds, len(t.Partitions))})
+	}
+	return all, nil
+}
+
+func (s source) partition(t *backup.Topic, number int32) (*core.Partition, error) {
+	if known := s.core.TopicByID(t.ID); known != nil {
+		if p := known.Partition(number); p != nil {
+			return p, nil
+		}
+	}
+	return nil, backup.ErrGone
+}
+
+// ask fetches the bounds of the topics' partitions.
+func (s source) ask(ctx context.Context, topics []*backup.Topic) error {
+	var all []*partitionBounds
+	var of []*backup.Bounds
+	for _, t := range topics {
+		for i := range t.Partitions {
+			p, err := s.partition(t, int32(i))
+			if err != nil {
+				t.Partitions[i].Gone = true
+				continue
+			}
+			all, of = append(all, &partitionBounds{Partition: p}), append(of, &t.Partitions[i])
+		}
+	}
+	if err := s.checkpointer.allBounds(ctx, all); err != nil {
+		return err
+	}
+	for i, p := range all {
+		*of[i] = backup.Bounds{LogStart: p.low, End: p.end, Bytes: p.SizeBytes(), Gone: p.gone}
+	}
+	return nil
+}
+
+func gone(err error) bool {
+	return errors.Is(err, backup.ErrGone) || errors.Is(err, engine.ErrTopicDeleted) || errors.Is(err, store.ErrPartitionDropped)
+}
+
+// Fetch implements backup.Source.
+func (s source) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, in *backup.Memory) ([][]byte, error) {
+	p, err := s.partition(t, number)
+	if err != nil {
+		return nil, err
+	}
+	if r := p.Here(); r != nil && from < r.HighWatermark() {
+		if batches, err := readFrom(r, from, maxBytes, in); err == nil && len(batches) > 0 {
+			return batches, nil
+		} // otherwise the leader returns the batches or the error
+	}
+	var batches [][]byte
+	err = p.AskLeader(ctx, func() (err error) {
+		if r := p.Here(); r != nil {
+			batches, err = readFrom(r, from, maxBytes, in)
+		}
+		return err
+	}, func(ctx context.Context, node base.NodeID) error {
+		low, _, err := p.ListOffset(ctx, node, peer.OffsetEarliest)
+		if err != nil {
+			return err
+		}
+		got, err := s.core.Peers.Fetch(ctx, node, peer.FetchRequest{MinBytes: 1, Partitions: []peer.FetchPartition{
+			{PartitionRef: p.Ref(), Offset: max(from, low), LeaderEpoch: -1, MaxBytes: maxBytes}}})
+		if err == nil {
+			batches, err = got[0].Batches, got[0].Err
+		}
+		return err
+	})
+	if gone(err) {
+		return nil, backup.ErrGone
+	}
+	return batches, err
+}
+
+// checkpointReadBytes is the approximate size of one replica read, during which a CPU is
+// unavailable to clients.
+const checkpointReadBytes = 512 << 10
+
+// readFrom reads from an offset, or from the log start offset if that has moved past it.
+func readFrom(r *store.Partition, from base.Offset, maxBytes int, in *backup.Memory) ([][]byte, error) {
+	for {
+		f := store.Fetch{Alloc: in.Alloc}
+		err := r.Read(&f, max(from, r.LogStart()), min(maxBytes, checkpointReadBytes))
+		if beyond := new(store.OffsetOutOfRangeError); errors.As(err, &beyond) && beyond.Offset < beyond.LogStart {
+			continue
+		}
+		return slices.Clip(f.Batches), err
+	}
+}
+
+// Hold implements backup.Source.
+func (s source) Hold(ctx context.Context, on bool) error {
+	req := holdRequest{on}
+	var all errgroup.Group
+	for b := range s.core.Machine.Image().Brokers() {
+		if !b.Live() {
+			continue
+		}
+		all.Go(func() (err error) {
+			if b.ID == s.core.Self {
+				_, err = s.checkpointer.serveHold(ctx, req)
+			} else {
+				_, err = rpc.Call[holdReply](ctx, s.core.Transport, b.RaftAddr, rpc.KindHold, req)
+			}
+			if err != nil {
+				return fmt.Errorf("node %d: %w", b.ID, err)
+			}
+			return nil
+		})
+	}
+	return all.Wait()
+}

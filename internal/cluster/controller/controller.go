@@ -1,0 +1,163 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/health"
+	"github.com/leatlog/leat/internal/cluster/replicas"
+	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// Controller acts for the cluster while this node leads the metadata shard.
+type Controller struct {
+	core     *core.Core
+	health   *health.Monitor
+	replicas *replicas.Manager
+	surveyor *Surveyor
+	tasks    core.Tasks
+
+	start sync.Once
+
+	mu       sync.Mutex
+	liveness *livenessState // non-nil while this node is the controller
+}
+
+// New returns a Controller, and registers the calls that it serves.
+func New(c *core.Core, health *health.Monitor, replicas *replicas.Manager, surveyor *Surveyor) *Controller {
+	ctl := &Controller{core: c, health: health, replicas: replicas, surveyor: surveyor}
+	c.Handle(rpc.KindHeartbeat, rpc.ToMembers, rpc.JSONHandler(ctl.ServeHeartbeat))
+	return ctl
+}
+
+// Start starts the controller loop. Further calls have no effect.
+func (ctl *Controller) Start() { ctl.start.Do(func() { ctl.tasks.Go(ctl.run) }) }
+
+// Wait waits for the goroutines of ctl, which end once the core is canceled.
+func (ctl *Controller) Wait() { ctl.tasks.Wait() }
+
+// livenessState is the controller's record of node heartbeats.
+type livenessState struct {
+	term    uint64 // the controller's Raft term
+	tracker *raftmeta.Liveness
+	inSync  syncTracker
+	reports routing.Reports
+	// nextSpaceCheck is the earliest time to check again whether the live nodes have space for a
+	// dead node's replicas. It is owned by Controller.run.
+	nextSpaceCheck time.Time
+}
+
+// controlInterval is how often the controller runs in the absence of metadata changes.
+const controlInterval = 500 * time.Millisecond
+
+// run is the controller loop. While this node leads the metadata shard, it fences silent nodes,
+// replaces lost replicas and those of nodes that stay dead, drains nodes, balances replicas, and
+// reconfigures the metadata shard.
+func (ctl *Controller) run() {
+	w := ctl.core.Machine.Watch(nil)
+	defer w.Close()
+	timer := ctl.core.Clock.NewTimer(controlInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-w.News():
+			w.Take()
+		case <-timer.C():
+			timer.Reset(controlInterval)
+		case <-ctl.core.Ctx.Done():
+			return
+		}
+		if err := ctl.runOnce(ctl.core.Ctx); err != nil && ctl.core.Ctx.Err() == nil {
+			ctl.core.Logger.Debug("controller reconciliation failed", "err", err)
+		}
+	}
+}
+
+func (ctl *Controller) runOnce(ctx context.Context) error {
+	s := ctl.core.MetaShard()
+	_, term, _ := s.Leader()
+	if !s.IsLeader() {
+		ctl.mu.Lock()
+		ctl.liveness = nil
+		ctl.mu.Unlock()
+		return nil
+	}
+	now := ctl.core.Clock.Now()
+	img := ctl.surveyor.ForPlanning(ctl.core.Machine.Image())
+	ctl.mu.Lock()
+	if ctl.liveness == nil || ctl.liveness.term != term {
+		ctl.liveness = &livenessState{term: term, tracker: raftmeta.NewLiveness(ctl.core.Config.SessionTimeout, now), reports: ctl.health.LastReports(),
+			inSync: syncTracker{lagMax: ctl.core.Config.SessionTimeout, lagging: ctl.health.LastLagging(), nodes: make(map[base.NodeID]nodeProgress)}}
+	}
+	state := ctl.liveness
+	cmds, _ := ctl.liveness.tracker.Decide(img, now)
+	var gone, dead []base.NodeID
+	for _, s := range ctl.liveness.tracker.Silent(img, now) {
+		if s.For > core.RestartSessions*ctl.core.Config.SessionTimeout {
+			gone = append(gone, s.Node)
+		}
+	}
+	steady := steadyMax
+	if ctl.core.Config.ReplaceAfter > 0 {
+		dead = state.tracker.Dead(img, ctl.core.Config.ReplaceAfter, now)
+		steady = min(steady, ctl.core.Config.ReplaceAfter)
+	}
+	cmds = append(cmds, state.tracker.Back(img, steady, now)...)
+	ctl.mu.Unlock()
+
+	meta := img.Shard(raftmeta.MetadataShard)
+	if meta == nil {
+		return nil
+	}
+	due, err := raftmeta.PlanUpkeep(img, movesMax, gone)
+	ctl.core.ReportBlocked("cannot move replicas", err)
+	ctl.core.ReportBlocked("default replication factor is low for the cluster size", checkDefaultFactor(img))
+	cmds = append(cmds, due...)
+	var errs []error
+	for _, cmd := range cmds {
+		res, _, err := ctl.core.Propose(ctx, cmd)
+		if err == nil {
+			err = res.Err()
+		}
+		if err != nil && !errors.Is(err, raftmeta.Stale) {
+			errs = append(errs, err)
+		}
+		if f, ok := cmd.(*raftmeta.FenceBroker); ok && err == nil {
+			ctl.core.Logger.Warn("node fenced", "peer", f.Node)
+		}
+	}
+	errs = append(errs, ctl.replaceDead(ctx, img, state, dead, now))
+	if len(cmds) == 0 && meta.Moving() {
+		errs = append(errs, ctl.replicas.Advance(ctx, s.Shard, meta))
+	}
+	return errors.Join(errs...)
+}
+
+// checkDefaultFactor returns an error if the cluster has grown but its replication factor has not:
+// operators would wrongly assume that it tolerates losing a node.
+func checkDefaultFactor(img *raftmeta.Image) error {
+	nodes := 0
+	for b := range img.Brokers() {
+		if !b.Draining {
+			nodes++
+		}
+	}
+	if s := img.Settings(); s.DefaultReplicationFactor < recommendedFactor && nodes >= recommendedFactor && s.GrowTo == 0 {
+		return fmt.Errorf("default.replication.factor is %d, but there are enough nodes for %d; raise it with "+
+			"Log.SetDefaultReplicationFactor", s.DefaultReplicationFactor, recommendedFactor)
+	}
+	return nil
+}
+
+// movesMax is how many shards are moved at a time.
+const movesMax = 4
+
+// recommendedFactor is the customary replication factor in Kafka.
+const recommendedFactor = 3

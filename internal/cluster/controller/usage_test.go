@@ -1,0 +1,44 @@
+package controller_test
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/clustertest"
+	"github.com/leatlog/leat/internal/cluster/controller"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/statelog"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// A node that cannot read its replicas still reports, and does not report them as empty. It warns
+// once.
+func TestMeasureOmitsUnreadableReplicas(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := clustertest.OpenNode(t)
+		closed, err := store.Open(store.Options{Dir: "closed", FS: store.NewMemFS()})
+		require.NoError(t, err)
+		require.NoError(t, closed.Close())
+		var logged strings.Builder
+		c := &core.Core{Store: closed, Raft: n.Core.Raft, Faults: statelog.New(slog.New(slog.NewTextHandler(&logged, nil)), n.Core.Clock), Ctx: n.Core.Ctx}
+		c.Shards.Put(16, &core.Shard{ID: 16})
+		for _, id := range []base.ShardID{16, 17, 16} { // a check for space names only the shards that would move
+			report, err := controller.ServeSpace(t.Context(), c, id)
+			require.NoError(t, err)
+			require.Empty(t, report.Bytes)
+		}
+		require.Equal(t, 1, strings.Count(logged.String(), "cannot measure"), logged.String())
+
+		c.Store = n.Core.Store
+		report, err := controller.ServeSpace(t.Context(), c, 16)
+		require.NoError(t, err)
+		require.Contains(t, report.Bytes, base.ShardID(16))
+		require.Contains(t, logged.String(), "resolved: cannot measure")
+	})
+}

@@ -1,0 +1,423 @@
+package coordinators
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/peer"
+)
+
+// Groups routes each group request to its coordinator: directly if it is local, otherwise over
+// Kafka's protocol. Calls retry while the coordinator is unavailable or moving. Retries are safe,
+// because heartbeats with the same epoch and offset commits are idempotent.
+type Groups struct {
+	core  *core.Core
+	tasks core.Tasks
+
+	logs loadedLogs
+}
+
+// NewGroups returns the node's Groups, and registers the calls that it serves.
+func NewGroups(c *core.Core) *Groups {
+	g := &Groups{core: c, logs: loadedLogs{core: c}}
+	c.Handle(rpc.KindGroup, rpc.ToMembersOnceServing, rpc.JSONHandler(g.serveShareGroup))
+	return g
+}
+
+// Start starts unloading the partitions that this node no longer leads.
+func (g *Groups) Start() { g.tasks.Go(g.unloadGroupsLoop) }
+
+// Wait waits for the goroutines of g, which end once the core is canceled.
+func (g *Groups) Wait() { g.tasks.Wait() }
+
+var (
+	_ engine.Groups       = (*Groups)(nil)
+	_ engine.GroupBackend = (*Groups)(nil)
+)
+
+// do calls here for a local coordinator or there for a remote one, and retries until it gets a
+// response, ctx ends or the Log closes.
+func (g *Groups) do(ctx context.Context, group string, here func(context.Context, *coordinator.Coordinator) error, there func(context.Context, base.NodeID) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(g.core.Host.Context(), cancel)() // Log.Close waits for this call
+	pause := base.NewBackoff(g.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
+	for {
+		changed := g.core.Leaders.Next()
+		at, err := g.coordinating(ctx, group)
+		if err != nil {
+			return err
+		}
+		switch at.Node {
+		case 0:
+			err = coordinator.ErrNotAvailable
+		case g.core.Self:
+			coord, gerr := g.core.Host.Coordinator(ctx, true)
+			if err = gerr; err == nil {
+				err = here(ctx, coord)
+			}
+		default:
+			err = groupErrorOf(group, g.ask(ctx, at, there))
+		}
+		switch {
+		case err == nil:
+			return nil
+		case g.core.Host.Context().Err() != nil:
+			return engine.ErrClosed
+		case !g.shouldRetry(err):
+			return err
+		}
+		if ended := pause.Wait(ctx, changed); ended != nil {
+			if g.core.Host.Context().Err() != nil {
+				return engine.ErrClosed
+			}
+			return errors.Join(ended, err)
+		}
+	}
+}
+
+// ask calls a remote coordinator, and cancels the call if that coordinator is replaced. A call to a
+// partitioned node would otherwise hang until the node is fenced.
+func (g *Groups) ask(ctx context.Context, at routing.Leadership, there func(context.Context, base.NodeID) error) error {
+	attempt, gone := context.WithCancel(ctx)
+	defer gone()
+	defer g.core.Leaders.OnLeaderChange(at, gone)()
+	err := there(attempt, at.Node)
+	if core.IsInterruption(err) && ctx.Err() == nil {
+		return errors.Join(coordinator.ErrNotCoordinator, err)
+	}
+	return err
+}
+
+// shouldRetry reports whether err suggests that another node may coordinate the group.
+func (g *Groups) shouldRetry(err error) bool {
+	if g.core.Store.Failure() != nil {
+		return false
+	}
+	var gone *peer.UnreachableError
+	return errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrNotAvailable) || errors.As(err, &gone)
+}
+
+func (g *Groups) Heartbeat(ctx context.Context, req coordinator.HeartbeatRequest) (resp coordinator.HeartbeatResponse, err error) {
+	err = g.do(ctx, req.Group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
+		resp, err = c.Heartbeat(ctx, req)
+		return err
+	}, func(ctx context.Context, node base.NodeID) (err error) {
+		resp, err = g.heartbeatAt(ctx, node, &req)
+		return err
+	})
+	return resp, err
+}
+
+// remotePollInterval is how often a member polls a remote coordinator, which cannot push changes.
+const remotePollInterval = time.Second
+
+// Watch forwards the local coordinator's notifications. With a remote coordinator it fires
+// periodically, so that the member polls.
+func (g *Groups) Watch(group, member string) (changes <-chan struct{}, stop func()) {
+	out := make(chan struct{}, 1)
+	ctx, cancel := context.WithCancel(g.core.Ctx)
+	done := make(chan struct{})
+	g.tasks.Go(func() {
+		defer close(done)
+		g.watch(ctx, group, member, out)
+	})
+	var once sync.Once
+	return out, func() {
+		once.Do(func() {
+			cancel()
+			<-done
+		})
+	}
+}
+
+func (g *Groups) watch(ctx context.Context, group, member string, out chan<- struct{}) {
+	notify := func() { base.Signal(out) }
+	timer := g.core.Clock.NewTimer(remotePollInterval)
+	defer timer.Stop()
+	var local <-chan struct{}
+	unwatch := func() {}
+	defer func() { unwatch() }()
+	for {
+		changed := g.core.Leaders.Next()
+		at, err := g.coordinating(ctx, group)
+		here := err == nil && at.Node == g.core.Self
+		if here && local == nil {
+			if coord := g.core.Host.ExistingCoordinator(); coord != nil {
+				local, unwatch = coord.Watch(group, member)
+				notify() // for changes before the Watch
+			}
+		} else if !here && local != nil {
+			unwatch()
+			local, unwatch = nil, func() {}
+		}
+		select {
+		case <-local:
+			notify()
+		case <-changed:
+			notify()
+		case <-timer.C():
+			if !here {
+				notify()
+			}
+			timer.Reset(remotePollInterval)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (g *Groups) CommitOffsets(ctx context.Context, req coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
+	err = g.do(ctx, req.Group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
+		results, err = c.CommitOffsets(ctx, req)
+		return err
+	}, func(ctx context.Context, node base.NodeID) (err error) {
+		results, err = g.commitAt(ctx, node, req)
+		return err
+	})
+	return results, err
+}
+
+func (g *Groups) ResetOffsets(ctx context.Context, req coordinator.ResetRequest) (results []coordinator.PartitionResult, err error) {
+	err = g.do(ctx, req.Group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
+		results, err = c.ResetOffsets(ctx, req)
+		return err
+	}, func(ctx context.Context, node base.NodeID) (err error) {
+		// A non-member may commit only for an empty group.
+		results, err = g.commitAt(ctx, node, coordinator.CommitRequest{Group: req.Group, Epoch: -1, Offsets: req.Offsets})
+		if errors.Is(groupErrorOf(req.Group, err), coordinator.ErrUnknownMember) {
+			err = &coordinator.GroupError{Group: req.Group, Err: coordinator.ErrNonEmptyGroup}
+		}
+		return err
+	})
+	return results, err
+}
+
+func (g *Groups) FetchOffsets(ctx context.Context, req coordinator.FetchRequest) (offsets []coordinator.CommittedOffset, err error) {
+	err = g.do(ctx, req.Group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
+		offsets, err = c.FetchOffsets(ctx, req)
+		return err
+	}, func(ctx context.Context, node base.NodeID) (err error) {
+		offsets, err = g.fetchAt(ctx, node, &req)
+		return err
+	})
+	return offsets, err
+}
+
+func (g *Groups) DeleteOffsets(ctx context.Context, req coordinator.DeleteRequest) (results []coordinator.PartitionResult, err error) {
+	outcome := deletion(req.Group)
+	err = g.do(ctx, req.Group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
+		results, err = c.DeleteOffsets(ctx, req)
+		return outcome(err)
+	}, func(ctx context.Context, node base.NodeID) error {
+		results = nil
+		var tps []base.TopicPartition
+		for _, t := range req.Partitions {
+			for _, p := range t.Partitions {
+				tps = append(tps, base.TopicPartition{Topic: t.Topic, Partition: p})
+				results = append(results, coordinator.PartitionResult{Topic: t.Topic, ID: t.ID, Partition: p})
+			}
+		}
+		errs, err := g.core.Peers.OffsetDelete(ctx, node, req.Group, tps)
+		for i, e := range errs {
+			if e != nil {
+				results[i].Err = &coordinator.OffsetError{Group: req.Group, Topic: tps[i].Topic, Partition: tps[i].Partition, Err: groupErrorOf(req.Group, e)}
+			}
+		}
+		return outcome(err)
+	})
+	return results, err
+}
+
+// ListGroups queries the coordinators of all __consumer_offsets partitions, retrying those that
+// move or do not respond for up to CallTimeout. It then returns the partial result with an error.
+func (g *Groups) ListGroups(ctx context.Context, filter coordinator.ListFilter) ([]coordinator.GroupListing, error) {
+	coord, err := g.core.Host.Coordinator(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	t := g.core.Topic(engine.OffsetsTopic)
+	if t == nil {
+		return nil, engine.WithTopic(engine.OffsetsTopic, engine.ErrUnknownTopic)
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+	defer cancel()
+	defer context.AfterFunc(g.core.Host.Context(), cancel)() // Log.Close waits for this call
+	l := groupLister{g: g, coord: coord, filter: filter, left: make(map[int32]*core.Partition), failed: coordinator.ErrNotAvailable}
+	for _, p := range t.Partitions() {
+		l.left[p.Number] = p
+	}
+	pause := base.NewBackoff(g.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
+	for {
+		changed := g.core.Leaders.Next()
+		l.attempt(ctx)
+		if len(l.left) == 0 {
+			break
+		}
+		if ended := pause.Wait(ctx, changed); ended != nil {
+			if g.core.Host.Context().Err() != nil {
+				return nil, engine.ErrClosed
+			}
+			err = fmt.Errorf("%w: groups in %d of %d partitions of %s could not be listed: %w",
+				coordinator.ErrNotAvailable, len(l.left), len(t.Partitions()), engine.OffsetsTopic, errors.Join(ended, l.failed))
+			break
+		}
+	}
+	slices.SortFunc(l.all, func(a, b coordinator.GroupListing) int { return strings.Compare(a.Group, b.Group) })
+	return l.all, err
+}
+
+// groupLister is the state of one ListGroups call.
+type groupLister struct {
+	g      *Groups
+	coord  *coordinator.Coordinator
+	filter coordinator.ListFilter
+
+	mu     sync.Mutex
+	left   map[int32]*core.Partition // partitions not listed yet
+	all    []coordinator.GroupListing
+	failed error // the most recent failure
+}
+
+// attempt concurrently queries the leaders of the remaining partitions.
+func (l *groupLister) attempt(ctx context.Context) {
+	by := make(map[base.NodeID][]routing.Leadership)
+	for _, p := range l.left {
+		if at := p.Leader(); at.Node != 0 {
+			by[at.Node] = append(by[at.Node], at)
+		}
+	}
+	var wg sync.WaitGroup
+	for node, led := range by {
+		wg.Go(func() { l.ask(ctx, node, led) })
+	}
+	wg.Wait()
+}
+
+// ask lists the groups of a node that is believed to hold the leaderships in led.
+func (l *groupLister) ask(ctx context.Context, node base.NodeID, led []routing.Leadership) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for _, at := range led {
+		defer l.g.core.Leaders.OnLeaderChange(at, cancel)()
+	}
+	list, of, err := l.listAt(ctx, node)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err != nil {
+		l.failed = err
+		for _, at := range led {
+			l.g.core.NoteLeaderError(at, err)
+		}
+		return
+	}
+	if of == nil { // older versions do not report partitions: assume those led throughout the call
+		for n, p := range l.left {
+			if at := p.Leader(); at.Node == node && slices.Contains(led, at) {
+				of = append(of, n)
+			}
+		}
+	}
+	listed := make(map[int32]bool)
+	for _, n := range of {
+		if l.left[n] != nil {
+			listed[n] = true
+			delete(l.left, n)
+		}
+	}
+	if len(listed) < len(led) {
+		l.failed = fmt.Errorf("%w: node %d listed %d partitions, expected %d", coordinator.ErrNotCoordinator, node, len(listed), len(led))
+	}
+	for _, one := range list {
+		if listed[l.coord.PartitionFor(one.Group)] {
+			l.all = append(l.all, one)
+		}
+	}
+}
+
+func (g *Groups) DescribeGroup(ctx context.Context, group string) (d coordinator.GroupDescription, err error) {
+	err = g.do(ctx, group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
+		d, err = c.DescribeGroup(ctx, group)
+		return err
+	}, func(ctx context.Context, node base.NodeID) error {
+		p, err := g.GroupPartition(ctx, group)
+		if err != nil {
+			return err
+		}
+		if d, err = g.describeAt(ctx, node, group); g.core.UsesQueues() && errors.Is(groupErrorOf(group, err), coordinator.ErrGroupNotFound) {
+			var reply shareGroupReply // the APIs for consumer groups do not find a share group
+			reply, err = g.askShareGroup(ctx, node, shareGroupRequest{Group: []byte(group), Op: describeGroup})
+			d = reply.Description
+		}
+		d.Partition = p.Number
+		return err
+	})
+	return d, err
+}
+
+// deletion returns a filter for the errors of successive attempts at a deletion. It treats
+// ErrGroupNotFound on a retry as success: an earlier attempt may have deleted the group and lost
+// its response.
+func deletion(group string) func(err error) error {
+	again := false
+	return func(err error) error {
+		if again && errors.Is(groupErrorOf(group, err), coordinator.ErrGroupNotFound) {
+			return nil
+		}
+		again = true
+		return err
+	}
+}
+
+func (g *Groups) DeleteGroup(ctx context.Context, group string, from coordinator.Origin) error {
+	outcome := deletion(group)
+	return g.do(ctx, group, func(ctx context.Context, c *coordinator.Coordinator) error {
+		return outcome(c.DeleteGroup(ctx, group, from))
+	}, func(ctx context.Context, node base.NodeID) error {
+		return outcome(g.core.Peers.DeleteGroup(ctx, node, group))
+	})
+}
+
+// Groups implements engine.GroupBackend.
+func (g *Groups) Groups(*coordinator.Coordinator) engine.Groups { return g }
+
+// GroupMembersLocal implements engine.GroupBackend.
+func (g *Groups) GroupMembersLocal() bool { return false }
+
+// GroupPartition returns a group's __consumer_offsets partition, creating the topic if necessary.
+func (g *Groups) GroupPartition(ctx context.Context, group string) (*core.Partition, error) {
+	coord, err := g.core.Host.Coordinator(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	t := g.core.Topic(engine.OffsetsTopic)
+	if t == nil {
+		return nil, engine.WithTopic(engine.OffsetsTopic, engine.ErrUnknownTopic)
+	}
+	p := t.Partition(coord.PartitionFor(group))
+	if p == nil {
+		return nil, engine.WithTopic(engine.OffsetsTopic, engine.ErrUnknownPartition)
+	}
+	return p, nil
+}
+
+// coordinating returns the leadership of a group's partition,
+// whose Node is 0 while there is no coordinator.
+func (g *Groups) coordinating(ctx context.Context, group string) (routing.Leadership, error) {
+	p, err := g.GroupPartition(ctx, group)
+	if err != nil {
+		return routing.Leadership{}, err
+	}
+	return p.Leader(), nil
+}

@@ -1,0 +1,136 @@
+package coordinators
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/replication"
+)
+
+// shareGroupOp is the operation of a shareGroupRequest.
+type shareGroupOp string
+
+const (
+	registerGroup shareGroupOp = "register"
+	describeGroup shareGroupOp = "describe-group"
+	listTopics    shareGroupOp = "topics"
+	findWorker    shareGroupOp = "worker" // to any node
+)
+
+// shareGroupRequest asks a group's coordinator for an operation that Kafka's protocol lacks.
+type shareGroupRequest struct {
+	Op     shareGroupOp `json:"op"`
+	Group  []byte       `json:"group"`
+	Topics []string     `json:"topics,omitempty"`
+}
+
+type shareGroupReply struct {
+	Err         *rpc.Error                   `json:"error,omitempty"`
+	Topics      []string                     `json:"topics,omitempty"`
+	HasWorker   bool                         `json:"has_worker,omitempty"`
+	Description coordinator.GroupDescription `json:"description,omitzero"`
+}
+
+func (g *Groups) RegisterShareGroup(ctx context.Context, group string, topics []string) error {
+	_, err := g.doShare(ctx, shareGroupRequest{Op: registerGroup, Group: []byte(group), Topics: topics})
+	return err
+}
+
+func (g *Groups) ShareTopics(ctx context.Context, group string) ([]string, error) {
+	if !g.core.UsesQueues() {
+		return nil, nil
+	}
+	reply, err := g.doShare(ctx, shareGroupRequest{Op: listTopics, Group: []byte(group)})
+	return reply.Topics, err
+}
+
+// HasRemoteWorker is engine.Queues.HasRemoteWorker.
+func (g *Groups) HasRemoteWorker(ctx context.Context, group string) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+	defer cancel()
+	for b := range g.core.Machine.Image().Brokers() {
+		if b.ID == g.core.Self || b.Fenced {
+			continue
+		}
+		reply, err := rpc.Ask[shareGroupReply](ctx, g.core.Transport, b.RaftAddr, rpc.KindGroup, shareGroupRequest{Op: findWorker, Group: []byte(group)})
+		if err == nil {
+			err = reply.Err.Decode()
+		}
+		if err != nil || reply.HasWorker {
+			return reply.HasWorker, err
+		}
+	}
+	return false, nil
+}
+
+func (g *Groups) doShare(ctx context.Context, req shareGroupRequest) (reply shareGroupReply, err error) {
+	err = g.do(ctx, string(req.Group), func(ctx context.Context, c *coordinator.Coordinator) (err error) {
+		reply, err = req.run(ctx, c)
+		return err
+	}, func(ctx context.Context, node base.NodeID) (err error) {
+		reply, err = g.askShareGroup(ctx, node, req)
+		return err
+	})
+	return reply, err
+}
+
+func (req *shareGroupRequest) run(ctx context.Context, c *coordinator.Coordinator) (reply shareGroupReply, err error) {
+	switch group := string(req.Group); req.Op {
+	case registerGroup:
+		err = c.RegisterShareGroup(ctx, group, req.Topics)
+	case describeGroup:
+		reply.Description, err = c.DescribeGroup(ctx, group)
+	case listTopics:
+		reply.Topics, err = c.ShareTopics(ctx, group)
+	default:
+		err = fmt.Errorf("%w: operation %q is not supported by this version", coordinator.ErrInvalidRequest, req.Op)
+	}
+	return reply, err
+}
+
+// askShareGroup makes one attempt to have another node serve a request.
+func (g *Groups) askShareGroup(ctx context.Context, node base.NodeID, req shareGroupRequest) (shareGroupReply, error) {
+	reply, err := rpc.Ask[shareGroupReply](ctx, g.core.Transport, g.core.RaftAddr(node), rpc.KindGroup, req)
+	switch {
+	case err == nil:
+		return reply, reply.Err.Decode()
+	case rpc.IsPermanentRejection(err), !rpc.IsTransient(err):
+		return reply, err
+	}
+	return reply, errors.Join(coordinator.ErrNotAvailable, err)
+}
+
+func (g *Groups) serveShareGroup(ctx context.Context, req shareGroupRequest) (shareGroupReply, error) {
+	reply, err := g.coordinateShareGroup(ctx, &req)
+	if reply.Err = rpc.EncodeError(err); reply.Err != nil && reply.Err.Kind == "" {
+		return reply, &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+	}
+	return reply, nil
+}
+
+func (g *Groups) coordinateShareGroup(ctx context.Context, req *shareGroupRequest) (shareGroupReply, error) {
+	if req.Op == findWorker { // also while the Log closes and its jobs finish
+		return shareGroupReply{HasWorker: g.core.Host.HasWorker(string(req.Group))}, nil
+	}
+	if err := g.core.Host.Begin(ctx); err != nil {
+		return shareGroupReply{}, err
+	}
+	defer g.core.Host.End()
+	ctx, cancel := g.core.RequestContext(ctx) // Log.Close waits for this call
+	defer cancel()
+	// The coordinator would skip a topic that is new to it, and miss the group's latest settings.
+	if req.Op == registerGroup {
+		if err := g.core.CatchUp(ctx); err != nil {
+			return shareGroupReply{}, err
+		}
+	}
+	coord, err := g.core.Host.Coordinator(ctx, true)
+	if err != nil {
+		return shareGroupReply{}, err
+	}
+	return req.run(ctx, coord)
+}

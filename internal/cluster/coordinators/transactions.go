@@ -1,0 +1,268 @@
+package coordinators
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/health"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/peer"
+	"github.com/leatlog/leat/kafka"
+)
+
+// Transactions connects the local transaction coordinator to its logs, to the partition leaders and to
+// the other coordinators.
+type Transactions struct {
+	core   *core.Core
+	health *health.Monitor
+	tasks  core.Tasks
+
+	logs    loadedLogs
+	markers markerWriter
+	loader  transactionLoader
+}
+
+// NewTransactions returns the node's Transactions.
+func NewTransactions(c *core.Core, health *health.Monitor) *Transactions {
+	tc := &Transactions{core: c, health: health, logs: loadedLogs{core: c}}
+	tc.markers = markerWriter{core: c, transactions: tc, queue: markerQueue{core: c, tasks: &tc.tasks}}
+	tc.loader = transactionLoader{core: c, logs: &tc.logs, failed: make(chan struct{}, 1)}
+	return tc
+}
+
+var _ engine.TransactionBackend = (*Transactions)(nil)
+
+// Start starts loading the partitions that this node leads. The Log must be able to create its
+// coordinator.
+func (tc *Transactions) Start() { tc.tasks.Go(tc.loader.run) }
+
+// Wait waits for the goroutines of tc, which end once the core is canceled.
+func (tc *Transactions) Wait() { tc.tasks.Wait() }
+
+// TransactionLog returns the log of a __transaction_state partition, which this node must lead, for
+// the local coordinator.
+func (tc *Transactions) TransactionLog(ctx context.Context, number int32) (txn.Log, error) {
+	l, err := tc.logs.leadLog(ctx, coordinatorPartition{engine.TransactionsTopic, number}, txn.ErrNotCoordinator)
+	if err != nil {
+		return nil, err
+	}
+	return &transactionLog{*l, tc}, nil
+}
+
+// transactionLog is a partition of __transaction_state.
+type transactionLog struct {
+	ledLog
+	transactions *Transactions
+}
+
+var _ txn.Log = (*transactionLog)(nil)
+
+// Append implements txn.Log. Appends to other partitions may become durable first.
+func (o *transactionLog) Append(ctx context.Context, records []txn.KV, _ func()) error {
+	err := o.append(ctx, records)
+	if err != nil {
+		o.transactions.loader.loadAgain(coordinatorPartition{engine.TransactionsTopic, o.part.Number})
+	}
+	return err
+}
+
+// Finish implements txn.Log. It is never called, because SeparateMarkers returns true.
+func (o *transactionLog) Finish(context.Context, []txn.KV, []txn.Markers, func()) error {
+	return errors.New("markers cannot be written atomically with coordinator records")
+}
+
+// SeparateMarkers implements txn.Log. A partition is, or may later be, in a different Raft log.
+func (o *transactionLog) SeparateMarkers([]base.TopicPartition) bool { return true }
+
+// WriteMarkers implements txn.Log.
+func (o *transactionLog) WriteMarkers(ctx context.Context, m txn.Markers) error {
+	return o.transactions.markers.endTransaction(ctx, m)
+}
+
+// Replay implements txn.Log.
+func (o *transactionLog) Replay(ctx context.Context, fn func(key, value []byte) error) error {
+	return o.ReplayRecords(ctx, fn)
+}
+
+// Epoch implements txn.Log. The Raft term increases with each new leader.
+func (o *transactionLog) Epoch() int32 { return int32(o.at.Epoch()) }
+
+// transactionLoader keeps the local coordinator's partitions in line with their leaderships.
+type transactionLoader struct {
+	core   *core.Core
+	logs   *loadedLogs
+	failed chan struct{} // capacity 1; a partition must be reloaded
+}
+
+// loadAgain schedules a reload of a __transaction_state partition whose coordinator failed.
+// Otherwise no request might trigger one, and transactions being ended would stay open.
+func (l *transactionLoader) loadAgain(b coordinatorPartition) {
+	l.logs.mu.Lock()
+	delete(l.logs.by, b)
+	l.logs.mu.Unlock()
+	base.Signal(l.failed)
+}
+
+// run loads the __transaction_state partitions that this node leads and unloads
+// the rest, until the node closes. Loading is eager, so that open transactions time out and decided
+// ones get their markers.
+func (l *transactionLoader) run() {
+	pause := base.NewBackoff(l.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
+	for {
+		changed := l.core.Leaders.Next()
+		if !l.runOnce() {
+			if pause.Wait(l.core.Ctx, changed) != nil {
+				return
+			}
+			continue
+		}
+		pause.Reset()
+		select {
+		case <-changed:
+		case <-l.failed:
+		case <-l.core.Ctx.Done():
+			return
+		}
+	}
+}
+
+// loadedAtOnce bounds the concurrent loads of __transaction_state partitions.
+const loadedAtOnce = 8
+
+// runOnce loads the partitions that this node leads, and reports whether all are loaded.
+func (l *transactionLoader) runOnce() bool {
+	t := l.core.Topic(engine.TransactionsTopic)
+	if t == nil {
+		return true // no topic, so nothing to load
+	}
+	ctx := l.core.Host.Context()
+	if l.core.Host.Begin(ctx) != nil {
+		return true // the Log is closing
+	}
+	defer l.core.Host.End()
+	coord, err := l.core.Host.Transactions(ctx, false)
+	if coord == nil || err != nil {
+		return false
+	}
+	for _, n := range l.logs.takeOutdated(engine.TransactionsTopic) {
+		coord.Unload(n)
+	}
+	var loading sync.WaitGroup
+	slots := make(chan struct{}, loadedAtOnce)
+	for _, n := range l.unloaded(t) {
+		slots <- struct{}{}
+		loading.Go(func() {
+			_ = coord.Load(ctx, n) // failures are detected below
+			<-slots
+		})
+	}
+	loading.Wait()
+	return len(l.unloaded(t)) == 0
+}
+
+// unloaded returns the partitions that this node leads but has not loaded in the
+// current term.
+func (l *transactionLoader) unloaded(t *core.Topic) (numbers []int32) {
+	l.logs.mu.Lock()
+	defer l.logs.mu.Unlock()
+	for _, p := range t.Partitions() {
+		if at := p.Leader(); at.Node == l.core.Self && l.logs.by[coordinatorPartition{t.Name, p.Number}] != at {
+			numbers = append(numbers, p.Number)
+		}
+	}
+	return numbers
+}
+
+// transactionPartition returns the __transaction_state partition of a transactional id, or nil if
+// the topic does not exist yet.
+func (tc *Transactions) transactionPartition(id string) *core.Partition {
+	t := tc.core.Topic(engine.TransactionsTopic)
+	if t == nil {
+		return nil
+	}
+	return t.Partition(eventloop.PartitionFor(id, int32(len(t.Partitions()))))
+}
+
+// TransactionCoordinatorOf implements engine.TransactionBackend.
+func (tc *Transactions) TransactionCoordinatorOf(ctx context.Context, id string) (int32, error) {
+	if _, err := tc.core.Host.Transactions(ctx, true); err != nil {
+		return 0, errors.Join(kafka.ErrCoordinatorNotAvailable, err)
+	}
+	p := tc.transactionPartition(id)
+	if p == nil {
+		return 0, kafka.ErrCoordinatorNotAvailable
+	}
+	tc.health.SettleLeaders(ctx)
+	at := tc.health.AwaitAdvertisedLeader(ctx, p.Shard)
+	if at.Node == 0 {
+		return 0, kafka.ErrCoordinatorNotAvailable
+	}
+	return int32(at.Node), nil
+}
+
+// Admit implements engine.TransactionBackend. It makes one attempt; the producer retries if the coordinator
+// moves.
+func (tc *Transactions) Admit(ctx context.Context, req *txn.AddRequest, here func(context.Context, *txn.AddRequest) error) error {
+	return tc.AskCoordinator(ctx, req.TransactionalID, func(ctx context.Context) error { return here(ctx, req) },
+		func(ctx context.Context, node base.NodeID) error {
+			return tc.core.Peers.Admit(ctx, node, AdmitRequest(req))
+		})
+}
+
+// transactionErrorOf converts a peer's error to the transaction coordinator's error.
+func transactionErrorOf(err error) error {
+	var e *peer.Error
+	switch {
+	case err == nil, errors.Is(err, peer.ErrInvalidRequest): // no retry or other coordinator would help
+		return err
+	case !errors.As(err, &e): // the peer was unreachable, or replaced as leader
+		return fmt.Errorf("%w: %v", txn.ErrNotAvailable, err)
+	}
+	for _, known := range engine.TransactionCodes {
+		if int16(known.Code) == e.Code {
+			return fmt.Errorf("%w: %w", known.Err, err)
+		}
+	}
+	return &kafka.Error{Code: kafka.Code(e.Code), Text: err.Error()}
+}
+
+// AskCoordinator calls the coordinator of a transactional id once: here if it is local, otherwise
+// there.
+func (tc *Transactions) AskCoordinator(ctx context.Context, id string, here func(context.Context) error, there func(context.Context, base.NodeID) error) error {
+	p := tc.transactionPartition(id)
+	if p == nil { // the local metadata may be stale
+		if err := tc.core.CatchUp(ctx); err != nil {
+			return fmt.Errorf("%w: %w", txn.ErrNotAvailable, err)
+		}
+		if p = tc.transactionPartition(id); p == nil {
+			return here(ctx)
+		}
+	}
+	at := p.Leader()
+	switch at.Node {
+	case 0:
+		return fmt.Errorf("%w: partition %d of %s has no leader", txn.ErrNotAvailable, p.Number, p.Topic.Name)
+	case tc.core.Self:
+		return here(ctx)
+	}
+	attempt, gone := context.WithTimeout(ctx, core.RemoteTimeout)
+	defer gone()
+	defer tc.core.Leaders.OnLeaderChange(at, gone)()
+	err := there(attempt, at.Node)
+	tc.core.NoteLeaderError(at, err)
+	return transactionErrorOf(err)
+}
+
+// AdmitRequest returns req for a remote coordinator. A local one accepts a repeated partition, but a
+// request to a peer must name each once.
+func AdmitRequest(req *txn.AddRequest) peer.AdmitRequest {
+	partitions := slices.Compact(slices.SortedFunc(slices.Values(req.Partitions), base.TopicPartition.Compare))
+	return peer.AdmitRequest{TransactionalID: req.TransactionalID, ProducerID: req.Producer.ID, Epoch: req.Producer.Epoch, Add: req.TV2, Partitions: partitions}
+}

@@ -1,0 +1,56 @@
+package core
+
+import (
+	"crypto/tls"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// Config is a validated cluster configuration with defaults applied.
+type Config struct {
+	NodeID                 uint64
+	RenewNodeID            bool
+	ClusterID              string
+	RaftAddr               string
+	ClientAddr             string
+	RaftListen             string
+	ClientListen           string
+	Listeners              []Listener
+	Seeds                  map[uint64]string
+	Join                   bool
+	MovedFrom              string
+	Rack                   string
+	TLS                    func() (*tls.Config, error)
+	Insecure               bool
+	ReplicationFactor      int
+	ShardsPerFactor        int
+	HeartbeatInterval      time.Duration
+	SessionTimeout         time.Duration
+	CloseTimeout           time.Duration
+	SnapshotBytesPerSecond int64
+	ReplaceAfter           time.Duration // negative: never
+	DisableBalancing       bool
+
+	// GrowTo is the target replication factor of a cluster that is bootstrapped from Held.
+	GrowTo int
+	// Held is the state of a standalone Log in the directory, or nil.
+	Held *engine.StandaloneState
+
+	// Network and RaftFS default to the operating system's if nil.
+	Network replication.Network
+	RaftFS  *replication.FS
+
+	// RaftLogEntries and Numbers are as in seam.Machine.
+	RaftLogEntries int
+	Numbers        raftmeta.Numbers
+}
+
+// Listener is an additional client listener.
+type Listener struct {
+	Name   string // in lower case
+	Addr   string // advertised
+	Listen string
+}

@@ -1,0 +1,94 @@
+package core
+
+import (
+	"context"
+	"errors"
+	"maps"
+
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// Configs holds the dynamic configs in the metadata.
+type Configs struct {
+	core    *Core
+	changed engine.ConfigBroadcast
+}
+
+var _ engine.Configs = (*Configs)(nil)
+
+// Fire wakes those who wait for a change of a resource.
+func (cs *Configs) Fire(r raftmeta.Resource) { cs.changed.Fire(r) }
+
+// ConfigSet implements engine.Configs.
+func (cs *Configs) ConfigSet() raftmeta.ConfigSet { return cs.core.Machine.Image().ConfigSet() }
+
+// Configured implements engine.Configs.
+func (cs *Configs) Configured(r raftmeta.Resource) map[string]string { return cs.ConfigSet().Get(r) }
+
+// AllConfigured implements engine.Configs.
+func (cs *Configs) AllConfigured(kind raftmeta.ResourceKind) []string {
+	return cs.ConfigSet().Names(kind)
+}
+
+// AlterConfigured implements engine.Configs. The first config raises the metadata version, to
+// exclude nodes that would drop or ignore it.
+func (cs *Configs) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn func(now map[string]string) (map[string]string, error)) error {
+	for {
+		raised := true
+		_, err := cs.core.ChangeTopics(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+			cmd := &raftmeta.SetConfigs{Resource: r}
+			var now map[string]string
+			if old := img.Configured(r); old != nil {
+				now, cmd.Changed = old.Configs, old.Changed
+			}
+			var err error
+			if cmd.Configs, err = fn(now); err != nil || maps.Equal(now, cmd.Configs) {
+				return nil, err
+			}
+			raise, err := raftmeta.PlanVersion(img, access.MetadataVersion(r))
+			if raised = raise == nil; !raised {
+				return raise, err
+			}
+			if err != nil {
+				return nil, &kafka.Error{Code: kafka.UnsupportedVersion, Text: err.Error()}
+			}
+			return cmd, nil
+		})
+		if err != nil {
+			return err
+		}
+		if raised {
+			cs.changed.Fire(r) // follow may fire it only later
+			return nil
+		}
+	}
+}
+
+// RefreshConfigs implements engine.Configs.
+func (cs *Configs) RefreshConfigs(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, MetadataTimeout)
+	defer cancel()
+	defer context.AfterFunc(cs.core.Changing, cancel)()
+	defer context.AfterFunc(cs.core.Failing, cancel)()
+	for pause := base.NewBackoff(cs.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax); ; {
+		err := cs.core.CatchUp(ctx)
+		if err == nil {
+			return nil
+		}
+		if ended := pause.Wait(ctx, nil); ended != nil {
+			return cs.core.OrClosed(errors.Join(ended, err))
+		}
+	}
+}
+
+// ConfigsChanged implements engine.Configs.
+func (cs *Configs) ConfigsChanged() <-chan struct{} { return cs.changed.Next() }
+
+// ResourceChanged implements engine.Configs.
+func (cs *Configs) ResourceChanged(r raftmeta.Resource) <-chan struct{} {
+	return cs.changed.NextOf(r)
+}

@@ -1,0 +1,241 @@
+package core
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// MetadataTimeout bounds a metadata change, even if its context has no deadline.
+const MetadataTimeout = time.Minute
+
+// rejectionWait bounds the wait for the image that explains a rejected change.
+const rejectionWait = 2 * time.Second
+
+// ChangeMetadata proposes the command that decide plans on an image, and returns the result and an
+// image that includes it. decide is called again if the command turns out stale, or if decide
+// failed on an outdated image. A nil command means no change. The error is decide's, a
+// *raftmeta.Error for a rejection, ctx's, or engine.ErrClosed.
+func (c *Core) ChangeMetadata(ctx context.Context, decide func(img *raftmeta.Image) (raftmeta.Command, error)) (raftmeta.Result, *raftmeta.Image, error) {
+	ctx, cancel := context.WithTimeout(ctx, MetadataTimeout)
+	defer cancel()
+	defer context.AfterFunc(c.Changing, cancel)()
+	defer context.AfterFunc(c.Failing, cancel)() // a failed node would never see the change
+	for newest := false; ; {
+		img := c.Machine.Image()
+		cmd, err := decide(c.hooks.ForPlanning(img))
+		if err != nil && !newest {
+			newest = true
+			if c.RefreshMetadata(ctx); c.Machine.Image() != img {
+				continue
+			}
+		}
+		if cmd == nil || err != nil {
+			return raftmeta.Result{}, img, err
+		}
+		res, repeated, err := c.Propose(ctx, cmd)
+		if err != nil {
+			return res, nil, c.OrClosed(err)
+		}
+		rejected := res.Err()
+		if rejected == nil || errors.Is(rejected, raftmeta.Stale) {
+			if img, err = c.Machine.Wait(ctx, res.Index); err != nil {
+				return res, nil, c.OrClosed(err)
+			}
+		} else {
+			// Wait briefly for the image that caused the rejection. A removed node never receives
+			// it.
+			short, cancel := context.WithTimeout(ctx, rejectionWait)
+			if now, err := c.Machine.Wait(short, res.Index); err == nil {
+				img = now
+			}
+			cancel()
+		}
+		switch {
+		case rejected == nil, repeated && raftmeta.Shows(img, cmd):
+			c.propagate(ctx, img)
+			return res, img, nil
+		case !errors.Is(rejected, raftmeta.Stale):
+			return res, img, rejected
+		}
+	}
+}
+
+// refreshTimeout bounds RefreshMetadata. Without a controller, there is no newer metadata to wait
+// for.
+const refreshTimeout = time.Second
+
+// RefreshMetadata waits until this node has the current metadata, if there is a controller.
+func (c *Core) RefreshMetadata(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	if err := c.MetaShard().ReadIndex(ctx); err != nil {
+		c.Logger.Debug("metadata refresh failed; metadata may be stale", "err", err)
+	}
+}
+
+// OrClosed replaces err with engine.ErrClosed if the Log is closing, or with an error matching
+// store.ErrFailed if the node has failed.
+func (c *Core) OrClosed(err error) error {
+	switch {
+	case c.Changing.Err() != nil:
+		return engine.ErrClosed
+	case c.Failing.Err() != nil:
+		return fmt.Errorf("leat: node %d: %w", c.Self, mapStoreError(c.Raft.Err()))
+	}
+	return err
+}
+
+// propagateTimeout bounds how long a metadata change waits for slow nodes to apply it.
+const propagateTimeout = time.Second
+
+// AwaitRequest asks a node to respond once it has applied the metadata up to Index.
+type AwaitRequest struct {
+	Index base.RaftIndex `json:"index"`
+	// Topic, if set, makes the node also wait until it knows the topic's leaders and has created
+	// its replicas of the topic.
+	Topic *engine.TopicID `json:"topic,omitempty"`
+	// Leaders are the topic's leaders as known to the sender.
+	Leaders []routing.Leadership `json:"leaders,omitempty"`
+}
+
+type AwaitReply struct{}
+
+// propagate waits until the live nodes that respond have applied img, so that a client sees its own
+// change on whichever node it asks next.
+func (c *Core) propagate(ctx context.Context, img *raftmeta.Image) {
+	c.propagateTo(ctx, img, AwaitRequest{Index: img.Index()}, func(base.NodeID) time.Duration { return propagateTimeout })
+}
+
+// PropagateTopic is propagate for a new topic or new partitions. It also waits until the nodes know
+// the leaders and the leaders accept requests.
+func (c *Core) PropagateTopic(ctx context.Context, t *Topic) {
+	c.awaitReady(ctx, t)
+	img := c.Machine.Image()
+	req := AwaitRequest{Index: img.Index(), Topic: &t.ID}
+	leads := make(map[base.NodeID]bool)
+	for _, shard := range t.Shards() {
+		if at := c.Leading(shard); at.Node != 0 {
+			req.Leaders = append(req.Leaders, at)
+			leads[at.Node] = true
+		}
+	}
+	c.propagateTo(ctx, img, req, func(node base.NodeID) time.Duration {
+		if leads[node] {
+			return ReadyTimeout // the topic is unusable until its leaders are ready
+		}
+		return propagateTimeout
+	})
+}
+
+// propagateTo sends an AwaitRequest to each live node, with a per-node timeout.
+func (c *Core) propagateTo(ctx context.Context, img *raftmeta.Image, req AwaitRequest, bound func(base.NodeID) time.Duration) {
+	if c.Epoch() == 0 {
+		return // this node is still joining
+	}
+	var wg sync.WaitGroup
+	for b := range img.Brokers() {
+		if b.ID == c.Self || !b.Live() {
+			continue
+		}
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, bound(b.ID))
+			defer cancel()
+			if _, err := rpc.Call[AwaitReply](ctx, c.Transport, b.RaftAddr, rpc.KindAwait, req); err != nil {
+				c.Logger.Debug("peer did not confirm a metadata change", "peer", b.ID, "index", img.Index(), "err", err)
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// Await waits until this node has applied the metadata up to req.Index.
+func (c *Core) Await(ctx context.Context, req AwaitRequest) (AwaitReply, error) {
+	img, err := c.Machine.Wait(ctx, req.Index)
+	if err == nil && c.Epoch() > 0 {
+		c.AdoptTopics(img)
+	}
+	for _, l := range req.Leaders {
+		c.Leaders.Learn(l)
+	}
+	if err == nil && req.Topic != nil {
+		if t := c.TopicByID(*req.Topic); t != nil {
+			c.awaitReady(ctx, t)
+		}
+	}
+	return AwaitReply{}, err
+}
+
+// Propose sends a command to the controller and returns its result. repeated reports that an
+// earlier attempt, whose response was lost, may already have applied it. The command may also be
+// applied despite an error.
+func (c *Core) Propose(ctx context.Context, cmd raftmeta.Command) (res raftmeta.Result, repeated bool, err error) {
+	body := raftmeta.EncodeCommand(cmd)
+	err = c.AskController(ctx, func(addr string) error {
+		if addr == "" {
+			res, err = c.proposeHere(ctx, body)
+			err = c.ToRemoteError(err)
+		} else {
+			res, err = c.proposeAt(ctx, addr, body)
+		}
+		repeated = repeated || mayBeDone(err)
+		return err
+	})
+	return res, repeated, err
+}
+
+// mayBeDone reports whether a call may have taken effect despite err.
+func mayBeDone(err error) bool {
+	var remote *replication.RemoteError
+	return errors.Is(err, replication.ErrTimeout) || errors.As(err, &remote) && remote.Code == rpc.CodeRetry
+}
+
+// proposeAt sends a command to the presumed controller at addr.
+func (c *Core) proposeAt(ctx context.Context, addr string, body []byte) (raftmeta.Result, error) {
+	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+	defer cancel()
+	reply, err := c.Transport.Call(ctx, addr, rpc.KindPropose, body)
+	if err != nil {
+		return raftmeta.Result{}, err
+	}
+	return raftmeta.DecodeResult(reply)
+}
+
+// ToRemoteError is ToCallError for a call to the local node.
+func (c *Core) ToRemoteError(err error) error {
+	if errors.Is(err, replication.ErrClosed) || errors.Is(err, store.ErrFailed) {
+		return err // not retriable
+	}
+	var e *replication.CallError
+	if errors.As(c.ToCallError(err), &e) {
+		return &replication.RemoteError{Addr: c.Config.RaftAddr, Code: e.Code, Message: e.Message}
+	}
+	return err
+}
+
+// proposeHere proposes a command locally, on the controller.
+func (c *Core) proposeHere(ctx context.Context, body []byte) (raftmeta.Result, error) {
+	if c.MetaShard() == nil {
+		return raftmeta.Result{}, &replication.NotLeaderError{Shard: raftmeta.MetadataShard}
+	}
+	response, err := c.MetaShard().Propose(ctx, body)
+	if err != nil {
+		return raftmeta.Result{}, err
+	}
+	return raftmeta.DecodeResult(response)
+}
+
+// BrokerEpoch identifies this incarnation of the node in metadata commands.
+func (c *Core) BrokerEpoch() raftmeta.BrokerEpoch {
+	return raftmeta.BrokerEpoch{Node: c.Self, Epoch: base.RaftIndex(c.Epoch())}
+}

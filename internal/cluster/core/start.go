@@ -1,0 +1,130 @@
+package core
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"time"
+
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/peer"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// Listen starts accepting connections from peers under a Raft name. t holds the transport's cluster id
+// and callbacks; Listen adds the configuration.
+func (c *Core) Listen(name string, t replication.TransportConfig) (err error) {
+	t.NodeID, t.Call, t.Logger = c.Self, c.serveCall, c.Logger
+	t.RaftAddr, t.ListenAddr, t.Network = c.Config.RaftAddr, c.Config.RaftListen, c.Config.Network
+	t.TLS, t.Insecure = replication.TLSSource(c.Config.TLS), c.Config.Insecure
+	t.SnapshotBytesPerSecond = max(0, c.Config.SnapshotBytesPerSecond)
+	if c.Transport, err = replication.NewTransport(t); err != nil {
+		return fmt.Errorf("leat: %w", err)
+	}
+	c.Transport.SetName(name)
+	if err := c.Transport.Listen(); err != nil {
+		return fmt.Errorf("leat: node %d cannot listen for its peers: %w", c.Self, err)
+	}
+	return nil
+}
+
+// Name returns this node's Raft name.
+func (c *Core) Name() string { return c.Transport.Addr() }
+
+// StartRaft starts replication, without any replica. The arguments are those of replication.Config.
+func (c *Core) StartRaft(ctx context.Context, logReaders func(context.Context, base.ShardID, base.RaftIndex) []base.RaftIndex, onPartitions func(base.ShardID)) (err error) {
+	c.Raft, err = replication.Open(ctx, replication.Config{
+		Transport:       c.Transport,
+		Store:           c.Store,
+		Dir:             filepath.Join(c.Dir, identity.RaftDirectory),
+		FS:              c.Config.RaftFS,
+		Logger:          c.Logger,
+		SnapshotEntries: c.Config.RaftLogEntries,
+		LogTailEntries:  c.Config.RaftLogEntries,
+		LogReaders:      logReaders,
+		OnLeaderChange:  c.LeaderChanged,
+		OnPartitions:    onPartitions,
+		Transacts:       func() bool { return c.Machine.Image().Transacts() },
+		OnFail: func(err error) {
+			c.fail()
+			c.Host.StorageFailed(err)
+		},
+	})
+	if err != nil {
+		return fmt.Errorf("leat: node %d: %w", c.Self, err)
+	}
+	return nil
+}
+
+// StartMeta starts a metadata replica. founders is nil for a replica that joins the shard.
+func (c *Core) StartMeta(replica base.ReplicaID, founders []identity.Member, machine replication.MetaMachine) error {
+	members := make(map[base.ReplicaID]string)
+	for i, m := range founders {
+		members[base.ReplicaID(i+1)] = m.RaftAddr
+	}
+	meta, err := c.Raft.StartMeta(replication.ShardConfig{
+		Shard:   raftmeta.MetadataShard,
+		Replica: replica,
+		Members: members,
+		Join:    len(members) == 0,
+		// A joining node starts as a learner. Its Raft log records any later promotion.
+		NonVoting: len(members) == 0,
+	}, machine)
+	if err != nil {
+		return fmt.Errorf("leat: node %d: starting the metadata shard: %w", c.Self, err)
+	}
+	c.meta.Store(meta)
+	return nil
+}
+
+// peerBackoffMax caps the reconnect backoff for an unreachable node. Requests can wait this long
+// after the node returns and leads again.
+const peerBackoffMax = 100 * time.Millisecond
+
+// StartPeers creates the connection pool for the peers' client addresses.
+func (c *Core) StartPeers() (err error) {
+	cfg := peer.Config{ClientID: fmt.Sprintf("%s%d", access.NodeClient, c.Self), Logger: c.Logger, BackoffMax: peerBackoffMax, TLS: c.Config.TLS, Secret: func() string { return access.Secret(c.Configs) }}
+	if n := c.Config.Network; n != nil {
+		cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) { return n.Dial(ctx, addr) }
+	}
+	c.Peers, err = peer.New(cfg)
+	return err
+}
+
+// CancelRemoteCalls cancels changing.
+func (c *Core) CancelRemoteCalls() { c.endChanges() }
+
+// Cancel cancels ctx, which ends the goroutines of all components.
+func (c *Core) Cancel() { c.cancel() }
+
+// ClosePeers fails the requests to the peers' client addresses.
+func (c *Core) ClosePeers() {
+	if c.Peers != nil {
+		c.Peers.Close()
+	}
+}
+
+// Close stops replication and the transport, if they have started.
+func (c *Core) Close() error {
+	var errs []error
+	if c.Raft != nil {
+		errs = append(errs, c.Raft.Close())
+	}
+	if c.Transport != nil {
+		errs = append(errs, c.Transport.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// ReplicationError returns the reason that replication has failed, or nil.
+func (c *Core) ReplicationError() error {
+	if c.Raft == nil || c.Raft.Err() == nil {
+		return nil
+	}
+	return fmt.Errorf("leat: node %d: %w", c.Self, mapStoreError(c.Raft.Err()))
+}

@@ -1,0 +1,323 @@
+package core
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// Topic is a topic in the metadata, with this node's state for its partitions.
+type Topic struct {
+	Name    string
+	ID      engine.TopicID
+	state   atomic.Pointer[topicState]
+	deleted atomic.Bool
+}
+
+type topicState struct {
+	rules      engine.Rules
+	partitions []*Partition
+}
+
+// topicTable holds the topics of the latest image passed to the Host.
+type topicTable struct {
+	mu     sync.RWMutex
+	byName map[string]*Topic
+	byID   map[engine.TopicID]*Topic
+	last   *raftmeta.Image
+	// inShard holds the partitions of each shard, and unbound those of them that ReplicasChanged has
+	// not bound to a local replica. A partition stays bound until its shard leaves this node.
+	inShard, unbound partitionsByShard
+}
+
+// partitionsByShard holds a set of partitions for each shard. No set is empty.
+type partitionsByShard map[base.ShardID]map[*Partition]struct{}
+
+func (m partitionsByShard) add(p *Partition) {
+	if m[p.Shard] == nil {
+		m[p.Shard] = make(map[*Partition]struct{})
+	}
+	m[p.Shard][p] = struct{}{}
+}
+
+func (m partitionsByShard) remove(p *Partition) {
+	if delete(m[p.Shard], p); len(m[p.Shard]) == 0 {
+		delete(m, p.Shard)
+	}
+}
+
+func newTopicTable() topicTable {
+	return topicTable{byName: make(map[string]*Topic), byID: make(map[engine.TopicID]*Topic),
+		inShard: make(partitionsByShard), unbound: make(partitionsByShard)}
+}
+
+// put publishes a topic, to which the given partitions are new.
+func (t *topicTable) put(topic *Topic, added []*Partition) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.byName[topic.Name], t.byID[topic.ID] = topic, topic
+	for _, p := range added {
+		t.inShard.add(p)
+		t.unbound.add(p)
+	}
+}
+
+// unboundIn returns the unbound partitions of a shard. With reset, it first marks all as unbound.
+func (t *topicTable) unboundIn(shard base.ShardID, reset bool) []*Partition {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if reset {
+		for p := range t.inShard[shard] {
+			t.unbound.add(p)
+		}
+	}
+	return slices.Collect(maps.Keys(t.unbound[shard]))
+}
+
+func (t *topicTable) markBound(p *Partition) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.unbound.remove(p)
+}
+
+// Topic returns the topic with a name, or nil.
+func (c *Core) Topic(name string) *Topic {
+	c.table.mu.RLock()
+	defer c.table.mu.RUnlock()
+	return c.table.byName[name]
+}
+
+// TopicByID returns the topic with an id, or nil.
+func (c *Core) TopicByID(id engine.TopicID) *Topic {
+	c.table.mu.RLock()
+	defer c.table.mu.RUnlock()
+	return c.table.byID[id]
+}
+
+func (c *Core) update(new *raftmeta.Topic) *Topic {
+	t := c.TopicByID(new.ID)
+	if t == nil {
+		t = &Topic{Name: new.Name, ID: new.ID}
+	}
+	s := &topicState{rules: c.Host.Rules(TopicOf(new))}
+	if old := t.state.Load(); old != nil {
+		s.partitions = append(s.partitions, old.partitions...)
+	}
+	known := len(s.partitions)
+	for i := known; i < len(new.Partitions); i++ {
+		p := &Partition{c: c, Topic: t, Number: int32(i), id: new.Partitions[i].ID, Shard: new.Partitions[i].Shard}
+		p.handle = c.hooks.Handle(p)
+		s.partitions = append(s.partitions, p)
+	}
+	t.state.Store(s)
+	c.table.put(t, s.partitions[known:])
+	return t
+}
+
+func (c *Core) drop(t *Topic) {
+	t.deleted.Store(true)
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	if c.table.byName[t.Name] == t {
+		delete(c.table.byName, t.Name)
+	}
+	delete(c.table.byID, t.ID)
+	for _, p := range t.Partitions() {
+		c.table.inShard.remove(p)
+		c.table.unbound.remove(p)
+	}
+}
+
+// Partitions returns the topic's partitions by number. The slice must not be modified.
+func (t *Topic) Partitions() []*Partition { return t.state.Load().partitions }
+
+// Rules returns the settings that the engine enforces for the topic.
+func (t *Topic) Rules() engine.Rules { return t.state.Load().rules }
+
+// Deleted reports whether this node has seen the topic's deletion.
+func (t *Topic) Deleted() bool { return t.deleted.Load() }
+
+// Partition returns a partition, or nil.
+func (t *Topic) Partition(number int32) *Partition {
+	if s := t.state.Load(); number >= 0 && int(number) < len(s.partitions) {
+		return s.partitions[number]
+	}
+	return nil
+}
+
+// Numbered returns the partitions with the given numbers, as far as they exist.
+func (t *Topic) Numbered(numbers []int32) (found []*Partition) {
+	for _, n := range numbers {
+		if p := t.Partition(n); p != nil {
+			found = append(found, p)
+		}
+	}
+	return found
+}
+
+// Shards returns the shards of the topic's partitions in ascending order.
+func (t *Topic) Shards() []base.ShardID {
+	var all []base.ShardID
+	for _, p := range t.Partitions() {
+		all = append(all, p.Shard)
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// ReadyTimeout bounds how long topic creation waits for leaders.
+const ReadyTimeout = 5 * time.Second
+
+// awaitReady waits until each partition of a new topic has a leader and, if assigned to this node,
+// exists locally. It is best effort: earlier requests wait or retry.
+func (c *Core) awaitReady(ctx context.Context, t *Topic) {
+	ctx, cancel := context.WithTimeout(ctx, ReadyTimeout)
+	defer cancel()
+	for {
+		leaders, arrived := c.Leaders.Next(), c.NextArrival()
+		if c.ready(t) {
+			return
+		}
+		select {
+		case <-leaders:
+		case <-arrived:
+		case <-ctx.Done():
+			return
+		case <-c.Ctx.Done():
+			return
+		}
+	}
+}
+
+func (c *Core) ready(t *Topic) bool {
+	img := c.Machine.Image()
+	for _, p := range t.Partitions() {
+		s := img.Shard(p.Shard)
+		if s == nil || p.Leader().Node == 0 {
+			return false
+		}
+		if _, here := s.On(c.Self); here && p.Here() == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// NextArrival returns a channel that the next ReplicasChanged closes.
+func (c *Core) NextArrival() <-chan struct{} { return c.arrived.Next() }
+
+// ReplicasChanged is called when a shard or its partitions are added to or removed from this node.
+func (c *Core) ReplicasChanged(id base.ShardID) {
+	defer c.arrived.Fire()
+	left := c.Shards.Get(id) == nil
+	for _, p := range c.table.unboundIn(id, left) {
+		if left {
+			p.stored.Store(nil)
+			p.damaged.Store(nil)
+		}
+		if p.settle() {
+			c.table.markBound(p)
+		}
+	}
+}
+
+// CatchUp waits until this node knows all topics created before the call.
+func (c *Core) CatchUp(ctx context.Context) error {
+	meta := c.MetaShard()
+	if meta == nil {
+		return c.NotLeader(raftmeta.MetadataShard)
+	}
+	if err := meta.ReadIndex(ctx); err != nil {
+		return err
+	}
+	c.AdoptTopics(c.Machine.Image())
+	return nil
+}
+
+// Partition looks up a partition by topic name. It returns nil if there is none.
+func (c *Core) Partition(tp base.TopicPartition) *Partition {
+	t := c.Topic(tp.Topic)
+	if t == nil {
+		return nil
+	}
+	return t.Partition(tp.Partition)
+}
+
+// AdoptTopics updates the topic table and the Host to img, unless they are already newer.
+func (c *Core) AdoptTopics(img *raftmeta.Image) {
+	c.adopting.Lock()
+	defer c.adopting.Unlock()
+	last := c.table.last
+	if last != nil && img.Index() <= last.Index() {
+		return
+	}
+	each := func(old, new *raftmeta.Topic) {
+		if old != nil && (new == nil || new.ID != old.ID) {
+			if t := c.TopicByID(old.ID); t != nil {
+				c.drop(t)
+				was := &engine.Topic{Name: t.Name, ID: t.ID}
+				c.Host.TopicChanged(was, true)
+				c.Host.CallTopicHooks(t.Name, 0, true)
+			}
+			old = nil
+		}
+		if new != nil {
+			t := TopicOf(new)
+			for _, p := range c.update(new).Partitions() {
+				t.Parts = append(t.Parts, p.handle)
+			}
+			c.Host.TopicChanged(t, false)
+			if old == nil {
+				c.Host.CallTopicHooks(t.Name, len(t.Parts), false)
+			}
+		}
+	}
+	if last == nil {
+		for t := range img.Topics() {
+			each(nil, t)
+		}
+	} else {
+		for d := range (raftmeta.Delta{From: last, To: img}).Topics() {
+			each(d.Old, d.New)
+		}
+	}
+	c.table.last = img
+}
+
+// ChangeTopics is ChangeMetadata, but returns only after the topic table reflects the change.
+func (c *Core) ChangeTopics(ctx context.Context, decide func(img *raftmeta.Image) (raftmeta.Command, error)) (raftmeta.Result, error) {
+	res, img, err := c.ChangeMetadata(ctx, decide)
+	if img != nil {
+		c.AdoptTopics(img)
+	}
+	return res, err
+}
+
+// IsTable reports whether t, which may be nil, was created as a table.
+func (c *Core) IsTable(t *raftmeta.Topic) bool { return t != nil && c.Host.Rules(TopicOf(t)).Table }
+
+// TopicOf converts a topic of the metadata, without its partitions.
+func TopicOf(t *raftmeta.Topic) *engine.Topic {
+	return &engine.Topic{Name: t.Name, ID: t.ID, Created: time.UnixMilli(t.CreatedMs).UTC(), Settings: engine.Settings{Partitions: len(t.Partitions), Factor: t.Factor, Properties: t.Configs}}
+}
+
+// MaxBatchBytes is the largest max.message.bytes in a cluster.
+const MaxBatchBytes = replication.DefaultMaxFrameBytes - 4<<10
+
+// StoredProperties returns properties as the metadata stores them, where "no dedicated shards" is an absent
+// key.
+func StoredProperties(properties map[string]string) map[string]string {
+	out := maps.Clone(properties)
+	if out["leat.dedicated.shards"] == "-1" {
+		delete(out, "leat.dedicated.shards")
+	}
+	return out
+}

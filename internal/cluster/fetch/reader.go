@@ -1,0 +1,191 @@
+package fetch
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// reader reads a cluster partition for a Consumer: from the local replica if there is one,
+// otherwise through Fetcher.
+type reader struct {
+	fetcher  *Fetcher
+	part     *core.Partition
+	wake     chan<- struct{}
+	maxBytes int // per fetch
+	// committed selects read_committed: open and aborted transactions are excluded.
+	committed bool
+
+	// remote is owned by Fetcher and guarded by its mu.
+	remote fetchState
+	// away is set while remote is in use.
+	away atomic.Bool
+	// tombstonesFrom is that of the replica that served the last Read.
+	tombstonesFrom atomic.Int64
+
+	mu         sync.Mutex
+	closed     bool
+	asking     bool        // a request for the leader's high watermark is in flight
+	reached    base.Offset // the leader's last known high watermark
+	outOfRange base.Offset // an offset confirmed to be beyond it, or 0
+}
+
+var _ engine.Reader = (*reader)(nil)
+
+// Reader is engine.Partition.Reader for p.
+func (x *Fetcher) Reader(p *core.Partition, wake chan<- struct{}, maxBytes int, committed bool) (engine.Reader, error) {
+	if p.Topic.Deleted() {
+		return nil, engine.WithTopic(p.Topic.Name, engine.ErrTopicDeleted)
+	}
+	r := &reader{fetcher: x, part: p, wake: wake, maxBytes: maxBytes, committed: committed}
+	r.part.Watch(wake)
+	return r, nil
+}
+
+// Close implements engine.Reader.
+func (r *reader) Close() {
+	r.part.Unwatch(r.wake)
+	r.fetcher.forget(r)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.closed = true
+}
+
+// wakeConsumer signals r.wake without blocking.
+func (r *reader) wakeConsumer() { base.Signal(r.wake) }
+
+// HighWatermark implements engine.Reader.
+func (r *reader) HighWatermark() base.Offset { return r.part.HighWatermark() }
+
+// local returns the local replica, or nil if it is missing or corrupt. elsewhere reports that
+// another node must be read.
+func (r *reader) local() (p *store.Partition, elsewhere bool) {
+	p = r.part.Here()
+	switch {
+	case p == nil:
+		return nil, !r.part.Coming()
+	case r.part.IsCorrupt(p):
+		return nil, true
+	}
+	return p, false
+}
+
+// Unstable implements engine.Reader. For a remote partition, the fetch applies the last stable
+// offset.
+func (r *reader) Unstable() (first base.Offset, open bool) {
+	if p, _ := r.local(); p != nil {
+		return p.Unstable()
+	}
+	return 0, false
+}
+
+// LogStart implements engine.Reader.
+func (r *reader) LogStart() base.Offset { return r.part.LogStart() }
+
+// AtEnd implements engine.Reader. The local replica may lag behind an offset that another replica
+// served; the leader then decides whether the offset exists.
+func (r *reader) AtEnd(at base.Offset) bool {
+	p, elsewhere := r.local()
+	if elsewhere {
+		r.away.Store(true)
+		return !r.fetcher.want(r, at)
+	}
+	if r.away.Load() {
+		r.away.Store(false)
+		r.fetcher.forget(r)
+	}
+	if p != nil && p.Importing() {
+		return true // the partition wakes its watchers when it is readable again
+	}
+	hw := base.Offset(0)
+	if p != nil {
+		hw = p.HighWatermark()
+	}
+	if at <= hw {
+		return at == hw
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if at <= r.reached {
+		return true
+	}
+	if at == r.outOfRange {
+		return false
+	}
+	if !r.asking && !r.closed {
+		r.asking = true
+		r.fetcher.tasks.Go(func() { r.ask(at) })
+	}
+	return true
+}
+
+// ask checks with the leader whether an offset beyond the local replica exists.
+func (r *reader) ask(at base.Offset) {
+	_, end, err := r.part.LeaderBounds(context.Background())
+	r.mu.Lock()
+	r.asking = false
+	if err == nil {
+		r.reached = max(r.reached, end)
+		if r.outOfRange = 0; at > end {
+			r.outOfRange = at
+		}
+	}
+	closed := r.closed
+	r.mu.Unlock()
+	if !closed && r.fetcher.core.Changing.Err() == nil {
+		r.wakeConsumer() // after an error, AtEnd asks again
+	}
+}
+
+// Read implements engine.Reader.
+func (r *reader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
+	p, _ := r.local()
+	if p == nil {
+		return r.fetcher.take(r, f, from)
+	}
+	err := p.Read(f, from, maxBytes)
+	r.tombstonesFrom.Store(int64(p.TombstonesFrom()))
+	if errors.Is(err, store.ErrCorrupt) && r.fetcher.nearest(r.part, false) != 0 {
+		r.part.MarkCorrupt(p) // until the replica is rebuilt
+		r.wakeConsumer()
+		if len(f.Batches) == 0 {
+			f.Bytes, f.HighWatermark, f.LastStable = 0, from, from
+		}
+		return nil
+	}
+	if errors.Is(err, store.ErrShardImporting) || errors.Is(err, store.ErrPartitionDropped) && r.part.Here() != p {
+		// The replica is being replaced by a Raft snapshot, or has just left this node.
+		f.Batches, f.Bytes, f.HighWatermark, f.LastStable = f.Batches[:0], 0, from, from
+		return nil
+	}
+	var oor *store.OffsetOutOfRangeError
+	if !errors.As(err, &oor) {
+		return err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if from > oor.HighWatermark && from != r.outOfRange { // a lagging local replica has appeared since AtEnd
+		f.Batches, f.Bytes, f.HighWatermark, f.LastStable = f.Batches[:0], 0, from, from
+		return nil
+	}
+	r.outOfRange = 0
+	oor.HighWatermark = max(oor.HighWatermark, r.reached)
+	return err
+}
+
+// NextBatch implements engine.Reader.
+func (r *reader) NextBatch(after base.Offset) (base.Offset, error) {
+	if p, _ := r.local(); p != nil {
+		return p.NextBatch(after)
+	}
+	return after + 1, nil
+}
+
+// TombstonesFrom implements engine.Reader.
+func (r *reader) TombstonesFrom() base.Offset { return base.Offset(r.tombstonesFrom.Load()) }

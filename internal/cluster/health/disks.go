@@ -1,0 +1,225 @@
+package health
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// A shard accepts records as long as a majority of its voters has space for them. A full leader transfers
+// its leadership, and a full follower lags. Otherwise the leader rejects records before it proposes them.
+
+// Disks tracks which nodes have full disks.
+type Disks struct {
+	core  *core.Core
+	tasks core.Tasks
+
+	mu      sync.Mutex                                 // held to replace reports
+	reports atomic.Pointer[map[base.NodeID]diskReport] // of the other nodes; nil for none
+}
+
+// NewDisks returns the node's Disks, and registers the calls that it serves.
+func NewDisks(c *core.Core) *Disks {
+	d := &Disks{core: c}
+	c.Handle(rpc.KindDisk, rpc.ToMembers, rpc.JSONHandler(d.serveDisk))
+	return d
+}
+
+// Start starts reporting this node's disk to its peers.
+func (d *Disks) Start() { d.tasks.Go(d.reportDisk) }
+
+// Wait waits for the goroutines of d, which end once the core is canceled.
+func (d *Disks) Wait() { d.tasks.Wait() }
+
+// diskReport is sent to all peers at every heartbeat interval while a node's disk is full, and once
+// more when it has space again.
+type diskReport struct {
+	Node        base.NodeID `json:"node"`
+	Full        bool        `json:"full"`
+	Dir         string      `json:"dir,omitempty"`
+	FreeBytes   int64       `json:"free,omitempty"`
+	NeededBytes int64       `json:"needed,omitempty"`
+	// Stalled is set if the node's replicas have stopped storing entries.
+	Stalled bool `json:"stalled,omitempty"`
+
+	expires time.Time
+}
+
+// reportDisk sends disk reports to the peers while this node's disk is full.
+func (d *Disks) reportDisk() {
+	timer := d.core.Clock.NewTimer(d.core.Config.HeartbeatInterval)
+	defer timer.Stop()
+	for wasFull := false; ; {
+		full, changed := d.core.Store.DiskFull()
+		report := diskReport{Node: d.core.Self}
+		if full != nil {
+			report = diskReport{Node: d.core.Self, Full: true, Dir: full.Dir, FreeBytes: full.FreeBytes, NeededBytes: full.NeededBytes, Stalled: d.core.Transport.Stalled()}
+		}
+		timer.Reset(d.core.Config.HeartbeatInterval)
+		if report.Full || wasFull {
+			d.sendDiskReport(report)
+			d.diskChanged()
+		}
+		wasFull = report.Full
+		select {
+		case <-changed:
+		case <-timer.C():
+		case <-d.core.Failing.Done():
+			return
+		case <-d.core.Ctx.Done():
+			return
+		}
+	}
+}
+
+func (d *Disks) sendDiskReport(report diskReport) {
+	ctx, cancel := context.WithTimeout(d.core.Ctx, d.core.Config.HeartbeatInterval)
+	defer cancel()
+	var all sync.WaitGroup
+	for b := range d.core.Machine.Image().Brokers() {
+		if b.ID != d.core.Self {
+			all.Go(func() {
+				// A lost report is repeated or expires. Older versions do not know the call.
+				if _, err := rpc.Ask[struct{}](ctx, d.core.Transport, b.RaftAddr, rpc.KindDisk, report); err != nil {
+					d.core.Logger.Debug("disk report failed", "peer", b.ID, "err", err)
+				}
+			})
+		}
+	}
+	all.Wait()
+}
+
+// serveDisk records a report. It expires with the node's session, so a stopped node blocks nothing.
+func (d *Disks) serveDisk(_ context.Context, report diskReport) (struct{}, error) {
+	now := d.core.Clock.Now()
+	defer d.diskChanged()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	next := make(map[base.NodeID]diskReport)
+	if old := d.reports.Load(); old != nil {
+		maps.Copy(next, *old)
+	}
+	report.expires = now.Add(d.core.Config.SessionTimeout)
+	next[report.Node] = report
+	maps.DeleteFunc(next, func(_ base.NodeID, r diskReport) bool { return !r.Full || now.After(r.expires) })
+	if len(next) == 0 {
+		d.reports.Store(nil)
+	} else {
+		d.reports.Store(&next)
+	}
+	return struct{}{}, nil
+}
+
+// Full returns a *store.DiskFullError if node's disk is full, according to the local store or
+// the node's report.
+func (d *Disks) Full(node base.NodeID) error {
+	if node == d.core.Self {
+		if full, _ := d.core.Store.DiskFull(); full != nil {
+			return d.onThisNode(full)
+		}
+	} else if r := d.diskReportOf(node); r.Full {
+		return &store.DiskFullError{Node: uint64(node), Dir: r.Dir, FreeBytes: r.FreeBytes, NeededBytes: r.NeededBytes}
+	}
+	return nil
+}
+
+// diskReportOf returns another node's current report, or the zero value.
+func (d *Disks) diskReportOf(node base.NodeID) diskReport {
+	if reports := d.reports.Load(); reports != nil {
+		if r, ok := (*reports)[node]; ok && !d.core.Clock.Now().After(r.expires) {
+			return r
+		}
+	}
+	return diskReport{}
+}
+
+// stalled reports whether a node has stopped replicating for lack of disk space. None of its replicas counts as in sync.
+func (d *Disks) stalled(node base.NodeID) bool {
+	if node == d.core.Self {
+		return d.core.Transport.Stalled()
+	}
+	return d.diskReportOf(node).Stalled
+}
+
+// Alerts describes the full disks in the cluster.
+func (d *Disks) Alerts(img *raftmeta.Image) (alerts []string) {
+	for b := range img.Brokers() {
+		if full, ok := errors.AsType[*store.DiskFullError](d.Full(b.ID)); ok {
+			// Without the free bytes, so that the alerts of all nodes are equal and clients can merge them.
+			alerts = append(alerts, fmt.Sprintf("disk full: %s on node %d; delete topics or records, or enlarge the volume", full.Dir, b.ID))
+		}
+	}
+	return alerts
+}
+
+// onThisNode adds the node's id to a *store.DiskFullError.
+func (d *Disks) onThisNode(err error) error {
+	if full, ok := errors.AsType[*store.DiskFullError](err); ok {
+		named := *full
+		named.Node = uint64(d.core.Self)
+		return &named
+	}
+	return err
+}
+
+// VotersWithSpace returns a shard's live voters whose disks are not full, in leader preference
+// order. If full disks leave the shard without a quorum, the error describes one of those disks.
+func (d *Disks) VotersWithSpace(img *raftmeta.Image, shard base.ShardID) (nodes []base.NodeID, err error) {
+	voters := img.LeaderPreference(shard)
+	for _, node := range voters {
+		if full := d.Full(node); full != nil {
+			err = full
+		} else if b := img.Broker(node); b != nil && b.Live() {
+			nodes = append(nodes, node)
+		}
+	}
+	if 2*len(nodes) > len(voters) {
+		err = nil
+	}
+	return nodes, err
+}
+
+// AdmitRecords returns an error if a shard that this node leads cannot store a producer's batch: a
+// *store.DiskFullError, or a retriable error while the leadership moves to a node with space.
+func (d *Disks) AdmitRecords(shard base.ShardID, a *store.Append) error {
+	own := d.onThisNode(d.core.Store.AdmitRecords(len(a.Batch)))
+	if own == nil && d.reports.Load() == nil {
+		return nil
+	}
+	if a.OnlyDeletes() { // full followers store it from their headroom too
+		if own != nil {
+			own = d.onThisNode(d.core.Store.AdmitTombstones(len(a.Batch)))
+		}
+		if own == nil {
+			return nil
+		}
+	}
+	nodes, err := d.VotersWithSpace(d.core.Machine.Image(), shard)
+	switch {
+	case err != nil:
+		return cmp.Or(own, err)
+	case own != nil && len(nodes) > 0 && !slices.Contains(nodes, d.core.Self):
+		return fmt.Errorf("%w: leadership transfer in progress: %v", replication.ErrDropped, own)
+	}
+	return own
+}
+
+// diskChanged makes the local shard leaders reevaluate their leadership.
+func (d *Disks) diskChanged() {
+	for _, sh := range d.core.Shards.All() {
+		sh.Kick()
+	}
+}

@@ -1,0 +1,142 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// offlineTracker decides which shards are reported as offline. Requests are routed without it: they
+// try the leader that Raft last named.
+type offlineTracker struct {
+	reports atomic.Pointer[routing.Reports] // from the last heartbeat response
+	// since has the time at which each current condition began. The heartbeat loop owns it.
+	since map[shardCondition]time.Time
+	own   atomic.Pointer[routing.Report]
+}
+
+// shardCondition says that a shard has no leader, or that this node leads it without a quorum of
+// unfenced voters.
+type shardCondition struct {
+	shard   base.ShardID
+	leading bool
+}
+
+// LastReports returns the nodes' reports from the controller's last response.
+func (mon *Monitor) LastReports() routing.Reports {
+	if all := mon.offline.reports.Load(); all != nil {
+		return *all
+	}
+	return nil
+}
+
+func (t *offlineTracker) ownReport() routing.Report {
+	if r := t.own.Load(); r != nil {
+		return *r
+	}
+	return routing.Report{}
+}
+
+// ifOnline returns at, without its node if the shard is offline. The metadata shard is exempt: it
+// must have a leader before any node can be unfenced.
+func (mon *Monitor) ifOnline(img *raftmeta.Image, at routing.Leadership) routing.Leadership {
+	if at.Shard != raftmeta.MetadataShard && !mon.LastReports().Online(img, at) {
+		at.Node = 0
+	}
+	return at
+}
+
+// surveyLeaders updates this node's report, and logs the partitions that are offline. It ignores
+// conditions younger than half a SessionTimeout, which an election or Raft's quorum check may end.
+func (mon *Monitor) surveyLeaders() {
+	img, now := mon.core.Machine.Image(), mon.core.Clock.Now()
+	since := make(map[shardCondition]time.Time)
+	lasts := func(condition shardCondition) bool {
+		began, ok := mon.offline.since[condition]
+		if !ok {
+			began = now
+		}
+		since[condition] = began
+		return now.Sub(began) >= mon.core.Config.SessionTimeout/2
+	}
+	report := routing.Report{Leaderless: make(map[base.ShardID]uint64), Leading: make(map[base.ShardID]uint64)}
+	var offline []base.ShardID
+	for s := range img.Shards() {
+		if s.ID == raftmeta.MetadataShard {
+			continue
+		}
+		at := mon.core.Leading(s.ID)
+		if at.Node == mon.core.Self && !routing.HasQuorum(img, s) && lasts(shardCondition{s.ID, true}) {
+			report.Leading[s.ID] = at.Term
+		} else if mon.CurrentLeader(s.ID).Node == 0 && lasts(shardCondition{s.ID, false}) {
+			if _, here := s.On(mon.core.Self); here && at.Node == 0 {
+				report.Leaderless[s.ID] = at.Term
+			}
+			if s.Partitions > 0 {
+				offline = append(offline, s.ID)
+			}
+		}
+	}
+	mon.offline.since = since
+	mon.offline.own.Store(&report)
+	mon.logOffline(img, offline)
+}
+
+// offlineTopicsMax bounds the topics that one log message names.
+const offlineTopicsMax = 10
+
+func (mon *Monitor) logOffline(img *raftmeta.Image, shards []base.ShardID) {
+	const message = "partitions are offline"
+	if len(shards) == 0 {
+		mon.core.Faults.End(message)
+		return
+	}
+	partitions, topics := 0, make(map[string]bool)
+	for _, shard := range shards {
+		for _, p := range img.PartitionsOf(shard) {
+			partitions, topics[img.TopicByID(p.Topic).Name] = partitions+1, true
+		}
+	}
+	names := slices.Sorted(maps.Keys(topics))
+	mon.core.Faults.Begin(slog.LevelWarn, message, fmt.Sprint(shards),
+		fmt.Errorf("no leader for %d partitions of %d topics, including %q", partitions, len(names), names[:min(len(names), offlineTopicsMax)]), message)
+}
+
+// quorumCheckTimeout bounds CheckQuorum. It is longer than an election.
+const quorumCheckTimeout = 3 * time.Second
+
+// CheckQuorum returns engine.ErrNoQuorum unless a ReadIndex on the metadata shard succeeds.
+func (mon *Monitor) CheckQuorum(ctx context.Context) error {
+	if !mon.noQuorum.Load() {
+		check, cancel := context.WithTimeout(ctx, quorumCheckTimeout)
+		defer cancel()
+		defer context.AfterFunc(mon.core.Changing, cancel)()
+		if mon.core.MetaShard().ReadIndex(check) == nil {
+			return nil
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return mon.core.OrClosed(fmt.Errorf("%w: node %d cannot reach a majority of the metadata voters, or its own disk is stalled", engine.ErrNoQuorum, mon.core.Self))
+}
+
+// CurrentLeader is like leading, but returns no leader for a shard that is offline, or where the node's
+// knowledge may be stale. Leaders of shards without a local replica are learned from heartbeat
+// responses, and a metadata observer never times out its leader; without a quorum nothing corrects either.
+func (mon *Monitor) CurrentLeader(shard base.ShardID) routing.Leadership {
+	at := mon.ifOnline(mon.core.Machine.Image(), mon.core.Leading(shard))
+	if mon.noQuorum.Load() && (shard == raftmeta.MetadataShard || mon.core.Shards.Get(shard) == nil) {
+		at.Node = 0
+	}
+	return at
+}

@@ -1,0 +1,273 @@
+package join
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// helloRequest asks a node for its identity.
+type helloRequest struct {
+	Node base.NodeID `json:"node"` // the sender
+	// MaxVersion is the highest metadata version that the sender supports; 0 from builds that do
+	// not send it.
+	MaxVersion raftmeta.MetadataVersion `json:"max_version,omitempty"`
+	// Holds is as in helloReply.
+	Holds bool `json:"holds,omitempty"`
+	// Outdated is as in helloReply.
+	Outdated bool `json:"outdated,omitempty"`
+	// Moving asks for helloReply.Peers and Gone.
+	Moving bool `json:"moving,omitempty"`
+}
+
+// helloReply describes the responding node and what it knows about the sender.
+type helloReply struct {
+	Node base.NodeID `json:"node"`
+	// ClusterID and Founders are empty while the node belongs to no cluster. Proposal is the id
+	// that it proposes for a new cluster.
+	ClusterID string            `json:"cluster_id,omitempty"`
+	Founders  []identity.Member `json:"founders,omitempty"`
+	Proposal  string            `json:"proposal,omitempty"`
+	identity.Lineage
+	// Seeds is set only by a node that belongs to no cluster.
+	Seeds map[uint64]string `json:"seeds,omitempty"`
+	// Holds is set if the node has standalone topics and belongs to no cluster. It will bootstrap a
+	// single-node cluster with them.
+	Holds bool `json:"holds,omitempty"`
+	// Incarnation identifies the responding process.
+	Incarnation []byte `json:"incarnation,omitempty"`
+	// Incarnations is as in identity.Identity.
+	Incarnations map[base.NodeID][]byte `json:"incarnations,omitempty"`
+	// Used is set if the responding founder's metadata Raft log has an entry from a leader.
+	Used bool `json:"used,omitempty"`
+	// Known is set if the cluster has, or had, a node with the sender's id. It is also false until
+	// the responding node has loaded the metadata.
+	Known bool `json:"known,omitempty"`
+	// Removed is set if the sender was permanently removed.
+	Removed bool `json:"removed,omitempty"`
+	// Replica is the sender's metadata replica, which belongs to the directory with the id Directory.
+	Replica   base.ReplicaID `json:"replica,omitempty"`
+	Directory []byte         `json:"directory,omitempty"`
+	// Last is the known age of the sender's latest directory.
+	Last age `json:"last,omitzero"`
+	// Outdated is set if the responding node has a stale directory and is discarding it.
+	Outdated bool `json:"outdated,omitempty"`
+	// Nodes is the cluster size last known to the responding node, or 0 if unknown.
+	Nodes int `json:"nodes,omitempty"`
+	// Locations lists the nodes that have moved. It is nil from builds that cannot reach such nodes.
+	Locations identity.Locations `json:"locations"`
+	// Peers are the responding node's last known peers, and Gone the nodes that it knows to be
+	// removed. The sender may have missed either change.
+	Peers []knownPeer   `json:"peers,omitempty"`
+	Gone  []base.NodeID `json:"gone,omitempty"`
+}
+
+// helloGrace is how long to wait for the remaining peers once a cluster member has responded.
+const helloGrace = time.Second
+
+// helloAll sends a helloRequest to all nodes concurrently.
+func (j *Joiner) helloAll(ctx context.Context, nodes []identity.Member) []helloResult {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timeout := time.AfterFunc(rpc.Timeout, cancel)
+	defer timeout.Stop()
+	all := make([]helloResult, len(nodes))
+	var wg sync.WaitGroup
+	for i, m := range nodes {
+		wg.Go(func() {
+			a := &all[i]
+			a.Member = m
+			if a.reply, a.err = rpc.Call[helloReply](ctx, j.core.Transport, m.RaftAddr, rpc.KindHello, j.hello()); a.err == nil && a.reply.ClusterID != "" {
+				timeout.Reset(helloGrace)
+			}
+		})
+	}
+	wg.Wait()
+	return all
+}
+
+// isHandshakeMismatch reports whether err means that the peer's protocol or TLS setup is
+// incompatible: plaintext against TLS, or a certificate from an unknown CA, in either direction.
+func isHandshakeMismatch(err error) bool {
+	var cert *tls.CertificateVerificationError
+	var record tls.RecordHeaderError
+	var op *net.OpError
+	return errors.As(err, &cert) || errors.As(err, &record) || errors.Is(err, replication.ErrBadFrame) ||
+		errors.As(err, &op) && op.Op == "remote error" // a TLS alert
+}
+
+// hello returns this node's helloRequest.
+func (j *Joiner) hello() helloRequest {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return helloRequest{Node: j.core.Self, MaxVersion: raftmeta.MetadataVersionMax, Holds: j.hasStandaloneTopics() && j.identity.ClusterID == "", Outdated: j.outdated.Load(),
+		Moving: j.locations.needsAll() && !j.locations.claimed.Load()}
+}
+
+func (j *Joiner) serveHello(_ context.Context, req helloRequest) (helloReply, error) {
+	if req.Holds {
+		j.otherHolder.Store(uint64(req.Node))
+	}
+	if !req.Outdated {
+		j.ages.forgetStale(req.Node)
+	}
+	j.mu.Lock()
+	r := helloReply{Node: j.core.Self, ClusterID: j.identity.ClusterID, Founders: j.identity.Founders, Proposal: j.proposal, Incarnation: j.incarnation[:], Lineage: j.identity.Lineage,
+		Incarnations: j.identity.Incarnations, Outdated: j.outdated.Load(), Locations: j.locations.all()}
+	replica := j.identity.Replica
+	j.mu.Unlock()
+	if len(r.Founders) > 0 {
+		// Read from the store, because the node may be starting. The log begins with one entry per
+		// founder.
+		_, last, err := j.core.Store.LogBounds(raftmeta.MetadataShard, replica)
+		if err != nil {
+			return r, err
+		}
+		r.Used = last > base.RaftIndex(len(r.Founders))
+	}
+	r.Last, r.Nodes = j.ages.knownAge(req.Node), j.nodesKnown()
+	if r.ClusterID == "" {
+		r.Seeds, r.Holds = j.seeds, j.hasStandaloneTopics()
+		if r.Holds && req.MaxVersion < j.founding.command.MetadataVersion {
+			// The sender would bootstrap a cluster without this node's topics.
+			return r, fmt.Errorf("node %d is bootstrapping the cluster from its standalone topics, which the version of node %d does "+
+				"not support: upgrade that node", j.core.Self, req.Node)
+		}
+	}
+	img := j.core.Machine.Image()
+	if req.Moving {
+		r.Peers = j.knownPeers()
+		for broker := range img.RemovedBrokers() {
+			r.Gone = append(r.Gone, broker.ID)
+		}
+	}
+	if broker := img.Broker(req.Node); broker != nil {
+		r.Known, r.Removed = true, broker.Removed
+		if on, ok := img.Shard(raftmeta.MetadataShard).On(req.Node); ok {
+			r.Replica, r.Directory = on.ID, broker.Directory[:]
+		}
+	}
+	return r, nil
+}
+
+// askTimeout bounds one round of queryPeers.
+const askTimeout = time.Second
+
+// startupCheck is the result of queryPeers.
+type startupCheck struct {
+	answered, needed int
+	outdated         bool          // this node's directory is stale
+	old              []base.NodeID // peers with stale directories
+	missing          []base.NodeID // nodes that did not respond as cluster members
+	// members lists the other nodes, as known to this node or, if it is moving, to any peer. absent
+	// lists those that did not respond as cluster members.
+	members, absent []base.NodeID
+}
+
+// queryPeers asks the known peers whether this node's directory is stale, whether the node was
+// removed, and whether they belong to its cluster. In the last two cases the node would otherwise
+// wait forever. Peers that do not respond are ignored.
+func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	own := j.ages.own()
+	there.needed = j.peersNeeded()
+	moving := j.locations.former != ""
+	var removed, known bool
+	var other *replication.RefusedError
+	var failed error
+	responded := map[base.NodeID]bool{j.core.Self: true} // a node may respond at another's former address too
+	peers := slices.Clone(j.knownPeers())
+	var present, gone []base.NodeID
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, m := range j.OtherSeeds() {
+		wg.Go(func() {
+			// Only the addresses that the operator has given show which cluster the node is meant for.
+			// Another cluster may use former ones.
+			seed, listed := j.seeds[uint64(m.Node)]
+			intended := seed == j.locations.resolve(m.RaftAddr) || !listed && !moving
+			r, err := rpc.Call[helloReply](ctx, j.core.Transport, m.RaftAddr, rpc.KindHello, j.hello())
+			unlearned := j.locations.learnFrom(&r)
+			mu.Lock()
+			defer mu.Unlock()
+			failed = cmp.Or(failed, unlearned)
+			if err != nil || r.ClusterID == "" || r.Node != m.Node {
+				there.missing = append(there.missing, m.Node)
+			}
+			var rejected *replication.RefusedError
+			switch {
+			case err == nil && r.Removed:
+				removed = true
+				cancel()
+			case err == nil && r.Locations == nil && j.core.Name() != j.core.Config.RaftAddr:
+				failed = &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("RaftAddr of node %d cannot change from %s to %s until node %d is upgraded",
+					j.core.Self, j.core.Name(), j.core.Config.RaftAddr, r.Node)}
+			case err == nil && !responded[r.Node]:
+				responded[r.Node] = true
+				known = known || listed || !moving
+				j.ages.observeOwn(r.Last)
+				there.outdated = there.outdated || r.Last.outdates(own) || j.locations.lastAge().outdates(own)
+				if r.Outdated {
+					there.old = append(there.old, r.Node)
+				}
+				if r.ClusterID != "" {
+					there.answered++
+					present, peers, gone = append(present, r.Node), append(peers, r.Peers...), append(gone, r.Gone...)
+				}
+				if r.Nodes > 0 { // nodes may have been removed since
+					there.needed = min(there.needed, othersNeeded(r.Nodes))
+				}
+			case errors.As(err, &rejected) && rejected.Reason == replication.RefusedCluster && intended:
+				other = rejected
+			}
+		})
+	}
+	wg.Wait()
+	slices.SortStableFunc(peers, func(a, b knownPeer) int { return cmp.Compare(a.Node, b.Node) })
+	for _, p := range slices.CompactFunc(peers, func(a, b knownPeer) bool { return a.Node == b.Node }) {
+		if p.Node == j.core.Self || slices.Contains(gone, p.Node) {
+			continue
+		}
+		there.members = append(there.members, p.Node)
+		if !slices.Contains(present, p.Node) {
+			there.absent = append(there.absent, p.Node)
+		}
+		if !slices.ContainsFunc(j.OtherSeeds(), func(m identity.Member) bool { return m.Node == p.Node }) {
+			j.ages.noteContact(p.Node, p.RaftAddr)
+		}
+	}
+	if err := j.checkLeftBehind(); err != nil { // regardless of what other peers responded
+		return there, err
+	}
+	if removed {
+		return there, fmt.Errorf("node %d of cluster %q: %w", j.core.Self, j.identity.ClusterID, engine.ErrNodeRemoved)
+	}
+	if other != nil && !known {
+		return there, &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", j.identity.ClusterID, other)}
+	}
+	return there, failed
+}
+
+// runs reports whether the last registered incarnation of a node responds at its address.
+func (j *Joiner) runs(ctx context.Context, broker *raftmeta.Broker) bool {
+	if broker == nil || broker.ID == j.core.Self {
+		return broker != nil
+	}
+	r, err := rpc.Call[helloReply](ctx, j.core.Transport, broker.RaftAddr, rpc.KindHello, j.hello())
+	return err == nil && bytes.Equal(r.Incarnation, broker.Incarnation[:])
+}

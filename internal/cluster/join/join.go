@@ -1,0 +1,481 @@
+package join
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/cluster/recovery"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// metadataVoters is the maximum number of seeds that bootstrap the metadata shard.
+const metadataVoters = 5
+
+// Joiner makes the node a member of its cluster at startup, keeps its identity and its peers' addresses,
+// and serves the peers that are starting.
+type Joiner struct {
+	core  *core.Core
+	tasks core.Tasks
+
+	incarnation raftmeta.Incarnation
+	seeds       map[uint64]string // Config.Seeds, with renewed node ids
+	ages        ageTable
+	locations   locator
+
+	proposal    string        // cluster id that this node proposes at bootstrap
+	founding    *founding     // standalone state to bootstrap from, or nil
+	otherHolder atomic.Uint64 // another node with standalone topics
+	outdated    atomic.Bool   // the directory is stale and about to be replaced
+	recovering  atomic.Bool   // the metadata has yet to forget the lost nodes
+	removed     atomic.Bool   // the node was removed from the cluster
+	leftBehind  atomic.Bool   // a quorum-loss recovery excluded the node
+	removal     chan struct{} // capacity 1; see Removal
+
+	mu       sync.Mutex
+	identity identity.Identity
+	known    []knownPeer // last known peers
+}
+
+// New returns a Joiner, and registers the calls that it serves.
+func New(c *core.Core) *Joiner {
+	j := &Joiner{core: c, seeds: c.Config.Seeds, proposal: c.Config.ClusterID, removal: make(chan struct{}, 1)}
+	j.ages.core, j.ages.joiner = c, j
+	j.locations.core, j.locations.joiner = c, j
+	_, _ = rand.Read(j.incarnation[:]) // documented never to fail
+	if j.proposal == "" {
+		var id engine.TopicID // cluster ids have the same form
+		_, _ = rand.Read(id[:])
+		j.proposal = id.String()
+	}
+	c.Handle(rpc.KindHello, rpc.ToAnyone, rpc.JSONHandler(j.serveHello))
+	c.Handle(rpc.KindJoin, rpc.ToAnyone, rpc.JSONHandler(j.serveJoin))
+	c.Handle(rpc.KindRebuild, rpc.ToMembers, rpc.JSONHandler(j.serveJoin))
+	c.Handle(rpc.KindAge, rpc.ToMembers, rpc.JSONHandler(j.ages.serveAge))
+	c.Handle(rpc.KindLocate, rpc.ToMembers, rpc.JSONHandler(j.locations.serveLocate))
+	return j
+}
+
+// Load reads what the directory knows about its cluster.
+func (j *Joiner) Load() (err error) {
+	c := j.core
+	configured := identity.Config{NodeID: c.Self, ClusterID: c.Config.ClusterID, Standalone: c.Config.Held != nil, Renew: c.Config.RenewNodeID}
+	if j.identity, err = identity.Load(c.Store, c.Dir, configured); err != nil {
+		return err
+	}
+	if j.identity.ClusterID == "" && c.Config.Held != nil {
+		if j.founding, err = j.newFounding(c.Config.Held); err != nil {
+			return err
+		}
+	}
+	if err := j.loadPeers(); err != nil {
+		return err
+	}
+	j.renewSeeds()
+	if len(j.known) > 0 && len(j.seeds) == 1 && !c.Config.Join {
+		c.Logger.Warn("the seeds name no other node: with an empty directory this node would form a new cluster; add the other nodes to the seeds, or set Join")
+	}
+	if err := j.ages.load(); err != nil {
+		return err
+	}
+	if err := j.locations.load(); err != nil {
+		return err
+	}
+	_, pending, err := c.Store.Get(recovery.ForgetSetting)
+	j.recovering.Store(pending)
+	return err
+}
+
+// Listen starts the core's transport under this node's identity. onLost is called with a peer whose
+// connection has ended.
+func (j *Joiner) Listen(onLost func(base.NodeID)) error {
+	return j.core.Listen(cmp.Or(j.identity.RaftAddr, j.core.Config.RaftAddr), replication.TransportConfig{
+		ClusterID: j.identity.WireID(j.identity.ClusterID),
+		OnLost:    onLost,
+		OnOther:   j.onOtherCluster,
+		OnEarly:   func(p replication.Peer) { j.NoteContact(p.Node, p.Addr) },
+		NodeAt:    j.nodeAt,
+		Resolve:   j.locations.resolve,
+		Verify:    j.locations.verify,
+	})
+}
+
+// Join returns once the directory belongs to a cluster, is not stale, and the peers know this node's
+// address. Raft must not start earlier. Join waits for peers until ctx ends.
+func (j *Joiner) Join(ctx context.Context) (err error) {
+	if j.identity.ClusterID == "" {
+		err = j.bootstrapOrJoin(ctx)
+	} else {
+		err = j.checkNotStale(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if err := j.core.Transport.SetClusterID(j.identity.WireID(j.identity.ClusterID)); err != nil {
+		return err
+	}
+	j.ages.observeOwn(j.locations.lastAge())
+	if err := j.ages.advance(ctx, true); err != nil {
+		return err
+	}
+	return j.locations.claim(ctx)
+}
+
+// StartMetadata starts this node's replica of the metadata shard. Raft must have started.
+func (j *Joiner) StartMetadata() error {
+	if err := j.core.StartMeta(j.MetaReplica(), j.Founders(), j.core.Machine); err != nil {
+		return err
+	}
+	j.ages.stopContacts()
+	return j.checkLeftBehind() // may have been detected since the first check
+}
+
+// Start starts announcing addresses and watching the metadata replica. Until opening ends, it also logs
+// what the node is waiting for.
+func (j *Joiner) Start(opening context.Context) {
+	j.tasks.Go(j.locations.announce)
+	j.tasks.Go(j.watchMetaReplica)
+	j.tasks.Go(func() { j.logSlowStart(opening) })
+}
+
+// ClusterID returns the id of the node's cluster. Join must have returned.
+func (j *Joiner) ClusterID() string { return j.identity.ClusterID }
+
+// Wait waits for the goroutines of j, which end once the core is canceled.
+func (j *Joiner) Wait() { j.tasks.Wait() }
+
+// joinRequest asks a member to add the sender to the cluster, or to give it a new metadata replica
+// after it has lost its directory.
+type joinRequest struct {
+	Broker raftmeta.RegisterBroker `json:"broker"`
+	// Old lists the nodes, including the sender, that must discard stale directories. It is empty
+	// if the sender's directory is new.
+	Old []base.NodeID `json:"old,omitempty"`
+	// Seeds is set if the sender was not configured to join; see checkSeeds.
+	Seeds map[uint64]string `json:"seeds,omitempty"`
+}
+
+type joinReply struct {
+	ClusterID string         `json:"cluster_id"`
+	Replica   base.ReplicaID `json:"replica"` // in the metadata shard
+	identity.Lineage
+}
+
+// bootstrapOrJoin makes a node with a new directory a cluster member, by bootstrapping a cluster
+// with the other seeds or joining an existing one. It waits for peers until ctx ends.
+func (j *Joiner) bootstrapOrJoin(ctx context.Context) error {
+	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
+	var loggedAt time.Time
+	var last, before string // wait reasons: last logged, and of the previous attempt
+	planner := &bootstrapPlanner{self: identity.Member{Node: j.core.Self, RaftAddr: j.core.Config.RaftAddr}, dir: j.core.Dir, seeds: j.seeds, clusterID: j.core.Config.ClusterID, proposal: j.proposal,
+		incarnation: j.incarnation[:], lineage: j.identity.Lineage, join: j.core.Config.Join || j.identity.Rejoins, hasTopics: j.hasStandaloneTopics()}
+	for {
+		done, waiting, err := j.bootstrapStep(ctx, planner)
+		if before != "" && ctx.Err() != nil && errors.Is(err, ctx.Err()) { // a context error does not name the cause
+			return fmt.Errorf("%w; was waiting for %s", err, before)
+		}
+		if done || err != nil {
+			return err
+		}
+		before = waiting
+		if now := j.core.Clock.Now(); waiting != last && now.Sub(loggedAt) > 10*time.Second {
+			loggedAt, last = now, waiting
+			j.core.Logger.Info("waiting to join the cluster", "for", waiting)
+		}
+		if err := pause.Wait(ctx, nil); err != nil {
+			return fmt.Errorf("leat: node %d could not join its cluster: %s: %w", j.core.Self, waiting, err)
+		}
+	}
+}
+
+// bootstrapStep queries the other seeds once and acts on their responses.
+func (j *Joiner) bootstrapStep(ctx context.Context, planner *bootstrapPlanner) (done bool, waiting string, err error) {
+	peers := j.helloAll(ctx, j.OtherSeeds())
+	for _, g := range peers {
+		if g.err != nil && ctx.Err() != nil {
+			return false, "", fmt.Errorf("leat: node %d could not join its cluster: %v: %w", j.core.Self, &g, ctx.Err())
+		}
+	}
+	j.acceptRenewed(peers)
+	planner.otherHolder = base.NodeID(j.otherHolder.Load())
+	plan, err := planner.decide(peers)
+	if err != nil {
+		return false, "", err
+	}
+	moved := make(identity.Locations)
+	for _, g := range peers {
+		if g.err == nil && g.reply.ClusterID == plan.clusterID {
+			j.ages.observeOwn(g.reply.Last)
+			for _, at := range g.reply.Locations {
+				moved.Learn(at)
+			}
+		}
+	}
+	switch plan.action {
+	case bootstrapFound:
+		return true, "", j.recordFounder(plan)
+	case bootstrapAdopt:
+		return true, "", j.foundWith(j.founding)
+	case bootstrapJoin:
+		planner.join = true // the cluster may drop the founder's replica even if the response is lost
+		req := joinRequest{}
+		if !j.core.Config.Join && !j.identity.Rejoins {
+			req.Seeds = j.seeds
+		}
+		j.core.Transport.SetName(cmp.Or(j.identity.RaftAddr, moved.NameFor(j.core.Self, j.core.Config.RaftAddr)))
+		if done, waiting, err = j.tryToJoin(ctx, plan.members, plan.lineage, req); done && err == nil {
+			err = j.locations.merge(moved, nil)
+		} else if errors.As(err, new(*joinRefusedError)) {
+			err = j.explainRefusal(ctx, plan.members, err)
+		} else if err == nil {
+			waiting = fmt.Sprintf("a quorum of cluster %q, which must add this node because its directory is empty%s; last response: %s", plan.clusterID, unreachable(peers), waiting)
+		}
+		return done, waiting, err
+	}
+	return false, plan.waitFor, nil
+}
+
+// unreachable lists the peers that did not respond, as a message suffix.
+func unreachable(peers []helloResult) string {
+	var names []string
+	for _, g := range peers {
+		if g.err != nil {
+			names = append(names, g.String())
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "; unreachable: " + strings.Join(names, ", ")
+}
+
+// recordFounder persists that this node is a founder of the cluster.
+func (j *Joiner) recordFounder(plan bootstrapPlan) error {
+	i := slices.IndexFunc(plan.founders, func(m identity.Member) bool { return m.Node == j.core.Self })
+	j.core.Logger.Info("cluster formed", "cluster", plan.clusterID)
+	return j.updateIdentity(func(n *identity.Identity) {
+		n.ClusterID, n.Founders, n.Incarnations, n.Replica = plan.clusterID, plan.founders, plan.incarnations, base.ReplicaID(i+1)
+	})
+}
+
+// updateIdentity changes and persists the node's identity.
+func (j *Joiner) updateIdentity(change func(n *identity.Identity)) error {
+	return j.updateIdentityWith(change, func(*store.Tx) error { return nil })
+}
+
+// updateIdentityWith is updateIdentity with further writes in the same store transaction.
+func (j *Joiner) updateIdentityWith(change func(n *identity.Identity), more func(tx *store.Tx) error) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	next := j.identity
+	next.RaftAddr = j.core.Name()
+	change(&next)
+	err := j.core.Store.Update(func(tx *store.Tx) error {
+		if err := more(tx); err != nil {
+			return err
+		}
+		return next.Save(tx)
+	})
+	if err != nil {
+		return err
+	}
+	j.identity = next
+	return nil
+}
+
+// setMetaReplica persists that the node has a new metadata replica, which joins the shard. Unlike
+// updateIdentity it can be called on a running node, which reads the other fields without a lock.
+func (j *Joiner) setMetaReplica(id base.ReplicaID) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	next := j.identity
+	next.Replica, next.Founders = id, nil
+	if err := j.core.Store.Update(next.Save); err != nil {
+		return err
+	}
+	j.identity.Replica, j.identity.Founders = id, nil
+	return nil
+}
+
+// joinRefusedError is a cluster's rejection of this node's join request.
+type joinRefusedError struct {
+	node base.NodeID
+	text string
+	err  error
+}
+
+func (e *joinRefusedError) Error() string {
+	return fmt.Sprintf("leat: node %d cannot join: %v", e.node, e.err)
+}
+
+func (e *joinRefusedError) Unwrap() error { return e.err }
+
+// tryToJoin asks the nodes of a cluster to add this one. It fills in req.Broker.
+func (j *Joiner) tryToJoin(ctx context.Context, others []identity.Member, of identity.Lineage, req joinRequest) (done bool, waiting string, err error) {
+	req.Broker = j.registration("")
+	kind := rpc.KindJoin
+	if len(req.Old) > 0 {
+		kind = rpc.KindRebuild
+	}
+	for _, m := range others {
+		r, err := rpc.Call[joinReply](ctx, j.core.Transport, m.RaftAddr, kind, req)
+		var remote *replication.RemoteError
+		switch {
+		case errors.As(err, &remote) && remote.Code == rpc.CodeRejected:
+			return false, "", &base.SettingError{Err: &joinRefusedError{j.core.Self, remote.Message, err}}
+		case ctx.Err() != nil:
+			return false, "", fmt.Errorf("leat: node %d could not join its cluster: node %d at %s: %w", j.core.Self, m.Node, m.RaftAddr, ctx.Err())
+		case err != nil:
+			waiting = fmt.Sprintf("node %d at %s: %v", m.Node, m.RaftAddr, err)
+			continue
+		case r.Lineage != of:
+			continue // that node was left behind by a recovery
+		}
+		j.core.Logger.Info("cluster joined", "cluster", r.ClusterID)
+		return true, "", j.updateIdentity(func(n *identity.Identity) {
+			n.ClusterID, n.Replica, n.Founders, n.Lineage, n.Rejoins = r.ClusterID, r.Replica, nil, r.Lineage, false
+			if n.Generation > 0 {
+				n.Version = identity.VersionForced
+			}
+		})
+	}
+	return false, waiting, nil
+}
+
+// members returns the Raft addresses of the cluster's nodes, including founders that have not
+// registered yet.
+func (j *Joiner) members(img *raftmeta.Image) map[base.NodeID]string {
+	all := make(map[base.NodeID]string)
+	for _, f := range j.Founders() {
+		if img.Broker(f.Node) == nil {
+			all[f.Node] = f.RaftAddr
+		}
+	}
+	for broker := range img.Brokers() {
+		all[broker.ID] = j.locations.resolve(broker.RaftAddr)
+	}
+	return all
+}
+
+// serveJoin registers a node and gives it a metadata replica.
+func (j *Joiner) serveJoin(ctx context.Context, req joinRequest) (joinReply, error) {
+	if j.core.MetaShard() == nil || j.core.Machine.Image().ClusterID() == "" || j.recovering.Load() {
+		return joinReply{}, fmt.Errorf("node %d is starting and has not loaded the metadata", j.core.Self)
+	}
+	j.core.RefreshMetadata(ctx) // the members and stale directories must be current
+	var img *raftmeta.Image
+	var err error
+	for done := false; !done && err == nil; {
+		_, img, err = j.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+			r := req.Broker
+			broker := img.Broker(r.Node)
+			if done = broker != nil && broker.Incarnation == r.Incarnation && broker.Directory == r.Directory; done {
+				return nil, nil // a repeated request
+			}
+			if len(req.Old) > 0 {
+				return raftmeta.PlanRebuild(img, r, j.ages.noteStale(img, req.Old))
+			}
+			if err := checkSeeds(j.members(img), identity.Member{Node: r.Node, RaftAddr: r.RaftAddr}, req.Seeds); err != nil {
+				return nil, &replication.CallError{Code: rpc.CodeRejected, Message: err.Error()}
+			}
+			if _, founder := img.Shard(raftmeta.MetadataShard).On(r.Node); founder && broker == nil {
+				// An earlier directory may have voted as the founder's replica before it could
+				// register. Registering a placeholder directory makes the next registration replace
+				// that replica.
+				r.Directory = raftmeta.Directory{}
+				return &r, nil
+			}
+			done = true
+			return &r, nil
+		})
+	}
+	var rejected *raftmeta.Error
+	switch {
+	case errors.Is(err, raftmeta.NodeIDInUse) && j.runs(ctx, img.Broker(req.Broker.Node)):
+		return joinReply{}, &replication.CallError{Code: rpc.CodeRejected, Message: err.Error()}
+	case errors.As(err, &rejected) && rejected.Code != raftmeta.NodeIDInUse:
+		// NodeIDInUse is retriable: a node that has just died counts as live until its session
+		// expires.
+		return joinReply{}, &replication.CallError{Code: rpc.CodeRejected, Message: err.Error()}
+	case err != nil:
+		return joinReply{}, err
+	}
+	// The controller adds the replica.
+	w := j.core.Machine.Watch(img)
+	defer w.Close()
+	for {
+		if r, ok := img.Shard(raftmeta.MetadataShard).On(req.Broker.Node); ok {
+			j.mu.Lock()
+			own := j.identity.Lineage
+			j.mu.Unlock()
+			return joinReply{ClusterID: img.ClusterID(), Replica: r.ID, Lineage: own}, nil
+		}
+		d, err := w.Next(ctx)
+		if err != nil {
+			return joinReply{}, err
+		}
+		img = d.To
+	}
+}
+
+// InitMetadata proposes the first metadata command of a new cluster.
+func (j *Joiner) InitMetadata(ctx context.Context) error {
+	if err := j.forgetLost(ctx); err != nil {
+		return err
+	}
+	var founders []raftmeta.NodeID
+	for _, m := range j.Founders() {
+		founders = append(founders, m.Node)
+	}
+	if len(founders) == 0 {
+		return nil
+	}
+	if done, err := j.bootstrapWith(ctx); done || err != nil {
+		return err
+	}
+	_, _, err := j.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+		if img.ClusterID() != "" {
+			return nil, nil
+		}
+		return &raftmeta.Bootstrap{ClusterID: j.identity.ClusterID, Founders: founders,
+			ShardsPerFactor: j.core.Config.ShardsPerFactor, DefaultReplicationFactor: j.core.Config.ReplicationFactor}, nil
+	})
+	return err
+}
+
+// forgetLost proposes the pending Forget command, if there is one.
+func (j *Joiner) forgetLost(ctx context.Context) error {
+	forget, err := recovery.Pending[*raftmeta.Forget](j.core.Store, recovery.ForgetSetting)
+	if forget == nil {
+		return err
+	}
+	_, _, err = j.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+		if forget.Done(img) {
+			return nil, nil
+		}
+		return forget, nil
+	})
+	if err != nil {
+		return fmt.Errorf("leat: node %d: recovering without %s: %w", j.core.Self, recovery.NodeList(forget.Nodes), err)
+	}
+	if err := j.core.Store.Update(func(tx *store.Tx) error { return tx.Delete(recovery.ForgetSetting) }); err != nil {
+		return err
+	}
+	j.recovering.Store(false)
+	j.core.Logger.Warn("cluster recovered from quorum loss", "lost", forget.Nodes)
+	return nil
+}

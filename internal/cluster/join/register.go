@@ -1,0 +1,145 @@
+package join
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// slowStartInterval is the time between log messages while a starting node waits for the metadata.
+const slowStartInterval = 10 * time.Second
+
+// logSlowStart periodically logs what Open is waiting for after Raft has started, until ctx ends.
+func (j *Joiner) logSlowStart(ctx context.Context) {
+	ticker := time.NewTicker(slowStartInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		reason := "a quorum of metadata voters to elect a controller"
+		if node := j.core.Leaders.Get(raftmeta.MetadataShard).Node; node != 0 {
+			reason = fmt.Sprintf("the controller, node %d, to register this node and send it the metadata", node)
+		}
+		j.core.Logger.Info("waiting to join the cluster", "for", reason)
+	}
+}
+
+// leadersMax bounds how long a starting node waits to learn the shard leaders.
+const leadersMax = 3 * time.Second
+
+// awaitLeaders waits until this node knows all shard leaders, so that its first Metadata response
+// is complete. The wait is bounded, because a shard may have no leader.
+func (j *Joiner) awaitLeaders(ctx context.Context) error {
+	timer := j.core.Clock.NewTimer(leadersMax)
+	defer timer.Stop()
+	for {
+		changed, known := j.core.Leaders.Next(), true
+		for s := range j.core.Machine.Image().Shards() {
+			known = known && j.core.Leading(s.ID).Node != 0
+		}
+		if known {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-timer.C():
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// AwaitActive waits until this node is unfenced, the catalog has all earlier topics, and the shards'
+// leaders are known.
+func (j *Joiner) AwaitActive(ctx context.Context) error {
+	w := j.core.Machine.Watch(nil)
+	defer w.Close()
+	for {
+		d, err := w.Next(ctx)
+		if err != nil {
+			return fmt.Errorf("leat: node %d did not become active in its cluster: %w", j.core.Self, err)
+		}
+		if b := d.To.Broker(j.core.Self); b != nil && uint64(b.Epoch) >= j.core.Epoch() && !b.Fenced {
+			j.core.AdoptTopics(d.To)
+			break
+		}
+	}
+	// An active node has caught up. Record a replaced metadata replica now, so that a rollback right
+	// after this start does not run the removed one.
+	if r := j.core.MetaShard().Replica(); r != j.MetaReplica() {
+		if err := j.setMetaReplica(r); err != nil {
+			return err
+		}
+	}
+	return j.awaitLeaders(ctx)
+}
+
+// registration returns this node's RegisterBroker command.
+func (j *Joiner) registration(clusterID string) raftmeta.RegisterBroker {
+	r := raftmeta.RegisterBroker{
+		Node:        j.core.Self,
+		ClusterID:   clusterID,
+		Incarnation: j.incarnation,
+		RaftAddr:    j.core.Name(),
+		ClientAddr:  j.core.Config.ClientAddr,
+		Rack:        j.core.Config.Rack,
+		Software:    softwareVersion,
+		MinVersion:  raftmeta.MetadataVersionMin,
+		MaxVersion:  raftmeta.MetadataVersionMax,
+	}
+	copy(r.Directory[:], j.identity.Directory)
+	return r
+}
+
+// softwareVersion is reported in registrations, for information only.
+const softwareVersion = "leat/0"
+
+// Register registers this incarnation of the node. The node stays fenced until its first heartbeat.
+// It calls startController if it has to wait for another node to be fenced, since this node may lead
+// the metadata shard.
+func (j *Joiner) Register(ctx context.Context, startController func()) error {
+	var res raftmeta.Result
+	pause := base.NewBackoff(j.core.Clock, 100*time.Millisecond, time.Second)
+	for {
+		var err error
+		r := j.registration(j.identity.ClusterID)
+		if res, _, err = j.core.ChangeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) { return &r, nil }); err == nil {
+			break
+		}
+		retry := errors.Is(err, raftmeta.NodeIDInUse) // the previous incarnation holds the id until its session expires
+		if errors.Is(err, raftmeta.AddressInUse) {
+			var failed error
+			if retry, failed = j.takeClientAddr(ctx); retry {
+				startController()
+			}
+			err = errors.Join(err, failed)
+		}
+		if !retry {
+			return fmt.Errorf("leat: node %d cannot register with its cluster: %w", j.core.Self, err)
+		}
+		if perr := pause.Wait(ctx, nil); perr != nil {
+			return fmt.Errorf("leat: node %d cannot register with its cluster: %w", j.core.Self, errors.Join(err, perr))
+		}
+	}
+	j.core.SetEpoch(res.Epoch)
+	j.tasks.Go(j.ages.advanceLoop)
+	return nil
+}
+
+// IsCurrent reports whether img includes the registration of this incarnation. Replaying the
+// metadata log first yields older images, with replicas that have since left this node or were in a
+// lost directory. Those replicas had votes and entries, and must not restart without them.
+func (j *Joiner) IsCurrent(img *raftmeta.Image) bool {
+	epoch := j.core.Epoch()
+	own := img.Broker(j.core.Self)
+	return epoch > 0 && uint64(img.Index()) >= epoch && own != nil && bytes.Equal(own.Directory[:], j.identity.Directory)
+}

@@ -1,0 +1,377 @@
+package join
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/identity"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// Stale data directory detection. Each directory has an age: a counter that is incremented at every
+// start and every minute, persisted, and only then announced to other nodes. Before starting Raft,
+// a node asks its peers for the age they last saw. If that is higher than its own, the directory is
+// stale: it has lost votes and entries, and using it could lose acknowledged records. The node then
+// rejoins as if its directory were empty.
+
+const (
+	// agesSetting stores the ages of this directory and the peers' directories, as JSON.
+	agesSetting = "cluster-ages"
+	// ageInterval is the time between age increments.
+	ageInterval = time.Minute
+	// ageFanout is how many peers a periodic increment is announced to, round-robin if there are more.
+	ageFanout = raftmeta.MetadataVotersMax - 1
+	// ageTimeout bounds the wait for those peers.
+	ageTimeout = 2 * time.Second
+	// newDirectoryAgeGap is the minimum by which a node's new directory exceeds the age of its
+	// previous one, whose last increments may not have reached every peer.
+	newDirectoryAgeGap = 1 << 20
+)
+
+// age identifies a node's directory and its age.
+type age struct {
+	Directory []byte `json:"directory,omitempty"`
+	Age       uint64 `json:"age,omitempty"`
+}
+
+// outdates reports whether own is stale, given that a peer knows age a for the node. A directory
+// without an age is new, or was used by a version that predates ages.
+func (a age) outdates(own age) bool {
+	return a.Age > own.Age && (own.Age > 0 || bytes.Equal(a.Directory, own.Directory))
+}
+
+// ageRequest announces the age of the sender's directory.
+type ageRequest struct {
+	Node base.NodeID `json:"node"`
+	age
+	// Opened is set by a starting node. The receiver persists the age immediately; periodic
+	// increments are persisted with the receiver's own.
+	Opened bool `json:"opened,omitempty"`
+}
+
+// ageTable holds the known directory ages, and advances and announces this node's.
+type ageTable struct {
+	core   *core.Core
+	joiner *Joiner
+
+	saving sync.Mutex // acquired before mu, which is never held during I/O
+	mu     sync.Mutex
+	by     map[base.NodeID]age // latest directory of each node, including this one
+	// heard is the highest age that peers have reported for this node.
+	heard uint64
+	turn  int // round-robin position for announcements
+	// contacts holds the addresses of nodes that contacted this node before it started Raft,
+	// because all peers that it knows may have been replaced. It is nil once Raft has started.
+	contacts map[base.NodeID]string
+	changed  engine.Broadcast // fires when contacts changes
+	// staleDirs maps each peer with a stale directory to the directory id that the metadata has for
+	// it.
+	staleDirs map[base.NodeID]raftmeta.Directory
+}
+
+// contactsMax bounds ageTable.contacts.
+const contactsMax = 16
+
+func (b *ageTable) load() error {
+	b.by, b.contacts = make(map[base.NodeID]age), make(map[base.NodeID]string)
+	v, ok, err := b.core.Store.Get(agesSetting)
+	if err != nil || !ok {
+		return err
+	}
+	if err := json.Unmarshal(v, &b.by); err != nil {
+		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, agesSetting, err)
+	}
+	b.observeOwn(b.knownAge(b.core.Self)) // may be the age of the directory that this one replaced
+	return nil
+}
+
+// save persists the table with a new age for node. The in-memory table changes only once that is
+// durable.
+func (b *ageTable) save(node base.NodeID, a age) error {
+	b.saving.Lock()
+	defer b.saving.Unlock()
+	b.mu.Lock()
+	next := maps.Clone(b.by)
+	b.mu.Unlock()
+	next[node] = a
+	v, err := json.Marshal(next)
+	if err == nil {
+		err = b.core.Store.Update(func(tx *store.Tx) error { return tx.Set(agesSetting, v) })
+	}
+	if err == nil {
+		b.learn(node, a)
+	}
+	return err
+}
+
+// learn merges a into the table and returns the resulting age of node's directory.
+func (b *ageTable) learn(node base.NodeID, a age) age {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.by[node].Age < a.Age {
+		b.by[node] = a
+	}
+	return b.by[node]
+}
+
+// own returns the age of this directory, 0 before the first increment.
+func (b *ageTable) own() age {
+	b.joiner.mu.Lock()
+	own := age{Directory: b.joiner.identity.Directory}
+	b.joiner.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if last := b.by[b.core.Self]; bytes.Equal(last.Directory, own.Directory) {
+		own.Age = last.Age
+	}
+	return own
+}
+
+// knownAge returns the known age of node's latest directory.
+func (b *ageTable) knownAge(node base.NodeID) age {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.by[node]
+}
+
+// observeOwn records the age that a peer reported for this node.
+func (b *ageTable) observeOwn(a age) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.heard = max(b.heard, a.Age)
+}
+
+// serveAge records the age of a peer's directory and returns the highest age known for that peer.
+func (b *ageTable) serveAge(_ context.Context, req ageRequest) (age, error) {
+	if req.Node == b.core.Self || b.knownAge(req.Node).Age >= req.Age {
+		return b.knownAge(req.Node), nil
+	}
+	if req.Opened {
+		// If the node's name now has another IP address, nothing else would end the connections to
+		// its previous process for minutes.
+		b.core.Transport.Reconnect(req.Node)
+		if err := b.save(req.Node, req.age); err != nil {
+			return age{}, err
+		}
+	}
+	return b.learn(req.Node, req.age), nil
+}
+
+// advance increments the directory's age and announces it once it is durable. A peer that misses
+// the announcement receives a later one.
+func (b *ageTable) advance(ctx context.Context, opened bool) error {
+	for {
+		own := b.own()
+		heard := b.highest()
+		if next := heard + 1; own.Age == 0 && heard > 0 {
+			own.Age = next + newDirectoryAgeGap
+		} else {
+			own.Age = max(own.Age+1, next)
+		}
+		if err := b.save(b.core.Self, own); err != nil {
+			return err
+		}
+		b.announce(ctx, ageRequest{Node: b.core.Self, age: own, Opened: opened})
+		if b.highest() <= own.Age { // otherwise a peer has just revealed the previous directory's age
+			return nil
+		}
+	}
+}
+
+func (b *ageTable) announce(ctx context.Context, req ageRequest) {
+	ctx, cancel := context.WithTimeout(ctx, ageTimeout)
+	defer cancel()
+	others := b.joiner.OtherSeeds()
+	n := len(others)
+	if !req.Opened {
+		n = min(n, ageFanout)
+	}
+	var wg sync.WaitGroup
+	for range n {
+		b.turn++
+		m := others[b.turn%len(others)]
+		wg.Go(func() {
+			known, err := rpc.Call[age](ctx, b.core.Transport, m.RaftAddr, rpc.KindAge, req)
+			if err != nil {
+				b.core.Logger.Debug("announcing directory age failed", "peer", m.Node, "err", err)
+				return
+			}
+			b.observeOwn(known)
+		})
+	}
+	wg.Wait()
+}
+
+// highest returns the highest age that peers have reported for this node.
+func (b *ageTable) highest() uint64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.heard
+}
+
+// noteStale records nodes with stale directories and returns all such nodes known. A node whose
+// rebuild was rejected because of the others still counts after it stops.
+func (b *ageTable) noteStale(img *raftmeta.Image, nodes []base.NodeID) (all []base.NodeID) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.staleDirs == nil {
+		b.staleDirs = make(map[base.NodeID]raftmeta.Directory)
+	}
+	for _, n := range nodes {
+		if known := img.Broker(n); known != nil {
+			b.staleDirs[n] = known.Directory
+		}
+	}
+	for n, directory := range b.staleDirs {
+		if known := img.Broker(n); known != nil && known.Directory == directory { // otherwise the node has been rebuilt
+			all = append(all, n)
+		}
+	}
+	return all
+}
+
+// forgetStale is called for a node that may be starting with a different directory.
+func (b *ageTable) forgetStale(node base.NodeID) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.staleDirs, node)
+}
+
+// advanceLoop calls advance periodically until the node closes.
+func (b *ageTable) advanceLoop() {
+	timer := b.core.Clock.NewTimer(ageInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C():
+		case <-b.core.Failing.Done():
+			return
+		case <-b.core.Ctx.Done():
+			return
+		}
+		if err := b.advance(b.core.Ctx, false); err != nil && b.core.Ctx.Err() == nil {
+			b.core.Logger.Debug("storing directory age failed", "err", err) // the disk has failed
+		}
+		timer.Reset(ageInterval)
+	}
+}
+
+// noteContact records a node of this cluster that has contacted this node.
+func (b *ageTable) noteContact(node base.NodeID, addr string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if _, known := b.contacts[node]; b.contacts == nil || known || len(b.contacts) == contactsMax || node == b.core.Self {
+		return
+	}
+	b.contacts[node] = addr
+	b.changed.Fire()
+}
+
+// contactAddrs returns the nodes recorded by noteContact.
+func (b *ageTable) contactAddrs() map[base.NodeID]string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return maps.Clone(b.contacts)
+}
+
+// stopContacts disables noteContact.
+func (b *ageTable) stopContacts() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.contacts = nil
+}
+
+// othersNeeded returns how many peers a node needs to form a metadata quorum in a cluster of the
+// given size.
+func othersNeeded(nodes int) int {
+	voters := min(nodes, raftmeta.MetadataVotersMax)
+	if voters == 4 {
+		voters = 3
+	}
+	return voters / 2
+}
+
+// checkNotStale replaces the directory if it is stale, and returns an error if the node cannot use
+// it. It retries until enough peers have responded to form a quorum with this node, which the node
+// needs anyway. The responses do not involve Raft, so all nodes can check at the same time.
+//
+// A node that has moved waits for all peers. Until then it announces nothing, so a copy that is
+// started in a partition does not disturb the original.
+func (j *Joiner) checkNotStale(ctx context.Context) error {
+	moves := &j.locations
+	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
+	for {
+		met := j.ages.changed.Next()
+		there, err := j.queryPeers(ctx)
+		if err == nil {
+			err = moves.checkVacated(ctx)
+		}
+		switch {
+		case err != nil:
+			return err
+		case there.outdated:
+			return j.rebuild(ctx, there) // with new replicas, which share no vote with another copy
+		case moves.needsAll() && len(there.absent) > 0:
+			if err := moves.waitFor(ctx, there.absent, pause, met); err != nil {
+				return err
+			}
+			continue
+		case there.answered >= there.needed:
+			if moves.needsAll() {
+				moves.awaited = there.members
+			}
+			return nil
+		}
+		if pause.First() {
+			j.core.Logger.Info("waiting for peers to confirm that the data directory is not stale", "answered", there.answered, "needed", there.needed, "missing", slices.Sorted(slices.Values(there.missing)))
+		}
+		if err := pause.Wait(ctx, met); err != nil {
+			return fmt.Errorf("leat: node %d needs %d peers to confirm that its data directory is not stale, and %d responded: %w", j.core.Self, there.needed, there.answered, err)
+		}
+	}
+}
+
+// rebuild rejoins this node, whose directory is stale, as if the directory were empty. Nothing
+// changes locally until the cluster accepts the request, which it rejects if a shard would lose its
+// quorum. The old data is then removed like that of any replica that has left the node.
+func (j *Joiner) rebuild(ctx context.Context, there startupCheck) error {
+	j.core.Logger.Warn("stale data directory; rebuilding all replicas from other nodes")
+	j.outdated.Store(true)
+	defer j.outdated.Store(false)
+	j.mu.Lock()
+	j.identity.Directory = identity.NewDirectory()
+	of := j.identity.Lineage
+	j.mu.Unlock()
+	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
+	for {
+		done, waiting, err := j.tryToJoin(ctx, j.OtherSeeds(), of, joinRequest{Old: append(there.old, j.core.Self)})
+		var rejected *joinRefusedError
+		switch {
+		case errors.As(err, &rejected):
+			return &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("data directory is stale, and node %d cannot rebuild its replicas: %s. Nothing was changed. Start "+
+				"the node with its most recent directory, or see docs/how-to/disaster-recovery.md under \"Stale data directories\"", j.core.Self, strings.TrimPrefix(rejected.text, "raftmeta: "))}
+		case done || err != nil:
+			return err
+		}
+		if err := pause.Wait(ctx, nil); err != nil {
+			return fmt.Errorf("leat: node %d has a stale data directory and could not rejoin: %s: %w", j.core.Self, cmp.Or(waiting, "no known peers"), err)
+		}
+		if there, err = j.queryPeers(ctx); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,39 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// partitionHandle is the engine's handle to a partition. It adds to the core's Partition the methods that
+// need a component.
+type partitionHandle struct {
+	*core.Partition
+	parts *Parts
+}
+
+var _ engine.Partition = (*partitionHandle)(nil)
+
+// Reader implements engine.Partition.
+func (h *partitionHandle) Reader(wake chan<- struct{}, maxBytes int, committed bool) (engine.Reader, error) {
+	return h.parts.Fetcher.Reader(h.Partition, wake, maxBytes, committed)
+}
+
+// Row implements engine.Partition.
+func (h *partitionHandle) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
+	return h.parts.Tables.Row(ctx, h.Partition, key)
+}
+
+// Trim implements engine.Partition.
+func (h *partitionHandle) Trim(ctx context.Context, to base.Offset) (store.TrimStats, error) {
+	return h.parts.Cleaner.Trim(ctx, h.Partition, to)
+}
+
+// Info implements engine.Partition.
+func (h *partitionHandle) Info(ctx context.Context) (engine.Info, error) {
+	return h.parts.Topics.Info(ctx, h.Partition)
+}

@@ -1,0 +1,211 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/replication"
+)
+
+// shareHost runs the share partitions that this node leads.
+type shareHost struct {
+	core    *core.Core
+	manager *share.Manager
+
+	mu     sync.Mutex
+	loaded map[ledPartition]struct{} // the partitions in which manager may have loaded one
+}
+
+// ledPartition is a partition under one leadership.
+type ledPartition struct {
+	p  *core.Partition
+	at routing.Leadership
+}
+
+func (l ledPartition) outdated() bool { return l.p.Topic.Deleted() || l.p.Leader() != l.at }
+
+// serve serves a request for a partition that this node should lead. An error that another attempt or
+// another leader may avoid is retriable.
+func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequest) (reply shareReply, err error) {
+	defer func() { err, reply.result.ReadErr = h.translate(p, err), h.translate(p, reply.result.ReadErr) }()
+	if req.Op == listGroups {
+		return h.listGroups(ctx, p)
+	}
+	if !h.core.UsesQueues() {
+		if err := h.core.CatchUp(ctx); err != nil {
+			return reply, err
+		}
+		if !h.core.UsesQueues() {
+			return reply, share.ErrNoState
+		}
+	}
+	records, group := p.Here(), string(req.Group)
+	if records == nil {
+		return reply, h.core.NotLeader(p.Shard)
+	}
+	backend := &shareBackend{Share: records.Share(group), host: h, ledPartition: ledPartition{p: p}, group: group, records: records}
+	local := h.manager.Local(share.Replica{Group: group, Topic: p.Topic.Name, Partition: p.Number, Records: records, Backend: backend})
+	switch req.Op {
+	case exchange:
+		reply.result, err = exchangeAt(ctx, local, share.Request{Request: req.Request, Acks: req.Acks, Independent: req.Independent, Leave: req.Leave, Notify: req.notify})
+	case hold:
+		if reply.Hold, err = local.Hold(ctx, req.Request.Member, req.Owner, req.Acks); err == nil {
+			err = backend.checkHold(reply.Hold)
+		}
+	case alter:
+		err = local.Alter(ctx, req.Change)
+	case describe:
+		reply.Info, err = local.Describe(ctx)
+	default:
+		err = fmt.Errorf("operation %q on a share partition is not supported by this version", req.Op)
+	}
+	return reply, err
+}
+
+// exchangeAt is Exchange, but recreates a worker's share partition if a quorum loss has erased it. A
+// worker registers before its first request, so the coordinator believes that the state exists.
+func exchangeAt(ctx context.Context, local *share.Local, r share.Request) (share.Result, error) {
+	res, err := local.Exchange(ctx, r)
+	if !errors.Is(err, share.ErrNoState) || !r.Member.Embedded {
+		return res, err
+	}
+	// Every deletion fences the lowest epoch.
+	if failed := local.Alter(ctx, share.Change{Kind: share.Create, Epoch: 1}); errors.Is(failed, queue.ErrFencedEpoch) {
+		return res, err
+	} else if failed != nil {
+		return res, failed
+	}
+	return local.Exchange(ctx, r)
+}
+
+func (h *shareHost) listGroups(ctx context.Context, p *core.Partition) (reply shareReply, err error) {
+	if err := h.core.Barrier(ctx, p.Shard); err != nil {
+		return reply, err
+	}
+	groups, err := h.core.Store.ShareGroups(p.ID())
+	if records := p.Here(); records == nil || records.Importing() { // the keys may be missing
+		return reply, h.core.NotLeader(p.Shard)
+	}
+	for _, g := range groups {
+		reply.Groups = append(reply.Groups, wireShareGroup{[]byte(g.Name), g.Floor})
+	}
+	return reply, err
+}
+
+// translate makes the errors of this node's replica retriable.
+func (h *shareHost) translate(p *core.Partition, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, store.ErrCorrupt):
+		if s := h.core.Machine.Image().Shard(p.Shard); s != nil && len(s.Replicas) > 1 {
+			// The replica will be replaced. Wrapping err would stop the workers.
+			return &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "is corrupt on its leader: " + err.Error()}
+		}
+	case errors.Is(err, queue.ErrStale), errors.Is(err, store.ErrUnknownPartition), core.IsReplicaUnavailable(err), replication.Retriable(err):
+		return &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "has a leader that could not serve a queue: " + err.Error()}
+	}
+	return err
+}
+
+// unloadOutdated unloads the share partitions that were loaded under a leadership that has ended.
+func (h *shareHost) unloadOutdated() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for l := range h.loaded {
+		if l.outdated() || l.p.Here() == nil {
+			delete(h.loaded, l)
+			h.manager.Unload(l.p.ID(), h.core.NotLeader(l.p.Shard))
+		}
+	}
+}
+
+// shareBackend stores a share partition in its shard. It works only in the term in which it has recovered.
+type shareBackend struct {
+	store.Share
+	ledPartition
+	host    *shareHost
+	group   string
+	records *store.Partition
+}
+
+var _ share.Backend = (*shareBackend)(nil)
+
+// Recover implements share.Backend. It fences the steps of earlier leaders, which would otherwise change
+// the state without waking the members that wait here.
+func (b *shareBackend) Recover() (membersSurvive bool, err error) {
+	b.at = b.p.Leader()
+	// Record the leadership before checking it, so that unloadOutdated catches a change in between.
+	b.host.mu.Lock()
+	b.host.loaded[b.ledPartition] = struct{}{}
+	b.host.mu.Unlock()
+	return true, b.asLeader(func(ctx context.Context, raft *replication.DataShard) error { return raft.Fence(ctx, b.at.Epoch()) })
+}
+
+// Write implements share.Backend. It never calls applied: a transaction commits in another shard, so its
+// holds must be durable first.
+func (b *shareBackend) Write(w queue.Write, _ func()) error {
+	return b.asLeader(func(ctx context.Context, raft *replication.DataShard) error {
+		if err := b.Admit(w); err != nil {
+			return err
+		}
+		// A corrupt replica that has peers is replaced instead.
+		if s := b.host.core.Machine.Image().Shard(b.p.Shard); s != nil && len(s.Replicas) == 1 {
+			if err := b.ExciseCorrupt(w); err != nil {
+				return err
+			}
+		}
+		if len(w.Ops) > 0 {
+			return raft.WriteShare(ctx, b.p.ID(), b.at.Epoch(), b.group, w)
+		}
+		if err := raft.ReadIndex(ctx); err != nil {
+			return err
+		}
+		_, err := b.leading() // ReadIndex also succeeds through another leader
+		return err
+	})
+}
+
+// asLeader calls fn with the shard. If the leadership has ended, or a proposal may still be applied, it
+// unloads the share partition, so that the next request recovers it again.
+func (b *shareBackend) asLeader(fn func(ctx context.Context, raft *replication.DataShard) error) error {
+	ctx, cancel := context.WithCancel(b.host.core.Host.Context()) // Raft limits the time
+	defer cancel()
+	defer b.host.core.Leaders.OnLeaderChange(b.at, cancel)()
+	raft, err := b.leading()
+	if err == nil {
+		err = fn(ctx, raft)
+	}
+	if errors.Is(err, kafka.ErrNotLeader) || errors.Is(err, replication.ErrNotLeader) || errors.Is(err, replication.ErrTimeout) {
+		b.host.manager.Unload(b.p.ID(), b.host.core.NotLeader(b.p.Shard))
+	}
+	return err
+}
+
+// leading returns the shard if this node still leads it in the same term, with the same replica.
+func (b *shareBackend) leading() (*replication.DataShard, error) {
+	if sh := b.host.core.Shards.Get(b.p.Shard); sh != nil && b.p.Here() == b.records {
+		if leader, term, ok := sh.Raft.Leader(); ok && leader == sh.Replica && term == b.at.Term {
+			return sh.Raft, nil
+		}
+	}
+	return nil, b.host.core.NotLeader(b.p.Shard)
+}
+
+// checkHold returns an error if a hold that was just written has already been aborted.
+func (b *shareBackend) checkHold(id int64) error {
+	value, err := b.Get(queue.HoldKey(id))
+	if err == nil && value == nil {
+		err = fmt.Errorf("%w: the transaction has ended in topic %q partition %d", store.ErrInvalidProducerEpoch, b.p.Topic.Name, b.p.Number)
+	}
+	return err
+}

@@ -1,0 +1,216 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/coordinators"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/kafka"
+)
+
+// Router reaches the share partitions. A share partition runs at its partition's leader (shareHost), which
+// replicates each step in the partition's shard. Other nodes forward their requests (shareForwarder).
+type Router struct {
+	core   *core.Core
+	groups *coordinators.Groups
+	tasks  core.Tasks
+
+	shares    shareHost
+	forwarder shareForwarder
+}
+
+// NewRouter returns a Router, and registers the calls that it serves.
+func NewRouter(c *core.Core, groups *coordinators.Groups, manager *share.Manager) *Router {
+	q := &Router{core: c, groups: groups}
+	q.shares = shareHost{core: c, manager: manager, loaded: make(map[ledPartition]struct{})}
+	q.forwarder.init(c, &q.shares, &q.tasks)
+	c.Handle(rpc.KindShare, rpc.ToMembersOnceServing, q.forwarder.serve)
+	c.Handle(rpc.KindReplyPart, rpc.ToMembers, q.forwarder.serveReplyPart)
+	c.Handle(rpc.KindNotify, rpc.ToMembers, rpc.JSONHandler(q.forwarder.serveNotify))
+	return q
+}
+
+var _ engine.Queues = (*Router)(nil)
+
+// Start starts following the leaders of the share partitions.
+func (q *Router) Start() { q.tasks.Go(q.followShareLeaders) }
+
+// Wait waits for the goroutines of q, which end once the core is canceled.
+func (q *Router) Wait() { q.tasks.Wait() }
+
+// exchangeTimeout is how long an Exchange looks for a leader. It covers an election, and bounds the
+// time that closing a worker waits without a quorum.
+const exchangeTimeout = 10 * time.Second
+
+// CheckQueues implements engine.Queues.
+func (q *Router) CheckQueues() error {
+	if q.core.UsesQueues() {
+		return nil
+	}
+	for b := range q.core.Machine.Image().Brokers() {
+		if b.MaxVersion < core.QueuesVersion {
+			return fmt.Errorf("%w yet: node %d runs %s; upgrade all nodes", engine.ErrNoQueues, b.ID, b.Software)
+		}
+	}
+	return nil
+}
+
+// EnableQueues implements engine.Queues. A replica raises its directory's format with its first step.
+func (q *Router) EnableQueues(ctx context.Context) error {
+	err := q.core.RaiseVersion(ctx, core.QueuesVersion)
+	if old, ok := errors.AsType[*kafka.Error](err); ok && old.Code == kafka.UnsupportedVersion {
+		return fmt.Errorf("%w yet: %s", engine.ErrNoQueues, old.Text)
+	}
+	return err
+}
+
+// Share implements engine.Queues.
+func (q *Router) Share(p engine.Partition, group string) (share.Leader, error) {
+	return q.Leader(core.PartitionOf(p), group), q.CheckQueues()
+}
+
+// Leader is Share without the check that all nodes support queues.
+func (q *Router) Leader(p *core.Partition, group string) share.Leader {
+	return shareLeader{q, p, group}
+}
+
+// HasRemoteWorker implements engine.Queues.
+func (q *Router) HasRemoteWorker(ctx context.Context, group string) (bool, error) {
+	return q.groups.HasRemoteWorker(ctx, group)
+}
+
+// ShareGroups implements engine.Queues.
+func (q *Router) ShareGroups(ctx context.Context, p engine.Partition) (groups []store.ShareGroup, err error) {
+	if !q.core.UsesQueues() {
+		return nil, nil
+	}
+	reply, err := shareLeader{router: q, p: core.PartitionOf(p)}.call(ctx, shareRequest{Op: listGroups})
+	for _, g := range reply.Groups {
+		groups = append(groups, store.ShareGroup{Name: string(g.Name), Floor: g.Floor})
+	}
+	return groups, err
+}
+
+// shareLeader is a share partition at whichever node leads its partition.
+//
+// Every request may be served twice. A repeated acknowledgement names its lock, and so fails. The
+// records of a lost response stay acquired until their lock expires.
+type shareLeader struct {
+	router *Router
+	p      *core.Partition
+	group  string
+}
+
+var _ share.Leader = shareLeader{}
+
+// acksAtOnce limits the independent acknowledgements in one request, so that it fits in a frame.
+const acksAtOnce = 4096
+
+// Exchange implements share.Leader.
+func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Result, error) {
+	if r.Independent && len(r.Acks) > acksAtOnce {
+		return l.exchangeInHalves(ctx, r)
+	}
+	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
+	defer cancel()
+	req, serve := shareRequest{Op: exchange, Request: r.Request, Acks: r.Acks, Independent: r.Independent, Leave: r.Leave, notify: r.Notify}, l.call
+	if r.Direct {
+		serve = l.callHere
+	}
+	reply, err := serve(ctx, req)
+	return reply.result, err
+}
+
+func (l shareLeader) exchangeInHalves(ctx context.Context, r share.Request) (share.Result, error) {
+	half, errs := len(r.Acks)/2, make([]error, len(r.Acks))
+	first, err := l.Exchange(ctx, share.Request{Request: queue.Request{Member: r.Member}, Acks: r.Acks[:half], Independent: true})
+	if err != nil {
+		return first, err
+	}
+	r.Acks = r.Acks[half:]
+	res, err := l.Exchange(ctx, r)
+	if err == nil && copy(errs, first.AckErrs)+copy(errs[half:], res.AckErrs) > 0 {
+		res.AckErrs = errs
+	}
+	return res, err
+}
+
+// Hold implements share.Leader. The partition must be part of the owner's transaction. If that has
+// ended, Hold returns store.ErrInvalidProducerEpoch.
+func (l shareLeader) Hold(ctx context.Context, m queue.Member, owner queue.Owner, acks []queue.Ack) (int64, error) {
+	reply, err := l.call(ctx, shareRequest{Op: hold, Request: queue.Request{Member: m}, Acks: acks, Owner: owner})
+	return reply.Hold, err
+}
+
+// Alter implements share.Leader.
+func (l shareLeader) Alter(ctx context.Context, c share.Change) error {
+	_, err := l.call(ctx, shareRequest{Op: alter, Change: c})
+	return err
+}
+
+// Describe implements share.Leader.
+func (l shareLeader) Describe(ctx context.Context) (share.Info, error) {
+	reply, err := l.call(ctx, shareRequest{Op: describe})
+	return reply.Info, err
+}
+
+// callHere is call with one attempt, on this node. A Kafka client follows the leader itself, and could
+// not acknowledge here what it had acquired elsewhere.
+func (l shareLeader) callHere(ctx context.Context, req shareRequest) (shareReply, error) {
+	if l.p.Leader().Node != l.router.core.Self {
+		return shareReply{}, l.router.core.NotLeader(l.p.Shard)
+	}
+	req.Group = []byte(l.group)
+	return l.router.shares.serve(ctx, l.p, &req)
+}
+
+// call has the leader serve a request.
+func (l shareLeader) call(ctx context.Context, req shareRequest) (reply shareReply, err error) {
+	p := l.p
+	req.Topic, req.Partition, req.Group = p.Topic.ID, p.Number, []byte(l.group)
+	err = p.ReachLeader(ctx, func(ctx context.Context) (err error) {
+		reply, err = l.router.shares.serve(ctx, p, &req)
+		return err
+	}, func(ctx context.Context, node base.NodeID) (err error) {
+		reply, err = l.router.forwarder.send(ctx, node, p, req)
+		return err
+	})
+	if err != nil {
+		return shareReply{}, err
+	}
+	return reply, nil
+}
+
+// sharePollInterval is how often the workers that wait for another node ask it again, in case a
+// notification was lost.
+const sharePollInterval = 30 * time.Second
+
+// followShareLeaders unloads the share partitions that this node no longer leads, and wakes the workers
+// that wait for a former leader, until the node closes.
+func (q *Router) followShareLeaders() {
+	timer := q.core.Clock.NewTimer(sharePollInterval)
+	defer timer.Stop()
+	for {
+		changed, arrived := q.core.Leaders.Next(), q.core.NextArrival()
+		q.shares.unloadOutdated()
+		q.forwarder.wake(func(l ledPartition) bool { return l.outdated() })
+		select {
+		case <-changed:
+		case <-arrived:
+		case <-timer.C():
+			timer.Reset(sharePollInterval)
+			q.forwarder.wake(func(ledPartition) bool { return true })
+		case <-q.core.Ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,107 @@
+package replicas
+
+import (
+	"context"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// caughtUpEntries is the maximum lag, in entries, of a replica that is promoted to voter or leader.
+const caughtUpEntries = 256
+
+// progressRequest asks for a replica's applied index.
+type progressRequest struct {
+	Shard   base.ShardID   `json:"shard"`
+	Replica base.ReplicaID `json:"replica"`
+}
+
+type progressReply struct {
+	Applied base.RaftIndex `json:"applied"`
+	// Receiving is the index of a Raft snapshot that the replica is receiving or installing.
+	Receiving base.RaftIndex `json:"receiving,omitempty"`
+	// Leader is the replica's known leader in Term.
+	Leader base.ReplicaID `json:"leader,omitempty"`
+	Term   uint64         `json:"term,omitempty"`
+	// Serves is set if the node accepts client requests.
+	Serves bool `json:"serves,omitempty"`
+}
+
+// follows reports whether a replica recognizes this leader and its node accepts requests. A
+// transfer to a replica that has only just started would leave the shard leaderless until the
+// transfer times out.
+func (s *managedShard) follows(ctx context.Context, r raftmeta.Replica) (bool, error) {
+	leader, term, ok := s.Raft.Leader()
+	if !ok || leader != s.Replica {
+		return false, nil
+	}
+	reply, err := rpc.Call[progressReply](ctx, s.core.Transport, s.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{s.ID, r.ID})
+	return reply.Serves && reply.Leader == leader && reply.Term == term, err
+}
+
+// readyToLead returns a function that checks whether a replica has applied everything that this
+// node has.
+func (mgr *Manager) readyToLead(id base.ShardID, r raftmeta.Replica) func(context.Context) (bool, error) {
+	return func(ctx context.Context) (bool, error) {
+		own, err := mgr.core.Applied(id)
+		if err != nil {
+			return false, err
+		}
+		reply, err := rpc.Call[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{id, r.ID})
+		return err == nil && reply.Applied >= own, err
+	}
+}
+
+// joinsAt returns the index that a new replica must reach before promotion: the leader's applied
+// index at the first call. A lag bound is not enough, because with large batches a few entries may
+// be the whole shard. Only the reconciliation goroutine may call it.
+func (s *managedShard) joinsAt(r base.ReplicaID) (base.RaftIndex, error) {
+	if at, ok := s.joining[r]; ok {
+		return at, nil
+	}
+	at, err := s.core.Applied(s.ID)
+	if err != nil {
+		return 0, err
+	}
+	if s.joining == nil {
+		s.joining = make(map[base.ReplicaID]base.RaftIndex)
+	}
+	s.joining[r] = at
+	return at, nil
+}
+
+// caughtUp reports whether a replica has applied minIndex and is within caughtUpEntries of this
+// node.
+func (mgr *Manager) caughtUp(ctx context.Context, id base.ShardID, r raftmeta.Replica, minIndex base.RaftIndex) (bool, error) {
+	own, err := mgr.core.Applied(id)
+	if err != nil {
+		return false, err
+	}
+	reply, err := rpc.Call[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{id, r.ID})
+	if err != nil {
+		return false, err
+	}
+	return reply.Applied >= minIndex && reply.Applied+caughtUpEntries >= own, nil
+}
+
+// serveProgress returns the progress of a local replica.
+func (mgr *Manager) serveProgress(_ context.Context, req progressRequest) (progressReply, error) {
+	s := mgr.shards.Get(req.Shard)
+	if own := req.Shard == raftmeta.MetadataShard && mgr.joiner.MetaReplica() == req.Replica || s != nil && s.Replica == req.Replica; !own {
+		return progressReply{}, replication.ErrShardStopped
+	}
+	at, err := mgr.core.Applied(req.Shard)
+	reply := progressReply{Applied: at, Serves: mgr.core.IsServing()}
+	if s != nil {
+		reply.Leader, reply.Term, _ = s.Raft.Leader()
+		for _, t := range mgr.core.Transport.Transfers() {
+			active := t.State == replication.TransferRunning || t.State == replication.TransferDone
+			if t.Incoming && active && t.Shard == s.ID && t.Replica == s.Replica && t.Index > at {
+				reply.Receiving = t.Index
+			}
+		}
+	}
+	return reply, err
+}

@@ -1,0 +1,323 @@
+package replicas
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/listen"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// managedShard is a running local replica, with the state of its reconciliation.
+type managedShard struct {
+	*core.Shard
+	core    *core.Core
+	manager *Manager
+
+	ctx    context.Context // of the reconciliation loop
+	cancel context.CancelFunc
+	done   chan struct{} // closed when the loop has ended
+
+	// transferTarget is the replica that should lead instead of this one, and has been ready since
+	// targetReadySince. Both are owned by the reconciliation goroutine.
+	transferTarget   base.ReplicaID
+	targetReadySince time.Time
+	// joining maps each new replica to the index that it must reach before promotion. It is owned
+	// by the same goroutine.
+	joining map[base.ReplicaID]base.RaftIndex
+	// matched is the result of the last reconcilePartitions. It is owned by the same goroutine.
+	matched matchedImage
+	lag     followerLag
+	// readers holds the other replicas' positions, for Raft log retention. Only LogReaders accesses it.
+	readers map[base.ReplicaID]logReader
+	mark    atomic.Pointer[logMark] // see agedIndex
+
+	// caughtUp is the result of the last confirmCaughtUp.
+	caughtUp atomic.Bool
+}
+
+// run is the shard's reconciliation loop. On the leader, it makes the partitions, members and
+// leader match the metadata.
+func (s *managedShard) run() {
+	defer close(s.done)
+	// Not a timer that is due at once: Go's race detector can crash when several of those fire together in a
+	// synctest bubble.
+	retry := s.core.Clock.NewTimer(reconcileRetry)
+	retry.Stop()
+	defer retry.Stop()
+	for s.ctx.Err() == nil {
+		again, err := s.reconcile(s.ctx)
+		if err != nil && s.ctx.Err() == nil {
+			s.core.Logger.Debug("shard reconciliation failed", "shard", s.ID, "err", err)
+			again = true
+		}
+		if again {
+			retry.Reset(reconcileRetry)
+		}
+		select {
+		case <-s.Kicked():
+		case <-retry.C():
+		case <-s.ctx.Done():
+		}
+	}
+}
+
+// reconcileRetry is how often a leader rechecks a change in progress.
+const reconcileRetry = 200 * time.Millisecond
+
+// reconcile performs the next reconciliation step; again asks for another call soon. It does
+// nothing unless this node leads the shard.
+func (s *managedShard) reconcile(ctx context.Context) (again bool, err error) {
+	if !s.Raft.IsLeader() {
+		s.matched = matchedImage{}
+		return false, nil
+	}
+	img := s.core.Machine.Image()
+	if err := s.reconcilePartitions(ctx, img); err != nil {
+		return true, err
+	}
+	meta := img.Shard(s.ID)
+	if meta == nil {
+		return false, nil
+	}
+	if leaving, err := s.leaveFullDisk(ctx, img); leaving {
+		return true, err
+	}
+	if meta.Moving() {
+		return true, s.manager.Advance(ctx, s.Raft.Shard, meta)
+	}
+	s.joining = nil
+	return s.restorePreferredLeader(ctx, img)
+}
+
+// matchedImage records that a shard had exactly the partitions of img when its
+// store.Store.ShardAdditions was additions. img is nil if no such image is known.
+type matchedImage struct {
+	img       *raftmeta.Image
+	additions uint64
+}
+
+// reconcilePartitions creates and drops partitions so that the shard matches the metadata. It lists all
+// partitions only if the shard may have changed since the last call, for example by a late proposal of
+// an earlier leader.
+func (s *managedShard) reconcilePartitions(ctx context.Context, img *raftmeta.Image) error {
+	last := s.matched
+	s.matched = matchedImage{}
+	additions, err := s.core.Store.ShardAdditions(s.ID) // before the partitions are listed
+	if err != nil {
+		return err
+	}
+	var missing, extra []base.PartitionID
+	if last.img != nil && last.additions == additions {
+		missing, extra = changedPartitions(raftmeta.Delta{From: last.img, To: img}, s.ID)
+	} else if missing, extra, err = s.comparePartitions(img); err != nil {
+		return err
+	}
+	newest := img
+	if len(missing) > 0 {
+		// An earlier leader may have dropped these partitions for a topic deletion that this node
+		// has not seen yet. Recreated empty, they would reuse offsets.
+		if err := s.core.MetaShard().ReadIndex(ctx); err != nil {
+			return err
+		}
+		newest = s.core.Machine.Image()
+	}
+	matches := true
+	work, ctx := errgroup.WithContext(ctx)
+	work.SetLimit(partitionChangesMax)
+	for _, id := range missing {
+		of, ok := newest.PartitionIn(s.ID, id)
+		if !ok {
+			matches = false
+			continue
+		}
+		create := s.Raft.CreatePartition
+		if s.core.IsTable(newest.TopicByID(of.Topic)) {
+			create = s.Raft.CreateTable
+		}
+		work.Go(func() error { return create(ctx, id) })
+	}
+	for _, id := range extra {
+		if id >= img.NextPartition() { // newer than img
+			matches = false
+			continue
+		}
+		work.Go(func() error { return s.Raft.DropPartition(ctx, id) })
+	}
+	if err = work.Wait(); err == nil && matches {
+		s.matched = matchedImage{img, additions + uint64(len(missing))}
+	}
+	return err
+}
+
+// comparePartitions returns the shard's partitions that only img has, and those that only the local
+// replica has.
+func (s *managedShard) comparePartitions(img *raftmeta.Image) (missing, extra []base.PartitionID, err error) {
+	have, err := s.core.Store.ShardPartitions(s.ID)
+	if err != nil {
+		return nil, nil, err
+	}
+	for id := range img.PartitionsOf(s.ID) {
+		if _, ok := slices.BinarySearch(have, id); !ok {
+			missing = append(missing, id)
+		}
+	}
+	return missing, slices.DeleteFunc(have, func(id base.PartitionID) bool {
+		_, ok := img.PartitionIn(s.ID, id)
+		return ok
+	}), nil
+}
+
+// changedPartitions returns the partitions that d adds to a shard and removes from it.
+func changedPartitions(d raftmeta.Delta, shard base.ShardID) (added, removed []base.PartitionID) {
+	appendAbsent := func(ids []base.PartitionID, t *raftmeta.Topic, img *raftmeta.Image) []base.PartitionID {
+		if t == nil {
+			return ids
+		}
+		for _, p := range t.Partitions {
+			if p.Shard != shard {
+				continue
+			}
+			if _, ok := img.PartitionIn(shard, p.ID); !ok {
+				ids = append(ids, p.ID)
+			}
+		}
+		return ids
+	}
+	for t := range d.Topics() {
+		added, removed = appendAbsent(added, t.New, d.From), appendAbsent(removed, t.Old, d.To)
+	}
+	return added, removed
+}
+
+// partitionChangesMax is how many partitions are created or dropped at a time.
+const partitionChangesMax = 64
+
+// restorePreferredLeader transfers leadership to the first node in the shard's preference order
+// that is live, has disk space and, if possible, has all listeners.
+func (s *managedShard) restorePreferredLeader(ctx context.Context, img *raftmeta.Image) (again bool, err error) {
+	order := slices.DeleteFunc(img.LeaderPreference(s.ID), func(n base.NodeID) bool { return s.manager.disks.Full(n) != nil })
+	if order = listen.PreferListeners(img, order); len(order) == 0 || order[0] == s.core.Self {
+		s.transferTarget = 0
+		return false, nil
+	}
+	if b := img.Broker(order[0]); b == nil || !b.Eligible() {
+		s.transferTarget = 0
+		return false, nil
+	}
+	r, ok := img.Shard(s.ID).On(order[0])
+	if !ok || r.State != raftmeta.ReplicaVoter {
+		return false, nil
+	}
+	if ready, err := s.canTakeOver(ctx, r); err != nil || !ready {
+		return true, err
+	}
+	// A node that has just restarted is still busy for a moment.
+	now := s.core.Clock.Now()
+	if s.transferTarget != r.ID {
+		s.transferTarget, s.targetReadySince = r.ID, now
+	}
+	if now.Sub(s.targetReadySince) < preferredLeaderDelay {
+		return true, nil
+	}
+	s.transferTarget = 0 // whatever the outcome, the next transfer waits again
+	return true, s.Raft.Transfer(ctx, r.ID, s.manager.readyToLead(s.ID, r))
+}
+
+// canTakeOver reports whether a replica has caught up with this leader and recognizes it as the
+// leader.
+func (s *managedShard) canTakeOver(ctx context.Context, r raftmeta.Replica) (bool, error) {
+	if near, err := s.manager.caughtUp(ctx, s.ID, r, 0); err != nil || !near {
+		return false, err
+	}
+	return s.follows(ctx, r)
+}
+
+// preferredLeaderDelay is how long the preferred replica must be ready before leadership is
+// transferred back to it.
+const preferredLeaderDelay = 2 * time.Second
+
+// Advance performs the next step of a reassignment of a shard that this node leads.
+func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *raftmeta.Shard) error {
+	m, err := raft.Membership(ctx)
+	if err != nil {
+		return err
+	}
+	members := raftmeta.Membership{Voters: slices.Sorted(maps.Keys(m.Voters)), Observers: slices.Sorted(maps.Keys(m.NonVoting))}
+	if leader, _, ok := raft.Leader(); ok {
+		members.Leader = leader
+	}
+	img := mgr.core.Machine.Image()
+	for _, id := range members.Voters {
+		if r, ok := meta.Replica(id); ok && r.Node != mgr.core.Self {
+			if b := img.Broker(r.Node); b == nil || !b.Live() {
+				members.Down = append(members.Down, id)
+			}
+		}
+	}
+	step := raftmeta.NextStep(meta, members)
+	switch step.Kind {
+	case raftmeta.StepAddObserver:
+		if sh := mgr.shards.Get(meta.ID); sh != nil {
+			if err := sh.prepareReplica(ctx); err != nil {
+				return err
+			}
+		}
+		return raft.AddNonVoting(ctx, step.Replica.ID, mgr.core.RaftAddr(step.Replica.Node), m.Version)
+	case raftmeta.StepPromote:
+		least := base.RaftIndex(1)
+		if sh := mgr.shards.Get(meta.ID); sh != nil {
+			if least, err = sh.joinsAt(step.Replica.ID); err != nil {
+				return err
+			}
+		}
+		near, err := mgr.caughtUp(ctx, meta.ID, step.Replica, least)
+		if err != nil {
+			return err
+		}
+		if !near {
+			raft.Heard(step.Replica.ID)
+			return nil
+		}
+		return raft.Promote(ctx, step.Replica.ID, mgr.core.RaftAddr(step.Replica.Node), m.Version)
+	case raftmeta.StepRemove:
+		return raft.RemoveReplica(ctx, step.Replica.ID, m.Version)
+	case raftmeta.StepTransfer:
+		return raft.Transfer(ctx, step.Replica.ID, mgr.readyToLead(meta.ID, step.Replica))
+	case raftmeta.StepPropose:
+		res, _, err := mgr.core.Propose(ctx, step.Command)
+		if err == nil {
+			if err = res.Err(); errors.Is(err, raftmeta.Stale) {
+				err = nil // lost a race with another proposal
+			}
+		}
+		if err == nil {
+			_, err = mgr.core.Machine.Wait(ctx, res.Index)
+		}
+		return err
+	}
+	return nil
+}
+
+// rebuildBytes is the shard size from which a new replica is built from a Raft snapshot instead of
+// the Raft log.
+const rebuildBytes = 4 << 20
+
+// prepareReplica ensures that a new replica of a large shard is built from a Raft snapshot, which
+// is written once, is throttled, and reports progress.
+func (s *managedShard) prepareReplica(ctx context.Context) error {
+	bytes, err := s.core.Store.ShardBytes(s.ID)
+	if err != nil || bytes < rebuildBytes {
+		return err
+	}
+	return s.Raft.ForgetFirst(ctx)
+}

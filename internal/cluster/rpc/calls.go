@@ -1,0 +1,70 @@
+package rpc
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/replication"
+)
+
+// Timeout bounds one attempt of a call.
+const Timeout = 5 * time.Second
+
+// Handler serves one kind of call.
+type Handler func(ctx context.Context, from base.NodeID, body []byte) ([]byte, error)
+
+// JSONHandler returns a handler that decodes the request of serve and encodes its response.
+func JSONHandler[Q, A any](serve func(context.Context, Q) (A, error)) Handler {
+	return func(ctx context.Context, _ base.NodeID, body []byte) ([]byte, error) {
+		var req Q
+		if err := json.Unmarshal(body, &req); err != nil {
+			return nil, err
+		}
+		a, err := serve(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		return json.Marshal(a)
+	}
+}
+
+// Call makes an RPC to the node at addr.
+func Call[A any](ctx context.Context, t *replication.Transport, addr string, kind uint8, req any) (A, error) {
+	return exchangeJSON[A](ctx, t.Call, addr, kind, req)
+}
+
+// Ask is Call over Transport.Ask, for requests that may safely be served twice.
+func Ask[A any](ctx context.Context, t *replication.Transport, addr string, kind uint8, req any) (A, error) {
+	return exchangeJSON[A](ctx, t.Ask, addr, kind, req)
+}
+
+func exchangeJSON[A any](ctx context.Context, call func(ctx context.Context, addr string, kind uint8, body []byte) ([]byte, error), addr string, kind uint8, req any) (a A, err error) {
+	body, err := json.Marshal(req)
+	if err != nil {
+		return a, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	defer cancel()
+	reply, err := call(ctx, addr, kind, body)
+	if err != nil {
+		return a, err
+	}
+	return a, json.Unmarshal(reply, &a)
+}
+
+// IsPermanentRejection reports whether err is a rejection that a retry cannot fix. A peer that is
+// starting or has a failed disk is no reason to give up on the other peers.
+func IsPermanentRejection(err error) bool {
+	var rejected *replication.RefusedError
+	return errors.As(err, &rejected) && rejected.Reason != replication.RefusedNotReady && rejected.Reason != replication.RefusedFailed
+}
+
+// IsTransient reports whether err is a node or network error that a retry may fix.
+func IsTransient(err error) bool {
+	return !errors.Is(err, engine.ErrClosed) && !errors.Is(err, replication.ErrClosed) && !errors.Is(err, store.ErrFailed) && !errors.Is(err, replication.ErrTooLarge)
+}

@@ -1,0 +1,403 @@
+package updates
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/appends"
+	"github.com/leatlog/leat/internal/cluster/coordinators"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/queues"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/turn"
+)
+
+// In a cluster, an Update is an ordinary Kafka transaction with a producer owned by the node. Its
+// partitions are added, then their leaders store the batches concurrently while the group
+// coordinator stores the offsets, and the leaders of acknowledged jobs store holds. If all succeed the
+// transaction is committed, otherwise aborted. A transient failure, such as a partition without a
+// leader, is retried in a new transaction. The outcome is unknown only if the response to the commit
+// is lost.
+
+// Committer commits this node's Updates, with a pool of transactional ids. The ids are stable across
+// restarts, so their number is bounded, and a transaction left open ends at the id's next use.
+type Committer struct {
+	core         *core.Core
+	tables       *Tables
+	admission    *Admission
+	appender     *appends.Appender
+	groups       *coordinators.Groups
+	transactions *coordinators.Transactions
+	queues       *queues.Router
+	tasks        core.Tasks
+
+	slots chan struct{} // semaphore of capacity updatesAtOnce
+	polls chan struct{} // semaphore of capacity turnPollsMax
+	kept  turn.Keeper   // this node's turns
+
+	mu   sync.Mutex
+	made map[string]struct{}
+	idle []*updater // most recently used last
+}
+
+var _ engine.Committer = (*Committer)(nil)
+
+// Options are the components through which a Committer reads and writes.
+type Options struct {
+	Tables       *Tables
+	Admission    *Admission
+	Appender     *appends.Appender
+	Groups       *coordinators.Groups
+	Transactions *coordinators.Transactions
+	Queues       *queues.Router
+}
+
+// NewCommitter returns a Committer, and registers the call that it serves.
+func NewCommitter(c *core.Core, o Options) *Committer {
+	cm := &Committer{core: c, tables: o.Tables, admission: o.Admission, appender: o.Appender,
+		groups: o.Groups, transactions: o.Transactions, queues: o.Queues,
+		slots: make(chan struct{}, updatesAtOnce), polls: make(chan struct{}, turnPollsMax)}
+	c.Handle(rpc.KindLock, rpc.ToMembersOnceServing, rpc.JSONHandler(cm.serveLock))
+	return cm
+}
+
+// ReleaseTurns ends the turns that this node keeps for reuse, when it closes.
+func (cm *Committer) ReleaseTurns() { cm.kept.Close() }
+
+// Wait waits for the aborts and releases of turns that continue in the background. They end soon after
+// the core is canceled.
+func (cm *Committer) Wait() { cm.tasks.Wait() }
+
+// updateRetryTimeout is how long an Update is retried while nodes that it needs are unreachable
+// (delivery.timeout.ms).
+const updateRetryTimeout = 2 * time.Minute
+
+// CheckCommit implements engine.Committer.
+func (cm *Committer) CheckCommit(ctx context.Context) error { return cm.core.AllowUpdates(ctx) }
+
+// Commit implements engine.Committer.
+func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
+	if len(batches) == 0 && offsets == nil && !seen.HasReads() && len(seen.Acks) == 0 {
+		return nil, nil
+	}
+	trying, cancel := context.WithTimeout(ctx, updateRetryTimeout)
+	defer cancel()
+	defer context.AfterFunc(cm.core.Host.Draining(), cancel)()
+	pause := base.NewBackoff(cm.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
+	release := func() {}
+	for tries := 1; ; tries++ {
+		changed := cm.core.Leaders.Next()
+		results, err := cm.tryCommit(trying, batches, seen, offsets)
+		release()
+		release = func() {}
+		if errors.Is(err, store.ErrRowChanged) && !seen.CallerRetries && !seen.HasReads() {
+			// A row is locked. Nothing was read, so the same batches stay valid.
+			var ended error
+			if release, ended = cm.awaitWriteTurn(trying, batches, tries); ended == nil {
+				continue
+			}
+			return nil, fmt.Errorf("%d attempts found a row locked by another transaction: %w", tries, cmp.Or(ctx.Err(), err))
+		}
+		if errors.Is(err, engine.ErrOutcomeUnknown) && cm.core.Host.Draining().Err() != nil {
+			return nil, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, engine.ErrClosed)
+		}
+		if err == nil || errors.Is(err, engine.ErrOutcomeUnknown) || !isTransientUpdateError(err) {
+			return results, err
+		}
+		if failed := cm.core.Store.Failure(); failed != nil { // a failed node leads nothing and can reach no peer
+			return nil, failed
+		}
+		if pause.Wait(trying, changed) == nil {
+			continue
+		}
+		if cm.core.Host.Draining().Err() != nil {
+			return nil, engine.ErrClosed
+		}
+		return nil, errors.Join(context.Cause(ctx), err)
+	}
+}
+
+// tryCommit is one attempt of Commit, in one transaction.
+func (cm *Committer) tryCommit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
+	acks := seen.Acks
+	if len(batches)+len(acks)+len(seen.Ranges)+len(seen.Lasts) == 0 && offsets == nil {
+		if decided, err := cm.tables.confirmRows(ctx, seen); decided {
+			return nil, err
+		}
+	}
+	only, unlocked := cm.conditionsOf(batches, seen)
+	if len(batches)+len(only)+len(acks) == 0 && offsets == nil { // needs no transaction
+		return nil, cm.tables.validateAll(ctx, unlocked, recordbatch.NoProducerID)
+	}
+	if err := unlocked.checkLocally(); err != nil {
+		return nil, err
+	}
+	if err := cm.enableConditions(ctx, batches); err != nil {
+		return nil, err
+	}
+	release, err := cm.extendTurn(batches)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	u, err := cm.take(ctx)
+	if err != nil {
+		return nil, err
+	}
+	partitions, err := cm.partitionsOf(ctx, batches, only, acks, offsets)
+	var p txn.Producer
+	if err == nil {
+		p, err = cm.begin(ctx, u, partitions)
+	}
+	if err != nil {
+		cm.put(u)
+		return nil, err
+	}
+	results, err := cm.storeAll(ctx, u, p, batches, only, acks, offsets)
+	if err == nil {
+		err = cm.tables.validateAll(ctx, unlocked, p.ID)
+	}
+	if err != nil {
+		cm.abortUpdate(ctx, u, p)
+		return nil, err
+	}
+	err = cm.end(ctx, u, p, true)
+	cm.put(u)
+	switch {
+	case isAborted(err): // the transaction timed out before the commit
+		return nil, fmt.Errorf("transaction timed out after %v: %w", updateTimeout, err)
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)
+	}
+	cm.awaitUpdate(ctx, p.ID, batches)
+	return results, nil
+}
+
+// conditionsOf attaches to each batch the update's read set in that partition. It returns the read
+// sets to lock in the partitions that were only read, and the reads that take no locks. Unless the
+// leaders can validate its key ranges, a partition that was scanned is locked as a whole.
+func (cm *Committer) conditionsOf(batches []*engine.Append, seen engine.Seen) (only map[*core.Partition]*store.UpdateConditions, unlocked validations) {
+	only, unlocked = make(map[*core.Partition]*store.UpdateConditions), make(validations)
+	of := func(in engine.Partition) *store.UpdateConditions {
+		p := core.PartitionOf(in)
+		if only[p] == nil {
+			only[p] = new(store.UpdateConditions)
+		}
+		return only[p]
+	}
+	for _, r := range seen.Rows {
+		u := of(r.In)
+		u.Rows = append(u.Rows, store.RowCondition{Key: r.Key, Offset: r.Offset})
+	}
+	validates := len(seen.Ranges) > 0 && cm.tables.checkConditions() == nil
+	for _, r := range seen.Ranges {
+		if validates && fitsValidation(r.Keys) {
+			unlocked[core.PartitionOf(r.In)] = store.Validation{Ranges: &r.RangeCondition}
+			continue
+		}
+		u := of(r.In)
+		u.Ranges, u.Newest = true, r.Newest
+	}
+	for _, r := range seen.Lasts {
+		if slices.ContainsFunc(batches, func(a *engine.Append) bool { return a.To == r.In }) {
+			of(r.In).Last = &r.LastRecord
+			// The batch does not lock the partition. Another update may append after it, and then miss
+			// a write of this update that is still on its way to another partition.
+			if len(batches) == 1 && len(only) == 1 && len(unlocked) == 0 && len(seen.Lasts) == 1 {
+				continue
+			}
+		}
+		v := unlocked[core.PartitionOf(r.In)]
+		v.Last = &r.LastRecord
+		unlocked[core.PartitionOf(r.In)] = v
+	}
+	for _, a := range batches {
+		to := core.PartitionOf(a.To)
+		if a.Update = only[to]; a.Update == nil && to.Topic.Rules().Table {
+			a.Update = new(store.UpdateConditions) // so that the written rows are locked
+		}
+		delete(only, to)
+	}
+	return only, unlocked
+}
+
+// isTransientUpdateError reports whether a failed update may succeed in a new transaction.
+func isTransientUpdateError(err error) bool {
+	// A hold may be that of an earlier attempt, whose abort marker is not written yet.
+	return isAborted(err) || isFenced(err) || errors.Is(err, queue.ErrHeld) || engine.IsRetriable(err) || core.IsInterruption(err) ||
+		errors.Is(err, txn.ErrNotAvailable) || errors.Is(err, txn.ErrNotCoordinator) ||
+		errors.Is(err, coordinator.ErrNotAvailable) || errors.Is(err, coordinator.ErrNotCoordinator)
+}
+
+// isFenced reports whether a partition rejected the producer because its transaction has ended.
+func isFenced(err error) bool {
+	return errors.Is(err, store.ErrInvalidProducerEpoch) || errors.Is(err, store.ErrInvalidTransactionState) ||
+		errors.Is(err, kerr.InvalidTxnState) || errors.Is(err, kerr.TransactionAbortable) || errors.Is(err, kerr.InvalidProducerEpoch) ||
+		errors.Is(err, coordinator.ErrProducerEpoch) || errors.Is(err, coordinator.ErrTransactionEnded)
+}
+
+// partitionsOf returns the partitions in an Update's transaction. One with both records and
+// acknowledgements is repeated; see AdmitRequest.
+func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) ([]base.TopicPartition, error) {
+	var list []base.TopicPartition
+	to := slices.Collect(maps.Keys(only))
+	for _, a := range batches {
+		to = append(to, core.PartitionOf(a.To))
+	}
+	for _, a := range acks {
+		to = append(to, core.PartitionOf(a.In))
+	}
+	for _, to := range to {
+		if to.Topic.Deleted() {
+			return nil, engine.WithTopic(to.Topic.Name, engine.ErrTopicDeleted)
+		}
+		list = append(list, base.TopicPartition{Topic: to.Topic.Name, Partition: to.Number})
+	}
+	if offsets != nil {
+		p, err := cm.groups.GroupPartition(ctx, offsets.Group)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, base.TopicPartition{Topic: p.Topic.Name, Partition: p.Number})
+	}
+	return list, nil
+}
+
+// storeAll writes an Update's batches, locks, holds and offsets within its transaction. It returns the
+// first permanent error, or else a transient one.
+func (cm *Committer) storeAll(ctx context.Context, u *updater, p txn.Producer, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
+	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
+	defer cancel()
+	errs := make([]error, 1+len(batches)+len(only)+len(acks))
+	var all sync.WaitGroup
+	work := func(i int, do func() error) {
+		if errs[i] = do(); errs[i] != nil && !isTransientUpdateError(errs[i]) {
+			cancel() // permanent, so the other results do not matter
+		}
+	}
+	for i, a := range batches {
+		all.Go(func() { work(1+i, func() error { return cm.storeBatch(ctx, u.id, p, a) }) })
+	}
+	next := 1 + len(batches)
+	for in, conditions := range only {
+		i := next
+		next++
+		all.Go(func() {
+			work(i, func() error {
+				return cm.lock(ctx, in, lockRequest{Producer: p.ID, Epoch: p.Epoch, Conditions: conditions.AppendTo(nil)})
+			})
+		})
+	}
+	for i, a := range acks {
+		all.Go(func() {
+			work(next+i, func() error {
+				_, err := cm.queues.Leader(core.PartitionOf(a.In), a.Group).Hold(ctx, a.Member, queue.Owner{ProducerID: p.ID, Epoch: p.Epoch}, a.List)
+				return err
+			})
+		})
+	}
+	if offsets != nil {
+		work(0, func() (err error) {
+			results, err = cm.groups.CommitInUpdate(ctx, u.id, p, offsets)
+			return err
+		})
+	}
+	all.Wait()
+	for _, e := range errs {
+		if e != nil && (err == nil || isTransientUpdateError(err)) { // permanent errors take precedence
+			err = e
+		}
+	}
+	return results, err
+}
+
+// storeBatch sends a transactional batch to its partition leader, retrying across leader changes.
+func (cm *Committer) storeBatch(ctx context.Context, id string, p txn.Producer, a *engine.Append) error {
+	recordbatch.SetProducer(a.Batch, p.ID, p.Epoch, 0) // each transaction has its own epoch
+	recordbatch.SetTransactional(a.Batch)
+	recordbatch.Reseal(a.Batch)
+	var err error
+	if a.Header, err = recordbatch.ParseHeader(a.Batch); err != nil {
+		return err
+	}
+	a.NewEpoch = true
+	to := core.PartitionOf(a.To)
+	pause := base.NewBackoff(cm.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
+	for {
+		changed := cm.core.Leaders.Next()
+		at := to.Leader()
+		if at.Node == cm.core.Self {
+			if stored := to.Here(); stored != nil {
+				_, a.Ended = stored.Transaction(p.ID)
+			}
+		}
+		a.Err = cm.appender.AppendTransactional(ctx, at, id, a)
+		switch {
+		case a.Err == nil:
+			return nil
+		case errors.Is(a.Err, kerr.TransactionAbortable):
+			return fmt.Errorf("%w: %v", store.ErrRowChanged, a.Err) // %v, so that the error is not retriable
+		case errors.Is(a.Err, store.ErrPartitionDropped):
+			return engine.WithTopic(to.Topic.Name, engine.ErrTopicDeleted)
+		case errors.Is(a.Err, store.ErrTransactionEnded): // the local replica was behind when Ended was read
+			if err := cm.core.Barrier(ctx, at.Shard); err == nil {
+				continue
+			}
+		case !engine.IsRetriable(a.Err):
+			return a.Err
+		}
+		if ended := pause.Wait(ctx, changed); ended != nil {
+			return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: "did not confirm its batch in time, so the transaction did not commit", Err: cmp.Or(a.Err, ended)}
+		}
+	}
+}
+
+// awaitUpdate waits up to settleTimeout until a committed update is visible in the local replicas.
+func (cm *Committer) awaitUpdate(ctx context.Context, producer int64, batches []*engine.Append) {
+	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
+	defer cancel()
+	changed := make(chan struct{}, 1)
+	for _, a := range batches {
+		stored := core.PartitionOf(a.To).Here()
+		if stored == nil {
+			continue
+		}
+		stored.Watch(changed)
+		for !stored.Leaving() {
+			open, ended := stored.Transaction(producer)
+			if open < 0 && ended > a.BaseOffset && stored.HighWatermark() > ended {
+				break
+			}
+			select {
+			case <-changed:
+				continue
+			case <-ctx.Done():
+			}
+			break
+		}
+		stored.Unwatch(changed)
+	}
+}
+
+// HoldCommits implements engine.Committer.
+func (cm *Committer) HoldCommits(ctx context.Context, on bool) error {
+	return engine.HoldTransactions(ctx, cm.core.Host, on)
+}
+
+// LastUpdate implements engine.Committer.
+func (cm *Committer) LastUpdate() (mark string, ok bool) { return "", false }

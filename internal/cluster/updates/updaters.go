@@ -1,0 +1,194 @@
+package updates
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/coordinators"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/peer"
+)
+
+const (
+	// updatesAtOnce bounds the concurrent Update commits on this node. Further ones wait.
+	updatesAtOnce = 64
+	// updateTimeout is the transaction timeout of an Update, after which the coordinator aborts it,
+	// for example if its node died. read_committed consumers are blocked until then. It must be
+	// long enough for a leader election.
+	updateTimeout = 10 * time.Second
+	// settleTimeout is how long a committed Update waits to become readable on this node.
+	settleTimeout = 5 * time.Second
+)
+
+// updater is a transactional id, used by one Update at a time.
+type updater struct {
+	id string
+	// producer is the id's current producer; nil if it must be initialized.
+	producer *txn.Producer
+}
+
+// updaterPrefix starts an updater's id, which continues with the node's id, a dash and a number.
+const updaterPrefix = "leat-update-"
+
+// NodeOfUpdater returns the node that owns an updater's id, or 0 for any other id.
+func NodeOfUpdater(id string) base.NodeID {
+	rest, isUpdater := strings.CutPrefix(id, updaterPrefix)
+	number, _, _ := strings.Cut(rest, "-")
+	node, err := strconv.ParseUint(number, 10, 64)
+	if !isUpdater || err != nil {
+		return 0
+	}
+	return base.NodeID(node)
+}
+
+// take returns an updater, one with a local coordinator if this node coordinates any id. The caller
+// must return it with put.
+func (cm *Committer) take(ctx context.Context) (*updater, error) {
+	select {
+	case cm.slots <- struct{}{}:
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	if _, err := cm.core.Host.Transactions(ctx, true); err != nil {
+		<-cm.slots
+		return nil, err
+	}
+	t := cm.core.Topic(engine.TransactionsTopic)
+	if t == nil {
+		<-cm.slots
+		return nil, engine.WithTopic(engine.TransactionsTopic, engine.ErrUnknownTopic)
+	}
+	parts := t.Partitions()
+	led, any := make([]bool, len(parts)), false
+	for i, p := range parts {
+		led[i] = p.Leader().Node == cm.core.Self
+		any = any || led[i]
+	}
+	fits := func(id string) bool { return !any || led[eventloop.PartitionFor(id, int32(len(parts)))] }
+	cm.mu.Lock()
+	defer cm.mu.Unlock()
+	for i, one := range slices.Backward(cm.idle) {
+		if fits(one.id) {
+			cm.idle = slices.Delete(cm.idle, i, i+1)
+			return one, nil
+		}
+	}
+	for n := 0; ; n++ {
+		id := updaterPrefix + strconv.FormatUint(uint64(cm.core.Self), 10) + "-" + strconv.Itoa(n)
+		if _, used := cm.made[id]; !used && fits(id) {
+			if cm.made == nil {
+				cm.made = make(map[string]struct{})
+			}
+			cm.made[id] = struct{}{}
+			return &updater{id: id}, nil
+		}
+	}
+}
+
+func (cm *Committer) put(one *updater) {
+	cm.mu.Lock()
+	cm.idle = append(cm.idle, one)
+	cm.mu.Unlock()
+	<-cm.slots
+}
+
+// coordinate calls an updater's coordinator, retrying until one responds or ctx ends.
+func (cm *Committer) coordinate(ctx context.Context, u *updater, here func(context.Context, *txn.Coordinator) error, there func(context.Context, base.NodeID) error) error {
+	pause := base.NewBackoff(cm.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
+	for {
+		changed := cm.core.Leaders.Next()
+		err := cm.transactions.AskCoordinator(ctx, u.id, func(ctx context.Context) error {
+			coord, err := cm.core.Host.Transactions(ctx, true)
+			if err != nil {
+				return err
+			}
+			return here(ctx, coord)
+		}, there)
+		if !errors.Is(err, txn.ErrNotCoordinator) && !errors.Is(err, txn.ErrNotAvailable) && !errors.Is(err, txn.ErrConcurrent) {
+			return err
+		}
+		if ended := pause.Wait(ctx, changed); ended != nil {
+			return errors.Join(ended, err)
+		}
+	}
+}
+
+// begin starts an updater's transaction on partitions and returns its producer.
+func (cm *Committer) begin(ctx context.Context, u *updater, partitions []base.TopicPartition) (p txn.Producer, err error) {
+	for fresh := false; ; fresh = true {
+		if u.producer == nil {
+			fresh = true
+			err = cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
+				p, err = coord.InitProducerID(ctx, txn.InitRequest{TransactionalID: u.id, Timeout: updateTimeout})
+				return err
+			}, func(ctx context.Context, node base.NodeID) (err error) {
+				p.ID, p.Epoch, err = cm.core.Peers.InitProducer(ctx, node, u.id, updateTimeout)
+				return err
+			})
+			if err != nil {
+				return p, err
+			}
+			u.producer = &p
+		}
+		p = *u.producer
+		u.producer = nil // until its transaction has ended
+		req := txn.AddRequest{TransactionalID: u.id, Producer: p, Partitions: partitions, TV2: true}
+		err = cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) error {
+			return coord.AddPartitionsPlaced(ctx, req)
+		}, func(ctx context.Context, node base.NodeID) error {
+			return cm.core.Peers.Admit(ctx, node, coordinators.AdmitRequest(&req))
+		})
+		if fresh || !isAborted(err) {
+			return p, err
+		}
+	}
+}
+
+// isAborted reports whether the coordinator rejected a producer because its transaction was
+// aborted.
+func isAborted(err error) bool {
+	return errors.Is(err, txn.ErrProducerFenced) || errors.Is(err, txn.ErrIDMapping) || errors.Is(err, txn.ErrState)
+}
+
+// end commits or aborts an updater's transaction, and waits briefly until the outcome is visible.
+func (cm *Committer) end(ctx context.Context, u *updater, p txn.Producer, commit bool) error {
+	var next txn.Producer
+	err := cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
+		next, err = coord.End(ctx, txn.EndRequest{TransactionalID: u.id, Producer: p, Commit: commit, TV2: true, Settle: settleTimeout})
+		return err
+	}, func(ctx context.Context, node base.NodeID) (err error) {
+		next.ID, next.Epoch, err = cm.core.Peers.EndTransaction(ctx, node, peer.EndRequest{TransactionalID: u.id, ProducerID: p.ID, Epoch: p.Epoch,
+			Commit: commit, Settle: min(settleTimeout, core.RemoteTimeout/2)})
+		return err
+	})
+	if err == nil {
+		u.producer = &next
+	}
+	return err
+}
+
+// abortUpdate aborts an updater's transaction and returns the updater to the pool. It returns once
+// the transaction no longer blocks others, or when ctx ends; the abort then continues in the
+// background.
+func (cm *Committer) abortUpdate(ctx context.Context, u *updater, p txn.Producer) {
+	done := make(chan struct{})
+	cm.tasks.Go(func() {
+		defer close(done)
+		ctx, cancel := context.WithTimeout(cm.core.Ctx, updateTimeout)
+		defer cancel()
+		_ = cm.end(ctx, u, p, false) // on failure, the timeout or the id's next user aborts it
+		cm.put(u)
+	})
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}

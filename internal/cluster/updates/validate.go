@@ -1,0 +1,230 @@
+package updates
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/kafka"
+	"github.com/leatlog/leat/replication"
+)
+
+// checkConditions returns an error unless all nodes support ConditionsVersion.
+func (tb *Tables) checkConditions() error {
+	img := tb.core.Machine.Image()
+	if img.Settings().MetadataVersion >= core.ConditionsVersion {
+		return nil
+	}
+	for b := range img.Brokers() {
+		if b.MaxVersion < core.ConditionsVersion {
+			return noConditions(fmt.Sprintf("node %d runs %s; upgrade all nodes", b.ID, b.Software))
+		}
+	}
+	return nil
+}
+
+// markUnsupported adds errors.ErrUnsupported to the error of a call that a node has rejected, if the node
+// does not support ConditionsVersion.
+func (tb *Tables) markUnsupported(node base.NodeID, err error) error {
+	if remote, ok := errors.AsType[*replication.RemoteError](err); !ok || remote.Code != 0 {
+		return err
+	}
+	for b := range tb.core.Machine.Image().Brokers() {
+		if b.ID == node && b.MaxVersion < core.ConditionsVersion {
+			return fmt.Errorf("%w: the node runs %s; upgrade all nodes: %w", errors.ErrUnsupported, b.Software, err)
+		}
+	}
+	return err
+}
+
+func noConditions(reason string) error {
+	return fmt.Errorf("%w: expected partition offsets need a newer version: %s", errors.ErrUnsupported, reason)
+}
+
+// enableConditions raises the metadata version if a batch needs it.
+func (cm *Committer) enableConditions(ctx context.Context, batches []*engine.Append) error {
+	for _, a := range batches {
+		if a.Update == nil || a.Update.Last == nil {
+			continue
+		}
+		err := cm.core.RaiseVersion(ctx, core.ConditionsVersion)
+		if old, ok := errors.AsType[*kafka.Error](err); ok && old.Code == kafka.UnsupportedVersion {
+			return noConditions(old.Text)
+		}
+		return err
+	}
+	return nil
+}
+
+// validations holds an update's reads that take no locks, by partition.
+type validations map[*core.Partition]store.Validation
+
+// validationBytesMax bounds the keys of the ranges in one CallValidate.
+const validationBytesMax = 1 << 20
+
+// fitsValidation reports whether ranges are narrower than their partition, and small enough to send.
+func fitsValidation(ranges []store.KeyRange) bool {
+	bytes := 0
+	for _, k := range ranges {
+		bytes += len(k.From) + len(k.To)
+	}
+	return len(ranges) > 0 && bytes <= validationBytesMax
+}
+
+// checkLocally returns store.ErrRowChanged if a local replica already shows that validateAll will fail, which
+// saves writing records that would be aborted.
+func (all validations) checkLocally() error {
+	for p, v := range all {
+		stored := p.Complete()
+		if stored == nil || v.Ranges == nil || stored.HighWatermark() <= v.Ranges.Newest { // older than the read
+			continue
+		}
+		if err := stored.Validate(store.Validation{Producer: -1, Ranges: v.Ranges}); errors.Is(err, store.ErrRowChanged) {
+			return store.ErrRowChanged
+		} // validateAll reports any other error that the leader has too
+	}
+	return nil
+}
+
+// validateAll has the leaders validate the reads of a producer's update, or of one without writes if producer
+// is -1. It returns the first error.
+func (tb *Tables) validateAll(ctx context.Context, all validations, producer int64) error {
+	if len(all) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
+	defer cancel()
+	var first error
+	var once sync.Once
+	var calls sync.WaitGroup
+	for p, v := range all {
+		v.Producer = producer
+		calls.Go(func() {
+			if err := tb.validate(ctx, p, v); err != nil {
+				once.Do(func() { first = err })
+				cancel()
+			}
+		})
+	}
+	calls.Wait()
+	return first
+}
+
+// partitionRequest names the partition of a request to its leader.
+type partitionRequest struct {
+	Topic     engine.TopicID `json:"topic"`
+	Partition int32          `json:"partition"`
+}
+
+// validateRequest asks a partition leader to validate an update's reads.
+type validateRequest struct {
+	partitionRequest
+	Reads store.Validation `json:"reads"`
+}
+
+func (tb *Tables) validate(ctx context.Context, p *core.Partition, v store.Validation) error {
+	req := validateRequest{partitionRequest{p.Topic.ID, p.Number}, v}
+	return p.AskLeader(ctx, func() error { return tb.validateHere(ctx, p, v) }, func(ctx context.Context, node base.NodeID) error {
+		_, err := rpc.Ask[struct{}](ctx, tb.core.Transport, tb.core.RaftAddr(node), rpc.KindValidate, req)
+		return p.CallError(err)
+	})
+}
+
+// pendingWaitMax is how long a validation waits for another transaction's pending write.
+const pendingWaitMax = 100 * time.Millisecond
+
+// validateHere validates reads in the local replica. Two updates that write in each other's ranges would
+// both abort, so the one with the lower producer id waits for the other to do so.
+func (tb *Tables) validateHere(ctx context.Context, p *core.Partition, v store.Validation) error {
+	stored := p.Here()
+	if stored == nil {
+		return tb.core.NotLeader(p.Shard)
+	}
+	ctx, cancel := context.WithTimeout(ctx, pendingWaitMax)
+	defer cancel()
+	for {
+		err := stored.Validate(v)
+		locked, ok := errors.AsType[*store.RowLockedError](err)
+		if !ok {
+			return tb.unlessReplaced(p, err)
+		}
+		if locked.Producer() < v.Producer || ctx.Err() != nil {
+			return store.ErrRowChanged
+		}
+		locked.Wait(ctx)
+	}
+}
+
+// unlessReplaced returns err, or a retriable error if the local replica is being replaced.
+func (tb *Tables) unlessReplaced(p *core.Partition, err error) error {
+	if errors.Is(err, store.ErrShardImporting) || errors.Is(err, store.ErrPartitionDropped) {
+		return tb.core.NotLeader(p.Shard)
+	}
+	return err
+}
+
+func (tb *Tables) serveValidate(ctx context.Context, req validateRequest) (struct{}, error) {
+	p, err := tb.ledHere(ctx, req.Topic, req.Partition)
+	if err == nil {
+		err = tb.validateHere(ctx, p, req.Reads)
+	}
+	return struct{}{}, conditionCallError(err)
+}
+
+// conditionCallError gives an error the code that Partition.CallError expects.
+func conditionCallError(err error) error {
+	switch {
+	case errors.Is(err, store.ErrRowChanged):
+		return &replication.CallError{Code: rpc.CodeChanged, Message: err.Error()}
+	case engine.IsRetriable(err), errors.Is(err, kafka.ErrNotLeader), errors.Is(err, store.ErrClosed):
+		return &replication.CallError{Code: rpc.CodeRetry, Message: err.Error()}
+	}
+	return err
+}
+
+// LastRecord implements engine.Rows.
+func (r *rows) LastRecord(in engine.Partition, expected base.Offset) (last store.LastRecord, err error) {
+	p := core.PartitionOf(in)
+	if err := r.tables.checkConditions(); err != nil {
+		return last, err
+	}
+	if v, stored := r.viewFor(p); v != nil {
+		last, err := v.LastRecord(stored)
+		if err == nil && (r.current || last.Offset == expected) || err != nil && !core.IsReplicaUnavailable(err) {
+			return last, err
+		}
+	}
+	err = p.AskLeader(r.ctx, func() error {
+		last, err = r.tables.lastRecordHere(p)
+		return err
+	}, func(ctx context.Context, node base.NodeID) error {
+		last, err = rpc.Ask[store.LastRecord](ctx, r.tables.core.Transport, r.tables.core.RaftAddr(node), rpc.KindLastRecord, partitionRequest{p.Topic.ID, p.Number})
+		return p.CallError(err)
+	})
+	return last, err
+}
+
+func (tb *Tables) lastRecordHere(p *core.Partition) (last store.LastRecord, err error) {
+	stored := p.Here()
+	if stored == nil {
+		return last, tb.core.NotLeader(p.Shard)
+	}
+	v := tb.core.Store.RowView()
+	last, err = v.LastRecord(stored)
+	return last, errors.Join(tb.unlessReplaced(p, err), v.Close())
+}
+
+func (tb *Tables) serveLastRecord(ctx context.Context, req partitionRequest) (last store.LastRecord, err error) {
+	p, err := tb.ledHere(ctx, req.Topic, req.Partition)
+	if err == nil {
+		last, err = tb.lastRecordHere(p)
+	}
+	return last, conditionCallError(err)
+}
