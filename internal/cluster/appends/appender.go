@@ -78,7 +78,8 @@ func (ap *Appender) Append(appends []*engine.Append, hooks store.AppendHooks) er
 	defer cancel()
 	sent := make([]sentAppend, 0, len(appends))
 	for _, a := range appends {
-		s := sentAppend{a: a, to: core.PartitionOf(a.To), at: core.PartitionOf(a.To).Leader()}
+		to := core.PartitionOf(a.To)
+		s := sentAppend{a: a, to: to, at: to.Leader()}
 		if ap.core.Host.Draining().Err() != nil {
 			a.Err = engine.ErrClosed
 			continue

@@ -50,7 +50,7 @@ func (cp *Checkpointer) boundsOnce(ctx context.Context, all []*partitionBounds) 
 	by := make(map[routing.Leadership][]*partitionBounds)
 	nodes := make(map[base.NodeID][]routing.Leadership)
 	for _, p := range all {
-		at := p.Partition.Leader()
+		at := p.Leader()
 		if by[at] == nil {
 			nodes[at.Node] = append(nodes[at.Node], at)
 		}
@@ -97,7 +97,7 @@ func (cp *Checkpointer) boundsOnce(ctx context.Context, all []*partitionBounds) 
 					if err != nil {
 						errs[i] = err
 					}
-					cp.core.NoteLeaderError(p.Partition.Leader(), errs[i])
+					cp.core.NoteLeaderError(p.Leader(), errs[i])
 					failed(there[i:i+1], errs[i])
 				}
 			})
@@ -113,7 +113,7 @@ func (cp *Checkpointer) localBounds(ctx context.Context, shard base.ShardID, all
 		return err
 	}
 	for _, p := range all {
-		r := p.Partition.Here()
+		r := p.Here()
 		if r == nil {
 			return cp.core.NotLeader(shard)
 		}
@@ -127,7 +127,7 @@ func (cp *Checkpointer) remoteBounds(ctx context.Context, node base.NodeID, all 
 	errs, parts := make([]error, len(all)), make([]peer.ListOffsetsPartition, len(all))
 	for _, what := range []int64{peer.OffsetEarliest, peer.OffsetLatest} { // this order keeps end >= start
 		for i, p := range all {
-			parts[i] = peer.ListOffsetsPartition{PartitionRef: p.Partition.Ref(), Timestamp: what, LeaderEpoch: -1}
+			parts[i] = peer.ListOffsetsPartition{PartitionRef: p.Ref(), Timestamp: what, LeaderEpoch: -1}
 		}
 		got, err := cp.core.Peers.ListOffsets(ctx, node, parts)
 		if err != nil {

@@ -109,6 +109,7 @@ func (g *Groups) shouldRetry(err error) bool {
 	return errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrNotAvailable) || errors.As(err, &gone)
 }
 
+// Heartbeat implements engine.Groups.
 func (g *Groups) Heartbeat(ctx context.Context, req coordinator.HeartbeatRequest) (resp coordinator.HeartbeatResponse, err error) {
 	err = g.do(ctx, req.Group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
 		resp, err = c.Heartbeat(ctx, req)
@@ -178,6 +179,7 @@ func (g *Groups) watch(ctx context.Context, group, member string, out chan<- str
 	}
 }
 
+// CommitOffsets implements engine.Groups.
 func (g *Groups) CommitOffsets(ctx context.Context, req coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
 	err = g.do(ctx, req.Group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
 		results, err = c.CommitOffsets(ctx, req)
@@ -189,6 +191,7 @@ func (g *Groups) CommitOffsets(ctx context.Context, req coordinator.CommitReques
 	return results, err
 }
 
+// ResetOffsets implements engine.Groups.
 func (g *Groups) ResetOffsets(ctx context.Context, req coordinator.ResetRequest) (results []coordinator.PartitionResult, err error) {
 	err = g.do(ctx, req.Group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
 		results, err = c.ResetOffsets(ctx, req)
@@ -204,6 +207,7 @@ func (g *Groups) ResetOffsets(ctx context.Context, req coordinator.ResetRequest)
 	return results, err
 }
 
+// FetchOffsets implements engine.Groups.
 func (g *Groups) FetchOffsets(ctx context.Context, req coordinator.FetchRequest) (offsets []coordinator.CommittedOffset, err error) {
 	err = g.do(ctx, req.Group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
 		offsets, err = c.FetchOffsets(ctx, req)
@@ -215,6 +219,7 @@ func (g *Groups) FetchOffsets(ctx context.Context, req coordinator.FetchRequest)
 	return offsets, err
 }
 
+// DeleteOffsets implements engine.Groups.
 func (g *Groups) DeleteOffsets(ctx context.Context, req coordinator.DeleteRequest) (results []coordinator.PartitionResult, err error) {
 	outcome := deletion(req.Group)
 	err = g.do(ctx, req.Group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
@@ -241,7 +246,7 @@ func (g *Groups) DeleteOffsets(ctx context.Context, req coordinator.DeleteReques
 }
 
 // ListGroups queries the coordinators of all __consumer_offsets partitions, retrying those that
-// move or do not respond for up to CallTimeout. It then returns the partial result with an error.
+// move or do not respond for up to rpc.Timeout. It then returns the partial result with an error.
 func (g *Groups) ListGroups(ctx context.Context, filter coordinator.ListFilter) ([]coordinator.GroupListing, error) {
 	coord, err := g.core.Host.Coordinator(ctx, true)
 	if err != nil {
@@ -346,6 +351,7 @@ func (l *groupLister) ask(ctx context.Context, node base.NodeID, led []routing.L
 	}
 }
 
+// DescribeGroup implements engine.Groups.
 func (g *Groups) DescribeGroup(ctx context.Context, group string) (d coordinator.GroupDescription, err error) {
 	err = g.do(ctx, group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
 		d, err = c.DescribeGroup(ctx, group)
@@ -380,6 +386,7 @@ func deletion(group string) func(err error) error {
 	}
 }
 
+// DeleteGroup implements engine.Groups.
 func (g *Groups) DeleteGroup(ctx context.Context, group string, from coordinator.Origin) error {
 	outcome := deletion(group)
 	return g.do(ctx, group, func(ctx context.Context, c *coordinator.Coordinator) error {

@@ -35,11 +35,13 @@ type shareGroupReply struct {
 	Description coordinator.GroupDescription `json:"description,omitzero"`
 }
 
+// RegisterShareGroup implements engine.Groups.
 func (g *Groups) RegisterShareGroup(ctx context.Context, group string, topics []string) error {
 	_, err := g.doShare(ctx, shareGroupRequest{Op: registerGroup, Group: []byte(group), Topics: topics})
 	return err
 }
 
+// ShareTopics implements engine.Groups.
 func (g *Groups) ShareTopics(ctx context.Context, group string) ([]string, error) {
 	if !g.core.UsesQueues() {
 		return nil, nil

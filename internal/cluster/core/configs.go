@@ -62,7 +62,7 @@ func (cs *Configs) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn 
 			return err
 		}
 		if raised {
-			cs.changed.Fire(r) // follow may fire it only later
+			cs.changed.Fire(r) // the replica manager may fire it only later
 			return nil
 		}
 	}

@@ -220,7 +220,7 @@ func (p *Partition) settle() bool {
 	return local != nil
 }
 
-// Leader returns the partition's known leader; see Core.leading.
+// Leader returns the partition's known leader; see Core.Leading.
 func (p *Partition) Leader() routing.Leadership { return p.c.Leading(p.Shard) }
 
 // catchUpMax is how long a read waits for this node's replica before it asks the leader instead.
@@ -266,7 +266,7 @@ func (p *Partition) ID() base.PartitionID { return p.id }
 // Handle returns the engine's handle to the partition.
 func (p *Partition) Handle() engine.Partition { return p.handle }
 
-// Partition is the inverse of Partition.Handle.
+// PartitionOf is the inverse of Partition.Handle.
 func PartitionOf(handle engine.Partition) *Partition {
 	return handle.(interface{ embedded() *Partition }).embedded()
 }

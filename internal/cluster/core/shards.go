@@ -20,7 +20,7 @@ type Shard struct {
 	Replica base.ReplicaID
 	Raft    *replication.DataShard
 
-	wake chan struct{} // capacity 1; see kick
+	wake chan struct{} // capacity 1; see Kick
 	// applied is the last term in which this node, as leader, had applied all earlier entries.
 	applied atomic.Uint64
 }
@@ -33,7 +33,7 @@ func NewShard(id base.ShardID, replica base.ReplicaID, raft *replication.DataSha
 // Kick triggers the shard's reconciliation. It does not block.
 func (s *Shard) Kick() { base.Signal(s.wake) }
 
-// Kicked returns the channel that kick signals.
+// Kicked returns the channel that Kick signals.
 func (s *Shard) Kicked() <-chan struct{} { return s.wake }
 
 // ShardTable holds a value for each shard with a running local replica. It is safe for concurrent use.

@@ -96,10 +96,10 @@ func (c *Core) StartPeers() (err error) {
 	return err
 }
 
-// CancelRemoteCalls cancels changing.
+// CancelRemoteCalls cancels Changing.
 func (c *Core) CancelRemoteCalls() { c.endChanges() }
 
-// Cancel cancels ctx, which ends the goroutines of all components.
+// Cancel cancels Ctx, which ends the goroutines of all components.
 func (c *Core) Cancel() { c.cancel() }
 
 // ClosePeers fails the requests to the peers' client addresses.

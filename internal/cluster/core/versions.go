@@ -80,10 +80,6 @@ func (c *Core) AllowUpdates(ctx context.Context) error {
 	return err
 }
 
-// Key ranges and the last record of a partition take no locks. The leaders validate them between the
-// update's writes and its commit; see store.Validation. That needs no Raft command, so it leaves the
-// metadata version alone.
-
 // ConditionsVersion is the first metadata version whose brokers serve CallValidate, CallLastRecord and
 // CallActivity. Only a batch that depends on its partition's last record needs the cluster to use it.
 const ConditionsVersion = raftmeta.MetadataV7

@@ -77,6 +77,7 @@ func enoughInSync(s *raftmeta.Shard, live, minInSync int) bool {
 // node's return and the next heartbeat.
 type LaggingReplicas map[base.NodeID][]base.ShardID
 
+// Has reports whether a node's replica of a shard is out of sync.
 func (l LaggingReplicas) Has(node base.NodeID, shard base.ShardID) bool {
 	_, ok := slices.BinarySearch(l[node], shard)
 	return ok
@@ -86,7 +87,7 @@ func (l LaggingReplicas) Has(node base.NodeID, shard base.ShardID) bool {
 // an earlier version.
 type AppliedIndexes map[base.ShardID]base.RaftIndex
 
-// AppliedIndexes returns the positions of this node's replicas. It omits a replica that cannot be read,
+// appliedIndexes returns the positions of this node's replicas. It omits a replica that cannot be read,
 // which then counts as lagging.
 func (mon *Monitor) appliedIndexes() AppliedIndexes {
 	all := make(AppliedIndexes)

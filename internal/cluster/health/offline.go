@@ -130,7 +130,7 @@ func (mon *Monitor) CheckQuorum(ctx context.Context) error {
 	return mon.core.OrClosed(fmt.Errorf("%w: node %d cannot reach a majority of the metadata voters, or its own disk is stalled", engine.ErrNoQuorum, mon.core.Self))
 }
 
-// CurrentLeader is like leading, but returns no leader for a shard that is offline, or where the node's
+// CurrentLeader is like Core.Leading, but returns no leader for a shard that is offline, or where the node's
 // knowledge may be stale. Leaders of shards without a local replica are learned from heartbeat
 // responses, and a metadata observer never times out its leader; without a quorum nothing corrects either.
 func (mon *Monitor) CurrentLeader(shard base.ShardID) routing.Leadership {

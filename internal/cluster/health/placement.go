@@ -44,7 +44,7 @@ func (mon *Monitor) advertisedLeader(img *raftmeta.Image, shard base.ShardID) (a
 	return at, fresh && (s == nil || routing.HasQuorum(img, s))
 }
 
-// lastLeader is leading, but returns the former leader during an election, just as Kafka's controller
+// lastLeader is Core.Leading, but returns the former leader during an election, just as Kafka's controller
 // names a leader until it has a new one. The former leader returns a retriable error, whereas some
 // clients treat a leaderless partition as a failure of the whole topic.
 //
@@ -78,6 +78,7 @@ func (mon *Monitor) AwaitAdvertisedLeader(ctx context.Context, shard base.ShardI
 	}
 }
 
+// Placement returns a shard's leader and replicas as they are reported to clients.
 func (mon *Monitor) Placement(img *raftmeta.Image, shard base.ShardID) kafka.Placement {
 	at, fresh := mon.advertisedLeader(img, shard)
 	p := kafka.Placement{Leader: core.KafkaNode(at.Node), Epoch: at.Epoch(), Shard: uint64(shard)}

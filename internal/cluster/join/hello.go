@@ -164,7 +164,7 @@ func (j *Joiner) serveHello(_ context.Context, req helloRequest) (helloReply, er
 	return r, nil
 }
 
-// askTimeout bounds one round of queryPeers.
+// askTimeout bounds one call of queryPeers.
 const askTimeout = time.Second
 
 // startupCheck is the result of queryPeers.

@@ -86,157 +86,157 @@ type ageTable struct {
 // contactsMax bounds ageTable.contacts.
 const contactsMax = 16
 
-func (b *ageTable) load() error {
-	b.by, b.contacts = make(map[base.NodeID]age), make(map[base.NodeID]string)
-	v, ok, err := b.core.Store.Get(agesSetting)
+func (t *ageTable) load() error {
+	t.by, t.contacts = make(map[base.NodeID]age), make(map[base.NodeID]string)
+	v, ok, err := t.core.Store.Get(agesSetting)
 	if err != nil || !ok {
 		return err
 	}
-	if err := json.Unmarshal(v, &b.by); err != nil {
+	if err := json.Unmarshal(v, &t.by); err != nil {
 		return fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, agesSetting, err)
 	}
-	b.observeOwn(b.knownAge(b.core.Self)) // may be the age of the directory that this one replaced
+	t.observeOwn(t.knownAge(t.core.Self)) // may be the age of the directory that this one replaced
 	return nil
 }
 
 // save persists the table with a new age for node. The in-memory table changes only once that is
 // durable.
-func (b *ageTable) save(node base.NodeID, a age) error {
-	b.saving.Lock()
-	defer b.saving.Unlock()
-	b.mu.Lock()
-	next := maps.Clone(b.by)
-	b.mu.Unlock()
+func (t *ageTable) save(node base.NodeID, a age) error {
+	t.saving.Lock()
+	defer t.saving.Unlock()
+	t.mu.Lock()
+	next := maps.Clone(t.by)
+	t.mu.Unlock()
 	next[node] = a
 	v, err := json.Marshal(next)
 	if err == nil {
-		err = b.core.Store.Update(func(tx *store.Tx) error { return tx.Set(agesSetting, v) })
+		err = t.core.Store.Update(func(tx *store.Tx) error { return tx.Set(agesSetting, v) })
 	}
 	if err == nil {
-		b.learn(node, a)
+		t.learn(node, a)
 	}
 	return err
 }
 
 // learn merges a into the table and returns the resulting age of node's directory.
-func (b *ageTable) learn(node base.NodeID, a age) age {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.by[node].Age < a.Age {
-		b.by[node] = a
+func (t *ageTable) learn(node base.NodeID, a age) age {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.by[node].Age < a.Age {
+		t.by[node] = a
 	}
-	return b.by[node]
+	return t.by[node]
 }
 
 // own returns the age of this directory, 0 before the first increment.
-func (b *ageTable) own() age {
-	b.joiner.mu.Lock()
-	own := age{Directory: b.joiner.identity.Directory}
-	b.joiner.mu.Unlock()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if last := b.by[b.core.Self]; bytes.Equal(last.Directory, own.Directory) {
+func (t *ageTable) own() age {
+	t.joiner.mu.Lock()
+	own := age{Directory: t.joiner.identity.Directory}
+	t.joiner.mu.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if last := t.by[t.core.Self]; bytes.Equal(last.Directory, own.Directory) {
 		own.Age = last.Age
 	}
 	return own
 }
 
 // knownAge returns the known age of node's latest directory.
-func (b *ageTable) knownAge(node base.NodeID) age {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.by[node]
+func (t *ageTable) knownAge(node base.NodeID) age {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.by[node]
 }
 
 // observeOwn records the age that a peer reported for this node.
-func (b *ageTable) observeOwn(a age) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.heard = max(b.heard, a.Age)
+func (t *ageTable) observeOwn(a age) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.heard = max(t.heard, a.Age)
 }
 
 // serveAge records the age of a peer's directory and returns the highest age known for that peer.
-func (b *ageTable) serveAge(_ context.Context, req ageRequest) (age, error) {
-	if req.Node == b.core.Self || b.knownAge(req.Node).Age >= req.Age {
-		return b.knownAge(req.Node), nil
+func (t *ageTable) serveAge(_ context.Context, req ageRequest) (age, error) {
+	if req.Node == t.core.Self || t.knownAge(req.Node).Age >= req.Age {
+		return t.knownAge(req.Node), nil
 	}
 	if req.Opened {
 		// If the node's name now has another IP address, nothing else would end the connections to
 		// its previous process for minutes.
-		b.core.Transport.Reconnect(req.Node)
-		if err := b.save(req.Node, req.age); err != nil {
+		t.core.Transport.Reconnect(req.Node)
+		if err := t.save(req.Node, req.age); err != nil {
 			return age{}, err
 		}
 	}
-	return b.learn(req.Node, req.age), nil
+	return t.learn(req.Node, req.age), nil
 }
 
 // advance increments the directory's age and announces it once it is durable. A peer that misses
 // the announcement receives a later one.
-func (b *ageTable) advance(ctx context.Context, opened bool) error {
+func (t *ageTable) advance(ctx context.Context, opened bool) error {
 	for {
-		own := b.own()
-		heard := b.highest()
+		own := t.own()
+		heard := t.highest()
 		if next := heard + 1; own.Age == 0 && heard > 0 {
 			own.Age = next + newDirectoryAgeGap
 		} else {
 			own.Age = max(own.Age+1, next)
 		}
-		if err := b.save(b.core.Self, own); err != nil {
+		if err := t.save(t.core.Self, own); err != nil {
 			return err
 		}
-		b.announce(ctx, ageRequest{Node: b.core.Self, age: own, Opened: opened})
-		if b.highest() <= own.Age { // otherwise a peer has just revealed the previous directory's age
+		t.announce(ctx, ageRequest{Node: t.core.Self, age: own, Opened: opened})
+		if t.highest() <= own.Age { // otherwise a peer has just revealed the previous directory's age
 			return nil
 		}
 	}
 }
 
-func (b *ageTable) announce(ctx context.Context, req ageRequest) {
+func (t *ageTable) announce(ctx context.Context, req ageRequest) {
 	ctx, cancel := context.WithTimeout(ctx, ageTimeout)
 	defer cancel()
-	others := b.joiner.OtherSeeds()
+	others := t.joiner.OtherSeeds()
 	n := len(others)
 	if !req.Opened {
 		n = min(n, ageFanout)
 	}
 	var wg sync.WaitGroup
 	for range n {
-		b.turn++
-		m := others[b.turn%len(others)]
+		t.turn++
+		m := others[t.turn%len(others)]
 		wg.Go(func() {
-			known, err := rpc.Call[age](ctx, b.core.Transport, m.RaftAddr, rpc.KindAge, req)
+			known, err := rpc.Call[age](ctx, t.core.Transport, m.RaftAddr, rpc.KindAge, req)
 			if err != nil {
-				b.core.Logger.Debug("announcing directory age failed", "peer", m.Node, "err", err)
+				t.core.Logger.Debug("announcing directory age failed", "peer", m.Node, "err", err)
 				return
 			}
-			b.observeOwn(known)
+			t.observeOwn(known)
 		})
 	}
 	wg.Wait()
 }
 
 // highest returns the highest age that peers have reported for this node.
-func (b *ageTable) highest() uint64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.heard
+func (t *ageTable) highest() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.heard
 }
 
 // noteStale records nodes with stale directories and returns all such nodes known. A node whose
 // rebuild was rejected because of the others still counts after it stops.
-func (b *ageTable) noteStale(img *raftmeta.Image, nodes []base.NodeID) (all []base.NodeID) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.staleDirs == nil {
-		b.staleDirs = make(map[base.NodeID]raftmeta.Directory)
+func (t *ageTable) noteStale(img *raftmeta.Image, nodes []base.NodeID) (all []base.NodeID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.staleDirs == nil {
+		t.staleDirs = make(map[base.NodeID]raftmeta.Directory)
 	}
 	for _, n := range nodes {
 		if known := img.Broker(n); known != nil {
-			b.staleDirs[n] = known.Directory
+			t.staleDirs[n] = known.Directory
 		}
 	}
-	for n, directory := range b.staleDirs {
+	for n, directory := range t.staleDirs {
 		if known := img.Broker(n); known != nil && known.Directory == directory { // otherwise the node has been rebuilt
 			all = append(all, n)
 		}
@@ -245,54 +245,54 @@ func (b *ageTable) noteStale(img *raftmeta.Image, nodes []base.NodeID) (all []ba
 }
 
 // forgetStale is called for a node that may be starting with a different directory.
-func (b *ageTable) forgetStale(node base.NodeID) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	delete(b.staleDirs, node)
+func (t *ageTable) forgetStale(node base.NodeID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.staleDirs, node)
 }
 
 // advanceLoop calls advance periodically until the node closes.
-func (b *ageTable) advanceLoop() {
-	timer := b.core.Clock.NewTimer(ageInterval)
+func (t *ageTable) advanceLoop() {
+	timer := t.core.Clock.NewTimer(ageInterval)
 	defer timer.Stop()
 	for {
 		select {
 		case <-timer.C():
-		case <-b.core.Failing.Done():
+		case <-t.core.Failing.Done():
 			return
-		case <-b.core.Ctx.Done():
+		case <-t.core.Ctx.Done():
 			return
 		}
-		if err := b.advance(b.core.Ctx, false); err != nil && b.core.Ctx.Err() == nil {
-			b.core.Logger.Debug("storing directory age failed", "err", err) // the disk has failed
+		if err := t.advance(t.core.Ctx, false); err != nil && t.core.Ctx.Err() == nil {
+			t.core.Logger.Debug("storing directory age failed", "err", err) // the disk has failed
 		}
 		timer.Reset(ageInterval)
 	}
 }
 
 // noteContact records a node of this cluster that has contacted this node.
-func (b *ageTable) noteContact(node base.NodeID, addr string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if _, known := b.contacts[node]; b.contacts == nil || known || len(b.contacts) == contactsMax || node == b.core.Self {
+func (t *ageTable) noteContact(node base.NodeID, addr string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if _, known := t.contacts[node]; t.contacts == nil || known || len(t.contacts) == contactsMax || node == t.core.Self {
 		return
 	}
-	b.contacts[node] = addr
-	b.changed.Fire()
+	t.contacts[node] = addr
+	t.changed.Fire()
 }
 
 // contactAddrs returns the nodes recorded by noteContact.
-func (b *ageTable) contactAddrs() map[base.NodeID]string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return maps.Clone(b.contacts)
+func (t *ageTable) contactAddrs() map[base.NodeID]string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return maps.Clone(t.contacts)
 }
 
 // stopContacts disables noteContact.
-func (b *ageTable) stopContacts() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.contacts = nil
+func (t *ageTable) stopContacts() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.contacts = nil
 }
 
 // othersNeeded returns how many peers a node needs to form a metadata quorum in a cluster of the

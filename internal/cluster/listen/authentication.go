@@ -253,6 +253,3 @@ func (d *declarer) ask(ctx context.Context, b *raftmeta.Broker, declared func() 
 		return Authentication{Mode: AuthAccess}.configs(), nil
 	})
 }
-
-// Changed returns a channel that is closed when the result of Required may have changed.
-func (ds *Declarations) Changed() <-chan struct{} { return ds.core.Configs.ConfigsChanged() }

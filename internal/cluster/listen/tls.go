@@ -27,7 +27,7 @@ func TLSConfig(source func() (*tls.Config, error)) (*tls.Config, error) {
 
 // clientsTLS adapts the inter-node TLS configuration for clients. A client certificate is always
 // requested. Unless ClientAuth is stricter it is optional, and one from an unknown CA counts as
-// none; see authorize.
+// none; see Authorize.
 func clientsTLS(source func() (*tls.Config, error)) (*tls.Config, error) {
 	c, err := source()
 	if err != nil {

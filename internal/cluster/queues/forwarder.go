@@ -58,11 +58,10 @@ type shareWaiter struct {
 	notify func()
 }
 
-func (f *shareForwarder) init(c *core.Core, host *shareHost, tasks *core.Tasks) {
-	f.core, f.host, f.tasks = c, host, tasks
-	f.slots, f.seed = make(chan struct{}, shareCallsAtOnce), maphash.MakeSeed()
-	f.fencedSlots = make(chan struct{}, fencedCallsAtOnce)
-	f.waiters, f.parts, f.due = make(map[uint64]shareWaiter), make(map[uint64]map[uint64][]byte), make(map[base.NodeID][]uint64)
+func newShareForwarder(c *core.Core, host *shareHost, tasks *core.Tasks) *shareForwarder {
+	return &shareForwarder{core: c, host: host, tasks: tasks, seed: maphash.MakeSeed(),
+		slots: make(chan struct{}, shareCallsAtOnce), fencedSlots: make(chan struct{}, fencedCallsAtOnce),
+		waiters: make(map[uint64]shareWaiter), parts: make(map[uint64]map[uint64][]byte), due: make(map[base.NodeID][]uint64)}
 }
 
 // send makes one attempt to have another node serve a request.

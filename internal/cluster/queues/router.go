@@ -25,14 +25,14 @@ type Router struct {
 	tasks  core.Tasks
 
 	shares    shareHost
-	forwarder shareForwarder
+	forwarder *shareForwarder
 }
 
 // NewRouter returns a Router, and registers the calls that it serves.
 func NewRouter(c *core.Core, groups *coordinators.Groups, manager *share.Manager) *Router {
 	q := &Router{core: c, groups: groups}
 	q.shares = shareHost{core: c, manager: manager, loaded: make(map[ledPartition]struct{})}
-	q.forwarder.init(c, &q.shares, &q.tasks)
+	q.forwarder = newShareForwarder(c, &q.shares, &q.tasks)
 	c.Handle(rpc.KindShare, rpc.ToMembersOnceServing, q.forwarder.serve)
 	c.Handle(rpc.KindReplyPart, rpc.ToMembers, q.forwarder.serveReplyPart)
 	c.Handle(rpc.KindNotify, rpc.ToMembers, rpc.JSONHandler(q.forwarder.serveNotify))

@@ -41,7 +41,7 @@ type Repairer struct {
 	alarm atomic.Pointer[string]
 	// replaced counts the local replicas rebuilt after corruption.
 	replaced atomic.Int64
-	// last is the image of the previous notify, or nil. Only notify accesses it.
+	// last is the image of the previous Notify, or nil. Only Notify accesses it.
 	last *raftmeta.Image
 
 	mu    sync.Mutex

@@ -28,7 +28,7 @@ type Manager struct {
 	repairer *repair.Repairer
 	tasks    core.Tasks
 
-	shards   core.ShardTable[*managedShard] // the same replicas as in core.shards
+	shards   core.ShardTable[*managedShard] // the same replicas as in Core.Shards
 	arrivals *arrivals
 	forcer   quorumForcer
 	again    chan struct{} // capacity 1; wakes follow

@@ -252,7 +252,7 @@ func isFenced(err error) bool {
 }
 
 // partitionsOf returns the partitions in an Update's transaction. One with both records and
-// acknowledgements is repeated; see AdmitRequest.
+// acknowledgements is repeated; see coordinators.AdmitRequest.
 func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) ([]base.TopicPartition, error) {
 	var list []base.TopicPartition
 	to := slices.Collect(maps.Keys(only))

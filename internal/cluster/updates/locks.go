@@ -48,10 +48,10 @@ func (cm *Committer) lockHere(ctx context.Context, p *core.Partition, req lockRe
 		return err
 	}
 	_, ended := stored.Transaction(req.Producer)
-	local, err := cm.core.ProposeAppend(at.Shard, replication.AppendCommand{Partition: p.ID(), Epoch: at.Epoch(), Ended: ended, NewEpoch: true,
+	pending, err := cm.core.ProposeAppend(at.Shard, replication.AppendCommand{Partition: p.ID(), Epoch: at.Epoch(), Ended: ended, NewEpoch: true,
 		Update: conditions, Producer: req.Producer, ProducerEpoch: req.Epoch})
 	if err == nil {
-		_, err = local.Wait(ctx)
+		_, err = pending.Wait(ctx)
 	}
 	if errors.Is(err, store.ErrTransactionEnded) || replication.Retriable(err) || errors.Is(err, store.ErrUnknownPartition) {
 		return &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "did not lock the rows in time", Err: err}

@@ -16,6 +16,10 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
+// Key ranges and the last record of a partition take no locks. The leaders validate them between the
+// update's writes and its commit; see store.Validation. That needs no Raft command, so it leaves the
+// metadata version alone.
+
 // checkConditions returns an error unless all nodes support ConditionsVersion.
 func (tb *Tables) checkConditions() error {
 	img := tb.core.Machine.Image()
