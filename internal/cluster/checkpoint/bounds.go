@@ -25,24 +25,19 @@ type partitionBounds struct {
 func (cp *Checkpointer) allBounds(ctx context.Context, all []*partitionBounds) error {
 	ctx, cancel := cp.core.RequestContext(ctx)
 	defer cancel()
-	pause := base.NewBackoff(cp.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for {
-		changed := cp.core.Leaders.Next()
-		left, err := cp.boundsOnce(ctx, all)
-		if len(left) == 0 {
+	var err error
+	for range cp.core.Attempts(ctx) {
+		if all, err = cp.boundsOnce(ctx, all); len(all) == 0 {
 			return nil
 		}
 		if cp.core.Changing.Err() != nil {
 			return engine.ErrClosed
 		}
 		if ctx.Err() == nil && !engine.IsRetriable(err) && !core.IsInterruption(err) && !errors.Is(err, kafka.ErrNotLeader) {
-			return engine.WithTopic(left[0].Topic.Name, err)
+			return engine.WithTopic(all[0].Topic.Name, err)
 		}
-		if ended := pause.Wait(ctx, changed); ended != nil {
-			return left[0].NoResponseError(ended, err)
-		}
-		all = left
 	}
+	return all[0].NoResponseError(context.Cause(ctx), err)
 }
 
 // boundsOnce makes one attempt. It returns the partitions that failed, and the first error.

@@ -98,10 +98,10 @@ func (s source) Contents(ctx context.Context) (*backup.Contents, error) {
 }
 
 // list is backup.List. It starts over while a leader is unavailable for a snapshot of its queues.
-func (s source) list(ctx context.Context) ([]*backup.Topic, error) {
-	for pause := base.NewBackoff(s.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax); ; {
-		changed, again := s.core.Leaders.Next(), false
-		topics, err := backup.List(func() ([]*backup.Topic, error) { return s.topics(ctx) },
+func (s source) list(ctx context.Context) (topics []*backup.Topic, err error) {
+	for range s.core.Attempts(ctx) {
+		again := false
+		topics, err = backup.List(func() ([]*backup.Topic, error) { return s.topics(ctx) },
 			func(topics []*backup.Topic) error { return s.ask(ctx, topics) },
 			func(topics []*backup.Topic) error {
 				if !s.core.UsesQueues() { // other nodes may not know the call
@@ -114,10 +114,8 @@ func (s source) list(ctx context.Context) ([]*backup.Topic, error) {
 		if !again {
 			return topics, err
 		}
-		if ended := pause.Wait(ctx, changed); ended != nil {
-			return nil, errors.Join(ended, err)
-		}
 	}
+	return nil, errors.Join(context.Cause(ctx), err)
 }
 
 // leader returns the node that leads a partition, or 0.

@@ -95,30 +95,36 @@ func (cl *Cleaner) Compact(ctx context.Context, topic engine.TopicID) (res engin
 // compactAt asks another node to compact its replicas of partitions.
 func (cl *Cleaner) compactAt(ctx context.Context, node base.NodeID, t *core.Topic, partitions []*core.Partition, index base.RaftIndex) (engine.Compacted, error) {
 	req := compactRequest{ID: rand.Text(), Topic: t.ID, Partitions: numbers(partitions), Index: index}
-	clock := cl.core.Clock
-	pause := base.NewBackoff(clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for heard := clock.Now(); ; {
-		if b := cl.core.Machine.Image().Broker(node); b == nil || !b.Live() {
-			return engine.Compacted{}, fmt.Errorf("partitions %v: node is down; it will compact them automatically when it returns", req.Partitions)
-		}
-		reply, err := rpc.Call[compactReply](ctx, cl.core.Transport, cl.core.RaftAddr(node), rpc.KindCompact, req)
-		var remote *replication.RemoteError
-		switch {
-		case err == nil && reply.Running:
-			heard = clock.Now()
-			pause.Reset()
-			continue
-		case err == nil && reply.Failure != "":
+	for {
+		switch reply, err := cl.pollCompaction(ctx, node, t, req); {
+		case err != nil:
+			return engine.Compacted{}, err
+		case reply.Running:
+		case reply.Failure != "":
 			return reply.Result, errors.New(reply.Failure)
-		case err == nil:
+		default:
 			return reply.Result, nil
-		case errors.As(err, &remote) && remote.Code != rpc.CodeRetry, rpc.IsPermanentRejection(err), clock.Now().Sub(heard) > compactSilenceMax, t.Deleted():
-			return engine.Compacted{}, fmt.Errorf("partitions %v: %w", req.Partitions, err)
-		}
-		if ended := pause.Wait(ctx, nil); ended != nil {
-			return engine.Compacted{}, errors.Join(ended, err)
 		}
 	}
+}
+
+// pollCompaction sends req until the node responds, for at most compactSilenceMax.
+func (cl *Cleaner) pollCompaction(ctx context.Context, node base.NodeID, t *core.Topic, req compactRequest) (reply compactReply, err error) {
+	began := cl.core.Clock.Now()
+	for range cl.core.Attempts(ctx) {
+		if b := cl.core.Machine.Image().Broker(node); b == nil || !b.Live() {
+			return compactReply{}, fmt.Errorf("partitions %v: node is down; it will compact them automatically when it returns", req.Partitions)
+		}
+		reply, err = rpc.Call[compactReply](ctx, cl.core.Transport, cl.core.RaftAddr(node), rpc.KindCompact, req)
+		var remote *replication.RemoteError
+		switch {
+		case err == nil:
+			return reply, nil
+		case errors.As(err, &remote) && remote.Code != rpc.CodeRetry, rpc.IsPermanentRejection(err), cl.core.Clock.Now().Sub(began) > compactSilenceMax, t.Deleted():
+			return compactReply{}, fmt.Errorf("partitions %v: %w", req.Partitions, err)
+		}
+	}
+	return compactReply{}, errors.Join(context.Cause(ctx), err)
 }
 
 // remoteCompactions holds the compactions requested by other nodes, by id.

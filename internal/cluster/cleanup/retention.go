@@ -61,9 +61,8 @@ func (cl *Cleaner) Retain(ctx context.Context, topic engine.TopicID) (res engine
 	ctx, cancel := context.WithTimeout(ctx, core.MetadataTimeout)
 	defer cancel()
 	defer context.AfterFunc(cl.core.Changing, cancel)()
-	pause := base.NewBackoff(cl.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for left := t.Partitions(); ; {
-		changed := cl.core.Leaders.Next()
+	left := t.Partitions()
+	for range cl.core.Attempts(ctx) {
 		at := make(map[base.NodeID][]*core.Partition)
 		for _, p := range left {
 			node := p.Leader().Node
@@ -82,13 +81,13 @@ func (cl *Cleaner) Retain(ctx context.Context, topic engine.TopicID) (res engine
 		if len(left) == 0 {
 			break
 		}
-		if err := pause.Wait(ctx, changed); err != nil {
-			res.Failed += len(left)
-			if first == nil {
-				first = cl.core.OrClosed(&engine.LeaderError{Topic: t.Name, Partition: left[0].Number, Rule: "has no leader that could apply retention", Err: err})
-			}
-			return res, first
+	}
+	if len(left) > 0 {
+		res.Failed += len(left)
+		if first == nil {
+			first = cl.core.OrClosed(&engine.LeaderError{Topic: t.Name, Partition: left[0].Number, Rule: "has no leader that could apply retention", Err: context.Cause(ctx)})
 		}
+		return res, first
 	}
 	if res.Partitions > 0 { // reclaim the space in the local replicas too
 		for _, shard := range t.Shards() {

@@ -46,10 +46,9 @@ func (cl *Cleaner) trim(ctx context.Context, p *core.Partition, to base.Offset, 
 
 // trimAtLeader advances a partition's log start offset through its leader, and returns the new value.
 func (cl *Cleaner) trimAtLeader(ctx context.Context, p *core.Partition, to base.Offset, forward bool) (base.Offset, error) {
-	pause := base.NewBackoff(cl.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for {
-		changed := cl.core.Leaders.Next()
-		at, start, err := p.Leader(), base.Offset(0), error(nil)
+	var err error
+	for range cl.core.Attempts(ctx) {
+		at, start := p.Leader(), base.Offset(0)
 		switch at.Node {
 		case 0:
 			err = &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "has no leader"}
@@ -71,10 +70,8 @@ func (cl *Cleaner) trimAtLeader(ctx context.Context, p *core.Partition, to base.
 		if err == nil || !replication.Retriable(err) && !engine.IsRetriable(err) {
 			return start, err
 		}
-		if ended := pause.Wait(ctx, changed); ended != nil {
-			return 0, errors.Join(ended, err)
-		}
 	}
+	return 0, errors.Join(context.Cause(ctx), err)
 }
 
 // trimStepEntries bounds the index entries that applying one trim command reads, which takes about 20 ms.

@@ -52,11 +52,10 @@ func (g *Groups) do(ctx context.Context, group string, here func(context.Context
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(g.core.Host.Context(), cancel)() // Log.Close waits for this call
-	pause := base.NewBackoff(g.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for {
-		changed := g.core.Leaders.Next()
-		at, err := g.coordinating(ctx, group)
-		if err != nil {
+	var err error
+	for range g.core.Attempts(ctx) {
+		var at routing.Leadership
+		if at, err = g.coordinating(ctx, group); err != nil {
 			return err
 		}
 		switch at.Node {
@@ -78,13 +77,11 @@ func (g *Groups) do(ctx context.Context, group string, here func(context.Context
 		case !g.shouldRetry(err):
 			return err
 		}
-		if ended := pause.Wait(ctx, changed); ended != nil {
-			if g.core.Host.Context().Err() != nil {
-				return engine.ErrClosed
-			}
-			return errors.Join(ended, err)
-		}
 	}
+	if g.core.Host.Context().Err() != nil {
+		return engine.ErrClosed
+	}
+	return errors.Join(context.Cause(ctx), err)
 }
 
 // ask calls a remote coordinator, and cancels the call if that coordinator is replaced. A call to a
@@ -263,21 +260,18 @@ func (g *Groups) ListGroups(ctx context.Context, filter coordinator.ListFilter) 
 	for _, p := range t.Partitions() {
 		l.left[p.Number] = p
 	}
-	pause := base.NewBackoff(g.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for {
-		changed := g.core.Leaders.Next()
+	for range g.core.Attempts(ctx) {
 		l.attempt(ctx)
 		if len(l.left) == 0 {
 			break
 		}
-		if ended := pause.Wait(ctx, changed); ended != nil {
-			if g.core.Host.Context().Err() != nil {
-				return nil, engine.ErrClosed
-			}
-			err = fmt.Errorf("%w: groups in %d of %d partitions of %s could not be listed: %w",
-				coordinator.ErrNotAvailable, len(l.left), len(t.Partitions()), engine.OffsetsTopic, errors.Join(ended, l.failed))
-			break
+	}
+	if len(l.left) > 0 {
+		if g.core.Host.Context().Err() != nil {
+			return nil, engine.ErrClosed
 		}
+		err = fmt.Errorf("%w: groups in %d of %d partitions of %s could not be listed: %w",
+			coordinator.ErrNotAvailable, len(l.left), len(t.Partitions()), engine.OffsetsTopic, errors.Join(context.Cause(ctx), l.failed))
 	}
 	slices.SortFunc(l.all, func(a, b coordinator.GroupListing) int { return strings.Compare(a.Group, b.Group) })
 	return l.all, err

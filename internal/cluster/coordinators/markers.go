@@ -43,21 +43,17 @@ type markerWriter struct {
 }
 
 // endTransaction sends markers to the partition leaders.
-func (w *markerWriter) endTransaction(ctx context.Context, m txn.Markers) error {
+func (w *markerWriter) endTransaction(ctx context.Context, m txn.Markers) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
 	defer cancel()
-	pause := base.NewBackoff(w.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for {
-		changed := w.core.Leaders.Next()
-		left, err := w.sendMarkers(ctx, m)
-		if len(left) == 0 {
+	var total int
+	for range w.core.Attempts(ctx) {
+		total = len(m.Partitions)
+		if m.Partitions, err = w.sendMarkers(ctx, m); len(m.Partitions) == 0 {
 			return nil
 		}
-		if ended := pause.Wait(ctx, changed); ended != nil {
-			return fmt.Errorf("%d of %d partitions have no marker yet: %w", len(left), len(m.Partitions), errors.Join(ended, err))
-		}
-		m.Partitions = left
 	}
+	return fmt.Errorf("%d of %d partitions have no marker yet: %w", len(m.Partitions), total, errors.Join(context.Cause(ctx), err))
 }
 
 // sendMarkers makes one request per leader. It returns the partitions that still lack a marker, and

@@ -114,16 +114,16 @@ func (l *transactionLoader) loadAgain(b coordinatorPartition) {
 // the rest, until the node closes. Loading is eager, so that open transactions time out and decided
 // ones get their markers.
 func (l *transactionLoader) run() {
-	pause := base.NewBackoff(l.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	for {
-		changed := l.core.Leaders.Next()
-		if !l.runOnce() {
-			if pause.Wait(l.core.Ctx, changed) != nil {
-				return
+		var changed <-chan struct{}
+		for range l.core.Attempts(l.core.Ctx) {
+			if changed = l.core.Leaders.Next(); l.runOnce() {
+				break
 			}
-			continue
 		}
-		pause.Reset()
+		if l.core.Ctx.Err() != nil {
+			return
+		}
 		select {
 		case <-changed:
 		case <-l.failed:

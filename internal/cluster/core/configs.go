@@ -6,7 +6,6 @@ import (
 	"maps"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
@@ -74,15 +73,13 @@ func (cs *Configs) RefreshConfigs(ctx context.Context) error {
 	defer cancel()
 	defer context.AfterFunc(cs.core.Changing, cancel)()
 	defer context.AfterFunc(cs.core.Failing, cancel)()
-	for pause := base.NewBackoff(cs.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax); ; {
-		err := cs.core.CatchUp(ctx)
-		if err == nil {
+	var err error
+	for range cs.core.Attempts(ctx) {
+		if err = cs.core.CatchUp(ctx); err == nil {
 			return nil
 		}
-		if ended := pause.Wait(ctx, nil); ended != nil {
-			return cs.core.OrClosed(errors.Join(ended, err))
-		}
 	}
+	return cs.core.OrClosed(errors.Join(context.Cause(ctx), err))
 }
 
 // ConfigsChanged implements engine.Configs.

@@ -48,11 +48,9 @@ func (p *Partition) AskLeader(ctx context.Context, here func() error, there func
 func (p *Partition) ReachLeader(ctx context.Context, here func(context.Context) error, there func(ctx context.Context, node base.NodeID) error) error {
 	ctx, cancel := p.c.RequestContext(ctx)
 	defer cancel()
-	pause := base.NewBackoff(p.c.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for {
-		changed := p.c.Leaders.Next()
-		at := p.Leader()
-		err := p.askOnce(ctx, at, here, there)
+	var err error
+	for range p.c.Attempts(ctx) {
+		err = p.askOnce(ctx, p.Leader(), here, there)
 		switch {
 		case err == nil:
 			return nil
@@ -63,10 +61,8 @@ func (p *Partition) ReachLeader(ctx context.Context, here func(context.Context) 
 		case ctx.Err() == nil && !engine.IsRetriable(err) && !IsInterruption(err) && !errors.Is(err, kafka.ErrNotLeader):
 			return err
 		}
-		if ended := pause.Wait(ctx, changed); ended != nil {
-			return p.NoResponseError(ended, err)
-		}
 	}
+	return p.NoResponseError(context.Cause(ctx), err)
 }
 
 // NoResponseError returns the error of a request whose context ended, after an attempt that failed with last.

@@ -109,11 +109,12 @@ func (c *Core) RaftAddr(node base.NodeID) string {
 // AskController calls ask with the addresses of candidate controllers until one is the controller or
 // ctx ends. The address "" means this node.
 func (c *Core) AskController(ctx context.Context, ask func(addr string) error) error {
-	pause := base.NewBackoff(c.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
 	var last error
 	hint := ""
-	for {
-		changed := c.Leaders.Next()
+	for attempt := range c.Attempts(ctx) {
+		if !attempt.First() && c.Ctx.Err() != nil {
+			return engine.ErrClosed
+		}
 		addr := hint
 		if addr == "" {
 			if node := c.Leaders.Get(raftmeta.MetadataShard).Node; node != 0 && node != c.Self {
@@ -138,16 +139,11 @@ func (c *Core) AskController(ctx context.Context, ask func(addr string) error) e
 		case rpc.IsPermanentRejection(err), !rpc.IsTransient(err):
 			return err
 		}
-		if last = err; hint != "" && pause.First() {
-			continue
-		}
-		if err := pause.Wait(ctx, changed); err != nil {
-			return errors.Join(err, fmt.Errorf("controller unreachable: %w", last))
-		}
-		if c.Ctx.Err() != nil {
-			return engine.ErrClosed
+		if last = err; hint != "" && attempt.First() {
+			attempt.SkipBackoff()
 		}
 	}
+	return errors.Join(context.Cause(ctx), fmt.Errorf("controller unreachable: %w", last))
 }
 
 // nextSeed returns, round-robin, the address of a peer that is known without the metadata, or "" if

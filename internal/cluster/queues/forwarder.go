@@ -225,8 +225,8 @@ func (f *shareForwarder) sendNotifications(node base.NodeID) {
 		}
 		f.mu.Unlock()
 		ctx, cancel := context.WithTimeout(f.core.Ctx, sharePollInterval)
-		for pause := base.NewBackoff(f.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax); ; {
-			if _, err := rpc.Ask[struct{}](ctx, f.core.Transport, f.core.RaftAddr(node), rpc.KindNotify, req); err == nil || pause.Wait(ctx, nil) != nil {
+		for range f.core.Attempts(ctx) {
+			if _, err := rpc.Ask[struct{}](ctx, f.core.Transport, f.core.RaftAddr(node), rpc.KindNotify, req); err == nil {
 				break
 			}
 		}

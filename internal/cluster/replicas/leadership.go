@@ -23,17 +23,16 @@ func (mgr *Manager) Elect(ctx context.Context, kind kafka.ElectionType, shard ba
 			Text: "unclean leader election is not supported: a quorum of replicas elects the leader, so that no " +
 				"acknowledged record is lost; request a preferred election instead"}
 	}
-	pause := base.NewBackoff(mgr.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for {
-		changed := mgr.core.Leaders.Next()
-		to, err := preferredReplica(mgr.core.Machine.Image(), shard)
-		if err != nil {
+	var to raftmeta.Replica
+	var err error
+	for attempt := range mgr.core.Attempts(ctx) {
+		if to, err = preferredReplica(mgr.core.Machine.Image(), shard); err != nil {
 			return err
 		}
 		at := mgr.core.Leading(shard)
 		switch at.Node {
 		case to.Node:
-			if pause.First() {
+			if attempt.First() {
 				return &kafka.Error{Code: kafka.ElectionNotNeeded, Text: fmt.Sprintf("preferred replica on node %d is already the leader", to.Node)}
 			}
 			return nil
@@ -48,14 +47,12 @@ func (mgr *Manager) Elect(ctx context.Context, kind kafka.ElectionType, shard ba
 				mgr.core.Leaders.Learn(reply.Leader)
 			}
 		}
-		if pause.Wait(ctx, changed) != nil {
-			text := fmt.Sprintf("preferred replica on node %d did not become the leader in time", to.Node)
-			if err != nil {
-				text += ": " + err.Error()
-			}
-			return &kafka.Error{Code: kafka.RequestTimedOut, Text: text}
-		}
 	}
+	text := fmt.Sprintf("preferred replica on node %d did not become the leader in time", to.Node)
+	if err != nil {
+		text += ": " + err.Error()
+	}
+	return &kafka.Error{Code: kafka.RequestTimedOut, Text: text}
 }
 
 // preferredReplica returns a shard's preferred replica, or the reason that it cannot lead.
@@ -123,16 +120,15 @@ func (s *managedShard) handToPreferred(ctx context.Context) (unavailable string,
 	}
 	check, cancel := context.WithTimeout(ctx, preferredCheck)
 	defer cancel()
-	pause := base.NewBackoff(s.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for s.Raft.IsLeader() {
+	for range s.core.Attempts(check) {
+		if !s.Raft.IsLeader() {
+			return "", nil
+		}
 		if ready, err := s.canTakeOver(check, r); err == nil && ready {
 			return "", s.Raft.Transfer(ctx, r.ID, s.manager.readyToLead(s.ID, r))
 		}
-		if pause.Wait(check, nil) != nil {
-			return fmt.Sprintf("preferred leader, node %d, is not responding or has not caught up", r.Node), nil
-		}
 	}
-	return "", nil
+	return fmt.Sprintf("preferred leader, node %d, is not responding or has not caught up", r.Node), nil
 }
 
 // handOverTimeout bounds how long a closing node waits for its leadership transfers.

@@ -73,14 +73,12 @@ func (mgr *Manager) staysCaughtUp(id base.ShardID, replica base.ReplicaID) bool 
 
 // confirmCaughtUp reports whether a local replica applies everything committed so far before ctx ends.
 func (mgr *Manager) confirmCaughtUp(ctx context.Context, id base.ShardID, replica base.ReplicaID) bool {
-	for pause := base.NewBackoff(mgr.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax); ; {
+	for range mgr.core.Attempts(ctx) { // follow may not have started the replica yet
 		if sh := mgr.shards.Get(id); sh != nil && sh.Replica == replica {
 			ok := sh.Raft.ReadIndex(ctx) == nil
 			sh.caughtUp.Store(ok)
 			return ok
 		}
-		if pause.Wait(ctx, nil) != nil { // follow has not started the replica yet
-			return false
-		}
 	}
+	return false
 }

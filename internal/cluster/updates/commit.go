@@ -98,17 +98,19 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 	trying, cancel := context.WithTimeout(ctx, updateRetryTimeout)
 	defer cancel()
 	defer context.AfterFunc(cm.core.Host.Draining(), cancel)()
-	pause := base.NewBackoff(cm.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	release := func() {}
-	for tries := 1; ; tries++ {
-		changed := cm.core.Leaders.Next()
-		results, err := cm.tryCommit(trying, batches, seen, offsets)
+	release, tries := func() {}, 0
+	var err error
+	for attempt := range cm.core.Attempts(trying) {
+		tries++
+		var results []coordinator.PartitionResult
+		results, err = cm.tryCommit(trying, batches, seen, offsets)
 		release()
 		release = func() {}
 		if errors.Is(err, store.ErrRowChanged) && !seen.CallerRetries && !seen.HasReads() {
 			// A row is locked. Nothing was read, so the same batches stay valid.
 			var ended error
 			if release, ended = cm.awaitWriteTurn(trying, batches, tries); ended == nil {
+				attempt.SkipBackoff()
 				continue
 			}
 			return nil, fmt.Errorf("%d attempts found a row locked by another transaction: %w", tries, cmp.Or(ctx.Err(), err))
@@ -122,14 +124,12 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 		if failed := cm.core.Store.Failure(); failed != nil { // a failed node leads nothing and can reach no peer
 			return nil, failed
 		}
-		if pause.Wait(trying, changed) == nil {
-			continue
-		}
-		if cm.core.Host.Draining().Err() != nil {
-			return nil, engine.ErrClosed
-		}
-		return nil, errors.Join(context.Cause(ctx), err)
 	}
+
+	if cm.core.Host.Draining().Err() != nil {
+		return nil, engine.ErrClosed
+	}
+	return nil, errors.Join(context.Cause(ctx), err)
 }
 
 // tryCommit is one attempt of Commit, in one transaction.
@@ -337,9 +337,7 @@ func (cm *Committer) storeBatch(ctx context.Context, id string, p txn.Producer, 
 	}
 	a.NewEpoch = true
 	to := core.PartitionOf(a.To)
-	pause := base.NewBackoff(cm.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for {
-		changed := cm.core.Leaders.Next()
+	for attempt := range cm.core.Attempts(ctx) {
 		at := to.Leader()
 		if at.Node == cm.core.Self {
 			if stored := to.Here(); stored != nil {
@@ -356,15 +354,13 @@ func (cm *Committer) storeBatch(ctx context.Context, id string, p txn.Producer, 
 			return engine.WithTopic(to.Topic.Name, engine.ErrTopicDeleted)
 		case errors.Is(a.Err, store.ErrTransactionEnded): // the local replica was behind when Ended was read
 			if err := cm.core.Barrier(ctx, at.Shard); err == nil {
-				continue
+				attempt.SkipBackoff()
 			}
 		case !engine.IsRetriable(a.Err):
 			return a.Err
 		}
-		if ended := pause.Wait(ctx, changed); ended != nil {
-			return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: "did not confirm its batch in time, so the transaction did not commit", Err: cmp.Or(a.Err, ended)}
-		}
 	}
+	return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: "did not confirm its batch in time, so the transaction did not commit", Err: cmp.Or(a.Err, context.Cause(ctx))}
 }
 
 // awaitUpdate waits up to settleTimeout until a committed update is visible in the local replicas.

@@ -102,10 +102,9 @@ func (cm *Committer) put(one *updater) {
 
 // coordinate calls an updater's coordinator, retrying until one responds or ctx ends.
 func (cm *Committer) coordinate(ctx context.Context, u *updater, here func(context.Context, *txn.Coordinator) error, there func(context.Context, base.NodeID) error) error {
-	pause := base.NewBackoff(cm.core.Clock, base.LeaderBackoffMin, base.LeaderBackoffMax)
-	for {
-		changed := cm.core.Leaders.Next()
-		err := cm.transactions.AskCoordinator(ctx, u.id, func(ctx context.Context) error {
+	var err error
+	for range cm.core.Attempts(ctx) {
+		err = cm.transactions.AskCoordinator(ctx, u.id, func(ctx context.Context) error {
 			coord, err := cm.core.Host.Transactions(ctx, true)
 			if err != nil {
 				return err
@@ -115,10 +114,8 @@ func (cm *Committer) coordinate(ctx context.Context, u *updater, here func(conte
 		if !errors.Is(err, txn.ErrNotCoordinator) && !errors.Is(err, txn.ErrNotAvailable) && !errors.Is(err, txn.ErrConcurrent) {
 			return err
 		}
-		if ended := pause.Wait(ctx, changed); ended != nil {
-			return errors.Join(ended, err)
-		}
 	}
+	return errors.Join(context.Cause(ctx), err)
 }
 
 // begin starts an updater's transaction on partitions and returns its producer.
