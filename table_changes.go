@@ -67,9 +67,10 @@ func (k ChangeKind) String() string {
 // whose initial rows omitted them lacks them until it is rebuilt from the zero position.
 //
 // All loops over a table share one reader, and a write wakes only those whose range has its key. A slow
-// loop delays no other: once the Log's buffer is full, it rereads its changes from the log. On a node that is
-// cut off from a partition's leader, the loop keeps waiting; the Log warns of that within 30 s, and counts
-// it in [TableMetrics].StaleTables.
+// loop delays no other. The loops of a Log share 32 MiB for initial rows and 32 MiB for changes; when that is
+// full, a slow loop loses its buffer and reads the same records again. On a node that is cut off from a
+// partition's leader, the loop keeps waiting; the Log warns of that within 30 s, and counts it in
+// [TableMetrics].StaleTables.
 //
 // Two errors mean that the state must be discarded and rebuilt from the zero position:
 //

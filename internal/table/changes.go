@@ -132,7 +132,7 @@ func (f *changeFeed) scan(ctx context.Context, from Position) error {
 	} else if from.scanning {
 		rest.From = []byte(from.lastKey + "\x00")
 	}
-	for r, err := range f.t.Scan(ctx, rest) {
+	for r, err := range f.t.scan(ctx, rest, &f.t.set.readAhead) {
 		if err != nil {
 			return err
 		}

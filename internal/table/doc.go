@@ -6,4 +6,7 @@
 //
 // Reads return only durable rows, and never an expired one. The caller owns the bytes of every record. A read runs
 // on its caller's goroutine; package watch has the goroutines that serve Changes.
+//
+// The iterations of Changes share one memory budget for their initial rows (read_ahead.go), and the budget of package
+// watch for later changes.
 package table

@@ -14,8 +14,13 @@ import (
 
 // Scan iterates over a snapshot of the rows in a key range, whose bounds it retains. An error ends the iteration.
 func (t *Table) Scan(ctx context.Context, keys store.KeyRange) iter.Seq2[produce.Record, error] {
+	return t.scan(ctx, keys, nil)
+}
+
+// scan is Scan. If budget is not nil, it limits the rows that are read ahead.
+func (t *Table) scan(ctx context.Context, keys store.KeyRange, budget *readAhead) iter.Seq2[produce.Record, error] {
 	return func(yield func(produce.Record, error) bool) {
-		s, err := t.newScan(ctx, keys)
+		s, err := t.newScan(ctx, keys, budget)
 		if err != nil {
 			yield(produce.Record{}, err)
 			return
@@ -28,11 +33,17 @@ func (t *Table) Scan(ctx context.Context, keys store.KeyRange) iter.Seq2[produce
 type scan struct {
 	t      *Table
 	view   engine.Rows
-	rows   *txbuf.Rows
+	rows   rowIterator
 	expiry ExpiryCheck
 }
 
-func (t *Table) newScan(ctx context.Context, keys store.KeyRange) (*scan, error) {
+// rowIterator is a *txbuf.Rows or a *pagedRows.
+type rowIterator interface {
+	Next() (txbuf.Row, bool, error)
+	Close()
+}
+
+func (t *Table) newScan(ctx context.Context, keys store.KeyRange, budget *readAhead) (*scan, error) {
 	gate := t.set.opts.Calls
 	if err := gate.Begin(ctx); err != nil {
 		return nil, err
@@ -52,7 +63,13 @@ func (t *Table) newScan(ctx context.Context, keys store.KeyRange) (*scan, error)
 			return nil, t.MapError(errors.Join(err, view.Close()))
 		}
 	}
-	return &scan{t: t, view: view, rows: txbuf.NewRows(view, parts, keys), expiry: check}, nil
+	s := &scan{t: t, view: view, expiry: check}
+	if budget != nil {
+		s.rows = &pagedRows{budget: budget, view: view, parts: parts, keys: keys}
+	} else {
+		s.rows = txbuf.NewRows(view, parts, keys)
+	}
+	return s, nil
 }
 
 // each yields the rows and closes the scan.

@@ -42,8 +42,9 @@ type Options struct {
 
 // Set holds the tables of a Log. It is safe for concurrent use, and needs no closing.
 type Set struct {
-	opts    Options
-	watches *watch.Hub
+	opts      Options
+	watches   *watch.Hub
+	readAhead readAhead
 }
 
 // NewSet returns the Set of a Log.

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -22,6 +23,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	tables "github.com/leatlog/leat/internal/table"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
@@ -520,4 +523,48 @@ func TestIsolatedNodeReportsChangesAndProcess(t *testing.T) {
 		require.Contains(t, logged.String(), `"resolved: watched table is stale" node=1 topic=followed`)
 		require.EqualValues(t, 2, changes.Load())
 	})
+}
+
+// Loops that stall in their initial rows share one budget, and miss no row when they continue.
+func TestStalledChangesShareOneBudget(t *testing.T) {
+	const loops, count, stallAt = 40, 128, 50
+	l := fixture.Open(t, leat.Config{})
+	table := mustTable(t, l, "t", 16)
+	for i := range count {
+		put(t, l, table, fmt.Sprintf("%03d=%s", i, strings.Repeat("v", 32<<10)))
+	}
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	before := heap()
+	var stalled []func(from, to int)
+	for i := range loops {
+		keys := leat.KeyRange{Reverse: i%2 == 1}
+		next, stop := iter.Pull2(table.Changes(t.Context(), keys, leat.TablePosition{}))
+		defer stop()
+		expect := func(from, to int) {
+			for n := from; n < to; n++ {
+				c, err, _ := next()
+				require.NoError(t, err)
+				switch {
+				case n == count:
+					require.Equal(t, leat.ChangeReady, c.Kind)
+				case keys.Reverse:
+					require.Equal(t, fmt.Sprintf("%03d", count-1-n), string(c.Record.Key))
+				default:
+					require.Equal(t, fmt.Sprintf("%03d", n), string(c.Record.Key))
+				}
+				clear(c.Record.Key) // the caller owns it
+			}
+		}
+		expect(0, stallAt)
+		stalled = append(stalled, expect)
+	}
+	require.Less(t, heap()-before, tables.ReadAheadBytes*5/4)
+	for _, expect := range stalled {
+		expect(stallAt, count+1)
+	}
 }
