@@ -6,18 +6,21 @@ import (
 )
 
 // Range is [Table.Scan] of the keys in [from, to), in ascending order. A nil bound is unbounded.
+//
+// Deprecated: Use [Table.Scan] with a [KeyRange].
 func (t *Table) Range(ctx context.Context, from, to []byte) iter.Seq2[Record, error] {
 	return t.Scan(ctx, KeyRange{From: from, To: to})
 }
 
-// Watch yields the rows in [from, to) as Range does, and then each change to a key in that range,
+// Watch yields the rows in [from, to) as Scan does, and then each change to a key in that range,
 // blocking until the next change. A record with a nil value is a delete. The caller owns all
 // records.
 //
 // Watch yields the records of [Table.Changes] from the zero position, in the same order and with the
-// same errors, such as [ErrWatchBehind]. Use Changes to learn when the initial rows are complete, or to
-// resume later. An error, including the context's, is yielded with an empty Record and ends the
-// iteration.
+// same errors, such as [ErrWatchBehind]. An error, including the context's, is yielded with an empty
+// Record and ends the iteration.
+//
+// Deprecated: Use [Table.Changes], which also reports when the initial rows are complete, and can resume.
 func (t *Table) Watch(ctx context.Context, from, to []byte) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for c, err := range t.Changes(ctx, KeyRange{From: from, To: to}, TablePosition{}) {
@@ -29,6 +32,8 @@ func (t *Table) Watch(ctx context.Context, from, to []byte) iter.Seq2[Record, er
 }
 
 // Range is [Tx.Scan] of the keys in [from, to), in ascending order. A nil bound is unbounded.
+//
+// Deprecated: Use [Tx.Scan] with a [KeyRange].
 func (tx *Tx) Range(t *Table, from, to []byte) iter.Seq2[Record, error] {
 	return tx.Scan(t, KeyRange{From: from, To: to})
 }

@@ -34,16 +34,18 @@ func ExampleTx_PutWithTTL() {
 		log.Fatal(err)
 	}
 
-	for r, err := range sessions.Watch(ctx, nil, nil) {
+	for c, err := range sessions.Changes(ctx, leat.KeyRange{}, leat.TablePosition{}) {
 		if err != nil {
 			log.Fatal(err)
 		}
-		if r.Value == nil {
-			fmt.Printf("%s has expired\n", r.Key)
+		if c.Kind == leat.ChangeDelete {
+			fmt.Printf("%s has expired\n", c.Record.Key)
 			break
 		}
-		fmt.Printf("%s has a %s\n", r.Key, r.Value)
-		clock.Advance(time.Hour)
+		if c.Kind == leat.ChangePut {
+			fmt.Printf("%s has a %s\n", c.Record.Key, c.Record.Value)
+			clock.Advance(time.Hour)
+		}
 	}
 	// Output:
 	// guest has a cart

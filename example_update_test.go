@@ -92,7 +92,7 @@ func ExampleLog_Table() {
 	fmt.Println(sell("lamps", 8))
 	fmt.Println(sell("lamps", 3))
 	fmt.Println(sell("chairs", 1))
-	for r, err := range stock.Range(ctx, nil, nil) {
+	for r, err := range stock.Scan(ctx, leat.KeyRange{}) {
 		must(err)
 		fmt.Println(string(r.Key), r.Value[0])
 	}

@@ -17,11 +17,11 @@ import (
 //
 // A row lives in the partition that [KeyPartitioner], Kafka's default murmur2 partitioner, chooses
 // for its key. A record for another partition is rejected with an [*InvalidRecordError]. Misplaced
-// rows stored by an earlier version are visible only to Scan and Watch, and [Tx.Delete] deletes
+// rows stored by an earlier version are visible only to Scan and Changes, and [Tx.Delete] deletes
 // them.
 //
-// Rows expire if the topic has [TopicConfig].RowTTL set. Lookups, scans and the initial rows of Watch
-// and Changes never include an expired row; see [Table.Changes] for later changes.
+// Rows expire if the topic has [TopicConfig].RowTTL set. Lookups, scans and the initial rows of
+// Changes never include an expired row; see [Table.Changes] for later changes.
 type Table struct {
 	topic *Topic
 	rows  *table.Table

@@ -98,7 +98,7 @@ func (t *Table) Changes(ctx context.Context, keys KeyRange, from TablePosition) 
 	}
 }
 
-// ErrWatchBehind ends a [Table.Watch] or [Table.Changes] that may have missed a delete, because
+// ErrWatchBehind ends a loop over [Table.Changes] that may have missed a delete, because
 // compaction or Partition.DeleteRecords removed the tombstone before the loop reached it. Discard the
 // state built from the loop, and start again with the initial rows.
 var ErrWatchBehind = table.ErrBehind

@@ -201,7 +201,7 @@ func TestTableKeepsPolicyWithOtherDefaults(t *testing.T) {
 				require.NoError(t, err)
 				_, err = table.Topic().ApplyRetention(ctx)
 				require.NoError(t, err)
-				require.Equal(t, []string{"a=1"}, rows(t, table.Range(ctx, nil, nil)))
+				require.Equal(t, []string{"a=1"}, rows(t, table.Scan(ctx, KeyRange{})))
 				// A cluster's metadata reaches the Log in this form.
 				require.Equal(t, topicconfig.Compact, l.catalog.ConfigOf("t", engine.Settings{Properties: map[string]string{topicconfig.TableProperty: "true"}}).CleanupPolicy)
 				require.NoError(t, l.Close())

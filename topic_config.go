@@ -133,7 +133,7 @@ type TopicConfig struct {
 	// stay serializable even if clocks differ.
 	//
 	// A change applies to existing rows: a shorter TTL can expire them at once, and a longer one restores
-	// expired rows that are not deleted yet. [Table.Watch] and [Table.Changes] do not report restored
+	// expired rows that are not deleted yet. [Table.Changes] does not report restored
 	// rows. In a cluster, all nodes must support the setting.
 	RowTTL time.Duration `json:"row_ttl_ns,omitempty"`
 

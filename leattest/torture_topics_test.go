@@ -150,7 +150,7 @@ func (r *torture) compareRows(ctx context.Context, of string, l *leat.Log, want 
 		return
 	}
 	rows := make(map[string]string)
-	for row, err := range table.Range(ctx, nil, nil) {
+	for row, err := range table.Scan(ctx, leat.KeyRange{}) {
 		if err != nil {
 			r.t.Errorf("table %s of %s: %v", stateTopic, of, err)
 			return

@@ -212,7 +212,7 @@ func TestScansAreSerializable(t *testing.T) {
 			return nil
 		})
 		numbers := make(map[[2]byte]string)
-		for r, err := range x.tables[left].Range(x.Context(), nil, nil) {
+		for r, err := range x.tables[left].Scan(x.Context(), leat.KeyRange{}) {
 			require.NoError(x, err)
 			number := [2]byte{r.Key[0], r.Value[0]}
 			require.Empty(x, numbers[number], "repeated by %s", r.Key)

@@ -184,7 +184,7 @@ func TestSlowUpdateIsNotOvertakenByOtherNodes(t *testing.T) {
 					_, err := addTo(tx, c.tables[x.slow], "n", 1)
 					return err
 				}
-				for _, err := range tx.Range(c.tables[x.slow], nil, nil) {
+				for _, err := range tx.Scan(c.tables[x.slow], leat.KeyRange{}) {
 					if err != nil {
 						return err
 					}

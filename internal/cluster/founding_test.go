@@ -54,7 +54,7 @@ func contentsOf(ctx context.Context, t testing.TB, l *leat.Log) (h logContents) 
 		if info.Config.Table {
 			table, err := l.Table(ctx, info.Name)
 			require.NoError(t, err)
-			for r, err := range table.Range(ctx, nil, nil) {
+			for r, err := range table.Scan(ctx, leat.KeyRange{}) {
 				require.NoError(t, err)
 				h.rows[info.Name] = append(h.rows[info.Name], seenRecord{r.Partition, r.Offset, string(r.Key), string(r.Value)})
 			}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
@@ -36,11 +37,11 @@ func TestReadsOnStaleReplica(t *testing.T) {
 				_, ok, err := table.Get(ctx, r.Key)
 				return ok, err
 			},
-			"Range": func(ctx context.Context, _ *leat.Log, table *leat.Table, r leat.Record) (bool, error) {
-				return firstRecord(table.Range(ctx, r.Key, nil))
+			"Scan": func(ctx context.Context, _ *leat.Log, table *leat.Table, r leat.Record) (bool, error) {
+				return firstRecord(table.Scan(ctx, leat.KeyRange{From: r.Key}))
 			},
-			"Watch": func(ctx context.Context, _ *leat.Log, table *leat.Table, r leat.Record) (bool, error) {
-				return firstRecord(table.Watch(ctx, r.Key, nil))
+			"Changes": func(ctx context.Context, _ *leat.Log, table *leat.Table, r leat.Record) (bool, error) {
+				return firstRecord(fixture.ChangedRows(ctx, table, leat.KeyRange{From: r.Key}))
 			},
 			"Tx.Get": func(ctx context.Context, l *leat.Log, table *leat.Table, r leat.Record) (ok bool, err error) {
 				err = l.Update(ctx, func(tx *leat.Tx) (err error) {
@@ -49,9 +50,9 @@ func TestReadsOnStaleReplica(t *testing.T) {
 				})
 				return ok, err
 			},
-			"Tx.Range": func(ctx context.Context, l *leat.Log, table *leat.Table, r leat.Record) (ok bool, err error) {
+			"Tx.Scan": func(ctx context.Context, l *leat.Log, table *leat.Table, r leat.Record) (ok bool, err error) {
 				err = l.Update(ctx, func(tx *leat.Tx) (err error) {
-					ok, err = firstRecord(tx.Range(table, r.Key, nil))
+					ok, err = firstRecord(tx.Scan(table, leat.KeyRange{From: r.Key}))
 					return err
 				})
 				return ok, err
@@ -214,7 +215,7 @@ func TestProcessWritesLockedRow(t *testing.T) {
 			require.NoError(t, ctx.Err())
 		}
 		require.NoError(t, cl.EndTransaction(ctx, kgo.TryCommit))
-		for r, err := range table.Watch(ctx, nil, nil) {
+		for r, err := range fixture.ChangedRows(ctx, table, leat.KeyRange{}) {
 			require.NoError(t, err)
 			if string(r.Value) == "process" {
 				break
@@ -225,7 +226,7 @@ func TestProcessWritesLockedRow(t *testing.T) {
 	})
 }
 
-// A Watch continues on every node, also without a replica, if compaction has removed no tombstone.
+// A Changes loop continues on every node, also without a replica, if compaction has removed no tombstone.
 func TestWatchSkipsCompactedValuesOverNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -243,7 +244,7 @@ func TestWatchSkipsCompactedValuesOverNodes(t *testing.T) {
 		for id := 1; id <= c.Len(); id++ {
 			table, err := c.Node(id).Table(ctx, "t")
 			require.NoError(t, err)
-			next, stop := iter.Pull2(table.Watch(ctx, nil, nil))
+			next, stop := iter.Pull2(fixture.ChangedRows(ctx, table, leat.KeyRange{}))
 			defer stop()
 			_, err, _ = next()
 			require.NoError(t, err)
@@ -266,7 +267,7 @@ func TestWatchSkipsCompactedValuesOverNodes(t *testing.T) {
 	})
 }
 
-// A Watch that compaction has overtaken fails on the leader, on a follower and without a replica.
+// A Changes loop that compaction has overtaken fails on the leader, on a follower and without a replica.
 func TestWatchBehindCompactionOverNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -285,7 +286,7 @@ func TestWatchBehindCompactionOverNodes(t *testing.T) {
 		for id := 1; id <= c.Len(); id++ {
 			table, err := c.Node(id).Table(ctx, "t")
 			require.NoError(t, err)
-			next, stop := iter.Pull2(table.Watch(ctx, nil, nil))
+			next, stop := iter.Pull2(fixture.ChangedRows(ctx, table, leat.KeyRange{}))
 			defer stop()
 			_, err, _ = next()
 			require.NoError(t, err)

@@ -69,9 +69,9 @@ func TestRowExpiryModelOverNodes(t *testing.T) {
 					return tx.PutWithTTL(table, []byte(key), nil, ttl)
 				}))
 			case op == 4:
-				require.NoError(t, check(time.Now(), table.Range(ctx, nil, nil)))
+				require.NoError(t, check(time.Now(), table.Scan(ctx, leat.KeyRange{})))
 			case op == 5:
-				require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error { return check(time.Now(), tx.Range(table, nil, nil)) }))
+				require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error { return check(time.Now(), tx.Scan(table, leat.KeyRange{})) }))
 			default:
 				time.Sleep(time.Duration(rng.IntN(900)) * time.Millisecond)
 				wasLive := deadlines[key].After(time.Now())

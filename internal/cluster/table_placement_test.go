@@ -45,7 +45,7 @@ func TestMisplacedRowsOverNodes(t *testing.T) {
 			table, err := l.Table(ctx, "t")
 			require.NoError(t, err)
 			require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error { return tx.Delete(table, key) }))
-			found, err := firstRecord(table.Range(ctx, nil, nil))
+			found, err := firstRecord(table.Scan(ctx, leat.KeyRange{}))
 			require.NoError(t, err)
 			require.False(t, found, "node %d", id)
 

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -52,7 +53,7 @@ func TestTableOverNodes(t *testing.T) {
 			}))
 			require.NoError(t, c.Node(id).Update(t.Context(), func(tx *leat.Tx) error {
 				n := 0
-				for r, err := range tx.Range(table, nil, nil) {
+				for r, err := range tx.Scan(table, leat.KeyRange{}) {
 					if err != nil {
 						return err
 					}
@@ -75,7 +76,7 @@ func TestTableOverNodes(t *testing.T) {
 				require.Equal(t, want[key] != "", ok)
 			}
 			n := 0
-			for r, err := range table.Range(t.Context(), []byte("10"), []byte("20")) {
+			for r, err := range table.Scan(t.Context(), leat.KeyRange{From: []byte("10"), To: []byte("20")}) {
 				require.NoError(t, err)
 				require.Equal(t, want[string(r.Key)], string(r.Value))
 				n++
@@ -175,7 +176,7 @@ func TestTransfersOverNodes(t *testing.T) {
 		sum := 0
 		require.NoError(t, c.Node(left).Update(ctx, func(tx *leat.Tx) error {
 			sum = 0
-			for r, err := range tx.Range(tables[left], nil, nil) {
+			for r, err := range tx.Scan(tables[left], leat.KeyRange{}) {
 				if err != nil {
 					return err
 				}
@@ -201,7 +202,7 @@ func TestTransfersOverNodes(t *testing.T) {
 }
 
 // Members on all nodes count records by key, in shared rows. Each record is counted once, and a
-// Watch on another node sees the counts.
+// Changes on another node sees the counts.
 func TestCountsOverNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -240,7 +241,7 @@ func TestCountsOverNodes(t *testing.T) {
 		defer all.Wait()
 		defer stop()
 		counts, sum := make(map[string]int), 0
-		for r, err := range tables[2].Watch(ctx, nil, nil) {
+		for r, err := range fixture.ChangedRows(ctx, tables[2], leat.KeyRange{}) {
 			require.NoError(t, err, "%v", counts)
 			n, err := strconv.Atoi(string(r.Value))
 			require.NoError(t, err)

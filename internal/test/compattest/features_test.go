@@ -115,7 +115,7 @@ func summaryOf(ctx context.Context, t *testing.T, l *leat.Log) map[string]string
 	accounts, err := l.Table(ctx, "accounts")
 	require.NoError(t, err)
 	var rows []string
-	for r, err := range accounts.Range(ctx, nil, nil) {
+	for r, err := range accounts.Scan(ctx, leat.KeyRange{}) {
 		require.NoError(t, err)
 		rows = append(rows, fmt.Sprintf("%q %q", r.Key, r.Value))
 	}

@@ -224,8 +224,10 @@ func (b *shutdownBank) calls(l *leat.Log, point func()) map[string]func(context.
 			}
 			return err
 		},
-		"Watch":        func(ctx context.Context) error { return drainRecords(accounts.Watch(ctx, nil, nil)) },
-		"Range":        func(ctx context.Context) error { return drainRecords(accounts.Range(ctx, nil, nil)) },
+		"Changes": func(ctx context.Context) error {
+			return drainRecords(fixture.ChangedRows(ctx, accounts, leat.KeyRange{}))
+		},
+		"Scan":         func(ctx context.Context) error { return drainRecords(accounts.Scan(ctx, leat.KeyRange{})) },
 		"Get":          func(ctx context.Context) error { _, _, err := accounts.Get(ctx, []byte("0")); return err },
 		"Poll":         func(ctx context.Context) error { return fixture.OnlyError(idle.Poll(ctx, 1)) },
 		"RecordsToEnd": func(ctx context.Context) error { return drainRecords(reader.RecordsToEnd(ctx)) },
@@ -450,7 +452,7 @@ func (b *shutdownBank) verify(l *leat.Log) {
 	require.NoError(t, err)
 	require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error { // Update never accepts stale rows
 		clear(got)
-		for r, err := range tx.Range(accounts, nil, nil) {
+		for r, err := range tx.Scan(accounts, leat.KeyRange{}) {
 			if err != nil {
 				return err
 			}

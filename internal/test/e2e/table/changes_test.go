@@ -501,7 +501,7 @@ func TestIsolatedNodeReportsChangesAndProcess(t *testing.T) {
 		x.cluster.Isolate(1)
 		close(isolated)
 		running.Go(func() {
-			for range starting.Watch(ctx, nil, nil) {
+			for range fixture.ChangedRows(ctx, starting, leat.KeyRange{}) {
 			}
 		})
 		time.Sleep(25 * time.Second)

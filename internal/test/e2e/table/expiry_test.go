@@ -86,13 +86,13 @@ func TestExpiredRowsAreInvisibleBeforeDeletion(t *testing.T) {
 			return tx.PutWithTTL(table, []byte("c"), []byte("3"), 2*time.Second)
 		}))
 		clock.ms.Store(999)
-		require.Equal(t, []string{"a=1", "b=2", "c=3"}, rows(t, table.Range(ctx, nil, nil)))
+		require.Equal(t, []string{"a=1", "b=2", "c=3"}, rows(t, table.Scan(ctx, leat.KeyRange{})))
 		clock.ms.Store(1000)
-		require.Equal(t, []string{"b=2", "c=3"}, rows(t, table.Range(ctx, nil, nil)))
+		require.Equal(t, []string{"b=2", "c=3"}, rows(t, table.Scan(ctx, leat.KeyRange{})))
 		_, ok, err := table.Get(ctx, []byte("a"))
 		require.NoError(t, err)
 		require.False(t, ok)
-		for r, err := range table.Watch(ctx, nil, nil) {
+		for r, err := range fixture.ChangedRows(ctx, table, leat.KeyRange{}) {
 			require.NoError(t, err)
 			require.Equal(t, "b=2", putNotation(r))
 			break
@@ -101,13 +101,13 @@ func TestExpiredRowsAreInvisibleBeforeDeletion(t *testing.T) {
 			_, ok, err := tx.Get(table, []byte("a"))
 			require.False(t, ok)
 			clock.ms.Store(2000)
-			require.Equal(t, []string{"b=2", "c=3"}, rows(t, tx.Range(table, nil, nil)), "a transaction has one time")
+			require.Equal(t, []string{"b=2", "c=3"}, rows(t, tx.Scan(table, leat.KeyRange{})), "a transaction has one time")
 			return err
 		}))
 		require.Len(t, recordedChanges(t, l), 3)
 
 		require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error {
-			for r, err := range tx.Range(table, nil, nil) {
+			for r, err := range tx.Scan(table, leat.KeyRange{}) {
 				require.NoError(t, err)
 				require.Equal(t, "b=2", putNotation(r))
 				require.NoError(t, tx.Put(table, []byte("c"), []byte("4"))) // ahead of the scan, which must not delete it
@@ -210,7 +210,7 @@ func TestExpiryKeepsTransactionsSerializable(t *testing.T) {
 					<-read
 					released <- l.Update(ctx, func(tx *leat.Tx) error {
 						attempts++
-						if len(rows(t, tx.Range(table, nil, nil))) > 0 || len(rows(t, tx.Range(orders, nil, nil))) > 0 {
+						if len(rows(t, tx.Scan(table, leat.KeyRange{}))) > 0 || len(rows(t, tx.Scan(orders, leat.KeyRange{}))) > 0 {
 							return nil
 						}
 						return tx.Put(orders, []byte("released"), nil)
@@ -225,7 +225,7 @@ func TestExpiryKeepsTransactionsSerializable(t *testing.T) {
 					require.NoError(t, <-released)
 					return tx.Put(orders, []byte("paid"), nil)
 				}))
-				require.Equal(t, []string{"released="}, rows(t, orders.Range(ctx, nil, nil)))
+				require.Equal(t, []string{"released="}, rows(t, orders.Scan(ctx, leat.KeyRange{})))
 				require.Len(t, recordedChanges(t, l), 2*len(changes))
 				require.LessOrEqual(t, attempts, 2)
 			})
@@ -321,7 +321,7 @@ func TestExpiryModel(t *testing.T) {
 					require.Contains(t, live(time.Now().Add(-sweepInterval)), row, "deleted late")
 				}
 			}
-			require.ElementsMatch(t, live(time.Now()), rows(t, table.Range(ctx, nil, nil)))
+			require.ElementsMatch(t, live(time.Now()), rows(t, table.Scan(ctx, leat.KeyRange{})))
 		}
 	})
 }
@@ -363,7 +363,7 @@ func TestRowTTLAltered(t *testing.T) {
 		}{{0, []string{"malformed=", "own="}, 0}, {leat.Forever, []string{"malformed="}, 1}, {0, []string{"malformed="}, 1}, {time.Second, []string{}, 2}} {
 			require.NoError(t, l.AlterTopic(ctx, "t", func(cfg *leat.TopicConfig) { cfg.RowTTL = c.ttl }))
 			time.Sleep(time.Minute)
-			require.Equal(t, c.rows, rows(t, table.Range(ctx, nil, nil)))
+			require.Equal(t, c.rows, rows(t, table.Scan(ctx, leat.KeyRange{})))
 			require.Len(t, recordedChanges(t, l), 2+c.tombstones)
 			require.EqualValues(t, c.tombstones, l.Metrics().Tables.ExpiredRows)
 		}
@@ -428,5 +428,5 @@ func TestExpiryOverKafka(t *testing.T) {
 		}
 	}
 	require.NoError(t, open.EndTransaction(ctx, kgo.TryCommit))
-	require.Equal(t, []string{"a=100"}, rows(t, table.Range(ctx, nil, nil)))
+	require.Equal(t, []string{"a=100"}, rows(t, table.Scan(ctx, leat.KeyRange{})))
 }

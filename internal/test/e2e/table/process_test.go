@@ -48,7 +48,7 @@ func TestProcessTables(t *testing.T) {
 	wg.Go(func() {
 		defer cancel()
 		counts := make(map[string]string)
-		for r, err := range table.Watch(ctx, nil, nil) {
+		for r, err := range fixture.ChangedRows(ctx, table, leat.KeyRange{}) {
 			if err != nil {
 				t.Error(err)
 			}
@@ -60,7 +60,7 @@ func TestProcessTables(t *testing.T) {
 	})
 	require.ErrorIs(t, l.Process(ctx, "g", []string{"words"}, func(tx *leat.Tx, r leat.Record) error { return count(tx, table, r.Value) }), context.Canceled)
 	wg.Wait()
-	require.Equal(t, []string{"0=40", "1=20", "2=20"}, rows(t, table.Range(t.Context(), nil, nil)))
+	require.Equal(t, []string{"0=40", "1=20", "2=20"}, rows(t, table.Scan(t.Context(), leat.KeyRange{})))
 }
 
 // count increments the number stored in a row.
@@ -134,7 +134,7 @@ func TestProcessBatchesCommits(t *testing.T) {
 					require.ErrorIs(t, err, failure)
 					failures++
 				}
-				require.Equal(t, []string{"n=" + strconv.Itoa(c.want)}, rows(t, table.Range(t.Context(), nil, nil)))
+				require.Equal(t, []string{"n=" + strconv.Itoa(c.want)}, rows(t, table.Scan(t.Context(), leat.KeyRange{})))
 				if c.max > 0 {
 					require.Len(t, stored(t, l, "out"), records)
 				}
@@ -163,7 +163,7 @@ func TestProcessTablesSurvivePowerLoss(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(11, 7))
 	crashes, thrown := 0, 0
 	sum := func() (n int) {
-		for r, err := range table.Range(t.Context(), nil, nil) {
+		for r, err := range table.Scan(t.Context(), leat.KeyRange{}) {
 			require.NoError(t, err)
 			v, err := strconv.Atoi(string(r.Value))
 			require.NoError(t, err)
@@ -252,7 +252,7 @@ func TestProcessRounds(t *testing.T) {
 						changes++
 					}
 					if c.ranges {
-						for _, err := range tx.Range(table, []byte("n"), nil) {
+						for _, err := range tx.Scan(table, leat.KeyRange{From: []byte("n")}) {
 							if err != nil {
 								return err
 							}
@@ -274,7 +274,7 @@ func TestProcessRounds(t *testing.T) {
 				if changes == 0 && !c.ranges {
 					require.Equal(t, records, calls)
 				}
-				require.Equal(t, []string{"n=" + strconv.Itoa(records+changes)}, rows(t, table.Range(t.Context(), nil, nil)))
+				require.Equal(t, []string{"n=" + strconv.Itoa(records+changes)}, rows(t, table.Scan(t.Context(), leat.KeyRange{})))
 				out := stored(t, l, "out")
 				require.Len(t, out, records)
 				require.Len(t, slices.Compact(out), records, "none saw the same number as another")

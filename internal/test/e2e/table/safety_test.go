@@ -55,7 +55,7 @@ func TestUpdateWaitsForOpenTransaction(t *testing.T) {
 		}, []string{"a="}, []string{"a="}},
 		"range": {func(tx *leat.Tx, table *leat.Table) error {
 			var v []byte
-			for r := range tx.Range(table, nil, nil) {
+			for r := range tx.Scan(table, leat.KeyRange{}) {
 				v = r.Value
 			}
 			return tx.Put(table, b, v)
@@ -114,7 +114,7 @@ func TestUpdateWaitsForOpenTransaction(t *testing.T) {
 					if commit {
 						want = c.committed
 					}
-					require.Equal(t, want, rows(t, table.Range(ctx, nil, nil)))
+					require.Equal(t, want, rows(t, table.Scan(ctx, leat.KeyRange{})))
 					if process {
 						cancel()
 						require.ErrorIs(t, <-done, context.Canceled)
@@ -165,7 +165,7 @@ func TestUpdateNamesDeletedTable(t *testing.T) {
 		table := mustTable(t, l, "prices", 2)
 		fn := func(tx *leat.Tx) error {
 			if c.ranged {
-				rows(t, tx.Range(table, nil, nil))
+				rows(t, tx.Scan(table, leat.KeyRange{}))
 			} else if _, _, err := tx.Get(table, []byte("a")); err != nil {
 				return err
 			}
@@ -233,7 +233,7 @@ func TestTableRejectsMisplacedKeys(t *testing.T) {
 				}
 			}
 		}
-		require.Equal(t, []string{"=1", "alice=1"}, rows(t, table.Range(t.Context(), nil, nil)))
+		require.Equal(t, []string{"=1", "alice=1"}, rows(t, table.Scan(t.Context(), leat.KeyRange{})))
 	}
 }
 
@@ -275,7 +275,7 @@ func TestTableDeletesMisplacedRows(t *testing.T) {
 			put(t, l, table, fmt.Sprint("absent", n))
 		}
 		put(t, l, table, key)
-		require.Empty(t, rows(t, table.Range(ctx, []byte(key), nil)), "after %d deletes", earlierDeletes)
+		require.Empty(t, rows(t, table.Scan(ctx, leat.KeyRange{From: []byte(key)})), "after %d deletes", earlierDeletes)
 	}
 	for name, write := range placementWriters(t, l) {
 		table := legacy(name)
@@ -284,7 +284,7 @@ func TestTableDeletesMisplacedRows(t *testing.T) {
 			require.NoError(t, write(leat.Record{Topic: name, Partition: n, Key: []byte(key)}))
 		}
 		require.Eventually(t, func() bool { // a transaction's marker follows its response
-			return slices.Equal([]string{key + "=new"}, rows(t, table.Range(ctx, []byte(key), nil)))
+			return slices.Equal([]string{key + "=new"}, rows(t, table.Scan(ctx, leat.KeyRange{From: []byte(key)})))
 		}, time.Minute, time.Millisecond, name)
 	}
 }
@@ -344,7 +344,7 @@ func TestWatchBehindDeleteRecords(t *testing.T) {
 	ctx := kafkatest.Context(t)
 	table := mustTable(t, l, "t", 1)
 	put(t, l, table, "a=1")
-	next, stop := iter.Pull2(table.Watch(ctx, nil, nil))
+	next, stop := iter.Pull2(fixture.ChangedRows(ctx, table, leat.KeyRange{}))
 	defer stop()
 	_, err, _ := next()
 	require.NoError(t, err)
@@ -376,7 +376,7 @@ func TestWatchBehindCompaction(t *testing.T) {
 		ctx := kafkatest.Context(t)
 		table := mustTable(t, l, "t", 1)
 		put(t, l, table, "a=1", "gone") // a tombstone before the Watch starts does not matter
-		next, stop := iter.Pull2(table.Watch(ctx, nil, nil))
+		next, stop := iter.Pull2(fixture.ChangedRows(ctx, table, leat.KeyRange{}))
 		defer stop()
 		_, err, _ := next()
 		require.NoError(t, err)
@@ -407,7 +407,7 @@ func TestWatchBehindCompaction(t *testing.T) {
 		for k, v := range view {
 			got = append(got, k+"="+v)
 		}
-		require.ElementsMatch(t, rows(t, table.Range(ctx, nil, nil)), got, "%+v", c)
+		require.ElementsMatch(t, rows(t, table.Scan(ctx, leat.KeyRange{})), got, "%+v", c)
 	}
 }
 
@@ -433,14 +433,14 @@ func TestTableReadsReturnCopies(t *testing.T) {
 		clear(r.Headers[0].Value)
 	}
 	write()
-	next, stop := iter.Pull2(table.Watch(ctx, nil, nil))
+	next, stop := iter.Pull2(fixture.ChangedRows(ctx, table, leat.KeyRange{}))
 	defer stop()
 	for range 3 { // a row, then changes
 		r, err, _ := next()
 		overwrite(r, err)
 		r, _, err = table.Get(ctx, good)
 		overwrite(r, err)
-		for r, err := range table.Range(ctx, nil, nil) {
+		for r, err := range table.Scan(ctx, leat.KeyRange{}) {
 			overwrite(r, err)
 		}
 		write()

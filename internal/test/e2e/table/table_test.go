@@ -81,7 +81,7 @@ func TestTable(t *testing.T) {
 		_, ok, err = tx.Get(table, []byte("c"))
 		require.NoError(t, err)
 		require.False(t, ok)
-		require.Equal(t, []string{"a=", "b=1"}, rows(t, tx.Range(table, nil, nil)))
+		require.Equal(t, []string{"a=", "b=1"}, rows(t, tx.Scan(table, leat.KeyRange{})))
 		_, ok, err = table.Get(ctx, key)
 		require.NoError(t, err)
 		require.False(t, ok, "not before it is stored")
@@ -110,9 +110,9 @@ func TestTable(t *testing.T) {
 	require.Equal(t, []leat.Header{{Key: "h", Value: []byte("x")}}, r.Headers)
 	require.Equal(t, m[0].Offset, r.Offset)
 	require.Equal(t, m[0].Partition, r.Partition)
-	require.Equal(t, []string{"b=2", "d=4"}, rows(t, table.Range(ctx, nil, nil)))
-	require.Equal(t, []string{"b=2"}, rows(t, table.Range(ctx, key, []byte("d"))))
-	require.Empty(t, rows(t, table.Range(ctx, []byte("c"), []byte("d"))))
+	require.Equal(t, []string{"b=2", "d=4"}, rows(t, table.Scan(ctx, leat.KeyRange{})))
+	require.Equal(t, []string{"b=2"}, rows(t, table.Scan(ctx, leat.KeyRange{From: key, To: []byte("d")})))
+	require.Empty(t, rows(t, table.Scan(ctx, leat.KeyRange{From: []byte("c"), To: []byte("d")})))
 }
 
 // TestTxRange compares a transaction's view with a map, over more than one page of rows.
@@ -147,12 +147,12 @@ func TestTxRange(t *testing.T) {
 		require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error {
 			for range 3 {
 				change(tx, 700)
-				same(tx.Range(table, nil, nil), "", "z")
-				same(tx.Range(table, []byte("05"), []byte("1234")), "05", "1234")
+				same(tx.Scan(table, leat.KeyRange{}), "", "z")
+				same(tx.Scan(table, leat.KeyRange{From: []byte("05"), To: []byte("1234")}), "05", "1234")
 			}
 			// Writes in the loop body do not affect the iteration.
 			before, n := len(want), 0
-			for r, err := range tx.Range(table, nil, nil) {
+			for r, err := range tx.Scan(table, leat.KeyRange{}) {
 				require.NoError(t, err)
 				n++
 				if n%3 == 0 {
@@ -163,12 +163,12 @@ func TestTxRange(t *testing.T) {
 				}
 			}
 			require.Equal(t, before, n)
-			for range tx.Range(table, nil, nil) {
+			for range tx.Scan(table, leat.KeyRange{}) {
 				break
 			}
 			return nil
 		}))
-		same(table.Range(t.Context(), nil, nil), "", "z")
+		same(table.Scan(t.Context(), leat.KeyRange{}), "", "z")
 	}
 }
 
@@ -180,7 +180,7 @@ func TestUpdateRetriesOnConflict(t *testing.T) {
 			require.NoError(t, err)
 		}
 	}
-	all := func(tx *leat.Tx, table *leat.Table) { rows(t, tx.Range(table, nil, nil)) }
+	all := func(tx *leat.Tx, table *leat.Table) { rows(t, tx.Scan(table, leat.KeyRange{})) }
 	write := func(tx *leat.Tx, table *leat.Table) { require.NoError(t, tx.Put(table, []byte("mine"), nil)) }
 	for name, c := range map[string]struct {
 		does  []func(*leat.Tx, *leat.Table)
@@ -234,7 +234,7 @@ func TestUpdateRetriesEndWithContext(t *testing.T) {
 	})
 	require.ErrorIs(t, err, context.Canceled)
 	require.NotErrorIs(t, err, leat.ErrOutcomeUnknown)
-	require.Equal(t, []string{"a=5"}, rows(t, table.Range(t.Context(), nil, nil)))
+	require.Equal(t, []string{"a=5"}, rows(t, table.Scan(t.Context(), leat.KeyRange{})))
 }
 
 // The transaction reads more rows than it tracks individually.
@@ -290,14 +290,14 @@ func TestTableTransfers(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				}
-				if got := sum(table.Range(t.Context(), nil, nil)); got != accounts*100 {
+				if got := sum(table.Scan(t.Context(), leat.KeyRange{})); got != accounts*100 {
 					t.Errorf("there are %d", got)
 				}
 			}
 		})
 	}
 	wg.Wait()
-	require.Equal(t, accounts*100, sum(table.Range(t.Context(), nil, nil)))
+	require.Equal(t, accounts*100, sum(table.Scan(t.Context(), leat.KeyRange{})))
 	require.Len(t, stored(t, l, "receipts"), movers*moves)
 	t.Logf("%d runs of %d updates", runs.Load(), movers*moves)
 }
@@ -368,7 +368,7 @@ func TestTableSurvivesPowerLoss(t *testing.T) {
 			newest[string(r.Key)] = string(r.Value)
 		}
 		sum := 0
-		for r, err := range table.Range(t.Context(), nil, nil) {
+		for r, err := range table.Scan(t.Context(), leat.KeyRange{}) {
 			require.NoError(t, err)
 			require.Equal(t, newest[string(r.Key)], string(r.Value))
 			v, err := strconv.Atoi(string(r.Value))
@@ -403,13 +403,13 @@ func TestTableAltered(t *testing.T) {
 	alter(true)
 	table, err := l.Table(ctx, "t")
 	require.NoError(t, err)
-	require.Equal(t, []string{"0=x", "1=x", "2=x", "3=x", "4=x"}, rows(t, table.Range(ctx, nil, nil)))
+	require.Equal(t, []string{"0=x", "1=x", "2=x", "3=x", "4=x"}, rows(t, table.Scan(ctx, leat.KeyRange{})))
 	alter(false)
 	produce("y")
 	_, _, err = table.Get(ctx, []byte("1"))
 	require.ErrorIs(t, err, leat.ErrInvalidConfig)
 	alter(true)
-	require.Equal(t, []string{"0=y", "1=y", "2=y", "3=y", "4=y"}, rows(t, table.Range(ctx, nil, nil)))
+	require.Equal(t, []string{"0=y", "1=y", "2=y", "3=y", "4=y"}, rows(t, table.Scan(ctx, leat.KeyRange{})))
 
 	require.NoError(t, l.DeleteTopic(ctx, "t"))
 	_, _, err = table.Get(ctx, []byte("1"))
@@ -449,17 +449,17 @@ func TestTableRejectsInvalidUse(t *testing.T) {
 		_, _, err := tx.Get(nil, []byte("a"))
 		rejected(err, "Log.Table")
 		rejected(tx.Put(other, []byte("a"), nil), "the same Log as the transaction")
-		for _, err := range tx.Range(new(leat.Table), nil, nil) {
+		for _, err := range tx.Scan(new(leat.Table), leat.KeyRange{}) {
 			rejected(err, "Log.Table")
 		}
 		return nil
 	}))
 	_, _, err = kept.Get(table, []byte("a"))
 	require.ErrorIs(t, err, leat.ErrTxDone)
-	for _, err := range kept.Range(table, nil, nil) {
+	for _, err := range kept.Scan(table, leat.KeyRange{}) {
 		require.ErrorIs(t, err, leat.ErrTxDone)
 	}
-	require.Empty(t, rows(t, table.Range(ctx, nil, nil)))
+	require.Empty(t, rows(t, table.Scan(ctx, leat.KeyRange{})))
 }
 
 // A row iteration ends when the Log closes, and does not block Close.
@@ -468,7 +468,7 @@ func TestTableClosed(t *testing.T) {
 	table := mustTable(t, l, "t", 2)
 	put(t, l, table, "a=1", "b=1", "c=1")
 	var got []error
-	for _, err := range table.Range(t.Context(), nil, nil) {
+	for _, err := range table.Scan(t.Context(), leat.KeyRange{}) {
 		if got = append(got, err); len(got) == 1 {
 			require.NoError(t, l.Close())
 		}
@@ -499,7 +499,7 @@ func TestTableWatch(t *testing.T) {
 		put(t, l, table, "b")
 	})
 	at, deleted := 0, false
-	for r, err := range table.Watch(ctx, nil, []byte("c")) {
+	for r, err := range fixture.ChangedRows(ctx, table, leat.KeyRange{To: []byte("c")}) {
 		if errors.Is(err, context.Canceled) {
 			require.True(t, deleted)
 			break
@@ -523,7 +523,7 @@ func TestTableWatch(t *testing.T) {
 	require.Equal(t, last, at)
 
 	require.NoError(t, l.DeleteTopic(t.Context(), "t"))
-	for _, err := range table.Watch(t.Context(), nil, nil) {
+	for _, err := range fixture.ChangedRows(t.Context(), table, leat.KeyRange{}) {
 		require.Error(t, err)
 	}
 }

@@ -53,6 +53,6 @@ func TestTxGetRecordHasOffsetInProcess(t *testing.T) {
 			}
 			return tx.Put(table, r.Key, append(r.Value, '0'+byte(r.Offset)))
 		}), context.DeadlineExceeded)
-		require.Equal(t, []string{"k=01234"}, rows(t, table.Range(t.Context(), nil, nil)))
+		require.Equal(t, []string{"k=01234"}, rows(t, table.Scan(t.Context(), leat.KeyRange{})))
 	})
 }

@@ -43,7 +43,7 @@ func (h *hotRow) increment(tx *leat.Tx) error {
 
 func (h *hotRow) requireRows(want ...string) {
 	h.Helper()
-	require.Equal(h, want, rows(h, h.table.Range(h.Context(), nil, nil)))
+	require.Equal(h, want, rows(h, h.table.Scan(h.Context(), leat.KeyRange{})))
 }
 
 // start starts an Update, and returns once it has finished or is blocked.
@@ -123,7 +123,7 @@ func TestRoundIsolatesItsCalls(t *testing.T) {
 			return errors.Join(err, tx.Put(h.table, []byte("at"), fmt.Append(nil, r.Offset)))
 		}, nil, []string{"at=3", "n=2"}},
 		"scan": {func(h *hotRow, tx *leat.Tx, _ func()) error {
-			return tx.Put(h.table, []byte("saw"), []byte(rows(h, tx.Range(h.table, nil, nil))[0]))
+			return tx.Put(h.table, []byte("saw"), []byte(rows(h, tx.Scan(h.table, leat.KeyRange{}))[0]))
 		}, nil, []string{"n=2", "saw=n=2"}},
 		"deleted topic": {func(h *hotRow, tx *leat.Tx, _ func()) error {
 			fixture.CreateTopic(h, h.log, "gone", leat.TopicConfig{})
@@ -191,7 +191,7 @@ func TestSlowUpdateIsNotOvertaken(t *testing.T) {
 					runs++
 					defer time.Sleep(run)
 					if scan {
-						rows(h, tx.Range(h.table, nil, nil))
+						rows(h, tx.Scan(h.table, leat.KeyRange{}))
 						return tx.Put(h.table, []byte("sum"), nil)
 					}
 					return h.increment(tx)
