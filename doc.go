@@ -2,16 +2,25 @@
 // directory and provides producers, consumers, consumer groups, queues, transactions and tables.
 // There is no broker to run, and no port is open unless the program opens one.
 //
-//	log, err := leat.Open(ctx, leat.Config{Dir: "data"})
-//	topic, err := log.CreateTopic(ctx, "orders", leat.TopicConfig{Partitions: 6})
-//	p, err := log.NewProducer()
-//	m, err := p.ProduceSync(ctx, leat.Record{Topic: "orders", Key: k, Value: v})
+// [OpenTopic] and [OpenTable] return a topic or a table with typed keys and values. This program counts
+// each customer's orders exactly once, even if it crashes. Error handling is omitted.
 //
-//	g, err := log.JoinGroup(ctx, "billing", []string{"orders"})
-//	for r, err := range g.Records(ctx) {
-//		...
-//		g.Mark(r) // processed
-//	}
+//	log, err := leat.Open(ctx, leat.Config{Dir: "data"})
+//	orders, err := leat.OpenTopic(ctx, log, "orders", leat.StringCodec(), leat.JSONCodec[Order](), leat.TopicConfig{})
+//	counts, err := leat.OpenTable(ctx, log, "counts", leat.StringCodec(), leat.JSONCodec[int](), leat.TopicConfig{})
+//
+//	_, err = orders.Produce(ctx, "alice", Order{Item: "lamp"})
+//
+//	err = orders.Process(ctx, "counter", func(tx *leat.Tx, r leat.TypedRecord[string, Order]) error {
+//		n, _, err := counts.GetTx(tx, r.Key)
+//		if err != nil {
+//			return err
+//		}
+//		return counts.PutTx(tx, r.Key, n+1)
+//	})
+//
+// A [Codec] converts those keys and values to and from bytes. The rest of the API works with the bytes of a
+// [Record], as Kafka clients do.
 //
 // # Concepts
 //
@@ -53,9 +62,6 @@
 // read and write table rows in the same transaction, and both work in a cluster. [Log.View] reads
 // several rows or tables at one point in time, and [Table.Changes] follows a table from a saved
 // position. Rows can expire; see [TopicConfig].RowTTL.
-//
-// [OpenTopic] and [OpenTable] return a topic or table with typed keys and values, which a [Codec]
-// converts to and from bytes.
 //
 // # Memory ownership
 //

@@ -19,42 +19,26 @@ import (
 	"github.com/leatlog/leat/internal/update"
 )
 
-// Process consumes topics as a member of group and processes each record exactly once, across
-// crashes and rebalances. It calls fn sequentially for each record, and commits the writes to tx
-// atomically with the record's offset, as [Log.Update] does.
+// Process consumes topics as a member of group, and processes each record exactly once, despite crashes
+// and rebalances. It calls fn for one record at a time, and commits the writes to tx atomically with the
+// record's offset. As in [Log.Update], fn may run more than once for a record, and effects outside tx are
+// not part of the transaction.
 //
-// Commits are batched and pipelined: fn runs for later records while earlier ones commit, so its
-// writes become durable shortly after it returns. A record's commit starts within 25 ms of that
-// return, or of the end of the commit in progress, even if the call for the next record blocks. There
-// are two exceptions. A record that must be rerun after a conflict waits for that call, because calls
-// never overlap. And if that call is blocked in a method of tx, for example in a Get during a leader
-// election, the commit starts when the method returns.
+// Process commits many records together, and continues with the next records during a commit. So fn sees
+// the rows written for earlier records, but its own writes become durable only shortly after it returns.
 //
-// fn sees the rows written for earlier records. If another writer changes a row that fn read, fn
-// runs again, as in Update. An attempt that is rerun may have seen only part of the other writer's
-// transaction. A slow call can also conflict with the earlier records that commit while it runs: if it
-// scans, and they wrote in a range that it or they scanned, or if they appended to a partition that
-// was passed to [Tx.ExpectPartition].
+// Process blocks until ctx is done, the Log closes, or fn fails. It then returns the context's error,
+// [ErrClosed], or a [*ProcessError] that identifies the record. A call of fn that fails or is interrupted
+// has no effect, and its record is delivered again when the group resumes. Process also returns the errors
+// of [ConsumerGroup.Poll], but continues after a coordinator failover or the loss of its partitions,
+// unless fn has exceeded [WithMaxPollInterval].
 //
-// Process blocks until ctx is done, the Log closes, or fn fails. It then returns the context's
-// error, [ErrClosed], or a [*ProcessError] that identifies the record. A call of fn that fails or
-// is interrupted has no effect, and its record is redelivered when the group resumes. Earlier
-// records are committed before Process returns, unless a conflict would require rerunning them or
-// the member has lost its partitions. Once ctx is done or the Log is closing, a commit is abandoned
-// after 5 s, for example on a node without a quorum; the error then includes the reason.
+// The options are those of [Log.JoinGroup], except that [WithAutoCommit] has no effect. With [WithRetry]
+// or [WithDeadLetters], Process continues after fn fails. It waits for topics that do not exist yet.
 //
-// Process also returns the errors of [ConsumerGroup.Poll]. After a [*MemberLostError] it continues
-// and uncommitted records are redelivered, unless fn exceeded [WithMaxPollInterval]. From a
-// callback or hook, Process returns [ErrInCallback].
+// The [transactions reference] describes when commits start, when fn runs again, and how Process ends.
 //
-// Process waits for a coordinator failover. It returns [ErrGroupNotAvailable] after six consecutive
-// heartbeats have timed out, which takes about 30 s by default. A commit in progress delays that
-// error, because it continues to wait for a quorum. Each timeout, and each commit that takes over 5 s, is
-// logged and counted in [GroupMetrics].
-//
-// The options are those of [Log.JoinGroup], except that [WithAutoCommit] has no effect. With
-// [WithRetry] or [WithDeadLetters], Process continues after fn fails. Process waits for topics that do
-// not exist yet.
+// [transactions reference]: https://github.com/leatlog/leat/blob/main/docs/reference/transactions.md#process
 func (l *Log) Process(ctx context.Context, group string, topics []string, fn func(tx *Tx, r Record) error, opts ...GroupOption) error {
 	if err := l.callouts.CheckWait(nil); err != nil {
 		return err

@@ -8,45 +8,25 @@ import (
 	"github.com/leatlog/leat/internal/update"
 )
 
-// Update runs fn in a read-write transaction and commits it atomically. A transaction can include
-// records for any number of topics and partitions, table rows, the offsets of one group member, and
-// the acknowledgements of jobs.
-// On a standalone Log, all readers see the whole transaction at once, including Kafka clients
-// without transaction support. Update blocks until the commit is durable.
+// Update runs fn in a read-write transaction, commits it atomically, and blocks until the commit is
+// durable. A transaction can include records for any topics, table rows, the offsets of one group
+// member, and the acknowledgements of jobs. Its size is limited; see [TxTooLargeError].
 //
-// Transactions are serializable and use optimistic concurrency control. fn reads tables from a
-// snapshot. If a row that it read has changed by commit time, nothing is stored and fn runs again,
-// until ctx is done; Update then returns a [*ContentionError], which matches the context's error. fn
-// must therefore be safe to run more than once.
+// Transactions are serializable. If a row that fn has read changes before the commit, nothing is stored
+// and fn runs again. So fn must be safe to run more than once, and calls that bypass tx are not part of
+// the transaction. If ctx ends after such conflicts, Update returns a [*ContentionError].
 //
-// After a conflict, calls take turns for the rows in question, in order of arrival, so that a slow
-// function is not overtaken by fast ones. Calls that use only Get, Put, Delete and Produce share a
-// turn and a commit: each function sees the writes of those before it, and its result is returned
-// only if they commit. A turn lasts 2 s plus twice the function's last run, and at most 30 s.
-// Producers do not wait for turns.
+// If fn returns an error or panics, Update stores nothing and returns the error. After an error that
+// matches [ErrOutcomeUnknown], for example because ctx ended during the commit, the transaction may
+// have committed. After any other error it has not.
 //
-// If fn returns an error, the transaction is rolled back and Update returns that error. A panic in
-// fn is converted into an error. If a method of tx fails because ctx is done or the Log is closing,
-// nothing is stored, regardless of what fn returns.
+// In a cluster, fn may see stale or inconsistent rows in a run whose result is then discarded. The commit
+// becomes visible in one partition after another, and Kafka consumers need
+// isolation.level=read_committed.
 //
-// A transaction is limited to 4 MiB, and to one batch of max.message.bytes per partition; a write
-// beyond that returns a [*TxTooLargeError]. Update returns [ErrTopicDeleted] if a topic is deleted
-// before the commit, and a [*MemberLostError] if the member has lost its partitions. After
-// [ErrOutcomeUnknown], caused for example by a disk failure or by ctx ending during the commit, the
-// transaction may or may not have committed. After any other error it has not.
+// The [transactions reference] describes contention, nested calls, the other errors, and node failures.
 //
-// fn may call the Log's methods, but calls that bypass tx are not part of the transaction, and
-// [Log.Close] returns [ErrInCallback]. Such a write to a row that fn has read is a conflict, so fn
-// runs again, unless the Log is standalone and tx writes nothing. If a nested Update causes a conflict
-// 10 times in a row, Update returns [ErrNestedUpdate].
-//
-// In a cluster, the transaction is distributed across the leaders of its partitions. Kafka
-// consumers need isolation.level=read_committed, or they also read the records of aborted attempts.
-// The commit becomes visible atomically within each partition, but one partition after another. fn
-// may read stale or mutually inconsistent rows; Update detects this before returning and runs fn
-// again, even if fn only read or returned an error. Update survives leader changes, and retries for
-// up to 2 minutes while a partition has no leader or too few replicas. It returns
-// [ErrNoTransactions] while any node lacks transaction support.
+// [transactions reference]: https://github.com/leatlog/leat/blob/main/docs/reference/transactions.md
 func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	if err := l.begin(ctx); err != nil {
 		return err
