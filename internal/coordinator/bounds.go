@@ -2,9 +2,11 @@ package coordinator
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/statelog"
 )
 
 // logBounds are the log start offset and the high watermark of a partition.
@@ -22,6 +24,7 @@ func (b logBounds) needs(committed int64) bool {
 type boundsLookup struct {
 	ctx    context.Context // ends when the group partition is unloaded
 	lookUp func(context.Context, TopicID, int32) (start, end base.Offset, err error)
+	faults *statelog.Log
 	wg     sync.WaitGroup
 
 	mu      sync.Mutex
@@ -37,8 +40,8 @@ func (l *boundsLookup) get(p topicPartition) (b logBounds, ok bool) {
 	return b, ok
 }
 
-// start looks up the bounds of partitions, unless a lookup is in progress.
-func (l *boundsLookup) start(partitions map[topicPartition]struct{}) {
+// start looks up the bounds of partitions, given with their topics' names, unless a lookup is in progress.
+func (l *boundsLookup) start(partitions map[topicPartition]string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.running {
@@ -46,19 +49,33 @@ func (l *boundsLookup) start(partitions map[topicPartition]struct{}) {
 	}
 	if len(partitions) == 0 {
 		l.found = nil
+		l.faults.End(l)
 		return
 	}
 	l.running = true
 	l.wg.Go(func() {
-		found := make(map[topicPartition]logBounds, len(partitions))
-		for p := range partitions {
-			// After an error the bounds stay unknown, so the offset is kept until the next lookup.
-			if start, end, err := l.lookUp(l.ctx, p.topic, p.partition); err == nil {
-				found[p] = logBounds{start, end}
-			}
-		}
+		found := l.lookUpAll(partitions)
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.running, l.found = false, found
 	})
+}
+
+// lookUpAll omits the partitions whose lookup fails, so their offsets are kept. It logs once when lookups
+// begin to fail, and once when all succeed again.
+func (l *boundsLookup) lookUpAll(partitions map[topicPartition]string) map[topicPartition]logBounds {
+	found := make(map[topicPartition]logBounds, len(partitions))
+	for p, topic := range partitions {
+		start, end, err := l.lookUp(l.ctx, p.topic, p.partition)
+		if err == nil {
+			found[p] = logBounds{start, end}
+		} else if l.ctx.Err() == nil {
+			l.faults.Begin(slog.LevelWarn, l, "", err, "partition bounds lookup failed; committed offsets are kept",
+				"topic", topic, "partition", p.partition)
+		}
+	}
+	if len(found) == len(partitions) {
+		l.faults.End(l)
+	}
+	return found
 }

@@ -11,7 +11,7 @@ import (
 // expireOffsets deletes the offsets of deleted topics, expired offsets, and then groups with
 // neither members nor offsets. It reports whether work remains that did not fit in this cycle.
 func (t *tx) expireOffsets() (more bool) {
-	wanted := make(map[topicPartition]struct{})
+	wanted := make(map[topicPartition]string)
 	for _, id := range slices.Sorted(maps.Keys(t.groups)) {
 		g := t.groups[id]
 		empty := !g.occupied() && (g.classic == nil || len(g.classic.pending) == 0)
@@ -49,7 +49,7 @@ func (t *tx) expireOffsets() (more bool) {
 // An offset of an empty group, or of a topic that no member subscribes to, expires
 // offsets.retention.minutes after the last member left or the commit, whichever is later (KIP-211). An
 // offset that an open transaction may change does not expire, and its offsetSource can keep it too.
-func (t *tx) expiryRule(g *group, empty bool, wanted map[topicPartition]struct{}) func(base.TopicPartition) bool {
+func (t *tx) expiryRule(g *group, empty bool, wanted map[topicPartition]string) func(base.TopicPartition) bool {
 	read, known := g.subscribedTopicSet()
 	settings, lowest := t.opts.settings(g.id), g.lowestSource()
 	return func(k base.TopicPartition) bool {
@@ -64,7 +64,7 @@ func (t *tx) expiryRule(g *group, empty bool, wanted map[topicPartition]struct{}
 		}
 		topic, _ := t.opts.Topics.Topic(k.Topic)
 		p := topicPartition{topic.ID, k.Partition}
-		wanted[p] = struct{}{}
+		wanted[p] = k.Topic
 		bounds, ok := t.partition.bounds.get(p)
 		return ok && !bounds.needs(v.offset)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/internal/statelog"
 )
 
 // partition is the state machine of one partition of __consumer_offsets.
@@ -27,7 +28,8 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 	if err != nil {
 		return nil, err
 	}
-	p := &partition{c: c, log: log, state: newState(), bounds: boundsLookup{ctx: ctx, lookUp: c.opts.Bounds}}
+	p := &partition{c: c, log: log, state: newState(),
+		bounds: boundsLookup{ctx: ctx, lookUp: c.opts.Bounds, faults: statelog.New(c.opts.Logger, c.opts.Clock)}}
 	if p.state.since = log.Since(); ended.After(p.state.since) {
 		p.state.since = ended
 	}
