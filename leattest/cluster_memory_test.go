@@ -1,0 +1,28 @@
+package leattest_test
+
+import (
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+	"weak"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/leattest"
+)
+
+func TestClusterReleasesKilledLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 1)
+		killed := weak.Make(c.Node(1))
+		c.Kill(1)
+		require.True(t, c.Killed(killed.Value()))
+		c.Start(1)
+		time.Sleep(time.Minute) // the Log closes
+		for range 4 {           // pools and finalizers each delay the collection
+			runtime.GC()
+		}
+		require.True(t, killed.Value() == nil, "the Log is still reachable")
+	})
+}
