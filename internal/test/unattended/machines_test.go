@@ -1,6 +1,8 @@
 package unattended
 
 import (
+	"errors"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"strings"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 	"github.com/leatlog/leat/replication"
@@ -40,9 +43,9 @@ func newMachines(t *testing.T, clock *leattest.Clock, n int, seed uint64) *machi
 }
 
 func (m *machines) configure(id int, cfg *leat.Config) {
-	fs := m.disks[id-1].FS()
+	disk := m.disks[id-1].FS()
 	machine := cfg.Machine
-	machine.FS, machine.RaftFS = fs, replication.NewFS(fs)
+	machine.FS, machine.RaftFS = disk, replication.NewFS(disk)
 	*cfg = leat.Config{Dir: "/leat", Clock: m.clock, Logger: slog.New(slog.NewTextHandler(&m.journal, &slog.HandlerOptions{Level: slog.LevelWarn})), Machine: machine}
 	if len(m.disks) > 1 {
 		cfg.Cluster = new(leat.ClusterConfig)
@@ -75,7 +78,7 @@ func (m *machines) ids() (ids []int) {
 	return ids
 }
 
-// log returns the Log of the i-th machine, counting round.
+// log returns the Log of the i-th machine, wrapping around.
 func (m *machines) log(i int) *leat.Log { return m.logs[i%len(m.logs)] }
 
 // stop shuts all machines down gracefully.
@@ -102,6 +105,18 @@ func (m *machines) losePower() {
 		_ = m.logs[0].Close() // its disk is gone
 	}
 	m.logs = nil
+}
+
+// syncDirs makes all removals durable, as a file system does within seconds. Until then, a simulated disk
+// keeps the removed files on the heap. Afterwards only an open handle does.
+func (m *machines) syncDirs() {
+	for _, d := range m.disks {
+		for _, dir := range []string{"/leat", "/leat/values"} {
+			if err := diskfs.SyncDir(d.FS(), dir); !errors.Is(err, fs.ErrNotExist) {
+				require.NoError(m.t, err)
+			}
+		}
+	}
 }
 
 // sum adds up a metric of all machines.

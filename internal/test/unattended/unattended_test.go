@@ -23,8 +23,9 @@ const (
 	year = 365 * day
 
 	// The limits for one machine at the end of an idle period.
-	idleDiskBytes    = 12 << 20
-	idleHeapBytes    = 160 << 20 // caches, memtables, the queues of Raft and the simulated disk
+	idleFileBytes    = 3 << 20   // Pebble's manifests and log, and garbage that is too little to reclaim
+	keptBytes        = 256       // more for each deposit and job: the program keeps a record or a row of it forever
+	idleHeapBytes    = 100 << 20 // caches, memtables, the queues of Raft and the simulated disk
 	idleWrittenBytes = 256 << 10 // in a month
 	// goroutineSlack is how many more goroutines may run than after the first idle period.
 	goroutineSlack = 20
@@ -216,17 +217,12 @@ func (s *simulation) idle(d time.Duration) {
 	machines := int64(len(s.disks))
 	require.LessOrEqual(s.t, s.sum(written)-before, machines*idleWrittenBytes, "an idle Log writes")
 
+	s.await(s.checkDisks)
+	s.syncDirs()
 	var used int64
-	s.await(func() error {
-		used = 0
-		for i, d := range s.disks {
-			if d.Used() > idleDiskBytes {
-				return fmt.Errorf("machine %d uses %d KiB of its disk: %+v", i+1, d.Used()>>10, s.log(i).Metrics().Storage)
-			}
-			used += d.Used()
-		}
-		return nil
-	})
+	for _, d := range s.disks {
+		used += d.Used()
+	}
 	runtime.GC()
 	runtime.GC() // empties the pools
 	var memory runtime.MemStats
@@ -238,4 +234,26 @@ func (s *simulation) idle(d time.Duration) {
 		s.goroutines = goroutines
 	}
 	require.LessOrEqual(s.t, goroutines, s.goroutines+goroutineSlack, "goroutines")
+}
+
+// checkDisks returns an error if a machine's files are larger than the live data explains, or if it has
+// allocated more space than its files explain.
+func (s *simulation) checkDisks() error {
+	kept := len(s.jobs)
+	for _, n := range s.balances {
+		kept += n
+	}
+	for i, d := range s.disks {
+		m := s.log(i).Metrics().Storage
+		if m.DiskBytes > idleFileBytes+keptBytes*int64(kept) {
+			return fmt.Errorf("machine %d has %d KiB of files for %d deposits and jobs: %+v", i+1, m.DiskBytes>>10, kept, m)
+		}
+		// The reserve aims at 1 MiB and twice the database, and may exceed that by a quarter and one of its
+		// files. Up to six files of the write-ahead log each have one step preallocated.
+		reserve, wal := (1<<20+2*m.DiskBytes)*5/4+diskBytes/512, 6*diskBytes/256
+		if d.Used() > m.DiskBytes+reserve+wal {
+			return fmt.Errorf("machine %d uses %d KiB of its disk for %d KiB of files", i+1, d.Used()>>10, m.DiskBytes>>10)
+		}
+	}
+	return nil
 }
