@@ -27,11 +27,10 @@ type logDB struct {
 	fault *fault
 	dir   string // dragonboat's directory, with a trailing separator
 
-	mu      sync.Mutex
-	states  map[raftio.NodeInfo]pb.State // last saved state
-	ends    map[raftio.NodeInfo]logEnd   // last entry of each log
-	applied map[raftio.NodeInfo]appliedEntries
-	kinds   map[base.ShardID]shardKind // of every started shard
+	mu     sync.Mutex
+	states map[raftio.NodeInfo]pb.State // last saved state
+	ends   map[raftio.NodeInfo]logEnd   // last entry of each log
+	kinds  map[base.ShardID]shardKind   // of every started shard
 }
 
 // shardKind identifies the command set of a shard's Raft log. The bytes alone are ambiguous: a
@@ -64,10 +63,9 @@ func (f logDBFactory) Create(config.NodeHostConfig, config.LogDBCallback, []stri
 func newLogDB(s *store.Store, f *fault, dir string) *logDB {
 	return &logDB{
 		store: s, fault: f, dir: dir,
-		states:  make(map[raftio.NodeInfo]pb.State),
-		ends:    make(map[raftio.NodeInfo]logEnd),
-		applied: make(map[raftio.NodeInfo]appliedEntries),
-		kinds:   make(map[base.ShardID]shardKind),
+		states: make(map[raftio.NodeInfo]pb.State),
+		ends:   make(map[raftio.NodeInfo]logEnd),
+		kinds:  make(map[base.ShardID]shardKind),
 	}
 }
 
@@ -168,7 +166,6 @@ func (l *logDB) SaveRaftState(updates []pb.Update, _ uint64) error {
 		l.fault.wait()
 		return nil
 	}
-	l.deferReleases(updates)
 	s, err := l.collect(updates)
 	if err == nil && len(s.updates) > 0 {
 		err = l.store.SaveLog(s.updates)
@@ -178,18 +175,6 @@ func (l *logDB) SaveRaftState(updates []pb.Update, _ uint64) error {
 		shard = updates[0].ShardID
 	}
 	return l.failAndWait("write Raft log", shard, err)
-}
-
-// deferReleases applies appliedEntries.deferRelease to the updates.
-func (l *logDB) deferReleases(updates []pb.Update) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for i := range updates {
-		id := raftio.GetNodeInfo(updates[i].ShardID, updates[i].ReplicaID)
-		a := l.applied[id]
-		a.deferRelease(&updates[i])
-		l.applied[id] = a
-	}
 }
 
 // collect converts dragonboat's updates into store updates. The payloads alias the entries.
@@ -463,7 +448,6 @@ func (l *logDB) RemoveNodeData(shard, replica uint64) error {
 	err := l.store.RemoveReplica(base.ShardID(shard), base.ReplicaID(replica))
 	l.mu.Lock()
 	delete(l.states, raftio.GetNodeInfo(shard, replica))
-	delete(l.applied, raftio.GetNodeInfo(shard, replica))
 	l.mu.Unlock()
 	return l.failAndReturn("remove replica", shard, err)
 }
