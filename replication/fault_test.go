@@ -14,10 +14,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/config"
 	pb "github.com/lni/dragonboat/v4/raftpb"
-	"github.com/lni/vfs"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultdisk"
@@ -53,11 +53,11 @@ type unsyncedDir struct{ vfs.File }
 
 func (unsyncedDir) Sync() error { return syscall.EIO }
 
-func (f *fullFS) Create(name string) (vfs.File, error) {
+func (f *fullFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if f.full.Load() {
 		return nil, fmt.Errorf("create %s: %w", name, syscall.ENOSPC)
 	}
-	return f.FS.Create(name)
+	return f.FS.Create(name, category)
 }
 
 // A disk failure does not terminate the process. The node leaves the cluster and reports the cause,
@@ -309,7 +309,7 @@ func TestOpenFailsOnCorruptHostFile(t *testing.T) {
 			t.Fatal(len(whole), err)
 		}
 		for _, damaged := range [][]byte{whole[:5], append(bytes.Clone(whole[:len(whole)-1]), whole[len(whole)-1]^1)} {
-			f, err := m.fs.fs.Create(name)
+			f, err := m.fs.fs.Create(name, diskCategory)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -12,10 +12,6 @@ import (
 	"github.com/lni/vfs"
 )
 
-// FS is a file system for dragonboat's own files: Raft snapshots of the metadata, and incoming Raft
-// snapshots of data shards.
-type FS struct{ fs vfs.FS }
-
 // hostDir replaces the hostname in paths.
 const hostDir = "node"
 
@@ -53,34 +49,6 @@ func (r *raftFS) name(name string) string {
 		return r.to + rest
 	}
 	return name
-}
-
-// mkdirSynced durably creates a directory and its parents.
-func mkdirSynced(fs vfs.FS, dir string) error {
-	var made []string // directories that gain an entry
-	for at := dir; fs.PathDir(at) != at; at = fs.PathDir(at) {
-		_, err := fs.Stat(at)
-		if err == nil {
-			break
-		}
-		if !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-		made = append(made, fs.PathDir(at))
-	}
-	if err := fs.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	for _, parent := range made {
-		d, err := fs.OpenDir(parent)
-		if err != nil {
-			return err
-		}
-		if err := errors.Join(d.Sync(), d.Close()); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // receiving appears in the path of an incoming Raft snapshot.

@@ -8,11 +8,53 @@ import (
 	"github.com/lni/vfs"
 
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
+
+// FS is a file system for dragonboat's own files: Raft snapshots of the metadata, and incoming Raft
+// snapshots of data shards.
+type FS struct{ fs store.FS }
 
 // NewFS returns an FS backed by a store's file system, so that a test's simulated crashes, full
 // disks and I/O errors affect dragonboat and the store alike.
-func NewFS(fs store.FS) *FS { return &FS{storeFS{fs}} }
+func NewFS(fs store.FS) *FS { return &FS{fs} }
+
+// NewMemFS returns an empty in-memory file system for tests. Its files persist when a Node is
+// closed and reopened.
+func NewMemFS() *FS { return &FS{diskfs.NewMem()} }
+
+func osFS() *FS { return &FS{store.Disk()} }
+
+// Crash simulates a power loss on an in-memory file system: data that has not been synced yet is
+// lost at the next Restart. An open Node may keep running until then.
+//
+// If with is not nil, it is called at the instant of the crash to crash the store's disk too, so
+// that the two stay consistent.
+func (f *FS) Crash(with func()) {
+	if m, ok := f.fs.(*diskfs.Mem); ok {
+		m.Crash(with)
+	}
+}
+
+// Restart resets an in-memory file system to its synced state at the last Crash. No Node may be
+// open on it.
+func (f *FS) Restart() {
+	if m, ok := f.fs.(*diskfs.Mem); ok {
+		m.Restart()
+	}
+}
+
+// CopyDir durably copies the directory of a stopped Node, which is small. A missing source is not
+// an error. A nil fs means the operating system's file system.
+func CopyDir(fs *FS, from, to string) error {
+	if fs == nil {
+		fs = osFS()
+	}
+	if _, err := fs.fs.Stat(from); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	return store.LinkDir(fs.fs, from, to)
+}
 
 // storeFS adapts a store's file system to dragonboat's interface. The methods that it does not
 // override have the same signature in both.
@@ -64,6 +106,9 @@ func (s storeFS) OpenDir(name string) (vfs.File, error) {
 }
 
 func (s storeFS) OpenForAppend(name string) (vfs.File, error) {
+	if _, err := s.FS.Stat(name); err != nil { // openReadWrite would create the file
+		return nil, err
+	}
 	f, err := s.openReadWrite(name)
 	if err != nil {
 		return nil, err

@@ -13,7 +13,7 @@ import (
 func TestStoreFS(t *testing.T) {
 	t.Parallel()
 	disk := faultdisk.New(1)
-	fs := NewFS(disk.FS()).fs
+	fs := storeFS{disk.FS()}
 	require.NoError(t, fs.MkdirAll("/d", 0o755))
 	f, err := fs.Create("/d/f")
 	require.NoError(t, err)
@@ -60,7 +60,7 @@ func TestStoreFS(t *testing.T) {
 	}
 	require.Equal(t, "HEADER, Body, tail", content())
 	disk.Crash(0)
-	fs = NewFS(disk.FS()).fs
+	fs = storeFS{disk.FS()}
 	require.Equal(t, "HEADER, Body", content(), "what was not synced is lost")
 	require.NoError(t, f.Close())
 
@@ -78,6 +78,8 @@ func TestStoreFS(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, info.Size(), "recreated")
 	_, err = fs.Open("/d/none")
+	require.True(t, os.IsNotExist(err))
+	_, err = fs.OpenForAppend("/d/none")
 	require.True(t, os.IsNotExist(err))
 	disk.Fill()
 	_, err = fs.Create("/d/h")

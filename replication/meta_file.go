@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
-	"github.com/lni/vfs"
 
 	"github.com/leatlog/leat/internal/store"
 )
@@ -29,7 +28,7 @@ const (
 )
 
 // restoreMeta restores m from a Raft snapshot file.
-func restoreMeta(fs vfs.FS, dir string, s *pb.Snapshot, m MetaMachine) (err error) {
+func restoreMeta(fs store.FS, dir string, s *pb.Snapshot, m MetaMachine) (err error) {
 	rest, ok := strings.CutPrefix(s.Filepath, relativePath)
 	if !ok {
 		return fmt.Errorf("%w: unexpected Raft snapshot path %q", store.ErrCorrupt, s.Filepath)

@@ -13,10 +13,11 @@ import (
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/raftio"
 	pb "github.com/lni/dragonboat/v4/raftpb"
-	"github.com/lni/vfs"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/openfiles"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
 // Node runs the replicas of one cluster node. It is safe for concurrent use.
@@ -55,8 +56,6 @@ type Node struct {
 	closed          chan struct{} // closed when Close has finished
 }
 
-func osFS() *FS { return &FS{vfs.Default} }
-
 // Open opens a Node. It starts no shards, not even after a restart; start each with StartData or
 // StartMeta. Open fails if the directory was created with a different Raft address.
 func Open(ctx context.Context, c Config) (*Node, error) {
@@ -67,7 +66,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if c.FS.fs == vfs.Default {
+	if c.FS.fs == store.Disk() {
 		dir, err := filepath.Abs(c.Dir)
 		if err != nil {
 			return nil, fmt.Errorf("replication: %w", err)
@@ -90,11 +89,11 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.commands.New = func() any { return new([]byte) }
 	n.followers = newFollowers(n)
 	n.files = openfiles.NewWaiter(c.Logger)
-	fs, err := newRaftFS(reserveFS{retryFS{c.FS.fs, n.files}, c.Store}, c.Dir, n.fault)
+	fs, err := newRaftFS(reserveFS{storeFS{diskfs.RetryFS{FS: c.FS.fs, Files: n.files}}, c.Store}, c.Dir, n.fault)
 	if err != nil {
 		return nil, fmt.Errorf("replication: %w", err)
 	}
-	if err := mkdirSynced(c.FS.fs, c.Dir); err != nil {
+	if err := diskfs.MakeDir(c.FS.fs, c.Dir); err != nil {
 		return nil, fmt.Errorf("replication: %w", err)
 	}
 	raftLoggers.add(c.Logger)
