@@ -23,7 +23,6 @@ import (
 type Catalog struct {
 	defaults topicconfig.Config
 	logger   *slog.Logger
-	changed  engine.Broadcast
 	version  atomic.Uint64
 
 	mu     sync.RWMutex
@@ -32,12 +31,14 @@ type Catalog struct {
 	// byMetricName holds the names that contain '.' or '_', under their metricName.
 	byMetricName map[string][]string
 	watchers     map[string]map[chan<- struct{}]struct{} // by topic name
+	observers    map[*func(name string)]struct{}
 }
 
 // New returns an empty Catalog whose topics inherit from defaults.
 func New(defaults topicconfig.Config, logger *slog.Logger) *Catalog {
 	return &Catalog{defaults: defaults, logger: logger, topics: make(map[string]*Topic), byID: make(map[engine.TopicID]*Topic),
-		byMetricName: make(map[string][]string), watchers: make(map[string]map[chan<- struct{}]struct{})}
+		byMetricName: make(map[string][]string), watchers: make(map[string]map[chan<- struct{}]struct{}),
+		observers: make(map[*func(string)]struct{})}
 }
 
 // Topic returns a topic, or nil.
@@ -125,8 +126,18 @@ func (c *Catalog) ConfigOf(topic string, s engine.Settings) topicconfig.Config {
 // Version returns a number that every change increments.
 func (c *Catalog) Version() uint64 { return c.version.Load() }
 
-// Changed returns a channel that is closed when a topic is created, is deleted or gains partitions.
-func (c *Catalog) Changed() <-chan struct{} { return c.changed.Next() }
+// Observe calls changed after a topic is created, is deleted or gains partitions, until stop is called.
+// changed must neither block nor use the Catalog.
+func (c *Catalog) Observe(changed func(name string)) (stop func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.observers[&changed] = struct{}{}
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.observers, &changed)
+	}
+}
 
 // Watch sends on wake, without blocking, after each change of a topic with the given name, until Unwatch is
 // called. The empty name matches all topics.
@@ -211,7 +222,9 @@ func (c *Catalog) drop(t *Topic) {
 func (c *Catalog) announceLocked(t *Topic, onlyConfig bool) {
 	c.version.Add(1)
 	if !onlyConfig {
-		c.changed.Fire()
+		for changed := range c.observers {
+			(*changed)(t.Name)
+		}
 	}
 	for _, name := range [...]string{t.Name, ""} {
 		for wake := range c.watchers[name] {

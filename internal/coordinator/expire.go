@@ -83,19 +83,17 @@ func (g *group) subscribedTopicSet() (topics map[string]bool, known bool) {
 	return topics, true
 }
 
-// expireDeleted deletes the offsets of deleted topics. It runs after the topics change.
-func (t *tx) expireDeleted() (more bool) {
-	for _, id := range slices.Sorted(maps.Keys(t.groups)) {
-		g := t.groups[id]
-		for _, k := range g.sortedOffsets() {
-			if !t.topicDeleted(g, k) {
-				continue
-			}
-			if t.bytes > t.opts.MaxBatchBytes {
-				return true
-			}
-			t.emit(&offsetRecord{g.id, k.Topic, k.Partition, nil})
+// expireDeleted deletes a group's offsets of deleted topics. It reports whether work remains that did
+// not fit in this cycle.
+func (t *tx) expireDeleted(g *group) (more bool) {
+	for _, k := range g.sortedOffsets() {
+		if !t.topicDeleted(g, k) {
+			continue
 		}
+		if t.Full() {
+			return true
+		}
+		t.emit(&offsetRecord{g.id, k.Topic, k.Partition, nil})
 	}
 	return false
 }

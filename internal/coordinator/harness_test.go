@@ -207,21 +207,23 @@ func (l *memLog) appendCount() int {
 
 // memTopics is a mutable Topics.
 type memTopics struct {
-	mu      sync.Mutex
-	topics  map[string]Topic
-	changed chan struct{}
-	last    byte // last issued topic id
+	mu       sync.Mutex
+	topics   map[string]Topic
+	watchers map[*func(string)]struct{}
+	lookups  int  // calls of Topic and Names
+	last     byte // last issued topic id
 }
 
 var _ Topics = (*memTopics)(nil)
 
 func newTopics() *memTopics {
-	return &memTopics{topics: map[string]Topic{}, changed: make(chan struct{})}
+	return &memTopics{topics: map[string]Topic{}, watchers: map[*func(string)]struct{}{}}
 }
 
 func (t *memTopics) Topic(name string) (Topic, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.lookups++
 	topic, ok := t.topics[name]
 	return topic, ok
 }
@@ -229,13 +231,19 @@ func (t *memTopics) Topic(name string) (Topic, bool) {
 func (t *memTopics) Names() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.lookups++
 	return sortedKeys(t.topics)
 }
 
-func (t *memTopics) Changed() <-chan struct{} {
+func (t *memTopics) Watch(changed func(string)) (stop func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.changed
+	t.watchers[&changed] = struct{}{}
+	return func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		delete(t.watchers, &changed)
+	}
 }
 
 // set creates a topic, changes its partition count, or deletes it if count is 0.
@@ -253,8 +261,9 @@ func (t *memTopics) set(name string, count int32) {
 		t.last++
 		t.topics[name] = Topic{ID: TopicID{15: t.last}, Partitions: count}
 	}
-	close(t.changed)
-	t.changed = make(chan struct{})
+	for changed := range t.watchers {
+		(*changed)(name)
+	}
 }
 
 // world is a test fixture: a coordinator with one group partition, its log and its topics.

@@ -118,6 +118,8 @@ func (r *memberRecord) apply(s *state) {
 	s.touch(r.group)
 	if r.value != nil {
 		m := s.member(r.group, r.member)
+		s.index.subscribe(r.group, r.value)
+		s.index.unsubscribe(r.group, m.meta)
 		m.meta = r.value
 		if r.value.instanceID != "" {
 			s.groups[r.group].static[r.value.instanceID] = r.member
@@ -134,6 +136,7 @@ func (r *memberRecord) apply(s *state) {
 		delete(g.static, m.meta.instanceID)
 	}
 	s.timers.remove(m)
+	s.index.unsubscribe(r.group, m.meta)
 	delete(g.members, r.member)
 	s.gone = append(s.gone, memberName{r.group, r.member})
 	s.drop(g)

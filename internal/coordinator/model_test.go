@@ -86,6 +86,7 @@ func (s *state) dump() string {
 
 // valid checks the invariants of a state.
 func (s *state) valid(t require.TestingT) {
+	s.validIndex(t)
 	pending := 0
 	for id, g := range s.groups {
 		require.Equal(t, id, g.id)

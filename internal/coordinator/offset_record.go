@@ -104,10 +104,21 @@ func (r *offsetRecord) apply(s *state) {
 	k := base.TopicPartition{Topic: r.topic, Partition: r.partition}
 	if r.value != nil {
 		r.value.at = s.next
-		s.group(r.group).offsets[k] = r.value
+		s.setOffset(s.group(r.group), k, r.value)
 	} else if g := s.groups[r.group]; g != nil {
-		delete(g.offsets, k) // the group remains until it is deleted or expires
+		if g.offsets[k] != nil {
+			delete(g.offsets, k) // the group remains until it is deleted or expires
+			s.index.remove(g.id, k.Topic)
+		}
 		s.dropPending(g, k)
+	}
+}
+
+// setOffset sets a committed offset.
+func (s *state) setOffset(g *group, k base.TopicPartition, v *offsetValue) {
+	before := len(g.offsets)
+	if g.offsets[k] = v; len(g.offsets) > before {
+		s.index.add(g.id, k.Topic)
 	}
 }
 

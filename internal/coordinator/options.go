@@ -37,9 +37,9 @@ type Topics interface {
 	// Names returns all topics, which a regular expression may match, in ascending order.
 	// The caller must not modify the slice.
 	Names() []string
-	// Changed returns a channel that is closed the next time a topic is created, is deleted or
-	// gains partitions.
-	Changed() <-chan struct{}
+	// Watch calls changed after a topic is created, is deleted or gains partitions, once Topic and
+	// Names show the change, until stop is called. changed does not block or call Topics.
+	Watch(changed func(name string)) (stop func())
 }
 
 // Options configure a Coordinator. Zero values mean the defaults.

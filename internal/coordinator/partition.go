@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
@@ -14,8 +15,8 @@ type partition struct {
 	c         *Coordinator
 	log       Log
 	state     *state
-	changed   <-chan struct{} // closed at the next topic change
-	nextCheck time.Time       // time of the next offset expiry check
+	unwatch   func()    // ends the reports of topic changes
+	nextCheck time.Time // time of the next offset expiry check
 	bounds    boundsLookup
 }
 
@@ -45,6 +46,7 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 	if err != nil {
 		return nil, err
 	}
+	p.unwatch = c.opts.Topics.Watch(p.state.index.topicChanged)
 	now := c.opts.steady()
 	p.state.loaded(now, &c.opts)
 	p.nextCheck = now.Add(c.opts.OffsetsRetentionCheckInterval)
@@ -81,14 +83,17 @@ func (p *partition) Due() time.Time {
 }
 
 // Wake implements eventloop.StateMachine.
-func (p *partition) Wake() <-chan struct{} { return p.changed }
+func (p *partition) Wake() <-chan struct{} { return p.state.index.wake }
 
 // Empty implements eventloop.StateMachine. A partition stays loaded even without groups, so that it
 // is not replayed for every request and every reload advances state.since.
 func (p *partition) Empty() bool { return false }
 
 // Close implements eventloop.StateMachine.
-func (p *partition) Close() { p.bounds.wg.Wait() }
+func (p *partition) Close() {
+	p.unwatch()
+	p.bounds.wg.Wait()
+}
 
 func (p *partition) newTx() *tx {
 	return &tx{state: p.state, partition: p, opts: &p.c.opts, now: p.c.opts.steady(), date: p.c.opts.Clock.Now()}
@@ -108,33 +113,34 @@ func (p *partition) maintain(t *tx) {
 			slog.String("instance", m.meta.instanceID), slog.Any("epoch", m.current.epoch), slog.String("why", why))
 	})
 	t.fireAlarms()
-	more := false
-	dirty := p.changed == nil
-	select {
-	case <-p.changed:
-		dirty = true
-	default:
-	}
-	if dirty {
-		// Get the channel before reading the topics, so that no change is missed.
-		p.changed = t.opts.Topics.Changed()
-		for _, id := range sortedKeys(t.groups) {
-			more = t.refresh(t.groups[id]) || more
+	t.followTopics()
+	if !t.now.Before(p.nextCheck) {
+		p.nextCheck = t.now.Add(t.opts.OffsetsRetentionCheckInterval)
+		if more := t.expireOffsets(); more {
+			p.nextCheck = t.now
 		}
-		for _, id := range sortedKeys(t.shares) {
-			more = t.dropDeletedTopics(t.shares[id]) || more
+	}
+}
+
+// followTopics brings the groups up to date with the topics that have changed. Groups that do not fit in
+// this cycle wait for the next.
+func (t *tx) followTopics() {
+	ids, all := t.index.takeStale()
+	if all {
+		ids = slices.Concat(sortedKeys(t.groups), sortedKeys(t.shares))
+	}
+	for _, id := range ids {
+		g, share := t.groups[id], t.shares[id]
+		more := t.Full()
+		if !more && g != nil {
+			t.refresh(g)
+			more = t.expireDeleted(g)
+		} else if !more && share != nil {
+			more = t.dropDeletedTopics(share)
 		}
 		if more {
-			p.changed = nil // check the topics again in the next cycle
+			t.index.markStale(id)
 		}
-		more = t.expireDeleted() || more
-	}
-	if !t.now.Before(p.nextCheck) {
-		more = t.expireOffsets() || more
-		p.nextCheck = t.now.Add(t.opts.OffsetsRetentionCheckInterval)
-	}
-	if more {
-		p.nextCheck = t.now
 	}
 }
 

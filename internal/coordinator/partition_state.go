@@ -30,13 +30,14 @@ type state struct {
 	gone    []memberName
 	timers  deadlineHeap[*member]
 	alarms  alarms
+	index   *topicIndex
 }
 
 type memberName struct{ group, member string }
 
 func newState() *state {
 	return &state{groups: make(map[string]*group), shares: make(map[string]*shareGroup),
-		open: make(map[int64]map[pendingKey]struct{}), touched: make(map[string]struct{})}
+		open: make(map[int64]map[pendingKey]struct{}), touched: make(map[string]struct{}), index: newTopicIndex()}
 }
 
 // group returns a group, creating it if needed.

@@ -30,6 +30,7 @@ func (r *pendingRecord) apply(s *state) {
 	r.value.at = s.next
 	if g.pending[k] == nil {
 		g.pending[k] = make(map[int64]*offsetValue, 1)
+		s.index.add(g.id, k.Topic)
 	}
 	g.pending[k][r.producer] = r.value
 	if s.open[r.producer] == nil {
@@ -42,21 +43,20 @@ func (r *pendingRecord) apply(s *state) {
 // offset.
 func (s *state) dropPending(g *group, k base.TopicPartition) {
 	for producer := range g.pending[k] {
-		s.takePending(producer, pendingKey{g.id, k})
+		s.removePending(producer, pendingKey{g.id, k})
 	}
 }
 
-// takePending removes and returns a pending offset.
-func (s *state) takePending(producer int64, k pendingKey) *offsetValue {
+// removePending removes a pending offset.
+func (s *state) removePending(producer int64, k pendingKey) {
 	g := s.groups[k.group]
-	v := g.pending[k.TopicPartition][producer]
 	if delete(g.pending[k.TopicPartition], producer); len(g.pending[k.TopicPartition]) == 0 {
 		delete(g.pending, k.TopicPartition)
+		s.index.remove(g.id, k.Topic)
 	}
 	if delete(s.open[producer], k); len(s.open[producer]) == 0 {
 		delete(s.open, producer)
 	}
-	return v
 }
 
 // endTransaction applies the transaction marker at offset at. After an abort, the group remains
@@ -64,16 +64,17 @@ func (s *state) takePending(producer int64, k pendingKey) *offsetValue {
 func (s *state) endTransaction(producer int64, commit bool, at base.Offset) {
 	for k := range s.open[producer] { // order is irrelevant: the keys are independent
 		g := s.groups[k.group]
-		if g.pending[k.TopicPartition][producer].at > at {
+		v := g.pending[k.TopicPartition][producer]
+		if v.at > at {
 			continue // belongs to a later transaction; the replay already applied this marker
 		}
-		v := s.takePending(producer, k)
 		if g.awaited {
 			s.touch(g.id)
 		}
 		if old := g.offsets[k.TopicPartition]; commit && (old == nil || v.at > old.at) {
-			g.offsets[k.TopicPartition] = v
+			s.setOffset(g, k.TopicPartition, v)
 		}
+		s.removePending(producer, k)
 	}
 }
 

@@ -197,6 +197,12 @@ func getShareTopic(d *eventloop.Decoder) *shareTopic {
 
 func (r *shareTopicRecord) apply(s *state) {
 	if r.value != nil {
+		s.index.add(r.group, r.value.name)
+	}
+	if g := s.shares[r.group]; g != nil && g.topics[r.topic] != nil {
+		s.index.remove(r.group, g.topics[r.topic].name)
+	}
+	if r.value != nil {
 		s.shareGroup(r.group).topics[r.topic] = r.value
 	} else if g := s.shares[r.group]; g != nil {
 		delete(g.topics, r.topic)

@@ -18,17 +18,11 @@ func (t *tx) rebalance(g *group) {
 }
 
 // refresh rebalances the group if a subscribed topic was created, deleted, recreated or given more
-// partitions since the group epoch was set. It reports whether the rebalance must wait because this
-// cycle is full.
-func (t *tx) refresh(g *group) (later bool) {
-	if len(g.members) == 0 || t.readTopics(g) == g.meta.hash {
-		return false
+// partitions since the group epoch was set.
+func (t *tx) refresh(g *group) {
+	if len(g.members) > 0 && t.readTopics(g) != g.meta.hash {
+		t.rebalance(g)
 	}
-	if t.bytes > t.opts.MaxBatchBytes {
-		return true
-	}
-	t.rebalance(g)
-	return false
 }
 
 // readTopics looks up the subscribed topics, updates g.names and returns a hash of their metadata.

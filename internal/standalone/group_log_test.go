@@ -22,8 +22,8 @@ type someTopic struct{}
 func (someTopic) Topic(name string) (coordinator.Topic, bool) {
 	return coordinator.Topic{ID: coordinator.TopicID{1}, Partitions: groupLogPartitions}, name == "t"
 }
-func (someTopic) Names() []string          { return []string{"t"} }
-func (someTopic) Changed() <-chan struct{} { return nil }
+func (someTopic) Names() []string                  { return []string{"t"} }
+func (someTopic) Watch(func(string)) (stop func()) { return func() {} }
 
 const groupLogPartitions = 3
 

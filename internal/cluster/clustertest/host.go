@@ -25,9 +25,9 @@ type Host struct {
 	// OnCompact, if set, implements Compact.
 	OnCompact func(ctx context.Context) (engine.Compacted, error)
 
-	mu      base.WaitMutex
-	coord   *coordinator.Coordinator
-	changed engine.Broadcast // fires when a topic has changed
+	mu       base.WaitMutex
+	coord    *coordinator.Coordinator
+	watchers sync.Map // of *func(name string); see testTopics.Watch
 }
 
 func (h *Host) Begin(ctx context.Context) error {
@@ -48,7 +48,11 @@ func (h *Host) Draining() context.Context { return h.ctx }
 
 func (h *Host) StorageFailed(error) {}
 
-func (h *Host) TopicChanged(*engine.Topic, bool) { h.changed.Fire() }
+func (h *Host) TopicChanged(t *engine.Topic, _ bool) {
+	for changed := range h.watchers.Range {
+		(*changed.(*func(string)))(t.Name)
+	}
+}
 
 func (h *Host) CallTopicHooks(string, int, bool) {}
 
@@ -116,7 +120,10 @@ func (t testTopics) Names() (names []string) {
 	return names
 }
 
-func (t testTopics) Changed() <-chan struct{} { return t.changed.Next() }
+func (t testTopics) Watch(changed func(string)) (stop func()) {
+	t.watchers.Store(&changed, nil)
+	return func() { t.watchers.Delete(&changed) }
+}
 
 // Block blocks the calls that get the coordinator or begin a call, until release is called.
 func (h *Host) Block() (release func()) {

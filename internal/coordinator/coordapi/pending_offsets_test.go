@@ -38,8 +38,8 @@ type oneTopic struct{}
 func (oneTopic) Topic(name string) (coordinator.Topic, bool) {
 	return coordinator.Topic{ID: coordinator.TopicID{1}, Partitions: 2}, name == "t"
 }
-func (oneTopic) Names() []string          { return []string{"t"} }
-func (oneTopic) Changed() <-chan struct{} { return nil }
+func (oneTopic) Names() []string                  { return []string{"t"} }
+func (oneTopic) Watch(func(string)) (stop func()) { return func() {} }
 
 func TestOffsetsInATransaction(t *testing.T) {
 	log := &endingLog{ended: 7}

@@ -36,8 +36,8 @@ func (g Topics) Names() []string {
 	return names
 }
 
-// Changed implements coordinator.Topics.
-func (g Topics) Changed() <-chan struct{} { return g.Catalog.Changed() }
+// Watch implements coordinator.Topics.
+func (g Topics) Watch(changed func(name string)) (stop func()) { return g.Catalog.Observe(changed) }
 
 // bounds implements coordinator.Options.Bounds.
 func (g Topics) bounds(ctx context.Context, id coordinator.TopicID, number int32) (start, end base.Offset, err error) {

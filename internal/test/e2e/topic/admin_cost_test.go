@@ -123,39 +123,87 @@ func TestAdminCostIsConstant(t *testing.T) {
 			require.Less(t, many, 2*few)
 		})
 	}
+	for name, start := range map[string]adminCall{"queues": startWorker, "groups": startMember, "tables": watchTable} {
+		t.Run("topic changes beside "+name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testTopicCostBeside(t, start) })
+		})
+	}
 	t.Run("in a cluster", func(t *testing.T) { synctest.Test(t, testClusterAdminCost) })
+}
+
+// startMember leaves the member to Log.Close.
+func startMember(ctx context.Context, l *leat.Log, i int) error {
+	if err := commitOffset(ctx, l, i); err != nil {
+		return err
+	}
+	_, err := l.JoinGroup(ctx, objectName(i), []string{"shared"})
+	return err
+}
+
+// watchTable creates a table with a watcher, which ends with ctx.
+func watchTable(ctx context.Context, l *leat.Log, i int) error {
+	table, err := leat.OpenTable(ctx, l, fmt.Sprint("table-", i), leat.StringCodec(), leat.BytesCodec(), leat.TopicConfig{RowTTL: time.Hour})
+	if err == nil {
+		go func() { // the bubble waits for it
+			for range table.Untyped().Changes(ctx, leat.KeyRange{}, leat.TablePosition{}) {
+			}
+		}()
+	}
+	return err
+}
+
+// testTopicCostBeside changes topics beside N running objects that use other topics, and beside 10 N.
+func testTopicCostBeside(t *testing.T, start adminCall) {
+	const n = 20
+	l := fixture.Open(t, leat.Config{MemTableBytes: 1 << 20})
+	fixture.CreateTopic(t, l, "shared", leat.TopicConfig{})
+	costsWith := func(from, to int) map[string]uint64 {
+		for i := from; i < to; i++ {
+			require.NoError(t, start(t.Context(), l, i))
+		}
+		synctest.Wait()
+		return topicCosts(t, l)
+	}
+	few := costsWith(0, n)
+	for name, many := range costsWith(n, 10*n) {
+		t.Logf("%s: %d bytes per call beside %d objects, %d beside %d", name, few[name], n, many, 10*n)
+		assert.Less(t, many, 2*few[name], name)
+	}
+}
+
+// topicCosts returns the bytes that each kind of topic change allocates.
+func topicCosts(t *testing.T, l *leat.Log) map[string]uint64 {
+	const topics = 10
+	bytes := make(map[string]uint64)
+	for _, c := range []struct {
+		name string
+		call adminCall
+	}{
+		{"CreateTopic", createWith(leat.TopicConfig{})},
+		{"AlterTopic", alterWith(func(c *leat.TopicConfig) { c.Retention = fixture.Day })},
+		{"AddPartitions", addPartition},
+		{"DeleteTopic", deleteTopic},
+	} {
+		bytes[c.name] = math.MaxUint64
+		for i := range topics { // the minimum omits periodic work, such as a new memtable
+			bytes[c.name] = min(bytes[c.name], alloctest.Of(func() {
+				require.NoError(t, c.call(t.Context(), l, i))
+				synctest.Wait()
+			}))
+		}
+	}
+	return bytes
 }
 
 // testClusterAdminCost changes topics in a shard without other partitions, and then beside many.
 func testClusterAdminCost(t *testing.T) {
-	const topics, others = 10, 2000
+	const others = 2000
 	l := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
 		cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 1}
 	})).Node(1)
-	costs := func() map[string]uint64 {
-		bytes := make(map[string]uint64)
-		for _, c := range []struct {
-			name string
-			call adminCall
-		}{
-			{"CreateTopic", createWith(leat.TopicConfig{})},
-			{"AlterTopic", alterWith(func(c *leat.TopicConfig) { c.Retention = fixture.Day })},
-			{"AddPartitions", addPartition},
-			{"DeleteTopic", deleteTopic},
-		} {
-			bytes[c.name] = math.MaxUint64
-			for i := range topics { // the minimum omits periodic work, such as a new memtable
-				bytes[c.name] = min(bytes[c.name], alloctest.Of(func() {
-					require.NoError(t, c.call(t.Context(), l, i))
-					synctest.Wait()
-				}))
-			}
-		}
-		return bytes
-	}
-	few := costs()
+	few := topicCosts(t, l)
 	fixture.CreateTopic(t, l, "others", leat.TopicConfig{Partitions: others})
-	for name, many := range costs() {
+	for name, many := range topicCosts(t, l) {
 		t.Logf("%s: %d bytes per call, %d beside %d partitions", name, few[name], many, others)
 		assert.Less(t, many, 2*few[name], name)
 	}
