@@ -140,7 +140,7 @@ func (c *Catalog) Observe(changed func(name string)) (stop func()) {
 }
 
 // Watch sends on wake, without blocking, after each change of a topic with the given name, until Unwatch is
-// called. The empty name matches all topics.
+// called.
 func (c *Catalog) Watch(name string, wake chan<- struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -226,9 +226,7 @@ func (c *Catalog) announceLocked(t *Topic, onlyConfig bool) {
 			(*changed)(t.Name)
 		}
 	}
-	for _, name := range [...]string{t.Name, ""} {
-		for wake := range c.watchers[name] {
-			base.Signal(wake)
-		}
+	for wake := range c.watchers[t.Name] {
+		base.Signal(wake)
 	}
 }

@@ -332,8 +332,8 @@ func (t *Table) newWatcher(ctx context.Context) (*watch.Watcher, error) {
 	return t.set.watches.Watch(watch.Table{ID: t.Topic.ID, Name: t.Topic.Name, Partitions: parts,
 		Err: t.Topic.Err,
 		Notify: func(wake chan<- struct{}) func() {
-			t.set.opts.Catalog.Watch("", wake)
-			return func() { t.set.opts.Catalog.Unwatch("", wake) }
+			t.set.opts.Catalog.Watch(t.Topic.Name, wake)
+			return func() { t.set.opts.Catalog.Unwatch(t.Topic.Name, wake) }
 		}})
 }
 

@@ -167,7 +167,7 @@ func testTopicCostBeside(t *testing.T, start adminCall) {
 	few := costsWith(0, n)
 	for name, many := range costsWith(n, 10*n) {
 		t.Logf("%s: %d bytes per call beside %d objects, %d beside %d", name, few[name], n, many, 10*n)
-		assert.Less(t, many, 2*few[name], name)
+		assert.Less(t, many, few[name]*5/4, name) // waking a watcher allocates little
 	}
 }
 
