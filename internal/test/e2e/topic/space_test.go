@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/test/clocktest"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -250,17 +251,25 @@ func TestQuietTableFreesDeletedRowsAfterRestart(t *testing.T) {
 	})
 }
 
+// In a database with one level, Pebble itself compacts the deletions with the rows. The table is large
+// enough for a second level, in which they would stay.
 func TestCompactFreesDeletedRows(t *testing.T) {
+	testenv.Sequential(t)
+	const rows = 5 * tuning.TableBytes / 4 / valueBytes
 	synctest.Test(t, func(t *testing.T) {
-		u := newUnattended(t, 1, largeVolume)
-		require.NoError(t, u.load(u.table(leat.TopicConfig{}), loadRows))
-		u.restart() // flushes
+		l := fixture.Open(t, leat.Config{})
+		u := &unattended{T: t, node: func(int) *leat.Log { return l }}
 		table := u.table(leat.TopicConfig{})
-		require.NoError(t, u.eachRow(loadRows, table.DeleteTx))
+		require.NoError(t, u.load(table, rows))
+		require.NoError(t, fixture.Store(l).Flush())
+		synctest.Wait()
+		require.NoError(t, u.eachRow(rows, table.DeleteTx))
+		before := l.Metrics().Storage.DiskBytes
 		_, err := table.Untyped().Topic().Compact(t.Context())
 		require.NoError(t, err)
 		synctest.Wait()
-		u.requireDiskBelow(leftBytes)
+		freed := before - l.Metrics().Storage.DiskBytes
+		require.Greater(t, freed, int64(3*rows*valueBytes/2), "each value is in a batch and in a row")
 	})
 }
 
@@ -285,9 +294,12 @@ func (u *unattended) work(n int, started func()) {
 	require.EqualValues(u, n, done.Load())
 }
 
+// The topic keeps its batches, because the removal of those would flush the deletions of the copies, and
+// truncate the Raft log that holds them too.
 func TestQuietQueueFreesCopiesOfFinishedJobs(t *testing.T) {
 	eachEngine(t, largeVolume, func(u *unattended) {
-		fixture.CreateTopic(u, u.node(1), "jobs", leat.TopicConfig{Retention: 10 * time.Minute})
+		fixture.CreateTopic(u, u.node(1), "jobs", leat.TopicConfig{})
+		const batchBytes = loadRows * valueBytes
 		due := leat.NotBefore(u.clock.Now().Add(time.Hour))
 		require.NoError(u, u.eachRow(loadRows, func(tx *leat.Tx, _ string) error {
 			return tx.Produce(leat.Record{Topic: "jobs", Value: randomValue(), Headers: []leat.Header{due}})
@@ -295,11 +307,11 @@ func TestQuietQueueFreesCopiesOfFinishedJobs(t *testing.T) {
 		u.work(loadRows, func() {
 			time.Sleep(2 * time.Second)
 			u.pass(3, 15*time.Minute)
-			require.Greater(u, u.node(1).Metrics().Storage.DiskBytes, int64(loadRows*valueBytes), "the copies")
+			require.Greater(u, u.node(1).Metrics().Storage.DiskBytes, int64(batchBytes+leftBytes), "the copies")
 			u.pass(1, 20*time.Minute)
 		})
 		u.pass(4, 15*time.Minute)
-		u.requireDiskBelow(leftBytes)
+		u.requireDiskBelow(batchBytes + leftBytes)
 	})
 }
 
