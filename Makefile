@@ -97,20 +97,20 @@ check-deploy:
 # make torture SEEDS=200 SEED=1 DURATION=30s FAULTS=kill-leader,isolate; DURATION=0 injects each fault once.
 FAULTS ?=
 torture:
-	$(SOAK_TEST) ./leattest -run 'TestTorture$$' -leat.torture-seeds=$(SEEDS) -leat.torture-seed=$(SEED) -leat.torture-duration=$(DURATION) -leat.torture-faults=$(FAULTS)
+	$(SOAK_TEST) ./internal/test/torture -run 'TestTorture$$' -leat.torture-seeds=$(SEEDS) -leat.torture-seed=$(SEED) -leat.torture-duration=$(DURATION) -leat.torture-faults=$(FAULTS)
 
 years:
-	$(SOAK_TEST) ./leattest -run 'TestYears$$' -leat.years-seed=$(SEED) -leat.years-duration=$(DURATION)
+	$(SOAK_TEST) ./internal/test/torture -run 'TestYears$$' -leat.years-seed=$(SEED) -leat.years-duration=$(DURATION)
 
 torture-netns:
-	$(SOAK_TEST) ./leattest -run 'TestNetworkNamespaces$$' -leat.torture-seed=$(SEED) -leat.torture-duration=$(DURATION)
+	$(SOAK_TEST) ./internal/test/torture -run 'TestNetworkNamespaces$$' -leat.torture-seed=$(SEED) -leat.torture-duration=$(DURATION)
 
 torture-power:
 	cd powertest && $(SOAK_TEST) . -run 'TestPower$$' -leat.power-seeds=$(SEEDS) -leat.power-seed=$(SEED) -leat.power-duration=$(DURATION)
 
 STOPPED ?= 30s
 torture-stopped:
-	$(SOAK_TEST) ./leattest -run 'TestStoppedProcesses$$' -leat.stopped=$(STOPPED)
+	$(SOAK_TEST) ./internal/test/torture -run 'TestStoppedProcesses$$' -leat.stopped=$(STOPPED)
 
 # make scale SCALE='-size 1TiB'; make scale SCALE='-real -size 30GiB -dir /data'; see docs/reference/capacity.md.
 SCALE ?=

@@ -18,37 +18,21 @@ type Link struct {
 
 // Cut cuts the link between two nodes in both directions. Data in flight is held until Heal, and
 // neither node is notified.
-func (c *Cluster) Cut(a, b int) { c.t.Helper(); c.net.Cut(c.names(a, b)) }
+func (c *Cluster) Cut(a, b int) { c.t.Helper(); c.sim.Network().Cut(c.names(a, b)) }
 
 // CutOneWay cuts the link between two nodes in one direction only.
-func (c *Cluster) CutOneWay(from, to int) { c.t.Helper(); c.net.CutOneWay(c.names(from, to)) }
+func (c *Cluster) CutOneWay(from, to int) { c.t.Helper(); c.sim.Network().CutOneWay(c.names(from, to)) }
 
 func (c *Cluster) names(a, b int) (string, string) {
 	c.t.Helper()
-	return name(c.node(a).id), name(c.node(b).id)
+	return c.sim.Host(a), c.sim.Host(b)
 }
 
 // Isolate cuts a node off from all other nodes and from clients.
-func (c *Cluster) Isolate(id int) {
-	c.t.Helper()
-	n := c.node(id)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	n.isolated = true
-	c.net.Isolate(name(id))
-}
+func (c *Cluster) Isolate(id int) { c.t.Helper(); c.sim.Isolate(id) }
 
 // Rejoin undoes Isolate.
-func (c *Cluster) Rejoin(id int) {
-	c.t.Helper()
-	n := c.node(id)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	n.isolated = false
-	if n.up {
-		c.net.Rejoin(name(id))
-	}
-}
+func (c *Cluster) Rejoin(id int) { c.t.Helper(); c.sim.Rejoin(id) }
 
 // Partition cuts all links between nodes in different groups.
 func (c *Cluster) Partition(groups ...[]int) {
@@ -56,66 +40,59 @@ func (c *Cluster) Partition(groups ...[]int) {
 	named := make([][]string, len(groups))
 	for i, group := range groups {
 		for _, id := range group {
-			named[i] = append(named[i], name(c.node(id).id))
+			named[i] = append(named[i], c.sim.Host(id))
 		}
 	}
-	c.net.Partition(named...)
+	c.sim.Network().Partition(named...)
 }
 
 // Chain cuts the links among the given nodes, except those between neighbors in the given order.
-func (c *Cluster) Chain(ids ...int) { c.t.Helper(); c.net.Chain(c.allNames(ids)...) }
+func (c *Cluster) Chain(ids ...int) { c.t.Helper(); c.sim.Network().Chain(c.allNames(ids)...) }
 
 // OneWayRing cuts the links among the given nodes, except the one-way links from each node to the
 // next and from the last to the first.
-func (c *Cluster) OneWayRing(ids ...int) { c.t.Helper(); c.net.OneWayRing(c.allNames(ids)...) }
+func (c *Cluster) OneWayRing(ids ...int) {
+	c.t.Helper()
+	c.sim.Network().OneWayRing(c.allNames(ids)...)
+}
 
 func (c *Cluster) allNames(ids []int) []string {
 	c.t.Helper()
 	var names []string
 	for _, id := range ids {
-		names = append(names, name(c.node(id).id))
+		names = append(names, c.sim.Host(id))
 	}
 	return names
 }
 
 // Heal undoes all cuts.
-func (c *Cluster) Heal() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.net.Heal()
-	for _, n := range c.nodes {
-		n.isolated = false
-		if !n.up {
-			c.net.Isolate(name(n.id)) // a node that is down stays unreachable
-		}
-	}
-}
+func (c *Cluster) Heal() { c.sim.Heal() }
 
 // Slow applies l to the link between two nodes, in both directions.
 func (c *Cluster) Slow(a, b int, l Link) {
 	c.t.Helper()
 	x, y := c.names(a, b)
-	c.net.Slow(x, y, faultnet.Conditions(l))
+	c.sim.Network().Slow(x, y, faultnet.Conditions(l))
 }
 
 // SlowAll applies l to every link, including the links of clients.
-func (c *Cluster) SlowAll(l Link) { c.net.SlowAll(faultnet.Conditions(l)) }
+func (c *Cluster) SlowAll(l Link) { c.sim.Network().SlowAll(faultnet.Conditions(l)) }
 
 // Fast undoes Slow and SlowAll.
-func (c *Cluster) Fast() { c.net.Fast() }
+func (c *Cluster) Fast() { c.sim.Network().Fast() }
 
 // ResetConnections breaks every open connection.
-func (c *Cluster) ResetConnections() { c.net.ResetAll() }
+func (c *Cluster) ResetConnections() { c.sim.Network().ResetAll() }
 
 // FillDisk makes every write to a node's disk fail for lack of space, as if the disk reserve were
 // also exhausted. The node fails and must be restarted after RepairDisk.
-func (c *Cluster) FillDisk(id int) { c.t.Helper(); c.node(id).disk.Fill() }
+func (c *Cluster) FillDisk(id int) { c.t.Helper(); c.sim.Disk(id).Fill() }
 
 // FailDisk makes every fsync on a node's disk fail.
-func (c *Cluster) FailDisk(id int) { c.t.Helper(); c.node(id).disk.FailSync() }
+func (c *Cluster) FailDisk(id int) { c.t.Helper(); c.sim.Disk(id).FailSync() }
 
 // HangDisk makes every fsync on a node's disk block until RepairDisk.
-func (c *Cluster) HangDisk(id int) { c.t.Helper(); c.node(id).disk.HangSync() }
+func (c *Cluster) HangDisk(id int) { c.t.Helper(); c.sim.Disk(id).HangSync() }
 
 // RepairDisk undoes FillDisk, FailDisk and HangDisk.
-func (c *Cluster) RepairDisk(id int) { c.t.Helper(); c.node(id).disk.Repair() }
+func (c *Cluster) RepairDisk(id int) { c.t.Helper(); c.sim.Disk(id).Repair() }

@@ -18,14 +18,14 @@ func TestClusterStaleDisk(t *testing.T) {
 		info, err := c.Node(1).ClusterInfo(t.Context())
 		require.NoError(t, err)
 		old := 1 + int(info.Controller)%3 // a follower, which learns from the leader what it had acknowledged
-		saved := c.node(old).disk.Save()
+		saved := c.sim.Disk(old).Save()
 		for _, name := range []string{"t", "u"} {
 			_, err := c.Node(old).CreateTopic(t.Context(), name, leat.TopicConfig{})
 			require.NoError(t, err)
 		}
 		c.Crash(100, old)
-		c.node(old).disk.Restore(saved)
-		err = c.start(c.node(old))
+		c.sim.Disk(old).Restore(saved)
+		err = c.sim.TryStart(old)
 		for n := 0; err == nil && n < 20; n++ { // Open may succeed before the leader is heard from
 			_, err = c.Node(old).CreateTopic(t.Context(), fmt.Sprintf("v%d", n), leat.TopicConfig{})
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/simcluster"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/replication"
 )
@@ -126,7 +127,7 @@ func TestClusterLateCommitDoesNotRewindGroup(t *testing.T) {
 func TestClusterCallRetriesOnNewCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, at, commit := coordinated(t, WithConfig(func(cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: time.Minute}
+			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: time.Minute}
 		}))
 		c.Isolate(at)
 		ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
@@ -169,13 +170,13 @@ func TestClusterCommitsDelayedByNetwork(t *testing.T) {
 		require.NoError(t, commit(t.Context(), leat.OffsetAndMetadata{Offset: 9}))
 
 		// Heal the links between nodes first, and the client's link last.
-		c.net.Cut(clientName, name(at))
+		c.sim.Network().Cut(simcluster.ClientHost, simcluster.HostName(at))
 		c.Rejoin(at)
 		require.Equal(t, at, preferredCoordinator(t, c))
 		got, err := c.Node(at).GroupOffsets(t.Context(), "a")
 		require.NoError(t, err)
 		require.EqualValues(t, 9, got[tp].Offset)
-		c.net.Join(clientName, name(at))
+		c.sim.Network().Join(simcluster.ClientHost, simcluster.HostName(at))
 		require.Never(t, func() bool {
 			got, err := c.Node(at).GroupOffsets(t.Context(), "a")
 			return err != nil || got[tp].Offset != 9

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/simcluster"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -21,8 +22,8 @@ func TestPowerLossDuringFirstStart(t *testing.T) {
 				t.Parallel()
 				synctest.Test(t, func(t *testing.T) {
 					c := newMachines(t, 1, WithSeed(100*seed+uint64(at)), WithoutLeakCheck(), quiet)
-					c.node(1).disk.AtSync(at, func() { c.Crash(50, 1) })
-					if err := c.startAll([]int{1}); !errors.Is(err, errLostPower) {
+					c.sim.Disk(1).AtSync(at, func() { c.Crash(50, 1) })
+					if err := c.sim.TryStart(1); !errors.Is(err, simcluster.ErrLostPower) {
 						t.Fatalf("the first start ended before that fsync: %v", err)
 					}
 					c.Start(1)

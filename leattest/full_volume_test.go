@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/simcluster"
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -37,12 +38,12 @@ type volumeCluster struct {
 func newVolumeCluster(t *testing.T, shards int, capacities ...int64) *volumeCluster {
 	v := &volumeCluster{t: t}
 	v.Cluster = newMachines(t, 3, WithNodeConfig(func(id int, cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: 10 * time.Second, ShardsPerFactor: shards}
+		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: 10 * time.Second, ShardsPerFactor: shards}
 		cfg.TailCacheBytes = 1 << 20
 		cfg.Machine.Opened = func(n seam.Node) { v.inside.Store(id, n) }
 	}))
 	for i, bytes := range capacities {
-		v.node(i + 1).disk.SetCapacity(bytes)
+		v.sim.Disk(i + 1).SetCapacity(bytes)
 	}
 	v.Start(1, 2, 3)
 	for _, name := range []string{"big", "kept"} {
@@ -64,7 +65,7 @@ func (v *volumeCluster) produce(node int, topic string, size int) *leat.DiskFull
 	for range 24 { // two minutes
 		_, err = p.ProduceSync(v.t.Context(), leat.Record{Topic: topic, Value: value})
 		if full, ok := errors.AsType[*leat.DiskFullError](err); ok {
-			require.Equal(v.t, clusterDir, full.Dir)
+			require.Equal(v.t, simcluster.Dir, full.Dir)
 			return full
 		}
 		if !errors.Is(err, leat.ErrDeliveryTimeout) {
@@ -96,7 +97,7 @@ func (v *volumeCluster) await(what string, cond func() bool) {
 	v.t.Helper()
 	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(time.Second) {
 		require.True(v.t, time.Now().Before(deadline), "waiting until %s; used: %d, %d, %d",
-			what, v.node(1).disk.Used(), v.node(2).disk.Used(), v.node(3).disk.Used())
+			what, v.sim.Disk(1).Used(), v.sim.Disk(2).Used(), v.sim.Disk(3).Used())
 	}
 }
 
@@ -159,7 +160,7 @@ func TestClusterFullVolume(t *testing.T) {
 				}
 				nodes := occupied(leader)
 				for _, id := range nodes {
-					v.node(id).disk.Occupy()
+					v.sim.Disk(id).Occupy()
 				}
 				update := func() error {
 					return v.Node(other).Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "big"}) })
@@ -175,7 +176,7 @@ func TestClusterFullVolume(t *testing.T) {
 						info, err := l.ClusterInfo(t.Context())
 						require.NoError(t, err)
 						return l.Metrics().Cluster.UnderReplicatedPartitions >= 2 &&
-							strings.Contains(fmt.Sprint(info.Troubles), fmt.Sprintf("disk full: %s on node %d", clusterDir, nodes[0]))
+							strings.Contains(fmt.Sprint(info.Troubles), fmt.Sprintf("disk full: %s on node %d", simcluster.Dir, nodes[0]))
 					})
 				} else {
 					require.Contains(t, nodes, int(v.fill(other, 10<<10).Node))
@@ -188,7 +189,7 @@ func TestClusterFullVolume(t *testing.T) {
 				v.Start(nodes[0])
 				require.NoError(t, v.Node(other).DeleteTopic(t.Context(), "big"))
 				if len(nodes) == 1 {
-					v.node(nodes[0]).disk.Vacate() // the node has no space for the records it missed
+					v.sim.Disk(nodes[0]).Vacate() // the node has no space for the records it missed
 				}
 				v.verify()
 			})
@@ -204,7 +205,7 @@ func TestClusterFillsItself(t *testing.T) {
 		v.fill(1, 130<<10)
 		require.NoError(t, v.Node(1).DeleteTopic(t.Context(), "big"))
 		v.await("the space is free", func() bool {
-			return max(v.node(1).disk.Used(), v.node(2).disk.Used(), v.node(3).disk.Used()) < 9<<20
+			return max(v.sim.Disk(1).Used(), v.sim.Disk(2).Used(), v.sim.Disk(3).Used()) < 9<<20
 		})
 		v.verify()
 	})
@@ -241,7 +242,7 @@ func TestKafkaOnFullVolume(t *testing.T) {
 		require.NoError(t, client.BeginTransaction())
 		require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "big"}).FirstErr())
 		for id := 1; id <= 3; id++ {
-			v.node(id).disk.Occupy()
+			v.sim.Disk(id).Occupy()
 		}
 		v.fill(1, 10<<10)
 		require.NoError(t, client.EndTransaction(t.Context(), kgo.TryCommit))
@@ -263,6 +264,6 @@ func TestKafkaOnFullVolume(t *testing.T) {
 			return p.ErrorCode != kerr.NotLeaderForPartition.Code
 		})
 		require.Equal(t, kerr.KafkaStorageError.Code, p.ErrorCode)
-		require.Contains(t, *p.ErrorMessage, "disk full: "+clusterDir+" on node ")
+		require.Contains(t, *p.ErrorMessage, "disk full: "+simcluster.Dir+" on node ")
 	})
 }

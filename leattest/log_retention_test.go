@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/simcluster"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -25,12 +25,12 @@ type absentNode struct {
 func newAbsentNode(t *testing.T, replaceAfter time.Duration, capacity int64, topic leat.TopicConfig) *absentNode {
 	a := &absentNode{t: t}
 	a.Cluster = newMachines(t, 3, WithNodeConfig(func(id int, cfg *leat.Config) {
-		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout, ReplaceAfter: replaceAfter}
+		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: simcluster.SessionTimeout, ReplaceAfter: replaceAfter}
 		cfg.Machine.RaftLogEntries = 16
 		cfg.Machine.Opened = func(n seam.Node) { a.inside.Store(id, n) }
 	}))
 	for id := 1; id <= 3 && capacity > 0; id++ {
-		a.node(id).disk.SetCapacity(capacity)
+		a.sim.Disk(id).SetCapacity(capacity)
 	}
 	a.Start(1, 2, 3)
 	_, err := a.Node(1).CreateTopic(t.Context(), "t", topic)
@@ -83,23 +83,8 @@ func (a *absentNode) awaitRetained(lo, hi int64, within time.Duration) {
 func (a *absentNode) comeBack() int64 {
 	a.Start(3)
 	a.awaitCaughtUp()
-	bytes, _ := snapshotBytes(a.t, a.at(3))
+	bytes, _ := simcluster.SnapshotBytes(a.t, a.at(3))
 	return bytes
-}
-
-// snapshotBytes returns the size of the Raft snapshots that a node has received, of data shards and of
-// the metadata.
-func snapshotBytes(t *testing.T, n seam.Node) (data, metadata int64) {
-	view, err := n.(*cluster.Node).View()
-	require.NoError(t, err)
-	for _, tr := range view.Transfers {
-		if tr.Incoming && tr.Shard == raftmeta.MetadataShard {
-			metadata += tr.Bytes
-		} else if tr.Incoming {
-			data += tr.Bytes
-		}
-	}
-	return data, metadata
 }
 
 // The log outlasts deletions and restarts of the other nodes, and is released when the node is back.
@@ -125,7 +110,7 @@ func TestLogIsRetainedForAbsentNode(t *testing.T) {
 func TestLogIsReleasedAfterReplaceAfter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const after = 3 * sessionTimeout
+		const after = 3 * simcluster.SessionTimeout
 		a := newAbsentNode(t, after, 0, leat.TopicConfig{})
 		a.produce(200, 10)
 		time.Sleep(after - 2*time.Second)
@@ -139,9 +124,9 @@ func TestLogIsReleasedAfterReplaceAfter(t *testing.T) {
 func TestAbsenceCountsWhileLogIsShort(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const after = 3 * sessionTimeout
+		const after = 3 * simcluster.SessionTimeout
 		a := newAbsentNode(t, after, 0, leat.TopicConfig{})
-		time.Sleep(after + sessionTimeout + 2*time.Second)
+		time.Sleep(after + simcluster.SessionTimeout + 2*time.Second)
 		a.produce(100, 10)
 		time.Sleep(2 * time.Second)
 		a.awaitRetained(0, 0, 0)
@@ -162,7 +147,7 @@ func TestLogIsReleasedForDiskSpace(t *testing.T) {
 		a.produce(200, 10_000)
 		a.awaitRetained(2_000_000, 2_200_000, 5*time.Second)
 		for id := 1; id <= 2; id++ {
-			disk := a.node(id).disk
+			disk := a.sim.Disk(id)
 			disk.SetCapacity(disk.Used() + 7<<20)
 		}
 		a.awaitRetained(0, 0, 5*time.Second)
@@ -180,7 +165,7 @@ func TestDeadNodeLosesItsVote(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c := newMachines(t, 3, WithoutLeakCheck(), WithNodeConfig(func(_ int, cfg *leat.Config) {
-					cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout, ReplaceAfter: 2 * sessionTimeout}
+					cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: simcluster.SessionTimeout, ReplaceAfter: 2 * simcluster.SessionTimeout}
 				}))
 				c.Start(1, 2, 3)
 				c.AddNode()

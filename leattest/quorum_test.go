@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/simcluster"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
@@ -19,7 +20,7 @@ func TestNodeReportsLostQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := NewCluster(t, 3, WithNodeConfig(func(_ int, cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 3, HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout}
+			cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 3, HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: simcluster.SessionTimeout}
 		}))
 		ctx := kafkatest.Context(t)
 		_, err := c.Node(1).CreateTopic(ctx, "t", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1})

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/simcluster"
 )
 
 // probedCluster is three nodes, each with a Health.
@@ -29,7 +30,7 @@ func newProbedCluster(t *testing.T, factor int) *probedCluster {
 	c := &probedCluster{t: t}
 	c.Cluster = NewCluster(t, 3, WithNodeConfig(func(id int, cfg *leat.Config) {
 		cfg.Health = &c.health[id]
-		cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 3, HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout}
+		cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 3, HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: simcluster.SessionTimeout}
 	}))
 	_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 3, ReplicationFactor: factor})
 	require.NoError(t, err)

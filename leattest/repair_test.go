@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/simcluster"
 )
 
 // valueLogThreshold is the batch size from which these tests write directly to the value log.
@@ -135,12 +136,12 @@ func (r *repairs) config(change func(cfg *leat.Config)) Option {
 
 // awaitFollowers lets the followers apply what was acknowledged, which needed only a quorum. Virtual
 // time advances only when all nodes are idle.
-func awaitFollowers() { time.Sleep(heartbeatInterval) }
+func awaitFollowers() { time.Sleep(simcluster.HeartbeatInterval) }
 
 // rot corrupts a node's copy of a value.
 func (c *Cluster) rot(t *testing.T, id, value int) {
 	t.Helper()
-	files, err := c.node(id).disk.Rot(clusterDir, large(value))
+	files, err := c.sim.Disk(id).Rot(simcluster.Dir, large(value))
 	require.NoError(t, err)
 	require.NotEmpty(t, files, "node %d does not have value %d", id, value)
 }
@@ -258,7 +259,7 @@ func TestDeadNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r repairs
 		c := NewCluster(t, 4, r.config(func(cfg *leat.Config) {
-			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: heartbeatInterval, SessionTimeout: sessionTimeout, ReplaceAfter: 2 * sessionTimeout, ReplicationFactor: 3}
+			cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: simcluster.HeartbeatInterval, SessionTimeout: simcluster.SessionTimeout, ReplaceAfter: 2 * simcluster.SessionTimeout, ReplicationFactor: 3}
 		}))
 		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 4})
 		require.NoError(t, err)

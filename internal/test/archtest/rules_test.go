@@ -40,11 +40,12 @@ var layers = [][]string{
 	{"internal/deadletter"},
 	{"internal/kafkabackend"},
 	{""},
+	{"internal/simcluster"},
 	{"leattest", "leatprom", "console", "internal/test/queuetest"},
 	{"cmd/leat/internal/...", "internal/test/clocktest", "internal/test/e2e/fixture"},
 	{"cmd/...", "examples/...", "internal/test/scale"},
 	// Packages that contain only tests.
-	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/nocluster", "internal/test/tablerecipes", "internal/test/e2e/...", "internal/test/unattended", "docs/dashboard", "deploy"},
+	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/nocluster", "internal/test/tablerecipes", "internal/test/torture", "internal/test/e2e/...", "internal/test/unattended", "docs/dashboard", "deploy"},
 }
 
 // public lists the packages intended for users. Examples may import no other package of the module.
