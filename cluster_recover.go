@@ -10,7 +10,8 @@ import (
 type RecoverConfig struct {
 	// Lost lists the permanently lost nodes.
 	Lost []uint64
-	// Others holds the Recovery.Report of each node in Recovery.Left. Execute requires all of them.
+	// Others holds the Recovery.Report of each node in Recovery.OtherSurvivors. Execute requires all
+	// of them.
 	Others [][]byte
 	// Execute performs the recovery. If it is false, Recover is a dry run.
 	Execute bool
@@ -22,24 +23,49 @@ type Recovery struct {
 	Node uint64
 	// Partitions lists the offline partitions that have a replica on this node.
 	Partitions []RemainingPartition
-	// Gone lists partitions with no surviving replica. Anew lists partitions that restart empty,
-	// because the surviving replica of their shard predates them. Several lists partitions that are
-	// left unchanged, because the cluster is running and they have more than one surviving replica.
-	Gone, Anew, Several []TopicPartition
-	// Left lists the other surviving nodes that recover together with this one; they must also be
-	// stopped. First is the node to open first afterwards. Until the Reports of all those nodes are
-	// supplied, First is 0 and Gone and Anew are empty.
-	Left  []uint64
+	// LostPartitions lists the partitions with no surviving replica.
+	LostPartitions []TopicPartition
+	// EmptiedPartitions lists the partitions that restart empty, because the surviving replica of
+	// their shard predates them.
+	EmptiedPartitions []TopicPartition
+	// SkippedPartitions lists the partitions that are left unchanged, because the cluster is running
+	// and they have more than one surviving replica.
+	SkippedPartitions []TopicPartition
+	// OtherSurvivors lists the other surviving nodes that recover together with this one; they must
+	// also be stopped.
+	OtherSurvivors []uint64
+	// First is the node to open first afterwards. Until the Reports of all OtherSurvivors are
+	// supplied, First is 0, and LostPartitions and EmptiedPartitions are empty.
 	First uint64
 	// Next lists the nodes on which to call Recover once this node is open again. The cluster is
 	// running, and those nodes hold the last replicas of other partitions.
 	Next []uint64
-	// Report is the value to pass in RecoverConfig.Others on the nodes in Left. It is the output of
-	// "leat cluster recover --json".
+	// Report is the value to pass in RecoverConfig.Others on the OtherSurvivors. It is the output
+	// of "leat cluster recover --json".
 	Report []byte
 	// Copy is the path of the hard-linked copy of the directory that Execute made before changing
 	// it.
 	Copy string
+
+	// Gone equals LostPartitions.
+	//
+	// Deprecated: Use LostPartitions.
+	Gone []TopicPartition
+
+	// Anew equals EmptiedPartitions.
+	//
+	// Deprecated: Use EmptiedPartitions.
+	Anew []TopicPartition
+
+	// Several equals SkippedPartitions.
+	//
+	// Deprecated: Use SkippedPartitions.
+	Several []TopicPartition
+
+	// Left equals OtherSurvivors.
+	//
+	// Deprecated: Use OtherSurvivors.
+	Left []uint64
 }
 
 // RemainingPartition describes a partition's replica on a surviving node.

@@ -11,16 +11,16 @@ const listedMax = 8
 
 // overviewData is the data of the overview page.
 type overviewData struct {
-	Now      *snapshot
-	Troubles []alert
-	Charts   []chart
-	Topics   []*topic // with the most records
-	Groups   []*group // with the highest lag
-	Nodes    []*node  // the first few; nodes that are down appear in Troubles
-	Count    int      // number of non-internal topics
-	Records  int64
-	Bytes    int64
-	Rate     float64
+	Now     *snapshot
+	Alerts  []alert
+	Charts  []chart
+	Topics  []*topic // with the most records
+	Groups  []*group // with the highest lag
+	Nodes   []*node  // the first few; nodes that are down appear in Alerts
+	Count   int      // number of non-internal topics
+	Records int64
+	Bytes   int64
+	Rate    float64
 }
 
 func (c *Console) overview(w http.ResponseWriter, r *http.Request) error {
@@ -31,7 +31,7 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	samples := c.samples()
-	d := overviewData{Now: s, Troubles: c.alerts(s, samples), Charts: charts(samples, s.At)}
+	d := overviewData{Now: s, Alerts: c.alerts(s, samples), Charts: charts(samples, s.At)}
 	for _, t := range s.Topics {
 		if !t.Internal {
 			d.Topics = append(d.Topics, t)

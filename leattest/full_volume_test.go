@@ -176,7 +176,7 @@ func TestClusterFullVolume(t *testing.T) {
 						info, err := l.ClusterInfo(t.Context())
 						require.NoError(t, err)
 						return l.Metrics().Cluster.UnderReplicatedPartitions >= 2 &&
-							strings.Contains(fmt.Sprint(info.Troubles), fmt.Sprintf("disk full: %s on node %d", simcluster.Dir, nodes[0]))
+							strings.Contains(fmt.Sprint(info.Alerts), fmt.Sprintf("disk full: %s on node %d", simcluster.Dir, nodes[0]))
 					})
 				} else {
 					require.Contains(t, nodes, int(v.fill(other, 10<<10).Node))

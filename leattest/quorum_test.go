@@ -39,8 +39,8 @@ func TestNodeReportsLostQuorum(t *testing.T) {
 			require.NoError(t, err)
 			require.True(t, info.NoQuorum)
 			require.Zero(t, info.Controller)
-			require.Len(t, info.Troubles, 1)
-			require.Contains(t, info.Troubles[0], "no quorum")
+			require.Len(t, info.Alerts, 1)
+			require.Contains(t, info.Alerts[0], "no quorum")
 			for _, n := range info.Nodes {
 				if int(n.ID) != id {
 					require.NotEqual(t, "active", n.State)

@@ -186,7 +186,7 @@ func TestCorruptReplicas(t *testing.T) {
 			requireLarge(t, c.Node(id), 60)
 			info, err := c.Node(id).ClusterInfo(t.Context())
 			require.NoError(t, err)
-			require.Empty(t, info.Troubles)
+			require.Empty(t, info.Alerts)
 		}
 		require.EqualValues(t, 1, c.Node(other).Metrics().Cluster.ReplicasReplaced)
 		c.Stop(1 + (lead+1)%3) // the only node that was never corrupted
@@ -233,7 +233,7 @@ func TestScrubRebuildsReplica(t *testing.T) {
 	})
 }
 
-// awaitAlert waits until l's ClusterInfo.Troubles has an entry with the given prefix, and returns
+// awaitAlert waits until l's ClusterInfo.Alerts has an entry with the given prefix, and returns
 // that ClusterInfo.
 func awaitAlert(t *testing.T, l *leat.Log, begin string) leat.ClusterInfo {
 	t.Helper()
@@ -242,12 +242,12 @@ func awaitAlert(t *testing.T, l *leat.Log, begin string) leat.ClusterInfo {
 	for {
 		info, err := l.ClusterInfo(ctx)
 		require.NoError(t, err)
-		if slices.ContainsFunc(info.Troubles, func(s string) bool { return strings.HasPrefix(s, begin) }) {
+		if slices.ContainsFunc(info.Alerts, func(s string) bool { return strings.HasPrefix(s, begin) }) {
 			return info
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("no trouble begins with %q: %q", begin, info.Troubles)
+			t.Fatalf("no alert begins with %q: %q", begin, info.Alerts)
 		case <-time.After(10 * time.Millisecond): // a newer metadata image may be in flight
 		}
 	}
@@ -284,12 +284,12 @@ func TestDeadNode(t *testing.T) {
 			info, err := c.Node(2).ClusterInfo(ctx)
 			require.NoError(t, err)
 			i := slices.IndexFunc(info.Nodes, func(n leat.NodeInfo) bool { return n.ID == 2 })
-			if len(info.Troubles) == 0 && info.Nodes[i].Replicas > 0 && !slices.ContainsFunc(info.Shards, func(s leat.ShardInfo) bool { return s.Moving }) {
+			if len(info.Alerts) == 0 && info.Nodes[i].Replicas > 0 && !slices.ContainsFunc(info.Shards, func(s leat.ShardInfo) bool { return s.Moving }) {
 				break
 			}
 			select {
 			case <-ctx.Done():
-				t.Fatalf("node 2 gets no replicas: %+v, %q", info.Nodes, info.Troubles)
+				t.Fatalf("node 2 gets no replicas: %+v, %q", info.Nodes, info.Alerts)
 			case <-time.After(20 * time.Millisecond):
 			}
 		}

@@ -39,7 +39,7 @@ type clusterStatus struct {
 	Hidden          *wire.HiddenPartitions `json:"hidden"`      // partitions that the user may not describe, which the other fields omit; null if unknown
 	ShardBytes      map[uint64]int64       `json:"shard_bytes"` // the size of one replica, for the shards whose size is known
 	Transfers       []admin.Transfer       `json:"transfers"`
-	Troubles        []string               `json:"troubles"` // alerts: corruption, dead nodes and their repair
+	Alerts          []string               `json:"troubles"` // alerts: corruption, dead nodes and their repair
 	Unknown         []string               `json:"unknown"`  // what could not be determined, and why
 
 	failed error // the first fault that added to Unknown
@@ -107,7 +107,7 @@ const statusSteps = 5
 
 func newClusterStatus(v *admin.Cluster) *clusterStatus {
 	s := &clusterStatus{Cluster: wire.String(v.ClusterID), Controller: v.ControllerID, Quorum: v.Quorum(), Hidden: v.Hidden, Topics: len(v.Topics),
-		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []admin.Transfer{}, Troubles: []string{}, Unknown: []string{},
+		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []admin.Transfer{}, Alerts: []string{}, Unknown: []string{},
 		ShardBytes: make(map[uint64]int64)}
 	for _, t := range v.Topics {
 		name := wire.String(t.Topic)
@@ -195,15 +195,15 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 	})
 	for i, err := range errs {
 		s.addUnknown(err, "alerts and transfers of broker %d", s.Brokers[i].ID)
-		s.Transfers, s.Troubles = append(s.Transfers, transfers[i]...), append(s.Troubles, alerts[i]...)
+		s.Transfers, s.Alerts = append(s.Transfers, transfers[i]...), append(s.Alerts, alerts[i]...)
 		if voters[i] != nil && (s.MetadataVoters == nil || s.Brokers[i].ID == s.Controller) {
 			s.MetadataVoters = voters[i]
 		}
 	}
 	s.addSizes(sizes)
 	slices.SortFunc(s.Transfers, func(a, b admin.Transfer) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.To, b.To)) })
-	slices.Sort(s.Troubles)
-	s.Troubles = slices.Compact(s.Troubles)
+	slices.Sort(s.Alerts)
+	s.Alerts = slices.Compact(s.Alerts)
 }
 
 // addSizes adds the sizes of each broker's shards, which are nil if it reports none. The brokers learn
@@ -298,7 +298,7 @@ func (s *clusterStatus) write(w io.Writer) {
 	writePartitions(w, s.WithoutLeader, "without a leader")
 	withLeader := slices.DeleteFunc(slices.Clone(s.UnderReplicated), func(p unhealthyPartition) bool { return p.Leader < 0 })
 	writePartitions(w, withLeader, "under-replicated")
-	for _, t := range s.Troubles {
+	for _, t := range s.Alerts {
 		row(w, t)
 	}
 	for _, t := range s.Transfers {

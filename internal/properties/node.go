@@ -27,7 +27,7 @@ const (
 // Node properties that Kafka does not have, and that only the node itself serves.
 const (
 	Transfers = "leat.node.transfers" // snapshot transfers, as a JSON list
-	Alerts    = "leat.node.troubles"  // ClusterInfo.Troubles, as a JSON list
+	Alerts    = "leat.node.troubles"  // ClusterInfo.Alerts, as a JSON list
 	// ShardBytes has the ShardInfo.Bytes of the node's data shards, as a JSON object keyed by shard.
 	ShardBytes = "leat.node.shard.bytes"
 	// MetadataVoters has the nodes that vote on the metadata, as a JSON list.

@@ -162,7 +162,7 @@ func TestClientsGetAddressesOfTheirListener(t *testing.T) {
 		require.Len(t, m.Brokers, 3)
 		info, err := c.Node(1).ClusterInfo(t.Context())
 		require.NoError(t, err)
-		require.Contains(t, strings.Join(info.Troubles, "\n"), `node 3 has no listener "outside"`)
+		require.Contains(t, strings.Join(info.Alerts, "\n"), `node 3 has no listener "outside"`)
 	})
 }
 
