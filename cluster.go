@@ -1,0 +1,377 @@
+package leat
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clusterinfo"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// ClusterInfo describes a cluster as seen by one of its nodes.
+type ClusterInfo struct {
+	ID string
+	// NodeID is the reporting node. Controller is the leader of the metadata shard, or 0 if there
+	// is none.
+	NodeID     uint64
+	Controller uint64
+	// NoQuorum is true once no metadata leader has acknowledged the node's heartbeats for a
+	// SessionTimeout. The other fields then describe the last known state.
+	NoQuorum bool
+	// ReplicationFactor is the default for topics that set none.
+	ReplicationFactor int
+	Nodes             []NodeInfo  // sorted by ID; excludes removed nodes
+	Shards            []ShardInfo // sorted by ID, metadata shard first
+	// Transfers lists the Raft snapshots that this node is sending or receiving, or has recently
+	// rejected.
+	Transfers []TransferInfo
+	// Alerts has human-readable descriptions of ongoing repairs and conditions that need an
+	// operator: corrupt replicas, nodes that have been down for a long time, offline partitions,
+	// nodes that lack a listener, and problems with the reporting node's disk.
+	Alerts []string
+
+	// Troubles equals Alerts.
+	//
+	// Deprecated: Use Alerts.
+	Troubles []string
+}
+
+// NodeInfo describes a node.
+type NodeInfo struct {
+	ID         uint64
+	RaftAddr   string
+	ClientAddr string
+	Rack       string
+	// State is active, fenced (the session has expired) or draining. With ClusterInfo.NoQuorum it
+	// is unknown for other nodes, unless they were already fenced.
+	State    string
+	Software string
+	// Replicas and Leaders count the data shards that the node stores and leads.
+	Replicas int
+	Leaders  int
+	// Bytes is the sum of ShardInfo.Bytes over those replicas, including any that are still being
+	// built, or -1 if it is unknown.
+	Bytes int64
+}
+
+// ShardInfo describes a Raft group.
+type ShardInfo struct {
+	ID uint64
+	// Kind is metadata, shared, or dedicated to one topic.
+	Kind       string
+	Partitions int
+	Leader     uint64 // node ID; 0 during an election, without a quorum, or if the leader is fenced
+	Term       uint64 // the leader epoch of its partitions
+	Preferred  uint64 // the preferred leader's node ID
+	Replicas   []ReplicaInfo
+	// Moving is true while replicas are being added or removed.
+	Moving bool
+	// Bytes is the size of the batches in one replica, measured every five HeartbeatIntervals. Nodes
+	// other than the controller learn it one measurement later. It is -1 if it is unknown, and for the
+	// metadata shard.
+	Bytes int64
+}
+
+// ReplicaInfo describes a replica of a shard.
+type ReplicaInfo struct {
+	Node uint64
+	// State is voter, observer, adding, removing, leaving, lost or damaged.
+	State string
+}
+
+// TransferInfo describes the transfer of a Raft snapshot that builds a replica.
+type TransferInfo struct {
+	Shard    uint64
+	Node     uint64 // the peer's node ID; 0 if unknown
+	Peer     string // the peer's Raft address
+	Incoming bool
+	// Bytes is the amount transferred so far, including ResumedBytes from before the transfer was
+	// last interrupted. TotalBytes is an estimate, which grows with the shard.
+	Bytes        int64
+	ResumedBytes int64
+	TotalBytes   int64
+	// Remaining is the time that the rest takes at the average rate since Started, or 0 if unknown.
+	Remaining time.Duration
+	Started   time.Time
+	// Refused is the reason why this node rejected the snapshot, such as a lack of disk space, or
+	// "" while the transfer is running. Rejected transfers are retried.
+	Refused string
+}
+
+// ClusterInfo describes the cluster. It returns ErrNoCluster on a standalone Log.
+func (l *Log) ClusterInfo(ctx context.Context) (ClusterInfo, error) {
+	if err := l.begin(ctx); err != nil {
+		return ClusterInfo{}, err
+	}
+	defer l.end()
+	v, err := l.members.View()
+	if err != nil {
+		return ClusterInfo{}, err
+	}
+	img := v.Image
+	controller, _ := v.Leader(raftmeta.MetadataShard)
+	info := ClusterInfo{ID: img.ClusterID(), NodeID: uint64(v.Self), Controller: uint64(controller), NoQuorum: v.NoQuorum,
+		ReplicationFactor: img.Settings().DefaultReplicationFactor}
+	at := make(map[base.NodeID]int)
+	for b := range img.Brokers() {
+		at[b.ID] = len(info.Nodes)
+		state := b.State().String()
+		if v.NoQuorum && b.ID != v.Self && !b.Fenced {
+			state = "unknown"
+		}
+		info.Nodes = append(info.Nodes, NodeInfo{ID: uint64(b.ID), RaftAddr: v.RaftAddr(b.RaftAddr), ClientAddr: b.ClientAddr,
+			Rack: b.Rack, State: state, Software: b.Software})
+	}
+	for s := range img.Shards() {
+		leader, term := v.Leader(s.ID)
+		si := ShardInfo{ID: uint64(s.ID), Kind: s.Kind.String(), Partitions: s.Partitions,
+			Leader: uint64(leader), Term: term, Moving: s.Moving(), Bytes: v.Usage.ShardBytes(s.ID)}
+		if len(s.Preferred) > 0 {
+			si.Preferred = uint64(s.Preferred[0])
+		}
+		for _, r := range s.Replicas {
+			si.Replicas = append(si.Replicas, ReplicaInfo{Node: uint64(r.Node), State: r.State.String()})
+			if i, ok := at[r.Node]; ok && s.ID != raftmeta.MetadataShard {
+				info.Nodes[i].addReplica(si.Bytes)
+			}
+		}
+		if i, ok := at[leader]; ok && s.ID != raftmeta.MetadataShard {
+			info.Nodes[i].Leaders++
+		}
+		info.Shards = append(info.Shards, si)
+	}
+	for _, t := range clusterinfo.Transfers(&v, l.cfg.Clock.Now()) {
+		info.Transfers = append(info.Transfers, TransferInfo(t))
+	}
+	info.Alerts = clusterinfo.Alerts(&v)
+	info.Troubles = info.Alerts
+	return info, nil
+}
+
+func (n *NodeInfo) addReplica(bytes int64) {
+	n.Replicas++
+	if n.Bytes < 0 || bytes < 0 {
+		n.Bytes = -1
+	} else {
+		n.Bytes += bytes
+	}
+}
+
+// DrainNode moves all replicas off a node, subject to the cluster's limit on concurrent moves, and
+// stops placing new replicas there. It can be called on any node, and the node being drained may be
+// down.
+//
+// It blocks until the node has no replicas and can be removed. If ctx is done first, it returns the
+// context's error and the drain continues. It also returns an error if UndrainNode cancels the
+// drain.
+//
+// A shard without a quorum cannot be moved. If only such shards remain and no node returns within a
+// few SessionTimeouts, DrainNode returns raftmeta.Unrecoverable and names the missing nodes. The
+// node stays in the draining state.
+func (l *Log) DrainNode(ctx context.Context, node uint64) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	if err := l.members.SetDraining(ctx, node, true); err != nil {
+		return l.mapError(err)
+	}
+	return l.mapError(l.members.AwaitDrained(ctx, node))
+}
+
+// UndrainNode cancels a drain. Replicas that have already moved are not moved back.
+func (l *Log) UndrainNode(ctx context.Context, node uint64) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	return l.mapError(l.members.SetDraining(ctx, node, false))
+}
+
+// RemoveNode permanently removes a drained node from the cluster. The node's ID is rejected from
+// then on, and the node must be stopped if it is running.
+//
+// When called on a different node, RemoveNode waits up to 5 s for another node to take over as a
+// metadata voter, and logs a warning if that has not happened.
+func (l *Log) RemoveNode(ctx context.Context, node uint64) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	return l.mapError(l.members.RemoveNode(ctx, node))
+}
+
+// SetDefaultReplicationFactor changes the cluster's default replication factor, from 1 to 64. The
+// factor applies to new topics that set none, and to all partitions that have the previous default,
+// including those of group offsets and of topics that set it explicitly. Use it after growing or
+// before shrinking a cluster, since the initial default is limited to the number of nodes at
+// bootstrap. It can be called on any node.
+//
+// It returns once the replica moves have started. Reads and writes continue during the moves, and
+// ClusterInfo shows their progress. After an error, moves already started continue, and repeating
+// the call starts the rest.
+//
+// It returns a [*ConfigError], [ErrTooFewNodes] if factor exceeds the number of live nodes that are
+// not draining, [ErrNoCluster], [ErrClosed] or the context's error.
+func (l *Log) SetDefaultReplicationFactor(ctx context.Context, factor int) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	if factor < 1 || factor > replicationFactorMax {
+		return &ConfigError{Property: "default.replication.factor", Value: strconv.Itoa(factor), Rule: "must be from 1 to 64"}
+	}
+	return l.mapError(l.members.SetDefaultReplicationFactor(ctx, factor))
+}
+
+// DialNode connects to the Kafka listener of the cluster node whose ClientAddr is addr, and
+// authenticates with this node's certificate and inter-node credentials. It is meant for in-process
+// Kafka clients, for example through kgo.Dialer. The connection has full privileges, and the caller
+// must close it.
+//
+// It returns [ErrNoCluster], [ErrClosed], the context's error, or a connection error, for example
+// if no node has that address.
+func (l *Log) DialNode(ctx context.Context, addr string) (net.Conn, error) {
+	if err := l.begin(ctx); err != nil {
+		return nil, err
+	}
+	defer l.end()
+	c, err := l.members.DialNode(ctx, addr, true)
+	return c, l.mapError(err)
+}
+
+// DialClient is like DialNode but does not send the inter-node credentials. The caller must
+// authenticate with SASL and is subject to the listener's authorization. Until then, a TLS
+// connection is identified by this node's certificate.
+func (l *Log) DialClient(ctx context.Context, addr string) (net.Conn, error) {
+	if err := l.begin(ctx); err != nil {
+		return nil, err
+	}
+	defer l.end()
+	c, err := l.members.DialNode(ctx, addr, false)
+	return c, l.mapError(err)
+}
+
+// SetReplicationFactor changes the replication factor of a topic that has its shards to itself. It
+// returns once the change has started; ClusterInfo shows the progress.
+//
+// Partitions in a shared shard have that shard's replication factor. For such a topic, the error
+// names another topic in the shard; use [Log.SetDefaultReplicationFactor] instead.
+func (l *Log) SetReplicationFactor(ctx context.Context, topic string, factor int) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	return l.mapError(l.members.SetReplicationFactor(ctx, topic, factor))
+}
+
+// InheritsAuthentication reports whether the cluster requires authentication that this node's own
+// configuration does not. A program that exposes the Log in another way, such as through
+// ServeKafka, DialNode or a console, can use it to fail closed. The channel is closed when the
+// result may have changed. On a standalone Log the results are false and nil.
+func (l *Log) InheritsAuthentication() (inherits bool, changed <-chan struct{}) {
+	if l.inheritsAuthentication == nil {
+		return false, nil
+	}
+	return l.inheritsAuthentication()
+}
+
+// ErrNoQuorum is returned by [Log.Ready] on a node that cannot reach a majority of the metadata
+// voters, because they are down or the node is isolated.
+var ErrNoQuorum = engine.ErrNoQuorum
+
+// RecoverConfig configures [Recover].
+type RecoverConfig struct {
+	// Lost lists the permanently lost nodes.
+	Lost []uint64
+	// Others holds the Recovery.Report of each node in Recovery.OtherSurvivors. Execute requires all
+	// of them.
+	Others [][]byte
+	// Execute performs the recovery. If it is false, Recover is a dry run.
+	Execute bool
+}
+
+// Recovery reports what [Recover] found and did.
+type Recovery struct {
+	// Node is the ID of the node that owns the directory.
+	Node uint64
+	// Partitions lists the offline partitions that have a replica on this node.
+	Partitions []RemainingPartition
+	// LostPartitions lists the partitions with no surviving replica.
+	LostPartitions []TopicPartition
+	// EmptiedPartitions lists the partitions that restart empty, because the surviving replica of
+	// their shard predates them.
+	EmptiedPartitions []TopicPartition
+	// SkippedPartitions lists the partitions that are left unchanged, because the cluster is running
+	// and they have more than one surviving replica.
+	SkippedPartitions []TopicPartition
+	// OtherSurvivors lists the other surviving nodes that recover together with this one; they must
+	// also be stopped.
+	OtherSurvivors []uint64
+	// First is the node to open first afterwards. Until the Reports of all OtherSurvivors are
+	// supplied, First is 0, and LostPartitions and EmptiedPartitions are empty.
+	First uint64
+	// Next lists the nodes on which to call Recover once this node is open again. The cluster is
+	// running, and those nodes hold the last replicas of other partitions.
+	Next []uint64
+	// Report is the value to pass in RecoverConfig.Others on the OtherSurvivors. It is the output
+	// of "leat cluster recover --json".
+	Report []byte
+	// Copy is the path of the hard-linked copy of the directory that Execute made before changing
+	// it.
+	Copy string
+
+	// Gone equals LostPartitions.
+	//
+	// Deprecated: Use LostPartitions.
+	Gone []TopicPartition
+
+	// Anew equals EmptiedPartitions.
+	//
+	// Deprecated: Use EmptiedPartitions.
+	Anew []TopicPartition
+
+	// Several equals SkippedPartitions.
+	//
+	// Deprecated: Use SkippedPartitions.
+	Several []TopicPartition
+
+	// Left equals OtherSurvivors.
+	//
+	// Deprecated: Use OtherSurvivors.
+	Left []uint64
+}
+
+// RemainingPartition describes a partition's replica on a surviving node.
+type RemainingPartition struct {
+	TopicPartition
+	Records int64
+	// Newest is the largest record timestamp, or zero if there are no records. Records acknowledged
+	// after that time may be missing.
+	Newest time.Time
+}
+
+// Recover recovers a cluster, or some of its partitions, from permanent quorum loss by forcing a
+// reconfiguration onto the surviving nodes. Records held only by the lost nodes are lost, even if
+// they were acknowledged, and those nodes get [ErrNodeRemoved] from then on. Run it only on an
+// operator's decision: a program cannot distinguish lost nodes from unreachable ones. See
+// docs/how-to/disaster-recovery.md for the procedure.
+//
+// cfg is the Open config of a surviving node, which must not be open. Call Recover without Execute
+// first to inspect the state.
+//
+// Recover fails if a lost node still responds, or if no shard on this node needs the lost nodes for
+// its quorum. It returns a [*ConfigError], a [*DirectoryError], [ErrLocked] or a descriptive error,
+// and then leaves the directory unchanged.
+func Recover(ctx context.Context, cfg Config, what RecoverConfig) (Recovery, error) {
+	if err := cmp.Or(contextError(ctx), cfg.validate()); err != nil {
+		return Recovery{}, err
+	}
+	cfg = cfg.withDefaults()
+	return recoverNode(ctx, cfg, what)
+}
