@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 )
 
 // responsePartitions returns the partitions in a response, in order.
@@ -261,17 +261,9 @@ func TestFetchSessionLimits(t *testing.T) {
 	require.Zero(t, ask[*kmsg.FetchResponse](three, nothing(12, last, 2)).ErrorCode)
 }
 
-// steppedClock is advanced by the test.
-type steppedClock struct {
-	base.SystemClock
-	now time.Time
-}
-
-func (c *steppedClock) Now() time.Time { return c.now }
-
 // Sessions that were idle long enough are evicted, least recently used first.
 func TestFetchSessionEviction(t *testing.T) {
-	clock := &steppedClock{now: time.Unix(1e9, 0)}
+	clock := fakeclock.NewManual(time.Unix(1e9, 0))
 	ss := newSessions(clock, &Limits{FetchSessions: 3, FetchSessionPartitions: 100})
 	topic := &fakeTopic{name: "t"}
 	conns := make([]*conn, 5)
@@ -287,11 +279,11 @@ func TestFetchSessionEviction(t *testing.T) {
 		return s.id
 	}
 	a := begin(0)
-	clock.now = clock.now.Add(time.Second)
+	clock.Advance(time.Second)
 	b := begin(1)
 	c := begin(2)
 	require.Zero(t, begin(3))
-	clock.now = clock.now.Add(sessionIdleMin - time.Second)
+	clock.Advance(sessionIdleMin - time.Second)
 	s, incremental, code := ss.begin(conns[1], nothing(12, b, 1)) // b stays busy for a long time
 	require.True(t, incremental)
 	require.Equal(t, None, code)
@@ -300,7 +292,7 @@ func TestFetchSessionEviction(t *testing.T) {
 	_, _, code = ss.begin(conns[0], nothing(12, a, 1))
 	require.Equal(t, FetchSessionIDNotFound, code)
 	require.Zero(t, begin(4), "the next is not idle for long enough")
-	clock.now = clock.now.Add(time.Second)
+	clock.Advance(time.Second)
 	require.Positive(t, begin(4))
 	_, _, code = ss.begin(conns[2], nothing(12, c, 1))
 	require.Equal(t, FetchSessionIDNotFound, code)

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/accesstest"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/alloctest"
 )
@@ -28,18 +29,13 @@ func (sink) LocalAddr() net.Addr              { return &net.TCPAddr{IP: net.IPv4
 func (sink) SetReadDeadline(time.Time) error  { return nil }
 func (sink) SetWriteDeadline(time.Time) error { return nil }
 
-// instantClock's timers fire immediately, so that no request waits.
-type instantClock struct{ base.SystemClock }
-
-func (c instantClock) NewTimer(time.Duration) base.Timer { return c.SystemClock.NewTimer(0) }
-
 // fuzzNode is a node that returns empty responses to the group APIs.
 type fuzzNode struct {
 	*fakeNode
 	emptyShares
 }
 
-func (fuzzNode) Clock() base.Clock { return instantClock{} }
+func (fuzzNode) Clock() base.Clock { return new(fakeclock.Instant) }
 
 // Book returns an empty cache each time, so that inputs are independent.
 func (fuzzNode) Book() *access.Book { return access.NewBook(new(accesstest.Store)) }

@@ -1,61 +1,35 @@
 package leattest
 
 import (
-	"cmp"
 	"context"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 )
 
 // Clock is a fake clock for tests. Only Advance and Jump move it. It is safe for concurrent use.
-type Clock struct {
-	mu      sync.Mutex
-	wall    time.Time
-	elapsed time.Duration // sum of all Advances; the time base of timers
-	created uint64        // timers armed so far; orders timers with the same deadline
-	pending []*timer      // armed timers, sorted by at, then seq
-	waiters []waiter      // blocked BlockUntil calls
-}
+type Clock struct{ manual fakeclock.Manual }
 
 var _ base.Clock = (*Clock)(nil)
 
-type waiter struct {
-	n    int
-	done chan struct{} // closed under mu when the n-th timer is armed
-}
-
 // NewClock returns a clock set to start.
 func NewClock(start time.Time) *Clock {
-	return &Clock{wall: start.Round(0)}
+	c := new(Clock)
+	c.manual.Set(start)
+	return c
 }
 
 // Now returns the clock's current time.
-func (c *Clock) Now() time.Time {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.wall
-}
+func (c *Clock) Now() time.Time { return c.manual.Now() }
 
 // Elapsed returns the monotonic time since the clock was created: the sum of all Advances, ignoring
 // Jumps. A Log uses it to measure how long group members have been silent.
-func (c *Clock) Elapsed() time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.elapsed
-}
+func (c *Clock) Elapsed() time.Duration { return c.manual.Elapsed() }
 
 // NewTimer returns a timer that fires when the clock has advanced by d, or immediately if d is not
 // positive.
-func (c *Clock) NewTimer(d time.Duration) base.Timer {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	t := &timer{clock: c, c: make(chan time.Time, 1)}
-	c.armLocked(t, d)
-	return t
-}
+func (c *Clock) NewTimer(d time.Duration) base.Timer { return c.manual.NewTimer(d) }
 
 // Advance moves the clock forward by d and fires the timers that are due. Each timer delivers its
 // own deadline. Timers fire in deadline order, and in the order they were set if their deadlines
@@ -67,129 +41,15 @@ func (c *Clock) NewTimer(d time.Duration) base.Timer {
 // Consumer group members and the locks of workers in this process survive any d, as if the process had
 // been paused for that long; running jobs still time out. To make a member lose its partitions for not
 // polling, advance by an eighth of its max.poll.interval.ms at a time, and let the member observe each step.
-func (c *Clock) Advance(d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	before := c.elapsed
-	start := c.wall
-	c.elapsed += d
-	c.wall = c.wall.Add(d)
-	due := 0
-	for ; due < len(c.pending) && c.pending[due].at <= c.elapsed; due++ {
-		t := c.pending[due]
-		t.c <- start.Add(t.at - before)
-	}
-	c.pending = slices.Delete(c.pending, 0, due)
-}
+func (c *Clock) Advance(d time.Duration) { c.manual.Advance(d) }
 
 // Jump steps the wall clock by d, backward if d is negative, as an operator or a time server would.
 // Now changes by d. No timer fires, and every timer keeps its remaining duration.
-func (c *Clock) Jump(d time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.wall = c.wall.Add(d)
-}
+func (c *Clock) Jump(d time.Duration) { c.manual.Jump(d) }
 
 // Pending returns the number of timers waiting to fire.
-func (c *Clock) Pending() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.pending)
-}
+func (c *Clock) Pending() int { return c.manual.Pending() }
 
 // BlockUntil blocks until at least n timers are waiting to fire. It returns ctx's error if ctx is
 // done first.
-func (c *Clock) BlockUntil(ctx context.Context, n int) error {
-	c.mu.Lock()
-	if len(c.pending) >= n {
-		c.mu.Unlock()
-		return nil
-	}
-	w := waiter{n: n, done: make(chan struct{})}
-	c.waiters = append(c.waiters, w)
-	c.mu.Unlock()
-
-	select {
-	case <-w.done:
-		return nil
-	case <-ctx.Done():
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.waiters = slices.DeleteFunc(c.waiters, func(other waiter) bool { return other.done == w.done })
-	return ctx.Err()
-}
-
-// armLocked schedules t to fire after d. The timer must not be pending, and its channel must be
-// empty.
-func (c *Clock) armLocked(t *timer, d time.Duration) {
-	if d <= 0 {
-		t.c <- c.wall
-		return
-	}
-	t.at = c.elapsed + d
-	if t.at < c.elapsed { // overflow: never fire
-		t.at = 1<<63 - 1
-	}
-	c.created++
-	t.seq = c.created
-	i, _ := slices.BinarySearchFunc(c.pending, t, compareTimers)
-	c.pending = slices.Insert(c.pending, i, t)
-	c.waiters = slices.DeleteFunc(c.waiters, func(w waiter) bool {
-		if len(c.pending) < w.n {
-			return false
-		}
-		close(w.done)
-		return true
-	})
-}
-
-// disarmLocked drains t's channel or removes t from the pending list. It reports whether it did
-// either.
-func (c *Clock) disarmLocked(t *timer) bool {
-	select {
-	case <-t.c:
-		return true
-	default:
-	}
-	i, found := slices.BinarySearchFunc(c.pending, t, compareTimers)
-	if found {
-		c.pending = slices.Delete(c.pending, i, i+1)
-	}
-	return found
-}
-
-// timer is a timer of a Clock. It is never both in the clock's pending list and holding a value in
-// its channel.
-type timer struct {
-	clock *Clock
-	c     chan time.Time // never closed
-
-	at  time.Duration // deadline in terms of Clock.elapsed; at and seq are guarded by clock.mu
-	seq uint64
-}
-
-var _ base.Timer = (*timer)(nil)
-
-func compareTimers(a, b *timer) int {
-	return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.seq, b.seq))
-}
-
-func (t *timer) C() <-chan time.Time { return t.c }
-
-func (t *timer) Stop() bool {
-	t.clock.mu.Lock()
-	defer t.clock.mu.Unlock()
-	return t.clock.disarmLocked(t)
-}
-
-func (t *timer) Reset(d time.Duration) bool {
-	t.clock.mu.Lock()
-	defer t.clock.mu.Unlock()
-	running := t.clock.disarmLocked(t)
-	t.clock.armLocked(t, d)
-	return running
-}
+func (c *Clock) BlockUntil(ctx context.Context, n int) error { return c.manual.BlockUntil(ctx, n) }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/fakeclock"
 )
 
 func joinRequest(group, client string) JoinRequest {
@@ -226,8 +228,8 @@ func FuzzReplayClassic(f *testing.F) {
 		f.Add(v.AppendTo(nil))
 	}
 	f.Fuzz(func(t *testing.T, value []byte) {
-		var clock fakeClock
-		w := newWorld(t, func(o *Options) { o.Clock, o.Classic.InitialRebalanceDelay = &clock, -1 })
+		clock := fakeclock.NewManual(time.Unix(1_700_000_000, 0))
+		w := newWorld(t, func(o *Options) { o.Clock, o.Classic.InitialRebalanceDelay = clock, -1 })
 		defer w.close(t)
 		w.topics.set("t", 2)
 		w.log.add(noProducer, []KV{{Key: groupKey(keyGroupMetadata, "g"), Value: value}})
@@ -261,7 +263,7 @@ func FuzzReplayClassic(f *testing.F) {
 			require.NoError(t, err)
 		}
 		for range 6 {
-			clock.advance(25 * 24 * time.Hour)
+			clock.Advance(25 * 24 * time.Hour)
 			if d, err = w.c.DescribeGroup(ctx, "g"); err != nil {
 				require.ErrorIs(t, err, ErrGroupNotFound)
 				return

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -193,7 +194,7 @@ var errDisk = errors.New("the disk is gone")
 // model drives one group and checks its invariants.
 type model struct {
 	*world
-	clock   fakeClock
+	clock   *fakeclock.Manual
 	clients []*client                     // active clients and zombies
 	dead    map[*client]bool              // crashed: zombies that still commit and heartbeat, but are not relied on
 	unsure  map[*client]bool              // the last response was lost
@@ -241,12 +242,12 @@ func runModel(t *rapid.T) {
 }
 
 func newModel(t *rapid.T, counts map[string]int32) *model {
-	m := &model{dead: map[*client]bool{}, unsure: map[*client]bool{}, offsets: map[base.TopicPartition]int64{},
+	m := &model{clock: fakeclock.NewManual(time.Unix(1_700_000_000, 0)), dead: map[*client]bool{}, unsure: map[*client]bool{}, offsets: map[base.TopicPartition]int64{},
 		counts: counts, committed: map[base.TopicPartition]time.Time{}, producers: map[int64]*modelProducer{}}
 	retention := rapid.SampledFrom([]time.Duration{-1, minute}).Draw(t, "retention")
 	m.world = newWorld(t, func(o *Options) {
 		o.OffsetsRetention, o.OffsetsRetentionCheckInterval = retention, 10*time.Second
-		o.GroupMaxSize, o.Clock = 6, &m.clock
+		o.GroupMaxSize, o.Clock = 6, m.clock
 	})
 	for _, topic := range sortedKeys(counts) {
 		m.topics.set(topic, counts[topic])
@@ -367,7 +368,7 @@ func (m *model) topic(t *rapid.T) {
 }
 
 func (m *model) advance(t *rapid.T) {
-	m.clock.advance(time.Duration(rapid.IntRange(1, 25).Draw(t, "s")) * time.Second)
+	m.clock.Advance(time.Duration(rapid.IntRange(1, 25).Draw(t, "s")) * time.Second)
 }
 
 // failure makes the next append fail. Its records may still be stored.
@@ -520,7 +521,7 @@ func (m *model) settle(t *rapid.T) {
 		m.endOf(t, id)
 	}
 	for range 12 {
-		m.clock.advance(10 * time.Second)
+		m.clock.Advance(10 * time.Second)
 		m.check(t) // sessions and offsets expire before any client acts
 		for _, c := range slices.Clone(m.clients) {
 			m.heartbeat(t, c)

@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -124,7 +125,7 @@ func TestSpillMetamorphic(t *testing.T) {
 	forSeeds(t, func(t *testing.T, seed uint64) {
 		x := &txnRun{t: t, r: rand.New(rand.NewPCG(seed, 4)), disk: faultdisk.NewMem(), now: time.UnixMilli(1_700_000_000_000), keys: 150}
 		x.m.producers = map[int64]*txnModelProducer{}
-		x.opts = Options{Dir: "log", Clock: fixedClock{now: x.now}, CacheBytes: 1 << 20, MemTableBytes: 1 << 20, ApartBytes: []int{0, 200}[x.r.IntN(2)]}
+		x.opts = Options{Dir: "log", Clock: fakeclock.StoppedAt(x.now), CacheBytes: 1 << 20, MemTableBytes: 1 << 20, ApartBytes: []int{0, 200}[x.r.IntN(2)]}
 		x.open(x.disk)
 		spilled := int64(0)
 		for range *metaSteps / 80 {

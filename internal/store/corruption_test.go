@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -79,7 +80,7 @@ type history struct {
 // files, either after Close or as left by a killed process.
 func damaged(t *testing.T, closed bool) (files, []history) {
 	fs := faultdisk.NewMem()
-	o := Options{Dir: "log", FS: fs, Clock: fixedClock{}, ApartBytes: 300}
+	o := Options{Dir: "log", FS: fs, Clock: new(fakeclock.Stopped), ApartBytes: 300}
 	s, err := Open(o)
 	require.NoError(t, err)
 	var h []history
@@ -121,7 +122,7 @@ func damaged(t *testing.T, closed bool) (files, []history) {
 // they form an exact prefix. err is any error that the store reported.
 func outcome(t *testing.T, fl files, h []history) (prefix int, err error) {
 	t.Helper()
-	s, err := Open(Options{Dir: "log", FS: fl.mem(t), Clock: fixedClock{}})
+	s, err := Open(Options{Dir: "log", FS: fl.mem(t), Clock: new(fakeclock.Stopped)})
 	if err != nil {
 		require.Nil(t, s)
 		require.Contains(t, err.Error(), "log")

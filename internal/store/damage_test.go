@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -30,7 +31,7 @@ import (
 func manyTopics(t *testing.T, n int) (files, map[base.PartitionID][]string) {
 	t.Helper()
 	fs := NewMemFS()
-	o := Options{Dir: "log", FS: fs, Clock: fixedClock{}, ApartBytes: 2000}
+	o := Options{Dir: "log", FS: fs, Clock: new(fakeclock.Stopped), ApartBytes: 2000}
 	want := map[base.PartitionID][]string{}
 	for range 3 {
 		s, err := Open(o)
@@ -82,7 +83,7 @@ func TestCorruptionIsContained(t *testing.T) {
 }
 
 func testCorruptionContained(t *testing.T, fs FS, damaged string, want map[base.PartitionID][]string) {
-	o := Options{Dir: "log", FS: fs, Clock: fixedClock{}}
+	o := Options{Dir: "log", FS: fs, Clock: new(fakeclock.Stopped)}
 	s, err := Open(o)
 	require.NoError(t, err)
 	bad := map[base.PartitionID]error{}
@@ -167,7 +168,7 @@ func TestCorruptionRetriesBackOff(t *testing.T) {
 					}
 					return nil
 				})
-				s, err := Open(Options{Dir: "log", FS: f.wrap(changed.mem(t)), Clock: fixedClock{}})
+				s, err := Open(Options{Dir: "log", FS: f.wrap(changed.mem(t)), Clock: new(fakeclock.Stopped)})
 				require.NoError(t, err)
 				for range 6 { // enough for compactions
 					for id := range want {

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -52,14 +53,6 @@ func forSeeds(t *testing.T, run func(t *testing.T, seed uint64)) {
 	}
 }
 
-// fixedClock always returns the same time.
-type fixedClock struct {
-	base.SystemClock
-	now time.Time
-}
-
-func (c fixedClock) Now() time.Time { return c.now }
-
 type metamorphic struct {
 	t       *testing.T
 	r       *rand.Rand
@@ -80,7 +73,7 @@ func newMetamorphic(t *testing.T, seed uint64) *metamorphic {
 	}
 	x.opts = Options{
 		Dir:            "log",
-		Clock:          fixedClock{now: time.UnixMilli(x.now)},
+		Clock:          fakeclock.StoppedAt(time.UnixMilli(x.now)),
 		MemTableBytes:  []int64{64 << 10, 256 << 10, 4 << 20}[x.r.IntN(3)],
 		TailCacheBytes: []int64{1, 8 << 10, 1 << 20}[x.r.IntN(3)],
 		CacheBytes:     1 << 20,

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/producers"
 )
@@ -536,7 +537,7 @@ func TestReplicatedProducersExpireByCommandTime(t *testing.T) {
 	t.Parallel()
 	for _, reopen := range []bool{false, true} {
 		fs := NewMemFS()
-		s, err := Open(Options{Dir: "log", FS: fs, Clock: fixedClock{now: time.UnixMilli(math.MaxInt32)}})
+		s, err := Open(Options{Dir: "log", FS: fs, Clock: fakeclock.StoppedAt(time.UnixMilli(math.MaxInt32))})
 		require.NoError(t, err)
 		r := newReplica(t, s, 16)
 		r.create(7)

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 )
 
 // Each seek clears a Pebble iterator's error, so a search must check for it after every step.
@@ -33,7 +34,7 @@ func TestLookupsReportEachFailedRead(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		var f faults
-		opts := Options{Dir: "log", FS: f.wrap(vfs.NewMem()), Clock: fixedClock{}}
+		opts := Options{Dir: "log", FS: f.wrap(vfs.NewMem()), Clock: new(fakeclock.Stopped)}
 		s, err := Open(opts)
 		require.NoError(t, err)
 		p, err := s.Partition(1)

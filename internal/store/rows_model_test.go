@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
@@ -78,7 +79,7 @@ func TestRowsMetamorphic(t *testing.T) {
 		x := &txnRun{t: t, r: rand.New(rand.NewPCG(seed, 3)), disk: faultdisk.NewMem(), now: time.UnixMilli(1_700_000_000_000)}
 		x.m.producers, x.m.table = map[int64]*txnModelProducer{}, newTableModel()
 		x.opts = Options{
-			Dir: "log", Clock: fixedClock{now: x.now}, CacheBytes: 1 << 20, MemTableBytes: 64 << 10, ApartBytes: []int{0, 200}[x.r.IntN(2)],
+			Dir: "log", Clock: fakeclock.StoppedAt(x.now), CacheBytes: 1 << 20, MemTableBytes: 64 << 10, ApartBytes: []int{0, 200}[x.r.IntN(2)],
 		}
 		x.rowClocks = []int{0, 5}[x.r.IntN(2)]
 		x.open(x.disk)

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
@@ -228,7 +229,7 @@ func TestRowIsDurable(t *testing.T) {
 
 // TestRowsRejectMisuse covers invalid uses of rows.
 func TestRowsRejectMisuse(t *testing.T) {
-	clock := &movingClock{}
+	clock := new(fakeclock.Shifted)
 	s, err := Open(Options{Dir: "log", FS: NewMemFS(), Clock: clock})
 	require.NoError(t, err)
 	ps := openPartitions(t, s, 3)
@@ -257,7 +258,7 @@ func TestRowsRejectMisuse(t *testing.T) {
 	require.NoError(t, s.Append([]*Append{alone}, AppendHooks{}))
 	require.ErrorIs(t, alone.Err, ErrNoRows)
 
-	clock.ahead.Store(int64(rowViewMax + time.Second))
+	clock.Shift(rowViewMax + time.Second)
 	_, _, err = v.Row(ps[0], []byte("k"))
 	require.ErrorIs(t, err, ErrRowViewOld)
 	require.NoError(t, v.Close())
@@ -276,14 +277,6 @@ func TestRowsRejectMisuse(t *testing.T) {
 	require.ErrorIs(t, err, ErrClosed)
 	require.NoError(t, v.Close())
 }
-
-// movingClock runs ahead of the system clock.
-type movingClock struct {
-	base.SystemClock
-	ahead atomic.Int64
-}
-
-func (c *movingClock) Now() time.Time { return c.SystemClock.Now().Add(time.Duration(c.ahead.Load())) }
 
 // Rows for existing records are built correctly during concurrent appends, deletes, compactions and
 // trims, and after a power loss during the build.

@@ -3,10 +3,12 @@ package store
 import (
 	"bytes"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/keys"
 )
@@ -86,13 +88,13 @@ func TestShareSnapshotPages(t *testing.T) {
 
 func TestShareSnapshotEnds(t *testing.T) {
 	t.Parallel()
-	clock := new(movingClock)
+	clock := new(fakeclock.Shifted)
 	s, err := Open(Options{Dir: "log", FS: NewMemFS(), Clock: clock})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }() // Pebble reports a leaked snapshot
 	resetShare(t, s, 1, "g", 0)
 	pin := func() string {
-		clock.ahead.Add(1e9)
+		clock.Shift(time.Second)
 		id, _, err := s.PinShares([]base.PartitionID{1})
 		require.NoError(t, err)
 		return id
@@ -105,7 +107,7 @@ func TestShareSnapshotEnds(t *testing.T) {
 	require.NoError(t, s.UnpinShares(released))
 	require.ErrorIs(t, read(released), ErrNoShareSnapshot)
 	for range 2 {
-		clock.ahead.Add(int64(shareSnapshotIdleMax * 2 / 3))
+		clock.Shift(shareSnapshotIdleMax * 2 / 3)
 		require.NoError(t, read(used))
 	}
 	require.NoError(t, s.ReclaimDue(t.Context()))

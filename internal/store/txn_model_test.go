@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -267,7 +268,7 @@ func TestTransactionsMetamorphic(t *testing.T) {
 		x := &txnRun{t: t, r: rand.New(rand.NewPCG(seed, 2)), disk: faultdisk.NewMem(), now: time.UnixMilli(1_700_000_000_000)}
 		x.m.producers = map[int64]*txnModelProducer{}
 		x.opts = Options{
-			Dir: "log", Clock: fixedClock{now: x.now}, CacheBytes: 1 << 20, MemTableBytes: 64 << 10,
+			Dir: "log", Clock: fakeclock.StoppedAt(x.now), CacheBytes: 1 << 20, MemTableBytes: 64 << 10,
 			TailCacheBytes: []int64{1, 1 << 10, 1 << 20}[x.r.IntN(3)], ApartBytes: []int{0, 200}[x.r.IntN(2)],
 		}
 		x.open(x.disk)

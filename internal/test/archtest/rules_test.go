@@ -8,7 +8,7 @@ const module = "github.com/leatlog/leat"
 var layers = [][]string{
 	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
 	{"internal/base"},
-	{"internal/binfmt", "internal/test/golden"},
+	{"internal/binfmt", "internal/fakeclock", "internal/test/golden"},
 	{"internal/admin/bytesize", "internal/bufpool", "internal/buildinfo", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten", "internal/textfile"},
 	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "raftmeta"},
 	{"internal/queue", "internal/turn", "internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/rowcache", "internal/wire/tableapi"},
@@ -42,7 +42,7 @@ var layers = [][]string{
 	{""},
 	{"internal/simcluster"},
 	{"leattest", "leatprom", "console", "internal/test/queuetest"},
-	{"cmd/leat/internal/...", "internal/test/clocktest", "internal/test/e2e/fixture"},
+	{"cmd/leat/internal/...", "internal/test/e2e/fixture"},
 	{"cmd/...", "examples/...", "internal/test/scale"},
 	// Packages that contain only tests.
 	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/nocluster", "internal/test/tablerecipes", "internal/test/torture", "internal/test/e2e/...", "internal/test/unattended", "docs/dashboard", "deploy"},

@@ -22,7 +22,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/seam"
 )
@@ -53,20 +53,14 @@ func clientAddr(node uint64) string { return fmt.Sprintf("%s:%d", host, 9000+nod
 // host is the address of all nodes on the in-memory network.
 const host = "127.0.0.1"
 
-// shiftedClock is the system clock, shifted back to when a directory was written.
-type shiftedClock struct {
-	base.SystemClock
-	by time.Duration
-}
-
-func (c shiftedClock) Now() time.Time { return time.Now().Add(c.by) }
-
 // openAll opens a directory as a standalone Log, or as all nodes of its cluster.
 func openAll(t testing.TB, dir string, a dirInfo) []*leat.Log {
 	t.Helper()
+	clock := new(fakeclock.Shifted)
+	clock.Shift(time.Until(a.Written))
 	cfg := leat.Config{
 		Dir:   dir,
-		Clock: shiftedClock{by: time.Until(a.Written)},
+		Clock: clock,
 		// Background cleanup must not change the stored data.
 		RetentionCheckInterval: -1,
 		CompactionInterval:     -1,

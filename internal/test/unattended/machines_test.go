@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/test/testenv"
@@ -24,7 +25,7 @@ var diskBytes = testenv.Size[int64](48<<20, 256<<20)
 // machines runs a standalone Log or a cluster, with default settings and small disks.
 type machines struct {
 	t       *testing.T
-	clock   *leattest.Clock
+	clock   *fakeclock.Manual
 	seed    uint64
 	disks   []*faultdisk.Disk
 	journal journal
@@ -33,7 +34,7 @@ type machines struct {
 	cluster *leattest.Cluster // nil for one machine
 }
 
-func newMachines(t *testing.T, clock *leattest.Clock, n int, seed uint64) *machines {
+func newMachines(t *testing.T, clock *fakeclock.Manual, n int, seed uint64) *machines {
 	m := &machines{t: t, clock: clock, seed: seed}
 	for i := range n {
 		m.disks = append(m.disks, faultdisk.New(seed+uint64(i)))

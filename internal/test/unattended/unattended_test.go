@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/test/clocktest"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -49,7 +49,7 @@ type simulation struct {
 func simulate(t *testing.T, n int) {
 	seed, cycles := testenv.Seed(), testenv.Size(1, 8)
 	synctest.Test(t, func(t *testing.T) {
-		machines := newMachines(t, clocktest.Running(t), n, seed)
+		machines := newMachines(t, fakeclock.Running(t), n, seed)
 		machines.start()
 		s := &simulation{model: model{program: newProgram(machines), bytes: rand.NewChaCha8([32]byte{}), rng: rand.New(rand.NewPCG(seed, 0)),
 			balances: make(map[string]int), jobs: make(map[string]jobKind)}}

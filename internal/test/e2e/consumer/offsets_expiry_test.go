@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/test/clocktest"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )
@@ -24,14 +24,14 @@ import (
 // offsetsTest has groups with a committed offset of the topic "in", each from another source.
 type offsetsTest struct {
 	*testing.T
-	clock *leattest.Clock
+	clock *fakeclock.Manual
 	nodes func() []*leat.Log
 	admin *kadm.Client
 }
 
 func runOffsetsTest(t *testing.T, nodes int, retention time.Duration, fn func(x *offsetsTest)) {
 	synctest.Test(t, func(t *testing.T) {
-		x := &offsetsTest{T: t, clock: clocktest.Running(t)}
+		x := &offsetsTest{T: t, clock: fakeclock.Running(t)}
 		options := []leattest.Option{leattest.WithoutLeakCheck(), leattest.WithClock(x.clock), leattest.WithConfig(func(c *leat.Config) {
 			c.Logger, c.Groups = nil, leat.GroupsConfig{OffsetsPartitions: 1, OffsetsRetention: retention}
 		})}

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/test/clocktest"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )
@@ -20,7 +20,7 @@ import (
 func TestTransactionAfterIdleDay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		clock := clocktest.Running(t)
+		clock := fakeclock.Running(t)
 		l := leattest.NewCluster(t, 1, leattest.WithClock(clock), leattest.WithoutLeakCheck()).Node(1)
 		fixture.CreateTopic(t, l, "jobs", leat.TopicConfig{})
 		fixture.CreateTopic(t, l, "out", leat.TopicConfig{})

@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/store/tuning"
-	"github.com/leatlog/leat/internal/test/clocktest"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -90,7 +90,7 @@ const (
 type unattended struct {
 	*testing.T
 	// clock follows the bubble's time, and skips ahead in pass: an hour of heartbeats would take too long.
-	clock   *leattest.Clock
+	clock   *fakeclock.Manual
 	disks   []*faultdisk.Disk
 	node    func(id int) *leat.Log
 	restart func()
@@ -106,7 +106,7 @@ func eachEngine(t *testing.T, capacity int64, fn func(u *unattended)) {
 }
 
 func newUnattended(t *testing.T, nodes int, capacity int64) *unattended {
-	u := &unattended{T: t, clock: clocktest.Running(t)}
+	u := &unattended{T: t, clock: fakeclock.Running(t)}
 	for range nodes {
 		disk := faultdisk.New(1)
 		disk.SetCapacity(capacity)

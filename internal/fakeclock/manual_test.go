@@ -1,4 +1,4 @@
-package leattest
+package fakeclock
 
 import (
 	"context"
@@ -38,8 +38,8 @@ func wantSilent(t *testing.T, timer base.Timer) {
 	}
 }
 
-func TestClockAdvance(t *testing.T) {
-	c := NewClock(start)
+func TestManualAdvance(t *testing.T) {
+	c := NewManual(start)
 	second, minute := c.NewTimer(time.Second), c.NewTimer(time.Minute)
 	now, past := c.NewTimer(0), c.NewTimer(-time.Hour)
 	wantFired(t, now, 0)
@@ -67,9 +67,9 @@ func TestClockAdvance(t *testing.T) {
 	}
 }
 
-// TestClockOrder observes the firing order through timers that share a channel.
-func TestClockOrder(t *testing.T) {
-	c := NewClock(start)
+// TestManualOrder observes the firing order through timers that share a channel.
+func TestManualOrder(t *testing.T) {
+	c := NewManual(start)
 	shared := make(chan time.Time, 4)
 	for _, d := range []time.Duration{3, 1, 2, 1} {
 		timer := c.NewTimer(d).(*timer)
@@ -90,8 +90,8 @@ func TestClockOrder(t *testing.T) {
 	}
 }
 
-func TestClockStop(t *testing.T) {
-	c := NewClock(start)
+func TestManualStop(t *testing.T) {
+	c := NewManual(start)
 	waiting, rung := c.NewTimer(time.Minute), c.NewTimer(time.Second)
 	c.Advance(time.Second)
 	if !waiting.Stop() {
@@ -115,8 +115,8 @@ func TestClockStop(t *testing.T) {
 	}
 }
 
-func TestClockReset(t *testing.T) {
-	c := NewClock(start)
+func TestManualReset(t *testing.T) {
+	c := NewManual(start)
 	timer := c.NewTimer(time.Second)
 	if !timer.Reset(time.Minute) {
 		t.Error("Reset of a waiting timer: false")
@@ -139,8 +139,8 @@ func TestClockReset(t *testing.T) {
 	wantSilent(t, timer)
 }
 
-func TestClockJump(t *testing.T) {
-	c := NewClock(start)
+func TestManualJump(t *testing.T) {
+	c := NewManual(start)
 	timer := c.NewTimer(time.Minute)
 	c.Jump(time.Hour)
 	wantSilent(t, timer)
@@ -155,9 +155,9 @@ func TestClockJump(t *testing.T) {
 	wantFired(t, timer, time.Minute-time.Hour)
 }
 
-func TestClockBlockUntil(t *testing.T) {
+func TestManualBlockUntil(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewClock(start)
+		c := NewManual(start)
 		if err := c.BlockUntil(t.Context(), 0); err != nil {
 			t.Error(err)
 		}
@@ -193,16 +193,16 @@ func TestClockBlockUntil(t *testing.T) {
 	})
 }
 
-// TestClockConcurrent checks, under the race detector, that every timer fires exactly once while
+// TestManualConcurrent checks, under the race detector, that every timer fires exactly once while
 // other timers are created and stopped.
-func TestClockConcurrent(t *testing.T) {
-	c := NewClock(start)
-	const workers, rounds = 8, 100
+func TestManualConcurrent(t *testing.T) {
+	c := NewManual(start)
+	const workers, resets = 8, 100
 	var wg sync.WaitGroup
 	for range workers {
 		wg.Go(func() {
 			timer := c.NewTimer(time.Second)
-			for range rounds {
+			for range resets {
 				<-timer.C()
 				timer.Reset(time.Second)
 			}

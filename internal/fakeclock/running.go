@@ -1,20 +1,17 @@
-// Package clocktest has a clock for tests that must skip long periods while a cluster runs.
-package clocktest
+package fakeclock
 
 import (
 	"testing"
 	"time"
-
-	"github.com/leatlog/leat/leattest"
 )
 
-// step is the resolution of the clock.
+// step is the resolution of a Running clock.
 const step = 5 * time.Millisecond
 
 // Running returns a clock that follows the time of the test's synctest bubble until the test ends.
 // The test can also advance it, which Raft's own timers do not notice.
-func Running(t testing.TB) *leattest.Clock {
-	clock := leattest.NewClock(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
+func Running(t testing.TB) *Manual {
+	clock := NewManual(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC))
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
