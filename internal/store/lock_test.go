@@ -1,12 +1,10 @@
 package store
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -16,9 +14,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
-)
 
-const lockChildEnv = "LEAT_TEST_LOCK"
+	"github.com/leatlog/leat/internal/test/procs"
+)
 
 // lockers are the ways in which another process may lock a directory.
 var lockers = map[string]func(dir string) (io.Closer, error){
@@ -30,10 +28,8 @@ var lockers = map[string]func(dir string) (io.Closer, error){
 // TestLockChild is the child process. It locks the directory, prints the result, and holds the lock
 // until stdin is closed.
 func TestLockChild(t *testing.T) {
-	how, dir, ok := strings.Cut(os.Getenv(lockChildEnv), ":")
-	if !ok {
-		t.Skip("runs as a child of the tests below")
-	}
+	args := procs.TestArgs(t)
+	how, dir := args[0], args[1]
 	l, err := lockers[how](dir)
 	switch {
 	case err == nil:
@@ -51,20 +47,13 @@ func TestLockChild(t *testing.T) {
 // ends the child.
 func lockInChildProcess(t *testing.T, how, dir string) (answer string, release func()) {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], "-test.run=^TestLockChild$")
-	cmd.Env = append(os.Environ(), lockChildEnv+"="+how+":"+dir)
-	in, err := cmd.StdinPipe()
-	require.NoError(t, err)
-	out, err := cmd.StdoutPipe()
-	require.NoError(t, err)
-	require.NoError(t, cmd.Start())
-	answer, err = bufio.NewReader(out).ReadString('\n')
-	require.NoError(t, err)
-	return strings.TrimSpace(answer), func() {
-		require.NoError(t, in.Close())
-		_, err := io.Copy(io.Discard, out)
-		require.NoError(t, errors.Join(err, cmd.Wait()))
+	child := procs.StartTest(t, "TestLockChild", how, dir)
+	for answer = range child.Lines() {
+		if !strings.HasPrefix(answer, "=== RUN") {
+			break
+		}
 	}
+	return answer, func() { require.NoError(t, child.End(t.Context())) }
 }
 
 // A program may read the files of its own Log, as a backup does.

@@ -2,14 +2,19 @@ package procs
 
 import (
 	"bufio"
+	"flag"
 	"fmt"
 	"io"
 	"os"
 	"sync"
+	"testing"
 )
 
 // nameEnv is the environment variable that selects the child function to run.
 const nameEnv = "LEAT_TEST_CHILD"
+
+// testEnv is the environment variable that names the test function that runs as a child.
+const testEnv = "LEAT_TEST_CHILD_TEST"
 
 // maxLineBytes limits the lines exchanged between a child and its test.
 const maxLineBytes = 1 << 20
@@ -32,6 +37,15 @@ func (c *Child) Say(format string, args ...any) error {
 	defer c.mu.Unlock()
 	_, err := fmt.Fprintf(c.out, format+"\n", args...)
 	return err
+}
+
+// TestArgs returns the arguments of StartTest. It skips the test unless StartTest has started it.
+func TestArgs(t *testing.T) []string {
+	t.Helper()
+	if os.Getenv(testEnv) != t.Name() {
+		t.Skip("runs only as a child process")
+	}
+	return flag.Args()
 }
 
 // Main runs the selected child function and exits if this process was started as a child. If the

@@ -15,6 +15,7 @@
 //	ready, err := p.Line(ctx)
 //	p.Kill()
 //
-// A child exits when its stdin is closed, so it never outlives the test process. Every child is
-// killed and reaped when its test ends.
+// A child exits when its stdin is closed, so it never outlives the test process. StartTest instead
+// runs a test function as the child, with a timeout. Every child is killed and reaped when its test
+// ends.
 package procs

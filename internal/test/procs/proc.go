@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -40,13 +41,28 @@ func Start(t testing.TB, name string, args ...string) *Proc {
 // exec". by is the wrapper's command line; the child's command line is appended to it.
 func StartVia(t testing.TB, by []string, name string, args ...string) *Proc {
 	t.Helper()
+	return start(t, by, name, nameEnv+"="+name, args)
+}
+
+// StartTest runs a test function as a child, for a child that needs a *testing.T. That function
+// calls TestArgs. The child's lines include the output of package testing.
+func StartTest(t testing.TB, test string, args ...string) *Proc {
+	t.Helper()
+	return start(t, nil, test, testEnv+"="+test, append([]string{"-test.run=^" + test + "$", "-test.v", "-test.timeout=" + testTimeout, "--"}, args...))
+}
+
+// testTimeout ends a child of StartTest that hangs, or whose parent was killed.
+const testTimeout = "3m"
+
+func start(t testing.TB, by []string, name, env string, args []string) *Proc {
+	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatalf("procs: %v", err)
 	}
 	words := slices.Concat(by, []string{self}, args)
 	cmd := exec.Command(words[0], words[1:]...)
-	cmd.Env = append(os.Environ(), nameEnv+"="+name)
+	cmd.Env = append(os.Environ(), env)
 	cmd.Stderr = t.Output()
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
@@ -73,6 +89,9 @@ func StartVia(t testing.TB, by []string, name string, args ...string) *Proc {
 func (p *Proc) read(stdout io.Reader) {
 	in := bufio.NewScanner(stdout)
 	in.Buffer(nil, maxLineBytes)
+	in.Split(func(data []byte, _ bool) (int, []byte, error) {
+		return bufio.ScanLines(data, false) // a killed child may leave an incomplete line
+	})
 	for in.Scan() {
 		select {
 		case p.lines <- in.Text():
@@ -99,6 +118,19 @@ func (p *Proc) Line(ctx context.Context) (string, error) {
 	}
 }
 
+// Lines delivers the child's output lines, and is closed at the end of its output.
+func (p *Proc) Lines() <-chan string { return p.lines }
+
+// Output waits for the child to exit, and returns its remaining lines and its exit error.
+func (p *Proc) Output() (string, error) {
+	var out strings.Builder
+	for line := range p.lines {
+		out.WriteString(line + "\n")
+	}
+	<-p.done
+	return out.String(), p.err
+}
+
 func orNil(err error) error {
 	if err == nil {
 		return errors.New("without an error")
@@ -112,12 +144,17 @@ func (p *Proc) Say(format string, args ...any) error {
 	return err
 }
 
-// End closes the child's stdin, which tells it to exit, and then calls Wait.
+// End closes the child's stdin, which tells it to exit, discards its remaining output, and then
+// calls Wait.
 func (p *Proc) End(ctx context.Context) error {
 	if err := p.stdin.Close(); err != nil && !errors.Is(err, os.ErrClosed) {
 		return err
 	}
-	return p.Wait(ctx)
+	for {
+		if _, err := p.Line(ctx); err != nil {
+			return p.Wait(ctx)
+		}
+	}
 }
 
 // Wait waits for the child to exit and returns its exit error. The child's output must be read

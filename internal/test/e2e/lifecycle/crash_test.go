@@ -1,7 +1,6 @@
 package lifecycle
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -10,7 +9,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -26,6 +24,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/test/procs"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -35,8 +34,6 @@ var (
 )
 
 const (
-	crashDirEnv  = "LEAT_TEST_CRASH_DIR"
-	crashRunEnv  = "LEAT_TEST_CRASH_RUN"
 	crashTopic   = "acked"
 	crashTrimmed = "trimmed"
 	crashBegin   = "BEGIN" // printed by the child when it starts working
@@ -72,23 +69,10 @@ func TestKill(t *testing.T) {
 
 // runAndKill starts the child, records the acknowledgements that it prints, and kills it.
 func runAndKill(t *testing.T, dir string, run int, seed uint64, after time.Duration, acked *ackedRecords) {
-	cmd := exec.Command(os.Args[0], "-test.run=^TestKillChild$", "-test.v")
-	cmd.Env = append(os.Environ(), crashDirEnv+"="+dir, fmt.Sprintf("%s=%d/%d", crashRunEnv, run, seed))
-	out, err := cmd.StdoutPipe()
-	require.NoError(t, err)
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	require.NoError(t, cmd.Start())
-	lines := bufio.NewReader(out)
-	var kill *time.Timer
-	for {
-		line, err := lines.ReadString('\n')
-		if err != nil {
-			require.True(t, errors.Is(err, io.EOF) || errors.Is(err, os.ErrClosed), "%v", err)
-			break // ignore an incomplete last line
-		}
-		if line == crashBegin+"\n" {
-			kill = time.AfterFunc(after, func() { _ = cmd.Process.Kill() })
+	child := procs.StartTest(t, "TestKillChild", dir, fmt.Sprintf("%d/%d", run, seed))
+	for line := range child.Lines() {
+		if line == crashBegin {
+			kill := time.AfterFunc(after, func() { _ = child.Kill() }) // Wait reports an earlier exit
 			defer kill.Stop()
 		}
 		if bad, ok := strings.CutPrefix(line, "BAD "); ok {
@@ -97,8 +81,8 @@ func runAndKill(t *testing.T, dir string, run int, seed uint64, after time.Durat
 		acked.add(t, line)
 	}
 	var exit *exec.ExitError
-	err = cmd.Wait()
-	require.True(t, errors.As(err, &exit) && exit.ExitCode() == -1, "the child was to be killed, it ended with %v\n%s", err, stderr.String())
+	err := child.Wait(t.Context())
+	require.True(t, errors.As(err, &exit) && exit.ExitCode() == -1, "the child was to be killed, it ended with %v", err)
 }
 
 // ackedRecords holds the writes that were acknowledged to the children.
@@ -201,16 +185,13 @@ func crashID(value []byte) (string, error) {
 
 // TestKillChild is the process that TestKill kills.
 func TestKillChild(t *testing.T) {
-	dir := os.Getenv(crashDirEnv)
-	if dir == "" {
-		t.Skip("runs as a child of TestKill")
-	}
+	args := procs.TestArgs(t)
 	var run int
 	var seed uint64
-	_, err := fmt.Sscanf(os.Getenv(crashRunEnv), "%d/%d", &run, &seed)
+	_, err := fmt.Sscanf(args[1], "%d/%d", &run, &seed)
 	require.NoError(t, err)
 	rng := rand.New(rand.NewPCG(seed, 1))
-	c := &crashChild{dir: dir, id: fmt.Sprintf("r%d", run)}
+	c := &crashChild{dir: args[0], id: fmt.Sprintf("r%d", run)}
 	c.say(crashBegin)
 	for { // until killed
 		c.live(rng, time.Duration(10+rng.IntN(60))*time.Millisecond)

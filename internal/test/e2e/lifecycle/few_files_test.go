@@ -3,10 +3,8 @@
 package lifecycle
 
 import (
-	"bufio"
 	"net"
 	"os"
-	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,38 +14,30 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/procs"
 )
-
-const fewFilesEnv = "LEAT_TEST_FEW_FILES"
 
 // TestFewOpenFiles connects more clients to a process than its file descriptor limit allows.
 func TestFewOpenFiles(t *testing.T) {
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFewOpenFilesChild$", "-test.v", "-test.timeout=3m")
-	cmd.Env = append(os.Environ(), fewFilesEnv+"="+t.TempDir())
-	out, err := cmd.StdoutPipe()
-	require.NoError(t, err)
-	require.NoError(t, cmd.Start())
+	child := procs.StartTest(t, "TestFewOpenFilesChild", t.TempDir())
 	var logged []string
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		logged = append(logged, lines.Text())
-		addr, ok := strings.CutPrefix(lines.Text(), "listens at ")
+	for line := range child.Lines() {
+		logged = append(logged, line)
+		addr, ok := strings.CutPrefix(line, "listens at ")
 		for i := 0; ok && i < 400; i++ {
 			c, err := net.Dial("tcp", addr)
 			require.NoError(t, err)
 			defer c.Close()
 		}
 	}
-	require.NoError(t, cmd.Wait(), strings.Join(logged, "\n"))
+	require.NoError(t, child.Wait(t.Context()), strings.Join(logged, "\n"))
 	require.Contains(t, strings.Join(logged, "\n"), "--- PASS: TestFewOpenFilesChild")
 }
 
 // TestFewOpenFilesChild is the server process. Storage must get the descriptors it needs, and
 // survive a temporary shortage.
 func TestFewOpenFilesChild(t *testing.T) {
-	dir := os.Getenv(fewFilesEnv)
-	if dir == "" {
-		t.Skip("runs as a child of TestFewOpenFiles")
-	}
+	dir := procs.TestArgs(t)[0]
 	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: 256, Max: 256}))
 	l := fixture.Open(t, leat.Config{Dir: dir, MemTableBytes: 1 << 20})
 	fixture.CreateTopic(t, l, "t", leat.TopicConfig{})

@@ -1,13 +1,10 @@
 package table
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/procs"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -210,8 +208,6 @@ func TestProcessSurvivesPowerLoss(t *testing.T) {
 	require.Positive(t, crashes*thrown)
 }
 
-const processDirEnv = "LEAT_TEST_PROCESS_DIR"
-
 // TestProcessKilled repeatedly sends SIGKILL to a process while it processes records. Each must be
 // processed exactly once.
 func TestProcessKilled(t *testing.T) {
@@ -231,24 +227,21 @@ func TestProcessKilled(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(3, 0))
 	kills := 0
 	for ended := false; !ended; {
-		cmd := exec.Command(os.Args[0], "-test.run=^TestProcessKilledChild$", "-test.v")
-		cmd.Env = append(os.Environ(), processDirEnv+"="+dir)
-		out, err := cmd.StdoutPipe()
-		require.NoError(t, err)
-		require.NoError(t, cmd.Start())
+		child := procs.StartTest(t, "TestProcessKilledChild", dir)
 		after := 1 + rnd.IntN(5000) // records that the child starts before the kill
-		lines := bufio.NewScanner(out)
-		for lines.Scan() {
-			require.NotContains(t, lines.Text(), "--- FAIL")
-			if lines.Text() != "record" {
+		for line := range child.Lines() {
+			require.NotContains(t, line, "--- FAIL")
+			if line != "record" {
 				continue
 			}
 			if after--; after == 0 {
-				require.NoError(t, cmd.Process.Kill())
+				if err := child.Kill(); !errors.Is(err, procs.ErrEnded) {
+					require.NoError(t, err)
+				}
 				kills++
 			}
 		}
-		ended = cmd.Wait() == nil
+		ended = child.Wait(t.Context()) == nil
 		require.Less(t, kills, 100, "no progress")
 	}
 	l = fixture.Open(t, leat.Config{Dir: dir})
@@ -266,10 +259,7 @@ func TestProcessKilled(t *testing.T) {
 // TestProcessKilledChild is the process that TestProcessKilled kills. It exits once all records are
 // processed.
 func TestProcessKilledChild(t *testing.T) {
-	dir := os.Getenv(processDirEnv)
-	if dir == "" {
-		t.Skip("runs as a child of TestProcessKilled")
-	}
+	dir := procs.TestArgs(t)[0]
 	l := fixture.Open(t, leat.Config{Dir: dir})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
