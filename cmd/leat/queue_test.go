@@ -75,7 +75,7 @@ func TestQueues(t *testing.T) {
 	counts := admin.QueueCounts{Depth: 9, Ready: 4, InFlight: 3, Delayed: 2, OldestSeconds: q.OldestSeconds}
 	require.Equal(t, admin.Queue{Name: "mailer", QueueCounts: counts, DeadLetters: 1, DeadLetterTopic: "dlq.mailer", Unknown: []string{},
 		Partitions: []admin.QueuePartition{{Topic: "mails", Start: 1, QueueCounts: counts}, {Topic: "mails", Partition: 1}}}, q)
-	require.Regexp(t, `\nmailer +9 +3 +2 +1 +1h\w+\nnew +0 +0 +0 +0 +none\n$`, in("", "queue", "list"))
+	require.Regexp(t, `\nmailer +9 +3 +2 +1 +1h\w+\nnew +- +- +- +0 +-\nunknown: queue "new": .*no topics.*\n$`, in("", "queue", "list"))
 	require.Regexp(t, `^mailer: depth 9, dead letters 1 \(topic dlq.mailer\)\n\n.*\nmails +0 +1 +9 +4 +3 +2 +0 +0 +1h`, in("", "queue", "describe", "mailer"))
 
 	for _, command := range []string{"describe", "redrive"} {

@@ -133,3 +133,15 @@ func TestQueueOldestIsTheWaitForAWorker(t *testing.T) {
 		}
 	})
 }
+
+func TestQueueWithUnknownTopicsIsNotEmpty(t *testing.T) {
+	inQueueTest(t, func(*leat.QueueConfig) {}, func(x *queueTest) {
+		unknown := leat.QueueCounts{Ready: -1, InFlight: -1, Delayed: -1, Blocked: -1, Dead: -1}
+		x.produce(jobRecord("a"))
+		require.Equal(x, unknown, x.counts(), "no worker has named its topics")
+		require.NoError(x, x.worker("q", "t").Close())
+		require.Equal(x, leat.QueueCounts{Ready: 1}, x.counts())
+		x.engine.lags.Store(true)
+		require.Equal(x, unknown, x.counts(), "only the coordinator knows one of its topics")
+	})
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/groupconfig"
@@ -31,6 +32,8 @@ type engineSpy struct {
 	configReads atomic.Int64
 	// hangs keeps workers from adding partitions while it is set.
 	hangs atomic.Bool
+	// lags makes the coordinator list a topic for each queue that the Log does not know yet.
+	lags atomic.Bool
 
 	mu sync.Mutex
 	// wrap, unless it is nil, replaces the handles that Share returns.
@@ -63,6 +66,20 @@ func (e *engineSpy) EnableQueues(ctx context.Context) error {
 		return ctx.Err()
 	}
 	return e.Engine.EnableQueues(ctx)
+}
+
+func (e *engineSpy) Groups(here *coordinator.Coordinator) engine.Groups {
+	if e.lags.Load() {
+		return newerGroups{e.Engine.Groups(here)}
+	}
+	return e.Engine.Groups(here)
+}
+
+type newerGroups struct{ engine.Groups }
+
+func (g newerGroups) ShareTopics(ctx context.Context, group string) ([]string, error) {
+	names, err := g.Groups.ShareTopics(ctx, group)
+	return append(names, "new"), err
 }
 
 func (e *engineSpy) Share(p engine.Partition, group string) (share.Leader, error) {

@@ -76,6 +76,40 @@ func TestQueueOnFullDisk(t *testing.T) {
 	})
 }
 
+func TestFullDiskCostsNoAttempt(t *testing.T) {
+	for _, size := range []int{10, 900 << 10} { // the copies of the large jobs do not fit in the reserve
+		inQueueTest(t, nil, func(x *queueTest) {
+			disk := x.onFaultDisk(leat.Hooks{})
+			require.NoError(x, x.l.AlterQueue(x.ctx, "q", func(c *leat.QueueConfig) { c.MaxAttempts = 2 }))
+			fixture.CreateTopic(x, x.l, "out", leat.TopicConfig{})
+			require.NoError(x, x.worker("q", "t").Close())
+			for range 3 {
+				x.produce(jobRecord(strings.Repeat("x", size)))
+			}
+			disk.Occupy()
+			time.Sleep(2 * time.Second)
+			var rejected, laterAttempts atomic.Int64
+			defer x.work(func(ctx context.Context, j *leat.Job) error {
+				laterAttempts.Add(int64(j.Attempt - 1))
+				err := x.l.Update(ctx, func(tx *leat.Tx) error { return errors.Join(tx.Ack(j), tx.Produce(leat.Record{Topic: "out"})) })
+				if errors.Is(err, leat.ErrDiskFull) {
+					rejected.Add(1)
+				}
+				return err
+			})()
+			time.Sleep(time.Minute)
+			require.NotZero(x, rejected.Load())
+			require.Less(x, rejected.Load(), int64(30), "the jobs wait between their runs")
+
+			disk.Vacate()
+			time.Sleep(time.Minute)
+			require.Equal(x, leat.QueueCounts{}, x.counts())
+			require.EqualValues(x, 3, x.end("out"))
+			require.Zero(x, laterAttempts.Load())
+		})
+	}
+}
+
 func TestQueueStopsWhenStorageFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.New(1)

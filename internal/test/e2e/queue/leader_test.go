@@ -134,6 +134,25 @@ func TestRetentionOfUnreadJobsIsLoggedWithoutWorker(t *testing.T) {
 	})
 }
 
+func TestRetentionOfDeadLettersIsLogged(t *testing.T) {
+	inLoggedQueue(t, func(*leat.QueueConfig) {}, func(t *testing.T, l *leat.Log, w *leat.Worker, logged *queueLog) {
+		const warning = `level=WARN msg="retention removed dead letters that were not redriven"`
+		fixture.CreateTopic(t, l, "dlq.q", leat.TopicConfig{Retention: time.Hour})
+		finishNext(t, w, leat.Reject(nil))
+		synctest.Wait()
+		sent, err := l.Redrive(t.Context(), "q")
+		require.Equal(t, []any{1, nil}, []any{sent, err})
+		time.Sleep(2 * time.Hour)
+		require.Contains(t, logged.String(), `"retention removed records" topic=dlq.q`)
+		require.NotContains(t, logged.String(), warning)
+
+		finishNext(t, w, leat.Reject(nil))
+		finishNext(t, w, leat.Reject(nil))
+		time.Sleep(2 * time.Hour)
+		require.Contains(t, logged.String(), warning+" topic=dlq.q partition=0 offset=1 last_offset=2 count=2")
+	})
+}
+
 func TestDeadLetterThatCannotMoveIsVisible(t *testing.T) {
 	inLoggedQueue(t, func(c *leat.QueueConfig) { c.DeadLetterTopic = "dlq.missing" }, func(t *testing.T, l *leat.Log, w *leat.Worker, logged *queueLog) {
 		finishNext(t, w, leat.Reject(nil))

@@ -1,10 +1,14 @@
 package queue
 
 import (
+	"context"
 	"errors"
+	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -142,5 +146,58 @@ func TestQueueAutoCreatesTopics(t *testing.T) {
 		w := x.worker("q", "new")
 		x.produce(leat.Record{Topic: "new", Value: []byte("a")})
 		x.take(w, "a")
+	})
+}
+
+// workerWakeups returns how often a goroutine of package worker has stopped blocking, according to the block profile.
+func workerWakeups() (count int64) {
+	synctest.Wait()
+	var records []runtime.BlockProfileRecord
+	for n, complete := 0, false; !complete; {
+		records = make([]runtime.BlockProfileRecord, 2*n)
+		n, complete = runtime.BlockProfile(records)
+	}
+	for _, r := range records {
+		if slices.ContainsFunc(r.Stack(), func(pc uintptr) bool {
+			return strings.Contains(runtime.FuncForPC(pc).Name(), "/internal/worker.")
+		}) {
+			count += r.Count
+		}
+	}
+	return count
+}
+
+func TestWorkerIsWokenOnlyByItsTopics(t *testing.T) {
+	runtime.SetBlockProfileRate(1)
+	defer runtime.SetBlockProfileRate(0)
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.worker("q", "t")
+		before := workerWakeups()
+		fixture.CreateTopic(x, x.l, "other", leat.TopicConfig{})
+		require.NoError(x, x.l.AddPartitions(x.ctx, "other", 2))
+		require.NoError(x, x.l.AlterTopic(x.ctx, "other", func(c *leat.TopicConfig) { c.Retention = time.Hour }))
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "other"))
+		require.Equal(x, before, workerWakeups())
+
+		require.NoError(x, x.l.AddPartitions(x.ctx, "t", 2))
+		require.Greater(x, workerWakeups(), before)
+	})
+}
+
+func TestWorkLogsWhyItStops(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		logged := x.captureLog()
+		require.NoError(x, x.worker("closed", "t").Close())
+		fixture.CreateTopic(x, x.l, "gone", leat.TopicConfig{Partitions: 3})
+		done := make(chan error)
+		go func() {
+			done <- x.l.Work(x.ctx, "q", []string{"t", "gone"}, func(context.Context, *leat.Job) error { return nil })
+		}()
+		synctest.Wait()
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "gone"))
+		require.ErrorIs(x, <-done, leat.ErrTopicDeleted)
+		lines := logged.with("worker stopped")
+		require.Len(x, lines, 1)
+		require.Regexp(x, `level=WARN .* group=q err=.*gone.*topic was deleted`, lines[0])
 	})
 }
