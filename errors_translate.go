@@ -3,6 +3,7 @@ package leat
 import (
 	"github.com/leatlog/leat/internal/consume"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/process"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/update"
@@ -41,6 +42,8 @@ func public(err error) error {
 		return (*ContentionError)(e)
 	case *update.ConflictError:
 		return (*ConflictError)(e)
+	case *process.ProcessError:
+		return (*ProcessError)(e)
 	case *store.DiskFullError:
 		return new(DiskFullError(*e)) // the store shares its error between callers
 	}

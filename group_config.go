@@ -7,6 +7,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/member"
+	"github.com/leatlog/leat/internal/process"
+	"github.com/leatlog/leat/internal/queueconfig"
 )
 
 // GroupsConfig configures the group coordinator. Zero values select Kafka's defaults.
@@ -85,10 +87,9 @@ const (
 )
 
 type groupConfig struct {
-	consumer     consumerConfig
-	member       member.Options // without Consumer and Start, which on derives from consumer
-	failures     failurePolicy
-	closeWithLog func() error // if not nil, replaces Close when the Log closes
+	consumer consumerConfig
+	member   member.Options // without Consumer and Start, which on derives from consumer
+	failures process.Policy
 }
 
 func defaultGroupConfig() groupConfig {
@@ -101,6 +102,18 @@ func (c *groupConfig) validate() error {
 		return &ConfigError{Property: "Assign", Value: c.consumer.assign[0].topic, Rule: "must not be used: the group assigns partitions"}
 	}
 	return cmp.Or(c.member.Validate(), c.consumer.validate())
+}
+
+// rejectFailurePolicy returns an error if an option of Process is set.
+func (c *groupConfig) rejectFailurePolicy(group string) error {
+	const rule = "must be used only with Process"
+	switch {
+	case c.failures.Retries:
+		return &ConfigError{Property: "WithRetry", Value: "set", Rule: rule}
+	case c.failures.DeadLetters:
+		return &ConfigError{Property: "WithDeadLetters", Value: cmp.Or(c.failures.DeadLetterTopic, queueconfig.DefaultDeadLetterTopic(group)), Rule: rule}
+	}
+	return nil
 }
 
 // on returns the options of a member of l.

@@ -52,7 +52,7 @@ func unknownOutcomeCluster(t *testing.T) (*Log, *atomic.Int32) {
 	mustTopic(t, l, "t", TopicConfig{Partitions: 2})
 	unsure := new(atomic.Int32)
 	synctest.Wait() // no goroutine is reading l.groups
-	l.groups.Groups = coordhost.NewGroups(coordhost.GroupOptions{Config: (*groupconfig.Config)(&l.cfg.Groups), Admin: l.admin,
+	l.groups = coordhost.NewGroups(coordhost.GroupOptions{Config: (*groupconfig.Config)(&l.cfg.Groups), Admin: l.admin,
 		Backend: unknownOutcomeBackend{l.groupBackend, unsure}, Configs: l.configs, Clock: l.cfg.Clock, Logger: l.cfg.Logger})
 	return l, unsure
 }

@@ -1,21 +1,11 @@
 package leat
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"slices"
-	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/calls"
-	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/member"
+	"github.com/leatlog/leat/internal/process"
 	"github.com/leatlog/leat/internal/produce"
-	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/txbuf"
 	"github.com/leatlog/leat/internal/update"
 )
 
@@ -53,280 +43,111 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	if err := l.committer.CheckCommit(ctx); err != nil {
 		return err
 	}
-	ctx, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	p := &processing{log: l, fn: fn, stopping: ctx, stop: stop, ended: make(chan struct{}),
-		failing: make(map[TopicPartition]*failingRecord), abandoned: make(map[base.TopicPartition]*member.Partition)}
-	defer close(p.ended)
-	p.steps = txbuf.NewSteps(l.updates.Buffers, p.commit, func() { p.member.do.TriggerReconcile() })
-	for i := range p.rounds {
-		do := l.updates.Buffers.New()
-		do.BeforeReads = p.steps.Settle
-		do.View = func() (engine.Rows, error) {
-			p.tx.StartExpiryCheck()
-			return l.committer.Rows(ctx, p.again)
-		}
-		p.rounds[i].do = do
+	cfg, err := checkJoin(group, topics, opts)
+	if err != nil {
+		return public(err)
 	}
-	p.round, p.overdue = &p.rounds[0], newOverdue(p.commitOverdue)
-	var err error
-	if p.member, err = l.JoinGroup(ctx, group, topics, append(slices.Clone(opts), groupOption(p.configure))...); err != nil {
-		return calls.ClosedError(ctx, err)
+	call, err := process.Join(ctx, l.processEnv(), group, topics, cfg.on(l), cfg.failures,
+		func(tx *update.Tx, r produce.Record) error { return fn(publicTx(tx), Record(r)) })
+	if err != nil {
+		return public(err)
 	}
-	return p.run(ctx)
+	child := processCall{call, l.engine.CloseTimeout()}
+	if l.adopt(child) != nil {
+		call.Stop(0) // Run only leaves the group, and returns ErrClosed
+	}
+	defer l.release(child)
+	return public(call.Run())
 }
 
-// processing is the state of a Process call.
-type processing struct {
-	log    *Log
-	fn     func(tx *Tx, r Record) error
-	member *ConsumerGroup
-	steps  *txbuf.Steps[*member.Partition, member.Mark] // commits records that read no rows
-	tx     *update.Tx                                   // of the latest call
-
-	failing  map[TopicPartition]*failingRecord
-	backoffs sync.WaitGroup // at most one goroutine for each entry of failing
-	// abandoned holds the partitions with a failed record that cannot be redelivered, so that later records do
-	// not commit without it.
-	abandoned map[base.TopicPartition]*member.Partition
-
-	// Only the goroutine of Process flushes and closes the member, between two records. Log.Close calls stop.
-	stopping context.Context // canceled with the caller's context or by stop
-	stop     context.CancelCauseFunc
-	ended    chan struct{} // closed when Process returns
-
-	// Records that read rows are processed in rounds. While one round commits, the next runs and
-	// sees its writes.
-	*round
-	storing *round // the round being committed, or nil
-	// rounds is a ring. It has three entries because the committing round depends on its
-	// predecessor.
-	rounds  [3]round
-	turn    int
-	overdue overdue
-
-	rerun  rerun
-	again  bool  // this attempt follows a conflict
-	ranges bool  // fn reads ranges, which cannot see a committing round, so rounds do not overlap
-	err    error // from a flush inside a poll
+func (l *Log) processEnv() process.Env {
+	return process.Env{Member: l.memberEnv(), Updates: l.updates, Topics: l.admin, DeadLetters: l.deadLetters,
+		Counters: &l.metrics.process, Panicked: l.callbackPanicked, IsTooLarge: isTooLarge}
 }
 
-// run is the processing loop.
-func (p *processing) run(ctx context.Context) (err error) {
-	defer func() { err = p.end(ctx, err) }()
-	defer p.log.callouts.Enter(p)()
-	if err := p.checkDeadLetterTopic(ctx); err != nil {
-		return err
-	}
-	for r, err := range p.member.Records(ctx) {
-		if err == errFlushFailed {
-			return p.err
-		}
-		if errors.Is(err, ErrMaxPollInterval) { // continuing would redeliver the record forever
-			return fmt.Errorf("Process function took too long: %w", err)
-		}
-		if lost, ok := errors.AsType[*MemberLostError](err); ok {
-			p.forgetFailures(lost.Partitions)
-			p.steps.Forget()
-			if p.storing != nil {
-				<-p.storing.done // if the commit fails, its records are redelivered
-				p.storing = nil
-			}
-			if err := p.drop(nil); err != nil {
-				return err
-			}
-			continue
-		}
-		if err == nil {
-			err = p.step(ctx, r)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
+// processCall is a call of Process, as a child of its Log.
+type processCall struct {
+	*process.Call
+	// grace lets the call commit and leave its group while its node still takes part in the cluster.
+	grace time.Duration
 }
 
-// configure is applied as the member's last option.
-func (p *processing) configure(c *groupConfig) {
-	onAssigned, onRevoked := c.member.OnAssigned, c.member.OnRevoked
-	c.member.AutoCommit, c.failures.allowed = 0, true
-	c.member.ToleratedTimeouts = 5 // an error ends Process, and a failover must not
-	c.consumer.BeforeWait = p.beforeWait
-	c.closeWithLog = p.closeWithLog
-	if onAssigned != nil {
-		c.member.OnAssigned = func(ctx context.Context, tps []base.TopicPartition) {
-			p.err = cmp.Or(p.err, p.flush(ctx)) // the callback may block
-			onAssigned(ctx, tps)
-		}
-	}
-	c.member.OnRevoked = func(ctx context.Context, tps []base.TopicPartition) {
-		_ = p.steps.Settle() // the next step, or end, returns the error
-		p.err = cmp.Or(p.err, p.flush(ctx))
-		p.forgetFailures(publicPartitions(tps))
-		if onRevoked != nil {
-			onRevoked(ctx, tps)
-		}
-	}
-}
-
-// errFlushFailed ends a poll of Process; processing.err has the cause. The member must not see the
-// cause: it would attribute an ErrTopicDeleted to a topic that it reads, and continue past the
-// uncommitted records.
-var errFlushFailed = errors.New("leat: flush failed")
-
-// beforeWait commits the held records when there are no others to process.
-func (p *processing) beforeWait(ctx context.Context) error {
-	if p.err = cmp.Or(p.err, p.flush(ctx), p.unlessLost(p.steps.Err())); p.err != nil {
-		return errFlushFailed
-	}
-	return nil
-}
-
-// closeWithLog stops Process. On a node it gives Process time to commit and leave its group while the node
-// still takes part in the cluster. The wait is bounded because fn may be blocked in a call that only the rest
-// of Log.Close ends.
-func (p *processing) closeWithLog() error {
-	p.stop(calls.ErrClosing)
-	timer := time.NewTimer(min(p.log.engine.CloseTimeout(), member.RequestTimeout))
-	defer timer.Stop()
-	select {
-	case <-p.ended:
-	case <-timer.C:
-	}
+func (c processCall) closeWithLog() error {
+	c.Stop(c.grace)
 	return nil // Process returns its own errors
 }
 
-// step calls fn for a record and queues the result for commit: in the current round if fn read
-// rows, otherwise in p.steps.
-func (p *processing) step(ctx context.Context, r Record) error {
-	o, m, err := p.member.do.MarkOf((*produce.Record)(&r))
-	if err == nil {
-		err = cmp.Or(p.err, p.steps.Err())
-	}
-	if err != nil {
-		return p.unlessLost(public(err))
-	}
-	if len(p.held) == 0 {
-		p.since = p.log.cfg.Clock.Now()
-	}
-	p.rerun = rerun{}
-	h := heldRecord{Record: r, of: o, mark: m}
-	failed, err := p.call(ctx, &h)
-	others := !p.alone()
-	if others && (failed || err != nil || !p.do.Fits()) {
-		// The held records may be the cause: they count toward the size limit, and may need a rerun
-		// with different rows.
-		p.ranges = p.ranges || p.do.WantsRange()
-		p.undo()
-		if err := p.flush(ctx); err != nil {
-			return err
-		}
-		return p.single(ctx, h)
-	}
-	if err == nil && len(h.jobs) > 0 {
-		err = p.steps.Settle() // they commit first, as before a read
-	}
-	if err == nil && (others || p.do.HasRead() || len(h.jobs) > 0) {
-		return p.hold(ctx, h)
-	}
-	if err != nil {
-		if err = p.fail(ctx, h, failed, err); errors.Is(err, store.ErrRowChanged) {
-			return p.single(ctx, h)
-		}
-		return err
-	}
-	return p.drop(p.unlessLost(public(p.steps.Add(p.do, o, m))))
+func (processCall) count(m *Metrics) { m.GroupMembers++ }
+
+// ProcessError is returned by Log.Process when its function fails or panics. The record is not committed.
+type ProcessError struct {
+	// Topic, Partition and Offset identify the record.
+	Topic     string
+	Partition int32
+	Offset    Offset
+	// Err is the error of the function.
+	Err error
 }
 
-// call runs fn for a record, and sets its jobs. failed reports whether a Tx method returned an error.
-func (p *processing) call(ctx context.Context, h *heldRecord) (failed bool, err error) {
-	tx := p.log.updates.NewTx(ctx, p.do, p.member.do)
-	p.tx, p.start = tx, p.do.Savepoint()
-	returned := false
-	defer func() {
-		if !returned { // runtime.Goexit, after which end still commits the held records
-			p.undo()
-		}
-	}()
-	err = tx.Run("Process", func() error {
-		if len(p.held) > 0 {
-			p.overdue.start()
-			defer p.overdue.stop()
-		}
-		return p.fn(publicTx(tx), h.Record)
-	})
-	state := tx.State()
-	returned, h.jobs = true, state.Jobs
-	switch commitErr := p.steps.Err(); {
-	case err == nil:
-	case commitErr != nil && errors.Is(err, commitErr): // returned by tx.Get
-		err = commitErr
-	case state.Interrupted != nil && errors.Is(err, state.Interrupted):
-		err = state.Interrupted
-	default:
-		err = newProcessError(&h.Record, err)
-	}
-	return state.Failed, err
+// Error implements error.
+func (e *ProcessError) Error() string { return (*process.ProcessError)(e).Error() }
+
+// Unwrap returns the error of the function.
+func (e *ProcessError) Unwrap() error { return e.Err }
+
+// RetryConfig configures [WithRetry]. Zero values select the defaults of [QueueConfig], with which a
+// record that always fails blocks its partition for about 9 hours.
+type RetryConfig struct {
+	// MaxAttempts is the number of failed attempts after which Process gives up on a record. Default 20.
+	MaxAttempts int
+	// Backoff is the delay after a record's first failure. It doubles with each attempt up to BackoffMax, and
+	// up to a quarter is added to spread the retries. Both are from 1 ms to a year, by the Log's clock.
+	// Defaults 1 s and 1 h, or the other field if the default would make Backoff exceed BackoffMax.
+	Backoff, BackoffMax time.Duration
 }
 
-// alone reports whether the latest call is independent of the calls for other records.
-func (p *processing) alone() bool {
-	return len(p.held) == 0 && p.storing == nil && !p.partial && p.rejected == nil
+// WithRetry makes [Log.Process] retry a record whose function returns an error or panics. The writes of
+// the failed attempt are discarded. After the last attempt, the record becomes a dead letter if
+// [WithDeadLetters] is set; otherwise Process returns a [*ProcessError].
+//
+// During a backoff, the record's partition is paused, so its records stay in order. Process continues with
+// the other partitions. A backoff does not count toward [WithMaxPollInterval], and delays neither a
+// rebalance nor [Log.Close]. Attempts are counted in memory, and start again after a restart or when
+// the partition moves to another member.
+//
+// As in [Log.Work], the function may return [RetryAfter], [Snooze] or [Reject], and a panic is reported to
+// [Hooks.CallbackPanicked].
+//
+// Only failures that the record may have caused count as attempts. These do not:
+//
+//   - A call that read stale rows, or that failed while earlier records were uncommitted. It is rerun at once.
+//   - A call that was interrupted; see [Tx.Context].
+//   - A call that failed because the Log was unavailable, for example with a [*LeaderError] or a full
+//     disk. It is retried after 1 s, with backoff up to 30 s.
+//   - A call that failed with [ErrClosed], [ErrTopicDeleted], [ErrUnknownGroup], [ErrStorageFailed] or
+//     [ErrCorrupt]. Process returns the error.
+//
+// Wrap the Log's errors with %w, so that Process recognizes them.
+//
+// [Log.JoinGroup] rejects the option.
+func WithRetry(c RetryConfig) GroupOption {
+	return groupOption(func(g *groupConfig) { g.failures.Retries, g.failures.RetryConfig = true, process.RetryConfig(c) })
 }
 
-// undo discards the writes of the latest call.
-func (p *processing) undo() { p.tx.Rollback() }
-
-// Running implements update.Callout. It returns nil in a rebalance callback.
-func (p *processing) Running() *update.Tx {
-	if p.tx == nil || !p.tx.Open() {
-		return nil
-	}
-	return p.tx
-}
-
-// unlessLost returns the error that should end Process. It returns nil if the member has lost its
-// partitions, which a poll will report shortly. Records polled until then are skipped and
-// redelivered.
-func (p *processing) unlessLost(err error) error {
-	if err == nil {
-		return nil
-	}
-	if lost := p.member.do.Err(); errors.Is(lost, ErrMemberLost) {
-		return nil
-	} else if lost != nil {
-		return lost
-	}
-	return err
-}
-
-// unlessStepsLost is unlessLost for an error from call. It suppresses only the failed commit of
-// earlier steps, never an error of fn.
-func (p *processing) unlessStepsLost(err error) error {
-	if _, own := errors.AsType[*ProcessError](err); own {
-		return err
-	}
-	return p.unlessLost(err)
-}
-
-// end commits the remaining records, leaves the group, and joins any errors with err.
-func (p *processing) end(ctx context.Context, err error) error {
-	flushed := cmp.Or(p.err, p.flush(ctx))
-	stored := p.steps.Close()
-	defer p.backoffs.Wait()
-	defer p.stop(nil)
-	abandoned := errors.Is(errors.Join(err, flushed, stored), errCommitAbandoned)
-	leave := p.member.do.Close
-	if abandoned {
-		leave = p.member.do.Abandon
-	}
-	defer p.log.release(p.member)
-	err, flushed = calls.ClosedError(ctx, err), calls.ClosedError(ctx, flushed)
-	for _, e := range []error{flushed, stored, leave()} {
-		if e != nil && !errors.Is(e, ErrMemberLost) && !errors.Is(err, e) {
-			err = errors.Join(err, e)
-		}
-	}
-	return err
+// WithDeadLetters makes [Log.Process] move a failed record to a dead letter topic and continue. The dead
+// letter commits atomically with the record's offset, so it is stored exactly once. A record has one
+// attempt unless [WithRetry] is set, which also describes the failures that count.
+//
+// The topic's name must begin with "dlq.", and must not be one that Process reads. "" selects the default
+// of [QueueConfig.DeadLetterTopic], "dlq." and the group, which is created when it is needed. Any other
+// topic must exist, unless [Config.AutoCreateTopics] is set.
+//
+// A dead letter has the record's key, value and headers, if they fit in the topic's MaxMessageBytes, and
+// the same additional headers as that of a queue; see [DeadLetterErrorHeader]. To process dead letters
+// again, run Process on their topic in another group. [Log.Redrive] does not apply, because every consumer
+// group of the original topic would receive the record a second time.
+//
+// [Log.JoinGroup] rejects the option.
+func WithDeadLetters(topic string) GroupOption {
+	return groupOption(func(g *groupConfig) { g.failures.DeadLetters, g.failures.DeadLetterTopic = true, topic })
 }

@@ -38,7 +38,7 @@ var layers = [][]string{
 	{"internal/queueadmin"},
 	{"internal/worker"},
 	{"internal/deadletter"},
-	{"internal/kafkabackend"},
+	{"internal/kafkabackend", "internal/process"},
 	{""},
 	{"internal/simcluster"},
 	{"leattest", "leatprom", "console", "internal/test/queuetest"},

@@ -1,4 +1,4 @@
-package leat
+package process
 
 import (
 	"math"
@@ -35,12 +35,12 @@ func (o *overdue) stop() {
 }
 
 // commitOverdue commits the held records while the call for the next record is running. The goroutine of
-// Process is in that call, where it reaches the round only through p.tx.
+// Process is in that call, where it reaches the chunk only through p.tx.
 //
-// If the commit fails, its records cannot be rerun yet, because calls are sequential. The round keeps the
+// If the commit fails, its records cannot be rerun yet, because calls are sequential. The chunk keeps the
 // error, as the result of its regular commit.
-func (p *processing) commitOverdue() {
-	p.log.labels.Set(goroutine.Append)
+func (p *Call) commitOverdue() {
+	p.env.Member.Labels.Set(goroutine.Append)
 	if previous := p.storing; previous != nil {
 		select {
 		case <-previous.done:
@@ -53,7 +53,7 @@ func (p *processing) commitOverdue() {
 		return
 	}
 	defer p.tx.Suspend()()
-	p.rejected = p.do.StoreUntil(&p.start, func(head *txbuf.Buffer) error { return p.storeRecords(head, p.held) })
+	p.rejected = p.buf.StoreUntil(&p.start, func(head *txbuf.Buffer) error { return p.storeRecords(head, p.held) })
 	switch {
 	case p.rejected != nil:
 	case p.tx.State().Used:
