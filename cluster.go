@@ -109,7 +109,7 @@ func (l *Log) ClusterInfo(ctx context.Context) (ClusterInfo, error) {
 		return ClusterInfo{}, err
 	}
 	defer l.end()
-	v, err := l.members.View()
+	v, err := l.engine.View()
 	if err != nil {
 		return ClusterInfo{}, err
 	}
@@ -178,10 +178,10 @@ func (l *Log) DrainNode(ctx context.Context, node uint64) error {
 		return err
 	}
 	defer l.end()
-	if err := l.members.SetDraining(ctx, node, true); err != nil {
+	if err := l.engine.SetDraining(ctx, node, true); err != nil {
 		return l.mapError(err)
 	}
-	return l.mapError(l.members.AwaitDrained(ctx, node))
+	return l.mapError(l.engine.AwaitDrained(ctx, node))
 }
 
 // UndrainNode cancels a drain. Replicas that have already moved are not moved back.
@@ -190,7 +190,7 @@ func (l *Log) UndrainNode(ctx context.Context, node uint64) error {
 		return err
 	}
 	defer l.end()
-	return l.mapError(l.members.SetDraining(ctx, node, false))
+	return l.mapError(l.engine.SetDraining(ctx, node, false))
 }
 
 // RemoveNode permanently removes a drained node from the cluster. The node's ID is rejected from
@@ -203,7 +203,7 @@ func (l *Log) RemoveNode(ctx context.Context, node uint64) error {
 		return err
 	}
 	defer l.end()
-	return l.mapError(l.members.RemoveNode(ctx, node))
+	return l.mapError(l.engine.RemoveNode(ctx, node))
 }
 
 // SetDefaultReplicationFactor changes the cluster's default replication factor, from 1 to 64. The
@@ -226,7 +226,7 @@ func (l *Log) SetDefaultReplicationFactor(ctx context.Context, factor int) error
 	if factor < 1 || factor > replicationFactorMax {
 		return &ConfigError{Property: "default.replication.factor", Value: strconv.Itoa(factor), Rule: "must be from 1 to 64"}
 	}
-	return l.mapError(l.members.SetDefaultReplicationFactor(ctx, factor))
+	return l.mapError(l.engine.SetDefaultReplicationFactor(ctx, factor))
 }
 
 // DialNode connects to the Kafka listener of the cluster node whose ClientAddr is addr, and
@@ -241,7 +241,7 @@ func (l *Log) DialNode(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	defer l.end()
-	c, err := l.members.DialNode(ctx, addr, true)
+	c, err := l.engine.DialNode(ctx, addr, true)
 	return c, l.mapError(err)
 }
 
@@ -253,7 +253,7 @@ func (l *Log) DialClient(ctx context.Context, addr string) (net.Conn, error) {
 		return nil, err
 	}
 	defer l.end()
-	c, err := l.members.DialNode(ctx, addr, false)
+	c, err := l.engine.DialNode(ctx, addr, false)
 	return c, l.mapError(err)
 }
 
@@ -267,7 +267,7 @@ func (l *Log) SetReplicationFactor(ctx context.Context, topic string, factor int
 		return err
 	}
 	defer l.end()
-	return l.mapError(l.members.SetReplicationFactor(ctx, topic, factor))
+	return l.mapError(l.engine.SetReplicationFactor(ctx, topic, factor))
 }
 
 // InheritsAuthentication reports whether the cluster requires authentication that this node's own

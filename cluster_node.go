@@ -55,6 +55,9 @@ func (l *Log) openNode(ctx context.Context, m engine.Machine) (err error) {
 			return errors.Join(fmt.Errorf("listener %q: %w", listener.Name, err), n.Close())
 		}
 	}
+	l.serveListener = func(ctx context.Context, name string, ln net.Listener) error {
+		return l.serveNodeListener(ctx, n, name, ln)
+	}
 	return n.ServeClients()
 }
 
@@ -91,18 +94,18 @@ func (l *Log) listenerAuthentication(n *cluster.Node, name string, o kafka.Optio
 	return clientauth.NewListener(clientauth.Options{Name: name, Kafka: o, Declarations: n.Parts.Declarations, Changed: n.ConfigsChanged, Logger: l.cfg.Logger})
 }
 
-// ServeKafka implements engine.Host. Only a cluster node calls it.
-func (h host) ServeKafka(ctx context.Context, name string, ln net.Listener) error {
-	opts, err := h.l.cfg.Cluster.listenerOptions(name)
+// serveNodeListener serves one of a node's client listeners.
+func (l *Log) serveNodeListener(ctx context.Context, n *cluster.Node, name string, ln net.Listener) error {
+	opts, err := l.cfg.Cluster.listenerOptions(name)
 	if err != nil {
 		return errors.Join(err, ln.Close())
 	}
-	auth, err := h.l.listenerAuthentication(h.l.engine.(*cluster.Node), name, kafkaOptions(kafka.Options{}, opts))
+	auth, err := l.listenerAuthentication(n, name, kafkaOptions(kafka.Options{}, opts))
 	if err != nil {
 		return errors.Join(err, ln.Close())
 	}
 	return auth.Serve(ctx, ln, func(ctx context.Context, ln net.Listener, inherited *access.Policy) error {
-		return h.l.serveKafka(ctx, ln, name, inherited, opts)
+		return l.serveKafka(ctx, ln, name, inherited, opts)
 	})
 }
 

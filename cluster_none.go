@@ -5,7 +5,6 @@ package leat
 import (
 	"context"
 	"errors"
-	"net"
 
 	"github.com/leatlog/leat/internal/engine"
 )
@@ -19,10 +18,6 @@ func checkClusterSupport() error {
 
 func (*Log) openNode(context.Context, engine.Machine) error { return checkClusterSupport() }
 func (*Config) checkNodeCertificate() error                 { return checkClusterSupport() }
-
-func (host) ServeKafka(_ context.Context, _ string, ln net.Listener) error {
-	return errors.Join(checkClusterSupport(), ln.Close())
-}
 
 func recoverNode(context.Context, Config, RecoverConfig) (Recovery, error) {
 	return Recovery{}, errors.New("leat: cannot recover a cluster: " + noClusterSupport)

@@ -39,16 +39,11 @@ const (
 // After [ErrOutcomeUnknown], that number excludes one transaction, which may have committed. If it has not, calls
 // skip its dead letters until it is aborted, which in a cluster can take its timeout of 10 seconds.
 func (l *Log) Redrive(ctx context.Context, group string) (sent int, err error) {
-	return l.redrive(ctx, group, func(string, []string) error { return nil })
-}
-
-// redrive is Redrive, if authorize allows it to read the dead letter topic and to write to the queue's topics.
-func (l *Log) redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (sent int, err error) {
 	if err := l.beginQueueCall(ctx, group); err != nil {
 		return 0, err
 	}
 	defer l.end()
-	sent, err = l.deadLetters.Redrive(ctx, group, authorize)
+	sent, err = l.deadLetters.Redrive(ctx, group, func(string, []string) error { return nil })
 	return sent, public(err)
 }
 

@@ -118,5 +118,5 @@ func (l *Log) Ready(ctx context.Context) error {
 	if err := l.failure(); err != nil {
 		return err
 	}
-	return l.mapError(l.members.CheckReady(ctx))
+	return l.mapError(l.engine.CheckReady(ctx))
 }

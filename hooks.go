@@ -177,10 +177,10 @@ func (l *Log) reportDamage() {
 	found := l.store.Damages()
 	for _, f := range found[l.damages.reported:] {
 		d := Damage{File: f.File, Err: f.Err}
-		for _, t := range l.allTopics() {
-			for _, p := range t.partitions() {
-				if f.Touches(p.entry.At.ID()) {
-					d.Partitions = append(d.Partitions, p.name())
+		for _, t := range l.catalog.All() {
+			for _, p := range t.Partitions() {
+				if f.Touches(p.At.ID()) {
+					d.Partitions = append(d.Partitions, TopicPartition{Topic: t.Name, Partition: p.Number})
 				}
 			}
 		}

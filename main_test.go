@@ -1,14 +1,12 @@
 package leat
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"iter"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -48,31 +46,6 @@ func within(t testing.TB) context.Context {
 	return ctx
 }
 
-func mustJoin(t testing.TB, l *Log, group string, topics []string, opts ...GroupOption) *ConsumerGroup {
-	t.Helper()
-	g, err := l.JoinGroup(within(t), group, topics, opts...)
-	require.NoError(t, err)
-	return g
-}
-
-// lockedBuffer is a buffer that is safe for concurrent use.
-type lockedBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.b.Write(p)
-}
-
-func (b *lockedBuffer) Bytes() []byte {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return bytes.Clone(b.b.Bytes())
-}
-
 // produceTo stores values in one partition, each call a batch of its own.
 func produceTo(t testing.TB, l *Log, topic string, partition int32, values ...string) {
 	t.Helper()
@@ -85,19 +58,6 @@ func produceTo(t testing.TB, l *Log, topic string, partition int32, values ...st
 	_, err = p.ProduceSync(context.Background(), rs...)
 	require.NoError(t, err)
 	require.NoError(t, p.Close())
-}
-
-// nodeConfig returns the config of a single-node cluster.
-func nodeConfig(raft, client string) *ClusterConfig {
-	return &ClusterConfig{NodeID: 1, RaftAddr: raft, ClientAddr: client, Insecure: true, Seeds: map[uint64]string{1: raft}}
-}
-
-func parts(topic string, numbers ...int32) []TopicPartition {
-	var tps []TopicPartition
-	for _, n := range numbers {
-		tps = append(tps, TopicPartition{Topic: topic, Partition: n})
-	}
-	return tps
 }
 
 func mustTable(t testing.TB, l *Log, name string, partitions int) *Table {

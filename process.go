@@ -40,7 +40,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	if fn == nil {
 		return errNoFunction // fail now, not at the first record
 	}
-	if err := l.committer.CheckCommit(ctx); err != nil {
+	if err := l.engine.CheckCommit(ctx); err != nil {
 		return err
 	}
 	cfg, err := checkJoin(group, topics, opts)

@@ -174,7 +174,7 @@ func (l *Log) DeleteQueue(ctx context.Context, group string) error {
 
 // beginQueueCall is begin for a call that concerns one queue.
 func (l *Log) beginQueueCall(ctx context.Context, group string) error {
-	return public(queueadmin.Begin(ctx, l.calls, l.queues, group))
+	return public(queueadmin.Begin(ctx, l.calls, l.engine, group))
 }
 
 // initQueues creates the components of queues. It needs the Log's topics, groups and transactions.
@@ -198,7 +198,7 @@ func (l *Log) hasWorker(group string) bool { return l.opened.Load() && l.workers
 // newShareManager is called before the engine exists. The Manager calls its functions only after initQueues.
 func (l *Log) newShareManager() *share.Manager {
 	return share.NewManager(share.Options{Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels,
-		Config: func(group string) (share.Config, <-chan struct{}) { return queueconfig.ForShare(l.configs, group) },
+		Config: func(group string) (share.Config, <-chan struct{}) { return queueconfig.ForShare(l.engine, group) },
 		MoveDead: func(ctx context.Context, from *share.Replica, m queue.Member, dead []queue.Delivery) error {
 			return l.deadLetters.Move(ctx, from, m, dead)
 		}})

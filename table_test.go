@@ -95,9 +95,9 @@ func TestExpiryOverflowConflictIsRetried(t *testing.T) {
 						put(t, l, table, fmt.Sprintf("%0*d=", update.TombstoneBytesMax/8, i))
 					}
 					clock.ms.Store(1000)
-					committer := &conflictingCommitter{Committer: l.committer}
+					committer := &conflictingCommitter{Committer: l.engine}
 					committer.conflicts.Store(true)
-					l.committer, l.updates.Committer = committer, committer
+					l.updates.Committer = committer
 					scanned := false
 					require.NoError(t, transactionRunners[name](l, t.Context(), func(tx *Tx) error {
 						for _, err := range tx.Scan(table, KeyRange{}) {
@@ -137,7 +137,7 @@ func TestDeleteExpiredKeepsRewrittenRow(t *testing.T) {
 		synctest.Wait()
 		put(t, l, table, "a=1", "b=1")
 		clock.ms.Store(1000)
-		l.updates.Committer = &interposedCommitter{l.committer, func() { put(t, l, table, "a=2") }}
+		l.updates.Committer = &interposedCommitter{l.engine, func() { put(t, l, table, "a=2") }}
 		p := table.topic.entry.Partitions()[0]
 		require.NoError(t, l.updates.DeleteExpired(t.Context(), p, [][]byte{[]byte("a"), []byte("b")}, time.UnixMilli(1000)))
 		require.Equal(t, []string{"a=1", "b=1", "a=2", "b"}, recordedChanges(t, l))

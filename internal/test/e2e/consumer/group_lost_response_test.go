@@ -1,4 +1,4 @@
-package leat
+package consumer
 
 import (
 	"context"
@@ -6,15 +6,16 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
 // unknownOutcomeLog stores every append but reports an unknown outcome once, as when the shard's
@@ -32,35 +33,33 @@ func (u unknownOutcomeLog) Append(ctx context.Context, records []coordinator.KV)
 	return err
 }
 
-type unknownOutcomeBackend struct {
-	engine.GroupBackend
+type unknownOutcomeEngine struct {
+	engine.Engine
 	unsure *atomic.Int32
 }
 
-func (b unknownOutcomeBackend) GroupLog(ctx context.Context, n int32) (coordinator.Log, error) {
-	log, err := b.GroupBackend.GroupLog(ctx, n)
+func (b unknownOutcomeEngine) GroupLog(ctx context.Context, n int32) (coordinator.Log, error) {
+	log, err := b.Engine.GroupLog(ctx, n)
 	return unknownOutcomeLog{log, b.unsure}, err
 }
 
 // unknownOutcomeCluster returns a single-node cluster, and a countdown. Set to n, it makes the
 // coordinator's nth append from then on report an unknown outcome.
-func unknownOutcomeCluster(t *testing.T) (*Log, *atomic.Int32) {
-	l, err := Open(t.Context(), Config{Dir: t.TempDir(), Machine: seam.Machine{Network: faultnet.New(1).Node("127.0.0.1")},
-		Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, l.Close()) })
-	mustTopic(t, l, "t", TopicConfig{Partitions: 2})
+func unknownOutcomeCluster(t *testing.T) (*leat.Log, *atomic.Int32) {
+	const raft = "127.0.0.1:7001"
 	unsure := new(atomic.Int32)
-	synctest.Wait() // no goroutine is reading l.groups
-	l.groups = coordhost.NewGroups(coordhost.GroupOptions{Config: (*groupconfig.Config)(&l.cfg.Groups), Admin: l.admin,
-		Backend: unknownOutcomeBackend{l.groupBackend, unsure}, Configs: l.configs, Clock: l.cfg.Clock, Logger: l.cfg.Logger})
+	l := fixture.Open(t, leat.Config{Dir: t.TempDir(),
+		Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: raft, ClientAddr: "127.0.0.1:9092", Insecure: true, Seeds: map[uint64]string{1: raft}},
+		Machine: seam.Machine{Network: faultnet.New(1).Node("127.0.0.1"),
+			WrapEngine: func(e engine.Engine) engine.Engine { return unknownOutcomeEngine{e, unsure} }}})
+	fixture.CreateTopic(t, l, "t", leat.TopicConfig{Partitions: 2})
 	return l, unsure
 }
 
 // settle polls empty topics for two heartbeat intervals, and returns the member's assignment.
-func settle(t *testing.T, g *ConsumerGroup) []TopicPartition {
+func settle(t *testing.T, g *leat.ConsumerGroup) []leat.TopicPartition {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*g.log.cfg.Groups.HeartbeatInterval)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	_, err := g.Poll(ctx, 0)
 	require.Equal(t, context.DeadlineExceeded, err)
@@ -73,9 +72,9 @@ func TestClusterGroupAssignmentResponseLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l, unsure := unknownOutcomeCluster(t)
-		a := mustJoin(t, l, "g", []string{"t"})
+		a := fixture.JoinGroup(t, l, "g", []string{"t"})
 		require.Equal(t, parts("t", 0, 1), settle(t, a))
-		b := mustJoin(t, l, "g", []string{"t"})
+		b := fixture.JoinGroup(t, l, "g", []string{"t"})
 		require.Empty(t, settle(t, b))
 		unsure.Store(2) // a's acknowledgement of the revocation, then b's assignment
 		require.Len(t, settle(t, a), 1)
@@ -89,8 +88,8 @@ func TestClusterGroupRetriedHeartbeatDoesNotFence(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l, unsure := unknownOutcomeCluster(t)
-		a := mustJoin(t, l, "g", []string{"t"})
-		b := mustJoin(t, l, "g", []string{"other"})
+		a := fixture.JoinGroup(t, l, "g", []string{"t"})
+		b := fixture.JoinGroup(t, l, "g", []string{"other"})
 		require.Equal(t, parts("t", 0, 1), settle(t, a))
 		unsure.Store(2) // b's departure, then a's new epoch
 		require.NoError(t, b.Close())
@@ -104,15 +103,15 @@ func TestClusterDeleteGroupResponseLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l, unsure := unknownOutcomeCluster(t)
-		at := map[TopicPartition]OffsetAndMetadata{{Topic: "t"}: {Offset: 0}}
+		at := map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {Offset: 0}}
 		require.NoError(t, l.SetGroupOffsets(t.Context(), "g", at))
 		unsure.Store(1)
-		require.NoError(t, l.DeleteGroupOffsets(t.Context(), "g", TopicPartition{Topic: "t"}))
+		require.NoError(t, l.DeleteGroupOffsets(t.Context(), "g", leat.TopicPartition{Topic: "t"}))
 		require.LessOrEqual(t, unsure.Load(), int32(0))
 		require.NoError(t, l.SetGroupOffsets(t.Context(), "g", at))
 		unsure.Store(1)
 		require.NoError(t, l.DeleteGroup(t.Context(), "g"))
 		require.LessOrEqual(t, unsure.Load(), int32(0))
-		require.ErrorIs(t, l.DeleteGroup(t.Context(), "g"), ErrUnknownGroup)
+		require.ErrorIs(t, l.DeleteGroup(t.Context(), "g"), leat.ErrUnknownGroup)
 	})
 }
