@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
 )
@@ -420,4 +423,96 @@ func ExampleLog_Checkpoint() {
 	fmt.Println(info.Records)
 	// Output:
 	// 2
+}
+
+func ExampleLog_ServeKafka() {
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	log := openExample(ctx, "orders")
+	defer log.Close()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	must(err)
+	ended := make(chan error, 1)
+	go func() { ended <- log.ServeKafka(ctx, ln) }()
+
+	// Any Kafka client works, in any language and process.
+	client, err := kgo.NewClient(kgo.SeedBrokers(ln.Addr().String()))
+	must(err)
+	err = client.ProduceSync(ctx, &kgo.Record{Topic: "orders", Value: []byte("two lamps")}).FirstErr()
+	fmt.Println("produced:", err)
+	client.Close()
+
+	c, err := log.NewConsumer(leat.Assign("orders"))
+	must(err)
+	defer c.Close()
+	records, err := c.Poll(ctx, 1)
+	must(err)
+	fmt.Printf("offset %d: %s\n", records[0].Offset, records[0].Value)
+
+	stop()
+	fmt.Println("served:", <-ended)
+
+	// Output:
+	// produced: <nil>
+	// offset 0: two lamps
+	// served: <nil>
+}
+
+func ExampleTopic_ApplyRetention() {
+	ctx := context.Background()
+	log := openExample(ctx, "orders")
+	defer log.Close()
+	must(log.AlterTopic(ctx, "orders", func(c *leat.TopicConfig) { c.Retention = 24 * time.Hour }))
+	produceExample(ctx, log, "orders", time.Now().Add(-48*time.Hour), "a", "b")
+	produceExample(ctx, log, "orders", time.Now(), "c")
+
+	topic, err := log.Topic(ctx, "orders")
+	must(err)
+	removed, err := topic.ApplyRetention(ctx) // also runs in the background every few minutes
+	must(err)
+	fmt.Println(removed.RecordsRemoved)
+	// Output:
+	// 2
+}
+
+func ExampleTopic_Compact() {
+	ctx := context.Background()
+	log := openExample(ctx, "orders")
+	defer log.Close()
+	topic, err := log.CreateTopic(ctx, "customers", leat.TopicConfig{CleanupPolicy: leat.Compact})
+	must(err)
+	p, err := log.NewProducer()
+	must(err)
+	defer p.Close()
+	for _, city := range []string{"Paris", "Rome", "Oslo"} {
+		_, err := p.ProduceSync(ctx, leat.Record{Topic: "customers", Key: []byte("ada"), Value: []byte(city)})
+		must(err)
+	}
+
+	done, err := topic.Compact(ctx) // also runs in the background once half of a partition is dirty
+	must(err)
+	fmt.Println("removed:", done.RecordsRemoved)
+
+	c, err := log.NewConsumer(leat.Assign("customers"))
+	must(err)
+	defer c.Close()
+	for r, err := range c.RecordsToEnd(ctx) {
+		must(err)
+		fmt.Println(r.Offset, string(r.Key), string(r.Value))
+	}
+	// Output:
+	// removed: 2
+	// 2 ada Oslo
+}
+
+func ExampleLog_Metrics() {
+	ctx := context.Background()
+	log := openExample(ctx, "orders")
+	defer log.Close()
+	produceExample(ctx, log, "orders", time.Now(), "a", "b", "c")
+
+	m := log.Metrics()
+	fmt.Println(m.Topics, m.Produce.Records, m.Storage.Failed)
+	// Output:
+	// 1 3 false
 }

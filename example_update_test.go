@@ -2,7 +2,9 @@ package leat_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/leatlog/leat"
@@ -102,4 +104,82 @@ func ExampleLog_Table() {
 	// <nil>
 	// chairs 9
 	// lamps 2
+}
+
+func ExampleTx_ExpectPartition() {
+	ctx := context.Background()
+	log := openExample(ctx, "order-17")
+	defer log.Close()
+
+	// appendEvent appends to an event-sourced aggregate, and returns its new version.
+	appendEvent := func(version leat.Offset, event string) (leat.Offset, error) {
+		stored, err := log.UpdateWithMetadata(ctx, func(tx *leat.Tx) error {
+			if err := tx.ExpectPartition(leat.TopicPartition{Topic: "order-17"}, version); err != nil {
+				return err
+			}
+			return tx.Produce(leat.Record{Topic: "order-17", Value: []byte(event)})
+		})
+		if err != nil {
+			return version, err
+		}
+		return stored[0].Offset, nil
+	}
+
+	placed, err := appendEvent(leat.NoOffset, "placed")
+	must(err)
+	_, err = appendEvent(placed, "shipped")
+	must(err)
+	_, err = appendEvent(placed, "canceled") // decided before the order was shipped
+	fmt.Println(err)
+	// Output:
+	// leat: topic "order-17" partition 0 is at offset 1, expected 0
+}
+
+func ExampleWithDeadLetters() {
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	log := openExample(ctx, "payments", "receipts")
+	defer log.Close()
+	produceExample(ctx, log, "payments", time.Now(), "12", "twelve", "30")
+
+	// charge stands for a request to another service, which fails once.
+	down := true
+	charge := func(ctx context.Context, amount int) error {
+		if down {
+			down = false
+			return errors.New("service unavailable")
+		}
+		fmt.Println("charged", amount)
+		return ctx.Err()
+	}
+	err := log.Process(ctx, "billing", []string{"payments"}, func(tx *leat.Tx, r leat.Record) error {
+		amount, err := strconv.Atoi(string(r.Value))
+		if err != nil {
+			return leat.Reject(err) // a retry cannot help
+		}
+		if err := charge(tx.Context(), amount); err != nil {
+			return err // retried after the backoff
+		}
+		if amount == 30 {
+			defer stop() // ends the example
+		}
+		return tx.Produce(leat.Record{Topic: "receipts", Value: r.Value})
+	}, leat.WithRetry(leat.RetryConfig{MaxAttempts: 5, Backoff: time.Millisecond}), leat.WithDeadLetters(""))
+	fmt.Println(err)
+
+	letters, err := log.NewConsumer(leat.Assign("dlq.billing"))
+	must(err)
+	for r, err := range letters.RecordsToEnd(context.Background()) {
+		must(err)
+		for _, h := range r.Headers {
+			if h.Key == leat.DeadLetterErrorHeader {
+				fmt.Printf("dead letter %s: %s\n", r.Value, h.Value)
+			}
+		}
+	}
+	// Output:
+	// charged 12
+	// charged 30
+	// context canceled
+	// dead letter twelve: strconv.Atoi: parsing "twelve": invalid syntax
 }
