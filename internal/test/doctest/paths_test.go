@@ -32,6 +32,9 @@ func TestSourcePaths(t *testing.T) {
 		text, err := os.ReadFile(page)
 		for n, line := range prose(string(text)) {
 			for _, m := range sourcePath.FindAllStringSubmatch(line, -1) {
+				if _, err := os.Stat(filepath.Join(root, m[1])); err == nil { // also a directory without Go files
+					continue
+				}
 				if !slices.ContainsFunc(known, func(p string) bool { ok, _ := path.Match(m[1], p); return ok }) {
 					t.Errorf("%s:%d: %s does not exist", page, n, m[1])
 				}
