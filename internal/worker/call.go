@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/internal/update"
 )
@@ -20,6 +21,8 @@ const (
 	replacedCallsMax = 1000
 	// canceledPerJobMax limits the canceled calls of one job that a worker lets pile up.
 	canceledPerJobMax = 3
+	// diskFullDelay is how long a job waits after a full disk has failed its call.
+	diskFullDelay = 10 * time.Second
 )
 
 var (
@@ -137,6 +140,8 @@ func (w *Worker) outcomeOf(j *Job, err, cause error) queue.Ack {
 		return queue.Ack{Type: queue.Return}
 	case err != nil && (cause == engine.ErrClosed || w.isDueToShutdown(err)):
 		return queue.Ack{Type: queue.Return, DelayMillis: outcome.DelayMillis}
+	case outcome.Type == queue.Release && errors.Is(err, store.ErrDiskFull): // not the job's fault
+		return queue.Ack{Type: queue.Return, DelayMillis: diskFullDelay.Milliseconds()}
 	}
 	return outcome
 }

@@ -282,6 +282,9 @@ func (w *Worker) watchReadyLocked() {
 }
 
 func (w *Worker) stopLocked(cause error) {
+	if w.stopped.Err() == nil && !errors.Is(cause, engine.ErrClosed) { // the program may not look at the result of Work
+		w.wg.Go(func() { w.set.o.Logger.Warn("worker stopped", "group", w.group, "err", cause) })
+	}
 	if w.stop(cause); w.readyTimer != nil {
 		w.readyTimer.Stop()
 	}
