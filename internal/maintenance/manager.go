@@ -51,9 +51,9 @@ type Queues interface {
 	Resume(ctx context.Context)
 	// Keeps reports whether retention must wait for a queue's unfinished records.
 	Keeps(group string) bool
-	// Overtaken makes a queue log and count the unfinished records that retention has removed. A queue without
-	// workers would not notice them otherwise.
-	Overtaken(ctx context.Context, p *catalog.Partition, group string) error
+	// Expired reports the unfinished jobs and the dead letters among the offsets [from, to) that retention has
+	// removed. A queue without workers would not notice them otherwise.
+	Expired(ctx context.Context, p *catalog.Partition, groups []store.ShareGroup, from, to base.Offset) error
 	// DeleteRecords makes a queue drop the records below an offset, including its copies of them.
 	DeleteRecords(ctx context.Context, p *catalog.Partition, group string, before base.Offset) error
 }

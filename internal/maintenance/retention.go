@@ -249,7 +249,7 @@ func (m *Manager) retainPartition(p *catalog.Partition, rule *retentionRule) (st
 			"from", trim.From, "to", trim.To, "records", trim.Records, "bytes", trim.Bytes)
 		m.o.OnRemoved(p.Name(), trim.From, trim.To)
 	}
-	return trim, m.reportRemovedJobs(p, queues, trim.To)
+	return trim, m.o.Queues.Expired(m.o.Calls.Context(), p, queues, trim.From, trim.To)
 }
 
 // keptForQueues lowers the offset to which retention would trim, to the first that a queue keeps.
@@ -267,18 +267,4 @@ func (m *Manager) keptForQueues(p *catalog.Partition, groups []store.ShareGroup,
 		m.metrics.RetentionWaits.Add(1)
 	}
 	return limit
-}
-
-// reportRemovedJobs notifies the queues that retention has overtaken.
-func (m *Manager) reportRemovedJobs(p *catalog.Partition, queues []store.ShareGroup, logStart base.Offset) error {
-	ctx := m.o.Calls.Context()
-	for _, g := range queues {
-		if g.Floor >= logStart {
-			continue
-		}
-		if err := m.o.Queues.Overtaken(ctx, p, g.Name); err != nil && ctx.Err() == nil {
-			return err
-		}
-	}
-	return nil
 }

@@ -5,11 +5,14 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/queueconfig"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/store"
@@ -76,13 +79,25 @@ func (m *Maintainer) Resume(ctx context.Context) {
 // Keeps reports whether retention must wait for a queue's unfinished records.
 func (m *Maintainer) Keeps(group string) bool { return queueconfig.Read(m.Configs, group).Keep }
 
-// Overtaken makes a queue log and count the unfinished records that retention has removed from p.
-func (m *Maintainer) Overtaken(ctx context.Context, p *catalog.Partition, group string) error {
-	if queueconfig.IsRedriveGroup(group) {
-		return nil
+// Expired logs and counts the unfinished jobs and the dead letters among the offsets [from, to) that retention has
+// removed from p. groups are those that had state in p before.
+func (m *Maintainer) Expired(ctx context.Context, p *catalog.Partition, groups []store.ShareGroup, from, to base.Offset) error {
+	var redriven []base.Offset
+	for _, g := range groups {
+		if queueconfig.IsRedriveGroup(g.Name) {
+			redriven = append(redriven, g.Floor)
+		} else if g.Floor < to {
+			if _, err := DescribeShare(ctx, m.Queues, p, g.Name); err != nil && !IsGone(err) && ctx.Err() == nil { // the queue reports them when it is loaded
+				return err
+			}
+		}
 	}
-	if _, err := DescribeShare(ctx, m.Queues, p, group); !IsGone(err) {
-		return err
+	if len(redriven) > 0 {
+		from = max(from, slices.Min(redriven))
+	}
+	if from < to && strings.HasPrefix(p.Topic.Name, properties.DeadLetterPrefix) {
+		m.Logger.Warn("retention removed dead letters that were not redriven", "topic", p.Topic.Name, "partition", p.Number,
+			"offset", from, "last_offset", to-1, "count", to-from)
 	}
 	return nil
 }
