@@ -142,7 +142,8 @@ type QueueCounts struct {
 // [ErrUnknownGroup] or [ErrNoQueues].
 //
 // If a partition or the dead letter topic is corrupt, or unavailable until ctx is done or the request times out,
-// DescribeQueue returns an error along with what is known. Unknown values are -1.
+// DescribeQueue returns an error along with what is known. Unknown values are -1. The counts are also unknown,
+// without an error, until the first worker has named the queue's topics.
 func (l *Log) DescribeQueue(ctx context.Context, group string) (QueueInfo, error) {
 	if err := l.beginQueueCall(ctx, group); err != nil {
 		return queueInfo(group, queueadmin.UnknownInfo()), err

@@ -129,7 +129,10 @@ func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int3
 	slices.SortFunc(q.Partitions, func(a, b QueuePartition) int {
 		return base.TopicPartition{Topic: a.Topic, Partition: a.Partition}.Compare(base.TopicPartition{Topic: b.Topic, Partition: b.Partition})
 	})
-	if failed > 0 {
+	if len(q.Partitions) == 0 {
+		q.QueueCounts = unknownCounts()
+		q.Unknown = append(q.Unknown, "it has no topics until a worker starts")
+	} else if failed > 0 {
 		q.Unknown = append(q.Unknown, fmt.Sprintf("%d of %d partitions, such as %v", failed, len(q.Partitions), cmp.Or(q.Failed, first)))
 	}
 	dead, ok := wire.Queue[wire.DeadLetters](&g.UnknownTags)

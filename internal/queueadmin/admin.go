@@ -39,7 +39,7 @@ func (a *Admin) Alter(ctx context.Context, group string, alter func(*queueconfig
 	defaults := queueconfig.Defaults(group)
 	maps.DeleteFunc(defaults, func(name, _ string) bool { _, set := stored[name]; return set })
 	if len(defaults) > 0 {
-		if partitions, err := a.registeredPartitions(ctx, group); err != nil {
+		if partitions, _, err := a.registeredPartitions(ctx, group); err != nil {
 			return err
 		} else if len(partitions) > 0 { // the queue is not new
 			defaults = nil
@@ -87,7 +87,7 @@ func (a *Admin) Register(ctx context.Context, group string, topics ...string) er
 
 // Delete deletes a queue's group, state and settings.
 func (a *Admin) Delete(ctx context.Context, group string) error {
-	partitions, err := a.registeredPartitions(ctx, group)
+	partitions, _, err := a.registeredPartitions(ctx, group)
 	if err = cmp.Or(err, a.checkExists(group, partitions)); err != nil {
 		return err
 	}
@@ -136,11 +136,11 @@ func (a *Admin) checkExists(group string, partitions []*catalog.Partition) error
 }
 
 // registeredPartitions returns the partitions in which a share group may have state, sorted. It asks only the
-// group's coordinator.
-func (a *Admin) registeredPartitions(ctx context.Context, group string) ([]*catalog.Partition, error) {
+// group's coordinator. complete is false if this node does not know one of the group's topics yet.
+func (a *Admin) registeredPartitions(ctx context.Context, group string) (_ []*catalog.Partition, complete bool, _ error) {
 	c, err := a.Groups.Service(ctx, false)
 	if c == nil || err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	names, err := c.ShareTopics(ctx, group)
 	var topics []*catalog.Topic
@@ -149,12 +149,12 @@ func (a *Admin) registeredPartitions(ctx context.Context, group string) ([]*cata
 			topics = append(topics, t)
 		}
 	}
-	return shareablePartitions(topics), coordhost.MapError(err)
+	return shareablePartitions(topics), len(topics) == len(names), coordhost.MapError(err)
 }
 
 // Partitions returns the partitions in which a queue has state, sorted, or ErrGroupNotFound.
 func (a *Admin) Partitions(ctx context.Context, group string) (partitions []*catalog.Partition, err error) {
-	registered, err := a.registeredPartitions(ctx, group) // other topics may be unavailable
+	registered, _, err := a.registeredPartitions(ctx, group) // other topics may be unavailable
 	if err != nil {
 		return nil, err
 	}

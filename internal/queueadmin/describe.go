@@ -62,7 +62,7 @@ func (c *Counts) add(o Counts) {
 func (a *Admin) Describe(ctx context.Context, group string) (Info, error) {
 	info := UnknownInfo()
 	info.Config = queueconfig.Read(a.Configs, group)
-	partitions, err := a.registeredPartitions(ctx, group)
+	partitions, complete, err := a.registeredPartitions(ctx, group)
 	if err = cmp.Or(err, a.checkExists(group, partitions)); err != nil {
 		return info, err
 	}
@@ -77,7 +77,9 @@ func (a *Admin) Describe(ctx context.Context, group string) (Info, error) {
 	described, errs := make([]share.Info, len(partitions)), make([]error, len(partitions))
 	InParallel(len(partitions), func(i int) { described[i], errs[i] = DescribeShare(ctx, a.Queues, partitions[i], group) })
 	wg.Wait()
-	info.Counts = Counts{}
+	if complete && len(partitions) > 0 { // otherwise records may be waiting in a topic that is not listed
+		info.Counts = Counts{}
+	}
 	for i, p := range partitions {
 		part := PartitionInfo{p.Name(), -1, unknownCounts()}
 		if errors.Is(errs[i], engine.ErrTopicDeleted) {
