@@ -17,7 +17,6 @@ import (
 	"github.com/leatlog/leat/internal/member"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/txbuf"
 	"github.com/leatlog/leat/internal/update"
 )
 
@@ -46,8 +45,8 @@ type Call struct {
 	fn     func(*update.Tx, produce.Record) error
 	policy Policy
 	member *member.Member
-	steps  *txbuf.Steps[*member.Partition, member.Mark] // commits records that read no rows
-	tx     *update.Tx                                   // of the latest call
+	stream *stream    // commits records that read no rows
+	tx     *update.Tx // of the latest call
 
 	failing  map[base.TopicPartition]*failingRecord
 	backoffs sync.WaitGroup // at most one goroutine for each entry of failing
@@ -85,10 +84,10 @@ func Join(ctx context.Context, env Env, group string, topics []string, o member.
 	}
 	ctx, p.stop = context.WithCancelCause(ctx)
 	p.stopping = ctx
-	p.steps = txbuf.NewSteps(env.Updates.Buffers, p.commit, func() { p.member.TriggerReconcile() })
+	p.stream = newStream(env.Updates.Buffers, p.commit, func() { p.member.TriggerReconcile() })
 	for i := range p.chunks {
 		buf := env.Updates.Buffers.New()
-		buf.BeforeReads = p.steps.Settle
+		buf.BeforeReads = p.stream.Settle
 		buf.View = func() (engine.Rows, error) {
 			p.tx.StartExpiryCheck()
 			return env.Updates.Committer.Rows(ctx, p.again)
@@ -122,7 +121,7 @@ func (p *Call) Run() (err error) {
 		}
 		if errors.Is(err, member.ErrLost) {
 			p.forgetFailures(p.member.LostPartitions())
-			p.steps.Forget()
+			p.stream.Forget()
 			if p.storing != nil {
 				<-p.storing.done // if the commit fails, its records are redelivered
 				p.storing = nil
@@ -135,7 +134,7 @@ func (p *Call) Run() (err error) {
 		if err != nil {
 			return p.env.Updates.Public(err)
 		}
-		if err := p.step(ctx, r); err != nil {
+		if err := p.handle(ctx, r); err != nil {
 			return err
 		}
 	}
@@ -155,7 +154,7 @@ func (p *Call) configure(o member.Options) member.Options {
 		}
 	}
 	o.OnRevoked = func(ctx context.Context, tps []base.TopicPartition) {
-		_ = p.steps.Settle() // the next step, or end, returns the error
+		_ = p.stream.Settle() // the next record, or end, returns the error
 		p.err = cmp.Or(p.err, p.flush(ctx))
 		p.forgetFailures(tps)
 		if onRevoked != nil {
@@ -172,7 +171,7 @@ var errFlushFailed = errors.New("leat: flush failed")
 
 // beforeWait commits the held records when there are no others to process.
 func (p *Call) beforeWait(ctx context.Context) error {
-	if p.err = cmp.Or(p.err, p.flush(ctx), p.unlessLost(p.steps.Err())); p.err != nil {
+	if p.err = cmp.Or(p.err, p.flush(ctx), p.unlessLost(p.stream.Err())); p.err != nil {
 		return errFlushFailed
 	}
 	return nil
@@ -190,12 +189,12 @@ func (p *Call) Stop(grace time.Duration) {
 	}
 }
 
-// step calls fn for a record and queues the result for commit: in the current chunk if fn read
-// rows, otherwise in p.steps.
-func (p *Call) step(ctx context.Context, r *produce.Record) error {
+// handle calls fn for a record and queues the result for commit: in the current chunk if fn read
+// rows, otherwise in p.stream.
+func (p *Call) handle(ctx context.Context, r *produce.Record) error {
 	o, m, err := p.member.MarkOf(r)
 	if err == nil {
-		err = cmp.Or(p.err, p.steps.Err())
+		err = cmp.Or(p.err, p.stream.Err())
 	}
 	if err != nil {
 		return p.unlessLost(p.env.Updates.Public(err))
@@ -218,7 +217,7 @@ func (p *Call) step(ctx context.Context, r *produce.Record) error {
 		return p.single(ctx, h)
 	}
 	if err == nil && len(h.jobs) > 0 {
-		err = p.steps.Settle() // they commit first, as before a read
+		err = p.stream.Settle() // they commit first, as before a read
 	}
 	if err == nil && (others || p.buf.HasRead() || len(h.jobs) > 0) {
 		return p.hold(ctx, h)
@@ -229,7 +228,7 @@ func (p *Call) step(ctx context.Context, r *produce.Record) error {
 		}
 		return err
 	}
-	return p.drop(p.unlessLost(p.env.Updates.Public(p.steps.Add(p.buf, o, m))))
+	return p.drop(p.unlessLost(p.env.Updates.Public(p.stream.Add(p.buf, o, m))))
 }
 
 // call runs fn for a record, and sets its jobs. failed reports whether a Tx method returned an error.
@@ -251,7 +250,7 @@ func (p *Call) call(ctx context.Context, h *heldRecord) (failed bool, err error)
 	})
 	state := tx.State()
 	returned, h.jobs = true, state.Jobs
-	switch commitErr := p.steps.Err(); {
+	switch commitErr := p.stream.Err(); {
 	case err == nil:
 	case commitErr != nil && errors.Is(err, commitErr): // returned by tx.Get
 		err = commitErr
@@ -294,9 +293,9 @@ func (p *Call) unlessLost(err error) error {
 	return err
 }
 
-// unlessStepsLost is unlessLost for an error from call. It suppresses only the failed commit of
-// earlier steps, never an error of fn.
-func (p *Call) unlessStepsLost(err error) error {
+// unlessStreamLost is unlessLost for an error from call. It suppresses only the failed commit of
+// the stream, never an error of fn.
+func (p *Call) unlessStreamLost(err error) error {
 	if _, own := errors.AsType[*ProcessError](err); own {
 		return err
 	}
@@ -306,7 +305,7 @@ func (p *Call) unlessStepsLost(err error) error {
 // end commits the remaining records, leaves the group, and joins any errors with err.
 func (p *Call) end(ctx context.Context, err error) error {
 	flushed := cmp.Or(p.err, p.flush(ctx))
-	stored := p.steps.Close()
+	stored := p.stream.Close()
 	defer p.backoffs.Wait()
 	defer p.stop(nil)
 	abandoned := errors.Is(errors.Join(err, flushed, stored), errCommitAbandoned)

@@ -182,7 +182,7 @@ func (p *Call) storeRecords(buf *txbuf.Buffer, held []heldRecord) error {
 	})
 }
 
-// commit is the commit function of p.steps.
+// commit is the commit function of p.stream.
 func (p *Call) commit(batches []*engine.Append, seen engine.Seen, marks map[*member.Partition]member.Mark) error {
 	p.env.Member.Labels.Set(goroutine.Append)
 	return p.commitWithGrace(batches, seen, marks)

@@ -57,7 +57,7 @@ func (p *Call) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool
 		if err = p.env.Updates.UnlessChanged(ctx, p.buf, failed, err); errors.Is(err, store.ErrRowChanged) {
 			return cmp.Or(p.drop(nil), err)
 		}
-		return p.drop(p.unlessStepsLost(err))
+		return p.drop(p.unlessStreamLost(err))
 	}
 	if ctx.Err() != nil { // the record's next owner applies the policy
 		return p.drop(ctx.Err())
@@ -116,7 +116,7 @@ func (p *Call) countAttempt(ctx context.Context, h heldRecord, failure *ProcessE
 
 // deadLetter commits a record's dead letter together with its offset.
 func (p *Call) deadLetter(ctx context.Context, h heldRecord, d *queue.Delivery) error {
-	if err := p.steps.Settle(); err != nil { // the offset must not pass their records
+	if err := p.stream.Settle(); err != nil { // the offset must not pass their records
 		return p.unlessLost(err)
 	}
 	topic, group := p.policy.DeadLetterTopic, p.member.Group()

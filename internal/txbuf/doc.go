@@ -4,10 +4,9 @@
 // writes, and tracks its read set: the rows, key ranges and last offsets that the commit must validate. Batches
 // turns one Buffer or several into the record batches and the read set of one commit.
 //
-// Transactions share a commit in three ways. An Overlay merges the Buffers of several callers, each of which sees
-// the writes of those before it. A Savepoint divides one Buffer between consecutive calls, and Buffer.Behind lets
-// that Buffer fill while the previous one commits. Steps commits a sequence of transactions that read nothing.
+// Transactions that read can share a commit in two ways. An Overlay merges the Buffers of several callers, each of
+// which sees the writes of those before it. A Savepoint divides one Buffer between consecutive calls, and
+// Buffer.Behind lets that Buffer fill while the previous one commits.
 //
-// A Buffer copies the records that it is given. Only Steps starts a goroutine, and only Factory and Steps are safe
-// for concurrent use.
+// A Buffer copies the records that it is given. Only Factory is safe for concurrent use.
 package txbuf
