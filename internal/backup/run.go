@@ -282,7 +282,7 @@ func (r *run) iterations(ctx context.Context) error {
 			return nil
 		case hole != nil && (r.iteration >= iterationsMax || r.Clock.Now().Sub(first) > iterationsTimeMax):
 			return fmt.Errorf("topic %q partition %d: new records were still compacted before they could be copied after %d "+
-				"rounds; increase the topic's min.compaction.lag.ms",
+				"iterations; increase the topic's min.compaction.lag.ms",
 				hole.topic.Name, hole.number, r.iteration+1)
 		}
 		if tries >= triesBeforeHold && release == nil {

@@ -48,7 +48,7 @@ type place struct {
 
 // Acknowledge applies all of a member's acknowledgements or, if it returns an error, none. It returns
 // ErrInvalidAck unless they ascend without overlap, ErrNotAcquired, or ErrHeld. Records whose copies do
-// not fit in this round follow in the next ones; see Continues.
+// not fit in this step follow in the next ones; see Continues.
 func (q *Queue) Acknowledge(m Member, acks ...Ack) error {
 	for i := range acks {
 		if t := acks[i].Type; t < Accept || t > Lose {
@@ -61,7 +61,7 @@ func (q *Queue) Acknowledge(m Member, acks ...Ack) error {
 	}
 	for _, p := range places {
 		i, a := p.lock.find(p.offset), &acks[p.ack]
-		if it := &p.lock.items[i]; q.bytes >= roundBytesMax && it.flags&flagCopied == 0 && a.Type != Accept && a.Type != Renew {
+		if it := &p.lock.items[i]; q.bytes >= stepBytesMax && it.flags&flagCopied == 0 && a.Type != Accept && a.Type != Renew {
 			it.held = true
 			q.postponed = append(q.postponed, postponedAck{p, *a})
 		} else {
@@ -71,7 +71,7 @@ func (q *Queue) Acknowledge(m Member, acks ...Ack) error {
 	return nil
 }
 
-// postponedAck is the outcome of a record that stays in its lock until a round has room for its copy.
+// postponedAck is the outcome of a record that stays in its lock until a step has room for its copy.
 type postponedAck struct {
 	place
 	Ack

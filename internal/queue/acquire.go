@@ -48,7 +48,7 @@ const (
 )
 
 // Acquire appends the records that a member acquires to dst. They are not sorted by offset. If Full is true
-// afterwards, the next round may find more.
+// afterwards, the next step may find more.
 //
 // Available, due and unread records take turns, also from one request to the next, so none of the three
 // starves another.
@@ -130,7 +130,7 @@ func (q *Queue) orderedEnd(end base.Offset) base.Offset {
 	return min(q.seenEnd, end)
 }
 
-// CanAcquire reports whether a request may find a record. Call it between rounds.
+// CanAcquire reports whether a request may find a record. Call it between steps.
 func (q *Queue) CanAcquire() bool {
 	_, end := q.log.Bounds()
 	return q.acquired < q.config.MaxLocks && (q.cursor < end || q.lengths[availableList] > 0 || q.HasSuspects() || q.NextDue() <= q.now.Wall)

@@ -24,7 +24,7 @@ func newLeader(t *testing.T, ordered bool) *leader {
 	return l
 }
 
-// serve runs a round, a millisecond after the last, that acquires up to n records and gives each an outcome.
+// serve runs a step, a millisecond after the last, that acquires up to n records and gives each an outcome.
 func (l *leader) serve(n int, outcome func(base.Offset) Ack) (got []base.Offset) {
 	l.now.Wall++
 	l.q.Begin(l.config, l.now)
@@ -51,8 +51,8 @@ func TestAcquireStarvesNoSource(t *testing.T) {
 				}
 				// Half of the first records are always available, and the others always due. The log never runs dry.
 				var served [sources]int
-				for round := range 600 {
-					if round == 300 {
+				for step := range 600 {
+					if step == 300 {
 						served = [sources]int{}
 					}
 					for range n {

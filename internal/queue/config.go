@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// Config holds the group's settings. They may change between rounds.
+// Config holds the group's settings. They may change between steps.
 type Config struct {
 	Group, Topic  string
 	DeliveryLimit int   // share.delivery.count.limit
@@ -36,7 +36,7 @@ func (c *Config) Backoff(offset base.Offset, deliveries int) int64 {
 	return d + int64(jitter%uint64(d/4+1))
 }
 
-// Time is the time of a round, in milliseconds. Records become due by Wall, which is Unix time, and
+// Time is the time of a step, in milliseconds. Records become due by Wall, which is Unix time, and
 // locks expire by Steady, which is monotonic.
 type Time struct{ Wall, Steady int64 }
 

@@ -33,7 +33,7 @@ type sweep struct {
 	dropped bool
 }
 
-// continueSweep must be the first step of a round, because it sees only stored keys. Passes repeat while they
+// continueSweep must be the first operation of a step, because it sees only stored keys. Passes repeat while they
 // find something, since the rest of a long line goes to the available list.
 func (q *Queue) continueSweep() {
 	s := q.sweep

@@ -15,16 +15,16 @@
 // Only the head, the locks, the holds and some lines are in memory. A record that is unfinished outside a
 // lock is copied into the share partition, once, so it does not depend on the log.
 //
-// # Rounds
+// # Steps
 //
-// The partition's leader works in rounds, one at a time: Begin, any number of operations, End. End
+// The partition's leader works in steps, one at a time: Begin, any number of operations, End. End
 // returns one Write, which the store applies atomically if Write.Sequence is still the stored
-// sequence. No result of the round may be reported before that Write is durable. After an error from
+// sequence. No result of the step may be reported before that Write is durable. After an error from
 // End, or a Write that was rejected or has an unknown outcome, the leader must Load the state again.
 //
-// A round has a limited size. While Continues is true, the leader runs further rounds without requests.
+// A step has a limited size. While Continues is true, the leader runs further steps without requests.
 //
-// A round without a Write does not prove that its caller still leads. A renewal is such a round.
+// A step without a Write does not prove that its caller still leads. A renewal is such a step.
 //
 // # Fairness
 //
@@ -46,7 +46,7 @@
 //
 // Hold stores a hold, which keeps records in their locks until the transaction ends. The store
 // deletes HoldKey with the transaction's end and, on a commit, atomically stores the same value under
-// ReceiptKey. The next round finishes the records of a receipt. If a Write has a hold whose
+// ReceiptKey. The next step finishes the records of a receipt. If a Write has a hold whose
 // transaction has already ended, the store must reject the Write or abort the hold.
 //
 // Dead letters are moved exactly once in the same way: AcquireDead, then Hold in the transaction that

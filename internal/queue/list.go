@@ -18,8 +18,8 @@ type list struct {
 	from []byte
 	// rank is at or below the rank of the first item.
 	rank int64
-	// pushed is the lowest key added in this round, or nil. It lowers from only in End: until then the
-	// items that this round has taken are still stored.
+	// pushed is the lowest key added in this step, or nil. It lowers from only in End: until then the
+	// items that this step has taken are still stored.
 	pushed []byte
 }
 
@@ -59,7 +59,7 @@ func (q *Queue) take(from int, maxRank int64, more func() bool, fn func(item)) {
 	q.withCopies(func() { q.scan(l.from, each) })
 }
 
-// endLists makes the items that this round has pushed visible to take.
+// endLists makes the items that this step has pushed visible to take.
 func (q *Queue) endLists() {
 	for i := range q.lists {
 		l := &q.lists[i]

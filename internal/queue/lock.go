@@ -151,7 +151,7 @@ func (q *Queue) expire() {
 }
 
 // EndLocks ends the locks of the members that match, as if they had acknowledged every record with a
-// type: Release, Return or Lose. What does not fit in this round follows in the next ones; see
+// type: Release, Return or Lose. What does not fit in this step follows in the next ones; see
 // Continues. A held record follows if its transaction aborts.
 func (q *Queue) EndLocks(match func(Member) bool, as AckType) {
 	for _, l := range q.locks {
@@ -163,7 +163,7 @@ func (q *Queue) EndLocks(match func(Member) bool, as AckType) {
 }
 
 // Extend gives the locks of embedded members more time, unless EndLocks has ended them. Call it between
-// rounds.
+// steps.
 func (q *Queue) Extend(millis int64) {
 	for _, l := range q.locks {
 		if l.member.Embedded && l.deadline > q.now.Steady {
@@ -172,7 +172,7 @@ func (q *Queue) Extend(millis int64) {
 	}
 }
 
-// LockedMillis returns the time until a member's last lock expires, or 0 if it has none. Call it between rounds.
+// LockedMillis returns the time until a member's last lock expires, or 0 if it has none. Call it between steps.
 func (q *Queue) LockedMillis(m Member) (millis int64) {
 	for _, l := range q.locks {
 		if l.member == m {
@@ -182,7 +182,7 @@ func (q *Queue) LockedMillis(m Member) (millis int64) {
 	return millis
 }
 
-// NextExpiry returns the Time.Steady at which a round must run to end a lock, or Never.
+// NextExpiry returns the Time.Steady at which a step must run to end a lock, or Never.
 func (q *Queue) NextExpiry() int64 {
 	next := int64(Never)
 	for _, l := range q.locks {

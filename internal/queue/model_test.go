@@ -115,7 +115,7 @@ func (m *model) endTransaction(i int) {
 	}
 }
 
-func (m *model) round(faults bool) {
+func (m *model) step(faults bool) {
 	leader := 0
 	if faults && m.IntN(8) == 0 {
 		leader = 1
@@ -158,7 +158,7 @@ func (m *model) round(faults bool) {
 	got = q.AcquireDead(got, Request{Member: r.Member, MaxRecords: m.IntN(2)})
 	var err error
 	w.Write, _, err = q.End()
-	m.check(err == nil || errors.Is(err, ErrStale), "round: %v", err)
+	m.check(err == nil || errors.Is(err, ErrStale), "step: %v", err)
 	confirmed := false
 	switch x := m.IntN(30); {
 	case err != nil, faults && x == 0:
@@ -240,7 +240,7 @@ func runModel(seed uint64, d defect) error {
 			m.leaders[1] = m.leaders[0]
 			m.load(0)
 		default:
-			m.round(true)
+			m.step(true)
 		}
 	}
 	m.load(0)
@@ -250,7 +250,7 @@ func runModel(seed uint64, d defect) error {
 			m.endTransaction(0)
 		}
 		m.advance(2)
-		m.round(false)
+		m.step(false)
 	}
 	info, err := m.leaders[0].Describe()
 	m.check(err == nil && info == Info{Start: base.Offset(len(m.state)), End: base.Offset(len(m.state))}, "at the end: %+v, %v", info, err)

@@ -17,10 +17,10 @@ var (
 	ErrHeld        = errors.New("record is acknowledged by an open transaction")
 )
 
-// A round is full once it has examined roundRecordsMax records or written roundBytesMax.
+// A step is full once it has examined stepRecordsMax records or written stepBytesMax.
 const (
-	roundRecordsMax = 4096
-	roundBytesMax   = 1 << 20
+	stepRecordsMax = 4096
+	stepBytesMax   = 1 << 20
 )
 
 // Queue is a share partition as its leader sees it. It is not safe for concurrent use.
@@ -46,7 +46,7 @@ type Queue struct {
 	seenEnd base.Offset // the end of the log at seenAt; see orderedEnd
 	seenAt  int64       // a Time.Wall
 
-	// The current round.
+	// The current step.
 	config      Config
 	now         Time
 	changes     changes
@@ -84,7 +84,7 @@ func Load(s Storage, log Log, c Config, now Time) (*Queue, error) {
 	return q, nil
 }
 
-// Begin starts a round. It follows retention, applies the outcome of ended transactions and ends expired locks.
+// Begin starts a step. It follows retention, applies the outcome of ended transactions and ends expired locks.
 func (q *Queue) Begin(c Config, now Time) {
 	q.config, q.now = c, now
 	q.work, q.bytes, q.report = 0, 0, Report{}
@@ -97,19 +97,19 @@ func (q *Queue) Begin(c Config, now Time) {
 	q.expire()
 }
 
-// Continues reports, after End, that Acknowledge, EndLocks or DeleteRecords needs another round, which
+// Continues reports, after End, that Acknowledge, EndLocks or DeleteRecords needs another step, which
 // Begin does the work of. Their results must not be reported until then, and a Load forgets that work.
 func (q *Queue) Continues() bool {
 	return len(q.postponed) > 0 || q.sweep != nil || q.NextExpiry() <= q.now.Steady
 }
 
-// Full reports whether further requests should wait for the next round.
+// Full reports whether further requests should wait for the next step.
 func (q *Queue) Full() bool {
-	return q.work >= roundRecordsMax || q.bytes >= roundBytesMax || q.err != nil
+	return q.work >= stepRecordsMax || q.bytes >= stepBytesMax || q.err != nil
 }
 
-// End ends a round. It returns ErrStale, ErrCorrupt, or an error of the Storage or the Log; all results
-// of the round are then void.
+// End ends a step. It returns ErrStale, ErrCorrupt, or an error of the Storage or the Log; all results
+// of the step are then void.
 func (q *Queue) End() (Write, Report, error) {
 	for _, it := range q.ready {
 		q.push(availableList, q.sequence, it)
@@ -213,7 +213,7 @@ type Info struct {
 // Lag returns the number of unread offsets and unfinished records.
 func (i Info) Lag() int64 { return i.Unread + i.Acquired + i.Available + i.Delayed + i.InLines }
 
-// Describe describes the share partition. Call it between rounds, once the last Write is stored.
+// Describe describes the share partition. Call it between steps, once the last Write is stored.
 func (q *Queue) Describe() (Info, error) {
 	start, end := q.log.Bounds()
 	i := Info{Epoch: q.epoch, Start: max(q.floor, start), End: end, Unread: q.unread(max(q.cursor, start), end),

@@ -84,7 +84,7 @@ func (l *memoryLog) Read(from base.Offset, fn func(*Record) bool) (base.Offset, 
 	return from, nil
 }
 
-// fixture loads its share partition for every round, as after a crash.
+// fixture loads its share partition for every step, as after a crash.
 type fixture struct {
 	t       *testing.T
 	storage memoryStorage
@@ -101,11 +101,11 @@ func newFixture(t *testing.T, records int) *fixture {
 	for range records {
 		f.log.add(nil, 0)
 	}
-	f.round(func(q *Queue) { require.NoError(t, q.Create(1, 0)) })
+	f.step(func(q *Queue) { require.NoError(t, q.Create(1, 0)) })
 	return f
 }
 
-func (f *fixture) round(fn func(q *Queue)) (Write, Report) {
+func (f *fixture) step(fn func(q *Queue)) (Write, Report) {
 	c := Config{DeliveryLimit: 20, MaxLocks: 100, LockMillis: 30, DeadLetters: true, OrderByKey: f.ordered}
 	q, err := Load(f.storage, &f.log, c, f.now)
 	require.NoError(f.t, err)
@@ -133,9 +133,9 @@ func acquire(q *Queue) (offsets []base.Offset) {
 
 func TestInvalidAcknowledgementChangesNothing(t *testing.T) {
 	f := newFixture(t, 200)
-	f.round(func(q *Queue) { require.Len(t, acquire(q), 100) })
+	f.step(func(q *Queue) { require.Len(t, acquire(q), 100) })
 	valid := Ack{First: 0, Last: 70, Type: Accept}
-	w, _ := f.round(func(q *Queue) {
+	w, _ := f.step(func(q *Queue) {
 		require.ErrorIs(t, q.Acknowledge(Member{ID: "other"}, valid), ErrNotAcquired)
 		require.ErrorIs(t, q.Acknowledge(worker, valid, Ack{First: 99, Last: 100, Type: Accept}), ErrNotAcquired)
 		require.ErrorIs(t, q.Acknowledge(worker, valid, Ack{First: 71, Last: Never, Type: Accept}), ErrNotAcquired)
@@ -143,7 +143,7 @@ func TestInvalidAcknowledgementChangesNothing(t *testing.T) {
 		require.ErrorIs(t, q.Acknowledge(worker, valid, Ack{First: 71, Last: 71}), ErrInvalidAck)
 	})
 	require.Empty(t, w.Ops)
-	f.round(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, valid)) })
+	f.step(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, valid)) })
 	summary, err := SummaryOf(f.storage[string(HeadKey())])
 	require.NoError(t, err)
 	require.Equal(t, Summary{Exists: true, Floor: 71, Pending: true}, summary)
@@ -153,7 +153,7 @@ func TestPoisonRecordDiesAlone(t *testing.T) {
 	const poison = 7
 	f := newFixture(t, 20)
 	for range 40 {
-		f.round(func(q *Queue) {
+		f.step(func(q *Queue) {
 			q.EndLocks(func(Member) bool { return true }, Lose)
 			if got := acquire(q); !slices.Contains(got, poison) {
 				for _, o := range got {
@@ -162,7 +162,7 @@ func TestPoisonRecordDiesAlone(t *testing.T) {
 			}
 		})
 	}
-	f.round(func(q *Queue) {
+	f.step(func(q *Queue) {
 		dead := q.AcquireDead(nil, Request{Member: worker, MaxRecords: 20})
 		require.Len(t, dead, 1)
 		require.EqualValues(t, poison, dead[0].Offset)
@@ -174,10 +174,10 @@ func TestCopiesOutliveRetentionButNotDeleteRecords(t *testing.T) {
 	f := newFixture(t, 1)
 	f.log.add(nil, 10)
 	f.log.add(nil, 10)
-	f.round(func(q *Queue) { require.Equal(t, []base.Offset{0}, acquire(q)) })
+	f.step(func(q *Queue) { require.Equal(t, []base.Offset{0}, acquire(q)) })
 	f.log.add(nil, 0)
 	f.log.start, f.now.Wall = 4, 10
-	_, counts := f.round(func(q *Queue) {
+	_, counts := f.step(func(q *Queue) {
 		require.NoError(t, q.Acknowledge(worker, Ack{Type: Release}))
 		q.DeleteRecords(2)
 		require.Equal(t, []base.Offset{2}, acquire(q))
@@ -186,7 +186,7 @@ func TestCopiesOutliveRetentionButNotDeleteRecords(t *testing.T) {
 }
 
 func (f *fixture) describe() (info Info) {
-	f.round(func(q *Queue) {
+	f.step(func(q *Queue) {
 		var err error
 		info, err = q.Describe()
 		require.NoError(f.t, err)
@@ -195,31 +195,31 @@ func (f *fixture) describe() (info Info) {
 }
 
 func TestDeleteRecordsRemovesWaitingRecords(t *testing.T) {
-	const n = roundRecordsMax + 100
+	const n = stepRecordsMax + 100
 	f := newFixture(t, 0)
 	f.ordered = true
 	for i := range 2 * n {
 		f.log.add([]byte("k"), int64(i%2)*(Never-int64(i))) // a line, and a list in reverse order
 	}
-	f.round(func(q *Queue) { require.Equal(t, []base.Offset{0}, acquire(q)) })
+	f.step(func(q *Queue) { require.Equal(t, []base.Offset{0}, acquire(q)) })
 	for f.describe().Unread > 0 {
-		f.round(func(q *Queue) { require.Empty(t, acquire(q)) })
+		f.step(func(q *Queue) { require.Empty(t, acquire(q)) })
 	}
-	f.round(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, Ack{Type: Return, DelayMillis: 1000})) })
-	f.round(func(q *Queue) { q.DeleteRecords(2*n - 2) })
+	f.step(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, Ack{Type: Return, DelayMillis: 1000})) })
+	f.step(func(q *Queue) { q.DeleteRecords(2*n - 2) })
 	require.Greater(t, len(f.writes), 3)
 	require.Equal(t, Info{Epoch: 1, Start: 2*n - 2, End: 2 * n, Available: 1, Delayed: 1}, f.describe())
 	require.Len(t, f.storage, 6, "the head, two items, their copies and a line")
 }
 
-func TestLargeReleaseTakesSeveralRounds(t *testing.T) {
+func TestLargeReleaseTakesSeveralSteps(t *testing.T) {
 	f := newFixture(t, 10)
-	value := make([]byte, roundBytesMax/2)
+	value := make([]byte, stepBytesMax/2)
 	for i := range f.log.records {
 		f.log.records[i].Value = value
 	}
-	f.round(func(q *Queue) { require.Len(t, acquire(q), 10) })
-	f.round(func(q *Queue) {
+	f.step(func(q *Queue) { require.Len(t, acquire(q), 10) })
+	f.step(func(q *Queue) {
 		require.NoError(t, q.Acknowledge(worker, Ack{Last: 6, Type: Reject}))
 		require.ErrorIs(t, q.Acknowledge(worker, Ack{First: 6, Last: 6, Type: Accept}), ErrHeld, "it has an outcome")
 		q.EndLocks(func(Member) bool { return true }, Return)
@@ -231,21 +231,21 @@ func TestLargeReleaseTakesSeveralRounds(t *testing.T) {
 func TestResetAndDelete(t *testing.T) {
 	f := newFixture(t, 3)
 	var id int64
-	f.round(func(q *Queue) {
+	f.step(func(q *Queue) {
 		acquire(q)
 		var err error
 		id, err = q.Hold(worker, Owner{}, Ack{Type: Accept})
 		require.NoError(t, err)
 	})
-	f.round(func(q *Queue) { require.ErrorIs(t, q.Reset(2, 1), ErrHeld) })
+	f.step(func(q *Queue) { require.ErrorIs(t, q.Reset(2, 1), ErrHeld) })
 	f.storage.endHold(id, true)
-	f.round(func(q *Queue) {
+	f.step(func(q *Queue) {
 		require.NoError(t, q.Reset(2, 1))
 		require.Equal(t, []base.Offset{1, 2}, acquire(q))
 	})
-	f.round(func(q *Queue) { require.NoError(t, q.Delete(3)) })
+	f.step(func(q *Queue) { require.NoError(t, q.Delete(3)) })
 	require.Len(t, f.storage, 1)
-	f.round(func(q *Queue) {
+	f.step(func(q *Queue) {
 		require.ErrorIs(t, q.Create(2, 0), ErrFencedEpoch)
 		require.False(t, q.Exists())
 		require.Empty(t, acquire(q))
@@ -302,7 +302,7 @@ func TestBacklog(t *testing.T) {
 	f := newFixture(t, 0)
 	backlog := func(now int64) (b Backlog) {
 		f.now.Wall = now
-		f.round(func(q *Queue) {
+		f.step(func(q *Queue) {
 			var err error
 			b, err = q.Backlog()
 			require.NoError(t, err)
@@ -319,9 +319,9 @@ func TestBacklog(t *testing.T) {
 	require.Equal(t, Backlog{Since: 200}, backlog(300), "unread and due")
 	add(250, 0)
 	require.Equal(t, Backlog{Since: 250}, backlog(199))
-	f.round(func(q *Queue) { require.Equal(t, []base.Offset{2}, acquire(q)) })
+	f.step(func(q *Queue) { require.Equal(t, []base.Offset{2}, acquire(q)) })
 	require.Equal(t, Backlog{Since: -1}, backlog(199), "delayed or acquired")
-	f.round(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, Ack{First: 2, Last: 2, Type: Return})) })
+	f.step(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, Ack{First: 2, Last: 2, Type: Return})) })
 	require.Equal(t, Backlog{Since: 250}, backlog(199), "available")
 	require.Equal(t, Backlog{Due: 1, Since: 200}, backlog(299))
 	require.Equal(t, Backlog{Due: 2, Since: 200}, backlog(300))
@@ -335,12 +335,12 @@ func TestBacklog(t *testing.T) {
 
 func TestDiscardKeepsFencing(t *testing.T) {
 	f := newFixture(t, 1)
-	f.round(func(q *Queue) { require.NoError(t, q.Create(5, 0)) })
+	f.step(func(q *Queue) { require.NoError(t, q.Create(5, 0)) })
 	_, err := Discard(f.storage, 4, f.now)
 	require.ErrorIs(t, err, ErrFencedEpoch)
 	for _, malformed := range []bool{false, true} {
 		var before int64
-		f.round(func(q *Queue) {
+		f.step(func(q *Queue) {
 			require.NoError(t, q.Create(6, 0))
 			require.Len(t, acquire(q), 1)
 			before = q.lastID
@@ -352,7 +352,7 @@ func TestDiscardKeepsFencing(t *testing.T) {
 		require.NoError(t, err)
 		f.storage.apply(w)
 		require.Len(t, f.storage, 1)
-		f.round(func(q *Queue) {
+		f.step(func(q *Queue) {
 			require.GreaterOrEqual(t, q.lastID, before)
 			require.ErrorIs(t, q.Create(5, 0), ErrFencedEpoch)
 			require.False(t, q.Exists())

@@ -103,7 +103,7 @@ func (q *Queue) copyRecord(it *item, r *Record) {
 	q.copiesFrom = min(q.copiesFrom, it.offset)
 }
 
-// firstCopy returns the offset of the first stored copy, or Never. The round must not have added one.
+// firstCopy returns the offset of the first stored copy, or Never. The step must not have added one.
 func (q *Queue) firstCopy() base.Offset {
 	from := copyKey(q.copiesFrom) // spares the scan the tombstones of finished records
 	q.copiesFrom = Never

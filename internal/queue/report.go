@@ -2,7 +2,7 @@ package queue
 
 import "github.com/leatlog/leat/internal/base"
 
-// Report is what happened to records in a round.
+// Report is what happened to records in a step.
 type Report struct {
 	Counts
 	// Deaths lists the records that Counts.Dead and Counts.Dropped count.

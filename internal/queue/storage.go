@@ -33,7 +33,7 @@ type Log interface {
 	Read(from base.Offset, fn func(r *Record) bool) (next base.Offset, err error)
 }
 
-// Write is the atomic change that a round makes. A Write without Ops need not be stored.
+// Write is the atomic change that a step makes. A Write without Ops need not be stored.
 type Write struct {
 	// Sequence must equal the result of SequenceOf for the stored head, or the Write is rejected,
 	// unless it is AnySequence.
@@ -100,7 +100,7 @@ func (q *Queue) keyNumber(key []byte) int64 {
 	return int64(binary.BigEndian.Uint64(key[1:]))
 }
 
-// get returns a key's value, including the changes of this round.
+// get returns a key's value, including the changes of this step.
 func (q *Queue) get(key []byte) []byte {
 	if i, ok := q.changes.index[string(key)]; ok {
 		return q.changes.ops[key[0]][i].Value
@@ -127,7 +127,7 @@ func (q *Queue) withCopies(fn func()) {
 	q.getCopy = nil
 }
 
-// set changes a key in this round, and retains value. A nil value deletes it.
+// set changes a key in this step, and retains value. A nil value deletes it.
 func (q *Queue) set(key, value []byte) {
 	q.bytes += len(key) + len(value)
 	c := &q.changes
@@ -143,11 +143,11 @@ func (q *Queue) set(key, value []byte) {
 	*ops = append(*ops, Op{bytes.Clone(key), value})
 }
 
-// changes are the Ops of a round. They are kept by kind, where they mostly arrive in key order.
+// changes are the Ops of a step. They are kept by kind, where they mostly arrive in key order.
 type changes struct {
 	ops      [kinds][]Op
 	index    map[string]int // in the Ops of the key's kind
-	expected int            // the number of Ops in the previous round
+	expected int            // the number of Ops in the previous step
 }
 
 // take removes the Ops, and returns them in key order.
@@ -160,7 +160,7 @@ func (c *changes) take() []Op {
 	return all
 }
 
-// scan reads the stored keys of from's kind, without the changes of this round.
+// scan reads the stored keys of from's kind, without the changes of this step.
 func (q *Queue) scan(from []byte, fn func(key, value []byte) bool) {
 	if !q.cleared {
 		q.fail(q.storage.Scan(from, []byte{from[0] + 1}, func(k, v []byte) bool { return fn(k, v) && q.err == nil }))

@@ -21,7 +21,7 @@ const (
 var mover = queue.Member{ID: "dead-letters", Embedded: true}
 
 // moveDead moves dead letters until none is left. It is a member like any other, so an unavailable
-// dead letter topic delays no round.
+// dead letter topic delays no step.
 func (p *partition) moveDead() {
 	backoff := base.NewBackoff(p.m.opts.Clock, moveRetryMin, moveRetryMax)
 	for failed := false; p.ctx.Err() == nil; {

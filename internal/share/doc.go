@@ -1,5 +1,5 @@
 // Package share runs share partitions (KIP-932) at their partition's leader. It drives the state
-// machine of package queue: it batches requests into rounds, reads the log, stores the writes, expires
+// machine of package queue: it batches requests into steps, reads the log, stores the writes, expires
 // locks and wakes waiting members by the Log's clock, and has dead letters moved.
 //
 // # Layers
@@ -10,9 +10,9 @@
 //	   │  Backend
 //	store, or Raft
 //
-// A Manager loads a share partition at its first request. One round runs at a time, and the requests
+// A Manager loads a share partition at its first request. One step runs at a time, and the requests
 // that arrive meanwhile share the next one, and so one write. No result is reported before that write
-// is durable. If it fails, all requests of the round get its error, and the state is loaded again.
+// is durable. If it fails, all requests of the step get its error, and the state is loaded again.
 //
 // # Long polls
 //
@@ -33,7 +33,7 @@
 //
 // # Replication
 //
-// A replicated engine supplies a Backend whose Write proposes the round, and a Leader that forwards to
+// A replicated engine supplies a Backend whose Write proposes the step, and a Leader that forwards to
 // the Local of the node that leads. It calls Manager.Unload when a node stops leading. Correctness does
 // not depend on the timing of that call, because a Write with a stale sequence is rejected.
 package share

@@ -14,7 +14,7 @@ import (
 var ErrNoState = errors.New("share group has no state in the partition")
 
 // Leader is one share partition, at its partition's leader. All methods may be called concurrently.
-// They block for a round, which ctx may be unable to cancel. After an error of the Backend, the
+// They block for a step, which ctx may be unable to cancel. After an error of the Backend, the
 // outcome is unknown.
 type Leader interface {
 	// Exchange applies a member's acknowledgements, and then acquires records for it. It returns
@@ -56,7 +56,7 @@ type Result struct {
 	Deliveries []queue.Delivery
 	// ReadErr is why no record was acquired, if the log is unreadable at the next one.
 	ReadErr error
-	// More reports that the round was full, so another request may acquire records at once.
+	// More reports that the step was full, so another request may acquire records at once.
 	More bool
 	// Suspects reports that suspects are waiting for a request that allows one.
 	Suspects bool

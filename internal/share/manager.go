@@ -18,11 +18,11 @@ type Backend interface {
 	// Recover is called before this node first loads the share partition. It must make all earlier
 	// writes readable. It reports whether the embedded members that hold locks may still be running.
 	Recover() (membersSurvive bool, err error)
-	// Write stores a round, and returns when it is durable and readable. A Write without Ops stores
+	// Write stores a step, and returns when it is durable and readable. A Write without Ops stores
 	// nothing, but must fail if this node no longer leads.
 	//
 	// Write may call applied, from any goroutine and before it returns, once no later commit of a
-	// transaction can become durable without the round. Holds are then reported early.
+	// transaction can become durable without the step. Holds are then reported early.
 	Write(w queue.Write, applied func()) error
 }
 
@@ -85,7 +85,7 @@ func NewManager(o Options) *Manager {
 // Local returns a handle to a share partition. It loads nothing.
 func (m *Manager) Local(r Replica) *Local { return &Local{m, r} }
 
-// Settle starts a round that applies the outcome of ended transactions. It does not block.
+// Settle starts a step that applies the outcome of ended transactions. It does not block.
 func (m *Manager) Settle(id base.PartitionID, group string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -95,7 +95,7 @@ func (m *Manager) Settle(id base.PartitionID, group string) {
 }
 
 // Unload forgets the share partitions of a partition that was deleted or has another leader. Requests
-// that wait for a round fail with cause. It does not block.
+// that wait for a step fail with cause. It does not block.
 func (m *Manager) Unload(id base.PartitionID, cause error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -105,7 +105,7 @@ func (m *Manager) Unload(id base.PartitionID, cause error) {
 	delete(m.partitions, id)
 }
 
-// Close waits for the rounds in progress. Other requests fail with store.ErrClosed.
+// Close waits for the steps in progress. Other requests fail with store.ErrClosed.
 func (m *Manager) Close() {
 	m.mu.Lock()
 	for _, groups := range m.partitions {

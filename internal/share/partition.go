@@ -23,14 +23,14 @@ const (
 	lingerTime = time.Second
 )
 
-// call is a request that waits for a round. Each function may be nil, and none runs after an error.
+// call is a request that waits for a step. Each function may be nil, and none runs after an error.
 type call struct {
 	apply   func(p *partition) error
-	then    func(p *partition)       // runs after apply of all calls in the round
-	stored  func(p *partition) error // runs once the round is durable
-	instead func(p *partition) error // runs in place of a round, and unloads the state; needs alone
-	early   bool                     // complete it when the round is applied; see Backend.Write
-	alone   bool                     // it shares its round with no other call
+	then    func(p *partition)       // runs after apply of all calls in the step
+	stored  func(p *partition) error // runs once the step is durable
+	instead func(p *partition) error // runs in place of a step, and unloads the state; needs alone
+	early   bool                     // complete it when the step is applied; see Backend.Write
+	alone   bool                     // it shares its step with no other call
 
 	err       error
 	completed bool
@@ -53,18 +53,18 @@ type partition struct {
 	// Guarded by Manager.mu. Each caller waits for its call, which bounds calls.
 	calls   []*call
 	running bool
-	hasDead bool // as of the last round
+	hasDead bool // as of the last step
 	moving  bool // a goroutine moves dead letters
 
 	// Owned by the goroutine.
-	q             *queue.Queue // nil until loaded, and after a failed round
+	q             *queue.Queue // nil until loaded, and after a failed step
 	log           logReader
 	recovered     bool // the locks of an earlier leader or process have been dealt with
 	config        Config
 	configChanged <-chan struct{}
 	waiting       map[queue.Member]func() // see Request.Notify
 	due           int64                   // the Time.Wall at which to notify them
-	expiry        int64                   // the Time.Steady of the next round without a call
+	expiry        int64                   // the Time.Steady of the next step without a call
 	seen          int64                   // the Time.Steady of the last call of now
 	nextLossLog   int64                   // the Time.Steady from which lost deliveries are logged again
 	acquired      int                     // by the last request
@@ -125,7 +125,7 @@ func (p *partition) run() {
 		case len(calls) > 0 && calls[0].instead != nil:
 			p.fail(calls, calls[0].instead(p))
 		case len(calls) > 0 || now.Steady >= p.expiry:
-			p.round(calls, now)
+			p.step(calls, now)
 		case len(p.waiting) > 0 || p.expiry != queue.Never:
 			p.sleep()
 		default:
@@ -159,7 +159,7 @@ func (p *partition) linger() {
 	p.log.release()
 }
 
-// takeCalls returns the calls of the next round. If ok is false, the goroutine must exit.
+// takeCalls returns the calls of the next step. If ok is false, the goroutine must exit.
 func (p *partition) takeCalls() (calls []*call, ok bool) {
 	m := p.m
 	m.mu.Lock()
@@ -224,7 +224,7 @@ func (p *partition) notify() {
 	clear(p.waiting)
 }
 
-func (p *partition) round(calls []*call, now queue.Time) {
+func (p *partition) step(calls []*call, now queue.Time) {
 	select {
 	case <-p.appended: // sleep is not reached while calls keep arriving
 		p.notify()
@@ -261,13 +261,13 @@ func (p *partition) round(calls []*call, now queue.Time) {
 	if wrote && (p.q.CanAcquire() || !p.q.Exists()) {
 		p.notify()
 	}
-	// A record that was due in this round and is still waiting needs a free lock, and so a write.
+	// A record that was due in this step and is still waiting needs a free lock, and so a write.
 	if p.expiry, p.due = p.q.NextExpiry(), p.q.NextDue(); p.due <= now.Wall {
 		p.due = queue.Never
 	}
 }
 
-// store ends a round and writes it, followed by the rounds in which it continues.
+// store ends a step and writes it, followed by the steps in which it continues.
 func (p *partition) store(calls []*call, now queue.Time) (wrote bool, err error) {
 	applied := func() {
 		for _, c := range calls {
@@ -295,7 +295,7 @@ func (p *partition) store(calls []*call, now queue.Time) (wrote bool, err error)
 	}
 }
 
-// begin loads the state if necessary, and starts a round.
+// begin loads the state if necessary, and starts a step.
 func (p *partition) begin(now queue.Time) (err error) {
 	survive := true
 	if !p.recovered {
@@ -310,7 +310,7 @@ func (p *partition) begin(now queue.Time) (err error) {
 		}
 	}
 	p.q.Begin(p.config.Config, now)
-	if loads { // the mover has stopped with its leader, or may not know its locks after a failed round
+	if loads { // the mover has stopped with its leader, or may not know its locks after a failed step
 		p.q.EndLocks(func(m queue.Member) bool { return m == mover }, queue.Return)
 	}
 	if !survive {
@@ -324,10 +324,10 @@ func (p *partition) begin(now queue.Time) (err error) {
 	return nil
 }
 
-// fail voids a round. The waiting members retry, which loads the state again or reports the error.
+// fail voids a step. The waiting members retry, which loads the state again or reports the error.
 func (p *partition) fail(calls []*call, err error) {
 	if err = markCorrupt(err); p.Records.Leaving() {
-		err = store.ErrPartitionDropped // its keys may have vanished in the middle of the round
+		err = store.ErrPartitionDropped // its keys may have vanished in the middle of the step
 	}
 	if len(calls) == 0 && p.ctx.Err() == nil && !p.Records.Leaving() {
 		p.warn("expiring acquisition locks failed", "err", err)

@@ -12,14 +12,14 @@ type Totals struct {
 	FailedMoves int64
 }
 
-// Totals counts the events of all rounds that this Manager has stored.
+// Totals counts the events of all steps that this Manager has stored.
 func (m *Manager) Totals() Totals {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.totals
 }
 
-// report logs and counts the events of a round that is durable. A record that leaves the queue without
+// report logs and counts the events of a step that is durable. A record that leaves the queue without
 // having been accepted is always logged.
 func (p *partition) report(r *queue.Report, now queue.Time) {
 	if r.Counts == (queue.Counts{}) || p.config.Internal {
