@@ -8,7 +8,7 @@
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
-all_parts=(tests modules race torture processes power clients console dashboard deploy upgrade scale fuzz)
+all_parts=(tests modules race torture processes power clients console dashboard deploy upgrade builds scale fuzz)
 logs="soak-logs"
 seed=${SEED:-0}
 ((seed != 0)) || seed=$((RANDOM << 15 | RANDOM | 1))
@@ -62,6 +62,7 @@ part_upgrade() {
 	done
 }
 
+part_builds() { step builds tools/user-builds.sh; }
 part_scale() { step scale "make scale SCALE='-size 1TiB'"; }
 part_fuzz() { step fuzz "make fuzz FUZZTIME=5s FUZZJOBS=2"; }
 
