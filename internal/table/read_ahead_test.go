@@ -51,7 +51,7 @@ func TestPagedRowsResumeAfterEveryRow(t *testing.T) {
 				got = append(got, fmt.Sprintf("%s/%d", r.Key, r.Partition))
 			}
 			other := &pagedRows{budget: &budget}
-			budget.keep(other, new(page), ReadAheadBytes)
+			budget.keep(other, new(page), ReadAheadBytes+1)
 			require.Nil(t, rows.page.Load(), "the other page takes the whole budget")
 			other.Close()
 		}
