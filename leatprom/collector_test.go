@@ -318,9 +318,11 @@ func TestGroupMetricsOmitUnknownValues(t *testing.T) {
 		w, err := l.NewWorker(ctx, "down", []string{"single"})
 		require.NoError(t, err)
 		require.NoError(t, w.Close())
-		require.NoError(t, l.AlterQueue(ctx, "up", func(*leat.QueueConfig) {}))
 		_, err = l.CreateTopic(ctx, "replicated", leat.TopicConfig{})
 		require.NoError(t, err)
+		w, err = l.NewWorker(ctx, "up", []string{"replicated"})
+		require.NoError(t, err)
+		require.NoError(t, w.Close())
 		for _, group := range []string{"a", "b", "c"} {
 			require.NoError(t, l.SetGroupOffsets(ctx, group, map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "single"}: {}, {Topic: "replicated"}: {}}))
 		}
