@@ -248,6 +248,10 @@ func TestTxMisuse(t *testing.T) {
 	require.ErrorIs(t, kept.Produce(Record{Topic: "t"}), ErrTxDone)
 	require.ErrorIs(t, kept.Mark(nil), ErrTxDone)
 	require.ErrorIs(t, new(Tx).Produce(Record{Topic: "t"}), ErrTxDone)
+	require.IsType(t, new(ConfigError), l.Update(t.Context(), func(tx *Tx) error {
+		require.IsType(t, new(ConfigError), tx.Ack(new(Job)))
+		return tx.Produce(Record{Topic: "t"})
+	}), "an ignored error of Ack fails the Update")
 	require.Len(t, stored(t, l, "t"), 2)
 }
 

@@ -85,8 +85,8 @@ func (tx *Tx) Ack(n int, job func(i int) Job) error {
 	defer tx.use.Unlock()
 	for i := range n {
 		if err := job(i).CheckHeld(tx.runner); err != nil {
-			tx.interrupted = err // the other effects must not commit without the acknowledgement
-			return tx.fail(err)
+			tx.interrupted = tx.fail(err) // the other effects must not commit without the acknowledgement
+			return tx.interrupted
 		}
 	}
 	for i := range n {
