@@ -315,7 +315,11 @@ func (p *Call) end(ctx context.Context, err error) error {
 	}
 	err, flushed = calls.ClosedError(ctx, err), calls.ClosedError(ctx, flushed)
 	for _, e := range []error{flushed, stored, leave()} {
-		if e != nil && !errors.Is(e, member.ErrLost) && !errors.Is(err, e) {
+		switch {
+		case e == nil || errors.Is(e, member.ErrLost) || errors.Is(err, e):
+		case err == nil:
+			err = e
+		case e.Error() != err.Error():
 			err = errors.Join(err, e)
 		}
 	}
