@@ -73,6 +73,8 @@
 //
 // # Errors
 //
+// Errors are often wrapped, for example with their topic. Test them with [errors.Is] and [errors.As].
+//
 // The package does not panic on bad input, exit the process, or write to a global logger. As usual
 // in Go, this does not extend to a nil *Log or a Log that was not returned by [Open]. After a disk
 // failure, writes fail with [ErrStorageFailed] and durable records remain readable.

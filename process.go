@@ -41,7 +41,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 		return errNoFunction // fail now, not at the first record
 	}
 	if err := l.engine.CheckCommit(ctx); err != nil {
-		return err
+		return public(err)
 	}
 	cfg, err := checkJoin(group, topics, opts)
 	if err != nil {
@@ -102,7 +102,7 @@ type RetryConfig struct {
 	MaxAttempts int
 	// Backoff is the delay after a record's first failure. It doubles with each attempt up to BackoffMax, and
 	// up to a quarter is added to spread the retries. Both are from 1 ms to a year, by the Log's clock.
-	// Defaults 1 s and 1 h, or the other field if the default would make Backoff exceed BackoffMax.
+	// Defaults 1 s and 1 h. A default yields to the other field: with a Backoff of 2 h, BackoffMax is also 2 h.
 	Backoff, BackoffMax time.Duration
 }
 

@@ -16,7 +16,8 @@ import (
 // and fn runs again. So fn must be safe to run more than once, and calls that bypass tx are not part of
 // the transaction. If ctx ends after such conflicts, Update returns a [*ContentionError].
 //
-// If fn returns an error or panics, Update stores nothing and returns the error. After an error that
+// If fn returns an error or panics, Update stores nothing and returns the error. So fn should return
+// the errors of tx: if it ignores a rejected write, the other writes commit. After an error that
 // matches [ErrOutcomeUnknown], for example because ctx ended during the commit, the transaction may
 // have committed. After any other error it has not.
 //
@@ -40,8 +41,8 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 
 // UpdateWithMetadata is like [Log.Update], and also returns where the transaction's records were
 // stored: one entry for each record of [Tx.Produce], [Tx.Put] and [Tx.Delete], in the order of the
-// calls. A Delete that finds misplaced copies of its row has an entry for each. The result is nil after
-// an error.
+// calls. A Delete has a further entry for each copy of its row that an earlier version stored in
+// another partition. The result is nil after an error.
 func (l *Log) UpdateWithMetadata(ctx context.Context, fn func(tx *Tx) error) ([]RecordMetadata, error) {
 	if fn == nil {
 		return nil, l.Update(ctx, nil)

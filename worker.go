@@ -33,15 +33,16 @@ import (
 // and the later jobs of its key, before fn has returned.
 //
 // A call that is still running 5 seconds after its context ended is overdue: it is logged, and no longer counts
-// toward [WithWorkers]. While three calls of one job ignore their ended contexts, its further attempts in this
-// worker fail without a call. Failed attempts are logged too, at most once in 10 seconds.
+// toward [WithWorkers]. If three calls of one job are still running after their contexts ended, this worker fails
+// the job's further attempts without calling fn. Failed attempts are logged too, at most once in 10 seconds.
 //
 // When ctx is done or the Log closes, Work starts no further job, and returns those that it acquired ahead
 // without counting an attempt. It waits for all calls of fn, and cancels their contexts after
 // [WithShutdownTimeout]. When Work returns, all outcomes are durable, unless its error says otherwise.
 //
 // Work returns the error of ctx, [ErrClosed] if the Log closed, or an error of [Log.NewWorker] or
-// [Worker.Take]. It outlasts a full disk, and serves the other partitions while one is unavailable.
+// [Worker.Take]. It serves the other partitions while one is unavailable. It also continues on a full disk,
+// unless the copies of failing jobs alone fill it.
 func (l *Log) Work(ctx context.Context, group string, topics []string, fn func(ctx context.Context, j *Job) error, opts ...WorkOption) error {
 	if err := l.beginQueueCall(ctx, group); err != nil {
 		return err

@@ -73,7 +73,7 @@ func (t *tx) findShare(id string) (*shareGroup, error) {
 		return g, nil
 	}
 	if g := t.groups[id]; g != nil {
-		return nil, &GroupError{Group: id, State: g.state(), Detail: "the group is not a share group", Err: ErrGroupNotFound}
+		return nil, &GroupError{Group: id, State: g.state(), Detail: "the group is a consumer group, not a share group; a queue needs a name of its own", Err: ErrGroupNotFound}
 	}
 	return nil, notFound(id)
 }

@@ -1,5 +1,6 @@
 // Package controller acts for the cluster while its node leads the metadata shard. It receives
-// heartbeats, fences silent nodes, tracks the in-sync replicas and moves replicas.
+// heartbeats, fences silent nodes, tracks the in-sync replicas and moves replicas. Which replica
+// goes to which node is planned in package raftmeta, by functions of the metadata alone.
 //
 // The control loop and the usage survey run in separate goroutines, so that a slow node does not delay
 // fencing.
