@@ -180,7 +180,7 @@ func (x Share) Admit(w queue.Write) error {
 	for _, op := range w.Ops {
 		size += len(x.prefix) + len(op.Key) + len(op.Value)
 		if op.Value != nil && bytes.Compare(op.Key, from) >= 0 && bytes.Compare(op.Key, to) < 0 {
-			priority = volume.PriorityLow
+			priority = volume.PriorityCopies
 		}
 	}
 	if size == 0 {

@@ -15,7 +15,7 @@ func (s *Store) AdmitRecords(bytes int) error {
 
 // AdmitTombstones is AdmitRecords for a batch that OnlyDeletes.
 func (s *Store) AdmitTombstones(bytes int) error {
-	return s.volume.Admit(int64(bytes), volume.PriorityLow)
+	return s.volume.Admit(int64(bytes), volume.PriorityTombstones)
 }
 
 // OnlyDeletes reports whether a batch has only tombstones, for a partition in which they free space.

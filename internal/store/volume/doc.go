@@ -1,7 +1,8 @@
-// Package volume keeps a store from filling its file system. Writes have four priorities:
+// Package volume keeps a store from filling its file system. Writes have five priorities:
 //
 //   - Records are rejected while less than the headroom is free.
-//   - Tombstones and copies of jobs can use the headroom and half of the reserve. They leave the rest to what
+//   - Copies of jobs can use the headroom and a quarter of the reserve.
+//   - Tombstones can use the headroom and half of the reserve. They leave the rest to what
 //     frees their space: compaction, and the outcomes of jobs.
 //   - Internal writes, such as committed offsets and compactions, can use the headroom and most of the reserve.
 //   - All other writes, such as deletions, flushes and Raft's state, can use everything.

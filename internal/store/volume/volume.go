@@ -69,7 +69,8 @@ type Priority int8
 // The priorities, the lowest first.
 const (
 	PriorityRecords Priority = iota
-	PriorityLow
+	PriorityCopies
+	PriorityTombstones
 	PriorityInternal
 )
 
@@ -85,7 +86,7 @@ type Usage struct {
 
 	at     time.Duration // since Volume.opened
 	keep   int64         // the part of the reserve that internal writes must leave
-	margin int64         // the part of Spare that PriorityLow must leave
+	margin int64         // the part of Spare that PriorityTombstones must leave; PriorityCopies leaves twice as much
 }
 
 // New measures the volume. The reserve is created by the first probe.
@@ -155,7 +156,10 @@ func (v *Volume) Admit(bytes int64, p Priority) error {
 		st = v.probe(bytes)
 	}
 	need := 2 * bytes // in the write-ahead log and in a table
-	if p == PriorityLow {
+	switch p {
+	case PriorityCopies: // they would otherwise block the tombstones that free the disk
+		need += 2 * st.margin
+	case PriorityTombstones:
 		need += st.margin
 	}
 	switch {

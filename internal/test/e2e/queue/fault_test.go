@@ -5,7 +5,9 @@ import (
 	"crypto/sha512"
 	"encoding/base32"
 	"errors"
+	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -336,3 +338,36 @@ const (
 	smallVolumeBytes = 24 << 20
 	volumeDir        = "/volume/leat"
 )
+
+func TestFailingJobsLeaveSpaceForTombstones(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		disk := x.onFaultDisk(leat.Hooks{})
+		fixture.CreateTopic(x, x.l, "rows", leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact})
+		table, err := x.l.Table(x.ctx, "rows")
+		require.NoError(x, err)
+		random := rand.NewChaCha8([32]byte{})
+		for range 1000 { // their copies exceed the reserve
+			value := make([]byte, 2000)
+			_, _ = random.Read(value) // never fails
+			x.produce(leat.Record{Topic: "t", Value: value})
+		}
+		require.NoError(x, x.worker("q", "t").Close())
+		disk.Occupy()
+		time.Sleep(2 * time.Second)
+		defer x.work(func(context.Context, *leat.Job) error {
+			time.Sleep(time.Second) // so that each step has few copies
+			return leat.Snooze(time.Hour)
+		})()
+		time.Sleep(time.Minute)
+		require.NotZero(x, x.counts().Ready)
+
+		require.NoError(x, x.l.Update(x.ctx, func(tx *leat.Tx) (err error) {
+			for i := 0; i < 100 && err == nil; i++ {
+				err = tx.Delete(table, fmt.Appendf(nil, "%01000d", i))
+			}
+			return err
+		}))
+		disk.Vacate()
+		time.Sleep(time.Minute)
+	})
+}
