@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/queueconfig"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
 )
 
 // resumeDelay lets a new leader apply its log, and combines a burst of leader changes.
@@ -82,24 +84,37 @@ func (m *Maintainer) Keeps(group string) bool { return queueconfig.Read(m.Config
 // Expired logs and counts the unfinished jobs and the dead letters among the offsets [from, to) that retention has
 // removed from p. groups are those that had state in p before.
 func (m *Maintainer) Expired(ctx context.Context, p *catalog.Partition, groups []store.ShareGroup, from, to base.Offset) error {
-	var redriven []base.Offset
+	floors := make(map[string]base.Offset) // of the groups that redrive
 	for _, g := range groups {
 		if queueconfig.IsRedriveGroup(g.Name) {
-			redriven = append(redriven, g.Floor)
+			floors[g.Name] = g.Floor
 		} else if g.Floor < to {
 			if _, err := DescribeShare(ctx, m.Queues, p, g.Name); err != nil && !IsGone(err) && ctx.Err() == nil { // the queue reports them when it is loaded
 				return err
 			}
 		}
 	}
-	if len(redriven) > 0 {
-		from = max(from, slices.Min(redriven))
+	if from == to || !strings.HasPrefix(p.Topic.Name, properties.DeadLetterPrefix) {
+		return nil
 	}
-	if from < to && strings.HasPrefix(p.Topic.Name, properties.DeadLetterPrefix) {
-		m.Logger.Warn("retention removed dead letters that were not redriven", "topic", p.Topic.Name, "partition", p.Number,
-			"offset", from, "last_offset", to-1, "count", to-from)
+	if from = max(from, m.redrivenBefore(p.Topic.Name, floors)); from < to {
+		m.Logger.Warn("retention removed dead letters that were not redriven", "topic", p.Topic.Name, "partition", p.Number, "offset", from, "last_offset", to-1)
 	}
 	return nil
+}
+
+// redrivenBefore returns the offset below which all queues that share a dead letter topic have redriven theirs.
+func (m *Maintainer) redrivenBefore(topic string, floors map[string]base.Offset) base.Offset {
+	if len(floors) == 0 {
+		return 0
+	}
+	before := slices.Min(slices.Collect(maps.Values(floors)))
+	for _, group := range m.Configs.AllConfigured(raftmeta.ResourceGroup) {
+		if !queueconfig.IsRedriveGroup(group) && queueconfig.Read(m.Configs, group).DeadLetterTopic == topic {
+			before = min(before, floors[queueconfig.RedriveGroup(group)])
+		}
+	}
+	return before
 }
 
 // DeleteRecords makes a queue drop the records below an offset.

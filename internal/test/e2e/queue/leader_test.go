@@ -149,7 +149,14 @@ func TestRetentionOfDeadLettersIsLogged(t *testing.T) {
 		finishNext(t, w, leat.Reject(nil))
 		finishNext(t, w, leat.Reject(nil))
 		time.Sleep(2 * time.Hour)
-		require.Contains(t, logged.String(), warning+" topic=dlq.q partition=0 offset=1 last_offset=2 count=2")
+		require.Contains(t, logged.String(), warning+" topic=dlq.q partition=0 offset=1 last_offset=2")
+
+		require.NoError(t, l.AlterQueue(t.Context(), "other", func(c *leat.QueueConfig) { c.DeadLetterTopic = "dlq.q" }))
+		fixture.Produce(t, l, "dlq.q", 0, "of the other queue")
+		_, err = l.Redrive(t.Context(), "q")
+		require.NoError(t, err)
+		time.Sleep(2 * time.Hour)
+		require.Contains(t, logged.String(), warning+" topic=dlq.q partition=0 offset=3 last_offset=3")
 	})
 }
 
