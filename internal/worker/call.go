@@ -141,6 +141,9 @@ func (w *Worker) outcomeOf(j *Job, err, cause error) queue.Ack {
 	case err != nil && (cause == engine.ErrClosed || w.isDueToShutdown(err)):
 		return queue.Ack{Type: queue.Return, DelayMillis: outcome.DelayMillis}
 	case outcome.Type == queue.Release && errors.Is(err, store.ErrDiskFull): // not the job's fault
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.reportLocked(&w.failures, j, outcome.Error)
 		return queue.Ack{Type: queue.Return, DelayMillis: diskFullDelay.Milliseconds()}
 	}
 	return outcome
