@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -36,14 +35,6 @@ func mustTopic(t testing.TB, l *Log, name string, cfg TopicConfig) *Topic {
 	topic, err := l.CreateTopic(t.Context(), name, cfg)
 	require.NoError(t, err)
 	return topic
-}
-
-// within returns a context with the tests' default timeout.
-func within(t testing.TB) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	t.Cleanup(cancel)
-	return ctx
 }
 
 // produceTo stores values in one partition, each call a batch of its own.

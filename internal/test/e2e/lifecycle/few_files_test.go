@@ -27,7 +27,7 @@ func TestFewOpenFiles(t *testing.T) {
 		for i := 0; ok && i < 400; i++ {
 			c, err := net.Dial("tcp", addr)
 			require.NoError(t, err)
-			defer c.Close()
+			t.Cleanup(func() { c.Close() })
 		}
 	}
 	require.NoError(t, child.Wait(t.Context()), strings.Join(logged, "\n"))
