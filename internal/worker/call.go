@@ -21,7 +21,8 @@ const (
 	replacedCallsMax = 1000
 	// canceledPerJobMax limits the canceled calls of one job that a worker lets pile up.
 	canceledPerJobMax = 3
-	// diskFullDelay is how long a job waits after a full disk has failed its call.
+	// diskFullDelay is how long a job and its goroutine wait after a full disk has failed the call. Even the
+	// outcomes of a backlog that fails at full speed would take the space that recovery needs.
 	diskFullDelay = 10 * time.Second
 )
 
@@ -93,7 +94,11 @@ func (w *Worker) finishAndTake(previous *Job, outcome queue.Ack, cancel context.
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if previous != nil {
-		w.endCallLocked(previous, outcome)
+		if w.endCallLocked(previous, outcome); previous.diskFull {
+			w.mu.Unlock()
+			_ = base.Sleep(w.stopped, w.set.o.Clock, diskFullDelay) // the loop below ends if the worker has stopped
+			w.mu.Lock()
+		}
 	}
 	for w.goroutines <= w.goroutinesWantedLocked() && w.awaitLocked(context.Background(), 1) == nil {
 		j := w.takeLocked()
@@ -143,6 +148,7 @@ func (w *Worker) outcomeOf(j *Job, err, cause error) queue.Ack {
 	case outcome.Type == queue.Release && errors.Is(err, store.ErrDiskFull): // not the job's fault
 		w.mu.Lock()
 		defer w.mu.Unlock()
+		j.diskFull = true
 		w.reportLocked(&w.failures, j, outcome.Error)
 		return queue.Ack{Type: queue.Return, DelayMillis: diskFullDelay.Milliseconds()}
 	}

@@ -40,6 +40,7 @@ type Job struct {
 	cause      error // why its context was canceled, or nil
 	canceledAt time.Time
 	overdue    bool
+	diskFull   bool // the call failed because the disk was full
 }
 
 var _ update.Job = (*Job)(nil)

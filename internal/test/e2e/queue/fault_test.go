@@ -79,13 +79,13 @@ func TestQueueOnFullDisk(t *testing.T) {
 }
 
 func TestFullDiskCostsNoAttempt(t *testing.T) {
-	for _, size := range []int{10, 900 << 10} { // the copies of the large jobs do not fit in the reserve
+	for size, jobs := range map[int]int{10: 500, 900 << 10: 3} { // the copies of the large jobs do not fit in the reserve
 		inQueueTest(t, nil, func(x *queueTest) {
 			disk := x.onFaultDisk(leat.Hooks{})
 			require.NoError(x, x.l.AlterQueue(x.ctx, "q", func(c *leat.QueueConfig) { c.MaxAttempts = 2 }))
 			fixture.CreateTopic(x, x.l, "out", leat.TopicConfig{})
 			require.NoError(x, x.worker("q", "t").Close())
-			for range 3 {
+			for range jobs {
 				x.produce(jobRecord(strings.Repeat("x", size)))
 			}
 			disk.Occupy()
@@ -101,12 +101,12 @@ func TestFullDiskCostsNoAttempt(t *testing.T) {
 			})()
 			time.Sleep(time.Minute)
 			require.NotZero(x, rejected.Load())
-			require.Less(x, rejected.Load(), int64(30), "the jobs wait between their runs")
+			require.Less(x, rejected.Load(), int64(200), "the worker waits between its calls")
 
 			disk.Vacate()
 			time.Sleep(time.Minute)
 			require.Equal(x, leat.QueueCounts{}, x.counts())
-			require.EqualValues(x, 3, x.end("out"))
+			require.EqualValues(x, jobs, x.end("out"))
 			require.Zero(x, laterAttempts.Load())
 		})
 	}
