@@ -79,18 +79,16 @@ func (w *Worker) handle(j *Job, outcome queue.Ack) {
 	}()
 	values := context.WithoutCancel(w.work)
 	for {
-		ctx, cancel := context.WithCancelCause(values)
-		if j = w.finishAndTake(j, outcome, cancel); j == nil {
-			cancel(nil)
+		if j = w.finishAndTake(j, outcome, &callContext{values: values}); j == nil {
 			return
 		}
-		w.call(ctx, j, &outcome)
+		w.call(j, &outcome)
 	}
 }
 
 // finishAndTake ends the previous call, if any, and waits for the next job. It returns nil if the goroutine
 // must exit: the worker has stopped, or another goroutine has replaced it.
-func (w *Worker) finishAndTake(previous *Job, outcome queue.Ack, cancel context.CancelCauseFunc) *Job {
+func (w *Worker) finishAndTake(previous *Job, outcome queue.Ack, ctx *callContext) *Job {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if previous != nil {
@@ -106,7 +104,10 @@ func (w *Worker) finishAndTake(previous *Job, outcome queue.Ack, cancel context.
 			w.finishLocked(j, AckOf(errStillRunning), nil)
 			continue
 		}
-		j.cancel, w.calls[j] = cancel, struct{}{}
+		if w.hasDeadlines() {
+			ctx.deadline = j.since.Add(w.cfg.JobTimeout)
+		}
+		j.ctx, w.calls[j] = ctx, struct{}{}
 		w.scheduleLocked()
 		return j
 	}
@@ -115,22 +116,17 @@ func (w *Worker) finishAndTake(previous *Job, outcome queue.Ack, cancel context.
 }
 
 // call calls the function and sets the job's outcome, also if the function panics or ends its goroutine.
-func (w *Worker) call(ctx context.Context, j *Job, outcome *queue.Ack) {
-	defer j.cancel(nil)
-	if w.hasDeadlines() {
-		var stop context.CancelFunc
-		ctx, stop = context.WithDeadlineCause(ctx, j.since.Add(w.cfg.JobTimeout), errJobTimeout)
-		defer stop()
-	}
+func (w *Worker) call(j *Job, outcome *queue.Ack) {
+	defer j.ctx.cancel(nil)
 	err := errGoexit
-	defer func() { *outcome = w.outcomeOf(j, err, context.Cause(ctx)) }()
+	defer func() { *outcome = w.outcomeOf(j, err, j.ctx.cause()) }()
 	defer func() {
 		if v := recover(); v != nil {
 			w.set.o.Panicked("Work", v, debug.Stack())
 			err = PanicOutcome(v)
 		}
 	}()
-	err = w.fn(ctx, j)
+	err = w.fn(j.ctx, j)
 }
 
 // outcomeOf returns the outcome of a call that ended with err. cause is that of the call's context.
@@ -188,7 +184,7 @@ func (w *Worker) interruptLocked(j *Job, cause error) {
 	j.cause, j.canceledAt = cause, w.now()
 	w.canceled[j.id()]++
 	if cause != errJobTimeout || !w.hasDeadlines() { // otherwise the error must be context.DeadlineExceeded
-		j.cancel(cause)
+		j.ctx.cancel(cause)
 	}
 	if errors.Is(cause, update.ErrLockLost) {
 		w.reportLocked(&w.failures, j, cause.Error())

@@ -1,7 +1,6 @@
 package worker
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -36,7 +35,7 @@ type Job struct {
 	suspect  *suspect // nil unless it holds the Log's suspectGate
 
 	// The state of its call by Work, guarded by Worker.mu.
-	cancel     context.CancelCauseFunc
+	ctx        *callContext
 	cause      error // why its context was canceled, or nil
 	canceledAt time.Time
 	overdue    bool
