@@ -109,7 +109,7 @@ func TestRecoverShardsFromLastReplicas(t *testing.T) {
 		awaitFactor(t, t.Context(), c.logs[2], 3)
 		info, err := c.logs[2].ClusterInfo(t.Context())
 		require.NoError(t, err)
-		require.Empty(t, info.Troubles)
+		require.Empty(t, info.Alerts)
 
 		c.stop(1)
 		_, err = c.recover(1, lost, true)

@@ -281,7 +281,7 @@ func TestRecoverThroughLibraryAPI(t *testing.T) {
 		what := leat.RecoverConfig{Lost: []uint64{3, 4}}
 		one, err := leat.Recover(t.Context(), c.config(1), what)
 		require.NoError(t, err)
-		require.Equal(t, []uint64{2}, one.Left)
+		require.Equal(t, []uint64{2}, one.OtherSurvivors)
 		require.Zero(t, one.First)
 		require.Len(t, one.Partitions, 1)
 		require.Equal(t, leat.TopicPartition{Topic: "t"}, one.Partitions[0].TopicPartition)

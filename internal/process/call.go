@@ -117,6 +117,7 @@ func (p *Call) Run() (err error) {
 			return p.err
 		}
 		if errors.Is(err, member.ErrMaxPollInterval) { // continuing would redeliver the record forever
+			//lint:ignore ST1005 Process is the name of a method.
 			return fmt.Errorf("Process function took too long: %w", err)
 		}
 		if errors.Is(err, member.ErrLost) {

@@ -73,7 +73,7 @@ func runAndKill(t *testing.T, dir string, run int, seed uint64, after time.Durat
 	for line := range child.Lines() {
 		if line == crashBegin {
 			kill := time.AfterFunc(after, func() { _ = child.Kill() }) // Wait reports an earlier exit
-			defer kill.Stop()
+			t.Cleanup(func() { kill.Stop() })
 		}
 		if bad, ok := strings.CutPrefix(line, "BAD "); ok {
 			t.Errorf("the child says: %s", bad)
