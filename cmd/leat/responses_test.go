@@ -67,6 +67,7 @@ func TestCommandsWithFaultyResponses(t *testing.T) {
 			}
 			return slices.Sorted(strings.Lines(r.stdout)) // partitions are consumed in any order
 		}
+		unknowns := func(r result) int { return len(regexp.MustCompile(s.marksUnknown).FindAllString(r.stdout, -1)) }
 		check := func(f kafkatest.Fault) {
 			p := kafkatest.NewProxy(t, g.addr)
 			p.Inject(f)
@@ -83,12 +84,9 @@ func TestCommandsWithFaultyResponses(t *testing.T) {
 				assert.NotEmpty(t, got.stderr, "%v", f)
 			case s.fails, f.Repeat && f.Key == s.write && f.Key != kmsg.Produce && p.Injected():
 				t.Errorf("%v: exit status 0 without evidence of success:\n%s", f, got.stdout)
-			case s.marksUnknown == "" || !regexp.MustCompile(s.marksUnknown).MatchString(got.stdout):
+			case s.marksUnknown == "" || unknowns(got) <= unknowns(want):
 				assert.Equal(t, essence(want), essence(got), "%v", f)
 			}
-		}
-		if s.marksUnknown != "" {
-			require.NotRegexp(t, s.marksUnknown, want.stdout)
 		}
 		var runs errgroup.Group
 		runs.SetLimit(concurrentRuns)
