@@ -466,7 +466,7 @@ func TestSharePartitionWithoutStateHasDepth(t *testing.T) {
 		_, err := x.log.CreateTopic(x.Context(), "t", leat.TopicConfig{})
 		require.NoError(x, err)
 		x.produce(0, "a")
-		require.Zero(x, x.counts(), "the queue does not read the new topic")
+		require.EqualValues(x, -1, x.counts().Ready, "the queue has no topics until a member subscribes again")
 	})
 }
 
