@@ -351,6 +351,9 @@ func TestFullDiskRecoversByDeletingRows(t *testing.T) {
 					u.occupy()
 				}
 				u.pass(3, 3*time.Minute)
+				if len(u.disks) > 1 { // a node sometimes needs the regular time for rows, and that for its Raft log
+					u.pass(8, 15*time.Minute)
+				}
 				u.requireDiskBelow(2 * leftBytes)
 				require.NoError(u, table.Put(u.Context(), "new", randomValue()))
 			})
