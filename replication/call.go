@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // CallHandler serves a call (an RPC) from a peer. The handler owns body, and must not modify the
@@ -28,7 +30,7 @@ func (e *CallError) Error() string { return e.Message }
 
 const (
 	// maxCalls limits a node's concurrent outgoing calls; further calls wait.
-	maxCalls = 64
+	maxCalls = 96
 	// callTimeout is the default and maximum timeout of a call.
 	callTimeout = time.Minute
 	// maxErrorBytes limits the error text in a response.
@@ -84,7 +86,7 @@ func (t *Transport) call(ctx context.Context, to callPeer, kind uint8, body []by
 			err = ctx.Err()
 		case t.ctx.Err() != nil:
 			err = ErrClosed
-		case before:
+		case before && base.MayResend(ctx):
 			continue // the peer may have closed the idle connection before the request arrived
 		}
 		return nil, fmt.Errorf("call %s: %w: %w", to.addr, ErrTimeout, err)

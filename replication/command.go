@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store"
 )
 
 // A command is the payload of an entry in a data shard's Raft log. All integers are big-endian:
@@ -28,14 +29,15 @@ import (
 //	                  | the record batch, if any; producer id and epoch are used only without one |
 //	share step:      | kind 10 u8 | version u8 | partition u64 | leader epoch i32 |
 //	                  | one part from store.EncodeStep ... |
+//	one-phase commit: | kind 11 u8 | version u8 | leader epoch i32 | now i64, milliseconds |
+//	                  | a store.ShardCommit, which ends with its batches ... |
 //
-// The batch of an append is stored with its partition, not in the Raft log. splitAppend locates the
-// batch by this layout, also in logs written by earlier releases, so the layout of an append can
-// never change.
+// The batches of appends and commits are stored with their partitions, not in the Raft log. splitAppend
+// and splitCommit locate them by this layout, also in logs written by earlier releases, so it can never change.
 //
 // Nodes without transaction support stop at kinds 7 to 9; see Config.Transacts. Nodes without share
-// groups stop at kind 10, and nodes without conditions on the last record at flag 2. Timestamps, limits
-// and authorization are handled before a command is proposed. docs/internals/cluster.md explains
+// groups stop at kind 10, nodes without conditions on the last record at flag 2, and nodes without one-phase
+// commits at kind 11. Timestamps, limits and authorization are handled before a command is proposed. docs/internals/cluster.md explains
 // how to add a command.
 
 type commandKind uint8
@@ -51,6 +53,7 @@ const (
 	kindCreateTable     commandKind = 8
 	kindUpdate          commandKind = 9
 	kindShare           commandKind = 10
+	kindCommit          commandKind = 11
 )
 
 const (
@@ -59,6 +62,7 @@ const (
 	appendHeaderBytes      = 2 + 8 + 4 + 8
 	transactionHeaderBytes = appendHeaderBytes + 8 + 1
 	updateHeaderBytes      = transactionHeaderBytes + 8 + 2 + 4 // excluding the conditions
+	commitHeaderBytes      = 2 + 4 + 8
 
 	flagNewEpoch = 1 << 0
 	// flagLastRecord stops earlier versions, which would reject the conditions as malformed and diverge.
@@ -83,6 +87,10 @@ type command struct {
 	conditions    []byte // aliases the decoded buffer
 
 	step []byte // set for kindShare; aliases the decoded buffer
+
+	// A kindCommit is encoded from commit, and decoded to encodedCommit, which aliases the buffer.
+	commit        *store.ShardCommit
+	encodedCommit []byte
 }
 
 // appendTo appends the encoded command to b.
@@ -93,6 +101,12 @@ func (c *command) appendTo(b []byte) []byte {
 		return b
 	case kindFence:
 		return binary.BigEndian.AppendUint32(b, uint32(c.epoch))
+	case kindCommit:
+		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint32(b, uint32(c.epoch)), uint64(c.nowMillis))
+		if c.commit != nil {
+			return c.commit.AppendTo(b)
+		}
+		return append(b, c.encodedCommit...)
 	}
 	b = binary.BigEndian.AppendUint64(b, uint64(c.partition))
 	switch c.kind {
@@ -153,6 +167,14 @@ func splitAppend(b []byte) (partition base.PartitionID, batch []byte) {
 	return base.PartitionID(binary.BigEndian.Uint64(b[2:])), b[header:]
 }
 
+// splitCommit returns the batches with which an encoded commit ends, or nil for any other command.
+func splitCommit(b []byte) []store.PayloadPart {
+	if len(b) < commitHeaderBytes || commandKind(b[0]) != kindCommit || b[1] != commandVersion {
+		return nil
+	}
+	return store.CommitPayloads(b[commitHeaderBytes:])
+}
+
 // decodeCommand decodes a command. It returns ErrUnknownCommand for a command of a newer version.
 func decodeCommand(b []byte) (command, error) {
 	d := newDecoder(b)
@@ -161,10 +183,10 @@ func decodeCommand(b []byte) (command, error) {
 	if d.Failed() {
 		return c, d.Err()
 	}
-	if v != commandVersion || c.kind < kindAppend || c.kind > kindShare {
+	if v != commandVersion || c.kind < kindAppend || c.kind > kindCommit {
 		return c, fmt.Errorf("%w: kind %d, version %d", ErrUnknownCommand, c.kind, v)
 	}
-	if c.kind < kindBarrier || c.kind >= kindTransaction {
+	if c.kind < kindBarrier || c.kind >= kindTransaction && c.kind != kindCommit {
 		c.partition = base.PartitionID(d.Uint64())
 	}
 	switch c.kind {
@@ -191,6 +213,8 @@ func decodeCommand(b []byte) (command, error) {
 	case kindShare:
 		c.epoch = base.LeaderEpoch(d.Uint32())
 		c.step = d.Rest()
+	case kindCommit:
+		c.epoch, c.nowMillis, c.encodedCommit = base.LeaderEpoch(d.Uint32()), int64(d.Uint64()), d.Rest()
 	}
 	return c, d.Finish()
 }

@@ -77,6 +77,9 @@ type AppendCommand struct {
 	// Update holds the read conditions of a transaction that read rows of the partition. If Batch
 	// is empty, the transaction only read the partition: Producer and ProducerEpoch then identify
 	// the transaction, and the resulting offset is base.NoOffset.
+	//
+	// Update can instead carry a whole one-phase commit, whose result is its receipt in the store.
+	// AppendResult.Duplicate then reports that this copy of the commit had no effect.
 	Update        *store.UpdateConditions
 	Producer      int64
 	ProducerEpoch int16
@@ -85,6 +88,10 @@ type AppendCommand struct {
 // command returns the command to propose.
 func (c *AppendCommand) command() command {
 	out := command{kind: kindAppend, partition: c.Partition, epoch: c.Epoch, nowMillis: c.NowMillis, batch: c.Batch}
+	if c.Update != nil && c.Update.Whole != nil {
+		out.kind, out.commit = kindCommit, c.Update.Whole
+		return out
+	}
 	if c.Update != nil {
 		out.kind, out.ended, out.newEpoch = kindUpdate, c.Ended, c.NewEpoch
 		out.producer, out.producerEpoch, out.conditions = c.Producer, c.ProducerEpoch, c.Update.AppendTo(nil)

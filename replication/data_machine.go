@@ -149,6 +149,12 @@ func (m *dataMachine) applyOne(a *store.Apply, e *statemachine.Entry) (statemach
 			if err = errFenced; c.epoch >= m.fence {
 				err = a.Step(c.partition, c.step)
 			}
+		case kindCommit:
+			commit := store.CommitCommand{Encoded: c.encodedCommit, Position: base.RaftIndex(e.Index), Epoch: c.epoch, NowMillis: c.nowMillis}
+			if c.epoch < m.fence {
+				commit.Refuse = errFenced
+			}
+			duplicate, err = a.Update(commit)
 		case kindFence:
 			if c.epoch > m.fence {
 				m.fence = c.epoch

@@ -75,8 +75,8 @@ func (r *raftTransport) dropUnstorable(messages []pb.Message) []pb.Message {
 	for _, m := range messages {
 		if m.Type == pb.Replicate && len(m.Entries) > 0 && r.hasPartitions(m.ShardID) {
 			n := slices.IndexFunc(m.Entries, func(e pb.Entry) bool {
-				head, _, err := headOf(partitionShard, &e)
-				return err == nil && head < len(e.Cmd) && r.store.AdmitInternal(len(e.Cmd)) != nil
+				out, err := payloadOf(partitionShard, &e)
+				return err == nil && len(out.Payload) > 0 && r.store.AdmitInternal(len(e.Cmd)) != nil
 			})
 			if n >= 0 {
 				r.stalls.note(m.ShardID)

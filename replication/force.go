@@ -180,7 +180,7 @@ func ReadMeta(s *store.Store, r store.LogReplica, fs *FS, dir string, m MetaMach
 			if err != nil || e.Type != pb.EncodedEntry || len(e.Cmd) < 2 {
 				return true, err
 			}
-			if e.Cmd[0] != 0 { // see headOf
+			if e.Cmd[0] != 0 { // see payloadOf
 				return false, fmt.Errorf("%w: entry %d has encoding %#x", ErrUnknownCommand, e.Index, e.Cmd[0])
 			}
 			m.Apply(le.Index, e.Cmd[1:])

@@ -20,8 +20,9 @@ func TestFormatsDoNotChange(t *testing.T) {
 	t.Parallel()
 	entry := pb.Entry{Term: 300, Index: 7, Type: pb.EncodedEntry, Key: 5, ClientID: 6, SeriesID: 7, RespondedTo: 8,
 		Cmd: (&command{kind: kindAppend, partition: 0x0102030405060708, epoch: 9, nowMillis: 10, batch: []byte("batch")}).appendTo([]byte{0})}
-	n, partition, err := headOf(partitionShard, &entry)
-	if err != nil || partition != 0x0102030405060708 || string(entry.Cmd[n:]) != "batch" {
+	split, err := payloadOf(partitionShard, &entry)
+	n := len(entry.Cmd) - len(split.Payload)
+	if err != nil || split.Partition != 0x0102030405060708 || string(entry.Cmd[n:]) != "batch" {
 		t.Fatalf("the log keeps %q of the command", entry.Cmd[:n])
 	}
 	expecting := (&AppendCommand{Partition: 3, Batch: []byte{0xff}, Update: &store.UpdateConditions{Last: &store.LastRecord{Offset: 6, Newest: 8}}}).command()
@@ -48,6 +49,10 @@ func TestFormatsDoNotChange(t *testing.T) {
 			Holds: []queue.Hold{{ID: 6, Owner: queue.Owner{ProducerID: 7, Epoch: 8}}},
 			Ops:   []queue.Op{{Key: []byte{0}, Value: []byte{0xee}}, {Key: []byte{1}}}})[0]}).appendTo(nil),
 			"0a01" + "0000000000000003" + "00000004" + "0167" + "000000" + "0501" + "01060708" + "010001ee" + "010100"},
+		{"one-phase commit", (&command{kind: kindCommit, epoch: 4, nowMillis: 5, commit: &store.ShardCommit{Slot: store.Slot{Node: 1, Number: 2},
+			Sequence: store.Sequence{3, 4, 5}, Holds: []store.CommitHold{{Partition: 6, Group: "g", ID: 7}},
+			Parts: []store.CommitPart{{Partition: 8, Batch: []byte{0xff}}, {Partition: 9, Conditions: new(store.UpdateConditions)}}}}).appendTo(nil),
+			"0b01" + "00000004" + "0000000000000005" + "0102" + "030405" + "00" + "01" + "06016707" + "02" + "080100" + "090003010000" + "ff"},
 		{"fence", (&command{kind: kindFence, epoch: 7}).appendTo(nil), "0601" + "00000007"},
 		{"log entry", appendLogHead(nil, &entry, n), "01" + "ac02" + "02" + "05" + "06" + "07" + "08" +
 			"00" + "0101" + "0102030405060708" + "00000009" + "000000000000000a"},
@@ -66,7 +71,7 @@ func TestFormatsDoNotChange(t *testing.T) {
 // A command from a newer version stops a replica, whereas a malformed command is only rejected.
 func TestDecodeCommandOfNewerVersion(t *testing.T) {
 	t.Parallel()
-	for _, b := range [][]byte{{11, 1}, {0, 1}, {1, 2, 0}, {99, 99}, append(append([]byte{7, 1}, make([]byte, 28)...), 2, 0)} {
+	for _, b := range [][]byte{{12, 1}, {0, 1}, {1, 2, 0}, {99, 99}, append(append([]byte{7, 1}, make([]byte, 28)...), 2, 0)} {
 		if _, err := decodeCommand(b); !errors.Is(err, ErrUnknownCommand) {
 			t.Errorf("%x: %v", b, err)
 		}
@@ -125,7 +130,7 @@ func TestHandshakeWithNewerBuilds(t *testing.T) {
 }
 
 func FuzzCommand(f *testing.F) {
-	for kind := kindAppend; kind <= kindShare; kind++ {
+	for kind := kindAppend; kind <= kindCommit; kind++ {
 		f.Add((&command{kind: kind, partition: 1, epoch: 2, nowMillis: 3, offset: 4, ended: 5, newEpoch: true, batch: []byte("b"),
 			producer: 6, producerEpoch: 7, conditions: []byte("c"), step: []byte("r")}).appendTo(nil))
 	}

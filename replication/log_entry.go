@@ -11,26 +11,34 @@ import (
 )
 
 // For each entry the Raft log stores a head: a version (1), the fields that appendEntryHead encodes
-// except the index, which is in the key, and the command. For an append the head has only the
-// command's header; the batch is stored with its partition.
+// except the index, which is in the key, and the command. The head omits the batches of
+// an append or a commit, which are stored with their partitions.
 const (
 	logHeadVersion = 1
 	logHeadMax     = 1 + 6*binary.MaxVarintLen64
 )
 
-// headOf returns how many bytes of an entry's command are stored in the log. The remainder is a
-// batch of the returned partition.
-func headOf(kind shardKind, e *pb.Entry) (n int, partition base.PartitionID, err error) {
+// payloadOf returns an entry without its head: the batches with which its command ends.
+func payloadOf(kind shardKind, e *pb.Entry) (out store.LogEntry, err error) {
+	out.Index = base.RaftIndex(e.Index)
 	// dragonboat prefixes a proposal with an encoding byte; 0 means verbatim. Entries of other
 	// types are dragonboat's own.
 	if kind != partitionShard || e.Type != pb.EncodedEntry || len(e.Cmd) == 0 {
-		return len(e.Cmd), 0, nil
+		return out, nil
 	}
 	if e.Cmd[0] != 0 {
-		return 0, 0, fmt.Errorf("%w: entry %d has encoding %#x", ErrUnknownCommand, e.Index, e.Cmd[0])
+		return out, fmt.Errorf("%w: entry %d has encoding %#x", ErrUnknownCommand, e.Index, e.Cmd[0])
 	}
-	partition, batch := splitAppend(e.Cmd[1:])
-	return len(e.Cmd) - len(batch), partition, nil
+	if out.Parts = splitCommit(e.Cmd[1:]); out.Parts == nil {
+		out.Partition, out.Payload = splitAppend(e.Cmd[1:])
+		return out, nil
+	}
+	head := len(e.Cmd)
+	for _, p := range out.Parts {
+		head -= p.Size
+	}
+	out.Payload = e.Cmd[head:]
+	return out, nil
 }
 
 func appendLogHead(b []byte, e *pb.Entry, n int) []byte {

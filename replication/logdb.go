@@ -283,18 +283,14 @@ func (l *logDB) foundEnd(shard, replica uint64, e *pb.Entry) {
 }
 
 func (s *saveScratch) add(kind shardKind, e *pb.Entry) error {
-	n, partition, err := headOf(kind, e)
+	out, err := payloadOf(kind, e)
 	if err != nil {
 		return err
 	}
 	begin := len(s.heads)
-	s.heads = appendLogHead(s.heads, e, n)
-	s.entries = append(s.entries, store.LogEntry{
-		Index:     base.RaftIndex(e.Index),
-		Head:      s.heads[begin:len(s.heads):len(s.heads)],
-		Payload:   e.Cmd[n:],
-		Partition: partition,
-	})
+	s.heads = appendLogHead(s.heads, e, len(e.Cmd)-len(out.Payload))
+	out.Head = s.heads[begin:len(s.heads):len(s.heads)]
+	s.entries = append(s.entries, out)
 	return nil
 }
 

@@ -13,11 +13,15 @@ type Hold struct {
 	Owner Owner
 }
 
-// Owner identifies the transaction of a hold. A standalone Log leaves it zero.
+// Owner identifies the Kafka transaction of a hold.
 type Owner struct {
 	ProducerID int64
 	Epoch      int16
 }
+
+// NoOwner returns the Owner of a hold whose commit names it by its ID. Write.Holds omits such a hold, and a new
+// leader must abort it.
+func NoOwner() Owner { return Owner{ProducerID: -1} }
 
 // EndedBy reports whether a marker of the owner's producer is that of its transaction. After a quorum loss,
 // a transaction may never get its marker. A later one must not commit its holds.
@@ -47,7 +51,9 @@ func (q *Queue) Hold(m Member, owner Owner, acks ...Ack) (id int64, err error) {
 	q.lastID++
 	q.set(HoldKey(q.lastID), value)
 	q.holds = append(q.holds, hold{q.lastID, slices.Clone(places)})
-	q.newHolds = append(q.newHolds, Hold{q.lastID, owner})
+	if owner != NoOwner() {
+		q.newHolds = append(q.newHolds, Hold{q.lastID, owner})
+	}
 	return q.lastID, nil
 }
 

@@ -71,6 +71,14 @@ func HeadKey() []byte { return makeKey(kindHead) }
 // HoldKey returns the key of a hold.
 func HoldKey(id int64) []byte { return makeKey(kindHold, id) }
 
+// HoldID is the inverse of HoldKey. It returns 0, which no hold has, for a malformed key.
+func HoldID(key []byte) int64 {
+	if len(key) != 1+8 {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint64(key[1:]))
+}
+
 // HoldKeys returns the range [from, to) of the keys of all holds.
 func HoldKeys() (from, to []byte) { return makeKey(kindHold), makeKey(kindHold + 1) }
 

@@ -13,7 +13,7 @@ import (
 // The versions of the on-disk format. A directory uses the lowest version that covers its features,
 // so that older releases can read it: formatRaft for Raft logs and replicated partitions,
 // formatValues for the value log, formatTransactions for transactions or rows, formatShares for share
-// groups, formatLastRecords for a partition that tracks its last record.
+// groups, formatLastRecords for a partition that tracks its last record, formatCommits for one-phase commits.
 const (
 	formatVersion      = 1
 	formatRaft         = 2
@@ -21,8 +21,9 @@ const (
 	formatTransactions = 4
 	formatShares       = 5
 	formatLastRecords  = 6
+	formatCommits      = 7
 
-	formatNewest = formatLastRecords
+	formatNewest = formatCommits
 )
 
 const formatKey = "format"

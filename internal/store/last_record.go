@@ -30,9 +30,6 @@ type LastRead struct {
 	LastRecord
 }
 
-// TracksLastRecords reports whether any partition may track its last record.
-func (s *Store) TracksLastRecords() bool { return s.format.version.Load() >= formatLastRecords }
-
 // LastRecord returns the last committed record of any partition, with or without rows. If retention or
 // compaction may have removed that record from an untracked partition, Offset is the last offset removed.
 func (v *RowView) LastRecord(p *Partition) (last LastRecord, err error) {

@@ -187,6 +187,6 @@ func (s *Store) LogHeads(shard base.ShardID, replica base.ReplicaID, fn func(e L
 	}
 	at := *l.written.Load()
 	return l.scan(s, at.first, at.last, func(index base.RaftIndex, e *layout.RaftEntry) (bool, error) {
-		return true, fn(LogEntry{Index: index, Head: e.Head, Partition: e.Partition})
+		return true, fn(LogEntry{Index: index, Head: e.Head})
 	})
 }

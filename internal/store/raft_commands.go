@@ -91,13 +91,9 @@ const memberVersion = 1
 // After any other error, including ErrAppliedRegressed for an already applied position, the Apply
 // can only be discarded.
 func (a *Apply) Append(c AppendCommand) (at base.Offset, duplicate bool, err error) {
-	if a.err != nil {
-		return 0, false, a.err
+	if err := a.advance(c.Position); err != nil {
+		return 0, false, err
 	}
-	if c.Position <= a.last {
-		return 0, false, a.broken(a.regressed(c.Position))
-	}
-	a.last = c.Position
 	if len(c.Batch) == 0 && c.Update != nil {
 		return base.NoOffset, false, a.lockRows(&c)
 	}
@@ -110,6 +106,15 @@ func (a *Apply) Append(c AppendCommand) (at base.Offset, duplicate bool, err err
 	return at, duplicate, err
 }
 
+// advance begins the entry at a position, which may have batches.
+func (a *Apply) advance(position base.RaftIndex) error {
+	if a.err == nil && position <= a.last {
+		return a.broken(a.regressed(position))
+	}
+	a.last = position
+	return a.err
+}
+
 func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err error) {
 	if c.Refuse != nil {
 		return 0, false, c.Refuse
@@ -120,17 +125,18 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 	}
 	p, h := t.p, &c.Header
 	app := &p.app
-	kind, marker, idempotent, err := c.inspect()
+	is, err := c.inspect()
 	if err != nil {
 		return 0, false, err
 	}
+	kind, idempotent := is.kind, is.idempotent
 	now := max(app.AppendedAt, c.NowMillis)
 	if idempotent || kind != layout.TxnNone {
 		app.producers.ForgetExpired(h.ProducerID, now)
 	}
 	original, duplicate, err := app.producers.Admit(producers.Batch{
 		Partition: p.id, Header: h, Kind: kind, Idempotent: idempotent,
-		CoordinatorEpoch: marker.CoordinatorEpoch, Ended: c.Ended, NewEpoch: c.NewEpoch,
+		CoordinatorEpoch: is.marker.CoordinatorEpoch, Ended: c.Ended, NewEpoch: c.NewEpoch,
 	})
 	if err != nil {
 		return 0, false, a.reject(p, h.ProducerID, now, err)
@@ -153,26 +159,35 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 		}
 		return 0, false, err
 	}
-	if err := a.beginTracking(p, c); err != nil {
+	if at, err = a.store(t, c, is, rows); err != nil {
 		return 0, false, a.broken(err)
 	}
-	at = app.Next
+	return at, false, nil
+}
+
+// store appends a batch that has been admitted, and returns its base offset. An error is a failure of the store.
+func (a *Apply) store(t *touched, c *AppendCommand, is batchKind, rows *batchRows) (at base.Offset, err error) {
+	p, app, h := t.p, &t.p.app, &c.Header
+	if err := a.beginTracking(p, c); err != nil {
+		return 0, err
+	}
+	at, now := app.Next, max(app.AppendedAt, c.NowMillis)
 	app.Epoch = max(app.Epoch, c.Epoch)
 	app.AppendedAt = now
-	e := app.extend(h, len(c.Batch), idempotent)
-	e.SetTransaction(kind, h, marker)
+	e := app.extend(h, len(c.Batch), is.idempotent)
+	e.SetTransaction(is.kind, h, is.marker)
 	e.Position, e.AppendedAt = c.Position, now
-	if err := a.writeRows(t, c, kind, at, rows); err != nil {
-		return 0, false, a.broken(err)
+	if err := a.writeRows(t, c, is.kind, at, rows); err != nil {
+		return 0, err
 	}
-	if kind.IsMarker() {
-		if err := a.resolveHolds(p, h, kind == layout.TxnCommit); err != nil {
-			return 0, false, a.broken(err)
+	if is.kind.IsMarker() {
+		if err := a.resolveHolds(p, h, is.kind == layout.TxnCommit); err != nil {
+			return 0, err
 		}
 	}
 	unstable, err := p.indexTxnBatch(a.b, at, &e, now, producers.ReplicatedExpiration)
 	if err != nil {
-		return 0, false, a.broken(err)
+		return 0, err
 	}
 	// Clip the capacity, because the memory after the batch belongs to other data.
 	tail := tailBatch{base: at, last: at + base.Offset(h.LastOffsetDelta), bytes: c.Batch[:len(c.Batch):len(c.Batch)], proposed: true, epoch: app.Epoch}
@@ -180,22 +195,29 @@ func (a *Apply) append(c *AppendCommand) (at base.Offset, duplicate bool, err er
 		tail = tail.stamped()
 	}
 	a.batches = append(a.batches, applied{t: t, tail: tail, header: *h, position: c.Position, unstable: unstable})
-	return at, false, nil
+	return at, nil
+}
+
+// batchKind classifies a batch. The zero value is a batch without a producer.
+type batchKind struct {
+	kind       layout.TxnKind
+	marker     recordbatch.Marker
+	idempotent bool
 }
 
 // inspect classifies the batch, or returns an error if it is invalid.
-func (c *AppendCommand) inspect() (kind layout.TxnKind, m recordbatch.Marker, idempotent bool, err error) {
+func (c *AppendCommand) inspect() (is batchKind, err error) {
 	if len(c.Batch) != c.Header.Size() {
-		return kind, m, false, fmt.Errorf("%w: batch has %d bytes, but its header says %d", recordbatch.ErrInvalidRecord, len(c.Batch), c.Header.Size())
+		return is, fmt.Errorf("%w: batch has %d bytes, but its header says %d", recordbatch.ErrInvalidRecord, len(c.Batch), c.Header.Size())
 	}
 	if c.Transactional {
 		x := Append{Batch: c.Batch, Header: c.Header}
-		if kind, m, err = x.transactional(); err != nil { // always the batch's fault, never a store failure
-			return kind, m, false, fmt.Errorf("%w: %w", recordbatch.ErrInvalidRecord, err)
+		if is.kind, is.marker, err = x.transactional(); err != nil { // always the batch's fault, never a store failure
+			return is, fmt.Errorf("%w: %w", recordbatch.ErrInvalidRecord, err)
 		}
 	}
-	idempotent, err = checkNumbers(&c.Header, c.Epoch, kind)
-	return kind, m, idempotent, err
+	is.idempotent, err = checkNumbers(&c.Header, c.Epoch, is.kind)
+	return is, err
 }
 
 // reject returns err for a producer's command, after storing the time if the producer is unknown.

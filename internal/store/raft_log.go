@@ -28,9 +28,31 @@ type LogEntry struct {
 	// same index would overwrite the payload.
 	Payload   []byte
 	Partition base.PartitionID
+	// Parts, if not nil, replaces Partition: Payload then consists of the batches of a ShardCommit.
+	Parts []PayloadPart
 	// Unreadable is set if the entry was already applied and its payload is corrupt. Payload is
 	// then empty.
 	Unreadable bool
+}
+
+// PayloadPart is one batch of a LogEntry's Payload.
+type PayloadPart struct {
+	Partition base.PartitionID
+	Size      int
+}
+
+// batches yields the batches of the payload, with their partitions.
+func (e *LogEntry) batches(yield func(base.PartitionID, []byte) bool) {
+	rest := e.Payload
+	if e.Parts == nil && len(rest) > 0 {
+		yield(e.Partition, rest)
+	}
+	for _, p := range e.Parts {
+		if !yield(p.Partition, rest[:p.Size]) {
+			return
+		}
+		rest = rest[p.Size:]
+	}
 }
 
 // LogUpdate is a change to one replica's Raft log.
@@ -182,12 +204,9 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 		return err
 	}
 	defer s.endRead()
-	if err := s.markRaft(); err != nil {
-		return err
-	}
 	var few [16]*raftLog
 	logs := few[:0]
-	sync, large := false, 0
+	sync, large, format := false, 0, byte(formatRaft)
 	for i := range updates {
 		l, err := s.raftLog(updates[i].Shard, updates[i].Replica)
 		if err != nil {
@@ -196,8 +215,17 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 		logs = append(logs, l)
 		sync = sync || updates[i].Sync
 		for j := range updates[i].Entries {
-			large += s.largeBytes(updates[i].Entries[j].Payload)
+			e := &updates[i].Entries[j]
+			for _, batch := range e.batches {
+				large += s.largeBytes(batch)
+			}
+			if e.Parts != nil {
+				format = formatCommits
+			}
 		}
+	}
+	if err := s.raiseFormat(format); err != nil {
+		return err
 	}
 	apart, err := s.useValueLog(large, minValueLogCommit)
 	if err != nil {
@@ -293,11 +321,11 @@ func (l *raftLog) save(s *Store, b *pebble.Batch, u *LogUpdate, apart bool) erro
 }
 
 func (l *raftLog) saveEntry(s *Store, b *pebble.Batch, e *LogEntry, apart bool) error {
-	out := layout.RaftEntry{Head: e.Head}
-	if len(e.Payload) > 0 {
-		out.HasPayload, out.Partition = true, e.Partition
-		out.PayloadSize, out.PayloadCRC = len(e.Payload), crc32.Checksum(e.Payload, castagnoli)
-		if err := s.setData(b, e.Partition, base.Offset(e.Index), e.Payload, apart); err != nil {
+	var few [4]layout.Payload
+	out := layout.RaftEntry{Head: e.Head, Payloads: few[:0]}
+	for id, batch := range e.batches {
+		out.Payloads = append(out.Payloads, layout.Payload{Partition: id, Size: len(batch), CRC: crc32.Checksum(batch, castagnoli)})
+		if err := s.setData(b, id, base.Offset(e.Index), batch, apart); err != nil {
 			return err
 		}
 	}
@@ -346,11 +374,16 @@ func (l *raftLog) dropPayloads(s *Store, b *pebble.Batch, lo, hi base.RaftIndex,
 		return fmt.Errorf("%w: shard %d replica %d, entry %d, applied up to %d", ErrLogApplied, l.shard, l.replica, lo, applied)
 	}
 	return l.scan(s, max(lo, applied+1), hi, func(at base.RaftIndex, e *layout.RaftEntry) (bool, error) {
-		if e.HasPayload {
-			return true, b.Delete(keys.Position(e.Partition, at), nil)
-		}
-		return true, nil
+		return true, deletePayloads(b, at, e.Payloads)
 	})
+}
+
+// deletePayloads deletes batches of the entry at an index.
+func deletePayloads(b *pebble.Batch, at base.RaftIndex, payloads []layout.Payload) (err error) {
+	for _, p := range payloads {
+		err = errors.Join(err, b.Delete(keys.Position(p.Partition, at), nil))
+	}
+	return err
 }
 
 // scan calls fn for each stored entry in [lo, hi] until fn returns false. The entry is valid until

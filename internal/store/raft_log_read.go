@@ -71,11 +71,11 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 		if err := e.Decode(v); err != nil {
 			return l.corrupt(next, err)
 		}
-		if sum += uint64(len(e.Head) + e.PayloadSize); next > lo && sum > maxBytes {
+		if sum += uint64(len(e.Head) + e.PayloadBytes()); next > lo && sum > maxBytes {
 			return nil
 		}
 		out := LogEntry{Index: next, Head: e.Head}
-		if e.HasPayload {
+		if len(e.Payloads) > 0 {
 			if data == nil {
 				clone, err := it.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{
 					LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1},
@@ -85,12 +85,11 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 				}
 				data = &dataIter{Iterator: clone, values: s.values}
 			}
-			out.Partition = e.Partition
-			out.Payload, err = l.payload(s, data, next, &e)
+			failed, err := l.readPayloads(s, data, &e, &out)
 			if errors.Is(err, ErrCorrupt) && s.hasApplied(shard, next) {
-				s.payloadDamaged(shard, e.Partition, err)
+				s.payloadDamaged(shard, failed, err)
 				_ = data.Close() // would return the same error
-				data, out.Unreadable, err = nil, true, nil
+				data, out.Payload, out.Parts, out.Unreadable, err = nil, nil, nil, true, nil
 			}
 			if err != nil {
 				return err
@@ -128,8 +127,26 @@ func (l *raftLog) missing(at base.RaftIndex) error {
 	return l.corrupt(at, errors.New("entry is missing"))
 }
 
-// payload reads and verifies an entry's payload.
-func (l *raftLog) payload(s *Store, data *dataIter, at base.RaftIndex, e *layout.RaftEntry) ([]byte, error) {
+// readPayloads fills in the batches of out from the stored entry e. After an error it returns the partition
+// whose batch could not be read.
+func (l *raftLog) readPayloads(s *Store, data *dataIter, e *layout.RaftEntry, out *LogEntry) (failed base.PartitionID, err error) {
+	if len(e.Payloads) == 1 {
+		out.Partition = e.Payloads[0].Partition
+		out.Payload, err = l.payload(s, data, out.Index, e.Payloads[0])
+		return out.Partition, err
+	}
+	for _, p := range e.Payloads {
+		batch, err := l.payload(s, data, out.Index, p)
+		if err != nil {
+			return p.Partition, err
+		}
+		out.Payload, out.Parts = append(out.Payload, batch...), append(out.Parts, PayloadPart{p.Partition, p.Size})
+	}
+	return 0, nil
+}
+
+// payload reads and verifies one batch of an entry. It is valid until data is moved.
+func (l *raftLog) payload(s *Store, data *dataIter, at base.RaftIndex, e layout.Payload) ([]byte, error) {
 	key := keys.Position(e.Partition, at)
 	if !data.SeekGE(key) || !bytes.Equal(data.Key(), key) {
 		if err := data.Error(); err != nil {
@@ -143,9 +160,9 @@ func (l *raftLog) payload(s *Store, data *dataIter, at base.RaftIndex, e *layout
 		return nil, l.corrupt(at, err)
 	case err != nil:
 		return nil, s.readError("Raft entry payload", err)
-	case len(v) != e.PayloadSize:
-		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d has %d bytes, not %d", e.Partition, len(v), e.PayloadSize))
-	case crc32.Checksum(v, castagnoli) != e.PayloadCRC:
+	case len(v) != e.Size:
+		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d has %d bytes, not %d", e.Partition, len(v), e.Size))
+	case crc32.Checksum(v, castagnoli) != e.CRC:
 		return nil, l.corrupt(at, fmt.Errorf("payload for partition %d does not match its checksum", e.Partition))
 	}
 	return v, nil

@@ -59,13 +59,10 @@ func (s *Store) removeLogTo(id base.ShardID, replica base.ReplicaID, index base.
 	var removed func()
 	err = s.writeDirectly(true, func(b *pebble.Batch) (err error) {
 		err = l.scan(s, max(next.applied+1, l.next.first), index, func(at base.RaftIndex, e *layout.RaftEntry) (bool, error) {
-			switch {
-			case !e.HasPayload:
-				return true, nil
-			case partitions:
+			if partitions && len(e.Payloads) > 0 {
 				return false, fmt.Errorf("%w: shard %d replica %d, entry %d, applied up to %d", ErrNotApplied, id, replica, at, applied)
 			}
-			return true, b.Delete(keys.Position(e.Partition, at), nil)
+			return true, deletePayloads(b, at, e.Payloads)
 		})
 		if err != nil {
 			return err

@@ -59,7 +59,7 @@ func (a *Apply) CreateTable(id base.PartitionID) error {
 	return nil
 }
 
-// rowsBatch returns the indexed batch through which rows and share partitions are read and written.
+// rowsBatch returns the indexed batch through which rows, share partitions and receipts are read and written.
 func (a *Apply) rowsBatch() *pebble.Batch {
 	if a.rows == nil {
 		a.rows = a.s.db.NewIndexedBatch()
@@ -156,7 +156,7 @@ func (a *Apply) admitRows(p *Partition, c *AppendCommand, kind layout.TxnKind) (
 	}
 	r := p.rows.Load()
 	if r == nil {
-		if c.Update != nil && (len(c.Update.Rows) > 0 || c.Update.Ranges) {
+		if c.Update != nil && c.Update.readsRows() {
 			return nil, ErrNoRows
 		}
 		return nil, nil
@@ -252,8 +252,8 @@ func (a *Apply) writeRows(t *touched, c *AppendCommand, kind layout.TxnKind, at 
 	if rows == nil {
 		return nil
 	}
-	// A plain batch stays unsorted, because a long run of ascending keys displaces gaps; see gapSplitsMax.
-	err := rows.each(h, at, kind != layout.TxnNone, func(key []byte, row *layout.Row) error {
+	// A producer's plain batch stays unsorted, because a long run of ascending keys displaces gaps; see gapSplitsMax.
+	err := rows.each(h, at, kind != layout.TxnNone || c.Update != nil, func(key []byte, row *layout.Row) error {
 		if kind == layout.TxnNone {
 			return a.commitRow(t, key, row, at)
 		}
@@ -262,7 +262,7 @@ func (a *Apply) writeRows(t *touched, c *AppendCommand, kind layout.TxnKind, at 
 		r.locks.write(r.locks.holder(h.ProducerID), key, value)
 		return err
 	})
-	if err != nil {
+	if err != nil || kind == layout.TxnNone {
 		return err
 	}
 	return a.lockReads(p, c)
@@ -305,7 +305,7 @@ func (r *batchRows) each(h *recordbatch.Header, at base.Offset, sorted bool, fn 
 // lockReads locks the rows that an update read, until its marker.
 func (a *Apply) lockReads(p *Partition, c *AppendCommand) error {
 	u := c.Update
-	if u == nil || len(u.Rows) == 0 && !u.Ranges {
+	if u == nil || !u.readsRows() {
 		return nil
 	}
 	l := p.rows.Load().locks

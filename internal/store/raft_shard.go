@@ -38,6 +38,8 @@ type shard struct {
 	imports atomic.Uint64
 	// created counts the partitions that an Apply has created and published.
 	created atomic.Uint64
+	// lastCommit is the result of Store.LastCommit.
+	lastCommit atomic.Uint64
 	// staging is held by a ShardReceiver, and only acquired with TryLock.
 	staging base.WaitMutex
 	// expiryHeldTo is the time, in Unix nanoseconds, at which the last expiryHold ends.

@@ -23,6 +23,7 @@ type txnCommand struct {
 	batch *Append     // nil for a trim
 	to    base.Offset // trim offset
 	now   int64
+	one   *commitCommand // if not nil, only now is used besides
 
 	at  base.Offset
 	dup bool
@@ -64,9 +65,10 @@ type raftTxnRun struct {
 	trimEvery int  // average number of entries per trim
 	// compactedTo is the highest of any replica, by partition. A transfer passes compacted batches on.
 	compactedTo [3]base.Offset
+	decided     map[Slot]Sequence // the latest one-phase commits
 }
 
-// TestReplicatedTransactionsMetamorphic runs transactional producers with delayed and duplicated
+// TestReplicatedTransactionsMetamorphic runs transactional producers and one-phase commits, with delayed and duplicated
 // requests. Three replicas apply the entries in groups of any size, with Raft snapshots during open
 // transactions, crashes, compactions and log truncation. Each replica must match the model at its
 // index, and all must be equal at the end.
@@ -77,12 +79,12 @@ func TestReplicatedTransactionsMetamorphic(t *testing.T) {
 func testReplicatedTransactions(t *testing.T, tables bool) {
 	forSeeds(t, func(t *testing.T, seed uint64) {
 		x := newRaftTxnRun(t, seed, tables)
-		x.run([]weighted{{40, x.propose}, {30, x.applySome}, {8, x.readSome}, {5, x.compactSome}, {4, x.shorten}, {3, x.crashOne}, {3, x.snapshot}})
+		x.run([]weighted{{40, x.propose}, {25, x.proposeCommit}, {30, x.applySome}, {8, x.readSome}, {5, x.compactSome}, {4, x.shorten}, {3, x.crashOne}, {3, x.snapshot}})
 	})
 }
 
 func newRaftTxnRun(t *testing.T, seed uint64, tables bool) *raftTxnRun {
-	x := &raftTxnRun{clock: 1_700_000_000_000, tables: tables, trimEvery: 15}
+	x := &raftTxnRun{clock: 1_700_000_000_000, tables: tables, trimEvery: 15, decided: make(map[Slot]Sequence)}
 	x.t, x.r, x.now = t, rand.New(rand.NewPCG(seed, 3)), time.UnixMilli(x.clock)
 	x.opts = Options{
 		Dir: "log", CacheBytes: 1 << 20, MemTableBytes: 64 << 10,
@@ -175,7 +177,12 @@ func (x *raftTxnRun) model() *txnModel {
 func (x *raftTxnRun) at(p base.PartitionID, applied base.RaftIndex) *txnModel {
 	m := x.model()
 	for i, c := range x.log {
-		if c.p == p && base.RaftIndex(i+2) <= applied {
+		if base.RaftIndex(i+2) > applied {
+			break
+		}
+		if c.one != nil {
+			c.applyCommit(p, m)
+		} else if c.p == p {
 			_, _, _ = c.apply(m)
 		}
 	}
@@ -199,6 +206,9 @@ func (x *raftTxnRun) applyTo(r *txnReplica, to base.RaftIndex) {
 		e := LogEntry{Index: i, Head: []byte("h")}
 		if i > 1 && x.log[i-2].batch != nil {
 			e.Partition, e.Payload = x.log[i-2].p, x.log[i-2].batch.Batch
+		}
+		if i > 1 && x.log[i-2].one != nil {
+			e = commitEntry(i, x.log[i-2].one.encoded)
 		}
 		u.Entries = append(u.Entries, e)
 	}
@@ -229,6 +239,9 @@ func (x *raftTxnRun) applyOne(a *Apply, i base.RaftIndex) error {
 		return errors.Join(a.CreatePartition(txnPlainPartition), a.CreatePartition(txnCompactedPartition))
 	}
 	c := x.log[i-2]
+	if c.one != nil {
+		return x.applyCommitEntry(a, i)
+	}
 	if c.trims() {
 		at, err := a.Trim(c.p, c.to)
 		if err == nil && at != c.at {

@@ -27,7 +27,13 @@ type UpdateConditions struct {
 	// Last, if not nil, rejects the batch if the partition has committed a record since or has another
 	// open transaction. It applies to any partition, and needs a batch.
 	Last *LastRecord
+
+	// Whole, if not nil, makes a replication.AppendCommand propose that commit, whose parts have their own
+	// conditions. It excludes all other fields and the command's batch, and is not part of the encoding.
+	Whole *ShardCommit
 }
+
+func (c *UpdateConditions) readsRows() bool { return len(c.Rows) > 0 || c.Ranges }
 
 // RowCondition is a row that was read. Offset is the row's offset, or -1 if the row did not exist.
 type RowCondition struct {

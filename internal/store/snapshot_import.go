@@ -256,10 +256,10 @@ func (i *importer) forgetLog(b *pebble.Batch, l *raftLog) error {
 		return nil
 	}
 	err := l.scan(i.s, l.next.first, min(index, l.next.last), func(at base.RaftIndex, e *layout.RaftEntry) (bool, error) {
-		if m := i.kept[e.Partition]; e.HasPayload && (m == nil || at > m.installedPosition) {
-			return true, b.Delete(keys.Position(e.Partition, at), nil)
-		}
-		return true, nil
+		return true, deletePayloads(b, at, slices.DeleteFunc(e.Payloads, func(p layout.Payload) bool {
+			m := i.kept[p.Partition]
+			return m != nil && at <= m.installedPosition
+		}))
 	})
 	l.next.first, l.next.last, l.next.applied = index+1, max(l.next.last, index), 0
 	return errors.Join(err,

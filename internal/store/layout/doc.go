@@ -64,9 +64,10 @@
 // A Raft log entry is encoded as
 //
 //	version  1 byte    1
-//	flags    1 byte    bit 0: a payload is under the partition's data key
-//	uvarint  partition                                   (flag bit 0)
-//	uvarint  payload size                                (flag bit 0)
-//	4 bytes  CRC-32C of the payload, big-endian          (flag bit 0)
+//	count    1 byte    0 or 1 payloads, or 2 if a uvarint with a larger count follows
+//	for each payload, which is stored under its partition's data key:
+//	  uvarint  partition
+//	  uvarint  size
+//	  4 bytes  CRC-32C, big-endian
 //	the rest           entry data, opaque to the store
 package layout

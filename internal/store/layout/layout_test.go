@@ -3,6 +3,7 @@ package layout
 import (
 	"bytes"
 	"math"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -87,10 +88,11 @@ func TestGoldenBytes(t *testing.T) {
 // goldenRaft returns sample Raft log entries.
 func goldenRaft() map[string]RaftEntry {
 	return map[string]RaftEntry{
-		"raft-entry-empty":   {Head: []byte{}},
-		"raft-entry-head":    {Head: []byte("head")},
-		"raft-entry-payload": {HasPayload: true, Partition: 300, PayloadSize: 70_000, PayloadCRC: 0x01020304, Head: []byte("head")},
-		"raft-entry-max":     {HasPayload: true, Partition: math.MaxUint64, PayloadSize: math.MaxInt32, PayloadCRC: math.MaxUint32, Head: []byte{}},
+		"raft-entry-empty":    {Head: []byte{}},
+		"raft-entry-head":     {Head: []byte("head")},
+		"raft-entry-payload":  {Payloads: []Payload{{300, 70_000, 0x01020304}}, Head: []byte("head")},
+		"raft-entry-payloads": {Payloads: []Payload{{300, 70_000, 0x01020304}, {2, 61, 5}}, Head: []byte("head")},
+		"raft-entry-max":      {Payloads: []Payload{{math.MaxUint64, math.MaxInt32, math.MaxUint32}}, Head: []byte{}},
 	}
 }
 
@@ -107,11 +109,10 @@ func FuzzRaftEntry(f *testing.F) {
 		if len(out) != e.Size() || len(out) > len(b) {
 			t.Fatalf("%d bytes became %d, size says %d", len(b), len(out), e.Size())
 		}
-		if err := again.Decode(out); err != nil || !bytes.Equal(again.Head, e.Head) || again.Partition != e.Partition ||
-			again.PayloadSize != e.PayloadSize || again.PayloadCRC != e.PayloadCRC || again.HasPayload != e.HasPayload {
+		if err := again.Decode(out); err != nil || !bytes.Equal(again.Head, e.Head) || !slices.Equal(again.Payloads, e.Payloads) {
 			t.Fatalf("%+v became %+v, %v", e, again, err)
 		}
-		if e.HasPayload != (e.PayloadSize > 0) || len(e.Head) > len(b) {
+		if e.PayloadBytes() < len(e.Payloads) || len(e.Head) > len(b) {
 			t.Fatalf("impossible %+v", e)
 		}
 	})

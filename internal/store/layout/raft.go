@@ -11,60 +11,87 @@ import (
 )
 
 const (
-	raftEntryVersion    = 1
-	raftEntryHasPayload = 1 << 0
+	raftEntryVersion = 1
+
+	// The values of an entry's second byte. With raftEntryPayloads, their count follows.
+	raftEntryNoPayload  = 0
+	raftEntryOnePayload = 1
+	raftEntryPayloads   = 2
 )
 
 var errRaftEntry = errors.New("malformed Raft log entry")
 
 // RaftEntry is the stored form of a Raft log entry. The index is in the key.
 type RaftEntry struct {
-	HasPayload  bool
-	Partition   base.PartitionID
-	PayloadSize int
-	PayloadCRC  uint32 // CRC-32C of the whole payload
-	Head        []byte
+	Payloads []Payload
+	Head     []byte
+}
+
+// Payload describes a batch of a RaftEntry, which is stored with its partition.
+type Payload struct {
+	Partition base.PartitionID
+	Size      int
+	CRC       uint32 // CRC-32C of the whole batch
 }
 
 func uvarintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
 
+// PayloadBytes returns the total size of the payloads.
+func (e *RaftEntry) PayloadBytes() (n int) {
+	for _, p := range e.Payloads {
+		n += p.Size
+	}
+	return n
+}
+
 // Size returns the encoded size.
 func (e *RaftEntry) Size() int {
 	n := 2 + len(e.Head)
-	if e.HasPayload {
-		n += uvarintLen(uint64(e.Partition)) + uvarintLen(uint64(e.PayloadSize)) + 4
+	if len(e.Payloads) > 1 {
+		n += uvarintLen(uint64(len(e.Payloads)))
+	}
+	for _, p := range e.Payloads {
+		n += uvarintLen(uint64(p.Partition)) + uvarintLen(uint64(p.Size)) + 4
 	}
 	return n
 }
 
 // AppendTo appends the stored form of e to b.
 func (e *RaftEntry) AppendTo(b []byte) []byte {
-	if !e.HasPayload {
-		return append(append(b, raftEntryVersion, 0), e.Head...)
+	b = append(b, raftEntryVersion, byte(min(len(e.Payloads), raftEntryPayloads)))
+	if len(e.Payloads) > 1 {
+		b = binary.AppendUvarint(b, uint64(len(e.Payloads)))
 	}
-	b = append(b, raftEntryVersion, raftEntryHasPayload)
-	b = binary.AppendUvarint(b, uint64(e.Partition))
-	b = binary.AppendUvarint(b, uint64(e.PayloadSize))
-	b = binary.BigEndian.AppendUint32(b, e.PayloadCRC)
+	for _, p := range e.Payloads {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(p.Partition)), uint64(p.Size))
+		b = binary.BigEndian.AppendUint32(b, p.CRC)
+	}
 	return append(b, e.Head...)
 }
 
-// Decode decodes b. e.Head aliases b.
+// Decode decodes b. e.Head aliases b, and e.Payloads is reused.
 func (e *RaftEntry) Decode(b []byte) error {
-	*e = RaftEntry{}
-	if len(b) < 2 || b[0] != raftEntryVersion || b[1]&^raftEntryHasPayload != 0 {
+	*e = RaftEntry{Payloads: e.Payloads[:0]}
+	if len(b) < 2 || b[0] != raftEntryVersion {
 		return errRaftEntry
 	}
-	e.HasPayload = b[1]&raftEntryHasPayload != 0
-	if !e.HasPayload {
-		e.Head = b[2:]
-		return nil
+	d, n := binfmt.NewDecoder(b[2:]), 0
+	switch b[1] {
+	case raftEntryNoPayload:
+	case raftEntryOnePayload:
+		n = 1
+	case raftEntryPayloads:
+		n = d.Count(6, math.MaxInt32)
+		d.Require(n > 1)
+	default:
+		return errRaftEntry
 	}
-	d := binfmt.NewDecoder(b[2:])
-	e.Partition = base.PartitionID(d.Uvarint())
-	e.PayloadSize = int(d.UvarintUpTo(math.MaxInt32))
-	e.PayloadCRC, e.Head = d.Uint32(), d.Rest()
-	if d.Failed() || e.PayloadSize == 0 {
+	for range n {
+		p := Payload{base.PartitionID(d.Uvarint()), int(d.UvarintUpTo(math.MaxInt32)), d.Uint32()}
+		d.Require(p.Size > 0)
+		e.Payloads = append(e.Payloads, p)
+	}
+	if e.Head = d.Rest(); d.Failed() {
 		return errRaftEntry
 	}
 	return nil

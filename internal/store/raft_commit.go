@@ -1,0 +1,269 @@
+package store
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
+)
+
+// CommitCommand is the ShardCommit of a committed Raft entry. The other fields are as in AppendCommand.
+type CommitCommand struct {
+	Encoded   []byte // retained for readers
+	Position  base.RaftIndex
+	Epoch     base.LeaderEpoch
+	NowMillis int64
+	// Refuse, if not nil, voids this copy without deciding the commit. Update returns it.
+	Refuse error
+}
+
+// Update applies a ShardCommit, whose result is then the Receipt of its slot. repeated reports that the
+// slot already had the receipt of this commit, or of a later one.
+//
+// The rejections are Refuse and, for a malformed commit, recordbatch.ErrInvalidRecord. After any other
+// error the Apply can only be discarded.
+func (a *Apply) Update(cmd CommitCommand) (repeated bool, err error) {
+	if err := a.advance(cmd.Position); err != nil {
+		return false, err
+	}
+	if err := a.s.raiseFormat(formatCommits); err != nil {
+		return false, a.broken(err)
+	}
+	c, err := DecodeShardCommit(cmd.Encoded)
+	if err != nil {
+		return false, a.discardPayloads(cmd, err)
+	}
+	var r Receipt
+	if err = cmd.Refuse; err == nil && c.Slot != (Slot{}) {
+		if r, repeated, err = a.decide(c, cmd); err != nil {
+			return false, a.broken(err)
+		}
+	}
+	if err := a.endCommitHolds(c.Holds, r.Outcome == Committed); err != nil {
+		return false, a.broken(err)
+	}
+	if r.Outcome != Committed {
+		return repeated, a.discardPayloads(cmd, err)
+	}
+	a.sh.lastCommit.Store(uint64(cmd.Position))
+	return false, nil
+}
+
+// discardPayloads has the batches of a commit removed with its log entry, and returns result.
+func (a *Apply) discardPayloads(cmd CommitCommand, result error) error {
+	for _, p := range CommitPayloads(cmd.Encoded) {
+		if err := deferRemoval(a.b, a.sh.id, cmd.Position, p.Partition, deferredOne, int64(p.Size)); err != nil {
+			return a.broken(err)
+		}
+	}
+	return result
+}
+
+// decide stores a commit's receipt, and its batches if it is accepted. A rejection gets a receipt too,
+// because a delayed copy must not commit once the lock that stopped this one has gone.
+func (a *Apply) decide(c *ShardCommit, cmd CommitCommand) (r Receipt, repeated bool, err error) {
+	key := receiptKey(a.sh.id, c.Slot)
+	last, err := a.s.receiptFrom(a.rowsBatch(), key)
+	if err != nil || slices.Compare(c.Sequence[:], last.Sequence[:]) <= 0 {
+		return Receipt{}, true, err
+	}
+	r = Receipt{Sequence: c.Sequence, Outcome: Aborted}
+	if !c.Abort {
+		parts, rejected := a.admitCommit(c, cmd)
+		if a.err != nil {
+			return r, false, a.err
+		}
+		r.Outcome = outcomeOf(rejected)
+		for i := range parts {
+			p := &parts[i]
+			at, err := a.store(p.t, &p.AppendCommand, batchKind{}, p.rows)
+			if err != nil {
+				return r, false, err
+			}
+			r.Batches = append(r.Batches, StoredBatch{at, p.Header.MaxTimestamp})
+		}
+	}
+	return r, false, a.rowsBatch().Set(key, r.AppendTo(nil), nil)
+}
+
+func outcomeOf(rejected error) Outcome {
+	switch {
+	case rejected == nil:
+		return Committed
+	case errors.Is(rejected, ErrRowChanged):
+		return Conflicted
+	case errors.Is(rejected, ErrUnknownPartition):
+		return PartitionMissing
+	case errors.Is(rejected, errHoldEnded):
+		return HoldEnded
+	}
+	return Invalid
+}
+
+// admittedPart is a batch that its partition will accept.
+type admittedPart struct {
+	AppendCommand
+	t    *touched
+	rows *batchRows
+}
+
+// admitCommit validates a commit, and returns its batches. It changes nothing.
+func (a *Apply) admitCommit(c *ShardCommit, cmd CommitCommand) (batches []admittedPart, err error) {
+	for _, h := range c.Holds {
+		hold, err := a.readHold(h)
+		if err != nil {
+			return nil, err
+		}
+		if hold.value == nil {
+			return nil, errHoldEnded
+		}
+	}
+	batches = make([]admittedPart, 0, len(c.Parts))
+	for _, p := range c.Parts {
+		x := admittedPart{AppendCommand: AppendCommand{Partition: p.Partition, Position: cmd.Position, Batch: p.Batch, Epoch: cmd.Epoch, NowMillis: cmd.NowMillis}}
+		if err := a.admitPart(&x, p.Conditions); err != nil {
+			return nil, err
+		}
+		if p.Batch != nil {
+			batches = append(batches, x)
+		}
+	}
+	return batches, nil
+}
+
+// admitPart fills in x, and validates the batch and the conditions, either of which may be nil.
+func (a *Apply) admitPart(x *admittedPart, conditions *UpdateConditions) (err error) {
+	if x.t, err = a.partition(x.Partition); err != nil {
+		return err
+	}
+	p := x.t.p
+	x.Header.ProducerID = recordbatch.NoProducerID // so every lock belongs to another transaction
+	if x.Batch != nil {
+		if x.Header, err = recordbatch.ParseHeader(x.Batch); err != nil {
+			return err
+		}
+		if _, err := x.inspect(); err != nil {
+			return err
+		}
+		if h := &x.Header; h.ProducerID != recordbatch.NoProducerID || h.IsTransactional() || h.IsControl() {
+			return recordbatch.ErrInvalidRecord
+		}
+		if x.rows, err = a.admitRows(p, &x.AppendCommand, layout.TxnNone); err != nil {
+			return err
+		}
+	}
+	if x.Update = conditions; conditions == nil {
+		return nil
+	}
+	if p.rows.Load() != nil {
+		if _, err := a.rowLocks(p); err != nil {
+			return a.broken(err)
+		}
+		err = a.checkUpdate(p, &x.AppendCommand, x.rows)
+	} else if conditions.readsRows() {
+		err = ErrNoRows
+	}
+	if err == nil && conditions.Last != nil {
+		err = p.checkLastRecord(*conditions.Last, recordbatch.NoProducerID)
+	}
+	return err
+}
+
+// readHold returns a hold, whose value is nil if it has ended.
+func (a *Apply) readHold(h CommitHold) (hold ShareHold, err error) {
+	t, err := a.partition(h.Partition)
+	if err != nil {
+		return hold, err
+	}
+	hold = ShareHold{Share: t.p.Share(h.Group), ID: h.ID}
+	hold.value, err = a.get(hold.Share.key(queue.HoldKey(h.ID)))
+	return hold, err
+}
+
+// endCommitHolds commits or aborts those holds that still exist.
+func (a *Apply) endCommitHolds(holds []CommitHold, commit bool) error {
+	for _, h := range holds {
+		hold, err := a.readHold(h)
+		if err == nil && hold.value != nil {
+			a.settled = append(a.settled, shareID{h.Partition, h.Group})
+			err = endHolds(a.rowsBatch(), []ShareHold{hold}, commit)
+		}
+		if err != nil && !errors.Is(err, ErrUnknownPartition) {
+			return err
+		}
+	}
+	return nil
+}
+
+// UnownedHolds returns the holds of a share group in a replicated partition that no transaction marker
+// will end. No transaction may add a hold of the group meanwhile.
+func (p *Partition) UnownedHolds(group string) (holds []CommitHold, err error) {
+	// The owned holds are read first. One whose marker arrives between the two reads is then in neither.
+	owned := make(map[int64]bool)
+	err = p.store.eachHold(p.store.db, p.id, func(of string, h queue.Hold) error {
+		owned[h.ID] = owned[h.ID] || of == group
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	from, to := queue.HoldKeys()
+	err = p.Share(group).Scan(from, to, func(key, _ []byte) bool {
+		if id := queue.HoldID(key); !owned[id] {
+			holds = append(holds, CommitHold{p.id, group, id})
+		}
+		return true
+	})
+	return holds, err
+}
+
+// receiptKey returns the key of the shard setting that has a slot's receipt.
+func receiptKey(shard base.ShardID, s Slot) []byte {
+	key := strconv.AppendUint(keys.ShardSetting(shard, "commit-"), uint64(s.Node), 10)
+	return strconv.AppendUint(append(key, '-'), s.Number, 10)
+}
+
+// receiptFrom returns a stored receipt, or the zero Receipt.
+func (s *Store) receiptFrom(r pebble.Reader, key []byte) (Receipt, error) {
+	v, ok, err := s.getFrom(r, key)
+	if !ok {
+		return Receipt{}, err
+	}
+	return DecodeReceipt(v)
+}
+
+// Receipt returns the receipt of a commit that the local replica of a shard has applied. It returns an
+// error if the slot has had a later commit since, or the replica is being replaced.
+func (s *Store) Receipt(shard base.ShardID, c *ShardCommit) (Receipt, error) {
+	if err := s.beginRead(); err != nil {
+		return Receipt{}, err
+	}
+	defer s.endRead()
+	r, err := s.receiptFrom(s.db, receiptKey(shard, c.Slot))
+	if err == nil && r.Sequence != c.Sequence {
+		err = fmt.Errorf("shard %d has no receipt for commit %v of node %d", shard, c.Sequence, c.Slot.Node)
+	}
+	return r, err
+}
+
+// LastCommit returns the index of the last ShardCommit that the local replica of a shard has begun to store
+// since the Store was opened, or 0.
+func (s *Store) LastCommit(id base.ShardID) (base.RaftIndex, error) {
+	if err := s.beginRead(); err != nil {
+		return 0, err
+	}
+	defer s.endRead()
+	sh, err := s.shard(id)
+	if err != nil {
+		return 0, err
+	}
+	return base.RaftIndex(sh.lastCommit.Load()), nil
+}
