@@ -25,8 +25,11 @@ type ClusterInfo struct {
 	NoQuorum bool
 	// ReplicationFactor is the default for topics that set none.
 	ReplicationFactor int
-	Nodes             []NodeInfo  // sorted by ID; excludes removed nodes
-	Shards            []ShardInfo // sorted by ID, metadata shard first
+	// MetadataVersion decides which features the cluster may use, and so which releases can run in it; see
+	// [Log.FinalizeUpgrade].
+	MetadataVersion int
+	Nodes           []NodeInfo  // sorted by ID; excludes removed nodes
+	Shards          []ShardInfo // sorted by ID, metadata shard first
 	// Transfers lists the Raft snapshots that this node is sending or receiving, or has recently
 	// rejected.
 	Transfers []TransferInfo
@@ -116,7 +119,7 @@ func (l *Log) ClusterInfo(ctx context.Context) (ClusterInfo, error) {
 	img := v.Image
 	controller, _ := v.Leader(raftmeta.MetadataShard)
 	info := ClusterInfo{ID: img.ClusterID(), NodeID: uint64(v.Self), Controller: uint64(controller), NoQuorum: v.NoQuorum,
-		ReplicationFactor: img.Settings().DefaultReplicationFactor}
+		ReplicationFactor: img.Settings().DefaultReplicationFactor, MetadataVersion: int(img.Settings().MetadataVersion)}
 	at := make(map[base.NodeID]int)
 	for b := range img.Brokers() {
 		at[b.ID] = len(info.Nodes)
@@ -227,6 +230,21 @@ func (l *Log) SetDefaultReplicationFactor(ctx context.Context, factor int) error
 		return &ConfigError{Property: "default.replication.factor", Value: strconv.Itoa(factor), Rule: "must be from 1 to 64"}
 	}
 	return l.mapError(l.engine.SetDefaultReplicationFactor(ctx, factor))
+}
+
+// FinalizeUpgrade turns on the features of this release that a cluster does not turn on by itself, which is
+// currently the one-phase commit of [Log.Update]. It raises the metadata version to the latest, so the cluster
+// can no longer be rolled back to an earlier release. Call it on any node, once all nodes are upgraded. A
+// cluster that this release has formed does not need it, and repeating it has no effect.
+//
+// It returns an error that matches [errors.ErrUnsupported] and names a node that runs an earlier release,
+// [ErrNoCluster], [ErrClosed] or the context's error.
+func (l *Log) FinalizeUpgrade(ctx context.Context) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	return l.mapError(l.engine.FinalizeUpgrade(ctx))
 }
 
 // DialNode connects to the Kafka listener of the cluster node whose ClientAddr is addr, and

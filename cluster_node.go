@@ -127,7 +127,8 @@ func (c *Config) clusterConfig() core.Config {
 		ReplicationFactor: n.ReplicationFactor, ShardsPerFactor: n.ShardsPerFactor, HeartbeatInterval: n.HeartbeatInterval,
 		SessionTimeout: n.SessionTimeout, CloseTimeout: n.CloseTimeout, SnapshotBytesPerSecond: n.SnapshotBytesPerSecond,
 		ReplaceAfter: n.ReplaceAfter, DisableBalancing: n.DisableBalancing, GrowTo: n.growTo(c.Cluster.ReplicationFactor),
-		Network: c.Machine.Network, RaftFS: c.raftFS(), RaftLogEntries: c.Machine.RaftLogEntries, Numbers: c.Machine.Numbers}
+		Network: c.Machine.Network, RaftFS: c.raftFS(), RaftLogEntries: c.Machine.RaftLogEntries, Numbers: c.Machine.Numbers,
+		LowestVersion: c.Machine.LowestVersion, Spread: c.TopicDefaults.Spread}
 }
 
 // raftFS returns the file system for dragonboat's files; nil is the operating system's.

@@ -126,9 +126,9 @@ type conflictingCommitter struct {
 	conflicts atomic.Bool
 }
 
-func (c *conflictingCommitter) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
+func (c *conflictingCommitter) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
 	if c.conflicts.Load() {
-		return nil, store.ErrRowChanged
+		return store.ErrRowChanged
 	}
 	return c.Committer.Commit(ctx, batches, seen, offsets)
 }
@@ -154,7 +154,7 @@ type interposedCommitter struct {
 	before func()
 }
 
-func (c *interposedCommitter) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
+func (c *interposedCommitter) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
 	if before := c.before; before != nil {
 		c.before = nil
 		before()

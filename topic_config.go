@@ -116,6 +116,13 @@ type TopicConfig struct {
 	// property is leat.dedicated.shards.
 	DedicatedShards int `json:"dedicated_shards,omitempty"`
 
+	// Spread assigns the topic's partitions to the least loaded shards of a cluster. By default, they go
+	// to the same shards as those of other topics, so that a [Log.Update] across topics takes one Raft
+	// round. Set it for a busy topic that takes no part in updates, so that it can get another leader. It is
+	// used only when the topic is created, and is not stored. Topics that Kafka clients create are always
+	// spread. In Config.TopicDefaults it applies to all topics, and to the offsets of groups.
+	Spread bool `json:"spread,omitempty"`
+
 	// Table materializes the topic as a [Table]: the latest record of each key is a row that
 	// [Log.Table] and transactions can look up by key. A table requires CleanupPolicy Compact,
 	// stores the latest records twice on disk, and has a fixed partition count. The setting is not
@@ -190,6 +197,7 @@ func (c TopicConfig) internal() topicconfig.Config {
 		MessageTimestampAfterMax:  c.MessageTimestampAfterMax,
 		MinInSyncReplicas:         c.MinInSyncReplicas,
 		DedicatedShards:           c.DedicatedShards,
+		Spread:                    c.Spread,
 		Table:                     c.Table,
 		RowTTL:                    c.RowTTL,
 		Texts:                     c.texts,

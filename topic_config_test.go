@@ -51,7 +51,8 @@ func TestTopicConfigMatchesItsMirror(t *testing.T) {
 	require.JSONEq(t, string(text), string(stored.Config))
 	var fields map[string]any
 	require.NoError(t, json.Unmarshal(text, &fields))
-	require.Len(t, fields, reflect.TypeOf(c).NumField()-1, "fullTopicConfig must set every exported field")
+	require.Len(t, fields, reflect.TypeOf(c).NumField()-2, "fullTopicConfig must set every exported field that is stored")
+	require.True(t, TopicConfig{Spread: true}.internal().Spread)
 	require.Equal(t, "[delete compact compact,delete] [producer uncompressed gzip snappy lz4 zstd] [CreateTime LogAppendTime]", fmt.Sprint(
 		[]CleanupPolicy{Delete, Compact, CompactDelete}, []Compression{ProducerCompression, Uncompressed, Gzip, Snappy, LZ4, Zstd}, []TimestampType{CreateTime, LogAppendTime}))
 	require.Equal(t, []any{Forever, AtOnce, Unlimited}, []any{topicconfig.Forever, topicconfig.AtOnce, topicconfig.Unlimited})

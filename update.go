@@ -23,7 +23,8 @@ import (
 //
 // In a cluster, fn may see stale or inconsistent rows in a run whose result is then discarded. The commit
 // becomes visible in one partition after another, and Kafka consumers need
-// isolation.level=read_committed.
+// isolation.level=read_committed. It takes one Raft round if its partitions share a shard, as topics
+// with one partition do by default, and otherwise at least five.
 //
 // The [transactions reference] describes contention, nested calls, the other errors, and node failures.
 //

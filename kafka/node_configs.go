@@ -188,10 +188,11 @@ func (c *conn) alterNode(ctx context.Context, name string, a ConfigAlteration) e
 	if len(a.Changes) == 0 && !a.Replace {
 		return nil
 	}
-	// AlterConfigs permission is not enough to move replicas. Like a reassignment, that requires
-	// Alter.
+	// AlterConfigs permission is not enough to move replicas or to finalize an upgrade. Like a
+	// reassignment, that requires Alter.
 	moves := slices.ContainsFunc(a.Changes, func(p ConfigChange) bool { return p.Name == factorProperty || p.Name == properties.Draining })
-	if members != nil && (moves || c.server.opts.Access == nil) {
+	finalizes := slices.ContainsFunc(a.Changes, func(p ConfigChange) bool { return p.Name == properties.MetadataVersion })
+	if members != nil && (moves || finalizes || c.server.opts.Access == nil) {
 		if err := c.authorizeNodes(ctx); err != nil {
 			return err
 		}

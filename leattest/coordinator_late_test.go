@@ -116,10 +116,12 @@ func TestClusterLateCommitDoesNotRewindGroup(t *testing.T) {
 		}
 		close(release)
 		require.NoError(t, <-done)
-		require.Never(t, func() bool {
-			got, err := c.Node(at).GroupOffsets(t.Context(), "a")
-			return err == nil && got[leat.TopicPartition{Topic: "t"}].Offset != 9
-		}, 500*time.Millisecond, 5*time.Millisecond)
+		for range 100 { // require.Never would leave its last check running
+			time.Sleep(5 * time.Millisecond)
+			if got, err := c.Node(at).GroupOffsets(t.Context(), "a"); err == nil {
+				require.EqualValues(t, 9, got[leat.TopicPartition{Topic: "t"}].Offset)
+			}
+		}
 	})
 }
 

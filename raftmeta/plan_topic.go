@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+
+	"github.com/leatlog/leat/internal/placement"
 )
 
 // ConfigDedicatedShards is the topic config that sets the number of shards dedicated to the topic.
@@ -35,6 +37,8 @@ type CreateTopicRequest struct {
 // shard without a live quorum is used only if no other shard exists or can be created, and a shard
 // that has permanently lost its quorum is never used.
 //
+// A topic that a Log creates for its program instead prefers the shards of other such topics.
+//
 // The error is an *Error with code NotBootstrapped, TopicExists, NotEnoughBrokers or
 // InvalidRequest. Applying the command may fail with TopicExists, or with Stale, in which case the
 // caller should plan again.
@@ -58,22 +62,24 @@ func PlanCreateTopic(img *Image, req CreateTopicRequest) (*CreateTopic, error) {
 	case factor < 1 || factor > replicationFactorMax:
 		return nil, reject(InvalidRequest, "%s: replication factor %d must be between 1 and %d", what, factor, replicationFactorMax)
 	}
-	if err := checkConfigs(req.Name, req.Configs); err != nil {
+	configs, policy := maps.Clone(req.Configs), placement.Policy(req.Configs[placement.Config])
+	delete(configs, placement.Config)
+	if err := checkConfigs(req.Name, configs); err != nil {
 		return nil, err
 	}
-	made, shards, err := assign(img, what, TopicID{}, req.Configs, factor, req.Partitions)
+	made, shards, err := assign(img, what, TopicID{}, configs, policy, factor, req.Partitions)
 	if err != nil {
 		return nil, err
 	}
 	return &CreateTopic{
-		Name: req.Name, ID: req.ID, Internal: req.Internal, Configs: maps.Clone(req.Configs),
+		Name: req.Name, ID: req.ID, Internal: req.Internal, Configs: configs,
 		Factor: factor, CreatedMs: req.CreatedMs,
 		FirstShard: img.nextShard, NewShards: made, Shards: shards,
 	}, nil
 }
 
 // PlanAddPartitions increases a topic's partition count to count, and assigns the new partitions by
-// the rules of [PlanCreateTopic].
+// the rules of [PlanCreateTopic]. If its partitions are in consecutive shards, the new ones continue that order.
 //
 // The error is an *Error with code UnknownTopic, NotEnoughBrokers, or InvalidRequest if count is
 // not greater than the current count. If applying the command fails with Stale, the caller should
@@ -88,7 +94,7 @@ func PlanAddPartitions(img *Image, topic string, count int) (*AddPartitions, err
 	case count > TopicPartitionsMax:
 		return nil, reject(InvalidRequest, "topic %q: partition count %d exceeds the maximum of %d", topic, count, TopicPartitionsMax)
 	}
-	made, shards, err := assign(img, fmt.Sprintf("topic %q", topic), t.ID, t.Configs, img.ReplicationFactor(t), count-len(t.Partitions))
+	made, shards, err := assign(img, fmt.Sprintf("topic %q", topic), t.ID, t.Configs, placement.Aligned, img.ReplicationFactor(t), count-len(t.Partitions))
 	if err != nil {
 		return nil, err
 	}
@@ -174,8 +180,46 @@ func (l *load) crowded(nodes []NodeID) bool {
 	return slices.ContainsFunc(nodes, func(n NodeID) bool { return l.fillWith(n, l.estimate(0)) > fillShed })
 }
 
+// shardOrder applies a placement.Policy to the shards that a topic may use.
+type shardOrder struct {
+	policy placement.Policy
+	limit  int
+	ids    []ShardID // ascending
+	loads  []placement.Load
+	first  int // index of the topic's first shard
+}
+
+func (o *shardOrder) add(id ShardID, load placement.Load) {
+	o.ids, o.loads = append(o.ids, id), append(o.loads, load)
+}
+
+// start chooses the topic's first shard. A topic whose existing partitions do not follow the policy is spread.
+func (o *shardOrder) start(existing []Partition) {
+	if o.first = placement.First(o.loads, o.limit); len(existing) > 0 {
+		o.first = slices.Index(o.ids, existing[0].Shard)
+	}
+	for n, p := range existing {
+		if i := o.policy.Shard(o.first, n, o.limit); i < 0 || i >= len(o.ids) || o.ids[i] != p.Shard {
+			o.policy = placement.Spread
+		}
+	}
+	if o.first < 0 {
+		o.policy = placement.Spread
+	}
+}
+
+// preferred returns the shard that a partition prefers, or 0 for a new one. ok is false if it has no preference,
+// or that shard is unusable.
+func (o *shardOrder) preferred(partition int) (id ShardID, ok bool) {
+	i := o.policy.Shard(o.first, partition, o.limit)
+	if i < 0 || i >= len(o.ids) {
+		return 0, i == len(o.ids)
+	}
+	return o.ids[i], !o.loads[i].Unusable
+}
+
 // assign assigns partitions to shards, and plans new shards as needed.
-func assign(img *Image, what string, topic TopicID, configs map[string]string, factor, partitions int) ([]NewShard, []ShardID, error) {
+func assign(img *Image, what string, topic TopicID, configs map[string]string, policy placement.Policy, factor, partitions int) ([]NewShard, []ShardID, error) {
 	limit, dedicated := img.sharedShardsMax(), false
 	if value, ok := configs[ConfigDedicatedShards]; ok {
 		n, err := strconv.Atoi(value)
@@ -187,14 +231,17 @@ func assign(img *Image, what string, topic TopicID, configs map[string]string, f
 		}
 	}
 	ofTopic := make(map[ShardID]int)
+	var existing []Partition
 	if t := img.TopicByID(topic); t != nil {
-		for _, p := range t.Partitions {
-			ofTopic[p.Shard]++
-		}
+		existing = t.Partitions
+	}
+	for _, p := range existing {
+		ofTopic[p.Shard]++
 	}
 	l, short := newLoad(img), false
 	each := max(sizeUnit, l.partition)
 	var shards, down []candidateShard
+	order := shardOrder{policy: policy, limit: limit}
 	for s := range img.Shards() {
 		switch {
 		case s.Kind == ShardShared && !dedicated && s.targetFactor() == factor,
@@ -205,20 +252,33 @@ func assign(img *Image, what string, topic TopicID, configs map[string]string, f
 				shards = append(shards, c)
 			case quorumDown:
 				down = append(down, c)
+			default:
+				continue
 			}
+			order.add(s.ID, placement.Load{Partitions: s.Partitions, Bytes: img.usage.ShardBytes(s.ID), Unusable: c.crowded || img.quorum(s) != quorumLive})
 		}
+	}
+	if order.start(existing); dedicated {
+		order.policy = placement.Spread
 	}
 	var made []NewShard
 	assigned := make([]ShardID, 0, partitions)
 	for left := int64(partitions); left > 0; left-- {
 		i := bestShard(shards, left*each)
-		if i < 0 || shards[i].partitions > 0 && len(shards)+len(down) < limit && !short {
+		isNew := i < 0 || shards[i].partitions > 0 && len(shards)+len(down) < limit && !short
+		if id, ok := order.preferred(len(existing) + len(assigned)); ok && id == 0 {
+			isNew = isNew || !short
+		} else if ok {
+			i, isNew = slices.IndexFunc(shards, func(c candidateShard) bool { return c.id == id }), false
+		}
+		if isNew {
 			nodes, ok := l.place(l.estimate(max(1, partitions/limit)), factor, len(shards))
 			switch {
 			case ok:
 				shards = append(shards, candidateShard{id: img.nextShard + ShardID(len(made)), crowded: l.crowded(nodes)})
 				made = append(made, NewShard{Dedicated: dedicated, Nodes: nodes})
 				i = len(shards) - 1
+				order.add(shards[i].id, placement.Load{Unusable: shards[i].crowded})
 			case i < 0 && len(down) == 0:
 				return nil, nil, l.tooFew(what, factor)
 			case i < 0:

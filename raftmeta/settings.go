@@ -31,8 +31,9 @@ const (
 	MetadataV7 MetadataVersion = 7
 
 	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.
+	// Version 8 adds one-phase commits in data shards.
 	MetadataVersionMin = MetadataV1
-	MetadataVersionMax = MetadataV7
+	MetadataVersionMax = MetadataV7 + 1
 )
 
 // Settings holds the cluster-wide settings.

@@ -79,9 +79,6 @@ func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool)
 	src := newBackupSource(a, client)
 	src.withUsers = users
 	defer src.queues.Release(ctx)
-	if err := src.watchUpdates(ctx); err != nil {
-		return backupResult{}, err
-	}
 	bar, began := &progress{end: func() {}}, time.Now()
 	result, err := backup.Run(ctx, src, backup.Options{
 		Dir:     dir,

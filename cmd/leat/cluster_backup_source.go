@@ -34,8 +34,8 @@ type backupSource struct {
 	a                 *app
 	client            *kgo.Client
 	adm               *kadm.Client
-	withUsers         bool // --users
-	updates           bool // the broker reports updates; see watchUpdates
+	withUsers         bool        // --users
+	marksDenied       atomic.Bool // the user may not read the marks of updates
 	leftOut, warnings []string
 	queues            *backup.Queues
 	queuesHidden      atomic.Bool // a broker does not expose queue state
@@ -64,8 +64,11 @@ func newBackupSource(a *app, c *kgo.Client) *backupSource {
 // Contents implements backup.Source. It fails for a user who may not see all topics. Transient
 // errors, such as a partition without a leader, are retried until --timeout.
 func (s *backupSource) Contents(ctx context.Context) (*backup.Contents, error) {
-	all := new(backup.Contents)
-	err := s.retry(ctx, func(ctx context.Context) error { return s.addTopics(ctx, all) })
+	var all *backup.Contents
+	err := s.retry(ctx, func(ctx context.Context) (err error) {
+		all, err = s.listTopics(ctx)
+		return err
+	})
 	if groups := s.queues.Groups(); err == nil && (!s.read || !slices.Equal(groups, s.groups)) {
 		s.groups = groups
 		err = s.readConfigured(ctx)
@@ -78,26 +81,25 @@ func (s *backupSource) Contents(ctx context.Context) (*backup.Contents, error) {
 	return all, nil
 }
 
-// addTopics fills in the cluster id and the topics, with their offset bounds and configs.
-func (s *backupSource) addTopics(ctx context.Context, all *backup.Contents) (err error) {
+// listTopics returns the cluster id and the topics, with their offset bounds and configs.
+func (s *backupSource) listTopics(ctx context.Context) (all *backup.Contents, err error) {
 	var dirs logDirs
 	if !s.read {
 		if dirs, err = s.readLogDirs(ctx); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	all.Updated, err = s.updatedDuring(ctx, func() (err error) {
-		all.Topics, err = backup.List(func() ([]*backup.Topic, error) {
-			l, err := s.list(ctx, dirs.topics)
-			if err != nil {
-				return nil, err
-			}
-			all.Cluster = l.cluster
-			return l.backupTopics(), nil
-		}, func(topics []*backup.Topic) error { return s.addBounds(ctx, topics) },
-			func(topics []*backup.Topic) error { return s.pinQueues(ctx, topics) })
-		return err
-	})
+	var cluster string
+	all, err = backup.List(func() ([]*backup.Topic, error) {
+		l, err := s.list(ctx, dirs.topics)
+		if err != nil {
+			return nil, err
+		}
+		cluster = l.cluster
+		return l.backupTopics(), nil
+	}, func(topics []*backup.Topic) error { return s.addBounds(ctx, topics) },
+		func(topics []*backup.Topic) error { return s.pinQueues(ctx, topics) },
+		func(topics []*backup.Topic) backup.Marks { return s.marks(ctx, topics) })
 	if err == nil && dirs.lostBroker(s.brokers()) {
 		err = fmt.Errorf("DescribeLogDirs: %w", dirs.err)
 	}
@@ -105,8 +107,9 @@ func (s *backupSource) addTopics(ctx context.Context, all *backup.Contents) (err
 		err = s.describe(ctx, all.Topics)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
+	all.Cluster = cluster
 	for _, t := range all.Topics {
 		for i := range t.Partitions {
 			t.Partitions[i].Bytes = dirs.bytes[base.TopicPartition{Topic: t.Name, Partition: int32(i)}]
@@ -115,7 +118,7 @@ func (s *backupSource) addTopics(ctx context.Context, all *backup.Contents) (err
 	if dirs.err != nil {
 		s.warnings = append(s.warnings, fmt.Sprintf("topics hidden from this user, if any, are missing: DescribeLogDirs: %v", dirs.err))
 	}
-	return nil
+	return all, nil
 }
 
 func (s *backupSource) brokers() []int32 {
@@ -360,51 +363,28 @@ func (s *backupSource) hiddenQueues(ctx context.Context) error {
 	return unsupported([]error{fmt.Errorf("the brokers do not expose which records are acknowledged in %s", strings.Join(names, ", "))})
 }
 
-// watchUpdates detects a standalone Log, whose updates do not use Kafka transactions. It adds a
-// warning if the user is not authorized to check.
-func (s *backupSource) watchUpdates(ctx context.Context) error {
-	err := s.retry(ctx, func(ctx context.Context) (err error) {
-		s.updates, err = readTwice("brokers", func() (bool, error) {
-			m, err := s.adm.BrokerMetadata(ctx)
-			if err != nil || !slices.Equal(m.Brokers.NodeIDs(), []int32{engine.StandaloneID}) {
-				return false, annotate(err, "", "listing brokers")
-			}
-			if _, err = s.lastUpdate(ctx); errors.Is(err, errors.ErrUnsupported) {
-				return false, nil
-			}
-			return err == nil, err
-		})
-		return err
+// marks returns the marks of the leaders. It adds a warning if the user is not authorized to read them.
+func (s *backupSource) marks(ctx context.Context, topics []*backup.Topic) backup.Marks {
+	const none = "none" // the mark of a broker that has or reveals no updates outside Kafka transactions
+	warned := s.marksDenied.Load()
+	marks := backup.ReadMarks(ctx, topics, s.leader, func(ctx context.Context, node int32) (string, error) {
+		if node < 0 {
+			return "", kerr.LeaderNotAvailable
+		}
+		mark, err := ownProperty(ctx, s.client, node, properties.LastUpdate)
+		switch {
+		case errors.Is(err, kerr.ClusterAuthorizationFailed):
+			s.marksDenied.Store(true)
+		case !errors.Is(err, errors.ErrUnsupported):
+			return mark, err
+		}
+		return none, nil
 	})
-	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
+	if s.marksDenied.Load() && !warned {
 		s.warnings = append(s.warnings, "concurrent Log.Update or Log.Process transactions may be backed up partially: a consistent backup "+
 			"requires the describe-configs ACL on the cluster")
-		return nil
 	}
-	return err
-}
-
-// updatedDuring calls fn, and reports whether a standalone Log committed an update in the meantime.
-func (s *backupSource) updatedDuring(ctx context.Context, fn func() error) (bool, error) {
-	if !s.updates {
-		return false, fn()
-	}
-	before, err := s.lastUpdate(ctx)
-	if err != nil {
-		return false, err
-	}
-	if err := fn(); err != nil {
-		return false, err
-	}
-	after, err := s.lastUpdate(ctx)
-	return after == "" || after != before, err
-}
-
-func (s *backupSource) lastUpdate(ctx context.Context) (mark string, err error) {
-	if mark, err = ownProperty(ctx, s.client, engine.StandaloneID, properties.LastUpdate); err != nil {
-		return "", fmt.Errorf("node %d does not report %s: %w", engine.StandaloneID, properties.LastUpdate, err)
-	}
-	return mark, nil
+	return marks
 }
 
 // retry calls try until it succeeds, fails permanently, or --timeout has passed.

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -179,7 +181,23 @@ func TestClusterBackupDuringUpdates(t *testing.T) {
 	t.Parallel()
 	l := newLog(t)
 	in, _ := leatOn(t, leattest.ServeKafka(t, l))
-	in("", "topic", "create", "t")
+	backUpDuringUpdates(t, l, in)
+}
+
+// The same holds for the one-phase commits of a cluster.
+func TestClusterBackupDuringOnePhaseCommits(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.TopicDefaults.Spread = false })
+		c.SlowAll(leattest.Link{Latency: time.Millisecond})
+		backUpDuringUpdates(t, c.Node(2), c.must)
+		require.Zero(t, c.Node(2).Metrics().Cluster.TwoPhaseCommits)
+	})
+}
+
+func backUpDuringUpdates(t *testing.T, l *leat.Log, in func(stdin string, args ...string) string) {
+	_, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+	require.NoError(t, err)
 	in("first\n", "produce", "t")
 	ctx, stop := context.WithCancel(testContext(t))
 	var all sync.WaitGroup

@@ -28,6 +28,7 @@ func newMemoryCluster(t *testing.T, changes ...func(*leat.Config)) memoryCluster
 	p.accepting.Store(true)
 	c := leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) {
 		cfg.Cluster = &leat.ClusterConfig{HeartbeatInterval: 200 * time.Millisecond, SessionTimeout: 2 * time.Second, ReplicationFactor: 2}
+		cfg.TopicDefaults.Spread = true // as in leat serve
 		for _, change := range changes {
 			change(cfg)
 		}

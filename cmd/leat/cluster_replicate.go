@@ -107,15 +107,7 @@ func (a *app) setFactor(ctx context.Context, adm *kadm.Client, factor string) (r
 		return r, annotate(admin.ErrNoResult, "", "%s", factorProperty)
 	}
 	r.After, _ = strconv.Atoi(factor)
-	altered, err := adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: factorProperty, Value: kadm.StringPtr(factor)}})
-	if err == nil && len(altered) == 0 {
-		err = annotate(admin.ErrNoResult, "", "%s", factorProperty)
-	}
-	errs := []error{err}
-	for _, o := range altered {
-		errs = append(errs, annotate(o.Err, o.ErrMessage, "%s", factorProperty))
-	}
-	return r, errors.Join(errs...)
+	return r, alterBrokerDefault(ctx, adm, factorProperty, factor)
 }
 
 // awaitReplicas waits until no partition is being reassigned.

@@ -74,6 +74,7 @@ var scenarios = []scenario{
 	{on: threeBrokers, line: "cluster status", marksUnknown: "unknown:"},
 	{on: oneNode, line: "cluster drain 1 --cancel", write: kmsg.IncrementalAlterConfigs},
 	{on: oneNode, line: "cluster replicate 1", write: kmsg.IncrementalAlterConfigs},
+	{on: oneNode, line: "cluster finalize", write: kmsg.IncrementalAlterConfigs},
 	{on: oneNode, line: "cluster remove 1", fails: true},
 	{on: oneNode, line: "cluster reassign orders --to 1"},
 	{on: threeBrokers, line: "cluster reassign orders --to 2 --execute", compared: "^TOPIC", write: kmsg.AlterPartitionAssignments},

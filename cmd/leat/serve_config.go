@@ -182,6 +182,7 @@ func (c *serveConfig) logConfig(logger *slog.Logger) (leat.Config, error) {
 		return cfg, usagef("the --console-* flags require --console")
 	}
 	cfg.TopicDefaults.Partitions = c.defaultPartitions
+	cfg.TopicDefaults.Spread = true // no Go program runs updates in this process
 	for _, p := range c.topicDefaults {
 		name, value, ok := strings.Cut(p, "=")
 		if !ok {

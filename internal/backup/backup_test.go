@@ -81,7 +81,7 @@ func must(h recordbatch.Header, err error) recordbatch.Header {
 var nobody = recordbatch.FinishOptions{ProducerID: recordbatch.NoProducerID}
 
 func (c *cluster) Contents(ctx context.Context) (*backup.Contents, error) {
-	topics, err := backup.List(func() (all []*backup.Topic, err error) {
+	all, err := backup.List(func() (all []*backup.Topic, err error) {
 		for _, t := range c.topics {
 			described := t.Topic
 			described.Partitions = make([]backup.Bounds, len(t.logs))
@@ -104,8 +104,11 @@ func (c *cluster) Contents(ctx context.Context) (*backup.Contents, error) {
 			return nil
 		}
 		return c.queues.Pin(ctx, topics, func(*backup.Topic, int32) int32 { return 1 })
-	})
-	return &backup.Contents{Cluster: "source", Topics: topics, Queues: c.queues}, err
+	}, func([]*backup.Topic) backup.Marks { return backup.Marks{} })
+	if err == nil {
+		all.Cluster, all.Queues = "source", c.queues
+	}
+	return all, err
 }
 
 func (c *cluster) of(t *backup.Topic) *topic {

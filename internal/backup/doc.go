@@ -34,8 +34,8 @@
 //     below the end offset.
 //   - According to __transaction_state, no transaction committed while the end offsets were listed.
 //     Each transaction therefore either committed earlier and has all its records below the end
-//     offsets, or did not and is aborted in the backup. A standalone Log stores an Update without a
-//     Kafka transaction, so its Source reports such commits. If commits are frequent, Run asks the
+//     offsets, or did not and is aborted in the backup. Most calls of Update commit without a
+//     Kafka transaction, so the leaders' Marks must not change either. If commits are frequent, Run asks the
 //     Source to pause them briefly.
 //
 // Tombstones expire. If a range has an offset gap, and the tombstone retention has elapsed since

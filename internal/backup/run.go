@@ -271,6 +271,9 @@ func (r *run) iterations(ctx context.Context) error {
 			if unheld != nil {
 				why = fmt.Sprintf("; commits could not be paused: %v", unheld)
 			}
+			if err := r.contents.Unmarked; err != nil {
+				why += fmt.Sprintf("; updates could not be observed: %v", err)
+			}
 			if committed {
 				r.warn("transactions or updates committed during all %d attempts to find a consistent point; the latest may "+
 					"be in some partitions and not in others%s", tries, why)

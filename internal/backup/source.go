@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -35,9 +36,10 @@ type Contents struct {
 	Topics  []*Topic
 	// Queues has the snapshots that List's pin took. It may be nil for a Source without queues.
 	Queues *Queues
-	// Updated reports that a multi-partition write that __transaction_state does not record
-	// committed while end offsets were listed.
-	Updated bool
+	// Updated reports that an update that __transaction_state does not record may have committed while
+	// end offsets were listed. Unmarked is why that is uncertain, or nil.
+	Updated  bool
+	Unmarked error
 	// Configured holds the configs of groups, users and other resources.
 	Configured []Configured
 	// Defaults is what the topics and groups inherit. Run sets its AsOf.
@@ -74,8 +76,8 @@ type Configured struct {
 	Configs map[string]string     `json:"configs"`
 }
 
-// List returns the topics from list. It calls ask for their end offsets, and pin for the snapshots of
-// their queues, in an order that keeps them consistent:
+// List returns Contents with the topics from list. It calls ask for their end offsets, pin for the snapshots
+// of their queues, and marks before and after all of that, in an order that keeps them consistent:
 //
 //	both internal topics   then list is called again, to include the topics of earlier commits
 //	the queues             so that none has read beyond an end offset
@@ -85,7 +87,7 @@ type Configured struct {
 //
 // A transaction that commits between the first and last steps may be in only some of its
 // partitions; see Run.
-func List(list func() ([]*Topic, error), ask, pin func([]*Topic) error) ([]*Topic, error) {
+func List(list func() ([]*Topic, error), ask, pin func([]*Topic) error, marks func([]*Topic) Marks) (*Contents, error) {
 	named := func(topics []*Topic, name string) []*Topic {
 		i := slices.IndexFunc(topics, func(t *Topic) bool { return t.Name == name })
 		if i < 0 {
@@ -97,6 +99,7 @@ func List(list func() ([]*Topic, error), ask, pin func([]*Topic) error) ([]*Topi
 	if err != nil {
 		return nil, err
 	}
+	before := marks(first)
 	first = slices.Concat(named(first, engine.OffsetsTopic), named(first, engine.TransactionsTopic))
 	if err := ask(first); err != nil {
 		return nil, err
@@ -124,7 +127,9 @@ func List(list func() ([]*Topic, error), ask, pin func([]*Topic) error) ([]*Topi
 			}
 		}
 	}
-	return slices.DeleteFunc(topics, func(t *Topic) bool {
+	topics = slices.DeleteFunc(topics, func(t *Topic) bool {
 		return slices.ContainsFunc(t.Partitions, func(b Bounds) bool { return b.Gone })
-	}), nil
+	})
+	after := marks(topics)
+	return &Contents{Topics: topics, Updated: after.changedSince(before), Unmarked: cmp.Or(after.err, before.err)}, nil
 }

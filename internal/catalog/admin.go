@@ -41,9 +41,9 @@ func (a *Admin) Lookup(ctx context.Context, name string) (*Topic, error) {
 	return nil, engine.WithTopic(name, engine.ErrUnknownTopic)
 }
 
-// ForProduce looks up a topic, creating it if AutoCreate is set. It rejects internal
+// ForProduce looks up a topic, creating it with cfg if AutoCreate is set. It rejects internal
 // topics, because a foreign record would prevent the coordinator from loading its own.
-func (a *Admin) ForProduce(ctx context.Context, name string) (*Topic, error) {
+func (a *Admin) ForProduce(ctx context.Context, name string, cfg topicconfig.Config) (*Topic, error) {
 	if err := RejectInternal(name, "cannot be produced to"); err != nil {
 		return nil, err
 	}
@@ -56,7 +56,7 @@ func (a *Admin) ForProduce(ctx context.Context, name string) (*Topic, error) {
 	if !a.AutoCreate {
 		return nil, engine.WithTopic(name, engine.ErrUnknownTopic)
 	}
-	t, err := a.create(ctx, name, topicconfig.Config{}, false)
+	t, err := a.create(ctx, name, cfg, false)
 	if err != nil {
 		if t := a.Catalog.Topic(name); t != nil { // created concurrently
 			return t, nil
@@ -98,7 +98,7 @@ func (a *Admin) create(ctx context.Context, name string, cfg topicconfig.Config,
 	}
 	effective := a.Catalog.Effective(cfg)
 	n := engine.NewTopic{Name: name, Internal: IsInternal(name), Number: effective.Partitions, Settings: cfg.Settings()}
-	n.Factor = effective.ReplicationFactor
+	n.Factor, n.Placement = effective.ReplicationFactor, engine.PlacementOf(name, cfg.Spread || a.Catalog.defaults.Spread)
 	_, _ = rand.Read(n.ID[:]) // documented never to fail
 	err := a.Topics.CreateTopic(ctx, n, validateOnly)
 	if validateOnly && errors.Is(err, engine.ErrValidateOnly) {

@@ -268,8 +268,8 @@ func TestConditionsWaitForKafkaTransaction(t *testing.T) {
 // A node without a quorum can read its replicas, but returns no result that depends on them.
 func TestConditionsNeedQuorum(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
+		c := newCluster(t, 3, path)
 		table, l := c.createTable(t, "table", 1)[1], c.Node(1)
 		require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error { return tx.Delete(table, []byte("k")) }))
 		c.Isolate(1)

@@ -6,20 +6,20 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/leattest"
 )
 
 // A rerun's first read takes a round trip, which must not end its round.
 func TestProcessRerunsRecordsInFewCommits(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
 		const records = 200
-		c := newContendedCluster(t, 1)
+		c := newContendedCluster(t, 1, path)
 		follower := 1 + c.leader%3
 		l := c.Node(follower)
 		createBacklog(t, l, records)
@@ -49,9 +49,9 @@ func TestProcessRerunsRecordsInFewCommits(t *testing.T) {
 
 func TestReadersDoNotStarveWriter(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
 		const readers = 9
-		c := newContendedCluster(t, 1)
+		c := newContendedCluster(t, 1, path)
 		writer := 1 + c.leader%3
 		for _, nodes := range []int{1, 3} {
 			stop := repeat(t, readers, func(g int) error {
@@ -77,8 +77,8 @@ func TestReadersDoNotStarveWriter(t *testing.T) {
 // An Update that only looks up rows writes no marker, and still detects that they have changed.
 func TestReadOnlyUpdateNeedsNoTransaction(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newContendedCluster(t, 1)
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
+		c := newContendedCluster(t, 1, path)
 		follower := 1 + c.leader%3
 		stored := c.partition(c.leader, "t", 0).Opened()
 		old := ""

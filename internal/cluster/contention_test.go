@@ -39,8 +39,8 @@ type contendedCluster struct {
 	leader int // of partition 0
 }
 
-func newContendedCluster(t *testing.T, partitions int) *contendedCluster {
-	c := &contendedCluster{testCluster: newCluster(t, 3)}
+func newContendedCluster(t *testing.T, partitions int, options ...leattest.Option) *contendedCluster {
+	c := &contendedCluster{testCluster: newCluster(t, 3, options...)}
 	c.tables = c.createTable(t, "t", partitions)
 	for id := 1; id <= 3; id++ {
 		require.NoError(t, c.increment(t.Context(), id, "warm"))
@@ -87,8 +87,8 @@ func repeat(t *testing.T, goroutines int, do func(g int) error) (stop func() []i
 // 64 callers on three nodes commit more than one caller on the leader, and each gets a fair share.
 func TestHotRowKeepsItsRate(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newContendedCluster(t, 1)
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
+		c := newContendedCluster(t, 1, path)
 		measure := func(callers int, do func(id int) error) (perSecond float64, total int, calls []int) {
 			start := time.Now()
 			stop := repeat(t, callers, func(g int) error { return do(1 + (c.leader-1+g)%3) })
@@ -131,8 +131,8 @@ func TestHotRowKeepsItsRate(t *testing.T) {
 // Callers on different nodes share no commit, so their total depends on few handovers of the turn.
 func TestHotRowStaysOnNodeForSeveralCommits(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newContendedCluster(t, 1)
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
+		c := newContendedCluster(t, 1, path)
 		c.SlowAll(leattest.Link{Latency: time.Millisecond})
 		for _, callers := range []int{3, 6} {
 			var mu sync.Mutex
@@ -156,8 +156,8 @@ func TestHotRowStaysOnNodeForSeveralCommits(t *testing.T) {
 
 func TestSlowUpdateIsNotOvertakenByOtherNodes(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newContendedCluster(t, 1)
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
+		c := newContendedCluster(t, 1, path)
 		follower := 1 + c.leader%3
 		put := func(id int) error {
 			return c.Node(id).Update(t.Context(), func(tx *leat.Tx) error { return tx.Put(c.tables[id], []byte("n"), []byte("1")) })
@@ -202,9 +202,9 @@ func TestSlowUpdateIsNotOvertakenByOtherNodes(t *testing.T) {
 // A slow Process commits beside fast Updates on another node.
 func TestProcessTakesTurnsWithOtherNodes(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
 		const records = 3
-		c := newContendedCluster(t, 1)
+		c := newContendedCluster(t, 1, path)
 		follower := 1 + c.leader%3
 		l := c.Node(follower)
 		createBacklog(t, l, records)
@@ -237,9 +237,9 @@ func TestProcessTakesTurnsWithOtherNodes(t *testing.T) {
 // Transfers between few accounts keep their sum and never overdraw, while the leader of the turns is killed.
 func TestContendedTransfersMatchModel(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
 		const accounts, callers, transfers = 4, 12, 8
-		c := newContendedCluster(t, 3)
+		c := newContendedCluster(t, 3, path)
 		model := make([]int, accounts)
 		require.NoError(t, c.Node(1).Update(t.Context(), func(tx *leat.Tx) (err error) {
 			for a := 0; a < accounts && err == nil; a++ {
@@ -291,8 +291,8 @@ func TestContendedTransfersMatchModel(t *testing.T) {
 // wait is reported as contention wherever it falls, and a lost quorum as what it is.
 func TestContentionErrorInCluster(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newContendedCluster(t, 1)
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
+		c := newContendedCluster(t, 1, path)
 		holder, other := 1+c.leader%3, 1+(c.leader+1)%3
 		inTurn, killed := make(chan struct{}), make(chan struct{})
 		var held sync.WaitGroup
@@ -351,7 +351,7 @@ func TestContentionErrorInCluster(t *testing.T) {
 func TestLockedRowIsNotReportedAsMissingLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newContendedCluster(t, 1)
+		c := newContendedCluster(t, 1, lowestVersion)
 		holder, other := 1+c.leader%3, 1+(c.leader+1)%3
 		stored := c.partition(c.leader, "t", 0).Opened()
 		end := stored.HighWatermark()
@@ -383,8 +383,8 @@ func TestLockedRowIsNotReportedAsMissingLeader(t *testing.T) {
 
 func TestUpdateOnLaggingReplicaAfterDeleteRecords(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newContendedCluster(t, 1)
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
+		c := newContendedCluster(t, 1, path)
 		follower := 1 + c.leader%3
 		require.NoError(t, c.increment(t.Context(), follower, "n"))
 		row, _, err := c.tables[follower].Get(t.Context(), []byte("n"))

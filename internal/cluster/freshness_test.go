@@ -211,9 +211,7 @@ func TestProcessWritesLockedRow(t *testing.T) {
 				return tx.Put(table, []byte("a"), []byte("process"))
 			})
 		}()
-		for p := c.partition(1, "t", 0); p.HighWatermark() < 2; time.Sleep(time.Millisecond) { // the marker of a rejected attempt
-			require.NoError(t, ctx.Err())
-		}
+		time.Sleep(3 * time.Second) // for several rejected attempts
 		require.NoError(t, cl.EndTransaction(ctx, kgo.TryCommit))
 		for r, err := range fixture.ChangedRows(ctx, table, leat.KeyRange{}) {
 			require.NoError(t, err)

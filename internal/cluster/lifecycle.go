@@ -138,7 +138,7 @@ func (n *Node) Close() error {
 	n.Core.ClosePeers()
 	// A component comes before those that it calls, because a call may start a goroutine.
 	for _, part := range []interface{ Wait() }{
-		p.Committer, p.Queues, p.Transactions, p.Groups, p.Controller, p.Surveyor, p.LogRetainer,
+		p.Committer, p.OnePhase, p.Queues, p.Transactions, p.Groups, p.Controller, p.Surveyor, p.LogRetainer,
 		p.Replicas, p.Health, p.Disks, p.Repairer, p.Fetcher, p.Declarations, p.Joiner,
 	} {
 		part.Wait()

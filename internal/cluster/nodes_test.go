@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/leatlog/leat"
@@ -43,6 +44,20 @@ func (c *testCluster) at(id int) *cluster.Node {
 // partition returns a node's view of a partition.
 func (c *testCluster) partition(id int, topic string, number int32) *cluster.Partition {
 	return c.at(id).Partition(topic, number)
+}
+
+// lowestVersion makes a cluster start like one that an earlier release has formed, so every Update is a Kafka transaction.
+var lowestVersion = leattest.WithConfig(func(cfg *leat.Config) { cfg.Machine.LowestVersion = true })
+
+// onBothCommitPaths runs a test in two bubbles. With path, an Update within one shard commits in one phase in
+// the first, and as a Kafka transaction in the second.
+func onBothCommitPaths(t *testing.T, test func(t *testing.T, path leattest.Option)) {
+	for name, path := range map[string]leattest.Option{"one-phase": leattest.WithConfig(func(*leat.Config) {}), "transaction": lowestVersion} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) { test(t, path) })
+		})
+	}
 }
 
 // loadLink is the network of tests with a load loop. Without latency the loop would stop the virtual clock.

@@ -56,10 +56,12 @@ func TestQueueOnIsolatedNode(t *testing.T) {
 	})
 }
 
-// A new leader moves the dead letters that its predecessor had acquired, without a use of the queue.
+// A new leader moves the dead letters that its predecessor had acquired, at its next retention check, without a use
+// of the queue.
 func TestDeadLetterMovesAfterLeaderChange(t *testing.T) {
 	inQueueBubble(t, func(ctx context.Context, t *testing.T) {
-		c := newCluster(t, 3, leattest.WithConfig(fewShards(1)))
+		c := newCluster(t, 3, leattest.WithConfig(fewShards(1)), leattest.WithConfig(func(cfg *leat.Config) { cfg.RetentionCheckInterval = 5 * time.Second }),
+			lowestVersion) // so that the first Update creates __transaction_state, while the leader still reconciles
 		l := c.Node(1)
 		createQueue(ctx, t, l, leat.TopicConfig{})
 		require.NoError(t, l.AlterQueue(ctx, "q", func(c *leat.QueueConfig) { c.LockDuration = time.Hour }))

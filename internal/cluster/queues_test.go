@@ -278,7 +278,7 @@ func TestQueueEffectsHappenOnceAcrossCrashes(t *testing.T) {
 // A failed transaction leaves its job with the worker, and so does a hold that arrives after the marker.
 func TestQueueHoldEndsWithItsTransaction(t *testing.T) {
 	inQueueBubble(t, func(ctx context.Context, t *testing.T) {
-		c := newCluster(t, 1, leattest.WithConfig(fewShards(1)))
+		c := newCluster(t, 1, leattest.WithConfig(fewShards(1)), lowestVersion)
 		l := c.Node(1)
 		createQueue(ctx, t, l, leat.TopicConfig{})
 		enqueue(ctx, t, l, "a", "b", "c")

@@ -58,7 +58,7 @@ func TestRedriveAcrossLeaderChanges(t *testing.T) {
 // A Redrive that ends during its commit reports that its count is uncertain, and loses no dead letter.
 func TestRedriveWithUnknownOutcome(t *testing.T) {
 	inQueueBubble(t, func(ctx context.Context, t *testing.T) {
-		c := newCluster(t, 1, leattest.WithConfig(fewShards(1)))
+		c := newCluster(t, 1, leattest.WithConfig(fewShards(1)), lowestVersion)
 		l := c.Node(1)
 		createQueue(ctx, t, l, leat.TopicConfig{})
 		w := newWorker(ctx, t, l)

@@ -34,9 +34,9 @@ func (c *testCluster) createTable(t testing.TB, name string, partitions int) map
 // Nodes with and without replicas read the same rows, and each reads its own writes.
 func TestTableOverNodes(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
 		const nodes, keys = 4, 30
-		c := newCluster(t, nodes)
+		c := newCluster(t, nodes, path)
 		tables := c.createTable(t, "table", 3)
 		want := make(map[string]string)
 		for id := 1; id <= nodes; id++ {
@@ -94,9 +94,9 @@ func TestTableOverNodes(t *testing.T) {
 // conserved, and each transfer has a receipt.
 func TestTransfersOverNodes(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	onBothCommitPaths(t, func(t *testing.T, path leattest.Option) {
 		const nodes, accounts, each = 3, 8, 100
-		c := newCluster(t, nodes)
+		c := newCluster(t, nodes, path)
 		tables := c.createTable(t, "accounts", 3)
 		_, err := c.Node(1).CreateTopic(t.Context(), "receipts", leat.TopicConfig{Partitions: 1})
 		require.NoError(t, err)

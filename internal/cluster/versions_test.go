@@ -16,7 +16,7 @@ import (
 func TestQueuesWaitForOlderNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n := clustertest.OpenNode(t)
+		n := clustertest.OpenOldNode(t)
 		register := func(version raftmeta.MetadataVersion) error {
 			_, _, err := n.Core.ChangeMetadata(t.Context(), func(img *raftmeta.Image) (raftmeta.Command, error) {
 				return &raftmeta.RegisterBroker{ClusterID: img.ClusterID(), Node: 2, RaftAddr: "node2:7001", ClientAddr: "node2:9092",
@@ -43,7 +43,7 @@ func TestQueuesWaitForOlderNodes(t *testing.T) {
 func TestExportWithoutQueuesNeedsNoPartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n := clustertest.OpenNode(t)
+		n := clustertest.OpenOldNode(t)
 		req := share.ExportRequest{Pin: []share.ExportTopic{{ID: [16]byte{1}, Partitions: []int32{0}}}}
 		resp, err := n.ExportShares(t.Context(), req)
 		require.NoError(t, err)
@@ -58,7 +58,7 @@ func TestExportWithoutQueuesNeedsNoPartition(t *testing.T) {
 func TestRowTTLWaitsForOlderNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n := clustertest.OpenNode(t)
+		n := clustertest.OpenOldNode(t)
 		topic := clustertest.CreateTopic(t, n, engine.NewTopic{Name: "t", Number: 1})
 		register := func(version raftmeta.MetadataVersion) error {
 			_, _, err := n.Core.ChangeMetadata(t.Context(), func(img *raftmeta.Image) (raftmeta.Command, error) {

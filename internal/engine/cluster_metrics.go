@@ -13,6 +13,7 @@ type ClusterMetrics struct {
 	OfflinePartitions                                             int
 	LeaderChanges                                                 int64
 	Proposals, ProposalsBusy, ProposalsDropped, ProposalsTimedOut int64
+	OnePhaseCommits, TwoPhaseCommits                              int64
 	SnapshotBytesSent, SnapshotBytesReceived                      int64
 	SnapshotBytesRemaining                                        int64
 	SnapshotTimeRemaining                                         time.Duration

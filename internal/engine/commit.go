@@ -31,8 +31,7 @@ type Committer interface {
 	// writer fail.
 	LocksReads() bool
 	// Commit atomically stores batches, one per partition and without a producer id, and a group's
-	// offsets, if not nil. Readers see all of it at once. An offset of a deleted topic is skipped,
-	// which its result reports.
+	// offsets, if not nil. Readers see all of it at once. An offset of a deleted topic is skipped.
 	//
 	// The records in seen.Acks are accepted if and only if the commit happens, even without batches. If
 	// one is no longer acquired, the error is that of share.Leader.Hold.
@@ -40,13 +39,13 @@ type Committer interface {
 	// If a row in seen has changed, the error is store.ErrRowChanged. After ErrOutcomeUnknown the
 	// commit may or may not have happened. After any other error nothing is stored, and the batches
 	// can be reused.
-	Commit(ctx context.Context, batches []*Append, seen Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error)
+	Commit(ctx context.Context, batches []*Append, seen Seen, offsets *coordinator.CommitRequest) error
 	// HoldCommits pauses this node's transaction and update commits for up to txn.HoldMax, or
 	// resumes them if on is false.
 	HoldCommits(ctx context.Context, on bool) error
-	// LastUpdate returns a token that every Commit changes; it is empty during a Commit. ok is
-	// false if updates are Kafka transactions, which __transaction_state records.
-	LastUpdate() (mark string, ok bool)
+	// LastUpdate returns a token that changes with every Commit in a partition that this node leads, unless
+	// __transaction_state records that commit. It is empty if such a Commit may be in progress.
+	LastUpdate() string
 }
 
 // Rows is a view of the tables. It is one consistent snapshot on a standalone Log, and consistent

@@ -20,6 +20,8 @@ type Members interface {
 	RemoveNode(ctx context.Context, node uint64) error
 	SetDefaultReplicationFactor(ctx context.Context, factor int) error
 	SetReplicationFactor(ctx context.Context, topic string, factor int) error
+	// FinalizeUpgrade raises the metadata version to the latest of this build.
+	FinalizeUpgrade(ctx context.Context) error
 	// DialNode connects to a cluster node's Kafka listener at its advertised address. With login,
 	// it authenticates as a node.
 	DialNode(ctx context.Context, addr string, login bool) (net.Conn, error)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/internal/placement"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -33,10 +34,11 @@ type Topics interface {
 
 // NewTopic describes a topic to create.
 type NewTopic struct {
-	Name     string
-	ID       TopicID
-	Internal bool
-	Number   int // partition count, with the default applied
+	Name      string
+	ID        TopicID
+	Internal  bool
+	Number    int // partition count, with the default applied
+	Placement placement.Policy
 	Settings
 }
 
@@ -78,3 +80,14 @@ const (
 	OffsetsTopic      = eventloop.OffsetsTopic
 	TransactionsTopic = eventloop.TransactionsTopic
 )
+
+// PlacementOf returns the placement of a topic. spread is leat.TopicConfig.Spread.
+func PlacementOf(topic string, spread bool) placement.Policy {
+	switch {
+	case spread || topic == TransactionsTopic: // each node coordinates its own transactions if it can
+		return placement.Spread
+	case topic == OffsetsTopic:
+		return placement.Together
+	}
+	return placement.Aligned
+}

@@ -36,12 +36,11 @@ func (b *backend) NodeConfig() []kafka.ConfigEntry {
 		all = append(all, kafka.StaticConfig(properties.Transfers, clusterinfo.EncodeTransfers(&v, b.o.Clock.Now()), "[]"),
 			kafka.StaticConfig(properties.ShardBytes, clusterinfo.EncodeShardBytes(&v), "{}"),
 			kafka.StaticConfig(properties.MetadataVoters, clusterinfo.EncodeMetadataVoters(&v), "[]"),
-			kafka.StaticConfig(properties.Alerts, clusterinfo.EncodeAlerts(&v), "[]"))
+			kafka.StaticConfig(properties.Alerts, clusterinfo.EncodeAlerts(&v), "[]"),
+			kafka.StaticConfig(properties.MetadataVersion, strconv.Itoa(int(v.Image.Settings().MetadataVersion)), "1"))
 	}
-	if mark, ok := b.o.Engine.LastUpdate(); ok {
-		all = append(all, kafka.StaticConfig(properties.LastUpdate, mark, mark))
-	}
-	return all
+	mark := b.o.Engine.LastUpdate()
+	return append(all, kafka.StaticConfig(properties.LastUpdate, mark, mark))
 }
 
 // configResource returns the key under which the configs of a Kafka resource are stored.
@@ -101,6 +100,9 @@ func (b *backend) AlterConfigs(ctx context.Context, kind kmsg.ConfigResourceType
 			return next, err
 		}, a.ValidateOnly)
 	}
+	if slices.ContainsFunc(a.Changes, func(p kafka.ConfigChange) bool { return p.Name == properties.MetadataVersion }) {
+		return b.finalizeUpgrade(ctx, name, a)
+	}
 	return b.alterConfigured(ctx, configResource(kind, name), func(now map[string]string) (map[string]string, error) {
 		for _, p := range a.Changes {
 			if _, err := findNodeProperty(p.Name, p.Value); err != nil {
@@ -113,6 +115,25 @@ func (b *backend) AlterConfigs(ctx context.Context, kind kmsg.ConfigResourceType
 		}
 		return next, err
 	}, a.ValidateOnly)
+}
+
+// finalizeUpgrade applies a change of properties.MetadataVersion.
+func (b *backend) finalizeUpgrade(ctx context.Context, node string, a kafka.ConfigAlteration) error {
+	if p := a.Changes[0]; node != "" || len(a.Changes) > 1 || a.Replace || p.Op != kafka.ConfigSet || p.Value != properties.LatestVersion {
+		return &kafka.Error{Code: kafka.InvalidRequest, Text: fmt.Sprintf("%s can only be set to %q, on its own, as a cluster-wide default, with IncrementalAlterConfigs",
+			properties.MetadataVersion, properties.LatestVersion)}
+	}
+	if _, err := b.o.Engine.View(); err != nil {
+		return &kafka.Error{Code: kafka.InvalidRequest, Text: properties.MetadataVersion + " cannot be altered: this Log is standalone"}
+	}
+	if a.ValidateOnly {
+		return nil
+	}
+	err := b.o.Engine.FinalizeUpgrade(ctx)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return &kafka.Error{Code: kafka.InvalidRequest, Text: err.Error()}
+	}
+	return err
 }
 
 // findNodeProperty looks up a node property that can be changed at run time.

@@ -54,7 +54,7 @@ func (b *backend) UseTopic(ctx context.Context, name string, create bool) (kafka
 	if err := b.checkCollision(name); err != nil {
 		return nil, err
 	}
-	t, err := b.o.Admin.ForProduce(ctx, name)
+	t, err := b.o.Admin.ForProduce(ctx, name, topicconfig.Config{Spread: true})
 	return b.wrap(t), err
 }
 
@@ -83,7 +83,7 @@ func (b *backend) CreateTopic(ctx context.Context, n kafka.NewTopic, validateOnl
 	if err := b.Broker.CheckPlacement(n.ReplicationFactor, n.Assignment); err != nil {
 		return created, err
 	}
-	cfg := topicconfig.Config{Partitions: int(max(n.Partitions, int32(len(n.Assignment)), 0))}
+	cfg := topicconfig.Config{Partitions: int(max(n.Partitions, int32(len(n.Assignment)), 0)), Spread: true}
 	cfg.ReplicationFactor = int(max(n.ReplicationFactor, 0))
 	name := n.Name
 	for _, p := range n.Configs {

@@ -90,7 +90,7 @@ func (m *Member) CommitWith(ctx context.Context, batches []*engine.Append, seen 
 	m.mu.Unlock()
 	ctx, done := m.whileOpen(ctx)
 	_, err := m.sendSome(ctx, list, func(ctx context.Context, req coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
-		return m.env.Committer.Commit(ctx, batches, seen, &req)
+		return nil, m.env.Committer.Commit(ctx, batches, seen, &req)
 	})
 	if err = done(err); err != nil {
 		if !errors.Is(err, store.ErrRowChanged) {

@@ -32,11 +32,18 @@ const (
 	ShardBytes = "leat.node.shard.bytes"
 	// MetadataVoters has the nodes that vote on the metadata, as a JSON list.
 	MetadataVoters = "leat.node.metadata.voters"
-	// LastUpdate lets a backup of a standalone Log detect an update between its requests.
+	// LastUpdate lets a backup detect an update between its requests.
 	LastUpdate = "leat.node.last.update"
 	// HoldCommits is not stored. If requested by name it is described with an empty value, which
 	// signals that it is supported.
 	HoldCommits = "leat.node.hold.commits"
+)
+
+// MetadataVersion is the cluster's metadata version. Each node describes it. Setting it to LatestVersion
+// as a cluster-wide default raises the version, and stores no property.
+const (
+	MetadataVersion = "leat.metadata.version"
+	LatestVersion   = "latest"
 )
 
 // Nodes lists the dynamic node properties, sorted by name.
@@ -80,7 +87,8 @@ var nodeDocs = index(append(settingDocs(), []Property{
 	used(DrainObstacle, String, "", "What blocks the node's drain from completing."),
 	used(HoldCommits, Boolean, "", "If set to true, the node suspends commits of transactions and updates for one second, for a backup. "+
 		"The value is not stored."),
-	used(LastUpdate, String, "", "Standalone Log only: changes with each update, and is empty while an update is being stored."),
+	used(LastUpdate, String, "", "Changes with each update that commits without a Kafka transaction, in a partition that the node leads. It is empty if that is unknown."),
+	used(MetadataVersion, Int, "", "The cluster's metadata version. Setting it to \"latest\" for all nodes finalizes an upgrade."),
 	used(MetadataVoters, String, "", "The nodes that vote on the cluster's metadata."),
 	used(RaftAddress, String, "", "The address at which other nodes reach this node."),
 	used(NodeShards, Int, "", "The number of shards (Raft groups of partitions) with a replica on the node."),

@@ -36,6 +36,9 @@ type Machine struct {
 	// Numbers are the first ids that a new cluster allocates. They must be the same on all nodes
 	// and at every start.
 	Numbers raftmeta.Numbers
+	// LowestVersion makes a new cluster start at the first metadata version, like one that an earlier
+	// release has formed.
+	LowestVersion bool
 	// StoreOpened is called with the Log's store before Open returns successfully.
 	StoreOpened func(*store.Store)
 	// WrapEngine returns the engine that the Log uses in place of its own, to observe or disturb its calls.

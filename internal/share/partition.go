@@ -284,6 +284,7 @@ func (p *partition) store(calls []*call, now queue.Time) (wrote bool, err error)
 		if err != nil {
 			return false, err
 		}
+		applied() // a caller must learn of its hold even if a further step fails
 		p.recovered, wrote = true, wrote || len(w.Ops) > 0
 		if p.report(&report, now); !p.q.Continues() {
 			return wrote, nil

@@ -93,18 +93,18 @@ type commitPayload struct {
 
 // Commit implements engine.Committer with a single store commit, so it needs no transaction
 // markers.
-func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
+func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
 	if len(batches) == 0 && offsets == nil && len(seen.Acks) == 0 {
-		return nil, nil
+		return nil
 	}
 	if err := e.updates.gate.Wait(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	list := make([]*store.Append, len(batches))
 	for i, a := range batches {
 		var err error
 		if a.Partition, err = a.To.Local(); err != nil {
-			return nil, err
+			return err
 		}
 		a.Records = true
 		list[i] = &a.Append
@@ -115,7 +115,7 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	case offsets != nil:
 		req := *offsets
 		req.Payload = &commitPayload{list, seen, holds}
-		results, err = e.host.ExistingCoordinator().CommitOffsets(ctx, req)
+		_, err = e.host.ExistingCoordinator().CommitOffsets(ctx, req)
 	case len(list) > 0:
 		list[0].With = len(list) - 1
 		dependOn(list[0], seen, holds)
@@ -126,7 +126,7 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	if len(holds) > 0 {
 		err = e.settle(seen, holds, len(list) > 0, err)
 	}
-	return results, e.outcome(ctx, batches, seen, err)
+	return e.outcome(ctx, batches, seen, err)
 }
 
 // outcome translates the error of a commit: it waits briefly on a row lock, names a topic that was

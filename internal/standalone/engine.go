@@ -206,6 +206,9 @@ func (e *Engine) DialNode(context.Context, string, bool) (net.Conn, error) {
 func (e *Engine) AwaitDrained(context.Context, uint64) error             { return engine.ErrNoCluster }
 func (e *Engine) RemoveNode(context.Context, uint64) error               { return engine.ErrNoCluster }
 func (e *Engine) SetDefaultReplicationFactor(context.Context, int) error { return engine.ErrNoCluster }
+
+// FinalizeUpgrade implements engine.Members.
+func (e *Engine) FinalizeUpgrade(context.Context) error { return engine.ErrNoCluster }
 func (e *Engine) SetReplicationFactor(context.Context, string, int) error {
 	return engine.ErrNoCluster
 }

@@ -13,7 +13,7 @@ import (
 // directory to a cluster node. No engine may have opened the store. The result is nil if the store
 // has no configs and never had a topic.
 func Holdings(host engine.SettingsHost, s *store.Store) (*engine.StandaloneState, error) {
-	h := &engine.StandaloneState{HasShares: s.HasShares(), TracksLastRecords: s.TracksLastRecords()}
+	h := new(engine.StandaloneState)
 	err := s.Scan(topicPrefix, func(name string, value []byte) error {
 		r, err := decode(name, value)
 		if err != nil {

@@ -73,7 +73,7 @@ func (e *Engine) hold(ctx context.Context, acks []engine.Acks) (holds []store.Sh
 		if err != nil {
 			return holds, err
 		}
-		id, err := local.Hold(ctx, a.Member, queue.Owner{}, a.List)
+		id, err := local.Hold(ctx, a.Member, queue.NoOwner(), a.List)
 		if err != nil {
 			return holds, err
 		}

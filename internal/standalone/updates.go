@@ -35,14 +35,14 @@ func (u *updates) note(storing int) {
 }
 
 // LastUpdate implements engine.Committer.
-func (e *Engine) LastUpdate() (mark string, ok bool) {
+func (e *Engine) LastUpdate() string {
 	u := &e.updates
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.storing > 0 {
-		return "", true
+		return ""
 	}
-	return strconv.FormatInt(u.last, 10), true
+	return strconv.FormatInt(u.last, 10)
 }
 
 // HoldCommits implements engine.Committer.

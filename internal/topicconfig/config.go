@@ -52,7 +52,8 @@ type Config struct {
 	Table                     bool          `json:"table,omitempty"`
 	RowTTL                    time.Duration `json:"row_ttl_ns,omitempty"`
 
-	Texts Texts `json:"-"`
+	Spread bool  `json:"-"` // only for creating the topic
+	Texts  Texts `json:"-"`
 }
 
 const messageTimestampAfterMaxDefault = time.Hour

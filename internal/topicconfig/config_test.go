@@ -40,8 +40,8 @@ func fullConfig() Config {
 func TestConfigDefaultsLeaveNoZero(t *testing.T) {
 	got := reflect.ValueOf(Config{}.WithDefaults())
 	for i := range got.NumField() {
-		if name := got.Type().Field(i).Name; name == "ReplicationFactor" || name == "Table" || name == "RowTTL" || name == "Texts" {
-			continue // respectively: set by the cluster; false by default; off by default; set only by clients
+		if name := got.Type().Field(i).Name; name == "ReplicationFactor" || name == "Table" || name == "RowTTL" || name == "Spread" || name == "Texts" {
+			continue // respectively: set by the cluster; false by default; off by default; not stored; set only by clients
 		}
 		if got.Field(i).IsZero() {
 			t.Errorf("%s has no default", got.Type().Field(i).Name)
@@ -56,8 +56,8 @@ func TestConfigDefaultsLeaveNoZero(t *testing.T) {
 }
 
 func TestConfigEveryFieldIsAProperty(t *testing.T) {
-	if n := reflect.TypeFor[Config]().NumField(); len(fields) != n-3 { // Partitions, ReplicationFactor, Texts
-		t.Errorf("%d properties for %d fields", len(fields), n-3)
+	if n := reflect.TypeFor[Config]().NumField(); len(fields) != n-4 { // Partitions, ReplicationFactor, Spread, Texts
+		t.Errorf("%d properties for %d fields", len(fields), n-4)
 	}
 	full, want := fullConfig(), Config{}.Properties()
 	for name, value := range full.Properties() {

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queueadmin"
+	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/internal/update"
 )
 
@@ -106,7 +107,7 @@ func (s *Set) lookUp(ctx context.Context, names []string) (topics []*catalog.Top
 	for _, name := range names {
 		t, err := s.o.Topics.Lookup(ctx, name)
 		if errors.Is(err, engine.ErrUnknownTopic) && s.o.Topics.AutoCreate && !catalog.IsInternal(name) {
-			t, err = s.o.Topics.ForProduce(ctx, name)
+			t, err = s.o.Topics.ForProduce(ctx, name, topicconfig.Config{})
 		}
 		if err = cmp.Or(err, catalog.RejectInternal(name, "cannot be a queue")); err != nil {
 			return nil, err

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/repair"
 	"github.com/leatlog/leat/internal/cluster/replicas"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -174,6 +175,19 @@ func (ma *Members) SetDefaultReplicationFactor(ctx context.Context, factor int) 
 	}
 	if errors.Is(err, raftmeta.NotEnoughBrokers) {
 		return fmt.Errorf("%w: %w", engine.ErrTooFewNodes, err)
+	}
+	return err
+}
+
+// FinalizeUpgrade implements engine.Members.
+func (ma *Members) FinalizeUpgrade(ctx context.Context) error {
+	before := ma.core.Machine.Image().Settings().MetadataVersion
+	err := ma.core.RaiseVersion(ctx, raftmeta.MetadataVersionMax)
+	if old, ok := errors.AsType[*kafka.Error](err); ok && old.Code == kafka.UnsupportedVersion {
+		return fmt.Errorf("%w: the upgrade cannot be finalized: %s", errors.ErrUnsupported, old.Text)
+	}
+	if err == nil && before < raftmeta.MetadataVersionMax {
+		ma.core.Logger.Info("upgrade finalized", "metadata_version", raftmeta.MetadataVersionMax, "before", before)
 	}
 	return err
 }

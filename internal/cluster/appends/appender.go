@@ -1,9 +1,11 @@
 package appends
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,17 +28,17 @@ type Appender struct {
 	core   *core.Core
 	health *health.Monitor
 	disks  *health.Disks
-	admit  admitFunc
+	admit  AdmitFunc
 }
 
 // New returns an Appender.
-func New(c *core.Core, health *health.Monitor, disks *health.Disks, admit admitFunc) *Appender {
+func New(c *core.Core, health *health.Monitor, disks *health.Disks, admit AdmitFunc) *Appender {
 	return &Appender{core: c, health: health, disks: disks, admit: admit}
 }
 
-// admitFunc is a leader's check of a batch from a node before it proposes the batch. in is nil until the
+// AdmitFunc is a leader's check of a batch from a node before it proposes the batch. in is nil until the
 // replica exists, and reads is nil unless the batch is an update of a table.
-type admitFunc func(from base.NodeID, in *store.Partition, reads *store.UpdateConditions, batch []byte) error
+type AdmitFunc func(from base.NodeID, in *store.Partition, reads *store.UpdateConditions, batch []byte) error
 
 var _ engine.Appender = (*Appender)(nil)
 
@@ -132,43 +134,71 @@ func (ap *Appender) send(ctx context.Context, s *sentAppend) (err error) {
 	return ap.appendError(s, err)
 }
 
-// ProposeBatch is ProposeAppend for a producer's batch. With LogAppendTime, timestamps never
-// decrease, and a.Partition is the local replica. The timestamp is part of the command, so applying
-// it reads no clock.
+// ProposeBatch is ProposeAppend for a producer's batch. a.Partition is the local replica, if it exists.
 func (ap *Appender) ProposeBatch(ctx context.Context, shard base.ShardID, to base.PartitionID, epoch base.LeaderEpoch, a *store.Append) (*replication.PendingAppend, error) {
-	if err := ap.disks.AdmitRecords(shard, a); err != nil {
-		return nil, err
-	}
-	cmd := replication.AppendCommand{Partition: to, Epoch: epoch, Batch: a.Batch, Ended: a.Ended, NewEpoch: a.NewEpoch, Update: a.Update}
-	if a.Header.TimestampType() != recordbatch.LogAppendTime || a.Partition == nil {
-		return ap.core.ProposeAppend(shard, cmd)
-	}
-	clock := &a.Partition.Times
-	clock.Lock()
-	defer clock.Unlock()
-	if clock.Epoch != epoch { // another node may have led since: apply its writes first
-		sh := ap.core.Shards.Get(shard)
-		if sh == nil {
-			return nil, &replication.NotLeaderError{Shard: shard}
-		}
-		if err := sh.Raft.ReadIndex(ctx); err != nil {
+	return ap.propose(ctx, shard, epoch, []*store.Append{a}, func() (*replication.PendingAppend, error) {
+		return ap.core.ProposeAppend(shard, replication.AppendCommand{Partition: to, Epoch: epoch, Batch: a.Batch, Ended: a.Ended, NewEpoch: a.NewEpoch, Update: a.Update})
+	})
+}
+
+// ProposeCommit is ProposeBatch for a one-phase commit. batches are those of its parts that have users' records.
+func (ap *Appender) ProposeCommit(ctx context.Context, at routing.Leadership, c *store.ShardCommit, batches []*store.Append) (*replication.PendingAppend, error) {
+	return ap.propose(ctx, at.Shard, at.Epoch(), batches, func() (*replication.PendingAppend, error) { return ap.core.ProposeCommit(at, c) })
+}
+
+// propose checks that batches fit on the disks, and calls send. With LogAppendTime, a partition's timestamps
+// never decrease. The timestamp is part of the command, so applying it reads no clock.
+func (ap *Appender) propose(ctx context.Context, shard base.ShardID, epoch base.LeaderEpoch, batches []*store.Append, send func() (*replication.PendingAppend, error)) (*replication.PendingAppend, error) {
+	var stamped []*store.Append
+	for _, a := range batches {
+		if err := ap.disks.AdmitRecords(shard, a); err != nil {
 			return nil, err
 		}
-		clock.Last = -1
-		if end := a.Partition.HighWatermark(); end > a.Partition.LogStart() {
-			var err error
-			if clock.Last, err = a.Partition.BatchTime(end - 1); err != nil {
-				return nil, err
-			}
+		if a.Header.TimestampType() == recordbatch.LogAppendTime && a.Partition != nil {
+			stamped = append(stamped, a)
 		}
-		clock.Epoch = epoch
 	}
-	last := a.KeepTime(clock.Last)
-	pending, err := ap.core.ProposeAppend(shard, cmd)
-	if err == nil {
-		clock.Last = last
+	slices.SortFunc(stamped, func(a, b *store.Append) int { return cmp.Compare(a.Partition.ID(), b.Partition.ID()) }) // the lock order
+	for _, a := range stamped {
+		a.Partition.Times.Lock()
+		defer a.Partition.Times.Unlock()
+		if err := ap.loadLastTime(ctx, shard, epoch, a.Partition); err != nil {
+			return nil, err
+		}
+		a.KeepTime(a.Partition.Times.Last)
 	}
-	return pending, err
+	pending, err := send()
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range stamped {
+		a.Partition.Times.Last = a.Header.MaxTimestamp
+	}
+	return pending, nil
+}
+
+// loadLastTime makes p.Times, which the caller has locked, valid in an epoch.
+func (ap *Appender) loadLastTime(ctx context.Context, shard base.ShardID, epoch base.LeaderEpoch, p *store.Partition) (err error) {
+	clock := &p.Times
+	if clock.Epoch == epoch {
+		return nil
+	}
+	// Another node may have led since: apply its writes first.
+	sh := ap.core.Shards.Get(shard)
+	if sh == nil {
+		return &replication.NotLeaderError{Shard: shard}
+	}
+	if err := sh.Raft.ReadIndex(ctx); err != nil {
+		return err
+	}
+	clock.Last = -1
+	if end := p.HighWatermark(); end > p.LogStart() {
+		if clock.Last, err = p.BatchTime(end - 1); err != nil {
+			return err
+		}
+	}
+	clock.Epoch = epoch
+	return nil
 }
 
 // Await waits for a proposed batch and stores the result in a.

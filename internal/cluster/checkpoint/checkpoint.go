@@ -23,14 +23,16 @@ import (
 
 // Checkpointer copies the cluster's data, and serves the copies that other nodes make.
 type Checkpointer struct {
-	core   *core.Core
-	queues *queues.Router
+	core    *core.Core
+	queues  *queues.Router
+	commits engine.Committer
 }
 
 // New returns a Checkpointer, and registers the calls that it serves.
-func New(c *core.Core, queues *queues.Router) *Checkpointer {
-	cp := &Checkpointer{core: c, queues: queues}
+func New(c *core.Core, queues *queues.Router, commits engine.Committer) *Checkpointer {
+	cp := &Checkpointer{core: c, queues: queues, commits: commits}
 	c.Handle(rpc.KindHold, rpc.ToMembersOnceServing, rpc.JSONHandler(cp.serveHold))
+	c.Handle(rpc.KindLastUpdate, rpc.ToMembersOnceServing, rpc.JSONHandler(cp.serveLastUpdate))
 	c.Handle(rpc.KindExport, rpc.ToMembersOnceServing, rpc.JSONHandler(cp.serveExport))
 	return cp
 }
@@ -68,8 +70,26 @@ type holdRequest struct {
 type holdReply struct{}
 
 func (cp *Checkpointer) serveHold(ctx context.Context, req holdRequest) (holdReply, error) {
-	return holdReply{}, engine.HoldTransactions(ctx, cp.core.Host, req.On)
+	return holdReply{}, cp.commits.HoldCommits(ctx, req.On)
 }
+
+func (cp *Checkpointer) serveLastUpdate(context.Context, struct{}) (string, error) {
+	return cp.commits.LastUpdate(), nil
+}
+
+// lastUpdate makes one attempt to get a node's mark. Node 0 stands for no leader.
+func (cp *Checkpointer) lastUpdate(ctx context.Context, node int32) (string, error) {
+	switch id := base.NodeID(node); id {
+	case 0:
+		return "", errNoLeader
+	case cp.core.Self:
+		return cp.commits.LastUpdate(), nil
+	default:
+		return rpc.Ask[string](ctx, cp.core.Transport, cp.core.RaftAddr(id), rpc.KindLastUpdate, struct{}{})
+	}
+}
+
+var errNoLeader = errors.New("a partition has no leader")
 
 // source adapts the cluster to backup.Source.
 type source struct {
@@ -82,12 +102,12 @@ var _ backup.Source = source{}
 
 // Contents implements backup.Source.
 func (s source) Contents(ctx context.Context) (*backup.Contents, error) {
-	topics, err := s.list(ctx)
+	all, err := s.list(ctx)
 	if err != nil {
 		return nil, err
 	}
 	img := s.core.Machine.Image()
-	all := &backup.Contents{Cluster: img.ClusterID(), Topics: topics, Queues: s.queues, Defaults: s.core.Host.Defaults()}
+	all.Cluster, all.Queues, all.Defaults = img.ClusterID(), s.queues, s.core.Host.Defaults()
 	// Node configs and the inter-node secret do not belong in the copy.
 	for _, kind := range []raftmeta.ResourceKind{raftmeta.ResourceGroup, raftmeta.ResourceUser, raftmeta.ResourceRules, raftmeta.ResourceQuota} {
 		for r := range img.AllConfigured(kind) {
@@ -98,10 +118,10 @@ func (s source) Contents(ctx context.Context) (*backup.Contents, error) {
 }
 
 // list is backup.List. It starts over while a leader is unavailable for a snapshot of its queues.
-func (s source) list(ctx context.Context) (topics []*backup.Topic, err error) {
+func (s source) list(ctx context.Context) (all *backup.Contents, err error) {
 	for range s.core.Attempts(ctx) {
 		again := false
-		topics, err = backup.List(func() ([]*backup.Topic, error) { return s.topics(ctx) },
+		all, err = backup.List(func() ([]*backup.Topic, error) { return s.topics(ctx) },
 			func(topics []*backup.Topic) error { return s.ask(ctx, topics) },
 			func(topics []*backup.Topic) error {
 				if !s.core.UsesQueues() { // other nodes may not know the call
@@ -110,12 +130,22 @@ func (s source) list(ctx context.Context) (topics []*backup.Topic, err error) {
 				err := s.queues.Pin(ctx, topics, s.leader)
 				again = err != nil && isTransientExportError(err)
 				return err
-			})
+			},
+			func(topics []*backup.Topic) backup.Marks { return s.marks(ctx, topics) })
 		if !again {
-			return topics, err
+			return all, err
 		}
 	}
 	return nil, errors.Join(context.Cause(ctx), err)
+}
+
+// marks returns the marks of the leaders, if the cluster has one-phase commits. A node may use a new
+// metadata version before this one does.
+func (s source) marks(ctx context.Context, topics []*backup.Topic) backup.Marks {
+	if !s.core.CommitsInOnePhase() && s.core.CatchUp(ctx) == nil && !s.core.CommitsInOnePhase() {
+		return backup.Marks{} // other nodes may not know the call
+	}
+	return backup.ReadMarks(ctx, topics, s.leader, s.checkpointer.lastUpdate)
 }
 
 // leader returns the node that leads a partition, or 0.
@@ -266,7 +296,7 @@ func (cp *Checkpointer) serveExport(ctx context.Context, req share.ExportRequest
 func (cp *Checkpointer) exportFrom(ctx context.Context, node int32, req share.ExportRequest) (share.ExportResponse, error) {
 	switch id := base.NodeID(node); id {
 	case 0:
-		return share.ExportResponse{}, errors.New("a partition has no leader")
+		return share.ExportResponse{}, errNoLeader
 	case cp.core.Self:
 		return cp.queues.ExportShares(ctx, req)
 	default:

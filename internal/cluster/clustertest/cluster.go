@@ -38,6 +38,11 @@ type Cluster struct {
 // OpenNode opens a single-node cluster.
 func OpenNode(t *testing.T) *cluster.Node { return Open(t, 1).Nodes[0] }
 
+// OpenOldNode is OpenNode for a cluster at the first metadata version, which earlier releases can join.
+func OpenOldNode(t *testing.T) *cluster.Node {
+	return Open(t, 1, func(c *core.Config) { c.LowestVersion = true }).Nodes[0]
+}
+
 // Open opens a new cluster of n nodes, and waits until all know each other.
 func Open(t *testing.T, n int, tune ...func(*core.Config)) *Cluster {
 	t.Helper()

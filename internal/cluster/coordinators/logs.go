@@ -1,12 +1,14 @@
 package coordinators
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -165,6 +167,14 @@ func (o *groupLog) Append(ctx context.Context, records []coordinator.KV) error {
 	return o.append(ctx, records)
 }
 
+// Payload is the coordinator.CommitRequest.Payload of a cluster: a one-phase commit that takes a group's offsets along.
+type Payload interface {
+	// Propose proposes the commit with a batch of offsets, which may be nil. After an error nothing is stored.
+	Propose(ctx context.Context, at routing.Leadership, in base.PartitionID, offsets []byte) error
+	// Wait returns the base offset of that batch, or why it was rejected. After err the outcome is unknown.
+	Wait(ctx context.Context) (first base.Offset, rejected, err error)
+}
+
 // AppendPending implements coordinator.Log. The batches stay in order because the leader proposes
 // them sequentially.
 func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.PendingBatch) error {
@@ -172,8 +182,8 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 	defer cancel()
 	sent := make([]*replication.PendingAppend, len(batches))
 	for i, b := range batches {
-		if b.Payload != nil {
-			b.Err = engine.ErrNoTransactions // Log.Update is rejected earlier
+		if with, ok := b.Payload.(Payload); ok {
+			b.Err = o.proposeWith(ctx, with, b.Records)
 			continue
 		}
 		batch, _, err := o.Encode(ctx, &b.Producer, b.Records)
@@ -186,20 +196,41 @@ func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.Pen
 	}
 	var failed error
 	for i, b := range batches {
-		if sent[i] == nil {
-			continue
+		var err error
+		if with, ok := b.Payload.(Payload); !ok {
+			b.First, b.Err, err = awaitOffsets(ctx, sent[i])
+		} else if b.Err == nil {
+			b.First, b.Err, err = with.Wait(ctx)
 		}
-		r, err := sent[i].Wait(ctx)
-		switch b.First = r.Offset; {
-		case errors.Is(err, store.ErrInvalidProducerEpoch):
-			b.Err = errors.Join(coordinator.ErrProducerEpoch, err)
-		case errors.Is(err, store.ErrTransactionEnded):
-			b.Err = errors.Join(coordinator.ErrTransactionEnded, err)
-		case err != nil:
-			failed = err
-		}
+		failed = cmp.Or(err, failed)
 	}
 	return markLeaderChange(failed)
+}
+
+// proposeWith has a Payload propose its commit with records.
+func (o *groupLog) proposeWith(ctx context.Context, with Payload, records []coordinator.KV) (err error) {
+	var batch []byte
+	if len(records) > 0 {
+		if batch, _, err = o.Encode(ctx, nil, records); err != nil {
+			return err
+		}
+	}
+	if err := o.core.Store.AdmitInternal(len(batch)); err != nil {
+		return err
+	}
+	return with.Propose(ctx, o.at, o.part.ID(), batch)
+}
+
+// awaitOffsets is Payload.Wait for the offsets of a Kafka transaction.
+func awaitOffsets(ctx context.Context, sent *replication.PendingAppend) (first base.Offset, rejected, err error) {
+	r, err := sent.Wait(ctx)
+	switch {
+	case errors.Is(err, store.ErrInvalidProducerEpoch):
+		return r.Offset, errors.Join(coordinator.ErrProducerEpoch, err), nil
+	case errors.Is(err, store.ErrTransactionEnded):
+		return r.Offset, errors.Join(coordinator.ErrTransactionEnded, err), nil
+	}
+	return r.Offset, nil, err
 }
 
 // unloadGroupsLoop unloads __consumer_offsets partitions whose leadership this node has lost, or

@@ -12,8 +12,8 @@ import (
 )
 
 // CommitInUpdate commits group offsets within a transaction, all or none. An offset of a deleted
-// topic is skipped, which its result reports.
-func (g *Groups) CommitInUpdate(ctx context.Context, id string, p txn.Producer, all *coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
+// topic is skipped.
+func (g *Groups) CommitInUpdate(ctx context.Context, id string, p txn.Producer, all *coordinator.CommitRequest) (err error) {
 	for part := range coordinator.CommitParts(all.Group, all.Offsets) {
 		req := *all
 		req.Offsets = part
@@ -29,16 +29,15 @@ func (g *Groups) CommitInUpdate(ctx context.Context, id string, p txn.Producer, 
 			err = &coordinator.MemberError{Group: req.Group, Epoch: req.Epoch, Current: -1, Err: coordinator.ErrStaleMemberEpoch}
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, r := range done {
 			if r.Err != nil && !errors.Is(r.Err, coordinator.ErrUnknownTopicOrPartition) {
-				return nil, r.Err
+				return r.Err
 			}
 		}
-		results = append(results, done...)
 	}
-	return results, nil
+	return nil
 }
 
 func (g *Groups) commitPendingHere(ctx context.Context, coord *coordinator.Coordinator, p txn.Producer, req coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {

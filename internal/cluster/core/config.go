@@ -38,14 +38,17 @@ type Config struct {
 	GrowTo int
 	// Held is the state of a standalone Log in the directory, or nil.
 	Held *engine.StandaloneState
+	// Spread is leat.TopicConfig.Spread for the topics of Held.
+	Spread bool
 
 	// Network and RaftFS default to the operating system's if nil.
 	Network replication.Network
 	RaftFS  *replication.FS
 
-	// RaftLogEntries and Numbers are as in seam.Machine.
+	// RaftLogEntries, Numbers and LowestVersion are as in seam.Machine.
 	RaftLogEntries int
 	Numbers        raftmeta.Numbers
+	LowestVersion  bool
 }
 
 // Listener is an additional client listener.

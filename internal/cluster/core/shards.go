@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -104,6 +105,11 @@ func (c *Core) ProposeAppend(shard base.ShardID, cmd replication.AppendCommand) 
 	}
 	cmd.NowMillis = c.Clock.Now().UnixMilli()
 	return sh.Raft.Append(cmd)
+}
+
+// ProposeCommit is ProposeAppend for a one-phase commit.
+func (c *Core) ProposeCommit(at routing.Leadership, commit *store.ShardCommit) (*replication.PendingAppend, error) {
+	return c.ProposeAppend(at.Shard, replication.AppendCommand{Epoch: at.Epoch(), Update: &store.UpdateConditions{Whole: commit}})
 }
 
 // CountShards counts the data shards with a replica on node, including replicas being added or

@@ -83,3 +83,12 @@ func (c *Core) AllowUpdates(ctx context.Context) error {
 // ConditionsVersion is the first metadata version whose brokers serve CallValidate, CallLastRecord and
 // CallActivity. Only a batch that depends on its partition's last record needs the cluster to use it.
 const ConditionsVersion = raftmeta.MetadataV7
+
+// OnePhaseVersion is the first metadata version with one-phase commits. No request raises the version to it,
+// because an ordinary Update must not end the option of a rollback.
+const OnePhaseVersion raftmeta.MetadataVersion = 8
+
+// CommitsInOnePhase reports whether the cluster uses OnePhaseVersion.
+func (c *Core) CommitsInOnePhase() bool {
+	return c.Machine.Image().Settings().MetadataVersion >= OnePhaseVersion
+}

@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/placement"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -49,18 +49,13 @@ func (j *Joiner) newFounding(h *engine.StandaloneState) (*founding, error) {
 	f.command = &raftmeta.Found{
 		Bootstrap: raftmeta.Bootstrap{ClusterID: cmp.Or(j.core.Config.ClusterID, h.ClusterID, j.proposal), Founders: []raftmeta.NodeID{j.core.Self},
 			ShardsPerFactor: j.core.Config.ShardsPerFactor, DefaultReplicationFactor: j.core.Config.GrowTo},
-		MetadataVersion: raftmeta.MetadataV3,
+		MetadataVersion: raftmeta.MetadataVersionMax,
 		FirstShard:      j.core.Machine.Image().NextShard(),
 		NextPartition:   h.NextPartition, NextProducerID: h.NextProducerID,
 	}
-	if h.HasShares {
-		f.command.MetadataVersion = core.QueuesVersion
-	}
-	if h.TracksLastRecords {
-		f.command.MetadataVersion = core.ConditionsVersion
-	}
 	shared := cmp.Or(j.core.Config.ShardsPerFactor, raftmeta.DefaultSettings().ShardsPerFactor)
-	var common []int // indexes of the shared shards
+	var common []int           // indexes of the shared shards
+	var loads []placement.Load // of the same
 	turn := 0
 	for _, t := range h.Topics {
 		if n, err := strconv.Atoi(t.Properties["max.message.bytes"]); err == nil && n > core.MaxBatchBytes {
@@ -69,25 +64,28 @@ func (j *Joiner) newFounding(h *engine.StandaloneState) (*founding, error) {
 		}
 		topic := &raftmeta.Topic{Name: t.Name, ID: t.ID, Internal: t.Name == engine.OffsetsTopic || t.Name == engine.TransactionsTopic,
 			Configs: core.StoredProperties(t.Properties), CreatedMs: t.Created.UnixMilli()}
-		if t.Properties[core.RowTTLProperty] != "" {
-			f.command.MetadataVersion = max(f.command.MetadataVersion, core.RowExpiryVersion)
-		}
 		own, _ := strconv.Atoi(topic.Configs[raftmeta.ConfigDedicatedShards]) // stored values were validated
-		first := len(f.shards)
+		sizes, err := j.sizesOf(t.PartitionIDs)
+		if err != nil {
+			return nil, engine.WithTopic(t.Name, err)
+		}
+		first, policy, start := len(f.shards), engine.PlacementOf(t.Name, j.core.Config.Spread), placement.First(loads, shared)
 		for i, id := range t.PartitionIDs {
 			at := 0
-			switch {
-			case own > 0:
+			if own > 0 {
 				if at = first + i%own; i < own {
 					f.add(t.ID)
 				}
-			case len(common) < shared:
-				at = len(f.shards)
-				common = append(common, at)
-				f.add(raftmeta.TopicID{})
-			default:
-				at = common[turn%shared]
-				turn++
+			} else {
+				n := policy.Shard(start, i, shared) // some shard is at or below the mean, so there is a start
+				if n < 0 {
+					n, turn = turn%shared, turn+1
+				}
+				if n == len(common) {
+					common, loads = append(common, len(f.shards)), append(loads, placement.Load{})
+					f.add(raftmeta.TopicID{})
+				}
+				at, loads[n] = common[n], placement.Load{Partitions: loads[n].Partitions + 1, Bytes: loads[n].Bytes + sizes[i]}
 			}
 			f.shards[at] = append(f.shards[at], store.AdoptedPartition{ID: id, Table: t.Properties["leat.table"] == "true", Epoch: h.LeaderEpoch})
 			topic.Partitions = append(topic.Partitions, raftmeta.Partition{ID: id, Shard: f.command.FirstShard + base.ShardID(at)})
@@ -100,7 +98,6 @@ func (j *Joiner) newFounding(h *engine.StandaloneState) (*founding, error) {
 			own.Resource = raftmeta.NodeResource(j.core.Self)
 		}
 		f.command.Configured = append(f.command.Configured, &own)
-		f.command.MetadataVersion = max(f.command.MetadataVersion, access.MetadataVersion(own.Resource))
 	}
 	body := raftmeta.EncodeCommand(f.command)
 	if most := core.MaxBatchBytes; len(body) > most { // the command must fit in one frame
@@ -111,6 +108,13 @@ func (j *Joiner) newFounding(h *engine.StandaloneState) (*founding, error) {
 		return nil, reject("which are invalid in a cluster: %v", err)
 	}
 	return f, nil
+}
+
+// sizesOf returns the sizes of standalone partitions. One that cannot be read counts as empty here, and is
+// reported when it is converted.
+func (j *Joiner) sizesOf(ids []base.PartitionID) ([]int64, error) {
+	sizes := make([]int64, len(ids))
+	return sizes, j.core.Store.Peek(ids, func(i int, p store.Peek, _ error) { sizes[i] = p.Bytes })
 }
 
 func (f *founding) add(owner raftmeta.TopicID) {

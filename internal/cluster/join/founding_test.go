@@ -24,23 +24,11 @@ func TestFoundingBlocksOlderNodes(t *testing.T) {
 	require.True(t, r.Holds)
 }
 
-// Earlier builds ignore ACLs in extension segments, so they must not join a cluster that begins with one.
-func TestFoundingVersionCoversStoredACLs(t *testing.T) {
+// Earlier builds may not read what the standalone Log has stored.
+func TestFoundingUsesLatestVersion(t *testing.T) {
 	t.Parallel()
 	j := New(core.New(nil, engine.Machine{Clock: base.SystemClock{}}, core.Config{NodeID: 1}))
-	for name, want := range map[string]raftmeta.MetadataVersion{"plain": raftmeta.MetadataV3, "x1": raftmeta.MetadataV4} {
-		acls := &raftmeta.Configured{Resource: raftmeta.Resource{Kind: raftmeta.ResourceRules, Name: name}, Configs: map[string]string{"rule": ""}}
-		f, err := j.newFounding(&engine.StandaloneState{NextPartition: 1, Configured: []*raftmeta.Configured{acls}})
-		require.NoError(t, err)
-		require.Equal(t, want, f.command.MetadataVersion)
-	}
-}
-
-// Earlier builds cannot read the state of a partition that tracks its last record.
-func TestFoundingVersionCoversTrackedPartitions(t *testing.T) {
-	t.Parallel()
-	j := New(core.New(nil, engine.Machine{Clock: base.SystemClock{}}, core.Config{NodeID: 1}))
-	f, err := j.newFounding(&engine.StandaloneState{NextPartition: 1, HasShares: true, TracksLastRecords: true})
+	f, err := j.newFounding(&engine.StandaloneState{NextPartition: 1})
 	require.NoError(t, err)
-	require.Equal(t, core.ConditionsVersion, f.command.MetadataVersion)
+	require.Equal(t, raftmeta.MetadataVersionMax, f.command.MetadataVersion)
 }

@@ -37,6 +37,8 @@ type helloRequest struct {
 // helloReply describes the responding node and what it knows about the sender.
 type helloReply struct {
 	Node base.NodeID `json:"node"`
+	// MaxVersion is as in helloRequest.
+	MaxVersion raftmeta.MetadataVersion `json:"max_version,omitempty"`
 	// ClusterID and Founders are empty while the node belongs to no cluster. Proposal is the id
 	// that it proposes for a new cluster.
 	ClusterID string            `json:"cluster_id,omitempty"`
@@ -126,7 +128,7 @@ func (j *Joiner) serveHello(_ context.Context, req helloRequest) (helloReply, er
 		j.ages.forgetStale(req.Node)
 	}
 	j.mu.Lock()
-	r := helloReply{Node: j.core.Self, ClusterID: j.identity.ClusterID, Founders: j.identity.Founders, Proposal: j.proposal, Incarnation: j.incarnation[:], Lineage: j.identity.Lineage,
+	r := helloReply{Node: j.core.Self, MaxVersion: raftmeta.MetadataVersionMax, ClusterID: j.identity.ClusterID, Founders: j.identity.Founders, Proposal: j.proposal, Incarnation: j.incarnation[:], Lineage: j.identity.Lineage,
 		Incarnations: j.identity.Incarnations, Outdated: j.outdated.Load(), Locations: j.locations.all()}
 	replica := j.identity.Replica
 	j.mu.Unlock()

@@ -37,14 +37,15 @@ type Joiner struct {
 	ages        ageTable
 	locations   locator
 
-	proposal    string        // cluster id that this node proposes at bootstrap
-	founding    *founding     // standalone state to bootstrap from, or nil
-	otherHolder atomic.Uint64 // another node with standalone topics
-	outdated    atomic.Bool   // the directory is stale and about to be replaced
-	recovering  atomic.Bool   // the metadata has yet to forget the lost nodes
-	removed     atomic.Bool   // the node was removed from the cluster
-	leftBehind  atomic.Bool   // a quorum-loss recovery excluded the node
-	removal     chan struct{} // capacity 1; see Removal
+	proposal     string        // cluster id that this node proposes at bootstrap
+	founding     *founding     // standalone state to bootstrap from, or nil
+	foundsLatest bool          // this process has formed a cluster whose seeds all support the latest metadata version
+	otherHolder  atomic.Uint64 // another node with standalone topics
+	outdated     atomic.Bool   // the directory is stale and about to be replaced
+	recovering   atomic.Bool   // the metadata has yet to forget the lost nodes
+	removed      atomic.Bool   // the node was removed from the cluster
+	leftBehind   atomic.Bool   // a quorum-loss recovery excluded the node
+	removal      chan struct{} // capacity 1; see Removal
 
 	mu       sync.Mutex
 	identity identity.Identity
@@ -155,6 +156,9 @@ func (j *Joiner) Start(opening context.Context) {
 // ClusterID returns the id of the node's cluster. Join must have returned.
 func (j *Joiner) ClusterID() string { return j.identity.ClusterID }
 
+// Generation returns the number of the cluster's recoveries from quorum loss. Join must have returned.
+func (j *Joiner) Generation() int { return j.identity.Generation }
+
 // Wait waits for the goroutines of j, which end once the core is canceled.
 func (j *Joiner) Wait() { j.tasks.Wait() }
 
@@ -227,6 +231,7 @@ func (j *Joiner) bootstrapStep(ctx context.Context, planner *bootstrapPlanner) (
 	}
 	switch plan.action {
 	case bootstrapFound:
+		j.foundsLatest = !j.core.Config.LowestVersion && !slices.ContainsFunc(peers, func(g helloResult) bool { return g.reply.MaxVersion < raftmeta.MetadataVersionMax })
 		return true, "", j.recordFounder(plan)
 	case bootstrapAdopt:
 		return true, "", j.foundWith(j.founding)
@@ -454,6 +459,19 @@ func (j *Joiner) InitMetadata(ctx context.Context) error {
 		return &raftmeta.Bootstrap{ClusterID: j.identity.ClusterID, Founders: founders,
 			ShardsPerFactor: j.core.Config.ShardsPerFactor, DefaultReplicationFactor: j.core.Config.ReplicationFactor}, nil
 	})
+	if err != nil || !j.foundsLatest {
+		return err
+	}
+	// A new cluster has no release to roll back to.
+	_, _, err = j.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+		if img.Settings().MetadataVersion >= raftmeta.MetadataVersionMax {
+			return nil, nil
+		}
+		return &raftmeta.SetClusterSetting{Setting: raftmeta.SettingMetadataVersion, Value: uint64(raftmeta.MetadataVersionMax)}, nil
+	})
+	if errors.Is(err, raftmeta.UnsupportedVersion) { // an older node has joined meanwhile
+		return nil
+	}
 	return err
 }
 

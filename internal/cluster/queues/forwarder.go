@@ -19,12 +19,6 @@ import (
 )
 
 const (
-	// shareCallsAtOnce bounds a node's forwarded requests in flight. It is half of what the transport
-	// allows, so that heartbeats get through while a leader hangs.
-	shareCallsAtOnce = 32
-	// fencedCallsAtOnce is the separate bound for requests to fenced nodes. They usually hang until their
-	// timeout, and must not delay the requests to other nodes.
-	fencedCallsAtOnce = 4
 	// replyPartBytes is the most that a response carries in one frame.
 	replyPartBytes = 8 << 20
 	// ackErrorBytes is more of an acknowledgement's error than a queue keeps.
@@ -38,9 +32,8 @@ type shareForwarder struct {
 	host  *shareHost
 	tasks *core.Tasks
 
-	slots       chan struct{} // semaphore of capacity shareCallsAtOnce
-	fencedSlots chan struct{} // semaphore of capacity fencedCallsAtOnce
-	seed        maphash.Seed  // for shareRequest.Waiter
+	calls *core.CallLimit
+	seed  maphash.Seed // for shareRequest.Waiter
 
 	mu sync.Mutex
 	// waiters holds the local members that wait for another node, for at most sharePollInterval.
@@ -59,23 +52,17 @@ type shareWaiter struct {
 }
 
 func newShareForwarder(c *core.Core, host *shareHost, tasks *core.Tasks) *shareForwarder {
-	return &shareForwarder{core: c, host: host, tasks: tasks, seed: maphash.MakeSeed(),
-		slots: make(chan struct{}, shareCallsAtOnce), fencedSlots: make(chan struct{}, fencedCallsAtOnce),
+	return &shareForwarder{core: c, host: host, tasks: tasks, seed: maphash.MakeSeed(), calls: c.NewCallLimit(),
 		waiters: make(map[uint64]shareWaiter), parts: make(map[uint64]map[uint64][]byte), due: make(map[base.NodeID][]uint64)}
 }
 
 // send makes one attempt to have another node serve a request.
 func (f *shareForwarder) send(ctx context.Context, node base.NodeID, p *core.Partition, req shareRequest) (reply shareReply, err error) {
-	slots := f.slots
-	if b := f.core.Machine.Image().Broker(node); b != nil && b.Fenced {
-		slots = f.fencedSlots
+	release, err := f.calls.Acquire(ctx, node)
+	if err != nil {
+		return reply, err
 	}
-	select {
-	case slots <- struct{}{}:
-		defer func() { <-slots }()
-	case <-ctx.Done():
-		return reply, ctx.Err()
-	}
+	defer release()
 	req.Acks = slices.Clone(req.Acks)
 	for i := range req.Acks {
 		a := &req.Acks[i]

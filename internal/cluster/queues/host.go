@@ -141,14 +141,33 @@ type shareBackend struct {
 var _ share.Backend = (*shareBackend)(nil)
 
 // Recover implements share.Backend. It fences the steps of earlier leaders, which would otherwise change
-// the state without waking the members that wait here.
+// the state without waking the members that wait here. It then aborts the holds of one-phase commits, whose
+// leader may have failed before it proposed them. A commit that is still on its way is rejected, and repeated.
 func (b *shareBackend) Recover() (membersSurvive bool, err error) {
 	b.at = b.p.Leader()
 	// Record the leadership before checking it, so that unloadOutdated catches a change in between.
 	b.host.mu.Lock()
 	b.host.loaded[b.ledPartition] = struct{}{}
 	b.host.mu.Unlock()
-	return true, b.asLeader(func(ctx context.Context, raft *replication.DataShard) error { return raft.Fence(ctx, b.at.Epoch()) })
+	return true, b.asLeader(func(ctx context.Context, raft *replication.DataShard) error {
+		if err := raft.Fence(ctx, b.at.Epoch()); err != nil {
+			return err
+		}
+		return b.abortUnowned(ctx)
+	})
+}
+
+// abortUnowned aborts the holds that belong to no transaction.
+func (b *shareBackend) abortUnowned(ctx context.Context) error {
+	holds, err := b.records.UnownedHolds(b.group)
+	if err != nil || len(holds) == 0 {
+		return err
+	}
+	pending, err := b.host.core.ProposeCommit(b.at, &store.ShardCommit{Abort: true, Holds: holds})
+	if err == nil {
+		_, err = pending.Wait(ctx)
+	}
+	return err
 }
 
 // Write implements share.Backend. It never calls applied: a transaction commits in another shard, so its

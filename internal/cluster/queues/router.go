@@ -83,6 +83,18 @@ func (q *Router) Leader(p *core.Partition, group string) share.Leader {
 	return shareLeader{q, p, group}
 }
 
+// HoldHere stores a hold without an owner in a partition that this node leads, and returns its ID. After an
+// error there is no such hold, or the share partition aborts it when it is loaded again.
+func (q *Router) HoldHere(ctx context.Context, p *core.Partition, group string, m queue.Member, acks []queue.Ack) (int64, error) {
+	reply, err := shareLeader{q, p, group}.callHere(ctx, shareRequest{Op: hold, Request: queue.Request{Member: m}, Acks: acks, Owner: queue.NoOwner()})
+	return reply.Hold, err
+}
+
+// Reload has the share partitions of a partition recovered again, which aborts their holds without an owner.
+func (q *Router) Reload(p base.PartitionID, shard base.ShardID) {
+	q.shares.manager.Unload(p, q.core.NotLeader(shard))
+}
+
 // HasRemoteWorker implements engine.Queues.
 func (q *Router) HasRemoteWorker(ctx context.Context, group string) (bool, error) {
 	return q.groups.HasRemoteWorker(ctx, group)

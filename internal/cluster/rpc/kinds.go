@@ -2,7 +2,7 @@ package rpc
 
 // The RPCs that nodes make on their Raft addresses: bootstrap, requests to the controller, and
 // operations that Kafka's protocol lacks. Requests and responses are JSON, except that KindPropose
-// carries an encoded command and its result, and that records for workers are binary.
+// carries an encoded command and its result, and that one-phase commits and records for workers are binary.
 const (
 	KindHello     uint8 = 1  // helloRequest: a peer's identity, and its view of the sender
 	KindJoin      uint8 = 2  // joinRequest: add the sender to the cluster
@@ -31,6 +31,8 @@ const (
 
 	KindValidate   uint8 = 40 // validateRequest, to a partition leader
 	KindLastRecord uint8 = 41 // partitionRequest: the last committed record, to a partition leader
+	KindCommit     uint8 = 42 // a one-phase commit, to a shard leader
+	KindLastUpdate uint8 = 43 // no request: the node's engine.Committer.LastUpdate, for a backup
 	KindTombstones uint8 = 46 // tombstonesRequest, to a node with replicas
 )
 

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -16,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/appends"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/onephase"
 	"github.com/leatlog/leat/internal/cluster/queues"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -27,7 +29,7 @@ import (
 	"github.com/leatlog/leat/internal/turn"
 )
 
-// In a cluster, an Update is an ordinary Kafka transaction with a producer owned by the node. Its
+// An Update that package onephase declines is an ordinary Kafka transaction with a producer owned by the node. Its
 // partitions are added, then their leaders store the batches concurrently while the group
 // coordinator stores the offsets, and the leaders of acknowledged jobs store holds. If all succeed the
 // transaction is committed, otherwise aborted. A transient failure, such as a partition without a
@@ -44,11 +46,15 @@ type Committer struct {
 	groups       *coordinators.Groups
 	transactions *coordinators.Transactions
 	queues       *queues.Router
+	onePhase     *onephase.Sender
+	leader       *onephase.Leader
 	tasks        core.Tasks
 
 	slots chan struct{} // semaphore of capacity updatesAtOnce
 	polls chan struct{} // semaphore of capacity turnPollsMax
 	kept  turn.Keeper   // this node's turns
+
+	onePhaseCommits, twoPhaseCommits atomic.Int64
 
 	mu   sync.Mutex
 	made map[string]struct{}
@@ -65,12 +71,14 @@ type Options struct {
 	Groups       *coordinators.Groups
 	Transactions *coordinators.Transactions
 	Queues       *queues.Router
+	OnePhase     *onephase.Sender
+	Leader       *onephase.Leader
 }
 
 // NewCommitter returns a Committer, and registers the call that it serves.
 func NewCommitter(c *core.Core, o Options) *Committer {
 	cm := &Committer{core: c, tables: o.Tables, admission: o.Admission, appender: o.Appender,
-		groups: o.Groups, transactions: o.Transactions, queues: o.Queues,
+		groups: o.Groups, transactions: o.Transactions, queues: o.Queues, onePhase: o.OnePhase, leader: o.Leader,
 		slots: make(chan struct{}, updatesAtOnce), polls: make(chan struct{}, turnPollsMax)}
 	c.Handle(rpc.KindLock, rpc.ToMembersOnceServing, rpc.JSONHandler(cm.serveLock))
 	return cm
@@ -91,9 +99,9 @@ const updateRetryTimeout = 2 * time.Minute
 func (cm *Committer) CheckCommit(ctx context.Context) error { return cm.core.AllowUpdates(ctx) }
 
 // Commit implements engine.Committer.
-func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
+func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
 	if len(batches) == 0 && offsets == nil && !seen.HasReads() && len(seen.Acks) == 0 {
-		return nil, nil
+		return nil
 	}
 	trying, cancel := context.WithTimeout(ctx, updateRetryTimeout)
 	defer cancel()
@@ -102,8 +110,7 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 	var err error
 	for attempt := range cm.core.Attempts(trying) {
 		tries++
-		var results []coordinator.PartitionResult
-		results, err = cm.tryCommit(trying, batches, seen, offsets)
+		err = cm.tryCommit(trying, batches, seen, offsets)
 		release()
 		release = func() {}
 		if errors.Is(err, store.ErrRowChanged) && !seen.CallerRetries && !seen.HasReads() {
@@ -113,51 +120,86 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 				attempt.SkipBackoff()
 				continue
 			}
-			return nil, fmt.Errorf("%d attempts found a row locked by another transaction: %w", tries, cmp.Or(ctx.Err(), err))
+			return fmt.Errorf("%d attempts found a row locked by another transaction: %w", tries, cmp.Or(ctx.Err(), err))
 		}
 		if errors.Is(err, engine.ErrOutcomeUnknown) && cm.core.Host.Draining().Err() != nil {
-			return nil, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, engine.ErrClosed)
+			return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, engine.ErrClosed)
 		}
 		if err == nil || errors.Is(err, engine.ErrOutcomeUnknown) || !isTransientUpdateError(err) {
-			return results, err
+			return err
 		}
 		if failed := cm.core.Store.Failure(); failed != nil { // a failed node leads nothing and can reach no peer
-			return nil, failed
+			return failed
 		}
 	}
 
 	if cm.core.Host.Draining().Err() != nil {
-		return nil, engine.ErrClosed
+		return engine.ErrClosed
 	}
-	return nil, errors.Join(context.Cause(ctx), err)
+	return errors.Join(context.Cause(ctx), err)
 }
 
-// tryCommit is one attempt of Commit, in one transaction.
-func (cm *Committer) tryCommit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
+// tryCommit is one attempt of Commit.
+func (cm *Committer) tryCommit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
 	acks := seen.Acks
 	if len(batches)+len(acks)+len(seen.Ranges)+len(seen.Lasts) == 0 && offsets == nil {
 		if decided, err := cm.tables.confirmRows(ctx, seen); decided {
-			return nil, err
+			return err
 		}
 	}
 	only, unlocked := cm.conditionsOf(batches, seen)
 	if len(batches)+len(only)+len(acks) == 0 && offsets == nil { // needs no transaction
-		return nil, cm.tables.validateAll(ctx, unlocked, recordbatch.NoProducerID)
+		return cm.tables.validateAll(ctx, unlocked, recordbatch.NoProducerID)
 	}
 	if err := unlocked.checkLocally(); err != nil {
-		return nil, err
+		return err
 	}
 	if err := cm.enableConditions(ctx, batches); err != nil {
-		return nil, err
+		return err
 	}
 	release, err := cm.extendTurn(batches)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer release()
+	if err := cm.commitInOnePhase(ctx, onephase.Update{Batches: batches, Reads: only, Acks: acks, Offsets: offsets}, unlocked); !errors.Is(err, onephase.ErrDeclined) {
+		return err
+	}
+	return cm.commitInTransaction(ctx, batches, only, unlocked, acks, offsets)
+}
+
+// commitInOnePhase commits an update as one Raft entry, or returns onephase.ErrDeclined.
+func (cm *Committer) commitInOnePhase(ctx context.Context, u onephase.Update, unlocked validations) (err error) {
+	if len(unlocked) > 0 {
+		u.Reads = maps.Clone(u.Reads)
+	}
+	for p, v := range unlocked {
+		if v.Ranges != nil { // their validation uses memory that differs between replicas
+			return onephase.ErrDeclined
+		}
+		if !slices.ContainsFunc(u.Batches, func(a *engine.Append) bool { return a.To == p.Handle() }) { // otherwise the batch has the condition
+			with := *cmp.Or(u.Reads[p], new(store.UpdateConditions))
+			with.Last, u.Reads[p] = v.Last, &with
+		}
+	}
+	if u.Offsets != nil {
+		if u.OffsetsIn, err = cm.groups.GroupPartition(ctx, u.Offsets.Group); err != nil {
+			return err
+		}
+	}
+	if err := cm.onePhase.Commit(ctx, &u); err != nil {
+		return err
+	}
+	cm.onePhaseCommits.Add(1)
+	cm.awaitUpdate(ctx, u.Batches, func(stored *store.Partition, at base.Offset) bool { return stored.HighWatermark() > at })
+	return nil
+}
+
+// commitInTransaction commits an update as a Kafka transaction.
+func (cm *Committer) commitInTransaction(ctx context.Context, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, unlocked validations, acks []engine.Acks, offsets *coordinator.CommitRequest) error {
 	u, err := cm.take(ctx)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	partitions, err := cm.partitionsOf(ctx, batches, only, acks, offsets)
 	var p txn.Producer
@@ -166,26 +208,30 @@ func (cm *Committer) tryCommit(ctx context.Context, batches []*engine.Append, se
 	}
 	if err != nil {
 		cm.put(u)
-		return nil, err
+		return err
 	}
-	results, err := cm.storeAll(ctx, u, p, batches, only, acks, offsets)
+	err = cm.storeAll(ctx, u, p, batches, only, acks, offsets)
 	if err == nil {
 		err = cm.tables.validateAll(ctx, unlocked, p.ID)
 	}
 	if err != nil {
 		cm.abortUpdate(ctx, u, p)
-		return nil, err
+		return err
 	}
 	err = cm.end(ctx, u, p, true)
 	cm.put(u)
 	switch {
 	case isAborted(err): // the transaction timed out before the commit
-		return nil, fmt.Errorf("transaction timed out after %v: %w", updateTimeout, err)
+		return fmt.Errorf("transaction timed out after %v: %w", updateTimeout, err)
 	case err != nil:
-		return nil, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)
+		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)
 	}
-	cm.awaitUpdate(ctx, p.ID, batches)
-	return results, nil
+	cm.twoPhaseCommits.Add(1)
+	cm.awaitUpdate(ctx, batches, func(stored *store.Partition, at base.Offset) bool {
+		open, ended := stored.Transaction(p.ID)
+		return open < 0 && ended > at && stored.HighWatermark() > ended
+	})
+	return nil
 }
 
 // conditionsOf attaches to each batch the update's read set in that partition. It returns the read
@@ -280,7 +326,7 @@ func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append,
 
 // storeAll writes an Update's batches, locks, holds and offsets within its transaction. It returns the
 // first permanent error, or else a transient one.
-func (cm *Committer) storeAll(ctx context.Context, u *updater, p txn.Producer, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) (results []coordinator.PartitionResult, err error) {
+func (cm *Committer) storeAll(ctx context.Context, u *updater, p txn.Producer, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
 	defer cancel()
 	errs := make([]error, 1+len(batches)+len(only)+len(acks))
@@ -312,10 +358,7 @@ func (cm *Committer) storeAll(ctx context.Context, u *updater, p txn.Producer, b
 		})
 	}
 	if offsets != nil {
-		work(0, func() (err error) {
-			results, err = cm.groups.CommitInUpdate(ctx, u.id, p, offsets)
-			return err
-		})
+		work(0, func() error { return cm.groups.CommitInUpdate(ctx, u.id, p, offsets) })
 	}
 	all.Wait()
 	for _, e := range errs {
@@ -323,7 +366,7 @@ func (cm *Committer) storeAll(ctx context.Context, u *updater, p txn.Producer, b
 			err = e
 		}
 	}
-	return results, err
+	return err
 }
 
 // storeBatch sends a transactional batch to its partition leader, retrying across leader changes.
@@ -363,28 +406,27 @@ func (cm *Committer) storeBatch(ctx context.Context, id string, p txn.Producer, 
 	return &engine.LeaderError{Topic: to.Topic.Name, Partition: to.Number, Rule: "did not confirm its batch in time, so the transaction did not commit", Err: cmp.Or(a.Err, context.Cause(ctx))}
 }
 
-// awaitUpdate waits up to settleTimeout until a committed update is visible in the local replicas.
-func (cm *Committer) awaitUpdate(ctx context.Context, producer int64, batches []*engine.Append) {
-	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
-	defer cancel()
-	changed := make(chan struct{}, 1)
+// awaitUpdate waits up to settleTimeout until the local replicas show a committed update: until visible is true
+// for each of them and the base offset of its batch.
+func (cm *Committer) awaitUpdate(ctx context.Context, batches []*engine.Append, visible func(stored *store.Partition, at base.Offset) bool) {
+	var changed chan struct{}
 	for _, a := range batches {
 		stored := core.PartitionOf(a.To).Here()
-		if stored == nil {
+		if stored == nil || visible(stored, a.BaseOffset) {
 			continue
 		}
+		if changed == nil {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, settleTimeout)
+			defer cancel()
+			changed = make(chan struct{}, 1)
+		}
 		stored.Watch(changed)
-		for !stored.Leaving() {
-			open, ended := stored.Transaction(producer)
-			if open < 0 && ended > a.BaseOffset && stored.HighWatermark() > ended {
-				break
-			}
+		for ctx.Err() == nil && !stored.Leaving() && !visible(stored, a.BaseOffset) {
 			select {
 			case <-changed:
-				continue
 			case <-ctx.Done():
 			}
-			break
 		}
 		stored.Unwatch(changed)
 	}
@@ -392,8 +434,14 @@ func (cm *Committer) awaitUpdate(ctx context.Context, producer int64, batches []
 
 // HoldCommits implements engine.Committer.
 func (cm *Committer) HoldCommits(ctx context.Context, on bool) error {
+	cm.leader.Hold(on)
 	return engine.HoldTransactions(ctx, cm.core.Host, on)
 }
 
 // LastUpdate implements engine.Committer.
-func (cm *Committer) LastUpdate() (mark string, ok bool) { return "", false }
+func (cm *Committer) LastUpdate() string { return cm.leader.Mark() }
+
+// CollectMetrics fills in the metrics of commits.
+func (cm *Committer) CollectMetrics(m *engine.ClusterMetrics) {
+	m.OnePhaseCommits, m.TwoPhaseCommits = cm.onePhaseCommits.Load(), cm.twoPhaseCommits.Load()
+}

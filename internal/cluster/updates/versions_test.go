@@ -21,7 +21,7 @@ import (
 func TestUpdateRequiresSupportOnAllNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.OpenNode(t)
+		c := clustertest.OpenOldNode(t)
 		register := func(life byte, newest raftmeta.MetadataVersion) {
 			t.Helper()
 			r := &raftmeta.RegisterBroker{Node: 2, ClusterID: c.Parts.Joiner.ClusterID(), Incarnation: raftmeta.Incarnation{life}, Directory: raftmeta.Directory{2},
@@ -42,7 +42,7 @@ func TestUpdateRequiresSupportOnAllNodes(t *testing.T) {
 func TestConditionsWaitForOlderNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		n := clustertest.OpenNode(t)
+		n := clustertest.OpenOldNode(t)
 		register := func(version raftmeta.MetadataVersion) error {
 			_, _, err := n.Core.ChangeMetadata(t.Context(), func(img *raftmeta.Image) (raftmeta.Command, error) {
 				return &raftmeta.RegisterBroker{ClusterID: img.ClusterID(), Node: 2, RaftAddr: "node2:7001", ClientAddr: "node2:9092",

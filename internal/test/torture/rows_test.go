@@ -88,14 +88,21 @@ func (c *tableClient) checkAccounts(ctx context.Context) error {
 
 // increment increments the hot row concurrently, and checks that no increment is lost, repeated, or
 // stored after a definite failure.
-func (c *tableClient) increment(ctx context.Context, _ *rand.Rand) error {
+// Some increments also write to another shard, so both commit paths meet on the row.
+func (c *tableClient) increment(ctx context.Context, rng *rand.Rand) error {
 	hot := rowKey{Kind: "hot"}
 	var calls sync.WaitGroup
 	var errs [incrementers]error
 	for i := range errs {
+		key := rng.Int64N(100)
 		calls.Go(func() {
 			c.possible.Add(1)
-			if _, errs[i] = c.update(ctx, func(tx *leat.Tx) error { return c.add(tx, hot, 1) }); errs[i] == nil {
+			if _, errs[i] = c.update(ctx, func(tx *leat.Tx) error {
+				if key%2 == 0 {
+					return errors.Join(c.add(tx, hot, 1), c.audit.ProduceTx(tx, key, 1))
+				}
+				return c.add(tx, hot, 1)
+			}); errs[i] == nil {
 				c.acknowledged.Add(1)
 			} else if !errors.Is(errs[i], leat.ErrOutcomeUnknown) {
 				c.possible.Add(-1)

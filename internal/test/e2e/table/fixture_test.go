@@ -22,6 +22,7 @@ type tableFixture struct {
 	cluster *leattest.Cluster // nil if standalone
 	log     *leat.Log         // nil in a cluster
 	dir     string
+	spread  bool // for the tables that create makes
 }
 
 // withTableFixtures runs fn in a bubble with each kind of fixture.
@@ -33,12 +34,12 @@ func withTableFixtures(t *testing.T, fn func(t *testing.T, x *tableFixture)) {
 	}
 }
 
-func newTableFixture(t *testing.T, clustered bool) *tableFixture {
+func newTableFixture(t *testing.T, clustered bool, options ...leattest.Option) *tableFixture {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	x := &tableFixture{t: t, ctx: ctx}
 	if clustered {
-		x.cluster = leattest.NewCluster(t, 3)
+		x.cluster = leattest.NewCluster(t, 3, options...)
 	} else {
 		x.open(t.TempDir())
 	}
@@ -68,7 +69,7 @@ func (x *tableFixture) restart(n int) {
 }
 
 func (x *tableFixture) create(name string, partitions int) {
-	config := leat.TopicConfig{Partitions: partitions, CleanupPolicy: leat.Compact, Table: true, DeleteRetention: leat.AtOnce}
+	config := leat.TopicConfig{Partitions: partitions, CleanupPolicy: leat.Compact, Table: true, DeleteRetention: leat.AtOnce, Spread: x.spread}
 	if x.cluster != nil {
 		config.ReplicationFactor = 2
 	}

@@ -66,6 +66,7 @@ func TestViewWritesNothing(t *testing.T) {
 // In a cluster, the function's error may be due to inconsistent rows until they are validated.
 func TestErrorOfUnvalidatedReadsDoesNotMatch(t *testing.T) {
 	withTableFixtures(t, func(t *testing.T, x *tableFixture) {
+		x.spread = true // so that some reads are remote
 		x.create("left", 1)
 		x.create("right", 1)
 		l, tables := x.node(0), []*leat.Table{x.table(0, "left"), x.table(0, "right")}
@@ -117,12 +118,22 @@ func (h *viewHistory) load(of []int) []int {
 
 // Views are strictly serializable while Updates, a Kafka transaction, consumers and Gets run on all
 // nodes, and a slow link delays replicas and markers. A standalone Get is linearizable too.
-func TestViewHistory(t *testing.T) {
+func TestViewHistory(t *testing.T) { testViewHistory(t, true, 3, 2) }
+
+// In a cluster, the updates commit in one phase, and the Kafka client's transactions do not.
+func TestViewHistoryInOneShard(t *testing.T) { testViewHistory(t, false, 1, 1) }
+
+func testViewHistory(t *testing.T, spread bool, left, right int) {
 	withTableFixtures(t, func(t *testing.T, x *tableFixture) {
 		const counters, kafkaCounter = 4, 3
-		x.create("left", 3)
-		x.create("right", 2)
-		_, err := x.node(0).CreateTopic(x.ctx, "events", leat.TopicConfig{})
+		x.spread = spread
+		x.create("left", left)
+		x.create("right", right)
+		events := leat.TopicConfig{Spread: spread}
+		if x.cluster != nil && !spread {
+			events.ReplicationFactor = 2 // that of the tables
+		}
+		_, err := x.node(0).CreateTopic(x.ctx, "events", events)
 		require.NoError(t, err)
 		var tables [3][2]*leat.Table
 		for node := range tables {
@@ -334,7 +345,7 @@ func TestViewConflicts(t *testing.T) {
 // An Update returns although its marker cannot reach the partition. Get misses the row, and View waits.
 func TestViewWaitsForMarker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := newTableFixture(t, true)
+		x := newTableFixture(t, true, leattest.WithConfig(func(c *leat.Config) { c.Machine.LowestVersion = true })) // without one-phase commits
 		_, err := x.node(0).CreateTopic(x.ctx, "t", leat.TopicConfig{CleanupPolicy: leat.Compact, Table: true, ReplicationFactor: 1})
 		require.NoError(t, err)
 		id := x.cluster.Leader("t", 0)

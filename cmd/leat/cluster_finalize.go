@@ -1,0 +1,80 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/properties"
+)
+
+// finalized is the JSON output of cluster finalize.
+type finalized struct {
+	MetadataVersion int `json:"metadata_version"`
+}
+
+func (a *app) clusterFinalizeCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "finalize",
+		Short: "Finalize an upgrade, after which the cluster cannot be rolled back",
+		Long: "Finalize raises the cluster's metadata version to the latest that its nodes support. That turns on\n" +
+			"one-phase commits, and ends the option of a rollback to an earlier release. Upgrade all nodes first.",
+		Args: cobra.NoArgs,
+	}
+	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
+		adm := kadm.NewClient(client)
+		node, _, err := metadataVersion(ctx, client, adm) // Kafka would store the property permanently
+		if err != nil {
+			return err
+		}
+		if err := alterBrokerDefault(ctx, adm, properties.MetadataVersion, properties.LatestVersion); err != nil {
+			return err
+		}
+		var done finalized
+		if node, done.MetadataVersion, err = metadataVersion(ctx, client, adm); err != nil {
+			return annotate(err, "", "the upgrade is finalized, but node %d did not report its version", node)
+		}
+		return a.print(done, func(w io.Writer) { fmt.Fprintf(w, "the metadata version is %d\n", done.MetadataVersion) })
+	})
+	return cmd
+}
+
+// metadataVersion returns the controller and its metadata version.
+func metadataVersion(ctx context.Context, client *kgo.Client, adm *kadm.Client) (node int32, version int, err error) {
+	m, err := adm.BrokerMetadata(ctx)
+	if err != nil {
+		return -1, 0, annotate(err, "", "listing brokers")
+	}
+	if m.Controller < 0 {
+		return -1, 0, errors.New("the cluster has no controller")
+	}
+	value, err := ownProperty(ctx, client, m.Controller, properties.MetadataVersion)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return m.Controller, 0, hintf(fmt.Errorf("node %d does not report %s", m.Controller, properties.MetadataVersion),
+			"only a leat cluster has a metadata version; upgrade all its nodes first")
+	}
+	if err == nil {
+		version, err = strconv.Atoi(value)
+	}
+	return m.Controller, version, annotate(err, "", "%s of node %d", properties.MetadataVersion, m.Controller)
+}
+
+// alterBrokerDefault sets a cluster-wide broker property.
+func alterBrokerDefault(ctx context.Context, adm *kadm.Client, name, value string) error {
+	altered, err := adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Op: kadm.SetConfig, Name: name, Value: &value}})
+	if err == nil && len(altered) == 0 {
+		err = annotate(admin.ErrNoResult, "", "%s", name)
+	}
+	errs := []error{err}
+	for _, o := range altered {
+		errs = append(errs, annotate(o.Err, o.ErrMessage, "%s", name))
+	}
+	return errors.Join(errs...)
+}

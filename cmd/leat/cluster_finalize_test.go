@@ -1,0 +1,33 @@
+package main
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+)
+
+func TestClusterFinalize(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Machine.LowestVersion = true })
+		version := func() int {
+			info, err := c.Node(2).ClusterInfo(t.Context())
+			require.NoError(t, err)
+			return info.MetadataVersion
+		}
+		require.Equal(t, 1, version())
+		require.Equal(t, "the metadata version is 8\n", c.must("", "cluster", "finalize"))
+		require.Equal(t, 8, version())
+		require.Equal(t, finalized{8}, parse[finalized](t, c.must("", "cluster", "finalize", "--json")))
+	})
+}
+
+func TestClusterFinalizeElsewhere(t *testing.T) {
+	t.Parallel()
+	onBrokers(t, func(t *testing.T, brokers string) {
+		require.Contains(t, failLeat(t, exitFailed, "cluster", "finalize", "--brokers", brokers), "hint: only a leat cluster")
+	})
+}

@@ -1,0 +1,18 @@
+// Package onephase commits an update whose partitions share a shard as one Raft entry, a store.ShardCommit.
+//
+// The Sender on the caller's node passes the commit to the shard's Leader, in one RPC if that is another node.
+// The Leader stores a hold for the jobs that the update acknowledges, has the group coordinator add the
+// offsets, and proposes the entry. Every replica then validates it, and stores all of it or nothing.
+//
+// # Outcomes
+//
+// Only the receipt that the shard stores for a commit is final. Once a copy of the commit may be in the log, the
+// Sender resends it until a receipt arrives, and a Leader that rejects it proposes an abort instead of
+// responding. Whichever entry comes first decides the commit. Until a copy may be in the log, every error
+// is definite.
+//
+// # Goroutines
+//
+// A commit with acknowledgements runs in a goroutine of the Leader, which ends its holds even if the
+// caller has left.
+package onephase

@@ -1,0 +1,182 @@
+package onephase
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/appends"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/queues"
+	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/replication"
+)
+
+// Leader proposes the commits of the shards that this node leads.
+type Leader struct {
+	core     *core.Core
+	appender *appends.Appender
+	queues   *queues.Router
+	admit    appends.AdmitFunc
+	gate     *txn.Gate
+	tasks    core.Tasks
+}
+
+// NewLeader returns a Leader, and registers the call that it serves.
+func NewLeader(c *core.Core, appender *appends.Appender, queues *queues.Router, admit appends.AdmitFunc) *Leader {
+	l := &Leader{core: c, appender: appender, queues: queues, admit: admit, gate: txn.NewGate(c.Clock)}
+	c.Handle(rpc.KindCommit, rpc.ToMembersOnceServing, l.handle)
+	return l
+}
+
+// Wait waits for the goroutines of l, which end once the core is canceled.
+func (l *Leader) Wait() { l.tasks.Wait() }
+
+func (l *Leader) handle(ctx context.Context, from base.NodeID, body []byte) ([]byte, error) {
+	r := l.serve(ctx, from, body)
+	return r.encode(), nil // the caller takes an error to mean that nothing was proposed
+}
+
+// serve serves an encoded request, and takes ownership of body.
+func (l *Leader) serve(ctx context.Context, from base.NodeID, body []byte) reply {
+	req, err := decodeRequest(body)
+	if err == nil {
+		err = l.gate.Wait(ctx)
+	}
+	if err != nil {
+		return reply{err: err}
+	}
+	p := &proposal{Leader: l, request: req, from: from, at: l.core.Leading(req.shard)}
+	if p.at.Node != l.core.Self {
+		return reply{err: l.core.NotLeader(req.shard)}
+	}
+	if len(req.Acks) == 0 {
+		return p.run(ctx)
+	}
+	done := make(chan reply, 1)
+	l.tasks.Go(func() {
+		ctx, cancel := context.WithTimeout(l.core.Ctx, core.AppendTimeout)
+		defer cancel()
+		done <- p.run(ctx)
+	})
+	select {
+	case r := <-done:
+		return r
+	case <-ctx.Done():
+		return reply{progress: undecided, err: ctx.Err()}
+	}
+}
+
+// proposal is a request at its leader.
+type proposal struct {
+	*Leader
+	*request
+	from    base.NodeID
+	at      routing.Leadership
+	batches []*store.Append // those of the request's commit
+}
+
+// run has the log decide the commit, unless it can reject the request without doing so.
+func (p *proposal) run(ctx context.Context) reply {
+	r := reply{err: p.prepare(ctx)}
+	switch {
+	case r.err != nil:
+	case p.Offsets != nil:
+		r = p.commitWithOffsets(ctx)
+	default:
+		r = p.submit(ctx, p.commit, p.batches)
+	}
+	if errors.Is(r.err, replication.ErrTooLarge) {
+		r.err = ErrDeclined
+	}
+	if c := p.commit; r.progress == notProposed && (p.resent || len(c.Holds) > 0) {
+		rejected := r.err
+		if r = p.submit(ctx, &store.ShardCommit{Slot: c.Slot, Sequence: c.Sequence, Abort: true, Holds: c.Holds}, nil); r.progress != undecided {
+			r.err = rejected
+		} else if !p.resent { // the abort need not succeed for the commit to fail
+			r = reply{err: rejected}
+		}
+	}
+	if r.progress != decided {
+		for _, h := range p.commit.Holds {
+			p.queues.Reload(h.Partition, p.shard)
+		}
+	}
+	return r
+}
+
+// prepare checks the commit's parts, and adds a hold for each of the request's acknowledgements.
+func (p *proposal) prepare(ctx context.Context) error {
+	for _, part := range p.commit.Parts {
+		in, err := p.core.Store.Replicated(part.Partition)
+		if err == nil && in.Shard() != p.shard {
+			err = store.ErrUnknownPartition
+		}
+		if err == nil {
+			err = p.admit(p.from, in, part.Conditions, part.Batch)
+		}
+		if err == nil && part.Batch != nil {
+			err = p.addBatch(in, part.Batch)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for _, a := range p.Acks {
+		t := p.core.TopicByID(a.Topic)
+		if t == nil || t.Partition(a.Partition) == nil || t.Partition(a.Partition).Shard != p.shard {
+			return fmt.Errorf("node %d: %w", p.core.Self, engine.ErrUnknownPartition) // or this node lags
+		}
+		in := t.Partition(a.Partition)
+		id, err := p.queues.HoldHere(ctx, in, string(a.Group), a.Member, a.List)
+		if err != nil {
+			return err
+		}
+		p.commit.Holds = append(p.commit.Holds, store.CommitHold{Partition: in.ID(), Group: string(a.Group), ID: id})
+	}
+	return nil
+}
+
+// addBatch adds a batch to p.batches. One with LogAppendTime gets the time of this node.
+func (p *proposal) addBatch(in *store.Partition, batch []byte) (err error) {
+	a := &store.Append{Partition: in, Batch: batch}
+	ahead, stamped := p.AheadMax[in.ID()]
+	if a.Header, err = recordbatch.ParseHeader(batch); err == nil && stamped {
+		a.AheadMax, a.Header.MaxTimestamp = ahead, p.core.Clock.Now().UnixMilli()
+		recordbatch.SetLogAppendTime(batch, a.Header.MaxTimestamp)
+		recordbatch.Reseal(batch)
+	}
+	p.batches = append(p.batches, a)
+	return err
+}
+
+// submit proposes a commit and waits for its receipt.
+func (p *proposal) submit(ctx context.Context, c *store.ShardCommit, batches []*store.Append) reply {
+	pending, err := p.appender.ProposeCommit(ctx, p.at, c, batches)
+	if err != nil {
+		return reply{err: err}
+	}
+	r, _ := p.await(ctx, pending, c)
+	return r
+}
+
+// await waits for the receipt of a proposed commit. repeated reports that an earlier copy has decided it.
+func (p *proposal) await(ctx context.Context, pending *replication.PendingAppend, c *store.ShardCommit) (r reply, repeated bool) {
+	result, err := pending.Wait(ctx)
+	switch {
+	case errors.Is(err, replication.ErrNotLeader): // applied, but with a fenced epoch
+		return reply{err: err}, false
+	case err == nil:
+		r.receipt, err = p.core.Store.Receipt(p.shard, c)
+	}
+	if r.progress, r.err = decided, err; err != nil {
+		r = reply{progress: undecided, err: err}
+	}
+	return r, result.Duplicate
+}

@@ -1,0 +1,313 @@
+package onephase
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/health"
+	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// ErrDeclined reports that nothing was stored, and that the update needs a Kafka transaction.
+var ErrDeclined = errors.New("update cannot be committed in one phase")
+
+const (
+	// slotsPerShard bounds a node's commits in flight for one shard, and so the receipts that the shard keeps.
+	slotsPerShard = 64
+	// batchBytesMax bounds the batches of a commit. It leaves half of a frame for the read set and the offsets.
+	batchBytesMax = core.MaxBatchBytes / 2
+	// cancelGrace is how long an attempt continues after a cancellation or Close, so that its outcome is
+	// usually known. A deadline ends it at once.
+	cancelGrace = 250 * time.Millisecond
+)
+
+// Update is what a commit stores and depends on.
+type Update struct {
+	// Batches have their conditions in Update. A successful commit sets their offsets and timestamps.
+	Batches []*engine.Append
+	// Reads has the conditions of the partitions without a batch.
+	Reads map[*core.Partition]*store.UpdateConditions
+	Acks  []engine.Acks
+	// Offsets may be nil. Otherwise OffsetsIn is the group's partition of __consumer_offsets.
+	Offsets   *coordinator.CommitRequest
+	OffsetsIn *core.Partition
+}
+
+// Sender commits this node's updates.
+type Sender struct {
+	core       *core.Core
+	health     *health.Monitor
+	leader     *Leader
+	generation func() int
+	calls      *core.CallLimit
+
+	last atomic.Uint64 // the last counter of a sequence
+
+	mu    sync.Mutex
+	slots map[base.ShardID]*slots // only while a commit uses or awaits one
+}
+
+// slots are this node's slots in one shard.
+type slots struct {
+	free chan uint64 // the idle slot numbers; never closed
+	// The commits that use or await a slot, and the numbers handed out so far. Guarded by Sender.mu.
+	users, made int
+}
+
+// NewSender returns a Sender. generation returns the number of the cluster's recoveries from quorum loss.
+func NewSender(c *core.Core, health *health.Monitor, leader *Leader, generation func() int) *Sender {
+	return &Sender{core: c, health: health, leader: leader, generation: generation, calls: c.NewCallLimit(), slots: make(map[base.ShardID]*slots)}
+}
+
+// Commit stores an update, which must touch a partition. After engine.ErrOutcomeUnknown it may or may not be
+// stored. After any other error it is not; these are ErrDeclined, a retriable error, or one of
+// engine.Committer.Commit.
+func (s *Sender) Commit(ctx context.Context, u *Update) error {
+	partitions := u.partitions()
+	in := partitions[0]
+	if !s.core.CommitsInOnePhase() || !u.fits() || slices.ContainsFunc(partitions, func(p *core.Partition) bool { return p.Shard != in.Shard }) {
+		return ErrDeclined
+	}
+	if err := checkTopics(partitions); err != nil {
+		return err
+	}
+	for _, a := range u.Batches {
+		if err := s.health.CheckInSync(core.PartitionOf(a.To)); err != nil {
+			return err
+		}
+	}
+	number, release, err := s.takeSlot(ctx, in.Shard)
+	if err != nil {
+		return in.NoResponseError(err, err)
+	}
+	defer release()
+	req := u.request(in.Shard)
+	// A broker epoch is an index of the metadata log, which only a recovery can shorten.
+	req.commit.Slot, req.commit.Sequence = store.Slot{Node: s.core.Self, Number: number}, store.Sequence{uint64(s.generation()), s.core.Epoch(), s.last.Add(1)}
+	r, err := s.decide(ctx, in, req)
+	if err != nil {
+		return err
+	}
+	return u.finish(r, partitions)
+}
+
+// partitions returns the partitions that the update touches. It may repeat some.
+func (u *Update) partitions() []*core.Partition {
+	all := make([]*core.Partition, 0, len(u.Batches)+len(u.Reads)+len(u.Acks)+1)
+	for _, a := range u.Batches {
+		all = append(all, core.PartitionOf(a.To))
+	}
+	for p := range u.Reads {
+		all = append(all, p)
+	}
+	for _, a := range u.Acks {
+		all = append(all, core.PartitionOf(a.In))
+	}
+	if u.Offsets != nil {
+		all = append(all, u.OffsetsIn)
+	}
+	return all
+}
+
+// fits reports whether the update is small enough, and no Kafka transaction has put its producer in a batch.
+func (u *Update) fits() bool {
+	bytes := 0
+	for _, a := range u.Batches {
+		if bytes += len(a.Batch); a.Header.IsTransactional() || bytes > batchBytesMax {
+			return false
+		}
+	}
+	if u.Offsets != nil {
+		for part := range coordinator.CommitParts(u.Offsets.Group, u.Offsets.Offsets) {
+			return len(part) == len(u.Offsets.Offsets)
+		}
+	}
+	return true
+}
+
+// checkTopics returns an error if the topic of a partition was deleted.
+func checkTopics(partitions []*core.Partition) error {
+	for _, p := range partitions {
+		if p.Topic.Deleted() {
+			return engine.WithTopic(p.Topic.Name, engine.ErrTopicDeleted)
+		}
+	}
+	return nil
+}
+
+// request returns the update's request, without a slot. The batches are its first parts.
+func (u *Update) request(shard base.ShardID) *request {
+	req := &request{shard: shard, commit: &store.ShardCommit{Parts: make([]store.CommitPart, 0, len(u.Batches)+len(u.Reads))}}
+	for _, a := range u.Batches {
+		req.commit.Parts = append(req.commit.Parts, store.CommitPart{Partition: a.To.ID(), Batch: a.Batch, Conditions: a.Update})
+		if a.Header.TimestampType() == recordbatch.LogAppendTime {
+			if req.AheadMax == nil {
+				req.AheadMax = make(map[base.PartitionID]int64)
+			}
+			req.AheadMax[a.To.ID()] = a.AheadMax
+		}
+	}
+	for p, conditions := range u.Reads {
+		req.commit.Parts = append(req.commit.Parts, store.CommitPart{Partition: p.ID(), Conditions: conditions})
+	}
+	for _, a := range u.Acks {
+		p := core.PartitionOf(a.In)
+		req.Acks = append(req.Acks, wireAcks{p.Topic.ID, p.Number, []byte(a.Group), a.Member, a.List})
+	}
+	if o := u.Offsets; o != nil {
+		req.Offsets = &wireOffsets{[]byte(o.Group), []byte(o.Member), []byte(o.InstanceID), o.Epoch, o.Offsets}
+	}
+	return req
+}
+
+// finish returns the result of a commit that is certain to be stored, or certain not to be.
+func (u *Update) finish(r reply, partitions []*core.Partition) error {
+	rule := "has a leader that did not accept the commit"
+	switch r.receipt.Outcome {
+	case store.Committed:
+		if len(r.receipt.Batches) < len(u.Batches) {
+			return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, errReply)
+		}
+		for i, a := range u.Batches {
+			a.BaseOffset, a.Header.MaxTimestamp = r.receipt.Batches[i].Offset, r.receipt.Batches[i].Timestamp
+		}
+		return nil
+	case store.Conflicted:
+		return store.ErrRowChanged
+	case store.Invalid:
+		return fmt.Errorf("%w: a partition of the update rejected its batch or its reads", recordbatch.ErrInvalidRecord)
+	case store.PartitionMissing:
+		rule = "is in an update with a partition that is being created"
+	}
+	if err := checkTopics(partitions); err != nil {
+		return err
+	}
+	if r.receipt.Outcome <= store.Aborted && isRejection(r.err) {
+		return r.err
+	}
+	return &engine.LeaderError{Topic: partitions[0].Topic.Name, Partition: partitions[0].Number, Rule: rule, Err: r.err}
+}
+
+// takeSlot waits for an idle slot in a shard. Each shard has its own, so that one without a quorum delays no other.
+func (s *Sender) takeSlot(ctx context.Context, shard base.ShardID) (number uint64, release func(), err error) {
+	s.mu.Lock()
+	all := s.slots[shard]
+	if all == nil {
+		all = &slots{free: make(chan uint64, slotsPerShard)}
+		s.slots[shard] = all
+	}
+	if all.users++; all.users > all.made && all.made < slotsPerShard {
+		all.free <- uint64(all.made)
+		all.made++
+	}
+	s.mu.Unlock()
+	leave := func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if all.users--; all.users == 0 {
+			delete(s.slots, shard)
+		}
+	}
+	select {
+	case number = <-all.free:
+		return number, func() { all.free <- number; leave() }, nil
+	case <-ctx.Done():
+		leave()
+		return 0, nil, context.Cause(ctx)
+	}
+}
+
+// decide sends a request until its result is certain. in is one of its partitions.
+func (s *Sender) decide(ctx context.Context, in *core.Partition, req *request) (r reply, err error) {
+	before := s.core.Machine.Image()
+	for range s.core.Attempts(ctx) {
+		if req.resent {
+			if err := s.checkResend(in, before); err != nil {
+				return r, err
+			}
+		}
+		if r = s.attempt(ctx, in.Leader(), req); r.progress == decided || r.progress == notProposed && !req.resent {
+			return r, nil
+		}
+		req.resent = true
+	}
+	return r, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, in.NoResponseError(context.Cause(ctx), r.err))
+}
+
+// checkResend returns an error if no receipt can tell the outcome of a commit that was first sent when the
+// metadata was as in before.
+func (s *Sender) checkResend(in *core.Partition, before *raftmeta.Image) error {
+	img, shard := s.core.Machine.Image(), before.Shard(in.Shard)
+	if shard == nil || img.Shard(in.Shard) == nil { // a dedicated shard ends with its topic
+		return engine.WithTopic(in.Topic.Name, engine.ErrTopicDeleted)
+	}
+	if failed := s.core.Store.Failure(); failed != nil { // a failed node leads nothing and can reach no peer
+		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, failed)
+	}
+	for _, r := range shard.Replicas {
+		if was, is := before.Broker(r.Node), img.Broker(r.Node); was != nil && !was.Removed && is.Removed { // as by a recovery
+			return fmt.Errorf("%w: node %d was removed, and shard %d may have lost its last entries", engine.ErrOutcomeUnknown, r.Node, in.Shard)
+		}
+	}
+	return nil
+}
+
+// attempt sends a request to a leader once.
+func (s *Sender) attempt(caller context.Context, at routing.Leadership, req *request) reply {
+	body, err := req.encode() // a copy, which the leader may use after this call has returned
+	switch {
+	case err != nil:
+		return reply{err: err}
+	case caller.Err() != nil:
+		return reply{err: caller.Err()}
+	case at.Node == 0:
+		return reply{err: s.core.NotLeader(at.Shard)}
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(caller), core.AppendTimeout)
+	defer cancel()
+	defer s.core.Leaders.OnLeaderChange(at, cancel)()
+	defer context.AfterFunc(caller, func() {
+		if errors.Is(caller.Err(), context.Canceled) {
+			time.AfterFunc(cancelGrace, cancel)
+		} else {
+			cancel()
+		}
+	})()
+	if at.Node == s.core.Self {
+		return s.leader.serve(ctx, at.Node, body)
+	}
+	release, err := s.calls.Acquire(ctx, at.Node)
+	if err != nil {
+		return reply{err: err}
+	}
+	defer release()
+	// The transport must not resend the request, because the copy would claim to be the first.
+	body, err = s.core.Transport.Ask(base.WithoutResend(ctx), s.core.RaftAddr(at.Node), rpc.KindCommit, body)
+	switch {
+	case errors.Is(err, replication.ErrTooLarge):
+		return reply{err: ErrDeclined}
+	case errors.Is(err, replication.ErrTimeout), errors.Is(err, replication.ErrBadFrame):
+		return reply{progress: undecided, err: err}
+	case err != nil: // not sent, or not passed to the Leader
+		return reply{err: err}
+	}
+	r, err := decodeReply(body)
+	if err != nil {
+		return reply{progress: undecided, err: err}
+	}
+	return r
+}
