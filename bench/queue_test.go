@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/leatlog/leat"
 )
 
@@ -47,6 +49,43 @@ func BenchmarkQueue(b *testing.B) {
 		q.drain(func(ctx context.Context, j *leat.Job) error {
 			return l.Update(ctx, func(tx *leat.Tx) error { return errors.Join(tx.Put(rows, j.Key, j.Value[:100]), tx.Ack(j)) })
 		})
+	})
+}
+
+// BenchmarkClusterQueue is the transactional workload on three nodes, with the handlers spread over the nodes.
+func BenchmarkClusterQueue(b *testing.B) {
+	b.Run("jobs=transactional/system=leat", func(b *testing.B) {
+		raiseProcs(b, clusterNodes)
+		nodes := openTableNodes(b, clusterNodes, dataDir(b), "accounts", jobKeys, 1, Topic)
+		q := leatQueue{b, nodes[0].log}
+		q.produce(1, NewKeys(jobKeys))
+		q.work(1, nil) // creates the queue
+		q.produce(b.N, NewKeys(jobKeys))
+		ctx, cancel := context.WithCancel(b.Context())
+		defer cancel()
+		var workers errgroup.Group
+		var done atomic.Int64
+		timeJobs(b, func() {
+			for i, n := range nodes {
+				workers.Go(func() error {
+					defer cancel()
+					return n.log.Work(ctx, queueName, []string{Topic}, func(work context.Context, j *leat.Job) error {
+						err := n.log.Update(work, func(tx *leat.Tx) error { return errors.Join(tx.Put(n.rows, j.Key, j.Value[:100]), tx.Ack(j)) })
+						if err == nil && done.Add(1) == int64(b.N) {
+							cancel()
+						}
+						return err
+					}, leat.WithWorkers((jobHandlers+i)/clusterNodes))
+				})
+			}
+			<-ctx.Done()
+		})
+		if err := workers.Wait(); err != context.Canceled {
+			b.Fatal(err)
+		}
+		if c := q.counts(); c.Ready+c.InFlight+c.Delayed+c.Dead > 0 {
+			b.Fatalf("unfinished jobs: %+v", c)
+		}
 	})
 }
 

@@ -71,9 +71,13 @@ func openTableNodes(b testing.TB, nodes int, dir, table string, rowsMax, partiti
 		opened[i] = tableNode{l, rows}
 	}
 	if nodes > 1 {
-		// A node's first transaction starts its transaction coordinator and producer.
+		// A node's first transaction opens its connections. It reads first, because a table is cached whole
+		// only if it is empty at its first read, as that of a standalone Log is.
 		for _, n := range opened {
-			must(b, n.log.Update(ctx, func(tx *leat.Tx) error { return tx.Delete(n.rows, []byte("warm-up")) }))
+			must(b, n.log.Update(ctx, func(tx *leat.Tx) error {
+				_, _, err := tx.Get(n.rows, []byte("warm-up"))
+				return errors.Join(err, tx.Delete(n.rows, []byte("warm-up")))
+			}))
 		}
 		must(b, awaitPreferred(ctx, in.logs[0]))
 	}
