@@ -2,6 +2,8 @@
 # Performs a rolling upgrade, downgrade and second upgrade of a three-node cluster under load. Checks that no
 # record is lost, duplicated or reordered, and that transactions and queues are rejected until all nodes support
 # them and work afterwards. If OLD supports them, they must work throughout, and not prevent the downgrade.
+# From 27ad065 on, nodes 2 and 3 are programs that run updates, which must commit exactly once before and after
+# the upgrade is finalized.
 #
 #   tools/upgrade.sh OLD [NEW]
 #
@@ -30,15 +32,20 @@ fail() {
 	exit 1
 }
 
-# build builds the binary of a commit, or of the working tree.
+updater=internal/test/compattest/updater
+git merge-base --is-ancestor 27ad065 "$old" || updater=
+
+# build builds the binaries of a commit, or of the working tree.
 build() {
-	if [[ -z $1 ]]; then
-		go build -o "$2" ./cmd/leat
-		return
+	local tree=.
+	if [[ -n $1 ]]; then
+		tree=$work/tree
+		git worktree add --quiet --detach "$tree" "$1"
+		[[ -z $updater ]] || install -D "$updater/main.go" "$tree/$updater/main.go"
 	fi
-	git worktree add --quiet --detach "$work/tree" "$1"
-	(cd "$work/tree" && go build -o "$2" ./cmd/leat)
-	git worktree remove --force "$work/tree"
+	go build -C "$tree" -o "$2" ./cmd/leat
+	[[ -z $updater ]] || go build -C "$tree" -o "$2-updater" "./$updater"
+	[[ -z $1 ]] || git worktree remove --force "$tree"
 }
 build "$old" "$work/old"
 build "$new" "$work/new"
@@ -59,9 +66,16 @@ seeds=1=${raft[1]},2=${raft[2]},3=${raft[3]}
 leat() { "$work/new" "$@" --brokers "$brokers"; }
 
 start() { # NODE BINARY
-	"$work/$2" serve --dir "$work/data$1" --listen "${client[$1]}" --node-id "$1" \
-		--raft-listen "${raft[$1]}" --seeds "$seeds" >>"$work/node$1.log" 2>&1 &
+	local program=("$work/$2" serve)
+	[[ -z $updater || $1 == 1 ]] || program=("$work/$2-updater")
+	"${program[@]}" --dir "$work/data$1" --listen "${client[$1]}" --node-id "$1" \
+		--raft-listen "${raft[$1]}" --seeds "$seeds" >>"$work/committed$1" 2>>"$work/node$1.log" &
 	pids[$1]=$!
+}
+stop() {
+	kill "${pids[$1]}"
+	wait "${pids[$1]}" || fail "node $1 did not exit cleanly"
+	pids[$1]=0
 }
 
 # whole reports whether all nodes are up and fully replicated, and no replica transfer is running.
@@ -97,15 +111,18 @@ producer=$!
 
 for program in new old new; do
 	for n in 1 2 3; do
-		kill "${pids[n]}"
-		wait "${pids[n]}" || fail "node $n did not exit cleanly"
+		stop "$n"
 		start "$n" "$program"
 		await caught_up "$n"
 		echo "upgrade: node $n runs the $program program"
-		[[ $program == old || $n == 3 ]] || use_features -leat.mixed
+		[[ $program == old || $n == 3 ]] && continue
+		use_features -leat.mixed
+		! leat cluster finalize 2>/dev/null || fail "the upgrade was finalized while node 3 ran the old program"
 	done
 done
 use_features # a downgrade is no longer possible after this
+! grep -q 'OnePhaseCommits:[1-9]' "$work"/node*.log || fail "a one-phase commit preceded the finalization"
+leat cluster finalize
 
 kill -0 "$producer" 2>/dev/null || fail "the load ended before the upgrade did; increase RECORDS"
 wait "$producer" || fail "a record was not acknowledged"
@@ -113,3 +130,15 @@ producer=
 leat consume upgrade --exit-at-end >"$work/got"
 seq "$records" | cmp - "$work/got" || fail "the consumed records differ from the acknowledged ones"
 echo "upgrade: produced=$records consumed=$records lost=0 duplicated=0 misordered=0"
+
+[[ -n $updater ]] || exit 0
+stop 2
+stop 3
+grep -q 'OnePhaseCommits:[1-9]' "$work/node3.log" || fail "no one-phase commit followed the finalization"
+sort -n "$work"/committed[23] >"$work/got"
+updates=$(wc -l <"$work/got")
+seq "$updates" | cmp - "$work/got" || fail "an increment was lost or repeated"
+for n in 2 3; do updater='' start "$n" new; done
+await whole
+leat consume increments --read-committed --exit-at-end | cmp - <(seq 3 3 "$updates") || fail "the records of the updates differ from their rows"
+echo "upgrade: updates=$updates lost=0 duplicated=0"
