@@ -70,7 +70,7 @@ type committer struct {
 	// unapplied is set by a leader that hands over before it has applied its commit, and closed by it
 	// when it has done so or failed. The next leader takes it.
 	unapplied chan struct{}
-	// streamLeft is the number of commits to which minStreamCommit still applies. The leader owns it.
+	// streamLeft is the number of commits until a stream ends; see minStreamCommit. The leader owns it.
 	streamLeft int
 
 	batches *batchPool

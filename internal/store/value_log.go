@@ -140,20 +140,27 @@ const (
 	// minStreamCommit replaces minValueLogCommit for streamCommits commits after one that reached it.
 	// The commits of a steady stream vary around that size, and the smaller ones would fill memtables,
 	// whose flushes delay all commits.
-	minStreamCommit, streamCommits = 32 << 10, 16
+	minStreamCommit, streamCommits = 32 << 10, 32
+	// A commit that has waited for two fsyncs is up to twice as large, so a stream could stay on the value
+	// log only because it is there. During a stream, only a commit of twice minValueLogCommit extends it, and it
+	// ends with probeCommits commits that take one fsync.
+	probeCommits = 3
 )
 
 // commitThreshold returns the size from which the next group commit, with largeBytes of large
 // batches, uses the value log. Only the commit leader calls it.
 func (s *Store) commitThreshold(largeBytes int) int64 {
-	switch left := &s.committer.streamLeft; {
-	case int64(largeBytes) >= s.opts.Shrink.ValueSize(minValueLogCommit):
-		*left = streamCommits
-	case *left > 0:
-		*left--
+	left, least := &s.committer.streamLeft, int64(minValueLogCommit)
+	if *left > 0 {
+		*left, least = *left-1, 2*least
+	}
+	if int64(largeBytes) >= s.opts.Shrink.ValueSize(least) {
+		*left = streamCommits + probeCommits
+	}
+	if *left >= probeCommits {
 		return minStreamCommit
 	}
-	return minValueLogCommit
+	return least
 }
 
 // useValueLog reports whether a commit's large batches, largeBytes in total, reach least and go to the

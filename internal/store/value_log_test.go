@@ -73,7 +73,12 @@ func TestStreamLowersValueLogThreshold(t *testing.T) {
 		{1, minValueLogCommit, 1},
 		{1, minValueLogBytes, 1},
 		{streamCommits - 1, minStreamCommit, streamCommits},
+		{probeCommits, minValueLogCommit, streamCommits},
 		{1, minStreamCommit, streamCommits},
+		{1, minValueLogCommit, streamCommits + 1},
+		{streamCommits, minValueLogCommit, 2*streamCommits + 1},
+		{1, 2 * minValueLogCommit, 2*streamCommits + 2},
+		{1, minStreamCommit, 2*streamCommits + 3},
 	} {
 		v := strings.Repeat("x", step.size)
 		for range step.commits {
