@@ -258,9 +258,42 @@ func TestCommitWithoutQuorum(t *testing.T) {
 		err := try("never sent") // the node knows by now that it does not lead
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.NotErrorIs(t, err, leat.ErrOutcomeUnknown)
+		err = l.Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "mails"}) })
+		require.ErrorIs(t, err, context.DeadlineExceeded, "the commit's own limit")
 		s.Heal()
 		require.NoError(t, try("later"))
 		require.Zero(t, rowNumber(t, l, "never sent"))
+	})
+}
+
+// A follower may apply a commit and the deletion of its topic together, and so never show the commit.
+func TestUpdateDoesNotWaitForDeletedTopic(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newShop(t)
+		leader, follower := s.roles()
+		s.SlowAll(leattest.Link{Latency: 10 * time.Millisecond})
+		for round := range 15 {
+			topic := fmt.Sprint("deleted", round)
+			_, err := s.Node(leader).CreateTopic(t.Context(), topic, leat.TopicConfig{})
+			require.NoError(t, err)
+			require.NoError(t, increment(t.Context(), s.Node(follower), "first", topic))
+			var calls sync.WaitGroup
+			for i := range 12 {
+				if i == round%5 {
+					calls.Go(func() { assert.NoError(t, s.Node(leader).DeleteTopic(t.Context(), topic)) })
+				}
+				calls.Go(func() {
+					start := time.Now()
+					if err := increment(t.Context(), s.Node(follower), strconv.Itoa(i), topic); !errors.Is(err, leat.ErrTopicDeleted) && !errors.Is(err, leat.ErrUnknownTopic) {
+						assert.NoError(t, err)
+					}
+					assert.Less(t, time.Since(start), time.Second)
+				})
+				time.Sleep(10 * time.Millisecond)
+			}
+			calls.Wait()
+		}
 	})
 }
 

@@ -121,6 +121,13 @@ func (p *Partition) AtEnd(at base.Offset) bool { return at == p.HighWatermark() 
 // returns true.
 func (p *Partition) Leaving() bool { return p.leaving.Load() }
 
+// Dropped reports whether the partition's removal from this store is published.
+func (p *Partition) Dropped() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.dropped
+}
+
 // LogStart returns the log start offset, the first readable offset. Retention and DeleteRecords
 // advance it.
 func (p *Partition) LogStart() base.Offset { return base.Offset(p.logStart.Load()) }

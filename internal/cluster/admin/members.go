@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -184,7 +185,7 @@ func (ma *Members) FinalizeUpgrade(ctx context.Context) error {
 	before := ma.core.Machine.Image().Settings().MetadataVersion
 	err := ma.core.RaiseVersion(ctx, raftmeta.MetadataVersionMax)
 	if old, ok := errors.AsType[*kafka.Error](err); ok && old.Code == kafka.UnsupportedVersion {
-		return fmt.Errorf("%w: the upgrade cannot be finalized: %s", errors.ErrUnsupported, old.Text)
+		return fmt.Errorf("%w: the upgrade cannot be finalized: %s", errors.ErrUnsupported, strings.TrimPrefix(old.Text, "raftmeta: "))
 	}
 	if err == nil && before < raftmeta.MetadataVersionMax {
 		ma.core.Logger.Info("upgrade finalized", "metadata_version", raftmeta.MetadataVersionMax, "before", before)

@@ -176,7 +176,7 @@ func (u *Update) request(shard base.ShardID) *request {
 
 // finish returns the result of a commit that is certain to be stored, or certain not to be.
 func (u *Update) finish(r reply, partitions []*core.Partition) error {
-	rule := "has a leader that did not accept the commit"
+	rule := "has no leader that accepted the commit"
 	switch r.receipt.Outcome {
 	case store.Committed:
 		if len(r.receipt.Batches) < len(u.Batches) {
@@ -259,8 +259,8 @@ func (s *Sender) checkResend(in *core.Partition, before *raftmeta.Image) error {
 		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, failed)
 	}
 	for _, r := range shard.Replicas {
-		if was, is := before.Broker(r.Node), img.Broker(r.Node); was != nil && !was.Removed && is.Removed { // as by a recovery
-			return fmt.Errorf("%w: node %d was removed, and shard %d may have lost its last entries", engine.ErrOutcomeUnknown, r.Node, in.Shard)
+		if was, is := before.Broker(r.Node), img.Broker(r.Node); was != nil && !was.Removed && is.Removed { // perhaps by a recovery, which can lose receipts
+			return fmt.Errorf("%w: node %d, a replica of shard %d, was removed during the commit", engine.ErrOutcomeUnknown, r.Node, in.Shard)
 		}
 	}
 	return nil

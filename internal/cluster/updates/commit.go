@@ -136,7 +136,7 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 	if cm.core.Host.Draining().Err() != nil {
 		return engine.ErrClosed
 	}
-	return errors.Join(context.Cause(ctx), err)
+	return errors.Join(context.Cause(trying), err)
 }
 
 // tryCommit is one attempt of Commit.
@@ -422,7 +422,7 @@ func (cm *Committer) awaitUpdate(ctx context.Context, batches []*engine.Append, 
 			changed = make(chan struct{}, 1)
 		}
 		stored.Watch(changed)
-		for ctx.Err() == nil && !stored.Leaving() && !visible(stored, a.BaseOffset) {
+		for ctx.Err() == nil && !stored.Dropped() && !visible(stored, a.BaseOffset) {
 			select {
 			case <-changed:
 			case <-ctx.Done():
