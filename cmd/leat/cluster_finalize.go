@@ -25,45 +25,45 @@ func (a *app) clusterFinalizeCommand() *cobra.Command {
 		Use:   "finalize",
 		Short: "Finalize an upgrade, after which the cluster cannot be rolled back",
 		Long: "Finalize raises the cluster's metadata version to the latest that its nodes support. That turns on\n" +
-			"one-phase commits, and ends the option of a rollback to an earlier release. Upgrade all nodes first.",
+			"one-phase commits, and ends the option of a rollback to an earlier release. Upgrade all nodes first.\n" +
+			"With ACLs, it needs alter and alter-configs on the cluster.",
 		Args: cobra.NoArgs,
 	}
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
 		adm := kadm.NewClient(client)
-		node, _, err := metadataVersion(ctx, client, adm) // Kafka would store the property permanently
-		if err != nil {
+		if _, err := metadataVersion(ctx, client, adm); err != nil { // Kafka would store the property permanently
 			return err
 		}
 		if err := alterBrokerDefault(ctx, adm, properties.MetadataVersion, properties.LatestVersion); err != nil {
 			return err
 		}
-		var done finalized
-		if node, done.MetadataVersion, err = metadataVersion(ctx, client, adm); err != nil {
-			return annotate(err, "", "the upgrade is finalized, but node %d did not report its version", node)
+		version, err := metadataVersion(ctx, client, adm)
+		if err != nil {
+			return annotate(err, "", "the upgrade is finalized, but its version is unknown")
 		}
-		return a.print(done, func(w io.Writer) { fmt.Fprintf(w, "the metadata version is %d\n", done.MetadataVersion) })
+		return a.print(finalized{version}, func(w io.Writer) { fmt.Fprintf(w, "the metadata version is %d\n", version) })
 	})
 	return cmd
 }
 
-// metadataVersion returns the controller and its metadata version.
-func metadataVersion(ctx context.Context, client *kgo.Client, adm *kadm.Client) (node int32, version int, err error) {
+// metadataVersion returns the controller's metadata version.
+func metadataVersion(ctx context.Context, client *kgo.Client, adm *kadm.Client) (version int, err error) {
 	m, err := adm.BrokerMetadata(ctx)
 	if err != nil {
-		return -1, 0, annotate(err, "", "listing brokers")
+		return 0, annotate(err, "", "listing brokers")
 	}
 	if m.Controller < 0 {
-		return -1, 0, errors.New("the cluster has no controller")
+		return 0, errors.New("the cluster has no controller")
 	}
 	value, err := ownProperty(ctx, client, m.Controller, properties.MetadataVersion)
 	if errors.Is(err, errors.ErrUnsupported) {
-		return m.Controller, 0, hintf(fmt.Errorf("node %d does not report %s", m.Controller, properties.MetadataVersion),
+		return 0, hintf(fmt.Errorf("node %d does not report %s", m.Controller, properties.MetadataVersion),
 			"only a leat cluster has a metadata version; upgrade all its nodes first")
 	}
 	if err == nil {
 		version, err = strconv.Atoi(value)
 	}
-	return m.Controller, version, annotate(err, "", "%s of node %d", properties.MetadataVersion, m.Controller)
+	return version, annotate(err, "", "%s of node %d", properties.MetadataVersion, m.Controller)
 }
 
 // alterBrokerDefault sets a cluster-wide broker property.

@@ -22,14 +22,16 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/raftmeta"
 )
 
 // clusterStatus is the JSON output of cluster status.
 type clusterStatus struct {
-	Cluster         string                 `json:"cluster"`         // "" if the brokers do not report it
-	Controller      int32                  `json:"controller"`      // -1 if there is none
-	Quorum          bool                   `json:"quorum"`          // if false, the other fields are the last known state
-	MetadataVoters  []int32                `json:"metadata_voters"` // null if unknown
+	Cluster         string                 `json:"cluster"`          // "" if the brokers do not report it
+	Controller      int32                  `json:"controller"`       // -1 if there is none
+	Quorum          bool                   `json:"quorum"`           // if false, the other fields are the last known state
+	MetadataVoters  []int32                `json:"metadata_voters"`  // null if unknown
+	MetadataVersion *int                   `json:"metadata_version"` // null if unknown
 	Brokers         []brokerStatus         `json:"brokers"`
 	Topics          int                    `json:"topics"` // including internal topics
 	Partitions      int                    `json:"partitions"`
@@ -175,12 +177,13 @@ func (s *clusterStatus) addFenced(ctx context.Context, v *admin.Cluster, timeout
 func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, timeout time.Duration) {
 	transfers, alerts := make([][]admin.Transfer, len(s.Brokers)), make([][]string, len(s.Brokers))
 	sizes, voters := make([]map[uint64]int64, len(s.Brokers)), make([][]int32, len(s.Brokers))
+	versions := make([]*int, len(s.Brokers))
 	errs := admin.EachBroker(ctx, timeout, len(s.Brokers), func(ctx context.Context, i int) error {
 		b := &s.Brokers[i]
 		if b.Unreachable {
 			return nil // already reported
 		}
-		values, err := admin.OwnProperties(ctx, client, b.ID, properties.Draining, properties.Transfers, properties.Alerts, properties.ShardBytes, properties.MetadataVoters)
+		values, err := admin.OwnProperties(ctx, client, b.ID, properties.Draining, properties.Transfers, properties.Alerts, properties.ShardBytes, properties.MetadataVoters, properties.MetadataVersion)
 		if err != nil {
 			return err
 		}
@@ -191,13 +194,17 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 			return err
 		}
 		decode := func(name string, to any) error { return json.Unmarshal([]byte(cmp.Or(values[name], "null")), to) }
-		return cmp.Or(decode(properties.ShardBytes, &sizes[i]), decode(properties.MetadataVoters, &voters[i]), decode(properties.Alerts, &alerts[i]))
+		return cmp.Or(decode(properties.ShardBytes, &sizes[i]), decode(properties.MetadataVoters, &voters[i]), decode(properties.Alerts, &alerts[i]),
+			decode(properties.MetadataVersion, &versions[i]))
 	})
 	for i, err := range errs {
 		s.addUnknown(err, "alerts and transfers of broker %d", s.Brokers[i].ID)
 		s.Transfers, s.Alerts = append(s.Transfers, transfers[i]...), append(s.Alerts, alerts[i]...)
 		if voters[i] != nil && (s.MetadataVoters == nil || s.Brokers[i].ID == s.Controller) {
 			s.MetadataVoters = voters[i]
+		}
+		if v := versions[i]; v != nil && (s.MetadataVersion == nil || *v > *s.MetadataVersion) {
+			s.MetadataVersion = v
 		}
 	}
 	s.addSizes(sizes)
@@ -288,6 +295,9 @@ func (s *clusterStatus) write(w io.Writer) {
 	}
 	if s.MetadataVoters != nil {
 		fmt.Fprintln(w, "metadata voters:", brokerIDs(s.MetadataVoters))
+	}
+	if v := s.MetadataVersion; v != nil && *v < int(raftmeta.MetadataVersionMax) {
+		fmt.Fprintf(w, "metadata version %d of %d: once all nodes are upgraded, leat cluster finalize turns on one-phase commits\n", *v, raftmeta.MetadataVersionMax)
 	}
 	for _, u := range s.Unknown {
 		fmt.Fprintln(w, "unknown:", escape(u, ""))
