@@ -20,8 +20,9 @@ const clusterNodes = 3
 func ClusterSystems() []System {
 	return []System{
 		leatCluster(),
-		jetStreamCluster(false),
-		jetStreamCluster(true),
+		jetStreamCluster(jetStreamDefault),
+		jetStreamCluster(jetStreamFsync),
+		jetStreamCluster(jetStreamTuned),
 	}
 }
 

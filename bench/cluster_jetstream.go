@@ -14,10 +14,10 @@ import (
 
 // jetStreamCluster runs three NATS JetStream servers in this process. Each partition is a stream
 // with three replicas and one subject.
-func jetStreamCluster(syncAlways bool) System {
-	s := jetStream(syncAlways)
+func jetStreamCluster(mode jetStreamMode) System {
+	s := jetStream(mode)
 	s.Open = func(ctx context.Context, cfg Config) (Instance, error) {
-		return openJetStreamCluster(ctx, cfg, syncAlways)
+		return openJetStreamCluster(ctx, cfg, mode)
 	}
 	return s
 }
@@ -28,7 +28,7 @@ type jetStreamClusterInstance struct {
 	servers []*server.Server
 }
 
-func openJetStreamCluster(ctx context.Context, cfg Config, syncAlways bool) (_ Instance, err error) {
+func openJetStreamCluster(ctx context.Context, cfg Config, mode jetStreamMode) (_ Instance, err error) {
 	addrs, err := freeAddrs(clusterNodes)
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func openJetStreamCluster(ctx context.Context, cfg Config, syncAlways bool) (_ I
 			Routes:     routes,
 			JetStream:  true,
 			StoreDir:   dir,
-			SyncAlways: syncAlways,
+			SyncAlways: mode == jetStreamFsync,
 			NoLog:      true,
 			NoSigs:     true,
 		})
@@ -70,7 +70,7 @@ func openJetStreamCluster(ctx context.Context, cfg Config, syncAlways bool) (_ I
 		s.Start()
 		in.servers = append(in.servers, s)
 	}
-	in.jetStreamInstance = &jetStreamInstance{server: in.servers[0], partitions: cfg.Partitions}
+	in.jetStreamInstance = &jetStreamInstance{server: in.servers[0], partitions: cfg.Partitions, mode: mode}
 	ctx, cancel := context.WithTimeout(ctx, 4*jetStreamTimeout)
 	defer cancel()
 	for _, s := range in.servers {
@@ -87,7 +87,7 @@ func openJetStreamCluster(ctx context.Context, cfg Config, syncAlways bool) (_ I
 	}
 	defer nc.Close()
 	for i := range cfg.Partitions {
-		if err := createReplicated(ctx, js, i); err != nil {
+		if err := createReplicated(ctx, js, mode.stream(i, clusterNodes)); err != nil {
 			return nil, err
 		}
 	}
@@ -110,23 +110,18 @@ func (in *jetStreamClusterInstance) awaitPeers(ctx context.Context) error {
 
 // createReplicated creates a stream with three replicas. It retries, because placement can fail
 // just after the cluster has formed.
-func createReplicated(ctx context.Context, js jetstream.JetStream, partition int) error {
+func createReplicated(ctx context.Context, js jetstream.JetStream, stream jetstream.StreamConfig) error {
 	for {
-		_, err := js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
-			Name:     jetStreamName(partition),
-			Subjects: []string{jetStreamSubject(partition)},
-			Storage:  jetstream.FileStorage,
-			Replicas: clusterNodes,
-		})
+		_, err := js.CreateOrUpdateStream(ctx, stream)
 		var apiErr *jetstream.APIError
 		if err == nil {
 			return nil
 		}
 		if !errors.As(err, &apiErr) {
-			return fmt.Errorf("jetstream: stream %d: %w", partition, err)
+			return fmt.Errorf("jetstream: stream %s: %w", stream.Name, err)
 		}
 		if pauseErr := wait(ctx); pauseErr != nil {
-			return fmt.Errorf("jetstream: stream %d: %w", partition, errors.Join(err, pauseErr))
+			return fmt.Errorf("jetstream: stream %s: %w", stream.Name, errors.Join(err, pauseErr))
 		}
 	}
 }

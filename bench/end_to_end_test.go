@@ -5,9 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
-	"strconv"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -24,19 +21,33 @@ const warmUp = 6
 // against every record scheduled during it (no coordinated omission). A system slower than the rate
 // shows latency that grows with the run's duration, and records/s below the rate.
 //
-// rate=half first measures the maximum throughput of the same producer and consumer for one second,
-// then offers half of it. This shows each system with the headroom that a service would leave. The
-// plain file then gets the same load.
-func BenchmarkEndToEnd(b *testing.B) {
-	for _, rate := range rates(b) {
-		b.Run(fmt.Sprintf("rate=%s/size=%s", rate, size1KiB.name), func(b *testing.B) {
+// The plain files have no consumer, so their latency ends when a record is durable.
+func BenchmarkEndToEnd(b *testing.B) { benchRates(b, 0) }
+
+// BenchmarkEndToEndAfterBurst starts the same load after one second at full speed, to show whether the latency
+// returns to its level.
+func BenchmarkEndToEndAfterBurst(b *testing.B) { benchRates(b, scaled(time.Second)) }
+
+func benchRates(b *testing.B, burstTime time.Duration) {
+	rates := envInts(b, envRates)
+	if rates == nil {
+		rates = []int{1_000, 10_000, 50_000, 120_000}
+	}
+	for _, rate := range rates {
+		b.Run(fmt.Sprintf("rate=%d/size=%s", rate, size1KiB.name), func(b *testing.B) {
 			keep := func(s System) bool { return s.Tails }
-			eachSystem(b, keep, func(b *testing.B, s System) { benchEndToEnd(b, s, size1KiB, rate) })
+			eachSystem(b, keep, func(b *testing.B, s System) { benchEndToEnd(b, s, size1KiB, rate, burstTime) })
+			if burstTime == 0 {
+				// Each write is padded to a block.
+				recycled := scaled(int64(min(rate*diskBlockBytes*4, recycledBytes)))
+				b.Run("system=disk", func(b *testing.B) { benchFile(b, Config{RecycledBytes: recycled}, size1KiB, rate) })
+				b.Run("system=file", func(b *testing.B) { benchFile(b, Config{Buffered: true}, size1KiB, rate) })
+			}
 		})
 	}
 }
 
-func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
+func benchEndToEnd(b *testing.B, s System, sz size, perSecond int, burstTime time.Duration) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
 	in := open(b, s, Config{Dir: dataDir(b), Partitions: partitions(b), RecordBytes: int(sz.bytes)})
@@ -53,15 +64,9 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 	must(b, p.Flush(ctx))
 	must(b, readAll(ctx, c, warmUp, func([]byte) {}))
 
-	perSecond, full := int(rate), 0.0
-	if rate == halfLoad {
-		full, err = maxRate(ctx, p, c, values, scaled(maxRateTime))
-		must(b, err)
-		perSecond = max(1, int(full/2))
+	if burstTime > 0 {
+		must(b, burst(ctx, p, c, values, burstTime))
 	}
-	pacer, err := NewPacer(perSecond)
-	must(b, err)
-	defer pacer.Close()
 	var (
 		base      = time.Now() // epoch of the timestamps in values
 		latencies = NewLatencies()
@@ -91,17 +96,8 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 		}
 	}()
 
-	written := startDiskMeter(b)
 	b.ReportAllocs()
-	for b.Loop() {
-		due, err := pacer.Wait()
-		if err != nil {
-			b.Fatal(err)
-		}
-		if err := sendStamped(ctx, p, values, due.Sub(base)); err != nil {
-			b.Fatal(err)
-		}
-	}
+	offer(ctx, b, p, values, perSecond, base)
 	b.StartTimer() // Loop stopped the timer with records still in flight
 	must(b, p.Flush(ctx))
 	total.Store(int64(b.N))
@@ -120,31 +116,14 @@ func benchEndToEnd(b *testing.B, s System, sz size, rate loadRate) {
 	must(b, c.Close())
 	must(b, p.Close())
 	must(b, in.Close())
-	if rate == halfLoad {
-		// Skip disk-B/B, which would include the records sent by maxRate.
-		b.ReportMetric(full, "max-records/s")
-		plain := diskLatencies(b, sz, perSecond, records)
-		b.ReportMetric(float64(plain.Quantile(50).Microseconds()), "disk-p50-us")
-		b.ReportMetric(float64(plain.Quantile(99).Microseconds()), "disk-p99-us")
-		return
-	}
-	written.report(b, records*sz.bytes)
 }
 
-// diskLatencies offers the same load to the plain file, and measures the time until each record is durable.
-func diskLatencies(b *testing.B, sz size, perSecond int, records int64) *Latencies {
-	ctx := context.Background()
-	d, err := openDisk(Config{Dir: dataDir(b), RecordBytes: int(sz.bytes), RecycledBytes: 2 * records * sz.bytes})
-	must(b, err)
+// offer sends records at a fixed rate until the benchmark's time is over. Their timestamps count from base.
+func offer(ctx context.Context, b *testing.B, p Producer, values *Values, perSecond int, base time.Time) {
 	pacer, err := NewPacer(perSecond)
 	must(b, err)
 	defer pacer.Close()
-	values, latencies, base := NewValues(int(sz.bytes)), NewLatencies(), time.Now()
-	p := d.newProducer(Latency, func(c chunk) {
-		now := time.Since(base)
-		d.visit(c, func(value []byte) { latencies.Record(now - stamped(value)) })
-	})
-	for range records {
+	for b.Loop() {
 		due, err := pacer.Wait()
 		if err == nil {
 			err = sendStamped(ctx, p, values, due.Sub(base))
@@ -153,52 +132,28 @@ func diskLatencies(b *testing.B, sz size, perSecond int, records int64) *Latenci
 			b.Fatal(err)
 		}
 	}
+}
+
+// benchFile offers the load to a plain file, and measures the time until each record is durable.
+func benchFile(b *testing.B, cfg Config, sz size, perSecond int) {
+	ctx := context.Background()
+	cfg.Dir, cfg.RecordBytes = dataDir(b), int(sz.bytes)
+	d, err := openDisk(cfg)
+	must(b, err)
+	values, latencies, base := NewValues(int(sz.bytes)), NewLatencies(), time.Now()
+	p := d.newProducer(Latency, func(c chunk) {
+		now := time.Since(base)
+		d.visit(c, func(value []byte) { latencies.Record(now - stamped(value)) })
+	})
+	offer(ctx, b, p, values, perSecond, base)
 	must(b, errors.Join(p.Flush(ctx), p.Close(), d.Close()))
-	return latencies
+	reportRate(b, int64(b.N), int64(b.N)*sz.bytes)
+	latencies.Report(b)
 }
 
-// loadRate is a number of records per second, or halfLoad.
-type loadRate int
-
-// halfLoad means half of the system's maximum throughput.
-const halfLoad loadRate = 0
-
-// String returns the name used in LEAT_BENCH_RATES and in sub-benchmarks.
-func (r loadRate) String() string {
-	if r == halfLoad {
-		return "half"
-	}
-	return strconv.Itoa(int(r))
-}
-
-// rates returns the rates of LEAT_BENCH_RATES, or the default.
-func rates(b testing.TB) []loadRate {
-	b.Helper()
-	text := os.Getenv(envRates)
-	if text == "" {
-		return []loadRate{10_000, 100_000, halfLoad}
-	}
-	var rates []loadRate
-	for part := range strings.SplitSeq(text, ",") {
-		rate := halfLoad
-		if part != halfLoad.String() {
-			n, err := positive(part)
-			if err != nil {
-				b.Fatalf("%s: %q: %v", envRates, part, err)
-			}
-			rate = loadRate(n)
-		}
-		rates = append(rates, rate)
-	}
-	return rates
-}
-
-// maxRateTime is how long the maximum throughput is measured.
-const maxRateTime = time.Second
-
-// maxRate produces at full speed for d while consuming concurrently, and returns the records per
-// second. It returns after all records have been consumed.
-func maxRate(ctx context.Context, p Producer, c Consumer, values *Values, d time.Duration) (perSecond float64, err error) {
+// burst produces at full speed for d while consuming concurrently. It returns after all records have been
+// consumed.
+func burst(ctx context.Context, p Producer, c Consumer, values *Values, d time.Duration) (err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, endToEndTimeout, errors.New("timed out waiting for records"))
 	defer cancel()
 	var total atomic.Int64 // records sent; -1 until known
@@ -234,11 +189,7 @@ func maxRate(ctx context.Context, p Producer, c Consumer, values *Values, d time
 			break
 		}
 	}
-	elapsed := time.Since(start)
-	if err := errors.Join(<-sent, err); err != nil {
-		return 0, err
-	}
-	return float64(received) / elapsed.Seconds(), nil
+	return errors.Join(<-sent, err)
 }
 
 // sendStamped sends a record that carries its scheduled time. It allocates each value, as a real

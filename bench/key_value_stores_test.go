@@ -68,14 +68,14 @@ const (
 // jetStreamStore is a bucket of JetStream KV, with an in-process connection to each server.
 type jetStreamStore []jetstream.KeyValue
 
-func openJetStreamStore(b testing.TB, nodes int, syncAlways bool) (store jetStreamStore) {
+func openJetStreamStore(b testing.TB, nodes int, mode jetStreamMode) (store jetStreamStore) {
 	ctx, cancel := context.WithTimeout(context.Background(), clusterTimeout)
 	defer cancel()
 	start := openJetStream
 	if nodes > 1 {
 		start = openJetStreamCluster
 	}
-	opened, err := start(ctx, Config{Dir: dataDir(b)}, syncAlways)
+	opened, err := start(ctx, Config{Dir: dataDir(b)}, mode)
 	must(b, err)
 	b.Cleanup(func() { must(b, opened.Close()) })
 	var servers []*server.Server

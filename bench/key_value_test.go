@@ -48,8 +48,8 @@ type keyValueSystem struct {
 func keyValueSystems(nodes int) []keyValueSystem {
 	systems := []keyValueSystem{
 		{"leat", func(b testing.TB, _ int) keyValueStore { return openLeatStore(b, nodes) }},
-		{"jetstream", func(b testing.TB, _ int) keyValueStore { return openJetStreamStore(b, nodes, false) }},
-		{"jetstream-fsync", func(b testing.TB, _ int) keyValueStore { return openJetStreamStore(b, nodes, true) }},
+		{"jetstream", func(b testing.TB, _ int) keyValueStore { return openJetStreamStore(b, nodes, jetStreamDefault) }},
+		{"jetstream-fsync", func(b testing.TB, _ int) keyValueStore { return openJetStreamStore(b, nodes, jetStreamFsync) }},
 	}
 	if nodes > 1 {
 		return systems

@@ -14,7 +14,7 @@ import (
 const (
 	envDir   = "LEAT_BENCH_DIR"   // parent of the data directories; default: the test's temporary directory
 	envBig   = "LEAT_BENCH_BIG"   // "1" adds the 20 GiB sizes
-	envRates = "LEAT_BENCH_RATES" // comma-separated records/s or "half", for BenchmarkEndToEnd
+	envRates = "LEAT_BENCH_RATES" // comma-separated records/s, for BenchmarkEndToEnd
 	envKeys  = "LEAT_BENCH_KEYS"  // number of distinct keys in BenchmarkProduce; default: no keys
 
 	envPartitions = "LEAT_BENCH_PARTITIONS" // for all but BenchmarkPartitions; default: 6

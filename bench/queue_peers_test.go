@@ -30,18 +30,19 @@ func handleJobs(b *testing.B, fn func() error) {
 
 // benchJetStreamQueue drains a stream with the work queue retention policy. Acknowledgements are
 // asynchronous, as in Log.Work, and as many may be outstanding as in a queue of leat.
-func benchJetStreamQueue(b *testing.B, syncAlways bool) {
+func benchJetStreamQueue(b *testing.B, mode jetStreamMode) {
 	const pendingMax = 2000
 	ctx := b.Context()
-	opened, err := openJetStream(ctx, Config{Dir: dataDir(b)}, syncAlways)
+	opened, err := openJetStream(ctx, Config{Dir: dataDir(b)}, mode)
 	must(b, err)
 	in := opened.(*jetStreamInstance)
 	defer func() { must(b, in.Close()) }()
 	conn, js, err := in.connect()
 	must(b, err)
 	defer conn.Close()
-	stream, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: jetStreamName(0), Subjects: []string{jetStreamSubject(0)},
-		Storage: jetstream.FileStorage, Retention: jetstream.WorkQueuePolicy})
+	config := mode.stream(0, 1)
+	config.Retention = jetstream.WorkQueuePolicy
+	stream, err := js.CreateStream(ctx, config)
 	must(b, err)
 	in.partitions = 1
 	p, err := in.NewProducer(ctx, Throughput)

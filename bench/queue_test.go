@@ -33,8 +33,9 @@ func BenchmarkQueue(b *testing.B) {
 		q.produce(b.N, nil)
 		q.drain(nil)
 	})
-	b.Run("jobs=plain/system=jetstream", func(b *testing.B) { benchJetStreamQueue(b, false) })
-	b.Run("jobs=plain/system=jetstream-fsync", func(b *testing.B) { benchJetStreamQueue(b, true) })
+	for _, mode := range []jetStreamMode{jetStreamDefault, jetStreamFsync, jetStreamTuned} {
+		b.Run("jobs=plain/system="+string(mode), func(b *testing.B) { benchJetStreamQueue(b, mode) })
+	}
 	b.Run("jobs=plain/system=goqite", benchGoqite)
 	b.Run("jobs=ordered/system=leat", func(b *testing.B) {
 		q := openQueue(b, dataDir(b))

@@ -37,6 +37,8 @@ type Config struct {
 	// RecycledBytes is how much the raw file writes beforehand, so that records overwrite existing
 	// blocks. Other systems ignore it.
 	RecycledBytes int64
+	// Buffered makes the raw file write through the page cache. Other systems ignore it.
+	Buffered bool
 }
 
 // Goal selects a Producer's tuning, in systems that support it.
@@ -104,8 +106,9 @@ type Consumer interface {
 func Systems() []System {
 	return []System{
 		leatLog(),
-		jetStream(false),
-		jetStream(true),
+		jetStream(jetStreamDefault),
+		jetStream(jetStreamFsync),
+		jetStream(jetStreamTuned),
 		kfakeInMemory(),
 		kfakeSynced(),
 		disk(),

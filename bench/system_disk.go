@@ -42,7 +42,11 @@ type diskInstance struct {
 func openDisk(cfg Config) (*diskInstance, error) {
 	const flags = os.O_CREATE | os.O_WRONLY
 	path := filepath.Join(cfg.Dir, "raw")
-	f, err := os.OpenFile(path, flags|unix.O_DIRECT, 0o644)
+	direct := unix.O_DIRECT
+	if cfg.Buffered {
+		direct = 0
+	}
+	f, err := os.OpenFile(path, flags|direct, 0o644)
 	if errors.Is(err, unix.EINVAL) { // the file system has no direct I/O
 		f, err = os.OpenFile(path, flags, 0o644)
 	}

@@ -12,12 +12,15 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/synadia-io/orbit.go/jetstreamext"
 )
 
 const (
 	// jetStreamPending limits a producer's unacknowledged publishes. It is nats.go's default; four
 	// times as many were no faster.
 	jetStreamPending = 4_000
+	// jetStreamFlow is the number of messages per acknowledgement in a fast batch.
+	jetStreamFlow = 1_000
 	// jetStreamPull is the number of messages per pull request.
 	jetStreamPull = 8_192
 	// jetStreamQueue bounds the messages that a Consumer holds between the
@@ -28,21 +31,38 @@ const (
 	jetStreamTimeout = 30 * time.Second
 )
 
+// jetStreamMode is a configuration of JetStream. Its value is the system's name.
+type jetStreamMode string
+
+const (
+	jetStreamDefault jetStreamMode = "jetstream"
+	jetStreamFsync   jetStreamMode = "jetstream-fsync"
+	// jetStreamTuned has the options for throughput: fast batch publishing and, on one server, acknowledgements
+	// that do not wait for the write to the page cache.
+	jetStreamTuned jetStreamMode = "jetstream-tuned"
+)
+
+// stream returns the configuration of a partition's stream.
+func (m jetStreamMode) stream(partition, replicas int) jetstream.StreamConfig {
+	c := jetstream.StreamConfig{Name: jetStreamName(partition), Subjects: []string{jetStreamSubject(partition)},
+		Storage: jetstream.FileStorage, Replicas: replicas, AllowBatchPublish: m == jetStreamTuned}
+	if m == jetStreamTuned && replicas == 1 {
+		c.PersistMode = jetstream.AsyncPersistMode
+	}
+	return c
+}
+
 // jetStream runs a NATS JetStream server in this process. Each partition is a stream with file
 // storage and one subject.
-func jetStream(syncAlways bool) System {
-	name := "jetstream"
-	if syncAlways {
-		name = "jetstream-fsync"
-	}
+func jetStream(mode jetStreamMode) System {
 	return System{
-		Name:        name,
+		Name:        string(mode),
 		Persistent:  true,
-		SlowToFill:  syncAlways,
+		SlowToFill:  mode == jetStreamFsync,
 		Partitioned: true,
 		Tails:       true,
 		Open: func(ctx context.Context, cfg Config) (Instance, error) {
-			return openJetStream(ctx, cfg, syncAlways)
+			return openJetStream(ctx, cfg, mode)
 		},
 	}
 }
@@ -50,16 +70,17 @@ func jetStream(syncAlways bool) System {
 type jetStreamInstance struct {
 	server     *server.Server
 	partitions int
+	mode       jetStreamMode
 }
 
-func openJetStream(ctx context.Context, cfg Config, syncAlways bool) (_ Instance, err error) {
+func openJetStream(ctx context.Context, cfg Config, mode jetStreamMode) (_ Instance, err error) {
 	s, err := server.NewServer(&server.Options{
 		ServerName: "bench",
 		Host:       "127.0.0.1",
 		Port:       server.RANDOM_PORT,
 		JetStream:  true,
 		StoreDir:   cfg.Dir,
-		SyncAlways: syncAlways,
+		SyncAlways: mode == jetStreamFsync,
 		NoLog:      true,
 		NoSigs:     true,
 	})
@@ -67,7 +88,7 @@ func openJetStream(ctx context.Context, cfg Config, syncAlways bool) (_ Instance
 		return nil, err
 	}
 	s.Start()
-	in := &jetStreamInstance{server: s, partitions: cfg.Partitions}
+	in := &jetStreamInstance{server: s, partitions: cfg.Partitions, mode: mode}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, in.Close())
@@ -82,12 +103,7 @@ func openJetStream(ctx context.Context, cfg Config, syncAlways bool) (_ Instance
 	}
 	defer nc.Close()
 	for i := range cfg.Partitions {
-		_, err := js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{
-			Name:     jetStreamName(i),
-			Subjects: []string{jetStreamSubject(i)},
-			Storage:  jetstream.FileStorage,
-		})
-		if err != nil {
+		if _, err := js.CreateOrUpdateStream(ctx, mode.stream(i, 1)); err != nil {
 			return nil, fmt.Errorf("jetstream: stream %d: %w", i, err)
 		}
 	}
@@ -110,7 +126,7 @@ func (in *jetStreamInstance) connect(opts ...jetstream.JetStreamOpt) (*nats.Conn
 	return nc, js, nil
 }
 
-func (in *jetStreamInstance) NewProducer(context.Context, Goal) (Producer, error) {
+func (in *jetStreamInstance) NewProducer(_ context.Context, goal Goal) (Producer, error) {
 	p := &jetStreamProducer{subjects: in.subjects()}
 	nc, js, err := in.connect(
 		jetstream.WithPublishAsyncMaxPending(jetStreamPending),
@@ -121,6 +137,9 @@ func (in *jetStreamInstance) NewProducer(context.Context, Goal) (Producer, error
 		return nil, err
 	}
 	p.conn, p.js = nc, js
+	if in.mode == jetStreamTuned && goal == Throughput {
+		return &jetStreamBatchProducer{p, make([]jetstreamext.FastPublisher, len(p.subjects))}, nil
+	}
 	return p, nil
 }
 
@@ -173,19 +192,22 @@ type jetStreamProducer struct {
 	failed   atomic.Pointer[error]
 }
 
+// choose returns the stream of a record.
+func (p *jetStreamProducer) choose(key []byte) int {
+	if key == nil {
+		p.turn++
+		return p.turn % len(p.subjects)
+	}
+	h := fnv.New32a()
+	h.Write(key) // a hash never fails
+	return int(h.Sum32() % uint32(len(p.subjects)))
+}
+
 func (p *jetStreamProducer) Send(ctx context.Context, key, value []byte) error {
 	if err := p.failed.Load(); err != nil {
 		return *err
 	}
-	i := p.turn
-	if key != nil {
-		h := fnv.New32a()
-		h.Write(key) // a hash never fails
-		i = int(h.Sum32() % uint32(len(p.subjects)))
-	} else if p.turn++; p.turn == len(p.subjects) {
-		p.turn = 0
-	}
-	for {
+	for i := p.choose(key); ; {
 		_, err := p.js.PublishAsync(p.subjects[i], value)
 		// The client gives up after 200 ms at the pending limit. Passing an option for a longer
 		// wait costs as much as the publish, so retry instead.
@@ -209,6 +231,38 @@ func (p *jetStreamProducer) Flush(ctx context.Context) error {
 
 func (p *jetStreamProducer) Close() error {
 	p.conn.Close()
+	return nil
+}
+
+// jetStreamBatchProducer has one fast batch open for each stream, until Flush. The server acknowledges many
+// messages at a time.
+type jetStreamBatchProducer struct {
+	*jetStreamProducer
+	batches []jetstreamext.FastPublisher
+}
+
+func (p *jetStreamBatchProducer) Send(_ context.Context, key, value []byte) (err error) {
+	i := p.choose(key)
+	if p.batches[i] == nil {
+		flow := jetstreamext.FastPublishFlowControl{Flow: jetStreamFlow, MaxOutstandingAcks: 2}
+		if p.batches[i], err = jetstreamext.NewFastPublisher(p.js, flow); err != nil {
+			return err
+		}
+	}
+	_, err = p.batches[i].Add(p.subjects[i], value)
+	return err
+}
+
+func (p *jetStreamBatchProducer) Flush(ctx context.Context) error {
+	defer clear(p.batches)
+	for _, batch := range p.batches {
+		if batch == nil {
+			continue
+		}
+		if _, err := batch.Close(ctx); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

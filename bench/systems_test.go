@@ -50,7 +50,7 @@ func TestSystems(t *testing.T) {
 				must(t, readAll(ctx, c, 200, got.add))
 				sent.check(t, got)
 				must(t, c.Close())
-				testMaxRate(ctx, t, in, sent)
+				testBurst(ctx, t, in, sent)
 			}
 			if s.Persistent {
 				n, err := fill(ctx, in, values, 10_000)
@@ -81,8 +81,8 @@ func TestSystems(t *testing.T) {
 	}
 }
 
-// testMaxRate checks that maxRate leaves nothing unread, and adds its records to sent.
-func testMaxRate(ctx context.Context, t *testing.T, in Instance, sent multiset) {
+// testBurst checks that burst leaves nothing unread, and adds its records to sent.
+func testBurst(ctx context.Context, t *testing.T, in Instance, sent multiset) {
 	t.Helper()
 	c, err := in.NewConsumer(ctx)
 	must(t, err)
@@ -90,15 +90,13 @@ func testMaxRate(ctx context.Context, t *testing.T, in Instance, sent multiset) 
 	p, err := in.NewProducer(ctx, Latency)
 	must(t, err)
 	counted := &countingConsumer{Consumer: c}
-	rate, err := maxRate(ctx, p, counted, NewValues(100), 10*time.Millisecond)
-	must(t, err)
-	if rate <= 0 || len(counted.got) == 0 {
-		t.Fatalf("received %d records at %v records/s", len(counted.got), rate)
+	must(t, burst(ctx, p, counted, NewValues(100), 10*time.Millisecond))
+	if len(counted.got) == 0 {
+		t.Fatal("received no records")
 	}
 	must(t, p.Close())
 	must(t, c.Close())
-	// A new consumer must find exactly these records, which shows that maxRate read all that it
-	// sent.
+	// A new consumer must find exactly these records, which shows that burst read all that it sent.
 	for v := range counted.got {
 		sent[v] += counted.got[v]
 	}
@@ -124,18 +122,6 @@ func (c *countingConsumer) Poll(ctx context.Context, visit func([]byte)) (int, e
 		c.got.add(value)
 		visit(value)
 	})
-}
-
-// TestRates checks the parsing of LEAT_BENCH_RATES.
-func TestRates(t *testing.T) {
-	t.Setenv(envRates, "250000,half")
-	if got := rates(t); len(got) != 2 || got[0] != 250_000 || got[1] != halfLoad {
-		t.Errorf("rates are %v", got)
-	}
-	t.Setenv(envRates, "")
-	if got := rates(t); len(got) != 3 || got[2] != halfLoad {
-		t.Errorf("default rates are %v", got)
-	}
 }
 
 // TestSyncProducers sends from concurrent writers and reads back every acknowledged record.

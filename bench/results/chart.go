@@ -13,9 +13,9 @@ const chartFile = "results.svg"
 // chartRows returns the panels of the chart. All are rates, so a longer bar is better.
 func chartRows() []row {
 	return []row{
-		newRow("Embedded: produce 1 KiB", produce1KiB, rate, "jetstream", "disk"),
-		newRow("Embedded: job queue", queuePlain, rate, "jetstream", "goqite"),
-		newRow("Three embedded nodes: produce 1 KiB", clusterProduce, rate, "jetstream"),
+		newRow("Embedded: produce 1 KiB", produce1KiB, rate, "jetstream-tuned", "disk"),
+		newRow("Embedded: job queue", queuePlain, rate, "jetstream-tuned", "goqite"),
+		newRow("Three embedded nodes: produce 1 KiB", clusterProduce, rate, "jetstream", "jetstream-tuned"),
 		newRow("Three embedded nodes: 128 synchronous producers", clusterSync128, rate, "jetstream"),
 		newRow("Kafka protocol: produce 1 KiB", wireProduce1KiB, rate, "kafka", "kafka-flush"),
 		newRow("Kafka protocol: consume 1 KiB", wireConsume1KiB, rate, "kafka"),
@@ -31,13 +31,18 @@ const (
 	lineHeight              = 22
 )
 
+// openImage starts an SVG image. Its background is white also on a dark page.
+func openImage(b *strings.Builder, width, height int) {
+	fmt.Fprintf(b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="13" fill="#1f2328">`+"\n", width, height)
+	fmt.Fprintf(b, `<rect width="%d" height="%d" rx="6" fill="#fff"/>`+"\n", width, height)
+}
+
 // chart returns an SVG image with one bar chart for each row. Each has its own scale.
 func chart(rows []row, s *samples) string {
 	const caption = "Records per second; longer is better. leat fsyncs before it acknowledges; JetStream and Kafka by default do not."
 	width, height := margin+chartColumns*panelWidth, margin+captionHeight+(len(rows)+chartColumns-1)/chartColumns*panelHeight
 	var b strings.Builder
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" font-family="sans-serif" font-size="13" fill="#1f2328">`+"\n", width, height)
-	fmt.Fprintf(&b, `<rect width="%d" height="%d" rx="6" fill="#fff"/>`+"\n", width, height)
+	openImage(&b, width, height)
 	fmt.Fprintf(&b, `<text x="%d" y="%d" fill="#59636e">%s</text>`+"\n", margin, height-margin, caption)
 	for i, r := range rows {
 		x, y := margin+i%chartColumns*panelWidth, margin+i/chartColumns*panelHeight+lineHeight/2

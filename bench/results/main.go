@@ -19,7 +19,7 @@ func main() {
 	only := flag.String("only", "", "run only the workloads whose name (section/workload) matches this `regexp`")
 	renderOnly := flag.Bool("render", false, "run nothing, and rewrite the tables from the saved samples")
 	short := flag.Bool("short", false, "run the smallest sizes as a smoke test, and leave the pages unchanged")
-	timeout := flag.Duration("timeout", 25*time.Minute, "limit for all workloads together, excluding compilation")
+	timeout := flag.Duration("timeout", 35*time.Minute, "limit for all workloads together, excluding compilation")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -90,7 +90,7 @@ func measure(ctx context.Context, r runner, only string, timeout time.Duration) 
 	return nil
 }
 
-// publish rewrites the pages and the chart from the samples in dir, or writes copies to dir if short is set. It
+// publish rewrites the pages and the charts from the samples in dir, or writes copies to dir if short is set. It
 // then returns an error if a figure is missing. Until every workload has been run, it only prints
 // the rows that have samples.
 func publish(dir string, short bool) error {
@@ -116,7 +116,7 @@ func publish(dir string, short bool) error {
 	for _, t := range tables() {
 		blocks[t.name] = t.markdown(s)
 	}
-	files := map[string]string{chartFile: chart(chartRows(), s)}
+	files := map[string]string{chartFile: chart(chartRows(), s), latencyChartFile: latencyChart(s)}
 	for _, path := range pages {
 		page, err := os.ReadFile(path)
 		if err != nil {

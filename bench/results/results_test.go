@@ -57,11 +57,28 @@ func TestChart(t *testing.T) {
 	if err := xml.Unmarshal([]byte(chart([]row{newRow("a & b", "A", rate, "disk", "kafka")}, s)), &image); err != nil {
 		t.Fatal(err)
 	}
-	if want := []string{"a & b", "leat", "1,000", "plain file", "2,000", "Kafka", "failed"}; !slices.Equal(image.Texts[1:], want) {
+	if want := []string{"a & b", "leat", "1,000", "raw disk", "2,000", "Kafka", "failed"}; !slices.Equal(image.Texts[1:], want) {
 		t.Errorf("the texts are %q", image.Texts)
 	}
 	if bars := image.Rects[1:]; bars[0].Width != longestBar/2 || bars[1].Width != longestBar || bars[2].Width != 0 {
 		t.Errorf("the bars are %v", bars)
+	}
+}
+
+func TestLatencyChart(t *testing.T) {
+	s := &samples{values: make(map[series][]float64)}
+	s.parse(`BenchmarkEndToEnd/rate=1000/size=1KiB/system=leat 1 100 p50-us 10000 p99-us
+BenchmarkEndToEnd/rate=120000/size=1KiB/system=leat 1 1000 p50-us 5e6 p99-us`)
+	var image struct {
+		Curves []struct {
+			Points string `xml:"points,attr"`
+		} `xml:"g>polyline"`
+	}
+	if err := xml.Unmarshal([]byte(latencyChart(s)), &image); err != nil {
+		t.Fatal(err)
+	}
+	if c := image.Curves; len(c) != 8 || c[0].Points != "42,240 297,180" || c[1].Points != "" || c[4].Points != "42,120 297,0" {
+		t.Errorf("the curves are %q", c)
 	}
 }
 

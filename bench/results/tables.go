@@ -1,5 +1,7 @@
 package main
 
+import "strings"
+
 // table is a generated block of a page.
 type table struct {
 	name     string // as in the page's marker
@@ -22,10 +24,10 @@ type peer struct {
 
 // systemLabels holds the names that the tables use for the systems.
 var systemLabels = map[string]string{
-	"jetstream": "JetStream", "jetstream-fsync": "JetStream with fsync",
-	"kafka": "Kafka", "kafka-flush": "Kafka with fsync",
+	"leat": "leat", "jetstream": "JetStream", "jetstream-fsync": "JetStream with fsync", "jetstream-tuned": "JetStream, tuned",
+	"kafka": "Kafka", "kafka-flush": "Kafka with fsync", "kafka-tuned": "Kafka, tuned",
 	"kfake": "kfake", "kfake-fsync": "kfake with fsync",
-	"disk": "plain file", "goqite": "goqite with fsync",
+	"disk": "raw disk", "file": "plain file", "goqite": "goqite with fsync",
 	"bbolt": "bbolt", "bbolt-batch": "bbolt with `Batch`",
 }
 
@@ -50,6 +52,12 @@ func (r row) withPeersOf(other row) row {
 	return r
 }
 
+// on replaces leat with one of its variants.
+func (r row) on(variant string) row {
+	r.leat.benchmark = strings.TrimSuffix(r.leat.benchmark, "leat") + variant
+	return r
+}
+
 func (r row) dividedBy(divisor float64) row {
 	r.divisor = divisor
 	return r
@@ -57,9 +65,18 @@ func (r row) dividedBy(divisor float64) row {
 
 // aclRow returns a row that compares leat with and without authentication and ACLs.
 func aclRow(label, benchmark, unit string) row {
-	r := newRow(label, benchmark, unit).against("no authentication", benchmark, unit)
-	r.leat.benchmark = fullName(benchmark, "leat-rights")
-	return r
+	return newRow(label, benchmark, unit).against("no authentication", benchmark, unit).on("leat-rights")
+}
+
+// latencyRows returns the percentiles at each rate, in milliseconds.
+func latencyRows() (rows []row) {
+	for _, rate := range latencyRates {
+		rows = append(rows,
+			newRow(figure(float64(rate))+" records/s: p50, ms", endToEnd(rate), "p50-us", latencySystems...).dividedBy(1e3),
+			newRow("the same: p99, ms", endToEnd(rate), "p99-us", latencySystems...).dividedBy(1e3))
+	}
+	highest := endToEnd(latencyRates[len(latencyRates)-1])
+	return append(rows, newRow("the same after a burst: p50, ms", afterBurst, "p50-us").against("no burst", highest, "p50-us").dividedBy(1e3))
 }
 
 // standaloneRow returns a row that compares a benchmark's variant on three nodes with the benchmark.
@@ -85,29 +102,26 @@ const (
 const rate, operations, serverCPU = "records/s", "ops/s", "server-ns/record"
 
 func tables() []table {
-	const plainAtRate = "plain file at leat's rate"
-	plainJobs := newRow("", queuePlain, rate, "jetstream", "goqite")
+	plainJobs := newRow("", queuePlain, rate, "jetstream-tuned", "goqite")
 	return []table{
 		{name: "headline", headline: true, rows: []row{
-			newRow("Embedded: produce 1 KiB, records/s", produce1KiB, rate, "jetstream"),
-			newRow("Embedded: produce 100 B, records/s", produce100B, rate, "jetstream"),
+			newRow("Embedded: produce 1 KiB, records/s", produce1KiB, rate, "jetstream-tuned"),
+			newRow("Embedded: produce 100 B, records/s", produce100B, rate, "jetstream-tuned"),
 			newRow("Embedded: open 1 GiB, ms", open1GiB, "ns/op", "jetstream").dividedBy(1e6),
 			newRow("Kafka protocol: produce 1 KiB, records/s", wireProduce1KiB, rate, "kafka", "kafka-flush"),
 			newRow("Kafka protocol: one synchronous producer, p50, ms", wireSync1, "p50-us", "kafka", "kafka-flush").dividedBy(1e3),
 			newRow("Kafka protocol: idle broker memory, MiB", "KafkaMemory/load=none", "RSS-MiB", "kafka"),
-			newRow("Three nodes: write pause after a leader is killed, s", wire3Failover, "pause-ms", "kafka").dividedBy(1e3),
+			newRow("Three embedded nodes: one synchronous producer, p50, ms", clusterSync1, "p50-us", "jetstream", "jetstream-fsync").dividedBy(1e3),
+			newRow("Three nodes: write pause after a leader is killed, s", wire3Failover, "pause-ms", "kafka", "kafka-tuned").dividedBy(1e3),
 		}},
 		{name: "embedded", rows: []row{
-			newRow("produce 1 KiB, 6 partitions, records/s", produce1KiB, rate, "jetstream", "kfake-fsync", "disk"),
-			newRow("produce 100 B, records/s", produce100B, rate, "jetstream", "kfake", "disk"),
-			newRow("64 sync producers, 1 KiB, records/s", sync64, rate, "jetstream", "kfake-fsync"),
+			newRow("produce 1 KiB, 6 partitions, records/s", produce1KiB, rate, "jetstream", "jetstream-tuned", "kfake-fsync", "disk"),
+			newRow("produce 100 B, records/s", produce100B, rate, "jetstream", "jetstream-tuned", "kfake", "disk"),
+			newRow("64 sync producers, 1 KiB, records/s", sync64, rate, "jetstream", "jetstream-tuned", "kfake-fsync"),
 			newRow("one sync producer, p50, us", sync1, "p50-us", "disk"),
 			newRow("one sync producer, p99, us", sync1, "p99-us", "disk"),
 			newRow("consume 100 B from disk, records/s", consumeDisk, rate, "jetstream"),
 			newRow("consume 100 B from the tail, records/s", consumeTail, rate, "jetstream"),
-			newRow("end to end at half of each system's maximum, 1 KiB, records/s", endToEnd, rate, "jetstream"),
-			newRow("the same: p50, ms", endToEnd, "p50-us", "jetstream").against(plainAtRate, endToEnd, "disk-p50-us").dividedBy(1e3),
-			newRow("the same: p99, ms", endToEnd, "p99-us", "jetstream").against(plainAtRate, endToEnd, "disk-p99-us").dividedBy(1e3),
 			newRow("1,000 partitions, without keys, records/s", manyUnkeyed, rate).against("6 partitions", fewUnkeyed, rate),
 			newRow("1,000 partitions, 100,000 keys, records/s", manyKeyed, rate).against("6 partitions", fewKeyed, rate),
 			newRow("write amplification, 1 KiB", produce1KiB, "disk-B/B"),
@@ -116,6 +130,7 @@ func tables() []table {
 			newRow("open 1 GiB, ms", open1GiB, "ns/op", "jetstream").dividedBy(1e6),
 			newRow("resident memory added by an idle, empty Log, MiB", openEmpty, "added-RSS-MiB"),
 		}},
+		{name: "latency", rows: latencyRows()},
 		{name: "tables", rows: []row{
 			newRow("`Update` of four batches and a row, one caller, p50, us", update1, "p50-us").against("`ProduceSync`", sync1, "p50-us"),
 			newRow("`Update`, 64 callers, updates/s", update64, "updates/s"),
@@ -125,8 +140,9 @@ func tables() []table {
 			newRow("the same, starting with a cold page cache", getCold, "rows/s"),
 		}},
 		{name: "tables-three-nodes", rows: []row{
-			standaloneRow("`Update` of four batches and a row, one caller, p50, us", update1, "p50-us"),
+			standaloneRow("`Update` of four batches and a row, one caller, p50, us", update1, "p50-us").against("`ProduceSync`", clusterSync1, "p50-us"),
 			standaloneRow("`Update`, 64 callers, updates/s", update64, "updates/s"),
+			standaloneRow("jobs with `Tx.Ack` and a row, jobs/s", queueInTx, rate),
 			standaloneRow("`Process`, records/s", process, rate),
 			standaloneRow("the same: CPU of all nodes, us per record", process, "cpu-ns/op").dividedBy(1e3),
 			standaloneRow("`Table.Get`, one caller, rows/s", kvGet, operations),
@@ -145,8 +161,8 @@ func tables() []table {
 			newRow("the same: p99, ms", kvIncrement64, "p99-us", "jetstream", "jetstream-fsync", "bbolt", "bbolt-batch").dividedBy(1e3),
 		}},
 		{name: "queues", rows: []row{
-			newRow("`Work`, jobs/s", queuePlain, rate, "jetstream", "jetstream-fsync", "goqite"),
-			newRow("the same: CPU, us per job", queuePlain, "cpu-ns/op", "jetstream").dividedBy(1e3),
+			newRow("`Work`, jobs/s", queuePlain, rate, "jetstream", "jetstream-tuned", "jetstream-fsync", "goqite"),
+			newRow("the same: CPU, us per job", queuePlain, "cpu-ns/op", "jetstream-tuned").dividedBy(1e3),
 			newRow("with order by key, 100,000 keys, jobs/s", queueOrdered, rate).withPeersOf(plainJobs),
 			newRow("with `Tx.Ack` and a row, jobs/s", queueInTx, rate).withPeersOf(plainJobs),
 			newRow("with 10 million delayed records waiting, jobs/s", manyDelayed, rate).against("none", noneDelayed, rate),
@@ -161,10 +177,11 @@ func tables() []table {
 			newRow("the same with 100 B, us per record", "KafkaProduceConsume/size=100B/partitions=6", serverCPU, "kafka").dividedBy(1e3),
 			newRow("one sync client, 1 KiB, p50, us", wireSync1, "p50-us", "kafka", "kafka-flush", "kfake"),
 			newRow("64 sync clients, 1 KiB, acks/s", "KafkaProduceSync/clients=64/size=1KiB/partitions=6", rate, "kafka", "kafka-flush"),
-			newRow("transactions of 100 records of 1 KiB, records/s", "KafkaTransactions/records=100/size=1KiB/partitions=6", rate, "kafka"),
-			newRow("Kafka Streams with `exactly_once_v2`, one row and one output per record, records/s", "KafkaStreams/size=200B", rate, "kafka"),
+			newRow("transactions of 100 records of 1 KiB, records/s", "KafkaTransactions/records=100/size=1KiB/partitions=6", rate, "kafka", "kafka-tuned"),
+			newRow("Kafka Streams with `exactly_once_v2`, one row and one output per record, records/s", "KafkaStreams/size=200B", rate, "kafka", "kafka-tuned"),
 			newRow("a share consumer, one partition, 200 B, records/s", wireShare, rate, "kafka"),
-			newRow("the same: broker CPU, us per record", wireShare, serverCPU, "kafka").dividedBy(1e3),
+			newRow("the same, both tuned", wireShare, rate, "kafka-tuned").on("leat-tuned"),
+			newRow("the same: broker CPU, us per record", wireShare, serverCPU, "kafka-tuned").on("leat-tuned").dividedBy(1e3),
 			newRow("resident memory, idle, MiB", "KafkaMemory/load=none", "RSS-MiB", "kafka"),
 			newRow("resident memory, producing and consuming 1 KiB, MiB", "KafkaMemory/load=1KiB", "RSS-MiB", "kafka"),
 			newRow("the same with 100 B, MiB", "KafkaMemory/load=100B", "RSS-MiB", "kafka"),
@@ -188,13 +205,13 @@ func tables() []table {
 			newRow("one sync client, p50, us", "KafkaProduceSync/nodes=3/clients=1/size=1KiB/partitions=6", "p50-us", "kafka"),
 			newRow("128 sync clients on 128 partitions, acks/s", wire3Sync128, rate, "kafka"),
 			newRow("the same: CPU of all nodes, us per record", wire3Sync128, serverCPU, "kafka").dividedBy(1e3),
-			newRow("a leader killed: longest time without an ack, ms", wire3Failover, "pause-ms", "kafka"),
+			newRow("a leader killed: longest time without an ack, ms", wire3Failover, "pause-ms", "kafka", "kafka-tuned"),
 			newRow("resident memory of all three, idle, MiB", "KafkaMemory/nodes=3/load=none", "RSS-MiB", "kafka"),
 			newRow("the same under load, MiB", "KafkaMemory/nodes=3/load=1KiB", "RSS-MiB", "kafka"),
 		}},
 		{name: "cluster", rows: []row{
-			newRow("produce 1 KiB, 6 partitions, records/s", clusterProduce, rate, "jetstream"),
-			newRow("the same: CPU of all nodes and the client, us per record", clusterProduce, "cpu-ns/op", "jetstream").dividedBy(1e3),
+			newRow("produce 1 KiB, 6 partitions, records/s", clusterProduce, rate, "jetstream", "jetstream-tuned"),
+			newRow("the same: CPU of all nodes and the client, us per record", clusterProduce, "cpu-ns/op", "jetstream", "jetstream-tuned").dividedBy(1e3),
 			newRow("the same: write amplification per replica", clusterProduce, "disk-B/B"),
 			newRow("128 partitions, 128 sync producers, 1 KiB, records/s", clusterSync128, rate, "jetstream"),
 			newRow("one sync producer, p50, us", clusterSync1, "p50-us", "jetstream", "jetstream-fsync"),

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -41,7 +42,6 @@ const (
 	sync1       = "ProduceSync/writers=1/size=1KiB"
 	consumeDisk = "Consume/size=100B/from=disk"
 	consumeTail = "Consume/size=100B/from=tail"
-	endToEnd    = "EndToEnd/rate=half/size=1KiB"
 	openEmpty   = "Open/size=empty"
 	open1GiB    = "Open/size=1GiB"
 
@@ -82,21 +82,21 @@ const (
 // Starting a JVM or a cluster takes longer than most measurements, so those workloads have few rounds.
 func workloads() []workload {
 	return []workload{
-		{name: "embedded/produce-1KiB", rounds: 3, warmUp: true, benchtime: "300000x", benchmarks: on(produce1KiB, "leat", "jetstream", "kfake-fsync", "disk")},
-		{name: "embedded/produce-100B", rounds: 3, benchtime: "1s", benchmarks: on(produce100B, "leat", "jetstream", "kfake", "disk")},
-		{name: "embedded/sync-64", rounds: 3, benchtime: "25000x", benchmarks: on(sync64, "leat", "jetstream", "kfake-fsync")},
+		{name: "embedded/produce-1KiB", rounds: 3, warmUp: true, benchtime: "300000x", benchmarks: on(produce1KiB, "leat", "jetstream", "jetstream-tuned", "kfake-fsync", "disk")},
+		{name: "embedded/produce-100B", rounds: 3, benchtime: "1s", benchmarks: on(produce100B, "leat", "jetstream", "jetstream-tuned", "kfake", "disk")},
+		{name: "embedded/sync-64", rounds: 3, benchtime: "25000x", benchmarks: on(sync64, "leat", "jetstream", "jetstream-tuned", "kfake-fsync")},
 		{name: "embedded/sync-1", rounds: 3, benchtime: "2000x", benchmarks: append(on(sync1, "leat", "disk"), onLeat(update1)...)},
 		{name: "embedded/consume-disk", rounds: 1, benchtime: "1s", benchmarks: on(consumeDisk, "leat", "jetstream")},
 		{name: "embedded/consume-tail", rounds: 3, benchtime: "250ms", benchmarks: on(consumeTail, "leat", "jetstream")},
-		{name: "embedded/end-to-end", rounds: 3, benchtime: "1s", benchmarks: on(endToEnd, "leat", "jetstream")},
+		{name: "embedded/end-to-end", rounds: 3, benchtime: "1s", benchmarks: latencyBenchmarks()},
 		{name: "embedded/partitions", rounds: 3, benchtime: "200000x", benchmarks: onLeat(fewUnkeyed, manyUnkeyed, fewKeyed, manyKeyed)},
 		{name: "embedded/open", rounds: 1, benchtime: "5x", benchmarks: append(on(openEmpty, "leat", "jetstream"), on(open1GiB, "leat", "jetstream")...)},
-		{name: "embedded/queue", rounds: 3, benchtime: "1s", benchmarks: append(on(queuePlain, "leat", "jetstream", "jetstream-fsync", "goqite"), onLeat(queueOrdered, queueInTx)...)},
+		{name: "embedded/queue", rounds: 3, benchtime: "1s", benchmarks: append(on(queuePlain, "leat", "jetstream", "jetstream-tuned", "jetstream-fsync", "goqite"), onLeat(queueOrdered, queueInTx)...)},
 		{name: "embedded/queue-delayed", rounds: 1, benchtime: "3000000x", benchmarks: onLeat(noneDelayed, manyDelayed)},
 
 		{name: "tables/update-64", rounds: 3, benchtime: "15000x", benchmarks: onLeat(update64)},
 		{name: "tables/process", rounds: 3, benchtime: "200000x", benchmarks: onLeat(process, "Cluster"+process)},
-		{name: "tables/cluster-update", rounds: 1, benchtime: "1s", benchmarks: onLeat("Cluster"+kvGet, "Cluster"+update1, "Cluster"+update64)},
+		{name: "tables/cluster-update", rounds: 2, benchtime: "1s", benchmarks: onLeat("Cluster"+kvGet, "Cluster"+update64, "Cluster"+queueInTx)},
 		{name: "tables/hot-row", rounds: 3, benchtime: "1s", benchmarks: append(
 			onLeat("Cluster"+kvIncrement1, "Cluster"+kvIncrement3), on("Cluster"+kvIncrement64, "leat", "jetstream")...)},
 		{name: "tables/get", rounds: 1, benchtime: "500000x", benchmarks: onLeat(getWarm, getCold)},
@@ -108,21 +108,40 @@ func workloads() []workload {
 			on(kvIncrement64, "leat", "jetstream", "jetstream-fsync", "bbolt", "bbolt-batch"))},
 
 		{name: "kafka/produce-consume", rounds: 3, wire: "-only stream,sync -systems leat,leat-rights,kfake,kafka,kafka-flush"},
-		{name: "kafka/transactions", rounds: 1, wire: "-only transactions,streams -systems leat,kafka"},
-		{name: "kafka/share", rounds: 1, wire: "-only share -systems leat,kafka"},
+		{name: "kafka/transactions", rounds: 2, wire: "-only transactions,streams -systems leat,kafka,kafka-tuned"},
+		{name: "kafka/share", rounds: 2, wire: "-only share -systems leat,leat-tuned,kafka-tuned"},
+		{name: "kafka/share-defaults", rounds: 1, wire: "-only share -systems kafka -scale 0.2"},
 		{name: "kafka/start", rounds: 1, wire: "-only start -systems leat,kafka"},
 		{name: "kafka/idle", rounds: 1, wire: "-only idle -systems leat"},
 		{name: "kafka/three-nodes", rounds: 2, wire: "-only cluster,failover -systems leat,kafka"},
+		{name: "kafka/failover-tuned", rounds: 2, wire: "-only failover -systems kafka-tuned"},
 
-		{name: "cluster/produce", rounds: 3, benchtime: "150000x", benchmarks: on(clusterProduce, "leat", "jetstream")},
+		{name: "cluster/produce", rounds: 3, benchtime: "150000x", benchmarks: on(clusterProduce, "leat", "jetstream", "jetstream-tuned")},
 		{name: "cluster/sync-128", rounds: 3, benchtime: "30000x", benchmarks: on(clusterSync128, "leat", "jetstream")},
-		{name: "cluster/sync-1", rounds: 3, benchtime: "1500x", benchmarks: on(clusterSync1, "leat", "jetstream", "jetstream-fsync")},
+		{name: "cluster/sync-1", rounds: 3, benchtime: "1500x", benchmarks: append(on(clusterSync1, "leat", "jetstream", "jetstream-fsync"), onLeat("Cluster"+update1)...)},
 		{name: "cluster/faults", rounds: 1, benchtime: "3x", benchmarks: onLeat("ClusterFailover", "ClusterRestart")},
 		{name: "cluster/idle", rounds: 1, benchtime: "1x", benchmarks: onLeat(clusterIdle)},
 		{name: "cluster/partitions", rounds: 1, benchtime: "200000x", benchmarks: onLeat("Cluster"+fewKeyed, "Cluster"+manyKeyed)},
 		{name: "cluster/new-replica", rounds: 1, benchtime: "1x", benchmarks: onLeat(newReplica)},
 		{name: "cluster/backup", rounds: 1, benchtime: "1x", benchmarks: onLeat(backup)},
 	}
+}
+
+// latencyRates are the records per second of the latency curve.
+var latencyRates = []int{1_000, 10_000, 50_000, 120_000}
+
+// latencySystems are compared with leat at each rate.
+var latencySystems = []string{"file", "disk", "jetstream"}
+
+func endToEnd(rate int) string { return fmt.Sprintf("EndToEnd/rate=%d/size=1KiB", rate) }
+
+const afterBurst = "EndToEndAfterBurst/rate=120000/size=1KiB"
+
+func latencyBenchmarks() (names []string) {
+	for _, rate := range latencyRates {
+		names = append(names, on(endToEnd(rate), append([]string{"leat"}, latencySystems...)...)...)
+	}
+	return append(names, onLeat(afterBurst)...)
 }
 
 func fullName(benchmark, system string) string { return benchmark + "/system=" + system }

@@ -27,6 +27,16 @@ type system struct {
 	afterStart func(ctx context.Context, c *cluster) error
 	// options are additional client options.
 	options []kgo.Opt
+	// jvm is set if the broker needs seconds of each load before it reaches its speed.
+	jvm bool
+	// tuned is set if the transaction and share workloads tune their clients and groups.
+	tuned bool
+}
+
+func tuned(s system) system {
+	s.name, s.tuned = s.name+"-tuned", true
+	s.options = append(s.options, kgo.ConcurrentTransactionsBackoff(time.Millisecond))
+	return s
 }
 
 // nodeConfig holds a broker's directory, ports and node ID.
@@ -39,7 +49,7 @@ type nodeConfig struct {
 
 // systems returns all systems.
 func systems() []system {
-	return []system{leat(), leatWithACLs(), kfake(false), kfake(true), kafka(false), kafka(true)}
+	return []system{leat(), tuned(leat()), leatWithACLs(), kfake(false), kfake(true), kafka("kafka"), kafkaFlush(), kafkaTuned()}
 }
 
 // broker is one process of a system.

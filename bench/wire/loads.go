@@ -39,7 +39,7 @@ func (s *settings) singleLoads() (loads []load) {
 	} {
 		skip := []string{"kfake-fsync"} // with an fsync per record, 64 clients would take a minute
 		if of.logins > 0 {
-			skip = append(skip, "kfake", "kafka", "kafka-flush") // only leat has a variant that authenticates
+			skip = append(skip, "kfake", "kafka", "kafka-flush", "kafka-tuned") // only leat has a variant that authenticates
 		}
 		loads = append(loads, load{part: "sync", name: fmt.Sprintf("sync-%d-%d", of.clients, of.logins), nodes: of.nodes, run: of.run, skip: skip})
 	}
@@ -111,13 +111,26 @@ func (s *settings) runLoads(ctx context.Context, w *workspace, systems []system,
 				}
 				progress(fmt.Sprintf("round %d: %s: %s", round, l.name, c.system.name))
 				dropCaches()
-				if err := l.run(ctx, c, fmt.Sprintf("%s-%d", l.name, round), r); err != nil {
+				if err := s.runRound(ctx, l, c, round, r); err != nil {
 					return fmt.Errorf("%s: %s: %w", l.name, c.system.name, err)
 				}
 			}
 		}
 	}
 	return nil
+}
+
+// jvmWarmUpMillis is the least time for which a JVM runs a load before it is measured.
+const jvmWarmUpMillis = 8000
+
+// runRound runs a load once. In the warm-up round of a JVM it repeats the load for jvmWarmUpMillis.
+func (s *settings) runRound(ctx context.Context, l load, on *cluster, round int, r *reporter) error {
+	for n, start := 0, time.Now(); ; n++ {
+		err := l.run(ctx, on, fmt.Sprintf("%s-%d-%d", l.name, round, n), r)
+		if err != nil || !r.warmUp || !on.system.jvm || time.Since(start).Milliseconds() >= int64(s.scaled(jvmWarmUpMillis)) {
+			return err
+		}
+	}
 }
 
 // idleMemory measures each cluster's memory before any workload has run.

@@ -123,9 +123,9 @@ func (s *settings) run(ctx context.Context, r *reporter, diagnostics io.Writer) 
 	if err := s.runLoads(ctx, w, all, s.singleLoads(), r, progress); err != nil {
 		return err
 	}
-	// The remaining parts skip the test doubles and the ACL variant.
+	// The remaining parts skip the test doubles, and the variants with fsync and with ACLs.
 	all = slices.DeleteFunc(all, func(sys system) bool {
-		return !strings.HasPrefix(sys.name, "leat") && sys.name != "kafka" || sys.name == aclSystem
+		return strings.HasPrefix(sys.name, "kfake") || sys.name == "kafka-flush" || sys.name == aclSystem
 	})
 	if selected(s.only, "start") {
 		for round := range s.rounds + 1 {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -18,6 +20,13 @@ type shareLoad struct{ records int }
 
 const shareRecordBytes = 200
 
+// A tuned group may lock the most records that Kafka allows. That is two of the producer's batches, so a fetch
+// need not wait for the acknowledgement of the previous one.
+const (
+	tunedRecordLocks = 10_000
+	tunedFetchWait   = 10 * time.Millisecond
+)
+
 func (l shareLoad) run(ctx context.Context, on *cluster, topic string, r *reporter) (err error) {
 	admin, err := on.client(kgo.DefaultProduceTopic(topic), kgo.MaxBufferedRecords(bufferedMax))
 	if err != nil {
@@ -25,7 +34,13 @@ func (l shareLoad) run(ctx context.Context, on *cluster, topic string, r *report
 	}
 	defer admin.Close()
 	group := topic
-	if err := startAtEarliest(ctx, admin, group); err != nil {
+	configs := []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: kmsg.StringPtr("earliest")}}
+	options := []kgo.Opt{kgo.ConsumeTopics(topic), kgo.ShareGroup(group)}
+	if on.system.tuned {
+		configs = append(configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: "share.partition.max.record.locks", Value: kmsg.StringPtr(strconv.Itoa(tunedRecordLocks))})
+		options = append(options, kgo.ShareMaxRecords(tunedRecordLocks/2), kgo.FetchMaxWait(tunedFetchWait))
+	}
+	if err := configureGroup(ctx, admin, group, configs); err != nil {
 		return err
 	}
 	if err := on.createTopic(ctx, admin, topic, 1); err != nil {
@@ -41,11 +56,11 @@ func (l shareLoad) run(ctx context.Context, on *cluster, topic string, r *report
 	}
 
 	var failed atomic.Pointer[error]
-	c, err := on.client(kgo.ConsumeTopics(topic), kgo.ShareGroup(group), kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
+	c, err := on.client(append(options, kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 		if err := results.Error(); err != nil {
 			failed.CompareAndSwap(nil, &err)
 		}
-	}))
+	}))...)
 	if err != nil {
 		return err
 	}
@@ -90,9 +105,9 @@ func acceptAll(ctx context.Context, c *kgo.Client, n int) error {
 	return c.FlushAcks(ctx)
 }
 
-func startAtEarliest(ctx context.Context, c *kgo.Client, group string) error {
+func configureGroup(ctx context.Context, c *kgo.Client, group string, configs []kmsg.IncrementalAlterConfigsRequestResourceConfig) error {
 	req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig,
-		ResourceName: group, Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: kmsg.StringPtr("earliest")}}}}}
+		ResourceName: group, Configs: configs}}}
 	resp, err := req.RequestWith(ctx, c)
 	if err != nil {
 		return err

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 // output for each.
 func TestSmallRun(t *testing.T) {
 	var out, diagnostics bytes.Buffer
-	err := run(t.Context(), []string{"-systems", "leat,kfake,kfake-fsync", "-only", "stream,sync,transactions,share,start",
+	err := run(t.Context(), []string{"-systems", "leat,leat-tuned,kfake,kfake-fsync", "-only", "stream,sync,transactions,share,start",
 		"-rounds", "1", "-scale", "0.002", "-data", t.TempDir()}, &out, &diagnostics)
 	if err != nil {
 		t.Fatalf("%v\n%s%s", err, &out, &diagnostics)
@@ -35,6 +35,7 @@ func TestSmallRun(t *testing.T) {
 		"\nBenchmarkKafkaProduceSync/clients=64/size=1KiB/partitions=6/system=leat\t12\t",
 		"\nBenchmarkKafkaTransactions/records=100/size=1KiB/partitions=6/system=leat\t100\t",
 		"\nBenchmarkKafkaShare/size=200B/partitions=1/system=leat\t1000\t",
+		"\nBenchmarkKafkaShare/size=200B/partitions=1/system=leat-tuned\t1000\t",
 		"\nBenchmarkKafkaStart/dir=existing/system=leat\t1\t",
 		"# warm-up: BenchmarkKafkaStart/dir=existing/system=leat\t1\t",
 	} {
