@@ -107,7 +107,7 @@ func checkLost(img *Image, lost []BrokerEpoch) *Error {
 	}
 	for b := range img.Brokers() {
 		if b.MaxVersion < MetadataV3 && !slices.Contains(nodes, b.ID) {
-			return reject(UnsupportedVersion, "node %d runs a release that is too old for this operation: upgrade it first", b.ID)
+			return reject(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, b.Software)
 		}
 	}
 	return nil

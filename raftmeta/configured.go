@@ -162,7 +162,7 @@ func PlanVersion(img *Image, v MetadataVersion) (*SetClusterSetting, error) {
 	}
 	for b := range img.Brokers() {
 		if b.MaxVersion < v {
-			return nil, reject(UnsupportedVersion, "node %d runs a release that is too old for this operation: upgrade it first", b.ID)
+			return nil, reject(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, b.Software)
 		}
 	}
 	if meta := img.Shard(MetadataShard); meta != nil {
