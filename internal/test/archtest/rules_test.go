@@ -44,7 +44,7 @@ var layers = [][]string{
 	{"internal/simcluster"},
 	{"leattest", "leatprom", "console", "internal/test/queuetest"},
 	{"cmd/leat/internal/...", "internal/test/e2e/fixture"},
-	{"cmd/...", "examples/...", "internal/test/scale"},
+	{"cmd/...", "examples/...", "internal/test/compattest/updater", "internal/test/scale"},
 	// Packages that contain only tests.
 	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/nocluster", "internal/test/tablerecipes", "internal/test/torture", "internal/test/e2e/...", "internal/test/unattended", "docs/dashboard", "deploy"},
 }
