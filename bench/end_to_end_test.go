@@ -13,9 +13,6 @@ import (
 // endToEndTimeout is the timeout for receiving the next record.
 const endToEndTimeout = time.Minute
 
-// settleTime precedes the load, because the disk pauses while it discards the files of an earlier benchmark.
-const settleTime = time.Second
-
 // warmUp is the number of records sent and received before the load starts.
 const warmUp = 6
 
@@ -59,7 +56,6 @@ func benchEndToEnd(b *testing.B, s System, sz size, perSecond int, burstTime tim
 	c, err := in.NewConsumer(ctx)
 	must(b, err)
 	values := NewValues(int(sz.bytes))
-	time.Sleep(scaled(settleTime))
 
 	// Warm up the producer and the consumer before the load starts.
 	for range warmUp {
@@ -144,7 +140,6 @@ func benchFile(b *testing.B, cfg Config, sz size, perSecond int) {
 	cfg.Dir, cfg.RecordBytes = dataDir(b), int(sz.bytes)
 	d, err := openDisk(cfg)
 	must(b, err)
-	time.Sleep(scaled(settleTime))
 	values, latencies, base := NewValues(int(sz.bytes)), NewLatencies(), time.Now()
 	p := d.newProducer(Latency, func(c chunk) {
 		now := time.Since(base)

@@ -88,7 +88,7 @@ func workloads() []workload {
 		{name: "embedded/sync-1", rounds: 3, benchtime: "2000x", benchmarks: append(on(sync1, "leat", "disk"), onLeat(update1)...)},
 		{name: "embedded/consume-disk", rounds: 1, benchtime: "1s", benchmarks: on(consumeDisk, "leat", "jetstream")},
 		{name: "embedded/consume-tail", rounds: 3, benchtime: "250ms", benchmarks: on(consumeTail, "leat", "jetstream")},
-		{name: "embedded/end-to-end", rounds: 3, benchtime: "1s", benchmarks: latencyBenchmarks()},
+		latency(latencyRates[0]), latency(latencyRates[1]), latency(latencyRates[2]), latency(latencyRates[3], fullName(afterBurst, "leat")),
 		{name: "embedded/partitions", rounds: 3, benchtime: "200000x", benchmarks: onLeat(fewUnkeyed, manyUnkeyed, fewKeyed, manyKeyed)},
 		{name: "embedded/open", rounds: 1, benchtime: "5x", benchmarks: append(on(openEmpty, "leat", "jetstream"), on(open1GiB, "leat", "jetstream")...)},
 		{name: "embedded/queue", rounds: 3, benchtime: "1s", benchmarks: append(on(queuePlain, "leat", "jetstream", "jetstream-tuned", "jetstream-fsync", "goqite"), onLeat(queueOrdered, queueInTx)...)},
@@ -137,11 +137,11 @@ func endToEnd(rate int) string { return fmt.Sprintf("EndToEnd/rate=%d/size=1KiB"
 
 const afterBurst = "EndToEndAfterBurst/rate=120000/size=1KiB"
 
-func latencyBenchmarks() (names []string) {
-	for _, rate := range latencyRates {
-		names = append(names, on(endToEnd(rate), append([]string{"leat"}, latencySystems...)...)...)
-	}
-	return append(names, onLeat(afterBurst)...)
+// latency returns the workload of one rate. It discards a round, because the disk pauses seconds after the
+// writes of the previous workload.
+func latency(rate int, more ...string) workload {
+	return workload{name: fmt.Sprint("embedded/latency-", rate), rounds: 3, warmUp: true, benchtime: "1s",
+		benchmarks: slices.Concat(onLeat(endToEnd(rate)), on(endToEnd(rate), latencySystems...), more)}
 }
 
 func fullName(benchmark, system string) string { return benchmark + "/system=" + system }
