@@ -47,7 +47,7 @@ type heldRecord struct {
 }
 
 // A chunk is committed after chunkTime if no other chunk is committing. Otherwise it grows until it is
-// near a limit of one commit, but to at least chunkBytes: in a cluster, a commit takes up to five Raft rounds
+// near a limit of one commit, but to at least chunkBytes: in a cluster, a commit takes at least one Raft round
 // whatever its size.
 const (
 	chunkBytes = 512 << 10

@@ -189,7 +189,8 @@ func (u *Update) finish(r reply, partitions []*core.Partition) error {
 	case store.Conflicted:
 		return store.ErrRowChanged
 	case store.Invalid:
-		return fmt.Errorf("%w: a partition of the update rejected its batch or its reads", recordbatch.ErrInvalidRecord)
+		return fmt.Errorf("%w: topic %q partition %d, or another of the update in shard %d, rejected its batch or its reads",
+			recordbatch.ErrInvalidRecord, partitions[0].Topic.Name, partitions[0].Number, partitions[0].Shard)
 	case store.PartitionMissing:
 		rule = "is in an update with a partition that is being created"
 	}
