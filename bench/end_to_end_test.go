@@ -37,12 +37,10 @@ func benchRates(b *testing.B, burstTime time.Duration) {
 		b.Run(fmt.Sprintf("rate=%d/size=%s", rate, size1KiB.name), func(b *testing.B) {
 			keep := func(s System) bool { return s.Tails }
 			eachSystem(b, keep, func(b *testing.B, s System) { benchEndToEnd(b, s, size1KiB, rate, burstTime) })
-			if burstTime == 0 {
-				// Each write is padded to a block.
-				recycled := scaled(int64(min(rate*diskBlockBytes*4, recycledBytes)))
-				b.Run("system=disk", func(b *testing.B) { benchFile(b, Config{RecycledBytes: recycled}, size1KiB, rate) })
-				b.Run("system=file", func(b *testing.B) { benchFile(b, Config{Buffered: true}, size1KiB, rate) })
-			}
+			// Each write is padded to a block.
+			recycled := scaled(int64(min(rate*diskBlockBytes*4, recycledBytes)))
+			b.Run("system=disk", func(b *testing.B) { benchFile(b, Config{RecycledBytes: recycled}, size1KiB, rate, burstTime) })
+			b.Run("system=file", func(b *testing.B) { benchFile(b, Config{Buffered: true}, size1KiB, rate, burstTime) })
 		})
 	}
 }
@@ -135,12 +133,20 @@ func offer(ctx context.Context, b *testing.B, p Producer, values *Values, perSec
 }
 
 // benchFile offers the load to a plain file, and measures the time until each record is durable.
-func benchFile(b *testing.B, cfg Config, sz size, perSecond int) {
+func benchFile(b *testing.B, cfg Config, sz size, perSecond int, burstTime time.Duration) {
 	ctx := context.Background()
 	cfg.Dir, cfg.RecordBytes = dataDir(b), int(sz.bytes)
 	d, err := openDisk(cfg)
 	must(b, err)
-	values, latencies, base := NewValues(int(sz.bytes)), NewLatencies(), time.Now()
+	values := NewValues(int(sz.bytes))
+	if burstTime > 0 {
+		p := d.newProducer(Latency, func(chunk) {})
+		for start := time.Now(); time.Since(start) < burstTime; {
+			must(b, sendStamped(ctx, p, values, 0))
+		}
+		must(b, errors.Join(p.Flush(ctx), p.Close()))
+	}
+	latencies, base := NewLatencies(), time.Now()
 	p := d.newProducer(Latency, func(c chunk) {
 		now := time.Since(base)
 		d.visit(c, func(value []byte) { latencies.Record(now - stamped(value)) })

@@ -17,7 +17,7 @@ const (
 )
 
 // Keeper keeps a node's turns between transactions that follow each other closely, because a handover
-// to another node costs more than half a commit. The zero value is ready to use, also concurrently.
+// to another node costs about a third of a commit. The zero value is ready to use, also concurrently.
 //
 // A turn has one user at a time, which must call the release function that it was given, once.
 type Keeper struct {
