@@ -7,8 +7,8 @@ const module = "github.com/leatlog/leat"
 // layers, but not from its own. A path ending in /... matches all packages below it.
 var layers = [][]string{
 	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
-	{"internal/base"},
-	{"internal/binfmt", "internal/placement", "internal/fakeclock", "internal/test/golden"},
+	{"internal/base", "internal/bucket"},
+	{"internal/binfmt", "internal/placement", "internal/fakeclock", "internal/bucket/buckettest", "internal/faultbucket", "internal/test/golden"},
 	{"internal/admin/bytesize", "internal/bufpool", "internal/buildinfo", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten", "internal/textfile"},
 	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "raftmeta"},
 	{"internal/queue", "internal/turn", "internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/rowcache", "internal/wire/tableapi"},

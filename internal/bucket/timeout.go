@@ -1,0 +1,170 @@
+package bucket
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"iter"
+	"os"
+	"sync"
+	"time"
+)
+
+// After its last read, an upload may still have this much in socket buffers, and drain them this slowly.
+const (
+	bufferedBytesMax    = 4 << 20
+	drainBytesPerSecond = 16 << 10
+)
+
+type timeouts struct {
+	inner Bucket
+	stall time.Duration
+}
+
+var _ Bucket = (*timeouts)(nil)
+
+// WithTimeouts returns a Bucket that cancels the context of a request to b that makes no progress for stall.
+// The request's error then matches os.ErrDeadlineExceeded, and not context.Canceled.
+//
+// Progress is a read of Create's source, bytes from Read's body, or a listed name. Time that the caller spends
+// between reads of a body or between names does not count. Once Create has read the end of its source, it gets
+// additional time to send up to 4 MiB at 16 KiB/s. If stall is not positive, WithTimeouts returns b.
+func WithTimeouts(b Bucket, stall time.Duration) Bucket {
+	if stall <= 0 {
+		return b
+	}
+	return &timeouts{b, stall}
+}
+
+func (t *timeouts) String() string { return Location(t.inner) }
+
+func (t *timeouts) Create(ctx context.Context, name string, r io.ReaderAt, size int64) error {
+	ctx, w := t.watch(ctx, "create", name)
+	defer w.close()
+	return w.explain(t.inner.Create(ctx, name, &watchedSource{r, size, w}, size))
+}
+
+func (t *timeouts) Read(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	ctx, w := t.watch(ctx, "read", name)
+	body, err := t.inner.Read(ctx, name, offset, length)
+	if err != nil {
+		defer w.close()
+		return nil, w.explain(err)
+	}
+	w.pause()
+	return &watchedBody{body, w}, nil
+}
+
+func (t *timeouts) List(ctx context.Context, prefix string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		ctx, w := t.watch(ctx, "list", prefix)
+		defer w.close()
+		for name, err := range t.inner.List(ctx, prefix) {
+			w.pause()
+			if !yield(name, w.explain(err)) || err != nil {
+				return
+			}
+			w.restart(0)
+		}
+	}
+}
+
+func (t *timeouts) Delete(ctx context.Context, name string) error {
+	ctx, w := t.watch(ctx, "delete", name)
+	defer w.close()
+	return w.explain(t.inner.Delete(ctx, name))
+}
+
+// watchdog cancels one request when its timer fires.
+type watchdog struct {
+	bucket   *timeouts
+	op, name string
+	cancel   context.CancelFunc
+
+	mu      sync.Mutex
+	timer   *time.Timer
+	limit   time.Duration // of the current wait
+	stalled error         // set once the watchdog has canceled the request
+	closed  bool
+}
+
+func (t *timeouts) watch(ctx context.Context, op, name string) (context.Context, *watchdog) {
+	ctx, cancel := context.WithCancel(ctx)
+	w := &watchdog{bucket: t, op: op, name: name, cancel: cancel, limit: t.stall}
+	w.timer = time.AfterFunc(t.stall, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if ctx.Err() == nil { // otherwise the caller canceled first, and must get its own error
+			w.stalled = fmt.Errorf("no progress for %v: %w", w.limit.Round(time.Millisecond), os.ErrDeadlineExceeded)
+			cancel()
+		}
+	})
+	return ctx, w
+}
+
+// restart begins a new wait for progress.
+func (w *watchdog) restart(extra time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.closed {
+		w.limit = max(w.bucket.stall+extra, w.bucket.stall) // the sum can overflow
+		w.timer.Reset(w.limit)
+	}
+}
+
+func (w *watchdog) pause() { w.timer.Stop() }
+
+func (w *watchdog) close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.closed = true
+	w.timer.Stop()
+	w.cancel()
+}
+
+// explain replaces the error of a request that the watchdog canceled.
+func (w *watchdog) explain(err error) error {
+	if err == nil || err == io.EOF {
+		return err
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.stalled == nil {
+		return err
+	}
+	return RequestError(w.bucket, w.op, w.name, w.stalled)
+}
+
+type watchedSource struct {
+	source   io.ReaderAt
+	size     int64
+	watchdog *watchdog
+}
+
+func (s *watchedSource) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := s.source.ReadAt(p, offset)
+	var extra time.Duration
+	if offset+int64(n) >= s.size {
+		extra = time.Duration(min(s.size, bufferedBytesMax)) * time.Second / drainBytesPerSecond
+	}
+	s.watchdog.restart(extra)
+	return n, err
+}
+
+type watchedBody struct {
+	body     io.ReadCloser
+	watchdog *watchdog
+}
+
+func (b *watchedBody) Read(p []byte) (int, error) {
+	b.watchdog.restart(0)
+	n, err := b.body.Read(p)
+	b.watchdog.pause()
+	return n, b.watchdog.explain(err)
+}
+
+func (b *watchedBody) Close() error {
+	b.watchdog.restart(0)
+	defer b.watchdog.close()
+	return b.watchdog.explain(b.body.Close())
+}
