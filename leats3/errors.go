@@ -1,0 +1,87 @@
+package leats3
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/leatlog/leat/internal/bucket"
+)
+
+// The operations that errors name.
+const (
+	opCreate = "create"
+	opRead   = "read"
+	opList   = "list"
+	opDelete = "delete"
+)
+
+// requestError translates the outcome of a request to the errors of leat.Bucket.
+func (b *Bucket) requestError(ctx context.Context, op, name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	if resp, ok := errors.AsType[minio.ErrorResponse](err); ok {
+		err = b.responseError(op, resp)
+	} else if ctx.Err() != nil {
+		err = ctx.Err()
+	} else if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) {
+		err = errors.New(err.Error()) // concerns a file of the transport or of the source, not the object
+	}
+	return fmt.Errorf("%s %q in %s: %w", op, name, b, err)
+}
+
+func (b *Bucket) responseError(op string, resp minio.ErrorResponse) error {
+	keys := b.keys.current.Load()
+	message := redact(resp.Message, keys.SessionToken, keys.SecretAccessKey, keys.AccessKeyID)
+	err := fmt.Errorf("HTTP %d %s: %s", resp.StatusCode, resp.Code, strings.Join(strings.Fields(message), " "))
+	if resp.RequestID != "" {
+		err = fmt.Errorf("%w (request id %s)", err, resp.RequestID)
+	}
+	switch {
+	case resp.StatusCode == http.StatusNotFound && resp.XMLName.Local == "":
+		// minio-go invents NoSuchKey or NoSuchBucket for any 404, such as that of a proxy without a route.
+		return errors.New("HTTP 404 without an S3 error: check the endpoint")
+	case resp.Code == minio.NoSuchBucket:
+		return fmt.Errorf("%w: create it, or check its name and the endpoint", bucket.ErrNoBucket)
+	case resp.Code == minio.NoSuchKey && (op == opRead || op == opDelete):
+		return fs.ErrNotExist
+	case resp.StatusCode == http.StatusPreconditionFailed && op == opCreate:
+		return fs.ErrExist
+	case resp.StatusCode == http.StatusNotImplemented && op == opCreate:
+		return fmt.Errorf("%w: the store does not support conditional writes (If-None-Match), which leat needs: %w", errors.ErrUnsupported, err)
+	case resp.Region != "" && resp.Region != b.region:
+		err = fmt.Errorf("%w; the bucket is not in %s: add region=%s to the URL", err, b.region, resp.Region)
+	}
+	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden || isDenial(resp.Code) {
+		b.keys.renewSoon()
+		return denied{err}
+	}
+	// This includes 409 ConditionalRequestConflict: the competing write may yet fail, so the name may be free.
+	return err
+}
+
+// isDenial reports whether an error code of S3 or STS rejects the credentials. Some come with status 400.
+func isDenial(code string) bool {
+	switch code {
+	case "AccessDenied", "ExpiredToken", "ExpiredTokenException", "IDPRejectedClaim", "InvalidAccessKeyId",
+		"InvalidIdentityToken", "InvalidToken", "InvalidTokenId", "TokenRefreshRequired":
+		return true
+	}
+	return false
+}
+
+// redact removes secrets from a server's message, which may quote the request.
+func redact(message string, secrets ...string) string {
+	for _, secret := range secrets {
+		if secret != "" {
+			message = strings.ReplaceAll(message, secret, "[redacted]")
+		}
+	}
+	return message
+}

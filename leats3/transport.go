@@ -1,0 +1,79 @@
+package leats3
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"time"
+)
+
+const (
+	connectTimeout     = 30 * time.Second
+	idleTimeout        = 15 * time.Second // Amazon S3 closes a connection after about 20 idle seconds
+	idleConnectionsMax = 16
+	socketBufferBytes  = 64 << 10
+	// listingStartBytes is how far into a listing its root element must begin.
+	listingStartBytes = 1 << 10
+)
+
+func newTransport(p profile) (*http.Transport, error) {
+	t := &http.Transport{
+		Proxy:               http.ProxyFromEnvironment,
+		DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		TLSHandshakeTimeout: connectTimeout,
+		IdleConnTimeout:     idleTimeout,
+		MaxIdleConnsPerHost: idleConnectionsMax,
+		WriteBufferSize:     socketBufferBytes,
+		DisableCompression:  true,
+	}
+	if path := cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p.settings["ca_bundle"]); path != "" {
+		pem, err := os.ReadFile(path)
+		if err != nil {
+			return nil, fmt.Errorf("read the CA bundle: %v", err)
+		}
+		t.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
+		if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("the CA bundle %s has no PEM certificate", path)
+		}
+	}
+	return t, nil
+}
+
+// checkedTransport rejects successful responses that minio-go would misread as less data than there is.
+type checkedTransport struct{ http.RoundTripper }
+
+func (t checkedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	resp, err := t.RoundTripper.RoundTrip(req)
+	if err != nil || req.Method != http.MethodGet || resp.StatusCode != http.StatusOK {
+		return resp, err
+	}
+	if req.URL.Query().Has("list-type") {
+		// minio-go decodes any XML document, such as a web console's page, as an empty listing.
+		r := bufio.NewReaderSize(resp.Body, listingStartBytes)
+		start, peekErr := r.Peek(listingStartBytes)
+		if peekErr != nil && peekErr != io.EOF {
+			err = peekErr
+		} else if !bytes.Contains(start, []byte("ListBucketResult")) {
+			err = errors.New("the response is not an S3 listing: check the endpoint")
+		}
+		resp.Body = struct {
+			io.Reader
+			io.Closer
+		}{r, resp.Body}
+	} else if resp.ProtoMajor == 1 && resp.ContentLength < 0 && len(resp.TransferEncoding) == 0 && !resp.Uncompressed {
+		err = errors.New("the response has no length, so its truncation could not be detected")
+	}
+	if err != nil {
+		resp.Body.Close()
+		return nil, err
+	}
+	return resp, nil
+}
