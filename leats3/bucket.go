@@ -167,6 +167,10 @@ func (b *Bucket) create(ctx context.Context, name string, r io.ReaderAt, size in
 	if sourceErr := body.detach(); err != nil && sourceErr != nil {
 		return sourceErr
 	}
+	if minio.ToErrorResponse(err).StatusCode != 0 && b.owned != nil {
+		// After rejecting an upload, MinIO drops the connection without announcing it, which would fail the next upload.
+		b.owned.CloseIdleConnections()
+	}
 	return err
 }
 

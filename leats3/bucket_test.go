@@ -71,6 +71,28 @@ func TestCreateIsOnePlainPut(t *testing.T) {
 	require.EqualValues(t, 2*size, source.bytes.Load())
 }
 
+func TestRejectedCreateSendsNoBody(t *testing.T) {
+	const size = expectContinueBytes
+	source := &countingSource{ReaderAt: bytes.NewReader(make([]byte, size))}
+	b := connect(t, func(w http.ResponseWriter, _ *http.Request) { s3Error(w, 412, "PreconditionFailed", "") })
+	b.owned.ExpectContinueTimeout = time.Minute // a slow machine must not start the upload
+	require.ErrorIs(t, b.Create(t.Context(), "a", source, size), fs.ErrExist)
+	require.EqualValues(t, size, source.bytes.Load(), "only the checksum reads the source")
+}
+
+func TestRejectedCreateDropsConnection(t *testing.T) {
+	clients := make(chan string, 2)
+	b := connect(t, func(w http.ResponseWriter, r *http.Request) {
+		clients <- r.RemoteAddr
+		s3Error(w, 412, "PreconditionFailed", "")
+	})
+	for range cap(clients) {
+		require.ErrorIs(t, bucket.Put(t.Context(), b, "a", nil), fs.ErrExist)
+	}
+	first := <-clients
+	require.NotEqual(t, first, <-clients)
+}
+
 func TestCreateReleasesSourceAfterEarlyResponse(t *testing.T) {
 	var body io.Reader
 	b := mustOpen(t, "s3://leat?endpoint=http://127.0.0.1", WithCredentials(keyID, secret, ""),

@@ -31,12 +31,15 @@ func TestMinIO(t *testing.T) {
 			return b
 		})
 	})
-	t.Run("LargeDuplicate", func(t *testing.T) { // the response precedes the end of the upload
+	t.Run("Duplicates", func(t *testing.T) { // MinIO responds before the end of the upload, and drops the connection
 		b, data := empty(t), buckettest.Bytes(16<<20)
 		require.NoError(t, bucket.Put(t.Context(), b, "a", data))
-		for range 20 {
-			require.ErrorIs(t, bucket.Put(t.Context(), b, "a", data), fs.ErrExist)
+		for _, size := range []int{1, 1 << 20} {
+			for range 100 {
+				require.ErrorIs(t, bucket.Put(t.Context(), b, "a", data[:size]), fs.ErrExist, "%d bytes", size)
+			}
 		}
+		require.ErrorIs(t, bucket.Put(t.Context(), b, "a", data), fs.ErrExist)
 	})
 	t.Run("Pages", func(t *testing.T) {
 		b := empty(t)

@@ -20,19 +20,23 @@ const (
 	idleTimeout        = 15 * time.Second // Amazon S3 closes a connection after about 20 idle seconds
 	idleConnectionsMax = 16
 	socketBufferBytes  = 64 << 10
+	// An upload of expectContinueBytes or more waits up to expectContinueTimeout for the store to accept its header.
+	expectContinueBytes   = 2 << 20
+	expectContinueTimeout = time.Second
 	// listingStartBytes is how far into a listing its root element must begin.
 	listingStartBytes = 1 << 10
 )
 
 func newTransport(p profile) (*http.Transport, error) {
 	t := &http.Transport{
-		Proxy:               http.ProxyFromEnvironment,
-		DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
-		TLSHandshakeTimeout: connectTimeout,
-		IdleConnTimeout:     idleTimeout,
-		MaxIdleConnsPerHost: idleConnectionsMax,
-		WriteBufferSize:     socketBufferBytes,
-		DisableCompression:  true,
+		Proxy:                 http.ProxyFromEnvironment,
+		DialContext:           (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		TLSHandshakeTimeout:   connectTimeout,
+		IdleConnTimeout:       idleTimeout,
+		MaxIdleConnsPerHost:   idleConnectionsMax,
+		WriteBufferSize:       socketBufferBytes,
+		DisableCompression:    true,
+		ExpectContinueTimeout: expectContinueTimeout,
 	}
 	if path := cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p.settings["ca_bundle"]); path != "" {
 		pem, err := os.ReadFile(path)
@@ -47,10 +51,16 @@ func newTransport(p profile) (*http.Transport, error) {
 	return t, nil
 }
 
-// checkedTransport rejects successful responses that minio-go would misread as less data than there is.
+// checkedTransport announces large uploads, and rejects successful responses that minio-go would misread as less
+// data than there is.
 type checkedTransport struct{ http.RoundTripper }
 
 func (t checkedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	if req.ContentLength >= expectContinueBytes {
+		// One round trip lets the store reject a taken name before the body is sent.
+		req = req.Clone(req.Context())
+		req.Header.Set("Expect", "100-continue")
+	}
 	resp, err := t.RoundTripper.RoundTrip(req)
 	if err != nil || req.Method != http.MethodGet || resp.StatusCode != http.StatusOK {
 		return resp, err
