@@ -105,6 +105,9 @@ type Config struct {
 	// Groups configures the group coordinator.
 	Groups GroupsConfig
 
+	// Remote is a bucket for the continuous backup and for tiered storage. If nil, all data is only on disk.
+	Remote *RemoteConfig
+
 	// Cluster makes the Log a cluster node. If nil, the Log is standalone.
 	//
 	// The build tag leat_nocluster leaves out clustering and its Raft library, dragonboat, which
@@ -191,6 +194,14 @@ func (c Config) validate() error {
 		}
 	} else if n := c.TopicDefaults.ReplicationFactor; n > 1 {
 		return bad("TopicDefaults.ReplicationFactor", strconv.Itoa(n), "must be 1 on a standalone Log")
+	}
+	if c.Remote != nil {
+		if err := c.Remote.internal().Validate(c.Cluster != nil); err != nil {
+			return public(err)
+		}
+	}
+	if d := &c.TopicDefaults; d.RemoteStorage || d.RemoteCopyDisabled || d.RemoteDeleteOnDisable {
+		return bad("TopicDefaults.RemoteStorage", "true", "must be set per topic, like RemoteCopyDisabled and RemoteDeleteOnDisable")
 	}
 	if c.TopicDefaults.Table {
 		return bad("TopicDefaults.Table", "true", "must be set per topic")

@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
@@ -48,6 +49,9 @@ type Hooks struct {
 	// MiB after that. totalBytes is the approximate size of this node's replicas at the start. Data
 	// already in an earlier backup counts as done.
 	CheckpointProgress func(dir string, doneBytes, totalBytes int64)
+	// BackupFailed is called after each failed attempt of the continuous backup, and after each gap. Attempts are
+	// repeated, at most 15 s apart. lag is RemoteMetrics.BackupLag.
+	BackupFailed func(err error, lag time.Duration)
 	// CallbackPanicked is called after a panic in a produce callback or another hook has been
 	// recovered. If it is nil, the panic is logged at level Error.
 	CallbackPanicked func(recovered any, stack []byte)

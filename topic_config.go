@@ -144,6 +144,29 @@ type TopicConfig struct {
 	// rows. In a cluster, all nodes must support the setting.
 	RowTTL time.Duration `json:"row_ttl_ns,omitempty"`
 
+	// RemoteStorage enables tiered storage: records move to the bucket of Config.Remote when the local retention
+	// expires, and stay readable there until Retention or RetentionBytes deletes them. It requires CleanupPolicy
+	// Delete, and the topic can never be compacted afterwards. The setting is not inherited. Kafka's
+	// remote.storage.enable.
+	RemoteStorage bool `json:"remote_storage,omitempty"`
+
+	// LocalRetention is how long a record stays on disk with RemoteStorage: at least 1 ms and at most Retention, or
+	// Forever, the default. Records move in segments of 4 MiB, and an incomplete one waits a further SegmentAge.
+	// Kafka's local.retention.ms.
+	LocalRetention time.Duration `json:"local_retention_ns,omitempty"`
+
+	// LocalRetentionBytes is the size on disk above which a partition's oldest records move, with RemoteStorage: at
+	// least 1 and at most RetentionBytes, or Unlimited, the default. Kafka's local.retention.bytes.
+	LocalRetentionBytes int64 `json:"local_retention_bytes,omitempty"`
+
+	// RemoteCopyDisabled keeps further records on disk, while those in the bucket stay readable. The setting is not
+	// inherited. Kafka's remote.log.copy.disable.
+	RemoteCopyDisabled bool `json:"remote_copy_disabled,omitempty"`
+
+	// RemoteDeleteOnDisable allows turning RemoteStorage off, which deletes the records in the bucket. The setting is
+	// not inherited. Kafka's remote.log.delete.on.disable.
+	RemoteDeleteOnDisable bool `json:"remote_delete_on_disable,omitempty"`
+
 	// texts holds the property values that Kafka clients set and the fields cannot represent.
 	texts topicconfig.Texts
 }
@@ -200,6 +223,11 @@ func (c TopicConfig) internal() topicconfig.Config {
 		Spread:                    c.Spread,
 		Table:                     c.Table,
 		RowTTL:                    c.RowTTL,
+		RemoteStorage:             c.RemoteStorage,
+		LocalRetention:            c.LocalRetention,
+		LocalRetentionBytes:       c.LocalRetentionBytes,
+		RemoteCopyDisabled:        c.RemoteCopyDisabled,
+		RemoteDeleteOnDisable:     c.RemoteDeleteOnDisable,
 		Texts:                     c.texts,
 	}
 }
@@ -226,6 +254,11 @@ func publicTopicConfig(c *topicconfig.Config) TopicConfig {
 		DedicatedShards:           c.DedicatedShards,
 		Table:                     c.Table,
 		RowTTL:                    c.RowTTL,
+		RemoteStorage:             c.RemoteStorage,
+		LocalRetention:            c.LocalRetention,
+		LocalRetentionBytes:       c.LocalRetentionBytes,
+		RemoteCopyDisabled:        c.RemoteCopyDisabled,
+		RemoteDeleteOnDisable:     c.RemoteDeleteOnDisable,
 		texts:                     c.Texts,
 	}
 }

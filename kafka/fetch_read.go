@@ -1,9 +1,12 @@
 package kafka
 
 import (
+	"errors"
 	"runtime"
 	"sync"
 	"sync/atomic"
+
+	"github.com/leatlog/leat/internal/store"
 )
 
 // readAll reads the available batches, up to limit bytes except for the first batch. urgent reports
@@ -27,6 +30,11 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 			}
 			before = len(f.leases[0].buffers)
 			one.read(&f.leases[0], capacity)
+		}
+		if errors.Is(one.failed, store.ErrDownloading) { // the replica wakes its watchers later
+			if one.failed = nil; f.conn.isNode() { // a node takes an empty result below the end for a gap that compaction has left
+				one.fetch.HighWatermark, one.fetch.LastStable = one.from, one.from
+			}
 		}
 		if one.failed != nil && len(one.fetch.Batches) == 0 {
 			one.code = f.conn.code(one.failed)

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store"
 )
 
 // Special ListOffsets timestamps.
@@ -13,8 +14,8 @@ const (
 	offsetLatest        = -1
 	offsetEarliest      = -2
 	offsetMaxTimestamp  = -3 // KIP-734
-	offsetEarliestLocal = -4 // KIP-405; same as earliest without tiered storage
-	offsetLatestTiered  = -5 // KIP-1005; never exists
+	offsetEarliestLocal = -4 // KIP-405
+	offsetLatestTiered  = -5 // KIP-1005
 )
 
 // listOffsetsSince maps the newer special timestamps to the first version that supports them.
@@ -110,9 +111,18 @@ func (c *conn) listOffset(ctx context.Context, r Replica, timestamp int64, epoch
 	switch timestamp {
 	case offsetLatest:
 		o.Offset, o.LeaderEpoch = int64(r.HighWatermark()), int32(epoch)
-	case offsetEarliest, offsetEarliestLocal:
+	case offsetEarliest:
 		return setOffset(r, r.LogStart(), epoch, o)
-	case offsetLatestTiered:
+	case offsetEarliestLocal, offsetLatestTiered:
+		start := r.LogStart()
+		at, err := localStart(r)
+		if timestamp == offsetLatestTiered {
+			at--
+		}
+		if err != nil || at < start { // nothing is tiered
+			return err
+		}
+		return setOffset(r, at, epoch, o)
 	case offsetMaxTimestamp:
 		if ms := r.MaxTimestamp(); ms != -1 {
 			return c.offsetForTime(ctx, r, ms, o)
@@ -152,19 +162,29 @@ func setOffset(r Replica, at base.Offset, now base.LeaderEpoch, o *kmsg.ListOffs
 }
 
 // offsetForTime looks up the first offset at or after ms. It waits for a decompressor to search the
-// batch.
+// batch, and for the download of a tiered one.
 func (c *conn) offsetForTime(ctx context.Context, r Replica, ms int64, o *kmsg.ListOffsetsResponseTopicPartition) error {
-	d, err := c.server.acquireDecompressor(ctx)
-	if err != nil {
+	return store.AwaitDownloads(ctx, r, func() error {
+		d, err := c.server.acquireDecompressor(ctx)
+		if err != nil {
+			return err
+		}
+		defer c.server.releaseDecompressor(d)
+		at, timestamp, found, err := r.RecordForTime(d, ms)
+		if err == nil && found {
+			o.Timestamp = timestamp
+			return setOffset(r, at, base.LeaderEpoch(noEpoch), o)
+		}
 		return err
+	})
+}
+
+// localStart returns the offset below which a replica's records are in tiered storage.
+func localStart(r Replica) (base.Offset, error) {
+	if tiered, ok := r.(interface{ LocalStart() (base.Offset, error) }); ok {
+		return tiered.LocalStart()
 	}
-	defer c.server.releaseDecompressor(d)
-	at, timestamp, found, err := r.RecordForTime(d, ms)
-	if err == nil && found {
-		o.Timestamp = timestamp
-		return setOffset(r, at, base.LeaderEpoch(noEpoch), o)
-	}
-	return err
+	return r.LogStart(), nil
 }
 
 // offsetForLeaderEpoch returns the end offsets of leader epochs (KIP-320).

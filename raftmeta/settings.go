@@ -31,9 +31,9 @@ const (
 	MetadataV7 MetadataVersion = 7
 
 	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.
-	// Version 8 adds one-phase commits in data shards.
+	// Version 8 adds one-phase commits in data shards, and version 9 tiered storage.
 	MetadataVersionMin = MetadataV1
-	MetadataVersionMax = MetadataV7 + 1
+	MetadataVersionMax = MetadataV7 + 2
 )
 
 // Settings holds the cluster-wide settings.

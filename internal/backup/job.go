@@ -207,6 +207,7 @@ func (r *run) write(ctx context.Context, j *job) error {
 			r.Progress(n)
 		}
 	}
+	untiered := int64(0)
 	for list := range j.batches {
 		n := int64(0)
 		for _, batch := range list.batches {
@@ -221,6 +222,15 @@ func (r *run) write(ctx context.Context, j *job) error {
 		r.memories.put(list.memory)
 		r.result.Bytes += n
 		report(n)
+		if untiered += n; untiered >= tierEveryBytes && r.put != nil && b.LocalStart > b.LogStart {
+			untiered = 0
+			if err := r.copier.Flush(); err != nil {
+				return err
+			}
+			if err := r.tier(ctx, j.id, b.LocalStart); err != nil {
+				return err
+			}
+		}
 	}
 	if err := j.failed(); err != nil {
 		return err // the backup keeps the batches copied so far

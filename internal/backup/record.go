@@ -35,6 +35,8 @@ type Record struct {
 	Topics            []*RecordTopic   `json:"topics"`
 	Configured        []Configured     `json:"configured,omitempty"`
 	Holds             []RecordHold     `json:"holds,omitempty"`
+	// Bucket is the id of the bucket that has the tiered records; see Options.Bucket.
+	Bucket string `json:"bucket,omitempty"`
 }
 
 // RecordHold is a hold in a share partition: records that a transaction acknowledges, whose marker had

@@ -43,6 +43,10 @@ type Options struct {
 	// done. Either may be nil.
 	Begin    func(partitions int, bytes int64)
 	Progress func(bytes int64)
+	// Bucket, if not nil, receives the records below Bounds.LocalStart. The backup then only references them.
+	Bucket OpenBucket
+	// Finished, if not nil, is called with the complete backup while no other Run can change it. Run returns its error.
+	Finished func(dir string, r Result) error
 }
 
 func (o Options) withDefaults() Options {
@@ -73,6 +77,10 @@ type Result struct {
 	Anew int `json:"partitions_anew"`
 	// Warnings describe possible inconsistencies in the backup.
 	Warnings []string `json:"warnings"`
+	// AsOf is the time of the backup's state.
+	AsOf time.Time `json:"as_of"`
+	// Floor returns the offset below which the backup needs no segment of a partition. It is nil without Options.Bucket.
+	Floor func(base.PartitionID) base.Offset `json:"-"`
 }
 
 // run is the state of one Run.
@@ -81,6 +89,7 @@ type run struct {
 	src       Source
 	s         *store.Store
 	copier    *store.Copier
+	put       store.PutSegment // nil without a bucket
 	unpack    *recordbatch.Decompressor
 	memories  memoryPool
 	record    *Record
@@ -132,7 +141,10 @@ func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 	if err != nil {
 		return Result{}, d.failed(err)
 	}
-	return r.result, nil
+	if o.Finished != nil {
+		err = o.Finished(dir, r.result)
+	}
+	return r.result, err
 }
 
 // listContents fetches the Source's current contents.
@@ -158,6 +170,9 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	if is := r.contents.Cluster; r.record.Cluster != is {
 		return d.reject("directory is a backup of cluster %q, but the source is cluster %q; specify another directory", r.record.Cluster, is)
 	}
+	if err := r.openTiering(ctx, d); err != nil {
+		return err
+	}
 	if r.Private {
 		if err := d.makePrivate(); err != nil {
 			r.warn("the directory could not be restricted to its owner: %v", err)
@@ -172,13 +187,19 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	if err := errors.Join(r.copy(ctx), r.copier.Close()); err != nil {
 		return err
 	}
+	if err := r.tierAll(ctx); err != nil {
+		return err
+	}
 	if r.stale {
 		if err := r.s.Reclaim(ctx); err != nil {
 			return err
 		}
 	}
 	r.record.Whole, r.record.AsOf = true, r.listedAt
-	r.result.Cluster, r.result.Topics = r.record.Cluster, len(r.record.Topics)
+	r.result.Cluster, r.result.Topics, r.result.AsOf = r.record.Cluster, len(r.record.Topics), r.listedAt
+	if r.put != nil {
+		r.result.Floor = r.floors()
+	}
 	for _, t := range r.record.Topics {
 		r.result.Partitions += len(t.PartitionIDs)
 		for i, id := range t.PartitionIDs {
@@ -307,7 +328,8 @@ func (r *run) warn(format string, args ...any) {
 // changed since the previous iteration, ordered by partition ID.
 func (r *run) plan() (jobs []*job, err error) {
 	old := r.record
-	r.record = &Record{Version: recordVersion, Cluster: old.Cluster, AsOf: old.AsOf, NextPartition: old.NextPartition, Configured: r.contents.Configured}
+	r.record = &Record{Version: recordVersion, Cluster: old.Cluster, AsOf: old.AsOf, NextPartition: old.NextPartition, Configured: r.contents.Configured,
+		Bucket: old.Bucket}
 	if r.iteration > 0 {
 		r.record.HighestProducerID, r.record.LeaderEpoch = old.HighestProducerID, old.LeaderEpoch
 	}

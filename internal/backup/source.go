@@ -62,6 +62,8 @@ type Topic struct {
 type Bounds struct {
 	LogStart, End base.Offset
 	Bytes         int64 // approximate; 0 if unknown
+	// LocalStart is the offset below which the source has the records in tiered storage; 0 if none or unknown.
+	LocalStart base.Offset
 	// Gone reports that the topic was deleted after it was listed.
 	Gone bool
 	// Before is the end offset of a partition of __transaction_state or __consumer_offsets before

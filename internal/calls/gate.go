@@ -9,7 +9,9 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 )
 
@@ -61,6 +63,24 @@ func (g *Gate) Continue(fn func()) { g.calls.Go(fn) }
 
 // Go runs fn on a background goroutine. fn must return when Context is canceled.
 func (g *Gate) Go(fn func()) { g.background.Go(fn) }
+
+// Every calls fn on a background goroutine, waiting d before each call, until Context is canceled. The first timer is
+// running when Every returns.
+func (g *Gate) Every(clock base.Clock, d time.Duration, fn func(ctx context.Context)) {
+	timer := clock.NewTimer(d)
+	g.Go(func() {
+		defer timer.Stop()
+		for {
+			select {
+			case <-timer.C():
+			case <-g.running.Done():
+				return
+			}
+			fn(g.running)
+			timer.Reset(d)
+		}
+	})
+}
 
 // Stopping is canceled, with the cause engine.ErrClosed, when Begin starts to reject calls.
 func (g *Gate) Stopping() context.Context { return g.stopping }

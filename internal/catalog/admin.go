@@ -21,6 +21,7 @@ type Admin struct {
 	Topics     engine.Topics
 	Members    engine.Members
 	AutoCreate bool // see ForProduce
+	HasBucket  bool // tiered storage can be enabled
 }
 
 // Lookup returns an existing topic, or ErrUnknownTopic.
@@ -93,7 +94,7 @@ func (a *Admin) create(ctx context.Context, name string, cfg topicconfig.Config,
 		return nil, err
 	}
 	defer a.Calls.End()
-	if err := a.checkConfig(name, cfg); err != nil {
+	if err := cmp.Or(a.checkConfig(name, cfg), a.checkTiering(topicconfig.Config{}, cfg)); err != nil {
 		return nil, engine.WithTopic(name, err)
 	}
 	effective := a.Catalog.Effective(cfg)
@@ -117,7 +118,7 @@ func (a *Admin) create(ctx context.Context, name string, cfg topicconfig.Config,
 // checkConfig returns a ConfigError if cfg is invalid for a topic of this Log.
 func (a *Admin) checkConfig(topic string, cfg topicconfig.Config) error {
 	effective := a.Catalog.Effective(cfg)
-	if err := cmp.Or(cfg.Validate(), effective.Validate()); err != nil {
+	if err := cmp.Or(cfg.Validate(), effective.Validate(), effective.ValidateRemote()); err != nil {
 		return err
 	}
 	if effective.Table && IsInternal(topic) {
@@ -131,6 +132,18 @@ func (a *Admin) checkConfig(topic string, cfg topicconfig.Config) error {
 			Rule: fmt.Sprintf("must be at most %d in a cluster", most)}
 	}
 	return nil
+}
+
+// checkTiering returns a ConfigError if a change from old to cfg enables tiered storage, and must not.
+func (a *Admin) checkTiering(old, cfg topicconfig.Config) error {
+	switch {
+	case old.RemoteStorage || !cfg.RemoteStorage:
+		return nil
+	case !a.HasBucket:
+		return &engine.ConfigError{Property: topicconfig.RemoteStorageProperty, Value: "true", Rule: "requires a bucket; set Config.Remote or --bucket"}
+	}
+	inherited := cfg.Inherit(a.Catalog.defaults).WithDefaults() // Effective would hide an inherited compaction
+	return inherited.ValidateRemote()
 }
 
 // Alter changes a topic's explicit settings with alter, which runs again if they changed concurrently.
@@ -157,14 +170,17 @@ func (a *Admin) Alter(ctx context.Context, t *Topic, alter func(*topicconfig.Con
 
 // altered applies alter to cfg and validates the result.
 func (a *Admin) altered(topic string, cfg topicconfig.Config, alter func(*topicconfig.Config) error) (topicconfig.Config, error) {
-	partitions := cfg.Partitions
+	old := cfg
 	if err := alter(&cfg); err != nil {
 		return cfg, err
 	}
-	if cfg.Partitions != partitions {
+	if cfg.Partitions != old.Partitions {
 		return cfg, &engine.ConfigError{Property: "partitions", Value: fmt.Sprint(cfg.Partitions), Rule: "cannot be altered; use AddPartitions"}
 	}
-	if err := a.checkConfig(topic, cfg); err != nil {
+	if err := cfg.ContinueRemote(&old); err != nil {
+		return cfg, err
+	}
+	if err := cmp.Or(a.checkConfig(topic, cfg), a.checkTiering(old, cfg)); err != nil {
 		return cfg, err
 	}
 	if policy := a.Catalog.Effective(cfg).CleanupPolicy; IsInternal(topic) && policy != topicconfig.Compact {

@@ -5,6 +5,7 @@
 package catalog
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"maps"
@@ -115,6 +116,9 @@ func (c *Catalog) Defaults() topicconfig.Config { return c.defaults }
 
 // Effective returns cfg with inherited and default values filled in.
 func (c *Catalog) Effective(cfg topicconfig.Config) topicconfig.Config {
+	if cfg.EverRemote() { // the defaults may have changed since, and tiered records cannot be compacted
+		cfg.CleanupPolicy = cmp.Or(cfg.CleanupPolicy, topicconfig.Delete)
+	}
 	return cfg.Inherit(c.defaults).WithDefaults()
 }
 

@@ -125,6 +125,9 @@ func (c *Consumer) takeFromLocked(p *Cursor, dst []produce.Record, limit int) ([
 				break
 			}
 			moved, err := c.readLocked(p, at)
+			if errors.Is(err, store.ErrDownloading) { // the partition wakes the consumer later
+				break
+			}
 			if err != nil {
 				return dst, run{}, err
 			}

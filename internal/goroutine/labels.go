@@ -24,11 +24,12 @@ const (
 	Member                 // sends a group member's heartbeats and commits
 	Queue                  // runs a share partition or a worker
 	Watch                  // reads or monitors a watched table
+	Remote                 // uploads to the bucket
 	roles
 )
 
 // roleNames is indexed by role.
-var roleNames = [roles]string{"append", "callback", "linger", "retention", "compaction", "scrub", "member", "queue", "watch"}
+var roleNames = [roles]string{"append", "callback", "linger", "retention", "compaction", "scrub", "member", "queue", "watch", "remote"}
 
 // Labels holds one context per role that carries only pprof labels. The contexts are created once,
 // so labeling a goroutine does not allocate.

@@ -57,8 +57,12 @@ func (t topic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err error)
 	partitions := t.entry.Partitions()
 	sizes = make([]kafka.ReplicaSize, 0, len(partitions))
 	for _, p := range partitions {
+		tiered, err := t.b.o.Store.TieredBytes(p.At.ID()) // Kafka reports the size on disk
+		if err != nil {
+			return sizes, p.MapError(err)
+		}
 		if r, ok := t.b.Broker.Resting(p.At); ok {
-			sizes = append(sizes, kafka.ReplicaSize{Partition: p.Number, Bytes: r.Bytes})
+			sizes = append(sizes, kafka.ReplicaSize{Partition: p.Number, Bytes: max(0, r.Bytes-tiered)})
 			continue
 		}
 		r, err := p.Local()
@@ -67,7 +71,7 @@ func (t topic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err error)
 		case err != nil:
 			return sizes, err
 		default:
-			sizes = append(sizes, kafka.ReplicaSize{Partition: p.Number, Bytes: r.SizeBytes()})
+			sizes = append(sizes, kafka.ReplicaSize{Partition: p.Number, Bytes: max(0, r.SizeBytes()-tiered)})
 		}
 	}
 	return sizes, nil

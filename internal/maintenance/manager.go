@@ -98,23 +98,12 @@ func (m *Manager) Start() {
 // every calls fn on a background goroutine, waiting d before each call, until the Log closes. A
 // negative d disables it.
 func (m *Manager) every(d time.Duration, r goroutine.Role, fn func(ctx context.Context)) {
-	if d < 0 {
-		return
+	if d >= 0 {
+		m.o.Calls.Every(m.o.Clock, d, func(ctx context.Context) {
+			m.o.Labels.Set(r)
+			fn(ctx)
+		})
 	}
-	timer := m.o.Clock.NewTimer(d)
-	m.o.Calls.Go(func() {
-		m.o.Labels.Set(r)
-		defer timer.Stop()
-		for {
-			select {
-			case <-timer.C():
-			case <-m.o.Calls.Context().Done():
-				return
-			}
-			fn(m.o.Calls.Context())
-			timer.Reset(d)
-		}
-	})
 }
 
 // beginWork registers a call and acquires turn. The returned context is canceled with

@@ -17,8 +17,8 @@ func (m *Manager) Reclaim(ctx context.Context) error {
 // log is compacted to release it.
 const deferredBytesMin = 16 << 20
 
-// reclaimDue frees disk space at the end of a maintenance pass.
-func (m *Manager) reclaimDue(ctx context.Context) {
+// ReclaimDue frees disk space at the end of a maintenance pass.
+func (m *Manager) ReclaimDue(ctx context.Context) {
 	m.o.Engine.ReleaseSpace(ctx, deferredBytesMin)
 	m.reportReclaim(ctx, m.o.Store.ReclaimDue(ctx))
 	m.o.Calls.Go(func() { m.reportReclaim(m.o.Calls.Context(), m.o.Store.Sweep(m.o.Calls.Context())) }) // too slow in a large store for the pass to wait
@@ -30,14 +30,14 @@ func (m *Manager) reportReclaim(ctx context.Context, err error) {
 	}
 }
 
-// reclaimAfterCompaction calls reclaimDue, or leaves that to a call in progress.
+// reclaimAfterCompaction calls ReclaimDue, or leaves that to a call in progress.
 func (m *Manager) reclaimAfterCompaction(ctx context.Context) {
 	requests := &m.reclaims
 	if requests.Add(1) > 1 {
 		return
 	}
 	for n := int64(1); n > 0; n = requests.Add(-n) {
-		m.reclaimDue(ctx)
+		m.ReclaimDue(ctx)
 	}
 }
 

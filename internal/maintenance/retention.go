@@ -86,7 +86,7 @@ func (m *Manager) retainAll(ctx context.Context) {
 				"partitions", res.Partitions, "records", res.RecordsRemoved, "bytes", res.BytesRemoved)
 		}
 	}
-	m.reclaimDue(ctx)
+	m.ReclaimDue(ctx)
 }
 
 // retentionRule is a topic's retention policy, evaluated at one point in time.

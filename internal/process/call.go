@@ -132,6 +132,9 @@ func (p *Call) Run() (err error) {
 			}
 			continue
 		}
+		if errors.Is(err, store.ErrRemote) { // already logged; the consumer retries
+			continue
+		}
 		if err != nil {
 			return p.env.Updates.Public(err)
 		}

@@ -1,6 +1,7 @@
 package share
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sort"
@@ -26,6 +27,7 @@ const (
 // logReader implements queue.Log. It keeps two windows of decoded records, so that copying a released
 // record does not evict the records at the cursor.
 type logReader struct {
+	ctx       context.Context // ends the wait for a download
 	records   *store.Partition
 	budget    *readAhead
 	committed bool
@@ -79,12 +81,21 @@ func (l *logReader) Bounds() (start, end base.Offset) {
 func (l *logReader) Read(from base.Offset, fn func(r *queue.Record) bool) (next base.Offset, err error) {
 	w := l.find(from)
 	if w == nil && l.peeks {
+		// A description must not depend on the bucket, so a tiered batch appears as one record without contents.
+		if ms, remote, err := l.records.RemoteTime(from); err != nil || remote {
+			if err == nil && fn(&queue.Record{Record: recordbatch.Record{Offset: from, Timestamp: ms}}) {
+				from++
+			}
+			return from, err
+		}
 		_, next, err = l.scan(from, peekBytes, 0, fn)
 		return next, err
 	}
 	if w == nil {
 		if w, err = l.fill(from); err != nil && l.deferErrors {
-			l.deferred = err
+			if !errors.Is(err, store.ErrDownloading) { // the partition wakes the waiting members later
+				l.deferred = err
+			}
 			return from, nil
 		} else if err != nil {
 			return from, err
@@ -153,7 +164,12 @@ func (l *logReader) fill(from base.Offset) (w *window, err error) {
 // It starts at first, which is the start of the batch at from if that takes at most wholeBytes in memory.
 func (l *logReader) scan(from base.Offset, maxBytes, wholeBytes int, fn func(r *queue.Record) bool) (first, next base.Offset, err error) {
 	f := store.Fetch{Committed: l.committed}
-	if err = l.records.Read(&f, from, maxBytes); len(f.Batches) == 0 {
+	if l.deferErrors {
+		err = l.records.Read(&f, from, maxBytes)
+	} else { // the step needs a record that it has delivered before
+		err = l.records.ReadWait(l.ctx, &f, from, maxBytes)
+	}
+	if len(f.Batches) == 0 {
 		next, err = l.skip(&f, from, err)
 		return from, next, err
 	}

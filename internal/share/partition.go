@@ -74,6 +74,7 @@ func newPartition(l *Local) *partition {
 	p := &partition{Local: l, called: make(chan struct{}, 1), appended: make(chan struct{}, 1),
 		log: logReader{records: l.Records, budget: l.m.readAhead}, waiting: make(map[queue.Member]func()), due: queue.Never, expiry: queue.Never}
 	p.ctx, p.stop = context.WithCancelCause(context.Background())
+	p.log.ctx = p.ctx
 	p.configure()
 	return p
 }

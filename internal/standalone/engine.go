@@ -41,9 +41,9 @@ func Open(host engine.Host, m engine.Machine) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	epoch, err := number(m.Store.Get(leaderEpochSetting))
+	epoch, err := number(m.Store.Get(engine.LeaderEpochSetting))
 	if err != nil {
-		return nil, fmt.Errorf("setting %q: %w", leaderEpochSetting, err)
+		return nil, fmt.Errorf("setting %q: %w", engine.LeaderEpochSetting, err)
 	}
 	e := &Engine{host: host, Machine: m, configs: set, epoch: base.LeaderEpoch(epoch), topics: make(map[engine.TopicID]*topic), byName: make(map[string]*topic)}
 	e.updates.gate, e.updates.last = txn.NewGate(m.Clock), m.Clock.Now().UnixNano()
@@ -81,7 +81,7 @@ func (e *Engine) Append(appends []*engine.Append, hooks store.AppendHooks) error
 	list := make([]*store.Append, 0, len(appends))
 	for _, a := range appends {
 		if a.Partition, a.Err = a.To.Local(); a.Err == nil {
-			a.Records = true
+			a.Records, a.Epoch = true, e.epoch
 			list = append(list, &a.Append)
 		}
 	}

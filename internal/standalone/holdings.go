@@ -49,7 +49,7 @@ func Holdings(host engine.SettingsHost, s *store.Store) (*engine.StandaloneState
 	for name, to := range map[string]func(uint64){
 		engine.NextPartitionIDSetting: func(v uint64) { h.NextPartition = base.PartitionID(v) },
 		producerIDsSetting:            func(v uint64) { h.NextProducerID = int64(v) },
-		leaderEpochSetting:            func(v uint64) { h.LeaderEpoch = base.LeaderEpoch(v) },
+		engine.LeaderEpochSetting:     func(v uint64) { h.LeaderEpoch = base.LeaderEpoch(v) },
 	} {
 		v, err := number(s.Get(name))
 		if err != nil {
@@ -59,6 +59,6 @@ func Holdings(host engine.SettingsHost, s *store.Store) (*engine.StandaloneState
 	}
 	id, _, err := s.Get(clusterIDSetting)
 	h.ClusterID = string(id)
-	h.Settings = append(h.Settings, engine.NextPartitionIDSetting, producerIDsSetting, leaderEpochSetting, clusterIDSetting)
+	h.Settings = append(h.Settings, engine.NextPartitionIDSetting, producerIDsSetting, engine.LeaderEpochSetting, clusterIDSetting)
 	return h, err
 }

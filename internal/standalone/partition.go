@@ -217,12 +217,12 @@ func (p *partition) StableEnd(context.Context) (base.Offset, error) {
 	return r.LastStable(), nil
 }
 
-func (p *partition) OffsetForTime(_ context.Context, ms int64) (base.Offset, time.Time, error) {
+func (p *partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, time.Time, error) {
 	r, err := p.Local()
 	if err != nil {
 		return 0, time.Time{}, err
 	}
-	return engine.OffsetForTime(r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
+	return engine.AwaitOffsetForTime(ctx, r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
 }
 
 func (p *partition) Trim(_ context.Context, to base.Offset) (store.TrimStats, error) {

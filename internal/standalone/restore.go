@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/leatlog/leat/internal/archive"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
@@ -45,6 +46,9 @@ func Restore(ctx context.Context, host engine.SettingsHost, m engine.Machine, ro
 
 // restoreCheckpoint separates a standalone Log's checkpoint from the producers of its source.
 func restoreCheckpoint(ctx context.Context, m engine.Machine) error {
+	if err := archive.Disown(m.Store); err != nil {
+		return err
+	}
 	r := new(backup.Record)
 	err := m.Store.Scan(topicPrefix, func(name string, value []byte) error {
 		t, err := decode(name, value)
@@ -122,7 +126,7 @@ func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machi
 		return errors.Join(
 			tx.Set(engine.NextPartitionIDSetting, binary.BigEndian.AppendUint64(nil, uint64(r.NextPartition))),
 			skipProducerIDs(tx, m, max(r.HighestProducerID, producers)),
-			tx.Set(leaderEpochSetting, binary.BigEndian.AppendUint64(nil, uint64(r.LeaderEpoch+1))),
+			tx.Set(engine.LeaderEpochSetting, binary.BigEndian.AppendUint64(nil, uint64(r.LeaderEpoch+1))),
 			tx.Delete(backup.Setting),
 		)
 	})

@@ -24,10 +24,6 @@ const (
 	topicPrefix        = "topic/"
 	producerIDsSetting = "producer-ids"
 	clusterIDSetting   = "cluster-id"
-	// leaderEpochSetting holds the leader epoch of all partitions. It is 0 unless the Log was
-	// restored from a cluster's backup: clients remember that cluster's epochs and ignore a broker
-	// that reports a lower one.
-	leaderEpochSetting = "leader-epoch"
 )
 
 // record is a topic's metadata, stored as JSON under "topic/<name>". Fields may only be added.

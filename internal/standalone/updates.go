@@ -24,6 +24,9 @@ type updates struct {
 func (e *Engine) storeUpdates(list []*store.Append) error {
 	e.updates.note(+1)
 	defer e.updates.note(-1)
+	for _, a := range list {
+		a.Epoch = e.epoch
+	}
 	return e.Store.Append(list, store.AppendHooks{})
 }
 

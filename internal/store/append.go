@@ -327,6 +327,9 @@ func (a *Append) Recall(p *Partition) {
 
 // BatchTime returns the maximum timestamp of the batch that contains an offset.
 func (p *Partition) BatchTime(at base.Offset) (int64, error) {
+	if ms, remote, err := p.RemoteTime(at); remote || err != nil {
+		return ms, err
+	}
 	var f Fetch
 	if err := p.Read(&f, at, 1); err != nil || len(f.Batches) == 0 {
 		return -1, err

@@ -164,7 +164,7 @@ func (c *cleaner) pause(ctx context.Context) error {
 	if c.p.isDropped() {
 		return ErrPartitionDropped
 	}
-	return cmp.Or(ctx.Err(), c.p.store.usable(), c.p.store.diskErr(), c.replaced())
+	return cmp.Or(c.p.store.awaitTap(ctx), ctx.Err(), c.p.store.usable(), c.p.store.diskErr(), c.replaced())
 }
 
 // replaced returns an error if a Raft snapshot has replaced the partition since the run began,

@@ -287,7 +287,7 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, applied 
 		return began, applied, err // this commit's offsets follow those of one that may have failed
 	}
 	err = s.writing("writing to the database", func() error {
-		return s.applyRemoving(b, func() error { return s.db.ApplyNoSyncWait(b, pebble.Sync) })
+		return s.applyRemoving(b, func() error { return s.applyCaptured(b, true) })
 	})
 	if !blind { // a blind commit has no rows, and may no longer lead
 		s.rows.applied()
@@ -429,7 +429,10 @@ func (s *Store) writeDirectly(sync bool, build func(b *pebble.Batch) error) (err
 // apply writes a batch.
 func (s *Store) apply(b *pebble.Batch, o *pebble.WriteOptions) error {
 	return s.writing("writing to the database", func() error {
-		return s.applyRemoving(b, func() error { return s.db.Apply(b, o) })
+		if err := s.applyRemoving(b, func() error { return s.applyCaptured(b, o.Sync) }); err != nil || !o.Sync {
+			return err
+		}
+		return b.SyncWait()
 	})
 }
 

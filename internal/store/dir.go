@@ -54,6 +54,11 @@ func isImmutable(name string) bool {
 	return false
 }
 
+// OwnsFile reports whether a name in a directory is that of a store's data.
+func OwnsFile(name string) bool {
+	return isImmutable(name) || name == vlog.Dir || strings.HasSuffix(name, ".log") || strings.HasPrefix(name, "MANIFEST-") || strings.HasPrefix(name, "marker.")
+}
+
 // FS returns the file system that the store was opened with.
 func (s *Store) FS() FS {
 	if p, ok := s.opts.FS.(diskfs.RetryFS); ok {

@@ -13,7 +13,8 @@ import (
 // The versions of the on-disk format. A directory uses the lowest version that covers its features,
 // so that older releases can read it: formatRaft for Raft logs and replicated partitions,
 // formatValues for the value log, formatTransactions for transactions or rows, formatShares for share
-// groups, formatLastRecords for a partition that tracks its last record, formatCommits for one-phase commits.
+// groups, formatLastRecords for a partition that tracks its last record, formatCommits for one-phase commits,
+// formatRemote for batches in remote storage.
 const (
 	formatVersion      = 1
 	formatRaft         = 2
@@ -22,8 +23,9 @@ const (
 	formatShares       = 5
 	formatLastRecords  = 6
 	formatCommits      = 7
+	formatRemote       = 8
 
-	formatNewest = formatCommits
+	formatNewest = formatRemote
 )
 
 const formatKey = "format"

@@ -41,7 +41,7 @@ type Options struct {
 	// producers.ReplicatedExpiration.
 	ProducerIDExpiration time.Duration
 	// ApartBytes lets tests exercise the value log: every batch of at least this size goes there,
-	// and its files are small. With the default of 0, minValueLogBytes and minValueLogCommit
+	// and its files and remote segments are small. With the default of 0, minValueLogBytes and minValueLogCommit
 	// decide.
 	ApartBytes int
 	// Shrink lets tests model a large store.
@@ -49,6 +49,8 @@ type Options struct {
 	// GuardSpace makes the store reserve disk space and reject writes before its volume is full; see
 	// package volume. On a small volume it lowers MemTableBytes.
 	GuardSpace bool
+	// Segments serves the batches that are in remote storage. If it is nil, reading them fails.
+	Segments Segments
 	// OnDamage is called when new corruption is recorded; see Damages. The restrictions on OnFail
 	// apply.
 	OnDamage func()

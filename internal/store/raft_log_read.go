@@ -83,7 +83,7 @@ func (s *Store) LogEntries(shard base.ShardID, replica base.ReplicaID, lo, hi ba
 				if err != nil {
 					return s.readError("Raft entry payload", err)
 				}
-				data = &dataIter{Iterator: clone, values: s.values}
+				data = &dataIter{Iterator: clone, s: s}
 			}
 			failed, err := l.readPayloads(s, data, &e, &out)
 			if errors.Is(err, ErrCorrupt) && s.hasApplied(shard, next) {

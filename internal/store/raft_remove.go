@@ -4,7 +4,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -349,15 +351,18 @@ func (s *Store) DeferredBytes(id base.ShardID) (int64, error) {
 }
 
 // HeldByLog returns the approximate bytes that can be reclaimed once a shard's Raft log is
-// compacted up to and including the returned index: deferred removals, and garbage that shares a
-// file with the log's batches.
+// compacted up to and including the returned index: deferred removals, garbage that shares a
+// file with the log's batches, and batches that are due for remote storage.
 func (s *Store) HeldByLog(id base.ShardID) (bytes int64, index base.RaftIndex, err error) {
 	bytes, index, err = s.deferred(id)
-	s.garbage.mu.Lock()
-	pin := s.garbage.pins[id]
-	s.garbage.mu.Unlock()
-	if pin.bytes > 0 && pin.index >= s.firstLogged(id) {
-		bytes, index = bytes+pin.bytes, max(index, pin.index)
+	first, g := s.firstLogged(id), &s.garbage
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	maps.DeleteFunc(g.untiered[id], func(_ base.PartitionID, pin logPin) bool { return pin.index < first })
+	for _, pin := range append(slices.Collect(maps.Values(g.untiered[id])), g.pins[id]) {
+		if pin.bytes > 0 && pin.index >= first {
+			bytes, index = bytes+pin.bytes, max(index, pin.index)
+		}
 	}
 	return bytes, index, err
 }

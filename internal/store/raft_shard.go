@@ -304,7 +304,7 @@ type unopenedSizes struct {
 	bytes   map[base.PartitionID]int64
 }
 
-// ShardBytes returns the sum of Partition.SizeBytes over a shard's partitions. It opens none of them,
+// ShardBytes returns the sum of Partition.SizeBytes over a shard's partitions, less what is in remote storage. It opens none of them,
 // and reads the state of an unopened partition only at the first call. It returns ErrShardImporting,
 // ErrAppliedRegressed, or the error of the first partition that cannot be read.
 func (s *Store) ShardBytes(id base.ShardID) (total int64, err error) {
@@ -363,5 +363,12 @@ func (s *Store) ShardBytes(id base.ShardID) (total int64, err error) {
 	for _, n := range sizes {
 		total += n
 	}
-	return total, nil
+	for _, id := range ids {
+		saved, err := s.savedByTiering(id)
+		if err != nil {
+			return 0, err
+		}
+		total -= saved
+	}
+	return max(0, total), nil
 }

@@ -280,7 +280,12 @@ func (v *View) eachBatch(p *Partition, fn func(j *batchJoin, b []byte) error) er
 	}
 	for ok := j.seek(0); ok && err == nil; ok = j.next() {
 		var b []byte
-		if b, _, err = j.bytes(); err == nil {
+		err = v.s.awaitSegments(p.id, func() (err error) {
+			j.found = false
+			b, _, err = j.bytes()
+			return err
+		})
+		if err == nil {
 			err = fn(j, b)
 		}
 	}

@@ -30,6 +30,9 @@ type Fetch struct {
 	Committed bool
 	Aborted   []AbortedTransaction
 
+	// Lookup means that no Read of the following batches is expected, so none are downloaded ahead.
+	Lookup bool
+
 	// Alloc returns n bytes, with arbitrary contents, for batches read from disk. If it is nil,
 	// Read allocates from the heap. It lets a caller reuse memory once it is done with the batches.
 	Alloc func(n int) []byte
@@ -76,7 +79,8 @@ func (f *Fetch) keep(v []byte, arena *[]byte) []byte {
 // at or above the last stable offset if f.Committed is set, it returns no batches and no error.
 //
 // If from is outside [LogStart, HighWatermark], it returns an *OffsetOutOfRangeError. For a corrupt
-// batch it returns a *CorruptBatchError along with the preceding batches.
+// batch it returns a *CorruptBatchError along with the preceding batches. It never waits for remote storage:
+// see ErrDownloading and ErrRemote.
 //
 // Recent batches come from the tail cache and are shared with other readers. Older batches are read
 // from disk into new memory, or memory from f.Alloc.
@@ -116,7 +120,7 @@ func (p *Partition) Read(f *Fetch, from base.Offset, maxBytes int) (err error) {
 		return err
 	}
 	p.store.counters.tailMisses.Add(1)
-	if err := p.readDisk(f, from, maxBytes); err != nil {
+	if err := p.readDisk(f, from, maxBytes); err != nil && (!errors.Is(err, ErrRemote) || from >= p.LogStart()) {
 		return err
 	}
 	// A concurrent trim may have removed the requested data. The log start offset advances before
@@ -200,7 +204,7 @@ func (p *Partition) readDisk(f *Fetch, from base.Offset, maxBytes int) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	err = p.readBatches(f, it, from, maxBytes)
+	err = p.endRemoteRead(f, it, p.readBatches(f, it, from, maxBytes))
 	return errors.Join(err, p.diskAborted(f, it.Iterator, from))
 }
 
@@ -217,6 +221,9 @@ func (p *Partition) readBatches(f *Fetch, it *dataIter, from base.Offset, maxByt
 	}
 	var arena []byte
 	for ; ok; ok = it.Next() {
+		if ref, remote := it.remoteRef(); remote && ref.Segment.End <= from {
+			continue // it ends before from, and needs no download
+		}
 		if f.Bytes > 0 {
 			if size, err := it.size(); err != nil {
 				return p.readError(keys.EntryOffset(it.Key()), err)
@@ -263,6 +270,9 @@ func (p *Partition) verified(key, v []byte, err error) (h recordbatch.Header, _ 
 func (p *Partition) readError(at base.Offset, err error) error { return readError(at, err, p.id) }
 
 func readError(at base.Offset, err error, id base.PartitionID) error {
+	if errors.Is(err, ErrDownloading) {
+		return err
+	}
 	if pebble.IsCorruptionError(err) || errors.Is(err, ErrCorrupt) || errors.Is(err, recordbatch.ErrCorrupt) ||
 		errors.Is(err, recordbatch.ErrUnsupportedMagic) || errors.Is(err, recordbatch.ErrUnsupportedCodec) {
 		return &CorruptBatchError{Partition: id, Offset: at, Cause: err}

@@ -94,6 +94,19 @@ func (j *batchJoin) bytes() ([]byte, recordbatch.Header, error) {
 	return v, h, err
 }
 
+// stored is bytes, but returns the reference of a batch in remote storage, and the header fields that the index has.
+func (j *batchJoin) stored() (v []byte, h recordbatch.Header, remote bool, err error) {
+	if err := j.find(); err != nil {
+		return nil, h, false, err
+	}
+	if ref, ok := j.data.remoteRef(); ok {
+		return ref.Encode(), recordbatch.Header{BaseOffset: j.at, LastOffsetDelta: j.entry.LastOffsetDelta}, true, nil
+	}
+	v, err = j.data.batch()
+	h, err = j.verified(v, err)
+	return v, h, false, err
+}
+
 // find positions the data iterator at the current batch.
 func (j *batchJoin) find() error {
 	keys.PutEntry(j.key[:], keys.KindData, j.p.id, base.Offset(j.entry.Position))
@@ -171,7 +184,7 @@ func (p *Partition) readReplicated(f *Fetch, from base.Offset, maxBytes int) (er
 		return err
 	}
 	defer func() { err = errors.Join(err, j.close()) }()
-	err = j.read(f, from, maxBytes)
+	err = p.endRemoteRead(f, j.data, j.read(f, from, maxBytes))
 	return errors.Join(err, p.diskAborted(f, j.index, from))
 }
 
@@ -200,7 +213,7 @@ func (j *batchJoin) read(f *Fetch, from base.Offset, maxBytes int) error {
 	return j.err
 }
 
-// scanReplicated is scanBatches for a replicated partition.
+// scanReplicated is scanStored for a replicated partition.
 func (p *Partition) scanReplicated(lo, hi base.Offset, fn func(b storedBatch) (bool, error)) (err error) {
 	defer p.guardImport(&err)()
 	if err != nil {
@@ -213,13 +226,14 @@ func (p *Partition) scanReplicated(lo, hi base.Offset, fn func(b storedBatch) (b
 	defer func() { err = errors.Join(err, j.close()) }()
 	var scratch []byte
 	for ok := j.seek(lo); ok; ok = j.next() {
-		v, h, err := j.bytes()
+		v, h, remote, err := j.stored()
 		if err != nil {
 			return err
 		}
-		scratch = append(scratch[:0], v...)
-		j.stamp(scratch)
-		if more, err := fn(storedBatch{at: j.at, header: h, bytes: scratch, entry: &j.entry}); err != nil || !more {
+		if scratch = append(scratch[:0], v...); !remote {
+			j.stamp(scratch)
+		}
+		if more, err := fn(storedBatch{at: j.at, header: h, bytes: scratch, entry: &j.entry, remote: remote}); err != nil || !more {
 			return err
 		}
 	}

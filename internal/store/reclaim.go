@@ -65,6 +65,8 @@ type garbage struct {
 	// are the cause.
 	left int64
 	pins map[base.ShardID]logPin
+	// untiered holds the batches that Tier has left because they are in a Raft log.
+	untiered map[base.ShardID]map[base.PartitionID]logPin
 }
 
 // logPin is garbage that stays until a Raft log is compacted beyond an index.
@@ -169,6 +171,7 @@ func (s *Store) Reclaim(ctx context.Context) error {
 // log files if it did or if that frees at least valueBytesMin.
 func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int64) (err error) {
 	defer s.recoverPanic("reclaiming space", &err)
+	s.unpinValues()
 	g := &s.garbage
 	spans := g.take(keyBytesMin)
 	err = g.awaitRemovals(ctx) // their Pebble snapshots would keep the data from being compacted away

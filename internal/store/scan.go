@@ -57,11 +57,23 @@ type storedBatch struct {
 	header recordbatch.Header
 	bytes  []byte
 	entry  *layout.IndexEntry
+	// remote means that the batch is in remote storage. bytes is then its reference, and header has only its offsets.
+	remote bool
 }
 
 // scanBatches calls fn for each verified batch, from the batch that contains lo up to hi, until fn
-// returns false.
-func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool, error)) (err error) {
+// returns false. It fails at a batch in remote storage.
+func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool, error)) error {
+	return p.scanStored(lo, hi, func(b storedBatch) (bool, error) {
+		if b.remote {
+			return false, fmt.Errorf("%w: the batch at offset %d is in tiered storage, where it cannot be compacted", errors.ErrUnsupported, b.at)
+		}
+		return fn(b)
+	})
+}
+
+// scanStored is scanBatches, but also passes the batches in remote storage, which it does not download.
+func (p *Partition) scanStored(lo, hi base.Offset, fn func(b storedBatch) (bool, error)) (err error) {
 	if err := p.store.beginRead(); err != nil {
 		return err
 	}
@@ -85,13 +97,17 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 	var e layout.IndexEntry
 	for seek := true; ok; ok = data.Next() {
 		at := keys.EntryOffset(data.Key())
-		v, err := data.batch()
-		h, err := p.verified(data.Key(), v, err)
-		if err != nil {
-			return err
-		}
-		if h.NextOffset() <= lo {
-			continue
+		b := storedBatch{at: at, entry: &e}
+		if _, b.remote = data.remoteRef(); b.remote {
+			b.bytes = data.Value()
+		} else {
+			b.bytes, err = data.batch()
+			if b.header, err = p.verified(data.Key(), b.bytes, err); err != nil {
+				return err
+			}
+			if b.header.NextOffset() <= lo {
+				continue
+			}
 		}
 		found := false
 		if seek {
@@ -110,7 +126,12 @@ func (p *Partition) scanBatches(lo, hi base.Offset, fn func(b storedBatch) (bool
 		if err != nil {
 			return &CorruptBatchError{p.id, at, err}
 		}
-		if more, err := fn(storedBatch{at: at, header: h, bytes: v, entry: &e}); err != nil || !more {
+		if b.remote {
+			if b.header = (recordbatch.Header{BaseOffset: at, LastOffsetDelta: e.LastOffsetDelta}); b.header.NextOffset() <= lo {
+				continue
+			}
+		}
+		if more, err := fn(b); err != nil || !more {
 			return err
 		}
 	}

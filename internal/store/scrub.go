@@ -153,7 +153,7 @@ func (x *scrub) saveProgress() error {
 		return err
 	}
 	x.savedAt = time.Now()
-	return x.s.Update(func(tx *Tx) error { return tx.Set(scrubSetting, v) })
+	return x.s.setUncaptured(scrubSetting, v)
 }
 
 // run reads each partition in turn, and then the remaining keys.
@@ -235,7 +235,7 @@ func (x *scrub) partition(ctx context.Context, p *Partition) error {
 	for more := true; more && x.at.Offset < end; {
 		more = false
 		from := x.at.Offset
-		err := p.scanBatches(from, end, func(b storedBatch) (bool, error) {
+		err := p.scanStored(from, end, func(b storedBatch) (bool, error) {
 			x.read += int64(len(b.bytes))
 			x.at.Offset = max(x.at.Offset, b.header.LastOffset()+1)
 			more = x.read >= scrubChunkBytes

@@ -190,7 +190,7 @@ func (e *exporter) batchesAfter(p *Partition, h *holding, enough func() bool) (e
 	h.extendFrom(p.CompactedTo())
 	var entry []byte
 	for ok := j.seek(from); ok; ok = (enough == nil || !enough()) && j.next() {
-		data, _, err := j.bytes()
+		data, _, _, err := j.stored()
 		if err != nil {
 			return err
 		}

@@ -153,7 +153,9 @@ func (i *importer) run(interrupted base.RaftIndex) error {
 
 // ingest atomically and durably moves sstables into the database.
 func (s *Store) ingest(paths []string) error {
-	return s.writing("ingesting sstables", func() error { return s.db.Ingest(context.Background(), paths) })
+	return s.writing("ingesting sstables", func() error {
+		return s.bypassTap(func() error { return s.db.Ingest(context.Background(), paths) })
+	})
 }
 
 // open returns the shard's open partitions.

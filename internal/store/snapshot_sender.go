@@ -188,8 +188,10 @@ func (x *ShardSender) plan(v *View) (out sendPlan, err error) {
 
 // bytesFrom estimates the size of a partition's batches from an offset on.
 func (v *View) bytesFrom(p *Partition, from base.Offset) (sum int64, err error) {
-	if from <= p.LogStart() {
-		return p.SizeBytes(), nil
+	saved, err := v.s.savedByTiering(p.id)
+	size := max(p.SizeBytes()-saved, p.SizeBytes()/remoteKeysShare)
+	if err != nil || from <= p.LogStart() {
+		return size, err
 	}
 	it, err := v.snapshot.NewIter(p.bounds(keys.KindIndex, from, p.HighWatermark()))
 	if err != nil {
@@ -205,7 +207,7 @@ func (v *View) bytesFrom(p *Partition, from base.Offset) (sum int64, err error) 
 		// The totals in the index include what compaction has removed.
 		if keys.EntryOffset(it.Key()) >= p.CompactedTo() && it.Last() {
 			err := p.decodeIndex(it, &last)
-			return min(p.SizeBytes(), sum+max(0, int64(last.BytesTotal-e.BytesTotal))), err
+			return min(size, sum+max(0, int64(last.BytesTotal-e.BytesTotal))), err
 		}
 	}
 	return sum, nil

@@ -431,12 +431,19 @@ func (g *stager) batch(x *streamBatch) error {
 		return bad("transactional batch in a stream without transactions")
 	}
 	e.ImplyPosition(x.at)
-	h, err := recordbatch.Verify(x.data)
-	if err != nil {
+	ref, remote := layout.DecodeRemoteRef(x.data)
+	matches := int64(e.Size) == int64(ref.Size) && ref.Segment.End > e.LastOffset(x.at)
+	if remote {
+		if err := g.s.raiseFormat(formatRemote); err != nil {
+			return err
+		}
+	} else if h, err := recordbatch.Verify(x.data); err != nil {
 		return bad("%v", err)
+	} else {
+		matches = e.LastOffsetDelta == h.LastOffsetDelta && e.Records == h.NumRecords && int(e.Size) == len(x.data)
 	}
 	switch {
-	case e.LastOffsetDelta != h.LastOffsetDelta || e.Records != h.NumRecords || int(e.Size) != len(x.data):
+	case !matches:
 		return bad("index entry does not match the batch")
 	case x.at < g.part.holding.end() || x.at > math.MaxInt64-base.Offset(e.LastOffsetDelta)-1:
 		return bad("previous batch ends at %d", g.part.holding.end())

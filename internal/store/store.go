@@ -49,6 +49,7 @@ type Store struct {
 
 	direct *batchPool // for writeDirectly and Apply
 	format formatMark
+	tap    atomic.Pointer[Tap]
 
 	gate
 	failure atomic.Pointer[error]
@@ -205,7 +206,18 @@ func (s *Store) diskErr() error {
 // fail makes the store reject all further writes and freezes the directory. Only the first cause is
 // kept.
 func (s *Store) fail(cause error) error {
-	err := fmt.Errorf("%w: %w", ErrFailed, cause)
+	return s.failWith(fmt.Errorf("%w: %w", ErrFailed, cause), cause)
+}
+
+// Stop makes the store reject all further writes with cause, as after a disk failure. Their errors also match
+// ErrFailed.
+func (s *Store) Stop(cause error) { _ = s.failWith(stopError{cause}, cause) }
+
+type stopError struct{ error }
+
+func (e stopError) Unwrap() []error { return []error{e.error, ErrFailed} }
+
+func (s *Store) failWith(err, cause error) error {
 	first := s.failure.CompareAndSwap(nil, &err)
 	s.fs.Freeze()
 	if first {

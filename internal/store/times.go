@@ -151,7 +151,16 @@ func (t *timeScan) first(lo, hi base.Offset, reached func(e *layout.IndexEntry) 
 // time returns the maximum timestamp of the current batch and whether it has records. For a corrupt
 // batch it returns the bound from the index; readers of the batch get the error.
 func (t *timeScan) time() (ms int64, records bool, err error) {
-	b, h, err := t.batch()
+	var b []byte
+	var h recordbatch.Header
+	if err = t.seekData(); err == nil {
+		if ref, remote := t.data.remoteRef(); remote {
+			return ref.MaxTimestamp, t.e.Records > 0, nil
+		}
+		if b, err = t.data.batch(); err == nil {
+			h, err = recordbatch.Verify(b)
+		}
+	}
 	if err == nil && t.at < t.start && h.NumRecords > 0 { // the log starts within the batch
 		ms, records, err = t.timeInside(b)
 	} else if err == nil {
@@ -165,13 +174,14 @@ func (t *timeScan) time() (ms int64, records bool, err error) {
 	return ms, records, err
 }
 
-func (t *timeScan) batch() ([]byte, recordbatch.Header, error) {
+// seekData moves t.data to the current batch.
+func (t *timeScan) seekData() error {
 	if t.data == nil {
 		data, err := t.s.newDataIter(t.s.db, &pebble.IterOptions{
 			LowerBound: keys.Partition(keys.KindData, t.id), UpperBound: keys.PartitionEnd(keys.KindData, t.id),
 		})
 		if err != nil {
-			return nil, recordbatch.Header{}, err
+			return err
 		}
 		t.data = data
 	}
@@ -180,14 +190,9 @@ func (t *timeScan) batch() ([]byte, recordbatch.Header, error) {
 		key = keys.Position(t.id, t.e.Position)
 	}
 	if !t.data.SeekGE(key) || string(t.data.Key()) != string(key) {
-		return nil, recordbatch.Header{}, cmp.Or(t.data.Error(), error(&CorruptBatchError{t.id, t.at, errors.New("batch data is missing")}))
+		return cmp.Or(t.data.Error(), error(&CorruptBatchError{t.id, t.at, errors.New("batch data is missing")}))
 	}
-	b, err := t.data.batch()
-	if err != nil {
-		return nil, recordbatch.Header{}, err
-	}
-	h, err := recordbatch.Verify(b)
-	return b, h, err
+	return nil
 }
 
 // timeInside is like time, but ignores records below the log start offset.

@@ -12,18 +12,20 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
-// dataIter is an iterator over data keys that resolves value log references.
+// dataIter is an iterator over data keys that resolves references to the value log and to remote storage.
 type dataIter struct {
 	*pebble.Iterator
-	values *vlog.Log
-	files  *vlog.Epoch // the iterator's hold on the files; nil if the owner holds them
+	s     *Store
+	files *vlog.Epoch // the iterator's hold on the files; nil if the owner holds them
 
 	file   vfs.File // the most recently read file, kept open
 	number uint64
 	buf    []byte
+	remote remoteRead
 }
 
 // newDataIter opens a dataIter over the database, or a Pebble snapshot of it.
@@ -34,7 +36,7 @@ func (s *Store) newDataIter(r pebble.Reader, o *pebble.IterOptions) (*dataIter, 
 		s.values.Files.Release(files)
 		return nil, err
 	}
-	return &dataIter{Iterator: it, values: s.values, files: files}, nil
+	return &dataIter{Iterator: it, s: s, files: files}, nil
 }
 
 // size returns the length of the current batch.
@@ -44,6 +46,9 @@ func (d *dataIter) size() (int, error) {
 		return 0, err
 	}
 	if ref, ok := vlog.DecodeRef(v); ok {
+		return int(ref.Size), nil
+	}
+	if ref, ok := layout.DecodeRemoteRef(v); ok {
 		return int(ref.Size), nil
 	}
 	return len(v), nil
@@ -61,27 +66,37 @@ func (d *dataIter) batch() ([]byte, error) {
 }
 
 // batchTo is like batch, but reads a value log batch into memory from alloc. mine is false if the
-// bytes belong to Pebble instead.
+// bytes belong to Pebble or to the cache of remote segments instead.
 func (d *dataIter) batchTo(alloc func(n int) []byte) (b []byte, mine bool, err error) {
 	v, err := d.ValueAndErr()
 	if err != nil {
 		return nil, false, err
 	}
+	if ref, ok := layout.DecodeRemoteRef(v); ok {
+		b, err = d.remoteBatch(ref)
+		return b, false, err
+	}
 	ref, ok := vlog.DecodeRef(v)
 	if !ok {
 		return v, false, nil
 	}
-	if err := d.open(&ref); err != nil {
-		return nil, false, err
-	}
 	b = alloc(int(ref.Size))
-	if _, err = d.file.ReadAt(b, int64(ref.Offset)); errors.Is(err, io.EOF) {
-		err = d.corrupt(&ref, io.ErrUnexpectedEOF)
+	return b, true, d.readValue(&ref, b)
+}
+
+// readValue reads a batch from the value log into b.
+func (d *dataIter) readValue(ref *vlog.Ref, b []byte) error {
+	if err := d.open(ref); err != nil {
+		return err
+	}
+	_, err := d.file.ReadAt(b, int64(ref.Offset))
+	if errors.Is(err, io.EOF) {
+		err = d.corrupt(ref, io.ErrUnexpectedEOF)
 	}
 	if err == nil && !ref.Matches(b) {
-		err = d.corrupt(&ref, errors.New("batch header checksum mismatch"))
+		err = d.corrupt(ref, errors.New("batch header checksum mismatch"))
 	}
-	return b, true, err
+	return err
 }
 
 // open sets d.file to the file that ref points to.
@@ -92,7 +107,7 @@ func (d *dataIter) open(ref *vlog.Ref) error {
 	if err := d.closeFile(); err != nil {
 		return err
 	}
-	f, err := d.values.OpenFile(ref.File)
+	f, err := d.s.values.OpenFile(ref.File)
 	if errors.Is(err, fs.ErrNotExist) {
 		return d.corrupt(ref, err)
 	}
@@ -116,14 +131,14 @@ func (d *dataIter) closeFile() error {
 func (d *dataIter) Close() error {
 	err := errors.Join(d.closeFile(), d.Iterator.Close())
 	if d.files != nil {
-		d.values.Files.Release(d.files)
+		d.s.values.Files.Release(d.files)
 		d.files = nil
 	}
 	return err
 }
 
 func (d *dataIter) corrupt(r *vlog.Ref, cause error) error {
-	return fmt.Errorf("%w: %d bytes at %d of %s: %w", ErrCorrupt, r.Size, r.Offset, d.values.Path(r.File), cause)
+	return fmt.Errorf("%w: %d bytes at %d of %s: %w", ErrCorrupt, r.Size, r.Offset, d.s.values.Path(r.File), cause)
 }
 
 const (

@@ -167,7 +167,7 @@ func (x *valuePass) run(ctx context.Context) error {
 		case !due && (n < from || budget == 0):
 			g.requestScan()
 		default:
-			kept, err := x.reclaim(n)
+			kept, err := x.reclaim(ctx, n)
 			if err != nil {
 				return err
 			}
@@ -202,7 +202,7 @@ func (s *Store) reclaimableValueBytes() (bytes int64) {
 
 // reclaim examines a file, and removes it if it is mostly garbage and the rest can be moved. kept
 // reports that too much of it is live.
-func (x *valuePass) reclaim(n uint64) (kept bool, err error) {
+func (x *valuePass) reclaim(ctx context.Context, n uint64) (kept bool, err error) {
 	s := x.s
 	// Garbage that is counted from here on is added to the result of the examination.
 	f := s.garbage.takeFile(n)
@@ -219,10 +219,10 @@ func (x *valuePass) reclaim(n uint64) (kept bool, err error) {
 	}
 	all := false
 	if f.pins = s.pinsOf(live); f.pins == nil {
-		all, err = s.moveValues(live)
+		all, err = s.moveValues(ctx, live)
 		f.Unknown = !all // some batches may have been moved
 	}
-	if errors.Is(err, ErrFailed) || errors.Is(err, ErrClosed) {
+	if errors.Is(err, ErrFailed) || errors.Is(err, ErrClosed) || err != nil && ctx.Err() != nil {
 		return false, err
 	}
 	if err != nil && !errors.Is(err, ErrDiskFull) { // specific to this file or partition; continue with the others
@@ -259,6 +259,7 @@ func (x *valuePass) drop() error {
 		x.s.dropValueFile(n)
 	}
 	x.dead = x.dead[:0]
+	x.s.unpinValues()
 	return nil
 }
 
@@ -386,8 +387,11 @@ func (x *valuePass) liveValues(file uint64) (live []liveValue, used int64, err e
 
 // moveValues moves batches from the value log to their data keys. all is false if some cannot be
 // moved yet.
-func (s *Store) moveValues(live []liveValue) (all bool, err error) {
+func (s *Store) moveValues(ctx context.Context, live []liveValue) (all bool, err error) {
 	for len(live) > 0 {
+		if err := s.awaitTap(ctx); err != nil {
+			return false, err
+		}
 		n, size := 0, 0
 		for n < len(live) && live[n].p == live[0].p && (n == 0 || int64(size) < s.volume.Scaled(chunkWriteBytes, 16)) {
 			size += int(live[n].ref.Size)

@@ -51,6 +51,11 @@ type Config struct {
 	DedicatedShards           int           `json:"dedicated_shards,omitempty"`
 	Table                     bool          `json:"table,omitempty"`
 	RowTTL                    time.Duration `json:"row_ttl_ns,omitempty"`
+	RemoteStorage             bool          `json:"remote_storage,omitempty"`
+	LocalRetention            time.Duration `json:"local_retention_ns,omitempty"`
+	LocalRetentionBytes       int64         `json:"local_retention_bytes,omitempty"`
+	RemoteCopyDisabled        bool          `json:"remote_copy_disabled,omitempty"`
+	RemoteDeleteOnDisable     bool          `json:"remote_delete_on_disable,omitempty"`
 
 	Spread bool  `json:"-"` // only for creating the topic
 	Texts  Texts `json:"-"`

@@ -77,7 +77,7 @@ func find(name, value string) (*property, error) {
 			return &fields[i], nil
 		}
 	}
-	// Properties for segment files, the page cache and tiered storage have no effect in leat.
+	// Properties for segment files and the page cache have no effect in leat.
 	// Reject them instead of ignoring them, so that no program relies on them.
 	if p := properties.Topic(name); p != nil && p.Text {
 		return nil, &engine.ConfigError{Property: name, Value: value, Rule: engine.RuleUnused}
@@ -98,10 +98,12 @@ type property struct {
 	valid func(c *Config) bool
 	// inherit copies the parent's field if c's is zero. With a nil parent it zeroes the field.
 	inherit func(c, parent *Config)
+	// keepsZero means that a Kafka client that sets the zero value reads it back as set; see Texts.
+	keepsZero bool
 }
 
 // fields lists the properties of Config in field order.
-var fields = []property{
+var fields = append([]property{
 	enumProperty("cleanup.policy", cleanupPolicyNames, func(c *Config) *CleanupPolicy { return &c.CleanupPolicy }).
 		withAlias("delete,compact", "compact,delete"),
 	millisProperty("retention.ms", 0, millisForeverMinus, func(c *Config) *time.Duration { return &c.Retention }),
@@ -121,29 +123,11 @@ var fields = []property{
 	numberProperty("min.insync.replicas", 1, minInSyncReplicasMax, false, func(c *Config) *int { return &c.MinInSyncReplicas }),
 	numberProperty("leat.dedicated.shards", 1, ShardsMax, true, func(c *Config) *int { return &c.DedicatedShards }).
 		withRule("must be an integer from 1 to 1024, or -1 for none"),
-	{
-		name: TableProperty,
-		rule: "must be true or false",
-		set: func(c *Config, value string) bool {
-			table := strings.EqualFold(value, "true")
-			if !table && !strings.EqualFold(value, "false") {
-				return false
-			}
-			c.Table = table
-			return true
-		},
-		show:  func(c *Config) string { return strconv.FormatBool(c.Table) },
-		valid: func(*Config) bool { return true },
-		inherit: func(c, parent *Config) {
-			if parent == nil {
-				c.Table = false
-			}
-		},
-	},
+	boolProperty(TableProperty, func(c *Config) *bool { return &c.Table }),
 	millisProperty(RowTTLProperty, 1, millisForeverMinus, func(c *Config) *time.Duration { return &c.RowTTL }).
 		offByDefault().
 		withRule("must be a whole number of milliseconds, 0 for no expiry, or -1 to expire only rows with their own TTL"),
-}
+}, remoteFields...)
 
 const (
 	TableProperty  = "leat.table"
@@ -278,6 +262,35 @@ func numberProperty[N int | int64](name string, lo, hi int64, unlimited bool, fi
 		valid:   func(c *Config) bool { n := int64(*field(c)); return n == 0 || allowed(n) },
 		inherit: inheritField(field),
 	}
+}
+
+// boolProperty returns a property that is not inherited.
+func boolProperty(name string, field func(*Config) *bool) property {
+	return property{
+		name: name,
+		rule: "must be true or false",
+		set: func(c *Config, value string) bool {
+			on := strings.EqualFold(value, "true")
+			if !on && !strings.EqualFold(value, "false") {
+				return false
+			}
+			*field(c) = on
+			return true
+		},
+		show:  func(c *Config) string { return strconv.FormatBool(*field(c)) },
+		valid: func(*Config) bool { return true },
+		inherit: func(c, parent *Config) {
+			if parent == nil {
+				*field(c) = false
+			}
+		},
+	}
+}
+
+// keepingZero returns p with keepsZero set.
+func (p property) keepingZero() property {
+	p.keepsZero = true
+	return p
 }
 
 // ratioProperty returns a property in [0, 1]. The field stores 0 as -1.

@@ -46,5 +46,11 @@ func Decode(s engine.Stored) (Config, error) {
 	var c Config
 	err := json.Unmarshal(s.Config, &c)
 	c.Texts = textsOf(s.Texts)
+	// Earlier versions had no fields for these properties. A value that is rejected now had no effect then.
+	for _, p := range remoteFields {
+		if text, ok := s.Texts[p.name]; ok && p.show(&c) == p.show(&Config{}) {
+			p.set(&c, text)
+		}
+	}
 	return c, err
 }

@@ -64,7 +64,7 @@ func (c *Config) SetKafkaProperty(name, value string) error {
 	if err != nil {
 		return err
 	}
-	if text := known.Normal(value); text != known.Normal(p.show(c)) {
+	if text := known.Normal(value); text != known.Normal(p.show(c)) || p.keepsZero && text == p.show(&Config{}) {
 		c.Texts = c.Texts.with(name, &text)
 	} else {
 		c.Texts = c.Texts.with(name, nil)
@@ -106,7 +106,7 @@ func (c *Config) Written() map[string]string {
 		delete(texts, name)
 	}
 	for name, text := range texts {
-		if !HasField(name) {
+		if p, err := find(name, text); err != nil || p.keepsZero && text == p.show(c) {
 			set[name] = text
 		}
 	}

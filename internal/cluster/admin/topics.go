@@ -35,18 +35,35 @@ func NewTopics(c *core.Core, health *health.Monitor) *Topics {
 
 var _ engine.Topics = (*Topics)(nil)
 
-// errRowExpiryVersion ends a metadata change that needs allowRowExpiry first.
-var errRowExpiryVersion = errors.New("metadata version is too low for row expiry")
+// errVersion ends a metadata change that needs allowProperties first.
+var errVersion = errors.New("metadata version is too low for a topic property")
 
-// allowRowExpiry raises the metadata version if a topic's properties set a TTL.
-func (ta *Topics) allowRowExpiry(ctx context.Context, topic string, properties map[string]string) error {
-	ttl, ok := properties[core.RowTTLProperty]
-	if !ok {
+// versionedProperty is a topic property that all nodes must support.
+type versionedProperty struct {
+	name, feature string
+	version       raftmeta.MetadataVersion
+}
+
+// neededBy returns the property that needs the highest metadata version. It is zero if none needs one.
+func neededBy(properties map[string]string) versionedProperty {
+	switch {
+	case properties[engine.RemoteStorageProperty] == "true":
+		return versionedProperty{engine.RemoteStorageProperty, "tiered storage", core.TieredStorageVersion}
+	case properties[core.RowTTLProperty] != "":
+		return versionedProperty{core.RowTTLProperty, "row expiry", core.RowExpiryVersion}
+	}
+	return versionedProperty{}
+}
+
+// allowProperties raises the metadata version to the one that a topic's properties need.
+func (ta *Topics) allowProperties(ctx context.Context, topic string, properties map[string]string) error {
+	p := neededBy(properties)
+	if p.version == 0 {
 		return nil
 	}
-	err := ta.core.RaiseVersion(ctx, core.RowExpiryVersion)
+	err := ta.core.RaiseVersion(ctx, p.version)
 	if old, ok := errors.AsType[*kafka.Error](err); ok && old.Code == kafka.UnsupportedVersion {
-		err = &engine.ConfigError{Property: core.RowTTLProperty, Value: ttl, Rule: "requires all nodes to support row expiry: " + old.Text}
+		err = &engine.ConfigError{Property: p.name, Value: properties[p.name], Rule: "requires all nodes to support " + p.feature + ": " + old.Text}
 	}
 	if err != nil {
 		return engine.WithTopic(topic, err)
@@ -67,7 +84,7 @@ func (ta *Topics) CreateTopic(ctx context.Context, n engine.NewTopic, validateOn
 			return engine.WithTopic(n.Name, err)
 		}
 	}
-	if err := ta.allowRowExpiry(ctx, n.Name, n.Properties); err != nil {
+	if err := ta.allowProperties(ctx, n.Name, n.Properties); err != nil {
 		return err
 	}
 	req := raftmeta.CreateTopicRequest{
@@ -153,8 +170,8 @@ func (ta *Topics) AlterTopic(ctx context.Context, id engine.TopicID, fn func(eng
 			return nil, engine.WithTopic(name, &engine.ConfigError{Property: "leat.table", Value: strconv.FormatBool(!is),
 				Rule: "cannot be altered in a cluster: create another topic and copy the records"})
 		}
-		if wanted = to.Properties; wanted[core.RowTTLProperty] != "" && img.Settings().MetadataVersion < core.RowExpiryVersion {
-			return nil, errRowExpiryVersion
+		if wanted = to.Properties; img.Settings().MetadataVersion < neededBy(wanted).version {
+			return nil, errVersion
 		}
 		cmd := &raftmeta.SetTopicConfigs{Topic: now.ID, Version: now.Version, Set: core.StoredProperties(to.Properties)}
 		for name := range now.Configs {
@@ -165,8 +182,8 @@ func (ta *Topics) AlterTopic(ctx context.Context, id engine.TopicID, fn func(eng
 		return cmd, nil
 	}
 	_, err := ta.core.ChangeTopics(ctx, decide)
-	if errors.Is(err, errRowExpiryVersion) {
-		if err = ta.allowRowExpiry(ctx, name, wanted); err == nil {
+	if errors.Is(err, errVersion) {
+		if err = ta.allowProperties(ctx, name, wanted); err == nil {
 			_, err = ta.core.ChangeTopics(ctx, decide)
 		}
 	}

@@ -217,14 +217,14 @@ func (s source) Fetch(ctx context.Context, t *backup.Topic, number int32, from b
 		return nil, err
 	}
 	if r := p.Here(); r != nil && from < r.HighWatermark() {
-		if batches, err := readFrom(r, from, maxBytes, in); err == nil && len(batches) > 0 {
+		if batches, err := readFrom(ctx, r, from, maxBytes, in); err == nil && len(batches) > 0 {
 			return batches, nil
 		} // otherwise the leader returns the batches or the error
 	}
 	var batches [][]byte
 	err = p.AskLeader(ctx, func() (err error) {
 		if r := p.Here(); r != nil {
-			batches, err = readFrom(r, from, maxBytes, in)
+			batches, err = readFrom(ctx, r, from, maxBytes, in)
 		}
 		return err
 	}, func(ctx context.Context, node base.NodeID) error {
@@ -250,10 +250,10 @@ func (s source) Fetch(ctx context.Context, t *backup.Topic, number int32, from b
 const checkpointReadBytes = 512 << 10
 
 // readFrom reads from an offset, or from the log start offset if that has moved past it.
-func readFrom(r *store.Partition, from base.Offset, maxBytes int, in *backup.Memory) ([][]byte, error) {
+func readFrom(ctx context.Context, r *store.Partition, from base.Offset, maxBytes int, in *backup.Memory) ([][]byte, error) {
 	for {
 		f := store.Fetch{Alloc: in.Alloc}
-		err := r.Read(&f, max(from, r.LogStart()), min(maxBytes, checkpointReadBytes))
+		err := r.ReadWait(ctx, &f, max(from, r.LogStart()), min(maxBytes, checkpointReadBytes))
 		if beyond := new(store.OffsetOutOfRangeError); errors.As(err, &beyond) && beyond.Offset < beyond.LogStart {
 			continue
 		}

@@ -123,7 +123,7 @@ func (p *Partition) leaderOffsetForTime(ctx context.Context, ms int64) (at base.
 		if r == nil {
 			return p.c.NotLeader(p.Shard)
 		}
-		at, t, err = engine.OffsetForTime(r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
+		at, t, err = engine.AwaitOffsetForTime(ctx, r, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
 		return err
 	}, func(ctx context.Context, node base.NodeID) error {
 		// Fetch the end first, so that no record falls between the two responses.

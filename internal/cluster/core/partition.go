@@ -171,7 +171,7 @@ func (p *Partition) StableEnd(ctx context.Context) (end base.Offset, err error) 
 // OffsetForTime implements engine.Partition.
 func (p *Partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, time.Time, error) {
 	if local := p.Current(ctx); local != nil {
-		return engine.OffsetForTime(local, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
+		return engine.AwaitOffsetForTime(ctx, local, recordbatch.NewDecompressor(engine.MaxDecompressedBytes), ms)
 	}
 	return p.leaderOffsetForTime(ctx, ms)
 }

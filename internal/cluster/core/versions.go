@@ -88,6 +88,9 @@ const ConditionsVersion = raftmeta.MetadataV7
 // because an ordinary Update must not end the option of a rollback.
 const OnePhaseVersion raftmeta.MetadataVersion = 8
 
+// TieredStorageVersion is the first metadata version whose Raft snapshots may have references to remote storage.
+const TieredStorageVersion raftmeta.MetadataVersion = 9
+
 // CommitsInOnePhase reports whether the cluster uses OnePhaseVersion.
 func (c *Core) CommitsInOnePhase() bool {
 	return c.Machine.Image().Settings().MetadataVersion >= OnePhaseVersion

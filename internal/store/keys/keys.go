@@ -65,6 +65,10 @@ func Tombstones(p base.PartitionID) []byte { return append(Partition(KindProduce
 // Tombstones.
 func Revisit(p base.PartitionID) []byte { return append(Partition(KindProducers, p), 2) }
 
+// Tiered returns the key of the offset below which a replica's batches are in remote storage. It is deleted like
+// Tombstones.
+func Tiered(p base.PartitionID) []byte { return append(Partition(KindProducers, p), 3) }
+
 // PutEntry writes the key that Entry returns into k.
 func PutEntry(k []byte, kind byte, p base.PartitionID, o base.Offset) {
 	_ = k[EntryLen-1]

@@ -12,6 +12,7 @@ type Files struct {
 	mu      sync.Mutex
 	sizes   map[uint64]int64 // of the files that may have live data
 	bytes   int64            // total size, including files pending removal
+	dropped int64            // the part of bytes that is pending removal
 	current *Epoch
 }
 
@@ -51,6 +52,13 @@ func (f *Files) Total() int64 {
 	return f.bytes
 }
 
+// Dropped returns the size of the files that are pending removal.
+func (f *Files) Dropped() int64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.dropped
+}
+
 // UpTo returns the file numbers up to last, in ascending order.
 func (f *Files) UpTo(last uint64) (out []uint64) {
 	f.mu.Lock()
@@ -73,7 +81,7 @@ func (f *Files) Hold() *Epoch {
 	return f.current
 }
 
-// Release ends a Hold, and deletes the dropped files that have no readers left.
+// Release ends a Hold, and deletes the dropped files that have no readers left. e may be nil.
 func (f *Files) Release(e *Epoch) {
 	f.mu.Lock()
 	gone := f.releaseLocked(e)
@@ -91,7 +99,7 @@ func (f *Files) releaseLocked(e *Epoch) (gone []uint64) {
 		}
 		for n, bytes := range e.gone {
 			gone = append(gone, n)
-			f.bytes -= bytes
+			f.bytes, f.dropped = f.bytes-bytes, f.dropped-bytes
 		}
 	}
 	return gone
@@ -108,6 +116,7 @@ func (f *Files) Drop(n uint64) {
 	e := f.current
 	e.gone = map[uint64]int64{n: size}
 	delete(f.sizes, n)
+	f.dropped += size
 	e.next = &Epoch{holders: 2} // held by e and f
 	f.current = e.next
 	gone := f.releaseLocked(e)

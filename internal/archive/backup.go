@@ -1,0 +1,454 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/segments"
+	"github.com/leatlog/leat/internal/statelog"
+	"github.com/leatlog/leat/internal/store"
+)
+
+const (
+	// bufferBytes and pinnedBytes are store.TapOptions.BufferBytes and ValueBytes.
+	bufferBytes, pinnedBytes = 64 << 20, 1 << 30
+	// objectBytes is the size at which a log object takes no further commit.
+	objectBytes = 16 << 20
+	// snapshotLogBytes is the size of the log after which a snapshot is due.
+	snapshotLogBytes = 1 << 30
+	// openTimeout and closeTimeout bound how long Open and Close wait for the bucket.
+	openTimeout, closeTimeout = 10 * time.Second, 10 * time.Second
+	// pauseMin and pauseMax bound the pause after a failure, which doubles.
+	pauseMin, pauseMax = 100 * time.Millisecond, 15 * time.Second
+)
+
+// Source is the Log that a Backup copies.
+type Source struct {
+	// Checkpoint is engine.Engine.Checkpoint.
+	Checkpoint func(dir string) error
+	// Floors returns the current floors of the partitions that have segments in the bucket.
+	Floors func(ctx context.Context) (segments.Floors, error)
+	// OnFailure is called after each failed attempt and each gap, on one of the Backup's goroutines.
+	OnFailure func(err error, lag time.Duration)
+	// Label is called at the start of each goroutine.
+	Label func()
+}
+
+// Backup continuously copies a store to a bucket. One goroutine uploads the log, and one takes snapshots and
+// collects. Intervals and pauses are real time, like the network's; the retention and the snapshot period follow
+// Options.Clock. It is safe for concurrent use.
+type Backup struct {
+	Options
+	store  *store.Store
+	dir    string
+	tap    *store.Tap
+	source Source
+	faults *statelog.Log
+
+	ctx    context.Context // ends at Close, or with the error that ends the backup
+	cancel context.CancelCauseFunc
+	work   sync.WaitGroup
+	// Signals, with a capacity of 1; never closed.
+	urgent  chan struct{} // a caller waits for the pending commits
+	changed chan struct{} // a snapshot may be due
+
+	// w is set once the bucket is acquired. Its mu guards state, run and buf.
+	w     atomic.Pointer[writer]
+	state state
+	run   run
+	buf   []byte
+
+	logged, uploaded atomic.Int64 // bytes: of the log since the last snapshot; of all objects
+	progress         engine.Broadcast
+	hurry            engine.Broadcast // ends the pauses after failures
+	collectionDue    atomic.Bool      // Close waits for the attempt, or short-lived programs would never collect
+
+	mu        sync.Mutex
+	confirmed store.CommitNumber // the commits up to this one are restorable
+	status    Status
+	failures  map[string]error // by activity
+}
+
+// run is an unbroken sequence of commits in the log.
+type run struct {
+	shipped    store.CommitNumber
+	time       time.Time // of shipped, or zero
+	restorable bool      // a snapshot leads into it
+}
+
+// Status describes a Backup.
+type Status struct {
+	// Lag is the age of the oldest write that is not restorable yet.
+	Lag time.Duration
+	// Restorable is the newest time that can be restored, or zero if that is unknown.
+	Restorable                             time.Time
+	UploadedBytes, Snapshots, Gaps, Errors int64
+	Fenced                                 bool
+	Err                                    error // the current failure, or nil
+}
+
+// Open returns the Backup of a store in which no write is in progress. It makes one attempt to acquire the bucket, and
+// fails only if that is rejected. The caller must call Close, and Start unless it closes at once.
+func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, error) {
+	b := &Backup{Options: o, store: s, dir: dir, faults: statelog.New(o.Logger, o.Clock), failures: make(map[string]error),
+		urgent: make(chan struct{}, 1), changed: make(chan struct{}, 1)}
+	var err error
+	if b.state, err = loadState(s); err != nil {
+		return nil, err
+	}
+	b.tap = s.NewTap(store.TapOptions{BufferBytes: bufferBytes, ValueBytes: pinnedBytes, FullBytes: objectBytes})
+	trying, cancel := context.WithTimeout(ctx, openTimeout)
+	defer cancel()
+	err = b.acquire(trying)
+	// A directory that has used the bucket must open even if its credentials have expired.
+	mistyped := !b.state.Bound && (errors.Is(err, fs.ErrPermission) || errors.Is(err, bucket.ErrNoBucket))
+	if err != nil && (IsRejection(err) || mistyped || ctx.Err() != nil) {
+		return nil, err
+	}
+	b.ctx, b.cancel = context.WithCancelCause(context.Background())
+	b.note(acquiring, err)
+	return b, nil
+}
+
+// acquire makes the directory the bucket's writer.
+func (b *Backup) acquire(ctx context.Context) error {
+	st := &b.state
+	if err := b.bind(ctx); err != nil {
+		return err
+	}
+	if err := cmp.Or(checkUnclaimed(ctx, b.Bucket), checkConditionalWrites(ctx, b.Bucket)); err != nil {
+		return err
+	}
+	last, known, err := b.sealAs(ctx, st)
+	if err != nil {
+		return err
+	}
+	if !known {
+		if st.Writer, st.Since = rand.Text(), 1; last != nil {
+			st.Follows, st.Since = last.at, last.at.Epoch+1
+			b.Logger.Info("taking over the bucket", "from", last.Name, "written", last.Time)
+		}
+	}
+	st.Mark++
+	w := &writer{Options: &b.Options, retry: b.persist, uploaded: &b.uploaded}
+	if err := b.tap.Sync(st.encode()); err != nil {
+		return err
+	}
+	if err := w.begin(ctx, last, st.Writer, st.Mark); err != nil {
+		return err
+	}
+	st.Follows = position{}
+	b.mu.Lock()
+	b.status.Restorable = w.head.Restorable
+	b.mu.Unlock()
+	b.w.Store(w)
+	return nil
+}
+
+// bind checks that the bucket belongs to the directory's Log, and marks an unused one as such.
+func (b *Backup) bind(ctx context.Context) error {
+	st := &b.state
+	id, err := readIdentity(ctx, b.Bucket)
+	if err != nil {
+		return err
+	}
+	if id == nil || id.ID != st.Bucket {
+		if id, err = b.adopt(ctx, id); err != nil {
+			return err
+		}
+	}
+	if id.ID != st.Bucket {
+		return unusable("it holds the backup of another Log. To restore that backup, open an empty directory; to back up this directory, use another prefix")
+	}
+	st.Bound = true
+	return nil
+}
+
+// adopt starts a new backup, if the bucket has none. id is nil if the bucket is empty.
+func (b *Backup) adopt(ctx context.Context, id *identity) (*identity, error) {
+	st := &b.state
+	if id != nil {
+		// A Log that lost its directory before its first snapshot has left nothing but the identity and the log.
+		head, err := readHead(ctx, b.Bucket)
+		if err != nil || st.Bound || id.Source != "" || head != nil && head.Snapshot != (position{}) {
+			return id, err
+		}
+		if *st = (state{Bucket: id.ID}); head != nil {
+			st.Follows = head.at
+		}
+		return id, nil
+	}
+	switch {
+	case b.store.HasRemote():
+		return nil, unusable("it is empty, but " + movedAdvice)
+	case st.Bound && !b.TakeOver:
+		return nil, unusable("it is empty, but this directory has been backed up before; check the bucket's name and prefix. " +
+			"To start a new backup here, set RemoteConfig.TakeOver (--bucket-take-over) once")
+	case st.Bound || st.Bucket == "":
+		*st = state{Bucket: rand.Text()}
+	}
+	if err := b.tap.Sync(st.encode()); err != nil {
+		return nil, err
+	}
+	b.Logger.Info("the bucket is empty; starting a new backup")
+	return createIdentity(ctx, b.Bucket, identity{ID: st.Bucket})
+}
+
+// Start starts the goroutines.
+func (b *Backup) Start(source Source) {
+	b.source = source
+	b.work.Go(func() {
+		source.Label()
+		for pause := pauseMin; b.w.Load() == nil; pause = min(2*pause, pauseMax) {
+			if b.sleep(pause) != nil {
+				return
+			}
+			b.report(acquiring, b.acquire(b.ctx))
+		}
+		b.work.Go(b.takeSnapshots)
+		b.report(shipping, b.shipLog())
+	})
+}
+
+// Acquired reports whether the bucket is known to be this directory's.
+func (b *Backup) Acquired() bool { return b.w.Load() != nil && b.ctx.Err() == nil }
+
+// The activities whose failures are reported separately.
+const (
+	acquiring    = "connecting to the backup bucket failed"
+	shipping     = "uploading the backup log failed"
+	snapshotting = "uploading a backup snapshot failed"
+	collecting   = "deleting expired backup objects failed"
+)
+
+// note records the outcome of an attempt.
+func (b *Backup) note(activity string, err error) {
+	b.mu.Lock()
+	if delete(b.failures, activity); err != nil {
+		b.failures[activity] = err
+		b.status.Errors++
+	}
+	b.mu.Unlock()
+	if err == nil {
+		b.faults.End(activity)
+	} else {
+		b.faults.Begin(slog.LevelError, activity, "", err, activity)
+	}
+}
+
+// report is note for the goroutines. It ends the backup if the error is final.
+func (b *Backup) report(activity string, err error) {
+	if b.ctx.Err() != nil {
+		return
+	}
+	b.note(activity, err)
+	if errors.Is(err, ErrFenced) {
+		b.store.Stop(err)
+	}
+	if failure := b.store.Failure(); failure != nil {
+		b.cancel(failure)
+	}
+	if err != nil {
+		b.progress.Fire()
+		b.source.OnFailure(err, b.Status().Lag)
+	}
+}
+
+// persist repeats the creation of a log object until its outcome is known.
+func (b *Backup) persist(_ context.Context, request func() error) error {
+	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+		err := request()
+		if errors.Is(err, errTaken) {
+			return err
+		}
+		if b.report(shipping, err); err == nil {
+			return nil
+		}
+		if err := b.sleep(pause); err != nil {
+			return err
+		}
+	}
+}
+
+func (b *Backup) sleep(d time.Duration) error {
+	select {
+	case <-time.After(d):
+	case <-b.hurry.Next():
+	case <-b.ctx.Done():
+	}
+	return context.Cause(b.ctx)
+}
+
+// shipLog uploads the commits an interval after the first, or earlier if they fill an object or a caller waits.
+func (b *Backup) shipLog() error {
+	w := b.w.Load()
+	var due <-chan time.Time
+	for {
+		now := false
+		select {
+		case <-b.tap.News():
+		case <-b.urgent:
+			now = true
+		case <-due:
+			now = true
+		case <-b.ctx.Done():
+			return nil
+		}
+		for s := b.tap.State(); s.Commits > 0 && (now || s.Full); s = b.tap.State() {
+			due, now = time.After(b.Interval), false // commits that arrive during the upload wait no longer
+			w.mu.Lock()
+			err := b.shipLocked(s.End)
+			w.mu.Unlock()
+			if err != nil {
+				return err
+			}
+		}
+		if s := b.tap.State(); s.Commits == 0 {
+			due = nil
+		} else if due == nil {
+			due = time.After(b.Interval)
+		}
+		base.Signal(b.changed)
+	}
+}
+
+// shipLocked uploads the captured commits up to a number.
+func (b *Backup) shipLocked(upTo store.CommitNumber) error {
+	if upTo <= b.run.shipped {
+		return nil
+	}
+	b.state.Mark++
+	if err := b.tap.Sync(b.state.encode()); err != nil { // the bucket must have nothing that a crash could undo
+		return err
+	}
+	for b.run.shipped < upTo {
+		buf, taken, err := b.tap.Take(append(b.buf[:0], make([]byte, headerBytesMax)...), upTo, objectBytes)
+		if b.buf = buf; err != nil || taken.Last == taken.After {
+			break // the Tap has paused, and tells why
+		}
+		err = b.w.Load().appendLocked(b.ctx, buf, func(h *header) {
+			if h.Mark, h.After = b.state.Mark, taken.After; b.run.restorable {
+				h.Restorable = taken.Time.UTC()
+			}
+		})
+		if err != nil {
+			return err
+		}
+		b.logged.Add(int64(len(buf)))
+		if b.run.shipped, b.run.time = taken.Last, taken.Time.UTC(); b.run.restorable {
+			b.confirm(taken.Last, b.run.time)
+		}
+	}
+	if len(b.buf) < cap(b.buf)/4 || cap(b.buf) > 2*objectBytes {
+		b.buf = nil
+	}
+	return nil
+}
+
+// confirm records that the commits up to n, and the times up to t, are restorable.
+func (b *Backup) confirm(n store.CommitNumber, t time.Time) {
+	b.tap.Confirm(n, t)
+	b.mu.Lock()
+	b.confirmed, b.status.Restorable = max(b.confirmed, n), t
+	b.mu.Unlock()
+	b.progress.Fire()
+}
+
+// Wait returns once every write that was acknowledged before the call is restorable. It keeps waiting while the
+// bucket is unavailable. If ctx ends first, the error also has the current failure.
+func (b *Backup) Wait(ctx context.Context) error {
+	for end := b.tap.State().End; ; {
+		progress := b.progress.Next()
+		b.mu.Lock()
+		confirmed, acquireErr := b.confirmed, b.failures[acquiring]
+		b.mu.Unlock()
+		switch {
+		case confirmed >= end:
+			return nil
+		case IsRejection(acquireErr):
+			return acquireErr
+		}
+		base.Signal(b.urgent)
+		select {
+		case <-progress:
+		case <-b.ctx.Done():
+			return context.Cause(b.ctx)
+		case <-ctx.Done():
+			if err := b.Status().Err; err != nil {
+				return fmt.Errorf("%w: %w", context.Cause(ctx), err)
+			}
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// Status returns the current state. It does not block.
+func (b *Backup) Status() Status {
+	behind, now := b.tap.State().BehindSince, b.Clock.Now()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	s := b.status
+	s.UploadedBytes = b.uploaded.Load()
+	s.Err = cmp.Or(b.failures[acquiring], b.failures[shipping], b.failures[snapshotting], b.failures[collecting])
+	if s.Fenced = errors.Is(context.Cause(b.ctx), ErrFenced); !behind.IsZero() {
+		s.Lag = max(now.Sub(behind), time.Nanosecond)
+	} else if !s.Fenced {
+		s.Restorable = now
+	}
+	return s
+}
+
+// Close uploads the remaining commits, for up to closeTimeout, and stops. No write may be in progress. It returns an
+// error if some writes are not in the bucket, unless the store has failed.
+func (b *Backup) Close() error {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	var err error
+	if b.source.Checkpoint != nil {
+		b.hurry.Fire()
+		if err = b.Wait(ctx); err == nil {
+			b.sealClosed(ctx)
+		}
+	}
+	b.cancel(engine.ErrClosed)
+	b.work.Wait()
+	if err != nil && b.store.Failure() == nil {
+		return fmt.Errorf("%w: the last %v of writes are on disk, but not in the bucket: %w", store.ErrRemote, b.Status().Lag.Round(time.Millisecond), err)
+	}
+	return nil
+}
+
+// sealClosed ends the epoch, so that any process may continue the backup.
+func (b *Backup) sealClosed(ctx context.Context) {
+	defer context.AfterFunc(ctx, func() { b.cancel(engine.ErrClosed) })()
+	for timeout := time.After(closeTimeout / 2); timeout != nil; {
+		progress := b.progress.Next()
+		if !b.collectionDue.Load() {
+			break
+		}
+		select {
+		case <-progress:
+		case <-timeout:
+			timeout = nil
+		}
+	}
+	w := b.w.Load()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	defer b.cancel(engine.ErrClosed) // nothing may follow the seal
+	err := w.appendLocked(b.ctx, nil, func(h *header) { h.Seal, h.Restorable = sealClosed, h.Time })
+	if err != nil {
+		b.Logger.Warn("marking the backup as closed failed; it is complete", "err", err)
+	}
+}

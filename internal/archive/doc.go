@@ -1,0 +1,25 @@
+// Package archive keeps the backups of a Log in a bucket, and restores them. docs/internals/bucket-format.md has the
+// layout of the objects.
+//
+// # Snapshots and the log
+//
+// A snapshot is the files of a checkpoint, and a manifest that lists them. The log is the store's commits, in
+// numbered objects. A restore downloads a snapshot and replays the log from before its checkpoint; see store.Tap.
+// A gap in the commit numbers ends the replay. A snapshot without a log restores the moment of its checkpoint.
+//
+// The header of each log object describes the whole bucket as its writer knows it, and the newest log object, the
+// head, is the first in a listing. A snapshot counts only once a header names it, and each manifest names its
+// predecessor. A lost manifest is therefore noticed, and one from a fenced writer is ignored.
+//
+// # Fencing
+//
+// A writer owns an epoch of the log, and has one conditional create in flight. A successor creates a seal under the
+// epoch's next name, and then the first object of a new epoch. Each counts only if it is the head afterwards, since a
+// stalled successor could reuse a name that was collected. The seal of a writer that may still run is never
+// deleted, so that writer's next create fails, however late. No clock is involved.
+//
+// # Collection
+//
+// The writer deletes expired manifests, and then appends a log object. If that succeeds, no successor has read those
+// manifests, and it deletes what only they needed. Snapshots and collections do not overlap.
+package archive

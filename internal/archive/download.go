@@ -1,0 +1,294 @@
+package archive
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/diskfs"
+)
+
+// downloadsAtOnce is the number of files, or of log objects, that a restore downloads concurrently.
+const downloadsAtOnce = 8
+
+// download builds the state at one time in a new directory.
+type download struct {
+	*view
+	m      *manifest
+	at     time.Time // zero for the newest state
+	fs     store.FS
+	dir    string
+	report func(Progress)
+
+	mu       sync.Mutex
+	progress Progress
+}
+
+func (d *download) advance(change func(p *Progress)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	change(&d.progress)
+	d.report(d.progress)
+}
+
+func (d *download) run(ctx context.Context) (err error) {
+	last := d.head.at
+	if last.Epoch != d.m.at.Epoch && d.m.HasLog {
+		if last, err = newest(ctx, d.b, epochPrefix(d.m.at.Epoch)); err != nil {
+			return err
+		}
+		last.Seq = max(last.Seq, d.m.From) // the object that publishes the snapshot comes no earlier
+	}
+	d.advance(func(p *Progress) {
+		for _, f := range d.m.Files {
+			p.TotalBytes += f.Size
+		}
+		if d.m.HasLog {
+			p.TotalLogObjects = int64(last.Seq + 1 - d.m.From)
+		}
+	})
+	if err := d.files(ctx); err != nil {
+		return err
+	}
+	r, err := store.OpenReplayer(store.Options{Dir: d.dir, FS: d.fs})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.Close()) }()
+	d.advance(func(p *Progress) { p.Time = d.m.Time })
+	st := state{Bucket: d.identity.ID, Bound: true, Snapshot: d.m.at}
+	whole := d.m.at == d.head.Snapshot && d.damaged == nil
+	if d.m.HasLog {
+		all, err := d.replay(ctx, r, last.Seq)
+		if err != nil {
+			return err
+		}
+		whole = whole && all
+	}
+	if whole {
+		st.Follows = d.head.at
+	}
+	return r.Update(func(tx *store.Tx) error {
+		// A client that survives the restore must see a higher leader epoch than in any Log that it has known, so that it
+		// looks for truncation. Each of those Logs has begun an epoch of the bucket.
+		epoch := d.head.at.Epoch - d.m.at.Epoch + 1
+		if v, ok, err := tx.Get(engine.LeaderEpochSetting); err != nil {
+			return err
+		} else if ok && len(v) == 8 {
+			epoch += binary.BigEndian.Uint64(v)
+		}
+		return errors.Join(tx.Set(engine.LeaderEpochSetting, binary.BigEndian.AppendUint64(nil, epoch)), tx.Set(store.TapSetting, st.encode()))
+	})
+}
+
+// files downloads the snapshot.
+func (d *download) files(ctx context.Context) error {
+	dirs := map[string]bool{d.dir: true}
+	for _, f := range d.m.Files {
+		if !fs.ValidPath(f.Path) || strings.ContainsAny(f.Path, `\:`) {
+			return objectError(d.m.at.snapshotName(), fmt.Errorf("%w: invalid path %q", bucket.ErrCorrupt, f.Path))
+		}
+		dirs[d.fs.PathDir(localPath(d.fs, d.dir, f.Path))] = true
+	}
+	for dir := range dirs {
+		if err := diskfs.MakeDir(d.fs, dir); err != nil {
+			return err
+		}
+	}
+	if u, err := d.fs.GetDiskUsage(d.dir); err == nil && u.TotalBytes > 0 && u.AvailBytes < uint64(d.progress.TotalBytes) {
+		return fmt.Errorf("%d bytes are free: %w", u.AvailBytes, syscall.ENOSPC)
+	}
+	all, ctx := errgroup.WithContext(ctx)
+	all.SetLimit(downloadsAtOnce)
+	for _, f := range d.m.Files {
+		all.Go(func() error { return d.file(ctx, f) })
+	}
+	err := all.Wait()
+	if errors.Is(err, store.ErrRemote) && isLost(err) {
+		return fmt.Errorf("%w; put the object back, or restore a time before %s", err, formatTime(d.m.Time))
+	}
+	for dir := range dirs {
+		if err == nil {
+			err = diskfs.SyncDir(d.fs, dir)
+		}
+	}
+	return err
+}
+
+func (d *download) file(ctx context.Context, f file) error {
+	var local error // is not retried
+	err := bucket.Retry(ctx, func() (err error) {
+		if local = ctx.Err(); local != nil {
+			return nil
+		}
+		out := &fileWriter{d: d}
+		if out.file, local = d.fs.Create(localPath(d.fs, d.dir, f.Path), "restore"); local != nil {
+			return nil
+		}
+		if f.Size > 0 {
+			err = out.copy(ctx, &f)
+		}
+		if local = errors.Join(out.err, out.file.Sync(), out.file.Close()); local != nil {
+			return nil
+		}
+		if err != nil {
+			d.advance(func(p *Progress) { p.Bytes -= out.size })
+		}
+		return err
+	})
+	return errors.Join(local, objectError(f.name(), err))
+}
+
+// fileWriter writes a file and computes its checksum.
+type fileWriter struct {
+	d    *download
+	file interface {
+		io.WriteCloser
+		Sync() error
+	}
+	size int64
+	sum  uint32
+	err  error // of the file
+}
+
+func (w *fileWriter) copy(ctx context.Context, f *file) error {
+	body, err := w.d.b.Read(ctx, f.name(), 0, f.Size)
+	if err != nil {
+		return err
+	}
+	buf := make([]byte, min(copyBytes, f.Size))
+	for err == nil && w.err == nil && w.size < f.Size {
+		n := int(min(int64(len(buf)), f.Size-w.size))
+		for read, more := 0, 0; read < n; read += more { // not io.ReadFull, whose error hides a broken transfer
+			if more, err = body.Read(buf[read:n]); err != nil {
+				n = read + more
+				break
+			}
+		}
+		w.size, w.sum = w.size+int64(n), crc32.Update(w.sum, castagnoli, buf[:n])
+		_, w.err = w.file.Write(buf[:n])
+		w.d.advance(func(p *Progress) { p.Bytes += int64(n) })
+	}
+	if err == nil || err == io.EOF {
+		if err = nil; w.size != f.Size || w.sum != f.Sum {
+			err = bucket.ErrCorrupt
+		}
+	}
+	return errors.Join(err, body.Close())
+}
+
+// logObject is a downloaded log object.
+type logObject struct {
+	header
+	commits []byte
+	err     error
+	done    chan struct{} // closed when the other fields are set
+}
+
+func (d *download) fetch(ctx context.Context, o *logObject) {
+	defer close(o.done)
+	name := o.at.logName()
+	o.err = objectError(name, bucket.Retry(ctx, func() error {
+		data, err := readLogObject(ctx, d.b, name)
+		if err == nil {
+			o.commits, err = decode(name, data, &o.header)
+		}
+		if err == nil && (len(o.commits) != o.Size || crc32.Checksum(o.commits, castagnoli) != o.Sum) {
+			err = bucket.ErrCorrupt
+		}
+		return err
+	}))
+}
+
+// readLogObject returns a whole log object, in a buffer of the size that its header states.
+func readLogObject(ctx context.Context, b bucket.Bucket, name string) (_ []byte, err error) {
+	body, err := b.Read(ctx, name, 0, bucket.ToEnd)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, body.Close()) }()
+	start, err := io.ReadAll(io.LimitReader(body, headerBytesMax))
+	var h header
+	if _, invalid := decode(name, start, &h); err != nil || invalid != nil {
+		return start, err
+	}
+	data := bytes.NewBuffer(append(make([]byte, 0, headerBytesMax+min(max(h.Size, 0), 2*objectBytes)+bytes.MinRead), start...))
+	_, err = data.ReadFrom(body)
+	return data.Bytes(), err
+}
+
+// replay applies the log up to d.at, or to a gap or the object last. all is false if it has stopped at d.at.
+func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (all bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	var fetching sync.WaitGroup
+	defer fetching.Wait()
+	defer cancel()
+	var ahead []*logObject
+	var applied store.CommitNumber // 0 before the first
+	good := d.m.Time
+	// The checkpoint alone is consistent, and so is the state after the commits that it may have.
+	consistent := func() bool { return applied >= d.m.Through || applied == 0 && d.m.After == d.m.Through }
+	for next := d.m.From; next <= last || len(ahead) > 0; ahead = ahead[1:] {
+		for ; next <= last && len(ahead) < downloadsAtOnce; next++ {
+			o := &logObject{header: header{at: position{d.m.at.Epoch, next}}, done: make(chan struct{})}
+			ahead = append(ahead, o)
+			fetching.Go(func() { d.fetch(ctx, o) })
+		}
+		o := ahead[0]
+		ahead[0] = nil
+		<-o.done
+		switch {
+		case !isLost(o.err) && o.err != nil:
+			return false, o.err
+		case o.err != nil && !consistent():
+			return false, fmt.Errorf("%w; put the object back, or restore a time before %s", o.err, formatTime(d.m.Time))
+		case o.err != nil && (d.at.IsZero() || d.at.After(good)):
+			return false, lastGood(o.err, good)
+		case o.err != nil:
+			return false, nil
+		case o.Size > 0 && (applied == 0 && o.After > d.m.After || applied > 0 && o.After != applied):
+			return true, d.checkEnd(consistent(), o.at) // a gap
+		}
+		for n, commits := o.After+1, o.commits; len(commits) > 0; n++ {
+			t, err := store.CommitTime(commits)
+			if err == nil && n > d.m.Through && !d.at.IsZero() && t.After(d.at) {
+				return false, nil
+			}
+			if err == nil {
+				commits, err = r.Apply(commits)
+			}
+			if errors.Is(err, store.ErrBadCommit) {
+				return false, objectError(o.at.logName(), err)
+			} else if err != nil {
+				return false, err
+			}
+			if applied = n; n > d.m.Through {
+				good = t.UTC()
+			}
+		}
+		d.advance(func(p *Progress) { p.LogObjects, p.Time = p.LogObjects+1, good })
+	}
+	return true, d.checkEnd(consistent(), position{d.m.at.Epoch, last + 1})
+}
+
+// checkEnd fails if the log has ended before the snapshot's commits.
+func (d *download) checkEnd(consistent bool, at position) error {
+	if consistent {
+		return nil
+	}
+	return fmt.Errorf("%w; put the object back, or restore a time before %s", objectError(at.logName(), fs.ErrNotExist), formatTime(d.m.Time))
+}

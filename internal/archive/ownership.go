@@ -1,0 +1,263 @@
+package archive
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// Options describe a bucket and its writer. All fields but TakeOver are required.
+type Options struct {
+	Bucket bucket.Bucket
+	// Name, Interval, Retention and TakeOver are as in leat.RemoteConfig.
+	Name      string
+	Interval  time.Duration
+	Retention time.Duration
+	TakeOver  bool
+	Clock     base.Clock
+	Logger    *slog.Logger
+}
+
+// state is a directory's relation to its bucket. It is stored as JSON in store.TapSetting.
+type state struct {
+	// Bucket is identity.ID. Until Bound is set, the identity may not exist.
+	Bucket string `json:"bucket"`
+	Bound  bool   `json:"bound,omitempty"`
+	// Writer and Mark are as in header. Writer is empty in a copy that has not written yet.
+	Writer string `json:"writer,omitempty"`
+	Mark   uint64 `json:"mark,omitempty"`
+	// Since is the epoch from which the bucket has had no other writer.
+	Since uint64 `json:"since,omitempty"`
+	// Follows is the log object whose state a restore has produced, until the directory begins an epoch.
+	Follows position `json:"follows,omitzero"`
+	// Snapshot is the snapshot whose files the directory had.
+	Snapshot position `json:"snapshot,omitzero"`
+}
+
+func loadState(s *store.Store) (st state, err error) {
+	v, ok, err := s.Get(store.TapSetting)
+	if err != nil || !ok {
+		return st, err
+	}
+	if err := json.Unmarshal(v, &st); err != nil {
+		return st, fmt.Errorf("%w: setting %q: %w", store.ErrCorrupt, store.TapSetting, err)
+	}
+	return st, nil
+}
+
+func (st *state) encode() []byte {
+	v, _ := json.Marshal(st) // has only strings and numbers
+	return v
+}
+
+// Disown records that the store is a copy, which cannot continue the backup of its source as the same writer.
+func Disown(s *store.Store) error {
+	st, err := loadState(s)
+	if err != nil || st.Writer == "" {
+		return err
+	}
+	st.Writer = ""
+	return s.Update(func(tx *store.Tx) error { return tx.Set(store.TapSetting, st.encode()) })
+}
+
+// readIdentity returns nil if the bucket is empty.
+func readIdentity(ctx context.Context, b bucket.Bucket) (*identity, error) {
+	id := new(identity)
+	err := read(ctx, b, identityName, bucket.ToEnd, id)
+	if errors.Is(err, fs.ErrNotExist) {
+		name, err := first(ctx, b, "")
+		if err != nil || name == "" {
+			return nil, err
+		}
+		if err = read(ctx, b, identityName, bucket.ToEnd, id); errors.Is(err, fs.ErrNotExist) { // or else it was just created
+			return nil, unusable("it has the object %q, but no object %q; use the exact prefix of a backup, or an unused prefix", name, identityName)
+		}
+		return id, err
+	}
+	if err == nil && id.Version > formatVersion {
+		return nil, fmt.Errorf("%w: the bucket has format %d, this version reads up to %d", store.ErrNewerFormat, id.Version, formatVersion)
+	}
+	return id, err
+}
+
+// createIdentity returns the identity that the bucket has afterwards, which may be another writer's.
+func createIdentity(ctx context.Context, b bucket.Bucket, id identity) (*identity, error) {
+	id.Version = formatVersion
+	if err := write(ctx, b, identityName, id); errors.Is(err, errTaken) {
+		return readIdentity(ctx, b)
+	} else if err != nil {
+		return nil, err
+	}
+	return &id, nil
+}
+
+// checkConditionalWrites creates the identity again, which must fail.
+func checkConditionalWrites(ctx context.Context, b bucket.Bucket) error {
+	err := bucket.Retry(ctx, func() error {
+		data, err := bucket.Get(ctx, b, identityName, 0, bucket.ToEnd, nil)
+		if err != nil {
+			return err
+		}
+		return bucket.Put(ctx, b, identityName, data)
+	})
+	switch {
+	case err == nil:
+		return unusable("the store overwrote %q despite If-None-Match, so it cannot keep two writers apart; use a store with conditional writes", identityName)
+	case errors.Is(err, fs.ErrExist):
+		return nil
+	}
+	return objectError(identityName, err)
+}
+
+// readClaim returns the id of the cluster whose segments the bucket holds, or "".
+func readClaim(ctx context.Context, b bucket.Bucket) (string, error) {
+	var c claim
+	if err := read(ctx, b, claimName, bucket.ToEnd, &c); !errors.Is(err, fs.ErrNotExist) {
+		return c.Cluster, err
+	}
+	return "", nil
+}
+
+func checkUnclaimed(ctx context.Context, b bucket.Bucket) error {
+	cluster, err := readClaim(ctx, b)
+	if cluster != "" {
+		return unusable("it is the tiered storage of cluster %s; use another prefix", cluster)
+	}
+	return err
+}
+
+const (
+	takeOverAdvice = "If that writer has stopped permanently, set RemoteConfig.TakeOver (--bucket-take-over) once. " +
+		"For a copy, set ReadOnly (--bucket-read-only) or use another prefix"
+	movedAdvice = "the directory has records in the tiered storage of another bucket; correct the bucket, or copy all objects of the other one here"
+)
+
+// admit returns ErrFenced unless a directory may continue the log after head. known reports that it wrote head.
+func (o *Options) admit(st *state, head *header) (known bool, err error) {
+	known = head.Writer != "" && head.Writer == st.Writer
+	follows := head.at == st.Follows || head.Seal != "" && head.at == st.Follows.next()
+	var why string
+	switch {
+	case known && head.Mark <= st.Mark:
+		return true, nil
+	case o.TakeOver:
+		return false, nil
+	case known:
+		why = "this directory is an older copy of that writer's, and lacks writes that the bucket has"
+	case head.Writer == "":
+		why = "the bucket holds the backups of a cluster"
+	case !follows:
+		why = "this directory lacks its newest writes"
+	case head.Seal == "" && head.Name != o.Name:
+		why = fmt.Sprintf("it has not closed, so it may still be running, and this is %q", o.Name)
+	default:
+		return false, nil
+	}
+	return false, fenced(head, why)
+}
+
+func fenced(head *header, why string) error {
+	return fmt.Errorf("%w: %q wrote to it at %s, and %s. %s", ErrFenced, head.Name, formatTime(head.Time), why, takeOverAdvice)
+}
+
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
+
+// sealAttempts bounds how often a successor races with a writer that keeps appending.
+const sealAttempts = 100
+
+// seal ends the newest epoch, and returns its seal, or nil if the log is empty. reason returns header.Seal for a
+// head, or an error if the caller must not succeed it.
+func seal(ctx context.Context, b bucket.Bucket, reason func(head *header) (string, error)) (*header, error) {
+	for range sealAttempts {
+		head, err := readHead(ctx, b)
+		if err != nil || head == nil {
+			return nil, err
+		}
+		why, err := reason(head)
+		if err != nil || head.Seal != "" {
+			return head, err
+		}
+		s := *head
+		s.Seal, s.Nonce, s.After, s.Size, s.Sum = why, rand.Text(), 0, 0, 0
+		if err := write(ctx, b, head.at.next().logName(), s); err != nil && !errors.Is(err, errTaken) {
+			return nil, err
+		}
+	}
+	return nil, fmt.Errorf("%w: it keeps writing and cannot be fenced; stop it first", ErrFenced)
+}
+
+// sealAs is seal for a directory. known is as for admit.
+func (o *Options) sealAs(ctx context.Context, st *state) (last *header, known bool, err error) {
+	last, err = seal(ctx, o.Bucket, func(head *header) (_ string, err error) {
+		if known, err = o.admit(st, head); known && head.Name == o.Name {
+			return sealRestarted, nil
+		}
+		return sealFenced, err
+	})
+	return last, known, err
+}
+
+// ErrUnclaimed means that a node must wait until the node that was restored from a bucket has claimed it.
+var ErrUnclaimed = errors.New("the bucket holds a backup; a cluster needs an unused prefix for its tiered storage, unless it was restored from that backup")
+
+// Claim reserves a bucket for the segments of a cluster, and returns the bucket's id. want is the id that the
+// cluster has recorded, or "". s is the node's store: if the cluster began as a Log with this bucket, or was restored
+// from it, that backup ends here.
+func Claim(ctx context.Context, o Options, s *store.Store, cluster, want string) (string, error) {
+	id, err := readIdentity(ctx, o.Bucket)
+	if err == nil && id == nil && want == "" && !s.HasRemote() {
+		id, err = createIdentity(ctx, o.Bucket, identity{ID: rand.Text()})
+	}
+	if err != nil {
+		return "", err
+	}
+	if id == nil || want != "" && id.ID != want {
+		return "", unusable("it is not the bucket that has the cluster's tiered records; all nodes need the same bucket and prefix")
+	}
+	owner, err := readClaim(ctx, o.Bucket)
+	if err == nil && owner == "" {
+		if err = o.claim(ctx, s, id, cluster); errors.Is(err, errTaken) {
+			err = nil
+		}
+		if err == nil {
+			owner, err = readClaim(ctx, o.Bucket)
+		}
+	}
+	if err == nil && owner != cluster {
+		err = unusable("it is the tiered storage of cluster %s; use another prefix", owner)
+	}
+	return id.ID, err
+}
+
+func (o *Options) claim(ctx context.Context, s *store.Store, id *identity, cluster string) error {
+	st, err := loadState(s)
+	if err != nil {
+		return err
+	}
+	if s.HasRemote() && st.Bound && st.Bucket != id.ID {
+		return unusable(movedAdvice)
+	}
+	if err := checkConditionalWrites(ctx, o.Bucket); err != nil {
+		return err
+	}
+	_, err = seal(ctx, o.Bucket, func(head *header) (string, error) {
+		if st.Bucket != id.ID {
+			return "", fmt.Errorf("%w: %w", store.ErrRemote, ErrUnclaimed)
+		}
+		_, err := o.admit(&st, head)
+		return sealFenced, err
+	})
+	if err != nil {
+		return err
+	}
+	return write(ctx, o.Bucket, claimName, claim{cluster})
+}

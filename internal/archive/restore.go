@@ -1,0 +1,220 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/volume"
+)
+
+// A restore works inside its directory, which may be a mount point. It fills unfinishedDir, renames that to
+// finishedDir, and then moves the files up.
+const (
+	unfinishedDir = "restore.unfinished"
+	finishedDir   = "restore.finished"
+	lockName      = "LOCK"
+)
+
+// watchIntervals is the number of Options.Interval for which a writer of the same name must be silent before its bucket
+// is taken over.
+const watchIntervals = 3
+
+// Target is the directory of a restore.
+type Target struct {
+	FS  store.FS
+	Dir string
+	// Progress is called often, by one goroutine at a time. It must not be nil.
+	Progress func(Progress)
+}
+
+// Progress mirrors leat.RestoreProgress.
+type Progress struct {
+	Bytes, TotalBytes           int64
+	LogObjects, TotalLogObjects int64
+	Time                        time.Time
+}
+
+// Restore restores a time, or the newest state for the zero time, into a directory that is empty or does not exist.
+// It writes nothing to the bucket.
+func Restore(ctx context.Context, b bucket.Bucket, t Target, at time.Time) error {
+	return t.locked(false, func() error {
+		v, err := openView(ctx, b)
+		if err != nil {
+			return err
+		}
+		return t.restore(ctx, v, at, func() error { return nil })
+	})
+}
+
+// Prepare precedes the opening of a store with a bucket. If the directory has no store, it restores the newest state,
+// unless the bucket has never had one. Without readOnly, it fences the previous writer after the download, so a restore
+// that fails disturbs nobody.
+func Prepare(ctx context.Context, o Options, t Target, readOnly bool) error {
+	if exists, err := t.hasStore(); exists || err != nil {
+		return err
+	}
+	return t.locked(true, func() error {
+		v, err := openView(ctx, o.Bucket)
+		switch {
+		case err != nil:
+			return err
+		case readOnly:
+			return t.restore(ctx, v, time.Time{}, func() error { return nil })
+		case v.identity == nil:
+			return nil
+		}
+		if err := checkUnclaimed(ctx, o.Bucket); err != nil || v.head == nil {
+			return err
+		}
+		st := &state{Follows: v.head.at}
+		if _, err := o.admit(st, v.head); err != nil || !v.hasBackup() {
+			return err
+		}
+		if o.TakeOver && v.damaged == nil { // the writer may be running, and the restore must have all that it confirms
+			if v.head, _, err = o.sealAs(ctx, st); err != nil {
+				return err
+			}
+			st.Follows = v.head.at
+		}
+		silent := time.After(min(watchIntervals*o.Interval, watchIntervals*o.Interval-o.Clock.Now().Sub(v.head.Time)))
+		return t.restore(ctx, v, time.Time{}, func() error {
+			if v.head.Seal == "" {
+				select {
+				case <-silent:
+				case <-ctx.Done():
+					return context.Cause(ctx)
+				}
+			}
+			_, err := seal(ctx, o.Bucket, func(head *header) (string, error) {
+				if head.at != v.head.at && (head.Seal == "" || head.at != v.head.at.next()) {
+					return "", fenced(head, "it is running")
+				}
+				return sealFenced, nil
+			})
+			return err
+		})
+	})
+}
+
+// Finish completes a restore that was interrupted after its download. It fails if the download was interrupted, since
+// the directory would otherwise open as an empty Log.
+func Finish(fsys store.FS, dir string) error {
+	t := Target{FS: fsys, Dir: dir}
+	names, err := fsys.List(dir)
+	switch {
+	case err != nil: // opening the store reports it, or creates the directory
+		return nil
+	case slices.Contains(names, unfinishedDir):
+		return &engine.DirectoryError{Dir: dir, Rule: "a restore into the directory is running or was interrupted; repeat the restore"}
+	case slices.Contains(names, finishedDir):
+		lock, err := store.LockFile(fsys, t.path(lockName))
+		if err != nil {
+			return fmt.Errorf("opening %s: %w", dir, err)
+		}
+		return errors.Join(t.moveUp(), lock.Close())
+	}
+	return nil
+}
+
+func (t *Target) path(name string) string { return t.FS.PathJoin(t.Dir, name) }
+
+// hasStore reports whether the directory has files of a store, even of a damaged one.
+func (t *Target) hasStore() (bool, error) {
+	names, err := t.FS.List(t.Dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return slices.Contains(names, finishedDir) || slices.ContainsFunc(names, store.OwnsFile), err
+}
+
+// checkEmpty fails if a restore could mix with the directory's files. With others, the program's own files may be there.
+func (t *Target) checkEmpty(others bool) error {
+	names, err := t.FS.List(t.Dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for _, name := range names {
+		if name != lockName && name != unfinishedDir && name != "lost+found" && (!others || name == finishedDir || store.OwnsFile(name)) {
+			return &engine.DirectoryError{Dir: t.Dir, Rule: fmt.Sprintf("directory is not empty (it has %q); restore into a new directory", name)}
+		}
+	}
+	return nil
+}
+
+// locked calls fn with the directory locked and empty.
+func (t *Target) locked(others bool, fn func() error) (err error) {
+	if err := t.checkEmpty(others); err != nil {
+		return err
+	}
+	lock, err := store.LockFile(t.FS, t.path(lockName))
+	if err != nil {
+		return fmt.Errorf("restoring to %s: %w", t.Dir, err)
+	}
+	defer func() { err = errors.Join(err, lock.Close()) }()
+	if err := t.checkEmpty(others); err != nil {
+		return err
+	}
+	if err := t.FS.RemoveAll(t.path(unfinishedDir)); err != nil {
+		return err
+	}
+	return fn()
+}
+
+// restore downloads a time, and calls commit before the result becomes visible.
+func (t *Target) restore(ctx context.Context, v *view, at time.Time, commit func() error) error {
+	m, err := v.find(ctx, at)
+	if err != nil {
+		return err
+	}
+	d := &download{view: v, m: m, at: at, fs: t.FS, dir: t.path(unfinishedDir), report: t.Progress}
+	if err = d.run(ctx); err == nil {
+		err = commit()
+	}
+	if err == nil {
+		err = t.FS.Rename(d.dir, t.path(finishedDir))
+	}
+	if volume.IsNoSpace(err) {
+		err = fmt.Errorf("%w: restoring to %s needs %d bytes and the size of %d log objects; enlarge the volume: %w",
+			store.ErrDiskFull, t.Dir, d.progress.TotalBytes, d.progress.TotalLogObjects, err)
+	}
+	if err != nil {
+		return errors.Join(err, t.FS.RemoveAll(d.dir))
+	}
+	return t.moveUp()
+}
+
+// moveUp moves the files of finishedDir into the directory. It can be repeated after a crash.
+func (t *Target) moveUp() error {
+	from := t.path(finishedDir)
+	names, err := t.FS.List(from)
+	if err == nil {
+		err = diskfs.SyncDir(t.FS, t.Dir)
+	}
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if name == lockName {
+			continue
+		}
+		// After a power loss, a file may be in both directories.
+		if _, err := t.FS.Stat(t.path(name)); err == nil {
+			continue
+		}
+		if err := t.FS.Rename(t.FS.PathJoin(from, name), t.path(name)); err != nil {
+			return err
+		}
+	}
+	if err := diskfs.SyncDir(t.FS, t.Dir); err != nil {
+		return err
+	}
+	return errors.Join(t.FS.RemoveAll(from), diskfs.SyncDir(t.FS, t.Dir))
+}

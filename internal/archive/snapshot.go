@@ -1,0 +1,224 @@
+package archive
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store"
+)
+
+const (
+	// checkpointDir is the subdirectory of a store that holds the checkpoint which is being uploaded.
+	checkpointDir = "uploading"
+	// fullDiskTime is how long a checkpoint may keep deleted files on a full disk.
+	fullDiskTime = time.Minute
+	// snapshotPauseMax bounds the pause after a failed snapshot or collection, each of which costs several requests.
+	snapshotPauseMax = time.Minute
+)
+
+var (
+	errOvertaken = errors.New("the log had a gap while the checkpoint was created")
+	errDiskFull  = fmt.Errorf("%w: the checkpoint was given up to free deleted files", store.ErrDiskFull)
+)
+
+// schedule is what takeSnapshots knows of the last snapshot.
+type schedule struct {
+	time, collected time.Time
+	through         store.CommitNumber
+	// uncollected is set after each snapshot, and expiring while older snapshots remain.
+	uncollected, expiring bool
+}
+
+// takeSnapshots takes a snapshot at the start, after a gap, after snapshotLogBytes, and one period after the last if
+// there were writes. A collection follows at most once per period, and a last one when all other snapshots have expired.
+func (b *Backup) takeSnapshots() {
+	b.source.Label()
+	period := b.snapshotPeriod()
+	last := schedule{collected: b.w.Load().lastHeader().Collected}
+	for pause := time.Duration(0); b.ctx.Err() == nil; {
+		tap, now := b.tap.State(), b.Clock.Now()
+		next := time.Duration(-1) // until there is work
+		due := func(since time.Time, after time.Duration) bool {
+			left := since.Add(after).Sub(now)
+			if left > 0 && left <= after && (next < 0 || left < next) {
+				next = left
+			}
+			return left <= 0 || left > after // the clock may have been set back
+		}
+		var err error
+		switch {
+		case last.uncollected && due(last.collected, period) && pause == 0:
+			err = b.collect(&last)
+		case tap.Paused != nil, b.logged.Load() >= snapshotLogBytes, tap.End > last.through && due(last.time, period):
+			err = b.snapshot(&last)
+			b.report(snapshotting, err)
+		case last.uncollected && due(last.collected, period), last.expiring && due(last.time, b.Retention):
+			err = b.collect(&last)
+		default:
+			b.awaitChange(next)
+			continue
+		}
+		if err == nil {
+			pause = 0
+			continue
+		}
+		pause = base.NextDelay(pause, time.Second, snapshotPauseMax)
+		if b.sleep(pause) != nil {
+			return
+		}
+	}
+}
+
+// awaitChange waits until the Tap has changed, or for d on the Log's clock unless d is negative.
+func (b *Backup) awaitChange(d time.Duration) {
+	var fired <-chan time.Time
+	if d >= 0 {
+		timer := b.Clock.NewTimer(d)
+		defer timer.Stop()
+		fired = timer.C()
+	}
+	select {
+	case <-b.changed:
+	case <-fired:
+	case <-b.ctx.Done():
+	}
+}
+
+func (b *Backup) collect(last *schedule) error {
+	floors, err := b.source.Floors(b.ctx)
+	if err == nil {
+		var more bool
+		if more, err = b.w.Load().collect(b.ctx, floors); err == nil {
+			now := b.Clock.Now()
+			last.collected, last.uncollected = now, false
+			last.expiring = more && !now.Before(last.time) && now.Before(last.time.Add(b.Retention))
+		}
+	}
+	b.report(collecting, err)
+	b.collectionDue.Store(false)
+	b.progress.Fire()
+	return err
+}
+
+// snapshot uploads a checkpoint while the log continues.
+func (b *Backup) snapshot(last *schedule) (err error) {
+	w, m := b.w.Load(), new(manifest)
+	if m.Floors, err = b.source.Floors(b.ctx); err != nil { // before the checkpoint, whose floors can only be higher
+		return err
+	}
+	u := &upload{w: w, fs: b.store.FS(), begin: func(int64) {}}
+	gapSince := b.beginSnapshot(m, u)
+	logged := b.logged.Load()
+	parent := u.fs.PathJoin(b.dir, checkpointDir)
+	if err := u.fs.RemoveAll(parent); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, u.fs.RemoveAll(parent)) }()
+	u.dir = u.fs.PathJoin(parent, "checkpoint")
+	if err := b.source.Checkpoint(u.dir); err != nil {
+		return err
+	}
+	m.Through = b.tap.End()
+	m.Time = b.Clock.Now().UTC()
+	began := time.Now()
+	u.done = func(path string, bytes int64) error {
+		if full, _ := b.store.DiskFull(); full != nil && bytes > 0 && time.Since(began) > fullDiskTime {
+			return errDiskFull // the next attempt reuses the uploaded files
+		}
+		return u.fs.Remove(path) // the store may have deleted its own link
+	}
+	if m.Files, err = u.run(b.ctx); err != nil {
+		return err
+	}
+	if err := b.linkToLog(m, gapSince); err != nil {
+		return err
+	}
+	if err := w.writeManifest(b.ctx, m); err != nil {
+		return err
+	}
+	b.collectionDue.Store(m.Time.Sub(last.collected).Abs() >= b.snapshotPeriod())
+	if err := b.publish(m); err != nil {
+		return err
+	}
+	b.logged.Add(-logged)
+	last.time, last.through, last.uncollected = m.Time, m.After, true
+	b.Logger.Debug("backup snapshot uploaded", "snapshot", m.at.snapshotName(), "files", len(m.Files), "took", time.Since(began))
+	return nil
+}
+
+// beginSnapshot makes sure that the log has all later commits. It returns the time up to which the backup is restorable
+// if the log has ended.
+func (b *Backup) beginSnapshot(m *manifest, u *upload) (gapSince time.Time) {
+	w := b.w.Load()
+	w.mu.Lock()
+	tap := b.tap.State()
+	after, resumed := b.tap.Resume()
+	m.From, m.After, u.base, u.since = w.head.at.Seq+1, after, b.state.Snapshot, b.state.Since
+	gap := resumed && b.run.shipped > 0
+	if resumed {
+		if b.run.restorable && tap.BehindSince.After(w.head.Restorable) { // nothing changed in between
+			w.head.Restorable = tap.BehindSince.Add(-1).UTC()
+		}
+		b.run = run{shipped: after}
+	}
+	gapSince = w.head.Restorable
+	w.mu.Unlock()
+	if gap {
+		b.mu.Lock()
+		b.status.Gaps++
+		b.mu.Unlock()
+		err := fmt.Errorf("%w: the backup has a gap: %w", store.ErrRemote, tap.Paused)
+		b.faults.Repeated(slog.LevelWarn, "gap", err, "the backup log was interrupted; continuing with a snapshot")
+		b.source.OnFailure(err, b.Status().Lag)
+	}
+	return gapSince
+}
+
+// linkToLog uploads the commits that may be in the checkpoint, and records in m whether the log continues it.
+func (b *Backup) linkToLog(m *manifest, gapSince time.Time) error {
+	w := b.w.Load()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if err := b.shipLocked(m.Through); err != nil {
+		return err
+	}
+	switch m.HasLog = b.run.shipped >= m.Through; {
+	case !m.HasLog && b.run.restorable && b.run.shipped > m.After:
+		return errOvertaken // the checkpoint may lack commits that are confirmed
+	case !m.HasLog && b.run.restorable:
+		m.GapSince = w.head.Restorable
+	case !b.run.restorable:
+		m.GapSince = gapSince
+	}
+	return nil
+}
+
+// publish makes a manifest count.
+func (b *Backup) publish(m *manifest) error {
+	w := b.w.Load()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	b.state.Snapshot = m.at
+	b.state.Mark++
+	if err := b.tap.Sync(b.state.encode()); err != nil {
+		return err
+	}
+	upTo, asOf := m.After, m.Time
+	if m.HasLog {
+		if upTo = b.run.shipped; upTo > m.Through {
+			asOf = b.run.time
+		}
+	}
+	if err := w.appendLocked(b.ctx, nil, func(h *header) { h.Mark, h.Snapshot, h.Restorable = b.state.Mark, m.at, asOf }); err != nil {
+		return err
+	}
+	b.run.restorable = m.HasLog
+	b.mu.Lock()
+	b.status.Snapshots++
+	b.mu.Unlock()
+	b.confirm(upTo, asOf)
+	return nil
+}

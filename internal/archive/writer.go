@@ -1,0 +1,112 @@
+package archive
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"sync/atomic"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bucket"
+)
+
+// writer owns the newest epoch of a bucket.
+type writer struct {
+	*Options
+	// retry repeats the creation of a log object. After it has given up, the writer must not be used, because the
+	// object may exist.
+	retry    func(ctx context.Context, request func() error) error
+	uploaded *atomic.Int64 // bytes
+
+	mu   base.WaitMutex // held while a log object is in flight
+	head header         // the last object that the writer has created
+
+	snapshots uint64 // begun in this epoch; owned by the goroutine that takes them
+}
+
+// begin starts the epoch after a seal, which is nil in an empty log.
+func (w *writer) begin(ctx context.Context, last *header, id string, mark uint64) error {
+	h := header{Nonce: rand.Text(), Writer: id, Name: w.Name, Mark: mark, Time: w.Clock.Now().UTC(), at: position{Epoch: 1}}
+	if last != nil {
+		h.Snapshot, h.Restorable, h.Collected, h.at.Epoch = last.Snapshot, last.Restorable, last.Collected, last.at.Epoch+1
+	}
+	err := write(ctx, w.Bucket, h.at.logName(), h)
+	at := h.at
+	if err == nil {
+		at, err = newest(ctx, w.Bucket, logPrefix)
+	}
+	if errors.Is(err, errTaken) || err == nil && at != h.at {
+		return w.fencedError(ctx)
+	}
+	w.head = h
+	return err
+}
+
+// fencedError returns ErrFenced, with the name of the successor if the bucket tells it.
+func (w *writer) fencedError(ctx context.Context) error {
+	who := "another process"
+	if head, err := readHead(ctx, w.Bucket); err == nil && head != nil && head.Seal == "" {
+		who = fmt.Sprintf("%q", head.Name)
+	}
+	return fmt.Errorf("%w: %s has taken it over. If that was a mistake, stop that process and start this one with RemoteConfig.TakeOver "+
+		"(--bucket-take-over)", ErrFenced, who)
+}
+
+// appendLocked creates the next log object. edit changes a copy of the last header. The object's commits are those
+// in buf after headerBytesMax; buf is nil if there are none.
+func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *header)) error {
+	if err := context.Cause(ctx); err != nil {
+		return err
+	}
+	if buf == nil {
+		buf = make([]byte, headerBytesMax)
+	}
+	commits, h := buf[headerBytesMax:], w.head
+	h.at, h.Time = h.at.next(), w.Clock.Now().UTC()
+	h.After, h.Size, h.Sum = 0, len(commits), crc32.Checksum(commits, castagnoli)
+	edit(&h)
+	name := h.at.logName()
+	encoded, err := encode(name, h)
+	if err != nil {
+		return err
+	}
+	buf = buf[headerBytesMax-len(encoded):]
+	copy(buf, encoded)
+	err = w.retry(ctx, func() error { return objectError(name, create(ctx, w.Bucket, name, buf)) })
+	if errors.Is(err, errTaken) {
+		return w.fencedError(ctx)
+	}
+	if err == nil {
+		w.head = h
+		w.uploaded.Add(int64(len(buf)))
+	}
+	return err
+}
+
+// append is appendLocked for an object without commits.
+func (w *writer) append(ctx context.Context, edit func(h *header)) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.appendLocked(ctx, nil, edit)
+}
+
+func (w *writer) lastHeader() header {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.head
+}
+
+// writeManifest stores m as the epoch's next snapshot. It counts once a header names it.
+func (w *writer) writeManifest(ctx context.Context, m *manifest) error {
+	head := w.lastHeader()
+	w.snapshots++
+	m.at, m.Previous = position{head.at.Epoch, w.snapshots}, head.Snapshot
+	return write(ctx, w.Bucket, m.at.snapshotName(), m)
+}
+
+// remove deletes an object.
+func (w *writer) remove(ctx context.Context, name string) error {
+	return objectError(name, bucket.Retry(ctx, func() error { return w.Bucket.Delete(ctx, name) }))
+}

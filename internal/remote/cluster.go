@@ -1,0 +1,75 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/archive"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// checkTimeout bounds how long a starting node waits for the bucket.
+const checkTimeout = 10 * time.Second
+
+// bucketConfig is the config of a cluster's binding that holds the id of its bucket.
+const bucketConfig = "id"
+
+// binding is the resource in which a cluster records its bucket, once it has uploaded to it.
+func (s *Service) binding() (r raftmeta.Resource, cluster string) {
+	if v, err := s.engine.View(); err == nil {
+		cluster = v.Image.ClusterID()
+	}
+	return raftmeta.Resource{Kind: raftmeta.ResourceNodes, Name: "bucket/" + cluster}, cluster
+}
+
+// boundTo returns the id of the cluster's bucket, or "".
+func (s *Service) boundTo() string {
+	r, _ := s.binding()
+	return s.engine.Configured(r)[bucketConfig]
+}
+
+// claim makes sure that this node's bucket is the cluster's.
+func (s *Service) claim(ctx context.Context) error {
+	s.claiming.Lock()
+	defer s.claiming.Unlock()
+	if s.claimed {
+		return nil
+	}
+	if err := s.engine.RefreshConfigs(ctx); err != nil {
+		return err
+	}
+	r, cluster := s.binding()
+	want := s.boundTo()
+	id, err := archive.Claim(ctx, s.writer, s.store, cluster, want)
+	if err == nil && want == "" {
+		err = s.engine.AlterConfigured(ctx, r, func(now map[string]string) (map[string]string, error) {
+			if other := now[bucketConfig]; other != "" && other != id {
+				return nil, fmt.Errorf("%w: another node has another bucket; all nodes need the same bucket and prefix", store.ErrRemote)
+			}
+			return map[string]string{bucketConfig: id}, nil
+		})
+	}
+	s.claimed = err == nil
+	return err
+}
+
+// CheckBucket fails if a node's bucket responds, and is not the one that has the tiered records of its cluster or its
+// directory.
+func (s *Service) CheckBucket(ctx context.Context) error {
+	if s.tier == nil || !s.o.Clustered || s.boundTo() == "" && !s.store.HasRemote() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	err := s.claim(ctx)
+	if err != nil && !archive.IsRejection(err) {
+		if !errors.Is(err, archive.ErrUnclaimed) {
+			s.o.Logger.Warn("checking the bucket failed; it is checked again before an upload", "err", err)
+		}
+		return nil
+	}
+	return err
+}

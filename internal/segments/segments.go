@@ -1,0 +1,151 @@
+// Package segments stores the segments of tiered partitions in a bucket, caches them for readers, and deletes
+// those that are no longer needed.
+//
+// A segment is a concatenation of record batches, in the object
+//
+//	segments/PARTITION/END-HASH
+//
+// PARTITION is the store's id and END the offset after the last batch, both as 20 decimal digits. HASH is the
+// XXH64 of the contents, as 16 hexadecimal digits. The name determines the contents, so any number of nodes may
+// create the same segment.
+package segments
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/layout"
+)
+
+const (
+	prefix = "segments/"
+	// deletesAtOnce is the number of concurrent requests of Collect.
+	deletesAtOnce = 8
+)
+
+func partitionPrefix(id base.PartitionID) string { return fmt.Sprintf("%s%020d/", prefix, id) }
+
+// Name returns the name of a segment's object.
+func Name(id base.PartitionID, s layout.Segment) string {
+	return fmt.Sprintf("%s%020d-%016x", partitionPrefix(id), s.End, s.Hash)
+}
+
+func parseName(name string) (id base.PartitionID, end base.Offset, ok bool) {
+	var s layout.Segment
+	_, err := fmt.Sscanf(strings.TrimPrefix(name, prefix), "%d/%d-%x", &id, &s.End, &s.Hash)
+	return id, s.End, err == nil && name == Name(id, s)
+}
+
+// Get downloads and verifies a segment. Its errors match store.ErrRemote.
+func Get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment) (data []byte, err error) {
+	name, buf := Name(id, s), make([]byte, 0, int(s.Size)+bytes.MinRead)
+	err = bucket.Retry(ctx, func() error {
+		if data, err = bucket.Get(ctx, b, name, 0, int64(s.Size), buf); err == nil && (len(data) != int(s.Size) || xxhash.Sum64(data) != s.Hash) {
+			if err = bucket.ErrCorrupt; bytes.HasPrefix(data, []byte(bucket.EncryptedMagic)) {
+				err = fmt.Errorf("%w: the object is encrypted; configure its key", bucket.ErrKey)
+			}
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, bucket.ErrCorrupt):
+		return nil, fmt.Errorf("%w: %s: %w; put the object back, or delete the partition's records below offset %d", store.ErrRemote, name, err, s.End)
+	case err != nil:
+		return nil, fmt.Errorf("%w: %s: %w", store.ErrRemote, name, err)
+	}
+	return data, nil
+}
+
+// Putter returns a function that uploads segments. With shared, it expects that another replica may have uploaded a segment.
+// An existing object is verified, and replaced if it is corrupt.
+func Putter(b bucket.Bucket, shared bool) store.PutSegment {
+	return func(ctx context.Context, id base.PartitionID, end base.Offset, data []byte) (layout.Segment, error) {
+		s := layout.Segment{End: end, Hash: xxhash.Sum64(data), Size: uint32(len(data))}
+		name := Name(id, s)
+		create := func() error { return bucket.Retry(ctx, func() error { return bucket.Put(ctx, b, name, data) }) }
+		err := fs.ErrExist
+		if !shared {
+			err = create()
+		}
+		if errors.Is(err, fs.ErrExist) {
+			_, err = Get(ctx, b, id, s)
+			if errors.Is(err, bucket.ErrCorrupt) {
+				if err = b.Delete(ctx, name); err == nil {
+					err = fs.ErrNotExist
+				}
+			}
+			if errors.Is(err, fs.ErrNotExist) {
+				if err = create(); errors.Is(err, fs.ErrExist) {
+					err = nil // another replica was faster
+				}
+			}
+		}
+		if err != nil && !errors.Is(err, store.ErrRemote) {
+			err = fmt.Errorf("%w: %s: %w", store.ErrRemote, name, err)
+		}
+		return s, err
+	}
+}
+
+// Floors holds, for some partitions, the offset below which no record is needed.
+type Floors map[base.PartitionID]base.Offset
+
+// Deleted is the floor of a deleted partition.
+const Deleted base.Offset = math.MaxInt64
+
+// Lower lowers f so that it also keeps the records that other needs.
+func (f Floors) Lower(other Floors) {
+	for id, floor := range f {
+		if f[id] = min(floor, other[id]); f[id] == 0 {
+			delete(f, id)
+		}
+	}
+}
+
+// Partitions returns the ids of the partitions that have segments.
+func Partitions(ctx context.Context, b bucket.Bucket) (ids []base.PartitionID, err error) {
+	for name, err := range b.List(ctx, prefix) {
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", store.ErrRemote, err)
+		}
+		if id, _, ok := parseName(name); ok && (len(ids) == 0 || ids[len(ids)-1] != id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
+}
+
+// Collect deletes the segments that end at or below their partition's floor.
+func Collect(ctx context.Context, b bucket.Bucket, floors Floors) error {
+	all, ctx := errgroup.WithContext(ctx)
+	all.SetLimit(deletesAtOnce)
+	for id, floor := range floors {
+		for name, err := range b.List(ctx, partitionPrefix(id)) {
+			if err != nil {
+				return fmt.Errorf("%w: %w", store.ErrRemote, errors.Join(all.Wait(), err))
+			}
+			_, end, ok := parseName(name)
+			if ok && end > floor {
+				break
+			}
+			if ok {
+				all.Go(func() error { return bucket.Retry(ctx, func() error { return b.Delete(ctx, name) }) })
+			}
+		}
+	}
+	if err := all.Wait(); err != nil {
+		return fmt.Errorf("%w: %w", store.ErrRemote, err)
+	}
+	return nil
+}

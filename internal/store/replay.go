@@ -1,0 +1,108 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/vlog"
+)
+
+// ErrBadCommit means that the input of a Replayer is not the output of Tap.Take.
+var ErrBadCommit = errors.New("commit cannot be decoded")
+
+// Replayer applies the commits that a Tap has captured to a checkpoint of the Tap's store. It is not safe for
+// concurrent use.
+type Replayer struct {
+	s      *Store
+	file   vfs.File // the value log file that was written last, or nil
+	number uint64
+}
+
+// OpenReplayer opens a checkpoint, which has no other use until Close.
+func OpenReplayer(o Options) (*Replayer, error) {
+	s, err := Open(o)
+	if err != nil {
+		return nil, err
+	}
+	if err := diskfs.MakeDir(s.fs, s.fs.PathJoin(s.opts.Dir, vlog.Dir)); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	s.distrustGarbage() // the counts would not cover the files that Apply writes
+	return &Replayer{s: s}, nil
+}
+
+// CommitTime returns the time of the first commit in the output of Tap.Take.
+func CommitTime(commits []byte) (time.Time, error) {
+	if len(commits) < commitHeaderLen {
+		return time.Time{}, ErrBadCommit
+	}
+	return time.Unix(0, int64(binary.BigEndian.Uint64(commits))), nil
+}
+
+// Apply applies the first commit in the output of Tap.Take, and returns the others.
+func (r *Replayer) Apply(commits []byte) (rest []byte, err error) {
+	if len(commits) < commitHeaderLen || int64(binary.BigEndian.Uint32(commits[8:])) > int64(len(commits)-commitHeaderLen) {
+		return nil, ErrBadCommit
+	}
+	end := commitHeaderLen + int(binary.BigEndian.Uint32(commits[8:]))
+	repr, rest := commits[commitHeaderLen:end], commits[end:]
+	var failed error
+	err = eachValueRef(repr, func(ref vlog.Ref) error {
+		if int64(ref.Size) > int64(len(rest)) {
+			return errors.New("a batch is truncated")
+		}
+		failed, rest = r.writeValue(ref, rest[:ref.Size]), rest[ref.Size:]
+		return failed
+	})
+	if failed != nil {
+		return nil, failed
+	}
+	b := r.s.db.NewBatch()
+	if err == nil {
+		err = b.SetRepr(bytes.Clone(repr))
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrBadCommit, err)
+	}
+	// Not Store.apply, which would count garbage for the files that it knows.
+	return rest, r.s.writing("replaying a commit", func() error {
+		_, _, ranges, err := inspectBatch(b)
+		return errors.Join(err, r.s.limitRangeDeletions(ranges), r.s.applyUncaptured(b, false), b.Close())
+	})
+}
+
+func (r *Replayer) writeValue(ref vlog.Ref, batch []byte) (err error) {
+	if r.file == nil || r.number != ref.File {
+		if err := r.closeFile(); err != nil {
+			return err
+		}
+		if r.file, err = r.s.fs.OpenReadWrite(r.s.values.Path(ref.File), vlog.Category); err != nil {
+			return err
+		}
+		r.number = ref.File
+	}
+	_, err = r.file.WriteAt(batch, int64(ref.Offset))
+	return err
+}
+
+func (r *Replayer) closeFile() error {
+	f := r.file
+	if r.file = nil; f == nil {
+		return nil
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// Update is Store.Update, for settings.
+func (r *Replayer) Update(fn func(tx *Tx) error) error { return r.s.Update(fn) }
+
+// Close makes the result durable, and closes the store.
+func (r *Replayer) Close() error {
+	return errors.Join(r.closeFile(), diskfs.SyncDir(r.s.fs, r.s.fs.PathJoin(r.s.opts.Dir, vlog.Dir)), r.s.Close())
+}

@@ -1,0 +1,83 @@
+package store
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
+)
+
+// Verify reads every key and checks every local batch. It calls segment once for each segment that the store
+// references, and returns the size of the local batches. Unlike Scrub, it runs at full speed and stops at the first error.
+func (s *Store) Verify(ctx context.Context, segment func(base.PartitionID, layout.Segment) error) (bytes int64, err error) {
+	if err := s.beginRead(); err != nil {
+		return 0, err
+	}
+	defer s.endRead()
+	defer s.recoverPanic("verifying", &err)
+	it, err := s.newDataIter(s.db, nil)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, s.readError("the keys", it.Close())) }()
+	var last layout.Segment
+	for ok := it.First(); ok && err == nil; ok = it.Next() {
+		if _, err = it.ValueAndErr(); err != nil || it.Key()[0] != keys.KindData {
+			err = errors.Join(s.readError("the keys", err), ctx.Err())
+			continue
+		}
+		id := entryPartition(it.Key())
+		if ref, remote := it.remoteRef(); remote {
+			if ref.Segment != last {
+				last, err = ref.Segment, segment(id, ref.Segment)
+			}
+			continue
+		}
+		var b []byte
+		if b, err = it.batch(); err == nil {
+			_, err = recordbatch.Verify(b)
+		}
+		if bytes += int64(len(b)); err != nil {
+			return bytes, fmt.Errorf("partition %d: %w", id, readError(keys.EntryOffset(it.Key()), err, id))
+		}
+		err = ctx.Err()
+	}
+	return bytes, err
+}
+
+// Digest hashes every key and value, and the batches in the value log, for tests that compare two stores. It leaves out
+// the named settings, and those that concern only one directory.
+func (s *Store) Digest(except ...string) (sum [sha256.Size]byte, err error) {
+	if err := s.beginRead(); err != nil {
+		return sum, err
+	}
+	defer s.endRead()
+	it, err := s.newDataIter(s.db, nil)
+	if err != nil {
+		return sum, err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	h, except := contentHash{sha256.New()}, append(except, TapSetting, scrubSetting, garbageSetting)
+	for ok := it.First(); ok; ok = it.Next() {
+		kind := it.Key()[0]
+		if (kind == keys.KindMeta || kind == keys.KindMetaCopy) && slices.Contains(except, string(it.Key()[1:])) {
+			continue
+		}
+		v, err := it.ValueAndErr()
+		if _, remote := it.remoteRef(); kind == keys.KindData && !remote {
+			v, err = it.batch()
+		}
+		if err != nil {
+			return sum, err
+		}
+		h.bytes(it.Key())
+		h.bytes(v)
+	}
+	return [sha256.Size]byte(h.Sum(nil)), nil
+}

@@ -1,0 +1,29 @@
+package remote
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// digest hashes all keys but the settings that a restore changes. No goroutine is running meanwhile.
+func digest(t *testing.T, s *store.Store) [32]byte {
+	t.Helper()
+	synctest.Wait()
+	sum, err := s.Digest(engine.LeaderEpochSetting)
+	require.NoError(t, err)
+	return sum
+}
+
+// digestOf is digest for a directory that no Log has opened.
+func digestOf(t *testing.T, m *machine) [32]byte {
+	t.Helper()
+	s, err := store.Open(store.Options{Dir: dataDir, FS: m.disk.FS()})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close()) }()
+	return digest(t, s)
+}

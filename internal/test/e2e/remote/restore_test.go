@@ -1,0 +1,163 @@
+package remote
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/archive"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/leattest"
+)
+
+var lastGoodTime = regexp.MustCompile(`last good time, (\S+)`)
+
+// TestLostObjectNeverRestoresWrongData removes and corrupts each object in turn.
+func TestLostObjectNeverRestoresWrongData(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a").start()
+		ends := make(map[time.Time]leat.Offset)
+		var end leat.Offset
+		for range 4 {
+			end = m.write(2, 3000)
+			ends[time.Now().UTC()] = end
+			time.Sleep(25 * time.Minute)
+		}
+		m.stop()
+		failed := 0
+		for _, name := range names(t, b, "") {
+			for _, remove := range []bool{true, false} {
+				repair := damage(t, b, name, remove)
+				c := newMachine(t, b, "copy")
+				c.remote.ReadOnly = true
+				if err := c.open(); err == nil {
+					require.Equal(t, end, c.end("s"), name)
+					c.stop()
+				} else {
+					failed++
+					require.ErrorIs(t, err, leat.ErrRemote)
+					require.ErrorContains(t, err, name)
+					if match := lastGoodTime.FindStringSubmatch(err.Error()); match != nil {
+						at, err := time.Parse(time.RFC3339Nano, match[1])
+						require.NoError(t, err)
+						require.LessOrEqual(t, restoredEnd(t, b, at), end)
+					}
+				}
+				if remove && strings.HasPrefix(name, "files/") {
+					_, err := archive.Check(t.Context(), b)
+					require.ErrorContains(t, err, name)
+				}
+				repair()
+			}
+		}
+		require.Greater(t, failed, 10)
+		_, err := archive.Check(t.Context(), b)
+		require.NoError(t, err)
+	})
+}
+
+func TestRestoreOnFullDisk(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		production := newMachine(t, b, "a").start()
+		production.write(1, 100)
+		end := production.write(8, 500_000)
+		time.Sleep(time.Minute)
+		m := newMachine(t, b, "a")
+		m.disk.SetCapacity(2 << 20)
+		require.ErrorIs(t, m.open(), leat.ErrDiskFull)
+		files, err := m.disk.Files(dataDir, "")
+		require.NoError(t, err)
+		require.LessOrEqual(t, len(files), 1, "only the lock file")
+		require.Equal(t, end+1, production.write(1, 100), "a failed restore fences nobody")
+	})
+}
+
+func TestPowerLossDuringRestore(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		first := newMachine(t, b, "a").start()
+		first.write(1, 3000)
+		end := first.write(3, 3000)
+		first.stop()
+		for sync, done := 1, false; !done; sync++ {
+			m := newMachine(t, b, "a")
+			done = true
+			m.disk.AtSync(sync, func() {
+				done = false
+				m.disk.Crash(50)
+			})
+			_ = m.restore(time.Time{}) // continues on the disk of the ended boot
+			m.disk.AtSync(0, nil)
+			m.remote.ReadOnly = true
+			require.Equal(t, end, m.start().end("s"), "sync %d", sync)
+			m.stop()
+		}
+	})
+}
+
+func TestRestoreLeavesDataAlone(t *testing.T) {
+	t.Parallel()
+	ctx, dir := t.Context(), t.TempDir()
+	b := leat.DirBucket(t.TempDir())
+	require.ErrorIs(t, leat.Restore(ctx, b, filepath.Join(dir, "none"), time.Time{}), leat.ErrNoBackup)
+	l := fixture.Open(t, leat.Config{Dir: filepath.Join(dir, "log"), AutoCreateTopics: true, Remote: &leat.RemoteConfig{Bucket: b}})
+	require.NoError(t, l.WaitBackup(ctx))
+	end := fill(t, l, "s", 3, 200_000)
+	require.NoError(t, l.Close())
+
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "notes"), nil, 0o600))
+	for _, used := range []string{dir, filepath.Join(dir, "log")} {
+		require.ErrorAs(t, leat.Restore(ctx, b, used, time.Time{}), new(*leat.DirectoryError))
+	}
+	canceled, cancel := context.WithCancel(ctx)
+	require.ErrorIs(t, leat.Restore(canceled, b, filepath.Join(dir, "copy"), time.Time{}, leat.WithRestoreProgress(func(leat.RestoreProgress) { cancel() })), context.Canceled)
+	var last leat.RestoreProgress
+	require.NoError(t, leat.Restore(ctx, b, filepath.Join(dir, "copy"), time.Time{}, leat.WithRestoreProgress(func(p leat.RestoreProgress) { last = p })))
+	require.Equal(t, last.TotalBytes, last.Bytes)
+	require.NotZero(t, last.Time)
+	_, to, err := read(ctx, fixture.Open(t, leat.Config{Dir: filepath.Join(dir, "copy")}), "s")
+	require.NoError(t, err)
+	require.Equal(t, end, to)
+}
+
+func TestRestoreAbortsTransactionsAndKeepsUsers(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		ctx, m := t.Context(), newMachine(t, b, "a").start()
+		admin := leat.KafkaUser{Name: "admin", Password: "a-long-test-password"}
+		connect := func(user leat.KafkaUser, opts ...kgo.Opt) *kgo.Client {
+			addr, dial := leattest.ServeKafkaInMemory(t, m.Log, leat.WithKafkaInsecure(), leat.WithKafkaAccess(leat.KafkaAccess{Admin: admin}))
+			return fixture.NewKafkaClient(t, addr, append(opts, kgo.Dialer(dial), kgo.SASL(scram.Auth{User: user.Name, Pass: user.Password}.AsSha256Mechanism()))...)
+		}
+		end := m.write(2, 100)
+		k := connect(admin, kgo.TransactionalID("t"))
+		ada := leat.KafkaUser{Name: "ada", Password: "another-test-password"}
+		_, err := kadm.NewClient(k).AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: ada.Name, Mechanism: kadm.ScramSha256, Iterations: 4096, Password: ada.Password}})
+		require.NoError(t, err)
+		_, err = kadm.NewClient(k).CreateACLs(ctx, kadm.NewACLs().Topics("s").ResourcePatternType(kadm.ACLPatternLiteral).Allow("User:ada").AllowHosts().Operations(kadm.OpRead))
+		require.NoError(t, err)
+		require.NoError(t, k.BeginTransaction())
+		require.NoError(t, k.ProduceSync(ctx, &kgo.Record{Topic: "s", Value: []byte("half")}).FirstErr())
+		require.NoError(t, m.WaitBackup(ctx))
+		k.Close()
+		m.kill()
+		m.disk.Wipe()
+
+		fixture.Produce(t, m.start().Log, "s", 0, "after")
+		require.Len(t, fixture.CommittedValues(t, m.Log, "s"), int(end)+1)
+		k = connect(ada)
+		defer k.Close()
+		epochs, err := kadm.NewClient(k).OffsetForLeaderEpoch(ctx, kadm.OffsetForLeaderEpochRequest{"s": {0: 0}})
+		require.NoError(t, err)
+		require.NoError(t, epochs["s"][0].Err)
+		require.EqualValues(t, end+2, epochs["s"][0].EndOffset, "a client that has read further sees the truncation")
+	})
+}

@@ -1,0 +1,149 @@
+package tier
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"log/slog"
+	"maps"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/segments"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// Floors returns the floors of the partitions that have segments in the bucket.
+func (m *Manager) Floors(ctx context.Context) (segments.Floors, error) {
+	ids, err := segments.Partitions(ctx, m.o.Bucket)
+	if err != nil || len(ids) == 0 {
+		return segments.Floors{}, err
+	}
+	// A partition that was listed has been created, so it is deleted if it is unknown afterwards.
+	next, exists, err := m.partitions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	starts := m.logStarts(ctx)
+	floors := make(segments.Floors)
+	for _, id := range ids {
+		switch {
+		case starts[id] > 0:
+			floors[id] = starts[id]
+		case id < next && !exists[id]: // higher ids are from a history that a restore has abandoned, and may be used again
+			floors[id] = segments.Deleted
+		}
+	}
+	return floors, ctx.Err()
+}
+
+// partitions returns the next partition id, and the ids in use.
+func (m *Manager) partitions(ctx context.Context) (next base.PartitionID, exists map[base.PartitionID]bool, err error) {
+	if err := m.o.Engine.RefreshConfigs(ctx); err != nil {
+		return 0, nil, err
+	}
+	exists = make(map[base.PartitionID]bool)
+	v, err := m.o.Engine.View()
+	if err == nil { // the catalog may lag behind the metadata
+		for shard := range v.Image.Shards() {
+			for id := range v.Image.PartitionsOf(shard.ID) {
+				exists[id] = true
+			}
+		}
+		return v.Image.NextPartition(), exists, nil
+	}
+	if !errors.Is(err, engine.ErrNoCluster) {
+		return 0, nil, err
+	}
+	stored, ok, err := m.o.Store.Get(engine.NextPartitionIDSetting)
+	if ok && len(stored) == 8 {
+		next = base.PartitionID(binary.BigEndian.Uint64(stored))
+	}
+	for _, t := range m.o.Catalog.All() {
+		for _, p := range t.Partitions() {
+			exists[p.At.ID()] = true
+		}
+	}
+	return next, exists, err
+}
+
+// boundsTimeout bounds the wait for a partition's leader.
+const boundsTimeout = 5 * time.Second
+
+// logStarts returns the log start offsets of the tiered partitions. It omits those that are unavailable, which then keep
+// their segments.
+func (m *Manager) logStarts(ctx context.Context) segments.Floors {
+	starts := make(segments.Floors)
+	for _, t := range m.o.Catalog.All() {
+		if t.Config().EverRemote() {
+			for _, p := range t.Partitions() {
+				if start, err := logStart(ctx, p); err == nil {
+					starts[p.At.ID()] = start
+				}
+			}
+		}
+	}
+	return starts
+}
+
+func logStart(ctx context.Context, p *catalog.Partition) (base.Offset, error) {
+	ctx, cancel := context.WithTimeout(ctx, boundsTimeout)
+	defer cancel()
+	start, _, err := p.LeaderBounds(ctx)
+	return start, err
+}
+
+// CollectInterval is the time between calls of Collector.Collect.
+const CollectInterval = time.Hour
+
+// Collector deletes a cluster's segments one CollectInterval after they were last needed, when slow replicas and readers
+// are done with them. It is not safe for concurrent use.
+type Collector struct {
+	*Manager
+	due segments.Floors // as of the previous call
+	// What the floors were last computed from. The bucket is left alone while neither changes.
+	starts  segments.Floors
+	version uint64
+}
+
+// Collect does nothing unless this node is the controller. It logs its errors.
+func (c *Collector) Collect(ctx context.Context) {
+	const key = "collect"
+	if err := c.collect(ctx); err == nil {
+		c.o.Faults.End(key)
+	} else if ctx.Err() == nil {
+		c.errors.Add(1)
+		c.o.Faults.Begin(slog.LevelError, key, "", err, "deleting expired segments from tiered storage failed")
+	}
+}
+
+func (c *Collector) collect(ctx context.Context) error {
+	v, err := c.o.Engine.View()
+	if err != nil {
+		return err
+	}
+	if controller, _ := v.Leader(raftmeta.MetadataShard); controller != v.Self {
+		c.due, c.starts = nil, nil
+		return nil
+	}
+	version, starts := c.o.Catalog.Version(), c.logStarts(ctx)
+	if len(c.due) == 0 && c.starts != nil && version == c.version && maps.Equal(starts, c.starts) {
+		return nil
+	}
+	if err := c.o.Writable(ctx); err != nil {
+		return err
+	}
+	floors, err := c.Floors(ctx)
+	if err != nil {
+		return err
+	}
+	c.due.Lower(floors)
+	if err := segments.Collect(ctx, c.o.Bucket, c.due); err != nil {
+		return err
+	}
+	maps.DeleteFunc(floors, func(id base.PartitionID, floor base.Offset) bool { return floor == c.due[id] })
+	c.due, c.starts, c.version = floors, starts, version
+	return nil
+}

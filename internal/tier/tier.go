@@ -1,0 +1,220 @@
+// Package tier decides which batches of a topic move to remote storage, and which segments are no longer needed.
+//
+// Each node tiers its own replicas, as it compacts them. store.Partition.Tier does the moving, and package segments
+// the requests.
+package tier
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/segments"
+	"github.com/leatlog/leat/internal/statelog"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topicconfig"
+)
+
+// partitionsAtOnce is the number of partitions that upload concurrently, each from a buffer of one segment.
+const partitionsAtOnce = 4
+
+// Engine is the part of engine.Engine that a Manager uses.
+type Engine interface {
+	engine.Maintenance
+	engine.Members
+	RefreshConfigs(ctx context.Context) error
+}
+
+// Options configure a Manager. All are required.
+type Options struct {
+	Bucket  bucket.Bucket
+	Catalog *catalog.Catalog
+	Engine  Engine
+	Store   *store.Store
+	Clock   base.Clock
+	Faults  *statelog.Log
+	// Writable returns an error unless segments may be uploaded to the bucket. With ErrReadOnly, they are just not uploaded.
+	Writable func(ctx context.Context) error
+	// Reclaim frees the disk space of the batches that have moved.
+	Reclaim func(ctx context.Context)
+}
+
+// ErrReadOnly is returned by Options.Writable for a Log that must not write to its bucket.
+var ErrReadOnly = errors.New("the bucket is read-only")
+
+// Manager tiers the partitions of a Log. It is safe for concurrent use.
+type Manager struct {
+	o                Options
+	passing          chan struct{} // a mutex whose waiters can give up
+	uploaded, errors atomic.Int64
+
+	mu     sync.Mutex
+	topics map[engine.TopicID]topicState
+}
+
+// topicState is the result of a topic's last pass.
+type topicState struct {
+	bytes int64
+	err   error
+}
+
+// Metrics describe a Manager as of its last pass.
+type Metrics struct {
+	Bytes, UploadedBytes, Errors int64
+	Err                          error // of one of the topics that have failed
+}
+
+// New returns a Manager, which has no goroutine of its own.
+func New(o Options) *Manager {
+	return &Manager{o: o, passing: make(chan struct{}, 1), topics: make(map[engine.TopicID]topicState)}
+}
+
+// Metrics returns the current metrics.
+func (m *Manager) Metrics() Metrics {
+	out := Metrics{UploadedBytes: m.uploaded.Load(), Errors: m.errors.Load()}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, t := range m.topics {
+		if m.o.Catalog.ByID(id) == nil {
+			delete(m.topics, id)
+			m.o.Faults.End(id)
+			continue
+		}
+		if out.Bytes += t.bytes; t.err != nil {
+			out.Err = t.err
+		}
+	}
+	return out
+}
+
+// TierAll is Tier for all topics. It logs the errors.
+func (m *Manager) TierAll(ctx context.Context) {
+	for _, t := range m.o.Catalog.All() {
+		_ = m.Tier(ctx, t)
+	}
+	m.Metrics() // forgets deleted topics
+}
+
+// Tier applies a topic's local retention to this node's replicas.
+func (m *Manager) Tier(ctx context.Context, t *catalog.Topic) error {
+	if !t.Config().EverRemote() {
+		return nil
+	}
+	select {
+	case m.passing <- struct{}{}:
+		defer func() { <-m.passing }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	p := &pass{Manager: m, now: m.o.Clock.Now(), writable: sync.OnceValue(func() error { return m.o.Writable(ctx) })}
+	var all errgroup.Group
+	all.SetLimit(partitionsAtOnce)
+	for _, partition := range t.Partitions() {
+		if m.o.Engine.Stores(partition.At) {
+			all.Go(func() error { return p.partition(ctx, partition) })
+		}
+	}
+	err := all.Wait()
+	if p.moved.Load() > 0 {
+		m.o.Reclaim(ctx)
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.topics[t.ID] = (topicState{p.tiered.Load(), err}); err == nil {
+		m.o.Faults.End(t.ID)
+	} else {
+		m.errors.Add(1)
+		m.o.Faults.Begin(slog.LevelError, t.ID, "", err, "moving records to tiered storage failed; they stay on disk", "topic", t.Name)
+	}
+	return err
+}
+
+// pass is one call of Tier.
+type pass struct {
+	*Manager
+	now           time.Time
+	writable      func() error
+	moved, tiered atomic.Int64
+	// unavailable is set after a failed upload. The other partitions would each wait for the same failure.
+	unavailable atomic.Bool
+}
+
+func (p *pass) partition(ctx context.Context, partition *catalog.Partition) error {
+	r, err := partition.Local()
+	if err == nil {
+		err = p.move(ctx, partition, r)
+		tiered, failed := p.o.Store.TieredBytes(r.ID())
+		p.tiered.Add(tiered)
+		err = errors.Join(err, failed)
+	}
+	for _, transient := range []error{engine.ErrNoReplica, engine.ErrTopicDeleted, store.ErrPartitionDropped, store.ErrShardImporting, ErrReadOnly} {
+		if errors.Is(err, transient) {
+			return nil
+		}
+	}
+	return partition.MapError(err)
+}
+
+func (p *pass) move(ctx context.Context, partition *catalog.Partition, r *store.Partition) error {
+	c := partition.Topic.Config()
+	var o store.TierOptions // with no limits, Tier only finds the references that a Raft snapshot has delivered
+	if c.RemoteStorage && !c.RemoteCopyDisabled && !p.unavailable.Load() {
+		var err error
+		if o, err = p.limits(c, r); err != nil {
+			return err
+		}
+	}
+	_, notClustered := p.o.Engine.View()
+	put := segments.Putter(p.o.Bucket, notClustered == nil)
+	o.Put = func(ctx context.Context, id base.PartitionID, end base.Offset, data []byte) (s store.Segment, err error) {
+		if err = p.writable(); err == nil {
+			s, err = put(ctx, id, end, data)
+		}
+		if err != nil {
+			p.unavailable.Store(true)
+		}
+		return s, err
+	}
+	moved, err := r.Tier(ctx, o)
+	p.moved.Add(moved)
+	p.uploaded.Add(moved)
+	if err != nil || c.RemoteStorage || !p.o.Engine.Leads(partition.At) {
+		return err
+	}
+	// Tiered storage was disabled, which requires remote.log.delete.on.disable.
+	start, err := r.LocalStart()
+	if err == nil && start > r.LogStart() {
+		_, err = partition.At.Trim(ctx, start)
+	}
+	return err
+}
+
+// limits evaluates the local retention. An incomplete segment waits for more batches until its first has exceeded the
+// local retention by the segment age.
+func (p *pass) limits(c *topicconfig.Config, r *store.Partition) (o store.TierOptions, err error) {
+	before, ahead, bytes := int64(math.MinInt64), p.now.Add(c.TimestampAhead()).UnixMilli(), int64(-1)
+	if c.LocalRetention > 0 {
+		before = p.now.Add(-c.LocalRetention).UnixMilli()
+	}
+	if c.LocalRetentionBytes > 0 {
+		bytes = c.LocalRetentionBytes
+	}
+	if o.Below, err = r.LocalLimit(before, ahead, bytes); err != nil || c.SegmentAge == topicconfig.Forever {
+		return o, err
+	}
+	o.PartialBelow, err = r.LocalLimit(p.now.Add(-max(c.LocalRetention, 0)).Add(-c.SegmentAge).UnixMilli(), ahead, -1)
+	return o, err
+}

@@ -1,0 +1,244 @@
+package leat
+
+import (
+	"context"
+	"io"
+	"iter"
+	"time"
+
+	"github.com/leatlog/leat/internal/archive"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/remote"
+	"github.com/leatlog/leat/internal/store"
+)
+
+var (
+	// ErrRemote is matched by the errors of a bucket: it is unavailable, denies a request, belongs to another
+	// Log, or has a missing or corrupt object. The error names the object and wraps the cause. A consumer that
+	// gets it keeps its position, and can poll again.
+	ErrRemote = store.ErrRemote
+	// ErrFenced means that another Log has written to the bucket. Open returns it instead of taking the bucket
+	// over; see RemoteConfig.TakeOver. A Log that has lost its bucket rejects all writes with an error that
+	// matches both ErrFenced and [ErrStorageFailed].
+	ErrFenced = archive.ErrFenced
+	// ErrNoBackup means that a bucket is empty, or cannot restore the requested time. The error then names the
+	// nearest times that it can restore.
+	ErrNoBackup = archive.ErrNoBackup
+)
+
+// Bucket is object storage for [RemoteConfig]. [DirBucket] and package leats3 implement it.
+//
+// Objects are immutable, and their names are relative paths with slashes. All methods may be called concurrently, and
+// must see the effects of all calls that have returned. They make one attempt, and return once ctx is done. An error
+// about the whole bucket must not match [io/fs.ErrNotExist], or the bucket would look empty. If a Bucket has a String
+// method, its result appears in logs.
+type Bucket interface {
+	// Create stores the first size bytes of r durably, or nothing. If the name is taken, it returns an error that
+	// matches [io/fs.ErrExist]. Of concurrent calls with one name, only one succeeds.
+	Create(ctx context.Context, name string, r io.ReaderAt, size int64) error
+	// Read returns up to length bytes from an offset, or all if length is negative. For a missing object, the error
+	// matches [io/fs.ErrNotExist].
+	Read(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error)
+	// List yields the names with a prefix in bytewise order. The prefix is empty or ends with a slash. Callers often
+	// stop after the first name.
+	List(ctx context.Context, prefix string) iter.Seq2[string, error]
+	// Delete deletes an object, if it exists.
+	Delete(ctx context.Context, name string) error
+}
+
+// DirBucket returns a Bucket in a directory, usually on another disk or a network file system. The directory must
+// exist, so that a volume that is not mounted is not mistaken for an empty bucket.
+func DirBucket(path string) Bucket { return bucket.Dir(path) }
+
+// EncryptedBucket returns a Bucket that encrypts the contents of b's objects with AES-256-GCM. Their names and sizes stay
+// visible. Each key has 32 random bytes. The first key encrypts and all decrypt, so a rotation puts the new key first.
+// Without the keys, nothing can be restored.
+func EncryptedBucket(b Bucket, keys ...[]byte) (Bucket, error) { return bucket.Encrypted(b, keys...) }
+
+// RemoteConfig connects a Log to a bucket, which must have no other use.
+//
+// A standalone Log is backed up to it continuously. Writes never wait for the bucket; see [Log.WaitBackup]. [Open]
+// restores the newest state into an empty directory. Topics with TopicConfig.RemoteStorage also move their old
+// records there.
+//
+// A cluster uses the bucket only for those records, and all nodes need the same one.
+type RemoteConfig struct {
+	// Bucket is required.
+	Bucket Bucket
+	// Interval is how long a write waits at most for its upload to begin, up to an hour. Continuous writes cost one
+	// request per Interval. Default 1 s.
+	Interval time.Duration
+	// Retention is how far back [Restore] can go. Default 24 hours.
+	Retention time.Duration
+	// Name identifies this deployment. An empty directory takes over the bucket of a writer that has not closed only if both
+	// have the same Name, and that writer has been silent for three Intervals. The default is the host name and the
+	// directory. Set it where a replacement gets another host name, and never give two deployments the same one.
+	Name string
+	// ReadOnly opens a copy: the Log restores an empty directory and reads tiered records, but never writes to the
+	// bucket. Its own writes are not backed up.
+	ReadOnly bool
+	// TakeOver makes this Log the bucket's writer even if another one may be running, or has written what this directory
+	// lacks. That writer is fenced: it rejects writes from its next upload on. The earlier states stay restorable for
+	// Retention. Set TakeOver for one start, and never in a permanent configuration.
+	TakeOver bool
+}
+
+func (c *RemoteConfig) internal() *remote.Config {
+	if c == nil {
+		return nil
+	}
+	return &remote.Config{Bucket: c.Bucket, Interval: c.Interval, Retention: c.Retention, Name: c.Name, ReadOnly: c.ReadOnly, TakeOver: c.TakeOver}
+}
+
+// WaitBackup returns once the bucket can restore every write that was acknowledged before the call. It starts their
+// upload at once, and concurrent calls share it.
+//
+// While the bucket is unavailable, WaitBackup waits until ctx is done, and the error then also matches [ErrRemote]. It
+// also returns [ErrFenced], [ErrStorageFailed], [ErrClosed], or [errors.ErrUnsupported] for a Log without a continuous
+// backup.
+func (l *Log) WaitBackup(ctx context.Context) error {
+	if err := l.callouts.CheckWait(nil); err != nil {
+		return err
+	}
+	return l.mapError(l.remote.WaitBackup(ctx))
+}
+
+// Restore writes the state of a Log at a time to dir, which must be empty or not exist. The zero time, like any after the
+// last upload, means the newest state. For the backups of a cluster, it is the last one up to that time. Restore never
+// writes to the bucket, and does not download tiered records.
+//
+// The directory opens like a [Log.Checkpoint]. It needs the bucket for its tiered records: with RemoteConfig.ReadOnly as
+// a copy, or with TakeOver to replace a later state.
+//
+// After an error or a crash, dir has no Log, and the call can be repeated. Restore returns [ErrNoBackup], [ErrRemote],
+// [ErrDiskFull], [ErrNewerFormat], [ErrLocked], a [*DirectoryError] or the context's error. If an object is missing or
+// corrupt, the error names it and the last good time.
+func Restore(ctx context.Context, b Bucket, dir string, at time.Time, opts ...RestoreOption) error {
+	if err := checkBucket(ctx, b); err != nil {
+		return err
+	}
+	if dir == "" {
+		return &ConfigError{Property: "dir", Rule: "must name a directory"}
+	}
+	o := restoreOptions{progress: func(RestoreProgress) {}}
+	for _, opt := range opts {
+		if opt != nil {
+			opt(&o)
+		}
+	}
+	dir, err := store.ResolvePath(store.Disk(), dir)
+	if err != nil {
+		return err
+	}
+	target := archive.Target{FS: store.Disk(), Dir: dir, Progress: func(p archive.Progress) { o.progress(RestoreProgress(p)) }}
+	return public(archive.Restore(ctx, remote.Guard(b), target, at))
+}
+
+func checkBucket(ctx context.Context, b Bucket) error {
+	if b == nil {
+		return &ConfigError{Property: "Bucket", Value: "nil", Rule: "must not be nil"}
+	}
+	return contextError(ctx)
+}
+
+// RestoreOption configures [Restore].
+type RestoreOption func(*restoreOptions)
+
+type restoreOptions struct{ progress func(RestoreProgress) }
+
+// WithRestoreProgress has Restore call fn often, never concurrently. fn must return quickly.
+func WithRestoreProgress(fn func(RestoreProgress)) RestoreOption {
+	return func(o *restoreOptions) {
+		if fn != nil {
+			o.progress = fn
+		}
+	}
+}
+
+// RestoreProgress describes a restore, which downloads a snapshot and then replays the log that follows it.
+type RestoreProgress struct {
+	// Bytes of the snapshot's TotalBytes are downloaded.
+	Bytes, TotalBytes int64
+	// LogObjects of at most TotalLogObjects are replayed.
+	LogObjects, TotalLogObjects int64
+	// Time is that of the last write that is restored. It is zero until the snapshot is complete.
+	Time time.Time
+}
+
+// BackupInfo describes the backups in a bucket.
+type BackupInfo struct {
+	// Ranges are the times that can be restored, oldest first. Between them, the Log was closed or the backup had a gap.
+	Ranges []BackupRange `json:"ranges"`
+	// Writer is the RemoteConfig.Name of the last writer, and Written the time of its last upload. Closed reports that it
+	// has closed or was fenced.
+	Writer  string    `json:"writer"`
+	Written time.Time `json:"written"`
+	Closed  bool      `json:"closed"`
+	// Cluster is the id of the cluster that was backed up, or "" for a standalone Log.
+	Cluster string `json:"cluster,omitempty"`
+}
+
+// BackupRange is a period in which any time can be restored.
+type BackupRange struct {
+	// From and To are inclusive.
+	From time.Time `json:"from"`
+	To   time.Time `json:"to"`
+	// Snapshots is the number of snapshots in the period, and Bytes the size of the newest, without tiered records.
+	Snapshots int   `json:"snapshots"`
+	Bytes     int64 `json:"bytes"`
+}
+
+// DescribeBackup returns what a bucket can restore, without verifying it. It returns [ErrNoBackup] for an empty bucket.
+// If a snapshot's manifest is missing or corrupt, it returns the other ranges along with [ErrRemote].
+func DescribeBackup(ctx context.Context, b Bucket) (BackupInfo, error) {
+	if err := checkBucket(ctx, b); err != nil {
+		return BackupInfo{}, err
+	}
+	d, err := archive.Describe(ctx, remote.Guard(b))
+	info := BackupInfo{Writer: d.Writer, Written: d.Written, Closed: d.Closed, Cluster: d.Cluster}
+	for _, r := range d.Ranges {
+		info.Ranges = append(info.Ranges, BackupRange(r))
+	}
+	return info, err
+}
+
+// RemoteMetrics describes the continuous backup and tiered storage. It is zero without Config.Remote.
+type RemoteMetrics struct {
+	// Backup is true if the Log has a continuous backup.
+	Backup bool
+	// BackupLag is the age of the oldest write that cannot be restored yet, or 0 if there is none. Until the first
+	// snapshot after Open is uploaded, it is the time since Open.
+	BackupLag time.Duration
+	// Restorable is the newest time that can be restored. It is zero if there is none, or the bucket has not responded yet.
+	Restorable time.Time
+	// Fenced is true once another Log has taken over the bucket.
+	Fenced bool
+	// BackupBytes counts the uploaded bytes of the log and of snapshots, and Snapshots the completed snapshots.
+	BackupBytes int64
+	Snapshots   int64
+	// Gaps counts the periods that cannot be restored, because the bucket was down or too slow.
+	Gaps int64
+	// BackupErrors counts the backup's failed attempts, all of which are repeated.
+	BackupErrors int64
+	// TieredBytes is the part of the size of this node's partitions that is in the bucket, as of the last check.
+	TieredBytes int64
+	// MovedBytes counts the bytes that have moved there, and TierErrors the failed attempts to move or delete some.
+	MovedBytes int64
+	TierErrors int64
+	// DownloadedBytes and DownloadErrors count the downloads of tiered records. QueuedDownloads is the number that wait for
+	// memory.
+	DownloadedBytes int64
+	DownloadErrors  int64
+	QueuedDownloads int
+}
+
+func (l *Log) newRemote() (*remote.Service, error) {
+	cfg := &l.cfg
+	return remote.New(remote.Options{Config: cfg.Remote.internal(), Clustered: cfg.Cluster != nil, FS: cfg.Machine.FS, Dir: cfg.Dir,
+		Clock: cfg.Clock, Logger: cfg.Logger, Labels: &l.labels, Calls: l.calls, RetentionInterval: cfg.RetentionCheckInterval,
+		OnFailure: func(err error, lag time.Duration) {
+			if h := cfg.Hooks.BackupFailed; h != nil {
+				l.hook(func() { h(err, lag) })
+			}
+		}})
+}
