@@ -108,6 +108,9 @@ func (b *backend) AlterConfigs(ctx context.Context, kind kmsg.ConfigResourceType
 			if _, err := findNodeProperty(p.Name, p.Value); err != nil {
 				return nil, err
 			}
+			if p.Name == properties.LastBackup && name != "" {
+				return nil, &kafka.Error{Code: kafka.InvalidRequest, Text: p.Name + " can only be altered as a cluster-wide default"}
+			}
 		}
 		next, err := changeTexts(now, a, findNodeProperty)
 		if config := (*engine.ConfigError)(nil); errors.As(err, &config) {

@@ -1,6 +1,10 @@
 package properties
 
-import "time"
+import (
+	"encoding/json"
+	"math"
+	"time"
+)
 
 // Retention of the committed offsets of an empty group.
 const (
@@ -46,6 +50,31 @@ const (
 	LatestVersion   = "latest"
 )
 
+// LastBackup is the cluster's last backup to a bucket, a [Backup] in JSON. It is only a cluster-wide default.
+const LastBackup = "leat.backup.last"
+
+// Backup is the value of LastBackup.
+type Backup struct {
+	Time    time.Time `json:"time"`
+	EveryMs int64     `json:"every_ms"` // 0 if it is not scheduled
+}
+
+// Every returns the period of the schedule, or 0.
+func (b Backup) Every() time.Duration { return time.Duration(b.EveryMs) * time.Millisecond }
+
+// ParseBackup parses a value of LastBackup, and reports whether it is valid.
+func ParseBackup(value string) (b Backup, ok bool) {
+	err := json.Unmarshal([]byte(value), &b)
+	return b, err == nil && b.Time.Unix() > 0 && b.EveryMs >= 0 && b.EveryMs <= math.MaxInt64/int64(time.Millisecond)
+}
+
+func checkBackup(value string) (rule string) {
+	if _, ok := ParseBackup(value); !ok {
+		return `must be JSON such as {"time":"2026-01-02T15:04:05Z","every_ms":300000}, with a time after 1970 and every_ms from 0`
+	}
+	return ""
+}
+
 // Nodes lists the dynamic node properties, sorted by name.
 var Nodes = []Property{
 	ignored("background.threads", Int, "10", "", "The number of threads for background work.").atLeast(1),
@@ -57,6 +86,9 @@ var Nodes = []Property{
 	stored(LeaderRate, Long, "", "",
 		"The maximum bytes per second that the node sends to rebuild replicas. Values below 128 KiB are "+
 			"treated as 128 KiB.").atLeast(0),
+	stored(LastBackup, String, "", "",
+		"The time and period of the last backup that leat cluster backup uploaded to a bucket. Deleting it clears the alert "+
+			"about an overdue backup.").withCheck(checkBackup),
 	ignored("log.cleaner.dedupe.buffer.size", Long, "134217728", "", "The memory for deduplicating keys during compaction.").atLeast(1),
 	ignored("log.cleaner.io.buffer.load.factor", Double, "0.9", "", "The load factor of compaction's deduplication buffer."),
 	ignored("log.cleaner.io.buffer.size", Int, "524288", "", "The memory for compaction's I/O buffers.").atLeast(0),
