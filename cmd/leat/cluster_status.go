@@ -41,8 +41,9 @@ type clusterStatus struct {
 	Hidden          *wire.HiddenPartitions `json:"hidden"`      // partitions that the user may not describe, which the other fields omit; null if unknown
 	ShardBytes      map[uint64]int64       `json:"shard_bytes"` // the size of one replica, for the shards whose size is known
 	Transfers       []admin.Transfer       `json:"transfers"`
-	Alerts          []string               `json:"troubles"` // alerts: corruption, dead nodes and their repair
-	Unknown         []string               `json:"unknown"`  // what could not be determined, and why
+	LastBackup      *properties.Backup     `json:"last_backup"` // of leat cluster backup to a bucket; null if none is reported
+	Alerts          []string               `json:"troubles"`    // alerts: corruption, dead nodes and their repair, backups
+	Unknown         []string               `json:"unknown"`     // what could not be determined, and why
 
 	failed error // the first fault that added to Unknown
 }
@@ -57,6 +58,8 @@ type brokerStatus struct {
 	Draining    *bool   `json:"draining"`    // null if the brokers do not report it
 	Down        bool    `json:"down"`        // fenced, or unreachable in a cluster without a quorum
 	Unreachable bool    `json:"unreachable"` // not fenced, but it did not respond to this command
+
+	Remote *admin.Remote `json:"remote"` // null if the broker reports no bucket
 }
 
 type unhealthyPartition struct {
@@ -175,7 +178,7 @@ func (s *clusterStatus) addFenced(ctx context.Context, v *admin.Cluster, timeout
 // addDetails adds what each reachable node of a leat cluster reports about itself. Other brokers
 // have none of these properties.
 func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, timeout time.Duration) {
-	transfers, alerts := make([][]admin.Transfer, len(s.Brokers)), make([][]string, len(s.Brokers))
+	transfers, health := make([][]admin.Transfer, len(s.Brokers)), make([]admin.Health, len(s.Brokers))
 	sizes, voters := make([]map[uint64]int64, len(s.Brokers)), make([][]int32, len(s.Brokers))
 	versions := make([]*int, len(s.Brokers))
 	errs := admin.EachBroker(ctx, timeout, len(s.Brokers), func(ctx context.Context, i int) error {
@@ -183,7 +186,8 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 		if b.Unreachable {
 			return nil // already reported
 		}
-		values, err := admin.OwnProperties(ctx, client, b.ID, properties.Draining, properties.Transfers, properties.Alerts, properties.ShardBytes, properties.MetadataVoters, properties.MetadataVersion)
+		values, err := admin.OwnProperties(ctx, client, b.ID, append([]string{properties.Draining, properties.Transfers, properties.ShardBytes,
+			properties.MetadataVoters, properties.MetadataVersion}, admin.HealthProperties...)...)
 		if err != nil {
 			return err
 		}
@@ -193,13 +197,16 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 		if transfers[i], err = admin.TransfersTo(b.ID, values); err != nil {
 			return err
 		}
+		if health[i], err = admin.ParseHealth(values); err != nil {
+			return err
+		}
 		decode := func(name string, to any) error { return json.Unmarshal([]byte(cmp.Or(values[name], "null")), to) }
-		return cmp.Or(decode(properties.ShardBytes, &sizes[i]), decode(properties.MetadataVoters, &voters[i]), decode(properties.Alerts, &alerts[i]),
-			decode(properties.MetadataVersion, &versions[i]))
+		return cmp.Or(decode(properties.ShardBytes, &sizes[i]), decode(properties.MetadataVoters, &voters[i]), decode(properties.MetadataVersion, &versions[i]))
 	})
 	for i, err := range errs {
 		s.addUnknown(err, "alerts and transfers of broker %d", s.Brokers[i].ID)
-		s.Transfers, s.Alerts = append(s.Transfers, transfers[i]...), append(s.Alerts, alerts[i]...)
+		s.Transfers, s.Alerts = append(s.Transfers, transfers[i]...), append(s.Alerts, health[i].Alerts...)
+		s.Brokers[i].Remote, s.LastBackup = health[i].Remote, admin.LaterBackup(s.LastBackup, health[i].LastBackup)
 		if voters[i] != nil && (s.MetadataVoters == nil || s.Brokers[i].ID == s.Controller) {
 			s.MetadataVoters = voters[i]
 		}
@@ -296,9 +303,10 @@ func (s *clusterStatus) write(w io.Writer) {
 	if s.MetadataVoters != nil {
 		fmt.Fprintln(w, "metadata voters:", brokerIDs(s.MetadataVoters))
 	}
-	if v := s.MetadataVersion; v != nil && *v < int(raftmeta.MetadataVersionMax) {
+	if v := s.MetadataVersion; v != nil && *v < finalizedVersion {
 		fmt.Fprintf(w, "metadata version %d of %d: once all nodes are upgraded, leat cluster finalize turns on one-phase commits\n", *v, raftmeta.MetadataVersionMax)
 	}
+	s.writeBackups(w)
 	for _, u := range s.Unknown {
 		fmt.Fprintln(w, "unknown:", escape(u, ""))
 	}
@@ -316,6 +324,37 @@ func (s *clusterStatus) write(w io.Writer) {
 	}
 	if len(s.Transfers) > 0 {
 		fmt.Fprintln(w, "REPLICAS and SIZE already count these replicas in full")
+	}
+}
+
+// finalizedVersion is the last metadata version that needs leat cluster finalize. A cluster adopts later ones when it
+// first uses their features.
+const finalizedVersion = 8
+
+func (s *clusterStatus) writeBackups(w io.Writer) {
+	for _, b := range s.Brokers {
+		r := b.Remote
+		if r == nil {
+			continue
+		}
+		if r.Backup {
+			restorable, fenced := "unknown", ""
+			if r.Restorable != nil {
+				restorable = r.Restorable.UTC().Format(time.RFC3339)
+			}
+			if r.Fenced {
+				fenced = "FENCED by another writer, "
+			}
+			fmt.Fprintf(w, "continuous backup: %slag %v, last restorable time %s, %d gaps since the start\n", fenced, r.Lag(), restorable, r.Gaps)
+		}
+		fmt.Fprintf(w, "tiered storage of broker %d: %s\n", b.ID, bytesize.Format(r.TieredBytes))
+	}
+	if b := s.LastBackup; b != nil {
+		schedule := "not scheduled"
+		if b.EveryMs > 0 {
+			schedule = fmt.Sprint("scheduled every ", b.Every())
+		}
+		fmt.Fprintf(w, "last cluster backup: %s, %s\n", b.Time.UTC().Format(time.RFC3339), schedule)
 	}
 }
 

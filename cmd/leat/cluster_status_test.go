@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -9,11 +11,15 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/leattest"
 )
 
 // Two nodes of three stop. The survivor cannot fence the second, and its metadata lists it as live.
@@ -102,4 +108,82 @@ func TestResumedTransferShowsRateAndRemainingTime(t *testing.T) {
 	out.Reset()
 	writeTransfer(&out, admin.Transfer{Shard: 17, From: 1, To: 4, Seconds: 0.1})
 	require.Equal(t, "transferring shard 17 from broker 1 to broker 4: starting\n", out.String())
+}
+
+func TestClusterStatusOfOverdueBackup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := leattest.NewBucket()
+		c := newMemoryCluster(t, func(cfg *leat.Config) { cfg.Remote = &leat.RemoteConfig{Bucket: b} })
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[0]), kgo.Dialer(c.dial))
+		require.NoError(t, err)
+		defer client.Close()
+		alter := func(op kadm.IncrementalOp, value string, nodes ...int32) error {
+			results, err := kadm.NewClient(client).AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Op: op, Name: properties.LastBackup, Value: &value}}, nodes...)
+			require.NoError(t, err)
+			time.Sleep(time.Second)
+			return results[0].Err
+		}
+		require.Nil(t, c.status().LastBackup)
+		now := time.Now().UTC().Format(time.RFC3339)
+		value := `{"time":"` + now + `","every_ms":2000}`
+		for _, bad := range []string{"", "null", "{}", `{"time":"today"}`, strings.Replace(value, ":2000}", ":-1}", 1), strings.Replace(value, ":2000}", ":9223372036854775807}", 1)} {
+			require.Error(t, alter(kadm.SetConfig, bad), bad)
+		}
+		require.Error(t, alter(kadm.SetConfig, value, 1))
+
+		now = time.Now().UTC().Format(time.RFC3339)
+		require.NoError(t, alter(kadm.SetConfig, `{"time":"`+now+`","every_ms":2000}`))
+		require.Contains(t, c.must("", "cluster", "status"), "tiered storage of broker 3: 0 B\nlast cluster backup: "+now+", scheduled every 2s\n")
+		require.Empty(t, c.status().Alerts)
+		time.Sleep(6 * time.Second)
+		alerts := c.status().Alerts
+		require.Len(t, alerts, 1)
+		require.Contains(t, alerts[0], "the cluster backup is overdue")
+		info, err := c.Node(2).ClusterInfo(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, alerts, info.Alerts)
+
+		require.NoError(t, alter(kadm.SetConfig, `{"time":"`+now+`","every_ms":0}`))
+		require.Empty(t, c.status().Alerts)
+		require.NoError(t, alter(kadm.DeleteConfig, ""))
+		require.Nil(t, c.status().LastBackup)
+	})
+}
+
+func TestClusterStatusOfContinuousBackup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := leattest.NewBucket()
+		b.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+			if r.Op == "create" && strings.HasPrefix(r.Name, "snapshots/") {
+				return errors.New("denied")
+			}
+			return nil
+		})
+		log := leattest.New(t, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) { cfg.Remote = &leat.RemoteConfig{Bucket: b} }))
+		addr, dial := leattest.ServeKafkaInMemory(t, log)
+		status := func(args ...string) string {
+			var out strings.Builder
+			a := memoryCluster{dial: dial}.app("", &out, &out)
+			require.Zero(t, a.run(t.Context(), append(args, "cluster", "status", "--brokers", addr)), out.String())
+			return out.String()
+		}
+		time.Sleep(time.Minute)
+		require.Regexp(t, `continuous backup: lag 1m0s, last restorable time unknown, 0 gaps since the start\n(?s:.*)the backup is failing.*denied`, status())
+		require.Equal(t, &admin.Remote{Backup: true, BackupLag: time.Minute}, parse[clusterStatus](t, status("--json")).Brokers[0].Remote)
+		b.SetFault(nil)
+		require.NoError(t, log.WaitBackup(t.Context()))
+		require.Contains(t, status(), "lag 0s, last restorable time 2000-01-01T")
+		require.NotContains(t, status(), "failing")
+	})
+}
+
+func TestClusterStatusAdvisesFinalizing(t *testing.T) {
+	t.Parallel()
+	for version, want := range map[int]bool{7: true, 8: false, 9: false} {
+		var out strings.Builder
+		(&clusterStatus{MetadataVersion: &version}).write(&out)
+		require.Equal(t, want, strings.Contains(out.String(), "finalize"), version)
+	}
 }

@@ -38,8 +38,8 @@ func EncodeMetadataVoters(v *engine.View) string {
 }
 
 // EncodeAlerts returns the value of properties.Alerts.
-func EncodeAlerts(v *engine.View) string {
-	b, err := json.Marshal(append([]string{}, Alerts(v)...))
+func EncodeAlerts(alerts []string) string {
+	b, err := json.Marshal(append([]string{}, alerts...))
 	if err != nil {
 		return "[]" // unreachable: strings always encode
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/maintenance"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queueadmin"
+	"github.com/leatlog/leat/internal/remote"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/kafka"
@@ -41,6 +42,9 @@ type Options struct {
 	Tables       *table.Set
 	Queues       *queueadmin.Admin
 	DeadLetters  *deadletter.Mover
+	Remote       *remote.Service
+	// Alerts returns the value of ClusterInfo.Alerts, also for a standalone Log.
+	Alerts func() []string
 
 	Dir                  string
 	DisableTopicDeletion bool

@@ -2,6 +2,7 @@ package kafkabackend
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -36,8 +37,13 @@ func (b *backend) NodeConfig() []kafka.ConfigEntry {
 		all = append(all, kafka.StaticConfig(properties.Transfers, clusterinfo.EncodeTransfers(&v, b.o.Clock.Now()), "[]"),
 			kafka.StaticConfig(properties.ShardBytes, clusterinfo.EncodeShardBytes(&v), "{}"),
 			kafka.StaticConfig(properties.MetadataVoters, clusterinfo.EncodeMetadataVoters(&v), "[]"),
-			kafka.StaticConfig(properties.Alerts, clusterinfo.EncodeAlerts(&v), "[]"),
 			kafka.StaticConfig(properties.MetadataVersion, strconv.Itoa(int(v.Image.Settings().MetadataVersion)), "1"))
+	}
+	all = append(all, kafka.StaticConfig(properties.Alerts, clusterinfo.EncodeAlerts(b.o.Alerts()), "[]"))
+	if b.o.Remote.HasBucket() {
+		if text, err := json.Marshal(b.o.Remote.Metrics()); err == nil {
+			all = append(all, kafka.StaticConfig(properties.Remote, string(text), "null"))
+		}
 	}
 	mark := b.o.Engine.LastUpdate()
 	return append(all, kafka.StaticConfig(properties.LastUpdate, mark, mark))

@@ -32,6 +32,8 @@ const (
 const (
 	Transfers = "leat.node.transfers" // snapshot transfers, as a JSON list
 	Alerts    = "leat.node.troubles"  // ClusterInfo.Alerts, as a JSON list
+	// Remote has the node's RemoteMetrics, as a JSON object. A node without a bucket lacks it.
+	Remote = "leat.node.remote"
 	// ShardBytes has the ShardInfo.Bytes of the node's data shards, as a JSON object keyed by shard.
 	ShardBytes = "leat.node.shard.bytes"
 	// MetadataVoters has the nodes that vote on the metadata, as a JSON list.
@@ -123,6 +125,7 @@ var nodeDocs = index(append(settingDocs(), []Property{
 	used(MetadataVersion, Int, "", "The cluster's metadata version. Setting it to \"latest\" for all nodes finalizes an upgrade."),
 	used(MetadataVoters, String, "", "The nodes that vote on the cluster's metadata."),
 	used(RaftAddress, String, "", "The address at which other nodes reach this node."),
+	used(Remote, String, "", "The state of the node's continuous backup and tiered storage. A node without a bucket lacks this property."),
 	used(NodeShards, Int, "", "The number of shards (Raft groups of partitions) with a replica on the node."),
 	used(ShardBytes, String, "", "The size of each shard with a replica on the node, or -1 if it is unknown."),
 	used(Alerts, String, "", "The node's current faults: losses that are being repaired or that need an operator."),

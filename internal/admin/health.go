@@ -1,0 +1,51 @@
+package admin
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/properties"
+)
+
+// HealthProperties are the properties that [ParseHealth] reads.
+var HealthProperties = []string{properties.Alerts, properties.Remote, properties.LastBackup}
+
+// Health is what a node reports about its faults and backups. It is zero for a Kafka broker.
+type Health struct {
+	Alerts     []string
+	Remote     *Remote            // nil if the node reports no bucket
+	LastBackup *properties.Backup // of the cluster; nil if none is recorded
+}
+
+// Remote is the part of properties.Remote that operators see. leat.RemoteMetrics documents the fields.
+type Remote struct {
+	Backup      bool          `json:"backup"`
+	BackupLag   time.Duration `json:"backup_lag_ns"`
+	Restorable  *time.Time    `json:"restorable"` // nil if there is none, or it is unknown
+	Fenced      bool          `json:"fenced"`
+	Gaps        int64         `json:"gaps"`
+	TieredBytes int64         `json:"tiered_bytes"`
+}
+
+// Lag returns BackupLag, rounded for display.
+func (r *Remote) Lag() time.Duration { return r.BackupLag.Round(time.Millisecond) }
+
+// ParseHealth returns the Health in the properties of a node.
+func ParseHealth(values map[string]string) (h Health, err error) {
+	for i, to := range []any{&h.Alerts, &h.Remote, &h.LastBackup} {
+		if err := json.Unmarshal([]byte(cmp.Or(values[HealthProperties[i]], "null")), to); err != nil {
+			return Health{}, fmt.Errorf("%s: %w", HealthProperties[i], err)
+		}
+	}
+	return h, nil
+}
+
+// LaterBackup returns the later of two nodes' Health.LastBackup.
+func LaterBackup(a, b *properties.Backup) *properties.Backup {
+	if a == nil || b != nil && b.Time.After(a.Time) {
+		return b
+	}
+	return a
+}
