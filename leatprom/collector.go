@@ -93,6 +93,12 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	for i := range clusterMetrics {
 		out <- clusterMetrics[i].desc
 	}
+	for i := range backupMetrics {
+		out <- backupMetrics[i].desc
+	}
+	out <- restorable.desc
+	out <- lastBackup.desc
+	out <- backupPeriod.desc
 	out <- proposalErrors.desc
 	for i := range partitionMetrics {
 		out <- partitionMetrics[i].desc
@@ -144,6 +150,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	if m.Cluster.NodeID != 0 {
 		collectCluster(&m, out)
 	}
+	c.collectBackups(&m, out)
 	for i := range m.Kafka.APIs {
 		a := &m.Kafka.APIs[i]
 		for j := range apiMetrics {
@@ -164,6 +171,27 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	left := c.collectPartitions(out)
 	out <- prometheus.MustNewConstMetric(omitted.desc, omitted.kind, float64(left))
 	out <- prometheus.MustNewConstMetric(collectErrors.desc, collectErrors.kind, float64(c.errors.Load()))
+}
+
+// collectBackups sends the metrics of the continuous backup or of the cluster's, if there is one.
+func (c *Collector) collectBackups(m *leat.Metrics, out chan<- prometheus.Metric) {
+	if m.Remote.Backup {
+		for i := range backupMetrics {
+			d := &backupMetrics[i]
+			out <- prometheus.MustNewConstMetric(d.desc, d.kind, d.value(m))
+		}
+	}
+	timestamp := func(d descriptor, t time.Time) {
+		if !t.IsZero() {
+			out <- prometheus.MustNewConstMetric(d.desc, d.kind, float64(t.UnixMilli())/1000)
+		}
+	}
+	timestamp(restorable, m.Remote.Restorable)
+	info, _ := c.log.ClusterInfo(context.Background()) // zero if the Log is standalone or closed
+	timestamp(lastBackup, info.LastBackup)
+	if info.BackupPeriod > 0 {
+		out <- prometheus.MustNewConstMetric(backupPeriod.desc, backupPeriod.kind, info.BackupPeriod.Seconds())
+	}
 }
 
 // collectCluster sends the metrics of a cluster node.

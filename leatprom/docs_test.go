@@ -3,6 +3,7 @@ package leatprom_test
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/leatprom"
+	"github.com/leatlog/leat/leattest"
 )
 
 var update = flag.Bool("update", false, "rewrite docs/reference/metrics.md")
@@ -22,6 +24,7 @@ const docsHead = "# Metrics\n\n" +
 	"`WithGroupLag`, `Log.GroupLag` and `Log.DescribeQueue`. Counters start at 0 when the Log is opened. Only cluster nodes export\n" +
 	"`leat_cluster_` metrics, and only the nodes that store a partition export its `leat_partition_`\n" +
 	"metrics. `leat_certificate_` metrics need `WithCertificateExpiry`, which `leat serve` sets.\n" +
+	"`leat_tiered_` metrics are 0 without a [bucket](object-storage.md).\n" +
 	"A test checks this page, and `go test ./leatprom -update` regenerates it.\n\n" +
 	"| metric | type | labels | description |\n" +
 	"|---|---|---|---|\n"
@@ -31,18 +34,29 @@ func TestDocs(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	l := newClusterLog(t)
 	fillQueue(t, l, "q")
+	recordBackup(t, l)
 	c := leatprom.NewCollector(l, leatprom.WithGroupLag(10, nil),
 		leatprom.WithCertificateExpiry(func() map[string]time.Time { return map[string]time.Time{"cert.pem": time.Now()} }))
 	require.NoError(t, registry.Register(c))
 	families, err := registry.Gather()
 	require.NoError(t, err)
+	standalone := prometheus.NewPedanticRegistry()
+	require.NoError(t, standalone.Register(leatprom.NewCollector(newBackedUpLog(t, leattest.NewBucket()))))
+	more, err := standalone.Gather()
+	require.NoError(t, err)
+	byName := make(map[string]int)
+	families = append(families, more...)
+	for i, f := range families {
+		byName[f.GetName()] = i
+	}
 	descs := make(chan *prometheus.Desc, 1000)
 	c.Describe(descs)
-	require.Len(t, families, len(descs), "every described metric is collected")
+	require.Len(t, byName, len(descs), "every described metric is collected")
 
 	var b strings.Builder
 	b.WriteString(docsHead)
-	for _, f := range families {
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		f := families[byName[name]]
 		var labels []string
 		for _, l := range f.GetMetric()[0].GetLabel() {
 			labels = append(labels, l.GetName())

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
@@ -120,7 +121,8 @@ func ignoreRetried(err error) error {
 func startProgram(t *testing.T) (metrics string) {
 	t.Helper()
 	// Small memory limits force flushes and disk reads.
-	log, err := leat.Open(t.Context(), leat.Config{Dir: t.TempDir(), AutoCreateTopics: true, MemTableBytes: 1 << 20, TailCacheBytes: 1 << 18})
+	log, err := leat.Open(t.Context(), leat.Config{Dir: t.TempDir(), AutoCreateTopics: true, MemTableBytes: 1 << 20, TailCacheBytes: 1 << 18,
+		Remote: &leat.RemoteConfig{Bucket: leat.DirBucket(t.TempDir())}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, log.Close()) })
 	metrics = serveMetrics(t, log)
@@ -226,6 +228,14 @@ func startCluster(t *testing.T) (metrics []string) {
 	for _, l := range logs {
 		metrics = append(metrics, serveMetrics(t, l))
 	}
+	info, err := logs[0].ClusterInfo(t.Context())
+	require.NoError(t, err)
+	admin, err := kadm.NewOptClient(kgo.SeedBrokers(info.Nodes[0].ClientAddr))
+	require.NoError(t, err)
+	defer admin.Close()
+	backup := fmt.Sprintf(`{"time":%q,"every_ms":3600000}`, time.Now().Format(time.RFC3339))
+	_, err = admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "leat.backup.last", Value: &backup}})
+	require.NoError(t, err)
 	p, err := logs[0].NewProducer()
 	require.NoError(t, err)
 	_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "replicated", Value: make([]byte, 1000)})
