@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/leatlog/leat/internal/admin/bytesize"
 )
@@ -82,6 +84,7 @@ func (c *Console) alerts(s *snapshot, samples []sample) (out []alert) {
 	if len(behind) > 0 {
 		out = append(out, alert{false, "Some partitions are under-replicated: " + abbreviateList(behind) + ".", "Wait if a node has just started. Otherwise, check whether a node is down or slow.", link("cluster")})
 	}
+	out = append(out, nodeAlerts(s)...)
 	out = append(out, groupAlerts(s, samples)...)
 	out = append(out, queueAlerts(s)...)
 	slices.SortStableFunc(out, func(a, b alert) int {
@@ -93,6 +96,20 @@ func (c *Console) alerts(s *snapshot, samples []sample) (out []alert) {
 		}
 		return 1
 	})
+	return out
+}
+
+// nodeAlerts returns the alerts that the nodes report. Their texts include the advice.
+func nodeAlerts(s *snapshot) (out []alert) {
+	for _, n := range s.Nodes {
+		for _, text := range n.Alerts {
+			first, size := utf8.DecodeRuneInString(text)
+			a := alert{true, string(unicode.ToUpper(first)) + text[size:] + ".", "", link("cluster")}
+			if text != "" && !slices.Contains(out, a) {
+				out = append(out, a)
+			}
+		}
+	}
 	return out
 }
 

@@ -21,10 +21,12 @@ import (
 
 // clusterData is the data of the cluster page.
 type clusterData struct {
-	Now       *snapshot
-	Nodes     []*node
-	Drains    bool
-	Transfers []admin.Transfer
+	Now        *snapshot
+	Nodes      []*node
+	Drains     bool
+	Transfers  []admin.Transfer
+	Buckets    bool // a node has a bucket
+	LastBackup *properties.Backup
 }
 
 func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
@@ -64,6 +66,7 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 		if errs[i] != nil {
 			gaps = append(gaps, fmt.Sprintf("The transfers to node %d are unknown: %v", n.ID, errs[i]))
 		}
+		d.Buckets, d.LastBackup = d.Buckets || n.Remote != nil, admin.LaterBackup(d.LastBackup, n.LastBackup)
 		d.Drains = d.Drains || n.Drains && len(d.Nodes) > 1
 	}
 	return c.render(w, r, "cluster", http.StatusOK, page{Title: "Cluster", Section: "cluster", Live: s.refreshSeconds(), Data: &d, Gaps: gaps})

@@ -189,6 +189,8 @@ func (h *history) addPast(ctx context.Context, client *kgo.Client, now *snapshot
 	if len(topics) == 0 {
 		return
 	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout) // a lookup may wait for tiered storage
+	defer cancel()
 	from := now.At.Add(-historySpan)
 	began := listOffsets(ctx, client, topics, from.UnixMilli(), false)
 	if began.Err() != nil {

@@ -21,6 +21,7 @@ type overviewData struct {
 	Records int64
 	Bytes   int64
 	Rate    float64
+	Denied  bool // the user may not read the alerts of the nodes
 }
 
 func (c *Console) overview(w http.ResponseWriter, r *http.Request) error {
@@ -32,6 +33,7 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) error {
 	}
 	samples := c.samples()
 	d := overviewData{Now: s, Alerts: c.alerts(s, samples), Charts: charts(samples, s.At)}
+	d.Denied = slices.ContainsFunc(s.Nodes, func(n *node) bool { return isDenied(n.HealthErr) })
 	for _, t := range s.Topics {
 		if !t.Internal {
 			d.Topics = append(d.Topics, t)

@@ -23,6 +23,10 @@ const (
 	// leaderAttempts bounds the retries after a leader change.
 	leaderAttempts = 5
 	leaderPause    = 200 * time.Millisecond
+	// downloadWait is how long a Fetch waits for a broker's download from tiered storage, and downloadWaitsMax
+	// bounds such requests in a row.
+	downloadWait     = 500 * time.Millisecond
+	downloadWaitsMax = 120
 )
 
 // forever is the end of a span that is followed live.
@@ -43,7 +47,8 @@ func (c *Console) read(ctx context.Context, t *topic, spans []*span, each record
 		return err
 	}
 	d := c.newDecoder(each)
-	for attempts := 0; ; {
+	var wait time.Duration
+	for attempts, waits := 0, 0; ; {
 		byLeader := make(map[int32][]*span)
 		for _, s := range spans {
 			if s.from < s.to {
@@ -54,31 +59,52 @@ func (c *Console) read(ctx context.Context, t *topic, spans []*span, each record
 			return nil
 		}
 		var failed error
+		downloading := false
 		for leader, list := range byLeader {
 			if leader < 0 {
 				return &pageError{status: 503, text: fmt.Sprintf("Partition %d of %s has no leader and cannot be read.", list[0].partition.Number, t.Name),
 					todo: "Start the nodes that host its replicas; the topic page lists them."}
 			}
-			err := c.fetch(ctx, client, t, leader, list, 0, d)
-			if isTransient(err) {
+			began := time.Now()
+			switch err := c.fetch(ctx, client, t, leader, list, wait, d); {
+			case waits > 1 && errors.Is(err, context.DeadlineExceeded):
+				return stillDownloading(t)
+			case errors.Is(err, errIncomplete) && time.Since(began) >= wait/2:
+				// A broker has no records to return while it downloads them, and holds the request for its wait.
+				downloading = true
+			case isTransient(err):
 				failed = err
-				continue
-			}
-			if err != nil || d.ended {
+			case err != nil || d.ended:
 				return err
 			}
 		}
+		if !downloading {
+			wait, waits = 0, 0
+		} else if wait, waits = downloadWait, waits+1; waits > downloadWaitsMax {
+			return stillDownloading(t)
+		}
 		if failed == nil {
-			attempts = 0
+			if !downloading {
+				attempts = 0
+			}
 			continue
 		}
-		if attempts++; attempts > leaderAttempts {
+		switch attempts++; {
+		case attempts <= leaderAttempts:
+		case errors.Is(failed, kerr.KafkaStorageError):
+			return unavailable(failed, "Topic %s cannot be read now: a disk, or the bucket of tiered storage, is failing.", t.Name)
+		default:
 			return unavailable(failed, "Topic %s cannot be read now.", t.Name)
 		}
 		if err := c.followLeaders(ctx, t.Name, spans); err != nil {
 			return err
 		}
 	}
+}
+
+func stillDownloading(t *topic) error {
+	return &pageError{status: 503, text: fmt.Sprintf("The records of %s did not arrive in time. A broker may be downloading them from tiered storage.", t.Name),
+		todo: "Try again: a download continues in the background."}
 }
 
 // isTransient reports whether a Fetch may succeed when it is sent again, perhaps to another leader.

@@ -95,6 +95,7 @@ func (s *snapshot) refreshSeconds() int { return min(max(int(s.took/(20*time.Mil
 
 type node struct {
 	admin.DrainState
+	admin.Health
 	ID                int32
 	Addr, Rack        string
 	Down, Controller  bool
@@ -104,6 +105,7 @@ type node struct {
 	Total, Usable     int64 // disk space; -1 if unknown
 	DirErr            error // a failed log directory
 	DirsErr           error // why its disks are unknown
+	HealthErr         error // why Health is unknown
 
 	unreachable error // why it did not respond to this snapshot's first request
 }

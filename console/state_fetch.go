@@ -53,6 +53,11 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 			dirs = s.askAll(ctx, client, func() kmsg.Request { return kmsg.NewPtrDescribeLogDirsRequest() })
 		})
 	}
+	for _, n := range s.Nodes {
+		if n.HealthErr = n.unreachable; n.HealthErr == nil {
+			wg.Go(func() { n.Health, n.HealthErr = askHealth(ctx, client, n.ID) })
+		}
+	}
 	wg.Go(func() { down, s.NodesErr = downNodes(ctx, m) })
 	var queues []string
 	wg.Go(func() { queues = s.addGroups(ctx, client) })
@@ -88,6 +93,14 @@ func fetchSnapshot(ctx context.Context, client *kgo.Client, before *snapshot) (*
 	s.Gaps = s.gaps()
 	s.took = time.Since(s.At)
 	return s, nil
+}
+
+func askHealth(ctx context.Context, client *kgo.Client, node int32) (admin.Health, error) {
+	values, err := admin.OwnProperties(ctx, client, node, admin.HealthProperties...)
+	if err != nil {
+		return admin.Health{}, err
+	}
+	return admin.ParseHealth(values)
 }
 
 // askAll sends a request to each of the nodes concurrently. It does not wait for those that are unreachable.

@@ -167,6 +167,8 @@ type topicData struct {
 	Groups      []topicGroup
 	Troubled    bool
 	IsTable     bool
+	// DeletesTiered is true if turning tiered storage off is allowed, and so deletes records.
+	DeletesTiered bool
 }
 
 // topicGroup is a group that consumes a topic, with its lag in that topic.
@@ -208,8 +210,11 @@ func (c *Console) topic(w http.ResponseWriter, r *http.Request) error {
 		if d.Settings[i].Set {
 			d.SetCount++
 		}
-		d.IsTable = d.IsTable || d.Settings[i].Name == "leat.table" && d.Settings[i].Value == "true"
 	}
+	on := func(name string) bool {
+		return slices.ContainsFunc(d.Settings, func(s setting) bool { return s.Name == name && s.Value == "true" })
+	}
+	d.IsTable, d.DeletesTiered = on("leat.table"), on("remote.storage.enable") && on("remote.log.delete.on.disable")
 	notice := map[string]string{"created": "The topic was created.", "set": "The config was changed.", "inherited": "The config was reset to its default.", "partitions": "The partitions were added."}
 	return c.render(w, r, "topic", http.StatusOK, page{Title: t.Name, Section: "topics", Live: max(s.refreshSeconds(), 5), Data: &d, Done: notice[r.URL.Query().Get("did")], Gaps: gaps})
 }
@@ -263,6 +268,8 @@ func plainValue(name, value string) string {
 	}
 	unlimited := n == -1 || n == 1<<63-1
 	switch {
+	case n == -2 && strings.HasPrefix(name, "local.retention."):
+		return "same as " + strings.TrimPrefix(name, "local.")
 	case strings.HasSuffix(name, ".ms") && unlimited, strings.HasSuffix(name, ".bytes") && unlimited:
 		return "no limit"
 	case strings.HasSuffix(name, ".bytes") && n >= 1024:

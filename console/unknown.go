@@ -85,6 +85,9 @@ func (s *snapshot) gaps() (out []string) {
 		if !isDenied(n.DirsErr) { // a denied request is not a fault
 			note(n.DirsErr, "The disk usage of node %d is unknown", n.ID)
 		}
+		if !isDenied(n.HealthErr) && n.unreachable == nil { // an unreachable node has an alert of its own
+			note(n.HealthErr, "The alerts and backups of node %d are unknown", n.ID)
+		}
 	}
 	return out
 }
