@@ -108,7 +108,7 @@ func TestAPIServer(t *testing.T) {
 	require.Equal(t, before, decode[object](t, a.do("GET", apps+"/statefulsets/leat", "")))
 
 	// Each upgrade also shows that no immutable field depends on these values.
-	for _, values := range []string{secure + ",stopped=true", secure + optional + backedUp, open + backedUp} {
+	for _, values := range []string{secure + ",stopped=true", secure + uploaded, secure + optional + backedUp, open + backedUp} {
 		output(t, helm(t, values, "upgrade", "--kubeconfig", a.kubeconfig, "leat"))
 		a.createPod("leat")
 	}

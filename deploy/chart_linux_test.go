@@ -27,7 +27,10 @@ const (
 		"extraArgs={--listener=outside.listen=:9094,--listener=outside.advertise=$(POD_NAME).example.com:9094}," +
 		"extraEnv[0].name=LEAT_LOG_FORMAT,extraEnv[0].value=text,extraVolumes[0].name=more,extraVolumes[0].configMap.name=more," +
 		"extraVolumeMounts[0].name=more,extraVolumeMounts[0].mountPath=/more"
-	backedUp  = ",backup.claimName=leat-backups"
+	backedUp = ",backup.claimName=leat-backups"
+	// uploaded is only rendered: no test uses these URLs.
+	uploaded  = backedUp + ",bucket.url=file:///tiered,backup.bucket=file:///backups,bucket.secretName=aws,bucket.keySecretName=leat-keys"
+	bucketKey = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f"
 	monitored = ",metrics.enabled=true,metrics.serviceMonitor.enabled=true,metrics.serviceMonitor.labels.release=prometheus"
 )
 
@@ -62,17 +65,21 @@ type manifest struct {
 }
 
 type podSpec struct {
-	GraceSeconds int `yaml:"terminationGracePeriodSeconds"`
+	Hostname     string
+	Account      string `yaml:"serviceAccountName"`
+	GraceSeconds int    `yaml:"terminationGracePeriodSeconds"`
 	Containers   []struct {
 		Args []string
 		Env  []struct {
 			Name, Value string
 			From        map[string]map[string]string `yaml:"valueFrom"`
 		}
-		Ports []struct {
+		EnvFrom []map[string]map[string]string `yaml:"envFrom"`
+		Ports   []struct {
 			Name   string
 			Number int `yaml:"containerPort"`
 		}
+		Startup   probe `yaml:"startupProbe"`
 		Liveness  probe `yaml:"livenessProbe"`
 		Readiness probe `yaml:"readinessProbe"`
 		Mounts    []struct {
@@ -118,6 +125,7 @@ func newSecrets(t *testing.T, ca *certtest.Authority) secrets {
 	return secrets{
 		"leat-tls":   {"tls.crt": string(cert), "tls.key": string(key), "ca.crt": string(ca.PEM)},
 		"leat-admin": {"password": password},
+		"leat-keys":  {"keys": bucketKey},
 	}
 }
 
@@ -182,15 +190,20 @@ func (r release) address(t *testing.T, in *instance, port string) string {
 func TestChartRejectsValues(t *testing.T) {
 	needs(t, "helm")
 	for values, message := range map[string]string{
-		"tls.insecure=true,auth.disabled=true":          "set image.repository",
-		withImage + ",auth.secretName=a":                "set either tls.secretName",
-		withImage + ",tls.secretName=a":                 "set either auth.secretName",
-		secure + ",tls.insecure=true":                   "set either tls.secretName",
-		secure + ",auth.disabled=true":                  "set either auth.secretName",
-		secure + ",metrics.serviceMonitor.enabled=true": "requires metrics.enabled",
-		secure + ",replicas=0":                          "replicas",
-		secure + ",auth.secret=a":                       "secret",
-		withImage + ",auth.secretName=a,tls.insecure=n": "insecure",
+		"tls.insecure=true,auth.disabled=true":             "set image.repository",
+		withImage + ",auth.secretName=a":                   "set either tls.secretName",
+		withImage + ",tls.secretName=a":                    "set either auth.secretName",
+		secure + ",tls.insecure=true":                      "set either tls.secretName",
+		secure + ",auth.disabled=true":                     "set either auth.secretName",
+		secure + ",metrics.serviceMonitor.enabled=true":    "requires metrics.enabled",
+		secure + ",bucket.url=name":                        "url",
+		secure + ",backup.bucket=file:///b":                "requires backup.claimName",
+		secure + uploaded + ",bucket.url=file:///backups":  "another prefix",
+		secure + ",extraArgs={--bucket-take-over}":         "must not be permanent",
+		secure + ",extraEnv[0].name=LEAT_BUCKET_TAKE_OVER": "must not be permanent",
+		secure + ",replicas=0":                             "replicas",
+		secure + ",auth.secret=a":                          "secret",
+		withImage + ",auth.secretName=a,tls.insecure=n":    "insecure",
 	} {
 		rejected(t, helm(t, values, "template", "leat"), message)
 	}
@@ -217,4 +230,35 @@ func TestChartConfig(t *testing.T) {
 			require.Equal(t, strings.HasSuffix(values, monitored), has("metrics"), settings)
 		}
 	}
+}
+
+func TestChartBucket(t *testing.T) {
+	needs(t, "helm")
+	im, s := buildImage(t), newSecrets(t, certtest.New(t))
+	values := secure + uploaded + ",serviceAccountName=role,bucket.url=file://" + t.TempDir()
+	output(t, helm(t, values, "lint", "--strict", "--kube-version=1.30.0"))
+	for revision, takesOver := range []bool{false, true, false} { // helm template renders revision 1
+		settings := im.check(t, render(t, fmt.Sprint(values, ",bucket.takeOverRevision=", revision)).pods(t, s)[0])
+		require.Contains(t, settings, `bucket-name: "data/leat/leat-0"`)
+		require.Contains(t, settings, "bucket-key-file: ")
+		require.Equal(t, takesOver, strings.Contains(settings, "bucket-take-over"), settings)
+	}
+
+	r := render(t, values)
+	require.NotContains(t, r, "CronJob/leat-backup")
+	node, backup := r["StatefulSet/leat"].Spec.Template.Spec, r["Deployment/leat-backup"].Spec.Template.Spec
+	require.Equal(t, 70, node.GraceSeconds)
+	require.Equal(t, "/healthz", node.Containers[0].Startup.Get.Path)
+	require.Equal(t, "data-leat-backup", backup.Hostname)
+	require.Subset(t, backup.Containers[0].Args, []string{"/backup/leat", "--bucket=file:///backups", "--every=5m"})
+	job := render(t, values+",job.command=backup list file:///backups", "--show-only=templates/job.yaml")["Job/"].Spec.Template.Spec
+	require.Equal(t, []string{"backup", "list", "file:///backups"}, job.Containers[0].Args)
+	for _, pod := range []podSpec{node, backup, job} {
+		require.Equal(t, "role", pod.Account)
+		require.Equal(t, "aws", pod.Containers[0].EnvFrom[0]["secretRef"]["name"])
+		c := pod.container(t, "pod", s)
+		require.Contains(t, c.env, "LEAT_BUCKET_KEY_FILE=/etc/leat/bucket/keys")
+		require.Equal(t, bucketKey, c.files["/etc/leat/bucket/keys"])
+	}
+	require.Zero(t, render(t, values+",stopped=true")["Deployment/leat-backup"].Spec.Replicas)
 }

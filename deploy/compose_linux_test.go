@@ -136,3 +136,26 @@ func scrape(t *testing.T, e *engine) {
 		require.Contains(t, metrics, "leat_build_info")
 	}
 }
+
+func TestComposeBucket(t *testing.T) {
+	needs(t, "docker-compose")
+	im, url := buildImage(t), "file://"+t.TempDir()
+	config := func(file string, env ...string) *exec.Cmd {
+		cmd := composeConfig(t, file)
+		cmd.Env = slices.Concat(cmd.Env, env, []string{"LEAT_ADMIN_PASSWORD=" + password, "LEAT_BUCKET=" + url})
+		return cmd
+	}
+	rejected(t, config("compose/single.yaml"), "choose a unique name")
+	for file, nodes := range composeFiles {
+		text := output(t, config(file, "LEAT_BUCKET_NAME=shop", "LEAT_BUCKET_TAKE_OVER=true", "AWS_ACCESS_KEY_ID=id"))
+		for name, s := range decode[struct{ Services map[string]service }](t, text).Services {
+			if s.Build != nil {
+				require.Equal(t, "id", s.Environment["AWS_ACCESS_KEY_ID"])
+				settings := im.check(t, s.container(name))
+				require.Contains(t, settings, url)
+				require.Equal(t, nodes == 1, strings.Contains(settings, `bucket-name: "shop"`), settings)
+				require.NotContains(t, settings, "take-over")
+			}
+		}
+	}
+}

@@ -55,9 +55,12 @@ func TestSystemdConfig(t *testing.T) {
 
 	ca := certtest.New(t)
 	_, cert, key := ca.Sign(t, func(c *x509.Certificate) { c.DNSNames = []string{"h1.example.com"} })
-	for name, text := range map[string]string{"cert.pem": string(cert), "key.pem": string(key), "ca.pem": string(ca.PEM), "admin-password": password} {
+	for name, text := range map[string]string{"cert.pem": string(cert), "key.pem": string(key), "ca.pem": string(ca.PEM), "admin-password": password, "bucket.key": bucketKey} {
 		write(t, filepath.Join(dir, name), text)
 	}
 	text = regexp.MustCompile(`(?m)^listen:.*|^#(\w)`).ReplaceAllString(text, "$1")
-	require.Contains(t, check(strings.ReplaceAll(text, "/etc/leat", dir)), "raft-tls-ca")
+	settings := check(strings.NewReplacer("/etc/leat", dir, "s3://name/prefix", "file://"+t.TempDir()).Replace(text))
+	require.Contains(t, settings, "raft-tls-ca")
+	require.Contains(t, settings, "bucket-key-file")
+	require.NotContains(t, settings, "take-over")
 }

@@ -34,6 +34,13 @@ x-environment: &environment
   # For the health check and "docker compose exec".
   LEAT_USER: admin
   LEAT_PASSWORD: ${LEAT_ADMIN_PASSWORD}
+  # Optional, from the shell: a bucket for tiered storage. See docs/how-to/deployment.md.
+  LEAT_BUCKET:
+  AWS_ACCESS_KEY_ID:
+  AWS_SECRET_ACCESS_KEY:
+  AWS_SESSION_TOKEN:
+  AWS_REGION:
+  AWS_ENDPOINT_URL:
 
 services:
   leat-1:

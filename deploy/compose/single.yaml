@@ -21,6 +21,15 @@ services:
       # For the health check and "docker compose exec".
       LEAT_USER: admin
       LEAT_PASSWORD: ${LEAT_ADMIN_PASSWORD}
+      # Optional, from the shell: a bucket for the backup and tiered storage. See docs/how-to/deployment.md.
+      LEAT_BUCKET:
+      # Each container has another host name, and a fixed one would be the same on every machine.
+      LEAT_BUCKET_NAME: ${LEAT_BUCKET:+${LEAT_BUCKET_NAME:?choose a unique name for this deployment}}
+      AWS_ACCESS_KEY_ID:
+      AWS_SECRET_ACCESS_KEY:
+      AWS_SESSION_TOKEN:
+      AWS_REGION:
+      AWS_ENDPOINT_URL:
     ports: ["127.0.0.1:9092:9094"]
     volumes: ["data:/var/lib/leat"]
     healthcheck:
@@ -31,7 +40,7 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     restart: unless-stopped
-    stop_grace_period: 1m
+    stop_grace_period: 70s
 
 volumes:
   data:

@@ -23,5 +23,12 @@ listen: 127.0.0.1:9092
 #raft-tls-ca: /etc/leat/ca.pem
 #seeds: 1=h1.example.com:7001,2=h2.example.com:7001,3=h3.example.com:7001
 
+# Object storage, for tiered storage and the continuous backup of a standalone node. Put its
+# credentials in /etc/leat/leat.env, with the mode 0600. Do not set bucket-take-over here.
+#bucket: s3://name/prefix
+#bucket-key-file: /etc/leat/bucket.key
+# Unique to this deployment. A replacement host with the same name resumes the backup.
+#bucket-name: orders-production
+
 # Prometheus metrics, /healthz and /readyz.
 #metrics: 127.0.0.1:9308

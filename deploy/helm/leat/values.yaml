@@ -41,18 +41,37 @@ storage:
   # Empty selects the default class.
   className: ""
 
+# Object storage. The Secrets apply to both url and backup.bucket.
+bucket:
+  # For tiered storage, such as s3://name/prefix?region=eu-west-1. It is not a backup: see backup.bucket.
+  url: ""
+  # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  # Or use serviceAccountName.
+  secretName: ""
+  # A Secret whose key "keys" is a --bucket-key-file, to encrypt the objects.
+  keySecretName: ""
+  # Pass --bucket-take-over in this revision of the release only, such as 1 to install a restored cluster.
+  takeOverRevision: 0
+
+# An existing ServiceAccount for all pods, such as one with an IAM role for the bucket.
+serviceAccountName: ""
+
 backup:
   # An existing PersistentVolumeClaim, mounted at /backup. It enables the CronJob.
   claimName: ""
   # The directory in that volume. Each backup updates it.
   directory: leat
   schedule: "0 3 * * *"
+  # A URL with another prefix than bucket.url. A Deployment then replaces the CronJob and its schedule,
+  # and uploads the directory at this interval.
+  bucket: ""
+  every: 5m
   # More flags of "leat cluster backup".
   extraArgs: []
 
 # Only for "helm template --show-only templates/job.yaml": runs a command on a stopped pod's volume.
 job:
-  # The arguments of leat, such as "cluster recover --lost 2,3". --dir is added.
+  # The arguments of leat, such as "cluster recover --lost 2,3". --dir is added, except to "backup" commands.
   command: ""
   pod: 0
   # Create the pod's claim too.

@@ -30,6 +30,12 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end }}
 
+{{/* "true" in the one revision that takes the bucket over, else empty. */}}
+{{- define "leat.takesOver" -}}
+{{- $bucket := .Values.bucket | default dict -}}
+{{- if and $bucket.url (eq (int $bucket.takeOverRevision) .Release.Revision) }}true{{ end -}}
+{{- end }}
+
 {{- define "leat.validate" -}}
 {{- if not (and .Values.image.repository .Values.image.tag) }}
 {{- fail "set image.repository and image.tag to an image built from deploy/Dockerfile" }}
@@ -42,5 +48,15 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end }}
 {{- if and .Values.metrics.serviceMonitor.enabled (not .Values.metrics.enabled) }}
 {{- fail "metrics.serviceMonitor.enabled requires metrics.enabled" }}
+{{- end }}
+{{- if regexMatch "bucket-take-over|LEAT_BUCKET_TAKE_OVER" (toJson (list .Values.extraArgs .Values.extraEnv)) }}
+{{- fail "--bucket-take-over must not be permanent: set bucket.takeOverRevision instead" }}
+{{- end }}
+{{- $backup := .Values.backup | default dict }}
+{{- if and $backup.bucket (not $backup.claimName) }}
+{{- fail "backup.bucket requires backup.claimName, for the staging directory" }}
+{{- end }}
+{{- if and $backup.bucket (eq $backup.bucket ((.Values.bucket | default dict).url | default "")) }}
+{{- fail "backup.bucket needs another prefix than bucket.url" }}
 {{- end }}
 {{- end }}

@@ -4,7 +4,7 @@ automountServiceAccountToken: false
 enableServiceLinks: false
 securityContext:
   {{- toYaml .Values.podSecurityContext | nindent 2 }}
-{{- range $key := list "nodeSelector" "tolerations" "priorityClassName" }}
+{{- range $key := list "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
 {{- with get $.Values $key }}
 {{ dict $key . | toYaml }}
 {{- end }}
@@ -27,6 +27,17 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities:
     drop: [ALL]
+{{- with (.Values.bucket | default dict).secretName }}
+envFrom:
+  - secretRef:
+      name: {{ quote . }}
+{{- end }}
+{{- end }}
+
+{{/* The item of env for the bucket's encryption keys. */}}
+{{- define "leat.keyEnv" -}}
+- name: LEAT_BUCKET_KEY_FILE
+  value: /etc/leat/bucket/keys
 {{- end }}
 
 {{/* The items of volumeMounts and of volumes for the Secrets and the extra volumes. */}}
@@ -37,6 +48,11 @@ securityContext:
   mountPath: /etc/leat/{{ $name }}
   readOnly: true
 {{- end }}
+{{- end }}
+{{- if (.Values.bucket | default dict).keySecretName }}
+- name: bucket-keys
+  mountPath: /etc/leat/bucket
+  readOnly: true
 {{- end }}
 {{- with .Values.extraVolumeMounts }}
 {{ toYaml . }}
@@ -51,6 +67,12 @@ securityContext:
     secretName: {{ quote . }}
     defaultMode: 288 # 0440
 {{- end }}
+{{- end }}
+{{- with (.Values.bucket | default dict).keySecretName }}
+- name: bucket-keys
+  secret:
+    secretName: {{ quote . }}
+    defaultMode: 288 # 0440
 {{- end }}
 {{- with .Values.extraVolumes }}
 {{ toYaml . }}
@@ -71,6 +93,7 @@ resources:
 {{/*
 A pod that runs leat with .args, and mounts the backups and the optional .claim of a node. It lacks
 the selector's labels, so that the Services and the PodDisruptionBudget do not count it as a node.
+With .hostname, it is the pod of the backup's Deployment.
 */}}
 {{- define "leat.commandPod" -}}
 {{- $values := .chart.Values -}}
@@ -85,17 +108,28 @@ metadata:
   labels:
     app.kubernetes.io/name: leat-command
     app.kubernetes.io/instance: {{ .chart.Release.Name | quote }}
+    {{- if .hostname }}
+    app.kubernetes.io/component: backup
+    {{- end }}
     {{- with $values.podLabels }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
+  {{- if .hostname }}
+  hostname: {{ quote .hostname }}
+  {{- else }}
   restartPolicy: Never
+  {{- end }}
   {{- include "leat.podSettings" .chart | nindent 2 }}
   containers:
     - name: leat
       {{- include "leat.containerSettings" .chart | nindent 6 }}
       args:
         {{- toYaml .args | nindent 8 }}
+      {{- if ($values.bucket | default dict).keySecretName }}
+      env:
+        {{- include "leat.keyEnv" . | nindent 8 }}
+      {{- end }}
       volumeMounts:
         {{- range $claims }}
         - name: {{ .name }}

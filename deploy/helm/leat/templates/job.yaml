@@ -23,6 +23,9 @@ spec:
   backoffLimit: 0
   ttlSecondsAfterFinished: 3600
   template:
-    {{- $args := append (regexSplit " +" (trim $job.command) -1) "--dir=/var/lib/leat/data" }}
+    {{- $args := regexSplit " +" (trim $job.command) -1 }}
+    {{- if ne (first $args) "backup" }}
+    {{- $args = append $args "--dir=/var/lib/leat/data" }}
+    {{- end }}
     {{- include "leat.commandPod" (dict "chart" . "args" $args "claim" $claim) | nindent 4 }}
 {{- end }}

@@ -1,4 +1,5 @@
 {{- include "leat.validate" . -}}
+{{- $bucket := .Values.bucket | default dict -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -27,7 +28,7 @@ spec:
       {{- end }}
     spec:
       {{- include "leat.podSettings" . | nindent 6 }}
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ if $bucket.url }}70{{ else }}60{{ end }}
       affinity:
         podAntiAffinity:
           {{- if eq .Values.antiAffinity "required" }}
@@ -102,6 +103,19 @@ spec:
             - name: LEAT_ADMIN_PASSWORD_FILE
               value: /etc/leat/auth/password
             {{- end }}
+            {{- if $bucket.url }}
+            - name: LEAT_BUCKET
+              value: {{ quote $bucket.url }}
+            - name: LEAT_BUCKET_NAME
+              value: {{ .Release.Namespace }}/{{ .Release.Name }}/$(POD_NAME)
+            {{- if $bucket.keySecretName }}
+            {{- include "leat.keyEnv" . | nindent 12 }}
+            {{- end }}
+            {{- if include "leat.takesOver" . }}
+            - name: LEAT_BUCKET_TAKE_OVER
+              value: "true"
+            {{- end }}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -116,7 +130,17 @@ spec:
             - name: metrics
               containerPort: 9308
             {{- end }}
-          # /healthz succeeds while the node starts, so there is no startup probe.
+          # /healthz succeeds while the node starts or restores, however long that takes.
+          {{- if $bucket.url }}
+          # A node that is too busy to respond at first has an hour.
+          startupProbe:
+            httpGet:
+              path: /healthz
+              port: probes
+            periodSeconds: 5
+            timeoutSeconds: 5
+            failureThreshold: 720
+          {{- end }}
           livenessProbe:
             httpGet:
               path: /healthz
