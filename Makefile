@@ -119,9 +119,9 @@ scale:
 
 # Other targets.
 
-# make stored RELEASE=v1.2.3 writes the directories that all later versions must open.
+# make stored RELEASE=v1.2.3 writes the directories and buckets that all later versions must open.
 stored:
-	go test ./internal/test/compattest -run 'TestWriteDirectories$$' -v -leat.release=$(RELEASE)
+	go test ./internal/test/compattest -run 'TestWrite(Directories|Buckets)$$' -v -leat.release=$(RELEASE)
 
 # make bench BENCH=Produce BENCHTIME=5s
 BENCH ?= .

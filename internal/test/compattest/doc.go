@@ -17,6 +17,13 @@
 // From 27ad065 on, releases also have "queues", a standalone directory of format 5 with a record in
 // each state of a queue; see queues_test.go.
 //
+// From 1792ccf on, testdata/RELEASE/buckets has a plain and an encrypted bucket. Each has two epochs, with snapshots,
+// a log, value log batches and tiered segments; see bucket_test.go.
+//
+//	NAME.tar.zst             the objects, and their writer's directory, which has format 8
+//	NAME.jsonl.zst           the newest contents
+//	NAME.earlier.jsonl.zst   the contents at a time in the first epoch
+//
 // To add a release, check out its commit, run
 //
 //	make stored RELEASE=v1.2.3

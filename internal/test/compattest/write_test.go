@@ -2,6 +2,7 @@ package compattest
 
 import (
 	"bytes"
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -14,7 +15,7 @@ import (
 	"github.com/leatlog/leat"
 )
 
-var release = flag.String("leat.release", "", "release name under which TestWriteDirectories writes its directories")
+var release = flag.String("leat.release", "", "release name under which TestWriteDirectories and TestWriteBuckets write their files")
 
 // TestWriteDirectories writes this build's data directories and their contents to testdata if
 // -leat.release is set; see the package documentation.
@@ -41,6 +42,21 @@ func TestWriteDirectories(t *testing.T) {
 		for _, l := range openAll(t, left, a) {
 			compare(t, want, contentsOf(t, l))
 		}
+	}
+}
+
+// TestWriteBuckets writes this build's buckets to testdata if -leat.release is set.
+func TestWriteBuckets(t *testing.T) {
+	if *release == "" {
+		t.Skip("-leat.release is not set")
+	}
+	to := filepath.Join("testdata", *release, "buckets")
+	if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), os.Mkdir(to, 0o755)); err != nil {
+		t.Fatalf("the buckets of a release are written once: %v", err)
+	}
+	for name := range bucketKeys {
+		writeBucket(t, filepath.Join(to, name))
+		checkBucket(t, filepath.Join(to, name))
 	}
 }
 
