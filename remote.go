@@ -94,10 +94,10 @@ func (c *RemoteConfig) internal() *remote.Config {
 // upload at once, and concurrent calls share it.
 //
 // While the bucket is unavailable, WaitBackup waits until ctx is done, and the error then also matches [ErrRemote]. It
-// also returns [ErrFenced], [ErrStorageFailed], [ErrClosed], or [errors.ErrUnsupported] for a Log without a continuous
+// also returns [ErrFenced], [ErrStorageFailed], [ErrClosed], [ErrInCallback] in a hook, or [errors.ErrUnsupported] for a Log without a continuous
 // backup.
 func (l *Log) WaitBackup(ctx context.Context) error {
-	if err := l.callouts.CheckWait(nil); err != nil {
+	if err := l.callouts.CheckWait(l.remote); err != nil { // only a hook can hold up the backup
 		return err
 	}
 	return l.mapError(l.remote.WaitBackup(ctx))

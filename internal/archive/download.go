@@ -240,6 +240,7 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (
 	var ahead []*logObject
 	var applied store.CommitNumber // 0 before the first
 	good := d.m.Time
+	defer d.advance(func(p *Progress) { p.Time = good })
 	// The checkpoint alone is consistent, and so is the state after the commits that it may have.
 	consistent := func() bool { return applied >= d.m.Through || applied == 0 && d.m.After == d.m.Through }
 	for next := d.m.From; next <= last || len(ahead) > 0; ahead = ahead[1:] {

@@ -3,6 +3,7 @@ package archive
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"time"
 
@@ -23,6 +24,16 @@ var (
 	errOvertaken = errors.New("the log had a gap while the checkpoint was created")
 	errDiskFull  = fmt.Errorf("%w: the checkpoint was given up to free deleted files", store.ErrDiskFull)
 )
+
+// RemoveCheckpoint removes the checkpoint that a crash has left in the directory of an open store, where it would keep
+// deleted files. It must precede Backup.Start.
+func RemoveCheckpoint(fsys store.FS, dir string) error {
+	path := fsys.PathJoin(dir, checkpointDir)
+	if _, err := fsys.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return fsys.RemoveAll(path)
+}
 
 // schedule is what takeSnapshots knows of the last snapshot.
 type schedule struct {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
@@ -73,6 +74,9 @@ func (m *Mover) leavesLetter(err error) bool {
 	return m.o.IsTooLarge(err) || errors.Is(err, engine.ErrUnknownPartition)
 }
 
+// downloadPoll is the pause while dead letters are downloaded from tiered storage.
+const downloadPoll = 20 * time.Millisecond
+
 func (r *redrive) run(ctx context.Context) (err error) {
 	m, p := r.m, r.p
 	end, err := p.End(ctx, true)
@@ -94,6 +98,12 @@ func (r *redrive) run(ctx context.Context) (err error) {
 		res, err := leader.Exchange(ctx, share.Request{Request: queue.Request{Member: r.member, MaxRecords: redriveRecordsMax, MaxBytes: redriveBytesMax, Suspect: true}})
 		if err = cmp.Or(err, res.ReadErr); err != nil {
 			return p.MapError(err)
+		}
+		if res.Downloading {
+			if err := base.Sleep(ctx, base.SystemClock{}, downloadPoll); err != nil {
+				return err
+			}
+			continue
 		}
 		// A job that fails again must not be redriven by the same call.
 		letters := slices.DeleteFunc(res.Deliveries, func(d queue.Delivery) bool { return d.Offset >= end })

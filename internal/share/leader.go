@@ -56,6 +56,8 @@ type Result struct {
 	Deliveries []queue.Delivery
 	// ReadErr is why no record was acquired, if the log is unreadable at the next one.
 	ReadErr error
+	// Downloading reports that no record was acquired because the next one is being downloaded from tiered storage.
+	Downloading bool
 	// More reports that the step was full, so another request may acquire records at once.
 	More bool
 	// Suspects reports that suspects are waiting for a request that allows one.
@@ -197,7 +199,9 @@ func (p *partition) acquire(r *Request, res *Result) {
 		// An unreadable batch must not void the acknowledgements, or the records before it.
 		p.log.deferErrors = true
 		res.Deliveries = p.q.Acquire(make([]queue.Delivery, 0, min(p.acquired, r.MaxRecords)), r.Request)
-		if p.acquired = len(res.Deliveries); p.acquired == 0 {
+		if p.acquired = len(res.Deliveries); p.acquired == 0 && errors.Is(p.log.deferred, store.ErrDownloading) {
+			res.Downloading = true // the partition wakes the waiting members later
+		} else if p.acquired == 0 {
 			res.ReadErr = p.log.deferred
 		}
 		p.log.deferErrors, p.log.deferred = false, nil

@@ -93,9 +93,7 @@ func (l *logReader) Read(from base.Offset, fn func(r *queue.Record) bool) (next 
 	}
 	if w == nil {
 		if w, err = l.fill(from); err != nil && l.deferErrors {
-			if !errors.Is(err, store.ErrDownloading) { // the partition wakes the waiting members later
-				l.deferred = err
-			}
+			l.deferred = err
 			return from, nil
 		} else if err != nil {
 			return from, err

@@ -18,6 +18,8 @@ import (
 const SegmentBytes = 4 << 20
 
 const (
+	// smallSegmentBytes replaces SegmentBytes when Options.ApartBytes is set.
+	smallSegmentBytes = 32 << 10
 	// tierSkipBatches is the number of batches that one step of Tier skips because they are already remote.
 	tierSkipBatches = 1 << 16
 	// remoteKeysShare estimates the size of a tiered batch's keys, as a share of its size.
@@ -114,6 +116,9 @@ func (x *tierStep) run(ctx context.Context, o *TierOptions) (more bool, err erro
 	if err != nil {
 		return false, err
 	}
+	if due, err := p.tierDue(from, o); err != nil || !due {
+		return false, err
+	}
 	skipped, err := x.read(from, o.Below)
 	if err != nil {
 		return false, err
@@ -145,15 +150,24 @@ func (x *tierStep) run(ctx context.Context, o *TierOptions) (more bool, err erro
 	return err == nil, err
 }
 
+// tierDue reports whether a step at an offset may have work. It reads no batch.
+func (p *Partition) tierDue(from base.Offset, o *TierOptions) (due bool, err error) {
+	if _, remote, err := p.RemoteTime(from); remote || err != nil || o.Below <= from {
+		return remote, err
+	}
+	err = p.scanTimes(func(t *timeScan) error {
+		if t.holding(from) {
+			before, size := t.e.BytesTotal-uint64(t.e.Size), p.store.segmentBytes()
+			due = t.e.LastOffset(t.at) < o.PartialBelow || t.before(o.Below) && t.e.BytesTotal/size != before/size
+		}
+		return nil
+	})
+	return due, err
+}
+
 // read collects the batches of the next segment. If the batches at from are remote, it skips them instead.
 func (x *tierStep) read(from, below base.Offset) (skipped bool, err error) {
-	remote, size := 0, uint64(x.p.store.opts.Shrink.ValueSize(SegmentBytes))
-	if x.p.store.opts.ApartBytes > 0 {
-		size = smallSegmentBytes
-	}
-	if below <= from && !x.p.store.HasRemote() {
-		return false, nil
-	}
+	remote, size := 0, x.p.store.segmentBytes()
 	err = x.p.scanStored(from, x.p.HighWatermark(), func(b storedBatch) (bool, error) {
 		next := b.header.NextOffset()
 		switch {
@@ -177,8 +191,12 @@ func (x *tierStep) read(from, below base.Offset) (skipped bool, err error) {
 	return remote > 0, err
 }
 
-// smallSegmentBytes replaces SegmentBytes when Options.ApartBytes is set.
-const smallSegmentBytes = 32 << 10
+func (s *Store) segmentBytes() uint64 {
+	if s.opts.ApartBytes > 0 {
+		return smallSegmentBytes
+	}
+	return uint64(s.opts.Shrink.ValueSize(SegmentBytes))
+}
 
 // replace writes the references and the mark.
 func (x *tierStep) replace(b *pebble.Batch, segment layout.Segment, logStart base.Offset) (err error) {

@@ -203,7 +203,8 @@ func (p *pass) move(ctx context.Context, partition *catalog.Partition, r *store.
 }
 
 // limits evaluates the local retention. An incomplete segment waits for more batches until its first has exceeded the
-// local retention by the segment age.
+// local retention time by the segment age. A limit on the size alone moves only complete ones, or slow writes would
+// create a small object at each pass.
 func (p *pass) limits(c *topicconfig.Config, r *store.Partition) (o store.TierOptions, err error) {
 	before, ahead, bytes := int64(math.MinInt64), p.now.Add(c.TimestampAhead()).UnixMilli(), int64(-1)
 	if c.LocalRetention > 0 {
@@ -212,9 +213,9 @@ func (p *pass) limits(c *topicconfig.Config, r *store.Partition) (o store.TierOp
 	if c.LocalRetentionBytes > 0 {
 		bytes = c.LocalRetentionBytes
 	}
-	if o.Below, err = r.LocalLimit(before, ahead, bytes); err != nil || c.SegmentAge == topicconfig.Forever {
+	if o.Below, err = r.LocalLimit(before, ahead, bytes); err != nil || c.LocalRetention <= 0 || c.SegmentAge == topicconfig.Forever {
 		return o, err
 	}
-	o.PartialBelow, err = r.LocalLimit(p.now.Add(-max(c.LocalRetention, 0)).Add(-c.SegmentAge).UnixMilli(), ahead, -1)
+	o.PartialBelow, err = r.LocalLimit(p.now.Add(-c.LocalRetention).Add(-c.SegmentAge).UnixMilli(), ahead, -1)
 	return o, err
 }

@@ -34,14 +34,20 @@ func fullConfig() Config {
 		DedicatedShards:           3,
 		Table:                     true,
 		RowTTL:                    90 * time.Second,
+		RemoteStorage:             true,
+		LocalRetention:            time.Hour,
+		LocalRetentionBytes:       1 << 20,
+		RemoteCopyDisabled:        true,
+		RemoteDeleteOnDisable:     true,
 	}
 }
 
 func TestConfigDefaultsLeaveNoZero(t *testing.T) {
 	got := reflect.ValueOf(Config{}.WithDefaults())
 	for i := range got.NumField() {
-		if name := got.Type().Field(i).Name; name == "ReplicationFactor" || name == "Table" || name == "RowTTL" || name == "Spread" || name == "Texts" {
-			continue // respectively: set by the cluster; false by default; off by default; not stored; set only by clients
+		if name := got.Type().Field(i).Name; name == "ReplicationFactor" || name == "Table" || name == "RowTTL" || name == "Spread" || name == "Texts" ||
+			strings.HasPrefix(name, "Remote") || strings.HasPrefix(name, "Local") {
+			continue // respectively: set by the cluster; false by default; off by default; not stored; set only by clients; off by default
 		}
 		if got.Field(i).IsZero() {
 			t.Errorf("%s has no default", got.Type().Field(i).Name)
@@ -73,9 +79,11 @@ func TestConfigInherit(t *testing.T) {
 		t.Error("a topic inherits that it is a table, or a TTL")
 	}
 	full.Table, full.RowTTL = false, 0
+	full.RemoteStorage, full.RemoteCopyDisabled, full.RemoteDeleteOnDisable = false, false, false
 	if got := (Config{}).Inherit(full); got != full {
 		t.Errorf("the zero value inherits %+v, want %+v", got, full)
 	}
+	full.LocalRetention, full.LocalRetentionBytes = 0, 0 // they have no default
 	if got := defaults.Inherit(full); got != defaults {
 		t.Errorf("set fields are overridden: %+v, want %+v", got, defaults)
 	}
@@ -112,6 +120,11 @@ func TestConfigProperties(t *testing.T) {
 			"leat.dedicated.shards":           "-1",
 			"leat.table":                      "false",
 			"leat.row.ttl.ms":                 "0",
+			"remote.storage.enable":           "false",
+			"local.retention.ms":              "-2",
+			"local.retention.bytes":           "-2",
+			"remote.log.copy.disable":         "false",
+			"remote.log.delete.on.disable":    "false",
 		}},
 		{"all set", fullConfig(), map[string]string{
 			"cleanup.policy":                  "compact",
@@ -132,6 +145,11 @@ func TestConfigProperties(t *testing.T) {
 			"leat.dedicated.shards":           "3",
 			"leat.table":                      "true",
 			"leat.row.ttl.ms":                 "90000",
+			"remote.storage.enable":           "true",
+			"local.retention.ms":              "3600000",
+			"local.retention.bytes":           "1048576",
+			"remote.log.copy.disable":         "true",
+			"remote.log.delete.on.disable":    "true",
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -343,7 +361,8 @@ func TestConfigJSON(t *testing.T) {
 	const golden = `{"partitions":6,"cleanup_policy":"compact","retention_ns":-1,"retention_bytes":1099511627776,` +
 		`"max_message_bytes":2097152,"min_compaction_lag_ns":60000000000,"max_compaction_lag_ns":3600000000000,` +
 		`"segment_age_ns":7200000000000,"segment_bytes":1073741824,"delete_retention_ns":-2,"min_cleanable_dirty_ratio":-1,"compression":"zstd","timestamp_type":"LogAppendTime",` +
-		`"message_timestamp_before_max_ns":1500000000,"message_timestamp_after_max_ns":-1,"min_insync_replicas":2,"dedicated_shards":3,"table":true,"row_ttl_ns":90000000000}`
+		`"message_timestamp_before_max_ns":1500000000,"message_timestamp_after_max_ns":-1,"min_insync_replicas":2,"dedicated_shards":3,"table":true,"row_ttl_ns":90000000000,` +
+		`"remote_storage":true,"local_retention_ns":3600000000000,"local_retention_bytes":1048576,"remote_copy_disabled":true,"remote_delete_on_disable":true}`
 	got, err := json.Marshal(fullConfig())
 	if err != nil || string(got) != golden {
 		t.Errorf("got  %s, %v\nwant %s", got, err, golden)
@@ -441,7 +460,7 @@ func FuzzSetProperty(f *testing.F) {
 		if err := set.Validate(); err != nil {
 			t.Fatalf("%q=%q was set and is not valid: %v", name, value, err)
 		}
-		if set == (Config{}) && name != TableProperty && name != RowTTLProperty { // their zero values can be set
+		if set == (Config{}) && name != TableProperty && name != RowTTLProperty && !strings.HasPrefix(name, "remote.") && !strings.HasPrefix(name, "local.") { // their zero values can be set
 			t.Fatalf("%q=%q was set and left nothing", name, value)
 		}
 		shown := set.Properties()[name]

@@ -29,11 +29,12 @@ var remoteFields = []property{
 
 // local adapts a property of the local retention, whose default is likeRetention.
 func (p property) local() property {
-	set, show := p.set, p.show
+	set, show, inherit := p.set, p.show, p.inherit
 	p.set = func(c *Config, v string) bool {
 		switch v {
 		case likeRetention:
-			v = "-1"
+			inherit(c, nil)
+			return true
 		case "0":
 			v = "1"
 		}
@@ -45,7 +46,7 @@ func (p property) local() property {
 		}
 		return likeRetention
 	}
-	return p.withRule(p.rule + ", or " + likeRetention + " for the topic's retention")
+	return p.keepingZero().withRule(p.rule + ", or " + likeRetention + " for the default")
 }
 
 // EverRemote reports whether the topic may have records in tiered storage.

@@ -67,10 +67,11 @@ type wireShareGroup struct {
 // wireReply is a shareReply without its deliveries.
 type wireReply struct {
 	shareReply
-	AckErrs  []*rpc.Error `json:"ack_errors,omitempty"`
-	ReadErr  *rpc.Error   `json:"read_error,omitempty"`
-	More     bool         `json:"more,omitempty"`
-	Suspects bool         `json:"suspects,omitempty"`
+	AckErrs     []*rpc.Error `json:"ack_errors,omitempty"`
+	ReadErr     *rpc.Error   `json:"read_error,omitempty"`
+	Downloading bool         `json:"downloading,omitempty"`
+	More        bool         `json:"more,omitempty"`
+	Suspects    bool         `json:"suspects,omitempty"`
 	// Losses are those of the suspect among the deliveries. Earlier versions omit them.
 	Losses int `json:"losses,omitempty"`
 }
@@ -79,7 +80,7 @@ var errShareReply = errors.New("malformed response from the leader of a share pa
 
 func (r *shareReply) appendTo(b []byte) ([]byte, error) {
 	res := &r.result
-	w := wireReply{shareReply: *r, ReadErr: rpc.EncodeError(res.ReadErr), More: res.More, Suspects: res.Suspects}
+	w := wireReply{shareReply: *r, ReadErr: rpc.EncodeError(res.ReadErr), Downloading: res.Downloading, More: res.More, Suspects: res.Suspects}
 	for _, err := range res.AckErrs {
 		w.AckErrs = append(w.AckErrs, rpc.EncodeError(err))
 	}
@@ -113,7 +114,7 @@ func (r *shareReply) decode(b []byte, acks int) error {
 	}
 	*r = w.shareReply
 	res := &r.result
-	res.ReadErr, res.More, res.Suspects = w.ReadErr.Decode(), w.More, w.Suspects
+	res.ReadErr, res.Downloading, res.More, res.Suspects = w.ReadErr.Decode(), w.Downloading, w.More, w.Suspects
 	for _, e := range w.AckErrs {
 		res.AckErrs = append(res.AckErrs, e.Decode())
 	}

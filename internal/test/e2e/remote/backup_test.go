@@ -301,6 +301,7 @@ func TestShortRunsKeepTheBucketBounded(t *testing.T) {
 				m.stop()
 			} else {
 				require.NoError(t, m.WaitBackup(t.Context()))
+				time.Sleep(time.Second) // for the collection
 				m.kill()
 			}
 			time.Sleep(time.Hour)

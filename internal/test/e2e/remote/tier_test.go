@@ -340,3 +340,69 @@ func TestTieredStorageProperties(t *testing.T) {
 		require.ErrorContains(t, alter(func(c *leat.TopicConfig) { *c = leat.TopicConfig{CleanupPolicy: leat.Compact} }), "has or had")
 	})
 }
+
+func TestRedriveOfTieredDeadLetters(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		ctx, m := t.Context(), newMachine(t, b, "a").start()
+		end := fill(t, m.Log, "s", 20, 5000)
+		w, err := m.NewWorker(ctx, "jobs", []string{"s"})
+		require.NoError(t, err)
+		for n := 0; n < int(end); {
+			jobs, err := w.Take(ctx, 20)
+			require.NoError(t, err)
+			require.NoError(t, w.Finish(ctx, leat.Reject(errDown), jobs...))
+			n += len(jobs)
+		}
+		time.Sleep(time.Second)
+		q, err := m.DescribeQueue(ctx, "jobs")
+		require.NoError(t, err)
+		require.NoError(t, m.AlterTopic(ctx, q.Config.DeadLetterTopic, func(c *leat.TopicConfig) {
+			c.RemoteStorage, c.LocalRetention, c.SegmentAge = true, time.Second, time.Second
+		}))
+		time.Sleep(time.Minute)
+		m.stop()
+		m.start().bucket.SetFault(slowly(time.Second))
+		n, err := m.Redrive(ctx, "jobs")
+		require.NoError(t, err)
+		require.EqualValues(t, end, n)
+		require.NotZero(t, m.Metrics().Remote.DownloadedBytes)
+	})
+}
+
+func TestTieringFreesAFullDisk(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a")
+		m.disk.SetCapacity(64 << 20)
+		fixture.CreateTopic(t, m.start().Log, "s", allTiered)
+		m.bucket.SetFault(down)
+		p, err := m.NewProducer()
+		require.NoError(t, err)
+		end := leat.Offset(-1)
+		for err == nil {
+			end++
+			_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "s", Value: value(end, 500_000)})
+		}
+		require.ErrorIs(t, err, leat.ErrDiskFull)
+		time.Sleep(time.Hour)
+		m.bucket.SetFault(nil)
+		time.Sleep(2 * time.Minute)
+		require.False(t, m.Metrics().Storage.DiskFull)
+		require.Equal(t, end+1, m.write(1, 500_000))
+		require.Equal(t, end+1, restoredEnd(t, b, time.Time{}))
+	})
+}
+
+func TestWaitBackupInAJob(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a").start()
+		fill(t, m.Log, "s", 1, 100)
+		ctx, cancel := context.WithCancel(t.Context())
+		result := errDown
+		_ = m.Work(ctx, "jobs", []string{"s"}, func(ctx context.Context, _ *leat.Job) error { // until cancel
+			defer cancel()
+			result = m.WaitBackup(ctx)
+			return result
+		})
+		require.NoError(t, result)
+	})
+}

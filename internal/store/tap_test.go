@@ -1,0 +1,120 @@
+package store
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
+)
+
+// A write that the Tap does not see, or that a replay would apply twice, would silently corrupt backups.
+func TestEveryWriteIsCaptured(t *testing.T) {
+	write := regexp.MustCompile(`\bdb\.(Apply\w*|Set|Delete\w*|Excise|Ingest\w*)\(|\.(Merge\w*|SingleDelete\w*|DeleteSized\w*|RangeKey(Set|Unset|Delete))\(|\.Commit\(pebble\.|applyUncaptured\(`)
+	files, err := filepath.Glob("*.go")
+	require.NoError(t, err)
+	found := make(map[string]int)
+	for _, file := range files {
+		source, err := os.ReadFile(file)
+		require.NoError(t, err)
+		for line := range strings.Lines(string(source)) {
+			if !strings.HasSuffix(file, "_test.go") && write.MatchString(line) && !strings.Contains(line, "s.bypassTap(") {
+				found[file]++
+			}
+		}
+	}
+	require.Equal(t, map[string]int{"tap.go": 6, "replay.go": 1}, found)
+}
+
+func openTapped(t testing.TB, o TapOptions) (*Store, *Tap) {
+	s, err := Open(Options{Dir: "tapped", FS: NewMemFS()})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, s.Close()) })
+	tap := s.NewTap(o)
+	tap.Resume()
+	return s, tap
+}
+
+func setBytes(t testing.TB, s *Store, n int) {
+	require.NoError(t, s.Update(func(tx *Tx) error { return tx.Set("x", make([]byte, n)) }))
+}
+
+func TestTapPausesForWhatItCannotReplay(t *testing.T) {
+	for name, change := range map[string]func(s *Store) error{
+		"excise": func(s *Store) error { return s.excise([]byte{keys.KindData}, []byte{keys.KindData + 1}) },
+		"merge": func(s *Store) error {
+			return s.writeDirectly(true, func(b *pebble.Batch) error { return b.Merge(keys.Meta("x"), nil, nil) })
+		},
+		"overflow": func(s *Store) error { return s.Update(func(tx *Tx) error { return tx.Set("x", make([]byte, 1<<20)) }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, tap := openTapped(t, TapOptions{BufferBytes: 1 << 20, FullBytes: 1 << 20})
+			setBytes(t, s, 1)
+			before := tap.State()
+			require.NoError(t, before.Paused)
+			require.NoError(t, change(s))
+			setBytes(t, s, 1)
+			after := tap.State()
+			require.Error(t, after.Paused)
+			require.Zero(t, after.Commits)
+			require.Greater(t, after.End, before.End+1)
+		})
+	}
+}
+
+func TestBackgroundWorkWaitsForTheTap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, tap := openTapped(t, TapOptions{BufferBytes: 10_000, FullBytes: 10_000})
+		waited := func() time.Duration {
+			began := time.Now()
+			require.NoError(t, s.awaitTap(t.Context()))
+			return time.Since(began)
+		}
+		setBytes(t, s, 3000)
+		time.AfterFunc(time.Second, func() { _, _, _ = tap.Take(nil, tap.End(), 1) })
+		require.Equal(t, time.Second, waited())
+		setBytes(t, s, 3000)
+		require.Equal(t, tapStall, waited())
+		require.Zero(t, waited(), "the reader has stalled")
+	})
+}
+
+func FuzzReplayer(f *testing.F) {
+	s, tap := openTapped(f, TapOptions{BufferBytes: 1 << 20, FullBytes: 1 << 20})
+	setBytes(f, s, 10)
+	commits, _, err := tap.Take(nil, tap.End(), 1<<20)
+	require.NoError(f, err)
+	f.Add(commits)
+	f.Add(commits[:len(commits)-1])
+	f.Fuzz(func(t *testing.T, commits []byte) {
+		r, err := OpenReplayer(Options{Dir: "replayed", FS: NewMemFS()})
+		require.NoError(t, err)
+		rest, err := r.Apply(commits)
+		if closed := r.Close(); err == nil {
+			require.Less(t, len(rest), len(commits))
+			require.NoError(t, closed)
+		}
+	})
+}
+
+func FuzzRemoteRef(f *testing.F) {
+	f.Add((&layout.RemoteRef{Segment: Segment{End: 9, Hash: 1 << 63, Size: 100}, Position: 30, Size: 70, MaxTimestamp: -1}).Encode())
+	f.Add(layout.TieredMark{To: 9, BytesTotal: 100}.Encode())
+	f.Fuzz(func(t *testing.T, v []byte) {
+		if r, ok := layout.DecodeRemoteRef(v); ok {
+			require.Equal(t, v, r.Encode())
+			require.LessOrEqual(t, int64(r.Position)+int64(r.Size), int64(r.Segment.Size))
+		}
+		if m, ok := layout.DecodeTieredMark(v); ok {
+			require.Equal(t, v, m.Encode())
+		}
+	})
+}
