@@ -65,6 +65,7 @@ func snippets(path, markdown string) []snippet {
 // imports lists the packages that a fragment may use without importing them.
 var imports = map[string]string{
 	"leat":     "github.com/leatlog/leat",
+	"leats3":   "github.com/leatlog/leat/leats3",
 	"leattest": "github.com/leatlog/leat/leattest",
 	"console":  "github.com/leatlog/leat/console",
 	"cmp":      "cmp",
