@@ -1,13 +1,15 @@
 // Package unattended simulates two years of a program that embeds a Log, on virtual time and without
 // an operator. It has only tests.
 //
-// The Log has default settings and a small disk. The program runs a consumer group, Process, a table
-// with a TTL and its watchers, and a queue whose jobs fail, hang, snooze and wait. A seeded schedule
-// sends it through bursts, idle months, restarts, downtime, clock jumps and a full disk. The simulation checks:
+// The Log has default settings, a small disk and a bucket. The program runs a consumer group, Process, a table
+// with a TTL and its watchers, and a queue whose jobs fail, hang, snooze and wait. Its other topics are tiered.
+// A seeded schedule sends it through bursts, idle months, restarts, downtime, clock jumps, a full disk, a bucket
+// that is down, slow or loses responses, and the loss of the standalone machine. The simulation checks:
 //
 //   - Safety: each record and each job takes effect once, and no job runs early.
+//   - Backup: a new machine restores every write that WaitBackup has confirmed.
 //   - Progress: work that can run does so within seconds, whatever other work does.
-//   - Space: without further writes, disk use falls to the live data. A full disk recovers.
+//   - Space: without further writes, the disk and the bucket shrink to the live data. A full disk recovers.
 //   - Memory and cost: the heap and the goroutines stay bounded, and an idle Log writes almost nothing.
 //   - Time: all of this holds after downtime and after a clock jump.
 //   - Visibility: failures and stalls appear in the log and in the metrics.

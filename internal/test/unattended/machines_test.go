@@ -22,7 +22,7 @@ import (
 
 var diskBytes = testenv.Size[int64](48<<20, 256<<20)
 
-// machines runs a standalone Log or a cluster, with default settings and small disks.
+// machines runs a standalone Log or a cluster, with default settings, small disks and a bucket.
 type machines struct {
 	t       *testing.T
 	clock   *fakeclock.Manual
@@ -30,12 +30,16 @@ type machines struct {
 	disks   []*faultdisk.Disk
 	journal journal
 
+	bucket  *leattest.Bucket
+	clients []*leattest.Bucket // the latest connection of each machine
+	fault   bucketFault        // of all connections, or nil
+
 	logs    []*leat.Log       // nil while the machines are down
 	cluster *leattest.Cluster // nil for one machine
 }
 
 func newMachines(t *testing.T, clock *fakeclock.Manual, n int, seed uint64) *machines {
-	m := &machines{t: t, clock: clock, seed: seed}
+	m := &machines{t: t, clock: clock, seed: seed, bucket: leattest.NewBucket(), clients: make([]*leattest.Bucket, n)}
 	for i := range n {
 		m.disks = append(m.disks, faultdisk.New(seed+uint64(i)))
 		m.disks[i].SetCapacity(diskBytes)
@@ -48,6 +52,9 @@ func (m *machines) configure(id int, cfg *leat.Config) {
 	machine := cfg.Machine
 	machine.FS, machine.RaftFS = disk, replication.NewFS(disk)
 	*cfg = leat.Config{Dir: "/leat", Clock: m.clock, Logger: slog.New(slog.NewTextHandler(&m.journal, &slog.HandlerOptions{Level: slog.LevelWarn})), Machine: machine}
+	m.clients[id-1] = m.bucket.Client()
+	m.clients[id-1].SetFault(m.fault)
+	cfg.Remote = &leat.RemoteConfig{Bucket: m.clients[id-1]}
 	if len(m.disks) > 1 {
 		cfg.Cluster = new(leat.ClusterConfig)
 	}
@@ -84,6 +91,7 @@ func (m *machines) log(i int) *leat.Log { return m.logs[i%len(m.logs)] }
 
 // stop shuts all machines down gracefully.
 func (m *machines) stop() {
+	m.setFault(nil) // in case the test has failed during an incident
 	for i, l := range m.logs {
 		if m.cluster != nil {
 			m.cluster.Stop(i + 1)
@@ -96,6 +104,9 @@ func (m *machines) stop() {
 
 // losePower discards what the machines have not fsynced.
 func (m *machines) losePower() {
+	for _, c := range m.clients {
+		c.SetFault(down)
+	}
 	if m.cluster != nil {
 		m.cluster.Kill(m.ids()...)
 	}
@@ -106,6 +117,14 @@ func (m *machines) losePower() {
 		_ = m.logs[0].Close() // its disk is gone
 	}
 	m.logs = nil
+}
+
+// setFault sets the fault of all connections to the bucket. The machines must be running.
+func (m *machines) setFault(f bucketFault) {
+	m.fault = f
+	for _, c := range m.clients {
+		c.SetFault(f)
+	}
 }
 
 // syncDirs makes all removals durable, as a file system does within seconds. Until then, a simulated disk

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -29,6 +30,7 @@ type model struct {
 	unread   []string       // keys that the group must read
 	balances map[string]int // deposits by account
 	jobs     map[string]jobKind
+	archived []uint32 // the checksums of the records in archive
 }
 
 func (m *model) newKey(prefix string) []byte {
@@ -63,6 +65,40 @@ func (m *model) addEvents() {
 	for _, r := range rs {
 		m.unread = append(m.unread, string(r.Key))
 	}
+}
+
+func (m *model) addToArchive() {
+	rs := make([]leat.Record, chunk/4)
+	for i := range rs {
+		rs[i] = leat.Record{Topic: archive, Value: m.noise(valueBytes)}
+		m.archived = append(m.archived, crc32.ChecksumIEEE(rs[i].Value))
+	}
+	require.NoError(m.t, m.write(rs))
+}
+
+// readArchive returns the number of records in archive, and fails the test unless they are the first that were written.
+func (m *model) readArchive() (n int, err error) {
+	c, err := m.log(m.rng.IntN(3)).NewConsumer(leat.Assign(archive), leat.StartAt(leat.Earliest))
+	if err != nil {
+		return 0, err
+	}
+	defer c.Close()
+	for r, err := range c.RecordsToEnd(m.t.Context()) {
+		if err != nil {
+			return n, err
+		}
+		require.True(m.t, n < len(m.archived) && m.archived[n] == crc32.ChecksumIEEE(r.Value), "record %d of the archive, at offset %d, is wrong", n, r.Offset)
+		n++
+	}
+	return n, nil
+}
+
+func (m *model) checkArchive() error {
+	n, err := m.readArchive()
+	if err == nil {
+		require.Equal(m.t, len(m.archived), n, "records in the archive")
+	}
+	return err
 }
 
 func (m *model) addSessions() error {

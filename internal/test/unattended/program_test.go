@@ -23,6 +23,7 @@ const (
 	counts   = "counts"   // a table of how often each account's deposits and each job took effect
 	sessions = "sessions" // a table with a TTL, which the watchers copy
 	jobs     = "jobs"     // the topic of the queue
+	archive  = "archive"  // large records that are kept forever, and read again after each incident of the bucket
 	queue    = "mailer"
 	dead     = "dlq." + queue // "audit" reads it
 
@@ -80,16 +81,23 @@ func newProgram(m *machines) *program {
 		p.copies[i].keys = make(map[string]bool)
 	}
 	for name, cfg := range map[string]leat.TopicConfig{
-		events:   {Partitions: 2},
-		deposits: {Partitions: 2, Retention: leat.Forever},
+		events:   tiered(leat.TopicConfig{Partitions: 2}),
+		deposits: tiered(leat.TopicConfig{Partitions: 2, Retention: leat.Forever}),
+		archive:  tiered(leat.TopicConfig{Partitions: 1, Retention: leat.Forever}),
 		counts:   {CleanupPolicy: leat.Compact, Table: true},
 		sessions: {Partitions: 2, CleanupPolicy: leat.Compact, Table: true, RowTTL: sessionTTL},
-		jobs:     {Partitions: 2},
+		jobs:     tiered(leat.TopicConfig{Partitions: 2}),
 	} {
 		_, err := m.log(0).CreateTopic(m.t.Context(), name, cfg)
 		require.NoError(m.t, err)
 	}
 	return p
+}
+
+// tiered has a topic's records move to the bucket within two hours.
+func tiered(c leat.TopicConfig) leat.TopicConfig {
+	c.RemoteStorage, c.LocalRetention, c.SegmentAge = true, time.Hour, time.Hour
+	return c
 }
 
 func (p *program) table(l *leat.Log, name string) *leat.Table {
@@ -105,8 +113,8 @@ func (p *program) launch() {
 	run := func(name string, loop func() error) {
 		p.running.Go(func() {
 			for ctx.Err() == nil {
-				// A full disk is the only error after which the docs ask a program to try again.
-				if err := loop(); ctx.Err() == nil && !errors.Is(err, leat.ErrDiskFull) {
+				// The docs ask a program to try again only after these errors.
+				if err := loop(); ctx.Err() == nil && !errors.Is(err, leat.ErrDiskFull) && !errors.Is(err, leat.ErrRemote) {
 					p.t.Errorf("%s ended: %v", name, err)
 					return
 				}

@@ -44,6 +44,7 @@ func TestCluster(t *testing.T) {
 type simulation struct {
 	model
 	goroutines int // after the first idle period
+	losses     int // of the machine
 }
 
 func simulate(t *testing.T, n int) {
@@ -75,6 +76,12 @@ func (s *simulation) end() {
 func (s *simulation) cycle(d time.Duration) {
 	ends := s.clock.Elapsed() + d
 	incidents := []func(){s.failingJobs, s.restart, s.downtime, s.clockJumps}
+	if s.cluster == nil {
+		incidents = append(incidents, s.shortOutage, s.machineLoss)
+	}
+	if s.cluster == nil || testenv.Size(false, true) { // a cluster's minutes are expensive
+		incidents = append(incidents, s.longOutage, s.unreliableBucket)
+	}
 	for _, i := range s.rng.Perm(len(incidents)) {
 		s.burst()
 		incidents[i]()
@@ -105,6 +112,7 @@ func (s *simulation) burst() {
 		require.NoError(s.t, s.addSessions())
 		s.addJobs(chunk, job{Kind: delayed, NotBefore: s.clock.Now().Add(20 * day)})
 	}
+	s.addToArchive()
 	s.addJobs(10, job{Kind: plain})
 	s.addJobs(3, job{Kind: flaky})
 	s.awaitWork(plain, flaky)
@@ -212,12 +220,15 @@ func (s *simulation) idle(d time.Duration) {
 	s.skip(6, 2*day) // retention, the TTL and the retention of tombstones end
 	s.awaitWork()
 	written := func(m leat.Metrics) int64 { return m.Storage.WALBytes + m.Storage.CompactedBytes }
-	before := s.sum(written)
+	before, requests := s.sum(written), s.requests()
 	s.skip(4, max(d, 30*day)/4)
 	machines := int64(len(s.disks))
 	require.LessOrEqual(s.t, s.sum(written)-before, machines*idleWrittenBytes, "an idle Log writes")
+	require.Equal(s.t, requests, s.requests(), "an idle Log sends requests to the bucket")
 
 	s.await(s.checkDisks)
+	s.await(s.checkBucket)
+	s.await(s.checkArchive)
 	s.syncDirs()
 	var used int64
 	for _, d := range s.disks {
@@ -236,13 +247,19 @@ func (s *simulation) idle(d time.Duration) {
 	require.LessOrEqual(s.t, goroutines, s.goroutines+goroutineSlack, "goroutines")
 }
 
-// checkDisks returns an error if a machine's files are larger than the live data explains, or if it has
-// allocated more space than its files explain.
-func (s *simulation) checkDisks() error {
+// kept returns the number of deposits and jobs.
+func (s *simulation) kept() int {
 	kept := len(s.jobs)
 	for _, n := range s.balances {
 		kept += n
 	}
+	return kept
+}
+
+// checkDisks returns an error if a machine's files are larger than the live data explains, or if it has
+// allocated more space than its files explain.
+func (s *simulation) checkDisks() error {
+	kept := s.kept()
 	for i, d := range s.disks {
 		m := s.log(i).Metrics().Storage
 		if m.DiskBytes > idleFileBytes+keptBytes*int64(kept) {
