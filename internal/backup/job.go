@@ -69,7 +69,9 @@ func (j *job) bounds() *Bounds { return &j.topic.Partitions[j.number] }
 // fetch sends the partition's batches that the backup lacks to j.batches.
 func (r *run) fetch(ctx context.Context, j *job) {
 	defer close(j.batches)
+	r.reclaiming.RLock()
 	from, first, err := r.resume(ctx, j)
+	r.reclaiming.RUnlock()
 	if err != nil {
 		j.have, j.err = nil, err
 	}
@@ -120,10 +122,13 @@ func (r *run) fetch(ctx context.Context, j *job) {
 
 // await calls Source.Fetch, and retries for up to stallMax while it returns no batches.
 func (r *run) await(ctx context.Context, j *job, from base.Offset, maxBytes int) (fetched, error) {
-	began, memory := r.Clock.Now(), r.memories.get()
+	began, memory, limit := r.Clock.Now(), r.memories.get(), stallMax
+	if j.topic.Tiered() {
+		limit = tieredStallMax
+	}
 	for {
 		batches, err := r.src.Fetch(ctx, j.topic, j.number, from, maxBytes, memory)
-		if err != nil || len(batches) > 0 || r.Clock.Now().Sub(began) > stallMax {
+		if err != nil || len(batches) > 0 || r.Clock.Now().Sub(began) > limit {
 			return fetched{batches, memory}, err
 		}
 		if err := base.Sleep(ctx, r.Clock, stallPause); err != nil {
@@ -207,7 +212,6 @@ func (r *run) write(ctx context.Context, j *job) error {
 			r.Progress(n)
 		}
 	}
-	untiered := int64(0)
 	for list := range j.batches {
 		n := int64(0)
 		for _, batch := range list.batches {
@@ -222,14 +226,8 @@ func (r *run) write(ctx context.Context, j *job) error {
 		r.memories.put(list.memory)
 		r.result.Bytes += n
 		report(n)
-		if untiered += n; untiered >= tierEveryBytes && r.put != nil && b.LocalStart > b.LogStart {
-			untiered = 0
-			if err := r.copier.Flush(); err != nil {
-				return err
-			}
-			if err := r.tier(ctx, j.id, b.LocalStart); err != nil {
-				return err
-			}
+		if err := r.tierIfDue(ctx, j, n); err != nil {
+			return err
 		}
 	}
 	if err := j.failed(); err != nil {

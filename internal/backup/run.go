@@ -90,6 +90,7 @@ type run struct {
 	s         *store.Store
 	copier    *store.Copier
 	put       store.PutSegment // nil without a bucket
+	untiered  int64            // bytes of tiered partitions copied since the last upload
 	unpack    *recordbatch.Decompressor
 	memories  memoryPool
 	record    *Record
@@ -99,6 +100,8 @@ type run struct {
 	copied    map[base.PartitionID]*copied
 	stale     bool // data of the previous backup was removed
 	result    Result
+
+	reclaiming sync.RWMutex // excludes resume, which reads and changes partitions, from reclaim
 }
 
 // copied is the state of a partition after the iterations so far.
@@ -187,7 +190,7 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	if err := errors.Join(r.copy(ctx), r.copier.Close()); err != nil {
 		return err
 	}
-	if err := r.tierAll(ctx); err != nil {
+	if err := r.tier(ctx, nil); err != nil {
 		return err
 	}
 	if r.stale {

@@ -2,14 +2,26 @@ package backup
 
 import (
 	"context"
+	"errors"
+	"strings"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/store"
 )
 
-// tierEveryBytes is how much of a partition's tiered records a backup keeps on disk before it uploads them.
-const tierEveryBytes = 256 << 20
+const (
+	// tierEveryBytes is how much of the tiered records a backup keeps on disk before it uploads them.
+	tierEveryBytes = 256 << 20
+	// tieredStallMax replaces stallMax for a tiered topic, for which the Source returns nothing during a download.
+	tieredStallMax = time.Minute
+)
+
+// Tiered reports whether the topic uses tiered storage.
+func (t *Topic) Tiered() bool {
+	return strings.EqualFold(strings.TrimSpace(t.Properties["remote.storage.enable"]), "true")
+}
 
 // OpenBucket is called with the source's cluster id. It returns the id of a bucket and a function that uploads to it.
 type OpenBucket func(ctx context.Context, cluster string) (id string, put store.PutSegment, err error)
@@ -29,23 +41,65 @@ func (r *run) openTiering(ctx context.Context, d *directory) (err error) {
 	return nil
 }
 
-// tier moves a partition's records below an offset to the bucket, and frees their space. The Copier must be flushed.
-func (r *run) tier(ctx context.Context, id base.PartitionID, below base.Offset) error {
-	moved, err := r.s.TierCopied(ctx, id, store.TierOptions{Below: below, Put: r.put})
-	if err != nil || moved == 0 {
+// tierIfDue follows the copy of n bytes for a job. It bounds the tiered records on disk over all partitions. Only the
+// first iteration is long, and only there is no other goroutine using the partitions in r.copied.
+func (r *run) tierIfDue(ctx context.Context, j *job, n int64) error {
+	if b := j.bounds(); r.put == nil || r.iteration > 0 || b.LocalStart <= b.LogStart {
+		return nil
+	}
+	if r.untiered += n; r.untiered < tierEveryBytes {
+		return nil
+	}
+	r.untiered = 0
+	if err := r.copier.Flush(); err != nil {
 		return err
 	}
-	return r.s.Reclaim(ctx)
+	return r.tier(ctx, j)
 }
 
-// tierAll calls tier for the partitions whose source has tiered records.
-func (r *run) tierAll(ctx context.Context) error {
+// tier moves the source's tiered records to the bucket, and frees their space. It covers the partitions that are copied,
+// and that of current, which may be nil. The Copier must be flushed.
+func (r *run) tier(ctx context.Context, current *job) error {
+	total := int64(0)
 	for _, t := range r.record.Topics {
 		for _, id := range t.PartitionIDs {
-			if b := r.copied[id]; r.put != nil && b.LocalStart > b.LogStart {
-				if err := r.tier(ctx, id, b.LocalStart); err != nil {
-					return err
-				}
+			var b Bounds
+			if current != nil && current.id == id {
+				b = *current.bounds()
+			} else if c := r.copied[id]; c != nil {
+				b = c.Bounds
+			}
+			if r.put == nil || b.LocalStart <= b.LogStart {
+				continue
+			}
+			moved, err := r.s.TierCopied(ctx, id, store.TierOptions{Below: b.LocalStart, Put: r.put})
+			if err != nil {
+				return err
+			}
+			total += moved
+		}
+	}
+	if total == 0 {
+		return nil
+	}
+	return r.reclaim(ctx)
+}
+
+// reclaim is Store.Reclaim for a run that continues to copy. Reclaim opens the partitions whose batches it moves, and
+// their cached state must not outlive it: a later Tier or Reclaim would write it over the state that the Copier has stored.
+func (r *run) reclaim(ctx context.Context) error {
+	r.reclaiming.Lock()
+	defer r.reclaiming.Unlock()
+	if err := r.s.Reclaim(ctx); err != nil {
+		return err
+	}
+	for _, t := range r.record.Topics {
+		for _, id := range t.PartitionIDs {
+			p, err := r.s.Partition(id)
+			if err == nil {
+				r.s.Forget(p)
+			} else if !errors.Is(err, store.ErrCorrupt) { // resume copies such a partition again
+				return err
 			}
 		}
 	}
