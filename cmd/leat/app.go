@@ -113,7 +113,7 @@ func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "leat",
 		Short: "Run a Kafka-compatible broker, and administer leat or Kafka clusters",
-		Long: "leat runs a Kafka-compatible broker (leat serve). Its other commands manage topics, records,\n" +
+		Long: "leat runs a Kafka-compatible broker (leat serve). Its client commands manage topics, records,\n" +
 			"consumer groups and queues over the Kafka protocol, and work with leat and with any other Kafka broker.",
 		Version:       version(),
 		SilenceErrors: true,
@@ -125,7 +125,7 @@ func (a *app) root() *cobra.Command {
 	root.SetVersionTemplate("leat {{.Version}}\n")
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON")
 	a.client.addFlags(root.PersistentFlags(), a.getenv)
-	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.benchCommand())
+	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.benchCommand())
 	root.InitDefaultCompletionCmd() // cobra would add it too late for the calls below
 	decimalCommand(root)
 	noStrayArguments(root)

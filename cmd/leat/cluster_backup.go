@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/remote"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -23,34 +25,61 @@ type backupResult struct {
 	Seconds float64 `json:"seconds"`
 	// LeftOut lists the data that the brokers do not expose, or that this user may not read.
 	LeftOut []string `json:"left_out"`
+	// UploadedBytes is set with --bucket. It excludes tiered records.
+	UploadedBytes *int64 `json:"bytes_uploaded,omitempty"`
 }
 
 func (a *app) clusterBackupCommand() *cobra.Command {
 	var users bool
+	var upload backupUpload
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
-		Short: "Back up topics, consumer groups, queues and ACLs to a data directory",
+		Short: "Back up topics, consumer groups, queues and ACLs to a data directory or a bucket",
 		Long: "Backup copies the cluster's data to a local directory. \"leat serve --dir DIR\" opens it, standalone\n" +
 			"or as the first node of a new cluster. Backups into the same directory are incremental, and an\n" +
 			"interrupted backup is resumed. Topics keep the configs that they inherit from the brokers.\n\n" +
+			"With --bucket, the new files of DIR are then uploaded, and tiered records go to the bucket instead of\n" +
+			"DIR. The bucket's prefix must not be the cluster's own. \"leat backup restore\" restores from it.\n\n" +
 			"The user needs these ACLs:\n" +
 			"  read and describe-configs on all topics, describe on the cluster\n" +
 			"  read on the groups of all queues\n" +
 			"  describe-configs on the cluster and on all groups, or quotas and some configs are omitted\n" +
-			"  alter-configs on the cluster, to pause commits briefly if transactions or updates never pause\n" +
+			"  alter-configs on the cluster, to pause commits briefly if transactions or updates never pause,\n" +
+			"    and to record an upload for \"leat cluster status\"\n" +
 			"  alter on the cluster, for --users",
-		Example: "  leat cluster backup /backups/leat",
-		Args:    cobra.ExactArgs(1),
+		Example: "  leat cluster backup /backups/leat\n" +
+			"  leat cluster backup staging --bucket s3://backups/shop --every 5m",
+		Args: cobra.ExactArgs(1),
 	}
 	cmd.Flags().BoolVar(&users, "users", false, "include the users' SCRAM credentials, and restrict DIR to its owner; a later backup without this flag drops them")
+	upload.addFlags(a, cmd.Flags())
 	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
-		out, err := a.backUp(ctx, store.Disk(), args[0], users)
+		if err := upload.check(cmd.Flags()); err != nil {
+			return err
+		}
+		var to *backupUpload
+		once := func() (backupResult, error) { return a.backUp(ctx, store.Disk(), args[0], users, to) }
+		if cmd.Flags().Changed("bucket") {
+			logger := slog.New(slog.NewTextHandler(escapingWriter{a.stderr}, nil))
+			finish, err := upload.open(args[0], logger)
+			if err != nil {
+				return err
+			}
+			defer finish()
+			if to = &upload; to.every > 0 {
+				return to.repeat(ctx, a, logger, once)
+			}
+		}
+		out, err := once()
 		if err != nil {
 			return err
 		}
 		return a.print(out, func(w io.Writer) {
 			fmt.Fprintf(w, "%s has %d partitions of %d topics; copied %s at %s/s\n", out.Dir, out.Partitions, out.Topics,
 				bytesize.Format(out.Bytes), bytesize.Format(int64(float64(out.Bytes)/out.Seconds)))
+			if out.UploadedBytes != nil {
+				fmt.Fprintf(w, "uploaded %s; the bucket has the state of %s\n", bytesize.Format(*out.UploadedBytes), exactTime(out.AsOf))
+			}
 			if out.Queues > 0 {
 				fmt.Fprintf(w, "queues: %d\n", out.Queues)
 			}
@@ -65,8 +94,8 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 	return cmd
 }
 
-// backUp backs up the cluster to dir, with or without its users.
-func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool) (backupResult, error) {
+// backUp backs up the cluster to dir, with or without its users. to is nil without a bucket.
+func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool, to *backupUpload) (backupResult, error) {
 	a.client.failSilent = true // without shunning: the broker may return before the next attempt
 	client, err := a.connect(ctx)
 	if err != nil {
@@ -79,26 +108,36 @@ func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool)
 	src := newBackupSource(a, client)
 	src.withUsers = users
 	defer src.queues.Release(ctx)
-	bar, began := &progress{end: func() {}}, time.Now()
-	result, err := backup.Run(ctx, src, backup.Options{
+	bars, began, stage := a.stages(), time.Now(), ""
+	o := backup.Options{
 		Dir:     dir,
 		FS:      fsys,
 		Private: users,
-		Begin: func(partitions int, bytes int64) {
-			if bytes == 0 { // the brokers do not report sizes
-				bytes = -1
-			}
-			bar = a.progress(bytes, fmt.Sprintf("bytes of %d partitions", partitions))
+		Begin: func(partitions int, bytes int64) { // bytes is 0 if the brokers do not report sizes
+			stage = fmt.Sprintf("bytes of %d partitions", partitions)
+			bars.add(stage, 0, bytes)
 		},
-		Progress: func(bytes int64) { bar.add(int(bytes)) },
-	})
-	bar.end()
+		Progress: func(bytes int64) { bars.add(stage, bytes, 0) },
+	}
+	out := backupResult{Dir: dir}
+	if to == nil {
+		out.Result, err = backup.Run(ctx, src, o)
+	} else {
+		var uploaded remote.Uploaded
+		uploaded, err = to.run(ctx, src, o, bars)
+		out.Result, out.UploadedBytes = uploaded.Result, &uploaded.UploadedBytes
+	}
+	bars.end()
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+		if to != nil {
+			dir += " --bucket URL"
+		}
 		return backupResult{}, hintf(err, "run \"leat cluster backup %s\" again to resume", dir)
 	}
 	if err != nil {
 		return backupResult{}, err
 	}
-	result.Warnings = nonNil(append(result.Warnings, src.warnings...))
-	return backupResult{Dir: dir, Result: result, Seconds: time.Since(began).Seconds(), LeftOut: nonNil(src.leftOut)}, nil
+	out.Warnings = nonNil(append(out.Warnings, src.warnings...))
+	out.Seconds, out.LeftOut = time.Since(began).Seconds(), nonNil(src.leftOut)
+	return out, nil
 }

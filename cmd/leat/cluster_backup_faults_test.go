@@ -33,7 +33,7 @@ func backUpTo(t *testing.T, fsys store.FS, addr string, timeout time.Duration) (
 	a := newApp(nil, io.Discard, io.Discard, func(string) string { return "" })
 	a.client.addFlags(new(pflag.FlagSet), a.getenv)
 	a.client.brokers, a.client.timeout = []string{addr}, timeout
-	return a.backUp(testContext(t), fsys, "copy", false)
+	return a.backUp(testContext(t), fsys, "copy", false, nil)
 }
 
 // backupContents describes everything in a backup, a sorted line for each item. It opens only

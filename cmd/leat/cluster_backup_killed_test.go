@@ -57,7 +57,7 @@ func TestBackupSurvivesKilledBroker(t *testing.T) {
 				backUp := func() []string {
 					a, fsys := c.app("", new(strings.Builder), new(strings.Builder)), store.NewMemFS()
 					a.client.brokers, a.client.timeout = []string{seed}, 9*time.Second // less than kgo waits for a response
-					out, err := a.backUp(t.Context(), fsys, "copy", false)
+					out, err := a.backUp(t.Context(), fsys, "copy", false, nil)
 					require.NoError(t, err)
 					require.Empty(t, append(out.Warnings, out.LeftOut...))
 					return backupContents(t, fsys)

@@ -35,6 +35,7 @@ type backupSource struct {
 	client            *kgo.Client
 	adm               *kadm.Client
 	withUsers         bool        // --users
+	withLocalStarts   bool        // the backup has a bucket for tiered records
 	marksDenied       atomic.Bool // the user may not read the marks of updates
 	leftOut, warnings []string
 	queues            *backup.Queues
@@ -105,6 +106,9 @@ func (s *backupSource) listTopics(ctx context.Context) (all *backup.Contents, er
 	}
 	if err == nil {
 		err = s.describe(ctx, all.Topics)
+	}
+	if err == nil && s.withLocalStarts {
+		err = s.addLocalStarts(ctx, all.Topics)
 	}
 	if err != nil {
 		return nil, err
@@ -192,12 +196,7 @@ func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) er
 	if len(topics) == 0 {
 		return nil
 	}
-	leaders := make(map[base.TopicPartition]int32)
-	for _, t := range topics {
-		for i := range int32(len(t.Partitions)) {
-			leaders[base.TopicPartition{Topic: t.Name, Partition: i}] = s.leader(t, i)
-		}
-	}
+	leaders := s.leadersOf(topics)
 	listing, cancel := halfOfRest(ctx) // leaves time for another attempt, with new leaders
 	defer cancel()
 	var bounds admin.Bounds
@@ -224,6 +223,38 @@ func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) er
 		}
 	}
 	return nil
+}
+
+// earliestLocal is the ListOffsets timestamp of the first offset that is not only in tiered storage (KIP-405).
+const earliestLocal = -4
+
+// addLocalStarts fills in Bounds.LocalStart for tiered topics. It stays 0 if a broker rejects the request.
+func (s *backupSource) addLocalStarts(ctx context.Context, topics []*backup.Topic) error {
+	topics = slices.DeleteFunc(slices.Clone(topics), func(t *backup.Topic) bool { return !t.Tiered() })
+	listing, cancel := halfOfRest(ctx)
+	defer cancel()
+	starts := admin.ListOffsets(listing, s.client, maps.All(s.leadersOf(topics)), earliestLocal, false)
+	for _, t := range topics {
+		for i := range t.Partitions {
+			if start := starts.Of(t.Name, int32(i)); start.Err == nil {
+				t.Partitions[i].LocalStart = base.Offset(max(start.At, 0))
+			} else if isRetriable(start.Err) { // all tiered records could fill the disk
+				return fmt.Errorf("topic %q partition %d: local log start offset: %w", t.Name, i, start.Err)
+			}
+		}
+	}
+	return nil
+}
+
+// leadersOf returns the last known leader of each partition.
+func (s *backupSource) leadersOf(topics []*backup.Topic) map[base.TopicPartition]int32 {
+	leaders := make(map[base.TopicPartition]int32)
+	for _, t := range topics {
+		for i := range int32(len(t.Partitions)) {
+			leaders[base.TopicPartition{Topic: t.Name, Partition: i}] = s.leader(t, i)
+		}
+	}
+	return leaders
 }
 
 // Fetch implements backup.Source. Transient errors, such as a leader change, are retried until

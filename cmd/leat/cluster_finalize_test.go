@@ -19,12 +19,12 @@ func TestClusterFinalize(t *testing.T) {
 			return info.MetadataVersion
 		}
 		require.Equal(t, 1, version())
-		require.Contains(t, c.must("", "cluster", "status"), "metadata version 1 of 8")
-		require.Equal(t, "the metadata version is 8\n", c.must("", "cluster", "finalize"))
-		require.Equal(t, 8, version())
+		require.Contains(t, c.must("", "cluster", "status"), "metadata version 1 of 9")
+		require.Equal(t, "the metadata version is 9\n", c.must("", "cluster", "finalize"))
+		require.Equal(t, 9, version())
 		require.NotContains(t, c.must("", "cluster", "status"), "finalize")
-		require.Equal(t, new(8), parse[clusterStatus](t, c.must("", "cluster", "status", "--json")).MetadataVersion)
-		require.Equal(t, finalized{8}, parse[finalized](t, c.must("", "cluster", "finalize", "--json")))
+		require.Equal(t, new(9), parse[clusterStatus](t, c.must("", "cluster", "status", "--json")).MetadataVersion)
+		require.Equal(t, finalized{9}, parse[finalized](t, c.must("", "cluster", "finalize", "--json")))
 	})
 }
 

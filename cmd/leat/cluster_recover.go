@@ -42,7 +42,7 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&cfg.Execute, "execute", false, "perform the recovery")
 	hideInherited(cmd, "json")
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		a.warnOfClientFlags(cmd)
+		a.warnOfClientFlags(cmd, "--dir")
 		switch {
 		case cfg.Dir == "":
 			return usagef("--dir must name the data directory of a surviving node")
@@ -168,11 +168,11 @@ func partitionNames(all []recovery.RemainingPartition) string {
 	return s.String()
 }
 
-// warnOfClientFlags is for a command that works on a directory, and connects to no broker.
-func (a *app) warnOfClientFlags(cmd *cobra.Command) {
+// warnOfClientFlags is for a command that works on a directory or a bucket, and connects to no broker.
+func (a *app) warnOfClientFlags(cmd *cobra.Command, subject string) {
 	cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Changed && f.Name != "json" {
-			fmt.Fprintf(a.stderr, "warning: --%s is a client flag and does not apply to %s, which works on --dir\n", f.Name, cmd.Name())
+			fmt.Fprintf(a.stderr, "warning: --%s is a client flag and does not apply to %s, which works on %s\n", f.Name, cmd.Name(), subject)
 		}
 	})
 }

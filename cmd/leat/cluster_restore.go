@@ -23,7 +23,7 @@ func (a *app) clusterRestoreCommand() *cobra.Command {
 			"the copy standalone, or as one seed of a new cluster whose other nodes have empty directories.",
 		Example: "  leat cluster restore /backups/leat --dir data",
 		Args: func(cmd *cobra.Command, args []string) error {
-			a.warnOfClientFlags(cmd)
+			a.warnOfClientFlags(cmd, "--dir")
 			return cobra.ExactArgs(1)(cmd, args)
 		},
 	}

@@ -218,6 +218,12 @@ func (b *kafkaBroker) other(s setting) error {
 	if err := b.rejectMisplaced(s); err != nil {
 		return err
 	}
+	if s.name == "remote.log.storage.system.enable" && s.form == scalarSetting && strings.EqualFold(strings.TrimSpace(s.values[0]), "true") {
+		if !b.own["bucket"] {
+			b.notes = append(b.notes, s.name+" has no effect: tiered storage requires --bucket, which replaces Kafka's plugins")
+		}
+		return nil
+	}
 	if security, err := b.classify(s); security {
 		return err
 	}

@@ -11,11 +11,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/archive"
+	"github.com/leatlog/leat/internal/bucket"
 )
 
 const noLeaderHint = "the partition has no leader: \"leat cluster status\" shows which nodes it is waiting for"
 
-// hints maps Kafka protocol errors to advice.
+// hints maps errors to advice. The first match applies.
 var hints = []struct {
 	err  error
 	hint string
@@ -38,6 +42,11 @@ var hints = []struct {
 	{kerr.TopicAuthorizationFailed, "access denied: authenticate with --user; \"leat acl explain\" shows whether a user is authorized"},
 	{kerr.GroupAuthorizationFailed, "access denied: authenticate with --user; \"leat acl explain\" shows whether a user is authorized"},
 	{kerr.SecurityDisabled, "the brokers have no authorizer: every client has full access"},
+	{kerr.KafkaStorageError, "a broker's disk has failed, or the bucket of a tiered topic is unavailable; see \"leat cluster status\""},
+	{bucket.ErrKey, "--bucket-key-file must list every key that has encrypted an object; to encrypt an existing bucket, use \"leat backup copy\""},
+	{archive.ErrSourceChanged, "stop the source's writer, and repeat the command to resume the copy"},
+	{leat.ErrFenced, "\"leat backup list\" shows the bucket's writer and its last upload"},
+	{leat.ErrNoBackup, "\"leat backup list\" shows the times that a bucket can restore"},
 	{kgo.ErrRecordTimeout, "increase --timeout to wait longer; \"leat cluster status\" shows whether the partitions have leaders"},
 }
 

@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -182,4 +184,40 @@ func (p *progress) clear() {
 	if p.bar != nil {
 		_ = p.bar.Clear()
 	}
+}
+
+// stages shows one progress bar after another. It is not safe for concurrent use.
+type stages struct {
+	a *app
+	*progress
+	what string
+	done int64
+}
+
+func (a *app) stages() *stages { return &stages{a: a, progress: &progress{end: func() {}}} }
+
+// add advances the bar of a stage by n, and replaces the bar of another. total is not positive if unknown.
+func (s *stages) add(what string, n, total int64) {
+	if what != s.what {
+		s.end()
+		s.progress, s.what, s.done = s.a.progress(cmp.Or(total, -1), what), what, 0
+	}
+	s.done += n
+	s.progress.add(int(n))
+}
+
+// set is add for a stage that reports the sum so far.
+func (s *stages) set(what string, done, total int64) {
+	s.add(what, 0, total)
+	s.add(what, done-s.done, total)
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:=@%+,-]+$`)
+
+// shellWord quotes s for a command that the user may paste into a shell.
+func shellWord(s string) string {
+	if plainWord.MatchString(s) {
+		return s
+	}
+	return "'" + strings.ReplaceAll(escape(s, ""), "'", `'\''`) + "'"
 }

@@ -82,6 +82,7 @@ var scenarios = []scenario{
 
 // withoutScenario lists the commands that have no scenario, with the reason.
 var withoutScenario = map[string]string{
+	"backup":          "works on a bucket, and connects to no broker",
 	"serve":           "sends no request",
 	"cluster recover": "sends no request",
 	"cluster restore": "sends no request",

@@ -35,6 +35,7 @@ func (a *app) serveCommand() *cobra.Command {
 			"  leat serve --dir data --console 127.0.0.1:8080\n" +
 			"  leat serve --dir data --metrics 127.0.0.1:9308\n" +
 			"  leat serve --dir data --admin root --admin-password-file root.txt\n" +
+			"  leat serve --dir data --bucket s3://backups/shop\n" +
 			"  leat serve --config leat.yaml --check",
 		Args: cobra.NoArgs,
 	}
@@ -160,6 +161,11 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if cfg.Cluster, err = c.cluster.config(c); err != nil {
 		return err
 	}
+	var releaseBucket func()
+	if cfg.Remote, releaseBucket, err = c.remoteConfig(); err != nil {
+		return err
+	}
+	defer releaseBucket()
 	if err := c.checkDistinctAddresses(); err != nil {
 		return err
 	}
@@ -247,7 +253,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	}
 	defer func() {
 		cancel()
-		err = errors.Join(err, log.Close())
+		err = errors.Join(err, c.withFlagNames(log.Close()))
 	}()
 	registry.MustRegister(c.collector(log))
 	if c.console.listen != "" {

@@ -29,6 +29,7 @@ type serveConfig struct {
 	extra          []*serveListener // set by loadListeners, from both
 
 	cluster serveCluster
+	bucket  serveBucket
 
 	autoCreateTopics   bool
 	deleteTopics       bool
@@ -106,6 +107,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 		"outside.advertise=host:9094; its TLS, authentication and connection flags default to those of --listen; may be repeated")
 	c.access.addFlags(f)
 	c.cluster.addFlags(f)
+	c.bucket.addFlags(f)
 	f.BoolVar(&c.autoCreateTopics, "auto-create-topics", true, "create a topic on first use")
 	f.BoolVar(&c.deleteTopics, "delete-topics", true, "allow clients and the console to delete topics")
 	f.IntVar(&c.defaultPartitions, "default-partitions", 1, "default number of `partitions` of a topic")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/archive"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/properties"
 )
@@ -23,6 +24,7 @@ var fieldFlags = func() map[string]string {
 		"TopicDefaults.ReplicationFactor": "--topic-default replication.factor",
 		"TopicDefaults.Table":             "--topic-default leat.table",
 		"TopicDefaults.RowTTL":            "--topic-default leat.row.ttl.ms",
+		"Config.Remote":                   "--bucket",
 		"Cluster":                         "--node-id",
 		"Cluster.TLS":                     "TLS (--tls-cert, --tls-key, --raft-tls-ca)",
 		"RootCAs":                         "--raft-tls-ca",
@@ -34,7 +36,7 @@ var fieldFlags = func() map[string]string {
 	}
 	// Texts also name a field without its struct. SessionTimeout and HeartbeatInterval are then the cluster's,
 	// which come later in the table. These words usually mean something else:
-	ambiguous := []string{"Audience", "Connections", "Issuer", "Keys", "Partitions", "Rack", "Session"}
+	ambiguous := []string{"Audience", "Bucket", "Connections", "Interval", "Issuer", "Keys", "Name", "Partitions", "Rack", "Retention", "Session"}
 	for _, s := range properties.Settings {
 		all[s.Field] = "--" + s.Flag
 		if name := s.Field[strings.LastIndex(s.Field, ".")+1:]; !slices.Contains(ambiguous, name) {
@@ -60,7 +62,8 @@ func (e *flagError) Error() string { return nameFlags(e.err.Error(), e.dir) }
 
 // withoutFlag removes the Go names that no flag sets, and those whose flag the text already names.
 var withoutFlag = strings.NewReplacer("field Tokens", "Tokens", "Tokens or Login", "Tokens", "Join (--join)", "Join",
-	"--admin or WithKafkaAccess", "--admin", ", Limits.MemoryBytesPerAddr", "")
+	"--admin or WithKafkaAccess", "--admin", ", Limits.MemoryBytesPerAddr", "",
+	"RemoteConfig.TakeOver (--bucket-take-over)", "TakeOver", "ReadOnly (--bucket-read-only)", "ReadOnly")
 
 // nameFlags replaces the Go names in a text of the library by flags. Quoted values and paths, which
 // include dir, are left as they are.
@@ -117,6 +120,9 @@ func isInvalidSetting(err error) bool {
 	}
 	if bad, ok := errors.AsType[*leat.ConfigError](err); ok {
 		return bad.Property != "Cluster.TLS"
+	}
+	if errors.Is(err, leat.ErrRemote) || errors.Is(err, leat.ErrFenced) {
+		return archive.IsRejection(err)
 	}
 	return errors.As(err, new(*base.SettingError)) || errors.Is(err, leat.ErrForeignDirectory) || errors.Is(err, leat.ErrNodeRemoved) ||
 		errors.Is(err, leat.ErrAuthenticationRequired) || errors.Is(err, access.ErrNoAdmin)

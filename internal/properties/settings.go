@@ -51,6 +51,13 @@ var Settings = []Setting{
 	{Field: "TailCacheBytes", Flag: "tail-cache-bytes"},
 	{Field: "MemTableBytes", Flag: "memtable-bytes"},
 
+	{Field: "Remote.Bucket", Flag: "bucket"},
+	{Field: "Remote.Interval", Flag: "bucket-interval"},
+	{Field: "Remote.Retention", Flag: "bucket-retention"},
+	{Field: "Remote.Name", Flag: "bucket-name"},
+	{Field: "Remote.ReadOnly", Flag: "bucket-read-only"},
+	{Field: "Remote.TakeOver", Flag: "bucket-take-over"},
+
 	{Field: "Groups.HeartbeatInterval", Flag: "group-heartbeat-interval", Name: "group.consumer.heartbeat.interval.ms", Unit: "ms", Described: true,
 		Type: Int, Doc: "The heartbeat interval for group members."},
 	{Field: "Groups.SessionTimeout", Flag: "group-session-timeout", Name: "group.consumer.session.timeout.ms", Unit: "ms", Described: true,

@@ -1,0 +1,224 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/archive"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/remote"
+	"github.com/leatlog/leat/internal/store"
+)
+
+func (a *app) backupCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "backup",
+		Short: "List, restore, verify and copy the backups in a bucket",
+		Long: "These commands work on a bucket that \"leat serve --bucket\" or \"leat cluster backup --bucket\" has written,\n" +
+			"and never change it. A URL is " + bucketForms + ". S3 credentials come from\n" +
+			"the usual AWS variables and files.",
+	}
+	cmd.AddCommand(a.backupListCommand(), a.backupRestoreCommand(), a.backupVerifyCommand(), a.backupCopyCommand())
+	return cmd
+}
+
+// onBucket completes a command that has n arguments, of which the first is a bucket's URL.
+func (a *app) onBucket(cmd *cobra.Command, n int, run func(ctx context.Context, b leat.Bucket, keys keyFile, args []string) error) *cobra.Command {
+	var keys keyFile
+	a.addKeyFileFlag(cmd.Flags(), &keys)
+	hideInherited(cmd, "json")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		a.warnOfClientFlags(cmd, "a bucket")
+		return cobra.ExactArgs(n)(cmd, args)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { // runE would merge two equal arguments
+		a.running = true
+		b, release, err := openBucket("the bucket's URL", args[0], keys)
+		if err != nil {
+			return err
+		}
+		defer release()
+		return run(cmd.Context(), b, keys, args)
+	}
+	return cmd
+}
+
+// addTimeFlag adds --time, and returns a function that parses it. Without the flag, the time is zero.
+func addTimeFlag(cmd *cobra.Command) func() (time.Time, error) {
+	text := cmd.Flags().String("time", "", "`time` of the state: RFC 3339, or a duration ago, such as 10m (default: the newest)")
+	return func() (time.Time, error) {
+		if !cmd.Flags().Changed("time") {
+			return time.Time{}, nil
+		}
+		at, err := parseTime(*text, time.Now())
+		if err != nil {
+			return at, usagef("--time: %w", err)
+		}
+		return at, nil
+	}
+}
+
+// exactTime formats a time so that --time selects the same state.
+func exactTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
+
+func (a *app) backupListCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "list URL",
+		Short:   "List the times that can be restored",
+		Example: "  leat backup list s3://backups/shop",
+	}
+	return a.onBucket(cmd, 1, func(ctx context.Context, b leat.Bucket, _ keyFile, _ []string) error {
+		info, err := leat.DescribeBackup(ctx, b)
+		if err != nil && len(info.Ranges) == 0 {
+			return err
+		}
+		info.Ranges = nonNil(info.Ranges)
+		return errors.Join(err, a.print(info, func(w io.Writer) {
+			row(w, "FROM", "TO", "SNAPSHOTS", "SIZE")
+			for _, r := range info.Ranges {
+				row(w, exactTime(r.From), exactTime(r.To), r.Snapshots, bytesize.Format(r.Bytes))
+			}
+			state := "has not closed"
+			if info.Closed {
+				state = "has closed"
+			}
+			fmt.Fprintf(w, "\nwriter %s last wrote at %s, and %s\n", printable(info.Writer), info.Written.UTC().Format(time.RFC3339), state)
+			if info.Cluster != "" {
+				fmt.Fprintf(w, "backups of cluster %s: a time restores the last snapshot up to it\n", printable(info.Cluster))
+			}
+		}))
+	})
+}
+
+// restoredBackup is the JSON output of backup restore.
+type restoredBackup struct {
+	Dir  string    `json:"dir"`
+	Time time.Time `json:"time"`
+}
+
+func (a *app) backupRestoreCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "restore URL DIR",
+		Short: "Restore a backup to a new data directory",
+		Long: "Restore writes the newest state, or the one at --time, to a directory that is empty or does not exist.\n" +
+			"Tiered records stay in the bucket. After a failure, repeat the command.",
+		Example: "  leat backup restore s3://backups/shop data\n" +
+			"  leat backup restore file:///mnt/backup/shop data --time 2026-01-31T12:00:00.5Z",
+	}
+	when := addTimeFlag(cmd)
+	return a.onBucket(cmd, 2, func(ctx context.Context, b leat.Bucket, keys keyFile, args []string) error {
+		at, err := when()
+		if err != nil {
+			return err
+		}
+		out, bars := restoredBackup{Dir: args[1]}, a.stages()
+		err = leat.Restore(ctx, b, out.Dir, at, leat.WithRestoreProgress(func(p leat.RestoreProgress) {
+			out.Time = p.Time.UTC()
+			showRestore(bars, archive.Progress(p))
+		}))
+		if bars.end(); err != nil {
+			return err
+		}
+		return a.print(out, func(w io.Writer) {
+			serve := "leat serve --dir " + shellWord(out.Dir) + " --bucket " + shellWord(bucket.Location(b))
+			if keys != "" {
+				serve += " --" + keyFileFlag + " " + shellWord(string(keys))
+			}
+			fmt.Fprintf(w, "restored the state of %s to %s\n", exactTime(out.Time), printable(out.Dir))
+			fmt.Fprintf(w, "to serve a copy, which leaves the bucket unchanged:\n  %s --bucket-read-only\n", serve)
+			fmt.Fprintf(w, "to replace the original, stop the bucket's writer and run this once, and later without the last flag:\n  %s --bucket-take-over\n", serve)
+		})
+	})
+}
+
+func showRestore(bars *stages, p archive.Progress) {
+	if p.LogObjects == 0 {
+		bars.set("bytes", p.Bytes, p.TotalBytes)
+	} else {
+		bars.set("log objects", p.LogObjects, p.TotalLogObjects)
+	}
+}
+
+func (a *app) backupVerifyCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "verify URL",
+		Short: "Check that a backup can be restored",
+		Long: "Verify restores the newest state, or the one at --time, into a temporary directory, and checks all of its\n" +
+			"data, including the tiered records. For the other times it checks that no object is missing.",
+		Example: "  leat backup verify s3://backups/shop --dir /var/tmp",
+	}
+	when := addTimeFlag(cmd)
+	scratch := cmd.Flags().String("dir", "", "existing `directory` with space for the restored data (default: the system's temporary directory)")
+	return a.onBucket(cmd, 1, func(ctx context.Context, b leat.Bucket, _ keyFile, _ []string) (err error) {
+		at, err := when()
+		if err != nil {
+			return err
+		}
+		dir, err := os.MkdirTemp(*scratch, "leat-verify-")
+		if err != nil {
+			return hintf(err, "choose another directory with --dir")
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+		bars := a.stages()
+		out, err := remote.Verify(ctx, b, archive.Target{FS: store.Disk(), Dir: dir, Progress: func(p archive.Progress) { showRestore(bars, p) }},
+			at, func(bytes int64) { bars.add("tiered bytes", bytes, -1) })
+		if bars.end(); err != nil {
+			return err
+		}
+		return a.print(out, func(w io.Writer) {
+			fmt.Fprintf(w, "verified the state of %s: %s of local data, and %s in %d tiered segments\n", exactTime(out.Time),
+				bytesize.Format(out.LocalBytes), bytesize.Format(out.SegmentBytes), out.Segments)
+			fmt.Fprintf(w, "snapshots with all their objects: %d\n", out.Snapshots)
+		})
+	})
+}
+
+func (a *app) backupCopyCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "copy SRC DST",
+		Short: "Copy a bucket, to move it, encrypt it or retire a key",
+		Long: "Copy copies all objects to an unused prefix or directory. Stop the source's writer first. The destination\n" +
+			"cannot be used until the copy is complete; repeat the command to resume it.\n\n" +
+			"The first key of --to-key-file, or else of --bucket-key-file, encrypts the copy.",
+		Example: "  leat backup copy file:///mnt/backup/shop s3://backups/shop --to-key-file new.key\n" +
+			"  leat backup copy s3://backups/shop s3://backups/shop2 --bucket-key-file old.key --to-key-file new.key",
+	}
+	var toKeys keyFile
+	cmd.Flags().Var(&toKeys, "to-key-file", "`file` with the encryption keys of DST (default --bucket-key-file)")
+	decrypt := cmd.Flags().Bool("decrypt", false, "do not encrypt DST")
+	scratch := cmd.Flags().String("dir", "", "existing `directory` for the unencrypted objects in transit (default: the system's temporary directory)")
+	return a.onBucket(cmd, 2, func(ctx context.Context, from leat.Bucket, keys keyFile, args []string) error {
+		if *decrypt && toKeys != "" {
+			return usagef("--decrypt and --to-key-file are mutually exclusive")
+		} else if !*decrypt && toKeys == "" {
+			toKeys = keys
+		}
+		to, release, err := openBucket("the destination's URL", args[1], toKeys)
+		if err != nil {
+			return err
+		}
+		defer release()
+		bar := a.progress(-1, "bytes")
+		out, err := archive.Copy(ctx, remote.Guard(from), remote.Guard(to), *scratch, func(bytes int64) { bar.add(int(bytes)) })
+		if bar.end(); err != nil {
+			return err
+		}
+		return a.print(out, func(w io.Writer) {
+			fmt.Fprintf(w, "copied %d objects with %s to %s\n", out.Objects, bytesize.Format(out.Bytes), printable(bucket.Location(to)))
+			if out.Resumed > 0 {
+				fmt.Fprintf(w, "objects from an earlier attempt: %d\n", out.Resumed)
+			}
+			if out.OpenWriter != "" {
+				fmt.Fprintf(w, "warning: writer %s has not closed; if it is running, the copy will lack its later writes\n", printable(out.OpenWriter))
+			}
+		})
+	})
+}

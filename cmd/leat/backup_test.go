@@ -1,0 +1,280 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/archive"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/remote"
+	"github.com/leatlog/leat/internal/test/miniotest"
+	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/leattest"
+)
+
+// newDirBucket returns the URL and the path of an empty bucket.
+func newDirBucket(t testing.TB) (url, dir string) {
+	dir = t.TempDir()
+	return bucket.Location(leat.DirBucket(dir)), dir
+}
+
+// newKeyFile returns a file with one key for each hexadecimal digit.
+func newKeyFile(t testing.TB, digits string) string {
+	text := ""
+	for _, d := range digits {
+		text += strings.Repeat(string(d), 64) + "\n"
+	}
+	return tempFile(t, "bucket.key", text)
+}
+
+// appendTo opens a Log with a bucket, appends each value to topic t, and returns the time of each.
+func appendTo(t *testing.T, dir string, b leat.Bucket, values ...string) (times []time.Time) {
+	l, err := leat.Open(t.Context(), leat.Config{Dir: dir, AutoCreateTopics: true, Remote: &leat.RemoteConfig{Bucket: b}})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, l.Close()) }()
+	require.NoError(t, l.WaitBackup(t.Context()))
+	for _, v := range values {
+		require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "t", Value: []byte(v)}) }))
+		require.NoError(t, l.WaitBackup(t.Context()))
+		times = append(times, time.Now())
+	}
+	return times
+}
+
+// valuesIn returns the values in topic t of a Log.
+func valuesIn(t *testing.T, l *leat.Log) (values []string) {
+	c, err := l.NewConsumer(leat.Assign("t"))
+	require.NoError(t, err)
+	defer c.Close()
+	for r, err := range c.RecordsToEnd(t.Context()) {
+		require.NoError(t, err)
+		values = append(values, string(r.Value))
+	}
+	return values
+}
+
+// restoredValues restores a bucket that is not encrypted, and returns the values in topic t.
+func restoredValues(t *testing.T, url string, flags ...string) []string {
+	dir := filepath.Join(t.TempDir(), "data")
+	require.NotZero(t, parse[restoredBackup](t, mustLeat(t, "", append(flags, "backup", "restore", url, dir, "--json")...)).Time)
+	b, release, err := openBucket("", url, "")
+	require.NoError(t, err)
+	defer release()
+	l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Remote: &leat.RemoteConfig{Bucket: b, ReadOnly: true}})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, l.Close()) }()
+	return valuesIn(t, l)
+}
+
+func TestServeBucketSettings(t *testing.T) {
+	t.Parallel()
+	url, _ := newDirBucket(t)
+	const node = " --node-id 1 --raft-listen 127.0.0.1:1 --seeds 1=127.0.0.1:1"
+	for args, want := range map[string]string{
+		"--bucket /mnt/backup":                                              bucketForms,
+		"--bucket file://backup/x":                                          bucketForms,
+		"--bucket file:backup":                                              bucketForms,
+		"--bucket https://id:hunter2@host/x":                                bucketForms,
+		"--bucket s3://id:hunter2/x@name":                                   "must not contain credentials",
+		"--bucket-interval 5s":                                              "--bucket-interval requires --bucket",
+		"--bucket-key-file k":                                               "--bucket-key-file requires --bucket",
+		"--bucket URL --bucket-key-file=":                                   "must name a file",
+		"--bucket URL --bucket-interval 2h":                                 "--bucket-interval = ",
+		"--bucket URL --bucket-retention 1h" + node:                         "does not apply to a cluster node",
+		"--bucket URL --bucket-read-only" + node:                            "does not apply to a cluster node",
+		"--bucket URL --bucket-read-only --bucket-take-over":                "combined with --bucket-read-only",
+		"--bucket URL --bucket-key-file " + tempFile(t, "key", "hunter2\n"): "line 1 is not a key",
+	} {
+		stderr := failLeat(t, exitUsage, append([]string{"serve", "--check", "--dir", "data"}, strings.Fields(strings.Replace(args, "URL", url, 1))...)...)
+		require.Contains(t, stderr, want, args)
+		require.NotContains(t, stderr, "hunter2")
+	}
+	failLeat(t, exitFailed, "serve", "--check", "--dir", "data", "--bucket", url, "--bucket-key-file", "missing")
+	mustLeat(t, "", "serve", "--check", "--dir", "data", "--bucket-take-over=false")
+	yaml := tempFile(t, "leat.yaml", "bucket: "+url+"\nbucket-key-file: "+newKeyFile(t, "1")+"\n")
+	require.Contains(t, mustLeat(t, "", "serve", "--check", "--dir", "data", "--config", yaml), "bucket-key-file: ")
+
+	kafka := []string{"serve", "--check", "--dir", "data", "--config",
+		tempFile(t, "server.properties", "remote.log.storage.system.enable=true\nlog.local.retention.ms=60000\nlog.local.retention.bytes=-2\n")}
+	r := leatIn(t, testContext(t), "", kafka...)
+	require.Zero(t, r.status, r.stderr)
+	require.Contains(t, r.stdout, `["local.retention.bytes=-2","local.retention.ms=60000"]`)
+	require.Contains(t, r.stderr, "tiered storage requires --bucket")
+	require.Empty(t, leatIn(t, testContext(t), "", append(kafka, "--bucket", url)...).stderr)
+}
+
+func TestServeWithDirectoryBucket(t *testing.T) {
+	t.Parallel()
+	url, dir := newDirBucket(t)
+	require.Contains(t, failLeat(t, exitFailed, "serve", "--listen", "127.0.0.1:0", "--dir", t.TempDir(), "--bucket", url+"/unmounted"), "mount its volume")
+	serveAndReplace(t, url)
+	identity, err := os.ReadFile(filepath.Join(dir, "identity"))
+	require.NoError(t, err)
+	require.True(t, strings.HasPrefix(string(identity), bucket.EncryptedMagic))
+}
+
+func TestServeWithMinIO(t *testing.T) {
+	testenv.SoakOnly(t, "runs MinIO")
+	root := miniotest.Start(t)
+	url, other := strings.Replace(root, "?", "/shop?", 1), strings.Replace(root, "?", "/moved?", 1)
+	key := serveAndReplace(t, url)
+	plain, _ := newDirBucket(t)
+	mustLeat(t, "", "backup", "copy", url, plain, "--bucket-key-file", key, "--decrypt")
+	require.Equal(t, []string{"first", "second"}, restoredValues(t, plain))
+	mustLeat(t, "", "backup", "copy", plain, other)
+	require.Equal(t, []string{"first", "second"}, restoredValues(t, other))
+}
+
+// serveAndReplace runs a server with an encrypted bucket, replaces it by a restore, and returns the key file.
+func serveAndReplace(t *testing.T, url string) (key string) {
+	key = newKeyFile(t, "1")
+	with := func(dir string, args ...string) []string {
+		return append([]string{"--dir", dir, "--bucket", url, "--bucket-key-file", key, "--bucket-interval", "10ms"}, args...)
+	}
+	rejected := func(args ...string) string {
+		return failLeat(t, exitUsage, append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
+	}
+	oldDir, newDir := t.TempDir(), t.TempDir()
+	old, r := startServe(t, with(oldDir)...)
+	produceOne(t, r.Listen, "t", "first")
+	require.Zero(t, old.end(t, syscall.SIGTERM), old.diagnostics())
+	require.Contains(t, rejected("--dir", oldDir, "--bucket", url), "hint: --bucket-key-file")
+	require.Contains(t, rejected(with(t.TempDir(), "--bucket-key-file", newKeyFile(t, "2"))...), "wrong encryption key")
+
+	old, r = startServe(t, with(oldDir, "--metrics", "127.0.0.1:0")...)
+	require.Eventually(t, func() bool {
+		return !parse[leat.BackupInfo](t, mustLeat(t, "", "backup", "list", url, "--bucket-key-file", key, "--json")).Closed
+	}, time.Minute, 10*time.Millisecond)
+	require.Contains(t, rejected(with(t.TempDir())...), "set --bucket-take-over once. For a copy, set --bucket-read-only or")
+	require.Contains(t, mustLeat(t, "", "backup", "restore", url, newDir, "--bucket-key-file", key), "--bucket-key-file "+key+" --bucket-take-over")
+	successor, s := startServe(t, with(newDir, "--bucket-take-over")...)
+	require.EqualValues(t, 1, produceOne(t, s.Listen, "t", "second").Offset)
+
+	leatIn(t, testContext(t), "lost\n", "produce", "t", "--brokers", r.Listen, "--timeout", "1s") // its upload fails
+	require.Eventually(t, func() bool {
+		status, _ := get(t, http.DefaultClient, strings.TrimSuffix(r.Metrics, "metrics")+"healthz")
+		return status != http.StatusOK
+	}, time.Minute, 10*time.Millisecond)
+	require.Equal(t, exitFailed, old.end(t, syscall.SIGTERM))
+	require.NotContains(t, old.diagnostics(), "RemoteConfig")
+	require.Contains(t, rejected(with(oldDir)...), "another writer")
+	require.Zero(t, successor.end(t, syscall.SIGTERM), successor.diagnostics())
+	mustLeat(t, "", "backup", "verify", url, "--bucket-key-file", key)
+	return key
+}
+
+func TestBackupListRestoreAndVerify(t *testing.T) {
+	t.Parallel()
+	url, dir := newDirBucket(t)
+	require.Contains(t, failLeat(t, exitFailed, "backup", "list", url), "the bucket is empty")
+	data, scratch := t.TempDir(), t.TempDir()
+	times := appendTo(t, data, leat.DirBucket(dir), "a", "b")
+	info := parse[leat.BackupInfo](t, mustLeat(t, "", "backup", "list", url, "--json"))
+	require.Contains(t, mustLeat(t, "", "backup", "list", url), exactTime(info.Ranges[0].To))
+	require.Equal(t, []string{"a", "b"}, restoredValues(t, url))
+	require.Equal(t, []string{"a"}, restoredValues(t, url, "--time="+exactTime(times[0])))
+	require.Contains(t, failLeat(t, exitFailed, "backup", "restore", url, t.TempDir(), "--time", "24h"), "oldest restorable time")
+	require.Contains(t, failLeat(t, exitFailed, "backup", "restore", url, data), "not empty")
+	failLeat(t, exitUsage, "backup", "restore", url, t.TempDir(), "--time=")
+
+	require.Positive(t, parse[remote.Verified](t, mustLeat(t, "", "backup", "verify", url, "--dir", scratch, "--json")).Snapshots)
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, "files")))
+	require.Contains(t, failLeat(t, exitFailed, "backup", "verify", url, "--dir", scratch), "files/")
+	left, err := os.ReadDir(scratch)
+	require.NoError(t, err)
+	require.Empty(t, left)
+}
+
+func TestBackupCopyChangesKeys(t *testing.T) {
+	t.Parallel()
+	var urls []string
+	for range 3 {
+		url, _ := newDirBucket(t)
+		urls = append(urls, url)
+	}
+	url, dir := newDirBucket(t)
+	data, one, two := t.TempDir(), newKeyFile(t, "1"), newKeyFile(t, "2")
+	appendTo(t, data, leat.DirBucket(dir), "a")
+	mustLeat(t, "", "backup", "copy", url, urls[0], "--to-key-file", one)
+	require.Contains(t, failLeat(t, exitFailed, "backup", "copy", urls[0], urls[1]), "source: ")
+	mustLeat(t, "", "backup", "copy", urls[0], urls[1], "--bucket-key-file", newKeyFile(t, "21"))
+	failLeat(t, exitFailed, "backup", "verify", urls[1], "--bucket-key-file", one)
+	mustLeat(t, "", "backup", "copy", urls[1], urls[2], "--bucket-key-file", two, "--decrypt")
+	require.Contains(t, failLeat(t, exitFailed, "backup", "copy", url, url), "destination: ")
+	require.Contains(t, failLeat(t, exitFailed, "backup", "copy", url, bucket.Location(leat.DirBucket(data))), "use an unused prefix")
+
+	moved, _ := directoryOf(urls[2])
+	appendTo(t, data, leat.DirBucket(moved), "b") // the writer continues in the copy
+	require.Equal(t, []string{"a", "b"}, restoredValues(t, urls[2]))
+}
+
+func TestBackupCopyResumes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, data, scratch := t.Context(), t.TempDir(), t.TempDir()
+		from, other := leattest.NewBucket(), leattest.NewBucket()
+		appendTo(t, data, from, "a", "b")
+		appendTo(t, t.TempDir(), other, "x")
+		names := func(b leat.Bucket) (all []string) {
+			for name, err := range b.List(ctx, "") {
+				require.NoError(t, err)
+				all = append(all, name)
+			}
+			return all
+		}
+		copyTo := func(from, to leat.Bucket) error {
+			_, err := archive.Copy(ctx, from, to, scratch, func(int64) {})
+			return err
+		}
+		for _, name := range names(from) {
+			to := leattest.NewBucket()
+			failing := to.Client()
+			failing.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+				if r.Op == "create" && r.Name == name {
+					return errors.New("down")
+				}
+				return nil
+			})
+			require.ErrorContains(t, copyTo(from, failing), name)
+			_, err := leat.DescribeBackup(ctx, to)
+			require.ErrorIs(t, err, leat.ErrRemote, "a partial copy is neither empty nor a backup")
+			require.ErrorContains(t, copyTo(other, to), "copy of another bucket")
+			require.NoError(t, bucket.Put(ctx, to, "snapshots/collected", nil))
+			require.NoError(t, copyTo(from, to))
+			require.Equal(t, names(from), names(to))
+		}
+
+		for i, write := range []func(){
+			func() { require.NoError(t, bucket.Put(ctx, from, "files/0", nil)) }, // without a log object
+			func() { appendTo(t, data, from, "c") },
+		} {
+			to := leattest.NewBucket()
+			writing := to.Client()
+			writing.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+				if r.Op == "create" && r.Name == "snapshots/0000000001-000000000001" {
+					write()
+				}
+				return nil
+			})
+			require.ErrorIs(t, copyTo(from, writing), archive.ErrSourceChanged, i)
+			require.False(t, slices.Contains(names(to), "identity"))
+			require.NoError(t, copyTo(from, to))
+			require.Equal(t, names(from), names(to))
+		}
+		left, err := os.ReadDir(scratch)
+		require.NoError(t, err)
+		require.Empty(t, left)
+	})
+}

@@ -1,0 +1,128 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/remote"
+)
+
+// backupUpload is the part of cluster backup that stores the backups in a bucket.
+type backupUpload struct {
+	url              string
+	keys             keyFile
+	every, retention time.Duration
+
+	job remote.ClusterBackup // set by open
+}
+
+func (u *backupUpload) addFlags(a *app, f *pflag.FlagSet) {
+	f.StringVar(&u.url, "bucket", "", "`URL` to upload the backup to, with DIR as the staging directory: "+bucketForms)
+	a.addKeyFileFlag(f, &u.keys)
+	f.DurationVar(&u.every, "every", 0, "repeat the upload at this `interval` until SIGINT or SIGTERM, also after failures")
+	f.DurationVar(&u.retention, "retention", 0, "`time` for which earlier backups stay in the bucket (default 24h)")
+}
+
+// check validates the flags.
+func (u *backupUpload) check(f *pflag.FlagSet) error {
+	for _, name := range []string{keyFileFlag, "every", "retention"} {
+		if f.Changed(name) && !f.Changed("bucket") {
+			return usagef("--%s requires --bucket", name)
+		}
+	}
+	if f.Changed("every") && u.every <= 0 || f.Changed("retention") && u.retention <= 0 {
+		return usagef("--every and --retention must be positive")
+	}
+	return nil
+}
+
+// open prepares the job without a request to the bucket. The caller must call finish.
+func (u *backupUpload) open(dir string, logger *slog.Logger) (finish func(), err error) {
+	b, release, err := openBucket("--bucket", u.url, u.keys)
+	if err != nil {
+		return nil, err
+	}
+	u.job.Options = (&remote.Config{Bucket: b, Retention: u.retention}).Options(dir, base.SystemClock{}, logger)
+	return func() {
+		if err := u.job.Close(); err != nil {
+			logger.Warn("releasing the bucket failed; its backups are not affected", "err", err)
+		}
+		release()
+	}, nil
+}
+
+// run is backup.Run, followed by the upload.
+func (u *backupUpload) run(ctx context.Context, src *backupSource, o backup.Options, bars *stages) (remote.Uploaded, error) {
+	const stage = "bytes uploaded"
+	u.job.Begin = func(bytes int64) { bars.add(stage, 0, bytes) }
+	u.job.Progress = func(bytes int64) { bars.add(stage, bytes, 0) }
+	src.withLocalStarts = true
+	out, err := u.job.Run(ctx, src, o)
+	if errors.Is(err, leat.ErrFenced) { // the library's advice is for a Log
+		return out, hintf(errors.New("another process has taken over the bucket"), "run only one backup job for each bucket prefix")
+	}
+	if err != nil {
+		return out, err
+	}
+	if err := u.record(ctx, src, out.AsOf); err != nil {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("the backup is stored, but \"leat cluster status\" will not show it: setting %s: %v", properties.LastBackup, err))
+	}
+	return out, nil
+}
+
+// record stores the time of the backup in the cluster, unless its brokers are not leat's.
+func (u *backupUpload) record(ctx context.Context, src *backupSource, at time.Time) error {
+	ctx, cancel := src.a.withTimeout(ctx)
+	defer cancel()
+	if _, err := ownProperty(ctx, src.client, src.brokers()[0], properties.HoldCommits); errors.Is(err, errors.ErrUnsupported) {
+		return nil
+	}
+	value, err := json.Marshal(map[string]any{"time": at.UTC().Format(time.RFC3339), "every_ms": u.every.Milliseconds()})
+	if err != nil {
+		return err
+	}
+	results, err := src.adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: properties.LastBackup, Value: new(string(value))}})
+	for _, r := range results {
+		err = errors.Join(err, annotate(r.Err, r.ErrMessage, "broker defaults"))
+	}
+	return err
+}
+
+// repeat calls once at the interval until ctx is done, and logs each outcome. It fails only if it cannot print.
+func (u *backupUpload) repeat(ctx context.Context, a *app, logger *slog.Logger, once func() (backupResult, error)) error {
+	tick := time.NewTicker(u.every)
+	defer tick.Stop()
+	for ctx.Err() == nil {
+		out, err := once()
+		if err == nil {
+			for _, what := range out.Warnings {
+				logger.Warn("backup has a warning", "warning", what)
+			}
+			logger.Info("backup uploaded", "as_of", out.AsOf, "bytes_copied", out.Bytes, "bytes_uploaded", *out.UploadedBytes,
+				"seconds", out.Seconds, "omitted", out.LeftOut)
+			if a.json {
+				if err := json.NewEncoder(escapingWriter{a.stdout}).Encode(out); err != nil {
+					return err
+				}
+			}
+		} else if ctx.Err() == nil {
+			logger.Error("backup failed; it will be repeated", "err", err, "hint", hintOf(err))
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+		}
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+package main
+
+import (
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/leatlog/leat"
+)
+
+// serveBucket holds the flags of serve for object storage.
+type serveBucket struct {
+	url    string
+	keys   keyFile
+	remote leat.RemoteConfig // without the Bucket
+}
+
+func (b *serveBucket) addFlags(f *pflag.FlagSet) {
+	f.StringVar(&b.url, "bucket", "", "`URL` for tiered storage and, if standalone, the continuous backup: "+bucketForms)
+	f.Var(&b.keys, keyFileFlag, "`file` with keys of 32 bytes in hex or base64, one per line; the first encrypts the bucket's objects, and all decrypt")
+	f.DurationVar(&b.remote.Interval, "bucket-interval", 0, "longest `time` that a write waits for its upload; standalone only (default 1s)")
+	f.DurationVar(&b.remote.Retention, "bucket-retention", 0, "`time` for which earlier states can be restored; standalone only (default 24h)")
+	f.StringVar(&b.remote.Name, "bucket-name", "", "`name` of this deployment, which a replacement needs to resume the backup after a crash (default: the host name and --dir)")
+	f.BoolVar(&b.remote.ReadOnly, "bucket-read-only", false, "serve a copy that restores and reads from the bucket, but never writes to it; standalone only")
+	f.BoolVar(&b.remote.TakeOver, "bucket-take-over", false, "become the bucket's writer and fence any other; set it for one start only")
+}
+
+// remoteConfig returns the config of the bucket, or nil if there is none. The caller must call release after the Log has
+// closed.
+func (c *serveConfig) remoteConfig() (_ *leat.RemoteConfig, release func(), err error) {
+	b := &c.bucket
+	for _, s := range c.given {
+		switch isOff := s.Value == "false" || s.Value == ""; {
+		case !strings.HasPrefix(s.Name, "bucket-") || isOff:
+		case b.url == "":
+			return nil, nil, usagef("--%s requires --bucket", s.Name)
+		case c.cluster.nodeID != 0 && (s.Name == "bucket-interval" || s.Name == "bucket-retention" || s.Name == "bucket-read-only"):
+			return nil, nil, hintf(usagef("--%s does not apply to a cluster node, whose bucket is only for tiered storage", s.Name),
+				"back up a cluster with \"leat cluster backup --bucket\"")
+		}
+	}
+	if b.url == "" {
+		return nil, func() {}, nil
+	}
+	remote := b.remote
+	remote.Bucket, release, err = openBucket("--bucket", b.url, b.keys)
+	return &remote, release, err
+}
