@@ -17,7 +17,8 @@ import (
 // A *CallError reaches the caller with its code; any other error only with its text.
 //
 // A handler may be called concurrently. ctx is canceled when the caller's timeout expires or the
-// Transport closes.
+// Transport closes. A call that was delayed on its way is dropped, or gets less time, so that ctx ends
+// at most 10 seconds after the caller's.
 type CallHandler func(ctx context.Context, from Peer, kind uint8, body []byte) ([]byte, error)
 
 // CallError is a CallHandler error with a code that the caller can branch on.
@@ -123,8 +124,12 @@ func decodeReply(addr string, reply []byte) ([]byte, error) {
 }
 
 // serveCalls serves the connection's calls sequentially.
+//
+// A call carries no time, but was sent after the previous reply or the handshake, so this node's clock alone
+// bounds its age. A caller uses an idle connection within the dial timeout (see offer). Twice that allows for
+// the round trip, and any further wait counts against the call's timeout.
 func (c *conn) serveCalls() error {
-	for {
+	for replied := time.Now(); ; {
 		body, err := c.receive(frameCall, c.t.timeouts.idle)
 		if err != nil {
 			return err
@@ -135,7 +140,12 @@ func (c *conn) serveCalls() error {
 		if d.Failed() {
 			return d.Err()
 		}
+		waited := time.Since(replied)
+		if timeout -= max(0, waited-2*c.t.timeouts.dial); timeout < 0 {
+			return fmt.Errorf("call expired: it arrived after %v on an idle connection", waited)
+		}
 		answer, err := c.answer(kind, min(timeout, callTimeout), d.Rest())
+		replied = time.Now()
 		if err == nil && len(answer) >= c.t.cfg.MaxFrameBytes {
 			err = &TooLargeError{What: "reply", Size: len(answer), Limit: c.t.cfg.MaxFrameBytes - 1}
 		}

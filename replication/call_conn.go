@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // callDial is a connection attempt for a call. It outlives the call that started it. Otherwise, if
@@ -118,12 +119,12 @@ var errTaken = errors.New("taken")
 
 // offer hands c to the next call, or closes c if no call arrives within the dial timeout.
 func (t *Transport) offer(d *callDial, c *conn) error {
-	timer := t.cfg.Clock.NewTimer(t.timeouts.dial)
+	timer := time.NewTimer(t.timeouts.dial) // in real time, on which serveCalls relies
 	defer timer.Stop()
 	select {
 	case d.conn <- c:
 		return errTaken
-	case <-timer.C():
+	case <-timer.C:
 		t.untrack(c)
 		return nil
 	case <-t.ctx.Done():
