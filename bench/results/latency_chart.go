@@ -28,10 +28,13 @@ func latencyChart(s *samples) string {
 		fmt.Fprintf(&b, `<g transform="translate(%d %d)">`+"\n", plotLeft+i*panelWidth, plotTop)
 		fmt.Fprintf(&b, `<text y="-18" font-weight="bold">%s latency in ms; lower is better</text>`+"\n", percentile)
 		drawAxes(&b)
-		for _, system := range systems {
+		for row, system := range systems {
 			var points []string
 			for n, rate := range latencyRates {
-				if _, ms := summarize(s.values[series{fullName(endToEnd(rate), system), percentile + "-us"}], 1e3, false); ms > 0 {
+				benchmark := fullName(endToEnd(rate), system)
+				if s.overloaded(benchmark) {
+					fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="middle" fill="%s">overloaded</text>`, plotX(n), 14*(len(systems)-row), curveColors[system])
+				} else if _, ms := summarize(s.values[series{benchmark, percentile + "-us"}], 1e3, false); ms > 0 {
 					points = append(points, fmt.Sprintf("%d,%d", plotX(n), plotY(ms)))
 					fmt.Fprintf(&b, `<circle cx="%d" cy="%d" r="3" fill="%s"/>`, plotX(n), plotY(ms), curveColors[system])
 				}

@@ -40,7 +40,9 @@ func (t table) markdown(s *samples) string {
 		for _, p := range r.peers {
 			theirs, peerMedian := summarize(s.values[p.series], r.divisor, !t.headline)
 			ratio := ""
-			if median > 0 && peerMedian > 0 {
+			if s.overloaded(r.leat.benchmark) || s.overloaded(p.benchmark) {
+				ratio = "overloaded"
+			} else if median > 0 && peerMedian > 0 {
 				ratio = figure(median / peerMedian)
 			}
 			fmt.Fprintf(&b, "| %s | %s | %s: %s | %s |\n", label, ours, p.label, theirs, ratio)

@@ -68,7 +68,11 @@ func TestChart(t *testing.T) {
 func TestLatencyChart(t *testing.T) {
 	s := &samples{values: make(map[series][]float64)}
 	s.parse(`BenchmarkEndToEnd/rate=1000/size=1KiB/system=leat 1 100 p50-us 10000 p99-us
-BenchmarkEndToEnd/rate=120000/size=1KiB/system=leat 1 1000 p50-us 5e6 p99-us`)
+BenchmarkEndToEnd/rate=120000/size=1KiB/system=leat 1 1000 p50-us 5e6 p99-us
+BenchmarkEndToEnd/rate=120000/size=1KiB/system=jetstream 1 2e5 p50-us 4e5 p99-us`)
+	if text := (table{rows: latencyRows()}).markdown(s); strings.Count(text, "| overloaded |") != 2 {
+		t.Errorf("the table is\n%s", text)
+	}
 	var image struct {
 		Curves []struct {
 			Points string `xml:"points,attr"`
@@ -77,7 +81,7 @@ BenchmarkEndToEnd/rate=120000/size=1KiB/system=leat 1 1000 p50-us 5e6 p99-us`)
 	if err := xml.Unmarshal([]byte(latencyChart(s)), &image); err != nil {
 		t.Fatal(err)
 	}
-	if c := image.Curves; len(c) != 8 || c[0].Points != "42,240 297,180" || c[1].Points != "" || c[4].Points != "42,120 297,0" {
+	if c := image.Curves; len(c) != 8 || c[0].Points != "42,240 297,180" || c[3].Points != "" || c[1].Points != "" || c[4].Points != "42,120 297,0" {
 		t.Errorf("the curves are %q", c)
 	}
 }

@@ -68,6 +68,15 @@ func (s *samples) parse(text string) {
 	}
 }
 
+// overloadedMillis is the median p50 above which a system has not kept up with a fixed rate: a tenth of a run.
+const overloadedMillis = 100
+
+// overloaded reports whether the latency of a benchmark at a fixed rate only shows the length of its run.
+func (s *samples) overloaded(benchmark string) bool {
+	_, ms := summarize(s.values[series{benchmark, "p50-us"}], 1e3, false)
+	return strings.HasPrefix(benchmark, "EndToEnd") && ms > overloadedMillis
+}
+
 // failures returns an error that names the failed workloads, or nil.
 func (s *samples) failures() error {
 	if len(s.failed) == 0 {

@@ -112,7 +112,7 @@ func tables() []table {
 			newRow("Kafka protocol: one synchronous producer, p50, ms", wireSync1, "p50-us", "kafka", "kafka-flush").dividedBy(1e3),
 			newRow("Kafka protocol: idle broker memory, MiB", "KafkaMemory/load=none", "RSS-MiB", "kafka"),
 			newRow("Three embedded nodes: one synchronous producer, p50, ms", clusterSync1, "p50-us", "jetstream", "jetstream-fsync").dividedBy(1e3),
-			newRow("Three nodes: write pause after a leader is killed, s", wire3Failover, "pause-ms", "kafka", "kafka-tuned").dividedBy(1e3),
+			newRow("Three nodes: write pause after a leader's process is killed, s", wire3Failover, "pause-ms", "kafka", "kafka-tuned").dividedBy(1e3),
 		}},
 		{name: "embedded", rows: []row{
 			newRow("produce 1 KiB, 6 partitions, records/s", produce1KiB, rate, "jetstream", "jetstream-tuned", "kfake-fsync", "disk"),
