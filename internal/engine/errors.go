@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -155,4 +156,39 @@ func MapError(err error) error {
 		return e
 	}
 	return err
+}
+
+// ErrInvalidRecord is matched by an *InvalidRecordError.
+var ErrInvalidRecord = errors.New("leat: invalid record")
+
+// InvalidRecordError is converted to the root package's error of the same name.
+type InvalidRecordError struct{ Topic, Rule string }
+
+func (e *InvalidRecordError) Error() string {
+	return fmt.Sprintf("%v: topic %q: %s", ErrInvalidRecord, e.Topic, e.Rule)
+}
+
+// As makes errors.As find the public error.
+func (e *InvalidRecordError) As(target any) bool { return base.AsPublic(e, target) }
+
+// Is makes errors.Is match ErrInvalidRecord.
+func (e *InvalidRecordError) Is(target error) bool { return target == ErrInvalidRecord }
+
+// LeaderTimestampError returns the error for a timestamp that the sender's clock allows, but not that of the leader.
+func LeaderTimestampError(topic string, leader base.NodeID, cause error) *InvalidRecordError {
+	return &InvalidRecordError{Topic: topic, Rule: fmt.Sprintf("by the clock of the leader, node %d, a timestamp exceeds "+
+		"message.timestamp.after.max.ms or message.timestamp.before.max.ms; check that the nodes' clocks agree: %v", leader, cause)}
+}
+
+// RetryTimeouts calls f again while it fails because a request between nodes has reached its own time limit. It
+// is for calls that wait as long as ctx allows.
+func RetryTimeouts(ctx context.Context, f func() error) error {
+	for {
+		if err := f(); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+			return err
+		}
+		if err := base.Sleep(ctx, base.SystemClock{}, base.LeaderBackoffMax); err != nil {
+			return err
+		}
+	}
 }

@@ -73,6 +73,8 @@ type Rules struct {
 	Table     bool
 	// TombstonesKept is how long compaction retains tombstones.
 	TombstonesKept time.Duration
+	// TimestampBounds, if not nil, is topicconfig.Config.TimestampBounds.
+	TimestampBounds func(now time.Time) (lo, hi int64)
 }
 
 // The internal topics that store coordinator state.

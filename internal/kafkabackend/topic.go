@@ -1,10 +1,8 @@
 package kafkabackend
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
@@ -95,15 +93,7 @@ func (t topic) Rules() kafka.Rules {
 	if c.Table {
 		r.Limits.Placement.Partitions = int32(len(t.entry.Partitions()))
 	}
-	bound := func(limit time.Duration, sign time.Duration) int64 {
-		if limit == topicconfig.Forever {
-			return 0
-		}
-		// Avoid 0, which means no bound. -1, the null timestamp, passes any bound.
-		return cmp.Or(now.Add(sign*limit).UnixMilli(), -1)
-	}
-	r.Limits.MinTimestamp = bound(c.MessageTimestampBeforeMax, -1)
-	r.Limits.MaxTimestamp = bound(c.MessageTimestampAfterMax, 1)
+	r.Limits.MinTimestamp, r.Limits.MaxTimestamp = c.TimestampBounds(now)
 	return r
 }
 

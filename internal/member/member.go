@@ -123,7 +123,11 @@ func (o *Partition) Name() base.TopicPartition { return o.tp }
 // The caller must have been admitted by the call gate, and must close the member before the gate waits for the
 // calls in flight.
 func Join(ctx context.Context, env Env, group string, topics []string, opts Options) (*Member, error) {
-	coord, err := env.Groups.Service(ctx, true)
+	var coord engine.Groups
+	err := engine.RetryTimeouts(ctx, func() (err error) {
+		coord, err = env.Groups.Service(ctx, true)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 )
 
 // Errors that this package shares with the root package.
@@ -12,7 +13,7 @@ var (
 	ErrBufferFull      = errors.New("leat: producer buffer is full; retry after records have been acknowledged, or increase WithBufferBytes")
 	ErrDeliveryTimeout = errors.New("leat: delivery timed out")
 	ErrRecordTooLarge  = errors.New("leat: record is too large")
-	ErrInvalidRecord   = errors.New("leat: invalid record")
+	ErrInvalidRecord   = engine.ErrInvalidRecord
 )
 
 // RecordTooLargeError, InvalidRecordError and TxTooLargeError are converted to the root package's
@@ -23,7 +24,7 @@ type (
 		Bytes, Limit int
 		Setting      string
 	}
-	InvalidRecordError struct{ Topic, Rule string }
+	InvalidRecordError = engine.InvalidRecordError
 	TxTooLargeError    struct {
 		Topic        string
 		Partition    int32
@@ -37,13 +38,6 @@ func (e *RecordTooLargeError) Error() string {
 
 // As makes errors.As find the public error.
 func (e *RecordTooLargeError) As(target any) bool { return base.AsPublic(e, target) }
-
-func (e *InvalidRecordError) Error() string {
-	return fmt.Sprintf("%v: topic %q: %s", ErrInvalidRecord, e.Topic, e.Rule)
-}
-
-// As makes errors.As find the public error.
-func (e *InvalidRecordError) As(target any) bool { return base.AsPublic(e, target) }
 
 func (e *TxTooLargeError) Error() string {
 	if e.Topic == "" {

@@ -110,6 +110,18 @@ func (c *Config) TimestampAhead() time.Duration {
 	return c.MessageTimestampAfterMax
 }
 
+// TimestampBounds returns the MinTimestamp and MaxTimestamp of recordbatch.Limits at a time.
+func (c *Config) TimestampBounds(now time.Time) (lo, hi int64) {
+	bound := func(limit time.Duration, sign time.Duration) int64 {
+		if limit == Forever {
+			return 0
+		}
+		// Avoid 0, which means no bound. -1, the null timestamp, passes any bound.
+		return cmp.Or(now.Add(sign*limit).UnixMilli(), -1)
+	}
+	return bound(c.MessageTimestampBeforeMax, -1), bound(c.MessageTimestampAfterMax, 1)
+}
+
 // Validate returns a *engine.ConfigError for the first invalid field. Zero fields are valid, and
 // cross-field rules apply only to fields that are set; Validate the result of WithDefaults to check
 // them all.

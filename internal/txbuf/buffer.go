@@ -217,3 +217,11 @@ func (u *Buffer) Expire(ctx context.Context, topic string, number int32, key []b
 	u.records[len(u.records)-1].expires = true
 	return nil
 }
+
+// Written returns the partitions that the transaction has written to.
+func (u *Buffer) Written() (all []base.PartitionID) {
+	for p := range u.parts {
+		all = append(all, p.ID())
+	}
+	return all
+}

@@ -20,7 +20,7 @@ func (r *Runner) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	if err := r.Committer.CheckCommit(ctx); err != nil {
 		return err
 	}
-	u := call{runner: r, ctx: ctx, fn: fn}
+	u := call{runner: r, ctx: ctx, fn: fn, earlier: r.abandoned.running()}
 	err := u.attempt(false)
 	for errors.Is(err, store.ErrRowChanged) {
 		if err != errNotInGroup {
@@ -46,6 +46,7 @@ type call struct {
 	nesting   NestedConflicts
 	expiry    table.ExpiryCheck // for the next attempt
 	enclosing []*Tx             // the transactions whose functions have made this call
+	earlier   []abandonedTx     // those from before the call that it has not waited for
 	ran       bool              // fn has been called
 	rejected  turn.Claim        // the rows of the last attempt that may have been rejected
 	// blind is the transaction of a function that read nothing. It stays valid, so fn does not run again.
@@ -69,7 +70,8 @@ func (u *call) retry() error {
 		}
 		return u.attempt(true)
 	}
-	if !u.alone && u.Conflicts < groupConflictsMax && u.Run <= groupRunMax {
+	u.earlier = slices.DeleteFunc(u.earlier, abandonedTx.ended) // a function in a group cannot wait for them
+	if !u.alone && len(u.earlier) == 0 && u.Conflicts < groupConflictsMax && u.Run <= groupRunMax {
 		return u.attemptInGroup()
 	}
 	release, err := u.TakeTurn(u.ctx, r)
@@ -134,6 +136,20 @@ func (u *call) attempt(inTurn bool) (err error) {
 // runFunction returns the function's transaction and its result. The caller must call endReads.
 // check is zero unless view returns a snapshot that already exists, or the time is that of an earlier attempt.
 func (u *call) runFunction(inTurn bool, check table.ExpiryCheck, view func() (engine.Rows, error)) (*Tx, error) {
+	for {
+		tx, err := u.runOnce(inTurn, check, view)
+		if !u.awaitAbandoned(tx.buf) || tx == u.blind {
+			return tx, err
+		}
+		if err := u.endReads(tx, false); err != nil { // they may precede the abandoned commit
+			tx.failed = true
+			return tx, err
+		}
+	}
+}
+
+// runOnce is runFunction without regard to abandoned transactions.
+func (u *call) runOnce(inTurn bool, check table.ExpiryCheck, view func() (engine.Rows, error)) (*Tx, error) {
 	if u.blind != nil {
 		u.blind.buf.InTurn = inTurn
 		return u.blind, nil

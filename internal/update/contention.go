@@ -89,6 +89,9 @@ const leaderSilenceMin = time.Second
 // explain returns a *ContentionError in place of err if ctx has ended a transaction that conflicts had
 // delayed.
 func (c *Contention) explain(ctx context.Context, r *Runner, err error) error {
+	if errors.Is(err, engine.ErrClosed) && context.Cause(ctx) == engine.ErrClosed && r.Calls.Draining().Err() == nil { // the context of a job
+		err = fmt.Errorf("the job's worker is closed, and its shutdown timeout has ended the transaction: %w", err)
+	}
 	if c.Conflicts == 0 || ctx.Err() == nil {
 		return err
 	}

@@ -26,6 +26,9 @@ const (
 	// groupConflictsMax is the number of conflicts after which a call no longer joins groups, because its
 	// own rows may be what makes them fail.
 	groupConflictsMax = 3
+	// groupAbandonedMax is how long a group in a cluster continues with the writes of a call that has left. The
+	// commit's own retries would let them overwrite another node's writes for minutes.
+	groupAbandonedMax = 10 * time.Second
 )
 
 // errNotInGroup is the result of a call that must repeat its attempt for a reason other than a conflict.
@@ -33,10 +36,11 @@ var errNotInGroup = fmt.Errorf("%w: the shared commit did not include the transa
 
 // commitGroup is a set of Update calls that wait for the same rows. They share one turn: their
 // functions run one after another, each on its caller's goroutine and on top of its predecessors' writes.
-// The group's own goroutine then commits them all, so that no caller's context can fail another's commit.
+// The group's own goroutine then commits them all, so that no caller's context can fail another's commit,
+// unless a cluster is unavailable; see groupAbandonedMax.
 type commitGroup struct {
 	runner *Runner
-	ctx    context.Context // canceled when the last call has left
+	ctx    context.Context // canceled when the last call has left, or after groupAbandonedMax
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the group has ended and err is set
 	err    error
@@ -100,6 +104,10 @@ func (u *call) attemptInGroup() error {
 		if last := leave(); last {
 			<-g.done // the commit is canceled, and its outcome is usually known
 		} else if stores {
+			r.abandoned.add(abandonedTx{tx.buf.Written(), g.done})
+			if r.Committer.LocksReads() {
+				time.AfterFunc(groupAbandonedMax, g.cancel)
+			}
 			return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, u.ctx.Err())
 		} else {
 			return u.ctx.Err()

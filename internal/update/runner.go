@@ -36,8 +36,9 @@ type Options struct {
 // Runner runs the transactions of a Log. It is safe for concurrent use, and needs no closing.
 type Runner struct {
 	Options
-	turns    turn.Queue[*commitGroup] // for contended rows; the owner is nil unless calls may join
-	counters Counters
+	turns     turn.Queue[*commitGroup] // for contended rows; the owner is nil unless calls may join
+	abandoned abandonedTxs
+	counters  Counters
 }
 
 // NewRunner returns the Runner of a Log.

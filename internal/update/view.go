@@ -13,7 +13,7 @@ import (
 
 // View runs fn in a read-only transaction until its reads are valid. The caller must have entered Options.Calls.
 func (r *Runner) View(ctx context.Context, fn func(tx *Tx) error) error {
-	u := &viewCall{call: call{runner: r, ctx: ctx, readOnly: true}}
+	u := &viewCall{call: call{runner: r, ctx: ctx, readOnly: true, earlier: r.abandoned.running()}}
 	u.fn = func(tx *Tx) error {
 		u.tx = tx
 		return fn(tx)

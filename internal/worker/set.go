@@ -68,14 +68,18 @@ func (s *Set) Start(ctx context.Context, group string, topics []string, cfg Conf
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	followed, err := s.lookUp(ctx, topics)
+	var followed []*catalog.Topic
+	err := engine.RetryTimeouts(ctx, func() (err error) {
+		followed, err = s.lookUp(ctx, topics)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
 	slow := time.AfterFunc(attachStall, func() {
 		s.o.Logger.Warn("starting a worker is delayed; waiting for the cluster or the group's coordinator", "group", group)
 	})
-	err = s.o.Admin.Alter(ctx, group, nil)
+	err = engine.RetryTimeouts(ctx, func() error { return s.o.Admin.Alter(ctx, group, nil) })
 	if slow.Stop(); err != nil {
 		return nil, err
 	}

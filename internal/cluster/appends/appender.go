@@ -142,8 +142,14 @@ func (ap *Appender) ProposeBatch(ctx context.Context, shard base.ShardID, to bas
 }
 
 // ProposeCommit is ProposeBatch for a one-phase commit. batches are those of its parts that have users' records.
+// Only an abort is proposed after ctx has ended.
 func (ap *Appender) ProposeCommit(ctx context.Context, at routing.Leadership, c *store.ShardCommit, batches []*store.Append) (*replication.PendingAppend, error) {
-	return ap.propose(ctx, at.Shard, at.Epoch(), batches, func() (*replication.PendingAppend, error) { return ap.core.ProposeCommit(at, c) })
+	return ap.propose(ctx, at.Shard, at.Epoch(), batches, func() (*replication.PendingAppend, error) {
+		if err := ctx.Err(); err != nil && !c.Abort {
+			return nil, err
+		}
+		return ap.core.ProposeCommit(at, c)
+	})
 }
 
 // propose checks that batches fit on the disks, and calls send. With LogAppendTime, a partition's timestamps
@@ -253,6 +259,8 @@ func (ap *Appender) appendError(s *sentAppend, err error) error {
 	switch { // same errors as with a local leader
 	case errors.Is(err, kerr.OutOfOrderSequenceNumber):
 		return fmt.Errorf("%w: %w", store.ErrOutOfOrderSequence, err)
+	case errors.Is(err, kerr.InvalidTimestamp):
+		return engine.LeaderTimestampError(to.Topic.Name, s.at.Node, err)
 	case errors.Is(err, kerr.InvalidProducerEpoch):
 		return fmt.Errorf("%w: %w", store.ErrInvalidProducerEpoch, err)
 	}

@@ -74,8 +74,10 @@ func (g *Groups) do(ctx context.Context, group string, here func(context.Context
 			return nil
 		case g.core.Host.Context().Err() != nil:
 			return engine.ErrClosed
-		case !g.shouldRetry(err):
+		case !suggestsOtherCoordinator(err):
 			return err
+		case g.core.Store.Failure() != nil: // a failed node leads nothing and can reach no peer
+			return errors.Join(err, g.core.Store.Failure())
 		}
 	}
 	if g.core.Host.Context().Err() != nil {
@@ -97,11 +99,8 @@ func (g *Groups) ask(ctx context.Context, at routing.Leadership, there func(cont
 	return err
 }
 
-// shouldRetry reports whether err suggests that another node may coordinate the group.
-func (g *Groups) shouldRetry(err error) bool {
-	if g.core.Store.Failure() != nil {
-		return false
-	}
+// suggestsOtherCoordinator reports whether err suggests that another node may coordinate the group.
+func suggestsOtherCoordinator(err error) bool {
 	var gone *peer.UnreachableError
 	return errors.Is(err, coordinator.ErrNotCoordinator) || errors.Is(err, coordinator.ErrNotAvailable) || errors.As(err, &gone)
 }

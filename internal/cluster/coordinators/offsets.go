@@ -126,7 +126,7 @@ func (g *Groups) commitAt(ctx context.Context, node base.NodeID, req coordinator
 			continue
 		}
 		err := groupErrorOf(req.Group, errs[j])
-		if isRequestLevelError(err) || g.shouldRetry(err) {
+		if isRequestLevelError(err) || suggestsOtherCoordinator(err) {
 			return nil, err // applies to the whole request
 		}
 		o := &req.Offsets[i]

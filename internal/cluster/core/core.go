@@ -34,6 +34,8 @@ type Core struct {
 	Leaders routing.Leaders
 	Shards  ShardTable[*Shard] // the running local replicas
 
+	Abandoned Abandoned
+
 	// These are nil until Listen, StartRaft and StartPeers.
 	Transport *replication.Transport
 	Raft      *replication.Node

@@ -34,8 +34,14 @@ func (c *Core) RequestContext(ctx context.Context) (context.Context, context.Can
 }
 
 // AskLeader runs a request on a partition's leader. It calls here, after a read barrier, if this
-// node leads, and there otherwise. It retries transient errors until ctx ends.
+// node leads, and there otherwise. It first waits for the shard's Abandoned commits, and retries
+// transient errors until ctx ends.
 func (p *Partition) AskLeader(ctx context.Context, here func() error, there func(ctx context.Context, node base.NodeID) error) error {
+	ctx, cancel := p.c.RequestContext(ctx)
+	defer cancel()
+	if err := p.c.Abandoned.Wait(ctx, p.Shard); err != nil {
+		return p.NoResponseError(err, err)
+	}
 	return p.ReachLeader(ctx, func(ctx context.Context) error {
 		if err := p.c.Barrier(ctx, p.Shard); err != nil {
 			return err

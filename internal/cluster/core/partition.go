@@ -240,8 +240,8 @@ func (p *Partition) Complete() *store.Partition {
 }
 
 // Current returns this node's replica once it has applied every write that was acknowledged before the
-// call (Raft's ReadIndex). It returns nil if that cannot be confirmed in time; the caller then asks the
-// leader, which reports why the partition is unavailable.
+// call (Raft's ReadIndex), and the shard's Abandoned commits. It returns nil if that cannot be confirmed
+// in time; the caller then asks the leader, which reports why the partition is unavailable.
 func (p *Partition) Current(ctx context.Context) *store.Partition {
 	sh := p.c.Shards.Get(p.Shard)
 	if sh == nil || p.Complete() == nil {
@@ -249,7 +249,7 @@ func (p *Partition) Current(ctx context.Context) *store.Partition {
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpMax)
 	defer cancel()
-	if sh.Raft.ReadIndex(ctx) != nil {
+	if p.c.Abandoned.Wait(ctx, p.Shard) != nil || sh.Raft.ReadIndex(ctx) != nil {
 		return nil
 	}
 	return p.Complete()

@@ -11,8 +11,12 @@
 // responding. Whichever entry comes first decides the commit. Until a copy may be in the log, every error
 // is definite.
 //
+// If the caller leaves first, the Sender sends an abort instead of further copies. Until that has a receipt, the
+// node's later commits and reads in the shard wait; see core.Abandoned. A copy that is delayed in the network
+// expires with its call; see replication.CallHandler.
+//
 // # Goroutines
 //
 // A commit with acknowledgements runs in a goroutine of the Leader, which ends its holds even if the
-// caller has left.
+// caller has left. The abort of an abandoned commit has a goroutine too. Leader.Wait waits for both.
 package onephase

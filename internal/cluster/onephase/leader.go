@@ -46,7 +46,7 @@ func (l *Leader) handle(ctx context.Context, from base.NodeID, body []byte) ([]b
 // serve serves an encoded request, and takes ownership of body.
 func (l *Leader) serve(ctx context.Context, from base.NodeID, body []byte) reply {
 	req, err := decodeRequest(body)
-	if err == nil {
+	if err == nil && !req.commit.Abort { // an abort stores nothing, and a backup's own reads may wait for it
 		err = l.gate.Wait(ctx)
 	}
 	if err != nil {
@@ -113,6 +113,10 @@ func (p *proposal) run(ctx context.Context) reply {
 
 // prepare checks the commit's parts, and adds a hold for each of the request's acknowledgements.
 func (p *proposal) prepare(ctx context.Context) error {
+	// A node that has restarted no longer knows the commits that it had abandoned.
+	if b := p.core.Machine.Image().Broker(p.from); b != nil && p.commit.Sequence[1] < uint64(b.Epoch) {
+		return fmt.Errorf("node %d has restarted since it sent the commit", p.from)
+	}
 	for _, part := range p.commit.Parts {
 		in, err := p.core.Store.Replicated(part.Partition)
 		if err == nil && in.Shard() != p.shard {
@@ -152,8 +156,33 @@ func (p *proposal) addBatch(in *store.Partition, batch []byte) (err error) {
 		recordbatch.SetLogAppendTime(batch, a.Header.MaxTimestamp)
 		recordbatch.Reseal(batch)
 	}
+	if err == nil && !stamped && p.from != p.core.Self {
+		err = p.checkTimestamps(a)
+	}
 	p.batches = append(p.batches, a)
 	return err
+}
+
+// checkTimestamps checks another node's batch against this node's clock, as a Produce request does.
+func (p *proposal) checkTimestamps(a *store.Append) error {
+	ref, _ := p.core.Machine.Image().PartitionIn(p.shard, a.Partition.ID())
+	t := p.core.TopicByID(ref.Topic)
+	if t == nil {
+		return fmt.Errorf("node %d: %w", p.core.Self, engine.ErrUnknownPartition) // or this node lags
+	}
+	var limits recordbatch.Limits
+	if bounds := t.Rules().TimestampBounds; bounds != nil {
+		limits.MinTimestamp, limits.MaxTimestamp = bounds(p.core.Clock.Now())
+	}
+	if limits.MinTimestamp == 0 && (limits.MaxTimestamp == 0 || a.Header.MaxTimestamp <= limits.MaxTimestamp) {
+		return nil // the header suffices
+	}
+	limits.Decompressor = recordbatch.NewDecompressor(engine.MaxDecompressedBytes)
+	_, err := recordbatch.Validate(a.Batch, limits)
+	if errors.Is(err, recordbatch.ErrInvalidTimestamp) {
+		return engine.LeaderTimestampError(t.Name, p.core.Self, err)
+	}
+	return nil // the sender has checked the other rules
 }
 
 // submit proposes a commit and waits for its receipt.

@@ -45,6 +45,9 @@ type Update struct {
 	// Offsets may be nil. Otherwise OffsetsIn is the group's partition of __consumer_offsets.
 	Offsets   *coordinator.CommitRequest
 	OffsetsIn *core.Partition
+	// Scanned is set if the update has read a key range. It is then declined, because the validation of a range
+	// uses memory that differs between replicas.
+	Scanned bool
 }
 
 // Sender commits this node's updates.
@@ -76,10 +79,18 @@ func NewSender(c *core.Core, health *health.Monitor, leader *Leader, generation 
 // Commit stores an update, which must touch a partition. After engine.ErrOutcomeUnknown it may or may not be
 // stored. After any other error it is not; these are ErrDeclined, a retriable error, or one of
 // engine.Committer.Commit.
+//
+// Commit first waits until the earlier commits with an unknown outcome in the update's shards are decided,
+// even if it then declines the update.
 func (s *Sender) Commit(ctx context.Context, u *Update) error {
 	partitions := u.partitions()
 	in := partitions[0]
-	if !s.core.CommitsInOnePhase() || !u.fits() || slices.ContainsFunc(partitions, func(p *core.Partition) bool { return p.Shard != in.Shard }) {
+	for _, p := range partitions {
+		if err := s.core.Abandoned.Wait(ctx, p.Shard); err != nil {
+			return p.NoResponseError(err, err)
+		}
+	}
+	if !s.core.CommitsInOnePhase() || u.Scanned || !u.fits() || slices.ContainsFunc(partitions, func(p *core.Partition) bool { return p.Shard != in.Shard }) {
 		return ErrDeclined
 	}
 	if err := checkTopics(partitions); err != nil {
@@ -94,14 +105,15 @@ func (s *Sender) Commit(ctx context.Context, u *Update) error {
 	if err != nil {
 		return in.NoResponseError(err, err)
 	}
-	defer release()
 	req := u.request(in.Shard)
 	// A broker epoch is an index of the metadata log, which only a recovery can shorten.
 	req.commit.Slot, req.commit.Sequence = store.Slot{Node: s.core.Self, Number: number}, store.Sequence{uint64(s.generation()), s.core.Epoch(), s.last.Add(1)}
 	r, err := s.decide(ctx, in, req)
 	if err != nil {
+		s.abandon(in, req.commit, release)
 		return err
 	}
+	release()
 	return u.finish(r, partitions)
 }
 
@@ -235,11 +247,15 @@ func (s *Sender) takeSlot(ctx context.Context, shard base.ShardID) (number uint6
 // decide sends a request until its result is certain. in is one of its partitions.
 func (s *Sender) decide(ctx context.Context, in *core.Partition, req *request) (r reply, err error) {
 	before := s.core.Machine.Image()
+	var logResend sync.Once
 	for range s.core.Attempts(ctx) {
 		if req.resent {
 			if err := s.checkResend(in, before); err != nil {
 				return r, err
 			}
+			logResend.Do(func() {
+				s.core.Logger.Info("commit got no receipt; resending", "shard", in.Shard, "topic", in.Topic.Name, "partition", in.Number, "err", r.err)
+			})
 		}
 		if r = s.attempt(ctx, in.Leader(), req); r.progress == decided || r.progress == notProposed && !req.resent {
 			return r, nil
@@ -247,6 +263,28 @@ func (s *Sender) decide(ctx context.Context, in *core.Partition, req *request) (
 		req.resent = true
 	}
 	return r, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, in.NoResponseError(context.Cause(ctx), r.err))
+}
+
+// abandon has the log decide a commit whose caller leaves, by sending an abort in the background until there is
+// a receipt. It then releases the commit's slot.
+func (s *Sender) abandon(in *core.Partition, c *store.ShardCommit, release func()) {
+	abort := &request{shard: in.Shard, resent: true, commit: &store.ShardCommit{Slot: c.Slot, Sequence: c.Sequence, Abort: true}}
+	end := s.core.Abandoned.Add(in.Shard)
+	s.leader.tasks.Go(func() {
+		defer release()
+		for range s.core.Attempts(s.core.Ctx) {
+			if failed := s.core.Store.Failure(); failed != nil {
+				end(failed)
+				return
+			}
+			// A dedicated shard ends with its topic.
+			if s.core.Machine.Image().Shard(in.Shard) == nil || s.attempt(s.core.Ctx, in.Leader(), abort).progress == decided {
+				end(nil)
+				return
+			}
+		}
+		end(engine.ErrClosed)
+	})
 }
 
 // checkResend returns an error if no receipt can tell the outcome of a commit that was first sent when the

@@ -110,15 +110,16 @@ type reply struct {
 // wireError is an error from another node. It keeps its identity if isRejection is true for it.
 type wireError struct {
 	rpc.Error
-	Changed  bool                 `json:"changed,omitempty"`
-	Declined bool                 `json:"declined,omitempty"`
-	DiskFull *store.DiskFullError `json:"disk_full,omitempty"`
+	Changed  bool                       `json:"changed,omitempty"`
+	Declined bool                       `json:"declined,omitempty"`
+	DiskFull *store.DiskFullError       `json:"disk_full,omitempty"`
+	Invalid  *engine.InvalidRecordError `json:"invalid,omitempty"`
 }
 
 // isRejection reports whether a leader's error is about the update. Any other is about the leader, and
 // another attempt may avoid it.
 func isRejection(err error) bool {
-	for _, known := range []error{store.ErrRowChanged, ErrDeclined, store.ErrDiskFull, store.ErrCorrupt,
+	for _, known := range []error{store.ErrRowChanged, ErrDeclined, store.ErrDiskFull, store.ErrCorrupt, engine.ErrInvalidRecord,
 		queue.ErrNotAcquired, queue.ErrHeld, queue.ErrInvalidAck, share.ErrNoState} {
 		if errors.Is(err, known) {
 			return true
@@ -138,6 +139,7 @@ func (r *reply) encode() []byte {
 	}
 	w := wireError{Error: *rpc.EncodeError(r.err), Changed: errors.Is(r.err, store.ErrRowChanged), Declined: errors.Is(r.err, ErrDeclined)}
 	w.DiskFull, _ = errors.AsType[*store.DiskFullError](r.err)
+	w.Invalid, _ = errors.AsType[*engine.InvalidRecordError](r.err)
 	text, _ := json.Marshal(w) // cannot fail for strings and integers
 	return append(b, text...)
 }
@@ -162,6 +164,8 @@ func decodeReply(b []byte) (r reply, err error) {
 		r.err = ErrDeclined
 	case w.DiskFull != nil:
 		r.err = w.DiskFull
+	case w.Invalid != nil:
+		r.err = w.Invalid
 	default:
 		r.err = w.Decode()
 	}

@@ -174,9 +174,7 @@ func (cm *Committer) commitInOnePhase(ctx context.Context, u onephase.Update, un
 		u.Reads = maps.Clone(u.Reads)
 	}
 	for p, v := range unlocked {
-		if v.Ranges != nil { // their validation uses memory that differs between replicas
-			return onephase.ErrDeclined
-		}
+		u.Scanned = u.Scanned || v.Ranges != nil
 		if !slices.ContainsFunc(u.Batches, func(a *engine.Append) bool { return a.To == p.Handle() }) { // otherwise the batch has the condition
 			with := *cmp.Or(u.Reads[p], new(store.UpdateConditions))
 			with.Last, u.Reads[p] = v.Last, &with

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/leattest"
 )
 
 // hotRow is a Log with the table "t", whose row "n" is a counter.
@@ -277,5 +278,67 @@ func TestCloseEndsWaitForTurn(t *testing.T) {
 		require.Zero(h, time.Since(start))
 		release()
 		require.NoError(h, <-closed)
+	})
+}
+
+// A call leaves while its round waits for a slow function. The round still commits the call's write.
+func TestAbandonedCallOfRoundPrecedesLaterCalls(t *testing.T) {
+	for _, later := range []string{"Update", "View"} {
+		withHotRow(t, func(h *hotRow) {
+			release := h.holdTurn()
+			ctx, cancel := context.WithCancel(h.Context())
+			first := h.start(ctx, h.inRound(func(tx *leat.Tx) error { return tx.Put(h.table, []byte("k"), []byte("1")) }))
+			second := h.start(h.Context(), h.inRound(func(tx *leat.Tx) error {
+				cancel()
+				time.Sleep(10 * time.Millisecond)
+				return h.increment(tx)
+			}))
+			release()
+			require.ErrorIs(h, <-first, leat.ErrOutcomeUnknown)
+			want := []byte("2")
+			if later == "Update" {
+				put(h, h.log, h.table, "k=2")
+			} else {
+				require.NoError(h, h.log.View(h.Context(), func(tx *leat.Tx) (err error) {
+					want, _, err = tx.Get(h.table, []byte("k"))
+					return err
+				}))
+			}
+			require.NoError(h, <-second)
+			h.requireRows("k="+string(want), "n=1")
+		})
+	}
+}
+
+func TestAbandonedCallOfRoundExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3)
+		mustTable(t, c.Node(1), "t", 1)
+		time.Sleep(5 * time.Second) // the leaders settle
+		leader := c.Leader("t", 0)
+		follower := leader%3 + 1
+		h := &hotRow{T: t, log: c.Node(follower)}
+		here, err := h.log.Table(t.Context(), "t")
+		require.NoError(t, err)
+		there, err := c.Node(leader).Table(t.Context(), "t")
+		require.NoError(t, err)
+		h.table = here
+		put(t, h.log, here, "n=0")
+		release := h.holdTurn()
+		time.Sleep(10 * time.Millisecond)
+		ctx, cancel := context.WithCancel(t.Context())
+		first := h.start(ctx, h.inRound(func(tx *leat.Tx) error { return tx.Put(here, []byte("k"), []byte("1")) }))
+		second := h.start(t.Context(), h.inRound(func(tx *leat.Tx) error {
+			defer c.Isolate(follower)
+			cancel()
+			return h.increment(tx)
+		}))
+		release()
+		require.ErrorIs(t, <-first, leat.ErrOutcomeUnknown)
+		time.Sleep(30 * time.Second)
+		put(t, c.Node(leader), there, "k=2")
+		c.Heal()
+		<-second
+		require.Contains(t, rows(t, there.Scan(t.Context(), leat.KeyRange{})), "k=2")
 	})
 }
