@@ -60,6 +60,9 @@ var nemesisFaults = []nemesisFault{
 	{"flap-and-die", (*torture).flapAndDie},
 	{"lose-majority", (*torture).loseQuorum},
 	{"long-absence", (*torture).longAbsence},
+	{bucketFaultPrefix + "down", (*torture).bucketDown},
+	{bucketFaultPrefix + "slow", (*torture).bucketSlow},
+	{bucketFaultPrefix + "lossy", (*torture).bucketLossy},
 }
 
 // chosenFaults returns the faults selected by the flags.

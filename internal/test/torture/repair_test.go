@@ -52,7 +52,7 @@ func (r *torture) rot() {
 			r.t.Fatal(err)
 		}
 		r.fault("node %d has a flipped bit in %s, offset %d of partition %d, in %q", id, rec.Value, rec.Offset, p, files)
-		if has, err := info(r.ctx, r.c.Node(id), partition(p)); len(files) == 0 && !logged && err == nil && has.LogStart <= rec.Offset && rec.Offset < has.HighWatermark {
+		if has, err := info(r.ctx, r.c.Node(id), partition(p)); len(files) == 0 && !logged && !r.isTiered(rec.Value) && err == nil && has.LogStart <= rec.Offset && rec.Offset < has.HighWatermark {
 			r.t.Errorf("no file of node %d has %q", id, rec.Value)
 		}
 	}

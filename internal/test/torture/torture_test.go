@@ -1,6 +1,7 @@
 package torture
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -102,6 +103,7 @@ type torture struct {
 
 	queue  *queuetest.Workload // has its own history
 	tables *tableWorkload
+	tier   *tiering // nil in a run without a bucket
 
 	nodes         []int         // current members; three, except during a fault
 	partitions    atomic.Int32  // partitions in the topic
@@ -165,6 +167,11 @@ func (r *torture) run(t *testing.T) {
 	if r.duration == 0 && r.has("long-absence") {
 		logEntries = 100
 	}
+	if r.chooseTiering() {
+		r.tier = newTiering(r.seed)
+		// Batches stay on disk while they are in the Raft log, and any ApartBytes makes segments small.
+		logEntries, r.valueLogBytes = 100, cmp.Or(r.valueLogBytes, 64<<10)
+	}
 	if !r.concurrent { // the goroutines of other runs would look like leaks
 		checkLeaks(t, &r.leaks)
 	}
@@ -186,6 +193,9 @@ func (r *torture) run(t *testing.T) {
 			r.dead[int(node)] = true
 		}
 		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = r.valueLogBytes, logEntries
+		if r.tier != nil {
+			cfg.Remote = &leat.RemoteConfig{Bucket: r.tier.connect(id)}
+		}
 		cfg.Machine.Network = messageNetwork{cfg.Machine.Network, r}
 		cfg.Machine.Opened = func(n seam.Node) {
 			r.mu.Lock()
@@ -228,6 +238,7 @@ func (r *torture) run(t *testing.T) {
 	r.openQueue()
 	r.startClients()
 	r.openBank()
+	r.startTiering()
 	if alone {
 		r.convertToCluster()
 	}
@@ -301,11 +312,13 @@ func (r *torture) finish() {
 	r.settleGroups()
 	r.stop()
 	r.clients.Wait()
+	r.awaitTiered()
 	r.closeBank()
 	r.closeQueue()
 	r.closeTables() // after closeQueue has advanced the clocks, so that every lease is due
 	r.readReplicas()
 	r.hashReplicas()
+	r.checkTiering()
 }
 
 // settleGroups pauses the producers and waits until the groups have committed everything produced.
