@@ -145,7 +145,7 @@ func (b *Backup) acquire(ctx context.Context) error {
 	if err := b.tap.Sync(st.encode()); err != nil {
 		return err
 	}
-	if err := w.begin(ctx, last, st.Writer, st.Mark); err != nil {
+	if err := w.begin(ctx, last, header{Writer: st.Writer, Mark: st.Mark}); err != nil {
 		return err
 	}
 	st.Follows = position{}

@@ -95,6 +95,8 @@ type header struct {
 	// Writer is the id of the directory, and is empty for an Uploader. Name is Options.Name.
 	Writer string `json:"writer,omitempty"`
 	Name   string `json:"name"`
+	// Staging is the id of an Uploader's directory.
+	Staging string `json:"staging,omitempty"`
 	// Mark is a number that the directory has stored. A copy of the directory with a lower one lacks commits.
 	Mark uint64    `json:"mark,omitempty"`
 	Time time.Time `json:"time"`

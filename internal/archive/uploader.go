@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -17,15 +18,19 @@ import (
 
 // Uploader stores the backups of a cluster, each as a snapshot without a log. A later Uploader of the same cluster
 // fences it. After an error, it must be closed. It is not safe for concurrent use.
-type Uploader struct {
-	w  *writer
-	id string
-}
+type Uploader struct{ w *writer }
 
 // OpenUploader acquires a bucket that is empty or holds backups of the same cluster. Options.Interval is not used.
-func OpenUploader(ctx context.Context, o Options, cluster string) (*Uploader, error) {
+//
+// staging is the StagingID of the directory's last upload if the directory references segments, or else "". Each directory
+// numbers the partitions in its own way, so one that has uploaded since may have collected those segments.
+func OpenUploader(ctx context.Context, o Options, cluster, staging string) (*Uploader, error) {
+	stale := unusable("the staging directory references tiered records, but was not the last to upload to this bucket; delete it, or use another one")
 	id, err := readIdentity(ctx, o.Bucket)
 	if err == nil && id == nil {
+		if staging != "" {
+			return nil, stale
+		}
 		id, err = createIdentity(ctx, o.Bucket, identity{ID: rand.Text(), Source: cluster})
 	}
 	if err == nil {
@@ -44,12 +49,18 @@ func OpenUploader(ctx context.Context, o Options, cluster string) (*Uploader, er
 		if head.Writer != "" {
 			return "", unusable("%q was restored from it and has used it since; use another prefix", head.Name)
 		}
+		if staging != "" && head.Staging != staging {
+			return "", stale
+		}
 		return sealFenced, nil
 	})
+	if err == nil && last == nil && staging != "" {
+		err = stale
+	}
 	if err != nil {
 		return nil, err
 	}
-	u := &Uploader{id: id.ID, w: &writer{Options: &o, uploaded: new(atomic.Int64)}}
+	u := &Uploader{w: &writer{Options: &o, uploaded: new(atomic.Int64)}}
 	u.w.retry = func(ctx context.Context, request func() error) error {
 		err := bucket.Retry(ctx, request)
 		if err != nil {
@@ -57,11 +68,11 @@ func OpenUploader(ctx context.Context, o Options, cluster string) (*Uploader, er
 		}
 		return err
 	}
-	return u, u.w.begin(ctx, last, "", 0)
+	return u, u.w.begin(ctx, last, header{Staging: cmp.Or(staging, rand.Text())})
 }
 
-// BucketID identifies the bucket's contents.
-func (u *Uploader) BucketID() string { return u.id }
+// StagingID identifies the directory in this bucket.
+func (u *Uploader) StagingID() string { return u.w.head.Staging }
 
 // Staged is a complete backup in a directory.
 type Staged struct {

@@ -26,9 +26,9 @@ type writer struct {
 	snapshots uint64 // begun in this epoch; owned by the goroutine that takes them
 }
 
-// begin starts the epoch after a seal, which is nil in an empty log.
-func (w *writer) begin(ctx context.Context, last *header, id string, mark uint64) error {
-	h := header{Nonce: rand.Text(), Writer: id, Name: w.Name, Mark: mark, Time: w.Clock.Now().UTC(), at: position{Epoch: 1}}
+// begin starts the epoch after a seal, which is nil in an empty log. h has the fields that identify the directory.
+func (w *writer) begin(ctx context.Context, last *header, h header) error {
+	h.Nonce, h.Name, h.Time, h.at = rand.Text(), w.Name, w.Clock.Now().UTC(), position{Epoch: 1}
 	if last != nil {
 		h.Snapshot, h.Restorable, h.Collected, h.at.Epoch = last.Snapshot, last.Restorable, last.Collected, last.at.Epoch+1
 	}

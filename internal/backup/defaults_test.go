@@ -63,7 +63,7 @@ func TestCheckpointKeepsInheritedConfigs(t *testing.T) {
 	defaults := leat.TopicConfig{CleanupPolicy: leat.CompactDelete, Retention: leat.Forever, RetentionBytes: 1 << 40, MaxMessageBytes: 2 << 20,
 		MinCompactionLag: day, MaxCompactionLag: 9 * day, SegmentAge: day, SegmentBytes: 1 << 30, DeleteRetention: 9 * day,
 		MinCleanableDirtyRatio: 0.9, Compression: leat.Zstd, TimestampType: leat.LogAppendTime,
-		MessageTimestampBeforeMax: day, MessageTimestampAfterMax: day, MinInSyncReplicas: 2}
+		MessageTimestampBeforeMax: day, MessageTimestampAfterMax: day, MinInSyncReplicas: 2, LocalRetention: day, LocalRetentionBytes: 1 << 30}
 	for name, builtin := range (leat.TopicConfig{}).Properties() {
 		require.Equal(t, backup.Inheritable(name), defaults.Properties()[name] != builtin, "the test must change %s", name)
 	}

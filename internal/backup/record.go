@@ -35,7 +35,7 @@ type Record struct {
 	Topics            []*RecordTopic   `json:"topics"`
 	Configured        []Configured     `json:"configured,omitempty"`
 	Holds             []RecordHold     `json:"holds,omitempty"`
-	// Bucket is the id of the bucket that has the tiered records; see Options.Bucket.
+	// Bucket is the id that the backup has in the bucket with its tiered records; see Options.Bucket.
 	Bucket string `json:"bucket,omitempty"`
 }
 

@@ -23,18 +23,22 @@ func (t *Topic) Tiered() bool {
 	return strings.EqualFold(strings.TrimSpace(t.Properties["remote.storage.enable"]), "true")
 }
 
-// OpenBucket is called with the source's cluster id. It returns the id of a bucket and a function that uploads to it.
-type OpenBucket func(ctx context.Context, cluster string) (id string, put store.PutSegment, err error)
+// OpenBucket returns the id that the backup directory has in a bucket, and a function that uploads there. cluster is the
+// source's id. had is the directory's last id if it references segments, or else "".
+type OpenBucket func(ctx context.Context, cluster, had string) (id string, put store.PutSegment, err error)
 
 // openTiering connects to the bucket, if there is one. It rejects a backup whose records are in another.
 func (r *run) openTiering(ctx context.Context, d *directory) (err error) {
-	bucket := ""
+	var bucket, had string
+	if r.s.HasRemote() {
+		had = r.record.Bucket
+	}
 	if r.Bucket != nil {
-		if bucket, r.put, err = r.Bucket(ctx, r.record.Cluster); err != nil {
+		if bucket, r.put, err = r.Bucket(ctx, r.record.Cluster, had); err != nil {
 			return err
 		}
 	}
-	if r.s.HasRemote() && bucket != r.record.Bucket {
+	if had != "" && bucket != had {
 		return d.reject("directory references records in the bucket of its earlier backups; specify that bucket, or another directory")
 	}
 	r.record.Bucket = bucket

@@ -37,15 +37,15 @@ func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Opt
 	if o.FS == nil {
 		o.FS = store.Disk()
 	}
-	o.Bucket = func(ctx context.Context, cluster string) (string, store.PutSegment, error) {
+	o.Bucket = func(ctx context.Context, cluster, staging string) (string, store.PutSegment, error) {
 		if c.uploader == nil {
-			u, err := archive.OpenUploader(ctx, c.Options, cluster)
+			u, err := archive.OpenUploader(ctx, c.Options, cluster, staging)
 			if err != nil {
 				return "", nil, err
 			}
 			c.uploader = u
 		}
-		return c.uploader.BucketID(), segments.Putter(c.Bucket, false), nil
+		return c.uploader.StagingID(), segments.Putter(c.Bucket, false), nil
 	}
 	o.Finished = func(dir string, r backup.Result) (err error) {
 		var stored bool
