@@ -99,11 +99,14 @@ func watchHeap(b *testing.B) (report func()) {
 // records of 1 KiB. The lag is sampled throughout: it is what a loss of the disk at that moment would cost.
 func BenchmarkBackupProduce(b *testing.B) {
 	for _, c := range []struct{ callers, batch int }{{1, 1}, {64, 1}, {2, 1000}} {
-		for _, on := range []bool{false, true} {
-			b.Run(fmt.Sprintf("callers=%d/batch=%d/backup=%t", c.callers, c.batch, on), func(b *testing.B) {
+		for _, to := range []string{"none", "minio", "discard"} {
+			b.Run(fmt.Sprintf("callers=%d/batch=%d/bucket=%s", c.callers, c.batch, to), func(b *testing.B) {
 				var bucket leat.Bucket
-				if on {
+				if to != "none" {
 					bucket = newBucket(b)
+				}
+				if to == "discard" {
+					bucket = discardingBucket{bucket}
 				}
 				l, p := openRemote(b, bucket, leat.TopicConfig{Partitions: partitions(b)})
 				values, lags := splitValues(1<<10, c.callers), NewLatencies()
@@ -118,14 +121,25 @@ func BenchmarkBackupProduce(b *testing.B) {
 				})
 				stop()
 				reportRate(b, int64(b.N*c.batch), int64(b.N*c.batch)<<10)
-				if on {
-					b.ReportMetric(lags.Quantile(0.99).Seconds(), "lag-p99-s")
+				if bucket != nil {
+					b.ReportMetric(lags.Quantile(99).Seconds(), "lag-p99-s")
 					b.ReportMetric(float64(l.Metrics().Remote.Gaps), "gaps")
 					must(b, l.WaitBackup(b.Context()))
 				}
 			})
 		}
 	}
+}
+
+// discardingBucket reads large objects and drops them. It shows the Log's own cost, without the S3 client and server.
+type discardingBucket struct{ leat.Bucket }
+
+func (d discardingBucket) Create(ctx context.Context, name string, r io.ReaderAt, size int64) error {
+	if size < 1<<20 {
+		return d.Bucket.Create(ctx, name, r, size)
+	}
+	_, err := io.Copy(io.Discard, io.NewSectionReader(r, 0, size))
+	return err
 }
 
 // remoteSizes differ tenfold, to show that memory does not follow the size.
@@ -233,8 +247,8 @@ func BenchmarkTieredRead(b *testing.B) {
 				whileProducing(b, p, quiet, func() { time.Sleep(took) })
 			}
 			b.ReportMetric(float64(size)*float64(b.N)/1e6/reading.Seconds(), "read-MB/s")
-			b.ReportMetric(float64(busy.Quantile(0.99).Microseconds()), "p99-us")
-			b.ReportMetric(float64(quiet.Quantile(0.99).Microseconds()), "quiet-p99-us")
+			b.ReportMetric(float64(busy.Quantile(99).Microseconds()), "p99-us")
+			b.ReportMetric(float64(quiet.Quantile(99).Microseconds()), "quiet-p99-us")
 		})
 	}
 }

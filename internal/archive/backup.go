@@ -365,6 +365,9 @@ func (b *Backup) confirm(n store.CommitNumber, t time.Time) {
 	b.progress.Fire()
 }
 
+// errPending is why Wait has not returned if no request has failed. The bucket may be slow, or a request may hang.
+var errPending = fmt.Errorf("%w: the upload has not completed yet", store.ErrRemote)
+
 // Wait returns once every write that was acknowledged before the call is restorable. It keeps waiting while the
 // bucket is unavailable. If ctx ends first, the error also has the current failure.
 func (b *Backup) Wait(ctx context.Context) error {
@@ -385,10 +388,7 @@ func (b *Backup) Wait(ctx context.Context) error {
 		case <-b.ctx.Done():
 			return context.Cause(b.ctx)
 		case <-ctx.Done():
-			if err := b.Status().Err; err != nil {
-				return fmt.Errorf("%w: %w", context.Cause(ctx), err)
-			}
-			return context.Cause(ctx)
+			return fmt.Errorf("%w: %w", context.Cause(ctx), cmp.Or(b.Status().Err, errPending))
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -22,6 +23,8 @@ type Replayer struct {
 	s      *Store
 	file   vfs.File // the value log file that was written last, or nil
 	number uint64
+	// syncs has the fsyncs of earlier files, which overlap the next writes.
+	syncs errgroup.Group
 }
 
 // OpenReplayer opens a checkpoint, which has no other use until Close.
@@ -34,7 +37,9 @@ func OpenReplayer(o Options) (*Replayer, error) {
 		return nil, errors.Join(err, s.Close())
 	}
 	s.distrustGarbage() // the counts would not cover the files that Apply writes
-	return &Replayer{s: s}, nil
+	r := &Replayer{s: s}
+	r.syncs.SetLimit(2)
+	return r, nil
 }
 
 // CommitTime returns the time of the first commit in the output of Tap.Take.
@@ -79,9 +84,7 @@ func (r *Replayer) Apply(commits []byte) (rest []byte, err error) {
 
 func (r *Replayer) writeValue(ref vlog.Ref, batch []byte) (err error) {
 	if r.file == nil || r.number != ref.File {
-		if err := r.closeFile(); err != nil {
-			return err
-		}
+		r.closeFile()
 		if r.file, err = r.s.fs.OpenReadWrite(r.s.values.Path(ref.File), vlog.Category); err != nil {
 			return err
 		}
@@ -91,12 +94,11 @@ func (r *Replayer) writeValue(ref vlog.Ref, batch []byte) (err error) {
 	return err
 }
 
-func (r *Replayer) closeFile() error {
-	f := r.file
-	if r.file = nil; f == nil {
-		return nil
+func (r *Replayer) closeFile() {
+	if f := r.file; f != nil {
+		r.file = nil
+		r.syncs.Go(func() error { return errors.Join(f.Sync(), f.Close()) })
 	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 // Update is Store.Update, for settings.
@@ -104,5 +106,6 @@ func (r *Replayer) Update(fn func(tx *Tx) error) error { return r.s.Update(fn) }
 
 // Close makes the result durable, and closes the store.
 func (r *Replayer) Close() error {
-	return errors.Join(r.closeFile(), diskfs.SyncDir(r.s.fs, r.s.fs.PathJoin(r.s.opts.Dir, vlog.Dir)), r.s.Close())
+	r.closeFile()
+	return errors.Join(r.syncs.Wait(), diskfs.SyncDir(r.s.fs, r.s.fs.PathJoin(r.s.opts.Dir, vlog.Dir)), r.s.Close())
 }

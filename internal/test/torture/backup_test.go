@@ -30,7 +30,7 @@ func (r *torture) backup() {
 		}
 		wait := r.disturb(r.disturbance(id))
 		checkQueue = r.queue.BeginBackup()
-		begun, err := r.checkpoint(r.c.Node(id), dir)
+		begun, err := r.checkpoint(id, dir)
 		wait()
 		if err != nil {
 			r.t.Fatalf("invariant 19: a copy of the cluster by node %d: not within %v: %v", id, backupWithin, err)
@@ -45,14 +45,21 @@ func (r *torture) backup() {
 	}
 }
 
-// checkpoint retries Checkpoint until it succeeds, and returns the start time of the successful
-// call.
-func (r *torture) checkpoint(l *leat.Log, dir string) (begun time.Duration, err error) {
+// checkpoint retries Checkpoint on a node until it succeeds without a warning, and returns the start time of that call.
+func (r *torture) checkpoint(id int, dir string) (begun time.Duration, err error) {
+	l, warnings := r.c.Node(id), &r.logTailOf(id).inconsistent
 	ctx, cancel := context.WithTimeout(r.t.Context(), backupWithin)
 	defer cancel()
 	for {
 		begun = r.h.Since()
-		last := r.admin(l, "back up the cluster to "+dir, func() error { return l.Checkpoint(ctx, dir) })
+		last := r.admin(l, "back up the cluster to "+dir, func() error {
+			before := warnings.Load()
+			if err := l.Checkpoint(ctx, dir); err != nil || warnings.Load() == before {
+				return err
+			}
+			r.t.Logf("repeating a backup by node %d that found no consistent point", id)
+			return errors.New("the backup found no consistent point")
+		})
 		if last == nil {
 			return begun, nil
 		}
