@@ -34,6 +34,11 @@ func fullTopicConfig() TopicConfig {
 		DedicatedShards:           3,
 		Table:                     true,
 		RowTTL:                    90 * time.Second,
+		RemoteStorage:             true,
+		LocalRetention:            time.Hour,
+		LocalRetentionBytes:       1 << 30,
+		RemoteCopyDisabled:        true,
+		RemoteDeleteOnDisable:     true,
 	}
 }
 

@@ -112,14 +112,14 @@ func Finish(fsys store.FS, dir string) error {
 	switch {
 	case err != nil: // opening the store reports it, or creates the directory
 		return nil
-	case slices.Contains(names, unfinishedDir):
-		return &engine.DirectoryError{Dir: dir, Rule: "a restore into the directory is running or was interrupted; repeat the restore"}
 	case slices.Contains(names, finishedDir):
 		lock, err := store.LockFile(fsys, t.path(lockName))
 		if err != nil {
 			return fmt.Errorf("opening %s: %w", dir, err)
 		}
 		return errors.Join(t.moveUp(), lock.Close())
+	case slices.Contains(names, unfinishedDir):
+		return &engine.DirectoryError{Dir: dir, Rule: "a restore into the directory is running or was interrupted; repeat the restore"}
 	}
 	return nil
 }
@@ -213,8 +213,14 @@ func (t *Target) moveUp() error {
 			return err
 		}
 	}
-	if err := diskfs.SyncDir(t.FS, t.Dir); err != nil {
-		return err
+	// After a power loss, the directory may also have both names. Finish relies on the order.
+	for _, dir := range []string{t.path(unfinishedDir), from} {
+		if err := diskfs.SyncDir(t.FS, t.Dir); err != nil {
+			return err
+		}
+		if err := t.FS.RemoveAll(dir); err != nil {
+			return err
+		}
 	}
-	return errors.Join(t.FS.RemoveAll(from), diskfs.SyncDir(t.FS, t.Dir))
+	return diskfs.SyncDir(t.FS, t.Dir)
 }

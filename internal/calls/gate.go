@@ -65,11 +65,12 @@ func (g *Gate) Continue(fn func()) { g.calls.Go(fn) }
 func (g *Gate) Go(fn func()) { g.background.Go(fn) }
 
 // Every calls fn on a background goroutine, waiting d before each call, until Context is canceled. The first timer is
-// running when Every returns.
-func (g *Gate) Every(clock base.Clock, d time.Duration, fn func(ctx context.Context)) {
+// running when Every returns. The goroutine calls label first.
+func (g *Gate) Every(clock base.Clock, d time.Duration, label func(), fn func(ctx context.Context)) {
 	timer := clock.NewTimer(d)
 	g.Go(func() {
 		defer timer.Stop()
+		label()
 		for {
 			select {
 			case <-timer.C():

@@ -452,7 +452,7 @@ func TestOnlyFinalizeUpgradeEnablesOnePhaseCommits(t *testing.T) {
 		err := l.FinalizeUpgrade(ctx)
 		require.ErrorIs(t, err, errors.ErrUnsupported)
 		require.ErrorContains(t, err, "node 9 runs old")
-		require.NoError(t, register(core.OnePhaseVersion))
+		require.NoError(t, register(raftmeta.MetadataVersionMax))
 
 		s.SlowAll(loadLink)
 		const calls = 20
@@ -468,7 +468,7 @@ func TestOnlyFinalizeUpgradeEnablesOnePhaseCommits(t *testing.T) {
 		require.NoError(t, l.FinalizeUpgrade(ctx))
 		callers.Wait()
 		require.NoError(t, l.FinalizeUpgrade(ctx))
-		require.EqualValues(t, core.OnePhaseVersion, version())
+		require.EqualValues(t, raftmeta.MetadataVersionMax, version())
 		require.Positive(t, s.sum(onePhaseCommits))
 		require.Equal(t, 1+3*calls, rowNumber(t, l, "k"))
 		require.ErrorIs(t, register(core.OnePhaseVersion-1), raftmeta.UnsupportedVersion)

@@ -99,10 +99,7 @@ func (m *Manager) Start() {
 // negative d disables it.
 func (m *Manager) every(d time.Duration, r goroutine.Role, fn func(ctx context.Context)) {
 	if d >= 0 {
-		m.o.Calls.Every(m.o.Clock, d, func(ctx context.Context) {
-			m.o.Labels.Set(r)
-			fn(ctx)
-		})
+		m.o.Calls.Every(m.o.Clock, d, func() { m.o.Labels.Set(r) }, fn)
 	}
 }
 

@@ -212,10 +212,7 @@ func (s *Service) Start() {
 }
 
 func (s *Service) every(d time.Duration, fn func(context.Context)) {
-	s.o.Calls.Every(s.o.Clock, d, func(ctx context.Context) {
-		s.o.Labels.Set(goroutine.Remote)
-		fn(ctx)
-	})
+	s.o.Calls.Every(s.o.Clock, d, func() { s.o.Labels.Set(goroutine.Remote) }, fn)
 }
 
 // writable is tier.Options.Writable.
@@ -248,13 +245,13 @@ func (s *Service) Tier(ctx context.Context, t *catalog.Topic) error {
 
 // WaitBackup is leat.Log.WaitBackup.
 func (s *Service) WaitBackup(ctx context.Context) error {
-	if s.backup == nil {
-		return fmt.Errorf("leat: %w: only a standalone Log with a writable Config.Remote has a continuous backup", errors.ErrUnsupported)
-	}
 	if err := s.o.Calls.Begin(ctx); err != nil {
 		return err
 	}
 	defer s.o.Calls.End()
+	if s.backup == nil {
+		return fmt.Errorf("leat: %w: only a standalone Log with a writable Config.Remote has a continuous backup", errors.ErrUnsupported)
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(s.o.Calls.Stopping(), func() { cancel(engine.ErrClosed) })()
