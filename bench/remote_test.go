@@ -220,8 +220,9 @@ func (r *recordingBucket) download(ctx context.Context, dir string) error {
 	return all.Wait()
 }
 
-// BenchmarkTieredRead has one consumer read a topic from the bucket, with 30 ms added to each request. Meanwhile, and
-// for as long again without the consumer, one synchronous producer writes to a local topic, with pauses of 1 ms.
+// BenchmarkTieredRead has one consumer read a topic from the bucket, with 30 ms added to each request. Meanwhile one
+// synchronous producer writes to a local topic, with pauses of 1 ms. Its p99 is also measured with a consumer that is held
+// to 100 MB/s, with a plain download of the segments at that rate, and alone.
 func BenchmarkTieredRead(b *testing.B) {
 	for _, size := range remoteSizes {
 		b.Run(fmt.Sprintf("size=%dMiB", size>>20), func(b *testing.B) {
@@ -235,35 +236,66 @@ func BenchmarkTieredRead(b *testing.B) {
 			_, err = topic.ApplyRetention(ctx)
 			must(b, errors.Join(err, l.WaitBackup(ctx)))
 			time.Sleep(scaled(5 * time.Second)) // for the snapshot that follows a GiB of log, and for the disk
+			bucket.names.Clear()
 			bucket.delay.Store(int64(30 * time.Millisecond))
 			var reading time.Duration
-			quiet, busy := NewLatencies(), NewLatencies()
+			full, paced, plain, quiet := NewLatencies(), NewLatencies(), NewLatencies(), NewLatencies()
 			for b.Loop() {
 				report, began := watchHeap(b), time.Now()
-				whileProducing(b, p, busy, func() { must(b, readTopic(ctx, l)) })
+				whileProducing(b, p, full, func() { must(b, readTopic(ctx, l, func(int64) {})) })
 				took := time.Since(began)
 				report()
 				reading += took
+				whileProducing(b, p, paced, func() { must(b, readTopic(ctx, l, pace())) })
+				whileProducing(b, p, plain, func() { must(b, bucket.discard(ctx, pace())) })
 				whileProducing(b, p, quiet, func() { time.Sleep(took) })
 			}
 			b.ReportMetric(float64(size)*float64(b.N)/1e6/reading.Seconds(), "read-MB/s")
-			b.ReportMetric(float64(busy.Quantile(99).Microseconds()), "p99-us")
-			b.ReportMetric(float64(quiet.Quantile(99).Microseconds()), "quiet-p99-us")
+			for name, latencies := range map[string]*Latencies{"full": full, "paced": paced, "plain": plain, "quiet": quiet} {
+				b.ReportMetric(float64(latencies.Quantile(99).Microseconds()), name+"-p99-us")
+			}
 		})
 	}
 }
 
-func readTopic(ctx context.Context, l *leat.Log) error {
+// pace returns a function that is told of bytes, and sleeps to keep them to 100 MB/s.
+func pace() func(bytes int64) {
+	due := time.Now()
+	return func(bytes int64) {
+		if due = due.Add(time.Duration(bytes * 10)); time.Until(due) > time.Millisecond {
+			time.Sleep(time.Until(due))
+		}
+	}
+}
+
+func readTopic(ctx context.Context, l *leat.Log, got func(bytes int64)) error {
 	c, err := l.NewConsumer(leat.Assign("t"), leat.StartAt(leat.Earliest))
 	if err != nil {
 		return err
 	}
-	for _, err := range c.RecordsToEnd(ctx) {
+	for r, err := range c.RecordsToEnd(ctx) {
 		if err != nil {
 			return errors.Join(err, c.Close())
 		}
+		got(int64(len(r.Value)))
 	}
 	return c.Close()
+}
+
+// discard reads the remembered objects, one at a time.
+func (r *recordingBucket) discard(ctx context.Context, got func(bytes int64)) error {
+	for name := range r.names.Range {
+		body, err := r.Bucket.Read(ctx, name.(string), 0, -1)
+		if err != nil {
+			return err
+		}
+		n, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, body, make([]byte, 256<<10))
+		if err = errors.Join(err, body.Close()); err != nil {
+			return err
+		}
+		got(n)
+	}
+	return nil
 }
 
 // whileProducing calls fn, and records the latencies of a synchronous producer meanwhile.
