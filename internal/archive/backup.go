@@ -140,7 +140,7 @@ func (b *Backup) acquire(ctx context.Context) error {
 			b.Logger.Info("taking over the bucket", "from", last.Name, "written", last.Time)
 		}
 	}
-	st.Mark++
+	st.Mark, st.Shipped = st.Mark+1, position{}
 	w := &writer{Options: &b.Options, retry: b.persist, uploaded: &b.uploaded}
 	if err := b.tap.Sync(st.encode()); err != nil {
 		return err
@@ -149,11 +149,23 @@ func (b *Backup) acquire(ctx context.Context) error {
 		return err
 	}
 	st.Follows = position{}
+	if err := b.remember(w); err != nil {
+		return err
+	}
 	b.mu.Lock()
 	b.status.Restorable = w.head.Restorable
 	b.mu.Unlock()
 	b.w.Store(w)
 	return nil
+}
+
+// remember stores the end of the log, by which the directory recognizes an outdated copy of its tiered storage.
+func (b *Backup) remember(w *writer) error {
+	if !b.store.HasRemote() {
+		return nil
+	}
+	b.state.Shipped = w.head.at
+	return b.tap.Sync(b.state.encode())
 }
 
 // bind checks that the bucket belongs to the directory's Log, and marks an unused one as such.
@@ -353,7 +365,7 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 	if len(b.buf) < cap(b.buf)/4 || cap(b.buf) > 2*objectBytes {
 		b.buf = nil
 	}
-	return nil
+	return b.remember(b.w.Load())
 }
 
 // confirm records that the commits up to n, and the times up to t, are restorable.

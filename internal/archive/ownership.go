@@ -41,6 +41,8 @@ type state struct {
 	Follows position `json:"follows,omitzero"`
 	// Snapshot is the snapshot whose files the directory had.
 	Snapshot position `json:"snapshot,omitzero"`
+	// Shipped is a log object that the directory has created. It is set only if the bucket has tiered records.
+	Shipped position `json:"shipped,omitzero"`
 }
 
 func loadState(s *store.Store) (st state, err error) {
@@ -147,6 +149,10 @@ func (o *Options) admit(st *state, head *header) (known bool, err error) {
 	follows := head.at == st.Follows || head.Seal != "" && head.at == st.Follows.next()
 	var why string
 	switch {
+	case known && head.at.compare(st.Shipped) < 0 && !o.TakeOver:
+		return false, unusable("it lacks %s, which this directory has uploaded, so it is an outdated copy and may lack tiered records. "+
+			"Use the current bucket, or copy that to an unused prefix. To accept the loss, set RemoteConfig.TakeOver (--bucket-take-over) once",
+			st.Shipped.logName())
 	case known && head.Mark <= st.Mark:
 		return true, nil
 	case o.TakeOver:

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -39,6 +41,7 @@ func RemoveCheckpoint(fsys store.FS, dir string) error {
 type schedule struct {
 	time, collected time.Time
 	through         store.CommitNumber
+	floors          segments.Floors
 	// uncollected is set after each snapshot, and expiring while older snapshots remain.
 	uncollected, expiring bool
 }
@@ -101,6 +104,11 @@ func (b *Backup) awaitChange(d time.Duration) {
 func (b *Backup) collect(last *schedule) error {
 	floors, err := b.source.Floors(b.ctx)
 	if err == nil {
+		for id, floor := range floors {
+			if floor > last.floors[id] { // the snapshot overlapped a deletion, and would keep its segments
+				last.through = 0
+			}
+		}
 		var more bool
 		if more, err = b.w.Load().collect(b.ctx, floors); err == nil {
 			now := b.Clock.Now()
@@ -117,6 +125,9 @@ func (b *Backup) collect(last *schedule) error {
 // snapshot uploads a checkpoint while the log continues.
 func (b *Backup) snapshot(last *schedule) (err error) {
 	w, m := b.w.Load(), new(manifest)
+	if err := b.keepIdentity(); err != nil {
+		return err
+	}
 	if m.Floors, err = b.source.Floors(b.ctx); err != nil { // before the checkpoint, whose floors can only be higher
 		return err
 	}
@@ -155,9 +166,23 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 		return err
 	}
 	b.logged.Add(-logged)
-	last.time, last.through, last.uncollected = m.Time, m.After, true
+	last.time, last.through, last.floors, last.uncollected = m.Time, m.After, m.Floors, true
 	b.Logger.Debug("backup snapshot uploaded", "snapshot", m.at.snapshotName(), "files", len(m.Files), "took", time.Since(began))
 	return nil
+}
+
+// keepIdentity creates the identity again if someone has deleted it. A snapshot replaces all other objects that it needs.
+func (b *Backup) keepIdentity() error {
+	id := new(identity)
+	err := read(b.ctx, b.Bucket, identityName, bucket.ToEnd, id)
+	if errors.Is(err, fs.ErrNotExist) {
+		b.Logger.Error("an object of the backup was deleted; check the bucket's lifecycle rules", "object", identityName)
+		id, err = createIdentity(b.ctx, b.Bucket, identity{ID: b.state.Bucket})
+	}
+	if err == nil && (id == nil || id.ID != b.state.Bucket) {
+		return unusable("it was emptied, and another Log uses it now")
+	}
+	return err
 }
 
 // beginSnapshot makes sure that the log has all later commits. It returns the time up to which the backup is restorable

@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -56,19 +55,21 @@ func (s *Service) claim(ctx context.Context) error {
 	return err
 }
 
-// CheckBucket fails if a node's bucket responds, and is not the one that has the tiered records of its cluster or its
-// directory.
-func (s *Service) CheckBucket(ctx context.Context) error {
-	if s.tier == nil || !s.o.Clustered || s.boundTo() == "" && !s.store.HasRemote() {
+// CheckBucket reserves a node's bucket for its cluster, so that no backup is written there. It fails if the bucket
+// responds, and has another use, or is not the one that has the tiered records of the cluster or the directory.
+func (s *Service) CheckBucket(ctx context.Context) (err error) {
+	if s.tier == nil || !s.o.Clustered {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	err := s.claim(ctx)
+	if _, cluster := s.binding(); s.boundTo() != "" || s.store.HasRemote() {
+		err = s.claim(ctx)
+	} else if cluster != "" { // until its first upload, the cluster may still change its bucket
+		_, err = archive.Claim(ctx, s.writer, s.store, cluster, "")
+	}
 	if err != nil && !archive.IsRejection(err) {
-		if !errors.Is(err, archive.ErrUnclaimed) {
-			s.o.Logger.Warn("checking the bucket failed; it is checked again before an upload", "err", err)
-		}
+		s.o.Logger.Warn("checking the bucket failed; it is checked again before an upload", "err", err)
 		return nil
 	}
 	return err

@@ -3,6 +3,7 @@ package segments
 import (
 	"context"
 	"log/slog"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -20,28 +21,37 @@ const (
 	CacheBytes = 64 << 20
 	// entryBytesMin is the least that a segment counts for, which bounds the concurrent downloads.
 	entryBytesMin = 1 << 20
-	// holdTime is how long a segment stays after its download or last use, unless its reader is done. Otherwise
-	// many readers would evict each other's segments before reading them.
-	holdTime = 2 * time.Second
+	// holdTime is how long an unfinished segment stays after its download or last use, although a reader is blocked.
+	// abandonTime is how long it stays although it prevents a prefetch.
+	holdTime, abandonTime = 2 * time.Second, time.Minute
+	// blockedMisses is the number of requests for a segment, with no hit in between, that show a blocked reader.
+	blockedMisses = 3
+	// probeInterval is the time after which readers that lack memory are woken again.
+	probeInterval = 250 * time.Millisecond
 	// failureTime is how long readers get the error of a failed download.
 	failureTime = time.Second
 )
 
 // Cache implements store.Segments. Downloads start in the order of their requests, and outlive the requests.
 // Its times are real, like the network's. It is safe for concurrent use.
+//
+// A consumer asks for segments of all its partitions, which may not fit, and then works on those that it gets. Evicting
+// these for the others would download each many times. So a segment that is not read to its end makes room only for a
+// reader that is blocked. The Cache finds those by waking the readers: a blocked one asks again at once, and gets nothing.
 type Cache struct {
 	b      bucket.Bucket
 	faults *statelog.Log
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
-	work   sync.WaitGroup // downloads and the timer's function
+	work   sync.WaitGroup // downloads, wakings and the timer's function
 
 	mu       sync.Mutex
 	entries  map[key]*entry
 	admitted []*entry // being downloaded, downloaded or failed
 	waiting  []*entry // at most one for each segment that a reader waits for
 	bytes    int      // of admitted
-	timer    *time.Timer
+	hits     uint64
+	timer    *time.Timer // of the next probe, or nil
 	metrics  CacheMetrics
 }
 
@@ -61,12 +71,29 @@ type key struct {
 
 type entry struct {
 	key
-	ready  func() // nil for a prefetch
-	ended  bool   // the download has set data or err
-	data   []byte
-	err    error
-	expiry time.Time // from when it may be evicted, or its error ends
+	ready   func() // nil for a prefetch
+	started bool   // it is admitted
+	ended   bool   // the download has set data or err
+	done    bool   // its last reader does not need it again
+	data    []byte
+	err     error
+	used    time.Time // the end of the download, or the last hit
+
+	// While it waits: the requests since the last probe, and since Cache.hits became hits.
+	requests, misses int
+	hits             uint64
 }
+
+// spent reports whether e can be evicted: it is of no further use, or has not been used for the time idle.
+func (e *entry) spent(now time.Time, idle time.Duration) bool {
+	if e.err != nil {
+		idle = failureTime
+	}
+	return e.ended && (e.done || now.Sub(e.used) >= idle)
+}
+
+// never is the idle time at which only finished segments are spent.
+const never = time.Duration(math.MaxInt64)
 
 func (e *entry) size() int { return max(int(e.segment.Size), entryBytesMin) }
 
@@ -86,24 +113,61 @@ func (c *Cache) Get(id base.PartitionID, s layout.Segment, ready func()) ([]byte
 	}
 	k, now := key{id, s}, time.Now()
 	e := c.entries[k]
-	if e != nil && e.err != nil && !now.Before(e.expiry) {
+	if e != nil && e.err != nil && e.spent(now, never) {
 		c.evictLocked(e)
 		e = nil
 	}
 	switch {
 	case e == nil:
-		e = &entry{key: k, ready: ready}
+		e = &entry{key: k}
 		c.entries[k], c.waiting = e, append(c.waiting, e)
-		c.admitLocked()
-	case !e.ended:
-		e.ready = ready
 	case e.err != nil:
 		return nil, e.err
-	default:
-		e.expiry = now.Add(holdTime)
+	case e.ended:
+		c.hits++
+		e.used, e.done = now, false
 		return e.data, nil
 	}
+	e.ready = ready
+	if c.admitLocked(never); !e.started {
+		c.missLocked(e)
+	}
 	return nil, store.ErrDownloading
+}
+
+// missLocked handles a request for a segment that has no memory.
+func (c *Cache) missLocked(e *entry) {
+	if e.hits != c.hits {
+		e.hits, e.misses = c.hits, 0
+	}
+	e.misses++
+	e.requests++
+	switch {
+	case c.victimLocked(holdTime) == nil:
+	case e.misses >= blockedMisses:
+		c.waiting = slices.Insert(slices.DeleteFunc(c.waiting, func(o *entry) bool { return o == e }), 0, e)
+		c.admitFirstLocked(holdTime)
+	case e.requests < blockedMisses:
+		c.work.Go(e.ready)
+	}
+	if c.timer == nil && !e.started {
+		c.work.Add(1)
+		c.timer = time.AfterFunc(probeInterval, c.probe)
+	}
+}
+
+// probe wakes the readers that have asked for a waiting segment since the last probe.
+func (c *Cache) probe() {
+	defer c.work.Done()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.timer = nil
+	for _, e := range c.waiting {
+		if e.requests > 0 {
+			e.requests = 0
+			c.work.Go(e.ready)
+		}
+	}
 }
 
 // Prefetch implements store.Segments. It leaves half of the cache to the segments that readers need now.
@@ -116,13 +180,13 @@ func (c *Cache) Prefetch(id base.PartitionID, s layout.Segment) {
 	}
 	held, now := e.size(), time.Now()
 	for _, o := range c.admitted {
-		if !o.ended || o.expiry.After(now) {
+		if !o.spent(now, abandonTime) {
 			held += o.size()
 		}
 	}
 	if held <= CacheBytes/2 {
 		c.entries[e.key], c.waiting = e, append(c.waiting, e)
-		c.admitLocked()
+		c.admitLocked(abandonTime)
 	}
 }
 
@@ -131,48 +195,41 @@ func (c *Cache) Done(id base.PartitionID, s layout.Segment) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if e := c.entries[key{id, s}]; e != nil && e.data != nil {
-		e.expiry = time.Now()
-		c.admitLocked()
+		e.done = true
+		c.admitLocked(never)
 	}
 }
 
-// admitLocked starts the waiting downloads for which there is memory.
-func (c *Cache) admitLocked() {
-	for len(c.waiting) > 0 && c.ctx.Err() == nil {
-		if e := c.waiting[0]; c.bytes == 0 || c.bytes+e.size() <= CacheBytes {
-			c.waiting[0] = nil
-			c.waiting, c.admitted, c.bytes = c.waiting[1:], append(c.admitted, e), c.bytes+e.size()
-			c.work.Go(func() { c.download(e) })
-			continue
-		}
-		var oldest *entry
-		for _, e := range c.admitted {
-			if e.ended && (oldest == nil || e.expiry.Before(oldest.expiry)) {
-				oldest = e
-			}
-		}
-		if oldest == nil {
-			return // the end of a download continues
-		}
-		if wait := time.Until(oldest.expiry); wait > 0 {
-			c.stopTimerLocked()
-			c.work.Add(1)
-			c.timer = time.AfterFunc(wait, func() {
-				defer c.work.Done()
-				c.mu.Lock()
-				defer c.mu.Unlock()
-				c.admitLocked()
-			})
-			return
-		}
-		c.evictLocked(oldest)
+// admitLocked starts the waiting downloads for which there is memory, apart from segments that are spent after idle.
+func (c *Cache) admitLocked(idle time.Duration) {
+	for len(c.waiting) > 0 && c.admitFirstLocked(idle) {
 	}
 }
 
-func (c *Cache) stopTimerLocked() {
-	if c.timer != nil && c.timer.Stop() {
-		c.work.Done()
+func (c *Cache) admitFirstLocked(idle time.Duration) bool {
+	e := c.waiting[0]
+	for c.bytes > 0 && c.bytes+e.size() > CacheBytes {
+		victim := c.victimLocked(idle)
+		if victim == nil {
+			return false
+		}
+		c.evictLocked(victim)
 	}
+	c.waiting[0], e.started = nil, true
+	c.waiting, c.admitted, c.bytes = c.waiting[1:], append(c.admitted, e), c.bytes+e.size()
+	c.work.Go(func() { c.download(e) })
+	return true
+}
+
+// victimLocked returns the segment to evict among those that are spent after idle, or nil.
+func (c *Cache) victimLocked(idle time.Duration) (victim *entry) {
+	now := time.Now()
+	for _, e := range c.admitted {
+		if e.spent(now, idle) && (victim == nil || e.done && !victim.done || e.done == victim.done && e.used.Before(victim.used)) {
+			victim = e
+		}
+	}
+	return victim
 }
 
 func (c *Cache) evictLocked(e *entry) {
@@ -186,14 +243,13 @@ func (c *Cache) download(e *entry) {
 		c.faults.Repeated(slog.LevelError, c, err, "reading from tiered storage failed")
 	}
 	c.mu.Lock()
-	e.ended, e.data, e.err, e.expiry = true, data, err, time.Now().Add(holdTime)
+	e.ended, e.data, e.err, e.used = true, data, err, time.Now()
 	c.metrics.Bytes, c.metrics.Err = c.metrics.Bytes+int64(len(data)), err
 	if err != nil {
 		c.metrics.Errors++
-		e.expiry = time.Now().Add(failureTime)
 	}
 	ready := e.ready
-	c.admitLocked()
+	c.admitLocked(never)
 	c.mu.Unlock()
 	if ready != nil {
 		ready()
@@ -213,7 +269,9 @@ func (c *Cache) Metrics() CacheMetrics {
 func (c *Cache) Close() {
 	c.mu.Lock()
 	c.cancel()
-	c.stopTimerLocked()
+	if c.timer != nil && c.timer.Stop() {
+		c.work.Done()
+	}
 	waiting := c.waiting
 	c.waiting = nil
 	c.mu.Unlock()

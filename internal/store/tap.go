@@ -366,6 +366,7 @@ func eachValueRef(repr []byte, fn func(vlog.Ref) error) error {
 		switch {
 		case !ok:
 			return err
+		case kind == pebble.InternalKeyKindLogData, kind == pebble.InternalKeyKindRangeKeyDelete: // they change no key
 		case len(key) == 0 || kind != pebble.InternalKeyKindSet && kind != pebble.InternalKeyKindDelete && kind != pebble.InternalKeyKindRangeDelete:
 			return fmt.Errorf("operation %s on key %x cannot be replayed", kind, key)
 		case kind == pebble.InternalKeyKindSet && key[0] == keys.KindData:

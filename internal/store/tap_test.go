@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -117,4 +118,15 @@ func FuzzRemoteRef(f *testing.F) {
 			require.Equal(t, v, m.Encode())
 		}
 	})
+}
+
+// Reclaiming space deletes range keys, to make Pebble compact a range.
+func TestOperationsOfTheStoreCanBeReplayed(t *testing.T) {
+	var b pebble.Batch
+	from, to := []byte{1}, []byte{2}
+	require.NoError(t, errors.Join(b.Set(from, nil, nil), b.Delete(from, nil), b.DeleteRange(from, to, nil),
+		b.RangeKeyDelete(from, to, nil), b.LogData(nil, nil)))
+	require.NoError(t, eachValueRef(b.Repr(), nil))
+	require.NoError(t, b.Merge(from, to, nil))
+	require.ErrorContains(t, eachValueRef(b.Repr(), nil), "cannot be replayed")
 }

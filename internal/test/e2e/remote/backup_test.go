@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -375,5 +376,21 @@ func TestWaitBackupErrors(t *testing.T) {
 		time.Sleep(time.Second)
 		require.ErrorIs(t, m.Close(), errDown)
 		require.ErrorIs(t, <-result, leat.ErrClosed)
+	})
+}
+
+func TestSnapshotRepairsAnEmptiedBucket(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a").start()
+		m.write(3, 3000)
+		synctest.Wait()
+		for _, name := range names(t, b, "") {
+			require.NoError(t, b.Delete(t.Context(), name))
+		}
+		end := m.write(3, 3000)
+		time.Sleep(time.Hour + time.Minute)
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+		m.stop()
+		m.start()
 	})
 }

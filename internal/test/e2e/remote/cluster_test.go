@@ -117,3 +117,10 @@ func TestControllerDeletesSegments(t *testing.T) {
 		require.Equal(t, [2]leat.Offset{0, 60}, [2]leat.Offset{from, to})
 	})
 }
+
+func TestClusterReservesItsBucketBeforeTiering(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		tieredCluster(t, b, b, b)
+		require.ErrorContains(t, newMachine(t, b, "a").open(), "tiered storage of cluster")
+	})
+}

@@ -8,13 +8,16 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/archive"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )
@@ -404,5 +407,117 @@ func TestWaitBackupInAJob(t *testing.T) {
 			return result
 		})
 		require.NoError(t, result)
+	})
+}
+
+func TestSlowReaderOfManyPartitionsDownloadsOnce(t *testing.T) {
+	const topics, batches = 100, 4
+	consume := func(ctx context.Context, l *leat.Log, names []string, got func()) error {
+		opts := []leat.ConsumerOption{leat.StartAt(leat.Earliest), leat.WithMaxPollRecords(1)}
+		for _, name := range names {
+			opts = append(opts, leat.Assign(name))
+		}
+		c, err := l.NewConsumer(opts...)
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		for _, err := range c.Records(ctx) {
+			if err != nil {
+				return err
+			}
+			got()
+		}
+		return ctx.Err()
+	}
+	work := func(ctx context.Context, l *leat.Log, names []string, got func()) error {
+		return l.Work(ctx, "q", names, func(context.Context, *leat.Job) error {
+			got()
+			return nil
+		}, leat.WithWorkers(1))
+	}
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a").start()
+		var names []string
+		for i := range topics {
+			names = append(names, fmt.Sprint("t", i))
+			fixture.CreateTopic(t, m.Log, names[i], allTiered)
+			fill(t, m.Log, names[i], batches, 1000)
+		}
+		time.Sleep(time.Minute)
+		for _, read := range []func(context.Context, *leat.Log, []string, func()) error{consume, work} {
+			m.stop()
+			m.start().bucket.SetFault(slowly(200 * time.Millisecond))
+			ctx, cancel := context.WithCancel(t.Context())
+			records := 0
+			_ = read(ctx, m.Log, names, func() { // ends with the cancellation, or else has too few records
+				if time.Sleep(3 * time.Second); records+1 == topics*batches {
+					cancel()
+				}
+				records++
+			})
+			cancel()
+			require.Equal(t, topics*batches, records)
+			remote := m.Metrics().Remote
+			require.Less(t, remote.DownloadedBytes, int64(2*topics*batches*1000))
+		}
+	})
+}
+
+func TestAbandonedSegmentsMakeRoom(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, end := tiered(t, b, 2, 1000)
+		var names []string
+		for i := range 70 {
+			names = append(names, fmt.Sprint("t", i))
+			fixture.CreateTopic(t, m.Log, names[i], allTiered)
+			fill(t, m.Log, names[i], 1, 1000)
+		}
+		time.Sleep(time.Minute)
+		m.stop()
+		m.start().bucket.SetFault(slowly(time.Second))
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		var all sync.WaitGroup
+		for _, name := range names {
+			all.Go(func() {
+				_, _, err := read(ctx, m.Log, name)
+				assert.ErrorIs(t, err, context.DeadlineExceeded)
+			})
+		}
+		all.Wait()
+		began := time.Now()
+		require.Equal(t, end, m.end("s"))
+		require.Less(t, time.Since(began), 5*time.Second)
+	})
+}
+
+func TestIdleLogDeletesSegmentsOfDeletedTopic(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, _ := tiered(t, b, 20, 5000)
+		time.Sleep(2 * time.Hour) // the next write starts a snapshot at once
+		require.NoError(t, m.DeleteTopic(t.Context(), "s"))
+		time.Sleep(27 * time.Hour)
+		require.Empty(t, names(t, b, "segments/"))
+	})
+}
+
+func TestOutdatedCopyOfTheBucketIsRejected(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, outdated := newMachine(t, b, "a").start(), leattest.NewBucket()
+		fixture.CreateTopic(t, m.Log, "s", allTiered)
+		fill(t, m.Log, "s", 20, 5000)
+		require.NoError(t, m.WaitBackup(t.Context()))
+		synctest.Wait()
+		_, err := archive.Copy(t.Context(), b, outdated, t.TempDir(), func(int64) {})
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		m.kill()
+		m.remote.Bucket = outdated
+		require.ErrorContains(t, m.open(), "outdated copy")
+		m.remote.TakeOver = true
+		m.start().stop()
+		m.remote.TakeOver = false
+		m.start()
 	})
 }
