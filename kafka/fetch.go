@@ -49,7 +49,9 @@ type fetched struct {
 	preferred int32    // preferred read replica, or NoNode
 	fetch     store.Fetch
 	failed    error // read error
-	silent    bool  // unchanged in the fetch session, so omitted from the response
+	// remoteFailed reports that code is about tiered storage, which does not end the wait.
+	remoteFailed bool
+	silent       bool // unchanged in the fetch session, so omitted from the response
 }
 
 // fetcher serves one Fetch.

@@ -36,9 +36,13 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 				one.fetch.HighWatermark, one.fetch.LastStable = one.from, one.from
 			}
 		}
+		if one.remoteFailed { // in the previous pass
+			one.code, one.remoteFailed = None, false
+		}
 		if one.failed != nil && len(one.fetch.Batches) == 0 {
-			one.code = f.conn.code(one.failed)
-			urgent = true
+			// A failure of the bucket lasts, and clients repeat the Fetch at once. A node pauses by itself.
+			one.code, one.remoteFailed = f.conn.code(one.failed), errors.Is(one.failed, store.ErrRemote) && !f.conn.isNode()
+			urgent = urgent || !one.remoteFailed
 		}
 		if total > 0 && one.fetch.Bytes > capacity { // only the first batch may exceed the limit
 			one.fetch.Batches, one.fetch.Bytes, one.fetch.Aborted = one.fetch.Batches[:0], 0, one.fetch.Aborted[:0]

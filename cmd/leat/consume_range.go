@@ -193,11 +193,15 @@ func (s spans) skipTo(offset func(topic string, partition int32) int64) {
 // skipRemoved advances to the next record in partitions that made no progress since the last check,
 // because retention or compaction may have removed records. An empty response does not prove that,
 // as brokers also send one while their storage is slow. Empty responses for longer than the timeout
-// are an error.
+// are an error, unless other partitions advance: partitions in tiered storage are served in turn.
 func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) error {
 	s, numbers := p.left, make(map[string][]int32)
+	advancing := false
 	for topic, partitions := range s {
 		numbers[topic] = slices.Collect(maps.Keys(partitions))
+		for _, sp := range partitions {
+			advancing = advancing || sp.moved
+		}
 	}
 	starts := admin.ListOffsets(ctx, client, admin.AtAnyLeader(numbers), admin.Earliest, false)
 	s.skipTo(func(topic string, partition int32) int64 { return starts.Of(topic, partition).Offset() })
@@ -212,7 +216,7 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 				sp.from, empty = p.nextRecord(ctx, client, topics[topic], n, sp)
 			}
 			switch {
-			case !empty:
+			case !empty || advancing:
 				sp.emptySince = time.Time{}
 			case sp.emptySince.IsZero():
 				sp.emptySince = time.Now()

@@ -132,9 +132,15 @@ func readClaim(ctx context.Context, b bucket.Bucket) (string, error) {
 func checkUnclaimed(ctx context.Context, b bucket.Bucket) error {
 	cluster, err := readClaim(ctx, b)
 	if cluster != "" {
-		return unusable("it is the tiered storage of cluster %s; use another prefix", cluster)
+		return claimed(cluster)
 	}
 	return err
+}
+
+// claimed is the error for the bucket of a cluster. TakeOver does not override it, because a cluster cannot be fenced.
+func claimed(cluster string) error {
+	return unusable("it is the tiered storage of cluster %s; use another prefix. If that cluster has stopped permanently, delete the object %q",
+		cluster, claimName)
 }
 
 const (
@@ -239,7 +245,7 @@ func Claim(ctx context.Context, o Options, s *store.Store, cluster, want string)
 		}
 	}
 	if err == nil && owner != cluster {
-		err = unusable("it is the tiered storage of cluster %s; use another prefix", owner)
+		err = claimed(owner)
 	}
 	return id.ID, err
 }

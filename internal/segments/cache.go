@@ -26,6 +26,9 @@ const (
 	holdTime, abandonTime = 2 * time.Second, time.Minute
 	// blockedMisses is the number of requests for a segment, with no hit in between, that show a blocked reader.
 	blockedMisses = 3
+	// refetchInterval is the least time between two evictions of unfinished segments for ones that were evicted unfinished.
+	// evictedMax bounds how many of those are remembered.
+	refetchInterval, evictedMax = 10 * time.Second, 4096
 	// probeInterval is the time after which readers that lack memory are woken again.
 	probeInterval = 250 * time.Millisecond
 	// failureTime is how long readers get the error of a failed download.
@@ -38,6 +41,7 @@ const (
 // A consumer asks for segments of all its partitions, which may not fit, and then works on those that it gets. Evicting
 // these for the others would download each many times. So a segment that is not read to its end makes room only for a
 // reader that is blocked. The Cache finds those by waking the readers: a blocked one asks again at once, and gets nothing.
+// The partitions of a slow queue look like separate blocked readers, so refetchInterval limits how often they take turns.
 type Cache struct {
 	b      bucket.Bucket
 	faults *statelog.Log
@@ -51,8 +55,11 @@ type Cache struct {
 	waiting  []*entry // at most one for each segment that a reader waits for
 	bytes    int      // of admitted
 	hits     uint64
-	timer    *time.Timer // of the next probe, or nil
-	metrics  CacheMetrics
+	// evicted has the segments that were evicted unfinished, and refetched is when one last displaced another.
+	evicted   map[key]bool
+	refetched time.Time
+	timer     *time.Timer // of the next probe, or nil
+	metrics   CacheMetrics
 }
 
 var _ store.Segments = (*Cache)(nil)
@@ -99,7 +106,7 @@ func (e *entry) size() int { return max(int(e.segment.Size), entryBytesMin) }
 
 // NewCache returns an empty Cache, which must be closed.
 func NewCache(b bucket.Bucket, faults *statelog.Log) *Cache {
-	c := &Cache{b: b, faults: faults, entries: make(map[key]*entry)}
+	c := &Cache{b: b, faults: faults, entries: make(map[key]*entry), evicted: make(map[key]bool)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
@@ -143,7 +150,10 @@ func (c *Cache) missLocked(e *entry) {
 	e.misses++
 	e.requests++
 	switch {
-	case c.victimLocked(holdTime) == nil:
+	case c.victimLocked(holdTime) == nil, c.evicted[e.key] && time.Since(c.refetched) < refetchInterval:
+	case e.misses >= blockedMisses && c.evicted[e.key]: // it waits for its turn
+		c.refetched = time.Now()
+		c.admitFirstLocked(holdTime)
 	case e.misses >= blockedMisses:
 		c.waiting = slices.Insert(slices.DeleteFunc(c.waiting, func(o *entry) bool { return o == e }), 0, e)
 		c.admitFirstLocked(holdTime)
@@ -234,6 +244,12 @@ func (c *Cache) victimLocked(idle time.Duration) (victim *entry) {
 
 func (c *Cache) evictLocked(e *entry) {
 	delete(c.entries, e.key)
+	if delete(c.evicted, e.key); e.data != nil && !e.done {
+		if len(c.evicted) >= evictedMax {
+			clear(c.evicted)
+		}
+		c.evicted[e.key] = true
+	}
 	c.admitted, c.bytes = slices.DeleteFunc(c.admitted, func(o *entry) bool { return o == e }), c.bytes-e.size()
 }
 

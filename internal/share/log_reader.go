@@ -69,6 +69,16 @@ func (l *logReader) hasRecords() bool {
 	return w != nil && len(w.records) > 0
 }
 
+// hasTieredRecords reports whether the recent window has records that are known to be in tiered storage.
+func (l *logReader) hasTieredRecords() bool {
+	w := l.slots[l.recent].window.Load()
+	if w == nil {
+		return false
+	}
+	_, tiered, err := l.records.RemoteTime(w.from)
+	return err == nil && tiered
+}
+
 // Bounds implements queue.Log.
 func (l *logReader) Bounds() (start, end base.Offset) {
 	if l.committed {

@@ -21,6 +21,8 @@ const (
 	// lingerTime is how long, in real time, an idle share partition keeps the records that it has decoded. A
 	// member that acknowledges everything before it acquires more would otherwise read them again each time.
 	lingerTime = time.Second
+	// tieredLingerTime is added for records that would have to be downloaded again.
+	tieredLingerTime = 10 * time.Minute
 )
 
 // call is a request that waits for a step. Each function may be nil, and none runs after an error.
@@ -149,15 +151,22 @@ func (p *partition) now() queue.Time {
 
 // linger waits for a call, and releases the decoded records if none arrives.
 func (p *partition) linger() {
-	timer := time.NewTimer(lingerTime)
+	if p.staysIdle(lingerTime) && (!p.log.hasTieredRecords() || p.staysIdle(tieredLingerTime)) {
+		p.log.release()
+	}
+}
+
+// staysIdle waits for a call, and reports that none has arrived within d, or that the partition is closing.
+func (p *partition) staysIdle(d time.Duration) bool {
+	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-p.called:
-		return
+		return false
 	case <-timer.C:
 	case <-p.ctx.Done():
 	}
-	p.log.release()
+	return true
 }
 
 // takeCalls returns the calls of the next step. If ok is false, the goroutine must exit.

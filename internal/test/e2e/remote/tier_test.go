@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/archive"
@@ -459,7 +460,7 @@ func TestSlowReaderOfManyPartitionsDownloadsOnce(t *testing.T) {
 			cancel()
 			require.Equal(t, topics*batches, records)
 			remote := m.Metrics().Remote
-			require.Less(t, remote.DownloadedBytes, int64(2*topics*batches*1000))
+			require.Less(t, remote.DownloadedBytes, int64(3*topics*batches*1000))
 		}
 	})
 }
@@ -519,5 +520,28 @@ func TestOutdatedCopyOfTheBucketIsRejected(t *testing.T) {
 		m.start().stop()
 		m.remote.TakeOver = false
 		m.start()
+	})
+}
+
+// fetchCounter counts the Fetch requests of a client.
+type fetchCounter struct{ atomic.Int64 }
+
+func (c *fetchCounter) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key == int16(kmsg.Fetch) && c.Add(1) > 100 {
+		time.Sleep(time.Second) // lets virtual time pass
+	}
+}
+
+func TestFetchWaitsWhileTheBucketIsDown(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, _ := tiered(t, b, 20, 5000)
+		fixture.CreateTopic(t, m.Log, "idle", leat.TopicConfig{})
+		m.bucket.SetFault(onDownload(func(context.Context) error { return errDown }))
+		time.AfterFunc(time.Minute, func() { m.bucket.SetFault(nil) })
+		var fetches fetchCounter
+		k := kafkaClient(t, m.Log, kgo.ConsumeTopics("s", "idle"), kgo.ConsumeResetOffset(kgo.NoResetOffset().AtStart()), kgo.WithHooks(&fetches))
+		defer k.Close()
+		require.Zero(t, k.PollFetches(t.Context()).Records()[0].Offset)
+		require.Less(t, fetches.Load(), int64(100))
 	})
 }
