@@ -91,7 +91,8 @@ func TestClusterGroupRetriedHeartbeatDoesNotFence(t *testing.T) {
 		a := fixture.JoinGroup(t, l, "g", []string{"t"})
 		b := fixture.JoinGroup(t, l, "g", []string{"other"})
 		require.Equal(t, parts("t", 0, 1), settle(t, a))
-		unsure.Store(2) // b's departure, then a's new epoch
+		time.Sleep(time.Second) // a heartbeat at the instant of the departure would share its append
+		unsure.Store(2)         // b's departure, then a's new epoch
 		require.NoError(t, b.Close())
 		require.Equal(t, parts("t", 0, 1), settle(t, a))
 		require.LessOrEqual(t, unsure.Load(), int32(0))
