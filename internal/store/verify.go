@@ -69,10 +69,11 @@ func (s *Store) Digest(except ...string) (sum [sha256.Size]byte, err error) {
 		if (kind == keys.KindMeta || kind == keys.KindMetaCopy) && slices.Contains(except, string(it.Key()[1:])) {
 			continue
 		}
-		v, err := it.ValueAndErr()
+		read := it.ValueAndErr
 		if _, remote := it.remoteRef(); kind == keys.KindData && !remote {
-			v, err = it.batch()
+			read = it.batch
 		}
+		v, err := read() // last, because each read invalidates the previous value
 		if err != nil {
 			return sum, err
 		}

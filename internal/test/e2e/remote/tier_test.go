@@ -218,6 +218,7 @@ func TestQueueRetriesTieredJobs(t *testing.T) {
 		m.bucket.SetFault(slowly(time.Second))
 		w, err := m.NewWorker(t.Context(), "jobs", []string{"s"})
 		require.NoError(t, err)
+		synctest.Wait() // for the snapshot that follows Open
 		before := m.bucket.Requests()
 		q, err := m.DescribeQueue(t.Context(), "jobs")
 		require.NoError(t, err)
