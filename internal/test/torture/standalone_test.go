@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/simcluster"
@@ -25,10 +26,15 @@ func (r *torture) startStandalone() {
 		r.t.Fatal(err)
 	}
 	cfg.Cluster = nil
+	var opened atomic.Pointer[leat.Log]
+	if r.tier != nil { // a Log that has lost power still closes, and would complete its backup
+		cfg.Remote.Bucket = r.tier.connect(1, func() bool { return opened.Load() == nil || !r.c.Killed(opened.Load()) })
+	}
 	l, err := leat.Open(r.t.Context(), cfg)
 	if err != nil {
 		r.t.Fatal(err)
 	}
+	opened.Store(l)
 	r.standalone.Go(func() {
 		if err := l.ServeKafka(context.Background(), ln, leat.WithKafkaAdvertised(addr), leat.WithKafkaInsecure()); !errors.Is(err, leat.ErrClosed) && !r.c.Killed(l) {
 			r.t.Errorf("the listener of the Log without a cluster: %v", err)

@@ -51,7 +51,8 @@ func newTiering(seed uint64) *tiering {
 }
 
 // connect returns a node's connection. Even between faults it is a little slow, and loses the responses of some uploads.
-func (t *tiering) connect(id int) leat.Bucket {
+// It fails once powered returns false.
+func (t *tiering) connect(id int, powered func() bool) leat.Bucket {
 	client := t.bucket.Client()
 	client.SetFault(func(ctx context.Context, req leattest.BucketRequest) error {
 		segment := strings.HasPrefix(req.Name, "segments/")
@@ -65,7 +66,7 @@ func (t *tiering) connect(id int) leat.Bucket {
 		switch err := base.Sleep(ctx, base.SystemClock{}, delay); {
 		case err != nil:
 			return err
-		case chance < c.Fail:
+		case chance < c.Fail, !powered():
 			return errBucketDown
 		case chance < c.Fail+c.Lose:
 			return leattest.ErrResponseLost

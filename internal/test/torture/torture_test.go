@@ -194,7 +194,7 @@ func (r *torture) run(t *testing.T) {
 		}
 		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = r.valueLogBytes, logEntries
 		if r.tier != nil {
-			cfg.Remote = &leat.RemoteConfig{Bucket: r.tier.connect(id)}
+			cfg.Remote = &leat.RemoteConfig{Bucket: r.tier.connect(id, func() bool { return true })} // a late segment is harmless
 		}
 		cfg.Machine.Network = messageNetwork{cfg.Machine.Network, r}
 		cfg.Machine.Opened = func(n seam.Node) {
