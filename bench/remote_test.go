@@ -258,7 +258,7 @@ func BenchmarkTieredRead(b *testing.B) {
 	}
 }
 
-// pace returns a function that is told of bytes, and sleeps to keep them to 100 MB/s.
+// pace returns a function that counts the bytes read, and sleeps to limit the rate to 100 MB/s.
 func pace() func(bytes int64) {
 	due := time.Now()
 	return func(bytes int64) {

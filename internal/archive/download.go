@@ -227,7 +227,7 @@ func readLogObject(ctx context.Context, b bucket.Bucket, name string) (_ []byte,
 		return start, err
 	}
 	data := bytes.NewBuffer(append(make([]byte, 0, headerBytesMax+min(max(h.Size, 0), 2*objectBytes)+bytes.MinRead), start...))
-	_, err = data.ReadFrom(body)
+	_, err = data.ReadFrom(io.LimitReader(body, int64(h.Size)+1)) // enough to notice that it is longer
 	return data.Bytes(), err
 }
 

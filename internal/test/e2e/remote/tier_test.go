@@ -412,7 +412,7 @@ func TestWaitBackupInAJob(t *testing.T) {
 	})
 }
 
-func TestSlowReaderOfManyPartitionsDownloadsOnce(t *testing.T) {
+func TestSlowReaderOfManyPartitionsRepeatsFewDownloads(t *testing.T) {
 	const topics, batches = 100, 4
 	consume := func(ctx context.Context, l *leat.Log, names []string, got func()) error {
 		opts := []leat.ConsumerOption{leat.StartAt(leat.Earliest), leat.WithMaxPollRecords(1)}
