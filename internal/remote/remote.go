@@ -128,6 +128,9 @@ func New(o Options) (*Service, error) {
 	if s.o.Dir, err = store.ResolvePath(o.FS, o.Dir); err != nil || o.Config == nil {
 		return s, err
 	}
+	if location := bucket.Location(o.Config.Bucket); strings.HasPrefix(location+"/", bucket.Location(bucket.Dir(o.Dir))+"/") {
+		return s, &engine.ConfigError{Property: "Remote.Bucket", Value: location, Rule: "must not be inside the data directory, or both are lost together"}
+	}
 	if named, ok := o.Config.Bucket.(fmt.Stringer); ok {
 		s.o.Logger = o.Logger.With("bucket", named.String())
 	}
@@ -193,7 +196,7 @@ func (s *Service) Start() {
 		}
 		return
 	}
-	if s.backup != nil {
+	if s.tier.Measure(); s.backup != nil {
 		s.backup.Start(archive.Source{Floors: s.tier.Floors, OnFailure: s.o.OnFailure, Label: func() { s.o.Labels.Set(goroutine.Remote) },
 			Checkpoint: func(dir string) error { return s.engine.Checkpoint(context.Background(), dir, nil) }})
 	}

@@ -81,6 +81,10 @@ func (m *Manager) logStarts(ctx context.Context) segments.Floors {
 			for _, p := range t.Partitions() {
 				if start, err := logStart(ctx, p); err == nil {
 					starts[p.At.ID()] = start
+				} else if ctx.Err() == nil && !t.Deleted() {
+					m.errors.Add(1)
+					m.o.Faults.Repeated(slog.LevelWarn, "log start", err, "a partition is unavailable; its expired segments stay in the bucket",
+						"topic", t.Name, "partition", p.Number)
 				}
 			}
 		}

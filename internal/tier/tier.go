@@ -5,6 +5,7 @@
 package tier
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -95,6 +96,23 @@ func (m *Manager) Metrics() Metrics {
 		}
 	}
 	return out
+}
+
+// Measure sets Metrics.Bytes before the first pass. It opens no partition.
+func (m *Manager) Measure() {
+	for _, t := range m.o.Catalog.All() {
+		if !t.Config().EverRemote() {
+			continue
+		}
+		var state topicState
+		for _, p := range t.Partitions() {
+			tiered, err := m.o.Store.TieredBytes(p.At.ID())
+			state = topicState{state.bytes + tiered, cmp.Or(state.err, err)}
+		}
+		m.mu.Lock()
+		m.topics[t.ID] = state
+		m.mu.Unlock()
+	}
 }
 
 // TierAll is Tier for all topics. It logs the errors.

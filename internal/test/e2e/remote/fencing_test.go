@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -240,4 +242,22 @@ func TestUnusableBucketFailsOpen(t *testing.T) {
 		require.Equal(t, m.start().write(1, 100), restoredEnd(t, empty, time.Time{}))
 		m.stop()
 	})
+}
+
+func TestBucketInsideTheDataDirectoryIsRejected(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	open := func(bucket string) error {
+		require.NoError(t, os.MkdirAll(bucket, 0o700))
+		l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Remote: &leat.RemoteConfig{Bucket: leat.DirBucket(bucket)}})
+		if err == nil {
+			err = l.Close()
+		}
+		return err
+	}
+	require.NoError(t, open(dir+"-backup"))
+	for _, inside := range []string{dir, filepath.Join(dir, "backup")} {
+		err := open(inside)
+		require.ErrorAs(t, err, new(*leat.ConfigError))
+		require.ErrorContains(t, err, "inside the data directory")
+	}
 }

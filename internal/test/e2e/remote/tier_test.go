@@ -34,7 +34,8 @@ func tiered(t *testing.T, b *leattest.Bucket, batches, size int) (*machine, leat
 	time.Sleep(time.Minute)
 	require.GreaterOrEqual(t, m.Metrics().Remote.TieredBytes, int64(batches*size))
 	m.stop() // empties the caches
-	return m.start(), end
+	require.GreaterOrEqual(t, m.start().Metrics().Remote.TieredBytes, int64(batches*size), "before the first pass")
+	return m, end
 }
 
 // onDownload returns a fault for the reads of segments.
