@@ -6,11 +6,11 @@ const module = "github.com/leatlog/leat"
 // layers lists every package of the module, from the bottom up. A package may import from lower
 // layers, but not from its own. A path ending in /... matches all packages below it.
 var layers = [][]string{
-	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
+	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/registrytest", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
 	{"internal/base", "internal/bucket"},
-	{"internal/binfmt", "internal/placement", "internal/fakeclock", "internal/bucket/buckettest", "internal/faultbucket", "internal/test/golden", "internal/test/miniotest"},
+	{"internal/admin/framing", "internal/binfmt", "internal/placement", "internal/fakeclock", "internal/bucket/buckettest", "internal/faultbucket", "internal/test/golden", "internal/test/miniotest"},
 	{"internal/admin/bytesize", "internal/bufpool", "internal/buildinfo", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten", "internal/textfile"},
-	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "raftmeta"},
+	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
 	{"internal/queue", "internal/turn", "internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/rowcache", "internal/wire/tableapi"},
 	{"internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
 	{"internal/store/volume"},
@@ -50,7 +50,7 @@ var layers = [][]string{
 }
 
 // public lists the packages intended for users. Examples may import no other package of the module.
-var public = []string{"", "leattest", "leatprom", "leats3", "console"}
+var public = []string{"", "leattest", "leatprom", "leats3", "leatschema", "console"}
 
 // owners lists restricted dependencies. Only the packages in from, and the tests of those in
 // inTests, may import them.
@@ -75,6 +75,23 @@ var owners = []struct {
 		dependency: module + "/leats3", // a program that does not use S3 must not build minio-go
 		from:       []string{"cmd/leat"},
 		inTests:    []string{"leats3", "internal/test/..."},
+	},
+	{
+		dependency: module + "/leatschema", // a program that embeds the console must not build its libraries unasked
+		from:       []string{"cmd/leat"},
+		inTests:    []string{"leatschema", "console"},
+	},
+	{
+		dependency: "github.com/twmb/avro",
+		from:       []string{"leatschema"},
+	},
+	{
+		dependency: "github.com/bufbuild/protocompile",
+		from:       []string{"leatschema"},
+	},
+	{
+		dependency: "google.golang.org/protobuf",
+		from:       []string{"leatschema"},
 	},
 	{
 		dependency: "github.com/prometheus/client_golang",

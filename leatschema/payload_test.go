@@ -1,0 +1,90 @@
+package leatschema
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// payloadCase expects either JSON or a part of an error.
+type payloadCase struct{ schema, payload, json, err string }
+
+func checkPayloads(t *testing.T, format string, cases map[string]payloadCase) {
+	for name, c := range cases {
+		t.Run(name, func(t *testing.T) {
+			r, _ := openInMemory(t, serving(format, c.schema))
+			text, err := r.Decode(t.Context(), 1, []byte(c.payload))
+			if c.err != "" {
+				require.ErrorContains(t, err, c.err)
+				return
+			}
+			require.NoError(t, err)
+			require.Equal(t, c.json, string(text))
+		})
+	}
+}
+
+func TestAvroPayloads(t *testing.T) {
+	const (
+		ints = `{"type":"array","items":"int"}`
+		list = `{"type":"record","name":"L","fields":[{"name":"next","type":["null","L"]}]}`
+	)
+	huge := string(binary.AppendVarint(nil, 1<<60))
+	checkPayloads(t, "AVRO", map[string]payloadCase{
+		"blocks with sizes": {schema: ints, payload: "\x03\x04\x02\x04\x02\x06\x00", json: "[1,2,3]"},
+		"recursion":         {schema: list, payload: "\x02\x00", json: `{"next":{"next":null}}`},
+		"lax schema":        {schema: `{"type":"record","name":"a-b","fields":[{"name":"c-d","type":"int","default":null}]}`, payload: "\x02", json: `{"c-d":1}`},
+		"namespaces": {schema: `{"type":"record","name":"a.R","fields":[{"name":"x","type":{"type":"enum","name":"E","symbols":["A"]}},
+			{"name":"y","type":{"type":"enum","name":"b.E","symbols":["B"]}},{"name":"z","type":{"type":"E"}},{"name":"w","type":"b.E"}]}`,
+			payload: "\x00\x00\x00\x00", json: `{"x":"A","y":"B","z":"A","w":"B"}`},
+		"fixed UUID":       {schema: `{"type":"fixed","name":"U","size":16,"logicalType":"uuid"}`, payload: "0123456789abcdef", json: `"30313233-3435-3637-3839-616263646566"`},
+		"duration":         {schema: `{"type":"fixed","name":"D","size":12,"logicalType":"duration"}`, payload: "\x01\x00\x00\x00\x02\x00\x00\x00\x03\x00\x00\x00", json: `{"days":2,"milliseconds":3,"months":1}`},
+		"unknown logical":  {schema: `{"type":"int","logicalType":"other"}`, payload: "\x02", json: "1"},
+		"trailing bytes":   {schema: `"int"`, payload: "\x02\x02\x02", err: "2 bytes after the value"},
+		"union branch":     {schema: list, payload: "\x04", err: "no branch 2"},
+		"claimed string":   {schema: `"string"`, payload: huge, err: "Avro payload"},
+		"claimed items":    {schema: ints, payload: huge, err: "Avro payload"},
+		"claimed key":      {schema: `{"type":"map","values":"null"}`, payload: "\x02" + huge, err: "truncated"},
+		"items of no size": {schema: `{"type":"array","items":{"type":"record","name":"R","fields":[{"name":"` + strings.Repeat("n", 1000) + `","type":"null"}]}}`, payload: huge, err: "larger than 8 MiB"},
+		"deep":             {schema: list, payload: strings.Repeat("\x02", 200) + "\x00", err: "deeper than 100"},
+		"large":            {schema: ints, payload: strings.Repeat("\x00", payloadBytesMax+1), err: "larger than 1 MiB"},
+	})
+}
+
+func TestProtobufPayloads(t *testing.T) {
+	const (
+		list    = `syntax = "proto3"; message L { L next = 1; }`
+		withAny = `syntax = "proto3"; import "google/protobuf/any.proto"; message M { google.protobuf.Any a = 1; }`
+	)
+	field := func(number protowire.Number, content string) string {
+		return string(protowire.AppendString(protowire.AppendTag(nil, number, protowire.BytesType), content))
+	}
+	inAny := func(name, content string) string { return field(1, field(1, "x/"+name)+field(2, content)) }
+	var deep, deepAny, builtins string
+	for range 2 * depthMax {
+		deep, deepAny = field(1, deep), inAny("M", deepAny)
+	}
+	for path := range builtinFiles {
+		builtins += fmt.Sprintf("import %q;", path)
+	}
+	checkPayloads(t, "PROTOBUF", map[string]payloadCase{
+		"explicit first index": {schema: list, payload: "\x02\x00", json: "{}"},
+		"built-in imports":     {schema: `syntax = "proto3";` + builtins + `message M { confluent.type.Decimal d = 1; }`, payload: "\x00" + field(1, "\x18\x02"), json: `{"d":{"value":"","precision":0,"scale":2}}`},
+		"unknown Any in Any":   {schema: withAny, payload: "\x00" + inAny("M", inAny("Other", "abc")), json: `{"a":{"@type":"x/M","a":{"@type":"x/Other","value":"YWJj"}}}`},
+		"no indexes":           {schema: list, err: "indexes are malformed"},
+		"claimed indexes":      {schema: list, payload: string(binary.AppendVarint(nil, 1<<60)) + "\x00", err: "indexes are malformed"},
+		"index out of range":   {schema: list, payload: "\x02\x02", err: "index 1 is not in the schema"},
+		"no message":           {schema: `syntax = "proto3";`, payload: "\x00", err: "index 0 is not in the schema"},
+		"claimed length":       {schema: list, payload: "\x00\x0a\xff\xff\xff\xff\x07", err: "invalid wire-format"},
+		"unknown field":        {schema: list, payload: "\x00\x10\x01", err: "L has fields that are not in the schema"},
+		"deep":                 {schema: list, payload: "\x00" + deep, err: "recursion"},
+		"deep Any":             {schema: withAny, payload: "\x00" + deepAny, err: "deeper than 100"},
+		"redefined Any":        {schema: `syntax = "proto3"; package google.protobuf; message Any {}`, payload: "\x00", err: "decoder panicked"},
+		"many defaults": {schema: `syntax = "proto3"; message M { repeated M m = 1; int32 ` + strings.Repeat("n", 10_000) + ` = 2; }`,
+			payload: "\x00" + strings.Repeat(field(1, ""), 1000), err: "larger than 8 MiB"},
+	})
+}
