@@ -246,6 +246,8 @@ func TestBrowser(t *testing.T) {
 	b.navigating(func() { b.eval(`document.querySelector("header button").click()`) })
 	require.Contains(t, b.text("h1"), "Log in")
 	fine("the login")
+
+	browseRows(t, b, pictures)
 }
 
 // nameless is a script that lists the controls without an accessible name.

@@ -78,6 +78,7 @@ type Console struct {
 	large    chan struct{} // see largeBatchesMax
 	handlers map[string]handler
 	pages    *pages
+	formats  formats
 
 	// With Login, the root Console only routes requests: logins holds one Console per session, and
 	// user is set in those.

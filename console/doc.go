@@ -1,4 +1,4 @@
-// Package console serves a web UI for a Log or a Kafka cluster: topics, records, consumer groups
+// Package console serves a web UI for a Log or a Kafka cluster: topics, records, tables, consumer groups
 // and their lag, queues, and alerts.
 //
 //	c, err := console.New(log)
@@ -14,6 +14,8 @@
 // The console uses the Kafka protocol: over in-memory connections with [New], and over the network
 // to any Kafka cluster with [Connect]. It connects on the first request, and does not poll the
 // brokers while no page is open.
+//
+// [WithSchemaRegistry] and [WithDecoders] make binary keys and values readable and searchable.
 //
 // Record contents are always escaped, never rendered as HTML. Changes require a CSRF token;
 // [ReadOnly] rejects all changes.

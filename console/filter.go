@@ -2,15 +2,17 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"net/url"
 	"strings"
 
+	"github.com/leatlog/leat/internal/admin/framing"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // filter selects the records of a search.
 type filter struct {
-	Where string // key, value, header or json; "" means anywhere
+	Where string // key, value, header, json or keyjson; "" means anywhere
 	Name  string // a header name (empty for any), or a JSON path
 	Text  string
 	text  []byte
@@ -20,7 +22,7 @@ type filter struct {
 func parseFilter(q url.Values) filter {
 	f := filter{Where: q.Get("where"), Name: strings.TrimSpace(q.Get("name")), Text: q.Get("text")}
 	f.text = []byte(f.Text)
-	if f.Where == "json" {
+	if f.Where == "json" || f.Where == "keyjson" {
 		f.path = parsePath(f.Name)
 	}
 	return f
@@ -42,21 +44,40 @@ func (f *filter) Empty() bool {
 	return f.Text == "" && (f.Name == "" || f.Where == "" || f.Where == "key" || f.Where == "value")
 }
 
-func (f *filter) match(r *recordbatch.Record) bool {
+func (f *filter) match(r *readable) bool {
 	if f.Empty() {
 		return true
 	}
 	switch f.Where {
 	case "key":
-		return bytes.Contains(r.Key, f.text)
+		return f.matchText(r.Key, r.key)
 	case "value":
-		return bytes.Contains(r.Value, f.text)
+		return f.matchText(r.Value, r.value)
 	case "header":
-		return f.matchHeader(r)
+		return f.matchHeader(r.Record)
 	case "json":
-		return f.matchJSON(r.Value)
+		return f.matchJSON(r.value.Or(r.Value))
+	case "keyjson":
+		return f.matchJSON(r.key.Or(r.Key))
 	}
-	return bytes.Contains(r.Value, f.text) || bytes.Contains(r.Key, f.text) || f.matchHeader(r)
+	return f.matchText(r.Value, r.value) || f.matchText(r.Key, r.key) || f.matchHeader(r.Record)
+}
+
+// undecoded returns why a part of the record that the filter searches was not decoded, or nil.
+func (f *filter) undecoded(r *readable) error {
+	switch {
+	case f.Empty(), f.Where == "header":
+		return nil
+	case f.Where == "key", f.Where == "keyjson":
+		return r.key.Err
+	case f.Where == "value", f.Where == "json":
+		return r.value.Err
+	}
+	return cmp.Or(r.value.Err, r.key.Err)
+}
+
+func (f *filter) matchText(b []byte, d framing.Decoded) bool {
+	return bytes.Contains(b, f.text) || d.JSON != nil && (bytes.Contains(d.JSON, f.text) || containsUnescaped(d.JSON, f.text))
 }
 
 func (f *filter) matchHeader(r *recordbatch.Record) bool {

@@ -231,6 +231,7 @@ var functions = template.FuncMap{
 	"percent":    func(part, whole int64) int64 { return 100 * part / max(whole, 1) },
 	"sub":        func(a, b int64) int64 { return a - b },
 	"printable":  printable,
+	"undecoded":  undecoded,
 	"command":    func(prefix string, operands ...string) string { return shellCommand(prefix, operands) },
 	"form":       func(p *page, data any) formData { return formData{p, data} },
 }

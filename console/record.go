@@ -41,11 +41,13 @@ type recordData struct {
 	Stamp     time.Time
 	Bytes     int // of the value
 	Key       preview
+	KeyHex    string // of a key that is decoded, or should be
+	Value     origin
 	Headers   []headerText
 	Command   string // shell command that produces the record again; "" if it is too large
 	View      string // of the value: text, json or hex
 	IsJSON    bool
-	Tree      *jsonNode
+	Tree      *jsonNode // nil if the JSON is too large
 	Text      multiline
 	Cut       bool // the value is truncated
 }
@@ -64,9 +66,15 @@ func clipped(b []byte, most int) multiline {
 }
 
 // newRecordData copies the bounded part of a record that its page shows.
-func newRecordData(t *topic, partition int32, rec *recordbatch.Record, view string) *recordData {
+func newRecordData(t *topic, partition int32, rec readable, view string) *recordData {
 	d := &recordData{Topic: t, Partition: partition, Offset: int64(rec.Offset), Stamp: time.UnixMilli(rec.Timestamp), Bytes: len(rec.Value), Key: newPreview(rec.Key), View: view}
-	d.Key.Text = clipped(rec.Key, hexBytes)
+	d.Key.Text, d.Key.origin, d.Value = clipped(rec.Key, hexBytes), originOf(rec.key), originOf(rec.value)
+	if d.Key.Decoded {
+		d.Key.Text = clipped(rec.key.JSON, hexBytes)
+	}
+	if d.Key.origin != (origin{}) {
+		d.KeyHex = string(clipped(hex.AppendEncode(nil, rec.Key[:min(len(rec.Key), hexBytes)]), hexBytes))
+	}
 	fits := len(rec.Key)+len(rec.Value) <= commandBytes && len(rec.RawHeaders) <= 4*commandBytes && rec.NumHeaders <= headersMax
 	again := &kgo.Record{Topic: t.Name, Key: rec.Key, Value: rec.Value}
 	for key, value := range rec.AllHeaders() {
@@ -81,21 +89,26 @@ func newRecordData(t *topic, partition int32, rec *recordbatch.Record, view stri
 	if fits {
 		d.Command = produceCommand(again)
 	}
-	if looksLikeJSON(rec.Value) {
-		tree, err := newTree(rec.Value)
-		d.Tree, d.IsJSON = tree, err == nil
+	text := rec.value.Or(rec.Value)
+	if d.Value.Decoded || looksLikeJSON(text) {
+		tree, err := newTree(text)
+		d.Tree, d.IsJSON = tree, err == nil || d.Value.Decoded
 	}
 	if d.View != "text" && d.View != "hex" && (d.View != "json" || !d.IsJSON) {
 		switch {
 		case d.IsJSON:
 			d.View = "json"
-		case mostlyText(rec.Value):
+		case mostlyText(rec.Value) && d.Value.SchemaID == 0:
 			d.View = "text"
 		default:
 			d.View = "hex"
 		}
 	}
 	switch d.View {
+	case "json":
+		if d.Tree == nil {
+			d.Text, d.Cut = visible(text[:min(len(text), shownBytes)]), len(text) > shownBytes
+		}
 	case "text":
 		d.Text, d.Cut = visible(rec.Value[:min(len(rec.Value), shownBytes)]), len(rec.Value) > shownBytes
 	case "hex":
@@ -110,7 +123,7 @@ func (c *Console) record(w http.ResponseWriter, r *http.Request) error {
 	q := r.URL.Query()
 	var d *recordData
 	err := c.withRecord(ctx, q, func(t *topic, partition int32, rec *recordbatch.Record) {
-		d = newRecordData(t, partition, rec, q.Get("view"))
+		d = newRecordData(t, partition, c.formats.read(ctx, t.Name, rec), q.Get("view"))
 	})
 	if err != nil {
 		return err

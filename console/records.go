@@ -278,7 +278,7 @@ type event struct {
 	Found   int    `json:"found"`
 	Scanned int64  `json:"scanned"`
 	Total   int64  `json:"total"`
-	Unread  string `json:"unread,omitempty"` // which partitions are skipped
+	Unread  string `json:"unread,omitempty"` // which partitions are skipped, and how many records are not decoded
 	End     string `json:"end,omitempty"`    // why the stream has ended
 	Next    string `json:"next,omitempty"`   // URL of the next page of a search
 }
@@ -319,7 +319,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	reported := time.Time{}
 	report := func(rows []row, indexes []int) error {
 		e.Rows, e.Indexes, e.Scanned, e.Total = "", indexes, s.scanned, s.total
-		e.Unread = s.unread()
+		e.Unread = strings.TrimSpace(s.unread() + " " + s.searchedAsBytes())
 		if len(rows) > 0 {
 			var b bytes.Buffer
 			if err := tmpl.ExecuteTemplate(&b, "rows", &recordsData{Query: q, Topic: t, Rows: rows}); err != nil {
@@ -368,6 +368,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	default:
 		e.End = "Search complete."
 	}
+	e.End = strings.TrimSpace(e.End + " " + s.searchedAsBytes())
 	if err := report(matches.news()); err != nil {
 		c.logger.Debug("console: writing end of search failed", "err", err)
 	}
@@ -397,8 +398,9 @@ func (c *Console) follow(ctx context.Context, s *scan, each func([]row) bool) er
 	took := time.Now()
 	var failingSince time.Time
 	d := c.newDecoder(func(partition int32, r *recordbatch.Record) bool {
-		if s.scanned++; s.filter.match(r) {
-			rows = append(rows, newRow(partition, r))
+		s.scanned++
+		if found, ok := s.match(ctx, partition, r); ok {
+			rows = append(rows, found)
 		}
 		return len(rows) < foundMax
 	})

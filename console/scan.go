@@ -43,6 +43,7 @@ type preview struct {
 	Bytes int  // the full length
 	Null  bool // nil, as opposed to empty
 	Cut   bool
+	origin
 }
 
 func newPreview(b []byte) preview {
@@ -66,6 +67,9 @@ type scan struct {
 	scanned   int64 // offsets scanned so far
 	total     int64 // estimated offsets to scan
 	unordered bool  // it is unknown whether the cursors cover the partitions with the newest records
+
+	undecoded int    // records that the filter could search only as bytes
+	reason    string // of the first of them
 }
 
 // cursor is a scan's position in one partition: [low, high) remains.
@@ -163,6 +167,28 @@ func (s *scan) unread() string {
 	return oneLine(fmt.Sprintf("The result is incomplete. These partitions were not read, because their offsets are unknown: %s (%v)", abbreviateList(numbers), err))
 }
 
+// match returns the row of a record that passes the filter.
+func (s *scan) match(ctx context.Context, partition int32, record *recordbatch.Record) (row, bool) {
+	r := s.console.formats.read(ctx, s.topic.Name, record)
+	if err := s.filter.undecoded(&r); err != nil {
+		if s.undecoded++; s.undecoded == 1 {
+			s.reason = fmt.Sprintf("%.500s", err)
+		}
+	}
+	if !s.filter.match(&r) {
+		return row{}, false
+	}
+	return r.row(partition), true
+}
+
+// searchedAsBytes returns a sentence about the records in which the filter may have missed a match, or "".
+func (s *scan) searchedAsBytes() string {
+	if s.undecoded == 0 {
+		return ""
+	}
+	return oneLine(fmt.Sprintf("%s could be searched only as bytes. The first: %s", plural(s.undecoded, "record", "records"), s.reason))
+}
+
 // nextSpans moves each cursor past its next chunk, and returns the chunks.
 func (s *scan) nextSpans(places []*cursor) []*span {
 	spans := make([]*span, len(places))
@@ -207,7 +233,8 @@ func (s *scan) advance(ctx context.Context, places []*cursor) error {
 			p.low, spans[i].to = at, at
 			return true
 		}
-		p.rows = append(p.rows, newRow(partition, r))
+		shown := s.console.formats.read(ctx, s.topic.Name, r)
+		p.rows = append(p.rows, shown.row(partition))
 		return true
 	})
 	for _, p := range places {

@@ -78,7 +78,10 @@ func (s *search) run(ctx context.Context, progress func() bool) error {
 			return err
 		}
 		some = slices.DeleteFunc(some, func(p *cursor) bool { return !p.left() })
-		err := s.console.read(ctx, s.topic, s.nextSpans(some), s.consider)
+		err := s.console.read(ctx, s.topic, s.nextSpans(some), func(partition int32, r *recordbatch.Record) bool {
+			s.consider(ctx, partition, r)
+			return true
+		})
 		s.trim()
 		if err != nil || !progress() {
 			return err
@@ -87,18 +90,20 @@ func (s *search) run(ctx context.Context, progress func() bool) error {
 }
 
 // consider keeps a record if it may belong on the page.
-func (s *search) consider(partition int32, r *recordbatch.Record) bool {
+func (s *search) consider(ctx context.Context, partition int32, r *recordbatch.Record) {
 	at := position{r.Timestamp, partition, int64(r.Offset)}
 	switch {
 	case !s.since.IsZero() && at.ms < s.since.UnixMilli():
 	case s.after != nil && s.compare(at, *s.after) <= 0:
 	case s.limit != nil && s.compare(at, *s.limit) > 0:
-	case s.filter.match(r):
-		if s.best = append(s.best, match{row: newRow(partition, r)}); len(s.best) == 2*foundMax {
+	default:
+		if found, ok := s.match(ctx, partition, r); ok {
+			s.best = append(s.best, match{row: found})
+		}
+		if len(s.best) == 2*foundMax {
 			s.trim()
 		}
 	}
-	return true
 }
 
 func (s *search) trim() {

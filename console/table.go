@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,13 +19,16 @@ import (
 // tableCheckTimeout bounds how long the records page waits to learn whether its topic is a table.
 const tableCheckTimeout = time.Second
 
-// tableData is the data of the page that looks up a row.
+// tableData is the data of the page that browses the rows of a table, or looks up one.
 type tableData struct {
 	Topic    *topic
 	Key      string // as typed
 	Encoding admin.KeyEncoding
-	Missing  bool        // the table has no row with the key
-	Row      *recordData // nil before a lookup, and if the row is missing
+	Exact    bool        // Key is a whole key, and not a prefix
+	Row      *recordData // of a whole key; nil if it has none
+
+	Rows           []row
+	Previous, Next string // URLs of the adjacent pages; "" for none
 }
 
 func (c *Console) table(w http.ResponseWriter, r *http.Request) error {
@@ -35,15 +39,13 @@ func (c *Console) table(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	d := tableData{Topic: t, Key: q.Get("key"), Encoding: cmp.Or(admin.KeyEncoding(q.Get("encoding")), admin.TextKeys)}
-	p := page{Title: t.Name + ": lookup", Section: "topics", Data: &d}
+	d := tableData{Topic: t, Key: q.Get("key"), Encoding: cmp.Or(admin.KeyEncoding(q.Get("encoding")), admin.TextKeys),
+		Exact: q.Has("key") && q.Get("match") != "prefix"} // the empty key is a key
+	p := page{Title: t.Name + ": rows", Section: "topics", Data: &d}
 	if key, err := d.key(); err != nil {
 		p.failed = &form{name: "lookup", err: asPageError(err)}
-	} else if q.Has("key") { // the empty key is a key
-		if d.Row, err = c.lookUp(ctx, t, key); err != nil {
-			return c.tableError(t, err)
-		}
-		d.Missing = d.Row == nil
+	} else if err := c.readRows(ctx, &d, key, q); err != nil {
+		return err
 	}
 	return c.render(w, r, "table", http.StatusOK, p)
 }
@@ -60,33 +62,43 @@ func (d *tableData) key() ([]byte, error) {
 	return key, nil
 }
 
-// lookUp returns the row of a key, or nil. A row may be as large as a decompressed batch, so it counts as a large batch.
-func (c *Console) lookUp(ctx context.Context, t *topic, key []byte) (*recordData, error) {
+// readRows sets the rows of d. A row may be as large as a decompressed batch, so it counts as a large batch.
+func (c *Console) readRows(ctx context.Context, d *tableData, key []byte, q url.Values) error {
+	keys, start, err := pageRange(key, q)
+	if err != nil {
+		return err
+	}
 	client, err := c.connect()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	select {
 	case c.large <- struct{}{}:
 		defer func() { <-c.large }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("waiting for other reads: %w", ctx.Err())
+		return c.tableError(d.Topic, fmt.Errorf("waiting for other reads: %w", ctx.Err()))
 	}
-	row, err := admin.NewTable(client, t.Name, requestTimeout).Get(ctx, key)
-	if row == nil {
-		return nil, err
+	table := admin.NewTable(client, d.Topic.Name, requestTimeout)
+	if !d.Exact {
+		return c.tableError(d.Topic, c.browse(ctx, table, d, keys, start))
 	}
-	return newRecordData(t, row.Partition, &row.Record, ""), nil
+	row, err := table.Get(ctx, key)
+	if row != nil {
+		d.Row = newRecordData(d.Topic, row.Partition, c.formats.read(ctx, d.Topic.Name, &row.Record), "")
+	}
+	return c.tableError(d.Topic, err)
 }
 
-// tableError adds advice to the error of a lookup.
+// tableError adds advice to an error of reading rows.
 func (c *Console) tableError(t *topic, err error) error {
 	const search = "Search the keys on its Records page instead."
 	switch {
+	case err == nil:
+		return nil
 	case errors.Is(err, admin.ErrNotTable):
 		return &pageError{status: http.StatusBadRequest, text: fmt.Sprintf("Topic %s is not a table.", t.Name), todo: search}
 	case errors.Is(err, admin.ErrNoTables):
-		return &pageError{status: http.StatusBadGateway, text: fmt.Sprintf("The brokers cannot look up keys in topic %s.", t.Name), todo: "They are not leat, or an earlier version of leat. " + search}
+		return &pageError{status: http.StatusBadGateway, text: fmt.Sprintf("The brokers cannot read the rows of topic %s.", t.Name), todo: "They are not leat, or an earlier version of leat. " + search}
 	case errors.Is(err, kerr.ThrottlingQuotaExceeded):
 		return &pageError{status: http.StatusTooManyRequests, text: "The quota for reading is used up.", todo: "Try again later.", err: err}
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
@@ -94,11 +106,11 @@ func (c *Console) tableError(t *topic, err error) error {
 	case isDenied(err):
 		return c.explainDenied(err, access.OnTopic(kmsg.ACLOperationRead, t.Name))
 	}
-	return unavailable(err, "It is unknown whether table %s has the key.", t.Name)
+	return unavailable(err, "The rows of table %s are unknown.", t.Name)
 }
 
 // isTable reports whether a topic is known to be a table that the user may read. It only decides
-// whether a page links to the lookup, and unlike the topic's configs needs no further ACL.
+// whether a page links to the rows, and unlike the topic's configs needs no further ACL.
 func (c *Console) isTable(ctx context.Context, t *topic) bool {
 	ctx, cancel := context.WithTimeout(ctx, tableCheckTimeout)
 	defer cancel()

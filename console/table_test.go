@@ -35,10 +35,10 @@ func TestTableLookup(t *testing.T) {
 	v := visit(t, "/", newConsole(t, log, console.WithSharedTemplates()))
 	for _, page := range []string{"records?topic=", "topic?name="} {
 		require.Contains(t, v.see(page+"accounts"), `href="table?topic=accounts"`)
-		require.NotContains(t, v.see(page+"orders"), "Lookup")
+		require.NotContains(t, v.see(page+"orders"), ">Rows<")
 	}
 	for query, want := range map[string]string{
-		"":                                "Enter a whole key",
+		"":                                `ada {"balance":100}`,
 		"&key=ada":                        "balance 100",
 		"&key=":                           "of the empty key",
 		"&key=ff00&encoding=hex":          "of a binary key",
@@ -70,13 +70,18 @@ func TestTableLookupNeedsRead(t *testing.T) {
 	root.send("users", "action", "set", "name", "bob", "password", "b", "again", "b")
 	root.send("rights", "user", "bob", "operation", "describe", "kind", "topic", "name", "accounts")
 	bob.send("login", "user", "bob", "password", "b")
-	status, body, _ := bob.open("table?topic=accounts&key=ada")
-	require.Equal(t, http.StatusForbidden, status)
-	require.Contains(t, words(body), "leat acl allow bob read topic:accounts")
+	pages := []string{"table?topic=accounts&key=ada", "table?topic=accounts"}
+	for _, page := range pages {
+		status, body, _ := bob.open(page)
+		require.Equal(t, http.StatusForbidden, status)
+		require.Contains(t, words(body), "leat acl allow bob read topic:accounts")
+	}
 
 	root.send("rights", "user", "bob", "operation", "read", "kind", "topic", "name", "accounts")
-	require.Contains(t, bob.see("records?topic=accounts"), "Lookup")
-	require.Contains(t, bob.see("table?topic=accounts&key=ada"), "two lamps")
+	require.Contains(t, bob.see("records?topic=accounts"), ">Rows<")
+	for _, page := range pages {
+		require.Contains(t, bob.see(page), "two lamps")
+	}
 }
 
 func TestTableLookupWithoutExtension(t *testing.T) {

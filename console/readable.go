@@ -1,0 +1,141 @@
+package console
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/admin/framing"
+	"github.com/leatlog/leat/internal/recordbatch"
+)
+
+// decoderBytesMax bounds the input of a Decoder, whose result can be many times as large.
+const decoderBytesMax = 1 << 20
+
+// SchemaRegistry decodes the keys and values that Confluent's serializers write. Package leatschema implements it.
+type SchemaRegistry interface {
+	// Decode returns the JSON of the payload that follows a schema id. It is called concurrently, for each record
+	// that a page reads, and must not modify or retain the payload. Pages show its error.
+	Decode(ctx context.Context, id int32, payload []byte) ([]byte, error)
+}
+
+// WithSchemaRegistry shows and searches the keys and values in Confluent's framing as JSON. The caller closes the
+// registry after the Console. Without a registry, pages show the schema id, and can read only JSON payloads.
+func WithSchemaRegistry(r SchemaRegistry) Option { return func(c *Console) { c.formats.registry = r } }
+
+// Decoder converts a key or value of 1 byte to 1 MiB to a Go value, which pages show and search as encoding/json
+// encodes it. It is called concurrently, and owns its argument. After an error or a panic, pages show the bytes and the reason.
+type Decoder func(b []byte) (any, error)
+
+// DecoderOf returns the Decoder of a codec, such as a [leat.TupleCodec].
+func DecoderOf[T any](codec leat.Codec[T]) Decoder {
+	return func(b []byte) (any, error) { return codec.Decode(b) }
+}
+
+// WithDecoders sets the decoders of a topic's or table's keys and values. A decoder takes the place of the
+// schema registry; nil leaves the keys or values as they are for other topics.
+func WithDecoders(topic string, key, value Decoder) Option {
+	return func(c *Console) {
+		if c.formats.topics == nil {
+			c.formats.topics = make(map[string]topicDecoders)
+		}
+		c.formats.topics[topic] = topicDecoders{key, value}
+	}
+}
+
+// formats makes keys and values readable. It does not change after New.
+type formats struct {
+	registry SchemaRegistry // nil for none
+	topics   map[string]topicDecoders
+}
+
+type topicDecoders struct{ key, value Decoder }
+
+// readable is a record with its decoded key and value. It is valid as long as the record.
+type readable struct {
+	*recordbatch.Record
+	key, value framing.Decoded
+}
+
+func (f *formats) read(ctx context.Context, topic string, r *recordbatch.Record) readable {
+	d := f.topics[topic]
+	return readable{r, f.decode(ctx, d.key, r.Key), f.decode(ctx, d.value, r.Value)}
+}
+
+func (f *formats) decode(ctx context.Context, d Decoder, b []byte) (out framing.Decoded) {
+	if len(b) == 0 {
+		return out
+	}
+	defer func() {
+		if v := recover(); v != nil {
+			out = framing.Decoded{Err: fmt.Errorf("decoder panicked: %v", v)}
+		}
+	}()
+	if d == nil {
+		return framing.Decode(ctx, f.registry, b)
+	}
+	out.JSON, out.Err = d.toJSON(b)
+	return out
+}
+
+func (d Decoder) toJSON(b []byte) ([]byte, error) {
+	if len(b) > decoderBytesMax {
+		return nil, fmt.Errorf("larger than %s", bytesize.Format(decoderBytesMax))
+	}
+	v, err := d(bytes.Clone(b)) // b is part of a buffer that is reused
+	if err != nil {
+		return nil, err
+	}
+	var text bytes.Buffer
+	enc := json.NewEncoder(&text)
+	enc.SetEscapeHTML(false)
+	if err := enc.Encode(v); err != nil {
+		return nil, err
+	}
+	return bytes.TrimSpace(text.Bytes()), nil
+}
+
+// row returns the record as the list shows it.
+func (r *readable) row(partition int32) row {
+	out := newRow(partition, r.Record)
+	out.Key.decoded(r.key)
+	out.Value.decoded(r.value)
+	return out
+}
+
+// origin says how a key or value was decoded.
+type origin struct {
+	Decoded  bool
+	SchemaID int32  // 0 for none
+	Reason   string // why it was not decoded
+}
+
+func originOf(d framing.Decoded) origin {
+	o := origin{Decoded: d.JSON != nil, SchemaID: d.SchemaID}
+	if d.Err != nil {
+		o.Reason = fmt.Sprintf("%.500s", d.Err) // a decoder's error may quote its input
+	}
+	return o
+}
+
+// decoded replaces the bytes of a preview with their JSON, if they have any.
+func (p *preview) decoded(d framing.Decoded) {
+	if p.origin = originOf(d); p.Decoded {
+		text := newPreview(d.JSON)
+		p.Text, p.Cut = text.Text, text.Cut
+	}
+}
+
+// undecoded returns the reason of the first row whose key or value was not decoded, or "".
+func undecoded(rows []row) string {
+	for _, r := range rows {
+		if reason := cmp.Or(r.Value.Reason, r.Key.Reason); reason != "" {
+			return reason
+		}
+	}
+	return ""
+}
