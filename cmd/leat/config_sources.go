@@ -200,7 +200,7 @@ func warnOfMisspelledEnv(environ []string, logger *slog.Logger) {
 	for _, entry := range environ {
 		variable, _, _ := strings.Cut(entry, "=")
 		name, ours := strings.CutPrefix(variable, envPrefix)
-		if !ours || variable == adminPasswordEnv || serviceVariable.MatchString(variable) {
+		if !ours || variable == adminPasswordEnv || variable == registryAuthEnv || serviceVariable.MatchString(variable) {
 			continue
 		}
 		near := names.nearest(name)

@@ -24,7 +24,10 @@ import (
 	"github.com/leatlog/leat/console"
 )
 
-const defaultConsoleAddr = "127.0.0.1:8080"
+const (
+	defaultConsoleAddr     = "127.0.0.1:8080"
+	consoleRegistryPurpose = "with which the console decodes Avro and Protobuf"
+)
 
 // consoleConfig holds the flags of the web console.
 type consoleConfig struct {
@@ -32,12 +35,14 @@ type consoleConfig struct {
 	readOnly     bool
 	passwordFile string
 	login        bool
+	registry     registryConfig
 }
 
 func (c *consoleConfig) addFlags(f *pflag.FlagSet) {
 	f.BoolVar(&c.readOnly, "console-read-only", false, "make the console read-only")
 	f.StringVar(&c.passwordFile, "console-password-file", "", "`file` with a shared password for the console (HTTP basic auth, any user name)")
 	f.BoolVar(&c.login, "console-login", false, "require console users to log in, and apply their ACLs")
+	c.registry.addFlags(f, consoleRegistryPurpose)
 }
 
 // consoleCommand serves the web console for any brokers.
@@ -63,6 +68,7 @@ func (a *app) consoleCommand() *cobra.Command {
 	f.StringVar(&t.cert, "listen-tls-cert", "", "PEM `file` with the console's certificate; enables HTTPS")
 	f.StringVar(&t.key, "listen-tls-key", "", "PEM `file` with the key of --listen-tls-cert")
 	f.BoolVar(&insecure, "insecure", false, "allow a non-loopback address without TLS")
+	c.registry.addFlags(f, consoleRegistryPurpose)
 	cmd.RunE = a.runE(func(ctx context.Context, _ []string) error {
 		client, err := a.client.options()
 		if err != nil {
@@ -74,7 +80,13 @@ func (a *app) consoleCommand() *cobra.Command {
 		}
 		logger := slog.New(slog.NewTextHandler(a.stderr, nil))
 		client = append(client, kgo.DialTimeout(min(a.client.timeout, 2*time.Second))) // a dead broker must not block pages
-		opts := c.options(logger)
+		c.registry.applyEnv(a.getenv)
+		registry, release, err := c.registry.open()
+		if err != nil {
+			return err
+		}
+		defer release()
+		opts := c.options(logger, registry)
 		if c.login {
 			if a.client.login.user != "" || a.client.login.tokenFile != "" {
 				return usagef("--login uses each user's own credentials: omit --user and --token-file")
@@ -109,8 +121,8 @@ func (a *app) printConsoleReady(url string) error {
 	return err
 }
 
-func (c *consoleConfig) options(logger *slog.Logger) []console.Option {
-	o := []console.Option{console.WithLogger(logger)}
+func (c *consoleConfig) options(logger *slog.Logger, registry console.SchemaRegistry) []console.Option {
+	o := []console.Option{console.WithLogger(logger), console.WithSchemaRegistry(registry)}
 	if c.readOnly {
 		o = append(o, console.ReadOnly())
 	}
@@ -133,11 +145,11 @@ func (c *consoleConfig) checkLogin(s *serveConfig) error {
 }
 
 // startFor serves the console of a Log.
-func (c *consoleConfig) startFor(ctx context.Context, log *leat.Log, s *serveConfig, t *tls.Config, logger *slog.Logger) (*consoleServer, error) {
+func (c *consoleConfig) startFor(ctx context.Context, log *leat.Log, s *serveConfig, t *tls.Config, registry console.SchemaRegistry, logger *slog.Logger) (*consoleServer, error) {
 	if err := c.checkLogin(s); err != nil {
 		return nil, err
 	}
-	opts := c.options(logger)
+	opts := c.options(logger, registry)
 	if c.login {
 		opts = append(opts, console.Login(s.access.option))
 	}

@@ -29,6 +29,7 @@ type consumeConfig struct {
 	committed  bool
 	output     string
 	format     string
+	decode     decodeConfig
 
 	batchBytesMax byteSize
 }
@@ -45,6 +46,7 @@ func (a *app) consumeCommand() *cobra.Command {
 		Example: "  leat consume orders --offset -10\n" +
 			"  leat consume orders --since 10m --format '%T %p/%o %k: %v\\n'\n" +
 			"  leat consume orders --json --exit-at-end | jq -r .key\n" +
+			"  leat consume orders --schema-registry http://localhost:8081\n" +
 			"  leat consume orders --group audit --count 100",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeTopics,
@@ -60,6 +62,7 @@ func (a *app) consumeCommand() *cobra.Command {
 	f.BoolVar(&c.committed, "read-committed", false, "skip records of open or aborted transactions")
 	f.StringVar(&c.output, "output", "raw", "raw (each value and a newline) or json (same as --json)")
 	f.StringVar(&c.format, "format", "", "print each record with this `template`")
+	c.decode.addFlags(f)
 	addBatchBytesFlag(f, &c.batchBytesMax)
 	completeWords(cmd, "offset", "earliest", "latest")
 	completeWords(cmd, "output", "raw", "json")
@@ -71,32 +74,40 @@ func (a *app) consumeCommand() *cobra.Command {
 }
 
 // recordWriter returns the function that prints a record in the selected format, or a usageError.
-func (a *app) recordWriter(c *consumeConfig) (func(*bufio.Writer, *kgo.Record) error, error) {
+func (a *app) recordWriter(c *consumeConfig, d *recordDecoder) (func(*bufio.Writer, *kgo.Record) error, error) {
 	switch {
 	case c.output != "raw" && c.output != "json":
 		return nil, usagef("--output %q must be raw or json; --format takes a template", c.output)
 	case c.format != "" && (a.json || c.output == "json"):
 		return nil, usagef("--format and JSON output are mutually exclusive")
 	case a.json || c.output == "json":
-		return recordjson.Write, nil
+		return func(w *bufio.Writer, r *kgo.Record) error {
+			key, value := d.parts(r)
+			return recordjson.WriteDecoded(w, r, key, value)
+		}, nil
 	case c.format != "":
 		f, err := parseFormat(c.format)
 		if err != nil {
 			return nil, usagef("--format %w", err)
 		}
 		return func(w *bufio.Writer, r *kgo.Record) error {
-			_, err := w.Write(f.appendTo(w.AvailableBuffer(), r))
+			_, err := w.Write(f.appendTo(w.AvailableBuffer(), new(d.text(r))))
 			return err
 		}, nil
 	}
 	return func(w *bufio.Writer, r *kgo.Record) error {
-		_, _ = w.Write(r.Value) // w keeps the error
+		_, _ = w.Write(d.text(r).Value) // w keeps the error
 		return w.WriteByte('\n')
 	}, nil
 }
 
 func (a *app) consume(ctx context.Context, c *consumeConfig) error {
-	write, err := a.recordWriter(c)
+	decoder, release, err := a.newRecordDecoder(ctx, c.decode)
+	if err != nil {
+		return err
+	}
+	defer release()
+	write, err := a.recordWriter(c, decoder)
 	if err != nil {
 		return err
 	}

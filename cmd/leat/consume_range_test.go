@@ -68,7 +68,7 @@ func TestConsumeCommitsOnlyPrintedRecords(t *testing.T) {
 	defer client.CloseAllowingRebalance()
 	var out bytes.Buffer
 	c := &consumeConfig{group: "g", output: "raw"}
-	write, err := new(app).recordWriter(c)
+	write, err := new(app).recordWriter(c, nil)
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(testContext(t))
 	defer stop()

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // timeFormat is RFC 3339 with the milliseconds that Kafka keeps.
@@ -13,8 +11,8 @@ const timeFormat = "2006-01-02T15:04:05.000Z07:00"
 
 // formatHelp documents the verbs of recordFormat.
 const formatHelp = "%t topic, %p partition, %o offset, %k key, %v value, %h headers (a=1,b=2), %T time,\n" +
-	"%m Unix time in ms, %K and %V key and value length (-1 if null), %% a percent sign;\n" +
-	"escapes: \\n, \\t, \\r, \\0, \\\\ and \\xHH"
+	"%m Unix time in ms, %K and %V key and value length (-1 if null), %I and %i key and value schema id\n" +
+	"(-1 if none), %% a percent sign; escapes: \\n, \\t, \\r, \\0, \\\\ and \\xHH"
 
 // recordFormat is a parsed --format template.
 type recordFormat []formatPart
@@ -39,7 +37,7 @@ func parseFormat(s string) (recordFormat, error) {
 			switch verb := s[i]; {
 			case verb == '%':
 				text.WriteByte('%')
-			case strings.IndexByte("tpokvhTmKV", verb) >= 0:
+			case strings.IndexByte("tpokvhTmKVIi", verb) >= 0:
 				f = append(f, formatPart{text.String(), verb})
 				text.Reset()
 			default:
@@ -96,7 +94,7 @@ func unescaped(s string) (string, error) {
 }
 
 // appendTo appends the formatted record to b.
-func (f recordFormat) appendTo(b []byte, r *kgo.Record) []byte {
+func (f recordFormat) appendTo(b []byte, r *textRecord) []byte {
 	for _, p := range f {
 		b = append(b, p.text...)
 		switch p.verb {
@@ -114,6 +112,10 @@ func (f recordFormat) appendTo(b []byte, r *kgo.Record) []byte {
 			b = strconv.AppendInt(b, lengthOf(r.Key), 10)
 		case 'V':
 			b = strconv.AppendInt(b, lengthOf(r.Value), 10)
+		case 'I':
+			b = strconv.AppendInt(b, schemaID(r.keySchemaID, r.Key), 10)
+		case 'i':
+			b = strconv.AppendInt(b, schemaID(r.valueSchemaID, r.Value), 10)
 		case 'T':
 			b = r.Timestamp.UTC().AppendFormat(b, timeFormat)
 		case 'm':

@@ -150,6 +150,15 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	case !c.anyListener(func(a *serveAccess) bool { return a.admin != "" && a.adminPasswordFile == "" }):
 		logger.Warn("environment: ignoring " + adminPasswordEnv + " because --admin-password-file is set")
 	}
+	c.console.registry.auth = a.getenv(registryAuthEnv)
+	schemas, releaseSchemas, err := c.console.registry.open()
+	if err != nil {
+		return err
+	}
+	defer releaseSchemas()
+	if schemas != nil && c.console.listen == "" { // not an error: its variable may be meant for the client commands
+		logger.Warn("ignoring --" + registryFlag + " because --console is not set")
+	}
 	for _, s := range c.unexpanded {
 		logger.Warn("config file: keeping ${ as text; a reference is ${NAME} or ${NAME:-default}, in upper case", "file", c.file, "line", s.line, "setting", abridge(s.name, nameRunesMax))
 	}
@@ -257,7 +266,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	}()
 	registry.MustRegister(c.collector(log))
 	if c.console.listen != "" {
-		pages, perr := c.console.startFor(serving, log, c, tlsConfig, logger)
+		pages, perr := c.console.startFor(serving, log, c, tlsConfig, schemas, logger)
 		if perr != nil {
 			return perr
 		}

@@ -34,11 +34,13 @@ func (a *app) tableCommand() *cobra.Command {
 type tableFlags struct {
 	keys   admin.KeyEncoding
 	format string
+	decode decodeConfig
 }
 
 func (f *tableFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar((*string)(&f.keys), "key-encoding", string(admin.TextKeys), "`encoding` of keys in arguments and text output: text, hex or base64")
 	cmd.Flags().StringVar(&f.format, "format", "", "print each row with this `template`")
+	f.decode.addFlags(cmd.Flags())
 	completeWords(cmd, "key-encoding", string(admin.TextKeys), string(admin.HexKeys), string(admin.Base64Keys))
 }
 
@@ -56,14 +58,14 @@ func (f *tableFlags) key(name, text string) ([]byte, error) {
 
 // rowPrinter returns a function that prints rows as consume prints records with --json or --format,
 // and otherwise as the lines that text returns.
-func (a *app) rowPrinter(topic, format string, text func(*kgo.Record) string) (func([]tableapi.Row) error, error) {
+func (a *app) rowPrinter(topic, format string, d *recordDecoder, text func(*kgo.Record) string) (func([]tableapi.Row) error, error) {
 	write := func(w *bufio.Writer, r *kgo.Record) error {
 		_, err := fmt.Fprintln(w, text(r))
 		return err
 	}
 	if a.json || format != "" {
 		var err error
-		if write, err = a.recordWriter(&consumeConfig{output: "raw", format: format}); err != nil {
+		if write, err = a.recordWriter(&consumeConfig{output: "raw", format: format}, d); err != nil {
 			return nil, err
 		}
 	}
@@ -135,11 +137,17 @@ func (a *app) tableGet(ctx context.Context, topic, keyText string, flags *tableF
 	if err != nil {
 		return err
 	}
-	printRows, err := a.rowPrinter(topic, flags.format, func(r *kgo.Record) string {
+	decoder, release, err := a.newRecordDecoder(ctx, flags.decode)
+	if err != nil {
+		return err
+	}
+	defer release()
+	printRows, err := a.rowPrinter(topic, flags.format, decoder, func(r *kgo.Record) string {
+		value := string(decoder.text(r).Value)
 		if isTerminal(a.stdout) {
-			return escape(string(r.Value), "\n\t")
+			return escape(value, "\n\t")
 		}
-		return string(r.Value)
+		return value
 	})
 	if err != nil {
 		return err
@@ -199,8 +207,18 @@ func (a *app) tableScan(ctx context.Context, topic string, c *scanConfig) error 
 	if c.limit < 0 {
 		return usagef("--limit must not be negative")
 	}
-	printRows, err := a.rowPrinter(topic, c.format, func(r *kgo.Record) string {
-		return printable(c.keys.Encode(r.Key)) + "\t" + printable(string(r.Value))
+	decoder, release, err := a.newRecordDecoder(ctx, c.decode)
+	if err != nil {
+		return err
+	}
+	defer release()
+	printRows, err := a.rowPrinter(topic, c.format, decoder, func(r *kgo.Record) string {
+		text := decoder.text(r)
+		key := string(text.Key)
+		if c.keys != admin.TextKeys {
+			key = c.keys.Encode(r.Key)
+		}
+		return printable(key) + "\t" + printable(string(text.Value))
 	})
 	if err != nil {
 		return err

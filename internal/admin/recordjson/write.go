@@ -5,9 +5,13 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/admin/framing"
 )
 
 // pieceBytes is how much of a key, value or header is escaped at a time. Escaping multiplies the
@@ -17,12 +21,39 @@ const pieceBytes = 32 << 10
 // Write writes a record as a line of JSON, in the form of Record. It uses little memory regardless
 // of the record's size.
 func Write(w *bufio.Writer, r *kgo.Record) error {
+	return WriteDecoded(w, r, framing.Decoded{}, framing.Decoded{})
+}
+
+// WriteDecoded is Write with further fields for a decoded key or value, which Parse rejects.
+func WriteDecoded(w *bufio.Writer, r *kgo.Record, key, value framing.Decoded) error {
 	at := r.Timestamp.UTC()
 	place, err := json.Marshal(Record{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset, Timestamp: &at})
 	if err != nil {
 		return err
 	}
-	return writeLine(w, string(bytes.TrimSuffix(place, []byte(`"key":null,"value":null}`))), r, true)
+	start := bytes.NewBuffer(bytes.TrimSuffix(place, []byte(`"key":null,"value":null}`)))
+	if err := errors.Join(appendDecoded(start, "key", key), appendDecoded(start, "value", value)); err != nil {
+		return err
+	}
+	return writeLine(w, start.String(), r, true)
+}
+
+// appendDecoded appends the fields of a framed key or value, each followed by a comma.
+func appendDecoded(to *bytes.Buffer, name string, d framing.Decoded) (err error) {
+	if d.SchemaID == 0 {
+		return nil
+	}
+	text, field := d.JSON, "decoded"
+	if d.Err != nil {
+		field = "error"
+		if text, err = json.Marshal(d.Err.Error()); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintf(to, `"%s_schema_id":%d,"%[1]s_%[3]s":`, name, d.SchemaID, field)
+	err = json.Compact(to, text)
+	to.WriteByte(',')
+	return err
 }
 
 // AppendContent appends a record as Write writes it, without topic, partition, offset and timestamp.

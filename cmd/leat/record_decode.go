@@ -1,0 +1,94 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/admin/framing"
+)
+
+// decodeWarningsMax bounds the warnings about records that are not decoded.
+const decodeWarningsMax = 100
+
+// decodeConfig holds the flags that decode Confluent's framing.
+type decodeConfig struct {
+	enabled  bool
+	registry registryConfig
+}
+
+func (c *decodeConfig) addFlags(f *pflag.FlagSet) {
+	f.BoolVar(&c.enabled, "decode", false, "print keys and values in Confluent's framing as JSON; Avro and Protobuf need a schema registry")
+	c.registry.addFlags(f, "which implies --decode")
+}
+
+// recordDecoder decodes the records that a command prints. A nil recordDecoder decodes nothing. It is not safe
+// for concurrent use.
+type recordDecoder struct {
+	decode func([]byte) framing.Decoded
+	stderr io.Writer
+	warned map[string]bool // by reason
+}
+
+// newRecordDecoder returns the decoder that the flags ask for, and a function that releases it. The environment
+// alone does not enable decoding, so that it cannot change the output of a script.
+func (a *app) newRecordDecoder(ctx context.Context, c decodeConfig) (d *recordDecoder, release func(), err error) {
+	if c == (decodeConfig{}) {
+		return nil, func() {}, nil
+	}
+	c.registry.applyEnv(a.getenv)
+	registry, release, err := c.registry.open()
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx = context.WithoutCancel(ctx) // records that are printed after an interrupt are decoded too
+	decode := func(b []byte) framing.Decoded { return framing.Decode(ctx, registry, b) }
+	return &recordDecoder{decode: decode, stderr: a.stderr, warned: make(map[string]bool)}, release, nil
+}
+
+// parts returns the decoded key and value.
+func (d *recordDecoder) parts(r *kgo.Record) (key, value framing.Decoded) {
+	if d == nil {
+		return key, value
+	}
+	return d.decode(r.Key), d.decode(r.Value)
+}
+
+// textRecord is a record whose key and value are replaced with their JSON, if they have any.
+type textRecord struct {
+	kgo.Record
+	keySchemaID, valueSchemaID int32
+}
+
+// text decodes a record for output that has no place for errors. It reports each reason once, on stderr.
+func (d *recordDecoder) text(r *kgo.Record) textRecord {
+	key, value := d.parts(r)
+	out := textRecord{*r, key.SchemaID, value.SchemaID}
+	out.Key, out.Value = key.Or(r.Key), value.Or(r.Value)
+	d.warn(r, "key", key.Err)
+	d.warn(r, "value", value.Err)
+	return out
+}
+
+func (d *recordDecoder) warn(r *kgo.Record, part string, err error) {
+	if err == nil || len(d.warned) == decodeWarningsMax || d.warned[err.Error()] {
+		return
+	}
+	d.warned[err.Error()] = true
+	fmt.Fprintf(d.stderr, "warning: topic %q partition %d offset %d: printing the %s as bytes: %s\n", r.Topic, r.Partition, r.Offset, part, escape(err.Error(), ""))
+	if len(d.warned) == decodeWarningsMax {
+		fmt.Fprintln(d.stderr, "warning: further reasons are not reported; --json has one for each record")
+	}
+}
+
+// schemaID returns the id of a key or value that may not have been decoded, or -1.
+func schemaID(decoded int32, b []byte) int64 {
+	if decoded == 0 {
+		decoded = framing.Decode(context.Background(), nil, b).SchemaID
+	}
+	return int64(cmp.Or(decoded, -1))
+}
