@@ -136,6 +136,10 @@ func (q *Queue) apply(l *lock, i int, a *Ack) {
 		return
 	}
 	it := q.removeFromLock(l, i)
+	if q.canceled[it.offset] {
+		q.finish(it)
+		return
+	}
 	if it.flags&flagDead != 0 { // its counts and error describe its last delivery
 		if a.Type == Accept || a.Type == Reject {
 			q.finish(it)

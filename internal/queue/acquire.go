@@ -1,10 +1,6 @@
 package queue
 
-import (
-	"crypto/sha256"
-
-	"github.com/leatlog/leat/internal/base"
-)
+import "github.com/leatlog/leat/internal/base"
 
 // Request asks for records.
 type Request struct {
@@ -53,7 +49,7 @@ const (
 // Available, due and unread records take turns, also from one request to the next, so none of the three
 // starves another.
 func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
-	if !q.exists {
+	if !q.exists || q.config.Paused {
 		return dst
 	}
 	a := acquisition{Request: r, q: q, out: dst}
@@ -133,7 +129,8 @@ func (q *Queue) orderedEnd(end base.Offset) base.Offset {
 // CanAcquire reports whether a request may find a record. Call it between steps.
 func (q *Queue) CanAcquire() bool {
 	_, end := q.log.Bounds()
-	return q.acquired < q.config.MaxLocks && (q.cursor < end || q.lengths[availableList] > 0 || q.HasSuspects() || q.NextDue() <= q.now.Wall)
+	return !q.config.Paused && q.acquired < q.config.MaxLocks &&
+		(q.cursor < end || q.lengths[availableList] > 0 || q.HasSuspects() || q.NextDue() <= q.now.Wall)
 }
 
 // AcquireDead is Acquire for dead records. Accepting or rejecting one forgets it. After any other
@@ -156,14 +153,13 @@ func (a *acquisition) wantsMore() bool {
 func (a *acquisition) offerNew(r *Record) {
 	q := a.q
 	q.work++
-	due, wanted := r.routing(&q.config)
+	due, wanted := q.route(r)
 	if !wanted {
 		return
 	}
 	it := item{offset: r.Offset}
 	if q.config.OrderByKey && r.Key != nil {
-		sum := sha256.Sum256(r.Key)
-		it.flags, it.hash = flagOrdered, [16]byte(sum[:])
+		it.flags, it.hash = flagOrdered, keyHash(r.Key)
 	}
 	if due == dueMalformed && q.config.DeadLetters {
 		it.lastError = "header " + NotBeforeHeader + " must be Unix milliseconds as a decimal 64-bit integer, such as 1798352831121"
@@ -199,8 +195,7 @@ func (a *acquisition) offer(it item, suspect bool) {
 }
 
 func (a *acquisition) deliverCopy(it item, suspect bool) {
-	r, err := decodeRecord(it.offset, a.q.get(copyKey(it.offset)))
-	a.q.fail(err)
+	r := a.q.copyOf(it.offset)
 	a.deliver(it, &r, suspect)
 }
 

@@ -12,6 +12,8 @@ const (
 type Backlog struct {
 	// Due is the part of Info.Delayed whose time has come, up to dueMax.
 	Due int64
+	// DueRetrying is the part of Due that belongs to Info.Retrying.
+	DueRetrying int64
 	// Since is the Time.Wall since which the oldest of the records has waited, or -1 if there is none.
 	// A delayed item waits from its due time, and any other record from its timestamp or its
 	// NotBeforeHeader, whichever is later.
@@ -29,10 +31,12 @@ func (b *Backlog) waitsSince(ms int64) {
 func (q *Queue) Backlog() (Backlog, error) {
 	b := Backlog{Since: -1}
 	if q.NextDue() <= q.now.Wall {
-		q.scan(q.lists[delayedList].from, func(key, _ []byte) bool {
+		q.scan(q.lists[delayedList].from, func(key, value []byte) bool {
 			due := q.keyNumber(key)
 			if due <= q.now.Wall {
-				b.Due++
+				it, err := decodeItem(value)
+				q.fail(err)
+				b.Due, b.DueRetrying = b.Due+1, b.DueRetrying+boolNumber(it.deliveries > 0)
 				b.waitsSince(due)
 			}
 			return due <= q.now.Wall && b.Due < dueMax
@@ -45,8 +49,7 @@ func (q *Queue) Backlog() (Backlog, error) {
 		q.scan(q.lists[l].from, func(_, value []byte) bool {
 			it, err := decodeItem(value)
 			q.fail(err)
-			r, err := decodeRecord(it.offset, q.get(copyKey(it.offset)))
-			q.fail(err)
+			r := q.copyOf(it.offset)
 			due, _ := r.routing(&q.config)
 			b.waitsSince(r.readyAt(due))
 			return false
@@ -65,7 +68,7 @@ func (q *Queue) addUnread(b *Backlog) error {
 	found, bytes, last := false, 0, int64(-1)
 	for at, reads := max(q.cursor, start), 1; at < end; reads++ {
 		next, err := q.log.Read(at, func(r *Record) bool {
-			due, wanted := r.routing(&q.config)
+			due, wanted := q.route(r)
 			if wanted && due <= q.now.Wall {
 				b.waitsSince(r.readyAt(due))
 			}

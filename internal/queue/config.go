@@ -19,6 +19,8 @@ type Config struct {
 	OrderByKey bool
 	// DeadLetters keeps dead records for AcquireDead. Otherwise they are dropped.
 	DeadLetters bool
+	// Paused makes Acquire return nothing.
+	Paused bool
 }
 
 // Backoff returns the delay, in milliseconds, before the next delivery of a record. The jitter spreads the

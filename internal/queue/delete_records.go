@@ -51,8 +51,7 @@ func (q *Queue) continueSweep() {
 		it, err := decodeItem(value)
 		q.fail(err)
 		if q.work++; err == nil && q.dropDeleted(it) {
-			q.set(key, nil)
-			q.lengths[key[0]-kindAvailable]--
+			q.unlist(key, &it)
 			s.dropped = true
 			q.dropDeletedReady()
 		}

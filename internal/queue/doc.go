@@ -52,6 +52,11 @@
 // Dead letters are moved exactly once in the same way: AcquireDead, then Hold in the transaction that
 // produces them.
 //
+// # Operating on records
+//
+// List describes the unfinished records in one state, and Act changes one of them. An action is an operation of a step,
+// like an acknowledgement, so only one of the two can finish a record.
+//
 // # Keys
 //
 // Keys are relative to a prefix that the store chooses. Their numbers are 8 bytes, big-endian. Every
@@ -69,6 +74,12 @@
 //	7 | key hash | number   item in the line
 //	8 | hold ID             hold: pairs of lock ID and offset
 //	9 | hold ID             receipt: the same
+//	10 | offset             the due time of a delayed item that has had an attempt
+//	11                      summary of those: sequence, count, the position of their rebuild
+//	12 | offset             mark: kind, due time
+//	13                      recent actions: pairs of ID and state
+//
+// Versions up to 27ad065 ignore the keys from 10 on.
 //
 // An item is its offset as a difference from the value's previous item, delivery count, losses and
 // flags, then the first 16 bytes of its key's SHA-256 and its last error, if its flags say so.

@@ -92,6 +92,10 @@ func (q *Queue) finish(it item) {
 	if it.flags&flagCopied != 0 {
 		q.set(copyKey(it.offset), nil)
 	}
+	if q.canceled[it.offset] {
+		delete(q.canceled, it.offset)
+		q.set(markKey(it.offset), nil)
+	}
 	q.leaveLine(&it)
 }
 

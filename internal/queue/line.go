@@ -10,6 +10,9 @@ const cachedLinesMax = 16384
 // unfinished record. Most records are accepted before either happens.
 type line struct{ first, end int64 }
 
+// lineKeyBytes is the length of a line's key. The keys of its items are longer.
+const lineKeyBytes = 1 + 16
+
 func lineKey(it *item) []byte { return append([]byte{kindLine}, it.hash[:]...) }
 
 func lineItemKey(it *item, number int64) []byte {
@@ -100,5 +103,9 @@ func (q *Queue) leaveLine(it *item) {
 	q.set(nextKey, nil)
 	q.setLine(it, line{l.first + 1, l.end}, true)
 	q.inLines--
-	q.ready = append(q.ready, next)
+	if q.canceled[next.offset] {
+		q.finish(next)
+	} else {
+		q.ready = append(q.ready, next)
+	}
 }

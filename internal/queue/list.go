@@ -28,9 +28,17 @@ func (q *Queue) push(to int, rank int64, it item) {
 	key := makeKey(kindAvailable+byte(to), rank, int64(it.offset))
 	q.set(key, it.encode())
 	q.lengths[to]++
+	q.index(key, &it, true)
 	if l := &q.lists[to]; l.pushed == nil || bytes.Compare(key, l.pushed) < 0 {
 		l.pushed = key
 	}
+}
+
+// unlist removes an item from its list.
+func (q *Queue) unlist(key []byte, it *item) {
+	q.set(key, nil)
+	q.lengths[key[0]-kindAvailable]--
+	q.index(key, it, false)
 }
 
 // take removes stored items with ranks up to maxRank from a list and passes them to fn, for as long as
@@ -50,8 +58,7 @@ func (q *Queue) take(from int, maxRank int64, more func() bool, fn func(item)) {
 		if q.fail(err); q.err != nil {
 			return false
 		}
-		q.set(key, nil)
-		q.lengths[from]--
+		q.unlist(key, &it)
 		l.from = append(bytes.Clone(key), 0)
 		fn(it)
 		return true

@@ -23,6 +23,7 @@ type lock struct {
 	member Member
 	items  []item
 
+	since     int64   // the Time.Wall at which it was created or loaded
 	deadline  int64   // by Time.Steady
 	endsAs    AckType // applied to the remaining items at the deadline
 	low, high base.Offset
@@ -31,7 +32,7 @@ type lock struct {
 }
 
 func (q *Queue) newLock(id int64, m Member) *lock {
-	l := &lock{id: id, member: m, deadline: q.now.Steady + q.config.LockMillis, endsAs: Lose, low: Never}
+	l := &lock{id: id, member: m, since: q.now.Wall, deadline: q.now.Steady + q.config.LockMillis, endsAs: Lose, low: Never}
 	q.locks = append(q.locks, l)
 	return l
 }
@@ -43,6 +44,18 @@ func (q *Queue) lockByID(id int64) *lock {
 		return nil
 	}
 	return q.locks[i]
+}
+
+// lockOf returns the lock that has the item at an offset and the item's index, or nil.
+func (q *Queue) lockOf(offset base.Offset) (l *lock, i int) {
+	for _, l := range q.locks {
+		if l.low <= offset && offset <= l.high {
+			if i := l.find(offset); i >= 0 {
+				return l, i
+			}
+		}
+	}
+	return nil, -1
 }
 
 // find returns the index of the item at an offset, or -1. l may be nil.

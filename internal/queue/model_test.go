@@ -39,11 +39,15 @@ type model struct {
 	state []recordState  // by offset
 	out   map[string]base.Offset
 	err   error
+
+	lastAction Action
+	applied    map[int64]State // by Action.ID
 }
 
 type pendingWrite struct {
 	Write
 	accepted []job
+	action   *appliedAction
 }
 
 type job struct {
@@ -101,6 +105,9 @@ func (m *model) store(w pendingWrite) bool {
 	for _, j := range w.accepted {
 		m.finish(j)
 	}
+	if w.action != nil {
+		m.applyAction(w.action)
+	}
 	return true
 }
 
@@ -155,11 +162,27 @@ func (m *model) step(faults bool) {
 	r := Request{Member: member(), MaxRecords: m.IntN(5), Suspect: m.IntN(2) == 0, Alone: m.IntN(4) == 0}
 	got := q.Acquire(nil, r)
 	live := len(got)
+	m.check(live == 0 || !m.config.Paused, "a paused queue has delivered")
 	got = q.AcquireDead(got, Request{Member: r.Member, MaxRecords: m.IntN(2)})
 	var err error
 	w.Write, _, err = q.End()
+	if !m.write(leader, w, err, faults) {
+		return
+	}
+	for _, x := range m.txns[firstTxn:] {
+		x.confirmed = true
+	}
+	for i, d := range got {
+		m.delivered(job{d, r.Member, i >= live})
+	}
+	if faults && m.defect == noDefect && m.IntN(8) == 0 && m.isCurrent(q) {
+		m.checkListings(q)
+	}
+}
+
+// write stores the result of End, unless a fault prevents that, and reports whether the leader has seen it confirmed.
+func (m *model) write(leader int, w pendingWrite, err error, faults bool) (confirmed bool) {
 	m.check(err == nil || errors.Is(err, ErrStale), "step: %v", err)
-	confirmed := false
 	switch x := m.IntN(30); {
 	case err != nil, faults && x == 0:
 	case faults && x == 1:
@@ -171,14 +194,8 @@ func (m *model) step(faults bool) {
 	}
 	if !confirmed {
 		m.load(leader)
-		return
 	}
-	for _, x := range m.txns[firstTxn:] {
-		x.confirmed = true
-	}
-	for i, d := range got {
-		m.delivered(job{d, r.Member, i >= live})
-	}
+	return confirmed
 }
 
 func (m *model) delivered(j job) {
@@ -219,8 +236,9 @@ func (m *model) produce() {
 func (m *model) advance(ms int64) { m.now = Time{m.now.Wall + ms, m.now.Steady + ms} }
 
 func runModel(seed uint64, d defect) error {
-	m := &model{Rand: rand.New(rand.NewPCG(seed, 1)), defect: d, now: Time{Wall: 1}, storage: memoryStorage{}, out: map[string]base.Offset{}}
-	m.config = Config{OrderByKey: seed%2 == 0, DeliveryLimit: 2 + m.IntN(5), MaxLocks: 3 + m.IntN(20), LockMillis: 30,
+	m := &model{Rand: rand.New(rand.NewPCG(seed, 1)), defect: d, now: Time{Wall: 1}, storage: memoryStorage{}, out: map[string]base.Offset{},
+		applied: map[int64]State{}}
+	m.config = Config{OrderByKey: seed%2 == 0, DeliveryLimit: 1 + m.IntN(6), MaxLocks: 3 + m.IntN(20), LockMillis: 30,
 		BackoffMillis: m.Int64N(5), BackoffMaxMillis: 20, DeadLetters: true}
 	m.storage[string(HeadKey())] = (&head{exists: true}).encode()
 	m.load(0)
@@ -239,10 +257,17 @@ func runModel(seed uint64, d defect) error {
 		case x == 10 && m.IntN(3) == 0:
 			m.leaders[1] = m.leaders[0]
 			m.load(0)
+		case x == 11 || x == 12:
+			m.act()
+		case x == 13 && m.IntN(8) == 0:
+			m.forgetIndex()
 		default:
+			m.config.Paused = m.IntN(10) == 0
 			m.step(true)
 		}
 	}
+	m.config.Paused = false
+	delete(m.storage, string(makeKey(kindActions)))
 	m.load(0)
 	for step := 0; m.err == nil && (len(m.storage) > 1 || slices.ContainsFunc(m.state, func(s recordState) bool { return !s.finished })); step++ {
 		m.check(step < 3000, "records are unfinished, or %d keys are left", len(m.storage))

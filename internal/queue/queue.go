@@ -42,6 +42,10 @@ type Queue struct {
 	places     []place // reused by locate
 	err        error   // the first failure, after which the Queue is unusable
 
+	retries  retryIndex
+	marks    []mark               // of unread records, by offset
+	canceled map[base.Offset]bool // the items with markCanceled
+
 	turn    int         // the source of records that is next
 	seenEnd base.Offset // the end of the log at seenAt; see orderedEnd
 	seenAt  int64       // a Time.Wall
@@ -78,6 +82,8 @@ func Load(s Storage, log Log, c Config, now Time) (*Queue, error) {
 	})
 	q.scan(makeKey(kindHold), q.loadHold)
 	q.scan(makeKey(kindReceipt), q.loadHold)
+	q.scan(makeKey(kindMark), q.loadMark)
+	q.loadRetries()
 	if q.err != nil {
 		return nil, q.failure()
 	}
@@ -91,6 +97,7 @@ func (q *Queue) Begin(c Config, now Time) {
 	if start, _ := q.log.Bounds(); q.exists {
 		q.skipTo(start)
 	}
+	q.continueIndexing()
 	q.continueSweep()
 	q.settleHolds()
 	q.applyPostponed()
@@ -116,12 +123,14 @@ func (q *Queue) End() (Write, Report, error) {
 	}
 	q.endLists()
 	q.endLocks()
+	q.endMarks()
 	if q.err != nil {
 		return Write{}, Report{}, q.failure()
 	}
 	w := Write{Sequence: uint64(q.sequence), Clear: q.cleared, Holds: q.newHolds}
 	if len(q.changes.index) > 0 || q.cleared || q.head != q.stored {
 		q.sequence++
+		q.endRetries()
 		q.set(HeadKey(), q.head.encode())
 		w.Ops = q.changes.take()
 	}
@@ -139,7 +148,7 @@ func (q *Queue) Exists() bool { return q.exists }
 func (q *Queue) Epoch() int64 { return q.epoch }
 
 // HasSuspects reports whether a suspect waits for a Request that allows one.
-func (q *Queue) HasSuspects() bool { return q.lengths[suspectList] > 0 }
+func (q *Queue) HasSuspects() bool { return q.lengths[suspectList] > 0 && !q.config.Paused }
 
 // HasDead reports whether a dead record waits for AcquireDead.
 func (q *Queue) HasDead() bool { return q.lengths[deadList] > 0 }
@@ -166,6 +175,7 @@ func (q *Queue) Reset(epoch int64, start base.Offset) error {
 	q.head = head{sequence: q.sequence, lastID: q.lastID, epoch: epoch, exists: true, cursor: start}
 	q.locks, q.acquired, q.ready, q.cleared = nil, 0, nil, true
 	q.changes, q.lines, q.lockedKeys, q.postponed, q.sweep = changes{}, nil, nil, nil, nil
+	q.retries, q.marks, q.canceled = retryIndex{}, nil, nil
 	q.resetLists()
 	return nil
 }
@@ -208,10 +218,16 @@ type Info struct {
 	// Available includes suspects. Delayed includes records in backoff, and due ones that no request
 	// has reached. InLines wait for an earlier record with their key.
 	Acquired, Available, Delayed, InLines, Dead int64
+	// Retrying and Scheduled divide Delayed by whether a record has had an attempt. Both are 0 if that is unknown.
+	Retrying, Scheduled int64
+	// Skipped is the part of Unread that was canceled.
+	Skipped int64
 }
 
 // Lag returns the number of unread offsets and unfinished records.
-func (i Info) Lag() int64 { return i.Unread + i.Acquired + i.Available + i.Delayed + i.InLines }
+func (i Info) Lag() int64 {
+	return i.Unread - i.Skipped + i.Acquired + i.Available + i.Delayed + i.InLines
+}
 
 // Describe describes the share partition. Call it between steps, once the last Write is stored.
 func (q *Queue) Describe() (Info, error) {
@@ -221,6 +237,16 @@ func (q *Queue) Describe() (Info, error) {
 		Delayed: q.lengths[delayedList], InLines: q.inLines, Dead: q.lengths[deadList] - int64(q.acquired)}
 	for _, l := range q.locks {
 		i.Dead += int64(len(l.items))
+	}
+	for offset := range q.canceled {
+		if l, _ := q.lockOf(offset); l != nil {
+			i.Acquired--
+		} else if i.InLines > 0 {
+			i.InLines--
+		}
+	}
+	if i.Skipped = min(i.Unread, q.skipped()); !q.Indexing() {
+		i.Retrying, i.Scheduled = q.retries.count, i.Delayed-q.retries.count
 	}
 	i.Start = min(i.Start, max(q.firstCopy(), q.deletedBefore))
 	if q.err != nil {

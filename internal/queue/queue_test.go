@@ -208,8 +208,8 @@ func TestDeleteRecordsRemovesWaitingRecords(t *testing.T) {
 	f.step(func(q *Queue) { require.NoError(t, q.Acknowledge(worker, Ack{Type: Return, DelayMillis: 1000})) })
 	f.step(func(q *Queue) { q.DeleteRecords(2*n - 2) })
 	require.Greater(t, len(f.writes), 3)
-	require.Equal(t, Info{Epoch: 1, Start: 2*n - 2, End: 2 * n, Available: 1, Delayed: 1}, f.describe())
-	require.Len(t, f.storage, 6, "the head, two items, their copies and a line")
+	require.Equal(t, Info{Epoch: 1, Start: 2*n - 2, End: 2 * n, Available: 1, Delayed: 1, Scheduled: 1}, f.describe())
+	require.Len(t, f.storage, 7, "the head, two items, their copies, a line and the summary of the index")
 }
 
 func TestLargeReleaseTakesSeveralSteps(t *testing.T) {

@@ -120,15 +120,42 @@ func (q *Queue) ensureCopy(it *item) bool {
 	if it.flags&flagCopied != 0 {
 		return true
 	}
-	if start, _ := q.log.Bounds(); it.offset < start {
-		return false
+	r, found, _ := q.readRecord(it.offset)
+	if found {
+		q.copyRecord(it, &r)
 	}
-	_, err := q.log.Read(it.offset, func(r *Record) bool {
-		if r.Offset == it.offset {
-			q.copyRecord(it, r)
+	return found
+}
+
+// copyOf returns the record in a copy.
+func (q *Queue) copyOf(offset base.Offset) Record {
+	r, err := decodeRecord(offset, q.get(copyKey(offset)))
+	q.fail(err)
+	return r
+}
+
+// recordOf returns an item's record from its copy or, as readRecord does, from the log.
+func (q *Queue) recordOf(it *item) (r Record, readable bool) {
+	if it.flags&flagCopied != 0 {
+		return q.copyOf(it.offset), true
+	}
+	r, _, readable = q.readRecord(it.offset)
+	return r, readable
+}
+
+// readRecord returns a record of the log, or only its offset if it is not found. readable is false if the Log has made
+// no progress.
+func (q *Queue) readRecord(offset base.Offset) (r Record, found, readable bool) {
+	r.Offset = offset
+	if start, _ := q.log.Bounds(); offset < start {
+		return r, false, true
+	}
+	next, err := q.log.Read(offset, func(at *Record) bool {
+		if found = at.Offset == offset; found {
+			r = *at
 		}
 		return false
 	})
 	q.fail(err)
-	return it.flags&flagCopied != 0
+	return r, found, found || next > offset
 }

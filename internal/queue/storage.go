@@ -62,6 +62,10 @@ const (
 	kindLine
 	kindHold
 	kindReceipt
+	kindRetry
+	kindRetrySummary
+	kindMark
+	kindActions
 	kinds
 )
 
