@@ -169,7 +169,7 @@ func (l *Log) alerts() (all []string) {
 	if v, err := l.engine.View(); err == nil {
 		all, node = clusterinfo.Alerts(&v), fmt.Sprintf("node %d: ", v.Self) // clients merge the alerts of all nodes
 	}
-	for _, alert := range l.remote.Alerts() {
+	for _, alert := range append(l.remote.Alerts(), l.schedules.Alerts()...) {
 		all = append(all, node+alert)
 	}
 	return append(all, clusterinfo.BackupAlerts(clusterinfo.LastBackup(l.engine), l.cfg.Clock.Now())...)

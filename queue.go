@@ -27,8 +27,8 @@ type QueueConfig struct {
 	// ReadCommitted skips the records of aborted transactions, and waits for open ones. Default true
 	// (share.isolation.level).
 	ReadCommitted bool
-	// MaxAttempts is the number of attempts after which a job becomes a dead letter: 2 to 32,767. Default
-	// 20 (share.delivery.count.limit).
+	// MaxAttempts is the number of attempts after which a job becomes a dead letter: 1 to 32,767. Default
+	// 20 (share.delivery.count.limit). With 1, [Log.Work] acquires no job ahead, so that a crash costs only the running ones.
 	MaxAttempts int
 	// Backoff is the delay after a job's first failure. It doubles with each attempt up to BackoffMax, and
 	// up to a quarter is added to spread the retries. Backoff is at most BackoffMax, which is at most a year.
@@ -63,6 +63,9 @@ type QueueConfig struct {
 	// alone, and not those added since a worker last ran. To attach topics without running a job, call
 	// [Log.NewWorker] and close the worker.
 	Keep bool
+	// Paused stops the delivery of jobs to all workers and share consumers. Running jobs finish, and workers return those
+	// that they have acquired ahead. Default false (leat.share.paused).
+	Paused bool
 }
 
 // AlterQueue changes the settings of a group's queue, and blocks until the change is durable. Running
@@ -102,9 +105,14 @@ type QueueInfo struct {
 	Config QueueConfig
 	// QueueCounts sums up the partitions. If one of them is unknown, so are the counts, and Oldest covers the others.
 	QueueCounts
+	// Retrying and Scheduled divide Delayed into the records that have had an attempt, and the others. They are also unknown
+	// for some seconds after an upgrade with many delayed records.
+	Retrying, Scheduled int64
 	// DeadLetters is the number of records in the dead letter topic that [Log.Redrive] has not covered, or -1 if
 	// it is unknown. It includes any records that others write to the topic.
 	DeadLetters int64
+	// Workers is the number of Go workers on all nodes and of Kafka members, or -1 if it is unknown.
+	Workers int
 	// Partitions are sorted by topic and number.
 	Partitions []QueuePartitionInfo
 }
@@ -154,7 +162,8 @@ func (l *Log) DescribeQueue(ctx context.Context, group string) (QueueInfo, error
 }
 
 func queueInfo(group string, from queueadmin.Info) QueueInfo {
-	info := QueueInfo{Group: group, Config: QueueConfig(from.Config), QueueCounts: QueueCounts(from.Counts), DeadLetters: from.DeadLetters}
+	info := QueueInfo{Group: group, Config: QueueConfig(from.Config), QueueCounts: QueueCounts(from.Counts), DeadLetters: from.DeadLetters,
+		Retrying: from.Retrying, Scheduled: from.Scheduled, Workers: from.Workers}
 	for _, p := range from.Partitions {
 		info.Partitions = append(info.Partitions, QueuePartitionInfo{TopicPartition(p.TopicPartition), p.Start, QueueCounts(p.Counts)})
 	}
@@ -174,6 +183,18 @@ func (l *Log) DeleteQueue(ctx context.Context, group string) error {
 	return public(l.queueAdmin.Delete(ctx, group))
 }
 
+// DetachQueue deletes a queue's progress and unfinished jobs in one topic, whose retention then no longer waits for the
+// queue. The records stay. A worker that names the topic attaches it again, at [QueueConfig.Start].
+//
+// It returns [ErrUnknownTopic] if the queue does not read the topic, and otherwise the errors of [Log.DeleteQueue].
+func (l *Log) DetachQueue(ctx context.Context, group, topic string) error {
+	if err := l.beginQueueCall(ctx, group); err != nil {
+		return err
+	}
+	defer l.end()
+	return public(l.queueAdmin.Detach(ctx, group, topic))
+}
+
 // beginQueueCall is begin for a call that concerns one queue.
 func (l *Log) beginQueueCall(ctx context.Context, group string) error {
 	return public(queueadmin.Begin(ctx, l.calls, l.engine, group))
@@ -191,11 +212,8 @@ func (l *Log) initQueues(e engine.Engine) {
 }
 
 func (l *Log) newSharePartitions(e engine.Engine) *queueadmin.SharePartitions {
-	return &queueadmin.SharePartitions{Catalog: l.catalog, Queues: e, Configs: e, Broker: e, Clock: l.cfg.Clock, HasLocalWorker: l.hasWorker}
+	return &queueadmin.SharePartitions{Catalog: l.catalog, Queues: e, Configs: e, Broker: e, Clock: l.cfg.Clock}
 }
-
-// hasWorker may be called while the engine opens.
-func (l *Log) hasWorker(group string) bool { return l.opened.Load() && l.workers.Has(group) }
 
 // newShareManager is called before the engine exists. The Manager calls its functions only after initQueues.
 func (l *Log) newShareManager() *share.Manager {
@@ -234,7 +252,7 @@ const (
 // they would overwrite. Two kinds stay for a later call, while Redrive sends the others and returns an error:
 // [ErrRecordTooLarge] for one that exceeds its topic's MaxMessageBytes, and [ErrUnknownPartition] for one from a
 // partition that the queue does not read, as after the queue or the topic was recreated and before a worker
-// has started. To discard them, delete their records from the dead letter topic.
+// has started. [Log.CancelJob] discards them.
 //
 // Redrive also returns [ErrUnknownGroup], [ErrNoQueues] or an error of [Log.Update], along with the number sent.
 // After [ErrOutcomeUnknown], that number excludes one transaction, which may have committed. If it has not, calls

@@ -28,8 +28,8 @@ import (
 // fn is called, so a job that crashes the process is isolated and becomes a dead letter too.
 //
 // The context passed to fn has the values of ctx, and the deadline of [WithJobTimeout]. It also ends when the
-// job's lock is lost. In both cases fn's result is ignored. In a cluster, a lock also counts as lost when the
-// partition's leader has not confirmed it for [QueueConfig.LockDuration]. Another worker may then run the job,
+// job's lock is lost, as by [Log.CancelJob]. In both cases fn's result is ignored. In a cluster, a lock also counts as lost
+// when the partition's leader has not confirmed it for [QueueConfig.LockDuration]. Another worker may then run the job,
 // and the later jobs of its key, before fn has returned.
 //
 // A call that is still running 5 seconds after its context ended is overdue: it is logged, and no longer counts
@@ -111,11 +111,16 @@ func (j *Job) inner() *worker.Job {
 // decimal integer. Any other value makes the record a dead letter, unless the queue has no dead letter topic
 // and so ignores the header.
 func NotBefore(t time.Time) Header {
+	return Header{Key: queue.NotBeforeHeader, Value: strconv.AppendInt(nil, millisNotBefore(t), 10)}
+}
+
+// millisNotBefore rounds t up to Unix milliseconds.
+func millisNotBefore(t time.Time) int64 {
 	ms := base.UnixMillis(t)
 	if ms < queue.Never && t.Nanosecond()%int(time.Millisecond) > 0 {
 		ms++
 	}
-	return Header{Key: queue.NotBeforeHeader, Value: strconv.AppendInt(nil, ms, 10)}
+	return ms
 }
 
 // RetryAfter returns an outcome that retries a job after d instead of the queue's backoff. The attempt
@@ -125,7 +130,7 @@ func RetryAfter(d time.Duration, err error) error { return worker.RetryAfter(d, 
 
 // Snooze returns an outcome that delivers a job again after d, without counting the attempt.
 //
-// With [Forever], the job stays delayed until [Partition.DeleteRecords] or [Log.DeleteQueue] removes it,
+// With [Forever], the job stays delayed until a call such as [Log.RunJob] or [Log.CancelJob],
 // and with [QueueConfig.OrderByKey] it blocks its key that long. Any other negative d means no delay.
 func Snooze(d time.Duration) error { return worker.Snooze(d) }
 
@@ -177,6 +182,13 @@ func WithShutdownTimeout(d time.Duration) WorkOption {
 // WithPriority acquires records from a topic only while the topics listed before it have none available.
 // Jobs that were already acquired run first. By default all partitions take turns.
 func WithPriority() WorkOption { return func(c *workConfig) { c.Priority = true } }
+
+// WithRateLimit limits this worker to perSecond jobs per second on average, by the Log's clock, and to burst jobs at once.
+// Retries count too. The limit applies before jobs are acquired, so the others stay available to other workers, and
+// spend no attempt. Each acquisition is a write, so a high rate needs a burst of at least the jobs in the time of one write.
+func WithRateLimit(perSecond float64, burst int) WorkOption {
+	return func(c *workConfig) { c.Rate = &worker.Rate{PerSecond: perSecond, Burst: burst} }
+}
 
 func newWorkConfig(opts []WorkOption) worker.Config {
 	c := worker.DefaultConfig()

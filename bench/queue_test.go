@@ -91,7 +91,8 @@ func BenchmarkClusterQueue(b *testing.B) {
 }
 
 // BenchmarkQueueDelayed is the plain workload in a reopened Log whose queue holds records that are not due.
-// RSS-MiB is the resident memory afterwards, so run each case in its own process.
+// RSS-MiB is the resident memory afterwards, so run each case in its own process. page-ms is the time of the first
+// page of all jobs.
 func BenchmarkQueueDelayed(b *testing.B) {
 	for _, delayed := range []int{0, envInts(b, envDelayed, 10_000_000)[0]} {
 		dir, filled := dataDir(b), false
@@ -112,6 +113,10 @@ func BenchmarkQueueDelayed(b *testing.B) {
 			resident, err := ResidentBytes()
 			must(b, err)
 			b.ReportMetric(float64(resident)/(1<<20), "RSS-MiB")
+			began := time.Now()
+			_, _, err = q.log.Jobs(b.Context(), queueName, leat.JobQuery{})
+			must(b, err)
+			b.ReportMetric(time.Since(began).Seconds()*1000, "page-ms")
 		})
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -29,15 +28,7 @@ func (c *conn) redrive(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequ
 		resp.ErrorCode, resp.ErrorMessage = c.describe(errorf(InvalidRequest, "a redrive needs a backend with queues, and names no offsets"))
 		return resp
 	}
-	jobs, err := backend.Redrive(ctx, req.GroupID, func(from string, to []string) error {
-		if err := c.authorizeQueueTopics(ctx, append(slices.Clone(to), from)); err != nil {
-			return err
-		}
-		if err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationRead, from)); err != nil {
-			return err
-		}
-		return cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationWrite, len(to), func(i int) string { return to[i] })...)
-	})
+	jobs, err := backend.Redrive(ctx, req.GroupID, func(from string, to []string) error { return c.authorizeCopy(ctx, []string{from}, to) })
 	resp.ErrorCode, resp.ErrorMessage = c.describe(err)
 	wire.SetQueue(&resp.UnknownTags, wire.Redriven{Jobs: jobs})
 	return resp
@@ -83,7 +74,8 @@ func (c *conn) authorizeQueue(ctx context.Context, g *kmsg.DescribeShareGroupOff
 		*g = kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID}
 		g.ErrorCode, g.ErrorMessage = c.describe(err)
 	} else if dead.Topic != "" && !c.isAllowedQuietly(ctx, describesTopic(&dead.Topic)) {
-		wire.SetQueue(&g.UnknownTags, wire.DeadLetters{Error: access.Principal(c.currentIdentity().User) + " may not describe the dead letter topic"})
+		wire.SetQueue(&g.UnknownTags, wire.DeadLetters{Workers: dead.Workers, Paused: dead.Paused,
+			Error: access.Principal(c.currentIdentity().User) + " may not describe the dead letter topic"})
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
 // The handlers in this file are like serveGroup, for the APIs of share groups (KIP-932).
@@ -63,6 +64,11 @@ func describeShareGroupOffsets(ctx context.Context, c *conn, req *kmsg.DescribeS
 	if message, ok := wire.ShareExport(&req.UnknownTags); ok {
 		if backend, ok := c.server.backend.(shareExporter); ok {
 			return exportShares(ctx, c, backend, message)
+		}
+	}
+	if message, err := queueapi.Get[queueapi.Request](&req.UnknownTags); message != nil {
+		if backend, ok := c.server.backend.(queueOperator); ok {
+			return operateQueue(ctx, c, backend, message, err)
 		}
 	}
 	seen := make(map[string]struct{}, len(req.Groups))

@@ -1,8 +1,11 @@
 package kafka_test
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"strconv"
 	"strings"
@@ -245,6 +248,50 @@ func TestShareFetchWaits(t *testing.T) {
 		require.Equal(x, "partition error 100 partition error 100", other.fetch(other.request(10)))
 		require.Equal(x, time.Minute, time.Since(start), "a known error does not end the wait")
 	})
+}
+
+func TestShareFetchWaitsWhilePaused(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		pause := func(paused bool) {
+			require.NoError(x, x.log.AlterQueue(x.Context(), "g", func(c *leat.QueueConfig) { c.Paused = paused }))
+		}
+		m := x.member("m")
+		x.produce(0, "a", "b")
+		require.Equal(x, "a#1 b#1", m.fetch(m.request(10, 0)))
+		pause(true)
+		_, err := x.log.CancelJob(x.Context(), "g", leat.JobID{Topic: "t"})
+		require.NoError(x, err)
+		start := time.Now()
+		require.Empty(x, m.fetch(m.acknowledging(10, 0, 1, kgo.AckRelease)))
+		require.Equal(x, time.Minute, time.Since(start))
+
+		m.Send(m.request(10))
+		synctest.Wait()
+		pause(false)
+		require.Equal(x, "b#2", m.receive())
+		require.Equal(x, time.Minute, time.Since(start))
+	})
+}
+
+func TestWorkerWarnsOfKafkasDefaults(t *testing.T) {
+	for group, warnings := range map[string]int{"by-kafka": 1, "by-go": 0} {
+		var logged bytes.Buffer
+		log, err := leat.Open(t.Context(), leat.Config{InMemory: true, AutoCreateTopics: true, Groups: leat.GroupsConfig{OffsetsPartitions: 1},
+			Logger: slog.New(slog.NewTextHandler(&logged, nil))})
+		require.NoError(t, err)
+		_, err = log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		client, err := kgo.NewClient(kgo.SeedBrokers(leattest.ServeKafka(t, log)))
+		require.NoError(t, err)
+		req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
+		req.GroupID, req.Topics = "by-kafka", []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}}}}
+		_, err = req.RequestWith(t.Context(), client)
+		client.Close()
+		require.NoError(t, err)
+		_, err = log.NewWorker(t.Context(), group, []string{"t"})
+		require.NoError(t, errors.Join(err, log.Close()))
+		require.Equal(t, warnings, strings.Count(logged.String(), "will be dropped"), group)
+	}
 }
 
 func TestShareFetchLimits(t *testing.T) {

@@ -109,6 +109,9 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 	if c.groups {
 		out <- groupLag.desc
 		out <- queueJobs.desc
+		out <- queueRetrying.desc
+		out <- queuePaused.desc
+		out <- queueWorkers.desc
 		out <- queueOldest.desc
 		out <- queueDeadLetters.desc
 		out <- groupsOmitted.desc
@@ -332,8 +335,18 @@ func (c *Collector) collectQueue(ctx context.Context, group string, out chan<- p
 	if !q.Oldest.IsZero() {
 		out <- prometheus.MustNewConstMetric(queueOldest.desc, queueOldest.kind, float64(q.Oldest.UnixMilli())/1000, label)
 	}
-	if q.DeadLetters >= 0 {
-		out <- prometheus.MustNewConstMetric(queueDeadLetters.desc, queueDeadLetters.kind, float64(q.DeadLetters), label)
+	known := func(desc *prometheus.Desc, n int64) {
+		if n >= 0 {
+			out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(n), label)
+		}
+	}
+	known(queueDeadLetters.desc, q.DeadLetters)
+	known(queueRetrying.desc, q.Retrying)
+	known(queueWorkers.desc, int64(q.Workers))
+	if q.Config.Paused {
+		known(queuePaused.desc, 1)
+	} else if err == nil {
+		known(queuePaused.desc, 0)
 	}
 	return err
 }

@@ -298,7 +298,8 @@ func TestQueueMetrics(t *testing.T) {
 	require.Equal(t, []string{`acknowledged_total 1`, `dead_letters{group="q"} 1`, `dead_total 1`, `dropped_total 0`, `failed_attempts_total 1`, `failed_moves_total 0`,
 		`jobs{group="q",state="blocked"} 0`, `jobs{group="q",state="dead"} 0`, `jobs{group="q",state="delayed"} 1`,
 		`jobs{group="q",state="in_flight"} 0`, `jobs{group="q",state="ready"} 1`, `lost_attempts_total 0`,
-		`oldest_timestamp_seconds{group="q"} 1.5`, `overdue_calls 0`, `removed_total 0`, `retention_waits_total 1`, `timeouts_total 0`}, samples(t, c, "leat_queue_"))
+		`oldest_timestamp_seconds{group="q"} 1.5`, `overdue_calls 0`, `paused{group="q"} 0`, `removed_total 0`, `retention_waits_total 1`,
+		`retrying_jobs{group="q"} 0`, `timeouts_total 0`, `workers{group="q"} 0`}, samples(t, c, "leat_queue_"))
 
 	_, err = l.Redrive(t.Context(), "q")
 	require.NoError(t, err)

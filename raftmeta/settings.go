@@ -31,9 +31,10 @@ const (
 	MetadataV7 MetadataVersion = 7
 
 	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.
-	// Version 8 adds one-phase commits in data shards, and version 9 tiered storage.
+	// Version 8 adds one-phase commits in data shards, version 9 tiered storage, and version 10 actions on jobs,
+	// paused queues and schedules.
 	MetadataVersionMin = MetadataV1
-	MetadataVersionMax = MetadataV7 + 2
+	MetadataVersionMax = MetadataV7 + 3
 )
 
 // Settings holds the cluster-wide settings.

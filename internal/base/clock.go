@@ -69,6 +69,25 @@ func Sleep(ctx context.Context, c Clock, d time.Duration) error {
 	}
 }
 
+// SleepUntil is Sleep until a time, as told by now. It also ends if a test's clock leaps past that time while the timer
+// is being set.
+func SleepUntil(ctx context.Context, c Clock, now func() time.Time, t time.Time) error {
+	before := now()
+	timer := c.NewTimer(t.Sub(before))
+	defer timer.Stop()
+	if after := now(); !after.Before(t) {
+		return nil
+	} else if after.Sub(before) > time.Millisecond {
+		timer.Reset(t.Sub(after))
+	}
+	select {
+	case <-timer.C():
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 // SystemClock is the Clock of the operating system.
 type SystemClock struct{}
 

@@ -1,11 +1,9 @@
 package cluster_test
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
-	"log/slog"
 	"time"
 
 	"github.com/leatlog/leat"
@@ -47,26 +45,4 @@ func workUnique(ctx context.Context, log *leat.Log, pending *leat.Table, run fun
 			return errors.Join(err, tx.Ack(j))
 		})
 	})
-}
-
-func schedule(ctx context.Context, log *leat.Log, ticks *leat.Table, period time.Duration) error {
-	for {
-		tick := time.Now().Truncate(period)
-		key := []byte(tick.UTC().Format(time.RFC3339Nano))
-		err := log.Update(ctx, func(tx *leat.Tx) error {
-			if _, ok, err := tx.Get(ticks, key); ok || err != nil {
-				return err
-			}
-			return errors.Join(tx.Put(ticks, key, key), tx.Produce(leat.Record{Topic: "cron", Value: key}))
-		})
-		if errors.Is(err, leat.ErrClosed) || ctx.Err() != nil {
-			return cmp.Or(ctx.Err(), err)
-		} else if err != nil {
-			slog.Warn("scheduling a job failed; retrying", "err", err)
-		}
-		select {
-		case <-time.After(min(time.Until(tick.Add(period)), time.Minute)):
-		case <-ctx.Done():
-		}
-	}
 }

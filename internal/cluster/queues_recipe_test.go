@@ -43,13 +43,12 @@ func createReports(ctx context.Context, t *testing.T, l *leat.Log) {
 	require.NoError(t, l.AlterQueue(ctx, "reporter", func(c *leat.QueueConfig) { c.LockDuration, c.Backoff = testLockDuration, 10*time.Millisecond }))
 }
 
-// While a node crashes and another is isolated, each period gets one job, and each unique job runs at its time only.
+// While a node crashes and another is isolated, a schedule produces each tick once, and each unique job runs at its time only.
 func TestQueueRecipesUnderFaults(t *testing.T) {
 	inQueueBubble(t, func(ctx context.Context, t *testing.T) {
 		const period = 2 * time.Second
 		c := newCluster(t, 3, leattest.WithConfig(fewShards(2)), leattest.WithSeed(testenv.Seed()))
 		c.createTable(t, "pending", 2)
-		c.createTable(t, "ticks", 2)
 		createReports(ctx, t, c.Node(1))
 		_, err := c.Node(1).CreateTopic(ctx, "cron", leat.TopicConfig{})
 		require.NoError(t, err)
@@ -79,13 +78,15 @@ func TestQueueRecipesUnderFaults(t *testing.T) {
 		var mu sync.Mutex
 		runsEarly, runsLate := make(map[string]int), make(map[string]bool) // a fault may repeat a late run
 		serve := func(id int) {
-			l, pending, ticks := c.Node(id), table(id, "pending"), table(id, "ticks")
+			l, pending := c.Node(id), table(id, "pending")
 			check := func(err error) {
-				if !errors.Is(err, context.Canceled) && !c.Killed(l) {
+				if err != nil && !errors.Is(err, context.Canceled) && !c.Killed(l) {
 					t.Errorf("node %d: %v", id, err)
 				}
 			}
-			processes.Go(func() { check(schedule(running, l, ticks, period)) })
+			processes.Go(func() {
+				check(l.SetSchedule(running, leat.Schedule{Name: "s", Every: period, CatchUp: true, Topic: "cron"}))
+			})
 			processes.Go(func() {
 				check(workUnique(running, l, pending, func(ctx context.Context, key []byte) error {
 					isLate := !time.Now().Before(late)
@@ -113,17 +114,27 @@ func TestQueueRecipesUnderFaults(t *testing.T) {
 		c.Start(id)
 		serve(id)
 		time.Sleep(time.Until(late))
-		c.Isolate(c.Leader("cron", 0))
+		c.Isolate(c.Leader("__leat_schedules", 0))
 		time.Sleep(2 * period)
 		c.Heal()
 
+		ticks := func() (all []time.Time) {
+			consumer, err := c.Node(1).NewConsumer(leat.Assign("cron"), leat.StartAt(leat.Earliest))
+			require.NoError(t, err)
+			defer consumer.Close()
+			for r, err := range consumer.RecordsToEnd(ctx) {
+				require.NoError(t, err)
+				all = append(all, r.Tick())
+			}
+			return all
+		}
 		// An interrupted transaction keeps its rows until it times out.
 		settled := func() bool {
 			time.Sleep(period)
 			info, err := c.Node(1).DescribeQueue(ctx, "reporter")
 			require.NoError(t, err)
-			last := time.Now().Add(-period).Truncate(period).UTC().Format(time.RFC3339Nano)
-			return info.QueueCounts == leat.QueueCounts{} && committedValues(t, c.Node(1), "cron")[last] > 0
+			all := ticks()
+			return info.QueueCounts == leat.QueueCounts{} && time.Since(all[len(all)-1]) < 2*period
 		}
 		for !settled() {
 		}
@@ -131,8 +142,10 @@ func TestQueueRecipesUnderFaults(t *testing.T) {
 		processes.Wait()
 		require.Equal(t, map[string]int{"twice": 1, "reschedules itself": 1}, runsEarly)
 		require.Equal(t, map[string]bool{"postponed": true, "reschedules itself": true}, runsLate)
-		for tick, jobs := range committedValues(t, c.Node(1), "cron") {
-			require.Equal(t, 1, jobs, tick)
+		all := ticks()
+		require.WithinDuration(t, start, all[0], 2*period)
+		for i, tick := range all {
+			require.Equal(t, time.Duration(i)*period, tick.Sub(all[0]))
 		}
 		for key := range runsLate {
 			_, ok, err := table(1, "pending").Get(ctx, []byte(key))

@@ -4,9 +4,11 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
 // The headers of a dead letter (KIP-1191). The root package repeats and documents them.
@@ -51,6 +53,27 @@ func New(topic, group string, r produce.Record, d *queue.Delivery, withCopy bool
 		recordbatch.RecordHeader{Key: AttemptsHeader, Value: strconv.AppendInt(nil, int64(d.Count), 10)},
 		recordbatch.RecordHeader{Key: ErrorHeader, Value: []byte(d.LastError)})
 	return letter
+}
+
+// Describe returns the job of a dead letter. A number whose header is missing or malformed is 0.
+func Describe(letter produce.Record) queueapi.Job {
+	j := queueapi.Job{State: queue.Dead, Timestamp: -1, Key: letter.Key, Value: letter.Value, Headers: jobHeaders(letter.Headers),
+		Since: letter.Timestamp.UnixMilli(), NextRun: -1}
+	for _, h := range letter.Headers {
+		switch n, _ := strconv.ParseInt(string(h.Value), 10, 64); h.Key {
+		case TopicHeader:
+			j.Topic = string(h.Value)
+		case PartitionHeader:
+			j.Partition = int32(n)
+		case OffsetHeader:
+			j.Offset = base.Offset(n)
+		case AttemptsHeader:
+			j.Attempts = int(n)
+		case ErrorHeader:
+			j.LastError = string(h.Value)
+		}
+	}
+	return j
 }
 
 func isLetterHeader(key string) bool {

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/update"
+	"github.com/leatlog/leat/internal/worker"
 )
 
 // The limits of one transaction of Redrive.
@@ -56,6 +57,29 @@ func (m *Mover) Redrive(ctx context.Context, group string, authorize func(from s
 	return r.sent, r.left
 }
 
+// RedriveOne sends back one dead letter that a member has acquired in p. home is the job's partition, or nil if the queue
+// does not read it. If the letter can never be sent, RedriveOne changes nothing and returns false.
+func (m *Mover) RedriveOne(ctx context.Context, p *catalog.Partition, group string, member queue.Member, letter *queue.Delivery, home *catalog.Partition) (sent bool, err error) {
+	r := redrive{m: m, p: p, group: group, member: member}
+	if home != nil {
+		r.targets = map[base.TopicPartition]bool{home.Name(): true}
+	}
+	record, err := worker.RecordOf(p.Name(), letter)
+	if _, ok := r.jobOf(record); err != nil || !ok || home != nil && home.Topic.Config().Table {
+		return false, err
+	}
+	return true, r.send(ctx, []queue.Delivery{*letter})
+}
+
+// Leave returns the dead letters that a member has acquired in p and has not sent.
+func (m *Mover) Leave(p *catalog.Partition, group string, member queue.Member) error {
+	leader, err := m.o.Queues.Share(p.At, queueconfig.RedriveGroup(group))
+	if err == nil {
+		_, err = leader.Exchange(m.o.Calls.Draining(), share.Request{Request: queue.Request{Member: member}, Leave: queue.Return})
+	}
+	return p.MapError(err)
+}
+
 // redrive is a call of Redrive.
 type redrive struct {
 	m     *Mover
@@ -90,10 +114,7 @@ func (r *redrive) run(ctx context.Context) (err error) {
 	if err != nil {
 		return p.MapError(err)
 	}
-	defer func() {
-		_, left := leader.Exchange(m.o.Calls.Draining(), share.Request{Request: queue.Request{Member: r.member}, Leave: queue.Return})
-		err = cmp.Or(err, p.MapError(left))
-	}()
+	defer func() { err = cmp.Or(err, m.Leave(p, r.group, r.member)) }()
 	for {
 		res, err := leader.Exchange(ctx, share.Request{Request: queue.Request{Member: r.member, MaxRecords: redriveRecordsMax, MaxBytes: redriveBytesMax, Suspect: true}})
 		if err = cmp.Or(err, res.ReadErr); err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
 // Host is the engine's interface to its Log.
@@ -40,8 +41,10 @@ type Host interface {
 	// Coordinator returns the local group coordinator. ExistingCoordinator returns nil before the
 	// first group is used.
 	Coordinator(ctx context.Context, create bool) (*coordinator.Coordinator, error)
-	// HasWorker reports whether the Log has a worker of a group's queue.
-	HasWorker(group string) bool
+	// Workers returns the number of the Log's workers of a group's queue.
+	Workers(group string) int
+	// DropJob tells those workers that a job was canceled.
+	DropJob(group string, job queueapi.JobID)
 	ExistingCoordinator() *coordinator.Coordinator
 	GroupTopics() coordinator.Topics
 	// Transactions returns the local transaction coordinator, or nil if there are no transactions

@@ -6,7 +6,11 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/wire/queueapi"
 )
+
+// SchedulesTopic is the table of package schedule.
+const SchedulesTopic = "__leat_schedules"
 
 // Queues reaches the share partitions, wherever their leaders are. See package share.
 type Queues interface {
@@ -23,8 +27,10 @@ type Queues interface {
 	// ShareGroups returns the groups that have state in a partition, according to its leader. It
 	// returns none before EnableQueues has succeeded.
 	ShareGroups(ctx context.Context, p Partition) ([]store.ShareGroup, error)
-	// HasRemoteWorker reports Host.HasWorker of the other nodes that are not fenced.
-	HasRemoteWorker(ctx context.Context, group string) (bool, error)
+	// Workers returns the sum of Host.Workers over the nodes that are not fenced. With an error, some nodes are missing.
+	Workers(ctx context.Context, group string) (int, error)
+	// DropJob calls Host.DropJob on those nodes.
+	DropJob(ctx context.Context, group string, job queueapi.JobID) error
 	// ExportShares serves a backup's request to this node. A snapshot reflects every write that was
 	// acknowledged before the call. Once queues are enabled, it fails unless this node leads all partitions
 	// of req.Pin.

@@ -8,7 +8,9 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/jobadmin"
 	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/schedule"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/kafka"
@@ -30,6 +32,8 @@ var codes = []struct {
 	{produce.ErrInvalidRecord, kafka.InvalidRecord},
 	{engine.ErrNoTransactions, kafka.InvalidConfig}, // when creating a table
 	{coordinator.ErrShareUnsupported, kafka.UnsupportedVersion},
+	{jobadmin.ErrJobState, kafka.InvalidRecordState},
+	{schedule.ErrUnknownSchedule, kafka.ResourceNotFound},
 	{store.ErrFailed, kafka.StorageError},
 	{store.ErrCorrupt, kafka.StorageError},
 	{engine.ErrClosed, kafka.StorageError},

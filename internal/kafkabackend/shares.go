@@ -2,6 +2,7 @@ package kafkabackend
 
 import (
 	"context"
+	"sync"
 
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/groupconfig"
@@ -79,5 +80,13 @@ func (b *backend) deadLetters(ctx context.Context, group string) (wire.DeadLette
 		return wire.DeadLetters{}, err
 	}
 	defer b.o.Calls.End()
-	return b.o.Queues.DeadLetters(ctx, group)
+	var workers int
+	var counting sync.WaitGroup
+	counting.Go(func() { workers = b.o.Queues.Workers(ctx, group) })
+	dead, err := b.o.Queues.DeadLetters(ctx, group)
+	if counting.Wait(); workers >= 0 {
+		dead.Workers = &workers
+	}
+	dead.Paused = queueconfig.Read(b.o.Engine, group).Paused
+	return dead, err
 }

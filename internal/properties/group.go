@@ -24,6 +24,7 @@ const (
 	ShareBackoff       = "leat.share.backoff.ms"
 	ShareKeep          = "leat.share.keep"
 	ShareOrder         = "leat.share.order"
+	SharePaused        = "leat.share.paused"
 	ShareOffsetReset   = "share.auto.offset.reset"
 	ShareDeliveryLimit = "share.delivery.count.limit"
 	ShareIsolation     = "share.isolation.level"
@@ -54,9 +55,10 @@ var Groups = []Property{
 	stored(ShareBackoff, Long, "0", ShareBackoff, "The delay before a released record is delivered again. It doubles with each delivery.").within(0, backoffMillisMax),
 	stored(ShareKeep, Boolean, "false", ShareKeep, "Whether retention keeps the records that a share group still needs."),
 	stored(ShareOrder, String, "none", ShareOrder, "With key, a share group delivers the records of each key one at a time, in offset order.").allow("", "none", "key"),
+	stored(SharePaused, Boolean, "false", SharePaused, "Whether a share group delivers no records."),
 	ignored("share.assignment.interval.ms", Int, "1000", "group.share.assignment.interval.ms", "The minimum time between assignments of a share group.").atLeast(0),
 	stored(ShareOffsetReset, String, "latest", "share.auto.offset.reset", "The offset at which a share group starts reading.").withCheck(shareReset),
-	stored(ShareDeliveryLimit, Int, "5", "group.share.delivery.count.limit", "The maximum number of times a share group delivers a record.").within(2, math.MaxInt16).clamp(),
+	stored(ShareDeliveryLimit, Int, "5", "group.share.delivery.count.limit", "The maximum number of times a share group delivers a record.").within(1, math.MaxInt16).clamp(),
 	stored(ShareHeartbeatInterval, Int, "5000", "group.share.heartbeat.interval.ms", "The heartbeat interval for members of a share group.").atLeast(1),
 	stored(ShareIsolation, String, "read_uncommitted", "share.isolation.level", "Whether a share group reads uncommitted transactional records.").
 		allow("", "read_committed", "read_uncommitted"),

@@ -107,6 +107,44 @@ func (a *Admin) Delete(ctx context.Context, group string) error {
 	}))
 }
 
+// Detach deletes a queue's state in one topic.
+func (a *Admin) Detach(ctx context.Context, group, topic string) error {
+	partitions, err := a.Registered(ctx, group)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(partitions, func(p *catalog.Partition) bool { return p.Topic.Name == topic }) {
+		return NotRead(group, topic)
+	}
+	c, err := a.Groups.Service(ctx, true)
+	if err != nil {
+		return err
+	}
+	results, err := c.DeleteShareOffsets(ctx, group, []string{topic}, coordinator.Origin{})
+	for _, r := range results {
+		if !errors.Is(r.Err, coordinator.ErrUnknownTopicOrPartition) { // the request may have been repeated
+			err = cmp.Or(err, r.Err)
+		}
+	}
+	return coordhost.MapError(err)
+}
+
+// NotRead returns the error for a topic that is not one of a queue's.
+func NotRead(group, topic string) error {
+	return engine.WithTopic(topic, fmt.Errorf("%w: queue %q does not read it", engine.ErrUnknownTopic, group))
+}
+
+// Registered returns the partitions of a queue's topics, sorted, or ErrGroupNotFound.
+func (a *Admin) Registered(ctx context.Context, group string) ([]*catalog.Partition, error) {
+	partitions, complete, err := a.registeredPartitions(ctx, group)
+	if err == nil && (!complete || len(partitions) == 0) { // this node may lag
+		if err = engine.MapError(a.Configs.RefreshConfigs(ctx)); err == nil {
+			partitions, _, err = a.registeredPartitions(ctx, group)
+		}
+	}
+	return partitions, cmp.Or(err, a.checkExists(group, partitions))
+}
+
 // List returns the sorted names of the groups that are configured as queues or have state in a partition.
 func (a *Admin) List(ctx context.Context) ([]string, error) {
 	groups := make(map[string]bool)

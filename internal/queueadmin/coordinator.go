@@ -21,8 +21,6 @@ type SharePartitions struct {
 	Configs engine.Configs
 	Broker  engine.Broker
 	Clock   base.Clock
-	// HasLocalWorker reports whether this node has a worker of the group.
-	HasLocalWorker func(group string) bool
 }
 
 var _ coordinator.SharePartitions = (*SharePartitions)(nil)
@@ -31,10 +29,11 @@ func (s *SharePartitions) Supported() bool                  { return s.Queues.Ch
 func (s *SharePartitions) Enable(ctx context.Context) error { return s.Queues.EnableQueues(ctx) }
 
 func (s *SharePartitions) HasWorker(ctx context.Context, group string) (bool, error) {
-	if s.HasLocalWorker(group) {
+	n, err := s.Queues.Workers(ctx, group)
+	if n > 0 {
 		return true, nil
 	}
-	return s.Queues.HasRemoteWorker(ctx, group)
+	return false, err
 }
 
 func (s *SharePartitions) Create(ctx context.Context, c coordinator.ShareChange) []error {

@@ -19,8 +19,10 @@ import (
 type Info struct {
 	Config queueconfig.Config
 	Counts
-	DeadLetters int64
-	Partitions  []PartitionInfo
+	DeadLetters         int64
+	Workers             int
+	Retrying, Scheduled int64
+	Partitions          []PartitionInfo
 }
 
 // PartitionInfo describes a queue in one partition.
@@ -37,7 +39,9 @@ type Counts struct {
 }
 
 // UnknownInfo describes a queue about which nothing is known.
-func UnknownInfo() Info { return Info{Counts: unknownCounts(), DeadLetters: -1} }
+func UnknownInfo() Info {
+	return Info{Counts: unknownCounts(), DeadLetters: -1, Workers: -1, Retrying: -1, Scheduled: -1}
+}
 
 func unknownCounts() Counts {
 	return Counts{Ready: -1, InFlight: -1, Delayed: -1, Blocked: -1, Dead: -1}
@@ -74,12 +78,14 @@ func (a *Admin) Describe(ctx context.Context, group string) (Info, error) {
 			info.DeadLetters = dead.Count
 		}
 	})
+	wg.Go(func() { info.Workers = a.Workers(ctx, group) })
 	described, errs := make([]share.Info, len(partitions)), make([]error, len(partitions))
 	InParallel(len(partitions), func(i int) { described[i], errs[i] = DescribeShare(ctx, a.Queues, partitions[i], group) })
 	wg.Wait()
 	if complete && len(partitions) > 0 { // otherwise records may be waiting in a topic that is not listed
 		info.Counts = Counts{}
 	}
+	retrying, divided := int64(0), true
 	for i, p := range partitions {
 		part := PartitionInfo{p.Name(), -1, unknownCounts()}
 		if errors.Is(errs[i], engine.ErrTopicDeleted) {
@@ -88,17 +94,48 @@ func (a *Admin) Describe(ctx context.Context, group string) (Info, error) {
 			errs[i] = nil
 			c := shareCounts(&described[i])
 			part.Start, part.Counts = described[i].Start, Counts{c.Ready, c.InFlight, c.Delayed, c.Blocked, c.Dead, base.FromUnixMillis(c.Oldest)}
+			retrying, divided = retrying+c.Retrying, divided && c.Retrying >= 0
 		}
 		err = cmp.Or(err, errs[i])
 		info.add(part.Counts)
 		info.Partitions = append(info.Partitions, part)
 	}
+	if divided && info.Delayed >= 0 {
+		info.Retrying, info.Scheduled = retrying, info.Delayed-retrying
+	}
 	return info, errors.Join(err, deadErr)
 }
 
 func shareCounts(i *share.Info) wire.QueueCounts {
-	return wire.QueueCounts{Ready: i.UnreadRecords + i.Available + i.Due, InFlight: i.Acquired, Delayed: i.Delayed - i.Due,
-		Blocked: i.InLines, Dead: i.Dead, Oldest: i.Since}
+	c := wire.QueueCounts{Ready: i.UnreadRecords + i.Available + i.Due, InFlight: i.Acquired, Delayed: i.Delayed - i.Due,
+		Blocked: i.InLines, Dead: i.Dead, Oldest: i.Since, Retrying: -1, Scheduled: -1}
+	if i.Retrying+i.Scheduled == i.Delayed {
+		c.Retrying = i.Retrying - i.DueRetrying
+		c.Scheduled = c.Delayed - c.Retrying
+	}
+	return c
+}
+
+// workersTimeout is how long a description waits for the nodes that may have workers.
+const workersTimeout = 2 * time.Second
+
+// Workers returns the number of a queue's Go workers and Kafka members, or -1 if a node does not respond.
+func (a *Admin) Workers(ctx context.Context, group string) int {
+	ctx, cancel := context.WithTimeout(ctx, workersTimeout)
+	defer cancel()
+	workers, err := a.Queues.Workers(ctx, group)
+	if err != nil {
+		return -1
+	}
+	var d coordinator.GroupDescription
+	c, err := a.Groups.Service(ctx, false)
+	if c != nil && err == nil {
+		d, err = c.DescribeGroup(ctx, group)
+	}
+	if err != nil && !errors.Is(err, coordinator.ErrGroupNotFound) {
+		return -1
+	}
+	return workers + len(d.Members)
 }
 
 // DeadLetters returns the part of a queue's dead letter topic that has not been redriven. Its Topic is

@@ -31,6 +31,7 @@ type Config struct {
 	DeadLetterTopic     string
 	DeadLetterCopy      bool
 	Keep                bool
+	Paused              bool
 }
 
 // Read returns a group's current settings.
@@ -64,6 +65,7 @@ func Parse(set map[string]string) Config {
 		DeadLetterTopic: text(properties.DeadLetterTopic),
 		DeadLetterCopy:  text(properties.DeadLetterCopy) == "true",
 		Keep:            text(properties.ShareKeep) == "true",
+		Paused:          text(properties.SharePaused) == "true",
 	}
 }
 
@@ -94,6 +96,7 @@ func (c *Config) Properties() map[string]string {
 		properties.DeadLetterTopic:    c.DeadLetterTopic,
 		properties.DeadLetterCopy:     strconv.FormatBool(c.DeadLetterCopy),
 		properties.ShareKeep:          strconv.FormatBool(c.Keep),
+		properties.SharePaused:        strconv.FormatBool(c.Paused),
 	}
 }
 
@@ -171,6 +174,6 @@ func ForShare(configs engine.Configs, group string) (share.Config, <-chan struct
 	return share.Config{ReadCommitted: c.ReadCommitted, Keep: c.Keep, Internal: IsRedriveGroup(group), Config: queue.Config{
 		Group: group, DeliveryLimit: c.MaxAttempts, MaxLocks: c.MaxLocks, LockMillis: c.LockDuration.Milliseconds(),
 		BackoffMillis: c.Backoff.Milliseconds(), BackoffMaxMillis: c.BackoffMax.Milliseconds(),
-		OrderByKey: c.OrderByKey, DeadLetters: c.DeadLetterTopic != "",
+		OrderByKey: c.OrderByKey, DeadLetters: c.DeadLetterTopic != "", Paused: c.Paused,
 	}}, changed
 }

@@ -26,6 +26,10 @@ type Leader interface {
 	Alter(ctx context.Context, c Change) error
 	// Describe describes the share partition. Without state, it describes one that starts at the log start.
 	Describe(ctx context.Context) (Info, error)
+	// List is queue.Queue.List. Without state, all records are ready.
+	List(ctx context.Context, l queue.Listing) (Page, error)
+	// Act is queue.Queue.Act. It returns ErrNoState.
+	Act(ctx context.Context, a queue.Action) (queue.Outcome, error)
 }
 
 // Request is the argument of Leader.Exchange.
@@ -99,7 +103,7 @@ type Info struct {
 	queue.Backlog
 	// Exists is false if the share partition was deleted or never created.
 	Exists bool
-	// UnreadRecords is Unread without transaction markers; see store.Partition.CountRecords.
+	// UnreadRecords is Unread without transaction markers and canceled records; see store.Partition.CountRecords.
 	UnreadRecords int64
 }
 
@@ -197,14 +201,14 @@ func (p *partition) acquire(r *Request, res *Result) {
 		res.Deliveries = p.q.AcquireDead(nil, r.Request)
 	default:
 		// An unreadable batch must not void the acknowledgements, or the records before it.
-		p.log.deferErrors = true
-		res.Deliveries = p.q.Acquire(make([]queue.Delivery, 0, min(p.acquired, r.MaxRecords)), r.Request)
-		if p.acquired = len(res.Deliveries); p.acquired == 0 && errors.Is(p.log.deferred, store.ErrDownloading) {
+		err := p.log.deferring(func() {
+			res.Deliveries = p.q.Acquire(make([]queue.Delivery, 0, min(p.acquired, r.MaxRecords)), r.Request)
+		})
+		if p.acquired = len(res.Deliveries); p.acquired == 0 && errors.Is(err, store.ErrDownloading) {
 			res.Downloading = true // the partition wakes the waiting members later
 		} else if p.acquired == 0 {
-			res.ReadErr = p.log.deferred
+			res.ReadErr = err
 		}
-		p.log.deferErrors, p.log.deferred = false, nil
 	}
 	res.More = p.q.Full()
 }
@@ -241,7 +245,8 @@ func (p *partition) describe(info *Info) (err error) {
 		return err
 	}
 	committed := p.config.ReadCommitted
-	if info.UnreadRecords, _, err = p.Records.CountRecords(info.End-base.Offset(info.Unread), info.End, committed); err != nil || !committed {
+	unread, _, err := p.Records.CountRecords(info.End-base.Offset(info.Unread), info.End, committed)
+	if info.UnreadRecords = max(0, unread-info.Skipped); err != nil || !committed {
 		return err
 	}
 	behind, open, err := p.Records.CountRecords(max(info.End, info.Start), p.Records.HighWatermark(), true)

@@ -57,6 +57,15 @@ func (l *logReader) setCommitted(committed bool) {
 	}
 }
 
+// deferring runs fn with deferErrors, and returns the deferred error.
+func (l *logReader) deferring(fn func()) error {
+	l.deferErrors = true
+	fn()
+	err := l.deferred
+	l.deferErrors, l.deferred = false, nil
+	return err
+}
+
 // release frees the reader's memory.
 func (l *logReader) release() {
 	for i := range l.slots {

@@ -275,6 +275,9 @@ func (p *partition) step(calls []*call, now queue.Time) {
 	if p.expiry, p.due = p.q.NextExpiry(), p.q.NextDue(); p.due <= now.Wall {
 		p.due = queue.Never
 	}
+	if p.q.Indexing() {
+		p.expiry = now.Steady
+	}
 }
 
 // store ends a step and writes it, followed by the steps in which it continues.

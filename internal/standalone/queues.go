@@ -9,6 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
 // CheckQueues implements engine.Queues.
@@ -37,8 +38,16 @@ func (e *Engine) ExportShares(_ context.Context, req share.ExportRequest) (share
 	return share.Export(e.Store, req, ids)
 }
 
-// HasRemoteWorker implements engine.Queues.
-func (e *Engine) HasRemoteWorker(context.Context, string) (bool, error) { return false, nil }
+// Workers implements engine.Queues.
+func (e *Engine) Workers(_ context.Context, group string) (int, error) {
+	return e.host.Workers(group), nil
+}
+
+// DropJob implements engine.Queues.
+func (e *Engine) DropJob(_ context.Context, group string, job queueapi.JobID) error {
+	e.host.DropJob(group, job)
+	return nil
+}
 
 // Share implements engine.Queues.
 func (e *Engine) Share(p engine.Partition, group string) (share.Leader, error) {

@@ -22,14 +22,20 @@ type QueueCounts struct {
 	Blocked  int64 `json:"blocked"`
 	Dead     int64 `json:"dead"`
 	Oldest   int64 `json:"oldest"` // Unix milliseconds, or -1 if no record could run
+	// Retrying and Scheduled add up to Delayed, unless they are unknown or from an earlier version.
+	Retrying  int64 `json:"retrying"`
+	Scheduled int64 `json:"scheduled"`
 }
 
 // DeadLetters locates the dead letters of a queue that have not been redriven.
 type DeadLetters struct {
 	Topic  string        `json:"topic"` // "" if the queue has none
-	Count  int64         `json:"count"` // of the records in Ranges
-	Ranges []OffsetRange `json:"ranges"`
+	Count  int64         `json:"count"`
+	Ranges []OffsetRange `json:"ranges"`          // contain them; for the console of 27ad065
 	Error  string        `json:"error,omitempty"` // why Count and Ranges are unknown
+	// The state of the queue travels along. Workers is nil if it is unknown.
+	Workers *int `json:"workers,omitempty"`
+	Paused  bool `json:"paused,omitempty"`
 }
 
 // OffsetRange is the offsets [From, To) of a partition.

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"fmt"
 	"strconv"
 	"time"
 
@@ -16,6 +17,8 @@ type Config struct {
 	JobTimeout      time.Duration
 	ShutdownTimeout time.Duration
 	Priority        bool
+	// Rate is nil without a limit.
+	Rate *Rate
 }
 
 // DefaultConfig returns the settings of a worker without options.
@@ -31,6 +34,9 @@ func (c Config) validate() error {
 		return &engine.ConfigError{Property: "WithJobTimeout", Value: c.JobTimeout.String(), Rule: "must be at least 1 ms, or Forever"}
 	case c.ShutdownTimeout < 0 && c.ShutdownTimeout != topicconfig.Forever:
 		return &engine.ConfigError{Property: "WithShutdownTimeout", Value: c.ShutdownTimeout.String(), Rule: "must not be negative, or be Forever"}
+	case c.Rate != nil && !(c.Rate.PerSecond > 0 && c.Rate.PerSecond <= rateMax && c.Rate.Burst >= 1):
+		return &engine.ConfigError{Property: "WithRateLimit", Value: fmt.Sprint(c.Rate.PerSecond, ", ", c.Rate.Burst),
+			Rule: "must have a rate above 0 and up to 1e9, and a burst of at least 1"}
 	}
 	return nil
 }

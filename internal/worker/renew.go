@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/queueconfig"
 	"github.com/leatlog/leat/internal/topicconfig"
 )
 
@@ -22,8 +23,9 @@ func (w *Worker) maintain() {
 	o.Labels.Set(goroutine.Queue)
 	for {
 		configsChanged := o.Configs.ResourceChanged(groupconfig.Resource(w.group))
-		now := w.now()
-		delay := w.renew(now, w.queueConfig().LockDuration/renewalsPerLock)
+		now, c := w.now(), w.queueConfig()
+		w.configure(&c)
+		delay := w.renew(now, c.LockDuration/renewalsPerLock)
 		timer := o.Clock.NewTimer(delay)
 		if leapt := w.now().Sub(now); leapt > time.Second { // a test's clock
 			timer.Reset(delay - leapt)
@@ -37,6 +39,17 @@ func (w *Worker) maintain() {
 			return
 		}
 		timer.Stop()
+	}
+}
+
+// configure follows the queue's settings.
+func (w *Worker) configure(c *queueconfig.Config) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	changed := w.paused != c.Paused
+	if w.paused, w.singleAttempt = c.Paused, c.MaxAttempts == 1; changed {
+		w.hasReadyLocked()
+		w.scheduleLocked()
 	}
 }
 

@@ -16,10 +16,14 @@ import (
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queueadmin"
+	"github.com/leatlog/leat/internal/queueconfig"
 	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/internal/update"
+	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
 // Options configures a Set. All fields are required.
@@ -82,6 +86,10 @@ func (s *Set) Start(ctx context.Context, group string, topics []string, cfg Conf
 	err = engine.RetryTimeouts(ctx, func() error { return s.o.Admin.Alter(ctx, group, nil) })
 	if slow.Stop(); err != nil {
 		return nil, err
+	}
+	if _, chosen := s.o.Configs.Configured(groupconfig.Resource(group))[properties.DeadLetterTopic]; !chosen {
+		s.o.Logger.Warn("the queue has Kafka's defaults and no dead letter topic; jobs that keep failing will be dropped", "group", group,
+			"attempts", queueconfig.Read(s.o.Configs, group).MaxAttempts, "property", properties.DeadLetterTopic)
 	}
 	w := newWorker(s, group, len(followed), cfg)
 	if fn != nil {
@@ -150,11 +158,21 @@ func (s *Set) remove(w *Worker) {
 	}
 }
 
-// Has reports whether a group has a worker that is not closed yet.
-func (s *Set) Has(group string) bool {
+// Count returns the number of a group's workers that are not closed yet.
+func (s *Set) Count(group string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.byGroup[group]) > 0
+	return len(s.byGroup[group])
+}
+
+// Drop makes a group's workers give up a job that was canceled: they do not start it, and cancel its call.
+func (s *Set) Drop(group string, id queueapi.JobID) {
+	s.mu.Lock()
+	workers := slices.Collect(maps.Keys(s.byGroup[group]))
+	s.mu.Unlock()
+	for _, w := range workers {
+		w.drop(id)
+	}
 }
 
 // Metrics returns the number of attempts that have timed out, and of the calls that are overdue now.

@@ -85,7 +85,18 @@ type ackWaiter struct {
 }
 
 // creditLocked returns the number of records that no source has been asked for yet.
-func (w *Worker) creditLocked() int { return w.wanted + w.ahead - len(w.ready) - w.granted }
+func (w *Worker) creditLocked() int {
+	needed := w.wanted - len(w.ready) - w.granted
+	switch {
+	case w.paused:
+		return 0
+	case w.tokens != nil && needed > 0:
+		return min(needed, w.allowanceLocked())
+	case w.tokens != nil, w.singleAttempt: // a crash would cost a job that was acquired ahead its only attempt
+		return needed
+	}
+	return needed + w.ahead
+}
 
 // adjustAheadLocked is called after a request for records, during which Work has finished a number of jobs.
 func (w *Worker) adjustAheadLocked(finished int, acquired []queue.Delivery) {
@@ -321,7 +332,9 @@ func (s *source) settleLocked(jobs []Job, more bool) {
 	w := s.w
 	w.granted -= s.quota
 	w.acquiring[s.rank]--
-	s.quota = 0
+	if s.quota = 0; w.tokens != nil {
+		w.tokens.spend(w.now(), len(jobs))
+	}
 	for i := range jobs {
 		w.ready = append(w.ready, &jobs[i])
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"sync"
@@ -19,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queueconfig"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
 // Worker is one member of a queue. It is safe for concurrent use.
@@ -50,6 +52,9 @@ type Worker struct {
 	// lease is how long a lock lasts after the request that acquired or renewed it was sent. It is 0 in a
 	// standalone Log, whose leader is never out of reach, and pauses together with the worker.
 	lease time.Duration
+	// paused and singleAttempt follow the queue's settings.
+	paused, singleAttempt bool
+	tokens                *tokenBucket // nil without Config.Rate
 	demand
 	workCalls
 	failures, overruns, stalls jobReport
@@ -62,8 +67,12 @@ func newWorker(set *Set, group string, topics int, cfg Config) *Worker {
 		failures: jobReport{message: "job failed"},
 		overruns: jobReport{message: "job ignores its context and is still running"},
 		stalls:   jobReport{message: "too many jobs ignore their context; running fewer jobs at a time"}}
-	if set.o.Clustered {
-		w.lease = w.queueConfig().LockDuration
+	c := w.queueConfig()
+	if w.paused, w.singleAttempt = c.Paused, c.MaxAttempts == 1; set.o.Clustered {
+		w.lease = c.LockDuration
+	}
+	if cfg.Rate != nil {
+		w.tokens = &tokenBucket{Rate: *cfg.Rate, tokens: float64(cfg.Rate.Burst), at: w.now()}
 	}
 	return w
 }
@@ -151,9 +160,11 @@ func (w *Worker) wakeIdleLocked(n int) {
 }
 
 // hasReadyLocked reports whether a job can be taken. It first returns the jobs whose lock may end before
-// the next renewal, as after a slow response or a pause of the process.
+// the next renewal, as after a slow response or a pause of the process, and all jobs of a paused queue.
 func (w *Worker) hasReadyLocked() bool {
-	if w.lease > 0 {
+	if w.paused {
+		w.returnReadyLocked(func(*Job) bool { return true })
+	} else if w.lease > 0 {
 		w.returnReadyLocked(func(j *Job) bool { return j.expires.Sub(w.now()) < w.lease/renewalsPerLock })
 	}
 	return len(w.ready) > 0
@@ -245,6 +256,21 @@ func (w *Worker) forgetLocked(j *Job) bool {
 	}
 	w.clearSuspectLocked(j)
 	return true
+}
+
+// drop implements Set.Drop.
+func (w *Worker) drop(id queueapi.JobID) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, j := range slices.Concat(w.ready, w.running) {
+		if p := j.source.partition; id == (queueapi.JobID{Topic: p.Topic.Name, Partition: p.Number, Offset: j.offset}) {
+			w.ready = slices.DeleteFunc(w.ready, func(o *Job) bool { return o == j })
+			w.forgetLocked(j)
+			w.interruptLocked(j, fmt.Errorf("%w: the job was canceled", lockLost(j)))
+			base.Signal(w.interrupted)
+			w.scheduleLocked()
+		}
+	}
 }
 
 func (w *Worker) holds(j *Job) bool {

@@ -79,6 +79,11 @@ func (ta *Topics) CreateTopic(ctx context.Context, n engine.NewTopic, validateOn
 			return err
 		}
 	}
+	if n.Name == engine.SchedulesTopic {
+		if err := ta.core.AllowJobControl(ctx); err != nil {
+			return err
+		}
+	}
 	if ta.core.Host.Rules(&engine.Topic{Name: n.Name, Settings: n.Settings}).Table {
 		if err := ta.core.AllowUpdates(ctx); err != nil {
 			return engine.WithTopic(n.Name, err)

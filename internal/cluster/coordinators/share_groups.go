@@ -1,13 +1,18 @@
 package coordinators
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -18,6 +23,7 @@ const (
 	registerGroup shareGroupOp = "register"
 	describeGroup shareGroupOp = "describe-group"
 	listTopics    shareGroupOp = "topics"
+	detachTopics  shareGroupOp = "detach"
 	findWorker    shareGroupOp = "worker" // to any node
 )
 
@@ -26,12 +32,16 @@ type shareGroupRequest struct {
 	Op     shareGroupOp `json:"op"`
 	Group  []byte       `json:"group"`
 	Topics []string     `json:"topics,omitempty"`
+	// Drop, with findWorker, is a job that was canceled.
+	Drop *queueapi.JobID `json:"drop,omitempty"`
 }
 
 type shareGroupReply struct {
 	Err         *rpc.Error                   `json:"error,omitempty"`
 	Topics      []string                     `json:"topics,omitempty"`
 	HasWorker   bool                         `json:"has_worker,omitempty"`
+	Workers     int                          `json:"workers,omitempty"` // earlier versions omit it
+	TopicErrs   []*rpc.Error                 `json:"topic_errors,omitempty"`
 	Description coordinator.GroupDescription `json:"description,omitzero"`
 }
 
@@ -50,23 +60,37 @@ func (g *Groups) ShareTopics(ctx context.Context, group string) ([]string, error
 	return reply.Topics, err
 }
 
-// HasRemoteWorker is engine.Queues.HasRemoteWorker.
-func (g *Groups) HasRemoteWorker(ctx context.Context, group string) (bool, error) {
+// DeleteShareOffsets implements engine.Groups.
+func (g *Groups) DeleteShareOffsets(ctx context.Context, group string, topics []string, _ coordinator.Origin) (results []coordinator.TopicResult, err error) {
+	reply, err := g.doShare(ctx, shareGroupRequest{Op: detachTopics, Group: []byte(group), Topics: topics})
+	for i, failed := range reply.TopicErrs[:min(len(reply.TopicErrs), len(topics))] {
+		results = append(results, coordinator.TopicResult{Topic: topics[i], Err: failed.Decode()})
+	}
+	return results, err
+}
+
+// AskWorkers is engine.Queues.Workers and, unless drop is nil, engine.Queues.DropJob.
+func (g *Groups) AskWorkers(ctx context.Context, group string, drop *queueapi.JobID) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
 	defer cancel()
+	req := shareGroupRequest{Op: findWorker, Group: []byte(group), Drop: drop}
+	var workers atomic.Int64
+	var all errgroup.Group
 	for b := range g.core.Machine.Image().Brokers() {
 		if b.ID == g.core.Self || b.Fenced {
 			continue
 		}
-		reply, err := rpc.Ask[shareGroupReply](ctx, g.core.Transport, b.RaftAddr, rpc.KindGroup, shareGroupRequest{Op: findWorker, Group: []byte(group)})
-		if err == nil {
-			err = reply.Err.Decode()
-		}
-		if err != nil || reply.HasWorker {
-			return reply.HasWorker, err
-		}
+		all.Go(func() error {
+			reply, err := rpc.Ask[shareGroupReply](ctx, g.core.Transport, b.RaftAddr, rpc.KindGroup, req)
+			if reply.HasWorker {
+				workers.Add(int64(max(reply.Workers, 1)))
+			}
+			return cmp.Or(err, reply.Err.Decode())
+		})
 	}
-	return false, nil
+	own, err := g.coordinateShareGroup(ctx, &req)
+	err = cmp.Or(all.Wait(), err)
+	return own.Workers + int(workers.Load()), err
 }
 
 func (g *Groups) doShare(ctx context.Context, req shareGroupRequest) (reply shareGroupReply, err error) {
@@ -88,6 +112,12 @@ func (req *shareGroupRequest) run(ctx context.Context, c *coordinator.Coordinato
 		reply.Description, err = c.DescribeGroup(ctx, group)
 	case listTopics:
 		reply.Topics, err = c.ShareTopics(ctx, group)
+	case detachTopics:
+		var results []coordinator.TopicResult
+		results, err = c.DeleteShareOffsets(ctx, group, req.Topics, coordinator.Origin{})
+		for _, r := range results {
+			reply.TopicErrs = append(reply.TopicErrs, rpc.EncodeError(r.Err))
+		}
 	default:
 		err = fmt.Errorf("%w: operation %q is not supported by this version", coordinator.ErrInvalidRequest, req.Op)
 	}
@@ -116,7 +146,11 @@ func (g *Groups) serveShareGroup(ctx context.Context, req shareGroupRequest) (sh
 
 func (g *Groups) coordinateShareGroup(ctx context.Context, req *shareGroupRequest) (shareGroupReply, error) {
 	if req.Op == findWorker { // also while the Log closes and its jobs finish
-		return shareGroupReply{HasWorker: g.core.Host.HasWorker(string(req.Group))}, nil
+		if req.Drop != nil {
+			g.core.Host.DropJob(string(req.Group), *req.Drop)
+		}
+		n := g.core.Host.Workers(string(req.Group))
+		return shareGroupReply{HasWorker: n > 0, Workers: n}, nil
 	}
 	if err := g.core.Host.Begin(ctx); err != nil {
 		return shareGroupReply{}, err

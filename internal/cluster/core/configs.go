@@ -3,9 +3,9 @@ package core
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 
-	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
@@ -48,12 +48,12 @@ func (cs *Configs) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn 
 			if cmd.Configs, err = fn(now); err != nil || maps.Equal(now, cmd.Configs) {
 				return nil, err
 			}
-			raise, err := raftmeta.PlanVersion(img, access.MetadataVersion(r))
+			raise, err := raftmeta.PlanVersion(img, configVersion(r, cmd.Configs))
 			if raised = raise == nil; !raised {
 				return raise, err
 			}
 			if err != nil {
-				return nil, &kafka.Error{Code: kafka.UnsupportedVersion, Text: err.Error()}
+				return nil, fmt.Errorf("%w%.0w", &kafka.Error{Code: kafka.UnsupportedVersion, Text: err.Error()}, errors.ErrUnsupported)
 			}
 			return cmd, nil
 		})

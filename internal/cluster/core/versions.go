@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -90,6 +93,28 @@ const OnePhaseVersion raftmeta.MetadataVersion = 8
 
 // TieredStorageVersion is the first metadata version whose Raft snapshots may have references to remote storage.
 const TieredStorageVersion raftmeta.MetadataVersion = 9
+
+// JobControlVersion is the first metadata version whose leaders honor actions on jobs, paused queues and a single attempt,
+// and run schedules.
+const JobControlVersion raftmeta.MetadataVersion = 10
+
+// AllowJobControl raises the metadata version to JobControlVersion, or returns errors.ErrUnsupported.
+func (c *Core) AllowJobControl(ctx context.Context) error {
+	err := c.RaiseVersion(ctx, JobControlVersion)
+	if old, ok := errors.AsType[*kafka.Error](err); ok && old.Code == kafka.UnsupportedVersion {
+		return fmt.Errorf("leat: %w: %s", errors.ErrUnsupported, old.Text)
+	}
+	return err
+}
+
+// configVersion returns the metadata version that a resource's configs need.
+func configVersion(r raftmeta.Resource, configs map[string]string) raftmeta.MetadataVersion {
+	attempts, _ := strconv.Atoi(configs[properties.ShareDeliveryLimit]) // 0 if it is not set
+	if r.Kind == raftmeta.ResourceGroup && (configs[properties.SharePaused] == "true" || attempts == 1) {
+		return JobControlVersion
+	}
+	return access.MetadataVersion(r)
+}
 
 // CommitsInOnePhase reports whether the cluster uses OnePhaseVersion.
 func (c *Core) CommitsInOnePhase() bool {

@@ -65,6 +65,10 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 		err = local.Alter(ctx, req.Change)
 	case describe:
 		reply.Info, err = local.Describe(ctx)
+	case list:
+		reply.Page, err = local.List(ctx, req.Listing)
+	case act:
+		reply.Outcome, err = local.Act(ctx, req.Action)
 	default:
 		err = fmt.Errorf("operation %q on a share partition is not supported by this version", req.Op)
 	}

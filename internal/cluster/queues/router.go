@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/kafka"
 )
 
@@ -95,9 +96,15 @@ func (q *Router) Reload(p base.PartitionID, shard base.ShardID) {
 	q.shares.manager.Unload(p, q.core.NotLeader(shard))
 }
 
-// HasRemoteWorker implements engine.Queues.
-func (q *Router) HasRemoteWorker(ctx context.Context, group string) (bool, error) {
-	return q.groups.HasRemoteWorker(ctx, group)
+// Workers implements engine.Queues.
+func (q *Router) Workers(ctx context.Context, group string) (int, error) {
+	return q.groups.AskWorkers(ctx, group, nil)
+}
+
+// DropJob implements engine.Queues.
+func (q *Router) DropJob(ctx context.Context, group string, job queueapi.JobID) error {
+	_, err := q.groups.AskWorkers(ctx, group, &job)
+	return err
 }
 
 // ShareGroups implements engine.Queues.
@@ -173,6 +180,26 @@ func (l shareLeader) Alter(ctx context.Context, c share.Change) error {
 func (l shareLeader) Describe(ctx context.Context) (share.Info, error) {
 	reply, err := l.call(ctx, shareRequest{Op: describe})
 	return reply.Info, err
+}
+
+// List implements share.Leader.
+func (l shareLeader) List(ctx context.Context, listing queue.Listing) (share.Page, error) {
+	for b := range l.router.core.Machine.Image().Brokers() {
+		if b.MaxVersion < core.JobControlVersion {
+			return share.Page{}, fmt.Errorf("leat: %w: node %d runs %s, which cannot list jobs; upgrade all nodes", errors.ErrUnsupported, b.ID, b.Software)
+		}
+	}
+	reply, err := l.call(ctx, shareRequest{Op: list, Listing: listing})
+	return reply.Page, err
+}
+
+// Act implements share.Leader.
+func (l shareLeader) Act(ctx context.Context, a queue.Action) (queue.Outcome, error) {
+	if err := l.router.core.AllowJobControl(ctx); err != nil {
+		return queue.Outcome{}, err
+	}
+	reply, err := l.call(ctx, shareRequest{Op: act, Action: a})
+	return reply.Outcome, err
 }
 
 // callHere is call with one attempt, on this node. A Kafka client follows the leader itself, and could

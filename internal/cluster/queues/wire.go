@@ -22,6 +22,8 @@ const (
 	hold       shareOp = "hold"
 	alter      shareOp = "alter"
 	describe   shareOp = "describe"
+	list       shareOp = "list"
+	act        shareOp = "act"
 	listGroups shareOp = "groups"
 )
 
@@ -39,6 +41,8 @@ type shareRequest struct {
 	Leave       queue.AckType `json:"leave,omitempty"`
 	Owner       queue.Owner   `json:"owner,omitzero"`
 	Change      share.Change  `json:"change,omitzero"`
+	Listing     queue.Listing `json:"listing,omitzero"`
+	Action      queue.Action  `json:"action,omitzero"`
 
 	// Call identifies the attempt in CallReplyPart. Waiter, unless 0, stands for notify in CallNotify.
 	Call   uint64 `json:"call"`
@@ -52,11 +56,13 @@ type shareRequest struct {
 //	for each delivery: varlong offset, timestamp, lock | varint leader epoch, count, header count |
 //	                   int8 attributes | bool suspect | varint bytes key, value, headers, last error
 type shareReply struct {
-	Err    *rpc.Error       `json:"error,omitempty"`
-	Hold   int64            `json:"hold,omitempty"`
-	Info   share.Info       `json:"info,omitzero"`
-	Groups []wireShareGroup `json:"groups,omitempty"`
-	result share.Result
+	Err     *rpc.Error       `json:"error,omitempty"`
+	Hold    int64            `json:"hold,omitempty"`
+	Info    share.Info       `json:"info,omitzero"`
+	Groups  []wireShareGroup `json:"groups,omitempty"`
+	Page    share.Page       `json:"page,omitzero"`
+	Outcome queue.Outcome    `json:"outcome,omitzero"`
+	result  share.Result
 }
 
 type wireShareGroup struct {

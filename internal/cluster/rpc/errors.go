@@ -26,6 +26,8 @@ var wireErrors = map[string]error{
 	"corrupt":         store.ErrCorrupt,
 	"group-not-found": coordinator.ErrGroupNotFound,
 	"group-max-size":  coordinator.ErrGroupMaxSize,
+	"non-empty-group": coordinator.ErrNonEmptyGroup,
+	"unknown-topic":   coordinator.ErrUnknownTopicOrPartition,
 	"invalid-group":   coordinator.ErrInvalidGroupID,
 	"invalid-request": coordinator.ErrInvalidRequest,
 }

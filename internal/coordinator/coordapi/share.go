@@ -134,7 +134,7 @@ func (b *Server) describeQueue(ctx context.Context, g *kmsg.DescribeShareGroupOf
 	wg.Go(func() { out = b.describeShareOffsetsOf(ctx, g) })
 	dead, err := b.DeadLetters(ctx, g.GroupID)
 	if err != nil {
-		dead = wire.DeadLetters{Topic: dead.Topic, Error: err.Error()}
+		dead.Count, dead.Ranges, dead.Error = 0, nil, err.Error()
 	}
 	wg.Wait()
 	wire.SetQueue(&out.UnknownTags, dead)

@@ -9,6 +9,8 @@
 //   - the effect of a job that is acknowledged with Tx.Ack is stored exactly once;
 //   - each dead letter of a second queue is redriven exactly once.
 //
+// Operate and FinishOperated add actions on jobs, pauses and a schedule.
+//
 // BeginBackup checks the queues in a backup.
 //
 // A worker may see a job long after it has lost the lock, so the order in which deliveries are seen proves

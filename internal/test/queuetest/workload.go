@@ -41,6 +41,7 @@ type Workload struct {
 	shared   int    // the deliveries to share consumers
 	draining bool   // see Finish
 	foreign  error  // about a record that the workload did not produce
+	operated
 }
 
 // New returns a Workload. killed reports whether a Log has lost power; its results are then ignored.

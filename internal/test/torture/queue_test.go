@@ -13,6 +13,14 @@ import (
 // openQueue creates the queues, and starts a producer, a share consumer and concurrent redrives. Each node runs its own workers.
 func (r *torture) openQueue() {
 	r.eventually("the queue is created", r.queue.Create)
+	r.eventually("the operated queue is created", r.queue.CreateOperated)
+	for seed := range uint64(2) {
+		r.roam(50+seed, 400, func(l *leat.Log, _ *rand.Rand) {
+			if !r.quiet.Load() {
+				_ = r.queue.Operate(r.ctx, l) // the workload records the results
+			}
+		})
+	}
 	r.roam(16, 100, func(l *leat.Log, rng *rand.Rand) {
 		if !r.quiet.Load() {
 			_ = r.queue.Produce(r.ctx, l, 1+rng.IntN(8)) // the workload records the result
@@ -55,5 +63,9 @@ func (r *torture) closeQueue() {
 		r.t.Errorf("queue: %v", err)
 	} else if report.Confirmed == 0 || report.Effects == 0 || report.Dead == 0 || report.ShareConsumed == 0 || report.Redriven == 0 {
 		r.t.Error("the run shows nothing about the queue")
+	}
+	canceled, err := r.queue.FinishOperated(ctx, r.c.Node(r.randomNode()))
+	if r.t.Logf("canceled jobs: %d", canceled); err != nil {
+		r.t.Errorf("operated queue: %v", err)
 	}
 }

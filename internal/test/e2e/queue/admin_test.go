@@ -51,7 +51,7 @@ func TestQueueRejectsInvalidArguments(t *testing.T) {
 		for i, alter := range []func(*leat.QueueConfig){
 			nil,
 			func(c *leat.QueueConfig) { *c = leat.QueueConfig{} },
-			func(c *leat.QueueConfig) { c.OrderByKey, c.MaxAttempts = true, 1 },
+			func(c *leat.QueueConfig) { c.OrderByKey, c.MaxAttempts = true, 0 },
 			func(c *leat.QueueConfig) { c.MaxAttempts = 1 << 15 },
 			func(c *leat.QueueConfig) { c.Backoff = -time.Second },
 			func(c *leat.QueueConfig) { c.Backoff = leat.Forever },

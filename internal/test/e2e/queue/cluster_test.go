@@ -120,3 +120,11 @@ func (x *queueTest) countRecords(topic string) (n leat.Offset) {
 	require.NoError(x, c.Close())
 	return n
 }
+
+// otherLog returns the node that the test does not use, or the standalone Log.
+func (x *queueTest) otherLog() *leat.Log {
+	if x.cluster == nil {
+		return x.l
+	}
+	return x.cluster.logs[1-x.cluster.used]
+}

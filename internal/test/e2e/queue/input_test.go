@@ -51,7 +51,7 @@ func TestQueueMalformedNotBefore(t *testing.T) {
 func TestQueueErrorsNameTheirCause(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		for want, alter := range map[string]func(*leat.QueueConfig){
-			"QueueConfig.MaxAttempts":            func(c *leat.QueueConfig) { c.MaxAttempts = 1 },
+			"QueueConfig.MaxAttempts":            func(c *leat.QueueConfig) { c.MaxAttempts = 0 },
 			"QueueConfig.LockDuration":           func(c *leat.QueueConfig) { c.LockDuration = 0 },
 			"exceed BackoffMax, which is 1h0m0s": func(c *leat.QueueConfig) { c.Backoff = 2 * time.Hour },
 			"exceed BackoffMax, which is 0s":     func(c *leat.QueueConfig) { c.BackoffMax = 0 },

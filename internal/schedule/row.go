@@ -1,0 +1,114 @@
+package schedule
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/leatlog/leat/internal/wire/queueapi"
+)
+
+const (
+	rowVersion = 1
+	// skewMillis is how far a clock may be behind the one that started a period, and still continue that period.
+	skewMillis = 60_000
+	// periodsMax limits row.Done.
+	periodsMax = 16
+	// ticksMax limits the ticks of one transaction.
+	ticksMax = 32
+)
+
+// row is the value of a schedule's row, as JSON. Its key is the name. Times are Unix milliseconds.
+type row struct {
+	Version int `json:"version"`
+	queueapi.Schedule
+	// Revision changes with the Schedule.
+	Revision int64 `json:"revision"`
+	// Done has the periods in which no tick may be produced any more, in order. A new one starts after downtime. If that
+	// was really a clock that ran ahead, the schedule can return to the gap without repeating a tick.
+	Done []period `json:"done"`
+	// Last is the tick that was produced last, or -1.
+	Last int64 `json:"last"`
+}
+
+// period is the times from From to To, inclusive.
+type period struct {
+	From int64 `json:"from"`
+	To   int64 `json:"to"`
+}
+
+func decodeRow(name, value []byte) (*row, error) {
+	r := new(row)
+	if err := json.Unmarshal(value, r); err != nil || r.Version != rowVersion || r.Name != string(name) {
+		return nil, fmt.Errorf("the row of schedule %q is malformed, or from a later version; set or delete the schedule", name)
+	}
+	return r, nil
+}
+
+func (r *row) encode() []byte {
+	b, _ := json.Marshal(r) // this type cannot fail
+	return b
+}
+
+// current returns the index of the period that continues at now, or -1 if all are later.
+func (r *row) current(now int64) int {
+	i := len(r.Done) - 1
+	for i >= 0 && r.Done[i].From > now+skewMillis {
+		i--
+	}
+	return i
+}
+
+// due returns the time at which advance has work.
+func (r *row) due(next timing, now int64) int64 {
+	if i := r.current(now); i >= 0 {
+		return next(r.Done[i].To)
+	}
+	return now
+}
+
+// ahead returns by how much the ticks that are done are ahead of a clock that was set back.
+func (r *row) ahead(now int64) (millis int64) {
+	if i := r.current(now); i >= 0 {
+		return r.Done[i].To - now
+	}
+	return 0
+}
+
+// skipTo marks the time up to now as done.
+func (r *row) skipTo(now int64) {
+	i := r.current(now)
+	if i >= 0 && r.Done[i].To >= now {
+		return
+	}
+	if r.Done = slices.Insert(r.Done, i+1, period{now, now}); len(r.Done) <= periodsMax {
+		return
+	}
+	gap := func(i int) int64 { return r.Done[i+1].From - r.Done[i].To }
+	shortest := 0
+	for j := range len(r.Done) - 1 {
+		if j != i+1 && gap(j) < gap(shortest) || shortest == i+1 { // the schedule continues in the gap after the new period
+			shortest = j
+		}
+	}
+	r.Done[shortest].To = r.Done[shortest+1].To
+	r.Done = slices.Delete(r.Done, shortest+1, shortest+2)
+}
+
+// advance returns the ticks to produce at now, and marks them as done. It reports whether it has skipped any.
+func (r *row) advance(next timing, now int64) (ticks []int64, skipped bool) {
+	i := r.current(now)
+	if i < 0 {
+		r.skipTo(now)
+		return nil, false
+	}
+	for tick := next(r.Done[i].To); tick <= now && len(ticks) < ticksMax; tick = next(tick) {
+		if !r.CatchUp && next(tick) <= now {
+			r.Last = next.last(tick, now)
+			r.skipTo(r.Last)
+			return []int64{r.Last}, true
+		}
+		ticks, r.Done[i].To, r.Last = append(ticks, tick), tick, tick
+	}
+	return ticks, false
+}

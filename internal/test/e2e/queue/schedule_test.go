@@ -1,0 +1,161 @@
+package queue
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/leattest"
+)
+
+// ticks returns the ticks of a schedule in the topic "t", as their distance from a time.
+func (x *queueTest) ticks(name string, from time.Time) (all []time.Duration) {
+	x.Helper()
+	c, err := x.l.NewConsumer(leat.Assign("t"), leat.StartAt(leat.Earliest))
+	require.NoError(x, err)
+	defer func() { require.NoError(x, c.Close()) }()
+	for r, err := range c.RecordsToEnd(x.ctx) {
+		require.NoError(x, err)
+		if slices.ContainsFunc(r.Headers, func(h leat.Header) bool { return h.Key == leat.ScheduleHeader && string(h.Value) == name }) {
+			all = append(all, r.Tick().Sub(from))
+		}
+	}
+	return all
+}
+
+func minutes(ns ...int) (all []time.Duration) {
+	for _, n := range ns {
+		all = append(all, time.Duration(n)*time.Minute)
+	}
+	return all
+}
+
+func TestScheduleProducesEachTickOnce(t *testing.T) {
+	onBothEngines(t, ordered, func(x *queueTest) {
+		s := leat.Schedule{Name: "s", Cron: "* * * * *", TimeZone: "Europe/Berlin", Topic: "t", Value: []byte("v"), Headers: []leat.Header{{Key: "h"}}}
+		start := time.Now().Truncate(time.Minute)
+		until := func(minute int) {
+			time.Sleep(time.Until(start.Add(time.Duration(minute)*time.Minute + 45*time.Second)))
+		}
+		for minute := range 4 {
+			require.NoError(x, x.l.SetSchedule(x.ctx, s))
+			require.NoError(x, x.otherLog().SetSchedule(x.ctx, s))
+			if until(minute); minute == 1 {
+				x.crash()
+			}
+		}
+		all, err := x.otherLog().Schedules(x.ctx)
+		require.NoError(x, err)
+		require.Equal(x, []leat.ScheduleInfo{{Schedule: s, Last: time.UnixMilli(start.Add(3 * time.Minute).UnixMilli()), Next: time.UnixMilli(start.Add(4 * time.Minute).UnixMilli())}}, all)
+
+		s.Cron = "*/3 * * * *"
+		require.NoError(x, x.l.SetSchedule(x.ctx, s))
+		until(7)
+		require.NoError(x, x.otherLog().DeleteSchedule(x.ctx, "s"))
+		require.ErrorIs(x, x.l.DeleteSchedule(x.ctx, "s"), leat.ErrUnknownSchedule)
+		until(10)
+		require.Equal(x, minutes(1, 2, 3, 6), x.ticks("s", start))
+	})
+}
+
+func TestScheduleAfterDowntime(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		start := time.Now()
+		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "latest", Every: time.Minute, Topic: "t"}))
+		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "all", Every: time.Minute, Topic: "t", CatchUp: true}))
+		time.Sleep(90 * time.Second)
+		require.NoError(x, x.l.Close())
+		time.Sleep(100 * time.Minute)
+		x.open()
+		time.Sleep(time.Minute)
+		require.Equal(x, minutes(1, 101, 102), x.ticks("latest", start))
+		all := x.ticks("all", start)
+		require.Len(x, all, 102)
+		for i, tick := range all {
+			require.Equal(x, time.Duration(i+1)*time.Minute, tick)
+		}
+		require.EqualValues(x, 103, x.l.Metrics().Queues.Ticks)
+	})
+}
+
+func TestScheduleFollowsTheClockOfATest(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		start := time.Now()
+		clock := leattest.NewClock(start)
+		x.change = func(c *leat.Config) { c.Clock = clock }
+		x.restart()
+		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "s", Cron: "@daily", Topic: "t"}))
+		w := x.worker("q", "t")
+		for day := range 3 {
+			clock.Advance(24 * time.Hour)
+			j := x.take(w, "")[0]
+			require.WithinDuration(x, start.AddDate(0, 0, day+1), j.Tick(), 0)
+			require.NoError(x, w.Finish(x.ctx, nil, j))
+		}
+	})
+}
+
+func TestFailingScheduleDelaysNoOther(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		start := time.Now()
+		fixture.CreateTopic(x.T, x.l, "u", leat.TopicConfig{})
+		for _, topic := range []string{"t", "u"} {
+			require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: topic, Every: time.Minute, Topic: topic}))
+		}
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+		time.Sleep(3*time.Minute + time.Second)
+		all, err := x.l.Schedules(x.ctx)
+		require.NoError(x, err)
+		require.ErrorContains(x, all[0].Err, "unknown topic")
+		require.NoError(x, all[1].Err)
+		require.EqualValues(x, 3, x.end("u"))
+		require.EqualValues(x, 1, x.l.Metrics().Queues.FailingSchedules)
+
+		fixture.CreateTopic(x.T, x.l, "t", leat.TopicConfig{})
+		time.Sleep(time.Minute)
+		require.Equal(x, minutes(3, 4), x.ticks("t", start))
+		require.Zero(x, x.l.Metrics().Queues.FailingSchedules)
+	})
+}
+
+func TestInvalidScheduleStoresNothing(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		for want, s := range map[string]leat.Schedule{
+			"if and only if":   {Every: time.Hour, Cron: "@daily"},
+			"from 1s":          {Every: time.Millisecond},
+			"five fields":      {Cron: "61 * * * *"},
+			"next five years":  {Cron: "0 0 30 2 *"},
+			"set TimeZone":     {Cron: "TZ=UTC @daily"},
+			"time/tzdata":      {Cron: "@daily", TimeZone: "Mars/Base"},
+			"on all nodes":     {Cron: "@daily", TimeZone: "Local"},
+			"control":          {Name: "\n", Every: time.Hour},
+			"unknown topic":    {Every: time.Hour, Topic: "missing"},
+			"65536 bytes":      {Every: time.Hour, Value: make([]byte, 65537)},
+			"stores the sched": {Every: time.Hour, Topic: "__leat_schedules"},
+		} {
+			s.Name, s.Topic = cmp.Or(s.Name, "s"), cmp.Or(s.Topic, "t")
+			require.ErrorContains(x, x.l.SetSchedule(x.ctx, s), want)
+		}
+		topics, err := x.l.Topics(x.ctx)
+		require.NoError(x, err)
+		require.Len(x, topics, 1)
+		require.Zero(x, x.end("t"))
+	})
+}
+
+func TestSchedulesSpanPages(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		for i := range 30 {
+			require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: fmt.Sprint(i), Every: time.Hour, Topic: "t", Value: make([]byte, 60_000)}))
+		}
+		all, err := x.l.Schedules(x.ctx)
+		require.NoError(x, err)
+		require.Len(x, all, 30)
+	})
+}

@@ -1,0 +1,84 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/wire/queueapi"
+)
+
+// queueOperator is a Backend that serves the requests of package queueapi. It calls authorize before it reads or changes
+// anything in a topic.
+type queueOperator interface {
+	OperateQueue(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (queueapi.Response, error)
+}
+
+// groupOperationOf is what a request needs on its group. A client that may consume from a queue could finish any job itself.
+var groupOperationOf = map[queueapi.Op]kmsg.ACLOperation{
+	queueapi.ListJobs: kmsg.ACLOperationDescribe,
+	queueapi.RunJob:   kmsg.ACLOperationRead, queueapi.RescheduleJob: kmsg.ACLOperationRead, queueapi.CancelJob: kmsg.ACLOperationRead,
+	queueapi.DeleteQueue: kmsg.ACLOperationDelete, queueapi.DetachTopic: kmsg.ACLOperationDelete,
+}
+
+// queueResponseBytes is the memory reserved for a page of jobs or schedules, with its JSON.
+const queueResponseBytes = 4 << 20
+
+// operateQueue serves a DescribeShareGroupOffsets request that has the field of package queueapi.
+func operateQueue(ctx context.Context, c *conn, backend queueOperator, req *queueapi.Request, malformed error) kmsg.Response {
+	var result queueapi.Response
+	var err error
+	if malformed != nil {
+		err = errorf(InvalidRequest, "%v", malformed)
+	} else {
+		result, err = c.authorizedOperation(ctx, backend, req)
+	}
+	code, text := c.describe(err)
+	if result.ErrorCode = code; errors.As(err, new(*Error)) && text != nil {
+		result.Error = *text
+	} else if err != nil {
+		result.Error = err.Error() // the backend's wording is for Kafka's own requests
+	}
+	resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()
+	queueapi.Set(&resp.UnknownTags, &result)
+	return resp
+}
+
+func (c *conn) authorizedOperation(ctx context.Context, backend queueOperator, req *queueapi.Request) (resp queueapi.Response, err error) {
+	if op, ok := groupOperationOf[req.Op]; ok {
+		if err := c.authorize(ctx, access.OnGroup(op, req.Group)); err != nil {
+			return resp, err
+		}
+	}
+	if req.Op == queueapi.ListJobs || req.Op == queueapi.ListSchedules {
+		if c.reserved, err = c.acquire(c.responses, queueResponseBytes); err != nil {
+			return resp, err
+		}
+		c.resumeUse()
+	}
+	resp, err = backend.OperateQueue(ctx, req, func(read, write []string) error { return c.authorizeCopy(ctx, read, write) })
+	resp.Schedules = visible(ctx, c, resp.Schedules, func(s *queueapi.ScheduleInfo) access.Action {
+		return access.OnTopic(kmsg.ACLOperationRead, s.Topic)
+	})
+	bytes := 0
+	for i := range resp.Jobs {
+		bytes += len(resp.Jobs[i].Key) + len(resp.Jobs[i].Value)
+	}
+	c.charge(access.ConsumerBytes, float64(bytes), maxWait)
+	return resp, err
+}
+
+// authorizeCopy implements queueapi.Authorize. Its error names no topic that the client may not describe.
+func (c *conn) authorizeCopy(ctx context.Context, read, write []string) error {
+	if err := c.authorizeQueueTopics(ctx, slices.Concat(read, write)); err != nil {
+		return err
+	}
+	if err := cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(read), func(i int) string { return read[i] })...); err != nil {
+		return err
+	}
+	return cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationWrite, len(write), func(i int) string { return write[i] })...)
+}

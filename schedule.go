@@ -1,0 +1,123 @@
+package leat
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/schedule"
+	"github.com/leatlog/leat/internal/wire/queueapi"
+)
+
+// Schedule produces a record at each of its ticks. Exactly one of Every and Cron must be set.
+type Schedule struct {
+	// Name identifies the schedule in its Log or cluster: 1 to 249 bytes of UTF-8, without control characters.
+	Name string
+	// Every is the interval between ticks, at least 1 s. The ticks are its multiples since the Unix epoch.
+	Every time.Duration
+	// Cron has the five fields of a crontab, such as "30 2 * * mon-fri", or is a name such as "@daily".
+	//
+	// At a change of daylight saving time, a skipped tick happens at the change, and a repeated one only the first
+	// time. An expression whose hour is * keeps its pace instead.
+	Cron string
+	// TimeZone is that of Cron, such as "Europe/Berlin". Default UTC. Every node needs it in the system's database or
+	// in the package time/tzdata.
+	TimeZone string
+	// CatchUp produces all the ticks that were missed, as during downtime. By default only the latest is produced.
+	CatchUp bool
+	// Topic, Key, Value and Headers make up the record, with at most 64 KiB. It also gets [ScheduleHeader] and [TickHeader].
+	Topic      string
+	Key, Value []byte
+	Headers    []Header
+}
+
+// The headers of a schedule's records.
+const (
+	// ScheduleHeader is the schedule's name.
+	ScheduleHeader = "leat-schedule"
+	// TickHeader is the nominal time of the tick, in Unix milliseconds as a decimal integer; see [Record.Tick].
+	TickHeader = "leat-tick"
+)
+
+// Tick returns the nominal time of a record that a [Schedule] has produced, and otherwise the zero time. The record's
+// Timestamp is when it was produced, which may be much later.
+func (r Record) Tick() (tick time.Time) {
+	for _, h := range r.Headers {
+		if h.Key != TickHeader {
+			continue
+		}
+		if ms, err := strconv.ParseInt(string(h.Value), 10, 64); err == nil {
+			tick = time.UnixMilli(ms)
+		}
+	}
+	return tick
+}
+
+// ErrUnknownSchedule is returned by [Log.DeleteSchedule].
+var ErrUnknownSchedule = schedule.ErrUnknownSchedule
+
+// SetSchedule creates or changes a schedule, and blocks until that is durable. Setting it again unchanged does nothing,
+// so every process may declare it at startup. The first tick is the next one after the call, also if a change affects the ticks.
+//
+// The Log then produces each tick's record exactly once, until [Log.DeleteSchedule], also after a restart. In a cluster, one
+// node does so, by its clock. The topic must exist, unless [Config.AutoCreateTopics] is set. A Log has up to 10,000 schedules,
+// in the table __leat_schedules.
+//
+// SetSchedule returns a [*ConfigError], an [*InvalidNameError], an error of [Log.Update] for the record, or
+// [errors.ErrUnsupported] during a rolling upgrade.
+func (l *Log) SetSchedule(ctx context.Context, s Schedule) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	return public(l.schedules.Set(ctx, (*queueapi.Schedule)(&s), queueapi.AllowAll))
+}
+
+// DeleteSchedule deletes a schedule, and blocks until that is durable. The records that it has produced stay. It returns
+// [ErrUnknownSchedule] or an error of [Log.Update].
+func (l *Log) DeleteSchedule(ctx context.Context, name string) error {
+	if err := l.begin(ctx); err != nil {
+		return err
+	}
+	defer l.end()
+	return public(l.schedules.Delete(ctx, name, queueapi.AllowAll))
+}
+
+// ScheduleInfo describes a schedule.
+type ScheduleInfo struct {
+	Schedule
+	// Last is the tick that was produced last, or zero. Next is the next one; it is in the past while the schedule is behind.
+	Last, Next time.Time
+	// Err is why the schedule produces no ticks, as far as this node knows, or nil.
+	Err error
+}
+
+// Schedules returns all schedules, sorted by name. Its errors are those of [Table.Scan].
+func (l *Log) Schedules(ctx context.Context) (all []ScheduleInfo, err error) {
+	if err := l.begin(ctx); err != nil {
+		return nil, err
+	}
+	defer l.end()
+	for after, more := "", true; more; more = after != "" {
+		var page []queueapi.ScheduleInfo
+		if page, after, err = l.schedules.List(ctx, after); err != nil {
+			return nil, public(err)
+		}
+		for _, s := range page {
+			info := ScheduleInfo{Schedule: Schedule(s.Schedule), Last: base.FromUnixMillis(s.Last), Next: base.FromUnixMillis(s.Next)}
+			if s.Error != "" {
+				info.Err = errors.New(s.Error)
+			}
+			all = append(all, info)
+		}
+	}
+	return all, nil
+}
+
+// newSchedules needs the Log's topics, tables and transactions.
+func (l *Log) newSchedules() *schedule.Service {
+	return schedule.New(schedule.Options{Topics: l.admin, Tables: l.tables, Updates: l.updates, Configs: l.engine, Members: l.engine,
+		Leads: l.engine.Leads, Calls: l.calls, Labels: &l.labels, Clock: l.cfg.Clock, Logger: l.cfg.Logger})
+}
