@@ -139,7 +139,7 @@ func groupAlerts(s *snapshot, samples []sample) (out []alert) {
 func queueAlerts(s *snapshot) (out []alert) {
 	var stalled, failed []string
 	for _, q := range s.Queues {
-		if q.Ready > 0 && q.InFlight == 0 && q.OldestSeconds >= stalledSeconds {
+		if q.Ready > 0 && q.InFlight == 0 && q.OldestSeconds >= stalledSeconds && !q.Paused {
 			stalled = append(stalled, q.Name)
 		}
 		if q.DeadLetters > 0 || q.Dead > 0 {

@@ -248,6 +248,7 @@ func TestBrowser(t *testing.T) {
 	fine("the login")
 
 	browseRows(t, b, pictures)
+	browseJobs(t, b, pictures)
 }
 
 // nameless is a script that lists the controls without an accessible name.

@@ -108,8 +108,11 @@ func postedForm(page string, r *http.Request) (name string, query url.Values) {
 		return page, nil
 	case page == "records":
 		return "produce", url.Values{"topic": f["topic"]}
-	case page == "topic" && action != "inherit", page == "group" && action != "reset":
+	case page == "topic" && action != "inherit", page == "group" && action != "reset",
+		page == "queue" && (action == "set" || action == "detach" || action == "delete"), page == "schedules" && action == "set":
 		return action, url.Values{"name": f["name"]}
+	case page == "jobs" && action == "reschedule":
+		return action, url.Values{"name": f["name"], "state": f["state"]}
 	case page == "users":
 		return action, url.Values{"set": exact["name"]}
 	case page == "rights" && action != "delete":

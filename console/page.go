@@ -225,6 +225,7 @@ var functions = template.FuncMap{
 	"mechanisms": formatMechanisms,
 	"ago":        func(t time.Time) string { return formatAgo(time.Since(t)) },
 	"age":        formatOldest,
+	"state":      stateLabel,
 	"stamp":      func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.000") },
 	"iso":        func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) },
 	"list":       formatList,

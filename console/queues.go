@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -11,8 +10,6 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // queuesData is the data of the queue list page.
@@ -36,18 +33,12 @@ func (c *Console) queues(w http.ResponseWriter, r *http.Request) error {
 
 // queueData is the data of the queue page.
 type queueData struct {
-	Queue      *admin.Queue
-	Partitions []admin.QueuePartition
-	Paging     paging
-	Letters    []deadLetter // the newest that have not been redriven
-	Cut        bool         // there may be more
-	Unknown    bool         // Letters could not be read
-}
-
-// deadLetter is a record of a dead letter topic, with its headers of KIP-1191.
-type deadLetter struct {
-	row
-	Attempts, Error preview
+	Queue       *admin.Queue
+	Partitions  []admin.QueuePartition
+	Paging      paging
+	Topics      []string
+	Settings    []admin.QueueSetting
+	SettingsErr error
 }
 
 func (c *Console) queue(w http.ResponseWriter, r *http.Request) error {
@@ -66,7 +57,7 @@ func (c *Console) queue(w http.ResponseWriter, r *http.Request) error {
 	case !ok && s.GroupsErr != nil:
 		return unavailable(s.GroupsErr, "It is unknown whether queue %q exists.", name)
 	case !ok:
-		return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("Queue %q does not exist.", name), todo: "It may have been deleted. See the Queues page."}
+		return noQueue(name)
 	}
 	q := s.Queues[at]
 	switch {
@@ -75,17 +66,17 @@ func (c *Console) queue(w http.ResponseWriter, r *http.Request) error {
 	case q.Err != nil:
 		return unavailable(q.Err, "The state of queue %s is unknown.", name)
 	case r.Method == http.MethodPost:
-		return c.redrive(ctx, w, r, q)
+		return c.changeQueue(ctx, w, r, q)
 	}
 	d := queueData{Queue: q}
 	d.Partitions, d.Paging = paginate(r, q.Partitions)
-	p := page{Title: name, Section: "queues", Live: max(s.refreshSeconds(), 5), Data: &d}
+	p := page{Title: name, Section: "queues", Live: max(s.refreshSeconds(), 5), Data: &d, Done: queueNotices[r.URL.Query().Get("did")]}
+	for _, part := range q.Partitions {
+		d.Topics = slices.Compact(append(d.Topics, part.Topic))
+	}
+	c.readSettings(ctx, &d)
 	for _, reason := range q.Unknown {
 		p.Gaps = append(p.Gaps, "Some values are unknown: "+reason)
-	}
-	err = c.readDeadLetters(ctx, s, &d)
-	if d.Unknown = err != nil || q.DeadLetters < 0; err != nil {
-		p.Gaps = append(p.Gaps, errorSentence(err))
 	}
 	if jobs, err := strconv.ParseUint(r.URL.Query().Get("redriven"), 10, 63); err == nil {
 		p.Done = plural(jobs, "job was", "jobs were") + " redriven."
@@ -93,52 +84,8 @@ func (c *Console) queue(w http.ResponseWriter, r *http.Request) error {
 	return c.render(w, r, "queue", http.StatusOK, p)
 }
 
-// readDeadLetters reads the last rowsMax offsets of up to partitionsMax partitions, and keeps the newest letters.
-func (c *Console) readDeadLetters(ctx context.Context, s *snapshot, d *queueData) error {
-	q := d.Queue
-	if len(q.DeadRanges) == 0 {
-		return nil
-	}
-	d.Cut = len(q.DeadRanges) > partitionsMax
-	var spans []*span
-	for _, r := range q.DeadRanges[:min(len(q.DeadRanges), partitionsMax)] {
-		p := s.find(base.TopicPartition{Topic: q.DeadLetterTopic, Partition: r.Partition})
-		if p == nil { // created while the snapshot was fetched
-			return errIncomplete
-		}
-		spans, d.Cut = append(spans, &span{p, max(r.From, r.To-rowsMax), r.To}), d.Cut || r.To-r.From > rowsMax
-	}
-	back, err := c.acquireReader(ctx)
-	if err != nil {
-		return err
-	}
-	defer back()
-	var letters []deadLetter
-	err = c.read(ctx, s.topics[q.DeadLetterTopic], spans, func(partition int32, r *recordbatch.Record) bool {
-		var group, attempts, message []byte
-		for key, value := range r.AllHeaders() {
-			switch string(key) {
-			case "__dlq.errors.group":
-				group = value
-			case "__dlq.errors.delivery.count":
-				attempts = value
-			case "__dlq.errors.message":
-				message = value
-			}
-		}
-		if string(group) == q.Name { // queues may share the topic
-			letters = append(letters, deadLetter{newRow(partition, r), newPreview(attempts), newPreview(message)})
-		}
-		return true
-	})
-	if err != nil {
-		return err
-	}
-	slices.SortFunc(letters, func(a, b deadLetter) int {
-		return cmp.Or(b.Time.Compare(a.Time), cmp.Compare(a.Partition, b.Partition), cmp.Compare(b.Offset, a.Offset))
-	})
-	d.Letters, d.Cut = letters[:min(len(letters), rowsMax)], d.Cut || len(letters) > rowsMax
-	return nil
+func noQueue(name string) error {
+	return &pageError{status: http.StatusNotFound, text: fmt.Sprintf("Queue %q does not exist.", name), todo: "It may have been deleted. See the Queues page."}
 }
 
 func (c *Console) redrive(ctx context.Context, w http.ResponseWriter, r *http.Request, q *admin.Queue) error {
@@ -147,7 +94,6 @@ func (c *Console) redrive(ctx context.Context, w http.ResponseWriter, r *http.Re
 		return err
 	}
 	jobs, err := q.Redrive(ctx, client)
-	c.invalidate()
 	switch {
 	case isDenied(err):
 		return &pageError{status: http.StatusForbidden, text: "Redriving is not authorized.",

@@ -49,7 +49,7 @@ func TestQueues(t *testing.T) {
 	const name, shown = "<b>\x1b", `<b>\x1b`
 	failJobs(t, log, name, "mails", "mailbox is full", "<script>\x1b[2J")
 	v = visit(t, "/", newConsole(t, log, console.WithSharedTemplates()))
-	require.Regexp(t, ` 1 0 0 \d+ \w+ ago 2$`, words(v.see("queues")))
+	require.Regexp(t, ` 0 1 0 0 0 \d+ \w+ ago 2$`, words(v.see("queues")))
 	require.Contains(t, words(v.see("groups")), "No consumer groups yet.")
 	overview := words(v.see(""))
 	require.Contains(t, overview, "These queues have dead letters: "+shown)
@@ -58,8 +58,10 @@ func TestQueues(t *testing.T) {
 	page := "queue?name=" + url.QueryEscape(name)
 	body := v.see(page)
 	require.NotRegexp(t, `<script>|<b>|\x1b`, body)
-	require.Contains(t, words(body), "1 unfinished job, 0 in flight, 0 delayed")
-	require.Regexp(t, `1 <script>\\x1b\[2J k1 job 1 .* 1 mailbox is full k0 job 0`, words(body))
+	require.Contains(t, words(body), "1 unfinished job, 0 in flight , 0 retrying , 0 scheduled , 0 workers")
+	body = v.see("jobs?name=" + url.QueryEscape(name))
+	require.NotRegexp(t, `<script>|<b>|\x1b`, body)
+	require.Regexp(t, `1 – mailbox is full k0 job 0 .* 1 – <script>\\x1b\[2J k1 job 1`, words(body))
 	status, _, _ := v.open("queue?name=missing")
 	require.Equal(t, http.StatusNotFound, status)
 

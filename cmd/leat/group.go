@@ -306,6 +306,24 @@ type listedGroup struct {
 	Coordinator  int32  `json:"coordinator"`
 }
 
+// countWorkers corrects the state of the queues that have Go workers, which are no members for Kafka's protocol.
+func countWorkers(ctx context.Context, client *kgo.Client, groups []listedGroup) {
+	var empty []*listedGroup
+	var names []string
+	for i, g := range groups {
+		if g.ProtocolType == admin.ShareGroup && g.State == "Empty" {
+			empty, names = append(empty, &groups[i]), append(names, g.Group)
+		}
+	}
+	for i, q := range admin.DescribeQueues(ctx, client, names) {
+		if q.Workers > 0 {
+			empty[i].State = "Stable"
+		} else if q.Workers < 0 && q.FromLeat() {
+			empty[i].State = "Unknown"
+		}
+	}
+}
+
 func (a *app) groupListCommand() *cobra.Command {
 	var states []string
 	cmd := &cobra.Command{
@@ -316,10 +334,18 @@ func (a *app) groupListCommand() *cobra.Command {
 	}
 	cmd.Flags().StringSliceVar(&states, "state", nil, "list only groups in these `states`: Stable, Empty, ...")
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
-		groups, failed := awaitGroups(ctx, client, states)
+		asked := states
+		if slices.ContainsFunc(states, func(s string) bool { return strings.EqualFold(s, "Stable") }) {
+			asked = append(slices.Clone(states), "Empty") // see countWorkers
+		}
+		groups, failed := awaitGroups(ctx, client, asked)
 		if failed != nil && len(groups) == 0 {
 			return failed
 		}
+		countWorkers(ctx, client, groups)
+		groups = slices.DeleteFunc(groups, func(g listedGroup) bool {
+			return len(states) > 0 && !slices.ContainsFunc(states, func(s string) bool { return strings.EqualFold(s, g.State) })
+		})
 		return errors.Join(failed, a.print(groups, func(w io.Writer) {
 			row(w, "GROUP", "STATE", "COORDINATOR")
 			for _, g := range groups {

@@ -20,9 +20,11 @@ func (a *app) queueCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "queue",
 		Aliases: []string{"queues"},
-		Short:   "List and describe queues (share groups), and redrive their dead letters",
+		Short:   "Inspect and operate queues (share groups), their jobs, and schedules",
 	}
-	cmd.AddCommand(a.queueListCommand(), a.queueDescribeCommand(), a.queueRedriveCommand())
+	cmd.AddCommand(a.queueListCommand(), a.queueDescribeCommand(), a.queueJobsCommand(), a.queueRunCommand(), a.queueRescheduleCommand(),
+		a.queueCancelCommand(), a.queueRedriveCommand(), a.queuePauseCommand(true), a.queuePauseCommand(false), a.queueConfigCommand(),
+		a.queueDetachCommand(), a.queueDeleteCommand(), a.scheduleCommand())
 	return cmd
 }
 
@@ -40,9 +42,10 @@ func (a *app) queueListCommand() *cobra.Command {
 		}
 		queues := admin.DescribeQueues(ctx, client, names)
 		return errors.Join(failed, queueFaults(queues), a.print(queues, func(w io.Writer) {
-			row(w, "QUEUE", "DEPTH", "IN FLIGHT", "DELAYED", "DEAD LETTERS", "OLDEST")
+			row(w, "QUEUE", "DEPTH", "IN FLIGHT", "DELAYED", "DEAD LETTERS", "OLDEST", "RETRYING", "SCHEDULED", "WORKERS", "PAUSED")
 			for _, q := range queues {
-				row(w, q.Name, knownCount(q.Depth), knownCount(q.InFlight), knownCount(q.Delayed), knownCount(q.DeadLetters), oldestAge(&q.QueueCounts))
+				row(w, q.Name, knownCount(q.Depth), knownCount(q.InFlight), knownCount(q.Delayed), knownCount(q.DeadLetters), oldestAge(&q.QueueCounts),
+					knownCount(q.Retrying), knownCount(q.Scheduled), knownCount(q.Workers), pausedCell(q))
 			}
 			for _, q := range queues {
 				writeUnknown(w, q)
@@ -127,15 +130,18 @@ func writeQueue(w io.Writer, q *admin.Queue) {
 	if q.Dead > 0 {
 		fmt.Fprintf(w, ", %d dead and not yet moved", q.Dead)
 	}
+	if fmt.Fprintf(w, ", workers %s", knownCount(q.Workers)); q.Paused {
+		fmt.Fprint(w, ", paused")
+	}
 	fmt.Fprintln(w)
 	if len(q.Partitions) > 0 {
 		fmt.Fprintln(w)
-		row(w, "TOPIC", "PARTITION", "START", "DEPTH", "READY", "IN FLIGHT", "DELAYED", "BLOCKED", "DEAD", "OLDEST")
+		row(w, "TOPIC", "PARTITION", "START", "DEPTH", "READY", "IN FLIGHT", "DELAYED", "BLOCKED", "DEAD", "OLDEST", "RETRYING", "SCHEDULED")
 	}
 	for i := range q.Partitions {
 		p := &q.Partitions[i]
 		row(w, p.Topic, p.Partition, knownCount(p.Start), knownCount(p.Depth), knownCount(p.Ready), knownCount(p.InFlight),
-			knownCount(p.Delayed), knownCount(p.Blocked), knownCount(p.Dead), oldestAge(&p.QueueCounts))
+			knownCount(p.Delayed), knownCount(p.Blocked), knownCount(p.Dead), oldestAge(&p.QueueCounts), knownCount(p.Retrying), knownCount(p.Scheduled))
 	}
 	writeUnknown(w, q)
 }
@@ -144,6 +150,16 @@ func writeUnknown(w io.Writer, q *admin.Queue) {
 	for _, reason := range q.Unknown {
 		fmt.Fprintf(w, "unknown: queue %q: %s\n", q.Name, escape(reason, ""))
 	}
+}
+
+func pausedCell(q *admin.Queue) string {
+	switch {
+	case !q.FromLeat():
+		return "-"
+	case q.Paused:
+		return "yes"
+	}
+	return "no"
 }
 
 // knownCount formats n, or "-" if it is negative.
@@ -178,20 +194,26 @@ func (a *app) queueRedriveCommand() *cobra.Command {
 		Use:   "redrive QUEUE...",
 		Short: "Send dead letters back to their queues",
 		Long: "Send dead letters back to their queues, where they start again at attempt 1. Each is sent exactly once,\n" +
-			"so run the command again after an error or a timeout. The dead letter topic keeps its records.",
+			"so run the command again after an error or a timeout. The dead letter topic keeps its records.\n" +
+			"To redrive a single job, use \"leat queue run\".",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeQueues,
 	}
-	cmd.RunE = a.runE(func(ctx context.Context, names []string) error {
-		// The request has no timeout field, so kgo would give up after 10 s.
+	cmd.RunE = a.withPatientClient(a.redrive)
+	return cmd
+}
+
+// withPatientClient is withClient for requests without a timeout field, on which kgo would give up after 10 s.
+func (a *app) withPatientClient(f func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
+	return a.runE(func(ctx context.Context, args []string) error {
+		a.client.failSilent, a.client.shun = true, a.client.timeout
 		client, err := a.connect(ctx, kgo.RequestTimeoutOverhead(min(max(a.client.timeout, time.Second), responseWaitMax)))
 		if err != nil {
 			return err
 		}
 		defer client.Close()
-		return a.within(ctx, func(ctx context.Context) error { return a.redrive(ctx, client, names) })
+		return a.within(ctx, func(ctx context.Context) error { return f(ctx, client, args) })
 	})
-	return cmd
 }
 
 func (a *app) redrive(ctx context.Context, client *kgo.Client, names []string) error {

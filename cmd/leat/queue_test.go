@@ -72,11 +72,11 @@ func TestQueues(t *testing.T) {
 	require.Len(t, list, 2, "a consumer group is not a queue")
 	q := list[0]
 	require.InDelta(t, 3600, q.OldestSeconds, 600)
-	counts := admin.QueueCounts{Depth: 9, Ready: 4, InFlight: 3, Delayed: 2, OldestSeconds: q.OldestSeconds}
-	require.Equal(t, admin.Queue{Name: "mailer", QueueCounts: counts, DeadLetters: 1, DeadLetterTopic: "dlq.mailer", Unknown: []string{},
+	counts := admin.QueueCounts{Depth: 9, Ready: 4, InFlight: 3, Delayed: 2, Scheduled: 2, OldestSeconds: q.OldestSeconds}
+	require.Equal(t, admin.Queue{Name: "mailer", QueueCounts: counts, Workers: 1, DeadLetters: 1, DeadLetterTopic: "dlq.mailer", Unknown: []string{},
 		Partitions: []admin.QueuePartition{{Topic: "mails", Start: 1, QueueCounts: counts}, {Topic: "mails", Partition: 1}}}, q)
-	require.Regexp(t, `\nmailer +9 +3 +2 +1 +1h\w+\nnew +- +- +- +0 +-\nunknown: queue "new": .*no topics.*\n$`, in("", "queue", "list"))
-	require.Regexp(t, `^mailer: depth 9, dead letters 1 \(topic dlq.mailer\)\n\n.*\nmails +0 +1 +9 +4 +3 +2 +0 +0 +1h`, in("", "queue", "describe", "mailer"))
+	require.Regexp(t, `\nmailer +9 +3 +2 +1 +1h\w+ +0 +2 +1 +no\nnew +- +- +- +0 +- +- +- +0 +no\nunknown: queue "new": .*no topics.*\n$`, in("", "queue", "list"))
+	require.Regexp(t, `^mailer: depth 9, dead letters 1 \(topic dlq.mailer\), workers 1\n\n.*\nmails +0 +1 +9 +4 +3 +2 +0 +0 +1h`, in("", "queue", "describe", "mailer"))
 
 	for _, command := range []string{"describe", "redrive"} {
 		for _, name := range []string{"missing", "idle"} {
@@ -99,7 +99,7 @@ func TestQueueHeadlineCountsUnmovedJobs(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	writeQueue(&out, &admin.Queue{Name: "q", DeadLetterTopic: "dlq.q", QueueCounts: admin.QueueCounts{Dead: 1}})
-	require.Equal(t, "q: depth 0, dead letters 0 (topic dlq.q), 1 dead and not yet moved\n", out.String())
+	require.Equal(t, "q: depth 0, dead letters 0 (topic dlq.q), 1 dead and not yet moved, workers 0\n", out.String())
 }
 
 // Other brokers skip leat's tagged fields.
@@ -116,7 +116,7 @@ func TestQueuesOnOtherBrokers(t *testing.T) {
 		}
 	})
 	in, fail := leatOn(t, p.Addr())
-	require.Regexp(t, `(?s)^mailer: depth 9, dead letters -\n.*\nmails +0 +1 +9( +-){6}\n.*report only the depth\n$`, in("", "queue", "describe", "mailer"))
+	require.Regexp(t, `(?s)^mailer: depth 9, dead letters -, workers -\n.*\nmails +0 +1 +9( +-){8}\n.*report only the depth\n$`, in("", "queue", "describe", "mailer"))
 	require.Contains(t, fail(exitFailed, "queue", "redrive", "mailer"), "only leat's brokers")
 }
 
@@ -138,12 +138,12 @@ func TestQueueAccess(t *testing.T) {
 
 	root.must(t, "", "acl allow ops describe group:*")
 	hidden := run("queue", "list")
-	require.Regexp(t, `"mailer\\x1b"( +-){5}\n`, hidden, "a hidden topic must not count as empty")
+	require.Regexp(t, `"mailer\\x1b"( +-){9}\n`, hidden, "a hidden topic must not count as empty")
 	require.NotContains(t, hidden, "mails")
 
 	root.must(t, "", "acl allow ops describe topic:mails")
 	hidden = run("queue", "describe", name)
-	require.Contains(t, hidden, "depth 9, dead letters -\n")
+	require.Contains(t, hidden, "depth 9, dead letters -, workers 1\n")
 	require.NotContains(t, hidden, "dlq.")
 
 	for _, step := range []struct{ missing, then string }{

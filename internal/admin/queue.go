@@ -23,14 +23,15 @@ const ShareGroup = "share"
 type Queue struct {
 	Name string `json:"queue"`
 	QueueCounts
+	Workers int64 `json:"workers"` // Go workers and Kafka members; -1 if unknown
+	Paused  bool  `json:"paused"`
 	// DeadLetters counts the records of DeadLetterTopic that have not been redriven; -1 if unknown.
 	DeadLetters     int64            `json:"dead_letters"`
 	DeadLetterTopic string           `json:"dead_letter_topic"` // "" if there is none, or it is unknown
 	Partitions      []QueuePartition `json:"partitions"`        // sorted; never nil
 	Unknown         []string         `json:"unknown"`           // why values are unknown; never nil
 
-	DeadRanges []wire.OffsetRange `json:"-"` // the offsets of those records
-	Err        error              `json:"-"` // why everything is unknown
+	Err error `json:"-"` // why everything is unknown
 	// Failed is the first fault that left a value unknown. It is nil if the brokers do not have the value.
 	Failed    error `json:"-"`
 	redriveAt int32 // a broker that supports Redrive, or -1
@@ -53,9 +54,11 @@ type QueueCounts struct {
 	Blocked       int64 `json:"blocked"`
 	Dead          int64 `json:"dead"`
 	OldestSeconds int64 `json:"oldest_seconds"` // how long the oldest ready record has waited; 0 if there is none
+	Retrying      int64 `json:"retrying"`       // with Scheduled, it adds up to Delayed
+	Scheduled     int64 `json:"scheduled"`
 }
 
-func unknownCounts() QueueCounts { return QueueCounts{-1, -1, -1, -1, -1, -1, -1} }
+func unknownCounts() QueueCounts { return QueueCounts{-1, -1, -1, -1, -1, -1, -1, -1, -1} }
 
 func (c *QueueCounts) add(o *QueueCounts) {
 	known := func(a, b, result int64) int64 {
@@ -66,7 +69,8 @@ func (c *QueueCounts) add(o *QueueCounts) {
 	}
 	sum := func(a, b int64) int64 { return known(a, b, a+b) }
 	*c = QueueCounts{sum(c.Depth, o.Depth), sum(c.Ready, o.Ready), sum(c.InFlight, o.InFlight), sum(c.Delayed, o.Delayed), sum(c.Blocked, o.Blocked),
-		sum(c.Dead, o.Dead), known(c.OldestSeconds, o.OldestSeconds, max(c.OldestSeconds, o.OldestSeconds))}
+		sum(c.Dead, o.Dead), known(c.OldestSeconds, o.OldestSeconds, max(c.OldestSeconds, o.OldestSeconds)),
+		sum(c.Retrying, o.Retrying), sum(c.Scheduled, o.Scheduled)}
 }
 
 // DescribeQueues describes share groups, in the order of names, which must be distinct. Brokers describe
@@ -78,7 +82,7 @@ func DescribeQueues(ctx context.Context, client *kgo.Client, names []string) []*
 		g := kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: name}
 		wire.AskQueue(&g.UnknownTags)
 		req.Groups = append(req.Groups, g)
-		queues[i] = &Queue{Name: name, QueueCounts: unknownCounts(), DeadLetters: -1, Partitions: []QueuePartition{}, Unknown: []string{}, Err: ErrNoResult, redriveAt: -1}
+		queues[i] = &Queue{Name: name, QueueCounts: unknownCounts(), Workers: -1, DeadLetters: -1, Partitions: []QueuePartition{}, Unknown: []string{}, Err: ErrNoResult, redriveAt: -1}
 		byName[name] = queues[i]
 	}
 	if len(names) == 0 {
@@ -144,9 +148,11 @@ func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int3
 		q.Unknown = append(q.Unknown, "dead letters: "+dead.Error)
 		q.Failed = cmp.Or(q.Failed, errors.New("dead letters: "+dead.Error))
 	default:
-		q.DeadLetters, q.DeadRanges = dead.Count, dead.Ranges
+		q.DeadLetters = dead.Count
 	}
-	q.DeadLetterTopic, q.redriveAt = dead.Topic, broker
+	if q.DeadLetterTopic, q.Paused, q.redriveAt = dead.Topic, dead.Paused, broker; dead.Workers != nil {
+		q.Workers = int64(*dead.Workers)
+	}
 }
 
 func readQueuePartition(topic string, r *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) (QueuePartition, error) {
@@ -161,7 +167,10 @@ func readQueuePartition(topic string, r *kmsg.DescribeShareGroupOffsetsResponseG
 		return p, errors.New("the broker reports no lag")
 	}
 	if c, ok := wire.Queue[wire.QueueCounts](&r.UnknownTags); ok {
-		p.QueueCounts = QueueCounts{c.Ready + c.InFlight + c.Delayed + c.Blocked, c.Ready, c.InFlight, c.Delayed, c.Blocked, c.Dead, 0}
+		p.QueueCounts = QueueCounts{c.Ready + c.InFlight + c.Delayed + c.Blocked, c.Ready, c.InFlight, c.Delayed, c.Blocked, c.Dead, 0, -1, -1}
+		if c.Retrying+c.Scheduled == c.Delayed {
+			p.Retrying, p.Scheduled = c.Retrying, c.Scheduled
+		}
 		if c.Oldest != -1 {
 			p.OldestSeconds = max(0, int64(time.Since(time.UnixMilli(c.Oldest)).Seconds()))
 		}
@@ -169,10 +178,13 @@ func readQueuePartition(topic string, r *kmsg.DescribeShareGroupOffsetsResponseG
 	return p, nil
 }
 
+// FromLeat reports whether a broker of leat has described the queue.
+func (q *Queue) FromLeat() bool { return q.redriveAt >= 0 }
+
 // Redrive sends the dead letters of a described queue back, and returns their number, also with an error.
 // It does not retry, because the jobs of a lost response would be missing from that number.
 func (q *Queue) Redrive(ctx context.Context, client *kgo.Client) (jobs int, err error) {
-	if q.redriveAt < 0 { // another broker would ignore the field, and might create the group
+	if !q.FromLeat() { // another broker would ignore the field, and might create the group
 		return 0, cmp.Or(q.Err, errors.New("only leat's brokers can redrive dead letters"))
 	}
 	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()

@@ -1,0 +1,208 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/admin/recordjson"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire/queueapi"
+)
+
+// cellRunesMax is the length at which a table cuts a key or a value.
+const cellRunesMax = 48
+
+// listedJob is a job in the JSON output of queue jobs. The times are RFC 3339, "never" or "".
+type listedJob struct {
+	Job       string      `json:"job"`
+	State     queue.State `json:"state"`
+	Attempts  int         `json:"attempts"`
+	LastError string      `json:"last_error"`
+	Since     string      `json:"since"`
+	NextRun   string      `json:"next_run"`
+	recordjson.Record
+}
+
+// jsonRecord returns the JSON form of the contents of a job or a schedule.
+func jsonRecord(key, value []byte, headers []recordbatch.RecordHeader) (r recordjson.Record) {
+	split := func(b []byte) (text *string, base64 []byte) {
+		if b != nil && utf8.Valid(b) {
+			return new(string(b)), nil
+		}
+		return nil, b
+	}
+	r.Key, r.KeyBase64 = split(key)
+	r.Value, r.ValueBase64 = split(value)
+	for _, h := range headers {
+		text, base64 := split(h.Value)
+		r.Headers = append(r.Headers, recordjson.Header{Key: h.Key, Value: text, ValueBase64: base64})
+	}
+	return r
+}
+
+// cell returns the start of a key or a value, for a table.
+func cell(b []byte) string {
+	if text := string(b); utf8.RuneCountInString(text) > cellRunesMax {
+		return fmt.Sprintf("%.*s...", cellRunesMax, text)
+	}
+	return cmp.Or(string(b), "-")
+}
+
+func (a *app) queueJobsCommand() *cobra.Command {
+	var state string
+	var req queueapi.Request
+	cmd := &cobra.Command{
+		Use:   "jobs QUEUE",
+		Short: "List the unfinished jobs of a queue, with their attempts and last error",
+		Long: "List a page of the unfinished jobs and dead letters of a queue. The table shortens keys and values;\n" +
+			"--json has them whole.",
+		Example:           "  leat queue jobs mailer --state retrying",
+		Args:              cobra.ExactArgs(1),
+		ValidArgsFunction: a.completeQueues,
+	}
+	f := cmd.Flags()
+	f.StringVar(&state, "state", "", "list only the jobs in this `state`: in_flight, retrying, dead, blocked, scheduled or ready")
+	f.IntVarP(&req.Limit, "limit", "n", 50, "list up to this `number` of jobs, at most 1000")
+	f.StringVar(&req.Page, "page", "", "continue at the `token` that the previous page has printed")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if req.State = queue.State(strings.ReplaceAll(state, "-", "_")); state != "" && !slices.Contains(queueapi.States, req.State) {
+			return usagef("--state %q must be one of %v", state, queueapi.States)
+		} else if req.Limit < 1 || req.Limit > queueapi.LimitMax {
+			return usagef("--limit %d must be from 1 to %d", req.Limit, queueapi.LimitMax)
+		}
+		return nil
+	}
+	cmd.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, args []string) error {
+		req.Group = args[0]
+		page, failed := admin.Jobs(ctx, client, req)
+		if failed = annotate(failed, "", "queue %q", req.Group); failed != nil && len(page.Jobs) == 0 && page.Next == "" {
+			return failed
+		}
+		out := struct {
+			Jobs []listedJob `json:"jobs"`
+			Next string      `json:"next"` // for --page; "" after the last page
+		}{[]listedJob{}, page.Next}
+		for _, j := range page.Jobs {
+			r := jsonRecord(j.Key, j.Value, j.Headers)
+			r.Topic, r.Partition, r.Offset = j.Topic, &j.Partition, new(int64(j.Offset))
+			out.Jobs = append(out.Jobs, listedJob{j.JobID.String(), j.State, j.Attempts, j.LastError, admin.FormatMillis(j.Since), admin.FormatMillis(j.NextRun), r})
+		}
+		return errors.Join(failed, a.print(out, func(w io.Writer) { writeJobs(w, &page) }))
+	})
+	return cmd
+}
+
+func writeJobs(w io.Writer, page *queueapi.Response) {
+	row(w, "JOB", "STATE", "FOR", "ATTEMPTS", "NEXT RUN", "KEY", "VALUE", "LAST ERROR")
+	for _, j := range page.Jobs {
+		age := "-"
+		if j.Since != -1 {
+			age = max(0, time.Since(time.UnixMilli(j.Since))).Round(time.Second).String()
+		}
+		row(w, j.JobID, j.State, age, j.Attempts, cmp.Or(admin.FormatMillis(j.NextRun), "-"), cell(j.Key), cell(j.Value), cmp.Or(j.LastError, "-"))
+	}
+	if page.Next != "" {
+		fmt.Fprintf(w, "there may be more; continue with --page %s\n", shellWord(page.Next))
+	}
+}
+
+// changedJob is a job in the JSON output of the actions.
+type changedJob struct {
+	Job     string      `json:"job"`
+	Was     queue.State `json:"was"`
+	Changed bool        `json:"changed"`
+}
+
+func (a *app) queueRunCommand() *cobra.Command {
+	return a.jobAction(&cobra.Command{
+		Use:     "run QUEUE JOB...",
+		Short:   "Run delayed or retrying jobs now, or redrive single dead letters",
+		Example: "  leat queue run mailer mails:0:17",
+	}, &queueapi.Request{Op: queueapi.RunJob}, "made ready", "redrove")
+}
+
+func (a *app) queueCancelCommand() *cobra.Command {
+	return a.jobAction(&cobra.Command{
+		Use:     "cancel QUEUE JOB...",
+		Aliases: []string{"discard"},
+		Short:   "Cancel jobs, even running ones, or discard single dead letters",
+		Example: "  leat queue cancel mailer mails:0:17",
+	}, &queueapi.Request{Op: queueapi.CancelJob}, "canceled", "discarded")
+}
+
+func (a *app) queueRescheduleCommand() *cobra.Command {
+	req := &queueapi.Request{Op: queueapi.RescheduleJob}
+	cmd := a.jobAction(&cobra.Command{
+		Use:     "reschedule QUEUE JOB... --at TIME",
+		Short:   "Delay waiting jobs until another time",
+		Example: "  leat queue reschedule mailer mails:0:17 --at 2h",
+	}, req, "rescheduled", "")
+	var at string
+	cmd.Flags().StringVar(&at, "at", "", "a `time`, such as 2026-01-31T12:00:00Z, or a duration from now, such as 2h")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		t, err := parseTime(at, time.Now())
+		if d, notDuration := time.ParseDuration(at); notDuration == nil {
+			t, err = time.Now().Add(d), nil
+		}
+		if req.At = t.UnixMilli(); err != nil {
+			return usagef("--at %w", err)
+		}
+		return nil
+	}
+	return cmd
+}
+
+// jobAction completes a command that sends req for each job. The verbs report that for a job, and for a dead letter.
+func (a *app) jobAction(cmd *cobra.Command, req *queueapi.Request, verb, deadVerb string) *cobra.Command {
+	var ids []queueapi.JobID
+	cmd.Long = cmd.Short + ".\nA job is TOPIC:PARTITION:OFFSET, as \"leat queue jobs\" prints it."
+	cmd.ValidArgsFunction = a.completeQueues
+	cmd.Args = cobra.MatchAll(cobra.MinimumNArgs(2), func(_ *cobra.Command, args []string) error {
+		for _, arg := range distinct(args[1:]) {
+			id, err := admin.ParseJobID(arg)
+			if err != nil {
+				return usagef("%w", err)
+			}
+			ids = append(ids, id)
+		}
+		return nil
+	})
+	cmd.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, args []string) error {
+		done, errs := []changedJob{}, []error{}
+		req.Group = args[0]
+		for _, req.Job = range ids {
+			result, err := a.change(ctx, client, req)
+			if errs = append(errs, annotate(err, "", "queue %q", req.Group)); result.State != "" {
+				done = append(done, changedJob{req.Job.String(), result.State, err == nil})
+			}
+		}
+		return errors.Join(append(errs, a.print(done, func(w io.Writer) {
+			for _, j := range done {
+				if j.Changed && j.Was == queue.Dead {
+					row(w, deadVerb+" the dead letter of "+j.Job)
+				} else if j.Changed {
+					row(w, fmt.Sprintf("%s %s, which was %s", verb, j.Job, strings.ReplaceAll(string(j.Was), "_", " ")))
+				}
+			}
+		}))...)
+	})
+	return cmd
+}
+
+// change is admin.Operate for a request that changes something.
+func (a *app) change(ctx context.Context, client *kgo.Client, req *queueapi.Request) (queueapi.Response, error) {
+	a.changes.sent.Store(true)
+	return admin.Operate(ctx, client, req)
+}

@@ -1,0 +1,51 @@
+package console_test
+
+import (
+	"errors"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/leattest"
+)
+
+// browseJobs is the part of TestBrowser about jobs and schedules.
+func browseJobs(t *testing.T, b *browser, pictures string) {
+	log, ctx := leattest.New(t, leattest.WithoutLeakCheck()), t.Context()
+	makeTopic(t, log, "mails", 1)
+	store(t, log, "mails", 0, `{"to":"ada@example.com"}`, `{"to":"grace@example.com"}`, `{"to":"barbara@example"}`, `{"to":"edsger@example.com"}`, `<img src=x onerror="window.hit=1">`)
+	w, err := log.NewWorker(ctx, "mailer", []string{"mails"})
+	require.NoError(t, err)
+	jobs, err := w.Take(ctx, 4)
+	require.NoError(t, err)
+	for i, outcome := range []error{leat.RetryAfter(time.Hour, errors.New("smtp: 452 mailbox is full")), leat.Reject(errors.New("invalid address")), leat.Snooze(24 * time.Hour)} {
+		require.NoError(t, w.Finish(ctx, outcome, jobs[i+1]))
+	}
+	require.NoError(t, log.SetSchedule(ctx, leat.Schedule{Name: "weekly digest", Cron: "0 8 * * mon", TimeZone: "Europe/Berlin", Topic: "mails", Value: []byte(`{"kind":"digest"}`)}))
+	base := visit(t, "/", newConsole(t, log)).base
+
+	for scheme, width := range map[string]int{"light": 1280, "dark": 390} {
+		b.size(width, 800, scheme)
+		for _, page := range []string{"queues", "queue?name=mailer", "jobs?name=mailer", "jobs?name=mailer&state=blocked", "schedules", "schedules?name=weekly+digest"} {
+			b.open(base + page)
+			require.LessOrEqual(t, b.number("document.documentElement.scrollWidth"), width, "%s is wider than the window", page)
+			require.Equal(t, "", b.eval(nameless), page)
+		}
+	}
+	b.size(1400, 600, "light")
+	b.open(base + "schedules?name=weekly+digest")
+	b.screenshot(filepath.Join(pictures, "schedules.png"))
+	b.open(base + "queue?name=mailer")
+	b.navigating(func() { b.eval(`document.querySelector("#pause button").click()`) })
+	require.Contains(t, b.text("#sums"), "paused")
+	b.open(base + "jobs?name=mailer")
+	require.Contains(t, b.text("#jobs"), `<img src=x onerror="window.hit=1">`)
+	require.Equal(t, "undefined", b.eval("typeof window.hit"))
+	b.screenshot(filepath.Join(pictures, "jobs.png"))
+	b.navigating(func() { b.eval(`document.querySelector("[aria-label='Run mails:0:1 now']").click()`) })
+	require.Contains(t, b.text("main"), "which was retrying, is ready to run")
+	require.Empty(t, b.takeErrors())
+}

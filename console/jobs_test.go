@@ -1,0 +1,91 @@
+package console_test
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/console"
+	"github.com/leatlog/leat/leattest"
+)
+
+func TestJobActions(t *testing.T) {
+	log := leattest.New(t)
+	failJobs(t, log, "mailer", "mails", "full", "unknown")
+	v := visit(t, "/", newConsole(t, log, console.WithSharedTemplates()))
+	const page = "jobs?name=mailer"
+	act := func(action, job, time string) (int, string) {
+		status, body := v.send(page, "name", "mailer", "action", action, "job", job, "time", time)
+		return status, words(body)
+	}
+	v.see(page)
+	_, text := act("run", "mails:0:1", "")
+	require.Contains(t, text, "The dead letter of offset 1 in partition 0 was redriven.")
+	require.Regexp(t, `mails:0:0 dead .* mails:0:2 ready .* mails:0:3 ready`, text)
+	_, text = act("cancel", "mails:0:0", "")
+	require.NotContains(t, text, "mails:0:0")
+	_, text = act("reschedule", "mails:0:2", "2999-01-01")
+	require.Contains(t, text, "2999-01-01T00:00:00Z")
+	for _, c := range [][]string{{"cancel", "mails:0:0", "", "is finished"}, {"reschedule", "mails:0:2", "soon", "not a valid time"}, {"reschedule", "x", "1h", "TOPIC:PARTITION:OFFSET"}} {
+		status, text := act(c[0], c[1], c[2])
+		require.Equal(t, http.StatusBadRequest, status)
+		require.Contains(t, text, c[3])
+	}
+	require.Contains(t, words(v.see(page+"&state=blocked")), "There are no blocked jobs.")
+	for path, want := range map[string]int{"jobs?name=missing": http.StatusNotFound, "jobs": http.StatusNotFound, page + "&state=x": http.StatusBadRequest, page + "&page=!": http.StatusBadRequest} {
+		status, _, _ := v.open(path)
+		require.Equal(t, want, status, path)
+	}
+	readOnly := newConsole(t, log, console.ReadOnly(), console.WithSharedTemplates())
+	for _, page := range []string{page, "schedules"} {
+		require.NotContains(t, request{page: page}.to(t, readOnly).Body.String(), `method="post"`)
+	}
+}
+
+func TestQueueAdministration(t *testing.T) {
+	log := leattest.New(t)
+	failJobs(t, log, "mailer", "mails")
+	v := visit(t, "/", newConsole(t, log, console.WithSharedTemplates()))
+	const page = "queue?name=mailer"
+	v.see(page)
+	for _, c := range []struct {
+		want   string
+		fields []string
+	}{
+		{"Resume the queue", []string{"action", "pause"}},
+		{"Pause the queue", []string{"action", "resume"}},
+		{"share.delivery.count.limit 1 ", []string{"action", "set", "property", "share.delivery.count.limit", "value", "1"}},
+		{"was rejected", []string{"action", "set", "property", "share.delivery.count.limit", "value", "0"}},
+		{"does not read it", []string{"action", "detach", "topic", "other"}},
+		{"The queue reads no topic yet.", []string{"action", "detach", "topic", "mails"}},
+		{"does not match", []string{"action", "delete", "confirm", "x"}},
+		{"No queues yet.", []string{"action", "delete", "confirm", "mailer"}},
+	} {
+		_, body := v.send(page, append(c.fields, "name", "mailer")...)
+		require.Contains(t, words(body), c.want)
+	}
+}
+
+func TestSchedules(t *testing.T) {
+	log := leattest.New(t)
+	makeTopic(t, log, "reports", 1)
+	v := visit(t, "/", newConsole(t, log, console.WithSharedTemplates()))
+	require.Contains(t, words(v.see("schedules")), "There are no schedules")
+	set := func(cron string) (int, string) {
+		return v.send("schedules", "action", "set", "name", "<b>", "topic", "reports", "cron", cron, "zone", "Europe/Berlin", "value", "<script>", "missed", "all")
+	}
+	status, body := set("* *")
+	require.Equal(t, http.StatusBadRequest, status)
+	require.Contains(t, words(body), "five fields")
+	require.Contains(t, body, `value="Europe/Berlin"`)
+	_, body = set("@yearly")
+	require.NotRegexp(t, `<script>|<b>`, body)
+	require.Regexp(t, `<b> reports @yearly in Europe/Berlin, catching up – \d+-12-31T23:00:00Z <script>`, words(body))
+	require.Regexp(t, `(?s)value="@yearly".*value="all" selected`, v.see("schedules?name=%3Cb%3E"))
+	_, body = v.send("schedules", "action", "delete", "name", "<b>")
+	require.Contains(t, words(body), "The schedule was deleted.")
+	all, err := log.Schedules(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, all)
+}

@@ -1,0 +1,95 @@
+package console
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/wire/queueapi"
+)
+
+// schedulesData is the data of the schedules page.
+type schedulesData struct {
+	Schedules  []scheduleRow
+	Page, Next string
+	Change     scheduleRow // prefills the form
+}
+
+// scheduleRow is a schedule as the page shows it.
+type scheduleRow struct {
+	queueapi.ScheduleInfo
+	Ticks, LastTick, NextTick string
+	Preview                   preview
+	// Editable is false if the form cannot hold the record. The texts are for the form.
+	Editable                              bool
+	EveryText, KeyText, ValueText, Missed string
+}
+
+func newScheduleRow(s *queueapi.ScheduleInfo) scheduleRow {
+	fits := func(b []byte) bool { return utf8.Valid(b) && oneLine(string(b)) == string(b) }
+	r := scheduleRow{ScheduleInfo: *s, Ticks: admin.FormatTiming(s.Schedule), LastTick: admin.FormatMillis(s.Last), NextTick: admin.FormatMillis(s.Next),
+		Preview: newPreview(s.Value), Editable: fits(s.Key) && fits(s.Value) && len(s.Headers) == 0, KeyText: string(s.Key), ValueText: string(s.Value)}
+	if s.CatchUp {
+		r.Missed = "all"
+	}
+	if s.Every != 0 {
+		r.EveryText = s.Every.String()
+	}
+	return r
+}
+
+func (c *Console) schedules(w http.ResponseWriter, r *http.Request) error {
+	if r.Method == http.MethodPost {
+		return c.changeSchedule(w, r)
+	}
+	ctx, cancel := requestContext(r)
+	defer cancel()
+	client, err := c.connect()
+	if err != nil {
+		return err
+	}
+	q := r.URL.Query()
+	listed, err := admin.Operate(ctx, client, &queueapi.Request{Op: queueapi.ListSchedules, Page: q.Get("page")})
+	if err != nil {
+		return unavailable(err, "The schedules are unknown.")
+	}
+	d := schedulesData{Page: q.Get("page"), Next: listed.Next}
+	if len(listed.Schedules) > rowsMax {
+		listed.Schedules, d.Next = listed.Schedules[:rowsMax], listed.Schedules[rowsMax-1].Name
+	}
+	for i := range listed.Schedules {
+		d.Schedules = append(d.Schedules, newScheduleRow(&listed.Schedules[i]))
+	}
+	if i := slices.IndexFunc(d.Schedules, func(s scheduleRow) bool { return s.Name == q.Get("name") && s.Editable }); i >= 0 {
+		d.Change = d.Schedules[i]
+	}
+	notice := map[string]string{"set": "The schedule was set.", "delete": "The schedule was deleted."}[q.Get("did")]
+	return c.render(w, r, "schedules", http.StatusOK, page{Title: "Schedules", Section: "queues", Data: &d, Done: notice})
+}
+
+func (c *Console) changeSchedule(w http.ResponseWriter, r *http.Request) (err error) {
+	f := r.PostForm
+	text := func(field string) string { return strings.TrimSpace(f.Get(field)) }
+	req, what := queueapi.Request{Op: queueapi.DeleteSchedule, Schedule: queueapi.Schedule{Name: f.Get("name")}}, "Deleting the schedule"
+	if f.Get("action") != "delete" {
+		s := &req.Schedule
+		req.Op, what = queueapi.SetSchedule, "Setting the schedule"
+		s.Topic, s.Cron, s.TimeZone, s.CatchUp, s.Value = text("topic"), text("cron"), text("zone"), f.Get("missed") == "all", []byte(f.Get("value"))
+		if key := f.Get("key"); key != "" {
+			s.Key = []byte(key)
+		}
+		if every := text("every"); (every == "") == (s.Cron == "") {
+			return invalid("every", "Enter either an interval or a cron expression.")
+		} else if s.Every, err = time.ParseDuration(cmp.Or(every, "0")); err != nil {
+			return invalid("every", "%q is not an interval, such as 5m or 24h.", every)
+		}
+	}
+	if _, err := c.operate(r, what, &req); err != nil {
+		return err
+	}
+	return redirect(w, r, "schedules", "did", f.Get("action"))
+}

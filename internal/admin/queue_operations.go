@@ -1,0 +1,104 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire/queueapi"
+)
+
+// ErrNoQueueOperations is returned by Operate if the broker is not leat, or is too old.
+var ErrNoQueueOperations = errors.New("the broker cannot operate on jobs, queues or schedules: that needs a current version of leat")
+
+// pagesMax limits the requests for one page of Jobs. Each may find nothing.
+const pagesMax = 64
+
+// operationError is the error of a queueapi.Response. Its text says more than that of its code.
+type operationError struct {
+	text string
+	code error
+}
+
+func (e *operationError) Error() string { return e.text }
+func (e *operationError) Unwrap() error { return e.code }
+
+// Operate has a broker serve a request. It does not retry, because a repeated action would report another outcome. An error
+// from the broker matches its *kerr.Error, and comes with what is known.
+func Operate(ctx context.Context, client *kgo.Client, message *queueapi.Request) (result queueapi.Response, err error) {
+	reachable := client.RequestSharded(ctx, kmsg.NewPtrApiVersionsRequest())[0]
+	if reachable.Err != nil {
+		return result, reachable.Err
+	}
+	req, broker := kmsg.NewPtrDescribeShareGroupOffsetsRequest(), client.Broker(int(reachable.Meta.NodeID))
+	queueapi.Set(&req.UnknownTags, message)
+	resp, err := req.RequestWith(ctx, broker)
+	if err != nil {
+		if ctx.Err() == nil && LacksAPI(ctx, broker, kmsg.DescribeShareGroupOffsets) {
+			err = ErrNoQueueOperations
+		}
+		return result, err
+	}
+	got, err := queueapi.Get[queueapi.Response](&resp.UnknownTags)
+	if got == nil || err != nil {
+		return result, cmp.Or(err, ErrNoQueueOperations)
+	}
+	if code := kerr.ErrorForCode(got.ErrorCode); code != nil {
+		err = &operationError{strings.ReplaceAll(cmp.Or(got.Error, code.Error()), "leat: ", ""), code}
+	}
+	return *got, err
+}
+
+// Jobs is Operate for queueapi.ListJobs, but continues after an empty page.
+func Jobs(ctx context.Context, client *kgo.Client, req queueapi.Request) (page queueapi.Response, err error) {
+	req.Op = queueapi.ListJobs
+	for range pagesMax {
+		if page, err = Operate(ctx, client, &req); err != nil || len(page.Jobs) > 0 || page.Next == "" {
+			break
+		}
+		req.Page = page.Next
+	}
+	return page, err
+}
+
+// ParseJobID is the inverse of queueapi.JobID.String.
+func ParseJobID(s string) (queueapi.JobID, error) {
+	if parts := strings.Split(s, ":"); len(parts) == 3 && parts[0] != "" {
+		partition, badPartition := strconv.ParseUint(parts[1], 10, 31)
+		offset, badOffset := strconv.ParseUint(parts[2], 10, 63)
+		if badPartition == nil && badOffset == nil {
+			return queueapi.JobID{Topic: parts[0], Partition: int32(partition), Offset: base.Offset(offset)}, nil
+		}
+	}
+	return queueapi.JobID{}, fmt.Errorf("job %q must be TOPIC:PARTITION:OFFSET, such as mails:0:17", s)
+}
+
+// FormatMillis formats a time of package queueapi in UTC, or returns "" for -1.
+func FormatMillis(ms int64) string {
+	switch t := time.UnixMilli(ms).UTC(); {
+	case ms == -1:
+		return ""
+	case ms == math.MaxInt64 || t.Year() > 9999:
+		return "never"
+	default:
+		return t.Format(time.RFC3339)
+	}
+}
+
+// FormatTiming describes when a schedule has its ticks.
+func FormatTiming(s queueapi.Schedule) string {
+	if s.Cron != "" {
+		return s.Cron + " in " + cmp.Or(s.TimeZone, "UTC")
+	}
+	return "every " + s.Every.String()
+}
