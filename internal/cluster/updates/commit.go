@@ -216,14 +216,17 @@ func (cm *Committer) commitInTransaction(ctx context.Context, batches []*engine.
 		cm.abortUpdate(ctx, u, p)
 		return err
 	}
-	err = cm.end(ctx, u, p, true)
-	cm.put(u)
-	switch {
+	switch err := cm.end(ctx, u, p, true); {
 	case isAborted(err): // the transaction timed out before the commit
+		cm.put(u)
 		return fmt.Errorf("transaction timed out after %v: %w", updateTimeout, err)
 	case err != nil:
+		// Unless the commit was stored, the rows would stay locked until the transaction times out. If it was,
+		// the coordinator rejects the abort.
+		cm.abortUpdate(ctx, u, p)
 		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)
 	}
+	cm.put(u)
 	cm.twoPhaseCommits.Add(1)
 	cm.awaitUpdate(ctx, batches, func(stored *store.Partition, at base.Offset) bool {
 		open, ended := stored.Transaction(p.ID)
