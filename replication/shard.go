@@ -195,17 +195,22 @@ func (s *Shard) request(ctx context.Context, begin func(timeout time.Duration) (
 // If ready is not nil, Transfer polls it, after proposals have stopped, to learn whether the target
 // has applied everything that this replica has. A lagging target would ignore the transfer, which
 // would block the shard for an election timeout. If the target is not ready soon, Transfer keeps
-// leadership and returns ErrNotReady.
+// leadership and returns ErrNotReady. One call of ready comes earlier, to measure how long a poll takes;
+// if it fails, no proposal is rejected.
 func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(context.Context) (bool, error)) error {
 	ctx, cancel := s.node.withTimeout(ctx)
 	defer cancel()
 	forgotten := s.forgotten.Load()
 	if s.IsLeader() && to != s.replica {
+		poll, err := measurePoll(ctx, ready)
+		if err != nil {
+			return s.notReady(to, err)
+		}
 		s.transferring.Add(1)
 		defer s.transferring.Add(-1)
 		s.settleProposals(ctx)
 		if ready != nil {
-			if err := s.awaitReady(ctx, to, ready); err != nil {
+			if err := s.awaitReady(ctx, to, ready, transferReady+2*poll); err != nil {
 				return err
 			}
 		}
@@ -269,11 +274,32 @@ func (s *Shard) settleProposals(ctx context.Context) {
 	}
 }
 
-// transferReady is how long proposals are blocked while the target catches up.
-const transferReady = 100 * time.Millisecond
+const (
+	// transferReady is how long proposals are blocked while the target catches up, in addition to the time of
+	// two polls. A fixed limit would fail every transfer over a slow link.
+	transferReady = 100 * time.Millisecond
+	// transferPollMax is the time after which a target that has not responded counts as unreachable.
+	transferPollMax = 500 * time.Millisecond
+)
 
-func (s *Shard) awaitReady(ctx context.Context, to base.ReplicaID, ready func(context.Context) (bool, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, transferReady)
+// measurePoll returns the duration of one call of ready, which may be nil.
+func measurePoll(ctx context.Context, ready func(context.Context) (bool, error)) (time.Duration, error) {
+	if ready == nil {
+		return 0, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, transferPollMax)
+	defer cancel()
+	began := time.Now()
+	_, err := ready(ctx)
+	return time.Since(began), err
+}
+
+func (s *Shard) notReady(to base.ReplicaID, cause error) error {
+	return errors.Join(fmt.Errorf("shard %d: replica %d: %w", s.id, to, ErrNotReady), cause)
+}
+
+func (s *Shard) awaitReady(ctx context.Context, to base.ReplicaID, ready func(context.Context) (bool, error), limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
 		ok, err := ready(ctx)
@@ -285,7 +311,7 @@ func (s *Shard) awaitReady(ctx context.Context, to base.ReplicaID, ready func(co
 		case <-t.C:
 		case <-ctx.Done():
 			t.Stop()
-			return errors.Join(fmt.Errorf("shard %d: replica %d: %w", s.id, to, ErrNotReady), err)
+			return s.notReady(to, err)
 		}
 	}
 }

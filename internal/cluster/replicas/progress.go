@@ -37,7 +37,7 @@ func (s *managedShard) follows(ctx context.Context, r raftmeta.Replica) (bool, e
 	if !ok || leader != s.Replica {
 		return false, nil
 	}
-	reply, err := rpc.Call[progressReply](ctx, s.core.Transport, s.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{s.ID, r.ID})
+	reply, err := rpc.Ask[progressReply](ctx, s.core.Transport, s.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{s.ID, r.ID})
 	return reply.Serves && reply.Leader == leader && reply.Term == term, err
 }
 
@@ -49,7 +49,7 @@ func (mgr *Manager) readyToLead(id base.ShardID, r raftmeta.Replica) func(contex
 		if err != nil {
 			return false, err
 		}
-		reply, err := rpc.Call[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{id, r.ID})
+		reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{id, r.ID})
 		return err == nil && reply.Applied >= own, err
 	}
 }
@@ -79,7 +79,7 @@ func (mgr *Manager) caughtUp(ctx context.Context, id base.ShardID, r raftmeta.Re
 	if err != nil {
 		return false, err
 	}
-	reply, err := rpc.Call[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{id, r.ID})
+	reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{id, r.ID})
 	if err != nil {
 		return false, err
 	}
