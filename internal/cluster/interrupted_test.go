@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/leattest"
 )
 
 // The caller leaves after its batches have locked their rows, and before the coordinator has the commit.
@@ -32,5 +34,38 @@ func TestInterruptedTwoPhaseCommitUnlocksRows(t *testing.T) {
 		require.NoError(t, increment(t.Context(), s.Node(follower), "k"))
 		require.Less(t, time.Since(start), time.Second)
 		require.Equal(t, 2, rowNumber(t, s.Node(follower), "k"))
+	})
+}
+
+// The deadlines cover each step of both commit protocols.
+func TestUpdateErrorAfterDeadline(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newShop(t)
+		_, follower := s.roles()
+		l := s.Node(follower)
+		require.NoError(t, increment(t.Context(), l, "k", "far"))
+		s.SlowAll(leattest.Link{Latency: 5 * time.Millisecond})
+		for _, topic := range []string{"mails", "far"} {
+			unknown := 0
+			for limit := time.Millisecond; limit < 150*time.Millisecond; limit += 6 * time.Millisecond {
+				require.NoError(t, increment(t.Context(), l, "k", topic)) // opens the connections
+				ctx, cancel := context.WithTimeout(t.Context(), limit)
+				err := increment(ctx, l, "k", topic)
+				if cancel(); err == nil {
+					break
+				}
+				require.ErrorIs(t, err, context.DeadlineExceeded)
+				require.NotErrorIs(t, err, context.Canceled)
+				require.NotContains(t, err.Error(), "exceeded\n")
+				if errors.Is(err, leat.ErrOutcomeUnknown) {
+					unknown++
+					require.NotErrorAs(t, err, new(*leat.LeaderError))
+				} else {
+					require.NotContains(t, err.Error(), "(outcome unknown)")
+				}
+			}
+			require.Positive(t, unknown, topic)
+		}
 	})
 }

@@ -50,11 +50,11 @@ type UnreachableError struct {
 	Err  error
 }
 
-// Error describes the node, the cause and what is known of the outcome.
+// Error describes the node, the cause and whether the request was sent.
 func (e *UnreachableError) Error() string {
 	outcome := "request not sent"
 	if e.Sent {
-		outcome = "outcome unknown"
+		outcome = "request sent"
 	}
 	return fmt.Sprintf("peer: %s to node %d at %q: %v (%s)", e.API.Name(), e.Node, e.Addr, e.Err, outcome)
 }
@@ -78,11 +78,11 @@ type InterruptedError struct {
 	Err  error // the context's cause
 }
 
-// Error describes the request and what is known of the outcome.
+// Error describes the request and whether it was sent.
 func (e *InterruptedError) Error() string {
 	outcome := "request not sent"
 	if e.Sent {
-		outcome = "outcome unknown"
+		outcome = "request sent"
 	}
 	return fmt.Sprintf("peer: waiting for %s response from node %d: %v (%s)", e.API.Name(), e.Node, e.Err, outcome)
 }

@@ -122,7 +122,7 @@ func (u *call) attemptInGroup() error {
 	case unknown && stores && u.ctx.Err() != nil:
 		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, u.ctx.Err())
 	case u.ctx.Err() != nil && r.IsLeaderError(g.err) && !unknown:
-		return errors.Join(u.ctx.Err(), g.err)
+		return engine.Interrupted(u.ctx.Err(), g.err)
 	case stores && (unknown || g.added == 1 && u.ctx.Err() == nil):
 		return g.err
 	}

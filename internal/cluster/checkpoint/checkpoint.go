@@ -136,7 +136,7 @@ func (s source) list(ctx context.Context) (all *backup.Contents, err error) {
 			return all, err
 		}
 	}
-	return nil, errors.Join(context.Cause(ctx), err)
+	return nil, engine.Interrupted(context.Cause(ctx), err)
 }
 
 // marks returns the marks of the leaders, if the cluster has one-phase commits. A node may use a new

@@ -124,7 +124,7 @@ func (cl *Cleaner) pollCompaction(ctx context.Context, node base.NodeID, t *core
 			return compactReply{}, fmt.Errorf("partitions %v: %w", req.Partitions, err)
 		}
 	}
-	return compactReply{}, errors.Join(context.Cause(ctx), err)
+	return compactReply{}, engine.Interrupted(context.Cause(ctx), err)
 }
 
 // remoteCompactions holds the compactions requested by other nodes, by id.

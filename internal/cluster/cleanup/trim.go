@@ -71,7 +71,7 @@ func (cl *Cleaner) trimAtLeader(ctx context.Context, p *core.Partition, to base.
 			return start, err
 		}
 	}
-	return 0, errors.Join(context.Cause(ctx), err)
+	return 0, engine.Interrupted(context.Cause(ctx), err)
 }
 
 // trimStepEntries bounds the index entries that applying one trim command reads, which takes about 20 ms.

@@ -83,7 +83,7 @@ func (g *Groups) do(ctx context.Context, group string, here func(context.Context
 	if g.core.Host.Context().Err() != nil {
 		return engine.ErrClosed
 	}
-	return errors.Join(context.Cause(ctx), err)
+	return engine.Interrupted(context.Cause(ctx), err)
 }
 
 // ask calls a remote coordinator, and cancels the call if that coordinator is replaced. A call to a
@@ -270,7 +270,7 @@ func (g *Groups) ListGroups(ctx context.Context, filter coordinator.ListFilter) 
 			return nil, engine.ErrClosed
 		}
 		err = fmt.Errorf("%w: groups in %d of %d partitions of %s could not be listed: %w",
-			coordinator.ErrNotAvailable, len(l.left), len(t.Partitions()), engine.OffsetsTopic, errors.Join(context.Cause(ctx), l.failed))
+			coordinator.ErrNotAvailable, len(l.left), len(t.Partitions()), engine.OffsetsTopic, engine.Interrupted(context.Cause(ctx), l.failed))
 	}
 	slices.SortFunc(l.all, func(a, b coordinator.GroupListing) int { return strings.Compare(a.Group, b.Group) })
 	return l.all, err

@@ -53,7 +53,7 @@ func (w *markerWriter) endTransaction(ctx context.Context, m txn.Markers) (err e
 			return nil
 		}
 	}
-	return fmt.Errorf("%d of %d partitions have no marker yet: %w", len(m.Partitions), total, errors.Join(context.Cause(ctx), err))
+	return fmt.Errorf("%d of %d partitions have no marker yet: %w", len(m.Partitions), total, engine.Interrupted(context.Cause(ctx), err))
 }
 
 // sendMarkers makes one request per leader. It returns the partitions that still lack a marker, and

@@ -79,7 +79,7 @@ func (cs *Configs) RefreshConfigs(ctx context.Context) error {
 			return nil
 		}
 	}
-	return cs.core.OrClosed(errors.Join(context.Cause(ctx), err))
+	return cs.core.OrClosed(engine.Interrupted(context.Cause(ctx), err))
 }
 
 // ConfigsChanged implements engine.Configs.

@@ -77,10 +77,7 @@ func (p *Partition) NoResponseError(ended, last error) error {
 	if errors.Is(ended, context.Canceled) {
 		rule = "had not responded when the call was canceled"
 	}
-	if !errors.Is(last, ended) {
-		last = errors.Join(ended, last)
-	}
-	return p.c.OrClosed(&engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: rule, Err: last})
+	return p.c.OrClosed(&engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: rule, Err: engine.Interrupted(ended, last)})
 }
 
 func (p *Partition) askOnce(ctx context.Context, at routing.Leadership, here func(context.Context) error, there func(ctx context.Context, node base.NodeID) error) error {

@@ -143,7 +143,7 @@ func (c *Core) AskController(ctx context.Context, ask func(addr string) error) e
 			attempt.SkipBackoff()
 		}
 	}
-	return errors.Join(context.Cause(ctx), fmt.Errorf("controller unreachable: %w", last))
+	return engine.Interrupted(context.Cause(ctx), fmt.Errorf("controller unreachable: %w", last))
 }
 
 // nextSeed returns, round-robin, the address of a peer that is known without the metadata, or "" if

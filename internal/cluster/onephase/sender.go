@@ -262,7 +262,9 @@ func (s *Sender) decide(ctx context.Context, in *core.Partition, req *request) (
 		}
 		req.resent = true
 	}
-	return r, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, in.NoResponseError(context.Cause(ctx), r.err))
+	// Not a LeaderError, which would tell the caller that a retry is safe.
+	return r, fmt.Errorf("%w: topic %q partition %d: no response from its leader: %w", engine.ErrOutcomeUnknown, in.Topic.Name, in.Number,
+		s.core.OrClosed(engine.Interrupted(context.Cause(ctx), r.err)))
 }
 
 // abandon has the log decide a commit whose caller leaves, by sending an abort in the background until there is

@@ -136,7 +136,7 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 	if cm.core.Host.Draining().Err() != nil {
 		return engine.ErrClosed
 	}
-	return errors.Join(context.Cause(trying), err)
+	return engine.Interrupted(context.Cause(trying), err)
 }
 
 // tryCommit is one attempt of Commit.

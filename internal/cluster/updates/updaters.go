@@ -115,7 +115,7 @@ func (cm *Committer) coordinate(ctx context.Context, u *updater, here func(conte
 			return err
 		}
 	}
-	return errors.Join(context.Cause(ctx), err)
+	return engine.Interrupted(context.Cause(ctx), err)
 }
 
 // begin starts an updater's transaction on partitions and returns its producer.
