@@ -69,3 +69,30 @@ func TestUpdateErrorAfterDeadline(t *testing.T) {
 		}
 	})
 }
+
+// The functions of a commit group read from the group's view, which does not have their contexts.
+func TestReadInCommitGroupEndsWithCaller(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newShop(t)
+		leader, follower := s.roles()
+		l := s.Node(follower)
+		require.NoError(t, increment(t.Context(), l, "k"))
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var runs int
+		var isolated time.Time
+		err := l.Update(ctx, func(tx *leat.Tx) error {
+			if runs++; runs == 1 {
+				return errors.Join(incrementTx(ctx, l, tx, "k"), increment(ctx, s.Node(leader), "k"))
+			}
+			s.Isolate(follower)
+			isolated = time.Now()
+			time.AfterFunc(100*time.Millisecond, cancel)
+			return incrementTx(ctx, l, tx, "k")
+		})
+		require.ErrorIs(t, err, context.Canceled)
+		require.Equal(t, 100*time.Millisecond, time.Since(isolated))
+		s.Heal()
+	})
+}

@@ -50,6 +50,7 @@ type commitGroup struct {
 	run     time.Duration     // expected for all functions
 	present int               // calls that have not left
 	view    engine.Rows       // nil until the turn has begun
+	endRead func()            // interrupts the reads of view, and starts no further function
 	expiry  table.ExpiryCheck // for view
 	overlay *txbuf.Overlay
 	added   int   // transactions in overlay
@@ -167,6 +168,9 @@ func (g *commitGroup) runFunction(u *call, s seat) (added *Tx, result error) {
 		return nil, errNotInGroup
 	}
 	defer g.exit()
+	if u.runner.Committer.LocksReads() { // a read may wait for a leader, and view does not have the call's context
+		defer context.AfterFunc(u.ctx, g.endRead)()
+	}
 	tx, result := u.runFunction(true, g.expiry, func() (engine.Rows, error) { return g.overlay, nil })
 	defer func() {
 		if err := u.endReads(tx, false); err != nil && added == nil {
@@ -233,7 +237,7 @@ func (g *commitGroup) lead(t *turn.Ticket[*commitGroup]) error {
 	if err != nil {
 		return err
 	}
-	g.view, g.overlay = view, r.Buffers.Overlay(view)
+	g.view, g.overlay, g.endRead = view, r.Buffers.Overlay(view), endReading
 	defer func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
