@@ -319,7 +319,8 @@ func (l *Log) InheritsAuthentication() (inherits bool, changed <-chan struct{}) 
 }
 
 // ErrNoQuorum is returned by [Log.Ready] on a node that cannot reach a majority of the metadata
-// voters, because they are down or the node is isolated.
+// voters, because they are down or the node is isolated. On such a node, the error for an unknown topic
+// or queue also matches it, because the topic or queue may have been created since.
 var ErrNoQuorum = engine.ErrNoQuorum
 
 // RecoverConfig configures [Recover].

@@ -202,7 +202,7 @@ func (l *Log) beginQueueCall(ctx context.Context, group string) error {
 
 // initQueues creates the components of queues. It needs the Log's topics, groups and transactions.
 func (l *Log) initQueues(e engine.Engine) {
-	l.queueAdmin = &queueadmin.Admin{Catalog: l.catalog, Queues: e, Configs: e, Groups: l.groups, DeleteGroup: l.DeleteGroup}
+	l.queueAdmin = &queueadmin.Admin{Catalog: l.catalog, Queues: e, Configs: e, Members: e, Groups: l.groups, DeleteGroup: l.DeleteGroup}
 	l.queueMaintainer = &queueadmin.Maintainer{Catalog: l.catalog, Store: l.store, Queues: e, Configs: e, Members: e, Leads: e.Leads, Logger: l.cfg.Logger}
 	l.deadLetters = deadletter.NewMover(deadletter.Options{Topics: l.admin, Admin: l.queueAdmin, Queues: e, Configs: e, Updates: l.updates,
 		Calls: l.calls, Logger: l.cfg.Logger, IsTooLarge: isTooLarge})

@@ -40,7 +40,8 @@ import (
 // without counting an attempt. It waits for all calls of fn, and cancels their contexts after
 // [WithShutdownTimeout]. When Work returns, all outcomes are durable, unless its error says otherwise.
 //
-// Work waits for as long as the cluster is unreachable, also when it starts.
+// Work waits for as long as the cluster is unreachable, also when it starts. It does not wait for a topic that this
+// node does not know: without a quorum, the error then matches both [ErrUnknownTopic] and [ErrNoQuorum].
 //
 // Work returns the error of ctx, [ErrClosed] if the Log closed, or an error of [Log.NewWorker] or
 // [Worker.Take]. It serves the other partitions while one is unavailable. It also continues on a full disk,

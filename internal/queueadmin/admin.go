@@ -25,6 +25,7 @@ type Admin struct {
 	Catalog *catalog.Catalog
 	Queues  engine.Queues
 	Configs engine.Configs
+	Members engine.Members
 	Groups  *coordhost.Groups
 	// DeleteGroup deletes a group of any kind from its coordinator.
 	DeleteGroup func(ctx context.Context, group string) error
@@ -165,9 +166,13 @@ func (a *Admin) isConfigured(group string) bool {
 	return ok
 }
 
-// checkExists returns ErrGroupNotFound if a group with these partitions is not a queue.
+// checkExists returns ErrGroupNotFound if a group with these partitions is not a queue. Without a quorum, the
+// error also matches ErrNoQuorum.
 func (a *Admin) checkExists(group string, partitions []*catalog.Partition) error {
 	if len(partitions) == 0 && !a.isConfigured(group) {
+		if view, err := a.Members.View(); err == nil && view.NoQuorum {
+			return fmt.Errorf("queue %q: %w, so this node's list of queues may be stale: %w", group, engine.ErrNoQuorum, coordinator.ErrGroupNotFound)
+		}
 		return fmt.Errorf("%w: no queue %q", coordinator.ErrGroupNotFound, group)
 	}
 	return nil
