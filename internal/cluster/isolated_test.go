@@ -36,3 +36,11 @@ func TestQueueUnknownToIsolatedNode(t *testing.T) {
 		require.NotErrorIs(t, err, leat.ErrNoQuorum)
 	})
 }
+
+func TestCheckpointOnIsolatedNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		isolated, _ := isolatedShop(t)
+		require.ErrorIs(t, isolated.Checkpoint(t.Context(), "/backup"), leat.ErrNoQuorum)
+	})
+}
