@@ -72,3 +72,26 @@ func TestCompactsAllReplicas(t *testing.T) {
 		require.ErrorIs(t, err, leat.ErrTopicDeleted)
 	})
 }
+
+// A batch cannot be compacted while its entry is in the Raft log, which a quiet shard truncates by age.
+func TestQuietShardCompactsWithoutRetentionChecks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		clock := leattest.NewClock(time.Now())
+		l := newCluster(t, 1, leattest.WithClock(clock), leattest.WithConfig(func(cfg *leat.Config) {
+			cfg.RetentionCheckInterval, cfg.CompactionInterval = -1, time.Minute
+		})).Node(1)
+		_, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		require.NoError(t, err)
+		for range 10 {
+			require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error {
+				return tx.Produce(leat.Record{Topic: "t", Key: []byte("k"), Value: []byte("v")})
+			}))
+		}
+		for range 10 {
+			clock.Advance(15 * time.Minute)
+			time.Sleep(time.Second)
+		}
+		require.Positive(t, l.Metrics().Compaction.RecordsRemoved)
+	})
+}

@@ -49,6 +49,9 @@ type compactionCandidate struct {
 // have finished their previous ones. It waits only for the internal and the small lane, and only for
 // compactionPassMax, so that a long compaction does not postpone the next pass.
 func (m *Manager) compactAll(ctx context.Context) {
+	if m.o.RetentionInterval < 0 { // otherwise the retention pass truncates the Raft logs, which keep batches from compaction
+		m.o.Engine.ReleaseSpace(ctx, deferredBytesMin)
+	}
 	lanes := m.lanes
 	unclean := make(map[*compactionLane][]*catalog.Partition)
 	bytes := make(map[*compactionLane]int64)
