@@ -158,12 +158,13 @@ func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compa
 		compactionOf(p).completed.Store(new(m.o.Clock.Now()))
 	}
 	account(stats)
-	res.RecordsRemoved, res.BytesRemoved = stats.RecordsRemoved, stats.BytesRemoved
-	counters.done(stats.RecordsRemoved, stats.BytesRemoved)
+	// A batch of tombstones grows when it gets its delete horizon, to which its timestamps become relative.
+	res.RecordsRemoved, res.BytesRemoved = stats.RecordsRemoved, max(0, stats.BytesRemoved)
+	counters.done(res.RecordsRemoved, res.BytesRemoved)
 	if stats.RecordsRemoved > 0 || stats.BytesRemoved != 0 {
 		m.hookTurn <- struct{}{}
 		defer func() { <-m.hookTurn }()
-		m.o.OnCompacted(p.Name(), stats.RecordsRemoved, stats.BytesRemoved)
+		m.o.OnCompacted(p.Name(), res.RecordsRemoved, res.BytesRemoved)
 	}
 	if stopped != nil {
 		return res, stopped

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -298,4 +299,19 @@ func TestCompactionBoundsActiveSegmentSize(t *testing.T) {
 			require.Less(t, most[1], int64(1<<20))
 		})
 	}
+}
+
+// The first compaction of tombstones removes nothing, and makes their batch larger.
+func TestCompactionReportsNoNegativeBytes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := leattest.New(t, leattest.WithoutLeakCheck())
+		topic := fixture.CreateTopic(t, l, "t", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		put(t, l, "t", 0, "a", "", "b", "", "c", "")
+		res, err := topic.Compact(t.Context())
+		require.NoError(t, err)
+		require.Positive(t, res.BytesWritten)
+		require.Zero(t, res.BytesRemoved)
+		require.Zero(t, l.Metrics().Compaction.BytesRemoved)
+	})
 }
