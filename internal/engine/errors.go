@@ -177,7 +177,7 @@ func (e *InvalidRecordError) Is(target error) bool { return target == ErrInvalid
 // LeaderTimestampError returns the error for a timestamp that the sender's clock allows, but not that of the leader.
 func LeaderTimestampError(topic string, leader base.NodeID, cause error) *InvalidRecordError {
 	return &InvalidRecordError{Topic: topic, Rule: fmt.Sprintf("by the clock of the leader, node %d, a timestamp exceeds "+
-		"message.timestamp.after.max.ms or message.timestamp.before.max.ms; check that the nodes' clocks agree: %v", leader, cause)}
+		"message.timestamp.after.max.ms or message.timestamp.before.max.ms; the record became too old before it arrived, or the nodes' clocks differ: %v", leader, cause)}
 }
 
 // RetryTimeouts calls f again while it fails because a request between nodes has reached its own time limit. It
