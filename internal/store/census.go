@@ -51,7 +51,8 @@ type census struct {
 	mu     sync.Mutex // held during a sweep
 	kinds  [keys.Kinds]kindCensus
 	logged int64 // volume.logged at the last sweep
-	// wroteWAL records that compactRun has written since the write-ahead log was emptied. Each such write is
+	files  int64 // the fewest sstables and blob files since mergeSmallFiles last looked at them
+	// wroteWAL records that overlap has written since the write-ahead log was emptied. Each such write is
 	// flushed, and so takes a whole file.
 	wroteWAL bool
 }
@@ -66,6 +67,7 @@ type kindCensus struct {
 type tableRun struct {
 	from, to  []byte // inclusive
 	tables    int
+	files     float64 // the sstables, and their shares of the blob files that they reference
 	newest    pebble.SeqNum
 	fileBytes int64
 	stored    int64 // keys and values, including those in blob files
@@ -109,8 +111,8 @@ func (c *census) publish() {
 }
 
 // Sweep measures the garbage of the key kinds that have changed, as often as Pace allows, and frees it once
-// there is as much as ReclaimDue waits for. In a quiet store it also empties the write-ahead log. It reads
-// keys, which takes long in a large store, and does nothing during another call.
+// there is as much as ReclaimDue waits for. It also merges small files, and in a quiet store empties the
+// write-ahead log. It reads keys, which takes long in a large store, and does nothing during another call.
 func (s *Store) Sweep(ctx context.Context) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -143,10 +145,10 @@ func (s *Store) Sweep(ctx context.Context) (err error) {
 	if garbage >= due && !s.volume.Full() {
 		due = s.dueBytes(s.db.Metrics())
 	}
-	if garbage < due {
-		return nil
+	if garbage >= due {
+		err = s.compactStale(ctx)
 	}
-	return errors.Join(s.compactStale(ctx), s.diskErr())
+	return errors.Join(err, s.mergeSmallFiles(ctx), s.diskErr())
 }
 
 // takeCensus measures the key kinds that are due.
@@ -205,9 +207,13 @@ func (s *Store) tableRuns() (all [keys.Kinds][]tableRun, err error) {
 		return all, s.readError("the list of sstables", err)
 	}
 	var tables []*pebble.SSTableInfo
+	sharers := make(map[uint64]int) // by blob file
 	for _, level := range levels {
 		for i := range level {
 			tables = append(tables, &level[i])
+			for _, id := range level[i].GetBlobReferenceFiles() {
+				sharers[uint64(id)]++
+			}
 		}
 	}
 	slices.SortFunc(tables, func(a, b *pebble.SSTableInfo) int { return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
@@ -223,11 +229,15 @@ func (s *Store) tableRuns() (all [keys.Kinds][]tableRun, err error) {
 			r.to = to
 		}
 		r.tables++
+		r.files++
+		for _, id := range t.GetBlobReferenceFiles() {
+			r.files += 1 / float64(sharers[uint64(id)])
+		}
 		r.newest = max(r.newest, t.LargestSeqNum)
 		r.fileBytes += int64(t.Size)
 		r.stored += int64(t.TableStats.RawKeySize + t.TableStats.RawValueSize)
 		r.deletions = r.deletions || t.TableStats.NumDeletions > 0
-		// An sstable with only a deletion of range keys has no entries; see compactRun.
+		// An sstable with only a deletion of range keys has no entries; see overlap.
 		r.unknown = r.unknown || t.TableStats.NumEntries == 0 && t.TableStats.CompressionType == nil
 	}
 	return all, nil
@@ -291,8 +301,7 @@ func (s *Store) compactStale(ctx context.Context) (err error) {
 //
 // A compaction keeps the entries that a Pebble snapshot can read, in the same sstable as those that replace
 // them. Pebble only moves an sstable that overlaps no other, or leaves it in the bottom level. Once the
-// snapshot is closed, compactRun therefore writes something that overlaps it: a deletion of range keys, of
-// which the store has none. It does not affect other keys.
+// snapshot is closed, compactRun therefore calls overlap.
 func (s *Store) compactRun(ctx context.Context, r *tableRun) (freed bool, err error) {
 	if err := ctx.Err(); err != nil || r.compacted {
 		return false, err
@@ -306,11 +315,10 @@ func (s *Store) compactRun(ctx context.Context, r *tableRun) (freed bool, err er
 		if bytes.Equal(r.from, to) {
 			to = end
 		}
-		if err := s.writeDirectly(false, func(b *pebble.Batch) error { return b.RangeKeyDelete(r.from, to, nil) }); err != nil {
+		if err := s.overlap(r.from, to); err != nil {
 			return false, err
 		}
 		r.tables++
-		s.census.wroteWAL = true
 	}
 	if err := s.compactions.Compact(ctx, s.db, r.from, end); err != nil {
 		return false, err
@@ -321,4 +329,11 @@ func (s *Store) compactRun(ctx context.Context, r *tableRun) (freed bool, err er
 	r.compacted = true
 	s.census.changed(1 << r.from[0])
 	return false, nil
+}
+
+// overlap makes the next compaction of the keys in [from, to) rewrite their sstables. It writes a deletion of range
+// keys, of which the store has none, and so does not affect other keys.
+func (s *Store) overlap(from, to []byte) error {
+	s.census.wroteWAL = true
+	return s.writeDirectly(false, func(b *pebble.Batch) error { return b.RangeKeyDelete(from, to, nil) })
 }

@@ -80,6 +80,7 @@ func (s *Store) Close() (err error) {
 	s.garbage.counting.Wait()
 	err = errors.Join(s.closeOldViews(time.Time{}, true), s.raft.close(), s.values.Close())
 	if s.opened.Load() && s.diskErr() == nil {
+		s.mergeAtClose()
 		err = errors.Join(err, s.saveGarbage())
 	}
 	err = errors.Join(err, s.committer.batches.close(), s.direct.close())

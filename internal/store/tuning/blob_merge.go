@@ -1,6 +1,7 @@
 package tuning
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"math"
@@ -52,9 +53,11 @@ type BlobMerger struct {
 	spareBytes func() int64
 
 	references atomic.Int64 // too high until the next Open after an excise, which Pebble does not report
+	// requested is the keys of a Scheduler.Merge in progress, with an inclusive end.
+	requested atomic.Pointer[pebble.KeyRange]
 
-	mu          sync.Mutex // taken under Pebble's locks, so its holder must not call Pebble
-	merging     map[goroutine.ID]struct{}
+	mu          sync.Mutex           // taken under Pebble's locks, so its holder must not call Pebble
+	merging     map[goroutine.ID]int // the reference depth of each compaction that merges
 	pausedUntil time.Time
 	// openGarbage is the share of unused values at Open. It is tolerated, so that an upgrade does not
 	// start to rewrite the directory.
@@ -79,7 +82,7 @@ func NewBlobMerger(o BlobOptions) *BlobMerger {
 		limit:      cmp.Or(o.FragmentedReferences, o.Shrink.StoreLimit(fragmentedReferences)),
 		tableBytes: o.TableBytes,
 		spareBytes: o.SpareBytes,
-		merging:    make(map[goroutine.ID]struct{}),
+		merging:    make(map[goroutine.ID]int),
 	}
 }
 
@@ -115,8 +118,8 @@ func (m *BlobMerger) ReferenceDepth() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if len(m.merging) > 0 {
-		if _, ok := m.merging[goroutine.Current()]; ok {
-			return 1
+		if depth, ok := m.merging[goroutine.Current()]; ok {
+			return depth
 		}
 	}
 	return math.MaxInt32
@@ -134,13 +137,16 @@ func (m *BlobMerger) GarbageRatio() float64 {
 
 // CompactionBegan decides whether a compaction merges. It must be called on the compaction's goroutine.
 func (m *BlobMerger) CompactionBegan(c pebble.CompactionInfo) {
-	if !m.Fragmented() || !m.shouldMerge(c) {
+	depth := 1
+	if m.isRequested(c) {
+		depth = 0 // adjacent sstables have a depth of 1, however many blob files they reference
+	} else if !m.Fragmented() || !m.shouldMerge(c) {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if time.Now().After(m.pausedUntil) {
-		m.merging[goroutine.Current()] = struct{}{}
+		m.merging[goroutine.Current()] = depth
 	}
 }
 
@@ -167,6 +173,23 @@ func (m *BlobMerger) CompactionEnded(c pebble.CompactionInfo) {
 func (m *BlobMerger) Flushed(f pebble.FlushInfo) {
 	_, added := countReferences(pebble.LevelInfo{Tables: f.Output})
 	m.references.Add(added)
+}
+
+// isRequested reports whether a compaction has values of a Scheduler.Merge.
+func (m *BlobMerger) isRequested(c pebble.CompactionInfo) bool {
+	r := m.requested.Load()
+	if r == nil {
+		return false
+	}
+	for _, l := range c.Input {
+		for i := range l.Tables {
+			t := &l.Tables[i]
+			if len(t.GetBlobReferenceFiles()) > 0 && bytes.Compare(t.Smallest.UserKey, r.End) <= 0 && bytes.Compare(t.Largest.UserKey, r.Start) >= 0 {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func (m *BlobMerger) shouldMerge(c pebble.CompactionInfo) bool {

@@ -50,6 +50,13 @@ func (s *Scheduler) Compact(ctx context.Context, db *pebble.DB, from, to []byte)
 	return err
 }
 
+// Merge is Compact, but also copies the values to new blob files. Calls must not overlap.
+func (s *Scheduler) Merge(ctx context.Context, db *pebble.DB, from, to []byte) error {
+	s.blobs.requested.Store(&pebble.KeyRange{Start: from, End: to})
+	defer s.blobs.requested.Store(nil)
+	return s.Compact(ctx, db, from, to)
+}
+
 // heldDB hides the compactions that must not start yet.
 type heldDB struct {
 	pebble.DBForCompaction
