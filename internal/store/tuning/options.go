@@ -17,8 +17,8 @@ const (
 	// bottomLevel is the last level of the LSM tree.
 	bottomLevel = 6
 	// manifestBytes is the size above which Pebble starts a new manifest, once the changes outweigh the
-	// list of files. Open replays all changes.
-	manifestBytes = 4 << 20
+	// list of files. Open replays all changes, and each backup snapshot uploads them.
+	manifestBytes = 64 << 10
 )
 
 // Configure sets the format, the sizes of files and levels, and the thresholds of compactions, for the
