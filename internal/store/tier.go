@@ -227,6 +227,31 @@ func (s *Store) TierCopied(ctx context.Context, id base.PartitionID, o TierOptio
 // HasRemote reports whether any batch of the store has ever been in remote storage.
 func (s *Store) HasRemote() bool { return s.format.version.Load() >= formatRemote }
 
+// EachSegment calls fn for the segments that the store references, until fn returns false. It opens no partition, and
+// reads one key for each. In a shard's partition, whose keys are not offsets, it may report only some segments.
+func (s *Store) EachSegment(fn func(base.PartitionID, Segment) bool) error {
+	if !s.HasRemote() {
+		return nil
+	}
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	it, err := s.newDataIter(s.db, &pebble.IterOptions{LowerBound: []byte{keys.KindData}, UpperBound: []byte{keys.KindData + 1}})
+	if err != nil {
+		return err
+	}
+	for ok := it.First(); ok; {
+		id, at := entryPartition(it.Key()), keys.EntryOffset(it.Key())
+		if ref, remote := it.remoteRef(); !remote {
+			ok = it.SeekGE(keys.PartitionEnd(keys.KindData, id))
+		} else {
+			ok = fn(id, ref.Segment) && it.SeekGE(keys.Entry(keys.KindData, id, max(at+1, ref.Segment.End)))
+		}
+	}
+	return s.readError("the references to segments", it.Close())
+}
+
 func (s *Store) markRemote() error {
 	if err := s.beginRead(); err != nil {
 		return err
