@@ -124,10 +124,11 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 // acquire makes the directory the bucket's writer.
 func (b *Backup) acquire(ctx context.Context) error {
 	st := &b.state
-	if err := b.bind(ctx); err != nil {
+	id, err := b.bind(ctx)
+	if err != nil {
 		return err
 	}
-	if err := cmp.Or(checkUnclaimed(ctx, b.Bucket), checkConditionalWrites(ctx, b.Bucket)); err != nil {
+	if err := cmp.Or(checkUnclaimed(ctx, b.Bucket), b.checkConditionalWrites(ctx, *id)); err != nil {
 		return err
 	}
 	last, known, err := b.sealAs(ctx, st)
@@ -145,7 +146,7 @@ func (b *Backup) acquire(ctx context.Context) error {
 	if err := b.tap.Sync(st.encode()); err != nil {
 		return err
 	}
-	if err := w.begin(ctx, last, header{Writer: st.Writer, Mark: st.Mark}); err != nil {
+	if err := w.begin(ctx, last, header{Identity: *id, Writer: st.Writer, Mark: st.Mark}); err != nil {
 		return err
 	}
 	st.Follows = position{}
@@ -169,22 +170,22 @@ func (b *Backup) remember(w *writer) error {
 }
 
 // bind checks that the bucket belongs to the directory's Log, and marks an unused one as such.
-func (b *Backup) bind(ctx context.Context) error {
+func (b *Backup) bind(ctx context.Context) (*identity, error) {
 	st := &b.state
 	id, err := readIdentity(ctx, b.Bucket)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if id == nil || id.ID != st.Bucket {
 		if id, err = b.adopt(ctx, id); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	if id.ID != st.Bucket {
-		return unusable("it holds the backup of another Log. To restore that backup, open an empty directory; to back up this directory, use another prefix")
+		return nil, unusable("it holds the backup of another Log. To restore that backup, open an empty directory; to back up this directory, use another prefix")
 	}
 	st.Bound = true
-	return nil
+	return id, nil
 }
 
 // adopt starts a new backup, if the bucket has none. id is nil if the bucket is empty.
@@ -201,8 +202,10 @@ func (b *Backup) adopt(ctx context.Context, id *identity) (*identity, error) {
 		}
 		return id, nil
 	}
-	switch {
-	case b.store.HasRemote():
+	switch tiered, err := hasSegments(b.store); {
+	case err != nil:
+		return nil, err
+	case tiered:
 		return nil, unusable("it is empty, but " + movedAdvice)
 	case st.Bound && !b.TakeOver:
 		return nil, unusable("it is empty, but this directory has been backed up before; check the bucket's name and prefix. " +

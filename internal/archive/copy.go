@@ -71,7 +71,9 @@ func Copy(ctx context.Context, from, to bucket.Bucket, scratch string, progress 
 	if err == nil {
 		err = failed
 	}
-	if err == nil {
+	if err == nil && v.identity.lost {
+		err = write(ctx, to, identityName, v.identity)
+	} else if err == nil {
 		err = c.object(ctx, identityName)
 	}
 	if err != nil {
@@ -106,7 +108,7 @@ func (c *copier) begin(ctx context.Context, id *identity) error {
 	}
 	if name == "" {
 		err = write(ctx, c.to, copyName, id)
-	} else if err = read(ctx, c.to, copyName, bucket.ToEnd, &of); err == nil && of != *id {
+	} else if err = read(ctx, c.to, copyName, bucket.ToEnd, &of); err == nil && of.ID != id.ID {
 		err = errTaken
 	}
 	switch {

@@ -11,6 +11,9 @@
 // head, is the first in a listing. A snapshot counts only once a header names it, and each manifest names its
 // predecessor. A lost manifest is therefore noticed, and one from a fenced writer is ignored.
 //
+// Headers and a cluster's claim repeat the bucket's identity. If that object is lost, readers use the copy, and the next
+// writer creates it again.
+//
 // # Fencing
 //
 // A writer owns an epoch of the log, and has one conditional create in flight. A successor creates a seal under the

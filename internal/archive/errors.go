@@ -17,8 +17,13 @@ var (
 // errUnusable means that a bucket responds, but must not be used.
 var errUnusable = errors.New("unusable bucket")
 
+// errNoIdentity means that a bucket has objects, but neither an identity nor a copy of it.
+var errNoIdentity = fmt.Errorf("no object %q", identityName)
+
+var errReused = unusable("it was emptied, and another Log uses it now")
+
 func unusable(format string, args ...any) error {
-	return fmt.Errorf("%w: %w: %s", store.ErrRemote, errUnusable, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%w: %w: %w", store.ErrRemote, errUnusable, fmt.Errorf(format, args...))
 }
 
 // IsRejection reports whether err means that the bucket or the configuration is wrong, rather than unavailable.

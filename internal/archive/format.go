@@ -43,11 +43,14 @@ type identity struct {
 	ID      string `json:"id"`
 	// Source is the id of the cluster whose backups an Uploader stores here.
 	Source string `json:"source,omitempty"`
+
+	lost bool // the object is missing, and this is its copy from the head or the claim
 }
 
 // claim reserves a bucket for the segments of a cluster.
 type claim struct {
-	Cluster string `json:"cluster"`
+	Cluster  string   `json:"cluster"`
+	Identity identity `json:"identity,omitzero"`
 }
 
 // position identifies a log object, or a snapshot. Epochs start at 1.
@@ -92,6 +95,8 @@ const (
 type header struct {
 	Seal  string `json:"seal,omitempty"`
 	Nonce string `json:"nonce"` // distinguishes the objects of two processes
+	// Identity is a copy of the bucket's.
+	Identity identity `json:"identity,omitzero"`
 	// Writer is the id of the directory, and is empty for an Uploader. Name is Options.Name.
 	Writer string `json:"writer,omitempty"`
 	Name   string `json:"name"`

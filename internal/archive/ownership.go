@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -71,19 +73,22 @@ func Disown(s *store.Store) error {
 	return s.Update(func(tx *store.Tx) error { return tx.Set(store.TapSetting, st.encode()) })
 }
 
-// readIdentity returns nil if the bucket is empty.
+// readIdentity returns nil if the bucket is empty. If the object is lost, it returns a copy; see restoreIdentity.
 func readIdentity(ctx context.Context, b bucket.Bucket) (*identity, error) {
 	id := new(identity)
 	err := read(ctx, b, identityName, bucket.ToEnd, id)
 	if errors.Is(err, fs.ErrNotExist) {
-		name, err := first(ctx, b, "")
-		if err != nil || name == "" {
+		var name string
+		if name, err = first(ctx, b, ""); err != nil || name == "" {
 			return nil, err
 		}
 		if err = read(ctx, b, identityName, bucket.ToEnd, id); errors.Is(err, fs.ErrNotExist) { // or else it was just created
-			return nil, unusable("it has the object %q, but no object %q; use the exact prefix of a backup, or an unused prefix", name, identityName)
+			if *id, err = readIdentityCopy(ctx, b); err == nil && id.ID == "" {
+				return nil, unusable("it has the object %q, but %w; use the exact prefix of a backup, or an unused prefix. If this is a cluster's "+
+					"tiered storage and objects were deleted, start one node once with RemoteConfig.TakeOver (--bucket-take-over)", name, errNoIdentity)
+			}
+			id.lost = true
 		}
-		return id, err
 	}
 	if err == nil && id.Version > formatVersion {
 		return nil, fmt.Errorf("%w: the bucket has format %d, this version reads up to %d", store.ErrNewerFormat, id.Version, formatVersion)
@@ -91,9 +96,50 @@ func readIdentity(ctx context.Context, b bucket.Bucket) (*identity, error) {
 	return id, err
 }
 
+// readIdentityCopy returns the identity in the claim or the head, or else the zero value.
+func readIdentityCopy(ctx context.Context, b bucket.Bucket) (identity, error) {
+	switch err := read(ctx, b, copyName, bucket.ToEnd, new(identity)); {
+	case err == nil:
+		return identity{}, unusable("it is an unfinished copy, with %w; repeat the copy", errNoIdentity)
+	case !errors.Is(err, fs.ErrNotExist):
+		return identity{}, err
+	}
+	var c claim
+	if err := read(ctx, b, claimName, bucket.ToEnd, &c); !errors.Is(err, fs.ErrNotExist) {
+		return c.Identity, err
+	}
+	head, err := readHead(ctx, b)
+	if head == nil {
+		return identity{}, err
+	}
+	return head.Identity, err
+}
+
+// restoreIdentity creates a lost identity again. The caller must have recognized it as its own.
+func (o *Options) restoreIdentity(ctx context.Context, id identity) error {
+	if !id.lost {
+		return nil
+	}
+	o.Logger.Error("an object of the bucket was deleted; check the bucket's lifecycle rules", "object", identityName)
+	now, err := createIdentity(ctx, o.Bucket, id)
+	if err == nil && (now == nil || now.ID != id.ID) {
+		return errReused
+	}
+	return err
+}
+
+// hasSegments reports whether a store has records in tiered storage.
+func hasSegments(s *store.Store) (has bool, err error) {
+	err = s.EachSegment(func(base.PartitionID, store.Segment) bool {
+		has = true
+		return false
+	})
+	return has, err
+}
+
 // createIdentity returns the identity that the bucket has afterwards, which may be another writer's.
 func createIdentity(ctx context.Context, b bucket.Bucket, id identity) (*identity, error) {
-	id.Version = formatVersion
+	id.Version, id.lost = formatVersion, false
 	if err := write(ctx, b, identityName, id); errors.Is(err, errTaken) {
 		return readIdentity(ctx, b)
 	} else if err != nil {
@@ -102,8 +148,12 @@ func createIdentity(ctx context.Context, b bucket.Bucket, id identity) (*identit
 	return &id, nil
 }
 
-// checkConditionalWrites creates the identity again, which must fail.
-func checkConditionalWrites(ctx context.Context, b bucket.Bucket) error {
+// checkConditionalWrites creates the identity again, which must fail. It first restores a lost one.
+func (o *Options) checkConditionalWrites(ctx context.Context, id identity) error {
+	if err := o.restoreIdentity(ctx, id); err != nil {
+		return err
+	}
+	b := o.Bucket
 	err := bucket.Retry(ctx, func() error {
 		data, err := bucket.Get(ctx, b, identityName, 0, bucket.ToEnd, nil)
 		if err != nil {
@@ -146,7 +196,10 @@ func claimed(cluster string) error {
 const (
 	takeOverAdvice = "If that writer has stopped permanently, set RemoteConfig.TakeOver (--bucket-take-over) once. " +
 		"For a copy, set ReadOnly (--bucket-read-only) or use another prefix"
-	movedAdvice = "the directory has records in the tiered storage of another bucket; correct the bucket, or copy all objects of the other one here"
+	movedAdvice = "the directory has records in the tiered storage of another bucket; correct the bucket, or copy all objects of the other one here. " +
+		lostAdvice
+	lostAdvice = "If that bucket is lost, start without a bucket, delete the tiered records or their topics, " +
+		"and then set RemoteConfig.TakeOver (--bucket-take-over) once"
 )
 
 // admit returns ErrFenced unless a directory may continue the log after head. known reports that it wrote head.
@@ -225,19 +278,28 @@ var ErrUnclaimed = errors.New("the bucket holds a backup; a cluster needs an unu
 // cluster has recorded, or "". s is the node's store: if the cluster began as a Log with this bucket, or was restored
 // from it, that backup ends here.
 func Claim(ctx context.Context, o Options, s *store.Store, cluster, want string) (string, error) {
+	tiered, err := hasSegments(s)
+	if err != nil {
+		return "", err
+	}
 	id, err := readIdentity(ctx, o.Bucket)
-	if err == nil && id == nil && want == "" && !s.HasRemote() {
-		id, err = createIdentity(ctx, o.Bucket, identity{ID: rand.Text()})
+	create := err == nil && id == nil && !tiered && (want == "" || o.TakeOver)
+	if errors.Is(err, errNoIdentity) && want != "" && o.TakeOver { // running nodes have kept uploading to an emptied bucket
+		name, _ := first(ctx, o.Bucket, "") // after a failure, err stands
+		create = strings.HasPrefix(name, "segments/")
+	}
+	if create { // the replacement of a lost bucket gets its id, so that the other nodes accept it
+		id, err = createIdentity(ctx, o.Bucket, identity{ID: cmp.Or(want, rand.Text())})
 	}
 	if err != nil {
 		return "", err
 	}
 	if id == nil || want != "" && id.ID != want {
-		return "", unusable("it is not the bucket that has the cluster's tiered records; all nodes need the same bucket and prefix")
+		return "", unusable("it is not the bucket that has the cluster's tiered records; all nodes need the same bucket and prefix. " + lostAdvice)
 	}
 	owner, err := readClaim(ctx, o.Bucket)
 	if err == nil && owner == "" {
-		if err = o.claim(ctx, s, id, cluster); errors.Is(err, errTaken) {
+		if err = o.claim(ctx, s, tiered, id, cluster); errors.Is(err, errTaken) {
 			err = nil
 		}
 		if err == nil {
@@ -247,18 +309,21 @@ func Claim(ctx context.Context, o Options, s *store.Store, cluster, want string)
 	if err == nil && owner != cluster {
 		err = claimed(owner)
 	}
+	if err == nil {
+		err = o.restoreIdentity(ctx, *id)
+	}
 	return id.ID, err
 }
 
-func (o *Options) claim(ctx context.Context, s *store.Store, id *identity, cluster string) error {
+func (o *Options) claim(ctx context.Context, s *store.Store, tiered bool, id *identity, cluster string) error {
 	st, err := loadState(s)
 	if err != nil {
 		return err
 	}
-	if s.HasRemote() && st.Bound && st.Bucket != id.ID {
+	if tiered && st.Bound && st.Bucket != id.ID {
 		return unusable(movedAdvice)
 	}
-	if err := checkConditionalWrites(ctx, o.Bucket); err != nil {
+	if err := o.checkConditionalWrites(ctx, *id); err != nil {
 		return err
 	}
 	_, err = seal(ctx, o.Bucket, func(head *header) (string, error) {
@@ -271,5 +336,5 @@ func (o *Options) claim(ctx context.Context, s *store.Store, id *identity, clust
 	if err != nil {
 		return err
 	}
-	return write(ctx, o.Bucket, claimName, claim{cluster})
+	return write(ctx, o.Bucket, claimName, claim{cluster, *id})
 }

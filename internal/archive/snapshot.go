@@ -173,14 +173,13 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 
 // keepIdentity creates the identity again if someone has deleted it. A snapshot replaces all other objects that it needs.
 func (b *Backup) keepIdentity() error {
-	id := new(identity)
-	err := read(b.ctx, b.Bucket, identityName, bucket.ToEnd, id)
-	if errors.Is(err, fs.ErrNotExist) {
-		b.Logger.Error("an object of the backup was deleted; check the bucket's lifecycle rules", "object", identityName)
-		id, err = createIdentity(b.ctx, b.Bucket, identity{ID: b.state.Bucket})
+	var stored identity
+	own, err := b.w.Load().lastHeader().Identity, read(b.ctx, b.Bucket, identityName, bucket.ToEnd, &stored)
+	if own.lost = errors.Is(err, fs.ErrNotExist); own.lost {
+		return b.restoreIdentity(b.ctx, own)
 	}
-	if err == nil && (id == nil || id.ID != b.state.Bucket) {
-		return unusable("it was emptied, and another Log uses it now")
+	if err == nil && stored.ID != own.ID {
+		return errReused
 	}
 	return err
 }

@@ -40,7 +40,7 @@ func OpenUploader(ctx context.Context, o Options, cluster, staging string) (*Upl
 		err = unusable("it holds the backup of another cluster or Log; use another prefix")
 	}
 	if err == nil {
-		err = checkConditionalWrites(ctx, o.Bucket)
+		err = o.checkConditionalWrites(ctx, *id)
 	}
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func OpenUploader(ctx context.Context, o Options, cluster, staging string) (*Upl
 		}
 		return err
 	}
-	return u, u.w.begin(ctx, last, header{Staging: cmp.Or(staging, rand.Text())})
+	return u, u.w.begin(ctx, last, header{Identity: *id, Staging: cmp.Or(staging, rand.Text())})
 }
 
 // StagingID identifies the directory in this bucket.

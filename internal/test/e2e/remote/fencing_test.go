@@ -180,7 +180,11 @@ func TestMisconfiguredBucketIsNotEmpty(t *testing.T) {
 		"no bucket":      {failing("read list", bucket.ErrNoBucket), "does not exist"},
 		"no key":         {func(m *machine) { m.remote.Bucket = m.bucket }, "configure its key"},
 		"wrong key":      {func(m *machine) { m.remote.Bucket = encrypted(m.bucket, key(2)) }, "wrong encryption key"},
-		"no identity":    {func(m *machine) { damage(m.t, m.bucket, "identity", true) }, `no object "identity"`},
+		"no identity or log": {func(m *machine) {
+			for _, name := range append(names(m.t, m.bucket, "log/"), "identity") {
+				damage(m.t, m.bucket, name, true)
+			}
+		}, `no object "identity"`},
 		"no log": {func(m *machine) {
 			for _, name := range names(m.t, m.bucket, "log/") {
 				damage(m.t, m.bucket, name, true)
