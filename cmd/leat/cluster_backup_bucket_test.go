@@ -119,6 +119,13 @@ func TestCommandsReadSlowTieredStorage(t *testing.T) {
 		consume(20, 60, "--offset", "20", "-n", "40")
 		downUntil.Store(time.Now().Add(time.Minute).Unix())
 		consume(records-100, records, "-e", "--offset", "-100")
+		for _, args := range [][]string{nil, {"--since", "1h"}} {
+			c.Restart(leader)
+			time.Sleep(3 * time.Second)
+			r := c.run("", append([]string{"consume", "t", "-e", "--timeout", "3s"}, args...)...)
+			require.Equal(t, exitFailed, r.status, args)
+			require.Contains(t, r.stderr, "its bucket may be slow or unreachable", args)
+		}
 
 		dir := filepath.Join(t.TempDir(), "copy")
 		require.Greater(t, parse[backupResult](t, run("cluster", "backup", dir, "--json")).Bytes, int64(records*tieredRecordBytes))

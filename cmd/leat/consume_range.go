@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/admin"
@@ -101,6 +102,9 @@ func (s start) resetOffset() kgo.Offset {
 	return s.clientOffset()
 }
 
+// tieredHint is the advice for a leader that responds, but without the records.
+const tieredHint = "increase --timeout to wait longer; if the topic is tiered, its bucket may be slow or unreachable: see the broker's log"
+
 // span is the offsets [from, to) of a partition.
 type span struct {
 	from, to int64
@@ -126,7 +130,11 @@ func (s start) resolve(ctx context.Context, client *kgo.Client, partitions map[s
 	var times admin.Offsets
 	if s.kind == fromTime {
 		if times, err = listOffsets(ctx, client, partitions, s.at.UnixMilli(), false); err != nil {
-			return nil, fmt.Errorf("listing offsets by time: %w", err)
+			err = fmt.Errorf("listing offsets by time: %w", err)
+			if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, kerr.RequestTimedOut) || errors.Is(err, kerr.KafkaStorageError) {
+				err = hintf(err, tieredHint)
+			}
+			return nil, err
 		}
 	}
 	out := make(spans)
@@ -222,7 +230,7 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 				sp.emptySince = time.Now()
 			case time.Since(sp.emptySince) > p.timeout:
 				return hintf(fmt.Errorf("topic %q partition %d: the leader has returned no records at offset %d for %v, but the end is at %d",
-					topic, n, sp.from, p.timeout, sp.to), "increase --timeout to wait longer")
+					topic, n, sp.from, p.timeout, sp.to), tieredHint)
 			}
 			sp.moved = false
 			s.set(topic, n, sp)
