@@ -160,7 +160,7 @@ func TestClusterBackupOfTieredTopic(t *testing.T) {
 	in, fail := leatOn(t, leattest.ServeKafka(t, l))
 	in("", createTiered(partitions)...)
 	produceTiered(t, in, 0, records-20, l)
-	url, _ := newDirBucket(t)
+	url, objects := newDirBucket(t)
 	parent := t.TempDir()
 	staging := filepath.Join(parent, "staging")
 	backUp := func() backupResult {
@@ -184,6 +184,14 @@ func TestClusterBackupOfTieredTopic(t *testing.T) {
 	require.Less(t, backUp().Bytes, int64(21*tieredRecordBytes))
 	require.Contains(t, fail(exitFailed, "cluster", "backup", staging), "specify that bucket")
 	require.Positive(t, parse[remote.Verified](t, mustLeat(t, "", "backup", "verify", url, "--json")).Segments)
+	stored, err := filepath.Glob(filepath.Join(objects, "segments", "*", "*"))
+	require.NoError(t, err)
+	lost := stored[len(stored)-1]
+	require.NoError(t, os.Remove(lost))
+	for _, out := range []string{fail(exitFailed, "cluster", "backup", staging, "--bucket", url), failLeat(t, exitFailed, "backup", "verify", url)} {
+		require.Contains(t, out, filepath.Base(lost))
+		require.Contains(t, out, "delete the staging directory")
+	}
 	require.NoError(t, os.RemoveAll(staging))
 	backUp()
 

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -81,6 +82,8 @@ type Result struct {
 	AsOf time.Time `json:"as_of"`
 	// Floor returns the offset below which the backup needs no segment of a partition. It is nil without Options.Bucket.
 	Floor func(base.PartitionID) base.Offset `json:"-"`
+	// Segments has the names of the segments that the backup references.
+	Segments map[string]bool `json:"-"`
 }
 
 // run is the state of one Run.
@@ -201,7 +204,14 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	r.record.Whole, r.record.AsOf = true, r.listedAt
 	r.result.Cluster, r.result.Topics, r.result.AsOf = r.record.Cluster, len(r.record.Topics), r.listedAt
 	if r.put != nil {
-		r.result.Floor = r.floors()
+		r.result.Floor, r.result.Segments = r.floors(), make(map[string]bool)
+		err := r.s.EachSegment(func(id base.PartitionID, s store.Segment) bool {
+			r.result.Segments[segments.Name(id, s)] = true
+			return true
+		})
+		if err != nil {
+			return err
+		}
 	}
 	for _, t := range r.record.Topics {
 		r.result.Partitions += len(t.PartitionIDs)

@@ -32,7 +32,7 @@ type Uploaded struct {
 
 // Run updates the staging directory o.Dir with backup.Run, and uploads its new files. The source's tiered records go to the
 // bucket as segments, and take no space in the directory. A failure to delete expired backups is a warning in the result.
-// Run can be repeated after an error.
+// A segment that the bucket has lost is an error, after the upload. Run can be repeated after an error.
 func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Options) (out Uploaded, err error) {
 	if o.FS == nil {
 		o.FS = store.Disk()
@@ -52,7 +52,10 @@ func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Opt
 		out.UploadedBytes, stored, err = c.uploader.Upload(ctx, archive.Staged{FS: o.FS, Dir: dir, AsOf: r.AsOf, Floor: r.Floor, Begin: c.Begin, Progress: c.Progress})
 		if out.Result = r; err != nil && stored {
 			out.Warnings = append(out.Warnings, "expired backups were not deleted: "+err.Error())
-			return c.Close()
+			err = c.Close()
+		}
+		if err == nil {
+			err = segments.CheckPresent(ctx, c.Bucket, r.Segments)
 		}
 		return err
 	}

@@ -46,8 +46,7 @@ func Verify(ctx context.Context, b bucket.Bucket, t archive.Target, at time.Time
 	downloads.SetLimit(verifiesAtOnce)
 	v.LocalBytes, err = s.Verify(downloading, func(id base.PartitionID, segment store.Segment) error {
 		downloads.Go(func() error {
-			_, err := segments.Get(downloading, b, id, segment)
-			return err
+			return segments.Verify(downloading, b, id, segment)
 		})
 		v.Segments, v.SegmentBytes = v.Segments+1, v.SegmentBytes+int64(segment.Size)
 		onSegment(int64(segment.Size))

@@ -16,7 +16,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -47,8 +49,39 @@ func parseName(name string) (id base.PartitionID, end base.Offset, ok bool) {
 	return id, s.End, err == nil && name == Name(id, s)
 }
 
-// Get downloads and verifies a segment. Its errors match store.ErrRemote.
-func Get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment) (data []byte, err error) {
+// Get downloads and verifies a segment for a Log. Its errors match store.ErrRemote.
+func Get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment) ([]byte, error) {
+	return get(ctx, b, id, s, fmt.Sprintf("put the object back, or delete the partition's records below offset %d", s.End))
+}
+
+// backupAdvice is the remedy for a backup's lost segment. The backup's source may still have the records.
+const backupAdvice = "put the object back, or for a cluster's backup, delete the staging directory and back up again"
+
+// Verify is Get for a backup.
+func Verify(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment) error {
+	_, err := get(ctx, b, id, s, backupAdvice)
+	return err
+}
+
+// CheckPresent returns an error that matches store.ErrRemote if a backup lacks one of the named segments. It deletes the
+// others from names.
+func CheckPresent(ctx context.Context, b bucket.Bucket, names map[string]bool) error {
+	if len(names) == 0 {
+		return nil
+	}
+	for name, err := range b.List(ctx, prefix) {
+		if err != nil {
+			return fmt.Errorf("%w: %w", store.ErrRemote, err)
+		}
+		delete(names, name)
+	}
+	if lost := slices.Sorted(maps.Keys(names)); len(lost) > 0 {
+		return fmt.Errorf("%w: the backup is stored, but %s is missing (segments missing: %d); %s", store.ErrRemote, lost[0], len(lost), backupAdvice)
+	}
+	return nil
+}
+
+func get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment, lostAdvice string) (data []byte, err error) {
 	name, buf := Name(id, s), make([]byte, 0, int(s.Size)+bytes.MinRead)
 	err = bucket.Retry(ctx, func() error {
 		if data, err = bucket.Get(ctx, b, name, 0, int64(s.Size), buf); err == nil && (len(data) != int(s.Size) || xxhash.Sum64(data) != s.Hash) {
@@ -60,7 +93,7 @@ func Get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Seg
 	})
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, bucket.ErrCorrupt):
-		return nil, fmt.Errorf("%w: %s: %w; put the object back, or delete the partition's records below offset %d", store.ErrRemote, name, err, s.End)
+		return nil, fmt.Errorf("%w: %s: %w; %s", store.ErrRemote, name, err, lostAdvice)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %s: %w", store.ErrRemote, name, err)
 	}
