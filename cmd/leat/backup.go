@@ -174,7 +174,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 			return err
 		}
 		return a.print(out, func(w io.Writer) {
-			fmt.Fprintf(w, "verified the state of %s: %s of local data, and %s in %d tiered segments\n", exactTime(out.Time),
+			fmt.Fprintf(w, "verified the state of %s: %s of local records, and %s in %d tiered segments\n", exactTime(out.Time),
 				bytesize.Format(out.LocalBytes), bytesize.Format(out.SegmentBytes), out.Segments)
 			fmt.Fprintf(w, "snapshots with all their objects: %d\n", out.Snapshots)
 		})

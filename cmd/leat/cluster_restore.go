@@ -20,7 +20,8 @@ func (a *app) clusterRestoreCommand() *cobra.Command {
 		Use:   "restore BACKUP --dir DIR",
 		Short: "Copy a backup to a new data directory",
 		Long: "Restore copies a directory that \"leat cluster backup\" has written, and leaves it unchanged. Serve\n" +
-			"the copy standalone, or as one seed of a new cluster whose other nodes have empty directories.",
+			"the copy standalone, or as one seed of a new cluster whose other nodes have empty directories.\n" +
+			"If the backup was taken with --bucket, its tiered records are only there, and the copy needs that bucket.",
 		Example: "  leat cluster restore /backups/leat --dir data",
 		Args: func(cmd *cobra.Command, args []string) error {
 			a.warnOfClientFlags(cmd, "--dir")
