@@ -57,7 +57,7 @@ func TestQueueAdministration(t *testing.T) {
 		{"Pause the queue", []string{"action", "resume"}},
 		{"share.delivery.count.limit 1 ", []string{"action", "set", "property", "share.delivery.count.limit", "value", "1"}},
 		{"was rejected", []string{"action", "set", "property", "share.delivery.count.limit", "value", "0"}},
-		{"does not read it", []string{"action", "detach", "topic", "other"}},
+		{"does not read topic", []string{"action", "detach", "topic", "other"}},
 		{"The queue reads no topic yet.", []string{"action", "detach", "topic", "mails"}},
 		{"does not match", []string{"action", "delete", "confirm", "x"}},
 		{"No queues yet.", []string{"action", "delete", "confirm", "mailer"}},

@@ -77,7 +77,7 @@ func (a *app) alterQueues(ctx context.Context, client *kgo.Client, names []strin
 	return a.changeEach("queue", names, verb, func(name string) error {
 		_, err := describeQueues(ctx, client, []string{name})
 		if err == nil {
-			err = annotate(alter(name), "", "queue %q", name)
+			err = annotate(withQueueHint(alter(name), name), "", "queue %q", name)
 		}
 		return err
 	})

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/admin"
@@ -87,7 +88,7 @@ func (a *app) queueJobsCommand() *cobra.Command {
 	cmd.RunE = a.withPatientClient(func(ctx context.Context, client *kgo.Client, args []string) error {
 		req.Group = args[0]
 		page, failed := admin.Jobs(ctx, client, req)
-		if failed = annotate(failed, "", "queue %q", req.Group); failed != nil && len(page.Jobs) == 0 && page.Next == "" {
+		if failed = annotate(withQueueHint(failed, req.Group), "", "queue %q", req.Group); failed != nil && len(page.Jobs) == 0 && page.Next == "" {
 			return failed
 		}
 		out := struct {
@@ -204,5 +205,21 @@ func (a *app) jobAction(cmd *cobra.Command, req *queueapi.Request, verb, deadVer
 // change is admin.Operate for a request that changes something.
 func (a *app) change(ctx context.Context, client *kgo.Client, req *queueapi.Request) (queueapi.Response, error) {
 	a.changes.sent.Store(true)
-	return admin.Operate(ctx, client, req)
+	result, err := admin.Operate(ctx, client, req)
+	return result, withQueueHint(err, req.Group)
+}
+
+// withQueueHint replaces the general hints, which are about topics and consumer groups. name is "" for a schedule.
+func withQueueHint(err error, name string) error {
+	switch {
+	case errors.Is(err, kerr.InvalidConfig):
+		return hintf(err, "--help shows examples")
+	case errors.Is(err, kerr.GroupIDNotFound):
+		return hintf(err, `"leat queue list" shows the queues`)
+	case errors.Is(err, kerr.NonEmptyGroup):
+		return hintf(err, `stop the queue's workers first; "leat queue list" counts them`)
+	case errors.Is(err, kerr.UnknownTopicOrPartition) && name != "":
+		return hintf(err, `"leat queue describe %s" shows its partitions`, shellWord(name))
+	}
+	return err
 }

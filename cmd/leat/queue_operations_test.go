@@ -63,7 +63,7 @@ func TestQueueAdministration(t *testing.T) {
 	require.Contains(t, fail(exitFailed, "queue", "config", "mails", "-c", "share.delivery.count.limit=0"), "share.delivery.count.limit")
 	require.Contains(t, fail(exitFailed, "queue", "pause", "missing"), "GROUP_ID_NOT_FOUND")
 
-	require.Contains(t, fail(exitFailed, "queue", "delete", "mails"), "has a worker")
+	require.Contains(t, fail(exitFailed, "queue", "delete", "mails"), "stop the queue's workers")
 	require.NoError(t, w.Close())
 	require.Regexp(t, `\nmails +Empty`, g.output(t, "group list"))
 	g.output(t, "queue config mails -c leat.share.keep=true")

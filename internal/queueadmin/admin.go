@@ -132,7 +132,7 @@ func (a *Admin) Detach(ctx context.Context, group, topic string) error {
 
 // NotRead returns the error for a topic that is not one of a queue's.
 func NotRead(group, topic string) error {
-	return engine.WithTopic(topic, fmt.Errorf("%w: queue %q does not read it", engine.ErrUnknownTopic, group))
+	return fmt.Errorf("leat: queue %q does not read topic %q%.0w", group, topic, engine.ErrUnknownTopic)
 }
 
 // Registered returns the partitions of a queue's topics, sorted, or ErrGroupNotFound.

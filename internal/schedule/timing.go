@@ -49,16 +49,37 @@ func timingOf(s *queueapi.Schedule) (timing, error) {
 	if err != nil {
 		return bad("TimeZone", s.TimeZone, "must be a name such as Europe/Berlin, and the program needs the system's database or the package time/tzdata: "+err.Error())
 	}
+	fields := strings.Fields(s.Cron)
+	if len(fields) == 5 {
+		day, weekday := fields[2], fields[4]
+		if strings.HasPrefix(day, "*/") && weekday != "*" || strings.HasPrefix(weekday, "*/") && day != "*" {
+			return bad("Cron", s.Cron, "must not restrict both day fields if one starts with */, because implementations of cron disagree on that")
+		}
+		fields[4] = withSundayFirst(weekday)
+	}
 	var spec *cron.DefaultSchedule
 	parser, err := cron.NewDefaultParser(cron.StandardOptions)
 	if err == nil {
-		spec, err = parser.Parse(strings.TrimSpace(s.Cron))
+		spec, err = parser.Parse(strings.Join(fields, " "))
 	}
 	if err != nil {
 		return bad("Cron", s.Cron, "must be five fields from minute to day of week, or a name such as @daily: "+err.Error())
 	}
-	fields := strings.Fields(s.Cron)
 	return cronTiming{spec, zone, fields[0] == "@hourly" || len(fields) > 1 && fields[1] == "*"}.next, nil
+}
+
+// withSundayFirst rewrites the days and ranges that count Sunday as the seventh day, which a crontab allows but the library does not.
+func withSundayFirst(weekdays string) string {
+	parts := strings.Split(strings.ToLower(weekdays), ",")
+	for i, part := range parts {
+		switch from, to, _ := strings.Cut(part, "-"); {
+		case part == "7":
+			parts[i] = "0"
+		case to == "7", to == "sun" && from != "sun" && from != "0":
+			parts[i] = from + "-6,0"
+		}
+	}
+	return strings.Join(parts, ",")
 }
 
 // cronTiming applies an expression to the clocks of a time zone. The library sees their readings as times in UTC, so that

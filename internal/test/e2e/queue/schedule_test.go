@@ -131,6 +131,7 @@ func TestInvalidScheduleStoresNothing(t *testing.T) {
 			"from 1s":          {Every: time.Millisecond},
 			"five fields":      {Cron: "61 * * * *"},
 			"next five years":  {Cron: "0 0 30 2 *"},
+			"disagree":         {Cron: "0 0 */2 * 1"},
 			"set TimeZone":     {Cron: "TZ=UTC @daily"},
 			"time/tzdata":      {Cron: "@daily", TimeZone: "Mars/Base"},
 			"on all nodes":     {Cron: "@daily", TimeZone: "Local"},
