@@ -15,6 +15,9 @@ type JobID struct {
 	Topic     string
 	Partition int32
 	Offset    Offset
+	// Dead, which [Log.Jobs] sets for a dead job, limits an action to that. After a topic is recreated or attached again,
+	// a dead letter and another job can have the same offset.
+	Dead bool
 }
 
 // String returns topic:partition:offset, as the leat command takes it.
@@ -108,15 +111,16 @@ func (l *Log) CancelJob(ctx context.Context, group string, id JobID) (was JobSta
 	return l.actOnJob(ctx, &queueapi.Request{Op: queueapi.CancelJob, Group: group, Job: queueapi.JobID(id)})
 }
 
-// RunJob ends the delay or backoff of a job, or redrives its dead letter as [Log.Redrive] does. A ready job keeps its
-// place. For a job that is in flight, blocked or finished, RunJob returns that state and [ErrJobState]. Otherwise it is like
+// RunJob ends the delay or backoff of a job, or redrives its dead letter as [Log.Redrive] does. The job does not overtake
+// other ready ones. For a job that is in flight, blocked or finished, RunJob returns that state and [ErrJobState]. Otherwise it is like
 // [Log.CancelJob].
 func (l *Log) RunJob(ctx context.Context, group string, id JobID) (was JobState, err error) {
 	return l.actOnJob(ctx, &queueapi.Request{Op: queueapi.RunJob, Group: group, Job: queueapi.JobID(id)})
 }
 
 // RescheduleJob delays a job that is ready, retrying or scheduled until a time. The job keeps its attempts. With
-// [QueueConfig.OrderByKey], a job that has had its turn blocks its key until then. For a job in another state,
+// [QueueConfig.OrderByKey], a job that a worker has already reached blocks its key until then, and any other
+// is overtaken by the later jobs of its key. For a job in another state,
 // RescheduleJob returns that state and [ErrJobState]. Otherwise it is like [Log.CancelJob].
 func (l *Log) RescheduleJob(ctx context.Context, group string, id JobID, at time.Time) (was JobState, err error) {
 	return l.actOnJob(ctx, &queueapi.Request{Op: queueapi.RescheduleJob, Group: group, Job: queueapi.JobID(id), At: millisNotBefore(at)})

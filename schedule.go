@@ -20,7 +20,7 @@ type Schedule struct {
 	// Cron has the five fields of a crontab, such as "30 2 * * mon-fri", or is a name such as "@daily".
 	//
 	// At a change of daylight saving time, a skipped tick happens at the change, and a repeated one only the first
-	// time. An expression whose hour is * keeps its pace instead.
+	// time. An expression whose hour is exactly * keeps its pace instead.
 	Cron string
 	// TimeZone is that of Cron, such as "Europe/Berlin". Default UTC. Every node needs it in the system's database or
 	// in the package time/tzdata.
@@ -59,10 +59,11 @@ func (r Record) Tick() (tick time.Time) {
 var ErrUnknownSchedule = schedule.ErrUnknownSchedule
 
 // SetSchedule creates or changes a schedule, and blocks until that is durable. Setting it again unchanged does nothing,
-// so every process may declare it at startup. The first tick is the next one after the call, also if a change affects the ticks.
+// so every process may declare it at startup. The first tick is the next one after the call. Changed ticks apply from then
+// on too or, if the schedule is behind, from its first overdue tick.
 //
 // The Log then produces each tick's record exactly once, until [Log.DeleteSchedule], also after a restart. In a cluster, one
-// node does so, by its clock. The topic must exist, unless [Config.AutoCreateTopics] is set. A Log has up to 10,000 schedules,
+// node does so, by its clock. The topic must exist, unless this call creates it by [Config.AutoCreateTopics]. A Log has up to 10,000 schedules,
 // in the table __leat_schedules.
 //
 // SetSchedule returns a [*ConfigError], an [*InvalidNameError], an error of [Log.Update] for the record, or

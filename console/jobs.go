@@ -65,7 +65,7 @@ func (c *Console) jobs(w http.ResponseWriter, r *http.Request) error {
 	switch {
 	case isDenied(err):
 		return &pageError{status: http.StatusForbidden, text: "Listing the jobs is not authorized.",
-			todo: "It needs describe on the group, and read on the queue's topics and its dead letter topic.", err: err}
+			todo: "It needs describe on the group, and read on the queue's topics. Dead letters, which a list of all states includes, also need read on their topic.", err: err}
 	case errors.Is(err, kerr.GroupIDNotFound), errors.Is(err, kerr.InvalidGroupID):
 		return noQueue(d.Queue)
 	case errors.Is(err, kerr.InvalidConfig):
@@ -112,7 +112,7 @@ func (c *Console) changeJob(w http.ResponseWriter, r *http.Request) (err error) 
 	if req.Job, err = admin.ParseJobID(strings.TrimSpace(f.Get("job"))); err != nil {
 		return invalid("job", "The %v.", err)
 	}
-	if req.Op == queueapi.RescheduleJob {
+	if req.Job.Dead = f.Has("dead"); req.Op == queueapi.RescheduleJob {
 		at, err := parseTime(f.Get("time"))
 		if d, notDuration := time.ParseDuration(strings.TrimSpace(f.Get("time"))); notDuration == nil {
 			at = time.Now().Add(d)

@@ -3,7 +3,6 @@ package kafka
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -37,10 +36,7 @@ func operateQueue(ctx context.Context, c *conn, backend queueOperator, req *queu
 	} else {
 		result, err = c.authorizedOperation(ctx, backend, req)
 	}
-	code, text := c.describe(err)
-	if result.ErrorCode = code; errors.As(err, new(*Error)) && text != nil {
-		result.Error = *text
-	} else if err != nil {
+	if result.ErrorCode, _ = c.describe(err); err != nil {
 		result.Error = err.Error() // the backend's wording is for Kafka's own requests
 	}
 	resp := kmsg.NewPtrDescribeShareGroupOffsetsResponse()

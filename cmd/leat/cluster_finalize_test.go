@@ -19,12 +19,12 @@ func TestClusterFinalize(t *testing.T) {
 			return info.MetadataVersion
 		}
 		require.Equal(t, 1, version())
-		require.Contains(t, c.must("", "cluster", "status"), "metadata version 1 of 9")
-		require.Equal(t, "the metadata version is 9\n", c.must("", "cluster", "finalize"))
-		require.Equal(t, 9, version())
+		require.Contains(t, c.must("", "cluster", "status"), "metadata version 1 of 10")
+		require.Equal(t, "the metadata version is 10\n", c.must("", "cluster", "finalize"))
+		require.Equal(t, 10, version())
 		require.NotContains(t, c.must("", "cluster", "status"), "finalize")
-		require.Equal(t, new(9), parse[clusterStatus](t, c.must("", "cluster", "status", "--json")).MetadataVersion)
-		require.Equal(t, finalized{9}, parse[finalized](t, c.must("", "cluster", "finalize", "--json")))
+		require.Equal(t, new(10), parse[clusterStatus](t, c.must("", "cluster", "status", "--json")).MetadataVersion)
+		require.Equal(t, finalized{10}, parse[finalized](t, c.must("", "cluster", "finalize", "--json")))
 	})
 }
 

@@ -168,6 +168,10 @@ func (a *app) queueRescheduleCommand() *cobra.Command {
 // jobAction completes a command that sends req for each job. The verbs report that for a job, and for a dead letter.
 func (a *app) jobAction(cmd *cobra.Command, req *queueapi.Request, verb, deadVerb string) *cobra.Command {
 	var ids []queueapi.JobID
+	var dead bool
+	if deadVerb != "" {
+		cmd.Flags().BoolVar(&dead, "dead", false, "act only on dead letters, even if other jobs have the same offsets")
+	}
 	cmd.Long = cmd.Short + ".\nA job is TOPIC:PARTITION:OFFSET, as \"leat queue jobs\" prints it."
 	cmd.ValidArgsFunction = a.completeQueues
 	cmd.Args = cobra.MatchAll(cobra.MinimumNArgs(2), func(_ *cobra.Command, args []string) error {
@@ -184,6 +188,7 @@ func (a *app) jobAction(cmd *cobra.Command, req *queueapi.Request, verb, deadVer
 		done, errs := []changedJob{}, []error{}
 		req.Group = args[0]
 		for _, req.Job = range ids {
+			req.Job.Dead = dead || cmd.CalledAs() == "discard"
 			result, err := a.change(ctx, client, req)
 			if errs = append(errs, annotate(err, "", "queue %q", req.Group)); result.State != "" {
 				done = append(done, changedJob{req.Job.String(), result.State, err == nil})

@@ -86,6 +86,18 @@ func TestQueueSchedules(t *testing.T) {
 	require.Contains(t, fail(exitFailed, "queue", "schedule", "delete", "report"), "unknown schedule")
 }
 
+func TestScheduleOfClientCreatesNoTopic(t *testing.T) {
+	t.Parallel()
+	log, err := leat.Open(t.Context(), leat.Config{InMemory: true, AutoCreateTopics: true})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, log.Close()) })
+	_, fail := leatOn(t, leattest.ServeKafka(t, log))
+	require.Contains(t, fail(exitFailed, "queue", "schedule", "set", "x", "-t", "typo", "--every", "1s"), "unknown topic")
+	topics, err := log.Topics(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, topics)
+}
+
 func TestQueueOperationsOnOtherBrokers(t *testing.T) {
 	t.Parallel()
 	p := kafkatest.NewProxy(t, withQueue(t).addr)

@@ -183,6 +183,9 @@ func (a *Admin) altered(topic string, cfg topicconfig.Config, alter func(*topicc
 	if err := cmp.Or(a.checkConfig(topic, cfg), a.checkTiering(old, cfg)); err != nil {
 		return cfg, err
 	}
+	if topic == engine.SchedulesTopic && old.Table && (!cfg.Table || cfg.RowTTL != 0) {
+		return cfg, &engine.InvalidNameError{Kind: "topic", Name: topic, Rule: "stores the schedules, and must stay a table whose rows do not expire"}
+	}
 	if policy := a.Catalog.Effective(cfg).CleanupPolicy; IsInternal(topic) && policy != topicconfig.Compact {
 		return cfg, &engine.ConfigError{Property: "cleanup.policy", Value: policy.String(),
 			Rule: "must be compact for an internal topic, or retention would delete its state"}

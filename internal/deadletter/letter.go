@@ -57,7 +57,7 @@ func New(topic, group string, r produce.Record, d *queue.Delivery, withCopy bool
 
 // Describe returns the job of a dead letter. A number whose header is missing or malformed is 0.
 func Describe(letter produce.Record) queueapi.Job {
-	j := queueapi.Job{State: queue.Dead, Timestamp: -1, Key: letter.Key, Value: letter.Value, Headers: jobHeaders(letter.Headers),
+	j := queueapi.Job{JobID: queueapi.JobID{Dead: true}, State: queue.Dead, Timestamp: -1, Key: letter.Key, Value: letter.Value, Headers: jobHeaders(letter.Headers),
 		Since: letter.Timestamp.UnixMilli(), NextRun: -1}
 	for _, h := range letter.Headers {
 		switch n, _ := strconv.ParseInt(string(h.Value), 10, 64); h.Key {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"strconv"
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/calls"
@@ -14,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queueadmin"
 	"github.com/leatlog/leat/internal/queueconfig"
+	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/internal/txbuf"
@@ -77,6 +79,7 @@ func (m *Mover) Move(ctx context.Context, from *share.Replica, member queue.Memb
 	}
 	move := func(dead []queue.Delivery, withCopy bool) error {
 		return m.acceptWith(ctx, p, from.Group, member, dead, func(tx *update.Tx, r produce.Record, d *queue.Delivery) error {
+			r.Headers = slices.DeleteFunc(r.Headers, m.isPendingDelay)
 			letter := New(cfg.DeadLetterTopic, from.Group, r, d, withCopy)
 			return tx.Produce(1, func(int) *produce.Record { return &letter })
 		})
@@ -96,6 +99,16 @@ func (m *Mover) Move(ctx context.Context, from *share.Replica, member queue.Memb
 		}
 	}
 	return nil
+}
+
+// isPendingDelay reports whether a dead job's header still delays it, because an operator has run the job early. The header
+// would delay the dead letter, and the job after a redrive.
+func (m *Mover) isPendingDelay(h recordbatch.RecordHeader) bool {
+	if h.Key != queue.NotBeforeHeader {
+		return false
+	}
+	due, err := strconv.ParseInt(string(h.Value), 10, 64)
+	return err == nil && due > m.o.Updates.Clock.Now().UnixMilli()
 }
 
 // EnsureTopic creates a group's dead letter topic if it is the default one and does not exist.

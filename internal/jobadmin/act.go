@@ -100,7 +100,7 @@ func (x *action) run(ctx context.Context) (o queue.Outcome, err error) {
 	if err != nil {
 		return o, err
 	}
-	a := queue.Action{Kind: queue.Reschedule, Offset: id.Offset}
+	a := queue.Action{Kind: queue.Reschedule, Offset: id.Offset, Dead: id.Dead}
 	switch x.Op {
 	case queueapi.CancelJob:
 		a.Kind = queue.Cancel

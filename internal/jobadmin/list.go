@@ -128,21 +128,31 @@ func (a *Admin) sources(ctx context.Context, req *queueapi.Request, authorize qu
 		return nil, err
 	}
 	var topics []string
+	for _, p := range partitions {
+		topics = slices.Compact(append(topics, p.Topic.Name))
+	}
+	if err := authorize(topics, nil); err != nil {
+		return nil, err
+	}
 	add := func(at position, partitions []*catalog.Partition) {
 		for _, p := range partitions {
 			at.Topic, at.Partition = p.Topic.Name, p.Number
-			all, topics = append(all, source{at, p}), append(topics, at.Topic)
+			all = append(all, source{at, p})
 		}
 	}
 	for i, state := range queueapi.States {
-		if req.State == "" || req.State == state {
-			if add(position{State: i}, partitions); state == queue.Dead {
-				add(position{State: i, Letters: true}, a.letterPartitions(req.Group))
+		if req.State != "" && req.State != state {
+			continue
+		}
+		add(position{State: i}, partitions)
+		if letters := a.letterPartitions(req.Group); state == queue.Dead && len(letters) > 0 {
+			if err := authorize([]string{letters[0].Topic.Name}, nil); err != nil {
+				return nil, fmt.Errorf("listing dead letters needs read on their topic; select another state to list the other jobs: %w", err)
 			}
+			add(position{State: i, Letters: true}, letters)
 		}
 	}
-	slices.Sort(topics)
-	return all, authorize(slices.Compact(topics), nil)
+	return all, nil
 }
 
 // letterPartitions returns the partitions of a queue's dead letter topic, if it exists.
@@ -184,6 +194,6 @@ func jobOf(s *source, j *queue.Job) (queueapi.Job, error) {
 	if s.Letters {
 		return deadletter.Describe(r), err
 	}
-	return queueapi.Job{JobID: queueapi.JobID{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset}, State: j.State, Timestamp: j.Timestamp,
-		Key: r.Key, Value: r.Value, Headers: r.Headers, Attempts: j.Deliveries, LastError: j.LastError, Since: j.Since, NextRun: j.Due}, err
+	return queueapi.Job{JobID: queueapi.JobID{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Dead: j.State == queue.Dead},
+		State: j.State, Timestamp: j.Timestamp, Key: r.Key, Value: r.Value, Headers: r.Headers, Attempts: j.Deliveries, LastError: j.LastError, Since: j.Since, NextRun: j.Due}, err
 }

@@ -37,7 +37,12 @@ func (b *backend) OperateQueue(ctx context.Context, req *queueapi.Request, autho
 	case queueapi.ListSchedules:
 		resp.Schedules, resp.Next, err = b.o.Schedules.List(ctx, req.Page)
 	case queueapi.SetSchedule:
-		err = b.o.Schedules.Set(ctx, &req.Schedule, authorize)
+		if err = authorize(nil, []string{req.Schedule.Topic}); err == nil {
+			_, err = b.o.Admin.Lookup(ctx, req.Schedule.Topic) // the client may lack the ACL to create it
+		}
+		if err == nil {
+			err = b.o.Schedules.Set(ctx, &req.Schedule, authorize)
+		}
 	case queueapi.DeleteSchedule:
 		err = b.o.Schedules.Delete(ctx, req.Schedule.Name, authorize)
 	default:

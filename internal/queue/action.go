@@ -36,6 +36,8 @@ type Action struct {
 	ID     int64
 	Due    int64 // a Time.Wall; the past means now
 	Member Member
+	// Dead limits the action to a dead record. Any other counts as Finished.
+	Dead bool
 	// Patient makes Cancel wait for a record in a lock.
 	Patient bool
 	// From is the Next of the previous attempt.
@@ -71,7 +73,7 @@ func (q *Queue) Act(a Action) Outcome {
 func (q *Queue) act(a *Action) Outcome {
 	l, i := q.lockOf(a.Offset)
 	switch start, end := q.log.Bounds(); {
-	case q.canceled[a.Offset]:
+	case q.canceled[a.Offset], a.Dead && l != nil && l.items[i].flags&flagDead == 0:
 	case l != nil:
 		return q.actOnAcquired(a, l, i)
 	case a.Offset < q.deletedBefore:
@@ -79,9 +81,10 @@ func (q *Queue) act(a *Action) Outcome {
 		key, next := q.search(a.Offset, a.From)
 		if key == nil { // without next, the item has moved, or this step has yet to store it
 			return Outcome{Again: true, Next: next}
+		} else if !a.Dead || key[0] == kindDead {
+			return q.actOnItem(a, key)
 		}
-		return q.actOnItem(a, key)
-	case max(q.cursor, start) <= a.Offset && a.Offset < end:
+	case !a.Dead && max(q.cursor, start) <= a.Offset && a.Offset < end:
 		return q.actOnUnread(a)
 	}
 	return Outcome{State: Finished}

@@ -95,14 +95,24 @@ func (r *row) skipTo(now int64) {
 	r.Done = slices.Delete(r.Done, shortest+1, shortest+2)
 }
 
-// advance returns the ticks to produce at now, and marks them as done. It reports whether it has skipped any.
-func (r *row) advance(next timing, now int64) (ticks []int64, skipped bool) {
+// ticksPerBatch returns how many records of the schedule fit in a batch, at least 1.
+func (r *row) ticksPerBatch(batchBytes int) int {
+	const overheadBytes = 64 // exceeds that of a batch, and of a record or a header in it
+	size := len(r.Name) + len(r.Key) + len(r.Value) + 4*overheadBytes
+	for _, h := range r.Headers {
+		size += len(h.Key) + len(h.Value) + overheadBytes
+	}
+	return max(1, min(ticksMax, batchBytes/size))
+}
+
+// advance returns up to limit ticks to produce at now, and marks them as done. It reports whether it has skipped any.
+func (r *row) advance(next timing, now int64, limit int) (ticks []int64, skipped bool) {
 	i := r.current(now)
 	if i < 0 {
 		r.skipTo(now)
 		return nil, false
 	}
-	for tick := next(r.Done[i].To); tick <= now && len(ticks) < ticksMax; tick = next(tick) {
+	for tick := next(r.Done[i].To); tick <= now && len(ticks) < limit; tick = next(tick) {
 		if !r.CatchUp && next(tick) <= now {
 			r.Last = next.last(tick, now)
 			r.skipTo(r.Last)

@@ -185,7 +185,11 @@ func (x *runner) produceDue(ctx context.Context) (ticks []int64, skipped bool, e
 		if x.row, x.next, err = load(&stored); err != nil || x.row.due(x.next, now) > now {
 			return err
 		}
-		ticks, skipped = x.row.advance(x.next, now)
+		topic, err := x.topicOf(x.row)
+		if err != nil {
+			return err
+		}
+		ticks, skipped = x.row.advance(x.next, now, x.row.ticksPerBatch(topic.Config().MaxMessageBytes))
 		return cmp.Or(produceTicks(tx, &x.row.Schedule, ticks), tx.Put(x.table, stored.Key, x.row.encode()))
 	})
 	return ticks, skipped, err

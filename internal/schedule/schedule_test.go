@@ -78,7 +78,7 @@ func TestTicksUnderAJumpingClock(t *testing.T) {
 			}
 			for rounds := 0; r.due(next, now) <= now; rounds++ {
 				require.True(t, r.CatchUp || rounds < 2, "seed %d: more than the latest tick", seed)
-				ticks, _ := r.advance(next, now)
+				ticks, _ := r.advance(next, now, ticksMax)
 				for _, tick := range ticks {
 					require.False(t, produced[tick] || tick > now || tick%minute != 0, "seed %d: tick %d at %d", seed, tick, now)
 					produced[tick] = true
@@ -99,7 +99,7 @@ func TestScheduleReturnsAfterTheClockRanAhead(t *testing.T) {
 	r := new(row)
 	r.skipTo(0)
 	for _, c := range []struct{ now, tick int64 }{{hour, hour}, {year + 1, year}, {2 * year, 2 * year}, {2 * hour, 2 * hour}, {year + 2, 0}, {year + hour, year + hour}} {
-		ticks, _ := r.advance(next, c.now)
+		ticks, _ := r.advance(next, c.now, 1)
 		require.Equal(t, c.tick, append(ticks, 0)[0], "at %d", c.now)
 	}
 }

@@ -82,9 +82,9 @@ func New(o Options) *Service {
 	return &Service{o: o, faults: statelog.New(o.Logger, o.Clock), failing: make(map[string]error)}
 }
 
-// Set creates or changes a schedule.
+// Set creates or changes a schedule. The caller has authorized its topic, and authorize is for the previous one.
 func (s *Service) Set(ctx context.Context, def *queueapi.Schedule, authorize queueapi.Authorize) error {
-	if err := cmp.Or(authorize(nil, []string{def.Topic}), s.validate(def)); err != nil {
+	if err := s.validate(def); err != nil {
 		return err
 	}
 	rejected := errors.New("not committed")
@@ -96,7 +96,8 @@ func (s *Service) Set(ctx context.Context, def *queueapi.Schedule, authorize que
 	if err != nil {
 		return err
 	}
-	return s.o.Updates.Update(ctx, func(tx *update.Tx) error {
+	var changed bool
+	err = s.o.Updates.Update(ctx, func(tx *update.Tx) error {
 		old, exists, err := s.replace(tx, t, def.Name, authorize)
 		if err == nil && !exists {
 			err = count(tx, t, +1)
@@ -105,14 +106,23 @@ func (s *Service) Set(ctx context.Context, def *queueapi.Schedule, authorize que
 			return err
 		}
 		r := *old
-		if r.Version, r.Schedule = rowVersion, *def; bytes.Equal(r.encode(), old.encode()) {
+		r.Version, r.Schedule = rowVersion, *def
+		if changed = !bytes.Equal(r.encode(), old.encode()); !changed {
 			return nil
 		}
 		if r.Revision = rand.Int64(); old.Every != def.Every || old.Cron != def.Cron || old.TimeZone != def.TimeZone {
-			r.skipTo(s.now())
+			now := s.now()
+			if next, invalid := timingOf(&old.Schedule); invalid == nil { // a schedule that is behind stays so
+				now = min(now, old.due(next, now)-1)
+			}
+			r.skipTo(now)
 		}
 		return tx.Put(t, []byte(def.Name), r.encode())
 	})
+	if err == nil && changed {
+		s.o.Logger.Info("schedule set", "schedule", def.Name, "topic", def.Topic)
+	}
+	return err
 }
 
 func (s *Service) validate(def *queueapi.Schedule) error {
@@ -164,12 +174,16 @@ func (s *Service) Delete(ctx context.Context, name string, authorize queueapi.Au
 	if t == nil || name == "" {
 		return cmp.Or(err, unknown)
 	}
-	return s.o.Updates.Update(ctx, func(tx *update.Tx) error {
+	err = s.o.Updates.Update(ctx, func(tx *update.Tx) error {
 		if _, exists, err := s.replace(tx, t, name, authorize); err != nil || !exists {
 			return cmp.Or(err, unknown)
 		}
 		return cmp.Or(count(tx, t, -1), tx.Delete(t, []byte(name)))
 	})
+	if err == nil {
+		s.o.Logger.Info("schedule deleted", "schedule", name)
+	}
+	return err
 }
 
 // List returns a page of the schedules after a name, in order. next is "" after the last page.
@@ -195,9 +209,8 @@ func (s *Service) describe(stored *produce.Record) queueapi.ScheduleInfo {
 	r, next, err := load(stored)
 	if now := s.now(); err == nil {
 		info.Schedule, info.Last, info.Next = r.Schedule, r.Last, r.due(next, now)
-		if err = checkClock(r, now); s.o.Topics.Catalog.Topic(r.Topic) == nil && !s.o.Topics.AutoCreate {
-			err = engine.WithTopic(r.Topic, engine.ErrUnknownTopic)
-		}
+		_, err = s.topicOf(r)
+		err = cmp.Or(err, checkClock(r, now))
 	} else if r != nil {
 		info.Schedule, info.Last = r.Schedule, r.Last
 	}
@@ -207,6 +220,14 @@ func (s *Service) describe(stored *produce.Record) queueapi.ScheduleInfo {
 		info.Error = err.Error()
 	}
 	return info
+}
+
+// topicOf returns a schedule's topic. A tick must not create it, because nobody has authorized that.
+func (s *Service) topicOf(r *row) (*catalog.Topic, error) {
+	if t := s.o.Topics.Catalog.Topic(r.Topic); t != nil {
+		return t, nil
+	}
+	return nil, engine.WithTopic(r.Topic, engine.ErrUnknownTopic)
 }
 
 // load decodes a row. If only its timing is invalid on this node, it returns the row too.
@@ -230,7 +251,7 @@ func (s *Service) table(ctx context.Context, create bool) (*table.Table, error) 
 		return nil, nil
 	} else if topic == nil {
 		cfg := topicconfig.Default() // overrides the Log's defaults
-		cfg.Table, cfg.CleanupPolicy = true, topicconfig.Compact
+		cfg.Table, cfg.CleanupPolicy, cfg.Retention = true, topicconfig.Compact, topicconfig.Forever
 		var err error
 		if topic, err = topics.Create(ctx, engine.SchedulesTopic, cfg, false); errors.Is(err, engine.ErrTopicExists) {
 			topic, err = topics.Lookup(ctx, engine.SchedulesTopic)

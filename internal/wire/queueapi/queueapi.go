@@ -74,6 +74,7 @@ type JobID struct {
 	Topic     string      `json:"topic"`
 	Partition int32       `json:"partition"`
 	Offset    base.Offset `json:"offset"`
+	Dead      bool        `json:"dead,omitempty"`
 }
 
 func (id JobID) String() string { return fmt.Sprintf("%s:%d:%d", id.Topic, id.Partition, id.Offset) }

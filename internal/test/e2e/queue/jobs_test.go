@@ -78,7 +78,7 @@ func TestJobsAreListedByState(t *testing.T) {
 		require.WithinDuration(x, began.Add(time.Hour), retrying.NextRun, 5*time.Second)
 		require.WithinDuration(x, began.Add(time.Hour), one(leat.JobScheduled).NextRun, 5*time.Second)
 		require.Equal(x, []any{1, "timeout", 1, "no such user"}, []any{retrying.Attempts, retrying.LastError, dead.Attempts, dead.LastError})
-		require.Equal(x, leat.JobID{Topic: "t", Offset: retrying.Offset + 1}, dead.JobID)
+		require.Equal(x, leat.JobID{Topic: "t", Offset: retrying.Offset + 1, Dead: true}, dead.JobID)
 		require.Empty(x, dead.Headers)
 		info, err := x.l.DescribeQueue(x.ctx, "q")
 		require.NoError(x, err)
@@ -167,6 +167,42 @@ func TestOneDeadLetterAmongOthers(t *testing.T) {
 		require.NoError(x, err)
 		require.Equal(x, 2, sent)
 		x.take(x.worker("q", "t"), "c", "a", "d")
+	})
+}
+
+func TestDeadLetterSharesItsOffsetWithAnotherJob(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("a", leat.NotBefore(time.Now().Add(24*time.Hour))))
+		for _, act := range []func(context.Context, string, leat.JobID) (leat.JobState, error){x.l.CancelJob, x.l.RunJob} {
+			w := x.worker("q", "t")
+			_, err := x.l.RunJob(x.ctx, "q", leat.JobID{Topic: "t"})
+			require.NoError(x, err)
+			require.NoError(x, errors.Join(w.Finish(x.ctx, leat.Reject(nil), x.take(w, "a")...), w.Close()))
+			x.settle()
+			require.NoError(x, x.l.DetachQueue(x.ctx, "q", "t"))
+			require.NoError(x, x.worker("q", "t").Close())
+			require.Equal(x, []string{"a dead", "a ready"}, x.states())
+			was, err := act(x.ctx, "q", x.jobs(leat.JobDead)[0].JobID)
+			require.NoError(x, err)
+			require.Equal(x, leat.JobDead, was)
+		}
+		require.EqualValues(x, 1, x.take(x.worker("q", "t"), "a")[0].Offset, "the redriven job has no delay")
+		require.Equal(x, []string{"a in_flight", "a scheduled"}, x.states())
+	})
+}
+
+func TestRedriveOfJobThatRanEarly(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("a", leat.NotBefore(time.Now().Add(24*time.Hour))))
+		w := x.worker("q", "t")
+		_, err := x.l.RunJob(x.ctx, "q", leat.JobID{Topic: "t"})
+		require.NoError(x, err)
+		require.NoError(x, w.Finish(x.ctx, leat.Reject(nil), x.take(w, "a")...))
+		x.settle()
+		sent, err := x.l.Redrive(x.ctx, "q")
+		require.NoError(x, err)
+		require.Equal(x, 1, sent)
+		x.take(w, "a")
 	})
 }
 

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -68,7 +69,7 @@ func TestScheduleAfterDowntime(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		start := time.Now()
 		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "latest", Every: time.Minute, Topic: "t"}))
-		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "all", Every: time.Minute, Topic: "t", CatchUp: true}))
+		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "all", Every: time.Minute, Topic: "t", CatchUp: true, Value: make([]byte, 60_000)}))
 		time.Sleep(90 * time.Second)
 		require.NoError(x, x.l.Close())
 		time.Sleep(100 * time.Minute)
@@ -103,6 +104,8 @@ func TestScheduleFollowsTheClockOfATest(t *testing.T) {
 
 func TestFailingScheduleDelaysNoOther(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
+		x.change = func(c *leat.Config) { c.AutoCreateTopics = true }
+		x.restart()
 		start := time.Now()
 		fixture.CreateTopic(x.T, x.l, "u", leat.TopicConfig{})
 		for _, topic := range []string{"t", "u"} {
@@ -147,6 +150,22 @@ func TestInvalidScheduleStoresNothing(t *testing.T) {
 		require.NoError(x, err)
 		require.Len(x, topics, 1)
 		require.Zero(x, x.end("t"))
+	})
+}
+
+func TestChangedScheduleKeepsItsBacklog(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		start, s := time.Now(), leat.Schedule{Name: "s", Every: time.Minute, CatchUp: true, Topic: "t"}
+		require.NoError(x, errors.Join(x.l.SetSchedule(x.ctx, s), x.l.DeleteTopic(x.ctx, "t")))
+		time.Sleep(3*time.Minute + time.Second)
+		fixture.CreateTopic(x.T, x.l, "t", leat.TopicConfig{})
+		s.Every, s.Cron = 0, "* * * * *"
+		require.NoError(x, x.l.SetSchedule(x.ctx, s))
+		x.settle()
+		require.Equal(x, minutes(1, 2, 3), x.ticks("s", start))
+		for _, alter := range []func(*leat.TopicConfig){func(c *leat.TopicConfig) { c.RowTTL = time.Minute }, func(c *leat.TopicConfig) { c.Table = false }} {
+			require.ErrorContains(x, x.l.AlterTopic(x.ctx, "__leat_schedules", alter), "stores the schedules")
+		}
 	})
 }
 
