@@ -91,7 +91,7 @@ type ScheduleInfo struct {
 	Schedule
 	// Last is the tick that was produced last, or zero. Next is the next one; it is in the past while the schedule is behind.
 	Last, Next time.Time
-	// Err is why the schedule produces no ticks, as far as this node knows, or nil.
+	// Err is why the schedule produces no ticks, or nil. In a cluster, it may only say that Next is overdue by 30 seconds.
 	Err error
 }
 

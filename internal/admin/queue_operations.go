@@ -36,11 +36,11 @@ func (e *operationError) Unwrap() error { return e.code }
 // Operate has a broker serve a request. It does not retry, because a repeated action would report another outcome. An error
 // from the broker matches its *kerr.Error, and comes with what is known.
 func Operate(ctx context.Context, client *kgo.Client, message *queueapi.Request) (result queueapi.Response, err error) {
-	reachable := client.RequestSharded(ctx, kmsg.NewPtrApiVersionsRequest())[0]
-	if reachable.Err != nil {
-		return result, reachable.Err
+	broker, err := liveBroker(ctx, client)
+	if err != nil {
+		return result, err
 	}
-	req, broker := kmsg.NewPtrDescribeShareGroupOffsetsRequest(), client.Broker(int(reachable.Meta.NodeID))
+	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	queueapi.Set(&req.UnknownTags, message)
 	resp, err := req.RequestWith(ctx, broker)
 	if err != nil {
@@ -57,6 +57,12 @@ func Operate(ctx context.Context, client *kgo.Client, message *queueapi.Request)
 		err = &operationError{strings.ReplaceAll(cmp.Or(got.Error, code.Error()), "leat: ", ""), code}
 	}
 	return *got, err
+}
+
+// liveBroker returns a broker that has just responded. For some seconds, the metadata also lists one that has died.
+func liveBroker(ctx context.Context, client *kgo.Client) (*kgo.Broker, error) {
+	shard := client.RequestSharded(ctx, kmsg.NewPtrApiVersionsRequest())[0]
+	return client.Broker(int(shard.Meta.NodeID)), shard.Err
 }
 
 // Jobs is Operate for queueapi.ListJobs, but continues after an empty page.

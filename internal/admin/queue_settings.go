@@ -23,7 +23,11 @@ type QueueSetting struct {
 func QueueSettings(ctx context.Context, client *kgo.Client, group string) (all []QueueSetting, err error) {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group}}
-	resp, err := req.RequestWith(ctx, client)
+	broker, err := liveBroker(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := req.RequestWith(ctx, broker)
 	if err != nil {
 		return nil, err
 	} else if len(resp.Resources) == 0 {
@@ -50,7 +54,11 @@ func AlterQueue(ctx context.Context, client *kgo.Client, group string, changes m
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = append(req.Resources, resource)
-	resp, err := req.RequestWith(ctx, client)
+	broker, err := liveBroker(ctx, client)
+	if err != nil {
+		return err
+	}
+	resp, err := req.RequestWith(ctx, broker)
 	if err != nil {
 		return err
 	} else if len(resp.Resources) == 0 {

@@ -42,6 +42,8 @@ const (
 	nameBytesMax = 249
 	// recordBytesMax limits a schedule's key, value and headers, which each tick writes to its row again.
 	recordBytesMax = 64 << 10
+	// overdueMillis is the delay from which any node reports a schedule. Only the one that runs it knows its errors.
+	overdueMillis = 30_000
 	// pageBytes is the size of the rows at which a page ends.
 	pageBytes = 1 << 20
 )
@@ -218,6 +220,8 @@ func (s *Service) describe(stored *produce.Record) queueapi.ScheduleInfo {
 	defer s.mu.Unlock()
 	if err = cmp.Or(err, s.failing[info.Name]); err != nil {
 		info.Error = err.Error()
+	} else if s.now()-info.Next > overdueMillis {
+		info.Error = "the next tick is overdue: the schedule is catching up, or the cluster's alerts have the reason"
 	}
 	return info
 }

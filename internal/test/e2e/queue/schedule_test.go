@@ -127,6 +127,19 @@ func TestFailingScheduleDelaysNoOther(t *testing.T) {
 	})
 }
 
+func TestEveryNodeReportsFailingSchedule(t *testing.T) {
+	onBothEngines(t, nil, func(x *queueTest) {
+		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "s", Every: 5 * time.Second, Topic: "t", Value: make([]byte, 5000)}))
+		require.NoError(x, x.l.AlterTopic(x.ctx, "t", func(c *leat.TopicConfig) { c.MaxMessageBytes = 1000 }))
+		time.Sleep(40 * time.Second)
+		for _, l := range []*leat.Log{x.l, x.otherLog()} {
+			all, err := l.Schedules(x.ctx)
+			require.NoError(x, err)
+			require.Error(x, all[0].Err)
+		}
+	})
+}
+
 func TestInvalidScheduleStoresNothing(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		for want, s := range map[string]leat.Schedule{
