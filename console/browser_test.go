@@ -88,6 +88,7 @@ func TestBrowser(t *testing.T) {
 	fillAccess(v)
 	base := v.base
 	b := startBrowser(t)
+	b.call("Page.addScriptToEvaluateOnNewDocument", map[string]any{"source": smallPackets}, nil)
 	fine := func(doing string) {
 		t.Helper()
 		require.Empty(t, b.takeErrors(), doing)
@@ -173,6 +174,7 @@ func TestBrowser(t *testing.T) {
 
 	b.open(base + "records?topic=orders&where=json&name=customer.name&text=ada&from=newest")
 	b.until(`document.querySelector("#stop").hidden`)
+	require.Contains(t, b.text("#found"), "500 records found")
 	b.eval(`document.querySelector("#rows a").click()`)
 	b.until(`document.querySelector("#rows .record")`)
 	b.screenshot(filepath.Join(pictures, "records.png"))
@@ -250,6 +252,19 @@ func TestBrowser(t *testing.T) {
 	browseRows(t, b, pictures)
 	browseJobs(t, b, pictures)
 }
+
+// smallPackets is a script that delivers streamed responses in small pieces, as a network does.
+const smallPackets = `{
+	const whole = fetch;
+	fetch = async (url, options) => {
+		const answer = await whole(url, options);
+		if (answer.headers.get("Content-Type") !== "application/x-ndjson") return answer;
+		const transform = (chunk, out) => {
+			for (let at = 0; at < chunk.length; at += 100) out.enqueue(chunk.subarray(at, at + 100));
+		};
+		return new Response(answer.body.pipeThrough(new TransformStream({ transform })), answer);
+	};
+}`
 
 // nameless is a script that lists the controls without an accessible name.
 const nameless = `[...document.querySelectorAll("a, button, input:not([type=hidden]), select, textarea, summary, img, meter, progress")].filter((e) => {

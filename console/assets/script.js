@@ -134,6 +134,7 @@ async function follow() {
       if (done) break;
       const lines = (rest + value).split("\n");
       rest = lines.pop();
+      if (!lines.length) continue;
       for (const line of lines) {
         last = JSON.parse(line);
         if (last.rows) insert(last.rows, last.indexes);
