@@ -32,7 +32,8 @@ func TestEveryWriteIsCaptured(t *testing.T) {
 			}
 		}
 	}
-	require.Equal(t, map[string]int{"tap.go": 6, "replay.go": 1}, found)
+	// The match in small_files.go is Scheduler.Merge, a compaction that changes no key.
+	require.Equal(t, map[string]int{"tap.go": 6, "replay.go": 1, "small_files.go": 1}, found)
 }
 
 func openTapped(t testing.TB, o TapOptions) (*Store, *Tap) {
