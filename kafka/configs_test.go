@@ -184,7 +184,7 @@ func testGroupConfigs(c *configClient) {
 func (c *configClient) checkGroup() {
 	c.t.Helper()
 	all := c.described(groupKind, "g")
-	require.Len(c.t, all, 23)
+	require.Len(c.t, all, 24)
 	got := all["consumer.heartbeat.interval.ms"]
 	require.Equal(c.t, "60000", *got.Value)
 	require.Equal(c.t, kmsg.ConfigSourceGroupConfig, got.Source)

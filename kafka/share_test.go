@@ -603,8 +603,8 @@ func TestShareGroupConfigsAreClamped(t *testing.T) {
 			require.Equal(x, heartbeat, joined.(*kmsg.ShareGroupHeartbeatResponse).HeartbeatIntervalMillis)
 		}
 		resp := m.RoundTrip(&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: groupKind, ResourceName: "g",
-			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.delivery.count.limit", Value: new("1")}}}}})
-		require.Equal(x, "Invalid value 1 for configuration share.delivery.count.limit: must be at least 2", *resp.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorMessage)
+			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.delivery.count.limit", Value: new("0")}}}}})
+		require.Equal(x, "Invalid value 0 for configuration share.delivery.count.limit: must be at least 1", *resp.(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorMessage)
 	})
 }
 

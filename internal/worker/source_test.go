@@ -8,14 +8,20 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/raftmeta"
 )
+
+type defaultConfigs struct{ engine.Configs }
+
+func (defaultConfigs) Configured(raftmeta.Resource) map[string]string { return nil }
 
 func TestWorkReadsAheadWithinBudget(t *testing.T) {
 	const size = 1 << 20
 	large := make([]queue.Delivery, 2)
 	large[0].Value, large[1].Value = make([]byte, size), make([]byte, size)
-	set := NewSet(Options{Clock: base.SystemClock{}})
+	set := NewSet(Options{Clock: base.SystemClock{}, Configs: defaultConfigs{}})
 	for queues := 1; queues <= 4; queues++ {
 		w := newWorker(set, strconv.Itoa(queues), 1, DefaultConfig())
 		w.fn = func(context.Context, *Job) error { return nil }
