@@ -285,8 +285,8 @@ func Claim(ctx context.Context, o Options, s *store.Store, cluster, want string)
 	id, err := readIdentity(ctx, o.Bucket)
 	create := err == nil && id == nil && !tiered && (want == "" || o.TakeOver)
 	if errors.Is(err, errNoIdentity) && want != "" && o.TakeOver { // running nodes have kept uploading to an emptied bucket
-		name, _ := first(ctx, o.Bucket, "") // after a failure, err stands
-		create = strings.HasPrefix(name, "segments/")
+		name, listErr := first(ctx, o.Bucket, "")
+		create, err = strings.HasPrefix(name, "segments/"), cmp.Or(listErr, err)
 	}
 	if create { // the replacement of a lost bucket gets its id, so that the other nodes accept it
 		id, err = createIdentity(ctx, o.Bucket, identity{ID: cmp.Or(want, rand.Text())})

@@ -206,7 +206,8 @@ func (x *action) redrive(ctx context.Context, p *catalog.Partition, offset base.
 	return o, err
 }
 
-// findLetter searches the dead letters that have not been redriven. p is nil if the job has none.
+// findLetter searches the dead letters that have not been redriven. p is nil if the job has none, or if an open
+// transaction hides it for longer than behindTimeout.
 func (x *action) findLetter(ctx context.Context) (p *catalog.Partition, offset base.Offset, err error) {
 	l := queue.Listing{Limit: 1, Headers: map[string]string{deadletter.TopicHeader: x.Job.Topic,
 		deadletter.PartitionHeader: strconv.Itoa(int(x.Job.Partition)), deadletter.OffsetHeader: strconv.FormatInt(int64(x.Job.Offset), 10)}}

@@ -82,8 +82,8 @@ type lister struct {
 	examined, bytesRead, bytes int
 }
 
-// List returns a page, whose cost does not depend on the size of the share partition. Call it like Describe, but the
-// Log's records must stay valid. A record that changes its place between pages may be missed or repeated.
+// List returns a page, whose cost depends on the records in locks, but not on those that wait. Call it like Describe, but
+// the Log's records must stay valid. A record that changes its place between pages may be missed or repeated.
 func (q *Queue) List(listing Listing) (Page, error) {
 	l := &lister{Listing: listing, q: q}
 	from := l.From
