@@ -27,17 +27,21 @@ type probe struct {
 func (c *cluster) probe(t *topic, partition int32) probe { return probe{c, t, partition} }
 
 // holds reports whether the partition has reached the offset end, and has a record at offset that satisfies is. It
-// need not have the record if retention or compaction has removed it, or if offset is negative.
+// need not have the record if retention or compaction has removed it, or if offset is negative. A record that is known
+// to be aborted does not count.
 func (p probe) holds(ctx context.Context, end, offset int64, is func(*recordbatch.Record) bool) (bool, error) {
 	if p.partition < 0 || p.partition >= p.topic.partitions() {
 		return false, nil
 	}
-	leader := map[base.TopicPartition]int32{p.topic.partition(p.partition): p.topic.leaders[p.partition]}
-	listed := p.offsetsAt(ctx, maps.All(leader), admin.Latest).Of(p.topic.name, p.partition)
+	listed := p.end(ctx, true)
+	stable := listed.At >= end
+	if listed.Err == nil && !stable { // another producer's transaction must not delay the mirror
+		listed = p.end(ctx, false)
+	}
 	if listed.Err != nil || listed.At < end || offset < 0 {
 		return listed.At >= end, p.wrap(listed.Err)
 	}
-	data, err := p.fetch(ctx, offset, 1, false)
+	data, err := p.fetch(ctx, offset, 1, stable)
 	if err != nil {
 		if errors.Is(err, kerr.OffsetOutOfRange) {
 			return true, nil
@@ -51,7 +55,15 @@ func (p probe) holds(ctx context.Context, end, offset int64, is func(*recordbatc
 	case r.err != nil || r.next == offset:
 		return false, p.wrap(cmp.Or(r.err, admin.ErrNoResult))
 	}
-	return r.gap, nil // otherwise a transaction marker has the offset
+	return r.gap, nil // otherwise a transaction marker or an aborted record has the offset
+}
+
+// end lists the partition's last stable offset if committed is set, and otherwise its high watermark.
+func (p probe) end(ctx context.Context, committed bool) admin.Listed {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	leader := map[base.TopicPartition]int32{p.topic.partition(p.partition): p.topic.leaders[p.partition]}
+	return admin.ListOffsets(ctx, p.admin.Client, maps.All(leader), admin.Latest, committed).Of(p.topic.name, p.partition)
 }
 
 // scan calls each for the committed records in [from, to), until it returns false. It waits for open transactions.

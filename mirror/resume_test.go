@@ -140,6 +140,41 @@ func TestTargetLosesRecords(t *testing.T) {
 	}
 }
 
+// Kafka can lose the markers of a committed transaction, and its tools can then only abort it.
+func TestCommittedTransactionIsAborted(t *testing.T) {
+	inWorld(t, true, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, "0")
+		m := w.start()
+		m.flush()
+		admin := kadm.NewClient(w.target.client())
+		aborted := w.target.link.before(kmsg.EndTxn, func() {
+			described, err := admin.DescribeTransactions(t.Context(), group)
+			assert.NoError(t, err)
+			producers, err := admin.DescribeProducers(t.Context(), described[group].Topics)
+			assert.NoError(t, err)
+			producers.EachProducer(func(p kadm.DescribedProducer) {
+				written, err := admin.WriteTxnMarkers(t.Context(), kadm.TxnMarkers{ProducerID: p.ProducerID, ProducerEpoch: p.ProducerEpoch,
+					CoordinatorEpoch: p.CoordinatorEpoch, Topics: kadm.TopicsSet{p.Topic: {p.Partition: {}}}})
+				assert.NoError(t, err)
+				written.EachPartition(func(p kadm.TxnMarkersPartitionResponse) { assert.NoError(t, p.Err) })
+			})
+		})
+		w.source.add(0, "1", "2")
+		<-aborted
+		m.flush()
+		m.stop()
+		require.Equal(t, []string{"0"}, w.target.copies(0))
+
+		m = w.start()
+		require.ErrorIs(t, m.tryFlush(time.Minute), mirror.ErrTargetChanged)
+		m.stop()
+		require.NoError(t, w.source.DeleteGroup(t.Context(), group))
+		w.start().flush()
+		assert.Equal(t, numbers(0, 3), w.target.copies(0))
+	})
+}
+
 func TestIdleMirrorNoticesShorterTarget(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
 		w.source.create("in", leat.TopicConfig{})
