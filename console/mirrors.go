@@ -43,7 +43,7 @@ func (g *group) addMirrorStatus(tp base.TopicPartition, offset int64, metadata s
 		return
 	}
 	s := mirrorstate.Decode(offset, metadata)
-	if s.Reset {
+	if s.Source == "" {
 		return
 	}
 	if g.mirrored == nil {

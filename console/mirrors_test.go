@@ -48,6 +48,7 @@ func TestMirrorStatusWithoutMembers(t *testing.T) {
 			{1, mirrorstate.State{}, "none 0 – none", "Mirror m is not running; its lag is 2 records. Start the mirror"},
 			{3, mirrorstate.State{Error: "<b>no</b>\x1b"}, `none 0 – <b>no</b>\x1b`, `Mirror m is not running; its lag is 0 records. Its last known error: <b>no</b>\x1b`},
 			{3, mirrorstate.State{Stopped: "recreated"}, "none 0 – recreated", "Its last known error: recreated"},
+			{3, mirrorstate.State{Reset: true, Error: "refused"}, "none 0 – refused", "Its last known error: refused"},
 			{3, mirrorstate.State{Lost: 1200, LostAt: ago(6 * day)}, "none 1,200, last 6 days ago – none", "Mirror m has lost records in the last 7 days: they were deleted from sales"},
 			{3, mirrorstate.State{Lost: 1200, LostAt: ago(8 * day)}, "none 1,200, last 8 days ago – none", "No alerts."},
 			{3, mirrorstate.State{DeletionsMissing: true}, "none 0 may be missing none", "Mirror m may have missed deletions in sales"},

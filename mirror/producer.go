@@ -177,7 +177,7 @@ func (p *producer) end(ctx context.Context, commit bool, cursors []*cursor) erro
 	p.open = false
 	if commit {
 		if err := p.addCheckpoints(ctx, cursors); err != nil {
-			return p.target.groupError(p.group, err)
+			return fmt.Errorf("group %q: %w", p.group, err)
 		}
 	}
 	return bounded(ctx, func(ctx context.Context) error {

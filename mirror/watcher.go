@@ -29,7 +29,7 @@ func (r *run) watch(ctx context.Context, role Role, reshaped chan<- struct{}) {
 			base.Signal(reshaped)
 		}
 		if role == Active {
-			r.save(ctx) // the copier reports a failure, once it has progress to commit
+			r.saveStatus(ctx)
 		}
 		select {
 		case <-time.After(watchInterval):
@@ -165,6 +165,16 @@ func (r *run) listTargets(ctx context.Context, known map[string]string, commits 
 		break
 	}
 	return known
+}
+
+// saveStatus is save for the watcher. It stops no cursor, because the copier does that once it has progress to commit.
+func (r *run) saveStatus(ctx context.Context) {
+	for _, err := range r.save(ctx) {
+		if ctx.Err() == nil {
+			r.tracker.faults.Repeated(slog.LevelWarn, "status", err, "mirror: cannot commit the status, so the console shows an older one")
+		}
+		return
+	}
 }
 
 // save commits the states that have changed, and returns the errors of those that may have failed.
