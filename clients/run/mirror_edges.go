@@ -3,8 +3,10 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -66,6 +68,40 @@ func (e *edge) crashInTransaction(p *proxy, at kmsg.Key, deliver bool) {
 	e.restart()
 }
 
+// writeLostMarkers writes the markers that the completed transactions of idle producers lack, and returns their number.
+// A restarting Kafka 4.3.1 skips those for partitions that have no leader (KAFKA-20734).
+func (t *trial) writeLostMarkers(ids ...string) (lost int) {
+	admin := t.admin(t.kafka.bootstrap())
+	partitions := kadm.TopicsSet{"__consumer_offsets": {0: {}}, "edges-" + exactlyOnce: {0: {}, 1: {}}}
+	t.await("the markers of all ended transactions", func() bool {
+		done := true
+		succeeded := func(err error) bool { // errors end once Kafka has loaded its partitions
+			done = done && err == nil
+			return err == nil
+		}
+		transactions, err := admin.DescribeTransactions(t.ctx, ids...)
+		succeeded(err)
+		producers, err := admin.DescribeProducers(t.ctx, partitions)
+		succeeded(err)
+		producers.EachPartition(func(p kadm.DescribedProducersPartition) { succeeded(p.Err) })
+		for _, txn := range transactions {
+			done = succeeded(txn.Err) && done && !strings.HasPrefix(txn.State, "Prepare")
+			for _, p := range producers.SortedProducers() {
+				if p.ProducerID != txn.ProducerID || p.CurrentTxnStartOffset < 0 || !strings.HasPrefix(txn.State, "Complete") {
+					continue
+				}
+				written, err := admin.WriteTxnMarkers(t.ctx, kadm.TxnMarkers{ProducerID: txn.ProducerID, ProducerEpoch: txn.ProducerEpoch,
+					Commit: txn.State == "CompleteCommit", CoordinatorEpoch: p.CoordinatorEpoch, Topics: kadm.TopicsSet{p.Topic: {p.Partition: {}}}})
+				if succeeded(err) && succeeded(written.SortedPartitions()[0].Err) {
+					lost++
+				}
+			}
+		}
+		return done
+	})
+	return lost
+}
+
 // mirrorEdges copies three edges into one Kafka topic for each mode, through faults of the link, the
 // edges and the broker.
 func mirrorEdges(t *trial) string {
@@ -95,8 +131,11 @@ func mirrorEdges(t *trial) string {
 	// Kafka dies as it commits, perhaps before it has written the markers, and so does the edge.
 	p.loseCommit(a.transactionalID(), func() { t.must(broker.kill()); a.kill() })
 	a.restart()
+	p.down.Store(true)
 	t.must(broker.start())
 	t.must(broker.ready())
+	lostMarkers := t.writeLostMarkers(a.transactionalID(), b.transactionalID(), c.transactionalID())
+	p.down.Store(false)
 
 	const lossesMin = 40
 	p.lossPercent.Store(4)
@@ -116,5 +155,5 @@ func mirrorEdges(t *trial) string {
 	t.requireOnce(exactlyOnce, once, a.writer, b.writer, c.writer)
 	duplicates, err := checkSequences(t.consume(broker.addr, "edges-"+atLeastOnce), sentBy(a.writer, b.writer, c.writer))
 	t.must(err)
-	return fmt.Sprintf("%d records; %d duplicates with %s", len(once), duplicates, atLeastOnce)
+	return fmt.Sprintf("%d records; %d duplicates with %s; %d markers lost by Kafka", len(once), duplicates, atLeastOnce, lostMarkers)
 }

@@ -20,6 +20,7 @@ import (
 type proxy struct {
 	t *trial
 
+	down                        atomic.Bool  // every request is lost
 	lossPercent                 atomic.Int32 // of requests, and again of responses
 	lostRequests, lostResponses atomic.Int32 // at random
 
@@ -86,7 +87,7 @@ func (p *proxy) forward(client net.Conn) {
 		if err != nil {
 			return
 		}
-		if p.springs(request, nil) || p.loses(&p.lostRequests) {
+		if p.down.Load() || p.springs(request, nil) || p.loses(&p.lostRequests) {
 			return
 		}
 		response, err := roundTrip(broker, request)
