@@ -336,14 +336,13 @@ func TestRejectedRecordInSharedBatchPausesNoOtherPartition(t *testing.T) {
 
 func TestCompactionOvertakesMirror(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
-		in := w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact, DeleteRetention: 10 * time.Minute, SegmentAge: time.Second})
+		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact, DeleteRetention: 10 * time.Minute, SegmentAge: time.Second})
 		put := func(key string, value []byte) {
 			w.source.write(leat.Record{Topic: "in", Key: []byte(key), Value: value})
 		}
 		compact := func() {
 			time.Sleep(2 * time.Second)
-			_, err := in.Compact(t.Context())
-			require.NoError(t, err)
+			w.source.compact()
 		}
 		put("a", []byte("1"))
 		m := w.start()
@@ -459,6 +458,49 @@ func TestLongRoundTripsMakeProgress(t *testing.T) {
 			time.Sleep(5 * time.Minute)
 		}
 		assert.Equal(t, numbers(0, 2), w.target.copies(0))
+	})
+}
+
+func TestFailedFetchResumesAllPartitionsTogether(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		const partitions = 24
+		w.source.create("in", leat.TopicConfig{Partitions: partitions})
+		m := w.start()
+		m.flush()
+		w.source.link.net.SlowAll(faultnet.Conditions{Latency: 100 * time.Millisecond})
+		time.Sleep(3 * time.Second)
+		w.source.link.net.Reset(w.source.link.host(), "site")
+		for n := range int32(partitions) {
+			w.source.add(n, "0")
+		}
+		require.NoError(t, m.tryFlush(15*time.Second))
+		assert.Len(t, w.target.read("out"), partitions)
+	})
+}
+
+func TestDeletionsCountFromTheFirstStartAfterAReset(t *testing.T) {
+	inBothModes(t, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact, DeleteRetention: time.Minute})
+		w.source.put("a", "1")
+		m := w.start()
+		m.flush()
+		m.stop()
+		w.reset(1)
+		w.target.link.refuse(true)
+		m = w.start()
+		time.Sleep(time.Minute)
+		m.stop()
+		w.source.write(leat.Record{Topic: "in", Key: []byte("a")})
+		w.source.put("b", "2")
+		for range 2 {
+			w.source.compact()
+			time.Sleep(2 * time.Minute)
+		}
+		w.target.link.refuse(false)
+		m = w.start()
+		m.flush()
+		assert.Equal(t, []string{"1", "2"}, w.target.copies(0), "the tombstone is gone")
+		assert.True(t, m.partition(0).DeletionsMissing)
 	})
 }
 

@@ -232,6 +232,21 @@ func (s *site) add(partition int32, values ...string) {
 	s.write(records...)
 }
 
+// put stores a value under a key in the topic "in".
+func (s *site) put(key, value string) {
+	s.t.Helper()
+	s.write(leat.Record{Topic: "in", Key: []byte(key), Value: []byte(value)})
+}
+
+// compact compacts the topic "in".
+func (s *site) compact() {
+	s.t.Helper()
+	in, err := s.Topic(s.t.Context(), "in")
+	require.NoError(s.t, err)
+	_, err = in.Compact(s.t.Context())
+	require.NoError(s.t, err)
+}
+
 func (s *site) read(topic string, partitions ...int32) []leat.Record {
 	return read(s.t, s.Log, topic, partitions...)
 }

@@ -84,8 +84,10 @@ func (m *Mirror) connected(ctx context.Context, f func(ctx, open context.Context
 	return nil
 }
 
-// Flush waits until every record that the source acknowledged before the call is on the target, or is dropped or lost.
-// [Mirror.Run] must run meanwhile, and may be a standby. Flush waits through outages, and for open transactions of the source.
+// Flush waits until the target has acknowledged every record that the source acknowledged before the call, unless it is
+// dropped or lost. [Mirror.Run] must run meanwhile, and may be a standby. Flush waits through outages, and for open
+// transactions of the source. It does not ask the target whether it still has earlier copies, and a read_committed
+// consumer may see the last transaction a moment later.
 //
 // If ctx ends first, the error matches ctx's and includes the mirror's current one. Flush also returns once an attempt
 // has failed in a way that retries do not fix: with a [*RecordError], [ErrTargetChanged], a missing source topic, or
@@ -120,8 +122,11 @@ type run struct {
 	tracker        *tracker
 	source, target *cluster
 	member         *member
-	saving         base.WaitMutex    // keeps commits in order
-	targetIDs      map[string]string // only the watcher uses it; see listTargets
+	saving         base.WaitMutex // keeps commits in order
+
+	// Only the watcher uses these.
+	targetIDs map[string]string // see listTargets
+	dials     int64             // of the source's admin client, at the last listing
 }
 
 // serve takes the roles that the group assigns, until ctx ends. Work in flight may continue until open ends.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -26,36 +27,52 @@ type probe struct {
 
 func (c *cluster) probe(t *topic, partition int32) probe { return probe{c, t, partition} }
 
-// holds reports whether the partition has reached the offset end, and has a record at offset that satisfies is. It
-// need not have the record if retention or compaction has removed it, or if offset is negative. A record that is known
-// to be aborted does not count.
-func (p probe) holds(ctx context.Context, end, offset int64, is func(*recordbatch.Record) bool) (bool, error) {
+// finding is what a probe has learned about a record.
+type finding int
+
+const (
+	absent  finding = iota // the log is shorter, or has another record or an aborted one
+	removed                // retention or compaction has removed whatever record it was
+	present
+)
+
+// find looks for a record at offset that satisfies is, in a partition that has reached the offset end. If offset is
+// negative, only the end counts.
+func (p probe) find(ctx context.Context, end, offset int64, is func(*recordbatch.Record) bool) (finding, error) {
 	if p.partition < 0 || p.partition >= p.topic.partitions() {
-		return false, nil
+		return absent, nil
 	}
 	listed := p.end(ctx, true)
 	stable := listed.At >= end
 	if listed.Err == nil && !stable { // another producer's transaction must not delay the mirror
 		listed = p.end(ctx, false)
 	}
-	if listed.Err != nil || listed.At < end || offset < 0 {
-		return listed.At >= end, p.wrap(listed.Err)
+	if listed.Err != nil || listed.At < end {
+		return absent, p.wrap(listed.Err)
+	}
+	if offset < 0 {
+		return present, nil
 	}
 	data, err := p.fetch(ctx, offset, 1, stable)
-	if err != nil {
-		if errors.Is(err, kerr.OffsetOutOfRange) {
-			return true, nil
-		}
-		return false, err
+	if errors.Is(err, kerr.OffsetOutOfRange) {
+		return removed, nil
+	} else if err != nil {
+		return absent, err
 	}
 	r := newReader(data, offset, recordbatch.NewDecompressor(batchBytesMax))
 	switch rec := r.read(); {
 	case rec != nil && int64(rec.Offset) == offset:
-		return is(rec), nil
-	case r.err != nil || r.next == offset:
-		return false, p.wrap(cmp.Or(r.err, admin.ErrNoResult))
+		if is(rec) {
+			return present, nil
+		}
+	case r.err != nil:
+		return absent, p.wrap(r.err)
+	case r.next == offset:
+		return absent, p.wrap(fmt.Errorf("the broker did not return offset %d; its tiered storage may be unavailable", offset))
+	case r.gap:
+		return removed, nil
 	}
-	return r.gap, nil // otherwise a transaction marker or an aborted record has the offset
+	return absent, nil
 }
 
 // end lists the partition's last stable offset if committed is set, and otherwise its high watermark.

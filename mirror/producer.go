@@ -199,6 +199,7 @@ func (p *producer) addCheckpoints(ctx context.Context, cursors []*cursor) error 
 	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = p.id, p.group, id, epoch
 	for _, cur := range cursors {
 		cur.stored = cur.ahead // a failure ends the producer, and the next one reads them again
+		cur.stored.Step = cur.ahead.Next - cur.state.Next
 	}
 	added := make(map[base.TopicPartition]bool)
 	byTopic := make(map[string][]kmsg.TxnOffsetCommitRequestTopicPartition)

@@ -40,6 +40,9 @@ func (c *copier) readCommits(ctx context.Context, cursors []*cursor) (all []*res
 		if commit.offset >= 0 {
 			committed = new(mirrorstate.Decode(commit.offset, commit.metadata))
 			one.committed = committed.Checkpoint
+			if committed.Reset && committed.Synced == 0 && committed.Next > start.At { // later deletions count, also before it resumes
+				committed.Synced = mirrorstate.Now()
+			}
 		}
 		initial := mirrorstate.State{Checkpoint: one.atStart()}
 		if cur.route.recreated || isCopying[cur.Topic] { // the partition is younger than the mirror, so all its records count
@@ -79,7 +82,9 @@ func (c *copier) resumeAll(ctx context.Context, all []*resumption, ends admin.Of
 	})
 	for i, one := range all {
 		cur := one.cursor
-		c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.state, p.resumed = cur.state, errs[i] == nil })
+		c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) {
+			p.state, p.resumed, p.verified = cur.state, errs[i] == nil, c.tracker.tickLocked()
+		})
 		if errs[i] != nil {
 			c.fail(cur, errs[i])
 			continue
@@ -137,7 +142,9 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	if s.Stopped != "" {
 		return c.targetChanged(r.route.target.name, s.Stopped)
 	}
-	known := []mirrorstate.Checkpoint{s.Checkpoint, r.committed, r.stored}
+	stored := r.stored
+	stored.Doubtful = s.Doubtful || r.committed.Epoch > 0 && r.committed.Compare(stored.Previous()) < 0
+	known := []mirrorstate.Checkpoint{s.Checkpoint, r.committed, stored}
 	slices.SortStableFunc(known, func(a, b mirrorstate.Checkpoint) int { return b.Compare(a) })
 	epoch := known[0].Epoch + 1
 	if s.Reset {
@@ -184,7 +191,7 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	if target := r.route.target; chosen.Read == 0 {
 		s.From, s.FromEnd = chosen.Next, ends.Of(target.name, r.Partition%target.partitions()).At
 	}
-	chosen.Partition, chosen.Epoch = r.Partition, epoch
+	chosen.Partition, chosen.Epoch, chosen.Step, chosen.Doubtful = r.Partition, epoch, 0, false
 	s.Checkpoint, s.Reset = chosen, false
 	r.state = s
 	return nil
@@ -199,8 +206,15 @@ func (c *copier) choose(ctx context.Context, r *resumption, known []mirrorstate.
 		if one.Source == "" || i > 0 && one == known[i-1] {
 			continue
 		}
-		if ok, err := c.sourceHolds(ctx, r.cursor, one); ok || err != nil {
+		switch found, err := c.findInSource(ctx, r.cursor, one); {
+		case found == present || err != nil:
 			return one, discarded, err
+		case found == removed && !one.Doubtful:
+			if r.committed.Epoch > 0 && one.Compare(r.committed) > 0 { // usual after a crash, but a restore to the previous checkpoint looks the same
+				c.cfg.Logger.Warn("mirror: the checkpoint is ahead of the source group, and its record is gone; if the source was restored, reset the group",
+					"topic", r.Topic, "partition", r.Partition, "offset", one.Next)
+			}
+			return one, discarded, nil
 		}
 		discarded = true
 	}
@@ -218,7 +232,7 @@ func (c *copier) earlierCopy(ctx context.Context, cur *cursor, ends admin.Offset
 	end, p := ends.Of(target.name, n).At, c.target.probe(target, n)
 	for offset, found := end-1, false; offset >= max(end-markersMax, 0) && !found && err == nil; offset-- {
 		var ok bool
-		if _, err = p.holds(ctx, end, offset, func(r *recordbatch.Record) bool {
+		if _, err = p.find(ctx, end, offset, func(r *recordbatch.Record) bool {
 			origin, ok = originOf(r, cur.origin)
 			found = true
 			return true

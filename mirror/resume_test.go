@@ -73,12 +73,78 @@ func TestSourceRestored(t *testing.T) {
 				w.source.add(0, numbers(5, 10)...)
 				m.flush()
 				m = during(m, func() { restore(func() { w.source.add(0, numbers(10, 10+added)...) }) })
-				time.Sleep(time.Minute)
 				m.flush()
 				assert.Equal(t, numbers(0, 10+added), w.target.copies(0))
 			})
 		})
 	}
+}
+
+func TestSourceRestoredAndCompacted(t *testing.T) {
+	whetherRunning(t, func(t *testing.T, w *world, during func(*running, func()) *running) {
+		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		m := w.start()
+		putAndFlush := func(value string) {
+			w.source.put(value, value)
+			m.flush()
+		}
+		putAndFlush("0")
+		restore := w.source.backUp()
+		putAndFlush("1")
+		putAndFlush("2")
+		resumed := during(m, func() {
+			restore(func() {
+				w.source.put("3", "3")
+				w.source.put("4", "replaced") // takes the offset of the checkpoint's record
+				w.source.put("4", "4")
+				w.source.compact()
+			})
+		})
+		resumed.flush()
+		assert.Equal(t, numbers(0, 5), w.target.copies(0))
+		assert.Equal(t, w.exactlyOnce || resumed == m, resumed.partition(0).DeletionsMissing)
+	})
+}
+
+// The source group is then behind the target's as well, but only by one transaction.
+func TestCompactionAfterCrashIsNoRestore(t *testing.T) {
+	inWorld(t, true, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		m := w.start()
+		m.flush()
+		sprung := w.target.link.before(kmsg.EndTxn, w.source.link.cut)
+		w.source.write(leat.Record{Topic: "in", Key: []byte("a"), Value: []byte("0")}, leat.Record{Topic: "in", Key: []byte("b"), Value: []byte("1")})
+		<-sprung
+		time.Sleep(time.Second)
+		w.crash(m)
+		require.Zero(t, w.committed().Next)
+		w.source.put("b", "2")
+		w.source.compact()
+		m = w.start()
+		m.flush()
+		assert.Equal(t, numbers(0, 3), w.target.copies(0))
+		assert.False(t, m.partition(0).DeletionsMissing)
+		assert.Contains(t, w.logs.String(), "if the source was restored, reset the group")
+	})
+}
+
+func TestBacklogOfRecreatedSourceIsLost(t *testing.T) {
+	inBothModes(t, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, "0")
+		w.target.link.refuse(true)
+		m := w.start()
+		w.source.add(0, "1", "2")
+		time.Sleep(time.Minute)
+		require.NoError(t, w.source.DeleteTopic(t.Context(), "in"))
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, "3")
+		await(t, "the loss", func() bool { return m.partition(0).Lost > 0 })
+		w.target.link.refuse(false)
+		m.flush()
+		assert.Equal(t, []string{"3"}, w.target.copies(0))
+		assert.EqualValues(t, 3, m.partition(0).Lost)
+	})
 }
 
 func TestSourceRestoredWithoutGroup(t *testing.T) {

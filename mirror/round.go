@@ -91,8 +91,8 @@ func (c *copier) fill(ctx context.Context, done *progress) {
 	for ch := c.poll(ctx); ch != nil; ch = c.poll(ctx) {
 		cur := ch.cursor
 		searchEnd, isFirst := cur.searchEnd(), len(r.entries) == 0 && len(done.counts) == 0
-		// The search for a rejected record must fail no other partition, and verification needs all progress settled.
-		if r.last = searchEnd > 0 && !isFirst || ch.dials > cur.sourceDials; r.last {
+		// The search for a rejected record must fail no other partition, and verifyQueue needs all progress settled.
+		if r.last = searchEnd > 0 && !isFirst || ch.failed != nil || ch.dials > cur.sourceDials; r.last {
 			return
 		}
 		ended, err := c.take(ch, searchEnd)
@@ -110,9 +110,6 @@ func (c *copier) fill(ctx context.Context, done *progress) {
 
 // take adds the records of a chunk to the round, up to the offset end if that is not 0. It reports whether the chunk has ended.
 func (c *copier) take(ch *chunk, end int64) (ended bool, err error) {
-	if ch.failed != nil {
-		return true, ch.failed
-	}
 	r, cur, from := &c.round, ch.cursor, ch.reader
 	batchBytes := int(cur.route.target.batchBytes())
 	if from.next == ch.from {
@@ -206,6 +203,7 @@ func (c *copier) noteFetch(ch *chunk) {
 	}
 	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) {
 		p.state.Synced, p.end, p.fetched = cur.state.Synced, max(p.end, ch.data.HighWatermark), c.tracker.tickLocked()
+		p.verified = p.fetched
 	})
 }
 

@@ -33,8 +33,9 @@ type tracker struct {
 	topics  map[string]*topicView
 	shared  [sharedFaults]fault
 	totals  Status // only the counters
-	// clock orders calls of Flush, listings and faults. listed is its value when the last listing began.
-	clock, listed int64
+	// clock orders calls of Flush, listings and faults. listed is its value when the last listing began, and redialed
+	// when one last found new connections, which may lead to a restored source.
+	clock, listed, redialed int64
 }
 
 // sharedFault names a fault that affects all partitions.
@@ -67,10 +68,12 @@ type partitionView struct {
 	listedAt   time.Time // zero if start and end are unknown
 	listErr    error
 	fetched    int64 // the tracker's clock at the last Fetch response, which also has the end
+	verified   int64 // the clock when the copier last found that state fits the source
 
-	state mirrorstate.State
-	known bool // state has been read from the group since the role changed
-	owned bool // this mirror commits state
+	state    mirrorstate.State
+	stateEnd int64 // the last listed end of the log that state belongs to
+	known    bool  // state has been read from the group since the role changed
+	owned    bool  // this mirror commits state
 	// resumed means that the active mirror has checked state against both logs.
 	resumed bool
 	// saved is the last committed state.
@@ -125,7 +128,7 @@ func (t *tracker) setRole(role Role) {
 		t.role, t.shared[targetFault] = role, fault{}
 		for _, v := range t.topics {
 			for _, p := range v.partitions {
-				*p = partitionView{state: p.state, saved: p.saved}
+				*p = partitionView{state: p.state, stateEnd: p.stateEnd, saved: p.saved}
 			}
 		}
 		if role == Stopped {
@@ -158,6 +161,10 @@ func (t *tracker) log(key any, err error, msg string, args ...any) {
 // tracker's own, whose commit may have failed.
 func (t *tracker) adopt(tp base.TopicPartition, committed *mirrorstate.State, initial mirrorstate.State) (state mirrorstate.State) {
 	t.updatePartition(tp, func(p *partitionView) {
+		var lost int64
+		if p.state.Source != initial.Source { // the topic was recreated
+			lost, p.stateEnd = p.stateEnd-p.state.Next, 0
+		}
 		switch {
 		case committed == nil:
 			p.state, p.saved = initial, mirrorstate.State{}
@@ -165,7 +172,11 @@ func (t *tracker) adopt(tp base.TopicPartition, committed *mirrorstate.State, in
 			p.state, p.saved = *committed, *committed
 			p.state.Source = cmp.Or(p.state.Source, initial.Source)
 		default:
+			p.state.Doubtful = p.state.Doubtful || committed.Compare(p.saved.Checkpoint) < 0
 			p.saved = *committed
+		}
+		if lost > 0 {
+			p.state.Lost, p.state.LostAt = p.state.Lost+lost, mirrorstate.Now()
 		}
 		p.known, p.owned, state = true, true, p.state
 	})
@@ -273,7 +284,8 @@ func (t *tracker) check(f *flush) (changed <-chan struct{}, err error) {
 			if end, ok := f.ends[tp]; !p.listedAt.IsZero() && (!ok || p.end < end) { // a restored source can be shorter
 				f.ends[tp] = p.end
 			}
-			if end, ok := f.ends[tp]; !ok || !p.resumed || !v.isCurrent(p) || p.saved.Epoch != p.state.Epoch || p.saved.Next < end {
+			fits := p.resumed && v.isCurrent(p) && (t.role != Active || p.verified > t.redialed)
+			if end, ok := f.ends[tp]; !ok || !fits || p.saved.Epoch != p.state.Epoch || p.saved.Next < end {
 				done, err, faults = false, cmp.Or(err, t.errorLocked(v, p)), append(faults, v.fault, p.fault)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/mirrorstate"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/watch"
@@ -29,18 +30,24 @@ var errSourceChanged = errors.New("source no longer has the last copied record")
 // checksum distinguishes a record from one that takes its offset after a restore.
 func checksum(r *recordbatch.Record) uint32 { return watch.Checksum(r.Timestamp, r.Key, r.Value) }
 
-// sourceHolds reports whether a checkpoint belongs to the source's current log.
-func (c *copier) sourceHolds(ctx context.Context, cur *cursor, at mirrorstate.Checkpoint) (bool, error) {
+// findInSource looks for the last record of a checkpoint in the source's current log.
+func (c *copier) findInSource(ctx context.Context, cur *cursor, at mirrorstate.Checkpoint) (finding, error) {
 	if at.Source != cur.route.source.id {
-		return false, nil
+		return absent, nil
 	}
-	return c.source.probe(cur.route.source, cur.Partition).holds(ctx, at.Next, at.Read-1, func(r *recordbatch.Record) bool { return checksum(r) == at.Sum })
+	return c.source.probe(cur.route.source, cur.Partition).find(ctx, at.Next, at.Read-1, func(r *recordbatch.Record) bool { return checksum(r) == at.Sum })
 }
 
-// verifySource returns errSourceChanged if a cursor's state does not belong to the source's current log.
+// verifySource returns errSourceChanged if a running cursor's state does not belong to the source's current log.
 func (c *copier) verifySource(ctx context.Context, cur *cursor) error {
-	ok, err := c.sourceHolds(ctx, cur, cur.state.Checkpoint)
-	if err == nil && !ok {
+	found, err := c.findInSource(ctx, cur, cur.state.Checkpoint)
+	if found == removed { // a restore also takes the group back
+		commit := c.source.committed(ctx, c.member.group, []base.TopicPartition{cur.TopicPartition})[cur.TopicPartition]
+		if err = commit.err; mirrorstate.Decode(commit.offset, commit.metadata).Compare(cur.state.Checkpoint) < 0 {
+			found = absent
+		}
+	}
+	if err == nil && found == absent {
 		return c.source.partitionError(cur.route.source, cur.Partition, errSourceChanged)
 	}
 	return err
@@ -56,14 +63,14 @@ func (c *copier) verifyTarget(ctx context.Context, cur *cursor, at mirrorstate.C
 	if at.Target != target.id {
 		return c.targetChanged(target.name, fmt.Sprintf("its id was %s and is now %s", at.Target, target.id))
 	}
-	ok, err := c.target.probe(target, at.To).holds(ctx, at.End, at.End-1, func(r *recordbatch.Record) bool {
+	found, err := c.target.probe(target, at.To).find(ctx, at.End, at.End-1, func(r *recordbatch.Record) bool {
 		origin, ok := originOf(r, cur.origin)
 		return ok && origin == at.Origin
 	})
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return nil
-	case err != nil || ok:
+	case err != nil || found != absent:
 		return err
 	}
 	// The stop is stored, because other producers or retention can remove the evidence.
@@ -72,14 +79,17 @@ func (c *copier) verifyTarget(ctx context.Context, cur *cursor, at mirrorstate.C
 	return c.targetChanged(target.name, cur.state.Stopped)
 }
 
-// verifyQueue verifies the cursors whose chunks have come over a new connection, and fails those that do not fit.
+// verifyQueue fails the cursors whose chunks have failed, all at once, so that one survey resumes them. It verifies those
+// whose chunks have come over a new connection, and fails them if they do not fit.
 func (c *copier) verifyQueue(ctx context.Context) {
 	var unverified []*cursor
 	for _, ch := range c.queue {
-		if cur := ch.cursor; !ch.isVoid() && ch.dials > cur.sourceDials {
-			if cur.sourceDials = ch.dials; ch.failed == nil {
-				unverified = append(unverified, cur)
-			}
+		switch cur := ch.cursor; {
+		case ch.isVoid():
+		case ch.failed != nil:
+			c.fail(cur, ch.failed)
+		case ch.dials > cur.sourceDials:
+			cur.sourceDials, unverified = ch.dials, append(unverified, cur)
 		}
 	}
 	c.failWhere(unverified, func(cur *cursor) error { return c.verifySource(ctx, cur) })

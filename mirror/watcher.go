@@ -70,6 +70,9 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 	}
 	t.update(func() {
 		t.tickLocked()
+		if dials := r.source.admin.dials.Load(); dials != r.dials {
+			r.dials, t.redialed = dials, began
+		}
 		for name, v := range t.topics {
 			topic := byName[name]
 			if err != nil || topic.err != nil {
@@ -99,6 +102,9 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 				}
 				if c, ok := commits[tp]; ok {
 					p.follow(c, topic.id, r.targetIDs[name], role, t.clock)
+				}
+				if p.listErr == nil && v.isCurrent(p) {
+					p.stateEnd = p.end
 				}
 				if role == Active && v.overtaken(p) > 0 {
 					overtaken[name] = fmt.Errorf("partition %d starts at offset %d, and is copied up to %d", tp.Partition, p.start, p.state.Next)

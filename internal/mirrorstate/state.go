@@ -42,7 +42,16 @@ type Checkpoint struct {
 	To     int32  `json:"to,omitempty"`
 	End    int64  `json:"end,omitempty"`
 	Origin int64  `json:"origin,omitempty"`
+
+	// Step, in the target group, is how many source offsets the checkpoint's transaction has covered.
+	Step int64 `json:"step,omitempty"`
+	// Doubtful means that the source group has gone back since, as in a restore. The checkpoint then counts only if the
+	// source still has its record.
+	Doubtful bool `json:"doubtful,omitempty"`
 }
+
+// Previous returns the position that the source group had when the transaction of c began.
+func (c Checkpoint) Previous() Checkpoint { return Checkpoint{Epoch: c.Epoch, Next: c.Next - c.Step} }
 
 // Compare orders the checkpoints of a partition from the earliest to the latest.
 func (c Checkpoint) Compare(other Checkpoint) int {

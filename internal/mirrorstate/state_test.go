@@ -12,11 +12,11 @@ import (
 const kafkaMetadataMax = 4096
 
 // stored is metadata that every later version must read.
-const stored = `{"source":"S","partition":1,"epoch":2,"next":30,"read":29,"sum":7,"target":"T","to":4,"end":90,"origin":27,"topic":"out",` +
-	`"from":10,"from_end":60,"reset":true,"stopped":"why","error":"what","copied":1000,"synced":2000,"lost":3,"lost_at":4000,"deletions_missing":true}`
+const stored = `{"source":"S","partition":1,"epoch":2,"next":30,"read":29,"sum":7,"target":"T","to":4,"end":90,"origin":27,"step":5,` +
+	`"doubtful":true,"topic":"out","from":10,"from_end":60,"reset":true,"stopped":"why","error":"what","copied":1000,"synced":2000,"lost":3,"lost_at":4000,"deletions_missing":true}`
 
 func TestStoredForm(t *testing.T) {
-	want := State{Checkpoint: Checkpoint{Source: "S", Partition: 1, Epoch: 2, Next: 30, Read: 29, Sum: 7, Target: "T", To: 4, End: 90, Origin: 27},
+	want := State{Checkpoint: Checkpoint{Source: "S", Partition: 1, Epoch: 2, Next: 30, Read: 29, Sum: 7, Target: "T", To: 4, End: 90, Origin: 27, Step: 5, Doubtful: true},
 		Topic: "out", From: 10, FromEnd: 60, Reset: true, Stopped: "why", Error: "what", Copied: 1000, Synced: 2000, Lost: 3, LostAt: 4000, DeletionsMissing: true}
 	assert.Equal(t, want, Decode(30, stored))
 	got, err := want.Encode()
@@ -33,7 +33,8 @@ func TestForeignCommitIsReset(t *testing.T) {
 
 func TestMetadataFitsKafkasLimit(t *testing.T) {
 	const id, offset = "0123456789012345678901", 999_999_999_999_999
-	c := Checkpoint{Source: id, Partition: 99_999, Epoch: 999_999_999, Next: offset, Read: offset, Sum: 1<<32 - 1, Target: id, To: 99_999, End: offset, Origin: offset}
+	c := Checkpoint{Source: id, Partition: 99_999, Epoch: 999_999_999, Next: offset, Read: offset, Sum: 1<<32 - 1, Target: id, To: 99_999, End: offset, Origin: offset,
+		Step: offset}
 	metadata, err := EncodeCheckpoints(slices.Repeat([]Checkpoint{c}, CheckpointsMax))
 	require.NoError(t, err)
 	assert.LessOrEqual(t, len(metadata), kafkaMetadataMax)
