@@ -283,7 +283,7 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 			return nil, err
 		}
 		if pause.Wait(within, nil) != nil {
-			return nil, timedOut(within, err)
+			return nil, s.timedOut(within, err)
 		}
 		found, merr := s.adm.ListTopicsWithInternal(within, t.Name)
 		if merr != nil {
@@ -425,7 +425,7 @@ func (s *backupSource) retry(ctx context.Context, try func(context.Context) erro
 	err := try(ctx)
 	for pause := newRetryPause(); err != nil && isRetriable(err); {
 		if pause.Wait(ctx, nil) != nil {
-			return timedOut(ctx, err)
+			return s.timedOut(ctx, err)
 		}
 		if again := try(ctx); again == nil || ctx.Err() == nil { // otherwise the previous error is more informative
 			err = again
@@ -435,9 +435,12 @@ func (s *backupSource) retry(ctx context.Context, try func(context.Context) erro
 }
 
 // timedOut returns the error of a request that was retried until ctx ended.
-func timedOut(ctx context.Context, last error) error {
-	err := fmt.Errorf("%w: %w", ctx.Err(), last)
-	if errors.Is(ctx.Err(), context.Canceled) || hintOf(last) != "" {
+func (s *backupSource) timedOut(ctx context.Context, last error) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return fmt.Errorf("%w: %w", ctx.Err(), last)
+	}
+	err := fmt.Errorf("timed out after %v: %w", s.a.client.timeout, last)
+	if hintOf(last) != "" {
 		return err
 	}
 	return hintf(err, "a backup needs every partition, and every broker that is not fenced: see \"leat cluster status\", or increase --timeout")

@@ -167,7 +167,7 @@ func TestClusterBackupWaitsForLeaders(t *testing.T) {
 	in("", "topic", "create", "t", "-p", "12", "--replication-factor", "1")
 	require.Zero(t, nodes[2].end(t, syscall.SIGTERM), nodes[2].diagnostics())
 	dir := filepath.Join(t.TempDir(), "copy")
-	require.Contains(t, fail(exitFailed, "cluster", "backup", dir, "--timeout", "10s"), "did not respond within 10s")
+	require.Contains(t, fail(exitFailed, "cluster", "backup", dir, "--timeout", "10s"), "timed out after 10s")
 	nodes[2] = startProcess(t, nodes[2].cmd.Args[1:]...)
 	in("", "cluster", "backup", dir)
 	for _, p := range nodes {

@@ -161,7 +161,8 @@ func TestQueueAccess(t *testing.T) {
 func TestQueuesInCluster(t *testing.T) {
 	testenv.SoakOnly(t, "a cluster runs for up to a minute of virtual time")
 	synctest.Test(t, func(t *testing.T) {
-		c := memoryCluster{Cluster: leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Groups.OffsetsPartitions = 1 })), t: t}
+		nodes := leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Groups.OffsetsPartitions = 1 }))
+		c := memoryCluster{nodes, t, nil, nodes.Dial}
 		log := c.Node(1)
 		fillQueue(t, log, "mailer")
 		require.Regexp(t, `\nmailer +9 +3 +2 +1 `, c.must("", "queue", "list"), "markers do not count")
@@ -178,8 +179,9 @@ func TestQueuesInCluster(t *testing.T) {
 		require.NotEqual(t, 1, victim)
 		c.Stop(victim)
 		time.Sleep(15 * time.Second)
-		list := c.must("", "queue", "list")
-		require.Regexp(t, `\nhalf +- +- +- +0 +-\nmailer +10 `, list)
-		require.Regexp(t, `unknown: queue "half": [12] of 3 partitions`, list)
+		list := c.run("", "queue", "list")
+		require.Equal(t, exitFailed, list.status)
+		require.Regexp(t, `\nhalf +- +- +- +0 +- .*\nmailer +10 `, list.stdout)
+		require.Regexp(t, `unknown: queue "half": [12] of 3 partitions`, list.stdout)
 	})
 }

@@ -82,7 +82,7 @@ func TestCommandsWithFaultyResponses(t *testing.T) {
 				assert.True(t, f.Repeat, "%v: the command hangs", f)
 			case got.status != exitOK:
 				assert.NotEmpty(t, got.stderr, "%v", f)
-			case s.fails, f.Repeat && f.Key == s.write && f.Key != kmsg.Produce && p.Injected():
+			case s.fails, f.Repeat && f.Key == s.write && f.Key != kmsg.Produce && p.Injected() && !(s.resends && f.Kind == kafkatest.Truncate):
 				t.Errorf("%v: exit status 0 without evidence of success:\n%s", f, got.stdout)
 			case s.marksUnknown == "" || unknowns(got) <= unknowns(want):
 				assert.Equal(t, essence(want), essence(got), "%v", f)

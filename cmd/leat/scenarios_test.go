@@ -26,6 +26,8 @@ type scenario struct {
 	line    string   // NAME stands for a name that is new in each run
 	write   kmsg.Key // the request whose success the command reports; Produce means none
 	fails   bool     // even without a fault
+	// resends means that the command writes the missing elements of a truncated response again, which then has too few to truncate.
+	resends bool
 	// marksUnknown matches output that visibly says that something is unknown.
 	marksUnknown string
 	// compared matches the part of the output that is the same in each run; "" is all.
@@ -69,7 +71,7 @@ var scenarios = []scenario{
 	{on: withData, line: "queue schedule set NAME --topic other --every 10000h"},
 	{on: withData, prepare: []string{"queue schedule set s --topic other --every 10000h"}, line: "queue schedule list"},
 	{on: withData, prepare: []string{"queue schedule set NAME --topic other --every 10000h"}, line: "queue schedule delete NAME"},
-	{on: withMirrorTarget, line: "mirror run NAME --topic orders=NAME --exactly-once --exit-at-end", compared: `^copied \d+`, write: kmsg.OffsetCommit},
+	{on: withMirrorTarget, line: "mirror run NAME --topic orders=NAME --exactly-once --exit-at-end", compared: `^copied \d+`, write: kmsg.OffsetCommit, resends: true},
 	{on: withMirrorTarget, prepare: []string{"mirror run NAME --topic orders=NAME --exit-at-end"}, line: "mirror groups NAME idle"},
 	{on: withData, line: "bench produce --topic NAME --records 3 --delete", compared: `^\d+ records`, write: kmsg.DeleteTopics},
 	{on: withData, line: "bench consume --topic orders --records 100", compared: `^\d+ records`},
