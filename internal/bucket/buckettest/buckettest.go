@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"math"
 	"math/rand/v2"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -111,6 +112,9 @@ func racingCreates(t *testing.T, b bucket.Bucket) {
 	winner := slices.Index(errs, nil)
 	contains(t, b, "a/b/c", fmt.Sprint(winner))
 	for i, err := range errs {
+		if errors.As(err, new(*url.Error)) { // MinIO drops a connection after a rejection, also if another request has taken it
+			err = bucket.Put(t.Context(), b, "a/b/c", fmt.Append(nil, i))
+		}
 		if i != winner {
 			check(t, err, fs.ErrExist)
 		}
