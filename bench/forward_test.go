@@ -37,7 +37,7 @@ type forwardOutcome struct {
 }
 
 const (
-	// forwardOutage exceeds the 10 s after which NATS considers a source inactive, and the 17 s that leat needs to report a silent link.
+	// forwardOutage exceeds the 10 s after which NATS considers a source inactive.
 	forwardOutage = 20 * time.Second
 	// forwardWait is how long a system has to copy the last record. NATS can wait 30 s for a request that it sent
 	// during the outage, and then back off.
@@ -70,7 +70,7 @@ func TestStoreAndForward(t *testing.T) {
 			running.Go(func() {
 				t.Run(c.name+"/"+system.name, func(t *testing.T) {
 					f, link := system.open(t)
-					if got := c.run(t, f, link); got != c.want[i] {
+					if got := c.run(t, f, link, c.want[i].failed); got != c.want[i] {
 						t.Errorf("got %+v, want %+v", got, c.want[i])
 					}
 				})
@@ -88,7 +88,8 @@ type forwardCase struct {
 	want          [3]forwardOutcome // of leat, a NATS source and a NATS mirror
 }
 
-func (c forwardCase) run(t *testing.T, f forwarder, link *flakyLink) forwardOutcome {
+// run returns the outcome of the case. With awaitError, the outage also lasts until the system reports an error.
+func (c forwardCase) run(t *testing.T, f forwarder, link *flakyLink, awaitError bool) forwardOutcome {
 	for _, first := range []int{0, 10} {
 		if f.write(first, 10); !arrives(f, first+9) {
 			t.Fatalf("record %d was not copied: %+v", first+9, f.status())
@@ -106,6 +107,9 @@ func (c forwardCase) run(t *testing.T, f forwarder, link *flakyLink) forwardOutc
 	}
 	time.Sleep(forwardOutage)
 	during := f.status()
+	for began := time.Now(); awaitError && !during.failed && time.Since(began) < forwardWait; during = f.status() {
+		time.Sleep(200 * time.Millisecond)
+	}
 	link.restore()
 	returned := time.Now()
 	if !arrives(f, 49) {
