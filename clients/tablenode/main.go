@@ -19,7 +19,6 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -82,22 +81,13 @@ func run(ctx context.Context) (err error) {
 	return errors.Join(m.Run(ctx), server.Close())
 }
 
-// openTable creates the table once all nodes have registered, unless another node is faster.
+// openTable creates the table, unless another node is faster.
 func openTable(ctx context.Context, log *leat.Log, topic string) (*leat.Table, error) {
-	for {
-		_, err := log.CreateTopic(ctx, topic, leat.TopicConfig{Partitions: 3, CleanupPolicy: leat.Compact, Table: true})
-		if err == nil || errors.Is(err, leat.ErrTopicExists) {
-			return log.Table(ctx, topic)
-		}
-		if !errors.Is(err, leat.ErrTooFewNodes) {
-			return nil, err
-		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
-			return nil, err
-		}
+	_, err := log.CreateTopic(ctx, topic, leat.TopicConfig{Partitions: 3, CleanupPolicy: leat.Compact, Table: true})
+	if err != nil && !errors.Is(err, leat.ErrTopicExists) {
+		return nil, err
 	}
+	return log.Table(ctx, topic)
 }
 
 func rows(ctx context.Context, m *mirror.Mirror, table *leat.Table) (map[string]string, error) {

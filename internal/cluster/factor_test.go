@@ -11,8 +11,11 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/simcluster"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -139,4 +142,24 @@ func (h *logWaiter) wasLogged() bool {
 	default:
 		return false
 	}
+}
+
+// In a new cluster, Open can return before the other seeds have registered.
+func TestCreateTopicWaitsForSeeds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := simcluster.New(t, 3, simcluster.Options{Config: leat.Config{Logger: slog.New(slog.DiscardHandler)}})
+		c.Network().SlowAll(faultnet.Conditions{Latency: 20 * time.Millisecond})
+		var nodes errgroup.Group
+		for id := 1; id <= 3; id++ {
+			nodes.Go(func() error {
+				if err := c.TryStart(id); err != nil {
+					return err
+				}
+				_, err := c.Node(id).CreateTopic(t.Context(), fmt.Sprint("of", id), leat.TopicConfig{})
+				return err
+			})
+		}
+		require.NoError(t, nodes.Wait())
+	})
 }

@@ -143,7 +143,7 @@ func awaitNodes(ctx context.Context, c *core.Core, factor int) bool {
 		switch {
 		case active >= want:
 			return true
-		case known < want:
+		case max(known, len(c.Config.Seeds)) < want: // the seeds of a new cluster may not have registered yet
 			return false
 		}
 		if _, err := w.Next(ctx); err != nil {

@@ -42,6 +42,12 @@ func run(config leat.Config) error {
 	if err != nil {
 		return err
 	}
+	// Earlier releases do not wait for the other nodes of a new cluster when they create a topic.
+	for info := (leat.ClusterInfo{}); len(info.Nodes) < len(config.Cluster.Seeds); time.Sleep(20 * time.Millisecond) {
+		if info, err = l.ClusterInfo(stopped); err != nil {
+			return err
+		}
+	}
 	counters, err := leat.OpenTable(ctx, l, "counters", leat.StringCodec(), leat.JSONCodec[int](), leat.TopicConfig{})
 	if err != nil {
 		return err
