@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/raftmeta"
 )
 
 // finalized is the JSON output of cluster finalize.
@@ -24,7 +25,7 @@ func (a *app) clusterFinalizeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "finalize",
 		Short: "Finalize an upgrade, after which the cluster cannot be rolled back",
-		Long: "Finalize raises the cluster's metadata version to the latest that its nodes support. That turns on\n" +
+		Long: "Finalize raises the cluster's metadata version to the latest that this release supports. That turns on\n" +
 			"one-phase commits, and ends the option of a rollback to an earlier release. Upgrade all nodes first.\n" +
 			"With ACLs, it needs alter and alter-configs on the cluster.",
 		Args: cobra.NoArgs,
@@ -40,6 +41,9 @@ func (a *app) clusterFinalizeCommand() *cobra.Command {
 		version, err := metadataVersion(ctx, client, adm)
 		if err != nil {
 			return annotate(err, "", "the upgrade is finalized, but its version is unknown")
+		}
+		if latest := int(raftmeta.MetadataVersionMax); version < latest { // a node of an earlier release has handled the request
+			return hintf(fmt.Errorf("the upgrade is not finalized: the metadata version is %d of %d", version, latest), "upgrade all nodes first")
 		}
 		return a.print(finalized{version}, func(w io.Writer) { fmt.Fprintf(w, "the metadata version is %d\n", version) })
 	})

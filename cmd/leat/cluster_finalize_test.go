@@ -5,8 +5,10 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
 func TestClusterFinalize(t *testing.T) {
@@ -33,4 +35,16 @@ func TestClusterFinalizeElsewhere(t *testing.T) {
 	onBrokers(t, func(t *testing.T, brokers string) {
 		require.Contains(t, failLeat(t, exitFailed, "cluster", "finalize", "--brokers", brokers), "hint: only a leat cluster")
 	})
+}
+
+// Such a node raises the version to the latest that it knows, and reports success.
+func TestClusterFinalizeThroughEarlierRelease(t *testing.T) {
+	t.Parallel()
+	p := kafkatest.NewProxy(t, oneNode(t).addr)
+	p.Rewrite(func(_ kmsg.Request, resp kmsg.Response) {
+		if described, ok := resp.(*kmsg.DescribeConfigsResponse); ok {
+			described.Resources[0].Configs[0].Value = new("9")
+		}
+	})
+	require.Contains(t, failLeat(t, exitFailed, "cluster", "finalize", "--brokers", p.Addr()), "not finalized: the metadata version is 9 of")
 }
