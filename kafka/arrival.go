@@ -33,8 +33,7 @@ func (c Client) Arrivals(yield func(base.Arrival) bool) {
 		yield(base.Arrival{Connected: c.Connected, Confirmed: c.Connected, Drained: c.Connected, Received: c.Connected})
 		return
 	}
-	drained := c.conn.drained // the waits below say nothing about when this request was sent
-	for waits := 0; yield(base.Arrival{Connected: c.Connected, Confirmed: c.conn.confirmed, Drained: drained, Received: time.Now()}); waits++ {
+	for waits := 0; yield(base.Arrival{Connected: c.Connected, Confirmed: c.conn.confirmed, Drained: c.conn.drain.current, Received: time.Now()}); waits++ {
 		if !c.conn.confirm() {
 			return
 		}
@@ -54,9 +53,30 @@ func (c *conn) confirm() bool {
 		return false
 	}
 	c.confirmed = start
-	if !c.in.buffered() {
-		c.drained = start
-	}
+	c.drain.observe(start, c.in.unread())
 	c.use.begun = c.use.begun.Add(time.Since(start)) // the wait does not count against the client's quota
 	return true
+}
+
+// drain tracks base.Arrival.Drained for the requests of a connection.
+type drain struct {
+	current time.Time // of the request that is being served
+	next    time.Time // of the requests that begin after ahead further bytes
+	ahead   int64
+}
+
+// observe notes that only the unread bytes can have been sent before a time. It keeps an earlier observation
+// that has yet to apply, so that a client that always has requests in flight makes progress.
+func (d *drain) observe(at time.Time, unread int) {
+	if unread == 0 || d.next.Equal(d.current) {
+		d.next, d.ahead = at, int64(unread)
+	}
+}
+
+// begin moves on to the next request, which has the given size.
+func (d *drain) begin(bytes int64) {
+	if d.ahead == 0 {
+		d.current = d.next
+	}
+	d.ahead = max(d.ahead-bytes, 0)
 }

@@ -25,8 +25,9 @@ type conn struct {
 	net    net.Conn // raw, or TLS over it
 	in     *reader
 	client Client
-	// confirmed and drained are as in base.Arrival, for the next request.
-	confirmed, drained time.Time
+	// confirmed is as in base.Arrival, for the next request.
+	confirmed time.Time
+	drain     drain
 	// identity is nil until the client has authenticated.
 	identity atomic.Pointer[access.Identity]
 	serving  *api        // API of the request that the reader is handling
@@ -55,7 +56,7 @@ type conn struct {
 func newConn(s *Server, nc net.Conn, host string) *conn {
 	c := &conn{server: s, raw: nc, net: nc, client: Client{Host: host, Connected: time.Now()},
 		pipeline: newPipeline(s.limits.InFlight), login: authState{due: time.Now().Add(s.limits.RequestTimeout)}}
-	c.client.conn, c.confirmed, c.drained = c, c.client.Connected, c.client.Connected
+	c.client.conn, c.confirmed, c.drain = c, c.client.Connected, drain{current: c.client.Connected, next: c.client.Connected}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	return c
 }

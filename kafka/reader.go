@@ -35,12 +35,12 @@ func newReader(c net.Conn, pool *sync.Pool) *reader {
 	return r
 }
 
-// buffered reports whether the buffer has unread bytes.
-func (r *reader) buffered() bool { return r.r < r.w }
+// unread returns the number of bytes in the buffer.
+func (r *reader) unread() int { return r.w - r.r }
 
 // wait blocks until there is data to read.
 func (r *reader) wait() (err error) {
-	if r.buffered() {
+	if r.unread() > 0 {
 		return nil
 	}
 	if r.raw == nil {

@@ -190,6 +190,7 @@ func (c *conn) readFrame(wait time.Duration) (f frame, err error) {
 	}
 	c.frameBytesMax = max(c.frameBytesMax, n)
 	c.in.release() // the request may take a long time
+	c.drain.begin(4 + n)
 	c.server.meter.bytesIn.Add(4 + n)
 	return f, nil
 }
