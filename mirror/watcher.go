@@ -175,9 +175,10 @@ func (r *run) listTargets(ctx context.Context, known map[string]string, commits 
 
 // saveStatus is save for the watcher. It stops no cursor, because the copier does that once it has progress to commit.
 func (r *run) saveStatus(ctx context.Context) {
-	for _, err := range r.save(ctx) {
+	for tp, err := range r.save(ctx) { // logs one of the failures
 		if ctx.Err() == nil {
-			r.tracker.faults.Repeated(slog.LevelWarn, "status", err, "mirror: cannot commit the status, so the console shows an older one")
+			r.tracker.faults.Repeated(slog.LevelWarn, "status", err, "mirror: cannot commit the status, so the console shows an older one",
+				"topic", tp.Topic, "partition", tp.Partition)
 		}
 		return
 	}
