@@ -52,7 +52,9 @@ func TestStartingNodeKnowsLeaders(t *testing.T) {
 func TestMetadataAlwaysAdvertisesLeader(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.Open(t, 3)
+		// A shard is offline after half a SessionTimeout without a leader. The fixture's timeout has
+		// room for one round of an election, and a split vote needs another.
+		c := clustertest.Open(t, 3, func(c *core.Config) { c.SessionTimeout = 20 * time.Second })
 		stop := make(chan struct{})
 		var looks sync.WaitGroup
 		for n, node := range c.Nodes {
