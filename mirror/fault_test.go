@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultbucket"
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/mirrorstate"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
@@ -515,5 +516,70 @@ func TestSourceOutageIsNotLoggedForEachPartition(t *testing.T) {
 		time.Sleep(time.Minute)
 		assert.NoError(t, m.Status().Err())
 		assert.Less(t, strings.Count(w.logs.String(), "\n"), 15)
+	})
+}
+
+// moveToBucket creates a tiered topic. fail waits until the topic has records in the bucket, and makes the bucket unavailable.
+func moveToBucket(s *site, topic string) (bucket *faultbucket.Bucket, fail func()) {
+	bucket = faultbucket.New()
+	s.cfg.Remote = &leat.RemoteConfig{Bucket: bucket, Name: "site"}
+	s.restart()
+	s.create(topic, leat.TopicConfig{Partitions: 2, RemoteStorage: true, LocalRetention: time.Second, SegmentAge: time.Second, Retention: leat.Forever})
+	return bucket, func() {
+		await(s.t, "tiering", func() bool { return s.Metrics().Remote.TieredBytes > 0 })
+		s.restart() // empties the caches
+		bucket.SetFault(func(context.Context, faultbucket.Request) error { return errors.New("the bucket is down") })
+	}
+}
+
+func TestUnavailableBucketStopsOnlyItsPartition(t *testing.T) {
+	for _, side := range []string{"source", "target"} {
+		t.Run(side, func(t *testing.T) {
+			inBothModes(t, func(t *testing.T, w *world) {
+				var bucket *faultbucket.Bucket
+				var fail func()
+				if side == "source" {
+					bucket, fail = moveToBucket(w.source, "in")
+					w.source.add(0, "a")
+				} else {
+					bucket, fail = moveToBucket(w.target, "out")
+					w.source.create("in", leat.TopicConfig{Partitions: 2})
+					w.source.add(0, "a")
+					m := w.start()
+					m.flush()
+					m.stop()
+				}
+				fail()
+				w.source.add(0, "b")
+				w.source.add(1, "c")
+				m := w.start()
+				time.Sleep(3 * time.Minute)
+				assert.Error(t, m.partition(0).Err)
+				assert.Positive(t, m.partition(0).Lag)
+				assert.NoError(t, m.partition(1).Err)
+				assert.Zero(t, m.partition(1).Lag)
+
+				bucket.SetFault(nil)
+				m.flush()
+				assert.Equal(t, []string{"a", "b"}, w.target.copies(0))
+				assert.Equal(t, []string{"c"}, w.target.copies(1))
+			})
+		})
+	}
+}
+
+func TestFailedStatusCommitIsLogged(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, "a")
+		m := w.start()
+		m.flush()
+		time.Sleep(time.Minute)
+		w.target.link.refuse(true)
+		w.target.restart()
+		w.source.add(0, "b")
+		<-w.source.link.before(kmsg.OffsetCommit, func() { assert.NoError(t, w.source.DeleteTopic(t.Context(), "in")) })
+		time.Sleep(time.Minute)
+		assert.Regexp(t, `level=WARN msg="mirror: cannot commit the status.* topic=in partition=0`, w.logs.String())
 	})
 }
