@@ -121,7 +121,9 @@ for program in new old new; do
 	done
 done
 use_features # a downgrade is no longer possible after this
-! grep -q 'OnePhaseCommits:[1-9]' "$work"/node*.log || fail "a one-phase commit preceded the finalization"
+if ! git grep -q OnePhaseCommits "$old" -- '*.go'; then # otherwise the cluster has had them from its start
+	! grep -q 'OnePhaseCommits:[1-9]' "$work"/node*.log || fail "a one-phase commit preceded the finalization"
+fi
 leat cluster finalize
 
 kill -0 "$producer" 2>/dev/null || fail "the load ended before the upgrade did; increase RECORDS"
