@@ -17,12 +17,17 @@ type fakeTB struct {
 	testing.TB
 	cleanups []func()
 	failures []string
+	logs     []string
 }
 
 func (t *fakeTB) Helper()          {}
 func (t *fakeTB) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
 func (t *fakeTB) Errorf(format string, args ...any) {
 	t.failures = append(t.failures, fmt.Sprintf(format, args...))
+}
+
+func (t *fakeTB) Logf(format string, args ...any) {
+	t.logs = append(t.logs, fmt.Sprintf(format, args...))
 }
 
 // fatal is the value that fakeTB.Fatalf panics with instead of exiting the goroutine.
@@ -97,6 +102,27 @@ func TestNewFindsLeaks(t *testing.T) {
 		<-stopped
 		if found := len(in.failures) == 1 && strings.Contains(in.failures[0], "TestNewFindsLeaks"); found != check {
 			t.Errorf("with the check %v: failures %q", check, in.failures)
+		}
+	}
+}
+
+// deep calls f below a number of further stack frames.
+func deep(frames int, f func()) {
+	if frames == 0 {
+		f()
+	} else {
+		deep(frames-1, f)
+	}
+}
+
+// The runtime abbreviates a stack of more than 100 frames, which goleak v1.3.0 cannot parse.
+func TestDeepStackSkipsLeakCheck(t *testing.T) {
+	for _, frames := range []struct{ start, end int }{{200, 0}, {0, 200}} {
+		in := &fakeTB{TB: t}
+		deep(frames.start, func() { leattest.New(in) })
+		deep(frames.end, in.end)
+		if len(in.failures) > 0 || len(in.logs) != 1 || !strings.Contains(in.logs[0], "leak check skipped") {
+			t.Errorf("%+v: failures %q, logs %q", frames, in.failures, in.logs)
 		}
 	}
 }
