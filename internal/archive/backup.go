@@ -3,7 +3,6 @@ package archive
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -119,105 +118,6 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 	b.ctx, b.cancel = context.WithCancelCause(context.Background())
 	b.note(acquiring, err)
 	return b, nil
-}
-
-// acquire makes the directory the bucket's writer.
-func (b *Backup) acquire(ctx context.Context) error {
-	st := &b.state
-	id, err := b.bind(ctx)
-	if err != nil {
-		return err
-	}
-	if err := cmp.Or(checkUnclaimed(ctx, b.Bucket), b.checkConditionalWrites(ctx, *id)); err != nil {
-		return err
-	}
-	last, known, err := b.sealAs(ctx, st)
-	if err != nil {
-		return err
-	}
-	if !known {
-		if st.Writer, st.Since = rand.Text(), 1; last != nil {
-			st.Follows, st.Since = last.at, last.at.Epoch+1
-			b.Logger.Info("taking over the bucket", "from", last.Name, "written", last.Time)
-		}
-	}
-	st.Mark, st.Shipped = st.Mark+1, position{}
-	w := &writer{Options: &b.Options, retry: b.persist, uploaded: &b.uploaded}
-	if err := b.tap.Sync(st.encode()); err != nil {
-		return err
-	}
-	if err := w.begin(ctx, last, header{Identity: *id, Writer: st.Writer, Mark: st.Mark}); err != nil {
-		return err
-	}
-	st.Follows = position{}
-	if err := b.remember(w); err != nil {
-		return err
-	}
-	b.mu.Lock()
-	b.status.Restorable = w.head.Restorable
-	b.mu.Unlock()
-	b.w.Store(w)
-	return nil
-}
-
-// remember stores the end of the log, by which the directory recognizes an outdated copy of its tiered storage.
-func (b *Backup) remember(w *writer) error {
-	if !b.store.HasRemote() {
-		return nil
-	}
-	b.state.Shipped = w.head.at
-	return b.tap.Sync(b.state.encode())
-}
-
-// bind checks that the bucket belongs to the directory's Log, and marks an unused one as such.
-func (b *Backup) bind(ctx context.Context) (*identity, error) {
-	st := &b.state
-	id, err := readIdentity(ctx, b.Bucket)
-	if err != nil {
-		return nil, err
-	}
-	if id == nil || id.ID != st.Bucket {
-		if id, err = b.adopt(ctx, id); err != nil {
-			return nil, err
-		}
-	}
-	if id.ID != st.Bucket {
-		return nil, unusable("it holds the backup of another Log. To restore that backup, open an empty directory; to back up this directory, use another prefix")
-	}
-	st.Bound = true
-	return id, nil
-}
-
-// adopt starts a new backup, if the bucket has none. id is nil if the bucket is empty.
-func (b *Backup) adopt(ctx context.Context, id *identity) (*identity, error) {
-	st := &b.state
-	if id != nil {
-		// A Log that lost its directory before its first snapshot has left nothing but the identity and the log.
-		head, err := readHead(ctx, b.Bucket)
-		if err != nil || st.Bound || id.Source != "" || head != nil && head.Snapshot != (position{}) {
-			return id, err
-		}
-		if *st = (state{Bucket: id.ID}); head != nil {
-			st.Follows = head.at
-		}
-		return id, nil
-	}
-	switch tiered, err := hasSegments(b.store); {
-	case err != nil:
-		return nil, err
-	case tiered:
-		return nil, unusable("it is empty, but " + movedAdvice)
-	case st.Bound && !b.TakeOver:
-		return nil, unusable("it is empty, but this directory has been backed up before; check the bucket's name and prefix. " +
-			"To start a new backup here, set RemoteConfig.TakeOver (--bucket-take-over) once")
-	case st.Bound || st.Bucket == "":
-		*st = state{Bucket: rand.Text()}
-	}
-	if err := b.tap.Sync(st.encode()); err != nil {
-		return nil, err
-	}
-	b.Logger.Info("the bucket is empty; starting a new backup")
-	return createIdentity(ctx, b.Bucket, identity{ID: st.Bucket})
 }
 
 // Start starts the goroutines.
