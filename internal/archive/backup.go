@@ -90,6 +90,8 @@ type run struct {
 type Status struct {
 	// Lag is the age of the oldest write that is not restorable yet.
 	Lag time.Duration
+	// Verified is when a verification last found the newest state restorable, or zero if none has since Open.
+	Verified time.Time
 	// Restorable is the newest time that can be restored, or zero if that is unknown.
 	Restorable                             time.Time
 	UploadedBytes, Snapshots, Gaps, Errors int64
