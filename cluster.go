@@ -3,7 +3,6 @@ package leat
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"net"
 	"strconv"
 	"time"
@@ -34,9 +33,7 @@ type ClusterInfo struct {
 	// Transfers lists the Raft snapshots that this node is sending or receiving, or has recently
 	// rejected.
 	Transfers []TransferInfo
-	// Alerts has human-readable descriptions of ongoing repairs and conditions that need an
-	// operator: corrupt replicas, nodes that have been down for a long time, offline partitions,
-	// nodes that lack a listener, an overdue backup, and problems with the reporting node's disk or bucket.
+	// Alerts is the result of [Log.Alerts].
 	Alerts []string
 	// LastBackup is the time of the last backup that "leat cluster backup" uploaded to a bucket, or zero if there
 	// is none. BackupPeriod is the period of its schedule, or 0.
@@ -156,23 +153,11 @@ func (l *Log) ClusterInfo(ctx context.Context) (ClusterInfo, error) {
 	for _, t := range clusterinfo.Transfers(&v, l.cfg.Clock.Now()) {
 		info.Transfers = append(info.Transfers, TransferInfo(t))
 	}
-	info.Alerts = l.alerts()
+	info.Alerts = l.Alerts()
 	info.Troubles = info.Alerts
 	last := clusterinfo.LastBackup(l.engine)
 	info.LastBackup, info.BackupPeriod = last.Time, last.Every()
 	return info, nil
-}
-
-// alerts returns ClusterInfo.Alerts, or those of them that apply to a standalone Log.
-func (l *Log) alerts() (all []string) {
-	node := ""
-	if v, err := l.engine.View(); err == nil {
-		all, node = clusterinfo.Alerts(&v), fmt.Sprintf("node %d: ", v.Self) // clients merge the alerts of all nodes
-	}
-	for _, alert := range append(l.remote.Alerts(), l.schedules.Alerts()...) {
-		all = append(all, node+alert)
-	}
-	return append(all, clusterinfo.BackupAlerts(clusterinfo.LastBackup(l.engine), l.cfg.Clock.Now())...)
 }
 
 func (n *NodeInfo) addReplica(bytes int64) {

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"net/http"
 	"path"
+	"slices"
 	"sync/atomic"
 
+	"github.com/leatlog/leat/internal/clusterinfo"
 	"github.com/leatlog/leat/internal/engine"
 )
 
@@ -119,4 +121,24 @@ func (l *Log) Ready(ctx context.Context) error {
 		return err
 	}
 	return l.mapError(l.engine.CheckReady(ctx))
+}
+
+// Alerts describes the ongoing repairs and the conditions that need an operator, such as a failing backup, a
+// wrong clock or offline partitions. An alert ends with its cause. The texts are for people, and may change.
+//
+// A cluster node returns the cluster's alerts and its own. Alerts does not block, and does not need Config.Logger.
+func (l *Log) Alerts() []string {
+	own := slices.Concat(
+		l.remote.Alerts(),
+		l.schedules.Alerts(),
+	)
+	var all []string
+	node := ""
+	if v, err := l.engine.View(); err == nil {
+		all, node = clusterinfo.Alerts(&v), fmt.Sprintf("node %d: ", v.Self) // clients merge the alerts of all nodes
+	}
+	for _, alert := range own {
+		all = append(all, node+alert)
+	}
+	return append(all, clusterinfo.BackupAlerts(clusterinfo.LastBackup(l.engine), l.cfg.Clock.Now())...)
 }

@@ -120,6 +120,7 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 		out <- certificateExpiry.desc
 	}
 	out <- buildInfo.desc
+	out <- alerts.desc
 	out <- diskFree.desc
 	out <- diskCapacity.desc
 	out <- closed.desc
@@ -141,6 +142,7 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(d.desc, d.kind, d.value(&m))
 	}
 	out <- c.build
+	out <- prometheus.MustNewConstMetric(alerts.desc, alerts.kind, float64(len(c.log.Alerts())))
 	if m.Storage.CapacityBytes > 0 {
 		out <- prometheus.MustNewConstMetric(diskFree.desc, diskFree.kind, float64(m.Storage.FreeBytes))
 		out <- prometheus.MustNewConstMetric(diskCapacity.desc, diskCapacity.kind, float64(m.Storage.CapacityBytes))
