@@ -34,7 +34,11 @@ const formatKey = "format"
 type formatMark struct {
 	version atomic.Int32
 	raising sync.Mutex // held to raise version
+	created bool       // Open wrote the format record
 }
+
+// Created reports whether the directory was empty before Open.
+func (s *Store) Created() bool { return s.format.created }
 
 // checkFormat rejects a directory written by a newer version, and writes the format record in a new
 // directory.
@@ -49,6 +53,7 @@ func (s *Store) checkFormat() error {
 		} else if !empty {
 			return fmt.Errorf("%w: database has no format record; it is corrupt or belongs to another program", ErrCorrupt)
 		}
+		s.format.created = true
 		return s.Update(func(tx *Tx) error { return tx.Set(formatKey, []byte{formatVersion}) })
 	}
 	if err := readableFormat(v); err != nil {

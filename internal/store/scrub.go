@@ -153,7 +153,7 @@ func (x *scrub) saveProgress() error {
 		return err
 	}
 	x.savedAt = time.Now()
-	return x.s.setUncaptured(scrubSetting, v)
+	return x.s.SetUncaptured(scrubSetting, v)
 }
 
 // run reads each partition in turn, and then the remaining keys.

@@ -51,6 +51,9 @@ func (s *Store) DiskFull() (full *DiskFullError, changed <-chan struct{}) {
 	return u.Full, u.Changed
 }
 
+// Full reports whether records were rejected at the last probe. It does not block.
+func (s *Store) Full() bool { return s.volume.Full() }
+
 // VolumeBytes returns the free space, without the reserve, and the size of the volume at the last
 // probe. Both are 0 if they are unknown.
 func (s *Store) VolumeBytes() (free, total int64) {

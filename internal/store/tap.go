@@ -280,10 +280,10 @@ func (t *Tap) Confirm(n CommitNumber, asOf time.Time) {
 func (t *Tap) firstLocked() CommitNumber { return t.end + 1 - CommitNumber(len(t.commits)) }
 
 // Sync stores state as TapSetting. When it returns, that and all earlier commits are durable.
-func (t *Tap) Sync(state []byte) error { return t.s.setUncaptured(TapSetting, state) }
+func (t *Tap) Sync(state []byte) error { return t.s.SetUncaptured(TapSetting, state) }
 
-// setUncaptured durably writes a setting that concerns only this directory, and so causes no upload.
-func (s *Store) setUncaptured(name string, value []byte) error {
+// SetUncaptured durably writes a setting that concerns only this directory, and so causes no upload.
+func (s *Store) SetUncaptured(name string, value []byte) error {
 	if err := s.beginRead(); err != nil {
 		return err
 	}

@@ -1,0 +1,116 @@
+package clockguard
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+)
+
+const (
+	// Setting is the store setting that holds the state. Earlier releases ignore it.
+	Setting = "confirmed-time"
+	// checkInterval is the time between background readings of the clock.
+	checkInterval = time.Minute
+)
+
+// Store is the part of *store.Store that a Guard uses.
+type Store interface {
+	Get(name string) (value []byte, ok bool, err error)
+	SetUncaptured(name string, value []byte) error
+	Created() bool
+	Full() bool
+}
+
+// stored is the value of Setting.
+type stored struct {
+	timeline
+	// Steady is the monotonic time of a manual clock.
+	Steady *int64 `json:"steady,omitempty"`
+}
+
+func decode(value []byte) (s stored, ok bool) {
+	const limit = 1 << 53 // sums cannot overflow
+	ok = json.Unmarshal(value, &s) == nil && -limit < s.Wall && s.Wall < limit &&
+		len(s.Gaps) <= gapsMax && len(s.Corrections) <= correctionsMax &&
+		!slices.ContainsFunc(s.Gaps, func(g gap) bool { return g.Size < 0 || g.Size > limit })
+	return s, ok
+}
+
+// Load continues from the state in s, and writes nothing. Existing data without a valid state has no confirmed time
+// until Grace has passed. Load must not be called concurrently with other methods.
+func (g *Guard) Load(s Store) error {
+	value, found, err := s.Get(Setting)
+	if err != nil {
+		return fmt.Errorf("reading the confirmed time: %w", err)
+	}
+	g.store = s
+	if g.source.trusted {
+		return nil
+	}
+	g.observeLocked()
+	wall := g.line.Wall
+	switch old, ok := decode(value); {
+	case ok:
+		g.line = old.timeline
+		if g.source.manual && old.Steady != nil {
+			g.line.run(max(0, g.steady-*old.Steady))
+		}
+		g.line.resume(wall)
+	case found || !s.Created():
+		g.line.Gaps = []gap{{Size: max(wall, 0)}}
+	}
+	if wall < unsetBefore {
+		g.line.suspect(wall)
+	}
+	if lag := g.line.lag(false); lag > grace {
+		g.logger.Info("deletion by age is deferred until the clock is confirmed", "confirmed", time.UnixMilli(wall-lag).UTC(), "grace", Grace)
+	}
+	if s := g.line.Setback; s != nil && s.Age < grace && s.Reached-wall > tolerance {
+		g.logger.Warn("wall clock stepped", "by", duration(wall-s.Reached))
+	}
+	return nil
+}
+
+// Save stores the state. A failure is only logged: an older state confirms less, and the store reports its own faults.
+func (g *Guard) Save() {
+	g.mu.Lock()
+	g.observeLocked()
+	s := stored{timeline: g.line}
+	if g.source.manual {
+		s.Steady = &g.steady
+	}
+	value, err := json.Marshal(s)
+	g.mu.Unlock()
+	if err == nil {
+		err = g.store.SetUncaptured(Setting, value)
+	}
+	if err != nil {
+		g.logger.Debug("storing the confirmed time failed", "err", err)
+	}
+}
+
+// Run watches the clock until ctx ends. It saves the state at each check during a grace period, once per Grace
+// otherwise, and before it returns.
+func (g *Guard) Run(ctx context.Context) {
+	defer g.Save()
+	ticker := time.NewTicker(checkInterval) // not the Log's clock, whose timers tests count
+	defer ticker.Stop()
+	for saved, wasSettled := time.Now(), true; ; {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		g.mu.Lock()
+		g.observeLocked()
+		settled := len(g.line.Gaps) == 0 && g.line.Setback == nil
+		g.mu.Unlock()
+		if !settled || !wasSettled || time.Since(saved) >= Grace {
+			g.Save()
+			saved = time.Now()
+		}
+		wasSettled = settled
+	}
+}
