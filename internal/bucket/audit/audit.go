@@ -1,0 +1,251 @@
+// Package audit checks that a set of objects in a bucket can be read, at a bounded cost.
+//
+// Each pass looks for all objects in a listing, which finds deleted ones. It probes a sample, which finds archived objects
+// and retired keys, and downloads a smaller sample, which finds corruption. Both samples rotate in the order of a hash of
+// the names, so every object has its turn, and a fault of many objects is found in the first pass.
+package audit
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"io/fs"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/bucket"
+)
+
+const (
+	// ProbesMax and DownloadsMax bound the samples of a pass.
+	ProbesMax, DownloadsMax = 128, 16
+	// DownloadBytesMax bounds the average of the bytes that a pass downloads.
+	DownloadBytesMax = 4 << 20
+	// A small set is downloaded once in cyclePasses, or at downloadBytesMin.
+	cyclePasses, downloadBytesMin = 24, 64 << 10
+	// requestsAtOnce is the number of concurrent requests.
+	requestsAtOnce = 16
+)
+
+// Object describes an object that is not empty.
+type Object struct {
+	Name string
+	Size int64
+	// Sum is the checksum of the contents by Hash, as a big-endian number.
+	Sum  uint64
+	Hash func() hash.Hash
+}
+
+// Auditor remembers where its samples continue, and which objects were unreadable. Probe may be called concurrently with
+// itself; other calls must not overlap.
+type Auditor struct {
+	b                  bucket.Bucket
+	control            string
+	probed, downloaded uint64 // the hashes at which the samples continue
+	credit             int64  // the bytes that may be downloaded
+
+	mu  sync.Mutex
+	bad map[string]*Unreadable
+}
+
+// New returns an Auditor. control names an object whose readability shows that the bucket is available. seed chooses the
+// first samples, and should differ between processes.
+func New(b bucket.Bucket, control, seed string) *Auditor {
+	start := xxhash.Sum64String(seed)
+	return &Auditor{b: b, control: control, probed: start, downloaded: start, bad: make(map[string]*Unreadable)}
+}
+
+// Suspect makes the next check of an object download it.
+func (a *Auditor) Suspect(name string) { a.bad[name] = &Unreadable{name, bucket.ErrCorrupt} }
+
+// Unreadable is the error for an object that an available bucket does not return intact.
+type Unreadable struct {
+	Name string
+	Err  error
+}
+
+func (e *Unreadable) Error() string { return fmt.Sprintf("%s: %v", e.Name, e.Err) }
+func (e *Unreadable) Unwrap() error { return e.Err }
+
+// IsUnreadable reports whether err has an *Unreadable.
+func IsUnreadable(err error) bool { return errors.As(err, new(*Unreadable)) }
+
+// Read calls read with retries, and returns an *Unreadable if its failure concerns only the object. Stores report an
+// archived object in many ways, so any error counts that repeats between two reads of the control object.
+func (a *Auditor) Read(ctx context.Context, name string, read func() error) (err error) {
+	for range 2 {
+		if err = bucket.Retry(ctx, read); err == nil {
+			return nil
+		}
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, bucket.ErrCorrupt) || errors.Is(err, bucket.ErrKey) {
+			break
+		}
+		if bucket.Probe(ctx, a.b, a.control, 1) != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return &Unreadable{name, err}
+}
+
+// Probe checks one object as for Read. It downloads only an object that was corrupt before.
+func (a *Auditor) Probe(ctx context.Context, o Object) error { return a.check(ctx, o, false) }
+
+func (a *Auditor) check(ctx context.Context, o Object, whole bool) error {
+	a.mu.Lock()
+	if u := a.bad[o.Name]; u != nil && errors.Is(u, bucket.ErrCorrupt) {
+		whole = true
+	}
+	a.mu.Unlock()
+	err := a.Read(ctx, o.Name, func() error {
+		if whole {
+			return a.download(ctx, o)
+		}
+		return bucket.Probe(ctx, a.b, o.Name, o.Size)
+	})
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if err == nil {
+		delete(a.bad, o.Name)
+	} else if u := new(Unreadable); errors.As(err, &u) {
+		a.bad[o.Name] = u
+	}
+	return err
+}
+
+func (a *Auditor) download(ctx context.Context, o Object) error {
+	body, err := a.b.Read(ctx, o.Name, 0, o.Size)
+	if err != nil {
+		return err
+	}
+	h, sum := o.Hash(), uint64(0)
+	n, err := io.Copy(h, body)
+	for _, b := range h.Sum(nil) {
+		sum = sum<<8 | uint64(b)
+	}
+	if err == nil && (n != o.Size || sum != o.Sum) {
+		err = bucket.ErrCorrupt
+	}
+	return errors.Join(err, body.Close())
+}
+
+// Pass checks the objects that each yields, whose names have one of the prefixes. It returns those that it finds
+// unreadable, by name, or an error if it cannot tell. Without download, it only lists and probes.
+func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield func(Object)) error, download bool) ([]*Unreadable, error) {
+	listed, err := a.list(ctx, prefixes)
+	if err != nil {
+		return nil, err
+	}
+	suspects, probes, downloads := sample{size: ProbesMax}, sample{size: ProbesMax, from: a.probed}, sample{size: DownloadsMax, from: a.downloaded}
+	bad, total := make(map[string]*Unreadable), int64(0)
+	err = each(func(o Object) {
+		h := xxhash.Sum64String(o.Name)
+		if total += o.Size; a.bad[o.Name] != nil {
+			bad[o.Name] = a.bad[o.Name]
+		}
+		if _, ok := slices.BinarySearch(listed, h); !ok || bad[o.Name] != nil { // it may be newer than the listing
+			suspects.add(h, o)
+			return
+		}
+		probes.add(h, o)
+		downloads.add(h, o)
+	})
+	if err != nil {
+		return nil, err
+	}
+	a.bad = bad
+	chosen := make(map[string]sampled)
+	for _, s := range append(suspects.take(), probes.take()...) {
+		chosen[s.Name], a.probed = s, s.hash+1
+	}
+	if download {
+		for _, s := range a.afford(downloads.take(), total) {
+			s.whole = true
+			chosen[s.Name] = s
+		}
+	}
+	all, ctx := errgroup.WithContext(ctx)
+	all.SetLimit(requestsAtOnce)
+	for _, s := range chosen {
+		all.Go(func() error {
+			if err := a.check(ctx, s.Object, s.whole); !IsUnreadable(err) {
+				return err
+			}
+			return nil
+		})
+	}
+	if err := all.Wait(); err != nil {
+		return nil, err
+	}
+	var found []*Unreadable
+	for _, name := range slices.Sorted(maps.Keys(a.bad)) {
+		found = append(found, a.bad[name])
+	}
+	return found, nil
+}
+
+// afford returns the first objects that the credit covers. The credit accumulates only for an object that exceeds it.
+func (a *Auditor) afford(next []sampled, totalBytes int64) []sampled {
+	a.credit += min(max(totalBytes/cyclePasses, downloadBytesMin), DownloadBytesMax)
+	for i, s := range next {
+		if s.Size > a.credit {
+			a.downloaded = s.hash
+			return next[:i]
+		}
+		a.credit, a.downloaded = a.credit-s.Size, s.hash+1
+	}
+	a.credit = 0
+	return next
+}
+
+// list returns the sorted hashes of the names with the prefixes.
+func (a *Auditor) list(ctx context.Context, prefixes []string) (hashes []uint64, err error) {
+	for _, prefix := range prefixes {
+		before := len(hashes)
+		err := bucket.Retry(ctx, func() error {
+			hashes = hashes[:before]
+			for name, err := range a.b.List(ctx, prefix) {
+				if err != nil {
+					return err
+				}
+				hashes = append(hashes, xxhash.Sum64String(name))
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	slices.Sort(hashes)
+	return hashes, nil
+}
+
+// sample selects the size objects whose hashes follow from, wrapping around.
+type sample struct {
+	size    int
+	from    uint64
+	objects []sampled
+}
+
+type sampled struct {
+	Object
+	hash  uint64
+	whole bool
+}
+
+func (s *sample) add(hash uint64, o Object) {
+	if s.objects = append(s.objects, sampled{Object: o, hash: hash}); len(s.objects) >= 2*s.size {
+		s.objects = s.take()
+	}
+}
+
+func (s *sample) take() []sampled {
+	slices.SortFunc(s.objects, func(a, b sampled) int { return cmp.Compare(a.hash-s.from, b.hash-s.from) })
+	return s.objects[:min(len(s.objects), s.size)]
+}
