@@ -68,7 +68,8 @@ type RemoteConfig struct {
 	// Interval is how long a write waits at most for its upload to begin, up to an hour. Continuous writes cost one
 	// request per Interval. Default 1 s.
 	Interval time.Duration
-	// Retention is how far back [Restore] can go. Default 24 hours.
+	// Retention is how far back [Restore] can go. The bucket stores it, and zero keeps the stored value, which is 24 hours
+	// in a new bucket.
 	Retention time.Duration
 	// Name identifies this deployment. An empty directory takes over the bucket of a writer that has not closed only if both
 	// have the same Name, and that writer has been silent for three Intervals. The default is the host name and the
@@ -91,7 +92,8 @@ func (c *RemoteConfig) internal() *remote.Config {
 }
 
 // WaitBackup returns once the bucket can restore every write that was acknowledged before the call. It starts their
-// upload at once, and concurrent calls share it.
+// upload at once, and concurrent calls share it. The Log verifies the bucket after Open and hourly. WaitBackup waits for
+// the first verification and for any repair, and returns [ErrRemote] while tiered records are unreadable.
 //
 // While the bucket is unavailable, WaitBackup waits until ctx is done, and the error then also matches [ErrRemote]. It
 // also returns [ErrFenced], [ErrStorageFailed], [ErrClosed], [ErrInCallback] in a hook, or [errors.ErrUnsupported] for a Log without a continuous
@@ -176,6 +178,8 @@ type BackupInfo struct {
 	Closed  bool      `json:"closed"`
 	// Cluster is the id of the cluster that was backed up, or "" for a standalone Log.
 	Cluster string `json:"cluster,omitempty"`
+	// Retention is the stored RemoteConfig.Retention, or 0 if the bucket has none.
+	Retention time.Duration `json:"retention_ns,omitempty"`
 }
 
 // BackupRange is a period in which any time can be restored.
@@ -195,7 +199,7 @@ func DescribeBackup(ctx context.Context, b Bucket) (BackupInfo, error) {
 		return BackupInfo{}, err
 	}
 	d, err := archive.Describe(ctx, remote.Guard(b))
-	info := BackupInfo{Writer: d.Writer, Written: d.Written, Closed: d.Closed, Cluster: d.Cluster}
+	info := BackupInfo{Writer: d.Writer, Written: d.Written, Closed: d.Closed, Cluster: d.Cluster, Retention: d.Retention}
 	for _, r := range d.Ranges {
 		info.Ranges = append(info.Ranges, BackupRange(r))
 	}

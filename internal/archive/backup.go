@@ -44,8 +44,8 @@ type Source struct {
 	Label func()
 }
 
-// Backup continuously copies a store to a bucket. One goroutine uploads the log, and one takes snapshots and
-// collects. Intervals and pauses are real time, like the network's; the retention and the snapshot period follow
+// Backup continuously copies a store to a bucket. One goroutine uploads the log, and one takes snapshots, verifies
+// and collects. Intervals and pauses are real time, like the network's; the retention and the snapshot period follow
 // Options.Clock. It is safe for concurrent use.
 type Backup struct {
 	Options
@@ -70,13 +70,17 @@ type Backup struct {
 
 	logged, uploaded atomic.Int64 // bytes: of the log since the last snapshot; of all objects
 	progress         engine.Broadcast
-	hurry            engine.Broadcast // ends the pauses after failures
-	collectionDue    atomic.Bool      // Close waits for the attempt, or short-lived programs would never collect
+	closing          chan struct{} // closed by Close, which shortens the pauses after failures
+	collectionDue    atomic.Bool   // Close waits for the attempt, or short-lived programs would never collect
 
 	mu        sync.Mutex
 	confirmed store.CommitNumber // the commits up to this one are restorable
 	status    Status
 	failures  map[string]error // by activity
+	// unrestorable is why no commit counts as restorable: errPending until the first verification, and then its result.
+	unrestorable error
+	intact       time.Time // of the last successful verification, or of Open
+	collected    collection
 }
 
 // run is an unbroken sequence of commits in the log.
@@ -103,7 +107,7 @@ type Status struct {
 // fails only if that is rejected. The caller must call Close, and Start unless it closes at once.
 func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, error) {
 	b := &Backup{Options: o, store: s, dir: dir, faults: statelog.New(o.Logger, o.Clock), failures: make(map[string]error),
-		urgent: make(chan struct{}, 1), changed: make(chan struct{}, 1)}
+		urgent: make(chan struct{}, 1), changed: make(chan struct{}, 1), closing: make(chan struct{}), unrestorable: errPending, intact: o.Clock.Now()}
 	var err error
 	if b.state, err = loadState(s); err != nil {
 		return nil, err
@@ -146,6 +150,7 @@ const (
 	acquiring    = "connecting to the backup bucket failed"
 	shipping     = "uploading the backup log failed"
 	snapshotting = "uploading a backup snapshot failed"
+	verifying    = "verifying the backup failed"
 	collecting   = "deleting expired backup objects failed"
 )
 
@@ -199,9 +204,11 @@ func (b *Backup) persist(_ context.Context, request func() error) error {
 }
 
 func (b *Backup) sleep(d time.Duration) error {
+	began := time.Now()
 	select {
 	case <-time.After(d):
-	case <-b.hurry.Next():
+	case <-b.closing:
+		time.Sleep(pauseMin - time.Since(began))
 	case <-b.ctx.Done():
 	}
 	return context.Cause(b.ctx)
@@ -286,16 +293,16 @@ func (b *Backup) confirm(n store.CommitNumber, t time.Time) {
 var errPending = fmt.Errorf("%w: the upload has not completed yet", store.ErrRemote)
 
 // Wait returns once every write that was acknowledged before the call is restorable. It keeps waiting while the
-// bucket is unavailable. If ctx ends first, the error also has the current failure.
+// bucket is unavailable or being repaired, but fails for a lost segment. If ctx ends first, the error also has the current failure.
 func (b *Backup) Wait(ctx context.Context) error {
 	for end := b.tap.State().End; ; {
 		progress := b.progress.Next()
 		b.mu.Lock()
-		confirmed, acquireErr := b.confirmed, b.failures[acquiring]
+		confirmed, unrestorable, acquireErr := b.confirmed, b.unrestorable, b.failures[acquiring]
 		b.mu.Unlock()
 		switch {
-		case confirmed >= end:
-			return nil
+		case confirmed >= end && (unrestorable == nil || errors.Is(unrestorable, errSegmentLost)):
+			return unrestorable
 		case IsRejection(acquireErr):
 			return acquireErr
 		}
@@ -317,13 +324,34 @@ func (b *Backup) Status() Status {
 	defer b.mu.Unlock()
 	s := b.status
 	s.UploadedBytes = b.uploaded.Load()
-	s.Err = cmp.Or(b.failures[acquiring], b.failures[shipping], b.failures[snapshotting], b.failures[collecting])
+	s.Err = cmp.Or(b.failures[acquiring], b.failures[shipping], b.failures[snapshotting], b.failures[verifying], b.failures[collecting])
+	if b.unrestorable != nil && (behind.IsZero() || b.intact.Before(behind)) {
+		behind = b.intact
+	}
+	if isUnrestorable(b.unrestorable) {
+		if s.Restorable = (time.Time{}); s.Err == nil || isUnrestorable(s.Err) {
+			s.Err = b.unrestorable
+		} else {
+			s.Err = fmt.Errorf("%w; %w", b.unrestorable, s.Err)
+		}
+	}
 	if s.Fenced = errors.Is(context.Cause(b.ctx), ErrFenced); !behind.IsZero() {
 		s.Lag = max(now.Sub(behind), time.Nanosecond)
 	} else if !s.Fenced {
 		s.Restorable = now
 	}
 	return s
+}
+
+// Alerts describes the conditions that need an operator, apart from Status.Err. It does not block.
+func (b *Backup) Alerts() []string {
+	w := b.w.Load()
+	if w == nil {
+		return nil
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return w.alerts(b.collected)
 }
 
 // Close uploads the remaining commits, for up to closeTimeout, and stops. No write may be in progress. It returns an
@@ -333,13 +361,16 @@ func (b *Backup) Close() error {
 	defer cancel()
 	var err error
 	if b.source.Checkpoint != nil {
-		b.hurry.Fire()
-		if err = b.Wait(ctx); err == nil {
+		close(b.closing)
+		if err = b.Wait(ctx); err == nil || errors.Is(err, errSegmentLost) && ctx.Err() == nil {
 			b.sealClosed(ctx)
 		}
 	}
 	b.cancel(engine.ErrClosed)
 	b.work.Wait()
+	if isUnrestorable(err) && ctx.Err() == nil {
+		return err
+	}
 	if err != nil && b.store.Failure() == nil {
 		return fmt.Errorf("%w: the last %v of writes are on disk, but not in the bucket: %w", store.ErrRemote, b.Status().Lag.Round(time.Millisecond), err)
 	}

@@ -1,8 +1,11 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,69 +16,87 @@ import (
 // deletesAtOnce is the number of concurrent deletions.
 const deletesAtOnce = 8
 
-// snapshotPeriod is the time between snapshots while there are writes, and between collections.
-func (o *Options) snapshotPeriod() time.Duration {
-	return min(time.Hour, max(o.Retention, time.Minute))
+// collection is the result of collect.
+type collection struct {
+	// more reports that a later collection can delete further snapshots, and deferred that only the confirmation of the
+	// clock is missing for that.
+	more, deferred bool
+	lost           error // of an unreadable manifest that has not expired
 }
 
-// collect deletes the objects that no time within the retention needs. floors are the current ones. more reports that a
-// later collection can delete further snapshots.
-func (w *writer) collect(ctx context.Context, floors segments.Floors) (more bool, err error) {
+// collect deletes the objects that no time within the retention needs. The caller must have verified the newest snapshot.
+// floors are the current ones.
+func (w *writer) collect(ctx context.Context, floors segments.Floors) (c collection, err error) {
 	head, now := w.lastHeader(), w.Clock.Now()
+	lastUse := make(map[string]position)
+	v := &view{b: w.Bucket, identity: &head.Identity, head: &head}
+	t, err := v.readTimeline(ctx, func(m *manifest) bool {
+		for _, f := range m.Files {
+			name := f.name()
+			lastUse[name] = cmp.Or(lastUse[name], m.at)
+		}
+		return true
+	})
+	if err != nil || slices.Contains(t.lost, head.Snapshot) {
+		return c, cmp.Or(err, t.err)
+	}
+	expired := 0
+	if w.retention != unknownRetention {
+		expired = t.expired(now, func(at time.Time) bool { return w.clock.Due(at, w.retention) })
+		c.deferred = expired < t.expired(now, func(at time.Time) bool { return now.Sub(at) >= w.retention })
+		c.more = len(t.periods)-expired > 1
+	}
+	oldest, kept := t.periods[expired], make(map[position]bool)
+	for _, p := range t.periods[expired:] {
+		kept[p.at] = true
+		floors.Lower(p.Floors)
+	}
+	// An unreadable manifest may be put back, so all that it could need stays until it has expired.
+	logStart, doubtful := position{oldest.at.Epoch, oldest.From}, uint64(0)
+	for _, at := range t.lost {
+		if at.compare(oldest.at) < 0 {
+			if w.retention != unknownRetention && w.clock.Due(oldest.from, w.retention) {
+				break
+			}
+			logStart = position{Epoch: at.Epoch}
+		}
+		kept[at], doubtful, floors = true, max(doubtful, at.Epoch), nil
+		c.more, c.lost = w.retention != unknownRetention, fmt.Errorf("the manifest %s is unreadable", at.snapshotName())
+	}
+	if c.lost != nil {
+		w.Logger.Error("a snapshot of the backup is lost; its period cannot be restored", "err", t.err)
+	}
 	listed, err := listSnapshots(ctx, w.Bucket)
 	if err != nil {
-		return false, err
-	}
-	var oldest *manifest
-	var lost error
-	kept, used := make(map[position]bool), make(map[string]bool)
-	for m, err := range history(ctx, w.Bucket, head.Snapshot, listed) {
-		if isLost(err) {
-			lost = err // nothing can be restored from it, so it keeps no files
-		} else if err != nil {
-			return false, err
-		}
-		if kept[m.at] = true; err != nil {
-			continue
-		}
-		for _, f := range m.Files {
-			used[f.name()] = true
-		}
-		floors.Lower(m.Floors)
-		if oldest = m; !m.Time.After(now.Add(-w.Retention)) {
-			break
-		}
-	}
-	if oldest == nil {
-		return false, lost
-	}
-	if lost != nil {
-		w.Logger.Error("a snapshot of the backup is lost; its period cannot be restored", "err", lost)
+		return c, err
 	}
 	for _, at := range listed { // oldest first, so that history can tell an expired manifest from a lost one
 		if !kept[at] && at.compare(head.Snapshot) < 0 {
 			if err := w.remove(ctx, at.snapshotName()); err != nil {
-				return false, err
+				return c, err
 			}
 		}
 	}
 	if err := w.append(ctx, func(*header) {}); err != nil {
-		return false, err
+		return c, err
 	}
-	if err := w.deleteUnused(ctx, head.at.Epoch, used, position{oldest.at.Epoch, oldest.From}); err != nil {
-		return false, err
+	unused := func(epoch uint64, name string) bool {
+		return doubtful < epoch && epoch <= head.at.Epoch && !kept[lastUse[name]]
+	}
+	if err := w.deleteUnused(ctx, unused, logStart); err != nil {
+		return c, err
 	}
 	if err := segments.Collect(ctx, w.Bucket, floors); err != nil {
-		return false, err
+		return c, err
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.head.Collected = now.UTC() // for the next object
-	return len(kept) > 1, nil
+	return c, nil
 }
 
-// deleteUnused deletes the files up to an epoch that are not used, and the log objects before a position.
-func (w *writer) deleteUnused(ctx context.Context, epoch uint64, used map[string]bool, before position) error {
+// deleteUnused deletes the unused files, and the log objects before a position.
+func (w *writer) deleteUnused(ctx context.Context, unused func(epoch uint64, name string) bool, before position) error {
 	files, err := list(ctx, w.Bucket, filesPrefix)
 	if err != nil {
 		return err
@@ -83,7 +104,7 @@ func (w *writer) deleteUnused(ctx context.Context, epoch uint64, used map[string
 	all, ctx := errgroup.WithContext(ctx)
 	all.SetLimit(deletesAtOnce)
 	for _, name := range files {
-		if of, _, ok := parseFileName(name); ok && of <= epoch && !used[name] {
+		if of, _, ok := parseFileName(name); ok && unused(of, name) {
 			all.Go(func() error { return w.remove(ctx, name) })
 		}
 	}
@@ -102,7 +123,7 @@ func (w *writer) deleteUnused(ctx context.Context, epoch uint64, used map[string
 		}
 		all.Go(func() error {
 			if last {
-				if h, err := readHeader(ctx, w.Bucket, at); isLost(err) || h.Seal == sealFenced {
+				if h, err := readHeader(ctx, w.Bucket, at); isUnreadable(err) || h.Seal == sealFenced {
 					return nil
 				} else if err != nil {
 					return err

@@ -9,7 +9,8 @@
 //
 // The header of each log object describes the whole bucket as its writer knows it, and the newest log object, the
 // head, is the first in a listing. A snapshot counts only once a header names it, and each manifest names its
-// predecessor. A lost manifest is therefore noticed, and one from a fenced writer is ignored.
+// predecessor. A lost manifest is therefore noticed, and one from a fenced writer is ignored. Within an epoch, the log
+// continues across snapshots, so a restore can start from an older one instead.
 //
 // Headers and a cluster's claim repeat the bucket's identity. If that object is lost, readers use the copy, and the next
 // writer creates it again.
@@ -21,8 +22,14 @@
 // stalled successor could reuse a name that was collected. The seal of a writer that may still run is never
 // deleted, so that writer's next create fails, however late. No clock is involved.
 //
+// # Verification
+//
+// After each snapshot, and hourly, the writer checks that the objects of the newest state can be read; see package audit.
+// A new snapshot replaces any of them but a segment. Until then, no write counts as restorable.
+//
 // # Collection
 //
+// A collection follows a successful verification. It uses the retention and the confirmed time that the bucket stores.
 // The writer deletes expired manifests, and then appends a log object. If that succeeds, no successor has read those
 // manifests, and it deletes what only they needed. Snapshots and collections do not overlap.
 package archive

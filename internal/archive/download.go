@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -28,7 +29,7 @@ const downloadsAtOnce = 8
 // download builds the state at one time in a new directory.
 type download struct {
 	*view
-	m      *manifest
+	m      *period
 	at     time.Time // zero for the newest state
 	fs     store.FS
 	dir    string
@@ -71,7 +72,7 @@ func (d *download) run(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, r.Close()) }()
 	d.advance(func(p *Progress) { p.Time = d.m.Time })
 	st := state{Bucket: d.identity.ID, Bound: true, Snapshot: d.m.at}
-	whole := d.m.at == d.head.Snapshot && d.damaged == nil
+	whole := d.m.next == nil && (d.m.lost == nil || d.m.HasLog) && d.damaged == nil
 	if d.m.HasLog {
 		all, err := d.replay(ctx, r, last.Seq)
 		if err != nil {
@@ -150,7 +151,12 @@ func (d *download) file(ctx context.Context, f file) error {
 		}
 		return err
 	})
-	return errors.Join(local, objectError(f.name(), err))
+	if err = objectError(f.name(), err); isUnreadable(err) {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.lostFiles[f.name()] = err
+	}
+	return errors.Join(local, err)
 }
 
 // fileWriter writes a file and computes its checksum.
@@ -239,7 +245,7 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (
 	defer cancel()
 	var ahead []*logObject
 	var applied store.CommitNumber // 0 before the first
-	good := d.m.Time
+	good, trail := d.m.from, &trail{download: d, nonce: d.m.Nonce, snapshot: d.m.at}
 	defer d.advance(func(p *Progress) { p.Time = good })
 	// The checkpoint alone is consistent, and so is the state after the commits that it may have.
 	consistent := func() bool { return applied >= d.m.Through || applied == 0 && d.m.After == d.m.Through }
@@ -251,9 +257,11 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (
 		}
 		o := ahead[0]
 		ahead[0] = nil
-		<-o.done
+		if <-o.done; o.err == nil {
+			o.err = trail.admit(&o.header, last)
+		}
 		switch {
-		case !isLost(o.err) && o.err != nil:
+		case !isUnreadable(o.err) && o.err != nil:
 			return false, o.err
 		case o.err != nil && !consistent():
 			return false, fmt.Errorf("%w; put the object back, or restore a time before %s", o.err, formatTime(d.m.Time))
@@ -262,12 +270,14 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (
 		case o.err != nil:
 			return false, nil
 		case o.Size > 0 && (applied == 0 && o.After > d.m.After || applied > 0 && o.After != applied):
-			return true, d.checkEnd(consistent(), o.at) // a gap
+			return trail.end(consistent(), o.at) // a gap
 		}
 		for n, commits := o.After+1, o.commits; len(commits) > 0; n++ {
 			t, err := store.CommitTime(commits)
-			if err == nil && n > d.m.Through && !d.at.IsZero() && t.After(d.at) {
-				return false, nil
+			if err == nil && n > d.m.Through && !d.at.IsZero() {
+				if t = d.m.trueTime(n, t, good); t.After(d.at) {
+					return false, nil
+				}
 			}
 			if err == nil {
 				commits, err = r.Apply(commits)
@@ -281,15 +291,57 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (
 				good = t.UTC()
 			}
 		}
+		trail.pass(&o.header, max(applied, d.m.Through))
 		d.advance(func(p *Progress) { p.LogObjects, p.Time = p.LogObjects+1, good })
 	}
-	return true, d.checkEnd(consistent(), position{d.m.at.Epoch, last + 1})
+	trail.exhausted = true
+	return trail.end(consistent(), position{d.m.at.Epoch, last + 1})
 }
 
-// checkEnd fails if the log has ended before the snapshot's commits.
-func (d *download) checkEnd(consistent bool, at position) error {
-	if consistent {
-		return nil
+// trail is what the headers of a replay prove.
+type trail struct {
+	*download
+	nonce string // of the epoch
+	// snapshot is the newest one whose state the replay includes, and restorable is the time that it has reached.
+	snapshot   position
+	restorable time.Time
+	// sealed reports that the last object was a seal, and exhausted that the bucket has no further one in the epoch.
+	sealed, exhausted bool
+}
+
+// admit fails for an object of another Log, or of a copy of the bucket that another writer has continued.
+func (t *trail) admit(h *header, last uint64) error {
+	t.nonce = cmp.Or(t.nonce, h.Nonce)
+	bySuccessor := h.Seal != "" && h.Seal != sealClosed && h.at.Seq == last
+	if differ(h.Identity.ID, t.identity.ID) || h.Nonce != t.nonce && !bySuccessor {
+		return objectError(h.at.logName(), errForeign)
 	}
-	return fmt.Errorf("%w; put the object back, or restore a time before %s", objectError(at.logName(), fs.ErrNotExist), formatTime(d.m.Time))
+	return nil
+}
+
+// pass records that an object was replayed. After a gap, a snapshot has commits that the log lacks.
+func (t *trail) pass(h *header, applied store.CommitNumber) {
+	if h.Snapshot.compare(t.snapshot) > 0 && (h.Size > 0 || h.Through > 0 && applied >= h.Through) {
+		t.snapshot = h.Snapshot
+	}
+	if t.sealed = h.Seal != ""; h.Snapshot == t.snapshot {
+		t.restorable = h.Restorable
+	}
+}
+
+// end returns the result of a replay that cannot continue with the object next.
+func (t *trail) end(consistent bool, next position) (all bool, err error) {
+	missing, good := objectError(next.logName(), fs.ErrNotExist), cmp.Or(t.restorable, t.m.from)
+	switch {
+	case !consistent:
+		return false, fmt.Errorf("%w; put the object back, or restore a time before %s", missing, formatTime(t.m.Time))
+	case t.m.lost != nil && t.snapshot != t.head.Snapshot:
+		missing = t.m.lost
+	case !t.exhausted || t.sealed || next.Epoch == t.head.at.Epoch: // every older epoch ends with a seal
+		return true, nil
+	}
+	if t.at.IsZero() || t.at.After(good) {
+		return false, lastGood(missing, good)
+	}
+	return false, nil
 }

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -14,12 +15,15 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/bucket/audit"
 	"github.com/leatlog/leat/internal/store"
 )
 
 const (
 	// uploadsAtOnce is the number of files that a snapshot uploads concurrently.
 	uploadsAtOnce = 4
+	// probesAtOnce is the number of reused files that it probes concurrently.
+	probesAtOnce = 32
 	// sampleBytes is how much of each end of a file fileKey.Sample covers.
 	sampleBytes = 4 << 10
 	// copyBytes is the buffer size for reading and writing files.
@@ -42,19 +46,14 @@ type upload struct {
 	// with how much of that size it accounts for. It may end the upload with an error.
 	begin func(bytes int64)
 	done  func(path string, bytes int64) error
+	// damaged is called before files of base that are unreadable are uploaded again. It may be nil.
+	damaged func(error)
 }
 
 func (u *upload) run(ctx context.Context) ([]file, error) {
 	files, err := u.list("")
 	if err != nil {
 		return nil, err
-	}
-	var base manifest
-	if u.base != (position{}) {
-		err := read(ctx, u.w.Bucket, u.base.snapshotName(), bucket.ToEnd, &base)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, store.ErrCorrupt) {
-			return nil, err
-		}
 	}
 	names, err := list(ctx, u.w.Bucket, filesPrefix)
 	if err != nil {
@@ -67,11 +66,9 @@ func (u *upload) run(ctx context.Context) ([]file, error) {
 			left[suffix] = epoch
 		}
 	}
-	known := make(map[fileKey]file, len(base.Files))
-	for _, f := range base.Files {
-		if exists[f.name()] { // an object that someone has deleted is uploaded again
-			known[f.fileKey] = f
-		}
+	known, err := u.reusable(ctx, files, exists)
+	if err != nil {
+		return nil, err
 	}
 	var missing []*file
 	total := int64(0)
@@ -89,17 +86,77 @@ func (u *upload) run(ctx context.Context) ([]file, error) {
 	}
 	u.begin(total)
 	epoch := u.w.lastHeader().at.Epoch
-	all, ctx := errgroup.WithContext(ctx)
+	all, running := errgroup.WithContext(ctx)
 	all.SetLimit(uploadsAtOnce)
 	for _, f := range missing {
 		all.Go(func() error {
-			if err := u.store(ctx, f, epoch, left); err != nil {
+			if err := running.Err(); err != nil { // an upload that has begun completes, and the next attempt reuses it
+				return err
+			}
+			if err := u.store(ctx, f, epoch, left, exists); err != nil {
 				return err
 			}
 			return u.done(u.path(f.Path), f.Size)
 		})
 	}
-	return files, all.Wait()
+	if err := all.Wait(); err != nil {
+		return nil, err
+	}
+	u.w.readable = make(map[string]bool, len(files))
+	for _, f := range files {
+		u.w.readable[f.name()] = true
+	}
+	return files, nil
+}
+
+// reusable returns those of the files that base has, and whose objects can be read.
+func (u *upload) reusable(ctx context.Context, files []file, exists map[string]bool) (map[fileKey]file, error) {
+	if u.base == (position{}) {
+		return nil, nil
+	}
+	var base *manifest
+	id := u.w.lastHeader().Identity.ID
+	err := u.w.auditor.Read(ctx, u.base.snapshotName(), func() error {
+		base = new(manifest)
+		return readOnce(ctx, u.w.Bucket, u.base.snapshotName(), bucket.ToEnd, base)
+	})
+	if audit.IsUnreadable(err) || differ(base.Log, id) {
+		return nil, nil
+	} else if err != nil {
+		return nil, auditError(err)
+	}
+	known := make(map[fileKey]file, len(base.Files))
+	for _, f := range base.Files {
+		known[f.fileKey] = f
+	}
+	failures := make([]error, len(files))
+	all, ctx := errgroup.WithContext(ctx)
+	all.SetLimit(probesAtOnce)
+	for i := range files {
+		if f := known[files[i].fileKey]; f.Size > 0 && !(exists[f.name()] && u.w.readable[f.name()]) {
+			all.Go(func() error {
+				if failures[i] = u.w.auditor.Probe(ctx, f.object()); audit.IsUnreadable(failures[i]) {
+					return nil
+				}
+				return failures[i]
+			})
+		}
+	}
+	if err := all.Wait(); err != nil {
+		return nil, auditError(err)
+	}
+	for i, err := range failures {
+		if err != nil {
+			delete(known, files[i].fileKey)
+		}
+	}
+	if err := cmp.Or(failures...); err != nil {
+		u.w.Logger.Warn("uploading unreadable backup files again; check the bucket's lifecycle rules and keys", "files", len(base.Files)-len(known), "err", err)
+		if u.damaged != nil {
+			u.damaged(auditError(err))
+		}
+	}
+	return known, nil
 }
 
 func (u *upload) path(relative string) string { return localPath(u.fs, u.dir, relative) }
@@ -156,11 +213,9 @@ func (u *upload) sample(relative string, info fs.FileInfo) (_ uint64, err error)
 	return xxhash.Sum64(ends), nil
 }
 
-// store uploads a file, unless left has it under file.suffix.
-func (u *upload) store(ctx context.Context, f *file, epoch uint64, left map[string]uint64) (err error) {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
+// store uploads a file, unless left has it under file.suffix, and probes it. An unreadable object keeps its name,
+// because older snapshots can use it again once its key or storage class is back.
+func (u *upload) store(ctx context.Context, f *file, epoch uint64, left map[string]uint64, exists map[string]bool) (err error) {
 	local, err := u.fs.Open(u.path(f.Path))
 	if err != nil {
 		return err
@@ -171,15 +226,22 @@ func (u *upload) store(ctx context.Context, f *file, epoch uint64, left map[stri
 		return err
 	}
 	f.Sum = sum.Sum32()
-	var ok bool
-	if f.Epoch, ok = left[f.suffix()]; ok {
-		return nil
+	for f.Epoch = cmp.Or(left[f.suffix()], epoch); exists[f.name()]; f.Epoch = epoch {
+		if err := u.w.auditor.Probe(ctx, f.object()); !audit.IsUnreadable(err) {
+			return auditError(err)
+		}
+		if f.Epoch == epoch {
+			f.Copy++
+		}
 	}
-	f.Epoch = epoch
 	err = bucket.Retry(ctx, func() error { return u.w.Bucket.Create(ctx, f.name(), local, f.Size) })
 	if err != nil && !errors.Is(err, fs.ErrExist) { // the name has the checksum
 		return objectError(f.name(), err)
 	}
 	u.w.uploaded.Add(f.Size)
-	return nil
+	created := err == nil
+	if err = u.w.auditor.Probe(ctx, f.object()); created && audit.IsUnreadable(err) { // or each attempt would leave a copy
+		err = errors.Join(err, u.w.remove(ctx, f.name()))
+	}
+	return objectError("reading an upload back", err)
 }

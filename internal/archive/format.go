@@ -110,6 +110,13 @@ type header struct {
 	// the first snapshot.
 	Snapshot   position  `json:"snapshot,omitzero"`
 	Restorable time.Time `json:"restorable,omitzero"`
+	// Through is manifest.Through of that snapshot, and Step is how far the wall clock has stepped between it and Restorable.
+	Through store.CommitNumber `json:"through,omitempty"`
+	Step    time.Duration      `json:"step,omitempty"`
+	// Suspect is an object that the last verification could not read. The sample of the next writer might miss it.
+	Suspect string `json:"suspect,omitempty"`
+	// Retention is the bucket's, or unknownRetention. Earlier releases store none.
+	Retention time.Duration `json:"retention,omitempty"`
 	// Collected is when expired objects were last deleted.
 	Collected time.Time `json:"collected,omitzero"`
 
@@ -123,10 +130,18 @@ type header struct {
 
 // manifest describes a snapshot.
 type manifest struct {
+	// Log is identity.ID, and Nonce is that of the epoch's log objects. Earlier releases store neither.
+	Log   string `json:"log,omitempty"`
+	Nonce string `json:"nonce,omitempty"`
+
 	Time     time.Time `json:"time"`
 	Previous position  `json:"previous,omitzero"`
 	// GapSince is set if the times between it and Time cannot be restored.
 	GapSince time.Time `json:"gap_since,omitzero"`
+	// Step is how far the wall clock has stepped between the previous snapshot and GapSince, or else Time.
+	Step time.Duration `json:"step,omitempty"`
+	// Clock is the state of the bucketClock.
+	Clock json.RawMessage `json:"clock,omitempty"`
 	// From is the first log object of the epoch that the snapshot may need.
 	From uint64 `json:"from"`
 	// If HasLog is set, the checkpoint has the commits up to After, and perhaps those up to Through.
@@ -145,6 +160,8 @@ type file struct {
 	fileKey
 	Epoch uint64 `json:"epoch"` // in which it was uploaded
 	Sum   uint32 `json:"sum"`   // CRC-32C
+	// Copy counts the unreadable objects of that epoch which this one replaces.
+	Copy int `json:"copy,omitempty"`
 }
 
 // fileKey tells apart the files that one directory has ever had.
@@ -156,7 +173,14 @@ type fileKey struct {
 }
 
 func (f *file) suffix() string { return fmt.Sprintf("%s-%d-%08x", f.Path, f.Size, f.Sum) }
-func (f *file) name() string   { return fmt.Sprintf("%s%010d/%s", filesPrefix, f.Epoch, f.suffix()) }
+
+func (f *file) name() string {
+	name := fmt.Sprintf("%s%010d/%s", filesPrefix, f.Epoch, f.suffix())
+	if f.Copy > 0 {
+		name += fmt.Sprintf(".%d", f.Copy)
+	}
+	return name
+}
 
 func parseFileName(name string) (epoch uint64, suffix string, ok bool) {
 	n, _ := fmt.Sscanf(name, filesPrefix+"%d/%s", &epoch, &suffix)
@@ -193,13 +217,35 @@ func decode(name string, data []byte, v any) (rest []byte, err error) {
 
 // read decodes the start of an object, up to length bytes, into v.
 func read(ctx context.Context, b bucket.Bucket, name string, length int64, v any) error {
-	return objectError(name, bucket.Retry(ctx, func() error {
-		data, err := bucket.Get(ctx, b, name, 0, length, nil)
-		if err == nil {
-			_, err = decode(name, data, v)
-		}
-		return err
-	}))
+	return objectError(name, bucket.Retry(ctx, func() error { return readOnce(ctx, b, name, length, v) }))
+}
+
+func readOnce(ctx context.Context, b bucket.Bucket, name string, length int64, v any) error {
+	data, err := bucket.Get(ctx, b, name, 0, length, nil)
+	if err == nil {
+		_, err = decode(name, data, v)
+	}
+	return err
+}
+
+// errForeign means that an intact object has the right name, but comes from another bucket.
+var errForeign = fmt.Errorf("%w: another Log has written it", bucket.ErrCorrupt)
+
+// differ reports whether two ids or nonces are both known, and not equal.
+func differ(a, b string) bool { return a != "" && b != "" && a != b }
+
+// readManifest reads a manifest of the Log with an id.
+func readManifest(ctx context.Context, b bucket.Bucket, id string, at position) (*manifest, error) {
+	m, name := &manifest{at: at}, at.snapshotName()
+	switch err := read(ctx, b, name, bucket.ToEnd, m); {
+	case err != nil:
+		return nil, err
+	case differ(m.Log, id):
+		return nil, objectError(name, errForeign)
+	case m.Previous.compare(at) >= 0:
+		return nil, objectError(name, bucket.ErrCorrupt)
+	}
+	return m, nil
 }
 
 func readHeader(ctx context.Context, b bucket.Bucket, at position) (*header, error) {

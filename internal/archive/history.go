@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -25,31 +26,42 @@ func listSnapshots(ctx context.Context, b bucket.Bucket) (all []position, err er
 	return all, err
 }
 
-// history yields the snapshots that count, newest first. listed is the result of listSnapshots. A manifest that is
-// corrupt, or missing although it has not expired, is yielded with only its position, and an error for which isLost is true.
-func history(ctx context.Context, b bucket.Bucket, newest position, listed []position) iter.Seq2[*manifest, error] {
+// history yields the snapshots that count, newest first. One that is unusable, and has not expired, is yielded with
+// an error for which isUnreadable is true. Other errors have no manifest.
+func (v *view) history(ctx context.Context) iter.Seq2[*manifest, error] {
 	return func(yield func(*manifest, error) bool) {
-		for at := newest; at != (position{}); {
+		listed, err := listSnapshots(ctx, v.b)
+		if err != nil {
+			yield(nil, err)
+		}
+		if err != nil || v.head == nil {
+			return
+		}
+		for at := v.head.Snapshot; at != (position{}); {
 			older, found := slices.BinarySearchFunc(listed, at, position.compare)
-			if !found && older == 0 && at != newest {
+			if !found && older == 0 && at != v.head.Snapshot {
 				return // it has expired
 			}
-			m := &manifest{at: at}
-			err := read(ctx, b, at.snapshotName(), bucket.ToEnd, m)
-			if err == nil && m.Previous.compare(at) >= 0 {
-				err = objectError(at.snapshotName(), bucket.ErrCorrupt)
-			}
-			if err != nil {
+			m, err := readManifest(ctx, v.b, v.identity.ID, at)
+			if isUnreadable(err) {
 				if m = (&manifest{at: at}); older > 0 {
 					m.Previous = listed[older-1]
 				}
 			}
-			if !yield(m, err) || err != nil && !isLost(err) {
+			for i := 0; err == nil && len(v.lostFiles) > 0 && i < len(m.Files); i++ {
+				err = v.lostFiles[m.Files[i].name()]
+			}
+			if !yield(m, err) || m == nil {
 				return
 			}
 			at = m.Previous
 		}
 	}
+}
+
+// isUnreadable is isLost, but includes an object that is archived, or encrypted with a retired key.
+func isUnreadable(err error) bool {
+	return isLost(err) || errors.Is(err, bucket.ErrKey) || errors.Is(err, fs.ErrPermission)
 }
 
 // isLost reports whether err is about an object that is missing or corrupt.
@@ -64,22 +76,27 @@ type view struct {
 	head     *header   // nil if the log is empty
 	// damaged is why the newest log object is unreadable. head is then an older one.
 	damaged error
+	// lostFiles are the files that a restore could not download, by name.
+	lostFiles map[string]error
 }
 
 // headsTried bounds the corrupt log objects that a view skips.
 const headsTried = 100
 
 func openView(ctx context.Context, b bucket.Bucket) (v *view, err error) {
-	v = &view{b: b}
+	v = &view{b: b, lostFiles: make(map[string]error)}
 	if v.identity, err = readIdentity(ctx, b); err != nil || v.identity == nil {
 		return v, err
 	}
-	v.head, err = readHead(ctx, b)
+	at, err := newest(ctx, b, logPrefix)
+	if at != (position{}) {
+		v.head, err = v.readHeader(ctx, at)
+	}
 	for tried := 0; errors.Is(err, store.ErrCorrupt) && v.head.at.Seq > 0 && tried < headsTried; tried++ {
 		if v.damaged == nil {
 			v.damaged = err
 		}
-		v.head, err = readHeader(ctx, b, position{v.head.at.Epoch, v.head.at.Seq - 1})
+		v.head, err = v.readHeader(ctx, position{v.head.at.Epoch, v.head.at.Seq - 1})
 	}
 	if err == nil && v.head == nil {
 		var name string
@@ -95,14 +112,13 @@ func openView(ctx context.Context, b bucket.Bucket) (v *view, err error) {
 
 func (v *view) hasBackup() bool { return v.head != nil && v.head.Snapshot != position{} }
 
-func (v *view) history(ctx context.Context) iter.Seq2[*manifest, error] {
-	return func(yield func(*manifest, error) bool) {
-		if listed, err := listSnapshots(ctx, v.b); err != nil {
-			yield(nil, err)
-		} else if v.head != nil {
-			history(ctx, v.b, v.head.Snapshot, listed)(yield)
-		}
+// readHeader reads the header of one of the Log's own objects.
+func (v *view) readHeader(ctx context.Context, at position) (*header, error) {
+	h, err := readHeader(ctx, v.b, at)
+	if err == nil && differ(h.Identity.ID, v.identity.ID) {
+		err = objectError(at.logName(), fmt.Errorf("%w, or the object %q", errForeign, identityName))
 	}
+	return h, err
 }
 
 // Range mirrors leat.BackupRange.
@@ -114,11 +130,12 @@ type Range struct {
 
 // Description mirrors leat.BackupInfo.
 type Description struct {
-	Ranges  []Range
-	Writer  string
-	Written time.Time
-	Closed  bool
-	Cluster string
+	Ranges    []Range
+	Writer    string
+	Written   time.Time
+	Closed    bool
+	Cluster   string
+	Retention time.Duration
 }
 
 // Describe reads the manifests of a bucket. It returns ErrNoBackup for an empty one.
@@ -130,31 +147,19 @@ func Describe(ctx context.Context, b bucket.Bucket) (d Description, err error) {
 	case v.head == nil:
 		return d, v.noBackup(ctx)
 	}
-	d = Description{Writer: v.head.Name, Written: v.head.Time, Closed: v.head.Seal != "", Cluster: v.identity.Source}
-	to, continues, lost := v.head.Restorable, false, v.damaged
-	for m, err := range v.history(ctx) {
-		if isLost(err) {
-			lost, continues, to = errors.Join(lost, err), false, time.Time{}
-			continue
-		} else if err != nil {
-			return d, err
-		}
-		if !continues {
-			r := Range{To: to}
-			if to.IsZero() {
-				r.To = m.Time
-			}
-			for _, f := range m.Files {
-				r.Bytes += f.Size
-			}
-			d.Ranges = append(d.Ranges, r)
+	d = Description{Writer: v.head.Name, Written: v.head.Time, Closed: v.head.Seal != "", Cluster: v.identity.Source, Retention: max(v.head.Retention, 0)}
+	t, err := v.readTimeline(ctx, func(*manifest) bool { return true })
+	if err != nil {
+		return d, err
+	}
+	for i, p := range t.periods {
+		if i == 0 || !p.GapSince.IsZero() || p.from.Sub(t.periods[i-1].to).Abs() > clockguard.Tolerance || t.periods[i-1].lost != nil {
+			d.Ranges = append(d.Ranges, Range{From: p.from})
 		}
 		r := &d.Ranges[len(d.Ranges)-1]
-		r.From, r.Snapshots = m.Time, r.Snapshots+1
-		to, continues = m.GapSince, m.GapSince.IsZero()
+		r.To, r.Snapshots, r.Bytes = p.to, r.Snapshots+1, p.bytes
 	}
-	slices.Reverse(d.Ranges)
-	return d, lost
+	return d, errors.Join(v.damaged, t.err)
 }
 
 func (v *view) noBackup(ctx context.Context) error {
@@ -167,44 +172,6 @@ func (v *view) noBackup(ctx context.Context) error {
 		return fmt.Errorf("%w: the bucket is the tiered storage of cluster %s; its backups are where \"leat cluster backup\" has put them", ErrNoBackup, cluster)
 	}
 	return fmt.Errorf("%w: the first snapshot was never completed", ErrNoBackup)
-}
-
-// find returns the snapshot from which a time is restored. The zero time means the newest state.
-func (v *view) find(ctx context.Context, at time.Time) (*manifest, error) {
-	if !v.hasBackup() {
-		return nil, v.noBackup(ctx)
-	}
-	if v.damaged != nil && (at.IsZero() || at.After(v.head.Restorable)) {
-		return nil, lastGood(v.damaged, v.head.Restorable)
-	}
-	var newer *manifest
-	var lost error // of a manifest between newer and m
-	for m, err := range v.history(ctx) {
-		switch {
-		case isLost(err):
-			lost = err
-			continue
-		case err != nil:
-			return nil, err
-		case !at.IsZero() && m.Time.After(at):
-			newer, lost = m, nil
-			continue
-		case lost != nil && !at.Equal(m.Time):
-			return nil, lastGood(lost, m.Time)
-		case newer != nil && !newer.GapSince.IsZero() && at.After(newer.GapSince):
-			return nil, fmt.Errorf("%w: %s is in a gap of the backup; the nearest restorable times are %s and %s",
-				ErrNoBackup, formatTime(at), formatTime(newer.GapSince), formatTime(newer.Time))
-		}
-		return m, nil
-	}
-	if newer == nil {
-		return nil, fmt.Errorf("%w; there is no older snapshot", lost)
-	}
-	return nil, errors.Join(fmt.Errorf("%w: the oldest restorable time is %s", ErrNoBackup, formatTime(newer.Time)), lost)
-}
-
-func lastGood(err error, t time.Time) error {
-	return fmt.Errorf("%w; put the object back, or restore the last good time, %s", err, formatTime(t))
 }
 
 // Check returns an error for each object that a snapshot or its log needs, and that the bucket does not list. It
@@ -221,7 +188,7 @@ func Check(ctx context.Context, b bucket.Bucket) (snapshots int, err error) {
 	lost := make(map[string]error)
 	var oldest position // of the log objects that are needed
 	for m, err := range v.history(ctx) {
-		if isLost(err) {
+		if m != nil && err != nil {
 			lost[m.at.snapshotName()] = err
 			continue
 		} else if err != nil {

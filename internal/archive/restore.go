@@ -23,12 +23,17 @@ const (
 	lockName      = "LOCK"
 )
 
+// lostFilesMax is the number of unreadable files from which a restore tries no older snapshot.
+const lostFilesMax = 32
+
 // Target is the directory of a restore.
 type Target struct {
 	FS  store.FS
 	Dir string
 	// Progress is called often, by one goroutine at a time. It must not be nil.
 	Progress func(Progress)
+	// Strict fails the restore for an unreadable file, even if an older snapshot and the log could replace it.
+	Strict bool
 }
 
 // Progress mirrors leat.RestoreProgress.
@@ -121,6 +126,7 @@ func (t *Target) restore(ctx context.Context, v *view, at time.Time, commit func
 		return err
 	}
 	d := &download{view: v, m: m, at: at, fs: t.FS, dir: t.path(unfinishedDir), report: t.Progress}
+	known := len(v.lostFiles)
 	if err = d.run(ctx); err == nil {
 		err = commit()
 	}
@@ -131,10 +137,13 @@ func (t *Target) restore(ctx context.Context, v *view, at time.Time, commit func
 		err = fmt.Errorf("%w: restoring to %s needs %d bytes and the size of %d log objects; enlarge the volume: %w",
 			store.ErrDiskFull, t.Dir, d.progress.TotalBytes, d.progress.TotalLogObjects, err)
 	}
-	if err != nil {
-		return errors.Join(err, t.FS.RemoveAll(d.dir))
+	if err == nil {
+		return t.moveUp()
 	}
-	return t.moveUp()
+	if failed := t.FS.RemoveAll(d.dir); failed != nil || t.Strict || len(v.lostFiles) == known || len(v.lostFiles) >= lostFilesMax {
+		return errors.Join(err, failed)
+	}
+	return t.restore(ctx, v, at, commit)
 }
 
 // moveUp moves the files of finishedDir into the directory. It can be repeated after a crash.

@@ -7,9 +7,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/bucket"
-	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -18,8 +15,6 @@ const (
 	checkpointDir = "uploading"
 	// fullDiskTime is how long a checkpoint may keep deleted files on a full disk.
 	fullDiskTime = time.Minute
-	// snapshotPauseMax bounds the pause after a failed snapshot or collection, each of which costs several requests.
-	snapshotPauseMax = time.Minute
 )
 
 var (
@@ -37,101 +32,16 @@ func RemoveCheckpoint(fsys store.FS, dir string) error {
 	return fsys.RemoveAll(path)
 }
 
-// schedule is what takeSnapshots knows of the last snapshot.
-type schedule struct {
-	time, collected time.Time
-	through         store.CommitNumber
-	floors          segments.Floors
-	// uncollected is set after each snapshot, and expiring while older snapshots remain.
-	uncollected, expiring bool
-}
-
-// takeSnapshots takes a snapshot at the start, after a gap, after snapshotLogBytes, and one period after the last if
-// there were writes. A collection follows at most once per period, and a last one when all other snapshots have expired.
-func (b *Backup) takeSnapshots() {
-	b.source.Label()
-	period := b.snapshotPeriod()
-	last := schedule{collected: b.w.Load().lastHeader().Collected}
-	for pause := time.Duration(0); b.ctx.Err() == nil; {
-		tap, now := b.tap.State(), b.Clock.Now()
-		next := time.Duration(-1) // until there is work
-		due := func(since time.Time, after time.Duration) bool {
-			left := since.Add(after).Sub(now)
-			if left > 0 && left <= after && (next < 0 || left < next) {
-				next = left
-			}
-			return left <= 0 || left > after // the clock may have been set back
-		}
-		var err error
-		switch {
-		case last.uncollected && due(last.collected, period) && pause == 0:
-			err = b.collect(&last)
-		case tap.Paused != nil, b.logged.Load() >= snapshotLogBytes, tap.End > last.through && due(last.time, period):
-			err = b.snapshot(&last)
-			b.report(snapshotting, err)
-		case last.uncollected && due(last.collected, period), last.expiring && due(last.time, b.Retention):
-			err = b.collect(&last)
-		default:
-			b.awaitChange(next)
-			continue
-		}
-		if err == nil {
-			pause = 0
-			continue
-		}
-		pause = base.NextDelay(pause, time.Second, snapshotPauseMax)
-		if b.sleep(pause) != nil {
-			return
-		}
-	}
-}
-
-// awaitChange waits until the Tap has changed, or for d on the Log's clock unless d is negative.
-func (b *Backup) awaitChange(d time.Duration) {
-	var fired <-chan time.Time
-	if d >= 0 {
-		timer := b.Clock.NewTimer(d)
-		defer timer.Stop()
-		fired = timer.C()
-	}
-	select {
-	case <-b.changed:
-	case <-fired:
-	case <-b.ctx.Done():
-	}
-}
-
-func (b *Backup) collect(last *schedule) error {
-	floors, err := b.source.Floors(b.ctx)
-	if err == nil {
-		for id, floor := range floors {
-			if floor > last.floors[id] { // the snapshot overlapped a deletion, and would keep its segments
-				last.through = 0
-			}
-		}
-		var more bool
-		if more, err = b.w.Load().collect(b.ctx, floors); err == nil {
-			now := b.Clock.Now()
-			last.collected, last.uncollected = now, false
-			last.expiring = more && !now.Before(last.time) && now.Before(last.time.Add(b.Retention))
-		}
-	}
-	b.report(collecting, err)
-	b.collectionDue.Store(false)
-	b.progress.Fire()
-	return err
-}
-
 // snapshot uploads a checkpoint while the log continues.
 func (b *Backup) snapshot(last *schedule) (err error) {
 	w, m := b.w.Load(), new(manifest)
-	if err := b.keepIdentity(); err != nil {
+	if err := w.keepIdentity(b.ctx); err != nil {
 		return err
 	}
 	if m.Floors, err = b.source.Floors(b.ctx); err != nil { // before the checkpoint, whose floors can only be higher
 		return err
 	}
-	u := &upload{w: w, fs: b.store.FS(), begin: func(int64) {}}
+	u := &upload{w: w, fs: b.store.FS(), begin: func(int64) {}, damaged: b.reportVerification}
 	gapSince := b.beginSnapshot(m, u)
 	logged := b.logged.Load()
 	parent := u.fs.PathJoin(b.dir, checkpointDir)
@@ -145,7 +55,7 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 	}
 	m.Through = b.tap.End()
 	m.Time = b.Clock.Now().UTC()
-	began := time.Now()
+	began, skew := time.Now(), w.clock.skew()
 	u.done = func(path string, bytes int64) error {
 		if full, _ := b.store.DiskFull(); full != nil && bytes > 0 && time.Since(began) > fullDiskTime {
 			return errDiskFull // the next attempt reuses the uploaded files
@@ -158,30 +68,21 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 	if err := b.linkToLog(m, gapSince); err != nil {
 		return err
 	}
+	if m.Step = w.lastHeader().Step; m.GapSince.IsZero() {
+		m.Step = stepBetween(w.newest.skew, skew)
+	}
 	if err := w.writeManifest(b.ctx, m); err != nil {
 		return err
 	}
-	b.collectionDue.Store(m.Time.Sub(last.collected).Abs() >= b.snapshotPeriod())
-	if err := b.publish(m); err != nil {
+	b.collectionDue.Store(m.Time.Sub(last.collected).Abs() >= w.snapshotPeriod())
+	if err := b.publish(m, skew); err != nil {
 		return err
 	}
 	b.logged.Add(-logged)
 	last.time, last.through, last.floors, last.uncollected = m.Time, m.After, m.Floors, true
+	last.unverified, last.damaged = true, false
 	b.Logger.Debug("backup snapshot uploaded", "snapshot", m.at.snapshotName(), "files", len(m.Files), "took", time.Since(began))
 	return nil
-}
-
-// keepIdentity creates the identity again if someone has deleted it. A snapshot replaces all other objects that it needs.
-func (b *Backup) keepIdentity() error {
-	var stored identity
-	own, err := b.w.Load().lastHeader().Identity, read(b.ctx, b.Bucket, identityName, bucket.ToEnd, &stored)
-	if own.lost = errors.Is(err, fs.ErrNotExist); own.lost {
-		return b.restoreIdentity(b.ctx, own)
-	}
-	if err == nil && stored.ID != own.ID {
-		return errReused
-	}
-	return err
 }
 
 // beginSnapshot makes sure that the log has all later commits. It returns the time up to which the backup is restorable
@@ -231,8 +132,8 @@ func (b *Backup) linkToLog(m *manifest, gapSince time.Time) error {
 	return nil
 }
 
-// publish makes a manifest count.
-func (b *Backup) publish(m *manifest) error {
+// publish makes a manifest count. skew is that of the clock at its time.
+func (b *Backup) publish(m *manifest, skew time.Duration) error {
 	w := b.w.Load()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -247,7 +148,8 @@ func (b *Backup) publish(m *manifest) error {
 			asOf = b.run.time
 		}
 	}
-	if err := w.appendLocked(b.ctx, nil, func(h *header) { h.Mark, h.Snapshot, h.Restorable = b.state.Mark, m.at, asOf }); err != nil {
+	w.newest.from, w.newest.skew = m.From, skew
+	if err := w.appendLocked(b.ctx, nil, func(h *header) { h.Mark, h.Snapshot, h.Through, h.Restorable = b.state.Mark, m.at, m.Through, asOf }); err != nil {
 		return err
 	}
 	b.run.restorable = m.HasLog

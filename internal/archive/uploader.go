@@ -18,7 +18,10 @@ import (
 
 // Uploader stores the backups of a cluster, each as a snapshot without a log. A later Uploader of the same cluster
 // fences it. After an error, it must be closed. It is not safe for concurrent use.
-type Uploader struct{ w *writer }
+type Uploader struct {
+	w         *writer
+	collected collection
+}
 
 // OpenUploader acquires a bucket that is empty or holds backups of the same cluster. Options.Interval is not used.
 //
@@ -81,17 +84,50 @@ type Staged struct {
 	AsOf time.Time
 	// Floor returns the floor of a partition in the backup.
 	Floor func(id base.PartitionID) base.Offset
-	// Begin is called once with the bytes to upload, and Progress with each increment, by one goroutine at a time.
+	// Segments are those that the backup references.
+	Segments map[base.PartitionID][]store.Segment
+	// Begin is called with the bytes to upload, and again for a repair, and Progress with each increment, by one goroutine at a time.
 	Begin, Progress func(bytes int64)
 }
 
-// Upload stores a snapshot and deletes expired ones. It returns the bytes that it has uploaded. If only the deletion
-// fails, stored is true.
+func (s *Staged) eachSegment(yield func(base.PartitionID, store.Segment) bool) error {
+	for id, all := range s.Segments {
+		for _, segment := range all {
+			if !yield(id, segment) {
+				return nil
+			}
+		}
+	}
+	return nil
+}
+
+// Upload stores a snapshot, verifies it, and deletes expired ones. It returns the bytes that it has uploaded. If only the
+// deletion fails, stored is true.
 func (u *Uploader) Upload(ctx context.Context, s Staged) (bytes int64, stored bool, err error) {
 	w, before := u.w, u.w.uploaded.Load()
-	ids, err := segments.Partitions(ctx, w.Bucket)
+	sinceCollection := w.Clock.Now().Sub(w.head.Collected).Abs()
+	m, err := u.snapshot(ctx, &s, sinceCollection >= w.snapshotPeriod())
+	if errors.Is(err, errDamaged) {
+		m, err = u.snapshot(ctx, &s, false)
+	}
 	if err != nil {
 		return 0, false, err
+	}
+	if sinceCollection >= w.snapshotPeriod() {
+		u.collected, err = w.collect(ctx, maps.Clone(m.Floors))
+	}
+	return w.uploaded.Load() - before, true, err
+}
+
+// Alerts describes the conditions that need an operator, but do not fail an upload.
+func (u *Uploader) Alerts() []string { return append(u.w.alerts(u.collected), u.w.clock.Alerts()...) }
+
+// snapshot stores and verifies a snapshot. download is as for writer.verify.
+func (u *Uploader) snapshot(ctx context.Context, s *Staged, download bool) (*manifest, error) {
+	w := u.w
+	ids, err := segments.Partitions(ctx, w.Bucket)
+	if err != nil {
+		return nil, err
 	}
 	m := &manifest{Time: s.AsOf.UTC(), From: w.head.at.Seq + 1, Floors: make(segments.Floors)}
 	for _, id := range ids {
@@ -110,18 +146,16 @@ func (u *Uploader) Upload(ctx context.Context, s Staged) (bytes int64, stored bo
 			return nil
 		}}
 	if m.Files, err = up.run(ctx); err != nil {
-		return 0, false, err
+		return nil, err
 	}
 	if err := w.writeManifest(ctx, m); err != nil {
-		return 0, false, err
+		return nil, err
 	}
+	w.newest.from, w.newest.skew = m.From, w.clock.skew()
 	if err := w.append(ctx, func(h *header) { h.Snapshot, h.Restorable = m.at, m.Time }); err != nil {
-		return 0, false, err
+		return nil, err
 	}
-	if w.Clock.Now().Sub(w.head.Collected).Abs() >= w.snapshotPeriod() {
-		_, err = w.collect(ctx, maps.Clone(m.Floors))
-	}
-	return w.uploaded.Load() - before, true, err
+	return m, w.verify(ctx, s.eachSegment, download)
 }
 
 // Close ends the Uploader's epoch, unless its last request has an unknown outcome.

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"hash/crc32"
 	"sync/atomic"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/bucket/audit"
 )
 
 // writer owns the newest epoch of a bucket.
@@ -23,14 +25,33 @@ type writer struct {
 	mu   base.WaitMutex // held while a log object is in flight
 	head header         // the last object that the writer has created
 
-	snapshots uint64 // begun in this epoch; owned by the goroutine that takes them
+	// Set by begin.
+	retention time.Duration // the bucket's, or unknownRetention
+	clock     bucketClock
+
+	// Owned by the goroutine that takes the snapshots, which changes newest only with mu held.
+	snapshots uint64 // begun in this epoch
+	newest    struct {
+		from uint64        // manifest.From
+		skew time.Duration // of the clock at manifest.Time
+	}
+	auditor  *audit.Auditor
+	readable map[string]bool // the files that this writer has probed since it last found damage
 }
 
 // begin starts the epoch after a seal, which is nil in an empty log. h has the fields that identify the directory.
 func (w *writer) begin(ctx context.Context, last *header, h header) error {
+	if err := w.inherit(ctx, h.Identity.ID, last); err != nil {
+		return err
+	}
 	h.Nonce, h.Name, h.Time, h.at = rand.Text(), w.Name, w.Clock.Now().UTC(), position{Epoch: 1}
 	if last != nil {
 		h.Snapshot, h.Restorable, h.Collected, h.at.Epoch = last.Snapshot, last.Restorable, last.Collected, last.at.Epoch+1
+		h.Step, h.Suspect = last.Step, last.Suspect
+	}
+	h.Retention, w.auditor = w.retention, audit.New(w.Bucket, identityName, h.Nonce)
+	if h.Suspect != "" {
+		w.auditor.Suspect(h.Suspect)
 	}
 	err := write(ctx, w.Bucket, h.at.logName(), h)
 	at := h.at
@@ -66,7 +87,9 @@ func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *head
 	commits, h := buf[headerBytesMax:], w.head
 	h.at, h.Time = h.at.next(), w.Clock.Now().UTC()
 	h.After, h.Size, h.Sum = 0, len(commits), crc32.Checksum(commits, castagnoli)
-	edit(&h)
+	if edit(&h); h.Snapshot != w.head.Snapshot || !h.Restorable.Equal(w.head.Restorable) {
+		h.Step = stepBetween(w.newest.skew, w.clock.skew())
+	}
 	name := h.at.logName()
 	encoded, err := encode(name, h)
 	if err != nil {
@@ -103,6 +126,8 @@ func (w *writer) writeManifest(ctx context.Context, m *manifest) error {
 	head := w.lastHeader()
 	w.snapshots++
 	m.at, m.Previous = position{head.at.Epoch, w.snapshots}, head.Snapshot
+	w.clock.Save()
+	m.Log, m.Nonce, m.Clock = head.Identity.ID, head.Nonce, w.clock.state
 	return write(ctx, w.Bucket, m.at.snapshotName(), m)
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -82,8 +81,8 @@ type Result struct {
 	AsOf time.Time `json:"as_of"`
 	// Floor returns the offset below which the backup needs no segment of a partition. It is nil without Options.Bucket.
 	Floor func(base.PartitionID) base.Offset `json:"-"`
-	// Segments has the names of the segments that the backup references.
-	Segments map[string]bool `json:"-"`
+	// Segments has the segments that the backup references.
+	Segments map[base.PartitionID][]store.Segment `json:"-"`
 }
 
 // run is the state of one Run.
@@ -204,9 +203,9 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	r.record.Whole, r.record.AsOf = true, r.listedAt
 	r.result.Cluster, r.result.Topics, r.result.AsOf = r.record.Cluster, len(r.record.Topics), r.listedAt
 	if r.put != nil {
-		r.result.Floor, r.result.Segments = r.floors(), make(map[string]bool)
+		r.result.Floor, r.result.Segments = r.floors(), make(map[base.PartitionID][]store.Segment)
 		err := r.s.EachSegment(func(id base.PartitionID, s store.Segment) bool {
-			r.result.Segments[segments.Name(id, s)] = true
+			r.result.Segments[id] = append(r.result.Segments[id], s)
 			return true
 		})
 		if err != nil {

@@ -28,8 +28,8 @@ import (
 )
 
 const (
-	// DefaultInterval and DefaultRetention are those of Config.
-	DefaultInterval, DefaultRetention = time.Second, 24 * time.Hour
+	// DefaultInterval is that of Config.
+	DefaultInterval = time.Second
 	// stallTimeout ends a request that makes no progress.
 	stallTimeout = 30 * time.Second
 	// tierInterval is the longest time between passes of tiering.
@@ -79,7 +79,7 @@ func (c *Config) Options(dir string, clock base.Clock, logger *slog.Logger) arch
 		name = name[:min(len(name), archive.NameBytesMax)]
 	}
 	return archive.Options{Bucket: Guard(c.Bucket), Name: strings.ToValidUTF8(name, "?"), TakeOver: c.TakeOver, Clock: clock, Logger: logger,
-		Interval: cmp.Or(c.Interval, DefaultInterval), Retention: cmp.Or(c.Retention, DefaultRetention)}
+		Interval: cmp.Or(c.Interval, DefaultInterval), Retention: c.Retention}
 }
 
 // Guard returns b with the timeouts that all of leat's requests have.

@@ -54,6 +54,7 @@ func (s *Service) Alerts() (all []string) {
 		}
 	}
 	if s.backup != nil {
+		all = append(all, s.backup.Alerts()...)
 		switch b := s.backup.Status(); {
 		case b.Err != nil:
 			all = append(all, fmt.Sprintf("the backup is failing, with a lag of %v: %v", b.Lag.Round(time.Second), b.Err))

@@ -31,6 +31,7 @@ type Verified struct {
 // of each segment, by one goroutine.
 func Verify(ctx context.Context, b bucket.Bucket, t archive.Target, at time.Time, onSegment func(bytes int64)) (v Verified, err error) {
 	b, progress := Guard(b), t.Progress
+	t.Strict = true
 	t.Progress = func(p archive.Progress) {
 		v.Time = p.Time
 		progress(p)

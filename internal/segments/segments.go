@@ -16,9 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -61,24 +59,6 @@ const backupAdvice = "put the object back, or for a cluster's backup, delete the
 func Verify(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment) error {
 	_, err := get(ctx, b, id, s, backupAdvice)
 	return err
-}
-
-// CheckPresent returns an error that matches store.ErrRemote if a backup lacks one of the named segments. It deletes the
-// others from names.
-func CheckPresent(ctx context.Context, b bucket.Bucket, names map[string]bool) error {
-	if len(names) == 0 {
-		return nil
-	}
-	for name, err := range b.List(ctx, prefix) {
-		if err != nil {
-			return fmt.Errorf("%w: %w", store.ErrRemote, err)
-		}
-		delete(names, name)
-	}
-	if lost := slices.Sorted(maps.Keys(names)); len(lost) > 0 {
-		return fmt.Errorf("%w: the backup is stored, but %s is missing (segments missing: %d); %s", store.ErrRemote, lost[0], len(lost), backupAdvice)
-	}
-	return nil
 }
 
 func get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment, lostAdvice string) (data []byte, err error) {

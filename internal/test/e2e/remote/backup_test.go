@@ -75,7 +75,7 @@ func TestRecoveryPointIsTheInterval(t *testing.T) {
 	})
 }
 
-func TestIdleLogMakesNoRequests(t *testing.T) {
+func TestIdleLogOnlyVerifies(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
 		m := newMachine(t, b, "a")
 		m.config.TopicDefaults.Retention, m.config.RetentionCheckInterval = leat.Forever, time.Hour
@@ -91,8 +91,10 @@ func TestIdleLogMakesNoRequests(t *testing.T) {
 		snapshots, _ := b.Size("snapshots/")
 		require.Equal(t, 1, snapshots)
 		before = m.bucket.Requests()
+		objects, files := names(t, b, ""), len(names(t, b, "files/"))
 		time.Sleep(8 * fixture.Day) // includes a scrub
-		require.Equal(t, before, m.bucket.Requests())
+		require.Equal(t, objects, names(t, b, ""))
+		require.InDelta(t, 8*24*(9+files), m.bucket.Requests()-before, 8*24*4, "3 listings, the identity, the manifest, up to 8 headers, the files")
 		require.NotZero(t, m.Metrics().Storage.ScrubbedBytes)
 		require.EqualValues(t, 51, restoredEnd(t, b, time.Time{}))
 	})

@@ -35,6 +35,7 @@ func tiered(t *testing.T, b *leattest.Bucket, batches, size int) (*machine, leat
 	require.GreaterOrEqual(t, m.Metrics().Remote.TieredBytes, int64(batches*size))
 	m.stop() // empties the caches
 	require.GreaterOrEqual(t, m.start().Metrics().Remote.TieredBytes, int64(batches*size), "before the first pass")
+	require.NoError(t, m.WaitBackup(t.Context())) // the verification reads segments too
 	return m, end
 }
 
@@ -149,7 +150,8 @@ func TestMoreReadersThanTheCacheHolds(t *testing.T) {
 		time.Sleep(time.Minute)
 		m.stop()
 		var downloads, running, most atomic.Int64
-		m.start().bucket.SetFault(onDownload(func(context.Context) error {
+		require.NoError(t, m.start().WaitBackup(t.Context()))
+		m.bucket.SetFault(onDownload(func(context.Context) error {
 			downloads.Add(1)
 			most.Store(max(most.Load(), running.Add(1)))
 			defer running.Add(-1)
@@ -524,7 +526,7 @@ func TestOutdatedCopyOfTheBucketIsRejected(t *testing.T) {
 		m.remote.Bucket = outdated
 		require.ErrorContains(t, m.open(), "outdated copy")
 		m.remote.TakeOver = true
-		m.start().stop()
+		require.ErrorContains(t, m.start().Close(), "tiered records cannot be restored")
 		m.remote.TakeOver = false
 		m.start()
 	})

@@ -1,0 +1,130 @@
+package archive
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
+)
+
+const (
+	// defaultRetention is that of a new bucket whose writer sets none.
+	defaultRetention = 24 * time.Hour
+	// unknownRetention keeps all snapshots until a writer sets a retention.
+	unknownRetention time.Duration = -1
+	// snapshotPeriodMax bounds writer.snapshotPeriod.
+	snapshotPeriodMax = time.Hour
+)
+
+// inherit loads what governs deletion from the bucket: the retention and the confirmed time. last is as for begin.
+func (w *writer) inherit(ctx context.Context, id string, last *header) (err error) {
+	var stored time.Duration
+	var newest *manifest
+	w.clock.created = last == nil || last.Snapshot == position{}
+	if last != nil && last.Identity.ID == id {
+		stored = last.Retention
+	}
+	if !w.clock.created {
+		if m, err := readManifest(ctx, w.Bucket, id, last.Snapshot); err == nil {
+			newest, w.clock.state = m, m.Clock
+		} else if !isUnreadable(err) {
+			return err
+		}
+	}
+	switch {
+	case w.Retention > 0:
+		w.retention = w.Retention
+	case stored != 0:
+		w.retention = stored
+	default:
+		if w.retention, err = w.firstRetention(ctx, id, last, newest); err != nil {
+			return err
+		}
+	}
+	if w.retention == unknownRetention {
+		w.Logger.Warn("the bucket's retention is unknown; no backup expires until it is set")
+	} else if stored != 0 && stored != w.retention {
+		w.Logger.Info("changing the bucket's retention", "from", max(stored, 0), "to", w.retention)
+	}
+	return w.clock.load(w.Clock)
+}
+
+// firstRetention returns the retention of a bucket that stores none. Earlier releases kept one snapshot beyond their
+// retention, so the age of the second shows whether that was longer than the default. newest is nil if it is unreadable.
+func (w *writer) firstRetention(ctx context.Context, id string, last *header, newest *manifest) (time.Duration, error) {
+	listed, err := listSnapshots(ctx, w.Bucket)
+	if err != nil || len(listed) < 2 || last != nil && last.Snapshot == (position{}) {
+		return defaultRetention, err
+	}
+	second, err := readManifest(ctx, w.Bucket, id, listed[1])
+	switch {
+	case err != nil && !isUnreadable(err):
+		return 0, err
+	case err != nil, newest == nil, last.Collected.Sub(second.Time) > defaultRetention,
+		newest.Time.Sub(second.Time) > defaultRetention+2*snapshotPeriodMax: // a crash loses Collected
+		return unknownRetention, nil
+	}
+	return defaultRetention, nil
+}
+
+// snapshotPeriod is the time between snapshots while there are writes, and between collections.
+func (w *writer) snapshotPeriod() time.Duration {
+	if w.retention == unknownRetention {
+		return snapshotPeriodMax
+	}
+	return min(snapshotPeriodMax, max(w.retention, time.Minute))
+}
+
+// alerts describes what limits the history of the bucket, given the last collection. It does not block.
+func (w *writer) alerts(c collection) (all []string) {
+	if w.retention == unknownRetention {
+		all = append(all, "the bucket stores no retention, and its history does not match the default, so no backup expires; "+
+			"set RemoteConfig.Retention (--bucket-retention, or --retention for a cluster) once")
+	}
+	if c.lost != nil {
+		all = append(all, fmt.Sprintf("earlier times of the backup may not be restorable: %v; check the bucket's lifecycle rules and keys", c.lost))
+	}
+	return all
+}
+
+// bucketClock is the confirmed time of a bucket. Its state is in the manifests, so it advances even if every writer
+// runs for seconds in a new directory.
+type bucketClock struct {
+	*clockguard.Guard
+	created bool
+	state   []byte
+	// skew returns the sum of the wall clock's steps since load.
+	skew func() time.Duration
+}
+
+var _ clockguard.Store = (*bucketClock)(nil)
+
+func (c *bucketClock) load(clock base.Clock) error {
+	steady := time.Now
+	if _, ok := clock.(interface{ Elapsed() time.Duration }); ok {
+		steady = base.Steady(clock)
+	}
+	wall, began := clock.Now().Round(0), steady()
+	c.skew = func() time.Duration { return clock.Now().Sub(wall) - steady().Sub(began) }
+	c.Guard = clockguard.New(clock, nil)
+	return c.Load(c)
+}
+
+// stepBetween returns the step between two results of skew, or 0 if it is negligible.
+func stepBetween(before, after time.Duration) time.Duration {
+	if step := after - before; step.Abs() > clockguard.Tolerance {
+		return step
+	}
+	return 0
+}
+
+func (c *bucketClock) Get(string) ([]byte, bool, error) { return c.state, c.state != nil, nil }
+func (c *bucketClock) Created() bool                    { return c.created }
+func (c *bucketClock) Full() bool                       { return false }
+
+func (c *bucketClock) SetUncaptured(_ string, state []byte) error {
+	c.state = state
+	return nil
+}

@@ -1,0 +1,158 @@
+package archive
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/segments"
+	"github.com/leatlog/leat/internal/store"
+)
+
+const (
+	// snapshotPauseMax bounds the pause after a failed snapshot, verification or collection, each of which costs several requests.
+	snapshotPauseMax = time.Minute
+	// repairPauseMax bounds the time between attempts while verifications keep finding an unreadable object.
+	repairPauseMax = 10 * time.Minute
+)
+
+// schedule is what takeSnapshots knows of the last snapshot. Its times only trigger work, so they follow the wall clock.
+type schedule struct {
+	time, collected      time.Time
+	verified, downloaded time.Time // of the last verification with a result, and the last with downloads
+	through              store.CommitNumber
+	floors               segments.Floors
+	// uncollected and unverified are set after each snapshot, and expiring while older snapshots remain.
+	uncollected, unverified, expiring bool
+	// repairPause is positive while the verifications find an unreadable object, and damaged is set if a snapshot replaces it.
+	repairPause time.Duration
+	damaged     bool
+}
+
+// takeSnapshots takes a snapshot at the start, after a gap or damage, after snapshotLogBytes, and one period after the last
+// if there were writes. A verification follows each, and repeats after verifyPeriod. Only a successful one is followed by
+// a collection: at most once per period, and a last time when all other snapshots have expired.
+func (b *Backup) takeSnapshots() {
+	b.source.Label()
+	w := b.w.Load()
+	period := w.snapshotPeriod()
+	last := schedule{collected: w.lastHeader().Collected, downloaded: b.Clock.Now()}
+	for pause := time.Duration(0); b.ctx.Err() == nil; {
+		next := verifyPeriod // until there is work
+		due := func(since time.Time, after time.Duration) bool {
+			left := since.Round(0).Add(after).Sub(b.Clock.Now())
+			if left <= 0 || left > after { // the clock may have been set back
+				return true
+			}
+			next = min(next, left)
+			return false
+		}
+		var err error
+		repair := last.repairPause == time.Second || last.repairPause > 0 && due(last.verified, last.repairPause)
+		if tap := b.tap.State(); w.newest.from == 0 || tap.Paused != nil || b.logged.Load() >= snapshotLogBytes ||
+			repair && last.damaged || tap.End > last.through && due(last.time, period) {
+			err = b.snapshot(&last)
+			b.report(snapshotting, err)
+		}
+		collect := last.uncollected && due(last.collected, period) || last.expiring && due(last.time, w.retention)
+		switch {
+		case w.newest.from == 0: // the first snapshot has failed
+		case last.unverified, repair, collect && last.repairPause == 0, due(last.verified, verifyPeriod):
+			failed := b.verify(&last)
+			if collect && failed == nil && last.repairPause == 0 {
+				failed = b.collect(&last)
+			}
+			err = cmp.Or(err, failed)
+			b.collectionDue.Store(last.damaged && collect)
+			b.progress.Fire()
+		case err == nil:
+			b.awaitChange(next)
+		}
+		if err == nil {
+			pause = 0
+			continue
+		}
+		pause = base.NextDelay(pause, time.Second, snapshotPauseMax)
+		if b.sleep(pause) != nil {
+			return
+		}
+	}
+}
+
+// awaitChange waits until the Tap has changed, or for d on the Log's clock.
+func (b *Backup) awaitChange(d time.Duration) {
+	timer := b.Clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-b.changed:
+	case <-timer.C():
+	case <-b.ctx.Done():
+	}
+}
+
+// verify returns an error if the verification has no result.
+func (b *Backup) verify(last *schedule) error {
+	now := b.Clock.Now().Round(0)
+	periods := now.Sub(last.downloaded).Truncate(verifyPeriod)
+	last.downloaded = last.downloaded.Add(periods)
+	download := periods != 0 || last.unverified && last.repairPause > 0 // a repair counts only once a further sample is intact
+	err := b.w.Load().verify(b.ctx, b.store.EachSegment, download)
+	switch b.reportVerification(err); {
+	case err == nil:
+		last.repairPause = 0
+	case isUnrestorable(err):
+		last.repairPause = min(max(2*last.repairPause, time.Second), repairPauseMax)
+	default:
+		last.unverified = true
+		return err
+	}
+	last.verified, last.unverified, last.damaged = b.Clock.Now(), false, errors.Is(err, errDamaged)
+	return nil
+}
+
+func isUnrestorable(err error) bool {
+	return errors.Is(err, errDamaged) || errors.Is(err, errSegmentLost)
+}
+
+// reportVerification is report for writer.verify. An error that says nothing about the objects leaves the last result in force.
+func (b *Backup) reportVerification(err error) {
+	now := b.Clock.Now()
+	b.mu.Lock()
+	if err == nil {
+		b.unrestorable, b.intact, b.status.Verified = nil, now, now
+		delete(b.failures, verifying) // before Wait returns
+	} else if isUnrestorable(err) {
+		b.unrestorable = err
+	}
+	b.mu.Unlock()
+	b.report(verifying, err)
+	b.progress.Fire()
+}
+
+func (b *Backup) collect(last *schedule) (err error) {
+	defer func() { b.report(collecting, err) }()
+	floors, err := b.source.Floors(b.ctx)
+	if err != nil {
+		return err
+	}
+	for id, floor := range floors {
+		if floor > last.floors[id] { // the snapshot overlapped a deletion, and would keep its segments
+			last.through = 0
+		}
+	}
+	w, began := b.w.Load(), b.Clock.Now()
+	c, err := w.collect(b.ctx, floors)
+	if err != nil {
+		return err
+	}
+	last.collected, last.uncollected = began, c.deferred
+	last.expiring = c.more && !began.Before(last.time) && began.Before(last.time.Add(w.retention))
+	if c.more && !c.deferred && !last.expiring { // the snapshot has a wrong time, so no older one would ever expire
+		last.through = 0
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.collected = c
+	return nil
+}

@@ -1,0 +1,176 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash"
+	"hash/crc32"
+	"io/fs"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/bucket/audit"
+	"github.com/leatlog/leat/internal/segments"
+	"github.com/leatlog/leat/internal/store"
+)
+
+const (
+	// verifyPeriod is the longest time between verifications, and the shortest between those that download objects.
+	verifyPeriod = time.Hour
+	// headersMax bounds the log objects whose headers a verification reads.
+	headersMax = 8
+)
+
+var (
+	// errDamaged means that a restore needs an unreadable object, which a new snapshot replaces.
+	errDamaged = errors.New("the newest backup cannot be restored")
+	// errSegmentLost means that it needs an unreadable segment, of which the writer has no copy.
+	errSegmentLost = errors.New("tiered records cannot be restored")
+)
+
+// segmentSource yields the segments that the newest state references, like store.Store.EachSegment.
+type segmentSource func(yield func(base.PartitionID, store.Segment) bool) error
+
+func (f *file) object() audit.Object {
+	return audit.Object{Name: f.name(), Size: f.Size, Sum: uint64(f.Sum), Hash: func() hash.Hash { return crc32.New(castagnoli) }}
+}
+
+// auditError converts an error of the Auditor, which may be nil.
+func auditError(err error) error {
+	switch {
+	case err == nil, errors.Is(err, store.ErrRemote), errors.Is(err, ErrFenced):
+		return err
+	case audit.IsUnreadable(err):
+		return fmt.Errorf("%w: %w: %w", store.ErrRemote, errDamaged, err)
+	}
+	return fmt.Errorf("%w: %w", store.ErrRemote, err)
+}
+
+// verify checks the objects that a restore of the newest state needs, after the writer's first snapshot. It returns
+// errDamaged, errSegmentLost, ErrFenced, or another error if it cannot tell. download is as for audit.Auditor.Pass.
+func (w *writer) verify(ctx context.Context, tiered segmentSource, download bool) (err error) {
+	defer func() {
+		if err = auditError(err); errors.Is(err, errDamaged) {
+			w.readable = nil // the cause may have affected files outside the sample
+		}
+	}()
+	head := w.lastHeader()
+	if err := w.verifyLog(ctx, &head); err != nil {
+		return err
+	}
+	if err := w.keepIdentity(ctx); isUnreadable(err) || errors.Is(err, errReused) {
+		return fmt.Errorf("%w: %w; if the bucket is still this Log's, delete %q, which is then created again", errDamaged, err, identityName)
+	} else if err != nil {
+		return err
+	}
+	m := &manifest{at: head.Snapshot}
+	if err := w.verifyOwn(ctx, m.at.snapshotName(), bucket.ToEnd, m, &m.Nonce, head.Nonce); err != nil {
+		return err
+	}
+	found, err := w.auditor.Pass(ctx, []string{filesPrefix, "segments/"}, func(yield func(audit.Object)) error {
+		for _, f := range m.Files {
+			if f.Size > 0 {
+				yield(f.object())
+			}
+		}
+		return tiered(func(id base.PartitionID, s store.Segment) bool {
+			yield(audit.Object{Name: segments.Name(id, s), Size: int64(s.Size), Sum: s.Hash, Hash: func() hash.Hash { return xxhash.New() }})
+			return ctx.Err() == nil
+		})
+	}, download)
+	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+		return err
+	}
+	suspect := ""
+	if len(found) > 0 {
+		suspect = found[len(found)-1].Name
+	}
+	if suspect != head.Suspect {
+		err = w.append(ctx, func(h *header) { h.Suspect = suspect })
+	}
+	switch {
+	case err != nil || len(found) == 0:
+		return err
+	case strings.HasPrefix(found[0].Name, filesPrefix): // files sort before segments
+		return found[0]
+	}
+	advice := "delete the partition's records below the offset in its name"
+	if head.Writer == "" {
+		advice = "delete the staging directory and back up again"
+	}
+	return fmt.Errorf("%w: %w: %w (unreadable segments found: %d); put the object or its key back, or %s",
+		store.ErrRemote, errSegmentLost, found[len(found)-1], len(found), advice)
+}
+
+// verifyOwn decodes the start of an object into v, whose nonce must then be the writer's.
+func (w *writer) verifyOwn(ctx context.Context, name string, length int64, v any, nonce *string, want string) error {
+	return w.auditor.Read(ctx, name, func() error {
+		err := readOnce(ctx, w.Bucket, name, length, v)
+		if err == nil && *nonce != want {
+			return errForeign
+		}
+		return err
+	})
+}
+
+// verifyLog checks that the log is listed from the newest snapshot to head, and reads some of its headers. A log with
+// commits needs no more, because the next snapshot replaces it within a period.
+func (w *writer) verifyLog(ctx context.Context, head *header) error {
+	var top position
+	var listed uint64 // from which all objects up to head are listed
+	err := bucket.Retry(ctx, func() error {
+		top, listed = position{}, head.at.Seq+1
+		for name, err := range w.Bucket.List(ctx, logPrefix) {
+			at, ok := parseLogName(name)
+			if ok && top == (position{}) {
+				top = at
+			}
+			switch {
+			case err != nil:
+				return err
+			case !ok || at.compare(head.at) > 0:
+			case at != position{head.at.Epoch, listed - 1} || listed == w.newest.from:
+				return nil
+			default:
+				listed--
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if top.compare(w.lastHeader().at) > 0 { // only the failure of a create proves that there is a successor
+		if err := w.append(ctx, func(*header) {}); err != nil {
+			return err
+		}
+		return &audit.Unreadable{Name: top.logName(), Err: fmt.Errorf("%w, and hides the newest log object; delete it", errForeign)}
+	}
+	first := max(listed-1, w.newest.from) // an unlisted one, if any
+	for i, n := uint64(0), min(head.at.Seq-first+1, headersMax); i < n; i++ {
+		h := header{at: position{head.at.Epoch, first + (head.at.Seq-first)*i/max(n-1, 1)}}
+		if err := w.verifyOwn(ctx, h.at.logName(), headerBytesMax, &h, &h.Nonce, head.Nonce); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepIdentity creates the identity again if someone has deleted it. A snapshot replaces all other objects that it needs.
+func (w *writer) keepIdentity(ctx context.Context) error {
+	var stored identity
+	own, err := w.lastHeader().Identity, read(ctx, w.Bucket, identityName, bucket.ToEnd, &stored)
+	switch own.lost = errors.Is(err, fs.ErrNotExist); {
+	case own.lost:
+		return w.restoreIdentity(ctx, own)
+	case err == nil && stored.ID != own.ID:
+		return errReused
+	}
+	return err
+}

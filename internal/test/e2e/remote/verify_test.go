@@ -1,0 +1,185 @@
+package remote
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultbucket"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/leattest"
+)
+
+// unreadable fails the reads of some objects, as an archive storage class does.
+func unreadable(err error, names ...string) func(context.Context, leattest.BucketRequest) error {
+	return func(_ context.Context, r leattest.BucketRequest) error {
+		if r.Op == faultbucket.Read && slices.Contains(names, r.Name) {
+			return err
+		}
+		return nil
+	}
+}
+
+// restoreAsWriter returns the end of the topic "s" in the newest state, with the machine's keys and faults.
+func (m *machine) restoreAsWriter() leat.Offset {
+	m.t.Helper()
+	c := newMachine(m.t, m.bucket, "copy")
+	c.remote.Bucket, c.remote.ReadOnly = m.remote.Bucket, true
+	defer c.start().stop()
+	return c.end("s")
+}
+
+func TestIdleWriterRepairsItsBackup(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b).start()
+		end := m.write(3, 3000)
+		time.Sleep(90 * time.Minute)
+		for _, prefix := range []string{"files/", "snapshots/", "log/"} {
+			for _, fault := range []error{fs.ErrNotExist, leat.ErrCorrupt, fs.ErrPermission, errors.New("frozen")} {
+				if all := names(t, b, prefix); fault == fs.ErrNotExist || fault == leat.ErrCorrupt {
+					for _, name := range all {
+						damage(t, b, name, fault == fs.ErrNotExist)
+					}
+				} else {
+					m.bucket.SetFault(unreadable(fault, all...))
+				}
+				before := m.Metrics().Remote.BackupErrors
+				time.Sleep(65 * time.Minute)
+				require.Equal(t, end, m.restoreAsWriter(), "%s: %v", prefix, fault)
+				require.Greater(t, m.Metrics().Remote.BackupErrors, before)
+				require.NoError(t, m.WaitBackup(t.Context()))
+				m.bucket.SetFault(nil)
+			}
+		}
+	})
+}
+
+func TestStartReplacesFilesOfARetiredKey(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		m.remote.Retention = 2 * time.Hour
+		start := func(ids ...byte) {
+			var keys [][]byte
+			for _, id := range ids {
+				keys = append(keys, bytes.Repeat([]byte{id}, 32))
+			}
+			var err error
+			m.remote.Bucket, err = leat.EncryptedBucket(m.bucket, keys...)
+			require.NoError(t, err)
+			m.start()
+		}
+		for _, keys := range [][]byte{{1}, {2, 1}, {3, 2, 1}} {
+			start(keys...)
+			m.write(3, 3000)
+			m.stop()
+		}
+		start(3, 1)
+		require.Equal(t, m.write(1, 100), m.restoreAsWriter())
+		time.Sleep(5 * time.Hour)
+		require.Len(t, names(t, b, "snapshots/"), 1, "unreadable manifests expire too")
+		require.Empty(t, m.Alerts())
+	})
+}
+
+func TestDamageIsReportedUntilItIsRepaired(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		m.remote.Retention = 2 * time.Hour
+		m.start().write(1, 100)
+		end := m.write(3, 3000)
+		time.Sleep(90 * time.Minute)
+		files, manifests := names(t, b, "files/"), names(t, b, "snapshots/")
+		m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+			if r.Op == faultbucket.Read && strings.HasPrefix(r.Name, "files/") {
+				return fs.ErrPermission
+			}
+			return nil
+		})
+		time.Sleep(3 * time.Hour)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.ErrorIs(t, m.WaitBackup(ctx), leat.ErrRemote)
+		require.Greater(t, m.Metrics().Remote.BackupLag, 3*time.Hour)
+		require.Zero(t, m.Metrics().Remote.Restorable)
+		require.Contains(t, strings.Join(m.Alerts(), "\n"), "cannot be restored")
+		require.Equal(t, manifests, names(t, b, "snapshots/"), "no newer snapshot is verified")
+		require.Subset(t, names(t, b, "files/"), files)
+		require.Less(t, len(names(t, b, "files/")), 2*len(files), "failed repairs must not accumulate")
+
+		m.bucket.SetFault(nil)
+		require.NoError(t, m.WaitBackup(t.Context()))
+		require.Equal(t, end, m.restoreAsWriter())
+		require.Zero(t, m.Metrics().Remote.BackupLag)
+	})
+}
+
+func TestUnreadableSegmentFailsWaitBackup(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, end := tiered(t, b, 10, 3000)
+		name := names(t, b, "segments/")[0]
+		repair := damage(t, b, name, false)
+		time.Sleep(4 * time.Hour)
+		require.ErrorContains(t, m.WaitBackup(t.Context()), name)
+		require.Contains(t, strings.Join(m.Alerts(), "\n"), name)
+		require.NotZero(t, m.Metrics().Remote.BackupLag)
+		require.ErrorContains(t, m.Close(), name)
+
+		m.disk.Wipe()
+		require.ErrorContains(t, m.start().WaitBackup(t.Context()), name, "a successor knows it at once")
+		repair()
+		time.Sleep(time.Minute)
+		require.NoError(t, m.WaitBackup(t.Context()))
+
+		damage(t, b, name, true)
+		time.Sleep(61 * time.Minute)
+		require.ErrorIs(t, m.WaitBackup(t.Context()), leat.ErrRemote)
+		p, err := fixture.Topic(t, m.Log, "s").Partition(0)
+		require.NoError(t, err)
+		require.NoError(t, p.DeleteRecords(t.Context(), end))
+		time.Sleep(10 * time.Minute)
+		require.NoError(t, m.WaitBackup(t.Context()), "the loss is accepted")
+	})
+}
+
+func TestOutageIsNotDamage(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b).start()
+		m.write(3, 3000)
+		time.Sleep(90 * time.Minute)
+		var writes atomic.Int64
+		m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+			if r.Op == faultbucket.Read {
+				return fs.ErrPermission
+			} else if r.Op != faultbucket.List {
+				writes.Add(1)
+			}
+			return nil
+		})
+		time.Sleep(time.Hour)
+		require.NotEmpty(t, m.Alerts())
+		m.bucket.SetFault(nil)
+		time.Sleep(2 * time.Minute)
+		require.Empty(t, m.Alerts())
+		require.Zero(t, writes.Load())
+	})
+}
+
+func TestIdleWriterNoticesItsSuccessor(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, next := keeper(t, b).start(), keeper(t, b)
+		time.Sleep(90 * time.Minute)
+		next.remote.TakeOver = true
+		next.start()
+		time.Sleep(time.Hour)
+		require.True(t, m.Metrics().Remote.Fenced)
+	})
+}
