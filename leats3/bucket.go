@@ -2,6 +2,8 @@ package leats3
 
 import (
 	"context"
+	"crypto/md5"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -163,15 +165,35 @@ func (b *Bucket) create(ctx context.Context, name string, r io.ReaderAt, size in
 	opts := minio.PutObjectOptions{DisableContentSha256: true}
 	opts.SetMatchETagExcept("*")
 	body := &upload{source: r, size: size}
-	_, err = b.client.PutObject(ctx, b.location.name, b.location.prefix+name, body, size, sum, "", opts)
+	info, err := b.client.PutObject(ctx, b.location.name, b.location.prefix+name, body, size, sum, "", opts)
 	if sourceErr := body.detach(); err != nil && sourceErr != nil {
 		return sourceErr
 	}
-	if minio.ToErrorResponse(err).StatusCode != 0 && b.owned != nil {
+	resp := minio.ToErrorResponse(err)
+	if resp.StatusCode != 0 && b.owned != nil {
 		// After rejecting an upload, MinIO drops the connection without announcing it, which would fail the next upload.
 		b.owned.CloseIdleConnections()
 	}
+	if err == nil && info.ETag == "" || resp.StatusCode == http.StatusPreconditionFailed && resp.XMLName.Local == "" {
+		// A bare status may be a proxy's, so only the object is evidence.
+		if stored, readErr := b.storedMD5(ctx, name); readErr != nil {
+			return fmt.Errorf("the store has not confirmed the outcome: %v", readErr)
+		} else if err == nil && stored != sum {
+			return errors.New("the store has not confirmed the upload, and has other contents")
+		}
+	}
 	return err
+}
+
+// storedMD5 is contentMD5 for an object, which it downloads.
+func (b *Bucket) storedMD5(ctx context.Context, name string) (string, error) {
+	body, err := b.Read(ctx, name, 0, bucket.ToEnd)
+	if err != nil {
+		return "", err
+	}
+	hash := md5.New()
+	_, err = io.Copy(hash, body)
+	return base64.StdEncoding.EncodeToString(hash.Sum(nil)), errors.Join(err, body.Close())
 }
 
 func (b *Bucket) read(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {

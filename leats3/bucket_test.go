@@ -106,7 +106,7 @@ func TestCreateReleasesSourceAfterEarlyResponse(t *testing.T) {
 }
 
 func TestErrorResponses(t *testing.T) {
-	sentinels := []error{fs.ErrExist, fs.ErrNotExist, fs.ErrPermission, bucket.ErrNoBucket, errors.ErrUnsupported}
+	sentinels := []error{fs.ErrExist, fs.ErrNotExist, fs.ErrPermission, bucket.ErrNoBucket, errors.ErrUnsupported, bucket.ErrMisconfigured, bucket.ErrEndpoint}
 	for _, c := range []struct {
 		status     int
 		code, text string
@@ -118,14 +118,17 @@ func TestErrorResponses(t *testing.T) {
 		{409, "ConditionalRequestConflict", "ConditionalRequestConflict", nil},
 		{501, "NotImplemented", "conditional writes", errors.ErrUnsupported},
 		{503, "SlowDown", "SlowDown", nil},
-		{301, "PermanentRedirect", "region=eu-west-1", nil},
+		{301, "PermanentRedirect", "region=eu-west-1", bucket.ErrMisconfigured},
+		{400, "AuthorizationHeaderMalformed", "misconfigured", bucket.ErrMisconfigured},
+		{307, "TemporaryRedirect", "TemporaryRedirect", nil},
+		{200, "InternalError", "InternalError", nil},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var requests int
 			b := mustOpen(t, "s3://leat?endpoint=http://127.0.0.1", WithCredentials(keyID, secret, token),
 				WithTransport(inProcess(func(w http.ResponseWriter, r *http.Request) {
 					requests++
-					if c.status == 301 {
+					if c.status == 301 || c.status == 307 || c.status == 503 {
 						w.Header().Set("X-Amz-Bucket-Region", "eu-west-1")
 					}
 					s3Error(w, c.status, c.code, fmt.Sprint(r.Header, secret))

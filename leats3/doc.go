@@ -4,6 +4,9 @@
 // consistency. An object is uploaded in one request, which Amazon S3 limits to 5 GiB. The credentials need
 // s3:GetObject, s3:PutObject and s3:DeleteObject on the objects, and s3:ListBucket on the bucket.
 //
+// A successful status alone confirms nothing. An error in the body, a proxy's page, an incomplete listing and a wrong range
+// fail the request. An upload whose response has no ETag is read back.
+//
 // # Location
 //
 // A URL has the form s3://name/prefix, with an optional prefix and these optional parameters:

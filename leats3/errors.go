@@ -2,6 +2,7 @@ package leats3
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -30,6 +31,8 @@ func (b *Bucket) requestError(ctx context.Context, op, name string, err error) e
 		err = b.responseError(op, resp)
 	} else if ctx.Err() != nil {
 		err = ctx.Err()
+	} else if errors.As(err, new(*tls.CertificateVerificationError)) || errors.Is(err, http.ErrSchemeMismatch) {
+		err = fmt.Errorf("%w: %w", err, bucket.ErrEndpoint)
 	} else if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) {
 		err = errors.New(err.Error()) // concerns a file of the transport or of the source, not the object
 	}
@@ -44,12 +47,12 @@ func (b *Bucket) responseError(op string, resp minio.ErrorResponse) error {
 		err = fmt.Errorf("%w (request id %s)", err, resp.RequestID)
 	}
 	switch {
-	case resp.StatusCode == http.StatusNotFound && resp.XMLName.Local == "":
+	case resp.XMLName.Local == "" && (resp.StatusCode == http.StatusNotFound || resp.Region == "" && isWrongServer(resp.StatusCode)):
 		// minio-go invents NoSuchKey or NoSuchBucket for any 404, such as that of a proxy without a route.
-		return errors.New("HTTP 404 without an S3 error: check the endpoint")
+		return fmt.Errorf("HTTP %d without an S3 error: %w", resp.StatusCode, bucket.ErrEndpoint)
 	case resp.Code == minio.NoSuchBucket:
 		return fmt.Errorf("%w: create it, or check its name and the endpoint", bucket.ErrNoBucket)
-	case resp.Code == minio.NoSuchKey && (op == opRead || op == opDelete):
+	case resp.Code == minio.NoSuchKey && resp.StatusCode == http.StatusNotFound && (op == opRead || op == opDelete):
 		return fs.ErrNotExist
 	case resp.StatusCode == http.StatusPreconditionFailed && op == opCreate:
 		return fs.ErrExist
@@ -58,12 +61,29 @@ func (b *Bucket) responseError(op string, resp minio.ErrorResponse) error {
 	case resp.Region != "" && resp.Region != b.region:
 		err = fmt.Errorf("%w; the bucket is not in %s: add region=%s to the URL", err, b.region, resp.Region)
 	}
+	if resp.StatusCode == http.StatusMovedPermanently || isWrongAddress(resp.Code) {
+		return fmt.Errorf("%w: %w", bucket.ErrMisconfigured, err)
+	}
 	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden || isDenial(resp.Code) {
 		b.keys.renewSoon()
 		return denied{err}
 	}
 	// This includes 409 ConditionalRequestConflict: the competing write may yet fail, so the name may be free.
 	return err
+}
+
+// isWrongServer reports whether a status is how a web server rejects a request for S3.
+func isWrongServer(status int) bool {
+	return status >= http.StatusMultipleChoices && status <= http.StatusBadRequest || status == http.StatusMethodNotAllowed
+}
+
+// isWrongAddress reports whether an error code of S3 rejects the bucket's region or name.
+func isWrongAddress(code string) bool {
+	switch code {
+	case "AuthorizationHeaderMalformed", "IllegalLocationConstraintException", "IncorrectEndpoint", "InvalidBucketName", "InvalidRegion":
+		return true
+	}
+	return false
 }
 
 // isDenial reports whether an error code of S3 or STS rejects the credentials. Some come with status 400.

@@ -63,6 +63,7 @@ func (s *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s3Error(w, 412, "PreconditionFailed", "")
 	case r.Method == http.MethodPut:
 		s.objects[key] = body
+		w.Header().Set("ETag", fmt.Sprintf(`"%x"`, sum))
 	case r.Method == http.MethodDelete:
 		delete(s.objects, key)
 		w.WriteHeader(204)

@@ -1,14 +1,10 @@
 package leats3
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -23,8 +19,6 @@ const (
 	// An upload of expectContinueBytes or more waits up to expectContinueTimeout for the store to accept its header.
 	expectContinueBytes   = 2 << 20
 	expectContinueTimeout = time.Second
-	// listingStartBytes is how far into a listing its root element must begin.
-	listingStartBytes = 1 << 10
 )
 
 func newTransport(p profile) (*http.Transport, error) {
@@ -51,8 +45,7 @@ func newTransport(p profile) (*http.Transport, error) {
 	return t, nil
 }
 
-// checkedTransport announces large uploads, and rejects successful responses that minio-go would misread as less
-// data than there is.
+// checkedTransport announces large uploads, and applies checkResponse.
 type checkedTransport struct{ http.RoundTripper }
 
 func (t checkedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -62,26 +55,10 @@ func (t checkedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		req.Header.Set("Expect", "100-continue")
 	}
 	resp, err := t.RoundTripper.RoundTrip(req)
-	if err != nil || req.Method != http.MethodGet || resp.StatusCode != http.StatusOK {
-		return resp, err
-	}
-	if req.URL.Query().Has("list-type") {
-		// minio-go decodes any XML document, such as a web console's page, as an empty listing.
-		r := bufio.NewReaderSize(resp.Body, listingStartBytes)
-		start, peekErr := r.Peek(listingStartBytes)
-		if peekErr != nil && peekErr != io.EOF {
-			err = peekErr
-		} else if !bytes.Contains(start, []byte("ListBucketResult")) {
-			err = errors.New("the response is not an S3 listing: check the endpoint")
-		}
-		resp.Body = struct {
-			io.Reader
-			io.Closer
-		}{r, resp.Body}
-	} else if resp.ProtoMajor == 1 && resp.ContentLength < 0 && len(resp.TransferEncoding) == 0 && !resp.Uncompressed {
-		err = errors.New("the response has no length, so its truncation could not be detected")
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := checkResponse(req, resp); err != nil {
 		resp.Body.Close()
 		return nil, err
 	}

@@ -25,6 +25,10 @@ var (
 	// ErrNoBucket means that the bucket itself does not exist. It never matches fs.ErrNotExist, which would
 	// make the bucket look empty.
 	ErrNoBucket = errors.New("bucket does not exist")
+	// ErrMisconfigured means that the store rejects the bucket's address, such as its region. No outage causes that.
+	ErrMisconfigured = errors.New("bucket is misconfigured")
+	// ErrEndpoint means that something other than the store has responded: the endpoint is wrong, or a proxy stands in for it.
+	ErrEndpoint = errors.New("check the endpoint")
 	// ErrKey means that an object was encrypted with a key that is not configured, or is not encrypted although
 	// a key is configured, or the reverse.
 	ErrKey = errors.New("wrong encryption key")

@@ -28,6 +28,6 @@ func Retry(ctx context.Context, request func() error) error {
 
 // IsPermanent reports whether an immediate repetition of a request would fail with the same error.
 func IsPermanent(err error) bool {
-	return slices.ContainsFunc([]error{fs.ErrExist, fs.ErrNotExist, fs.ErrPermission, fs.ErrInvalid, ErrNoBucket, ErrKey, errors.ErrUnsupported},
+	return slices.ContainsFunc([]error{fs.ErrExist, fs.ErrNotExist, fs.ErrPermission, fs.ErrInvalid, ErrNoBucket, ErrMisconfigured, ErrKey, errors.ErrUnsupported},
 		func(target error) bool { return errors.Is(err, target) })
 }
