@@ -129,6 +129,7 @@ func (l *Log) Ready(ctx context.Context) error {
 // A cluster node returns the cluster's alerts and its own. Alerts does not block, and does not need Config.Logger.
 func (l *Log) Alerts() []string {
 	own := slices.Concat(
+		l.clock.Alerts(),
 		l.remote.Alerts(),
 		l.schedules.Alerts(),
 	)

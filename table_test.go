@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
@@ -143,7 +144,7 @@ func TestDeleteExpiredKeepsRewrittenRow(t *testing.T) {
 		clock.ms.Store(1000)
 		l.updates.Committer = &interposedCommitter{l.engine, func() { put(t, l, table, "a=2") }}
 		p := table.topic.entry.Partitions()[0]
-		require.NoError(t, l.updates.DeleteExpired(t.Context(), p, [][]byte{[]byte("a"), []byte("b")}, time.UnixMilli(1000)))
+		require.NoError(t, l.updates.DeleteExpired(t.Context(), p, [][]byte{[]byte("a"), []byte("b")}, clockguard.At(1000)))
 		require.Equal(t, []string{"a=1", "b=1", "a=2", "b"}, recordedChanges(t, l))
 	})
 }

@@ -140,7 +140,7 @@ type TransactionMetrics struct {
 func (l *Log) newUpdates() *update.Runner {
 	return update.NewRunner(update.Options{
 		Committer: l.engine, Tables: l.tables, Catalog: l.catalog,
-		Buffers: &txbuf.Factory{Host: host{l}, Clock: l.cfg.Clock, Metrics: &l.metrics.produce},
+		Buffers: &txbuf.Factory{Host: host{l}, Clock: l.cfg.Clock, Guard: l.clock, Metrics: &l.metrics.produce},
 		Calls:   l.calls, Callouts: &l.callouts, Labels: &l.labels, Clock: l.cfg.Clock, Logger: l.cfg.Logger,
 		Allocate: allocateTx, Public: public,
 		IsLeaderError: func(err error) bool { return errors.As(err, new(*LeaderError)) },

@@ -25,11 +25,6 @@ func (cs Corrections) Latest(ms int64) int64 {
 	return latest
 }
 
-// Affect reports whether any timestamp below cutoff has a Latest that is not.
-func (cs Corrections) Affect(cutoff int64) bool {
-	return slices.ContainsFunc(cs, func(c Correction) bool { return c.From < cutoff && cutoff <= min(c.To+c.By, c.End) })
-}
-
 // with adds c. At the limit, it merges the two oldest corrections into one that covers both.
 func (cs Corrections) with(c Correction) Corrections {
 	out := append(slices.Clone(cs), c)

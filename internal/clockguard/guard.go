@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -11,15 +12,21 @@ import (
 
 // Guard keeps the confirmed time of one Log. It sets no timer on its clock, and is safe for concurrent use.
 type Guard struct {
-	source source
-	logger *slog.Logger
-	store  Store // nil before Load
+	source  source
+	logger  *slog.Logger
+	store   Store // nil before Load
+	started int64 // the monotonic time at New
 
-	mu      sync.Mutex
-	line    timeline
-	steady  int64         // the monotonic time of line.Wall
-	slept   time.Duration // source.sleep at that time
-	started int64         // the monotonic time at New
+	wake    chan struct{} // asks Run for a poll; capacity 1, never closed
+	polling chan struct{} // a mutex for polls and poll; acquired before mu
+	poll    func(all bool) Poll
+	agreed  atomic.Pointer[agreement] // nil before Join
+
+	mu     sync.Mutex
+	line   timeline
+	steady int64         // the monotonic time of line.Wall
+	slept  time.Duration // source.sleep at that time
+	swept  int64         // see Swept
 }
 
 // New returns a Guard that takes the clock's present time as confirmed, unless Load is called. logger may be nil.
@@ -27,33 +34,40 @@ func New(clock base.Clock, logger *slog.Logger) *Guard {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	g := &Guard{source: newSource(clock), logger: logger}
+	g := &Guard{source: newSource(clock), logger: logger, wake: make(chan struct{}, 1), polling: make(chan struct{}, 1)}
 	wall, steady := g.source.read()
 	g.line.Wall, g.steady, g.started = wall.UnixMilli(), steady, steady
+	g.swept = g.line.Wall
 	g.slept, _ = g.source.sleep()
 	return g
 }
 
-// Reading is the confirmed time at one moment.
-type Reading struct {
-	// Confirmed is a time that has passed, in Unix milliseconds. It can move back, and is near 0 while nothing is
-	// confirmed. Compare timestamps with it, but never store it as one.
-	Confirmed int64
-	Corrections
-}
-
-// Due reports whether something with a timestamp, in Unix milliseconds, has reached an age.
-func (r Reading) Due(ms int64, age time.Duration) bool {
-	return r.Latest(ms) <= r.Confirmed-age.Milliseconds()
-}
-
-// Read returns the confirmed time.
+// Read returns the confirmed time. After the clock of a cluster node has leapt, it waits for a poll.
 func (g *Guard) Read() Reading {
-	full := g.store != nil && g.store.Full()
 	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.observeLocked()
-	return Reading{Confirmed: g.line.Wall - g.line.lag(full), Corrections: g.line.Corrections}
+	v := g.voteLocked()
+	steady := g.steady
+	r := Reading{Wall: v.Wall, Confirmed: v.Wall - v.lag(v.Full), Resumed: v.Wall - v.Age, Reached: v.Wall, Corrections: g.line.Corrections}
+	if s := g.line.Setback; s != nil && s.Age < grace {
+		r.Reached = max(r.Wall, s.Reached)
+	}
+	g.mu.Unlock()
+	a := g.agreed.Load()
+	if a == nil {
+		return r
+	}
+	if a.outdated(r.Wall, steady) {
+		g.renew(a)
+	}
+	// The clock may have stepped between the reading and the poll.
+	if a = g.agreed.Load(); a.outdated(r.Wall, steady) {
+		r.Wall = a.wall
+	}
+	if r.Wall += a.offset; a.offset != 0 || r.Reached < r.Wall {
+		r.Reached = r.Wall
+	}
+	r.Confirmed, r.Resumed = r.Wall-a.lag, a.resumed
+	return r
 }
 
 // Now returns Reading.Confirmed.
@@ -62,6 +76,21 @@ func (g *Guard) Now() time.Time { return time.UnixMilli(g.Read().Confirmed) }
 // Due is Reading.Due for a time of the wall clock.
 func (g *Guard) Due(t time.Time, age time.Duration) bool {
 	return g.Read().Due(base.UnixMillis(t), age)
+}
+
+// Swept records that a pass over all data has deleted what was due at r.
+func (g *Guard) Swept(r Reading) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.swept = r.Confirmed
+}
+
+// Overdue reports whether the last such pass, in this run or an earlier one, is at least d ago.
+func (g *Guard) Overdue(d time.Duration) bool {
+	now := g.Read().Confirmed
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return abs(now-g.swept) >= d.Milliseconds()
 }
 
 // observeLocked brings the timeline up to date.
@@ -83,24 +112,20 @@ func (g *Guard) observeLocked() {
 			t.suspect(t.Wall - ran - tolerance)
 		}
 	}
-	if d := wall - t.Wall; max(d, -d) > tolerance {
+	if d := wall - t.Wall; abs(d) > tolerance {
 		g.logger.Warn("wall clock stepped", "by", duration(d))
 	}
 	t.move(wall, true)
 }
 
-// Alerts describes a step of the clock during its grace period.
+// Alerts describes a step of the clock during its grace period, or a disagreement with other nodes.
 func (g *Guard) Alerts() (alerts []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.observeLocked()
-	var ahead int64
-	for _, gap := range g.line.Gaps {
-		if gap.Step {
-			ahead += gap.Size
-		}
+	if a := g.agreed.Load(); a != nil && a.alert != "" {
+		return []string{a.alert}
 	}
-	if ahead > 0 {
+	if ahead := g.voteLocked().LagSteps; ahead > 0 {
 		alerts = append(alerts, fmt.Sprintf("clock stepped ahead by %v; unless it is corrected within an hour of the step, "+
 			"data that has expired by the new time is deleted", duration(ahead)))
 	}

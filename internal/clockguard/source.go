@@ -34,7 +34,7 @@ func newSource(c base.Clock) source {
 func (s *source) read() (wall time.Time, steady int64) {
 	if s.elapsed == nil {
 		wall = s.clock.Now()
-		return wall, wall.Sub(s.start).Milliseconds()
+		return wall, s.steadyAt(wall)
 	}
 	const attemptsMax = 8
 	for attempt := 1; ; attempt++ { // an advance between the two readings would look like a step
@@ -44,4 +44,12 @@ func (s *source) read() (wall time.Time, steady int64) {
 			return wall, before.Milliseconds()
 		}
 	}
+}
+
+// steadyAt returns the monotonic time of a reading that was just taken.
+func (s *source) steadyAt(now time.Time) int64 {
+	if s.elapsed != nil {
+		return s.elapsed().Milliseconds()
+	}
+	return now.Sub(s.start).Milliseconds()
 }

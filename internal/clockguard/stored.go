@@ -13,6 +13,8 @@ const (
 	Setting = "confirmed-time"
 	// checkInterval is the time between background readings of the clock.
 	checkInterval = time.Minute
+	// pollRetryMin is the first delay after a poll that was not decisive.
+	pollRetryMin = 100 * time.Millisecond
 )
 
 // Store is the part of *store.Store that a Guard uses.
@@ -26,6 +28,7 @@ type Store interface {
 // stored is the value of Setting.
 type stored struct {
 	timeline
+	Swept int64 `json:"swept"`
 	// Steady is the monotonic time of a manual clock.
 	Steady *int64 `json:"steady,omitempty"`
 }
@@ -53,13 +56,15 @@ func (g *Guard) Load(s Store) error {
 	wall := g.line.Wall
 	switch old, ok := decode(value); {
 	case ok:
-		g.line = old.timeline
+		g.line, g.swept = old.timeline, old.Swept
 		if g.source.manual && old.Steady != nil {
-			g.line.run(max(0, g.steady-*old.Steady))
+			advanced := max(0, g.steady-*old.Steady)
+			g.line.run(advanced)
+			g.swept += advanced // tests expect passes only when a timer fires
 		}
 		g.line.resume(wall)
 	case found || !s.Created():
-		g.line.Gaps = []gap{{Size: max(wall, 0)}}
+		g.line.Gaps, g.swept = []gap{{Size: max(wall, 0)}}, 0
 	}
 	if wall < unsetBefore {
 		g.line.suspect(wall)
@@ -77,7 +82,7 @@ func (g *Guard) Load(s Store) error {
 func (g *Guard) Save() {
 	g.mu.Lock()
 	g.observeLocked()
-	s := stored{timeline: g.line}
+	s := stored{timeline: g.line, Swept: g.swept}
 	if g.source.manual {
 		s.Steady = &g.steady
 	}
@@ -95,11 +100,19 @@ func (g *Guard) Save() {
 // otherwise, and before it returns.
 func (g *Guard) Run(ctx context.Context) {
 	defer g.Save()
-	ticker := time.NewTicker(checkInterval) // not the Log's clock, whose timers tests count
-	defer ticker.Stop()
-	for saved, wasSettled := time.Now(), true; ; {
+	saved, wasSettled, retry := time.Now(), true, pollRetryMin
+	for {
+		wait := checkInterval
+		if a := g.agreed.Load(); a != nil && a.partial {
+			wait, retry = retry, min(2*retry, checkInterval)
+		} else {
+			retry = pollRetryMin
+		}
 		select {
-		case <-ticker.C:
+		case <-time.After(wait): // not the Log's clock, whose timers tests count
+			g.renew(g.agreed.Load())
+		case <-g.wake:
+			g.Read()
 		case <-ctx.Done():
 			return
 		}
@@ -107,10 +120,9 @@ func (g *Guard) Run(ctx context.Context) {
 		g.observeLocked()
 		settled := len(g.line.Gaps) == 0 && g.line.Setback == nil
 		g.mu.Unlock()
-		if !settled || !wasSettled || time.Since(saved) >= Grace {
+		if since := time.Since(saved); settled != wasSettled || !settled && since >= checkInterval || since >= Grace {
 			g.Save()
-			saved = time.Now()
+			saved, wasSettled = time.Now(), settled
 		}
-		wasSettled = settled
 	}
 }

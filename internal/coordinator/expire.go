@@ -3,7 +3,6 @@ package coordinator
 import (
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/mirrorstate"
@@ -56,11 +55,12 @@ func (t *tx) expiryRule(g *group, empty bool, wanted map[topicPartition]string) 
 		return func(base.TopicPartition) bool { return false }
 	}
 	read, known := g.subscribedTopicSet()
-	settings, lowest := t.opts.settings(g.id), g.lowestSource()
+	settings, lowest, clock := t.opts.settings(g.id), g.lowestSource(), t.opts.Guard.Read()
 	return func(k base.TopicPartition) bool {
 		v := g.offsets[k]
 		unused := v != nil && g.pending[k] == nil && (empty || known && !read[k.Topic])
-		if !unused || settings.OffsetsRetention < 0 || t.date.Sub(time.UnixMilli(max(v.commitMs, g.emptyMs()))) < settings.OffsetsRetention {
+		if !unused || settings.OffsetsRetention < 0 || !clock.Due(v.commitMs, settings.OffsetsRetention) ||
+			g.emptyMs() != 0 && !clock.Due(g.emptyMs(), settings.OffsetsRetention) {
 			return false
 		}
 		source := max(g.sourceOf(v), lowest)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/coordinator/assignor"
 )
 
@@ -55,6 +56,8 @@ type Options struct {
 	Bounds func(ctx context.Context, topic TopicID, partition int32) (start, end base.Offset, err error)
 	// Clock defaults to the system clock.
 	Clock base.Clock
+	// Guard confirms the time for expiry. It defaults to a new one for Clock.
+	Guard *clockguard.Guard
 	// Alive reports whether a member is running in this process, in which case its session does not
 	// expire. It must not block. If nil, no member is considered alive.
 	Alive func(group, member string) bool
@@ -140,6 +143,9 @@ type ShareOptions struct {
 func (o Options) withDefaults() Options {
 	if o.Clock == nil {
 		o.Clock = base.SystemClock{}
+	}
+	if o.Guard == nil {
+		o.Guard = clockguard.New(o.Clock, o.Logger)
 	}
 	o.steady = base.Steady(o.Clock)
 	if o.Alive == nil {

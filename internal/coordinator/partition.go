@@ -96,7 +96,7 @@ func (p *partition) Close() {
 }
 
 func (p *partition) newTx() *tx {
-	return &tx{state: p.state, partition: p, opts: &p.c.opts, now: p.c.opts.steady(), date: p.c.opts.Clock.Now()}
+	return &tx{state: p.state, partition: p, opts: &p.c.opts, now: p.c.opts.steady(), date: p.c.opts.Guard.Stamp(p.c.opts.Clock.Now())}
 }
 
 // maintain handles expired timeouts, topic changes and offset retention.

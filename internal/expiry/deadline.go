@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -21,17 +22,30 @@ const Never int64 = math.MaxInt64
 type TTL time.Duration
 
 // Expired reports whether a row's deadline is now or earlier.
-func (ttl TTL) Expired(r *store.Row, now int64) bool {
-	if ttl == 0 {
-		return false
-	}
+func (ttl TTL) Expired(r *store.Row, now int64) bool { return ttl != 0 && ttl.Deadline(r, nil) <= now }
+
+// Deadline returns the deadline of a row in a table with a TTL.
+func (ttl TTL) Deadline(r *store.Row, cs clockguard.Corrections) int64 {
 	deadline := ttl.after(r.Timestamp)
 	for _, h := range r.Headers {
 		if h.Key == Header {
 			deadline, _ = ttl.parse(h.Value, r.Timestamp)
 		}
 	}
-	return deadline <= now
+	return ttl.corrected(deadline, r.Timestamp, cs)
+}
+
+// corrected postpones the deadline of a row that was written while the clock was behind. A Header that was still in
+// the future by the true time stays as it is, because it may not come from that clock.
+func (ttl TTL) corrected(deadline, timestamp int64, cs clockguard.Corrections) int64 {
+	written := cs.Latest(timestamp)
+	if deadline == ttl.after(timestamp) {
+		return ttl.after(written)
+	}
+	if timestamp < deadline && deadline <= written {
+		return written + (deadline - timestamp)
+	}
+	return deadline
 }
 
 // deadline returns the deadline of the row that a record writes. ok is false if its Header is

@@ -5,6 +5,7 @@ import (
 	"cmp"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -21,6 +22,8 @@ const (
 	// The delays before records are read again after a failure.
 	removeRetryMillis = 1000
 	readRetryMillis   = 60_000
+	// unconfirmedRetryMillis is the longest delay for an expired row that waits for the clock to be confirmed.
+	unconfirmedRetryMillis = 300_000
 )
 
 // Partition is the part of *store.Partition that a Sweeper reads.
@@ -41,6 +44,7 @@ type Sweeper struct {
 
 	next  base.Offset // the index covers the records below it
 	index index
+	now   int64 // of the last step
 }
 
 // Result describes a step.
@@ -56,15 +60,17 @@ type Result struct {
 
 // Step does a bounded amount of work. If it finds expired rows, it calls remove once with their keys.
 // A row may have been rewritten by then. After an error, a later step finds the same rows again.
-func (s *Sweeper) Step(p Partition, now int64, d *recordbatch.Decompressor, remove func(keys [][]byte) error) (Result, error) {
+func (s *Sweeper) Step(p Partition, clock clockguard.Reading, d *recordbatch.Decompressor, remove func(keys [][]byte) error) (Result, error) {
 	end := p.LastStable() // the records of open transactions are not rows yet
-	if end < s.next {     // the replica is being rebuilt, or recovery has shortened the log
+	now := clock.Wall
+	// The replica is being rebuilt, recovery has shortened the log, or the index has the times of a wrong clock.
+	if end < s.next || now < s.now-clockguard.Tolerance.Milliseconds() {
 		*s = Sweeper{TTL: s.TTL}
 	}
 	s.index.add(span{from: s.next, to: end, due: now, unread: true}, now)
-	s.next = end
+	s.next, s.now = end, now
 
-	st := step{p: p, ttl: s.TTL, now: now, decompressor: d}
+	st := step{p: p, ttl: s.TTL, clock: clock, decompressor: d}
 	var found []span // have expired rows
 	var err error
 	for err == nil && !st.full() {
@@ -117,7 +123,7 @@ type step struct {
 	Result
 	p            Partition
 	ttl          TTL
-	now          int64
+	clock        clockguard.Reading
 	decompressor *recordbatch.Decompressor
 
 	fetch           store.Fetch
@@ -174,13 +180,17 @@ func (st *step) visit(r *recordbatch.Record, unread bool) (pending int64, err er
 	deadline, ok := Never, true
 	if r.Key != nil && r.Value != nil {
 		deadline, ok = st.ttl.deadline(r)
+		deadline = st.ttl.corrected(deadline, r.Timestamp, st.clock.Corrections)
 	}
 	if !ok && unread {
 		st.Malformed, st.MalformedAt = true, r.Offset
 	}
-	if deadline > st.now {
+	if confirmed := st.clock.ConfirmedFor(r.Timestamp); deadline > confirmed {
 		if !unread {
 			st.WastedBytes += recordbatch.RecordSizeMax(r.Key, r.Value, nil) + len(r.RawHeaders)
+		}
+		if deadline <= st.clock.Wall {
+			deadline = st.clock.Wall + min(deadline-confirmed, unconfirmedRetryMillis)
 		}
 		return deadline, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -64,7 +65,7 @@ func (p *fakePartition) Read(f *store.Fetch, from base.Offset, maxBytes int) err
 // sweep steps until nothing is due, and returns the first error.
 func (p *fakePartition) sweep(t *testing.T, s *Sweeper, now int64, removeErr error) (first error) {
 	for {
-		res, err := s.Step(p, now, nil, func(keys [][]byte) error {
+		res, err := s.Step(p, clockguard.At(now), nil, func(keys [][]byte) error {
 			require.LessOrEqual(t, len(keys), stepRows)
 			for _, key := range keys {
 				if deadline, ok := p.deadlines[string(key)]; !ok || deadline > now {

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/coordinator/coordapi"
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/deadletter"
@@ -36,6 +37,7 @@ type Options struct {
 	Store        *store.Store
 	Book         *access.Book
 	Clock        base.Clock
+	Guard        *clockguard.Guard
 	ProducerIDs  *produce.IDs
 	Groups       *coordhost.Groups
 	GroupConfig  *groupconfig.Config

@@ -80,7 +80,7 @@ func (t topic) Sizes(ctx context.Context) (sizes []kafka.ReplicaSize, err error)
 
 func (t topic) Rules() kafka.Rules {
 	c := t.entry.Config()
-	now := t.b.o.Clock.Now()
+	now := t.b.o.Guard.Stamp(t.b.o.Clock.Now())
 	r := kafka.Rules{
 		Limits: recordbatch.Limits{
 			MaxBatchBytes: c.MaxMessageBytes,

@@ -106,8 +106,9 @@ func (m *Manager) inLane(ctx context.Context, p *catalog.Partition, lane *compac
 
 // compactOptions returns the store's compaction options. Background compaction skips the active
 // segment.
-func compactOptions(c *topicconfig.Config, background bool) store.CompactOptions {
+func (m *Manager) compactOptions(c *topicconfig.Config, background bool) store.CompactOptions {
 	o := store.CompactOptions{
+		Guard:           m.o.Guard,
 		MinLag:          max(0, c.MinCompactionLag),
 		DeleteRetention: max(0, c.DeleteRetention),
 		Ahead:           c.TimestampAhead(),
@@ -144,7 +145,7 @@ func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compa
 		return read + written
 	}
 	began := m.o.Clock.Now()
-	o := compactOptions(s, background)
+	o := m.compactOptions(s, background)
 	var stopped error // the topic was deleted or is no longer compacted
 	o.Pace = func(ctx context.Context, s store.CompactStats) error {
 		if err := m.lanes.spend(ctx, lane, account(s)); err != nil {

@@ -162,7 +162,7 @@ func (m *Manager) eachUnclean(t *catalog.Topic, fn func(p *catalog.Partition, by
 	if !t.Config().CleanupPolicy.Compacts() {
 		return
 	}
-	now := m.o.Clock.Now().UnixMilli()
+	now := m.o.Guard.Read().Confirmed
 	for chunk := range slices.Chunk(m.stored(t.Partitions()), peekChunk) {
 		if err := m.peekForCompaction(t, chunk); err != nil {
 			if !errors.Is(err, engine.ErrClosed) {
@@ -244,17 +244,18 @@ func (m *Manager) checkCompactable(p *catalog.Partition, delay time.Duration) (o
 	out = compactionCandidate{p: p, lane: m.lanes.laneFor(p, r.SizeBytes()), delay: delay}
 	last := compactionOf(p).completed.Load()
 	rested := last == nil || now.Sub(*last).Abs() >= delay // the clock may have jumped back
-	expired := rested && isPast(r.Revisit(), now.UnixMilli())
+	clock := m.o.Guard.Read()
+	expired := rested && isPast(r.Revisit(), clock.Confirmed)
 	if !hasNewRecords(r) {
 		return out, expired, nil
 	}
-	found, err := r.Cleanable(compactOptions(c, true))
+	found, err := r.Cleanable(m.compactOptions(c, true))
 	if err != nil || found.Bytes == 0 {
 		return out, expired, p.MapError(err)
 	}
 	out.ratio = found.Ratio
 	if c.MaxCompactionLag != topicconfig.Forever || rested {
-		ms, dirty, err := r.OldestDirty(now.Add(c.TimestampAhead()).UnixMilli())
+		ms, dirty, err := r.OldestDirty(clock.Reached + c.TimestampAhead().Milliseconds())
 		if err != nil {
 			return out, false, p.MapError(err)
 		}

@@ -173,8 +173,8 @@ func (m *Manager) sweepPartition(s *partitionSweep, d *recordbatch.Decompressor)
 	if err != nil {
 		return expiry.Result{}, err
 	}
-	now := m.o.Clock.Now()
-	res, err := s.Step(local, now.UnixMilli(), d, func(keys [][]byte) error {
+	now := m.o.Guard.Read()
+	res, err := s.Step(local, now, d, func(keys [][]byte) error {
 		ctx, cancel := context.WithTimeout(m.o.Calls.Context(), sweepTimeout)
 		defer cancel()
 		return m.o.DeleteExpired(ctx, s.p, keys, now)

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/store"
@@ -22,6 +23,7 @@ type Options struct {
 	Store   *store.Store
 	Engine  engine.Maintenance
 	Clock   base.Clock
+	Guard   *clockguard.Guard
 	Logger  *slog.Logger
 	Labels  *goroutine.Labels
 
@@ -36,8 +38,8 @@ type Options struct {
 	// ShareGroups is engine.Queues.ShareGroups.
 	ShareGroups func(ctx context.Context, p engine.Partition) ([]store.ShareGroup, error)
 	Queues      Queues
-	// DeleteExpired deletes those of a table's rows that are still expired at now.
-	DeleteExpired func(ctx context.Context, p *catalog.Partition, keys [][]byte, now time.Time) error
+	// DeleteExpired deletes those of a table's rows that are still due at now.
+	DeleteExpired func(ctx context.Context, p *catalog.Partition, keys [][]byte, now clockguard.Reading) error
 
 	// OnRemoved is called when retention or DeleteRecords has advanced a log start offset.
 	OnRemoved func(tp base.TopicPartition, from, to base.Offset)
@@ -80,11 +82,13 @@ func New(o Options) *Manager {
 // Start starts the background goroutines, which end when Options.Calls closes. The timers of retention and
 // compaction are running when it returns.
 func (m *Manager) Start() {
-	m.every(m.o.RetentionInterval, goroutine.Retention, func(ctx context.Context) {
+	// Earlier runs of the program may all have been too short for a pass.
+	overdue := m.o.Guard.Overdue(max(m.o.RetentionInterval, clockguard.Grace))
+	m.every(m.o.RetentionInterval, overdue, goroutine.Retention, func(ctx context.Context) {
 		m.o.Queues.Resume(ctx)
 		m.retainAll(ctx)
 	})
-	m.every(m.o.CompactionInterval, goroutine.Compaction, m.compactAll)
+	m.every(m.o.CompactionInterval, overdue, goroutine.Compaction, m.compactAll)
 	m.o.Calls.Go(m.reclaimPromptly)
 	m.o.Calls.Go(m.sweepExpired)
 	if m.o.Scrub.BytesPerSecond >= 0 {
@@ -96,11 +100,16 @@ func (m *Manager) Start() {
 }
 
 // every calls fn on a background goroutine, waiting d before each call, until the Log closes. A
-// negative d disables it.
-func (m *Manager) every(d time.Duration, r goroutine.Role, fn func(ctx context.Context)) {
-	if d >= 0 {
-		m.o.Calls.Every(m.o.Clock, d, func() { m.o.Labels.Set(r) }, fn)
+// negative d disables it. If overdue is set, the first call does not wait.
+func (m *Manager) every(d time.Duration, overdue bool, r goroutine.Role, fn func(ctx context.Context)) {
+	if d < 0 {
+		return
 	}
+	m.o.Calls.Every(m.o.Clock, d, func() {
+		if m.o.Labels.Set(r); overdue {
+			fn(m.o.Calls.Context())
+		}
+	}, fn)
 }
 
 // beginWork registers a call and acquires turn. The returned context is canceled with

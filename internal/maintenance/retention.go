@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topicconfig"
@@ -26,7 +26,7 @@ func (m *Manager) Retain(ctx context.Context, t *catalog.Topic) (engine.Retained
 	if err := t.Err(); err != nil {
 		return engine.Retained{}, err
 	}
-	if rule := newRetentionRule(t.Config(), m.o.Clock.Now()); !rule.byTime && !rule.bySize {
+	if rule := newRetentionRule(t.Config(), clockguard.Reading{}); !rule.byTime && !rule.bySize {
 		return engine.Retained{}, nil
 	}
 	r, err := m.o.Engine.Retain(ctx, t.ID)
@@ -69,6 +69,7 @@ func (m *Manager) retainAll(ctx context.Context) {
 		return // the Log is closing
 	}
 	defer end()
+	began := m.o.Guard.Read()
 	for _, t := range m.o.Catalog.All() {
 		if ctx.Err() != nil || m.o.Store.Failure() != nil {
 			return // a disk failure has already been reported
@@ -87,6 +88,9 @@ func (m *Manager) retainAll(ctx context.Context) {
 		}
 	}
 	m.ReclaimDue(ctx)
+	if ctx.Err() == nil {
+		m.o.Guard.Swept(began)
+	}
 }
 
 // retentionRule is a topic's retention policy, evaluated at one point in time.
@@ -96,15 +100,17 @@ type retentionRule struct {
 	ahead      int64 // ms; later timestamps are implausible
 	bySize     bool
 	limitBytes int64
+
+	corrections clockguard.Corrections
 }
 
-func newRetentionRule(c *topicconfig.Config, now time.Time) retentionRule {
-	var r retentionRule
+func newRetentionRule(c *topicconfig.Config, now clockguard.Reading) retentionRule {
+	r := retentionRule{corrections: now.Corrections}
 	if !c.CleanupPolicy.Deletes() {
 		return r
 	}
 	if c.Retention != topicconfig.Forever {
-		r.byTime, r.before, r.ahead = true, now.Add(-c.Retention).UnixMilli(), now.Add(c.TimestampAhead()).UnixMilli()
+		r.byTime, r.before, r.ahead = true, now.Confirmed-c.Retention.Milliseconds(), now.Reached+c.TimestampAhead().Milliseconds()
 	}
 	if c.RetentionBytes != topicconfig.Unlimited {
 		r.bySize, r.limitBytes = true, c.RetentionBytes
@@ -143,7 +149,7 @@ func (r *retentionRule) due(p *catalog.Partition) bool {
 // retainTopic applies retention to partitions of a topic. It calls failed for each one that cannot be
 // inspected or trimmed.
 func (m *Manager) retainTopic(ctx context.Context, t *catalog.Topic, partitions []*catalog.Partition, failed func(*catalog.Partition, error)) (res engine.Retained, err error) {
-	now := m.o.Clock.Now()
+	now := m.o.Guard.Read()
 	rule := newRetentionRule(t.Config(), now)
 	if !rule.byTime && !rule.bySize {
 		return res, nil
@@ -218,7 +224,7 @@ func (m *Manager) retainPartition(p *catalog.Partition, rule *retentionRule) (st
 	}
 	to := r.LogStart()
 	if rule.byTime {
-		at, err := r.ExpiredBefore(rule.before, rule.ahead)
+		at, err := r.ExpiredBefore(rule.before, rule.ahead, rule.corrections...)
 		if err != nil {
 			return store.TrimStats{}, p.MapError(err)
 		}

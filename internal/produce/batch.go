@@ -53,7 +53,7 @@ func (b *batch) seal(c *recordbatch.Compressor) error {
 		return err
 	}
 	buf, memory := b.handOver(buf)
-	x, err := b.topic.ToAppend(buf, a.part, p.Clock)
+	x, err := b.topic.ToAppend(buf, a.part, p.Clock, p.Guard)
 	if err != nil {
 		return err
 	}

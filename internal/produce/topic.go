@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -196,9 +197,9 @@ func (s *State) Compression(codec recordbatch.Codec, level int) (recordbatch.Cod
 }
 
 // ToAppend builds the engine.Append for a finished batch. The caller adds the producer's settings.
-func (s *State) ToAppend(buf []byte, to engine.Partition, clock base.Clock) (engine.Append, error) {
+func (s *State) ToAppend(buf []byte, to engine.Partition, clock base.Clock, guard *clockguard.Guard) (engine.Append, error) {
 	if s.AppendTime {
-		recordbatch.SetLogAppendTime(buf, clock.Now().UnixMilli())
+		recordbatch.SetLogAppendTime(buf, guard.Stamp(clock.Now()).UnixMilli())
 		recordbatch.Reseal(buf)
 	}
 	h, err := recordbatch.ParseHeader(buf)

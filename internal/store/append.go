@@ -230,8 +230,16 @@ func (p *Partition) indexBatch(b *pebble.Batch, at base.Offset, e *layout.IndexE
 	if app.sinceSnapshot++; app.sinceSnapshot < producerSnapshotEvery {
 		return nil
 	}
-	app.producers.Expire(now - long.Milliseconds())
+	app.producers.Expire(p.idleBefore(now, long))
 	return p.snapshotProducers(b)
+}
+
+// idleBefore returns the time below which producers have been idle for d. Replicas must use the time of the command.
+func (p *Partition) idleBefore(now int64, d time.Duration) int64 {
+	if g := p.store.opts.Guard; g != nil && p.sh == nil {
+		return g.Read().IdleBefore(d)
+	}
+	return now - d.Milliseconds()
 }
 
 // checkNumbers rejects a batch with invalid header fields and reports whether it is idempotent.
@@ -266,7 +274,7 @@ func (p *Partition) snapshotProducers(b *pebble.Batch) error {
 // standalone partition, which may get no more appends. Replicas must all expire them at the same command.
 func (p *Partition) snapshotActiveProducers(b *pebble.Batch) error {
 	if o := &p.store.opts; p.sh == nil {
-		p.app.producers.Expire(o.Clock.Now().Add(-o.ProducerIDExpiration).UnixMilli())
+		p.app.producers.Expire(p.idleBefore(o.Clock.Now().UnixMilli(), o.ProducerIDExpiration))
 	}
 	return p.snapshotProducers(b)
 }

@@ -105,7 +105,7 @@ func (c *cleaner) cleanableEnd() (end base.Offset, err error) {
 			if lag <= 0 {
 				return t.hw, nil
 			}
-			return t.oldTo(max(t.start, c.p.CompactedTo()), c.o.Now-lag.Milliseconds()+1, c.o.ahead())
+			return t.oldTo(max(t.start, c.p.CompactedTo()), c.o.clock.Confirmed-lag.Milliseconds()+1, c.o.ahead(), c.o.clock.Corrections...)
 		}
 		segment, err := olderThan(c.o.SegmentAge)
 		if err == nil && segment < t.hw {
@@ -260,7 +260,7 @@ func (c *cleaner) filter(b *storedBatch) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	tombstonesGo := h.HasDeleteHorizon() && h.BaseTimestamp <= c.o.Now
+	tombstonesGo := c.o.pastHorizon(h)
 	var keysErr error
 	out, kept, err := recordbatch.Filter(b.bytes, c.unpack, func(r *recordbatch.Record) bool {
 		switch {

@@ -260,7 +260,7 @@ func (c *cleaner) filterMarker(b *storedBatch) ([]byte, error) {
 	if needed || !b.entry.Txn.IsMarker() || c.mustKeep(h) {
 		return b.bytes, nil
 	}
-	if h.HasDeleteHorizon() && h.BaseTimestamp <= c.o.Now && c.p.expire(h.NextOffset()) {
+	if c.o.pastHorizon(h) && c.p.expire(h.NextOffset()) {
 		return nil, nil
 	}
 	c.keepUntilHorizon(h)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/binfmt"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -24,6 +25,8 @@ type CompactOptions struct {
 	// Now is the current time in Unix milliseconds. With 0 the store's clock is used, and
 	// DeleteRetention counts from the moment at which a long compaction reaches a tombstone.
 	Now int64
+	// Guard, if not nil, replaces Now and the store's clock.
+	Guard *clockguard.Guard
 	// MinLag excludes recent records (min.compaction.lag.ms): compaction stops before the first
 	// batch that contains or follows a record younger than MinLag. Default none.
 	MinLag time.Duration
@@ -48,11 +51,16 @@ type CompactOptions struct {
 
 	// chunkBytes replaces chunkReadBytes in tests.
 	chunkBytes int64
+	clock      clockguard.Reading // set by withDefaults
 }
 
 func (o CompactOptions) withDefaults(c base.Clock) CompactOptions {
 	if o.Now == 0 {
 		o.Now = c.Now().UnixMilli()
+	}
+	if o.clock = clockguard.At(o.Now); o.Guard != nil {
+		o.clock = o.Guard.Read()
+		o.Now = o.clock.Reached
 	}
 	if o.MemoryBytes <= 0 {
 		o.MemoryBytes = defaultCompactMemoryBytes
@@ -66,6 +74,11 @@ func (o *CompactOptions) ahead() int64 {
 		return math.MaxInt64
 	}
 	return o.Now + o.Ahead.Milliseconds()
+}
+
+// pastHorizon reports whether the tombstones or the marker of a batch may be removed.
+func (o *CompactOptions) pastHorizon(h *recordbatch.Header) bool {
+	return h.HasDeleteHorizon() && o.clock.Due(h.BaseTimestamp-o.DeleteRetention.Milliseconds(), o.DeleteRetention)
 }
 
 // CompactStats summarizes a compaction.

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/store/tuning"
 )
 
@@ -27,6 +28,8 @@ type Options struct {
 	FS FS
 	// Clock is used to expire producer IDs; nil means the system clock.
 	Clock base.Clock
+	// Guard confirms the time at which they expire. If it is nil, Clock is trusted.
+	Guard *clockguard.Guard
 	// Logger receives diagnostics; nil disables them.
 	Logger *slog.Logger
 	// CacheBytes bounds the block cache. Default 32 MiB.

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -245,8 +246,9 @@ func (t *timeScan) find(from base.Offset, lo, hi int64, withRecords bool) (found
 
 // oldTo returns the end of the batches, starting at from, that are older than ms: the offset of the
 // first batch with a timestamp in [ms, ahead]. A timestamp above ahead is implausible, so such a
-// batch takes the age of the next batch, and is kept if there is none.
-func (t *timeScan) oldTo(from base.Offset, ms, ahead int64) (base.Offset, error) {
+// batch takes the age of the next batch, and is kept if there is none. So does a batch that is old only
+// without the corrections.
+func (t *timeScan) oldTo(from base.Offset, ms, ahead int64, cs ...clockguard.Correction) (base.Offset, error) {
 	end := t.hw
 	found, err := t.find(from, ms, ahead, false)
 	if err != nil {
@@ -255,12 +257,12 @@ func (t *timeScan) oldTo(from base.Offset, ms, ahead int64) (base.Offset, error)
 	if found {
 		end = t.at
 	}
-	for ok := ahead < math.MaxInt64 && t.before(end); ok && t.e.LastOffset(t.at) >= from && t.e.MaxTimestamp > ahead; ok = t.prev() {
+	for ok := (ahead < math.MaxInt64 || len(cs) > 0) && t.before(end); ok && t.e.LastOffset(t.at) >= from && (t.e.MaxTimestamp > ahead || len(cs) > 0); ok = t.prev() {
 		at, _, err := t.time()
 		if err != nil {
 			return 0, err
 		}
-		if at <= ahead {
+		if at <= ahead && clockguard.Corrections(cs).Latest(at) < ms {
 			break
 		}
 		end = t.at
@@ -296,9 +298,9 @@ func (p *Partition) OffsetForTime(ms int64) (at base.Offset, found bool, err err
 
 // ExpiredBefore returns the offset below which all records are older than ms, for retention.ms.
 // Timestamps above ahead are implausible; see oldTo. The result never exceeds the high watermark.
-func (p *Partition) ExpiredBefore(ms, ahead int64) (to base.Offset, err error) {
+func (p *Partition) ExpiredBefore(ms, ahead int64, cs ...clockguard.Correction) (to base.Offset, err error) {
 	err = p.scanTimes(func(t *timeScan) error {
-		to, err = t.oldTo(t.start, ms, ahead)
+		to, err = t.oldTo(t.start, ms, ahead, cs...)
 		return err
 	})
 	return to, err

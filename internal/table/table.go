@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/expiry"
 	"github.com/leatlog/leat/internal/goroutine"
@@ -28,6 +29,7 @@ type Options struct {
 	Calls   *calls.Gate
 	Catalog *catalog.Catalog
 	Clock   base.Clock
+	Guard   *clockguard.Guard
 	Logger  *slog.Logger
 	Labels  *goroutine.Labels
 	// View is engine.Committer.Rows.
@@ -163,13 +165,19 @@ func (t *Table) TTL() expiry.TTL { return expiry.TTL(t.Topic.Config().RowTTL) }
 
 // ExpiryCheck checks the rows of one read operation against a single time, so that the operation
 // sees a snapshot. The zero value takes that time when it is first needed.
-type ExpiryCheck struct{ Now time.Time }
+type ExpiryCheck struct {
+	now   time.Time
+	clock *clockguard.Reading // taken at the first row that has expired by now
+}
+
+// ExpiryCheckAt returns the check for a reading of the clock.
+func ExpiryCheckAt(r clockguard.Reading) ExpiryCheck { return ExpiryCheck{time.UnixMilli(r.Wall), &r} }
 
 // Start takes the time, unless c has one. Call it before taking the snapshot: at a later time, a row
 // that has been renewed since the snapshot would count as expired.
-func (c *ExpiryCheck) Start(clock base.Clock) {
-	if c.Now.IsZero() {
-		c.Now = clock.Now()
+func (c *ExpiryCheck) Start(s *Set) {
+	if c.now.IsZero() {
+		c.now = s.Now()
 	}
 }
 
@@ -179,14 +187,30 @@ func (c *ExpiryCheck) Expired(t *Table, r *store.Row) bool {
 	if ttl == 0 {
 		return false
 	}
-	c.Start(t.set.opts.Clock)
-	return ttl.Expired(r, c.Now.UnixMilli())
+	c.Start(t.set)
+	now := c.now.UnixMilli()
+	if !ttl.Expired(r, now) {
+		return false
+	}
+	if c.clock == nil {
+		c.clock = new(t.set.opts.Guard.Read())
+	}
+	return ttl.Deadline(r, c.clock.Corrections) <= min(now, c.clock.Wall)
 }
+
+// Unconfirmed reports whether a row for which Expired was true has expired only through a step of the clock, or
+// downtime, that is not confirmed yet. Such a row is hidden, but must not be deleted.
+func (c *ExpiryCheck) Unconfirmed(t *Table, r *store.Row) bool {
+	return r.Timestamp < c.clock.Resumed && c.clock.Skipped(t.TTL().Deadline(r, c.clock.Corrections))
+}
+
+// Now returns the time for the deadlines of rows.
+func (s *Set) Now() time.Time { return s.opts.Guard.Stamp(s.opts.Clock.Now()) }
 
 // startExpiryCheck returns the check for a read of this table alone.
 func (t *Table) startExpiryCheck() (c ExpiryCheck) {
 	if t.TTL() != 0 {
-		c.Start(t.set.opts.Clock)
+		c.Start(t.set)
 	}
 	return c
 }

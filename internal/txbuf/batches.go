@@ -129,7 +129,7 @@ func (b *Batches) seal() ([]*engine.Append, error) {
 		if err != nil {
 			return nil, err
 		}
-		a, err := x.state.ToAppend(buf, x.to, b.Clock)
+		a, err := x.state.ToAppend(buf, x.to, b.Clock, b.Guard)
 		if err != nil {
 			return nil, err
 		}

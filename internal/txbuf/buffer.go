@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -18,6 +19,7 @@ const BytesMax = 4 << 20
 type Factory struct {
 	Host    produce.Host
 	Clock   base.Clock
+	Guard   *clockguard.Guard
 	Metrics *produce.Metrics
 
 	compressors sync.Pool // of *recordbatch.Compressor, which is expensive to create
@@ -115,7 +117,7 @@ func (u *Buffer) AddTo(ctx context.Context, r *produce.Record, number int32) err
 		return err
 	}
 	size := recordbatch.RecordSizeMax(r.Key, r.Value, r.Headers)
-	ms, err := t.State.Admit(r, size+recordbatch.HeaderSize, u.Clock.Now())
+	ms, err := t.State.Admit(r, size+recordbatch.HeaderSize, u.Guard.Stamp(u.Clock.Now()))
 	if err != nil {
 		return err
 	}

@@ -5,9 +5,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
@@ -19,6 +19,9 @@ import (
 // write that no validation sees: A reads a reservation and marks it paid, B finds it expired and unpaid
 // and releases the stock, and both commit. With B's tombstone one of them conflicts, whatever their
 // clocks say.
+//
+// The exception is a deadline that the clock has skipped, until the step is confirmed. No transaction that
+// began after the step sees that row, and it returns if the clock is corrected.
 
 const (
 	// TombstoneBytesMax is how much of a transaction's size those tombstones may take, counting
@@ -50,13 +53,13 @@ func (x *txExpiry) next() table.ExpiryCheck {
 }
 
 // StartExpiryCheck fixes the time against which the transaction checks rows. It must precede its snapshot.
-func (tx *Tx) StartExpiryCheck() { tx.expiry.Start(tx.runner.Clock) }
+func (tx *Tx) StartExpiryCheck() { tx.expiry.Start(tx.runner.Tables) }
 
 // hideExpired reports whether a row that the transaction has read is expired, and if so deletes it
 // unless the transaction is read-only.
 func (tx *Tx) hideExpired(t *table.Table, r *txbuf.Row) (expired bool, err error) {
 	x := &tx.expiry
-	if expired := x.Expired(t, &r.Row); !expired || tx.readOnly {
+	if expired := x.Expired(t, &r.Row); !expired || tx.readOnly || x.Unconfirmed(t, &r.Row) {
 		return expired, nil
 	}
 	p := t.Topic.Partitions()[r.Partition]
@@ -96,8 +99,8 @@ func (tx *Tx) hideExpired(t *table.Table, r *txbuf.Row) (expired bool, err error
 const expiryConflictsMax = 16
 
 // DeleteExpired deletes those of a partition's rows that have expired at now; see deleteExpired.
-func (r *Runner) DeleteExpired(ctx context.Context, p *catalog.Partition, keys [][]byte, now time.Time) error {
-	return r.Public(r.deleteExpired(ctx, p, keys, table.ExpiryCheck{Now: now}, false))
+func (r *Runner) DeleteExpired(ctx context.Context, p *catalog.Partition, keys [][]byte, now clockguard.Reading) error {
+	return r.Public(r.deleteExpired(ctx, p, keys, table.ExpiryCheckAt(now), false))
 }
 
 // deleteExpired deletes those of the rows that are still expired at the commit. It retries a failed
@@ -136,7 +139,7 @@ func (r *Runner) tryDeleteExpired(ctx context.Context, p *catalog.Partition, key
 	defer func() { err = cmp.Or(err, engine.MapError(buf.EndReads(false))) }()
 	for _, key := range keys {
 		row, ok, err := buf.Get(p.At, key)
-		if ok && check.Expired(t, &row) {
+		if ok && check.Expired(t, &row) && !check.Unconfirmed(t, &row) {
 			err = cmp.Or(err, buf.Expire(ctx, p.Topic.Name, p.Number, key))
 		}
 		if err != nil {

@@ -232,7 +232,7 @@ func (g *commitGroup) lead(t *turn.Ticket[*commitGroup]) error {
 	defer release()
 	reading, endReading := context.WithTimeout(g.ctx, groupRunTimeout)
 	defer endReading()
-	g.expiry.Start(r.Clock)
+	g.expiry.Start(r.Tables)
 	view, err := r.Committer.Rows(reading, true)
 	if err != nil {
 		return err

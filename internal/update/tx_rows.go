@@ -156,7 +156,7 @@ func (tx *Tx) PutWithTTL(t *table.Table, key, value []byte, ttl time.Duration) e
 	case ttl < time.Millisecond:
 		return tx.runner.Public(&engine.ConfigError{Property: "ttl", Value: ttl.String(), Rule: "must be at least 1ms, or Forever"})
 	}
-	return tx.Put(t, key, value, table.ExpiresAt(base.UnixMillis(tx.runner.Clock.Now().Add(ttl))))
+	return tx.Put(t, key, value, table.ExpiresAt(base.UnixMillis(tx.runner.Tables.Now().Add(ttl))))
 }
 
 // Delete deletes a row, and its misplaced copies.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/groupconfig"
@@ -30,6 +31,7 @@ type GroupOptions struct {
 	// Shares reaches the state of share groups in the partitions.
 	Shares coordinator.SharePartitions
 	Clock  base.Clock
+	Guard  *clockguard.Guard
 	Logger *slog.Logger
 }
 
@@ -97,6 +99,7 @@ func (g *Groups) build(partitions int32) (*coordinator.Coordinator, error) {
 			return g.o.Backend.GroupLog(ctx, number)
 		},
 		Clock:             g.o.Clock,
+		Guard:             g.o.Guard,
 		Alive:             g.isActive,
 		Logger:            g.o.Logger,
 		Topics:            topics,

@@ -46,10 +46,10 @@ func (cy *cycle) abortTimedOut() {
 // fit in this cycle wait for the next.
 func (cy *cycle) expireIdle() {
 	cy.nextCheck = cy.now.Add(checkInterval)
-	since := cy.date.Add(-cy.c.opts.IDExpiration).UnixMilli()
+	clock := cy.c.opts.Guard.Read()
 	for _, id := range slices.Sorted(maps.Keys(cy.ids)) {
 		t := cy.ids[id]
-		if t.state == StateOngoing || t.state.preparing() || t.updated > since {
+		if t.state == StateOngoing || t.state.preparing() || !clock.Due(t.updated, cy.c.opts.IDExpiration) {
 			continue
 		}
 		if cy.Full() {

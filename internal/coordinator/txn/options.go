@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
 
@@ -82,6 +83,8 @@ type Options struct {
 	NewProducerID func(ctx context.Context) (int64, error)
 	// Clock defaults to the system clock.
 	Clock base.Clock
+	// Guard confirms the time for expiry. It defaults to a new one for Clock.
+	Guard *clockguard.Guard
 	// Logger defaults to discarding all output.
 	Logger *slog.Logger
 	// Partitions is the partition count of __transaction_state; default 50
@@ -105,6 +108,9 @@ type Options struct {
 func (o Options) withDefaults() Options {
 	if o.Clock == nil {
 		o.Clock = base.SystemClock{}
+	}
+	if o.Guard == nil {
+		o.Guard = clockguard.New(o.Clock, o.Logger)
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)

@@ -120,7 +120,7 @@ func (b *partitionState) startTimeout(t *transaction, now time.Time) {
 
 // Begin implements eventloop.StateMachine.
 func (b *partitionState) Begin() *cycle {
-	cy := &cycle{partitionState: b, now: b.c.steady(), date: b.c.opts.Clock.Now()}
+	cy := &cycle{partitionState: b, now: b.c.steady(), date: b.c.opts.Guard.Stamp(b.c.opts.Clock.Now())}
 	cy.completeWritten()
 	if !b.nextTimeout.IsZero() && !cy.now.Before(b.nextTimeout) {
 		cy.abortTimedOut()

@@ -1,0 +1,53 @@
+package clockguard
+
+import (
+	"math"
+	"time"
+)
+
+// Reading is what a Guard knows at one moment. All times are Unix milliseconds.
+type Reading struct {
+	// Wall is the time of the wall clock, or of the other nodes if they outvote it.
+	Wall int64
+	// Confirmed is a time that has passed. It can move back, and is near 0 while nothing is confirmed. Compare
+	// timestamps with it, but never store it as one.
+	Confirmed int64
+	// Resumed is when the newest gap ended. Monotonic time has measured the age of later timestamps.
+	Resumed int64
+	// Reached is Wall or, soon after a step back, the time without that step. Timestamps up to it are not in the future.
+	Reached int64
+	Corrections
+}
+
+// At returns the Reading of a clock that is known to be right.
+func At(ms int64) Reading {
+	return Reading{Wall: ms, Confirmed: ms, Resumed: math.MinInt64, Reached: ms}
+}
+
+// Due reports whether something with a timestamp has reached an age.
+func (r Reading) Due(ms int64, age time.Duration) bool {
+	return r.Latest(ms) <= r.ConfirmedFor(ms)-age.Milliseconds()
+}
+
+// ConfirmedFor returns the time with which to compare the deadline of something that was written at ms.
+func (r Reading) ConfirmedFor(ms int64) int64 {
+	if ms >= r.Resumed {
+		return r.Wall
+	}
+	return r.Confirmed
+}
+
+// Skipped reports whether the clock has passed a deadline only within a gap that is not confirmed yet.
+func (r Reading) Skipped(deadline int64) bool { return r.Confirmed < deadline && deadline < r.Resumed }
+
+// IdleBefore returns the timestamp below which clients have been idle for d. After a correction, they have Grace to
+// renew their timestamps.
+func (r Reading) IdleBefore(d time.Duration) int64 {
+	before := r.Confirmed - d.Milliseconds()
+	for _, c := range r.Corrections {
+		if r.Wall < c.End+grace {
+			before = min(before, c.From)
+		}
+	}
+	return before
+}
