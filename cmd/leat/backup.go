@@ -91,6 +91,9 @@ func (a *app) backupListCommand() *cobra.Command {
 				state = "has closed"
 			}
 			fmt.Fprintf(w, "\nwriter %s last wrote at %s, and %s\n", printable(info.Writer), info.Written.UTC().Format(time.RFC3339), state)
+			if info.Retention > 0 {
+				fmt.Fprintf(w, "retention: %v\n", info.Retention)
+			}
 			if info.Cluster != "" {
 				fmt.Fprintf(w, "backups of cluster %s: a time restores the last snapshot up to it\n", printable(info.Cluster))
 			}

@@ -31,7 +31,7 @@ func (u *backupUpload) addFlags(a *app, f *pflag.FlagSet) {
 	f.StringVar(&u.url, "bucket", "", "`URL` to upload the backup to, with DIR as the staging directory: "+bucketForms)
 	a.addKeyFileFlag(f, &u.keys)
 	f.DurationVar(&u.every, "every", 0, "repeat the upload at this `interval` until SIGINT or SIGTERM, also after failures")
-	f.DurationVar(&u.retention, "retention", 0, "`time` for which earlier backups stay in the bucket (default 24h)")
+	f.DurationVar(&u.retention, "retention", 0, "`time` for which earlier backups stay in the bucket (default: as stored in the bucket, at first 24h)")
 }
 
 // check validates the flags.

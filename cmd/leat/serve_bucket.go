@@ -19,7 +19,7 @@ func (b *serveBucket) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&b.url, "bucket", "", "`URL` for tiered storage and, if standalone, the continuous backup: "+bucketForms)
 	f.Var(&b.keys, keyFileFlag, "`file` with keys of 32 bytes in hex or base64, one per line; the first encrypts the bucket's objects, and all decrypt")
 	f.DurationVar(&b.remote.Interval, "bucket-interval", 0, "longest `time` that a write waits for its upload; standalone only (default 1s)")
-	f.DurationVar(&b.remote.Retention, "bucket-retention", 0, "`time` for which earlier states can be restored; standalone only (default 24h)")
+	f.DurationVar(&b.remote.Retention, "bucket-retention", 0, "`time` for which earlier states can be restored; standalone only (default: as stored in the bucket, at first 24h)")
 	f.StringVar(&b.remote.Name, "bucket-name", "", "`name` of this deployment, which a replacement needs to resume the backup after a crash (default: the host name and --dir)")
 	f.BoolVar(&b.remote.ReadOnly, "bucket-read-only", false, "serve a copy that restores and reads from the bucket, but never writes to it; standalone only")
 	f.BoolVar(&b.remote.TakeOver, "bucket-take-over", false, "become the bucket's writer and fence any other; set it for one start only")

@@ -39,10 +39,10 @@ func (v *view) history(ctx context.Context) iter.Seq2[*manifest, error] {
 		}
 		for at := v.head.Snapshot; at != (position{}); {
 			older, found := slices.BinarySearchFunc(listed, at, position.compare)
-			if !found && older == 0 && at != v.head.Snapshot {
+			m, err := readManifest(ctx, v.b, v.identity.ID, at)
+			if !found && older == 0 && at != v.head.Snapshot && errors.Is(err, fs.ErrNotExist) {
 				return // it has expired
 			}
-			m, err := readManifest(ctx, v.b, v.identity.ID, at)
 			if isUnreadable(err) {
 				if m = (&manifest{at: at}); older > 0 {
 					m.Previous = listed[older-1]

@@ -3,6 +3,7 @@ package archive
 import (
 	"context"
 	"io/fs"
+	"iter"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -142,4 +143,22 @@ func TestLostManifestKeepsItsFilesUntilItExpires(t *testing.T) {
 		require.Equal(t, want.files, files)
 		require.Len(t, j.alerts, want.alerts)
 	}
+}
+
+// unlisted is a bucket whose listings of manifests are empty.
+type unlisted struct{ *faultbucket.Bucket }
+
+func (b unlisted) List(ctx context.Context, prefix string) iter.Seq2[string, error] {
+	if prefix == snapshotsPrefix {
+		prefix = "nothing/"
+	}
+	return b.Bucket.List(ctx, prefix)
+}
+
+func TestIncompleteListingExpiresNoSnapshot(t *testing.T) {
+	j := newJob(t, day)
+	j.run(3, time.Hour)
+	d, err := Describe(t.Context(), unlisted{j.b})
+	require.NoError(t, err)
+	require.Equal(t, 3, d.Ranges[0].Snapshots)
 }

@@ -254,6 +254,10 @@ func TestOverflowLeavesAGap(t *testing.T) {
 		require.ErrorContains(t, newMachine(t, b, "copy").restore(inGap), "is in a gap")
 		require.EqualValues(t, 2, restoredEnd(t, b, info.Ranges[0].To))
 		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+
+		afterGap := names(t, b, "snapshots/")[1]
+		damage(t, b, afterGap, true)
+		require.ErrorContains(t, newMachine(t, b, "copy").restore(time.Time{}), afterGap, "the log cannot replace it")
 	})
 }
 

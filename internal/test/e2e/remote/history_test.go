@@ -158,6 +158,20 @@ func TestLogReplacesALostSnapshot(t *testing.T) {
 	})
 }
 
+func TestRestoreNoticesTheLostEndOfAnEpoch(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b).start()
+		moments{}.write(m, 2)
+		m.stop()
+		log := names(t, b, "log/")
+		m.start().stop()
+		for _, name := range log[:4] { // from the seal back to the second write
+			damage(t, b, name, true)
+		}
+		require.ErrorContains(t, newMachine(t, b, "copy").restore(time.Now().Add(-30*time.Minute)), log[3])
+	})
+}
+
 // TestForeignObjectIsNeverRestored replaces each object by that of another Log, and of a Log that continues a copy of the bucket.
 func TestForeignObjectIsNeverRestored(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
