@@ -230,14 +230,15 @@ func (x *Fetcher) take(r *reader, f *store.Fetch, from base.Offset) error {
 func (x *Fetcher) run() {
 	timer := x.core.Clock.NewTimer(time.Hour)
 	defer timer.Stop()
+	changed := x.core.Leaders.Next() // kept until it is handled, because select may prefer another case
 	for {
-		changed := x.core.Leaders.Next()
 		if next := x.dispatch(); next > 0 {
 			timer.Reset(next)
 		}
 		select {
 		case <-x.wake:
 		case <-changed:
+			changed = x.core.Leaders.Next()
 			x.leadersChanged()
 		case <-timer.C():
 		case <-x.core.Ctx.Done():
