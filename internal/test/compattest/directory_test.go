@@ -38,8 +38,9 @@ type dirInfo struct {
 	SuperUser string `json:"super_user,omitempty"`
 
 	network       *faultnet.Network  // connects the nodes; nil creates a new network
-	remote        *leat.RemoteConfig // of a standalone Log, or nil
-	valueLogBytes int                // is seam.Machine.ApartBytes for a standalone Log
+	remote        *leat.RemoteConfig // or nil
+	defaults      leat.TopicConfig
+	valueLogBytes int // is seam.Machine.ApartBytes for a standalone Log
 }
 
 // kafkaOptions returns the options of a listener that serves the directory.
@@ -61,10 +62,11 @@ func openAll(t testing.TB, dir string, a dirInfo) []*leat.Log {
 	clock := new(fakeclock.Shifted)
 	clock.Shift(time.Until(a.Written))
 	cfg := leat.Config{
-		Dir:     dir,
-		Clock:   clock,
-		Remote:  a.remote,
-		Machine: seam.Machine{ApartBytes: a.valueLogBytes},
+		Dir:           dir,
+		Clock:         clock,
+		Remote:        a.remote,
+		TopicDefaults: a.defaults,
+		Machine:       seam.Machine{ApartBytes: a.valueLogBytes},
 		// Background cleanup must not change the stored data.
 		RetentionCheckInterval: -1,
 		CompactionInterval:     -1,

@@ -24,6 +24,9 @@
 //	NAME.jsonl.zst           the newest contents
 //	NAME.earlier.jsonl.zst   the contents at a time in the first epoch
 //
+// testdata/08a06da/killed has what kill -9 left of two Logs and a cluster during commits: directories, buckets and a
+// mirror's target, with a paused queue, schedules and mirror checkpoints; see killed_test.go.
+//
 // To add a release, check out its commit, run
 //
 //	make stored RELEASE=v1.2.3
