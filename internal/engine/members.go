@@ -27,6 +27,9 @@ type Members interface {
 	DialNode(ctx context.Context, addr string, login bool) (net.Conn, error)
 	// LeadersChanged returns a channel that is closed at the next leader change; nil if standalone.
 	LeadersChanged() <-chan struct{}
+	// RolesChanged returns a channel that is closed once a result of Maintenance.Stores or Leads may have changed; nil if
+	// standalone. That takes no leader change, as when a partition is created in a running shard.
+	RolesChanged() <-chan struct{}
 }
 
 // ClusterBatchBytesMax is the largest record batch that a cluster stores: a frame of the Raft

@@ -43,7 +43,7 @@ func (s *Service) Run() {
 	var led *catalog.Topic
 	stop := func() {}
 	for ctx.Err() == nil {
-		elected, t := s.o.Members.LeadersChanged(), topics.Topic(engine.SchedulesTopic)
+		elected, t := s.o.Members.RolesChanged(), topics.Topic(engine.SchedulesTopic)
 		if t == nil {
 			elected = nil
 		} else if !s.o.Leads(t.Partitions()[0].At) {

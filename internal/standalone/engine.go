@@ -213,6 +213,7 @@ func (e *Engine) SetReplicationFactor(context.Context, string, int) error {
 	return engine.ErrNoCluster
 }
 func (e *Engine) LeadersChanged() <-chan struct{} { return nil }
+func (e *Engine) RolesChanged() <-chan struct{}   { return nil }
 
 // Methods for the Kafka listener.
 

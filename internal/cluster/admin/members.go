@@ -277,6 +277,9 @@ func (ma *Members) DialNode(ctx context.Context, addr string, login bool) (net.C
 	return nil, fmt.Errorf("leat: %q is not the client address of a cluster node", addr)
 }
 
+// RolesChanged implements engine.Members.
+func (ma *Members) RolesChanged() <-chan struct{} { return ma.core.RolesChanged() }
+
 // LeadersChanged implements engine.Members.
 func (ma *Members) LeadersChanged() <-chan struct{} { return ma.core.Leaders.Next() }
 

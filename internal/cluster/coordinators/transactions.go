@@ -117,7 +117,7 @@ func (l *transactionLoader) run() {
 	for {
 		var changed <-chan struct{}
 		for range l.core.Attempts(l.core.Ctx) {
-			if changed = l.core.Leaders.Next(); l.runOnce() {
+			if changed = l.core.RolesChanged(); l.runOnce() {
 				break
 			}
 		}

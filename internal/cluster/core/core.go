@@ -55,8 +55,8 @@ type Core struct {
 
 	table    topicTable
 	adopting base.WaitMutex
-	// arrived fires when a local partition is created or dropped.
-	arrived engine.Broadcast
+	// roles is the event of RolesChanged.
+	roles engine.Broadcast
 
 	meta  atomic.Pointer[replication.MetaShard]
 	epoch atomic.Uint64 // broker epoch; 0 before registration
@@ -95,7 +95,7 @@ func New(host engine.Host, m engine.Machine, cfg Config) *Core {
 		handlers: make(map[uint8]registeredHandler), registered: make(chan struct{}),
 	}
 	c.Configs = &Configs{core: c}
-	c.Leaders.Gone = c.shardGone
+	c.Leaders.Gone, c.Leaders.Changed = c.shardGone, c.roles.Fire
 	c.Ctx, c.cancel = context.WithCancel(context.Background())
 	c.Failing, c.fail = context.WithCancel(context.Background())
 	c.Changing, c.endChanges = context.WithCancel(c.Ctx)

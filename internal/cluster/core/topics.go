@@ -182,13 +182,12 @@ func (c *Core) awaitReady(ctx context.Context, t *Topic) {
 	ctx, cancel := context.WithTimeout(ctx, ReadyTimeout)
 	defer cancel()
 	for {
-		leaders, arrived := c.Leaders.Next(), c.NextArrival()
+		changed := c.RolesChanged()
 		if c.ready(t) {
 			return
 		}
 		select {
-		case <-leaders:
-		case <-arrived:
+		case <-changed:
 		case <-ctx.Done():
 			return
 		case <-c.Ctx.Done():
@@ -211,12 +210,14 @@ func (c *Core) ready(t *Topic) bool {
 	return true
 }
 
-// NextArrival returns a channel that the next ReplicasChanged closes.
-func (c *Core) NextArrival() <-chan struct{} { return c.arrived.Next() }
+// RolesChanged returns a channel that is closed once the partitions that this node knows, stores or leads may have
+// changed. A shard's leader, a topic and its local partitions become known in any order, so a loop that tests
+// partitions must wait for this event. Leaders.Next suffices only for a condition on shards.
+func (c *Core) RolesChanged() <-chan struct{} { return c.roles.Next() }
 
 // ReplicasChanged is called when a shard or its partitions are added to or removed from this node.
 func (c *Core) ReplicasChanged(id base.ShardID) {
-	defer c.arrived.Fire()
+	defer c.roles.Fire()
 	left := c.Shards.Get(id) == nil
 	for _, p := range c.table.unboundIn(id, left) {
 		if left {
@@ -260,6 +261,7 @@ func (c *Core) AdoptTopics(img *raftmeta.Image) {
 		return
 	}
 	each := func(old, new *raftmeta.Topic) {
+		defer c.roles.Fire()
 		if old != nil && (new == nil || new.ID != old.ID) {
 			if t := c.TopicByID(old.ID); t != nil {
 				c.drop(t)

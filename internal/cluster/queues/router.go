@@ -239,12 +239,11 @@ func (q *Router) followShareLeaders() {
 	timer := q.core.Clock.NewTimer(sharePollInterval)
 	defer timer.Stop()
 	for {
-		changed, arrived := q.core.Leaders.Next(), q.core.NextArrival()
+		changed := q.core.RolesChanged()
 		q.shares.unloadOutdated()
 		q.forwarder.wake(func(l ledPartition) bool { return l.outdated() })
 		select {
 		case <-changed:
-		case <-arrived:
 		case <-timer.C():
 			timer.Reset(sharePollInterval)
 			q.forwarder.wake(func(ledPartition) bool { return true })

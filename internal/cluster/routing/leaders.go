@@ -31,6 +31,8 @@ type Leaders struct {
 	// Gone reports whether a shard was permanently deleted; nil means none was. It must be set
 	// before first use.
 	Gone func(base.ShardID) bool
+	// Changed, if set before first use, is called at each change. It must not block or use the table.
+	Changed func()
 
 	mu sync.Mutex
 	by map[base.ShardID]Leadership
@@ -107,7 +109,7 @@ func (t *Leaders) Learn(l Leadership) (changed bool) {
 	for w := range t.waiters {
 		w.notifyLocked(l)
 	}
-	t.changed.Fire()
+	t.announceLocked()
 	return true
 }
 
@@ -117,7 +119,13 @@ func (t *Leaders) Lost(l Leadership) {
 	defer t.mu.Unlock()
 	if t.by[l.Shard] == l {
 		t.by[l.Shard] = Leadership{Shard: l.Shard, Term: l.Term}
-		t.changed.Fire()
+		t.announceLocked()
+	}
+}
+
+func (t *Leaders) announceLocked() {
+	if t.changed.Fire(); t.Changed != nil {
+		t.Changed()
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -62,6 +63,21 @@ func TestScheduleProducesEachTickOnce(t *testing.T) {
 		require.ErrorIs(x, x.l.DeleteSchedule(x.ctx, "s"), leat.ErrUnknownSchedule)
 		until(10)
 		require.Equal(x, minutes(1, 2, 3, 6), x.ticks("s", start))
+	})
+}
+
+// The table is created in a shard that has a leader, and no fault causes another election.
+func TestFirstScheduleTicksWithoutElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3)
+		c.SlowAll(leattest.Link{Latency: time.Millisecond}) // the topic is known before its partition exists
+		x := &queueTest{T: t, ctx: t.Context(), l: c.Node(1)}
+		fixture.CreateTopic(t, x.l, "t", leat.TopicConfig{})
+		start := time.Now().Truncate(time.Second).Add(5 * time.Second)
+		time.Sleep(time.Until(start))
+		require.NoError(t, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "s", Every: time.Second, Topic: "t"}))
+		time.Sleep(time.Until(start.Add(2500 * time.Millisecond)))
+		require.Equal(t, []time.Duration{time.Second, 2 * time.Second}, x.ticks("s", start))
 	})
 }
 
