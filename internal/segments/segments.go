@@ -49,7 +49,8 @@ func parseName(name string) (id base.PartitionID, end base.Offset, ok bool) {
 
 // Get downloads and verifies a segment for a Log. Its errors match store.ErrRemote.
 func Get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment) ([]byte, error) {
-	return get(ctx, b, id, s, fmt.Sprintf("put the object back, or delete the partition's records below offset %d", s.End))
+	return get(ctx, b, id, s, fmt.Sprintf("check the bucket's name and prefix, and put the object back. "+
+		"Only if it is lost, delete the partition's records below offset %d, which also discards the intact ones before it", s.End))
 }
 
 // backupAdvice is the remedy for a backup's lost segment. The backup's source may still have the records.
@@ -61,8 +62,10 @@ func Verify(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.
 	return err
 }
 
-func get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment, lostAdvice string) (data []byte, err error) {
-	name, buf := Name(id, s), make([]byte, 0, int(s.Size)+bytes.MinRead)
+// download returns an object's contents if they are those of s. The hash in s is from the Log's own store and covers the
+// batches' offsets, so it rejects the segment of another Log or position.
+func download(ctx context.Context, b bucket.Bucket, name string, s layout.Segment) (data []byte, err error) {
+	buf := make([]byte, 0, int(s.Size)+bytes.MinRead)
 	err = bucket.Retry(ctx, func() error {
 		if data, err = bucket.Get(ctx, b, name, 0, int64(s.Size), buf); err == nil && (len(data) != int(s.Size) || xxhash.Sum64(data) != s.Hash) {
 			if err = bucket.ErrCorrupt; bytes.HasPrefix(data, []byte(bucket.EncryptedMagic)) {
@@ -71,6 +74,12 @@ func get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Seg
 		}
 		return err
 	})
+	return data, err
+}
+
+func get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment, lostAdvice string) ([]byte, error) {
+	name := Name(id, s)
+	data, err := download(ctx, b, name, s)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, bucket.ErrCorrupt):
 		return nil, fmt.Errorf("%w: %s: %w; %s", store.ErrRemote, name, err, lostAdvice)
@@ -78,37 +87,6 @@ func get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Seg
 		return nil, fmt.Errorf("%w: %s: %w", store.ErrRemote, name, err)
 	}
 	return data, nil
-}
-
-// Putter returns a function that uploads segments. With shared, it expects that another replica may have uploaded a segment.
-// An existing object is verified, and replaced if it is corrupt.
-func Putter(b bucket.Bucket, shared bool) store.PutSegment {
-	return func(ctx context.Context, id base.PartitionID, end base.Offset, data []byte) (layout.Segment, error) {
-		s := layout.Segment{End: end, Hash: xxhash.Sum64(data), Size: uint32(len(data))}
-		name := Name(id, s)
-		create := func() error { return bucket.Retry(ctx, func() error { return bucket.Put(ctx, b, name, data) }) }
-		err := fs.ErrExist
-		if !shared {
-			err = create()
-		}
-		if errors.Is(err, fs.ErrExist) {
-			_, err = Get(ctx, b, id, s)
-			if errors.Is(err, bucket.ErrCorrupt) {
-				if err = b.Delete(ctx, name); err == nil {
-					err = fs.ErrNotExist
-				}
-			}
-			if errors.Is(err, fs.ErrNotExist) {
-				if err = create(); errors.Is(err, fs.ErrExist) {
-					err = nil // another replica was faster
-				}
-			}
-		}
-		if err != nil && !errors.Is(err, store.ErrRemote) {
-			err = fmt.Errorf("%w: %s: %w", store.ErrRemote, name, err)
-		}
-		return s, err
-	}
 }
 
 // Floors holds, for some partitions, the offset below which no record is needed.
@@ -148,12 +126,12 @@ func Collect(ctx context.Context, b bucket.Bucket, floors Floors) error {
 			if err != nil {
 				return fmt.Errorf("%w: %w", store.ErrRemote, errors.Join(all.Wait(), err))
 			}
-			_, end, ok := parseName(name)
-			if ok && end > floor {
+			of, end, ok := parseName(name)
+			if ok = ok && of == id; ok && end > floor {
 				break
 			}
 			if ok {
-				all.Go(func() error { return bucket.Retry(ctx, func() error { return b.Delete(ctx, name) }) })
+				all.Go(func() error { return remove(ctx, b, name) })
 			}
 		}
 	}
