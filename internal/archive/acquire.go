@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 )
 
 // acquire makes the directory the bucket's writer.
@@ -16,7 +17,11 @@ func (b *Backup) acquire(ctx context.Context) error {
 	if err := cmp.Or(checkUnclaimed(ctx, b.Bucket), b.checkConditionalWrites(ctx, *id)); err != nil {
 		return err
 	}
-	last, known, err := b.sealAs(ctx, st)
+	place, err := placeOf(b.store.FS(), b.dir)
+	if err != nil {
+		return err
+	}
+	last, known, err := b.sealAs(ctx, st, place)
 	if err != nil {
 		return err
 	}
@@ -26,12 +31,15 @@ func (b *Backup) acquire(ctx context.Context) error {
 			b.Logger.Info("taking over the bucket", "from", last.Name, "written", last.Time)
 		}
 	}
-	st.Mark, st.Shipped = st.Mark+1, position{}
+	st.Mark, st.Shipped, st.Place, st.Ended = st.Mark+1, position{}, place, false
+	if st.Epoch = 1; last != nil {
+		st.Epoch += last.at.Epoch
+	}
 	w := &writer{Options: &b.Options, retry: b.persist, uploaded: &b.uploaded}
 	if err := b.tap.Sync(st.encode()); err != nil {
 		return err
 	}
-	if err := w.begin(ctx, last, header{Identity: *id, Writer: st.Writer, Mark: st.Mark}); err != nil {
+	if err := w.begin(ctx, last, header{Identity: *id, Writer: st.Writer, Mark: st.Mark, Interval: b.Interval}); err != nil {
 		return err
 	}
 	st.Follows = position{}
@@ -43,6 +51,18 @@ func (b *Backup) acquire(ctx context.Context) error {
 	b.mu.Unlock()
 	b.w.Store(w)
 	return nil
+}
+
+// CheckOwner asks the bucket whether the directory is still its writer. If not, it stops the store and returns ErrFenced.
+// Acquired must have returned true.
+func (b *Backup) CheckOwner(ctx context.Context) error {
+	w := b.w.Load()
+	err := w.checkEpoch(ctx, b.state.Bucket, b.state.Epoch) // both are constant once w is set
+	if errors.Is(err, errTaken) {
+		err = w.fencedError(ctx)
+		b.report(shipping, err)
+	}
+	return err
 }
 
 // remember stores the end of the log, by which the directory recognizes an outdated copy of its tiered storage.
@@ -92,7 +112,7 @@ func (b *Backup) adopt(ctx context.Context, id *identity) (*identity, error) {
 		return nil, err
 	case tiered:
 		return nil, unusable("it is empty, but " + movedAdvice)
-	case st.Bound && !b.TakeOver:
+	case st.Bound && !st.Ended && !b.TakeOver:
 		return nil, unusable("it is empty, but this directory has been backed up before; check the bucket's name and prefix. " +
 			"To start a new backup here, set RemoteConfig.TakeOver (--bucket-take-over) once")
 	case st.Bound || st.Bucket == "":

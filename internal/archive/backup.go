@@ -117,7 +117,7 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 	defer cancel()
 	err = b.acquire(trying)
 	// A directory that has used the bucket must open even if its credentials have expired.
-	mistyped := !b.state.Bound && (errors.Is(err, fs.ErrPermission) || errors.Is(err, bucket.ErrNoBucket))
+	mistyped := !b.state.Bound && (errors.Is(err, fs.ErrPermission) || errors.Is(err, bucket.ErrNoBucket) || errors.Is(err, bucket.ErrEndpoint))
 	if err != nil && (IsRejection(err) || mistyped || ctx.Err() != nil) {
 		return nil, err
 	}

@@ -20,7 +20,8 @@
 // A writer owns an epoch of the log, and has one conditional create in flight. A successor creates a seal under the
 // epoch's next name, and then the first object of a new epoch. Each counts only if it is the head afterwards, since a
 // stalled successor could reuse a name that was collected. The seal of a writer that may still run is never
-// deleted, so that writer's next create fails, however late. No clock is involved.
+// deleted, so that writer's next create fails, however late. No clock is involved. In case a seal is gone nevertheless, a
+// writer also looks for a later epoch after a pause, and before it deletes or tiers.
 //
 // # Verification
 //

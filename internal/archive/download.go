@@ -34,6 +34,8 @@ type download struct {
 	fs     store.FS
 	dir    string
 	report func(Progress)
+	// successor is nil unless the directory is to replace the writer.
+	successor *successor
 
 	mu       sync.Mutex
 	progress Progress
@@ -64,6 +66,15 @@ func (d *download) run(ctx context.Context) (err error) {
 	})
 	if err := d.files(ctx); err != nil {
 		return err
+	}
+	if d.successor != nil {
+		if err := d.successor.await(ctx, d.view); err != nil {
+			return err
+		}
+		if last.Epoch == d.head.at.Epoch && d.m.HasLog {
+			d.advance(func(p *Progress) { p.TotalLogObjects += int64(d.head.at.Seq - last.Seq) })
+			last = d.head.at
+		}
 	}
 	r, err := store.OpenReplayer(store.Options{Dir: d.dir, FS: d.fs})
 	if err != nil {

@@ -29,7 +29,7 @@ func unusable(format string, args ...any) error {
 // IsRejection reports whether err means that the bucket or the configuration is wrong, rather than unavailable.
 func IsRejection(err error) bool {
 	return errors.Is(err, errUnusable) || errors.Is(err, ErrFenced) || errors.Is(err, bucket.ErrKey) || errors.Is(err, store.ErrNewerFormat) ||
-		errors.Is(err, errors.ErrUnsupported)
+		errors.Is(err, errors.ErrUnsupported) || errors.Is(err, bucket.ErrMisconfigured)
 }
 
 // objectError adds the name of an object to the error of a request, which may be nil.

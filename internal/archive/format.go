@@ -100,6 +100,8 @@ type header struct {
 	// Writer is the id of the directory, and is empty for an Uploader. Name is Options.Name.
 	Writer string `json:"writer,omitempty"`
 	Name   string `json:"name"`
+	// Interval is Options.Interval. Earlier releases store none.
+	Interval time.Duration `json:"interval,omitempty"`
 	// Staging is the id of an Uploader's directory.
 	Staging string `json:"staging,omitempty"`
 	// Mark is a number that the directory has stored. A copy of the directory with a lower one lacks commits.

@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -9,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -37,6 +35,13 @@ type state struct {
 	// Writer and Mark are as in header. Writer is empty in a copy that has not written yet.
 	Writer string `json:"writer,omitempty"`
 	Mark   uint64 `json:"mark,omitempty"`
+	// Epoch is the last that the directory has tried to begin. A later one with the same Writer is a copy's.
+	Epoch uint64 `json:"epoch,omitempty"`
+	// Place is the result of placeOf when the directory last acquired the bucket. NodePlace is that of NodeCopied.
+	Place     string `json:"place,omitempty"`
+	NodePlace string `json:"node_place,omitempty"`
+	// Ended is set by End, until the directory acquires a bucket again.
+	Ended bool `json:"ended,omitempty"`
 	// Since is the epoch from which the bucket has had no other writer.
 	Since uint64 `json:"since,omitempty"`
 	// Follows is the log object whose state a restore has produced, until the directory begins an epoch.
@@ -63,6 +68,30 @@ func (st *state) encode() []byte {
 	return v
 }
 
+func (st *state) save(s *store.Store) error {
+	return s.Update(func(tx *store.Tx) error { return tx.Set(store.TapSetting, st.encode()) })
+}
+
+// copied reports whether the state was stored in other files than those at place.
+func (st *state) copied(place string) bool { return st.Place != "" && st.Place != place }
+
+// Expected reports whether the directory has had a continuous backup, which End has not ended. It is false for a checkpoint
+// and for a restored directory, until they write to a bucket.
+func Expected(s *store.Store) (bool, error) {
+	st, err := loadState(s)
+	return st.Writer != "" && !st.Ended, err
+}
+
+// End records that the directory is meant to run without its backup. It can still resume it.
+func End(s *store.Store) error {
+	st, err := loadState(s)
+	if err != nil {
+		return err
+	}
+	st.Ended = true
+	return st.save(s)
+}
+
 // Disown records that the store is a copy, which cannot continue the backup of its source as the same writer.
 func Disown(s *store.Store) error {
 	st, err := loadState(s)
@@ -70,7 +99,7 @@ func Disown(s *store.Store) error {
 		return err
 	}
 	st.Writer = ""
-	return s.Update(func(tx *store.Tx) error { return tx.Set(store.TapSetting, st.encode()) })
+	return st.save(s)
 }
 
 // readIdentity returns nil if the bucket is empty. If the object is lost, it returns a copy; see restoreIdentity.
@@ -170,68 +199,63 @@ func (o *Options) checkConditionalWrites(ctx context.Context, id identity) error
 	return objectError(identityName, err)
 }
 
-// readClaim returns the id of the cluster whose segments the bucket holds, or "".
-func readClaim(ctx context.Context, b bucket.Bucket) (string, error) {
-	var c claim
-	if err := read(ctx, b, claimName, bucket.ToEnd, &c); !errors.Is(err, fs.ErrNotExist) {
-		return c.Cluster, err
-	}
-	return "", nil
-}
-
-func checkUnclaimed(ctx context.Context, b bucket.Bucket) error {
-	cluster, err := readClaim(ctx, b)
-	if cluster != "" {
-		return claimed(cluster)
-	}
-	return err
-}
-
-// claimed is the error for the bucket of a cluster. TakeOver does not override it, because a cluster cannot be fenced.
-func claimed(cluster string) error {
-	return unusable("it is the tiered storage of cluster %s; use another prefix. If that cluster has stopped permanently, delete the object %q",
-		cluster, claimName)
-}
-
+// Each advice names the remedy that loses nothing first, and says what any other loses.
 const (
-	takeOverAdvice = "If that writer has stopped permanently, set RemoteConfig.TakeOver (--bucket-take-over) once. " +
-		"For a copy, set ReadOnly (--bucket-read-only) or use another prefix"
-	movedAdvice = "the directory has records in the tiered storage of another bucket; correct the bucket, or copy all objects of the other one here. " +
+	copyAdvice = "To run a copy, set ReadOnly (--bucket-read-only)"
+	// runningAdvice and unclosedAdvice are for a directory that has all of the bucket's writes, or is empty.
+	runningAdvice  = "Stop that writer, and start again. " + copyAdvice
+	unclosedAdvice = "If it runs, stop it and start again. If it has crashed, start it with its own directory, which may have later writes. " +
+		"If that directory is lost or has moved here, set RemoteConfig.TakeOver (--bucket-take-over) once. " + copyAdvice
+	staleAdvice = "To continue with the bucket's state, stop that writer, move this directory aside, and start with an empty one, which restores it. " +
+		copyAdvice + ". Only to roll back to this directory, and discard the writes that it lacks, set RemoteConfig.TakeOver (--bucket-take-over) once"
+	clusterAdvice = copyAdvice + ". To replace that cluster, and end its backups to this prefix, set RemoteConfig.TakeOver (--bucket-take-over) once"
+	movedAdvice   = "the directory has records in the tiered storage of another bucket; correct the bucket, or copy all objects of the other one here. " +
 		lostAdvice
 	lostAdvice = "If that bucket is lost, start without a bucket, delete the tiered records or their topics, " +
 		"and then set RemoteConfig.TakeOver (--bucket-take-over) once"
 )
 
-// admit returns ErrFenced unless a directory may continue the log after head. known reports that it wrote head.
-func (o *Options) admit(st *state, head *header) (known bool, err error) {
+// admit returns ErrFenced unless the directory at place may continue the log after head. known reports that it wrote head,
+// or is an up-to-date copy of the directory that did.
+func (o *Options) admit(st *state, place string, head *header) (known bool, err error) {
 	known = head.Writer != "" && head.Writer == st.Writer
-	follows := head.at == st.Follows || head.Seal != "" && head.at == st.Follows.next()
-	var why string
+	current := known && head.Mark <= st.Mark && (st.Epoch == 0 || head.at.Epoch <= st.Epoch)
 	switch {
 	case known && head.at.compare(st.Shipped) < 0 && !o.TakeOver:
 		return false, unusable("it lacks %s, which this directory has uploaded, so it is an outdated copy and may lack tiered records. "+
 			"Use the current bucket, or copy that to an unused prefix. To accept the loss, set RemoteConfig.TakeOver (--bucket-take-over) once",
 			st.Shipped.logName())
-	case known && head.Mark <= st.Mark:
-		return true, nil
-	case o.TakeOver:
-		return false, nil
-	case known:
-		why = "this directory is an older copy of that writer's, and lacks writes that the bucket has"
+	case current && !st.copied(place), o.TakeOver:
+	case known && !current:
+		return false, fenced(head, "this directory is an older copy of that writer's, and lacks writes that the bucket has", staleAdvice)
 	case head.Writer == "":
-		why = "the bucket holds the backups of a cluster"
-	case !follows:
-		why = "this directory lacks its newest writes"
+		return false, fenced(head, "the bucket holds the backups of a cluster", clusterAdvice)
+	case !known && !head.endsAt(st.Follows):
+		return false, fenced(head, "this directory lacks its newest writes", staleAdvice)
 	case head.Seal == "" && head.Name != o.Name:
-		why = fmt.Sprintf("it has not closed, so it may still be running, and this is %q", o.Name)
-	default:
-		return false, nil
+		return false, fenced(head, fmt.Sprintf("it has not closed, so it may still be running, and this is %q", o.Name), unclosedAdvice)
 	}
-	return false, fenced(head, why)
+	return current, nil
 }
 
-func fenced(head *header, why string) error {
-	return fmt.Errorf("%w: %q wrote to it at %s, and %s. %s", ErrFenced, head.Name, formatTime(head.Time), why, takeOverAdvice)
+// succeed is admit for a caller that seals head next, and returns the reason for that seal. If the writer may be running,
+// succeed first waits for its silence: the seal fails if the writer has used its name meanwhile.
+func (o *Options) succeed(ctx context.Context, st *state, place string, head *header) (reason string, known bool, err error) {
+	known, err = o.admit(st, place, head)
+	switch own := known && !st.copied(place); {
+	case own && head.Name == o.Name:
+		return sealRestarted, true, nil
+	case err == nil && !own && head.Seal == "" && !o.TakeOver:
+		o.logWait(head)
+		if err = base.Sleep(ctx, base.SystemClock{}, o.silence(head)); err != nil {
+			err = fmt.Errorf("%w: waiting for %v of silence from %q, which has not closed: %w", store.ErrRemote, o.silence(head), head.Name, err)
+		}
+	}
+	return sealFenced, known, err
+}
+
+func fenced(head *header, why, advice string) error {
+	return fmt.Errorf("%w: %q wrote to it at %s, and %s. %s", ErrFenced, head.Name, formatTime(head.Time), why, advice)
 }
 
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) }
@@ -261,80 +285,29 @@ func seal(ctx context.Context, b bucket.Bucket, reason func(head *header) (strin
 }
 
 // sealAs is seal for a directory. known is as for admit.
-func (o *Options) sealAs(ctx context.Context, st *state) (last *header, known bool, err error) {
-	last, err = seal(ctx, o.Bucket, func(head *header) (_ string, err error) {
-		if known, err = o.admit(st, head); known && head.Name == o.Name {
-			return sealRestarted, nil
-		}
-		return sealFenced, err
+func (o *Options) sealAs(ctx context.Context, st *state, place string) (last *header, known bool, err error) {
+	last, err = seal(ctx, o.Bucket, func(head *header) (reason string, err error) {
+		reason, known, err = o.succeed(ctx, st, place, head)
+		return reason, err
 	})
 	return last, known, err
 }
 
-// ErrUnclaimed means that a node must wait until the node that was restored from a bucket has claimed it.
-var ErrUnclaimed = errors.New("the bucket holds a backup; a cluster needs an unused prefix for its tiered storage, unless it was restored from that backup")
-
-// Claim reserves a bucket for the segments of a cluster, and returns the bucket's id. want is the id that the
-// cluster has recorded, or "". s is the node's store: if the cluster began as a Log with this bucket, or was restored
-// from it, that backup ends here.
-func Claim(ctx context.Context, o Options, s *store.Store, cluster, want string) (string, error) {
-	tiered, err := hasSegments(s)
-	if err != nil {
-		return "", err
-	}
-	id, err := readIdentity(ctx, o.Bucket)
-	create := err == nil && id == nil && !tiered && (want == "" || o.TakeOver)
-	if errors.Is(err, errNoIdentity) && want != "" && o.TakeOver { // running nodes have kept uploading to an emptied bucket
-		name, listErr := first(ctx, o.Bucket, "")
-		create, err = strings.HasPrefix(name, "segments/"), cmp.Or(listErr, err)
-	}
-	if create { // the replacement of a lost bucket gets its id, so that the other nodes accept it
-		id, err = createIdentity(ctx, o.Bucket, identity{ID: cmp.Or(want, rand.Text())})
-	}
-	if err != nil {
-		return "", err
-	}
-	if id == nil || want != "" && id.ID != want {
-		return "", unusable("it is not the bucket that has the cluster's tiered records; all nodes need the same bucket and prefix. " + lostAdvice)
-	}
-	owner, err := readClaim(ctx, o.Bucket)
-	if err == nil && owner == "" {
-		if err = o.claim(ctx, s, tiered, id, cluster); errors.Is(err, errTaken) {
-			err = nil
-		}
-		if err == nil {
-			owner, err = readClaim(ctx, o.Bucket)
-		}
-	}
-	if err == nil && owner != cluster {
-		err = claimed(owner)
-	}
-	if err == nil {
-		err = o.restoreIdentity(ctx, *id)
-	}
-	return id.ID, err
+// LastWrite describes the newest object of a backup.
+type LastWrite struct {
+	Writer  string    `json:"writer"`
+	Written time.Time `json:"written"`
+	Closed  bool      `json:"closed"`
+	// EndedBy is the id of the cluster that has claimed the bucket since, so that the backup cannot continue, or "".
+	EndedBy string `json:"ended_by,omitempty"`
 }
 
-func (o *Options) claim(ctx context.Context, s *store.Store, tiered bool, id *identity, cluster string) error {
-	st, err := loadState(s)
-	if err != nil {
-		return err
+// ReadLastWrite returns the zero value for a bucket without a backup.
+func ReadLastWrite(ctx context.Context, b bucket.Bucket) (LastWrite, error) {
+	v, err := openView(ctx, b)
+	if err != nil || v.head == nil {
+		return LastWrite{}, err
 	}
-	if tiered && st.Bound && st.Bucket != id.ID {
-		return unusable(movedAdvice)
-	}
-	if err := o.checkConditionalWrites(ctx, *id); err != nil {
-		return err
-	}
-	_, err = seal(ctx, o.Bucket, func(head *header) (string, error) {
-		if st.Bucket != id.ID {
-			return "", fmt.Errorf("%w: %w", store.ErrRemote, ErrUnclaimed)
-		}
-		_, err := o.admit(&st, head)
-		return sealFenced, err
-	})
-	if err != nil {
-		return err
-	}
-	return write(ctx, o.Bucket, claimName, claim{cluster, *id})
+	cluster, err := readClaim(ctx, b)
+	return LastWrite{v.head.Name, v.head.Time, v.head.Seal != "", cluster}, err
 }

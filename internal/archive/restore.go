@@ -51,7 +51,7 @@ func Restore(ctx context.Context, b bucket.Bucket, t Target, at time.Time) error
 		if err != nil {
 			return err
 		}
-		return t.restore(ctx, v, at, func() error { return nil })
+		return t.restore(ctx, v, at, nil)
 	})
 }
 
@@ -119,16 +119,16 @@ func (t *Target) locked(others bool, fn func() error) (err error) {
 	return fn()
 }
 
-// restore downloads a time, and calls commit before the result becomes visible.
-func (t *Target) restore(ctx context.Context, v *view, at time.Time, commit func() error) error {
+// restore downloads a time. Unless s is nil, it fences the writer before the result becomes visible.
+func (t *Target) restore(ctx context.Context, v *view, at time.Time, s *successor) error {
 	m, err := v.find(ctx, at)
 	if err != nil {
 		return err
 	}
-	d := &download{view: v, m: m, at: at, fs: t.FS, dir: t.path(unfinishedDir), report: t.Progress}
+	d := &download{view: v, m: m, at: at, fs: t.FS, dir: t.path(unfinishedDir), report: t.Progress, successor: s}
 	known := len(v.lostFiles)
-	if err = d.run(ctx); err == nil {
-		err = commit()
+	if err = d.run(ctx); err == nil && s != nil {
+		err = s.fence(ctx)
 	}
 	if err == nil {
 		err = t.FS.Rename(d.dir, t.path(finishedDir))
@@ -143,7 +143,7 @@ func (t *Target) restore(ctx context.Context, v *view, at time.Time, commit func
 	if failed := t.FS.RemoveAll(d.dir); failed != nil || t.Strict || len(v.lostFiles) == known || len(v.lostFiles) >= lostFilesMax {
 		return errors.Join(err, failed)
 	}
-	return t.restore(ctx, v, at, commit)
+	return t.restore(ctx, v, at, s)
 }
 
 // moveUp moves the files of finishedDir into the directory. It can be repeated after a crash.

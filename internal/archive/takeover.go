@@ -1,13 +1,35 @@
 package archive
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
-// watchIntervals is the number of Options.Interval for which a writer of the same name must be silent before its bucket
-// is taken over.
-const watchIntervals = 3
+const (
+	// uploadAllowanceMax bounds the part of a silence that allows for a slow upload.
+	uploadAllowanceMax = time.Minute
+	// handoverTimeout is how long a successor waits for a running writer to close. It covers the 30 s that most platforms
+	// give a process to stop.
+	handoverTimeout = 45 * time.Second
+	// watchInterval is the time between a successor's reads of the head.
+	watchInterval = time.Second / 2
+	// restoreAttempts bounds the downloads of a successor whose predecessor keeps outdating them.
+	restoreAttempts = 3
+)
+
+// errOutdated means that the head has changed so that a download cannot lead to it.
+var errOutdated = errors.New("the bucket has changed during the restore")
+
+// silence returns how long head must stay the newest log object before its writer counts as stopped. The observer measures
+// that on its own monotonic clock; the time in the header is from another one.
+func (o *Options) silence(head *header) time.Duration {
+	interval := cmp.Or(head.Interval, o.Interval)
+	return interval + min(2*interval, uploadAllowanceMax)
+}
 
 // Prepare precedes the opening of a store with a bucket. If the directory has no store, it restores the newest state,
 // unless the bucket has never had one. Without readOnly, it fences the previous writer after the download, so a restore
@@ -17,44 +39,105 @@ func Prepare(ctx context.Context, o Options, t Target, readOnly bool) error {
 		return err
 	}
 	return t.locked(true, func() error {
-		v, err := openView(ctx, o.Bucket)
-		switch {
-		case err != nil:
-			return err
-		case readOnly:
-			return t.restore(ctx, v, time.Time{}, func() error { return nil })
-		case v.identity == nil:
-			return nil
-		}
-		if err := checkUnclaimed(ctx, o.Bucket); err != nil || v.head == nil {
-			return err
-		}
-		st := &state{Follows: v.head.at}
-		if _, err := o.admit(st, v.head); err != nil || !v.hasBackup() {
-			return err
-		}
-		if o.TakeOver && v.damaged == nil { // the writer may be running, and the restore must have all that it confirms
-			if v.head, _, err = o.sealAs(ctx, st); err != nil {
+		s := &successor{Options: &o}
+		for range restoreAttempts {
+			v, err := openView(ctx, o.Bucket)
+			switch {
+			case err != nil:
+				return err
+			case readOnly:
+				return t.restore(ctx, v, time.Time{}, nil)
+			case v.identity == nil:
+				return nil
+			}
+			if err := s.restore(ctx, &t, v); !errors.Is(err, errOutdated) {
 				return err
 			}
-			st.Follows = v.head.at
 		}
-		silent := time.After(min(watchIntervals*o.Interval, watchIntervals*o.Interval-o.Clock.Now().Sub(v.head.Time)))
-		return t.restore(ctx, v, time.Time{}, func() error {
-			if v.head.Seal == "" {
-				select {
-				case <-silent:
-				case <-ctx.Done():
-					return context.Cause(ctx)
-				}
-			}
-			_, err := seal(ctx, o.Bucket, func(head *header) (string, error) {
-				if head.at != v.head.at && (head.Seal == "" || head.at != v.head.at.next()) {
-					return "", fenced(head, "it is running")
-				}
-				return sealFenced, nil
-			})
-			return err
-		})
+		return fenced(s.head, "it is running", runningAdvice)
 	})
 }
+
+// successor watches a bucket's writer for an empty directory that is to replace it.
+type successor struct {
+	*Options
+	head  *header   // the newest that it has seen
+	since time.Time // when it saw the first
+	// running is set once the head has changed. From then on, silence does not show that the writer has stopped.
+	running bool
+}
+
+func (s *successor) observe(head *header) {
+	if s.head == nil {
+		s.since = time.Now()
+	} else if head.at != s.head.at {
+		s.running = true
+	}
+	s.head = head
+}
+
+func (s *successor) restore(ctx context.Context, t *Target, v *view) (err error) {
+	if err := checkUnclaimed(ctx, s.Bucket); err != nil || v.head == nil {
+		return err
+	}
+	st := &state{Follows: v.head.at}
+	if _, err := s.admit(st, "", v.head); err != nil || !v.hasBackup() {
+		return err
+	}
+	if s.TakeOver && v.damaged == nil { // the writer may be running, and the restore must have all that it confirms
+		if v.head, _, err = s.sealAs(ctx, st, ""); err != nil {
+			return err
+		}
+	}
+	s.observe(v.head)
+	return t.restore(ctx, v, time.Time{}, s)
+}
+
+// await returns once the writer has closed or been silent, and advances v to its last object. It follows the download of the
+// snapshot, which therefore overlaps the writer's shutdown.
+func (s *successor) await(ctx context.Context, v *view) error {
+	if s.TakeOver || s.head.Seal != "" && !s.running {
+		return nil
+	}
+	s.logWait(s.head)
+	for began := time.Now(); ; {
+		silent := time.Since(s.since) >= s.silence(s.head) // before the request, which may be slow
+		head, err := readHead(ctx, s.Bucket)
+		if err != nil || head == nil {
+			return cmp.Or(err, unusable("all objects below %s have disappeared during the restore; put them back", logPrefix))
+		}
+		if s.observe(head); head.Seal == sealClosed || silent && !s.running {
+			break
+		}
+		err = base.Sleep(ctx, base.SystemClock{}, watchInterval)
+		if s.running && (err != nil || time.Since(began) >= handoverTimeout) {
+			err = errors.Join(err, fenced(head, "it is running", runningAdvice))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if s.head.at.Epoch != v.head.at.Epoch || s.head.Snapshot != v.head.Snapshot {
+		return errOutdated
+	}
+	v.head = s.head
+	return nil
+}
+
+func (o *Options) logWait(head *header) {
+	o.Logger.Info("waiting for the bucket's writer to close or stay silent", "writer", head.Name, "silence", o.silence(head))
+}
+
+// fence seals the log, provided that the restore has all of it.
+func (s *successor) fence(ctx context.Context) error {
+	_, err := seal(ctx, s.Bucket, func(head *header) (string, error) {
+		if !head.endsAt(s.head.at) {
+			return "", errOutdated
+		}
+		return sealFenced, nil
+	})
+	return err
+}
+
+// endsAt reports whether h is the object at p, or the seal after it.
+func (h *header) endsAt(p position) bool { return h.at == p || h.Seal != "" && h.at == p.next() }

@@ -14,6 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/bucket/audit"
 )
 
+// pauseChecked is the pause between two log objects from which the writer checks that it still owns the newest epoch.
+const pauseChecked = 30 * time.Second
+
 // writer owns the newest epoch of a bucket.
 type writer struct {
 	*Options
@@ -24,6 +27,7 @@ type writer struct {
 
 	mu   base.WaitMutex // held while a log object is in flight
 	head header         // the last object that the writer has created
+	sent time.Time      // when the request for head began
 
 	// Set by begin.
 	retention time.Duration // the bucket's, or unknownRetention
@@ -53,6 +57,7 @@ func (w *writer) begin(ctx context.Context, last *header, h header) error {
 	if h.Suspect != "" {
 		w.auditor.Suspect(h.Suspect)
 	}
+	w.sent = time.Now()
 	err := write(ctx, w.Bucket, h.at.logName(), h)
 	at := h.at
 	if err == nil {
@@ -71,8 +76,22 @@ func (w *writer) fencedError(ctx context.Context) error {
 	if head, err := readHead(ctx, w.Bucket); err == nil && head != nil && head.Seal == "" {
 		who = fmt.Sprintf("%q", head.Name)
 	}
-	return fmt.Errorf("%w: %s has taken it over. If that was a mistake, stop that process and start this one with RemoteConfig.TakeOver "+
-		"(--bucket-take-over)", ErrFenced, who)
+	return fmt.Errorf("%w: %s has taken it over. Writes that were not uploaded are only in this directory. %s", ErrFenced, who, staleAdvice)
+}
+
+// checkEpoch returns errTaken if the Log with an id has begun a later epoch.
+func (w *writer) checkEpoch(ctx context.Context, id string, epoch uint64) error {
+	at, err := newest(ctx, w.Bucket, logPrefix)
+	if err != nil || at.Epoch <= epoch {
+		return err
+	}
+	switch head, err := readHeader(ctx, w.Bucket, at); {
+	case isLost(err), err == nil && differ(head.Identity.ID, id):
+		return nil // a stray object, which the verification reports
+	case err != nil:
+		return err
+	}
+	return errTaken
 }
 
 // appendLocked creates the next log object. edit changes a copy of the last header. The object's commits are those
@@ -97,12 +116,19 @@ func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *head
 	}
 	buf = buf[headerBytesMax-len(encoded):]
 	copy(buf, encoded)
+	sent := time.Now()
 	err = w.retry(ctx, func() error { return objectError(name, create(ctx, w.Bucket, name, buf)) })
+	// The name may have held a seal, which a lifecycle rule has deleted, or a clone that took this writer for its own crashed
+	// process. An object without commits precedes deletions. The monotonic clock stands still while a machine sleeps.
+	paused := max(time.Since(w.sent), time.Since(w.sent.Round(0))) >= pauseChecked
+	if err == nil && h.Seal == "" && (paused || len(commits) == 0) {
+		err = w.retry(ctx, func() error { return w.checkEpoch(ctx, h.Identity.ID, h.at.Epoch) })
+	}
 	if errors.Is(err, errTaken) {
 		return w.fencedError(ctx)
 	}
 	if err == nil {
-		w.head = h
+		w.head, w.sent = h, sent
 		w.uploaded.Add(int64(len(buf)))
 	}
 	return err

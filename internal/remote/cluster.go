@@ -42,7 +42,7 @@ func (s *Service) claim(ctx context.Context) error {
 	}
 	r, cluster := s.binding()
 	want := s.boundTo()
-	id, err := archive.Claim(ctx, s.writer, s.store, cluster, want)
+	id, err := archive.Claim(ctx, s.writer, s.store, s.o.Dir, cluster, want)
 	if err == nil && want == "" {
 		err = s.engine.AlterConfigured(ctx, r, func(now map[string]string) (map[string]string, error) {
 			if other := now[bucketConfig]; other != "" && other != id {
@@ -66,7 +66,7 @@ func (s *Service) CheckBucket(ctx context.Context) (err error) {
 	if _, cluster := s.binding(); s.boundTo() != "" || s.store.HasRemote() {
 		err = s.claim(ctx)
 	} else if cluster != "" { // until its first upload, the cluster may still change its bucket
-		_, err = archive.Claim(ctx, s.writer, s.store, cluster, "")
+		_, err = archive.Claim(ctx, s.writer, s.store, s.o.Dir, cluster, "")
 	}
 	if err != nil && !archive.IsRejection(err) {
 		s.o.Logger.Warn("checking the bucket failed; it is checked again before an upload", "err", err)

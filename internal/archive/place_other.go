@@ -1,0 +1,7 @@
+//go:build !linux
+
+package archive
+
+import "io/fs"
+
+func stableInode(string, fs.FileInfo) (uint64, bool) { return 0, false }

@@ -1,0 +1,187 @@
+package remote
+
+import (
+	"context"
+	"io/fs"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/leattest"
+)
+
+// keepWriting writes n records, each after a pause, and calls then. It returns a function that waits for that.
+func (m *machine) keepWriting(n int, pause time.Duration, then func()) (wait func()) {
+	var busy sync.WaitGroup
+	busy.Go(func() {
+		for range n {
+			time.Sleep(pause)
+			m.write(1, 100)
+		}
+		then()
+	})
+	return busy.Wait
+}
+
+func TestSilenceIsObserved(t *testing.T) {
+	for name, prepare := range map[string]func(twin *machine){
+		"clock ahead": func(m *machine) {
+			m.config.Clock, m.remote.Interval = leattest.NewClock(time.Now().Add(time.Hour)), 2*time.Second
+		},
+		"shorter interval":   func(m *machine) { m.remote.Interval = time.Millisecond },
+		"restored directory": func(m *machine) { require.NoError(m.t, m.restore(time.Time{})) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m, twin := newMachine(t, b, "shop"), newMachine(t, b, "shop")
+				m.remote.Interval = 2 * time.Second
+				m.start().write(1, 100)
+				time.Sleep(time.Second)
+				prepare(twin)
+				defer m.keepWriting(2, 4*time.Second, func() {})()
+				require.ErrorIs(t, twin.open(), leat.ErrFenced)
+			})
+		})
+	}
+}
+
+func TestHandoverFromAnOverlappingWriter(t *testing.T) {
+	for name, c := range map[string]struct {
+		writes    int
+		pause     time.Duration
+		slow      string // the prefix whose first read takes 10 s
+		restart   bool
+		downloads int64
+	}{
+		"closes during the download": {1, time.Second, "files/", false, 1},
+		"closes after the download":  {15, 2 * time.Second, "none", false, 1},
+		"restarts before it closes":  {1, time.Second, "files/", true, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				old, next := newMachine(t, b, "shop").start(), newMachine(t, b, "shop")
+				old.write(1, 100)
+				var downloads atomic.Int64
+				var slowed, opened atomic.Bool
+				next.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+					if r.Op == "create" {
+						opened.Store(true)
+					} else if r.Op == "read" && strings.Contains(r.Name, "/MANIFEST") && !opened.Load() {
+						downloads.Add(1)
+					}
+					if r.Op == "read" && strings.HasPrefix(r.Name, c.slow) && !slowed.Swap(true) {
+						time.Sleep(10 * time.Second)
+					}
+					return nil
+				})
+				defer old.keepWriting(c.writes, c.pause, func() {
+					if old.stop(); c.restart {
+						old.start().stop()
+					}
+				})()
+				require.EqualValues(t, 1+c.writes, next.start().end("s"))
+				require.Equal(t, c.downloads, downloads.Load())
+				require.Equal(t, next.write(1, 100), restoredEnd(t, b, time.Time{}))
+			})
+		})
+	}
+}
+
+func TestAdviceForAStaleDirectoryLosesNothing(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		const advice = `move this directory aside, and start with an empty one.*discard the writes.*TakeOver`
+		old := newMachine(t, b, "shop").start()
+		old.write(1, 100)
+		next := newMachine(t, b, "shop").start()
+		end := next.write(5, 100)
+		next.stop()
+		fill(t, old.Log, "s", 1, 100)
+		require.Regexp(t, advice, old.WaitBackup(t.Context()))
+		old.kill()
+		require.Regexp(t, advice, old.open())
+		old.config.Dir = "empty"
+		require.Equal(t, end, old.start().end("s"))
+	})
+}
+
+func TestCopiedFilesDoNotFenceTheirOriginal(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		dir, copied := t.TempDir(), t.TempDir()
+		open := func(dir string) (*leat.Log, error) {
+			return leat.Open(t.Context(), leat.Config{Dir: dir, AutoCreateTopics: true, Remote: &leat.RemoteConfig{Bucket: b}})
+		}
+		l, err := open(dir)
+		require.NoError(t, err)
+		defer l.Close()
+		fill(t, l, "s", 1, 100)
+		time.Sleep(10 * time.Second)
+		require.NoError(t, os.CopyFS(copied, os.DirFS(dir)))
+		_, err = open(copied)
+		require.ErrorContains(t, err, "may still be running")
+		fill(t, l, "s", 1, 100)
+		require.NoError(t, l.WaitBackup(t.Context()))
+	})
+}
+
+func TestCrashedDirectoryResumesUnderAnotherName(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "container-1").start()
+		m.write(1, 100)
+		m.kill()
+		m.remote.Name = "container-2"
+		require.EqualValues(t, 2, m.start().write(1, 100))
+	})
+}
+
+func TestCloneOfTheDiskLeavesOneWriter(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, clone := newMachine(t, b, "a").start(), newMachine(t, b, "a")
+		m.write(1, 100)
+		time.Sleep(time.Second)
+		clone.disk.Restore(m.disk.Save())
+		clone.remote.Retention = time.Minute
+		clone.start()
+		for range 3 {
+			clone.write(1, 100)
+			time.Sleep(2 * time.Minute)
+		}
+		require.Empty(t, names(t, b, "log/9999999998/"), "the clone has deleted the original's seal")
+		fill(t, m.Log, "s", 1, 100)
+		require.ErrorIs(t, m.WaitBackup(t.Context()), leat.ErrFenced)
+		require.Equal(t, clone.write(1, 100), restoredEnd(t, b, time.Time{}))
+	})
+}
+
+func failWith(err error) func(context.Context, leattest.BucketRequest) error {
+	return func(context.Context, leattest.BucketRequest) error { return err }
+}
+
+func TestPermanentErrorsFailOpen(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a")
+		m.config.Remote = nil
+		m.start().stop()
+		m.config.Remote = &m.remote
+		for _, used := range []bool{false, true} {
+			for fault, fails := range map[error]bool{bucket.ErrMisconfigured: true, bucket.ErrEndpoint: !used, fs.ErrPermission: !used, errDown: false} {
+				m.bucket.SetFault(failWith(fault))
+				if err := m.open(); fails {
+					require.ErrorIs(t, err, fault)
+				} else {
+					require.NoError(t, err)
+					require.Regexp(t, fault.Error(), m.Alerts())
+					m.kill()
+				}
+			}
+			m.bucket.SetFault(nil)
+			m.start().stop()
+		}
+	})
+}
