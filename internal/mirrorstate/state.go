@@ -8,6 +8,7 @@ package mirrorstate
 import (
 	"cmp"
 	"encoding/json"
+	"slices"
 	"strings"
 	"time"
 )
@@ -48,10 +49,21 @@ type Checkpoint struct {
 	// Doubtful means that the source group has gone back since, as in a restore. The checkpoint then counts only if the
 	// source still has its record.
 	Doubtful bool `json:"doubtful,omitempty"`
+
+	// Fork is the last epoch in which an exactly-once mirror discarded a checkpoint, and Base the offset at which it then
+	// continued. If its source was restored, the discarded history has ended. If it was cloned, the other Log still has
+	// records beyond Base, and recognizes the clone by them.
+	Fork int64 `json:"fork,omitempty"`
+	Base int64 `json:"base,omitempty"`
 }
 
 // Previous returns the position that the source group had when the transaction of c began.
 func (c Checkpoint) Previous() Checkpoint { return Checkpoint{Epoch: c.Epoch, Next: c.Next - c.Step} }
+
+// ForkedFrom reports whether c belongs to a history that has replaced that of own.
+func (c Checkpoint) ForkedFrom(own Checkpoint) bool {
+	return c.Fork > own.Fork && own.Read > c.Base && (c.Read != own.Read || c.Sum != own.Sum)
+}
 
 // Compare orders the checkpoints of a partition from the earliest to the latest.
 func (c Checkpoint) Compare(other Checkpoint) int {
@@ -81,6 +93,11 @@ type State struct {
 	LostAt Time  `json:"lost_at,omitempty"`
 	// DeletionsMissing means that compaction may have removed tombstones before they were copied.
 	DeletionsMissing bool `json:"deletions_missing,omitempty"`
+
+	// Copies is the encoded [Copies], if the mirror deletes what it has copied.
+	Copies string `json:"copies,omitempty"`
+	// Held means that the target has not kept some copies, so no original may be deleted before a reset.
+	Held bool `json:"held,omitempty"`
 }
 
 // Time is a time in Unix milliseconds, or 0 for none.
@@ -107,9 +124,12 @@ func Decode(offset int64, metadata string) State {
 	return s
 }
 
-// errorBytesMax bounds State.Error. Escaping can make it six times as long, and Kafka's default limit on metadata is
-// 4,096 bytes.
-const errorBytesMax = 400
+const (
+	// metadataBytesMax is Kafka's default limit on the metadata of an offset.
+	metadataBytesMax = 4096
+	// errorBytesMax bounds State.Error. Escaping can make it six times as long.
+	errorBytesMax = 400
+)
 
 // Encode returns the metadata for s.
 func (s State) Encode() (string, error) {
@@ -135,5 +155,12 @@ func DecodeCheckpoints(metadata string) []Checkpoint {
 // EncodeCheckpoints returns the metadata for up to CheckpointsMax checkpoints.
 func EncodeCheckpoints(all []Checkpoint) (string, error) {
 	b, err := json.Marshal(all)
+	if len(b) > metadataBytesMax { // only with offsets in the trillions; the positions matter more than the detection of clones
+		all = slices.Clone(all)
+		for i := range all {
+			all[i].Fork, all[i].Base = 0, 0
+		}
+		b, err = json.Marshal(all)
+	}
 	return string(b), err
 }

@@ -34,11 +34,14 @@ func TestForeignCommitIsReset(t *testing.T) {
 func TestMetadataFitsKafkasLimit(t *testing.T) {
 	const id, offset = "0123456789012345678901", 999_999_999_999_999
 	c := Checkpoint{Source: id, Partition: 99_999, Epoch: 999_999_999, Next: offset, Read: offset, Sum: 1<<32 - 1, Target: id, To: 99_999, End: offset, Origin: offset,
-		Step: offset}
+		Step: offset, Fork: 999_999_999, Base: offset}
 	metadata, err := EncodeCheckpoints(slices.Repeat([]Checkpoint{c}, CheckpointsMax))
 	require.NoError(t, err)
 	assert.LessOrEqual(t, len(metadata), kafkaMetadataMax)
-	metadata, err = State{Checkpoint: c, Topic: strings.Repeat("t", 249), Error: strings.Repeat("\x00", 10_000), Stopped: strings.Repeat("s", 100)}.Encode()
+	span := Span{Next: offset, To: 99_999, End: offset, Oldest: today, Ran: today, Down: today, Waited: today, Earlier: today}
+	copies := Copies{Wall: today, Next: offset, Spans: slices.Repeat([]Span{span}, spansMax)}
+	metadata, err = State{Checkpoint: c, Copies: copies.Encode(), Held: true, From: offset, FromEnd: offset, Copied: today, Synced: today, Lost: offset, LostAt: today,
+		Topic: strings.Repeat("t", 249), Error: strings.Repeat("\x00", 10_000), Stopped: strings.Repeat("s", 100)}.Encode()
 	require.NoError(t, err)
 	assert.LessOrEqual(t, len(metadata), kafkaMetadataMax)
 }
