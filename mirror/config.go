@@ -16,13 +16,14 @@ import (
 // Config configures a [Mirror]. Name and Topics are required.
 type Config struct {
 	// Name identifies the mirror's progress, and must stay the same across restarts. It has up to 200 letters, digits,
-	// '.', '_' and '-'. Mirrors of different sources into one target need different names.
+	// '.', '_' and '-'. Mirrors need different names unless they have the same source and the same target. A clone
+	// of a data directory is another Log, so take the name from the device, not from its image; see [ErrNameInUse].
 	Name string
 
 	// Topics maps source topics to target topics. An empty target stands for the name of the source topic.
 	//
 	// A missing target topic is created with the source's partition count, cleanup.policy and leat.table, and a
-	// max.message.bytes that leaves room for the origin header. Its retention is the target's default.
+	// max.message.bytes that leaves room for the origin header. It keeps records at least as long as the source.
 	Topics map[string]string
 
 	// ExactlyOnce copies in transactions, so that read_committed consumers of the target see each record once. By
@@ -32,11 +33,17 @@ type Config struct {
 	// until the transaction times out, after 10 s.
 	ExactlyOnce bool
 
-	// DeleteAfter, if positive, deletes source records once they are copied and this old, by their timestamps or since
-	// their copy. With unlimited retention, the source then keeps every record until the target has it. Records that
-	// Map or a reset of the group has skipped are deleted too. It does not wait for other consumers, and is an error
-	// for a compacted topic.
+	// DeleteAfter, if positive, deletes source records this long after their copy, whatever their timestamps. With
+	// unlimited retention, the source then keeps every record until the target has it. Records that Map or a reset of
+	// the group has skipped are deleted too. It does not wait for other consumers, and is an error for a compacted topic.
+	//
+	// The time counts across restarts. Downtime counts after a grace period of an hour, and a step of the wall clock
+	// does not count. If the target has deleted copies early, the originals stay; see [ErrTargetRetention].
 	DeleteAfter time.Duration
+
+	// IgnoreTargetRetention copies records that the target will delete on arrival, and lets DeleteAfter delete their
+	// originals. Set it for a target that is meant to have only recent records.
+	IgnoreTargetRetention bool
 
 	// BytesPerSecond, if positive, limits the rate of keys, values and headers, before compression.
 	BytesPerSecond int64

@@ -185,9 +185,13 @@ func (c *copier) settle(done *progress, sendErr error) {
 }
 
 // advance makes what a cursor has sent its state. complete means that none of its records failed.
-func (c *copier) advance(cur *cursor, counts *Status, complete bool) {
+func (c *copier) advance(cur *cursor, counts *tally, complete bool) {
 	if cur.state.Checkpoint = cur.ahead; counts.Records > 0 {
 		cur.state.Copied = mirrorstate.Now()
+	}
+	cur.backlog.bytes, cur.backlog.unfinished = cur.backlog.bytes+cur.backlog.unfinished, 0
+	if counts.span.Next = cur.state.Next; cur.originals != nil {
+		cur.state.Copies = cur.originals.add(counts.span)
 	}
 	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) {
 		p.state = cur.state

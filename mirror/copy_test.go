@@ -255,6 +255,8 @@ func TestDeleteAfter(t *testing.T) {
 		assert.Contains(t, valuesOf(w.source.read("in")), "not copied")
 		w.target.link.restore()
 		m.flush()
+		time.Sleep(9 * time.Minute)
+		assert.Equal(t, [2]leat.Offset{2, 3}, fixture.Bounds(t, in, 0))
 		await(t, "deletion", func() bool { return fixture.Bounds(t, in, 0)[0] == 3 })
 		m.stop()
 		w.source.add(0, "after a restart")
@@ -289,13 +291,12 @@ func TestDeleteAfterSparesCompactedTopics(t *testing.T) {
 	})
 }
 
-func TestRetentionWarnings(t *testing.T) {
+func TestDeleteAfterWarnsOfSourceRetention(t *testing.T) {
 	inWorld(t, false, func(t *testing.T, w *world) {
 		w.source.create("in", leat.TopicConfig{})
-		w.target.create("out", leat.TopicConfig{Retention: time.Hour})
-		w.source.write(leat.Record{Topic: "in", Timestamp: time.Now().Add(-2 * time.Hour)})
-		w.start(func(c *mirror.Config) { c.DeleteAfter = time.Hour }).flush()
-		assert.Contains(t, w.logs.String(), "older than the target's retention")
+		m := w.start(deleteAfter(time.Hour))
+		m.flush()
+		m.stop()
 		assert.Contains(t, w.logs.String(), "the source's retention can delete records before they are copied")
 	})
 }

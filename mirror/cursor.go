@@ -49,9 +49,10 @@ type cursor struct {
 	markEnd int64
 	markAt  mirrorstate.Time
 
-	// The records before oldEnd were copied by the time oldAt, whatever their timestamps say.
-	oldEnd int64
-	oldAt  time.Time
+	originals   *originals // nil without DeleteAfter, and until the state is read
+	backlog     backlog
+	echoes      echoes
+	stopChecked bool // state.Stopped was found to apply to this mirror's target
 
 	// A record that fails is in [suspectFrom, suspectTo).
 	suspectFrom, suspectTo int64
@@ -64,7 +65,16 @@ type cursor struct {
 // rewind discards what was fetched or sent beyond the state.
 func (c *cursor) rewind() {
 	c.generation++
+	c.backlog.unfinished = 0
 	c.ahead, c.fetchFrom = c.state.Checkpoint, c.state.Next
+}
+
+// recordError returns a RecordError for one of the cursor's records, unless err is nil.
+func (c *cursor) recordError(rec *recordbatch.Record, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &RecordError{c.Topic, c.Partition, rec.Offset, err}
 }
 
 // searchEnd returns the offset at which the next round must end to find a failing record by bisection, or 0 if there is none.

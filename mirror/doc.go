@@ -9,7 +9,7 @@
 // A mirror copies committed records with their keys, headers and timestamps, in the order of each source partition.
 // The target assigns new offsets. Every record arrives at least once, or exactly once with [Config.ExactlyOnce].
 // Records that the source deletes before they are copied are counted in [PartitionStatus.Lost], and a record that
-// the target rejects pauses its partition.
+// the target rejects, or would delete on arrival, pauses its partition.
 //
 // Progress is stored in the source's consumer group leat-mirror.NAME. Of several mirrors with one name, one is
 // active and the others are standbys.

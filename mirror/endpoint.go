@@ -94,6 +94,7 @@ func (e Endpoint) validate() error {
 // cluster is an open Endpoint.
 type cluster struct {
 	side    string // "source" or "target"
+	isLocal bool
 	options []kgo.Opt
 	dial    func(ctx context.Context, network, addr string) (net.Conn, error)
 	admin   *client // for requests that neither wait for records nor produce
@@ -109,7 +110,7 @@ type client struct {
 // open prepares clients for e; it does not wait for the brokers. closed is called if a local Log stops serving.
 // The caller must close the result.
 func (e Endpoint) open(side, name string, closed func(error)) (*cluster, error) {
-	c := &cluster{side: side, options: append(defaultOptions(name), e.options...), stop: func() {}}
+	c := &cluster{side: side, isLocal: e.log != nil, options: append(defaultOptions(name), e.options...), stop: func() {}}
 	if e.log != nil {
 		listener, served := inprocess.NewListener(e.log), make(chan struct{})
 		ctx, cancel := context.WithCancel(context.Background())

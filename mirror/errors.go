@@ -14,13 +14,22 @@ var (
 	// ErrTargetChanged means that the target topic no longer has records that the mirror copied, because it was
 	// deleted, recreated or restored. The partition is stopped until the mirror's group is reset.
 	ErrTargetChanged = errors.New("target topic has lost copied records")
+	// ErrTargetRetention means that the target does not keep records that the source keeps. In a [RecordError], the
+	// partition is paused until the target's limit is raised. Otherwise the records are copied already, and
+	// [Config.DeleteAfter] deletes nothing until the mirror's group is reset. See also [Config.IgnoreTargetRetention].
+	ErrTargetRetention = errors.New("target retention is too short")
+	// ErrNameInUse means that a mirror with another source or target has the same name, as on devices that were cloned
+	// from one image. The partition is not copied.
+	ErrNameInUse = errors.New("mirror name is in use")
+	// ErrGroupAhead is returned by [Mirror.TranslateGroups] for a group that keeps later offsets on the target.
+	ErrGroupAhead = errors.New("group is further ahead on the target")
 	// ErrNotCopied is returned by [Mirror.TranslateGroups] for a group that is ahead of the mirror.
 	ErrNotCopied = errors.New("offset has not been copied")
 	// ErrRunning is returned by a second concurrent call of [Mirror.Run].
 	ErrRunning = errors.New("mirror: already running")
 )
 
-// RecordError means that a partition is paused before a record that the target rejects, or for which
+// RecordError means that a partition is paused before a record that the target rejects or would not keep, or for which
 // [Config.Map] fails. The mirror keeps retrying that record.
 type RecordError struct {
 	Topic     string // in the source
@@ -53,7 +62,7 @@ func isRejection(err error) bool {
 
 // needsOperator reports whether retries alone will not end an error.
 func needsOperator(err error) bool {
-	return errors.As(err, new(*RecordError)) || errors.As(err, new(settingError)) || isAny(err, ErrTargetChanged,
+	return errors.As(err, new(*RecordError)) || errors.As(err, new(settingError)) || isAny(err, ErrTargetChanged, ErrTargetRetention, ErrNameInUse,
 		kerr.SaslAuthenticationFailed, kerr.TopicAuthorizationFailed, kerr.GroupAuthorizationFailed, kerr.ClusterAuthorizationFailed,
 		kerr.TransactionalIDAuthorizationFailed, kerr.InvalidTopicException, kerr.PolicyViolation, kerr.InvalidConfig)
 }
@@ -71,6 +80,11 @@ func reasonOf(err error) string {
 	}
 	if code, ok := errors.AsType[*kerr.Error](err); ok {
 		return code.Message
+	}
+	for _, reason := range []error{ErrTargetRetention, ErrNameInUse} {
+		if errors.Is(err, reason) {
+			return reason.Error()
+		}
 	}
 	return ErrTargetChanged.Error()
 }

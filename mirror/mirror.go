@@ -90,8 +90,9 @@ func (m *Mirror) connected(ctx context.Context, f func(ctx, open context.Context
 // consumer may see the last transaction a moment later.
 //
 // If ctx ends first, the error matches ctx's and includes the mirror's current one. Flush also returns once an attempt
-// has failed in a way that retries do not fix: with a [*RecordError], [ErrTargetChanged], a missing source topic, or
-// a failed authentication or authorization.
+// has failed in a way that retries do not fix: with a [*RecordError], [ErrTargetChanged], [ErrNameInUse], a missing
+// source topic, or a failed authentication or authorization. While [Config.DeleteAfter] keeps originals that the
+// target has deleted, Flush waits as usual, and then returns [ErrTargetRetention].
 func (m *Mirror) Flush(ctx context.Context) error {
 	f := m.tracker.beginFlush()
 	for {
@@ -123,10 +124,11 @@ type run struct {
 	source, target *cluster
 	member         *member
 	saving         base.WaitMutex // keeps commits in order
+	wasStandby     bool           // changes only while no role has goroutines
 
 	// Only the watcher uses these.
-	targetIDs map[string]string // see listTargets
-	dials     int64             // of the source's admin client, at the last listing
+	checks map[base.TopicPartition]*targetCheck // of a standby
+	dials  int64                                // of the source's admin client, at the last listing
 }
 
 // serve takes the roles that the group assigns, until ctx ends. Work in flight may continue until open ends.
@@ -152,6 +154,7 @@ func (r *run) serve(ctx, open context.Context) {
 // assume starts the goroutines of a role, and returns a function that stops them.
 func (r *run) assume(ctx, open context.Context, role Role) (stop func()) {
 	r.tracker.setRole(role)
+	r.wasStandby, r.checks = r.wasStandby || role == Standby, make(map[base.TopicPartition]*targetCheck)
 	if role != Joining {
 		r.cfg.Logger.Info("mirror: joined group", "role", role.String())
 	}

@@ -18,14 +18,25 @@ func originPrefix(topicID string, partition int32) string {
 	return topicID + "/" + strconv.Itoa(int(partition)) + "/"
 }
 
-// cameFrom reports whether a record with these headers has been in a topic.
-func cameFrom(headers []leat.Header, topicID string) bool {
-	for _, h := range headers {
+// place is the position of a record in a topic.
+type place struct {
+	partition int32
+	offset    int64
+}
+
+// placeIn returns where a record with these headers has been in a topic. ok is false if it has not been there.
+func placeIn(headers []leat.Header, topicID string) (_ place, ok bool) {
+	for _, h := range slices.Backward(headers) {
 		if n := len(topicID); h.Key == OriginHeader && len(h.Value) > n && h.Value[n] == '/' && string(h.Value[:n]) == topicID {
-			return true
+			first, second, _ := strings.Cut(string(h.Value[n+1:]), "/")
+			partition, err1 := strconv.ParseUint(first, 10, 31)
+			offset, err2 := strconv.ParseUint(second, 10, 63)
+			if err1 == nil && err2 == nil {
+				return place{int32(partition), int64(offset)}, true
+			}
 		}
 	}
-	return false
+	return place{}, false
 }
 
 // withOrigins returns headers with the origin headers of the source record, in case Map has removed them.

@@ -77,10 +77,14 @@ func (p probe) find(ctx context.Context, end, offset int64, is func(*recordbatch
 
 // end lists the partition's last stable offset if committed is set, and otherwise its high watermark.
 func (p probe) end(ctx context.Context, committed bool) admin.Listed {
+	return p.offsetAt(ctx, admin.Latest, committed)
+}
+
+func (p probe) offsetAt(ctx context.Context, timestamp int64, committed bool) admin.Listed {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	leader := map[base.TopicPartition]int32{p.topic.partition(p.partition): p.topic.leaders[p.partition]}
-	return admin.ListOffsets(ctx, p.admin.Client, maps.All(leader), admin.Latest, committed).Of(p.topic.name, p.partition)
+	return admin.ListOffsets(ctx, p.admin.Client, maps.All(leader), timestamp, committed).Of(p.topic.name, p.partition)
 }
 
 // scan calls each for the committed records in [from, to), until it returns false. It waits for open transactions.

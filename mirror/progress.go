@@ -3,12 +3,33 @@ package mirror
 import (
 	"maps"
 	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat/internal/mirrorstate"
 )
 
 // progress is the outcome of the rounds of one step.
 type progress struct {
-	counts   map[*cursor]*Status // of each cursor that has entries; only the counters are set
+	counts   map[*cursor]*tally // of each cursor that has entries
 	failures map[*cursor]*failure
+}
+
+// tally is what one cursor has copied in a step.
+type tally struct {
+	Records, Bytes, Skipped int64
+	span                    mirrorstate.Span // for DeleteAfter
+}
+
+// note adds a copy that has arrived by the time now to the span.
+func (t *tally) note(r *route, record *kgo.Record, now int64) {
+	if t.span.End == 0 {
+		t.span.To, t.span.End = int64(record.Partition), record.Offset+1
+	}
+	if at := record.Timestamp.UnixMilli(); at >= 0 && now-at > t.span.Oldest && !r.target.keeps.fromAppend && r.expires(record) {
+		t.span.Oldest = now - at
+	}
 }
 
 // failure is the first record of a cursor that the target has not acknowledged.
@@ -19,18 +40,19 @@ type failure struct {
 }
 
 func newProgress() *progress {
-	return &progress{counts: make(map[*cursor]*Status), failures: make(map[*cursor]*failure)}
+	return &progress{counts: make(map[*cursor]*tally), failures: make(map[*cursor]*failure)}
 }
 
 // add moves each cursor of a round ahead, up to its first failure.
 func (p *progress) add(r *round) {
 	var cur *cursor
-	var counts *Status
+	var counts *tally
 	var failed *failure
+	now := time.Now().UnixMilli()
 	for _, e := range r.entries {
 		if e.cursor != cur {
 			if cur, counts, failed = e.cursor, p.counts[e.cursor], p.failures[e.cursor]; counts == nil {
-				counts = new(Status)
+				counts = new(tally)
 				p.counts[cur] = counts
 			}
 		}
@@ -51,6 +73,9 @@ func (p *progress) add(r *round) {
 		if e.send {
 			at.Target, at.To, at.End, at.Origin = cur.route.target.id, e.record.Partition, e.record.Offset+1, e.next-1
 			counts.Records, counts.Bytes = counts.Records+1, counts.Bytes+int64(e.bytes)
+			if cur.originals != nil {
+				counts.note(cur.route, &e.record, now)
+			}
 		} else if e.read {
 			counts.Skipped++
 		}

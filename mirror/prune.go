@@ -12,38 +12,35 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/mirrorstate"
 )
 
 // pruneInterval is the longest time between deletions for DeleteAfter, apart from the wait for a survey.
 const pruneInterval = time.Minute
 
-// prune deletes the source records that are copied and older than DeleteAfter. It leaves the partitions that are not
-// running, because the target may have lost their records.
+// prune deletes the source records that were copied DeleteAfter ago. It leaves the partitions that are not running,
+// because the target may have lost their records.
 func (c *copier) prune(ctx context.Context) {
-	cursors := slices.DeleteFunc(slices.Clone(c.cursors), func(cur *cursor) bool { return !cur.running })
-	leaders := leadersOf(topicsOf(cursors, func(r *route) *topic { return r.source })...)
-	starts := c.source.offsetsAt(ctx, leaders, admin.Earliest)
-	recent := c.source.offsetsAt(ctx, leaders, max(time.Now().Add(-c.cfg.DeleteAfter).UnixMilli(), 0))
 	errs, before := make(map[*cursor]error), make(map[*cursor]int64)
-	for _, cur := range cursors {
+	starts := make(map[*route]admin.Offsets)
+	for _, cur := range c.cursors {
+		if !cur.running {
+			continue
+		}
 		source := cur.route.source
-		start, first := starts.Of(cur.Topic, cur.Partition), recent.Of(cur.Topic, cur.Partition)
-		if errs[cur] = cmp.Or(start.Err, first.Err); source.isCompacted() {
+		if source.isCompacted() {
 			errs[cur] = settingError("DeleteAfter would delete current values of a compacted topic")
-		} else if !cur.route.warned && (source.retention() >= 0 || source.limit(retentionBytes) >= 0) {
+			continue
+		}
+		if !cur.route.warned && min(source.keeps.millis, source.keeps.bytes) < unlimited {
 			cur.route.warned = true
 			c.cfg.Logger.Warn("mirror: the source's retention can delete records before they are copied; make it unlimited, and DeleteAfter frees the space",
 				"topic", cur.Topic)
 		}
-		to := cur.state.Next
-		if first.At >= 0 {
-			to = min(to, first.At)
-		}
-		if time.Since(cur.oldAt) >= c.cfg.DeleteAfter { // a timestamp from a wrong clock must not keep all later records
-			to, cur.oldEnd, cur.oldAt = max(to, cur.oldEnd), cur.state.Next, time.Now()
-		}
-		if errs[cur] == nil && to > start.At {
-			before[cur] = to
+		cur.originals.tick()
+		errs[cur] = c.checkKept(ctx, cur, starts)
+		if due := cur.originals.Due(); errs[cur] == nil && len(due) > 0 {
+			before[cur] = due[len(due)-1].Next
 		}
 	}
 
@@ -74,11 +71,53 @@ func (c *copier) prune(ctx context.Context) {
 			}
 		}
 	}
-	if ctx.Err() == nil {
-		for cur, err := range errs {
-			c.reportPrune(cur, err)
-		}
+	if ctx.Err() != nil {
+		return
 	}
+	for cur, err := range errs {
+		o := cur.originals
+		isDeleted := before[cur] > 0 && err == nil && cur.running
+		if isDeleted {
+			o.Spans = slices.Delete(o.Spans, 0, len(o.Due()))
+		}
+		if isDeleted || o.isOutdated() {
+			cur.state.Copies = o.encode()
+		}
+		c.reportPrune(cur, err)
+	}
+	c.commit(ctx)
+}
+
+// checkKept returns ErrTargetRetention if the target has not kept the copies of a cursor's originals. That is stored,
+// because a higher limit removes the evidence, but brings no copy back. starts caches the log starts of the targets.
+func (c *copier) checkKept(ctx context.Context, cur *cursor, starts map[*route]admin.Offsets) error {
+	if c.cfg.IgnoreTargetRetention {
+		return nil
+	}
+	r, s := cur.route, &cur.state
+	s.Held = s.Held || slices.ContainsFunc(cur.originals.Spans, r.arrivedExpired)
+	for _, span := range cur.originals.Due() {
+		if s.Held || span.End == 0 || !r.keepsLess() || r.mayHaveExpired(&span, c.cfg.DeleteAfter) {
+			continue
+		}
+		if starts[r] == nil {
+			starts[r] = c.target.offsetsAt(ctx, leadersOf(r.target), admin.Earliest)
+		}
+		start := starts[r].Of(r.target.name, int32(span.To))
+		if start.Err != nil {
+			return c.target.partitionError(r.target, int32(span.To), start.Err)
+		}
+		s.Held = start.At >= span.End // by a size limit, or by a clock that is ahead of the mirror's
+	}
+	if s.Held {
+		return heldError(c.cfg.Name, r.target.name)
+	}
+	return nil
+}
+
+func heldError(mirror, target string) error {
+	return fmt.Errorf("%w: %q deletes copies early, so the originals are kept; raise its retention, check the clocks, and reset group %q",
+		ErrTargetRetention, target, mirrorstate.SourcePrefix+mirror)
 }
 
 func (c *copier) reportPrune(cur *cursor, err error) {
@@ -87,5 +126,5 @@ func (c *copier) reportPrune(cur *cursor, err error) {
 		err = fmt.Errorf("deletion of copied records failed: %w", c.source.partitionError(cur.route.source, cur.Partition, err))
 	}
 	c.tracker.log(key{cur.TopicPartition}, err, "mirror: deletion of copied records failed", "topic", cur.Topic, "partition", cur.Partition)
-	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.pruneErr = err })
+	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.state, p.pruneErr = cur.state, err })
 }

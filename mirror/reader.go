@@ -57,6 +57,16 @@ func (r *reader) read() *recordbatch.Record {
 	return nil
 }
 
+// seek reads up to an offset, and returns its record, or nil.
+func (r *reader) seek(offset int64) *recordbatch.Record {
+	for rec := r.read(); rec != nil && int64(rec.Offset) <= offset; rec = r.read() {
+		if int64(rec.Offset) == offset {
+			return rec
+		}
+	}
+	return nil
+}
+
 func (r *reader) skipTo(offset int64) {
 	if offset > r.next {
 		r.next, r.gap = offset, true

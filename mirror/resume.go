@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -49,6 +51,9 @@ func (c *copier) readCommits(ctx context.Context, cursors []*cursor) (all []*res
 			initial.Next = 0
 		}
 		cur.state = c.tracker.adopt(cur.TopicPartition, committed, initial)
+		if c.cfg.DeleteAfter > 0 && cur.originals == nil {
+			cur.originals = newOriginals(cur.state.Copies, c.cfg.DeleteAfter, c.wasStandby)
+		}
 		all = append(all, one)
 	}
 	return all
@@ -90,7 +95,6 @@ func (c *copier) resumeAll(ctx context.Context, all []*resumption, ends admin.Of
 			continue
 		}
 		cur.running, cur.leader, cur.markEnd, cur.markAt = true, cur.route.source.leaders[cur.Partition], 0, 0
-		cur.oldEnd = min(cur.oldEnd, cur.state.Next)
 		cur.sourceDials, cur.targetDials = c.fetcher.client.dials.Load(), c.producer.dials.Load()
 		cur.rewind()
 	}
@@ -136,17 +140,23 @@ func (c *copier) readStored(ctx context.Context, r *route) error {
 }
 
 // resume sets a cursor's state to the latest checkpoint that fits the source, and checks it against the target. It
-// changes nothing but that state.
+// changes nothing but that cursor.
 func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) error {
-	s := r.state
-	if s.Stopped != "" {
-		return c.targetChanged(r.route.target.name, s.Stopped)
+	if err := c.verifyStop(ctx, r.cursor); err != nil {
+		return err
 	}
-	stored := r.stored
-	stored.Doubtful = s.Doubtful || r.committed.Epoch > 0 && r.committed.Compare(stored.Previous()) < 0
+	s, stored := r.state, r.stored
+	if r.committed.Epoch > 0 {
+		stored.Doubtful = s.Doubtful || r.committed.Compare(stored.Previous()) < 0
+	} else { // it may be a clone's, and must not skip records without evidence
+		stored.Doubtful = s.Doubtful || stored.Next > r.start
+	}
 	known := []mirrorstate.Checkpoint{s.Checkpoint, r.committed, stored}
 	slices.SortStableFunc(known, func(a, b mirrorstate.Checkpoint) int { return b.Compare(a) })
-	epoch := known[0].Epoch + 1
+	epoch, isFirst := known[0].Epoch+1, known[0].Epoch == 0 && !s.Reset
+	if c.cfg.ExactlyOnce {
+		epoch += rand.Int64N(epochStepMax)
+	}
 	if s.Reset {
 		known = []mirrorstate.Checkpoint{s.Checkpoint}
 	}
@@ -157,7 +167,14 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	if err != nil {
 		return err
 	}
-	isFirst, earlier := epoch == 1 && !s.Reset, int64(-1)
+	if stored.ForkedFrom(chosen) {
+		return fmt.Errorf("%w: another source, such as a clone of this one, writes to group %q on the target; give each its own name",
+			ErrNameInUse, c.producer.group)
+	}
+	if c.cfg.ExactlyOnce && (discarded || stored.Fork > chosen.Fork) {
+		chosen.Fork, chosen.Base = epoch, chosen.Next
+	}
+	earlier := int64(-1)
 	if isFirst {
 		if earlier, err = c.earlierCopy(ctx, r.cursor, ends); err != nil {
 			return err
@@ -192,10 +209,22 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 		s.From, s.FromEnd = chosen.Next, ends.Of(target.name, r.Partition%target.partitions()).At
 	}
 	chosen.Partition, chosen.Epoch, chosen.Step, chosen.Doubtful = r.Partition, epoch, 0, false
-	s.Checkpoint, s.Reset = chosen, false
+	s.Checkpoint, s.Reset, s.Held = chosen, false, s.Held && !c.cfg.IgnoreTargetRetention
+	if discarded { // the offsets have other records now
+		s.Copies = ""
+	}
+	if r.originals != nil {
+		if discarded || r.originals.Next > s.Next {
+			r.originals = newOriginals("", c.cfg.DeleteAfter, false)
+		}
+		s.Copies = r.originals.add(mirrorstate.Span{Next: s.Next}) // a copy whose time is unknown counts from now
+	}
 	r.state = s
 	return nil
 }
+
+// epochStepMax bounds the random step between epochs, with which clones do not take each other's checkpoints for their own.
+const epochStepMax = 1000
 
 // longAgo stands for an unknown time in the past.
 const longAgo mirrorstate.Time = 1

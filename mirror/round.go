@@ -2,8 +2,6 @@ package mirror
 
 import (
 	"context"
-	"fmt"
-	"log/slog"
 	"slices"
 	"strconv"
 	"sync"
@@ -95,7 +93,7 @@ func (c *copier) fill(ctx context.Context, done *progress) {
 		if r.last = searchEnd > 0 && !isFirst || ch.failed != nil || ch.dials > cur.sourceDials; r.last {
 			return
 		}
-		ended, err := c.take(ch, searchEnd)
+		ended, err := c.take(ctx, ch, searchEnd)
 		if ended {
 			c.pop()
 		}
@@ -109,9 +107,11 @@ func (c *copier) fill(ctx context.Context, done *progress) {
 }
 
 // take adds the records of a chunk to the round, up to the offset end if that is not 0. It reports whether the chunk has ended.
-func (c *copier) take(ch *chunk, end int64) (ended bool, err error) {
+func (c *copier) take(ctx context.Context, ch *chunk, end int64) (ended bool, err error) {
 	r, cur, from := &c.round, ch.cursor, ch.reader
 	batchBytes := int(cur.route.target.batchBytes())
+	now, backlogBytes := time.Now().UnixMilli(), cur.route.backlogBytesMax()
+	var target echoReader
 	if from.next == ch.from {
 		c.noteFetch(ch)
 	}
@@ -125,20 +125,28 @@ func (c *copier) take(ch *chunk, end int64) (ended bool, err error) {
 			} else if from.next == ch.from && from.next >= ch.data.LastStableOffset && from.err == nil {
 				c.clearFault(cur) // there is nothing to copy
 			}
+			if from.next >= ch.data.LastStableOffset {
+				cur.backlog = backlog{}
+			}
 			return true, c.source.partitionError(cur.route.source, cur.Partition, from.err)
 		}
 		r.held += len(rec.Key) + len(rec.Value) + len(rec.RawHeaders) + rec.NumHeaders*recordbatch.DecodedHeaderBytes
 		e := r.add(cur, from.next)
-		if err := c.convert(rec, e); err != nil {
+		err := c.convert(ctx, rec, e, &target)
+		if err == nil && e.send && !c.cfg.IgnoreTargetRetention {
+			if err = cur.route.checkArrival(&e.record, rec.Timestamp, now); err == nil {
+				err = cur.checkBacklog(e.bytes, backlogBytes)
+			}
+			err = cur.recordError(rec, err)
+		}
+		if err != nil {
 			r.entries = r.entries[:len(r.entries)-1]
-			return true, &RecordError{cur.Topic, cur.Partition, rec.Offset, err}
+			return true, err
 		}
 		if r.bytes += e.bytes; !e.send {
 			continue
 		}
-		if r.sent++; r.sent == 1 {
-			c.noteAge(cur.route, e.record.Timestamp)
-		}
+		r.sent++
 		// kgo fails a record that exceeds the batch limit by itself, and would still send those after it.
 		if r.largest = max(r.largest, e.bytes); e.bytes+recordOverhead+headerOverhead*len(e.record.Headers) > batchBytes {
 			break
@@ -148,37 +156,43 @@ func (c *copier) take(ch *chunk, end int64) (ended bool, err error) {
 }
 
 // convert fills an entry from a source record.
-func (c *copier) convert(rec *recordbatch.Record, e *entry) (err error) {
+func (c *copier) convert(ctx context.Context, rec *recordbatch.Record, e *entry, target *echoReader) (err error) {
 	cur, route := e.cursor, e.cursor.route
 	e.read, e.sum, e.bytes = true, checksum(rec), len(rec.Key)+len(rec.Value)+len(rec.RawHeaders)
 	if c.round.headers, err = rec.Headers(c.round.headers[:0]); err != nil {
-		return err
+		return cur.recordError(rec, err)
 	}
-	if cameFrom(c.round.headers, route.target.id) {
+	origin, isEcho := placeIn(c.round.headers, route.target.id)
+	if isEcho {
 		if !route.hasSkipped {
 			c.cfg.Logger.Info("mirror: skipping records that came from the target topic, or from a copy of its data directory", "topic", cur.Topic)
 		}
 		route.hasSkipped = true
-		return nil
+		if err := c.checkEcho(ctx, cur, target, rec, origin); err != errForeignEcho {
+			return err
+		}
 	}
 	r := leat.Record{Timestamp: time.UnixMilli(rec.Timestamp), Key: rec.Key, Value: rec.Value, Headers: c.round.headers}
 	if c.cfg.Map != nil {
 		mapped := r // escapes to the heap
 		mapped.Topic, mapped.Partition, mapped.Offset, mapped.Headers = cur.Topic, cur.Partition, rec.Offset, slices.Clone(r.Headers)
 		if keep, err := c.callMap(&mapped); err != nil || !keep {
-			return err
+			return cur.recordError(rec, err)
 		}
 		mapped.Headers = withOrigins(mapped.Headers, r.Headers)
 		r = mapped
+	}
+	if isEcho { // Map has not dropped it
+		return cur.recordError(rec, errForeignEcho)
 	}
 	e.send, e.bytes = true, len(r.Key)+len(r.Value)
 	headers := e.record.Headers
 	for _, h := range r.Headers {
 		headers, e.bytes = append(headers, kgo.RecordHeader(h)), e.bytes+len(h.Key)+len(h.Value)
 	}
-	origin := strconv.AppendInt(append(e.origin[:0], cur.origin...), int64(rec.Offset), 10)
+	value := strconv.AppendInt(append(e.origin[:0], cur.origin...), int64(rec.Offset), 10)
 	e.record = kgo.Record{Topic: route.target.name, Partition: route.partitionOf(cur.Partition, r.Key), Timestamp: r.Timestamp,
-		Key: r.Key, Value: r.Value, Headers: append(headers, kgo.RecordHeader{Key: OriginHeader, Value: origin})}
+		Key: r.Key, Value: r.Value, Headers: append(headers, kgo.RecordHeader{Key: OriginHeader, Value: value})}
 	return nil
 }
 
@@ -216,13 +230,5 @@ func (c *copier) noteGap(ch *chunk) {
 		c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.state.DeletionsMissing = true })
 		c.cfg.Logger.Error("mirror: deletions may be missing from the target, because the mirror was behind for longer than delete.retention.ms",
 			"topic", cur.Topic, "partition", cur.Partition, "offset", ch.from)
-	}
-}
-
-// noteAge warns of a copy that the target will not keep.
-func (c *copier) noteAge(r *route, timestamp time.Time) {
-	if kept := r.target.retention(); kept >= 0 && timestamp.UnixMilli() >= 0 && time.Since(timestamp) > kept {
-		c.tracker.faults.Repeated(slog.LevelWarn, "retention of "+r.target.name, fmt.Errorf("retention.ms is %d", kept.Milliseconds()),
-			"mirror: records are older than the target's retention, which may delete them at once", "topic", r.target.name)
 	}
 }

@@ -37,12 +37,12 @@ func (c *copier) survey(ctx context.Context) {
 	c.commit(ctx) // the errors become visible, and a cursor copies only once its epoch is committed
 	if c.cfg.DeleteAfter > 0 && !began.Before(c.pruneAt) && err == nil {
 		c.pruneAt = began.Add(min(c.cfg.DeleteAfter, pruneInterval))
-		c.prune(ctx)
+		c.prune(c.finish) // a run that ends after one Flush must free space too
 	}
 }
 
 func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
-	sources, err := c.source.describe(ctx, c.tracker.names)
+	sources, err := c.source.describe(ctx, c.tracker.names, deleteRetention)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 	})
 	resuming := c.readCommits(ctx, due)
 
-	targets, err := c.target.describe(ctx, c.cfg.targetTopics())
+	targets, err := c.target.describe(ctx, c.cfg.targetTopics(), maxMessageBytes)
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func (c *copier) setTarget(ctx context.Context, r *route, targets map[string]*to
 		if slices.ContainsFunc(r.cursors, func(cur *cursor) bool { return cur.state.Target != "" }) {
 			return c.targetChanged(t.name, "it does not exist")
 		}
-		if t, err = c.target.create(ctx, t.name, r.source); err != nil {
+		if t, err = c.createTarget(ctx, r); err != nil {
 			return err
 		}
 		targets[t.name] = t
@@ -176,5 +176,6 @@ func (c *copier) checkOtherCluster(ctx context.Context) error {
 
 // targetChanged returns an ErrTargetChanged with its remedy.
 func (c *copier) targetChanged(topic, why string) error {
-	return fmt.Errorf("%w: %q: %s; stop the mirror and reset group %q on the source", ErrTargetChanged, topic, why, c.member.group)
+	return fmt.Errorf("%w: %q: %s; stop the mirror and reset group %q on the source, or rename it if the target is a clone",
+		ErrTargetChanged, topic, why, c.member.group)
 }

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -23,16 +22,17 @@ import (
 
 // The topic configs that a mirror reads.
 const (
-	cleanupPolicy   = "cleanup.policy"
-	deleteRetention = "delete.retention.ms"
-	maxMessageBytes = "max.message.bytes"
-	retentionBytes  = "retention.bytes"
-	retentionTime   = "retention.ms"
-	leatTable       = "leat.table"
+	cleanupPolicy    = "cleanup.policy"
+	deleteRetention  = "delete.retention.ms"
+	maxMessageBytes  = "max.message.bytes"
+	retentionBytes   = "retention.bytes"
+	retentionTime    = "retention.ms"
+	leatTable        = "leat.table"
+	minCompactionLag = "min.compaction.lag.ms"
+	maxCompactionLag = "max.compaction.lag.ms"
+	rowTTL           = "leat.row.ttl.ms"
+	timestampType    = "message.timestamp.type"
 )
-
-// originBytes is what a new target topic adds to max.message.bytes, so that the largest source record still fits.
-const originBytes = 128
 
 // topic describes a topic of the source or the target at one time.
 type topic struct {
@@ -41,6 +41,7 @@ type topic struct {
 	wireID  [16]byte
 	leaders []int32 // by partition; -1 for none
 	configs map[string]string
+	keeps   retention
 	err     error // why leaders or configs are unknown
 }
 
@@ -62,12 +63,12 @@ func (t *topic) limit(config string) int64 {
 	return n
 }
 
-// retention returns the age at which the topic deletes records, or a negative value if it does not.
-func (t *topic) retention() time.Duration {
-	if !strings.Contains(t.configs[cleanupPolicy], "delete") {
-		return -1
+// bound is limit, with unlimited in place of -1.
+func (t *topic) bound(config string) int64 {
+	if n := t.limit(config); n >= 0 {
+		return n
 	}
-	return time.Duration(t.limit(retentionTime)) * time.Millisecond
+	return unlimited
 }
 
 // batchBytes returns the largest batch to send to the topic.
@@ -123,18 +124,19 @@ func (c *cluster) list(ctx context.Context, names []string) (map[string]*topic, 
 	return all, nil
 }
 
-// describe is list with the topics' configs.
-func (c *cluster) describe(ctx context.Context, names []string) (map[string]*topic, error) {
+// describe is list with the configs of each topic's retention, and further ones.
+func (c *cluster) describe(ctx context.Context, names []string, further ...string) (map[string]*topic, error) {
 	all, err := c.list(ctx, names)
 	if err != nil {
 		return nil, err
 	}
+	configs := append(further, cleanupPolicy, retentionBytes, retentionTime, rowTTL, timestampType)
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range names {
 		if t := all[name]; t.err == nil {
 			t.err = c.topicError(name, fmt.Errorf("DescribeConfigs: %w", admin.ErrNoResult))
 			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name,
-				ConfigNames: []string{cleanupPolicy, deleteRetention, maxMessageBytes, retentionBytes, retentionTime, leatTable}})
+				ConfigNames: configs})
 		}
 	}
 	if len(req.Resources) == 0 {
@@ -156,46 +158,9 @@ func (c *cluster) describe(ctx context.Context, names []string) (map[string]*top
 		for _, config := range r.Configs {
 			t.configs[config.Name] = wire.String(config.Value)
 		}
+		t.keeps = retentionOf(t)
 	}
 	return all, nil
-}
-
-// create creates a topic for copies of source, and describes it.
-func (c *cluster) create(ctx context.Context, name string, source *topic) (*topic, error) {
-	configs := []kmsg.CreateTopicsRequestTopicConfig{
-		{Name: cleanupPolicy, Value: new(cmp.Or(source.configs[cleanupPolicy], "delete"))},
-		{Name: maxMessageBytes, Value: new(strconv.Itoa(min(int(source.batchBytes())+originBytes, batchBytesMax)))},
-	}
-	create := func(configs ...kmsg.CreateTopicsRequestTopicConfig) error {
-		req := kmsg.NewPtrCreateTopicsRequest()
-		req.TimeoutMillis = int32(silenceTimeout.Milliseconds())
-		req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: source.partitions(), ReplicationFactor: -1, Configs: configs}}
-		resp, err := request[*kmsg.CreateTopicsResponse](ctx, c.admin, req)
-		if err != nil || len(resp.Topics) == 0 {
-			return cmp.Or(err, admin.ErrNoResult)
-		}
-		return brokerError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
-	}
-	var err error
-	isTable := source.configs[leatTable] == "true"
-	if isTable {
-		err = create(append(configs, kmsg.CreateTopicsRequestTopicConfig{Name: leatTable, Value: new("true")})...)
-	}
-	if !isTable || errors.Is(err, kerr.InvalidConfig) { // Kafka has no tables
-		err = create(configs...)
-	}
-	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-		return nil, c.topicError(name, fmt.Errorf("creation failed: %w", err))
-	}
-	var t *topic
-	err = retryWhile(ctx, func() error {
-		all, err := c.describe(ctx, []string{name})
-		if t = all[name]; err != nil {
-			return err
-		}
-		return t.err
-	}, kerr.UnknownTopicOrPartition, kerr.LeaderNotAvailable)
-	return t, err
 }
 
 // topicError adds the side and the topic to err, unless it is nil.

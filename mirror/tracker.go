@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -206,7 +205,11 @@ func (t *tracker) unsaved() (all map[base.TopicPartition]mirrorstate.State, unmo
 }
 
 func (t *tracker) errorLocked(v *topicView, p *partitionView) error {
-	return cmp.Or(v.fault.err, p.fault.err, t.shared[sourceFault].err, t.shared[groupFault].err, t.shared[targetFault].err, p.listErr, p.pruneErr)
+	err := cmp.Or(v.fault.err, p.fault.err, t.shared[sourceFault].err, t.shared[groupFault].err, t.shared[targetFault].err, p.listErr, p.pruneErr)
+	if err == nil && p.state.Held {
+		return heldError(t.name, v.target)
+	}
+	return err
 }
 
 func (t *tracker) status() Status {
@@ -228,6 +231,9 @@ func (t *tracker) status() Status {
 			if v.isCurrent(p) && time.Since(p.listedAt) < staleAfter {
 				one.Lag = admin.Lag(p.state.Next, p.start, p.end)
 			}
+			if one.Lag == 0 && one.Err == nil && !p.resumed && p.state.Target != "" { // the copies may be on a clone of the target
+				one.Lag = -1
+			}
 			s.Partitions = append(s.Partitions, one)
 		}
 	}
@@ -236,7 +242,7 @@ func (t *tracker) status() Status {
 
 // isCurrent reports whether a partition's state fits both logs, as far as the tracker knows.
 func (v *topicView) isCurrent(p *partitionView) bool {
-	return p.known && p.state.Source == v.id && p.state.Next <= p.end && p.state.Stopped == "" && !errors.Is(p.fault.err, ErrTargetChanged)
+	return p.known && p.state.Source == v.id && p.state.Next <= p.end && p.state.Stopped == "" && !isAny(p.fault.err, ErrTargetChanged, errOtherTarget)
 }
 
 // overtaken returns the number of offsets that the source has deleted, and that the copier has neither copied nor counted as lost.
@@ -268,6 +274,7 @@ func (t *tracker) check(f *flush) (changed <-chan struct{}, err error) {
 	if t.ended != nil {
 		return nil, t.ended
 	}
+	var held error
 	done, listed := true, t.listed > f.began
 	faults := t.shared[:len(t.shared):len(t.shared)]
 	for _, name := range t.names {
@@ -284,6 +291,9 @@ func (t *tracker) check(f *flush) (changed <-chan struct{}, err error) {
 			if end, ok := f.ends[tp]; !p.listedAt.IsZero() && (!ok || p.end < end) { // a restored source can be shorter
 				f.ends[tp] = p.end
 			}
+			if p.state.Held && held == nil {
+				held = heldError(t.name, v.target)
+			}
 			fits := p.resumed && v.isCurrent(p) && (t.role != Active || p.verified > t.redialed)
 			if end, ok := f.ends[tp]; !ok || !fits || p.saved.Epoch != p.state.Epoch || p.saved.Next < end {
 				done, err, faults = false, cmp.Or(err, t.errorLocked(v, p)), append(faults, v.fault, p.fault)
@@ -291,7 +301,7 @@ func (t *tracker) check(f *flush) (changed <-chan struct{}, err error) {
 		}
 	}
 	if done {
-		return nil, nil
+		return nil, held
 	}
 	for _, fault := range faults {
 		if fault.at > f.began && needsOperator(fault.err) {

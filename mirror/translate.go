@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/mirrorstate"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -24,9 +26,21 @@ import (
 //
 // If a group is ahead of the mirror, the error matches [ErrNotCopied]: call [Mirror.Flush] and try again. The groups are
 // translated in order, up to the first error. All offsets of a group are found before any is committed.
+//
+// An offset on the target never moves back. Where a group is further ahead there, it keeps that offset. All other partitions
+// and groups are translated, and the error matches [ErrGroupAhead].
 func (m *Mirror) TranslateGroups(ctx context.Context, groups ...string) error {
+	return m.translateGroups(ctx, groups, false)
+}
+
+// RewindGroups is [Mirror.TranslateGroups], but also moves offsets on the target back, for example after a rehearsal.
+func (m *Mirror) RewindGroups(ctx context.Context, groups ...string) error {
+	return m.translateGroups(ctx, groups, true)
+}
+
+func (m *Mirror) translateGroups(ctx context.Context, groups []string, rewind bool) error {
 	return m.connected(ctx, func(ctx, _ context.Context, source, target *cluster) (err error) {
-		t := translator{cfg: &m.cfg, source: source, target: target}
+		t := translator{cfg: &m.cfg, source: source, target: target, rewind: rewind}
 		if t.sources, err = source.list(ctx, m.cfg.sourceTopics()); err != nil {
 			return err
 		}
@@ -38,6 +52,9 @@ func (m *Mirror) TranslateGroups(ctx context.Context, groups ...string) error {
 				return fmt.Errorf("translation of group %q failed: %w", group, err)
 			}
 		}
+		if len(t.ahead) > 0 {
+			return fmt.Errorf("%w: %s", ErrGroupAhead, strings.Join(t.ahead, "; "))
+		}
 		return nil
 	})
 }
@@ -46,6 +63,8 @@ type translator struct {
 	cfg              *Config
 	source, target   *cluster
 	sources, targets map[string]*topic
+	rewind           bool
+	ahead            []string // describes, for each group and topic, the offsets that were kept
 }
 
 func (t *translator) translate(ctx context.Context, group string) error {
@@ -60,7 +79,7 @@ func (t *translator) translate(ctx context.Context, group string) error {
 	}
 	consumed := t.source.committed(ctx, group, partitionsOf(topics...))
 	copied := t.source.committed(ctx, mirrorstate.SourcePrefix+t.cfg.Name, partitionsOf(topics...))
-	translated := make(map[base.TopicPartition]commit)
+	translated, hasOffsets := make(map[base.TopicPartition]commit), false
 	for _, source := range topics {
 		var partitions []int32
 		for tp := range leadersOf(source) {
@@ -74,6 +93,7 @@ func (t *translator) translate(ctx context.Context, group string) error {
 		if len(partitions) == 0 {
 			continue
 		}
+		hasOffsets = true
 		target := t.targets[t.cfg.Topics[source.name]]
 		if target.err != nil {
 			return target.err
@@ -94,7 +114,14 @@ func (t *translator) translate(ctx context.Context, group string) error {
 				return fmt.Errorf("target %w", err)
 			case at.Target != "" && (at.Target != target.id || at.To != n) || max(at.End, at.FromEnd) > end || at.Stopped != "":
 				return t.target.partitionError(target, n, ErrTargetChanged)
-			case consumed[tp].offset >= at.From && at.Epoch > 0: // earlier records of the target do not matter
+			case start < at.FromEnd:
+				back := wayBack{source: t.source.probe(source, n), target: t.target.probe(target, n), start: start, end: at.FromEnd}
+				if offsets[n], err = back.firstUnread(ctx, consumed[tp].offset, at.From); err != nil || offsets[n] >= 0 {
+					return err
+				}
+			}
+			switch {
+			case consumed[tp].offset >= at.From && at.Epoch > 0: // the group needs no earlier record of the target
 				start = max(start, at.FromEnd)
 			case at.Target == "":
 				at.End = end
@@ -106,12 +133,19 @@ func (t *translator) translate(ctx context.Context, group string) error {
 		if err := cmp.Or(errs...); err != nil {
 			return err
 		}
+		partitions, err := t.movable(ctx, group, target, bounds, partitions, offsets)
+		if err != nil {
+			return err
+		}
 		for _, n := range partitions {
 			translated[target.partition(n)] = commit{offset: offsets[n], metadata: consumed[source.partition(n)].metadata}
 		}
 	}
-	if len(translated) == 0 {
+	if !hasOffsets {
 		return fmt.Errorf("it has no committed offset in topics %q", t.cfg.sourceTopics())
+	}
+	if len(translated) == 0 {
+		return nil
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group = group
@@ -122,6 +156,42 @@ func (t *translator) translate(ctx context.Context, group string) error {
 		return err
 	}
 	return nil
+}
+
+// movable returns the partitions in which a group may take the translated offsets, and adds the others to t.ahead.
+func (t *translator) movable(ctx context.Context, group string, target *topic, bounds admin.Bounds, partitions []int32, offsets []int64) ([]int32, error) {
+	if t.rewind {
+		return partitions, nil
+	}
+	var movable, kept []int32
+	commits := t.target.committed(ctx, group, partitionsOf(target))
+	for _, n := range slices.Sorted(slices.Values(partitions)) {
+		has := commits[target.partition(n)]
+		if has.err != nil {
+			return nil, has.err
+		}
+		if has.offset <= offsets[n] {
+			movable = append(movable, n)
+			continue
+		}
+		end := bounds.Ends.Of(target.name, n).At
+		isAhead := has.offset > end // or by a record, and not only by transaction markers
+		if err := t.target.probe(target, n).scan(ctx, offsets[n], min(has.offset, end), func(*recordbatch.Record) bool {
+			isAhead = true
+			return false
+		}); err != nil {
+			return nil, err
+		}
+		if isAhead {
+			kept = append(kept, n)
+		}
+	}
+	if len(kept) > 0 {
+		n := kept[0]
+		t.ahead = append(t.ahead, fmt.Sprintf("%q keeps its offsets in %d of %d partitions, such as %s/%d@%d instead of %d",
+			group, len(kept), len(partitions), target.name, n, commits[target.partition(n)].offset, offsets[n]))
+	}
+	return movable, nil
 }
 
 // search finds the place of a source offset in a target partition.

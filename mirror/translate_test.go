@@ -21,7 +21,7 @@ func (w *world) consumed(offset leat.Offset) {
 // rest translates an offset of the group "g", and returns what the group then reads on the target.
 func (w *world) rest(m *running, offset leat.Offset) (values []string) {
 	w.consumed(offset)
-	require.NoError(w.t, m.TranslateGroups(w.t.Context(), "g"))
+	require.NoError(w.t, m.RewindGroups(w.t.Context(), "g"))
 	offsets, err := w.target.GroupOffsets(w.t.Context(), "g")
 	require.NoError(w.t, err)
 	require.Len(w.t, offsets, 1)
@@ -136,5 +136,81 @@ func TestTranslateRejects(t *testing.T) {
 		assert.ErrorContains(t, translate(), "offset 1 has another source")
 		w.target.grow("out", 2)
 		assert.ErrorContains(t, translate(), fmt.Sprintf("its target %q has 2", "out"))
+	})
+}
+
+// copyBack copies the topic "out" of a site to the source.
+func (w *world) copyBack(from *site) {
+	cfg := w.config()
+	cfg.Name, cfg.Topics = "opposite", map[string]string{"out": "in"}
+	m := run(w.t, mirror.Local(from.Log), mirror.Local(w.source.Log), cfg)
+	m.flush()
+	m.stop()
+}
+
+func TestTranslateOnTheWayBack(t *testing.T) {
+	for _, variant := range []string{"plain", "no new records", "reset to the cutover", "left behind"} {
+		t.Run(variant, func(t *testing.T) {
+			inBothModes(t, func(t *testing.T, w *world) {
+				w.target.create("out", leat.TopicConfig{})
+				for i := range 6 {
+					if w.target.write(leat.Record{Topic: "out", Value: fmt.Append(nil, i)}); i%3 == 2 {
+						w.copyBack(w.target)
+					}
+				}
+				end := func() leat.Offset { return fixture.Bounds(t, fixture.Topic(t, w.source.Log, "in"), 0)[1] }
+				switch variant {
+				case "reset to the cutover":
+					w.reset(end())
+				case "left behind":
+					w.target.write(leat.Record{Topic: "out", Value: []byte("late")})
+				}
+				if variant != "no new records" {
+					w.source.add(0, numbers(6, 9)...)
+				}
+				m := w.start()
+				m.flush()
+				for offset := range end() + 1 {
+					want := valuesOf(slices.DeleteFunc(w.source.read("in"), func(r leat.Record) bool { return r.Offset < offset }))
+					if variant == "left behind" {
+						assert.Subset(t, w.rest(m, offset), append(want, "late"), "offset %d", offset)
+					} else {
+						assert.Equal(t, want, w.rest(m, offset), "offset %d", offset)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestTranslateMovesNoGroupBack(t *testing.T) {
+	inBothModes(t, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{Partitions: 2})
+		w.source.add(0, numbers(0, 5)...)
+		w.source.add(1, numbers(0, 5)...)
+		m := w.start()
+		m.flush()
+		set := func(s *site, group, topic string, first, second leat.Offset) {
+			require.NoError(t, s.SetGroupOffsets(t.Context(), group,
+				map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: topic}: {Offset: first}, {Topic: topic, Partition: 1}: {Offset: second}}))
+		}
+		get := func(group string) []leat.Offset {
+			all, err := w.target.GroupOffsets(t.Context(), group)
+			require.NoError(t, err)
+			return []leat.Offset{all[leat.TopicPartition{Topic: "out"}].Offset, all[leat.TopicPartition{Topic: "out", Partition: 1}].Offset}
+		}
+		set(w.source, "g", "in", 2, 2)
+		set(w.source, "h", "in", 5, 3)
+		set(w.target, "g", "out", 4, 1)
+		err := m.TranslateGroups(t.Context(), "g", "h")
+		require.ErrorIs(t, err, mirror.ErrGroupAhead)
+		assert.ErrorContains(t, err, "out/0@4 instead of 2")
+		assert.Equal(t, []leat.Offset{4, 2}, get("g"))
+		assert.Equal(t, []leat.Offset{5, 3}, get("h"))
+
+		set(w.target, "h", "out", fixture.Bounds(t, fixture.Topic(t, w.target.Log, "out"), 0)[1], 3)
+		assert.NoError(t, m.TranslateGroups(t.Context(), "h"), "it has passed at most a marker")
+		require.NoError(t, m.RewindGroups(t.Context(), "g"))
+		assert.Equal(t, []leat.Offset{2, 2}, get("g"))
 	})
 }

@@ -63,10 +63,7 @@ func (c *copier) verifyTarget(ctx context.Context, cur *cursor, at mirrorstate.C
 	if at.Target != target.id {
 		return c.targetChanged(target.name, fmt.Sprintf("its id was %s and is now %s", at.Target, target.id))
 	}
-	found, err := c.target.probe(target, at.To).find(ctx, at.End, at.End-1, func(r *recordbatch.Record) bool {
-		origin, ok := originOf(r, cur.origin)
-		return ok && origin == at.Origin
-	})
+	found, err := c.target.findCopy(ctx, target, at)
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return nil
@@ -74,9 +71,39 @@ func (c *copier) verifyTarget(ctx context.Context, cur *cursor, at mirrorstate.C
 		return err
 	}
 	// The stop is stored, because other producers or retention can remove the evidence.
-	cur.state.Stopped = fmt.Sprintf("partition %d lacks the copy at offset %d", at.To, at.End-1)
+	cur.state.Stopped, cur.stopChecked = lacksCopy(at), true
 	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.state.Stopped = cur.state.Stopped })
 	return c.targetChanged(target.name, cur.state.Stopped)
+}
+
+func lacksCopy(at mirrorstate.Checkpoint) string {
+	return fmt.Sprintf("partition %d lacks the copy at offset %d", at.To, at.End-1)
+}
+
+// findCopy looks for the last copy of a checkpoint in a target topic.
+func (c *cluster) findCopy(ctx context.Context, target *topic, at mirrorstate.Checkpoint) (finding, error) {
+	if at.Target != target.id {
+		return absent, nil
+	}
+	return c.probe(target, at.To).find(ctx, at.End, at.End-1, func(r *recordbatch.Record) bool {
+		origin, ok := originOf(r, originPrefix(at.Source, at.Partition))
+		return ok && origin == at.Origin
+	})
+}
+
+// verifyStop returns ErrTargetChanged for a stopped cursor. It lifts the stop if the target has the copy, because it was
+// then the mirror of a clone that has missed it.
+func (c *copier) verifyStop(ctx context.Context, cur *cursor) error {
+	if s := &cur.state; !cur.stopChecked && s.Stopped == lacksCopy(s.Checkpoint) {
+		found, err := c.target.findCopy(ctx, cur.route.target, s.Checkpoint)
+		if cur.stopChecked = err == nil || needsOperator(err); found == present {
+			s.Stopped = ""
+		}
+	}
+	if cur.state.Stopped != "" {
+		return c.targetChanged(cur.route.target.name, cur.state.Stopped)
+	}
+	return nil
 }
 
 // verifyQueue fails the cursors whose chunks have failed, all at once, so that one survey resumes them. It verifies those

@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +53,7 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 		commits = r.source.committed(ctx, r.member.group, partitionsOf(topics...))
 	}
 	if role == Standby {
-		r.targetIDs = r.listTargets(ctx, r.targetIDs, commits)
+		r.checkTargets(ctx, commits)
 	}
 	bounds.Ends = r.source.offsetsAt(ctx, leadersOf(topics...), admin.Latest)
 	now, overtaken := time.Now(), make(map[string]error)
@@ -101,7 +100,7 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 					p.listedAt = now
 				}
 				if c, ok := commits[tp]; ok {
-					p.follow(c, topic.id, r.targetIDs[name], role, t.clock)
+					p.follow(c, topic.id, r.checks[tp], role, t.clock)
 				}
 				if p.listErr == nil && v.isCurrent(p) {
 					p.stateEnd = p.end
@@ -121,8 +120,8 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 	return reshaped
 }
 
-// follow takes the commit of the active mirror. target is the id of this mirror's target topic, if it is known.
-func (p *partitionView) follow(c commit, source, target string, role Role, now int64) {
+// follow takes the commit of the active mirror. check is a standby's result for that commit.
+func (p *partitionView) follow(c commit, source string, check *targetCheck, role Role, now int64) {
 	if p.known, p.resumed, p.fault = c.err == nil, false, (fault{}); !p.known {
 		p.listErr = c.err
 		return
@@ -138,39 +137,15 @@ func (p *partitionView) follow(c commit, source, target string, role Role, now i
 	if role != Standby {
 		return
 	}
-	p.resumed = s.Epoch > 0 && !s.Reset && (s.Target == "" || s.Target == target)
+	p.resumed = s.Epoch > 0 && !s.Reset && check.err == nil
 	switch why, changed := strings.CutPrefix(s.Error, ErrTargetChanged.Error()); {
 	case changed:
 		p.fault = fault{fmt.Errorf("%w%s", ErrTargetChanged, why), now}
+	case check.err != nil:
+		p.fault = fault{check.err, now}
 	case s.Error != "":
 		p.fault = fault{errors.New(s.Error), now}
-	case s.Target != "" && target != "" && s.Target != target:
-		p.fault = fault{settingError("the active mirror of this name has another target"), now}
 	}
-}
-
-// listTargets returns the ids of the target topics by source topic, with which a standby checks that it stands in for the
-// same mirror. It asks the target only if known lacks an id of the commits. A missing topic has the id "none".
-func (r *run) listTargets(ctx context.Context, known map[string]string, commits map[base.TopicPartition]commit) map[string]string {
-	for tp, c := range commits {
-		if id := mirrorstate.Decode(c.offset, c.metadata).Target; id == "" || id == known[tp.Topic] {
-			continue
-		}
-		topics, err := r.target.list(ctx, r.cfg.targetTopics())
-		known = make(map[string]string)
-		for source, name := range r.cfg.Topics {
-			if t := topics[name]; t != nil && t.isMissing() {
-				known[source] = "none"
-			} else if t != nil {
-				known[source], err = t.id, cmp.Or(err, t.err)
-			}
-		}
-		if ctx.Err() == nil {
-			r.tracker.report(targetFault, err)
-		}
-		break
-	}
-	return known
 }
 
 // saveStatus is save for the watcher. It stops no cursor, because the copier does that once it has progress to commit.

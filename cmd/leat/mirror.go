@@ -104,6 +104,10 @@ func explainMirror(err error, name string) error {
 		return hintf(err, "let the mirror catch up, for example with \"leat mirror run --exit-at-end\", and try again")
 	case errors.Is(err, mirror.ErrTargetChanged):
 		return hintf(err, "choose where to resume with \"leat group reset %s%s\"", mirrorstate.SourcePrefix, name)
+	case errors.Is(err, mirror.ErrTargetRetention):
+		return hintf(err, "if the target should have only recent records, set --ignore-target-retention")
+	case errors.Is(err, mirror.ErrGroupAhead):
+		return hintf(err, "all other offsets are translated; to move these back, so that records repeat, set --rewind")
 	case errors.Is(err, kerr.MessageTooLarge):
 		return hintf(err, "raise max.message.bytes of the target topic, and try again")
 	case errors.Is(err, kerr.TopicAuthorizationFailed), errors.Is(err, kerr.GroupAuthorizationFailed),
@@ -141,7 +145,8 @@ func (a *app) mirrorRunCommand() *cobra.Command {
 	f.add(a, cmd, "topic to copy, as `SOURCE[=TARGET]`; may be repeated")
 	flags := cmd.Flags()
 	flags.BoolVar(&f.config.ExactlyOnce, "exactly-once", false, "copy in transactions, so that read_committed consumers see no duplicates")
-	flags.DurationVar(&f.config.DeleteAfter, "delete-after", 0, "delete source records that are copied and this old")
+	flags.DurationVar(&f.config.DeleteAfter, "delete-after", 0, "delete source records this long after their copy")
+	flags.BoolVar(&f.config.IgnoreTargetRetention, "ignore-target-retention", false, "also copy records that the target will delete on arrival")
 	flags.Var((*byteSize)(&f.config.BytesPerSecond), "bytes-per-second", "limit the rate of keys, values and headers, such as 500KiB")
 	flags.BoolVar(&exitAtEnd, "exit-at-end", false, "exit once the records that exist now are copied; exit with 1 if any is lost or rejected")
 	flags.StringVar(&metrics, "metrics", "", "serve Prometheus metrics at this `host:port`")

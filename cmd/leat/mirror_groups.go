@@ -25,16 +25,19 @@ type translatedOffset struct {
 
 func (a *app) mirrorGroupsCommand() *cobra.Command {
 	var f mirrorFlags
+	var rewind bool
 	cmd := &cobra.Command{
 		Use:   "groups NAME GROUP...",
 		Short: "Translate the offsets of consumer groups, and commit them on the target",
 		Long: "Groups finds where each group continues in the topics that the mirror NAME has copied, and commits those\n" +
 			"offsets on the target. Stop the groups first. After --exactly-once the result is exact; otherwise records\n" +
-			"may repeat. Each topic needs the same partition count on both sides, and no other source.",
+			"may repeat. Each topic needs the same partition count on both sides, and no other source.\n" +
+			"A group that is further ahead on the target keeps those offsets, and the command exits with 1.",
 		Example: "  leat mirror groups migration billing --brokers kafka:9092 --target-brokers 127.0.0.1:9092",
 		Args:    cobra.MinimumNArgs(2),
 	}
 	f.add(a, cmd, "topic to translate, as `SOURCE[=TARGET]`; may be repeated (default all that the mirror has copied)")
+	cmd.Flags().BoolVar(&rewind, "rewind", false, "also move offsets on the target back, as after a rehearsal")
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if len(args) == 0 {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -48,13 +51,15 @@ func (a *app) mirrorGroupsCommand() *cobra.Command {
 			if err := f.parseTopics(); err != nil {
 				return err
 			}
-			return a.withBothSides(ctx, &f, func(source, target *kadm.Client) error { return a.translateGroups(ctx, &f, source, target, groups) })
+			return a.withBothSides(ctx, &f, func(source, target *kadm.Client) error {
+				return a.translateGroups(ctx, &f, source, target, groups, rewind)
+			})
 		})(cmd, args[1:])
 	}
 	return cmd
 }
 
-func (a *app) translateGroups(ctx context.Context, f *mirrorFlags, source, target *kadm.Client, groups []string) error {
+func (a *app) translateGroups(ctx context.Context, f *mirrorFlags, source, target *kadm.Client, groups []string, rewind bool) error {
 	if len(f.topics) == 0 {
 		if err := a.within(ctx, func(ctx context.Context) (err error) {
 			f.config.Topics, err = mirroredTopics(ctx, source, f.config.Name)
@@ -67,7 +72,11 @@ func (a *app) translateGroups(ctx context.Context, f *mirrorFlags, source, targe
 	if err != nil {
 		return err
 	}
-	if err := m.TranslateGroups(ctx, groups...); err != nil {
+	translate := m.TranslateGroups
+	if rewind {
+		translate = m.RewindGroups
+	}
+	if err := translate(ctx, groups...); err != nil {
 		return explainMirror(err, f.config.Name)
 	}
 	out := []translatedOffset{}

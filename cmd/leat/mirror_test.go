@@ -156,6 +156,15 @@ func TestMirrorRunLostRecords(t *testing.T) {
 	})
 }
 
+func TestMirrorTargetRetention(t *testing.T) {
+	withMirrorSides(t, func(t *testing.T, m mirrorSides) {
+		const run = "run m --topic sales --exit-at-end"
+		m.must(mirrorTarget, "", "topic create sales --config retention.bytes=1")
+		require.Regexp(t, `hint: .*--ignore-target-retention`, m.mirror(exitFailed, run).stderr)
+		require.Contains(t, m.mirror(exitOK, run+" --ignore-target-retention").stdout, "copied 2 records")
+	})
+}
+
 func TestMirrorGroups(t *testing.T) {
 	withMirrorSides(t, func(t *testing.T, m mirrorSides) {
 		require.Contains(t, m.mirror(exitFailed, "groups m billing").stderr, `group "leat-mirror.m" has no offsets`)
@@ -168,6 +177,10 @@ func TestMirrorGroups(t *testing.T) {
 			parse[[]translatedOffset](t, m.mirror(exitOK, "groups m billing m --json").stdout))
 		require.Regexp(t, `GROUP +TOPIC +PARTITION +OFFSET\nbilling +all +0 +3\n`, m.mirror(exitOK, "groups m billing --topic sales=all").stdout)
 		require.Contains(t, m.mirror(exitFailed, "groups m nobody").stderr, "no committed offset")
+
+		m.must(mirrorTarget, "", "group reset billing --topic all --to-latest --execute")
+		require.Regexp(t, `(?s)all/0@5 instead of 3.*hint: .*--rewind`, m.mirror(exitFailed, "groups m billing").stderr)
+		require.Regexp(t, `billing +all +0 +3\n`, m.mirror(exitOK, "groups m billing --rewind").stdout)
 
 		m.must(mirrorSource, "d\n", "produce sales")
 		m.must(mirrorSource, "", "group reset billing --topic sales --to-latest --execute")

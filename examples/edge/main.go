@@ -48,7 +48,8 @@ func runHub(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, hub.Close()) }()
-	if _, err := hub.CreateTopic(ctx, hubTopic, leat.TopicConfig{}); err != nil {
+	// Retention counts from the sale, so it must exceed the longest outage. A mirror pauses before an older sale.
+	if _, err := hub.CreateTopic(ctx, hubTopic, leat.TopicConfig{Retention: 365 * 24 * time.Hour}); err != nil {
 		return err
 	}
 	sales, err := hub.NewConsumer(leat.Assign(hubTopic)) // reads only committed records

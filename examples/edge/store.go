@@ -24,13 +24,13 @@ func runStore(ctx context.Context, dir, hub string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
-	// Retention could delete sales during a long outage. DeleteAfter deletes only those that the hub has.
+	// Retention could delete sales during a long outage. DeleteAfter deletes them a day after the hub got them.
 	_, err = log.CreateTopic(ctx, storeTopic, leat.TopicConfig{Retention: leat.Forever})
 	if err != nil && !errors.Is(err, leat.ErrTopicExists) {
 		return err
 	}
 	m, err := mirror.New(mirror.Local(log), mirror.Remote(kgo.SeedBrokers(hub)), mirror.Config{
-		Name:        "store-17",
+		Name:        "store-17", // different on each device, also if they start from one image
 		Topics:      map[string]string{storeTopic: hubTopic},
 		ExactlyOnce: true,
 		DeleteAfter: 24 * time.Hour,

@@ -1,0 +1,60 @@
+package mirror
+
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/clockguard"
+	"github.com/leatlog/leat/internal/mirrorstate"
+)
+
+// originals is the records of a partition that are copied, and wait for DeleteAfter.
+type originals struct {
+	mirrorstate.Copies
+	ticked  time.Time     // when the spans had their ages
+	slept   time.Duration // how long the machine had slept, at the last jump of the wall clock
+	encoded time.Time     // zero if the stored value is outdated
+}
+
+// newOriginals continues from a stored value. After a takeover, its time is from another machine's clock, and there was
+// no downtime.
+func newOriginals(stored string, deleteAfter time.Duration, isTakeover bool) *originals {
+	o := &originals{Copies: mirrorstate.DecodeCopies(stored), ticked: time.Now(), slept: clockguard.Slept()}
+	if o.Period = deleteAfter.Milliseconds(); isTakeover {
+		o.Step(mirrorstate.Now())
+	} else {
+		o.Resume(mirrorstate.Now())
+	}
+	return o
+}
+
+// tick brings the ages up to date.
+func (o *originals) tick() {
+	now := time.Now()
+	ran, wall := now.Sub(o.ticked).Truncate(time.Millisecond), mirrorstate.Time(now.UnixMilli())
+	o.Run(ran.Milliseconds())
+	o.ticked = o.ticked.Add(ran)
+	if jump := int64(wall - o.Wall); max(jump, -jump) > clockguard.Tolerance.Milliseconds() {
+		slept := clockguard.Slept()
+		o.Resume(min(wall, o.Wall+mirrorstate.Time((slept-o.slept).Milliseconds())))
+		o.slept, o.encoded = slept, time.Time{} // a restart must not take a step for downtime
+	}
+	o.Step(wall)
+}
+
+// add records a span that is copied now, and returns the value to store.
+func (o *originals) add(s mirrorstate.Span) string {
+	o.tick()
+	o.Add(s)
+	return o.encode()
+}
+
+func (o *originals) encode() string {
+	o.encoded = time.Now()
+	return o.Encode()
+}
+
+// isOutdated reports whether the ages deserve a commit of their own. That happens a few times after the last copy.
+func (o *originals) isOutdated() bool {
+	return o.encoded.IsZero() || len(o.Spans) > 0 && o.Spans[len(o.Spans)-1].Ran < o.Period &&
+		time.Since(o.encoded).Milliseconds() >= o.Period/mirrorstate.SpansPerPeriod
+}
