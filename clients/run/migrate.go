@@ -55,10 +55,12 @@ func migrateByBackup(t *trial) string {
 }
 
 // migrateByMirror moves a group from Kafka to leat while the producer continues, and then the producer.
+// The group returns to Kafka before it has read all migrated records.
 func migrateByMirror(t *trial) string {
 	const name, topic, group = "migration", "payments", "accounting"
 	old, leat := t.kafka.bootstrap(), t.serve("data").addr
 	w := t.newSequences(old, topic, topic, 3, kgo.TransactionalID(topic))
+	t.leat("topic", "alter", topic, "--config", "retention.ms=-1", "--brokers", old)
 	for range 5 {
 		w.write(100)
 	}
@@ -74,7 +76,12 @@ func migrateByMirror(t *trial) string {
 	t.mirrorToEnd(name, old, leat, "--topic", topic, "--exactly-once")
 	w.connect(leat, kgo.TransactionalID(topic))
 	w.write(10)
-	read = append(read, t.consumeInGroup(leat, topic, group, rest)...)
+	t.requireConfigs(leat, topic, "retention.ms=-1")
+	t.requireOnce("leat", t.consume(leat, topic), w)
+
+	t.mirrorToEnd("return", leat, old, "--topic", topic, "--exactly-once")
+	t.leat("mirror", "groups", "return", group, "--brokers", leat, "--target-brokers", old)
+	read = append(read, t.consumeInGroup(old, topic, group, rest)...)
 	t.requireOnce("the group", read, w)
 	return fmt.Sprintf("%d records", len(read))
 }

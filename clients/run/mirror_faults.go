@@ -18,8 +18,8 @@ func (t *trial) inBothModes(prefix string, scenario func(name, flag string)) {
 	t.together(steps...)
 }
 
-// mirrorRejected checks that a partition pauses before a record that Kafka rejects, and resumes once
-// the topic accepts it.
+// mirrorRejected checks that a partition pauses before a record that Kafka rejects or would delete on arrival,
+// and resumes once the topic accepts it.
 func mirrorRejected(t *trial) string {
 	const before = 5
 	faults := []struct {
@@ -32,6 +32,9 @@ func mirrorRejected(t *trial) string {
 			}
 		}},
 		{"time", "message.timestamp.before.max.ms=3600000", "message.timestamp.before.max.ms=86400000", "INVALID_TIMESTAMP", func(r *kgo.Record) {
+			r.Timestamp = time.Now().Add(-2 * time.Hour)
+		}},
+		{"age", "retention.ms=3600000", "retention.ms=86400000", "target retention is too short", func(r *kgo.Record) {
 			r.Timestamp = time.Now().Add(-2 * time.Hour)
 		}},
 	}

@@ -135,24 +135,30 @@ func mirrorIntoTable(t *trial) string {
 	return fmt.Sprintf("%d rows after %d writes", len(want), writer.writes)
 }
 
-// mirrorFromTable copies a table to Kafka, which rejects the config leat.table.
+// mirrorFromTable copies a table to Kafka, which rejects leat's own configs.
 func mirrorFromTable(t *trial) string {
 	const topic = "stock"
 	source, target := t.serve("source").addr, t.kafka.bootstrap()
-	t.createTopic(source, topic, 3, "cleanup.policy=compact", "leat.table=true")
+	t.createTopic(source, topic, 3, "cleanup.policy=compact", "leat.table=true", "leat.row.ttl.ms=86400000", "delete.retention.ms=999999999")
 	writer := t.newRowWriter(source, topic)
 	for range 10 {
 		writer.write()
 	}
 	t.mirrorToEnd(topic, source, target, "--topic", topic)
 	t.requireRows("Kafka", rowsOf(t.consume(target, topic)), writer.rows)
+	t.requireConfigs(target, topic, "cleanup.policy=compact", "delete.retention.ms=999999999")
+	return ""
+}
 
-	described, err := t.admin(target).DescribeTopicConfigs(t.ctx, topic)
+// requireConfigs checks that a topic has configs, each given as NAME=VALUE.
+func (t *trial) requireConfigs(broker, topic string, configs ...string) {
+	described, err := t.admin(broker).DescribeTopicConfigs(t.ctx, topic)
 	t.must(err)
 	one, err := described.On(topic, nil)
 	t.must(cmp.Or(err, one.Err))
-	if !slices.ContainsFunc(one.Configs, func(c kadm.Config) bool { return c.Key == "cleanup.policy" && c.MaybeValue() == "compact" }) {
-		t.failf("the topic on Kafka is not compacted")
+	for _, want := range configs {
+		if !slices.ContainsFunc(one.Configs, func(c kadm.Config) bool { return c.Key+"="+c.MaybeValue() == want }) {
+			t.failf("topic %s lacks %s", topic, want)
+		}
 	}
-	return ""
 }
