@@ -105,7 +105,11 @@ func (n *Node) activate(ctx context.Context) error {
 	p.Groups.Start()
 	p.Queues.Start()
 	p.Replicas.StartRecovery()
-	return p.Joiner.AwaitActive(ctx)
+	if err := p.Joiner.AwaitActive(ctx); err != nil {
+		return err
+	}
+	p.Clocks.Start()
+	return nil
 }
 
 // ServeClients starts serving the client addresses, until the node closes. The Log must use n as its

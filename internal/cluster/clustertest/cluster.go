@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/engine"
@@ -114,7 +115,8 @@ func (c *Cluster) Start(i int) error {
 	cfg.Network, cfg.RaftFS = c.Net.Node(fmt.Sprintf("node%d", i+1)).Process(), replication.NewFS(c.Disks[i])
 	h := &Host{}
 	h.ctx, h.close = context.WithCancel(context.Background())
-	h.node, err = cluster.Open(ctx, h, engine.Machine{Store: s, Dir: dir, Clock: base.SystemClock{}, Logger: logger}, cfg)
+	h.node, err = cluster.Open(ctx, h, engine.Machine{Store: s, Dir: dir, Clock: base.SystemClock{},
+		Guard: clockguard.New(base.SystemClock{}, logger), Logger: logger}, cfg)
 	if err != nil {
 		h.close()
 		return errors.Join(err, s.Close())

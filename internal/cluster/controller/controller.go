@@ -23,6 +23,7 @@ type Controller struct {
 	replicas *replicas.Manager
 	surveyor *Surveyor
 	tasks    core.Tasks
+	now      func() time.Time // monotonic, so that a step of the clock replaces no node
 
 	start sync.Once
 
@@ -32,7 +33,7 @@ type Controller struct {
 
 // New returns a Controller, and registers the calls that it serves.
 func New(c *core.Core, health *health.Monitor, replicas *replicas.Manager, surveyor *Surveyor) *Controller {
-	ctl := &Controller{core: c, health: health, replicas: replicas, surveyor: surveyor}
+	ctl := &Controller{core: c, health: health, replicas: replicas, surveyor: surveyor, now: base.Steady(c.Clock)}
 	c.Handle(rpc.KindHeartbeat, rpc.ToMembers, rpc.JSONHandler(ctl.ServeHeartbeat))
 	return ctl
 }
@@ -89,7 +90,7 @@ func (ctl *Controller) runOnce(ctx context.Context) error {
 		ctl.mu.Unlock()
 		return nil
 	}
-	now := ctl.core.Clock.Now()
+	now := ctl.now()
 	img := ctl.surveyor.ForPlanning(ctl.core.Machine.Image())
 	ctl.mu.Lock()
 	if ctl.liveness == nil || ctl.liveness.term != term {

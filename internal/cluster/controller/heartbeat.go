@@ -58,7 +58,7 @@ func (ctl *Controller) recordHeartbeat(node base.NodeID, epoch base.RaftIndex, r
 	ctl.mu.Lock()
 	defer ctl.mu.Unlock()
 	if ctl.liveness != nil {
-		ctl.liveness.tracker.Heartbeat(node, b.Incarnation, ready, ctl.core.Clock.Now())
+		ctl.liveness.tracker.Heartbeat(node, b.Incarnation, ready, ctl.now())
 	}
 }
 
@@ -70,7 +70,7 @@ func (ctl *Controller) recordProgress(node base.NodeID, applied health.AppliedIn
 		return ctl.health.LastLagging()
 	}
 	leaderOf := func(s base.ShardID) base.NodeID { return ctl.core.Leaders.Get(s).Node }
-	return ctl.liveness.inSync.observe(ctl.core.Machine.Image(), node, applied, leaderOf, ctl.core.Clock.Now())
+	return ctl.liveness.inSync.observe(ctl.core.Machine.Image(), node, applied, leaderOf, ctl.now())
 }
 
 // recordReport records the report in a node's heartbeat, and returns those of all nodes.

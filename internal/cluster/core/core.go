@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -26,6 +27,7 @@ type Core struct {
 	Store  *store.Store
 	Dir    string
 	Clock  base.Clock
+	Guard  *clockguard.Guard
 	Logger *slog.Logger
 	Faults *statelog.Log // ongoing faults
 
@@ -90,7 +92,7 @@ type Hooks struct {
 func New(host engine.Host, m engine.Machine, cfg Config) *Core {
 	c := &Core{
 		Self: base.NodeID(cfg.NodeID), Config: cfg, Host: host,
-		Store: m.Store, Dir: m.Dir, Clock: m.Clock, Logger: m.Logger, Faults: statelog.New(m.Logger, m.Clock),
+		Store: m.Store, Dir: m.Dir, Clock: m.Clock, Guard: m.Guard, Logger: m.Logger, Faults: statelog.New(m.Logger, m.Clock),
 		Machine: raftmeta.NewMachineAt(cfg.Numbers), table: newTopicTable(),
 		handlers: make(map[uint8]registeredHandler), registered: make(chan struct{}),
 	}

@@ -103,7 +103,7 @@ func (c *Core) ProposeAppend(shard base.ShardID, cmd replication.AppendCommand) 
 	if sh == nil {
 		return nil, &replication.NotLeaderError{Shard: shard}
 	}
-	cmd.NowMillis = c.Clock.Now().UnixMilli()
+	cmd.NowMillis = c.Guard.Unstepped(c.Clock.Now())
 	return sh.Raft.Append(cmd)
 }
 

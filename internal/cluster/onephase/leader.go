@@ -152,7 +152,7 @@ func (p *proposal) addBatch(in *store.Partition, batch []byte) (err error) {
 	a := &store.Append{Partition: in, Batch: batch}
 	ahead, stamped := p.AheadMax[in.ID()]
 	if a.Header, err = recordbatch.ParseHeader(batch); err == nil && stamped {
-		a.AheadMax, a.Header.MaxTimestamp = ahead, p.core.Clock.Now().UnixMilli()
+		a.AheadMax, a.Header.MaxTimestamp = ahead, p.core.Guard.Stamp(p.core.Clock.Now()).UnixMilli()
 		recordbatch.SetLogAppendTime(batch, a.Header.MaxTimestamp)
 		recordbatch.Reseal(batch)
 	}
@@ -172,7 +172,7 @@ func (p *proposal) checkTimestamps(a *store.Append) error {
 	}
 	var limits recordbatch.Limits
 	if bounds := t.Rules().TimestampBounds; bounds != nil {
-		limits.MinTimestamp, limits.MaxTimestamp = bounds(p.core.Clock.Now())
+		limits.MinTimestamp, limits.MaxTimestamp = bounds(p.core.Guard.Stamp(p.core.Clock.Now()))
 	}
 	if limits.MinTimestamp == 0 && (limits.MaxTimestamp == 0 || a.Header.MaxTimestamp <= limits.MaxTimestamp) {
 		return nil // the header suffices

@@ -34,6 +34,7 @@ const (
 	KindCommit     uint8 = 42 // a one-phase commit, to a shard leader
 	KindLastUpdate uint8 = 43 // no request: the node's engine.Committer.LastUpdate, for a backup
 	KindTombstones uint8 = 46 // tombstonesRequest, to a node with replicas
+	KindClock      uint8 = 50 // no request: the node's clockguard.Vote
 )
 
 // The codes of a CallError.
