@@ -34,9 +34,9 @@ func Restore(ctx context.Context, host engine.SettingsHost, m engine.Machine, ro
 	switch {
 	case err != nil:
 	case r != nil:
-		err = restoreRecord(ctx, host, m, r, rows)
+		err = restoreRecord(ctx, host, m, r, source, rows)
 	case source != nil: // a standalone Log's checkpoint
-		err = restoreCheckpoint(ctx, m)
+		err = restoreCheckpoint(ctx, m, source)
 	}
 	if err != nil || source == nil {
 		return err
@@ -44,8 +44,8 @@ func Restore(ctx context.Context, host engine.SettingsHost, m engine.Machine, ro
 	return restoreDefaults(host, m, source)
 }
 
-// restoreCheckpoint separates a standalone Log's checkpoint from the producers of its source.
-func restoreCheckpoint(ctx context.Context, m engine.Machine) error {
+// restoreCheckpoint separates a standalone Log's checkpoint from the clients of its source.
+func restoreCheckpoint(ctx context.Context, m engine.Machine, source *engine.Defaults) error {
 	if err := archive.Disown(m.Store); err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func restoreCheckpoint(ctx context.Context, m engine.Machine) error {
 	if err != nil {
 		return err
 	}
-	if _, err := abandonTransactions(ctx, m, r); err != nil {
+	if _, err := fenceClients(ctx, m, r); err != nil {
 		return err
 	}
 	return m.Store.Update(func(tx *store.Tx) error {
@@ -68,12 +68,12 @@ func restoreCheckpoint(ctx context.Context, m engine.Machine) error {
 		if err != nil {
 			return fmt.Errorf("setting %q: %w", producerIDsSetting, err)
 		}
-		return skipProducerIDs(tx, m, int64(next))
+		return errors.Join(skipProducerIDs(tx, m, int64(next)), raiseLeaderEpoch(tx, m, 0, source))
 	})
 }
 
 // restoreRecord creates the topics and configs that the record of a cluster's backup lists.
-func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machine, r *backup.Record, rows bool) error {
+func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machine, r *backup.Record, source *engine.Defaults, rows bool) error {
 	if !r.Whole {
 		whole, _ := strings.CutSuffix(m.Dir, ".unfinished")
 		return &engine.DirectoryError{Dir: m.Dir, Rule: fmt.Sprintf("the backup is incomplete: run the backup again to resume it, then open %s", whole)}
@@ -86,7 +86,7 @@ func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machi
 	if err := diskfs.SyncDir(fsys, m.Dir); err != nil {
 		return err
 	}
-	producers, err := abandonTransactions(ctx, m, r)
+	producers, err := fenceClients(ctx, m, r)
 	if err != nil {
 		return err
 	}
@@ -126,10 +126,26 @@ func restoreRecord(ctx context.Context, host engine.SettingsHost, m engine.Machi
 		return errors.Join(
 			tx.Set(engine.NextPartitionIDSetting, binary.BigEndian.AppendUint64(nil, uint64(r.NextPartition))),
 			skipProducerIDs(tx, m, max(r.HighestProducerID, producers)),
-			tx.Set(engine.LeaderEpochSetting, binary.BigEndian.AppendUint64(nil, uint64(r.LeaderEpoch+1))),
+			raiseLeaderEpoch(tx, m, r.LeaderEpoch, source),
 			tx.Delete(backup.Setting),
 		)
 	})
+}
+
+// fenceClients removes the source's clients from both coordinators. It returns the result of abandonTransactions.
+func fenceClients(ctx context.Context, m engine.Machine, r *backup.Record) (producers int64, err error) {
+	if producers, err = abandonTransactions(ctx, m, r); err != nil {
+		return 0, err
+	}
+	return producers, removeMembers(ctx, m, r)
+}
+
+// partitionIDs returns the partitions of a topic, or nil.
+func partitionIDs(r *backup.Record, topic string) []base.PartitionID {
+	if i := slices.IndexFunc(r.Topics, func(t *backup.RecordTopic) bool { return t.Name == topic }); i >= 0 {
+		return r.Topics[i].PartitionIDs
+	}
+	return nil
 }
 
 // restoreQueues commits the holds of the transactions that were decided to commit. The other holds are

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -19,26 +21,25 @@ import (
 // producerIDsSkipped is the least number of producer ids that a restore leaves to the backup's source.
 const producerIDsSkipped = 1 << 32
 
+// producerIDsSpread bounds the random number of further ids that it skips.
+const producerIDsSpread = 1 << 38
+
 // skipProducerIDs continues the producer ids far above the highest one in the backup. The source may
 // have issued more since, and if two producers share an id, the batches of one are dropped as
-// duplicates of the other's. The clock separates two restores of the same backup.
+// duplicates of the other's. The clock separates two restores of the same backup, and a random
+// distance does so if the clock is wrong, or an earlier restore has taken the ids ahead of it.
 func skipProducerIDs(tx *store.Tx, m engine.Machine, highest int64) error {
 	next := max(highest+1, highest+producerIDsSkipped, m.Clock.Now().UnixMicro()) // the second term can overflow
+	next = max(next, next+rand.Int64N(producerIDsSpread))
 	return tx.Set(producerIDsSetting, binary.BigEndian.AppendUint64(nil, uint64(next)))
 }
-
-// abandonBatchSize is the number of transactional id tombstones per batch.
-const abandonBatchSize = 1000
 
 // abandonTransactions ends the backup's unfinished transactions, and then deletes all transactional
 // ids. A producer that survives the source may be in a transaction of which the backup lacks records,
 // or even the beginning, so no producer may continue. It returns the highest producer id that the
 // coordinator knows.
 func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record) (producers int64, err error) {
-	var ids []base.PartitionID
-	if i := slices.IndexFunc(r.Topics, func(t *backup.RecordTopic) bool { return t.Name == engine.TransactionsTopic }); i >= 0 {
-		ids = r.Topics[i].PartitionIDs
-	}
+	ids := partitionIDs(r, engine.TransactionsTopic)
 	failed := func(number int, err error) error {
 		return engine.WithTopic(engine.TransactionsTopic, fmt.Errorf("partition %d: %w", number, err))
 	}
@@ -67,17 +68,28 @@ func abandonTransactions(ctx context.Context, m engine.Machine, r *backup.Record
 	}
 	// The ids go last, because a restore that is repeated after a crash needs their outcomes.
 	for number, log := range logs {
-		for records := range slices.Chunk(known[number].Tombstones(), abandonBatchSize) {
-			a := &store.Append{Partition: log.Stored}
-			if a.Batch, a.Header, err = log.Encode(ctx, nil, records); err == nil {
-				err = appendAll(m, a)
-			}
-			if err != nil {
-				return 0, failed(number, err)
-			}
+		if err := appendRecords(ctx, m, log, known[number].Tombstones()); err != nil {
+			return 0, failed(number, err)
 		}
 	}
 	return producers, nil
+}
+
+// recordsPerBatch is the size of the batches of appendRecords.
+const recordsPerBatch = 1000
+
+// appendRecords appends to a coordinator's partition.
+func appendRecords(ctx context.Context, m engine.Machine, log engine.OffsetsLog, all []coordinator.KV) (err error) {
+	for records := range slices.Chunk(all, recordsPerBatch) {
+		a := &store.Append{Partition: log.Stored}
+		if a.Batch, a.Header, err = log.Encode(ctx, nil, records); err == nil {
+			err = appendAll(m, a)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func appendAll(m engine.Machine, list ...*store.Append) error {
