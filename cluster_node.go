@@ -47,6 +47,9 @@ func (l *Log) openNode(ctx context.Context, m engine.Machine) (err error) {
 	if f := l.cfg.Machine.Opened; f != nil {
 		f(n)
 	}
+	if err := l.policy.Declare(ctx, n); err != nil {
+		return errors.Join(err, n.Close())
+	}
 	if err := l.initListener(ctx, n, ""); err != nil {
 		return errors.Join(err, n.Close())
 	}

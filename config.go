@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/policy"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -40,6 +41,15 @@ type Clock = base.Clock
 type Timer = base.Timer
 
 // Config configures a [Log]. Zero values select the defaults.
+//
+// The settings that govern deletion are stored with the data, as its deletion policy. For these, a zero value keeps the
+// stored one:
+//
+//   - TopicDefaults: CleanupPolicy, the fields of retention, compaction and segments, TimestampType and MessageTimestampAfterMax
+//   - Groups.OffsetsRetention and ProducerIDExpiration
+//   - whether RetentionCheckInterval and CompactionInterval are negative
+//
+// A cluster has one policy. While nodes set different values, the one that keeps the most applies, and [Log.Alerts] reports it.
 type Config struct {
 	// Dir is the data directory, which is created if missing. It is required unless InMemory is
 	// set. Only one Log at a time, across all processes, can have it open.
@@ -49,6 +59,9 @@ type Config struct {
 
 	// TopicDefaults supplies the values of fields that a topic's config leaves zero.
 	TopicDefaults TopicConfig
+	// ResetPolicy makes the zero fields of the deletion policy select their defaults, and replace the stored values. That may
+	// delete records. It does not affect the topics' own configs, or Remote.
+	ResetPolicy bool
 	// AutoCreateTopics creates a topic on the first produce to it (auto.create.topics.enable), or when a
 	// worker of a queue names it. Unlike in Kafka, it is off by default.
 	AutoCreateTopics bool
@@ -149,6 +162,28 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
+// policy returns the settings of c that govern deletion. c must not have its defaults yet.
+func (c *Config) policy() policy.Policy {
+	return policy.Policy{Topics: c.TopicDefaults.internal(), OffsetsRetention: c.Groups.OffsetsRetention, ProducerIDExpiration: c.ProducerIDExpiration,
+		RetentionInterval: c.RetentionCheckInterval, CompactionInterval: c.CompactionInterval}
+}
+
+func (l *Log) newPolicy(explicit policy.Policy) *policy.Keeper {
+	o := policy.Options{Explicit: explicit, Reset: l.cfg.ResetPolicy, Catalog: l.catalog, Store: l.store, Clock: l.cfg.Clock, Logger: l.cfg.Logger}
+	if c := l.cfg.Cluster; c != nil {
+		o.Node = base.NodeID(c.NodeID)
+	}
+	return policy.New(o)
+}
+
+// effectiveConfig returns the Log's config with the deletion policy in force.
+func (l *Log) effectiveConfig() Config {
+	c, p := l.cfg, l.policy.Effective()
+	c.TopicDefaults, c.Groups.OffsetsRetention, c.ProducerIDExpiration = publicTopicConfig(&p.Topics), p.OffsetsRetention, p.ProducerIDExpiration
+	c.RetentionCheckInterval, c.CompactionInterval = p.RetentionInterval, p.CompactionInterval
+	return c.withDefaults()
+}
+
 // Validate returns the error that [Open] would return for an invalid field, usually a
 // [*ConfigError]. It calls Cluster.TLS to check the node's certificate, but neither opens the directory
 // nor binds an address.
@@ -202,6 +237,9 @@ func (c Config) validate() error {
 	}
 	if d := &c.TopicDefaults; d.RemoteStorage || d.RemoteCopyDisabled || d.RemoteDeleteOnDisable {
 		return bad("TopicDefaults.RemoteStorage", "true", "must be set per topic, like RemoteCopyDisabled and RemoteDeleteOnDisable")
+	}
+	if c.TopicDefaults.AlterExisting {
+		return bad("TopicDefaults.AlterExisting", "true", "must be set per topic")
 	}
 	if c.TopicDefaults.Table {
 		return bad("TopicDefaults.Table", "true", "must be set per topic")

@@ -130,6 +130,8 @@ func (l *Log) Ready(ctx context.Context) error {
 func (l *Log) Alerts() []string {
 	own := slices.Concat(
 		l.clock.Alerts(),
+		l.policy.Alerts(),
+		l.declarations.Alerts(),
 		l.remote.Alerts(),
 		l.schedules.Alerts(),
 	)

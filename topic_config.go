@@ -19,7 +19,8 @@ const (
 )
 
 // TopicConfig configures a topic. A zero field inherits from Config.TopicDefaults or, if that is
-// also zero, takes the default documented on the field. Durations must be whole milliseconds; sizes
+// also zero, from the stored deletion policy (see [Config]) or the default documented on the field.
+// Durations must be whole milliseconds; sizes
 // are in bytes.
 //
 // Every field except Partitions and ReplicationFactor corresponds to the topic property named on
@@ -167,6 +168,11 @@ type TopicConfig struct {
 	// not inherited. Kafka's remote.log.delete.on.disable.
 	RemoteDeleteOnDisable bool `json:"remote_delete_on_disable,omitempty"`
 
+	// AlterExisting makes [OpenTopic] and [OpenTable] apply the nonzero fields to a topic that exists, except for those
+	// that only a new topic takes: Partitions, ReplicationFactor, DedicatedShards, Spread and Table. A shorter
+	// retention or TTL then deletes data. Other calls ignore the field, and it is not stored.
+	AlterExisting bool `json:"alter_existing,omitempty"`
+
 	// texts holds the property values that Kafka clients set and the fields cannot represent.
 	texts topicconfig.Texts
 }
@@ -196,7 +202,9 @@ func (c *TopicConfig) ResetProperty(name string) error {
 func (c *TopicConfig) edit(fn func(*topicconfig.Config) error) error {
 	edited := c.internal()
 	err := fn(&edited)
-	*c = publicTopicConfig(&edited)
+	next := publicTopicConfig(&edited)
+	next.Spread, next.AlterExisting = c.Spread, c.AlterExisting
+	*c = next
 	return public(err)
 }
 

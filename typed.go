@@ -9,6 +9,8 @@ import (
 	"iter"
 	"reflect"
 	"time"
+
+	"github.com/leatlog/leat/internal/policy"
 )
 
 // TypedTopic is a topic with keys of type K and values of type V. It is safe for concurrent use, and
@@ -22,13 +24,38 @@ type TypedTopic[K, V any] struct {
 	values Codec[V]
 }
 
-// OpenTopic returns a typed topic, and creates the topic with cfg if it does not exist. An existing
-// topic keeps its config; change it with [Log.AlterTopic]. Several goroutines and nodes may open a
-// topic at once.
+// OpenTopic returns a typed topic, and creates the topic with cfg if it does not exist. Several goroutines
+// and nodes may open a topic at once.
 //
-// OpenTopic returns a [*ConfigError] for an invalid codec, and the errors of [Log.CreateTopic]
-// other than ErrTopicExists.
+// An existing topic keeps its config, unless cfg.AlterExisting is set. If that would change a value, OpenTopic
+// logs a warning, and [Log.Alerts] reports the difference until the topic has the declared value.
+//
+// OpenTopic returns a [*ConfigError] for an invalid codec, the errors of [Log.CreateTopic]
+// other than ErrTopicExists, and with AlterExisting those of [Log.AlterTopic].
 func OpenTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTopic[K, V], error) {
+	t, err := openTopic(ctx, l, name, keys, values, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := l.declare(ctx, t.topic, cfg); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// declare applies the config that the program declares for a topic, or reports where it differs.
+func (l *Log) declare(ctx context.Context, t *Topic, cfg TopicConfig) error {
+	if cfg.AlterExisting {
+		if err := policy.Apply(ctx, l.admin, t.entry, cfg.internal()); err != nil {
+			return public(err)
+		}
+	}
+	l.declarations.Declare(t.entry, cfg.internal(), l.cfg.Logger)
+	return nil
+}
+
+// openTopic looks a topic up, or creates it.
+func openTopic[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTopic[K, V], error) {
 	if err := cmp.Or(keys.validate(), values.validate()); err != nil {
 		return nil, topicError(name, err)
 	}
@@ -253,10 +280,10 @@ type TypedTable[K, V any] struct {
 
 // OpenTable is like [OpenTopic] for a table. It sets cfg.Table, and defaults cfg.CleanupPolicy to
 // Compact. It returns a [*ConfigError] if the topic exists and is not a table, or has no RowTTL
-// although cfg has one.
+// although cfg has one and lacks AlterExisting.
 func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K], values Codec[V], cfg TopicConfig) (*TypedTable[K, V], error) {
 	cfg.Table, cfg.CleanupPolicy = true, cmp.Or(cfg.CleanupPolicy, Compact)
-	topic, err := OpenTopic(ctx, l, name, keys, values, cfg)
+	topic, err := openTopic(ctx, l, name, keys, values, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -264,9 +291,12 @@ func OpenTable[K, V any](ctx context.Context, l *Log, name string, keys Codec[K]
 	if err != nil {
 		return nil, err
 	}
-	if cfg.RowTTL != 0 && table.topic.Config().RowTTL == 0 {
+	if cfg.RowTTL != 0 && table.topic.Config().RowTTL == 0 && !cfg.AlterExisting {
 		return nil, topicError(name, &ConfigError{Property: "RowTTL", Value: cfg.RowTTL.String(),
-			Rule: "does not apply to the existing table, whose rows never expire: set it with Log.AlterTopic"})
+			Rule: "does not apply to the existing table, whose rows never expire: set it with Log.AlterTopic, or set AlterExisting"})
+	}
+	if err := l.declare(ctx, topic.topic, cfg); err != nil {
+		return nil, err
 	}
 	return &TypedTable[K, V]{table, topic}, nil
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -16,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -50,6 +52,7 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 	type result struct {
 		set              configuredSet
 		offsetsRetention int64
+		policy           map[string]string
 		leftOut          []string
 	}
 	read := func(ctx context.Context) (result, error) {
@@ -67,7 +70,9 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 			{"offsets.retention.minutes, so committed offsets expire only if the restored broker sets it", kmsg.DescribeConfigs, func() (err error) {
 				if r.offsetsRetention, err = s.readOffsetsRetention(ctx); err != nil {
 					r.offsetsRetention = math.MaxInt32
+					return err
 				}
+				r.policy, err = s.readPolicy(ctx)
 				return err
 			}},
 		} {
@@ -103,11 +108,31 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 	for resource, configs := range r.set {
 		s.configured = append(s.configured, backup.Configured{Kind: resource.Kind, Name: resource.Name, Configs: configs})
 	}
-	s.defaults.OffsetsRetentionMinutes, s.leftOut = r.offsetsRetention, r.leftOut
+	s.defaults.OffsetsRetentionMinutes, s.defaults.Policy, s.leftOut = r.offsetsRetention, r.policy, r.leftOut
 	if !s.withUsers {
 		s.noteUsers(ctx)
 	}
 	return nil
+}
+
+// readPolicy returns the deletion policy if all brokers report the same. Otherwise a restore derives it from the other defaults.
+func (s *backupSource) readPolicy(ctx context.Context) (policy map[string]string, err error) {
+	var common string
+	for i, node := range s.brokers() {
+		values, err := admin.OwnProperties(ctx, s.client, node, properties.Policy)
+		if err != nil {
+			return nil, fmt.Errorf("broker %d: %w", node, err)
+		}
+		if text := values[properties.Policy]; i == 0 {
+			common = text
+		} else if text != common {
+			return nil, nil
+		}
+	}
+	if common != "" {
+		err = json.Unmarshal([]byte(common), &policy)
+	}
+	return policy, err
 }
 
 // addUsers adds the SCRAM credentials of all users. It fails rather than omit any.

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -240,6 +241,7 @@ func TestClusterBackupKeepsInheritedConfigs(t *testing.T) {
 			require.NoError(t, err)
 			require.Zero(t, removed.RecordsRemoved)
 			require.NoFileExists(t, filepath.Join(dir, backup.DefaultsFile))
+			require.Contains(t, strings.Join(copied.Alerts(), "\n"), "background retention is off")
 		})
 	}
 }

@@ -92,7 +92,9 @@ func TestCheckpointKeepsInheritedConfigs(t *testing.T) {
 					}
 					_, err := restored.CreateTopic(t.Context(), "later", leat.TopicConfig{})
 					require.NoError(t, err)
-					require.Equal(t, leat.TopicConfig{}.Properties(), propertiesOf(t, restored, "later"))
+					policy := defaults
+					policy.MaxMessageBytes, policy.Compression, policy.MessageTimestampBeforeMax, policy.MinInSyncReplicas = 0, 0, 0, 0
+					require.Equal(t, policy.Properties(), propertiesOf(t, restored, "later"))
 					require.NoError(t, restored.Checkpoint(t.Context(), "second"))
 					require.EqualValues(t, 30*24*60, readDefaults(t, fsys, "second").OffsetsRetentionMinutes)
 				})

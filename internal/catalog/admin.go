@@ -99,7 +99,7 @@ func (a *Admin) create(ctx context.Context, name string, cfg topicconfig.Config,
 	}
 	effective := a.Catalog.Effective(cfg)
 	n := engine.NewTopic{Name: name, Internal: IsInternal(name), Number: effective.Partitions, Settings: cfg.Settings()}
-	n.Factor, n.Placement = effective.ReplicationFactor, engine.PlacementOf(name, cfg.Spread || a.Catalog.defaults.Spread)
+	n.Factor, n.Placement = effective.ReplicationFactor, engine.PlacementOf(name, cfg.Spread || a.Catalog.Defaults().Spread)
 	_, _ = rand.Read(n.ID[:]) // documented never to fail
 	err := a.Topics.CreateTopic(ctx, n, validateOnly)
 	if validateOnly && errors.Is(err, engine.ErrValidateOnly) {
@@ -142,7 +142,7 @@ func (a *Admin) checkTiering(old, cfg topicconfig.Config) error {
 	case !a.HasBucket:
 		return &engine.ConfigError{Property: topicconfig.RemoteStorageProperty, Value: "true", Rule: "requires a bucket; set Config.Remote or --bucket"}
 	}
-	inherited := cfg.Inherit(a.Catalog.defaults).WithDefaults() // Effective would hide an inherited compaction
+	inherited := cfg.Inherit(a.Catalog.Defaults()).WithDefaults() // Effective would hide an inherited compaction
 	return inherited.ValidateRemote()
 }
 

@@ -22,7 +22,7 @@ import (
 
 // Catalog is the index of a Log's topics. It is safe for concurrent use.
 type Catalog struct {
-	defaults topicconfig.Config
+	defaults atomic.Pointer[topicconfig.Config]
 	logger   *slog.Logger
 	version  atomic.Uint64
 
@@ -37,9 +37,11 @@ type Catalog struct {
 
 // New returns an empty Catalog whose topics inherit from defaults.
 func New(defaults topicconfig.Config, logger *slog.Logger) *Catalog {
-	return &Catalog{defaults: defaults, logger: logger, topics: make(map[string]*Topic), byID: make(map[engine.TopicID]*Topic),
+	c := &Catalog{logger: logger, topics: make(map[string]*Topic), byID: make(map[engine.TopicID]*Topic),
 		byMetricName: make(map[string][]string), watchers: make(map[string]map[chan<- struct{}]struct{}),
 		observers: make(map[*func(string)]struct{})}
+	c.SetDefaults(defaults)
+	return c
 }
 
 // Topic returns a topic, or nil.
@@ -112,14 +114,17 @@ func (c *Catalog) Colliding(name string) string {
 func metricName(topic string) string { return strings.ReplaceAll(topic, ".", "_") }
 
 // Defaults returns the settings that topics inherit from the Log.
-func (c *Catalog) Defaults() topicconfig.Config { return c.defaults }
+func (c *Catalog) Defaults() topicconfig.Config { return *c.defaults.Load() }
+
+// SetDefaults replaces Defaults. An existing topic inherits them at its next Apply.
+func (c *Catalog) SetDefaults(defaults topicconfig.Config) { c.defaults.Store(&defaults) }
 
 // Effective returns cfg with inherited and default values filled in.
 func (c *Catalog) Effective(cfg topicconfig.Config) topicconfig.Config {
 	if cfg.EverRemote() { // the defaults may have changed since, and tiered records cannot be compacted
 		cfg.CleanupPolicy = cmp.Or(cfg.CleanupPolicy, topicconfig.Delete)
 	}
-	return cfg.Inherit(c.defaults).WithDefaults()
+	return cfg.Inherit(c.Defaults()).WithDefaults()
 }
 
 // ConfigOf returns the config that an engine keeps as s.

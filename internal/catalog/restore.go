@@ -18,7 +18,7 @@ import (
 // Inherited returns the values that topics inherit from this Log, for a backup to record.
 func (c *Catalog) Inherited() map[string]string {
 	values := make(map[string]string)
-	for _, e := range new(topicconfig.Config).Entries(c.defaults) {
+	for _, e := range new(topicconfig.Config).Entries(c.Defaults()) {
 		if backup.Inheritable(e.Name) {
 			values[e.Name] = e.Values[0].Value
 		}
@@ -29,7 +29,7 @@ func (c *Catalog) Inherited() map[string]string {
 // Restored returns the settings that make a topic from a backup behave as it did in its source, but with
 // batches of at most batchBytesMax.
 //
-// Where this Log's default differs from the source's, the
+// The Log already has the source's deletion policy. Where its default still differs from the source's, the
 // source's value becomes the topic's own. An explicit Config.TopicDefaults takes precedence unless
 // it would delete records that the source keeps.
 func (c *Catalog) Restored(topic string, s engine.Settings, source engine.Defaults, now time.Time, batchBytesMax int) engine.Settings {
@@ -39,7 +39,7 @@ func (c *Catalog) Restored(topic string, s engine.Settings, source engine.Defaul
 	logger := c.logger.With("topic", topic)
 	cfg := c.ConfigOf(topic, s)
 	restored := make(map[string]string)
-	for _, e := range cfg.Entries(c.defaults) {
+	for _, e := range cfg.Entries(c.Defaults()) {
 		value, ok := source.Topics[e.Name]
 		if !ok || !overrides(e.Name, value, e.Values[0]) {
 			continue

@@ -63,6 +63,11 @@ type SettingsHost interface {
 	DecodeSettings(s Stored) (Settings, error)
 	// Defaults returns this Log's defaults.
 	Defaults() Defaults
+	// PolicyChanged reports the configs of PolicyResource, before the topics that exist with them. If it returns
+	// true, the engine must report all topics again. It must not block.
+	PolicyChanged(stored map[string]string) (topics bool)
+	// RestoredPolicy returns the configs of PolicyResource for a restored Log, and brings source up to date with them.
+	RestoredPolicy(stored map[string]string, source *Defaults) map[string]string
 	// RestoredSettings returns the settings that make a restored topic behave in this Log as it did
 	// in the source.
 	RestoredSettings(topic string, s Settings, source Defaults) Settings

@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/jobadmin"
 	"github.com/leatlog/leat/internal/maintenance"
+	"github.com/leatlog/leat/internal/policy"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queueadmin"
 	"github.com/leatlog/leat/internal/remote"
@@ -54,8 +55,10 @@ type Options struct {
 
 	Dir                  string
 	DisableTopicDeletion bool
-	// Settings and DefaultSettings are the Log's static settings and their defaults, by Kafka's property name.
-	Settings, DefaultSettings map[string]string
+	// Settings and DefaultSettings are the Log's effective settings and their defaults, by Kafka's property name.
+	Settings        func() map[string]string
+	DefaultSettings map[string]string
+	Policy          *policy.Keeper
 }
 
 type backend struct {

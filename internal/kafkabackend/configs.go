@@ -27,11 +27,11 @@ import (
 // NodeConfig describes the Log's settings that have a Kafka broker property.
 func (b *backend) NodeConfig() []kafka.ConfigEntry {
 	var all []kafka.ConfigEntry
-	for name, value := range b.o.Settings {
+	for name, value := range b.o.Settings() {
 		all = append(all, kafka.StaticConfig(name, value, b.o.DefaultSettings[name]))
 	}
 	all = append(all, kafka.StaticConfig("default.replication.factor", strconv.Itoa(b.o.Engine.ReplicationFactor(engine.TopicID{})), "1"))
-	all = append(all, kafka.StaticConfig(properties.OffsetsRetention, strconv.FormatInt(b.o.GroupConfig.RetentionMinutes(b.o.Engine), 10),
+	all = append(all, kafka.StaticConfig(properties.OffsetsRetention, strconv.FormatInt(b.o.Policy.Effective().OffsetsRetentionMinutes(), 10),
 		strconv.FormatInt(int64(properties.DefaultOffsetsRetention/time.Minute), 10)))
 	if v, err := b.o.Engine.View(); err == nil {
 		all = append(all, kafka.StaticConfig(properties.Transfers, clusterinfo.EncodeTransfers(&v, b.o.Clock.Now()), "[]"),
@@ -44,6 +44,9 @@ func (b *backend) NodeConfig() []kafka.ConfigEntry {
 		if text, err := json.Marshal(b.o.Remote.Metrics()); err == nil {
 			all = append(all, kafka.StaticConfig(properties.Remote, string(text), "null"))
 		}
+	}
+	if text, err := json.Marshal(b.o.Policy.Export()); err == nil {
+		all = append(all, kafka.StaticConfig(properties.Policy, string(text), string(text)))
 	}
 	mark := b.o.Engine.LastUpdate()
 	return append(all, kafka.StaticConfig(properties.LastUpdate, mark, mark))

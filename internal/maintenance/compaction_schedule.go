@@ -52,6 +52,9 @@ func (m *Manager) compactAll(ctx context.Context) {
 	if m.o.RetentionInterval < 0 { // otherwise the retention pass truncates the Raft logs, which keep batches from compaction
 		m.o.Engine.ReleaseSpace(ctx, deferredBytesMin)
 	}
+	if !m.o.Policy.Compacts() {
+		return
+	}
 	lanes := m.lanes
 	unclean := make(map[*compactionLane][]*catalog.Partition)
 	bytes := make(map[*compactionLane]int64)

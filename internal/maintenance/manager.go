@@ -35,6 +35,7 @@ type Options struct {
 	// CompactionLaneBytes replaces the partition sizes at which the medium and the large lane begin.
 	CompactionLaneBytes [2]int64
 
+	Policy Policy
 	// ShareGroups is engine.Queues.ShareGroups.
 	ShareGroups func(ctx context.Context, p engine.Partition) ([]store.ShareGroup, error)
 	Queues      Queues
@@ -45,6 +46,12 @@ type Options struct {
 	OnRemoved func(tp base.TopicPartition, from, to base.Offset)
 	// OnCompacted is called when compaction has changed a partition. Calls are sequential.
 	OnCompacted func(tp base.TopicPartition, recordsRemoved, bytesRemoved int64)
+}
+
+// Policy is the part of the stored deletion policy that can suspend background passes.
+type Policy interface {
+	Retains(*catalog.Topic) bool
+	Compacts() bool
 }
 
 // Queues is what maintenance needs from the queues that read a partition.

@@ -74,6 +74,9 @@ func (m *Manager) retainAll(ctx context.Context) {
 		if ctx.Err() != nil || m.o.Store.Failure() != nil {
 			return // a disk failure has already been reported
 		}
+		if !m.o.Policy.Retains(t) {
+			continue
+		}
 		res, err := m.retainTopic(ctx, t, m.led(t.Partitions()), func(p *catalog.Partition, err error) {
 			if !errors.Is(err, engine.ErrTopicDeleted) && !errors.Is(err, engine.ErrClosed) {
 				m.o.Logger.Warn("retention failed", "topic", t.Name, "partition", p.Number, "err", err)

@@ -34,6 +34,8 @@ const (
 	Alerts    = "leat.node.troubles"  // ClusterInfo.Alerts, as a JSON list
 	// Remote has the node's RemoteMetrics, as a JSON object. A node without a bucket lacks it.
 	Remote = "leat.node.remote"
+	// Policy has the stored deletion policy, as a JSON object.
+	Policy = "leat.node.policy"
 	// ShardBytes has the ShardInfo.Bytes of the node's data shards, as a JSON object keyed by shard.
 	ShardBytes = "leat.node.shard.bytes"
 	// MetadataVoters has the nodes that vote on the metadata, as a JSON list.
@@ -124,13 +126,14 @@ var nodeDocs = index(append(settingDocs(), []Property{
 	used(LastUpdate, String, "", "Changes with each update that commits without a Kafka transaction, in a partition that the node leads. It is empty if that is unknown."),
 	used(MetadataVersion, Int, "", "The cluster's metadata version. Setting it to \"latest\" for all nodes finalizes an upgrade."),
 	used(MetadataVoters, String, "", "The nodes that vote on the cluster's metadata."),
+	used(Policy, String, "", "The settings that govern deletion and are stored with the data."),
 	used(RaftAddress, String, "", "The address at which other nodes reach this node."),
 	used(Remote, String, "", "The state of the node's continuous backup and tiered storage. A node without a bucket lacks this property."),
 	used(NodeShards, Int, "", "The number of shards (Raft groups of partitions) with a replica on the node."),
 	used(ShardBytes, String, "", "The size of each shard with a replica on the node, or -1 if it is unknown."),
 	used(Alerts, String, "", "The node's current faults: losses that are being repaired or that need an operator."),
 	used(Transfers, String, "", "The progress of the replica transfers that the node sends and receives."),
-	used(RestoredOffsetsRetention, Int, "", "The offsets.retention.minutes of the source of a restored backup. It applies to nodes that set none."),
+	used(RestoredOffsetsRetention, Int, "", "The offsets.retention.minutes of the source of a backup that an earlier release restored. The deletion policy starts from it."),
 }...))
 
 // ofTopics maps the node properties that provide topic defaults to the topic properties, whose type

@@ -11,7 +11,7 @@ import (
 
 // Holdings returns the topics, configs and counters of a standalone Log, for converting its
 // directory to a cluster node. No engine may have opened the store. The result is nil if the store
-// has no configs and never had a topic.
+// has no configs and never had a topic. A deletion policy alone governs nothing, and is removed.
 func Holdings(host engine.SettingsHost, s *store.Store) (*engine.StandaloneState, error) {
 	h := new(engine.StandaloneState)
 	err := s.Scan(topicPrefix, func(name string, value []byte) error {
@@ -45,6 +45,9 @@ func Holdings(host engine.SettingsHost, s *store.Store) (*engine.StandaloneState
 	_, used, err := s.Get(engine.NextPartitionIDSetting)
 	if err != nil || !used && len(h.Configured) == 0 {
 		return nil, err
+	}
+	if !used && len(h.Configured) == 1 && h.Configured[0].Resource == engine.PolicyResource() {
+		return nil, s.Update(func(tx *store.Tx) error { return tx.Delete(configSetting(engine.PolicyResource())) })
 	}
 	for name, to := range map[string]func(uint64){
 		engine.NextPartitionIDSetting: func(v uint64) { h.NextPartition = base.PartitionID(v) },

@@ -55,6 +55,9 @@ func (id *textID) UnmarshalText(text []byte) error {
 }
 
 func (e *Engine) load() error {
+	if stored := e.Configured(engine.PolicyResource()); stored != nil {
+		e.host.PolicyChanged(stored)
+	}
 	return e.Store.Scan(topicPrefix, func(name string, value []byte) error {
 		r, err := decode(name, value)
 		if err != nil {

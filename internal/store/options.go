@@ -71,6 +71,10 @@ type Options struct {
 	fragmentedReferences int64
 }
 
+// SetProducerIDExpiration replaces Options.ProducerIDExpiration, for a value that is kept in the store itself. It must not be
+// called concurrently with a write.
+func (s *Store) SetProducerIDExpiration(d time.Duration) { s.opts.ProducerIDExpiration = d }
+
 func (o Options) withDefaults() Options {
 	if o.FS == nil {
 		o.FS = vfs.Default

@@ -53,8 +53,8 @@ func (c *Config) ResetProperty(name string) error {
 	return nil
 }
 
-// given returns the properties that c sets explicitly. The caller owns the map.
-func (c Config) given() map[string]string {
+// Given returns the properties that c sets explicitly. The caller owns the map.
+func (c Config) Given() map[string]string {
 	m := make(map[string]string)
 	for i := range fields {
 		p := &fields[i]

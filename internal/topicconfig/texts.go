@@ -92,7 +92,7 @@ func (c *Config) ResetAll() {
 
 // Written returns the properties that c sets, in their original spelling. The caller owns the map.
 func (c *Config) Written() map[string]string {
-	set, texts := c.given(), c.Texts.all()
+	set, texts := c.Given(), c.Texts.all()
 	for name, value := range set {
 		known := properties.Topic(name)
 		set[name] = known.Normal(value)

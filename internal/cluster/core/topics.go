@@ -282,6 +282,12 @@ func (c *Core) AdoptTopics(img *raftmeta.Image) {
 			}
 		}
 	}
+	var before map[string]string
+	if last != nil {
+		before = last.ConfigSet().Get(engine.PolicyResource())
+	}
+	policy := img.ConfigSet().Get(engine.PolicyResource())
+	inherit := !maps.Equal(before, policy) && c.Host.PolicyChanged(policy)
 	if last == nil {
 		for t := range img.Topics() {
 			each(nil, t)
@@ -289,6 +295,11 @@ func (c *Core) AdoptTopics(img *raftmeta.Image) {
 	} else {
 		for d := range (raftmeta.Delta{From: last, To: img}).Topics() {
 			each(d.Old, d.New)
+		}
+		if inherit {
+			for t := range img.Topics() {
+				each(t, t)
+			}
 		}
 	}
 	c.table.last = img

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
@@ -16,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // inProcessHost is the prefix of the client host of in-process members. The rest identifies the
@@ -28,6 +30,8 @@ type GroupOptions struct {
 	Admin   *catalog.Admin
 	Backend engine.GroupBackend
 	Configs engine.Configs
+	// OffsetsRetention returns the retention in force, or 0 for the default. If it is nil, that of Config applies.
+	OffsetsRetention func() time.Duration
 	// Shares reaches the state of share groups in the partitions.
 	Shares coordinator.SharePartitions
 	Clock  base.Clock
@@ -123,7 +127,12 @@ func (g *Groups) build(partitions int32) (*coordinator.Coordinator, error) {
 // Settings returns a group's own timers and its offsets retention.
 func (g *Groups) Settings(group string) coordinator.GroupSettings {
 	s := g.o.Config.Settings(g.o.Configs.Configured(groupconfig.Resource(group)))
-	s.OffsetsRetention, s.KeepProgramOffsets = g.o.Config.Retention(g.o.Configs)
+	if s.OffsetsRetention = g.o.Config.OffsetsRetention; g.o.OffsetsRetention != nil {
+		s.OffsetsRetention = g.o.OffsetsRetention()
+	}
+	if s.OffsetsRetention == 0 {
+		s.OffsetsRetention, s.KeepProgramOffsets = properties.DefaultOffsetsRetention, true
+	}
 	return s
 }
 

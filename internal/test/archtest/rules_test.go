@@ -32,7 +32,7 @@ var layers = [][]string{
 	{"internal/cluster/clustertest"},
 	{"internal/txbuf"},
 	{"internal/catalog", "internal/clientauth"},
-	{"internal/consume", "internal/coordinator/coordhost", "internal/maintenance", "internal/test/enginetest", "internal/tier"},
+	{"internal/consume", "internal/coordinator/coordhost", "internal/maintenance", "internal/policy", "internal/test/enginetest", "internal/tier"},
 	{"internal/remote", "internal/groupadmin", "internal/member", "internal/table"},
 	{"internal/update"},
 	{"internal/queueconfig", "internal/schedule"},

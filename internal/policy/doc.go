@@ -1,0 +1,19 @@
+// Package policy stores the settings of a Log that govern deletion with its data, so that a process that lacks
+// them deletes nothing that their owner keeps.
+//
+// A process declares the settings that it sets explicitly. [Keeper] merges that declaration into the record, which
+// is the configs of engine.PolicyResource, and derives the effective [Policy] from the record:
+//
+//	version                          1
+//	retention.ms, ...                a topic default, in Kafka's format
+//	offsets.retention, ...           a Go duration; negative is forever
+//	retention.checks, ...            "off"
+//	node/<id>                        the declaration of a node's last start, as a URL query
+//	grace                            the running time until data of an earlier release adopts the defaults
+//
+// A missing setting has its built-in default. Unknown keys are kept. In a declaration, an empty value
+// selects the built-in default.
+//
+// [Declarations] does the related job for single topics: it reports where the config that a program passes to
+// OpenTopic differs from the stored one.
+package policy

@@ -1,0 +1,200 @@
+package remote
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/leattest"
+)
+
+// produceOld writes two month-old records with one key to the topic "s".
+func produceOld(t *testing.T, l *leat.Log) {
+	t.Helper()
+	p, err := l.NewProducer()
+	require.NoError(t, err)
+	defer p.Close()
+	for range 2 {
+		_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "s", Key: []byte("k"), Value: []byte("v"), Timestamp: time.Now().Add(-30 * fixture.Day)})
+		require.NoError(t, err)
+	}
+}
+
+func alerts(l *leat.Log) string { return strings.Join(l.Alerts(), "\n") }
+
+// restart opens the machine's directory without a bucket, and with only the settings of change.
+func (m *machine) restart(change func(*leat.Config)) *machine {
+	if m.Log != nil {
+		m.stop()
+	}
+	m.config = leat.Config{Dir: dataDir, AutoCreateTopics: true, MemTableBytes: 1 << 20, Machine: m.config.Machine}
+	change(&m.config)
+	return m.start()
+}
+
+func unset(*leat.Config)     {}
+func forever(c *leat.Config) { c.TopicDefaults.Retention = leat.Forever }
+
+func TestPolicyOutlivesItsProcess(t *testing.T) {
+	t.Parallel()
+	for name, row := range map[string]struct {
+		set   func(*leat.Config)
+		alert string
+	}{
+		"retention": {set: forever},
+		"compaction lag": {set: func(c *leat.Config) {
+			c.TopicDefaults = leat.TopicConfig{CleanupPolicy: leat.Compact, MinCompactionLag: 99 * fixture.Day}
+		}},
+		"no retention":  {func(c *leat.Config) { c.RetentionCheckInterval = -1 }, "retention is off"},
+		"no compaction": {func(c *leat.Config) { c.TopicDefaults.CleanupPolicy, c.CompactionInterval = leat.Compact, -1 }, "compaction is off"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m := newMachine(t, b, "a").restart(row.set)
+				produceOld(t, m.Log)
+				require.Empty(t, m.Alerts())
+				m.kill()
+
+				m.restart(unset)
+				time.Sleep(2 * time.Hour)
+				require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 2)
+				require.Contains(t, alerts(m.Log), row.alert)
+
+				m.restart(func(c *leat.Config) { c.ResetPolicy = true }).restart(unset)
+				time.Sleep(2 * time.Hour)
+				require.Empty(t, fixture.CommittedValues(t, m.Log, "s"))
+				require.Empty(t, m.Alerts())
+			})
+		})
+	}
+}
+
+func TestPolicyChangesOnlyWhereItIsSet(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a").restart(func(c *leat.Config) {
+			c.TopicDefaults = leat.TopicConfig{Retention: leat.Forever, MinCompactionLag: time.Hour, Compression: leat.Zstd}
+		})
+		m.restart(func(c *leat.Config) { c.TopicDefaults.Retention = time.Minute }).stop()
+		m.config.TopicDefaults = leat.TopicConfig{MaxCompactionLag: time.Minute}
+		require.ErrorAs(t, m.open(), new(*leat.ConfigError))
+		topic := fixture.CreateTopic(t, m.restart(unset).Log, "s", leat.TopicConfig{})
+		require.Equal(t, leat.TopicConfig{Retention: time.Minute, MinCompactionLag: time.Hour}.Properties(), topic.Config().Properties())
+	})
+}
+
+func TestPolicyChangesOnAFullDisk(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a")
+		m.disk.SetCapacity(24 << 20)
+		produceOld(t, m.restart(forever).Log)
+		m.stop()
+		m.disk.SetCapacity(m.disk.Used())
+		m.restart(func(c *leat.Config) { c.TopicDefaults.Retention = time.Hour })
+		require.ErrorIs(t, m.store.AdmitRecords(1<<10), leat.ErrDiskFull)
+		time.Sleep(10 * time.Minute)
+		require.Empty(t, fixture.CommittedValues(t, m.Log, "s"))
+		m.disk.SetCapacity(24 << 20)
+		time.Sleep(time.Minute)
+		require.Equal(t, time.Hour, fixture.Topic(t, m.restart(unset).Log, "s").Config().Retention)
+	})
+}
+
+func TestPolicyOfAnEarlierRelease(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		earlier := func() *machine {
+			m := newMachine(t, b, "a").restart(forever)
+			produceOld(t, m.Log)
+			require.NoError(t, m.store.Update(func(tx *store.Tx) error { return tx.Delete("config/131/policy") }))
+			return m.restart(unset)
+		}
+		owned, defaults := earlier(), earlier()
+		time.Sleep(20 * time.Hour)
+		require.Contains(t, alerts(owned.Log), "stored no deletion policy")
+		require.Empty(t, owned.restart(forever).restart(unset).Alerts())
+
+		defaults.stop()
+		time.Sleep(5 * time.Hour) // downtime does not count
+		require.Len(t, fixture.CommittedValues(t, owned.Log, "s"), 2)
+		defaults.start()
+		time.Sleep(3 * time.Hour)
+		require.Len(t, fixture.CommittedValues(t, defaults.Log, "s"), 2)
+		time.Sleep(2 * time.Hour)
+		require.Empty(t, fixture.CommittedValues(t, defaults.Log, "s"))
+		require.Empty(t, defaults.restart(unset).Alerts())
+	})
+}
+
+// The policy passes through a bucket, a checkpoint, the conversion to a cluster, and that cluster's backup.
+func TestPolicyTravelsWithTheData(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a").start()
+		m.write(1, 10)
+		m.stop()
+		m.config.TopicDefaults.Retention, m.config.Groups.OffsetsRetention = leat.Forever, time.Hour
+		m.config.ProducerIDExpiration, m.config.RetentionCheckInterval = 48*time.Hour, -1
+		m.start().write(1, 10)
+		m.stop()
+
+		m = newMachine(t, b, "a")
+		for _, node := range []bool{false, true, false} {
+			r := serve(m, node).conn.RoundTrip(&kmsg.DescribeConfigsRequest{Version: 4,
+				Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1"}}})
+			got := make(map[string]string)
+			for _, c := range r.(*kmsg.DescribeConfigsResponse).Resources[0].Configs {
+				if c.Value != nil {
+					got[c.Name] = *c.Value
+				}
+			}
+			require.Subset(t, got, map[string]string{"log.retention.ms": "-1", "offsets.retention.minutes": "60", "log.retention.check.interval.ms": "-1"})
+			require.Contains(t, got["leat.node.policy"], `"producer.id.expiration":"48h0m0s"`)
+			require.Equal(t, leat.Forever, fixture.Topic(t, m.Log, "s").Config().Retention)
+
+			require.NoError(t, m.Checkpoint(t.Context(), "copy"))
+			m.stop()
+			next := newMachine(t, b, "a")
+			require.NoError(t, fixture.OnlyError(vfs.Clone(m.disk.FS(), next.disk.FS(), "copy", dataDir)))
+			m, next.config.Remote = next, nil
+		}
+	})
+}
+
+func TestPolicyOfACluster(t *testing.T) {
+	bubble(t, func(t *testing.T, _ *leattest.Bucket) {
+		retention := map[int]time.Duration{1: leat.Forever}
+		c := leattest.NewCluster(t, 3, leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+			cfg.TopicDefaults.Retention, cfg.RetentionCheckInterval = retention[node], time.Second
+		}))
+		fixture.CreateTopic(t, c.Node(2), "s", leat.TopicConfig{})
+		produceOld(t, c.Node(2))
+		expect := func(want time.Duration, records int, nodes ...int) {
+			t.Helper()
+			c.Leader("s", 0)
+			time.Sleep(5 * time.Second)
+			for _, node := range nodes {
+				require.Equal(t, want, fixture.Topic(t, c.Node(node), "s").Config().Retention, "node %d", node)
+				require.Len(t, fixture.CommittedValues(t, c.Node(node), "s"), records)
+			}
+		}
+		expect(leat.Forever, 2, c.AddNode())
+		c.Stop(1)
+		expect(leat.Forever, 2, 2, 3, 4)
+		c.Start(1)
+
+		retention[2] = time.Hour
+		c.Restart(2)
+		expect(leat.Forever, 2, 1, 2, 3)
+		require.Contains(t, alerts(c.Node(2)), "another value is set on node 1")
+
+		retention[1] = time.Hour
+		c.Restart(1)
+		expect(time.Hour, 0, 1, 2, 3)
+		require.NotContains(t, alerts(c.Node(2)), "retention.ms")
+	})
+}
