@@ -104,14 +104,11 @@ func NewSubscriber(log *leat.Log, cfg SubscriberConfig) (*Subscriber, error) {
 	return s, nil
 }
 
-// SubscribeInitialize creates the topic if it does not exist. It returns the errors of
-// Log.CreateTopic, or leat.ErrClosed after Close.
+// SubscribeInitialize creates the topic if it does not exist. It treats an existing topic like
+// leat.OpenTopic, and returns its errors, or leat.ErrClosed after Close.
 func (s *Subscriber) SubscribeInitialize(topic string) error {
-	_, err := s.log.CreateTopic(s.ctx, topic, s.cfg.Topic)
-	switch {
-	case errors.Is(err, leat.ErrTopicExists):
-		return nil
-	case err != nil && s.ctx.Err() != nil:
+	_, err := leat.OpenTopic(s.ctx, s.log, topic, leat.BytesCodec(), leat.BytesCodec(), s.cfg.Topic)
+	if err != nil && s.ctx.Err() != nil {
 		return leat.ErrClosed
 	}
 	return err
