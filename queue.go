@@ -205,7 +205,7 @@ func (l *Log) initQueues(e engine.Engine) {
 	l.queueAdmin = &queueadmin.Admin{Catalog: l.catalog, Queues: e, Configs: e, Members: e, Groups: l.groups, DeleteGroup: l.DeleteGroup}
 	l.queueMaintainer = &queueadmin.Maintainer{Catalog: l.catalog, Store: l.store, Queues: e, Configs: e, Members: e, Leads: e.Leads, Logger: l.cfg.Logger}
 	l.deadLetters = deadletter.NewMover(deadletter.Options{Topics: l.admin, Admin: l.queueAdmin, Queues: e, Configs: e, Updates: l.updates,
-		Calls: l.calls, Logger: l.cfg.Logger, IsTooLarge: isTooLarge})
+		Access: l.accessCache, Calls: l.calls, Logger: l.cfg.Logger, IsTooLarge: isTooLarge})
 	l.workers = worker.NewSet(worker.Options{Topics: l.admin, Admin: l.queueAdmin, Queues: e, Configs: e, Leads: e.Leads,
 		Clustered: l.cfg.Cluster != nil, Updates: l.updates, Calls: l.calls, Callouts: &l.callouts, Labels: &l.labels, Clock: l.cfg.Clock,
 		Logger: l.cfg.Logger, Panicked: l.callbackPanicked, SetHandles: setJobHandles})

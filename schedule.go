@@ -64,7 +64,7 @@ var ErrUnknownSchedule = schedule.ErrUnknownSchedule
 //
 // The Log then produces each tick's record exactly once, until [Log.DeleteSchedule], also after a restart. In a cluster, one
 // node does so, by its clock. The topic must exist, unless this call creates it by [Config.AutoCreateTopics]. A Log has up to 10,000 schedules,
-// in the table __leat_schedules.
+// in the internal table __leat_schedules.
 //
 // SetSchedule returns a [*ConfigError], an [*InvalidNameError], an error of [Log.Update] for the record, or
 // [errors.ErrUnsupported] during a rolling upgrade.
@@ -120,5 +120,5 @@ func (l *Log) Schedules(ctx context.Context) (all []ScheduleInfo, err error) {
 // newSchedules needs the Log's topics, tables and transactions.
 func (l *Log) newSchedules() *schedule.Service {
 	return schedule.New(schedule.Options{Topics: l.admin, Tables: l.tables, Updates: l.updates, Configs: l.engine, Members: l.engine,
-		Leads: l.engine.Leads, Calls: l.calls, Labels: &l.labels, Clock: l.cfg.Clock, Logger: l.cfg.Logger})
+		Access: l.accessCache, Leads: l.engine.Leads, Calls: l.calls, Labels: &l.labels, Clock: l.cfg.Clock, Logger: l.cfg.Logger})
 }

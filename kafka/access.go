@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"slices"
@@ -20,6 +21,25 @@ func (c *conn) currentIdentity() access.Identity {
 		return *id
 	}
 	return access.Anonymous
+}
+
+// onBehalf runs the part of a request in which the Log may produce records for the client, now or later. They count
+// against the client's quota.
+func (c *conn) onBehalf(ctx context.Context, work func(context.Context) error) error {
+	if c.isNode() {
+		return work(ctx)
+	}
+	identity := c.currentIdentity()
+	a := access.Actor{User: identity.User, Host: c.client.Host, Client: c.client.ID}
+	if p := c.server.opts.Access; p != nil && p.Allow == nil && p.Rules == nil && !c.server.isSuperuser(identity) {
+		a.StoredRules, a.AllowWithoutRule = true, p.AllowWithoutRule
+	}
+	err := work(access.WithActor(ctx, a))
+	if throttled, ok := errors.AsType[*access.ThrottledError](err); ok {
+		c.use.wait = max(c.use.wait, throttled.Wait)
+		return errorf(ThrottlingQuotaExceeded, "%v", throttled)
+	}
+	return err
 }
 
 // rules returns the ACLs in effect. Policy.Allow, if set, is used instead of them.
@@ -71,14 +91,27 @@ func (c *conn) decideByCallback(ctx context.Context, identity access.Identity, n
 		list[i] = action(i)
 		list[i].Name = strings.Clone(list[i].Name) // the callback may retain the name, which may alias the request frame
 	}
+	// The callback may not know that one topic has records of all others, so it is asked about those too.
+	revealsTopics := func(a access.Action) bool {
+		each, _ := a.Reveals()
+		return each.Type == kmsg.ACLResourceTypeTopic
+	}
+	if slices.ContainsFunc(list, revealsTopics) {
+		for _, t := range c.server.backend.Topics() {
+			if !t.IsInternal() {
+				list = append(list, access.OnTopic(kmsg.ACLOperationRead, t.Name()))
+			}
+		}
+	}
 	var allowed []bool
 	c.runCallback("Allow", func() { allowed = c.server.opts.Access.Allow(ctx, identity, c.client.Host, list) })
-	if len(allowed) != n {
-		c.server.opts.Logger.Error("kafka: Allow callback returned the wrong number of results; denying all actions", "actions", n, "answers", len(allowed))
+	if len(allowed) != len(list) {
+		c.server.opts.Logger.Error("kafka: Allow callback returned the wrong number of results; denying all actions", "actions", len(list), "answers", len(allowed))
 		allowed = make([]bool, n)
 	}
-	for i, ok := range allowed {
-		if !ok {
+	withheld := slices.Contains(allowed[n:], false)
+	for i, ok := range allowed[:n] {
+		if !ok || withheld && revealsTopics(action(i)) {
 			deny(i, nil)
 		}
 	}

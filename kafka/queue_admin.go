@@ -17,6 +17,8 @@ import (
 // changes anything, with the topic that it will read and those that it may write to.
 type redriver interface {
 	Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (int, error)
+	// CreatesDeadLetterTopic reports whether the group's first dead letter would create the topic.
+	CreatesDeadLetterTopic(group, topic string) bool
 }
 
 // redrive serves an AlterShareGroupOffsets request with leat's tagged field. The client needs the ACLs with
@@ -28,7 +30,11 @@ func (c *conn) redrive(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequ
 		resp.ErrorCode, resp.ErrorMessage = c.describe(errorf(InvalidRequest, "a redrive needs a backend with queues, and names no offsets"))
 		return resp
 	}
-	jobs, err := backend.Redrive(ctx, req.GroupID, func(from string, to []string) error { return c.authorizeCopy(ctx, []string{from}, to) })
+	var jobs int
+	err := c.onBehalf(ctx, func(ctx context.Context) (err error) {
+		jobs, err = backend.Redrive(ctx, req.GroupID, func(from string, to []string) error { return c.authorizeCopy(ctx, []string{from}, to) })
+		return err
+	})
 	resp.ErrorCode, resp.ErrorMessage = c.describe(err)
 	wire.SetQueue(&resp.UnknownTags, wire.Redriven{Jobs: jobs})
 	return resp
@@ -44,7 +50,7 @@ func (c *conn) authorizeQueueConfig(ctx context.Context, group string, changes [
 		}
 		reads = true
 		if topic := properties.Group(p.Name).Normal(p.Value); p.Name == properties.DeadLetterTopic && topic != "" {
-			if err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationWrite, topic)); err != nil {
+			if err := c.authorizeDeadLetters(ctx, group, topic); err != nil {
 				return err
 			}
 		}
@@ -57,6 +63,15 @@ func (c *conn) authorizeQueueConfig(ctx context.Context, group string, changes [
 		return err
 	}
 	return cmp.Or(c.authorizeTopics(ctx, kmsg.ACLOperationRead, len(topics), func(i int) string { return topics[i] })...)
+}
+
+// authorizeDeadLetters requires the ACLs with which the client could produce a group's dead letters itself.
+func (c *conn) authorizeDeadLetters(ctx context.Context, group, topic string) error {
+	err := c.authorize(ctx, access.OnTopic(kmsg.ACLOperationWrite, topic))
+	if backend, ok := c.server.backend.(redriver); err == nil && ok && backend.CreatesDeadLetterTopic(group, topic) {
+		return c.authorizeCreate(ctx, topic)
+	}
+	return err
 }
 
 // authorizeQueue filters a description that has leat's tagged field. Omitting a topic that the client may not

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -56,13 +57,22 @@ func (c *conn) authorizedOperation(ctx context.Context, backend queueOperator, r
 		}
 		c.resumeUse()
 	}
-	resp, err = backend.OperateQueue(ctx, req, func(read, write []string) error { return c.authorizeCopy(ctx, read, write) })
+	err = c.onBehalf(ctx, func(ctx context.Context) (err error) {
+		resp, err = backend.OperateQueue(ctx, req, func(read, write []string) error { return c.authorizeCopy(ctx, read, write) })
+		return err
+	})
+	if s := &req.Schedule; req.Op == queueapi.SetSchedule && err == nil {
+		c.charge(access.ProducerBytes, float64(recordbatch.RecordSizeMax(s.Key, s.Value, s.Headers)), maxWait)
+	}
 	resp.Schedules = visible(ctx, c, resp.Schedules, func(s *queueapi.ScheduleInfo) access.Action {
 		return access.OnTopic(kmsg.ACLOperationRead, s.Topic)
 	})
 	bytes := 0
-	for i := range resp.Jobs {
-		bytes += len(resp.Jobs[i].Key) + len(resp.Jobs[i].Value)
+	for _, j := range resp.Jobs {
+		bytes += recordbatch.RecordSizeMax(j.Key, j.Value, j.Headers)
+	}
+	for _, s := range resp.Schedules {
+		bytes += recordbatch.RecordSizeMax(s.Key, s.Value, s.Headers)
 	}
 	c.charge(access.ConsumerBytes, float64(bytes), maxWait)
 	return resp, err

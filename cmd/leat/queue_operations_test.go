@@ -1,6 +1,7 @@
 package main
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -140,6 +141,28 @@ func TestQueueOperationsNeedTheirACLs(t *testing.T) {
 		}
 		require.Contains(t, run(step[0]), step[1])
 	}
+}
+
+func TestClusterBackupHasSchedulesOrFails(t *testing.T) {
+	t.Parallel()
+	addr := leattest.ServeKafka(t, newLog(t), leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, Admin: leat.KafkaUser{Name: "root", Password: "r00t"}}))
+	root := target{addr, []string{"--user", "root", "--password-file", passwordFile(t, "r00t")}}
+	root.must(t, "", "topic create t")
+	root.must(t, "", "queue schedule set s -t t --every 1000h")
+	for _, acl := range []string{"read topic:*", "describe-configs topic:*", "describe cluster"} {
+		root.must(t, "", "acl allow ANONYMOUS "+acl)
+	}
+	dir := filepath.Join(t.TempDir(), "copy")
+	mustLeat(t, "", "cluster", "backup", dir, "--brokers", addr)
+	copied, err := leat.Open(t.Context(), leat.Config{Dir: dir})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, copied.Close()) }()
+	all, err := copied.Schedules(t.Context())
+	require.NoError(t, err)
+	require.Len(t, all, 1)
+
+	root.must(t, "", "acl deny ANONYMOUS read topic:deleted") // a schedule outlasts its topic
+	require.Contains(t, failLeat(t, exitFailed, "cluster", "backup", dir+"2", "--brokers", addr), "TOPIC_AUTHORIZATION_FAILED")
 }
 
 // output runs a command line, which must succeed, and returns what it has printed.

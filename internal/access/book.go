@@ -24,6 +24,8 @@ type Book struct {
 	snap  atomic.Pointer[snapshot]
 	mu    sync.Mutex // serializes refresh
 	usage Usage
+
+	admitting sync.Mutex // serializes Admit
 }
 
 // snapshot is an immutable, parsed view of the store.

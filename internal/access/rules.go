@@ -144,8 +144,16 @@ func (r *Rules) All() []Rule {
 }
 
 // Decide authorizes an action like Kafka's StandardAuthorizer: the action is allowed if an ACL
-// allows it and no ACL denies it.
+// allows it and no ACL denies it. Reading an internal topic may need more; see decideInternal.
 func (r *Rules) Decide(user, host string, a Action) Decision {
+	d := r.decide(user, host, a)
+	if each, ok := a.Reveals(); ok && r != nil && (d.Allowed || d.Unnamed) {
+		return r.decideInternal(user, host, a.Name, each, d)
+	}
+	return d
+}
+
+func (r *Rules) decide(user, host string, a Action) Decision {
 	if r == nil || TypeText(a.Type) == "" {
 		return Decision{Unnamed: true}
 	}

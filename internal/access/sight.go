@@ -1,10 +1,6 @@
 package access
 
-import (
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/leatlog/leat/internal/coordinator/eventloop"
-)
+import "github.com/twmb/franz-go/pkg/kmsg"
 
 // Sight is a topic filter: it selects the topics that a client may describe under a snapshot of the
 // ACLs. Equal values select the same topics. A nil *Sight selects all topics.
@@ -23,7 +19,7 @@ func (s *Sight) Sees(topic string) bool {
 		return true
 	}
 	if s.Unknown {
-		return topic != eventloop.OffsetsTopic && topic != eventloop.TransactionsTopic
+		return !IsInternalTopic(topic)
 	}
 	d := s.Rules.Decide(s.User, s.Host, OnTopic(kmsg.ACLOperationDescribe, topic))
 	return d.Allowed || d.Unnamed && s.AllowWithoutRule

@@ -45,6 +45,7 @@ type budget struct {
 	samples [usageSamples]float64 // usage per second, indexed by second modulo usageSamples
 	spent   float64               // Mutations only: tokens not yet refilled
 	at      time.Duration         // when spent was last updated
+	muted   time.Duration         // end of the throttle time of mute
 }
 
 // Add records usage and returns how long the client must be throttled.
@@ -61,11 +62,33 @@ func (u *Usage) Left(now time.Time, q Quota) (left float64, wait time.Duration) 
 func (u *Usage) add(now time.Time, q Quota, amount float64) (left float64, wait time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	at := u.sinceLocked(now)
+	return u.budgetLocked(at, q).add(at, q, amount)
+}
+
+// mute is Add for work that has no connection. All such work of a quota is throttled like one connection, so mute
+// remembers the throttle time, which may outlast the rate window, and returns what is left of it.
+func (u *Usage) mute(now time.Time, q Quota, amount float64) (wait time.Duration) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	at := u.sinceLocked(now)
+	b := u.budgetLocked(at, q)
+	if amount > 0 {
+		_, wait = b.add(at, q, amount)
+		b.muted = max(b.muted, at+wait)
+	}
+	return max(b.muted-at, 0)
+}
+
+// sinceLocked converts a time to those in budgets.
+func (u *Usage) sinceLocked(now time.Time) time.Duration {
 	if u.budgets == nil {
 		u.begun, u.seed, u.budgets = now, maphash.MakeSeed(), make(map[budgetKey]*budget)
 	}
-	at := max(now.Sub(u.begun), 0)
-	b := u.budgetLocked(at, q)
+	return max(now.Sub(u.begun), 0)
+}
+
+func (b *budget) add(at time.Duration, q Quota, amount float64) (left float64, wait time.Duration) {
 	if q.Key == Mutations {
 		left = b.drain(at, q.Limit, amount)
 	} else {
@@ -86,7 +109,7 @@ func (u *Usage) budgetLocked(at time.Duration, q Quota) *budget {
 	}
 	if at-u.swept >= usageSamples*time.Second {
 		u.swept = at
-		maps.DeleteFunc(u.budgets, func(_ budgetKey, b *budget) bool { return at >= b.idle })
+		maps.DeleteFunc(u.budgets, func(_ budgetKey, b *budget) bool { return at >= max(b.idle, b.muted) })
 	}
 	if len(u.budgets) >= budgetsMax {
 		k = budgetKey{key: q.Key, level: -1}

@@ -182,7 +182,7 @@ func readQueuePartition(topic string, r *kmsg.DescribeShareGroupOffsetsResponseG
 func (q *Queue) FromLeat() bool { return q.redriveAt >= 0 }
 
 // Redrive sends the dead letters of a described queue back, and returns their number, also with an error.
-// It does not retry, because the jobs of a lost response would be missing from that number.
+// It continues after being throttled, but does not retry, because the jobs of a lost response would be missing from that number.
 func (q *Queue) Redrive(ctx context.Context, client *kgo.Client) (jobs int, err error) {
 	if !q.FromLeat() { // another broker would ignore the field, and might create the group
 		return 0, cmp.Or(q.Err, errors.New("only leat's brokers can redrive dead letters"))
@@ -190,15 +190,21 @@ func (q *Queue) Redrive(ctx context.Context, client *kgo.Client) (jobs int, err 
 	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
 	req.GroupID = q.Name
 	wire.AskQueue(&req.UnknownTags)
-	resp, err := req.RequestWith(ctx, client.Broker(int(q.redriveAt)))
-	if err != nil {
-		return 0, err
+	for {
+		resp, err := req.RequestWith(ctx, client.Broker(int(q.redriveAt)))
+		if err != nil {
+			return jobs, err
+		}
+		result, ok := wire.Queue[wire.Redriven](&resp.UnknownTags)
+		if err = responseError(resp.ErrorCode, resp.ErrorMessage); err == nil && !ok {
+			err = ErrNoResult
+		}
+		// The count ends the loop if the jobs keep failing.
+		if jobs += result.Jobs; !errors.Is(err, kerr.ThrottlingQuotaExceeded) || int64(jobs) >= q.DeadLetters ||
+			base.Sleep(ctx, base.SystemClock{}, time.Duration(resp.ThrottleMillis)*time.Millisecond) != nil {
+			return jobs, err
+		}
 	}
-	result, ok := wire.Queue[wire.Redriven](&resp.UnknownTags)
-	if err = responseError(resp.ErrorCode, resp.ErrorMessage); err == nil && !ok {
-		err = ErrNoResult
-	}
-	return result.Jobs, err
 }
 
 // responseError returns the error of a code, with the broker's message if there is one.

@@ -66,15 +66,12 @@ func (a *Admin) ForProduce(ctx context.Context, name string, cfg topicconfig.Con
 	return t, err
 }
 
-// Internal returns a coordinator's state topic, or nil if it does not exist and create is false.
+// Internal returns an internal topic, or nil if it does not exist and create is false.
 func (a *Admin) Internal(ctx context.Context, name string, partitions int, create bool) (*Topic, error) {
 	if t := a.Catalog.Topic(name); t != nil || !create {
 		return t, nil
 	}
-	cfg := topicconfig.Default() // overrides every default of the Log that could affect how the state is kept
-	cfg.Partitions, cfg.CleanupPolicy = partitions, topicconfig.Compact
-	cfg.SegmentAge, cfg.SegmentBytes = 0, 0 // inherited; see Catalog.set
-	t, err := a.create(ctx, name, cfg, false)
+	t, err := a.create(ctx, name, internalConfig(name, partitions), false)
 	if errors.Is(err, engine.ErrTopicExists) {
 		t, err = a.Lookup(ctx, name) // created concurrently
 	}
@@ -121,7 +118,7 @@ func (a *Admin) checkConfig(topic string, cfg topicconfig.Config) error {
 	if err := cmp.Or(cfg.Validate(), effective.Validate(), effective.ValidateRemote()); err != nil {
 		return err
 	}
-	if effective.Table && IsInternal(topic) {
+	if effective.Table && IsInternal(topic) && topic != engine.SchedulesTopic {
 		return &engine.ConfigError{Property: topicconfig.TableProperty, Value: "true", Rule: "must be false for an internal topic"}
 	}
 	if cfg.RowTTL != 0 && !cfg.Table {
@@ -183,10 +180,10 @@ func (a *Admin) altered(topic string, cfg topicconfig.Config, alter func(*topicc
 	if err := cmp.Or(a.checkConfig(topic, cfg), a.checkTiering(old, cfg)); err != nil {
 		return cfg, err
 	}
-	if topic == engine.SchedulesTopic && old.Table && (!cfg.Table || cfg.RowTTL != 0) {
-		return cfg, &engine.InvalidNameError{Kind: "topic", Name: topic, Rule: "stores the schedules, and must stay a table whose rows do not expire"}
+	if topic == engine.SchedulesTopic && (cfg.Table != old.Table || cfg.RowTTL != 0) {
+		return cfg, &engine.InvalidNameError{Kind: "topic", Name: topic, Rule: "stores the schedules, so " + topicconfig.TableProperty + " and " + topicconfig.RowTTLProperty + " cannot be altered"}
 	}
-	if policy := a.Catalog.Effective(cfg).CleanupPolicy; IsInternal(topic) && policy != topicconfig.Compact {
+	if policy := a.Catalog.Effective(cfg).CleanupPolicy; ownedByLog(topic, cfg.Table) && policy != topicconfig.Compact {
 		return cfg, &engine.ConfigError{Property: "cleanup.policy", Value: policy.String(),
 			Rule: "must be compact for an internal topic, or retention would delete its state"}
 	}
@@ -228,8 +225,8 @@ func (t *Topic) checkGrowth(n, total int) error {
 
 // Delete deletes t, and never a later topic with the same name.
 func (a *Admin) Delete(ctx context.Context, t *Topic) error {
-	if err := RejectInternal(t.Name, "cannot be deleted"); err != nil {
-		return err
+	if t.OwnedByLog() {
+		return RejectInternal(t.Name, "cannot be deleted")
 	}
 	if err := a.Calls.Begin(ctx); err != nil {
 		return err

@@ -129,7 +129,7 @@ func (c *Catalog) Effective(cfg topicconfig.Config) topicconfig.Config {
 
 // ConfigOf returns the config that an engine keeps as s.
 func (c *Catalog) ConfigOf(topic string, s engine.Settings) topicconfig.Config {
-	return topicconfig.FromSettings(topic, s, c.logger)
+	return protectInternal(topic, topicconfig.FromSettings(topic, s, c.logger))
 }
 
 // Version returns a number that every change increments.

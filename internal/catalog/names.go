@@ -3,10 +3,10 @@ package catalog
 import (
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/engine"
 )
 
@@ -17,10 +17,6 @@ const (
 	// GroupIDBytesMax is the maximum length of a string in the Kafka protocol.
 	GroupIDBytesMax = math.MaxInt16
 )
-
-// internalTopics are the topics that leat or Kafka reserves; Kafka tools and clients treat these
-// names specially. As in Kafka, other names that start with "__" are allowed.
-var internalTopics = []string{engine.OffsetsTopic, engine.TransactionsTopic, "__share_group_state", "__cluster_metadata"}
 
 // ValidateTopicName returns an InvalidNameError if name violates Kafka's rules for topic names. It
 // accepts internal topics.
@@ -69,8 +65,8 @@ func ValidateNewTopicName(name string) error {
 	return nil
 }
 
-// IsInternal reports whether name is one of internalTopics.
-func IsInternal(name string) bool { return slices.Contains(internalTopics, name) }
+// IsInternal reports whether leat or Kafka reserves a name.
+func IsInternal(name string) bool { return access.IsInternalTopic(name) }
 
 // RejectInternal returns an InvalidNameError if name is an internal topic. rule describes the
 // restriction.

@@ -33,7 +33,7 @@ func (c *Catalog) Inherited() map[string]string {
 // source's value becomes the topic's own. An explicit Config.TopicDefaults takes precedence unless
 // it would delete records that the source keeps.
 func (c *Catalog) Restored(topic string, s engine.Settings, source engine.Defaults, now time.Time, batchBytesMax int) engine.Settings {
-	if IsInternal(topic) {
+	if ownedByLog(topic, c.ConfigOf(topic, s).Table) {
 		return s // internal topics set their own cleanup policy
 	}
 	logger := c.logger.With("topic", topic)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/internal/access"
 )
 
 // shareGroup is a share group (KIP-932). Its members may consume the same partition at once, so
@@ -120,9 +120,9 @@ func (t *tx) removeShareMember(g *shareGroup, id string) {
 	t.reassignShare(g)
 }
 
-// shareableTopic is like Topics.Topic, but hides the coordinators' own topics.
+// shareableTopic is like Topics.Topic, but hides internal topics.
 func (t *tx) shareableTopic(name string) (Topic, bool) {
-	if name == eventloop.OffsetsTopic || name == eventloop.TransactionsTopic {
+	if access.IsInternalTopic(name) {
 		return Topic{}, false
 	}
 	return t.opts.Topics.Topic(name)

@@ -7,7 +7,10 @@ import (
 	"slices"
 	"strconv"
 	"sync/atomic"
+	"time"
 
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
@@ -30,6 +33,7 @@ type Options struct {
 	Queues  engine.Queues
 	Configs engine.Configs
 	Updates *update.Runner
+	Access  *access.Book
 	Calls   *calls.Gate
 	Logger  *slog.Logger
 	// IsTooLarge reports whether an error of Updates is due to the size of a record or a transaction.
@@ -39,11 +43,12 @@ type Options struct {
 // Mover moves jobs to dead letter topics and back. It is safe for concurrent use, and needs no closing.
 type Mover struct {
 	o       Options
+	steady  func() time.Time
 	dropped atomic.Int64
 }
 
 // NewMover returns the Mover of a Log.
-func NewMover(o Options) *Mover { return &Mover{o: o} }
+func NewMover(o Options) *Mover { return &Mover{o: o, steady: base.Steady(o.Updates.Clock)} }
 
 // Dropped returns the number of dead records that Move has discarded for lack of a dead letter topic.
 func (m *Mover) Dropped() int64 { return m.dropped.Load() }
@@ -111,9 +116,14 @@ func (m *Mover) isPendingDelay(h recordbatch.RecordHeader) bool {
 	return err == nil && due > m.o.Updates.Clock.Now().UnixMilli()
 }
 
+// CreatesTopic reports whether EnsureTopic would create a topic.
+func (m *Mover) CreatesTopic(group, name string) bool {
+	return name == queueconfig.DefaultDeadLetterTopic(group) && m.o.Topics.Catalog.Topic(name) == nil
+}
+
 // EnsureTopic creates a group's dead letter topic if it is the default one and does not exist.
 func (m *Mover) EnsureTopic(ctx context.Context, group, name string) error {
-	if name != queueconfig.DefaultDeadLetterTopic(group) || m.o.Topics.Catalog.Topic(name) != nil {
+	if !m.CreatesTopic(group, name) {
 		return nil
 	}
 	// A dead letter is larger than its record, whose topic may also have a higher limit than the default.

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
@@ -29,7 +30,8 @@ const (
 )
 
 // Redrive sends a queue's dead letters back to their partitions, if authorize allows it to read the dead letter topic
-// and to write to the queue's topics. It returns the number sent, also with an error.
+// and to write to the queue's topics. It returns the number sent, also with an error. If the access.Actor of ctx
+// exceeds its quota, Redrive stops with an *access.ThrottledError.
 func (m *Mover) Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (sent int, err error) {
 	partitions, err := m.o.Admin.Partitions(ctx, group)
 	if err != nil {
@@ -151,9 +153,16 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 	if len(letters) == 0 {
 		return nil
 	}
+	actor := access.ActorOf(ctx)
+	if err := r.m.o.Access.Throttled(r.m.steady(), actor); err != nil {
+		return err
+	}
 	var last *update.Tx
+	var bytes int
 	err := r.m.acceptWith(ctx, r.p, queueconfig.RedriveGroup(r.group), r.member, letters, func(tx *update.Tx, letter produce.Record, _ *queue.Delivery) error {
-		last = tx
+		if tx != last {
+			last, bytes = tx, 0
+		}
 		job, ok := r.jobOf(letter)
 		if !ok {
 			return nil
@@ -164,10 +173,12 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 		} else if !writable {
 			return nil
 		}
+		bytes += recordbatch.RecordSizeMax(job.Key, job.Value, job.Headers)
 		return tx.ProduceTo(&job, job.Partition)
 	})
 	if err == nil {
 		r.sent += last.Len()
+		r.m.o.Access.Charge(r.m.steady(), actor, bytes)
 	} else if errors.Is(err, engine.ErrOutcomeUnknown) {
 		err = fmt.Errorf("up to %d more dead letters may have been sent: %w", len(letters), err)
 	}

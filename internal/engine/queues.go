@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/store"
@@ -10,7 +11,7 @@ import (
 )
 
 // SchedulesTopic is the table of package schedule.
-const SchedulesTopic = "__leat_schedules"
+const SchedulesTopic = access.SchedulesTopic
 
 // Queues reaches the share partitions, wherever their leaders are. See package share.
 type Queues interface {

@@ -74,6 +74,10 @@ func (b *backend) Redrive(ctx context.Context, group string, authorize func(from
 	return b.o.DeadLetters.Redrive(ctx, group, authorize)
 }
 
+func (b *backend) CreatesDeadLetterTopic(group, topic string) bool {
+	return b.o.DeadLetters.CreatesTopic(group, topic)
+}
+
 // deadLetters implements coordapi.Server.DeadLetters.
 func (b *backend) deadLetters(ctx context.Context, group string) (wire.DeadLetters, error) {
 	if err := queueadmin.Begin(ctx, b.o.Calls, b.o.Engine, group); err != nil {

@@ -25,10 +25,7 @@ func (t topic) NumPartitions() int { return len(t.entry.Partitions()) }
 
 func (t topic) UniqueID() [16]byte { return t.entry.ID }
 
-// IsInternal includes the table of schedules. A client that wrote to it could have records produced to any topic.
-func (t topic) IsInternal() bool {
-	return catalog.IsInternal(t.entry.Name) || t.entry.Name == engine.SchedulesTopic
-}
+func (t topic) IsInternal() bool { return catalog.IsInternal(t.entry.Name) }
 
 func (t topic) Placements() []kafka.Placement {
 	return t.b.Broker.Placements(t.entry.ID)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -22,7 +23,9 @@ const (
 type row struct {
 	Version int `json:"version"`
 	queueapi.Schedule
-	// Revision changes with the Schedule.
+	// Owner is the client that has set the schedule last. It is nil for the program, and in rows written by 08a06da.
+	Owner *access.Actor `json:"owner,omitempty"`
+	// Revision changes with the Schedule and the Owner.
 	Revision int64 `json:"revision"`
 	// Done has the periods in which no tick may be produced any more, in order. A new one starts after downtime. If that
 	// was really a clock that ran ahead, the schedule can return to the gap without repeating a tick.
@@ -95,14 +98,19 @@ func (r *row) skipTo(now int64) {
 	r.Done = slices.Delete(r.Done, shortest+1, shortest+2)
 }
 
-// ticksPerBatch returns how many records of the schedule fit in a batch, at least 1.
-func (r *row) ticksPerBatch(batchBytes int) int {
+// tickBytes returns an upper bound of the size of a batch with one tick.
+func (r *row) tickBytes() int {
 	const overheadBytes = 64 // exceeds that of a batch, and of a record or a header in it
 	size := len(r.Name) + len(r.Key) + len(r.Value) + 4*overheadBytes
 	for _, h := range r.Headers {
 		size += len(h.Key) + len(h.Value) + overheadBytes
 	}
-	return max(1, min(ticksMax, batchBytes/size))
+	return size
+}
+
+// ticksPerBatch returns how many records of the schedule fit in a batch, at least 1.
+func (r *row) ticksPerBatch(batchBytes int) int {
+	return max(1, min(ticksMax, batchBytes/r.tickBytes()))
 }
 
 // advance returns up to limit ticks to produce at now, and marks them as done. It reports whether it has skipped any.

@@ -3,13 +3,16 @@ package schedule
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
@@ -46,7 +49,7 @@ func (s *Service) Run() {
 		elected, t := s.o.Members.RolesChanged(), topics.Topic(engine.SchedulesTopic)
 		if t == nil {
 			elected = nil
-		} else if !s.o.Leads(t.Partitions()[0].At) {
+		} else if !t.OwnedByLog() || !s.o.Leads(t.Partitions()[0].At) {
 			t = nil
 		}
 		if t != led {
@@ -156,9 +159,14 @@ func (x *runner) step(ctx context.Context) error {
 			x.report(x.name, checkClock(x.row, now))
 			return base.SleepUntil(ctx, x.o.Clock, x.o.Clock.Now, time.UnixMilli(min(due, now+sleepMillisMax)))
 		}
+		if throttled, ok := errors.AsType[*access.ThrottledError](x.o.Access.Throttled(x.steady(), x.row.Owner)); ok {
+			return x.awaitQuota(ctx, throttled)
+		}
 	}
 	ticks, skipped, err := x.produceDue(ctx)
-	if err != nil {
+	if _, throttled := errors.AsType[*access.ThrottledError](err); throttled {
+		return nil // the next step waits
+	} else if err != nil {
 		x.next = nil
 		return err
 	}
@@ -166,6 +174,14 @@ func (x *runner) step(ctx context.Context) error {
 		x.o.Logger.Info("schedule missed ticks; produced only the latest", "schedule", x.name, "tick", time.UnixMilli(ticks[0]).UTC())
 	}
 	return nil
+}
+
+// awaitQuota sleeps while the owner is throttled. The jitter gives each of the owner's schedules the same chance.
+func (x *runner) awaitQuota(ctx context.Context, throttled *access.ThrottledError) error {
+	if now := x.now(); now+throttled.Wait.Milliseconds()-x.row.due(x.next, now) > overdueMillis {
+		x.report(x.name, throttled)
+	}
+	return base.Sleep(ctx, x.o.Clock, min(throttled.Wait, sleepMillisMax*time.Millisecond)+rand.N(time.Second))
 }
 
 func (x *runner) produceDue(ctx context.Context) (ticks []int64, skipped bool, err error) {
@@ -189,8 +205,14 @@ func (x *runner) produceDue(ctx context.Context) (ticks []int64, skipped bool, e
 		if err != nil {
 			return err
 		}
-		ticks, skipped = x.row.advance(x.next, now, x.row.ticksPerBatch(topic.Config().MaxMessageBytes))
-		return cmp.Or(produceTicks(tx, &x.row.Schedule, ticks), tx.Put(x.table, stored.Key, x.row.encode()))
+		advanced := *x.row // a throttled schedule stays due
+		advanced.Done = slices.Clone(advanced.Done)
+		ticks, skipped = advanced.advance(x.next, now, x.row.ticksPerBatch(topic.Config().MaxMessageBytes))
+		if err := x.o.Access.Admit(x.steady(), x.row.Owner, len(ticks)*x.row.tickBytes()); err != nil {
+			return err
+		}
+		x.row = &advanced
+		return cmp.Or(produceTicks(tx, &x.row.Schedule, ticks), tx.PutInternal(x.table, stored.Key, x.row.encode()))
 	})
 	return ticks, skipped, err
 }

@@ -13,9 +13,11 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/catalog"
@@ -26,7 +28,6 @@ import (
 	"github.com/leatlog/leat/internal/statelog"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table"
-	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/internal/update"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -59,6 +60,7 @@ type Options struct {
 	Topics  *catalog.Admin
 	Tables  *table.Set
 	Updates *update.Runner
+	Access  *access.Book
 	Configs engine.Configs
 	Members engine.Members
 	Leads   func(engine.Partition) bool
@@ -73,6 +75,7 @@ type Options struct {
 type Service struct {
 	o      Options
 	faults *statelog.Log
+	steady func() time.Time
 	ticks  atomic.Int64
 
 	mu      sync.Mutex
@@ -81,10 +84,11 @@ type Service struct {
 
 // New returns a Service, which produces nothing before Run.
 func New(o Options) *Service {
-	return &Service{o: o, faults: statelog.New(o.Logger, o.Clock), failing: make(map[string]error)}
+	return &Service{o: o, steady: base.Steady(o.Clock), faults: statelog.New(o.Logger, o.Clock), failing: make(map[string]error)}
 }
 
 // Set creates or changes a schedule. The caller has authorized its topic, and authorize is for the previous one.
+// The access.Actor of ctx becomes its owner, whose ACLs and quota apply to each tick.
 func (s *Service) Set(ctx context.Context, def *queueapi.Schedule, authorize queueapi.Authorize) error {
 	if err := s.validate(def); err != nil {
 		return err
@@ -108,7 +112,7 @@ func (s *Service) Set(ctx context.Context, def *queueapi.Schedule, authorize que
 			return err
 		}
 		r := *old
-		r.Version, r.Schedule = rowVersion, *def
+		r.Version, r.Schedule, r.Owner = rowVersion, *def, access.ActorOf(ctx)
 		if changed = !bytes.Equal(r.encode(), old.encode()); !changed {
 			return nil
 		}
@@ -119,7 +123,7 @@ func (s *Service) Set(ctx context.Context, def *queueapi.Schedule, authorize que
 			}
 			r.skipTo(now)
 		}
-		return tx.Put(t, []byte(def.Name), r.encode())
+		return tx.PutInternal(t, []byte(def.Name), r.encode())
 	})
 	if err == nil && changed {
 		s.o.Logger.Info("schedule set", "schedule", def.Name, "topic", def.Topic)
@@ -138,8 +142,6 @@ func (s *Service) validate(def *queueapi.Schedule) error {
 	switch name := def.Name; {
 	case name == "" || len(name) > nameBytesMax || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl):
 		return &engine.InvalidNameError{Kind: "schedule", Name: name, Rule: fmt.Sprintf("must be 1 to %d bytes of UTF-8, without control characters", nameBytesMax)}
-	case def.Topic == engine.SchedulesTopic:
-		return &engine.InvalidNameError{Kind: "topic", Name: def.Topic, Rule: "stores the schedules"}
 	case size > recordBytesMax:
 		return &engine.ConfigError{Property: "Schedule.Value", Value: fmt.Sprint(size, " bytes"), Rule: fmt.Sprintf("must have at most %d bytes with the key and headers", recordBytesMax)}
 	case err == nil && next(s.now()) == never:
@@ -166,7 +168,7 @@ func count(tx *update.Tx, t *table.Table, added int) error {
 	} else if n+added > schedulesMax {
 		return &engine.ConfigError{Property: "Schedule.Name", Rule: fmt.Sprintf("must be that of an existing schedule: the limit of %d is reached", schedulesMax)}
 	}
-	return tx.Put(t, countKey, strconv.AppendInt(nil, int64(max(0, n+added)), 10))
+	return tx.PutInternal(t, countKey, strconv.AppendInt(nil, int64(max(0, n+added)), 10))
 }
 
 // Delete deletes a schedule.
@@ -180,7 +182,7 @@ func (s *Service) Delete(ctx context.Context, name string, authorize queueapi.Au
 		if _, exists, err := s.replace(tx, t, name, authorize); err != nil || !exists {
 			return cmp.Or(err, unknown)
 		}
-		return cmp.Or(count(tx, t, -1), tx.Delete(t, []byte(name)))
+		return cmp.Or(count(tx, t, -1), tx.PutInternal(t, []byte(name), nil))
 	})
 	if err == nil {
 		s.o.Logger.Info("schedule deleted", "schedule", name)
@@ -226,8 +228,11 @@ func (s *Service) describe(stored *produce.Record) queueapi.ScheduleInfo {
 	return info
 }
 
-// topicOf returns a schedule's topic. A tick must not create it, because nobody has authorized that.
+// topicOf returns a schedule's topic, if its owner may write to it. A tick must not create it, because nobody has authorized that.
 func (s *Service) topicOf(r *row) (*catalog.Topic, error) {
+	if err := s.o.Access.AuthorizeWrite(r.Owner, r.Topic); err != nil {
+		return nil, fmt.Errorf("%w; allow that, or set the schedule as another user", err)
+	}
 	if t := s.o.Topics.Catalog.Topic(r.Topic); t != nil {
 		return t, nil
 	}
@@ -245,26 +250,36 @@ func load(stored *produce.Record) (r *row, next timing, err error) {
 // table returns the table of schedules, or nil if it does not exist and create is false.
 func (s *Service) table(ctx context.Context, create bool) (*table.Table, error) {
 	topics := s.o.Topics
-	if topics.Catalog.Topic(engine.SchedulesTopic) == nil {
+	if t := topics.Catalog.Topic(engine.SchedulesTopic); t == nil || !t.OwnedByLog() {
 		if err := s.o.Configs.RefreshConfigs(ctx); err != nil { // this node may lag
 			return nil, engine.MapError(err)
 		}
 	}
-	topic := topics.Catalog.Topic(engine.SchedulesTopic)
-	if topic == nil && !create {
-		return nil, nil
-	} else if topic == nil {
-		cfg := topicconfig.Default() // overrides the Log's defaults
-		cfg.Table, cfg.CleanupPolicy, cfg.Retention = true, topicconfig.Compact, topicconfig.Forever
-		var err error
-		if topic, err = topics.Create(ctx, engine.SchedulesTopic, cfg, false); errors.Is(err, engine.ErrTopicExists) {
-			topic, err = topics.Lookup(ctx, engine.SchedulesTopic)
-		}
-		if err != nil {
+	if t := topics.Catalog.Topic(engine.SchedulesTopic); t != nil && !t.OwnedByLog() {
+		if !create {
+			return nil, nil
+		} else if err := s.vacate(ctx, t); err != nil && !t.Deleted() {
 			return nil, err
 		}
 	}
+	topic, err := topics.Internal(ctx, engine.SchedulesTopic, 1, create)
+	if topic == nil || err != nil {
+		return nil, err
+	}
 	return s.o.Tables.Open(ctx, topic)
+}
+
+// vacate deletes a user's topic that has the table's name, if it has never had a record. Records must neither be lost
+// nor be taken for schedules.
+func (s *Service) vacate(ctx context.Context, t *catalog.Topic) error {
+	for _, p := range t.Partitions() {
+		if _, end, err := p.LeaderBounds(ctx); err != nil {
+			return err
+		} else if end > 0 {
+			return &engine.InvalidNameError{Kind: "topic", Name: t.Name, Rule: "is reserved for schedules, but has a user's records; copy them, then delete the topic"}
+		}
+	}
+	return s.o.Topics.Delete(ctx, t)
 }
 
 func (s *Service) now() int64 { return s.o.Clock.Now().UnixMilli() }

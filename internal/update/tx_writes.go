@@ -8,6 +8,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/member"
 	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/txbuf"
 )
 
@@ -32,6 +33,16 @@ func (tx *Tx) Produce(n int, record func(i int) *produce.Record) error {
 // ProduceTo adds a record to a given partition. An error does not count as a failed method.
 func (tx *Tx) ProduceTo(r *produce.Record, partition int32) error {
 	return tx.runner.Public(tx.buf.AddTo(tx.ctx, r, partition))
+}
+
+// PutInternal writes a row of an internal table, which the other methods reject. A nil value deletes it.
+func (tx *Tx) PutInternal(t *table.Table, key, value []byte) error {
+	if err := tx.enterWrite(); err != nil {
+		return err
+	}
+	defer tx.use.Unlock()
+	tx.noteCombinable()
+	return tx.fail(tx.buf.AddInternal(tx.ctx, t.Topic.ProducerView(), &produce.Record{Topic: t.Topic.Name, Key: key, Value: value}))
 }
 
 // Len returns the number of records that the transaction has added.

@@ -159,18 +159,18 @@ func TestEveryNodeReportsFailingSchedule(t *testing.T) {
 func TestInvalidScheduleStoresNothing(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		for want, s := range map[string]leat.Schedule{
-			"if and only if":   {Every: time.Hour, Cron: "@daily"},
-			"from 1s":          {Every: time.Millisecond},
-			"five fields":      {Cron: "61 * * * *"},
-			"next five years":  {Cron: "0 0 30 2 *"},
-			"disagree":         {Cron: "0 0 */2 * 1"},
-			"set TimeZone":     {Cron: "TZ=UTC @daily"},
-			"time/tzdata":      {Cron: "@daily", TimeZone: "Mars/Base"},
-			"on all nodes":     {Cron: "@daily", TimeZone: "Local"},
-			"control":          {Name: "\n", Every: time.Hour},
-			"unknown topic":    {Every: time.Hour, Topic: "missing"},
-			"65536 bytes":      {Every: time.Hour, Value: make([]byte, 65537)},
-			"stores the sched": {Every: time.Hour, Topic: "__leat_schedules"},
+			"if and only if":  {Every: time.Hour, Cron: "@daily"},
+			"from 1s":         {Every: time.Millisecond},
+			"five fields":     {Cron: "61 * * * *"},
+			"next five years": {Cron: "0 0 30 2 *"},
+			"disagree":        {Cron: "0 0 */2 * 1"},
+			"set TimeZone":    {Cron: "TZ=UTC @daily"},
+			"time/tzdata":     {Cron: "@daily", TimeZone: "Mars/Base"},
+			"on all nodes":    {Cron: "@daily", TimeZone: "Local"},
+			"control":         {Name: "\n", Every: time.Hour},
+			"unknown topic":   {Every: time.Hour, Topic: "missing"},
+			"65536 bytes":     {Every: time.Hour, Value: make([]byte, 65537)},
+			"internal topic":  {Every: time.Hour, Topic: "__leat_schedules"},
 		} {
 			s.Name, s.Topic = cmp.Or(s.Name, "s"), cmp.Or(s.Topic, "t")
 			require.ErrorContains(x, x.l.SetSchedule(x.ctx, s), want)
