@@ -57,12 +57,12 @@ func unreliable(seed uint64) bucketFault {
 }
 
 // waitBackup fails the test unless the backup catches up within d. A cluster has no continuous backup.
-func (s *simulation) waitBackup(d time.Duration) {
-	s.t.Helper()
-	if s.cluster == nil {
-		ctx, cancel := context.WithTimeout(s.t.Context(), d)
+func (m *machines) waitBackup(d time.Duration) {
+	m.t.Helper()
+	if m.cluster == nil {
+		ctx, cancel := context.WithTimeout(m.t.Context(), d)
 		defer cancel()
-		require.NoError(s.t, s.log(0).WaitBackup(ctx))
+		require.NoError(m.t, m.log(0).WaitBackup(ctx))
 	}
 }
 

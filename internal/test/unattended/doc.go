@@ -14,5 +14,9 @@
 //   - Time: all of this holds after downtime and after a clock jump.
 //   - Visibility: failures and stalls appear in the log and in the metrics.
 //
+// A second simulation has a careless owner, who starts the Log with missing settings, wrong clocks, and copied or
+// stale directories, and whose bucket loses or archives objects. Its oracle knows only the true time and the owner's
+// last explicit policy: whatever that policy keeps must be readable or restorable, and the rest must be deleted.
+//
 // The Log's clock skips most of an idle period, as if all machines had been suspended.
 package unattended

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -29,6 +30,7 @@ type machines struct {
 	seed    uint64
 	disks   []*faultdisk.Disk
 	journal journal
+	adjust  func(id int, cfg *leat.Config) // changes the settings of each start, if not nil
 
 	bucket  *leattest.Bucket
 	clients []*leattest.Bucket // the latest connection of each machine
@@ -58,6 +60,9 @@ func (m *machines) configure(id int, cfg *leat.Config) {
 	if len(m.disks) > 1 {
 		cfg.Cluster = new(leat.ClusterConfig)
 	}
+	if m.adjust != nil {
+		m.adjust(id, cfg)
+	}
 }
 
 func (m *machines) start() {
@@ -84,6 +89,39 @@ func (m *machines) ids() (ids []int) {
 		ids = append(ids, i+1)
 	}
 	return ids
+}
+
+// skip lets n periods of d pass, and the Logs run for a second after each.
+func (m *machines) skip(n int, d time.Duration) {
+	for range n {
+		m.clock.Advance(d)
+		time.Sleep(time.Second)
+	}
+}
+
+// await fails the test unless check returns nil within progressBound.
+func (m *machines) await(check func() error) {
+	m.t.Helper()
+	began := time.Now()
+	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 3*time.Second) {
+		err := check()
+		if err == nil {
+			return
+		}
+		require.Less(m.t, time.Since(began), progressBound, "no progress: %v", err)
+		time.Sleep(pause)
+	}
+}
+
+func (m *machines) begin(incident string) {
+	m.t.Logf("day %d, at %s: %s", m.clock.Elapsed()/day, time.Now().Format(time.TimeOnly), incident)
+}
+
+// logWarnings prints the last warnings of a test that has failed.
+func (m *machines) logWarnings() {
+	if lines := m.journal.take(); m.t.Failed() {
+		m.t.Logf("the last warnings:\n%s", strings.Join(lines[max(0, len(lines)-40):], ""))
+	}
 }
 
 // log returns the Log of the i-th machine, wrapping around.

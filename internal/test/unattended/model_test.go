@@ -125,20 +125,6 @@ func (m *model) addJobs(n int, v job) {
 	require.NoError(m.t, m.write(rs))
 }
 
-// await fails the test unless check returns nil within progressBound.
-func (m *model) await(check func() error) {
-	m.t.Helper()
-	began := time.Now()
-	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 3*time.Second) {
-		err := check()
-		if err == nil {
-			return
-		}
-		require.Less(m.t, time.Since(began), progressBound, "no progress: %v", err)
-		time.Sleep(pause)
-	}
-}
-
 // awaitWork waits until the program has caught up, and has finished the jobs of the given kinds.
 func (m *model) awaitWork(kinds ...jobKind) {
 	m.t.Helper()

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,9 +63,7 @@ func simulate(t *testing.T, n int) {
 }
 
 func (s *simulation) end() {
-	if lines := s.journal.take(); s.t.Failed() {
-		s.t.Logf("the last warnings:\n%s", strings.Join(lines[max(0, len(lines)-40):], ""))
-	}
+	s.logWarnings()
 	s.cancel()
 	s.running.Wait()
 	s.stop()
@@ -91,18 +88,6 @@ func (s *simulation) cycle(d time.Duration) {
 	s.idle(0)
 	s.fullDisk()
 	s.idle(ends - s.clock.Elapsed())
-}
-
-func (s *simulation) begin(incident string) {
-	s.t.Logf("day %d, at %s: %s", s.clock.Elapsed()/day, time.Now().Format(time.TimeOnly), incident)
-}
-
-// skip lets n periods of d pass, and the program run for a second after each.
-func (s *simulation) skip(n int, d time.Duration) {
-	for range n {
-		s.clock.Advance(d)
-		time.Sleep(time.Second)
-	}
 }
 
 // burst writes to every topic, and waits until the program has caught up.
