@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/faultbucket"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -23,6 +24,9 @@ const (
 	idleFiles      = 200 // of one snapshot
 	idleLogObjects = 10  // since that snapshot; the seal of each lost machine also stays
 )
+
+// verificationRequests is the documented cost of one verification of the backup.
+const verificationRequests = 157
 
 type bucketFault = func(context.Context, leattest.BucketRequest) error
 
@@ -34,6 +38,12 @@ func down(context.Context, leattest.BucketRequest) error { return errDown }
 func hang(ctx context.Context, _ leattest.BucketRequest) error {
 	<-ctx.Done()
 	return ctx.Err()
+}
+
+// onlyReads fails the test at a request that changes the bucket.
+func (m *machines) onlyReads(_ context.Context, r leattest.BucketRequest) error {
+	assert.Contains(m.t, []string{faultbucket.Read, faultbucket.List}, r.Op, "an idle Log changes %s", r.Name)
+	return nil
 }
 
 // unreliable delays each request by up to a second, and loses one in ten requests and as many responses.

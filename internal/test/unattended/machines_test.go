@@ -114,6 +114,7 @@ func (m *machines) await(check func() error) {
 }
 
 func (m *machines) begin(incident string) {
+	m.t.Helper()
 	m.t.Logf("day %d, at %s: %s", m.clock.Elapsed()/day, time.Now().Format(time.TimeOnly), incident)
 }
 

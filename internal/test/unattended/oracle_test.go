@@ -143,14 +143,15 @@ func (o *oracle) keys(l *leat.Log, place string) (map[string]bool, error) {
 	return keys, nil
 }
 
-// loadGroups has the coordinator load all its partitions. Only then does it expire their offsets.
+// loadGroups sends each group a request without effect, because a coordinator expires offsets only after its first request.
 func (o *oracle) loadGroups() {
-	for _, l := range o.logs {
-		o.await(func() error {
-			_, err := o.keys(l, groups)
-			return err
-		})
-	}
+	o.await(func() error {
+		keys, err := o.keys(o.log(0), groups)
+		for group := range keys {
+			err = errors.Join(err, o.log(0).DeleteGroupOffsets(o.t.Context(), group, leat.TopicPartition{Topic: events}))
+		}
+		return err
+	})
 }
 
 // checkItems fails the test if an item is lost. It returns an error if one is kept for too long.

@@ -166,7 +166,7 @@ func (s *simulation) clockJumps() {
 	s.begin("clock jumps")
 	for _, d := range []time.Duration{-time.Hour, 10 * day, -10 * day} {
 		s.clock.Jump(d)
-		s.skip(2, 10*time.Minute)
+		s.skip(2, 40*time.Minute) // watchers learn of expired rows after the grace period
 		s.addJobs(10, job{Kind: plain})
 		s.addEvents()
 		s.awaitWork(plain)
@@ -206,10 +206,15 @@ func (s *simulation) idle(d time.Duration) {
 	s.awaitWork()
 	written := func(m leat.Metrics) int64 { return m.Storage.WALBytes + m.Storage.CompactedBytes }
 	before, requests := s.sum(written), s.requests()
+	s.setFault(s.onlyReads)
 	s.skip(4, max(d, 30*day)/4)
+	s.setFault(nil)
 	machines := int64(len(s.disks))
 	require.LessOrEqual(s.t, s.sum(written)-before, machines*idleWrittenBytes, "an idle Log writes")
-	require.Equal(s.t, requests, s.requests(), "an idle Log sends requests to the bucket")
+	if s.cluster == nil {
+		requests += 4 * verificationRequests
+	}
+	require.LessOrEqual(s.t, s.requests(), requests, "the requests of an idle Log")
 
 	s.await(s.checkDisks)
 	s.await(s.checkBucket)
