@@ -121,6 +121,17 @@ func TestGraceAcrossRuns(t *testing.T) {
 	require.Zero(t, m.lag(), "a test has advanced its clock")
 }
 
+func TestShortRunsWithoutHardwareClock(t *testing.T) {
+	m := newMachine(t, memStore{})
+	for range 100 {
+		behind := m.clock.Now().Sub(time.Unix(0, 0))
+		m.restart(-behind)
+		m.step(behind + day)
+		m.clock.Advance(Grace / 3)
+	}
+	require.Equal(t, 2*day, m.lag())
+}
+
 func TestFullDiskShortensGrace(t *testing.T) {
 	m := newMachine(t, memStore{full: true})
 	m.restart(day)

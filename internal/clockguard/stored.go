@@ -35,9 +35,12 @@ type stored struct {
 
 func decode(value []byte) (s stored, ok bool) {
 	const limit = 1 << 53 // sums cannot overflow
-	ok = json.Unmarshal(value, &s) == nil && -limit < s.Wall && s.Wall < limit &&
-		len(s.Gaps) <= gapsMax && len(s.Corrections) <= correctionsMax &&
-		!slices.ContainsFunc(s.Gaps, func(g gap) bool { return g.Size < 0 || g.Size > limit })
+	valid := func(gaps []gap) bool {
+		return len(gaps) <= gapsMax && !slices.ContainsFunc(gaps, func(g gap) bool { return g.Size < 0 || g.Size > limit })
+	}
+	inRange := func(ms int64) bool { return -limit < ms && ms < limit }
+	ok = json.Unmarshal(value, &s) == nil && inRange(s.Wall) && valid(s.Gaps) && len(s.Corrections) <= correctionsMax &&
+		(s.Setback == nil || inRange(s.Setback.Reached) && valid(s.Setback.Gaps)) && (s.Steady == nil || inRange(*s.Steady))
 	return s, ok
 }
 

@@ -55,6 +55,9 @@ type setback struct {
 	// Size is the error of the clock, or 0 if downtime hides a part of it.
 	Size int64 `json:"size,omitempty"`
 	Age  int64 `json:"age"`
+	// Gaps are those that the setback has canceled. They continue if the clock returns, or a machine that boots with a
+	// wrong clock and never runs for an hour would confirm nothing.
+	Gaps []gap `json:"gaps,omitempty"`
 }
 
 // lag returns how far the confirmed time is behind the wall clock.
@@ -112,7 +115,13 @@ func (t *timeline) forward(d int64, step bool) {
 		}
 		t.Corrections = t.Corrections.with(Correction{From: s.From, To: s.To, By: by, End: t.Wall})
 		t.Setback, t.Gaps = nil, nil
-		if d = t.Wall - s.Reached; d <= tolerance {
+		d = t.Wall - s.Reached
+		for _, g := range s.Gaps {
+			if g.Size <= d+tolerance {
+				t.Gaps, d = append(t.Gaps, g), d-g.Size
+			}
+		}
+		if d <= tolerance {
 			return
 		}
 	}
@@ -123,6 +132,7 @@ func (t *timeline) forward(d int64, step bool) {
 }
 
 func (t *timeline) back(d, confirmed int64, step bool) {
+	canceled := slices.Clone(t.Gaps)
 	for left := d; left > 0 && len(t.Gaps) > 0; {
 		g := &t.Gaps[len(t.Gaps)-1]
 		if g.Size, left = g.Size-left, left-g.Size; g.Size <= tolerance {
@@ -139,7 +149,7 @@ func (t *timeline) back(d, confirmed int64, step bool) {
 	case t.Wall >= max(confirmed-tolerance, unsetBefore): // the gaps were wrong
 		t.Corrections = t.Corrections.endedBy(t.Wall)
 	default:
-		t.Setback = &setback{From: from, To: t.Wall, Low: t.Wall, Reached: confirmed}
+		t.Setback = &setback{From: from, To: t.Wall, Low: t.Wall, Reached: confirmed, Gaps: canceled}
 		if step {
 			t.Setback.Size = d
 		}
@@ -149,6 +159,6 @@ func (t *timeline) back(d, confirmed int64, step bool) {
 // suspect declares that the clock has been behind since it showed from.
 func (t *timeline) suspect(from int64) {
 	if t.Setback == nil {
-		t.Setback = &setback{From: from, To: t.Wall, Low: t.Wall, Reached: t.Wall - t.lag(false)}
+		t.Setback = &setback{From: from, To: t.Wall, Low: t.Wall, Reached: t.Wall - t.lag(false), Gaps: slices.Clone(t.Gaps)}
 	}
 }
