@@ -239,7 +239,7 @@ type RemoteMetrics struct {
 func (l *Log) newRemote() (*remote.Service, error) {
 	cfg := &l.cfg
 	return remote.New(remote.Options{Config: cfg.Remote.internal(), Clustered: cfg.Cluster != nil, FS: cfg.Machine.FS, Dir: cfg.Dir,
-		Clock: cfg.Clock, Logger: cfg.Logger, Labels: &l.labels, Calls: l.calls, RetentionInterval: cfg.RetentionCheckInterval,
+		Clock: cfg.Clock, Guard: l.clock, Logger: cfg.Logger, Labels: &l.labels, Calls: l.calls, RetentionInterval: cfg.RetentionCheckInterval,
 		OnFailure: func(err error, lag time.Duration) {
 			if h := cfg.Hooks.BackupFailed; h != nil {
 				l.hook(func() { h(err, lag) })

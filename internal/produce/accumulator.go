@@ -57,7 +57,7 @@ const RecordSizeSlack = 22
 func (p *Producer) appendLocked(ctx context.Context, t *Target, r *Record, size int64, c completion) error {
 	s := t.State
 	now := p.clock.now()
-	ts, err := s.Admit(r, int(size), p.Guard.Stamp(now))
+	ts, err := s.Admit(r, int(size), s.Now(p.Guard, now))
 	if err != nil {
 		return err
 	}

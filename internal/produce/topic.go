@@ -168,6 +168,16 @@ func (t *Target) NextSticky(size int) int32 {
 	return t.sticky
 }
 
+// Now returns the time for Admit: the cluster's, unless this node's clock is beyond the topic's limits. The leader
+// then rejects the records, like those of any client with such a clock.
+func (s *State) Now(guard *clockguard.Guard, own time.Time) time.Time {
+	now := guard.Stamp(own)
+	if now != own && (s.BeforeMax != 0 && now.Sub(own) > s.BeforeMax || s.AfterMax != 0 && own.Sub(now) > s.AfterMax) {
+		return own
+	}
+	return now
+}
+
 // Admit validates a record and returns its timestamp. size is an upper bound on the record's size,
 // including a batch header.
 func (s *State) Admit(r *Record, size int, now time.Time) (ms int64, err error) {

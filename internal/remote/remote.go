@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/segments"
@@ -92,6 +93,7 @@ type Options struct {
 	FS        store.FS
 	Dir       string
 	Clock     base.Clock
+	Guard     *clockguard.Guard
 	Logger    *slog.Logger
 	Labels    *goroutine.Labels
 	Calls     *calls.Gate
@@ -180,7 +182,7 @@ func (s *Service) Acquire(ctx context.Context, st *store.Store) (err error) {
 // Attach provides the parts of the Log, before it serves any call. reclaim is tier.Options.Reclaim.
 func (s *Service) Attach(st *store.Store, c *catalog.Catalog, e engine.Engine, reclaim func(context.Context)) {
 	if s.store, s.catalog, s.engine = st, c, e; s.o.Config != nil {
-		s.tier = tier.New(tier.Options{Bucket: s.writer.Bucket, Catalog: c, Engine: e, Store: st, Clock: s.o.Clock, Faults: s.faults,
+		s.tier = tier.New(tier.Options{Bucket: s.writer.Bucket, Catalog: c, Engine: e, Store: st, Guard: s.o.Guard, Faults: s.faults,
 			Writable: s.writable, Reclaim: reclaim})
 	}
 }

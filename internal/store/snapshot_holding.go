@@ -213,7 +213,9 @@ func (p *Partition) expire(end base.Offset) bool {
 		return true
 	}
 	basis := p.CompactedTo()
-	if end > basis || p.store.opts.Clock.Now().UnixNano() < p.sh.expiryHeldTo.Load() {
+	heldTo, now := p.sh.expiryHeldTo.Load(), p.store.opts.Clock.Now()
+	// A hold that ends much later comes from a clock that was ahead.
+	if end > basis || now.UnixNano() < heldTo && heldTo <= now.Add(2*expiryHold).UnixNano() {
 		return false
 	}
 	p.expired.raise(end, basis)

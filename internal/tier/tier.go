@@ -12,13 +12,13 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/statelog"
@@ -42,7 +42,7 @@ type Options struct {
 	Catalog *catalog.Catalog
 	Engine  Engine
 	Store   *store.Store
-	Clock   base.Clock
+	Guard   *clockguard.Guard
 	Faults  *statelog.Log
 	// Writable returns an error unless segments may be uploaded to the bucket. With ErrReadOnly, they are just not uploaded.
 	Writable func(ctx context.Context) error
@@ -134,7 +134,7 @@ func (m *Manager) Tier(ctx context.Context, t *catalog.Topic) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	p := &pass{Manager: m, now: m.o.Clock.Now(), writable: sync.OnceValue(func() error { return m.o.Writable(ctx) })}
+	p := &pass{Manager: m, now: m.o.Guard.Read(), writable: sync.OnceValue(func() error { return m.o.Writable(ctx) })}
 	var all errgroup.Group
 	all.SetLimit(partitionsAtOnce)
 	for _, partition := range t.Partitions() {
@@ -163,7 +163,7 @@ func (m *Manager) Tier(ctx context.Context, t *catalog.Topic) error {
 // pass is one call of Tier.
 type pass struct {
 	*Manager
-	now           time.Time
+	now           clockguard.Reading
 	writable      func() error
 	moved, tiered atomic.Int64
 	// unavailable is set after a failed upload. The other partitions would each wait for the same failure.
@@ -224,9 +224,9 @@ func (p *pass) move(ctx context.Context, partition *catalog.Partition, r *store.
 // local retention time by the segment age. A limit on the size alone moves only complete ones, or slow writes would
 // create a small object at each pass.
 func (p *pass) limits(c *topicconfig.Config, r *store.Partition) (o store.TierOptions, err error) {
-	before, ahead, bytes := int64(math.MinInt64), p.now.Add(c.TimestampAhead()).UnixMilli(), int64(-1)
+	before, ahead, bytes := int64(math.MinInt64), p.now.Reached+c.TimestampAhead().Milliseconds(), int64(-1)
 	if c.LocalRetention > 0 {
-		before = p.now.Add(-c.LocalRetention).UnixMilli()
+		before = p.now.Confirmed - c.LocalRetention.Milliseconds()
 	}
 	if c.LocalRetentionBytes > 0 {
 		bytes = c.LocalRetentionBytes
@@ -234,6 +234,6 @@ func (p *pass) limits(c *topicconfig.Config, r *store.Partition) (o store.TierOp
 	if o.Below, err = r.LocalLimit(before, ahead, bytes); err != nil || c.LocalRetention <= 0 || c.SegmentAge == topicconfig.Forever {
 		return o, err
 	}
-	o.PartialBelow, err = r.LocalLimit(p.now.Add(-c.LocalRetention).Add(-c.SegmentAge).UnixMilli(), ahead, -1)
+	o.PartialBelow, err = r.LocalLimit(before-c.SegmentAge.Milliseconds(), ahead, -1)
 	return o, err
 }

@@ -117,7 +117,7 @@ func (u *Buffer) AddTo(ctx context.Context, r *produce.Record, number int32) err
 		return err
 	}
 	size := recordbatch.RecordSizeMax(r.Key, r.Value, r.Headers)
-	ms, err := t.State.Admit(r, size+recordbatch.HeaderSize, u.Guard.Stamp(u.Clock.Now()))
+	ms, err := t.State.Admit(r, size+recordbatch.HeaderSize, t.State.Now(u.Guard, u.Clock.Now()))
 	if err != nil {
 		return err
 	}

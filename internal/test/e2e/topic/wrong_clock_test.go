@@ -144,6 +144,26 @@ func TestCorrectedClockKeepsTrueLifetime(t *testing.T) {
 	}
 }
 
+func TestClockStepKeepsProducersAndLocalRecords(t *testing.T) {
+	clock, bucket := leattest.NewClock(fixture.Start), leattest.NewBucket()
+	l := fixture.Open(t, leat.Config{Dir: t.TempDir(), Clock: clock, RetentionCheckInterval: -1, Remote: &leat.RemoteConfig{Bucket: bucket}})
+	topic := fixture.CreateTopic(t, l, "t", leat.TopicConfig{Retention: leat.Forever, RemoteStorage: true, LocalRetention: fixture.Day})
+	fixture.ProduceEach(t, l, "t", 0, "a", "b", "c")
+	stored := fixture.StoredPartition(t, l, "t", 0)
+	clock.Jump(wrongBy)
+	for i, kept := range []bool{true, false} {
+		require.NoError(t, fixture.Partition(t, l, "t", 0).DeleteRecords(t.Context(), leat.Offset(i+1))) // expires producers
+		producers, err := stored.Producers()
+		require.NoError(t, err)
+		require.Equal(t, kept, len(producers) > 0)
+		require.NoError(t, fixture.OnlyError(topic.ApplyRetention(t.Context())))
+		local, err := stored.LocalStart()
+		require.NoError(t, err)
+		require.Equal(t, kept, local < 3)
+		clock.Advance(time.Hour)
+	}
+}
+
 func TestShortRunsApplyRetention(t *testing.T) {
 	withClockedLog(t, func(t *testing.T, l *clockedLog) {
 		writePerishables(t, l.Log)
