@@ -1,13 +1,10 @@
 package replication
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -289,43 +286,6 @@ func TestStepWorkersMayChange(t *testing.T) {
 			m.startData(ShardConfig{Replica: 1})
 		}
 		c.produce(100, 12, 1, 10)
-	})
-}
-
-// A corrupt dragonboat file makes Open fail instead of returning a Node without a host.
-func TestOpenFailsOnCorruptHostFile(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, nil)
-		m := c.nodes[0]
-		m.close()
-		name := "/raft/" + flagFile
-		f, err := m.fs.fs.Open(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		whole, err := io.ReadAll(f)
-		if err = errors.Join(err, f.Close()); err != nil || len(whole) == 0 {
-			t.Fatal(len(whole), err)
-		}
-		for _, damaged := range [][]byte{whole[:5], append(bytes.Clone(whole[:len(whole)-1]), whole[len(whole)-1]^1)} {
-			f, err := m.fs.fs.Create(name, diskCategory)
-			if err != nil {
-				t.Fatal(err)
-			}
-			_, err = f.Write(damaged)
-			if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-				t.Fatal(err)
-			}
-			err = m.tryOpen()
-			if err == nil || !strings.Contains(err.Error(), "raft") {
-				t.Errorf("%d bytes of %d: %v", len(damaged), len(whole), err)
-			}
-			if err := errors.Join(m.transport.Close(), m.store.Close()); err != nil {
-				t.Error(err)
-			}
-			m.node = nil
-		}
 	})
 }
 

@@ -6,6 +6,8 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/statemachine"
@@ -25,6 +27,10 @@ type raftFS struct {
 	vfs.FS
 	from, to string // path prefixes
 	fault    *fault
+	// running is set once the NodeHost is open. From then on, dragonboat opens only directories that it has created.
+	running atomic.Bool
+	// finished maps a replica's directory to the os.FileInfo of its newest snapshot file, from Rename until Stat.
+	finished sync.Map
 }
 
 var _ config.IFS = (*raftFS)(nil)
@@ -51,16 +57,16 @@ func (r *raftFS) name(name string) string {
 	return name
 }
 
-// receiving appears in the path of an incoming Raft snapshot.
-const receiving = ".receiving"
+// The suffixes of the directories of an incoming Raft snapshot, and of an unfinished local one.
+const receiving, generating = ".receiving", ".generating"
 
-// failOnError fails the node on a write error. os.ErrNotExist and os.ErrExist are passed through.
+// failOnError fails the node on a write error. os.ErrExist is passed through.
 //
 // Incoming snapshots are written by a Transport goroutine inside dragonboat's handler, which panics
 // on every error. That goroutine is therefore terminated with Goexit, which runs its deferred
 // calls; its connection is useless by then.
 func (r *raftFS) failOnError(name string, err error) error {
-	if err == nil || errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrExist) {
+	if err == nil || errors.Is(err, os.ErrExist) {
 		return err
 	}
 	r.fault.fail(err)
@@ -77,9 +83,8 @@ func (r *raftFS) failOnError(name string, err error) error {
 func (r *raftFS) failSilently(err error) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		r.fault.fail(err)
-		return nil
 	}
-	return err
+	return nil
 }
 
 // raftFile passes write errors through failOnError.
@@ -160,17 +165,17 @@ func (r *raftFS) Link(oldname, newname string) error {
 	return r.failOnError(newname, r.FS.Link(r.name(oldname), r.name(newname)))
 }
 
-func (r *raftFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	return r.FS.Open(r.name(name), opts...)
-}
-
 // OpenDir opens a directory for syncing.
 func (r *raftFS) OpenDir(name string) (vfs.File, error) {
 	f, err := r.FS.OpenDir(r.name(name))
-	if errors.Is(err, os.ErrNotExist) {
+	switch {
+	case err == nil:
+		return &raftDir{f, r}, nil
+	case errors.Is(err, os.ErrNotExist) && !r.running.Load():
 		return nil, err
 	}
-	return &raftDir{f, r}, r.failSilently(err)
+	r.fault.fail(err)
+	return &raftDir{nil, r}, nil
 }
 
 // raftDir is an open directory. File is nil if opening failed.
@@ -204,14 +209,23 @@ func (r *raftFS) Remove(name string) error    { return r.failSilently(r.FS.Remov
 func (r *raftFS) RemoveAll(name string) error { return r.failSilently(r.FS.RemoveAll(r.name(name))) }
 
 func (r *raftFS) Rename(oldname, newname string) error {
+	if strings.HasSuffix(oldname, generating) {
+		info, err := r.FS.Stat(r.PathJoin(r.name(oldname), r.PathBase(newname)+snapshotSuffix))
+		if err != nil {
+			return r.failOnError(oldname, err)
+		}
+		r.finished.Store(r.PathDir(newname), info)
+	}
 	return r.failOnError(oldname, r.FS.Rename(r.name(oldname), r.name(newname)))
 }
 
 func (r *raftFS) MkdirAll(dir string, perm os.FileMode) error {
+	if err := r.fault.err(); err != nil { // a deleted directory must not reappear
+		return r.failOnError(dir, err)
+	}
 	return r.failOnError(dir, r.FS.MkdirAll(r.name(dir), perm))
 }
 
 func (r *raftFS) Lock(name string) (io.Closer, error)          { return r.FS.Lock(r.name(name)) }
 func (r *raftFS) List(dir string) ([]string, error)            { return r.FS.List(r.name(dir)) }
-func (r *raftFS) Stat(name string) (os.FileInfo, error)        { return r.FS.Stat(r.name(name)) }
 func (r *raftFS) GetDiskUsage(p string) (vfs.DiskUsage, error) { return r.FS.GetDiskUsage(r.name(p)) }

@@ -19,13 +19,13 @@ func TestHostFilesAreWrittenAtomically(t *testing.T) {
 			require.NoError(t, err)
 			_, err = f.Write([]byte("whole"))
 			require.NoError(t, err)
-			_, err = fs.Stat(name)
+			_, err = fs.FS.Stat(name)
 			require.ErrorIs(t, err, os.ErrNotExist)
 			if synced {
 				require.NoError(t, f.Sync())
 			}
 			require.NoError(t, f.Close())
-			info, err := fs.Stat(name)
+			info, err := fs.FS.Stat(name)
 			if !synced {
 				require.ErrorIs(t, err, os.ErrNotExist)
 				continue

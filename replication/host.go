@@ -51,10 +51,11 @@ func (n *Node) openHost(fs *raftFS) (*dragonboat.NodeHost, error) {
 }
 
 // flagFile is where dragonboat records the directory's owner, and idFile holds its randomly
-// generated id.
+// generated id. pendingFile marks a snapshot that may not be recorded in the log yet.
 const (
-	flagFile = "dragonboat.ds"
-	idFile   = "NODEHOST.ID"
+	flagFile    = "dragonboat.ds"
+	idFile      = "NODEHOST.ID"
+	pendingFile = "dragonboat.snapshot.message"
 )
 
 // errHostCorrupt stands in for an error that NewNodeHost swallows. NewNodeHost recovers from

@@ -436,8 +436,19 @@ func (l *logDB) GetSnapshot(shard, replica uint64) (pb.Snapshot, error) {
 	var out pb.Snapshot
 	if err == nil && ok {
 		out, err = l.decodeSnapshot(v)
+		out.Dummy = out.Dummy || l.installed(shard, &out)
 	}
 	return out, l.failAndReturn("read Raft snapshot record", shard, err)
+}
+
+// installed reports whether the store has the data of a received snapshot. dragonboat would read and rewrite
+// its file at every start, unless it takes the snapshot for a dummy, which has no data.
+func (l *logDB) installed(shard uint64, s *pb.Snapshot) bool {
+	if kind, err := l.kind(shard); err != nil || kind == machineShard {
+		return false
+	}
+	applied, err := l.store.AppliedIndex(base.ShardID(shard)) // opening the machine reports an error
+	return err == nil && uint64(applied) >= s.OnDiskIndex
 }
 
 func (l *logDB) RemoveNodeData(shard, replica uint64) error {

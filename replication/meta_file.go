@@ -1,14 +1,18 @@
 package replication
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
+	"os"
+	"slices"
 	"strings"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
+	"github.com/lni/vfs"
 
 	"github.com/leatlog/leat/internal/store"
 )
@@ -16,92 +20,107 @@ import (
 // Version 2 of dragonboat's snapshot file format:
 //
 //	| header, 1024 bytes | blocks | their length u64, magic number u64 |
+//	header: | length u64 | pb.SnapshotHeader | CRC-32 if streamed, else the message has it | zeros |
 //	block: | 2 MiB, less in the last block | CRC-32 |
 //
 // The blocks contain the client sessions (always none) and the machine's data. dragonboat itself
-// reads the file only for a running replica.
+// reads the file only for a running replica, and panics if it is corrupt.
 const (
 	metaHeaderBytes   = 1024
 	metaBlockBytes    = 2 << 20
 	metaTailBytes     = 16
 	metaSessionsBytes = 16 // an empty session list: limit and count
+	snapshotMagic     = "\x3f\x5b\xcb\xf1\xfa\xba\x81\x9f"
+	snapshotSuffix    = ".gbsnap"
 )
 
 // restoreMeta restores m from a Raft snapshot file.
-func restoreMeta(fs store.FS, dir string, s *pb.Snapshot, m MetaMachine) (err error) {
+func restoreMeta(fs store.FS, dir string, s *pb.Snapshot, m MetaMachine) error {
 	rest, ok := strings.CutPrefix(s.Filepath, relativePath)
 	if !ok {
 		return fmt.Errorf("%w: unexpected Raft snapshot path %q", store.ErrCorrupt, s.Filepath)
 	}
 	name := fs.PathJoin(dir, hostDir, rest)
-	f, err := fs.Open(name)
+	_, data, err := readSnapshotFile(storeFS{fs}, name)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	stat, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	r := &metaReader{r: io.LimitReader(f, stat.Size()-metaTailBytes)}
-	if err = r.begin(); err == nil {
-		err = m.Restore(r)
-	}
-	if err != nil {
+	if err := m.Restore(bytes.NewReader(data)); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	return nil
 }
 
-// metaReader reads the machine's data from a snapshot file.
-type metaReader struct {
-	r     io.Reader
-	block []byte // unread part of the current block
+// readSnapshotFile returns a verified snapshot file, and the machine's data in it. The file is small: it has the
+// metadata or a snapshotRef. A missing file is store.ErrCorrupt too.
+func readSnapshotFile(fs vfs.FS, name string) (file, data []byte, err error) {
+	if file, err = readFile(fs, name); errors.Is(err, os.ErrNotExist) {
+		err = fmt.Errorf("%w: file is missing", store.ErrCorrupt)
+	} else if err == nil {
+		data, err = decodeSnapshotFile(file)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("reading Raft snapshot %s: %w", name, err)
+	}
+	return file, data, nil
 }
 
-func (r *metaReader) begin() error {
-	head := make([]byte, metaHeaderBytes)
-	if _, err := io.ReadFull(r.r, head); err != nil {
-		return fmt.Errorf("%w: snapshot header: %w", store.ErrCorrupt, err)
+func readFile(fs vfs.FS, name string) ([]byte, error) {
+	f, err := fs.Open(name)
+	if err != nil {
+		return nil, err
 	}
+	b, err := io.ReadAll(f)
+	return b, errors.Join(err, f.Close())
+}
+
+func decodeSnapshotFile(file []byte) (data []byte, err error) {
+	if len(file) < metaHeaderBytes+metaTailBytes {
+		return nil, fmt.Errorf("%w: file is truncated to %d bytes", store.ErrCorrupt, len(file))
+	}
+	if err := checkSnapshotHeader(file[:metaHeaderBytes]); err != nil {
+		return nil, err
+	}
+	blocks, tail := file[metaHeaderBytes:len(file)-metaTailBytes], file[len(file)-metaTailBytes:]
+	if binary.LittleEndian.Uint64(tail) != uint64(len(blocks)) || string(tail[8:]) != snapshotMagic {
+		return nil, fmt.Errorf("%w: file is truncated or has an invalid trailer", store.ErrCorrupt)
+	}
+	for block := range slices.Chunk(blocks, metaBlockBytes+crc32.Size) {
+		n := len(block) - crc32.Size
+		if n <= 0 || !hasCRC(block[:n], block[n:]) {
+			return nil, fmt.Errorf("%w: block checksum mismatch", store.ErrCorrupt)
+		}
+		data = append(data, block[:n]...)
+	}
+	if len(data) < metaSessionsBytes || binary.LittleEndian.Uint64(data[8:]) != 0 {
+		return nil, fmt.Errorf("%w: session list is invalid", store.ErrCorrupt)
+	}
+	return data[metaSessionsBytes:], nil
+}
+
+func checkSnapshotHeader(head []byte) error {
 	n := binary.LittleEndian.Uint64(head)
+	if n > metaHeaderBytes-8-crc32.Size {
+		return fmt.Errorf("%w: header has invalid length %d", store.ErrCorrupt, n)
+	}
+	message, sum := head[8:8+n], head[8+n:][:crc32.Size]
 	var h pb.SnapshotHeader
-	if n > metaHeaderBytes-8 {
-		return fmt.Errorf("%w: snapshot header has invalid length %d", store.ErrCorrupt, n)
+	err := catchPanic(func() error { return h.Unmarshal(message) })
+	if err == nil && binary.BigEndian.Uint32(sum) == 0 && h.HeaderChecksum != nil {
+		sum, h.HeaderChecksum = h.HeaderChecksum, nil
+		message, err = h.Marshal()
 	}
-	if err := h.Unmarshal(head[8 : 8+n]); err != nil {
-		return fmt.Errorf("%w: snapshot header: %w", store.ErrCorrupt, err)
-	}
-	if h.Version != 2 || h.ChecksumType != pb.CRC32IEEE || h.CompressionType != pb.NoCompression {
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w: header: %w", store.ErrCorrupt, err)
+	case n == 0 || !hasCRC(message, sum):
+		return fmt.Errorf("%w: header checksum mismatch", store.ErrCorrupt)
+	case h.Version != 2 || h.ChecksumType != pb.CRC32IEEE || h.CompressionType != pb.NoCompression:
 		return fmt.Errorf("%w: snapshot has version %d, checksum %v, compression %v", store.ErrNewerFormat, h.Version, h.ChecksumType, h.CompressionType)
-	}
-	sessions := make([]byte, metaSessionsBytes)
-	if _, err := io.ReadFull(r, sessions); err != nil {
-		return fmt.Errorf("%w: snapshot sessions: %w", store.ErrCorrupt, err)
-	}
-	if n := binary.LittleEndian.Uint64(sessions[8:]); n != 0 {
-		return fmt.Errorf("%w: snapshot has %d unexpected sessions", store.ErrCorrupt, n)
 	}
 	return nil
 }
 
-func (r *metaReader) Read(b []byte) (int, error) {
-	if len(r.block) == 0 {
-		block := make([]byte, metaBlockBytes+crc32.Size)
-		n, err := io.ReadFull(r.r, block)
-		if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
-			return 0, err
-		}
-		if n <= crc32.Size {
-			return 0, fmt.Errorf("%w: truncated block of %d bytes", store.ErrCorrupt, n)
-		}
-		sum := block[n-crc32.Size : n]
-		if r.block = block[:n-crc32.Size]; binary.BigEndian.Uint32(sum) != crc32.ChecksumIEEE(r.block) {
-			r.block = nil
-			return 0, fmt.Errorf("%w: block checksum mismatch", store.ErrCorrupt)
-		}
-	}
-	n := copy(b, r.block)
-	r.block = r.block[n:]
-	return n, nil
+func hasCRC(b, sum []byte) bool {
+	return len(sum) == crc32.Size && binary.BigEndian.Uint32(sum) == crc32.ChecksumIEEE(b)
 }

@@ -101,7 +101,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		raftLoggers.remove(c.Logger)
 		return nil, err
 	}
+	fs.running.Store(true)
 	n.files.Start(0)
+	n.wg.Go(func() { n.watchFiles(fs) })
 	n.wg.Add(1)
 	go n.watchFault()
 	return n, nil

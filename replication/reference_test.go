@@ -287,6 +287,7 @@ func (p *pair) compare() {
 		if err != nil {
 			p.fatalf("%v", err)
 		}
+		bs.Dummy = bs.Index > 0 // the test installs every snapshot; see logDB.installed
 		if as.Index != bs.Index || as.Term != bs.Term || as.Filepath != bs.Filepath || as.Dummy != bs.Dummy {
 			p.fatalf("snapshot of %d: %+v, tan %+v", s, as, bs)
 		}
