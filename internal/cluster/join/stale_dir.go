@@ -305,14 +305,14 @@ func othersNeeded(nodes int) int {
 	return voters / 2
 }
 
-// checkNotStale replaces the directory if it is stale, and returns an error if the node cannot use
+// checkNotStale replaces the directory if it is stale or corrupt, and returns an error if the node cannot use
 // it. It retries until enough peers have responded to form a quorum with this node, which the node
 // needs anyway. The responses do not involve Raft, so all nodes can check at the same time.
 //
 // A node that has moved waits for all peers. Until then it announces nothing, so a copy that is
 // started in a partition does not disturb the original.
 func (j *Joiner) checkNotStale(ctx context.Context) error {
-	moves := &j.locations
+	moves, corruption := &j.locations, j.checkMetaFiles()
 	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
 	for {
 		met := j.ages.changed.Next()
@@ -323,8 +323,10 @@ func (j *Joiner) checkNotStale(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return err
+		case corruption != nil:
+			return j.rebuildCorrupt(ctx, there, corruption)
 		case there.outdated:
-			return j.rebuild(ctx, there) // with new replicas, which share no vote with another copy
+			return j.rebuildStale(ctx, there) // with new replicas, which share no vote with another copy
 		case moves.needsAll() && len(there.absent) > 0:
 			if err := moves.waitFor(ctx, there.absent, pause, met); err != nil {
 				return err
@@ -345,11 +347,20 @@ func (j *Joiner) checkNotStale(ctx context.Context) error {
 	}
 }
 
-// rebuild rejoins this node, whose directory is stale, as if the directory were empty. Nothing
+func (j *Joiner) rebuildStale(ctx context.Context, there startupCheck) error {
+	j.core.Logger.Warn("stale data directory; rebuilding all replicas from other nodes")
+	err := j.rebuild(ctx, there, "stale")
+	if rejected := new(joinRefusedError); errors.As(err, &rejected) {
+		return &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("data directory is stale, and node %d cannot rebuild its replicas: %s. Nothing was changed. Start "+
+			"the node with its most recent directory, or see docs/how-to/disaster-recovery.md under \"Stale data directories\"", j.core.Self, strings.TrimPrefix(rejected.text, "raftmeta: "))}
+	}
+	return err
+}
+
+// rebuild rejoins this node, whose directory is "stale" or "corrupt", as if the directory were empty. Nothing
 // changes locally until the cluster accepts the request, which it rejects if a shard would lose its
 // quorum. The old data is then removed like that of any replica that has left the node.
-func (j *Joiner) rebuild(ctx context.Context, there startupCheck) error {
-	j.core.Logger.Warn("stale data directory; rebuilding all replicas from other nodes")
+func (j *Joiner) rebuild(ctx context.Context, there startupCheck, condition string) error {
 	j.outdated.Store(true)
 	defer j.outdated.Store(false)
 	j.mu.Lock()
@@ -359,16 +370,11 @@ func (j *Joiner) rebuild(ctx context.Context, there startupCheck) error {
 	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
 	for {
 		done, waiting, err := j.tryToJoin(ctx, j.OtherSeeds(), of, joinRequest{Old: append(there.old, j.core.Self)})
-		var rejected *joinRefusedError
-		switch {
-		case errors.As(err, &rejected):
-			return &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("data directory is stale, and node %d cannot rebuild its replicas: %s. Nothing was changed. Start "+
-				"the node with its most recent directory, or see docs/how-to/disaster-recovery.md under \"Stale data directories\"", j.core.Self, strings.TrimPrefix(rejected.text, "raftmeta: "))}
-		case done || err != nil:
+		if done || err != nil {
 			return err
 		}
 		if err := pause.Wait(ctx, nil); err != nil {
-			return fmt.Errorf("leat: node %d has a stale data directory and could not rejoin: %s: %w", j.core.Self, cmp.Or(waiting, "no known peers"), err)
+			return fmt.Errorf("leat: node %d has a %s data directory and could not rejoin: %s: %w", j.core.Self, condition, cmp.Or(waiting, "no known peers"), err)
 		}
 		if there, err = j.queryPeers(ctx); err != nil {
 			return err
