@@ -94,7 +94,7 @@ func (h *Health) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintln(w, "ok")
 }
 
-// Ready returns nil if the Log can serve requests: its storage has not failed, and Close has not
+// Ready returns nil if the Log can serve requests: its storage has not failed, its files exist, and Close has not
 // begun. A cluster node must also reach a metadata quorum, and its replicas must have caught up
 // with their leaders. A rolling restart that waits for Ready therefore keeps the quorum of every
 // partition with three or more replicas.
@@ -117,7 +117,7 @@ func (l *Log) Ready(ctx context.Context) error {
 	if leaving {
 		return ErrClosed
 	}
-	if err := l.failure(); err != nil {
+	if err := cmp.Or(l.store.CheckFiles(ctx), l.failure()); err != nil {
 		return err
 	}
 	return l.mapError(l.engine.CheckReady(ctx))

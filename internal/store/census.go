@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -282,7 +283,7 @@ func (s *Store) compactStale(ctx context.Context) (err error) {
 		var left []tableRun
 		for _, r := range k.stale {
 			freed, failed := s.compactRun(ctx, &r)
-			if pebble.IsCorruptionError(failed) {
+			if integrity.IsCorruption(failed) {
 				continue
 			}
 			if failed != nil && err == nil {

@@ -32,6 +32,8 @@ type Damage struct {
 	partition base.PartitionID // 0: see spans
 	// spans are the key ranges of the sstables that are corrupt or reference a corrupt blob file.
 	spans []keySpan
+	// exact means that every span has lost data, although its keys are readable.
+	exact bool
 }
 
 // keySpan is the inclusive key range of an sstable.
@@ -231,6 +233,9 @@ func (s *Store) checkShardSpans(id base.ShardID, d *Damage) error {
 	s.endRead()
 	if err != nil {
 		return err
+	}
+	if d.exact && slices.ContainsFunc(members, d.Touches) {
+		return d.Err
 	}
 	var all []keySpan
 	for _, kind := range shardKinds {

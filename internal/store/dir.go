@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/vlog"
 )
 
@@ -56,7 +57,7 @@ func isImmutable(name string) bool {
 
 // OwnsFile reports whether a name in a directory is that of a store's data.
 func OwnsFile(name string) bool {
-	return isImmutable(name) || name == vlog.Dir || strings.HasSuffix(name, ".log") || strings.HasPrefix(name, "MANIFEST-") || strings.HasPrefix(name, "marker.")
+	return isImmutable(name) || name == vlog.Dir || name == integrity.SyncedName || strings.HasSuffix(name, ".log") || strings.HasPrefix(name, "MANIFEST-") || strings.HasPrefix(name, "marker.")
 }
 
 // FS returns the file system that the store was opened with.

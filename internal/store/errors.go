@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/producers"
 	"github.com/leatlog/leat/internal/store/volume"
 )
@@ -21,9 +22,9 @@ var (
 	ErrFailed = errors.New("storage failed and no longer accepts writes; reopen the log once the disk is healthy")
 	// ErrCorrupt is matched by a *CorruptBatchError and by errors about files
 	// that cannot be decoded.
-	ErrCorrupt = errors.New("corrupt data")
+	ErrCorrupt = integrity.ErrCorrupt
 	// ErrNewerFormat is returned by Open for a directory written by a newer version.
-	ErrNewerFormat = errors.New("data directory was written by a newer version, which is required to open it")
+	ErrNewerFormat = integrity.ErrNewerFormat
 	// ErrLocked is returned by Open when another Store holds the directory lock.
 	ErrLocked = errors.New("directory is in use by another process or another Log in this process; close it first, or use " +
 		"another directory")

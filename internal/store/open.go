@@ -4,10 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"path/filepath"
-	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -16,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/store/volume"
@@ -26,8 +25,8 @@ import (
 const spareFiles = 16
 
 // Open opens or creates the store in a directory. It returns ErrLocked if the directory is in use,
-// ErrNewerFormat if a newer version wrote it, and an error that names the file if a file is
-// corrupt.
+// ErrNewerFormat if a newer version wrote it, and ErrCorrupt, without changing the directory, if a file
+// fails verification; see package integrity.
 func Open(opts Options) (_ *Store, err error) {
 	opts = opts.withDefaults()
 	defer func() {
@@ -60,7 +59,11 @@ func Open(opts Options) (_ *Store, err error) {
 		}),
 	}
 	s.fs = diskfs.NewFailStopFS(space.ReserveFS(opts.FS), opts.Dir, func(err error) { _ = s.fail(err) })
-	s.wal = volume.NewWAL(space, diskfs.MarkerFS{FS: s.fs})
+	s.watcher = integrity.NewWatcher(integrity.WatchOptions{
+		FS: s.fs, Dir: opts.Dir, Fail: s.fail, ValueFileLost: s.valueFileLost,
+	})
+	s.wal = volume.NewWAL(space, diskfs.MarkerFS{FS: s.watcher.FS()})
+	s.blobFS = &integrity.BlobFS{FS: s.wal.FS(), Damaged: func(path string, err error) { s.damaged(Damage{File: path, Err: err}) }}
 	s.compactions = tuning.NewScheduler(s.blobs, s.compactionsHeld)
 	s.garbage.emptied = s.partitionEmptied
 	s.committer.idle.L = &s.committer.mu
@@ -73,7 +76,7 @@ func Open(opts Options) (_ *Store, err error) {
 	s.committer.batches = &batchPool{db: db, spareMax: maxCommitsInFlight, bytesMax: 4 * maxCommitBytes}
 	s.direct = &batchPool{db: db, spareMax: maxSpareDirect, bytesMax: maxSpareDirectBytes}
 	// Steps that delete data must follow the format check.
-	for _, step := range []func() error{s.diskErr, s.repairSettings, s.checkFormat, s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables, s.measureBlobs} {
+	for _, step := range []func() error{s.diskErr, s.repairSettings, s.checkFormat, s.watcher.Start, s.diskErr, s.findLostValueFiles, s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables, s.measureBlobs} {
 		if err := step(); err != nil {
 			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close())
 		}
@@ -131,15 +134,19 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	if err != nil {
 		return nil, s.openError(err)
 	}
-	if err := s.checkFiles(names); err != nil {
-		return nil, err
+	verified, err := s.verifyFiles(lock, names)
+	if err != nil {
+		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, err)
 	}
 	s.prepareSpace(lock, names)
+	if err := s.watcher.Load(verified); err != nil {
+		return nil, s.openError(err)
+	}
 	fileBytes := s.opts.Shrink.ValueSize(valueFileBytes)
 	if s.opts.ApartBytes > 0 {
 		fileBytes = smallValueFileBytes
 	}
-	if s.values, err = vlog.Open(s.fs, s.opts.Dir, s.volume.Scaled(fileBytes, 2), s.opts.Logger); err != nil {
+	if s.values, err = vlog.Open(s.watcher.FS(), s.opts.Dir, s.volume.Scaled(fileBytes, 2), s.opts.Logger); err != nil {
 		return nil, s.openError(err)
 	}
 	o := s.pebbleOptions()
@@ -147,6 +154,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	defer o.Cache.Unref() // the database holds its own reference
 	s.rows.cache.Init(s.opts.CacheBytes/2, func(bytes int) { o.Cache.Reserve(bytes) })
 	o.Experimental.CompactionScheduler = s.compactions
+	o.DisableConsistencyCheck = true // part of verifyFiles
 	defer func() {
 		if db == nil {
 			s.fs.Release()
@@ -177,36 +185,10 @@ func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {
 	return volume.RemoveObsolete(s.opts.FS, s.opts.Dir, names, o, s.diskErr)
 }
 
-// checkFiles detects conditions that Pebble would miss or report obscurely: a newer format, and a
-// missing manifest marker, for which Pebble would create a new database. names lists the directory.
-func (s *Store) checkFiles(names []string) error {
-	for _, name := range names {
-		// marker.format-version.<number of the marker>.<format>
-		_, marker, _ := strings.Cut(name, "marker.format-version.")
-		_, format, _ := strings.Cut(marker, ".")
-		if v, err := strconv.ParseUint(format, 10, 64); err == nil && v > uint64(pebble.FormatNewest) {
-			return fmt.Errorf("opening %s: %w: %s indicates database format %d, this version reads up to %d",
-				s.opts.Dir, ErrNewerFormat, name, v, uint64(pebble.FormatNewest))
-		}
-	}
-	if slices.ContainsFunc(names, func(name string) bool {
-		return strings.HasPrefix(name, diskfs.ManifestMarkerPrefix) && strings.Contains(name, ".MANIFEST-")
-	}) {
-		return nil
-	}
-	for _, name := range names {
-		if diskfs.IsTable(name) || strings.HasSuffix(name, ".log") {
-			return fmt.Errorf("opening %s: %w: found %s, but no marker.manifest file that names the current MANIFEST",
-				s.opts.Dir, ErrCorrupt, name)
-		}
-	}
-	return nil
-}
-
 func (s *Store) openError(err error) error {
-	if pebble.IsCorruptionError(err) {
-		// Pebble's error does not name the write-ahead log file.
-		return fmt.Errorf("opening %s: %w in %s: %w", s.opts.Dir, ErrCorrupt, s.fs.LastRead(), err)
+	if pebble.IsCorruptionError(err) || errors.Is(err, fs.ErrNotExist) {
+		// The replay, which precedes Pebble's writes, has failed to load an sstable that a write-ahead log adds.
+		return fmt.Errorf("opening %s: %w in %s: %w; %s", s.opts.Dir, ErrCorrupt, s.fs.LastRead(), err, integrity.Remedy)
 	}
 	return fmt.Errorf("opening %s: %w", s.opts.Dir, err)
 }

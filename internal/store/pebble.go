@@ -23,7 +23,7 @@ const blobGarbageRatio = 0.5
 // pebbleOptions returns Pebble's options.
 func (s *Store) pebbleOptions() *pebble.Options {
 	o := &pebble.Options{
-		FS:           diskfs.TableBufferFS{FS: s.wal.FS()},
+		FS:           diskfs.TableBufferFS{FS: s.blobFS},
 		Logger:       pebbleLogger{s},
 		MemTableSize: uint64(s.opts.MemTableBytes),
 	}
@@ -47,7 +47,15 @@ func (s *Store) events() *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: s.backgroundError,
 		DataCorruption:  s.fileDamaged, // the affected read also returns the error
-		WALCreated: func(pebble.WALCreateInfo) {
+		ManifestCreated: func(m pebble.ManifestCreateInfo) {
+			if m.Err == nil {
+				s.watcher.ManifestCreated()
+			}
+		},
+		WALCreated: func(w pebble.WALCreateInfo) {
+			if w.Err == nil {
+				s.watcher.WALCreated(uint64(w.FileNum))
+			}
 			s.wal.Created()
 			s.rangeDeletions.Store(0)
 		},
@@ -60,6 +68,12 @@ func (s *Store) events() *pebble.EventListener {
 			s.blobs.Flushed(f)
 			s.compactions.Flushed()
 			s.census.wrote(f.Output)
+		},
+		BlobFileRewriteBegin: s.blobFS.RewriteBegan,
+		BlobFileRewriteEnd: func(r pebble.BlobFileRewriteInfo) {
+			if s.blobFS.RewriteEnded(r); r.Err != nil { // Pebble reports it nowhere else, and retries at once
+				s.backgroundError(r.Err)
+			}
 		},
 		TableIngested:   func(pebble.TableIngestInfo) { s.compactions.Flushed() },
 		CompactionBegin: s.blobs.CompactionBegan,

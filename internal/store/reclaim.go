@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 )
 
@@ -210,7 +211,7 @@ func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
 			if errors.Is(err, pebble.ErrClosed) {
 				return ErrClosed
 			}
-			if pebble.IsCorruptionError(err) {
+			if integrity.IsCorruption(err) {
 				continue // other ranges are unaffected
 			}
 			return fmt.Errorf("reclaiming space of partitions %d to %d: %w", first, last, err)
@@ -340,7 +341,7 @@ func (s *Store) garbageRatio() float64 {
 
 // blobRewriteRatio is garbageRatio for Pebble, which cannot abandon a rewrite that runs out of space.
 func (s *Store) blobRewriteRatio() float64 {
-	if s.volume.Usage().Spare < s.opts.MemTableBytes {
+	if s.volume.Usage().Spare < s.opts.MemTableBytes || s.blobFS.RewritesStuck() {
 		return 1 // never
 	}
 	return min(s.garbageRatio(), s.blobs.GarbageRatio())

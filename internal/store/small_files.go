@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
+	"github.com/leatlog/leat/internal/store/integrity"
 )
 
 const (
@@ -48,7 +48,7 @@ func (s *Store) mergeSmallFiles(ctx context.Context) error {
 			if err == nil {
 				err = s.compactions.Merge(ctx, s.db, r.from, r.to)
 			}
-			if pebble.IsCorruptionError(err) {
+			if integrity.IsCorruption(err) {
 				return nil // listed by Damages
 			} else if err != nil {
 				return fmt.Errorf("merging the files of keys %x to %x: %w", r.from, r.to, err)

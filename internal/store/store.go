@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/store/volume"
@@ -23,6 +24,8 @@ type Store struct {
 	publishSeq atomic.Uint64 // odd while an atomic group is being published; see append.go
 	db         *pebble.DB
 	fs         *diskfs.FailStopFS
+	watcher    *integrity.Watcher
+	blobFS     *integrity.BlobFS
 	wal        *volume.WAL
 	volume     *volume.Volume
 	files      *openfiles.Waiter
@@ -71,6 +74,7 @@ func (s *Store) Close() (err error) {
 	close(s.damages.closing)
 	s.committer.drain()
 	s.inside.Wait()
+	s.watcher.Stop()
 	if s.wedged.Load() {
 		// Pebble will never release its locks, so its Close would hang.
 		return fmt.Errorf("closing %s: database cannot be closed until the process exits: %w", s.opts.Dir, s.diskErr())
@@ -89,7 +93,7 @@ func (s *Store) Close() (err error) {
 		// next Open has nothing to replay.
 		err = errors.Join(err, s.db.Flush())
 	}
-	err = errors.Join(err, s.db.Close())
+	err = errors.Join(err, s.db.Close(), s.watcher.Close(err == nil))
 	s.compactions.StartPass() // stops its timer
 	if s.diskErr() != nil {
 		err = errors.Join(s.diskErr(), err)

@@ -77,27 +77,6 @@ func (s *Store) dropValueFile(n uint64) {
 	s.garbage.takeFile(n)
 }
 
-// CheckValueFiles returns ErrCorrupt if a value log file is missing. It does not read the files.
-// The store must not be in concurrent use.
-func (s *Store) CheckValueFiles() (err error) {
-	if err := s.beginRead(); err != nil {
-		return err
-	}
-	defer s.endRead()
-	defer s.recoverPanic("reading the value log index", &err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindValue}, UpperBound: []byte{keys.KindValue + 1}})
-	if err != nil {
-		return s.readError("the value log index", err)
-	}
-	defer func() { err = errors.Join(err, s.readError("the value log index", it.Close())) }()
-	for n := uint64(0); it.SeekGE(keys.Value(n, 0, 0)); n++ {
-		if n = binary.BigEndian.Uint64(it.Key()[1:]); s.values.Files.Size(n) == 0 {
-			return fmt.Errorf("%w: %s is missing or empty", ErrCorrupt, s.values.Path(n))
-		}
-	}
-	return nil
-}
-
 // liveValue is a batch in the value log that Pebble references.
 type liveValue struct {
 	p   base.PartitionID

@@ -51,7 +51,7 @@ func RemoveObsolete(fsys vfs.FS, dir string, names []string, o *pebble.Options, 
 		return err
 	}
 	for _, name := range names {
-		if _, ok := used.names.Load(name); !ok && (isWALFile(name) || diskfs.IsTable(name)) {
+		if _, ok := used.names.Load(name); !ok && (isWALFile(name) || diskfs.IsTable(name) && isNumbered(name)) {
 			if err := fsys.Remove(fsys.PathJoin(dir, name)); err != nil {
 				return err
 			}

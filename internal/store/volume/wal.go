@@ -3,6 +3,8 @@ package volume
 import (
 	"errors"
 	"io/fs"
+	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,7 +16,13 @@ import (
 // emptyWALName is the name of an empty file until it replaces a file of the write-ahead log.
 const emptyWALName = "EMPTY-WAL"
 
-func isWALFile(name string) bool { return strings.HasSuffix(name, ".log") }
+func isWALFile(path string) bool { return strings.HasSuffix(path, ".log") && isNumbered(path) }
+
+// isNumbered reports whether a file is named like Pebble's. The program may keep others, such as app.log, in the directory.
+func isNumbered(path string) bool {
+	_, err := strconv.ParseUint(strings.TrimSuffix(filepath.Base(path), filepath.Ext(path)), 10, 64)
+	return err == nil
+}
 
 // WAL limits the space that Pebble's write-ahead log takes. All methods may be called concurrently.
 type WAL struct {

@@ -43,8 +43,9 @@ func (s logStepFS) asLogFile(f vfs.File, name string, err error) (vfs.File, erro
 		return f, err
 	}
 	l := &logFile{File: f, v: s.v}
-	if vfs.Root(s.FS) == vfs.Default {
+	if vfs.Root(s.FS) == vfs.Default && f.Fd() != vfs.InvalidFd {
 		l.path = name
+		l.identity, _ = os.Stat(name) // without it, the file is not extended
 	}
 	if info, err := f.Stat(); err == nil {
 		l.taken = info.Size() // allocated by the file's previous use
@@ -55,10 +56,11 @@ func (s logStepFS) asLogFile(f vfs.File, name string, err error) (vfs.File, erro
 // logFile is a write-ahead log file, written sequentially by one goroutine.
 type logFile struct {
 	vfs.File
-	v     *Volume
-	path  string // "" unless on the OS file system
-	end   int64  // bytes written
-	taken int64  // bytes allocated
+	v        *Volume
+	path     string // "" unless on the OS file system
+	identity os.FileInfo
+	end      int64 // bytes written
+	taken    int64 // bytes allocated
 }
 
 var _ vfs.File = (*logFile)(nil)
@@ -74,7 +76,7 @@ func (l *logFile) Write(p []byte) (int, error) {
 		l.taken = (need/step + 1) * step
 		// Both calls are only optimizations. If the disk is full, the write reports it.
 		_ = l.File.Preallocate(from, l.taken-from)
-		if l.path != "" {
+		if l.hasPath() {
 			_ = os.Truncate(l.path, l.taken)
 		}
 	}
@@ -82,4 +84,13 @@ func (l *logFile) Write(p []byte) (int, error) {
 	l.end += int64(n)
 	l.v.logged.Add(int64(n))
 	return n, err
+}
+
+// hasPath reports whether path names the file, and not one in a directory that has replaced the store's.
+func (l *logFile) hasPath() bool {
+	if l.identity == nil {
+		return false
+	}
+	now, err := os.Stat(l.path)
+	return err == nil && os.SameFile(l.identity, now)
 }

@@ -13,7 +13,7 @@ var layers = [][]string{
 	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
 	{"internal/queue", "internal/turn", "internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/rowcache", "internal/wire/tableapi", "internal/mirrorstate"},
 	{"internal/wire/queueapi", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
-	{"internal/store/volume"},
+	{"internal/store/integrity", "internal/store/volume"},
 	{"internal/access", "internal/access/accesstest", "internal/test/batchtest", "internal/store"},
 	{"internal/admin", "internal/access/sasl", "internal/expiry", "internal/segments", "internal/share"},
 	{"internal/admin/accessadmin", "internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
@@ -61,7 +61,7 @@ var owners = []struct {
 }{
 	{
 		dependency: "github.com/cockroachdb/pebble",
-		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/faultdisk", "internal/test/scale"},
+		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/integrity", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/faultdisk", "internal/test/scale"},
 		inTests:    []string{"", "internal/backup", "internal/test/e2e/...", "replication"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{

@@ -1,0 +1,121 @@
+package store
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/integrity"
+	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/tuning"
+)
+
+// verifyFiles checks the directory before anything in it changes. names lists it.
+func (s *Store) verifyFiles(lock *pebble.Lock, names []string) (integrity.Verified, error) {
+	never := tuning.NewScheduler(s.blobs, func() bool { return true })
+	defer never.Unregister()
+	o := s.pebbleOptions()
+	o.Lock, o.Experimental.CompactionScheduler = lock, never
+	return integrity.Verify(integrity.Options{FS: s.opts.FS, Dir: s.opts.Dir, Names: names, Pebble: o,
+		Read: func(db *pebble.DB) error { return (&Store{opts: s.opts, db: db}).readMetadata() }})
+}
+
+// readMetadata reads the keys on which the later steps of Open depend.
+func (s *Store) readMetadata() error {
+	all, err := s.settings(keys.KindMeta)
+	if errors.Is(err, ErrCorrupt) {
+		if intact, cerr := s.settings(keys.KindMetaCopy); cerr == nil && len(intact) > 0 {
+			all, err = intact, nil // see repairSettings
+		}
+	}
+	if err != nil {
+		return err
+	}
+	format := slices.IndexFunc(all, func(v setting) bool { return string(v.name) == formatKey })
+	if format < 0 {
+		return nil // checkFormat decides
+	}
+	if err := readableFormat(all[format].value); err != nil {
+		return err
+	}
+	ids, err := s.shardIDs()
+	for i := 0; i < len(ids) && err == nil; i++ {
+		_, err = s.replicasOf(ids[i])
+	}
+	return err
+}
+
+// CheckFiles fails the store if its directory or files were deleted or replaced. A store that writes notices that
+// by itself. CheckFiles returns only the error of ctx; see Failure.
+func (s *Store) CheckFiles(ctx context.Context) error { return s.watcher.Check(ctx) }
+
+// CheckValueFiles returns ErrCorrupt if a value log file is missing. It does not read the files.
+// The store must not be in concurrent use.
+func (s *Store) CheckValueFiles() error {
+	missing, err := s.missingValueFiles()
+	if len(missing) > 0 {
+		return s.missingValueFileError(missing[0])
+	}
+	return err
+}
+
+// findLostValueFiles records the missing value log files as damage. Only the reads that need them fail.
+func (s *Store) findLostValueFiles() error {
+	missing, err := s.missingValueFiles()
+	for _, n := range missing {
+		s.values.AddMissing(n)
+		s.valueFileLost(n)
+	}
+	if errors.Is(err, ErrCorrupt) {
+		return nil // recorded by fileDamaged
+	}
+	return err
+}
+
+// missingValueFiles returns the files in the value log's index that Open found missing or empty.
+func (s *Store) missingValueFiles() (missing []uint64, err error) {
+	if err := s.beginRead(); err != nil {
+		return nil, err
+	}
+	defer s.endRead()
+	defer s.recoverPanic("reading the value log index", &err)
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindValue}, UpperBound: []byte{keys.KindValue + 1}})
+	if err != nil {
+		return nil, s.readError("the value log index", err)
+	}
+	defer func() { err = errors.Join(err, s.readError("the value log index", it.Close())) }()
+	for n := uint64(0); ; n++ {
+		if s.values.Files.Size(n) > 0 {
+			continue
+		}
+		if !it.SeekGE(keys.Value(n, 0, 0)) {
+			return missing, nil
+		}
+		if n = binary.BigEndian.Uint64(it.Key()[1:]); s.values.Files.Size(n) == 0 {
+			missing = append(missing, n)
+		}
+	}
+}
+
+func (s *Store) missingValueFileError(n uint64) error {
+	return fmt.Errorf("%w: %s is missing or empty", ErrCorrupt, s.values.Path(n))
+}
+
+// valueFileLost records the damage to the partitions that have batches in a missing value log file.
+func (s *Store) valueFileLost(n uint64) {
+	x := valuePass{s: s, floors: make(map[base.PartitionID]base.RaftIndex)}
+	live, _, err := x.liveValues(n)
+	d := Damage{File: s.values.Path(n), Err: errors.Join(s.missingValueFileError(n), err), spans: []keySpan{}, exact: true}
+	for _, v := range slices.CompactFunc(live, func(a, b liveValue) bool { return a.p == b.p }) {
+		key := keys.Entry(keys.KindData, v.p, v.at)
+		d.spans = append(d.spans, keySpan{key, key})
+	}
+	if len(live) > 0 || err != nil {
+		s.damaged(d)
+	}
+}

@@ -1,0 +1,22 @@
+package integrity
+
+import (
+	"errors"
+	"fmt"
+)
+
+// Package store exports and documents these errors.
+var (
+	ErrCorrupt     = errors.New("corrupt data")
+	ErrNewerFormat = errors.New("data directory was written by a newer version, which is required to open it")
+)
+
+// Remedy ends the error for a directory that cannot be opened.
+const Remedy = "put an intact copy of the file back, or move the directory aside and restore a backup; with an empty directory, " +
+	"a Log restores itself from its bucket and a cluster node from the other replicas " +
+	"(docs/how-to/disaster-recovery.md, \"Corrupt files\")"
+
+// corrupt returns the error for a file that has failed verification.
+func corrupt(file any, format string, args ...any) error {
+	return fmt.Errorf("%w: %v %w; nothing was changed: %s", ErrCorrupt, file, fmt.Errorf(format, args...), Remedy)
+}
