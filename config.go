@@ -120,6 +120,10 @@ type Config struct {
 
 	// Remote is a bucket for the continuous backup and for tiered storage. If nil, all data is only on disk.
 	Remote *RemoteConfig
+	// EndBackup records that the directory is meant to run without the continuous backup that it has had. Otherwise, a start
+	// without Remote, with ReadOnly or as a cluster node raises an alert and calls Hooks.BackupFailed. Set it for one start.
+	// It does not change the bucket, and a later start with Remote resumes the backup.
+	EndBackup bool
 
 	// Cluster makes the Log a cluster node. If nil, the Log is standalone.
 	//
@@ -231,6 +235,9 @@ func (c Config) validate() error {
 		return bad("TopicDefaults.ReplicationFactor", strconv.Itoa(n), "must be 1 on a standalone Log")
 	}
 	if c.Remote != nil {
+		if c.EndBackup && !c.Remote.ReadOnly && c.Cluster == nil {
+			return bad("EndBackup", "true", "must not be combined with a writable Config.Remote")
+		}
 		if err := c.Remote.internal().Validate(c.Cluster != nil); err != nil {
 			return public(err)
 		}

@@ -50,7 +50,8 @@ type Hooks struct {
 	// already in an earlier backup counts as done.
 	CheckpointProgress func(dir string, doneBytes, totalBytes int64)
 	// BackupFailed is called after each failed attempt of the continuous backup, and after each gap. Attempts are
-	// repeated, at most 15 s apart. lag is RemoteMetrics.BackupLag.
+	// repeated, at most 15 s apart. lag is RemoteMetrics.BackupLag. It is also called once, with a lag of 0, when a directory
+	// opens without the backup that it has had; see Config.EndBackup.
 	BackupFailed func(err error, lag time.Duration)
 	// CallbackPanicked is called after a panic in a produce callback or another hook has been
 	// recovered. If it is nil, the panic is logged at level Error.

@@ -72,15 +72,17 @@ type RemoteConfig struct {
 	// in a new bucket.
 	Retention time.Duration
 	// Name identifies this deployment. An empty directory takes over the bucket of a writer that has not closed only if both
-	// have the same Name, and that writer has been silent for three Intervals. The default is the host name and the
+	// have the same Name, and Open sees no upload for three of that writer's Intervals (at most one and a minute). If it sees
+	// one, it waits up to 45 s for the writer to close. The default is the host name and the
 	// directory. Set it where a replacement gets another host name, and never give two deployments the same one.
 	Name string
 	// ReadOnly opens a copy: the Log restores an empty directory and reads tiered records, but never writes to the
 	// bucket. Its own writes are not backed up.
 	ReadOnly bool
 	// TakeOver makes this Log the bucket's writer even if another one may be running, or has written what this directory
-	// lacks. That writer is fenced: it rejects writes from its next upload on. The earlier states stay restorable for
-	// Retention. Set TakeOver for one start, and never in a permanent configuration.
+	// lacks. That writer is fenced: it rejects writes from its next upload on. The writes that this directory lacks
+	// are discarded, and stay restorable only for Retention; to keep them, start with an empty directory.
+	// Set TakeOver for one start, and never in a permanent configuration.
 	TakeOver bool
 }
 
@@ -206,7 +208,7 @@ func DescribeBackup(ctx context.Context, b Bucket) (BackupInfo, error) {
 	return info, err
 }
 
-// RemoteMetrics describes the continuous backup and tiered storage. It is zero without Config.Remote.
+// RemoteMetrics describes the continuous backup and tiered storage. Without Config.Remote, only BackupInterrupted can be set.
 type RemoteMetrics struct {
 	// Backup is true if the Log has a continuous backup.
 	Backup bool
@@ -234,12 +236,20 @@ type RemoteMetrics struct {
 	DownloadedBytes int64
 	DownloadErrors  int64
 	QueuedDownloads int
+	// Verified is when the backup last checked that the bucket can restore the newest state, and found that it can. That
+	// happens at least hourly. It is zero until the first such check after Open.
+	Verified time.Time
+	// VerifyErrors counts the checks that found an unreadable object or could not finish. BackupErrors includes them.
+	VerifyErrors int64
+	// BackupInterrupted is true if the directory has had a continuous backup, and runs without it; see Config.EndBackup.
+	BackupInterrupted bool
 }
 
 func (l *Log) newRemote() (*remote.Service, error) {
 	cfg := &l.cfg
 	return remote.New(remote.Options{Config: cfg.Remote.internal(), Clustered: cfg.Cluster != nil, FS: cfg.Machine.FS, Dir: cfg.Dir,
 		Clock: cfg.Clock, Guard: l.clock, Logger: cfg.Logger, Labels: &l.labels, Calls: l.calls, RetentionInterval: cfg.RetentionCheckInterval,
+		EndBackup: cfg.EndBackup,
 		OnFailure: func(err error, lag time.Duration) {
 			if h := cfg.Hooks.BackupFailed; h != nil {
 				l.hook(func() { h(err, lag) })

@@ -87,7 +87,7 @@ func TestBucketDown(t *testing.T) {
 		overview := v.see("")
 		require.Regexp(t, "The backup is failing.*<b>down</b>.*The last read from tiered storage failed", words(overview))
 		require.NotContains(t, overview, "<b>down")
-		require.Regexp(t, `Continuous backup: lag 1m\S+, last restorable time 2000-01-01 00:0\S+ UTC, 0 gaps since the start. Node In tiered storage \d+ [\d.]+ KiB`, words(v.see("cluster")))
+		require.Regexp(t, `last success 2000-01-01 \S+ UTC, 0 failures since the start. Continuous backup: lag 1m\S+, last restorable time 2000-01-01 00:0\S+ UTC, 0 gaps since the start. Node In tiered storage \d+ [\d.]+ KiB`, words(v.see("cluster")))
 
 		b.SetFault(nil)
 		time.Sleep(time.Minute)

@@ -97,6 +97,8 @@ func (c *Collector) Describe(out chan<- *prometheus.Desc) {
 		out <- backupMetrics[i].desc
 	}
 	out <- restorable.desc
+	out <- verified.desc
+	out <- interrupted.desc
 	out <- lastBackup.desc
 	out <- backupPeriod.desc
 	out <- proposalErrors.desc
@@ -192,6 +194,10 @@ func (c *Collector) collectBackups(m *leat.Metrics, out chan<- prometheus.Metric
 		}
 	}
 	timestamp(restorable, m.Remote.Restorable)
+	timestamp(verified, m.Remote.Verified)
+	if m.Remote.BackupInterrupted {
+		out <- prometheus.MustNewConstMetric(interrupted.desc, interrupted.kind, 1)
+	}
 	info, _ := c.log.ClusterInfo(context.Background()) // zero if the Log is standalone or closed
 	timestamp(lastBackup, info.LastBackup)
 	if info.BackupPeriod > 0 {

@@ -48,12 +48,21 @@ func TestDocs(t *testing.T) {
 	require.NoError(t, registry.Register(mirrors))
 	families, err := registry.Gather()
 	require.NoError(t, err)
-	standalone := prometheus.NewPedanticRegistry()
-	require.NoError(t, standalone.Register(leatprom.NewCollector(newBackedUpLog(t, leattest.NewBucket()))))
-	more, err := standalone.Gather()
-	require.NoError(t, err)
+	dir := t.TempDir()
+	for _, remote := range []*leat.RemoteConfig{{Bucket: leattest.NewBucket()}, nil} { // the second start lacks its backup
+		l, err := leat.Open(t.Context(), leat.Config{Dir: dir, Remote: remote})
+		require.NoError(t, err)
+		standalone := prometheus.NewPedanticRegistry()
+		require.NoError(t, standalone.Register(leatprom.NewCollector(l)))
+		if remote != nil {
+			require.NoError(t, l.WaitBackup(t.Context()))
+		}
+		more, err := standalone.Gather()
+		require.NoError(t, err)
+		require.NoError(t, l.Close())
+		families = append(families, more...)
+	}
 	byName := make(map[string]int)
-	families = append(families, more...)
 	for i, f := range families {
 		byName[f.GetName()] = i
 	}

@@ -41,7 +41,8 @@ func TestBackupMetrics(t *testing.T) {
 		b := leattest.NewBucket()
 		l := newBackedUpLog(t, b)
 		c := leatprom.NewCollector(l)
-		require.Subset(t, samples(t, c, "leat_backup_"), []string{"enabled 1", "lag_seconds 0", "snapshots_total 1", "restorable_timestamp_seconds 9.466848e+08"})
+		require.Subset(t, samples(t, c, "leat_backup_"), []string{"enabled 1", "lag_seconds 0", "snapshots_total 1",
+			"verify_errors_total 0", "verified_timestamp_seconds 9.466848e+08", "restorable_timestamp_seconds 9.466848e+08"})
 		b.SetFault(func(context.Context, leattest.BucketRequest) error { return errors.New("down") })
 		fillLog(t, l)
 		time.Sleep(time.Minute)

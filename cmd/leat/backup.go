@@ -86,19 +86,20 @@ func (a *app) backupListCommand() *cobra.Command {
 			for _, r := range info.Ranges {
 				row(w, exactTime(r.From), exactTime(r.To), r.Snapshots, bytesize.Format(r.Bytes))
 			}
-			state := "has not closed"
-			if info.Closed {
-				state = "has closed"
-			}
-			fmt.Fprintf(w, "\nwriter %s last wrote at %s, and %s\n", printable(info.Writer), info.Written.UTC().Format(time.RFC3339), state)
-			if info.Retention > 0 {
-				fmt.Fprintf(w, "retention: %v\n", info.Retention)
-			}
+			fmt.Fprintf(w, "\n%s\n", describeWriter(info.Writer, info.Written, info.Closed))
 			if info.Cluster != "" {
 				fmt.Fprintf(w, "backups of cluster %s: a time restores the last snapshot up to it\n", printable(info.Cluster))
 			}
 		}))
 	})
+}
+
+func describeWriter(name string, written time.Time, closed bool) string {
+	state := "has not closed"
+	if closed {
+		state = "has closed"
+	}
+	return fmt.Sprintf("writer %s last wrote at %s, and %s", printable(name), written.UTC().Format(time.RFC3339), state)
 }
 
 // restoredBackup is the JSON output of backup restore.
@@ -137,7 +138,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			}
 			fmt.Fprintf(w, "restored the state of %s to %s\n", exactTime(out.Time), printable(out.Dir))
 			fmt.Fprintf(w, "to serve a copy, which leaves the bucket unchanged:\n  %s --bucket-read-only\n", serve)
-			fmt.Fprintf(w, "to replace the original, stop the bucket's writer and run this once, and later without the last flag:\n  %s --bucket-take-over\n", serve)
+			fmt.Fprintf(w, "to replace the original and discard its later writes, stop the bucket's writer and run this once, and later without the last flag:\n  %s --bucket-take-over\n", serve)
 		})
 	})
 }
@@ -155,15 +156,21 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		Use:   "verify URL",
 		Short: "Check that a backup can be restored",
 		Long: "Verify restores the newest state, or the one at --time, into a temporary directory, and checks all of its\n" +
-			"data, including the tiered records. For the other times it checks that no object is missing.",
+			"data, including the tiered records. For the other times it checks that no object is missing.\n\n" +
+			"Without --time, it fails if the backup has ended because its Log became a cluster. The bucket does not show\n" +
+			"whether a Log is idle or runs without it, so set --max-age for a Log with regular writes.",
 		Example: "  leat backup verify s3://backups/shop --dir /var/tmp",
 	}
 	when := addTimeFlag(cmd)
+	maxAge := cmd.Flags().Duration("max-age", 0, "fail if the newest state is older than this `time` (default: no limit)")
 	scratch := cmd.Flags().String("dir", "", "existing `directory` with space for the restored data (default: the system's temporary directory)")
 	return a.onBucket(cmd, 1, func(ctx context.Context, b leat.Bucket, _ keyFile, _ []string) (err error) {
 		at, err := when()
 		if err != nil {
 			return err
+		}
+		if *maxAge < 0 || *maxAge > 0 && !at.IsZero() {
+			return usagef("--max-age must not be negative, or combined with --time")
 		}
 		dir, err := os.MkdirTemp(*scratch, "leat-verify-")
 		if err != nil {
@@ -176,11 +183,20 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		if bars.end(); err != nil {
 			return err
 		}
-		return a.print(out, func(w io.Writer) {
+		switch age := time.Since(out.Time); {
+		case out.EndedBy != "" && at.IsZero():
+			err = hintf(fmt.Errorf("the backup is intact, but has ended: its bucket is now the tiered storage of cluster %s", printable(out.EndedBy)),
+				"back up the cluster with \"leat cluster backup --bucket\"; to verify only the old state, set --time")
+		case *maxAge > 0 && age > *maxAge:
+			err = hintf(fmt.Errorf("the backup is intact, but its newest state is %v old", age.Round(time.Second)),
+				"check that its writer runs with this bucket; see \"leat cluster status\"")
+		}
+		return errors.Join(err, a.print(out, func(w io.Writer) {
 			fmt.Fprintf(w, "verified the state of %s: %s of local records, and %s in %d tiered segments\n", exactTime(out.Time),
 				bytesize.Format(out.LocalBytes), bytesize.Format(out.SegmentBytes), out.Segments)
 			fmt.Fprintf(w, "snapshots with all their objects: %d\n", out.Snapshots)
-		})
+			fmt.Fprintln(w, describeWriter(out.Writer, out.Written, out.Closed))
+		}))
 	})
 }
 

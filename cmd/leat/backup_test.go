@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/archive"
 	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/remote"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/miniotest"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -277,4 +278,24 @@ func TestBackupCopyResumes(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, left)
 	})
+}
+
+func TestBackupVerifyFailsForAFrozenBackup(t *testing.T) {
+	url, objects := newDirBucket(t)
+	dir, b := t.TempDir(), leat.DirBucket(objects)
+	appendTo(t, dir, b, "a")
+	require.Contains(t, mustLeat(t, "", "backup", "verify", url, "--max-age", "24h"), "has closed")
+	fails := func(want string, flags ...string) {
+		r := leatIn(t, t.Context(), "", append([]string{"backup", "verify", url}, flags...)...)
+		require.Equal(t, 1, r.status)
+		require.Contains(t, r.stderr, want)
+	}
+	fails("its newest state is", "--max-age", "1ns")
+
+	s, err := store.Open(store.Options{Dir: dir})
+	require.NoError(t, err)
+	_, err = archive.Claim(t.Context(), archive.Options{Bucket: b}, s, dir, "c1", "")
+	require.NoError(t, errors.Join(err, s.Close()))
+	fails("has ended")
+	mustLeat(t, "", "backup", "verify", url, "--time", "1ns")
 }

@@ -346,6 +346,11 @@ func (s *clusterStatus) writeBackups(w io.Writer) {
 				fenced = "FENCED by another writer, "
 			}
 			fmt.Fprintf(w, "continuous backup: %slag %v, last restorable time %s, %d gaps since the start\n", fenced, r.Lag(), restorable, r.Gaps)
+			verified := "unknown"
+			if r.Verified != nil {
+				verified = r.Verified.UTC().Format(time.RFC3339)
+			}
+			fmt.Fprintf(w, "backup verification: last success %s, %d failures since the start\n", verified, r.VerifyErrors)
 		}
 		fmt.Fprintf(w, "tiered storage of broker %d: %s\n", b.ID, bytesize.Format(r.TieredBytes))
 	}

@@ -175,6 +175,7 @@ func TestClusterStatusOfContinuousBackup(t *testing.T) {
 		b.SetFault(nil)
 		require.NoError(t, log.WaitBackup(t.Context()))
 		require.Contains(t, status(), "lag 0s, last restorable time 2000-01-01T")
+		require.Contains(t, status(), "backup verification: last success 2000-01-01T")
 		require.NotContains(t, status(), "failing")
 	})
 }

@@ -175,6 +175,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 		return err
 	}
 	defer releaseBucket()
+	cfg.EndBackup = c.bucket.endBackup
 	if err := c.checkDistinctAddresses(); err != nil {
 		return err
 	}

@@ -10,9 +10,10 @@ import (
 
 // serveBucket holds the flags of serve for object storage.
 type serveBucket struct {
-	url    string
-	keys   keyFile
-	remote leat.RemoteConfig // without the Bucket
+	url       string
+	keys      keyFile
+	remote    leat.RemoteConfig // without the Bucket
+	endBackup bool
 }
 
 func (b *serveBucket) addFlags(f *pflag.FlagSet) {
@@ -23,6 +24,7 @@ func (b *serveBucket) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&b.remote.Name, "bucket-name", "", "`name` of this deployment, which a replacement needs to resume the backup after a crash (default: the host name and --dir)")
 	f.BoolVar(&b.remote.ReadOnly, "bucket-read-only", false, "serve a copy that restores and reads from the bucket, but never writes to it; standalone only")
 	f.BoolVar(&b.remote.TakeOver, "bucket-take-over", false, "become the bucket's writer and fence any other; set it for one start only")
+	f.BoolVar(&b.endBackup, "end-backup", false, "confirm that the directory runs without its continuous backup, which clears the alert; set it for one start only")
 }
 
 // remoteConfig returns the config of the bucket, or nil if there is none. The caller must call release after the Log has

@@ -63,7 +63,8 @@ func (e *flagError) Error() string { return nameFlags(e.err.Error(), e.dir) }
 // withoutFlag removes the Go names that no flag sets, and those whose flag the text already names.
 var withoutFlag = strings.NewReplacer("field Tokens", "Tokens", "Tokens or Login", "Tokens", "Join (--join)", "Join",
 	"--admin or WithKafkaAccess", "--admin", ", Limits.MemoryBytesPerAddr", "",
-	"RemoteConfig.TakeOver (--bucket-take-over)", "TakeOver", "ReadOnly (--bucket-read-only)", "ReadOnly")
+	"RemoteConfig.TakeOver (--bucket-take-over)", "TakeOver", "ReadOnly (--bucket-read-only)", "ReadOnly",
+	"Config.Remote (--bucket)", "Config.Remote", "Config.EndBackup (--end-backup)", "EndBackup")
 
 // nameFlags replaces the Go names in a text of the library by flags. Quoted values and paths, which
 // include dir, are left as they are.

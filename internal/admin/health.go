@@ -21,12 +21,14 @@ type Health struct {
 
 // Remote is the part of properties.Remote that operators see. leat.RemoteMetrics documents the fields.
 type Remote struct {
-	Backup      bool          `json:"backup"`
-	BackupLag   time.Duration `json:"backup_lag_ns"`
-	Restorable  *time.Time    `json:"restorable"` // nil if there is none, or it is unknown
-	Fenced      bool          `json:"fenced"`
-	Gaps        int64         `json:"gaps"`
-	TieredBytes int64         `json:"tiered_bytes"`
+	Backup       bool          `json:"backup"`
+	BackupLag    time.Duration `json:"backup_lag_ns"`
+	Restorable   *time.Time    `json:"restorable"` // nil if there is none, or it is unknown
+	Fenced       bool          `json:"fenced"`
+	Gaps         int64         `json:"gaps"`
+	TieredBytes  int64         `json:"tiered_bytes"`
+	Verified     *time.Time    `json:"verified"` // nil if there was none, or the node does not verify
+	VerifyErrors int64         `json:"verify_errors"`
 }
 
 // Lag returns BackupLag, rounded for display.

@@ -96,6 +96,8 @@ type Status struct {
 	Lag time.Duration
 	// Verified is when a verification last found the newest state restorable, or zero if none has since Open.
 	Verified time.Time
+	// VerifyErrors counts the verifications that have found damage or could not finish.
+	VerifyErrors int64
 	// Restorable is the newest time that can be restored, or zero if that is unknown.
 	Restorable                             time.Time
 	UploadedBytes, Snapshots, Gaps, Errors int64
@@ -159,7 +161,9 @@ func (b *Backup) note(activity string, err error) {
 	b.mu.Lock()
 	if delete(b.failures, activity); err != nil {
 		b.failures[activity] = err
-		b.status.Errors++
+		if b.status.Errors++; activity == verifying {
+			b.status.VerifyErrors++
+		}
 	}
 	b.mu.Unlock()
 	if err == nil {

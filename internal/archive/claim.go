@@ -85,7 +85,8 @@ func (o *Options) claim(ctx context.Context, s *store.Store, dir string, tiered 
 	return write(ctx, o.Bucket, claimName, claim{cluster, *id})
 }
 
-// CheckClaim fails if a bucket that a cluster has claimed has another owner by now. A claim that is only lost is no error.
+// CheckClaim fails if a bucket that a cluster has claimed has another owner by now. A lost claim is no error unless
+// the bucket also has a backup, which may have been restored since.
 func CheckClaim(ctx context.Context, b bucket.Bucket, cluster string) error {
 	switch owner, err := readClaim(ctx, b); {
 	case err != nil || owner == cluster:
@@ -94,8 +95,8 @@ func CheckClaim(ctx context.Context, b bucket.Bucket, cluster string) error {
 		return claimed(owner)
 	}
 	head, err := readHead(ctx, b)
-	if err == nil && head != nil && head.Seal == "" {
-		return unusable("the object %q was deleted, and %q writes its backup there; stop that writer, which may delete the cluster's tiered records",
+	if err == nil && head != nil {
+		return unusable("the object %q was deleted, and %q may have taken the bucket over; if not, restart the node that began the cluster",
 			claimName, head.Name)
 	}
 	return err

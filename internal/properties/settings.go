@@ -58,6 +58,7 @@ var Settings = []Setting{
 	{Field: "Remote.Name", Flag: "bucket-name"},
 	{Field: "Remote.ReadOnly", Flag: "bucket-read-only"},
 	{Field: "Remote.TakeOver", Flag: "bucket-take-over"},
+	{Field: "EndBackup", Flag: "end-backup"},
 
 	{Field: "Groups.HeartbeatInterval", Flag: "group-heartbeat-interval", Name: "group.consumer.heartbeat.interval.ms", Unit: "ms", Described: true,
 		Type: Int, Doc: "The heartbeat interval for group members."},

@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/leatlog/leat/internal/archive"
@@ -35,7 +36,8 @@ func (s *Service) claim(ctx context.Context) error {
 	s.claiming.Lock()
 	defer s.claiming.Unlock()
 	if s.claimed {
-		return nil
+		_, cluster := s.binding()
+		return archive.CheckClaim(ctx, s.writer.Bucket, cluster)
 	}
 	if err := s.engine.RefreshConfigs(ctx); err != nil {
 		return err
@@ -55,22 +57,46 @@ func (s *Service) claim(ctx context.Context) error {
 	return err
 }
 
-// CheckBucket reserves a node's bucket for its cluster, so that no backup is written there. It fails if the bucket
+// copiedAlert is for a node that cannot rule out a second cluster with its id, whose segments it would delete.
+const copiedAlert = "the data directory was copied or moved, so this node deletes no expired segment from tiered storage. If the original " +
+	"will never run again, start once with RemoteConfig.TakeOver (--bucket-take-over); otherwise give this cluster a copy of the bucket first"
+
+// CheckBucket compares the directory's past with its configuration, and reserves a node's bucket. It fails if the bucket
 // responds, and has another use, or is not the one that has the tiered records of the cluster or the directory.
-func (s *Service) CheckBucket(ctx context.Context) (err error) {
-	if s.tier == nil || !s.o.Clustered {
-		return nil
+func (s *Service) CheckBucket(ctx context.Context) error {
+	if err := s.checkInterruption(); err != nil || s.tier == nil || !s.o.Clustered {
+		return err
+	}
+	copied, err := archive.NodeCopied(s.store, s.o.Dir, s.writer.TakeOver)
+	if err != nil {
+		return err
+	}
+	s.original.Store(!copied)
+	if s.copied.Store(copied); copied {
+		s.o.Logger.Warn("deleting expired segments is suspended", "why", copiedAlert)
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
+	if err := s.reserve(ctx); archive.IsRejection(err) {
+		return err
+	}
+	return nil
+}
+
+// reserve reserves a node's bucket for its cluster, so that no backup is written there.
+func (s *Service) reserve(ctx context.Context) (err error) {
 	if _, cluster := s.binding(); s.boundTo() != "" || s.store.HasRemote() {
 		err = s.claim(ctx)
 	} else if cluster != "" { // until its first upload, the cluster may still change its bucket
 		_, err = archive.Claim(ctx, s.writer, s.store, s.o.Dir, cluster, "")
 	}
-	if err != nil && !archive.IsRejection(err) {
-		s.o.Logger.Warn("checking the bucket failed; it is checked again before an upload", "err", err)
-		return nil
+	const key = "reserve"
+	if err == nil {
+		s.unreserved.Store(nil)
+		s.faults.End(key)
+	} else {
+		s.unreserved.Store(new(err))
+		s.faults.Begin(slog.LevelWarn, key, "", err, "checking the bucket failed; it is checked again before an upload")
 	}
 	return err
 }

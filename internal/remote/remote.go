@@ -1,7 +1,7 @@
 // Package remote connects a Log to its bucket. It owns the continuous backup (package archive), tiered storage
 // (packages tier and segments) and their goroutines, and reports their state.
 //
-// A Log calls New, Prepare, Acquire, Attach and Start in that order, and then Close.
+// A Log calls New, Prepare, Acquire, Attach, Start and CheckBucket in that order, and then Close.
 package remote
 
 import (
@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/archive"
@@ -90,6 +91,7 @@ func Guard(b bucket.Bucket) bucket.Bucket { return bucket.WithTimeouts(b, stallT
 type Options struct {
 	Config    *Config // nil if the Log has no bucket
 	Clustered bool
+	EndBackup bool // as in leat.Config
 	FS        store.FS
 	Dir       string
 	Clock     base.Clock
@@ -116,8 +118,13 @@ type Service struct {
 	catalog *catalog.Catalog
 	engine  engine.Engine
 
-	claiming base.WaitMutex
-	claimed  bool
+	backupExpected atomic.Bool // see archive.Expected; false if backup is set
+
+	// Only in a cluster.
+	original, copied atomic.Bool           // the result of archive.NodeCopied; neither is set before that
+	unreserved       atomic.Pointer[error] // why reserve has failed, or nil
+	claiming         base.WaitMutex
+	claimed          bool
 }
 
 // New returns a Service, which must be closed.
@@ -207,9 +214,14 @@ func (s *Service) Start() {
 	}
 	s.every(min(s.o.RetentionInterval, tierInterval), s.tier.TierAll)
 	if s.o.Clustered {
+		s.every(tierInterval, func(ctx context.Context) {
+			if s.unreserved.Load() != nil {
+				_ = s.reserve(ctx) // Alerts reports it
+			}
+		})
 		collector := &tier.Collector{Manager: s.tier}
 		s.every(tier.CollectInterval, func(ctx context.Context) {
-			if s.boundTo() != "" {
+			if s.boundTo() != "" && s.original.Load() {
 				collector.Collect(ctx)
 			}
 		})
@@ -230,7 +242,7 @@ func (s *Service) writable(ctx context.Context) error {
 	case !s.backup.Acquired():
 		return cmp.Or(s.backup.Status().Err, error(engine.ErrClosed))
 	}
-	return nil
+	return s.backup.CheckOwner(ctx)
 }
 
 // Tier applies a topic's local retention on this node now.

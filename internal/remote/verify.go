@@ -24,6 +24,7 @@ type Verified struct {
 	LocalBytes   int64     `json:"local_bytes"`
 	Segments     int64     `json:"segments"`
 	SegmentBytes int64     `json:"segment_bytes"`
+	archive.LastWrite
 }
 
 // Verify restores a time into an empty directory, which the caller removes, and verifies all of its data, including the
@@ -58,6 +59,9 @@ func Verify(ctx context.Context, b bucket.Bucket, t archive.Target, at time.Time
 	}
 	if err = errors.Join(err, s.Close()); err == nil {
 		v.Snapshots, err = archive.Check(ctx, b)
+	}
+	if err == nil {
+		v.LastWrite, err = archive.ReadLastWrite(ctx, b)
 	}
 	return v, err
 }

@@ -115,7 +115,11 @@ type Collector struct {
 // Collect does nothing unless this node is the controller. It logs its errors.
 func (c *Collector) Collect(ctx context.Context) {
 	const key = "collect"
-	if err := c.collect(ctx); err == nil {
+	err := c.collect(ctx)
+	c.mu.Lock()
+	c.collectErr = err
+	c.mu.Unlock()
+	if err == nil {
 		c.o.Faults.End(key)
 	} else if ctx.Err() == nil {
 		c.errors.Add(1)

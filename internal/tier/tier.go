@@ -59,8 +59,9 @@ type Manager struct {
 	passing          chan struct{} // a mutex whose waiters can give up
 	uploaded, errors atomic.Int64
 
-	mu     sync.Mutex
-	topics map[engine.TopicID]topicState
+	mu         sync.Mutex
+	topics     map[engine.TopicID]topicState
+	collectErr error
 }
 
 // topicState is the result of a topic's last pass.
@@ -73,6 +74,7 @@ type topicState struct {
 type Metrics struct {
 	Bytes, UploadedBytes, Errors int64
 	Err                          error // of one of the topics that have failed
+	CollectErr                   error // of the last Collector.Collect
 }
 
 // New returns a Manager, which has no goroutine of its own.
@@ -85,6 +87,7 @@ func (m *Manager) Metrics() Metrics {
 	out := Metrics{UploadedBytes: m.uploaded.Load(), Errors: m.errors.Load()}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	out.CollectErr = m.collectErr
 	for id, t := range m.topics {
 		if m.o.Catalog.ByID(id) == nil {
 			delete(m.topics, id)

@@ -1,0 +1,146 @@
+package remote
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/leattest"
+)
+
+func TestBackupEndsOnlyExplicitly(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a").start()
+		m.write(1, 100)
+		require.NoError(t, m.Checkpoint(t.Context(), "checkpoint"))
+		m.stop()
+		run := func(remote *leat.RemoteConfig, end bool, alert string) {
+			t.Helper()
+			var called atomic.Bool
+			m.config.Remote, m.config.EndBackup = remote, end
+			m.config.Hooks.BackupFailed = func(error, time.Duration) { called.Store(true) }
+			fill(t, m.start().Log, "s", 1, 100)
+			require.Equal(t, alert != "", m.Metrics().Remote.BackupInterrupted)
+			require.Equal(t, alert != "", len(m.Alerts()) > 0)
+			require.Regexp(t, alert, m.Alerts())
+			m.stop()
+			require.Equal(t, alert != "", called.Load())
+		}
+		run(nil, false, "no longer backed up, because no bucket")
+		run(&leat.RemoteConfig{Bucket: b, ReadOnly: true}, false, "read-only")
+		run(nil, true, "")
+		run(nil, false, "")
+		run(&m.remote, false, "")
+		require.EqualValues(t, 6, restoredEnd(t, b, time.Time{}))
+		run(nil, false, "no longer backed up")
+		m.config.Dir = "checkpoint"
+		run(nil, false, "")
+
+		m.config.Remote, m.config.EndBackup = &m.remote, true
+		require.ErrorAs(t, m.open(), new(*leat.ConfigError))
+	})
+}
+
+func TestVerificationIsInTheMetrics(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, _ := tiered(t, b, 10, 3000)
+		verified := m.Metrics().Remote.Verified
+		require.NotZero(t, verified)
+		repair := damage(t, b, names(t, b, "segments/")[0], true)
+		time.Sleep(70 * time.Minute)
+		require.Equal(t, verified, m.Metrics().Remote.Verified)
+		require.NotZero(t, m.Metrics().Remote.VerifyErrors)
+		require.Regexp(t, "segments/", m.Alerts())
+		repair()
+		time.Sleep(70 * time.Minute)
+		require.Greater(t, m.Metrics().Remote.Verified, verified)
+	})
+}
+
+func TestNodeReportsAnUnusableBucket(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		b.SetFault(failWith(bucket.ErrNoBucket))
+		l := tieredCluster(t, b).Node(1)
+		require.Regexp(t, "bucket does not exist", l.Alerts())
+		b.SetFault(nil)
+		time.Sleep(35 * time.Second)
+		require.Empty(t, l.Alerts())
+	})
+}
+
+// cluster starts the machine's directory as a cluster of one node.
+func (m *machine) cluster(opts ...leattest.Option) *leattest.Cluster {
+	return leattest.NewCluster(m.t, 1, append(opts, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+		cfg.Logger, cfg.Dir, cfg.Remote, cfg.RetentionCheckInterval = nil, m.config.Dir, &m.remote, time.Second
+		cfg.Machine.FS = m.disk.FS()
+	}))...)
+}
+
+func TestConvertedLogAlertsUntilAClusterBackup(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a").start()
+		m.write(1, 100)
+		m.stop()
+		l := m.cluster().Node(1)
+		require.Regexp(t, "no longer backed up, because a cluster", l.Alerts())
+		_, err := kadm.NewClient(kafkaClient(t, l)).AlterBrokerConfigs(t.Context(),
+			[]kadm.AlterConfig{{Name: properties.LastBackup, Value: new(`{"time":"2000-01-01T00:01:00Z"}`)}})
+		require.NoError(t, err)
+		require.Empty(t, l.Alerts())
+	})
+}
+
+func TestClusterDeletesOnlySegmentsThatItOwns(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, _ := tiered(t, b, 10, 3000)
+		m.stop()
+		clock := leattest.NewClock(time.Now())
+		c := m.cluster(leattest.WithClock(clock))
+		remaining := func() []string {
+			for range 3 {
+				clock.Advance(time.Hour)
+				time.Sleep(2 * time.Second)
+			}
+			return names(t, b, "segments/")
+		}
+		c.Stop(1)
+		require.NoError(t, m.disk.FS().Rename(dataDir, "copy"))
+		m.config.Dir = "copy"
+		c.Start(1)
+		require.NoError(t, c.Node(1).DeleteTopic(t.Context(), "s"))
+		require.NotEmpty(t, remaining())
+		require.Regexp(t, "copied or moved", c.Node(1).Alerts())
+
+		m.remote.TakeOver = true
+		c.Restart(1)
+		repair := damage(t, b, "cluster", true)
+		successor := newMachine(t, b, "successor").start()
+		require.NotEmpty(t, remaining())
+		require.Regexp(t, `"successor" may have taken`, c.Node(1).Alerts())
+		successor.stop()
+		require.NotEmpty(t, remaining())
+
+		repair()
+		require.Empty(t, remaining())
+	})
+}
+
+func TestFencedWriterKeepsItsRecords(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		old, next := newMachine(t, b, "a"), newMachine(t, b, "a")
+		old.config.RetentionCheckInterval, next.config.RetentionCheckInterval = -1, -1
+		fixture.CreateTopic(t, old.start().Log, "s", allTiered)
+		old.write(20, 3000)
+		next.start()
+		_, err := fixture.Topic(t, old.Log, "s").ApplyRetention(t.Context())
+		require.ErrorIs(t, err, leat.ErrFenced)
+		require.Zero(t, old.Metrics().Remote.MovedBytes)
+	})
+}
