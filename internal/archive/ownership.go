@@ -201,7 +201,7 @@ func (o *Options) checkConditionalWrites(ctx context.Context, id identity) error
 
 // Each advice names the remedy that loses nothing first, and says what any other loses.
 const (
-	copyAdvice = "To run a copy, set ReadOnly (--bucket-read-only)"
+	copyAdvice = "For a copy, set ReadOnly (--bucket-read-only) or use another prefix"
 	// runningAdvice and unclosedAdvice are for a directory that has all of the bucket's writes, or is empty.
 	runningAdvice  = "Stop that writer, and start again. " + copyAdvice
 	unclosedAdvice = "If it runs, stop it and start again. If it has crashed, start it with its own directory, which may have later writes. " +

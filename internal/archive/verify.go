@@ -100,7 +100,7 @@ func (w *writer) verify(ctx context.Context, tiered segmentSource, download bool
 	case strings.HasPrefix(found[0].Name, filesPrefix): // files sort before segments
 		return found[0]
 	}
-	advice := "delete the partition's records below the offset in its name"
+	advice := "delete the partition's records below the offset in its name, which also discards the intact ones before it"
 	if head.Writer == "" {
 		advice = "delete the staging directory and back up again"
 	}
