@@ -99,9 +99,24 @@ func (g *Guard) renew(old *agreement) {
 	if a.alert != "" && (old == nil || old.alert == "") {
 		g.logger.Warn("clock is not confirmed by the other nodes", "reason", a.alert)
 	}
+	if !a.partial {
+		g.noteAhead(append(p.Votes, own), a, cmp.Or(old, a))
+	}
 	g.agreed.Store(a)
 	if a.partial && old != nil && !old.partial {
 		base.Signal(g.wake)
+	}
+}
+
+// noteAhead remembers the timestamps that outvoted clocks may produce between the previous poll and the next.
+func (g *Guard) noteAhead(votes []Vote, a, previous *agreement) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now, since := a.at(a.steady), max(a.steady-previous.steady, 0)+agreementAgeMax
+	for _, v := range votes {
+		if from := v.Wall - since; from > now+grace {
+			g.line.Ahead = g.line.Ahead.withAhead(Correction{From: from, To: v.Wall + agreementAgeMax, By: now - v.Wall, End: now + agreementAgeMax})
+		}
 	}
 }
 
@@ -112,7 +127,7 @@ func agree(own Vote, steady int64, p Poll, old *agreement, unstepped int64) *agr
 	if known {
 		expected = old.at(steady)
 	}
-	votes := append(p.Votes, own)
+	votes := append(slices.Clone(p.Votes), own)
 	slices.SortFunc(votes, func(a, b Vote) int { return cmp.Compare(a.Wall, b.Wall) })
 	median := (len(votes) - 1) / 2
 	now, upper := votes[median].Wall, votes[len(votes)/2].Wall

@@ -1,9 +1,12 @@
 package clockguard
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // Correction says that the timestamps in [From, To] may come from a clock that was up to By behind, until the true
-// time End. All are milliseconds.
+// time End. For a clock that was ahead, End is below From, and By is not positive. All are milliseconds.
 type Correction struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
@@ -16,11 +19,14 @@ type Corrections []Correction
 
 // Latest returns the latest true time at which the clock may have shown a timestamp. Ages count from that time.
 func (cs Corrections) Latest(ms int64) int64 {
-	latest := ms
+	latest := int64(math.MinInt64)
 	for _, c := range cs {
 		if c.From <= ms && ms <= c.To {
 			latest = max(latest, min(ms+c.By, c.End))
 		}
+	}
+	if latest == math.MinInt64 {
+		return ms
 	}
 	return latest
 }
@@ -29,18 +35,43 @@ func (cs Corrections) Latest(ms int64) int64 {
 func (cs Corrections) with(c Correction) Corrections {
 	out := append(slices.Clone(cs), c)
 	if len(out) > correctionsMax {
-		a, b := out[0], out[1]
+		out[1] = out[0].merge(out[1])
 		out = out[1:]
-		out[0] = Correction{From: min(a.From, b.From), To: max(a.To, b.To), By: max(a.By, b.By), End: max(a.End, b.End)}
 	}
 	return out
+}
+
+// withAhead adds the correction of a clock that was ahead, or extends the one that it continues. At the limit, it
+// drops the oldest.
+func (cs Corrections) withAhead(c Correction) Corrections {
+	out := slices.Clone(cs)
+	for i, o := range out {
+		if near(o.By, c.By) && o.From <= c.To && c.From <= o.To {
+			out[i] = o.merge(c)
+			return out
+		}
+	}
+	return append(out[max(0, len(out)+1-correctionsMax):], c)
+}
+
+func (c Correction) merge(o Correction) Correction {
+	return Correction{From: min(c.From, o.From), To: max(c.To, o.To), By: max(c.By, o.By), End: max(c.End, o.End)}
+}
+
+// beyond returns the corrections whose timestamps are so far after now that no correct clock produces them.
+func (cs Corrections) beyond(now int64) Corrections {
+	reached := func(c Correction) bool { return c.From <= now+grace }
+	if !slices.ContainsFunc(cs, reached) {
+		return cs
+	}
+	return slices.DeleteFunc(slices.Clone(cs), reached)
 }
 
 // endedBy limits each End to now, so that a step ahead that was mistaken for a correction does not keep data.
 func (cs Corrections) endedBy(now int64) Corrections {
 	out := slices.Clone(cs)
 	for i := range out {
-		out[i].End = min(out[i].End, now)
+		out[i].End = min(out[i].End, max(now, out[i].To))
 	}
 	return out
 }

@@ -4,7 +4,8 @@
 // downtime, the difference is a gap, which the confirmed time includes only after [Grace]. A step back applies at once,
 // and cancels the newest gaps. The state is stored with the data.
 //
-// A clock that is behind produces timestamps that look old once it is corrected. A [Correction] remembers their range.
+// A clock that is behind produces timestamps that look old once it is corrected. A [Correction] remembers their range,
+// and likewise that of a clock that was ahead.
 //
 // In a cluster, the confirmed time is the median of the nodes' confirmed times.
 //

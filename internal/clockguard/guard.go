@@ -3,6 +3,7 @@ package clockguard
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,6 +45,19 @@ func New(clock base.Clock, logger *slog.Logger) *Guard {
 
 // Read returns the confirmed time. After the clock of a cluster node has leapt, it waits for a poll.
 func (g *Guard) Read() Reading {
+	r := g.read()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	t := &g.line
+	t.Ahead = t.Ahead.beyond(r.Confirmed)
+	// While the clock may be behind, true timestamps look like those of a clock that was ahead.
+	if a := g.agreed.Load(); len(t.Ahead) > 0 && (t.Setback == nil || a != nil && !a.partial) {
+		r.Corrections = slices.Concat(r.Corrections, t.Ahead.beyond(r.Wall))
+	}
+	return r
+}
+
+func (g *Guard) read() Reading {
 	g.mu.Lock()
 	v := g.voteLocked()
 	steady := g.steady

@@ -185,6 +185,24 @@ func TestClockBehindKeepsLifetime(t *testing.T) {
 	}
 }
 
+func TestTimestampsOfUnobservedStepKeepLifetime(t *testing.T) {
+	for _, by := range []time.Duration{year, -year} {
+		m := newMachine(t, memStore{})
+		m.clock.Jump(by)
+		stamp := m.clock.Now()
+		m.clock.Advance(10 * time.Minute)
+		m.Read()
+		m.step(-by)
+		m.restart(0)
+		m.clock.Advance(day - 11*time.Minute)
+		require.False(t, m.Due(stamp, day))
+		m.clock.Advance(11 * time.Minute)
+		require.True(t, m.Due(stamp, day))
+		m.clock.Advance(year - day)
+		require.False(t, m.Due(start.Add(year), day), "this timestamp is true by now")
+	}
+}
+
 func TestMistakenCorrectionKeepsNothing(t *testing.T) {
 	m := newMachine(t, memStore{})
 	m.source.sleep = func() (time.Duration, bool) { return 0, true }

@@ -31,7 +31,7 @@ func (r Reading) Due(ms int64, age time.Duration) bool {
 
 // ConfirmedFor returns the time with which to compare the deadline of something that was written at ms.
 func (r Reading) ConfirmedFor(ms int64) int64 {
-	if ms >= r.Resumed {
+	if min(ms, r.Latest(ms)) >= r.Resumed {
 		return r.Wall
 	}
 	return r.Confirmed
@@ -45,7 +45,7 @@ func (r Reading) Skipped(deadline int64) bool { return r.Confirmed < deadline &&
 func (r Reading) IdleBefore(d time.Duration) int64 {
 	before := r.Confirmed - d.Milliseconds()
 	for _, c := range r.Corrections {
-		if r.Wall < c.End+grace {
+		if c.By > 0 && r.Wall < c.End+grace {
 			before = min(before, c.From)
 		}
 	}

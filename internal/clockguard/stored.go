@@ -39,7 +39,7 @@ func decode(value []byte) (s stored, ok bool) {
 		return len(gaps) <= gapsMax && !slices.ContainsFunc(gaps, func(g gap) bool { return g.Size < 0 || g.Size > limit })
 	}
 	inRange := func(ms int64) bool { return -limit < ms && ms < limit }
-	ok = json.Unmarshal(value, &s) == nil && inRange(s.Wall) && valid(s.Gaps) && len(s.Corrections) <= correctionsMax &&
+	ok = json.Unmarshal(value, &s) == nil && inRange(s.Wall) && valid(s.Gaps) && max(len(s.Corrections), len(s.Ahead)) <= correctionsMax &&
 		(s.Setback == nil || inRange(s.Setback.Reached) && valid(s.Setback.Gaps)) && (s.Steady == nil || inRange(*s.Steady))
 	return s, ok
 }
@@ -115,12 +115,11 @@ func (g *Guard) Run(ctx context.Context) {
 		case <-time.After(wait): // not the Log's clock, whose timers tests count
 			g.renew(g.agreed.Load())
 		case <-g.wake:
-			g.Read()
 		case <-ctx.Done():
 			return
 		}
+		g.Read()
 		g.mu.Lock()
-		g.observeLocked()
 		settled := len(g.line.Gaps) == 0 && g.line.Setback == nil
 		g.mu.Unlock()
 		if since := time.Since(saved); settled != wasSettled || !settled && since >= checkInterval || since >= Grace {

@@ -36,10 +36,14 @@ type timeline struct {
 	Gaps        []gap       `json:"gaps,omitempty"` // oldest first
 	Setback     *setback    `json:"setback,omitempty"`
 	Corrections Corrections `json:"corrections,omitempty"` // replaced, never modified
+	Ahead       Corrections `json:"ahead,omitempty"`       // of clocks that were ahead, until their timestamps are reached
+
+	unseen int64 // the monotonic time before the last reading, in which a step may have happened
 }
 
 // gap is an advance of the wall clock that monotonic time did not measure.
 type gap struct {
+	From int64 `json:"from"` // the earliest timestamp after it
 	Size int64 `json:"size"`
 	Age  int64 `json:"age"`
 	Step bool  `json:"step,omitempty"` // not known to be downtime or sleep
@@ -72,7 +76,7 @@ func (t *timeline) lag(diskFull bool) (sum int64) {
 
 // run accounts for monotonic time.
 func (t *timeline) run(d int64) {
-	t.Wall += d
+	t.Wall, t.unseen = t.Wall+d, max(d, 0)
 	t.age(d)
 	if s := t.Setback; s != nil {
 		s.To, s.Low, s.Reached, s.Age = max(s.To, t.Wall), s.Low+d, s.Reached+d, s.Age+d
@@ -92,6 +96,7 @@ func (t *timeline) age(d int64) {
 // resume accounts for the first reading after downtime.
 func (t *timeline) resume(wall int64) {
 	t.age(min(wall-t.Wall, downtimeCreditMax))
+	t.unseen = 0
 	t.move(wall, false)
 }
 
@@ -128,7 +133,7 @@ func (t *timeline) forward(d int64, step bool) {
 	if n := len(t.Gaps); n >= gapsMax { // the older gaps keep their age, so the confirmed time still advances
 		d, step, t.Gaps = d+t.Gaps[n-1].Size, step || t.Gaps[n-1].Step, t.Gaps[:n-1]
 	}
-	t.Gaps = append(t.Gaps, gap{Size: d, Step: step})
+	t.Gaps = append(t.Gaps, gap{From: t.Wall - t.unseen - tolerance, Size: d, Step: step})
 }
 
 func (t *timeline) back(d, confirmed int64, step bool) {
@@ -139,14 +144,14 @@ func (t *timeline) back(d, confirmed int64, step bool) {
 			t.Gaps = t.Gaps[:len(t.Gaps)-1]
 		}
 	}
-	from := t.Wall
-	if step { // it happened at some time since the previous reading
-		from -= 2 * checkInterval.Milliseconds()
-	}
+	from := t.Wall - t.unseen - tolerance
 	switch s := t.Setback; {
 	case s != nil:
 		s.From, s.Low, s.Size = min(s.From, from), min(s.Low, t.Wall), 0
 	case t.Wall >= max(confirmed-tolerance, unsetBefore): // the gaps were wrong
+		if i := slices.IndexFunc(canceled, func(g gap) bool { return g.From > t.Wall+grace }); i >= 0 {
+			t.Ahead = t.Ahead.withAhead(Correction{From: canceled[i].From, To: t.Wall + d + tolerance, End: t.Wall})
+		}
 		t.Corrections = t.Corrections.endedBy(t.Wall)
 	default:
 		t.Setback = &setback{From: from, To: t.Wall, Low: t.Wall, Reached: confirmed, Gaps: canceled}

@@ -35,7 +35,7 @@ func (ttl TTL) Deadline(r *store.Row, cs clockguard.Corrections) int64 {
 	return ttl.corrected(deadline, r.Timestamp, cs)
 }
 
-// corrected postpones the deadline of a row that was written while the clock was behind. A Header that was still in
+// corrected moves the deadline of a row that was written while the clock was wrong. A Header that was still in
 // the future by the true time stays as it is, because it may not come from that clock.
 func (ttl TTL) corrected(deadline, timestamp int64, cs clockguard.Corrections) int64 {
 	written := cs.Latest(timestamp)

@@ -42,9 +42,10 @@ var _ Partition = (*store.Partition)(nil)
 type Sweeper struct {
 	TTL TTL // must not change
 
-	next  base.Offset // the index covers the records below it
-	index index
-	now   int64 // of the last step
+	next        base.Offset // the index covers the records below it
+	index       index
+	now         int64 // of the last step
+	corrections int   // their number at the last step
 }
 
 // Result describes a step.
@@ -64,11 +65,11 @@ func (s *Sweeper) Step(p Partition, clock clockguard.Reading, d *recordbatch.Dec
 	end := p.LastStable() // the records of open transactions are not rows yet
 	now := clock.Wall
 	// The replica is being rebuilt, recovery has shortened the log, or the index has the times of a wrong clock.
-	if end < s.next || now < s.now-clockguard.Tolerance.Milliseconds() {
+	if end < s.next || now < s.now-clockguard.Tolerance.Milliseconds() || len(clock.Corrections) > s.corrections {
 		*s = Sweeper{TTL: s.TTL}
 	}
 	s.index.add(span{from: s.next, to: end, due: now, unread: true}, now)
-	s.next, s.now = end, now
+	s.next, s.now, s.corrections = end, now, len(clock.Corrections)
 
 	st := step{p: p, ttl: s.TTL, clock: clock, decompressor: d}
 	var found []span // have expired rows

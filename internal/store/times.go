@@ -262,7 +262,7 @@ func (t *timeScan) oldTo(from base.Offset, ms, ahead int64, cs ...clockguard.Cor
 		if err != nil {
 			return 0, err
 		}
-		if at <= ahead && clockguard.Corrections(cs).Latest(at) < ms {
+		if at = clockguard.Corrections(cs).Latest(at); at <= ahead && at < ms {
 			break
 		}
 		end = t.at

@@ -168,10 +168,13 @@ func (t *Table) TTL() expiry.TTL { return expiry.TTL(t.Topic.Config().RowTTL) }
 type ExpiryCheck struct {
 	now   time.Time
 	clock *clockguard.Reading // taken at the first row that has expired by now
+	sweep bool                // rows from a clock that was ahead can expire too
 }
 
 // ExpiryCheckAt returns the check for a reading of the clock.
-func ExpiryCheckAt(r clockguard.Reading) ExpiryCheck { return ExpiryCheck{time.UnixMilli(r.Wall), &r} }
+func ExpiryCheckAt(r clockguard.Reading) ExpiryCheck {
+	return ExpiryCheck{time.UnixMilli(r.Wall), &r, true}
+}
 
 // Start takes the time, unless c has one. Call it before taking the snapshot: at a later time, a row
 // that has been renewed since the snapshot would count as expired.
@@ -189,7 +192,7 @@ func (c *ExpiryCheck) Expired(t *Table, r *store.Row) bool {
 	}
 	c.Start(t.set)
 	now := c.now.UnixMilli()
-	if !ttl.Expired(r, now) {
+	if !c.sweep && !ttl.Expired(r, now) {
 		return false
 	}
 	if c.clock == nil {
