@@ -71,7 +71,8 @@ type Config struct {
 
 	// Logger receives diagnostics. If nil, they are discarded.
 	Logger *slog.Logger
-	// Clock is the time source. If nil, the system clock is used.
+	// Clock is the time source. If nil, the system clock is used. Data that a step of the clock or downtime makes
+	// due is deleted only after about an hour; see docs/reference/clocks.md.
 	Clock Clock
 	// Hooks notify the program of events in the Log.
 	Hooks Hooks
