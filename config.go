@@ -59,9 +59,9 @@ type Config struct {
 
 	// TopicDefaults supplies the values of fields that a topic's config leaves zero.
 	TopicDefaults TopicConfig
-	// ResetPolicy makes the zero fields of the deletion policy select their defaults, and replace the stored values. That may
+	// ResetDeletionPolicy makes the zero fields of the deletion policy select their defaults, and replace the stored values. That may
 	// delete records. It does not affect the topics' own configs, or Remote.
-	ResetPolicy bool
+	ResetDeletionPolicy bool
 	// AutoCreateTopics creates a topic on the first produce to it (auto.create.topics.enable), or when a
 	// worker of a queue names it. Unlike in Kafka, it is off by default.
 	AutoCreateTopics bool
@@ -174,7 +174,7 @@ func (c *Config) policy() policy.Policy {
 }
 
 func (l *Log) newPolicy(explicit policy.Policy) *policy.Keeper {
-	o := policy.Options{Explicit: explicit, Reset: l.cfg.ResetPolicy, Catalog: l.catalog, Store: l.store, Clock: l.cfg.Clock, Logger: l.cfg.Logger}
+	o := policy.Options{Explicit: explicit, Reset: l.cfg.ResetDeletionPolicy, Catalog: l.catalog, Store: l.store, Clock: l.cfg.Clock, Logger: l.cfg.Logger}
 	if c := l.cfg.Cluster; c != nil {
 		o.Node = base.NodeID(c.NodeID)
 	}

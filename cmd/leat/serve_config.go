@@ -86,7 +86,7 @@ type serveMaintenance struct {
 }
 
 func (u *serveMaintenance) addFlags(f *pflag.FlagSet) {
-	f.BoolVar(&u.resetPolicy, "reset-policy", false, "reset the stored retention and compaction settings that no flag sets to their defaults; may delete records")
+	f.BoolVar(&u.resetPolicy, "reset-deletion-policy", false, "reset the stored retention and compaction settings that no flag sets to their defaults; may delete records")
 	f.DurationVar(&u.retentionInterval, "retention-check-interval", 0, "`interval` between retention checks (default 5m)")
 	f.DurationVar(&u.compactionInterval, "compaction-interval", 0, "`interval` between compaction checks (default 15s)")
 	f.Var(&u.compactionRate, "compaction-bytes-per-second", "rate limit for compaction reads and writes (default 64MiB)")
@@ -168,7 +168,7 @@ func addKafkaNames(f *pflag.FlagSet) {
 func (c *serveConfig) logConfig(logger *slog.Logger) (leat.Config, error) {
 	cfg := leat.Config{
 		Dir: c.dir, InMemory: c.inMemory, AutoCreateTopics: c.autoCreateTopics, Logger: logger, Groups: c.groups,
-		DisableTopicDeletion: !c.deleteTopics, MaxTransactionTimeout: c.transactionTimeout, ResetPolicy: c.maintenance.resetPolicy,
+		DisableTopicDeletion: !c.deleteTopics, MaxTransactionTimeout: c.transactionTimeout, ResetDeletionPolicy: c.maintenance.resetPolicy,
 		CacheBytes: int64(c.cacheBytes), TailCacheBytes: int64(cmp.Or(c.tailCacheBytes, serveTailCacheBytes)), MemTableBytes: int64(c.memTableBytes),
 		RetentionCheckInterval: c.maintenance.retentionInterval, CompactionInterval: c.maintenance.compactionInterval,
 		CompactionBytesPerSecond: int64(c.maintenance.compactionRate), ScrubBytesPerSecond: int64(c.maintenance.scrubRate), ProducerIDExpiration: c.maintenance.producerIDExpiration,

@@ -37,7 +37,7 @@ var Settings = []Setting{
 	{Field: "DisableTopicDeletion", Flag: "delete-topics", Name: "delete.topic.enable", Joint: true},
 	{Field: "TopicDefaults.Partitions", Flag: "default-partitions", Name: "num.partitions", Described: true,
 		Type: Int, Doc: "The default number of partitions per topic."},
-	{Field: "ResetPolicy", Flag: "reset-policy"},
+	{Field: "ResetDeletionPolicy", Flag: "reset-deletion-policy"},
 	{Field: "RetentionCheckInterval", Flag: "retention-check-interval", Name: "log.retention.check.interval.ms", Unit: "ms", Described: true,
 		Type: Long, Doc: "The interval between retention checks."},
 	{Field: "CompactionInterval", Flag: "compaction-interval", Name: "log.cleaner.backoff.ms", Unit: "ms", Described: true,

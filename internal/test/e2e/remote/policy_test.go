@@ -67,7 +67,7 @@ func TestPolicyOutlivesItsProcess(t *testing.T) {
 				require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 2)
 				require.Contains(t, alerts(m.Log), row.alert)
 
-				m.restart(func(c *leat.Config) { c.ResetPolicy = true }).restart(unset)
+				m.restart(func(c *leat.Config) { c.ResetDeletionPolicy = true }).restart(unset)
 				time.Sleep(2 * time.Hour)
 				require.Empty(t, fixture.CommittedValues(t, m.Log, "s"))
 				require.Empty(t, m.Alerts())
