@@ -39,7 +39,11 @@ func BenchmarkOpenGiB(b *testing.B) {
 				_, err = p.ProduceSync(b.Context(), records...)
 				require.NoError(b, err)
 			}
-			require.NoError(b, errors.Join(s.Settle(), store.LinkDir(store.Disk(), dir("closed"), dir("killed")), l.Close()))
+			for err = os.ErrNotExist; errors.Is(err, os.ErrNotExist); { // Pebble deletes obsolete files in the background
+				require.NoError(b, errors.Join(s.Settle(), os.RemoveAll(dir("killed"))))
+				err = store.LinkDir(store.Disk(), dir("closed"), dir("killed"))
+			}
+			require.NoError(b, errors.Join(err, l.Close()))
 			for _, state := range []string{"closed", "killed"} {
 				b.Run(state, func(b *testing.B) {
 					for b.Loop() {
