@@ -138,8 +138,10 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, err)
 	}
-	s.prepareSpace(lock, names)
-	if err := s.watcher.Load(verified); err != nil {
+	if names, err = s.prepareSpace(lock, names); err == nil {
+		err = s.watcher.Load(verified, names)
+	}
+	if err != nil {
 		return nil, s.openError(err)
 	}
 	fileBytes := s.opts.Shrink.ValueSize(valueFileBytes)
@@ -167,14 +169,19 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	return db, nil
 }
 
-// prepareSpace frees the space needed to open a directory on a full volume. names lists the directory.
-func (s *Store) prepareSpace(lock *pebble.Lock, names []string) {
+// prepareSpace frees the space needed to open a directory on a full volume. names lists the directory, and the
+// result lists what is left.
+func (s *Store) prepareSpace(lock *pebble.Lock, names []string) ([]string, error) {
 	if _, free, err := s.DiskUsage(); err == nil && free < uint64(s.volume.Headroom()) {
 		if err := s.removeObsolete(lock, names); err != nil { // if it matters, Pebble's Open fails too
 			s.opts.Logger.Warn("removing obsolete files before opening failed", "dir", s.opts.Dir, "err", err)
 		}
+		if names, err = s.opts.FS.List(s.opts.Dir); err != nil {
+			return nil, err
+		}
 	}
 	s.volume.AdoptReserve(names)
+	return names, nil
 }
 
 func (s *Store) removeObsolete(lock *pebble.Lock, names []string) error {

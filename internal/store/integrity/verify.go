@@ -215,7 +215,7 @@ func (v *verifier) openReadOnly(names []string) (err error) {
 
 // checkTables compares the sstables and blob files with the MANIFEST.
 func (v *verifier) checkTables(db *pebble.DB) error {
-	live, version := make(map[fileID]uint64), db.DebugCurrentVersion()
+	live, version := make(map[fileID]uint64, len(v.Names)), db.DebugCurrentVersion()
 	for _, level := range version.Levels {
 		for t := range level.All() {
 			live[fileID{kindTable, uint64(t.TableBacking.DiskFileNum)}] = t.TableBacking.Size

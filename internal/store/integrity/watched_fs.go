@@ -3,6 +3,7 @@ package integrity
 import (
 	"cmp"
 	"io/fs"
+	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -41,6 +42,7 @@ func (f watchedFS) id(path string) fileID {
 // directory has taken the place of its own, so that do cannot overwrite or remove a file there.
 func (f watchedFS) change(removed, added string, do func() error) error {
 	f.w.checkName(f.PathJoin(f.w.o.Dir, SyncedName))
+	f.w.listing.Store(nil)
 	f.w.forget(f.id(removed))
 	err := do()
 	if err == nil {
@@ -82,12 +84,18 @@ func (f watchedFS) Remove(name string) error {
 
 // MkdirAll precedes each new file of the value log. It does not recreate a deleted directory.
 func (f watchedFS) MkdirAll(dir string, perm fs.FileMode) error {
-	return f.change("", "", func() error {
-		if err := f.w.err(); err != nil {
-			return err
-		}
-		return f.FS.MkdirAll(dir, perm)
-	})
+	f.w.checkName(f.PathJoin(f.w.o.Dir, SyncedName))
+	if err := f.w.err(); err != nil {
+		return err
+	}
+	return f.FS.MkdirAll(dir, perm)
+}
+
+func (f watchedFS) List(dir string) ([]string, error) {
+	if names := f.w.listing.Load(); names != nil && dir == f.w.o.Dir {
+		return slices.Clone(*names), nil
+	}
+	return f.FS.List(dir)
 }
 
 func (f watchedFS) Unwrap() vfs.FS { return f.FS }

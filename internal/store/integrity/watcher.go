@@ -45,6 +45,8 @@ type Watcher struct {
 
 	checked atomic.Int64 // when an fsync last checked the names, as a time.Duration since began
 	lost    atomic.Pointer[error]
+	// listing is that of Load, until the first change. Pebble lists the directory twice before that.
+	listing atomic.Pointer[[]string]
 
 	wrote    chan struct{}      // capacity 1; signaled by fsyncs
 	requests chan chan struct{} // from Check; run closes each after its check
@@ -69,9 +71,10 @@ func NewWatcher(o WatchOptions) *Watcher {
 		requests: make(chan chan struct{}), stop: make(chan struct{}), expected: make(map[fileID]struct{}), open: make(map[string]os.FileInfo)}
 }
 
-// Load lists the files of a verified directory. From then on, they must be changed only through FS.
-func (w *Watcher) Load(v Verified) error {
+// Load takes over a verified directory, which names lists. From then on, its files must be changed only through FS.
+func (w *Watcher) Load(v Verified, names []string) error {
 	w.synced.manifest = v.manifest
+	w.listing.Store(&names)
 	return w.list(w.expect)
 }
 
@@ -300,7 +303,7 @@ func (w *Watcher) checkAll() {
 // list calls fn for each file in the directory and the value log.
 func (w *Watcher) list(fn func(fileID)) error {
 	for _, dir := range []string{w.o.Dir, w.o.FS.PathJoin(w.o.Dir, vlog.Dir)} {
-		names, err := w.o.FS.List(dir)
+		names, err := w.FS().List(dir)
 		if err != nil && !isGone(err) {
 			return err
 		}
