@@ -143,15 +143,19 @@ func (o *oracle) keys(l *leat.Log, place string) (map[string]bool, error) {
 	return keys, nil
 }
 
-// loadGroups sends each group a request without effect, because a coordinator expires offsets only after its first request.
-func (o *oracle) loadGroups() {
-	o.await(func() error {
-		keys, err := o.keys(o.log(0), groups)
-		for group := range keys {
-			err = errors.Join(err, o.log(0).DeleteGroupOffsets(o.t.Context(), group, leat.TopicPartition{Topic: events}))
-		}
-		return err
-	})
+// wait lets n periods of d pass. Before each, it sends every group a request without effect, because a new
+// coordinator expires offsets only after its first request.
+func (o *oracle) wait(n int, d time.Duration) {
+	for range n {
+		o.await(func() error {
+			keys, err := o.keys(o.log(0), groups)
+			for group := range keys {
+				err = errors.Join(err, o.log(0).DeleteGroupOffsets(o.t.Context(), group, leat.TopicPartition{Topic: events}))
+			}
+			return err
+		})
+		o.skip(1, d)
+	}
 }
 
 // checkItems fails the test if an item is lost. It returns an error if one is kept for too long.

@@ -85,8 +85,7 @@ func simulateOwner(t *testing.T, n int) {
 		}
 		o.begin("all lifetimes end")
 		o.setPolicy(policy{10 * day, 10 * day, 2 * day})
-		o.loadGroups()
-		o.skip(12, 4*day)
+		o.wait(12, 4*day)
 		o.await(o.checkItems)
 		o.await(o.checkBucketShrunk)
 	})
@@ -128,8 +127,7 @@ func (o *owner) settings(id int, cfg *leat.Config) {
 // settle lets two days pass without a mistake. All alerts must end, and the oracle must be satisfied.
 func (o *owner) settle() {
 	o.addRestorePoint()
-	o.loadGroups()
-	o.skip(4, 12*time.Hour)
+	o.wait(4, 12*time.Hour)
 	o.check()
 	o.await(func() error {
 		if alerts := o.alerts(); alerts != "" {
@@ -178,8 +176,7 @@ func (o *owner) missingSettings() {
 	o.withoutPolicy = true
 	o.start()
 	o.write()
-	o.loadGroups()
-	o.skip(4, 2*day)
+	o.wait(4, 2*day)
 	o.check()
 	o.replaceDisk()
 }
