@@ -287,7 +287,10 @@ func (p *pair) compare() {
 		if err != nil {
 			p.fatalf("%v", err)
 		}
-		bs.Dummy = bs.Index > 0 // the test installs every snapshot; see logDB.installed
+		if shard := base.ShardID(s); bs.Index > 0 && shardKinds[shard] == partitionShard {
+			applied, err := p.store.AppliedIndex(shard)
+			bs.Dummy = bs.Dummy || err == nil && uint64(applied) >= bs.OnDiskIndex // an installed snapshot needs no file
+		}
 		if as.Index != bs.Index || as.Term != bs.Term || as.Filepath != bs.Filepath || as.Dummy != bs.Dummy {
 			p.fatalf("snapshot of %d: %+v, tan %+v", s, as, bs)
 		}
