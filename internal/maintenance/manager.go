@@ -48,9 +48,10 @@ type Options struct {
 	OnCompacted func(tp base.TopicPartition, recordsRemoved, bytesRemoved int64)
 }
 
-// Policy is the part of the stored deletion policy that can suspend background passes.
+// Policy is the part of the stored deletion policy that can suspend retention and compaction.
 type Policy interface {
-	Retains(*catalog.Topic) bool
+	Retains() bool
+	Expires(t *catalog.Topic, background bool) bool
 	Compacts() bool
 }
 

@@ -10,6 +10,9 @@
 //	retention.checks, ...            "off"
 //	node/<id>                        the declaration of a node's last start, as a URL query
 //	grace                            the running time until data of an earlier release adopts the defaults
+//	grace.counted                    when grace was last reduced, in Unix milliseconds
+//	grace.written                    when the earlier release last wrote, likewise
+//	kept                             why the built-in retention does not apply to that data, even after grace
 //
 // A missing setting has its built-in default. Unknown keys are kept. In a declaration, an empty value
 // selects the built-in default.

@@ -28,6 +28,8 @@ const (
 	// stored none, so a process that sets none may be the owner or a script. A full disk waits only graceWhenFull.
 	grace         = 24 * time.Hour
 	graceWhenFull = time.Hour
+	// downtimeCreditMax is how much of the time between two runs counts, so that short runs end the grace period too.
+	downtimeCreditMax = time.Hour
 
 	writeTimeout  = 10 * time.Second
 	writeInterval = 5 * time.Minute // between writes of the remaining grace
@@ -58,7 +60,8 @@ type Keeper struct {
 	unstored atomic.Pointer[error] // why the declaration is not stored yet
 	// graceLeft is a time.Duration. It is grace until Declare has found out whether the data is of an earlier release.
 	graceLeft atomic.Int64
-	engine    engine.Engine // set by Declare
+	found     atomic.Pointer[evidence] // never nil
+	engine    engine.Engine            // set by Declare
 }
 
 // state is what a Keeper derives from one version of the record.
@@ -73,6 +76,7 @@ type state struct {
 func New(o Options) *Keeper {
 	k := &Keeper{o: o, own: newDeclaration(o.Node, o.Explicit, o.Reset), faults: statelog.New(o.Logger, o.Clock)}
 	k.graceLeft.Store(int64(grace))
+	k.found.Store(new(evidence))
 	k.Changed(nil)
 	return k
 }
@@ -99,19 +103,37 @@ func (k *Keeper) Export() map[string]string {
 	if r.keepNodes(); k.inGrace() {
 		r[graceKey] = grace.String()
 	}
+	r.set(keptKey, k.kept())
 	return r
 }
 
 // inGrace reports whether data of an earlier release still waits for its owner's settings.
 func (k *Keeper) inGrace() bool {
 	s := k.state.Load()
-	return k.graceLeft.Load() > 0 && !k.own.setsRetention() && (s.stored == nil || s.stored[graceKey] != "")
+	return k.graceLeft.Load() > 0 && !k.own.setsRetention() && s.stored.undecided()
 }
 
-// Retains reports whether background retention may run for a topic.
-func (k *Keeper) Retains(t *catalog.Topic) bool {
-	inherits := t.Given().Retention == 0 && t.Given().RetentionBytes <= 0
-	return k.Effective().RetentionInterval >= 0 && !(inherits && k.inGrace())
+// kept returns why the built-in retention does not apply to data of an earlier release, or "".
+func (k *Keeper) kept() string {
+	s := k.state.Load()
+	if s.stored.undecided() {
+		return cmp.Or(s.merged[keptKey], k.found.Load().kept)
+	}
+	return s.merged[keptKey]
+}
+
+// Retains reports whether background retention may run.
+func (k *Keeper) Retains() bool { return k.Effective().RetentionInterval >= 0 }
+
+// Expires reports whether retention may delete a topic's records by their age. Only a background pass waits for the grace period.
+// The caller must read the topic's config afterwards.
+func (k *Keeper) Expires(t *catalog.Topic, background bool) bool {
+	if t.Given().Retention != 0 {
+		return true
+	}
+	waits := k.kept() != "" || background && k.inGrace()
+	stored := k.Effective().Topics.Retention // it ends the wait a moment before it reaches the topics
+	return !waits && (stored == 0 || stored == t.Config().Retention)
 }
 
 // Compacts reports whether background compaction may run.
@@ -121,7 +143,7 @@ func (k *Keeper) Compacts() bool { return k.Effective().CompactionInterval >= 0 
 func (k *Keeper) OffsetsRetention() time.Duration {
 	s := k.state.Load()
 	unread := s.stored == nil && k.graceLeft.Load() > 0 // the first write may find a value of an earlier release
-	if d := s.effective.OffsetsRetention; d != 0 || !unread && !k.inGrace() {
+	if d := s.effective.OffsetsRetention; d != 0 || !unread && !k.inGrace() && k.kept() == "" {
 		return d
 	}
 	return topicconfig.Forever
@@ -142,6 +164,13 @@ func (k *Keeper) Declare(ctx context.Context, e engine.Engine) error {
 		k.graceLeft.Store(0)
 	} else if left, err := time.ParseDuration(s.stored[graceKey]); err == nil {
 		k.graceLeft.Store(int64(left))
+		now := k.o.Clock.Now().UnixMilli()
+		down := now - min(now, s.stored.millis(countedKey))
+		k.spend(time.Duration(min(down, downtimeCreditMax.Milliseconds())) * time.Millisecond)
+	}
+	if s.stored.undecided() && !k.own.setsAge() && k.Retains() { // disabled checks explain old records, and keep them
+		found := k.inspect(s.stored.millis(writtenKey))
+		k.found.Store(&found)
 	}
 	k.write(ctx, true)
 	for _, alert := range k.Alerts() {
@@ -164,11 +193,16 @@ func (k *Keeper) Run(ctx context.Context) {
 			timer.Stop()
 			return
 		}
-		left := time.Duration(k.graceLeft.Add(-int64(max(wait, elapsed()))))
-		if full, _ := k.o.Store.DiskFull(); full != nil && left <= grace-graceWhenFull {
-			k.graceLeft.Store(0)
-		}
+		k.spend(max(wait, elapsed()))
 		done = k.write(ctx, k.unstored.Load() != nil) && !k.inGrace()
+	}
+}
+
+// spend shortens the grace period.
+func (k *Keeper) spend(d time.Duration) {
+	left := time.Duration(k.graceLeft.Add(-int64(d)))
+	if full, _ := k.o.Store.DiskFull(); full != nil && left <= grace-graceWhenFull {
+		k.graceLeft.Store(0)
 	}
 }
 
@@ -243,11 +277,15 @@ func (k *Keeper) next(now record, declare bool) (record, error) {
 			r.setOffsetsMinutes(minutes)
 		}
 	}
+	if found := k.found.Load(); now.undecided() && found.written > 0 {
+		r.set(keptKey, cmp.Or(r[keptKey], found.kept))
+		r[writtenKey] = cmp.Or(r[writtenKey], strconv.FormatInt(found.written, 10))
+	}
 	left := time.Duration(k.graceLeft.Load())
 	if stored, err := time.ParseDuration(now[graceKey]); left <= 0 {
-		delete(r, graceKey)
-	} else if now == nil || err == nil && left < stored {
-		r[graceKey] = left.String()
+		r.endGrace()
+	} else if now == nil || err == nil && (declare || left < stored) {
+		r[graceKey], r[countedKey] = min(left, cmp.Or(stored, left)).String(), strconv.FormatInt(k.o.Clock.Now().UnixMilli(), 10)
 	}
 	if !declare {
 		return r, nil
@@ -281,7 +319,10 @@ func (k *Keeper) Alerts() (alerts []string) {
 	if err := k.unstored.Load(); err != nil && (*err != errNotFinalized || k.own.setsRetention()) {
 		add("the deletion policy is not stored, so it applies only to this process: %v", *err)
 	}
-	if k.inGrace() {
+	if why := k.kept(); why != "" {
+		add("the data is of a release that stored no deletion policy: the default retention of 7 days is suspended, because %s; "+
+			"set TopicDefaults.Retention (--topic-default retention.ms)", why)
+	} else if k.inGrace() {
 		add("the data is of a release that stored no deletion policy: the default retention of 7 days applies after %v more of running time; "+
 			"to decide now, set TopicDefaults.Retention (--topic-default retention.ms)", time.Duration(k.graceLeft.Load()).Round(time.Minute))
 	}

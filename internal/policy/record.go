@@ -22,6 +22,9 @@ type record map[string]string
 const (
 	versionKey = "version"
 	graceKey   = "grace"
+	countedKey = "grace.counted"
+	writtenKey = "grace.written"
+	keptKey    = "kept"
 	nodePrefix = "node/"
 )
 
@@ -34,6 +37,21 @@ func (r record) set(key, value string) {
 	if r[key] = value; value == "" {
 		delete(r, key)
 	}
+}
+
+// undecided reports whether the data may be of an earlier release, and has no default retention yet.
+func (r record) undecided() bool { return r == nil || r[graceKey] != "" }
+
+// millis returns a stored time, or the latest possible one.
+func (r record) millis(key string) int64 {
+	if ms, err := strconv.ParseInt(r[key], 10, 64); err == nil {
+		return ms
+	}
+	return math.MaxInt64
+}
+
+func (r record) endGrace() {
+	maps.DeleteFunc(r, func(key, _ string) bool { return strings.HasPrefix(key, graceKey) })
 }
 
 // keepNodes removes the declarations of all nodes but those with the given keys.
@@ -80,6 +98,11 @@ func (d declaration) setsRetention() bool {
 	return slices.ContainsFunc([]string{"cleanup.policy", "retention.ms", "retention.bytes"}, d.values.Has)
 }
 
+// setsAge reports whether the process says at which age records are deleted, or that they are only compacted.
+func (d declaration) setsAge() bool {
+	return d.values.Has("retention.ms") || d.values.Get("cleanup.policy") == "compact"
+}
+
 // in reports whether r has a node's declaration.
 func (d declaration) in(r record) bool { return d.node != 0 && r[nodeKey(d.node)] == d.values.Encode() }
 
@@ -104,7 +127,10 @@ func (d declaration) merge(r record) record {
 		}
 	}
 	if d.setsRetention() {
-		delete(next, graceKey)
+		next.endGrace()
+	}
+	if d.setsAge() {
+		delete(next, keptKey)
 	}
 	return next
 }

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -106,28 +107,98 @@ func TestPolicyChangesOnAFullDisk(t *testing.T) {
 	})
 }
 
+// dropPolicy makes the directory look like one of an earlier release to the next start.
+func (m *machine) dropPolicy() *machine {
+	require.NoError(m.t, m.store.Update(func(tx *store.Tx) error { return tx.Delete("config/131/policy") }))
+	return m
+}
+
 func TestPolicyOfAnEarlierRelease(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
 		earlier := func() *machine {
 			m := newMachine(t, b, "a").restart(forever)
-			produceOld(t, m.Log)
-			require.NoError(t, m.store.Update(func(tx *store.Tx) error { return tx.Delete("config/131/policy") }))
-			return m.restart(unset)
+			fixture.CreateTopic(t, m.Log, "s", leat.TopicConfig{RetentionBytes: 1 << 30})
+			fill(t, m.Log, "s", 2, 10)
+			m.dropPolicy().stop()
+			return m
 		}
 		owned, defaults := earlier(), earlier()
+		time.Sleep(30 * fixture.Day)
+		owned.restart(unset)
+		defaults.restart(unset)
 		time.Sleep(20 * time.Hour)
 		require.Contains(t, alerts(owned.Log), "stored no deletion policy")
 		require.Empty(t, owned.restart(forever).restart(unset).Alerts())
 
 		defaults.stop()
-		time.Sleep(5 * time.Hour) // downtime does not count
+		time.Sleep(5 * time.Hour) // counts as one
 		require.Len(t, fixture.CommittedValues(t, owned.Log, "s"), 2)
 		defaults.start()
-		time.Sleep(3 * time.Hour)
+		time.Sleep(2 * time.Hour)
 		require.Len(t, fixture.CommittedValues(t, defaults.Log, "s"), 2)
 		time.Sleep(2 * time.Hour)
 		require.Empty(t, fixture.CommittedValues(t, defaults.Log, "s"))
 		require.Empty(t, defaults.restart(unset).Alerts())
+	})
+}
+
+// runDaily runs the Log for a second on each of some days.
+func (m *machine) runDaily(days int) {
+	for range days {
+		m.stop()
+		time.Sleep(fixture.Day)
+		fill(m.t, m.start().Log, "other", 1, 10)
+		time.Sleep(time.Second)
+	}
+}
+
+func TestPolicyGraceEndsInShortRuns(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a").restart(unset)
+		fill(t, m.Log, "s", 2, 10)
+		m.dropPolicy().runDaily(20)
+		require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 2)
+		m.runDaily(5)
+		require.Empty(t, fixture.CommittedValues(t, m.Log, "s"))
+		require.Empty(t, m.Alerts())
+	})
+}
+
+func TestPolicyKeepsWhatAnEarlierReleaseKept(t *testing.T) {
+	t.Parallel()
+	for name, script := range map[string]func(*machine){
+		"no settings": func(m *machine) { m.restart(unset).runDaily(25) },
+		"only a size": func(m *machine) { m.restart(func(c *leat.Config) { c.TopicDefaults.RetentionBytes = 1 << 30 }) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m := newMachine(t, b, "a").restart(forever)
+				produceOld(t, m.Log)
+				script(m.dropPolicy())
+				require.NoError(t, fixture.OnlyError(fixture.Topic(t, m.restart(unset).Log, "s").ApplyRetention(t.Context())))
+				require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 2)
+				require.Contains(t, alerts(m.Log), `topic "s" had older records`)
+
+				m.restart(func(c *leat.Config) { c.ResetDeletionPolicy = true }).restart(unset)
+				time.Sleep(10 * time.Minute)
+				require.Empty(t, fixture.CommittedValues(t, m.Log, "s"))
+				require.Empty(t, m.Alerts())
+			})
+		})
+	}
+}
+
+func TestPolicyIgnoresWhatAQueueKept(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a").restart(unset)
+		fixture.CreateTopic(t, m.Log, "s", leat.TopicConfig{})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_ = m.Work(ctx, "q", []string{"s"}, func(context.Context, *leat.Job) error { return nil }) // only creates the queue
+		produceOld(t, m.Log)
+		time.Sleep(10 * time.Minute)
+		require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 2)
+		require.Contains(t, alerts(m.dropPolicy().restart(unset).Log), "applies after 24h")
 	})
 }
 
