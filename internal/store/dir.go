@@ -57,7 +57,7 @@ func isImmutable(name string) bool {
 
 // OwnsFile reports whether a name in a directory is that of a store's data.
 func OwnsFile(name string) bool {
-	return isImmutable(name) || name == vlog.Dir || name == integrity.SyncedName || strings.HasSuffix(name, ".log") || strings.HasPrefix(name, "MANIFEST-") || strings.HasPrefix(name, "marker.")
+	return isImmutable(name) || name == vlog.Dir || name == integrity.SyncedName || integrity.IsWAL(name) || strings.HasPrefix(name, "MANIFEST-") || strings.HasPrefix(name, "marker.")
 }
 
 // FS returns the file system that the store was opened with.

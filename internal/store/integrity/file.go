@@ -59,6 +59,12 @@ func parseName(name string) (id fileID, value string) {
 	return fileID{}, ""
 }
 
+// IsWAL reports whether a name is that of a write-ahead log. The program may keep other logs, such as app.log, in the directory.
+func IsWAL(name string) bool {
+	id, _ := parseName(name)
+	return id.kind == kindWAL
+}
+
 // String returns the name of one of Pebble's files, without the value of a marker.
 func (id fileID) String() string {
 	return fmt.Sprintf("%s%06d%s", affixes[id.kind].prefix, id.number, affixes[id.kind].suffix)

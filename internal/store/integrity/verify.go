@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -107,7 +106,7 @@ func (v *verifier) checkNew() error {
 		return err
 	}
 	for _, name := range slices.Concat(v.Names, values) {
-		if id, _ := parseName(name); id.kind == kindValues || name == SyncedName || diskfs.IsTable(name) || strings.HasSuffix(name, ".log") {
+		if id, _ := parseName(name); id.kind == kindValues || name == SyncedName || diskfs.IsTable(name) || IsWAL(name) {
 			return corrupt(diskfs.ManifestMarkerPrefix+"*", "is missing, which names the current MANIFEST, but %s exists", name)
 		}
 	}
@@ -175,7 +174,7 @@ func (v *verifier) checkWALs() error {
 // checkDatabase opens the database read-only. Replaying the WALs would take as long as the real Open, so it
 // does that only to confirm a failure: they may delete the unreadable keys.
 func (v *verifier) checkDatabase() error {
-	flushed := slices.DeleteFunc(slices.Clone(v.Names), func(name string) bool { return strings.HasSuffix(name, ".log") })
+	flushed := slices.DeleteFunc(slices.Clone(v.Names), IsWAL)
 	if v.openReadOnly(flushed) == nil {
 		return nil
 	}
