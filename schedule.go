@@ -120,5 +120,5 @@ func (l *Log) Schedules(ctx context.Context) (all []ScheduleInfo, err error) {
 // newSchedules needs the Log's topics, tables and transactions.
 func (l *Log) newSchedules() *schedule.Service {
 	return schedule.New(schedule.Options{Topics: l.admin, Tables: l.tables, Updates: l.updates, Configs: l.engine, Members: l.engine,
-		Access: l.accessCache, Leads: l.engine.Leads, Calls: l.calls, Labels: &l.labels, Clock: l.cfg.Clock, Logger: l.cfg.Logger})
+		Access: l.accessCache, Leads: l.engine.Leads, Calls: l.calls, Labels: &l.labels, Clock: l.cfg.Clock, Guard: l.clock, Logger: l.cfg.Logger})
 }

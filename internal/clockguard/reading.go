@@ -51,3 +51,13 @@ func (r Reading) IdleBefore(d time.Duration) int64 {
 	}
 	return before
 }
+
+// BeforeSteps returns Reading.Wall without the steps that are in their grace period. It may block like Read.
+func (g *Guard) BeforeSteps() int64 {
+	if g.agreed.Load() != nil {
+		g.Read() // renews an outdated agreement
+		return g.Unstepped(g.source.clock.Now())
+	}
+	v := g.Vote()
+	return v.Wall - v.LagSteps
+}

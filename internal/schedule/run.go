@@ -25,6 +25,8 @@ import (
 const (
 	// sleepMillisMax limits one wait, so that a step of the wall clock delays a tick by no more.
 	sleepMillisMax = 60_000
+	// stepMillisMax is the largest unconfirmed step of the clock that CatchUp follows. On some systems, a sleep is a step.
+	stepMillisMax = 24 * 60 * 60_000
 	// The real time after a failure doubles between these limits.
 	retryMin, retryMax = 250 * time.Millisecond, 30 * time.Second
 	// attemptTimeout limits one transaction, so that an unavailable partition is reported.
@@ -150,14 +152,28 @@ type runner struct {
 	next timing
 }
 
+// timeAt returns the schedule's time at a reading of the clock. With CatchUp, that excludes a large step until it is confirmed:
+// the ticks of a wrong year would all be produced, and then be missing when that year comes.
+func (x *runner) timeAt(wall int64) int64 {
+	if !x.row.CatchUp {
+		return wall
+	}
+	before := x.o.Guard.BeforeSteps()
+	if wall-before <= stepMillisMax || x.row.current(before) != x.row.current(wall) { // or it was set after the step
+		return wall
+	}
+	return before
+}
+
 // step waits for the next tick, or produces those that are due.
 func (x *runner) step(ctx context.Context) error {
-	now := x.now()
 	if x.next != nil {
+		wall := x.now()
+		now := x.timeAt(wall)
 		x.row.Key, x.row.Value, x.row.Headers = nil, nil, nil // frees their memory
 		if due := x.row.due(x.next, now); due > now {
 			x.report(x.name, checkClock(x.row, now))
-			return base.SleepUntil(ctx, x.o.Clock, x.o.Clock.Now, time.UnixMilli(min(due, now+sleepMillisMax)))
+			return base.SleepUntil(ctx, x.o.Clock, x.o.Clock.Now, time.UnixMilli(wall+min(due-now, sleepMillisMax)))
 		}
 		if throttled, ok := errors.AsType[*access.ThrottledError](x.o.Access.Throttled(x.steady(), x.row.Owner)); ok {
 			return x.awaitQuota(ctx, throttled)
@@ -197,9 +213,12 @@ func (x *runner) produceDue(ctx context.Context) (ticks []int64, skipped bool, e
 		if err != nil || !ok {
 			return cmp.Or(err, ErrUnknownSchedule) // follow is about to stop the runner
 		}
-		now := x.now()
-		if x.row, x.next, err = load(&stored); err != nil || x.row.due(x.next, now) > now {
+		if x.row, x.next, err = load(&stored); err != nil {
 			return err
+		}
+		now := x.timeAt(x.now())
+		if x.row.due(x.next, now) > now {
+			return nil
 		}
 		topic, err := x.topicOf(x.row)
 		if err != nil {

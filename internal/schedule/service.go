@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/produce"
@@ -67,6 +68,7 @@ type Options struct {
 	Calls   *calls.Gate
 	Labels  *goroutine.Labels
 	Clock   base.Clock
+	Guard   *clockguard.Guard
 	Logger  *slog.Logger
 }
 

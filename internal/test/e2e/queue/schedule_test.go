@@ -118,6 +118,30 @@ func TestScheduleFollowsTheClockOfATest(t *testing.T) {
 	})
 }
 
+func TestScheduleCatchesUpOnlyWithAConfirmedStep(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		start := time.Now()
+		clock := leattest.NewClock(start)
+		x.change = func(c *leat.Config) { c.Clock = clock }
+		x.restart()
+		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "s", Every: 30 * time.Minute, Topic: "t", CatchUp: true}))
+		halfHourAfter := func(step time.Duration) []time.Duration {
+			time.Sleep(time.Second)
+			clock.Jump(step)
+			for range 3 {
+				clock.Advance(10 * time.Minute)
+				time.Sleep(time.Second)
+			}
+			return x.ticks("s", start)
+		}
+		require.Equal(x, minutes(30), halfHourAfter(48*time.Hour))
+		require.Equal(x, minutes(30, 60), halfHourAfter(-48*time.Hour))
+		halfHourAfter(48 * time.Hour)
+		halfHourAfter(0)
+		require.Len(x, halfHourAfter(0), 96+5)
+	})
+}
+
 func TestFailingScheduleDelaysNoOther(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		x.change = func(c *leat.Config) { c.AutoCreateTopics = true }
