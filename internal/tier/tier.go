@@ -137,7 +137,13 @@ func (m *Manager) Tier(ctx context.Context, t *catalog.Topic) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	p := &pass{Manager: m, now: m.o.Guard.Read(), writable: sync.OnceValue(func() error { return m.o.Writable(ctx) })}
+	var checking base.WaitMutex // the check waits for the bucket, so others must not wait in the Once
+	check := sync.OnceValue(func() error { return m.o.Writable(ctx) })
+	p := &pass{Manager: m, now: m.o.Guard.Read(), writable: func() error {
+		checking.Lock()
+		defer checking.Unlock()
+		return check()
+	}}
 	var all errgroup.Group
 	all.SetLimit(partitionsAtOnce)
 	for _, partition := range t.Partitions() {
