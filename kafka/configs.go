@@ -86,6 +86,9 @@ func partitionShards(t Topic) (string, bool) {
 	return string(list), true
 }
 
+// stateReporter is a Backend with topic properties that describe the node. They are returned only if requested by name.
+type stateReporter interface{ NodeState() []ConfigEntry }
+
 // describeConfigs returns the configs of topics, nodes and groups.
 func describeConfigs(ctx context.Context, c *conn, req *kmsg.DescribeConfigsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeConfigsResponse()
@@ -133,6 +136,9 @@ func (c *conn) resourceConfigs(kind kmsg.ConfigResourceType, name string, wanted
 			return nil, nil, errorf(UnknownTopicOrPartition, "topic %q does not exist", name)
 		}
 		all = t.Configs()
+		if node, ok := c.server.backend.(stateReporter); ok && len(wanted) > 0 {
+			all = append(all, node.NodeState()...)
+		}
 		if slices.Contains(wanted, partitionShardsProperty) {
 			if shards, ok := partitionShards(t); ok {
 				e := NewConfigEntry(partitionShardsProperty, shards, kmsg.ConfigSourceDefaultConfig)

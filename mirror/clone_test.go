@@ -186,3 +186,22 @@ func TestRecordOfCloneIsNotSkippedAsOwn(t *testing.T) {
 		})
 	}
 }
+
+// Its groups look as after a crash, and compaction has removed the record that would show the difference.
+func TestSourceOneTransactionBehindSkipsNothing(t *testing.T) {
+	inWorld(t, true, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		m := w.start()
+		m.flush()
+		restore := w.source.backUp()
+		w.source.write(aged("0", 0), aged("1", 0))
+		m.flush()
+		m.stop()
+		restore(func() {
+			w.source.write(aged("2", time.Minute), aged("3", 0), aged("3", 0))
+			w.source.compact()
+		})
+		w.start().flush()
+		assert.Equal(t, numbers(0, 4), w.target.copies(0))
+	})
+}

@@ -37,8 +37,9 @@ type Config struct {
 	// unlimited retention, the source then keeps every record until the target has it. Records that Map or a reset of
 	// the group has skipped are deleted too. It does not wait for other consumers, and is an error for a compacted topic.
 	//
-	// The time counts across restarts. Downtime counts after a grace period of an hour, and a step of the wall clock
-	// does not count. If the target has deleted copies early, the originals stay; see [ErrTargetRetention].
+	// The time counts across restarts. Downtime counts after a grace period of an hour, or at once if the source's
+	// disk is full. A step of the wall clock does not count. If the target has deleted copies early, the originals stay;
+	// see [ErrTargetRetention]. To notice that on Kafka, they stay for at least ten minutes if its retention is shorter.
 	DeleteAfter time.Duration
 
 	// IgnoreTargetRetention copies records that the target will delete on arrival, and lets DeleteAfter delete their

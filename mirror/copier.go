@@ -124,7 +124,7 @@ func (c *copier) step(ctx context.Context) {
 		if r.sent > 0 {
 			err = c.send()
 		}
-		done.add(r)
+		done.add(r, c.wall)
 		if err != nil || len(done.failures) > 0 || !c.cfg.ExactlyOnce || c.cfg.BytesPerSecond > 0 || r.last ||
 			time.Since(began) >= transactionTime || ctx.Err() != nil || c.poll(ctx) == nil {
 			break

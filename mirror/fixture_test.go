@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/mirror"
@@ -88,9 +89,12 @@ type running struct {
 	stop func()
 }
 
-func run(t *testing.T, source, target mirror.Endpoint, cfg mirror.Config) *running {
+func run(t *testing.T, source, target mirror.Endpoint, cfg mirror.Config, prepare ...func(*mirror.Mirror)) *running {
 	m, err := mirror.New(source, target, cfg)
 	require.NoError(t, err)
+	for _, f := range prepare {
+		f(m)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- m.Run(ctx) }()
@@ -322,6 +326,7 @@ type link struct {
 	mu         sync.Mutex
 	generation int
 	refused    bool
+	hidesClock atomic.Bool    // the site does not report its time, like Kafka
 	byteTime   atomic.Int64   // nanoseconds for each byte of each connection
 	trap       func(kmsg.Key) // called before each request is sent
 }
@@ -400,6 +405,9 @@ func (c *trappedConn) Write(b []byte) (int, error) {
 		if trap != nil {
 			trap(kmsg.Key(binary.BigEndian.Uint16(b[4:])))
 		}
+	}
+	if name := []byte(properties.NodeTime); c.link.hidesClock.Load() {
+		b = bytes.ReplaceAll(b, name, bytes.ToUpper(name))
 	}
 	c.left -= len(b)
 	time.Sleep(time.Duration(c.link.byteTime.Load() * int64(len(b))))

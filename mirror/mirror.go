@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/mirrorstate"
 )
 
 // stopTimeout is how long a mirror that is stopping may take to commit the records in flight.
@@ -20,6 +21,7 @@ type Mirror struct {
 	source, target Endpoint
 	cfg            Config
 	tracker        *tracker
+	wall           wallClock
 	running        atomic.Bool
 }
 
@@ -35,7 +37,7 @@ func New(source, target Endpoint, cfg Config) (*Mirror, error) {
 	if err := target.validate(); err != nil {
 		return nil, fmt.Errorf("mirror: target: %w", err)
 	}
-	return &Mirror{source: source, target: target, cfg: cfg, tracker: newTracker(&cfg)}, nil
+	return &Mirror{source: source, target: target, cfg: cfg, tracker: newTracker(&cfg), wall: mirrorstate.Now}, nil
 }
 
 // Run copies records until ctx ends. It retries every fault, and reports it in the log and in [Mirror.Status].
@@ -53,7 +55,7 @@ func (m *Mirror) Run(ctx context.Context) (err error) {
 		m.tracker.update(func() { m.tracker.ended = err })
 	}()
 	return m.connected(ctx, func(ctx, open context.Context, source, target *cluster) error {
-		r := &run{cfg: &m.cfg, tracker: m.tracker, source: source, target: target, member: newMember(source, &m.cfg)}
+		r := &run{cfg: &m.cfg, tracker: m.tracker, wall: m.wall, source: source, target: target, member: newMember(source, &m.cfg)}
 		r.serve(ctx, open)
 		return nil
 	})
@@ -121,6 +123,7 @@ func (m *Mirror) Status() Status { return m.tracker.status() }
 type run struct {
 	cfg            *Config
 	tracker        *tracker
+	wall           wallClock
 	source, target *cluster
 	member         *member
 	saving         base.WaitMutex // keeps commits in order

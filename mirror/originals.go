@@ -10,6 +10,7 @@ import (
 // originals is the records of a partition that are copied, and wait for DeleteAfter.
 type originals struct {
 	mirrorstate.Copies
+	wall    wallClock
 	ticked  time.Time     // when the spans had their ages
 	slept   time.Duration // how long the machine had slept, at the last jump of the wall clock
 	encoded time.Time     // zero if the stored value is outdated
@@ -17,20 +18,19 @@ type originals struct {
 
 // newOriginals continues from a stored value. After a takeover, its time is from another machine's clock, and there was
 // no downtime.
-func newOriginals(stored string, deleteAfter time.Duration, isTakeover bool) *originals {
-	o := &originals{Copies: mirrorstate.DecodeCopies(stored), ticked: time.Now(), slept: clockguard.Slept()}
+func newOriginals(wall wallClock, stored string, deleteAfter time.Duration, isTakeover bool) *originals {
+	o := &originals{Copies: mirrorstate.DecodeCopies(stored), wall: wall, ticked: time.Now(), slept: clockguard.Slept()}
 	if o.Period = deleteAfter.Milliseconds(); isTakeover {
-		o.Step(mirrorstate.Now())
+		o.Step(wall())
 	} else {
-		o.Resume(mirrorstate.Now())
+		o.Resume(wall())
 	}
 	return o
 }
 
 // tick brings the ages up to date.
 func (o *originals) tick() {
-	now := time.Now()
-	ran, wall := now.Sub(o.ticked).Truncate(time.Millisecond), mirrorstate.Time(now.UnixMilli())
+	ran, wall := time.Since(o.ticked).Truncate(time.Millisecond), o.wall()
 	o.Run(ran.Milliseconds())
 	o.ticked = o.ticked.Add(ran)
 	if jump := int64(wall - o.Wall); max(jump, -jump) > clockguard.Tolerance.Milliseconds() {

@@ -3,7 +3,6 @@ package mirror
 import (
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -44,17 +43,18 @@ func newProgress() *progress {
 }
 
 // add moves each cursor of a round ahead, up to its first failure.
-func (p *progress) add(r *round) {
+func (p *progress) add(r *round, wall wallClock) {
 	var cur *cursor
 	var counts *tally
 	var failed *failure
-	now := time.Now().UnixMilli()
+	var now int64
 	for _, e := range r.entries {
 		if e.cursor != cur {
 			if cur, counts, failed = e.cursor, p.counts[e.cursor], p.failures[e.cursor]; counts == nil {
 				counts = new(tally)
 				p.counts[cur] = counts
 			}
+			now = cur.route.now(wall)
 		}
 		if e.err != nil {
 			if failed == nil {

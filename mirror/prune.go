@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // pruneInterval is the longest time between deletions for DeleteAfter, apart from the wait for a survey.
@@ -37,6 +38,7 @@ func (c *copier) prune(ctx context.Context) {
 			c.cfg.Logger.Warn("mirror: the source's retention can delete records before they are copied; make it unlimited, and DeleteAfter frees the space",
 				"topic", cur.Topic)
 		}
+		cur.originals.Period, cur.originals.Full = c.period(cur.route).Milliseconds(), source.configs[properties.NodeDiskFull] == "true"
 		cur.originals.tick()
 		errs[cur] = c.checkKept(ctx, cur, starts)
 		if due := cur.originals.Due(); errs[cur] == nil && len(due) > 0 {
@@ -88,6 +90,18 @@ func (c *copier) prune(ctx context.Context) {
 	c.commit(ctx)
 }
 
+// retentionCheckTime is twice Kafka's default log.retention.check.interval.ms.
+const retentionCheckTime = 10 * time.Minute
+
+// period returns how long a route's originals stay after their copy. If the target does not report its clock, only its
+// retention check shows whether the copies have expired on arrival.
+func (c *copier) period(r *route) time.Duration {
+	if t := r.target; !c.cfg.IgnoreTargetRetention && !t.clock.isKnown() && !t.keeps.fromAppend && t.keeps.millis < r.source.keeps.millis {
+		return max(c.cfg.DeleteAfter, retentionCheckTime)
+	}
+	return c.cfg.DeleteAfter
+}
+
 // checkKept returns ErrTargetRetention if the target has not kept the copies of a cursor's originals. That is stored,
 // because a higher limit removes the evidence, but brings no copy back. starts caches the log starts of the targets.
 func (c *copier) checkKept(ctx context.Context, cur *cursor, starts map[*route]admin.Offsets) error {
@@ -97,6 +111,7 @@ func (c *copier) checkKept(ctx context.Context, cur *cursor, starts map[*route]a
 	r, s := cur.route, &cur.state
 	s.Held = s.Held || slices.ContainsFunc(cur.originals.Spans, r.arrivedExpired)
 	for _, span := range cur.originals.Due() {
+		span.Earlier += max(r.now(c.wall)-int64(cur.originals.Wall), 0) // downtime that a clock without a battery has missed
 		if s.Held || span.End == 0 || !r.keepsLess() || r.mayHaveExpired(&span, c.cfg.DeleteAfter) {
 			continue
 		}

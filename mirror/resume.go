@@ -20,6 +20,9 @@ type resumption struct {
 	*cursor
 	start     int64                  // of the source partition
 	committed mirrorstate.Checkpoint // in the source group; zero if there is none
+	// uncopied means that the stored checkpoint covers a record that the target lacks, and uncopiedErr why that is unknown.
+	uncopied    bool
+	uncopiedErr error
 }
 
 // readCommits sets the states of cursors from the source group. It needs only the source, so that the lag and the errors
@@ -52,7 +55,7 @@ func (c *copier) readCommits(ctx context.Context, cursors []*cursor) (all []*res
 		}
 		cur.state = c.tracker.adopt(cur.TopicPartition, committed, initial)
 		if c.cfg.DeleteAfter > 0 && cur.originals == nil {
-			cur.originals = newOriginals(cur.state.Copies, c.cfg.DeleteAfter, c.wasStandby)
+			cur.originals = newOriginals(c.wall, cur.state.Copies, c.cfg.DeleteAfter, c.wasStandby)
 		}
 		all = append(all, one)
 	}
@@ -78,9 +81,12 @@ func (c *copier) resumeAll(ctx context.Context, all []*resumption, ends admin.Of
 		if _, ok := unusable[one.route]; !ok {
 			unusable[one.route] = c.readStored(ctx, one.route)
 		}
+		if unusable[one.route] == nil && c.leaderError(one.cursor, ends) == nil { // not in parallel, because it calls Map
+			one.uncopied, one.uncopiedErr = c.findUncopied(ctx, one, ends)
+		}
 	}
 	errs := inParallel(all, func(one *resumption) error {
-		if err := cmp.Or(c.leaderError(one.cursor, ends), unusable[one.route]); err != nil {
+		if err := cmp.Or(c.leaderError(one.cursor, ends), unusable[one.route], one.uncopiedErr); err != nil {
 			return err
 		}
 		return c.resume(ctx, one, ends)
@@ -147,7 +153,7 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	}
 	s, stored := r.state, r.stored
 	if r.committed.Epoch > 0 {
-		stored.Doubtful = s.Doubtful || r.committed.Compare(stored.Previous()) < 0
+		stored.Doubtful = s.Doubtful || r.uncopied || r.committed.Compare(stored.Previous()) < 0
 	} else { // it may be a clone's, and must not skip records without evidence
 		stored.Doubtful = s.Doubtful || stored.Next > r.start
 	}
@@ -215,7 +221,7 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	}
 	if r.originals != nil {
 		if discarded || r.originals.Next > s.Next {
-			r.originals = newOriginals("", c.cfg.DeleteAfter, false)
+			r.originals = newOriginals(c.wall, "", c.cfg.DeleteAfter, false)
 		}
 		s.Copies = r.originals.add(mirrorstate.Span{Next: s.Next}) // a copy whose time is unknown counts from now
 	}
@@ -239,7 +245,7 @@ func (c *copier) choose(ctx context.Context, r *resumption, known []mirrorstate.
 		case found == present || err != nil:
 			return one, discarded, err
 		case found == removed && !one.Doubtful:
-			if r.committed.Epoch > 0 && one.Compare(r.committed) > 0 { // usual after a crash, but a restore to the previous checkpoint looks the same
+			if r.committed.Epoch > 0 && one.Compare(r.committed) > 0 { // no remaining record is skipped, but a restore would hide deleted ones
 				c.cfg.Logger.Warn("mirror: the checkpoint is ahead of the source group, and its record is gone; if the source was restored, reset the group",
 					"topic", r.Topic, "partition", r.Partition, "offset", one.Next)
 			}

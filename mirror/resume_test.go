@@ -483,3 +483,28 @@ func TestTargetRestoredFromSource(t *testing.T) {
 		assert.Equal(t, []string{"0"}, valuesOf(w.target.read("in")))
 	})
 }
+
+func TestCompactionAfterCrashRepeatsNoMappedRecord(t *testing.T) {
+	inWorld(t, true, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		w.target.create("out", leat.TopicConfig{Partitions: 3})
+		mapped := func(c *mirror.Config) {
+			c.Map = func(r *leat.Record) (bool, error) {
+				r.Value = fmt.Append(nil, time.Now())
+				return string(r.Key) != "3", nil
+			}
+		}
+		m := w.start(mapped)
+		m.flush()
+		sprung := w.target.link.before(kmsg.EndTxn, w.source.link.cut)
+		w.source.write(aged("0", 0), aged("1", 0), aged("2", time.Hour), aged("3", 0), aged("4", 0))
+		<-sprung
+		time.Sleep(time.Second)
+		w.crash(m)
+		require.Zero(t, w.committed().Next)
+		w.source.put("4", "new")
+		w.source.compact()
+		w.start(mapped).flush()
+		assert.Len(t, w.target.read("out"), 5)
+	})
+}

@@ -110,7 +110,7 @@ func (c *copier) fill(ctx context.Context, done *progress) {
 func (c *copier) take(ctx context.Context, ch *chunk, end int64) (ended bool, err error) {
 	r, cur, from := &c.round, ch.cursor, ch.reader
 	batchBytes := int(cur.route.target.batchBytes())
-	now, backlogBytes := time.Now().UnixMilli(), cur.route.backlogBytesMax()
+	now, backlogBytes := cur.route.now(c.wall), cur.route.backlogBytesMax()
 	var target echoReader
 	if from.next == ch.from {
 		c.noteFetch(ch)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/internal/properties"
 )
 
 // surveyInterval is the longest time between surveys.
@@ -42,7 +43,7 @@ func (c *copier) survey(ctx context.Context) {
 }
 
 func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
-	sources, err := c.source.describe(ctx, c.tracker.names, deleteRetention)
+	sources, err := c.source.describe(ctx, c.tracker.names, deleteRetention, properties.NodeDiskFull)
 	if err != nil {
 		return err
 	}

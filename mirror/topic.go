@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -42,6 +43,7 @@ type topic struct {
 	leaders []int32 // by partition; -1 for none
 	configs map[string]string
 	keeps   retention
+	clock   brokerClock
 	err     error // why leaders or configs are unknown
 }
 
@@ -130,7 +132,7 @@ func (c *cluster) describe(ctx context.Context, names []string, further ...strin
 	if err != nil {
 		return nil, err
 	}
-	configs := append(further, cleanupPolicy, retentionBytes, retentionTime, rowTTL, timestampType)
+	configs := append(further, cleanupPolicy, retentionBytes, retentionTime, rowTTL, timestampType, properties.NodeTime)
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range names {
 		if t := all[name]; t.err == nil {
@@ -158,7 +160,7 @@ func (c *cluster) describe(ctx context.Context, names []string, further ...strin
 		for _, config := range r.Configs {
 			t.configs[config.Name] = wire.String(config.Value)
 		}
-		t.keeps = retentionOf(t)
+		t.keeps, t.clock = retentionOf(t), clockOf(t)
 	}
 	return all, nil
 }

@@ -52,6 +52,12 @@ func (b *backend) NodeConfig() []kafka.ConfigEntry {
 	return append(all, kafka.StaticConfig(properties.LastUpdate, mark, mark))
 }
 
+// NodeState describes the node's clock and disk, for mirrors.
+func (b *backend) NodeState() []kafka.ConfigEntry {
+	now, full := strconv.FormatInt(b.o.Guard.Stamp(b.o.Clock.Now()).UnixMilli(), 10), strconv.FormatBool(b.o.Store.Full())
+	return []kafka.ConfigEntry{kafka.StaticConfig(properties.NodeTime, now, now), kafka.StaticConfig(properties.NodeDiskFull, full, full)}
+}
+
 // configResource returns the key under which the configs of a Kafka resource are stored.
 func configResource(kind kmsg.ConfigResourceType, name string) raftmeta.Resource {
 	return raftmeta.Resource{Kind: raftmeta.ResourceKind(kind), Name: name}

@@ -26,6 +26,7 @@ const (
 // time counts at once, and downtime after a grace period. A step of the wall clock never counts.
 type Copies struct {
 	Period int64  // the age at which a span is due; not stored
+	Full   bool   // the source's disk is full, so downtime has no grace period; not stored
 	Wall   Time   // the wall clock when the spans had their ages
 	Next   int64  // the source offset after the newest span, also once that is removed
 	Spans  []Span // oldest first
@@ -118,7 +119,7 @@ func (c *Copies) Step(now Time) {
 // Due returns the oldest spans, as far as they have reached the period.
 func (c *Copies) Due() []Span {
 	for i, s := range c.Spans {
-		if s.Ran < c.Period && (s.Ran+s.Down < c.Period || s.Waited < grace) {
+		if s.Ran < c.Period && (s.Ran+s.Down < c.Period || s.Waited < grace && !c.Full) {
 			return c.Spans[:i]
 		}
 	}

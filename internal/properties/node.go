@@ -28,6 +28,12 @@ const (
 	RaftAddress   = "leat.node.raft.address" // a joining node reads it
 )
 
+// The state of the queried node, for mirrors. These are topic properties, so that they need no ACL on the cluster.
+const (
+	NodeTime     = "leat.node.time.ms"
+	NodeDiskFull = "leat.node.disk.full"
+)
+
 // Node properties that Kafka does not have, and that only the node itself serves.
 const (
 	Transfers = "leat.node.transfers" // snapshot transfers, as a JSON list

@@ -1,0 +1,143 @@
+package mirror_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/fakeclock"
+	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/mirror"
+)
+
+// shiftClock restarts a site with an empty disk, and a clock that is ahead of the mirror's by d.
+func (s *site) shiftClock(d time.Duration) {
+	clock := new(fakeclock.Shifted)
+	clock.Shift(d)
+	s.close()
+	s.disk.Wipe()
+	s.cfg.Clock = clock
+	s.open()
+}
+
+func TestStaleClockLosesNothing(t *testing.T) {
+	for name, target := range map[string]leat.TopicConfig{
+		"retention": {},
+		"Kafka":     {},
+		"row TTL":   {Table: true, CleanupPolicy: leat.Compact, RowTTL: day},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, false, func(t *testing.T, w *world) {
+				w.target.shiftClock(21 * day)
+				w.target.link.hidesClock.Store(name == "Kafka")
+				w.source.create("in", forever)
+				w.target.create("out", target)
+				w.source.put("0", "0")
+				m := w.start(deleteAfter(time.Second))
+				time.Sleep(12 * time.Minute)
+				assert.ErrorIs(t, m.Status().Err(), mirror.ErrTargetRetention)
+				assert.Len(t, w.source.read("in"), 1)
+			})
+		})
+	}
+}
+
+func TestClockThatIsAheadPausesNothing(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.shiftClock(-21 * day)
+		w.target.shiftClock(-21 * day)
+		w.source.create("in", forever)
+		w.target.create("out", leat.TopicConfig{})
+		w.source.add(0, "0")
+		w.start(deleteAfter(time.Second)).flush()
+		await(t, "deletion", func() bool { return len(w.source.read("in")) == 0 })
+	})
+}
+
+func TestFullDiskEndsTheGracePeriod(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.close()
+		w.source.disk.SetCapacity(16 << 20)
+		w.source.open()
+		w.source.create("in", forever)
+		p, err := w.source.NewProducer()
+		for err == nil {
+			_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "in", Value: []byte(padded([]string{"0"}, 256<<10)[0])})
+		}
+		require.ErrorIs(t, err, leat.ErrDiskFull)
+		m := w.start(deleteAfter(day))
+		m.flush()
+		time.Sleep(2 * time.Minute)
+		m.stop()
+		require.True(t, w.source.Metrics().Storage.DiskFull, "DeleteAfter itself is not shortened")
+		w.editState(func(s *mirrorstate.State) { // two days of downtime
+			copies := mirrorstate.DecodeCopies(s.Copies)
+			copies.Wall -= mirrorstate.Time((2 * day).Milliseconds())
+			s.Copies = copies.Encode()
+		})
+		w.start(deleteAfter(day))
+		await(t, "free space", func() bool { return !w.source.Metrics().Storage.DiskFull })
+	})
+}
+
+func (w *world) startWithClock(clock *fakeclock.Shifted, deleteAfter time.Duration) *running {
+	cfg := w.config()
+	cfg.DeleteAfter = deleteAfter
+	return run(w.t, w.source.link.endpoint(), w.target.link.endpoint(), cfg, mirror.WithWallClock(clock.Now))
+}
+
+func TestDeleteAfterIgnoresClockSteps(t *testing.T) {
+	for _, step := range []time.Duration{365 * day, -365 * day} {
+		t.Run(step.String(), func(t *testing.T) {
+			inWorld(t, true, func(t *testing.T, w *world) {
+				w.source.create("in", forever)
+				w.target.create("out", leat.TopicConfig{})
+				clock := new(fakeclock.Shifted)
+				m := w.startWithClock(clock, 4*time.Minute)
+				for i, d := range []time.Duration{step, -step} {
+					w.source.add(0, "value")
+					m.flush()
+					clock.Shift(d)
+					time.Sleep(90 * time.Second)
+					m.stop()
+					require.Len(t, w.source.read("in"), i+1)
+					assert.Zero(t, mirrorstate.DecodeCopies(w.committed().Copies).Spans[0].Down, "a step is no downtime")
+					m = w.startWithClock(clock, 4*time.Minute)
+				}
+				await(t, "deletion", func() bool { return len(w.source.read("in")) == 0 })
+				assert.NoError(t, m.Status().Err())
+			})
+		})
+	}
+}
+
+func TestCopiesThatExpireWhileTheClockStandsHoldNothing(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", forever)
+		w.target.create("out", leat.TopicConfig{Retention: 5 * time.Minute})
+		w.source.add(0, "0")
+		clock := new(fakeclock.Shifted)
+		m := w.startWithClock(clock, time.Minute)
+		m.flush()
+		m.stop()
+		time.Sleep(12 * time.Minute)
+		require.Empty(t, w.target.copies(0))
+		clock.Shift(-12 * time.Minute)
+		m = w.startWithClock(clock, time.Minute)
+		await(t, "deletion", func() bool { return len(w.source.read("in")) == 0 })
+		assert.NoError(t, m.Status().Err())
+	})
+}
+
+func TestTargetThatIsBehindGetsNoExpiredRecord(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.target.shiftClock(-21 * day)
+		w.source.create("in", forever)
+		w.target.create("out", leat.TopicConfig{})
+		w.source.write(aged("old", 21*day))
+		assert.ErrorIs(t, w.start().tryFlush(time.Minute), mirror.ErrTargetRetention)
+	})
+}
