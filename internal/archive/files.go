@@ -10,9 +10,11 @@ import (
 	"io/fs"
 	"path"
 	"strings"
+	"sync"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/bucket/audit"
@@ -22,7 +24,7 @@ import (
 const (
 	// uploadsAtOnce is the number of files that a snapshot uploads concurrently.
 	uploadsAtOnce = 4
-	// probesAtOnce is the number of reused files that it probes concurrently.
+	// probesAtOnce is the number of files that it probes concurrently.
 	probesAtOnce = 32
 	// sampleBytes is how much of each end of a file fileKey.Sample covers.
 	sampleBytes = 4 << 10
@@ -48,6 +50,11 @@ type upload struct {
 	done  func(path string, bytes int64) error
 	// damaged is called before files of base that are unreadable are uploaded again. It may be nil.
 	damaged func(error)
+
+	exists   map[string]bool   // the names of the bucket's files
+	left     map[string]uint64 // the epochs of those that interrupted snapshots may have left, by file.suffix
+	slots    *semaphore.Weighted
+	reported sync.Once // see damaged
 }
 
 func (u *upload) run(ctx context.Context) ([]file, error) {
@@ -59,44 +66,45 @@ func (u *upload) run(ctx context.Context) ([]file, error) {
 	if err != nil {
 		return nil, err
 	}
-	exists, left := make(map[string]bool, len(names)), make(map[string]uint64)
+	u.exists, u.left, u.slots = make(map[string]bool, len(names)), make(map[string]uint64), semaphore.NewWeighted(uploadsAtOnce)
 	for _, name := range names {
-		exists[name] = true
+		u.exists[name] = true
 		if epoch, suffix, ok := parseFileName(name); ok && epoch >= u.since {
-			left[suffix] = epoch
+			u.left[suffix] = epoch
 		}
 	}
-	known, err := u.reusable(ctx, files, exists)
+	known, err := u.baseFiles(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var missing []*file
+	var reused, missing []*file
 	total := int64(0)
 	for i := range files {
 		f := &files[i]
 		if old, ok := known[f.fileKey]; ok {
-			*f = old
-		} else if f.Size > 0 {
+			*f, reused = old, append(reused, f)
+		} else {
 			missing, total = append(missing, f), total+f.Size
-			continue
-		}
-		if err := u.done(u.path(f.Path), 0); err != nil {
-			return nil, err
 		}
 	}
 	u.begin(total)
 	epoch := u.w.lastHeader().at.Epoch
 	all, running := errgroup.WithContext(ctx)
-	all.SetLimit(uploadsAtOnce)
-	for _, f := range missing {
-		all.Go(func() error {
-			if err := running.Err(); err != nil { // an upload that has begun completes, and the next attempt reuses it
+	all.SetLimit(probesAtOnce)
+	for i, f := range append(reused, missing...) {
+		all.Go(func() (err error) {
+			needed, bytes := f.Size > 0, f.Size
+			if needed && i < len(reused) {
+				needed, err = u.isLost(running, f)
+				bytes = 0
+			}
+			if needed {
+				err = u.store(ctx, running, f, epoch)
+			}
+			if err != nil {
 				return err
 			}
-			if err := u.store(ctx, f, epoch, left, exists); err != nil {
-				return err
-			}
-			return u.done(u.path(f.Path), f.Size)
+			return u.done(u.path(f.Path), bytes)
 		})
 	}
 	if err := all.Wait(); err != nil {
@@ -109,8 +117,8 @@ func (u *upload) run(ctx context.Context) ([]file, error) {
 	return files, nil
 }
 
-// reusable returns those of the files that base has, and whose objects can be read.
-func (u *upload) reusable(ctx context.Context, files []file, exists map[string]bool) (map[fileKey]file, error) {
+// baseFiles returns the files of base, or none if its manifest is unreadable.
+func (u *upload) baseFiles(ctx context.Context) (map[fileKey]file, error) {
 	if u.base == (position{}) {
 		return nil, nil
 	}
@@ -129,34 +137,25 @@ func (u *upload) reusable(ctx context.Context, files []file, exists map[string]b
 	for _, f := range base.Files {
 		known[f.fileKey] = f
 	}
-	failures := make([]error, len(files))
-	all, ctx := errgroup.WithContext(ctx)
-	all.SetLimit(probesAtOnce)
-	for i := range files {
-		if f := known[files[i].fileKey]; f.Size > 0 && !(exists[f.name()] && u.w.readable[f.name()]) {
-			all.Go(func() error {
-				if failures[i] = u.w.auditor.Probe(ctx, f.object()); audit.IsUnreadable(failures[i]) {
-					return nil
-				}
-				return failures[i]
-			})
-		}
+	return known, nil
+}
+
+// isLost reports whether the object of a reused file is unreadable.
+func (u *upload) isLost(ctx context.Context, f *file) (bool, error) {
+	if u.exists[f.name()] && u.w.readable[f.name()] {
+		return false, nil
 	}
-	if err := all.Wait(); err != nil {
-		return nil, auditError(err)
+	err := u.w.auditor.Probe(ctx, f.object())
+	if !audit.IsUnreadable(err) {
+		return false, auditError(err)
 	}
-	for i, err := range failures {
-		if err != nil {
-			delete(known, files[i].fileKey)
-		}
-	}
-	if err := cmp.Or(failures...); err != nil {
-		u.w.Logger.Warn("uploading unreadable backup files again; check the bucket's lifecycle rules and keys", "files", len(base.Files)-len(known), "err", err)
+	u.reported.Do(func() {
+		u.w.Logger.Warn("uploading unreadable backup files again; check the bucket's lifecycle rules and keys", "err", err)
 		if u.damaged != nil {
 			u.damaged(auditError(err))
 		}
-	}
-	return known, nil
+	})
+	return true, nil
 }
 
 func (u *upload) path(relative string) string { return localPath(u.fs, u.dir, relative) }
@@ -213,9 +212,15 @@ func (u *upload) sample(relative string, info fs.FileInfo) (_ uint64, err error)
 	return xxhash.Sum64(ends), nil
 }
 
-// store uploads a file, unless left has it under file.suffix, and probes it. An unreadable object keeps its name,
-// because older snapshots can use it again once its key or storage class is back.
-func (u *upload) store(ctx context.Context, f *file, epoch uint64, left map[string]uint64, exists map[string]bool) (err error) {
+// store uploads a file, unless u.left has it, and probes it. An unreadable object keeps its name, because older
+// snapshots can use it again once its key or storage class is back. The end of running only keeps an upload from
+// beginning, so that the next attempt can reuse the others.
+func (u *upload) store(ctx, running context.Context, f *file, epoch uint64) (err error) {
+	if err := u.slots.Acquire(running, 1); err != nil {
+		return err
+	}
+	release := sync.OnceFunc(func() { u.slots.Release(1) })
+	defer release()
 	local, err := u.fs.Open(u.path(f.Path))
 	if err != nil {
 		return err
@@ -225,8 +230,8 @@ func (u *upload) store(ctx context.Context, f *file, epoch uint64, left map[stri
 	if _, err := io.CopyBuffer(sum, io.NewSectionReader(local, 0, f.Size), make([]byte, min(copyBytes, f.Size))); err != nil {
 		return err
 	}
-	f.Sum = sum.Sum32()
-	for f.Epoch = cmp.Or(left[f.suffix()], epoch); exists[f.name()]; f.Epoch = epoch {
+	*f = file{fileKey: f.fileKey, Sum: sum.Sum32()}
+	for f.Epoch = cmp.Or(u.left[f.suffix()], epoch); u.exists[f.name()]; f.Epoch = epoch {
 		if err := u.w.auditor.Probe(ctx, f.object()); !audit.IsUnreadable(err) {
 			return auditError(err)
 		}
@@ -238,6 +243,7 @@ func (u *upload) store(ctx context.Context, f *file, epoch uint64, left map[stri
 	if err != nil && !errors.Is(err, fs.ErrExist) { // the name has the checksum
 		return objectError(f.name(), err)
 	}
+	release()
 	u.w.uploaded.Add(f.Size)
 	created := err == nil
 	if err = u.w.auditor.Probe(ctx, f.object()); created && audit.IsUnreadable(err) { // or each attempt would leave a copy

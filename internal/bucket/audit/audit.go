@@ -51,15 +51,16 @@ type Auditor struct {
 	probed, downloaded uint64 // the hashes at which the samples continue
 	credit             int64  // the bytes that may be downloaded
 
-	mu  sync.Mutex
-	bad map[string]*Unreadable
+	mu    sync.Mutex
+	bad   map[string]*Unreadable
+	fresh map[string]bool // the results of Probe since the last pass
 }
 
 // New returns an Auditor. control names an object whose readability shows that the bucket is available. seed chooses the
 // first samples, and should differ between processes.
 func New(b bucket.Bucket, control, seed string) *Auditor {
 	start := xxhash.Sum64String(seed)
-	return &Auditor{b: b, control: control, probed: start, downloaded: start, bad: make(map[string]*Unreadable)}
+	return &Auditor{b: b, control: control, probed: start, downloaded: start, bad: make(map[string]*Unreadable), fresh: make(map[string]bool)}
 }
 
 // Suspect makes the next check of an object download it.
@@ -94,8 +95,17 @@ func (a *Auditor) Read(ctx context.Context, name string, read func() error) (err
 	return &Unreadable{name, err}
 }
 
-// Probe checks one object as for Read. It downloads only an object that was corrupt before.
-func (a *Auditor) Probe(ctx context.Context, o Object) error { return a.check(ctx, o, false) }
+// Probe checks one object as for Read. It downloads only an object that was corrupt before. The next pass does not
+// repeat a successful probe.
+func (a *Auditor) Probe(ctx context.Context, o Object) error {
+	err := a.check(ctx, o, false)
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.fresh) < ProbesMax { // a pass cannot save more
+		a.fresh[o.Name] = err == nil
+	}
+	return err
+}
 
 func (a *Auditor) check(ctx context.Context, o Object, whole bool) error {
 	a.mu.Lock()
@@ -138,6 +148,7 @@ func (a *Auditor) download(ctx context.Context, o Object) error {
 // Pass checks the objects that each yields, whose names have one of the prefixes. It returns those that it finds
 // unreadable, by name, or an error if it cannot tell. Without download, it only lists and probes.
 func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield func(Object)) error, download bool) ([]*Unreadable, error) {
+	defer clear(a.fresh)
 	listed, err := a.list(ctx, prefixes)
 	if err != nil {
 		return nil, err
@@ -153,7 +164,9 @@ func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield f
 			suspects.add(h, o)
 			return
 		}
-		probes.add(h, o)
+		if !a.fresh[o.Name] {
+			probes.add(h, o)
+		}
 		downloads.add(h, o)
 	})
 	if err != nil {

@@ -185,3 +185,18 @@ func TestPermanentErrorsFailOpen(t *testing.T) {
 		}
 	})
 }
+
+func TestSuccessorProbesItsFilesInOneRound(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		old, next := newMachine(t, b, "shop").start(), newMachine(t, b, "shop")
+		old.write(1, 100)
+		old.stop()
+		next.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+			if r.Op == "read" && strings.HasPrefix(r.Name, "files/") {
+				time.Sleep(6 * time.Second) // two rounds exceed the timeout of Close
+			}
+			return nil
+		})
+		require.NoError(t, next.start().Close())
+	})
+}
