@@ -124,6 +124,7 @@ func (c *bucketClock) Get(string) ([]byte, bool, error) { return c.state, c.stat
 func (c *bucketClock) Created() bool                    { return c.created }
 func (c *bucketClock) Full() bool                       { return false }
 
+func (c *bucketClock) Set(name string, value []byte) error { return c.SetUncaptured(name, value) }
 func (c *bucketClock) SetUncaptured(_ string, state []byte) error {
 	c.state = state
 	return nil

@@ -200,6 +200,7 @@ func (g *Guard) stamp(now time.Time) time.Time {
 		base.Signal(g.wake)
 	}
 	switch {
+	case g.source.trusted && abs(steady-a.steady) > agreementAgeMax: // the leap may have corrected the clock
 	case a.stepped(wall, steady), a.partial && a.offset != 0:
 		return time.UnixMilli(max(wall, a.at(steady)))
 	case a.offset != 0:

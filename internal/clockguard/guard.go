@@ -18,7 +18,7 @@ type Guard struct {
 	store   Store // nil before Load
 	started int64 // the monotonic time at New
 
-	wake    chan struct{} // asks Run for a poll; capacity 1, never closed
+	wake    chan struct{} // asks Run for a poll or a Save; capacity 1, never closed
 	polling chan struct{} // a mutex for polls and poll; acquired before mu
 	poll    func(all bool) Poll
 	agreed  atomic.Pointer[agreement] // nil before Join
@@ -28,6 +28,8 @@ type Guard struct {
 	steady int64         // the monotonic time of line.Wall
 	slept  time.Duration // source.sleep at that time
 	swept  int64         // see Swept
+	steps  int           // of the wall clock, since New
+	saved  savedState
 }
 
 // New returns a Guard that takes the clock's present time as confirmed, unless Load is called. logger may be nil.
@@ -128,8 +130,13 @@ func (g *Guard) observeLocked() {
 	}
 	if d := wall - t.Wall; abs(d) > tolerance {
 		g.logger.Warn("wall clock stepped", "by", duration(d))
+		g.steps++
+		base.Signal(g.wake)
 	}
 	t.move(wall, true)
+	if !g.source.manual && g.outdatedLocked() { // a test does not expect a write from advancing its clock
+		base.Signal(g.wake)
+	}
 }
 
 // Alerts describes a step of the clock during its grace period, or a disagreement with other nodes.

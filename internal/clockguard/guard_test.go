@@ -28,6 +28,7 @@ type memStore struct {
 }
 
 func (s *memStore) Get(string) ([]byte, bool, error)       { return s.value, s.value != nil, nil }
+func (s *memStore) Set(_ string, v []byte) error           { s.value = v; return nil }
 func (s *memStore) SetUncaptured(_ string, v []byte) error { s.value = v; return nil }
 func (s *memStore) Created() bool                          { return !s.existed }
 func (s *memStore) Full() bool                             { return s.full }

@@ -20,6 +20,7 @@ const (
 // Store is the part of *store.Store that a Guard uses.
 type Store interface {
 	Get(name string) (value []byte, ok bool, err error)
+	Set(name string, value []byte) error
 	SetUncaptured(name string, value []byte) error
 	Created() bool
 	Full() bool
@@ -81,29 +82,52 @@ func (g *Guard) Load(s Store) error {
 	return nil
 }
 
-// Save stores the state. A failure is only logged: an older state confirms less, and the store reports its own faults.
+// Save stores the state. After a step it also reaches the backup, because a restore needs the corrections. A failure
+// is only logged: the next Save repeats it, and the store reports its own faults.
 func (g *Guard) Save() {
 	g.mu.Lock()
 	g.observeLocked()
+	set, steps := g.store.SetUncaptured, g.steps
+	if steps != g.saved.steps {
+		set = g.store.Set
+	}
 	s := stored{timeline: g.line, Swept: g.swept}
 	if g.source.manual {
 		s.Steady = &g.steady
 	}
 	value, err := json.Marshal(s)
+	g.saved.steady, g.saved.settled = g.steady, g.line.settled()
 	g.mu.Unlock()
 	if err == nil {
-		err = g.store.SetUncaptured(Setting, value)
+		err = set(Setting, value)
 	}
 	if err != nil {
 		g.logger.Debug("storing the confirmed time failed", "err", err)
+		return
 	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.saved.steps = steps
 }
 
-// Run watches the clock until ctx ends. It saves the state at each check during a grace period, once per Grace
-// otherwise, and before it returns.
+// savedState describes the last Save.
+type savedState struct {
+	steady  int64
+	settled bool
+	steps   int // as of the last success
+}
+
+// outdatedLocked reports whether the time that has passed needs a Save: a check's worth during a grace period, and
+// Grace otherwise.
+func (g *Guard) outdatedLocked() bool {
+	since := g.steady - g.saved.steady
+	return since >= grace || since >= checkInterval.Milliseconds() && !(g.saved.settled && g.line.settled())
+}
+
+// Run watches the clock until ctx ends. It saves the state after a step, when it is outdated, and before it returns.
 func (g *Guard) Run(ctx context.Context) {
 	defer g.Save()
-	saved, wasSettled, retry := time.Now(), true, pollRetryMin
+	retry := pollRetryMin
 	for {
 		wait := checkInterval
 		if a := g.agreed.Load(); a != nil && a.partial {
@@ -120,11 +144,10 @@ func (g *Guard) Run(ctx context.Context) {
 		}
 		g.Read()
 		g.mu.Lock()
-		settled := len(g.line.Gaps) == 0 && g.line.Setback == nil
+		due := g.steps != g.saved.steps || g.outdatedLocked()
 		g.mu.Unlock()
-		if since := time.Since(saved); settled != wasSettled || !settled && since >= checkInterval || since >= Grace {
+		if due {
 			g.Save()
-			saved, wasSettled = time.Now(), settled
 		}
 	}
 }

@@ -64,6 +64,8 @@ type setback struct {
 	Gaps []gap `json:"gaps,omitempty"`
 }
 
+func (t *timeline) settled() bool { return len(t.Gaps) == 0 && t.Setback == nil }
+
 // lag returns how far the confirmed time is behind the wall clock.
 func (t *timeline) lag(diskFull bool) (sum int64) {
 	for _, g := range t.Gaps {
@@ -97,6 +99,9 @@ func (t *timeline) age(d int64) {
 func (t *timeline) resume(wall int64) {
 	t.age(min(wall-t.Wall, downtimeCreditMax))
 	t.unseen = 0
+	if s := t.Setback; s != nil { // after a crash or a restore, there are timestamps from after the last Save
+		s.To = max(s.To, t.Wall+grace)
+	}
 	t.move(wall, false)
 }
 

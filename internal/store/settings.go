@@ -22,6 +22,11 @@ func (s *Store) Get(name string) (value []byte, ok bool, err error) {
 	return s.get(keys.Meta(name))
 }
 
+// Set durably writes one setting.
+func (s *Store) Set(name string, value []byte) error {
+	return s.Update(func(tx *Tx) error { return tx.Set(name, value) })
+}
+
 // Scan calls fn for each setting whose name begins with prefix, in name order. fn may retain the
 // value.
 func (s *Store) Scan(prefix string, fn func(name string, value []byte) error) (err error) {

@@ -44,6 +44,7 @@ type restorePoint struct {
 type oracle struct {
 	*machines
 	policy   policy
+	doubt    time.Duration // by which items may outlive their lifetime, because of ambiguous timestamps
 	items    []item
 	deposits int
 	points   []restorePoint
@@ -171,7 +172,7 @@ func (o *oracle) checkItems() (err error) {
 		switch exists := found[it.place][it.key]; {
 		case !exists && !it.released:
 			o.t.Errorf("item %s of %s is lost, %v after it was written", it.key, it.place, o.clock.Now().Sub(it.written))
-		case exists && o.overdue(it) > lateBound:
+		case exists && o.overdue(it) > lateBound+o.doubt:
 			err = fmt.Errorf("item %s of %s still exists %v after its lifetime", it.key, it.place, o.overdue(it))
 		}
 	}

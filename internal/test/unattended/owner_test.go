@@ -85,7 +85,7 @@ func simulateOwner(t *testing.T, n int) {
 		}
 		o.begin("all lifetimes end")
 		o.setPolicy(policy{10 * day, 10 * day, 2 * day})
-		o.wait(12, 4*day)
+		o.wait(12, 4*day+o.doubt/12)
 		o.await(o.checkItems)
 		o.await(o.checkBucketShrunk)
 	})
@@ -210,7 +210,15 @@ func (o *owner) missingBucket() {
 	o.replaceDisk()
 }
 
-func (o *owner) wrongBy() time.Duration { return pick(o.rng, 50*day, year, 20*year) }
+// wrongBy chooses the error of a clock. A small one gives timestamps that the true time also has during the simulation.
+// The Log cannot tell those apart, and must assume the younger age.
+func (o *owner) wrongBy() time.Duration {
+	by := pick(o.rng, 50*day, 5*year, 20*year)
+	if by < year {
+		o.doubt = by
+	}
+	return by
+}
 
 // clockStep makes the clock of each running machine wrong in turn: that of a standalone Log for half an hour, and
 // that of a node for a day.
@@ -301,7 +309,11 @@ func (o *owner) objects(prefix string) (names []string) {
 }
 
 // awaitVerification lets the time pass in which the writer verifies its whole backup.
-func (o *owner) awaitVerification() { o.skip(26, time.Hour) }
+func (o *owner) awaitVerification() {
+	o.skip(2, time.Hour)
+	time.Sleep(recoveryBound) // unreadable objects are retried
+	o.skip(1, time.Hour)
+}
 
 // expectRepair checks that a Log without writes makes its newest state restorable again. Earlier states may be lost.
 func (o *owner) expectRepair() {
