@@ -28,6 +28,8 @@ const (
 	snapshotLogBytes = 1 << 30
 	// openTimeout and closeTimeout bound how long Open and Close wait for the bucket.
 	openTimeout, closeTimeout = 10 * time.Second, 10 * time.Second
+	// sealTime is the end of closeTimeout, in which Close no longer waits for a verification or a collection.
+	sealTime = 2 * time.Second
 	// pauseMin and pauseMax bound the pause after a failure, which doubles.
 	pauseMin, pauseMax = 100 * time.Millisecond, 15 * time.Second
 )
@@ -115,9 +117,15 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 		return nil, err
 	}
 	b.tap = s.NewTap(store.TapOptions{BufferBytes: bufferBytes, ValueBytes: pinnedBytes, FullBytes: objectBytes})
-	trying, cancel := context.WithTimeout(ctx, openTimeout)
-	defer cancel()
+	trying, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := time.AfterFunc(openTimeout, func() { cancel(context.DeadlineExceeded) })
+	defer timeout.Stop()
+	b.onWait = func(d time.Duration) { timeout.Reset(d + openTimeout) } // or the Log would open beside a running writer
 	err = b.acquire(trying)
+	if b.onWait = nil; errors.Is(err, context.Canceled) && ctx.Err() == nil {
+		err = fmt.Errorf("no response within %v: %w", openTimeout, err)
+	}
 	// A directory that has used the bucket must open even if its credentials have expired.
 	mistyped := !b.state.Bound && (errors.Is(err, fs.ErrPermission) || errors.Is(err, bucket.ErrNoBucket) || errors.Is(err, bucket.ErrEndpoint))
 	if err != nil && (IsRejection(err) || mistyped || ctx.Err() != nil) {
@@ -298,8 +306,11 @@ var errPending = fmt.Errorf("%w: the upload has not completed yet", store.ErrRem
 
 // Wait returns once every write that was acknowledged before the call is restorable. It keeps waiting while the
 // bucket is unavailable or being repaired, but fails for a lost segment. If ctx ends first, the error also has the current failure.
-func (b *Backup) Wait(ctx context.Context) error {
-	for end := b.tap.State().End; ; {
+func (b *Backup) Wait(ctx context.Context) error { return b.wait(ctx, nil) }
+
+// wait is Wait. Once hurry is closed, it does without a first verification that is still running: the snapshot has probed its files.
+func (b *Backup) wait(ctx context.Context, hurry <-chan struct{}) error {
+	for end, hurried := b.tap.State().End, false; ; {
 		progress := b.progress.Next()
 		b.mu.Lock()
 		confirmed, unrestorable, acquireErr := b.confirmed, b.unrestorable, b.failures[acquiring]
@@ -307,12 +318,16 @@ func (b *Backup) Wait(ctx context.Context) error {
 		switch {
 		case confirmed >= end && (unrestorable == nil || errors.Is(unrestorable, errSegmentLost)):
 			return unrestorable
+		case confirmed >= end && hurried && errors.Is(unrestorable, errPending):
+			return nil
 		case IsRejection(acquireErr):
 			return acquireErr
 		}
 		base.Signal(b.urgent)
 		select {
 		case <-progress:
+		case <-hurry:
+			hurry, hurried = nil, true
 		case <-b.ctx.Done():
 			return context.Cause(b.ctx)
 		case <-ctx.Done():
@@ -366,8 +381,10 @@ func (b *Backup) Close() error {
 	var err error
 	if b.source.Checkpoint != nil {
 		close(b.closing)
-		if err = b.Wait(ctx); err == nil || errors.Is(err, errSegmentLost) && ctx.Err() == nil {
-			b.sealClosed(ctx)
+		hurry, cancel := context.WithTimeout(ctx, closeTimeout-sealTime)
+		defer cancel()
+		if err = b.wait(ctx, hurry.Done()); err == nil || errors.Is(err, errSegmentLost) && ctx.Err() == nil {
+			b.sealClosed(ctx, hurry.Done())
 		}
 	}
 	b.cancel(engine.ErrClosed)
@@ -382,7 +399,7 @@ func (b *Backup) Close() error {
 }
 
 // sealClosed ends the epoch, so that any process may continue the backup.
-func (b *Backup) sealClosed(ctx context.Context) {
+func (b *Backup) sealClosed(ctx context.Context, hurry <-chan struct{}) {
 	defer context.AfterFunc(ctx, func() { b.cancel(engine.ErrClosed) })()
 	for timeout := time.After(closeTimeout / 2); timeout != nil; {
 		progress := b.progress.Next()
@@ -391,6 +408,8 @@ func (b *Backup) sealClosed(ctx context.Context) {
 		}
 		select {
 		case <-progress:
+		case <-hurry:
+			timeout = nil
 		case <-timeout:
 			timeout = nil
 		}

@@ -44,7 +44,8 @@ type identity struct {
 	// Source is the id of the cluster whose backups an Uploader stores here.
 	Source string `json:"source,omitempty"`
 
-	lost bool // the object is missing, and this is its copy from the head or the claim
+	lost       bool // the object is missing or unreadable, and this is its copy from the head or the claim
+	unreadable bool // the object exists
 }
 
 // claim reserves a bucket for the segments of a cluster.

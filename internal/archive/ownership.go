@@ -25,6 +25,8 @@ type Options struct {
 	TakeOver  bool
 	Clock     base.Clock
 	Logger    *slog.Logger
+
+	onWait func(time.Duration) // if set, precedes succeed's wait for a writer's silence
 }
 
 // state is a directory's relation to its bucket. It is stored as JSON in store.TapSetting.
@@ -118,6 +120,11 @@ func readIdentity(ctx context.Context, b bucket.Bucket) (*identity, error) {
 			}
 			id.lost = true
 		}
+	} else if isUnreadable(err) && !errors.Is(err, bucket.ErrKey) {
+		if spare, failed := readIdentityCopy(ctx, b); failed == nil && spare.ID != "" {
+			spare.lost, spare.unreadable = true, true
+			id, err = &spare, nil
+		}
 	}
 	if err == nil && id.Version > formatVersion {
 		return nil, fmt.Errorf("%w: the bucket has format %d, this version reads up to %d", store.ErrNewerFormat, id.Version, formatVersion)
@@ -149,7 +156,14 @@ func (o *Options) restoreIdentity(ctx context.Context, id identity) error {
 	if !id.lost {
 		return nil
 	}
-	o.Logger.Error("an object of the bucket was deleted; check the bucket's lifecycle rules", "object", identityName)
+	if id.unreadable {
+		o.Logger.Error("replacing an unreadable object; check the bucket's lifecycle rules", "object", identityName)
+		if err := bucket.Retry(ctx, func() error { return o.Bucket.Delete(ctx, identityName) }); err != nil {
+			return objectError(identityName, err)
+		}
+	} else {
+		o.Logger.Error("an object of the bucket was deleted; check the bucket's lifecycle rules", "object", identityName)
+	}
 	now, err := createIdentity(ctx, o.Bucket, id)
 	if err == nil && (now == nil || now.ID != id.ID) {
 		return errReused
@@ -168,7 +182,7 @@ func hasSegments(s *store.Store) (has bool, err error) {
 
 // createIdentity returns the identity that the bucket has afterwards, which may be another writer's.
 func createIdentity(ctx context.Context, b bucket.Bucket, id identity) (*identity, error) {
-	id.Version, id.lost = formatVersion, false
+	id.Version, id.lost, id.unreadable = formatVersion, false, false
 	if err := write(ctx, b, identityName, id); errors.Is(err, errTaken) {
 		return readIdentity(ctx, b)
 	} else if err != nil {
@@ -247,8 +261,11 @@ func (o *Options) succeed(ctx context.Context, st *state, place string, head *he
 		return sealRestarted, true, nil
 	case err == nil && !own && head.Seal == "" && !o.TakeOver:
 		o.logWait(head)
+		if o.onWait != nil {
+			o.onWait(o.silence(head))
+		}
 		if err = base.Sleep(ctx, base.SystemClock{}, o.silence(head)); err != nil {
-			err = fmt.Errorf("%w: waiting for %v of silence from %q, which has not closed: %w", store.ErrRemote, o.silence(head), head.Name, err)
+			err = o.interrupted(head, err)
 		}
 	}
 	return sealFenced, known, err

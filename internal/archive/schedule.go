@@ -15,6 +15,8 @@ const (
 	snapshotPauseMax = time.Minute
 	// repairPauseMax bounds the time between attempts while verifications keep finding an unreadable object.
 	repairPauseMax = 10 * time.Minute
+	// verifiedAgeMax is how long a successful verification counts while later ones have no result.
+	verifiedAgeMax = verifyPeriod + 10*time.Minute
 )
 
 // schedule is what takeSnapshots knows of the last snapshot. Its times only trigger work, so they follow the wall clock.
@@ -28,6 +30,8 @@ type schedule struct {
 	// repairPause is positive while the verifications find an unreadable object, and damaged is set if a snapshot replaces it.
 	repairPause time.Duration
 	damaged     bool
+	// collectPause is positive after a failed collection. It counts from verified, since each attempt costs a verification.
+	collectPause time.Duration
 }
 
 // takeSnapshots takes a snapshot at the start, after a gap or damage, after snapshotLogBytes, and one period after the last
@@ -56,12 +60,16 @@ func (b *Backup) takeSnapshots() {
 			b.report(snapshotting, err)
 		}
 		collect := last.uncollected && due(last.collected, period) || last.expiring && due(last.time, w.retention)
+		collect = collect && (last.unverified || due(last.verified, last.collectPause))
 		switch {
 		case w.newest.from == 0: // the first snapshot has failed
 		case last.unverified, repair, collect && last.repairPause == 0, due(last.verified, verifyPeriod):
 			failed := b.verify(&last)
 			if collect && failed == nil && last.repairPause == 0 {
-				failed = b.collect(&last)
+				last.collectPause = min(max(2*last.collectPause, time.Second), period)
+				if failed = b.collect(&last); failed == nil {
+					last.collectPause = 0
+				}
 			}
 			err = cmp.Or(err, failed)
 			b.collectionDue.Store(last.damaged && collect)
@@ -115,14 +123,15 @@ func isUnrestorable(err error) bool {
 	return errors.Is(err, errDamaged) || errors.Is(err, errSegmentLost)
 }
 
-// reportVerification is report for writer.verify. An error that says nothing about the objects leaves the last result in force.
+// reportVerification is report for writer.verify. An error that says nothing about the objects leaves damage, or a
+// recent success, in force.
 func (b *Backup) reportVerification(err error) {
 	now := b.Clock.Now()
 	b.mu.Lock()
 	if err == nil {
 		b.unrestorable, b.intact, b.status.Verified = nil, now, now
 		delete(b.failures, verifying) // before Wait returns
-	} else if isUnrestorable(err) {
+	} else if isUnrestorable(err) || !isUnrestorable(b.unrestorable) && now.Sub(b.status.Verified) > verifiedAgeMax {
 		b.unrestorable = err
 	}
 	b.mu.Unlock()

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store"
 )
 
 const (
@@ -111,10 +113,9 @@ func (s *successor) await(ctx context.Context, v *view) error {
 		}
 		err = base.Sleep(ctx, base.SystemClock{}, watchInterval)
 		if s.running && (err != nil || time.Since(began) >= handoverTimeout) {
-			err = errors.Join(err, fenced(head, "it is running", runningAdvice))
-		}
-		if err != nil {
-			return err
+			return errors.Join(err, fenced(head, "it is running", runningAdvice))
+		} else if err != nil {
+			return s.interrupted(head, err)
 		}
 	}
 	if s.head.at.Epoch != v.head.at.Epoch || s.head.Snapshot != v.head.Snapshot {
@@ -126,6 +127,12 @@ func (s *successor) await(ctx context.Context, v *view) error {
 
 func (o *Options) logWait(head *header) {
 	o.Logger.Info("waiting for the bucket's writer to close or stay silent", "writer", head.Name, "silence", o.silence(head))
+}
+
+// interrupted returns the error for a wait whose context has ended. The next attempt must wait as long again.
+func (o *Options) interrupted(head *header, cause error) error {
+	return fmt.Errorf("%w: waiting for %v of silence from %q, which has not closed: %w. Allow that much time, or, if it has stopped, "+
+		"set RemoteConfig.TakeOver (--bucket-take-over) once", store.ErrRemote, o.silence(head), head.Name, cause)
 }
 
 // fence seals the log, provided that the restore has all of it.

@@ -60,14 +60,18 @@ func (w *writer) verify(ctx context.Context, tiered segmentSource, download bool
 			w.readable = nil // the cause may have affected files outside the sample
 		}
 	}()
+	identityErr := w.keepIdentity(ctx) // first, because it is the Auditor's control object
+	if errors.Is(identityErr, ErrFenced) {
+		return identityErr
+	}
 	head := w.lastHeader()
 	if err := w.verifyLog(ctx, &head); err != nil {
 		return err
 	}
-	if err := w.keepIdentity(ctx); isUnreadable(err) || errors.Is(err, errReused) {
-		return fmt.Errorf("%w: %w; if the bucket is still this Log's, delete %q, which is then created again", errDamaged, err, identityName)
-	} else if err != nil {
-		return err
+	if isUnreadable(identityErr) || errors.Is(identityErr, errReused) {
+		return fmt.Errorf("%w: %w; if the bucket is still this Log's, delete %q, which is then created again", errDamaged, identityErr, identityName)
+	} else if identityErr != nil {
+		return identityErr
 	}
 	m := &manifest{at: head.Snapshot}
 	if err := w.verifyOwn(ctx, m.at.snapshotName(), bucket.ToEnd, m, &m.Nonce, head.Nonce); err != nil {
@@ -162,7 +166,7 @@ func (w *writer) verifyLog(ctx context.Context, head *header) error {
 	return nil
 }
 
-// keepIdentity creates the identity again if someone has deleted it. A snapshot replaces all other objects that it needs.
+// keepIdentity creates the identity again if it is missing or unreadable. A snapshot replaces all other objects that it needs.
 func (w *writer) keepIdentity(ctx context.Context) error {
 	var stored identity
 	own, err := w.lastHeader().Identity, read(ctx, w.Bucket, identityName, bucket.ToEnd, &stored)
@@ -171,6 +175,19 @@ func (w *writer) keepIdentity(ctx context.Context) error {
 		return w.restoreIdentity(ctx, own)
 	case err == nil && stored.ID != own.ID:
 		return errReused
+	case err == nil, errors.Is(err, bucket.ErrKey), checkUnclaimed(ctx, w.Bucket) != nil: // the last shows an outage without a write
+		return err
 	}
-	return err
+	// All old objects may be archived. A new header proves ownership, and keeps a copy while the identity is replaced.
+	if err := w.append(ctx, func(*header) {}); err != nil {
+		return err
+	}
+	if _, err := readHeader(ctx, w.Bucket, w.lastHeader().at); err != nil {
+		return err
+	}
+	if read(ctx, w.Bucket, identityName, bucket.ToEnd, &stored) == nil { // an outage has just ended
+		return fmt.Errorf("%w: reading %q failed temporarily", store.ErrRemote, identityName)
+	}
+	own.lost, own.unreadable = true, true
+	return w.restoreIdentity(ctx, own)
 }

@@ -265,3 +265,28 @@ func TestBucketInsideTheDataDirectoryIsRejected(t *testing.T) {
 		require.ErrorContains(t, err, "inside the data directory")
 	}
 }
+
+func TestOpenAwaitsALongSilence(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, twin, next := keeper(t, b), keeper(t, b), keeper(t, b)
+		m.remote.Interval = time.Minute
+		m.start().write(1, 100)
+		require.NoError(t, twin.restore(time.Time{}))
+		wait := m.keepWriting(1, time.Minute, m.kill)
+		err := twin.open()
+		wait()
+		require.ErrorIs(t, err, leat.ErrFenced)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second+time.Millisecond)
+		defer cancel()
+		next.config.Machine.FS = next.disk.FS()
+		_, err = leat.Open(ctx, next.config)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.ErrorContains(t, err, "2m0s of silence")
+
+		require.NoError(t, next.restore(time.Time{}))
+		end := fill(t, next.start().Log, "s", 1, 100)
+		next.stop()
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+	})
+}

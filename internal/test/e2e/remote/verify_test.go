@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -181,5 +182,97 @@ func TestIdleWriterNoticesItsSuccessor(t *testing.T) {
 		next.start()
 		time.Sleep(time.Hour)
 		require.True(t, m.Metrics().Remote.Fenced)
+	})
+}
+
+// freeze fails the reads of the objects with a prefix that exist now, until they are deleted.
+func (m *machine) freeze(prefix string, err error) {
+	var frozen sync.Map
+	for _, name := range names(m.t, m.bucket, prefix) {
+		frozen.Store(name, true)
+	}
+	m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+		if r.Op == faultbucket.Delete {
+			frozen.Delete(r.Name)
+		} else if _, ok := frozen.Load(r.Name); ok && r.Op == faultbucket.Read {
+			return err
+		}
+		return nil
+	})
+}
+
+func TestArchivedIdentityIsReplaced(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b).start()
+		end := m.write(3, 3000)
+		time.Sleep(90 * time.Minute)
+		for _, fault := range []error{fs.ErrPermission, errors.New("frozen")} {
+			m.freeze("", fault)
+			time.Sleep(65 * time.Minute)
+			require.Equal(t, end, m.restoreAsWriter(), fault)
+		}
+		m.stop()
+		m.freeze("identity", fs.ErrPermission)
+		require.Equal(t, end, m.restoreAsWriter())
+		m.start().stop()
+	})
+}
+
+func TestOldVerificationStopsCounting(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b).start()
+		m.write(1, 100)
+		m.bucket.SetFault(deny(faultbucket.Read))
+		time.Sleep(65 * time.Minute)
+		require.Zero(t, m.Metrics().Remote.BackupLag)
+		time.Sleep(10 * time.Minute)
+		require.Greater(t, m.Metrics().Remote.BackupLag, time.Hour)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.ErrorIs(t, m.WaitBackup(ctx), fs.ErrPermission)
+		m.bucket.SetFault(nil)
+		m.stop()
+	})
+}
+
+func deny(op string) func(context.Context, leattest.BucketRequest) error {
+	return func(_ context.Context, r leattest.BucketRequest) error {
+		if r.Op == op {
+			return fs.ErrPermission
+		}
+		return nil
+	}
+}
+
+func TestDeniedDeletionsCostLittle(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		m.remote.Retention = time.Hour
+		m.bucket.SetFault(deny(faultbucket.Delete))
+		moments{}.write(m.start(), 3)
+		time.Sleep(3 * time.Hour)
+		before := m.bucket.Requests()
+		time.Sleep(time.Hour)
+		require.Less(t, m.bucket.Requests()-before, int64(100))
+		require.NotEmpty(t, m.Alerts())
+		m.bucket.SetFault(nil)
+		time.Sleep(61 * time.Minute)
+		require.Empty(t, m.Alerts())
+		require.Len(t, names(t, b, "snapshots/"), 1)
+	})
+}
+
+func TestCloseSealsDuringASlowVerification(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+			if r.Op == faultbucket.List && r.Name == "segments/" {
+				time.Sleep(6 * time.Second)
+			}
+			return nil
+		})
+		end := fill(t, m.start().Log, "s", 1, 100)
+		m.stop()
+		require.Equal(t, end, newMachine(t, b, "other").start().end("s"))
 	})
 }
