@@ -141,3 +141,20 @@ func TestTargetThatIsBehindGetsNoExpiredRecord(t *testing.T) {
 		assert.ErrorIs(t, w.start().tryFlush(time.Minute), mirror.ErrTargetRetention)
 	})
 }
+
+func TestClockThatIsBehindHidesNoEarlyDeletion(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", forever)
+		out, err := w.target.create("out", leat.TopicConfig{RetentionBytes: 1 << 20}).Partition(0)
+		require.NoError(t, err)
+		w.source.add(0, "0")
+		clock := new(fakeclock.Shifted)
+		clock.Shift(-2 * time.Hour)
+		m := w.startWithClock(clock, time.Minute)
+		m.flush()
+		require.NoError(t, out.DeleteRecords(t.Context(), 1))
+		time.Sleep(3 * time.Minute)
+		assert.ErrorIs(t, m.Status().Err(), mirror.ErrTargetRetention)
+		assert.Len(t, w.source.read("in"), 1)
+	})
+}
