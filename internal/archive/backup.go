@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -319,7 +320,7 @@ func (b *Backup) wait(ctx context.Context, hurry <-chan struct{}) error {
 		case confirmed >= end && (unrestorable == nil || errors.Is(unrestorable, errSegmentLost)):
 			return unrestorable
 		case confirmed >= end && hurried && errors.Is(unrestorable, errPending):
-			return nil
+			return b.inheritedLoss()
 		case IsRejection(acquireErr):
 			return acquireErr
 		}
@@ -334,6 +335,15 @@ func (b *Backup) wait(ctx context.Context, hurry <-chan struct{}) error {
 			return fmt.Errorf("%w: %w", context.Cause(ctx), cmp.Or(b.Status().Err, errPending))
 		}
 	}
+}
+
+// inheritedLoss returns errSegmentLost if that was the result of the last verification before Open. No snapshot repairs it.
+func (b *Backup) inheritedLoss() error {
+	w := b.w.Load()
+	if w == nil || w.suspect == "" || strings.HasPrefix(w.suspect, filesPrefix) {
+		return nil
+	}
+	return fmt.Errorf("%w: %w: %s was unreadable at the last verification; WaitBackup waits for the next", store.ErrRemote, errSegmentLost, w.suspect)
 }
 
 // Status returns the current state. It does not block.

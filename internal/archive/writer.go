@@ -40,6 +40,7 @@ type writer struct {
 		skew time.Duration // of the clock at manifest.Time
 	}
 	auditor  *audit.Auditor
+	suspect  string          // the predecessor's header.Suspect; constant after begin
 	readable map[string]bool // the files that this writer has probed since it last found damage
 }
 
@@ -54,7 +55,7 @@ func (w *writer) begin(ctx context.Context, last *header, h header) error {
 		h.Step, h.Suspect = last.Step, last.Suspect
 	}
 	h.Retention, w.auditor = w.retention, audit.New(w.Bucket, identityName, h.Nonce)
-	if h.Suspect != "" {
+	if w.suspect = h.Suspect; h.Suspect != "" {
 		w.auditor.Suspect(h.Suspect)
 	}
 	w.sent = time.Now()

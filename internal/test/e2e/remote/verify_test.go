@@ -276,3 +276,22 @@ func TestCloseSealsDuringASlowVerification(t *testing.T) {
 		require.Equal(t, end, newMachine(t, b, "other").start().end("s"))
 	})
 }
+
+func TestCloseReportsAKnownLossDuringASlowVerification(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, _ := tiered(t, b, 10, 3000)
+		m.stop()
+		name := names(t, b, "segments/")[0]
+		repair := damage(t, b, name, true)
+		require.ErrorContains(t, m.start().Close(), name)
+		m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+			if r.Op == faultbucket.List && r.Name == "segments/" {
+				time.Sleep(9 * time.Second)
+			}
+			return nil
+		})
+		require.ErrorContains(t, m.start().Close(), name+" was unreadable")
+		repair()
+		newMachine(t, b, "other").start().stop()
+	})
+}
