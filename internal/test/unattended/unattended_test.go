@@ -166,7 +166,7 @@ func (s *simulation) clockJumps() {
 	s.begin("clock jumps")
 	for _, d := range []time.Duration{-time.Hour, 10 * day, -10 * day} {
 		s.clock.Jump(d)
-		s.skip(2, 40*time.Minute) // watchers learn of expired rows after the grace period
+		s.skip(3, 40*time.Minute) // watchers learn of expired rows after the grace period
 		s.addJobs(10, job{Kind: plain})
 		s.addEvents()
 		s.awaitWork(plain)
