@@ -152,6 +152,8 @@ func TestClockThatIsBehindHidesNoEarlyDeletion(t *testing.T) {
 		clock.Shift(-2 * time.Hour)
 		m := w.startWithClock(clock, time.Minute)
 		m.flush()
+		m.stop()
+		m = w.startWithClock(clock, time.Minute)
 		require.NoError(t, out.DeleteRecords(t.Context(), 1))
 		time.Sleep(3 * time.Minute)
 		assert.ErrorIs(t, m.Status().Err(), mirror.ErrTargetRetention)

@@ -191,6 +191,7 @@ func (c *copier) advance(cur *cursor, counts *tally, complete bool) {
 	}
 	cur.backlog.bytes, cur.backlog.unfinished = cur.backlog.bytes+cur.backlog.unfinished, 0
 	if counts.span.Next = cur.state.Next; cur.originals != nil {
+		counts.span.Arrived = max(cur.route.target.clock.nowOr(0), 0)
 		cur.state.Copies = cur.originals.add(counts.span)
 	}
 	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) {

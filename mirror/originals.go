@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/clockguard"
@@ -15,26 +14,18 @@ type originals struct {
 	ticked  time.Time     // when the spans had their ages
 	slept   time.Duration // how long the machine had slept, at the last jump of the wall clock
 	encoded time.Time     // zero if the stored value is outdated
-
-	inherited []mirrorstate.Span // those of the stored value
 }
 
 // newOriginals continues from a stored value. After a takeover, its time is from another machine's clock, and there was
 // no downtime.
 func newOriginals(wall wallClock, stored string, deleteAfter time.Duration, isTakeover bool) *originals {
 	o := &originals{Copies: mirrorstate.DecodeCopies(stored), wall: wall, ticked: time.Now(), slept: clockguard.Slept()}
-	o.inherited = slices.Clone(o.Spans)
 	if o.Period = deleteAfter.Milliseconds(); isTakeover {
 		o.Step(wall())
 	} else {
 		o.Resume(wall())
 	}
 	return o
-}
-
-// isInherited reports whether an earlier run has made a span's first copy. The span may have grown since.
-func (o *originals) isInherited(s mirrorstate.Span) bool {
-	return slices.ContainsFunc(o.inherited, func(old mirrorstate.Span) bool { return old.To == s.To && old.End == s.End })
 }
 
 // tick brings the ages up to date.

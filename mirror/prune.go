@@ -111,8 +111,8 @@ func (c *copier) checkKept(ctx context.Context, cur *cursor, starts map[*route]a
 	r, s := cur.route, &cur.state
 	s.Held = s.Held || slices.ContainsFunc(cur.originals.Spans, r.arrivedExpired)
 	for _, span := range cur.originals.Due() {
-		if cur.originals.isInherited(span) { // a clock without a battery has missed the downtime
-			span.Earlier += max(r.now(c.wall)-int64(cur.originals.Wall), 0)
+		if span.Arrived > 0 { // a clock without a battery has missed the downtime
+			span.Earlier += max(r.target.clock.nowOr(0)-span.Arrived-span.AgeMax(), 0)
 		}
 		if s.Held || span.End == 0 || !r.keepsLess() || r.mayHaveExpired(&span, c.cfg.DeleteAfter) {
 			continue

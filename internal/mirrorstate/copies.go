@@ -39,6 +39,8 @@ type Span struct {
 	Next int64 // the source offset after the span
 	// The first copy is the record before offset End in the target partition To. End is 0 if no copy is known.
 	To, End int64
+	// Arrived is the target's time at that copy, or 0 if the target reports none.
+	Arrived int64
 	// Oldest is the greatest age that a record had on arrival, by its timestamp.
 	Oldest int64
 
@@ -53,8 +55,8 @@ type Span struct {
 // AgeMax returns the longest time that may have passed since the span's first copy.
 func (s *Span) AgeMax() int64 { return s.Earlier + s.Ran + s.Down }
 
-func (s *Span) fields() [8]*int64 {
-	return [...]*int64{&s.Next, &s.To, &s.End, &s.Oldest, &s.Ran, &s.Down, &s.Waited, &s.Earlier}
+func (s *Span) fields() [9]*int64 {
+	return [...]*int64{&s.Next, &s.To, &s.End, &s.Oldest, &s.Ran, &s.Down, &s.Waited, &s.Earlier, &s.Arrived}
 }
 
 // Add records that the offsets before s.Next are copied now.
@@ -65,7 +67,7 @@ func (c *Copies) Add(s Span) {
 	if n := len(c.Spans); n >= spansMax || n > 0 && c.Spans[n-1].AgeMax() < c.Period/SpansPerPeriod {
 		last := c.Spans[n-1]
 		if s.Oldest, s.Earlier = max(s.Oldest, last.Oldest), last.AgeMax(); last.End > 0 {
-			s.To, s.End = last.To, last.End
+			s.To, s.End, s.Arrived = last.To, last.End, last.Arrived
 		}
 		c.Spans = c.Spans[:n-1]
 	}
@@ -128,7 +130,7 @@ func (c *Copies) Due() []Span {
 
 // Encode returns the value of State.Copies, which is varints in base64:
 //
-//	Wall | Next | for each span: Next To End Oldest Ran Down Waited Earlier
+//	Wall | Next | for each span: Next To End Oldest Ran Down Waited Earlier Arrived
 func (c *Copies) Encode() string {
 	if c.Next == 0 {
 		return ""

@@ -69,10 +69,10 @@ func TestCopiesOfSteadyStream(t *testing.T) {
 }
 
 // storedCopies is a value that every later version must read.
-const storedCopies = "AhISBAYICgwOEA"
+const storedCopies = "AhISBAYICgwOEBQ"
 
 func TestCopiesStoredForm(t *testing.T) {
-	want := Copies{Wall: 1, Next: 9, inherited: 9, Spans: []Span{{Next: 9, To: 2, End: 3, Oldest: 4, Ran: 5, Down: 6, Waited: 7, Earlier: 8}}}
+	want := Copies{Wall: 1, Next: 9, inherited: 9, Spans: []Span{{Next: 9, To: 2, End: 3, Oldest: 4, Ran: 5, Down: 6, Waited: 7, Earlier: 8, Arrived: 10}}}
 	assert.Equal(t, storedCopies, want.Encode())
 	assert.Equal(t, want, DecodeCopies(storedCopies))
 	for n := range len(storedCopies) {
