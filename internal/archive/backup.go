@@ -305,6 +305,9 @@ func (b *Backup) confirm(n store.CommitNumber, t time.Time) {
 // errPending is why Wait has not returned if no request has failed. The bucket may be slow, or a request may hang.
 var errPending = fmt.Errorf("%w: the upload has not completed yet", store.ErrRemote)
 
+// errUnverified is the result of Close while verifications have no result, as after an outage.
+var errUnverified = fmt.Errorf("%w: all writes are uploaded, but the backup could not be verified", store.ErrRemote)
+
 // Wait returns once every write that was acknowledged before the call is restorable. It keeps waiting while the
 // bucket is unavailable or being repaired, but fails for a lost segment. If ctx ends first, the error also has the current failure.
 func (b *Backup) Wait(ctx context.Context) error { return b.wait(ctx, nil) }
@@ -321,6 +324,8 @@ func (b *Backup) wait(ctx context.Context, hurry <-chan struct{}) error {
 			return unrestorable
 		case confirmed >= end && hurried && errors.Is(unrestorable, errPending):
 			return b.inheritedLoss()
+		case confirmed >= end && hurried && !isUnrestorable(unrestorable):
+			return fmt.Errorf("%w: %w", errUnverified, unrestorable)
 		case IsRejection(acquireErr):
 			return acquireErr
 		}
@@ -393,13 +398,13 @@ func (b *Backup) Close() error {
 		close(b.closing)
 		hurry, cancel := context.WithTimeout(ctx, closeTimeout-sealTime)
 		defer cancel()
-		if err = b.wait(ctx, hurry.Done()); err == nil || errors.Is(err, errSegmentLost) && ctx.Err() == nil {
+		if err = b.wait(ctx, hurry.Done()); err == nil || errors.Is(err, errUnverified) || errors.Is(err, errSegmentLost) && ctx.Err() == nil {
 			b.sealClosed(ctx, hurry.Done())
 		}
 	}
 	b.cancel(engine.ErrClosed)
 	b.work.Wait()
-	if isUnrestorable(err) && ctx.Err() == nil {
+	if errors.Is(err, errUnverified) || isUnrestorable(err) && ctx.Err() == nil {
 		return err
 	}
 	if err != nil && b.store.Failure() == nil {

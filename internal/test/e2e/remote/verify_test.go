@@ -295,3 +295,20 @@ func TestCloseReportsAKnownLossDuringASlowVerification(t *testing.T) {
 		newMachine(t, b, "other").start().stop()
 	})
 }
+
+func TestCloseSealsAnUnverifiedBackup(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b).start()
+		end := m.write(1, 100)
+		m.bucket.SetFault(func(ctx context.Context, r leattest.BucketRequest) error {
+			if r.Op == faultbucket.List {
+				return down(ctx, r)
+			}
+			return nil
+		})
+		time.Sleep(2 * time.Hour)
+		require.ErrorContains(t, m.Close(), "all writes are uploaded")
+		m.Log = nil
+		require.Equal(t, end, newMachine(t, b, "other").start().end("s"))
+	})
+}
