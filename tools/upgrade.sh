@@ -98,6 +98,9 @@ await() {
 	done
 }
 
+# metadata_version prints the declaration of the highest metadata version of a commit, or of the working tree.
+metadata_version() { git grep -ho 'MetadataVersionMax = .*' ${1:+"$1"} -- raftmeta; }
+
 use_features() { # pass -leat.mixed while the cluster runs two versions
 	"$work/features" -test.run 'OfUpgrade$' -leat.brokers "$brokers" "$@" || fail "transactions and queues: $*"
 }
@@ -117,6 +120,7 @@ for program in new old new; do
 		echo "upgrade: node $n runs the $program program"
 		[[ $program == old || $n == 3 ]] && continue
 		use_features -leat.mixed
+		[[ $(metadata_version "$old") != "$(metadata_version "$new")" ]] || continue # there is nothing to finalize
 		! leat cluster finalize 2>/dev/null || fail "the upgrade was finalized while node 3 ran the old program"
 	done
 done
