@@ -80,8 +80,11 @@ func (x *offsetsTest) commitAsClient(group string) {
 // requireAfterMonth lets a month pass, and requires that only the groups of the given kinds have offsets.
 func (x *offsetsTest) requireAfterMonth(kinds ...string) {
 	x.Helper()
-	for range 3 {
-		x.clock.Advance(10 * fixture.Day)
+	for range 10 {
+		// A leap of the clock fences nodes, and a new coordinator loads its groups only at the first request.
+		_, err := x.admin.FetchOffsets(x.Context(), "client")
+		require.NoError(x, err)
+		x.clock.Advance(3 * fixture.Day)
 		time.Sleep(2 * time.Second)
 	}
 	for i, l := range x.nodes() {
