@@ -1,6 +1,8 @@
 package mirror_test
 
 import (
+	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -57,7 +59,47 @@ func TestClockThatIsAheadPausesNothing(t *testing.T) {
 	})
 }
 
-func TestFullDiskEndsTheGracePeriod(t *testing.T) {
+func TestStaleClockWaitsForSlowRetentionCheck(t *testing.T) {
+	for _, described := range []bool{true, false} {
+		t.Run(fmt.Sprint("described=", described), func(t *testing.T) {
+			inWorld(t, false, func(t *testing.T, w *world) {
+				w.target.cfg.RetentionCheckInterval = 20 * time.Minute
+				w.target.options = []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, Users: []leat.KafkaUser{},
+					Allow: func(_ context.Context, _ leat.KafkaIdentity, actions []leat.KafkaAction) (allowed []bool) {
+						for _, a := range actions {
+							allowed = append(allowed, described || a.Name == "out")
+						}
+						return allowed
+					}})}
+				w.target.shiftClock(21 * day)
+				w.target.link.hidesClock.Store(true)
+				w.source.create("in", forever)
+				w.target.create("out", leat.TopicConfig{})
+				w.source.add(0, "0")
+				m := w.start(deleteAfter(time.Second))
+				time.Sleep(25 * time.Minute)
+				require.Empty(t, w.target.copies(0))
+				assert.ErrorIs(t, m.Status().Err(), mirror.ErrTargetRetention)
+				assert.Len(t, w.source.read("in"), 1)
+			})
+		})
+	}
+}
+
+func TestOriginalsGoAfterTheRetentionCheck(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.target.cfg.RetentionCheckInterval = time.Minute
+		w.target.restart()
+		w.target.link.hidesClock.Store(true)
+		w.source.create("in", forever)
+		w.target.create("out", leat.TopicConfig{})
+		w.source.add(0, "0")
+		w.start(deleteAfter(time.Second))
+		assert.GreaterOrEqual(t, await(t, "deletion", func() bool { return len(w.source.read("in")) == 0 }), 2*time.Minute)
+	})
+}
+
+func TestFullDiskShortensDeleteAfter(t *testing.T) {
 	inWorld(t, false, func(t *testing.T, w *world) {
 		w.source.close()
 		w.source.disk.SetCapacity(16 << 20)
@@ -68,18 +110,14 @@ func TestFullDiskEndsTheGracePeriod(t *testing.T) {
 			_, err = p.ProduceSync(t.Context(), leat.Record{Topic: "in", Value: []byte(padded([]string{"0"}, 256<<10)[0])})
 		}
 		require.ErrorIs(t, err, leat.ErrDiskFull)
-		m := w.start(deleteAfter(day))
-		m.flush()
-		time.Sleep(2 * time.Minute)
-		m.stop()
-		require.True(t, w.source.Metrics().Storage.DiskFull, "DeleteAfter itself is not shortened")
-		w.editState(func(s *mirrorstate.State) { // two days of downtime
-			copies := mirrorstate.DecodeCopies(s.Copies)
-			copies.Wall -= mirrorstate.Time((2 * day).Milliseconds())
-			s.Copies = copies.Encode()
-		})
+		backlog := len(w.source.read("in"))
 		w.start(deleteAfter(day))
 		await(t, "free space", func() bool { return !w.source.Metrics().Storage.DiskFull })
+		assert.Equal(t, backlog, len(w.target.read("out")))
+
+		w.source.add(0, "later")
+		time.Sleep(3 * time.Minute)
+		assert.Equal(t, []string{"later"}, unpadded(valuesOf(w.source.read("in"))), "DeleteAfter applies again")
 	})
 }
 

@@ -37,9 +37,12 @@ type Config struct {
 	// unlimited retention, the source then keeps every record until the target has it. Records that Map or a reset of
 	// the group has skipped are deleted too. It does not wait for other consumers, and is an error for a compacted topic.
 	//
-	// The time counts across restarts. Downtime counts after a grace period of an hour, or at once if the source's
-	// disk is full. A step of the wall clock does not count. If the target has deleted copies early, the originals stay;
-	// see [ErrTargetRetention]. To notice that on Kafka, they stay for at least ten minutes if its retention is shorter.
+	// The time counts across restarts. Downtime counts after a grace period of an hour, and a step of the wall clock
+	// never. While the source's disk is full, copied records are deleted sooner, oldest first.
+	//
+	// If the target has deleted copies early, the originals stay; see [ErrTargetRetention]. To notice that on a Kafka
+	// target with a shorter retention, they wait for two of its retention checks, or up to a day if the mirror may not
+	// describe the brokers' configs.
 	DeleteAfter time.Duration
 
 	// IgnoreTargetRetention copies records that the target will delete on arrival, and lets DeleteAfter delete their

@@ -34,6 +34,7 @@ type copier struct {
 	window   window
 	limiter  *ratelimit.Limiter
 
+	checkInterval     checkInterval
 	surveyAt, pruneAt time.Time
 	jitter            float64 // the fraction by which backoffs are shorter, so that the mirrors of one outage do not return together
 }
@@ -111,7 +112,8 @@ func (c *copier) poll(ctx context.Context) *chunk {
 
 // step copies one round, or with exactly-once the rounds of one transaction, and commits.
 func (c *copier) step(ctx context.Context) {
-	if c.verifyQueue(ctx); c.head() == nil {
+	c.verifyQueue(ctx)
+	if c.raiseBounds(ctx); c.head() == nil {
 		return
 	}
 	r, done := &c.round, newProgress()

@@ -48,7 +48,7 @@ type fetch struct {
 type chunk struct {
 	cursor     *cursor
 	generation int // the cursor's; the chunk is void once they differ
-	from       int64
+	from, end  int64
 	*fetch
 
 	data   *kmsg.FetchResponseTopicPartition
@@ -140,8 +140,8 @@ func (f *fetcher) finish(result *fetch) (chunks []*chunk) {
 			err = admin.ErrNoResult
 		}
 		if c.failed = f.source.partitionError(t, n, err); err == nil {
-			c.data, c.reader, c.cursor.fetchFrom = p, newReader(p, c.from, f.buffer), endOf(p, c.from)
-			if c.cursor.fetchFrom > c.from {
+			c.data, c.reader, c.end = p, newReader(p, c.from, f.buffer), endOf(p, c.from)
+			if c.cursor.fetchFrom = c.end; c.end > c.from {
 				f.rotation = c.cursor.index + 1
 			}
 		}

@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/mirrorstate"
@@ -38,10 +40,12 @@ func (c *copier) prune(ctx context.Context) {
 			c.cfg.Logger.Warn("mirror: the source's retention can delete records before they are copied; make it unlimited, and DeleteAfter frees the space",
 				"topic", cur.Topic)
 		}
-		cur.originals.Period, cur.originals.Full = c.period(cur.route).Milliseconds(), source.configs[properties.NodeDiskFull] == "true"
-		cur.originals.tick()
-		errs[cur] = c.checkKept(ctx, cur, starts)
-		if due := cur.originals.Due(); errs[cur] == nil && len(due) > 0 {
+		o, check := cur.originals, c.checkTime(ctx, cur.route)
+		o.Period, o.PeriodFull = max(c.cfg.DeleteAfter, check.usual).Milliseconds(), check.least.Milliseconds()
+		o.Full = source.configs[properties.NodeDiskFull] == "true"
+		o.tick()
+		errs[cur] = c.checkKept(ctx, cur, check.usual, starts)
+		if due := o.Due(); errs[cur] == nil && len(due) > 0 {
 			before[cur] = due[len(due)-1].Next
 		}
 	}
@@ -80,6 +84,9 @@ func (c *copier) prune(ctx context.Context) {
 		o := cur.originals
 		isDeleted := before[cur] > 0 && err == nil && cur.running
 		if isDeleted {
+			if oldest := o.Spans[0]; oldest.Ran+oldest.Down < c.cfg.DeleteAfter.Milliseconds() {
+				c.tracker.faults.Repeated(slog.LevelWarn, "full "+cur.Topic, leat.ErrDiskFull, "mirror: deleted copied records before DeleteAfter", "topic", cur.Topic)
+			}
 			o.Spans = slices.Delete(o.Spans, 0, len(o.Due()))
 		}
 		if isDeleted || o.isOutdated() {
@@ -90,31 +97,24 @@ func (c *copier) prune(ctx context.Context) {
 	c.commit(ctx)
 }
 
-// retentionCheckTime is twice Kafka's default log.retention.check.interval.ms.
-const retentionCheckTime = 10 * time.Minute
-
-// period returns how long a route's originals stay after their copy. If the target does not report its clock, only its
-// retention check shows whether the copies have expired on arrival.
-func (c *copier) period(r *route) time.Duration {
-	if t := r.target; !c.cfg.IgnoreTargetRetention && !t.clock.isKnown() && !t.keeps.fromAppend && t.keeps.millis < r.source.keeps.millis {
-		return max(c.cfg.DeleteAfter, retentionCheckTime)
-	}
-	return c.cfg.DeleteAfter
-}
-
 // checkKept returns ErrTargetRetention if the target has not kept the copies of a cursor's originals. That is stored,
-// because a higher limit removes the evidence, but brings no copy back. starts caches the log starts of the targets.
-func (c *copier) checkKept(ctx context.Context, cur *cursor, starts map[*route]admin.Offsets) error {
+// because a higher limit removes the evidence, but brings no copy back. It checks the spans that are due, and those that
+// may still await the retention check. starts caches the log starts of the targets.
+func (c *copier) checkKept(ctx context.Context, cur *cursor, checkTime time.Duration, starts map[*route]admin.Offsets) error {
 	if c.cfg.IgnoreTargetRetention {
 		return nil
 	}
 	r, s := cur.route, &cur.state
 	s.Held = s.Held || slices.ContainsFunc(cur.originals.Spans, r.arrivedExpired)
-	for _, span := range cur.originals.Due() {
+	due := len(cur.originals.Due())
+	for i, span := range cur.originals.Spans {
+		if i >= due && span.Ran >= checkTime.Milliseconds() {
+			continue
+		}
 		if span.Arrived > 0 { // a clock without a battery has missed the downtime
 			span.Earlier += max(r.target.clock.nowOr(0)-span.Arrived-span.AgeMax(), 0)
 		}
-		if s.Held || span.End == 0 || !r.keepsLess() || r.mayHaveExpired(&span, c.cfg.DeleteAfter) {
+		if s.Held || span.End == 0 || !r.keepsLess() || r.mayHaveExpired(&span, max(c.cfg.DeleteAfter, checkTime)) {
 			continue
 		}
 		if starts[r] == nil {

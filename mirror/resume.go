@@ -18,11 +18,8 @@ import (
 // resumption is a cursor that is about to resume.
 type resumption struct {
 	*cursor
-	start     int64                  // of the source partition
-	committed mirrorstate.Checkpoint // in the source group; zero if there is none
-	// uncopied means that the stored checkpoint covers a record that the target lacks, and uncopiedErr why that is unknown.
-	uncopied    bool
-	uncopiedErr error
+	start     int64             // of the source partition
+	committed mirrorstate.State // in the source group; zero if there is none
 }
 
 // readCommits sets the states of cursors from the source group. It needs only the source, so that the lag and the errors
@@ -44,7 +41,7 @@ func (c *copier) readCommits(ctx context.Context, cursors []*cursor) (all []*res
 		var committed *mirrorstate.State
 		if commit.offset >= 0 {
 			committed = new(mirrorstate.Decode(commit.offset, commit.metadata))
-			one.committed = committed.Checkpoint
+			one.committed = *committed
 			if committed.Reset && committed.Synced == 0 && committed.Next > start.At { // later deletions count, also before it resumes
 				committed.Synced = mirrorstate.Now()
 			}
@@ -81,12 +78,9 @@ func (c *copier) resumeAll(ctx context.Context, all []*resumption, ends admin.Of
 		if _, ok := unusable[one.route]; !ok {
 			unusable[one.route] = c.readStored(ctx, one.route)
 		}
-		if unusable[one.route] == nil && c.leaderError(one.cursor, ends) == nil { // not in parallel, because it calls Map
-			one.uncopied, one.uncopiedErr = c.findUncopied(ctx, one, ends)
-		}
 	}
 	errs := inParallel(all, func(one *resumption) error {
-		if err := cmp.Or(c.leaderError(one.cursor, ends), unusable[one.route], one.uncopiedErr); err != nil {
+		if err := cmp.Or(c.leaderError(one.cursor, ends), unusable[one.route]); err != nil {
 			return err
 		}
 		return c.resume(ctx, one, ends)
@@ -153,11 +147,11 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	}
 	s, stored := r.state, r.stored
 	if r.committed.Epoch > 0 {
-		stored.Doubtful = s.Doubtful || r.uncopied || r.committed.Compare(stored.Previous()) < 0
+		stored.Doubtful = s.Doubtful || !r.committed.Allows(stored.Next) || r.committed.Compare(stored.Previous()) < 0
 	} else { // it may be a clone's, and must not skip records without evidence
 		stored.Doubtful = s.Doubtful || stored.Next > r.start
 	}
-	known := []mirrorstate.Checkpoint{s.Checkpoint, r.committed, stored}
+	known := []mirrorstate.Checkpoint{s.Checkpoint, r.committed.Checkpoint, stored}
 	slices.SortStableFunc(known, func(a, b mirrorstate.Checkpoint) int { return b.Compare(a) })
 	epoch, isFirst := known[0].Epoch+1, known[0].Epoch == 0 && !s.Reset
 	if c.cfg.ExactlyOnce {
@@ -216,6 +210,9 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	}
 	chosen.Partition, chosen.Epoch, chosen.Step, chosen.Doubtful = r.Partition, epoch, 0, false
 	s.Checkpoint, s.Reset, s.Held = chosen, false, s.Held && !c.cfg.IgnoreTargetRetention
+	if s.Bound = 0; c.cfg.ExactlyOnce && r.route.source.isCompacted() {
+		s.Bound = s.Next + 1
+	}
 	if discarded { // the offsets have other records now
 		s.Copies = ""
 	}
@@ -245,7 +242,7 @@ func (c *copier) choose(ctx context.Context, r *resumption, known []mirrorstate.
 		case found == present || err != nil:
 			return one, discarded, err
 		case found == removed && !one.Doubtful:
-			if r.committed.Epoch > 0 && one.Compare(r.committed) > 0 { // no remaining record is skipped, but a restore would hide deleted ones
+			if r.committed.Epoch > 0 && one.Compare(r.committed.Checkpoint) > 0 { // no remaining record is skipped, but a restore would hide deleted ones
 				c.cfg.Logger.Warn("mirror: the checkpoint is ahead of the source group, and its record is gone; if the source was restored, reset the group",
 					"topic", r.Topic, "partition", r.Partition, "offset", one.Next)
 			}

@@ -508,3 +508,28 @@ func TestCompactionAfterCrashRepeatsNoMappedRecord(t *testing.T) {
 		assert.Len(t, w.target.read("out"), 5)
 	})
 }
+
+func TestCompactionAfterCrashNeedsNoMatchingCopy(t *testing.T) {
+	inWorld(t, true, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		w.target.create("out", leat.TopicConfig{TimestampType: leat.LogAppendTime})
+		mapped := func(c *mirror.Config) {
+			c.Map = func(r *leat.Record) (bool, error) {
+				r.Value = fmt.Append(nil, time.Now())
+				return true, nil
+			}
+		}
+		m := w.start(mapped)
+		m.flush()
+		sprung := w.target.link.before(kmsg.EndTxn, w.source.link.cut)
+		w.source.write(aged("gone", 0), aged("differs", time.Hour), aged("compacted", 0))
+		<-sprung
+		time.Sleep(time.Second)
+		w.crash(m)
+		w.source.put("compacted", "new")
+		w.source.compact()
+		w.target.dropFirstCopy()
+		w.start(mapped).flush()
+		assert.Len(t, w.target.read("out"), 3)
+	})
+}

@@ -90,7 +90,7 @@ func (c *copier) fill(ctx context.Context, done *progress) {
 		cur := ch.cursor
 		searchEnd, isFirst := cur.searchEnd(), len(r.entries) == 0 && len(done.counts) == 0
 		// The search for a rejected record must fail no other partition, and verifyQueue needs all progress settled.
-		if r.last = searchEnd > 0 && !isFirst || ch.failed != nil || ch.dials > cur.sourceDials; r.last {
+		if r.last = searchEnd > 0 && !isFirst || ch.failed != nil || ch.dials > cur.sourceDials || !cur.state.Allows(ch.end); r.last {
 			return
 		}
 		ended, err := c.take(ctx, ch, searchEnd)

@@ -122,6 +122,31 @@ func (c *copier) verifyQueue(ctx context.Context) {
 	c.failWhere(unverified, func(cur *cursor) error { return c.verifySource(ctx, cur) })
 }
 
+var errUnbounded = errors.New("the group has gone back, or cannot be read")
+
+// raiseBounds commits a State.Bound that allows the chunks of the queue. After a crash, the target's checkpoint is one
+// transaction ahead of the source group, but so it is for a source that was cloned or restored at that point.
+func (c *copier) raiseBounds(ctx context.Context) {
+	var raised []*cursor
+	for _, ch := range c.queue {
+		if cur := ch.cursor; !ch.isVoid() && !cur.state.Allows(ch.end) {
+			cur.state.Bound, raised = max(ch.end, ch.data.HighWatermark)+1, append(raised, cur)
+			c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.state.Bound = cur.state.Bound })
+		}
+	}
+	if len(raised) == 0 {
+		return
+	}
+	c.commit(ctx)
+	for _, cur := range raised {
+		var saved int64
+		c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { saved = p.saved.Bound })
+		if cur.running && saved != cur.state.Bound {
+			c.fail(cur, c.source.groupError(c.member.group, errUnbounded))
+		}
+	}
+}
+
 // verifyTargets verifies the cursors whose records may have gone over a new connection, and fails those that do not fit.
 // It must precede their next states, which would hide a loss. With exactly-once it follows the commit, which it could
 // delay past the transaction's timeout; a restored target usually rejects that producer.

@@ -25,11 +25,15 @@ const (
 // It follows the rules of package clockguard, in a form that fits in a commit and can move between machines: running
 // time counts at once, and downtime after a grace period. A step of the wall clock never counts.
 type Copies struct {
-	Period int64  // the age at which a span is due; not stored
-	Full   bool   // the source's disk is full, so downtime has no grace period; not stored
-	Wall   Time   // the wall clock when the spans had their ages
-	Next   int64  // the source offset after the newest span, also once that is removed
-	Spans  []Span // oldest first
+	Period int64 // the age at which a span is due; not stored
+	// Full means that the source's disk is full. Downtime then has no grace period, and the oldest span is due at the
+	// age PeriodFull. Neither is stored.
+	Full       bool
+	PeriodFull int64
+
+	Wall  Time   // the wall clock when the spans had their ages
+	Next  int64  // the source offset after the newest span, also once that is removed
+	Spans []Span // oldest first
 
 	inherited int64 // Next, when the value was decoded
 }
@@ -121,6 +125,9 @@ func (c *Copies) Step(now Time) {
 // Due returns the oldest spans, as far as they have reached the period.
 func (c *Copies) Due() []Span {
 	for i, s := range c.Spans {
+		if c.Full && i == 0 && s.Ran+s.Down >= c.PeriodFull {
+			continue
+		}
 		if s.Ran < c.Period && (s.Ran+s.Down < c.Period || s.Waited < grace && !c.Full) {
 			return c.Spans[:i]
 		}

@@ -49,6 +49,18 @@ func TestCopiesBecomeDue(t *testing.T) {
 	}
 }
 
+func TestCopiesOnFullDisk(t *testing.T) {
+	c := Copies{Period: day, Full: true, PeriodFull: 4 * hour, Wall: today}
+	c.Add(Span{Next: 1})
+	c.Run(3 * hour)
+	assert.Empty(t, c.Due())
+	c.Add(Span{Next: 2})
+	c.Run(5 * hour)
+	assert.Len(t, c.Due(), 1, "only the oldest span goes early")
+	c.Resume(c.Wall + day)
+	assert.Len(t, c.Due(), 2, "downtime has no grace period")
+}
+
 func TestCopiesOfSteadyStream(t *testing.T) {
 	c, deleted := Copies{Period: day, Wall: today}, int64(0)
 	for now := int64(1); now < 10*day/minute; now++ { // one record each minute

@@ -78,6 +78,10 @@ type State struct {
 	// The mirror began at the source offset From, after its last reset. The target partition then ended at FromEnd.
 	From    int64 `json:"from,omitempty"`
 	FromEnd int64 `json:"from_end,omitempty"`
+	// Bound, if not 0, is one more than an end offset that the source had before this commit. No transaction of the epoch
+	// reaches it, so a target checkpoint that does belongs to another history of the source. Only a compacted source
+	// needs it, because it can lose a checkpoint's record and keep earlier ones.
+	Bound int64 `json:"bound,omitempty"`
 	// Reset means that Next comes from a reset of the group, and overrides all checkpoints.
 	Reset bool `json:"reset,omitempty"`
 	// Stopped, if not empty, is why the partition must not resume before a reset.
@@ -99,6 +103,9 @@ type State struct {
 	// Held means that the target has not kept some copies, so no original may be deleted before a reset.
 	Held bool `json:"held,omitempty"`
 }
+
+// Allows reports whether a transaction that follows the commit of s may copy up to the source offset next.
+func (s *State) Allows(next int64) bool { return s.Bound == 0 || next < s.Bound }
 
 // Time is a time in Unix milliseconds, or 0 for none.
 type Time int64
