@@ -94,5 +94,10 @@ func (c *Cluster) FailDisk(id int) { c.t.Helper(); c.sim.Disk(id).FailSync() }
 // HangDisk makes every fsync on a node's disk block until RepairDisk.
 func (c *Cluster) HangDisk(id int) { c.t.Helper(); c.sim.Disk(id).HangSync() }
 
-// RepairDisk undoes FillDisk, FailDisk and HangDisk.
+// SlowDisk adds delay to each fsync of a node's Raft log, which all replicated writes and elections wait for.
+// It lasts until RepairDisk, also across restarts. Background work, such as a flush, is not delayed, so that the
+// clock of a synctest bubble keeps running.
+func (c *Cluster) SlowDisk(id int, delay time.Duration) { c.t.Helper(); c.sim.Disk(id).SlowSync(delay) }
+
+// RepairDisk undoes FillDisk, FailDisk, SlowDisk and HangDisk.
 func (c *Cluster) RepairDisk(id int) { c.t.Helper(); c.sim.Disk(id).Repair() }

@@ -233,3 +233,25 @@ func TestClusterCloseCutOff(t *testing.T) {
 		c.Start(2)
 	})
 }
+
+func TestSlowDiskDelaysWritesUntilRepair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const delay = 50 * time.Millisecond
+		c := leattest.NewCluster(t, 1)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		p, err := c.Node(1).NewProducer()
+		require.NoError(t, err)
+		write := func() time.Duration {
+			began := time.Now()
+			_, err := p.ProduceSync(t.Context(), leat.Record{Topic: "t", Value: []byte("x")})
+			require.NoError(t, err)
+			return time.Since(began)
+		}
+		write()
+		c.SlowDisk(1, delay)
+		require.GreaterOrEqual(t, write(), delay)
+		c.RepairDisk(1)
+		require.Less(t, write(), delay)
+	})
+}

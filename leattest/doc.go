@@ -36,7 +36,7 @@
 //     killed process.
 //   - Cut, Isolate, Partition and related methods partition the network. Slow degrades it, and
 //     ResetConnections breaks connections.
-//   - FillDisk, FailDisk and HangDisk inject disk faults. Wipe erases a disk.
+//   - FillDisk, FailDisk, SlowDisk and HangDisk inject disk faults. Wipe erases a disk.
 //   - AddNode adds a node. RemoveNode drains and removes a node.
 //
 // Network partitions are silent: sent data is held until the network heals, and calls block until

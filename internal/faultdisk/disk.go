@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -27,6 +28,8 @@ type Disk struct {
 	failSync bool          // fsync fails
 	noFiles  bool          // no file can be opened
 	hung     chan struct{} // closed when fsyncs resume; nil if they are not blocked
+	slow     time.Duration // see SlowSync
+	repaired chan struct{} // closed and replaced by Repair
 	// atSync is called before the fsync that brings syncs to 0.
 	atSync func()
 	syncs  int
@@ -44,7 +47,7 @@ type boot struct {
 
 // New returns an empty disk. seed determines which unsynced data survives a power loss.
 func New(seed uint64) *Disk {
-	d := &Disk{rng: rand.New(rand.NewPCG(seed, 0x6661756c74646973))}
+	d := &Disk{rng: rand.New(rand.NewPCG(seed, 0x6661756c74646973)), repaired: make(chan struct{})}
 	d.current = &boot{disk: d, mem: NewMem(), ended: make(chan struct{})}
 	return d
 }
@@ -121,14 +124,38 @@ func (d *Disk) HangSync() {
 	})
 }
 
+// SlowSync makes the functions from SyncDelay block for delay, until Repair.
+func (d *Disk) SlowSync(delay time.Duration) { d.set(func() { d.slow = delay }) }
+
+// SyncDelay returns the current boot's function for store.Options.DelaySync.
+func (d *Disk) SyncDelay() func() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	ended := d.current.ended
+	return func() {
+		d.mu.Lock()
+		slow, repaired := d.slow, d.repaired
+		d.mu.Unlock()
+		if slow > 0 {
+			select {
+			case <-time.After(slow):
+			case <-repaired:
+			case <-ended:
+			}
+		}
+	}
+}
+
 // AtSync calls do at the start of the n-th fsync from now, where 1 is the next. do may call Crash.
 // The hook is cleared when the current boot ends.
 func (d *Disk) AtSync(n int, do func()) { d.set(func() { d.syncs, d.atSync = n, do }) }
 
-// Repair undoes Fill, FailSync, LackFiles and HangSync.
+// Repair undoes Fill, FailSync, LackFiles, SlowSync and HangSync.
 func (d *Disk) Repair() {
 	d.set(func() {
 		d.full, d.failSync, d.noFiles = false, false, false
+		close(d.repaired)
+		d.slow, d.repaired = 0, make(chan struct{})
 		if d.hung != nil {
 			close(d.hung)
 			d.hung = nil

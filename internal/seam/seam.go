@@ -19,8 +19,9 @@ import (
 type Machine struct {
 	// FS is the file system of the Log's directory.
 	FS store.FS
-	// ApartBytes is passed to store.Options.
+	// ApartBytes and DelaySync are passed to store.Options.
 	ApartBytes int
+	DelaySync  func()
 	// ScrubDelay is passed to store.ScrubOptions.
 	ScrubDelay time.Duration
 	// CompactionLaneBytes is passed to maintenance.Options.

@@ -18,6 +18,7 @@ type counters struct {
 	rowKeysScanned   atomic.Uint64
 	partitionsOpened atomic.Int64
 	commits          base.Histogram
+	logSyncs         base.Meter
 
 	// Tests check that these do not grow with the stored size.
 	valueFilesExamined, valueLookups, indexEntriesRead, censusKeys atomic.Int64

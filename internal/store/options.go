@@ -47,6 +47,9 @@ type Options struct {
 	// and its files and remote segments are small. With the default of 0, minValueLogBytes and minValueLogCommit
 	// decide.
 	ApartBytes int
+	// DelaySync lets tests model a slow disk. If set, SaveLog and ProbeSync call it before an fsync, without
+	// locks. A delay in FS would stop the clock of a synctest bubble, because Pebble holds mutexes during some fsyncs.
+	DelaySync func()
 	// Shrink lets tests model a large store.
 	Shrink tuning.Shrink
 	// GuardSpace makes the store reserve disk space and reject writes before its volume is full; see

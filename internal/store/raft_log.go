@@ -224,6 +224,10 @@ func (s *Store) SaveLog(updates []LogUpdate) error {
 			}
 		}
 	}
+	if sync {
+		defer s.LogSyncs().End(s.LogSyncs().Begin())
+		s.delaySync()
+	}
 	if err := s.raiseFormat(format); err != nil {
 		return err
 	}

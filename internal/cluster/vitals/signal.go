@@ -1,0 +1,41 @@
+package vitals
+
+import (
+	"maps"
+	"sync/atomic"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+)
+
+// Symptom is the reason that a node is sick. Nodes exchange the values, and alerts show them.
+type Symptom string
+
+// Signal holds the sick nodes. It is safe for concurrent use, and the zero value has none.
+type Signal struct {
+	sick    atomic.Pointer[map[base.NodeID]Symptom]
+	changed engine.Broadcast
+}
+
+// Sick reports whether a node should leave its work to the others. It costs an atomic load.
+func (s *Signal) Sick(node base.NodeID) bool { return s.All()[node] != "" }
+
+// All returns the sick nodes. The map must not be modified.
+func (s *Signal) All() map[base.NodeID]Symptom {
+	if sick := s.sick.Load(); sick != nil {
+		return *sick
+	}
+	return nil
+}
+
+// Next returns a channel that is closed at the next change. Call it before reading the signal.
+func (s *Signal) Next() <-chan struct{} { return s.changed.Next() }
+
+// Set replaces the sick nodes, and reports whether they have changed. It retains the map. Calls must not overlap.
+func (s *Signal) Set(sick map[base.NodeID]Symptom) (changed bool) {
+	if changed = !maps.Equal(sick, s.All()); changed {
+		s.sick.Store(&sick)
+		s.changed.Fire()
+	}
+	return changed
+}
