@@ -34,7 +34,7 @@ func TestLostObjectNeverRestoresWrongData(t *testing.T) {
 			time.Sleep(25 * time.Minute)
 		}
 		m.stop()
-		failed := 0
+		failed := make(map[bool][]string) // the kinds of objects, by remove
 		for _, name := range names(t, b, "") {
 			for _, remove := range []bool{true, false} {
 				repair := damage(t, b, name, remove)
@@ -44,7 +44,7 @@ func TestLostObjectNeverRestoresWrongData(t *testing.T) {
 					require.Equal(t, end, c.end("s"), name)
 					c.stop()
 				} else {
-					failed++
+					failed[remove] = append(failed[remove], strings.Split(name, "/")[0])
 					require.ErrorIs(t, err, leat.ErrRemote)
 					require.ErrorContains(t, err, name)
 					if match := lastGoodTime.FindStringSubmatch(err.Error()); match != nil {
@@ -60,7 +60,9 @@ func TestLostObjectNeverRestoresWrongData(t *testing.T) {
 				repair()
 			}
 		}
-		require.Greater(t, failed, 10)
+		// How many objects have no replacement in an older snapshot depends on when Pebble compacts.
+		require.Contains(t, failed[true], "files")
+		require.Subset(t, failed[false], []string{"files", "log"})
 		_, err := archive.Check(t.Context(), b)
 		require.NoError(t, err)
 	})
