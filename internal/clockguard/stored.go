@@ -84,10 +84,13 @@ func (g *Guard) Load(s Store) error {
 
 // Save stores the state. After a step it also reaches the backup, because a restore needs the corrections. A failure
 // is only logged: the next Save repeats it, and the store reports its own faults.
-func (g *Guard) Save() {
+func (g *Guard) Save() { g.SaveWith(g.store.SetUncaptured) }
+
+// SaveWith is Save with set in place of Store.SetUncaptured.
+func (g *Guard) SaveWith(set func(name string, value []byte) error) {
 	g.mu.Lock()
 	g.observeLocked()
-	set, steps := g.store.SetUncaptured, g.steps
+	steps := g.steps
 	if steps != g.saved.steps {
 		set = g.store.Set
 	}

@@ -284,6 +284,15 @@ func (t *Tap) Sync(state []byte) error { return t.s.SetUncaptured(TapSetting, st
 
 // SetUncaptured durably writes a setting that concerns only this directory, and so causes no upload.
 func (s *Store) SetUncaptured(name string, value []byte) error {
+	return s.setUncaptured(name, value, true)
+}
+
+// SetUnsynced is SetUncaptured without an fsync. The setting is durable before any later commit is.
+func (s *Store) SetUnsynced(name string, value []byte) error {
+	return s.setUncaptured(name, value, false)
+}
+
+func (s *Store) setUncaptured(name string, value []byte, sync bool) error {
 	if err := s.beginRead(); err != nil {
 		return err
 	}
@@ -293,7 +302,7 @@ func (s *Store) SetUncaptured(name string, value []byte) error {
 	}
 	return s.writing("writing to the database", func() error {
 		b := s.db.NewBatch()
-		if err := errors.Join(setMeta(b, name, value), s.applyUncaptured(b, true)); err != nil {
+		if err := errors.Join(setMeta(b, name, value), s.applyUncaptured(b, sync)); err != nil {
 			return err
 		}
 		return errors.Join(b.SyncWait(), b.Close())
