@@ -27,6 +27,8 @@ const (
 	sleepMillisMax = 60_000
 	// stepMillisMax is the largest unconfirmed step of the clock that CatchUp follows. On some systems, a sleep is a step.
 	stepMillisMax = 24 * 60 * 60_000
+	// downtimeMillisMax is the same for a start, where a wrong clock looks like downtime.
+	downtimeMillisMax = 180 * stepMillisMax
 	// The real time after a failure doubles between these limits.
 	retryMin, retryMax = 250 * time.Millisecond, 30 * time.Second
 	// attemptTimeout limits one transaction, so that an unavailable partition is reported.
@@ -152,27 +154,33 @@ type runner struct {
 	next timing
 }
 
-// timeAt returns the schedule's time at a reading of the clock. With CatchUp, that excludes a large step until it is confirmed:
-// the ticks of a wrong year would all be produced, and then be missing when that year comes.
-func (x *runner) timeAt(wall int64) int64 {
-	if !x.row.CatchUp {
-		return wall
+// timeAt returns the schedule's time at a reading of the clock. With CatchUp, that excludes a large step or a very long
+// downtime until it is confirmed: the ticks of a wrong year would all be produced, and then be missing when that year comes.
+// deferred reports the downtime, for which the clock has no alert.
+func (x *runner) timeAt(wall int64) (now int64, deferred error) {
+	current := x.row.current(wall)
+	if !x.row.CatchUp || current < 0 {
+		return wall, nil
 	}
-	before := x.o.Guard.BeforeSteps()
-	if wall-before <= stepMillisMax || x.row.current(before) != x.row.current(wall) { // or it was set after the step
-		return wall
+	// A schedule that was set after the gap has another current period.
+	if before := x.o.Guard.BeforeSteps(); wall-before > stepMillisMax && x.row.current(before) == current {
+		return before, nil
 	}
-	return before
+	confirmed := x.o.Guard.Read().Confirmed
+	if before := max(confirmed, x.row.Done[current].To); wall-before > downtimeMillisMax && x.row.current(confirmed) == current {
+		return before, errors.New("over 180 days of ticks are due; they wait for an hour, until the clock is confirmed")
+	}
+	return wall, nil
 }
 
 // step waits for the next tick, or produces those that are due.
 func (x *runner) step(ctx context.Context) error {
 	if x.next != nil {
 		wall := x.now()
-		now := x.timeAt(wall)
+		now, deferred := x.timeAt(wall)
 		x.row.Key, x.row.Value, x.row.Headers = nil, nil, nil // frees their memory
 		if due := x.row.due(x.next, now); due > now {
-			x.report(x.name, checkClock(x.row, now))
+			x.report(x.name, cmp.Or(deferred, checkClock(x.row, now)))
 			return base.SleepUntil(ctx, x.o.Clock, x.o.Clock.Now, time.UnixMilli(wall+min(due-now, sleepMillisMax)))
 		}
 		if throttled, ok := errors.AsType[*access.ThrottledError](x.o.Access.Throttled(x.steady(), x.row.Owner)); ok {
@@ -216,7 +224,7 @@ func (x *runner) produceDue(ctx context.Context) (ticks []int64, skipped bool, e
 		if x.row, x.next, err = load(&stored); err != nil {
 			return err
 		}
-		now := x.timeAt(x.now())
+		now, _ := x.timeAt(x.now()) // step reports it
 		if x.row.due(x.next, now) > now {
 			return nil
 		}

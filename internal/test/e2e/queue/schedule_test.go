@@ -142,6 +142,38 @@ func TestScheduleCatchesUpOnlyWithAConfirmedStep(t *testing.T) {
 	})
 }
 
+func TestScheduleCatchesUpOnlyWithConfirmedYearsOfDowntime(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		const year = 365 * fixture.Day
+		start := time.Now()
+		clock := leattest.NewClock(start)
+		x.change = func(c *leat.Config) { c.Clock = clock }
+		x.restart()
+		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "s", Cron: "@monthly", Topic: "t", CatchUp: true}))
+		after := func(d time.Duration) int {
+			time.Sleep(time.Second)
+			clock.Advance(d)
+			time.Sleep(time.Second)
+			return len(x.ticks("s", start))
+		}
+		boot := func(later time.Duration) {
+			require.NoError(x, x.l.Close())
+			clock.Jump(later)
+			x.open()
+		}
+		boot(year)
+		require.Zero(x, after(10*time.Minute))
+		require.Contains(x, fmt.Sprint(x.l.Alerts()), "until the clock is confirmed")
+		clock.Jump(-year)
+		require.Equal(x, 1, after(35*fixture.Day))
+		boot(year)
+		require.Equal(x, 13, after(time.Hour))
+		boot(30 * fixture.Day)
+		require.Equal(x, 14, after(0))
+		require.Empty(x, x.l.Alerts())
+	})
+}
+
 func TestFailingScheduleDelaysNoOther(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		x.change = func(c *leat.Config) { c.AutoCreateTopics = true }
