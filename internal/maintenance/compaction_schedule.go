@@ -52,9 +52,6 @@ func (m *Manager) compactAll(ctx context.Context) {
 	if m.o.RetentionInterval < 0 { // otherwise the retention pass truncates the Raft logs, which keep batches from compaction
 		m.o.Engine.ReleaseSpace(ctx, deferredBytesMin)
 	}
-	if !m.o.Policy.Compacts() {
-		return
-	}
 	lanes := m.lanes
 	unclean := make(map[*compactionLane][]*catalog.Partition)
 	bytes := make(map[*compactionLane]int64)
@@ -162,7 +159,7 @@ func (m *Manager) compactionFailed(p *catalog.Partition, err error) {
 
 // eachUnclean calls fn with the size of each partition that has new records or expired tombstones.
 func (m *Manager) eachUnclean(t *catalog.Topic, fn func(p *catalog.Partition, bytes int64)) {
-	if !t.Config().CleanupPolicy.Compacts() {
+	if !t.Config().CleanupPolicy.Compacts() || !m.o.Policy.Compacts(t) {
 		return
 	}
 	now := m.o.Guard.Read().Confirmed

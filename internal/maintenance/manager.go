@@ -39,6 +39,8 @@ type Options struct {
 	// ShareGroups is engine.Queues.ShareGroups.
 	ShareGroups func(ctx context.Context, p engine.Partition) ([]store.ShareGroup, error)
 	Queues      Queues
+	// LoadGroups loads a partition of __consumer_offsets into its coordinator. If ctx ends, it continues in the background.
+	LoadGroups func(ctx context.Context, partition int32) error
 	// DeleteExpired deletes those of a table's rows that are still due at now.
 	DeleteExpired func(ctx context.Context, p *catalog.Partition, keys [][]byte, now clockguard.Reading) error
 
@@ -52,7 +54,7 @@ type Options struct {
 type Policy interface {
 	Retains() bool
 	Expires(t *catalog.Topic, background bool) bool
-	Compacts() bool
+	Compacts(t *catalog.Topic) bool
 }
 
 // Queues is what maintenance needs from the queues that read a partition.
@@ -94,6 +96,7 @@ func (m *Manager) Start() {
 	overdue := m.o.Guard.Overdue(max(m.o.RetentionInterval, clockguard.Grace))
 	m.every(m.o.RetentionInterval, overdue, goroutine.Retention, func(ctx context.Context) {
 		m.o.Queues.Resume(ctx)
+		m.loadGroups(ctx)
 		m.retainAll(ctx)
 	})
 	m.every(m.o.CompactionInterval, overdue, goroutine.Compaction, m.compactAll)
@@ -104,6 +107,26 @@ func (m *Manager) Start() {
 			m.o.Labels.Set(goroutine.Scrub)
 			m.o.Store.Scrub(m.o.Calls.Context(), m.o.Scrub)
 		})
+	}
+}
+
+// loadGroups has the coordinator load the groups that this node leads. It expires only the members and offsets that it has
+// loaded, and abandoned groups send no request.
+func (m *Manager) loadGroups(ctx context.Context) {
+	t := m.o.Catalog.Topic(engine.OffsetsTopic)
+	if t == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // a lost quorum must not delay retention
+	defer cancel()
+	for _, p := range m.led(t.Partitions()) {
+		local, err := p.Local()
+		if err == nil && local.SizeBytes() > 0 {
+			err = m.o.LoadGroups(ctx, p.Number)
+		}
+		if err != nil && ctx.Err() == nil && m.o.Store.Failure() == nil {
+			m.o.Logger.Warn("retention failed", "topic", t.Name, "partition", p.Number, "err", err)
+		}
 	}
 }
 

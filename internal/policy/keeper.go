@@ -28,6 +28,8 @@ const (
 	// stored none, so a process that sets none may be the owner or a script. A full disk waits only graceWhenFull.
 	grace         = 24 * time.Hour
 	graceWhenFull = time.Hour
+	// graceOfCompaction is the part of grace in which compaction waits too. A busy table could fill the disk in a day.
+	graceOfCompaction = time.Hour
 	// downtimeCreditMax is how much of the time between two runs counts, so that short runs end the grace period too.
 	downtimeCreditMax = time.Hour
 
@@ -136,8 +138,11 @@ func (k *Keeper) Expires(t *catalog.Topic, background bool) bool {
 	return !waits && (stored == 0 || stored == t.Config().Retention)
 }
 
-// Compacts reports whether background compaction may run.
-func (k *Keeper) Compacts() bool { return k.Effective().CompactionInterval >= 0 }
+// Compacts reports whether background compaction may run on a topic.
+func (k *Keeper) Compacts(t *catalog.Topic) bool {
+	waits := k.inGrace() && time.Duration(k.graceLeft.Load()) > grace-graceOfCompaction && !k.o.Store.Full()
+	return k.Effective().CompactionInterval >= 0 && (!waits || catalog.IsInternal(t.Name))
+}
 
 // OffsetsRetention returns how long an empty group's offsets are kept, or 0 for the default.
 func (k *Keeper) OffsetsRetention() time.Duration {

@@ -93,6 +93,18 @@ func (g *Groups) Local(ctx context.Context, create bool) (*coordinator.Coordinat
 	}, g.build)
 }
 
+// Load loads a partition, unless it is loaded or another node leads it. If ctx ends, it continues in the background.
+func (g *Groups) Load(ctx context.Context, partition int32) error {
+	c, err := g.Local(ctx, false)
+	if c != nil {
+		err = c.Load(ctx, partition)
+	}
+	if errors.Is(err, coordinator.ErrNotCoordinator) {
+		return nil
+	}
+	return err
+}
+
 // Existing returns this node's coordinator, or nil before its first use.
 func (g *Groups) Existing() *coordinator.Coordinator { return g.coordinator.instance.Load() }
 

@@ -144,8 +144,8 @@ func (o *oracle) keys(l *leat.Log, place string) (map[string]bool, error) {
 	return keys, nil
 }
 
-// wait lets n periods of d pass. Before each, it sends every group a request without effect, because a new
-// coordinator expires offsets only after its first request.
+// wait lets n periods of d pass. Before each, it sends every group a request without effect, because each leap
+// can move a coordinator, and the new one must have loaded the groups before the next.
 func (o *oracle) wait(n int, d time.Duration) {
 	for range n {
 		o.await(func() error {

@@ -81,7 +81,7 @@ func (x *offsetsTest) commitAsClient(group string) {
 func (x *offsetsTest) requireAfterMonth(kinds ...string) {
 	x.Helper()
 	for range 10 {
-		// A leap of the clock fences nodes, and a new coordinator loads its groups only at the first request.
+		// Each leap can move the coordinator, and the new one must have loaded the groups before the next.
 		_, err := x.admin.FetchOffsets(x.Context(), "client")
 		require.NoError(x, err)
 		x.clock.Advance(3 * fixture.Day)

@@ -142,6 +142,42 @@ func TestPolicyOfAnEarlierRelease(t *testing.T) {
 	})
 }
 
+func TestScriptDoesNotCompactDataOfAnEarlierRelease(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "a").restart(func(c *leat.Config) { c.TopicDefaults.MinCompactionLag = 99 * fixture.Day })
+		fixture.CreateTopic(t, m.Log, "s", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		produceOld(t, m.Log)
+		m.dropPolicy().restart(unset)
+		time.Sleep(50 * time.Minute)
+		require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 2)
+		time.Sleep(time.Hour)
+		require.Len(t, fixture.CommittedValues(t, m.Log, "s"), 1)
+	})
+}
+
+func TestOffsetsExpireWithoutARequest(t *testing.T) {
+	for name, node := range map[string]bool{"standalone": false, "cluster": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m := newMachine(t, b, "a")
+				m.config.Remote, m.config.RetentionCheckInterval = nil, time.Minute
+				m.config.Groups = leat.GroupsConfig{OffsetsRetention: time.Minute}
+				if node {
+					m.asNode()
+				}
+				fixture.CreateTopic(t, m.start().Log, "s", leat.TopicConfig{})
+				require.NoError(t, m.SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "s"}: {}}))
+				m.stop()
+				m.start()
+				time.Sleep(12 * time.Minute)
+				offsets, err := m.GroupOffsets(t.Context(), "g")
+				require.NoError(t, err)
+				require.Empty(t, offsets)
+			})
+		})
+	}
+}
+
 // runDaily runs the Log for a second on each of some days.
 func (m *machine) runDaily(days int) {
 	for range days {

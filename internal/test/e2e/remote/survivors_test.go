@@ -1,11 +1,9 @@
 package remote
 
 import (
-	"context"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
-	"net"
 	"testing"
 	"time"
 
@@ -31,14 +29,10 @@ type broker struct {
 // serve starts the machine, standalone or as the only node of a cluster.
 func serve(m *machine, node bool) broker {
 	m.config.Groups = leat.GroupsConfig{OffsetsPartitions: 1, InitialRebalanceDelay: -1}
-	addr := "127.0.0.1:9092"
 	if node {
-		const seed = "127.0.0.1:7001"
-		m.config.Machine.Network = faultnet.New(1).Node("127.0.0.1")
-		m.config.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: seed, ClientAddr: addr, Seeds: map[uint64]string{1: seed}, ShardsPerFactor: 1, ReplicationFactor: 1}
+		m.asNode()
 	}
-	var dial func(context.Context, string, string) (net.Conn, error)
-	addr, dial = leattest.ServeKafkaInMemory(m.t, m.start().Log)
+	addr, dial := leattest.ServeKafkaInMemory(m.t, m.start().Log)
 	conn, err := dial(m.t.Context(), "tcp", addr)
 	require.NoError(m.t, err)
 	return broker{m, kafkatest.Wrap(m.t, conn)}
@@ -252,4 +246,11 @@ func TestRestoresOfOneBackupIssueDistinctProducerIDs(t *testing.T) {
 		}
 		require.NotEqual(t, first(), first())
 	})
+}
+
+// asNode makes the next start that of a cluster with one node.
+func (m *machine) asNode() {
+	const seed = "127.0.0.1:7001"
+	m.config.Machine.Network = faultnet.New(1).Node("127.0.0.1")
+	m.config.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: seed, ClientAddr: "127.0.0.1:9092", Seeds: map[uint64]string{1: seed}, ShardsPerFactor: 1, ReplicationFactor: 1}
 }
