@@ -1,0 +1,90 @@
+package availability
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// operation identifies a call, or the delivery of a record to one reader.
+type operation struct{ workload, id string }
+
+// oracle records when operations begin and first end. It is safe for concurrent use.
+type oracle struct {
+	mu           sync.Mutex
+	began, ended map[operation]time.Time
+	lastErr      map[string]error // by workload
+}
+
+func newOracle() *oracle {
+	return &oracle{began: make(map[operation]time.Time), ended: make(map[operation]time.Time), lastErr: make(map[string]error)}
+}
+
+func (o *oracle) begin(workload, id string) { o.note(o.began, operation{workload, id}) }
+func (o *oracle) end(workload, id string)   { o.note(o.ended, operation{workload, id}) }
+
+func (o *oracle) note(times map[operation]time.Time, op operation) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if times[op].IsZero() {
+		times[op] = time.Now()
+	}
+}
+
+func (o *oracle) fail(workload string, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.lastErr[workload] = err
+}
+
+// recovery returns, for each workload, how long after since its last operation ended that took longer than normal. An
+// unfinished operation ends now.
+func (o *oracle) recovery(since, now time.Time, normal time.Duration) map[string]time.Duration {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	all := make(map[string]time.Duration)
+	for op, began := range o.began {
+		ended, ok := o.ended[op]
+		if !ok {
+			ended = now
+		}
+		if ended.Sub(began) <= normal {
+			ended = since
+		}
+		all[op.workload] = max(all[op.workload], ended.Sub(since))
+	}
+	return all
+}
+
+// check lets a phase pass, and fails the test if a workload is not back to normal within bound.
+func (o *oracle) check(t *testing.T, phase string, bound, normal time.Duration) {
+	t.Helper()
+	since := time.Now()
+	time.Sleep(bound + normal + 10*time.Second)
+	all, report := o.recovery(since, time.Now(), normal), ""
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, workload := range slices.Sorted(maps.Keys(all)) {
+		if took := all[workload].Round(100 * time.Millisecond); took > bound {
+			t.Errorf("%s: %s was slow for %v, over %v; last error: %v", phase, workload, took, bound, o.lastErr[workload])
+		} else if took > 0 {
+			report += fmt.Sprintf(" %s=%v", workload, took)
+		}
+	}
+	t.Logf("%s: %d workloads; slow for:%s", phase, len(all), report)
+}
+
+func TestOracleFindsSlowAndUnfinishedOperations(t *testing.T) {
+	at := func(seconds int64) time.Time { return time.Unix(seconds, 0) }
+	o := &oracle{
+		began: map[operation]time.Time{{"fast", ""}: at(20), {"slow", ""}: at(12), {"stuck", ""}: at(5), {"earlier", ""}: at(1)},
+		ended: map[operation]time.Time{{"fast", ""}: at(21), {"slow", ""}: at(15), {"earlier", ""}: at(9)},
+	}
+	require.Equal(t, map[string]time.Duration{"fast": 0, "slow": 5 * time.Second, "stuck": 20 * time.Second, "earlier": 0},
+		o.recovery(at(10), at(30), time.Second))
+}
