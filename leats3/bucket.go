@@ -12,6 +12,7 @@ import (
 	"math"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/minio/minio-go/v7"
 
@@ -213,6 +214,7 @@ func (b *Bucket) read(ctx context.Context, name string, offset, length int64) (i
 	} else if err != nil {
 		return nil, err
 	}
+	bucket.ReportAge(ctx, info.LastModified, func() (time.Time, error) { return http.ParseTime(header.Get("Date")) })
 	d := &download{body: body, fail: func(err error) error { return b.requestError(ctx, opRead, name, err) }}
 	if err := d.seek(header.Get("Content-Range"), info.Size, offset, length); err != nil {
 		body.Close()
@@ -226,6 +228,9 @@ func (b *Bucket) list(ctx context.Context, prefix string, yield func(string, err
 		return err
 	}
 	opts := minio.ListObjectsOptions{Prefix: b.location.prefix + prefix, Recursive: true, FetchOwner: new(false)}
+	if after := bucket.StartAfter(ctx, prefix); after != "" {
+		opts.StartAfter = b.location.prefix + after
+	}
 	var previous string
 	for object := range b.client.ListObjectsIter(ctx, b.location.name, opts) {
 		switch {

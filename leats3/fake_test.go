@@ -68,7 +68,7 @@ func (s *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		delete(s.objects, key)
 		w.WriteHeader(204)
 	case key == "":
-		s.list(w, r.FormValue("prefix"), r.FormValue("continuation-token"))
+		s.list(w, r.FormValue("prefix"), max(r.FormValue("continuation-token"), r.FormValue("start-after")))
 	case !exists:
 		s3Error(w, 404, "NoSuchKey", "")
 	default:

@@ -270,7 +270,21 @@ func (d *dir) read(ctx context.Context, name string, offset, length int64) (io.R
 		f.Close()
 		return nil, err
 	}
+	ReportAge(ctx, info.ModTime(), d.now)
 	return &fileRange{ctx: ctx, dir: d, name: name, file: f, offset: offset, left: Clip(info.Size(), offset, length)}, nil
+}
+
+// now reads the clock of the file system, which may be a server's.
+func (d *dir) now() (time.Time, error) {
+	temp, err := os.CreateTemp(d.root, tempPrefix)
+	if err != nil {
+		return time.Time{}, err
+	}
+	info, err := temp.Stat()
+	if err := errors.Join(err, temp.Close(), os.Remove(temp.Name())); err != nil {
+		return time.Time{}, err
+	}
+	return info.ModTime(), nil
 }
 
 // walk yields the objects below a prefix. It reports whether yield wants more.

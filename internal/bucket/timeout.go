@@ -2,8 +2,10 @@ package bucket
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"iter"
 	"os"
 	"sync"
@@ -52,6 +54,7 @@ func (t *timeouts) Read(ctx context.Context, name string, offset, length int64) 
 		return nil, w.explain(err)
 	}
 	w.pause()
+	w.meter.Advance()
 	return &watchedBody{body, w}, nil
 }
 
@@ -66,6 +69,7 @@ func (t *timeouts) List(ctx context.Context, prefix string) iter.Seq2[string, er
 			}
 			w.restart(0)
 		}
+		w.meter.Advance()
 	}
 }
 
@@ -80,6 +84,7 @@ type watchdog struct {
 	bucket   *timeouts
 	op, name string
 	cancel   context.CancelFunc
+	meter    *Meter // may be nil
 
 	mu      sync.Mutex
 	timer   *time.Timer
@@ -91,6 +96,7 @@ type watchdog struct {
 func (t *timeouts) watch(ctx context.Context, op, name string) (context.Context, *watchdog) {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &watchdog{bucket: t, op: op, name: name, cancel: cancel, limit: t.stall}
+	w.meter, _ = ctx.Value(meterKey{}).(*Meter)
 	w.timer = time.AfterFunc(t.stall, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -109,6 +115,7 @@ func (w *watchdog) restart(extra time.Duration) {
 	if !w.closed {
 		w.limit = max(w.bucket.stall+extra, w.bucket.stall) // the sum can overflow
 		w.timer.Reset(w.limit)
+		w.meter.drain(w, extra)
 	}
 }
 
@@ -118,13 +125,15 @@ func (w *watchdog) close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.closed = true
+	w.meter.drain(w, 0)
 	w.timer.Stop()
 	w.cancel()
 }
 
-// explain replaces the error of a request that the watchdog canceled.
+// explain records the outcome of a step, and replaces the error of a request that the watchdog canceled.
 func (w *watchdog) explain(err error) error {
-	if err == nil || err == io.EOF {
+	if err == nil || err == io.EOF || errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist) {
+		w.meter.Advance()
 		return err
 	}
 	w.mu.Lock()
@@ -148,6 +157,7 @@ func (s *watchedSource) ReadAt(p []byte, offset int64) (int, error) {
 		extra = time.Duration(min(s.size, bufferedBytesMax)) * time.Second / drainBytesPerSecond
 	}
 	s.watchdog.restart(extra)
+	s.watchdog.meter.Advance()
 	return n, err
 }
 

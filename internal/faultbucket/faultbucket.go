@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/leatlog/leat/internal/bucket"
 )
@@ -45,11 +46,16 @@ var _ bucket.Bucket = (*Bucket)(nil)
 
 type objects struct {
 	mu     sync.Mutex
-	byName map[string][]byte // the values are immutable
+	byName map[string]object
+}
+
+type object struct {
+	data    []byte // immutable
+	created time.Time
 }
 
 // New returns an empty Bucket without faults.
-func New() *Bucket { return &Bucket{objects: &objects{byName: make(map[string][]byte)}} }
+func New() *Bucket { return &Bucket{objects: &objects{byName: make(map[string]object)}} }
 
 // Client returns another connection to the same objects, with its own faults and count of requests.
 func (b *Bucket) Client() *Bucket { return &Bucket{objects: b.objects} }
@@ -64,9 +70,9 @@ func (b *Bucket) Requests() int64 { return b.requests.Load() }
 func (b *Bucket) Size(prefix string) (objects int, bytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for name, data := range b.byName {
+	for name, o := range b.byName {
 		if strings.HasPrefix(name, prefix) {
-			objects, bytes = objects+1, bytes+int64(len(data))
+			objects, bytes = objects+1, bytes+int64(len(o.data))
 		}
 	}
 	return objects, bytes
@@ -102,7 +108,7 @@ func (b *Bucket) Create(ctx context.Context, name string, r io.ReaderAt, size in
 		if _, ok := b.byName[name]; ok {
 			return fs.ErrExist
 		}
-		b.byName[name] = data
+		b.byName[name] = object{data, time.Now()}
 		return nil
 	})
 }
@@ -111,10 +117,12 @@ func (b *Bucket) Create(ctx context.Context, name string, r io.ReaderAt, size in
 func (b *Bucket) Read(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
 	var data []byte
 	err := b.do(ctx, Request{Read, name}, func() error {
-		var ok bool
-		if data, ok = b.byName[name]; !ok {
+		o, ok := b.byName[name]
+		if !ok {
 			return fs.ErrNotExist
 		}
+		data = o.data
+		bucket.ReportAge(ctx, o.created, func() (time.Time, error) { return time.Now(), nil })
 		return nil
 	})
 	if err != nil {
@@ -131,8 +139,9 @@ func (b *Bucket) List(ctx context.Context, prefix string) iter.Seq2[string, erro
 	return func(yield func(string, error) bool) {
 		var names []string
 		err := b.do(ctx, Request{List, prefix}, func() error {
+			after := bucket.StartAfter(ctx, prefix)
 			for name := range b.byName {
-				if strings.HasPrefix(name, prefix) {
+				if strings.HasPrefix(name, prefix) && name > after {
 					names = append(names, name)
 				}
 			}
