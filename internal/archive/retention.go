@@ -51,22 +51,31 @@ func (w *writer) inherit(ctx context.Context, id string, last *header) (err erro
 	return w.clock.load(w.Clock)
 }
 
-// firstRetention returns the retention of a bucket that stores none. Earlier releases kept one snapshot beyond their
-// retention, so the age of the second shows whether that was longer than the default. newest is nil if it is unreadable.
+// firstRetention returns the retention of a bucket that stores none. Earlier
+// releases kept one snapshot beyond their retention. So the age of the oldest is an upper bound if its predecessor has
+// expired, and that of the second is a lower bound. newest is nil if it is unreadable.
 func (w *writer) firstRetention(ctx context.Context, id string, last *header, newest *manifest) (time.Duration, error) {
 	listed, err := listSnapshots(ctx, w.Bucket)
-	if err != nil || len(listed) < 2 || last != nil && last.Snapshot == (position{}) {
+	if err != nil || len(listed) == 0 || last != nil && last.Snapshot == (position{}) {
 		return defaultRetention, err
 	}
-	second, err := readManifest(ctx, w.Bucket, id, listed[1])
-	switch {
-	case err != nil && !isUnreadable(err):
-		return 0, err
-	case err != nil, newest == nil, last.Collected.Sub(second.Time) > defaultRetention,
-		newest.Time.Sub(second.Time) > defaultRetention+2*snapshotPeriodMax: // a crash loses Collected
-		return unknownRetention, nil
+	const slack = 2 * snapshotPeriodMax // between snapshots, and since the last collection
+	retention := defaultRetention
+	for i, at := range listed[:min(len(listed), 2)] {
+		switch m, err := readManifest(ctx, w.Bucket, id, at); {
+		case err != nil && !isUnreadable(err):
+			return 0, err
+		case err != nil, newest == nil, m.Previous == position{}:
+			return unknownRetention, nil
+		case i == 0:
+			if age := last.Time.Sub(m.Time); age > defaultRetention+slack {
+				retention += age.Truncate(defaultRetention)
+			}
+		case last.Collected.Sub(m.Time) > defaultRetention, newest.Time.Sub(m.Time) > defaultRetention+slack: // a crash loses Collected
+			return unknownRetention, nil
+		}
 	}
-	return defaultRetention, nil
+	return retention, nil
 }
 
 // snapshotPeriod is the time between snapshots while there are writes, and between collections.
@@ -80,7 +89,7 @@ func (w *writer) snapshotPeriod() time.Duration {
 // alerts describes what limits the history of the bucket, given the last collection. It does not block.
 func (w *writer) alerts(c collection) (all []string) {
 	if w.retention == unknownRetention {
-		all = append(all, "the bucket stores no retention, and its history does not match the default, so no backup expires; "+
+		all = append(all, "the bucket stores no retention, and its history does not prove the default, so no backup expires; "+
 			"set RemoteConfig.Retention (--bucket-retention, or --retention for a cluster) once")
 	}
 	if c.lost != nil {

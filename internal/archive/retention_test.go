@@ -86,12 +86,30 @@ func TestFirstRetentionOfAnEarlierRelease(t *testing.T) {
 	require.Less(t, j.run(1, day), 5)
 	require.Empty(t, j.alerts)
 
-	j = newJob(t, day)
+	j = newJob(t, day-time.Hour) // an earlier release has no grace period
 	j.earlier = true
-	j.run(25, time.Hour)
+	j.run(30, time.Hour)
 	j.earlier, j.retention = false, 0
 	require.InDelta(t, 26, j.run(10, time.Hour), 1)
 	require.Empty(t, j.alerts)
+}
+
+func TestFirstRetentionIsNeverShorterThanTheEarlierOne(t *testing.T) {
+	young := newJob(t, 30*day)
+	young.earlier = true
+	young.run(3, time.Hour)
+	young.earlier, young.retention = false, 0
+	require.Equal(t, 13, young.run(10, day))
+	require.Len(t, young.alerts, 1)
+
+	idle := newJob(t, 10*day)
+	idle.earlier = true
+	idle.run(3, time.Hour)
+	idle.run(1, 12*day)
+	require.Equal(t, 6, idle.run(4, time.Hour), "only one snapshot is old")
+	idle.earlier, idle.retention = false, 0
+	require.InDelta(t, 14, idle.run(30, day), 2)
+	require.Empty(t, idle.alerts)
 }
 
 func TestUploaderWithAWrongClock(t *testing.T) {
