@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -28,7 +29,7 @@ func Claim(ctx context.Context, o Options, s *store.Store, dir, cluster, want st
 	create := err == nil && id == nil && !tiered && (want == "" || o.TakeOver)
 	if errors.Is(err, errNoIdentity) && want != "" && o.TakeOver { // running nodes have kept uploading to an emptied bucket
 		name, listErr := first(ctx, o.Bucket, "")
-		create, err = strings.HasPrefix(name, "segments/"), cmp.Or(listErr, err)
+		create, err = strings.HasPrefix(name, "segments/") || strings.HasPrefix(name, segments.TokensPrefix), cmp.Or(listErr, err)
 	}
 	if create { // the replacement of a lost bucket gets its id, so that the other nodes accept it
 		id, err = createIdentity(ctx, o.Bucket, identity{ID: cmp.Or(want, rand.Text())})

@@ -79,8 +79,23 @@ func (s *Service) CheckBucket(ctx context.Context) error {
 	defer cancel()
 	if err := s.reserve(ctx); archive.IsRejection(err) {
 		return err
+	} else if err == nil {
+		s.watchClones(ctx)
 	}
 	return nil
+}
+
+// watchClones looks for a clone of the cluster. A node that is known to be a copy does not hold up its original.
+func (s *Service) watchClones(ctx context.Context) {
+	if s.boundTo() == "" || !s.original.Load() {
+		return
+	}
+	const key = "clones"
+	if err := s.clones.Watch(ctx); err == nil {
+		s.faults.End(key)
+	} else if ctx.Err() == nil {
+		s.faults.Begin(slog.LevelWarn, key, "", err, "deleting expired segments is suspended")
+	}
 }
 
 // reserve reserves a node's bucket for its cluster, so that no backup is written there.

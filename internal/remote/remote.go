@@ -123,6 +123,7 @@ type Service struct {
 	// Only in a cluster.
 	original, copied atomic.Bool           // the result of archive.NodeCopied; neither is set before that
 	unreserved       atomic.Pointer[error] // why reserve has failed, or nil
+	clones           tier.CloneDetector
 	claiming         base.WaitMutex
 	claimed          bool
 }
@@ -191,6 +192,10 @@ func (s *Service) Attach(st *store.Store, c *catalog.Catalog, e engine.Engine, r
 	if s.store, s.catalog, s.engine = st, c, e; s.o.Config != nil {
 		s.tier = tier.New(tier.Options{Bucket: s.writer.Bucket, Catalog: c, Engine: e, Store: st, Guard: s.o.Guard, Faults: s.faults,
 			Writable: s.writable, Reclaim: reclaim})
+		s.clones = tier.CloneDetector{Bucket: s.writer.Bucket, Configs: e, TakeOver: s.writer.TakeOver, Cluster: func() string {
+			_, cluster := s.binding()
+			return cluster
+		}}
 	}
 }
 
@@ -209,6 +214,9 @@ func (s *Service) Start() {
 		s.backup.Start(archive.Source{Floors: s.tier.Floors, OnFailure: s.o.OnFailure, Label: func() { s.o.Labels.Set(goroutine.Remote) },
 			Checkpoint: func(dir string) error { return s.engine.Checkpoint(context.Background(), dir, nil) }})
 	}
+	if s.o.Clustered {
+		s.every(tier.WatchInterval, s.watchClones)
+	}
 	if s.o.RetentionInterval < 0 {
 		return
 	}
@@ -219,7 +227,7 @@ func (s *Service) Start() {
 				_ = s.reserve(ctx) // Alerts reports it
 			}
 		})
-		collector := &tier.Collector{Manager: s.tier}
+		collector := &tier.Collector{Manager: s.tier, Clones: &s.clones}
 		s.every(tier.CollectInterval, func(ctx context.Context) {
 			if s.boundTo() != "" && s.original.Load() {
 				collector.Collect(ctx)

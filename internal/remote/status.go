@@ -3,6 +3,8 @@ package remote
 import (
 	"fmt"
 	"time"
+
+	"github.com/leatlog/leat/internal/tier"
 )
 
 // lagAlert is by how much the backup's lag must exceed its interval for an alert.
@@ -55,6 +57,9 @@ func (s *Service) Alerts() (all []string) {
 	}
 	if s.copied.Load() && s.boundTo() != "" {
 		all = append(all, copiedAlert)
+	}
+	if s.clones.Cloned() {
+		all = append(all, tier.ErrCloned.Error())
 	}
 	if err := s.unreserved.Load(); err != nil {
 		all = append(all, fmt.Sprintf("the bucket cannot be used: %v", *err))

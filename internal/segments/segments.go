@@ -30,6 +30,8 @@ import (
 
 const (
 	prefix = "segments/"
+	// TokensPrefix starts the names of the objects by which a cluster announces deletions; see tier.CloneDetector.
+	TokensPrefix = "tokens/"
 	// deletesAtOnce is the number of concurrent requests of Collect.
 	deletesAtOnce = 8
 )

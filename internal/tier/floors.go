@@ -103,10 +103,11 @@ func logStart(ctx context.Context, p *catalog.Partition) (base.Offset, error) {
 const CollectInterval = time.Hour
 
 // Collector deletes a cluster's segments one CollectInterval after they were last needed, when slow replicas and readers
-// are done with them. It is not safe for concurrent use.
+// are done with them, and a clone has had time to respond. It is not safe for concurrent use.
 type Collector struct {
 	*Manager
-	due segments.Floors // as of the previous call
+	Clones *CloneDetector
+	due    segments.Floors // as of the previous call
 	// What the floors were last computed from. The bucket is left alone while neither changes.
 	starts  segments.Floors
 	version uint64
@@ -116,6 +117,9 @@ type Collector struct {
 func (c *Collector) Collect(ctx context.Context) {
 	const key = "collect"
 	err := c.collect(ctx)
+	if errors.Is(err, ErrCloned) { // has its own alert
+		c.due, c.starts, err = nil, nil, nil
+	}
 	c.mu.Lock()
 	c.collectErr = err
 	c.mu.Unlock()
@@ -147,11 +151,22 @@ func (c *Collector) collect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.due.Lower(floors)
+	if c.due.Lower(floors); len(c.due) > 0 {
+		if announced, err := c.Clones.check(ctx, false); err != nil {
+			return err
+		} else if !announced {
+			c.due = nil
+		}
+	}
 	if err := segments.Collect(ctx, c.o.Bucket, c.due); err != nil {
 		return err
 	}
 	maps.DeleteFunc(floors, func(id base.PartitionID, floor base.Offset) bool { return floor == c.due[id] })
+	if len(floors) > 0 {
+		if _, err := c.Clones.check(ctx, true); err != nil {
+			return err
+		}
+	}
 	c.due, c.starts, c.version = floors, starts, version
 	return nil
 }

@@ -213,6 +213,8 @@ func (s *simulation) idle(d time.Duration) {
 	require.LessOrEqual(s.t, s.sum(written)-before, machines*idleWrittenBytes, "an idle Log writes")
 	if s.cluster == nil {
 		requests += 4 * verificationRequests
+	} else {
+		requests += 4 * machines // each node looks for a clone
 	}
 	require.LessOrEqual(s.t, s.requests(), requests, "the requests of an idle Log")
 

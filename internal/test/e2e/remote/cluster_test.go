@@ -111,7 +111,7 @@ func TestControllerDeletesSegments(t *testing.T) {
 		require.Less(t, hour(), before)
 		requests := b.Requests()
 		hour()
-		require.Equal(t, requests, b.Requests(), "an idle cluster")
+		require.Equal(t, requests+1, b.Requests(), "an idle cluster only looks for clones")
 		from, to, err := read(t.Context(), l, "s")
 		require.NoError(t, err)
 		require.Equal(t, [2]leat.Offset{0, 60}, [2]leat.Offset{from, to})

@@ -144,3 +144,40 @@ func TestFencedWriterKeepsItsRecords(t *testing.T) {
 		require.Zero(t, old.Metrics().Remote.MovedBytes)
 	})
 }
+
+func TestClonedClusterKeepsTheSegmentsOfItsOriginal(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, end := tiered(t, b, 10, 3000)
+		m.stop()
+		clock := leattest.NewClock(time.Now())
+		remaining := func() []string {
+			for range 7 {
+				clock.Advance(30 * time.Minute)
+				time.Sleep(time.Second)
+			}
+			return names(t, b, "segments/")
+		}
+		original, twin := m.cluster(leattest.WithClock(clock)), newMachine(t, b, "a")
+		original.Stop(1)
+		twin.disk.Restore(m.disk.Save())
+		original.Start(1)
+		clone := twin.cluster(leattest.WithClock(clock))
+		require.NoError(t, clone.Node(1).DeleteTopic(t.Context(), "s"))
+		require.NotEmpty(t, remaining())
+		require.Regexp(t, "clone", original.Node(1).Alerts())
+		require.Regexp(t, "clone", clone.Node(1).Alerts())
+
+		twin.remote.TakeOver = true
+		clone.Restart(1)
+		require.NotEmpty(t, remaining(), "the original is still running")
+		_, to, err := read(t.Context(), original.Node(1), "s")
+		require.NoError(t, err)
+		require.Equal(t, end, to)
+
+		original.Stop(1)
+		require.NotEmpty(t, remaining(), "the original may start again")
+		clone.Restart(1)
+		require.Empty(t, remaining())
+		require.NotRegexp(t, "clone", clone.Node(1).Alerts())
+	})
+}
