@@ -72,8 +72,8 @@ type RemoteConfig struct {
 	// in a new bucket.
 	Retention time.Duration
 	// Name identifies this deployment. An empty directory takes over the bucket of a writer that has not closed only if both
-	// have the same Name, and Open sees no upload for three of that writer's Intervals (at most one and a minute). If it sees
-	// one, it waits up to 45 s for the writer to close. The default is the host name and the
+	// have the same Name, and it has not uploaded for three of its Intervals (at most one and a minute). If Open sees
+	// an upload, it waits up to 45 s for the writer to close. The default is the host name and the
 	// directory. Set it where a replacement gets another host name, and never give two deployments the same one.
 	Name string
 	// ReadOnly opens a copy: the Log restores an empty directory and reads tiered records, but never writes to the

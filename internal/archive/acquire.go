@@ -9,16 +9,26 @@ import (
 
 // acquire makes the directory the bucket's writer.
 func (b *Backup) acquire(ctx context.Context) error {
+	place, err := placeOf(b.store.FS(), b.dir)
+	if err != nil {
+		return err
+	}
+	if err = b.beginEpoch(ctx, place); err == nil {
+		return nil
+	}
+	if err := b.sealUnreadableHead(ctx, place, err); err != nil {
+		return err
+	}
+	return b.beginEpoch(ctx, place)
+}
+
+func (b *Backup) beginEpoch(ctx context.Context, place string) error {
 	st := &b.state
 	id, err := b.bind(ctx)
 	if err != nil {
 		return err
 	}
 	if err := cmp.Or(checkUnclaimed(ctx, b.Bucket), b.checkConditionalWrites(ctx, *id)); err != nil {
-		return err
-	}
-	place, err := placeOf(b.store.FS(), b.dir)
-	if err != nil {
 		return err
 	}
 	last, known, err := b.sealAs(ctx, st, place)
@@ -35,7 +45,7 @@ func (b *Backup) acquire(ctx context.Context) error {
 	if st.Epoch = 1; last != nil {
 		st.Epoch += last.at.Epoch
 	}
-	w := &writer{Options: &b.Options, retry: b.persist, uploaded: &b.uploaded}
+	w := &writer{Options: &b.Options, retry: b.persist, uploaded: &b.uploaded, beforeAppend: b.recordNextLocked}
 	if err := b.tap.Sync(st.encode()); err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,10 +26,8 @@ const (
 	objectBytes = 16 << 20
 	// snapshotLogBytes is the size of the log after which a snapshot is due.
 	snapshotLogBytes = 1 << 30
-	// openTimeout and closeTimeout bound how long Open and Close wait for the bucket.
-	openTimeout, closeTimeout = 10 * time.Second, 10 * time.Second
-	// sealTime is the end of closeTimeout, in which Close no longer waits for a verification or a collection.
-	sealTime = 2 * time.Second
+	// openTimeout bounds how long Open waits for the bucket. The attempts continue afterwards, without a deadline.
+	openTimeout = 10 * time.Second
 	// pauseMin and pauseMax bound the pause after a failure, which doubles.
 	pauseMin, pauseMax = 100 * time.Millisecond, 15 * time.Second
 )
@@ -60,6 +57,7 @@ type Backup struct {
 
 	ctx    context.Context // ends at Close, or with the error that ends the backup
 	cancel context.CancelCauseFunc
+	meter  bucket.Meter // of the requests with ctx
 	work   sync.WaitGroup
 	// Signals, with a capacity of 1; never closed.
 	urgent  chan struct{} // a caller waits for the pending commits
@@ -132,7 +130,7 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 	if err != nil && (IsRejection(err) || mistyped || ctx.Err() != nil) {
 		return nil, err
 	}
-	b.ctx, b.cancel = context.WithCancelCause(context.Background())
+	b.ctx, b.cancel = context.WithCancelCause(b.meter.Attach(context.Background()))
 	b.note(acquiring, err)
 	return b, nil
 }
@@ -266,7 +264,7 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 		return nil
 	}
 	b.state.Mark++
-	if err := b.tap.Sync(b.state.encode()); err != nil { // the bucket must have nothing that a crash could undo
+	if err := b.syncLocked(b.w.Load()); err != nil { // the bucket must have nothing that a crash could undo
 		return err
 	}
 	for b.run.shipped < upTo {
@@ -305,16 +303,10 @@ func (b *Backup) confirm(n store.CommitNumber, t time.Time) {
 // errPending is why Wait has not returned if no request has failed. The bucket may be slow, or a request may hang.
 var errPending = fmt.Errorf("%w: the upload has not completed yet", store.ErrRemote)
 
-// errUnverified is the result of Close while verifications have no result, as after an outage.
-var errUnverified = fmt.Errorf("%w: all writes are uploaded, but the backup could not be verified", store.ErrRemote)
-
 // Wait returns once every write that was acknowledged before the call is restorable. It keeps waiting while the
 // bucket is unavailable or being repaired, but fails for a lost segment. If ctx ends first, the error also has the current failure.
-func (b *Backup) Wait(ctx context.Context) error { return b.wait(ctx, nil) }
-
-// wait is Wait. Once hurry is closed, it does without a first verification that is still running: the snapshot has probed its files.
-func (b *Backup) wait(ctx context.Context, hurry <-chan struct{}) error {
-	for end, hurried := b.tap.State().End, false; ; {
+func (b *Backup) Wait(ctx context.Context) error {
+	for end := b.tap.State().End; ; {
 		progress := b.progress.Next()
 		b.mu.Lock()
 		confirmed, unrestorable, acquireErr := b.confirmed, b.unrestorable, b.failures[acquiring]
@@ -322,33 +314,18 @@ func (b *Backup) wait(ctx context.Context, hurry <-chan struct{}) error {
 		switch {
 		case confirmed >= end && (unrestorable == nil || errors.Is(unrestorable, errSegmentLost)):
 			return unrestorable
-		case confirmed >= end && hurried && errors.Is(unrestorable, errPending):
-			return b.inheritedLoss()
-		case confirmed >= end && hurried && !isUnrestorable(unrestorable):
-			return fmt.Errorf("%w: %w", errUnverified, unrestorable)
 		case IsRejection(acquireErr):
 			return acquireErr
 		}
 		base.Signal(b.urgent)
 		select {
 		case <-progress:
-		case <-hurry:
-			hurry, hurried = nil, true
 		case <-b.ctx.Done():
 			return context.Cause(b.ctx)
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", context.Cause(ctx), cmp.Or(b.Status().Err, errPending))
 		}
 	}
-}
-
-// inheritedLoss returns errSegmentLost if that was the result of the last verification before Open. No snapshot repairs it.
-func (b *Backup) inheritedLoss() error {
-	w := b.w.Load()
-	if w == nil || w.suspect == "" || strings.HasPrefix(w.suspect, filesPrefix) {
-		return nil
-	}
-	return fmt.Errorf("%w: %w: %s was unreadable at the last verification; WaitBackup waits for the next", store.ErrRemote, errSegmentLost, w.suspect)
 }
 
 // Status returns the current state. It does not block.
@@ -386,55 +363,4 @@ func (b *Backup) Alerts() []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return w.alerts(b.collected)
-}
-
-// Close uploads the remaining commits, for up to closeTimeout, and stops. No write may be in progress. It returns an
-// error if some writes are not in the bucket, unless the store has failed.
-func (b *Backup) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
-	defer cancel()
-	var err error
-	if b.source.Checkpoint != nil {
-		close(b.closing)
-		hurry, cancel := context.WithTimeout(ctx, closeTimeout-sealTime)
-		defer cancel()
-		if err = b.wait(ctx, hurry.Done()); err == nil || errors.Is(err, errUnverified) || errors.Is(err, errSegmentLost) && ctx.Err() == nil {
-			b.sealClosed(ctx, hurry.Done())
-		}
-	}
-	b.cancel(engine.ErrClosed)
-	b.work.Wait()
-	if errors.Is(err, errUnverified) || isUnrestorable(err) && ctx.Err() == nil {
-		return err
-	}
-	if err != nil && b.store.Failure() == nil {
-		return fmt.Errorf("%w: the last %v of writes are on disk, but not in the bucket: %w", store.ErrRemote, b.Status().Lag.Round(time.Millisecond), err)
-	}
-	return nil
-}
-
-// sealClosed ends the epoch, so that any process may continue the backup.
-func (b *Backup) sealClosed(ctx context.Context, hurry <-chan struct{}) {
-	defer context.AfterFunc(ctx, func() { b.cancel(engine.ErrClosed) })()
-	for timeout := time.After(closeTimeout / 2); timeout != nil; {
-		progress := b.progress.Next()
-		if !b.collectionDue.Load() {
-			break
-		}
-		select {
-		case <-progress:
-		case <-hurry:
-			timeout = nil
-		case <-timeout:
-			timeout = nil
-		}
-	}
-	w := b.w.Load()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	defer b.cancel(engine.ErrClosed) // nothing may follow the seal
-	err := w.appendLocked(b.ctx, nil, func(h *header) { h.Seal, h.Restorable = sealClosed, h.Time })
-	if err != nil {
-		b.Logger.Warn("marking the backup as closed failed; it is complete", "err", err)
-	}
 }

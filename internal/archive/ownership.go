@@ -52,6 +52,8 @@ type state struct {
 	Snapshot position `json:"snapshot,omitzero"`
 	// Shipped is a log object that the directory has created. It is set only if the bucket has tiered records.
 	Shipped position `json:"shipped,omitzero"`
+	// Tail stands in for the head if that becomes unreadable.
+	Tail tail `json:"tail,omitzero"`
 }
 
 func loadState(s *store.Store) (st state, err error) {
@@ -260,12 +262,15 @@ func (o *Options) succeed(ctx context.Context, st *state, place string, head *he
 	case own && head.Name == o.Name:
 		return sealRestarted, true, nil
 	case err == nil && !own && head.Seal == "" && !o.TakeOver:
-		o.logWait(head)
-		if o.onWait != nil {
-			o.onWait(o.silence(head))
+		var silence time.Duration
+		if silence, err = o.silence(ctx, head); err != nil {
+			break
 		}
-		if err = base.Sleep(ctx, base.SystemClock{}, o.silence(head)); err != nil {
-			err = o.interrupted(head, err)
+		if o.logWait(head, silence); o.onWait != nil {
+			o.onWait(silence)
+		}
+		if err = base.Sleep(ctx, base.SystemClock{}, silence); err != nil {
+			err = interrupted(head, silence, err)
 		}
 	}
 	return sealFenced, known, err

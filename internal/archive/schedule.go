@@ -105,7 +105,7 @@ func (b *Backup) verify(last *schedule) error {
 	periods := now.Sub(last.downloaded).Truncate(verifyPeriod)
 	last.downloaded = last.downloaded.Add(periods)
 	download := periods != 0 || last.unverified && last.repairPause > 0 // a repair counts only once a further sample is intact
-	err := b.w.Load().verify(b.ctx, b.store.EachSegment, download)
+	err := b.w.Load().verify(b.ctx, b.eachSegment, download)
 	switch b.reportVerification(err); {
 	case err == nil:
 		last.repairPause = 0
@@ -117,6 +117,14 @@ func (b *Backup) verify(last *schedule) error {
 	}
 	last.verified, last.unverified, last.damaged = b.Clock.Now(), false, errors.Is(err, errDamaged)
 	return nil
+}
+
+// eachSegment is a segmentSource. Reading millions of references is progress too.
+func (b *Backup) eachSegment(yield func(base.PartitionID, store.Segment) bool) error {
+	return b.store.EachSegment(func(id base.PartitionID, s store.Segment) bool {
+		b.meter.Advance()
+		return yield(id, s)
+	})
 }
 
 func isUnrestorable(err error) bool {

@@ -137,9 +137,9 @@ func (b *Backup) publish(m *manifest, skew time.Duration) error {
 	w := b.w.Load()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	b.state.Snapshot = m.at
+	b.state.Snapshot, b.state.Tail.File = m.at, newestTable(m.Files)
 	b.state.Mark++
-	if err := b.tap.Sync(b.state.encode()); err != nil {
+	if err := b.syncLocked(w); err != nil {
 		return err
 	}
 	upTo, asOf := m.After, m.Time

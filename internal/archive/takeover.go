@@ -8,12 +8,17 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/store"
 )
 
 const (
 	// uploadAllowanceMax bounds the part of a silence that allows for a slow upload.
 	uploadAllowanceMax = time.Minute
+	// observedMin is the part of a silence that no timestamp replaces. It is the whole silence of the default interval.
+	observedMin = 3 * time.Second
+	// skewMax is how far two machines' clocks may differ if the bucket has no timestamps.
+	skewMax = time.Hour
 	// handoverTimeout is how long a successor waits for a running writer to close. It covers the 30 s that most platforms
 	// give a process to stop.
 	handoverTimeout = 45 * time.Second
@@ -26,11 +31,24 @@ const (
 // errOutdated means that the head has changed so that a download cannot lead to it.
 var errOutdated = errors.New("the bucket has changed during the restore")
 
-// silence returns how long head must stay the newest log object before its writer counts as stopped. The observer measures
-// that on its own monotonic clock; the time in the header is from another one.
-func (o *Options) silence(head *header) time.Duration {
+// silence returns how much longer head must stay the newest log object before its writer counts as stopped. The caller
+// measures that on its monotonic clock.
+func (o *Options) silence(ctx context.Context, head *header) (time.Duration, error) {
 	interval := cmp.Or(head.Interval, o.Interval)
-	return interval + min(2*interval, uploadAllowanceMax)
+	whole := interval + min(2*interval, uploadAllowanceMax)
+	if whole <= observedMin {
+		return whole, nil
+	}
+	var age time.Duration
+	var known bool
+	err := bucket.Retry(ctx, func() (err error) {
+		age, known, err = bucket.Age(ctx, o.Bucket, head.at.logName())
+		return err
+	})
+	if !known {
+		age = max(o.Clock.Now().Sub(head.Time), skewMax) - skewMax
+	}
+	return max(whole-age, observedMin), objectError(head.at.logName(), err)
 }
 
 // Prepare precedes the opening of a store with a bucket. If the directory has no store, it restores the newest state,
@@ -63,16 +81,14 @@ func Prepare(ctx context.Context, o Options, t Target, readOnly bool) error {
 // successor watches a bucket's writer for an empty directory that is to replace it.
 type successor struct {
 	*Options
-	head  *header   // the newest that it has seen
-	since time.Time // when it saw the first
+	head   *header   // the newest that it has seen
+	silent time.Time // when the first has been the newest for long enough
 	// running is set once the head has changed. From then on, silence does not show that the writer has stopped.
 	running bool
 }
 
 func (s *successor) observe(head *header) {
-	if s.head == nil {
-		s.since = time.Now()
-	} else if head.at != s.head.at {
+	if s.head != nil && head.at != s.head.at {
 		s.running = true
 	}
 	s.head = head
@@ -91,6 +107,13 @@ func (s *successor) restore(ctx context.Context, t *Target, v *view) (err error)
 			return err
 		}
 	}
+	if s.head == nil && v.head.Seal == "" {
+		silence, err := s.silence(ctx, v.head)
+		if err != nil {
+			return err
+		}
+		s.silent = time.Now().Add(silence)
+	}
 	s.observe(v.head)
 	return t.restore(ctx, v, time.Time{}, s)
 }
@@ -101,9 +124,10 @@ func (s *successor) await(ctx context.Context, v *view) error {
 	if s.TakeOver || s.head.Seal != "" && !s.running {
 		return nil
 	}
-	s.logWait(s.head)
+	silence := max(time.Until(s.silent), 0)
+	s.logWait(s.head, silence)
 	for began := time.Now(); ; {
-		silent := time.Since(s.since) >= s.silence(s.head) // before the request, which may be slow
+		silent := time.Until(s.silent) <= 0 // before the request, which may be slow
 		head, err := readHead(ctx, s.Bucket)
 		if err != nil || head == nil {
 			return cmp.Or(err, unusable("all objects below %s have disappeared during the restore; put them back", logPrefix))
@@ -115,7 +139,7 @@ func (s *successor) await(ctx context.Context, v *view) error {
 		if s.running && (err != nil || time.Since(began) >= handoverTimeout) {
 			return errors.Join(err, fenced(head, "it is running", runningAdvice))
 		} else if err != nil {
-			return s.interrupted(head, err)
+			return interrupted(head, silence, err)
 		}
 	}
 	if s.head.at.Epoch != v.head.at.Epoch || s.head.Snapshot != v.head.Snapshot {
@@ -125,14 +149,14 @@ func (s *successor) await(ctx context.Context, v *view) error {
 	return nil
 }
 
-func (o *Options) logWait(head *header) {
-	o.Logger.Info("waiting for the bucket's writer to close or stay silent", "writer", head.Name, "silence", o.silence(head))
+func (o *Options) logWait(head *header, silence time.Duration) {
+	o.Logger.Info("waiting for the bucket's writer to close or stay silent", "writer", head.Name, "silence", silence)
 }
 
-// interrupted returns the error for a wait whose context has ended. The next attempt must wait as long again.
-func (o *Options) interrupted(head *header, cause error) error {
+// interrupted returns the error for a wait whose context has ended.
+func interrupted(head *header, silence time.Duration, cause error) error {
 	return fmt.Errorf("%w: waiting for %v of silence from %q, which has not closed: %w. Allow that much time, or, if it has stopped, "+
-		"set RemoteConfig.TakeOver (--bucket-take-over) once", store.ErrRemote, o.silence(head), head.Name, cause)
+		"set RemoteConfig.TakeOver (--bucket-take-over) once", store.ErrRemote, silence.Round(time.Second), head.Name, cause)
 }
 
 // fence seals the log, provided that the restore has all of it.

@@ -24,6 +24,8 @@ type writer struct {
 	// object may exist.
 	retry    func(ctx context.Context, request func() error) error
 	uploaded *atomic.Int64 // bytes
+	// beforeAppend is called with mu held. It may be nil.
+	beforeAppend func(*writer)
 
 	mu   base.WaitMutex // held while a log object is in flight
 	head header         // the last object that the writer has created
@@ -40,7 +42,6 @@ type writer struct {
 		skew time.Duration // of the clock at manifest.Time
 	}
 	auditor  *audit.Auditor
-	suspect  string          // the predecessor's header.Suspect; constant after begin
 	readable map[string]bool // the files that this writer has probed since it last found damage
 }
 
@@ -55,7 +56,7 @@ func (w *writer) begin(ctx context.Context, last *header, h header) error {
 		h.Step, h.Suspect = last.Step, last.Suspect
 	}
 	h.Retention, w.auditor = w.retention, audit.New(w.Bucket, identityName, h.Nonce)
-	if w.suspect = h.Suspect; h.Suspect != "" {
+	if h.Suspect != "" {
 		w.auditor.Suspect(h.Suspect)
 	}
 	w.sent = time.Now()
@@ -100,6 +101,9 @@ func (w *writer) checkEpoch(ctx context.Context, id string, epoch uint64) error 
 func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *header)) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
+	}
+	if w.beforeAppend != nil {
+		w.beforeAppend(w)
 	}
 	if buf == nil {
 		buf = make([]byte, headerBytesMax)

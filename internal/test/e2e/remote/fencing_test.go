@@ -282,7 +282,7 @@ func TestOpenAwaitsALongSilence(t *testing.T) {
 		next.config.Machine.FS = next.disk.FS()
 		_, err = leat.Open(ctx, next.config)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		require.ErrorContains(t, err, "2m0s of silence")
+		require.ErrorContains(t, err, "1m2s of silence")
 
 		require.NoError(t, next.restore(time.Time{}))
 		end := fill(t, next.start().Log, "s", 1, 100)

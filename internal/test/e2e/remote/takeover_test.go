@@ -2,6 +2,7 @@ package remote
 
 import (
 	"context"
+	"io"
 	"io/fs"
 	"os"
 	"strings"
@@ -198,5 +199,98 @@ func TestSuccessorProbesItsFilesInOneRound(t *testing.T) {
 			return nil
 		})
 		require.NoError(t, next.start().Close())
+	})
+}
+
+// ageless is a bucket that does not report the age of its objects.
+type ageless struct{ leat.Bucket }
+
+func (b ageless) Read(_ context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	return b.Bucket.Read(context.Background(), name, offset, length)
+}
+
+func TestSilenceBeforeOpenCounts(t *testing.T) {
+	for name, c := range map[string]struct {
+		dead, skew, wait  time.Duration
+		restored, ageless bool
+	}{
+		"long dead":               {dead: 62 * time.Minute},
+		"restored directory":      {dead: 62 * time.Minute, restored: true},
+		"clock behind":            {dead: 62 * time.Minute, skew: -100 * time.Hour},
+		"clock ahead":             {dead: 51 * time.Minute, skew: 100 * time.Hour, wait: 10 * time.Minute},
+		"without ages":            {dead: 122 * time.Minute, ageless: true},
+		"without ages, with skew": {dead: 51 * time.Minute, skew: time.Hour, ageless: true, wait: 10 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				old, next := keeper(t, b), keeper(t, b)
+				old.remote.Interval = time.Hour
+				end := old.start().write(1, 100)
+				old.kill()
+				time.Sleep(c.dead)
+				if next.config.Clock = leattest.NewClock(time.Now().Add(c.skew)); c.ageless {
+					next.remote.Bucket = ageless{next.bucket}
+				}
+				if c.restored {
+					require.NoError(t, next.restore(time.Time{}))
+				}
+				began := time.Now()
+				require.Equal(t, end, next.start().end("s"))
+				require.WithinDuration(t, began.Add(c.wait), time.Now(), 30*time.Second)
+			})
+		})
+	}
+}
+
+func TestResumeAfterTheHeadWasArchived(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		m.remote.Retention = 100 * time.Hour
+		m.start().write(1, 100)
+		m.remote.Retention = 0
+		for _, prefix := range []string{"log/", ""} {
+			for _, end := range []func(){m.stop, m.kill} {
+				time.Sleep(90 * time.Minute)
+				end()
+				m.freeze(prefix, fs.ErrPermission)
+				want := fill(t, m.start().Log, "s", 1, 100)
+				require.NoError(t, m.waitBackup(time.Minute))
+				require.Equal(t, want, m.restoreAsWriter())
+			}
+		}
+		info, err := leat.DescribeBackup(t.Context(), b)
+		require.NoError(t, err)
+		require.Equal(t, 100*time.Hour, info.Retention)
+	})
+}
+
+func (m *machine) waitBackup(timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(m.t.Context(), timeout)
+	defer cancel()
+	return m.WaitBackup(ctx)
+}
+
+func TestArchivedHeadOfAnotherWriterIsLeftAlone(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, stale, foreign := keeper(t, b), keeper(t, b), keeper(t, leattest.NewBucket())
+		for _, m := range []*machine{foreign, m} {
+			m.start().write(1, 100)
+			time.Sleep(time.Minute)
+			stale.disk.Restore(m.disk.Save())
+			m.write(1, 100)
+			m.stop()
+		}
+		foreign.bucket = b.Client()
+		foreign.remote.Bucket, foreign.remote.TakeOver = foreign.bucket, true
+		before := names(t, b, "")
+		for _, other := range []*machine{stale, foreign} {
+			other.freeze("", fs.ErrPermission)
+			require.ErrorIs(t, other.start().waitBackup(time.Minute), fs.ErrPermission)
+			other.kill()
+			require.Equal(t, before, names(t, b, ""))
+		}
+		stale.remote.TakeOver = true
+		stale.freeze("", fs.ErrPermission)
+		require.NoError(t, stale.start().waitBackup(time.Minute))
 	})
 }

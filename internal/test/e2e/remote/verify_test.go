@@ -277,20 +277,20 @@ func TestCloseSealsDuringASlowVerification(t *testing.T) {
 	})
 }
 
-func TestCloseReportsAKnownLossDuringASlowVerification(t *testing.T) {
+func TestCloseReportsALossDuringASlowVerification(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
 		m, _ := tiered(t, b, 10, 3000)
 		m.stop()
 		name := names(t, b, "segments/")[0]
 		repair := damage(t, b, name, true)
-		require.ErrorContains(t, m.start().Close(), name)
 		m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
 			if r.Op == faultbucket.List && r.Name == "segments/" {
 				time.Sleep(9 * time.Second)
 			}
 			return nil
 		})
-		require.ErrorContains(t, m.start().Close(), name+" was unreadable")
+		require.ErrorContains(t, m.start().Close(), name)
+		require.ErrorContains(t, m.start().Close(), name, "a known loss")
 		repair()
 		newMachine(t, b, "other").start().stop()
 	})
@@ -310,5 +310,27 @@ func TestCloseSealsAnUnverifiedBackup(t *testing.T) {
 		require.ErrorContains(t, m.Close(), "all writes are uploaded")
 		m.Log = nil
 		require.Equal(t, end, newMachine(t, b, "other").start().end("s"))
+	})
+}
+
+func TestCloseWaitsOnlyWhileTheBucketMakesProgress(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		m.bucket.SetFault(func(context.Context, leattest.BucketRequest) error { time.Sleep(4 * time.Second); return nil })
+		m.config.Remote = nil
+		end := fill(t, m.start().Log, "s", 1, 100)
+		m.stop()
+		m.config.Remote = &m.remote
+		m.start().stop()
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+
+		hang := func(ctx context.Context, _ leattest.BucketRequest) error { <-ctx.Done(); return ctx.Err() }
+		for _, fault := range []func(context.Context, leattest.BucketRequest) error{hang, down, deny(faultbucket.Create)} {
+			m.bucket.SetFault(fault)
+			fill(t, m.start().Log, "s", 1, 100)
+			began := time.Now()
+			require.ErrorContains(t, m.Close(), "not in the bucket")
+			require.Less(t, time.Since(began), 12*time.Second)
+		}
 	})
 }

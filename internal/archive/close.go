@@ -1,0 +1,99 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+)
+
+const (
+	// closeStall is how long Close waits without progress.
+	closeStall = 10 * time.Second
+	// closeFailures is the number of failed attempts from which the requests of further ones are no progress.
+	closeFailures = 3
+	// collectionWait is how long Close waits for a collection. The next writer continues an interrupted one.
+	collectionWait = 5 * time.Second
+)
+
+// Close uploads the remaining commits, waits for the first verification, and stops. It gives up after closeStall without
+// progress. No write may be in progress. It returns an error unless all writes are known to be restorable, or the store has failed.
+func (b *Backup) Close() error {
+	defer b.work.Wait()
+	defer b.cancel(engine.ErrClosed)
+	if b.source.Checkpoint == nil {
+		return nil
+	}
+	close(b.closing)
+	end := b.tap.State().End
+	err := b.whileProgressing(b.Wait)
+	b.mu.Lock()
+	uploaded := b.confirmed >= end && b.status.Snapshots > 0 && !errors.Is(b.unrestorable, errDamaged)
+	b.mu.Unlock()
+	if err == nil {
+		b.awaitCollection()
+	}
+	if uploaded && b.ctx.Err() == nil {
+		if err := b.whileProgressing(b.sealClosed); err != nil {
+			b.Logger.Warn("marking the backup as closed failed; it is complete", "err", err)
+		}
+	}
+	switch {
+	case err == nil, uploaded && errors.Is(err, errSegmentLost):
+		return err
+	case b.store.Failure() != nil:
+		return nil
+	case uploaded:
+		return fmt.Errorf("%w: all writes are uploaded, but the backup could not be verified: %w", store.ErrRemote, err)
+	}
+	return fmt.Errorf("%w: the last %v of writes are on disk, but not in the bucket: %w", store.ErrRemote, b.Status().Lag.Round(time.Millisecond), err)
+}
+
+// whileProgressing calls fn with a context that ends when the backup has stalled, or keeps failing.
+func (b *Backup) whileProgressing(fn func(context.Context) error) error {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel(nil)
+	watching.Go(func() {
+		before := b.Status().Errors
+		for seen, wait := before, closeStall; base.Sleep(ctx, base.SystemClock{}, wait) == nil; {
+			s := b.Status()
+			failing := s.Err != nil && s.Errors > seen && s.Errors-before >= closeFailures
+			if seen, wait = s.Errors, closeStall-max(b.meter.Idle(), 0); wait <= 0 || failing {
+				cancel(context.DeadlineExceeded)
+				return
+			}
+		}
+	})
+	return fn(ctx)
+}
+
+func (b *Backup) awaitCollection() {
+	for timeout := time.After(collectionWait); ; {
+		progress := b.progress.Next()
+		if !b.collectionDue.Load() {
+			return
+		}
+		select {
+		case <-progress:
+		case <-timeout:
+			return
+		}
+	}
+}
+
+// sealClosed ends the epoch, so that any process may continue the backup.
+func (b *Backup) sealClosed(ctx context.Context) error {
+	defer context.AfterFunc(ctx, func() { b.cancel(engine.ErrClosed) })()
+	w := b.w.Load()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	defer b.cancel(engine.ErrClosed) // nothing may follow the seal
+	return w.appendLocked(b.ctx, nil, func(h *header) { h.Seal, h.Restorable = sealClosed, h.Time })
+}
