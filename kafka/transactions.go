@@ -259,10 +259,15 @@ func (c *conn) admitTransactions(ctx context.Context, req *kmsg.ProduceRequest, 
 		b := c.server.backend
 		id := strings.Clone(*req.TransactionID) // the coordinator may outlast the request frame
 		err := eventloop.AfterLastTransaction(ctx, b.Clock(), func(err error) bool { return b.Code(err) == ConcurrentTransactions }, func() error {
-			for _, one := range list {
-				_, one.append.Ended = one.append.Replica.Transaction(w.id)
+			// The previous transaction's marker can arrive while the coordinator is asked. So can this
+			// transaction's, and only another verification tells the two apart.
+			noteMarkers(list)
+			for left := admissionsMax; ; left-- {
+				err := b.Transactions().Admit(ctx, TransactionalProducer{id, w.id, w.epoch}, req.Version >= produceVersionAdds, partitions)
+				if err != nil || left == 1 || !noteMarkers(list) {
+					return err
+				}
 			}
-			return b.Transactions().Admit(ctx, TransactionalProducer{id, w.id, w.epoch}, req.Version >= produceVersionAdds, partitions)
 		})
 		if err == nil {
 			continue
@@ -273,6 +278,19 @@ func (c *conn) admitTransactions(ctx context.Context, req *kmsg.ProduceRequest, 
 			c.rejectBatch(req.Version, one.partition, err)
 		}
 	}
+}
+
+// admissionsMax bounds the verifications of a batch that markers overtake. The append then rejects it.
+const admissionsMax = 3
+
+// noteMarkers sets Append.Ended of each batch to its producer's last marker, and reports whether any has changed.
+func noteMarkers(list []*produced) (changed bool) {
+	for _, one := range list {
+		a := one.append
+		_, ended := a.Replica.Transaction(a.Header.ProducerID)
+		changed, a.Ended = changed || ended != a.Ended, ended
+	}
+	return changed
 }
 
 // admitUpdate implements admitTransactions for an update from another node, whose transaction
