@@ -75,7 +75,9 @@ func (mon *Monitor) surveyLeaders() {
 			continue
 		}
 		at := mon.core.Leading(s.ID)
-		if at.Node == mon.core.Self && !routing.HasQuorum(img, s) && lasts(shardCondition{s.ID, true}) {
+		// Without a replica, at comes from the controller, which remembers this node's lost directory as the leader.
+		leads := at.Node == mon.core.Self && mon.core.Shards.Get(s.ID) != nil
+		if leads && !routing.HasQuorum(img, s) && lasts(shardCondition{s.ID, true}) {
 			report.Leading[s.ID] = at.Term
 		} else if mon.CurrentLeader(s.ID).Node == 0 && lasts(shardCondition{s.ID, false}) {
 			if _, here := s.On(mon.core.Self); here && at.Node == 0 {
