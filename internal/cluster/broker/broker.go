@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/cluster/replicas"
+	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/updates"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
@@ -99,15 +101,29 @@ func (br *Broker) Locate(part engine.Partition) (kafka.Location, error) {
 	p := core.PartitionOf(part)
 	at := p.Leader()
 	l := kafka.Location{Leader: core.KafkaNode(at.Node), Epoch: at.Epoch()}
-	if r := p.Here(); r != nil && (at.Node == br.core.Self || p.Complete() != nil) {
+	if r := p.Here(); r != nil && (at.Node == br.core.Self || p.Complete() != nil && br.keepsUp(at)) {
 		l.Replica = engine.Replica{Partition: r}
 	} else if at.Node == br.core.Self {
 		l.Leader = kafka.NoNode // the partition is not created yet
 	}
 	if at.Node == br.core.Self {
-		l.InSync = func() []int32 { return br.replicas.Readable(p.Shard) }
+		l.InSync = func() []int32 {
+			return slices.DeleteFunc(br.replicas.Readable(p.Shard), func(n int32) bool { return br.core.Vitals.Sick(base.NodeID(n)) })
+		}
 	}
 	return l, nil
+}
+
+// leaderlessMax is how long a replica without a leader serves fetches. It is longer than an election.
+const leaderlessMax = 3 * time.Second
+
+// keepsUp reports whether this node's follower can expect a shard's new records. Otherwise it must reject
+// fetches, because clients stay with a broker that responds without an error.
+func (br *Broker) keepsUp(at routing.Leadership) bool {
+	if at.Node == 0 {
+		return br.core.Leaders.LeaderlessFor(at.Shard) < leaderlessMax
+	}
+	return !br.core.Vitals.Sick(br.core.Self)
 }
 
 // Resting implements engine.Broker. A cluster node has no unopened partitions.

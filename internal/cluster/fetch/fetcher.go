@@ -546,7 +546,7 @@ func (x *Fetcher) nearest(p *core.Partition, leaderOnly bool) base.NodeID {
 		if rep.Node == x.core.Self || b == nil || !b.Live() || !rep.State.Stays() {
 			continue
 		}
-		if x.core.Config.Rack != "" && b.Rack == x.core.Config.Rack {
+		if x.core.Config.Rack != "" && b.Rack == x.core.Config.Rack && !x.core.Vitals.Sick(rep.Node) {
 			return rep.Node
 		}
 		any = rep.Node

@@ -39,7 +39,9 @@ type Leaders struct {
 	// last holds each shard's latest leadership with a nonzero Node, which by may have cleared.
 	last map[base.ShardID]Leadership
 	// since is when the node in last was first seen in its uninterrupted run as leader.
-	since   map[base.ShardID]time.Time
+	since map[base.ShardID]time.Time
+	// lost is when each shard whose Node is 0 in by became leaderless.
+	lost    map[base.ShardID]time.Time
 	waiters map[*leaderWaiter]struct{}
 }
 
@@ -93,10 +95,7 @@ func (t *Leaders) Learn(l Leadership) (changed bool) {
 	if l.Term < old.Term || l == old || l.Term == old.Term && l.Node == 0 {
 		return false
 	}
-	if t.by == nil {
-		t.by = make(map[base.ShardID]Leadership)
-	}
-	t.by[l.Shard] = l
+	t.setLocked(l)
 	if l.Node != 0 {
 		if t.last == nil {
 			t.last, t.since = make(map[base.ShardID]Leadership), make(map[base.ShardID]time.Time)
@@ -118,9 +117,30 @@ func (t *Leaders) Lost(l Leadership) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.by[l.Shard] == l {
-		t.by[l.Shard] = Leadership{Shard: l.Shard, Term: l.Term}
+		t.setLocked(Leadership{Shard: l.Shard, Term: l.Term})
 		t.announceLocked()
 	}
+}
+
+func (t *Leaders) setLocked(l Leadership) {
+	if t.by == nil {
+		t.by, t.lost = make(map[base.ShardID]Leadership), make(map[base.ShardID]time.Time)
+	}
+	if t.by[l.Shard] = l; l.Node != 0 {
+		delete(t.lost, l.Shard)
+	} else if t.lost[l.Shard].IsZero() {
+		t.lost[l.Shard] = time.Now()
+	}
+}
+
+// LeaderlessFor returns how long a shard has been known to have no leader, or 0.
+func (t *Leaders) LeaderlessFor(shard base.ShardID) time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if since, ok := t.lost[shard]; ok {
+		return time.Since(since)
+	}
+	return 0
 }
 
 func (t *Leaders) announceLocked() {
@@ -136,7 +156,9 @@ func (t *Leaders) Forget() {
 	gone := func(shard base.ShardID, _ Leadership) bool { return t.Gone(shard) }
 	maps.DeleteFunc(t.by, gone)
 	maps.DeleteFunc(t.last, gone)
-	maps.DeleteFunc(t.since, func(shard base.ShardID, _ time.Time) bool { return t.Gone(shard) })
+	for _, times := range []map[base.ShardID]time.Time{t.since, t.lost} {
+		maps.DeleteFunc(times, func(shard base.ShardID, _ time.Time) bool { return t.Gone(shard) })
+	}
 }
 
 // Get returns the known leadership of a shard.
