@@ -18,6 +18,8 @@ const (
 	// in messages of catchUpMessageBytes, so that the follower writes while the leader reads.
 	catchUpBurstBytes   = 8 << 20
 	catchUpMessageBytes = 1 << 20
+	// lateMax bounds how often the wait for a barrier doubles, for a follower with a slow disk or link.
+	lateMax = 3
 	// barrierIndex and the indexes above it are in no log. A follower rejects a message that refers
 	// to one and echoes the index, after it has responded to all earlier messages.
 	barrierIndex = math.MaxUint64 - math.MaxUint32
@@ -46,6 +48,8 @@ type catchUp struct {
 
 	// Guarded by all.mu.
 	barrier    uint64 // index of the last barrier sent
+	expired    uint64 // index of the last barrier that timed out
+	late       int    // number of responses to such barriers, up to lateMax
 	backlogged bool   // the follower's unapplied entries exceed a burst
 	lost       bool   // the follower's log ends before the index that it acknowledged
 
@@ -167,13 +171,18 @@ func (c *catchUp) sendBarrier(l *lane) (uint64, error) {
 // await waits until the follower has responded to a barrier, and so to everything sent before it.
 func (c *catchUp) await(barrier uint64) error {
 	cfg := &c.all.node.cfg
-	timer := time.NewTimer(2 * time.Duration(cfg.ElectionTicks) * cfg.Tick)
+	c.all.mu.Lock()
+	timer := time.NewTimer(2 * time.Duration(cfg.ElectionTicks) * cfg.Tick << c.late)
+	c.all.mu.Unlock()
 	defer timer.Stop()
 	for !c.synced {
 		select {
 		case index := <-c.echoed:
 			c.synced = index == barrier
 		case <-timer.C:
+			c.all.mu.Lock()
+			c.expired = barrier
+			c.all.mu.Unlock()
 			return ErrTimeout
 		case <-c.ctx.Done():
 			return c.ctx.Err()
@@ -277,6 +286,9 @@ func (c *catchUp) response(t pb.MessageType, index uint64) pb.Message {
 
 // observeLocked handles a response of the follower, whose acknowledgement is already recorded.
 func (c *catchUp) observeLocked(m *pb.Message, progressed bool) {
+	if m.Reject && m.LogIndex == c.expired {
+		c.late = min(c.late+1, lateMax)
+	}
 	switch {
 	case m.Type == pb.RateLimit:
 		c.backlogged = m.Hint > catchUpBurstBytes

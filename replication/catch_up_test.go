@@ -398,3 +398,20 @@ func TestReleaseLog(t *testing.T) {
 		a.requireEqual()
 	})
 }
+
+// The follower's responses take longer than a catchUp waits at first.
+func TestCatchUpOfSlowFollower(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a := newAbsence(t)
+		a.away.close()
+		leader := a.dataLeader()
+		require.NoError(t, a.append(leader.data, 100, 1000))
+		latency := leader.data.node.pacer.timeout * 5 / 4
+		a.net.Slow(fmt.Sprint("node", leader.id), fmt.Sprint("node", a.away.id), faultnet.Conditions{Latency: latency})
+		a.away.open()
+		a.away.startData(ShardConfig{Replica: base.ReplicaID(a.away.id)})
+		time.Sleep(50 * latency)
+		a.awaitAway()
+	})
+}

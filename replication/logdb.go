@@ -25,6 +25,7 @@ import (
 type logDB struct {
 	store *store.Store
 	fault *fault
+	pacer *pacer // if not nil, sees the saves
 	dir   string // dragonboat's directory, with a trailing separator
 
 	mu     sync.Mutex
@@ -161,13 +162,18 @@ type saveScratch struct {
 
 var errOverflow = errors.New("too many entries in one write")
 
-func (l *logDB) SaveRaftState(updates []pb.Update, _ uint64) error {
+func (l *logDB) SaveRaftState(updates []pb.Update, worker uint64) error {
 	if l.fault.err() != nil {
 		l.fault.wait()
 		return nil
 	}
+	dropOwnVotes(updates)
 	s, err := l.collect(updates)
 	if err == nil && len(s.updates) > 0 {
+		if l.pacer != nil {
+			l.pacer.beginSave(worker, updates)
+			defer l.pacer.endSave(worker)
+		}
 		err = l.store.SaveLog(s.updates)
 	}
 	var shard uint64

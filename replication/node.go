@@ -33,6 +33,7 @@ type Node struct {
 	files    *openfiles.Waiter
 
 	followers *followers
+	pacer     *pacer
 
 	// excluded lists the nodes removed from the cluster, sorted; see Exclude.
 	excluded atomic.Pointer[[]base.NodeID]
@@ -87,7 +88,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		closed:          make(chan struct{}),
 	}
 	n.commands.New = func() any { return new([]byte) }
-	n.followers = newFollowers(n)
+	n.followers, n.pacer = newFollowers(n), newPacer(&c)
 	n.files = openfiles.NewWaiter(c.Logger)
 	fs, err := newRaftFS(reserveFS{storeFS{diskfs.RetryFS{FS: c.FS.fs, Files: n.files}}, c.Store}, c.Dir, n.fault)
 	if err != nil {
@@ -104,6 +105,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	fs.running.Store(true)
 	n.files.Start(0)
 	n.wg.Go(func() { n.watchFiles(fs) })
+	n.wg.Go(func() { n.pacer.run(c.Transport, n.done) })
 	n.wg.Add(1)
 	go n.watchFault()
 	return n, nil

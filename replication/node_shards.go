@@ -77,6 +77,9 @@ func (n *Node) start(c ShardConfig, kind shardKind, do func(members map[uint64]d
 		delete(n.notifiedLeaders, c.Shard)
 	}
 	n.mu.Unlock()
+	if before != c.Replica {
+		n.pacer.add(c.Shard, c.Replica)
+	}
 	err = catchPanic(func() error {
 		return do(members, config.Config{
 			ShardID:             uint64(c.Shard),
@@ -171,6 +174,7 @@ func (n *Node) StopShard(id base.ShardID) error {
 		return fmt.Errorf("replication: stop shard %d: %w", id, err)
 	}
 	n.followers.remove(id)
+	n.pacer.remove(id)
 	n.mu.Lock()
 	delete(n.shards, id)
 	delete(n.replicas, id)

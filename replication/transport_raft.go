@@ -35,6 +35,8 @@ type transportFactory struct {
 	runs func(base.ShardID, base.ReplicaID) bool
 	// followers, if not nil, sees the Raft messages in both directions.
 	followers *followers
+	// pacer, if not nil, sees the incoming ones.
+	pacer *pacer
 }
 
 var _ config.TransportFactory = transportFactory{}
@@ -108,6 +110,9 @@ func (r *raftTransport) handle(addr string, messages []pb.Message) {
 
 // receive is handle for messages that followers has not seen.
 func (r *raftTransport) receive(addr string, messages []pb.Message) {
+	if r.pacer != nil {
+		r.pacer.incoming(messages)
+	}
 	if r.followers != nil {
 		r.followers.incoming(r, addr, messages)
 	}
@@ -115,6 +120,9 @@ func (r *raftTransport) receive(addr string, messages []pb.Message) {
 }
 
 func (r *raftTransport) GetConnection(ctx context.Context, addr string) (raftio.IConnection, error) {
+	if r.followers != nil {
+		return r.connectPeer(ctx, addr)
+	}
 	c, err := r.connectMessages(ctx, addr)
 	if err != nil {
 		return nil, err
@@ -217,10 +225,6 @@ type messageConn struct {
 var _ raftio.IConnection = (*messageConn)(nil)
 
 func (m *messageConn) SendMessageBatch(batch pb.MessageBatch) error {
-	m.raft.stalls.quiet(batch.Requests)
-	if f := m.raft.followers; f != nil {
-		batch.Requests = f.outgoing(m.raft, m.addr, batch.Requests)
-	}
 	return m.write(batch.Requests)
 }
 

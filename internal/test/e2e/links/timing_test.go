@@ -1,0 +1,90 @@
+package links
+
+import (
+	"context"
+	"crypto/rand"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/leattest"
+)
+
+func TestSaturatedLinksCauseNoElection(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.create("bulk", leat.TopicConfig{Spread: true})
+		leader, second, _ := c.roles("bulk")
+		rate, records := testenv.Size(1_250_000, 12_500_000), testenv.Size(3, 100)
+		c.SlowAll(leattest.Link{Latency: lan.Latency, BytesPerSecond: rate})
+		value := make([]byte, 100_000)
+		rand.Read(value)
+		before, began := c.terms(second), time.Now()
+		var stored atomic.Int64
+		for range 16 {
+			p, err := c.Node(leader).NewProducer()
+			require.NoError(t, err)
+			c.tasks.Go(func() {
+				for range records {
+					p.Produce(c.ctx, leat.Record{Topic: "bulk", Value: value}, func(_ leat.RecordMetadata, err error) {
+						assert.NoError(t, err)
+						stored.Add(1)
+					})
+				}
+			})
+		}
+		var longest time.Duration
+		for ; int(stored.Load()) < 16*records; time.Sleep(100 * time.Millisecond) {
+			longest = max(longest, c.within(2*time.Second, func(ctx context.Context) error { return increment(ctx, c.Node(leader), "k") }))
+		}
+		ideal := time.Duration(16*records*len(value)) * time.Second / time.Duration(rate)
+		t.Logf("the load took %v, of which the link needs %v; the longest Update took %v", time.Since(began), ideal, longest)
+		require.Equal(t, before, c.terms(second))
+		require.Less(t, time.Since(began), 2*ideal)
+	})
+}
+
+const slowSync = 700 * time.Millisecond
+
+// commit runs updates on a node, and returns the duration of the longest.
+func (c *cluster) commit(node, updates int, bound time.Duration) (longest time.Duration) {
+	c.t.Helper()
+	for range updates {
+		longest = max(longest, c.within(bound, func(ctx context.Context) error { return increment(ctx, c.Node(node), "k") }))
+	}
+	return longest
+}
+
+func TestSlowDisksKeepTheirLeaders(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		_, second, _ := c.roles("rows")
+		c.commit(second, 1, time.Minute)
+		c.roles("rows")
+		before := c.terms(second)
+		for node := 1; node <= 3; node++ {
+			c.SlowDisk(node, slowSync)
+		}
+		t.Log("the longest Update took", c.commit(second, testenv.Size(20, 200), 10*time.Second))
+		require.Equal(t, before, c.terms(second))
+	})
+}
+
+func TestSlowDisksElectLeader(t *testing.T) {
+	for name, other := range map[string]time.Duration{"both voters": slowSync, "one voter": 0} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c *cluster) {
+				leader, second, third := c.roles("rows")
+				c.commit(second, 1, time.Minute)
+				c.SlowDisk(second, other)
+				c.SlowDisk(third, slowSync)
+				c.Kill(leader)
+				t.Log("the first Update took", c.commit(second, 1, 3*time.Minute)) // split votes are a matter of chance
+				t.Log("the longest of the next took", c.commit(second, 10, 3*time.Minute))
+			})
+		})
+	}
+}

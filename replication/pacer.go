@@ -1,0 +1,220 @@
+package replication
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+
+	"github.com/leatlog/leat/internal/base"
+)
+
+// A pacer's durations are in election timeouts.
+const (
+	// hungSave is the duration from which a save counts as a hang, which extends no timeout.
+	hungSave = 5
+	// saveMemory is how long a slow save extends the timeouts.
+	saveMemory = 20
+	// backoffMax bounds the extension after failed elections.
+	backoffMax = 10
+)
+
+// savesPerRound is the number of saves that a request and its response can wait for: on each node, the one
+// in progress and their own.
+const savesPerRound = 4
+
+// pacer extends the election timeouts of a node's replicas while disks are slow. It is safe for concurrent use.
+//
+// dragonboat's timeout is fixed, and it sends neither heartbeats nor votes during an fsync. With fsyncs as long as
+// the timeout, every leader would be deposed and every election would fail.
+//
+// The extension follows this node's own disk, so healthy nodes replace a slow or dead leader as soon as ever. It
+// also grows with each failed election, for a healthy node that needs the vote of a slow one.
+//
+// dragonboat has no call for this. At each tick of an extension, the pacer repeats the request for the replica's
+// last vote, which restarts the election timer, and tells a leader that its followers have responded. Neither
+// changes a term, a vote or a log, or confirms a read.
+type pacer struct {
+	tick, timeout time.Duration
+	wake          chan struct{} // capacity 1; a save has begun
+
+	mu       sync.Mutex
+	replicas map[uint64]*pacedReplica // by shard
+	saving   map[uint64]time.Time     // the start of each step worker's save in progress
+	slowest  time.Duration            // of the recent saves
+	slowAt   time.Time
+}
+
+// pacedReplica is a pacer's record of a local replica.
+type pacedReplica struct {
+	id         uint64
+	term, vote uint64
+	// restarted is when the replica last voted or heard from its leader.
+	restarted time.Time
+	// jitter is in [1, 2). It keeps the replicas from campaigning together.
+	jitter float64
+	// failed counts the terms without a leader that preceded this one, and led reports that this one has had one.
+	failed    int
+	led       bool
+	responses []lastResponse // in term
+}
+
+// lastResponse is when another replica last responded.
+type lastResponse struct {
+	from uint64
+	at   time.Time
+}
+
+func newPacer(c *Config) *pacer {
+	return &pacer{tick: c.Tick, timeout: time.Duration(c.ElectionTicks) * c.Tick, wake: make(chan struct{}, 1),
+		replicas: make(map[uint64]*pacedReplica), saving: make(map[uint64]time.Time)}
+}
+
+// add registers a replica that is about to start.
+func (p *pacer) add(shard base.ShardID, replica base.ReplicaID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.replicas[uint64(shard)] = &pacedReplica{id: uint64(replica), led: true}
+}
+
+func (p *pacer) remove(shard base.ShardID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.replicas, uint64(shard))
+}
+
+// beginSave records the terms and votes that a step worker is about to save. endSave must follow.
+func (p *pacer) beginSave(worker uint64, updates []pb.Update) {
+	now := time.Now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.saving[worker] = now
+	for i := range updates {
+		u := &updates[i]
+		r := p.replicas[u.ShardID]
+		if r == nil || r.id != u.ReplicaID || u.Term == 0 || u.Term == r.term && u.Vote == r.vote {
+			continue
+		}
+		if u.Term != r.term {
+			if r.failed++; r.led {
+				r.failed = 0
+			}
+			r.led, r.responses = r.term == 0, nil // the term in which a replica starts is no election
+		}
+		r.term, r.vote, r.restarted, r.jitter = u.Term, u.Vote, now, 1+rand.Float64()
+	}
+	base.Signal(p.wake)
+}
+
+func (p *pacer) endSave(worker uint64) {
+	now := time.Now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.noteSaveLocked(now, p.saving[worker])
+	delete(p.saving, worker)
+}
+
+// noteSaveLocked accounts for a save that has lasted until now.
+func (p *pacer) noteSaveLocked(now, began time.Time) {
+	switch took := now.Sub(began); {
+	case took >= hungSave*p.timeout:
+		p.slowest = 0
+	case took*savesPerRound < p.timeout:
+	case took >= p.slowest || now.Sub(p.slowAt) > saveMemory*p.timeout/2:
+		p.slowest, p.slowAt = took, now
+	}
+}
+
+// incoming records the senders of messages.
+func (p *pacer) incoming(messages []pb.Message) {
+	now := time.Now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := range messages {
+		m := &messages[i]
+		r := p.replicas[m.ShardID]
+		if r == nil || r.id != m.To || m.Term != r.term {
+			continue
+		}
+		switch {
+		case m.From == 0: // see Shard.forgetLeader
+			r.restarted = time.Time{}
+		case m.Type == pb.Heartbeat || m.Type == pb.Replicate:
+			r.restarted, r.led = now, true
+		case m.Type == pb.HeartbeatResp || m.Type == pb.ReplicateResp || m.Type == pb.RequestVoteResp:
+			r.led = r.led || m.Type != pb.RequestVoteResp
+			if k := slices.IndexFunc(r.responses, func(l lastResponse) bool { return l.from == m.From }); k >= 0 {
+				r.responses[k].at = now
+			} else {
+				r.responses = append(r.responses, lastResponse{m.From, now})
+			}
+		}
+	}
+}
+
+// run delivers the messages of extend at every tick while there may be any, until done is closed.
+func (p *pacer) run(t *Transport, done <-chan struct{}) {
+	for active := false; ; {
+		if !active {
+			select {
+			case <-p.wake:
+			case <-done:
+				return
+			}
+		}
+		select {
+		case <-time.After(p.tick):
+		case <-done:
+			return
+		}
+		var messages []pb.Message
+		messages, active = p.extend(time.Now())
+		if r := t.raft.Load(); r != nil && len(messages) > 0 {
+			_ = r.deliver(func() { r.handle("", messages) }) // fails only if the node is closing or has failed
+		}
+	}
+}
+
+// extend returns the messages that extend the timeouts by a tick. Unless active, there are none before the next save.
+func (p *pacer) extend(now time.Time) (messages []pb.Message, active bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if now.Sub(p.slowAt) > saveMemory*p.timeout {
+		p.slowest = 0
+	}
+	for _, began := range p.saving {
+		p.noteSaveLocked(now, began)
+	}
+	for shard, r := range p.replicas {
+		backoff := time.Duration(min(2*(r.failed-1), backoffMax)) * p.timeout // one split vote is normal
+		extension := max(savesPerRound*p.slowest, backoff)
+		// A leader keeps the backoff that its election needed, since its followers respond as slowly as they vote.
+		for _, l := range r.responses {
+			if now.Sub(l.at) < extension {
+				messages = append(messages, aliveResponse(&pb.Message{ShardID: shard, From: l.from, To: r.id, Term: r.term}))
+			}
+		}
+		if r.led {
+			extension = savesPerRound * p.slowest
+		}
+		if now.Sub(r.restarted) < time.Duration(r.jitter*float64(extension)) {
+			messages = append(messages, pb.Message{Type: pb.RequestVote, ShardID: shard, From: r.vote, To: r.id, Term: r.term, LogTerm: math.MaxUint64})
+		}
+	}
+	return messages, len(messages) > 0 || len(p.saving) > 0 || p.slowest > 0
+}
+
+// dropOwnVotes discards a candidate's responses to the pacer's requests, for which the node would connect to
+// itself. dragonboat has no address for replica 0.
+func dropOwnVotes(updates []pb.Update) {
+	for i := range updates {
+		for j := range updates[i].Messages {
+			if m := &updates[i].Messages[j]; m.Type == pb.RequestVoteResp && m.To == m.From {
+				m.To = 0
+			}
+		}
+	}
+}

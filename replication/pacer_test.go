@@ -1,0 +1,53 @@
+package replication
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	pb "github.com/lni/dragonboat/v4/raftpb"
+	"github.com/stretchr/testify/require"
+)
+
+func TestPacerExtendsOnlyWhileSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacer(&Config{Tick: DefaultTick, ElectionTicks: DefaultElectionTicks})
+		p.add(1, 1)
+		vote := func(term uint64, took time.Duration) {
+			p.beginSave(0, []pb.Update{{ShardID: 1, ReplicaID: 1, State: pb.State{Term: term, Vote: 2}}})
+			time.Sleep(took)
+			p.endSave(0)
+		}
+		heartbeat := func(from, term uint64) {
+			p.incoming([]pb.Message{{Type: pb.Heartbeat, ShardID: 1, From: from, To: 1, Term: term}})
+		}
+		extends := func(after time.Duration) bool {
+			time.Sleep(after)
+			messages, _ := p.extend(time.Now())
+			return len(messages) > 0
+		}
+		vote(2, 50*time.Millisecond)
+		require.False(t, extends(0), "a healthy disk")
+		vote(2, 700*time.Millisecond)
+		heartbeat(2, 2)
+		require.True(t, extends(2*time.Second))
+		require.False(t, extends(4*time.Second), "a silent leader")
+		heartbeat(2, 2)
+		heartbeat(0, 2)
+		require.False(t, extends(0), "a suspected leader")
+		time.Sleep(5 * time.Second)
+		heartbeat(2, 2)
+		require.False(t, extends(0), "a disk that has recovered")
+		vote(2, time.Minute)
+		heartbeat(2, 2)
+		require.False(t, extends(0), "a disk that has hung")
+
+		vote(3, 0)
+		vote(4, 0)
+		require.False(t, extends(0), "one split vote")
+		vote(5, 0)
+		require.True(t, extends(p.timeout))
+		heartbeat(2, 5)
+		require.False(t, extends(0), "a follower after the election")
+	})
+}
