@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/fanout"
 )
 
 // describeClientQuotas returns the quotas of the entities that match a filter (KIP-546).
@@ -111,6 +112,7 @@ func alterClientQuotas(ctx context.Context, c *conn, req *kmsg.AlterClientQuotas
 			times[entities[i]]++
 		}
 	}
+	var batch fanout.Batch
 	for i := range req.Entries {
 		r, e, err := &req.Entries[i], entities[i], errs[i]
 		switch {
@@ -121,18 +123,24 @@ func alterClientQuotas(ctx context.Context, c *conn, req *kmsg.AlterClientQuotas
 			continue // duplicate, already in the response
 		case times[e] > 1:
 			err, times[e] = errorf(InvalidRequest, "duplicate entity %s in request", e), 0
-		default:
-			err = c.alterQuotas(ctx, e, r.Ops, req.ValidateOnly)
 		}
-		o := kmsg.NewAlterClientQuotasResponseEntry()
-		o.ErrorCode, o.ErrorMessage = c.describe(err)
-		for _, part := range r.Entity {
-			p := kmsg.NewAlterClientQuotasResponseEntryEntity()
-			p.Type, p.Name = part.Type, part.Name
-			o.Entity = append(o.Entity, p)
-		}
-		resp.Entries = append(resp.Entries, o)
+		batch.Add(e, func() (fanout.Step, error) {
+			if err != nil {
+				return nil, err
+			}
+			return c.alterQuotas(ctx, e, r.Ops, req.ValidateOnly)
+		}, func(err error) {
+			o := kmsg.NewAlterClientQuotasResponseEntry()
+			o.ErrorCode, o.ErrorMessage = c.describe(err)
+			for _, part := range r.Entity {
+				p := kmsg.NewAlterClientQuotasResponseEntryEntity()
+				p.Type, p.Name = part.Type, part.Name
+				o.Entity = append(o.Entity, p)
+			}
+			resp.Entries = append(resp.Entries, o)
+		})
 	}
+	batch.Flush()
 	return resp
 }
 
@@ -148,7 +156,7 @@ func quotaEntity(r *kmsg.AlterClientQuotasRequestEntry) (e access.QuotaEntity, e
 	return e, nil
 }
 
-func (c *conn) alterQuotas(ctx context.Context, e access.QuotaEntity, ops []kmsg.AlterClientQuotasRequestEntryOp, validateOnly bool) error {
+func (c *conn) alterQuotas(ctx context.Context, e access.QuotaEntity, ops []kmsg.AlterClientQuotasRequestEntryOp, validateOnly bool) (fanout.Step, error) {
 	changes := make(map[access.QuotaKey]*float64, len(ops))
 	for i := range ops {
 		limit := &ops[i].Value
@@ -157,15 +165,15 @@ func (c *conn) alterQuotas(ctx context.Context, e access.QuotaEntity, ops []kmsg
 		}
 		k, err := e.ParseQuota(ops[i].Key, limit)
 		if err != nil {
-			return errorf(InvalidRequest, "%v", err)
+			return nil, errorf(InvalidRequest, "%v", err)
 		}
 		if _, again := changes[k]; again {
-			return errorf(InvalidRequest, "duplicate quota key %s for %s", k, e)
+			return nil, errorf(InvalidRequest, "duplicate quota key %s for %s", k, e)
 		}
 		changes[k] = limit
 	}
 	if validateOnly {
-		return nil
+		return nil, nil
 	}
-	return c.server.backend.Book().AlterQuotas(ctx, e, changes)
+	return func() error { return c.server.backend.Book().AlterQuotas(ctx, e, changes) }, nil
 }

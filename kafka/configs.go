@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/fanout"
 	"github.com/leatlog/leat/internal/properties"
 )
 
@@ -221,25 +222,28 @@ type configResource struct {
 
 // alterResources calls alter with the index of each resource in a request, and respond with the
 // result. A duplicated resource is rejected, once, because the order of its changes is undefined.
-func (c *conn) alterResources(resources []configResource, alter func(i int) error, respond func(r configResource, code int16, text *string)) {
+func (c *conn) alterResources(resources []configResource, alter func(i int) (fanout.Step, error), respond func(r configResource, code int16, text *string)) {
 	times := make(map[configResource]int, len(resources))
 	for _, r := range resources {
 		times[r]++
 	}
+	var batch fanout.Batch
 	for i, r := range resources {
-		var err error
-		switch n := times[r]; {
-		case n == 0:
+		if times[r] == 0 {
 			continue // duplicate, already in the response
-		case n > 1:
-			err = errorf(InvalidRequest, "duplicate resource %q in request", r.name)
-			times[r] = 0
-		default:
-			err = alter(i)
 		}
-		code, text := c.describe(err)
-		respond(r, code, text)
+		batch.Add(r, func() (fanout.Step, error) {
+			if times[r] > 1 {
+				times[r] = 0
+				return nil, errorf(InvalidRequest, "duplicate resource %q in request", r.name)
+			}
+			return alter(i)
+		}, func(err error) {
+			code, text := c.describe(err)
+			respond(r, code, text)
+		})
 	}
+	batch.Flush()
 }
 
 // action returns the ACL action for an operation on the resource's config. Node configs are
@@ -254,26 +258,27 @@ func (r configResource) action(op kmsg.ACLOperation) access.Action {
 	return access.OnCluster(op)
 }
 
-// alterConfig applies the changes to one resource, for AlterConfigs and IncrementalAlterConfigs.
-func (c *conn) alterConfig(ctx context.Context, kind kmsg.ConfigResourceType, name string, a ConfigAlteration) error {
+// alterConfig prepares the changes to one resource, for AlterConfigs and IncrementalAlterConfigs. It applies
+// those of a node at once.
+func (c *conn) alterConfig(ctx context.Context, kind kmsg.ConfigResourceType, name string, a ConfigAlteration) (fanout.Step, error) {
 	if err := c.authorize(ctx, configResource{kind, name}.action(kmsg.ACLOperationAlterConfigs)); err != nil {
-		return err
+		return nil, err
 	}
 	if err := a.checkNames(); err != nil {
-		return err
+		return nil, err
 	}
 	switch kind {
 	case kmsg.ConfigResourceTypeBroker:
-		return c.alterNode(ctx, name, a)
+		return nil, c.alterNode(ctx, name, a)
 	case kmsg.ConfigResourceTypeGroupConfig:
 		if err := c.authorizeQueueConfig(ctx, name, a.Changes); err != nil {
-			return err
+			return nil, err
 		}
 		fallthrough
 	case kmsg.ConfigResourceTypeTopic:
-		return c.server.backend.AlterConfigs(ctx, kind, name, a)
+		return func() error { return c.server.backend.AlterConfigs(ctx, kind, name, a) }, nil
 	}
-	return errorf(InvalidRequest, "unsupported resource type %d: only topic, group and node configs can be altered", kind)
+	return nil, errorf(InvalidRequest, "unsupported resource type %d: only topic, group and node configs can be altered", kind)
 }
 
 // checkNames rejects two changes to the same property, because their order is undefined.
@@ -295,7 +300,7 @@ func alterConfigs(ctx context.Context, c *conn, req *kmsg.AlterConfigsRequest) k
 	for i := range req.Resources {
 		names[i] = configResource{req.Resources[i].ResourceType, req.Resources[i].ResourceName}
 	}
-	alter := func(i int) error { return c.replaceConfigs(ctx, &req.Resources[i], req.ValidateOnly) }
+	alter := func(i int) (fanout.Step, error) { return c.replaceConfigs(ctx, &req.Resources[i], req.ValidateOnly) }
 	c.alterResources(names, alter, func(r configResource, code int16, text *string) {
 		o := kmsg.NewAlterConfigsResponseResource()
 		o.ResourceType, o.ResourceName, o.ErrorCode, o.ErrorMessage = r.kind, r.name, code, text
@@ -304,11 +309,11 @@ func alterConfigs(ctx context.Context, c *conn, req *kmsg.AlterConfigsRequest) k
 	return resp
 }
 
-func (c *conn) replaceConfigs(ctx context.Context, r *kmsg.AlterConfigsRequestResource, validateOnly bool) error {
+func (c *conn) replaceConfigs(ctx context.Context, r *kmsg.AlterConfigsRequestResource, validateOnly bool) (fanout.Step, error) {
 	a := ConfigAlteration{Replace: true, ValidateOnly: validateOnly}
 	for _, p := range r.Configs {
 		if p.Value == nil {
-			return errorf(InvalidRequest, "property %q has a null value", p.Name)
+			return nil, errorf(InvalidRequest, "property %q has a null value", p.Name)
 		}
 		a.Changes = append(a.Changes, ConfigChange{Name: p.Name, Op: ConfigSet, Value: *p.Value})
 	}
@@ -322,7 +327,7 @@ func incrementalAlterConfigs(ctx context.Context, c *conn, req *kmsg.Incremental
 	for i := range req.Resources {
 		names[i] = configResource{req.Resources[i].ResourceType, req.Resources[i].ResourceName}
 	}
-	alter := func(i int) error { return c.changeConfigs(ctx, &req.Resources[i], req.ValidateOnly) }
+	alter := func(i int) (fanout.Step, error) { return c.changeConfigs(ctx, &req.Resources[i], req.ValidateOnly) }
 	c.alterResources(names, alter, func(r configResource, code int16, text *string) {
 		o := kmsg.NewIncrementalAlterConfigsResponseResource()
 		o.ResourceType, o.ResourceName, o.ErrorCode, o.ErrorMessage = r.kind, r.name, code, text
@@ -331,16 +336,16 @@ func incrementalAlterConfigs(ctx context.Context, c *conn, req *kmsg.Incremental
 	return resp
 }
 
-func (c *conn) changeConfigs(ctx context.Context, r *kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
+func (c *conn) changeConfigs(ctx context.Context, r *kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) (fanout.Step, error) {
 	a := ConfigAlteration{ValidateOnly: validateOnly}
 	for _, p := range r.Configs {
 		if p.Op < kmsg.IncrementalAlterConfigOpSet || p.Op > kmsg.IncrementalAlterConfigOpSubtract {
-			return errorf(InvalidRequest, "property %q: unknown operation %d", p.Name, p.Op)
+			return nil, errorf(InvalidRequest, "property %q: unknown operation %d", p.Name, p.Op)
 		}
 		change := ConfigChange{Name: p.Name, Op: ConfigOp(p.Op)}
 		if change.Op != ConfigDelete {
 			if p.Value == nil {
-				return errorf(InvalidRequest, "property %q has a null value", p.Name)
+				return nil, errorf(InvalidRequest, "property %q has a null value", p.Name)
 			}
 			change.Value = *p.Value
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/fanout"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -79,6 +80,7 @@ func metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Resp
 		}
 		return c.topicName(req.Topics[i].TopicID)
 	})
+	var batch fanout.Batch
 	seen := make(map[key]struct{}, len(req.Topics))
 	for i := range req.Topics {
 		k := key{id: req.Topics[i].TopicID}
@@ -88,8 +90,30 @@ func metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Resp
 		if !first(seen, k) {
 			continue
 		}
-		resp.Topics = append(resp.Topics, c.findForMetadata(ctx, &req.Topics[i], create, denied.of(i)))
+		found, unknown := c.findForMetadata(&req.Topics[i], denied.of(i))
+		at := len(resp.Topics)
+		if resp.Topics = append(resp.Topics, found); !unknown {
+			continue
+		}
+		var t Topic
+		batch.Add(collisionKey(k.name), func() (fanout.Step, error) {
+			use := func() (err error) {
+				t, err = b.UseTopic(ctx, *req.Topics[i].Topic, create)
+				return err
+			}
+			if !create || !b.MakesTopics() {
+				return nil, use()
+			}
+			return use, c.authorizeCreate(ctx, *req.Topics[i].Topic)
+		}, func(err error) {
+			if err != nil {
+				resp.Topics[at].ErrorCode = int16(c.code(err))
+			} else {
+				resp.Topics[at] = describeTopic(t)
+			}
+		})
 	}
+	batch.Flush()
 	return resp
 }
 
@@ -129,38 +153,24 @@ func hideLeaders(resp *kmsg.MetadataResponse, unlisted []int32, version int16) {
 }
 
 // findForMetadata describes one topic. denied is the authorization error for the topic, if any; it
-// hides whether the topic exists.
-func (c *conn) findForMetadata(ctx context.Context, want *kmsg.MetadataRequestTopic, create bool, denied error) kmsg.MetadataResponseTopic {
-	b := c.server.backend
+// hides whether the topic exists. If the name is unknown, the caller must complete the result.
+func (c *conn) findForMetadata(want *kmsg.MetadataRequestTopic, denied error) (_ kmsg.MetadataResponseTopic, unknown bool) {
 	missing := kmsg.NewMetadataResponseTopic()
 	missing.Topic, missing.TopicID = want.Topic, want.TopicID
 	missing.AuthorizedOperations = noOperations
-	if denied != nil {
+	var t Topic
+	switch {
+	case denied != nil:
 		missing.ErrorCode = int16(c.code(denied))
-		return missing
+	case want.Topic == nil:
+		t, missing.ErrorCode = c.server.backend.TopicByID(want.TopicID), int16(UnknownTopicID)
+	default:
+		t, unknown = c.server.backend.Topic(*want.Topic), true
 	}
-	if want.Topic == nil {
-		if t := b.TopicByID(want.TopicID); t != nil {
-			return describeTopic(t)
-		}
-		missing.ErrorCode = int16(UnknownTopicID)
-		return missing
+	if t != nil {
+		return describeTopic(t), false
 	}
-	t := b.Topic(*want.Topic)
-	if t == nil {
-		var err error
-		if create && b.MakesTopics() {
-			err = c.authorizeCreate(ctx, *want.Topic)
-		}
-		if err == nil {
-			t, err = b.UseTopic(ctx, *want.Topic, create)
-		}
-		if err != nil {
-			missing.ErrorCode = int16(c.code(err))
-			return missing
-		}
-	}
-	return describeTopic(t)
+	return missing, unknown
 }
 
 func describeTopic(t Topic) kmsg.MetadataResponseTopic {

@@ -177,41 +177,28 @@ func (c *conn) mutate(partitions int) error {
 	return nil
 }
 
-// createTopicWithQuota calls Backend.CreateTopic subject to the mutation quota. Only a request that
-// passes validation is charged.
-func (c *conn) createTopicWithQuota(ctx context.Context, t NewTopic, validateOnly bool) (CreatedTopic, error) {
-	if _, bounded := c.quota(access.Mutations); bounded && !validateOnly {
-		would, err := c.server.backend.CreateTopic(ctx, t, true)
-		if err == nil {
-			err = c.mutate(would.Partitions)
-		}
-		if err != nil {
-			return CreatedTopic{}, err
-		}
+// chargeTopic charges a new topic to the mutation quota. Only a request that passes validation is charged.
+func (c *conn) chargeTopic(ctx context.Context, t NewTopic) error {
+	if _, bounded := c.quota(access.Mutations); !bounded {
+		return nil
 	}
-	return c.server.backend.CreateTopic(ctx, t, validateOnly)
-}
-
-// addPartitions calls Backend.AddPartitions subject to the mutation quota.
-func (c *conn) addPartitions(ctx context.Context, name string, total int32, assignment [][]int32, validateOnly bool) error {
-	if _, bounded := c.quota(access.Mutations); bounded && !validateOnly {
-		err := c.server.backend.AddPartitions(ctx, name, total, assignment, true)
-		if t := c.server.backend.Topic(name); err == nil && t != nil {
-			err = c.mutate(int(total) - t.NumPartitions())
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return c.server.backend.AddPartitions(ctx, name, total, assignment, validateOnly)
-}
-
-// removeTopic calls Backend.DeleteTopic subject to the mutation quota.
-func (c *conn) removeTopic(ctx context.Context, t Topic) error {
-	if err := c.mutate(t.NumPartitions()); err != nil {
+	would, err := c.server.backend.CreateTopic(ctx, t, true)
+	if err != nil {
 		return err
 	}
-	return c.server.backend.DeleteTopic(ctx, t)
+	return c.mutate(would.Partitions)
+}
+
+// chargePartitions is chargeTopic for added partitions.
+func (c *conn) chargePartitions(ctx context.Context, name string, total int32, assignment [][]int32) error {
+	if _, bounded := c.quota(access.Mutations); !bounded {
+		return nil
+	}
+	err := c.server.backend.AddPartitions(ctx, name, total, assignment, true)
+	if t := c.server.backend.Topic(name); err == nil && t != nil {
+		err = c.mutate(int(total) - t.NumPartitions())
+	}
+	return err
 }
 
 // waitThrottle pauses the connection for the last request's throttle time. Meanwhile it reads at

@@ -2,11 +2,13 @@ package kafka
 
 import (
 	"context"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/fanout"
 )
 
 // createTopics creates topics.
@@ -20,67 +22,96 @@ func createTopics(ctx context.Context, c *conn, req *kmsg.CreateTopicsRequest) k
 	if !c.isAllowedQuietly(ctx, access.OnCluster(kmsg.ACLOperationCreate)) {
 		denied = c.authorizeTopics(ctx, kmsg.ACLOperationCreate, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
 	}
+	limited, cancel := withRequestTimeout(ctx, req.TimeoutMillis)
+	defer cancel()
+	var batch fanout.Batch
 	for i := range req.Topics {
 		want := &req.Topics[i]
 		if times[want.Topic] == 0 {
 			continue // duplicate, already in the response
 		}
-		o := kmsg.NewCreateTopicsResponseTopic()
-		o.Topic, o.NumPartitions, o.ReplicationFactor = want.Topic, -1, -1
 		var created CreatedTopic
-		var err error
-		if times[want.Topic] > 1 {
-			err = errorf(InvalidRequest, "Duplicate topic name.")
-			times[want.Topic] = 0
-		} else if err = denied.of(i); err == nil {
-			created, err = c.createTopic(ctx, want, req.ValidateOnly)
-		}
-		o.ErrorCode, o.ErrorMessage = c.describe(err)
-		if err == nil && !c.isAllowedQuietly(ctx, access.OnTopic(kmsg.ACLOperationDescribeConfigs, want.Topic)) {
-			o.TopicID, o.ConfigErrorCode = created.ID, int16(TopicAuthorizationFailed)
-		} else if err == nil {
-			o.TopicID, o.NumPartitions, o.ReplicationFactor = created.ID, int32(created.Partitions), int16(created.ReplicationFactor)
-			for _, e := range created.Configs {
-				p := kmsg.NewCreateTopicsResponseTopicConfig()
-				p.Name, p.Value, p.Source = e.Name, &e.Values[0].Value, int8(e.Values[0].Source)
-				o.Configs = append(o.Configs, p)
+		batch.Add(collisionKey(want.Topic), func() (fanout.Step, error) {
+			if times[want.Topic] > 1 {
+				times[want.Topic] = 0
+				return nil, errorf(InvalidRequest, "Duplicate topic name.")
 			}
-		}
-		resp.Topics = append(resp.Topics, o)
+			if err := denied.of(i); err != nil {
+				return nil, err
+			}
+			t, err := c.newTopic(want)
+			if err == nil && !req.ValidateOnly {
+				err = c.chargeTopic(limited, t)
+			}
+			return func() (err error) {
+				created, err = c.server.backend.CreateTopic(limited, t, req.ValidateOnly)
+				return err
+			}, err
+		}, func(err error) { resp.Topics = append(resp.Topics, c.describeCreated(ctx, want.Topic, created, err)) })
 	}
+	batch.Flush()
 	return resp
 }
 
-func (c *conn) createTopic(ctx context.Context, want *kmsg.CreateTopicsRequestTopic, validateOnly bool) (created CreatedTopic, err error) {
-	if err := c.server.backend.CheckNewTopic(want.Topic); err != nil { // checked first, because scripts rely on this error
-		return created, err
+// withRequestTimeout limits ctx to a request's timeout, if that is positive.
+func withRequestTimeout(ctx context.Context, millis int32) (context.Context, context.CancelFunc) {
+	if millis <= 0 {
+		return context.WithCancel(ctx)
 	}
-	t := NewTopic{Name: want.Topic, Partitions: want.NumPartitions, ReplicationFactor: want.ReplicationFactor}
+	return context.WithTimeout(ctx, requestTimeout(millis))
+}
+
+// collisionKey is equal for topic names of which only one can be created.
+func collisionKey(topic string) string { return strings.ReplaceAll(topic, ".", "_") }
+
+func (c *conn) describeCreated(ctx context.Context, name string, created CreatedTopic, err error) kmsg.CreateTopicsResponseTopic {
+	o := kmsg.NewCreateTopicsResponseTopic()
+	o.Topic, o.NumPartitions, o.ReplicationFactor = name, -1, -1
+	o.ErrorCode, o.ErrorMessage = c.describe(err)
+	if err == nil && !c.isAllowedQuietly(ctx, access.OnTopic(kmsg.ACLOperationDescribeConfigs, name)) {
+		o.TopicID, o.ConfigErrorCode = created.ID, int16(TopicAuthorizationFailed)
+	} else if err == nil {
+		o.TopicID, o.NumPartitions, o.ReplicationFactor = created.ID, int32(created.Partitions), int16(created.ReplicationFactor)
+		for _, e := range created.Configs {
+			p := kmsg.NewCreateTopicsResponseTopicConfig()
+			p.Name, p.Value, p.Source = e.Name, &e.Values[0].Value, int8(e.Values[0].Source)
+			o.Configs = append(o.Configs, p)
+		}
+	}
+	return o
+}
+
+// newTopic validates a topic of a request.
+func (c *conn) newTopic(want *kmsg.CreateTopicsRequestTopic) (t NewTopic, err error) {
+	if err := c.server.backend.CheckNewTopic(want.Topic); err != nil { // checked first, because scripts rely on this error
+		return t, err
+	}
+	t = NewTopic{Name: want.Topic, Partitions: want.NumPartitions, ReplicationFactor: want.ReplicationFactor}
 	if len(want.ReplicaAssignment) > 0 {
 		if t.Partitions != -1 || t.ReplicationFactor != -1 {
-			return created, errorf(InvalidRequest, "A manual partition assignment was specified, but the number of partitions or the replication factor was not set to -1.")
+			return t, errorf(InvalidRequest, "A manual partition assignment was specified, but the number of partitions or the replication factor was not set to -1.")
 		}
 		n := len(want.ReplicaAssignment)
 		t.Assignment = make([][]int32, n)
 		for _, a := range want.ReplicaAssignment {
 			if a.Partition < 0 || int(a.Partition) >= n || t.Assignment[a.Partition] != nil {
-				return created, errorf(InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence: the assignment must name 0 to %d once each", n-1)
+				return t, errorf(InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence: the assignment must name 0 to %d once each", n-1)
 			}
 			if err := checkReplicas(a.Replicas); err != nil {
-				return created, err
+				return t, err
 			}
 			t.Assignment[a.Partition] = a.Replicas
 		}
 	} else if t.ReplicationFactor != -1 && t.ReplicationFactor < 1 {
-		return created, errorf(InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
+		return t, errorf(InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.")
 	}
 	if t.Partitions != -1 && t.Partitions < 1 {
-		return created, errorf(InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
+		return t, errorf(InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
 	}
 	for _, p := range want.Configs {
 		t.Configs = append(t.Configs, Config{p.Name, p.Value})
 	}
-	return c.createTopicWithQuota(ctx, t, validateOnly)
+	return t, nil
 }
 
 // unknownBrokerError returns the error for a replica assigned to an unknown node.
@@ -109,21 +140,30 @@ func checkReplicas(replicas []int32) error {
 func createPartitions(ctx context.Context, c *conn, req *kmsg.CreatePartitionsRequest) kmsg.Response {
 	resp := kmsg.NewPtrCreatePartitionsResponse()
 	denied := c.authorizeTopics(ctx, kmsg.ACLOperationAlter, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
+	limited, cancel := withRequestTimeout(ctx, req.TimeoutMillis)
+	defer cancel()
+	var batch fanout.Batch
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		o := kmsg.NewCreatePartitionsResponseTopic()
-		o.Topic = t.Topic
-		var assignment [][]int32
-		err := denied.of(i)
-		if err == nil {
-			assignment, err = c.newPartitions(t)
-		}
-		if err == nil {
-			err = c.addPartitions(ctx, t.Topic, t.Count, assignment, req.ValidateOnly)
-		}
-		o.ErrorCode, o.ErrorMessage = c.describe(err)
-		resp.Topics = append(resp.Topics, o)
+		batch.Add(t.Topic, func() (fanout.Step, error) {
+			if err := denied.of(i); err != nil {
+				return nil, err
+			}
+			assignment, err := c.newPartitions(t)
+			if err == nil && !req.ValidateOnly {
+				err = c.chargePartitions(limited, t.Topic, t.Count, assignment)
+			}
+			return func() error {
+				return c.server.backend.AddPartitions(limited, t.Topic, t.Count, assignment, req.ValidateOnly)
+			}, err
+		}, func(err error) {
+			o := kmsg.NewCreatePartitionsResponseTopic()
+			o.Topic = t.Topic
+			o.ErrorCode, o.ErrorMessage = c.describe(err)
+			resp.Topics = append(resp.Topics, o)
+		})
 	}
+	batch.Flush()
 	return resp
 }
 
@@ -157,26 +197,33 @@ func deleteTopics(ctx context.Context, c *conn, req *kmsg.DeleteTopicsRequest) k
 		t.Topic = &req.TopicNames[i]
 		req.Topics = append(req.Topics, t)
 	}
+	name := func(i int) string {
+		if name := req.Topics[i].Topic; name != nil {
+			return *name
+		}
+		return c.topicName(req.Topics[i].TopicID)
+	}
 	var denied denials
 	if !c.isAllowedQuietly(ctx, access.OnCluster(kmsg.ACLOperationDelete)) {
-		denied = c.authorizeTopics(ctx, kmsg.ACLOperationDelete, len(req.Topics), func(i int) string {
-			if name := req.Topics[i].Topic; name != nil {
-				return *name
-			}
-			return c.topicName(req.Topics[i].TopicID)
-		})
+		denied = c.authorizeTopics(ctx, kmsg.ACLOperationDelete, len(req.Topics), name)
 	}
+	limited, cancel := withRequestTimeout(ctx, req.TimeoutMillis)
+	defer cancel()
+	var batch fanout.Batch
 	for i := range req.Topics {
-		t := &req.Topics[i]
-		if err := denied.of(i); err != nil {
-			o := kmsg.NewDeleteTopicsResponseTopic() // does not reveal whether the topic exists
-			o.Topic, o.TopicID = t.Topic, t.TopicID
+		o := kmsg.NewDeleteTopicsResponseTopic()
+		o.Topic, o.TopicID = req.Topics[i].Topic, req.Topics[i].TopicID
+		batch.Add(name(i), func() (fanout.Step, error) {
+			if err := denied.of(i); err != nil {
+				return nil, err // does not reveal whether the topic exists
+			}
+			return c.deleteTopic(limited, &o)
+		}, func(err error) {
 			o.ErrorCode, o.ErrorMessage = c.describe(err)
 			resp.Topics = append(resp.Topics, o)
-			continue
-		}
-		resp.Topics = append(resp.Topics, c.deleteTopic(ctx, t.Topic, t.TopicID))
+		})
 	}
+	batch.Flush()
 	return resp
 }
 
@@ -186,10 +233,9 @@ const (
 	noSuchTopicID = "This server does not host this topic ID."
 )
 
-func (c *conn) deleteTopic(ctx context.Context, name *string, id [16]byte) kmsg.DeleteTopicsResponseTopic {
-	o := kmsg.NewDeleteTopicsResponseTopic()
-	o.Topic, o.TopicID = name, id
-	b := c.server.backend
+// deleteTopic prepares the deletion of the topic whose name or ID is in o, and fills in the other.
+func (c *conn) deleteTopic(ctx context.Context, o *kmsg.DeleteTopicsResponseTopic) (fanout.Step, error) {
+	b, name, id := c.server.backend, o.Topic, o.TopicID
 	var t Topic
 	var err error
 	switch byID := id != [16]byte{}; {
@@ -202,41 +248,47 @@ func (c *conn) deleteTopic(ctx context.Context, name *string, id [16]byte) kmsg.
 	default:
 		err = errorf(InvalidRequest, "Neither topic name nor id were specified.")
 	}
-	if t != nil {
-		found := t.Name()
-		o.Topic, o.TopicID = &found, t.UniqueID()
-		err = c.removeTopic(ctx, t)
+	if t == nil {
+		return nil, err
 	}
-	o.ErrorCode, o.ErrorMessage = c.describe(err)
-	return o
+	o.Topic, o.TopicID = new(t.Name()), t.UniqueID()
+	return func() error { return b.DeleteTopic(ctx, t) }, c.mutate(t.NumPartitions())
 }
 
 // deleteRecords advances log start offsets.
 func deleteRecords(ctx context.Context, c *conn, req *kmsg.DeleteRecordsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteRecordsResponse()
 	denied := c.authorizeTopics(ctx, kmsg.ACLOperationDelete, len(req.Topics), func(i int) string { return req.Topics[i].Topic })
+	var batch fanout.Batch
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		out := kmsg.NewDeleteRecordsResponseTopic()
 		out.Topic = t.Topic
+		resp.Topics = append(resp.Topics, out)
 		topic := c.server.backend.Topic(t.Topic)
 		for _, p := range t.Partitions {
-			o := kmsg.NewDeleteRecordsResponseTopicPartition()
-			o.Partition, o.LowWatermark = p.Partition, -1
-			if denied.of(i) != nil {
-				o.ErrorCode = int16(TopicAuthorizationFailed)
-			} else if topic == nil {
-				o.ErrorCode = int16(UnknownTopicOrPartition)
-			} else if _, err := c.leading(topic, p.Partition, noEpoch); err != nil {
-				o.ErrorCode, _ = c.describe(err)
-			} else if start, err := c.server.backend.DeleteRecords(ctx, topic, p.Partition, base.Offset(p.Offset)); err != nil {
-				o.ErrorCode, _ = c.describe(err)
-			} else {
-				o.LowWatermark = int64(start)
-			}
-			out.Partitions = append(out.Partitions, o)
+			var start base.Offset
+			batch.Add(TopicPartition{t.Topic, p.Partition}, func() (fanout.Step, error) {
+				switch {
+				case denied.of(i) != nil:
+					return nil, &Error{Code: TopicAuthorizationFailed}
+				case topic == nil:
+					return nil, &Error{Code: UnknownTopicOrPartition}
+				}
+				_, err := c.leading(topic, p.Partition, noEpoch)
+				return func() (err error) {
+					start, err = c.server.backend.DeleteRecords(ctx, topic, p.Partition, base.Offset(p.Offset))
+					return err
+				}, err
+			}, func(err error) {
+				o := kmsg.NewDeleteRecordsResponseTopicPartition()
+				if o.Partition, o.LowWatermark = p.Partition, int64(start); err != nil {
+					o.ErrorCode, o.LowWatermark = int16(c.code(err)), -1
+				}
+				resp.Topics[i].Partitions = append(resp.Topics[i].Partitions, o)
+			})
 		}
-		resp.Topics = append(resp.Topics, out)
 	}
+	batch.Flush()
 	return resp
 }

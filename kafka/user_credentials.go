@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/access/sasl"
+	"github.com/leatlog/leat/internal/fanout"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -120,23 +121,24 @@ func alterUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.AlterUser
 	for _, u := range req.Upsertions {
 		times[u.Name]++
 	}
-	alter := func(name string, fn func() error) {
+	var batch fanout.Batch
+	alter := func(name string, step fanout.Step) {
 		n := times[name]
 		if n == 0 {
 			return // duplicate, already in the response
 		}
-		r, err := kmsg.NewAlterUserSCRAMCredentialsResponseResult(), all
-		switch {
-		case err != nil:
-		case n > 1:
-			err = errorf(DuplicateResource, "A user credential cannot be altered twice in the same request")
-		default:
-			err = fn()
-		}
 		times[name] = 0
-		r.User = name
-		r.ErrorCode, r.ErrorMessage = c.describe(err)
-		resp.Results = append(resp.Results, r)
+		batch.Add(name, func() (fanout.Step, error) {
+			if all == nil && n > 1 {
+				return nil, errorf(DuplicateResource, "A user credential cannot be altered twice in the same request")
+			}
+			return step, all
+		}, func(err error) {
+			r := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
+			r.User = name
+			r.ErrorCode, r.ErrorMessage = c.describe(err)
+			resp.Results = append(resp.Results, r)
+		})
 	}
 	for i := range req.Deletions {
 		alter(req.Deletions[i].Name, func() error { return c.deleteCredential(ctx, &req.Deletions[i]) })
@@ -144,6 +146,7 @@ func alterUserSCRAMCredentials(ctx context.Context, c *conn, req *kmsg.AlterUser
 	for i := range req.Upsertions {
 		alter(req.Upsertions[i].Name, func() error { return c.storeCredential(ctx, &req.Upsertions[i]) })
 	}
+	batch.Flush()
 	return resp
 }
 

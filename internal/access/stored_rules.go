@@ -9,9 +9,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/fanout"
 	"github.com/leatlog/leat/raftmeta"
 )
 
@@ -170,15 +172,18 @@ func (b *Book) AddRules(ctx context.Context, rules []Rule) []error {
 			main.add(storedSegment{r.Resource, mainSegment}, i)
 		}
 	}
-	for _, s := range main.order {
-		for _, i := range b.addToSegment(ctx, s, rules, main.indexes[s], errs) {
-			extensions.add(rules[i].extension(), i)
-		}
+	add := func(batch *segmentBatch) []int {
+		overflow := make([][]int, len(batch.order))
+		fanout.Each(len(batch.order), func(k int) {
+			overflow[k] = b.addToSegment(ctx, batch.order[k], rules, batch.indexes[batch.order[k]], errs)
+		})
+		return slices.Concat(overflow...)
 	}
-	for _, s := range extensions.order {
-		for _, i := range b.addToSegment(ctx, s, rules, extensions.indexes[s], errs) {
-			errs[i] = &TooManyRulesError{s.about}
-		}
+	for _, i := range add(&main) {
+		extensions.add(rules[i].extension(), i)
+	}
+	for _, i := range add(&extensions) {
+		errs[i] = &TooManyRulesError{rules[i].extension().about}
 	}
 	return errs
 }
@@ -244,7 +249,9 @@ func (b *Book) DeleteRules(ctx context.Context, filters []Filter) []Deleted {
 			}
 		})
 	}
-	for _, s := range batch.order {
+	var mu sync.Mutex // guards deleted
+	fanout.Each(len(batch.order), func(k int) {
+		s := batch.order[k]
 		by := batch.indexes[s]
 		picked := make(map[int][]Rule)
 		err := b.store.AlterConfigured(ctx, s.resource(), func(now map[string]string) (map[string]string, error) {
@@ -261,6 +268,8 @@ func (b *Book) DeleteRules(ctx context.Context, filters []Filter) []Deleted {
 			}
 			return next, nil
 		})
+		mu.Lock()
+		defer mu.Unlock()
 		for _, i := range by {
 			if err != nil {
 				deleted[i].Err = err
@@ -268,7 +277,7 @@ func (b *Book) DeleteRules(ctx context.Context, filters []Filter) []Deleted {
 				deleted[i].Rules = append(deleted[i].Rules, picked[i]...)
 			}
 		}
-	}
+	})
 	for i := range deleted {
 		deleted[i].Rules = sortRules(deleted[i].Rules)
 	}

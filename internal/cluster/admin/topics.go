@@ -26,11 +26,12 @@ import (
 type Topics struct {
 	core   *core.Core
 	health *health.Monitor
+	placer placer
 }
 
 // NewTopics returns the node's Topics.
 func NewTopics(c *core.Core, health *health.Monitor) *Topics {
-	return &Topics{core: c, health: health}
+	return &Topics{core: c, health: health, placer: placer{core: c, turn: make(chan struct{}, 1)}}
 }
 
 var _ engine.Topics = (*Topics)(nil)
@@ -109,9 +110,9 @@ func (ta *Topics) CreateTopic(ctx context.Context, n engine.NewTopic, validateOn
 		}
 		return cmd, err
 	}
-	_, err := ta.core.ChangeTopics(ctx, decide)
+	err := ta.placer.commit(ctx, decide)
 	if errors.Is(err, raftmeta.NotEnoughBrokers) && awaitNodes(ctx, ta.core, req.ReplicationFactor) {
-		_, err = ta.core.ChangeTopics(ctx, decide)
+		err = ta.placer.commit(ctx, decide)
 	}
 	if err != nil {
 		return mapTopicError(n.Name, err)
@@ -198,7 +199,7 @@ func (ta *Topics) AlterTopic(ctx context.Context, id engine.TopicID, fn func(eng
 // AddPartitions implements engine.Topics.
 func (ta *Topics) AddPartitions(ctx context.Context, id engine.TopicID, total func(int) (int, error)) error {
 	name := ""
-	_, err := ta.core.ChangeTopics(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
+	err := ta.placer.commit(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 		now := img.TopicByID(id)
 		if now == nil {
 			return nil, engine.ErrTopicDeleted

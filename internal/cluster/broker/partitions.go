@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/fanout"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -93,8 +94,10 @@ func (br *Broker) AlterReassignments(ctx context.Context, list []kafka.Reassignm
 	}
 	moves, rejected := raftmeta.PlanReassignment(img, requests)
 	failed := make(map[base.ShardID]error)
-	for _, m := range moves {
-		failed[m.Shard] = br.reassign(ctx, m, byShard[m.Shard])
+	results := make([]error, len(moves))
+	fanout.Each(len(moves), func(i int) { results[i] = br.reassign(ctx, moves[i], byShard[moves[i].Shard]) })
+	for i, m := range moves {
+		failed[m.Shard] = results[i]
 	}
 	for k, err := range rejected {
 		if p, ok := img.Partition(requests[k].Topic, requests[k].Partition); ok && err == nil {

@@ -57,6 +57,8 @@ type Core struct {
 	hooks    Hooks
 	handlers map[uint8]registeredHandler
 
+	awaits *CallLimit // of propagateTo
+
 	table    topicTable
 	adopting base.WaitMutex
 	// roles is the event of RolesChanged.
@@ -98,7 +100,7 @@ func New(host engine.Host, m engine.Machine, cfg Config) *Core {
 		Machine: raftmeta.NewMachineAt(cfg.Numbers), table: newTopicTable(),
 		handlers: make(map[uint8]registeredHandler), registered: make(chan struct{}),
 	}
-	c.Configs = &Configs{core: c}
+	c.Configs, c.awaits = &Configs{core: c}, c.NewCallLimit()
 	c.Leaders.Gone, c.Leaders.Changed = c.shardGone, c.roles.Fire
 	c.Ctx, c.cancel = context.WithCancel(context.Background())
 	c.Failing, c.fail = context.WithCancel(context.Background())

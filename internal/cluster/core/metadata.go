@@ -27,13 +27,25 @@ const rejectionWait = 2 * time.Second
 // failed on an outdated image. A nil command means no change. The error is decide's, a
 // *raftmeta.Error for a rejection, ctx's, or engine.ErrClosed.
 func (c *Core) ChangeMetadata(ctx context.Context, decide func(img *raftmeta.Image) (raftmeta.Command, error)) (raftmeta.Result, *raftmeta.Image, error) {
+	return c.changeMetadata(ctx, decide, c.propagate)
+}
+
+// CommitMetadata is ChangeMetadata, but does not wait for the other nodes to apply the change.
+func (c *Core) CommitMetadata(ctx context.Context, decide func(img *raftmeta.Image) (raftmeta.Command, error)) (raftmeta.Result, *raftmeta.Image, error) {
+	return c.changeMetadata(ctx, decide, func(context.Context, *raftmeta.Image) {})
+}
+
+// ForPlanning adds to an image the inputs of plans that are not metadata.
+func (c *Core) ForPlanning(img *raftmeta.Image) *raftmeta.Image { return c.hooks.ForPlanning(img) }
+
+func (c *Core) changeMetadata(ctx context.Context, decide func(img *raftmeta.Image) (raftmeta.Command, error), committed func(context.Context, *raftmeta.Image)) (raftmeta.Result, *raftmeta.Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, MetadataTimeout)
 	defer cancel()
 	defer context.AfterFunc(c.Changing, cancel)()
 	defer context.AfterFunc(c.Failing, cancel)() // a failed node would never see the change
 	for newest := false; ; {
 		img := c.Machine.Image()
-		cmd, err := decide(c.hooks.ForPlanning(img))
+		cmd, err := decide(c.ForPlanning(img))
 		if err != nil && !newest {
 			newest = true
 			if c.RefreshMetadata(ctx); c.Machine.Image() != img {
@@ -63,7 +75,7 @@ func (c *Core) ChangeMetadata(ctx context.Context, decide func(img *raftmeta.Ima
 		}
 		switch {
 		case rejected == nil, repeated && raftmeta.Shows(img, cmd):
-			c.propagate(ctx, img)
+			committed(ctx, img)
 			return res, img, nil
 		case !errors.Is(rejected, raftmeta.Stale):
 			return res, img, rejected
@@ -149,6 +161,11 @@ func (c *Core) propagateTo(ctx context.Context, img *raftmeta.Image, req AwaitRe
 			continue
 		}
 		wg.Go(func() {
+			release, err := c.awaits.Acquire(ctx, b.ID)
+			if err != nil {
+				return // the caller no longer waits
+			}
+			defer release()
 			ctx, cancel := context.WithTimeout(ctx, bound(b.ID))
 			defer cancel()
 			if _, err := rpc.Call[AwaitReply](ctx, c.Transport, b.RaftAddr, rpc.KindAwait, req); err != nil {

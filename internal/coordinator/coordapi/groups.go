@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/fanout"
 	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/kafka"
@@ -152,10 +153,12 @@ const unknownOperations = -1 << 31
 
 func (b *Server) describeConsumerGroups(ctx context.Context, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
-	for _, group := range distinct(req.Groups) {
+	groups := distinct(req.Groups)
+	described, errs := b.describeEach(ctx, groups)
+	for i, group := range groups {
 		o := kmsg.NewConsumerGroupDescribeResponseGroup()
 		o.Group, o.AuthorizedOperations = group, unknownOperations
-		d, err := b.describeGroup(ctx, group)
+		d, err := described[i], errs[i]
 		switch {
 		case group == "":
 			err = b.CheckGroup(group)
@@ -195,6 +198,13 @@ func kmsgAssignment(list []coordinator.TopicPartitions) kmsg.Assignment {
 	return a
 }
 
+// describeEach describes groups concurrently, since each read may wait for a quorum.
+func (b *Server) describeEach(ctx context.Context, groups []string) ([]coordinator.GroupDescription, []error) {
+	described, errs := make([]coordinator.GroupDescription, len(groups)), make([]error, len(groups))
+	fanout.Each(len(groups), func(i int) { described[i], errs[i] = b.describeGroup(ctx, groups[i]) })
+	return described, errs
+}
+
 func (b *Server) describeGroup(ctx context.Context, group string) (coordinator.GroupDescription, error) {
 	co, err := b.Coordinator(ctx, group, false)
 	if err != nil {
@@ -210,10 +220,12 @@ func (b *Server) describeGroup(ctx context.Context, group string) (coordinator.G
 // it reports KIP-848 groups as not found, and share groups likewise.
 func (b *Server) describeGroups(ctx context.Context, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
-	for _, group := range distinct(req.Groups) {
+	groups := distinct(req.Groups)
+	described, errs := b.describeEach(ctx, groups)
+	for i, group := range groups {
 		o := kmsg.NewDescribeGroupsResponseGroup()
 		o.Group, o.State, o.AuthorizedOperations = group, string(coordinator.StateDead), unknownOperations
-		d, err := b.describeGroup(ctx, group)
+		d, err := described[i], errs[i]
 		if err == nil && (d.Protocol == coordinator.ProtocolConsumer || d.Protocol == coordinator.ProtocolShare) {
 			err = coordinator.UnknownGroup(group)
 		}
@@ -270,17 +282,23 @@ func containsFold(list []string, s string) bool {
 
 func (b *Server) deleteGroups(ctx context.Context, c kafka.Client, req *kmsg.DeleteGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteGroupsResponse()
-	for _, group := range distinct(req.Groups) {
+	groups := distinct(req.Groups)
+	errs := make([]error, len(groups))
+	var arrival base.Arrival
+	for i, group := range groups {
+		// The first group shows whether the request is late. The others then share their writes.
+		if i == 1 {
+			fanout.Each(len(groups)-1, func(k int) { errs[k+1] = b.deleteGroup(ctx, c, groups[k+1], arrival) })
+		}
+		err := errs[i]
+		if i == 0 || isLate(err) || errors.Is(err, base.ErrUnordered) {
+			err = unlessAbandoned(c, func(a base.Arrival) error {
+				arrival = a
+				return b.deleteGroup(ctx, c, group, a)
+			})
+		}
 		o := kmsg.NewDeleteGroupsResponseGroup()
 		o.Group = group
-		co, err := b.Coordinator(ctx, group, false)
-		switch {
-		case err != nil:
-		case co == nil:
-			err = coordinator.UnknownGroup(group)
-		default:
-			err = unlessAbandoned(c, func(a base.Arrival) error { return co.DeleteGroup(ctx, group, origin(c, a)) })
-		}
 		if errors.Is(err, coordinator.ErrLate) && len(resp.Groups) == 0 {
 			return nil
 		}
@@ -288,4 +306,15 @@ func (b *Server) deleteGroups(ctx context.Context, c kafka.Client, req *kmsg.Del
 		resp.Groups = append(resp.Groups, o)
 	}
 	return resp
+}
+
+func (b *Server) deleteGroup(ctx context.Context, c kafka.Client, group string, a base.Arrival) error {
+	co, err := b.Coordinator(ctx, group, false)
+	switch {
+	case err != nil:
+		return err
+	case co == nil:
+		return coordinator.UnknownGroup(group)
+	}
+	return co.DeleteGroup(ctx, group, origin(c, a))
 }

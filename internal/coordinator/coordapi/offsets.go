@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/fanout"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/kafka"
 )
@@ -145,13 +146,16 @@ func (b *Server) fetchOffsets(ctx context.Context, req *kmsg.OffsetFetchRequest)
 		return resp
 	}
 	seen := make(map[string]struct{}, len(req.Groups))
+	var groups []*kmsg.OffsetFetchRequestGroup
 	for i := range req.Groups {
 		g := &req.Groups[i]
 		if _, again := seen[g.Group]; !again {
 			seen[g.Group] = struct{}{}
-			resp.Groups = append(resp.Groups, b.fetchGroup(ctx, req, g))
+			groups = append(groups, g)
 		}
 	}
+	resp.Groups = make([]kmsg.OffsetFetchResponseGroup, len(groups))
+	fanout.Each(len(groups), func(i int) { resp.Groups[i] = b.fetchGroup(ctx, req, groups[i]) })
 	return resp
 }
 
