@@ -124,7 +124,7 @@ func (g *Guard) observeLocked() {
 		t.move(min(wall, t.Wall+(slept-g.slept).Milliseconds()), false)
 		g.slept = slept
 		// A step soon after the start is a time server's first correction, unless it may be a sleep.
-		if ran := steady - g.started; wall-t.Wall > tolerance && (known && ran < grace || t.Wall < unsetBefore) {
+		if ran := steady - g.started; wall-t.Wall > tolerance && (known && ran < grace || t.Wall < UnsetBefore) {
 			t.suspect(t.Wall - ran - tolerance)
 		}
 	}

@@ -70,7 +70,7 @@ func (g *Guard) Load(s Store) error {
 	case found || !s.Created():
 		g.line.Gaps, g.swept = []gap{{Size: max(wall, 0)}}, 0
 	}
-	if wall < unsetBefore {
+	if wall < UnsetBefore {
 		g.line.suspect(wall)
 	}
 	if lag := g.line.lag(false); lag > grace {

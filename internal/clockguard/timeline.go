@@ -23,8 +23,8 @@ const (
 	downtimeCreditMax = grace / 2
 	// setbackAgeMax is the running time after which a clock that stepped back is assumed to be right.
 	setbackAgeMax = 7 * 24 * grace
-	// unsetBefore is the start of 1990. A clock that shows an earlier time has not been set.
-	unsetBefore = 631_152_000_000
+	// UnsetBefore is the start of 1990. A clock that shows an earlier time has not been set.
+	UnsetBefore = 631_152_000_000
 
 	gapsMax        = 64
 	correctionsMax = 64
@@ -82,7 +82,7 @@ func (t *timeline) run(d int64) {
 	t.age(d)
 	if s := t.Setback; s != nil {
 		s.To, s.Low, s.Reached, s.Age = max(s.To, t.Wall), s.Low+d, s.Reached+d, s.Age+d
-		if s.Age >= setbackAgeMax && t.Wall >= unsetBefore {
+		if s.Age >= setbackAgeMax && t.Wall >= UnsetBefore {
 			t.Setback, t.Corrections = nil, t.Corrections.endedBy(t.Wall)
 		}
 	}
@@ -118,7 +118,7 @@ func (t *timeline) move(wall int64, step bool) {
 }
 
 func (t *timeline) forward(d int64, step bool) {
-	if s := t.Setback; s != nil && t.Wall >= max(s.Reached-tolerance, unsetBefore) {
+	if s := t.Setback; s != nil && t.Wall >= max(s.Reached-tolerance, UnsetBefore) {
 		by := t.Wall - s.Low
 		if s.Size > 0 {
 			by = min(by, s.Size)
@@ -153,7 +153,7 @@ func (t *timeline) back(d, confirmed int64, step bool) {
 	switch s := t.Setback; {
 	case s != nil:
 		s.From, s.Low, s.Size = min(s.From, from), min(s.Low, t.Wall), 0
-	case t.Wall >= max(confirmed-tolerance, unsetBefore): // the gaps were wrong
+	case t.Wall >= max(confirmed-tolerance, UnsetBefore): // the gaps were wrong
 		if i := slices.IndexFunc(canceled, func(g gap) bool { return g.From > t.Wall+grace }); i >= 0 {
 			t.Ahead = t.Ahead.withAhead(Correction{From: canceled[i].From, To: t.Wall + d + tolerance, End: t.Wall})
 		}

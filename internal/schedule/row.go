@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -60,6 +61,12 @@ func (r *row) current(now int64) int {
 		i--
 	}
 	return i
+}
+
+// catchesUp reports whether all ticks from period i up to now are produced. The decades that a clock skips when it is first
+// set have none.
+func (r *row) catchesUp(i int, now int64) bool {
+	return r.CatchUp && (r.Done[i].To >= clockguard.UnsetBefore || now < clockguard.UnsetBefore)
 }
 
 // due returns the time at which advance has work.
@@ -121,7 +128,7 @@ func (r *row) advance(next timing, now int64, limit int) (ticks []int64, skipped
 		return nil, false
 	}
 	for tick := next(r.Done[i].To); tick <= now && len(ticks) < limit; tick = next(tick) {
-		if !r.CatchUp && next(tick) <= now {
+		if !r.catchesUp(i, now) && next(tick) <= now {
 			r.Last = next.last(tick, now)
 			r.skipTo(r.Last)
 			return []int64{r.Last}, true

@@ -159,7 +159,7 @@ type runner struct {
 // deferred reports the downtime, for which the clock has no alert.
 func (x *runner) timeAt(wall int64) (now int64, deferred error) {
 	current := x.row.current(wall)
-	if !x.row.CatchUp || current < 0 {
+	if current < 0 || !x.row.catchesUp(current, wall) {
 		return wall, nil
 	}
 	// A schedule that was set after the gap has another current period.

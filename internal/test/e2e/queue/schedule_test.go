@@ -174,6 +174,26 @@ func TestScheduleCatchesUpOnlyWithConfirmedYearsOfDowntime(t *testing.T) {
 	})
 }
 
+func TestScheduleDoesNotCatchUpFromAnUnsetClock(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		start := time.Unix(30, 0)
+		clock := leattest.NewClock(start)
+		x.change = func(c *leat.Config) { c.Clock = clock }
+		x.restart()
+		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "s", Cron: "@daily", Topic: "t", CatchUp: true}))
+		after := func(d time.Duration) int {
+			time.Sleep(time.Second)
+			clock.Advance(d)
+			time.Sleep(time.Second)
+			return len(x.ticks("s", start))
+		}
+		require.Zero(x, after(time.Minute))
+		clock.Jump(50 * 365 * fixture.Day)
+		require.Equal(x, 1, after(2*time.Minute))
+		require.Equal(x, 4, after(3*fixture.Day))
+	})
+}
+
 func TestFailingScheduleDelaysNoOther(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		x.change = func(c *leat.Config) { c.AutoCreateTopics = true }
