@@ -52,8 +52,10 @@ func (b *Backup) beginEpoch(ctx context.Context, place string) error {
 	if err := w.begin(ctx, last, header{Identity: *id, Writer: st.Writer, Mark: st.Mark, Interval: b.Interval}); err != nil {
 		return err
 	}
-	st.Follows = position{}
-	if err := b.remember(w); err != nil {
+	if st.Follows = (position{}); b.store.HasRemote() {
+		st.Shipped = w.head.at
+	}
+	if err := b.syncTail(w, w.head.at); err != nil {
 		return err
 	}
 	b.mu.Lock()

@@ -225,11 +225,12 @@ func (b *Backup) sleep(d time.Duration) error {
 	return context.Cause(b.ctx)
 }
 
-// shipLog uploads the commits an interval after the first, or earlier if they fill an object or a caller waits.
+// shipLog uploads the commits an interval after the previous upload, or earlier if they fill an object or a caller waits.
+// A successor relies on that: a writer whose last upload is older holds a commit for at most idleDelay.
 func (b *Backup) shipLog() error {
 	w := b.w.Load()
 	var due <-chan time.Time
-	for {
+	for previous := time.Now(); ; {
 		now := false
 		select {
 		case <-b.tap.News():
@@ -241,7 +242,7 @@ func (b *Backup) shipLog() error {
 			return nil
 		}
 		for s := b.tap.State(); s.Commits > 0 && (now || s.Full); s = b.tap.State() {
-			due, now = time.After(b.Interval), false // commits that arrive during the upload wait no longer
+			due, now, previous = time.After(b.Interval), false, time.Now() // commits that arrive during the upload wait no longer
 			w.mu.Lock()
 			err := b.shipLocked(s.End)
 			w.mu.Unlock()
@@ -252,7 +253,7 @@ func (b *Backup) shipLog() error {
 		if s := b.tap.State(); s.Commits == 0 {
 			due = nil
 		} else if due == nil {
-			due = time.After(b.Interval)
+			due = time.After(max(b.Interval-time.Since(previous), min(b.Interval, idleDelay)))
 		}
 		base.Signal(b.changed)
 	}

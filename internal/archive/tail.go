@@ -37,9 +37,11 @@ func newestTable(files []file) (name string) {
 }
 
 // syncLocked makes all commits durable, with the state for the writer's next log object.
-func (b *Backup) syncLocked(w *writer) error {
+func (b *Backup) syncLocked(w *writer) error { return b.syncTail(w, w.head.at.next()) }
+
+func (b *Backup) syncTail(w *writer, next position) error {
 	t := &b.state.Tail
-	t.Next, t.Restorable, t.Retention = w.head.at.next(), w.head.Restorable, w.retention
+	t.Next, t.Restorable, t.Retention = next, w.head.Restorable, w.retention
 	return b.tap.Sync(b.state.encode())
 }
 
@@ -58,7 +60,7 @@ func (b *Backup) recordNextLocked(w *writer) {
 func (b *Backup) sealUnreadableHead(ctx context.Context, place string, cause error) error {
 	st := &b.state
 	unreadable := func(err error) bool { return errors.Is(err, fs.ErrPermission) || errors.Is(err, bucket.ErrCorrupt) }
-	if !st.Bound || !unreadable(cause) || checkUnclaimed(ctx, b.Bucket) != nil { // the last shows that not all reads are denied
+	if !st.Bound || !unreadable(cause) || checkUnclaimed(ctx, b.Bucket) != nil { // the last shows an outage without a write
 		return cause
 	}
 	head, err := readHead(ctx, b.Bucket)
@@ -88,6 +90,24 @@ func (b *Backup) sealUnreadableHead(ctx context.Context, place string, cause err
 		}
 		s.Writer, s.Snapshot, s.Retention = rand.Text(), listed[len(listed)-1], unknownRetention
 	}
+	if err := b.checkNewObjects(ctx); err != nil { // or each attempt would add a seal, and a restore accepts only one
+		return fmt.Errorf("%w; %w", cause, err)
+	}
 	b.Logger.Error("replacing an unreadable object; check the bucket's lifecycle rules", "object", head.at.logName())
 	return write(ctx, b.Bucket, head.at.next().logName(), s)
+}
+
+// probeName is the object of checkNewObjects.
+const probeName = "probe"
+
+// checkNewObjects fails unless a new object can be read. That tells archived objects from a missing permission to decrypt.
+func (b *Backup) checkNewObjects(ctx context.Context) error {
+	err := bucket.Put(ctx, b.Bucket, probeName, []byte(probeName))
+	if err == nil || errors.Is(err, fs.ErrExist) {
+		_, err = bucket.Get(ctx, b.Bucket, probeName, 0, bucket.ToEnd, nil)
+	}
+	if err := b.Bucket.Delete(ctx, probeName); err != nil { // a backup works without that permission
+		b.Logger.Debug("deleting an object failed", "object", probeName, "err", err)
+	}
+	return objectError(probeName, err)
 }

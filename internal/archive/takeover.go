@@ -15,8 +15,10 @@ import (
 const (
 	// uploadAllowanceMax bounds the part of a silence that allows for a slow upload.
 	uploadAllowanceMax = time.Minute
+	// idleDelay is how long a writer that has been idle for its interval holds a commit.
+	idleDelay = time.Second
 	// observedMin is the part of a silence that no timestamp replaces. It is the whole silence of the default interval.
-	observedMin = 3 * time.Second
+	observedMin = 3 * idleDelay
 	// skewMax is how far two machines' clocks may differ if the bucket has no timestamps.
 	skewMax = time.Hour
 	// handoverTimeout is how long a successor waits for a running writer to close. It covers the 30 s that most platforms

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/faultbucket"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -292,5 +293,66 @@ func TestArchivedHeadOfAnotherWriterIsLeftAlone(t *testing.T) {
 		stale.remote.TakeOver = true
 		stale.freeze("", fs.ErrPermission)
 		require.NoError(t, stale.start().waitBackup(time.Minute))
+	})
+}
+
+func TestHandoverKeepsTheWritesAfterAnIdlePeriod(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		old, next := keeper(t, b), keeper(t, b)
+		old.remote.Interval = time.Minute
+		old.start().write(1, 100)
+		time.Sleep(5 * time.Minute)
+		before := len(names(t, b, "log/"))
+		for range 3 {
+			fill(t, old.Log, "s", 1, 100)
+			time.Sleep(10 * time.Second)
+		}
+		require.LessOrEqual(t, len(names(t, b, "log/")), before+1, "one upload per interval")
+		closed := make(chan error, 1)
+		time.AfterFunc(10*time.Second, func() { closed <- old.Close() })
+		end := next.start().end("s")
+		require.NoError(t, <-closed)
+		require.EqualValues(t, 4, end)
+	})
+}
+
+// Without the permission to decrypt, S3 denies the reads of existing objects only.
+func TestDeniedReadsAreNoArchivedHead(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		end := m.start().write(1, 100)
+		m.stop()
+		m.start().stop() // uploads an sstable
+		before := names(t, b, "log/")
+		for _, m.remote.TakeOver = range []bool{false, true} {
+			m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+				if objects, _ := b.Size(r.Name); r.Op == faultbucket.Read && objects > 0 {
+					return fs.ErrPermission
+				}
+				return nil
+			})
+			require.ErrorIs(t, m.start().waitBackup(time.Minute), fs.ErrPermission)
+			m.kill()
+			require.Equal(t, before, names(t, b, "log/"))
+		}
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+	})
+}
+
+func TestResumeAfterAnEmptyEpochWasArchived(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		end := m.start().write(1, 100)
+		m.stop()
+		m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+			if strings.HasPrefix(r.Name, "files/") {
+				return errDown
+			}
+			return nil
+		})
+		m.start().kill()
+		m.freeze("log/", fs.ErrPermission)
+		require.NoError(t, m.start().waitBackup(time.Minute))
+		require.Equal(t, end, m.restoreAsWriter())
 	})
 }
