@@ -3,6 +3,7 @@ package remote
 import (
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -138,6 +139,7 @@ func TestFencedWriterKeepsItsRecords(t *testing.T) {
 		old.config.RetentionCheckInterval, next.config.RetentionCheckInterval = -1, -1
 		fixture.CreateTopic(t, old.start().Log, "s", allTiered)
 		old.write(20, 3000)
+		synctest.Wait() // for the log object of the first collection
 		next.start()
 		_, err := fixture.Topic(t, old.Log, "s").ApplyRetention(t.Context())
 		require.ErrorIs(t, err, leat.ErrFenced)

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -300,6 +301,7 @@ func TestCloseSealsAnUnverifiedBackup(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
 		m := keeper(t, b).start()
 		end := m.write(1, 100)
+		synctest.Wait() // for the log object of the first collection
 		m.bucket.SetFault(func(ctx context.Context, r leattest.BucketRequest) error {
 			if r.Op == faultbucket.List {
 				return down(ctx, r)
