@@ -88,7 +88,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		closed:          make(chan struct{}),
 	}
 	n.commands.New = func() any { return new([]byte) }
-	n.followers, n.pacer = newFollowers(n), newPacer(&c)
+	early := &express{node: n, queues: make(map[string]chan pb.Message)}
+	n.followers, n.pacer = newFollowers(n), newPacer(&c, early.send)
 	n.files = openfiles.NewWaiter(c.Logger)
 	fs, err := newRaftFS(reserveFS{storeFS{diskfs.RetryFS{FS: c.FS.fs, Files: n.files}}, c.Store}, c.Dir, n.fault)
 	if err != nil {

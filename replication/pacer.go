@@ -40,6 +40,8 @@ const savesPerRound = 4
 type pacer struct {
 	tick, timeout time.Duration
 	wake          chan struct{} // capacity 1; a save has begun
+	// express is express.send.
+	express func(addr string, m pb.Message)
 
 	mu       sync.Mutex
 	replicas map[uint64]*pacedReplica // by shard
@@ -59,7 +61,8 @@ type pacedReplica struct {
 	// failed counts the terms without a leader that preceded this one, and led reports that this one has had one.
 	failed    int
 	led       bool
-	responses []lastResponse // in term
+	responses []lastResponse    // in term
+	addrs     map[uint64]string // of the other replicas in term; recorded only while the disk is slow
 }
 
 // lastResponse is when another replica last responded.
@@ -68,8 +71,8 @@ type lastResponse struct {
 	at   time.Time
 }
 
-func newPacer(c *Config) *pacer {
-	return &pacer{tick: c.Tick, timeout: time.Duration(c.ElectionTicks) * c.Tick, wake: make(chan struct{}, 1),
+func newPacer(c *Config, express func(string, pb.Message)) *pacer {
+	return &pacer{tick: c.Tick, timeout: time.Duration(c.ElectionTicks) * c.Tick, wake: make(chan struct{}, 1), express: express,
 		replicas: make(map[uint64]*pacedReplica), saving: make(map[uint64]time.Time)}
 }
 
@@ -77,7 +80,7 @@ func newPacer(c *Config) *pacer {
 func (p *pacer) add(shard base.ShardID, replica base.ReplicaID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.replicas[uint64(shard)] = &pacedReplica{id: uint64(replica), led: true}
+	p.replicas[uint64(shard)] = &pacedReplica{id: uint64(replica), led: true, addrs: make(map[uint64]string)}
 }
 
 func (p *pacer) remove(shard base.ShardID) {
@@ -95,7 +98,11 @@ func (p *pacer) beginSave(worker uint64, updates []pb.Update) {
 	for i := range updates {
 		u := &updates[i]
 		r := p.replicas[u.ShardID]
-		if r == nil || r.id != u.ReplicaID || u.Term == 0 || u.Term == r.term && u.Vote == r.vote {
+		if r == nil || r.id != u.ReplicaID {
+			continue
+		}
+		if u.Term == 0 || u.Term == r.term && u.Vote == r.vote {
+			p.confirmReadsLocked(r, u)
 			continue
 		}
 		if u.Term != r.term {
@@ -103,10 +110,24 @@ func (p *pacer) beginSave(worker uint64, updates []pb.Update) {
 				r.failed = 0
 			}
 			r.led, r.responses = r.term == 0, nil // the term in which a replica starts is no election
+			clear(r.addrs)
 		}
 		r.term, r.vote, r.restarted, r.jitter = u.Term, u.Vote, now, 1+rand.Float64()
 	}
 	base.Signal(p.wake)
+}
+
+// confirmReadsLocked lets reads bypass a slow save that changes neither the replica's term nor its vote.
+func (p *pacer) confirmReadsLocked(r *pacedReplica, u *pb.Update) {
+	if p.slowest == 0 {
+		return
+	}
+	for _, m := range u.Messages {
+		if addr := r.addrs[m.To]; addr != "" && confirmsRead(&m) {
+			m.ShardID = u.ShardID
+			p.express(addr, m)
+		}
+	}
 }
 
 func (p *pacer) endSave(worker uint64) {
@@ -128,8 +149,15 @@ func (p *pacer) noteSaveLocked(now, began time.Time) {
 	}
 }
 
-// incoming records the senders of messages.
-func (p *pacer) incoming(messages []pb.Message) {
+// electionTimeout returns the shortest election timeout, as extended for this node's disk.
+func (p *pacer) electionTimeout() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.timeout + savesPerRound*p.slowest
+}
+
+// incoming records the messages from the node at addr.
+func (p *pacer) incoming(addr string, messages []pb.Message) {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -138,6 +166,9 @@ func (p *pacer) incoming(messages []pb.Message) {
 		r := p.replicas[m.ShardID]
 		if r == nil || r.id != m.To || m.Term != r.term {
 			continue
+		}
+		if p.slowest > 0 {
+			r.addrs[m.From] = addr
 		}
 		switch {
 		case m.From == 0: // see Shard.forgetLeader

@@ -11,7 +11,7 @@ import (
 
 func TestPacerExtendsOnlyWhileSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := newPacer(&Config{Tick: DefaultTick, ElectionTicks: DefaultElectionTicks})
+		p := newPacer(&Config{Tick: DefaultTick, ElectionTicks: DefaultElectionTicks}, nil)
 		p.add(1, 1)
 		vote := func(term uint64, took time.Duration) {
 			p.beginSave(0, []pb.Update{{ShardID: 1, ReplicaID: 1, State: pb.State{Term: term, Vote: 2}}})
@@ -19,7 +19,7 @@ func TestPacerExtendsOnlyWhileSlow(t *testing.T) {
 			p.endSave(0)
 		}
 		heartbeat := func(from, term uint64) {
-			p.incoming([]pb.Message{{Type: pb.Heartbeat, ShardID: 1, From: from, To: 1, Term: term}})
+			p.incoming("peer:1", []pb.Message{{Type: pb.Heartbeat, ShardID: 1, From: from, To: 1, Term: term}})
 		}
 		extends := func(after time.Duration) bool {
 			time.Sleep(after)
@@ -49,5 +49,28 @@ func TestPacerExtendsOnlyWhileSlow(t *testing.T) {
 		require.True(t, extends(p.timeout))
 		heartbeat(2, 5)
 		require.False(t, extends(0), "a follower after the election")
+	})
+}
+
+func TestPacerSendsOnlyReadConfirmationsEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var early []pb.Message
+		p := newPacer(&Config{Tick: DefaultTick, ElectionTicks: DefaultElectionTicks}, func(_ string, m pb.Message) { early = append(early, m) })
+		p.add(1, 1)
+		read := pb.Message{Type: pb.HeartbeatResp, ShardID: 1, To: 2, Hint: 7}
+		save := func(term uint64, took time.Duration) {
+			p.incoming("peer:1", []pb.Message{{Type: pb.Heartbeat, ShardID: 1, From: 2, To: 1, Term: 2}})
+			p.beginSave(0, []pb.Update{{ShardID: 1, ReplicaID: 1, State: pb.State{Term: term},
+				Messages: []pb.Message{{Type: pb.ReplicateResp, To: 2, Hint: 7}, {Type: pb.RequestVoteResp, To: 2}, read}}})
+			time.Sleep(took)
+			p.endSave(0)
+		}
+		save(2, 0)
+		save(2, time.Second)
+		require.Empty(t, early, "a healthy disk")
+		save(2, time.Second)
+		require.Equal(t, []pb.Message{read}, early)
+		save(3, time.Second)
+		require.Len(t, early, 1, "a term that is not durable yet")
 	})
 }

@@ -140,7 +140,7 @@ func (s *Shard) ReadIndex(ctx context.Context) error {
 	defer cancel()
 	// A request lost on the way to the leader gets no response and is retried. The timeout doubles
 	// each time, because responses are slow on a loaded machine.
-	attempt := 2 * time.Duration(s.node.cfg.ElectionTicks) * s.node.cfg.Tick
+	attempt := 2 * s.node.pacer.electionTimeout()
 	for {
 		err := s.request(ctx, func(timeout time.Duration) (*dragonboat.RequestState, error) {
 			return s.startReadIndex(min(timeout, attempt))

@@ -41,7 +41,7 @@ type TransportConfig struct {
 	// default is 16 MiB.
 	MaxFrameBytes int
 	// MaxConnections limits accepted connections, of which a quarter may be in the handshake. A
-	// node opens up to 11 connections to each peer, plus one per call. The default is 1024.
+	// node opens up to 12 connections to each peer, plus one per call. The default is 1024.
 	MaxConnections int
 	// SnapshotBytesPerSecond limits the combined bandwidth of all Raft snapshots that this node
 	// sends, like Kafka's leader.replication.throttled.rate. Zero means no limit.

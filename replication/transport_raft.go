@@ -111,7 +111,7 @@ func (r *raftTransport) handle(addr string, messages []pb.Message) {
 // receive is handle for messages that followers has not seen.
 func (r *raftTransport) receive(addr string, messages []pb.Message) {
 	if r.pacer != nil {
-		r.pacer.incoming(messages)
+		r.pacer.incoming(addr, messages)
 	}
 	if r.followers != nil {
 		r.followers.incoming(r, addr, messages)

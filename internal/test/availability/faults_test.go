@@ -66,7 +66,7 @@ var faults = []fault{
 		s.c.SlowAll(thin)
 		s.running.Go(func() {
 			for lasts.Err() == nil {
-				p.Produce(lasts, leat.Record{Topic: "bulk", Value: value}, nil)
+				p.Produce(lasts, leat.Record{Topic: "bulk", Value: value}, func(leat.RecordMetadata, error) {}) // the last one is canceled
 			}
 		})
 	}},

@@ -61,6 +61,7 @@ func (c *cluster) commit(node, updates int, bound time.Duration) (longest time.D
 
 func TestSlowDisksKeepTheirLeaders(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
+		c.create("load", leat.TopicConfig{Partitions: 3})
 		_, second, _ := c.roles("rows")
 		c.commit(second, 1, time.Minute)
 		c.roles("rows")
@@ -68,7 +69,22 @@ func TestSlowDisksKeepTheirLeaders(t *testing.T) {
 		for node := 1; node <= 3; node++ {
 			c.SlowDisk(node, slowSync)
 		}
-		t.Log("the longest Update took", c.commit(second, testenv.Size(20, 200), 10*time.Second))
+		for i := range 9 { // keeps the disks busy
+			p, err := c.Node(i%3 + 1).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+			require.NoError(t, err)
+			c.tasks.Go(func() {
+				for ; err == nil; time.Sleep(time.Duration(i) * 130 * time.Millisecond) {
+					_, err = p.ProduceSync(c.ctx, leat.Record{Topic: "load", Partition: int32(i / 3)})
+				}
+			})
+		}
+		t.Log("the longest Update took", c.commit(second, testenv.Size(10, 200), 10*time.Second))
+		rows, err := c.Node(second).Table(c.ctx, "rows")
+		require.NoError(t, err)
+		t.Log("Get took", c.within(5*time.Second, func(ctx context.Context) error {
+			_, _, err := rows.Get(ctx, []byte("k"))
+			return err
+		}))
 		require.Equal(t, before, c.terms(second))
 	})
 }
