@@ -317,7 +317,10 @@ func TestLaggingFollowerIsNotPreferredReadReplica(t *testing.T) {
 			t.Cleanup(client.Close)
 			return client, served
 		}
+		send() // the follower must lag before the first fetch makes the leader probe it
 		client, served := reader(other)
+		consume(t, ctx, client, 1)
+		<-served
 		require.Eventually(t, func() bool {
 			send()
 			consume(t, ctx, client, 1)
