@@ -46,7 +46,7 @@ func Alerts(v *engine.View) (all []string) {
 	if v.Alarm != "" {
 		all = append(all, v.Alarm)
 	}
-	return slices.Concat(all, v.FullDisks, v.Listeners, quorumAlerts(v))
+	return slices.Concat(all, v.FullDisks, v.SlowDisks, v.SickNodes, v.Listeners, quorumAlerts(v))
 }
 
 func nodeNumbers(nodes []base.NodeID, between string) string {
@@ -59,6 +59,9 @@ func nodeNumbers(nodes []base.NodeID, between string) string {
 
 // quorumAlerts returns alerts for lost metadata and partition quorums.
 func quorumAlerts(v *engine.View) (all []string) {
+	if v.NoQuorum && len(v.SlowDisks) > 0 {
+		return []string{fmt.Sprintf("node %d has no quorum: the metadata voters do not respond in time; repair the slow disks first", v.Self)}
+	}
 	if v.NoQuorum { // the image is stale, so no advice may be based on it
 		return []string{fmt.Sprintf("node %d has no quorum: a majority of the metadata voters is down or unreachable; start them or repair the network", v.Self)}
 	}

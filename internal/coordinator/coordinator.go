@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 )
@@ -14,6 +15,7 @@ import (
 type Coordinator struct {
 	opts     Options
 	watchers watchers
+	indexes  sync.Map // the set of the loaded partitions' *topicIndex
 	runtime  *eventloop.Runtime[*tx]
 }
 

@@ -229,6 +229,7 @@ func (t *tx) heartbeat(req *HeartbeatRequest) (HeartbeatResponse, error) {
 	m.sessionEnds = t.now.Add(m.sessionTimeout)
 	m.notified = false
 	t.timers.set(m)
+	t.limitDeadlines(m)
 
 	resp := HeartbeatResponse{Member: m.id, Epoch: m.current.epoch, HeartbeatInterval: own.HeartbeatInterval}
 	missed = missed || req.Owned != nil && !owned.equal(m.current.assigned)

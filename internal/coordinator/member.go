@@ -56,6 +56,7 @@ type member struct {
 	sessionTimeout time.Duration
 	choseTimeout   bool      // sessionTimeout came from HeartbeatRequest.SessionTimeout
 	sessionEnds    time.Time // deadline for the next heartbeat
+	limited        time.Time // the last sessionEnds that limitDeadlines has set
 	// revokeEnds is the deadline to revoke partitions or, for a classic member, to rejoin or sync.
 	// It is zero if nothing is outstanding.
 	revokeEnds time.Time

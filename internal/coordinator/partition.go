@@ -47,6 +47,7 @@ func (c *Coordinator) open(ctx context.Context, number int32, ended time.Time) (
 		return nil, err
 	}
 	p.unwatch = c.opts.Topics.Watch(p.state.index.topicChanged)
+	c.indexes.Store(p.state.index, nil)
 	now := c.opts.steady()
 	p.state.loaded(now, &c.opts)
 	p.nextCheck = now.Add(c.opts.OffsetsRetentionCheckInterval)
@@ -92,6 +93,7 @@ func (p *partition) Empty() bool { return false }
 // Close implements eventloop.StateMachine.
 func (p *partition) Close() {
 	p.unwatch()
+	p.c.indexes.Delete(p.state.index)
 	p.bounds.wg.Wait()
 }
 
@@ -122,7 +124,7 @@ func (p *partition) maintain(t *tx) {
 	}
 }
 
-// followTopics brings the groups up to date with the topics that have changed. Groups that do not fit in
+// followTopics brings the groups up to date with the topics and nodes that have changed. Groups that do not fit in
 // this cycle wait for the next.
 func (t *tx) followTopics() {
 	ids, all := t.index.takeStale()
@@ -134,6 +136,9 @@ func (t *tx) followTopics() {
 		more := t.Full()
 		if !more && g != nil {
 			t.refresh(g)
+			for _, m := range g.members {
+				t.limitDeadlines(m)
+			}
 			more = t.expireDeleted(g)
 		} else if !more && share != nil {
 			more = t.dropDeletedTopics(share)

@@ -18,14 +18,15 @@ func (t *tx) rebalance(g *group) {
 }
 
 // refresh rebalances the group if a subscribed topic was created, deleted, recreated or given more
-// partitions since the group epoch was set.
+// partitions since the group epoch was set, or if its sick members have changed.
 func (t *tx) refresh(g *group) {
 	if len(g.members) > 0 && t.readTopics(g) != g.meta.hash {
 		t.rebalance(g)
 	}
 }
 
-// readTopics looks up the subscribed topics, updates g.names and returns a hash of their metadata.
+// readTopics looks up the subscribed topics, updates g.names and returns a hash of their metadata
+// and of the sick members.
 func (t *tx) readTopics(g *group) int64 {
 	t.matchPatterns(g)
 	names := make(map[TopicID]string)
@@ -42,6 +43,9 @@ func (t *tx) readTopics(g *group) int64 {
 		b = append(b, topic.ID[:]...)
 		b = binary.BigEndian.AppendUint32(b, uint32(topic.Partitions))
 		h.Write(b) // never fails
+	}
+	for _, id := range t.sickMembers(g) {
+		h.Write([]byte(id))
 	}
 	for tp := range g.owners { // keep the names of deleted topics while a member still owns their partitions
 		if name, ok := g.names[tp.topic]; ok && names[tp.topic] == "" {
@@ -92,6 +96,7 @@ func (t *tx) retarget(g *group) {
 		members = append(members, assignor.Member{ID: id, InstanceID: m.meta.instanceID,
 			Topics: g.topics(m), Owned: owned})
 	}
+	relieve(members, t.sickMembers(g))
 	assign, ok := assignor.Server(t.preferred(g))
 	if !ok { // a replayed member prefers an assignor that this version lacks
 		assign = assignor.Uniform

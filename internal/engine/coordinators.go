@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"time"
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
@@ -14,6 +15,11 @@ type GroupBackend interface {
 	// GroupMembersLocal reports whether all embedded group members run in this process, as on a
 	// standalone Log.
 	GroupMembersLocal() bool
+	// NewMemberID returns the id for an embedded member. With endsWithNode, a cluster removes the member when its
+	// node is gone, which can be after session without a heartbeat. Otherwise session is 0.
+	NewMemberID(endsWithNode bool) (id string, session time.Duration)
+	// NodeFailing is coordinator.Options.NodeFailing.
+	NodeFailing(member string) bool
 	// GroupLog returns a __consumer_offsets partition for the local coordinator.
 	GroupLog(ctx context.Context, number int32) (coordinator.Log, error)
 }

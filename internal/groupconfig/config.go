@@ -28,7 +28,8 @@ const (
 	defaultOffsetsPartitions = 50
 	offsetsPartitionsMax     = 1000
 
-	defaultSessionTimeout    = 45 * time.Second
+	// DefaultSessionTimeout is the default of Config.SessionTimeout.
+	DefaultSessionTimeout    = 45 * time.Second
 	defaultHeartbeatInterval = 5 * time.Second
 	// SessionTimeoutMin and SessionTimeoutMax limit the session timeout of an in-process member.
 	SessionTimeoutMin = time.Second
@@ -43,7 +44,7 @@ const (
 // WithDefaults fills in the fields that the Log itself uses. The coordinator defaults the rest.
 func (c Config) WithDefaults() Config {
 	c.OffsetsPartitions = cmp.Or(c.OffsetsPartitions, defaultOffsetsPartitions)
-	c.SessionTimeout = cmp.Or(c.SessionTimeout, defaultSessionTimeout)
+	c.SessionTimeout = cmp.Or(c.SessionTimeout, DefaultSessionTimeout)
 	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, defaultHeartbeatInterval)
 	c.MinSessionTimeout = cmp.Or(c.MinSessionTimeout, defaultClassicSessionTimeoutMin)
 	c.MaxSessionTimeout = cmp.Or(c.MaxSessionTimeout, defaultClassicSessionTimeoutMax)

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/statelog"
 )
@@ -29,6 +30,8 @@ type Member struct {
 	topics   []string
 	found    map[string]foundTopic // topics that existed when the member was created
 	consumer *consume.Consumer
+	// nodeSession, unless 0, is the silence after which the member may have been removed with its node.
+	nodeSession time.Duration
 
 	ctx          context.Context // context of the background goroutine
 	cancel       context.CancelFunc
@@ -163,7 +166,7 @@ func newMember(env Env, coord engine.Groups, group string, topics []string, opts
 	reading := env.Env
 	reading.Logger = env.Logger.With("group", group)
 	m := &Member{
-		env: env, coord: coord, opts: opts.withDefaults(), group: group, id: coordinator.NewMemberID(), topics: slices.Clone(topics),
+		env: env, coord: coord, opts: opts.withDefaults(), group: group, topics: slices.Clone(topics),
 		consumer: consume.New(reading, opts.Consumer),
 		ended:    make(chan struct{}), kick: make(chan struct{}, 1),
 		pollLock: make(chan struct{}, 1), requestLock: make(chan struct{}, 1), closed: make(chan struct{}),
@@ -174,6 +177,8 @@ func newMember(env Env, coord engine.Groups, group string, topics []string, opts
 			m.found[name] = foundTopic{coordinator.TopicID(t.ID), len(t.Partitions())}
 		}
 	}
+	// A static member and a raised session timeout both ask to keep the partitions during an outage.
+	m.id, m.nodeSession = env.Groups.NewMemberID(opts.InstanceID == "" && m.session() <= groupconfig.DefaultSessionTimeout)
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.graceCtx, m.endGrace = context.WithCancel(context.Background())
 	return m

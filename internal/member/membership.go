@@ -46,6 +46,9 @@ func (m *Member) Membership() context.Context {
 // checkSession ends the membership if no heartbeat has succeeded for a session timeout.
 func (m *Member) checkSession() {
 	session := m.session()
+	if m.nodeSession > 0 {
+		session = min(session, m.nodeSession)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.env.Clock.Now().Sub(m.membership.confirmed) >= session {

@@ -326,3 +326,9 @@ func (e *Engine) AlterReassignments(_ context.Context, list []kafka.Reassignment
 }
 
 func (e *Engine) GroupMembersLocal() bool { return true }
+
+// NewMemberID implements engine.GroupBackend.
+func (e *Engine) NewMemberID(bool) (string, time.Duration) { return coordinator.NewMemberID(), 0 }
+
+// NodeFailing implements engine.GroupBackend.
+func (e *Engine) NodeFailing(string) bool { return false }

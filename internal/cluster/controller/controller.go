@@ -90,6 +90,10 @@ func (ctl *Controller) runOnce(ctx context.Context) error {
 		ctl.mu.Unlock()
 		return nil
 	}
+	left, stuck := ctl.replicas.StepAside(ctx, s.Shard)
+	if left {
+		return nil
+	}
 	now := ctl.now()
 	img := ctl.surveyor.ForPlanning(ctl.core.Machine.Image())
 	ctl.mu.Lock()
@@ -121,7 +125,7 @@ func (ctl *Controller) runOnce(ctx context.Context) error {
 	ctl.core.ReportBlocked("cannot move replicas", err)
 	ctl.core.ReportBlocked("default replication factor is low for the cluster size", checkDefaultFactor(img))
 	cmds = append(cmds, due...)
-	var errs []error
+	errs := []error{stuck}
 	for _, cmd := range cmds {
 		res, _, err := ctl.core.Propose(ctx, cmd)
 		if err == nil {

@@ -35,8 +35,11 @@ func NewGroups(c *core.Core) *Groups {
 	return g
 }
 
-// Start starts unloading the partitions that this node no longer leads.
-func (g *Groups) Start() { g.tasks.Go(g.unloadGroupsLoop) }
+// Start starts unloading the partitions that this node no longer leads, and following the members' nodes.
+func (g *Groups) Start() {
+	g.tasks.Go(g.unloadGroupsLoop)
+	g.tasks.Go(g.followNodes)
+}
 
 // Wait waits for the goroutines of g, which end once the core is canceled.
 func (g *Groups) Wait() { g.tasks.Wait() }

@@ -239,12 +239,15 @@ func (p *Partition) Complete() *store.Partition {
 	return local
 }
 
+// Bypassed reports whether reads should go to the leader, because this node is sick and its replica would delay them.
+func (p *Partition) Bypassed() bool { return p.c.Vitals.Sick(p.c.Self) && p.Leader().Node != p.c.Self }
+
 // Current returns this node's replica once it has applied every write that was acknowledged before the
 // call (Raft's ReadIndex), and the shard's Abandoned commits. It returns nil if that cannot be confirmed
 // in time; the caller then asks the leader, which reports why the partition is unavailable.
 func (p *Partition) Current(ctx context.Context) *store.Partition {
 	sh := p.c.Shards.Get(p.Shard)
-	if sh == nil || p.Complete() == nil {
+	if sh == nil || p.Bypassed() || p.Complete() == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpMax)

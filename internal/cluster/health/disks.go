@@ -71,7 +71,7 @@ func (d *Disks) reportDisk() {
 		timer.Reset(d.core.Config.HeartbeatInterval)
 		if report.Full || wasFull {
 			d.sendDiskReport(report)
-			d.diskChanged()
+			kickLeaders(d.core)
 		}
 		wasFull = report.Full
 		select {
@@ -105,7 +105,7 @@ func (d *Disks) sendDiskReport(report diskReport) {
 // serveDisk records a report. It expires with the node's session, so a stopped node blocks nothing.
 func (d *Disks) serveDisk(_ context.Context, report diskReport) (struct{}, error) {
 	now := d.core.Clock.Now()
-	defer d.diskChanged()
+	defer kickLeaders(d.core)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	next := make(map[base.NodeID]diskReport)
@@ -176,17 +176,20 @@ func (d *Disks) onThisNode(err error) error {
 }
 
 // VotersWithSpace returns a shard's live voters whose disks are not full, in leader preference
-// order. If full disks leave the shard without a quorum, the error describes one of those disks.
+// order with the sick ones last. If full disks leave the shard without a quorum, the error describes one of those disks.
 func (d *Disks) VotersWithSpace(img *raftmeta.Image, shard base.ShardID) (nodes []base.NodeID, err error) {
 	voters := img.LeaderPreference(shard)
+	var sick []base.NodeID
 	for _, node := range voters {
 		if full := d.Full(node); full != nil {
 			err = full
-		} else if b := img.Broker(node); b != nil && b.Live() {
+		} else if b := img.Broker(node); b != nil && b.Live() && d.core.Vitals.Sick(node) {
+			sick = append(sick, node)
+		} else if b != nil && b.Live() {
 			nodes = append(nodes, node)
 		}
 	}
-	if 2*len(nodes) > len(voters) {
+	if nodes = append(nodes, sick...); 2*len(nodes) > len(voters) {
 		err = nil
 	}
 	return nodes, err
@@ -217,9 +220,9 @@ func (d *Disks) AdmitRecords(shard base.ShardID, a *store.Append) error {
 	return own
 }
 
-// diskChanged makes the local shard leaders reevaluate their leadership.
-func (d *Disks) diskChanged() {
-	for _, sh := range d.core.Shards.All() {
+// kickLeaders makes the local shard leaders reevaluate their leadership.
+func kickLeaders(c *core.Core) {
+	for _, sh := range c.Shards.All() {
 		sh.Kick()
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -25,6 +26,7 @@ type Monitor struct {
 	core   *core.Core
 	joiner *join.Joiner
 	disks  *Disks
+	vitals *vitals.Monitor
 	tasks  core.Tasks
 
 	// serveHeartbeat serves a heartbeat while this node is the controller.
@@ -41,8 +43,10 @@ type Monitor struct {
 
 // NewMonitor returns a Monitor.
 func NewMonitor(c *core.Core, joiner *join.Joiner, disks *Disks) *Monitor {
-	return &Monitor{core: c, joiner: joiner, disks: disks, suspects: routing.NewSuspects(),
+	mon := &Monitor{core: c, joiner: joiner, disks: disks, suspects: routing.NewSuspects(),
 		beatNow: make(chan struct{}, 1), elected: make(chan struct{}, 1)}
+	mon.vitals = newVitals(mon)
+	return mon
 }
 
 // Start starts the heartbeats of a registered node. While this node is the controller, it sends them to
@@ -51,6 +55,7 @@ func (mon *Monitor) Start(local func(context.Context, HeartbeatRequest) (Heartbe
 	mon.serveHeartbeat = local
 	mon.tasks.Go(mon.heartbeats)
 	mon.tasks.Go(mon.announceLeaders)
+	mon.tasks.Go(mon.runVitals)
 }
 
 // Elected makes the other nodes learn promptly that this node leads another shard. It does not block.

@@ -134,6 +134,10 @@ var _ share.Leader = shareLeader{}
 // acksAtOnce limits the independent acknowledgements in one request, so that it fits in a frame.
 const acksAtOnce = 4096
 
+// sickDelay is the head start of the workers on healthy nodes. A sick node thus gets only the jobs that they have
+// no capacity for, and a queue without other workers continues. It is real time.
+const sickDelay = 250 * time.Millisecond
+
 // Exchange implements share.Leader.
 func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Result, error) {
 	if r.Independent && len(r.Acks) > acksAtOnce {
@@ -141,6 +145,11 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 	}
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
+	if c := l.router.core; r.MaxRecords > 0 && !r.Direct && c.Vitals.Sick(c.Self) {
+		if err := base.Sleep(ctx, base.SystemClock{}, sickDelay); err != nil {
+			return share.Result{}, err
+		}
+	}
 	req, serve := shareRequest{Op: exchange, Request: r.Request, Acks: r.Acks, Independent: r.Independent, Leave: r.Leave, notify: r.Notify}, l.call
 	if r.Direct {
 		serve = l.callHere

@@ -118,6 +118,9 @@ func (s *managedShard) handToPreferred(ctx context.Context) (unavailable string,
 	if err != nil || r.Node == s.core.Self {
 		return "", err
 	}
+	if s.core.Vitals.Sick(r.Node) {
+		return fmt.Sprintf("preferred leader, node %d, is sick", r.Node), nil
+	}
 	check, cancel := context.WithTimeout(ctx, preferredCheck)
 	defer cancel()
 	for range s.core.Attempts(check) {
@@ -189,24 +192,4 @@ func (mgr *Manager) transferAway(ctx context.Context, raft *replication.Shard, i
 		}
 	}
 	mgr.core.Leaders.Lost(mgr.core.Leaders.Get(id)) // no target, as in a single-node cluster
-}
-
-// leaveFullDisk transfers the shard's leadership if this node's disk is full and a quorum of voters
-// has space. It reports whether a transfer is due.
-func (s *managedShard) leaveFullDisk(ctx context.Context, img *raftmeta.Image) (leaving bool, err error) {
-	if s.manager.disks.Full(s.core.Self) == nil {
-		return false, nil
-	}
-	nodes, full := s.manager.disks.VotersWithSpace(img, s.ID)
-	if full != nil {
-		return false, nil
-	}
-	for _, node := range nodes {
-		if r, ok := img.Shard(s.ID).On(node); ok {
-			if err = s.Raft.Transfer(ctx, r.ID, s.manager.readyToLead(s.ID, r)); err == nil {
-				break
-			}
-		}
-	}
-	return true, err
 }

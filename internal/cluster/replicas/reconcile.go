@@ -89,13 +89,17 @@ func (s *managedShard) reconcile(ctx context.Context) (again bool, err error) {
 	if meta == nil {
 		return false, nil
 	}
-	if leaving, err := s.leaveFullDisk(ctx, img); leaving {
-		return true, err
+	left, stuck := s.manager.StepAside(ctx, s.Raft.Shard)
+	if left {
+		return true, nil
 	}
 	if meta.Moving() {
-		return true, s.manager.Advance(ctx, s.Raft.Shard, meta)
+		return true, errors.Join(stuck, s.manager.Advance(ctx, s.Raft.Shard, meta))
 	}
 	s.joining = nil
+	if stuck != nil {
+		return true, stuck
+	}
 	return s.restorePreferredLeader(ctx, img)
 }
 
@@ -203,9 +207,9 @@ func changedPartitions(d raftmeta.Delta, shard base.ShardID) (added, removed []b
 const partitionChangesMax = 64
 
 // restorePreferredLeader transfers leadership to the first node in the shard's preference order
-// that is live, has disk space and, if possible, has all listeners.
+// that is live and fit and, if possible, has all listeners.
 func (s *managedShard) restorePreferredLeader(ctx context.Context, img *raftmeta.Image) (again bool, err error) {
-	order := slices.DeleteFunc(img.LeaderPreference(s.ID), func(n base.NodeID) bool { return s.manager.disks.Full(n) != nil })
+	order := slices.DeleteFunc(img.LeaderPreference(s.ID), func(n base.NodeID) bool { return s.manager.fitness(n, s.ID) != fit })
 	if order = listen.PreferListeners(img, order); len(order) == 0 || order[0] == s.core.Self {
 		s.transferTarget = 0
 		return false, nil

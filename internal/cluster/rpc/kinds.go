@@ -35,6 +35,7 @@ const (
 	KindLastUpdate uint8 = 43 // no request: the node's engine.Committer.LastUpdate, for a backup
 	KindTombstones uint8 = 46 // tombstonesRequest, to a node with replicas
 	KindClock      uint8 = 50 // no request: the node's clockguard.Vote
+	KindVitals     uint8 = 51 // vitals.Status
 )
 
 // The codes of a CallError.

@@ -412,8 +412,9 @@ func (cm *Committer) storeBatch(ctx context.Context, id string, p txn.Producer, 
 func (cm *Committer) awaitUpdate(ctx context.Context, batches []*engine.Append, visible func(stored *store.Partition, at base.Offset) bool) {
 	var changed chan struct{}
 	for _, a := range batches {
-		stored := core.PartitionOf(a.To).Here()
-		if stored == nil || visible(stored, a.BaseOffset) {
+		p := core.PartitionOf(a.To)
+		stored := p.Here()
+		if stored == nil || p.Bypassed() || visible(stored, a.BaseOffset) {
 			continue
 		}
 		if changed == nil {

@@ -63,7 +63,7 @@ func (tb *Tables) newRows(ctx context.Context, current bool) *rows {
 func (r *rows) viewFor(p *core.Partition) (*store.RowView, *store.Partition) {
 	v, chosen := r.views[p.Shard]
 	if !chosen {
-		if r.current && p.Current(r.ctx) != nil || !r.current && p.Complete() != nil {
+		if r.current && p.Current(r.ctx) != nil || !r.current && !p.Bypassed() && p.Complete() != nil {
 			v = r.tables.core.Store.RowView()
 		}
 		r.views[p.Shard] = v

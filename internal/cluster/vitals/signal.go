@@ -11,6 +11,15 @@ import (
 // Symptom is the reason that a node is sick. Nodes exchange the values, and alerts show them.
 type Symptom string
 
+// The symptoms.
+const (
+	SlowDisk Symptom = "its disk is slow or hangs"
+	Starved  Symptom = "its process is short of CPU time or memory"
+	Lagging  Symptom = "its replicas lag"
+	FullDisk Symptom = "its disk is full"
+	Flapping Symptom = "it has failed repeatedly"
+)
+
 // Signal holds the sick nodes. It is safe for concurrent use, and the zero value has none.
 type Signal struct {
 	sick    atomic.Pointer[map[base.NodeID]Symptom]

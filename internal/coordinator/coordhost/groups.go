@@ -62,6 +62,11 @@ func NewGroups(o GroupOptions) *Groups {
 // ClientHost returns the host that in-process members report. It identifies this Open of the Log.
 func (g *Groups) ClientHost() string { return g.clientHost }
 
+// NewMemberID is engine.GroupBackend.NewMemberID.
+func (g *Groups) NewMemberID(endsWithNode bool) (id string, session time.Duration) {
+	return g.o.Backend.NewMemberID(endsWithNode)
+}
+
 // SetActive records whether an in-process member has joined and is sending heartbeats.
 func (g *Groups) SetActive(group, member string, active bool) {
 	if active {
@@ -117,6 +122,7 @@ func (g *Groups) build(partitions int32) (*coordinator.Coordinator, error) {
 		Clock:             g.o.Clock,
 		Guard:             g.o.Guard,
 		Alive:             g.isActive,
+		NodeFailing:       g.o.Backend.NodeFailing,
 		Logger:            g.o.Logger,
 		Topics:            topics,
 		Bounds:            topics.bounds,

@@ -1,0 +1,64 @@
+package replicas
+
+import (
+	"context"
+	"errors"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// fitness ranks the nodes as leaders. A higher value is better.
+type fitness int
+
+const (
+	full fitness = iota // accepts no records
+	sick
+	fit
+)
+
+func (mgr *Manager) fitness(node base.NodeID, shard base.ShardID) fitness {
+	switch {
+	case shard != raftmeta.MetadataShard && mgr.disks.Full(node) != nil:
+		return full
+	case mgr.core.Vitals.Sick(node):
+		return sick
+	}
+	return fit
+}
+
+// StepAside transfers the leadership of a shard if another voter is fitter than this node, and a quorum has disk
+// space. An error means that a transfer is due, and worth another attempt.
+func (mgr *Manager) StepAside(ctx context.Context, raft *replication.Shard) (left bool, err error) {
+	id, img := raft.ID(), mgr.core.Machine.Image()
+	own := mgr.fitness(mgr.core.Self, id)
+	if own == fit {
+		return false, nil
+	}
+	nodes, noSpace := mgr.disks.VotersWithSpace(img, id)
+	if noSpace != nil {
+		return false, nil
+	}
+	for _, node := range nodes {
+		r, ok := img.Shard(id).On(node)
+		// A replica that is being removed would return the leadership, which only a full disk justifies.
+		if !ok || mgr.fitness(node, id) <= own || own != full && r.State != raftmeta.ReplicaVoter {
+			continue
+		}
+		if err = mgr.transferIfCaughtUp(ctx, raft, r); err == nil {
+			return true, nil
+		}
+	}
+	return false, err
+}
+
+// transferIfCaughtUp avoids hopeless transfers, each of which would block the shard's writes.
+func (mgr *Manager) transferIfCaughtUp(ctx context.Context, raft *replication.Shard, to raftmeta.Replica) error {
+	check, cancel := context.WithTimeout(ctx, preferredCheck)
+	defer cancel()
+	if near, err := mgr.caughtUp(check, raft.ID(), to, 0); !near {
+		return errors.Join(replication.ErrNotReady, err)
+	}
+	return raft.Transfer(ctx, to.ID, mgr.readyToLead(raft.ID(), to))
+}

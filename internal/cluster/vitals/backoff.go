@@ -1,0 +1,31 @@
+package vitals
+
+import "time"
+
+const (
+	// A sick node returns after backoffMin without a symptom. Each relapse multiplies that by backoffFactor.
+	backoffMin    = 10 * time.Second
+	backoffFactor = 4
+	backoffMax    = 10 * time.Minute
+	// forgetAfter is the time without a symptom after which a node's history no longer counts.
+	forgetAfter = 30 * time.Minute
+)
+
+// backoff decides when a sick node returns.
+type backoff struct {
+	length time.Duration
+	failed time.Time // when the node last had a symptom
+}
+
+func (b *backoff) running(now time.Time) bool { return now.Sub(b.failed) < b.length }
+
+// fail records a symptom. It restarts a running backoff, and otherwise begins a longer one.
+func (b *backoff) fail(now time.Time) {
+	if now.Sub(b.failed) >= forgetAfter {
+		b.length = 0
+	}
+	if !b.running(now) {
+		b.length = min(max(backoffMin, backoffFactor*b.length), backoffMax)
+	}
+	b.failed = now
+}

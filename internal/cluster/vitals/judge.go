@@ -1,0 +1,254 @@
+package vitals
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+)
+
+const (
+	// interval is the time between samples.
+	interval = time.Second
+	// A delay is a symptom from slowMin, which healthy hard disks stay below, if it is also slowFactor times the
+	// worst of a peer's last peerSamples.
+	slowMin     = 100 * time.Millisecond
+	slowFactor  = 5
+	peerSamples = 3
+	// alertMin is the fsync time that raises an alert however slow the peers are.
+	alertMin = 250 * time.Millisecond
+	// statusLifetime is how long a peer's Status counts.
+	statusLifetime = 5 * interval
+	// flapOutages is the number of outages from which a leader is flapping. Leaderships that it loses within
+	// outageMin belong to one outage.
+	flapOutages = 3
+	outageMin   = 2 * time.Second
+)
+
+// Status is what nodes exchange, as both request and response.
+type Status struct {
+	Node base.NodeID `json:"node"`
+	// Suspicious is set if the node may be sick. It asks the receiver to measure itself.
+	Suspicious bool `json:"suspicious,omitempty"`
+	// Delay is the worst recent fsync time or scheduling delay. It is unknown unless Measured is set.
+	Delay    time.Duration `json:"delay,omitempty"`
+	Measured bool          `json:"measured,omitempty"`
+	// Behind is set if the node's replicas do not keep up, and Stalled if an fsync is overdue right now.
+	Behind  bool `json:"behind,omitempty"`
+	Stalled bool `json:"stalled,omitempty"`
+	// SlowDir is the node's directory while its fsyncs take alertMin or longer.
+	SlowDir string `json:"slow_dir,omitempty"`
+	// Sick holds the node's own verdicts, and none that it has received.
+	Sick map[base.NodeID]Symptom `json:"sick,omitempty"`
+}
+
+// sample describes one interval of this node.
+type sample struct {
+	// writes is the time of a Raft log write. It depends on the load, and so only raises a suspicion.
+	writes time.Duration
+	// fsync is the time of a probe, which is the same work on every node. It is unknown unless probed is set.
+	fsync      time.Duration
+	probed     bool
+	scheduling time.Duration
+	behind     Symptom // Lagging, FullDisk or ""
+}
+
+// score rises with each bad sample and falls with each good one, so that only a lasting condition reaches scoreMax.
+type score int
+
+const scoreMax score = 5
+
+func (s *score) add(bad bool) {
+	if bad {
+		*s = min(*s+1, scoreMax)
+	} else {
+		*s = max(*s-1, 0)
+	}
+}
+
+// peer is what a node knows about another.
+type peer struct {
+	status Status
+	heard  time.Time
+	legacy bool // its version has no health signal
+
+	outages    int
+	lastOutage time.Time
+	flapping   backoff
+}
+
+func (p *peer) current(now time.Time) bool { return now.Sub(p.heard) < statusLifetime }
+
+// judge holds the rules. It does no I/O, reads no clock, and is not safe for concurrent use.
+type judge struct {
+	self  base.NodeID
+	dir   string
+	live  []base.NodeID // the other nodes that are not fenced
+	peers map[base.NodeID]*peer
+
+	last      sample
+	delays    []time.Duration // of the last peerSamples samples, if they were probed
+	score     score           // of samples with a symptom
+	symptom   Symptom         // the reason for backoff
+	backoff   backoff
+	diskScore score // of fsyncs that took alertMin
+	slowDisk  bool
+}
+
+func (j *judge) peer(id base.NodeID) *peer {
+	if j.peers[id] == nil {
+		j.peers[id] = new(peer)
+	}
+	return j.peers[id]
+}
+
+// setLive records the other nodes that are not fenced. The backoff of a fenced node continues, and may end.
+func (j *judge) setLive(live []base.NodeID, now time.Time) {
+	j.live = live
+	maps.DeleteFunc(j.peers, func(id base.NodeID, p *peer) bool {
+		return !slices.Contains(live, id) && !p.current(now) && now.Sub(p.lastOutage) >= forgetAfter
+	})
+}
+
+func (j *judge) hear(s Status, now time.Time) {
+	p := j.peer(s.Node)
+	p.status, p.heard, p.legacy = s, now, false
+}
+
+// count returns the number of live peers that match.
+func (j *judge) count(match func(*peer) bool) (n int) {
+	for _, id := range j.live {
+		if match(j.peer(id)) {
+			n++
+		}
+	}
+	return n
+}
+
+func (j *judge) isMajority(nodes int) bool { return 2*nodes > len(j.live)+1 }
+
+// observe judges this node by its next sample.
+func (j *judge) observe(s sample, now time.Time) {
+	if j.last = s; s.probed {
+		j.delays = append(j.delays[max(0, len(j.delays)-peerSamples+1):], max(s.fsync, s.scheduling))
+	} else {
+		j.delays = nil
+	}
+	j.diskScore.add(s.fsync >= alertMin && !s.starved())
+	j.slowDisk = j.diskScore == scoreMax || j.slowDisk && j.diskScore > 0
+	symptom := j.compare(s, now)
+	if j.score.add(symptom != ""); j.score == scoreMax {
+		if !j.backoff.running(now) { // one fault has several symptoms, and the first is closest to its cause
+			j.symptom = symptom
+		}
+		j.backoff.fail(now)
+	}
+}
+
+// starved reports whether the scheduling delay explains the time of an fsync, which passes through several goroutines.
+func (s sample) starved() bool { return slowFactor*s.scheduling > s.fsync }
+
+// compare returns the respect in which a majority of the nodes is known to do much better than s, or "".
+func (j *judge) compare(s sample, now time.Time) Symptom {
+	majorityBelow := func(delay time.Duration) bool {
+		return j.isMajority(j.count(func(p *peer) bool {
+			return p.current(now) && p.status.Measured && !p.status.Behind && p.status.Delay < delay
+		}))
+	}
+	delay := max(s.fsync, s.scheduling)
+	switch slow := delay >= slowMin && majorityBelow(delay/slowFactor); {
+	case slow && s.starved():
+		return Starved
+	case slow:
+		return SlowDisk
+	case majorityBelow(slowMin):
+		return s.behind
+	}
+	return ""
+}
+
+// observePoll judges the peers by a poll that began at the given time. deposed have just lost a leadership.
+func (j *judge) observePoll(deposed []base.NodeID, began, now time.Time) {
+	absent := func(p *peer) bool { return p.heard.Before(began) || p.status.Stalled }
+	witnesses := j.count(func(p *peer) bool { return !absent(p) && !p.status.Suspicious })
+	if j.suspicious(now) || !j.isMajority(witnesses+1) {
+		return // the fault may be this node's, or everyone's
+	}
+	for _, id := range j.live {
+		switch p := j.peer(id); {
+		case !absent(p) || p.legacy:
+		case p.flapping.running(now):
+			p.lastOutage = now
+			p.flapping.fail(now)
+		case slices.Contains(deposed, id) && now.Sub(p.lastOutage) >= outageMin:
+			if now.Sub(p.lastOutage) >= forgetAfter {
+				p.outages = 0
+			}
+			if p.outages, p.lastOutage = p.outages+1, now; p.outages >= flapOutages {
+				p.flapping.fail(now)
+			}
+		}
+	}
+}
+
+func (j *judge) suspicious(now time.Time) bool {
+	s := j.last
+	return max(s.writes, s.fsync, s.scheduling) >= slowMin || s.behind != "" || j.score > 0 || j.diskScore > 0 || j.backoff.running(now)
+}
+
+// needsProbes reports whether this node or a peer has a use for measurements.
+func (j *judge) needsProbes(now time.Time) bool {
+	return j.suspicious(now) || j.count(func(p *peer) bool { return p.current(now) && p.status.Suspicious }) > 0
+}
+
+func (j *judge) status(now time.Time) Status {
+	s := Status{Node: j.self, Suspicious: j.suspicious(now), Behind: j.last.behind != "", Sick: j.verdicts(now)}
+	if len(j.delays) > 0 {
+		s.Measured, s.Delay = true, slices.Max(j.delays)
+	}
+	if j.slowDisk {
+		s.SlowDir = j.dir
+	}
+	return s
+}
+
+// verdicts returns the nodes that this node finds sick.
+func (j *judge) verdicts(now time.Time) map[base.NodeID]Symptom {
+	sick := make(map[base.NodeID]Symptom)
+	if j.count(func(p *peer) bool { return p.legacy }) > 0 {
+		return sick // that peer would return the leaderships
+	}
+	for _, id := range j.live {
+		if j.peer(id).flapping.running(now) {
+			sick[id] = Flapping
+		}
+	}
+	if j.backoff.running(now) {
+		sick[j.self] = j.symptom
+	}
+	return sick
+}
+
+// sick combines the verdicts of all nodes. It returns none unless a majority is left to do the work.
+func (j *judge) sick(now time.Time) map[base.NodeID]Symptom {
+	sick := j.verdicts(now)
+	for _, from := range j.live {
+		if p := j.peer(from); p.current(now) {
+			for id, symptom := range p.status.Sick {
+				if id == from || sick[id] == "" && (id == j.self || slices.Contains(j.live, id)) {
+					sick[id] = symptom
+				}
+			}
+		}
+	}
+	if !j.isMajority(len(j.live) + 1 - len(sick)) {
+		return nil
+	}
+	for id, p := range j.peers { // a controller whose disk hangs is fenced, but its members keep running
+		if symptom := p.status.Sick[id]; symptom != "" && p.current(now) {
+			sick[id] = symptom
+		}
+	}
+	return sick
+}

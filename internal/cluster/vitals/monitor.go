@@ -1,0 +1,255 @@
+package vitals
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/statelog"
+)
+
+const (
+	// pollTimeout is the time after which a peer counts as absent. It is Raft's shortest election timeout.
+	pollTimeout = 500 * time.Millisecond
+	// probeSyncs is the number of fsyncs in a probe. The first may only join one that is about to end.
+	probeSyncs = 2
+	// slowProbeInterval is the time between probes while the peers are slow too, so that probes add little load.
+	slowProbeInterval = 5 * interval
+)
+
+// Node is a Monitor's access to its node.
+type Node interface {
+	// Peers returns the other nodes that are not fenced. It does not block.
+	Peers() []base.NodeID
+	// Exchange calls Serve on a peer. It returns errors.ErrUnsupported for an earlier version.
+	Exchange(ctx context.Context, with base.NodeID, own Status) (Status, error)
+	// Behind returns Lagging, FullDisk or "". A replica that has not caught up when ctx ends lags.
+	Behind(ctx context.Context) Symptom
+	// Writes returns the meter of the Raft log's fsyncs.
+	Writes() *base.Meter
+	// Sync performs one fsync.
+	Sync() error
+}
+
+// Options configures a Monitor. All fields are required.
+type Options struct {
+	Self   base.NodeID
+	Dir    string
+	Node   Node
+	Signal *Signal // which the Monitor sets
+	Faults *statelog.Log
+}
+
+// Monitor measures a node, compares it with its peers, and sets its Signal. It is safe for concurrent use.
+type Monitor struct {
+	o        Options
+	probes   base.Meter
+	probeNow chan struct{} // capacity 1; never closed
+
+	mu        sync.Mutex
+	judge     judge
+	probed    time.Time // when sample last started a probe
+	resting   bool      // the last probe stands for the current interval too
+	announced bool      // the peers have a Status that needs an update
+}
+
+// NewMonitor returns a Monitor that has no samples until Run.
+func NewMonitor(o Options) *Monitor {
+	return &Monitor{o: o, probeNow: make(chan struct{}, 1), judge: judge{self: o.Self, dir: o.Dir, peers: make(map[base.NodeID]*peer)}}
+}
+
+// Run samples the node until ctx ends. It then waits for a running fsync.
+func (m *Monitor) Run(ctx context.Context) {
+	var prober sync.WaitGroup
+	defer prober.Wait()
+	prober.Go(func() { m.probe(ctx) })
+	timer := time.NewTimer(interval)
+	defer timer.Stop()
+	for due := time.Now().Add(interval); ; {
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+			return
+		}
+		woke := time.Now()
+		if announce := m.sample(ctx, woke.Sub(due)); announce {
+			m.poll(ctx, nil)
+		}
+		pause := max(interval-time.Since(woke), interval/2)
+		due = time.Now().Add(pause)
+		timer.Reset(pause)
+	}
+}
+
+// probe has its own goroutine, because the disk may hang.
+func (m *Monitor) probe(ctx context.Context) {
+	for {
+		select {
+		case <-m.probeNow:
+		case <-ctx.Done():
+			return
+		}
+		for i := 0; i < probeSyncs && ctx.Err() == nil; i++ {
+			began := m.probes.Begin()
+			err := m.o.Node.Sync()
+			if m.probes.End(began); err != nil {
+				m.o.Faults.Logger().Debug("disk probe failed", "err", err) // the store reports a full or failed disk
+			}
+		}
+	}
+}
+
+// sample judges the past interval, and reports whether the peers need this node's status.
+func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announce bool) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	s := sample{scheduling: scheduling, behind: m.o.Node.Behind(ctx)}
+	s.writes, _ = m.o.Node.Writes().Take()
+	s.fsync, s.probed = m.probes.Take()
+	m.update(func(j *judge, now time.Time) {
+		if m.resting && !s.probed {
+			s.fsync, s.probed = j.last.fsync, j.last.probed
+		}
+		j.observe(s, now)
+		m.resting = j.diskScore == scoreMax && j.score == 0 && now.Sub(m.probed) < slowProbeInterval
+		if j.needsProbes(now) && !m.resting {
+			m.probed = now
+			base.Signal(m.probeNow)
+		}
+		news := j.suspicious(now) || len(j.verdicts(now)) > 0
+		announce, m.announced = news || m.announced, news
+	})
+	return announce
+}
+
+// Deposed reports that peers have lost leaderships. It blocks while it checks whether they have failed.
+func (m *Monitor) Deposed(ctx context.Context, nodes []base.NodeID) {
+	// After a transfer, which is the usual reason, the node responds at once, and no other has to be asked.
+	quick, cancel := context.WithTimeout(ctx, slowMin)
+	defer cancel()
+	for _, id := range m.o.Node.Peers() {
+		if slices.Contains(nodes, id) && !m.exchange(quick, id) {
+			m.poll(ctx, nodes)
+			return
+		}
+	}
+}
+
+// poll exchanges statuses with all peers.
+func (m *Monitor) poll(ctx context.Context, deposed []base.NodeID) {
+	began := time.Now()
+	limited, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+	var calls sync.WaitGroup
+	for _, id := range m.o.Node.Peers() {
+		calls.Go(func() { m.exchange(limited, id) })
+	}
+	if calls.Wait(); ctx.Err() == nil && !m.stalled() {
+		m.update(func(j *judge, now time.Time) { j.observePoll(deposed, began, now) })
+	}
+}
+
+// exchange reports whether the peer has responded, and is not stalled.
+func (m *Monitor) exchange(ctx context.Context, id base.NodeID) bool {
+	s, err := m.o.Node.Exchange(ctx, id, m.status())
+	switch {
+	case err == nil:
+		m.hear(s)
+	case errors.Is(err, errors.ErrUnsupported):
+		m.update(func(j *judge, _ time.Time) { *j.peer(id) = peer{legacy: true} })
+	default:
+		m.o.Faults.Logger().Debug("health poll failed", "peer", id, "err", err)
+		return false
+	}
+	return !s.Stalled
+}
+
+// Serve records a peer's status, and returns this node's. It does not wait for the disk.
+func (m *Monitor) Serve(_ context.Context, s Status) (Status, error) {
+	m.hear(s)
+	return m.status(), nil
+}
+
+func (m *Monitor) hear(s Status) {
+	m.update(func(j *judge, now time.Time) {
+		if s.Suspicious && !j.needsProbes(now) {
+			base.Signal(m.probeNow)
+		}
+		j.hear(s, now)
+	})
+}
+
+func (m *Monitor) stalled() bool { return m.o.Node.Writes().Stalled() >= alertMin }
+
+func (m *Monitor) status() Status {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.judge.status(time.Now())
+	s.Stalled = m.stalled()
+	return s
+}
+
+// sickKey identifies a sick node in Options.Faults.
+type sickKey base.NodeID
+
+// update changes the judge, and then publishes and logs its verdicts.
+func (m *Monitor) update(change func(j *judge, now time.Time)) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	j, now := &m.judge, time.Now()
+	j.setLive(m.o.Node.Peers(), now)
+	change(j, now)
+	if message := "disk is slow"; j.slowDisk {
+		m.o.Faults.Begin(slog.LevelWarn, message, "", fmt.Errorf("an fsync takes %v", j.last.fsync.Round(time.Millisecond)), message, "dir", j.dir)
+	} else {
+		m.o.Faults.End(message)
+	}
+	before, sick := m.o.Signal.All(), j.sick(now)
+	if !m.o.Signal.Set(sick) {
+		return
+	}
+	for id, why := range sick {
+		m.o.Faults.Begin(slog.LevelWarn, sickKey(id), string(why), errors.New(string(why)), "node is sick; moving its work to other nodes", "sick", id)
+	}
+	for id := range before {
+		if sick[id] == "" {
+			m.o.Faults.End(sickKey(id))
+		}
+	}
+}
+
+// Alerts describes the sick nodes. The texts are equal on all nodes, so that clients can merge them.
+func (m *Monitor) Alerts() (alerts []string) {
+	sick := m.o.Signal.All()
+	for _, id := range slices.Sorted(maps.Keys(sick)) {
+		if sick[id] != FullDisk { // which has its own alert
+			alerts = append(alerts, fmt.Sprintf("node %d is sick: %s; other nodes do its work until it has stayed healthy for a while", id, sick[id]))
+		}
+	}
+	return alerts
+}
+
+// DiskAlerts is like Alerts for the slow disks, whether or not their nodes are sick.
+func (m *Monitor) DiskAlerts() (alerts []string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	dirs := map[base.NodeID]string{m.o.Self: m.judge.status(now).SlowDir}
+	for id, p := range m.judge.peers {
+		if p.current(now) {
+			dirs[id] = p.status.SlowDir
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(dirs)) {
+		if dirs[id] != "" {
+			alerts = append(alerts, fmt.Sprintf("slow disk: fsyncs in %s on node %d take %v or longer; check the volume and its I/O limits", dirs[id], id, alertMin))
+		}
+	}
+	return alerts
+}

@@ -1,0 +1,221 @@
+package vitals
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/statelog"
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+func TestMain(m *testing.M) { testenv.Main(m) }
+
+const slow = 300 * time.Millisecond
+
+type fakeCluster map[base.NodeID]*fakeNode
+
+type fakeNode struct {
+	*Monitor
+	all                     fakeCluster
+	signal                  Signal
+	writes                  base.Meter
+	fsync, stalledUntil, io atomic.Int64
+	legacy, cut, lags       atomic.Bool
+}
+
+func (n *fakeNode) Peers() (ids []base.NodeID) {
+	for id, other := range n.all {
+		if other != n {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+func (n *fakeNode) Exchange(ctx context.Context, with base.NodeID, own Status) (Status, error) {
+	n.io.Add(1)
+	switch to := n.all[with]; {
+	case n.cut.Load() || to.cut.Load():
+		<-ctx.Done()
+		return Status{}, ctx.Err()
+	case n.legacy.Load() || to.legacy.Load():
+		return Status{}, errors.ErrUnsupported
+	default:
+		return to.Serve(ctx, own)
+	}
+}
+
+func (n *fakeNode) Behind(context.Context) Symptom {
+	if n.lags.Load() {
+		return Lagging
+	}
+	return ""
+}
+
+func (n *fakeNode) Writes() *base.Meter { return &n.writes }
+
+func (n *fakeNode) Sync() error {
+	n.io.Add(1)
+	n.awaitDisk()
+	return nil
+}
+
+func (n *fakeNode) awaitDisk() {
+	time.Sleep(max(time.Duration(n.fsync.Load()), time.Until(time.Unix(0, n.stalledUntil.Load()))))
+}
+
+// run runs test with five nodes that keep writing.
+func run(t *testing.T, test func(t *testing.T, c fakeCluster)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := make(fakeCluster)
+		for id := base.NodeID(1); id <= 5; id++ {
+			n := &fakeNode{all: c}
+			n.Monitor = NewMonitor(Options{Self: id, Dir: "/d", Node: n, Signal: &n.signal, Faults: statelog.New(slog.New(slog.DiscardHandler), base.SystemClock{})})
+			c[id] = n
+		}
+		var tasks sync.WaitGroup
+		t.Cleanup(tasks.Wait)
+		for _, n := range c {
+			tasks.Go(func() { n.Run(t.Context()) })
+			tasks.Go(func() {
+				for ; t.Context().Err() == nil; time.Sleep(interval / 2) {
+					began := n.writes.Begin()
+					n.awaitDisk()
+					n.writes.End(began)
+				}
+			})
+			time.Sleep(interval / 7)
+		}
+		test(t, c)
+	})
+}
+
+func (c fakeCluster) setFsync(d time.Duration, ids ...base.NodeID) {
+	for _, id := range ids {
+		c[id].fsync.Store(int64(d))
+	}
+}
+
+// outage cuts a node off, and has the observer lose the given leader.
+func (c fakeCluster) outage(cut, observer, leader base.NodeID) {
+	c[cut].cut.Store(true)
+	for range 2 { // shards
+		c[observer].Deposed(context.Background(), []base.NodeID{leader})
+	}
+	c[cut].cut.Store(false)
+	time.Sleep(3 * time.Second)
+}
+
+func TestVerdicts(t *testing.T) {
+	type verdicts = map[base.NodeID]Symptom
+	stall := func(d time.Duration) func(fakeCluster) {
+		return func(c fakeCluster) { c[1].stalledUntil.Store(time.Now().Add(d).UnixNano()) }
+	}
+	outages := func(n int, cut base.NodeID) func(fakeCluster) {
+		return func(c fakeCluster) {
+			for range n {
+				c.outage(cut, 2, 1)
+			}
+		}
+	}
+	for name, tc := range map[string]struct {
+		fault func(fakeCluster)
+		want  verdicts
+	}{
+		"slow minority":     {func(c fakeCluster) { c.setFsync(slow, 1, 2) }, verdicts{1: SlowDisk, 2: SlowDisk}},
+		"slow majority":     {func(c fakeCluster) { c.setFsync(slow, 1, 2, 3) }, nil},
+		"all slow":          {func(c fakeCluster) { c.setFsync(slow, 2, 3, 4, 5); c.setFsync(4*slow, 1) }, nil},
+		"hard disk":         {func(c fakeCluster) { c.setFsync(40*time.Millisecond, 1) }, nil},
+		"one slow fsync":    {stall(4 * time.Second), nil},
+		"hung disk":         {stall(time.Minute), verdicts{1: SlowDisk}},
+		"mixed versions":    {func(c fakeCluster) { c[5].legacy.Store(true); c.setFsync(slow, 1) }, nil},
+		"unknown peers":     {func(c fakeCluster) { c[4].cut.Store(true); c[5].cut.Store(true); c.setFsync(slow, 1) }, nil},
+		"lagging":           {func(c fakeCluster) { c[1].lags.Store(true) }, verdicts{1: Lagging}},
+		"two outages":       {outages(2, 1), nil},
+		"three outages":     {outages(3, 1), verdicts{1: Flapping}},
+		"isolated observer": {outages(5, 2), nil},
+		"transfers":         {outages(5, 5), nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, c fakeCluster) {
+				changed := c[3].signal.Next()
+				tc.fault(c)
+				select {
+				case <-changed:
+					require.NotNil(t, tc.want, "sick: %v", c[3].signal.All())
+				case <-time.After(30 * time.Second):
+				}
+				time.Sleep(3 * interval)
+				for _, n := range c {
+					require.Equal(t, tc.want, n.signal.All())
+				}
+			})
+		})
+	}
+}
+
+func TestBackoffGrowsAndIsForgotten(t *testing.T) {
+	run(t, func(t *testing.T, c fakeCluster) {
+		relapse := func() (seconds float64) {
+			c.setFsync(slow, 1)
+			time.Sleep(15 * time.Second)
+			require.True(t, c[2].signal.Sick(1))
+			c.setFsync(0, 1)
+			repaired := time.Now()
+			<-c[2].signal.Next()
+			return time.Since(repaired).Seconds()
+		}
+		for _, want := range []float64{10, 40, 160, 600} {
+			require.InDelta(t, want, relapse(), 3)
+		}
+		time.Sleep(forgetAfter)
+		require.InDelta(t, 10, relapse(), 3)
+	})
+}
+
+func TestRecoveredClusterCausesNoIO(t *testing.T) {
+	run(t, func(t *testing.T, c fakeCluster) {
+		c.setFsync(slow, 1)
+		time.Sleep(20 * time.Second)
+		c.setFsync(time.Millisecond, 1)
+		time.Sleep(20 * time.Second)
+		for _, n := range c {
+			require.Positive(t, n.io.Swap(0))
+		}
+		time.Sleep(time.Minute)
+		for _, n := range c {
+			require.Zero(t, n.io.Load())
+		}
+	})
+}
+
+func TestSchedulingDelayIsRelative(t *testing.T) {
+	for peers, want := range map[time.Duration]Symptom{time.Millisecond: Starved, slowMin: ""} {
+		j, now := judge{self: 1, live: []base.NodeID{2, 3}, peers: make(map[base.NodeID]*peer)}, time.Now()
+		for _, id := range j.live {
+			j.hear(Status{Node: id, Measured: true, Delay: peers}, now)
+		}
+		for range scoreMax {
+			j.observe(sample{fsync: slow, probed: true, scheduling: slow}, now)
+		}
+		require.Equal(t, want, j.sick(now)[1])
+		require.False(t, j.slowDisk)
+	}
+}
+
+func TestFencedNodeIsSickWhileItSaysSo(t *testing.T) {
+	j, now := judge{self: 1, peers: make(map[base.NodeID]*peer)}, time.Now()
+	j.hear(Status{Node: 3, Sick: map[base.NodeID]Symptom{3: SlowDisk, 2: Flapping}}, now)
+	j.setLive([]base.NodeID{2}, now)
+	require.Equal(t, map[base.NodeID]Symptom{3: SlowDisk}, j.sick(now))
+	require.Empty(t, j.sick(now.Add(statusLifetime)))
+}
