@@ -66,6 +66,9 @@ func (b *Bucket) responseError(op string, resp minio.ErrorResponse) error {
 	}
 	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden || isDenial(resp.Code) {
 		b.keys.renewSoon()
+		if strings.HasPrefix(resp.Code, "ExpiredToken") || resp.Code == "TokenRefreshRequired" {
+			return fmt.Errorf("%w: %w", bucket.ErrExpired, denied{err})
+		}
 		return denied{err}
 	}
 	// This includes 409 ConditionalRequestConflict: the competing write may yet fail, so the name may be free.

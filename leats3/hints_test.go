@@ -48,3 +48,16 @@ func TestListingContinuesAfterAFailedPage(t *testing.T) {
 	served, _ := s.last()
 	require.Equal(t, 18, served)
 }
+
+func TestExpiredTokenIsRetried(t *testing.T) {
+	s := newFakeS3()
+	var renewed atomic.Bool
+	b := connect(t, func(w http.ResponseWriter, r *http.Request) {
+		if renewed.Swap(true) {
+			s.ServeHTTP(w, r)
+		} else {
+			s3Error(w, 400, "ExpiredToken", "")
+		}
+	})
+	require.NoError(t, bucket.Retry(t.Context(), func() error { return b.Delete(t.Context(), "a") }))
+}

@@ -47,6 +47,7 @@ func checkPastEnd(req *http.Request, resp *http.Response) error {
 // trusts the status, but a store can report an error in the body, and a proxy can send its own page.
 func checkSuccess(req *http.Request, resp *http.Response) error {
 	if query := req.URL.Query(); query.Has("list-type") {
+		resp.Body = bucket.ReportProgress(req.Context(), resp.Body)
 		body, err := peek(resp, listingBytesMax)
 		if err != nil {
 			return err

@@ -14,7 +14,7 @@ import (
 const (
 	connectTimeout     = 30 * time.Second
 	idleTimeout        = 15 * time.Second // Amazon S3 closes a connection after about 20 idle seconds
-	idleConnectionsMax = 16
+	idleConnectionsMax = 64
 	socketBufferBytes  = 64 << 10
 	// An upload of expectContinueBytes or more waits up to expectContinueTimeout for the store to accept its header.
 	expectContinueBytes   = 2 << 20

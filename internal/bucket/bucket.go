@@ -29,6 +29,8 @@ var (
 	ErrMisconfigured = errors.New("bucket is misconfigured")
 	// ErrEndpoint means that something other than the store has responded: the endpoint is wrong, or a proxy stands in for it.
 	ErrEndpoint = errors.New("check the endpoint")
+	// ErrExpired means that the store has rejected credentials which the next request may have renewed.
+	ErrExpired = errors.New("credentials expired")
 	// ErrKey means that an object was encrypted with a key that is not configured, or is not encrypted although
 	// a key is configured, or the reverse.
 	ErrKey = errors.New("wrong encryption key")

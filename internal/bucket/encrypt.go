@@ -126,7 +126,7 @@ func (e *encrypted) Read(ctx context.Context, name string, offset, length int64)
 	if err != nil {
 		return nil, err
 	}
-	d := &decrypter{bucket: e, body: body, index: first, skip: offset % blockBytes}
+	d := &decrypter{bucket: e, body: ReportProgress(ctx, body), index: first, skip: offset % blockBytes}
 	if err := d.readHeader(name); err != nil {
 		body.Close()
 		return nil, err
@@ -149,6 +149,7 @@ func (e *encrypted) Read(ctx context.Context, name string, offset, length int64)
 	if d.body, err = e.inner.Read(ctx, name, blockAt(first), end); err != nil {
 		return nil, err
 	}
+	d.body = ReportProgress(ctx, d.body)
 	return d, nil
 }
 

@@ -2,7 +2,9 @@ package bucket
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 )
 
 // Probe checks with one request of at most 74 bytes that an object, which has at least size bytes, can be read. It reads the
@@ -21,4 +23,10 @@ func Probe(ctx context.Context, b Bucket, name string, size int64) error {
 		return fmt.Errorf("%w: it has fewer than %d bytes", ErrCorrupt, size)
 	}
 	return err
+}
+
+// Responds reports whether one request finds an object readable or missing.
+func Responds(ctx context.Context, b Bucket, name string) bool {
+	err := Probe(ctx, b, name, 1)
+	return err == nil || errors.Is(err, fs.ErrNotExist)
 }

@@ -11,8 +11,59 @@ import (
 // Attempts is how often Retry tries a request. The pauses add up to about three seconds.
 const Attempts = 6
 
-// Retry calls request until it succeeds, fails permanently or has failed Attempts times. It pauses in real time.
+const (
+	// outagePauseMax bounds the pause between the rounds of attempts during an outage.
+	outagePauseMax = 15 * time.Second
+	// throttledMax is how long an available bucket may fail one request. Stores throttle by prefix.
+	throttledMax = 5 * time.Minute
+)
+
+type outageKey struct{}
+
+// Outages tells Retry how to outlast the outages of a bucket.
+type Outages struct {
+	// Available makes one request, and reports whether the bucket has served it.
+	Available func(context.Context) bool
+	// Retrying is called before each further round of attempts, possibly concurrently.
+	Retrying func(error)
+}
+
+// Outlast returns a context with which Retry continues for as long as the bucket is unavailable, or denies all requests.
+func Outlast(ctx context.Context, o Outages) context.Context {
+	return context.WithValue(ctx, outageKey{}, o)
+}
+
+// Retry calls request until it succeeds, fails permanently or has failed Attempts times; but see Outlast. It pauses in real time.
 func Retry(ctx context.Context, request func() error) error {
+	var since time.Time // from which the bucket has been available
+	for pause := 100 * time.Millisecond; ; pause = min(2*pause, outagePauseMax) {
+		err := attempt(ctx, request)
+		o, outlast := ctx.Value(outageKey{}).(Outages)
+		if err == nil || !outlast {
+			return err
+		}
+		denied := errors.Is(err, fs.ErrPermission) || errors.Is(err, ErrNoBucket)
+		switch {
+		case ctx.Err() != nil, errors.Is(err, ErrCorrupt), IsPermanent(err) && !denied:
+			return err
+		case !o.Available(ctx):
+			since = time.Time{}
+		case since.IsZero(): // the outage may just have ended
+			since = time.Now()
+		case denied, time.Since(since) >= throttledMax:
+			return err
+		}
+		o.Retrying(err)
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return errors.Join(context.Cause(ctx), err)
+		}
+	}
+}
+
+// attempt is one round of Retry.
+func attempt(ctx context.Context, request func() error) error {
 	for attempt, pause := 1, 100*time.Millisecond; ; attempt, pause = attempt+1, 2*pause {
 		err := request()
 		if err == nil || IsPermanent(err) || attempt == Attempts {
@@ -28,6 +79,6 @@ func Retry(ctx context.Context, request func() error) error {
 
 // IsPermanent reports whether an immediate repetition of a request would fail with the same error.
 func IsPermanent(err error) bool {
-	return slices.ContainsFunc([]error{fs.ErrExist, fs.ErrNotExist, fs.ErrPermission, fs.ErrInvalid, ErrNoBucket, ErrMisconfigured, ErrKey, errors.ErrUnsupported},
+	return !errors.Is(err, ErrExpired) && slices.ContainsFunc([]error{fs.ErrExist, fs.ErrNotExist, fs.ErrPermission, fs.ErrInvalid, ErrNoBucket, ErrMisconfigured, ErrKey, errors.ErrUnsupported},
 		func(target error) bool { return errors.Is(err, target) })
 }

@@ -9,6 +9,7 @@ import (
 	"iter"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,9 +19,18 @@ const (
 	drainBytesPerSecond = 16 << 10
 )
 
+const (
+	// slowdownMax bounds timeouts.slowdown. It allows for four uploads on a link of 64 kbit/s.
+	slowdownMax = 8
+	// largeBytes is the size from which an upload shows the speed of the link.
+	largeBytes = 64 << 10
+)
+
 type timeouts struct {
 	inner Bucket
 	stall time.Duration
+	// slowdown is how many further drain times an upload gets after each read.
+	slowdown atomic.Int64
 }
 
 var _ Bucket = (*timeouts)(nil)
@@ -30,20 +40,30 @@ var _ Bucket = (*timeouts)(nil)
 //
 // Progress is a read of Create's source, bytes from Read's body, or a listed name. Time that the caller spends
 // between reads of a body or between names does not count. Once Create has read the end of its source, it gets
-// additional time to send up to 4 MiB at 16 KiB/s. If stall is not positive, WithTimeouts returns b.
+// additional time to send up to 4 MiB at 16 KiB/s. That time grows while uploads time out although the bucket responds.
+// If stall is not positive, WithTimeouts returns b.
 func WithTimeouts(b Bucket, stall time.Duration) Bucket {
 	if stall <= 0 {
 		return b
 	}
-	return &timeouts{b, stall}
+	return &timeouts{inner: b, stall: stall}
 }
 
 func (t *timeouts) String() string { return Location(t.inner) }
 
 func (t *timeouts) Create(ctx context.Context, name string, r io.ReaderAt, size int64) error {
-	ctx, w := t.watch(ctx, "create", name)
-	defer w.close()
-	return w.explain(t.inner.Create(ctx, name, &watchedSource{r, size, w}, size))
+	began, slowdown := time.Now(), t.slowdown.Load()
+	drain := time.Duration(min(size, bufferedBytesMax)) * time.Second / drainBytesPerSecond
+	watched, w := t.watch(ctx, "create", name)
+	err := w.explain(t.inner.Create(watched, name, &watchedSource{r, size, drain, time.Duration(slowdown) * drain, w}, size))
+	switch w.close(); {
+	case size < largeBytes:
+	case err == nil && time.Since(began) < drain:
+		t.slowdown.Store(0)
+	case errors.Is(err, os.ErrDeadlineExceeded) && Responds(ctx, t, name):
+		t.slowdown.Store(min(2*slowdown+2, slowdownMax))
+	}
+	return err
 }
 
 func (t *timeouts) Read(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
@@ -105,7 +125,32 @@ func (t *timeouts) watch(ctx context.Context, op, name string) (context.Context,
 			cancel()
 		}
 	})
-	return ctx, w
+	return context.WithValue(ctx, watchdogKey{}, w), w
+}
+
+type watchdogKey struct{}
+
+// ReportProgress returns a body whose bytes count as progress of the request with ctx. It is for a Bucket that reads much
+// before it returns anything, such as a page of names or an encrypted block.
+func ReportProgress(ctx context.Context, body io.ReadCloser) io.ReadCloser {
+	if w, ok := ctx.Value(watchdogKey{}).(*watchdog); ok {
+		return reportingBody{body, w}
+	}
+	return body
+}
+
+type reportingBody struct {
+	io.ReadCloser
+	watchdog *watchdog
+}
+
+func (b reportingBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if n > 0 {
+		b.watchdog.restart(0)
+		b.watchdog.meter.Advance()
+	}
+	return n, err
 }
 
 // restart begins a new wait for progress.
@@ -145,16 +190,17 @@ func (w *watchdog) explain(err error) error {
 }
 
 type watchedSource struct {
-	source   io.ReaderAt
-	size     int64
-	watchdog *watchdog
+	source     io.ReaderAt
+	size       int64
+	last, each time.Duration // the additional times after a read
+	watchdog   *watchdog
 }
 
 func (s *watchedSource) ReadAt(p []byte, offset int64) (int, error) {
 	n, err := s.source.ReadAt(p, offset)
-	var extra time.Duration
+	extra := s.each
 	if offset+int64(n) >= s.size {
-		extra = time.Duration(min(s.size, bufferedBytesMax)) * time.Second / drainBytesPerSecond
+		extra += s.last
 	}
 	s.watchdog.restart(extra)
 	s.watchdog.meter.Advance()

@@ -35,7 +35,7 @@ func TestTimeoutsStalledRequest(t *testing.T) {
 		b := bucket.WithTimeouts(raw, stall)
 		buckettest.Fails(t, t.Context(), b, os.ErrDeadlineExceeded)
 
-		for size, extra := range map[int]time.Duration{0: 0, 32 << 10: 2 * time.Second, 5 << 20: 256 * time.Second} {
+		for size, extra := range map[int]time.Duration{0: 0, 32 << 10: 2 * time.Second, 5 << 20: 256*time.Second + stall} { // a probe follows a large upload
 			start := time.Now()
 			err := bucket.Put(t.Context(), b, "a", make([]byte, size))
 			require.ErrorContains(t, err, "no progress")

@@ -1,6 +1,6 @@
 // Package audit checks that a set of objects in a bucket can be read, at a bounded cost.
 //
-// Each pass looks for all objects in a listing, which finds deleted ones. It probes a sample, which finds archived objects
+// Each pass looks for the objects in a listing, which finds deleted ones. It probes a sample, which finds archived objects
 // and retired keys, and downloads a smaller sample, which finds corruption. Both samples rotate in the order of a hash of
 // the names, so every object has its turn, and a fault of many objects is found in the first pass.
 package audit
@@ -30,6 +30,8 @@ const (
 	DownloadBytesMax = 4 << 20
 	// A small set is downloaded once in cyclePasses, or at downloadBytesMin.
 	cyclePasses, downloadBytesMin = 24, 64 << 10
+	// ListedMax bounds the names that a pass without downloads lists, because a caller may be waiting for it.
+	ListedMax = 10_000
 	// requestsAtOnce is the number of concurrent requests.
 	requestsAtOnce = 16
 )
@@ -145,11 +147,11 @@ func (a *Auditor) download(ctx context.Context, o Object) error {
 	return errors.Join(err, body.Close())
 }
 
-// Pass checks the objects that each yields, whose names have one of the prefixes. It returns those that it finds
-// unreadable, by name, or an error if it cannot tell. Without download, it only lists and probes.
+// Pass checks the objects that each yields, whose names have one of the sorted prefixes. It returns those that it finds
+// unreadable, by name, or an error if it cannot tell. Without download, it only lists ListedMax names, and probes.
 func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield func(Object)) error, download bool) ([]*Unreadable, error) {
 	defer clear(a.fresh)
-	listed, err := a.list(ctx, prefixes)
+	listed, end, err := a.list(ctx, prefixes, download)
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +162,7 @@ func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield f
 		if total += o.Size; a.bad[o.Name] != nil {
 			bad[o.Name] = a.bad[o.Name]
 		}
-		if _, ok := slices.BinarySearch(listed, h); !ok || bad[o.Name] != nil { // it may be newer than the listing
+		if _, ok := slices.BinarySearch(listed, h); !ok && (end == "" || o.Name < end) || bad[o.Name] != nil { // it may be newer than the listing
 			suspects.add(h, o)
 			return
 		}
@@ -217,26 +219,18 @@ func (a *Auditor) afford(next []sampled, totalBytes int64) []sampled {
 	return next
 }
 
-// list returns the sorted hashes of the names with the prefixes.
-func (a *Auditor) list(ctx context.Context, prefixes []string) (hashes []uint64, err error) {
+// list returns the sorted hashes of the names with the prefixes. end is the first name that it has omitted, or "".
+func (a *Auditor) list(ctx context.Context, prefixes []string, all bool) (hashes []uint64, end string, err error) {
+	defer func() { slices.Sort(hashes) }()
 	for _, prefix := range prefixes {
-		before := len(hashes)
-		err := bucket.Retry(ctx, func() error {
-			hashes = hashes[:before]
-			for name, err := range a.b.List(ctx, prefix) {
-				if err != nil {
-					return err
-				}
-				hashes = append(hashes, xxhash.Sum64String(name))
+		for name, err := range bucket.Names(ctx, a.b, prefix, "") {
+			if err != nil || !all && len(hashes) == ListedMax {
+				return hashes, name, err
 			}
-			return nil
-		})
-		if err != nil {
-			return nil, err
+			hashes = append(hashes, xxhash.Sum64String(name))
 		}
 	}
-	slices.Sort(hashes)
-	return hashes, nil
+	return hashes, "", nil
 }
 
 // sample selects the size objects whose hashes follow from, wrapping around.

@@ -104,3 +104,23 @@ func TestEveryObjectHasItsTurn(t *testing.T) {
 		require.Equal(t, []string{"o/3", "o/4"}, s.passes(1, false))
 	})
 }
+
+func TestOnlyAPassWithDownloadsListsEverything(t *testing.T) {
+	s := newSet(t, ListedMax+1000, 1, false)
+	pass := func(download bool) []*Unreadable {
+		found, err := s.auditor.Pass(t.Context(), []string{"o/"}, func(yield func(Object)) error {
+			for _, o := range s.objects {
+				yield(o)
+			}
+			return nil
+		}, download)
+		require.NoError(t, err)
+		return found
+	}
+	for _, name := range []string{"o/0", "o/9999"} {
+		require.NoError(t, s.Delete(t.Context(), name))
+	}
+	require.Len(t, pass(false), 1)
+	require.Len(t, pass(true), 2)
+	require.Len(t, pass(false), 2)
+}
