@@ -66,7 +66,7 @@ type RemoteConfig struct {
 	// Bucket is required.
 	Bucket Bucket
 	// Interval is how long a write waits at most for its upload to begin, up to an hour. Continuous writes cost one
-	// request per Interval. Default 1 s.
+	// request per Interval, so a longer one makes a trickle cheap. Default 1 s.
 	Interval time.Duration
 	// Retention is how far back [Restore] can go. The bucket stores it, and zero keeps the stored value, which is 24 hours
 	// in a new bucket.
@@ -114,7 +114,8 @@ func (l *Log) WaitBackup(ctx context.Context) error {
 // The directory opens like a [Log.Checkpoint]. It needs the bucket for its tiered records: with RemoteConfig.ReadOnly as
 // a copy, or with TakeOver to replace a later state.
 //
-// After an error or a crash, dir has no Log, and the call can be repeated. Restore returns [ErrNoBackup], [ErrRemote],
+// Once Restore has found the backup, it outlasts an outage of the bucket until ctx is done. After an error or a crash,
+// dir has no Log, and another call reuses the downloaded files. Restore returns [ErrNoBackup], [ErrRemote],
 // [ErrDiskFull], [ErrNewerFormat], [ErrLocked], a [*DirectoryError] or the context's error. If an object is missing or
 // corrupt, the error names it and the last good time.
 func Restore(ctx context.Context, b Bucket, dir string, at time.Time, opts ...RestoreOption) error {
@@ -134,7 +135,7 @@ func Restore(ctx context.Context, b Bucket, dir string, at time.Time, opts ...Re
 	if err != nil {
 		return err
 	}
-	target := archive.Target{FS: store.Disk(), Dir: dir, Progress: func(p archive.Progress) { o.progress(RestoreProgress(p)) }}
+	target := archive.Target{FS: store.Disk(), Dir: dir, Retrying: o.retrying, Progress: func(p archive.Progress) { o.progress(RestoreProgress(p)) }}
 	return public(archive.Restore(ctx, remote.Guard(b), target, at))
 }
 
@@ -148,7 +149,16 @@ func checkBucket(ctx context.Context, b Bucket) error {
 // RestoreOption configures [Restore].
 type RestoreOption func(*restoreOptions)
 
-type restoreOptions struct{ progress func(RestoreProgress) }
+type restoreOptions struct {
+	progress func(RestoreProgress)
+	retrying func(error)
+}
+
+// WithRestoreRetrying has Restore call fn with the error of a request that it keeps repeating, at most every 30 s. To give
+// up, cancel the context.
+func WithRestoreRetrying(fn func(error)) RestoreOption {
+	return func(o *restoreOptions) { o.retrying = fn }
+}
 
 // WithRestoreProgress has Restore call fn often, never concurrently. fn must return quickly.
 func WithRestoreProgress(fn func(RestoreProgress)) RestoreOption {

@@ -113,7 +113,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		Use:   "restore URL DIR",
 		Short: "Restore a backup to a new data directory",
 		Long: "Restore writes the newest state, or the one at --time, to a directory that is empty or does not exist.\n" +
-			"Tiered records stay in the bucket. After a failure, repeat the command.",
+			"Tiered records stay in the bucket. After a failure, repeat the command, which reuses the downloaded files.",
 		Example: "  leat backup restore s3://backups/shop data\n" +
 			"  leat backup restore file:///mnt/backup/shop data --time 2026-01-31T12:00:00.5Z",
 	}
@@ -124,7 +124,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			return err
 		}
 		out, bars := restoredBackup{Dir: args[1]}, a.stages()
-		err = leat.Restore(ctx, b, out.Dir, at, leat.WithRestoreProgress(func(p leat.RestoreProgress) {
+		err = leat.Restore(ctx, b, out.Dir, at, leat.WithRestoreRetrying(a.warnOfRetry), leat.WithRestoreProgress(func(p leat.RestoreProgress) {
 			out.Time = p.Time.UTC()
 			showRestore(bars, archive.Progress(p))
 		}))
@@ -149,6 +149,10 @@ func showRestore(bars *stages, p archive.Progress) {
 	} else {
 		bars.set("log objects", p.LogObjects, p.TotalLogObjects)
 	}
+}
+
+func (a *app) warnOfRetry(err error) {
+	fmt.Fprintf(a.stderr, "warning: reading the bucket failed; retrying: %s\n", printable(err.Error()))
 }
 
 func (a *app) backupVerifyCommand() *cobra.Command {
@@ -178,7 +182,7 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		}
 		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 		bars := a.stages()
-		out, err := remote.Verify(ctx, b, archive.Target{FS: store.Disk(), Dir: dir, Progress: func(p archive.Progress) { showRestore(bars, p) }},
+		out, err := remote.Verify(ctx, b, archive.Target{FS: store.Disk(), Dir: dir, Retrying: a.warnOfRetry, Progress: func(p archive.Progress) { showRestore(bars, p) }},
 			at, func(bytes int64) { bars.add("tiered bytes", bytes, -1) })
 		if bars.end(); err != nil {
 			return err

@@ -193,7 +193,11 @@ func TestClusterBackupOfTieredTopic(t *testing.T) {
 		require.Contains(t, out, "delete the staging directory")
 	}
 	require.NoError(t, os.RemoveAll(staging))
+	in("", "topic", "create", "a") // would take the first id of a new staging directory
 	backUp()
+	again, err := filepath.Glob(filepath.Join(objects, "segments", "*", "*"))
+	require.NoError(t, err)
+	require.Equal(t, stored, again)
 
 	dir, addrs := t.TempDir(), addrtest.FreeN(t, 2)
 	want := strings.Fields(in("", "consume", "t", "-e", "--format", "%p/%o/%k "))

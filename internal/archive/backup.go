@@ -36,8 +36,8 @@ const (
 type Source struct {
 	// Checkpoint is engine.Engine.Checkpoint.
 	Checkpoint func(dir string) error
-	// Floors returns the current floors of the partitions that have segments in the bucket.
-	Floors func(ctx context.Context) (segments.Floors, error)
+	// Needs returns the segments that the current state needs.
+	Needs func(ctx context.Context) (segments.Needs, error)
 	// OnFailure is called after each failed attempt and each gap, on one of the Backup's goroutines.
 	OnFailure func(err error, lag time.Duration)
 	// Label is called at the start of each goroutine.
@@ -69,10 +69,11 @@ type Backup struct {
 	run   run
 	buf   []byte
 
-	logged, uploaded atomic.Int64 // bytes: of the log since the last snapshot; of all objects
-	progress         engine.Broadcast
-	closing          chan struct{} // closed by Close, which shortens the pauses after failures
-	collectionDue    atomic.Bool   // Close waits for the attempt, or short-lived programs would never collect
+	logged, uploaded  atomic.Int64 // bytes: of the commits since the last snapshot; of all objects
+	progress          engine.Broadcast
+	closing           chan struct{} // closed by Close, which shortens the pauses after failures
+	collectionDue     atomic.Bool   // Close waits for the attempt, or short-lived programs would never collect
+	collectionOverdue atomic.Bool   // earlier runs have not finished theirs
 
 	mu        sync.Mutex
 	confirmed store.CommitNumber // the commits up to this one are restorable
@@ -281,7 +282,7 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 		if err != nil {
 			return err
 		}
-		b.logged.Add(int64(len(buf)))
+		b.logged.Add(int64(len(buf) - headerBytesMax))
 		if b.run.shipped, b.run.time = taken.Last, taken.Time.UTC(); b.run.restorable {
 			b.confirm(taken.Last, b.run.time)
 		}

@@ -17,7 +17,7 @@ const (
 	closeStall = 10 * time.Second
 	// closeFailures is the number of failed attempts from which the requests of further ones are no progress.
 	closeFailures = 3
-	// collectionWait is how long Close waits for a collection. The next writer continues an interrupted one.
+	// collectionWait is how long Close waits for a collection, unless that was overdue at Open.
 	collectionWait = 5 * time.Second
 )
 
@@ -36,7 +36,7 @@ func (b *Backup) Close() error {
 	uploaded := b.confirmed >= end && b.status.Snapshots > 0 && !errors.Is(b.unrestorable, errDamaged)
 	b.mu.Unlock()
 	if err == nil {
-		b.awaitCollection()
+		_ = b.whileProgressing(b.awaitCollection) // the next writer repeats it
 	}
 	if uploaded && b.ctx.Err() == nil {
 		if err := b.whileProgressing(b.sealClosed); err != nil {
@@ -74,16 +74,22 @@ func (b *Backup) whileProgressing(fn func(context.Context) error) error {
 	return fn(ctx)
 }
 
-func (b *Backup) awaitCollection() {
-	for timeout := time.After(collectionWait); ; {
+func (b *Backup) awaitCollection(ctx context.Context) error {
+	var timeout <-chan time.Time
+	if !b.collectionOverdue.Load() {
+		timeout = time.After(collectionWait)
+	}
+	for {
 		progress := b.progress.Next()
 		if !b.collectionDue.Load() {
-			return
+			return nil
 		}
 		select {
 		case <-progress:
 		case <-timeout:
-			return
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
 }

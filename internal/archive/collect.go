@@ -10,11 +10,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/segments"
 )
 
 // deletesAtOnce is the number of concurrent deletions.
-const deletesAtOnce = 8
+const deletesAtOnce = 32
 
 // collection is the result of collect.
 type collection struct {
@@ -25,7 +26,7 @@ type collection struct {
 }
 
 // collect deletes the objects that no time within the retention needs. The caller must have verified the newest snapshot.
-// floors are the current ones.
+// floors are the pending ones of the current state.
 func (w *writer) collect(ctx context.Context, floors segments.Floors) (c collection, err error) {
 	head, now := w.lastHeader(), w.Clock.Now()
 	lastUse := make(map[string]position)
@@ -49,7 +50,7 @@ func (w *writer) collect(ctx context.Context, floors segments.Floors) (c collect
 	oldest, kept := t.periods[expired], make(map[position]bool)
 	for _, p := range t.periods[expired:] {
 		kept[p.at] = true
-		floors.Lower(p.Floors)
+		floors.Lower(p.Needs)
 	}
 	// An unreadable manifest may be put back, so all that it could need stays until it has expired.
 	logStart, doubtful := position{oldest.at.Epoch, oldest.From}, uint64(0)
@@ -86,7 +87,7 @@ func (w *writer) collect(ctx context.Context, floors segments.Floors) (c collect
 	if err := w.deleteUnused(ctx, unused, logStart); err != nil {
 		return c, err
 	}
-	if err := segments.Collect(ctx, w.Bucket, floors); err != nil {
+	if err := w.segments.Collect(ctx, w.Bucket, floors); err != nil {
 		return c, err
 	}
 	w.mu.Lock()
@@ -108,8 +109,8 @@ func (w *writer) deleteUnused(ctx context.Context, unused func(epoch uint64, nam
 			all.Go(func() error { return w.remove(ctx, name) })
 		}
 	}
-	var newer position
-	for name, err := range w.Bucket.List(ctx, logPrefix) {
+	newer := before
+	for name, err := range bucket.Names(ctx, w.Bucket, logPrefix, before.logName()) {
 		if err != nil {
 			return errors.Join(all.Wait(), objectError("listing", err))
 		}
@@ -118,9 +119,7 @@ func (w *writer) deleteUnused(ctx context.Context, unused func(epoch uint64, nam
 			continue
 		}
 		last := at.Epoch != newer.Epoch
-		if newer = at; at.compare(before) >= 0 {
-			continue
-		}
+		newer = at
 		all.Go(func() error {
 			if last {
 				if h, err := readHeader(ctx, w.Bucket, at); isUnreadable(err) || h.Seal == sealFenced {

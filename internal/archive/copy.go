@@ -165,7 +165,7 @@ func copiedNames(ctx context.Context, b bucket.Bucket) iter.Seq2[string, error] 
 			return
 		}
 		for _, prefix := range []string{filesPrefix, logPrefix, "segments/", snapshotsPrefix} {
-			for name, err := range b.List(ctx, prefix) {
+			for name, err := range bucket.Names(ctx, b, prefix, "") {
 				if err == nil {
 					err = ctx.Err()
 				}

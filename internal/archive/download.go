@@ -10,21 +10,20 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
-	"strings"
 	"sync"
-	"syscall"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/store/diskfs"
 )
 
-// downloadsAtOnce is the number of files, or of log objects, that a restore downloads concurrently.
-const downloadsAtOnce = 8
+const (
+	// downloadsAtOnce is the number of files, or of large log objects, that a restore downloads concurrently.
+	downloadsAtOnce = 8
+	// smallAtOnce is that of log objects below smallBytes, whose time is all latency.
+	smallAtOnce, smallBytes = 64, 256 << 10
+)
 
 // download builds the state at one time in a new directory.
 type download struct {
@@ -107,112 +106,12 @@ func (d *download) run(ctx context.Context) (err error) {
 	})
 }
 
-// files downloads the snapshot.
-func (d *download) files(ctx context.Context) error {
-	dirs := map[string]bool{d.dir: true}
-	for _, f := range d.m.Files {
-		if !fs.ValidPath(f.Path) || strings.ContainsAny(f.Path, `\:`) {
-			return objectError(d.m.at.snapshotName(), fmt.Errorf("%w: invalid path %q", bucket.ErrCorrupt, f.Path))
-		}
-		dirs[d.fs.PathDir(localPath(d.fs, d.dir, f.Path))] = true
-	}
-	for dir := range dirs {
-		if err := diskfs.MakeDir(d.fs, dir); err != nil {
-			return err
-		}
-	}
-	if u, err := d.fs.GetDiskUsage(d.dir); err == nil && u.TotalBytes > 0 && u.AvailBytes < uint64(d.progress.TotalBytes) {
-		return fmt.Errorf("%d bytes are free: %w", u.AvailBytes, syscall.ENOSPC)
-	}
-	all, ctx := errgroup.WithContext(ctx)
-	all.SetLimit(downloadsAtOnce)
-	for _, f := range d.m.Files {
-		all.Go(func() error { return d.file(ctx, f) })
-	}
-	err := all.Wait()
-	if errors.Is(err, store.ErrRemote) && isLost(err) {
-		return fmt.Errorf("%w; put the object back, or restore a time before %s", err, formatTime(d.m.Time))
-	}
-	for dir := range dirs {
-		if err == nil {
-			err = diskfs.SyncDir(d.fs, dir)
-		}
-	}
-	return err
-}
-
-func (d *download) file(ctx context.Context, f file) error {
-	var local error // is not retried
-	err := bucket.Retry(ctx, func() (err error) {
-		if local = ctx.Err(); local != nil {
-			return nil
-		}
-		out := &fileWriter{d: d}
-		if out.file, local = d.fs.Create(localPath(d.fs, d.dir, f.Path), "restore"); local != nil {
-			return nil
-		}
-		if f.Size > 0 {
-			err = out.copy(ctx, &f)
-		}
-		if local = errors.Join(out.err, out.file.Sync(), out.file.Close()); local != nil {
-			return nil
-		}
-		if err != nil {
-			d.advance(func(p *Progress) { p.Bytes -= out.size })
-		}
-		return err
-	})
-	if err = objectError(f.name(), err); isUnreadable(err) {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		d.lostFiles[f.name()] = err
-	}
-	return errors.Join(local, err)
-}
-
-// fileWriter writes a file and computes its checksum.
-type fileWriter struct {
-	d    *download
-	file interface {
-		io.WriteCloser
-		Sync() error
-	}
-	size int64
-	sum  uint32
-	err  error // of the file
-}
-
-func (w *fileWriter) copy(ctx context.Context, f *file) error {
-	body, err := w.d.b.Read(ctx, f.name(), 0, f.Size)
-	if err != nil {
-		return err
-	}
-	buf := make([]byte, min(copyBytes, f.Size))
-	for err == nil && w.err == nil && w.size < f.Size {
-		n := int(min(int64(len(buf)), f.Size-w.size))
-		for read, more := 0, 0; read < n; read += more { // not io.ReadFull, whose error hides a broken transfer
-			if more, err = body.Read(buf[read:n]); err != nil {
-				n = read + more
-				break
-			}
-		}
-		w.size, w.sum = w.size+int64(n), crc32.Update(w.sum, castagnoli, buf[:n])
-		_, w.err = w.file.Write(buf[:n])
-		w.d.advance(func(p *Progress) { p.Bytes += int64(n) })
-	}
-	if err == nil || err == io.EOF {
-		if err = nil; w.size != f.Size || w.sum != f.Sum {
-			err = bucket.ErrCorrupt
-		}
-	}
-	return errors.Join(err, body.Close())
-}
-
 // logObject is a downloaded log object.
 type logObject struct {
 	header
 	commits []byte
 	err     error
+	turn    chan struct{} // closed when the object may take more memory than smallBytes
 	done    chan struct{} // closed when the other fields are set
 }
 
@@ -220,7 +119,7 @@ func (d *download) fetch(ctx context.Context, o *logObject) {
 	defer close(o.done)
 	name := o.at.logName()
 	o.err = objectError(name, bucket.Retry(ctx, func() error {
-		data, err := readLogObject(ctx, d.b, name)
+		data, err := readLogObject(ctx, d.b, name, o.turn)
 		if err == nil {
 			o.commits, err = decode(name, data, &o.header)
 		}
@@ -232,7 +131,7 @@ func (d *download) fetch(ctx context.Context, o *logObject) {
 }
 
 // readLogObject returns a whole log object, in a buffer of the size that its header states.
-func readLogObject(ctx context.Context, b bucket.Bucket, name string) (_ []byte, err error) {
+func readLogObject(ctx context.Context, b bucket.Bucket, name string, turn <-chan struct{}) (_ []byte, err error) {
 	body, err := b.Read(ctx, name, 0, bucket.ToEnd)
 	if err != nil {
 		return nil, err
@@ -242,6 +141,13 @@ func readLogObject(ctx context.Context, b bucket.Bucket, name string) (_ []byte,
 	var h header
 	if _, invalid := decode(name, start, &h); err != nil || invalid != nil {
 		return start, err
+	}
+	if h.Size >= smallBytes {
+		select {
+		case <-turn:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
 	data := bytes.NewBuffer(append(make([]byte, 0, headerBytesMax+min(max(h.Size, 0), 2*objectBytes)+bytes.MinRead), start...))
 	_, err = data.ReadFrom(io.LimitReader(body, int64(h.Size)+1)) // enough to notice that it is longer
@@ -260,16 +166,23 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (
 	defer d.advance(func(p *Progress) { p.Time = good })
 	// The checkpoint alone is consistent, and so is the state after the commits that it may have.
 	consistent := func() bool { return applied >= d.m.Through || applied == 0 && d.m.After == d.m.Through }
+	window, turns := downloadsAtOnce, 0 // the first turns objects of ahead have their turn
 	for next := d.m.From; next <= last || len(ahead) > 0; ahead = ahead[1:] {
-		for ; next <= last && len(ahead) < downloadsAtOnce; next++ {
-			o := &logObject{header: header{at: position{d.m.at.Epoch, next}}, done: make(chan struct{})}
+		for ; next <= last && len(ahead) < window; next++ {
+			o := &logObject{header: header{at: position{d.m.at.Epoch, next}}, turn: make(chan struct{}), done: make(chan struct{})}
 			ahead = append(ahead, o)
 			fetching.Go(func() { d.fetch(ctx, o) })
 		}
+		for ; turns < min(len(ahead), downloadsAtOnce); turns++ {
+			close(ahead[turns].turn)
+		}
 		o := ahead[0]
-		ahead[0] = nil
+		ahead[0], turns = nil, turns-1
 		if <-o.done; o.err == nil {
 			o.err = trail.admit(&o.header, last)
+		}
+		if window = min(window+1, smallAtOnce); o.Size >= smallBytes {
+			window = max(window/2, downloadsAtOnce)
 		}
 		switch {
 		case !isUnreadable(o.err) && o.err != nil:

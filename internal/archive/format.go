@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/bucket"
@@ -23,6 +25,7 @@ const formatVersion = 1
 const (
 	identityName    = "identity"
 	claimName       = "cluster"
+	absentName      = "absent" // never created, so no lifecycle rule can make it unreadable
 	logPrefix       = "log/"
 	snapshotsPrefix = "snapshots/"
 	filesPrefix     = "files/"
@@ -75,9 +78,11 @@ func (p position) snapshotName() string {
 }
 
 func parseLogName(name string) (p position, ok bool) {
-	_, err := fmt.Sscanf(name, logPrefix+"%d/%d", &p.Epoch, &p.Seq)
-	p = position{epochMax - p.Epoch, seqMax - p.Seq}
-	return p, err == nil && name == p.logName()
+	rest, ok := strings.CutPrefix(name, logPrefix)
+	epochDigits, seqDigits, _ := strings.Cut(rest, "/") // not Sscanf: a verification parses the names of days
+	epoch, epochErr := strconv.ParseUint(epochDigits, 10, 64)
+	seq, seqErr := strconv.ParseUint(seqDigits, 10, 64)
+	return position{epochMax - epoch, seqMax - seq}, ok && len(epochDigits) == 10 && len(seqDigits) == 12 && epochErr == nil && seqErr == nil
 }
 
 func parseSnapshotName(name string) (p position, ok bool) {
@@ -152,8 +157,10 @@ type manifest struct {
 	After   store.CommitNumber `json:"after,omitempty"`
 	Through store.CommitNumber `json:"through,omitempty"`
 
-	Files  []file          `json:"files"`
-	Floors segments.Floors `json:"floors,omitempty"`
+	Files []file `json:"files"`
+	segments.Needs
+	// Numbering is set in the backup of a cluster.
+	Numbering segments.Numbering `json:"numbering,omitzero"`
 
 	at position
 }
@@ -293,17 +300,13 @@ func first(ctx context.Context, b bucket.Bucket, prefix string) (name string, er
 
 // list returns the names with a prefix.
 func list(ctx context.Context, b bucket.Bucket, prefix string) (names []string, err error) {
-	err = bucket.Retry(ctx, func() error {
-		names = names[:0]
-		for name, err := range b.List(ctx, prefix) {
-			if err != nil {
-				return err
-			}
-			names = append(names, name)
+	for name, err := range bucket.Names(ctx, b, prefix, "") {
+		if err != nil {
+			return nil, objectError("listing", err)
 		}
-		return nil
-	})
-	return names, objectError("listing", err)
+		names = append(names, name)
+	}
+	return names, nil
 }
 
 // newest returns the newest log object with a prefix. It is zero if there is none.

@@ -202,7 +202,7 @@ func Check(ctx context.Context, b bucket.Bucket) (snapshots int, err error) {
 		}
 	}
 	var newer position
-	for name, err := range b.List(ctx, logPrefix) {
+	for name, err := range bucket.Names(ctx, b, logPrefix, "") {
 		if err != nil {
 			return 0, objectError("listing", err)
 		}

@@ -69,7 +69,7 @@ func (v *view) readTimeline(ctx context.Context, more func(*manifest) bool) (t t
 		if t.periods = append(t.periods, p); !more(m) {
 			break
 		}
-		m.Files, m.Clock = nil, nil
+		m.Files, m.Clock, m.Numbering.Topics = nil, nil, nil
 		if next, lost, end, step = p, nil, m.GapSince, m.Step; end.IsZero() {
 			end = m.Time
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/bucket"
@@ -26,12 +27,16 @@ const (
 // lostFilesMax is the number of unreadable files from which a restore tries no older snapshot.
 const lostFilesMax = 32
 
+const retryingInterval = 30 * time.Second
+
 // Target is the directory of a restore.
 type Target struct {
 	FS  store.FS
 	Dir string
 	// Progress is called often, by one goroutine at a time. It must not be nil.
 	Progress func(Progress)
+	// Retrying is called while the bucket is unavailable, by one goroutine at a time, at most every retryingInterval. It may be nil.
+	Retrying func(error)
 	// Strict fails the restore for an unreadable file, even if an older snapshot and the log could replace it.
 	Strict bool
 }
@@ -44,9 +49,10 @@ type Progress struct {
 }
 
 // Restore restores a time, or the newest state for the zero time, into a directory that is empty or does not exist.
-// It writes nothing to the bucket.
+// It writes nothing to the bucket. Once it has found the backup, it outlasts outages until ctx ends. It reuses the files of an
+// interrupted restore.
 func Restore(ctx context.Context, b bucket.Bucket, t Target, at time.Time) error {
-	return t.locked(false, func() error {
+	return t.locked(ctx, false, func() error {
 		v, err := openView(ctx, b)
 		if err != nil {
 			return err
@@ -100,8 +106,8 @@ func (t *Target) checkEmpty(others bool) error {
 	return nil
 }
 
-// locked calls fn with the directory locked and empty.
-func (t *Target) locked(others bool, fn func() error) (err error) {
+// locked calls fn with the directory locked, and empty apart from unfinishedDir. That stays if fn was only interrupted.
+func (t *Target) locked(ctx context.Context, others bool, fn func() error) (err error) {
 	if err := t.checkEmpty(others); err != nil {
 		return err
 	}
@@ -113,14 +119,32 @@ func (t *Target) locked(others bool, fn func() error) (err error) {
 	if err := t.checkEmpty(others); err != nil {
 		return err
 	}
-	if err := t.FS.RemoveAll(t.path(unfinishedDir)); err != nil {
+	if err = fn(); err != nil && (ctx.Err() != nil || errors.Is(err, store.ErrRemote) && !isLost(err)) {
 		return err
 	}
-	return fn()
+	return errors.Join(err, t.FS.RemoveAll(t.path(unfinishedDir)))
+}
+
+// Outlast returns a context whose requests to b are repeated during an outage.
+func (t *Target) Outlast(ctx context.Context, b bucket.Bucket) context.Context {
+	var mu sync.Mutex
+	var reported time.Time
+	return bucket.Outlast(ctx, bucket.Outages{
+		Available: func(ctx context.Context) bool { return bucket.Responds(ctx, b, absentName) },
+		Retrying: func(err error) {
+			mu.Lock()
+			defer mu.Unlock()
+			if t.Retrying != nil && time.Since(reported) >= retryingInterval {
+				reported = time.Now()
+				t.Retrying(err)
+			}
+		},
+	})
 }
 
 // restore downloads a time. Unless s is nil, it fences the writer before the result becomes visible.
 func (t *Target) restore(ctx context.Context, v *view, at time.Time, s *successor) error {
+	ctx = t.Outlast(ctx, v.b)
 	m, err := v.find(ctx, at)
 	if err != nil {
 		return err
@@ -140,8 +164,8 @@ func (t *Target) restore(ctx context.Context, v *view, at time.Time, s *successo
 	if err == nil {
 		return t.moveUp()
 	}
-	if failed := t.FS.RemoveAll(d.dir); failed != nil || t.Strict || len(v.lostFiles) == known || len(v.lostFiles) >= lostFilesMax {
-		return errors.Join(err, failed)
+	if ctx.Err() != nil || t.Strict || len(v.lostFiles) == known || len(v.lostFiles) >= lostFilesMax {
+		return err
 	}
 	return t.restore(ctx, v, at, s)
 }

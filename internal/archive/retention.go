@@ -16,6 +16,8 @@ const (
 	unknownRetention time.Duration = -1
 	// snapshotPeriodMax bounds writer.snapshotPeriod.
 	snapshotPeriodMax = time.Hour
+	// collectionsPerRetention and collectionPeriodMax determine writer.collectionPeriod.
+	collectionsPerRetention, collectionPeriodMax = 24, 7 * 24 * time.Hour
 )
 
 // inherit loads what governs deletion from the bucket: the retention and the confirmed time. last is as for begin.
@@ -78,12 +80,21 @@ func (w *writer) firstRetention(ctx context.Context, id string, last *header, ne
 	return retention, nil
 }
 
-// snapshotPeriod is the time between snapshots while there are writes, and between collections.
+// snapshotPeriod is the time between snapshots while there are writes, unless they are wasteful.
 func (w *writer) snapshotPeriod() time.Duration {
 	if w.retention == unknownRetention {
 		return snapshotPeriodMax
 	}
 	return min(snapshotPeriodMax, max(w.retention, time.Minute))
+}
+
+// collectionPeriod is the time between collections. Each reads all manifests, so a fixed share of those must have expired
+// for the cost to follow the writes, whatever the retention.
+func (w *writer) collectionPeriod() time.Duration {
+	if w.retention == unknownRetention {
+		return collectionPeriodMax
+	}
+	return min(max(w.snapshotPeriod(), w.retention/collectionsPerRetention), collectionPeriodMax)
 }
 
 // alerts describes what limits the history of the bucket, given the last collection. It does not block.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultbucket"
+	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -30,6 +31,7 @@ type job struct {
 	retention time.Duration
 	// earlier makes the job store no retention, like an earlier release.
 	earlier bool
+	needs   segments.Needs
 	alerts  []string
 }
 
@@ -51,7 +53,7 @@ func (j *job) run(n int, after time.Duration) int {
 		if j.earlier {
 			u.w.head.Retention = 0
 		}
-		_, _, err = u.Upload(ctx, Staged{FS: store.Disk(), Dir: j.dir, AsOf: j.now, Begin: func(int64) {}, Progress: func(int64) {}})
+		_, _, err = u.Upload(ctx, Staged{FS: store.Disk(), Dir: j.dir, AsOf: j.now, Needs: j.needs, Begin: func(int64) {}, Progress: func(int64) {}})
 		require.NoError(j.t, err)
 		require.NoError(j.t, u.Close(ctx))
 		j.alerts = u.Alerts()
@@ -106,7 +108,7 @@ func TestFirstRetentionIsNeverShorterThanTheEarlierOne(t *testing.T) {
 	idle.earlier = true
 	idle.run(3, time.Hour)
 	idle.run(1, 12*day)
-	require.Equal(t, 6, idle.run(4, time.Hour), "only one snapshot is old")
+	require.Equal(t, 6, idle.run(4, 3*time.Hour), "only one snapshot is old")
 	idle.earlier, idle.retention = false, 0
 	require.InDelta(t, 14, idle.run(30, day), 2)
 	require.Empty(t, idle.alerts)

@@ -24,7 +24,11 @@ type schedule struct {
 	time, collected      time.Time
 	verified, downloaded time.Time // of the last verification with a result, and the last with downloads
 	through              store.CommitNumber
-	floors               segments.Floors
+	needs                segments.Needs
+	files                map[string]int64 // sizes, by path
+	// excess is by how much its new sstables exceeded its log. The compaction that a checkpoint causes may end up in that checkpoint.
+	excess  int64
+	weighed time.Time // when a periodic snapshot was last taken or postponed
 	// uncollected and unverified are set after each snapshot, and expiring while older snapshots remain.
 	uncollected, unverified, expiring bool
 	// repairPause is positive while the verifications find an unreadable object, and damaged is set if a snapshot replaces it.
@@ -35,8 +39,9 @@ type schedule struct {
 }
 
 // takeSnapshots takes a snapshot at the start, after a gap or damage, after snapshotLogBytes, and one period after the last
-// if there were writes. A verification follows each, and repeats after verifyPeriod. Only a successful one is followed by
-// a collection: at most once per period, and a last time when all other snapshots have expired.
+// if there were writes, unless it is postponed.
+// A verification follows each, and repeats after verifyPeriod. Only a successful one is followed by
+// a collection: at most once per collectionPeriod, and a last time when all other snapshots have expired.
 func (b *Backup) takeSnapshots() {
 	b.source.Label()
 	w := b.w.Load()
@@ -55,11 +60,14 @@ func (b *Backup) takeSnapshots() {
 		var err error
 		repair := last.repairPause == time.Second || last.repairPause > 0 && due(last.verified, last.repairPause)
 		if tap := b.tap.State(); w.newest.from == 0 || tap.Paused != nil || b.logged.Load() >= snapshotLogBytes ||
-			repair && last.damaged || tap.End > last.through && due(last.time, period) {
+			repair && last.damaged || tap.End > last.through && due(last.weighed, period) && !b.postpone(&last) {
 			err = b.snapshot(&last)
 			b.report(snapshotting, err)
 		}
-		collect := last.uncollected && due(last.collected, period) || last.expiring && due(last.time, w.retention)
+		if !last.weighed.Equal(last.time) {
+			next = min(next, period)
+		}
+		collect := last.uncollected && due(last.collected, w.collectionPeriod()) || last.expiring && due(last.time, w.retention)
 		collect = collect && (last.unverified || due(last.verified, last.collectPause))
 		switch {
 		case w.newest.from == 0: // the first snapshot has failed
@@ -149,16 +157,20 @@ func (b *Backup) reportVerification(err error) {
 
 func (b *Backup) collect(last *schedule) (err error) {
 	defer func() { b.report(collecting, err) }()
-	floors, err := b.source.Floors(b.ctx)
+	w, began := b.w.Load(), b.Clock.Now()
+	needs, err := b.source.Needs(b.ctx)
+	if err != nil {
+		return err
+	}
+	floors, err := w.segments.Pending(b.ctx, w.Bucket, needs)
 	if err != nil {
 		return err
 	}
 	for id, floor := range floors {
-		if floor > last.floors[id] { // the snapshot overlapped a deletion, and would keep its segments
+		if floor > last.needs.Floor(id) { // the snapshot overlapped a deletion, and would keep its segments
 			last.through = 0
 		}
 	}
-	w, began := b.w.Load(), b.Clock.Now()
 	c, err := w.collect(b.ctx, floors)
 	if err != nil {
 		return err

@@ -38,7 +38,7 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 	if err := w.keepIdentity(b.ctx); err != nil {
 		return err
 	}
-	if m.Floors, err = b.source.Floors(b.ctx); err != nil { // before the checkpoint, whose floors can only be higher
+	if m.Needs, err = b.source.Needs(b.ctx); err != nil { // before the checkpoint, whose floors can only be higher
 		return err
 	}
 	u := &upload{w: w, fs: b.store.FS(), begin: func(int64) {}, damaged: b.reportVerification}
@@ -74,12 +74,16 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 	if err := w.writeManifest(b.ctx, m); err != nil {
 		return err
 	}
-	b.collectionDue.Store(m.Time.Sub(last.collected).Abs() >= w.snapshotPeriod())
+	uncollected := m.Time.Sub(last.collected).Abs()
+	b.collectionDue.Store(uncollected >= w.collectionPeriod())
+	b.collectionOverdue.Store(w.newest.from == 0 && uncollected >= 2*w.collectionPeriod())
 	if err := b.publish(m, skew); err != nil {
 		return err
 	}
 	b.logged.Add(-logged)
-	last.time, last.through, last.floors, last.uncollected = m.Time, m.After, m.Floors, true
+	last.time, last.through, last.needs, last.uncollected = m.Time, m.After, m.Needs, true
+	last.weighed = m.Time
+	last.setFiles(m.Files, logged)
 	last.unverified, last.damaged = true, false
 	b.Logger.Debug("backup snapshot uploaded", "snapshot", m.at.snapshotName(), "files", len(m.Files), "took", time.Since(began))
 	return nil

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/bucket"
@@ -29,7 +28,7 @@ type tail struct {
 func newestTable(files []file) (name string) {
 	var path string
 	for _, f := range files {
-		if strings.HasSuffix(f.Path, ".sst") && f.Path > path {
+		if isTable(f.Path) && f.Path > path {
 			path, name = f.Path, f.name()
 		}
 	}

@@ -60,7 +60,7 @@ func Prepare(ctx context.Context, o Options, t Target, readOnly bool) error {
 	if exists, err := t.hasStore(); exists || err != nil {
 		return err
 	}
-	return t.locked(true, func() error {
+	return t.locked(ctx, true, func() error {
 		s := &successor{Options: &o}
 		for range restoreAttempts {
 			v, err := openView(ctx, o.Bucket)

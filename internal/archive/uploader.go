@@ -5,7 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"maps"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,13 +77,31 @@ func OpenUploader(ctx context.Context, o Options, cluster, staging string) (*Upl
 // StagingID identifies the directory in this bucket.
 func (u *Uploader) StagingID() string { return u.w.head.Staging }
 
+// Numbering returns the ids that a new directory must give its partitions. With others, it would store their segments again,
+// and the old ones would look like those of an unrelated partition, and never expire.
+func (u *Uploader) Numbering(ctx context.Context) (n segments.Numbering, err error) {
+	if head := &u.w.head; head.Snapshot != (position{}) {
+		if m, err := readManifest(ctx, u.w.Bucket, head.Identity.ID, head.Snapshot); err == nil {
+			n = m.Numbering
+		} else if !isUnreadable(err) {
+			return n, err
+		}
+	}
+	// These are from an interrupted backup, or from a release that stored no numbering.
+	others, err := segments.Partitions(ctx, u.w.Bucket, segments.Range{n.Next, math.MaxInt64})
+	if len(others) > 0 {
+		n.Next = others[len(others)-1] + 1
+	}
+	return n, err
+}
+
 // Staged is a complete backup in a directory.
 type Staged struct {
-	FS   store.FS
-	Dir  string
-	AsOf time.Time
-	// Floor returns the floor of a partition in the backup.
-	Floor func(id base.PartitionID) base.Offset
+	FS        store.FS
+	Dir       string
+	AsOf      time.Time
+	Needs     segments.Needs
+	Numbering segments.Numbering
 	// Segments are those that the backup references.
 	Segments map[base.PartitionID][]store.Segment
 	// Begin is called with the bytes to upload, and again for a repair, and Progress with each increment, by one goroutine at a time.
@@ -106,15 +124,19 @@ func (s *Staged) eachSegment(yield func(base.PartitionID, store.Segment) bool) e
 func (u *Uploader) Upload(ctx context.Context, s Staged) (bytes int64, stored bool, err error) {
 	w, before := u.w, u.w.uploaded.Load()
 	sinceCollection := w.Clock.Now().Sub(w.head.Collected).Abs()
-	m, err := u.snapshot(ctx, &s, sinceCollection >= w.snapshotPeriod())
+	period := w.snapshotPeriod()
+	err = u.snapshot(ctx, &s, !s.AsOf.Truncate(period).Equal(w.head.Restorable.Truncate(period))) // the first of each period downloads
 	if errors.Is(err, errDamaged) {
-		m, err = u.snapshot(ctx, &s, false)
+		err = u.snapshot(ctx, &s, false)
 	}
 	if err != nil {
 		return 0, false, err
 	}
-	if sinceCollection >= w.snapshotPeriod() {
-		u.collected, err = w.collect(ctx, maps.Clone(m.Floors))
+	if sinceCollection >= w.collectionPeriod() {
+		var floors segments.Floors
+		if floors, err = w.segments.Pending(ctx, w.Bucket, s.Needs); err == nil {
+			u.collected, err = w.collect(ctx, floors)
+		}
 	}
 	return w.uploaded.Load() - before, true, err
 }
@@ -123,18 +145,9 @@ func (u *Uploader) Upload(ctx context.Context, s Staged) (bytes int64, stored bo
 func (u *Uploader) Alerts() []string { return append(u.w.alerts(u.collected), u.w.clock.Alerts()...) }
 
 // snapshot stores and verifies a snapshot. download is as for writer.verify.
-func (u *Uploader) snapshot(ctx context.Context, s *Staged, download bool) (*manifest, error) {
+func (u *Uploader) snapshot(ctx context.Context, s *Staged, download bool) (err error) {
 	w := u.w
-	ids, err := segments.Partitions(ctx, w.Bucket)
-	if err != nil {
-		return nil, err
-	}
-	m := &manifest{Time: s.AsOf.UTC(), From: w.head.at.Seq + 1, Floors: make(segments.Floors)}
-	for _, id := range ids {
-		if floor := s.Floor(id); floor > 0 {
-			m.Floors[id] = floor
-		}
-	}
+	m := &manifest{Time: s.AsOf.UTC(), From: w.head.at.Seq + 1, Needs: s.Needs, Numbering: s.Numbering}
 	var reporting sync.Mutex
 	up := upload{w: w, fs: s.FS, dir: s.Dir, base: w.head.Snapshot, since: w.head.at.Epoch, byTime: true, begin: s.Begin,
 		done: func(_ string, bytes int64) error {
@@ -146,16 +159,16 @@ func (u *Uploader) snapshot(ctx context.Context, s *Staged, download bool) (*man
 			return nil
 		}}
 	if m.Files, err = up.run(ctx); err != nil {
-		return nil, err
+		return err
 	}
 	if err := w.writeManifest(ctx, m); err != nil {
-		return nil, err
+		return err
 	}
 	w.newest.from, w.newest.skew = m.From, w.clock.skew()
 	if err := w.append(ctx, func(h *header) { h.Snapshot, h.Restorable = m.at, m.Time }); err != nil {
-		return nil, err
+		return err
 	}
-	return m, w.verify(ctx, s.eachSegment, download)
+	return w.verify(ctx, s.eachSegment, download)
 }
 
 // Close ends the Uploader's epoch, unless its last request has an unknown outcome.

@@ -8,7 +8,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/faultbucket"
+	"github.com/leatlog/leat/internal/segments"
+	"github.com/leatlog/leat/internal/store"
 )
 
 func TestStagingWithReferencesMustBeTheLastToUpload(t *testing.T) {
@@ -26,4 +29,22 @@ func TestStagingWithReferencesMustBeTheLastToUpload(t *testing.T) {
 	_, err = open(first.StagingID())
 	require.ErrorContains(t, err, "was not the last to upload")
 	require.NoError(t, second.w.append(t.Context(), func(*header) {}), "the rejected job has fenced nobody")
+}
+
+func TestNumberingAvoidsTheSegmentsOfUnknownPartitions(t *testing.T) {
+	j := newJob(t, day)
+	j.run(1, time.Hour)
+	require.NoError(t, bucket.Put(t.Context(), j.b, segments.Name(7, store.Segment{End: 1}), nil))
+	u, err := OpenUploader(t.Context(), Options{Bucket: j.b, Name: "job", Clock: j, Logger: slog.New(slog.DiscardHandler)}, "cluster", "")
+	require.NoError(t, err)
+	n, err := u.Numbering(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, segments.Numbering{Next: 8}, n)
+
+	j.needs.Deleted = segments.Unused(nil, n.Next)
+	for _, want := range []int{1, 0} { // until the first backup has expired
+		j.run(15, time.Hour)
+		left, _ := j.b.Size("segments/")
+		require.Equal(t, want, left)
+	}
 }

@@ -123,32 +123,25 @@ func (w *writer) verifyOwn(ctx context.Context, name string, length int64, v any
 	})
 }
 
-// verifyLog checks that the log is listed from the newest snapshot to head, and reads some of its headers. A log with
-// commits needs no more, because the next snapshot replaces it within a period.
+// verifyLog checks that the log is listed from the newest snapshot to head, and reads some of its headers.
 func (w *writer) verifyLog(ctx context.Context, head *header) error {
 	var top position
-	var listed uint64 // from which all objects up to head are listed
-	err := bucket.Retry(ctx, func() error {
-		top, listed = position{}, head.at.Seq+1
-		for name, err := range w.Bucket.List(ctx, logPrefix) {
-			at, ok := parseLogName(name)
-			if ok && top == (position{}) {
-				top = at
-			}
-			switch {
-			case err != nil:
-				return err
-			case !ok || at.compare(head.at) > 0:
-			case at != position{head.at.Epoch, listed - 1} || listed == w.newest.from:
-				return nil
-			default:
-				listed--
-			}
+	listed := head.at.Seq + 1 // from which all objects up to head are listed
+	for name, err := range bucket.Names(ctx, w.Bucket, logPrefix, "") {
+		if err != nil {
+			return err
 		}
-		return nil
-	})
-	if err != nil {
-		return err
+		at, ok := parseLogName(name)
+		if !ok {
+			continue
+		}
+		if top = cmp.Or(top, at); at.compare(head.at) > 0 {
+			continue
+		}
+		if at != (position{head.at.Epoch, listed - 1}) || listed == w.newest.from {
+			break
+		}
+		listed--
 	}
 	if top.compare(w.lastHeader().at) > 0 { // only the failure of a create proves that there is a successor
 		if err := w.append(ctx, func(*header) {}); err != nil {

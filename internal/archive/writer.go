@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/bucket/audit"
+	"github.com/leatlog/leat/internal/segments"
 )
 
 // pauseChecked is the pause between two log objects from which the writer checks that it still owns the newest epoch.
@@ -41,6 +42,7 @@ type writer struct {
 		from uint64        // manifest.From
 		skew time.Duration // of the clock at manifest.Time
 	}
+	segments segments.Collector
 	auditor  *audit.Auditor
 	readable map[string]bool // the files that this writer has probed since it last found damage
 }

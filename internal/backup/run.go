@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -45,6 +47,8 @@ type Options struct {
 	Progress func(bytes int64)
 	// Bucket, if not nil, receives the records below Bounds.LocalStart. The backup then only references them.
 	Bucket OpenBucket
+	// Numbering returns the partition ids for a new directory. It is required with Bucket, and called after it.
+	Numbering func(ctx context.Context) (segments.Numbering, error)
 	// Finished, if not nil, is called with the complete backup while no other Run can change it. Run returns its error.
 	Finished func(dir string, r Result) error
 }
@@ -79,8 +83,9 @@ type Result struct {
 	Warnings []string `json:"warnings"`
 	// AsOf is the time of the backup's state.
 	AsOf time.Time `json:"as_of"`
-	// Floor returns the offset below which the backup needs no segment of a partition. It is nil without Options.Bucket.
-	Floor func(base.PartitionID) base.Offset `json:"-"`
+	// Needs and Numbering describe the segments of the backup. They are zero without Options.Bucket.
+	Needs     segments.Needs     `json:"-"`
+	Numbering segments.Numbering `json:"-"`
 	// Segments has the segments that the backup references.
 	Segments map[base.PartitionID][]store.Segment `json:"-"`
 }
@@ -91,8 +96,9 @@ type run struct {
 	src       Source
 	s         *store.Store
 	copier    *store.Copier
-	put       store.PutSegment // nil without a bucket
-	untiered  int64            // bytes of tiered partitions copied since the last upload
+	put       store.PutSegment   // nil without a bucket
+	inherited segments.Numbering // see Options.Numbering; zero after the first plan
+	untiered  int64              // bytes of tiered partitions copied since the last upload
 	unpack    *recordbatch.Decompressor
 	memories  memoryPool
 	record    *Record
@@ -203,7 +209,8 @@ func (r *run) run(ctx context.Context, d *directory) (err error) {
 	r.record.Whole, r.record.AsOf = true, r.listedAt
 	r.result.Cluster, r.result.Topics, r.result.AsOf = r.record.Cluster, len(r.record.Topics), r.listedAt
 	if r.put != nil {
-		r.result.Floor, r.result.Segments = r.floors(), make(map[base.PartitionID][]store.Segment)
+		r.result.Needs, r.result.Numbering = r.describeSegments()
+		r.result.Segments = make(map[base.PartitionID][]store.Segment)
 		err := r.s.EachSegment(func(id base.PartitionID, s store.Segment) bool {
 			r.result.Segments[id] = append(r.result.Segments[id], s)
 			return true
@@ -360,6 +367,8 @@ func (r *run) plan() (jobs []*job, err error) {
 				now.Created = was.Created
 			}
 			delete(had, t.ID)
+		} else if ids := r.inherited.Topics[hex.EncodeToString(t.ID[:])]; len(ids) <= len(t.Partitions) {
+			now.PartitionIDs = ids
 		}
 		if now.Created.IsZero() {
 			now.Created = r.Clock.Now().UTC()
@@ -378,6 +387,7 @@ func (r *run) plan() (jobs []*job, err error) {
 			jobs = append(jobs, &job{topic: t, recordTopic: now, number: int32(i), id: id, prev: was, ready: make(chan struct{}), batches: make(chan fetched, 1)})
 		}
 	}
+	r.inherited = segments.Numbering{}
 	slices.SortFunc(jobs, func(a, b *job) int { return cmp.Compare(a.id, b.id) })
 	if r.iteration == 0 || r.record.NextPartition > old.NextPartition {
 		// Persist the new IDs so that they are never reused.

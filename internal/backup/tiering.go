@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"strings"
 	"time"
@@ -41,8 +42,11 @@ func (r *run) openTiering(ctx context.Context, d *directory) (err error) {
 	if had != "" && bucket != had {
 		return d.reject("directory references records in the bucket of its earlier backups; specify that bucket, or another directory")
 	}
-	r.record.Bucket = bucket
-	return nil
+	if r.record.Bucket = bucket; r.Bucket != nil && r.record.NextPartition == 1 {
+		r.inherited, err = r.Numbering(ctx)
+		r.record.NextPartition = max(r.inherited.Next, 1)
+	}
+	return err
 }
 
 // tierIfDue follows the copy of n bytes for a job. It bounds the tiered records on disk over all partitions. Only the
@@ -110,18 +114,17 @@ func (r *run) reclaim(ctx context.Context) error {
 	return nil
 }
 
-// floors returns Result.Floor.
-func (r *run) floors() func(base.PartitionID) base.Offset {
-	starts, next := make(segments.Floors), r.record.NextPartition
+// describeSegments returns Result.Needs and Result.Numbering.
+func (r *run) describeSegments() (segments.Needs, segments.Numbering) {
+	var used []base.PartitionID
+	floors, n := make(segments.Floors), segments.Numbering{Topics: make(map[string][]base.PartitionID), Next: r.record.NextPartition}
 	for _, t := range r.record.Topics {
+		n.Topics[hex.EncodeToString(t.ID[:])], used = t.PartitionIDs, append(used, t.PartitionIDs...)
 		for _, id := range t.PartitionIDs {
-			starts[id] = r.copied[id].LogStart
+			if start := r.copied[id].LogStart; start > 0 {
+				floors[id] = start
+			}
 		}
 	}
-	return func(id base.PartitionID) base.Offset {
-		if start, ok := starts[id]; ok || id >= next {
-			return start
-		}
-		return segments.Deleted
-	}
+	return segments.Needs{Floors: floors, Deleted: segments.Unused(used, n.Next)}, n
 }

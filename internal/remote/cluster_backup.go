@@ -47,10 +47,11 @@ func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Opt
 		}
 		return c.uploader.StagingID(), segments.Putter(c.Bucket, false), nil
 	}
+	o.Numbering = func(ctx context.Context) (segments.Numbering, error) { return c.uploader.Numbering(ctx) }
 	o.Finished = func(dir string, r backup.Result) (err error) {
 		var stored bool
-		out.UploadedBytes, stored, err = c.uploader.Upload(ctx, archive.Staged{FS: o.FS, Dir: dir, AsOf: r.AsOf, Floor: r.Floor, Segments: r.Segments,
-			Begin: c.Begin, Progress: c.Progress})
+		out.UploadedBytes, stored, err = c.uploader.Upload(ctx, archive.Staged{FS: o.FS, Dir: dir, AsOf: r.AsOf, Needs: r.Needs,
+			Numbering: r.Numbering, Segments: r.Segments, Begin: c.Begin, Progress: c.Progress})
 		r.Warnings = append(r.Warnings, c.uploader.Alerts()...)
 		if out.Result = r; err != nil && stored {
 			out.Warnings = append(out.Warnings, "expired backups were not deleted: "+err.Error())

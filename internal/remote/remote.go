@@ -168,6 +168,8 @@ func (s *Service) Prepare(ctx context.Context) error {
 				s.o.Logger.Info("restoring from the bucket", "bytes", p.Bytes, "total_bytes", p.TotalBytes,
 					"log_objects", p.LogObjects, "total_log_objects", p.TotalLogObjects)
 			}
+		}, Retrying: func(err error) {
+			s.o.Logger.Warn("restoring from the bucket failed; retrying", "err", err)
 		}}, s.o.Config.ReadOnly)
 		if err != nil {
 			return fmt.Errorf("restoring %s: %w", s.o.Dir, err)
@@ -211,7 +213,7 @@ func (s *Service) Start() {
 		return
 	}
 	if s.tier.Measure(); s.backup != nil {
-		s.backup.Start(archive.Source{Floors: s.tier.Floors, OnFailure: s.o.OnFailure, Label: func() { s.o.Labels.Set(goroutine.Remote) },
+		s.backup.Start(archive.Source{Needs: s.tier.Needs, OnFailure: s.o.OnFailure, Label: func() { s.o.Labels.Set(goroutine.Remote) },
 			Checkpoint: func(dir string) error { return s.engine.Checkpoint(context.Background(), dir, nil) }})
 	}
 	if s.o.Clustered {

@@ -40,6 +40,7 @@ func Verify(ctx context.Context, b bucket.Bucket, t archive.Target, at time.Time
 	if err := archive.Restore(ctx, b, t, at); err != nil {
 		return v, err
 	}
+	ctx = t.Outlast(ctx, b)
 	s, err := store.Open(store.Options{Dir: t.Dir, FS: t.FS})
 	if err != nil {
 		return v, err

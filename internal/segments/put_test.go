@@ -78,8 +78,8 @@ func TestCollectDeletesOnlyTheFloorsPartition(t *testing.T) {
 		_, err := Putter(b, false)(t.Context(), id, 10, []byte("batches"))
 		require.NoError(t, err)
 	}
-	require.NoError(t, Collect(t.Context(), ignoringPrefix{b}, Floors{1: Deleted}))
-	ids, err := Partitions(t.Context(), b)
+	require.NoError(t, new(Collector).Collect(t.Context(), ignoringPrefix{b}, Floors{1: Deleted}))
+	ids, err := Partitions(t.Context(), b, Range{0, 100})
 	require.NoError(t, err)
 	require.Equal(t, []base.PartitionID{0, 2}, ids)
 }

@@ -16,11 +16,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/bucket"
@@ -32,8 +30,6 @@ const (
 	prefix = "segments/"
 	// TokensPrefix starts the names of the objects by which a cluster announces deletions; see tier.CloneDetector.
 	TokensPrefix = "tokens/"
-	// deletesAtOnce is the number of concurrent requests of Collect.
-	deletesAtOnce = 8
 )
 
 func partitionPrefix(id base.PartitionID) string { return fmt.Sprintf("%s%020d/", prefix, id) }
@@ -89,56 +85,4 @@ func get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Seg
 		return nil, fmt.Errorf("%w: %s: %w", store.ErrRemote, name, err)
 	}
 	return data, nil
-}
-
-// Floors holds, for some partitions, the offset below which no record is needed.
-type Floors map[base.PartitionID]base.Offset
-
-// Deleted is the floor of a deleted partition.
-const Deleted base.Offset = math.MaxInt64
-
-// Lower lowers f so that it also keeps the records that other needs.
-func (f Floors) Lower(other Floors) {
-	for id, floor := range f {
-		if f[id] = min(floor, other[id]); f[id] == 0 {
-			delete(f, id)
-		}
-	}
-}
-
-// Partitions returns the ids of the partitions that have segments.
-func Partitions(ctx context.Context, b bucket.Bucket) (ids []base.PartitionID, err error) {
-	for name, err := range b.List(ctx, prefix) {
-		if err != nil {
-			return nil, fmt.Errorf("%w: %w", store.ErrRemote, err)
-		}
-		if id, _, ok := parseName(name); ok && (len(ids) == 0 || ids[len(ids)-1] != id) {
-			ids = append(ids, id)
-		}
-	}
-	return ids, nil
-}
-
-// Collect deletes the segments that end at or below their partition's floor.
-func Collect(ctx context.Context, b bucket.Bucket, floors Floors) error {
-	all, ctx := errgroup.WithContext(ctx)
-	all.SetLimit(deletesAtOnce)
-	for id, floor := range floors {
-		for name, err := range b.List(ctx, partitionPrefix(id)) {
-			if err != nil {
-				return fmt.Errorf("%w: %w", store.ErrRemote, errors.Join(all.Wait(), err))
-			}
-			of, end, ok := parseName(name)
-			if ok = ok && of == id; ok && end > floor {
-				break
-			}
-			if ok {
-				all.Go(func() error { return remove(ctx, b, name) })
-			}
-		}
-	}
-	if err := all.Wait(); err != nil {
-		return fmt.Errorf("%w: %w", store.ErrRemote, err)
-	}
-	return nil
 }

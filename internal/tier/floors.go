@@ -12,61 +12,57 @@ import (
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/segments"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Floors returns the floors of the partitions that have segments in the bucket.
-func (m *Manager) Floors(ctx context.Context) (segments.Floors, error) {
-	ids, err := segments.Partitions(ctx, m.o.Bucket)
-	if err != nil || len(ids) == 0 {
-		return segments.Floors{}, err
-	}
-	// A partition that was listed has been created, so it is deleted if it is unknown afterwards.
-	next, exists, err := m.partitions(ctx)
+// Needs returns the segments that the current state needs.
+func (m *Manager) Needs(ctx context.Context) (segments.Needs, error) {
+	next, used, err := m.partitions(ctx)
 	if err != nil {
-		return nil, err
+		return segments.Needs{}, err
 	}
-	starts := m.logStarts(ctx)
-	floors := make(segments.Floors)
-	for _, id := range ids {
-		switch {
-		case starts[id] > 0:
-			floors[id] = starts[id]
-		case id < next && !exists[id]: // higher ids are from a history that a restore has abandoned, and may be used again
-			floors[id] = segments.Deleted
-		}
-	}
-	return floors, ctx.Err()
+	// Higher ids are from a history that a restore has abandoned, and may be used again.
+	n := segments.Needs{Deleted: segments.Unused(used, next), Floors: m.logStarts(ctx)}
+	maps.DeleteFunc(n.Floors, func(_ base.PartitionID, start base.Offset) bool { return start == 0 })
+	return n, ctx.Err()
 }
 
-// partitions returns the next partition id, and the ids in use.
-func (m *Manager) partitions(ctx context.Context) (next base.PartitionID, exists map[base.PartitionID]bool, err error) {
+// partitions returns the partition ids in use, and an id below which no partition is being created.
+func (m *Manager) partitions(ctx context.Context) (next base.PartitionID, used []base.PartitionID, err error) {
 	if err := m.o.Engine.RefreshConfigs(ctx); err != nil {
 		return 0, nil, err
 	}
-	exists = make(map[base.PartitionID]bool)
 	v, err := m.o.Engine.View()
 	if err == nil { // the catalog may lag behind the metadata
 		for shard := range v.Image.Shards() {
 			for id := range v.Image.PartitionsOf(shard.ID) {
-				exists[id] = true
+				used = append(used, id)
 			}
 		}
-		return v.Image.NextPartition(), exists, nil
+		return v.Image.NextPartition(), used, nil
 	}
 	if !errors.Is(err, engine.ErrNoCluster) {
 		return 0, nil, err
 	}
-	stored, ok, err := m.o.Store.Get(engine.NextPartitionIDSetting)
-	if ok && len(stored) == 8 {
-		next = base.PartitionID(binary.BigEndian.Uint64(stored))
-	}
+	m.mu.Lock()
+	next = m.created
+	m.mu.Unlock()
 	for _, t := range m.o.Catalog.All() {
 		for _, p := range t.Partitions() {
-			exists[p.At.ID()] = true
+			used = append(used, p.At.ID())
 		}
 	}
-	return next, exists, err
+	return next, used, m.createdErr
+}
+
+// nextPartition returns the id of a standalone Log's next partition.
+func nextPartition(s *store.Store) (base.PartitionID, error) {
+	stored, ok, err := s.Get(engine.NextPartitionIDSetting)
+	if !ok || len(stored) != 8 {
+		return 0, err
+	}
+	return base.PartitionID(binary.BigEndian.Uint64(stored)), err
 }
 
 // boundsTimeout bounds the wait for a partition's leader.
@@ -106,8 +102,9 @@ const CollectInterval = time.Hour
 // are done with them, and a clone has had time to respond. It is not safe for concurrent use.
 type Collector struct {
 	*Manager
-	Clones *CloneDetector
-	due    segments.Floors // as of the previous call
+	Clones   *CloneDetector
+	segments segments.Collector
+	due      segments.Floors // as of the previous call
 	// What the floors were last computed from. The bucket is left alone while neither changes.
 	starts  segments.Floors
 	version uint64
@@ -147,18 +144,22 @@ func (c *Collector) collect(ctx context.Context) error {
 	if err := c.o.Writable(ctx); err != nil {
 		return err
 	}
-	floors, err := c.Floors(ctx)
+	needs, err := c.Needs(ctx)
 	if err != nil {
 		return err
 	}
-	if c.due.Lower(floors); len(c.due) > 0 {
+	floors, err := c.segments.Pending(ctx, c.o.Bucket, needs)
+	if err != nil {
+		return err
+	}
+	if c.due.Lower(needs); len(c.due) > 0 {
 		if announced, err := c.Clones.check(ctx, false); err != nil {
 			return err
 		} else if !announced {
 			c.due = nil
 		}
 	}
-	if err := segments.Collect(ctx, c.o.Bucket, c.due); err != nil {
+	if err := c.segments.Collect(ctx, c.o.Bucket, c.due); err != nil {
 		return err
 	}
 	maps.DeleteFunc(floors, func(id base.PartitionID, floor base.Offset) bool { return floor == c.due[id] })

@@ -58,10 +58,14 @@ type Manager struct {
 	o                Options
 	passing          chan struct{} // a mutex whose waiters can give up
 	uploaded, errors atomic.Int64
+	createdErr       error // of reading the first value of created
 
 	mu         sync.Mutex
 	topics     map[engine.TopicID]topicState
 	collectErr error
+	// created is above the ids that may have segments of a standalone Log. The store's next id would also cover a partition
+	// that is about to enter the catalog, and make it look deleted.
+	created base.PartitionID
 }
 
 // topicState is the result of a topic's last pass.
@@ -77,9 +81,11 @@ type Metrics struct {
 	CollectErr                   error // of the last Collector.Collect
 }
 
-// New returns a Manager, which has no goroutine of its own.
+// New returns a Manager, which has no goroutine of its own. No topic may be being created.
 func New(o Options) *Manager {
-	return &Manager{o: o, passing: make(chan struct{}, 1), topics: make(map[engine.TopicID]topicState)}
+	m := &Manager{o: o, passing: make(chan struct{}, 1), topics: make(map[engine.TopicID]topicState)}
+	m.created, m.createdErr = nextPartition(o.Store)
+	return m
 }
 
 // Metrics returns the current metrics.
@@ -207,6 +213,9 @@ func (p *pass) move(ctx context.Context, partition *catalog.Partition, r *store.
 	_, notClustered := p.o.Engine.View()
 	put := segments.Putter(p.o.Bucket, notClustered == nil)
 	o.Put = func(ctx context.Context, id base.PartitionID, end base.Offset, data []byte) (s store.Segment, err error) {
+		p.mu.Lock()
+		p.created = max(p.created, id+1)
+		p.mu.Unlock()
 		if err = p.writable(); err == nil {
 			s, err = put(ctx, id, end, data)
 		}

@@ -346,7 +346,7 @@ func TestCrashAtEachRequest(t *testing.T) {
 				crashed()
 				return errDown
 			})
-			for i, err := 0, m.open(); err == nil && i < 3; i++ {
+			for i, err := 0, m.openUntil(ctx); err == nil && i < 3; i++ {
 				end := fill(t, m.Log, "s", 3, 20_000)
 				if err = m.WaitBackup(ctx); err == nil {
 					confirmed = end

@@ -63,10 +63,12 @@ func newMachine(t *testing.T, b *leattest.Bucket, name string) *machine {
 	return m
 }
 
-func (m *machine) open() (err error) {
+func (m *machine) open() error { return m.openUntil(m.t.Context()) }
+
+func (m *machine) openUntil(ctx context.Context) (err error) {
 	cfg := m.config
 	cfg.Machine.FS = m.disk.FS()
-	m.Log, err = leat.Open(m.t.Context(), cfg)
+	m.Log, err = leat.Open(ctx, cfg)
 	return err
 }
 
