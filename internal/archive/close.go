@@ -32,6 +32,9 @@ func (b *Backup) Close() error {
 	close(b.closing)
 	end := b.tap.State().End
 	err := b.whileProgressing(b.Wait)
+	if s := b.Status(); err == nil && b.Clock.Now().Sub(s.Verified) > verifiedAgeMax {
+		err = s.Err // a failing snapshot may hold up the verifications
+	}
 	b.mu.Lock()
 	uploaded := b.confirmed >= end && b.status.Snapshots > 0 && !errors.Is(b.unrestorable, errDamaged)
 	b.mu.Unlock()
@@ -65,7 +68,7 @@ func (b *Backup) whileProgressing(fn func(context.Context) error) error {
 		for seen, wait := before, closeStall; base.Sleep(ctx, base.SystemClock{}, wait) == nil; {
 			s := b.Status()
 			failing := s.Err != nil && s.Errors > seen && s.Errors-before >= closeFailures
-			if seen, wait = s.Errors, closeStall-max(b.meter.Idle(), 0); wait <= 0 || failing {
+			if seen, wait = s.Errors, closeStall-b.meter.Idle(); wait <= 0 || failing {
 				cancel(context.DeadlineExceeded)
 				return
 			}

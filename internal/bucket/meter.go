@@ -11,8 +11,6 @@ import (
 type Meter struct {
 	mu   sync.Mutex
 	last time.Time
-	// draining has the uploads whose last bytes may be in socket buffers, and when those should be empty.
-	draining map[*watchdog]time.Time
 }
 
 type meterKey struct{}
@@ -32,28 +30,9 @@ func (m *Meter) Advance() {
 	m.last = time.Now()
 }
 
-// Idle returns the time since the last progress. It is negative while an upload may be draining.
+// Idle returns the time since the last progress.
 func (m *Meter) Idle() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	idle := time.Since(m.last)
-	for _, t := range m.draining {
-		idle = min(idle, time.Since(t))
-	}
-	return idle
-}
-
-// drain records that a request's progress cannot be observed for d.
-func (m *Meter) drain(w *watchdog, d time.Duration) {
-	if m == nil {
-		return
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.draining == nil {
-		m.draining = make(map[*watchdog]time.Time)
-	}
-	if delete(m.draining, w); d > 0 {
-		m.draining[w] = time.Now().Add(d)
-	}
+	return time.Since(m.last)
 }

@@ -22,6 +22,8 @@ const (
 const (
 	// slowdownMax bounds timeouts.slowdown. It allows for four uploads on a link of 64 kbit/s.
 	slowdownMax = 8
+	// fillTime is how long the reads of an upload are no progress for a Meter: each attempt fills the buffers, even one that fails.
+	fillTime = time.Second
 	// largeBytes is the size from which an upload shows the speed of the link.
 	largeBytes = 64 << 10
 )
@@ -55,7 +57,7 @@ func (t *timeouts) Create(ctx context.Context, name string, r io.ReaderAt, size 
 	began, slowdown := time.Now(), t.slowdown.Load()
 	drain := time.Duration(min(size, bufferedBytesMax)) * time.Second / drainBytesPerSecond
 	watched, w := t.watch(ctx, "create", name)
-	err := w.explain(t.inner.Create(watched, name, &watchedSource{r, size, drain, time.Duration(slowdown) * drain, w}, size))
+	err := w.explain(t.inner.Create(watched, name, &watchedSource{r, size, began, drain, time.Duration(slowdown) * drain, w}, size))
 	switch w.close(); {
 	case size < largeBytes:
 	case err == nil && time.Since(began) < drain:
@@ -160,7 +162,6 @@ func (w *watchdog) restart(extra time.Duration) {
 	if !w.closed {
 		w.limit = max(w.bucket.stall+extra, w.bucket.stall) // the sum can overflow
 		w.timer.Reset(w.limit)
-		w.meter.drain(w, extra)
 	}
 }
 
@@ -170,7 +171,6 @@ func (w *watchdog) close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.closed = true
-	w.meter.drain(w, 0)
 	w.timer.Stop()
 	w.cancel()
 }
@@ -192,6 +192,7 @@ func (w *watchdog) explain(err error) error {
 type watchedSource struct {
 	source     io.ReaderAt
 	size       int64
+	began      time.Time
 	last, each time.Duration // the additional times after a read
 	watchdog   *watchdog
 }
@@ -203,7 +204,9 @@ func (s *watchedSource) ReadAt(p []byte, offset int64) (int, error) {
 		extra += s.last
 	}
 	s.watchdog.restart(extra)
-	s.watchdog.meter.Advance()
+	if time.Since(s.began) >= fillTime {
+		s.watchdog.meter.Advance()
+	}
 	return n, err
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"io/fs"
 	"slices"
 	"strings"
@@ -334,5 +335,70 @@ func TestCloseWaitsOnlyWhileTheBucketMakesProgress(t *testing.T) {
 			require.ErrorContains(t, m.Close(), "not in the bucket")
 			require.Less(t, time.Since(began), 12*time.Second)
 		}
+	})
+}
+
+func TestCloseGivesUpOnAnUploadWithoutProgress(t *testing.T) {
+	for _, failAfter := range []time.Duration{5 * time.Second, time.Hour} {
+		runInBubble(t, func(t *testing.T, b *leattest.Bucket) {
+			m := keeper(t, b)
+			m.config.Remote = nil
+			fill(t, m.start().Log, "s", 2, 500_000)
+			m.stop()
+			m.config.Remote = &m.remote
+			m.bucket.SetFault(func(ctx context.Context, r leattest.BucketRequest) error {
+				if r.Op != faultbucket.Create || !strings.Contains(r.Name, "/values/") {
+					return nil
+				}
+				select {
+				case <-ctx.Done():
+				case <-time.After(failAfter):
+				}
+				return errDown
+			})
+			began := time.Now()
+			require.ErrorContains(t, m.start().Close(), "not in the bucket")
+			require.Less(t, time.Since(began), 12*time.Second)
+		})
+	}
+}
+
+// streaming reads the source of each upload at 10 kB/s.
+type streaming struct{ leat.Bucket }
+
+func (b streaming) Create(ctx context.Context, name string, r io.ReaderAt, size int64) error {
+	for at := int64(10_000); at < size; at += 10_000 {
+		time.Sleep(time.Second)
+		if _, err := r.ReadAt(make([]byte, 1), at-1); err != nil {
+			return err
+		}
+	}
+	return b.Bucket.Create(ctx, name, r, size)
+}
+
+func TestCloseWaitsForASlowUpload(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		m.remote.Bucket = streaming{m.bucket}
+		end := fill(t, m.start().Log, "s", 2, 500_000)
+		m.stop()
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+	})
+}
+
+func TestCloseDistrustsAnOldVerification(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b).start()
+		m.write(1, 100)
+		m.write(1, 100)
+		time.Sleep(time.Minute)
+		m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+			if r.Op == faultbucket.List && r.Name == "log/" { // holds up the next snapshot, and so all verifications
+				return errDown
+			}
+			return nil
+		})
+		time.Sleep(2 * time.Hour)
+		require.ErrorContains(t, m.Close(), "could not be verified")
 	})
 }
