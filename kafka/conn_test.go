@@ -30,7 +30,7 @@ func (d slowConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// A slow reader is served, unless it would hold the response's memory for too long.
+// A slow reader is served, unless it holds the response's memory for too long while others wait.
 func TestSlowReaders(t *testing.T) {
 	const answerBytes = 16 << 20
 	for _, tt := range []struct {
@@ -38,10 +38,12 @@ func TestSlowReaders(t *testing.T) {
 		perSecond int
 		within    time.Duration
 		want      error
+		waiting   int32
 	}{
-		{"a slow link", 100 << 10, 3 * time.Minute, nil},
-		{"a piece within each RequestTimeout, just", 9 << 10, 5 * time.Minute, os.ErrDeadlineExceeded},
-		{"less than that", 1 << 10, 30 * time.Second, os.ErrDeadlineExceeded},
+		{"a slow link", 100 << 10, 3 * time.Minute, nil, 1},
+		{"32 kbit/s", 4000, 75 * time.Minute, nil, 0},
+		{"overdue while memory is awaited", 9 << 10, 5 * time.Minute, os.ErrDeadlineExceeded, 1},
+		{"too little progress", 1 << 10, 30 * time.Second, os.ErrDeadlineExceeded, 0},
 	} {
 		for _, secure := range []bool{false, true} {
 			name := tt.name
@@ -59,6 +61,8 @@ func TestSlowReaders(t *testing.T) {
 						client = tls.Client(client, &tls.Config{InsecureSkipVerify: true})
 					}
 					c := newConn(s, ours, "slow")
+					c.responses = budgetShare{newBudget(answerBytes), newBudget(answerBytes)}
+					c.responses.all.waiting.Store(tt.waiting)
 					read := make(chan int64)
 					go func() {
 						n, _ := io.Copy(io.Discard, client)

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 const (
@@ -109,6 +110,9 @@ func (c *conn) fetch(r *request, req *kmsg.FetchRequest) error {
 	if err != nil {
 		f.release()
 		return err
+	}
+	if len(f.parts) == 1 && wire.IsLookup(req) {
+		c.keepFirstRecord(&f.parts[0])
 	}
 	c.endFetch(r, f.parts)
 	c.fetchedFromDisk = f.leasedBytes()

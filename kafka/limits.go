@@ -47,9 +47,9 @@ type Limits struct {
 	// 10 minutes.
 	IdleTimeout time.Duration
 	// RequestTimeout is how long a client may take to complete the TLS handshake, to send its first
-	// request, and to send or read each 256 KiB chunk of a request or response. A whole request may
-	// take RequestTimeout plus 1 s per chunk, and a whole response RequestTimeout plus 4 s per
-	// chunk, so reading at 64 KiB/s suffices. The default is 30 s.
+	// request, and to send or read each 64 KiB of a request or response. While other connections wait
+	// for its memory, a whole request may take RequestTimeout plus 4 s per MiB, and a whole response
+	// RequestTimeout plus 16 s per MiB. The default is 30 s.
 	RequestTimeout time.Duration
 }
 

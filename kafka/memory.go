@@ -85,6 +85,9 @@ func (s budgetShare) acquire(ctx context.Context, n int64) (int64, error) {
 	return n, nil
 }
 
+// isAwaited reports whether a caller of acquire waits for memory of either budget.
+func (s budgetShare) isAwaited() bool { return s.addr.waiting.Load() > 0 || s.all.waiting.Load() > 0 }
+
 func (s budgetShare) release(n int64) {
 	s.all.release(n)
 	s.addr.release(n)

@@ -85,24 +85,28 @@ func (r *reader) fill() error {
 	return err
 }
 
-// full fills p. Small reads go through the buffer.
+// full fills p.
 func (r *reader) full(p []byte) error {
+	_, err := r.atLeast(p, len(p))
+	return err
+}
+
+// atLeast reads at least least bytes into p, and returns their number. Small reads go through the buffer.
+func (r *reader) atLeast(p []byte, least int) (read int, err error) {
 	for {
-		n := 0
 		if r.buf != nil {
-			n = copy(p, r.buf[r.r:r.w])
+			n := copy(p[read:], r.buf[r.r:r.w])
+			r.r, read = r.r+n, read+n
 		}
-		r.r += n
-		p = p[n:]
 		switch {
-		case len(p) == 0:
-			return nil
-		case len(p) >= readBufferBytes:
-			_, err := io.ReadFull(r.net, p)
-			return err
+		case read >= least:
+			return read, nil
+		case len(p)-read >= readBufferBytes:
+			n, err := io.ReadAtLeast(r.net, p[read:], least-read)
+			return read + n, err
 		}
 		if err := r.fill(); err != nil {
-			return err
+			return read, err
 		}
 	}
 }

@@ -169,7 +169,8 @@ func (c *conn) readFrame(wait time.Duration) (f frame, err error) {
 	if smallest, largest := c.frameSizes(); n < smallest || n > largest {
 		return f, fmt.Errorf("%w: frame size %d is outside the range %d to %d (Limits.RequestBytes; lower before authentication)", errMalformed, n, smallest, largest)
 	}
-	end := c.transferDeadline(n, frameChunkTime)
+	t := c.newTransfer(n, frameChunkTime, c.requests)
+	t.strict = c.server.auth != nil && c.login.stage != stageAuthenticated
 	for size := min(n, max(frameBytesFirst, c.frameBytesMax)); int64(len(f.bytes)) < n; size = min(n, frameGrowth*size) {
 		more, err := c.acquire(c.requests, size-int64(cap(f.bytes)))
 		if err != nil {
@@ -179,13 +180,14 @@ func (c *conn) readFrame(wait time.Duration) (f frame, err error) {
 		f.grow(&c.server.memory, size)
 		for len(f.bytes) < cap(f.bytes) {
 			piece := f.bytes[len(f.bytes):min(cap(f.bytes), len(f.bytes)+chunkBytes)]
-			if err := c.net.SetReadDeadline(c.chunkDeadline(end)); err != nil {
+			if err := c.net.SetReadDeadline(t.deadline()); err != nil {
 				return f, err
 			}
-			if err := c.in.full(piece); err != nil {
+			read, err := c.in.atLeast(piece, min(len(piece), progressBytes))
+			if err != nil {
 				return f, cutShort(err)
 			}
-			f.bytes = f.bytes[:len(f.bytes)+len(piece)]
+			f.bytes = f.bytes[:len(f.bytes)+read]
 		}
 	}
 	c.frameBytesMax = max(c.frameBytesMax, n)

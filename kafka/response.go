@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
 	"os"
@@ -66,33 +67,38 @@ func (c *conn) release(a *response) {
 	c.responses.release(a.held)
 }
 
-// writeBuffers writes bufs in chunks, with a deadline for each chunk and for the whole write.
+// writeBuffers writes bufs in chunks, with a deadline for each chunk.
 func (c *conn) writeBuffers(bufs net.Buffers) error {
 	total := int64(0)
 	for _, b := range bufs {
 		total += int64(len(b))
 	}
-	end := c.transferDeadline(total, responseChunkTime)
+	t, pieceBytes := c.newTransfer(total, responseChunkTime, c.responses), chunkBytes
+	if _, ok := c.net.(*tls.Conn); ok { // it cannot continue after a timeout
+		pieceBytes = progressBytes
+	}
 	for len(bufs) > 0 {
 		n, size := 0, 0
-		for n < len(bufs) && (n == 0 || size+len(bufs[n]) <= chunkBytes) {
+		for n < len(bufs) && (n == 0 || size+len(bufs[n]) <= pieceBytes) {
 			size += len(bufs[n])
 			n++
 		}
 		piece := bufs[:n:n]
 		bufs = bufs[n:]
-		if size > chunkBytes { // a single oversized buffer
-			rest := piece[0][chunkBytes:]
-			piece = net.Buffers{piece[0][:chunkBytes]}
+		if size > pieceBytes { // a single oversized buffer
+			rest := piece[0][pieceBytes:]
+			piece = net.Buffers{piece[0][:pieceBytes]}
 			bufs = append(net.Buffers{rest}, bufs...)
 		}
-		if err := c.net.SetWriteDeadline(c.chunkDeadline(end)); err != nil {
-			return err
-		}
-		n64, err := piece.WriteTo(c.net)
-		c.server.meter.bytesOut.Add(n64)
-		if err != nil {
-			return err
+		for len(piece) > 0 {
+			if err := c.net.SetWriteDeadline(t.deadline()); err != nil {
+				return err
+			}
+			written, err := piece.WriteTo(c.net)
+			c.server.meter.bytesOut.Add(written)
+			if err != nil && (written < progressBytes || !errors.Is(err, os.ErrDeadlineExceeded)) {
+				return err
+			}
 		}
 	}
 	return nil

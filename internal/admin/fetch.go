@@ -7,6 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // Fetch is a single Fetch request for partitions of one topic. Unlike kgo's consumer, it leaves the
@@ -21,6 +23,7 @@ type Fetch struct {
 	MaxWait                     time.Duration // for the first record
 	Committed                   bool          // read_committed
 	Retry                       bool          // repeat the request after a connection error
+	Lookup                      bool          // only the first record counts, so the broker may remove the others from its batch
 }
 
 // Position is an offset in a partition.
@@ -59,6 +62,9 @@ func (f *Fetch) request() *kmsg.FetchRequest {
 	req.MaxWaitMillis, req.MinBytes, req.MaxBytes = int32(f.MaxWait.Milliseconds()), 1, f.MaxBytes
 	if f.Committed {
 		req.IsolationLevel = 1
+	}
+	if f.Lookup {
+		wire.SetLookup(req)
 	}
 	req.Topics = append(req.Topics, topic)
 	return req
