@@ -30,7 +30,7 @@ type Config struct {
 	// default, a crash can repeat up to 4 MiB.
 	//
 	// A mirror that is cut off during a transaction blocks the read_committed consumers of its target partitions
-	// until the transaction times out, after 10 s.
+	// until the transaction times out, after 10 s. That timeout grows for a while if a record needs longer to cross the link.
 	ExactlyOnce bool
 
 	// DeleteAfter, if positive, deletes source records this long after their copy, whatever their timestamps. With
@@ -51,6 +51,12 @@ type Config struct {
 
 	// BytesPerSecond, if positive, limits the rate of keys, values and headers, before compression.
 	BytesPerSecond int64
+
+	// PollInterval, if positive, reduces the traffic on a metered link. It is the shortest time between the
+	// periodic checks of a [Remote] endpoint, and at most 5 minutes. Records are still copied at once, but new
+	// partitions and changed configs are noticed later. With a Remote source, the successor of a mirror that has
+	// crashed waits for three intervals, or three minutes at most.
+	PollInterval time.Duration
 
 	// Map, if not nil, is called for each record, and drops it by returning false. It may change Key, Value, Headers
 	// and Timestamp; the other fields give the record's place in the source. Origin headers are kept in any case. It
@@ -87,6 +93,8 @@ func (c *Config) validate() error {
 		return errors.New("at least one topic is required")
 	case c.DeleteAfter < 0:
 		return fmt.Errorf("DeleteAfter %v is negative", c.DeleteAfter)
+	case c.PollInterval < 0 || c.PollInterval > pollIntervalMax:
+		return fmt.Errorf("PollInterval %v must be from 0 to %v", c.PollInterval, pollIntervalMax)
 	case c.BytesPerSecond < 0:
 		return fmt.Errorf("BytesPerSecond %d is negative", c.BytesPerSecond)
 	}

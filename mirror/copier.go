@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -34,6 +35,8 @@ type copier struct {
 	window   window
 	limiter  *ratelimit.Limiter
 
+	extension         extension
+	surveyed          time.Time
 	checkInterval     checkInterval
 	surveyAt, pruneAt time.Time
 	jitter            float64 // the fraction by which backoffs are shorter, so that the mirrors of one outage do not return together
@@ -43,7 +46,7 @@ func newCopier(r *run, stopping, finish context.Context) *copier {
 	c := &copier{run: r, stopping: stopping, finish: finish, routes: make(map[string]*route), failing: make(map[any]int), jitter: rand.Float64() / 4,
 		window: newWindow(r.cfg.BytesPerSecond), limiter: ratelimit.New(r.cfg.BytesPerSecond, ratelimit.Options{CatchUp: time.Second})}
 	c.fetcher = fetcher{source: r.source, window: c.window, buffer: recordbatch.NewDecompressor(batchBytesMax),
-		inFlight: make(map[int32]bool), results: make(chan *fetch)}
+		inFlight: make(map[int32]bool), sessions: make(map[int32]*session), results: make(chan *fetch)}
 	for _, name := range r.tracker.names {
 		c.routes[name] = new(route)
 	}
@@ -68,13 +71,25 @@ func (c *copier) copy(reshaped <-chan struct{}) {
 		if !time.Now().Before(c.surveyAt) {
 			c.survey(ctx)
 		}
-		if c.fetcher.start(ctx, c.cursors); c.head() != nil {
-			c.step(ctx)
-			continue
-		}
-		survey.Reset(time.Until(c.surveyAt))
 		select {
-		case result := <-c.fetcher.results:
+		case <-c.tracker.retry:
+			c.endRests(c.cursors)
+		default:
+		}
+		results, wait := c.fetcher.results, time.Until(c.surveyAt)
+		if c.fetcher.start(ctx, c.cursors); c.head() != nil {
+			throttled := c.producer.throttledAfter(time.Now()) // must not count against a transaction
+			if throttled == 0 {
+				c.step(ctx)
+				continue
+			}
+			results, wait = nil, min(wait, throttled)
+		}
+		survey.Reset(wait)
+		select {
+		case <-c.tracker.retry:
+			c.endRests(c.cursors)
+		case result := <-results:
 			c.queue = c.fetcher.finish(result)
 		case <-reshaped:
 			c.surveyAt = time.Time{}
@@ -124,11 +139,12 @@ func (c *copier) step(ctx context.Context) {
 			return // with a limit, a transaction has one round
 		}
 		if r.sent > 0 {
+			done.began = cmp.Or(done.began, time.Now())
 			err = c.send()
 		}
 		done.add(r, c.wall)
 		if err != nil || len(done.failures) > 0 || !c.cfg.ExactlyOnce || c.cfg.BytesPerSecond > 0 || r.last ||
-			time.Since(began) >= transactionTime || ctx.Err() != nil || c.poll(ctx) == nil {
+			time.Since(began) >= transactionTime || c.producer.throttledAfter(time.Now()) > 0 || ctx.Err() != nil || c.poll(ctx) == nil {
 			break
 		}
 	}
@@ -139,7 +155,9 @@ func (c *copier) step(ctx context.Context) {
 	if r.halted != nil && r.halted.running {
 		c.fail(r.halted, r.haltErr)
 	}
-	c.commit(c.finish)
+	if c.commit(c.finish); len(done.counts) > 0 {
+		c.surveyBy(c.surveyed.Add(c.surveyInterval(false)))
+	}
 }
 
 // commit saves the states in the source group, and fails the cursors whose states it may lack.
@@ -155,7 +173,9 @@ func (c *copier) commit(ctx context.Context) {
 func (c *copier) send() error {
 	began := time.Now()
 	err := c.producer.send(c.finish, &c.round, func(err error) { c.tracker.report(targetFault, err) })
-	c.window.observe(c.round.bytes, time.Since(began))
+	throttled := c.producer.throttledAfter(began)
+	c.window.throttled = c.window.throttled || throttled > 0
+	c.window.observe(c.round.wireBytes(), max(time.Since(began), throttled))
 	return err
 }
 
@@ -167,6 +187,12 @@ func (c *copier) settle(done *progress, sendErr error) {
 			err = c.producer.end(c.finish, len(done.failures) == 0, done.cursors())
 		}
 		keep = err == nil && len(done.failures) == 0
+		if !done.began.IsZero() && c.timeTransaction(done, !keep) {
+			for _, f := range done.failures {
+				err = cmp.Or(err, f.err)
+			}
+			err = fmt.Errorf("transaction timed out: %w", err)
+		}
 	}
 	if keep {
 		c.verifyTargets(c.finish, done)

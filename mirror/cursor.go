@@ -44,6 +44,7 @@ type cursor struct {
 
 	// The connections that the fetcher, the producer and both admin clients had opened when the checkpoint was last verified.
 	sourceDials, targetDials, pruneDials int64
+	sourceProof, targetProof             proof
 
 	// The source had no record beyond markEnd at the time markAt.
 	markEnd int64
@@ -60,6 +61,7 @@ type cursor struct {
 	fault   any // the key of the logged fault, or nil
 	delay   time.Duration
 	retryAt time.Time
+	rest    rest
 }
 
 // rewind discards what was fetched or sent beyond the state.

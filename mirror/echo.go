@@ -78,7 +78,7 @@ func (e *echoReader) read(ctx context.Context, p probe, offset int64) (*recordba
 		}
 	}
 	size := int32(1)
-	if p.isLocal {
+	if p.lookup = !p.isLocal; p.isLocal {
 		size = echoFetchBytes
 	}
 	data, err := p.fetch(ctx, offset, size, false)
@@ -91,7 +91,9 @@ func (e *echoReader) read(ctx context.Context, p probe, offset int64) (*recordba
 		clear(e.readers)
 	}
 	r := newReader(data, offset, recordbatch.NewDecompressor(batchBytesMax))
-	e.readers[p.partition] = r
+	if !p.lookup {
+		e.readers[p.partition] = r
+	}
 	rec := r.seek(offset)
 	return rec, p.wrap(r.err)
 }

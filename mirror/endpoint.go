@@ -95,6 +95,8 @@ func (e Endpoint) validate() error {
 type cluster struct {
 	side    string // "source" or "target"
 	isLocal bool
+	pace    pace
+	link    *link // has no connections if the Log is local
 	options []kgo.Opt
 	dial    func(ctx context.Context, network, addr string) (net.Conn, error)
 	admin   *client // for requests that neither wait for records nor produce
@@ -109,8 +111,12 @@ type client struct {
 
 // open prepares clients for e; it does not wait for the brokers. closed is called if a local Log stops serving.
 // The caller must close the result.
-func (e Endpoint) open(side, name string, closed func(error)) (*cluster, error) {
-	c := &cluster{side: side, isLocal: e.log != nil, options: append(defaultOptions(name), e.options...), stop: func() {}}
+func (e Endpoint) open(side string, cfg *Config, closed func(error)) (*cluster, error) {
+	c := &cluster{side: side, isLocal: e.log != nil, link: new(link), stop: func() {}}
+	if !c.isLocal {
+		c.pace = pace{isRemote: true, least: cfg.PollInterval}
+	}
+	c.options = append(defaultOptions(cfg.Name, c.pace), e.options...)
 	if e.log != nil {
 		listener, served := inprocess.NewListener(e.log), make(chan struct{})
 		ctx, cancel := context.WithCancel(context.Background())
@@ -132,7 +138,8 @@ func (e Endpoint) open(side, name string, closed func(error)) (*cluster, error) 
 		if !ok {
 			return nil, fmt.Errorf("%s: the client has no dialer", side)
 		}
-		c.dial = newLink(dial).dial
+		c.link = newLink(dial)
+		c.dial = c.link.dial
 	}
 	var err error
 	if c.admin, err = c.newClient(); err != nil {
@@ -143,7 +150,7 @@ func (e Endpoint) open(side, name string, closed func(error)) (*cluster, error) 
 }
 
 // defaultOptions returns the client options that those of Remote override.
-func defaultOptions(name string) []kgo.Opt {
+func defaultOptions(name string, pace pace) []kgo.Opt {
 	versions := kversion.Stable()
 	// Later versions name topics by id, for which kgo would use its cached metadata.
 	versions.SetMaxKeyVersion(int16(kmsg.OffsetCommit), 9)
@@ -157,7 +164,7 @@ func defaultOptions(name string) []kgo.Opt {
 		kgo.RetryTimeout(transientTimeout),
 		kgo.RetryBackoffFn(func(failures int) time.Duration { return min(retryMin<<min(failures, 10), 2*time.Second) }),
 		kgo.MetadataMinAge(250 * time.Millisecond),
-		kgo.ConnIdleTimeout(2 * time.Minute),
+		kgo.ConnIdleTimeout(pace.connIdle()),
 		kgo.ProduceRequestTimeout(5 * time.Second),
 		kgo.RecordRetries(5), // kgo applies it only to records that are certainly not stored
 		kgo.UnknownTopicRetries(5),

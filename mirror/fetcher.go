@@ -13,12 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-const (
-	// fetchWait is how long a Fetch waits for records. A partition that resumes can wait as long for the next one.
-	fetchWait = 2 * time.Second
-	// prefetchBytesMax bounds the Fetch requests to all leaders together.
-	prefetchBytesMax = 3 * windowMax
-)
+// prefetchBytesMax bounds the Fetch requests to all leaders together.
+const prefetchBytesMax = 3 * windowMax
 
 // fetcher reads ahead of the copier, with one request in flight to each leader. Unlike kgo's consumer, it leaves batches
 // compressed, and shows every error and every offset without a record. Only the copier calls its methods.
@@ -27,9 +23,10 @@ type fetcher struct {
 	client   *client
 	window   window
 	buffer   *recordbatch.Decompressor
-	inFlight map[int32]bool // by leader
-	rotation int            // a full response omits the last partitions of its request
-	results  chan *fetch    // unbuffered, and never closed
+	inFlight map[int32]bool     // by leader
+	sessions map[int32]*session // by leader
+	rotation int                // a full response omits the last partitions of its request
+	results  chan *fetch        // unbuffered, and never closed
 	running  sync.WaitGroup
 }
 
@@ -63,7 +60,7 @@ func (f *fetcher) start(ctx context.Context, cursors []*cursor) {
 	fetches := make(map[int32]*fetch)
 	for i := range cursors {
 		c := cursors[(i+f.rotation)%len(cursors)]
-		if !c.running || f.inFlight[c.leader] {
+		if !c.running || f.inFlight[c.leader] || c.isOnTrial() && c.fetchFrom > c.ahead.Next {
 			continue
 		}
 		if fetches[c.leader] == nil {
@@ -75,7 +72,15 @@ func (f *fetcher) start(ctx context.Context, cursors []*cursor) {
 	leaders := len(fetches) + len(f.inFlight)
 	for leader, one := range fetches {
 		f.inFlight[leader] = true
-		req := one.request(int32(min(f.window.bytes, prefetchBytesMax/leaders)))
+		if f.sessions[leader] == nil {
+			f.sessions[leader] = new(session)
+		}
+		req, wait := f.sessions[leader].request(one.chunks), fetchWait
+		if len(req.Topics) == 0 && len(req.ForgottenTopics) == 0 && f.sessions[leader].isAtEnd() {
+			wait = f.source.pace.idleFetchWait()
+		}
+		req.MaxWaitMillis, req.MinBytes, req.IsolationLevel = int32(wait.Milliseconds()), 1, 1
+		req.MaxBytes = int32(min(f.window.bytes, prefetchBytesMax/leaders))
 		f.running.Go(func() {
 			one.began = time.Now()
 			one.resp, one.err = req.RequestWith(ctx, f.client.Broker(int(leader)))
@@ -86,21 +91,6 @@ func (f *fetcher) start(ctx context.Context, cursors []*cursor) {
 			}
 		})
 	}
-}
-
-func (f *fetch) request(bytes int32) *kmsg.FetchRequest {
-	req := kmsg.NewPtrFetchRequest()
-	req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel = int32(fetchWait.Milliseconds()), 1, bytes, 1
-	for _, c := range f.chunks {
-		t := c.cursor.route.source
-		if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != t.name {
-			req.Topics = append(req.Topics, kmsg.FetchRequestTopic{Topic: t.name, TopicID: t.wireID})
-		}
-		p, last := kmsg.NewFetchRequestTopicPartition(), &req.Topics[len(req.Topics)-1]
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = c.cursor.Partition, c.from, bytes
-		last.Partitions = append(last.Partitions, p)
-	}
-	return req
 }
 
 // finish takes a result, and returns its chunks that are not void.
@@ -121,23 +111,32 @@ func (f *fetcher) finish(result *fetch) (chunks []*chunk) {
 			}
 		}
 	}
-	if f.window.observe(bytes, result.took); result.err != nil {
+	s := f.sessions[result.leader]
+	switch f.window.observe(bytes, result.took); {
+	case result.err == nil:
+		s.advance(result.resp.SessionID)
+	case s.epoch > 0 && isAny(result.err, kerr.FetchSessionIDNotFound, kerr.InvalidFetchSessionEpoch, kerr.FetchSessionTopicIDError):
+		s.epoch = 0
+		return nil
+	default:
+		s.epoch = 0
 		f.window.reset()
 	}
 	for _, c := range result.chunks {
-		if c.isVoid() {
+		t, n := s.parts[c.cursor].topic, c.cursor.Partition
+		p, err := cmp.Or(got[key{id: t.wireID, partition: n}], got[key{name: t.name, partition: n}]), result.err
+		if err == nil && p == nil && result.resp.ThrottleMillis > 0 {
 			continue
 		}
-		t, n := c.cursor.route.source, c.cursor.Partition
-		p, err := cmp.Or(got[key{id: t.wireID, partition: n}], got[key{name: t.name, partition: n}]), result.err
-		switch {
+		switch p = s.resolve(c.cursor, p); {
+		case c.isVoid():
+			continue
 		case err != nil:
 		case p != nil:
 			err = kerr.ErrorForCode(p.ErrorCode)
-		case result.resp.ThrottleMillis > 0:
-			continue
+			c.cursor.rest.fetched += len(p.RecordBatches)
 		default:
-			err = admin.ErrNoResult
+			err, s.epoch = admin.ErrNoResult, 0
 		}
 		if c.failed = f.source.partitionError(t, n, err); err == nil {
 			c.data, c.reader, c.end = p, newReader(p, c.from, f.buffer), endOf(p, c.from)

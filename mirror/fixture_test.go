@@ -252,6 +252,9 @@ func (s *site) compact() {
 }
 
 func (s *site) read(topic string, partitions ...int32) []leat.Record {
+	if topic == "in" {
+		synctest.Wait() // a deletion at this instant would overtake the consumer
+	}
 	return read(s.t, s.Log, topic, partitions...)
 }
 

@@ -5,19 +5,32 @@ import (
 	"errors"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/admin"
 )
 
-// writeBytesMax is the most that a connection must send within one timeout.
-const writeBytesMax = 64 << 10
+const (
+	// writeBytesMax is the most that a connection must send within one timeout.
+	writeBytesMax = 64 << 10
+	// slowestBytesPerSecond is the rate that is assumed where progress cannot be observed.
+	slowestBytesPerSecond = 4 << 10
+)
+
+// slowestTime returns the whole seconds that bytes take on the slowest link.
+func slowestTime(bytes int) time.Duration {
+	return time.Duration(bytes/slowestBytesPerSecond) * time.Second
+}
 
 // link opens the connections to remote brokers, for a network that can be slow and can drop connections silently.
 //
-// A deadline starts again whenever data moves, so a large batch on a slow link is not taken for an outage. Once one
-// connection has timed out, the other silent connections to that broker are closed, so that each need not time out in turn.
+// A deadline starts again whenever data moves, so a large batch on a slow link is not taken for an outage. A write ends
+// when a buffer has the data, so deadlines also allow for the time in which the requests in flight may leave that buffer.
+//
+// Small requests on other connections still reveal an outage. Once one connection has timed out, the other silent
+// connections to that broker are closed, so that each need not time out in turn.
 type link struct {
 	next admin.DialFunc
 
@@ -57,11 +70,26 @@ func (l *link) closeSilent(addr string) {
 	}
 }
 
+// isSending reports whether a request has been waiting for longer than a broker takes to respond, and may still be on its way.
+func (l *link) isSending() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for c := range l.conns {
+		if c.read.isDraining() || c.write.isDraining() {
+			return true
+		}
+	}
+	return false
+}
+
 type linkConn struct {
 	net.Conn
 	link        *link
 	addr        string
 	read, write deadline
+
+	mu       sync.Mutex
+	requests []int // the sizes of the writes that await a response, oldest first
 }
 
 func (c *linkConn) Read(b []byte) (int, error) {
@@ -71,6 +99,10 @@ func (c *linkConn) Read(b []byte) (int, error) {
 }
 
 func (c *linkConn) Write(b []byte) (written int, err error) {
+	c.mu.Lock()
+	c.requests = append(c.requests, len(b))
+	err = c.allowLocked()
+	c.mu.Unlock()
 	for written < len(b) && err == nil {
 		var n int
 		n, err = c.Conn.Write(b[written:min(written+writeBytesMax, len(b))])
@@ -89,7 +121,25 @@ func (c *linkConn) note(d *deadline, err error) {
 	}
 }
 
-func (c *linkConn) SetReadDeadline(t time.Time) error  { return c.read.set(t) }
+// allowLocked extends both deadlines by the time in which buffers may drain.
+func (c *linkConn) allowLocked() error {
+	buffered := 0
+	for _, size := range c.requests {
+		buffered += size
+	}
+	drain := slowestTime(min(buffered, windowMax))
+	return errors.Join(c.read.allow(drain), c.write.allow(drain))
+}
+
+func (c *linkConn) SetReadDeadline(t time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if t.IsZero() && len(c.requests) > 0 { // kgo writes each request at once, and clears the deadline after each response
+		c.requests = slices.Delete(c.requests, 0, 1)
+	}
+	return errors.Join(c.allowLocked(), c.read.set(t))
+}
+
 func (c *linkConn) SetWriteDeadline(t time.Time) error { return c.write.set(t) }
 func (c *linkConn) SetDeadline(t time.Time) error      { return errors.Join(c.read.set(t), c.write.set(t)) }
 
@@ -106,21 +156,43 @@ type deadline struct {
 
 	mu      sync.Mutex
 	timeout time.Duration // not positive if there is no deadline, or if it was set to cancel a call
+	drain   time.Duration // extends a positive timeout
+	began   time.Time     // when the timeout was set
 	moved   time.Time     // when data last moved
 }
 
 func (d *deadline) set(t time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.timeout = time.Until(t)
+	if d.began, d.timeout = time.Now(), time.Until(t); d.timeout > 0 {
+		t = t.Add(d.drain)
+	}
 	return d.apply(t)
+}
+
+// allow sets the time that buffered requests may take.
+func (d *deadline) allow(drain time.Duration) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	isLonger := drain > d.drain
+	if d.drain = drain; isLonger && d.timeout > 0 {
+		return d.apply(time.Now().Add(d.timeout + drain))
+	}
+	return nil
+}
+
+func (d *deadline) isDraining() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	waited := time.Since(d.began)
+	return d.timeout > 0 && waited > silenceTimeout && waited < d.drain
 }
 
 func (d *deadline) renew() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.moved = time.Now(); d.timeout > 0 {
-		_ = d.apply(d.moved.Add(d.timeout)) // fails only on a closed connection, which the next call reports
+		_ = d.apply(d.moved.Add(d.timeout + d.drain)) // fails only on a closed connection, which the next call reports
 	}
 }
 

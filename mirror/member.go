@@ -15,13 +15,8 @@ import (
 	"github.com/leatlog/leat/internal/mirrorstate"
 )
 
-const (
-	// sessionTimeout is how long a mirror that has crashed keeps its successor waiting.
-	sessionTimeout    = 10 * time.Second
-	heartbeatInterval = 3 * time.Second
-	// leaveTimeout bounds leaving the group. Without it, the session expires.
-	leaveTimeout = time.Second
-)
+// leaveTimeout bounds leaving the group. Without it, the session expires.
+const leaveTimeout = time.Second
 
 // member is a mirror's membership of its source group, with the classic protocol. The group's leader is the active
 // mirror, and assigns every partition to itself. A coordinator keeps its leader until that member leaves.
@@ -32,6 +27,8 @@ type member struct {
 	group    string
 	protocol string // depends on the topics, so that a mirror cannot be the standby of a different one
 	topics   []string
+	doubt    chan struct{} // asks for a heartbeat; never closed
+	window   window        // of commit, whose calls do not overlap
 
 	mu         sync.Mutex
 	id         string
@@ -41,7 +38,8 @@ type member struct {
 func newMember(source *cluster, cfg *Config) *member {
 	h := fnv.New32a()
 	fmt.Fprint(h, cfg.Topics) // sorted by key
-	return &member{source: source, group: mirrorstate.SourcePrefix + cfg.Name, protocol: fmt.Sprintf("mirror-%08x", h.Sum32()), topics: cfg.sourceTopics()}
+	return &member{source: source, group: mirrorstate.SourcePrefix + cfg.Name, protocol: fmt.Sprintf("mirror-%08x", h.Sum32()), topics: cfg.sourceTopics(),
+		doubt: make(chan struct{}, 1), window: newWindow(commitBytesMax)}
 }
 
 // run keeps the membership until ctx ends. It reports the role and the error after each request.
@@ -78,7 +76,8 @@ func (m *member) run(ctx context.Context, report func(Role, error)) {
 		}
 		retry.Reset()
 		select {
-		case <-time.After(heartbeatInterval):
+		case <-time.After(m.source.pace.heartbeat()):
+		case <-m.doubt:
 		case <-ctx.Done():
 			return
 		}
@@ -91,7 +90,8 @@ func (m *member) join(ctx context.Context) (Role, error) {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Group, req.ProtocolType = m.group, "consumer"
 	req.MemberID, _ = m.identity()
-	req.SessionTimeoutMillis, req.RebalanceTimeoutMillis = int32(sessionTimeout.Milliseconds()), int32(sessionTimeout.Milliseconds())
+	req.SessionTimeoutMillis = int32(m.source.pace.session().Milliseconds())
+	req.RebalanceTimeoutMillis = req.SessionTimeoutMillis
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: m.protocol, Metadata: subscription.AppendTo(nil)}}
 	joined, err := req.RequestWith(ctx, m.source.admin) // waits for the other members
 	if err != nil {
@@ -155,7 +155,29 @@ func (m *member) heartbeat(ctx context.Context) error {
 }
 
 // commit commits offsets as this member, and returns the errors of those that may have failed.
-func (m *member) commit(ctx context.Context, offsets map[base.TopicPartition]commit) (failed map[base.TopicPartition]error) {
+func (m *member) commit(ctx context.Context, offsets map[base.TopicPartition]commit) map[base.TopicPartition]error {
+	failed := make(map[base.TopicPartition]error)
+	var outage error
+	for part := range splitCommits(m.group, offsets, &m.window) {
+		if outage != nil {
+			for tp := range part {
+				failed[tp] = outage
+			}
+			continue
+		}
+		for tp, err := range m.commitPart(ctx, part) {
+			if failed[tp] = err; !isAny(err, kerr.UnknownTopicOrPartition, kerr.TopicAuthorizationFailed, kerr.OffsetMetadataTooLarge) {
+				outage = err
+			}
+		}
+	}
+	if outage != nil {
+		m.window.reset()
+	}
+	return failed
+}
+
+func (m *member) commitPart(ctx context.Context, offsets map[base.TopicPartition]commit) (failed map[base.TopicPartition]error) {
 	_ = retryWhile(ctx, func() error { // failed has the errors
 		req := kmsg.NewPtrOffsetCommitRequest()
 		req.Group = m.group
@@ -165,6 +187,9 @@ func (m *member) commit(ctx context.Context, offsets map[base.TopicPartition]com
 		}
 		failed = m.source.commit(ctx, req, offsets)
 		for _, err := range failed {
+			if isAny(err, kerr.RebalanceInProgress, kerr.IllegalGeneration, kerr.UnknownMemberID, kerr.GroupIDNotFound) {
+				base.Signal(m.doubt)
+			}
 			return err // an error of the group is the same for all
 		}
 		return nil

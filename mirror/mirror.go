@@ -66,12 +66,12 @@ func (m *Mirror) Run(ctx context.Context) (err error) {
 func (m *Mirror) connected(ctx context.Context, f func(ctx, open context.Context, source, target *cluster) error) error {
 	open, closed := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer closed(nil)
-	source, err := m.source.open("source", m.cfg.Name, closed)
+	source, err := m.source.open("source", &m.cfg, closed)
 	if err != nil {
 		return fmt.Errorf("mirror: %w", err)
 	}
 	defer source.close()
-	target, err := m.target.open("target", m.cfg.Name, closed)
+	target, err := m.target.open("target", &m.cfg, closed)
 	if err != nil {
 		return fmt.Errorf("mirror: %w", err)
 	}

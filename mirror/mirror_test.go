@@ -31,6 +31,7 @@ func TestNewRejectsInvalidSettings(t *testing.T) {
 		`topic name "x/y"`:   {Name: "m", Topics: map[string]string{"a": "x/y"}},
 		"DeleteAfter":        {Name: "m", Topics: topics, DeleteAfter: -1},
 		"BytesPerSecond":     {Name: "m", Topics: topics, BytesPerSecond: -1},
+		"PollInterval":       {Name: "m", Topics: topics, PollInterval: time.Hour},
 		"same target":        {Name: "m", Topics: map[string]string{"a": "", "b": "a"}, ExactlyOnce: true},
 	} {
 		_, err := mirror.New(remote(), remote(), cfg)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -57,24 +58,62 @@ type commit struct {
 	err      error // why the offset is unknown
 }
 
+const (
+	// commitBytesMax bounds a commit. Kafka stores it as one batch, which may have 1 MiB by default.
+	commitBytesMax = 512 << 10
+	// checkpointBytes is the usual size of a committed offset with its metadata.
+	checkpointBytes = 300
+)
+
+// splitCommits yields offsets in parts whose records in the offsets topic fill w.
+func splitCommits(group string, offsets map[base.TopicPartition]commit, w *window) iter.Seq[map[base.TopicPartition]commit] {
+	const overhead = 64
+	size := func(tp base.TopicPartition) int {
+		return overhead + len(group) + len(tp.Topic) + len(offsets[tp].metadata)
+	}
+	return func(yield func(map[base.TopicPartition]commit) bool) {
+		for partitions := range inWindows(w, slices.SortedFunc(maps.Keys(offsets), base.TopicPartition.Compare), size) {
+			part := make(map[base.TopicPartition]commit, len(partitions))
+			for _, tp := range partitions {
+				part[tp] = offsets[tp]
+			}
+			if !yield(part) {
+				return
+			}
+		}
+	}
+}
+
 // committed returns a group's offset for each partition. It waits for open transactions that include one.
 func (c *cluster) committed(ctx context.Context, group string, partitions []base.TopicPartition) map[base.TopicPartition]commit {
+	all, w := make(map[base.TopicPartition]commit), newWindow(0)
+	var err error
+	for part := range inWindows(&w, slices.SortedFunc(slices.Values(partitions), base.TopicPartition.Compare), func(base.TopicPartition) int { return checkpointBytes }) {
+		if err = c.fetchOffsets(ctx, group, part, all); err != nil && err != kerr.UnstableOffsetCommit {
+			break
+		}
+	}
+	for _, tp := range partitions {
+		if _, ok := all[tp]; !ok {
+			all[tp] = commit{offset: -1, err: c.groupError(group, cmp.Or(err, admin.ErrNoResult))}
+		}
+	}
+	return all
+}
+
+// fetchOffsets adds a group's offsets for sorted partitions to all.
+func (c *cluster) fetchOffsets(ctx context.Context, group string, partitions []base.TopicPartition, all map[base.TopicPartition]commit) error {
 	// The topics are named, because a response for all topics omits those that the user may not describe.
 	asked := kmsg.NewOffsetFetchRequestGroup()
 	asked.Group = group
-	for _, tp := range slices.SortedFunc(slices.Values(partitions), base.TopicPartition.Compare) {
+	for _, tp := range partitions {
 		if n := len(asked.Topics); n == 0 || asked.Topics[n-1].Topic != tp.Topic {
 			asked.Topics = append(asked.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: tp.Topic})
 		}
 		last := &asked.Topics[len(asked.Topics)-1]
 		last.Partitions = append(last.Partitions, tp.Partition)
 	}
-	if len(asked.Topics) == 0 {
-		return nil
-	}
-	all := make(map[base.TopicPartition]commit)
-	err := retryWhile(ctx, func() (unstable error) {
-		clear(all)
+	return retryWhile(ctx, func() (unstable error) {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Groups, req.RequireStable = append(req.Groups, asked), true
 		resp, err := request[*kmsg.OffsetFetchResponse](ctx, c.admin, req)
@@ -95,12 +134,6 @@ func (c *cluster) committed(ctx context.Context, group string, partitions []base
 		}
 		return unstable
 	}, kerr.UnstableOffsetCommit, kerr.CoordinatorLoadInProgress)
-	for _, tp := range partitions {
-		if _, ok := all[tp]; !ok {
-			all[tp] = commit{offset: -1, err: c.groupError(group, cmp.Or(err, admin.ErrNoResult))}
-		}
-	}
-	return all
 }
 
 // commit commits offsets, and returns the errors of those that may have failed. req names the group and the member.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,14 +19,35 @@ import (
 // probeBytesMax bounds the Fetch requests of a probe. A response has at least one batch.
 const probeBytesMax = 1 << 20
 
+var errWithheld = errors.New("the broker keeps returning no batch; its consumer_byte_rate may be too low for one")
+
 // probe reads single places of a partition.
 type probe struct {
 	*cluster
 	topic     *topic
 	partition int32
+	proof     *proof // if not nil, find keeps its result there
+	lookup    bool   // fetch needs only the first record
 }
 
-func (c *cluster) probe(t *topic, partition int32) probe { return probe{c, t, partition} }
+// proof is a record that a leader had. It holds while the admin client has opened no connection, because a restored
+// broker would need one.
+type proof struct {
+	record recordID
+	leader int32
+	dials  int64
+}
+
+// recordID identifies the record that a checkpoint names on one side.
+type recordID struct {
+	topic string
+	place
+	content int64 // its checksum, or its origin
+}
+
+func (c *cluster) probe(t *topic, partition int32) probe {
+	return probe{cluster: c, topic: t, partition: partition}
+}
 
 // finding is what a probe has learned about a record.
 type finding int
@@ -36,9 +58,9 @@ const (
 	present
 )
 
-// find looks for a record at offset that satisfies is, in a partition that has reached the offset end. If offset is
-// negative, only the end counts.
-func (p probe) find(ctx context.Context, end, offset int64, is func(*recordbatch.Record) bool) (finding, error) {
+// find looks for a record at offset for which identify returns content, in a partition that has reached the offset end.
+// If offset is negative, only the end counts.
+func (p probe) find(ctx context.Context, end, offset, content int64, identify func(*recordbatch.Record) int64) (finding, error) {
 	if p.partition < 0 || p.partition >= p.topic.partitions() {
 		return absent, nil
 	}
@@ -50,9 +72,13 @@ func (p probe) find(ctx context.Context, end, offset int64, is func(*recordbatch
 	if listed.Err != nil || listed.At < end {
 		return absent, p.wrap(listed.Err)
 	}
-	if offset < 0 {
+	current := func() proof {
+		return proof{recordID{p.topic.id, place{p.partition, offset}, content}, p.topic.leaders[p.partition], p.admin.dials.Load()}
+	}
+	if offset < 0 || p.proof != nil && *p.proof == current() {
 		return present, nil
 	}
+	p.lookup = true
 	data, err := p.fetch(ctx, offset, 1, stable)
 	if errors.Is(err, kerr.OffsetOutOfRange) {
 		return removed, nil
@@ -62,7 +88,10 @@ func (p probe) find(ctx context.Context, end, offset int64, is func(*recordbatch
 	r := newReader(data, offset, recordbatch.NewDecompressor(batchBytesMax))
 	switch rec := r.read(); {
 	case rec != nil && int64(rec.Offset) == offset:
-		if is(rec) {
+		if identify(rec) == content {
+			if p.proof != nil && stable {
+				*p.proof = current()
+			}
 			return present, nil
 		}
 	case r.err != nil:
@@ -124,10 +153,15 @@ func (p probe) fetch(ctx context.Context, from int64, bytes int32, committed boo
 		return nil, p.wrap(kerr.LeaderNotAvailable)
 	}
 	f := admin.Fetch{Topic: p.topic.name, TopicID: p.topic.wireID, From: []admin.Position{{Partition: p.partition, Offset: from}},
-		MaxBytes: bytes, PartitionMaxBytes: bytes, MaxWait: fetchWait, Committed: committed, Retry: true}
+		MaxBytes: bytes, PartitionMaxBytes: bytes, MaxWait: fetchWait, Committed: committed, Retry: true, Lookup: p.lookup}
 	got, err := f.Send(ctx, p.admin.Client, leader)
+	// A quota makes the response empty, and kgo waits for its throttle time before the next request.
+	pause := base.NewBackoff(base.SystemClock{}, retryMin, time.Second)
+	for began := time.Now(); err == nil && len(got) == 0 && time.Since(began) < stallTimeout && pause.Wait(ctx, nil) == nil; {
+		got, err = f.Send(ctx, p.admin.Client, leader)
+	}
 	if err != nil || len(got) == 0 {
-		return nil, p.wrap(cmp.Or(err, admin.ErrNoResult))
+		return nil, p.wrap(cmp.Or(err, ctx.Err(), errWithheld))
 	}
 	return &got[0], p.wrap(kerr.ErrorForCode(got[0].ErrorCode))
 }

@@ -18,10 +18,8 @@ import (
 )
 
 const (
-	// stallTimeout is how long a round waits for a target that responds otherwise. Its largest record adds the time
-	// that it takes at slowestBytesPerSecond.
-	stallTimeout          = 30 * time.Second
-	slowestBytesPerSecond = 4 << 10
+	// stallTimeout is how long a round waits without progress for a target that responds otherwise.
+	stallTimeout = 30 * time.Second
 	// pingInterval is the time between checks of the target, while a round waits.
 	pingInterval = 5 * time.Second
 )
@@ -35,23 +33,29 @@ type producer struct {
 	// The transactional id and the group of the checkpoints. Both are empty without transactions.
 	id, group string
 
-	mu     sync.Mutex
-	topics map[string]*topic // as they were when the producer first knew them
+	mu       sync.Mutex
+	topics   map[string]*topic // as they were when the producer first knew them
+	quotaEnd time.Time         // when the last throttle time ends
 
 	loaded map[string]bool // kgo has the topic's partitions
 	open   bool            // a transaction has begun
+	window window          // of its checkpoints
 }
 
 // newProducer returns a producer, which the caller must close. With exactly-once it fences its predecessor, which
-// ends that producer's transaction.
-func newProducer(ctx context.Context, target *cluster, cfg *Config) (_ *producer, err error) {
-	p := &producer{target: target, topics: make(map[string]*topic), loaded: make(map[string]bool)}
+// ends that producer's transaction. A positive timeout replaces that of the target's options.
+func newProducer(ctx context.Context, target *cluster, cfg *Config, timeout time.Duration) (_ *producer, err error) {
+	p := &producer{target: target, topics: make(map[string]*topic), loaded: make(map[string]bool), window: newWindow(commitBytesMax)}
 	options := []kgo.Opt{
 		// A failed batch also fails the buffered ones behind it. All must be buffered by then, or later records would overtake it.
 		kgo.ManualFlushing(),
 		kgo.MaxBufferedRecords(2 * roundEntriesMax),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchMaxBytesFn(p.batchBytes),
+		kgo.WithHooks(p),
+	}
+	if timeout > 0 {
+		options = append(options, kgo.TransactionTimeout(timeout))
 	}
 	if cfg.ExactlyOnce {
 		p.id, p.group = mirrorstate.SourcePrefix+cfg.Name, mirrorstate.TargetPrefix+cfg.Name
@@ -65,6 +69,27 @@ func newProducer(ctx context.Context, target *cluster, cfg *Config) (_ *producer
 		return nil, err
 	}
 	return p, nil
+}
+
+var _ kgo.HookBrokerThrottle = (*producer)(nil)
+
+// OnBrokerThrottle implements kgo.HookBrokerThrottle. A broker acknowledges at once, and delays the next request (KIP-219).
+func (p *producer) OnBrokerThrottle(_ kgo.BrokerMetadata, d time.Duration, afterResponse bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if afterResponse && d > time.Until(p.quotaEnd) {
+		p.quotaEnd = time.Now().Add(d)
+	}
+}
+
+// throttledAfter returns for how long after t a quota delays requests. p may be nil.
+func (p *producer) throttledAfter(t time.Time) time.Duration {
+	if p == nil {
+		return 0
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(p.quotaEnd.Sub(t), 0)
 }
 
 // check returns an error if the producer has no valid id.
@@ -117,9 +142,7 @@ func (p *producer) send(ctx context.Context, r *round, report func(error)) (err 
 	if err == nil {
 		ctx, cancel := context.WithCancelCause(ctx)
 		var watching sync.WaitGroup
-		watching.Go(func() {
-			cancel(p.watch(ctx, stallTimeout+time.Duration(r.largest/slowestBytesPerSecond)*time.Second, report))
-		})
+		watching.Go(func() { cancel(p.watch(ctx, slowestTime(r.wireBytes()), report)) })
 		if p.awaitTopics(ctx, unloaded); p.Flush(ctx) != nil {
 			err = context.Cause(ctx)
 		}
@@ -147,9 +170,11 @@ func (p *producer) awaitTopics(ctx context.Context, topics map[string]bool) {
 	}
 }
 
-// watch returns errStalled once the target has been reachable for the timeout, or nil when ctx ends.
-func (p *producer) watch(ctx context.Context, timeout time.Duration, report func(error)) error {
-	for reachable, pinged := time.Now(), false; time.Since(reachable) < timeout; pinged = true {
+// watch returns errStalled once the target has been reachable for stallTimeout without progress, or nil when ctx ends. A
+// request that may be on its way counts as progress for up to sendTime.
+func (p *producer) watch(ctx context.Context, sendTime time.Duration, report func(error)) error {
+	left, began := p.BufferedProduceRecords(), time.Now()
+	for progressed, pinged := began, false; time.Since(progressed) < stallTimeout; pinged = true {
 		select {
 		case <-time.After(pingInterval):
 		case <-ctx.Done():
@@ -160,8 +185,12 @@ func (p *producer) watch(ctx context.Context, timeout time.Duration, report func
 		}
 		err := bounded(ctx, p.target.admin.Ping)
 		if err != nil && ctx.Err() == nil {
-			reachable = time.Now()
 			report(fmt.Errorf("target: %w", err))
+		}
+		if now, buffered := time.Now(), p.BufferedProduceRecords(); err != nil || buffered < left {
+			left, began, progressed = buffered, now, now
+		} else if now.Sub(began) < sendTime && p.target.link.isSending() || p.throttledAfter(now) > pingInterval {
+			progressed = now
 		}
 	}
 	report(nil)
@@ -191,25 +220,17 @@ func (p *producer) end(ctx context.Context, commit bool, cursors []*cursor) erro
 // addCheckpoints adds the checkpoints of cursors to the transaction. An offset needs a partition of the target topic,
 // so each one has the checkpoints of all source partitions with the same number modulo the target's count.
 func (p *producer) addCheckpoints(ctx context.Context, cursors []*cursor) error {
-	id, epoch, err := p.ProducerID(ctx)
-	if err != nil {
-		return err
-	}
-	req := kmsg.NewPtrTxnOffsetCommitRequest()
-	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = p.id, p.group, id, epoch
 	for _, cur := range cursors {
 		cur.stored = cur.ahead // a failure ends the producer, and the next one reads them again
 		cur.stored.Step = cur.ahead.Next - cur.state.Next
 	}
-	added := make(map[base.TopicPartition]bool)
-	byTopic := make(map[string][]kmsg.TxnOffsetCommitRequestTopicPartition)
+	offsets := make(map[base.TopicPartition]commit)
 	for _, cur := range cursors {
 		target := cur.route.target
 		tp := target.partition(cur.Partition % target.partitions())
-		if added[tp] {
+		if _, ok := offsets[tp]; ok {
 			continue
 		}
-		added[tp] = true
 		var shared []mirrorstate.Checkpoint
 		for n := int(tp.Partition); n < len(cur.route.cursors); n += len(target.leaders) {
 			if stored := cur.route.cursors[n].stored; stored.Source != "" {
@@ -220,20 +241,37 @@ func (p *producer) addCheckpoints(ctx context.Context, cursors []*cursor) error 
 		if err != nil {
 			return err
 		}
-		one := kmsg.NewTxnOffsetCommitRequestTopicPartition()
-		if one.Partition, one.Metadata = tp.Partition, &metadata; cur.stored.To == tp.Partition {
-			one.Offset = cur.stored.End // only tools read it
+		one := commit{metadata: metadata}
+		if cur.stored.To == tp.Partition {
+			one.offset = cur.stored.End // only tools read it
 		}
+		offsets[tp] = one
+	}
+	for part := range splitCommits(p.group, offsets, &p.window) {
+		if err := retryWhile(ctx, func() error { return p.commitOffsets(ctx, part) }, kerr.ConcurrentTransactions, kerr.CoordinatorLoadInProgress,
+			kerr.CoordinatorNotAvailable, kerr.NotCoordinator); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *producer) commitOffsets(ctx context.Context, offsets map[base.TopicPartition]commit) error {
+	id, epoch, err := p.ProducerID(ctx)
+	if err != nil {
+		return err
+	}
+	req := kmsg.NewPtrTxnOffsetCommitRequest()
+	req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch = p.id, p.group, id, epoch
+	byTopic := make(map[string][]kmsg.TxnOffsetCommitRequestTopicPartition)
+	for tp, o := range offsets {
+		one := kmsg.NewTxnOffsetCommitRequestTopicPartition()
+		one.Partition, one.Offset, one.Metadata = tp.Partition, o.offset, &o.metadata
 		byTopic[tp.Topic] = append(byTopic[tp.Topic], one)
 	}
 	for name, partitions := range byTopic {
 		req.Topics = append(req.Topics, kmsg.TxnOffsetCommitRequestTopic{Topic: name, Partitions: partitions})
 	}
-	return retryWhile(ctx, func() error { return p.commitOffsets(ctx, req) }, kerr.ConcurrentTransactions, kerr.CoordinatorLoadInProgress,
-		kerr.CoordinatorNotAvailable, kerr.NotCoordinator)
-}
-
-func (p *producer) commitOffsets(ctx context.Context, req *kmsg.TxnOffsetCommitRequest) error {
 	add := kmsg.NewPtrAddOffsetsToTxnRequest()
 	add.TransactionalID, add.Group, add.ProducerID, add.ProducerEpoch = req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch
 	added, err := request[*kmsg.AddOffsetsToTxnResponse](ctx, p, add)

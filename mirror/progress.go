@@ -3,6 +3,7 @@ package mirror
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -11,6 +12,7 @@ import (
 
 // progress is the outcome of the rounds of one step.
 type progress struct {
+	began    time.Time          // of the first request
 	counts   map[*cursor]*tally // of each cursor that has entries
 	failures map[*cursor]*failure
 }
@@ -57,6 +59,7 @@ func (p *progress) add(r *round, wall wallClock) {
 			now = cur.route.now(wall)
 		}
 		if e.err != nil {
+			cur.rest.sent += e.bytes
 			if failed == nil {
 				failed = &failure{err: e.err, partition: e.record.Partition, from: e.next - 1}
 				p.failures[cur] = failed

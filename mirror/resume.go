@@ -264,10 +264,10 @@ func (c *copier) earlierCopy(ctx context.Context, cur *cursor, ends admin.Offset
 	end, p := ends.Of(target.name, n).At, c.target.probe(target, n)
 	for offset, found := end-1, false; offset >= max(end-markersMax, 0) && !found && err == nil; offset-- {
 		var ok bool
-		if _, err = p.find(ctx, end, offset, func(r *recordbatch.Record) bool {
+		if _, err = p.find(ctx, end, offset, 0, func(r *recordbatch.Record) int64 {
 			origin, ok = originOf(r, cur.origin)
 			found = true
-			return true
+			return 0
 		}); ok {
 			return origin, nil
 		}

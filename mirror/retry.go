@@ -29,7 +29,7 @@ func (c *copier) blame(cur *cursor, f *failure) {
 
 // clearFault ends a cursor's fault.
 func (c *copier) clearFault(cur *cursor) {
-	if cur.delay = 0; cur.fault == nil {
+	if cur.delay, cur.rest = 0, (rest{}); cur.fault == nil {
 		return
 	}
 	if key := cur.fault; c.setFault(cur, nil, nil) {
@@ -64,7 +64,13 @@ func (c *copier) fail(cur *cursor, err error) {
 	if errors.As(err, new(*RecordError)) {
 		key = cur.TopicPartition
 	}
+	surveyAt := c.surveyAt
 	c.failEach([]*cursor{cur}, key, err, "topic", cur.Topic)
+	if needsOperator(err) || cur.rest.sent > 0 && errors.As(err, new(*kerr.Error)) {
+		c.beginRest(cur, err)
+		c.surveyAt = surveyAt
+		c.surveyBy(cur.retryAt)
+	}
 }
 
 // routeFault is the key of a fault that is logged once for all partitions of a topic.
@@ -106,9 +112,8 @@ func (c *copier) pause(cur *cursor) {
 	cur.rewind()
 	cur.running, cur.delay = false, base.NextDelay(cur.delay, retryMin, retryMax)
 	cur.retryAt = time.Now().Add(cur.delay - time.Duration(c.jitter*float64(cur.delay)))
-	if cur.retryAt.Before(c.surveyAt) {
-		c.surveyAt = cur.retryAt
-	}
+	cur.rest.usual = time.Time{}
+	c.surveyBy(cur.retryAt)
 }
 
 // disconnect drops the producer, and stops the cursors that use it.

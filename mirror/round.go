@@ -22,6 +22,8 @@ const (
 	heldBytesMax = 2 * windowMax
 	// Upper bounds on what the encoding adds to a record in a batch of its own, and to each header.
 	recordOverhead, headerOverhead = 256, 10
+	// copyOverhead is what the encoding and the origin header usually add to a record.
+	copyOverhead = 64
 )
 
 // round is the records that are sent together.
@@ -66,6 +68,14 @@ func (r *round) reset() {
 	}
 	*r = round{entries: r.entries[:0]}
 }
+
+// hasSpace reports whether the round may take another record. The overhead counts while the link limits the window.
+func (r *round) hasSpace(w *window) bool {
+	return r.bytes < w.bytes && (w.bytes == w.max || r.wireBytes() < w.bytes) && r.held < heldBytesMax && len(r.entries) < roundEntriesMax
+}
+
+// wireBytes estimates the size of the round's batches before compression.
+func (r *round) wireBytes() int { return r.bytes + r.sent*copyOverhead }
 
 func (r *round) add(cur *cursor, next int64) *entry {
 	r.entries = slices.Grow(r.entries, 1)[:len(r.entries)+1]
@@ -116,7 +126,7 @@ func (c *copier) take(ctx context.Context, ch *chunk, end int64) (ended bool, er
 		c.noteFetch(ch)
 	}
 	defer c.noteGap(ch)
-	for r.bytes < c.window.bytes && r.held < heldBytesMax && len(r.entries) < roundEntriesMax && (end == 0 || from.next < end) {
+	for r.hasSpace(&c.window) && (end == 0 || from.next < end) {
 		passed := from.next
 		rec := from.read()
 		if rec == nil {
@@ -218,6 +228,10 @@ func (c *copier) noteFetch(ch *chunk) {
 	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) {
 		p.state.Synced, p.end, p.fetched = cur.state.Synced, max(p.end, ch.data.HighWatermark), c.tracker.tickLocked()
 		p.verified = p.fetched
+		if !p.listedAt.IsZero() && p.end == ch.data.HighWatermark && c.source.pace.isRemote { // the response replaces a listing
+			p.start, p.stateEnd, p.fetchedAt = max(p.start, min(ch.data.LogStartOffset, p.state.Next)), p.end, ch.began.Add(ch.took)
+			p.keepFresh(p.fetchedAt, c.source.pace.idleFetchWait())
+		}
 	})
 }
 

@@ -48,7 +48,7 @@ type PartitionStatus struct {
 	Partition int32
 	// Offset is the first source offset that is not copied, or -1 if it is unknown.
 	Offset leat.Offset
-	// Lag is the number of offsets that the source has from Offset on. The source is listed every 5 s. Lag is -1 if it is
+	// Lag is the number of offsets that the source has from Offset on. It is usually at most 5 s old, and -1 if it is
 	// unknown, for example while the source is unreachable.
 	Lag int64
 	// LastCopy is when the target last acknowledged a record, or zero.

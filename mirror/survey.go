@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -11,19 +12,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/mirrorstate"
 	"github.com/leatlog/leat/internal/properties"
 )
-
-// surveyInterval is the longest time between surveys.
-const surveyInterval = 15 * time.Second
 
 // survey describes the topics on both sides, stops the cursors that no longer fit them, and resumes those whose
 // backoff has ended.
 func (c *copier) survey(ctx context.Context) {
 	began := time.Now()
-	c.surveyAt = began.Add(surveyInterval)
+	c.expireExtension()
 	err := c.surveyTopics(ctx, began)
+	// Originals that are due soon need surveys too.
+	isIdle := c.cfg.DeleteAfter >= pruneInterval || !slices.ContainsFunc(c.cursors, func(cur *cursor) bool { return cur.originals != nil && len(cur.originals.Spans) > 0 })
+	c.surveyed = time.Now() // a slow survey must leave time for records
+	c.surveyAt = c.surveyed.Add(c.surveyInterval(isIdle))
 	if err != nil {
 		c.failAll(err)
 	}
@@ -31,14 +34,32 @@ func (c *copier) survey(ctx context.Context) {
 		c.surveyAt = time.Now().Add(watchInterval)
 	}
 	for _, cur := range c.cursors {
-		if !cur.running && cur.retryAt.Before(c.surveyAt) {
-			c.surveyAt = cur.retryAt
+		if !cur.running {
+			c.surveyBy(cur.retryAt)
 		}
 	}
 	c.commit(ctx) // the errors become visible, and a cursor copies only once its epoch is committed
 	if c.cfg.DeleteAfter > 0 && !began.Before(c.pruneAt) && err == nil {
 		c.pruneAt = began.Add(min(c.cfg.DeleteAfter, pruneInterval))
 		c.prune(c.finish) // a run that ends after one Flush must free space too
+	}
+}
+
+// surveyInterval returns the time between surveys that suits both sides.
+func (c *copier) surveyInterval(isIdle bool) time.Duration {
+	targets := 0
+	for _, r := range c.routes {
+		if r.target != nil {
+			targets += len(r.target.leaders)
+		}
+	}
+	return max(c.source.pace.every(surveyInterval, len(c.cursors), isIdle), c.target.pace.every(surveyInterval, targets, isIdle))
+}
+
+// surveyBy makes the next survey start no later than t.
+func (c *copier) surveyBy(t time.Time) {
+	if t.Before(c.surveyAt) {
+		c.surveyAt = t
 	}
 }
 
@@ -54,7 +75,7 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 	})
 	resuming := c.readCommits(ctx, due)
 
-	targets, err := c.target.describe(ctx, c.cfg.targetTopics(), maxMessageBytes)
+	targets, err := c.target.describe(ctx, c.cfg.targetTopics(), maxMessageBytes, timestampBeforeMax, timestampAfterMax)
 	if err != nil {
 		return err
 	}
@@ -67,7 +88,7 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 		return err != nil
 	})
 	if c.producer == nil && len(resuming) > 0 {
-		if c.producer, err = newProducer(ctx, c.target, c.cfg); err != nil {
+		if err := c.connect(ctx); err != nil {
 			return fmt.Errorf("target: %w", err)
 		}
 	}
@@ -110,6 +131,9 @@ func (c *copier) reshape(sources map[string]*topic) (available []*route) {
 			}
 			r.cursors, r.recreated = nil, true
 		}
+		if r.source != nil && len(r.cursors) < len(t.leaders) {
+			base.Signal(c.tracker.relist)
+		}
 		r.source, r.sourceID = t, cmp.Or(t.id, r.sourceID)
 		for n := int32(len(r.cursors)); n < t.partitions(); n++ {
 			r.cursors = append(r.cursors, &cursor{TopicPartition: t.partition(n), route: r, origin: originPrefix(t.id, n)})
@@ -151,6 +175,9 @@ func (c *copier) setTarget(ctx context.Context, r *route, targets map[string]*to
 	case c.cfg.ExactlyOnce && len(r.cursors) > mirrorstate.CheckpointsMax*len(t.leaders):
 		return c.target.topicError(t.name, settingError(fmt.Sprintf("exactly-once needs a partition for every %d of the source's %d",
 			mirrorstate.CheckpointsMax, len(r.cursors))))
+	}
+	if r.target != nil && (r.target.id != t.id || !maps.Equal(r.target.configs, t.configs)) {
+		c.endRests(r.cursors)
 	}
 	r.target = t
 	return nil

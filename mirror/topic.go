@@ -33,6 +33,9 @@ const (
 	maxCompactionLag = "max.compaction.lag.ms"
 	rowTTL           = "leat.row.ttl.ms"
 	timestampType    = "message.timestamp.type"
+
+	timestampBeforeMax = "message.timestamp.before.max.ms"
+	timestampAfterMax  = "message.timestamp.after.max.ms"
 )
 
 // topic describes a topic of the source or the target at one time.
@@ -161,6 +164,7 @@ func (c *cluster) describe(ctx context.Context, names []string, further ...strin
 			t.configs[config.Name] = wire.String(config.Value)
 		}
 		t.keeps, t.clock = retentionOf(t), clockOf(t)
+		delete(t.configs, properties.NodeTime) // so that configs can be compared
 	}
 	return all, nil
 }

@@ -14,9 +14,6 @@ import (
 	"github.com/leatlog/leat/internal/statelog"
 )
 
-// staleAfter is the age from which the end of a source partition is unknown.
-const staleAfter = 3 * watchInterval
-
 // tracker holds what the goroutines of a mirror know about the source partitions. Status and Flush read it, and the
 // source group stores it.
 type tracker struct {
@@ -24,6 +21,7 @@ type tracker struct {
 	names  []string // of the source topics, sorted
 	faults *statelog.Log
 	relist chan struct{} // wakes the watcher; never closed
+	retry  chan struct{} // makes the copier end its rests; never closed
 
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced after each change; nil while nobody waits
@@ -65,6 +63,8 @@ type topicView struct {
 type partitionView struct {
 	start, end int64
 	listedAt   time.Time // zero if start and end are unknown
+	fetchedAt  time.Time // when a Fetch response last confirmed them
+	staleAt    time.Time // from when they are too old for a lag
 	listErr    error
 	fetched    int64 // the tracker's clock at the last Fetch response, which also has the end
 	verified   int64 // the clock when the copier last found that state fits the source
@@ -82,9 +82,16 @@ type partitionView struct {
 	pruneErr error
 }
 
+// keepFresh notes that the bounds were current at a time, and are due again after an interval.
+func (p *partitionView) keepFresh(at time.Time, interval time.Duration) {
+	if staleAt := at.Add(3 * interval); staleAt.After(p.staleAt) {
+		p.staleAt = staleAt
+	}
+}
+
 func newTracker(cfg *Config) *tracker {
 	t := &tracker{name: cfg.Name, names: cfg.sourceTopics(), faults: statelog.New(cfg.Logger, base.SystemClock{}),
-		relist: make(chan struct{}, 1), topics: make(map[string]*topicView)}
+		relist: make(chan struct{}, 1), retry: make(chan struct{}, 1), topics: make(map[string]*topicView)}
 	for _, name := range t.names {
 		t.topics[name] = &topicView{target: cfg.Topics[name]}
 	}
@@ -228,7 +235,7 @@ func (t *tracker) status() Status {
 			if p.known || t.role == Stopped && p.state.Source != "" {
 				one.Offset = leat.Offset(p.state.Next)
 			}
-			if v.isCurrent(p) && time.Since(p.listedAt) < staleAfter {
+			if v.isCurrent(p) && !p.listedAt.IsZero() && time.Now().Before(p.staleAt) {
 				one.Lag = admin.Lag(p.state.Next, p.start, p.end)
 			}
 			if one.Lag == 0 && one.Err == nil && !p.resumed && p.state.Target != "" { // the copies may be on a clone of the target
@@ -262,6 +269,7 @@ type flush struct {
 
 func (t *tracker) beginFlush() *flush {
 	defer base.Signal(t.relist)
+	defer base.Signal(t.retry)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return &flush{began: t.tickLocked(), ends: make(map[base.TopicPartition]int64), known: make(map[string]int)}

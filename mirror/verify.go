@@ -35,7 +35,9 @@ func (c *copier) findInSource(ctx context.Context, cur *cursor, at mirrorstate.C
 	if at.Source != cur.route.source.id {
 		return absent, nil
 	}
-	return c.source.probe(cur.route.source, cur.Partition).find(ctx, at.Next, at.Read-1, func(r *recordbatch.Record) bool { return checksum(r) == at.Sum })
+	p := c.source.probe(cur.route.source, cur.Partition)
+	p.proof = &cur.sourceProof
+	return p.find(ctx, at.Next, at.Read-1, int64(at.Sum), func(r *recordbatch.Record) int64 { return int64(checksum(r)) })
 }
 
 // verifySource returns errSourceChanged if a running cursor's state does not belong to the source's current log.
@@ -63,7 +65,7 @@ func (c *copier) verifyTarget(ctx context.Context, cur *cursor, at mirrorstate.C
 	if at.Target != target.id {
 		return c.targetChanged(target.name, fmt.Sprintf("its id was %s and is now %s", at.Target, target.id))
 	}
-	found, err := c.target.findCopy(ctx, target, at)
+	found, err := c.target.findCopy(ctx, target, at, &cur.targetProof)
 	switch {
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return nil
@@ -80,14 +82,18 @@ func lacksCopy(at mirrorstate.Checkpoint) string {
 	return fmt.Sprintf("partition %d lacks the copy at offset %d", at.To, at.End-1)
 }
 
-// findCopy looks for the last copy of a checkpoint in a target topic.
-func (c *cluster) findCopy(ctx context.Context, target *topic, at mirrorstate.Checkpoint) (finding, error) {
+// findCopy looks for the last copy of a checkpoint in a target topic. known may be nil.
+func (c *cluster) findCopy(ctx context.Context, target *topic, at mirrorstate.Checkpoint, known *proof) (finding, error) {
 	if at.Target != target.id {
 		return absent, nil
 	}
-	return c.probe(target, at.To).find(ctx, at.End, at.End-1, func(r *recordbatch.Record) bool {
-		origin, ok := originOf(r, originPrefix(at.Source, at.Partition))
-		return ok && origin == at.Origin
+	p := c.probe(target, at.To)
+	p.proof = known
+	return p.find(ctx, at.End, at.End-1, at.Origin, func(r *recordbatch.Record) int64 {
+		if origin, ok := originOf(r, originPrefix(at.Source, at.Partition)); ok {
+			return origin
+		}
+		return -1
 	})
 }
 
@@ -95,7 +101,7 @@ func (c *cluster) findCopy(ctx context.Context, target *topic, at mirrorstate.Ch
 // then the mirror of a clone that has missed it.
 func (c *copier) verifyStop(ctx context.Context, cur *cursor) error {
 	if s := &cur.state; !cur.stopChecked && s.Stopped == lacksCopy(s.Checkpoint) {
-		found, err := c.target.findCopy(ctx, cur.route.target, s.Checkpoint)
+		found, err := c.target.findCopy(ctx, cur.route.target, s.Checkpoint, nil)
 		if cur.stopChecked = err == nil || needsOperator(err); found == present {
 			s.Stopped = ""
 		}

@@ -17,15 +17,16 @@ import (
 	"github.com/leatlog/leat/internal/mirrorstate"
 )
 
-// watchInterval is the time between listings of the source.
-const watchInterval = 5 * time.Second
-
 // watch lists the source until ctx ends, so that the lag does not depend on the copier's progress. The active mirror
 // also commits its status, and the others read it. reshaped is signaled when a topic or partition appears or disappears.
 func (r *run) watch(ctx context.Context, role Role, reshaped chan<- struct{}) {
+	var listed time.Time // zero if a listing is wanted
 	for {
-		if r.list(ctx, role) {
-			base.Signal(reshaped)
+		if listed.IsZero() || r.isListingDue(listed) {
+			if r.list(ctx, role) {
+				base.Signal(reshaped)
+			}
+			listed = time.Now()
 		}
 		if role == Active {
 			r.saveStatus(ctx)
@@ -33,10 +34,43 @@ func (r *run) watch(ctx context.Context, role Role, reshaped chan<- struct{}) {
 		select {
 		case <-time.After(watchInterval):
 		case <-r.tracker.relist:
+			listed = time.Time{}
 		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+// isListingDue reports whether a partition needs a listing. Those that Fetch responses keep current need none.
+func (r *run) isListingDue(last time.Time) bool {
+	t, pace := r.tracker, r.source.pace
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.shared[sourceFault].err != nil || t.shared[groupFault].err != nil {
+		return true
+	}
+	partitions, now := 0, time.Now()
+	for _, v := range t.topics {
+		partitions += len(v.partitions)
+	}
+	isDue := func(isPaused bool) bool { return now.Sub(last) >= pace.every(watchInterval, partitions, isPaused) }
+	for _, v := range t.topics {
+		if (v.fault.err != nil || len(v.partitions) == 0) && isDue(false) {
+			return true
+		}
+		for _, p := range v.partitions {
+			isFetched := !p.listedAt.IsZero() && now.Sub(p.fetchedAt) < pace.idleFetchWait()+fetchWait
+			if !isFetched && isDue(p.isPaused() && p.staleAt.Sub(now) > 2*watchInterval) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isPaused reports whether a partition waits for an operator. Its lag then need not be exact.
+func (p *partitionView) isPaused() bool {
+	return p.fault.err != nil && p.end > p.state.Next && needsOperator(p.fault.err)
 }
 
 // list updates the tracker from the source, and reports whether the set of partitions has changed.
@@ -56,7 +90,7 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 		r.checkTargets(ctx, commits)
 	}
 	bounds.Ends = r.source.offsetsAt(ctx, leadersOf(topics...), admin.Latest)
-	now, overtaken := time.Now(), make(map[string]error)
+	now, overtaken, partitions := time.Now(), make(map[string]error), len(partitionsOf(topics...))
 	if ctx.Err() != nil {
 		return false
 	}
@@ -98,6 +132,7 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 					p.listedAt, p.listErr = time.Time{}, fmt.Errorf("source %w", p.listErr)
 				} else {
 					p.listedAt = now
+					p.keepFresh(now, r.source.pace.every(watchInterval, partitions, p.isPaused()))
 				}
 				if c, ok := commits[tp]; ok {
 					p.follow(c, topic.id, r.checks[tp], role, t.clock)

@@ -1,6 +1,9 @@
 package mirror
 
-import "time"
+import (
+	"iter"
+	"time"
+)
 
 const (
 	// windowMin and windowMax bound the bytes of a round, and of a Fetch request.
@@ -12,7 +15,10 @@ const (
 )
 
 // window adapts the size of transfers to the speed of the link.
-type window struct{ bytes, max int }
+type window struct {
+	bytes, max int
+	throttled  bool // a quota applies, which allows bursts that say nothing about its rate
+}
 
 // newWindow returns a window of at most one second of a rate limit. 0 means no limit.
 func newWindow(bytesPerSecond int64) window {
@@ -33,5 +39,26 @@ func (w *window) observe(bytes int, took time.Duration) {
 		return
 	}
 	fits := float64(bytes) * float64(windowTime) / float64(max(took, time.Millisecond))
-	w.bytes = min(max(int(min(fits, float64(4*w.bytes))), windowMin), w.max)
+	grown := 4 * w.bytes
+	if w.throttled {
+		grown = w.bytes + w.bytes/16
+	}
+	w.bytes = min(max(int(min(fits, float64(grown))), windowMin), w.max)
+}
+
+// inWindows yields consecutive parts of items that each fill w, and adapts w to the time that the caller takes for them.
+func inWindows[T any](w *window, items []T, size func(T) int) iter.Seq[[]T] {
+	return func(yield func([]T) bool) {
+		for rest := items; len(rest) > 0; {
+			n, bytes, began := 0, 0, time.Now()
+			for ; n < len(rest) && bytes < w.bytes; n++ {
+				bytes += size(rest[n])
+			}
+			if !yield(rest[:n]) {
+				return
+			}
+			w.observe(bytes, time.Since(began))
+			rest = rest[n:]
+		}
+	}
 }

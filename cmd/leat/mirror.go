@@ -148,6 +148,7 @@ func (a *app) mirrorRunCommand() *cobra.Command {
 	flags.DurationVar(&f.config.DeleteAfter, "delete-after", 0, "delete source records this long after their copy")
 	flags.BoolVar(&f.config.IgnoreTargetRetention, "ignore-target-retention", false, "also copy records that the target will delete on arrival")
 	flags.Var((*byteSize)(&f.config.BytesPerSecond), "bytes-per-second", "limit the rate of keys, values and headers, such as 500KiB")
+	flags.DurationVar(&f.config.PollInterval, "poll-interval", 0, "shortest time between periodic checks, up to 5m, for a metered link")
 	flags.BoolVar(&exitAtEnd, "exit-at-end", false, "exit once the records that exist now are copied; exit with 1 if any is lost or rejected")
 	flags.StringVar(&metrics, "metrics", "", "serve Prometheus metrics at this `host:port`")
 	flags.BoolVar(&insecure, "insecure", false, "allow a --metrics address that is not loopback")
@@ -157,6 +158,8 @@ func (a *app) mirrorRunCommand() *cobra.Command {
 			return usagef("--topic is required")
 		case f.config.DeleteAfter < 0 || flags.Changed("delete-after") && f.config.DeleteAfter == 0:
 			return usagef("--delete-after must be positive")
+		case f.config.PollInterval < 0 || f.config.PollInterval > 5*time.Minute:
+			return usagef("--poll-interval must be from 0 to 5m")
 		case f.config.BytesPerSecond < 0:
 			return usagef("--bytes-per-second must not be negative")
 		}

@@ -209,6 +209,7 @@ func TestMirrorUsageErrors(t *testing.T) {
 			"groups m billing":                                "--target-brokers or --target-config is required",
 			run:                                               "--target-brokers or --target-config is required",
 			run + "--delete-after 0" + target:                 "--delete-after must be positive",
+			run + "--poll-interval 1h" + target:               "--poll-interval must",
 			run + "--bytes-per-second -1" + target:            "--bytes-per-second",
 			run + "--metrics 0.0.0.0:0" + target:              "hint: set --insecure",
 			run + "--metrics nowhere" + target:                "must have the form host:port",

@@ -1,0 +1,253 @@
+package mirror_test
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/mirror"
+)
+
+// thin is a link of 64 kbit/s.
+var thin = faultnet.Conditions{BytesPerSecond: 8000, Latency: 100 * time.Millisecond}
+
+// meter counts the traffic to a site. Each connection has its own queue, which stands for its socket's send buffer.
+type meter struct {
+	*site
+	bytes, dials atomic.Int64
+	producing    atomic.Pointer[string] // the host of the connection with the last large write
+}
+
+func (m *meter) options() []kgo.Opt {
+	return []kgo.Opt{kgo.SeedBrokers(siteAddr), kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
+		host := fmt.Sprint("metered", m.dials.Add(1))
+		c, err := m.link.net.Node(host).Dial(ctx, addr)
+		return meteredConn{c, m, host}, err
+	})}
+}
+
+type meteredConn struct {
+	net.Conn
+	meter *meter
+	host  string
+}
+
+func (c meteredConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.meter.bytes.Add(int64(n))
+	return n, err
+}
+
+func (c meteredConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	if c.meter.bytes.Add(int64(n)); n > 10_000 {
+		c.meter.producing.Store(&c.host)
+	}
+	return n, err
+}
+
+// startOver runs a mirror beside one site, which reaches the other through hub.
+func (w *world) startOver(hub *meter, cfg mirror.Config, options ...kgo.Opt) *running {
+	remote := mirror.Remote(append(hub.options(), options...)...)
+	if hub.site == w.source {
+		return run(w.t, remote, mirror.Local(w.target.Log), cfg)
+	}
+	return run(w.t, mirror.Local(w.source.Log), remote, cfg)
+}
+
+func inBothDirections(t *testing.T, test func(t *testing.T, w *world, hub *meter)) {
+	t.Parallel()
+	t.Run("sending", func(t *testing.T) {
+		inBothModes(t, func(t *testing.T, w *world) { test(t, w, &meter{site: w.target}) })
+	})
+	t.Run("pulling", func(t *testing.T) {
+		inBothModes(t, func(t *testing.T, w *world) { test(t, w, &meter{site: w.source}) })
+	})
+}
+
+// upTo limits the version of one API, in addition to the mirror's own limits.
+func upTo(api kmsg.Key, version int16) kgo.Opt {
+	versions := kversion.V4_0_0()
+	versions.SetMaxKeyVersion(int16(api), version)
+	return kgo.MaxVersions(versions)
+}
+
+func TestLargestRecordCrossesThinLink(t *testing.T) {
+	inBothDirections(t, func(t *testing.T, w *world, hub *meter) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, "0", padded([]string{"1"}, 1_040_000)[0], "2")
+		hub.link.net.SlowAll(thin)
+		m := w.startOver(hub, w.config(), upTo(kmsg.Produce, 11)) // a transaction's time then starts before its first batch
+		require.NoError(t, m.tryFlush(6*time.Minute))
+		assert.Equal(t, numbers(0, 3), unpadded(w.target.copies(0)))
+		if !w.exactlyOnce || hub.site == w.source {
+			assert.Less(t, hub.bytes.Load(), int64(1_200_000), "the record crosses once")
+			assert.Zero(t, m.Status().Failures)
+			return
+		}
+		time.Sleep(20 * time.Minute)
+		described, err := kadm.NewClient(w.target.client()).DescribeTransactions(t.Context(), group)
+		require.NoError(t, err)
+		assert.EqualValues(t, 10_000, described[group].TimeoutMillis, "the longer timeout has ended")
+	})
+}
+
+func TestLinkThatBecomesThinRepeatsNothing(t *testing.T) {
+	inBothDirections(t, func(t *testing.T, w *world, hub *meter) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, padded(numbers(0, 200), 10_000)...)
+		m := w.startOver(hub, w.config())
+		m.flush()
+		hub.link.net.SlowAll(thin)
+		w.source.add(0, padded(numbers(200, 400), 10_000)...)
+		require.NoError(t, m.tryFlush(20*time.Minute))
+		assert.Equal(t, numbers(0, 400), unpadded(w.target.copies(0)))
+	})
+}
+
+func TestResumeOnThinLinkDownloadsNoBatch(t *testing.T) {
+	inBothDirections(t, func(t *testing.T, w *world, hub *meter) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, padded(numbers(0, 900), 1000)...)
+		m := w.start()
+		m.flush()
+		m.stop()
+		hub.link.net.SlowAll(thin)
+		w.source.add(0, "900")
+		require.NoError(t, w.startOver(hub, w.config()).tryFlush(30*time.Second))
+		assert.Less(t, hub.bytes.Load(), int64(30_000))
+	})
+}
+
+func TestSilentConnectionAfterLargeBatchRepeatsNothing(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		hub := &meter{site: w.target}
+		m := w.startOver(hub, w.config())
+		w.source.add(0, padded([]string{"0"}, 500_000)...)
+		m.flush()
+		hub.link.net.CutOneWay("site", *hub.producing.Load())
+		w.source.add(0, "1")
+		require.NoError(t, m.tryFlush(20*time.Second))
+		assert.Equal(t, numbers(0, 2), unpadded(w.target.copies(0)))
+	})
+}
+
+func TestQuotaIsNoFault(t *testing.T) {
+	inBothDirections(t, func(t *testing.T, w *world, hub *meter) {
+		const records, size, quota = 400, 10_000, 20_000
+		_, err := kadm.NewClient(hub.client()).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{Entity: kadm.ClientQuotaEntity{{Type: "client-id"}},
+			Ops: []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: quota}, {Key: "consumer_byte_rate", Value: quota}}}})
+		require.NoError(t, err)
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, padded(numbers(0, records), size)...)
+		m := w.startOver(hub, w.config())
+		require.NoError(t, m.tryFlush(records*size/quota*time.Second*5/4))
+		assert.Equal(t, numbers(0, records), unpadded(w.target.copies(0)))
+		assert.Zero(t, m.Status().Failures)
+	})
+}
+
+func TestThrottledVerificationIsNoFault(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, padded([]string{"0"}, 20_000)...)
+		_, err := kadm.NewClient(w.target.client()).AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{Entity: kadm.ClientQuotaEntity{{Type: "client-id"}},
+			Ops: []kadm.AlterClientQuotaOp{{Key: "consumer_byte_rate", Value: 1000}}}})
+		require.NoError(t, err)
+		for range 3 { // the second run exhausts the quota
+			m := w.start()
+			m.flush()
+			m.stop()
+			assert.Zero(t, m.Status().Failures)
+		}
+	})
+}
+
+// commitConn fails a test if a commit would exceed a batch of Kafka's offsets topic.
+type commitConn struct {
+	net.Conn
+	t       *testing.T
+	request []byte
+}
+
+func (c *commitConn) Write(b []byte) (int, error) {
+	if c.request = append(c.request, b...); len(c.request) == 4+int(binary.BigEndian.Uint32(c.request)) {
+		const keyBytes = 500 // with the names of this test
+		assert.Less(c.t, len(c.request)+keyBytes*strings.Count(string(c.request), `"epoch"`), 1<<20)
+		c.request = nil
+	}
+	return c.Conn.Write(b)
+}
+
+func TestCommitsFitKafkasBatchLimit(t *testing.T) {
+	inWorld(t, true, func(t *testing.T, w *world) {
+		const partitions = 1200
+		cfg, topic := w.config(), strings.Repeat("t", 249)
+		cfg.Name, cfg.Topics = strings.Repeat("m", 200), map[string]string{topic: ""}
+		w.source.create(topic, leat.TopicConfig{Partitions: partitions})
+		var records []leat.Record
+		for n := range int32(partitions) {
+			records = append(records, leat.Record{Topic: topic, Partition: n})
+		}
+		w.source.write(records...)
+		checked := func(s *site) mirror.Endpoint {
+			return mirror.Remote(kgo.SeedBrokers(siteAddr), kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+				c, err := s.link.dial(ctx, network, addr)
+				return &commitConn{Conn: c, t: t}, err
+			}))
+		}
+		run(t, checked(w.source), checked(w.target), cfg).flush()
+		for s, prefix := range map[*site]string{w.source: "leat-mirror.", w.target: "leat-mirror-checkpoints."} {
+			offsets, err := s.GroupOffsets(t.Context(), prefix+cfg.Name)
+			require.NoError(t, err)
+			assert.Equal(t, partitions, len(offsets))
+		}
+	})
+}
+
+func TestSourceWithoutFreeFetchSession(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.restart(leat.WithKafkaLimits(leat.KafkaLimits{FetchSessionPartitions: 2}))
+		w.source.create("in", leat.TopicConfig{Partitions: 2})
+		m := w.start()
+		m.flush()
+		w.source.grow("in", 3) // the broker ends the session, and grants no other
+		for n := range int32(3) {
+			w.source.add(n, "value")
+			m.flush()
+		}
+		assert.Len(t, w.target.read("out"), 3)
+		assert.Zero(t, m.Status().Failures)
+	})
+}
+
+func TestStandbyThatJoinsDelaysNoRecordOnMeteredLink(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		metered := func(c *mirror.Config) { c.PollInterval = 5 * time.Minute }
+		m := w.start(metered)
+		m.flush()
+		standby := w.start(metered)
+		for i := range 8 {
+			time.Sleep(time.Minute)
+			w.source.add(0, fmt.Sprint(i))
+			require.NoError(t, m.tryFlush(5*time.Second))
+		}
+		assert.Equal(t, mirror.Standby, standby.Status().Role)
+	})
+}

@@ -1,0 +1,121 @@
+package mirror_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/mirror"
+)
+
+// The TestTraffic tests are the benchmark behind the traffic table in docs/reference/mirror.md. They run on virtual time.
+
+// daily returns the traffic of the next period, in MB a day.
+func (m *meter) daily(period time.Duration) float64 {
+	before := m.bytes.Load()
+	time.Sleep(period)
+	mb := float64(m.bytes.Load()-before) / 1e6 * float64(day) / float64(period)
+	m.t.Logf("%s: %.2f MB a day", m.t.Name(), mb)
+	return mb
+}
+
+func TestTrafficWhileIdle(t *testing.T) {
+	t.Parallel()
+	for interval, limits := range map[time.Duration]struct{ sending, pulling float64 }{0: {3, 10}, 5 * time.Minute: {1, 1.5}} {
+		t.Run(fmt.Sprint("PollInterval=", interval), func(t *testing.T) {
+			inBothDirections(t, func(t *testing.T, w *world, hub *meter) {
+				w.source.create("in", leat.TopicConfig{Partitions: 12})
+				w.source.add(0, "0")
+				cfg, limit := w.config(), limits.sending
+				if hub.site == w.source {
+					limit = limits.pulling
+				}
+				cfg.PollInterval = interval
+				m := w.startOver(hub, cfg)
+				time.Sleep(2 * time.Minute)
+				assert.Less(t, hub.daily(testenv.Size(10*time.Minute, 2*time.Hour)), limit)
+				for range 60 {
+					require.Zero(t, m.Status().Lag())
+					time.Sleep(time.Second)
+				}
+				w.source.add(7, "1")
+				time.Sleep(time.Second)
+				assert.Equal(t, []string{"1"}, w.target.copies(7), "records do not wait for a poll")
+
+				w.source.grow("in", 13)
+				w.source.add(12, "2")
+				time.Sleep(max(interval, time.Minute) + 40*time.Second)
+				assert.Len(t, w.target.read("out"), 3)
+				assert.Zero(t, m.Status().Lag())
+				assert.Zero(t, m.Status().Failures)
+			})
+		})
+	}
+}
+
+func TestTrafficWhilePaused(t *testing.T) {
+	inBothDirections(t, func(t *testing.T, w *world, hub *meter) {
+		w.source.create("in", forever)
+		w.target.create("out", leat.TopicConfig{MessageTimestampBeforeMax: day})
+		size := testenv.Size(50, 1000) // the batch decides how long the backoff grows
+		var batch []leat.Record
+		for _, value := range padded(numbers(0, 900), size) {
+			batch = append(batch, leat.Record{Topic: "in", Value: []byte(value)})
+		}
+		w.source.write(batch...)
+		batch[0].Timestamp = time.Now().Add(-2 * day)
+		w.source.write(batch...)
+		w.source.write(batch...)
+		m := w.startOver(hub, w.config(), upTo(kmsg.Fetch, 11)) // returns whole batches, like Kafka
+		time.Sleep(testenv.Size(15*time.Minute, 6*time.Hour))
+		assert.Less(t, hub.daily(testenv.Size(30*time.Minute, 12*time.Hour)), 20.0)
+		assert.ErrorAs(t, m.Status().Err(), new(*mirror.RecordError))
+		assert.EqualValues(t, 1800, m.Status().Lag())
+
+		w.target.alter("out", func(c *leat.TopicConfig) { c.MessageTimestampBeforeMax = 0 })
+		assert.Less(t, await(t, "the copy", func() bool { return m.Status().Records == 2700 }), 90*time.Second)
+	})
+}
+
+func TestTrafficOfTrickle(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		const partitions = 500
+		w.source.create("in", leat.TopicConfig{Partitions: partitions})
+		byMirror, byConsumer := &meter{site: w.source}, &meter{site: w.source}
+		m := w.startOver(byMirror, w.config())
+		consumer, err := kgo.NewClient(append(byConsumer.options(), kgo.ConsumeTopics("in"), kgo.DisableClientMetrics())...)
+		require.NoError(t, err)
+		defer consumer.Close()
+		ctx, cancel := context.WithCancel(t.Context())
+		var polling sync.WaitGroup
+		defer polling.Wait()
+		defer cancel()
+		polling.Go(func() {
+			for ctx.Err() == nil {
+				consumer.PollFetches(ctx)
+			}
+		})
+		time.Sleep(time.Minute)
+		byMirror.bytes.Store(0)
+		byConsumer.bytes.Store(0)
+		seconds := testenv.Size(100, 1000)
+		for i, value := range padded(numbers(0, seconds), 100) {
+			w.source.add(int32(i%partitions), value)
+			time.Sleep(time.Second)
+		}
+		ratio := float64(byMirror.bytes.Load()) / float64(byConsumer.bytes.Load())
+		t.Logf("%.1f times a consumer's traffic, %.0f MB a day", ratio, float64(byMirror.bytes.Load())/1e6*day.Seconds()/float64(seconds))
+		assert.Less(t, ratio, 5.0)
+		assert.EqualValues(t, seconds, m.Status().Records)
+		assert.Zero(t, m.Status().Lag())
+	})
+}
