@@ -179,7 +179,9 @@ func (t *tracker) adopt(tp base.TopicPartition, committed *mirrorstate.State, in
 			p.state.Source = cmp.Or(p.state.Source, initial.Source)
 		default:
 			p.state.Doubtful = p.state.Doubtful || committed.Compare(p.saved.Checkpoint) < 0
-			p.saved = *committed
+			if p.saved = *committed; committed.Compare(p.state.Checkpoint) == 0 { // the bound changes without the checkpoint
+				p.state.Bound = committed.Bound
+			}
 		}
 		if lost > 0 {
 			p.state.Lost, p.state.LostAt = p.state.Lost+lost, mirrorstate.Now()
