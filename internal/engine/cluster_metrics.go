@@ -7,6 +7,7 @@ type ClusterMetrics struct {
 	NodeID                                                        uint64
 	Controller, NoQuorum                                          bool
 	Nodes, FencedNodes, DrainingNodes                             int
+	SickNodes                                                     int
 	ShardReplicas, ShardLeaders, PartitionLeaders                 int
 	MovingShards                                                  int
 	UnderReplicatedPartitions, UnderMinInSyncPartitions           int

@@ -9,6 +9,7 @@ import (
 func (mon *Monitor) CollectMetrics(m *engine.ClusterMetrics) {
 	img := mon.core.Machine.Image()
 	m.NoQuorum = mon.noQuorum.Load()
+	m.SickNodes = len(mon.core.Vitals.All())
 	m.Controller = mon.core.Leaders.Get(raftmeta.MetadataShard).Node == mon.core.Self
 	for b := range img.Brokers() {
 		m.Nodes++

@@ -22,6 +22,7 @@ func TestSlowLeaderStepsAsideAndReturns(t *testing.T) {
 		require.Less(t, c.update(c.second), 20*time.Millisecond)
 		for node := 1; node <= 3; node++ {
 			require.Contains(t, c.alerts(node), fmt.Sprintf("node %d is sick: its disk is slow", c.leader))
+			require.Equal(t, 1, c.Node(node).Metrics().Cluster.SickNodes)
 		}
 
 		c.RepairDisk(c.leader)
