@@ -7,35 +7,42 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/assignor"
 )
 
-// A member that runs in a cluster node is sick while Options.NodeFailing reports that node. It gets only the topics
-// that no other member can take, and has short deadlines.
+// NodeState is the state of the cluster node in whose process a member runs. It is zero for other members.
+type NodeState struct {
+	// Sick means that the member gets only the topics that no other member can take.
+	Sick bool
+	// Gone means that the node is fenced or has restarted. That moves no partition while the member sends
+	// heartbeats, because an overloaded cluster also fences nodes that work.
+	Gone bool
+}
 
 const (
-	// NodeGrace limits the session and rebalance timeouts of a sick member. Members on other nodes
-	// than the coordinator's send a heartbeat every second.
+	// NodeGrace limits the session of a member whose node is sick or gone, and the rebalance timeout on a sick
+	// node. Members on other nodes than the coordinator's send a heartbeat every second.
 	NodeGrace = 4 * time.Second
 	// nodeNotice is the least that remains of such a session. One pause of the whole cluster may have both
 	// fenced the node and delayed the heartbeat.
 	nodeNotice = 500 * time.Millisecond
 )
 
-// NodesChanged reports that results of Options.NodeFailing may have changed. It does not block.
+// NodesChanged reports that results of Options.MemberNode may have changed. It does not block.
 func (c *Coordinator) NodesChanged() {
 	for index := range c.indexes.Range {
 		index.(*topicIndex).markAllStale()
 	}
 }
 
-// limitDeadlines shortens the deadlines of a member that is sick.
+// limitDeadlines shortens a member's deadlines according to the state of its node.
 func (t *tx) limitDeadlines(m *member) {
-	if !t.opts.NodeFailing(m.id) || m.current.epoch == StaticLeaveEpoch {
+	node := t.opts.MemberNode(m.id)
+	if !node.Sick && !node.Gone || m.current.epoch == StaticLeaveEpoch {
 		return
 	}
 	silent := m.sessionTimeout - m.sessionEnds.Sub(t.now)
 	if end := t.now.Add(max(NodeGrace-silent, nodeNotice)); end.Before(m.sessionEnds) && !m.sessionEnds.Equal(m.limited) {
 		m.sessionEnds, m.limited = end, end
 	}
-	if end := t.now.Add(NodeGrace); end.Before(m.revokeEnds) {
+	if end := t.now.Add(NodeGrace); node.Sick && end.Before(m.revokeEnds) {
 		m.revokeEnds = end
 	}
 	t.timers.set(m)
@@ -44,7 +51,7 @@ func (t *tx) limitDeadlines(m *member) {
 // sickMembers returns the ids of the group's sick members, in ascending order.
 func (t *tx) sickMembers(g *group) (ids []string) {
 	for id := range g.members {
-		if t.opts.NodeFailing(id) {
+		if t.opts.MemberNode(id).Sick {
 			ids = append(ids, id)
 		}
 	}

@@ -61,9 +61,9 @@ type Options struct {
 	// Alive reports whether a member is running in this process, in which case its session does not
 	// expire. It must not block. If nil, no member is considered alive.
 	Alive func(group, member string) bool
-	// NodeFailing reports whether a member runs in a node that is sick or fenced, or has restarted since; see
-	// Coordinator.NodesChanged. It must not block. If nil, no member does.
-	NodeFailing func(member string) bool
+	// MemberNode returns the state of a member's node; see Coordinator.NodesChanged. It must not block. If nil, all
+	// nodes are healthy.
+	MemberNode func(member string) NodeState
 	// Logger defaults to discarding all output.
 	Logger *slog.Logger
 	// Partitions is the partition count of __consumer_offsets; default 50
@@ -151,8 +151,8 @@ func (o Options) withDefaults() Options {
 		o.Guard = clockguard.New(o.Clock, o.Logger)
 	}
 	o.steady = base.Steady(o.Clock)
-	if o.NodeFailing == nil {
-		o.NodeFailing = func(string) bool { return false }
+	if o.MemberNode == nil {
+		o.MemberNode = func(string) NodeState { return NodeState{} }
 	}
 	if o.Alive == nil {
 		o.Alive = func(string, string) bool { return false }

@@ -330,5 +330,5 @@ func (e *Engine) GroupMembersLocal() bool { return true }
 // NewMemberID implements engine.GroupBackend.
 func (e *Engine) NewMemberID(bool) (string, time.Duration) { return coordinator.NewMemberID(), 0 }
 
-// NodeFailing implements engine.GroupBackend.
-func (e *Engine) NodeFailing(string) bool { return false }
+// MemberNode implements engine.GroupBackend.
+func (e *Engine) MemberNode(string) coordinator.NodeState { return coordinator.NodeState{} }

@@ -34,18 +34,18 @@ func parseMemberID(id string) (node base.NodeID, epoch base.RaftIndex, ok bool) 
 	return base.NodeID(numbers[0]), base.RaftIndex(numbers[1]), ok
 }
 
-// NodeFailing implements engine.GroupBackend.
-func (g *Groups) NodeFailing(member string) bool {
+// MemberNode implements engine.GroupBackend.
+func (g *Groups) MemberNode(member string) coordinator.NodeState {
 	node, epoch, ok := parseMemberID(member)
 	if !ok {
-		return false
+		return coordinator.NodeState{}
 	}
 	b := g.core.Machine.Image().Broker(node)
 	gone := b != nil && epoch != 0 && (b.Epoch > epoch || b.Epoch == epoch && !b.Live())
-	return gone || g.core.Vitals.Sick(node)
+	return coordinator.NodeState{Sick: g.core.Vitals.Sick(node), Gone: gone}
 }
 
-// followNodes notifies the coordinator when a result of NodeFailing may have changed, until the node closes.
+// followNodes notifies the coordinator when a result of MemberNode may have changed, until the node closes.
 func (g *Groups) followNodes() {
 	w := g.core.Machine.Watch(nil)
 	defer w.Close()

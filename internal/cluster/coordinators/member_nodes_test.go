@@ -9,7 +9,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core/coretest"
 )
 
-func TestNodeFailing(t *testing.T) {
+func TestMemberNode(t *testing.T) {
 	c := coretest.New(t, 3, 1, 3)
 	c.Fence(3)
 	g, live, fenced := NewGroups(c.Core), c.Image().Broker(2).Epoch, c.Image().Broker(3).Epoch
@@ -23,7 +23,7 @@ func TestNodeFailing(t *testing.T) {
 		"leat.3.1":                           false,
 		"3.1.x":                              false,
 	} {
-		require.Equal(t, want, g.NodeFailing(id), id)
+		require.Equal(t, want, g.MemberNode(id).Gone, id)
 	}
 }
 

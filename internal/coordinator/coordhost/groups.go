@@ -122,7 +122,7 @@ func (g *Groups) build(partitions int32) (*coordinator.Coordinator, error) {
 		Clock:             g.o.Clock,
 		Guard:             g.o.Guard,
 		Alive:             g.isActive,
-		NodeFailing:       g.o.Backend.NodeFailing,
+		MemberNode:        g.o.Backend.MemberNode,
 		Logger:            g.o.Logger,
 		Topics:            topics,
 		Bounds:            topics.bounds,
