@@ -30,6 +30,9 @@ const (
 	openTimeout = 10 * time.Second
 	// pauseMin and pauseMax bound the pause after a failure, which doubles.
 	pauseMin, pauseMax = 100 * time.Millisecond, 15 * time.Second
+	// logPauseMax bounds it for a log object whose attempts fail quickly. It is below observedMin, or a successor would take
+	// the pause for silence. Slower attempts may be filling a thin link, and pause for pausePerAttempt times as long.
+	logPauseMax, pausePerAttempt = 2 * idleDelay, 4
 )
 
 // Source is the Log that a Backup copies.
@@ -202,6 +205,7 @@ func (b *Backup) report(activity string, err error) {
 // persist repeats the creation of a log object until its outcome is known.
 func (b *Backup) persist(_ context.Context, request func() error) error {
 	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+		began := time.Now()
 		err := request()
 		if errors.Is(err, errTaken) {
 			return err
@@ -209,7 +213,7 @@ func (b *Backup) persist(_ context.Context, request func() error) error {
 		if b.report(shipping, err); err == nil {
 			return nil
 		}
-		if err := b.sleep(pause); err != nil {
+		if err := b.sleep(min(pause, max(logPauseMax, pausePerAttempt*time.Since(began)))); err != nil {
 			return err
 		}
 	}

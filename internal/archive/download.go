@@ -33,6 +33,7 @@ type download struct {
 	fs     store.FS
 	dir    string
 	report func(Progress)
+	strict bool
 	// successor is nil unless the directory is to replace the writer.
 	successor *successor
 
@@ -109,7 +110,9 @@ func (d *download) run(ctx context.Context) (err error) {
 // logObject is a downloaded log object.
 type logObject struct {
 	header
+	data    []byte // the whole object
 	commits []byte
+	spooled bool
 	err     error
 	turn    chan struct{} // closed when the object may take more memory than smallBytes
 	done    chan struct{} // closed when the other fields are set
@@ -120,14 +123,20 @@ func (d *download) fetch(ctx context.Context, o *logObject) {
 	name := o.at.logName()
 	o.err = objectError(name, bucket.Retry(ctx, func() error {
 		data, err := readLogObject(ctx, d.b, name, o.turn)
-		if err == nil {
-			o.commits, err = decode(name, data, &o.header)
+		if err != nil {
+			return err
 		}
-		if err == nil && (len(o.commits) != o.Size || crc32.Checksum(o.commits, castagnoli) != o.Sum) {
-			err = bucket.ErrCorrupt
-		}
-		return err
+		return o.decode(data)
 	}))
+}
+
+func (o *logObject) decode(data []byte) (err error) {
+	o.data = data
+	o.commits, err = decode(o.at.logName(), data, &o.header)
+	if err == nil && (len(o.commits) != o.Size || crc32.Checksum(o.commits, castagnoli) != o.Sum) {
+		return bucket.ErrCorrupt
+	}
+	return err
 }
 
 // readLogObject returns a whole log object, in a buffer of the size that its header states.
@@ -160,6 +169,13 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (
 	var fetching sync.WaitGroup
 	defer fetching.Wait()
 	defer cancel()
+	var kept spool
+	defer func() { err = errors.Join(err, kept.close()) }()
+	if !d.strict && last > d.m.From+smallAtOnce {
+		if err := kept.open(d.fs, d.dir); err != nil {
+			return false, err
+		}
+	}
 	var ahead []*logObject
 	var applied store.CommitNumber // 0 before the first
 	good, trail := d.m.from, &trail{download: d, nonce: d.m.Nonce, snapshot: d.m.at}
@@ -170,8 +186,12 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (
 	for next := d.m.From; next <= last || len(ahead) > 0; ahead = ahead[1:] {
 		for ; next <= last && len(ahead) < window; next++ {
 			o := &logObject{header: header{at: position{d.m.at.Epoch, next}}, turn: make(chan struct{}), done: make(chan struct{})}
-			ahead = append(ahead, o)
-			fetching.Go(func() { d.fetch(ctx, o) })
+			if ahead = append(ahead, o); kept.load(o, d.m.Nonce) {
+				o.err = context.Cause(ctx)
+				close(o.done)
+			} else {
+				fetching.Go(func() { d.fetch(ctx, o) })
+			}
 		}
 		for ; turns < min(len(ahead), downloadsAtOnce); turns++ {
 			close(ahead[turns].turn)
@@ -195,6 +215,9 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (
 			return false, nil
 		case o.Size > 0 && (applied == 0 && o.After > d.m.After || applied > 0 && o.After != applied):
 			return trail.end(consistent(), o.at) // a gap
+		}
+		if err := kept.keep(o); err != nil {
+			return false, err
 		}
 		for n, commits := o.After+1, o.commits; len(commits) > 0; n++ {
 			t, err := store.CommitTime(commits)

@@ -64,7 +64,7 @@ func (d *download) prune(dir string, sizes map[string]int64) (kept int64, err er
 		path, size := d.fs.PathJoin(dir, name), int64(0)
 		info, err := d.fs.Stat(path)
 		switch {
-		case err != nil:
+		case err != nil, name == spoolName:
 		case info.IsDir():
 			size, err = d.prune(path, sizes)
 		case info.Size() == 0 || info.Size() > sizes[path]:

@@ -15,6 +15,8 @@ const (
 	logBytesPerTableByte = 2
 	// postponedRetentions bounds the age of the newest snapshot, in retentions of at most defaultRetention.
 	postponedRetentions = 7
+	// postponedBytesPerHour bounds the log of a postponed snapshot, which verifyCommits downloads.
+	postponedBytesPerHour = 16 << 20
 )
 
 // postpone reports whether a periodic snapshot would mostly upload old records again. A few writes to each partition make
@@ -25,6 +27,9 @@ func (b *Backup) postpone(last *schedule) bool {
 	if age := now.Sub(last.time); age < 0 || age >= w.postponementMax() || stepBetween(w.newest.skew, w.clock.skew()) != 0 {
 		return false
 	}
+	if float64(b.logged.Load()) > postponedBytesPerHour*now.Sub(last.time).Hours() {
+		return false
+	}
 	// If a read fails, the snapshot meets the same error, and reports it.
 	if needs, err := b.source.Needs(b.ctx); err != nil || b.store.HasRemote() && !slices.Equal(needs.Deleted, last.needs.Deleted) {
 		return false
@@ -33,7 +38,7 @@ func (b *Backup) postpone(last *schedule) bool {
 	if err != nil || max(added, last.excess) <= tableBytesFree+b.logged.Load()/logBytesPerTableByte+max(removed-added, 0) {
 		return false
 	}
-	last.weighed = now
+	last.weighed, w.readBack.needed = now, true
 	return true
 }
 

@@ -127,9 +127,13 @@ func (t *Target) locked(ctx context.Context, others bool, fn func() error) (err 
 
 // Outlast returns a context whose requests to b are repeated during an outage.
 func (t *Target) Outlast(ctx context.Context, b bucket.Bucket) context.Context {
+	return bucket.Outlast(ctx, t.outages(b))
+}
+
+func (t *Target) outages(b bucket.Bucket) bucket.Outages {
 	var mu sync.Mutex
 	var reported time.Time
-	return bucket.Outlast(ctx, bucket.Outages{
+	return bucket.Outages{
 		Available: func(ctx context.Context) bool { return bucket.Responds(ctx, b, absentName) },
 		Retrying: func(err error) {
 			mu.Lock()
@@ -139,20 +143,24 @@ func (t *Target) Outlast(ctx context.Context, b bucket.Bucket) context.Context {
 				t.Retrying(err)
 			}
 		},
-	})
+	}
 }
 
 // restore downloads a time. Unless s is nil, it fences the writer before the result becomes visible.
 func (t *Target) restore(ctx context.Context, v *view, at time.Time, s *successor) error {
-	ctx = t.Outlast(ctx, v.b)
+	outages := t.outages(v.b)
+	if s != nil {
+		outages.Delayed = s.delayed
+	}
+	ctx = bucket.Outlast(ctx, outages)
 	m, err := v.find(ctx, at)
 	if err != nil {
 		return err
 	}
-	d := &download{view: v, m: m, at: at, fs: t.FS, dir: t.path(unfinishedDir), report: t.Progress, successor: s}
+	d := &download{view: v, m: m, at: at, fs: t.FS, dir: t.path(unfinishedDir), report: t.Progress, strict: t.Strict, successor: s}
 	known := len(v.lostFiles)
 	if err = d.run(ctx); err == nil && s != nil {
-		err = s.fence(ctx)
+		err = s.fence(ctx, v)
 	}
 	if err == nil {
 		err = t.FS.Rename(d.dir, t.path(finishedDir))
@@ -181,7 +189,7 @@ func (t *Target) moveUp() error {
 		return err
 	}
 	for _, name := range names {
-		if name == lockName {
+		if name == lockName || name == spoolName {
 			continue
 		}
 		// After a power loss, a file may be in both directories.

@@ -152,7 +152,7 @@ func (b *Backup) publish(m *manifest, skew time.Duration) error {
 			asOf = b.run.time
 		}
 	}
-	w.newest.from, w.newest.skew = m.From, skew
+	w.newest.from, w.newest.skew, w.readBack = m.From, skew, readBack{}
 	if err := w.appendLocked(b.ctx, nil, func(h *header) { h.Mark, h.Snapshot, h.Through, h.Restorable = b.state.Mark, m.at, m.Through, asOf }); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -24,6 +25,8 @@ const (
 	// handoverTimeout is how long a successor waits for a running writer to close. It covers the 30 s that most platforms
 	// give a process to stop.
 	handoverTimeout = 45 * time.Second
+	// recoveryMax is how long a writer may take to notice the end of an outage: a request that hangs, and a pause.
+	recoveryMax = 30*time.Second + pauseMax
 	// watchInterval is the time between a successor's reads of the head.
 	watchInterval = time.Second / 2
 	// restoreAttempts bounds the downloads of a successor whose predecessor keeps outdating them.
@@ -83,10 +86,34 @@ func Prepare(ctx context.Context, o Options, t Target, readOnly bool) error {
 // successor watches a bucket's writer for an empty directory that is to replace it.
 type successor struct {
 	*Options
-	head   *header   // the newest that it has seen
-	silent time.Time // when the first has been the newest for long enough
+	head *header // the newest that it has seen
 	// running is set once the head has changed. From then on, silence does not show that the writer has stopped.
 	running bool
+
+	mu     sync.Mutex
+	silent time.Time // when the first head has been the newest for long enough
+}
+
+// requireSilence makes the silence last for at least d more.
+func (s *successor) requireSilence(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if until := time.Now().Add(d); until.After(s.silent) {
+		s.silent = until
+	}
+}
+
+func (s *successor) silenceLeft() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(time.Until(s.silent), 0)
+}
+
+// delayed is bucket.Outages.Delayed. An outage also silences a running writer, which then holds the most writes.
+func (s *successor) delayed(outage time.Duration) {
+	if outage >= idleDelay {
+		s.requireSilence(min(outage, recoveryMax) + observedMin)
+	}
 }
 
 func (s *successor) observe(head *header) {
@@ -114,7 +141,7 @@ func (s *successor) restore(ctx context.Context, t *Target, v *view) (err error)
 		if err != nil {
 			return err
 		}
-		s.silent = time.Now().Add(silence)
+		s.requireSilence(silence)
 	}
 	s.observe(v.head)
 	return t.restore(ctx, v, time.Time{}, s)
@@ -126,15 +153,15 @@ func (s *successor) await(ctx context.Context, v *view) error {
 	if s.TakeOver || s.head.Seal != "" && !s.running {
 		return nil
 	}
-	silence := max(time.Until(s.silent), 0)
+	silence := s.silenceLeft()
 	s.logWait(s.head, silence)
 	for began := time.Now(); ; {
-		silent := time.Until(s.silent) <= 0 // before the request, which may be slow
+		silent := s.silenceLeft() == 0 // before the request, which may be slow
 		head, err := readHead(ctx, s.Bucket)
 		if err != nil || head == nil {
 			return cmp.Or(err, unusable("all objects below %s have disappeared during the restore; put them back", logPrefix))
 		}
-		if s.observe(head); head.Seal == sealClosed || silent && !s.running {
+		if s.observe(head); head.Seal == sealClosed || silent && !s.running && s.silenceLeft() == 0 {
 			break
 		}
 		err = base.Sleep(ctx, base.SystemClock{}, watchInterval)
@@ -162,9 +189,15 @@ func interrupted(head *header, silence time.Duration, cause error) error {
 }
 
 // fence seals the log, provided that the restore has all of it.
-func (s *successor) fence(ctx context.Context) error {
+func (s *successor) fence(ctx context.Context, v *view) error {
+	restored := s.head.at
+	if s.silenceLeft() > 0 && s.head.Seal == "" { // after an outage during the replay
+		if err := s.await(ctx, v); err != nil {
+			return err
+		}
+	}
 	_, err := seal(ctx, s.Bucket, func(head *header) (string, error) {
-		if !head.endsAt(s.head.at) {
+		if !head.endsAt(restored) {
 			return "", errOutdated
 		}
 		return sealFenced, nil

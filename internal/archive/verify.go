@@ -1,17 +1,20 @@
 package archive
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash"
 	"hash/crc32"
+	"io"
 	"io/fs"
 	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/bucket"
@@ -72,6 +75,9 @@ func (w *writer) verify(ctx context.Context, tiered segmentSource, download bool
 		return fmt.Errorf("%w: %w; if the bucket is still this Log's, delete %q, which is then created again", errDamaged, identityErr, identityName)
 	} else if identityErr != nil {
 		return identityErr
+	}
+	if err := w.verifyCommits(ctx, &head); err != nil {
+		return err
 	}
 	m := &manifest{at: head.Snapshot}
 	if err := w.verifyOwn(ctx, m.at.snapshotName(), bucket.ToEnd, m, &m.Nonce, head.Nonce); err != nil {
@@ -155,6 +161,74 @@ func (w *writer) verifyLog(ctx context.Context, head *header) error {
 		if err := w.verifyOwn(ctx, h.at.logName(), headerBytesMax, &h, &h.Nonce, head.Nonce); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// readBack is the state of verifyCommits. It counts log objects from the newest snapshot.
+type readBack struct {
+	needed       bool   // a snapshot was postponed, so none replaces the log within the hour
+	intact, next uint64 // the objects that were read once, and where their sample continues
+}
+
+// verifyCommits downloads a rotating sample of the log objects that it has read before, and all others.
+func (w *writer) verifyCommits(ctx context.Context, head *header) error {
+	r := &w.readBack
+	if !r.needed {
+		return nil
+	}
+	check := func(ctx context.Context, i uint64) (size int, err error) {
+		h := header{at: position{head.at.Epoch, w.newest.from + i}}
+		err = w.auditor.Read(ctx, h.at.logName(), func() error { return w.checkLogObject(ctx, &h, head.Nonce) })
+		return h.Size, err
+	}
+	for n, spent := min(r.intact, audit.ProbesMax), 0; n > 0 && spent < audit.DownloadBytesMax; n-- {
+		size, err := check(ctx, r.next)
+		if err != nil {
+			return err
+		}
+		r.next, spent = (r.next+1)%r.intact, spent+size
+	}
+	for total := head.at.Seq + 1 - w.newest.from; r.intact < total; {
+		all, ctx := errgroup.WithContext(ctx)
+		end := min(r.intact+downloadsAtOnce, total)
+		for i := r.intact; i < end; i++ {
+			all.Go(func() error {
+				_, err := check(ctx, i)
+				return err
+			})
+		}
+		if err := all.Wait(); err != nil {
+			return err
+		}
+		r.intact = end
+	}
+	return nil
+}
+
+// checkLogObject reads the header h, and verifies the commits without keeping them in memory.
+func (w *writer) checkLogObject(ctx context.Context, h *header, nonce string) (err error) {
+	name := h.at.logName()
+	body, err := w.Bucket.Read(ctx, name, 0, bucket.ToEnd)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, body.Close()) }()
+	start, err := io.ReadAll(io.LimitReader(body, headerBytesMax))
+	if err == nil {
+		start, err = decode(name, start, h)
+	}
+	if err != nil {
+		return err
+	}
+	sum := crc32.New(castagnoli)
+	switch n, err := io.Copy(sum, io.LimitReader(io.MultiReader(bytes.NewReader(start), body), int64(h.Size)+1)); {
+	case err != nil:
+		return err
+	case n != int64(h.Size) || sum.Sum32() != h.Sum:
+		return bucket.ErrCorrupt
+	case h.Nonce != nonce:
+		return errForeign
 	}
 	return nil
 }

@@ -42,6 +42,7 @@ type writer struct {
 		from uint64        // manifest.From
 		skew time.Duration // of the clock at manifest.Time
 	}
+	readBack readBack
 	segments segments.Collector
 	auditor  *audit.Auditor
 	readable map[string]bool // the files that this writer has probed since it last found damage

@@ -26,6 +26,8 @@ type Outages struct {
 	Available func(context.Context) bool
 	// Retrying is called before each further round of attempts, possibly concurrently.
 	Retrying func(error)
+	// Delayed is called before each repetition of a request with the time since the first, possibly concurrently. It may be nil.
+	Delayed func(time.Duration)
 }
 
 // Outlast returns a context with which Retry continues for as long as the bucket is unavailable, or denies all requests.
@@ -35,10 +37,13 @@ func Outlast(ctx context.Context, o Outages) context.Context {
 
 // Retry calls request until it succeeds, fails permanently or has failed Attempts times; but see Outlast. It pauses in real time.
 func Retry(ctx context.Context, request func() error) error {
+	o, outlast := ctx.Value(outageKey{}).(Outages)
+	if o.Delayed != nil {
+		request = o.timed(request)
+	}
 	var since time.Time // from which the bucket has been available
 	for pause := 100 * time.Millisecond; ; pause = min(2*pause, outagePauseMax) {
 		err := attempt(ctx, request)
-		o, outlast := ctx.Value(outageKey{}).(Outages)
 		if err == nil || !outlast {
 			return err
 		}
@@ -59,6 +64,17 @@ func Retry(ctx context.Context, request func() error) error {
 		case <-ctx.Done():
 			return errors.Join(context.Cause(ctx), err)
 		}
+	}
+}
+
+func (o Outages) timed(request func() error) func() error {
+	began, repeated := time.Now(), false
+	return func() error {
+		if repeated {
+			o.Delayed(time.Since(began))
+		}
+		repeated = true
+		return request()
 	}
 }
 

@@ -356,3 +356,37 @@ func TestResumeAfterAnEmptyEpochWasArchived(t *testing.T) {
 		require.Equal(t, end, m.restoreAsWriter())
 	})
 }
+
+func TestOutageIsNoSilence(t *testing.T) {
+	for _, during := range []string{"before", "download", "replay"} {
+		t.Run(during, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				old, next := keeper(t, b).start(), keeper(t, b)
+				old.write(1, 100)
+				old.write(1, 100)
+				time.Sleep(time.Second)
+				first := map[string]string{"download": "files/", "replay": names(t, b, "log/")[1]}[during]
+				old.bucket.SetFault(down)
+				end, over := fill(t, old.Log, "s", 5, 100), time.Now().Add(time.Minute)
+				next.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+					if strings.HasPrefix(r.Name, first) && time.Now().Before(over) {
+						return errDown
+					}
+					return nil
+				})
+				closed := make(chan error, 1)
+				time.AfterFunc(90*time.Second, func() {
+					old.bucket.SetFault(nil)
+					closed <- old.Close()
+				})
+				if during == "before" {
+					time.Sleep(time.Until(over))
+					old.bucket.SetFault(nil)
+				}
+				restored := next.start().end("s")
+				require.NoError(t, <-closed)
+				require.Equal(t, end, restored)
+			})
+		})
+	}
+}

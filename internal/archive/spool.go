@@ -1,0 +1,108 @@
+package archive
+
+import (
+	"encoding/binary"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/diskfs"
+)
+
+const (
+	// spoolName is the file of a spool in unfinishedDir.
+	spoolName = "downloaded"
+	// spoolSyncInterval bounds the downloads that a power loss repeats.
+	spoolSyncInterval = 5 * time.Second
+	// A spool gives way to the store when less than spoolFreeMin is free, which it checks after each spoolCheckBytes of log.
+	spoolFreeMin, spoolCheckBytes = 256 << 20, 1 << 20
+	spoolLengthBytes              = 4
+)
+
+type spoolFile interface {
+	io.ReaderAt
+	io.WriterAt
+	io.Closer
+	Sync() error
+}
+
+// spool keeps the small log objects of a replay for the next attempt, since a postponed snapshot is followed by up to a week
+// of them. The file has each object in order, after its length plus one. A large one has no bytes there. The zero value
+// keeps nothing.
+type spool struct {
+	fs        store.FS
+	dir       string
+	file      spoolFile
+	offset    int64
+	reading   bool // until the first object that the file lacks
+	unchecked int
+	synced    time.Time
+}
+
+func (s *spool) open(fsys store.FS, dir string) error {
+	f, err := fsys.OpenReadWrite(fsys.PathJoin(dir, spoolName), "restore")
+	if err != nil {
+		return err
+	}
+	*s = spool{fs: fsys, dir: dir, file: f, reading: true, unchecked: spoolCheckBytes, synced: time.Now()}
+	return diskfs.SyncDir(fsys, dir)
+}
+
+// load fills the next object, and reports whether the file has it intact, from the writer with a nonce.
+func (s *spool) load(o *logObject, nonce string) bool {
+	if !s.reading {
+		return false
+	}
+	s.reading = false
+	var length [spoolLengthBytes]byte
+	n, _ := s.file.ReadAt(length[:], s.offset) // what cannot be read is downloaded
+	size := binary.BigEndian.Uint32(length[:]) - 1
+	if n < len(length) || size >= smallBytes {
+		return false
+	}
+	if size > 0 {
+		data, stored := make([]byte, size), *o
+		if n, _ = s.file.ReadAt(data, s.offset+spoolLengthBytes); stored.decode(data[:n]) != nil || stored.Nonce != nonce {
+			return false
+		}
+		*o = stored
+	}
+	s.offset += spoolLengthBytes + int64(size)
+	s.reading, o.spooled = true, true
+	return size > 0
+}
+
+// keep must be called with each object, in order.
+func (s *spool) keep(o *logObject) error {
+	if s.file == nil {
+		return nil
+	}
+	if s.unchecked += len(o.data); s.unchecked >= spoolCheckBytes {
+		s.unchecked = 0
+		if u, err := s.fs.GetDiskUsage(s.dir); err == nil && u.TotalBytes > 0 && u.AvailBytes < spoolFreeMin {
+			return errors.Join(s.close(), s.fs.Remove(s.fs.PathJoin(s.dir, spoolName)))
+		}
+	}
+	if o.spooled {
+		return nil
+	}
+	data := o.data
+	if len(data) >= smallBytes {
+		data = nil
+	}
+	n, err := s.file.WriteAt(append(binary.BigEndian.AppendUint32(nil, uint32(len(data)+1)), data...), s.offset)
+	if s.offset += int64(n); err == nil && time.Since(s.synced) >= spoolSyncInterval {
+		err = s.file.Sync()
+		s.synced = time.Now()
+	}
+	return err
+}
+
+func (s *spool) close() error {
+	f := s.file
+	if s.file, s.reading = nil, false; f == nil {
+		return nil
+	}
+	return f.Close()
+}
