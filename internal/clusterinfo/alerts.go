@@ -46,7 +46,7 @@ func Alerts(v *engine.View) (all []string) {
 	if v.Alarm != "" {
 		all = append(all, v.Alarm)
 	}
-	return slices.Concat(all, v.FullDisks, v.SlowDisks, v.SickNodes, v.Listeners, quorumAlerts(v))
+	return slices.Concat(all, v.FullDisks, v.SlowDisks, v.SickNodes, v.CutLinks, v.Listeners, quorumAlerts(v))
 }
 
 func nodeNumbers(nodes []base.NodeID, between string) string {

@@ -48,6 +48,7 @@ type View struct {
 	Alarm     string   // a fault of Self that needs an operator, or ""
 	FullDisks []string // an alert for each node whose disk is full
 	SlowDisks []string // an alert for each node whose disk is slow
+	CutLinks  []string // an alert for each pair of running nodes that cannot reach each other
 	SickNodes []string // an alert for each node that has given up its work
 	Listeners []string // an alert for each node that some listener's clients cannot reach
 	NoQuorum  bool     // Self has lost contact with the metadata quorum, so Image may be stale

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/internal/cluster/listen"
+	"github.com/leatlog/leat/internal/cluster/reach"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/cluster/vitals"
@@ -27,6 +28,7 @@ type Monitor struct {
 	joiner *join.Joiner
 	disks  *Disks
 	vitals *vitals.Monitor
+	links  *reach.Prober
 	tasks  core.Tasks
 
 	// serveHeartbeat serves a heartbeat while this node is the controller.
@@ -43,7 +45,7 @@ type Monitor struct {
 
 // NewMonitor returns a Monitor.
 func NewMonitor(c *core.Core, joiner *join.Joiner, disks *Disks) *Monitor {
-	mon := &Monitor{core: c, joiner: joiner, disks: disks, suspects: routing.NewSuspects(),
+	mon := &Monitor{core: c, joiner: joiner, disks: disks, links: reach.New(c), suspects: routing.NewSuspects(),
 		beatNow: make(chan struct{}, 1), elected: make(chan struct{}, 1)}
 	mon.vitals = newVitals(mon)
 	return mon
@@ -55,6 +57,7 @@ func (mon *Monitor) Start(local func(context.Context, HeartbeatRequest) (Heartbe
 	mon.serveHeartbeat = local
 	mon.tasks.Go(mon.heartbeats)
 	mon.tasks.Go(mon.announceLeaders)
+	mon.tasks.Go(mon.links.Run)
 	mon.tasks.Go(mon.runVitals)
 }
 
@@ -63,6 +66,9 @@ func (mon *Monitor) Elected() {
 	base.Signal(mon.beatNow)
 	base.Signal(mon.elected)
 }
+
+// Links returns the source of the cut links between nodes.
+func (mon *Monitor) Links() *reach.Prober { return mon.links }
 
 // NoQuorum reports whether no heartbeat was acknowledged for a SessionTimeout.
 func (mon *Monitor) NoQuorum() bool { return mon.noQuorum.Load() }

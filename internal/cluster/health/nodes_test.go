@@ -237,7 +237,10 @@ func TestLaggingReplicaIsOutOfSync(t *testing.T) {
 		c.Stop(follower)
 		require.NoError(t, led.Raft.Barrier(t.Context()))
 		time.Sleep(3 * c.Configs[0].HeartbeatInterval)
-		c.Net.Cut(fmt.Sprint("node", leader+1), fmt.Sprint("node", follower+1))
+		// With a silent link, the start would take so long that the leader moves away from it.
+		a, b := fmt.Sprint("node", leader+1), fmt.Sprint("node", follower+1)
+		c.Net.Reject(a, b)
+		c.Net.Reject(b, a)
 		require.NoError(t, c.Start(follower))
 		for range 5 {
 			require.True(t, all(false))

@@ -3,6 +3,7 @@ package replicas
 import (
 	"context"
 	"errors"
+	"math"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/raftmeta"
@@ -15,7 +16,7 @@ type fitness int
 const (
 	full fitness = iota // accepts no records
 	sick
-	fit
+	fit fitness = math.MaxInt32 // less one for each cut link
 )
 
 func (mgr *Manager) fitness(node base.NodeID, shard base.ShardID) fitness {
@@ -25,7 +26,7 @@ func (mgr *Manager) fitness(node base.NodeID, shard base.ShardID) fitness {
 	case mgr.core.Vitals.Sick(node):
 		return sick
 	}
-	return fit
+	return fit - fitness(mgr.health.Links().Cuts(node))
 }
 
 // StepAside transfers the leadership of a shard if another voter is fitter than this node, and a quorum has disk

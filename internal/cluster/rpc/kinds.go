@@ -36,6 +36,7 @@ const (
 	KindTombstones uint8 = 46 // tombstonesRequest, to a node with replicas
 	KindClock      uint8 = 50 // no request: the node's clockguard.Vote
 	KindVitals     uint8 = 51 // vitals.Status
+	KindReach      uint8 = 60 // a probe of the link to a node, with the cut links that the sender has found
 )
 
 // The codes of a CallError.

@@ -21,7 +21,7 @@ var layers = [][]string{
 	{"internal/archive", "internal/calls", "internal/seam", "internal/topicconfig", "internal/backup", "internal/clusterinfo", "internal/groupconfig", "internal/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/vitals"},
 	{"internal/cluster/recovery", "internal/cluster/rpc"},
 	{"internal/cluster/core"},
-	{"internal/cluster/core/coretest", "internal/cluster/fetch", "internal/cluster/join", "internal/cluster/listen", "internal/cluster/repair"},
+	{"internal/cluster/core/coretest", "internal/cluster/fetch", "internal/cluster/join", "internal/cluster/listen", "internal/cluster/reach", "internal/cluster/repair"},
 	{"internal/cluster/health"},
 	{"internal/cluster/appends", "internal/cluster/coordinators", "internal/cluster/replicas"},
 	{"internal/cluster/cleanup", "internal/cluster/controller", "internal/cluster/queues"},

@@ -121,7 +121,8 @@ func TestOfflinePartitionsBetweenLiveNodes(t *testing.T) {
 	})
 }
 
-// A node that is cut off only from the controller is fenced, but still votes.
+// A node that is cut off only from the controller is fenced, but still votes. It returns once the
+// third node has become the controller.
 func TestOnlinePartitionsWithFencedVoter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -133,9 +134,12 @@ func TestOnlinePartitionsWithFencedVoter(t *testing.T) {
 		}
 		want := slices.DeleteFunc(c.with(b), func(p int32) bool { return c.Leader("t", p) == a })
 		require.Less(t, len(want), len(c.with(b)))
+		split := c.with(controller, b)
 		c.Cut(controller, b)
-		time.Sleep(4 * offlineSession)
+		time.Sleep(2*offlineSession - 50*time.Millisecond) // finding the cut link takes two probes of 2 s
 		c.requireOffline(want, controller, a)
+		time.Sleep(6 * offlineSession)
+		c.requireOffline(split, 1, 2, 3)
 	})
 }
 

@@ -1,0 +1,217 @@
+// Package reach finds cut links: pairs of nodes that cannot reach each other, although a third node reaches both.
+//
+// Raft keeps a leader at either end of such a link, since it has a quorum. But the other end can then neither
+// write to that leader nor send it transaction markers, which blocks rows and consumers on all nodes. Leaders
+// therefore move to the nodes with the fewest cut links.
+//
+// The result is advisory. Nodes may briefly disagree about it, and no guarantee depends on it.
+package reach
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/fanout"
+	"github.com/leatlog/leat/replication"
+)
+
+const (
+	// probeTimeout bounds a probe. It is also the least time between two rounds of probes.
+	probeTimeout = 2 * time.Second
+	// silenceMin is how long a link must fail, also if its connections are refused at once.
+	silenceMin = 2 * probeTimeout
+	// witnessesMax bounds the peers that are asked to probe a silent node.
+	witnessesMax = 3
+	// holdRounds is how many intervals a finding lasts, so that leaders do not follow a flapping link.
+	holdRounds = 7
+)
+
+// probe is the request and the response of rpc.KindReach.
+type probe struct {
+	From base.NodeID `json:"from"`
+	// Cut lists the nodes to which the sender has found its link cut.
+	Cut []base.NodeID `json:"cut,omitempty"`
+	// Relay asks the receiver to probe that node, and to return an error if it is silent.
+	Relay base.NodeID `json:"relay,omitempty"`
+}
+
+// link is a cut link, as found by the node from.
+type link struct{ from, to base.NodeID }
+
+// Prober probes a node's peers, and exchanges its findings with them. It is safe for concurrent use.
+type Prober struct {
+	core     *core.Core
+	interval time.Duration
+
+	mu  sync.Mutex
+	cut map[link]time.Time // when each finding expires
+}
+
+// New returns a Prober, and registers the call that it serves.
+func New(c *core.Core) *Prober {
+	p := &Prober{core: c, interval: max(probeTimeout, c.Config.HeartbeatInterval), cut: make(map[link]time.Time)}
+	c.Handle(rpc.KindReach, rpc.ToMembers, rpc.JSONHandler(p.serve))
+	return p
+}
+
+// Cuts returns the number of a node's cut links.
+func (p *Prober) Cuts(node base.NodeID) (n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for l := range p.cut {
+		if _, mutual := p.cut[link{l.to, l.from}]; l.from == node || l.to == node && !mutual {
+			n++
+		}
+	}
+	return n
+}
+
+// Alerts describes the cut links. The texts are equal on all nodes, so that clients can merge them.
+func (p *Prober) Alerts() (alerts []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for l := range p.cut {
+		alerts = append(alerts, fmt.Sprintf("nodes %d and %d cannot reach each other, although both are running; check the network between them", min(l.from, l.to), max(l.from, l.to)))
+	}
+	slices.Sort(alerts)
+	return slices.Compact(alerts)
+}
+
+// Run probes the peers until the node closes.
+func (p *Prober) Run() {
+	ticker := time.NewTicker(p.interval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+		case <-p.core.Ctx.Done():
+			return
+		}
+		p.round(p.core.Ctx)
+		var err error
+		if alerts := p.Alerts(); len(alerts) > 0 {
+			err = errors.New(strings.Join(alerts, "; "))
+		}
+		p.core.ReportBlocked("link between nodes is cut; moving their leaderships to other nodes", err)
+	}
+}
+
+// round probes all peers, including the fenced ones, which may be cut off only from the controller.
+func (p *Prober) round(ctx context.Context) {
+	var peers, silent, witnesses []base.NodeID
+	for b := range p.core.Machine.Image().Brokers() {
+		if b.ID != p.core.Self {
+			peers = append(peers, b.ID)
+		}
+	}
+	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
+	began, errs := time.Now(), make([]error, len(peers))
+	fanout.Each(len(peers), func(i int) { errs[i] = p.ask(ctx, peers[i], 0) })
+	p.update(func(now time.Time) {
+		maps.DeleteFunc(p.cut, func(_ link, until time.Time) bool { return now.After(until) })
+	})
+	for i, err := range errs {
+		remote, responded := errors.AsType[*replication.RemoteError](err)
+		switch {
+		case err == nil:
+			witnesses = append(witnesses, peers[i])
+		case !responded:
+			silent = append(silent, peers[i])
+		case remote.Code != rpc.CodeRetry:
+			return // an earlier version, which would return the leaderships
+		}
+	}
+	fanout.Each(len(silent), func(i int) {
+		if p.isCut(ctx, silent[i], began, witnesses[:min(len(witnesses), witnessesMax)]) {
+			p.update(func(now time.Time) { p.cut[link{p.core.Self, silent[i]}] = now.Add(holdRounds * p.interval) })
+		}
+	})
+}
+
+// isCut reports whether a node that has been silent since the given time stays so for silenceMin, while it responds to
+// a witness.
+func (p *Prober) isCut(ctx context.Context, node base.NodeID, since time.Time, witnesses []base.NodeID) bool {
+	for {
+		var running atomic.Bool
+		fanout.Each(len(witnesses), func(i int) {
+			if p.ask(ctx, witnesses[i], node) == nil {
+				running.Store(true)
+			}
+		})
+		if !running.Load() || p.ask(ctx, node, 0) == nil || ctx.Err() != nil {
+			return false
+		}
+		left := silenceMin - time.Since(since)
+		if left <= 0 {
+			return true
+		}
+		if base.Sleep(ctx, base.SystemClock{}, left) != nil {
+			return false
+		}
+	}
+}
+
+func (p *Prober) ask(ctx context.Context, node, relay base.NodeID) error {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	req := p.findings()
+	req.Relay = relay
+	resp, err := rpc.Ask[probe](ctx, p.core.Transport, p.core.RaftAddr(node), rpc.KindReach, req)
+	if err == nil {
+		p.learn(resp)
+	}
+	return err
+}
+
+func (p *Prober) serve(ctx context.Context, req probe) (_ probe, err error) {
+	if p.learn(req); req.Relay != 0 {
+		err = p.ask(ctx, req.Relay, 0)
+	}
+	return p.findings(), err
+}
+
+// findings returns this node's own findings.
+func (p *Prober) findings() probe {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	own := probe{From: p.core.Self}
+	for l := range p.cut {
+		if l.from == own.From {
+			own.Cut = append(own.Cut, l.to)
+		}
+	}
+	return own
+}
+
+// learn replaces a peer's findings.
+func (p *Prober) learn(peer probe) {
+	p.update(func(now time.Time) {
+		maps.DeleteFunc(p.cut, func(l link, _ time.Time) bool { return l.from == peer.From })
+		for _, to := range peer.Cut {
+			p.cut[link{peer.From, to}] = now.Add(holdRounds * p.interval)
+		}
+	})
+}
+
+// update calls change with p.mu held. If the links have changed, the local leaders reevaluate their leadership.
+func (p *Prober) update(change func(now time.Time)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before := maps.Clone(p.cut)
+	if change(time.Now()); !maps.EqualFunc(before, p.cut, func(_, _ time.Time) bool { return true }) {
+		for _, sh := range p.core.Shards.All() {
+			sh.Kick()
+		}
+	}
+}

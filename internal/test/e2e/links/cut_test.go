@@ -1,0 +1,63 @@
+package links
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+)
+
+func TestCutLinkBlocksNoNode(t *testing.T) {
+	for name, cut := range map[string]func(*cluster, int, int){"both ways": (*cluster).Cut, "one way": (*cluster).CutOneWay} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c *cluster) {
+				c.create("far", leat.TopicConfig{Spread: true})
+				update := func(ctx context.Context, node, row int) error {
+					return increment(ctx, c.Node(node), fmt.Sprint(row), leat.Record{Topic: "far"})
+				}
+				for node := 1; node <= 3; node++ {
+					require.NoError(t, update(c.ctx, node, node))
+				}
+				a, _, _ := c.roles("rows")
+				b := c.Leader("far", 0)
+				require.NotEqual(t, a, b)
+				third := 6 - a - b
+
+				busy, stop := context.WithTimeout(c.ctx, 100*time.Millisecond)
+				defer stop()
+				for row := range 6 {
+					c.tasks.Go(func() {
+						for update(busy, row%3+1, row) == nil {
+						}
+					})
+				}
+				time.Sleep(50 * time.Millisecond)
+				cut(c, a, b)
+				t.Log("the rows were blocked for", c.within(15*time.Second, func(ctx context.Context) (err error) {
+					for row := 0; row < 6 && err == nil; row++ {
+						err = update(ctx, third, row)
+					}
+					return err
+				}))
+
+				time.Sleep(15 * time.Second)
+				before := c.terms(third)
+				for node := 1; node <= 3; node++ {
+					c.within(time.Second, func(ctx context.Context) error { return update(ctx, node, 0) })
+					time.Sleep(5 * time.Second)
+				}
+				require.Equal(t, before, c.terms(third))
+				require.Contains(t, fmt.Sprint(c.Node(a).Alerts()), fmt.Sprintf("nodes %d and %d cannot reach each other", min(a, b), max(a, b)))
+
+				c.Heal()
+				time.Sleep(30 * time.Second)
+				require.Equal(t, []int{a, b}, []int{c.Leader("rows", 0), c.Leader("far", 0)})
+				require.Empty(t, c.Node(a).Alerts())
+			})
+		})
+	}
+}
