@@ -17,6 +17,9 @@ import (
 const (
 	// fetchWaitMax caps the client's maximum wait for a Fetch.
 	fetchWaitMax = 5 * time.Minute
+	// relocateInterval is how often a waiting Fetch checks that this node still serves its partitions. A replica
+	// that has lost its leader receives nothing that would wake the Fetch.
+	relocateInterval = 5 * time.Second
 	// fetchVersionFollower is the first version that supports fetching from followers (KIP-392).
 	fetchVersionFollower = 11
 	// fetchVersionEndpoints is the first version that returns leader endpoints (KIP-951).
@@ -129,6 +132,7 @@ func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error
 	c := f.conn
 	var timer base.Timer
 	var wake chan struct{}
+	var relocate <-chan time.Time
 	defer func() { f.unwatch(wake) }()
 	need := int64(f.limit) / 3 * 4 // a pooled buffer is up to a third larger than its content
 	for {
@@ -167,12 +171,18 @@ func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error
 		if timer == nil {
 			timer = c.server.backend.Clock().NewTimer(wait)
 			defer timer.Stop()
+			if wait > relocateInterval {
+				relocate = time.Tick(relocateInterval)
+			}
 			wake = make(chan struct{}, 1)
 			f.watch(wake)
 			continue // check again now that the watches are registered
 		}
 		select {
 		case <-wake:
+			f.authorize()
+			f.watch(wake)
+		case <-relocate:
 			f.authorize()
 			f.watch(wake)
 		case <-timer.C():

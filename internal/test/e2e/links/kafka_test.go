@@ -42,7 +42,7 @@ func TestConsecutiveTransactionsAreAccepted(t *testing.T) {
 }
 
 func TestKafkaConsumerLeavesDeposedLeader(t *testing.T) {
-	for _, wait := range []time.Duration{500 * time.Millisecond, 5 * time.Second} {
+	for _, wait := range []time.Duration{500 * time.Millisecond, time.Minute} {
 		t.Run(wait.String(), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *cluster) {
 				c.create("t", leat.TopicConfig{})
