@@ -182,6 +182,9 @@ func WithClientID(id string) GroupOption {
 // processes and limits how long a static member's partitions stay reserved. Default
 // GroupsConfig.SessionTimeout; 1 s to 30 min.
 //
+// In a cluster, the member is removed sooner if its node is sick. The same applies if its node is
+// fenced or restarts, unless the member is static or its timeout is above 45 s.
+//
 // The value is not stored: a new coordinator applies the default until the member's next heartbeat.
 func WithSessionTimeout(d time.Duration) GroupOption {
 	return groupOption(func(c *groupConfig) { c.member.SessionTimeout = d })

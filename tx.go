@@ -36,7 +36,7 @@ func publicTx(tx *update.Tx) *Tx { return tx.Handle().(*Tx) }
 //     the one passed to [Tx.Mark]. An orderly revocation does not end the context: it waits for the
 //     function.
 //   - An error that matches [ErrGroupNotAvailable], if none of the member's heartbeats has succeeded
-//     for a session timeout, so that its partitions may have been reassigned.
+//     for so long that its partitions may have been reassigned; see [WithSessionTimeout].
 //   - [ErrTxDone], once the function has returned.
 //
 // If the function fails after Close or the member has ended the context, Update returns an error that
