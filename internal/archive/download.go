@@ -64,18 +64,15 @@ func (d *download) run(ctx context.Context) (err error) {
 			p.TotalLogObjects = int64(last.Seq + 1 - d.m.From)
 		}
 	})
+	if d.successor != nil {
+		if err := d.successor.probe(ctx, d.view); err != nil {
+			return err
+		}
+	}
 	if err := d.files(ctx); err != nil {
 		return err
 	}
-	if d.successor != nil {
-		if err := d.successor.await(ctx, d.view); err != nil {
-			return err
-		}
-		if last.Epoch == d.head.at.Epoch && d.m.HasLog {
-			d.advance(func(p *Progress) { p.TotalLogObjects += int64(d.head.at.Seq - last.Seq) })
-			last = d.head.at
-		}
-	}
+	final := sync.OnceValues(func() (uint64, error) { return d.awaitWriter(ctx, last) })
 	r, err := store.OpenReplayer(store.Options{Dir: d.dir, FS: d.fs})
 	if err != nil {
 		return err
@@ -85,11 +82,14 @@ func (d *download) run(ctx context.Context) (err error) {
 	st := state{Bucket: d.identity.ID, Bound: true, Snapshot: d.m.at}
 	whole := d.m.next == nil && (d.m.lost == nil || d.m.HasLog) && d.damaged == nil
 	if d.m.HasLog {
-		all, err := d.replay(ctx, r, last.Seq)
+		all, err := d.replay(ctx, r, last.Seq, final)
 		if err != nil {
 			return err
 		}
 		whole = whole && all
+	}
+	if _, err := final(); err != nil { // without a log, or after a gap
+		return err
 	}
 	if whole {
 		st.Follows = d.head.at
@@ -105,6 +105,18 @@ func (d *download) run(ctx context.Context) (err error) {
 		}
 		return errors.Join(tx.Set(engine.LeaderEpochSetting, binary.BigEndian.AppendUint64(nil, epoch)), tx.Set(store.TapSetting, st.encode()))
 	})
+}
+
+// awaitWriter waits for the writer that the directory is to replace, if any. It returns the end of the log that had ended at last.
+func (d *download) awaitWriter(ctx context.Context, last position) (uint64, error) {
+	if d.successor == nil {
+		return last.Seq, nil
+	}
+	if err := d.successor.await(ctx, d.view); err != nil || last.Epoch != d.head.at.Epoch || !d.m.HasLog {
+		return last.Seq, err
+	}
+	d.advance(func(p *Progress) { p.TotalLogObjects += int64(d.head.at.Seq - last.Seq) })
+	return d.head.at.Seq, nil
 }
 
 // logObject is a downloaded log object.
@@ -163,8 +175,9 @@ func readLogObject(ctx context.Context, b bucket.Bucket, name string, turn <-cha
 	return data.Bytes(), err
 }
 
-// replay applies the log up to d.at, or to a gap or the object last. all is false if it has stopped at d.at.
-func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (all bool, err error) {
+// replay applies the log up to d.at, or to a gap or the object that final returns, which it calls once it has applied last.
+// all is false if it has stopped at d.at.
+func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64, final func() (uint64, error)) (all bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var fetching sync.WaitGroup
 	defer fetching.Wait()
@@ -183,7 +196,14 @@ func (d *download) replay(ctx context.Context, r *store.Replayer, last uint64) (
 	// The checkpoint alone is consistent, and so is the state after the commits that it may have.
 	consistent := func() bool { return applied >= d.m.Through || applied == 0 && d.m.After == d.m.Through }
 	window, turns := downloadsAtOnce, 0 // the first turns objects of ahead have their turn
-	for next := d.m.From; next <= last || len(ahead) > 0; ahead = ahead[1:] {
+	for next := d.m.From; ; ahead = ahead[1:] {
+		if next > last && len(ahead) == 0 {
+			if last, err = final(); err != nil {
+				return false, err
+			} else if next > last {
+				break
+			}
+		}
 		for ; next <= last && len(ahead) < window; next++ {
 			o := &logObject{header: header{at: position{d.m.at.Epoch, next}}, turn: make(chan struct{}), done: make(chan struct{})}
 			if ahead = append(ahead, o); kept.load(o, d.m.Nonce) {

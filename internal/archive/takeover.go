@@ -116,6 +116,18 @@ func (s *successor) delayed(outage time.Duration) {
 	}
 }
 
+// probe returns once the bucket answers an upload, because reads do not show an outage of uploads alone. It stores nothing.
+// A silence counts only between two probes.
+func (s *successor) probe(ctx context.Context, v *view) error {
+	if s.TakeOver || s.head.Seal != "" || v.identity.lost {
+		return nil
+	}
+	began := time.Now()
+	err := s.checkConditionalWrites(ctx, *v.identity)
+	s.delayed(time.Since(began))
+	return err
+}
+
 func (s *successor) observe(head *header) {
 	if s.head != nil && head.at != s.head.at {
 		s.running = true
@@ -147,8 +159,8 @@ func (s *successor) restore(ctx context.Context, t *Target, v *view) (err error)
 	return t.restore(ctx, v, time.Time{}, s)
 }
 
-// await returns once the writer has closed or been silent, and advances v to its last object. It follows the download of the
-// snapshot, which therefore overlaps the writer's shutdown.
+// await returns once the writer has closed or been silent, and advances v to its last object. It follows the replay of the
+// log that v had, which therefore overlaps the writer's shutdown.
 func (s *successor) await(ctx context.Context, v *view) error {
 	if s.TakeOver || s.head.Seal != "" && !s.running {
 		return nil
@@ -191,7 +203,10 @@ func interrupted(head *header, silence time.Duration, cause error) error {
 // fence seals the log, provided that the restore has all of it.
 func (s *successor) fence(ctx context.Context, v *view) error {
 	restored := s.head.at
-	if s.silenceLeft() > 0 && s.head.Seal == "" { // after an outage during the replay
+	if err := s.probe(ctx, v); err != nil {
+		return err
+	}
+	if s.silenceLeft() > 0 && s.head.Seal == "" { // after an outage
 		if err := s.await(ctx, v); err != nil {
 			return err
 		}

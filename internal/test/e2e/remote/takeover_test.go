@@ -73,7 +73,7 @@ func TestHandoverFromAnOverlappingWriter(t *testing.T) {
 				var downloads atomic.Int64
 				var slowed, opened atomic.Bool
 				next.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
-					if r.Op == "create" {
+					if r.Op == "create" && strings.HasPrefix(r.Name, "log/") {
 						opened.Store(true)
 					} else if r.Op == "read" && strings.Contains(r.Name, "/MANIFEST") && !opened.Load() {
 						downloads.Add(1)
@@ -389,4 +389,66 @@ func TestOutageIsNoSilence(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOutageOfUploadsIsNoSilence(t *testing.T) {
+	for name, c := range map[string]struct {
+		from, to time.Duration // since the successor's start
+		hangs    bool
+	}{
+		"throughout":             {to: time.Minute},
+		"hanging":                {to: 20 * time.Second, hangs: true},
+		"ends during the wait":   {to: 2900 * time.Millisecond},
+		"begins during the wait": {from: time.Second / 2, to: time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				old, next := keeper(t, b).start(), keeper(t, b)
+				old.write(1, 100)
+				old.bucket.SetFault(down)
+				end, began := fill(t, old.Log, "s", 5, 100), time.Now()
+				next.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+					if now := time.Since(began); r.Op == faultbucket.Create && now >= c.from && now < c.to {
+						if !c.hangs {
+							return errDown
+						}
+						time.Sleep(c.to - now)
+					}
+					return nil
+				})
+				closed := make(chan error, 1)
+				time.AfterFunc(c.to*3/2, func() {
+					old.bucket.SetFault(nil)
+					closed <- old.Close()
+				})
+				restored := next.start().end("s")
+				require.NoError(t, <-closed)
+				require.Equal(t, end, restored)
+			})
+		})
+	}
+}
+
+func TestHandoverReplaysWhileTheWriterRuns(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		old, next := keeper(t, b).start(), keeper(t, b)
+		for range 200 {
+			old.write(1, 100)
+		}
+		var closed atomic.Bool
+		var late atomic.Int64
+		next.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+			if r.Op == faultbucket.Read && strings.HasPrefix(r.Name, "log/") && closed.Load() {
+				late.Add(1)
+			}
+			return nil
+		})
+		defer old.keepWriting(10, time.Second, func() {
+			closed.Store(true)
+			old.stop()
+		})()
+		require.EqualValues(t, 210, next.start().end("s"))
+		require.Less(t, late.Load(), int64(100), "log objects that were read while nobody served")
+		require.Equal(t, next.write(1, 100), restoredEnd(t, b, time.Time{}))
+	})
 }
