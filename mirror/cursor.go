@@ -16,6 +16,8 @@ type route struct {
 	recreated      bool // the source was recreated while the mirror ran
 	// The source's retention and a skipped record are each logged once.
 	warned, hasSkipped bool
+	// delay is the time until the next survey while there are no cursors.
+	delay time.Duration
 }
 
 // partitionOf returns the target partition for a record of a source partition.

@@ -33,6 +33,12 @@ func (c *copier) survey(ctx context.Context) {
 	if len(c.cursors) == 0 && err != nil {
 		c.surveyAt = time.Now().Add(watchInterval)
 	}
+	for _, r := range c.routes {
+		if len(r.cursors) == 0 { // no cursor retries a topic that is missing or could not be described
+			r.delay = base.NextDelay(r.delay, watchInterval, sizedIntervalMax)
+			c.surveyBy(c.surveyed.Add(r.delay))
+		}
+	}
 	for _, cur := range c.cursors {
 		if !cur.running {
 			c.surveyBy(cur.retryAt)

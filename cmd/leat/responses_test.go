@@ -79,7 +79,7 @@ func TestCommandsWithFaultyResponses(t *testing.T) {
 			got := s.run(t, ctx, g, p, newName(), flags...)
 			switch {
 			case ctx.Err() != nil:
-				assert.True(t, f.Repeat, "%v: the command hangs", f)
+				assert.True(t, f.Repeat, "%v: the command hangs:\n%s", f, got.stderr)
 			case got.status != exitOK:
 				assert.NotEmpty(t, got.stderr, "%v", f)
 			case s.fails, f.Repeat && f.Key == s.write && f.Key != kmsg.Produce && p.Injected() && !(s.resends && f.Kind == kafkatest.Truncate):
