@@ -58,7 +58,8 @@ func withRequestTimeout(ctx context.Context, millis int32) (context.Context, con
 	if millis <= 0 {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(ctx, requestTimeout(millis))
+	const millisMin = 3000 // earlier releases ignored the timeout, so clients may send one that is too short
+	return context.WithTimeout(ctx, requestTimeout(max(millis, millisMin)))
 }
 
 // collisionKey is equal for topic names of which only one can be created.
