@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,21 +26,19 @@ func TestFilesFollowTheData(t *testing.T) {
 				m := newMachine(t, b, "a")
 				m.config.RetentionCheckInterval = 30 * time.Minute
 				m.start()
+				var files []int
 				for range rounds {
 					m.write(1, 500)
 					flush(m)
+					all, err := m.disk.FS().List(dataDir)
+					require.NoError(t, err)
+					files = append(files, len(slices.DeleteFunc(all, func(name string) bool {
+						return !strings.HasSuffix(name, ".sst") && !strings.HasSuffix(name, ".blob")
+					})))
 				}
 				require.EqualValues(t, rounds, m.end("s"))
-				m.kill() // Close would merge too
-				all, err := m.disk.FS().List(dataDir)
-				require.NoError(t, err)
-				files := 0
-				for _, name := range all {
-					if strings.HasSuffix(name, ".sst") || strings.HasSuffix(name, ".blob") {
-						files++
-					}
-				}
-				require.Less(t, files, rounds, "each round writes at least three")
+				// The number rises between merges, and their times depend on Pebble's compactions.
+				require.Less(t, slices.Min(files[rounds/2:]), rounds, "each round writes at least three: %v", files)
 				require.EqualValues(t, rounds, restoredEnd(t, b, time.Time{}))
 			})
 		})

@@ -49,6 +49,7 @@ type machine struct {
 	remote leat.RemoteConfig
 	config leat.Config
 	store  *store.Store
+	wrote  bool // since open
 }
 
 const dataDir = "leat"
@@ -67,7 +68,7 @@ func (m *machine) open() error { return m.openUntil(m.t.Context()) }
 
 func (m *machine) openUntil(ctx context.Context) (err error) {
 	cfg := m.config
-	cfg.Machine.FS = m.disk.FS()
+	cfg.Machine.FS, m.wrote = m.disk.FS(), false
 	m.Log, err = leat.Open(ctx, cfg)
 	return err
 }
@@ -166,6 +167,10 @@ func (m *machine) write(batches, size int) leat.Offset {
 	m.t.Helper()
 	end := fill(m.t, m.Log, "s", batches, size)
 	require.NoError(m.t, m.WaitBackup(m.t.Context()))
+	if !m.wrote { // the first collection appends a log object, which must not race with the test's next step
+		m.wrote = true
+		synctest.Wait()
+	}
 	return end
 }
 
