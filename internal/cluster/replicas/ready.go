@@ -30,13 +30,13 @@ func (mgr *Manager) CheckCaughtUp(ctx context.Context) error {
 	var behind atomic.Int64
 	var checks sync.WaitGroup
 	for s := range img.ShardsOn(mgr.core.Self) {
-		if !routing.HasQuorum(img, s) {
-			continue // nothing to catch up with, and no quorum to lose
-		}
+		_, lost := img.Remaining(s, nil)
 		r, _ := s.On(mgr.core.Self)
 		switch {
-		case isRebuilding(s, mgr.core.Self):
+		case isRebuilding(s, mgr.core.Self) && !lost: // a fenced voter may only be slow, as it sends the snapshot
 			behind.Add(1)
+		case !routing.HasQuorum(img, s):
+			// Nothing to catch up with, and no quorum to lose.
 		case s.ID == raftmeta.MetadataShard, r.State == raftmeta.ReplicaAdding, r.State == raftmeta.ReplicaLeaving:
 			// Checked above, or the shard has its voters without this replica.
 		case !mgr.staysCaughtUp(s.ID, r.ID):
