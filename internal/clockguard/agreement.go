@@ -23,6 +23,8 @@ type Vote struct {
 	// Age is the time since the newest gap, at most Grace.
 	Age  int64 `json:"age"`
 	Full bool  `json:"full,omitempty"`
+	// Ahead has the node's corrections of clocks that were ahead, for nodes that have missed or lost them.
+	Ahead Corrections `json:"ahead,omitempty"`
 }
 
 // Poll is the result of asking the other nodes for their votes.
@@ -63,7 +65,7 @@ func (g *Guard) Vote() Vote {
 func (g *Guard) voteLocked() Vote {
 	g.observeLocked()
 	t := &g.line
-	v := Vote{Wall: t.Wall, Lag: t.lag(false), LagFull: t.lag(true), Age: grace, Full: g.store != nil && g.store.Full()}
+	v := Vote{Wall: t.Wall, Lag: t.lag(false), LagFull: t.lag(true), Age: grace, Full: g.store != nil && g.store.Full(), Ahead: t.Ahead}
 	for _, gap := range t.Gaps {
 		if v.Age = gap.Age; gap.Step {
 			v.LagSteps += gap.Size
@@ -108,7 +110,8 @@ func (g *Guard) renew(old *agreement) {
 	}
 }
 
-// noteAhead remembers the timestamps that outvoted clocks may produce between the previous poll and the next.
+// noteAhead remembers the timestamps that outvoted clocks may produce between the previous poll and the next, and
+// those that a majority of the votes remembers.
 func (g *Guard) noteAhead(votes []Vote, a, previous *agreement) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -116,6 +119,17 @@ func (g *Guard) noteAhead(votes []Vote, a, previous *agreement) {
 	for _, v := range votes {
 		if from := v.Wall - since; from > now+grace {
 			g.line.Ahead = g.line.Ahead.withAhead(Correction{From: from, To: v.Wall + agreementAgeMax, By: now - v.Wall, End: now + agreementAgeMax})
+		}
+		for _, c := range v.Ahead.beyond(now) {
+			witnesses := 0
+			for _, w := range votes {
+				if slices.ContainsFunc(w.Ahead, c.continues) {
+					witnesses++
+				}
+			}
+			if 2*witnesses > len(votes) {
+				g.line.Ahead = g.line.Ahead.withAhead(c)
+			}
 		}
 	}
 }

@@ -46,12 +46,17 @@ func (cs Corrections) with(c Correction) Corrections {
 func (cs Corrections) withAhead(c Correction) Corrections {
 	out := slices.Clone(cs)
 	for i, o := range out {
-		if near(o.By, c.By) && o.From <= c.To && c.From <= o.To {
+		if c.continues(o) {
 			out[i] = o.merge(c)
 			return out
 		}
 	}
 	return append(out[max(0, len(out)+1-correctionsMax):], c)
+}
+
+// continues reports whether two corrections overlap, and are for the same error.
+func (c Correction) continues(o Correction) bool {
+	return near(o.By, c.By) && o.From <= c.To && c.From <= o.To
 }
 
 func (c Correction) merge(o Correction) Correction {
