@@ -5,5 +5,5 @@
 // clients are back to their normal latency within the fault's bound.
 //
 // The tests run on virtual time, so the bounds do not depend on the machine. Package torture checks the data under
-// the same faults.
+// the same faults, except bulk load.
 package availability
