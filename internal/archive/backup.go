@@ -236,8 +236,19 @@ func (b *Backup) shipLog() error {
 	w := b.w.Load()
 	var due <-chan time.Time
 	for previous := time.Now(); ; {
+		var heartbeat <-chan time.Time
+		if b.awaitsSnapshot() {
+			heartbeat = time.After(max(b.Interval, pauseMin) - time.Since(previous))
+		}
 		now := false
 		select {
+		case <-heartbeat:
+			if b.awaitsSnapshot() {
+				if err := b.sendHeartbeat(w); err != nil {
+					return err
+				}
+				previous = time.Now() // afterwards, which leaves a slow link to the snapshot
+			}
 		case <-b.tap.News():
 		case <-b.urgent:
 			now = true
@@ -262,6 +273,28 @@ func (b *Backup) shipLog() error {
 		}
 		base.Signal(b.changed)
 	}
+}
+
+// awaitsSnapshot reports whether some writes are not restorable, although the log has nothing to upload.
+func (b *Backup) awaitsSnapshot() bool {
+	s := b.tap.State()
+	return s.Commits == 0 && !s.BehindSince.IsZero()
+}
+
+// sendHeartbeat appends an empty log object, or a successor would take the wait for a snapshot for silence.
+func (b *Backup) sendHeartbeat(w *writer) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !b.awaitsSnapshot() { // it was being published
+		return nil
+	}
+	// For Close, it is progress only if it may have held up a snapshot that had advanced.
+	began := time.Now()
+	err := w.appendLocked(new(bucket.Meter).Attach(b.ctx), make([]byte, headerBytesMax), func(*header) {})
+	if b.meter.Idle() <= time.Since(began) {
+		b.meter.Advance()
+	}
+	return err
 }
 
 // shipLocked uploads the captured commits up to a number.

@@ -17,8 +17,11 @@ const (
 	closeStall = 10 * time.Second
 	// closeFailures is the number of failed attempts from which the requests of further ones are no progress.
 	closeFailures = 3
-	// collectionWait is how long Close waits for a collection, unless that was overdue at Open.
+	// collectionWait is how long Close waits for a collection.
 	collectionWait = 5 * time.Second
+	// overdueDeletions is how many objects a collection that was overdue at Open may delete, however long that takes. A short
+	// run creates fewer, so space returns even on a slow link.
+	overdueDeletions = 8 * deletesAtOnce
 )
 
 // Close uploads the remaining commits, waits for the first verification, and stops. It gives up after closeStall without
@@ -78,11 +81,7 @@ func (b *Backup) whileProgressing(fn func(context.Context) error) error {
 }
 
 func (b *Backup) awaitCollection(ctx context.Context) error {
-	var timeout <-chan time.Time
-	if !b.collectionOverdue.Load() {
-		timeout = time.After(collectionWait)
-	}
-	for {
+	for timeout := time.After(collectionWait); ; {
 		progress := b.progress.Next()
 		if !b.collectionDue.Load() {
 			return nil
@@ -90,7 +89,10 @@ func (b *Backup) awaitCollection(ctx context.Context) error {
 		select {
 		case <-progress:
 		case <-timeout:
-			return nil
+			if !b.collectionOverdue.Load() || b.meter.Deletions() >= overdueDeletions {
+				return nil
+			}
+			timeout = time.After(pauseMin)
 		case <-ctx.Done():
 			return ctx.Err()
 		}

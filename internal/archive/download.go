@@ -65,7 +65,7 @@ func (d *download) run(ctx context.Context) (err error) {
 		}
 	})
 	if d.successor != nil {
-		if err := d.successor.probe(ctx, d.view); err != nil {
+		if err := d.successor.probe(ctx); err != nil {
 			return err
 		}
 	}

@@ -262,6 +262,9 @@ func (o *Options) succeed(ctx context.Context, st *state, place string, head *he
 	case own && head.Name == o.Name:
 		return sealRestarted, true, nil
 	case err == nil && !own && head.Seal == "" && !o.TakeOver:
+		if _, err = o.probeUploads(ctx); err != nil {
+			break
+		}
 		var silence time.Duration
 		if silence, err = o.silence(ctx, head); err != nil {
 			break

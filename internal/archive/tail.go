@@ -95,18 +95,3 @@ func (b *Backup) sealUnreadableHead(ctx context.Context, place string, cause err
 	b.Logger.Error("replacing an unreadable object; check the bucket's lifecycle rules", "object", head.at.logName())
 	return write(ctx, b.Bucket, head.at.next().logName(), s)
 }
-
-// probeName is the object of checkNewObjects.
-const probeName = "probe"
-
-// checkNewObjects fails unless a new object can be read. That tells archived objects from a missing permission to decrypt.
-func (b *Backup) checkNewObjects(ctx context.Context) error {
-	err := bucket.Put(ctx, b.Bucket, probeName, []byte(probeName))
-	if err == nil || errors.Is(err, fs.ErrExist) {
-		_, err = bucket.Get(ctx, b.Bucket, probeName, 0, bucket.ToEnd, nil)
-	}
-	if err := b.Bucket.Delete(ctx, probeName); err != nil { // a backup works without that permission
-		b.Logger.Debug("deleting an object failed", "object", probeName, "err", err)
-	}
-	return objectError(probeName, err)
-}

@@ -116,15 +116,14 @@ func (s *successor) delayed(outage time.Duration) {
 	}
 }
 
-// probe returns once the bucket answers an upload, because reads do not show an outage of uploads alone. It stores nothing.
+// probe returns once the bucket accepts an upload, because reads do not show an outage of uploads alone.
 // A silence counts only between two probes.
-func (s *successor) probe(ctx context.Context, v *view) error {
-	if s.TakeOver || s.head.Seal != "" || v.identity.lost {
+func (s *successor) probe(ctx context.Context) error {
+	if s.TakeOver || s.head.Seal != "" {
 		return nil
 	}
-	began := time.Now()
-	err := s.checkConditionalWrites(ctx, *v.identity)
-	s.delayed(time.Since(began))
+	took, err := s.probeUploads(ctx)
+	s.delayed(took)
 	return err
 }
 
@@ -140,7 +139,7 @@ func (s *successor) restore(ctx context.Context, t *Target, v *view) (err error)
 		return err
 	}
 	st := &state{Follows: v.head.at}
-	if _, err := s.admit(st, "", v.head); err != nil || !v.hasBackup() {
+	if _, err := s.admit(st, "", v.head); err != nil || s.TakeOver && !v.hasBackup() {
 		return err
 	}
 	if s.TakeOver && v.damaged == nil { // the writer may be running, and the restore must have all that it confirms
@@ -155,7 +154,9 @@ func (s *successor) restore(ctx context.Context, t *Target, v *view) (err error)
 		}
 		s.requireSilence(silence)
 	}
-	s.observe(v.head)
+	if s.observe(v.head); !v.hasBackup() { // the writer may be uploading its first snapshot
+		return s.await(ctx, v)
+	}
 	return t.restore(ctx, v, time.Time{}, s)
 }
 
@@ -203,7 +204,7 @@ func interrupted(head *header, silence time.Duration, cause error) error {
 // fence seals the log, provided that the restore has all of it.
 func (s *successor) fence(ctx context.Context, v *view) error {
 	restored := s.head.at
-	if err := s.probe(ctx, v); err != nil {
+	if err := s.probe(ctx); err != nil {
 		return err
 	}
 	if s.silenceLeft() > 0 && s.head.Seal == "" { // after an outage

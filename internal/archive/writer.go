@@ -100,7 +100,7 @@ func (w *writer) checkEpoch(ctx context.Context, id string, epoch uint64) error 
 }
 
 // appendLocked creates the next log object. edit changes a copy of the last header. The object's commits are those
-// in buf after headerBytesMax; buf is nil if there are none.
+// in buf after headerBytesMax; buf is nil for an object that marks a step, such as a snapshot or a collection.
 func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *header)) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
@@ -108,7 +108,8 @@ func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *head
 	if w.beforeAppend != nil {
 		w.beforeAppend(w)
 	}
-	if buf == nil {
+	step := buf == nil
+	if step {
 		buf = make([]byte, headerBytesMax)
 	}
 	commits, h := buf[headerBytesMax:], w.head
@@ -127,9 +128,9 @@ func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *head
 	sent := time.Now()
 	err = w.retry(ctx, func() error { return objectError(name, create(ctx, w.Bucket, name, buf)) })
 	// The name may have held a seal, which a lifecycle rule has deleted, or a clone that took this writer for its own crashed
-	// process. An object without commits precedes deletions. The monotonic clock stands still while a machine sleeps.
+	// process. A step precedes deletions. The monotonic clock stands still while a machine sleeps.
 	paused := max(time.Since(w.sent), time.Since(w.sent.Round(0))) >= pauseChecked
-	if err == nil && h.Seal == "" && (paused || len(commits) == 0) {
+	if err == nil && h.Seal == "" && (paused || step) {
 		err = w.retry(ctx, func() error { return w.checkEpoch(ctx, h.Identity.ID, h.at.Epoch) })
 	}
 	if errors.Is(err, errTaken) {

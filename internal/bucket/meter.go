@@ -3,6 +3,7 @@ package bucket
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -11,6 +12,8 @@ import (
 type Meter struct {
 	mu   sync.Mutex
 	last time.Time
+
+	deletions atomic.Int64
 }
 
 type meterKey struct{}
@@ -29,6 +32,9 @@ func (m *Meter) Advance() {
 	defer m.mu.Unlock()
 	m.last = time.Now()
 }
+
+// Deletions returns the number of successful deletions.
+func (m *Meter) Deletions() int64 { return m.deletions.Load() }
 
 // Idle returns the time since the last progress.
 func (m *Meter) Idle() time.Duration {

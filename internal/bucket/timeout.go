@@ -98,7 +98,11 @@ func (t *timeouts) List(ctx context.Context, prefix string) iter.Seq2[string, er
 func (t *timeouts) Delete(ctx context.Context, name string) error {
 	ctx, w := t.watch(ctx, "delete", name)
 	defer w.close()
-	return w.explain(t.inner.Delete(ctx, name))
+	err := t.inner.Delete(ctx, name)
+	if err == nil && w.meter != nil {
+		w.meter.deletions.Add(1)
+	}
+	return w.explain(err)
 }
 
 // watchdog cancels one request when its timer fires.
