@@ -198,3 +198,38 @@ func TestClockThatIsBehindHidesNoEarlyDeletion(t *testing.T) {
 		assert.Len(t, w.source.read("in"), 1)
 	})
 }
+
+func TestCorrectedClockKeepsOriginalsUntilAnyRetentionCheck(t *testing.T) {
+	for name, isLost := range map[string]bool{"the clock was behind": true, "the step is wrong": false} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, false, func(t *testing.T, w *world) {
+				w.target.cfg.RetentionCheckInterval = time.Minute // what the mirror expects
+				w.target.restart()
+				w.target.link.hidesClock.Store(true)
+				w.source.create("in", forever)
+				w.target.create("out", leat.TopicConfig{Retention: 15 * time.Minute})
+				w.source.add(0, "0")
+				clock := new(fakeclock.Shifted)
+				m := w.startWithClock(clock, time.Second)
+				m.flush()
+				clock.Shift(21 * day)
+				time.Sleep(time.Minute)
+				m.stop()
+				m = w.startWithClock(clock, time.Second)
+				time.Sleep(8 * time.Minute)
+				require.Len(t, w.source.read("in"), 1)
+				if isLost {
+					w.target.dropFirstCopy()
+				}
+				time.Sleep(8 * time.Minute)
+				if isLost {
+					assert.ErrorIs(t, m.Status().Err(), mirror.ErrTargetRetention)
+					assert.Len(t, w.source.read("in"), 1)
+				} else {
+					assert.NoError(t, m.Status().Err())
+					assert.Empty(t, w.source.read("in"))
+				}
+			})
+		})
+	}
+}

@@ -13,6 +13,7 @@ type originals struct {
 	wall    wallClock
 	ticked  time.Time     // when the spans had their ages
 	slept   time.Duration // how long the machine had slept, at the last jump of the wall clock
+	resumed int64         // Next, when this run began
 	encoded time.Time     // zero if the stored value is outdated
 }
 
@@ -20,7 +21,8 @@ type originals struct {
 // no downtime.
 func newOriginals(wall wallClock, stored string, deleteAfter time.Duration, isTakeover bool) *originals {
 	o := &originals{Copies: mirrorstate.DecodeCopies(stored), wall: wall, ticked: time.Now(), slept: clockguard.Slept()}
-	if o.Period = deleteAfter.Milliseconds(); isTakeover {
+	o.Period, o.resumed = deleteAfter.Milliseconds(), o.Next
+	if isTakeover {
 		o.Step(wall())
 	} else {
 		o.Resume(wall())
@@ -37,8 +39,18 @@ func (o *originals) tick() {
 		slept := clockguard.Slept()
 		o.Resume(min(wall, o.Wall+mirrorstate.Time((slept-o.slept).Milliseconds())))
 		o.slept, o.encoded = slept, time.Time{} // a restart must not take a step for downtime
+		o.correct(int64(wall - o.Wall))
 	}
 	o.Step(wall)
+}
+
+// correct applies a step of the wall clock to the ages on arrival that it has measured.
+func (o *originals) correct(step int64) {
+	for i := range o.Spans {
+		if s := &o.Spans[i]; s.Next > o.resumed && s.End > 0 && s.Arrived == 0 {
+			s.Oldest = max(s.Oldest+step, 0)
+		}
+	}
 }
 
 // add records a span that is copied now, and returns the value to store.

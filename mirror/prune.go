@@ -45,7 +45,11 @@ func (c *copier) prune(ctx context.Context) {
 		o.Full = source.configs[properties.NodeDiskFull] == "true"
 		o.tick()
 		errs[cur] = c.checkKept(ctx, cur, check.usual, starts)
-		if due := o.Due(); errs[cur] == nil && len(due) > 0 {
+		due := o.Due()
+		if i := slices.IndexFunc(due, cur.route.awaitsCheck); i >= 0 && !c.cfg.IgnoreTargetRetention {
+			due = due[:i]
+		}
+		if errs[cur] == nil && len(due) > 0 {
 			before[cur] = due[len(due)-1].Next
 		}
 	}
@@ -87,7 +91,7 @@ func (c *copier) prune(ctx context.Context) {
 			if oldest := o.Spans[0]; oldest.Ran+oldest.Down < c.cfg.DeleteAfter.Milliseconds() {
 				c.tracker.faults.Repeated(slog.LevelWarn, "full "+cur.Topic, leat.ErrDiskFull, "mirror: deleted copied records before DeleteAfter", "topic", cur.Topic)
 			}
-			o.Spans = slices.Delete(o.Spans, 0, len(o.Due()))
+			o.Spans = slices.DeleteFunc(o.Spans, func(s mirrorstate.Span) bool { return s.Next <= before[cur] })
 		}
 		if isDeleted || o.isOutdated() {
 			cur.state.Copies = o.encode()
@@ -105,16 +109,17 @@ func (c *copier) checkKept(ctx context.Context, cur *cursor, checkTime time.Dura
 		return nil
 	}
 	r, s := cur.route, &cur.state
-	s.Held = s.Held || slices.ContainsFunc(cur.originals.Spans, r.arrivedExpired)
 	due := len(cur.originals.Due())
 	for i, span := range cur.originals.Spans {
-		if i >= due && span.Ran >= checkTime.Milliseconds() {
+		inDoubt := r.isInDoubt(span)
+		s.Held = s.Held || r.arrivedExpired(span) && !inDoubt
+		if !inDoubt && i >= due && span.Ran >= checkTime.Milliseconds() {
 			continue
 		}
 		if span.Arrived > 0 { // a clock without a battery has missed the downtime
 			span.Earlier += max(r.target.clock.nowOr(0)-span.Arrived-span.AgeMax(), 0)
 		}
-		if s.Held || span.End == 0 || !r.keepsLess() || r.mayHaveExpired(&span, max(c.cfg.DeleteAfter, checkTime)) {
+		if s.Held || span.End == 0 || !r.keepsLess() || !inDoubt && r.mayHaveExpired(&span, max(c.cfg.DeleteAfter, checkTime)) {
 			continue
 		}
 		if starts[r] == nil {

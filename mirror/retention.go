@@ -100,9 +100,20 @@ func (c *cursor) checkBacklog(bytes int, limit int64) error {
 }
 
 // arrivedExpired reports whether a span has records that were beyond the target's present limit when they arrived. The
-// limit has changed since, or their round was in flight during a long outage.
+// limit has changed since, the mirror's clock has stepped, or their round was in flight during a long outage.
 func (r *route) arrivedExpired(s mirrorstate.Span) bool {
-	return r.target.keeps.millis < r.source.keeps.millis && s.Oldest >= r.target.keeps.millis
+	return r.target.keeps.millis < r.source.keeps.millis && s.Oldest >= r.target.keeps.millis &&
+		(s.Arrived > 0 || !r.target.keeps.fromAppend) // a step also ages copies whose timestamps were replaced
+}
+
+// isInDoubt reports whether a span has arrived expired by the mirror's clock alone, so that the target's log start decides.
+func (r *route) isInDoubt(s mirrorstate.Span) bool {
+	return r.arrivedExpired(s) && s.Arrived == 0 && r.target.keeps.config != rowTTL
+}
+
+// awaitsCheck reports whether the target may still delete a span in doubt early, however rarely it checks its retention.
+func (r *route) awaitsCheck(s mirrorstate.Span) bool {
+	return r.isInDoubt(s) && s.Earlier+s.Ran < r.target.keeps.ageMax()
 }
 
 // mayHaveExpired reports whether the target may have deleted a span's first copy after keeping it for its time. For a
