@@ -38,11 +38,13 @@ type cursor struct {
 	state         mirrorstate.State
 	ahead, stored mirrorstate.Checkpoint
 
-	running    bool // the cursor has resumed, and has not failed since
-	generation int  // increases when it stops or rewinds
-	leader     int32
-	origin     string // see originPrefix
-	fetchFrom  int64
+	running     bool // the cursor has resumed, and has not failed since
+	generation  int  // increases when it stops or rewinds
+	leader      int32
+	origin      string // see originPrefix
+	fetchFrom   int64
+	fetchFailed bool // a chunk in the queue will stop it
+	isolated    bool // its next batch is fetched alone, to learn whether a quota withholds it
 
 	// The connections that the fetcher, the producer and both admin clients had opened when the checkpoint was last verified.
 	sourceDials, targetDials, pruneDials int64
@@ -69,7 +71,7 @@ type cursor struct {
 // rewind discards what was fetched or sent beyond the state.
 func (c *cursor) rewind() {
 	c.generation++
-	c.backlog.unfinished = 0
+	c.backlog.unfinished, c.fetchFailed = 0, false
 	c.ahead, c.fetchFrom = c.state.Checkpoint, c.state.Next
 }
 

@@ -36,7 +36,7 @@ type fetch struct {
 	chunks []*chunk
 	began  time.Time
 	took   time.Duration
-	dials  int64 // of the client, after the response
+	dials  int64 // of the client, after the first response of the session
 	resp   *kmsg.FetchResponse
 	err    error
 }
@@ -60,7 +60,7 @@ func (f *fetcher) start(ctx context.Context, cursors []*cursor) {
 	fetches := make(map[int32]*fetch)
 	for i := range cursors {
 		c := cursors[(i+f.rotation)%len(cursors)]
-		if !c.running || f.inFlight[c.leader] || c.isOnTrial() && c.fetchFrom > c.ahead.Next {
+		if !c.running || c.fetchFailed || f.inFlight[c.leader] || c.isOnTrial() && c.fetchFrom > c.ahead.Next {
 			continue
 		}
 		if fetches[c.leader] == nil {
@@ -75,8 +75,11 @@ func (f *fetcher) start(ctx context.Context, cursors []*cursor) {
 		if f.sessions[leader] == nil {
 			f.sessions[leader] = new(session)
 		}
+		isIsolated := one.isolate()
 		req, wait := f.sessions[leader].request(one.chunks), fetchWait
-		if len(req.Topics) == 0 && len(req.ForgottenTopics) == 0 && f.sessions[leader].isAtEnd() {
+		if isIsolated {
+			wait = 0
+		} else if len(req.Topics) == 0 && len(req.ForgottenTopics) == 0 && f.sessions[leader].isAtEnd() {
 			wait = f.source.pace.idleFetchWait()
 		}
 		req.MaxWaitMillis, req.MinBytes, req.IsolationLevel = int32(wait.Milliseconds()), 1, 1
@@ -112,9 +115,12 @@ func (f *fetcher) finish(result *fetch) (chunks []*chunk) {
 		}
 	}
 	s := f.sessions[result.leader]
-	switch f.window.observe(bytes, result.took); {
+	result.err = cmp.Or(s.checkWithheld(result), result.err)
+	f.window.observe(bytes, result.took)
+	switch {
 	case result.err == nil:
-		s.advance(result.resp.SessionID)
+		s.advance(result)
+		result.dials = s.dials
 	case s.epoch > 0 && isAny(result.err, kerr.FetchSessionIDNotFound, kerr.InvalidFetchSessionEpoch, kerr.FetchSessionTopicIDError):
 		s.epoch = 0
 		return nil
@@ -138,7 +144,9 @@ func (f *fetcher) finish(result *fetch) (chunks []*chunk) {
 		default:
 			err, s.epoch = admin.ErrNoResult, 0
 		}
-		if c.failed = f.source.partitionError(t, n, err); err == nil {
+		if err != nil {
+			c.failed, c.cursor.fetchFailed = f.source.partitionError(t, n, err), true
+		} else {
 			c.data, c.reader, c.end = p, newReader(p, c.from, f.buffer), endOf(p, c.from)
 			if c.cursor.fetchFrom = c.end; c.end > c.from {
 				f.rotation = c.cursor.index + 1

@@ -19,30 +19,22 @@ import (
 // probeBytesMax bounds the Fetch requests of a probe. A response has at least one batch.
 const probeBytesMax = 1 << 20
 
-var errWithheld = errors.New("the broker keeps returning no batch; its consumer_byte_rate may be too low for one")
-
 // probe reads single places of a partition.
 type probe struct {
 	*cluster
 	topic     *topic
 	partition int32
-	proof     *proof // if not nil, find keeps its result there
-	lookup    bool   // fetch needs only the first record
+	lookup    bool // fetch needs only the first record
 }
 
 // proof is a record that a leader had. It holds while the admin client has opened no connection, because a restored
 // broker would need one.
 type proof struct {
-	record recordID
-	leader int32
-	dials  int64
-}
-
-// recordID identifies the record that a checkpoint names on one side.
-type recordID struct {
 	topic string
 	place
 	content int64 // its checksum, or its origin
+	leader  int32
+	dials   int64
 }
 
 func (c *cluster) probe(t *topic, partition int32) probe {
@@ -59,49 +51,64 @@ const (
 )
 
 // find looks for a record at offset for which identify returns content, in a partition that has reached the offset end.
-// If offset is negative, only the end counts.
-func (p probe) find(ctx context.Context, end, offset, content int64, identify func(*recordbatch.Record) int64) (finding, error) {
+// If offset is negative, only the end counts. known caches the result.
+func (p probe) find(ctx context.Context, known *proof, end, offset, content int64, identify func(*recordbatch.Record) int64) (finding, error) {
 	if p.partition < 0 || p.partition >= p.topic.partitions() {
 		return absent, nil
 	}
+	reached, stable, err := p.reaches(ctx, end)
+	if !reached {
+		return absent, err
+	}
+	wanted := proof{p.topic.id, place{p.partition, offset}, content, p.topic.leaders[p.partition], p.admin.dials.Load()}
+	if offset < 0 || *known == wanted {
+		return present, nil
+	}
+	rec, found, err := p.recordAt(ctx, offset, stable)
+	if found != present {
+		return found, err
+	}
+	if identify(rec) != content {
+		return absent, nil
+	}
+	if stable {
+		wanted.dials = p.admin.dials.Load() // the Fetch may have opened a connection
+		*known = wanted
+	}
+	return present, nil
+}
+
+// reaches reports whether the high watermark and the last stable offset are at least end.
+func (p probe) reaches(ctx context.Context, end int64) (reached, stable bool, _ error) {
 	listed := p.end(ctx, true)
-	stable := listed.At >= end
+	stable = listed.At >= end
 	if listed.Err == nil && !stable { // another producer's transaction must not delay the mirror
 		listed = p.end(ctx, false)
 	}
-	if listed.Err != nil || listed.At < end {
-		return absent, p.wrap(listed.Err)
-	}
-	current := func() proof {
-		return proof{recordID{p.topic.id, place{p.partition, offset}, content}, p.topic.leaders[p.partition], p.admin.dials.Load()}
-	}
-	if offset < 0 || p.proof != nil && *p.proof == current() {
-		return present, nil
-	}
+	return listed.Err == nil && listed.At >= end, stable, p.wrap(listed.Err)
+}
+
+// recordAt returns the record at an offset that the partition has reached, if it is present.
+func (p probe) recordAt(ctx context.Context, offset int64, committed bool) (*recordbatch.Record, finding, error) {
 	p.lookup = true
-	data, err := p.fetch(ctx, offset, 1, stable)
+	data, err := p.fetch(ctx, offset, 1, committed)
 	if errors.Is(err, kerr.OffsetOutOfRange) {
-		return removed, nil
+		return nil, removed, nil
 	} else if err != nil {
-		return absent, err
+		return nil, absent, err
 	}
 	r := newReader(data, offset, recordbatch.NewDecompressor(batchBytesMax))
 	switch rec := r.read(); {
 	case rec != nil && int64(rec.Offset) == offset:
-		if identify(rec) == content {
-			if p.proof != nil && stable {
-				*p.proof = current()
-			}
-			return present, nil
-		}
+		return rec, present, nil
 	case r.err != nil:
-		return absent, p.wrap(r.err)
+		return nil, absent, p.wrap(r.err)
 	case r.next == offset:
-		return absent, p.wrap(fmt.Errorf("the broker did not return offset %d; its tiered storage may be unavailable", offset))
+		return nil, absent, p.wrap(fmt.Errorf("the broker did not return offset %d; its tiered storage may be unavailable", offset))
 	case r.gap:
-		return removed, nil
+		return nil, removed, nil
 	}
-	return absent, nil
+	return nil, absent, nil
 }
 
 // end lists the partition's last stable offset if committed is set, and otherwise its high watermark.
@@ -157,7 +164,7 @@ func (p probe) fetch(ctx context.Context, from int64, bytes int32, committed boo
 	got, err := f.Send(ctx, p.admin.Client, leader)
 	// A quota makes the response empty, and kgo waits for its throttle time before the next request.
 	pause := base.NewBackoff(base.SystemClock{}, retryMin, time.Second)
-	for began := time.Now(); err == nil && len(got) == 0 && time.Since(began) < stallTimeout && pause.Wait(ctx, nil) == nil; {
+	for began := time.Now(); err == nil && len(got) == 0 && time.Since(began) < withheldTimeout && pause.Wait(ctx, nil) == nil; {
 		got, err = f.Send(ctx, p.admin.Client, leader)
 	}
 	if err != nil || len(got) == 0 {

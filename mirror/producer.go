@@ -111,6 +111,13 @@ func (p *producer) learn(t *topic) bool {
 	return was.id == t.id && was.partitions() == t.partitions() && was.batchBytes() == t.batchBytes()
 }
 
+// keepsAskingFor reports whether kgo has used a topic that is now missing or denied. It would then request metadata
+// several times a second.
+func (p *producer) keepsAskingFor(t *topic) bool {
+	_, isUsed := p.loaded[t.name]
+	return isUsed && t.id == "" && isAny(t.err, kerr.UnknownTopicOrPartition, kerr.TopicAuthorizationFailed)
+}
+
 func (p *producer) batchBytes(name string) int32 {
 	p.mu.Lock()
 	defer p.mu.Unlock()

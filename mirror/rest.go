@@ -1,9 +1,14 @@
 package mirror
 
-import "time"
+import (
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+)
 
 const (
-	// restBytesPerSecond is the traffic that the retries of a lasting fault may cause in one partition.
+	// restBytesPerSecond is the traffic that the retries of lasting faults may cause.
 	restBytesPerSecond = 80
 	// attemptBytes is about what an attempt costs apart from its records. Its survey adds partitionBytes for each partition.
 	attemptBytes, partitionBytes = 4 << 10, 100
@@ -15,36 +20,53 @@ const (
 type rest struct {
 	since         time.Time // the first of those failures, or zero
 	fetched, sent int       // bytes of the current attempt
-	usual         time.Time // cursor.retryAt without the rest, or zero if there is none
+	usual         time.Time // cursor.retryAt without the rest
 }
 
-// beginRest delays the retry of a cursor that has just failed with err, by at most the time that it has been failing.
-func (c *copier) beginRest(cur *cursor, err error) {
-	r, now := &cur.rest, time.Now()
+// restAfter returns the rest of a cursor that has just failed with err, which is at most the time that it has been failing.
+func (c *copier) restAfter(cur *cursor, err error) (d time.Duration) {
+	r := &cur.rest
+	switch {
+	case needsOperator(err):
+		d = min(c.attemptTime(r, attemptBytes+partitionBytes*len(c.cursors)), restMax)
+	case errors.Is(err, errWithheld): // each attempt holds up the other partitions
+		d = restMaxTransient
+	case r.sent > 0 && errors.As(err, new(*kerr.Error)):
+		d = min(c.attemptTime(r, 0), restMaxTransient)
+	default:
+		return 0
+	}
 	if r.since.IsZero() {
-		r.since = now
-	}
-	bytes, overhead, limit := 0, 0, restMaxTransient
-	if needsOperator(err) {
-		overhead, limit = attemptBytes+partitionBytes*len(c.cursors), restMax
-	}
-	if !c.source.isLocal {
-		bytes = overhead + r.fetched
-	}
-	if !c.target.isLocal {
-		bytes = max(bytes, overhead) + r.sent
+		r.since = time.Now()
 	}
 	r.fetched, r.sent = 0, 0
-	if end := now.Add(min(time.Duration(bytes/restBytesPerSecond)*time.Second, now.Sub(r.since), limit)); end.After(cur.retryAt) {
-		r.usual, cur.retryAt = cur.retryAt, end
+	return min(d, time.Since(r.since))
+}
+
+// attemptTime returns how long an attempt takes at a cursor's share of restBytesPerSecond. One survey serves several
+// cursors, so its overhead counts once.
+func (c *copier) attemptTime(r *rest, overhead int) time.Duration {
+	if c.source.isLocal && c.target.isLocal {
+		return 0
 	}
+	var bytes, failing int64
+	if !c.source.isLocal {
+		bytes += int64(r.fetched)
+	}
+	if !c.target.isLocal {
+		bytes += int64(r.sent)
+	}
+	for _, n := range c.failing {
+		failing += int64(n)
+	}
+	return time.Duration((int64(overhead)+bytes*max(failing, 1))/restBytesPerSecond) * time.Second
 }
 
 // endRests returns cursors to their usual backoff, because a retry is wanted or may succeed now.
 func (c *copier) endRests(cursors []*cursor) {
 	for _, cur := range cursors {
-		if r := &cur.rest; !cur.running && !r.usual.IsZero() {
-			cur.retryAt, r.usual = r.usual, time.Time{}
+		if !cur.running && cur.rest.usual.Before(cur.retryAt) {
+			cur.retryAt = cur.rest.usual
 			c.surveyBy(cur.retryAt)
 		}
 	}

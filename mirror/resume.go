@@ -3,7 +3,6 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -258,21 +257,24 @@ const markersMax = 4
 
 // earlierCopy returns the source offset of the last record in the target partition, or -1 if that is not a copy from the
 // cursor's partition. Another mirror may have made it, so it can show a loss, but cannot replace a checkpoint.
-func (c *copier) earlierCopy(ctx context.Context, cur *cursor, ends admin.Offsets) (origin int64, err error) {
+func (c *copier) earlierCopy(ctx context.Context, cur *cursor, ends admin.Offsets) (int64, error) {
 	target := cur.route.target
 	n := cur.Partition % target.partitions()
 	end, p := ends.Of(target.name, n).At, c.target.probe(target, n)
-	for offset, found := end-1, false; offset >= max(end-markersMax, 0) && !found && err == nil; offset-- {
-		var ok bool
-		if _, err = p.find(ctx, end, offset, 0, func(r *recordbatch.Record) int64 {
-			origin, ok = originOf(r, cur.origin)
-			found = true
-			return 0
-		}); ok {
+	if end <= 0 {
+		return -1, nil
+	}
+	reached, stable, err := p.reaches(ctx, end)
+	var last *recordbatch.Record
+	for offset := end - 1; reached && offset >= max(end-markersMax, 0) && last == nil && err == nil; offset-- {
+		last, _, err = p.recordAt(ctx, offset, stable)
+	}
+	if last != nil {
+		if origin, ok := originOf(last, cur.origin); ok {
 			return origin, nil
 		}
 	}
-	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+	if isAny(err, kerr.TopicAuthorizationFailed, errWithheld) {
 		return -1, nil
 	}
 	return -1, err

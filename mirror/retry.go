@@ -57,20 +57,15 @@ func (c *copier) setFault(cur *cursor, key any, err error) (ended bool) {
 // a change of leader.
 func (c *copier) fail(cur *cursor, err error) {
 	if cur.delay == 0 && (errors.Is(err, errSourceChanged) || errors.Is(err, kerr.OffsetOutOfRange) || kerr.IsRetriable(err) && !needsOperator(err)) {
-		c.pause(cur)
+		c.pause(cur, 0)
 		return
 	}
 	var key any = routeFault{cur.route, reasonOf(err)}
 	if errors.As(err, new(*RecordError)) {
 		key = cur.TopicPartition
 	}
-	surveyAt := c.surveyAt
-	c.failEach([]*cursor{cur}, key, err, "topic", cur.Topic)
-	if needsOperator(err) || cur.rest.sent > 0 && errors.As(err, new(*kerr.Error)) {
-		c.beginRest(cur, err)
-		c.surveyAt = surveyAt
-		c.surveyBy(cur.retryAt)
-	}
+	c.pause(cur, c.restAfter(cur, err))
+	c.reportFault([]*cursor{cur}, key, err, "topic", cur.Topic)
 }
 
 // routeFault is the key of a fault that is logged once for all partitions of a topic.
@@ -94,8 +89,12 @@ func (c *copier) failAll(err error) {
 // failEach stops cursors, and reports one fault for them.
 func (c *copier) failEach(cursors []*cursor, key any, err error, args ...any) {
 	for _, cur := range cursors {
-		c.pause(cur)
+		c.pause(cur, 0)
 	}
+	c.reportFault(cursors, key, err, args...)
+}
+
+func (c *copier) reportFault(cursors []*cursor, key any, err error, args ...any) {
 	if c.stopping.Err() != nil || len(cursors) == 0 { // the mirror is stopping, or the watcher reports the topic
 		return
 	}
@@ -107,12 +106,12 @@ func (c *copier) failEach(cursors []*cursor, key any, err error, args ...any) {
 	}
 }
 
-// pause stops a cursor for its next backoff.
-func (c *copier) pause(cur *cursor) {
+// pause stops a cursor for its next backoff, or for a rest if that is longer.
+func (c *copier) pause(cur *cursor, rest time.Duration) {
 	cur.rewind()
 	cur.running, cur.delay = false, base.NextDelay(cur.delay, retryMin, retryMax)
-	cur.retryAt = time.Now().Add(cur.delay - time.Duration(c.jitter*float64(cur.delay)))
-	cur.rest.usual = time.Time{}
+	now, backoff := time.Now(), cur.delay-time.Duration(c.jitter*float64(cur.delay))
+	cur.retryAt, cur.rest.usual = now.Add(max(backoff, rest)), now.Add(backoff)
 	c.surveyBy(cur.retryAt)
 }
 

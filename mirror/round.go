@@ -228,7 +228,7 @@ func (c *copier) noteFetch(ch *chunk) {
 	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) {
 		p.state.Synced, p.end, p.fetched = cur.state.Synced, max(p.end, ch.data.HighWatermark), c.tracker.tickLocked()
 		p.verified = p.fetched
-		if !p.listedAt.IsZero() && p.end == ch.data.HighWatermark && c.source.pace.isRemote { // the response replaces a listing
+		if !p.listedAt.IsZero() && p.end == ch.data.HighWatermark && !c.source.isLocal { // the response replaces a listing
 			p.start, p.stateEnd, p.fetchedAt = max(p.start, min(ch.data.LogStartOffset, p.state.Next)), p.end, ch.began.Add(ch.took)
 			p.keepFresh(p.fetchedAt, c.source.pace.idleFetchWait())
 		}

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -10,6 +11,9 @@ import (
 type session struct {
 	id, epoch int32 // epoch is 0 if the next request must name all partitions
 	parts     map[*cursor]*sessionPart
+	// dials is that of the client when the session began. Later ones do not count, because a restored broker lacks the session.
+	dials    int64
+	withheld time.Time // since when a quota has made all responses empty, or zero
 }
 
 // sessionPart is what the leader knows about one partition.
@@ -30,14 +34,15 @@ func (s *session) request(chunks []*chunk) *kmsg.FetchRequest {
 	}
 	for _, c := range chunks {
 		t, bytes, part := c.cursor.route.source, int32(windowMax), s.parts[c.cursor]
-		if c.cursor.isOnTrial() {
+		if c.cursor.isOnTrial() || c.cursor.isolated {
 			bytes = 1
 		}
 		if part == nil {
 			part = &sessionPart{topic: t}
 			s.parts[c.cursor] = part
 		}
-		if part.epoch = s.epoch; part.from == c.from && part.bytes == bytes {
+		part.epoch = s.epoch
+		if part.from == c.from && part.bytes == bytes {
 			continue
 		}
 		part.from, part.bytes = c.from, bytes
@@ -73,9 +78,13 @@ func (s *session) isAtEnd() bool {
 	return true
 }
 
-// advance takes the session id of a successful response, which is 0 if the leader keeps no session.
-func (s *session) advance(id int32) {
-	if s.id, s.epoch = id, max(s.epoch+1, 1); id == 0 {
+// advance takes a successful result.
+func (s *session) advance(result *fetch) {
+	if s.epoch == 0 {
+		s.dials = result.dials
+	}
+	s.id, s.epoch = result.resp.SessionID, max(s.epoch+1, 1)
+	if s.id == 0 { // the leader keeps no session
 		s.epoch = 0
 	}
 }

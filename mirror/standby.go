@@ -54,7 +54,7 @@ func (r *run) checkTargets(ctx context.Context, commits map[base.TopicPartition]
 		case t.err != nil && !t.isMissing():
 			return t.err
 		}
-		switch found, err := r.target.findCopy(ctx, t, check.at, nil); {
+		switch found, err := r.target.findCopy(ctx, t, check.at, new(proof)); {
 		case errors.Is(err, kerr.TopicAuthorizationFailed): // the end offset fits
 		case err != nil:
 			return err

@@ -89,6 +89,9 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 		err := c.setTarget(ctx, r, targets)
 		if err != nil {
 			c.failRoute(r, err)
+			if c.producer != nil && c.producer.keepsAskingFor(targets[c.cfg.Topics[r.source.name]]) {
+				c.disconnect()
+			}
 			resuming = slices.DeleteFunc(resuming, func(one *resumption) bool { return one.route == r })
 		}
 		return err != nil
@@ -115,7 +118,7 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 		}
 		end := ends.Of(cur.route.target.name, cur.state.To)
 		if c.leaderError(cur, ends) != nil || cur.state.Target != "" && end.Err == nil && end.At < cur.state.End {
-			c.pause(cur) // resuming finds the cause
+			c.pause(cur, 0) // resuming finds the cause
 		}
 	}
 	c.resumeAll(ctx, resuming, ends)

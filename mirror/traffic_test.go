@@ -3,7 +3,9 @@ package mirror_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -117,5 +119,60 @@ func TestTrafficOfTrickle(t *testing.T) {
 		assert.Less(t, ratio, 5.0)
 		assert.EqualValues(t, seconds, m.Status().Records)
 		assert.Zero(t, m.Status().Lag())
+	})
+}
+
+func TestTrafficOfTrickleBesideLargeBatches(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{Partitions: 2})
+		w.source.add(0, padded([]string{"0"}, 500_000)...)
+		hub := &meter{site: w.source}
+		w.startOver(hub, w.config(), upTo(kmsg.Fetch, 11)).flush()
+		hub.bytes.Store(0)
+		for range 4 { // kgo opens a connection for metadata every five minutes
+			w.source.add(1, "value")
+			time.Sleep(4 * time.Minute)
+		}
+		assert.Less(t, hub.bytes.Load(), int64(200_000))
+	})
+}
+
+func TestTrafficWhileAllPartitionsArePaused(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		const partitions = 12
+		w.source.create("in", leat.TopicConfig{Partitions: partitions, Retention: leat.Forever})
+		w.target.create("out", leat.TopicConfig{})
+		for n, value := range padded(numbers(0, partitions), 5000) {
+			r := aged(value, 21*day)
+			r.Partition = int32(n)
+			w.source.write(r)
+		}
+		hub, cfg := &meter{site: w.source}, w.config()
+		cfg.PollInterval = 5 * time.Minute
+		w.startOver(hub, cfg)
+		time.Sleep(15 * time.Minute)
+		assert.Less(t, hub.daily(30*time.Minute), 25.0)
+	})
+}
+
+func TestTrafficWhileTheTargetIsDenied(t *testing.T) {
+	inBothModes(t, func(t *testing.T, w *world) {
+		var denied atomic.Bool
+		w.target.restart(leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, Users: []leat.KafkaUser{},
+			Allow: func(_ context.Context, _ leat.KafkaIdentity, actions []leat.KafkaAction) []bool {
+				return slices.Repeat([]bool{!denied.Load()}, len(actions))
+			}}))
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, "0")
+		hub := &meter{site: w.target}
+		m := w.startOver(hub, w.config())
+		m.flush()
+		denied.Store(true)
+		w.source.add(0, "1")
+		time.Sleep(6 * time.Minute)
+		assert.Less(t, hub.daily(3*time.Minute), 5.0)
+		denied.Store(false)
+		await(t, "the copy", func() bool { return m.Status().Records == 2 })
+		assert.Equal(t, numbers(0, 2), w.target.copies(0))
 	})
 }

@@ -36,8 +36,7 @@ func (c *copier) findInSource(ctx context.Context, cur *cursor, at mirrorstate.C
 		return absent, nil
 	}
 	p := c.source.probe(cur.route.source, cur.Partition)
-	p.proof = &cur.sourceProof
-	return p.find(ctx, at.Next, at.Read-1, int64(at.Sum), func(r *recordbatch.Record) int64 { return int64(checksum(r)) })
+	return p.find(ctx, &cur.sourceProof, at.Next, at.Read-1, int64(at.Sum), func(r *recordbatch.Record) int64 { return int64(checksum(r)) })
 }
 
 // verifySource returns errSourceChanged if a running cursor's state does not belong to the source's current log.
@@ -82,14 +81,12 @@ func lacksCopy(at mirrorstate.Checkpoint) string {
 	return fmt.Sprintf("partition %d lacks the copy at offset %d", at.To, at.End-1)
 }
 
-// findCopy looks for the last copy of a checkpoint in a target topic. known may be nil.
+// findCopy looks for the last copy of a checkpoint in a target topic.
 func (c *cluster) findCopy(ctx context.Context, target *topic, at mirrorstate.Checkpoint, known *proof) (finding, error) {
 	if at.Target != target.id {
 		return absent, nil
 	}
-	p := c.probe(target, at.To)
-	p.proof = known
-	return p.find(ctx, at.End, at.End-1, at.Origin, func(r *recordbatch.Record) int64 {
+	return c.probe(target, at.To).find(ctx, known, at.End, at.End-1, at.Origin, func(r *recordbatch.Record) int64 {
 		if origin, ok := originOf(r, originPrefix(at.Source, at.Partition)); ok {
 			return origin
 		}
@@ -101,7 +98,7 @@ func (c *cluster) findCopy(ctx context.Context, target *topic, at mirrorstate.Ch
 // then the mirror of a clone that has missed it.
 func (c *copier) verifyStop(ctx context.Context, cur *cursor) error {
 	if s := &cur.state; !cur.stopChecked && s.Stopped == lacksCopy(s.Checkpoint) {
-		found, err := c.target.findCopy(ctx, cur.route.target, s.Checkpoint, nil)
+		found, err := c.target.findCopy(ctx, cur.route.target, s.Checkpoint, new(proof))
 		if cur.stopChecked = err == nil || needsOperator(err); found == present {
 			s.Stopped = ""
 		}
