@@ -62,7 +62,10 @@ part_upgrade() {
 	done
 }
 
-part_builds() { step builds tools/user-builds.sh; }
+part_builds() {
+	step builds tools/user-builds.sh
+	step installs tools/user-installs.sh
+}
 part_scale() { step scale "make scale SCALE='-size 1TiB'"; }
 part_fuzz() { step fuzz "make fuzz FUZZTIME=5s FUZZJOBS=2"; }
 
