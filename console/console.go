@@ -80,6 +80,7 @@ type Console struct {
 	handlers map[string]handler
 	pages    *pages
 	formats  formats
+	servers  *shutdowns
 
 	// With Login, the root Console only routes requests: logins holds one Console per session, and
 	// user is set in those.
@@ -119,7 +120,7 @@ func Connect(client []kgo.Opt, opts ...Option) (*Console, error) {
 }
 
 func newConsole(log *leat.Log, memory *inprocess.Listener, client []kgo.Opt, opts []Option) (*Console, error) {
-	c := &Console{log: log, memory: memory, options: slices.Clone(client), logger: slog.New(slog.DiscardHandler), secret: []byte(rand.Text()), readers: make(chan struct{}, readersMax), large: make(chan struct{}, largeBatchesMax), pages: new(pages)}
+	c := &Console{log: log, memory: memory, options: slices.Clone(client), logger: slog.New(slog.DiscardHandler), secret: []byte(rand.Text()), readers: make(chan struct{}, readersMax), large: make(chan struct{}, largeBatchesMax), pages: new(pages), servers: new(shutdowns)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	for _, o := range opts {
 		if o != nil {
@@ -253,6 +254,7 @@ func (c *Console) Close() error {
 
 // ServeHTTP implements [http.Handler].
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c.servers.of(r) // as early as possible: a server does not report a Shutdown that has already begun
 	h := w.Header()
 	h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
 	h.Set("X-Content-Type-Options", "nosniff")

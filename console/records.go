@@ -336,16 +336,19 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 		}
 		return out.Flush()
 	}
+	ctx, stop := context.WithCancel(r.Context())
+	defer stop()
+	defer context.AfterFunc(c.servers.of(r), stop)()
 	var sent error
 	matches := &search{scan: s, after: q.after}
 	if q.Follow {
-		err = c.follow(r.Context(), s, func(rows []row) bool {
+		err = c.follow(ctx, s, func(rows []row) bool {
 			e.Found += len(rows)
 			sent = report(rows, nil)
 			return sent == nil
 		})
 	} else {
-		err = matches.run(r.Context(), func() bool {
+		err = matches.run(ctx, func() bool {
 			if e.Found == 0 && matches.found() > 0 || time.Since(reported) > progressPause {
 				e.Found = matches.found()
 				sent = report(matches.news())
@@ -357,6 +360,8 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	switch {
 	case sent != nil || r.Context().Err() != nil:
 		return nil // the browser has disconnected
+	case ctx.Err() != nil:
+		e.End = "Aborted: the server is shutting down."
 	case err != nil:
 		e.End = "Aborted: " + oneLine(err.Error())
 	case s.unread() != "":
