@@ -132,8 +132,8 @@ func TestAuthorizationOfEachAPI(t *testing.T) {
 	}})
 	stored := newGuarded(t, &access.Policy{})
 	clients := map[*guardedNode]*testClient{program: program.dial(t), stored: stored.dial(t)}
-	for i := range apis {
-		key := apis[i].Key
+	for i := range apis() {
+		key := apis()[i].Key
 		cases, ok := guardedAPIs[key]
 		require.True(t, ok, "guardedAPIs lacks %s: which permissions does it require?", key.Name())
 		for _, one := range cases {
@@ -156,7 +156,7 @@ func TestAuthorizationOfEachAPI(t *testing.T) {
 						continue // the callback is only asked about existing topics
 					}
 					req := one.req(n)
-					req.SetVersion(max(req.GetVersion(), apis[i].Min))
+					req.SetVersion(max(req.GetVersion(), apis()[i].Min))
 					resp, done := c.RoundTrip(req), n.did()
 					require.Empty(t, one.wrong(t, right, resp), "%s with %q: %+v", about, right, resp)
 					if !one.enough(right) && one.code != None {

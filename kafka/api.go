@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -45,11 +46,18 @@ func typed[Req kmsg.Request](handle func(ctx context.Context, c *conn, req Req) 
 	return func(ctx context.Context, c *conn, req kmsg.Request) kmsg.Response { return handle(ctx, c, req.(Req)) }
 }
 
-// apis lists the supported APIs in ascending key order: wire.APIs with their handlers. It is
-// immutable.
-var apis []api
+// apis lists the supported APIs in ascending key order: wire.APIs with their handlers. The result is immutable.
+//
+// It is built on first use. An initializer would link all handlers into programs that never serve Kafka clients.
+func apis() []api {
+	apiTable.once.Do(func() { apiTable.all = buildAPIs() })
+	return apiTable.all
+}
 
-func init() { apis = buildAPIs() } // avoids an initialization cycle through apiVersions
+var apiTable struct {
+	once sync.Once
+	all  []api
+}
 
 func buildAPIs() []api {
 	return []api{
@@ -117,11 +125,11 @@ func buildAPIs() []api {
 
 // findAPI returns the entry for an API key, or nil.
 func findAPI(key int16) *api {
-	i, ok := slices.BinarySearchFunc(apis, key, func(a api, key int16) int { return int(a.Key) - int(key) })
+	i, ok := slices.BinarySearchFunc(apis(), key, func(a api, key int16) int { return int(a.Key) - int(key) })
 	if !ok {
 		return nil
 	}
-	return &apis[i]
+	return &apis()[i]
 }
 
 // served reports whether the server's backend and options support the API.
@@ -149,9 +157,9 @@ var features = []struct {
 // apiVersions lists the supported APIs and features.
 func apiVersions(_ context.Context, c *conn, _ *kmsg.ApiVersionsRequest) kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
-	for i := range apis {
-		if apis[i].served(c.server) {
-			resp.ApiKeys = append(resp.ApiKeys, apiVersion(&apis[i]))
+	for i := range apis() {
+		if apis()[i].served(c.server) {
+			resp.ApiKeys = append(resp.ApiKeys, apiVersion(&apis()[i]))
 		}
 	}
 	resp.FinalizedFeaturesEpoch = 0

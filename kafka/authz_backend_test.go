@@ -44,13 +44,13 @@ func TestRightsElsewhere(t *testing.T) {
 // askAll sends the requests whose names match.
 func (k *externalKafka) askAll(match func(name string) bool) {
 	byWith := make(map[string][]func())
-	for i := range apis {
-		key := apis[i].Key
+	for i := range apis() {
+		key := apis()[i].Key
 		for _, one := range guardedAPIs[key] {
 			if !match(key.Name() + " " + one.name) {
 				continue
 			}
-			byWith[one.with] = append(byWith[one.with], func() { k.askAsEach(key, max(apis[i].Min, k.least[int16(key)]), &one) })
+			byWith[one.with] = append(byWith[one.with], func() { k.askAsEach(key, max(apis()[i].Min, k.least[int16(key)]), &one) })
 		}
 	}
 	order := slices.Sorted(maps.Keys(byWith))

@@ -89,10 +89,10 @@ func TestMeter(t *testing.T) {
 
 // Every API key fits in the meter's array.
 func TestMeterKeys(t *testing.T) {
-	for i := range apis {
-		require.Less(t, int(apis[i].Key), apiKeys)
-		resp := apis[i].Key.Response()
-		require.False(t, failed(apis[i].Key, resp), "%s", apis[i].Key.Name())
+	for i := range apis() {
+		require.Less(t, int(apis()[i].Key), apiKeys)
+		resp := apis()[i].Key.Response()
+		require.False(t, failed(apis()[i].Key, resp), "%s", apis()[i].Key.Name())
 	}
 }
 

@@ -39,7 +39,7 @@ func TestDocumentListsEveryAPI(t *testing.T) {
 		}
 		var table strings.Builder
 		table.WriteString("| Key | API | Versions | Notes |\n|---:|---|---|---|\n")
-		for _, a := range apis {
+		for _, a := range apis() {
 			key, versions := fmt.Sprint(int16(a.Key)), fmt.Sprintf("%d-%d", a.Min, a.Max)
 			if a.Min == a.Max {
 				versions = fmt.Sprint(a.Min)
@@ -64,7 +64,7 @@ func TestVersionsThatClientsNeed(t *testing.T) {
 		"DescribeLogDirs": {1, 4}, "ElectLeaders": {0, 2}, "AlterPartitionAssignments": {0, 0}, "AlterConfigs": {0, 2}, "DeleteRecords": {0, 2},
 	} {
 		found := false
-		for _, a := range apis {
+		for _, a := range apis() {
 			if a.Key.Name() == name {
 				found = true
 				require.LessOrEqual(t, a.Min, want[0], name)

@@ -49,10 +49,10 @@ func (fuzzNode) ServeGroup(_ context.Context, _ Client, req kmsg.Request) kmsg.R
 // the stored data.
 func FuzzHandle(f *testing.F) {
 	r := rand.New(rand.NewPCG(5, 6))
-	for i := range apis {
-		for version := apis[i].Min; version <= apis[i].Max; version++ {
+	for i := range apis() {
+		for version := apis()[i].Min; version <= apis()[i].Max; version++ {
 			for range 3 {
-				f.Add(randomRequest(r, &apis[i], version))
+				f.Add(randomRequest(r, &apis()[i], version))
 			}
 		}
 	}

@@ -34,9 +34,9 @@ func randomRequest(r *rand.Rand, a *api, version int16) []byte {
 func TestRequests(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
-	require.Len(t, apis, len(wire.APIs))
-	for i := range apis {
-		a := &apis[i]
+	require.Len(t, apis(), len(wire.APIs))
+	for i := range apis() {
+		a := &apis()[i]
 		require.Same(t, &wire.APIs[i], a.API)
 		for version := a.Min; version <= a.Max; version++ {
 			frame := randomRequest(r, a, version)
@@ -111,9 +111,9 @@ func TestMetadataOfLibrdkafka(t *testing.T) {
 
 func FuzzRequest(f *testing.F) {
 	r := rand.New(rand.NewPCG(3, 4))
-	for i := range apis {
-		for version := apis[i].Min; version <= apis[i].Max; version++ {
-			f.Add(randomRequest(r, &apis[i], version))
+	for i := range apis() {
+		for version := apis()[i].Min; version <= apis()[i].Max; version++ {
+			f.Add(randomRequest(r, &apis()[i], version))
 		}
 	}
 	f.Fuzz(func(t *testing.T, frame []byte) {

@@ -4,6 +4,7 @@ package nocluster
 
 import (
 	"archive/tar"
+	"bytes"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -110,5 +111,16 @@ func unpack(t *testing.T, archive string) string {
 		name := filepath.Join(dir, h.Name)
 		require.NoError(t, os.MkdirAll(filepath.Dir(name), 0o755))
 		require.NoError(t, os.WriteFile(name, data, 0o644))
+	}
+}
+
+func TestQuickstartDoesNotLinkTheListener(t *testing.T) {
+	program := filepath.Join(t.TempDir(), "quickstart")
+	out, err := exec.CommandContext(t.Context(), "go", "build", "-tags", "leat_nocluster", "-ldflags=-s", "-o", program, "../../../examples/quickstart").CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	binary, err := os.ReadFile(program)
+	require.NoError(t, err)
+	for functions, want := range map[string]bool{"internal/store.(*Store).": true, "kafka.(*conn).": false, "kafka.(*Server).": false, "internal/kafkabackend.(*backend).": false} {
+		require.Equal(t, want, bytes.Contains(binary, []byte("leat/"+functions)), functions)
 	}
 }
