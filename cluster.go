@@ -396,5 +396,5 @@ func Recover(ctx context.Context, cfg Config, what RecoverConfig) (Recovery, err
 		return Recovery{}, err
 	}
 	cfg = cfg.withDefaults()
-	return recoverNode(ctx, cfg, what)
+	return detach(ctx, func() (Recovery, error) { return recoverNode(ctx, cfg, what) }, nil)
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 )
 
-// ErrNotReady is returned by [Log.Ready] and [Health.Ready] while a Log is opening, or its replicas
-// are catching up.
+// ErrNotReady is returned by [Log.Ready] and [Health.Ready] while a Log is opening, its replicas
+// are catching up, or its disk hangs.
 var ErrNotReady = engine.ErrNotReady
 
 // Health reports the state of a Log to liveness and readiness probes, also while [Open] is still
@@ -103,6 +103,9 @@ func (h *Health) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // check that every partition has a leader; see [Log.ClusterInfo]. [Health] also covers the time before
 // Open returns.
 //
+// A standalone Log is not ready while its writes have made no progress for 2.5 s. Ready waits to see whether a
+// shorter stall ends.
+//
 // In a cluster, Ready takes a Raft round trip. It waits up to 3 s for an election, and then up to 1 s
 // for the replicas. It returns [ErrNotReady], [ErrNoQuorum], [ErrStorageFailed], [ErrNodeRemoved],
 // [ErrClosed] or the context's error.
@@ -139,6 +142,8 @@ func (l *Log) Alerts() []string {
 	node := ""
 	if v, err := l.engine.View(); err == nil {
 		all, node = clusterinfo.Alerts(&v), fmt.Sprintf("node %d: ", v.Self) // clients merge the alerts of all nodes
+	} else {
+		all = l.store.StallAlerts() // a cluster reports its sick nodes
 	}
 	for _, alert := range own {
 		all = append(all, node+alert)

@@ -131,6 +131,11 @@ func Restore(ctx context.Context, b Bucket, dir string, at time.Time, opts ...Re
 			opt(&o)
 		}
 	}
+	_, err := detach(ctx, func() (any, error) { return nil, restore(ctx, b, dir, at, o) }, nil)
+	return err
+}
+
+func restore(ctx context.Context, b Bucket, dir string, at time.Time, o restoreOptions) error {
 	dir, err := store.ResolvePath(store.Disk(), dir)
 	if err != nil {
 		return err
@@ -210,6 +215,10 @@ func DescribeBackup(ctx context.Context, b Bucket) (BackupInfo, error) {
 	if err := checkBucket(ctx, b); err != nil {
 		return BackupInfo{}, err
 	}
+	return detach(ctx, func() (BackupInfo, error) { return describeBackup(ctx, b) }, nil)
+}
+
+func describeBackup(ctx context.Context, b Bucket) (BackupInfo, error) {
 	d, err := archive.Describe(ctx, remote.Guard(b))
 	info := BackupInfo{Writer: d.Writer, Written: d.Written, Closed: d.Closed, Cluster: d.Cluster, Retention: d.Retention}
 	for _, r := range d.Ranges {

@@ -62,7 +62,7 @@ func (l *Log) Work(ctx context.Context, group string, topics []string, fn func(c
 		return public(err)
 	}
 	err = public(w.Wait(ctx))
-	if failed := w.Close(); failed != nil {
+	if failed := w.Shutdown(ctx); failed != nil {
 		return errors.Join(err, public(failed))
 	}
 	return err

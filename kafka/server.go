@@ -230,7 +230,7 @@ func splitAddr(addr string) (host string, port int32, err error) {
 // Serve blocks until ctx is done or [Server.Close] is called, and returns nil once all connections
 // have ended. If the listener fails, Serve returns its error.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
-	switch err := s.begin(ln); {
+	switch err := s.begin(ctx, ln); {
 	case errors.Is(err, errServerClosed):
 		return ln.Close()
 	case err != nil:
@@ -251,7 +251,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 func (s *Server) Close() { s.stop() }
 
 // begin validates and registers the listener.
-func (s *Server) begin(ln net.Listener) error {
+func (s *Server) begin(ctx context.Context, ln net.Listener) error {
 	if s.opts.TLS == nil && !s.opts.Insecure && !isLoopback(ln.Addr()) {
 		return fmt.Errorf("%w (%s)", ErrInsecure, ln.Addr())
 	}
@@ -267,7 +267,7 @@ func (s *Server) begin(ln net.Listener) error {
 	if s.auth != nil {
 		s.auth.listen(ln.Addr())
 	}
-	s.labels = pprof.WithLabels(context.Background(), pprof.Labels("leat", "kafka connection", "listener", ln.Addr().String()))
+	s.labels = pprof.WithLabels(ctx, pprof.Labels("leat", "kafka connection", "listener", ln.Addr().String()))
 	if s.host == "" {
 		if a, ok := ln.Addr().(*net.TCPAddr); ok && !a.IP.IsUnspecified() {
 			s.host, s.port = a.IP.String(), int32(a.Port)

@@ -90,7 +90,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.commands.New = func() any { return new([]byte) }
 	early := &express{node: n, queues: make(map[string]chan pb.Message)}
 	n.followers, n.pacer = newFollowers(n), newPacer(&c, early.send)
-	n.files = openfiles.NewWaiter(c.Logger)
+	n.files = c.Store.Files().Child(c.Logger)
 	fs, err := newRaftFS(reserveFS{storeFS{diskfs.RetryFS{FS: c.FS.fs, Files: n.files}}, c.Store}, c.Dir, n.fault)
 	if err != nil {
 		return nil, fmt.Errorf("replication: %w", err)

@@ -13,10 +13,14 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/offload"
 )
 
 // Gate admits calls until its Log closes. It is safe for concurrent use.
 type Gate struct {
+	// Offload runs the parts of calls that wait for the disk. It may be nil, and is set before the first call.
+	Offload *offload.Pool
+
 	failure func() error
 
 	stopping, draining, running context.Context
@@ -108,6 +112,9 @@ func (g *Gate) Close() {
 	g.cancel()
 	g.background.Wait()
 	g.calls.Wait()
+	if g.Offload != nil {
+		g.Offload.Close()
+	}
 }
 
 // ContextError returns ctx.Err(), or a ConfigError if ctx is nil.

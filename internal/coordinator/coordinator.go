@@ -29,7 +29,7 @@ func New(opts Options) (*Coordinator, error) {
 	c := &Coordinator{opts: opts}
 	c.watchers.by = make(map[memberName]map[*watcher]struct{})
 	c.runtime = eventloop.New(eventloop.Options[*tx]{
-		Topic: eventloop.OffsetsTopic, Label: "group-coordinator", Clock: opts.Clock, Now: opts.steady,
+		Topic: eventloop.OffsetsTopic, Label: "group-coordinator", Labels: opts.Labels, Clock: opts.Clock, Now: opts.steady,
 		Open: c.open, Closed: ErrClosed, NotCoordinator: ErrNotCoordinator, Unavailable: ErrNotAvailable,
 		Failed: func(number int32, err error) {
 			opts.Logger.Error("group partition failed; reloading on the next request", "partition", number, "err", err)

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/coordinator/assignor"
+	"github.com/leatlog/leat/internal/goroutine"
 )
 
 // TopicID is Kafka's topic id, which distinguishes a topic from a deleted topic of the same name.
@@ -66,6 +67,8 @@ type Options struct {
 	MemberNode func(member string) NodeState
 	// Logger defaults to discarding all output.
 	Logger *slog.Logger
+	// Labels identify the Log in profiles, and may be nil.
+	Labels *goroutine.Labels
 	// Partitions is the partition count of __consumer_offsets; default 50
 	// (offsets.topic.num.partitions). It must never change.
 	Partitions int32

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/offload"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queueconfig"
@@ -73,11 +74,18 @@ func (m *Mover) RedriveOne(ctx context.Context, p *catalog.Partition, group stri
 	return true, r.send(ctx, []queue.Delivery{*letter})
 }
 
-// Leave returns the dead letters that a member has acquired in p and has not sent.
-func (m *Mover) Leave(p *catalog.Partition, group string, member queue.Member) error {
+// Leave returns the dead letters that a member has acquired in p and has not sent. If ctx ends, that continues
+// in the background.
+func (m *Mover) Leave(ctx context.Context, p *catalog.Partition, group string, member queue.Member) error {
 	leader, err := m.o.Queues.Share(p.At, queueconfig.RedriveGroup(group))
 	if err == nil {
-		_, err = leader.Exchange(m.o.Calls.Draining(), share.Request{Request: queue.Request{Member: member}, Leave: queue.Return})
+		err = m.o.Calls.Offload.Do(ctx, member, func() error {
+			_, err := leader.Exchange(m.o.Calls.Draining(), share.Request{Request: queue.Request{Member: member}, Leave: queue.Return})
+			return err
+		})
+	}
+	if offload.Abandoned(err) != nil {
+		return nil
 	}
 	return p.MapError(err)
 }
@@ -116,9 +124,11 @@ func (r *redrive) run(ctx context.Context) (err error) {
 	if err != nil {
 		return p.MapError(err)
 	}
-	defer func() { err = cmp.Or(err, m.Leave(p, r.group, r.member)) }()
+	defer func() { err = cmp.Or(err, m.Leave(ctx, p, r.group, r.member)) }()
 	for {
-		res, err := leader.Exchange(ctx, share.Request{Request: queue.Request{Member: r.member, MaxRecords: redriveRecordsMax, MaxBytes: redriveBytesMax, Suspect: true}})
+		res, err := offload.Get(ctx, m.o.Calls.Offload, r, func() (share.Result, error) {
+			return leader.Exchange(ctx, share.Request{Request: queue.Request{Member: r.member, MaxRecords: redriveRecordsMax, MaxBytes: redriveBytesMax, Suspect: true}})
+		})
 		if err = cmp.Or(err, res.ReadErr); err != nil {
 			return p.MapError(err)
 		}

@@ -25,20 +25,22 @@ const (
 	Queue                  // runs a share partition or a worker
 	Watch                  // reads or monitors a watched table
 	Remote                 // uploads to the bucket
+	Call                   // runs a part of a call, or background work without a role of its own
 	roles
 )
 
 // roleNames is indexed by role.
-var roleNames = [roles]string{"append", "callback", "linger", "retention", "compaction", "scrub", "member", "queue", "watch", "remote"}
+var roleNames = [roles]string{"append", "callback", "linger", "retention", "compaction", "scrub", "member", "queue", "watch", "remote", "call"}
 
 // Labels holds one context per role that carries only pprof labels. The contexts are created once,
 // so labeling a goroutine does not allocate.
 type Labels [roles]context.Context
 
-// NewLabels returns the labels for the Log in dir.
-func NewLabels(dir string) (out Labels) {
+// NewLabels returns the labels for the Log in dir. more has further keys and values.
+func NewLabels(dir string, more ...string) (out Labels) {
+	shared := pprof.WithLabels(context.Background(), pprof.Labels(more...))
 	for r := range out {
-		out[r] = pprof.WithLabels(context.Background(), pprof.Labels(logLabel, dir, roleLabel, roleNames[r]))
+		out[r] = pprof.WithLabels(shared, pprof.Labels(logLabel, dir, roleLabel, roleNames[r]))
 	}
 	return out
 }
@@ -47,3 +49,18 @@ func NewLabels(dir string) (out Labels) {
 // goroutines. A new goroutine otherwise inherits the labels of its creator, usually an application
 // goroutine.
 func (l *Labels) Set(r Role) { pprof.SetGoroutineLabels(l[r]) }
+
+// With adds the labels that identify the Log to ctx, for a component that names its own goroutines. l may be nil.
+func (l *Labels) With(ctx context.Context) context.Context {
+	if l == nil {
+		return ctx
+	}
+	var pairs []string
+	pprof.ForLabels(l[Call], func(key, value string) bool {
+		if key != roleLabel {
+			pairs = append(pairs, key, value)
+		}
+		return true
+	})
+	return pprof.WithLabels(ctx, pprof.Labels(pairs...))
+}

@@ -146,7 +146,7 @@ func (x *action) apply(ctx context.Context, p *catalog.Partition, group string, 
 
 // markUnknown adds ErrOutcomeUnknown to the error of an action, unless it is known to have changed nothing.
 func markUnknown(err error) error {
-	if queueadmin.IsGone(err) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, store.ErrDiskFull) {
+	if queueadmin.IsGone(err) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, store.ErrDiskFull) || errors.Is(err, engine.ErrOutcomeUnknown) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)
@@ -193,7 +193,7 @@ func (x *action) redrive(ctx context.Context, p *catalog.Partition, offset base.
 	member := queue.Member{ID: rand.Text()}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, x.DeadLetters.Leave(p, x.Group, member))
+			err = errors.Join(err, x.DeadLetters.Leave(ctx, p, x.Group, member))
 		}
 	}()
 	if o, err = x.apply(ctx, p, queueconfig.RedriveGroup(x.Group), queue.Action{Kind: queue.Take, Offset: offset, Member: member}); err != nil || !o.Applied {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/offload"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topicconfig"
 )
@@ -30,7 +31,7 @@ func (m *Manager) Compact(ctx context.Context, t *catalog.Topic) (engine.Compact
 	if _, err := toCompact(t); err != nil {
 		return engine.Compacted{}, err
 	}
-	r, err := m.o.Engine.Compact(ctx, t.ID)
+	r, err := offload.Get(ctx, m.o.Calls.Offload, t.ID, func() (engine.Compacted, error) { return m.o.Engine.Compact(ctx, t.ID) })
 	return r, t.MapError(err)
 }
 

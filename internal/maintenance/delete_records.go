@@ -24,6 +24,10 @@ func (m *Manager) DeleteRecords(ctx context.Context, p *catalog.Partition, befor
 	if err := catalog.RejectInternal(p.Topic.Name, "does not allow deleting records"); err != nil {
 		return err
 	}
+	return m.o.Calls.Offload.Do(ctx, p, func() error { return m.deleteRecords(ctx, p, before) })
+}
+
+func (m *Manager) deleteRecords(ctx context.Context, p *catalog.Partition, before base.Offset) error {
 	trim, err := p.At.Trim(ctx, before)
 	if err != nil {
 		return p.MapError(err)

@@ -1,6 +1,7 @@
 package openfiles
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"os"
@@ -15,7 +16,7 @@ import (
 const (
 	// MaxWait is how long an operation is retried before its error is returned.
 	MaxWait = 2 * time.Minute
-	// hurriedWait replaces MaxWait after Hurry is called.
+	// hurriedWait replaces MaxWait after Shorten is called. The operations of one shortage share it.
 	hurriedWait = 2 * time.Second
 
 	// maxPause is the maximum backoff between attempts.
@@ -33,17 +34,28 @@ type Waiter struct {
 	// short is set from a failed operation until all spares have been reopened.
 	short   atomic.Bool
 	waits   atomic.Bool
-	hurried chan struct{} // closed by Hurry
+	hurried context.Context
+	shorten context.CancelFunc
 
 	mu     sync.Mutex
 	since  time.Time // when short was set
+	giveUp time.Time // the end of hurriedWait in the current shortage, or zero
 	wanted int       // target number of spares; 0 after Hurry
 	spares []*os.File
 }
 
 // NewWaiter returns a Waiter that does not wait until Start is called.
 func NewWaiter(logger *slog.Logger) *Waiter {
-	return &Waiter{logger: logger, hurried: make(chan struct{})}
+	return newWaiter(context.Background(), logger)
+}
+
+// Child returns a new Waiter whose waits are also shortened with those of w.
+func (w *Waiter) Child(logger *slog.Logger) *Waiter { return newWaiter(w.hurried, logger) }
+
+func newWaiter(parent context.Context, logger *slog.Logger) *Waiter {
+	w := &Waiter{logger: logger}
+	w.hurried, w.shorten = context.WithCancel(parent)
+	return w
 }
 
 // Start enables retries. Before Start, only EINTR is retried and other errors are returned
@@ -59,17 +71,14 @@ func (w *Waiter) Start(spares int) {
 	w.waits.Store(true)
 }
 
-// Hurry shortens all current and future waits and closes the spare descriptors. It may be called
-// more than once.
+// Shorten shortens all current and future waits. It may be called more than once.
+func (w *Waiter) Shorten() { w.shorten() }
+
+// Hurry calls Shorten and closes the spare descriptors. It may be called more than once.
 func (w *Waiter) Hurry() {
+	w.Shorten()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	select {
-	case <-w.hurried:
-		return
-	default:
-		close(w.hurried)
-	}
 	w.wanted = 0
 	for w.releaseSpareLocked() {
 	}
@@ -129,7 +138,7 @@ func isTransient(err error) bool {
 func (w *Waiter) retry(name string, err error, try func() error) error {
 	began := time.Now()
 	end := began.Add(MaxWait)
-	hurried := w.hurried
+	hurried := w.hurried.Done()
 	pause := time.Millisecond
 	for n := 0; err != nil && isTransient(err); n++ {
 		if errors.Is(err, syscall.EINTR) && n < interruptions {
@@ -149,7 +158,7 @@ func (w *Waiter) retry(name string, err error, try func() error) error {
 			case <-hurried:
 				t.Stop()
 				hurried = nil
-				if soon := time.Now().Add(hurriedWait); soon.Before(end) {
+				if soon := w.hurriedEnd(); soon.Before(end) {
 					end = soon
 				}
 			}
@@ -163,13 +172,23 @@ func (w *Waiter) retry(name string, err error, try func() error) error {
 	return err
 }
 
+// hurriedEnd returns when the operations of the current shortage fail, once waits are shortened.
+func (w *Waiter) hurriedEnd() time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.giveUp.IsZero() {
+		w.giveUp = time.Now().Add(hurriedWait)
+	}
+	return w.giveUp
+}
+
 // noteShortage records that a file could not be opened, and reports whether it released a spare for
 // the next attempt.
 func (w *Waiter) noteShortage(name string, err error) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.short.Swap(true) {
-		w.since = time.Now()
+		w.since, w.giveUp = time.Now(), time.Time{}
 		w.logger.Warn("storage cannot open a file; using reserved file descriptors, then waiting",
 			"file", name, "err", err, "limit", Limit(), "reserve", len(w.spares), "waits_at_most", MaxWait)
 	}

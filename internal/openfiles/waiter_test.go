@@ -71,7 +71,7 @@ func TestWaitEnds(t *testing.T) {
 		w.Hurry()
 		require.ErrorIs(t, <-done, syscall.EMFILE)
 		require.ErrorIs(t, w.Do("f", lacking), syscall.EMFILE, "whatever comes later")
-		require.Less(t, time.Since(began), 3*hurriedWait)
+		require.Less(t, time.Since(began), hurriedWait+2*maxPause)
 	})
 }
 

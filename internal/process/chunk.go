@@ -200,7 +200,7 @@ func (p *Call) commitWithGrace(batches []*engine.Append, seen engine.Seen, marks
 	defer grace.Stop()
 	defer context.AfterFunc(p.stopping, func() { grace.Reset(member.RequestTimeout) })()
 	defer p.reportIfStalled()()
-	err := p.env.Updates.Public(p.member.CommitWith(ctx, batches, seen, marks))
+	err := p.env.Updates.Public(p.env.Updates.NoteAbandoned(batches, p.member.CommitWith(ctx, batches, seen, marks)))
 	if err == nil {
 		p.env.Counters.Commits.Add(1)
 	} else if ctx.Err() != nil {

@@ -40,6 +40,8 @@ type Machine struct {
 	// LowestVersion makes a new cluster start at the first metadata version, like one that an earlier
 	// release has formed.
 	LowestVersion bool
+	// Labels are the keys and values of further pprof labels for the Log's goroutines.
+	Labels []string
 	// StoreOpened is called with the Log's store before Open returns successfully.
 	StoreOpened func(*store.Store)
 	// WrapEngine returns the engine that the Log uses in place of its own, to observe or disturb its calls.

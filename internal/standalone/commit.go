@@ -18,8 +18,8 @@ import (
 func (e *Engine) CheckCommit(context.Context) error { return nil }
 
 // Rows implements engine.Committer.
-func (e *Engine) Rows(context.Context, bool) (engine.Rows, error) {
-	return rows{e.Store.RowView()}, nil
+func (e *Engine) Rows(ctx context.Context, _ bool) (engine.Rows, error) {
+	return rows{e.Store.RowView(), ctx}, nil
 }
 
 // AwaitRetry implements engine.Committer. The conflicting write is complete, or Commit has waited for it.
@@ -34,7 +34,12 @@ func (e *Engine) TakeTurn(context.Context, turn.Request) (release func(), ok boo
 func (e *Engine) LocksReads() bool { return false }
 
 // rows is a consistent snapshot of all tables.
-type rows struct{ *store.RowView }
+type rows struct {
+	*store.RowView
+	ctx context.Context
+}
+
+func (r rows) Durable() error { return r.RowView.Durable(r.ctx) }
 
 func (r rows) Row(p engine.Partition, key []byte) (store.Row, bool, error) {
 	in, err := p.Local()
@@ -91,12 +96,7 @@ type commitPayload struct {
 	holds   []store.ShareHold
 }
 
-// Commit implements engine.Committer with a single store commit, so it needs no transaction
-// markers.
-func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
-	if len(batches) == 0 && offsets == nil && len(seen.Acks) == 0 {
-		return nil
-	}
+func (e *Engine) commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
 	if err := e.updates.gate.Wait(ctx); err != nil {
 		return err
 	}
@@ -112,10 +112,13 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	holds, err := e.hold(ctx, seen.Acks)
 	switch {
 	case err != nil:
+	case offsets != nil && ctx.Err() != nil:
+		err = ctx.Err()
 	case offsets != nil:
 		req := *offsets
 		req.Payload = &commitPayload{list, seen, holds}
-		_, err = e.host.ExistingCoordinator().CommitOffsets(ctx, req)
+		// The coordinator would return while the commit continues, where later transactions could not wait for it.
+		_, err = e.host.ExistingCoordinator().CommitOffsets(context.WithoutCancel(ctx), req)
 	case len(list) > 0:
 		list[0].With = len(list) - 1
 		dependOn(list[0], seen, holds)

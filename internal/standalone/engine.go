@@ -198,7 +198,6 @@ func (e *Engine) ReleaseSpace(context.Context, int64) {}
 // Cluster operations. A standalone Log has no other nodes.
 
 func (e *Engine) View() (engine.View, error)                      { return engine.View{}, engine.ErrNoCluster }
-func (e *Engine) CheckReady(context.Context) error                { return nil }
 func (e *Engine) SetDraining(context.Context, uint64, bool) error { return engine.ErrNoCluster }
 func (e *Engine) DialNode(context.Context, string, bool) (net.Conn, error) {
 	return nil, engine.ErrNoCluster

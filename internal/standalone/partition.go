@@ -177,12 +177,12 @@ func (p *partition) peekOrOpened() (*store.Peek, *store.Partition) {
 var emptyPeek = store.Peek{MaxTimestamp: -1, OldestTimestamp: -1, StartEpoch: -1}
 
 // Row implements engine.Partition.
-func (p *partition) Row(_ context.Context, key []byte) (store.Row, bool, error) {
-	r, err := p.Local()
+func (p *partition) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
+	r, err := p.local(ctx)
 	if err != nil {
 		return store.Row{}, false, err
 	}
-	return r.Row(key)
+	return r.RowContext(ctx, key)
 }
 
 // get returns fn's result, or the zero value if the partition cannot be opened. Callers have
@@ -197,8 +197,8 @@ func get[T any](p *partition, fn func(*store.Partition) T) (v T) {
 func (p *partition) LogStart() base.Offset      { return get(p, (*store.Partition).LogStart) }
 func (p *partition) HighWatermark() base.Offset { return get(p, (*store.Partition).HighWatermark) }
 
-func (p *partition) Bounds(context.Context) (low, end base.Offset, err error) {
-	r, err := p.Local()
+func (p *partition) Bounds(ctx context.Context) (low, end base.Offset, err error) {
+	r, err := p.local(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -209,8 +209,8 @@ func (p *partition) LeaderBounds(ctx context.Context) (low, end base.Offset, err
 	return p.Bounds(ctx)
 }
 
-func (p *partition) StableEnd(context.Context) (base.Offset, error) {
-	r, err := p.Local()
+func (p *partition) StableEnd(ctx context.Context) (base.Offset, error) {
+	r, err := p.local(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -218,7 +218,7 @@ func (p *partition) StableEnd(context.Context) (base.Offset, error) {
 }
 
 func (p *partition) OffsetForTime(ctx context.Context, ms int64) (base.Offset, time.Time, error) {
-	r, err := p.Local()
+	r, err := p.local(ctx)
 	if err != nil {
 		return 0, time.Time{}, err
 	}
@@ -238,8 +238,8 @@ func (e *Engine) Expire(ctx context.Context, p engine.Partition, to base.Offset)
 	return p.Trim(ctx, to)
 }
 
-func (p *partition) Info(context.Context) (engine.Info, error) {
-	r, err := p.Local()
+func (p *partition) Info(ctx context.Context) (engine.Info, error) {
+	r, err := p.local(ctx)
 	if err != nil {
 		return engine.Info{}, err
 	}

@@ -15,9 +15,6 @@ import (
 // CheckQueues implements engine.Queues.
 func (e *Engine) CheckQueues() error { return nil }
 
-// EnableQueues implements engine.Queues.
-func (e *Engine) EnableQueues(context.Context) error { return e.Store.EnableShares() }
-
 // ShareGroups implements engine.Queues.
 func (e *Engine) ShareGroups(_ context.Context, p engine.Partition) ([]store.ShareGroup, error) {
 	return e.Store.ShareGroups(p.ID())
@@ -55,7 +52,7 @@ func (e *Engine) Share(p engine.Partition, group string) (share.Leader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return local, nil
+	return shareLeader{local, e.Offload, shareLane{p, group}}, nil
 }
 
 func (e *Engine) localShare(p *partition, group string) (*share.Local, error) {

@@ -100,8 +100,7 @@ func (e *Engine) applyRecord(t *topic, r *record) error {
 	return nil
 }
 
-// CreateTopic implements engine.Topics.
-func (e *Engine) CreateTopic(_ context.Context, n engine.NewTopic, validateOnly bool) error {
+func (e *Engine) createTopic(n engine.NewTopic, validateOnly bool) error {
 	if n.Factor > 1 {
 		return engine.WithTopic(n.Name, &engine.ConfigError{Property: "replication.factor", Value: fmt.Sprint(n.Factor), Rule: "must be 1 on a standalone Log"})
 	}
@@ -165,16 +164,19 @@ func (e *Engine) AlterTopic(ctx context.Context, id engine.TopicID, fn func(engi
 				return nil
 			})
 		}
-		if e.isTable(s) {
-			err = t.becomeTable(commit)
-		} else {
-			err = commit()
-		}
-		if table || e.isTable(s) || t.table.Load() { // otherwise a concurrent change that makes it a table builds the rows
-			if keepErr := t.keepAllRows(); err == nil {
-				err = keepErr
+		err = e.writeTopic(ctx, id, func(t *topic) (err error) {
+			if e.isTable(s) {
+				err = t.becomeTable(commit)
+			} else {
+				err = commit()
 			}
-		}
+			if table || e.isTable(s) || t.table.Load() { // otherwise a concurrent change that makes it a table builds the rows
+				if keepErr := t.keepAllRows(); err == nil {
+					err = keepErr
+				}
+			}
+			return err
+		})
 		if !errors.Is(err, errChanged) {
 			return err
 		}
@@ -186,12 +188,7 @@ func (e *Engine) isTable(s engine.Settings) bool {
 	return e.host.Rules(&engine.Topic{Settings: s}).Table
 }
 
-// AddPartitions implements engine.Topics.
-func (e *Engine) AddPartitions(_ context.Context, id engine.TopicID, total func(int) (int, error)) error {
-	t := e.topic(id)
-	if t == nil {
-		return engine.ErrTopicDeleted
-	}
+func (e *Engine) addPartitions(t *topic, total func(int) (int, error)) error {
 	return e.change(t, func(tx *store.Tx, r *record) error {
 		n, err := total(len(r.PartitionIDs))
 		if err != nil {
@@ -232,14 +229,9 @@ func (e *Engine) change(t *topic, fn func(tx *store.Tx, r *record) error) error 
 
 var errPartitionsAdded = errors.New("leat: partitions were added")
 
-// DeleteTopic implements engine.Topics.
-func (e *Engine) DeleteTopic(_ context.Context, id engine.TopicID) error {
-	t := e.topic(id)
-	if t == nil {
-		return engine.ErrTopicDeleted
-	}
+func (e *Engine) deleteTopic(t *topic) error {
 	r := t.record.Load()
-	ids := r.PartitionIDs
+	id, ids := engine.TopicID(r.ID), r.PartitionIDs
 	gone := &engine.Topic{Name: r.Name, ID: id}
 	for {
 		replicas := make([]*store.Partition, len(ids))
@@ -359,9 +351,7 @@ func number(v []byte, ok bool, err error) (uint64, error) {
 	return binary.BigEndian.Uint64(v), nil
 }
 
-// ReserveProducerIDs reserves a block of ids in the store, so that no id is reused after a restart
-// (KIP-730).
-func (e *Engine) ReserveProducerIDs(context.Context) (first int64, err error) {
+func (e *Engine) reserveProducerIDs() (first int64, err error) {
 	err = e.Store.Update(func(tx *store.Tx) error {
 		v, err := number(tx.Get(producerIDsSetting))
 		if err != nil {
@@ -373,8 +363,7 @@ func (e *Engine) ReserveProducerIDs(context.Context) (first int64, err error) {
 	return first, err
 }
 
-// ClusterID returns the Log's id (Kafka's cluster.id), generating it on first use.
-func (e *Engine) ClusterID(context.Context) (id string, err error) {
+func (e *Engine) clusterID() (id string, err error) {
 	err = e.Store.Update(func(tx *store.Tx) error {
 		v, ok, err := tx.Get(clusterIDSetting)
 		if err != nil || ok {

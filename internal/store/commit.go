@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 const (
@@ -74,6 +76,7 @@ type committer struct {
 	streamLeft int
 
 	batches *batchPool
+	writes  base.Meter // commits and other durable writes; see WritesStalled
 
 	// spare pools finished Append tasks. It is per Store, because a task created in a
 	// testing/synctest bubble must not be used outside it.
@@ -163,6 +166,7 @@ func (c *committer) takeTasksLocked() []*task {
 // lead commits the queued tasks as one group. The caller's task is the oldest.
 func (s *Store) lead() {
 	c := &s.committer
+	defer c.writes.End(c.writes.Begin())
 	c.mu.Lock()
 	tasks := c.takeTasksLocked()
 	before := c.lastDone
@@ -428,6 +432,9 @@ func (s *Store) writeDirectly(sync bool, build func(b *pebble.Batch) error) (err
 
 // apply writes a batch.
 func (s *Store) apply(b *pebble.Batch, o *pebble.WriteOptions) error {
+	if o.Sync {
+		defer s.committer.writes.End(s.committer.writes.Begin())
+	}
 	return s.writing("writing to the database", func() error {
 		if err := s.applyRemoving(b, func() error { return s.applyCaptured(b, o.Sync) }); err != nil || !o.Sync {
 			return err

@@ -207,7 +207,7 @@ func TestRowViewsOfReplicas(t *testing.T) {
 	got, err = look(now)
 	require.NoError(t, err)
 	require.Equal(t, "1", got)
-	require.NoError(t, errors.Join(now.Durable(), before.Close(), v.Close(), was.Close(), amid.Close(), now.Close()))
+	require.NoError(t, errors.Join(now.Durable(t.Context()), before.Close(), v.Close(), was.Close(), amid.Close(), now.Close()))
 }
 
 // Every flipped bit is detected, without a panic.

@@ -29,7 +29,7 @@ func TestRowViewSeesCommitsAtomically(t *testing.T) {
 			if a != b {
 				t.Errorf("%s and %s are of different commits", a, b)
 			}
-			if err := errors.Join(v.Durable(), v.Close()); err != nil {
+			if err := errors.Join(v.Durable(t.Context()), v.Close()); err != nil {
 				t.Error(err)
 			}
 		}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -59,7 +60,7 @@ func (m *txnModel) checkRows(r *rand.Rand, p *Partition) (err error) {
 	if err != nil || found != ok || !reflect.DeepEqual(now, one) {
 		return fmt.Errorf("row of %s is now %+v, %v, and was %+v, %v: %v", from, now, found, one, ok, err)
 	}
-	return v.Durable()
+	return v.Durable(context.Background())
 }
 
 func readRows(v *RowView, p *Partition, from, to []byte) (out []kv, err error) {

@@ -223,7 +223,7 @@ func TestRowIsDurable(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, ok)
 	require.Equal(t, "2", string(r.Value))
-	require.NoError(t, v.Durable())
+	require.NoError(t, v.Durable(t.Context()))
 	require.NoError(t, errors.Join(<-stored, a.Err, v.Close(), s.Close()))
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"iter"
@@ -12,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/offload"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 )
@@ -261,14 +263,16 @@ func (v *RowView) observe(p *Partition, r *layout.Row) bool {
 
 // Durable blocks until every row that was read is durable and its record is readable in its
 // partition. It returns ErrFailed if that will never happen.
-func (v *RowView) Durable() error {
+func (v *RowView) Durable(ctx context.Context) error {
 	v.mu.Lock()
 	ahead := len(v.ahead) > 0
 	v.mu.Unlock()
 	if !ahead {
 		return nil
 	}
-	v.s.committer.awaitApplied()
+	if err := v.s.committer.awaitApplied(ctx); err != nil {
+		return err
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for p, at := range v.ahead {
@@ -285,13 +289,15 @@ func (v *RowView) Durable() error {
 }
 
 // awaitApplied blocks until all applied commits are durable and published, or the store has failed.
-func (c *committer) awaitApplied() {
+// It returns only the error of ctx.
+func (c *committer) awaitApplied(ctx context.Context) error {
 	c.mu.Lock()
 	done := c.lastDone
 	c.mu.Unlock()
-	if done != nil {
-		<-done
+	if done == nil {
+		return nil
 	}
+	return offload.Wait(ctx, done)
 }
 
 // rowValueSizeHint is the capacity reserved after a key, so that a short value needs no second
@@ -301,6 +307,11 @@ const rowValueSizeHint = 200
 // Row returns the current row of a key, waiting until it is durable. It is cheaper than a RowView
 // for a single lookup. ok is false if there is no row.
 func (p *Partition) Row(key []byte) (r Row, ok bool, err error) {
+	return p.RowContext(context.Background(), key)
+}
+
+// RowContext is Row with a context that limits the wait.
+func (p *Partition) RowContext(ctx context.Context, key []byte) (r Row, ok bool, err error) {
 	s := p.store
 	if err := s.beginRead(); err != nil {
 		return Row{}, false, err
@@ -325,8 +336,8 @@ func (p *Partition) Row(key []byte) (r Row, ok bool, err error) {
 	if at.VisibleAt >= p.HighWatermark() {
 		if p.sh != nil {
 			p.sh.awaitApplied()
-		} else {
-			s.committer.awaitApplied()
+		} else if err := s.committer.awaitApplied(ctx); err != nil {
+			return Row{}, false, err
 		}
 		if err := s.diskErr(); err != nil && at.VisibleAt >= p.HighWatermark() {
 			return Row{}, false, err

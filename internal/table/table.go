@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/expiry"
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/offload"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -70,7 +71,7 @@ func (s *Set) Open(ctx context.Context, topic *catalog.Topic) (*Table, error) {
 	}
 	defer s.opts.Calls.End()
 	t := s.Of(topic)
-	if _, err := t.open(); err != nil {
+	if _, err := offload.Get(ctx, s.opts.Calls.Offload, topic, t.open); err != nil { // the first use writes the rows
 		return nil, err
 	}
 	return t, nil

@@ -5,14 +5,17 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/offload"
 	"github.com/leatlog/leat/internal/txbuf"
 )
 
-// abandonedTx is a transaction whose caller has returned while its commitGroup continues for other calls. The
-// engine cannot tell, so later calls in its partitions wait for it here. Otherwise it could overwrite them.
+// abandonedTx is a transaction whose caller has returned while its commitGroup continues for other calls, or
+// while its commit waits for the disk.
+// The engine cannot tell, so later calls in its partitions wait for it here. Otherwise it could overwrite them.
 type abandonedTx struct {
 	partitions []base.PartitionID // those that it writes to
-	done       <-chan struct{}    // commitGroup.done
+	done       <-chan struct{}    // closed when it can no longer commit
 }
 
 func (a abandonedTx) ended() bool {
@@ -24,7 +27,8 @@ func (a abandonedTx) ended() bool {
 	}
 }
 
-// abandonedTxs holds at most groupCallsMax transactions for each running group.
+// abandonedTxs holds at most groupCallsMax transactions for each running group, and one for each abandoned
+// operation of the offload.Pool.
 type abandonedTxs struct {
 	mu  sync.Mutex
 	all []abandonedTx
@@ -33,7 +37,20 @@ type abandonedTxs struct {
 func (a *abandonedTxs) add(tx abandonedTx) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.all = append(a.all, tx)
+	a.all = append(slices.DeleteFunc(a.all, abandonedTx.ended), tx)
+}
+
+// NoteAbandoned makes later calls wait for the commit of batches, if its error says that it is still waiting for
+// the disk. It returns err.
+func (r *Runner) NoteAbandoned(batches []*engine.Append, err error) error {
+	if done := offload.Abandoned(err); done != nil {
+		tx := abandonedTx{done: done}
+		for _, b := range batches {
+			tx.partitions = append(tx.partitions, b.To.ID())
+		}
+		r.abandoned.add(tx)
+	}
+	return err
 }
 
 // running returns the transactions that have not ended, and forgets the others.

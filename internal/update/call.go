@@ -109,7 +109,7 @@ func (u *call) attempt(inTurn bool) (err error) {
 		if errors.Is(err, store.ErrRowChanged) {
 			u.rejected = tx.buf.Claim()
 		}
-		err = cmp.Or(err, u.endReads(tx, !committing))
+		err = u.afterReads(err, u.endReads(tx, !committing))
 	}()
 	if ctx.Err() != nil {
 		return u.interruptedError(tx, err)
@@ -125,7 +125,7 @@ func (u *call) attempt(inTurn bool) (err error) {
 	err = r.Public(commit(tx.buf, tx.acks, tx.jobs, func(batches []*engine.Append, seen engine.Seen) error {
 		seen.CallerRetries = true
 		if tx.member != nil {
-			return tx.member.CommitWith(ctx, batches, seen, tx.marks)
+			return r.NoteAbandoned(batches, tx.member.CommitWith(ctx, batches, seen, tx.marks))
 		}
 		return r.store(ctx, batches, seen)
 	}))
@@ -194,6 +194,15 @@ func (u *call) endReads(tx *Tx, durable bool) error {
 		return nil
 	}
 	return u.runner.mapError(tx.buf.EndReads(durable))
+}
+
+// afterReads returns an attempt's result, given the error of endReads. The result does not hold if the context has
+// ended before the rows that it rests on were durable.
+func (u *call) afterReads(result, err error) error {
+	if err != nil && errors.Is(err, u.ctx.Err()) && !errors.Is(result, u.ctx.Err()) {
+		return unvalidatedError(result, err)
+	}
+	return cmp.Or(result, err)
 }
 
 // noteNested shows the writes of tx, which is about to commit, to the enclosing transactions.

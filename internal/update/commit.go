@@ -50,7 +50,7 @@ func commit(buf *txbuf.Buffer, acks []engine.Acks, jobs []Job, send func([]*engi
 
 // store sends a commit without offsets to the engine.
 func (r *Runner) store(ctx context.Context, batches []*engine.Append, seen engine.Seen) error {
-	return engine.MapError(r.Committer.Commit(ctx, batches, seen, nil))
+	return engine.MapError(r.NoteAbandoned(batches, r.Committer.Commit(ctx, batches, seen, nil)))
 }
 
 // appendAcks adds the acknowledgements of jobs to those of a transaction, and sorts each list.

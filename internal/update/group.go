@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/offload"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/turn"
@@ -44,6 +45,8 @@ type commitGroup struct {
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the group has ended and err is set
 	err    error
+	// settled is closed when the commit can no longer happen. That is after done if the disk hangs.
+	settled chan struct{}
 
 	mu      sync.Mutex
 	seats   []seat            // fixed once the turn has begun
@@ -78,7 +81,7 @@ func (u *call) attemptInGroup() error {
 	r, s := u.runner, seat{make(chan struct{}), make(chan struct{})}
 	var g *commitGroup
 	if !r.turns.Join(u.claim, func(open *commitGroup) bool { g = open; return g != nil && g.admit(s, u.Run) }) {
-		g = &commitGroup{runner: r, done: make(chan struct{}), seats: []seat{s}, run: u.Run, present: 1}
+		g = &commitGroup{runner: r, done: make(chan struct{}), settled: make(chan struct{}), seats: []seat{s}, run: u.Run, present: 1}
 		g.ctx, g.cancel = context.WithCancel(context.Background())
 		t := r.turns.Enter(u.claim, g)
 		if t == nil {
@@ -87,9 +90,13 @@ func (u *call) attemptInGroup() error {
 			return errNotInGroup
 		}
 		r.Calls.Continue(func() {
-			defer close(g.done)
+			defer close(g.settled)
 			r.Labels.Set(goroutine.Append)
 			g.err = g.lead(t)
+			close(g.done)
+			if late := offload.Abandoned(g.err); late != nil {
+				<-late
+			}
 		})
 	}
 	leave := sync.OnceValue(g.leave)
@@ -105,7 +112,7 @@ func (u *call) attemptInGroup() error {
 		if last := leave(); last {
 			<-g.done // the commit is canceled, and its outcome is usually known
 		} else if stores {
-			r.abandoned.add(abandonedTx{tx.buf.Written(), g.done})
+			r.abandoned.add(abandonedTx{tx.buf.Written(), g.settled})
 			if r.Committer.LocksReads() {
 				time.AfterFunc(groupAbandonedMax, g.cancel)
 			}

@@ -60,7 +60,7 @@ func (u *viewCall) AwaitRetry(tries int) error {
 // attemptView runs the function and validates its reads.
 func (u *viewCall) attemptView(reads engine.ReadTx) (conflict bool, err error) {
 	tx, err := u.runFunction(false, table.ExpiryCheck{}, reads.Begin)
-	defer func() { err = cmp.Or(err, u.endReads(tx, true)) }()
+	defer func() { err = u.afterReads(err, u.endReads(tx, true)) }()
 	if u.ctx.Err() != nil {
 		return false, u.interruptedError(tx, err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/properties"
 )
@@ -37,6 +38,8 @@ type GroupOptions struct {
 	Clock  base.Clock
 	Guard  *clockguard.Guard
 	Logger *slog.Logger
+	// Labels identify the Log in profiles, and may be nil.
+	Labels *goroutine.Labels
 }
 
 // Groups holds a Log's group coordinator. It is safe for concurrent use.
@@ -124,6 +127,7 @@ func (g *Groups) build(partitions int32) (*coordinator.Coordinator, error) {
 		Alive:             g.isActive,
 		MemberNode:        g.o.Backend.MemberNode,
 		Logger:            g.o.Logger,
+		Labels:            g.o.Labels,
 		Topics:            topics,
 		Bounds:            topics.bounds,
 		Partitions:        partitions,

@@ -134,7 +134,7 @@ func (s *partitionLoop[C]) failedAfterLoad(err error) bool {
 
 // run is the partition's goroutine.
 func (s *partitionLoop[C]) run(ctx context.Context) {
-	pprof.SetGoroutineLabels(pprof.WithLabels(ctx, pprof.Labels("leat", s.rt.opts.Label, "partition", strconv.Itoa(int(s.number)))))
+	pprof.SetGoroutineLabels(pprof.WithLabels(s.rt.opts.Labels.With(ctx), pprof.Labels("leat", s.rt.opts.Label, "partition", strconv.Itoa(int(s.number)))))
 	s.rt.mu.Lock()
 	ended := s.rt.ended[s.number]
 	s.rt.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/goroutine"
 )
 
 // ErrLeaderChange is wrapped by the error of a commit that failed because leadership is moving.
@@ -51,6 +52,8 @@ type Options[C Cycle] struct {
 	Topic string
 	// Label names the goroutines in profiles.
 	Label string
+	// Labels identify the Log in profiles, and may be nil.
+	Labels *goroutine.Labels
 	// Clock provides the timers.
 	Clock base.Clock
 	// Now returns the monotonic time that StateMachine.Due refers to; see base.Steady.

@@ -28,7 +28,7 @@ func New(opts Options) (*Coordinator, error) {
 	}
 	c := &Coordinator{opts: opts, steady: base.Steady(opts.Clock), gate: NewGate(opts.Clock)}
 	c.runtime = eventloop.New(eventloop.Options[*cycle]{
-		Topic: eventloop.TransactionsTopic, Label: "transaction-coordinator", Clock: opts.Clock, Now: c.steady,
+		Topic: eventloop.TransactionsTopic, Label: "transaction-coordinator", Labels: opts.Labels, Clock: opts.Clock, Now: c.steady,
 		Open: c.open, Closed: ErrClosed, NotCoordinator: ErrNotCoordinator, Unavailable: ErrNotAvailable,
 		Failed: func(number int32, err error) {
 			opts.Logger.Error("transaction partition failed; reloading on the next request", "partition", number, "err", err)

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
+	"github.com/leatlog/leat/internal/goroutine"
 )
 
 // KV is one record of a partition of __transaction_state. A nil Value is a tombstone.
@@ -87,6 +88,8 @@ type Options struct {
 	Guard *clockguard.Guard
 	// Logger defaults to discarding all output.
 	Logger *slog.Logger
+	// Labels identify the Log in profiles, and may be nil.
+	Labels *goroutine.Labels
 	// Partitions is the partition count of __transaction_state; default 50
 	// (transaction.state.log.num.partitions). It must never change.
 	Partitions int32

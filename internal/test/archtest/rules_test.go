@@ -10,7 +10,7 @@ var layers = [][]string{
 	{"internal/base", "internal/bucket"},
 	{"internal/admin/framing", "internal/binfmt", "internal/placement", "internal/fakeclock", "internal/bucket/audit", "internal/bucket/buckettest", "internal/faultbucket", "internal/test/golden", "internal/test/miniotest"},
 	{"internal/admin/bytesize", "internal/bufpool", "internal/buildinfo", "internal/clockguard", "internal/fanout", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten", "internal/textfile"},
-	{"internal/recordbatch", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
+	{"internal/recordbatch", "internal/offload", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
 	{"internal/queue", "internal/turn", "internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/rowcache", "internal/wire/tableapi", "internal/mirrorstate"},
 	{"internal/wire/queueapi", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
 	{"internal/store/integrity", "internal/store/volume"},

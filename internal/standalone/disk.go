@@ -1,0 +1,150 @@
+package standalone
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/offload"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// A lane names the writes that must not overtake one another; see offload.Pool.Do. The store knows no contexts, so
+// every method that writes on behalf of a caller does so in a lane.
+type (
+	lane      int
+	topicLane string // by name, which a new topic may take over
+	shareLane struct {
+		partition engine.Partition
+		group     string
+	}
+)
+
+const (
+	commitLane lane = iota
+	settingsLane
+)
+
+// Commit implements engine.Committer with a single store commit, so it needs no transaction markers.
+func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engine.Seen, offsets *coordinator.CommitRequest) error {
+	if len(batches) == 0 && offsets == nil && len(seen.Acks) == 0 {
+		return nil
+	}
+	return e.Offload.Do(ctx, commitLane, func() error { return e.commit(ctx, batches, seen, offsets) })
+}
+
+// CreateTopic implements engine.Topics.
+func (e *Engine) CreateTopic(ctx context.Context, n engine.NewTopic, validateOnly bool) error {
+	return e.Offload.Do(ctx, topicLane(n.Name), func() error { return e.createTopic(n, validateOnly) })
+}
+
+// AddPartitions implements engine.Topics.
+func (e *Engine) AddPartitions(ctx context.Context, id engine.TopicID, total func(int) (int, error)) error {
+	return e.writeTopic(ctx, id, func(t *topic) error { return e.addPartitions(t, total) })
+}
+
+// DeleteTopic implements engine.Topics.
+func (e *Engine) DeleteTopic(ctx context.Context, id engine.TopicID) error {
+	return e.writeTopic(ctx, id, e.deleteTopic)
+}
+
+func (e *Engine) writeTopic(ctx context.Context, id engine.TopicID, write func(*topic) error) error {
+	t := e.topic(id)
+	if t == nil {
+		return engine.ErrTopicDeleted
+	}
+	return e.Offload.Do(ctx, topicLane(t.record.Load().Name), func() error { return write(t) })
+}
+
+// ReserveProducerIDs reserves a block of ids in the store, so that no id is reused after a restart (KIP-730).
+func (e *Engine) ReserveProducerIDs(ctx context.Context) (first int64, err error) {
+	return offload.Get(ctx, e.Offload, settingsLane, e.reserveProducerIDs)
+}
+
+// ClusterID returns the Log's id (Kafka's cluster.id), generating it on first use.
+func (e *Engine) ClusterID(ctx context.Context) (string, error) {
+	return offload.Get(ctx, e.Offload, settingsLane, e.clusterID)
+}
+
+// EnableQueues implements engine.Queues.
+func (e *Engine) EnableQueues(ctx context.Context) error {
+	if e.Store.HasShares() {
+		return nil
+	}
+	return e.Offload.Do(ctx, settingsLane, e.Store.EnableShares)
+}
+
+// AlterConfigured implements engine.Configs. fn may use its caller's variables, so it is not called after the return.
+func (e *Engine) AlterConfigured(ctx context.Context, r raftmeta.Resource, fn func(map[string]string) (map[string]string, error)) error {
+	var call sync.Once
+	defer call.Do(func() {})
+	return e.Offload.Do(ctx, settingsLane, func() error {
+		return e.configs.AlterConfigured(ctx, r, func(now map[string]string) (next map[string]string, err error) {
+			err = context.Canceled
+			call.Do(func() { next, err = fn(now) })
+			return next, err
+		})
+	})
+}
+
+// shareLeader lets administrators leave a share partition that is waiting for the disk. The result of an Exchange
+// must reach its member, so that is left to the caller.
+type shareLeader struct {
+	*share.Local
+	pool *offload.Pool
+	lane shareLane
+}
+
+func (s shareLeader) Alter(ctx context.Context, c share.Change) error {
+	return s.pool.Do(ctx, s.lane, func() error { return s.Local.Alter(ctx, c) })
+}
+
+func (s shareLeader) Act(ctx context.Context, a queue.Action) (queue.Outcome, error) {
+	return offload.Get(ctx, s.pool, s.lane, func() (queue.Outcome, error) { return s.Local.Act(ctx, a) })
+}
+
+func (s shareLeader) Describe(ctx context.Context) (share.Info, error) {
+	return read(ctx, s.pool, s.lane, func() (share.Info, error) { return s.Local.Describe(ctx) })
+}
+
+func (s shareLeader) List(ctx context.Context, l queue.Listing) (share.Page, error) {
+	return read(ctx, s.pool, s.lane, func() (share.Page, error) { return s.Local.List(ctx, l) })
+}
+
+// read is offload.Get for a caller that has asked for no change, so that no outcome is in doubt.
+func read[T any](ctx context.Context, pool *offload.Pool, lane any, op func() (T, error)) (T, error) {
+	result, err := offload.Get(ctx, pool, lane, op)
+	if offload.Abandoned(err) != nil {
+		err = ctx.Err()
+	}
+	return result, err
+}
+
+// local is Local for a caller with a context. The first use of a table's partition writes its rows.
+func (p *partition) local(ctx context.Context) (*store.Partition, error) {
+	if p.stored.Load() != nil || !p.topic.table.Load() {
+		return p.Local()
+	}
+	return read(ctx, p.topic.e.Offload, p, p.Local)
+}
+
+// CheckReady implements engine.Lifecycle. It waits for writes that are slow, until they end or count as hung.
+func (e *Engine) CheckReady(ctx context.Context) error {
+	for e.Store.WritesStalled() >= offload.Grace {
+		if alerts := e.Store.StallAlerts(); len(alerts) > 0 {
+			return fmt.Errorf("%w: %s", engine.ErrNotReady, alerts[0])
+		}
+		select {
+		case <-time.After(offload.Grace / 10):
+		case <-ctx.Done():
+			return fmt.Errorf("%w: writes are waiting for the disk: %w", engine.ErrNotReady, ctx.Err())
+		}
+	}
+	return nil
+}

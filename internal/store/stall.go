@@ -1,0 +1,25 @@
+package store
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/openfiles"
+)
+
+// hungAfter is how long writes may wait before the disk counts as hung, as in a cluster.
+const hungAfter = 2500 * time.Millisecond
+
+// WritesStalled returns how long durable writes have been waiting without one of them ending, in real time.
+func (s *Store) WritesStalled() time.Duration { return s.committer.writes.Stalled() }
+
+// StallAlerts returns an alert while the disk hangs.
+func (s *Store) StallAlerts() []string {
+	if s.WritesStalled() < hungAfter {
+		return nil
+	}
+	return []string{fmt.Sprintf("no write to %s has completed for more than %v; check the disk and the limit on open files", s.opts.Dir, hungAfter)}
+}
+
+// Files returns the Waiter with which the store opens files.
+func (s *Store) Files() *openfiles.Waiter { return s.files }
