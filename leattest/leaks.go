@@ -1,49 +1,55 @@
 package leattest
 
 import (
-	"errors"
+	"crypto/rand"
 	"fmt"
 	"os"
+	"runtime/pprof"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
-	"go.uber.org/goleak"
+	"github.com/leatlog/leat"
 )
 
-// checkLeaks fails the test if a goroutine that starts after this call outlives the cleanups that
-// are registered after it.
-func checkLeaks(t testing.TB) {
+const (
+	// ownerLabel is the pprof label that distinguishes the Logs of one New or NewCluster from all others.
+	ownerLabel = "leat.test"
+	// exitPauseMax ends the backoff with which the check waits for goroutines that are about to exit.
+	exitPauseMax = time.Second
+)
+
+// checkLeaks fails the test if a goroutine of a Log that is opened with cfg outlives the cleanups that are registered
+// after this call. A goroutine inherits the labels of its creator, so those of Pebble, Raft and callbacks count too.
+func checkLeaks(t testing.TB, cfg *leat.Config) {
 	t.Helper()
-	var before goleak.Option
-	unreadable := readStacks(func() { before = goleak.IgnoreCurrent() })
+	owner := rand.Text()
+	cfg.Machine.Labels = []string{ownerLabel, owner}
 	t.Cleanup(func() {
 		t.Helper()
 		if isParallel(t) {
 			return
 		}
-		var leak error
-		if unreadable == nil {
-			unreadable = readStacks(func() { leak = goleak.Find(before) })
+		stacks, err := stacksOf(owner)
+		for pause := time.Millisecond; len(stacks) > 0 && pause < exitPauseMax; pause *= 2 {
+			time.Sleep(pause)
+			stacks, err = stacksOf(owner)
 		}
-		if unreadable != nil {
-			t.Logf("leattest: goroutine leak check skipped: %v", unreadable)
-		} else if leak != nil {
-			t.Errorf("leattest: goroutine leak: %v", leak)
+		if err != nil {
+			t.Errorf("leattest: listing goroutines: %v", err)
+		} else if len(stacks) > 0 {
+			t.Errorf("leattest: goroutine leak:\n%s", strings.Join(stacks, "\n\n"))
 		}
 	})
 }
 
-// readStacks runs a call of goleak, and returns the first line of its panic. goleak v1.3.0 panics if
-// any goroutine has more than 100 frames, because it cannot parse the line for the omitted ones.
-func readStacks(call func()) (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			line, _, _ := strings.Cut(fmt.Sprint(r), "\n")
-			err = errors.New(line)
-		}
-	}()
-	call()
-	return nil
+// stacksOf returns the stacks of an owner's goroutines.
+func stacksOf(owner string) ([]string, error) {
+	var profile strings.Builder
+	err := pprof.Lookup("goroutine").WriteTo(&profile, 1)
+	label := fmt.Sprintf("%q:%q", ownerLabel, owner)
+	return slices.DeleteFunc(strings.Split(profile.String(), "\n\n"), func(s string) bool { return !strings.Contains(s, label) }), err
 }
 
 // isParallel reports whether the finished test t runs in parallel with other tests. It relies on

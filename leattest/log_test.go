@@ -17,17 +17,12 @@ type fakeTB struct {
 	testing.TB
 	cleanups []func()
 	failures []string
-	logs     []string
 }
 
 func (t *fakeTB) Helper()          {}
 func (t *fakeTB) Cleanup(f func()) { t.cleanups = append(t.cleanups, f) }
 func (t *fakeTB) Errorf(format string, args ...any) {
 	t.failures = append(t.failures, fmt.Sprintf(format, args...))
-}
-
-func (t *fakeTB) Logf(format string, args ...any) {
-	t.logs = append(t.logs, fmt.Sprintf(format, args...))
 }
 
 // fatal is the value that fakeTB.Fatalf panics with instead of exiting the goroutine.
@@ -84,6 +79,8 @@ func TestNewClosesTheLog(t *testing.T) {
 	}
 }
 
+var autoCreate = leattest.WithConfig(func(c *leat.Config) { c.AutoCreateTopics = true })
+
 func TestNewFindsLeaks(t *testing.T) {
 	for _, check := range []bool{true, false} {
 		in := &fakeTB{TB: t}
@@ -91,12 +88,17 @@ func TestNewFindsLeaks(t *testing.T) {
 		if !check {
 			options = append(options, leattest.WithoutLeakCheck())
 		}
-		leattest.New(in, options...)
+		p, err := leattest.New(in, append(options, autoCreate)...).NewProducer()
+		if err != nil {
+			t.Fatal(err)
+		}
 		stop, stopped := make(chan struct{}), make(chan struct{})
-		go func() {
-			defer close(stopped)
-			<-stop
-		}()
+		p.Produce(t.Context(), leat.Record{Topic: "t"}, func(leat.RecordMetadata, error) {
+			go func() {
+				defer close(stopped)
+				<-stop
+			}()
+		})
 		in.end()
 		close(stop)
 		<-stopped
@@ -106,25 +108,33 @@ func TestNewFindsLeaks(t *testing.T) {
 	}
 }
 
-// deep calls f below a number of further stack frames.
-func deep(frames int, f func()) {
-	if frames == 0 {
-		f()
-	} else {
-		deep(frames-1, f)
-	}
+func TestLeakCheckIgnoresOtherLogs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first := leattest.New(t)
+		useLog(t, leattest.New(t))
+		useLog(t, first)
+		if _, err := first.JoinGroup(t.Context(), "g", []string{"t"}); err != nil { // starts a coordinator
+			t.Fatal(err)
+		}
+	})
 }
 
-// The runtime abbreviates a stack of more than 100 frames, which goleak v1.3.0 cannot parse.
-func TestDeepStackSkipsLeakCheck(t *testing.T) {
-	for _, frames := range []struct{ start, end int }{{200, 0}, {0, 200}} {
+func TestLeakCheckCoversAllGoroutinesOfLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		in := &fakeTB{TB: t}
-		deep(frames.start, func() { leattest.New(in) })
-		deep(frames.end, in.end)
-		if len(in.failures) > 0 || len(in.logs) != 1 || !strings.Contains(in.logs[0], "leak check skipped") {
-			t.Errorf("%+v: failures %q, logs %q", frames, in.failures, in.logs)
+		log := leattest.New(in)
+		defer in.end()
+		useLog(t, log)
+		if _, err := log.JoinGroup(t.Context(), "g", []string{"t"}); err != nil {
+			t.Fatal(err)
 		}
-	}
+		in.cleanups[0]() // the check, while the Log is open
+		for _, part := range []string{"pebble", "eventloop", "member", "clockguard"} {
+			if !strings.Contains(fmt.Sprint(in.failures), part) {
+				t.Errorf("no goroutine of %s in %q", part, in.failures)
+			}
+		}
+	})
 }
 
 // TestNewInParallelTests ends a test while a test that started later still has its Log open.
