@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/statelog"
+	_ "github.com/leatlog/leat/internal/stdlog" // restores the standard logger
 )
 
 // dragonboat's loggers are process-wide, and their factory can be set only once. Each message

@@ -9,8 +9,8 @@ var layers = [][]string{
 	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/registrytest", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
 	{"internal/base", "internal/bucket"},
 	{"internal/admin/framing", "internal/binfmt", "internal/placement", "internal/fakeclock", "internal/bucket/audit", "internal/bucket/buckettest", "internal/faultbucket", "internal/test/golden", "internal/test/miniotest"},
-	{"internal/admin/bytesize", "internal/bufpool", "internal/buildinfo", "internal/clockguard", "internal/fanout", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten", "internal/textfile"},
-	{"internal/recordbatch", "internal/offload", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
+	{"internal/admin/bytesize", "internal/bufpool", "internal/buildinfo", "internal/clockguard", "internal/fanout", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten", "internal/stdlog/saved", "internal/textfile"},
+	{"internal/recordbatch", "internal/offload", "internal/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
 	{"internal/queue", "internal/turn", "internal/store/diskfs", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/rowcache", "internal/wire/tableapi", "internal/mirrorstate"},
 	{"internal/wire/queueapi", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
 	{"internal/store/integrity", "internal/store/volume"},
@@ -47,7 +47,7 @@ var layers = [][]string{
 	{"cmd/leat/internal/...", "mirror/mirrorprom", "internal/test/e2e/fixture"},
 	{"cmd/...", "examples/...", "internal/test/compattest/updater", "internal/test/scale"},
 	// Packages that contain only tests.
-	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/nocluster", "internal/test/tablerecipes", "internal/test/torture", "internal/test/e2e/...", "internal/test/unattended", "internal/test/availability", "docs/dashboard", "deploy"},
+	{"internal/test/apitest", "internal/test/archtest", "internal/test/compattest", "internal/test/doctest", "internal/test/globals", "internal/test/nocluster", "internal/test/tablerecipes", "internal/test/torture", "internal/test/e2e/...", "internal/test/unattended", "internal/test/availability", "docs/dashboard", "deploy"},
 }
 
 // public lists the packages intended for users. Examples may import no other package of the module.

@@ -1,0 +1,5 @@
+//go:build !windows
+
+package saved
+
+import _ "log/syslog" // as capnslog does
