@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -144,16 +145,21 @@ func (mgr *Manager) Leave() {
 	if mgr.core.Epoch() == 0 {
 		return
 	}
+	// Rank the successors first: once this node is fenced, too few nodes may be left to call one of them sick.
+	img, successors := mgr.core.Machine.Image(), make(map[base.ShardID][]base.NodeID)
+	for s := range img.ShardsOn(mgr.core.Self) {
+		successors[s.ID] = mgr.fittestFirst(img.LeaderPreference(s.ID), s.ID)
+	}
 	if err := mgr.health.AnnounceShutdown(ctx); err != nil {
 		mgr.core.Logger.Debug("announcing shutdown to the controller failed", "err", err)
 	}
 	var passed sync.WaitGroup
 	for _, sh := range mgr.shards.All() {
-		passed.Go(func() { mgr.transferAway(ctx, sh.Raft.Shard, sh.ID) })
+		passed.Go(func() { mgr.transferAway(ctx, sh.Raft.Shard, successors[sh.ID]) })
 	}
 	passed.Wait()
 	if s := mgr.core.MetaShard(); s != nil {
-		mgr.transferAway(ctx, s.Shard, raftmeta.MetadataShard)
+		mgr.transferAway(ctx, s.Shard, successors[raftmeta.MetadataShard])
 	}
 	for {
 		changed := mgr.core.Leaders.Next()
@@ -168,15 +174,17 @@ func (mgr *Manager) Leave() {
 	}
 }
 
-// transferAway transfers a shard's leadership to the first ready voter in preference order or, if
+// transferAway transfers a shard's leadership to the first ready voter in the order of successors or, if
 // none is ready, to the first for which the transfer succeeds.
-func (mgr *Manager) transferAway(ctx context.Context, raft *replication.Shard, id base.ShardID) {
+func (mgr *Manager) transferAway(ctx context.Context, raft *replication.Shard, successors []base.NodeID) {
 	if !raft.IsLeader() {
 		return
 	}
-	img := mgr.core.Machine.Image()
+	id, img := raft.ID(), mgr.core.Machine.Image()
+	voters := img.LeaderPreference(id)
+	slices.SortStableFunc(voters, func(a, b base.NodeID) int { return slices.Index(successors, a) - slices.Index(successors, b) })
 	for _, unready := range []bool{false, true} {
-		for _, n := range img.LeaderPreference(id) {
+		for _, n := range voters {
 			b := img.Broker(n)
 			r, ok := img.Shard(id).On(n)
 			if n == mgr.core.Self || b == nil || !b.Live() || !ok {

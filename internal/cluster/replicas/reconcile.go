@@ -268,7 +268,9 @@ func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *
 			}
 		}
 	}
-	step := raftmeta.NextStep(meta, members)
+	ranked := *meta // a hung node is not fenced, and would never take over
+	ranked.Preferred = mgr.fittestFirst(meta.Preferred, meta.ID)
+	step := raftmeta.NextStep(&ranked, members)
 	switch step.Kind {
 	case raftmeta.StepAddObserver:
 		if sh := mgr.shards.Get(meta.ID); sh != nil {

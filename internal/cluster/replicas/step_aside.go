@@ -1,9 +1,11 @@
 package replicas
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
+	"slices"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/raftmeta"
@@ -16,17 +18,29 @@ type fitness int
 const (
 	full fitness = iota // accepts no records
 	sick
-	fit fitness = math.MaxInt32 // less one for each cut link
+	fit fitness = math.MaxInt32 // less two for each cut link
 )
 
 func (mgr *Manager) fitness(node base.NodeID, shard base.ShardID) fitness {
+	connected := fit - 2*fitness(mgr.health.Links().Cuts(node))
 	switch {
 	case shard != raftmeta.MetadataShard && mgr.disks.Full(node) != nil:
 		return full
-	case mgr.core.Vitals.Sick(node):
-		return sick
+	case !mgr.core.Vitals.Sick(node):
+		return connected
 	}
-	return fit - fitness(mgr.health.Links().Cuts(node))
+	others := slices.DeleteFunc(mgr.core.Machine.Image().LeaderPreference(shard), func(n base.NodeID) bool { return n == node })
+	if mgr.health.Links().CutAmong(others) {
+		return connected - 1 // a slow leader is better than one that a voter cannot reach
+	}
+	return sick
+}
+
+// fittestFirst returns a copy of nodes in descending order of fitness, and otherwise in the given order.
+func (mgr *Manager) fittestFirst(nodes []base.NodeID, shard base.ShardID) []base.NodeID {
+	return slices.SortedStableFunc(slices.Values(nodes), func(a, b base.NodeID) int {
+		return cmp.Compare(mgr.fitness(b, shard), mgr.fitness(a, shard))
+	})
 }
 
 // StepAside transfers the leadership of a shard if another voter is fitter than this node, and a quorum has disk
@@ -41,7 +55,7 @@ func (mgr *Manager) StepAside(ctx context.Context, raft *replication.Shard) (lef
 	if noSpace != nil {
 		return false, nil
 	}
-	for _, node := range nodes {
+	for _, node := range mgr.fittestFirst(nodes, id) {
 		r, ok := img.Shard(id).On(node)
 		// A replica that is being removed would return the leadership, which only a full disk justifies.
 		if !ok || mgr.fitness(node, id) <= own || own != full && r.State != raftmeta.ReplicaVoter {

@@ -1,0 +1,19 @@
+package reach
+
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/base"
+)
+
+// CutAmong reports whether a link between two of the nodes is cut.
+func (p *Prober) CutAmong(nodes []base.NodeID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for l := range p.cut {
+		if slices.Contains(nodes, l.from) && slices.Contains(nodes, l.to) {
+			return true
+		}
+	}
+	return false
+}

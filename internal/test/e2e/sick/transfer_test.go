@@ -1,0 +1,53 @@
+package sick
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// slowPreferredLeader makes the preferred leader sick, and returns its successor.
+func (c *cluster) slowPreferredLeader(fsync time.Duration) int {
+	c.SlowDisk(c.leader, fsync)
+	c.await(30*time.Second, "another leader", func() bool {
+		c.update(c.second)
+		return strings.Contains(c.alerts(c.second), "is sick") && c.Leader("rows", 0) != c.leader
+	})
+	time.Sleep(2 * time.Second)
+	return c.Leader("rows", 0)
+}
+
+func TestSickNodeLeadsAcrossACutLink(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		c.slowPreferredLeader(120 * time.Millisecond)
+		c.Cut(c.second, c.third)
+		defer c.Heal()
+		time.Sleep(15 * time.Second)
+		for range 3 {
+			require.Equal(t, c.leader, c.Leader("rows", 0))
+			require.Less(t, max(c.update(c.second), c.update(c.third)), 5*time.Second)
+			time.Sleep(4 * time.Second)
+		}
+	})
+}
+
+func TestDrainSkipsAHungSuccessor(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		defer c.RepairDisk(c.leader)
+		drained := c.slowPreferredLeader(hung)
+		ctx, cancel := context.WithTimeout(c.ctx, 30*time.Second)
+		defer cancel()
+		require.NoError(t, c.Node(c.AddNode()).DrainNode(ctx, uint64(drained)))
+	})
+}
+
+func TestCloseSkipsASickSuccessor(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		closed := c.slowPreferredLeader(120 * time.Millisecond)
+		c.Stop(closed)
+		require.Equal(t, c.second+c.third-closed, c.Leader("rows", 0))
+	})
+}
