@@ -41,6 +41,8 @@ type Status struct {
 	SlowDir string `json:"slow_dir,omitempty"`
 	// Sick holds the node's own verdicts, and none that it has received.
 	Sick map[base.NodeID]Symptom `json:"sick,omitempty"`
+	// Relayed holds what peers have said about themselves. A node whose disk hangs does not learn of new nodes.
+	Relayed map[base.NodeID]Symptom `json:"relayed,omitempty"`
 }
 
 // sample describes one interval of this node.
@@ -55,15 +57,19 @@ type sample struct {
 }
 
 // score rises with each bad sample and falls with each good one, so that only a lasting condition reaches scoreMax.
-type score int
+type score float64
 
-const scoreMax score = 5
+const (
+	scoreMax score = 5
+	// symptomDecay is the weight of a sample without a symptom. A fault thus adds up if it affects 30 % of the samples.
+	symptomDecay score = 0.375
+)
 
-func (s *score) add(bad bool) {
+func (s *score) add(bad bool, decay score) {
 	if bad {
 		*s = min(*s+1, scoreMax)
 	} else {
-		*s = max(*s-1, 0)
+		*s = max(*s-decay, 0)
 	}
 }
 
@@ -135,10 +141,10 @@ func (j *judge) observe(s sample, now time.Time) {
 	} else {
 		j.delays = nil
 	}
-	j.diskScore.add(s.fsync >= alertMin && !s.starved())
+	j.diskScore.add(s.fsync >= alertMin && !s.starved(), 1)
 	j.slowDisk = j.diskScore == scoreMax || j.slowDisk && j.diskScore > 0
 	symptom := j.compare(s, now)
-	if j.score.add(symptom != ""); j.score == scoreMax {
+	if j.score.add(symptom != "", symptomDecay); j.score == scoreMax {
 		if !j.backoff.running(now) { // one fault has several symptoms, and the first is closest to its cause
 			j.symptom = symptom
 		}
@@ -203,7 +209,7 @@ func (j *judge) needsProbes(now time.Time) bool {
 }
 
 func (j *judge) status(now time.Time) Status {
-	s := Status{Node: j.self, Suspicious: j.suspicious(now), Behind: j.last.behind != "", Sick: j.verdicts(now)}
+	s := Status{Node: j.self, Suspicious: j.suspicious(now), Behind: j.last.behind != "", Sick: j.verdicts(now), Relayed: j.declared(now)}
 	if len(j.delays) > 0 {
 		s.Measured, s.Delay = true, slices.Max(j.delays)
 	}
@@ -230,11 +236,27 @@ func (j *judge) verdicts(now time.Time) map[base.NodeID]Symptom {
 	return sick
 }
 
+// declared returns the peers that call themselves sick.
+func (j *judge) declared(now time.Time) map[base.NodeID]Symptom {
+	sick := make(map[base.NodeID]Symptom)
+	for id, p := range j.peers {
+		if symptom := p.status.Sick[id]; symptom != "" && p.current(now) {
+			sick[id] = symptom
+		}
+	}
+	return sick
+}
+
 // sick combines the verdicts of all nodes. It returns none unless a majority is left to do the work.
 func (j *judge) sick(now time.Time) map[base.NodeID]Symptom {
 	sick := j.verdicts(now)
 	for _, from := range j.live {
 		if p := j.peer(from); p.current(now) {
+			for id, symptom := range p.status.Relayed {
+				if slices.Contains(j.live, id) && !j.peer(id).current(now) {
+					sick[id] = symptom
+				}
+			}
 			for id, symptom := range p.status.Sick {
 				if id == from || sick[id] == "" && (id == j.self || slices.Contains(j.live, id)) {
 					sick[id] = symptom
@@ -245,10 +267,6 @@ func (j *judge) sick(now time.Time) map[base.NodeID]Symptom {
 	if !j.isMajority(len(j.live) + 1 - len(sick)) {
 		return nil
 	}
-	for id, p := range j.peers { // a controller whose disk hangs is fenced, but its members keep running
-		if symptom := p.status.Sick[id]; symptom != "" && p.current(now) {
-			sick[id] = symptom
-		}
-	}
+	maps.Copy(sick, j.declared(now)) // a controller whose disk hangs is fenced, but its members keep running
 	return sick
 }

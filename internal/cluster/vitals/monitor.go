@@ -122,7 +122,7 @@ func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announc
 			m.probed = now
 			base.Signal(m.probeNow)
 		}
-		news := j.suspicious(now) || len(j.verdicts(now)) > 0
+		news := j.suspicious(now) || len(j.verdicts(now))+len(j.declared(now)) > 0
 		announce, m.announced = news || m.announced, news
 	})
 	return announce

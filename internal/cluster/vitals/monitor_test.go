@@ -30,11 +30,12 @@ type fakeNode struct {
 	writes                  base.Meter
 	fsync, stalledUntil, io atomic.Int64
 	legacy, cut, lags       atomic.Bool
+	unknown                 atomic.Uint64 // a peer that is missing from the node's metadata
 }
 
 func (n *fakeNode) Peers() (ids []base.NodeID) {
 	for id, other := range n.all {
-		if other != n {
+		if other != n && uint64(id) != n.unknown.Load() {
 			ids = append(ids, id)
 		}
 	}
@@ -139,6 +140,7 @@ func TestVerdicts(t *testing.T) {
 		"hung disk":         {stall(time.Minute), verdicts{1: SlowDisk}},
 		"mixed versions":    {func(c fakeCluster) { c[5].legacy.Store(true); c.setFsync(slow, 1) }, nil},
 		"unknown peers":     {func(c fakeCluster) { c[4].cut.Store(true); c[5].cut.Store(true); c.setFsync(slow, 1) }, nil},
+		"stale metadata":    {func(c fakeCluster) { c[1].unknown.Store(5); c.setFsync(slow, 1) }, verdicts{1: SlowDisk}},
 		"lagging":           {func(c fakeCluster) { c[1].lags.Store(true) }, verdicts{1: Lagging}},
 		"two outages":       {outages(2, 1), nil},
 		"three outages":     {outages(3, 1), verdicts{1: Flapping}},
@@ -159,6 +161,23 @@ func TestVerdicts(t *testing.T) {
 					require.Equal(t, tc.want, n.signal.All())
 				}
 			})
+		})
+	}
+}
+
+func TestRecurringSymptomAddsUp(t *testing.T) {
+	for pause, want := range map[time.Duration]bool{6 * time.Second: true, 20 * time.Second: false} {
+		run(t, func(t *testing.T, c fakeCluster) {
+			sick := false
+			for range 10 {
+				c.setFsync(slow, 1)
+				time.Sleep(3500 * time.Millisecond)
+				c.setFsync(0, 1)
+				time.Sleep(2 * interval)
+				sick = sick || c[2].signal.Sick(1)
+				time.Sleep(pause - 2*interval)
+			}
+			require.Equal(t, want, sick, "pauses of %v", pause)
 		})
 	}
 }
@@ -204,7 +223,7 @@ func TestSchedulingDelayIsRelative(t *testing.T) {
 		for _, id := range j.live {
 			j.hear(Status{Node: id, Measured: true, Delay: peers}, now)
 		}
-		for range scoreMax {
+		for range int(scoreMax) {
 			j.observe(sample{fsync: slow, probed: true, scheduling: slow}, now)
 		}
 		require.Equal(t, want, j.sick(now)[1])
