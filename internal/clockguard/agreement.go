@@ -23,8 +23,9 @@ type Vote struct {
 	// Age is the time since the newest gap, at most Grace.
 	Age  int64 `json:"age"`
 	Full bool  `json:"full,omitempty"`
-	// Ahead has the node's corrections of clocks that were ahead, for nodes that have missed or lost them.
-	Ahead Corrections `json:"ahead,omitempty"`
+	// Ahead and Behind are the node's corrections, for nodes that have missed or lost them.
+	Ahead  Corrections `json:"ahead,omitempty"`
+	Behind Corrections `json:"behind,omitempty"`
 }
 
 // Poll is the result of asking the other nodes for their votes.
@@ -65,7 +66,7 @@ func (g *Guard) Vote() Vote {
 func (g *Guard) voteLocked() Vote {
 	g.observeLocked()
 	t := &g.line
-	v := Vote{Wall: t.Wall, Lag: t.lag(false), LagFull: t.lag(true), Age: grace, Full: g.store != nil && g.store.Full(), Ahead: t.Ahead}
+	v := Vote{Wall: t.Wall, Lag: t.lag(false), LagFull: t.lag(true), Age: grace, Full: g.store != nil && g.store.Full(), Ahead: t.Ahead, Behind: t.Corrections}
 	for _, gap := range t.Gaps {
 		if v.Age = gap.Age; gap.Step {
 			v.LagSteps += gap.Size
@@ -101,12 +102,27 @@ func (g *Guard) renew(old *agreement) {
 	if a.alert != "" && (old == nil || old.alert == "") {
 		g.logger.Warn("clock is not confirmed by the other nodes", "reason", a.alert)
 	}
+	g.noteBehind(p.Votes, min(own.Wall, a.at(steady)))
 	if !a.partial {
 		g.noteAhead(append(p.Votes, own), a, cmp.Or(old, a))
 	}
 	g.agreed.Store(a)
 	if a.partial && old != nil && !old.partial {
 		base.Signal(g.wake)
+	}
+}
+
+// noteBehind adopts the corrections of clocks that were behind. One vote suffices, because they only keep data. A
+// correction that ends in the future is a step ahead, which its node has mistaken for one.
+func (g *Guard) noteBehind(votes []Vote, now int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, v := range votes {
+		for _, c := range v.Behind {
+			if c.End <= now+tolerance {
+				g.line.Corrections = g.line.Corrections.with(c)
+			}
+		}
 	}
 }
 

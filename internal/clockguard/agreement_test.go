@@ -18,3 +18,13 @@ func TestNewNodeLearnsTheCorrectionsOfAMajority(t *testing.T) {
 		require.Equal(t, want, g.Read().Latest(now+ahead))
 	}
 }
+
+func TestNodeAdoptsPastCorrectionsOfClocksThatWereBehind(t *testing.T) {
+	const now, stamp = int64(1e12), 1000 * grace
+	for end, want := range map[int64]int{now: 1, now + grace: 0} {
+		knows := Vote{Wall: now, Behind: Corrections{{From: stamp, To: stamp, By: end - stamp, End: end}}}
+		g := New(fakeclock.NewManual(time.UnixMilli(now)), nil)
+		g.Join(func(bool) Poll { return Poll{Votes: []Vote{knows, knows}, Peers: 2} })
+		require.Len(t, g.Read().Corrections, want)
+	}
+}

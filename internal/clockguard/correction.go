@@ -1,6 +1,7 @@
 package clockguard
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
@@ -31,9 +32,13 @@ func (cs Corrections) Latest(ms int64) int64 {
 	return latest
 }
 
-// with adds c. At the limit, it merges the two oldest corrections into one that covers both.
+// with adds c, unless it is covered already. At the limit, it merges the two oldest corrections into one that covers both.
 func (cs Corrections) with(c Correction) Corrections {
+	if slices.ContainsFunc(cs, func(o Correction) bool { return o.merge(c) == o }) {
+		return cs
+	}
 	out := append(slices.Clone(cs), c)
+	slices.SortStableFunc(out, func(a, b Correction) int { return cmp.Compare(a.End, b.End) })
 	if len(out) > correctionsMax {
 		out[1] = out[0].merge(out[1])
 		out = out[1:]
