@@ -25,6 +25,7 @@ type conn struct {
 	r *bufio.Reader // reads from c
 	w *bufio.Writer // writes to c; nil for plain TCP, which supports vectored writes
 
+	received  func()        // see observer; may be nil
 	sendGrace time.Duration // extends the timeout of send
 
 	bufs   net.Buffers // scratch space for send
@@ -50,11 +51,20 @@ func (c *conn) secure(ctx context.Context, config func() (*tls.Config, error), w
 		}
 		c.c = tc
 	}
-	c.r = bufio.NewReaderSize(c.c, readBufferBytes)
+	c.r = bufio.NewReaderSize(c, readBufferBytes)
 	if _, ok := c.c.(*net.TCPConn); !ok {
 		c.w = bufio.NewWriterSize(c.c, readBufferBytes)
 	}
 	return nil
+}
+
+// Read is the source of c.r.
+func (c *conn) Read(p []byte) (int, error) {
+	n, err := c.c.Read(p)
+	if n > 0 && c.received != nil {
+		c.received()
+	}
+	return n, err
 }
 
 // plainTextAlert is an unencrypted TLS unexpected_message alert.

@@ -137,6 +137,10 @@ func (c *conn) serverHandshake() (hello, error) {
 // finishHandshake marks c's handshake as complete. It fails if the transport was sealed during the
 // handshake, because seal selects connections by their purpose.
 func (t *Transport) finishHandshake(c *conn, p purpose) error {
+	if o, ok := t.cfg.Network.(observer); ok && c.peer.ClusterID == t.ClusterID() {
+		c.received = o.Observe(c.peer.Node)
+		c.received()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c.handshaking {

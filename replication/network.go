@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"time"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // Network provides a Transport's listener and outgoing connections. Tests use it to inject
@@ -13,6 +15,12 @@ type Network interface {
 	Listen(addr string) (net.Listener, error)
 	// Dial connects to addr. It gives up when ctx ends.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
+}
+
+// observer is a Network that wants to know which peers' bytes arrive.
+type observer interface {
+	// Observe returns the function to call after each read from a peer.
+	Observe(base.NodeID) (received func())
 }
 
 // TCP is the operating system's Network.

@@ -41,6 +41,7 @@ type Core struct {
 	Abandoned Abandoned
 
 	// These are nil until Listen, StartRaft and StartPeers.
+	Traffic   *Traffic
 	Transport *replication.Transport
 	Raft      *replication.Node
 	Peers     *peer.Pool

@@ -16,7 +16,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -31,6 +30,9 @@ const (
 	probeTimeout = 2 * time.Second
 	// silenceMin is how long a link must fail, also if its connections are refused at once.
 	silenceMin = 2 * probeTimeout
+	// trafficLifetime is how long received bytes show that a link works. Those that were in flight when it was cut
+	// no longer count after silenceMin.
+	trafficLifetime = silenceMin - probeTimeout/4
 	// witnessesMax bounds the peers that are asked to probe a silent node.
 	witnessesMax = 3
 	// holdRounds is how many intervals a finding lasts, so that leaders do not follow a flapping link.
@@ -44,6 +46,8 @@ type probe struct {
 	Cut []base.NodeID `json:"cut,omitempty"`
 	// Relay asks the receiver to probe that node, and to return an error if it is silent.
 	Relay base.NodeID `json:"relay,omitempty"`
+	// Unheard lists the nodes from which the sender receives nothing. The response to a Relay has the list of that node.
+	Unheard []base.NodeID `json:"unheard,omitempty"`
 }
 
 // link is a cut link, as found by the node from.
@@ -117,7 +121,7 @@ func (p *Prober) round(ctx context.Context) {
 	}
 	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
 	began, errs := time.Now(), make([]error, len(peers))
-	fanout.Each(len(peers), func(i int) { errs[i] = p.ask(ctx, peers[i], 0) })
+	fanout.Each(len(peers), func(i int) { _, errs[i] = p.ask(ctx, peers[i], 0) })
 	p.update(func(now time.Time) {
 		maps.DeleteFunc(p.cut, func(_ link, until time.Time) bool { return now.After(until) })
 	})
@@ -140,29 +144,41 @@ func (p *Prober) round(ctx context.Context) {
 }
 
 // isCut reports whether a node that has been silent since the given time stays so for silenceMin, while it responds to
-// a witness.
+// a witness. Probes also time out on a saturated link, so one that carries any bytes in both directions is not cut.
 func (p *Prober) isCut(ctx context.Context, node base.NodeID, since time.Time, witnesses []base.NodeID) bool {
 	for {
-		var running atomic.Bool
-		fanout.Each(len(witnesses), func(i int) {
-			if p.ask(ctx, witnesses[i], node) == nil {
-				running.Store(true)
-			}
-		})
-		if !running.Load() || p.ask(ctx, node, 0) == nil || ctx.Err() != nil {
+		if running, _ := p.askAbout(ctx, node, witnesses); !running {
+			return false
+		}
+		if _, err := p.ask(ctx, node, 0); err == nil || ctx.Err() != nil {
 			return false
 		}
 		left := silenceMin - time.Since(since)
 		if left <= 0 {
-			return true
+			break
 		}
 		if base.Sleep(ctx, base.SystemClock{}, left) != nil {
 			return false
 		}
 	}
+	if !p.hears(node) {
+		return true
+	}
+	_, unheard := p.askAbout(ctx, node, witnesses)
+	return unheard
 }
 
-func (p *Prober) ask(ctx context.Context, node, relay base.NodeID) error {
+func (p *Prober) hears(node base.NodeID) bool { return p.core.Traffic.Silence(node) < trafficLifetime }
+
+// askAbout reports whether a witness reaches a node, and whether that node receives nothing from this one.
+func (p *Prober) askAbout(ctx context.Context, node base.NodeID, witnesses []base.NodeID) (running, unheard bool) {
+	responses, errs := make([]probe, len(witnesses)), make([]error, len(witnesses))
+	fanout.Each(len(witnesses), func(i int) { responses[i], errs[i] = p.ask(ctx, witnesses[i], node) })
+	i := slices.Index(errs, nil)
+	return i >= 0, i >= 0 && slices.Contains(responses[i].Unheard, p.core.Self)
+}
+
+func (p *Prober) ask(ctx context.Context, node, relay base.NodeID) (probe, error) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	req := p.findings()
@@ -171,14 +187,23 @@ func (p *Prober) ask(ctx context.Context, node, relay base.NodeID) error {
 	if err == nil {
 		p.learn(resp)
 	}
-	return err
+	return resp, err
 }
 
-func (p *Prober) serve(ctx context.Context, req probe) (_ probe, err error) {
-	if p.learn(req); req.Relay != 0 {
-		err = p.ask(ctx, req.Relay, 0)
+func (p *Prober) serve(ctx context.Context, req probe) (probe, error) {
+	p.learn(req)
+	resp := p.findings()
+	if req.Relay != 0 {
+		relayed, err := p.ask(ctx, req.Relay, 0)
+		resp.Unheard = relayed.Unheard
+		return resp, err
 	}
-	return p.findings(), err
+	for b := range p.core.Machine.Image().Brokers() {
+		if b.ID != p.core.Self && !p.hears(b.ID) {
+			resp.Unheard = append(resp.Unheard, b.ID)
+		}
+	}
+	return resp, nil
 }
 
 // findings returns this node's own findings.

@@ -2,6 +2,7 @@ package links
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"testing"
 	"time"
@@ -9,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/leattest"
 )
 
 func TestCutLinkBlocksNoNode(t *testing.T) {
@@ -60,4 +63,19 @@ func TestCutLinkBlocksNoNode(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSaturatedLinkIsNotCut(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.create("bulk", leat.TopicConfig{})
+		leader, second, _ := c.roles("bulk")
+		c.Slow(leader, second, leattest.Link{Latency: lan.Latency, BytesPerSecond: 64 << 10})
+		value := make([]byte, 200_000)
+		for range 15 {
+			rand.Read(value)
+			fixture.Produce(t, c.Node(leader), "bulk", 0, string(value))
+			time.Sleep(time.Second)
+			require.NotContains(t, fmt.Sprint(c.Node(leader).Alerts(), c.Node(second).Alerts()), "cannot reach each other")
+		}
+	})
 }
