@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/fanout"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/kafka"
 )
@@ -63,10 +64,12 @@ func (b *Server) shareHeartbeat(ctx context.Context, c kafka.Client, req *kmsg.S
 
 func (b *Server) describeShareGroups(ctx context.Context, req *kmsg.ShareGroupDescribeRequest) kmsg.Response {
 	resp := kmsg.NewPtrShareGroupDescribeResponse()
-	for _, group := range distinct(req.GroupIDs) {
-		o := kmsg.NewShareGroupDescribeResponseGroup()
-		d, err := b.describeShareGroup(ctx, group)
-		o.ErrorCode, o.ErrorMessage = b.errorFields(err)
+	groups := distinct(req.GroupIDs)
+	described, errs := make([]coordinator.GroupDescription, len(groups)), make([]error, len(groups))
+	fanout.Each(len(groups), func(i int) { described[i], errs[i] = b.describeShareGroup(ctx, groups[i]) })
+	for i, group := range groups {
+		o, d := kmsg.NewShareGroupDescribeResponseGroup(), &described[i]
+		o.ErrorCode, o.ErrorMessage = b.errorFields(errs[i])
 		o.GroupID, o.GroupState, o.GroupEpoch, o.AssignmentEpoch, o.Assignor = group, string(d.State), d.Epoch, d.AssignmentEpoch, d.Assignor
 		for _, m := range d.Members {
 			om := kmsg.NewShareGroupDescribeResponseGroupMember()

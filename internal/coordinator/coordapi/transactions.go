@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/fanout"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/kafka"
 )
@@ -240,8 +241,10 @@ func (t *Transactions) writeMarkers(ctx context.Context, req *kmsg.WriteTxnMarke
 func (t *Transactions) describe(ctx context.Context, req *kmsg.DescribeTransactionsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
 	co, err := t.Coordinator(ctx, false)
-	for _, id := range distinct(slices.Clone(req.TransactionalIDs)) {
-		o := kmsg.NewDescribeTransactionsResponseTransactionState()
+	ids := distinct(slices.Clone(req.TransactionalIDs))
+	resp.TransactionStates = make([]kmsg.DescribeTransactionsResponseTransactionState, len(ids))
+	fanout.Each(len(ids), func(i int) {
+		o, id := kmsg.NewDescribeTransactionsResponseTransactionState(), ids[i]
 		o.TransactionalID, o.StartTimestamp, o.ProducerID, o.ProducerEpoch = id, -1, -1, -1
 		var d txn.Description
 		failed := err
@@ -265,8 +268,8 @@ func (t *Transactions) describe(ctx context.Context, req *kmsg.DescribeTransacti
 				last.Partitions = append(last.Partitions, p.Partition)
 			}
 		}
-		resp.TransactionStates = append(resp.TransactionStates, o)
-	}
+		resp.TransactionStates[i] = o
+	})
 	return resp
 }
 

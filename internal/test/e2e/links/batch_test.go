@@ -100,3 +100,46 @@ func TestCreateTopicsEndsAtItsTimeout(t *testing.T) {
 		require.Less(t, time.Since(began), 4*time.Second)
 	})
 }
+
+func TestTopicRequestsOutlastAShortTimeout(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.roles("rows")
+		c.SlowAll(leattest.Link{Latency: 20 * time.Millisecond})
+		require.Equal(t, []int16{0}, c.createTopics(time.Millisecond, "a"))
+		grown := c.connect(1).RoundTrip(&kmsg.CreatePartitionsRequest{TimeoutMillis: 1, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "a", Count: 2}}})
+		require.Zero(t, grown.(*kmsg.CreatePartitionsResponse).Topics[0].ErrorCode)
+		deleted := c.connect(1).RoundTrip(&kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: 1, TopicNames: []string{"a"}})
+		require.Zero(t, deleted.(*kmsg.DeleteTopicsResponse).Topics[0].ErrorCode)
+
+		c.Kill(2, 3)
+		began := time.Now()
+		require.Equal(t, []int16{kerr.RequestTimedOut.Code}, c.createTopics(time.Millisecond, "b"))
+		require.Equal(t, 3*time.Second, time.Since(began).Truncate(time.Second))
+	})
+}
+
+// A coordinator confirms its leadership before it reports that it does not know a name.
+func TestDescriptionsShareRoundTrips(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.create("t", leat.TopicConfig{Partitions: 3})
+		_, err := (&kmsg.InitProducerIDRequest{TransactionalID: new("id"), TransactionTimeoutMillis: 60000, ProducerID: -1, ProducerEpoch: -1}).RequestWith(c.ctx, c.client())
+		require.NoError(t, err)
+		w, err := c.Node(1).NewWorker(c.ctx, "q", []string{"t"})
+		require.NoError(t, err)
+		require.NoError(t, w.Close())
+		c.roles("t")
+		const roundTrip = 40 * time.Millisecond
+		c.SlowAll(leattest.Link{Latency: roundTrip / 2})
+		conn, names := c.connect(1), numbered("name", 90)
+		for _, req := range []kmsg.Request{
+			&kmsg.DescribeTransactionsRequest{TransactionalIDs: names},
+			&kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: names},
+			&kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: names},
+		} {
+			conn.RoundTrip(req) // loads the coordinators
+			began := time.Now()
+			conn.RoundTrip(req)
+			assert.Less(t, time.Since(began), 10*roundTrip, "%T", req)
+		}
+	})
+}
