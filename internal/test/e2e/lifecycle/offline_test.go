@@ -136,7 +136,12 @@ func TestOnlinePartitionsWithFencedVoter(t *testing.T) {
 		require.Less(t, len(want), len(c.with(b)))
 		split := c.with(controller, b)
 		c.Cut(controller, b)
-		time.Sleep(2*offlineSession - 50*time.Millisecond) // finding the cut link takes two probes of 2 s
+		// The state lasts from the fencing until the cut link is found.
+		offline := func(node int) int { return c.Node(node).Metrics().Cluster.OfflinePartitions }
+		cut := time.Now()
+		for time.Sleep(offlineSession); offline(controller) != len(want) || offline(a) != len(want); time.Sleep(50 * time.Millisecond) {
+			require.Less(t, time.Since(cut), 3*offlineSession)
+		}
 		c.requireOffline(want, controller, a)
 		time.Sleep(6 * offlineSession)
 		c.requireOffline(split, 1, 2, 3)
