@@ -79,6 +79,9 @@ func (s *state) member(groupID, id string) *member {
 	if m == nil {
 		m = &member{group: groupID, id: id, meta: &memberValue{}, current: &currentValue{state: MemberStable}}
 		g.members[id] = m
+		if node, _ := NodeOfMember(id); node != 0 {
+			s.index.add(groupID, nodeKey(node))
+		}
 	}
 	return m
 }

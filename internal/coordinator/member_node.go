@@ -1,11 +1,41 @@
 package coordinator
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/assignor"
 )
+
+const memberPrefix = "leat."
+
+// NodeMemberID returns a new id for an in-process member of a cluster: "leat.NODE.EPOCH.RANDOM". Stored records thus
+// keep the member's node across leaders of any version. epoch is the broker epoch, or 0 if the member outlasts its node.
+func NodeMemberID(node base.NodeID, epoch uint64) string {
+	return fmt.Sprintf("%s%d.%d.%s", memberPrefix, node, epoch, NewMemberID())
+}
+
+// NodeOfMember is the inverse of NodeMemberID. It returns zeros for other ids.
+func NodeOfMember(id string) (node base.NodeID, epoch base.RaftIndex) {
+	var numbers [2]uint64
+	id, ok := strings.CutPrefix(id, memberPrefix)
+	for i := 0; ok && i < len(numbers); i++ {
+		field, rest, found := strings.Cut(id, ".")
+		n, err := strconv.ParseUint(field, 10, 64)
+		numbers[i], id, ok = n, rest, found && err == nil
+	}
+	if !ok {
+		return 0, 0
+	}
+	return base.NodeID(numbers[0]), base.RaftIndex(numbers[1])
+}
+
+// nodeKey stands for a node in a topicIndex. It is not a valid topic name.
+func nodeKey(node base.NodeID) string { return fmt.Sprint("node ", node) }
 
 // NodeState is the state of the cluster node in whose process a member runs. It is zero for other members.
 type NodeState struct {
@@ -25,10 +55,12 @@ const (
 	nodeNotice = 500 * time.Millisecond
 )
 
-// NodesChanged reports that results of Options.MemberNode may have changed. It does not block.
-func (c *Coordinator) NodesChanged() {
+// NodesChanged reports that results of Options.MemberNode may have changed for the members on some nodes. It does not block.
+func (c *Coordinator) NodesChanged(nodes ...base.NodeID) {
 	for index := range c.indexes.Range {
-		index.(*topicIndex).markAllStale()
+		for _, node := range nodes {
+			index.(*topicIndex).topicChanged(nodeKey(node))
+		}
 	}
 }
 

@@ -137,6 +137,9 @@ func (r *memberRecord) apply(s *state) {
 	}
 	s.timers.remove(m)
 	s.index.unsubscribe(r.group, m.meta)
+	if node, _ := NodeOfMember(r.member); node != 0 {
+		s.index.remove(r.group, nodeKey(node))
+	}
 	delete(g.members, r.member)
 	s.gone = append(s.gone, memberName{r.group, r.member})
 	s.drop(g)

@@ -13,8 +13,8 @@ import (
 const maxChangedTopics = 1024
 
 // topicIndex finds the groups of a partition that a topic change concerns: those with a subscription,
-// a committed or pending offset, or share partitions in the topic. Any goroutine may call topicChanged
-// and markAllStale; the other methods belong to the event loop.
+// a committed or pending offset, or share partitions in the topic. It treats the nodes of in-process members like
+// topics; see nodeKey. Any goroutine may call topicChanged; the other methods belong to the event loop.
 type topicIndex struct {
 	// wake is signaled when takeStale has work. It is never closed.
 	wake chan struct{}
@@ -115,14 +115,6 @@ func (x *topicIndex) noteLocked(name string) {
 	} else {
 		x.all = true
 	}
-	base.Signal(x.wake)
-}
-
-// markAllStale has the next cycle check every group.
-func (x *topicIndex) markAllStale() {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.all = true
 	base.Signal(x.wake)
 }
 

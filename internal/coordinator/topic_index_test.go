@@ -19,6 +19,9 @@ func (s *state) validIndex(t require.TestingT) {
 		}
 		for _, m := range g.members {
 			want.subscribe(id, m.meta)
+			if node, _ := NodeOfMember(m.id); node != 0 {
+				want.add(id, nodeKey(node))
+			}
 		}
 	}
 	for id, g := range s.shares {
@@ -90,4 +93,25 @@ func TestTopicIndexWakesOnlyForItsTopics(t *testing.T) {
 	require.Len(t, x.changed, maxChangedTopics)
 	_, all = x.takeStale()
 	require.True(t, all)
+}
+
+func TestNodeChangeChecksOnlyItsGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		checked := make(map[string]bool)
+		w := newWorld(t, func(o *Options) {
+			o.MemberNode = func(id string) NodeState { checked[id] = true; return NodeState{} }
+		})
+		defer w.close(t)
+		w.topics.set("t", 1)
+		ids := []string{NodeMemberID(1, 7), NodeMemberID(2, 7), "client"}
+		for i, id := range ids {
+			_, err := (&client{c: w.c, group: fmt.Sprint(i), id: id}).join(t.Context(), "t")
+			require.NoError(t, err)
+		}
+		synctest.Wait()
+		clear(checked)
+		w.c.NodesChanged(2, 3)
+		synctest.Wait()
+		require.Equal(t, map[string]bool{ids[1]: true}, checked)
+	})
 }

@@ -15,6 +15,8 @@ type GroupBackend interface {
 	// GroupMembersLocal reports whether all embedded group members run in this process, as on a
 	// standalone Log.
 	GroupMembersLocal() bool
+	// Stretch extends the timeout of a request to a coordinator while a cluster's disks are slow.
+	Stretch(timeout time.Duration) time.Duration
 	// NewMemberID returns the id for an embedded member. With endsWithNode, a cluster removes the member when its
 	// node is gone, which can be after session without a heartbeat. Otherwise session is 0.
 	NewMemberID(endsWithNode bool) (id string, session time.Duration)

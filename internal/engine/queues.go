@@ -30,6 +30,11 @@ type Queues interface {
 	ShareGroups(ctx context.Context, p Partition) ([]store.ShareGroup, error)
 	// Workers returns the sum of Host.Workers over the nodes that are not fenced. With an error, some nodes are missing.
 	Workers(ctx context.Context, group string) (int, error)
+	// NewWorkerID returns the member id for a worker, by which a cluster finds the locks of a dead node.
+	NewWorkerID() string
+	// Sickness reports whether this node is sick, and if so, whether its disk hangs. changed is closed when sick may
+	// have changed.
+	Sickness() (sick, hung bool, changed <-chan struct{})
 	// DropJob calls Host.DropJob on those nodes.
 	DropJob(ctx context.Context, group string, job queueapi.JobID) error
 	// ExportShares serves a backup's request to this node. A snapshot reflects every write that was

@@ -229,7 +229,7 @@ func (m *Member) commitInBackground() {
 		return // closing; Close commits
 	}
 	defer m.unlockRequests()
-	ctx, cancel := context.WithTimeout(m.ctx, RequestTimeout)
+	ctx, cancel := context.WithTimeout(m.backgroundLimits())
 	defer cancel()
 	if err := m.sendCommit(ctx, m.dirty(nil)); err != nil && m.ctx.Err() == nil && !errors.Is(err, ErrLost) {
 		m.report(err)

@@ -105,11 +105,21 @@ const RequestTimeout = 5 * time.Second
 
 var errHeartbeatTimeout = errors.New("heartbeat to the group coordinator timed out")
 
+// backgroundLimits returns the context and the timeout for a request of the goroutine. Slow disks stretch the
+// timeout, but not the time that Close waits for the request.
+func (m *Member) backgroundLimits() (context.Context, time.Duration) {
+	if limit := m.env.Groups.Stretch(RequestTimeout); limit > RequestTimeout && m.graceCtx.Err() == nil {
+		return m.graceCtx, limit
+	}
+	return m.ctx, RequestTimeout
+}
+
 // backgroundHeartbeat sends a heartbeat with a timeout. A response that takes longer than the
 // session timeout is useless, because its partitions may have been reassigned.
 func (m *Member) backgroundHeartbeat() error {
-	limit := min(RequestTimeout, m.session())
-	ctx, cancel := context.WithTimeout(m.ctx, limit)
+	parent, limit := m.backgroundLimits()
+	limit = min(limit, m.session())
+	ctx, cancel := context.WithTimeout(parent, limit)
 	defer cancel()
 	err := m.heartbeat(ctx)
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -359,6 +369,27 @@ func (m *Member) leaveOnPollTimeout() {
 		// The member sends no more heartbeats, so its session will expire.
 		m.env.Logger.Warn("leaving group failed", "group", m.group, "member", m.id, "err", err)
 	}
+}
+
+// leaveRetry is the pause before each attempt of leaveLater, in real time.
+const leaveRetry = time.Second
+
+// leaveLater repeats sendLeave in the background until it succeeds, the session has passed or the Log closes. A closed
+// member would otherwise keep its partitions after the coordinator has become reachable.
+func (m *Member) leaveLater() {
+	if m.env.Calls.Begin(context.Background()) != nil {
+		return // the Log is closing
+	}
+	go func() {
+		defer m.env.Calls.End() // Log.Close waits for it
+		session, cancel := context.WithTimeout(m.env.Calls.Draining(), m.session())
+		defer cancel()
+		for left := false; !left && base.Sleep(session, base.SystemClock{}, leaveRetry) == nil; {
+			attempt, cancel := context.WithTimeout(session, m.env.Groups.Stretch(RequestTimeout))
+			left = m.sendLeave(attempt) == nil
+			cancel()
+		}
+	}()
 }
 
 // sendLeave leaves the group, temporarily for a static member.

@@ -269,13 +269,16 @@ func (m *Member) depart(ctx context.Context) error {
 	m.mu.Unlock()
 	switch state {
 	case stateLost:
+		if m.nodeSession > 0 { // its session at the coordinator may be longer
+			m.leaveLater()
+		}
 		err = errors.Join(err, m.call(ctx, "OnLost", m.opts.OnLost, unreported))
 		if !errors.Is(err, ErrLost) {
 			err = errors.Join(lost, err)
 		}
 	case stateJoining, stateJoined:
 		if left := m.sendLeave(bounded); left != nil && (errors.Is(left, coordinator.ErrNotAvailable) || bounded.Err() != nil) {
-			// The coordinator removes the member when its session expires.
+			m.leaveLater()
 			m.env.Logger.Warn("leaving group failed", "group", m.group, "member", m.id, "err", left)
 		} else {
 			err = errors.Join(err, left)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -67,6 +68,7 @@ type Manager struct {
 	wg     sync.WaitGroup
 
 	readAhead *readAhead
+	gone      atomic.Pointer[func(queue.Member) bool] // see SetGone
 
 	mu         sync.Mutex
 	partitions map[base.PartitionID]map[string]*partition
@@ -91,6 +93,20 @@ func (m *Manager) Settle(id base.PartitionID, group string) {
 	defer m.mu.Unlock()
 	if p := m.partitions[id][group]; p != nil && m.ctx.Err() == nil {
 		p.enqueueLocked(&call{done: make(chan struct{})})
+	}
+}
+
+// SetGone ends the locks of the members that match as if they had expired, also in share partitions that are loaded
+// before the next call. With order by key the locks must still run out, in case a member is running after all.
+// SetGone does not block.
+func (m *Manager) SetGone(match func(queue.Member) bool) {
+	m.gone.Store(&match)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, groups := range m.partitions {
+		for _, p := range groups {
+			base.Signal(p.called)
+		}
 	}
 }
 

@@ -61,7 +61,8 @@ type partition struct {
 	// Owned by the goroutine.
 	q             *queue.Queue // nil until loaded, and after a failed step
 	log           logReader
-	recovered     bool // the locks of an earlier leader or process have been dealt with
+	recovered     bool                     // the locks of an earlier leader or process have been dealt with
+	gone          *func(queue.Member) bool // Manager.gone as of the last step
 	config        Config
 	configChanged <-chan struct{}
 	waiting       map[queue.Member]func() // see Request.Notify
@@ -127,7 +128,7 @@ func (p *partition) run() {
 			p.fail(calls, cause)
 		case len(calls) > 0 && calls[0].instead != nil:
 			p.fail(calls, calls[0].instead(p))
-		case len(calls) > 0 || now.Steady >= p.expiry:
+		case len(calls) > 0 || now.Steady >= p.expiry, p.q != nil && p.expiry != queue.Never && p.gone != p.m.gone.Load():
 			p.step(calls, now)
 		case len(p.waiting) > 0 || p.expiry != queue.Never:
 			p.sleep()
@@ -329,6 +330,11 @@ func (p *partition) begin(now queue.Time) (err error) {
 	}
 	if !survive {
 		p.q.EndLocks(func(m queue.Member) bool { return m.Embedded }, queue.Lose)
+	}
+	if gone := p.m.gone.Load(); gone != nil && (loads || gone != p.gone) {
+		if p.gone = gone; !p.config.OrderByKey {
+			p.q.EndLocks(*gone, queue.Lose)
+		}
 	}
 	// Kafka's clients do not resend acknowledgements to a new leader. They may still be processing, so
 	// with order by key their locks must run out.

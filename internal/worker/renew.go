@@ -25,7 +25,14 @@ func (w *Worker) maintain() {
 		configsChanged := o.Configs.ResourceChanged(groupconfig.Resource(w.group))
 		now, c := w.now(), w.queueConfig()
 		w.configure(&c)
+		sick, hung, judged := o.Queues.Sickness()
+		if hung && !c.OrderByKey {
+			w.returnBlocked(now)
+		}
 		delay := w.renew(now, c.LockDuration/renewalsPerLock)
+		if sick {
+			delay = min(delay, blockedAfter)
+		}
 		timer := o.Clock.NewTimer(delay)
 		if leapt := w.now().Sub(now); leapt > time.Second { // a test's clock
 			timer.Reset(delay - leapt)
@@ -33,12 +40,28 @@ func (w *Worker) maintain() {
 		select {
 		case <-timer.C():
 		case <-configsChanged:
+		case <-judged:
 		case <-w.interrupted:
 		case <-w.drained:
 			timer.Stop()
 			return
 		}
 		timer.Stop()
+	}
+}
+
+// blockedAfter is how long a job may run on a node whose disk hangs.
+const blockedAfter = 4 * time.Second
+
+// returnBlocked gives up the calls that may be waiting for a hung disk. Their locks would otherwise be renewed until the
+// job timeout. Other symptoms end no job, because the job may be their cause, and would then finish on no node.
+func (w *Worker) returnBlocked(now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for j := range w.calls {
+		if now.Sub(j.since) >= blockedAfter && w.finishLocked(j, queue.Ack{Type: queue.Return}, nil) {
+			w.interruptLocked(j, fmt.Errorf("%w: the node's disk hangs", lockLost(j)))
+		}
 	}
 }
 

@@ -17,11 +17,15 @@ type defaultConfigs struct{ engine.Configs }
 
 func (defaultConfigs) Configured(raftmeta.Resource) map[string]string { return nil }
 
+type namingQueues struct{ engine.Queues }
+
+func (namingQueues) NewWorkerID() string { return "w" }
+
 func TestWorkReadsAheadWithinBudget(t *testing.T) {
 	const size = 1 << 20
 	large := make([]queue.Delivery, 2)
 	large[0].Value, large[1].Value = make([]byte, size), make([]byte, size)
-	set := NewSet(Options{Clock: base.SystemClock{}, Configs: defaultConfigs{}})
+	set := NewSet(Options{Clock: base.SystemClock{}, Configs: defaultConfigs{}, Queues: namingQueues{}})
 	for queues := 1; queues <= 4; queues++ {
 		w := newWorker(set, strconv.Itoa(queues), 1, DefaultConfig())
 		w.fn = func(context.Context, *Job) error { return nil }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"container/list"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -61,7 +60,7 @@ type Worker struct {
 }
 
 func newWorker(set *Set, group string, topics int, cfg Config) *Worker {
-	w := &Worker{set: set, group: group, member: queue.Member{ID: rand.Text(), Embedded: true}, cfg: cfg,
+	w := &Worker{set: set, group: group, member: queue.Member{ID: set.o.Queues.NewWorkerID(), Embedded: true}, cfg: cfg,
 		now: base.Steady(set.o.Clock), drained: make(chan struct{}), interrupted: make(chan struct{}, 1),
 		demand:   demand{acquiring: make([]int, topics)},
 		failures: jobReport{message: "job failed"},

@@ -97,7 +97,7 @@ func (ap *Appender) Append(appends []*engine.Append, hooks store.AppendHooks) er
 		s := &sent[i]
 		if ap.await(ctx, s); s.a.Err != nil && ctx.Err() != nil {
 			s.a.Wait = func() {
-				ctx, cancel := context.WithTimeout(ap.core.Host.Draining(), core.AppendTimeout)
+				ctx, cancel := context.WithTimeout(ap.core.Host.Draining(), ap.core.AppendTimeout())
 				defer cancel()
 				ap.await(ctx, s)
 			}
@@ -129,7 +129,7 @@ func (ap *Appender) send(ctx context.Context, s *sentAppend) (err error) {
 		if s.a.Update != nil {
 			conditions = s.a.Update.AppendTo(nil)
 		}
-		s.remote, err = ap.core.Peers.StartProduce(ctx, s.at.Node, peer.ProduceRequest{Conditions: conditions, PartitionRef: to.Ref(), Batch: s.a.Batch, Timeout: core.AppendTimeout, Leader: !s.a.AcksAll, TransactionalID: s.transaction})
+		s.remote, err = ap.core.Peers.StartProduce(ctx, s.at.Node, peer.ProduceRequest{Conditions: conditions, PartitionRef: to.Ref(), Batch: s.a.Batch, Timeout: ap.core.AppendTimeout(), Leader: !s.a.AcksAll, TransactionalID: s.transaction})
 	}
 	return ap.appendError(s, err)
 }
@@ -220,7 +220,7 @@ func Await(ctx context.Context, p *replication.PendingAppend, a *store.Append) e
 // await waits for a sent batch and stores the result in s.a. It may be called again after ctx ends.
 func (ap *Appender) await(ctx context.Context, s *sentAppend) {
 	a := s.a
-	limit := core.AppendTimeout
+	limit := ap.core.AppendTimeout()
 	if a.Timeout > 0 {
 		limit = min(limit, a.Timeout)
 	}

@@ -132,7 +132,7 @@ func (br *Broker) Resting(engine.Partition) (kafka.Resting, bool) { return kafka
 // AppendHere stores batches in partitions that this node leads. It does not retain the batches: a
 // proposal is a copy.
 func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeout time.Duration, hooks store.AppendHooks) error {
-	ctx, cancel := context.WithTimeout(ctx, min(max(timeout, time.Millisecond), core.AppendTimeout))
+	ctx, cancel := context.WithTimeout(ctx, min(max(timeout, time.Millisecond), br.core.AppendTimeout()))
 	defer cancel()
 	type sent struct {
 		a       *kafka.Append

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -113,10 +114,11 @@ func (c *Cluster) Start(i int) error {
 	}
 	cfg := c.Configs[i]
 	cfg.Network, cfg.RaftFS = c.Net.Node(fmt.Sprintf("node%d", i+1)).Process(), replication.NewFS(c.Disks[i])
-	h := &Host{}
+	h, shares := &Host{}, share.NewManager(share.Options{Clock: base.SystemClock{}}) // which loads no partition
+	c.t.Cleanup(shares.Close)
 	h.ctx, h.close = context.WithCancel(context.Background())
 	h.node, err = cluster.Open(ctx, h, engine.Machine{Store: s, Dir: dir, Clock: base.SystemClock{},
-		Guard: clockguard.New(base.SystemClock{}, logger), Logger: logger}, cfg)
+		Guard: clockguard.New(base.SystemClock{}, logger), Logger: logger, Shares: shares}, cfg)
 	if err != nil {
 		h.close()
 		return errors.Join(err, s.Close())

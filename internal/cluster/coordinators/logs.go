@@ -113,7 +113,7 @@ func (o *ledLog) append(ctx context.Context, records []eventloop.KV) error {
 	if err := o.core.Store.AdmitInternal(len(batch)); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, core.AppendTimeout)
+	ctx, cancel := context.WithTimeout(ctx, o.core.AppendTimeout())
 	defer cancel()
 	p, err := o.core.ProposeAppend(o.at.Shard, replication.AppendCommand{Partition: o.part.ID(), Epoch: o.at.Epoch(), Batch: batch})
 	if err == nil {
@@ -178,7 +178,7 @@ type Payload interface {
 // AppendPending implements coordinator.Log. The batches stay in order because the leader proposes
 // them sequentially.
 func (o *groupLog) AppendPending(ctx context.Context, batches []*coordinator.PendingBatch) error {
-	ctx, cancel := context.WithTimeout(ctx, core.AppendTimeout)
+	ctx, cancel := context.WithTimeout(ctx, o.core.AppendTimeout())
 	defer cancel()
 	sent := make([]*replication.PendingAppend, len(batches))
 	for i, b := range batches {

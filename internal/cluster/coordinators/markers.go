@@ -44,7 +44,7 @@ type markerWriter struct {
 
 // endTransaction sends markers to the partition leaders.
 func (w *markerWriter) endTransaction(ctx context.Context, m txn.Markers) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, markerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, w.core.Vitals.Stretch(markerTimeout))
 	defer cancel()
 	var total int
 	for range w.core.Attempts(ctx) {
@@ -221,7 +221,7 @@ func (q *markerQueue) sendLoop(node base.NodeID) {
 		for i, s := range now {
 			list[i] = s.Markers
 		}
-		ctx, cancel := context.WithTimeout(q.core.Ctx, core.RemoteTimeout)
+		ctx, cancel := context.WithTimeout(q.core.Ctx, q.core.AppendTimeout())
 		results, err := q.core.Peers.WriteTxnMarkers(ctx, node, list)
 		cancel()
 		for i, s := range now {
@@ -249,7 +249,7 @@ type marker struct {
 // WriteMarkers implements engine.TransactionBackend. Shards proceed independently. A marker that may have been
 // written is not proposed again, because a duplicate could end the producer's next transaction.
 func (tc *Transactions) WriteMarkers(ctx context.Context, list []txn.Markers) [][]error {
-	ctx, cancel := context.WithTimeout(ctx, core.AppendTimeout)
+	ctx, cancel := context.WithTimeout(ctx, tc.core.AppendTimeout())
 	defer cancel()
 	results := make([][]error, len(list))
 	by := make(map[routing.Leadership][]*marker)

@@ -1,18 +1,14 @@
 package coordinators
 
 import (
-	"fmt"
-	"strconv"
-	"strings"
+	"cmp"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 )
-
-// The id of an in-process member is "leat.NODE.EPOCH.RANDOM". The group's records thus keep the member's node
-// across coordinators of any version. EPOCH is the broker epoch, or 0 if the member's session outlasts its node.
-const memberPrefix = "leat."
 
 // NewMemberID implements engine.GroupBackend.
 func (g *Groups) NewMemberID(endsWithNode bool) (id string, session time.Duration) {
@@ -20,24 +16,16 @@ func (g *Groups) NewMemberID(endsWithNode bool) (id string, session time.Duratio
 	if endsWithNode {
 		epoch, session = g.core.Epoch(), max(g.core.Config.SessionTimeout, coordinator.NodeGrace)
 	}
-	return fmt.Sprintf("%s%d.%d.%s", memberPrefix, g.core.Self, epoch, coordinator.NewMemberID()), session
+	return coordinator.NodeMemberID(g.core.Self, epoch), session
 }
 
-func parseMemberID(id string) (node base.NodeID, epoch base.RaftIndex, ok bool) {
-	var numbers [2]uint64
-	id, ok = strings.CutPrefix(id, memberPrefix)
-	for i := 0; ok && i < len(numbers); i++ {
-		field, rest, found := strings.Cut(id, ".")
-		n, err := strconv.ParseUint(field, 10, 64)
-		numbers[i], id, ok = n, rest, found && err == nil
-	}
-	return base.NodeID(numbers[0]), base.RaftIndex(numbers[1]), ok
-}
+// Stretch implements engine.GroupBackend.
+func (g *Groups) Stretch(timeout time.Duration) time.Duration { return g.core.Vitals.Stretch(timeout) }
 
 // MemberNode implements engine.GroupBackend.
 func (g *Groups) MemberNode(member string) coordinator.NodeState {
-	node, epoch, ok := parseMemberID(member)
-	if !ok {
+	node, epoch := coordinator.NodeOfMember(member)
+	if node == 0 {
 		return coordinator.NodeState{}
 	}
 	b := g.core.Machine.Image().Broker(node)
@@ -49,21 +37,25 @@ func (g *Groups) MemberNode(member string) coordinator.NodeState {
 func (g *Groups) followNodes() {
 	w := g.core.Machine.Watch(nil)
 	defer w.Close()
-	for judged := g.core.Vitals.Next(); ; {
-		changed := false
+	judged := g.core.Vitals.Next()
+	for sick := slices.Collect(maps.Keys(g.core.Vitals.All())); ; {
+		var changed []base.NodeID
 		select {
 		case <-judged:
-			judged, changed = g.core.Vitals.Next(), true
+			judged = g.core.Vitals.Next()
+			before := sick
+			sick = slices.Collect(maps.Keys(g.core.Vitals.All()))
+			changed = slices.Concat(before, sick)
 		case <-w.News():
 			d, _ := w.Take()
-			for range d.Brokers() {
-				changed = true
+			for b := range d.Brokers() {
+				changed = append(changed, cmp.Or(b.New, b.Old).ID)
 			}
 		case <-g.core.Ctx.Done():
 			return
 		}
-		if coord := g.core.Host.ExistingCoordinator(); changed && coord != nil {
-			coord.NodesChanged()
+		if coord := g.core.Host.ExistingCoordinator(); len(changed) > 0 && coord != nil {
+			coord.NodesChanged(changed...)
 		}
 	}
 }

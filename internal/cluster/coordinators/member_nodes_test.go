@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/cluster/core/coretest"
+	"github.com/leatlog/leat/internal/coordinator"
 )
 
 func TestMemberNode(t *testing.T) {
@@ -30,9 +31,8 @@ func TestMemberNode(t *testing.T) {
 func FuzzParseMemberID(f *testing.F) {
 	f.Add(uint64(1), uint64(2), "leat.1..")
 	f.Fuzz(func(t *testing.T, node, epoch uint64, rest string) {
-		parseMemberID(rest)
-		n, e, ok := parseMemberID(fmt.Sprintf("leat.%d.%d.%s", node, epoch, rest))
-		require.True(t, ok)
+		coordinator.NodeOfMember(rest)
+		n, e := coordinator.NodeOfMember(fmt.Sprintf("leat.%d.%d.%s", node, epoch, rest))
 		require.Equal(t, []uint64{node, epoch}, []uint64{uint64(n), uint64(e)})
 	})
 }

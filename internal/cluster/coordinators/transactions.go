@@ -252,7 +252,7 @@ func (tc *Transactions) AskCoordinator(ctx context.Context, id string, here func
 	case tc.core.Self:
 		return here(ctx)
 	}
-	attempt, gone := context.WithTimeout(ctx, core.RemoteTimeout)
+	attempt, gone := context.WithTimeout(ctx, tc.core.AppendTimeout())
 	defer gone()
 	defer tc.core.Leaders.OnLeaderChange(at, gone)()
 	err := there(attempt, at.Node)

@@ -27,7 +27,7 @@ func (c *Core) RequestContext(ctx context.Context) (context.Context, context.Can
 	if _, ends := ctx.Deadline(); ends || ctx.Done() != nil {
 		ctx, cancel = context.WithCancel(ctx)
 	} else {
-		ctx, cancel = context.WithTimeout(ctx, RemoteTimeout)
+		ctx, cancel = context.WithTimeout(ctx, c.Vitals.Stretch(RemoteTimeout))
 	}
 	stop := context.AfterFunc(c.Changing, cancel)
 	return ctx, func() { stop(); cancel() }

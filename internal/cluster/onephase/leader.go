@@ -61,7 +61,7 @@ func (l *Leader) serve(ctx context.Context, from base.NodeID, body []byte) reply
 	}
 	done := make(chan reply, 1)
 	l.tasks.Go(func() {
-		ctx, cancel := context.WithTimeout(l.core.Ctx, core.AppendTimeout)
+		ctx, cancel := context.WithTimeout(l.core.Ctx, l.core.AppendTimeout())
 		defer cancel()
 		done <- p.run(ctx)
 	})

@@ -318,7 +318,7 @@ func (s *Sender) attempt(caller context.Context, at routing.Leadership, req *req
 	case at.Node == 0:
 		return reply{err: s.core.NotLeader(at.Shard)}
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(caller), core.AppendTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(caller), s.core.AppendTimeout())
 	defer cancel()
 	defer s.core.Leaders.OnLeaderChange(at, cancel)()
 	defer context.AfterFunc(caller, func() {

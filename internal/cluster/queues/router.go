@@ -42,8 +42,11 @@ func NewRouter(c *core.Core, groups *coordinators.Groups, manager *share.Manager
 
 var _ engine.Queues = (*Router)(nil)
 
-// Start starts following the leaders of the share partitions.
-func (q *Router) Start() { q.tasks.Go(q.followShareLeaders) }
+// Start starts following the leaders of the share partitions, and the nodes of their workers.
+func (q *Router) Start() {
+	q.tasks.Go(q.followShareLeaders)
+	q.tasks.Go(q.followNodes)
+}
 
 // Wait waits for the goroutines of q, which end once the core is canceled.
 func (q *Router) Wait() { q.tasks.Wait() }
@@ -143,7 +146,7 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 	if r.Independent && len(r.Acks) > acksAtOnce {
 		return l.exchangeInHalves(ctx, r)
 	}
-	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, l.router.core.Vitals.Stretch(exchangeTimeout))
 	defer cancel()
 	if c := l.router.core; r.MaxRecords > 0 && !r.Direct && c.Vitals.Sick(c.Self) {
 		if err := base.Sleep(ctx, base.SystemClock{}, sickDelay); err != nil {

@@ -218,8 +218,8 @@ func (cm *Committer) commitInTransaction(ctx context.Context, batches []*engine.
 	}
 	switch err := cm.end(ctx, u, p, true); {
 	case isAborted(err): // the transaction timed out before the commit
-		cm.put(u)
-		return fmt.Errorf("transaction timed out after %v: %w", updateTimeout, err)
+		defer cm.put(u)
+		return fmt.Errorf("transaction timed out after %v: %w", u.timeout, err)
 	case err != nil:
 		// Unless the commit was stored, the rows would stay locked until the transaction times out. If it was,
 		// the coordinator rejects the abort.
@@ -328,7 +328,7 @@ func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append,
 // storeAll writes an Update's batches, locks, holds and offsets within its transaction. It returns the
 // first permanent error, or else a transient one.
 func (cm *Committer) storeAll(ctx context.Context, u *updater, p txn.Producer, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
+	ctx, cancel := context.WithTimeout(ctx, u.timeout)
 	defer cancel()
 	errs := make([]error, 1+len(batches)+len(only)+len(acks))
 	var all sync.WaitGroup
@@ -419,7 +419,7 @@ func (cm *Committer) awaitUpdate(ctx context.Context, batches []*engine.Append, 
 		}
 		if changed == nil {
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, settleTimeout)
+			ctx, cancel = context.WithTimeout(ctx, cm.core.Vitals.Stretch(settleTimeout))
 			defer cancel()
 			changed = make(chan struct{}, 1)
 		}

@@ -34,7 +34,7 @@ func (cm *Committer) lock(ctx context.Context, p *core.Partition, req lockReques
 }
 
 func (cm *Committer) lockHere(ctx context.Context, p *core.Partition, req lockRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, core.AppendTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cm.core.AppendTimeout())
 	defer cancel()
 	conditions, err := store.DecodeUpdateConditions(req.Conditions)
 	if err != nil {

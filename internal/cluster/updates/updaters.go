@@ -10,7 +10,6 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/coordinators"
-	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
@@ -22,7 +21,7 @@ const (
 	updatesAtOnce = 64
 	// updateTimeout is the transaction timeout of an Update, after which the coordinator aborts it,
 	// for example if its node died. read_committed consumers are blocked until then. It must be
-	// long enough for a leader election.
+	// long enough for a leader election, and is stretched while the disks are slow.
 	updateTimeout = 10 * time.Second
 	// settleTimeout is how long a committed Update waits to become readable on this node.
 	settleTimeout = 5 * time.Second
@@ -33,6 +32,8 @@ type updater struct {
 	id string
 	// producer is the id's current producer; nil if it must be initialized.
 	producer *txn.Producer
+	// timeout is the producer's transaction timeout. It is less than wanted if the coordinator's limit is.
+	timeout, wanted time.Duration
 }
 
 // updaterPrefix starts an updater's id, which continues with the node's id, a dash and a number.
@@ -120,16 +121,23 @@ func (cm *Committer) coordinate(ctx context.Context, u *updater, here func(conte
 
 // begin starts an updater's transaction on partitions and returns its producer.
 func (cm *Committer) begin(ctx context.Context, u *updater, partitions []base.TopicPartition) (p txn.Producer, err error) {
+	if wanted := cm.core.Vitals.Stretch(updateTimeout); wanted != u.wanted {
+		u.producer, u.timeout, u.wanted = nil, wanted, wanted
+	}
 	for fresh := false; ; fresh = true {
 		if u.producer == nil {
 			fresh = true
 			err = cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
-				p, err = coord.InitProducerID(ctx, txn.InitRequest{TransactionalID: u.id, Timeout: updateTimeout})
+				p, err = coord.InitProducerID(ctx, txn.InitRequest{TransactionalID: u.id, Timeout: u.timeout})
 				return err
 			}, func(ctx context.Context, node base.NodeID) (err error) {
-				p.ID, p.Epoch, err = cm.core.Peers.InitProducer(ctx, node, u.id, updateTimeout)
+				p.ID, p.Epoch, err = cm.core.Peers.InitProducer(ctx, node, u.id, u.timeout)
 				return err
 			})
+			if errors.Is(err, txn.ErrTimeout) && u.timeout > updateTimeout {
+				u.timeout /= 2
+				continue
+			}
 			if err != nil {
 				return p, err
 			}
@@ -159,11 +167,11 @@ func isAborted(err error) bool {
 func (cm *Committer) end(ctx context.Context, u *updater, p txn.Producer, commit bool) error {
 	var next txn.Producer
 	err := cm.coordinate(ctx, u, func(ctx context.Context, coord *txn.Coordinator) (err error) {
-		next, err = coord.End(ctx, txn.EndRequest{TransactionalID: u.id, Producer: p, Commit: commit, TV2: true, Settle: settleTimeout})
+		next, err = coord.End(ctx, txn.EndRequest{TransactionalID: u.id, Producer: p, Commit: commit, TV2: true, Settle: cm.core.Vitals.Stretch(settleTimeout)})
 		return err
 	}, func(ctx context.Context, node base.NodeID) (err error) {
 		next.ID, next.Epoch, err = cm.core.Peers.EndTransaction(ctx, node, peer.EndRequest{TransactionalID: u.id, ProducerID: p.ID, Epoch: p.Epoch,
-			Commit: commit, Settle: min(settleTimeout, core.RemoteTimeout/2)})
+			Commit: commit, Settle: cm.core.AppendTimeout() / 2})
 		return err
 	})
 	if err == nil {
@@ -179,7 +187,7 @@ func (cm *Committer) abortUpdate(ctx context.Context, u *updater, p txn.Producer
 	done := make(chan struct{})
 	cm.tasks.Go(func() {
 		defer close(done)
-		ctx, cancel := context.WithTimeout(cm.core.Ctx, updateTimeout)
+		ctx, cancel := context.WithTimeout(cm.core.Ctx, u.timeout)
 		defer cancel()
 		_ = cm.end(ctx, u, p, false) // on failure, the timeout or the id's next user aborts it
 		cm.put(u)

@@ -103,7 +103,7 @@ func (tb *Tables) validateAll(ctx context.Context, all validations, producer int
 	if len(all) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, updateTimeout)
+	ctx, cancel := context.WithTimeout(ctx, tb.core.Vitals.Stretch(updateTimeout))
 	defer cancel()
 	var first error
 	var once sync.Once

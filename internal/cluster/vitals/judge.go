@@ -18,6 +18,8 @@ const (
 	peerSamples = 3
 	// alertMin is the fsync time that raises an alert however slow the peers are.
 	alertMin = 250 * time.Millisecond
+	// HungMin is the fsync time from which a disk counts as hung.
+	HungMin = 4 * time.Second
 	// statusLifetime is how long a peer's Status counts.
 	statusLifetime = 5 * interval
 	// flapOutages is the number of outages from which a leader is flapping. Leaderships that it loses within
@@ -269,4 +271,25 @@ func (j *judge) sick(now time.Time) map[base.NodeID]Symptom {
 	}
 	maps.Copy(sick, j.declared(now)) // a controller whose disk hangs is fenced, but its members keep running
 	return sick
+}
+
+// stretch returns how often to double the timeouts of writes. It has few values, because a transactional id must be
+// initialized again for each. Hung disks do not count, since waiting longer for them does not help.
+func (j *judge) stretch(now time.Time) (doublings int64) {
+	own := j.status(now)
+	quorumTakes := func(least time.Duration) bool {
+		slow := func(s Status) bool { return s.SlowDir != "" && s.Delay >= least && s.Delay < HungMin }
+		others := j.count(func(p *peer) bool { return !p.current(now) || !slow(p.status) })
+		if !slow(own) {
+			others++
+		}
+		return !j.isMajority(others)
+	}
+	switch {
+	case quorumTakes(2 * alertMin):
+		return 3
+	case quorumTakes(alertMin):
+		return 2
+	}
+	return 0
 }

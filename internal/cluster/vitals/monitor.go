@@ -210,6 +210,7 @@ func (m *Monitor) update(change func(j *judge, now time.Time)) {
 	} else {
 		m.o.Faults.End(message)
 	}
+	m.o.Signal.stretch.Store(j.stretch(now))
 	before, sick := m.o.Signal.All(), j.sick(now)
 	if !m.o.Signal.Set(sick) {
 		return

@@ -3,6 +3,7 @@ package vitals
 import (
 	"maps"
 	"sync/atomic"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
@@ -23,6 +24,7 @@ const (
 // Signal holds the sick nodes. It is safe for concurrent use, and the zero value has none.
 type Signal struct {
 	sick    atomic.Pointer[map[base.NodeID]Symptom]
+	stretch atomic.Int64 // see judge.stretch
 	changed engine.Broadcast
 }
 
@@ -48,3 +50,7 @@ func (s *Signal) Set(sick map[base.NodeID]Symptom) (changed bool) {
 	}
 	return changed
 }
+
+// Stretch extends a timeout that covers replicated writes, while no quorum has fast disks. A fixed timeout would
+// then abort work that is making progress, and its repetition would add to the load. It costs an atomic load.
+func (s *Signal) Stretch(d time.Duration) time.Duration { return d << s.stretch.Load() }

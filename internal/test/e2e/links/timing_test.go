@@ -104,3 +104,26 @@ func TestSlowDisksElectLeader(t *testing.T) {
 		})
 	}
 }
+
+// A two-phase commit takes far longer than a turn lasts on fast disks.
+func TestSlowDisksShareARow(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.create("far", leat.TopicConfig{Spread: true})
+		for node := 1; node <= 3; node++ {
+			require.NoError(t, increment(c.ctx, c.Node(node), "k", leat.Record{Topic: "far"}))
+		}
+		c.roles("rows")
+		for node := 1; node <= 3; node++ {
+			c.SlowDisk(node, 2*slowSync)
+		}
+		c.commit(1, 5, time.Minute) // until the nodes have measured their disks
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(c.ctx, 5*time.Minute)
+		defer cancel()
+		for node := 1; node <= 3; node++ {
+			c.tasks.Go(func() { assert.NoError(t, increment(ctx, c.Node(node), "k", leat.Record{Topic: "far"})) })
+		}
+		c.tasks.Wait()
+		t.Log("three updates took", time.Since(began))
+	})
+}

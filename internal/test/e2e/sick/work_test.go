@@ -109,3 +109,18 @@ func TestSickNodeGetsOnlyJobsThatNoOtherTakes(t *testing.T) {
 		require.LessOrEqual(t, taken[c.third], 1, "a periodic request may coincide with one job")
 	})
 }
+
+func TestMemberThatClosedInAnOutageLeavesAfterIt(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		g, err := c.Node(c.third).JoinGroup(c.ctx, "g", []string{"in"}, leat.WithSessionTimeout(time.Minute))
+		require.NoError(t, err)
+		c.Isolate(c.third)
+		time.Sleep(12 * time.Second) // no connection is left that would deliver the request late
+		require.NoError(t, g.Close())
+		c.Heal()
+		c.await(15*time.Second, "leaving", func() bool {
+			d, err := c.Node(c.second).DescribeGroup(c.ctx, "g")
+			return err == nil && len(d.Members) == 0
+		})
+	})
+}
