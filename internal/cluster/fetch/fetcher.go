@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -41,9 +42,10 @@ const (
 // reads from one node are combined into one long-polling request. Each reader requests one chunk at
 // a time, from its next offset.
 type Fetcher struct {
-	core  *core.Core
-	tasks core.Tasks
-	wake  chan struct{} // capacity 1; a read was queued or a fetch ended
+	core    *core.Core
+	tasks   core.Tasks
+	wake    chan struct{} // capacity 1; a read was queued or a fetch ended
+	readers sync.Map      // the set of open readers
 
 	mu      sync.Mutex
 	wanting []*reader // readers without a fetch in flight, oldest first
@@ -231,6 +233,7 @@ func (x *Fetcher) run() {
 	timer := x.core.Clock.NewTimer(time.Hour)
 	defer timer.Stop()
 	changed := x.core.Leaders.Next() // kept until it is handled, because select may prefer another case
+	judged := x.core.Vitals.Next()
 	for {
 		if next := x.dispatch(); next > 0 {
 			timer.Reset(next)
@@ -239,11 +242,30 @@ func (x *Fetcher) run() {
 		case <-x.wake:
 		case <-changed:
 			changed = x.core.Leaders.Next()
-			x.leadersChanged()
+			if x.leadersChanged(); x.core.Vitals.Sick(x.core.Self) {
+				x.wakeReaders()
+			}
+		case <-judged:
+			judged = x.core.Vitals.Next()
+			x.wakeReaders()
 		case <-timer.C():
 		case <-x.core.Ctx.Done():
 			return
 		}
+	}
+}
+
+// bypasses reports whether to read from another node although there may be a local replica. A leader whose disk
+// hangs does not learn that it has been replaced.
+func (x *Fetcher) bypasses(p *core.Partition) bool {
+	c := x.core
+	return c.Vitals.Sick(c.Self) && (p.Bypassed() || c.Store.LogSyncs().Stalled() >= vitals.HungMin) && x.nearest(p, true) != 0
+}
+
+// wakeReaders has all readers choose their replica again.
+func (x *Fetcher) wakeReaders() {
+	for r := range x.readers.Range {
+		r.(*reader).wakeConsumer()
 	}
 }
 

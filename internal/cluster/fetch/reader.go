@@ -12,8 +12,8 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// reader reads a cluster partition for a Consumer: from the local replica if there is one,
-// otherwise through Fetcher.
+// reader reads a cluster partition for a Consumer: from the local replica if there is one and the node is
+// not sick, otherwise through Fetcher.
 type reader struct {
 	fetcher  *Fetcher
 	part     *core.Partition
@@ -26,6 +26,8 @@ type reader struct {
 	remote fetchState
 	// away is set while remote is in use.
 	away atomic.Bool
+	// bypassing is Fetcher.bypasses as of the last AtEnd, so that the Read that follows uses the same replica.
+	bypassing atomic.Bool
 	// tombstonesFrom is that of the replica that served the last Read.
 	tombstonesFrom atomic.Int64
 
@@ -45,12 +47,14 @@ func (x *Fetcher) Reader(p *core.Partition, wake chan<- struct{}, maxBytes int, 
 	}
 	r := &reader{fetcher: x, part: p, wake: wake, maxBytes: maxBytes, committed: committed}
 	r.part.Watch(wake)
+	x.readers.Store(r, nil)
 	return r, nil
 }
 
 // Close implements engine.Reader.
 func (r *reader) Close() {
 	r.part.Unwatch(r.wake)
+	r.fetcher.readers.Delete(r)
 	r.fetcher.forget(r)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -61,13 +65,21 @@ func (r *reader) Close() {
 func (r *reader) wakeConsumer() { base.Signal(r.wake) }
 
 // HighWatermark implements engine.Reader.
-func (r *reader) HighWatermark() base.Offset { return r.part.HighWatermark() }
+func (r *reader) HighWatermark() base.Offset {
+	hw := r.part.HighWatermark()
+	if r.bypassing.Load() {
+		_, hw = r.part.Learn(0, hw)
+	}
+	return hw
+}
 
-// local returns the local replica, or nil if it is missing or corrupt. elsewhere reports that
+// local returns the local replica, or nil if it is missing, corrupt or bypassed. elsewhere reports that
 // another node must be read.
 func (r *reader) local() (p *store.Partition, elsewhere bool) {
 	p = r.part.Here()
 	switch {
+	case r.bypassing.Load():
+		return nil, true
 	case p == nil:
 		return nil, !r.part.Coming()
 	case r.part.IsCorrupt(p):
@@ -91,6 +103,9 @@ func (r *reader) LogStart() base.Offset { return r.part.LogStart() }
 // AtEnd implements engine.Reader. The local replica may lag behind an offset that another replica
 // served; the leader then decides whether the offset exists.
 func (r *reader) AtEnd(at base.Offset) bool {
+	if now := r.fetcher.bypasses(r.part); now != r.bypassing.Load() {
+		r.bypassing.Store(now)
+	}
 	p, elsewhere := r.local()
 	if elsewhere {
 		r.away.Store(true)
