@@ -15,7 +15,8 @@ const (
 	spoolName = "downloaded"
 	// spoolSyncInterval bounds the downloads that a power loss repeats.
 	spoolSyncInterval = 5 * time.Second
-	// A spool gives way to the store when less than spoolFreeMin is free, which it checks after each spoolCheckBytes of log.
+	// A spool gives way to the store when the free space is below both spoolFreeMin and twice its own size. It checks that
+	// after each spoolCheckBytes of log.
 	spoolFreeMin, spoolCheckBytes = 256 << 20, 1 << 20
 	spoolLengthBytes              = 4
 )
@@ -45,7 +46,7 @@ func (s *spool) open(fsys store.FS, dir string) error {
 	if err != nil {
 		return err
 	}
-	*s = spool{fs: fsys, dir: dir, file: f, reading: true, unchecked: spoolCheckBytes, synced: time.Now()}
+	*s = spool{fs: fsys, dir: dir, file: f, reading: true, synced: time.Now()}
 	return diskfs.SyncDir(fsys, dir)
 }
 
@@ -80,7 +81,7 @@ func (s *spool) keep(o *logObject) error {
 	}
 	if s.unchecked += len(o.data); s.unchecked >= spoolCheckBytes {
 		s.unchecked = 0
-		if u, err := s.fs.GetDiskUsage(s.dir); err == nil && u.TotalBytes > 0 && u.AvailBytes < spoolFreeMin {
+		if u, err := s.fs.GetDiskUsage(s.dir); err == nil && u.TotalBytes > 0 && u.AvailBytes < uint64(min(spoolFreeMin, 2*s.offset)) {
 			return errors.Join(s.close(), s.fs.Remove(s.fs.PathJoin(s.dir, spoolName)))
 		}
 	}

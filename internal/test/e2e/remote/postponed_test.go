@@ -70,6 +70,7 @@ func TestReplayResumes(t *testing.T) {
 		}
 		for _, crash := range []bool{false, true} {
 			c := keeper(t, b)
+			c.disk.SetCapacity(200 << 20)
 			require.Error(t, attempt(c, crash))
 			if !crash {
 				f, err := c.disk.FS().OpenReadWrite(dataDir+"/restore.unfinished/downloaded", "")
