@@ -65,20 +65,19 @@ func Restore(ctx context.Context, b bucket.Bucket, t Target, at time.Time) error
 // the directory would otherwise open as an empty Log.
 func Finish(fsys store.FS, dir string) error {
 	t := Target{FS: fsys, Dir: dir}
-	names, err := fsys.List(dir)
+	_, unfinished := fsys.Stat(t.path(unfinishedDir)) // first, because a running restore renames it
+	_, finished := fsys.Stat(t.path(finishedDir))
 	switch {
-	case err != nil: // opening the store reports it, or creates the directory
-		return nil
-	case slices.Contains(names, finishedDir):
+	case finished == nil:
 		lock, err := store.LockFile(fsys, t.path(lockName))
 		if err != nil {
 			return fmt.Errorf("opening %s: %w", dir, err)
 		}
 		return errors.Join(t.moveUp(), lock.Close())
-	case slices.Contains(names, unfinishedDir):
+	case unfinished == nil:
 		return &engine.DirectoryError{Dir: dir, Rule: "a restore into the directory is running or was interrupted; repeat the restore"}
 	}
-	return nil
+	return nil // opening the store reports an unreadable directory, and creates a missing one
 }
 
 func (t *Target) path(name string) string { return t.FS.PathJoin(t.Dir, name) }
