@@ -233,3 +233,24 @@ func TestCorrectedClockKeepsOriginalsUntilAnyRetentionCheck(t *testing.T) {
 		})
 	}
 }
+
+func TestClockThatReturnsKeepsNoOriginals(t *testing.T) {
+	for name, step := range map[string]time.Duration{"ahead": 21 * day, "behind": -21 * day} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, false, func(t *testing.T, w *world) {
+				w.target.cfg.RetentionCheckInterval = time.Minute
+				w.target.restart()
+				w.target.link.hidesClock.Store(true)
+				w.source.create("in", forever)
+				w.target.create("out", leat.TopicConfig{})
+				w.source.add(0, "0")
+				clock := new(fakeclock.Shifted)
+				w.startWithClock(clock, time.Second).flush()
+				clock.Shift(step)
+				time.Sleep(time.Minute)
+				clock.Shift(-step)
+				await(t, "deletion", func() bool { return len(w.source.read("in")) == 0 })
+			})
+		})
+	}
+}

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/clockguard"
@@ -37,18 +38,20 @@ func (o *originals) tick() {
 	o.ticked = o.ticked.Add(ran)
 	if jump := int64(wall - o.Wall); max(jump, -jump) > clockguard.Tolerance.Milliseconds() {
 		slept := clockguard.Slept()
-		o.Resume(min(wall, o.Wall+mirrorstate.Time((slept-o.slept).Milliseconds())))
+		expected := o.Wall + mirrorstate.Time((slept - o.slept).Milliseconds())
+		o.Resume(min(wall, expected))
 		o.slept, o.encoded = slept, time.Time{} // a restart must not take a step for downtime
-		o.correct(int64(wall - o.Wall))
+		o.correct(int64(wall - expected))
 	}
 	o.Step(wall)
 }
 
-// correct applies a step of the wall clock to the ages on arrival that it has measured.
+// correct applies a step of the wall clock to the ages on arrival that it has measured. An age may become negative, so
+// that opposite steps cancel.
 func (o *originals) correct(step int64) {
 	for i := range o.Spans {
 		if s := &o.Spans[i]; s.Next > o.resumed && s.End > 0 && s.Arrived == 0 {
-			s.Oldest = max(s.Oldest+step, 0)
+			s.Oldest += step
 		}
 	}
 }
@@ -62,7 +65,12 @@ func (o *originals) add(s mirrorstate.Span) string {
 
 func (o *originals) encode() string {
 	o.encoded = time.Now()
-	return o.Encode()
+	stored := o.Copies
+	stored.Spans = slices.Clone(o.Spans)
+	for i, s := range o.Spans {
+		stored.Spans[i].Oldest = max(s.Oldest, 0)
+	}
+	return stored.Encode()
 }
 
 // isOutdated reports whether the ages deserve a commit of their own. That happens a few times after the last copy.

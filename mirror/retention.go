@@ -119,6 +119,6 @@ func (r *route) awaitsCheck(s mirrorstate.Span) bool {
 // mayHaveExpired reports whether the target may have deleted a span's first copy after keeping it for its time. For a
 // size limit, that is assumed if the mirror could not check when the span became due.
 func (r *route) mayHaveExpired(s *mirrorstate.Span, deleteAfter time.Duration) bool {
-	return s.Oldest+s.AgeMax() >= r.target.keeps.ageMax() ||
+	return max(s.Oldest, 0)+s.AgeMax() >= r.target.keeps.ageMax() ||
 		r.target.keeps.bytes < unlimited && s.AgeMax() > 2*deleteAfter.Milliseconds()+arrivalTime.Milliseconds()
 }
