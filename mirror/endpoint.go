@@ -106,6 +106,7 @@ type cluster struct {
 // client is a Kafka client that counts its connections. A restored broker can respond only on a new one.
 type client struct {
 	*kgo.Client
+	link  *link
 	dials atomic.Int64
 }
 
@@ -174,7 +175,7 @@ func defaultOptions(name string, pace pace) []kgo.Opt {
 
 // newClient returns another client, which the caller must close.
 func (c *cluster) newClient(options ...kgo.Opt) (*client, error) {
-	cl := new(client)
+	cl := &client{link: c.link}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := c.dial(ctx, network, addr)
 		if err == nil {
@@ -201,8 +202,8 @@ func (c *cluster) close() {
 var errNoResponse = fmt.Errorf("no response within %v", requestTimeout)
 
 // request sends a request that carries no records. R must be its response type.
-func request[R kmsg.Response](ctx context.Context, to kmsg.Requestor, req kmsg.Request) (resp R, err error) {
-	err = bounded(ctx, func(ctx context.Context) error {
+func request[R kmsg.Response](ctx context.Context, to *client, req kmsg.Request) (resp R, err error) {
+	err = to.bounded(ctx, func(ctx context.Context) error {
 		result, err := to.Request(ctx, req)
 		if err == nil {
 			resp = result.(R)
@@ -215,9 +216,9 @@ func request[R kmsg.Response](ctx context.Context, to kmsg.Requestor, req kmsg.R
 	return resp, err
 }
 
-// bounded calls f, which must return within requestTimeout.
-func bounded(ctx context.Context, f func(context.Context) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errNoResponse)
+// bounded calls f, which must return within the link's requestTimeout.
+func (c *client) bounded(ctx context.Context, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, c.link.requestTimeout(), errNoResponse)
 	defer cancel()
 	err := f(ctx)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {

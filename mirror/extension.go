@@ -9,11 +9,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// extensionTime is how long an extension lasts after a transaction has needed it.
+// extensionTime is how long an extension lasts after it was last needed.
 const extensionTime = 10 * time.Minute
 
-// extension is a longer transaction timeout, for a round that cannot shrink enough for its link. A broker fixes the
-// timeout when a producer starts, and cannot see the progress of a request.
+// extension is a longer transaction or session timeout, for a transfer that cannot shrink enough for its link. A broker
+// fixes the timeout when a producer starts or a member joins, and cannot see the progress of a transfer.
 type extension struct {
 	timeout time.Duration // 0 for none
 	expires time.Time
@@ -58,5 +58,22 @@ func (c *copier) expireExtension() {
 	if e := &c.extension; e.timeout > 0 && time.Now().After(e.expires) {
 		e.timeout = 0
 		c.disconnect()
+	}
+}
+
+// sessionTimeout returns the timeout for the next join.
+func (m *member) sessionTimeout() time.Duration {
+	if usual := m.source.pace.session(); m.extension.timeout < usual || time.Now().After(m.extension.expires) {
+		return usual
+	}
+	return m.extension.timeout
+}
+
+// timeHeartbeat extends the next session if a heartbeat has waited behind a slow response.
+func (m *member) timeHeartbeat(began time.Time) {
+	now := time.Now()
+	if _, isQueued := m.source.link.queuedUntil(now); isQueued && now.Sub(began) > heartbeatInterval {
+		needed := m.source.pace.heartbeat() + 2*now.Sub(began)
+		m.extension = extension{timeout: max(m.sessionTimeout(), needed), expires: now.Add(extensionTime)}
 	}
 }

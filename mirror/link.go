@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -17,6 +18,8 @@ const (
 	writeBytesMax = 64 << 10
 	// slowestBytesPerSecond is the rate that is assumed where progress cannot be observed.
 	slowestBytesPerSecond = 4 << 10
+	// slowResponseTime is how long a response must have been arriving to count as filling the link.
+	slowResponseTime = time.Second
 )
 
 // slowestTime returns the whole seconds that bytes take on the slowest link.
@@ -31,19 +34,21 @@ func slowestTime(bytes int) time.Duration {
 //
 // Small requests on other connections still reveal an outage. Once one connection has timed out, the other silent
 // connections to that broker are closed, so that each need not time out in turn.
+//
+// All connections may share one deep queue, in which small messages wait behind a large one. So a response that keeps
+// arriving extends the deadlines of the others, and a large request outlasts their timeouts until the broker responds again.
 type link struct {
 	next admin.DialFunc
 
-	mu    sync.Mutex
-	conns map[*linkConn]bool
+	mu     sync.Mutex
+	conns  map[*linkConn]bool
+	spared []*linkConn // silent at another's timeout, which their requests may have caused
 }
 
 func newLink(dial admin.DialFunc) *link { return &link{next: dial, conns: make(map[*linkConn]bool)} }
 
 func (l *link) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, silenceTimeout)
-	defer cancel()
-	conn, err := l.next(ctx, network, addr)
+	conn, err := l.connect(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -55,19 +60,74 @@ func (l *link) dial(ctx context.Context, network, addr string) (net.Conn, error)
 	return c, nil
 }
 
-// closeSilent closes the connections to addr on which no data has moved for silenceTimeout.
+// connect dials, and again while the handshake may time out behind a slow response. A dialer has its own timeout too.
+func (l *link) connect(ctx context.Context, network, addr string) (net.Conn, error) {
+	for due := time.Now().Add(silenceTimeout); ; {
+		began := time.Now()
+		attempt, cancel := context.WithTimeout(ctx, silenceTimeout)
+		conn, err := l.next(attempt, network, addr)
+		cancel()
+		if _, isQueued := l.queuedUntil(due); err == nil || !isQueued || ctx.Err() != nil || time.Since(began) < slowResponseTime {
+			return conn, err
+		}
+	}
+}
+
+// requestTimeout returns the limit for a request that carries no records, and starts now.
+func (l *link) requestTimeout() time.Duration {
+	if _, isQueued := l.queuedUntil(time.Now()); isQueued {
+		return requestTimeout + slowestTime(windowMax)
+	}
+	return requestTimeout
+}
+
+// closeSilent closes the connections to addr on which no data has moved for silenceTimeout, but spares those with large requests.
 func (l *link) closeSilent(addr string) {
 	var silent []*linkConn
 	l.mu.Lock()
 	for c := range l.conns {
-		if c.addr == addr && c.read.isSilent() && c.write.isSilent() {
+		switch {
+		case c.addr != addr || !c.read.isSilent() || !c.write.isSilent():
+		case !c.write.mayFillQueue():
 			silent = append(silent, c)
+		case !slices.Contains(l.spared, c):
+			l.spared = append(l.spared, c)
 		}
 	}
 	l.mu.Unlock()
 	for _, c := range silent {
 		_ = c.Close() // its client sees the error of the next read or write
 	}
+}
+
+// received notes data from c's broker, of a response that has been arriving since began.
+func (l *link) received(c *linkConn, began time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now := time.Now(); now.Sub(began) >= slowResponseTime {
+		c.slowBegan, c.slowMoved = began, now
+	}
+	l.spared = slices.DeleteFunc(l.spared, func(other *linkConn) bool {
+		if other != c && other.addr == c.addr { // the queue has drained, or an outage has ended
+			due := time.Now().Add(silenceTimeout)
+			other.read.moveTo(due)
+			other.write.moveTo(due)
+		}
+		return other.addr == c.addr
+	})
+}
+
+// queuedUntil returns how long to wait for a response that was due at a time, because it may be behind a slow one.
+// Those that began later do not count, or a busy link would hide a dead connection.
+func (l *link) queuedUntil(due time.Time) (until time.Time, isQueued bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for c := range l.conns {
+		if t := c.slowMoved.Add(silenceTimeout); c.slowBegan.Before(due) && t.After(until) {
+			until = t
+		}
+	}
+	return until, time.Now().Before(until)
 }
 
 // isSending reports whether a request has been waiting for longer than a broker takes to respond, and may still be on its way.
@@ -88,13 +148,22 @@ type linkConn struct {
 	addr        string
 	read, write deadline
 
+	slowBegan, slowMoved time.Time // of the last slow response; guarded by link.mu
+
 	mu       sync.Mutex
 	requests []int // the sizes of the writes that await a response, oldest first
 }
 
 func (c *linkConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.note(&c.read, err)
+	for due := time.Now(); n == 0 && errors.Is(err, os.ErrDeadlineExceeded); n, err = c.Conn.Read(b) {
+		if until, isQueued := c.link.queuedUntil(due); !isQueued || !c.read.moveTo(until) {
+			break
+		}
+	}
+	if c.note(&c.read, err); err == nil {
+		c.link.received(c, c.read.movingSince())
+	}
 	return n, err
 }
 
@@ -146,6 +215,7 @@ func (c *linkConn) SetDeadline(t time.Time) error      { return errors.Join(c.re
 func (c *linkConn) Close() error {
 	c.link.mu.Lock()
 	delete(c.link.conns, c)
+	c.link.spared = slices.DeleteFunc(c.link.spared, func(other *linkConn) bool { return other == c })
 	c.link.mu.Unlock()
 	return c.Conn.Close()
 }
@@ -158,12 +228,14 @@ type deadline struct {
 	timeout time.Duration // not positive if there is no deadline, or if it was set to cancel a call
 	drain   time.Duration // extends a positive timeout
 	began   time.Time     // when the timeout was set
+	first   time.Time     // when data first moved after that, or zero
 	moved   time.Time     // when data last moved
 }
 
 func (d *deadline) set(t time.Time) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.first = time.Time{}
 	if d.began, d.timeout = time.Now(), time.Until(t); d.timeout > 0 {
 		t = t.Add(d.drain)
 	}
@@ -181,6 +253,26 @@ func (d *deadline) allow(drain time.Duration) error {
 	return nil
 }
 
+// moveTo replaces the end of a running timeout until data moves, and reports whether there is one.
+func (d *deadline) moveTo(t time.Time) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.timeout > 0 && d.apply(t) == nil
+}
+
+func (d *deadline) movingSince() time.Time {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return cmp.Or(d.first, d.moved)
+}
+
+// mayFillQueue reports whether the buffered requests could make another one time out.
+func (d *deadline) mayFillQueue() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.drain > silenceTimeout/2
+}
+
 func (d *deadline) isDraining() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -194,6 +286,7 @@ func (d *deadline) renew() {
 	if d.moved = time.Now(); d.timeout > 0 {
 		_ = d.apply(d.moved.Add(d.timeout + d.drain)) // fails only on a closed connection, which the next call reports
 	}
+	d.first = cmp.Or(d.first, d.moved)
 }
 
 func (d *deadline) isTimeout() bool {

@@ -30,6 +30,10 @@ type member struct {
 	doubt    chan struct{} // asks for a heartbeat; never closed
 	window   window        // of commit, whose calls do not overlap
 
+	// Only run uses these.
+	session   time.Duration // the timeout of the last join
+	extension extension
+
 	mu         sync.Mutex
 	id         string
 	generation int32
@@ -48,7 +52,7 @@ func (m *member) run(ctx context.Context, report func(Role, error)) {
 	retry := base.NewBackoff(base.SystemClock{}, retryMin, heartbeatInterval)
 	for {
 		var err error
-		if joined {
+		if joined = joined && m.session <= m.sessionTimeout(); joined { // a join ends an extension
 			err = m.heartbeat(ctx)
 		} else if now, failed := m.join(ctx); failed != nil {
 			err = failed
@@ -64,6 +68,8 @@ func (m *member) run(ctx context.Context, report func(Role, error)) {
 		case isAny(err, kerr.UnknownMemberID, kerr.GroupIDNotFound):
 			role, joined = Joining, false
 			m.setIdentity("", -1)
+		case errors.Is(err, kerr.InvalidSessionTimeout):
+			m.extension.timeout -= m.extension.timeout / 4
 		case errors.Is(err, kerr.InconsistentGroupProtocol):
 			err = fmt.Errorf("%w: %w", settingError("another member has the same name and different topics"), err)
 		}
@@ -90,7 +96,8 @@ func (m *member) join(ctx context.Context) (Role, error) {
 	req := kmsg.NewPtrJoinGroupRequest()
 	req.Group, req.ProtocolType = m.group, "consumer"
 	req.MemberID, _ = m.identity()
-	req.SessionTimeoutMillis = int32(m.source.pace.session().Milliseconds())
+	m.session = m.sessionTimeout()
+	req.SessionTimeoutMillis = int32(m.session.Milliseconds())
 	req.RebalanceTimeoutMillis = req.SessionTimeoutMillis
 	req.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: m.protocol, Metadata: subscription.AppendTo(nil)}}
 	joined, err := req.RequestWith(ctx, m.source.admin) // waits for the other members
@@ -144,6 +151,7 @@ func (m *member) assign(ctx context.Context, joined *kmsg.JoinGroupResponse) (al
 }
 
 func (m *member) heartbeat(ctx context.Context) error {
+	defer m.timeHeartbeat(time.Now())
 	req := kmsg.NewPtrHeartbeatRequest()
 	req.Group = m.group
 	req.MemberID, req.Generation = m.identity()

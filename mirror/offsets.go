@@ -39,14 +39,14 @@ func partitionsOf(topics ...*topic) (all []base.TopicPartition) {
 
 // bounds lists the log start offsets and high watermarks of topics.
 func (c *cluster) bounds(ctx context.Context, topics ...*topic) admin.Bounds {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.link.requestTimeout())
 	defer cancel()
 	return admin.ListBounds(ctx, c.admin.Client, leadersOf(topics...))
 }
 
 // offsetsAt lists the offsets of partitions for a timestamp; see admin.ListOffsets.
 func (c *cluster) offsetsAt(ctx context.Context, leaders iter.Seq2[base.TopicPartition, int32], timestamp int64) admin.Offsets {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.link.requestTimeout())
 	defer cancel()
 	return admin.ListOffsets(ctx, c.admin.Client, leaders, timestamp, false)
 }

@@ -117,7 +117,7 @@ func (p probe) end(ctx context.Context, committed bool) admin.Listed {
 }
 
 func (p probe) offsetAt(ctx context.Context, timestamp int64, committed bool) admin.Listed {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.link.requestTimeout())
 	defer cancel()
 	leader := map[base.TopicPartition]int32{p.topic.partition(p.partition): p.topic.leaders[p.partition]}
 	return admin.ListOffsets(ctx, p.admin.Client, maps.All(leader), timestamp, committed).Of(p.topic.name, p.partition)

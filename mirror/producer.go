@@ -94,7 +94,7 @@ func (p *producer) throttledAfter(t time.Time) time.Duration {
 
 // check returns an error if the producer has no valid id.
 func (p *producer) check(ctx context.Context) error {
-	return bounded(ctx, func(ctx context.Context) error {
+	return p.bounded(ctx, func(ctx context.Context) error {
 		if _, _, err := p.ProducerID(ctx); err != nil {
 			return fmt.Errorf("InitProducerId: %w", err)
 		}
@@ -190,7 +190,7 @@ func (p *producer) watch(ctx context.Context, sendTime time.Duration, report fun
 			}
 			return nil
 		}
-		err := bounded(ctx, p.target.admin.Ping)
+		err := p.bounded(ctx, p.target.admin.Ping)
 		if err != nil && ctx.Err() == nil {
 			report(fmt.Errorf("target: %w", err))
 		}
@@ -216,7 +216,7 @@ func (p *producer) end(ctx context.Context, commit bool, cursors []*cursor) erro
 			return fmt.Errorf("group %q: %w", p.group, err)
 		}
 	}
-	return bounded(ctx, func(ctx context.Context) error {
+	return p.bounded(ctx, func(ctx context.Context) error {
 		if err := p.EndTransaction(ctx, kgo.TransactionEndTry(commit)); err != nil {
 			return fmt.Errorf("EndTxn: %w", err)
 		}
@@ -281,14 +281,14 @@ func (p *producer) commitOffsets(ctx context.Context, offsets map[base.TopicPart
 	}
 	add := kmsg.NewPtrAddOffsetsToTxnRequest()
 	add.TransactionalID, add.Group, add.ProducerID, add.ProducerEpoch = req.TransactionalID, req.Group, req.ProducerID, req.ProducerEpoch
-	added, err := request[*kmsg.AddOffsetsToTxnResponse](ctx, p, add)
+	added, err := request[*kmsg.AddOffsetsToTxnResponse](ctx, p.client, add)
 	if err != nil {
 		return err
 	}
 	if err := kerr.ErrorForCode(added.ErrorCode); err != nil {
 		return err
 	}
-	resp, err := request[*kmsg.TxnOffsetCommitResponse](ctx, p, req)
+	resp, err := request[*kmsg.TxnOffsetCommitResponse](ctx, p.client, req)
 	if err != nil || len(resp.Topics) == 0 {
 		return cmp.Or(err, admin.ErrNoResult)
 	}

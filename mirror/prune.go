@@ -69,7 +69,7 @@ func (c *copier) prune(ctx context.Context) {
 	}
 	if len(offsets) > 0 {
 		var deleted kadm.DeleteRecordsResponses
-		err := bounded(ctx, func(ctx context.Context) (err error) {
+		err := c.source.admin.bounded(ctx, func(ctx context.Context) (err error) {
 			deleted, err = kadm.NewClient(c.source.admin.Client).DeleteRecords(ctx, offsets)
 			return err
 		})

@@ -3,7 +3,9 @@ package mirror_test
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -28,6 +30,7 @@ var thin = faultnet.Conditions{BytesPerSecond: 8000, Latency: 100 * time.Millise
 // meter counts the traffic to a site. Each connection has its own queue, which stands for its socket's send buffer.
 type meter struct {
 	*site
+	sharesQueue  bool // all connections have one queue instead, to which each adds up to 256 KiB
 	bytes, dials atomic.Int64
 	producing    atomic.Pointer[string] // the host of the connection with the last large write
 }
@@ -35,9 +38,28 @@ type meter struct {
 func (m *meter) options() []kgo.Opt {
 	return []kgo.Opt{kgo.SeedBrokers(siteAddr), kgo.Dialer(func(ctx context.Context, _, addr string) (net.Conn, error) {
 		host := fmt.Sprint("metered", m.dials.Add(1))
+		if m.sharesQueue {
+			host = m.link.host()
+		}
 		c, err := m.link.net.Node(host).Dial(ctx, addr)
+		if err == nil && m.sharesQueue {
+			err = handshake(ctx, c)
+		}
 		return meteredConn{c, m, host}, err
 	})}
+}
+
+// handshake makes a round trip through the queues, which faultnet's Dial bypasses.
+func handshake(ctx context.Context, c net.Conn) error {
+	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+	var size int32
+	_, writeErr := c.Write(kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 0))
+	sizeErr := binary.Read(c, binary.BigEndian, &size)
+	_, readErr := io.CopyN(io.Discard, c, int64(size))
+	if !stop() {
+		return &net.OpError{Op: "dial", Err: ctx.Err()}
+	}
+	return errors.Join(writeErr, sizeErr, readErr)
 }
 
 type meteredConn struct {
@@ -103,6 +125,44 @@ func TestLargestRecordCrossesThinLink(t *testing.T) {
 		described, err := kadm.NewClient(w.target.client()).DescribeTransactions(t.Context(), group)
 		require.NoError(t, err)
 		assert.EqualValues(t, 10_000, described[group].TimeoutMillis, "the longer timeout has ended")
+	})
+}
+
+func TestLargeRecordsCrossSharedQueue(t *testing.T) {
+	inBothDirections(t, func(t *testing.T, w *world, hub *meter) {
+		w.source.create("in", leat.TopicConfig{})
+		for _, value := range padded(numbers(0, 2), 900_000) {
+			w.source.add(0, value)
+		}
+		hub.sharesQueue = true
+		hub.link.net.SlowAll(faultnet.Conditions{BytesPerSecond: 4200, Latency: thin.Latency}) // the queue exceeds a minute
+		m := w.startOver(hub, w.config())
+		require.NoError(t, m.tryFlush(30*time.Minute))
+		assert.Equal(t, numbers(0, 2), unpadded(w.target.copies(0)))
+		assert.Less(t, hub.bytes.Load(), int64(4_000_000), "one record may cross twice, and one be read to verify it")
+		if hub.site == w.source && !w.exactlyOnce {
+			time.Sleep(11 * time.Minute)
+			w.crash(m)
+			hub.link.net.Fast()
+			w.source.add(0, "2")
+			assert.NoError(t, w.start().tryFlush(30*time.Second), "the longer session has ended")
+		}
+	})
+}
+
+func TestOutageDuringLargeRequestEndsSoon(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		m := w.start()
+		m.flush()
+		sprung := w.target.link.before(kmsg.Produce, w.target.link.loseResponses)
+		w.source.add(0, padded([]string{"0"}, 900_000)...)
+		<-sprung
+		time.Sleep(40 * time.Second)
+		require.Error(t, m.Status().Err())
+		w.target.link.restore()
+		require.NoError(t, m.tryFlush(30*time.Second))
+		assert.Equal(t, numbers(0, 1), unpadded(w.target.copies(0)))
 	})
 }
 
