@@ -72,7 +72,7 @@ type RemoteConfig struct {
 	// in a new bucket.
 	Retention time.Duration
 	// Name identifies this deployment. An empty directory takes over the bucket of a writer that has not closed only if both
-	// have the same Name, and it has not uploaded for three of its Intervals (at most one and a minute). If Open sees
+	// have the same Name, and it has not uploaded for three of its Intervals (at least 3 s, at most one and a minute). If Open sees
 	// an upload, it waits up to 45 s for the writer to close. The default is the host name and the
 	// directory. Set it where a replacement gets another host name, and never give two deployments the same one.
 	Name string

@@ -125,8 +125,9 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 	timeout := time.AfterFunc(openTimeout, func() { cancel(context.DeadlineExceeded) })
 	defer timeout.Stop()
 	b.onWait = func(d time.Duration) { timeout.Reset(d + openTimeout) } // or the Log would open beside a running writer
+	b.Opening = time.Now()
 	err = b.acquire(trying)
-	if b.onWait = nil; errors.Is(err, context.Canceled) && ctx.Err() == nil {
+	if b.onWait, b.Opening = nil, (time.Time{}); errors.Is(err, context.Canceled) && ctx.Err() == nil {
 		err = fmt.Errorf("no response within %v: %w", openTimeout, err)
 	}
 	// A directory that has used the bucket must open even if its credentials have expired.
@@ -191,7 +192,7 @@ func (b *Backup) report(activity string, err error) {
 	}
 	b.note(activity, err)
 	if errors.Is(err, ErrFenced) {
-		b.store.Stop(err)
+		b.stopStore(err)
 	}
 	if failure := b.store.Failure(); failure != nil {
 		b.cancel(failure)
@@ -200,6 +201,16 @@ func (b *Backup) report(activity string, err error) {
 		b.progress.Fire()
 		b.source.OnFailure(err, b.Status().Lag)
 	}
+}
+
+// stopStore makes the store reject writes. That freezes its files, so the records that were acknowledged before their fsync
+// must become durable first. The update keeps further ones out meanwhile.
+func (b *Backup) stopStore(cause error) {
+	_ = b.store.Update(func(*store.Tx) error { // the store reports its failure, which is cause unless the disk has failed
+		defer b.store.Stop(cause)
+		return b.store.SyncApplied()
+	})
+	b.store.Stop(cause) // if the update was rejected
 }
 
 // persist repeats the creation of a log object until its outcome is known.

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/store"
 )
 
-// Options describe a bucket and its writer. All fields but TakeOver are required.
+// Options describe a bucket and its writer. All fields but TakeOver and Opening are required.
 type Options struct {
 	Bucket bucket.Bucket
 	// Name, Interval, Retention and TakeOver are as in leat.RemoteConfig.
@@ -25,6 +25,8 @@ type Options struct {
 	TakeOver  bool
 	Clock     base.Clock
 	Logger    *slog.Logger
+	// Opening is when Open began to wait for the bucket. It is zero for the attempts of a Log that already accepts writes.
+	Opening time.Time
 
 	onWait func(time.Duration) // if set, precedes succeed's wait for a writer's silence
 }
@@ -218,6 +220,10 @@ func (o *Options) checkConditionalWrites(ctx context.Context, id identity) error
 // Each advice names the remedy that loses nothing first, and says what any other loses.
 const (
 	copyAdvice = "For a copy, set ReadOnly (--bucket-read-only) or use another prefix"
+	keptAdvice = "This directory keeps its records, so do not delete it: open it with ReadOnly (--bucket-read-only) to copy any that the bucket lacks. "
+	// lateAdvice is for a Log that runs without having acquired its bucket.
+	lateAdvice = "If that writer runs, stop this Log. If it has crashed, keep its directory, which may have later writes, and restart this Log. " +
+		"If that does not help, set RemoteConfig.TakeOver (--bucket-take-over) once"
 	// runningAdvice and unclosedAdvice are for a directory that has all of the bucket's writes, or is empty.
 	runningAdvice  = "Stop that writer, and start again. " + copyAdvice
 	unclosedAdvice = "If it runs, stop it and start again. If it has crashed, start it with its own directory, which may have later writes. " +
@@ -236,6 +242,10 @@ const (
 func (o *Options) admit(st *state, place string, head *header) (known bool, err error) {
 	known = head.Writer != "" && head.Writer == st.Writer
 	current := known && head.Mark <= st.Mark && (st.Epoch == 0 || head.at.Epoch <= st.Epoch)
+	kept := keptAdvice
+	if place == "" { // an empty directory
+		kept = ""
+	}
 	switch {
 	case known && head.at.compare(st.Shipped) < 0 && !o.TakeOver:
 		return false, unusable("it lacks %s, which this directory has uploaded, so it is an outdated copy and may lack tiered records. "+
@@ -243,38 +253,31 @@ func (o *Options) admit(st *state, place string, head *header) (known bool, err 
 			st.Shipped.logName())
 	case current && !st.copied(place), o.TakeOver:
 	case known && !current:
-		return false, fenced(head, "this directory is an older copy of that writer's, and lacks writes that the bucket has", staleAdvice)
+		return false, fenced(head, "this directory is an older copy of that writer's, and lacks writes that the bucket has", kept+staleAdvice)
 	case head.Writer == "":
-		return false, fenced(head, "the bucket holds the backups of a cluster", clusterAdvice)
+		return false, fenced(head, "the bucket holds the backups of a cluster", kept+clusterAdvice)
 	case !known && !head.endsAt(st.Follows):
-		return false, fenced(head, "this directory lacks its newest writes", staleAdvice)
+		return false, fenced(head, "this directory lacks its newest writes", kept+staleAdvice)
 	case head.Seal == "" && head.Name != o.Name:
-		return false, fenced(head, fmt.Sprintf("it has not closed, so it may still be running, and this is %q", o.Name), unclosedAdvice)
+		return false, fenced(head, fmt.Sprintf("it has not closed, so it may still be running, and this is %q", o.Name), kept+unclosedAdvice)
 	}
 	return current, nil
 }
 
 // succeed is admit for a caller that seals head next, and returns the reason for that seal. If the writer may be running,
-// succeed first waits for its silence: the seal fails if the writer has used its name meanwhile.
+// succeed first waits for its silence: the seal fails if the writer has used its name meanwhile. Only Open may do that.
+// Afterwards, both Logs may have served through an outage, and the bucket stays with its writer however long that is silent.
 func (o *Options) succeed(ctx context.Context, st *state, place string, head *header) (reason string, known bool, err error) {
 	known, err = o.admit(st, place, head)
 	switch own := known && !st.copied(place); {
 	case own && head.Name == o.Name:
 		return sealRestarted, true, nil
-	case err == nil && !own && head.Seal == "" && !o.TakeOver:
-		if _, err = o.probeUploads(ctx); err != nil {
-			break
-		}
-		var silence time.Duration
-		if silence, err = o.silence(ctx, head); err != nil {
-			break
-		}
-		if o.logWait(head, silence); o.onWait != nil {
-			o.onWait(silence)
-		}
-		if err = base.Sleep(ctx, base.SystemClock{}, silence); err != nil {
-			err = interrupted(head, silence, err)
-		}
+	case err != nil, own, o.TakeOver:
+	case o.Opening.IsZero() && (head.Seal == "" || head.Seal == sealRestarted):
+		err = fmt.Errorf("%w: this Log opened without the bucket, whose writer %q has not closed and may still be running. %s",
+			store.ErrRemote, head.Name, keptAdvice+lateAdvice)
+	case head.Seal == "":
+		err = o.awaitSilence(ctx, head)
 	}
 	return sealFenced, known, err
 }

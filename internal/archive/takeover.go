@@ -18,7 +18,8 @@ const (
 	uploadAllowanceMax = time.Minute
 	// idleDelay is how long a writer that has been idle for its interval holds a commit.
 	idleDelay = time.Second
-	// observedMin is the part of a silence that no timestamp replaces. It is the whole silence of the default interval.
+	// observedMin is the part of a silence that no timestamp replaces. It is the whole silence of the default interval, and of
+	// shorter ones, whose uploads are no faster.
 	observedMin = 3 * idleDelay
 	// skewMax is how far two machines' clocks may differ if the bucket has no timestamps.
 	skewMax = time.Hour
@@ -42,7 +43,7 @@ func (o *Options) silence(ctx context.Context, head *header) (time.Duration, err
 	interval := cmp.Or(head.Interval, o.Interval)
 	whole := interval + min(2*interval, uploadAllowanceMax)
 	if whole <= observedMin {
-		return whole, nil
+		return observedMin, nil
 	}
 	var age time.Duration
 	var known bool
@@ -54,6 +55,37 @@ func (o *Options) silence(ctx context.Context, head *header) (time.Duration, err
 		age = max(o.Clock.Now().Sub(head.Time), skewMax) - skewMax
 	}
 	return max(whole-age, observedMin), objectError(head.at.logName(), err)
+}
+
+// awaitSilence gives the writer of head the time to upload, for a directory that has a store.
+func (o *Options) awaitSilence(ctx context.Context, head *header) error {
+	s := &successor{Options: o, head: head}
+	wait := func() error {
+		left := s.silenceLeft()
+		if o.logWait(head, left); o.onWait != nil {
+			o.onWait(left)
+		}
+		if err := base.Sleep(ctx, base.SystemClock{}, left); err != nil {
+			return interrupted(head, left, err)
+		}
+		return nil
+	}
+	if err := s.probe(ctx); err != nil {
+		return err
+	}
+	silence, err := o.silence(ctx, head)
+	if err != nil {
+		return err
+	}
+	s.requireSilence(silence)
+	s.delayed(time.Since(o.Opening))
+	if err := wait(); err != nil {
+		return err
+	}
+	if err := s.probe(ctx); err != nil || s.silenceLeft() == 0 {
+		return err
+	}
+	return wait()
 }
 
 // Prepare precedes the opening of a store with a bucket. If the directory has no store, it restores the newest state,
@@ -83,7 +115,7 @@ func Prepare(ctx context.Context, o Options, t Target, readOnly bool) error {
 	})
 }
 
-// successor watches a bucket's writer for an empty directory that is to replace it.
+// successor watches a bucket's writer for a directory that is to replace it.
 type successor struct {
 	*Options
 	head *header // the newest that it has seen

@@ -81,7 +81,7 @@ func (w *writer) fencedError(ctx context.Context) error {
 	if head, err := readHead(ctx, w.Bucket); err == nil && head != nil && head.Seal == "" {
 		who = fmt.Sprintf("%q", head.Name)
 	}
-	return fmt.Errorf("%w: %s has taken it over. Writes that were not uploaded are only in this directory. %s", ErrFenced, who, staleAdvice)
+	return fmt.Errorf("%w: %s has taken it over. Writes that were not uploaded are only in this directory. %s", ErrFenced, who, keptAdvice+staleAdvice)
 }
 
 // checkEpoch returns errTaken if the Log with an id has begun a later epoch.

@@ -32,7 +32,7 @@ func (s *Service) boundTo() string {
 }
 
 // claim makes sure that this node's bucket is the cluster's.
-func (s *Service) claim(ctx context.Context) error {
+func (s *Service) claim(ctx context.Context, writer archive.Options) error {
 	s.claiming.Lock()
 	defer s.claiming.Unlock()
 	if s.claimed {
@@ -44,7 +44,7 @@ func (s *Service) claim(ctx context.Context) error {
 	}
 	r, cluster := s.binding()
 	want := s.boundTo()
-	id, err := archive.Claim(ctx, s.writer, s.store, s.o.Dir, cluster, want)
+	id, err := archive.Claim(ctx, writer, s.store, s.o.Dir, cluster, want)
 	if err == nil && want == "" {
 		err = s.engine.AlterConfigured(ctx, r, func(now map[string]string) (map[string]string, error) {
 			if other := now[bucketConfig]; other != "" && other != id {
@@ -77,7 +77,9 @@ func (s *Service) CheckBucket(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	if err := s.reserve(ctx); archive.IsRejection(err) {
+	writer := s.writer
+	writer.Opening = time.Now()
+	if err := s.reserve(ctx, writer); archive.IsRejection(err) {
 		return err
 	} else if err == nil {
 		s.watchClones(ctx)
@@ -99,11 +101,11 @@ func (s *Service) watchClones(ctx context.Context) {
 }
 
 // reserve reserves a node's bucket for its cluster, so that no backup is written there.
-func (s *Service) reserve(ctx context.Context) (err error) {
+func (s *Service) reserve(ctx context.Context, writer archive.Options) (err error) {
 	if _, cluster := s.binding(); s.boundTo() != "" || s.store.HasRemote() {
-		err = s.claim(ctx)
+		err = s.claim(ctx, writer)
 	} else if cluster != "" { // until its first upload, the cluster may still change its bucket
-		_, err = archive.Claim(ctx, s.writer, s.store, s.o.Dir, cluster, "")
+		_, err = archive.Claim(ctx, writer, s.store, s.o.Dir, cluster, "")
 	}
 	const key = "reserve"
 	if err == nil {

@@ -226,7 +226,7 @@ func (s *Service) Start() {
 	if s.o.Clustered {
 		s.every(tierInterval, func(ctx context.Context) {
 			if s.unreserved.Load() != nil {
-				_ = s.reserve(ctx) // Alerts reports it
+				_ = s.reserve(ctx, s.writer) // Alerts reports it
 			}
 		})
 		collector := &tier.Collector{Manager: s.tier, Clones: &s.clones}
@@ -246,7 +246,7 @@ func (s *Service) every(d time.Duration, fn func(context.Context)) {
 func (s *Service) writable(ctx context.Context) error {
 	switch {
 	case s.o.Clustered:
-		return s.claim(ctx)
+		return s.claim(ctx, s.writer)
 	case s.backup == nil:
 		return tier.ErrReadOnly
 	case !s.backup.Acquired():
