@@ -134,6 +134,7 @@ func (l *Log) Alerts() []string {
 	own := slices.Concat(
 		l.clock.Alerts(),
 		l.policy.Alerts(),
+		l.store.FileAlerts(),
 		l.declarations.Alerts(),
 		l.remote.Alerts(),
 		l.schedules.Alerts(),

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -59,6 +61,14 @@ func (r *raftFS) name(name string) string {
 
 // The suffixes of the directories of an incoming Raft snapshot, and of an unfinished local one.
 const receiving, generating = ".receiving", ".generating"
+
+// isSnapshotDir reports whether path is the directory of a finished Raft snapshot. When a replica starts, dragonboat
+// removes all but the latest.
+func isSnapshotDir(path string) bool {
+	index, ok := strings.CutPrefix(filepath.Base(path), "snapshot-")
+	_, err := strconv.ParseUint(index, 16, 64)
+	return ok && err == nil
+}
 
 // failOnError fails the node on a write error. os.ErrExist is passed through.
 //

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/inuse"
 )
 
 // Node runs the replicas of one cluster node. It is safe for concurrent use.
@@ -31,6 +32,7 @@ type Node struct {
 	// outgoing holds the shard snapshots that are waiting to be sent.
 	outgoing *outgoing
 	files    *openfiles.Waiter
+	inUse    *inuse.Layer
 
 	followers *followers
 	pacer     *pacer
@@ -91,7 +93,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	early := &express{node: n, queues: make(map[string]chan pb.Message)}
 	n.followers, n.pacer = newFollowers(n), newPacer(&c, early.send)
 	n.files = c.Store.Files().Child(c.Logger)
-	fs, err := newRaftFS(reserveFS{storeFS{diskfs.RetryFS{FS: c.FS.fs, Files: n.files}}, c.Store}, c.Dir, n.fault)
+	n.inUse = inuse.New(c.FS.fs, inuse.Options{Disposable: isSnapshotDir, Wait: openfiles.MaxWait, Logger: c.Logger})
+	fs, err := newRaftFS(reserveFS{storeFS{diskfs.RetryFS{FS: n.inUse.IfNeeded(), Files: n.files}}, c.Store}, c.Dir, n.fault)
 	if err != nil {
 		return nil, fmt.Errorf("replication: %w", err)
 	}
@@ -100,6 +103,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 	raftLoggers.add(c.Logger)
 	if n.host, err = n.openHost(fs); err != nil {
+		n.inUse.Stop()
 		raftLoggers.remove(c.Logger)
 		return nil, err
 	}
@@ -182,6 +186,7 @@ func (n *Node) Close() error {
 	close(n.done)
 	n.followers.cancel()
 	n.files.Hurry()
+	n.inUse.Stop()
 	n.mu.Lock()
 	var stop []*Shard
 	for _, s := range n.shards {

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/inuse"
 	"github.com/leatlog/leat/internal/store/volume"
 )
 
@@ -121,7 +122,7 @@ func (t *Target) locked(ctx context.Context, others bool, fn func() error) (err 
 	if err = fn(); err != nil && (ctx.Err() != nil || errors.Is(err, store.ErrRemote) && !isLost(err)) {
 		return err
 	}
-	return errors.Join(err, t.FS.RemoveAll(t.path(unfinishedDir)))
+	return errors.Join(err, inuse.Retrying(t.FS).RemoveAll(t.path(unfinishedDir)))
 }
 
 // Outlast returns a context whose requests to b are repeated during an outage.
@@ -162,7 +163,7 @@ func (t *Target) restore(ctx context.Context, v *view, at time.Time, s *successo
 		err = s.fence(ctx, v)
 	}
 	if err == nil {
-		err = t.FS.Rename(d.dir, t.path(finishedDir))
+		err = inuse.Retrying(t.FS).Rename(d.dir, t.path(finishedDir))
 	}
 	if volume.IsNoSpace(err) {
 		err = fmt.Errorf("%w: restoring to %s needs %d bytes and the size of %d log objects; enlarge the volume: %w",
@@ -195,7 +196,7 @@ func (t *Target) moveUp() error {
 		if _, err := t.FS.Stat(t.path(name)); err == nil {
 			continue
 		}
-		if err := t.FS.Rename(t.FS.PathJoin(from, name), t.path(name)); err != nil {
+		if err := inuse.Retrying(t.FS).Rename(t.FS.PathJoin(from, name), t.path(name)); err != nil {
 			return err
 		}
 	}
@@ -204,7 +205,7 @@ func (t *Target) moveUp() error {
 		if err := diskfs.SyncDir(t.FS, t.Dir); err != nil {
 			return err
 		}
-		if err := t.FS.RemoveAll(dir); err != nil {
+		if err := inuse.Retrying(t.FS).RemoveAll(dir); err != nil {
 			return err
 		}
 	}

@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/store/inuse"
 )
 
 const (
@@ -29,7 +32,24 @@ func RemoveCheckpoint(fsys store.FS, dir string) error {
 	if _, err := fsys.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return fsys.RemoveAll(path)
+	return inuse.Discard(fsys, path)
+}
+
+// newCheckpointPath discards the earlier checkpoints in parent, and returns a path that none of them has. They stay
+// for as long as another program has one of their files open.
+func newCheckpointPath(fsys store.FS, parent string) (string, error) {
+	if err := inuse.Discard(fsys, parent); err != nil {
+		return "", err
+	}
+	left, err := fsys.List(parent)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return "", err
+	}
+	name := "checkpoint"
+	for n := 2; slices.ContainsFunc(left, func(old string) bool { return strings.HasPrefix(old, name) }); n++ {
+		name = fmt.Sprint("checkpoint-", n)
+	}
+	return fsys.PathJoin(parent, name), nil
 }
 
 // snapshot uploads a checkpoint while the log continues.
@@ -45,11 +65,10 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 	gapSince := b.beginSnapshot(m, u)
 	logged := b.logged.Load()
 	parent := u.fs.PathJoin(b.dir, checkpointDir)
-	if err := u.fs.RemoveAll(parent); err != nil {
+	if u.dir, err = newCheckpointPath(u.fs, parent); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, u.fs.RemoveAll(parent)) }()
-	u.dir = u.fs.PathJoin(parent, "checkpoint")
+	defer func() { err = errors.Join(err, inuse.Discard(u.fs, parent)) }()
 	if err := b.source.Checkpoint(u.dir); err != nil {
 		return err
 	}
@@ -60,7 +79,7 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 		if full, _ := b.store.DiskFull(); full != nil && bytes > 0 && time.Since(began) > fullDiskTime {
 			return errDiskFull // the next attempt reuses the uploaded files
 		}
-		return u.fs.Remove(path) // the store may have deleted its own link
+		return inuse.Discard(u.fs, path) // the store may have deleted its own link
 	}
 	if m.Files, err = u.run(b.ctx); err != nil {
 		return err

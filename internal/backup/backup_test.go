@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
@@ -20,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
@@ -142,7 +144,9 @@ type disk struct {
 	looks int
 }
 
-func newDisk() *disk { return &disk{FS: store.NewMemFS(), clock: leattest.NewClock(time.Now())} }
+func newDisk() *disk {
+	return &disk{FS: faultdisk.Over(vfs.NewMem()), clock: leattest.NewClock(time.Now())}
+}
 
 func (d *disk) run(t testing.TB, c *cluster) (backup.Result, error) {
 	t.Helper()

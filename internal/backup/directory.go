@@ -7,13 +7,14 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"syscall"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/store/inuse"
+	"github.com/leatlog/leat/internal/store/volume"
 )
 
 const (
@@ -79,7 +80,7 @@ func (d *directory) checkOwnership() error {
 
 // rename renames a path durably.
 func (d *directory) rename(from, to string) error {
-	if err := d.fs.Rename(from, to); err != nil {
+	if err := inuse.Retrying(d.fs).Rename(from, to); err != nil {
 		return err
 	}
 	return diskfs.SyncDir(d.fs, d.fs.PathDir(to))
@@ -93,7 +94,7 @@ func (d *directory) remove(path string) error {
 	if err := d.rename(path, d.scratch()); err != nil {
 		return err
 	}
-	return d.fs.RemoveAll(d.scratch())
+	return inuse.Retrying(d.fs).RemoveAll(d.scratch())
 }
 
 func (d *directory) has(path string) (bool, error) {
@@ -110,7 +111,7 @@ func (d *directory) reject(format string, args ...any) error {
 
 // open returns the store for the next backup, initialized with the contents of the previous backup.
 func (d *directory) open() (*store.Store, error) {
-	if err := d.fs.RemoveAll(d.scratch()); err != nil {
+	if err := inuse.Retrying(d.fs).RemoveAll(d.scratch()); err != nil {
 		return nil, err
 	}
 	whole, err := d.recoverDir()
@@ -124,7 +125,7 @@ func (d *directory) open() (*store.Store, error) {
 	d.created = !begun
 	if !begun && whole {
 		if err := d.linkToScratch(); err != nil {
-			return nil, errors.Join(err, d.fs.RemoveAll(d.scratch()))
+			return nil, errors.Join(err, inuse.Retrying(d.fs).RemoveAll(d.scratch()))
 		}
 		if err := d.rename(d.scratch(), d.unfinished()); err != nil {
 			return nil, err
@@ -188,7 +189,7 @@ func (d *directory) recoverDir() (whole bool, err error) {
 	}
 	switch {
 	case !there && before: // the process exited between the two renames in finish
-		if err := d.fs.Rename(d.previous(), d.dir); err != nil {
+		if err := inuse.Retrying(d.fs).Rename(d.previous(), d.dir); err != nil {
 			return false, err
 		}
 	case !there:
@@ -239,7 +240,7 @@ func (d *directory) finish() error {
 		if err := d.replaceable(d.dir); err != nil { // a Log opened it during the Run
 			return err
 		}
-		if err := d.fs.Rename(d.dir, d.previous()); err != nil {
+		if err := inuse.Retrying(d.fs).Rename(d.dir, d.previous()); err != nil {
 			return err
 		}
 	}
@@ -257,7 +258,7 @@ func (d *directory) failed(err error) error {
 		}
 		return err
 	}
-	if errors.Is(err, syscall.ENOSPC) {
+	if volume.IsNoSpace(err) {
 		return errors.Join(fmt.Errorf("backup to %s: disk full; the partial backup was removed: %w", d.dir, err), d.remove(d.unfinished()))
 	}
 	return fmt.Errorf("backup to %s: incomplete; the next backup resumes from the data already copied: %w", d.dir, err)

@@ -24,6 +24,7 @@ func Restore(from, to string) error {
 	if err != nil {
 		return err
 	}
+	os.SameFile(before, before) // on Windows, only the first comparison reads the identity
 	d := directory{fs: store.Disk(), dir: filepath.Clean(to)}
 	if there, err := d.has(d.dir); err != nil {
 		return err

@@ -104,6 +104,9 @@ func (d *Disk) copyLocked(mem *Mem) *Mem {
 	return mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: d.rng})
 }
 
+// UseUnixRules allows open files to be removed, renamed and replaced, until the current boot ends.
+func (d *Disk) UseUnixRules() { d.set(func() { d.current.mem.UseUnixRules() }) }
+
 // Fill makes every write fail with syscall.ENOSPC until Repair. Files can still be removed.
 func (d *Disk) Fill() { d.set(func() { d.full = true }) }
 
@@ -205,6 +208,33 @@ func (d *Disk) Files(dir, part string) ([]string, error) {
 	return files, nil
 }
 
+// Hold opens the files below dir whose base names contain part, like a virus scanner or a backup agent. They stay
+// open until release is called or the current boot ends.
+func (d *Disk) Hold(dir, part string) (release func()) {
+	d.mu.Lock()
+	mem := d.current.mem
+	d.mu.Unlock()
+	var held []vfs.File
+	var walk func(path string)
+	walk = func(path string) { // an error means that the path was removed meanwhile
+		if names, err := mem.List(path); err == nil {
+			for _, name := range names {
+				walk(mem.PathJoin(path, name))
+			}
+		} else if strings.Contains(mem.PathBase(path), part) {
+			if f, err := mem.Open(path); err == nil {
+				held = append(held, f)
+			}
+		}
+	}
+	walk(dir)
+	return func() {
+		for _, f := range held {
+			_ = f.Close() // nothing was written
+		}
+	}
+}
+
 // Size returns the length of a file.
 func (d *Disk) Size(path string) (int64, error) {
 	d.mu.Lock()
@@ -221,7 +251,7 @@ func (d *Disk) Size(path string) (int64, error) {
 func (d *Disk) Flip(path string) (offset int64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	data, err := readFile(d.current.mem, path)
+	data, err := readFile(d.current.mem.MemFS, path)
 	if err != nil {
 		return 0, err
 	}
@@ -230,7 +260,7 @@ func (d *Disk) Flip(path string) (offset int64, err error) {
 	}
 	i := d.rng.IntN(len(data))
 	data[i] ^= 1 << d.rng.IntN(8)
-	return int64(i), writeFile(d.current.mem, path, data)
+	return int64(i), writeFile(d.current.mem.MemFS, path, data)
 }
 
 // Rot flips one bit of held in each file below dir that contains it, and returns the paths of those
@@ -247,7 +277,7 @@ func (d *Disk) Rot(dir string, held []byte, spared ...string) (rotten []string, 
 		if slices.Contains(spared, filepath.Ext(path)) {
 			continue
 		}
-		data, err := readFile(d.current.mem, path)
+		data, err := readFile(d.current.mem.MemFS, path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // removed concurrently
 		}
@@ -259,7 +289,7 @@ func (d *Disk) Rot(dir string, held []byte, spared ...string) (rotten []string, 
 			continue
 		}
 		at += len(held) / 2
-		if err := overwrite(d.current.mem, path, int64(at), data[at]^1); err != nil {
+		if err := overwrite(d.current.mem.MemFS, path, int64(at), data[at]^1); err != nil {
 			return rotten, err
 		}
 		rotten = append(rotten, path)
@@ -281,14 +311,14 @@ func overwrite(on vfs.FS, path string, at int64, b byte) error {
 func (d *Disk) Truncate(path string, length int64) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	data, err := readFile(d.current.mem, path)
+	data, err := readFile(d.current.mem.MemFS, path)
 	if err != nil {
 		return err
 	}
 	if length < 0 || length > int64(len(data)) {
 		return fmt.Errorf("faultdisk: %s has %d bytes, not %d", path, len(data), length)
 	}
-	return writeFile(d.current.mem, path, data[:length])
+	return writeFile(d.current.mem.MemFS, path, data[:length])
 }
 
 func readFile(fs vfs.FS, path string) ([]byte, error) {

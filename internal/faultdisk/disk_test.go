@@ -29,6 +29,7 @@ func writeDurably(t *testing.T, d *Disk, name, content string) {
 	_, err := f.Write([]byte(content))
 	require.NoError(t, err)
 	require.NoError(t, f.Sync())
+	require.NoError(t, f.Close())
 	dir, err := d.FS().OpenDir("/")
 	require.NoError(t, err)
 	require.NoError(t, dir.Sync())

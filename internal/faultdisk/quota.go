@@ -2,7 +2,6 @@ package faultdisk
 
 import (
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -96,7 +95,7 @@ func (q *quota) unlink(path string) {
 // below returns the files at or below a path.
 func (q *quota) below(path string) (paths []string) {
 	for p := range q.files {
-		if p == path || strings.HasPrefix(p, path+string(filepath.Separator)) {
+		if p == path || strings.HasPrefix(p, path+"/") {
 			paths = append(paths, p)
 		}
 	}
@@ -141,7 +140,7 @@ func (s quotaFS) change(do func() error, account func()) error {
 }
 
 func (s quotaFS) open(name string, do func() (vfs.File, error), account func()) (vfs.File, error) {
-	f := &quotaFile{q: s.q, name: filepath.Clean(name)}
+	f := &quotaFile{q: s.q, name: key(name)}
 	err := s.change(func() (err error) { f.File, err = do(); return err }, func() {
 		account()
 		if s.q.files[f.name] == nil {
@@ -156,7 +155,7 @@ func (s quotaFS) open(name string, do func() (vfs.File, error), account func()) 
 }
 
 func (s quotaFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	return s.open(name, func() (vfs.File, error) { return s.FS.Create(name, c) }, func() { s.q.unlink(filepath.Clean(name)) })
+	return s.open(name, func() (vfs.File, error) { return s.FS.Create(name, c) }, func() { s.q.unlink(key(name)) })
 }
 
 func (s quotaFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
@@ -165,28 +164,28 @@ func (s quotaFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs
 
 func (s quotaFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	return s.open(to, func() (vfs.File, error) { return s.FS.ReuseForWrite(from, to, c) },
-		func() { s.q.rename(filepath.Clean(from), filepath.Clean(to)) })
+		func() { s.q.rename(key(from), key(to)) })
 }
 
 func (s quotaFS) Rename(from, to string) error {
-	return s.change(func() error { return s.FS.Rename(from, to) }, func() { s.q.rename(filepath.Clean(from), filepath.Clean(to)) })
+	return s.change(func() error { return s.FS.Rename(from, to) }, func() { s.q.rename(key(from), key(to)) })
 }
 
 func (s quotaFS) Link(from, to string) error {
 	return s.change(func() error { return s.FS.Link(from, to) }, func() {
-		if e := s.q.files[filepath.Clean(from)]; e != nil {
-			s.q.link(filepath.Clean(to), e)
+		if e := s.q.files[key(from)]; e != nil {
+			s.q.link(key(to), e)
 		}
 	})
 }
 
 func (s quotaFS) Remove(name string) error {
-	return s.change(func() error { return s.FS.Remove(name) }, func() { s.q.unlink(filepath.Clean(name)) })
+	return s.change(func() error { return s.FS.Remove(name) }, func() { s.q.unlink(key(name)) })
 }
 
 func (s quotaFS) RemoveAll(name string) error {
 	return s.change(func() error { return s.FS.RemoveAll(name) }, func() {
-		for _, p := range s.q.below(filepath.Clean(name)) {
+		for _, p := range s.q.below(key(name)) {
 			s.q.unlink(p)
 		}
 	})

@@ -10,6 +10,7 @@ import (
 func TestQuotaAccountsForFiles(t *testing.T) {
 	d := New(1)
 	d.SetCapacity(100)
+	d.UseUnixRules()
 	fs := d.FS()
 	a, err := fs.Create("a", "")
 	require.NoError(t, err)

@@ -203,7 +203,7 @@ func (s *Service) Attach(st *store.Store, c *catalog.Catalog, e engine.Engine, r
 
 // Start starts the background work, which Options.Calls and Close end.
 func (s *Service) Start() {
-	if err := archive.RemoveCheckpoint(s.o.FS, s.o.Dir); err != nil {
+	if err := archive.RemoveCheckpoint(s.store.FS(), s.o.Dir); err != nil {
 		s.o.Logger.Warn("removing an interrupted backup snapshot failed", "err", err)
 	}
 	if s.o.Config == nil {

@@ -110,7 +110,7 @@ func openPartition(t testing.TB, o Options) (*Store, *Partition) {
 	if o.FS == nil {
 		o.FS = NewMemFS()
 	}
-	o.Dir = "log"
+	o.Dir, o.FS = "log", withWindowsRules(o.FS)
 	s, err := Open(o)
 	require.NoError(t, err)
 	p, err := s.Partition(1)

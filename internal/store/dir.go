@@ -60,13 +60,11 @@ func OwnsFile(name string) bool {
 	return isImmutable(name) || name == vlog.Dir || name == integrity.SyncedName || integrity.IsWAL(name) || strings.HasPrefix(name, "MANIFEST-") || strings.HasPrefix(name, "marker.")
 }
 
-// FS returns the file system that the store was opened with.
-func (s *Store) FS() FS {
-	if p, ok := s.opts.FS.(diskfs.RetryFS); ok {
-		return p.FS
-	}
-	return s.opts.FS
-}
+// FS returns the file system that the store was opened with, wrapped in an inuse.Layer where that is needed.
+func (s *Store) FS() FS { return s.inUse.IfNeeded() }
+
+// FileAlerts reports obsolete files that cannot be removed.
+func (s *Store) FileAlerts() []string { return s.inUse.Alerts() }
 
 // ResolvePath returns the absolute form of path on the OS file system. On other file systems it
 // only cleans the path.

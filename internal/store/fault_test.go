@@ -35,7 +35,7 @@ type faults struct {
 func (f *faults) set(hook func(op errorfs.Op) error) { f.hook.Store(&hook) }
 
 func (f *faults) wrap(inner vfs.FS) vfs.FS {
-	return errorfs.Wrap(inner, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	return errorfs.Wrap(withWindowsRules(inner), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if h := f.hook.Load(); h != nil {
 			return (*h)(op)
 		}

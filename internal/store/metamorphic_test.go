@@ -367,7 +367,7 @@ func (x *metamorphic) checkpoint() {
 	x.ok(err)
 	x.ok(x.m.check(s))
 	x.ok(s.Close())
-	x.ok(x.disk.RemoveAll("copies"))
+	x.ok(x.s.FS().RemoveAll("copies"))
 }
 
 func (x *metamorphic) reopen() {

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
+	"github.com/leatlog/leat/internal/store/inuse"
 	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/store/volume"
@@ -34,6 +35,15 @@ func Open(opts Options) (_ *Store, err error) {
 			err = fmt.Errorf("%w: free at least the total size of the *.log files on the volume of %s: %w", ErrDiskFull, opts.Dir, err)
 		}
 	}()
+	inUse := inuse.New(opts.FS, inuse.Options{Logger: opts.Logger, Disposable: func(path string) bool {
+		return integrity.IsNumbered(opts.FS, opts.Dir, path)
+	}})
+	defer func() {
+		if err != nil {
+			inUse.Stop()
+		}
+	}()
+	opts.FS = inUse.Unwrap()
 	if err := resolveDir(&opts); err != nil {
 		return nil, err
 	}
@@ -42,11 +52,12 @@ func Open(opts Options) (_ *Store, err error) {
 		FS: opts.FS, Dir: opts.Dir, Logger: opts.Logger, Clock: opts.Clock, Guard: opts.GuardSpace, MemTableBytes: opts.MemTableBytes,
 	})
 	opts.MemTableBytes = space.MemTableBytes(opts.MemTableBytes)
-	opts.FS = diskfs.RetryFS{FS: opts.FS, Files: files}
+	opts.FS = diskfs.RetryFS{FS: inUse.IfNeeded(), Files: files}
 	s := &Store{
 		opts:       opts,
 		volume:     space,
 		files:      files,
+		inUse:      inUse,
 		garbage:    garbage{passing: make(chan struct{}, 1), files: make(map[uint64]fileGarbage), untiered: make(map[base.ShardID]map[base.PartitionID]logPin)},
 		partitions: make(map[base.PartitionID]*Partition),
 		tail:       tailCache{limitBytes: opts.TailCacheBytes},

@@ -79,7 +79,7 @@ func TestRaftConcurrentOperations(t *testing.T) {
 }
 
 func testRaftConcurrentOperations(t *testing.T, apart int) {
-	s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: smallMemTable, TailCacheBytes: 32 << 10, ApartBytes: apart})
+	s, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS()), MemTableBytes: smallMemTable, TailCacheBytes: 32 << 10, ApartBytes: apart})
 	require.NoError(t, err)
 	const shards = 3
 	batches := testenv.Size(45, 150)
@@ -199,7 +199,7 @@ func testRaftConcurrentOperations(t *testing.T, apart int) {
 // Batches that are still in the Raft log are not cleanable.
 func TestCleanableOfALoggedPartition(t *testing.T) {
 	t.Parallel()
-	s, err := Open(Options{Dir: "log", FS: NewMemFS()})
+	s, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS())})
 	require.NoError(t, err)
 	defer s.Close()
 	r := newReplica(t, s, 16)
@@ -259,7 +259,7 @@ func TestRemovedReplicaLogDefersNoRemoval(t *testing.T) {
 // location, from which the reader can skip ahead.
 func TestReadOfCorruptReplicatedBatch(t *testing.T) {
 	t.Parallel()
-	s, err := Open(Options{Dir: "log", FS: NewMemFS(), TailCacheBytes: 1})
+	s, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS()), TailCacheBytes: 1})
 	require.NoError(t, err)
 	r := newReplica(t, s, 16)
 	r.create(7)

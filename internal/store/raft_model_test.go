@@ -532,7 +532,7 @@ func (w *raftWorld) checkpoint() {
 	w.m.ok(err)
 	w.check(&raftNode{s: s, now: n.now})
 	w.m.ok(s.Close())
-	w.m.ok(n.disk.RemoveAll("copies"))
+	w.m.ok(n.s.FS().RemoveAll("copies"))
 	n.durable()
 }
 

@@ -456,7 +456,7 @@ func TestGoldenStream(t *testing.T) {
 // FuzzImport checks that no stream causes a panic, or an allocation based only on a declared
 // length.
 func FuzzImport(f *testing.F) {
-	source, err := Open(Options{Dir: "log", FS: NewMemFS()})
+	source, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS())})
 	require.NoError(f, err)
 	r := newReplica(f, source, 16)
 	r.create(7, 8)

@@ -37,7 +37,7 @@ func TestTransferKeepsIndexTotalsAscending(t *testing.T) {
 
 // FuzzTransfer checks that neither side panics on any input from the other.
 func FuzzTransfer(f *testing.F) {
-	source, err := Open(Options{Dir: "log", FS: NewMemFS()})
+	source, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS())})
 	require.NoError(f, err)
 	f.Cleanup(func() { require.NoError(f, source.Close()) })
 	r := newReplica(f, source, 16)
@@ -47,7 +47,7 @@ func FuzzTransfer(f *testing.F) {
 	r.put(7, "b", "2")
 	require.NoError(f, source.Flush())
 	receiver := func(t testing.TB) *Store {
-		s, err := Open(Options{Dir: "log", FS: NewMemFS()})
+		s, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS())})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, s.Close()) })
 		_, err = importShard(s, 16, bytes.NewReader(first), nil, nil)

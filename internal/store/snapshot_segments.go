@@ -92,7 +92,8 @@ type segments struct {
 	applied base.RaftIndex // the highest of any segment
 	next    uint64         // number of the next segment
 	live    map[base.PartitionID][]segment
-	journal vfs.File // nil until open is called
+	journal vfs.File  // nil until open is called
+	end     io.Writer // appends to journal
 }
 
 func (s *Store) newSegments(id base.ShardID, replica base.ReplicaID) *segments {
@@ -232,13 +233,7 @@ func (all *segments) open() error {
 		return err
 	}
 	name := fs.PathJoin(all.dir, segmentsJournal)
-	if all.journal, err = fs.Create(name+unfinishedSuffix, volume.StageCategory); err != nil {
-		return err
-	}
-	if _, err := all.journal.Write(out.Bytes()); err != nil {
-		return err
-	}
-	if err := all.journal.Sync(); err != nil {
+	if err := all.s.writeStagedFile(name+unfinishedSuffix, out.Bytes()); err != nil {
 		return err
 	}
 	if err := fs.Rename(name+unfinishedSuffix, name); err != nil {
@@ -247,6 +242,11 @@ func (all *segments) open() error {
 	if err := diskfs.SyncDir(fs, all.dir); err != nil {
 		return err
 	}
+	journal, err := fs.OpenReadWrite(name, volume.StageCategory) // Windows cannot rename an open file
+	if err != nil {
+		return err
+	}
+	all.journal, all.end = journal, io.NewOffsetWriter(journal, int64(out.Len()))
 	names, err := fs.List(all.dir)
 	for _, name := range names {
 		if !wanted[name] {
@@ -262,7 +262,7 @@ func (all *segments) append(x segment) error {
 	if err := diskfs.SyncDir(all.s.fs, all.dirOf(x.number)); err != nil {
 		return err
 	}
-	if err := (&frameWriter{w: all.journal}).frame(journalSegment, x.appendTo(newFrame(nil))); err != nil {
+	if err := (&frameWriter{w: all.end}).frame(journalSegment, x.appendTo(newFrame(nil))); err != nil {
 		return err
 	}
 	err := all.journal.Sync()

@@ -198,7 +198,7 @@ func TestTransferResumes(t *testing.T) {
 func TestTransferOfGrowingShard(t *testing.T) {
 	t.Parallel()
 	const segment = 16 << 10
-	s, err := Open(Options{Dir: "log", FS: NewMemFS(), ApartBytes: 1})
+	s, err := Open(Options{Dir: "log", FS: withWindowsRules(NewMemFS()), ApartBytes: 1})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	neighbor := newReplica(t, s, 17)

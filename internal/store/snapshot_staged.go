@@ -181,15 +181,7 @@ func (s *Store) stagedDir(id base.ShardID, applied base.RaftIndex) string {
 
 // seal writes the manifest and renames dir, whose sstables must be durable, to final.
 func (s *Store) seal(dir, final string, r *stagedRecord) error {
-	f, err := s.fs.Create(s.fs.PathJoin(dir, stagedFile), volume.StageCategory)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(r.encode())
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	if err := s.writeStagedFile(s.fs.PathJoin(dir, stagedFile), r.encode()); err != nil {
 		return err
 	}
 	if err := diskfs.SyncDir(s.fs, dir); err != nil {
@@ -199,6 +191,18 @@ func (s *Store) seal(dir, final string, r *stagedRecord) error {
 		return err
 	}
 	return diskfs.SyncDir(s.fs, s.fs.PathDir(final))
+}
+
+// writeStagedFile creates, syncs and closes a file.
+func (s *Store) writeStagedFile(name string, data []byte) error {
+	f, err := s.fs.Create(name, volume.StageCategory)
+	if err != nil {
+		return err
+	}
+	if _, err = f.Write(data); err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
 }
 
 // staged reads the manifest of a shard staged at an index, or returns ErrNotStaged.

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/integrity"
+	"github.com/leatlog/leat/internal/store/inuse"
 	"github.com/leatlog/leat/internal/store/tuning"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/store/volume"
@@ -29,6 +30,7 @@ type Store struct {
 	wal        *volume.WAL
 	volume     *volume.Volume
 	files      *openfiles.Waiter
+	inUse      *inuse.Layer
 	committer  committer
 	tail       tailCache
 	counters   counters
@@ -71,6 +73,7 @@ func (s *Store) Close() (err error) {
 		return nil
 	}
 	s.files.Hurry()
+	s.inUse.Stop()
 	close(s.damages.closing)
 	s.committer.drain()
 	s.inside.Wait()

@@ -13,7 +13,7 @@ import (
 
 func openMem(t *testing.T, fs FS) *Store {
 	t.Helper()
-	s, err := Open(Options{Dir: "log", FS: fs})
+	s, err := Open(Options{Dir: "log", FS: withWindowsRules(fs)})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
 	return s

@@ -435,7 +435,7 @@ func (x *txnRun) checkpoint() {
 		x.ok(x.m.checkRows(x.r, p))
 	}
 	x.ok(s.Close())
-	x.ok(x.disk.RemoveAll("copies"))
+	x.ok(x.s.FS().RemoveAll("copies"))
 }
 
 func (x *txnRun) reopen() {

@@ -26,13 +26,21 @@ type watchedFS struct {
 var _ vfs.FS = watchedFS{}
 
 // id returns the identity of a path, which is zero outside the store, as in a checkpoint.
-func (f watchedFS) id(path string) fileID {
-	id, _ := parseName(f.PathBase(path))
-	dir := f.PathJoin(f.w.o.Dir)
+func (f watchedFS) id(path string) fileID { return identify(f.FS, f.w.o.Dir, path) }
+
+// IsNumbered reports whether path is one of the numbered files of the store in dir. An open store never reuses their
+// names, and Open removes those that are obsolete.
+func IsNumbered(fsys vfs.FS, dir, path string) bool {
+	return identify(fsys, dir, path).kind != kindOther
+}
+
+func identify(fsys vfs.FS, dir, path string) fileID {
+	id, _ := parseName(fsys.PathBase(path))
+	dir = fsys.PathJoin(dir)
 	if id.kind == kindValues {
-		dir = f.PathJoin(dir, vlog.Dir)
+		dir = fsys.PathJoin(dir, vlog.Dir)
 	}
-	if f.PathDir(path) != dir {
+	if fsys.PathDir(path) != dir {
 		return fileID{}
 	}
 	return id

@@ -3,6 +3,7 @@ package volume
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"syscall"
 
 	"github.com/leatlog/leat/internal/base"
@@ -36,5 +37,7 @@ func (e *DiskFullError) Unwrap() []error { return []error{ErrDiskFull, syscall.E
 
 // IsNoSpace reports whether an operation failed because a volume or a quota is exhausted.
 func IsNoSpace(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+	const handleDiskFull, diskFull, quotaExceeded = syscall.Errno(39), syscall.Errno(112), syscall.Errno(1295) // Windows' codes
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
+		runtime.GOOS == "windows" && (errors.Is(err, handleDiskFull) || errors.Is(err, diskFull) || errors.Is(err, quotaExceeded))
 }

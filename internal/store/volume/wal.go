@@ -11,6 +11,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/leatlog/leat/internal/store/inuse"
 )
 
 // emptyWALName is the name of an empty file until it replaces a file of the write-ahead log.
@@ -61,30 +63,37 @@ func (w *WAL) Shrinkable() int64 { return w.Written() - w.shrunk.Load() }
 // Shrink frees the space of the log, given a function that flushes the memtables. It takes two passes,
 // because the flush of the first reuses a file that is not empty yet.
 func (w *WAL) Shrink(flush func() error) error {
-	w.shrunk.Store(w.Written())
-	if err := w.emptyFiles(flush); err != nil {
+	before := w.shrunk.Swap(w.Written())
+	if _, err := w.emptyFiles(flush); err != nil {
 		return err
 	}
-	return w.emptyFiles(flush)
+	skipped, err := w.emptyFiles(flush)
+	if skipped {
+		w.shrunk.Store(before) // still shrinkable
+	}
+	return err
 }
 
 // emptyFiles flushes, which makes every existing file of the log obsolete, and empties those files.
-func (w *WAL) emptyFiles(flush func() error) error {
+// It skips those that are in use.
+func (w *WAL) emptyFiles(flush func() error) (skipped bool, err error) {
 	names, err := w.fs.List(w.v.dir)
 	if err != nil {
-		return err
+		return false, err
 	}
 	if err := flush(); err != nil {
-		return err
+		return false, err
 	}
 	for _, name := range names {
 		if isWALFile(name) {
-			if err := w.fs.empty(w.fs.PathJoin(w.v.dir, name)); err != nil {
-				return err
+			if err := w.fs.empty(w.fs.PathJoin(w.v.dir, name)); inuse.Is(err) {
+				skipped = true
+			} else if err != nil {
+				return false, err
 			}
 		}
 	}
-	return nil
+	return skipped, nil
 }
 
 // DatabaseBytes returns the size of Pebble's files. Pebble counts emptied files at their former size.

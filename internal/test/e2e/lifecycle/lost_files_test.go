@@ -20,7 +20,8 @@ import (
 
 func TestIdleLogWithDeletedDirectoryIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		fs, failed := faultdisk.New(1).FS(), make(chan error, 1)
+		fs, failed := faultdisk.NewMem(), make(chan error, 1)
+		fs.UseUnixRules()
 		l, err := leat.Open(t.Context(), leat.Config{Dir: "data", Machine: seam.Machine{FS: fs}, Hooks: leat.Hooks{StorageFailed: func(err error) { failed <- err }}})
 		require.NoError(t, err)
 		require.NoError(t, errors.Join(l.Ready(t.Context()), fs.RemoveAll("data")))
@@ -69,6 +70,7 @@ func truncateFiles(t *testing.T, disk *faultdisk.Disk, part string) []string {
 func TestNodeWithLostFilesRebuilds(t *testing.T) {
 	deleted := func(dir string) func(*testing.T, *simcluster.Cluster) {
 		return func(t *testing.T, c *simcluster.Cluster) {
+			c.Disk(3).UseUnixRules()
 			require.NoError(t, c.Disk(3).FS().RemoveAll(path.Join(simcluster.Dir, dir)))
 			fixture.Produce(t, c.Node(1), "t", 0, "the others continue")
 			time.Sleep(3 * time.Second)
