@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/test/addrtest"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leatprom"
 	"github.com/leatlog/leat/leattest"
 )
@@ -38,6 +39,9 @@ const volumeBytes = 4 << 30
 
 func openLog(t *testing.T, c *leat.ClusterConfig) *leat.Log {
 	t.Helper()
+	if c != nil {
+		testenv.NeedsCluster(t)
+	}
 	cfg := leat.Config{InMemory: true, RetentionCheckInterval: -1, CompactionInterval: -1, Cluster: c}
 	if c != nil {
 		c.Seeds = map[uint64]string{c.NodeID: c.RaftAddr}

@@ -15,9 +15,9 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/simcluster"
 	"github.com/leatlog/leat/internal/test/kafkatest"
-	"github.com/leatlog/leat/replication"
 )
 
 // coordinated returns a cluster with a group, the ID of the group's coordinator, and a function
@@ -68,13 +68,13 @@ func preferredCoordinator(t *testing.T, c *Cluster) int {
 // holdingNetwork holds back the first write that contains mark, and all later writes on the same
 // connection, until release is closed.
 type holdingNetwork struct {
-	replication.Network
+	seam.Network
 	mark    string
 	once    *base.WaitOnce
 	release chan struct{}
 }
 
-// Dial implements replication.Network.
+// Dial implements seam.Network.
 func (n holdingNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := n.Network.Dial(ctx, addr)
 	if err != nil {

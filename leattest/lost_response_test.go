@@ -12,17 +12,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/seam"
 )
 
 // losingNetwork breaks the connection when the response to the first request containing mark
 // arrives.
 type losingNetwork struct {
-	replication.Network
+	seam.Network
 	mark atomic.Pointer[string] // nil once matched
 }
 
-// Dial implements replication.Network.
+// Dial implements seam.Network.
 func (n *losingNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := n.Network.Dial(ctx, addr)
 	if err != nil {

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -28,7 +29,7 @@ func TestLargestHeaderFits(t *testing.T) {
 	data, err := encode(at.logName(), header{Seal: sealRestarted, Nonce: strings.Repeat("n", 26), Writer: strings.Repeat("w", 26),
 		Identity: identity{Version: 1, ID: strings.Repeat("i", 26), Source: strings.Repeat("s", 64)}, Staging: strings.Repeat("s", 26),
 		Through: 1<<64 - 1, Step: -1 << 63, Retention: 1<<63 - 1, Suspect: strings.Repeat("s", 128),
-		Name: strings.Repeat("<", NameBytesMax), Mark: 1<<64 - 1, Time: now, Snapshot: at, Restorable: now, Collected: now, After: 1<<64 - 1, Size: 1 << 40, Sum: 1<<32 - 1})
+		Name: strings.Repeat("<", NameBytesMax), Mark: 1<<64 - 1, Time: now, Snapshot: at, Restorable: now, Collected: now, After: 1<<64 - 1, Size: min(1<<40, math.MaxInt), Sum: 1<<32 - 1})
 	require.NoError(t, err)
 	require.LessOrEqual(t, len(data), headerBytesMax)
 }

@@ -17,18 +17,21 @@ import (
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
-	"github.com/leatlog/leat/replication"
 )
 
 const day = 24 * time.Hour
 
 // logConfig returns the config of a standalone Log, or of a cluster's only node.
 func logConfig(t *testing.T, fsys store.FS, dir string, node bool) leat.Config {
+	if node {
+		testenv.NeedsCluster(t)
+	}
 	cfg := leat.Config{Dir: dir, Machine: seam.Machine{FS: fsys}}
 	if node {
 		const seed = "127.0.0.1:7001"
-		cfg.Machine.RaftFS, cfg.Machine.Network = replication.NewFS(fsys), faultnet.New(1).Node("127.0.0.1")
+		cfg.Machine.Network = faultnet.New(1).Node("127.0.0.1")
 		cfg.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: seed, ClientAddr: "127.0.0.1:9092", Seeds: map[uint64]string{1: seed}, ShardsPerFactor: 1}
 	}
 	return cfg

@@ -120,7 +120,7 @@ func (d *Decompressor) unpackLZ4(src []byte) ([]byte, error) {
 // readAll reads r to EOF. The buffer grows only with the actual output.
 func (d *Decompressor) readAll(r io.Reader, packed int) ([]byte, error) {
 	limit := d.MaxBytes()
-	buf := d.buffer(min(4*packed, limit))
+	buf := d.buffer(int(min(4*int64(packed), int64(limit))))
 	for {
 		if len(buf) == cap(buf) {
 			if len(buf) >= limit {
@@ -171,7 +171,7 @@ func (d *Decompressor) appendSnappy(dst, src []byte) ([]byte, error) {
 	}
 	// Three input bytes copy at most 64 output bytes. Reject a larger declared length before
 	// allocating.
-	if n > 22*len(src)+64 {
+	if int64(n) > 22*int64(len(src))+64 {
 		return nil, errors.New("declared length exceeds snappy's maximum compression ratio")
 	}
 	at := len(dst)

@@ -37,7 +37,7 @@ func Filter(batch []byte, d *Decompressor, keep func(*Record) bool, o FilterOpti
 	start := it
 	h := *it.Header()
 	// Select the records before encoding, because usually nothing needs to be re-encoded.
-	chosen := make([]uint64, (int(h.NumRecords)+63)/64)
+	chosen := make([]uint64, (int64(h.NumRecords)+63)/64)
 	tombstone := h.IsControl()
 	var r Record // a copy, in case keep modifies it
 	for i := 0; it.Next(); i++ {

@@ -123,7 +123,7 @@ func ParseHeader(b []byte) (Header, error) {
 		// Check the magic first, because the length has a different meaning before format 2.
 		return Header{}, &MagicError{Magic: h.Magic}
 	}
-	if h.BatchLength < HeaderSize-prefixSize || h.Size() > len(b) {
+	if h.BatchLength < HeaderSize-prefixSize || int(h.BatchLength) > len(b)-prefixSize { // Size could overflow
 		return Header{}, h.corrupt("invalid batch length %d: the minimum is %d, and %d bytes are available",
 			h.BatchLength, HeaderSize-prefixSize, len(b)-prefixSize)
 	}

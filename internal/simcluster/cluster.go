@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -73,6 +74,9 @@ type machine struct {
 
 // New returns a cluster of n machines that are powered off. Its nodes are closed when the test ends.
 func New(t testing.TB, n int, o Options) *Cluster {
+	if strconv.IntSize == 32 {
+		t.Skip("clustering needs a 64-bit platform")
+	}
 	c := &Cluster{t: t, options: o, net: faultnet.New(o.Seed), seeds: make(map[uint64]string)}
 	for id := 1; id <= n; id++ {
 		c.seeds[uint64(id)] = Address(id, RaftPort)

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"encoding/binary"
+	"hash/crc32"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -42,4 +44,25 @@ func TestEpochEnd(t *testing.T) {
 	require.NoError(t, p.TrimTo(18))
 	check(5, 5, 18)
 	check(9, 9, 18)
+}
+
+// A compacted partition can span more offsets than a 32-bit int counts.
+func TestSearchesSpanBillionsOfOffsets(t *testing.T) {
+	const span = 1 << 30
+	p, err := openMem(t, NewMemFS()).Partition(1)
+	require.NoError(t, err)
+	for n := range 9 {
+		b := sealed(t, -1, -1, -1, int64(100*n), "v").Batch
+		binary.BigEndian.PutUint32(b[23:], span-1) // the last offset delta
+		binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)))
+		a := toAppend(t, b)
+		a.Epoch = base.LeaderEpoch(n)
+		appendTo(t, p, a)
+	}
+	_, end, err := p.EpochEnd(5)
+	require.NoError(t, err)
+	require.Equal(t, base.Offset(6*span), end)
+	at, _, err := p.OffsetForTime(650)
+	require.NoError(t, err)
+	require.Equal(t, base.Offset(7*span), at)
 }

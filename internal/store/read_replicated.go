@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -262,8 +261,8 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 	lo := p.LogStart()
 	key := keys.Entry(keys.KindIndex, p.id, 0)
 	// Positions increase with offsets.
-	i := sort.Search(int(hw-lo), func(i int) bool {
-		keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
+	found := searchOffsets(lo, hw, func(at base.Offset) bool {
+		keys.PutEntry(key, keys.KindIndex, p.id, at)
 		// Seek to the first batch that begins at or after the offset.
 		if bad != nil || !it.SeekGE(key) {
 			bad = cmp.Or(bad, it.Error()) // the next seek would clear the error
@@ -277,7 +276,7 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 	if bad != nil {
 		return 0, bad
 	}
-	if i == 0 {
+	if found == lo {
 		// The log may start within a batch, whose key precedes the log start offset.
 		keys.PutEntry(key, keys.KindIndex, p.id, lo)
 		if it.SeekLT(key) {
@@ -291,7 +290,7 @@ func (p *Partition) unloggedEnd() (end base.Offset, err error) {
 			return 0, err
 		}
 	}
-	keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
+	keys.PutEntry(key, keys.KindIndex, p.id, found)
 	if it.SeekGE(key) {
 		return keys.EntryOffset(it.Key()), nil
 	}

@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -276,11 +275,11 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 		return bad == nil
 	}
 	// Epochs never decrease from one batch to the next.
-	i := sort.Search(int(hi-lo), func(i int) bool {
+	found := searchOffsets(lo, hi, func(at base.Offset) bool {
 		if bad != nil {
 			return true
 		}
-		keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
+		keys.PutEntry(key, keys.KindIndex, p.id, at)
 		if !it.SeekGE(key) {
 			bad = it.Error() // the next seek would clear the error
 			return true
@@ -291,7 +290,7 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 		return -1, -1, bad
 	}
 	end = hi
-	keys.PutEntry(key, keys.KindIndex, p.id, lo+base.Offset(i))
+	keys.PutEntry(key, keys.KindIndex, p.id, found)
 	if it.SeekGE(key) {
 		end = keys.EntryOffset(it.Key())
 	} else if err := it.Error(); err != nil {
@@ -307,4 +306,16 @@ func (p *Partition) EpochEnd(epoch base.LeaderEpoch) (at base.LeaderEpoch, end b
 		return epoch, lo, nil
 	}
 	return e.Epoch, end, nil
+}
+
+// searchOffsets is sort.Search for the offsets in [lo, hi), whose number may exceed a 32-bit int.
+func searchOffsets(lo, hi base.Offset, reached func(base.Offset) bool) base.Offset {
+	for lo < hi {
+		if mid := lo + (hi-lo)/2; reached(mid) {
+			hi = mid
+		} else {
+			lo = mid + 1
+		}
+	}
+	return lo
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"sort"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -145,8 +144,8 @@ func (t *timeScan) holding(at base.Offset) bool {
 // first moves to the first batch in [lo, hi] for which reached returns true. reached must be
 // monotonic, and true for the batch at hi.
 func (t *timeScan) first(lo, hi base.Offset, reached func(e *layout.IndexEntry) bool) bool {
-	i := sort.Search(int(hi-lo), func(i int) bool { return !t.from(lo+base.Offset(i)) || reached(&t.e) })
-	return t.from(lo + base.Offset(i))
+	found := searchOffsets(lo, hi, func(at base.Offset) bool { return !t.from(at) || reached(&t.e) })
+	return t.from(found)
 }
 
 // time returns the maximum timestamp of the current batch and whether it has records. For a corrupt

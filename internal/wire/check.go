@@ -182,7 +182,7 @@ func (w *walker) field(f *field) {
 		} else {
 			w.charge(n, w.rules.ListBytes)
 			if size := f.body.fields[0].size; size > 0 {
-				w.take(n * size)
+				w.take(int(min(int64(n)*int64(size), math.MaxInt)))
 				return
 			}
 		}

@@ -14,7 +14,7 @@ func TestEncodingRoundTrip(t *testing.T) {
 	e.Int16(math.MinInt16)
 	e.Int32(math.MaxInt32)
 	e.Int64(math.MinInt64)
-	e.Uvarint(math.MaxUint32)
+	e.Uvarint(min(math.MaxUint32, math.MaxInt))
 	e.UUID([16]byte{15: 1})
 	for _, s := range []string{"", "text"} {
 		e.Text(s)
@@ -45,7 +45,7 @@ func TestEncodingRoundTrip(t *testing.T) {
 			}
 		})
 		if d.Err() == nil {
-			require.Equal(t, []any{int8(-1), int16(math.MinInt16), int32(math.MaxInt32), int64(math.MinInt64), math.MaxUint32, [16]byte{15: 1},
+			require.Equal(t, []any{int8(-1), int16(math.MinInt16), int32(math.MaxInt32), int64(math.MinInt64), min(math.MaxUint32, math.MaxInt), [16]byte{15: 1},
 				"", "", "", "", "", "text", "text", "text", "text", "text"}, got)
 		}
 		return d, tags

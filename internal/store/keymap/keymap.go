@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"math"
 	"math/bits"
 
 	"github.com/leatlog/leat/internal/base"
@@ -64,7 +65,7 @@ type Map struct {
 // New returns a Map that expects at most the given number of keys. Its table takes up to limitBytes,
 // and a merge up to a quarter as much again. create is called for each temporary file.
 func New(keys, limitBytes int64, create func() (File, error)) *Map {
-	m := &Map{slotsMax: int(max(minSlots, limitBytes/EntryBytes)), layout: newLayout(limitBytes, create)}
+	m := &Map{slotsMax: int(max(minSlots, min(limitBytes, math.MaxInt)/EntryBytes)), layout: newLayout(limitBytes, create)}
 	m.resize(min(m.slotsMax, slotsFor(int(min(keys, int64(m.slotsMax))))))
 	return m
 }

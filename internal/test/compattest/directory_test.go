@@ -25,6 +25,7 @@ import (
 	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // dirInfo is the first line of a contents file. It has the settings needed to open the directory.
@@ -59,6 +60,9 @@ const host = "127.0.0.1"
 // openAll opens a directory as a standalone Log, or as all nodes of its cluster.
 func openAll(t testing.TB, dir string, a dirInfo) []*leat.Log {
 	t.Helper()
+	if len(a.Nodes) > 0 {
+		testenv.NeedsCluster(t)
+	}
 	clock := new(fakeclock.Shifted)
 	clock.Shift(time.Until(a.Written))
 	cfg := leat.Config{

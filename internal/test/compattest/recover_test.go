@@ -1,3 +1,5 @@
+//go:build !leat_nocluster
+
 package compattest
 
 import (

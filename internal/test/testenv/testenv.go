@@ -63,6 +63,14 @@ func SoakOnly(t testing.TB, reason string) {
 	}
 }
 
+// NeedsCluster skips the test on a 32-bit platform, which has no clustering.
+func NeedsCluster(t testing.TB) {
+	t.Helper()
+	if strconv.IntSize == 32 {
+		t.Skip("clustering needs a 64-bit platform")
+	}
+}
+
 // Sequential marks a slow test that calls the code under test from one goroutine. The gate runs it
 // only without the race detector, which makes it about seven times slower and has little to find.
 func Sequential(t testing.TB) {

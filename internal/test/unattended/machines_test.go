@@ -18,7 +18,6 @@ import (
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
-	"github.com/leatlog/leat/replication"
 )
 
 var diskBytes = testenv.Size[int64](48<<20, 256<<20)
@@ -52,7 +51,7 @@ func newMachines(t *testing.T, clock *fakeclock.Manual, n int, seed uint64) *mac
 func (m *machines) configure(id int, cfg *leat.Config) {
 	disk := m.disks[id-1].FS()
 	machine := cfg.Machine
-	machine.FS, machine.RaftFS = disk, replication.NewFS(disk)
+	machine.FS = disk
 	*cfg = leat.Config{Dir: "/leat", Clock: m.clock, Logger: slog.New(slog.NewTextHandler(&m.journal, &slog.HandlerOptions{Level: slog.LevelWarn})), Machine: machine}
 	m.clients[id-1] = m.bucket.Client()
 	m.clients[id-1].SetFault(m.fault)

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // unknownOutcomeLog stores every append but reports an unknown outcome once, as when the shard's
@@ -46,6 +47,7 @@ func (b unknownOutcomeEngine) GroupLog(ctx context.Context, n int32) (coordinato
 // unknownOutcomeCluster returns a single-node cluster, and a countdown. Set to n, it makes the
 // coordinator's nth append from then on report an unknown outcome.
 func unknownOutcomeCluster(t *testing.T) (*leat.Log, *atomic.Int32) {
+	testenv.NeedsCluster(t)
 	const raft = "127.0.0.1:7001"
 	unsure := new(atomic.Int32)
 	l := fixture.Open(t, leat.Config{Dir: t.TempDir(),

@@ -22,6 +22,7 @@ import (
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -137,6 +138,7 @@ func TestClusterAuthenticationRestrictions(t *testing.T) {
 
 // A node that lacks settings it cannot inherit fails to open until the requirement is withdrawn.
 func TestClusterAuthenticationNotInheritable(t *testing.T) {
+	testenv.NeedsCluster(t)
 	t.Parallel()
 	authority := certtest.New(t)
 	nodeTLS := func(auth tls.ClientAuthType) func() (*tls.Config, error) {
@@ -193,6 +195,7 @@ func fileLogger(t *testing.T) (*slog.Logger, func(text string) int) {
 // A node that withdraws mandatory certificates accepts all clients before the other nodes do, and
 // logs a warning.
 func TestClusterAuthenticationCertificatesWithdrawn(t *testing.T) {
+	testenv.NeedsCluster(t)
 	t.Parallel()
 	authority, addrs := certtest.New(t), addrtest.FreeN(t, 4)
 	logger, count := fileLogger(t)

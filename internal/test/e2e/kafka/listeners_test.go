@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -195,6 +196,7 @@ func TestListenerAuthenticationInCluster(t *testing.T) {
 }
 
 func TestOpenRejectsListenerThatCannotInherit(t *testing.T) {
+	testenv.NeedsCluster(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var cfg leat.Config
@@ -210,6 +212,7 @@ func TestOpenRejectsListenerThatCannotInherit(t *testing.T) {
 }
 
 func TestInvalidListeners(t *testing.T) {
+	testenv.NeedsCluster(t)
 	t.Parallel()
 	const addr = "127.0.0.1:3"
 	with := func(o ...leat.KafkaOption) []leat.KafkaListener {

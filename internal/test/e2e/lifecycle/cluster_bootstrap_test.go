@@ -15,12 +15,13 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/seam"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // After a power loss during bootstrap, the directory is intact, as either a standalone Log or the
 // cluster's first node.
 func TestBootstrapFromStandaloneSurvivesPowerLoss(t *testing.T) {
+	testenv.NeedsCluster(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.New(1)
@@ -59,7 +60,7 @@ func TestBootstrapFromStandaloneSurvivesPowerLoss(t *testing.T) {
 				}
 				return nil
 			}))
-			l, err = leat.Open(ctx, leat.Config{Dir: "log", Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: faultnet.New(1).Node("127.0.0.1")},
+			l, err = leat.Open(ctx, leat.Config{Dir: "log", Machine: seam.Machine{FS: fs, Network: faultnet.New(1).Node("127.0.0.1")},
 				Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: addr, ClientAddr: clients, Seeds: map[uint64]string{1: addr}}})
 			return l, lossAt > 0 && syncs.Load() >= lossAt, err
 		}

@@ -17,12 +17,13 @@ import (
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/replication"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // An unfinished backup does not open as a Log, and the next Checkpoint resumes it. A backup that
 // fails on a full disk is discarded. The node is unaffected.
 func TestClusterCheckpointInterrupted(t *testing.T) {
+	testenv.NeedsCluster(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var fails atomic.Pointer[syscall.Errno] // error injected into writes to the backup
@@ -34,7 +35,7 @@ func TestClusterCheckpointInterrupted(t *testing.T) {
 		}))
 		var done, total int64
 		hooks := leat.Hooks{CheckpointProgress: func(_ string, d, t int64) { done, total = d, t }}
-		l, err := leat.Open(t.Context(), leat.Config{Dir: "node", Hooks: hooks, Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: faultnet.New(1).Node("127.0.0.1")},
+		l, err := leat.Open(t.Context(), leat.Config{Dir: "node", Hooks: hooks, Machine: seam.Machine{FS: fs, Network: faultnet.New(1).Node("127.0.0.1")},
 			Cluster: nodeConfig("127.0.0.1:7001", "127.0.0.1:9092")})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, l.Close()) }()

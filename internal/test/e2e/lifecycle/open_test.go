@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 func TestOpenRejectsInvalidConfig(t *testing.T) {
@@ -63,6 +64,7 @@ func nodeConfig(raft, client string) *leat.ClusterConfig {
 
 // Plaintext on a non-loopback address requires Insecure. This test opens no Log.
 func TestClusterConfigRejectsPlaintextBeyondLoopback(t *testing.T) {
+	testenv.NeedsCluster(t)
 	for field, change := range map[string]func(c *leat.ClusterConfig){
 		"Cluster.RaftAddr":     func(c *leat.ClusterConfig) { c.RaftAddr, c.RaftListen = "192.0.2.1:7001", "127.0.0.1:7001" },
 		"Cluster.RaftListen":   func(c *leat.ClusterConfig) { c.RaftListen = "0.0.0.0:7001" },

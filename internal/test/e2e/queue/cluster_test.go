@@ -17,7 +17,6 @@ import (
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/replication"
 )
 
 // onBothEngines is inQueueTest, and repeats the test on a cluster node that forwards every request.
@@ -49,6 +48,7 @@ func queueNodeName(i int) string { return fmt.Sprint("node", i+1) }
 
 // openCluster starts the cluster and creates the topic "t".
 func (x *queueTest) openCluster() {
+	testenv.NeedsCluster(x)
 	c := &queueCluster{net: faultnet.New(1), disks: [2]*faultdisk.Disk{faultdisk.New(1), faultdisk.New(2)}}
 	x.cluster = c
 	var errs [2]error
@@ -72,7 +72,7 @@ func (x *queueTest) openNode(i int) (err error) {
 	fs := c.disks[i].FS()
 	c.engines[i] = new(engineSpy)
 	c.logs[i], err = leat.Open(x.ctx, leat.Config{Dir: "/leat", Logger: slog.New(slog.DiscardHandler), Groups: leat.GroupsConfig{OffsetsPartitions: 1},
-		Machine: seam.Machine{FS: fs, RaftFS: replication.NewFS(fs), Network: c.net.Node(name).Process(), WrapEngine: c.engines[i].observe},
+		Machine: seam.Machine{FS: fs, Network: c.net.Node(name).Process(), WrapEngine: c.engines[i].observe},
 		Cluster: &leat.ClusterConfig{NodeID: uint64(i + 1), RaftAddr: name + ":7001", ClientAddr: name + ":9092", Insecure: true,
 			Seeds: map[uint64]string{1: "node1:7001", 2: "node2:7001"}, ReplicationFactor: 1, ShardsPerFactor: 1, DisableBalancing: true}})
 	return err

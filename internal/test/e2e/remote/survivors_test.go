@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -250,6 +251,7 @@ func TestRestoresOfOneBackupIssueDistinctProducerIDs(t *testing.T) {
 
 // asNode makes the next start that of a cluster with one node.
 func (m *machine) asNode() {
+	testenv.NeedsCluster(m.t)
 	const seed = "127.0.0.1:7001"
 	m.config.Machine.Network = faultnet.New(1).Node("127.0.0.1")
 	m.config.Cluster = &leat.ClusterConfig{NodeID: 1, RaftAddr: seed, ClientAddr: "127.0.0.1:9092", Seeds: map[uint64]string{1: seed}, ShardsPerFactor: 1, ReplicationFactor: 1}

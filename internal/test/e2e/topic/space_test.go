@@ -20,7 +20,6 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
-	"github.com/leatlog/leat/replication"
 )
 
 // This test writes 200 MB, applies retention, and checks that the files are deleted.
@@ -114,7 +113,7 @@ func newUnattended(t *testing.T, nodes int, capacity int64) *unattended {
 	}
 	configure := func(id int, c *leat.Config) {
 		fs := u.disks[id-1].FS()
-		c.Dir, c.Clock, c.Machine.FS, c.Machine.RaftFS = "/leat", u.clock, fs, replication.NewFS(fs)
+		c.Dir, c.Clock, c.Machine.FS = "/leat", u.clock, fs
 		c.RetentionCheckInterval, c.CompactionInterval, c.Logger = 0, 0, nil
 		if nodes > 1 {
 			c.Cluster = &leat.ClusterConfig{ShardsPerFactor: 2, ReplaceAfter: -1}
