@@ -1,6 +1,7 @@
 package store
 
 import (
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,4 +38,13 @@ func TestWALInUseIsNeitherRecycledNorAwaited(t *testing.T) {
 		disk.Crash(0)
 		a.require(t, openMem(t, disk.FS()))
 	})
+}
+
+func TestFailedOpenLeavesNoFileOpen(t *testing.T) {
+	disk := faultdisk.New(1)
+	disk.FailSync()
+	require.NoError(t, disk.FS().MkdirAll("log", 0o755))
+	_, err := Open(Options{Dir: "log", FS: disk.FS()})
+	require.ErrorIs(t, err, syscall.EIO)
+	require.NoError(t, disk.FS().RemoveAll("log"))
 }

@@ -172,6 +172,7 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 		if db == nil {
 			s.fs.Release()
 			s.compactions.Unregister()
+			s.fs.Abandon()
 		}
 	}()
 	if db, err = pebble.Open(s.opts.Dir, o); err != nil {

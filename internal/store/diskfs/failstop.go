@@ -41,6 +41,9 @@ type FailStopFS struct {
 	// read is the name of the file most recently opened for reading.
 	read atomic.Pointer[string]
 
+	// open is the set of each *failStopFile that is not closed.
+	open sync.Map
+
 	stopOnce sync.Once
 	stop     chan struct{} // closed by Release to unblock compactions
 
@@ -71,6 +74,21 @@ func (g *FailStopFS) Freeze() { g.frozen.Store(true) }
 // Release unblocks waiting compactions. Call it before closing the database.
 func (g *FailStopFS) Release() { g.stopOnce.Do(func() { close(g.stop) }) }
 
+// Abandon freezes the file system, and closes the files that a failed Open of Pebble has left open, such as its
+// MANIFEST. On Windows, the next Open could not replace them.
+func (g *FailStopFS) Abandon() {
+	g.Freeze()
+	for f := range g.open.Range {
+		_ = f.(*failStopFile).closeOnDisk() // the error of Open takes precedence
+	}
+}
+
+func (g *FailStopFS) wrap(inner vfs.File, name string, table bool) vfs.File {
+	f := &failStopFile{File: inner, fs: g, name: name, table: table}
+	g.open.Store(f, nil)
+	return f
+}
+
 // trip reports an error and freezes the file system.
 func (g *FailStopFS) trip(op, name string, err error) {
 	g.onFail(fmt.Errorf("%s %s: %w", op, name, err))
@@ -92,7 +110,7 @@ func (g *FailStopFS) create(op, name string, category vfs.DiskWriteCategory, do 
 	if !g.frozen.Load() {
 		f, err := do()
 		if err == nil {
-			return &failStopFile{File: f, fs: g, name: name, table: IsTable(name)}, nil
+			return g.wrap(f, name, IsTable(name)), nil
 		}
 		if errors.Is(err, ErrNoSpaceForTable) {
 			return nil, err
@@ -171,7 +189,7 @@ func (g *FailStopFS) OpenDir(name string) (vfs.File, error) {
 	if err != nil || !g.owns(g.PathJoin(name, "x")) {
 		return f, err
 	}
-	return &failStopFile{File: f, fs: g, name: name}, nil
+	return g.wrap(f, name, false), nil
 }
 
 // has reports whether a file is in the store's directory or one of its subdirectories.
@@ -326,10 +344,17 @@ func (f *failStopFile) SyncTo(length int64) (full bool, err error) {
 
 // Close closes the file, even after a failure.
 func (f *failStopFile) Close() error {
-	err := f.File.Close()
+	err := f.closeOnDisk()
 	if f.mem != nil {
 		err = errors.Join(err, f.mem.Close())
 	}
 	_, err = f.do("closing", func() error { return err })
 	return err
+}
+
+func (f *failStopFile) closeOnDisk() error {
+	if _, open := f.fs.open.LoadAndDelete(f); !open {
+		return fs.ErrClosed
+	}
+	return f.File.Close()
 }
