@@ -62,7 +62,7 @@ arm)
 	# Every package whose tests build without dragonboat, except those that check the repository or build the command.
 	# Their tests of clusters skip themselves.
 	packages=$(go list -tags leat_nocluster -test -f '{{.ImportPath}} {{join .Deps " "}}' "${@:-./...}" |
-		awk '!/lni\/dragonboat/ && sub(/\.test$/, "", $1) { print $1 }' | grep -Ev '/(apitest|archtest|doctest|deploy|dashboard|examples/cluster)$')
+		awk '!/lni\/dragonboat/ && sub(/\.test$/, "", $1) { print $1 }' | grep -Ev '/(apitest|archtest|doctest|globals|deploy|dashboard|examples/cluster)$')
 	# shellcheck disable=SC2086 # one argument for each package
 	go test -tags leat_nocluster -vet=off -count=1 -timeout 20m $packages
 	;;
