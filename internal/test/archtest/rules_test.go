@@ -121,6 +121,7 @@ var exempt = map[string][]string{
 	"internal/admin":                 {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
 	"internal/admin/accessadmin":     {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
 	"internal/test/kafkatest":        {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
+	"internal/test/platform":         {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
 	"internal/test/e2e/fixture":      {"github.com/twmb/franz-go/pkg/kgo", "github.com/stretchr/testify"}, // only tests import it
 	"internal/test/queuetest":        {"github.com/twmb/franz-go/pkg/kgo"},                                // a share consumer
 	"internal/cluster/clustertest":   {"github.com/stretchr/testify"},                                     // only tests import it
