@@ -8,7 +8,7 @@
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
-all_parts=(tests modules race torture processes power clients console dashboard deploy upgrade builds scale fuzz)
+all_parts=(tests modules race torture processes power clients console dashboard deploy upgrade builds platforms scale fuzz)
 logs="soak-logs"
 seed=${SEED:-0}
 ((seed != 0)) || seed=$((RANDOM << 15 | RANDOM | 1))
@@ -66,6 +66,14 @@ part_builds() {
 	step builds tools/user-builds.sh
 	step installs tools/user-installs.sh
 }
+
+part_platforms() {
+	local target
+	for target in wine arm64 arm 386; do
+		step "platform-$target" "tools/platforms.sh $target"
+	done
+}
+
 part_scale() { step scale "make scale SCALE='-size 1TiB'"; }
 part_fuzz() { step fuzz "make fuzz FUZZTIME=5s FUZZJOBS=2"; }
 

@@ -27,6 +27,24 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: .ci/run
 
+  platforms:
+    if: github.event_name == 'push' || github.event_name == 'pull_request'
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [windows-2025, macos-15]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    steps:
+      - run: git config --global core.autocrlf false # tests compare files byte by byte
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: go run ./internal/test/platform
+      - run: go test -timeout 30m ./...
+        if: ${{ !cancelled() }}
+
   soak:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
@@ -43,7 +61,7 @@ jobs:
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core iproute2 prometheus systemd
+          apt-get install -y -qq --no-install-recommends chromium fonts-dejavu-core iproute2 prometheus qemu-user systemd wine wine64
       - run: tools/soak.sh
         env:
           SEED: ${{ inputs.seed }}
