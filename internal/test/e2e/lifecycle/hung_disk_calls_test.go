@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"log/slog"
 	"net"
 	"os"
 	"regexp"
@@ -23,17 +24,19 @@ import (
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/mirror"
 )
 
 // hungCall is the environment of a call whose disk hangs. Its methods create what the call needs. Go evaluates
 // a receiver before the arguments, so in h.worker().Take(h.hang(), 1) the disk hangs only for Take.
 type hungCall struct {
 	*leat.Log
-	t      *testing.T
-	ctx    context.Context // for the preparations
-	health *leat.Health
-	stall  func()
-	began  chan struct{} // closed by hang
+	t         *testing.T
+	ctx       context.Context // for the preparations
+	health    *leat.Health
+	clustered bool
+	stall     func()
+	began     chan struct{} // closed by hang
 	// rivals are writes to what the call uses, which may be waiting for the disk already. Their results do not matter.
 	rivals []func() error
 }
@@ -103,6 +106,22 @@ func (h *hungCall) withQueue() *leat.Log {
 	return prepared(h.Log, w.Close())
 }
 
+// mirror returns a mirror into the Log, and a function that gives it a record to copy. With run, it is running.
+func (h *hungCall) mirror(run bool) (m *mirror.Mirror, produce func()) {
+	source := fixture.Open(h.t, leat.Config{AutoCreateTopics: true})
+	produce = func() { fixture.Produce(h.t, source, "from", 0, "v") }
+	produce()
+	prepared(h, source.SetGroupOffsets(h.ctx, "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "from"}: {Offset: 1}}))
+	m = prepared(mirror.New(mirror.Local(source), mirror.Local(h.Log), mirror.Config{Name: "m", Logger: slog.New(slog.DiscardHandler), Topics: map[string]string{"from": "to"}}))
+	if run {
+		ended := make(chan error)
+		go func() { ended <- m.Run(h.ctx) }()
+		h.t.Cleanup(func() { <-ended })
+		prepared(m, m.Flush(h.ctx))
+	}
+	return m, produce
+}
+
 // otherDisk returns a Config whose disk hangs too.
 func (h *hungCall) otherDisk(withLog bool) (cfg leat.Config) {
 	disk := faultdisk.New(1)
@@ -129,7 +148,7 @@ func errOfLoop[T any](all iter.Seq2[T, error]) error {
 	return nil
 }
 
-// hungCalls has an entry for each function and method of the root package that takes a context. Text after a space
+// hungCalls has an entry for each function and method of the packages leat and mirror that takes a context. Text after a space
 // names a variant.
 func hungCalls() map[string]func(h *hungCall) error {
 	type H = *hungCall
@@ -303,6 +322,15 @@ func hungCalls() map[string]func(h *hungCall) error {
 		"TypedTable.GetRecord": func(h H) error { return errOf(h.table().GetRecord(h.hang(), "k")) },
 		"TypedTable.Put":       func(h H) error { return h.table().Put(h.hang(), "k", "v") },
 
+		"Mirror.Run":             func(h H) error { m, _ := h.mirror(false); return m.Run(h.hang()) },
+		"Mirror.TranslateGroups": func(h H) error { m, _ := h.mirror(true); return m.TranslateGroups(h.hang(), "g") },
+		"Mirror.RewindGroups":    func(h H) error { m, _ := h.mirror(true); return m.RewindGroups(h.hang(), "g") },
+		"Mirror.Flush": func(h H) error {
+			m, produce := h.mirror(true)
+			ctx := h.hang()
+			produce()
+			return m.Flush(ctx)
+		},
 		"Log.ServeKafka": func(h H) error {
 			const addr = "127.0.0.1:9092"
 			host := faultnet.New(1).Node("127.0.0.1")
@@ -321,9 +349,14 @@ func hungCalls() map[string]func(h *hungCall) error {
 }
 
 func TestHungCallsCoverTheAPI(t *testing.T) {
-	root, _, _ := strings.Cut(string(prepared(os.ReadFile("../../../../docs/api.txt"))), "\npackage ")
+	var api string
+	for section := range strings.SplitSeq("\n"+string(prepared(os.ReadFile("../../../../docs/api.txt"))), "\npackage ") {
+		if strings.HasPrefix(section, "leat ") || strings.HasPrefix(section, "mirror ") {
+			api += section
+		}
+	}
 	var declared []string
-	for _, m := range regexp.MustCompile(`func (?:\(\w+ \*?(\w+)[^)]*\) )?(\w+)[^(\n]*\([^(\n)]*context\.Context`).FindAllStringSubmatch(root, -1) {
+	for _, m := range regexp.MustCompile(`func (?:\(\w+ \*?(\w+)[^)]*\) )?(\w+)[^(\n]*\([^(\n)]*context\.Context`).FindAllStringSubmatch(api, -1) {
 		declared = append(declared, strings.TrimPrefix(m[1]+"."+m[2], "."))
 	}
 	var tested []string
@@ -336,11 +369,14 @@ func TestHungCallsCoverTheAPI(t *testing.T) {
 }
 
 // lateness returns how long after its deadline a call may return.
-func lateness(name string) time.Duration {
+func (h *hungCall) lateness(name string) time.Duration {
+	if h.clustered && strings.HasSuffix(name, ".Work") {
+		return 30 * time.Second // requests to leaders time out first
+	}
 	switch name {
 	case "Open", "Recover", "Restore", "DescribeBackup", "Log.ServeKafka", "Log.Work", "TypedTopic.Work", "Log.JoinGroup":
 		return 5 * time.Second
-	case "Log.Process", "TypedTopic.Process":
+	case "Log.Process", "TypedTopic.Process", "Mirror.Run", "Mirror.TranslateGroups", "Mirror.RewindGroups":
 		return 6 * time.Second
 	}
 	return 500 * time.Millisecond
@@ -377,8 +413,8 @@ func (h *hungCall) check(name string, call func(*hungCall) error, behind bool, r
 		if time.Since(began) >= time.Second && err != nil && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) {
 			t.Errorf("the error does not match the context's: %v", err)
 		}
-	case <-time.After(time.Second + lateness(name)):
-		t.Errorf("%s has not returned %v after its deadline", name, lateness(name))
+	case <-time.After(time.Second + h.lateness(name)):
+		t.Errorf("%s has not returned %v after its deadline", name, h.lateness(name))
 	}
 	repair()
 	running.Wait()
@@ -409,7 +445,7 @@ func TestClusterCallsReturnOnHungDisks(t *testing.T) {
 					cfg.Health, cfg.AutoCreateTopics, cfg.Logger = &health[id], true, nil
 				}))
 				all := func(do func(int)) func() { return func() { do(1); do(2); do(3) } }
-				(&hungCall{Log: c.Node(1), t: t, health: &health[1], stall: all(c.HangDisk)}).check(name, call, true, all(c.RepairDisk))
+				(&hungCall{Log: c.Node(1), t: t, clustered: true, health: &health[1], stall: all(c.HangDisk)}).check(name, call, true, all(c.RepairDisk))
 			})
 		})
 	}
