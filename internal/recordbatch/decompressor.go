@@ -163,6 +163,9 @@ func (d *Decompressor) unpackSnappy(src []byte) ([]byte, error) {
 // appendSnappy decompresses a snappy block and appends the result to dst.
 func (d *Decompressor) appendSnappy(dst, src []byte) ([]byte, error) {
 	n, err := s2.DecodedLen(src)
+	if errors.Is(err, s2.ErrTooLarge) { // for a 32-bit int
+		return nil, errOverLimit
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -114,7 +114,7 @@ func (w *walker) uvarint() uint32 {
 func (w *walker) length(wide bool) int {
 	switch {
 	case w.flexible:
-		return int(w.uvarint()) - 1
+		return int(min(int64(w.uvarint())-1, math.MaxInt))
 	case wide:
 		if b := w.take(4); b != nil {
 			return int(int32(binary.BigEndian.Uint32(b)))

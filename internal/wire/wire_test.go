@@ -1,6 +1,8 @@
 package wire
 
 import (
+	"fmt"
+	"math"
 	"strings"
 	"testing"
 
@@ -56,7 +58,7 @@ func TestCheck(t *testing.T) {
 		"array of -2":                          {"[i16]", Never, 0, "\xff\xff\xff\xfe", "array of -2 elements", 0},
 		"array as long as the remaining bytes": {"[i16]", Never, 0, "\x00\x00\x00\x02xxx", "need 2 bytes, have 1", 0},
 		"array beyond the end":                 {"[i16]", Never, 0, "\x00\x00\x00\x04xx", "array of 4 elements does not fit in 2 bytes", 0},
-		"compact array of 2^32-2":              {"[i16]", 0, 0, "\xff\xff\xff\xff\x0f", "array of 4294967294 elements", 0},
+		"compact array of 2^32-2":              {"[i16]", 0, 0, "\xff\xff\xff\xff\x0f", fmt.Sprintf("array of %d elements", min(1<<32-2, math.MaxInt)), 0},
 		"array over the limit":                 {"[bool]", Never, 0, "\x00\x00\x0f\xff" + strings.Repeat("x", 4095), "exceeds 1048576 bytes", 0},
 		"list":                                 {"*i32 *str", Never, 0, "\x00\x00\x00\x01xxxx\x00\x00\x00\x01\x00\x01a", "", 2 * ListBytes},
 		"list cut short":                       {"*i32", Never, 0, "\x00\x00\x00\x02xxxxxxx", "need 8 bytes, have 7", 0},
