@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -89,6 +90,8 @@ func (n vitalsNode) Behind(ctx context.Context) vitals.Symptom {
 	}
 	return ""
 }
+
+func (n vitalsNode) RoundTrip() time.Duration { return n.links.RoundTrip() }
 
 func (n vitalsNode) Writes() *base.Meter { return n.core.Store.LogSyncs() }
 

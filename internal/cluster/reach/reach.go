@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -55,8 +56,9 @@ type link struct{ from, to base.NodeID }
 
 // Prober probes a node's peers, and exchanges its findings with them. It is safe for concurrent use.
 type Prober struct {
-	core     *core.Core
-	interval time.Duration
+	core      *core.Core
+	interval  time.Duration
+	roundTrip atomic.Int64
 
 	mu  sync.Mutex
 	cut map[link]time.Time // when each finding expires
@@ -80,6 +82,10 @@ func (p *Prober) Cuts(node base.NodeID) (n int) {
 	}
 	return n
 }
+
+// RoundTrip returns the time in which the last probes reached a majority of the responding nodes, including this
+// one. It returns 0 if no peer has responded.
+func (p *Prober) RoundTrip() time.Duration { return time.Duration(p.roundTrip.Load()) }
 
 // Alerts describes the cut links. The texts are equal on all nodes, so that clients can merge them.
 func (p *Prober) Alerts() (alerts []string) {
@@ -121,7 +127,14 @@ func (p *Prober) round(ctx context.Context) {
 	}
 	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
 	began, errs := time.Now(), make([]error, len(peers))
-	fanout.Each(len(peers), func(i int) { _, errs[i] = p.ask(ctx, peers[i], 0) })
+	took := make([]time.Duration, len(peers))
+	fanout.Each(len(peers), func(i int) {
+		sent := time.Now()
+		if _, errs[i] = p.ask(ctx, peers[i], 0); errs[i] == nil {
+			took[i] = max(time.Since(sent), 1)
+		}
+	})
+	p.roundTrip.Store(int64(median(took)))
 	p.update(func(now time.Time) {
 		maps.DeleteFunc(p.cut, func(_ link, until time.Time) bool { return now.After(until) })
 	})
@@ -141,6 +154,15 @@ func (p *Prober) round(ctx context.Context) {
 			p.update(func(now time.Time) { p.cut[link{p.core.Self, silent[i]}] = now.Add(holdRounds * p.interval) })
 		}
 	})
+}
+
+// median returns the lower median of the times that are not 0, if any. It modifies the slice.
+func median(times []time.Duration) time.Duration {
+	if times = slices.DeleteFunc(times, func(d time.Duration) bool { return d == 0 }); len(times) == 0 {
+		return 0
+	}
+	slices.Sort(times)
+	return times[(len(times)-1)/2]
 }
 
 // isCut reports whether a node that has been silent since the given time stays so for silenceMin, while it responds to

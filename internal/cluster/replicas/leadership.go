@@ -122,6 +122,9 @@ func (s *managedShard) handToPreferred(ctx context.Context) (unavailable string,
 	if s.core.Vitals.Sick(r.Node) {
 		return fmt.Sprintf("preferred leader, node %d, is sick", r.Node), nil
 	}
+	if s.core.Vitals.Distant(r.Node) {
+		return fmt.Sprintf("preferred leader, node %d, is distant", r.Node), nil
+	}
 	check, cancel := context.WithTimeout(ctx, preferredCheck)
 	defer cancel()
 	for range s.core.Attempts(check) {

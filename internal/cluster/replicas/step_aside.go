@@ -18,6 +18,7 @@ type fitness int
 const (
 	full fitness = iota // accepts no records
 	sick
+	distant
 	fit fitness = math.MaxInt32 // less two for each cut link
 )
 
@@ -26,14 +27,17 @@ func (mgr *Manager) fitness(node base.NodeID, shard base.ShardID) fitness {
 	switch {
 	case shard != raftmeta.MetadataShard && mgr.disks.Full(node) != nil:
 		return full
-	case !mgr.core.Vitals.Sick(node):
+	case !mgr.core.Vitals.Sick(node) && !mgr.core.Vitals.Distant(node):
 		return connected
 	}
 	others := slices.DeleteFunc(mgr.core.Machine.Image().LeaderPreference(shard), func(n base.NodeID) bool { return n == node })
 	if mgr.health.Links().CutAmong(others) {
 		return connected - 1 // a slow leader is better than one that a voter cannot reach
 	}
-	return sick
+	if mgr.core.Vitals.Sick(node) {
+		return sick
+	}
+	return distant
 }
 
 // fittestFirst returns a copy of nodes in descending order of fitness, and otherwise in the given order.

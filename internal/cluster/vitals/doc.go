@@ -5,6 +5,8 @@
 // disk and exchange a [Status] with each peer, which then probes too. The rules are in judge.go. A node declares
 // itself sick, except that its peers declare it flapping: a node that crashes remembers nothing.
 //
+// A node whose network is slow is only distant, and gives up nothing but its leaderships; see distance.go.
+//
 // All times are real, because a test's clock says nothing about a disk.
 //
 // The signal is advisory. Nodes may briefly disagree about it, and no guarantee depends on it.

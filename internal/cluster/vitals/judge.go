@@ -41,6 +41,9 @@ type Status struct {
 	Stalled bool `json:"stalled,omitempty"`
 	// SlowDir is the node's directory while its fsyncs take alertMin or longer.
 	SlowDir string `json:"slow_dir,omitempty"`
+	// RoundTrip is the result of Node.RoundTrip. Distant is set if a majority has a much shorter one.
+	RoundTrip time.Duration `json:"round_trip,omitempty"`
+	Distant   bool          `json:"distant,omitempty"`
 	// Sick holds the node's own verdicts, and none that it has received.
 	Sick map[base.NodeID]Symptom `json:"sick,omitempty"`
 	// Relayed holds what peers have said about themselves. A node whose disk hangs does not learn of new nodes.
@@ -55,6 +58,7 @@ type sample struct {
 	fsync      time.Duration
 	probed     bool
 	scheduling time.Duration
+	roundTrip  time.Duration
 	behind     Symptom // Lagging, FullDisk or ""
 }
 
@@ -95,13 +99,15 @@ type judge struct {
 	live  []base.NodeID // the other nodes that are not fenced
 	peers map[base.NodeID]*peer
 
-	last      sample
-	delays    []time.Duration // of the last peerSamples samples, if they were probed
-	score     score           // of samples with a symptom
-	symptom   Symptom         // the reason for backoff
-	backoff   backoff
-	diskScore score // of fsyncs that took alertMin
-	slowDisk  bool
+	last       sample
+	delays     []time.Duration // of the last peerSamples samples, if they were probed
+	score      score           // of samples with a symptom
+	symptom    Symptom         // the reason for backoff
+	backoff    backoff
+	diskScore  score // of fsyncs that took alertMin
+	slowDisk   bool
+	farSamples int     // consecutive samples with a long round trip
+	distance   backoff // runs while this node is distant
 }
 
 func (j *judge) peer(id base.NodeID) *peer {
@@ -145,6 +151,7 @@ func (j *judge) observe(s sample, now time.Time) {
 	}
 	j.diskScore.add(s.fsync >= alertMin && !s.starved(), 1)
 	j.slowDisk = j.diskScore == scoreMax || j.slowDisk && j.diskScore > 0
+	j.observeDistance(s.roundTrip, now)
 	symptom := j.compare(s, now)
 	if j.score.add(symptom != "", symptomDecay); j.score == scoreMax {
 		if !j.backoff.running(now) { // one fault has several symptoms, and the first is closest to its cause
@@ -212,6 +219,7 @@ func (j *judge) needsProbes(now time.Time) bool {
 
 func (j *judge) status(now time.Time) Status {
 	s := Status{Node: j.self, Suspicious: j.suspicious(now), Behind: j.last.behind != "", Sick: j.verdicts(now), Relayed: j.declared(now)}
+	s.RoundTrip, s.Distant = j.last.roundTrip, j.distance.running(now)
 	if len(j.delays) > 0 {
 		s.Measured, s.Delay = true, slices.Max(j.delays)
 	}

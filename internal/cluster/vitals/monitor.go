@@ -31,6 +31,8 @@ type Node interface {
 	Exchange(ctx context.Context, with base.NodeID, own Status) (Status, error)
 	// Behind returns Lagging, FullDisk or "". A replica that has not caught up when ctx ends lags.
 	Behind(ctx context.Context) Symptom
+	// RoundTrip returns the time in which the node reaches a majority, or 0 if that is unknown. It does not block.
+	RoundTrip() time.Duration
 	// Writes returns the meter of the Raft log's fsyncs.
 	Writes() *base.Meter
 	// Sync performs one fsync.
@@ -109,7 +111,7 @@ func (m *Monitor) probe(ctx context.Context) {
 func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announce bool) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	s := sample{scheduling: scheduling, behind: m.o.Node.Behind(ctx)}
+	s := sample{scheduling: scheduling, behind: m.o.Node.Behind(ctx), roundTrip: m.o.Node.RoundTrip()}
 	s.writes, _ = m.o.Node.Writes().Take()
 	s.fsync, s.probed = m.probes.Take()
 	m.update(func(j *judge, now time.Time) {
@@ -122,7 +124,7 @@ func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announc
 			m.probed = now
 			base.Signal(m.probeNow)
 		}
-		news := j.suspicious(now) || len(j.verdicts(now))+len(j.declared(now)) > 0
+		news := j.suspicious(now) || len(j.verdicts(now))+len(j.declared(now)) > 0 || s.roundTrip >= slowMin || j.distance.running(now)
 		announce, m.announced = news || m.announced, news
 	})
 	return announce
@@ -144,7 +146,7 @@ func (m *Monitor) Deposed(ctx context.Context, nodes []base.NodeID) {
 // poll exchanges statuses with all peers.
 func (m *Monitor) poll(ctx context.Context, deposed []base.NodeID) {
 	began := time.Now()
-	limited, cancel := context.WithTimeout(ctx, pollTimeout)
+	limited, cancel := context.WithTimeout(ctx, pollTimeout+m.o.Node.RoundTrip())
 	defer cancel()
 	var calls sync.WaitGroup
 	for _, id := range m.o.Node.Peers() {
@@ -210,6 +212,12 @@ func (m *Monitor) update(change func(j *judge, now time.Time)) {
 	} else {
 		m.o.Faults.End(message)
 	}
+	if message := "node is distant; moving its leaderships to other nodes"; j.distance.running(now) {
+		m.o.Faults.Begin(slog.LevelWarn, message, "", fmt.Errorf("a round trip takes %v", j.last.roundTrip.Round(time.Millisecond)), message)
+	} else {
+		m.o.Faults.End(message)
+	}
+	m.o.Signal.setDistant(j.distant(now))
 	m.o.Signal.stretch.Store(j.stretch(now))
 	before, sick := m.o.Signal.All(), j.sick(now)
 	if !m.o.Signal.Set(sick) {
@@ -225,13 +233,16 @@ func (m *Monitor) update(change func(j *judge, now time.Time)) {
 	}
 }
 
-// Alerts describes the sick nodes. The texts are equal on all nodes, so that clients can merge them.
+// Alerts describes the sick and the distant nodes. The texts are equal on all nodes, so that clients can merge them.
 func (m *Monitor) Alerts() (alerts []string) {
 	sick := m.o.Signal.All()
 	for _, id := range slices.Sorted(maps.Keys(sick)) {
 		if sick[id] != FullDisk { // which has its own alert
 			alerts = append(alerts, fmt.Sprintf("node %d is sick: %s; other nodes do its work until it has stayed healthy for a while", id, sick[id]))
 		}
+	}
+	for _, id := range m.o.Signal.allDistant() {
+		alerts = append(alerts, fmt.Sprintf("node %d is distant: its round trips take %v or longer, so closer nodes lead; check its network unless it is meant to be remote", id, slowMin))
 	}
 	return alerts
 }

@@ -29,6 +29,7 @@ type fakeNode struct {
 	signal                  Signal
 	writes                  base.Meter
 	fsync, stalledUntil, io atomic.Int64
+	roundTrip               atomic.Int64
 	legacy, cut, lags       atomic.Bool
 	unknown                 atomic.Uint64 // a peer that is missing from the node's metadata
 }
@@ -61,6 +62,8 @@ func (n *fakeNode) Behind(context.Context) Symptom {
 	}
 	return ""
 }
+
+func (n *fakeNode) RoundTrip() time.Duration { return time.Duration(n.roundTrip.Load()) }
 
 func (n *fakeNode) Writes() *base.Meter { return &n.writes }
 

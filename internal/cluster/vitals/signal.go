@@ -2,6 +2,7 @@ package vitals
 
 import (
 	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -21,9 +22,10 @@ const (
 	Flapping Symptom = "it has failed repeatedly"
 )
 
-// Signal holds the sick nodes. It is safe for concurrent use, and the zero value has none.
+// Signal holds the sick and the distant nodes. It is safe for concurrent use, and the zero value has none.
 type Signal struct {
 	sick    atomic.Pointer[map[base.NodeID]Symptom]
+	distant atomic.Pointer[[]base.NodeID]
 	stretch atomic.Int64 // see judge.stretch
 	changed engine.Broadcast
 }
@@ -37,6 +39,24 @@ func (s *Signal) All() map[base.NodeID]Symptom {
 		return *sick
 	}
 	return nil
+}
+
+// Distant reports whether a node is far from a majority of nodes that are close to each other. It should not lead,
+// but is not sick: its own program is still served best by its replicas.
+func (s *Signal) Distant(node base.NodeID) bool { return slices.Contains(s.allDistant(), node) }
+
+func (s *Signal) allDistant() []base.NodeID {
+	if nodes := s.distant.Load(); nodes != nil {
+		return *nodes
+	}
+	return nil
+}
+
+func (s *Signal) setDistant(nodes []base.NodeID) {
+	if !slices.Equal(nodes, s.allDistant()) {
+		s.distant.Store(&nodes)
+		s.changed.Fire()
+	}
 }
 
 // Next returns a channel that is closed at the next change. Call it before reading the signal.

@@ -1,0 +1,33 @@
+package sick
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/leattest"
+)
+
+func TestDistantNodeOnlyStopsLeading(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		for _, peer := range []int{c.second, c.third} {
+			c.Slow(c.leader, peer, leattest.Link{Latency: 150 * time.Millisecond})
+		}
+		t.Log("moved after", c.await(30*time.Second, "another leader", func() bool { return c.Leader("rows", 0) != c.leader }))
+		time.Sleep(15 * time.Second) // longer than the backoff
+		c.update(c.second)
+		require.Less(t, c.update(c.second), 100*time.Millisecond)
+		require.Contains(t, c.alerts(c.second), fmt.Sprintf("node %d is distant", c.leader))
+
+		require.NoError(t, c.Node(c.leader).Ready(c.ctx))
+		require.Zero(t, c.Node(c.leader).Metrics().Cluster.SickNodes)
+		require.Less(t, c.update(c.leader), 5*time.Second)
+
+		for _, peer := range []int{c.second, c.third} {
+			c.Slow(c.leader, peer, leattest.Link{})
+		}
+		c.await(time.Minute, "the return", func() bool { return c.Leader("rows", 0) == c.leader && c.alerts(c.second) == "" })
+	})
+}
