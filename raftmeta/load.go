@@ -83,13 +83,14 @@ func (l *load) shared(node NodeID, nodes []NodeID) int {
 	return n
 }
 
-// pick chooses the node for the next replica of a shard that is already on nodes. It prefers the
+// pick chooses the node for the next replica of a shard that is already on nodes. It prefers a node that does not hang, then the
 // rack with the fewest of the shard's replicas, then a node with enough free space, then the least
 // loaded node. It returns false if every eligible node already has a replica.
 func (l *load) pick(replica size, nodes []NodeID) (NodeID, bool) {
 	var best NodeID
 	for _, node := range l.eligible {
 		if !slices.Contains(nodes, node) && (best == 0 || cmp.Or(
+			falseFirst(l.img.hangs(node), l.img.hangs(best)),
 			cmp.Compare(l.shared(node, nodes), l.shared(best, nodes)),
 			cmp.Compare(max(fillAccept, l.fillWith(node, replica)), max(fillAccept, l.fillWith(best, replica))),
 			cmp.Compare(l.sizes[node].weight, l.sizes[best].weight),

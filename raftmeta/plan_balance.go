@@ -96,7 +96,7 @@ func newBalancer(img *Image, limit int) *balancer {
 	}
 	b.eligible = slices.DeleteFunc(b.eligible, func(n NodeID) bool {
 		_, reported := img.usage.node(n)
-		return img.Broker(n).Replaced || img.usage != nil && !reported
+		return img.Broker(n).Replaced || img.hangs(n) || img.usage != nil && !reported
 	})
 	var total size
 	for _, node := range b.eligible {

@@ -64,7 +64,7 @@ func planVoters(img *Image, dead NodeID) *MoveShard {
 	l := &load{img: img}
 	live := func(n NodeID) bool {
 		b := img.Broker(n)
-		return b != nil && b.Live()
+		return b != nil && b.Live() && !img.hangs(n)
 	}
 	// An initial member that has not registered yet keeps its vote, because its removal has not
 	// been requested.

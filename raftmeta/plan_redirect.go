@@ -16,6 +16,7 @@ import (
 func redirect(img *Image, gone []NodeID) (moves []*MoveShard, waiting []ShardID, err error) {
 	isGone := func(n NodeID) bool { return slices.Contains(gone, n) || img.gone(n) }
 	l := newLoad(img)
+	l.eligible = slices.DeleteFunc(l.eligible, img.hangs) // or a move would alternate between two of them
 	var down []ShardID
 	for s := range img.Shards() {
 		if s.Kind == ShardMetadata || !s.Moving() || !slices.ContainsFunc(s.Replicas, func(r Replica) bool { return isGone(r.Node) }) {

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
+
+	"github.com/leatlog/leat/internal/placement"
 )
 
 // TestRedirect moves a shard on nodes 1 to 3 to node 4, which fails before it has the replica.
@@ -51,5 +53,45 @@ func TestRedirect(t *testing.T) {
 				t.Errorf("got %v, want %q", g.planErr, tt.err)
 			}
 		})
+	}
+}
+
+func TestPlansAvoidHungNodes(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 3)
+	c.create("t", 6, 3, nil)
+	c.join(4, "")
+	c.join(5, "")
+	withHung := func(nodes []NodeID) *Image {
+		sizes, reports := make(map[ShardID]int64), make(map[NodeID]UsageReport)
+		for s := range c.img().Shards() {
+			sizes[s.ID] = 0
+		}
+		for b := range c.img().Brokers() {
+			reports[b.ID] = UsageReport{Free: -1, Bytes: sizes}
+		}
+		for _, node := range nodes {
+			reports[node] = UsageReport{Free: placement.HungDisk}
+		}
+		return c.img().WithUsage(new(Usage).Next(c.img(), reports, 0))
+	}
+	both := []NodeID{4, 5}
+	if len(PlanBalance(withHung(nil))) == 0 || len(PlanBalance(withHung(both))) > 0 {
+		t.Error("the new nodes must receive replicas unless they hang")
+	}
+	c.must(&DrainBroker{Node: 1})
+	for _, hung := range both {
+		moves, err := PlanDrain(withHung([]NodeID{hung}), 1)
+		if err != nil || len(moves) == 0 || slices.ContainsFunc(moves, func(m *MoveShard) bool { return slices.Contains(m.Voters, hung) }) {
+			t.Errorf("while node %d hangs: %v, %v", hung, moves, err)
+		}
+	}
+	moves, err := PlanDrain(withHung(both), 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.must(moves[0])
+	if moves, _, err := redirect(withHung(both), both); len(moves) > 0 || !errors.Is(err, NotEnoughBrokers) {
+		t.Errorf("from one hung node to another: %v, %v", moves, err)
 	}
 }

@@ -11,7 +11,7 @@ import (
 // shards (see [PlanGrowth]). When none of that is needed or in progress, they balance replicas, and
 // then leaders, except on [Image.WithoutBalancing].
 //
-// gone lists the nodes that have been down for longer than a restart takes. Moves do not wait for
+// gone lists the nodes that have been down or hung for longer than a restart takes. Moves do not wait for
 // these nodes if there is an alternative.
 //
 // New moves start only while fewer than movesMax data shards are moving, not counting moves that

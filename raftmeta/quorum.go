@@ -122,12 +122,12 @@ func (img *Image) checkReplaceable(s *Shard, damaged Replica) *Error {
 	return nil
 }
 
-// down returns the nodes that are down and have replicas of the shards, sorted.
+// down returns the nodes that are down or hung and have replicas of the shards, sorted.
 func (img *Image) down(shards []ShardID) []NodeID {
 	var nodes []NodeID
 	for _, id := range shards {
 		for _, r := range img.Shard(id).Replicas {
-			if b := img.Broker(r.Node); r.State.Runs() && (b == nil || !b.Live()) {
+			if b := img.Broker(r.Node); r.State.Runs() && (b == nil || !b.Live() || img.hangs(r.Node)) {
 				nodes = append(nodes, r.Node)
 			}
 		}

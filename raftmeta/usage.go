@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"slices"
 	"time"
+
+	"github.com/leatlog/leat/internal/placement"
 )
 
 const (
@@ -47,6 +49,7 @@ type nodeUsage struct {
 	Free int64 `json:"free"` // -1 if unknown, and then Capacity is unknown too
 	// Capacity is the size of the node's replicas plus its free space.
 	Capacity peak `json:"capacity"`
+	hung     bool
 }
 
 // peak tracks the highest value of the current period and of the previous one.
@@ -127,7 +130,7 @@ func (u shardUsage) next(s *Shard, bytes int64, elapsed time.Duration) shardUsag
 
 func (u nodeUsage) next(report UsageReport, unmeasured int64, elapsed time.Duration) nodeUsage {
 	if report.Free < 0 {
-		return nodeUsage{Free: -1}
+		return nodeUsage{Free: -1, hung: report.Free == placement.HungDisk}
 	}
 	capacity := report.Free + unmeasured
 	for _, bytes := range report.Bytes {
@@ -162,6 +165,11 @@ func (u *Usage) node(id NodeID) (n nodeUsage, ok bool) {
 		n, ok = u.table.Nodes[id]
 	}
 	return n, ok
+}
+
+func (img *Image) hangs(node NodeID) bool {
+	u, _ := img.usage.node(node)
+	return u.hung
 }
 
 // WithUsage returns a copy of img on which the Plan functions consider the sizes of shards and the

@@ -103,7 +103,8 @@ func (ctl *Controller) runOnce(ctx context.Context) error {
 	}
 	state := ctl.liveness
 	cmds, _ := ctl.liveness.tracker.Decide(img, now)
-	var gone, dead []base.NodeID
+	var dead []base.NodeID
+	gone := ctl.health.LastReports().Hung(ctl.core.Config.SessionTimeout)
 	for _, s := range ctl.liveness.tracker.Silent(img, now) {
 		if s.For > core.RestartSessions*ctl.core.Config.SessionTimeout {
 			gone = append(gone, s.Node)

@@ -11,7 +11,9 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/placement"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -22,15 +24,16 @@ import (
 
 // Surveyor runs those surveys, and responds to them.
 type Surveyor struct {
-	core  *core.Core
-	tasks core.Tasks
+	core   *core.Core
+	health *health.Monitor
+	tasks  core.Tasks
 
 	surveyed atomic.Pointer[survey]
 }
 
 // NewSurveyor returns a Surveyor, and registers the calls that it serves.
-func NewSurveyor(c *core.Core) *Surveyor {
-	sv := &Surveyor{core: c}
+func NewSurveyor(c *core.Core, health *health.Monitor) *Surveyor {
+	sv := &Surveyor{core: c, health: health}
 	c.Handle(rpc.KindSpace, rpc.ToMembersOnceServing, rpc.JSONHandler(sv.serveSpace))
 	return sv
 }
@@ -81,6 +84,9 @@ func (sv *Surveyor) ForPlanning(img *raftmeta.Image) *raftmeta.Image {
 	usage := sv.Usage()
 	if usage == nil {
 		usage = new(raftmeta.Usage) // balancing by count in the meantime would undo the balance of bytes
+	}
+	for _, node := range sv.health.LastReports().Hung(0) {
+		usage = usage.Next(img, map[base.NodeID]raftmeta.UsageReport{node: {Free: placement.HungDisk}}, 0)
 	}
 	return img.WithUsage(usage)
 }

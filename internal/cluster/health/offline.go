@@ -11,6 +11,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -69,6 +70,10 @@ func (mon *Monitor) surveyLeaders() {
 		return now.Sub(began) >= mon.core.Config.SessionTimeout/2
 	}
 	report := routing.Report{Leaderless: make(map[base.ShardID]uint64), Leading: make(map[base.ShardID]uint64)}
+	if stalled := mon.core.Store.LogSyncs().Stalled(); stalled >= vitals.HungMin {
+		report.Hung = stalled
+	}
+	hung := mon.LastReports().Hung(0)
 	var offline []base.ShardID
 	for s := range img.Shards() {
 		if s.ID == raftmeta.MetadataShard {
@@ -77,7 +82,7 @@ func (mon *Monitor) surveyLeaders() {
 		at := mon.core.Leading(s.ID)
 		// Without a replica, at comes from the controller, which remembers this node's lost directory as the leader.
 		leads := at.Node == mon.core.Self && mon.core.Shards.Get(s.ID) != nil
-		if leads && !routing.HasQuorum(img, s) && lasts(shardCondition{s.ID, true}) {
+		if leads && !routing.HasQuorum(img, s, hung...) && lasts(shardCondition{s.ID, true}) {
 			report.Leading[s.ID] = at.Term
 		} else if mon.CurrentLeader(s.ID).Node == 0 && lasts(shardCondition{s.ID, false}) {
 			if _, here := s.On(mon.core.Self); here && at.Node == 0 {
@@ -91,6 +96,26 @@ func (mon *Monitor) surveyLeaders() {
 	mon.offline.since = since
 	mon.offline.own.Store(&report)
 	mon.logOffline(img, offline)
+}
+
+// DiskAlerts describes the slow disks, and the partitions that hung disks keep offline.
+func (mon *Monitor) DiskAlerts() []string {
+	img, alerts := mon.core.Machine.Image(), mon.vitals.DiskAlerts()
+	if mon.noQuorum.Load() {
+		return alerts // the reports are stale
+	}
+	for _, node := range mon.LastReports().Hung(0) {
+		offline := 0
+		for s := range img.ShardsOn(node) {
+			if mon.CurrentLeader(s.ID).Node == 0 {
+				offline += s.Partitions
+			}
+		}
+		if offline > 0 {
+			alerts = append(alerts, fmt.Sprintf("%d partitions are offline and have a replica on node %d, whose disk hangs; repair the disk", offline, node))
+		}
+	}
+	return alerts
 }
 
 // offlineTopicsMax bounds the topics that one log message names.

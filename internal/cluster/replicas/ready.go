@@ -3,6 +3,7 @@ package replicas
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,9 @@ func (mgr *Manager) CheckCaughtUp(ctx context.Context) error {
 	check, cancel := context.WithTimeout(ctx, readyLagMax)
 	defer cancel()
 	defer context.AfterFunc(mgr.core.Changing, cancel)()
+	// A ReadIndex that needs the vote of one of these nodes says nothing about this one.
+	unwell := slices.AppendSeq(mgr.health.LastReports().Hung(0), maps.Keys(mgr.core.Vitals.All()))
+	unwell = slices.DeleteFunc(unwell, func(n base.NodeID) bool { return n == mgr.core.Self })
 	var behind atomic.Int64
 	var checks sync.WaitGroup
 	for s := range img.ShardsOn(mgr.core.Self) {
@@ -35,7 +39,7 @@ func (mgr *Manager) CheckCaughtUp(ctx context.Context) error {
 		switch {
 		case isRebuilding(s, mgr.core.Self) && !lost: // a fenced voter may only be slow, as it sends the snapshot
 			behind.Add(1)
-		case !routing.HasQuorum(img, s):
+		case !routing.HasQuorum(img, s, unwell...):
 			// Nothing to catch up with, and no quorum to lose.
 		case s.ID == raftmeta.MetadataShard, r.State == raftmeta.ReplicaAdding, r.State == raftmeta.ReplicaLeaving:
 			// Checked above, or the shard has its voters without this replica.

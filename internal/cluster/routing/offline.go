@@ -2,6 +2,8 @@ package routing
 
 import (
 	"maps"
+	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/raftmeta"
@@ -15,6 +17,9 @@ type Report struct {
 	// Leading has the shards that the node leads with the votes of fenced nodes, which are cut off
 	// only from the controller.
 	Leading map[base.ShardID]uint64 `json:"leading,omitempty"`
+	// Hung is how long the node's disk has not responded, once it counts as hung. Such a node is not fenced, but its
+	// replicas acknowledge nothing.
+	Hung time.Duration `json:"hung,omitempty"`
 }
 
 // Reports holds each node's last Report, unless it is empty. It is immutable.
@@ -25,8 +30,21 @@ func (all Reports) With(img *raftmeta.Image, node base.NodeID, r Report) Reports
 	next := Reports{}
 	maps.Copy(next, all)
 	next[node] = r
-	maps.DeleteFunc(next, func(id base.NodeID, r Report) bool { return !isLive(img, id) || len(r.Leaderless)+len(r.Leading) == 0 })
+	maps.DeleteFunc(next, func(id base.NodeID, r Report) bool {
+		return !isLive(img, id) || len(r.Leaderless)+len(r.Leading) == 0 && r.Hung == 0
+	})
 	return next
+}
+
+// Hung returns the nodes whose disks have hung for longer than d, in ascending order.
+func (all Reports) Hung(d time.Duration) (nodes []base.NodeID) {
+	for id, r := range all {
+		if r.Hung > d {
+			nodes = append(nodes, id)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
 }
 
 // Online reports whether a data shard counts as led by at.Node. It is the rule for every report of a
@@ -36,19 +54,20 @@ func (all Reports) Online(img *raftmeta.Image, at Leadership) bool {
 	if s == nil || !isLive(img, at.Node) {
 		return false
 	}
-	if !HasQuorum(img, s) {
+	if !HasQuorum(img, s, all.Hung(0)...) {
 		_, leading := all[at.Node].Leading[s.ID]
-		return leading
+		return leading && all[at.Node].Hung == 0
 	}
 	term, leaderless := all[at.Node].Leaderless[s.ID]
 	return !leaderless || at.Term > term
 }
 
-// HasQuorum reports whether a majority of a shard's voters is neither lost nor on a fenced node.
-func HasQuorum(img *raftmeta.Image, s *raftmeta.Shard) bool {
+// HasQuorum reports whether a majority of a shard's voters is neither lost nor on a fenced node, nor on one of
+// the nodes in without.
+func HasQuorum(img *raftmeta.Image, s *raftmeta.Shard, without ...base.NodeID) bool {
 	var fenced []base.NodeID
 	for _, r := range s.Replicas {
-		if !isLive(img, r.Node) {
+		if !isLive(img, r.Node) || slices.Contains(without, r.Node) {
 			fenced = append(fenced, r.Node)
 		}
 	}

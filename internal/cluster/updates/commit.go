@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/onephase"
 	"github.com/leatlog/leat/internal/cluster/queues"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
@@ -195,15 +196,22 @@ func (cm *Committer) commitInOnePhase(ctx context.Context, u onephase.Update, un
 
 // commitInTransaction commits an update as a Kafka transaction.
 func (cm *Committer) commitInTransaction(ctx context.Context, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, unlocked validations, acks []engine.Acks, offsets *coordinator.CommitRequest) error {
+	to, err := cm.partitionsOf(ctx, batches, only, acks, offsets)
+	if err != nil {
+		return err
+	}
+	if err := cm.reachIfHung(ctx, to, unlocked); err != nil {
+		return err
+	}
 	u, err := cm.take(ctx)
 	if err != nil {
 		return err
 	}
-	partitions, err := cm.partitionsOf(ctx, batches, only, acks, offsets)
-	var p txn.Producer
-	if err == nil {
-		p, err = cm.begin(ctx, u, partitions)
+	partitions := make([]base.TopicPartition, len(to))
+	for i, p := range to {
+		partitions[i] = base.TopicPartition{Topic: p.Topic.Name, Partition: p.Number}
 	}
+	p, err := cm.begin(ctx, u, partitions)
 	if err != nil {
 		cm.put(u)
 		return err
@@ -300,8 +308,7 @@ func isFenced(err error) bool {
 
 // partitionsOf returns the partitions in an Update's transaction. One with both records and
 // acknowledgements is repeated; see coordinators.AdmitRequest.
-func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) ([]base.TopicPartition, error) {
-	var list []base.TopicPartition
+func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append, only map[*core.Partition]*store.UpdateConditions, acks []engine.Acks, offsets *coordinator.CommitRequest) ([]*core.Partition, error) {
 	to := slices.Collect(maps.Keys(only))
 	for _, a := range batches {
 		to = append(to, core.PartitionOf(a.To))
@@ -313,16 +320,29 @@ func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append,
 		if to.Topic.Deleted() {
 			return nil, engine.WithTopic(to.Topic.Name, engine.ErrTopicDeleted)
 		}
-		list = append(list, base.TopicPartition{Topic: to.Topic.Name, Partition: to.Number})
 	}
 	if offsets != nil {
 		p, err := cm.groups.GroupPartition(ctx, offsets.Group)
 		if err != nil {
 			return nil, err
 		}
-		list = append(list, base.TopicPartition{Topic: p.Topic.Name, Partition: p.Number})
+		to = append(to, p)
 	}
-	return list, nil
+	return to, nil
+}
+
+// reachIfHung waits until the leaders of a transaction respond, if this node's disk hangs. Its metadata is then
+// stale, so it may never find a leader that has moved, and each attempt would lock the other rows until it times out.
+func (cm *Committer) reachIfHung(ctx context.Context, to []*core.Partition, unlocked validations) error {
+	if !cm.core.Vitals.Sick(cm.core.Self) || cm.core.Store.LogSyncs().Stalled() < vitals.HungMin {
+		return nil
+	}
+	for _, p := range slices.AppendSeq(slices.Clone(to), maps.Keys(unlocked)) {
+		if _, _, err := p.LeaderBounds(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // storeAll writes an Update's batches, locks, holds and offsets within its transaction. It returns the

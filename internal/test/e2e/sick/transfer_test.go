@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
 )
 
 // slowPreferredLeader makes the preferred leader sick, and returns its successor.
@@ -50,4 +52,15 @@ func TestCloseSkipsASickSuccessor(t *testing.T) {
 		c.Stop(closed)
 		require.Equal(t, c.second+c.third-closed, c.Leader("rows", 0))
 	})
+}
+
+func TestDrainLeavesAHungDestination(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		stuck, free := c.AddNode(), c.AddNode()
+		defer c.RepairDisk(stuck)
+		c.SlowDisk(stuck, hung) // the drain begins before this is known
+		ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
+		defer cancel()
+		require.NoError(t, c.Node(free).DrainNode(ctx, uint64(c.third)))
+	}, func(c *leat.ClusterConfig) { c.DisableBalancing = true })
 }
