@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -110,7 +111,8 @@ func (x *queueBackups) backUp(byCommand bool) (dir string) {
 	default:
 		require.NoError(x, x.l.Checkpoint(x.ctx, "copy"))
 	}
-	require.NoError(x, store.LinkDir(x.fs, "copy", dir))
+	_, err := vfs.Clone(x.fs, x.fs, "copy", dir) // the next backup would wait for open links to its files
+	require.NoError(x, err)
 	return dir
 }
 

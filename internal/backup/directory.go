@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"strconv"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -22,6 +23,8 @@ const (
 	previousSuffix   = ".previous"
 	scratchSuffix    = unfinishedSuffix + ".tmp"
 	lockSuffix       = ".lock"
+	// scratchesMax is the number of scratch directories that can exist while their files are in use.
+	scratchesMax = 8
 	// Mark is the name of the marker file that a backup contains until a Log opens it.
 	Mark = "BACKUP"
 )
@@ -39,9 +42,32 @@ type directory struct {
 func (d *directory) unfinished() string { return d.dir + unfinishedSuffix }
 func (d *directory) previous() string   { return d.dir + previousSuffix }
 
-// scratch is the name that a directory has while it is linked or removed file by file. No other
-// name ever holds a partial store, which could be mistaken for a complete one.
-func (d *directory) scratch() string { return d.dir + scratchSuffix }
+// clearScratch removes the scratch directories, and returns a name for the next. A directory has such a name while it is
+// linked or removed file by file. No other name ever holds a partial store, which could be mistaken for a complete one.
+//
+// A directory with a file that another program has open is left for a later call.
+func (d *directory) clearScratch() (free string, err error) {
+	var busy error
+	for i := range scratchesMax {
+		path := d.dir + scratchSuffix
+		if i > 0 {
+			path += strconv.Itoa(i)
+		}
+		switch err := inuse.Retrying(d.fs).RemoveAll(path); {
+		case inuse.Is(err):
+			busy = err
+			d.logger.Warn("removing an obsolete file failed; retrying", "file", path, "err", err)
+		case err != nil:
+			return "", err
+		case free == "":
+			free = path
+		}
+	}
+	if free == "" {
+		return "", busy
+	}
+	return free, nil
+}
 
 // lock excludes other Runs from all of the backup's paths.
 func (d *directory) lock() (io.Closer, error) {
@@ -91,10 +117,17 @@ func (d *directory) remove(path string) error {
 	if there, err := d.has(path); !there {
 		return err
 	}
-	if err := d.rename(path, d.scratch()); err != nil {
+	scratch, err := d.clearScratch()
+	if err != nil {
 		return err
 	}
-	return inuse.Retrying(d.fs).RemoveAll(d.scratch())
+	if err := d.rename(path, scratch); err != nil {
+		return err
+	}
+	if _, err := d.clearScratch(); !inuse.Is(err) {
+		return err
+	}
+	return nil
 }
 
 func (d *directory) has(path string) (bool, error) {
@@ -111,10 +144,11 @@ func (d *directory) reject(format string, args ...any) error {
 
 // open returns the store for the next backup, initialized with the contents of the previous backup.
 func (d *directory) open() (*store.Store, error) {
-	if err := inuse.Retrying(d.fs).RemoveAll(d.scratch()); err != nil {
+	whole, err := d.recoverDir()
+	if err != nil {
 		return nil, err
 	}
-	whole, err := d.recoverDir()
+	scratch, err := d.clearScratch()
 	if err != nil {
 		return nil, err
 	}
@@ -124,10 +158,10 @@ func (d *directory) open() (*store.Store, error) {
 	}
 	d.created = !begun
 	if !begun && whole {
-		if err := d.linkToScratch(); err != nil {
-			return nil, errors.Join(err, inuse.Retrying(d.fs).RemoveAll(d.scratch()))
+		if err := d.linkTo(scratch); err != nil {
+			return nil, errors.Join(err, inuse.Retrying(d.fs).RemoveAll(scratch))
 		}
-		if err := d.rename(d.scratch(), d.unfinished()); err != nil {
+		if err := d.rename(scratch, d.unfinished()); err != nil {
 			return nil, err
 		}
 	}
@@ -141,16 +175,16 @@ func (d *directory) open() (*store.Store, error) {
 	return s, err
 }
 
-// linkToScratch links the backup into a directory that is no more accessible to others.
-func (d *directory) linkToScratch() error {
+// linkTo links the backup into a directory that is no more accessible to others.
+func (d *directory) linkTo(scratch string) error {
 	info, err := d.fs.Stat(d.dir)
 	if err != nil {
 		return err
 	}
-	if err := d.fs.MkdirAll(d.scratch(), info.Mode().Perm()&0o755|0o700); err != nil {
+	if err := d.fs.MkdirAll(scratch, info.Mode().Perm()&0o755|0o700); err != nil {
 		return err
 	}
-	return store.LinkDir(d.fs, d.dir, d.scratch())
+	return store.LinkDir(d.fs, d.dir, scratch)
 }
 
 // makePrivate restricts the unfinished backup to its owner. Only the OS file system has modes.

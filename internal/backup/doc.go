@@ -13,7 +13,7 @@
 //	DIR/BACKUP          human-readable marker, present until a Log opens the backup
 //	DIR/DEFAULTS        the configs that topics and groups inherit, until a Log opens the backup
 //	DIR.unfinished      the next backup, initialized with hard links to the files of DIR
-//	DIR.unfinished.tmp  a directory being linked or removed; garbage after a crash
+//	DIR.unfinished.tmp  a directory being linked or removed; garbage after a crash. A digit follows if the name is in use
 //	DIR.previous        the old DIR, while the new backup is being renamed
 //	DIR.lock            an empty file that is locked during a Run
 //

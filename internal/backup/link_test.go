@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/faultdisk"
 )
 
@@ -50,4 +51,27 @@ func TestCheckpointWithoutHardLinks(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A file of the replaced backup that is in use delays its removal, but fails no backup.
+func TestRunWhileOldFileIsOpen(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d, c := newDisk(), new(cluster)
+		log := &c.add("t", 1).logs[0]
+		d.mustRun(t, c)
+		require.NoError(t, d.Link("copy/"+backup.Mark, "held"))
+		held, err := d.Open("held")
+		require.NoError(t, err)
+		for _, value := range []string{"a", "b"} {
+			log.append(t, nobody, value)
+			d.mustRun(t, c)
+		}
+		require.NoError(t, held.Close())
+		d.mustRun(t, c)
+		names, err := d.List("")
+		require.NoError(t, err)
+		require.ElementsMatch(t, []string{"copy", "copy.lock", "held"}, names)
+		require.Equal(t, map[string][]string{"t": {"0@0=a", "0@1=b"}}, d.records(t))
+	})
 }
