@@ -35,7 +35,7 @@ func (b *Backup) beginEpoch(ctx context.Context, place string) error {
 	if err != nil {
 		return err
 	}
-	if !known {
+	if !known || st.copied(place) { // under one id, a copy's marks could overtake its original's in a copy of the bucket
 		if st.Writer, st.Since = rand.Text(), 1; last != nil {
 			st.Follows, st.Since = last.at, last.at.Epoch+1
 			b.Logger.Info("taking over the bucket", "from", last.Name, "written", last.Time)

@@ -230,6 +230,7 @@ const (
 		"If that directory is lost or has moved here, set RemoteConfig.TakeOver (--bucket-take-over) once. " + copyAdvice
 	staleAdvice = "To continue with the bucket's state, stop that writer, move this directory aside, and start with an empty one, which restores it. " +
 		copyAdvice + ". Only to roll back to this directory, and discard the writes that it lacks, set RemoteConfig.TakeOver (--bucket-take-over) once"
+	forkedAdvice  = "Use that copy. Only to replace this bucket's state with this directory's, set RemoteConfig.TakeOver (--bucket-take-over) once"
 	clusterAdvice = copyAdvice + ". To replace that cluster, and end its backups to this prefix, set RemoteConfig.TakeOver (--bucket-take-over) once"
 	movedAdvice   = "the directory has records in the tiered storage of another bucket; correct the bucket, or copy all objects of the other one here. " +
 		lostAdvice
@@ -251,6 +252,8 @@ func (o *Options) admit(st *state, place string, head *header) (known bool, err 
 		return false, unusable("it lacks %s, which this directory has uploaded, so it is an outdated copy and may lack tiered records. "+
 			"Use the current bucket, or copy that to an unused prefix. To accept the loss, set RemoteConfig.TakeOver (--bucket-take-over) once",
 			st.Shipped.logName())
+	case current && head.Name != o.Name && head.at.next().compare(st.Tail.Next) < 0 && !o.TakeOver: // head may be a clone's
+		return false, fenced(head, "this directory has continued in another copy of the bucket", forkedAdvice)
 	case current && !st.copied(place), o.TakeOver:
 	case known && !current:
 		return false, fenced(head, "this directory is an older copy of that writer's, and lacks writes that the bucket has", kept+staleAdvice)

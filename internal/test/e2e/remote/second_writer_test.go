@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/archive"
 	"github.com/leatlog/leat/internal/faultbucket"
 	"github.com/leatlog/leat/leattest"
 )
@@ -162,4 +163,31 @@ func TestNodeThatOpensInAnOutageSparesTheWriter(t *testing.T) {
 		old.write(1, 100)
 		require.Regexp(t, "may still be running", alerts)
 	})
+}
+
+// A staging system begins with copies of the directory and the bucket, and later gets production's bucket by mistake.
+func TestDivergedCopySparesTheOriginal(t *testing.T) {
+	for how, c := range map[string]struct{ name, dir string }{"copied files": {"a", "copy"}, "cloned disk": {"staging", dataDir}} {
+		t.Run(how, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				copied := leattest.NewBucket()
+				m, staging := keeper(t, b), newMachine(t, copied, c.name)
+				m.start().stop()
+				_, err := archive.Copy(t.Context(), b, copied, t.TempDir(), func(int64) {})
+				require.NoError(t, err)
+				staging.disk.Restore(m.disk.Save())
+				if staging.config.Dir = c.dir; c.dir != dataDir {
+					require.NoError(t, staging.disk.FS().Rename(dataDir, c.dir))
+				}
+				m.start().write(50, 100)
+				for range 3 {
+					staging.start().write(1, 100)
+					staging.stop()
+				}
+				staging.remote.Bucket = b
+				require.ErrorIs(t, staging.open(), leat.ErrFenced)
+				require.Equal(t, m.write(1, 100), restoredEnd(t, b, time.Time{}))
+			})
+		})
+	}
 }
