@@ -32,6 +32,9 @@ func (b *Backup) beginEpoch(ctx context.Context, place string) error {
 		return err
 	}
 	last, known, err := b.sealAs(ctx, st, place)
+	if err == nil && last == nil {
+		last, known, err = b.recallLog(ctx, *id)
+	}
 	if err != nil {
 		return err
 	}

@@ -59,6 +59,8 @@ func OpenUploader(ctx context.Context, o Options, cluster, staging string) (*Upl
 	})
 	if err == nil && last == nil && staging != "" {
 		err = stale
+	} else if err == nil && last == nil {
+		last, err = o.lostLog(ctx, *id)
 	}
 	if err != nil {
 		return nil, err

@@ -48,3 +48,17 @@ func TestNumberingAvoidsTheSegmentsOfUnknownPartitions(t *testing.T) {
 		require.Equal(t, want, left)
 	}
 }
+
+func TestUploaderContinuesAfterALostLog(t *testing.T) {
+	ctx, o := t.Context(), Options{Bucket: faultbucket.New(), Clock: base.SystemClock{}, Logger: slog.New(slog.DiscardHandler)}
+	u, err := OpenUploader(ctx, o, "cluster", "")
+	require.NoError(t, err)
+	m := new(manifest)
+	require.NoError(t, u.w.writeManifest(ctx, m))
+	require.NoError(t, o.Bucket.Delete(ctx, u.w.head.at.logName()))
+	u, err = OpenUploader(ctx, o, "cluster", "")
+	require.NoError(t, err)
+	next := new(manifest)
+	require.NoError(t, u.w.writeManifest(ctx, next))
+	require.Equal(t, m.at, next.Previous)
+}

@@ -104,3 +104,34 @@ func TestClusterSurvivesLostObjects(t *testing.T) {
 		restartWithout("")
 	})
 }
+
+func TestLostLogKeepsTheSnapshots(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, stale, ends := keeper(t, b), keeper(t, b), moments{}
+		m.remote.Retention = 100 * time.Hour
+		m.start().stop()
+		stale.disk.Restore(m.disk.Save())
+		m.remote.Retention = 0
+		ends.write(m.start(), 6)
+		m.write(1, 100)
+		m.stop()
+		var repairs []func()
+		for _, name := range names(t, b, "log/") {
+			repairs = append(repairs, damage(t, b, name, true))
+		}
+		require.ErrorContains(t, stale.open(), "writes that this directory lacks")
+		end := fill(t, m.start().Log, "s", 1, 100)
+		m.stop()
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+		for _, repair := range repairs {
+			repair()
+		}
+		info, err := leat.DescribeBackup(t.Context(), b)
+		require.NoError(t, err)
+		require.Equal(t, 100*time.Hour, info.Retention)
+		ends[time.Now()] = end
+		for at, want := range ends {
+			require.Equal(t, want, restoredEnd(t, b, at))
+		}
+	})
+}
