@@ -68,8 +68,8 @@ type RemoteConfig struct {
 	// Interval is how long a write waits at most for its upload to begin, up to an hour. Continuous writes cost one
 	// request per Interval, so a longer one makes a trickle cheap. Default 1 s.
 	Interval time.Duration
-	// Retention is how far back [Restore] can go. The bucket stores it, and zero keeps the stored value, which is 24 hours
-	// in a new bucket.
+	// Retention is how far back [Restore] can go. The bucket stores it, and zero keeps the stored value. A new bucket gets
+	// that of the Log's previous bucket, or else 24 hours.
 	Retention time.Duration
 	// Name identifies this deployment. An empty directory takes over the bucket of a writer that has not closed only if both
 	// have the same Name, and it has not uploaded for three of its Intervals (at least 3 s, at most one and a minute). If Open sees

@@ -52,7 +52,7 @@ func (b *Backup) beginEpoch(ctx context.Context, place string) error {
 	if err := b.tap.Sync(st.encode()); err != nil {
 		return err
 	}
-	if err := w.begin(ctx, last, header{Identity: *id, Writer: st.Writer, Mark: st.Mark, Interval: b.Interval}); err != nil {
+	if err := w.begin(ctx, last, header{Identity: *id, Writer: st.Writer, Mark: st.Mark, Interval: b.Interval, Retention: st.Tail.Retention}); err != nil {
 		return err
 	}
 	if st.Follows = (position{}); b.store.HasRemote() {
@@ -131,7 +131,7 @@ func (b *Backup) adopt(ctx context.Context, id *identity) (*identity, error) {
 		return nil, unusable("it is empty, but this directory has been backed up before; check the bucket's name and prefix. " +
 			"To start a new backup here, set RemoteConfig.TakeOver (--bucket-take-over) once")
 	case st.Bound || st.Bucket == "":
-		*st = state{Bucket: rand.Text()}
+		*st = state{Bucket: rand.Text(), Tail: tail{Retention: st.Tail.Retention}}
 	}
 	if err := b.tap.Sync(st.encode()); err != nil {
 		return nil, err

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// defaultRetention is that of a new bucket whose writer sets none.
+	// defaultRetention is that of a new bucket whose writer sets none, and has had none.
 	defaultRetention = 24 * time.Hour
 	// unknownRetention keeps all snapshots until a writer sets a retention.
 	unknownRetention time.Duration = -1
@@ -20,12 +20,15 @@ const (
 	collectionsPerRetention, collectionPeriodMax = 24, 7 * 24 * time.Hour
 )
 
-// inherit loads what governs deletion from the bucket: the retention and the confirmed time. last is as for begin.
-func (w *writer) inherit(ctx context.Context, id string, last *header) (err error) {
+// inherit loads what governs deletion from the bucket: the retention and the confirmed time. last is as for begin, and an empty
+// log gets the directory's last retention, if it has one.
+func (w *writer) inherit(ctx context.Context, id string, last *header, previous time.Duration) (err error) {
 	var stored time.Duration
 	var newest *manifest
 	w.clock.created = last == nil || last.Snapshot == position{}
-	if last != nil && last.Identity.ID == id {
+	if last == nil {
+		stored = max(previous, 0)
+	} else if last.Identity.ID == id {
 		stored = last.Retention
 	}
 	if !w.clock.created {

@@ -48,9 +48,10 @@ type writer struct {
 	readable map[string]bool // the files that this writer has probed since it last found damage
 }
 
-// begin starts the epoch after a seal, which is nil in an empty log. h has the fields that identify the directory.
+// begin starts the epoch after a seal, which is nil in an empty log. h has the fields that identify the directory, and
+// the last retention that it has known.
 func (w *writer) begin(ctx context.Context, last *header, h header) error {
-	if err := w.inherit(ctx, h.Identity.ID, last); err != nil {
+	if err := w.inherit(ctx, h.Identity.ID, last, h.Retention); err != nil {
 		return err
 	}
 	h.Nonce, h.Name, h.Time, h.at = rand.Text(), w.Name, w.Clock.Now().UTC(), position{Epoch: 1}

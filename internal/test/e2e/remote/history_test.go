@@ -212,3 +212,16 @@ func TestForeignObjectIsNeverRestored(t *testing.T) {
 		require.GreaterOrEqual(t, rejected, 12)
 	})
 }
+
+func TestNewBucketKeepsTheRetention(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, leattest.NewBucket())
+		m.remote.Retention = 100 * time.Hour
+		m.start().stop()
+		m.remote.Bucket, m.remote.Retention, m.remote.TakeOver = b, 0, true
+		m.start().stop()
+		info, err := leat.DescribeBackup(t.Context(), b)
+		require.NoError(t, err)
+		require.Equal(t, 100*time.Hour, info.Retention)
+	})
+}
