@@ -123,6 +123,8 @@ type header struct {
 	Step    time.Duration      `json:"step,omitempty"`
 	// Suspect is an object that the last verification could not read. The sample of the next writer might miss it.
 	Suspect string `json:"suspect,omitempty"`
+	// Listed is audit.Auditor.Listed.
+	Listed string `json:"listed,omitempty"`
 	// Retention is the bucket's, or unknownRetention. Earlier releases store none.
 	Retention time.Duration `json:"retention,omitempty"`
 	// Collected is when expired objects were last deleted.

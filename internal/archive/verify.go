@@ -28,6 +28,8 @@ const (
 	verifyPeriod = time.Hour
 	// headersMax bounds the log objects whose headers a verification reads.
 	headersMax = 8
+	// listedBytesMax bounds header.Listed, so that a header fits whatever the bucket lists. A segment's name is shorter.
+	listedBytesMax = 80
 )
 
 var (
@@ -97,6 +99,9 @@ func (w *writer) verify(ctx context.Context, tiered segmentSource, download bool
 	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
 		return err
 	}
+	w.mu.Lock()
+	w.head.Listed = w.auditor.Listed[:min(len(w.auditor.Listed), listedBytesMax)] // for the next object
+	w.mu.Unlock()
 	suspect := ""
 	if len(found) > 0 {
 		suspect = found[len(found)-1].Name

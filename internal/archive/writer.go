@@ -57,10 +57,10 @@ func (w *writer) begin(ctx context.Context, last *header, h header) error {
 	h.Nonce, h.Name, h.Time, h.at = rand.Text(), w.Name, w.Clock.Now().UTC(), position{Epoch: 1}
 	if last != nil {
 		h.Snapshot, h.Restorable, h.Collected, h.at.Epoch = last.Snapshot, last.Restorable, last.Collected, last.at.Epoch+1
-		h.Step, h.Suspect = last.Step, last.Suspect
+		h.Step, h.Suspect, h.Listed = last.Step, last.Suspect, last.Listed
 	}
 	h.Retention, w.auditor = w.retention, audit.New(w.Bucket, identityName, h.Nonce)
-	if h.Suspect != "" {
+	if w.auditor.Listed = h.Listed; h.Suspect != "" {
 		w.auditor.Suspect(h.Suspect)
 	}
 	w.sent = time.Now()

@@ -48,6 +48,10 @@ type Object struct {
 // Auditor remembers where its samples continue, and which objects were unreadable. Probe may be called concurrently with
 // itself; other calls must not overlap.
 type Auditor struct {
+	// Listed is the name after which a pass without downloads continues to list its last prefix. Short-lived programs must
+	// hand it on, because they make no other passes.
+	Listed string
+
 	b                  bucket.Bucket
 	control            string
 	probed, downloaded uint64 // the hashes at which the samples continue
@@ -148,10 +152,10 @@ func (a *Auditor) download(ctx context.Context, o Object) error {
 }
 
 // Pass checks the objects that each yields, whose names have one of the sorted prefixes. It returns those that it finds
-// unreadable, by name, or an error if it cannot tell. Without download, it only lists ListedMax names, and probes.
+// unreadable, by name, or an error if it cannot tell. Without download, it only lists the next ListedMax names, and probes.
 func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield func(Object)) error, download bool) ([]*Unreadable, error) {
 	defer clear(a.fresh)
-	listed, end, err := a.list(ctx, prefixes, download)
+	listed, covers, err := a.list(ctx, prefixes, download)
 	if err != nil {
 		return nil, err
 	}
@@ -162,7 +166,7 @@ func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield f
 		if total += o.Size; a.bad[o.Name] != nil {
 			bad[o.Name] = a.bad[o.Name]
 		}
-		if _, ok := slices.BinarySearch(listed, h); !ok && (end == "" || o.Name < end) || bad[o.Name] != nil { // it may be newer than the listing
+		if _, ok := slices.BinarySearch(listed, h); !ok && covers(o.Name) || bad[o.Name] != nil { // it may be newer than the listing
 			suspects.add(h, o)
 			return
 		}
@@ -219,18 +223,32 @@ func (a *Auditor) afford(next []sampled, totalBytes int64) []sampled {
 	return next
 }
 
-// list returns the sorted hashes of the names with the prefixes. end is the first name that it has omitted, or "".
-func (a *Auditor) list(ctx context.Context, prefixes []string, all bool) (hashes []uint64, end string, err error) {
+// list returns the sorted hashes of names with the prefixes. covers reports whether a name is in the ranges that it has listed.
+func (a *Auditor) list(ctx context.Context, prefixes []string, all bool) (hashes []uint64, covers func(string) bool, err error) {
 	defer func() { slices.Sort(hashes) }()
-	for _, prefix := range prefixes {
-		for name, err := range bucket.Names(ctx, a.b, prefix, "") {
+	var after, end string // of the last prefix; the first name that is omitted
+	covers = func(name string) bool {
+		return (end == "" || name < end) && (name < prefixes[len(prefixes)-1] || name > after)
+	}
+	for i, prefix := range prefixes {
+		rotates := !all && i == len(prefixes)-1
+		if rotates {
+			after = a.Listed
+		}
+		for name, err := range bucket.Names(ctx, a.b, prefix, after) {
 			if err != nil || !all && len(hashes) == ListedMax {
-				return hashes, name, err
+				end = name
+				return hashes, covers, err
 			}
-			hashes = append(hashes, xxhash.Sum64String(name))
+			if hashes = append(hashes, xxhash.Sum64String(name)); rotates && len(hashes) == ListedMax {
+				a.Listed = name
+			}
+		}
+		if rotates {
+			a.Listed = ""
 		}
 	}
-	return hashes, "", nil
+	return hashes, covers, nil
 }
 
 // sample selects the size objects whose hashes follow from, wrapping around.

@@ -105,7 +105,7 @@ func TestEveryObjectHasItsTurn(t *testing.T) {
 	})
 }
 
-func TestOnlyAPassWithDownloadsListsEverything(t *testing.T) {
+func TestPassesWithoutDownloadsListInTurns(t *testing.T) {
 	s := newSet(t, ListedMax+1000, 1, false)
 	pass := func(download bool) []*Unreadable {
 		found, err := s.auditor.Pass(t.Context(), []string{"o/"}, func(yield func(Object)) error {
@@ -121,6 +121,9 @@ func TestOnlyAPassWithDownloadsListsEverything(t *testing.T) {
 		require.NoError(t, s.Delete(t.Context(), name))
 	}
 	require.Len(t, pass(false), 1)
-	require.Len(t, pass(true), 2)
 	require.Len(t, pass(false), 2)
+	require.Empty(t, s.auditor.Listed)
+	require.NoError(t, s.Delete(t.Context(), "o/9998"))
+	require.Len(t, pass(true), 3)
+	require.Len(t, pass(false), 3)
 }

@@ -142,6 +142,39 @@ func TestStartDoesNotListAllSegments(t *testing.T) {
 	})
 }
 
+// preceded lists 25,000 further segments before the real ones.
+type preceded struct{ leat.Bucket }
+
+func (b preceded) List(ctx context.Context, prefix string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for i := 0; prefix == "segments/" && i < 25_000; i++ {
+			if !yield(fmt.Sprintf("segments/%020d/%020d-%016x", 0, i, i), nil) {
+				return
+			}
+		}
+		b.Bucket.List(ctx, prefix)(yield)
+	}
+}
+
+func TestShortRunsListAllSegmentsInTurns(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, _ := tiered(t, b, 10, 3000)
+		m.stop()
+		m.remote.Bucket = preceded{m.bucket}
+		listed := 0
+		m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error {
+			if r.Name == "segments/" {
+				listed++
+			}
+			return nil
+		})
+		for _, want := range []int{0, 0, 1, 1} {
+			m.start().stop()
+			require.Equal(t, want, listed)
+		}
+	})
+}
+
 var tricklePause = flag.Duration("leat.trickle", 10*time.Second, "the time between the records of TestCostOfATrickle")
 
 // TestCostOfATrickle is a benchmark of a month on virtual time, which needs a testing.T. The upload's interval is scaled with
