@@ -106,7 +106,8 @@ func (t *Target) checkEmpty(others bool) error {
 	return nil
 }
 
-// locked calls fn with the directory locked, and empty apart from unfinishedDir. That stays if fn was only interrupted.
+// locked calls fn with the directory locked, and empty apart from unfinishedDir. That stays if fn was only interrupted,
+// or has found the writer running.
 func (t *Target) locked(ctx context.Context, others bool, fn func() error) (err error) {
 	if err := t.checkEmpty(others); err != nil {
 		return err
@@ -119,7 +120,7 @@ func (t *Target) locked(ctx context.Context, others bool, fn func() error) (err 
 	if err := t.checkEmpty(others); err != nil {
 		return err
 	}
-	if err = fn(); err != nil && (ctx.Err() != nil || errors.Is(err, store.ErrRemote) && !isLost(err)) {
+	if err = fn(); err != nil && (ctx.Err() != nil || errors.Is(err, ErrFenced) || errors.Is(err, store.ErrRemote) && !isLost(err)) {
 		return err
 	}
 	return errors.Join(err, inuse.Retrying(t.FS).RemoveAll(t.path(unfinishedDir)))

@@ -127,3 +127,17 @@ func TestRestoreOfManySmallLogObjects(t *testing.T) {
 		require.Less(t, time.Since(began), 25*time.Second)
 	})
 }
+
+func TestRejectedSuccessorKeepsItsDownload(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		backedUp(t, b)
+		old, next, link := keeper(t, b).start(), keeper(t, b), &brittle{Bucket: b}
+		end := old.write(1, 100)
+		next.remote.Bucket = link
+		defer old.keepWriting(25, 2*time.Second, old.stop)()
+		require.ErrorIs(t, next.open(), leat.ErrFenced)
+		link.bytes.Store(0)
+		require.Equal(t, end+25, next.start().end("s"))
+		require.Less(t, link.bytes.Load(), int64(1<<20))
+	})
+}
