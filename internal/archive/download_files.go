@@ -32,6 +32,15 @@ func (d *download) files(ctx context.Context) error {
 			return err
 		}
 	}
+	if !d.at.IsZero() {
+		f, err := d.fs.OpenReadWrite(d.fs.PathJoin(d.dir, chosenName), "restore")
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(f.Sync(), f.Close()); err != nil {
+			return err
+		}
+	}
 	kept, err := d.prune(d.dir, sizes)
 	if err != nil {
 		return err
@@ -64,7 +73,7 @@ func (d *download) prune(dir string, sizes map[string]int64) (kept int64, err er
 		path, size := d.fs.PathJoin(dir, name), int64(0)
 		info, err := d.fs.Stat(path)
 		switch {
-		case err != nil, name == spoolName:
+		case err != nil, name == spoolName, name == chosenName && !d.at.IsZero():
 		case info.IsDir():
 			size, err = d.prune(path, sizes)
 		case info.Size() == 0 || info.Size() > sizes[path]:

@@ -23,6 +23,8 @@ const (
 	unfinishedDir = "restore.unfinished"
 	finishedDir   = "restore.finished"
 	lockName      = "LOCK"
+	// chosenName is an empty file in unfinishedDir while a given time is restored.
+	chosenName = "time-chosen"
 )
 
 // lostFilesMax is the number of unreadable files from which a restore tries no older snapshot.
@@ -190,7 +192,7 @@ func (t *Target) moveUp() error {
 		return err
 	}
 	for _, name := range names {
-		if name == lockName || name == spoolName {
+		if name == lockName || name == spoolName || name == chosenName {
 			continue
 		}
 		// After a power loss, a file may be in both directories.

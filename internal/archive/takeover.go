@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -94,6 +95,10 @@ func (o *Options) awaitSilence(ctx context.Context, head *header) error {
 func Prepare(ctx context.Context, o Options, t Target, readOnly bool) error {
 	if exists, err := t.hasStore(); exists || err != nil {
 		return err
+	}
+	if _, err := t.FS.Stat(t.FS.PathJoin(t.Dir, unfinishedDir, chosenName)); err == nil {
+		return &engine.DirectoryError{Dir: t.Dir, Rule: "the restore of an earlier time is running or was interrupted; repeat that restore, " +
+			"or empty the directory to get the newest state"}
 	}
 	return t.locked(ctx, true, func() error {
 		s := &successor{Options: &o}

@@ -141,3 +141,22 @@ func TestRejectedSuccessorKeepsItsDownload(t *testing.T) {
 		require.Less(t, link.bytes.Load(), int64(1<<20))
 	})
 }
+
+func TestOpenDoesNotCompleteAnEarlierTimeWithTheNewest(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, c, ends := keeper(t, b).start(), keeper(t, b), moments{}
+		ends.write(m, 1)
+		m.write(1, 100)
+		m.stop()
+		for at, want := range ends {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			target := archive.Target{FS: c.disk.FS(), Dir: dataDir, Progress: func(archive.Progress) { cancel() }}
+			require.ErrorIs(t, archive.Restore(ctx, b, target, at), context.Canceled)
+			c.remote.TakeOver = true
+			require.ErrorContains(t, c.open(), "repeat that restore")
+			require.NoError(t, c.restore(at))
+			require.Equal(t, want, c.start().end("s"))
+		}
+	})
+}
