@@ -9,8 +9,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/leatlog/leat/internal/store/volume"
 )
 
 // TestWALPreallocationIsSmall checks the files' allocated blocks, which their sizes do not show.
@@ -35,7 +33,7 @@ func TestWALPreallocationIsSmall(t *testing.T) {
 		return bytes
 	}
 	appendTo(t, p, sealed(t, -1, -1, -1, 0, "a"))
-	require.Less(t, taken(), int64(3*volume.WALStepBytes))
+	require.Less(t, taken(), int64(512<<10))
 	for range 30 {
 		appendTo(t, p, sealed(t, -1, -1, -1, 0, string(make([]byte, 1<<20))))
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// WALStepBytes is the preallocation increment of write-ahead log files.
-const WALStepBytes = 4 << 20
+// A write-ahead log file is preallocated by its current size, clamped to these bounds.
+const minWALStepBytes, maxWALStepBytes = 64 << 10, 4 << 20
 
 // logStepFS preallocates write-ahead log files incrementally. Pebble would preallocate a full
 // memtable's size for each file and keep several for recycling, so a Log with a few records would
@@ -72,7 +72,7 @@ func (*logFile) Preallocate(int64, int64) error { return nil }
 func (l *logFile) Write(p []byte) (int, error) {
 	if need := l.end + int64(len(p)); need > l.taken {
 		from := l.taken
-		step := l.v.Scaled(WALStepBytes, 16)
+		step := l.v.Scaled(min(max(from, minWALStepBytes), maxWALStepBytes), 16)
 		l.taken = (need/step + 1) * step
 		// Both calls are only optimizations. If the disk is full, the write reports it.
 		_ = l.File.Preallocate(from, l.taken-from)
