@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/policy"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/store"
@@ -79,8 +80,14 @@ type Config struct {
 	// Health, if not nil, reports the Log's state to probes, from before Open returns.
 	Health *Health
 
+	// MemoryBudget is the memory, in bytes, from which the sizes of all buffers and caches derive; explicit sizes still
+	// apply. The documented defaults are those for 256 MiB. A smaller budget scales them down, and the rest of a larger
+	// one goes to the block cache. It is not a limit on the process; see docs/reference/capacity.md.
+	//
+	// The minimum is 16 MiB. The default is a quarter of the lower of GOMEMLIMIT and the cgroup's limit, up to 256 MiB.
+	MemoryBudget int64
 	// CacheBytes is the size of the block cache. Table row lookups use up to half of it. Default 32
-	// MiB.
+	// MiB. If it is set, the cache keeps its contents while the Log is idle.
 	CacheBytes int64
 	// TailCacheBytes is the size of the cache of recent batches, which serves consumers that are
 	// caught up. Default 32 MiB.
@@ -210,6 +217,8 @@ func (c Config) validate() error {
 		return bad("Dir", "", "must name a directory, or InMemory must be set")
 	case c.Dir != "" && c.InMemory:
 		return bad("Dir", c.Dir, "must be empty when InMemory is set")
+	case c.MemoryBudget != 0 && c.MemoryBudget < int64(memory.Min):
+		return bad("MemoryBudget", number(c.MemoryBudget), "must be at least 16 MiB")
 	case c.CacheBytes < 0:
 		return bad("CacheBytes", number(c.CacheBytes), "must not be negative")
 	case c.TailCacheBytes < 0:

@@ -92,9 +92,9 @@ type groupConfig struct {
 	failures process.Policy
 }
 
-func defaultGroupConfig() groupConfig {
+func (l *Log) defaultGroupConfig() groupConfig {
 	o := member.DefaultOptions()
-	return groupConfig{consumer: consumerConfig{Options: o.Consumer, start: Earliest}, member: o}
+	return groupConfig{consumer: l.newConsumerConfig(o.Consumer), member: o}
 }
 
 func (c *groupConfig) validate() error {

@@ -43,7 +43,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	if err := l.engine.CheckCommit(ctx); err != nil {
 		return public(err)
 	}
-	cfg, err := checkJoin(group, topics, opts)
+	cfg, err := l.checkJoin(group, topics, opts)
 	if err != nil {
 		return public(err)
 	}

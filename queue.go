@@ -208,7 +208,7 @@ func (l *Log) initQueues(e engine.Engine) {
 		Access: l.accessCache, Calls: l.calls, Logger: l.cfg.Logger, IsTooLarge: isTooLarge})
 	l.workers = worker.NewSet(worker.Options{Topics: l.admin, Admin: l.queueAdmin, Queues: e, Configs: e, Leads: e.Leads,
 		Clustered: l.cfg.Cluster != nil, Updates: l.updates, Calls: l.calls, Callouts: &l.callouts, Labels: &l.labels, Clock: l.cfg.Clock,
-		Logger: l.cfg.Logger, Panicked: l.callbackPanicked, SetHandles: setJobHandles})
+		Logger: l.cfg.Logger, Memory: l.store.Memory(), Panicked: l.callbackPanicked, SetHandles: setJobHandles})
 }
 
 func (l *Log) newSharePartitions(e engine.Engine) *queueadmin.SharePartitions {
@@ -217,7 +217,7 @@ func (l *Log) newSharePartitions(e engine.Engine) *queueadmin.SharePartitions {
 
 // newShareManager is called before the engine exists. The Manager calls its functions only after initQueues.
 func (l *Log) newShareManager() *share.Manager {
-	return share.NewManager(share.Options{Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels,
+	return share.NewManager(share.Options{Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels, Memory: l.store.Memory(),
 		Config: func(group string) (share.Config, <-chan struct{}) { return queueconfig.ForShare(l.engine, group) },
 		MoveDead: func(ctx context.Context, from *share.Replica, m queue.Member, dead []queue.Delivery) error {
 			return l.deadLetters.Move(ctx, from, m, dead)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/archive"
 	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/remote"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -264,11 +265,11 @@ type RemoteMetrics struct {
 	BackupInterrupted bool
 }
 
-func (l *Log) newRemote() (*remote.Service, error) {
+func (l *Log) newRemote(budget memory.Budget) (*remote.Service, error) {
 	cfg := &l.cfg
 	return remote.New(remote.Options{Config: cfg.Remote.internal(), Clustered: cfg.Cluster != nil, FS: cfg.Machine.FS, Dir: cfg.Dir,
 		Clock: cfg.Clock, Guard: l.clock, Logger: cfg.Logger, Labels: &l.labels, Calls: l.calls, RetentionInterval: cfg.RetentionCheckInterval,
-		EndBackup: cfg.EndBackup,
+		EndBackup: cfg.EndBackup, Memory: budget,
 		OnFailure: func(err error, lag time.Duration) {
 			if h := cfg.Hooks.BackupFailed; h != nil {
 				l.hook(func() { h(err, lag) })

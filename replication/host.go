@@ -23,8 +23,8 @@ func (n *Node) openHost(fs *raftFS) (*dragonboat.NodeHost, error) {
 		RaftAddress:       n.cfg.Transport.Addr(),
 		RaftEventListener: listener{n},
 		// Messages beyond these limits are dropped and resent.
-		MaxSendQueueSize:    64 << 20,
-		MaxReceiveQueueSize: 64 << 20,
+		MaxSendQueueSize:    uint64(scaleQueue(n.cfg.Store, 64<<20)),
+		MaxReceiveQueueSize: uint64(scaleQueue(n.cfg.Store, 64<<20)),
 		Expert: config.ExpertConfig{
 			LogDBFactory: logDBFactory{n.logs},
 			TransportFactory: transportFactory{

@@ -112,7 +112,7 @@ func (c Config) withDefaults() Config {
 		c.LogTailEntries = DefaultLogTailEntries
 	}
 	if c.MaxUnappliedBytes == 0 {
-		c.MaxUnappliedBytes = DefaultMaxUnappliedBytes
+		c.MaxUnappliedBytes = scaleQueue(c.Store, DefaultMaxUnappliedBytes)
 	}
 	if c.ProposeTimeout == 0 {
 		c.ProposeTimeout = DefaultProposeTimeout
@@ -121,6 +121,14 @@ func (c Config) withDefaults() Config {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	return c
+}
+
+// scaleQueue adapts the default size of a queue of entries to the memory budget of s, which may be nil.
+func scaleQueue(s *store.Store, bytes int) int {
+	if s == nil {
+		return bytes
+	}
+	return max(s.Memory().Scale(bytes), 2*DefaultMaxFrameBytes)
 }
 
 func (c *Config) validate() error {

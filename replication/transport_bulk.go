@@ -45,7 +45,7 @@ func (r *raftTransport) connectPeer(ctx context.Context, addr string) (raftio.IC
 		cancel()
 		return nil, err
 	}
-	return &peerConn{main: main, cancel: cancel}, nil
+	return &peerConn{main: main, queue: entryQueue{limit: scaleQueue(r.store, queuedBytesMax)}, cancel: cancel}, nil
 }
 
 func (p *peerConn) Close() {
@@ -104,6 +104,8 @@ func entryBytes(messages ...pb.Message) (n int) {
 // entryQueue holds Replicate messages, in order for each follower. The followers take turns, so that a busy shard
 // does not delay the others.
 type entryQueue struct {
+	limit int // queuedBytesMax, scaled
+
 	mu       sync.Mutex
 	streams  []*entryStream // with messages that are queued or being written; drain runs while there are any
 	bytes    int
@@ -142,9 +144,9 @@ func (q *entryQueue) admit(messages []pb.Message) (_ []pb.Message, quiet time.Du
 		}
 		s := q.streamLocked(&m)
 		if s == nil { // a shard without a backlog must not lose its few entries
-			return q.bytes >= queuedBytesMax && entryBytes(m) >= bulkBytes
+			return q.bytes >= q.limit && entryBytes(m) >= bulkBytes
 		}
-		return q.bytes >= queuedBytesMax || s.term == m.Term && m.LogIndex < s.end
+		return q.bytes >= q.limit || s.term == m.Term && m.LogIndex < s.end
 	}), 0, q.err
 }
 

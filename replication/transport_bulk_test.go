@@ -19,7 +19,7 @@ func entriesAfter(shard, index, n uint64, cmd []byte) pb.Message {
 }
 
 func TestEntryQueueShardsTakeTurns(t *testing.T) {
-	var q entryQueue
+	q := entryQueue{limit: queuedBytesMax}
 	heartbeat := pb.Message{Type: pb.Heartbeat, ShardID: 1}
 	others, idle := q.push([]pb.Message{entriesAfter(1, 10, 5, make([]byte, turnBytes/2)), heartbeat, entriesAfter(1, 15, 0, nil), entriesAfter(2, 7, 1, nil)})
 	require.True(t, idle)
@@ -36,7 +36,7 @@ func TestEntryQueueShardsTakeTurns(t *testing.T) {
 }
 
 func TestEntryQueueAdmits(t *testing.T) {
-	var q entryQueue
+	q := entryQueue{limit: queuedBytesMax}
 	admits := func(m pb.Message) bool {
 		kept, _, err := q.admit([]pb.Message{m})
 		require.NoError(t, err)

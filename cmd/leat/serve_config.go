@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/properties"
 )
 
@@ -39,6 +40,7 @@ type serveConfig struct {
 	groups             leat.GroupsConfig
 	maintenance        serveMaintenance
 
+	memoryBudget                              byteSize
 	cacheBytes, tailCacheBytes, memTableBytes byteSize
 	limits                                    leat.KafkaLimits
 	requestBytes, fetchBytes, memoryBytes     byteSize
@@ -124,6 +126,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.Var((*retentionFlag)(&c.groups.OffsetsRetention), "offsets-retention", "`time` for which the offsets of an empty group are kept, or forever (default 168h)")
 	f.DurationVar(&c.transactionTimeout, "max-transaction-timeout", 0, "longest transaction timeout that a producer may request (default 1h)")
 	c.maintenance.addFlags(f)
+	f.Var(&c.memoryBudget, "memory-budget", "memory from which the default sizes of buffers and caches derive, at least 16MiB (default a quarter of GOMEMLIMIT or of the cgroup's limit, at most 256MiB)")
 	f.Var(&c.cacheBytes, "cache-bytes", "size of the block cache (default 32MiB)")
 	f.Var(&c.tailCacheBytes, "tail-cache-bytes", "size of the cache of the newest batches, for consumers that keep up (default 16MiB)")
 	f.Var(&c.memTableBytes, "memtable-bytes", "size of a memtable, of which up to four exist (default 16MiB)")
@@ -169,7 +172,8 @@ func (c *serveConfig) logConfig(logger *slog.Logger) (leat.Config, error) {
 	cfg := leat.Config{
 		Dir: c.dir, InMemory: c.inMemory, AutoCreateTopics: c.autoCreateTopics, Logger: logger, Groups: c.groups,
 		DisableTopicDeletion: !c.deleteTopics, MaxTransactionTimeout: c.transactionTimeout, ResetDeletionPolicy: c.maintenance.resetPolicy,
-		CacheBytes: int64(c.cacheBytes), TailCacheBytes: int64(cmp.Or(c.tailCacheBytes, serveTailCacheBytes)), MemTableBytes: int64(c.memTableBytes),
+		MemoryBudget: int64(c.memoryBudget), CacheBytes: int64(c.cacheBytes), MemTableBytes: int64(c.memTableBytes),
+		TailCacheBytes:         cmp.Or(int64(c.tailCacheBytes), int64(memory.Resolve(int64(c.memoryBudget)).Scale(serveTailCacheBytes))),
 		RetentionCheckInterval: c.maintenance.retentionInterval, CompactionInterval: c.maintenance.compactionInterval,
 		CompactionBytesPerSecond: int64(c.maintenance.compactionRate), ScrubBytesPerSecond: int64(c.maintenance.scrubRate), ProducerIDExpiration: c.maintenance.producerIDExpiration,
 	}

@@ -22,6 +22,8 @@ import (
 const (
 	// bufferBytes and pinnedBytes are store.TapOptions.BufferBytes and ValueBytes.
 	bufferBytes, pinnedBytes = 64 << 20, 1 << 30
+	// bufferBytesMin holds the largest commit while the previous one is uploaded, under any memory budget.
+	bufferBytesMin = 12 << 20
 	// objectBytes is the size at which a log object takes no further commit.
 	objectBytes = 16 << 20
 	// snapshotLogBytes is the size of the log after which a snapshot is due.
@@ -119,7 +121,8 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 	if b.state, err = loadState(s); err != nil {
 		return nil, err
 	}
-	b.tap = s.NewTap(store.TapOptions{BufferBytes: bufferBytes, ValueBytes: pinnedBytes, FullBytes: objectBytes})
+	b.tap = s.NewTap(store.TapOptions{BufferBytes: int64(max(s.Memory().Scale(bufferBytes), bufferBytesMin)), ValueBytes: pinnedBytes,
+		FullBytes: int64(s.Memory().Scale(objectBytes))})
 	trying, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timeout := time.AfterFunc(openTimeout, func() { cancel(context.DeadlineExceeded) })
@@ -318,7 +321,7 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 		return err
 	}
 	for b.run.shipped < upTo {
-		buf, taken, err := b.tap.Take(append(b.buf[:0], make([]byte, headerBytesMax)...), upTo, objectBytes)
+		buf, taken, err := b.tap.Take(append(b.buf[:0], make([]byte, headerBytesMax)...), upTo, b.store.Memory().Scale(objectBytes))
 		if b.buf = buf; err != nil || taken.Last == taken.After {
 			break // the Tap has paused, and tells why
 		}
@@ -335,7 +338,7 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 			b.confirm(taken.Last, b.run.time)
 		}
 	}
-	if len(b.buf) < cap(b.buf)/4 || cap(b.buf) > 2*objectBytes {
+	if len(b.buf) < cap(b.buf)/4 || cap(b.buf) > 2*b.store.Memory().Scale(objectBytes) {
 		b.buf = nil
 	}
 	return b.remember(b.w.Load())

@@ -160,7 +160,7 @@ func (c *Consumer) fillLocked(max int) ([]produce.Record, error) {
 		}
 		if !r.p.position.CompareAndSwap(int64(r.at), int64(r.next)) {
 			rs = rs[:n] // a Records loop has delivered them
-		} else if c.decompressed >= decompressedBytesMax {
+		} else if c.decompressed >= c.env.Memory.Scale(decompressedBytesMax) {
 			break
 		}
 	}

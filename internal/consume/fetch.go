@@ -231,7 +231,7 @@ func (pc *fetchBuffer) decode(c *Consumer, dst []produce.Record, limit int) ([]p
 	n := len(dst)
 	for len(dst) < limit && pc.failure == nil {
 		if !pc.open {
-			if pc.batch == len(pc.fetch.Batches) || len(dst) > n && c.decompressed >= decompressedBytesMax {
+			if pc.batch == len(pc.fetch.Batches) || len(dst) > n && c.decompressed >= c.env.Memory.Scale(decompressedBytesMax) {
 				break
 			}
 			pc.openBatch(c, pc.fetch.Batches[pc.batch])

@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/memory"
 )
 
 // Env holds the parts of a Log that its consumers share.
@@ -18,6 +19,7 @@ type Env struct {
 	Calls   *calls.Gate
 	Logger  *slog.Logger
 	Metrics *Metrics
+	Memory  memory.Budget
 }
 
 // Metrics counts the reads of a Log. A fetch, poll or run updates it once, whatever its number of records.

@@ -17,7 +17,7 @@ type spaceWaiter struct {
 // hasSpaceLocked reports whether bytes more can be accepted: the buffer has space for them, and the
 // callback backlog does not exceed the buffer size.
 func (p *Producer) hasSpaceLocked(bytes int64) bool {
-	return p.buffered+bytes <= p.BufferBytes && !p.backlogLocked()
+	return (p.buffered+bytes <= p.BufferBytes || p.buffered == 0) && !p.backlogLocked()
 }
 
 // backlogLocked reports whether the callback backlog exceeds the buffer size.

@@ -48,6 +48,7 @@ var Settings = []Setting{
 	{Field: "ProducerIDExpiration", Flag: "producer-id-expiration", Name: "producer.id.expiration.ms", Unit: "ms",
 		Type: Int, Doc: "How long the sequence state of an inactive producer is retained."},
 	{Field: "MaxTransactionTimeout", Flag: "max-transaction-timeout", Name: "transaction.max.timeout.ms", Unit: "ms"},
+	{Field: "MemoryBudget", Flag: "memory-budget"},
 	{Field: "CacheBytes", Flag: "cache-bytes"},
 	{Field: "TailCacheBytes", Flag: "tail-cache-bytes"},
 	{Field: "MemTableBytes", Flag: "memtable-bytes"},

@@ -23,6 +23,7 @@ import (
 	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/statelog"
 	"github.com/leatlog/leat/internal/store"
@@ -99,6 +100,7 @@ type Options struct {
 	Logger    *slog.Logger
 	Labels    *goroutine.Labels
 	Calls     *calls.Gate
+	Memory    memory.Budget
 	// RetentionInterval is as in maintenance.Options. Tiering follows it, but runs at least every tierInterval.
 	RetentionInterval time.Duration
 	// OnFailure is archive.Source.OnFailure.
@@ -145,7 +147,7 @@ func New(o Options) (*Service, error) {
 		s.o.Logger = o.Logger.With("bucket", named.String())
 	}
 	s.writer, s.faults = o.Config.Options(s.o.Dir, o.Clock, s.o.Logger), statelog.New(s.o.Logger, o.Clock)
-	s.cache = segments.NewCache(s.writer.Bucket, s.faults)
+	s.cache = segments.NewCache(s.writer.Bucket, o.Memory, s.faults)
 	return s, nil
 }
 
@@ -155,6 +157,14 @@ func (s *Service) Segments() store.Segments {
 		return nil
 	}
 	return s.cache
+}
+
+// ReleaseIdle is segments.Cache.ReleaseIdle.
+func (s *Service) ReleaseIdle() (bytes int64) {
+	if s.cache == nil {
+		return 0
+	}
+	return s.cache.ReleaseIdle()
 }
 
 // Prepare restores the directory of a standalone Log if it is empty, and finishes an interrupted restore.

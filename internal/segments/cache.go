@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/statelog"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -19,6 +20,8 @@ const (
 	// CacheBytes bounds the segments in memory, including those being downloaded. A larger segment has the cache
 	// to itself.
 	CacheBytes = 64 << 20
+	// cacheBytesMin lets one segment be read while the next is downloaded, under any memory budget.
+	cacheBytesMin = 3 * store.SegmentBytes
 	// entryBytesMin is the least that a segment counts for, which bounds the concurrent downloads.
 	entryBytesMin = 1 << 20
 	// holdTime is how long an unfinished segment stays after its download or last use, although a reader is blocked.
@@ -44,6 +47,7 @@ const (
 // The partitions of a slow queue look like separate blocked readers, so refetchInterval limits how often they take turns.
 type Cache struct {
 	b      bucket.Bucket
+	limit  int // CacheBytes, scaled
 	faults *statelog.Log
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
@@ -105,8 +109,8 @@ const never = time.Duration(math.MaxInt64)
 func (e *entry) size() int { return max(int(e.segment.Size), entryBytesMin) }
 
 // NewCache returns an empty Cache, which must be closed.
-func NewCache(b bucket.Bucket, faults *statelog.Log) *Cache {
-	c := &Cache{b: b, faults: faults, entries: make(map[key]*entry), evicted: make(map[key]bool)}
+func NewCache(b bucket.Bucket, budget memory.Budget, faults *statelog.Log) *Cache {
+	c := &Cache{b: b, limit: max(budget.Scale(CacheBytes), cacheBytesMin), faults: faults, entries: make(map[key]*entry), evicted: make(map[key]bool)}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
@@ -194,7 +198,7 @@ func (c *Cache) Prefetch(id base.PartitionID, s layout.Segment) {
 			held += o.size()
 		}
 	}
-	if held <= CacheBytes/2 {
+	if held <= c.limit/2 {
 		c.entries[e.key], c.waiting = e, append(c.waiting, e)
 		c.admitLocked(abandonTime)
 	}
@@ -210,6 +214,20 @@ func (c *Cache) Done(id base.PartitionID, s layout.Segment) {
 	}
 }
 
+// ReleaseIdle evicts the idle segments that are finished or abandoned, and returns their size.
+func (c *Cache) ReleaseIdle() (bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, e := range slices.Clone(c.admitted) {
+		if now := time.Now(); now.Sub(e.used) >= memory.IdleTime && e.spent(now, abandonTime) {
+			bytes += int64(len(e.data))
+			c.evictLocked(e)
+		}
+	}
+	c.admitLocked(never)
+	return bytes
+}
+
 // admitLocked starts the waiting downloads for which there is memory, apart from segments that are spent after idle.
 func (c *Cache) admitLocked(idle time.Duration) {
 	for len(c.waiting) > 0 && c.admitFirstLocked(idle) {
@@ -218,7 +236,7 @@ func (c *Cache) admitLocked(idle time.Duration) {
 
 func (c *Cache) admitFirstLocked(idle time.Duration) bool {
 	e := c.waiting[0]
-	for c.bytes > 0 && c.bytes+e.size() > CacheBytes {
+	for c.bytes > 0 && c.bytes+e.size() > c.limit {
 		victim := c.victimLocked(idle)
 		if victim == nil {
 			return false

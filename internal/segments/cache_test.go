@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/statelog"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/layout"
@@ -27,7 +28,7 @@ type cacheFixture struct {
 func withCache(t *testing.T, fn func(t *testing.T, f *cacheFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		b := bucket.Dir(t.TempDir())
-		f := &cacheFixture{Cache: NewCache(b, statelog.New(slog.New(slog.DiscardHandler), base.SystemClock{}))}
+		f := &cacheFixture{Cache: NewCache(b, memory.Default, statelog.New(slog.New(slog.DiscardHandler), base.SystemClock{}))}
 		defer f.Close()
 		for i := range CacheBytes/entryBytesMin + 1 {
 			s, err := Putter(b, false)(t.Context(), 1, base.Offset(i+1), []byte{byte(i)})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -51,6 +52,7 @@ type Options struct {
 	Clock  base.Clock
 	Logger *slog.Logger
 	Labels *goroutine.Labels
+	Memory memory.Budget
 	// Config returns a group's settings, and a channel that is closed when they may have changed.
 	Config func(group string) (Config, <-chan struct{})
 	// MoveDead produces dead letters in transactions that accept them as member m. After an error,
@@ -77,7 +79,7 @@ type Manager struct {
 
 // NewManager returns a Manager, which must be closed.
 func NewManager(o Options) *Manager {
-	m := &Manager{opts: o, steady: base.Steady(o.Clock), readAhead: newReadAhead(readAheadBytes),
+	m := &Manager{opts: o, steady: base.Steady(o.Clock), readAhead: newReadAhead(o.Memory.Scale(readAheadBytes)),
 		partitions: make(map[base.PartitionID]map[string]*partition)}
 	m.epoch = m.steady()
 	m.ctx, m.cancel = context.WithCancel(context.Background())

@@ -296,7 +296,7 @@ func (p *Partition) publishBatch(b tailBatch, h *recordbatch.Header) {
 	p.mu.Unlock()
 	p.bytes.Add(int64(len(b.bytes)))
 	p.records.Add(int64(h.NumRecords))
-	p.store.counters.tailBytes.Store(p.store.tail.added(p, b))
+	p.store.tail.added(p, b)
 	p.store.counters.appendedBatches.Add(1)
 	p.store.counters.appendedRecords.Add(int64(h.NumRecords))
 	p.store.counters.appendedBytes.Add(int64(len(b.bytes)))

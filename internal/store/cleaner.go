@@ -214,7 +214,7 @@ func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 		edits = append(edits, e)
 		written += int64(len(out))
 		next = b.header.NextOffset()
-		return read < c.chunkBytes && written < p.store.volume.Scaled(chunkWriteBytes, 16) && len(edits) < chunkEdits && c.rows.bytes < chunkReadBytes, nil
+		return read < c.chunkBytes && written < p.store.volume.Scaled(chunkWriteBytes, 16) && len(edits) < chunkEdits && c.rows.bytes < p.store.opts.Memory.Scale(chunkReadBytes), nil
 	})
 	c.stats.BytesRead += read
 	if err != nil {

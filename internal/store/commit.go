@@ -384,7 +384,7 @@ func (p *batchPool) put(b *pebble.Batch) {
 	}
 }
 
-// close releases the pooled batches. Call it before closing the database.
+// close releases the pooled batches. The pool remains usable. Call it before closing the database.
 func (p *batchPool) close() (err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -43,7 +43,7 @@ type CompactOptions struct {
 	DeleteRetention time.Duration
 	// MemoryBytes limits the key map (log.cleaner.dedupe.buffer.size), which uses 36 bytes per key.
 	// More keys are spilled to temporary files, whose buffers take up to a quarter as much again. The
-	// map exceeds the limit if a single batch requires it. Default 32 MiB.
+	// map exceeds the limit if a single batch requires it. Default 32 MiB, scaled by Options.Memory.
 	MemoryBytes int64
 	// Pace, if not nil, is called with the statistics so far after every few MiB of I/O. It may block
 	// to limit the rate, which delays nothing but the compaction and Close. Its error ends the compaction.
@@ -61,9 +61,6 @@ func (o CompactOptions) withDefaults(c base.Clock) CompactOptions {
 	if o.clock = clockguard.At(o.Now); o.Guard != nil {
 		o.clock = o.Guard.Read()
 		o.Now = o.clock.Reached
-	}
-	if o.MemoryBytes <= 0 {
-		o.MemoryBytes = defaultCompactMemoryBytes
 	}
 	return o
 }
@@ -123,7 +120,10 @@ type CompactStats struct {
 func (p *Partition) Compact(ctx context.Context, o CompactOptions) (CompactStats, error) {
 	p.compaction.Lock()
 	defer p.compaction.Unlock()
-	clock := p.store.opts.Clock
+	clock, budget := p.store.opts.Clock, p.store.opts.Memory
+	if o.MemoryBytes <= 0 {
+		o.MemoryBytes = int64(budget.Scale(defaultCompactMemoryBytes))
+	}
 	c := &cleaner{
 		p: p, o: o.withDefaults(clock),
 		now:        func() int64 { return o.withDefaults(clock).Now },

@@ -14,7 +14,6 @@ type counters struct {
 	tailHits         atomic.Int64
 	tailMisses       atomic.Int64
 	scrubbedBytes    atomic.Int64
-	tailBytes        atomic.Int64
 	rowKeysScanned   atomic.Uint64
 	partitionsOpened atomic.Int64
 	commits          base.Histogram
@@ -77,7 +76,7 @@ func (s *Store) Metrics() Metrics {
 		AppendedBytes:   s.counters.appendedBytes.Load(),
 	}
 	m.CommitLatency, m.CommitLatencySum = s.counters.commits.Read()
-	m.TailBytes = s.counters.tailBytes.Load()
+	m.TailBytes = s.tail.bytes.Load()
 	m.TailHits = s.counters.tailHits.Load()
 	m.TailMisses = s.counters.tailMisses.Load()
 	m.BlobReferences = s.blobs.References()

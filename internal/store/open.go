@@ -79,13 +79,14 @@ func Open(opts Options) (_ *Store, err error) {
 	s.garbage.emptied = s.partitionEmptied
 	s.committer.idle.L = &s.committer.mu
 	s.rows.init()
+	s.rowChanges.budget = opts.Memory
 	db, err := s.openDB()
 	if err != nil {
 		return nil, err
 	}
 	s.db = db
-	s.committer.batches = &batchPool{db: db, spareMax: maxCommitsInFlight, bytesMax: 4 * maxCommitBytes}
-	s.direct = &batchPool{db: db, spareMax: maxSpareDirect, bytesMax: maxSpareDirectBytes}
+	s.committer.batches = &batchPool{db: db, spareMax: maxCommitsInFlight, bytesMax: opts.Memory.Scale(4 * maxCommitBytes)}
+	s.direct = &batchPool{db: db, spareMax: maxSpareDirect, bytesMax: opts.Memory.Scale(maxSpareDirectBytes)}
 	// Steps that delete data must follow the format check.
 	for _, step := range []func() error{s.diskErr, s.repairSettings, s.checkFormat, s.watcher.Start, s.diskErr, s.findLostValueFiles, s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables, s.measureBlobs} {
 		if err := step(); err != nil {
@@ -165,7 +166,8 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	o := s.pebbleOptions()
 	o.Lock, o.Cache = lock, pebble.NewCache(s.opts.CacheBytes)
 	defer o.Cache.Unref() // the database holds its own reference
-	s.rows.cache.Init(s.opts.CacheBytes/2, func(bytes int) { o.Cache.Reserve(bytes) })
+	s.blocks.Cache = o.Cache
+	s.rows.cache.Init(s.opts.CacheBytes/2, o.Cache.Reserve)
 	o.Experimental.CompactionScheduler = s.compactions
 	o.DisableConsistencyCheck = true // part of verifyFiles
 	defer func() {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/clockguard"
+	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/store/tuning"
 )
 
@@ -32,7 +33,9 @@ type Options struct {
 	Guard *clockguard.Guard
 	// Logger receives diagnostics; nil disables them.
 	Logger *slog.Logger
-	// CacheBytes bounds the block cache. Default 32 MiB.
+	// Memory scales the defaults of the three sizes below, and the store's other buffers.
+	Memory memory.Budget
+	// CacheBytes bounds the block cache. Default 32 MiB. If it is set, ReleaseIdle spares that cache.
 	CacheBytes int64
 	// MemTableBytes is the size of one memtable, of which up to four exist under
 	// load. Default 16 MiB.
@@ -67,6 +70,7 @@ type Options struct {
 	// store, because the caller may hold Pebble's locks.
 	OnFail func(error)
 
+	keepCache bool // CacheBytes is not a default
 	// blobMinAge is the minimum age for rewriting a blob file. The default is one second, so that
 	// deleting a topic frees the files that it shares with other topics.
 	blobMinAge time.Duration
@@ -88,14 +92,14 @@ func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
-	if o.CacheBytes == 0 {
-		o.CacheBytes = 32 << 20
+	if o.keepCache = o.CacheBytes != 0; !o.keepCache {
+		o.CacheBytes = int64(o.Memory.Scale(32<<20)) + o.Memory.Surplus()
 	}
 	if o.MemTableBytes == 0 {
-		o.MemTableBytes = o.Shrink.TableSize(16 << 20)
+		o.MemTableBytes = o.Shrink.TableSize(int64(o.Memory.Scale(16 << 20)))
 	}
 	if o.TailCacheBytes == 0 {
-		o.TailCacheBytes = 32 << 20
+		o.TailCacheBytes = int64(o.Memory.Scale(32 << 20))
 	}
 	if o.ProducerIDExpiration == 0 {
 		o.ProducerIDExpiration = 24 * time.Hour

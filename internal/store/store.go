@@ -33,6 +33,7 @@ type Store struct {
 	inUse      *inuse.Layer
 	committer  committer
 	tail       tailCache
+	blocks     blockCache
 	counters   counters
 	garbage    garbage
 	census     census

@@ -105,9 +105,10 @@ type tailCache struct {
 	limitBytes int64
 
 	mu    sync.Mutex
-	bytes int64
+	bytes atomic.Int64 // changed with mu held
 	fifo  []tailRef
 	head  int
+	fresh int64 // bytes added since the last releaseIdle
 }
 
 type tailRef struct {
@@ -116,19 +117,37 @@ type tailRef struct {
 	bytes int64
 }
 
-// added accounts for a batch pushed to p's ring and evicts the oldest batches beyond the limit. It
-// returns the resulting cache size.
-func (c *tailCache) added(p *Partition, b tailBatch) int64 {
+// added accounts for a batch pushed to p's ring and evicts the oldest batches beyond the limit.
+func (c *tailCache) added(p *Partition, b tailBatch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	size := int64(cap(b.bytes))
 	c.fifo = append(c.fifo, tailRef{p, b.base, size})
-	c.bytes += size
-	for c.bytes > c.limitBytes && c.head < len(c.fifo) {
+	c.bytes.Add(size)
+	c.fresh += size
+	c.evictLocked(c.limitBytes)
+}
+
+// releaseIdle empties the cache if less than a sixteenth of its contents were added since the last call, and returns
+// the size of what it has evicted.
+func (c *tailCache) releaseIdle() (bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if held := c.bytes.Load(); c.fresh < held/16 {
+		bytes = held
+		c.evictLocked(0)
+		c.fifo, c.head = nil, 0
+	}
+	c.fresh = 0
+	return bytes
+}
+
+func (c *tailCache) evictLocked(limitBytes int64) {
+	for c.bytes.Load() > limitBytes && c.head < len(c.fifo) {
 		ref := c.fifo[c.head]
 		c.fifo[c.head] = tailRef{}
 		c.head++
-		c.bytes -= ref.bytes
+		c.bytes.Add(-ref.bytes)
 		ref.p.mu.Lock()
 		ref.p.tail.dropFront(ref.base)
 		ref.p.mu.Unlock()
@@ -138,7 +157,6 @@ func (c *tailCache) added(p *Partition, b tailBatch) int64 {
 		clear(c.fifo[n:])
 		c.fifo, c.head = c.fifo[:n], 0
 	}
-	return c.bytes
 }
 
 // Memory is a reference count for a reusable buffer that contains the batches of Appends. Without

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/txbuf"
 )
@@ -25,6 +26,8 @@ const (
 // readAhead is the memory budget for pages of initial rows. When the budget is exceeded, it drops the oldest pages,
 // whose readers read them again when they continue. A stalled reader therefore blocks no other.
 type readAhead struct {
+	budget memory.Budget // scales ReadAheadBytes
+
 	mu      sync.Mutex
 	readers list.List // of the *pagedRows that have a page or are reading one, oldest page first
 	bytes   int
@@ -35,7 +38,7 @@ func (a *readAhead) reserve(r *pagedRows, want int) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.dropLocked(r)
-	size := min(want, ReadAheadBytes/(pageShare+a.readers.Len()))
+	size := min(want, a.budget.Scale(ReadAheadBytes)/(pageShare+a.readers.Len()))
 	a.chargeLocked(r, size)
 	return size
 }
@@ -57,7 +60,7 @@ func (a *readAhead) release(r *pagedRows) {
 }
 
 func (a *readAhead) chargeLocked(r *pagedRows, size int) {
-	for a.bytes+size > ReadAheadBytes && a.readers.Len() > 0 {
+	for a.bytes+size > a.budget.Scale(ReadAheadBytes) && a.readers.Len() > 0 {
 		a.dropLocked(a.readers.Front().Value.(*pagedRows))
 	}
 	r.entry, r.bytes = a.readers.PushBack(r), size

@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/expiry"
 	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/offload"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -33,6 +34,7 @@ type Options struct {
 	Guard   *clockguard.Guard
 	Logger  *slog.Logger
 	Labels  *goroutine.Labels
+	Memory  memory.Budget
 	// View is engine.Committer.Rows.
 	View func(ctx context.Context, current bool) (engine.Rows, error)
 	// ReadAt yields, for each partition that has one, the first record at or after the given offset, whether or
@@ -52,8 +54,8 @@ type Set struct {
 
 // NewSet returns the Set of a Log.
 func NewSet(o Options) *Set {
-	return &Set{opts: o, watches: watch.NewHub(watch.Options{Closing: o.Calls.Stopping(), Begin: o.Calls.Begin, End: o.Calls.End,
-		Fetched: o.Fetched, Logger: o.Logger, Labels: o.Labels, BufferBytes: watch.BufferBytes})}
+	return &Set{opts: o, readAhead: readAhead{budget: o.Memory}, watches: watch.NewHub(watch.Options{Closing: o.Calls.Stopping(), Begin: o.Calls.Begin, End: o.Calls.End,
+		Fetched: o.Fetched, Logger: o.Logger, Labels: o.Labels, BufferBytes: o.Memory.Scale(watch.BufferBytes)})}
 }
 
 // Metrics describes the iterations of Table.Changes.

@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/goroutine"
 	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queueadmin"
@@ -43,6 +44,7 @@ type Options struct {
 	Labels   *goroutine.Labels
 	Clock    base.Clock
 	Logger   *slog.Logger
+	Memory   memory.Budget
 	// Panicked reports a panic of a job's function.
 	Panicked func(what string, recovered any, stack []byte)
 	// SetHandles sets the Handle of each job from the delivery with the same index, even if it returns an error of

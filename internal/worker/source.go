@@ -107,7 +107,7 @@ func (w *Worker) adjustAheadLocked(finished int, acquired []queue.Delivery) {
 		}
 		w.jobBytes = max(bytes/len(acquired), w.jobBytes-w.jobBytes/8)
 	}
-	fitting := aheadBytesMax / max(1, int(w.set.readers.Load())) / max(1, w.jobBytes)
+	fitting := w.set.o.Memory.Scale(aheadBytesMax) / max(1, int(w.set.readers.Load())) / max(1, w.jobBytes)
 	w.ahead = min(aheadRecordsMax, fitting, w.ahead/2+2*finished)
 }
 

@@ -516,7 +516,7 @@ func (x *Fetcher) keepLocked(r *reader, batches [][]byte, total int) {
 	}
 	x.ahead = append(x.ahead, r)
 	x.bytes += s.bytes
-	for x.bytes > remoteAheadBytes && x.ahead[0] != r {
+	for x.bytes > x.core.Store.Memory().Scale(remoteAheadBytes) && x.ahead[0] != r {
 		x.dropLocked(x.ahead[0])
 	}
 	r.wakeConsumer()

@@ -11,7 +11,7 @@ import (
 func BenchmarkRowCache(b *testing.B) {
 	const n = 10_000_000
 	var c Cache
-	c.Init(4<<30, func(int) {})
+	c.Init(4<<30, func(int) func() { return func() {} })
 	key, value := make([]byte, 25), make([]byte, 110)
 	set := func(i int) { binary.BigEndian.PutUint64(key[16:], uint64(i)) }
 	for i := range n {

@@ -20,12 +20,12 @@ import (
 // If a partition had no rows at its first lookup, the cache holds all its rows for as long as they
 // fit, so a lookup of a new key needs no database read.
 //
-// The cache takes memory from Pebble's block cache in chunks, and never returns it. Old rows that
+// The cache takes memory from Pebble's block cache in chunks, until ReleaseIdle. Old rows that
 // were not read again are evicted.
 type Cache struct {
 	seed      maphash.Seed
 	budget    atomic.Int64 // bytes available for more chunks
-	reserve   func(bytes int)
+	reserve   func(bytes int) (release func())
 	evictions atomic.Uint64 // incremented whenever rows that exist in the database are dropped, for any reason
 	chunks    rowChunks
 	shards    [rowShards]rowShard
@@ -36,6 +36,8 @@ const (
 	rowChunkBytes = 1 << rowChunkBits
 	rowChunkBits  = 15
 	rowCachedMax  = 2 << 10 // key plus value; larger rows are read from the database
+	// chunkTakes includes the index's share for a chunk's rows.
+	chunkTakes = rowChunkBytes + rowChunkBytes/4
 )
 
 // rowShard holds a subset of the cached rows, selected by key hash.
@@ -44,6 +46,9 @@ type rowShard struct {
 	index  rowIndex
 	chunks [][]byte // filled in order, as a ring
 	next   int      // the chunk being filled
+	// releases end the reservation of each chunk.
+	releases []func()
+	used     bool // since the last ReleaseIdle
 	// changed holds the clock of the last change to any row, by the top bits of the hash.
 	changed [256]uint64
 }
@@ -145,7 +150,7 @@ func appendCachedRow(b []byte, hash uint64, key, value []byte, since uint64) []b
 }
 
 // Init sets the cache's size limit. reserve is called for each allocation.
-func (c *Cache) Init(bytesMax int64, reserve func(bytes int)) {
+func (c *Cache) Init(bytesMax int64, reserve func(bytes int) (release func())) {
 	c.seed, c.reserve = maphash.MakeSeed(), reserve
 	c.budget.Store(bytesMax)
 }
@@ -157,6 +162,7 @@ func (c *Cache) shard(key []byte) (*rowShard, uint64) {
 
 // find returns the row with the given key and its slot, or nil.
 func (s *rowShard) find(hash uint64, key []byte) (r cachedRow, slot int) {
+	s.used = true
 	slot = s.index.find(hash, func(at uint32) bool {
 		r = s.row(at)
 		return bytes.Equal(r.key(), key)
@@ -283,10 +289,8 @@ func (c *Cache) ensureSpace(s *rowShard, n int) bool {
 	if len(s.chunks) > 0 && len(s.chunks[s.next])+n <= rowChunkBytes {
 		return true
 	}
-	// Include the index's share for the chunk's rows.
-	const chunkTakes = rowChunkBytes + rowChunkBytes/4
 	if c.budget.Add(-chunkTakes) >= 0 {
-		c.reserve(chunkTakes)
+		s.releases = append(s.releases, c.reserve(chunkTakes))
 		s.chunks = append(s.chunks, c.chunks.next())
 		s.next = len(s.chunks) - 1
 		return true
@@ -341,4 +345,32 @@ func (c *Cache) Forget(clock uint64) {
 		}
 		s.mu.Unlock()
 	}
+}
+
+// ReleaseIdle evicts all rows and gives up their memory, if no row was looked up or changed since its last call. It
+// returns the size of that memory.
+func (c *Cache) ReleaseIdle() (bytes int64) {
+	// All locks are held, or a partition could take the next Generation and then lose its first rows.
+	used := false
+	for i := range c.shards {
+		s := &c.shards[i]
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		used, s.used = used || s.used, false
+		bytes += int64(len(s.chunks)) * chunkTakes
+	}
+	if used || bytes == 0 {
+		return 0
+	}
+	c.evictions.Add(1)
+	for i := range c.shards {
+		s := &c.shards[i]
+		for _, release := range s.releases {
+			release()
+		}
+		s.index, s.chunks, s.next, s.releases = rowIndex{}, nil, 0, nil
+	}
+	c.chunks.reset()
+	c.budget.Add(bytes)
+	return bytes
 }

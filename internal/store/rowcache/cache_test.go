@@ -20,7 +20,10 @@ func TestRowCacheModel(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		var c Cache
 		reserved := 0
-		c.Init([]int64{0, 3 * rowChunkBytes, 100 * rowChunkBytes}[seed%3], func(n int) { reserved += n })
+		c.Init([]int64{0, 3 * rowChunkBytes, 100 * rowChunkBytes}[seed%3], func(n int) func() {
+			reserved += n
+			return func() { reserved -= n }
+		})
 		type version struct {
 			since uint64
 			value []byte // nil if the row does not exist
@@ -57,6 +60,12 @@ func TestRowCacheModel(t *testing.T) {
 						changes[k] = []byte(strings.Repeat(fmt.Sprint(clock, k), rng.IntN(60)) + k)
 					}
 					c.Change([]byte(k), changes[k], clock+1, whole)
+				}
+				if rng.IntN(700) == 0 {
+					require.Zero(t, c.ReleaseIdle(), "in use")
+					held := reserved
+					require.EqualValues(t, held, c.ReleaseIdle())
+					require.Zero(t, reserved)
 				}
 				for range rng.IntN(3) {
 					k := key()
@@ -99,7 +108,7 @@ func TestRowCacheKeepsHotRows(t *testing.T) {
 	testenv.Sequential(t)
 	t.Parallel()
 	var c Cache
-	c.Init(4*rowShards*rowChunkBytes, func(int) {})
+	c.Init(4*rowShards*rowChunkBytes, func(int) func() { return func() {} })
 	value := make([]byte, 100)
 	for i := range testenv.Size(150_000, 500_000) {
 		c.Add(fmt.Append(nil, "once", i), value, 1)

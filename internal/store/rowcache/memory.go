@@ -27,3 +27,9 @@ func (c *rowChunks) next() []byte {
 	c.slab = c.slab[rowChunkBytes:]
 	return chunk
 }
+
+func (c *rowChunks) reset() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.slab, c.size = nil, 0
+}

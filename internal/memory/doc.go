@@ -1,0 +1,8 @@
+// Package memory sizes a Log's buffers and caches from one number, and returns their memory when they are idle.
+//
+// Each component declares the size that it has by default, and passes it to [Budget.Scale]. Nothing is accounted across
+// components: their limits add up to more than the budget, because no workload fills all of them at once. A limit
+// never rejects a record that the default accepts.
+//
+// [ReturnIdle] empties the caches that are not in use.
+package memory

@@ -1,0 +1,50 @@
+package store
+
+import (
+	"errors"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/leatlog/leat/internal/memory"
+)
+
+// Background checks read a few blocks even in an idle store. Up to idleLookupsMax lookups therefore count as no use,
+// and a block cache below idleCacheBytes is left alone.
+const idleLookupsMax, idleCacheBytes = 100, 256 << 10
+
+// Memory returns Options.Memory.
+func (s *Store) Memory() memory.Budget { return s.opts.Memory }
+
+// ReleaseIdle empties the caches that have not been used since its last call, and returns their size. It must not be
+// called concurrently with itself. Pebble offers no way to free a memtable.
+func (s *Store) ReleaseIdle() (bytes int64) {
+	if s.beginRead() != nil {
+		return 0
+	}
+	defer s.endRead()
+	if bytes = s.tail.releaseIdle(); bytes > 0 {
+		s.values.ReleaseBuffer()
+		if err := errors.Join(s.committer.batches.close(), s.direct.close()); err != nil {
+			s.opts.Logger.Warn("releasing idle memory failed", "dir", s.opts.Dir, "err", err)
+		}
+	}
+	if s.opts.keepCache {
+		return bytes
+	}
+	return bytes + s.rows.cache.ReleaseIdle() + s.blocks.releaseIdle()
+}
+
+// blockCache is Pebble's cache, which is valid while the database is open.
+type blockCache struct {
+	*pebble.Cache
+	lookups int64 // at the last releaseIdle
+}
+
+func (c *blockCache) releaseIdle() (bytes int64) {
+	m, before := c.Metrics(), c.lookups
+	if c.lookups = m.Hits + m.Misses; c.lookups-before > idleLookupsMax || m.Size < idleCacheBytes {
+		return 0
+	}
+	c.Reserve(int(c.MaxSize()))() // evicts all blocks
+	return m.Size
+}
