@@ -26,7 +26,17 @@ type Vote struct {
 	// Ahead and Behind are the node's corrections, for nodes that have missed or lost them.
 	Ahead  Corrections `json:"ahead,omitempty"`
 	Behind Corrections `json:"behind,omitempty"`
+	// Standing breaks a tie for a node that has no verified agreement.
+	Standing standing `json:"standing,omitempty"`
 }
+
+// standing is what a node knows about its own clock. A higher value is better, and 0 is no knowledge.
+type standing int
+
+const (
+	doubted standing = -1 // the clock is outvoted, or below a time that was confirmed
+	backed  standing = 1  // the clock agrees with a verified agreement
+)
 
 // Poll is the result of asking the other nodes for their votes.
 type Poll struct {
@@ -71,6 +81,12 @@ func (g *Guard) voteLocked() Vote {
 		if v.Age = gap.Age; gap.Step {
 			v.LagSteps += gap.Size
 		}
+	}
+	switch a := g.agreed.Load(); {
+	case a != nil && a.verified && near(t.Wall, a.at(g.steady)):
+		v.Standing = backed
+	case a != nil && a.verified, t.Setback != nil:
+		v.Standing = doubted
 	}
 	return v
 }
@@ -162,6 +178,12 @@ func agree(own Vote, steady int64, p Poll, old *agreement, unstepped int64) *agr
 	median := (len(votes) - 1) / 2
 	now, upper := votes[median].Wall, votes[len(votes)/2].Wall
 	split := !near(now, upper)
+	if best, other := votes[median], votes[len(votes)/2]; split && !known && best.Standing != other.Standing {
+		if other.Standing > best.Standing {
+			best = other
+		}
+		expected, known = best.Wall, best.Standing == backed
+	}
 	if abs(upper-expected) < abs(now-expected) { // the previous agreement breaks a tie
 		now = upper
 	}
