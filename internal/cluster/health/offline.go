@@ -144,7 +144,7 @@ const quorumCheckTimeout = 3 * time.Second
 // CheckQuorum returns engine.ErrNoQuorum unless a ReadIndex on the metadata shard succeeds.
 func (mon *Monitor) CheckQuorum(ctx context.Context) error {
 	if !mon.noQuorum.Load() {
-		check, cancel := context.WithTimeout(ctx, quorumCheckTimeout)
+		check, cancel := context.WithTimeout(ctx, mon.core.Vitals.Stretch(quorumCheckTimeout))
 		defer cancel()
 		defer context.AfterFunc(mon.core.Changing, cancel)()
 		if mon.core.MetaShard().ReadIndex(check) == nil {

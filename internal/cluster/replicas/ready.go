@@ -25,7 +25,7 @@ func (mgr *Manager) CheckCaughtUp(ctx context.Context) error {
 	if b := img.Broker(mgr.core.Self); b != nil && b.Fenced {
 		return mgr.core.OrClosed(fmt.Errorf("%w: node %d is fenced", engine.ErrNotReady, mgr.core.Self))
 	}
-	check, cancel := context.WithTimeout(ctx, readyLagMax)
+	check, cancel := context.WithTimeout(ctx, mgr.core.Vitals.Stretch(readyLagMax))
 	defer cancel()
 	defer context.AfterFunc(mgr.core.Changing, cancel)()
 	// A ReadIndex that needs the vote of one of these nodes says nothing about this one.

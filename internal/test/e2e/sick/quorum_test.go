@@ -53,6 +53,18 @@ func TestSlowPeerLeavesOthersReady(t *testing.T) {
 	})
 }
 
+func TestNodesAreReadyWhenAllDisksAreSlow(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		for node := 1; node <= 3; node++ {
+			defer c.RepairDisk(node)
+			c.SlowDisk(node, 700*time.Millisecond)
+		}
+		c.repeat(time.Millisecond, func() { c.update(c.leader) })
+		c.await(time.Minute, "the alerts", func() bool { return strings.Count(c.alerts(c.second), "slow disk") == 3 })
+		require.NoError(t, c.Node(c.second).Ready(c.ctx))
+	})
+}
+
 // follower returns a node that is not the controller, which a hung disk would get fenced.
 func (c *cluster) follower() int {
 	if c.Node(c.third).Metrics().Cluster.Controller {
