@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -30,7 +31,11 @@ func (ctl *Controller) ServeHeartbeat(ctx context.Context, req health.HeartbeatR
 			ctl.core.Leaders.Learn(l)
 		}
 	}
-	ctl.recordHeartbeat(req.Node, req.Epoch, !req.Stopping)
+	// A node whose disk hangs for longer than a restart takes counts as silent, so it is fenced and then replaced like a dead one.
+	silent := req.Report.Hung > core.RestartSessions*ctl.core.Config.SessionTimeout
+	if !silent {
+		ctl.recordHeartbeat(req.Node, req.Epoch, !req.Stopping)
+	}
 	lagging := ctl.recordProgress(req.Node, req.Applied) // before unfencing, so that the node must prove that it is in sync
 	if req.Stopping && !b.Fenced {
 		if _, _, err := ctl.core.ChangeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
@@ -39,7 +44,7 @@ func (ctl *Controller) ServeHeartbeat(ctx context.Context, req health.HeartbeatR
 			return health.HeartbeatReply{}, err
 		}
 	}
-	if b.Fenced && !req.Stopping {
+	if b.Fenced && !req.Stopping && !silent {
 		if _, _, err := ctl.core.ChangeMetadata(ctx, func(img *raftmeta.Image) (raftmeta.Command, error) {
 			return &raftmeta.UnfenceBroker{BrokerEpoch: raftmeta.BrokerEpoch{Node: req.Node, Epoch: req.Epoch}}, nil
 		}); err != nil {

@@ -89,7 +89,7 @@ const refreshTimeout = time.Second
 
 // RefreshMetadata waits until this node has the current metadata, if there is a controller.
 func (c *Core) RefreshMetadata(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.Vitals.Stretch(refreshTimeout))
 	defer cancel()
 	if err := c.MetaShard().ReadIndex(ctx); err != nil {
 		c.Logger.Debug("metadata refresh failed; metadata may be stale", "err", err)
@@ -108,8 +108,14 @@ func (c *Core) OrClosed(err error) error {
 	return err
 }
 
-// propagateTimeout bounds how long a metadata change waits for slow nodes to apply it.
-const propagateTimeout = time.Second
+// propagateTimeout bounds how long a metadata change waits for a node to apply it. A sick node would use up the
+// whole time at every change.
+func (c *Core) propagateTimeout(node base.NodeID) time.Duration {
+	if c.Vitals.Sick(node) {
+		return 100 * time.Millisecond
+	}
+	return time.Second
+}
 
 // AwaitRequest asks a node to respond once it has applied the metadata up to Index.
 type AwaitRequest struct {
@@ -126,7 +132,7 @@ type AwaitReply struct{}
 // propagate waits until the live nodes that respond have applied img, so that a client sees its own
 // change on whichever node it asks next.
 func (c *Core) propagate(ctx context.Context, img *raftmeta.Image) {
-	c.propagateTo(ctx, img, AwaitRequest{Index: img.Index()}, func(base.NodeID) time.Duration { return propagateTimeout })
+	c.propagateTo(ctx, img, AwaitRequest{Index: img.Index()}, c.propagateTimeout)
 }
 
 // PropagateTopic is propagate for a new topic or new partitions. It also waits until the nodes know
@@ -146,7 +152,7 @@ func (c *Core) PropagateTopic(ctx context.Context, t *Topic) {
 		if leads[node] {
 			return ReadyTimeout // the topic is unusable until its leaders are ready
 		}
-		return propagateTimeout
+		return c.propagateTimeout(node)
 	})
 }
 

@@ -17,8 +17,8 @@ type Report struct {
 	// Leading has the shards that the node leads with the votes of fenced nodes, which are cut off
 	// only from the controller.
 	Leading map[base.ShardID]uint64 `json:"leading,omitempty"`
-	// Hung is how long the node's disk has not responded, once it counts as hung. Such a node is not fenced, but its
-	// replicas acknowledge nothing.
+	// Hung is how long the node's disk has not responded, once it counts as hung. Such a node is fenced only later, but
+	// its replicas acknowledge nothing.
 	Hung time.Duration `json:"hung,omitempty"`
 }
 

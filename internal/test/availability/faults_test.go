@@ -38,6 +38,10 @@ var faults = []fault{
 	{name: "kill", bound: 12 * time.Second, begin: func(s *service, _ context.Context, a, _, _ int) { s.c.Crash(100, a) }},
 	{name: "slow-disk", bound: 30 * time.Second, begin: func(s *service, _ context.Context, a, _, _ int) { s.c.SlowDisk(a, 300*time.Millisecond) }},
 	{name: "hung-disk", bound: 15 * time.Second, begin: func(s *service, _ context.Context, a, _, _ int) { s.c.SlowDisk(a, time.Hour) }},
+	{name: "hung-until-fenced", bound: 15 * time.Second, begin: func(s *service, _ context.Context, a, _, _ int) {
+		s.c.SlowDisk(a, time.Hour)
+		time.Sleep(20 * time.Second)
+	}},
 	{name: "no-peers", bound: 15 * time.Second, begin: func(s *service, _ context.Context, a, b, c int) { s.c.Partition([]int{a}, []int{b, c}) }},
 	{name: "cut-link", bound: 15 * time.Second, secondNode: true, begin: func(s *service, _ context.Context, a, b, _ int) { s.c.Cut(a, b) }},
 	{name: "one-way-link", bound: 15 * time.Second, secondNode: true, begin: func(s *service, _ context.Context, a, b, _ int) { s.c.CutOneWay(a, b) }},

@@ -1,0 +1,43 @@
+package sick
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+)
+
+func TestHungNodeIsReplacedLikeADeadOne(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		node := c.follower()
+		other := node%3 + 1
+		c.AddNode()
+		defer c.RepairDisk(node)
+		c.SlowDisk(node, hung)
+		c.update(other)
+		c.await(time.Minute, "the rebuild", func() bool { return strings.Contains(c.alerts(other), "were rebuilt on other nodes") })
+		require.Contains(t, c.alerts(other), "its disk is slow or hangs")
+		c.RepairDisk(node)
+		c.await(10*time.Second, "the return", func() bool { return c.Node(other).Metrics().Cluster.FencedNodes == 0 })
+	}, func(c *leat.ClusterConfig) {
+		c.ShardsPerFactor, c.DisableBalancing, c.ReplaceAfter = 1, true, 10*time.Second
+		c.SessionTimeout, c.HeartbeatInterval = 3*time.Second, time.Second/2
+	})
+}
+
+func TestMetadataChangeLeavesASickNodeBehind(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		node := c.follower()
+		other := node%3 + 1
+		defer c.RepairDisk(node)
+		c.SlowDisk(node, hung)
+		require.NoError(t, c.Node(other).DeleteTopic(c.ctx, "in"))
+		c.await(30*time.Second, "the verdict", func() bool { return c.Node(other).Metrics().Cluster.SickNodes == 1 })
+		began := time.Now()
+		require.NoError(t, c.Node(other).DeleteTopic(c.ctx, "rows"))
+		require.Less(t, time.Since(began), time.Second/2)
+	})
+}
