@@ -24,7 +24,10 @@ const (
 	pingInterval = 5 * time.Second
 )
 
-var errStalled = errors.New("records were not acknowledged in time")
+var (
+	errStalled  = errors.New("records were not acknowledged in time")
+	errExpiring = errors.New("records in flight are about to exceed the topic's retention")
+)
 
 // producer writes to the target. It lasts through outages, so that the target recognizes the batches that it resends.
 type producer struct {
@@ -125,8 +128,13 @@ func (p *producer) batchBytes(name string) int32 {
 }
 
 // send produces a round, and returns once each entry has its result. It waits as long as the target is unreachable,
-// and reports that. After an error, the producer is closed.
+// up to the round's deadline, and reports that. After an error, the producer is closed.
 func (p *producer) send(ctx context.Context, r *round, report func(error)) (err error) {
+	if !r.deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadlineCause(ctx, r.deadline, errExpiring)
+		defer cancel()
+	}
 	if p.group != "" && !p.open {
 		err, p.open = p.BeginTransaction(), true
 	}

@@ -62,11 +62,25 @@ func (r *route) backlogBytesMax() int64 {
 func (r *route) checkArrival(record *kgo.Record, written, now int64) error {
 	keeps, at := &r.target.keeps, record.Timestamp.UnixMilli()
 	now = max(now, int64(mirrorstate.UnsetBefore)) // the target knows the time, even if this machine does not
-	if now-at <= keeps.ageMax() || at < 0 || keeps.fromAppend || at+keeps.millis >= written+r.source.keeps.millis || !r.expires(record) {
+	if now-at <= keeps.ageMax() || !r.expiresEarly(record, written) {
 		return nil
 	}
 	return fmt.Errorf("%w: its timestamp is %s, and %q has %s=%d; raise that limit", ErrTargetRetention,
 		record.Timestamp.UTC().Format(time.RFC3339), r.target.name, keeps.config, keeps.millis)
+}
+
+// expiresEarly reports whether a copy's timestamp makes the target delete it sooner than the source deletes the original.
+func (r *route) expiresEarly(record *kgo.Record, written int64) bool {
+	keeps, at := &r.target.keeps, record.Timestamp.UnixMilli()
+	return at >= 0 && !keeps.fromAppend && at+keeps.millis < written+r.source.keeps.millis && r.expires(record)
+}
+
+// flightTime returns how long a copy that has passed checkArrival may stay in flight. That time ends halfway between
+// ageMax and the limit, so that every copy has time to arrive, and a retry fails checkArrival.
+func (r retention) flightTime(record *kgo.Record, now int64) time.Duration {
+	const millisMax = math.MaxInt64 / int64(time.Millisecond)
+	age := max(now-record.Timestamp.UnixMilli(), -millisMax)
+	return time.Duration(min((r.ageMax()+r.millis)/2-age, millisMax)) * time.Millisecond
 }
 
 // expires reports whether the target's time limit applies to a copy. A row TTL spares tombstones, and rows with a deadline.
@@ -100,7 +114,7 @@ func (c *cursor) checkBacklog(bytes int, limit int64) error {
 }
 
 // arrivedExpired reports whether a span has records that were beyond the target's present limit when they arrived. The
-// limit has changed since, the mirror's clock has stepped, or their round was in flight during a long outage.
+// limit has changed since, the mirror's clock has stepped, or the machine slept while their round was in flight.
 func (r *route) arrivedExpired(s mirrorstate.Span) bool {
 	return r.target.keeps.millis < r.source.keeps.millis && s.Oldest >= r.target.keeps.millis &&
 		(s.Arrived > 0 || !r.target.keeps.fromAppend) // a step also ages copies whose timestamps were replaced

@@ -160,6 +160,27 @@ func TestRecordThatExpiresOnArrivalPausesItsPartition(t *testing.T) {
 	}
 }
 
+func TestRecordThatExpiresInFlightPausesItsPartition(t *testing.T) {
+	inBothModes(t, func(t *testing.T, w *world) {
+		w.source.create("in", forever)
+		w.target.create("out", leat.TopicConfig{Retention: 10 * time.Minute})
+		m := w.start()
+		w.source.add(0, "0")
+		m.flush()
+		sprung := w.target.link.before(kmsg.Produce, w.target.link.cut)
+		w.source.write(aged("1", 8*time.Minute))
+		<-sprung
+		time.Sleep(2 * time.Minute)
+		w.target.link.restore()
+		require.ErrorIs(t, m.tryFlush(time.Minute), mirror.ErrTargetRetention)
+		assert.EqualValues(t, 1, m.Status().Lag())
+
+		w.target.retain(leat.Forever)
+		m.flush()
+		assert.Equal(t, numbers(0, 2), w.target.copies(0))
+	})
+}
+
 func TestOldRecordIsCopiedIfThatLosesNothing(t *testing.T) {
 	for name, tc := range map[string]struct {
 		source, target leat.TopicConfig

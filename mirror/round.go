@@ -36,6 +36,9 @@ type round struct {
 	last    bool // no further round may join the transaction
 	pending sync.WaitGroup
 
+	// deadline, if not zero, is when the round is abandoned, because the target would soon delete a record on arrival.
+	deadline time.Time
+
 	// halted, if not nil, is a cursor that fails with haltErr after the round.
 	halted  *cursor
 	haltErr error
@@ -76,6 +79,13 @@ func (r *round) hasSpace(w *window) bool {
 
 // wireBytes estimates the size of the round's batches before compression.
 func (r *round) wireBytes() int { return r.bytes + r.sent*copyOverhead }
+
+// sendBy makes the deadline no later than t.
+func (r *round) sendBy(t time.Time) {
+	if r.deadline.IsZero() || t.Before(r.deadline) {
+		r.deadline = t
+	}
+}
 
 func (r *round) add(cur *cursor, next int64) *entry {
 	r.entries = slices.Grow(r.entries, 1)[:len(r.entries)+1]
@@ -120,7 +130,7 @@ func (c *copier) fill(ctx context.Context, done *progress) {
 func (c *copier) take(ctx context.Context, ch *chunk, end int64) (ended bool, err error) {
 	r, cur, from := &c.round, ch.cursor, ch.reader
 	batchBytes := int(cur.route.target.batchBytes())
-	now, backlogBytes := cur.route.now(c.wall), cur.route.backlogBytesMax()
+	began, now, backlogBytes := time.Now(), cur.route.now(c.wall), cur.route.backlogBytesMax()
 	var target echoReader
 	if from.next == ch.from {
 		c.noteFetch(ch)
@@ -146,6 +156,9 @@ func (c *copier) take(ctx context.Context, ch *chunk, end int64) (ended bool, er
 		if err == nil && e.send && !c.cfg.IgnoreTargetRetention {
 			if err = cur.route.checkArrival(&e.record, rec.Timestamp, now); err == nil {
 				err = cur.checkBacklog(e.bytes, backlogBytes)
+			}
+			if err == nil && cur.route.expiresEarly(&e.record, rec.Timestamp) {
+				r.sendBy(began.Add(cur.route.target.keeps.flightTime(&e.record, now)))
 			}
 			err = cur.recordError(rec, err)
 		}
