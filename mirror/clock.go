@@ -44,3 +44,8 @@ func (r *route) now(wall wallClock) int64 {
 	own := int64(wall())
 	return max(r.target.clock.nowOr(own), min(own, r.source.clock.nowOr(own)))
 }
+
+// sourceNow returns the time by which the source's compaction removes tombstones.
+func (r *route) sourceNow(wall wallClock) mirrorstate.Time {
+	return mirrorstate.Time(r.source.clock.nowOr(int64(wall())))
+}

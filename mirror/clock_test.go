@@ -254,3 +254,41 @@ func TestClockThatReturnsKeepsNoOriginals(t *testing.T) {
 		})
 	}
 }
+
+func TestMissingDeletionsCountByTheSourceClock(t *testing.T) {
+	for name, tc := range map[string]struct {
+		before, meanwhile time.Duration // shifts of the source's clock
+		storedAhead       bool
+		missing           bool
+	}{
+		"stale mirror":    {meanwhile: 21 * day, missing: true},
+		"constant skew":   {before: -21 * day},
+		"corrected clock": {storedAhead: true, meanwhile: 21 * day, missing: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, false, func(t *testing.T, w *world) {
+				w.source.shiftClock(tc.before)
+				w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact})
+				w.source.put("a", "0")
+				m := w.start()
+				m.flush()
+				m.stop()
+				if tc.storedAhead {
+					w.editState(func(s *mirrorstate.State) { s.Synced += mirrorstate.Time((365 * day).Milliseconds()) })
+					m = w.start()
+					time.Sleep(30 * time.Second)
+					m.stop()
+				}
+				w.source.write(leat.Record{Topic: "in", Key: []byte("a")})
+				w.source.put("a", "1")
+				w.source.put("b", "1")
+				w.source.compact()
+				w.source.cfg.Clock.(*fakeclock.Shifted).Shift(tc.meanwhile)
+				m = w.start()
+				m.flush()
+				require.Equal(t, []string{"0", "1", "1"}, w.target.copies(0), "the tombstone is gone")
+				assert.Equal(t, tc.missing, m.partition(0).DeletionsMissing)
+			})
+		})
+	}
+}

@@ -42,7 +42,7 @@ func (c *copier) readCommits(ctx context.Context, cursors []*cursor) (all []*res
 			committed = new(mirrorstate.Decode(commit.offset, commit.metadata))
 			one.committed = *committed
 			if committed.Reset && committed.Synced == 0 && committed.Next > start.At { // later deletions count, also before it resumes
-				committed.Synced = mirrorstate.Now()
+				committed.Synced = cur.route.sourceNow(c.wall)
 			}
 		}
 		initial := mirrorstate.State{Checkpoint: one.atStart()}
@@ -183,7 +183,7 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	logger := c.cfg.Logger.With("topic", r.Topic, "partition", r.Partition)
 	lostFrom := chosen.Next
 	if s.Synced == 0 || discarded {
-		s.Synced = mirrorstate.Now()
+		s.Synced = r.route.sourceNow(c.wall)
 	}
 	switch {
 	case discarded:

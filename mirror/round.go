@@ -236,7 +236,9 @@ func (c *copier) noteFetch(ch *chunk) {
 		if int64(cur.markAt-cur.state.Synced) > max(source.limit(deleteRetention)/16, watchInterval.Milliseconds()) {
 			cur.state.Synced = cur.markAt
 		}
-		cur.markEnd, cur.markAt = ch.data.LastStableOffset, mirrorstate.Time(ch.began.UnixMilli())
+		now := cur.route.sourceNow(c.wall)
+		cur.state.Synced = min(cur.state.Synced, now) // a clock that was ahead must not hide later outages
+		cur.markEnd, cur.markAt = ch.data.LastStableOffset, now-mirrorstate.Time(time.Since(ch.began).Milliseconds())
 	}
 	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) {
 		p.state.Synced, p.end, p.fetched = cur.state.Synced, max(p.end, ch.data.HighWatermark), c.tracker.tickLocked()
@@ -251,7 +253,7 @@ func (c *copier) noteFetch(ch *chunk) {
 // noteGap reports records that compaction has removed, if tombstones can be among them.
 func (c *copier) noteGap(ch *chunk) {
 	cur, source := ch.cursor, ch.cursor.route.source
-	kept, behind := source.limit(deleteRetention), int64(mirrorstate.Now()-cur.state.Synced)
+	kept, behind := source.limit(deleteRetention), int64(cur.route.sourceNow(c.wall)-cur.state.Synced)
 	if ch.reader.gap && source.isCompacted() && kept >= 0 && behind > kept && !cur.state.DeletionsMissing {
 		cur.state.DeletionsMissing = true
 		c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.state.DeletionsMissing = true })

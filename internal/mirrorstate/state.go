@@ -91,6 +91,7 @@ type State struct {
 
 	Copied Time `json:"copied,omitempty"` // the last copy
 	// Synced is a time by which all records that the source had then are copied. Only a compacted source renews it.
+	// It is by the source's clock, if the source reports that.
 	Synced Time `json:"synced,omitempty"`
 	// Lost counts the offsets that the source deleted before they were copied, most recently at LostAt.
 	Lost   int64 `json:"lost,omitempty"`
