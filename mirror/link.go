@@ -43,6 +43,7 @@ type link struct {
 	mu     sync.Mutex
 	conns  map[*linkConn]bool
 	spared []*linkConn // silent at another's timeout, which their requests may have caused
+	slowAt time.Time   // when data of a slow response last arrived
 }
 
 func newLink(dial admin.DialFunc) *link { return &link{next: dial, conns: make(map[*linkConn]bool)} }
@@ -105,7 +106,7 @@ func (l *link) received(c *linkConn, began time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now := time.Now(); now.Sub(began) >= slowResponseTime {
-		c.slowBegan, c.slowMoved = began, now
+		c.slowBegan, c.slowMoved, l.slowAt = began, now, now
 	}
 	l.spared = slices.DeleteFunc(l.spared, func(other *linkConn) bool {
 		if other != c && other.addr == c.addr { // the queue has drained, or an outage has ended
@@ -128,6 +129,13 @@ func (l *link) queuedUntil(due time.Time) (until time.Time, isQueued bool) {
 		}
 	}
 	return until, time.Now().Before(until)
+}
+
+// wasFullAfter reports whether a slow response has filled the link after t.
+func (l *link) wasFullAfter(t time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.slowAt.After(t)
 }
 
 // isSending reports whether a request has been waiting for longer than a broker takes to respond, and may still be on its way.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -70,14 +71,57 @@ func topicsOf(cursors []*cursor, pick func(*route) *topic) (topics []*topic) {
 	return slices.Compact(topics)
 }
 
-// resumeAll resumes cursors, or fails them. ends has the end offsets of the target.
-func (c *copier) resumeAll(ctx context.Context, all []*resumption, ends admin.Offsets) {
+// copyTime is how long the running cursors have the link before further ones resume.
+const copyTime = fetchWait + windowTime
+
+// resumeAll resumes cursors, or fails them. ends has the end offsets of the target, from a survey that began at surveyed.
+//
+// A link that large records fill may break before all are verified, which voids the proofs. The cursors then resume in
+// groups that grow while the link keeps up, and some are left to a later survey, so that the others copy meanwhile.
+func (c *copier) resumeAll(ctx context.Context, all []*resumption, ends admin.Offsets, surveyed time.Time) {
 	unusable := make(map[*route]error)
 	for _, one := range all {
 		if _, ok := unusable[one.route]; !ok {
 			unusable[one.route] = c.readStored(ctx, one.route)
 		}
 	}
+	wasFullAfter := func(t time.Time) bool { return c.source.link.wasFullAfter(t) || c.target.link.wasFullAfter(t) }
+	if !wasFullAfter(time.Now().Add(-extensionTime)) {
+		c.resumeEach(ctx, all, ends, unusable)
+		return
+	}
+	sliceEnd, isOver := time.Now().Add(time.Since(surveyed)), false // further surveys take at most half of the time
+	for _, left := range c.byBacklog(all) {
+		for size := 1; len(left) > 0 && !isOver; {
+			n, began := min(size, len(left)), time.Now()
+			c.resumeEach(ctx, left[:n], ends, unusable)
+			if left, size = left[n:], 2*size; wasFullAfter(began) {
+				size, isOver = 1, time.Now().After(sliceEnd) && slices.ContainsFunc(c.cursors, func(cur *cursor) bool { return cur.running })
+			}
+		}
+		for _, one := range left {
+			one.retryAt = time.Now().Add(copyTime)
+		}
+	}
+}
+
+// byBacklog returns the cursors that are known to have a backlog, and then the others. Each part is shuffled, so that
+// no cursor is always too late.
+func (c *copier) byBacklog(all []*resumption) (parts [2][]*resumption) {
+	for _, i := range rand.Perm(len(all)) {
+		one, part := all[i], 1
+		c.tracker.updatePartition(one.TopicPartition, func(p *partitionView) {
+			if p.end > one.state.Next {
+				part = 0
+			}
+		})
+		parts[part] = append(parts[part], one)
+	}
+	return parts
+}
+
+// resumeEach resumes cursors in parallel, or fails them. unusable has the errors of their routes.
+func (c *copier) resumeEach(ctx context.Context, all []*resumption, ends admin.Offsets, unusable map[*route]error) {
 	errs := inParallel(all, func(one *resumption) error {
 		if err := cmp.Or(c.leaderError(one.cursor, ends), unusable[one.route]); err != nil {
 			return err

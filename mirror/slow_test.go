@@ -193,6 +193,36 @@ func TestResumeOnThinLinkDownloadsNoBatch(t *testing.T) {
 	})
 }
 
+func TestResumeOnFlappingLinkCopiesBetweenVerifications(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		const partitions = 8
+		w.source.create("in", leat.TopicConfig{Partitions: partitions})
+		for n := range int32(partitions) {
+			w.source.add(n, padded([]string{"0"}, 150_000)...) // the link lasts for three of them
+		}
+		m := w.start()
+		m.flush()
+		m.stop()
+		for n := range int32(partitions) {
+			w.source.add(n, "1")
+		}
+		hub := &meter{site: w.source, sharesQueue: true}
+		hub.link.net.SlowAll(thin)
+		m = w.startOver(hub, w.config())
+		for periods := 0; m.Status().Records < partitions; periods++ {
+			require.Less(t, periods, 20, "copied %d", m.Status().Records)
+			time.Sleep(time.Minute)
+			hub.link.cut()
+			time.Sleep(30 * time.Second)
+			hub.link.restore()
+		}
+		m.flush()
+		for n := range int32(partitions) {
+			assert.Equal(t, numbers(0, 2), firsts(unpadded(w.target.copies(n))))
+		}
+	})
+}
+
 func TestSilentConnectionAfterLargeBatchRepeatsNothing(t *testing.T) {
 	inWorld(t, false, func(t *testing.T, w *world) {
 		w.source.create("in", leat.TopicConfig{})

@@ -121,7 +121,7 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 			c.pause(cur, 0) // resuming finds the cause
 		}
 	}
-	c.resumeAll(ctx, resuming, ends)
+	c.resumeAll(ctx, resuming, ends, now)
 	return nil
 }
 
