@@ -46,10 +46,12 @@ func newMember(source *cluster, cfg *Config) *member {
 		doubt: make(chan struct{}, 1), window: newWindow(commitBytesMax)}
 }
 
-// run keeps the membership until ctx ends. It reports the role and the error after each request.
-func (m *member) run(ctx context.Context, report func(Role, error)) {
+// run keeps the membership until ctx ends. It reports the role and the error after each request. A signal on flushed
+// ends the pause after a fault that needs an operator.
+func (m *member) run(ctx context.Context, flushed <-chan struct{}, report func(Role, error)) {
 	role, joined := Joining, false
 	retry := base.NewBackoff(base.SystemClock{}, retryMin, heartbeatInterval)
+	lasting := base.NewBackoff(base.SystemClock{}, retryMin, m.source.pace.heartbeat()) // for faults that need an operator
 	for {
 		var err error
 		if joined = joined && m.session <= m.sessionTimeout(); joined { // a join ends an extension
@@ -75,12 +77,17 @@ func (m *member) run(ctx context.Context, report func(Role, error)) {
 		}
 		report(role, m.source.groupError(m.group, err))
 		if err != nil {
-			if retry.Wait(ctx, nil) != nil {
+			pause, early := retry, (<-chan struct{})(nil)
+			if needsOperator(err) {
+				pause, early = lasting, flushed
+			}
+			if pause.Wait(ctx, early) != nil {
 				return
 			}
 			continue
 		}
 		retry.Reset()
+		lasting.Reset()
 		select {
 		case <-time.After(m.source.pace.heartbeat()):
 		case <-m.doubt:

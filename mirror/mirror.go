@@ -138,7 +138,7 @@ type run struct {
 func (r *run) serve(ctx, open context.Context) {
 	role := Joining
 	stop := r.assume(ctx, open, role)
-	r.member.run(ctx, func(now Role, err error) {
+	r.member.run(ctx, r.tracker.rejoin, func(now Role, err error) {
 		if now != role {
 			stop()
 			role, stop = now, r.assume(ctx, open, now)

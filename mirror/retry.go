@@ -86,10 +86,16 @@ func (c *copier) failAll(err error) {
 	c.window.reset()
 }
 
-// failEach stops cursors, and reports one fault for them.
+// failEach stops cursors, and reports one fault for them. They rest at most until a periodic survey, which can find
+// that the fault has ended.
 func (c *copier) failEach(cursors []*cursor, key any, err error, args ...any) {
+	isLasting, interval := needsOperator(err), c.surveyInterval(true)
 	for _, cur := range cursors {
-		c.pause(cur, 0)
+		var rest time.Duration
+		if isLasting {
+			rest = min(c.restAfter(cur, err), interval)
+		}
+		c.pause(cur, rest)
 	}
 	c.reportFault(cursors, key, err, args...)
 }

@@ -22,6 +22,7 @@ type tracker struct {
 	faults *statelog.Log
 	relist chan struct{} // wakes the watcher; never closed
 	retry  chan struct{} // makes the copier end its rests; never closed
+	rejoin chan struct{} // makes the member end its pause; never closed
 
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced after each change; nil while nobody waits
@@ -91,7 +92,7 @@ func (p *partitionView) keepFresh(at time.Time, interval time.Duration) {
 
 func newTracker(cfg *Config) *tracker {
 	t := &tracker{name: cfg.Name, names: cfg.sourceTopics(), faults: statelog.New(cfg.Logger, base.SystemClock{}),
-		relist: make(chan struct{}, 1), retry: make(chan struct{}, 1), topics: make(map[string]*topicView)}
+		relist: make(chan struct{}, 1), retry: make(chan struct{}, 1), rejoin: make(chan struct{}, 1), topics: make(map[string]*topicView)}
 	for _, name := range t.names {
 		t.topics[name] = &topicView{target: cfg.Topics[name]}
 	}
@@ -272,6 +273,7 @@ type flush struct {
 func (t *tracker) beginFlush() *flush {
 	defer base.Signal(t.relist)
 	defer base.Signal(t.retry)
+	defer base.Signal(t.rejoin)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return &flush{began: t.tickLocked(), ends: make(map[base.TopicPartition]int64), known: make(map[string]int)}

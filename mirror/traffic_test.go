@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -174,5 +175,43 @@ func TestTrafficWhileTheTargetIsDenied(t *testing.T) {
 		denied.Store(false)
 		await(t, "the copy", func() bool { return m.Status().Records == 2 })
 		assert.Equal(t, numbers(0, 2), w.target.copies(0))
+	})
+}
+
+func TestTrafficWhileTheTargetIsDeleted(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{Partitions: 12})
+		w.source.add(0, "0")
+		hub, cfg := &meter{site: w.source}, w.config()
+		cfg.PollInterval = 5 * time.Minute
+		m := w.startOver(hub, cfg)
+		m.flush()
+		require.NoError(t, w.target.DeleteTopic(t.Context(), "out"))
+		time.Sleep(10 * time.Minute)
+		assert.Less(t, hub.daily(10*time.Minute), 20.0)
+		assert.ErrorIs(t, m.tryFlush(15*time.Second), mirror.ErrTargetChanged)
+	})
+}
+
+func TestTrafficWhileTheGroupIsDenied(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		var granted atomic.Bool
+		w.source.restart(leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, Users: []leat.KafkaUser{},
+			Allow: func(_ context.Context, _ leat.KafkaIdentity, actions []leat.KafkaAction) (allowed []bool) {
+				for _, a := range actions {
+					allowed = append(allowed, a.Name != group || granted.Load())
+				}
+				return allowed
+			}}))
+		w.source.create("in", leat.TopicConfig{Partitions: 12})
+		w.source.add(0, "0")
+		hub, cfg := &meter{site: w.source}, w.config()
+		cfg.PollInterval = 5 * time.Minute
+		m := w.startOver(hub, cfg)
+		time.Sleep(3 * time.Minute)
+		assert.Less(t, hub.daily(10*time.Minute), 3.0)
+		require.ErrorIs(t, m.tryFlush(time.Second), kerr.GroupAuthorizationFailed, "Flush ends the pause")
+		granted.Store(true)
+		await(t, "the copy", func() bool { return m.Status().Records == 1 })
 	})
 }

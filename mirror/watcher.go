@@ -46,8 +46,10 @@ func (r *run) isListingDue(last time.Time) bool {
 	t, pace := r.tracker, r.source.pace
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.shared[sourceFault].err != nil || t.shared[groupFault].err != nil {
-		return true
+	for _, kind := range []sharedFault{sourceFault, groupFault} {
+		if err := t.shared[kind].err; err != nil && (!needsOperator(err) || time.Since(last) >= pace.every(watchInterval, 0, true)) {
+			return true
+		}
 	}
 	partitions, now := 0, time.Now()
 	for _, v := range t.topics {
