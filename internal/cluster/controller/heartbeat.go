@@ -31,8 +31,7 @@ func (ctl *Controller) ServeHeartbeat(ctx context.Context, req health.HeartbeatR
 			ctl.core.Leaders.Learn(l)
 		}
 	}
-	// A node whose disk hangs for longer than a restart takes counts as silent, so it is fenced and then replaced like a dead one.
-	silent := req.Report.Hung > core.RestartSessions*ctl.core.Config.SessionTimeout
+	silent := ctl.countsAsSilent(b, req.Report)
 	if !silent {
 		ctl.recordHeartbeat(req.Node, req.Epoch, !req.Stopping)
 	}
@@ -52,6 +51,18 @@ func (ctl *Controller) ServeHeartbeat(ctx context.Context, req health.HeartbeatR
 		}
 	}
 	return health.HeartbeatReply{Leaders: ctl.core.Leaders.All(), Lagging: lagging, Reports: ctl.recordReport(req.Node, req.Report)}, nil
+}
+
+// countsAsSilent reports whether a node's disk has hung for longer than a restart takes, so that the node is fenced and
+// then replaced like a dead one. That needs a metadata quorum with working disks. Otherwise the fence would commit
+// only when the disks return, and hit nodes that have just recovered.
+func (ctl *Controller) countsAsSilent(b *raftmeta.Broker, r routing.Report) bool {
+	if r.Hung <= core.RestartSessions*ctl.core.Config.SessionTimeout {
+		return false
+	}
+	img := ctl.core.Machine.Image()
+	meta := img.Shard(raftmeta.MetadataShard)
+	return b.Fenced || meta != nil && routing.HasQuorum(img, meta, ctl.health.LastReports().Hung(0)...)
 }
 
 // recordHeartbeat records a node's heartbeat. ready is false if the node is about to close.

@@ -28,6 +28,25 @@ func TestHungNodeIsReplacedLikeADeadOne(t *testing.T) {
 	})
 }
 
+func TestNoNodeIsFencedWhenAllDisksHang(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		for node := 1; node <= 3; node++ {
+			c.SlowDisk(node, hung)
+		}
+		c.tasks.Go(func() { c.update(c.leader) })
+		time.Sleep(20 * time.Second)
+		for node := 1; node <= 3; node++ {
+			c.RepairDisk(node)
+		}
+		for range 300 {
+			time.Sleep(10 * time.Millisecond)
+			require.Zero(t, c.Node(c.leader).Metrics().Cluster.FencedNodes)
+		}
+	}, func(c *leat.ClusterConfig) {
+		c.ShardsPerFactor, c.SessionTimeout, c.HeartbeatInterval = 1, 3*time.Second, time.Second/2
+	})
+}
+
 func TestMetadataChangeLeavesASickNodeBehind(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		node := c.follower()
