@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"iter"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -27,6 +28,8 @@ type Committer interface {
 	// updates of other nodes away from its rows until release is called, once, or the lease ends. ok is
 	// false if ctx has ended or a leader cannot grant turns.
 	TakeTurn(ctx context.Context, r turn.Request) (release func(), ok bool)
+	// Stretch extends a timeout that covers reads or commits, while the disks of a cluster are slow.
+	Stretch(timeout time.Duration) time.Duration
 	// LocksReads reports whether Commit locks the rows that were read, so that a reader can make a
 	// writer fail.
 	LocksReads() bool

@@ -19,6 +19,15 @@ const (
 // Lease returns how long a turn lasts for a function that is expected to run for the given time.
 func Lease(run time.Duration) time.Duration { return min(leaseMin+2*run, LeaseMax) }
 
+// StretchLease returns how long a lease lasts, given the function that extends timeouts while disks are slow. It grows
+// twice as much as they do, because a commit in several shards waits for about 20 consecutive fsyncs.
+func StretchLease(lease time.Duration, stretch func(time.Duration) time.Duration) time.Duration {
+	if longer := stretch(lease); longer > lease {
+		lease = 2 * longer
+	}
+	return min(lease, LeaseMax)
+}
+
 // Request describes the use of a turn.
 type Request struct {
 	Claim Claim

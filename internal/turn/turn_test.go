@@ -138,3 +138,9 @@ func TestQueueIsBounded(t *testing.T) {
 	}
 	require.Nil(t, q.Enter(write("b"), -1))
 }
+
+func TestStretchLeaseCoversASlowCommit(t *testing.T) {
+	for factor, want := range map[time.Duration]time.Duration{1: 2 * time.Second, 4: 16 * time.Second, 8: LeaseMax} {
+		require.Equal(t, want, StretchLease(Lease(0), func(d time.Duration) time.Duration { return factor * d }))
+	}
+}

@@ -72,7 +72,7 @@ func (r *Runner) awaitTurn(ctx context.Context, t *turn.Ticket[*commitGroup], lo
 		calls, run := load()
 		lease := turn.Lease(run)
 		if releaseNode, ok := r.Committer.TakeTurn(ctx, turn.Request{Claim: t.Claim(), Lease: lease, Calls: calls}); ok {
-			t.ExpireIn(lease)
+			t.ExpireIn(turn.StretchLease(lease, r.Committer.Stretch))
 			return func() { releaseNode(); t.Leave() }, true
 		}
 	case <-ctx.Done():

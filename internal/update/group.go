@@ -22,7 +22,8 @@ const (
 	groupCallsMax = 256
 	// groupRunMax limits the total time that the functions took in their previous attempts.
 	groupRunMax = 100 * time.Millisecond
-	// groupRunTimeout is when the group commits without the functions that have not returned.
+	// groupRunTimeout is when the group commits without the functions that have not returned. It covers their
+	// reads, and so is stretched while the disks are slow.
 	groupRunTimeout = time.Second
 	// groupConflictsMax is the number of conflicts after which a call no longer joins groups, because its
 	// own rows may be what makes them fail.
@@ -237,7 +238,7 @@ func (g *commitGroup) lead(t *turn.Ticket[*commitGroup]) error {
 		return errNotInGroup
 	}
 	defer release()
-	reading, endReading := context.WithTimeout(g.ctx, groupRunTimeout)
+	reading, endReading := context.WithTimeout(g.ctx, r.Committer.Stretch(groupRunTimeout))
 	defer endReading()
 	g.expiry.Start(r.Tables)
 	view, err := r.Committer.Rows(reading, true)

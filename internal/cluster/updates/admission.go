@@ -49,7 +49,7 @@ func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply,
 	defer poll.Stop()
 	select {
 	case <-t.Granted():
-		t.ExpireIn(min(ad.core.Vitals.Stretch(req.Lease), turn.LeaseMax))
+		t.ExpireIn(turn.StretchLease(req.Lease, ad.core.Vitals.Stretch))
 		return turnReply{Granted: true}, nil
 	case <-poll.C:
 		return turnReply{}, nil

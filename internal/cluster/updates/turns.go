@@ -49,6 +49,11 @@ type turnReply struct {
 // LocksReads implements engine.Committer.
 func (cm *Committer) LocksReads() bool { return true }
 
+// Stretch implements engine.Committer.
+func (cm *Committer) Stretch(timeout time.Duration) time.Duration {
+	return cm.core.Vitals.Stretch(timeout)
+}
+
 // TakeTurn implements engine.Committer. All nodes visit the shards in the same order, so their waits
 // form no cycle.
 func (cm *Committer) TakeTurn(ctx context.Context, r turn.Request) (release func(), ok bool) {
