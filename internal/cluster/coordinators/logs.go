@@ -75,18 +75,20 @@ func (ll *loadedLogs) leadLog(ctx context.Context, b coordinatorPartition, elsew
 	if sh == nil {
 		return nil, reject(ll.core.NotLeader(at.Shard))
 	}
-	// Fence the previous coordinator, so that its in-flight appends cannot land after the log is
-	// replayed.
-	if err := sh.Raft.Fence(ctx, at.Epoch()); err != nil {
-		return nil, reject(err)
-	}
-	// With stale metadata, a new topic would look deleted, and its committed offsets would be
-	// removed.
-	if ll.core.MetaShard() == nil {
-		return nil, reject(ll.core.NotLeader(at.Shard))
-	}
-	if err := ll.core.CatchUp(ctx); err != nil {
-		return nil, err
+	if !ll.settled(b, at) {
+		// Fence the previous coordinator, so that its in-flight appends cannot land after the log is
+		// replayed.
+		if err := sh.Raft.Fence(ctx, at.Epoch()); err != nil {
+			return nil, reject(err)
+		}
+		// With stale metadata, a new topic would look deleted, and its committed offsets would be
+		// removed.
+		if ll.core.MetaShard() == nil {
+			return nil, reject(ll.core.NotLeader(at.Shard))
+		}
+		if err := ll.core.CatchUp(ctx); err != nil {
+			return nil, err
+		}
 	}
 	// Record the leadership before rechecking it, so that takeOutdated catches a change in between.
 	ll.mu.Lock()
@@ -102,6 +104,15 @@ func (ll *loadedLogs) leadLog(ctx context.Context, b coordinatorPartition, elsew
 	}
 	l.OffsetsLog = engine.OffsetsLog{Stored: stored, Clock: ll.core.Clock}
 	return l, nil
+}
+
+// settled reports whether a __transaction_state partition was loaded in this term, and every append since then has been
+// applied; see transactionLoader.loadAgain. Loading it again then needs no write. That matters because an empty
+// partition is unloaded after each request, and so is loaded twice for its first transactional id.
+func (ll *loadedLogs) settled(b coordinatorPartition, at routing.Leadership) bool {
+	ll.mu.Lock()
+	defer ll.mu.Unlock()
+	return b.topic == engine.TransactionsTopic && ll.by[b] == at
 }
 
 // append appends records as one batch.

@@ -53,3 +53,31 @@ func TestUpdateKeepsItsTurnWhenAllDisksAreSlow(t *testing.T) {
 		updates.Wait()
 	}, oneShard)
 }
+
+func TestNewTransactionalIDNeedsNoFence(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		l := c.Node(c.leader)
+		_, err := l.CreateTopic(c.ctx, "spread", leat.TopicConfig{Partitions: 2, Spread: true})
+		require.NoError(t, err)
+		update := func() {
+			assert.NoError(t, l.Update(c.ctx, func(tx *leat.Tx) error {
+				var errs []error
+				for key := range byte(8) {
+					errs = append(errs, tx.Produce(leat.Record{Topic: "spread", Key: []byte{key}}))
+				}
+				return errors.Join(errs...)
+			}))
+		}
+		update()
+		time.Sleep(time.Second)
+		defer c.slowAllDisks(700 * time.Millisecond)()
+		began := time.Now()
+		var updates sync.WaitGroup
+		for range 3 {
+			updates.Go(update)
+		}
+		updates.Wait()
+		require.Less(t, time.Since(began), 18*time.Second, "12 s, and over 21 s if each load fences")
+		require.EqualValues(t, 4, l.Metrics().Cluster.TwoPhaseCommits)
+	}, func(c *leat.ClusterConfig) { c.ShardsPerFactor = 2 })
+}
