@@ -107,8 +107,11 @@ func (h *Health) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // shorter stall ends.
 //
 // In a cluster, Ready takes a Raft round trip. It waits up to 3 s for an election, and then up to 1 s
-// for the replicas. It returns [ErrNotReady], [ErrNoQuorum], [ErrStorageFailed], [ErrNodeRemoved],
-// [ErrClosed] or the context's error.
+// for the replicas. While half of the nodes or more have slow disks, both limits are up to eight times as long:
+// with fsyncs of 700 ms, Ready takes about 6 s.
+//
+// Ready returns [ErrNotReady], [ErrNoQuorum], [ErrStorageFailed], [ErrNodeRemoved], [ErrClosed] or the
+// context's error.
 func (l *Log) Ready(ctx context.Context) error {
 	if err := l.begin(ctx); err != nil {
 		return err
