@@ -147,13 +147,13 @@ spec:
               port: probes
             timeoutSeconds: 5
             failureThreshold: 6
-          # /readyz takes up to 4 s during an election.
+          # /readyz takes up to 4 s during an election, and about 6 s while all fsyncs take 700 ms.
           readinessProbe:
             httpGet:
               path: /readyz
               port: probes
             periodSeconds: 5
-            timeoutSeconds: 5
+            timeoutSeconds: 10
           volumeMounts:
             - name: data
               mountPath: /var/lib/leat
