@@ -90,7 +90,8 @@ func (p *Partition) askOnce(ctx context.Context, at routing.Leadership, here fun
 	attempt, gone := context.WithCancel(ctx)
 	defer gone()
 	defer p.c.Leaders.OnLeaderChange(at, gone)()
-	err := there(attempt, at.Node)
+	// The leader may have to write before it responds, and the records of an abandoned response stay locked.
+	err := there(rpc.WithAttemptTimeout(attempt, p.c.Vitals.Stretch(rpc.Timeout)), at.Node)
 	p.c.NoteLeaderError(at, err)
 	return err
 }

@@ -73,7 +73,7 @@ func (f *shareForwarder) send(ctx context.Context, node base.NodeID, p *core.Par
 	if err != nil {
 		return reply, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+	ctx, cancel := rpc.AttemptContext(ctx)
 	defer cancel()
 	if body, err = f.core.Transport.Ask(ctx, f.core.RaftAddr(node), rpc.KindShare, body); err != nil {
 		return reply, p.CallError(err)

@@ -15,6 +15,25 @@ import (
 // Timeout bounds one attempt of a call.
 const Timeout = 5 * time.Second
 
+type timeoutKey struct{}
+
+// WithAttemptTimeout returns a context whose calls have d in place of Timeout.
+func WithAttemptTimeout(ctx context.Context, d time.Duration) context.Context {
+	if d == Timeout {
+		return ctx
+	}
+	return context.WithValue(ctx, timeoutKey{}, d)
+}
+
+// AttemptContext derives the context of one attempt of a call.
+func AttemptContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	d, ok := ctx.Value(timeoutKey{}).(time.Duration)
+	if !ok {
+		d = Timeout
+	}
+	return context.WithTimeout(ctx, d)
+}
+
 // Handler serves one kind of call.
 type Handler func(ctx context.Context, from base.NodeID, body []byte) ([]byte, error)
 
@@ -48,7 +67,7 @@ func exchangeJSON[A any](ctx context.Context, call func(ctx context.Context, add
 	if err != nil {
 		return a, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	ctx, cancel := AttemptContext(ctx)
 	defer cancel()
 	reply, err := call(ctx, addr, kind, body)
 	if err != nil {

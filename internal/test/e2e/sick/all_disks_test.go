@@ -1,6 +1,7 @@
 package sick
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync"
@@ -51,6 +52,24 @@ func TestUpdateKeepsItsTurnWhenAllDisksAreSlow(t *testing.T) {
 			})
 		}
 		updates.Wait()
+	}, oneShard)
+}
+
+func TestRemoteWorkerGetsFirstDeliveryWhenAllDisksAreSlow(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		attempts := make(chan int, 1)
+		c.tasks.Go(func() {
+			_ = c.Node(c.second).Work(c.ctx, "work", []string{"in"}, func(_ context.Context, j *leat.Job) error { // ends with the test
+				select {
+				case attempts <- j.Attempt:
+				default:
+				}
+				return nil
+			})
+		})
+		time.Sleep(time.Second)
+		defer c.slowAllDisks(3 * time.Second)() // two fsyncs outlast rpc.Timeout
+		require.Equal(t, 1, c.pass(c.leader, attempts))
 	}, oneShard)
 }
 
