@@ -125,9 +125,6 @@ func (c Config) withDefaults() Config {
 
 // scaleQueue adapts the default size of a queue of entries to the memory budget of s, which may be nil.
 func scaleQueue(s *store.Store, bytes int) int {
-	if s == nil {
-		return bytes
-	}
 	return max(s.Memory().Scale(bytes), 2*DefaultMaxFrameBytes)
 }
 

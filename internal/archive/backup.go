@@ -22,10 +22,11 @@ import (
 const (
 	// bufferBytes and pinnedBytes are store.TapOptions.BufferBytes and ValueBytes.
 	bufferBytes, pinnedBytes = 64 << 20, 1 << 30
-	// bufferBytesMin holds the largest commit while the previous one is uploaded, under any memory budget.
-	bufferBytesMin = 12 << 20
 	// objectBytes is the size at which a log object takes no further commit.
 	objectBytes = 16 << 20
+	// A memory budget does not lower bufferBytes and objectBytes below these. Objects are uploaded one at a time, so their
+	// size limits the rate of the backup.
+	bufferBytesMin, objectBytesMin = 16 << 20, 4 << 20
 	// snapshotLogBytes is the size of the log after which a snapshot is due.
 	snapshotLogBytes = 1 << 30
 	// openTimeout bounds how long Open waits for the bucket. The attempts continue afterwards, without a deadline.
@@ -122,7 +123,7 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 		return nil, err
 	}
 	b.tap = s.NewTap(store.TapOptions{BufferBytes: int64(max(s.Memory().Scale(bufferBytes), bufferBytesMin)), ValueBytes: pinnedBytes,
-		FullBytes: int64(s.Memory().Scale(objectBytes))})
+		FullBytes: int64(b.objectBytes())})
 	trying, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timeout := time.AfterFunc(openTimeout, func() { cancel(context.DeadlineExceeded) })
@@ -321,7 +322,7 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 		return err
 	}
 	for b.run.shipped < upTo {
-		buf, taken, err := b.tap.Take(append(b.buf[:0], make([]byte, headerBytesMax)...), upTo, b.store.Memory().Scale(objectBytes))
+		buf, taken, err := b.tap.Take(append(b.buf[:0], make([]byte, headerBytesMax)...), upTo, b.objectBytes())
 		if b.buf = buf; err != nil || taken.Last == taken.After {
 			break // the Tap has paused, and tells why
 		}
@@ -338,11 +339,13 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 			b.confirm(taken.Last, b.run.time)
 		}
 	}
-	if len(b.buf) < cap(b.buf)/4 || cap(b.buf) > 2*b.store.Memory().Scale(objectBytes) {
+	if len(b.buf) < cap(b.buf)/4 || cap(b.buf) > 2*b.objectBytes() {
 		b.buf = nil
 	}
 	return b.remember(b.w.Load())
 }
+
+func (b *Backup) objectBytes() int { return max(b.store.Memory().Scale(objectBytes), objectBytesMin) }
 
 // confirm records that the commits up to n, and the times up to t, are restorable.
 func (b *Backup) confirm(n store.CommitNumber, t time.Time) {

@@ -20,8 +20,11 @@ func (p *Producer) hasSpaceLocked(bytes int64) bool {
 	return (p.buffered+bytes <= p.BufferBytes || p.buffered == 0) && !p.backlogLocked()
 }
 
-// backlogLocked reports whether the callback backlog exceeds the buffer size.
-func (p *Producer) backlogLocked() bool { return p.callbackBytes > p.BufferBytes }
+// backlogLocked reports whether the callback backlog exceeds the buffer size. A single job is no backlog, even if
+// its record is larger than the buffer.
+func (p *Producer) backlogLocked() bool {
+	return p.callbackBytes > p.BufferBytes && len(p.callbacks) > 1
+}
 
 // waitSpaceLocked reserves buffer space. It releases p.mu while it waits.
 func (p *Producer) waitSpaceLocked(ctx context.Context, bytes int64) error {

@@ -214,12 +214,13 @@ func (c *Cache) Done(id base.PartitionID, s layout.Segment) {
 	}
 }
 
-// ReleaseIdle evicts the idle segments that are finished or abandoned, and returns their size.
+// ReleaseIdle evicts the idle segments that have been read to their end, and returns their size. The others may belong to a
+// slow reader, and downloads cost money.
 func (c *Cache) ReleaseIdle() (bytes int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, e := range slices.Clone(c.admitted) {
-		if now := time.Now(); now.Sub(e.used) >= memory.IdleTime && e.spent(now, abandonTime) {
+		if e.done && time.Since(e.used) >= memory.IdleTime {
 			bytes += int64(len(e.data))
 			c.evictLocked(e)
 		}

@@ -12,8 +12,13 @@ import (
 // and a block cache below idleCacheBytes is left alone.
 const idleLookupsMax, idleCacheBytes = 100, 256 << 10
 
-// Memory returns Options.Memory.
-func (s *Store) Memory() memory.Budget { return s.opts.Memory }
+// Memory returns Options.Memory, or the default if s is nil.
+func (s *Store) Memory() memory.Budget {
+	if s == nil {
+		return memory.Default
+	}
+	return s.opts.Memory
+}
 
 // ReleaseIdle empties the caches that have not been used since its last call, and returns their size. It must not be
 // called concurrently with itself. Pebble offers no way to free a memtable.

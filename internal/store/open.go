@@ -79,7 +79,6 @@ func Open(opts Options) (_ *Store, err error) {
 	s.garbage.emptied = s.partitionEmptied
 	s.committer.idle.L = &s.committer.mu
 	s.rows.init()
-	s.rowChanges.budget = opts.Memory
 	db, err := s.openDB()
 	if err != nil {
 		return nil, err

@@ -4,7 +4,6 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/memory"
 )
 
 // rowChanges remembers the keys of a store's most recent row changes, to validate range reads. It is
@@ -13,8 +12,6 @@ import (
 // The changes of a partition form a list from newest to oldest, which starts at
 // partitionRows.lastChange. A list that ends too early proves nothing, and the read is rejected.
 type rowChanges struct {
-	budget memory.Budget
-
 	mu       sync.Mutex
 	now, old changeBlock // old is discarded when now is full
 }
@@ -44,7 +41,7 @@ func (c *rowChanges) add(r *partitionRows, key []byte, at base.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := &c.now
-	if len(b.list)*rowChangeBytes+len(b.keys) >= c.budget.Scale(changeBlockBytes) {
+	if len(b.list)*rowChangeBytes+len(b.keys) >= changeBlockBytes {
 		c.now, c.old = changeBlock{after: b.after + uint64(len(b.list)), list: c.old.list[:0], keys: c.old.keys[:0]}, c.now
 	}
 	b.list = append(b.list, rowChange{r.lastChange, r.Changed, uint32(len(b.keys)), uint32(len(b.keys) + len(key))})

@@ -48,6 +48,12 @@ func TestMemoryBudgetAcceptsLargeRecords(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"x", string(large.Value), string(large.Value), "x"}, fixture.CommittedValues(t, l, "t"))
 
+	chained := make(chan error, 1)
+	p.Produce(t.Context(), large, func(leat.RecordMetadata, error) {
+		p.Produce(t.Context(), small, func(_ leat.RecordMetadata, err error) { chained <- err })
+	})
+	require.NoError(t, <-chained)
+
 	p, err = l.NewProducer(leat.WithLinger(time.Hour), leat.WithNonBlocking())
 	require.NoError(t, err)
 	p.Produce(t.Context(), small, nil)
