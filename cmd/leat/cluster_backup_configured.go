@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -22,32 +23,44 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// configuredSet is an in-memory access.Store that collects ACLs and quotas for a backup.
+// configuredSet holds the configs, ACLs, quotas and users of a backup.
 type configuredSet map[raftmeta.Resource]map[string]string
 
-var _ access.Store = configuredSet{}
+// configuredStore is an access.Store that writes to a configuredSet.
+type configuredStore struct {
+	mu  sync.Mutex
+	set configuredSet
+}
 
-func (c configuredSet) Configured(r raftmeta.Resource) map[string]string { return c[r] }
-func (c configuredSet) ConfigsChanged() <-chan struct{}                  { return nil }
+func (c *configuredStore) ConfigsChanged() <-chan struct{} { return nil }
 
-func (c configuredSet) ConfigSet() (set raftmeta.ConfigSet) {
-	for r, configs := range c {
+func (c *configuredStore) Configured(r raftmeta.Resource) map[string]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.set[r]
+}
+
+func (c *configuredStore) ConfigSet() (set raftmeta.ConfigSet) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for r, configs := range c.set {
 		set = set.With(r, configs)
 	}
 	return set
 }
 
-func (c configuredSet) AlterConfigured(_ context.Context, r raftmeta.Resource, fn func(map[string]string) (map[string]string, error)) error {
-	next, err := fn(c[r])
+func (c *configuredStore) AlterConfigured(_ context.Context, r raftmeta.Resource, fn func(map[string]string) (map[string]string, error)) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	next, err := fn(c.set[r])
 	if err == nil && len(next) > 0 {
-		c[r] = next
+		c.set[r] = next
 	}
 	return err
 }
 
 // readConfigured reads group configs, ACLs, quotas, the offset retention and, if asked to, users.
-// Data that the user may
-// not read, or that leat cannot store, is recorded in leftOut. Any other failure is an error.
+// Data that the user may not read, or that leat cannot store, is recorded in leftOut. Any other failure is an error.
 func (s *backupSource) readConfigured(ctx context.Context) error {
 	type result struct {
 		set              configuredSet
@@ -57,7 +70,7 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 	}
 	read := func(ctx context.Context) (result, error) {
 		r := result{set: make(configuredSet)}
-		cache := access.NewBook(r.set)
+		cache := access.NewBook(&configuredStore{set: r.set})
 		for _, part := range []struct {
 			what string
 			key  kmsg.Key

@@ -9,7 +9,8 @@ import (
 	"github.com/leatlog/leat/raftmeta"
 )
 
-// Store persists the configs that administrators set at run time.
+// Store persists the configs that administrators set at run time. It must be safe for concurrent use: one call of
+// a Book alters many resources at once.
 type Store interface {
 	Configured(r raftmeta.Resource) map[string]string
 	ConfigSet() raftmeta.ConfigSet
