@@ -26,6 +26,8 @@ type Vote struct {
 	// Ahead and Behind are the node's corrections, for nodes that have missed or lost them.
 	Ahead  Corrections `json:"ahead,omitempty"`
 	Behind Corrections `json:"behind,omitempty"`
+	// Tie is the correction that the earlier clock of an undecided tie needs if the later one proves right.
+	Tie *Correction `json:"tie,omitempty"`
 	// Standing breaks a tie for a node that has no verified agreement.
 	Standing standing `json:"standing,omitempty"`
 }
@@ -76,7 +78,7 @@ func (g *Guard) Vote() Vote {
 func (g *Guard) voteLocked() Vote {
 	g.observeLocked()
 	t := &g.line
-	v := Vote{Wall: t.Wall, Lag: t.lag(false), LagFull: t.lag(true), Age: grace, Full: g.store != nil && g.store.Full(), Ahead: t.Ahead, Behind: t.Corrections}
+	v := Vote{Wall: t.Wall, Lag: t.lag(false), LagFull: t.lag(true), Age: grace, Full: g.store != nil && g.store.Full(), Ahead: t.Ahead, Behind: t.Corrections, Tie: t.Tie}
 	for _, gap := range t.Gaps {
 		if v.Age = gap.Age; gap.Step {
 			v.LagSteps += gap.Size
@@ -118,9 +120,16 @@ func (g *Guard) renew(old *agreement) {
 	if a.alert != "" && (old == nil || old.alert == "") {
 		g.logger.Warn("clock is not confirmed by the other nodes", "reason", a.alert)
 	}
-	g.noteBehind(p.Votes, min(own.Wall, a.at(steady)))
+	all, since := append(p.Votes, own), max(steady-cmp.Or(old, a).steady, 0)+agreementAgeMax
+	if a.verified {
+		g.noteBehind(p.Votes, a.at(steady))
+		g.endTie(all, a.at(steady))
+	} else {
+		g.noteBehind(p.Votes, min(own.Wall, a.at(steady)))
+		g.noteTie(all, since)
+	}
 	if !a.partial {
-		g.noteAhead(append(p.Votes, own), a, cmp.Or(old, a))
+		g.noteAhead(all, a.at(steady), since)
 	}
 	g.agreed.Store(a)
 	if a.partial && old != nil && !old.partial {
@@ -142,12 +151,39 @@ func (g *Guard) noteBehind(votes []Vote, now int64) {
 	}
 }
 
-// noteAhead remembers the timestamps that outvoted clocks may produce between the previous poll and the next, and
-// those that a majority of the votes remembers.
-func (g *Guard) noteAhead(votes []Vote, a, previous *agreement) {
+// noteTie remembers the timestamps that the earliest clock may have produced in the last since milliseconds, and
+// may produce until the next poll.
+func (g *Guard) noteTie(votes []Vote, since int64) {
+	byWall := func(a, b Vote) int { return cmp.Compare(a.Wall, b.Wall) }
+	early, late := slices.MinFunc(votes, byWall).Wall, slices.MaxFunc(votes, byWall).Wall
+	if near(early, late) {
+		return
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	now, since := a.at(a.steady), max(a.steady-previous.steady, 0)+agreementAgeMax
+	c := Correction{From: early - since, To: early + agreementAgeMax, By: late - early, End: late}
+	g.line.Tie = new(c.merge(*cmp.Or(g.line.Tie, &c)))
+}
+
+// endTie adopts the corrections of the ties in which the later clock was right.
+func (g *Guard) endTie(votes []Vote, now int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.line.Tie = nil
+	for _, v := range votes {
+		if v.Tie != nil && v.Tie.End <= now+tolerance {
+			c := *v.Tie
+			c.End = min(c.To+c.By, now+tolerance)
+			g.line.Corrections = g.line.Corrections.with(c)
+		}
+	}
+}
+
+// noteAhead remembers the timestamps that outvoted clocks may have produced in the last since milliseconds and may
+// produce until the next poll, and those that a majority of the votes remembers.
+func (g *Guard) noteAhead(votes []Vote, now, since int64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
 	for _, v := range votes {
 		if from := v.Wall - since; from > now+grace {
 			g.line.Ahead = g.line.Ahead.withAhead(Correction{From: from, To: v.Wall + agreementAgeMax, By: now - v.Wall, End: now + agreementAgeMax})

@@ -1,6 +1,7 @@
 package clockguard
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -53,5 +54,51 @@ func TestStartingNodeBreaksATieByStanding(t *testing.T) {
 		g := start(c.wall, c.peer)
 		require.Equal(t, now, g.Read().Wall, name)
 		require.GreaterOrEqual(t, g.Stamp(time.UnixMilli(c.wall)).UnixMilli(), now, name)
+	}
+}
+
+// Two nodes start with different clocks while the third is down. Each stamps records by its own clock.
+func TestRecordsOfAnUndecidedTieGetTheirTrueLifetime(t *testing.T) {
+	const now, off, lasts = int64(1e12), 1000 * grace, 3 * grace
+	for name, wrong := range map[string]int64{"behind": now - off, "ahead": now + off} {
+		var clocks []*fakeclock.Manual
+		var guards []*Guard
+		start := func(wall int64) {
+			clocks = append(clocks, fakeclock.NewManual(time.UnixMilli(wall)))
+			guards = append(guards, New(clocks[len(guards)], nil))
+		}
+		join := func(g *Guard) {
+			g.Join(func(bool) Poll {
+				p := Poll{Peers: 2}
+				for _, peer := range guards {
+					if peer != g {
+						p.Votes = append(p.Votes, peer.Vote())
+					}
+				}
+				return p
+			})
+		}
+		start(wrong)
+		start(now)
+		join(guards[0])
+		join(guards[1])
+		for range lasts / agreementAgeMax {
+			for _, c := range clocks {
+				c.Advance(duration(agreementAgeMax))
+			}
+			for _, g := range guards {
+				g.renew(g.agreed.Load())
+				require.Empty(t, g.Read().Corrections, "deletion follows the earlier clock during the tie")
+			}
+		}
+		start(now + lasts)
+		join(guards[2]) // before the others have seen its vote
+		for _, g := range slices.Backward(guards) {
+			g.renew(g.agreed.Load())
+			for _, after := range []int64{0, lasts} {
+				require.Equal(t, now+after, g.Read().Latest(min(wrong, now)+after), name)
+			}
+			require.Nil(t, g.Vote().Tie, name)
+		}
 	}
 }

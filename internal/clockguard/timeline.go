@@ -37,6 +37,7 @@ type timeline struct {
 	Setback     *setback    `json:"setback,omitempty"`
 	Corrections Corrections `json:"corrections,omitempty"` // replaced, never modified
 	Ahead       Corrections `json:"ahead,omitempty"`       // of clocks that were ahead, until their timestamps are reached
+	Tie         *Correction `json:"tie,omitempty"`         // see Vote.Tie; replaced, never modified
 
 	unseen int64 // the monotonic time before the last reading, in which a step may have happened
 }
@@ -64,7 +65,7 @@ type setback struct {
 	Gaps []gap `json:"gaps,omitempty"`
 }
 
-func (t *timeline) settled() bool { return len(t.Gaps) == 0 && t.Setback == nil }
+func (t *timeline) settled() bool { return len(t.Gaps) == 0 && t.Setback == nil && t.Tie == nil }
 
 // lag returns how far the confirmed time is behind the wall clock.
 func (t *timeline) lag(diskFull bool) (sum int64) {
