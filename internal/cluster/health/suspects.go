@@ -16,7 +16,10 @@ import (
 func (mon *Monitor) WatchPeers() { mon.tasks.Go(mon.probePeers) }
 
 // ConnectionLost reports that the connection to a peer has ended. It does not block.
-func (mon *Monitor) ConnectionLost(node base.NodeID) { mon.suspects.Note(node) }
+func (mon *Monitor) ConnectionLost(node base.NodeID) {
+	mon.suspects.Note(node)
+	mon.links.ConnectionLost(node)
+}
 
 const (
 	// suspectTime is how long an unreachable node is expected to be replaced as leader. Raft elects

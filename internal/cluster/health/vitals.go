@@ -93,6 +93,8 @@ func (n vitalsNode) Behind(ctx context.Context) vitals.Symptom {
 
 func (n vitalsNode) RoundTrip() time.Duration { return n.links.RoundTrip() }
 
+func (n vitalsNode) Unsteady() []base.NodeID { return n.links.Unsteady() }
+
 func (n vitalsNode) Writes() *base.Meter { return n.core.Store.LogSyncs() }
 
 // Sync spares a full disk, whose last space the probes would use up.

@@ -4,6 +4,8 @@
 // write to that leader nor send it transaction markers, which blocks rows and consumers on all nodes. Leaders
 // therefore move to the nodes with the fewest cut links.
 //
+// Its probes also give the health signal each node's round trip, and the peers with unsteady contact.
+//
 // The result is advisory. Nodes may briefly disagree about it, and no guarantee depends on it.
 package reach
 
@@ -60,8 +62,9 @@ type Prober struct {
 	interval  time.Duration
 	roundTrip atomic.Int64
 
-	mu  sync.Mutex
-	cut map[link]time.Time // when each finding expires
+	mu           sync.Mutex
+	cut          map[link]time.Time // when each finding expires
+	broken, late []base.NodeID      // see Unsteady
 }
 
 // New returns a Prober, and registers the call that it serves.
@@ -119,7 +122,7 @@ func (p *Prober) Run() {
 
 // round probes all peers, including the fenced ones, which may be cut off only from the controller.
 func (p *Prober) round(ctx context.Context) {
-	var peers, silent, witnesses []base.NodeID
+	var peers, silent, late, witnesses []base.NodeID
 	for b := range p.core.Machine.Image().Brokers() {
 		if b.ID != p.core.Self {
 			peers = append(peers, b.ID)
@@ -135,7 +138,13 @@ func (p *Prober) round(ctx context.Context) {
 		}
 	})
 	p.roundTrip.Store(int64(median(took)))
+	for i, err := range errs {
+		if errors.Is(err, context.DeadlineExceeded) && !p.isSilent(peers[i]) {
+			late = append(late, peers[i])
+		}
+	}
 	p.update(func(now time.Time) {
+		p.late = late
 		maps.DeleteFunc(p.cut, func(_ link, until time.Time) bool { return now.After(until) })
 	})
 	for i, err := range errs {

@@ -3,7 +3,8 @@
 //
 // A [Monitor] samples its node once a second, which costs no I/O. Only when a sample looks bad does it probe the
 // disk and exchange a [Status] with each peer, which then probes too. The rules are in judge.go. A node declares
-// itself sick, except that its peers declare it flapping: a node that crashes remembers nothing.
+// itself sick, except that its peers declare it flapping, since a node that crashes remembers nothing, and judge its
+// contact with them; see contact.go.
 //
 // A node whose network is slow is only distant, and gives up nothing but its leaderships; see distance.go.
 //

@@ -44,6 +44,8 @@ type Status struct {
 	// RoundTrip is the result of Node.RoundTrip. Distant is set if a majority has a much shorter one.
 	RoundTrip time.Duration `json:"round_trip,omitempty"`
 	Distant   bool          `json:"distant,omitempty"`
+	// PoorContacts lists the peers with which the node's contact keeps being unsteady.
+	PoorContacts []base.NodeID `json:"poor_contacts,omitempty"`
 	// Sick holds the node's own verdicts, and none that it has received.
 	Sick map[base.NodeID]Symptom `json:"sick,omitempty"`
 	// Relayed holds what peers have said about themselves. A node whose disk hangs does not learn of new nodes.
@@ -59,6 +61,7 @@ type sample struct {
 	probed     bool
 	scheduling time.Duration
 	roundTrip  time.Duration
+	unsteady   []base.NodeID
 	behind     Symptom // Lagging, FullDisk or ""
 }
 
@@ -79,6 +82,19 @@ func (s *score) add(bad bool, decay score) {
 	}
 }
 
+// verdict says why a node is sick while its backoff runs.
+type verdict struct {
+	symptom Symptom
+	backoff backoff
+}
+
+func (v *verdict) fail(symptom Symptom, now time.Time) {
+	if !v.backoff.running(now) { // one fault has several symptoms, and the first is closest to its cause
+		v.symptom = symptom
+	}
+	v.backoff.fail(now)
+}
+
 // peer is what a node knows about another.
 type peer struct {
 	status Status
@@ -87,7 +103,8 @@ type peer struct {
 
 	outages    int
 	lastOutage time.Time
-	flapping   backoff
+	contact    score // of samples in which it was unsteady
+	verdict          // Flapping or PoorContact
 }
 
 func (p *peer) current(now time.Time) bool { return now.Sub(p.heard) < statusLifetime }
@@ -99,11 +116,10 @@ type judge struct {
 	live  []base.NodeID // the other nodes that are not fenced
 	peers map[base.NodeID]*peer
 
-	last       sample
-	delays     []time.Duration // of the last peerSamples samples, if they were probed
-	score      score           // of samples with a symptom
-	symptom    Symptom         // the reason for backoff
-	backoff    backoff
+	last   sample
+	delays []time.Duration // of the last peerSamples samples, if they were probed
+	score  score           // of samples with a symptom
+	verdict
 	diskScore  score // of fsyncs that took alertMin
 	slowDisk   bool
 	farSamples int     // consecutive samples with a long round trip
@@ -152,12 +168,10 @@ func (j *judge) observe(s sample, now time.Time) {
 	j.diskScore.add(s.fsync >= alertMin && !s.starved(), 1)
 	j.slowDisk = j.diskScore == scoreMax || j.slowDisk && j.diskScore > 0
 	j.observeDistance(s.roundTrip, now)
+	j.observeContact(s.unsteady, now)
 	symptom := j.compare(s, now)
 	if j.score.add(symptom != "", symptomDecay); j.score == scoreMax {
-		if !j.backoff.running(now) { // one fault has several symptoms, and the first is closest to its cause
-			j.symptom = symptom
-		}
-		j.backoff.fail(now)
+		j.fail(symptom, now)
 	}
 }
 
@@ -186,22 +200,22 @@ func (j *judge) compare(s sample, now time.Time) Symptom {
 // observePoll judges the peers by a poll that began at the given time. deposed have just lost a leadership.
 func (j *judge) observePoll(deposed []base.NodeID, began, now time.Time) {
 	absent := func(p *peer) bool { return p.heard.Before(began) || p.status.Stalled }
-	witnesses := j.count(func(p *peer) bool { return !absent(p) && !p.status.Suspicious })
+	witnesses := j.count(func(p *peer) bool { return !absent(p) && !p.status.Suspicious && p.contact == 0 })
 	if j.suspicious(now) || !j.isMajority(witnesses+1) {
 		return // the fault may be this node's, or everyone's
 	}
 	for _, id := range j.live {
 		switch p := j.peer(id); {
 		case !absent(p) || p.legacy:
-		case p.flapping.running(now):
+		case p.backoff.running(now):
 			p.lastOutage = now
-			p.flapping.fail(now)
+			p.fail(Flapping, now)
 		case slices.Contains(deposed, id) && now.Sub(p.lastOutage) >= outageMin:
 			if now.Sub(p.lastOutage) >= forgetAfter {
 				p.outages = 0
 			}
 			if p.outages, p.lastOutage = p.outages+1, now; p.outages >= flapOutages {
-				p.flapping.fail(now)
+				p.fail(Flapping, now)
 			}
 		}
 	}
@@ -219,7 +233,7 @@ func (j *judge) needsProbes(now time.Time) bool {
 
 func (j *judge) status(now time.Time) Status {
 	s := Status{Node: j.self, Suspicious: j.suspicious(now), Behind: j.last.behind != "", Sick: j.verdicts(now), Relayed: j.declared(now)}
-	s.RoundTrip, s.Distant = j.last.roundTrip, j.distance.running(now)
+	s.RoundTrip, s.Distant, s.PoorContacts = j.last.roundTrip, j.distance.running(now), j.poorContacts()
 	if len(j.delays) > 0 {
 		s.Measured, s.Delay = true, slices.Max(j.delays)
 	}
@@ -236,8 +250,8 @@ func (j *judge) verdicts(now time.Time) map[base.NodeID]Symptom {
 		return sick // that peer would return the leaderships
 	}
 	for _, id := range j.live {
-		if j.peer(id).flapping.running(now) {
-			sick[id] = Flapping
+		if p := j.peer(id); p.backoff.running(now) && !j.hasPoorContact(j.self, now) {
+			sick[id] = p.symptom
 		}
 	}
 	if j.backoff.running(now) {
@@ -261,7 +275,7 @@ func (j *judge) declared(now time.Time) map[base.NodeID]Symptom {
 func (j *judge) sick(now time.Time) map[base.NodeID]Symptom {
 	sick := j.verdicts(now)
 	for _, from := range j.live {
-		if p := j.peer(from); p.current(now) {
+		if p := j.peer(from); p.current(now) && !j.hasPoorContact(from, now) {
 			for id, symptom := range p.status.Relayed {
 				if slices.Contains(j.live, id) && !j.peer(id).current(now) {
 					sick[id] = symptom

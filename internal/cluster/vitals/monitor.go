@@ -33,6 +33,9 @@ type Node interface {
 	Behind(ctx context.Context) Symptom
 	// RoundTrip returns the time in which the node reaches a majority, or 0 if that is unknown. It does not block.
 	RoundTrip() time.Duration
+	// Unsteady returns the running peers with which a connection has broken since the last call, or calls time out.
+	// It does not block.
+	Unsteady() []base.NodeID
 	// Writes returns the meter of the Raft log's fsyncs.
 	Writes() *base.Meter
 	// Sync performs one fsync.
@@ -111,7 +114,7 @@ func (m *Monitor) probe(ctx context.Context) {
 func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announce bool) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	s := sample{scheduling: scheduling, behind: m.o.Node.Behind(ctx), roundTrip: m.o.Node.RoundTrip()}
+	s := sample{scheduling: scheduling, behind: m.o.Node.Behind(ctx), roundTrip: m.o.Node.RoundTrip(), unsteady: m.o.Node.Unsteady()}
 	s.writes, _ = m.o.Node.Writes().Take()
 	s.fsync, s.probed = m.probes.Take()
 	m.update(func(j *judge, now time.Time) {
@@ -124,7 +127,7 @@ func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announc
 			m.probed = now
 			base.Signal(m.probeNow)
 		}
-		news := j.suspicious(now) || len(j.verdicts(now))+len(j.declared(now)) > 0 || s.roundTrip >= slowMin || j.distance.running(now)
+		news := j.suspicious(now) || len(j.verdicts(now))+len(j.declared(now))+len(j.poorContacts()) > 0 || s.roundTrip >= slowMin || j.distance.running(now)
 		announce, m.announced = news || m.announced, news
 	})
 	return announce

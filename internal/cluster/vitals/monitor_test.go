@@ -1,6 +1,7 @@
 package vitals
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -31,6 +32,7 @@ type fakeNode struct {
 	fsync, stalledUntil, io atomic.Int64
 	roundTrip               atomic.Int64
 	legacy, cut, lags       atomic.Bool
+	unsteady                atomic.Pointer[[]base.NodeID]
 	unknown                 atomic.Uint64 // a peer that is missing from the node's metadata
 }
 
@@ -64,6 +66,10 @@ func (n *fakeNode) Behind(context.Context) Symptom {
 }
 
 func (n *fakeNode) RoundTrip() time.Duration { return time.Duration(n.roundTrip.Load()) }
+
+func (n *fakeNode) Unsteady() []base.NodeID {
+	return *cmp.Or(n.unsteady.Load(), new([]base.NodeID))
+}
 
 func (n *fakeNode) Writes() *base.Meter { return &n.writes }
 
@@ -131,6 +137,17 @@ func TestVerdicts(t *testing.T) {
 			}
 		}
 	}
+	poorLinks := func(from []base.NodeID, to ...base.NodeID) func(fakeCluster) {
+		return func(c fakeCluster) {
+			for _, id := range to {
+				c[id].unsteady.Store(&from)
+			}
+			for _, id := range from {
+				c[id].unsteady.Store(&to)
+			}
+		}
+	}
+	all := []base.NodeID{1, 2, 3, 4, 5}
 	for name, tc := range map[string]struct {
 		fault func(fakeCluster)
 		want  verdicts
@@ -145,6 +162,9 @@ func TestVerdicts(t *testing.T) {
 		"unknown peers":     {func(c fakeCluster) { c[4].cut.Store(true); c[5].cut.Store(true); c.setFsync(slow, 1) }, nil},
 		"stale metadata":    {func(c fakeCluster) { c[1].unknown.Store(5); c.setFsync(slow, 1) }, verdicts{1: SlowDisk}},
 		"lagging":           {func(c fakeCluster) { c[1].lags.Store(true) }, verdicts{1: Lagging}},
+		"poor contact":      {poorLinks(all[:1], all[1:]...), verdicts{1: PoorContact}},
+		"two poor links":    {poorLinks(all[:1], 2, 3), nil},
+		"poor network":      {poorLinks(all, all...), nil},
 		"two outages":       {outages(2, 1), nil},
 		"three outages":     {outages(3, 1), verdicts{1: Flapping}},
 		"isolated observer": {outages(5, 2), nil},
@@ -166,6 +186,25 @@ func TestVerdicts(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestNodeWithPoorContactAccusesNoOther(t *testing.T) {
+	run(t, func(t *testing.T, c fakeCluster) {
+		for range flapOutages + 1 {
+			c.outage(1, 2, 1)
+			time.Sleep(backoffMin) // the last outage is a relapse, and so has a long backoff
+		}
+		require.Equal(t, map[base.NodeID]Symptom{1: Flapping}, c[3].signal.All())
+		for id, n := range c {
+			if n.unsteady.Store(&[]base.NodeID{2}); id == 2 {
+				n.unsteady.Store(&[]base.NodeID{1, 3, 4, 5})
+			}
+		}
+		time.Sleep(10 * interval)
+		for _, n := range c {
+			require.Equal(t, map[base.NodeID]Symptom{2: PoorContact}, n.signal.All())
+		}
+	})
 }
 
 func TestRecurringSymptomAddsUp(t *testing.T) {

@@ -20,6 +20,8 @@ const (
 	Lagging  Symptom = "its replicas lag"
 	FullDisk Symptom = "its disk is full"
 	Flapping Symptom = "it has failed repeatedly"
+
+	PoorContact Symptom = "its connections to the other nodes keep breaking or timing out"
 )
 
 // Signal holds the sick and the distant nodes. It is safe for concurrent use, and the zero value has none.

@@ -45,6 +45,9 @@ var faults = []fault{
 	{name: "no-peers", bound: 15 * time.Second, begin: func(s *service, _ context.Context, a, b, c int) { s.c.Partition([]int{a}, []int{b, c}) }},
 	{name: "cut-link", bound: 15 * time.Second, secondNode: true, begin: func(s *service, _ context.Context, a, b, _ int) { s.c.Cut(a, b) }},
 	{name: "one-way-link", bound: 15 * time.Second, secondNode: true, begin: func(s *service, _ context.Context, a, b, _ int) { s.c.CutOneWay(a, b) }},
+	// The node's running jobs wait for their locks, and each of its transactions can hold the shared row until it times out.
+	{name: "thin-links", bound: 45 * time.Second, normal: 12 * time.Second, begin: links(leattest.Link{Latency: time.Millisecond, BytesPerSecond: 64e3 / 8})},
+	{name: "breaking-links", bound: 45 * time.Second, normal: 12 * time.Second, begin: links(leattest.Link{Latency: time.Millisecond, BreakChance: 0.05})},
 	{name: "flapping", bound: 30 * time.Second, begin: func(s *service, lasts context.Context, a, _, _ int) { // five outages
 		s.repeat(4*time.Second, func(int) {
 			if lasts.Err() == nil {
@@ -74,6 +77,14 @@ var faults = []fault{
 			}
 		})
 	}},
+}
+
+// links returns the fault of a node whose links to both peers are l.
+func links(l leattest.Link) func(*service, context.Context, int, int, int) {
+	return func(s *service, _ context.Context, a, b, c int) {
+		s.c.Slow(a, b, l)
+		s.c.Slow(a, c, l)
+	}
 }
 
 func TestHealthyNodesProgress(t *testing.T) {

@@ -30,6 +30,7 @@ type cluster struct {
 	tasks sync.WaitGroup
 	// leader is the preferred leader of both topics.
 	leader, second, third int
+	cutOff                int // a node that may lose its group coordinator
 }
 
 func run(t *testing.T, test func(t *testing.T, c *cluster), configure ...func(*leat.ClusterConfig)) {
