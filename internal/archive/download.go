@@ -79,7 +79,7 @@ func (d *download) run(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	d.advance(func(p *Progress) { p.Time = d.m.Time })
-	st := state{Bucket: d.identity.ID, Bound: true, Snapshot: d.m.at}
+	st := state{Bucket: d.identity.ID, Bound: true, Snapshot: d.m.at, Tail: tail{Retention: d.head.Retention}}
 	whole := d.m.next == nil && (d.m.lost == nil || d.m.HasLog) && d.damaged == nil
 	if d.m.HasLog {
 		all, err := d.replay(ctx, r, last.Seq, final)

@@ -215,13 +215,16 @@ func TestForeignObjectIsNeverRestored(t *testing.T) {
 
 func TestNewBucketKeepsTheRetention(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
-		m := keeper(t, leattest.NewBucket())
-		m.remote.Retention = 100 * time.Hour
-		m.start().stop()
-		m.remote.Bucket, m.remote.Retention, m.remote.TakeOver = b, 0, true
-		m.start().stop()
-		info, err := leat.DescribeBackup(t.Context(), b)
-		require.NoError(t, err)
-		require.Equal(t, 100*time.Hour, info.Retention)
+		original, restored := keeper(t, b), keeper(t, b)
+		original.remote.Retention = 100 * time.Hour
+		original.start().stop()
+		require.NoError(t, restored.restore(time.Time{}))
+		for _, m := range []*machine{original, restored} {
+			m.remote.Bucket, m.remote.Retention, m.remote.TakeOver = leattest.NewBucket(), 0, true
+			m.start().stop()
+			info, err := leat.DescribeBackup(t.Context(), m.remote.Bucket)
+			require.NoError(t, err)
+			require.Equal(t, 100*time.Hour, info.Retention)
+		}
 	})
 }
