@@ -50,8 +50,15 @@ func Copy(ctx context.Context, from, to bucket.Bucket, scratch string, progress 
 	if err == nil {
 		before, err = newest(ctx, from, logPrefix)
 	}
+	var snapshots []position
+	if err == nil {
+		snapshots, err = listSnapshots(ctx, from)
+	}
 	if err != nil {
 		return Copied{}, fmt.Errorf("source: %w", err)
+	}
+	if len(snapshots) > 0 {
+		c.oldest = snapshots[0].Epoch
 	}
 	if v.head != nil && v.head.Seal == "" {
 		c.result.OpenWriter = v.head.Name
@@ -87,6 +94,8 @@ func Copy(ctx context.Context, from, to bucket.Bucket, scratch string, progress 
 type copier struct {
 	from, to bucket.Bucket
 	scratch  string
+	// oldest is the epoch of the source's oldest snapshot. Earlier epochs keep their seals forever, even unreadable ones.
+	oldest uint64
 
 	mu       sync.Mutex
 	progress func(bytes int64)
@@ -142,6 +151,9 @@ func (c *copier) pass(ctx context.Context) (same int64, changed bool, err error)
 		}
 		if removeBefore(name); err != nil {
 			break
+		}
+		if at, ok := parseLogName(name); ok && at.Epoch < c.oldest {
+			continue
 		}
 		if more && have == name {
 			same++

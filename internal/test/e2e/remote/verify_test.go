@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/archive"
 	"github.com/leatlog/leat/internal/faultbucket"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
@@ -90,6 +91,12 @@ func TestStartReplacesFilesOfARetiredKey(t *testing.T) {
 		time.Sleep(5 * time.Hour)
 		require.Len(t, names(t, b, "snapshots/"), 1, "unreadable manifests expire too")
 		require.Empty(t, m.Alerts())
+
+		m.stop()
+		copied := leattest.NewBucket()
+		_, err := archive.Copy(t.Context(), m.remote.Bucket, copied, t.TempDir(), func(int64) {})
+		require.NoError(t, err, "the seal of an expired epoch stays unreadable")
+		require.EqualValues(t, 10, restoredEnd(t, copied, time.Time{}))
 	})
 }
 
