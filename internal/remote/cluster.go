@@ -82,22 +82,26 @@ func (s *Service) CheckBucket(ctx context.Context) error {
 	if err := s.reserve(ctx, writer); archive.IsRejection(err) {
 		return err
 	} else if err == nil {
-		s.watchClones(ctx)
+		s.watchClones(ctx, true)
 	}
 	return nil
 }
 
 // watchClones looks for a clone of the cluster. A node that is known to be a copy does not hold up its original.
-func (s *Service) watchClones(ctx context.Context) {
+// With changed, the controller also replaces the cluster's token. It reports success.
+func (s *Service) watchClones(ctx context.Context, changed bool) bool {
 	if s.boundTo() == "" || !s.original.Load() {
-		return
+		return false
 	}
 	const key = "clones"
-	if err := s.clones.Watch(ctx); err == nil {
+	controller, _ := s.tier.IsController() // Watch needs the metadata too, and returns the error
+	err := s.clones.Watch(ctx, changed && controller)
+	if err == nil {
 		s.faults.End(key)
 	} else if ctx.Err() == nil {
 		s.faults.Begin(slog.LevelWarn, key, "", err, "deleting expired segments is suspended")
 	}
+	return err == nil
 }
 
 // reserve reserves a node's bucket for its cluster, so that no backup is written there.

@@ -227,7 +227,12 @@ func (s *Service) Start() {
 			Checkpoint: func(dir string) error { return s.engine.Checkpoint(context.Background(), dir, nil) }})
 	}
 	if s.o.Clustered {
-		s.every(tier.WatchInterval, s.watchClones)
+		var announced uint64
+		s.every(tier.WatchInterval, func(ctx context.Context) {
+			if progress := s.tier.Progress(ctx); s.watchClones(ctx, progress != announced) {
+				announced = progress
+			}
+		})
 	}
 	if s.o.RetentionInterval < 0 {
 		return

@@ -47,6 +47,9 @@ type Configs interface {
 // that name. A node that lists a token which its metadata lacks responds with a new token, which the other cluster's metadata
 // lacks. Neither deletes while it lists an unknown token.
 //
+// The controller also replaces the token at its start and after writes, so a clone finds an unknown one even if its original
+// cannot respond. Until the original has done so, the clone does not differ from a moved cluster.
+//
 // It is safe for concurrent use.
 type CloneDetector struct {
 	Bucket  bucket.Bucket
@@ -65,13 +68,13 @@ type CloneDetector struct {
 // Cloned reports whether the last check has found a clone. It does not block.
 func (d *CloneDetector) Cloned() bool { return d.cloned.Load() }
 
-// Watch responds to a clone, and then returns ErrCloned.
-func (d *CloneDetector) Watch(ctx context.Context) error {
-	_, err := d.check(ctx, false)
+// Watch responds to a clone, and then returns ErrCloned. With announce, it creates a new token in any case.
+func (d *CloneDetector) Watch(ctx context.Context, announce bool) error {
+	_, err := d.check(ctx, announce)
 	return err
 }
 
-// check is Watch, and with announce also creates a new token. listed reports that the bucket had one of the cluster's own.
+// check is Watch. listed reports that the bucket had a token of the cluster's own.
 func (d *CloneDetector) check(ctx context.Context, announce bool) (listed bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

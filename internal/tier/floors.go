@@ -95,6 +95,37 @@ func logStart(ctx context.Context, p *catalog.Partition) (base.Offset, error) {
 	return start, err
 }
 
+// IsController reports whether this node leads the metadata of a cluster.
+func (m *Manager) IsController() (bool, error) {
+	v, err := m.o.Engine.View()
+	if err != nil {
+		return false, err
+	}
+	controller, _ := v.Leader(raftmeta.MetadataShard)
+	return controller == v.Self, nil
+}
+
+// Progress returns a number that changes with the topics, and with each write to a tiered one. It is 0 unless this node is
+// the controller.
+func (m *Manager) Progress(ctx context.Context) uint64 {
+	if controller, _ := m.IsController(); !controller {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, boundsTimeout)
+	defer cancel()
+	sum := m.o.Catalog.Version()
+	for _, t := range m.o.Catalog.All() {
+		if t.Config().EverRemote() {
+			for _, p := range t.Partitions() {
+				if _, end, err := p.LeaderBounds(ctx); err == nil {
+					sum += uint64(end)
+				}
+			}
+		}
+	}
+	return sum
+}
+
 // CollectInterval is the time between calls of Collector.Collect.
 const CollectInterval = time.Hour
 
@@ -129,13 +160,9 @@ func (c *Collector) Collect(ctx context.Context) {
 }
 
 func (c *Collector) collect(ctx context.Context) error {
-	v, err := c.o.Engine.View()
-	if err != nil {
-		return err
-	}
-	if controller, _ := v.Leader(raftmeta.MetadataShard); controller != v.Self {
+	if controller, err := c.IsController(); !controller {
 		c.due, c.starts = nil, nil
-		return nil
+		return err
 	}
 	version, starts := c.o.Catalog.Version(), c.logStarts(ctx)
 	if len(c.due) == 0 && c.starts != nil && version == c.version && maps.Equal(starts, c.starts) {

@@ -183,3 +183,35 @@ func TestClonedClusterKeepsTheSegmentsOfItsOriginal(t *testing.T) {
 		require.NotRegexp(t, "clone", clone.Node(1).Alerts())
 	})
 }
+
+func TestClonedClusterKeepsTheSegmentsOfAStoppedOriginal(t *testing.T) {
+	for _, how := range []string{"restarted", "written to"} {
+		t.Run(how, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m, _ := tiered(t, b, 10, 3000)
+				m.stop()
+				clock := leattest.NewClock(time.Now())
+				pass := func(halfHours int) {
+					for range halfHours {
+						clock.Advance(30 * time.Minute)
+						time.Sleep(time.Second)
+					}
+				}
+				original, twin := m.cluster(leattest.WithClock(clock)), newMachine(t, b, "a")
+				pass(1)
+				if twin.disk.Restore(m.disk.Save()); how == "restarted" {
+					original.Restart(1)
+				} else {
+					fill(t, original.Node(1), "s", 1, 100)
+					pass(1)
+				}
+				original.Stop(1)
+				clone := twin.cluster(leattest.WithClock(clock)).Node(1)
+				require.NoError(t, clone.DeleteTopic(t.Context(), "s"))
+				pass(7)
+				require.NotEmpty(t, names(t, b, "segments/"))
+				require.Regexp(t, "clone", clone.Alerts())
+			})
+		})
+	}
+}
