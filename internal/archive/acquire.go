@@ -31,10 +31,7 @@ func (b *Backup) beginEpoch(ctx context.Context, place string) error {
 	if err := cmp.Or(checkUnclaimed(ctx, b.Bucket), b.checkConditionalWrites(ctx, *id)); err != nil {
 		return err
 	}
-	last, known, err := b.sealAs(ctx, st, place)
-	if err == nil && last == nil {
-		last, known, err = b.recallLog(ctx, *id)
-	}
+	last, known, err := b.sealAs(ctx, *id, st, place)
 	if err != nil {
 		return err
 	}

@@ -50,6 +50,9 @@ func (d *download) advance(change func(p *Progress)) {
 
 func (d *download) run(ctx context.Context) (err error) {
 	last := d.head.at
+	if last.compare(position{d.m.at.Epoch, d.m.From}) < 0 { // see lostLog
+		d.m.HasLog = false
+	}
 	if last.Epoch != d.m.at.Epoch && d.m.HasLog {
 		if last, err = newest(ctx, d.b, epochPrefix(d.m.at.Epoch)); err != nil {
 			return err

@@ -74,7 +74,7 @@ type view struct {
 	b        bucket.Bucket
 	identity *identity // nil if the bucket is empty
 	head     *header   // nil if the log is empty
-	// damaged is why the newest log object is unreadable. head is then an older one.
+	// damaged is why the newest log object is unreadable. head is then an older one, or the result of lostLog.
 	damaged error
 	// lostFiles are the files that a restore could not download, by name.
 	lostFiles map[string]error
@@ -83,7 +83,16 @@ type view struct {
 // headsTried bounds the corrupt log objects that a view skips.
 const headsTried = 100
 
-func openView(ctx context.Context, b bucket.Bucket) (v *view, err error) {
+func openView(ctx context.Context, b bucket.Bucket) (*view, error) {
+	v, err := readView(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	return v, v.noticeLostLog(ctx)
+}
+
+// readView takes the newest listed log object for the end of the log.
+func readView(ctx context.Context, b bucket.Bucket) (v *view, err error) {
 	v = &view{b: b, lostFiles: make(map[string]error)}
 	if v.identity, err = readIdentity(ctx, b); err != nil || v.identity == nil {
 		return v, err
@@ -98,16 +107,25 @@ func openView(ctx context.Context, b bucket.Bucket) (v *view, err error) {
 		}
 		v.head, err = v.readHeader(ctx, position{v.head.at.Epoch, v.head.at.Seq - 1})
 	}
-	if err == nil && v.head == nil {
-		var name string
-		if name, err = first(ctx, b, snapshotsPrefix); name != "" {
-			err = unusable("it has %s, but all objects below %s are missing; put them back", name, logPrefix)
-		}
-	}
 	if err != nil {
 		return nil, errors.Join(v.damaged, err)
 	}
 	return v, nil
+}
+
+func (v *view) noticeLostLog(ctx context.Context) error {
+	if v.identity == nil {
+		return nil
+	}
+	lost, err := lostLog(ctx, v.b, *v.identity, v.head)
+	if lost == nil {
+		return err
+	}
+	v.head, v.damaged = lost, unusable("it has %s, but the newest objects below %s are missing", lost.Snapshot.snapshotName(), logPrefix)
+	if lost.Time.IsZero() {
+		return fmt.Errorf("%w; put them back", v.damaged)
+	}
+	return nil
 }
 
 func (v *view) hasBackup() bool { return v.head != nil && v.head.Snapshot != position{} }

@@ -316,11 +316,14 @@ func seal(ctx context.Context, b bucket.Bucket, reason func(head *header) (strin
 }
 
 // sealAs is seal for a directory. known is as for admit.
-func (o *Options) sealAs(ctx context.Context, st *state, place string) (last *header, known bool, err error) {
-	last, err = seal(ctx, o.Bucket, func(head *header) (reason string, err error) {
+func (o *Options) sealAs(ctx context.Context, id identity, st *state, place string) (last *header, known bool, err error) {
+	last, lost, err := o.sealUnlessLost(ctx, id, func(head *header) (reason string, err error) {
 		reason, known, err = o.succeed(ctx, st, place, head)
 		return reason, err
 	})
+	if lost {
+		known, err = o.recall(st, last)
+	}
 	return last, known, err
 }
 

@@ -56,7 +56,7 @@ type Progress struct {
 // interrupted restore.
 func Restore(ctx context.Context, b bucket.Bucket, t Target, at time.Time) error {
 	return t.locked(ctx, false, func() error {
-		v, err := openView(ctx, b)
+		v, err := t.openView(ctx, b)
 		if err != nil {
 			return err
 		}
@@ -131,6 +131,15 @@ func (t *Target) locked(ctx context.Context, others bool, fn func() error) (err 
 // Outlast returns a context whose requests to b are repeated during an outage.
 func (t *Target) Outlast(ctx context.Context, b bucket.Bucket) context.Context {
 	return bucket.Outlast(ctx, t.outages(b))
+}
+
+// openView is the function of that name, but outlasts an outage once it has found the backup.
+func (t *Target) openView(ctx context.Context, b bucket.Bucket) (*view, error) {
+	v, err := readView(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	return v, v.noticeLostLog(t.Outlast(ctx, b))
 }
 
 func (t *Target) outages(b bucket.Bucket) bucket.Outages {

@@ -95,32 +95,3 @@ func (b *Backup) sealUnreadableHead(ctx context.Context, place string, cause err
 	b.Logger.Error("replacing an unreadable object; check the bucket's lifecycle rules", "object", head.at.logName())
 	return write(ctx, b.Bucket, head.at.next().logName(), s)
 }
-
-// lostLog returns a stand-in for the seal of an empty log, or nil if the bucket has no snapshot either. A lifecycle rule may
-// delete the whole log while its writer is stopped. To begin again with epoch 1 would reuse the names of the manifests, and
-// collect them as those of a fenced writer.
-func (o *Options) lostLog(ctx context.Context, id identity) (*header, error) {
-	listed, err := listSnapshots(ctx, o.Bucket)
-	if err != nil || len(listed) == 0 {
-		return nil, err
-	}
-	o.Logger.Error("objects of the bucket were deleted; check the bucket's lifecycle rules", "prefix", logPrefix)
-	at := listed[len(listed)-1]
-	return &header{Seal: sealFenced, Identity: id, Snapshot: at, Retention: unknownRetention, at: position{Epoch: at.Epoch}}, nil
-}
-
-// recallLog is sealAs for an empty log. Only the snapshots can show that the directory is stale.
-func (b *Backup) recallLog(ctx context.Context, id identity) (last *header, known bool, err error) {
-	st := &b.state
-	if last, err = b.lostLog(ctx, id); last == nil {
-		return nil, false, err
-	}
-	if last.Snapshot.compare(st.Snapshot) <= 0 {
-		known, last.Restorable, last.Retention = st.Writer != "", st.Tail.Restorable, cmp.Or(st.Tail.Retention, last.Retention)
-	} else if !b.TakeOver {
-		return nil, false, unusable("all objects below %s are missing, and %s may have writes that this directory lacks; put them back. "+
-			"To discard those writes, set RemoteConfig.TakeOver (--bucket-take-over) once", logPrefix, last.Snapshot.snapshotName())
-	}
-	last.at.Epoch = max(last.at.Epoch, st.Epoch)
-	return last, known, nil
-}

@@ -103,7 +103,7 @@ func Prepare(ctx context.Context, o Options, t Target, readOnly bool) error {
 	return t.locked(ctx, true, func() error {
 		s := &successor{Options: &o}
 		for range restoreAttempts {
-			v, err := openView(ctx, o.Bucket)
+			v, err := t.openView(ctx, o.Bucket)
 			switch {
 			case err != nil:
 				return err
@@ -180,7 +180,7 @@ func (s *successor) restore(ctx context.Context, t *Target, v *view) (err error)
 		return err
 	}
 	if s.TakeOver && v.damaged == nil { // the writer may be running, and the restore must have all that it confirms
-		if v.head, _, err = s.sealAs(ctx, st, ""); err != nil {
+		if v.head, _, err = s.sealAs(ctx, *v.identity, st, ""); err != nil {
 			return err
 		}
 	}

@@ -48,7 +48,7 @@ func OpenUploader(ctx context.Context, o Options, cluster, staging string) (*Upl
 	if err != nil {
 		return nil, err
 	}
-	last, err := seal(ctx, o.Bucket, func(head *header) (string, error) {
+	last, lost, err := o.sealUnlessLost(ctx, *id, func(head *header) (string, error) {
 		if head.Writer != "" {
 			return "", unusable("%q was restored from it and has used it since; use another prefix", head.Name)
 		}
@@ -57,10 +57,8 @@ func OpenUploader(ctx context.Context, o Options, cluster, staging string) (*Upl
 		}
 		return sealFenced, nil
 	})
-	if err == nil && last == nil && staging != "" {
+	if err == nil && staging != "" && (last == nil || lost) {
 		err = stale
-	} else if err == nil && last == nil {
-		last, err = o.lostLog(ctx, *id)
 	}
 	if err != nil {
 		return nil, err

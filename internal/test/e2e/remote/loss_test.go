@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -133,5 +134,84 @@ func TestLostLogKeepsTheSnapshots(t *testing.T) {
 		for at, want := range ends {
 			require.Equal(t, want, restoredEnd(t, b, at))
 		}
+	})
+}
+
+// loseLog deletes the log from its newest object back to the end of the first epoch, or all of it.
+func loseLog(t *testing.T, b *leattest.Bucket, all bool) {
+	for _, name := range names(t, b, "log/") {
+		if all || !strings.HasPrefix(name, "log/9999999998/") {
+			damage(t, b, name, true)
+		}
+	}
+}
+
+func TestSnapshotOutlivesItsLog(t *testing.T) {
+	for name, all := range map[string]bool{"whole log": true, "newest objects": false} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m, stale, next := keeper(t, b), keeper(t, b), keeper(t, b)
+				m.start().write(1, 100)
+				m.stop()
+				stale.disk.Restore(m.disk.Save())
+				end := m.start().write(5, 100)
+				m.stop()
+				m.start()
+				fill(t, m.Log, "other", 20, 100) // during the snapshot
+				m.stop()
+				manifests := names(t, b, "snapshots/")
+				loseLog(t, b, all)
+
+				require.ErrorContains(t, stale.open(), "writes that this directory lacks")
+				err := next.open()
+				require.ErrorContains(t, err, "last good time")
+				at, err := time.Parse(time.RFC3339Nano, lastGoodTime.FindStringSubmatch(err.Error())[1])
+				require.NoError(t, err)
+				require.NoError(t, next.restore(at))
+				next.remote.TakeOver = true
+				require.Equal(t, end, next.start().end("s"))
+				moments{}.write(next, 3)
+				require.Equal(t, end+3, restoredEnd(t, b, time.Time{}))
+				require.Subset(t, names(t, b, "snapshots/"), manifests)
+			})
+		})
+	}
+}
+
+// A tool that copies a running writer's bucket lists the manifests last.
+func TestManifestWithoutFilesIsNoLostLog(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		end := m.start().write(1, 100)
+		m.stop()
+		m.start().write(1, 100)
+		m.stop()
+		loseLog(t, b, false)
+		for _, name := range names(t, b, "files/0000000002/") {
+			damage(t, b, name, true)
+		}
+		require.Equal(t, end, keeper(t, b).start().end("s"))
+	})
+}
+
+func TestWriterContinuesALogThatHasLostItsEnd(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, ends := keeper(t, b).start(), moments{}
+		ends.write(m, 1)
+		kept, second := len(names(t, b, "log/")), time.Now().Add(time.Minute)
+		ends.write(m, 4)
+		m.write(1, 100)
+		m.stop()
+		var repairs []func()
+		log := names(t, b, "log/")
+		for _, name := range log[:len(log)-kept] {
+			repairs = append(repairs, damage(t, b, name, true))
+		}
+		ends.write(m.start(), 3)
+		require.ErrorContains(t, keeper(t, b).restore(second), "last good time")
+		for _, repair := range repairs {
+			repair()
+		}
+		ends.check(t, b)
 	})
 }
