@@ -1,7 +1,6 @@
 package mirror
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"math/bits"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // An echo is a source record that came from the target topic, and is skipped. A clone of the target has the same topic id,
@@ -50,7 +50,7 @@ func (c *copier) checkEcho(ctx context.Context, cur *cursor, from *echoReader, r
 		}
 		// On the way here, Map may have changed the timestamp or the content, and the source may have replaced the timestamp.
 		if original != nil && original.Timestamp != rec.Timestamp && !cur.route.source.keeps.fromAppend &&
-			!(bytes.Equal(original.Key, rec.Key) && bytes.Equal(original.Value, rec.Value)) {
+			checksum(original) != wire.Checksum(original.Timestamp, rec.Key, rec.Value) {
 			return errForeignEcho
 		}
 	}
@@ -61,7 +61,7 @@ func (c *copier) checkEcho(ctx context.Context, cur *cursor, from *echoReader, r
 	return nil
 }
 
-// read returns the record at an offset, or nil if it was removed or the mirror may not read it.
+// read returns the record at an offset or its digest, or nil if it was removed or the mirror may not read it.
 func (e *echoReader) read(ctx context.Context, p probe, offset int64) (*recordbatch.Record, error) {
 	if e.bounds == nil {
 		e.bounds, e.readers = new(p.bounds(ctx, p.topic)), make(map[int32]*reader)

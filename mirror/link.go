@@ -32,8 +32,8 @@ func slowestTime(bytes int) time.Duration {
 // A deadline starts again whenever data moves, so a large batch on a slow link is not taken for an outage. A write ends
 // when a buffer has the data, so deadlines also allow for the time in which the requests in flight may leave that buffer.
 //
-// Small requests on other connections still reveal an outage. Once one connection has timed out, the other silent
-// connections to that broker are closed, so that each need not time out in turn.
+// Small requests on other connections still reveal an outage. Once one connection has timed out or a dial has failed,
+// the other silent connections to that broker are closed, so that each need not time out in turn.
 //
 // All connections may share one deep queue, in which small messages wait behind a large one. So a response that keeps
 // arriving extends the deadlines of the others, and a large request outlasts their timeouts until the broker responds again.
@@ -51,6 +51,9 @@ func newLink(dial admin.DialFunc) *link { return &link{next: dial, conns: make(m
 func (l *link) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	conn, err := l.connect(ctx, network, addr)
 	if err != nil {
+		if ctx.Err() == nil {
+			l.closeSilent(addr)
+		}
 		return nil, err
 	}
 	c := &linkConn{Conn: conn, link: l, addr: addr}

@@ -24,7 +24,7 @@ type probe struct {
 	*cluster
 	topic     *topic
 	partition int32
-	lookup    bool // fetch needs only the first record
+	lookup    bool // fetch needs only the wire.Digest of the first record
 }
 
 // proof is a record that a leader had. It holds while the admin client has opened no connection, because a restored
@@ -88,7 +88,7 @@ func (p probe) reaches(ctx context.Context, end int64) (reached, stable bool, _ 
 	return listed.Err == nil && listed.At >= end, stable, p.wrap(listed.Err)
 }
 
-// recordAt returns the record at an offset that the partition has reached, if it is present.
+// recordAt returns the record at an offset that the partition has reached, or its digest, if it is present.
 func (p probe) recordAt(ctx context.Context, offset int64, committed bool) (*recordbatch.Record, finding, error) {
 	p.lookup = true
 	data, err := p.fetch(ctx, offset, 1, committed)

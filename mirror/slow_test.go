@@ -21,6 +21,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/mirror"
 )
 
@@ -208,7 +209,7 @@ func TestResumeOnFlappingLinkCopiesBetweenVerifications(t *testing.T) {
 		}
 		hub := &meter{site: w.source, sharesQueue: true}
 		hub.link.net.SlowAll(thin)
-		m = w.startOver(hub, w.config())
+		m = w.startOver(hub, w.config(), upTo(kmsg.Fetch, 11)) // returns whole batches, like Kafka
 		for periods := 0; m.Status().Records < partitions; periods++ {
 			require.Less(t, periods, 20, "copied %d", m.Status().Records)
 			time.Sleep(time.Minute)
@@ -220,6 +221,28 @@ func TestResumeOnFlappingLinkCopiesBetweenVerifications(t *testing.T) {
 		for n := range int32(partitions) {
 			assert.Equal(t, numbers(0, 2), firsts(unpadded(w.target.copies(n))))
 		}
+	})
+}
+
+func TestLargeRecordsCrossFlappingLink(t *testing.T) {
+	testenv.SkipUnderRace(t, "it moves megabytes in small pieces")
+	inBothDirections(t, func(t *testing.T, w *world, hub *meter) {
+		const records = 3
+		w.source.create("in", leat.TopicConfig{})
+		for _, value := range padded(numbers(0, records), 600_000) { // the link lasts for one of them, and not for two
+			w.source.add(0, value)
+		}
+		hub.sharesQueue = true
+		hub.link.net.SlowAll(thin)
+		m := w.startOver(hub, w.config())
+		for periods := 0; m.Status().Records < records; periods++ {
+			require.Less(t, periods, 10, "copied %d", m.Status().Records)
+			time.Sleep(2 * time.Minute)
+			hub.link.cut()
+			time.Sleep(time.Minute)
+			hub.link.restore()
+		}
+		assert.Equal(t, numbers(0, records), unpadded(w.target.copies(0)))
 	})
 }
 

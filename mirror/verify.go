@@ -12,7 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/mirrorstate"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/watch"
+	"github.com/leatlog/leat/internal/wire"
 )
 
 // A log that is restored from a backup keeps its topic ids, and gives the offsets of the lost records to others. So a
@@ -28,7 +28,7 @@ const (
 var errSourceChanged = errors.New("source no longer has the last copied record")
 
 // checksum distinguishes a record from one that takes its offset after a restore.
-func checksum(r *recordbatch.Record) uint32 { return watch.Checksum(r.Timestamp, r.Key, r.Value) }
+func checksum(r *recordbatch.Record) uint32 { return wire.Checksum(r.Timestamp, r.Key, r.Value) }
 
 // findInSource looks for the last record of a checkpoint in the source's current log.
 func (c *copier) findInSource(ctx context.Context, cur *cursor, at mirrorstate.Checkpoint) (finding, error) {

@@ -23,7 +23,7 @@ type Fetch struct {
 	MaxWait                     time.Duration // for the first record
 	Committed                   bool          // read_committed
 	Retry                       bool          // repeat the request after a connection error
-	Lookup                      bool          // only the first record counts, so the broker may remove the others from its batch
+	Lookup                      bool          // only the first record counts, and the broker may replace its batch by that record's wire.Digest
 }
 
 // Position is an offset in a partition.

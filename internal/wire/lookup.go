@@ -1,10 +1,19 @@
 package wire
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"encoding/binary"
+	"hash/crc32"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
 
 // lookupTag is a leat-specific tagged field of Fetch, without a value. It says that the client wants only the first
-// record from the fetch offset on. Other implementations skip it, and return the whole batch.
-const lookupTag = 1 << 20
+// record from the fetch offset on, and accepts its Digest. Other implementations skip it, and return the whole batch.
+// Some builds take the tag 1<<20 for a lookup without digests.
+const lookupTag = 1<<20 + 1
+
+// digestKey is the key of a digest, whose value is the checksum in big-endian order.
+const digestKey = "\x00leat-digest"
 
 // SetLookup marks a Fetch request as a lookup of one record.
 func SetLookup(req *kmsg.FetchRequest) { req.UnknownTags.Set(lookupTag, nil) }
@@ -13,4 +22,17 @@ func SetLookup(req *kmsg.FetchRequest) { req.UnknownTags.Set(lookupTag, nil) }
 func IsLookup(req *kmsg.FetchRequest) (is bool) {
 	req.UnknownTags.Each(func(tag uint32, _ []byte) { is = is || tag == lookupTag })
 	return is
+}
+
+// Digest returns a short key and value that have the Checksum of a record's.
+func Digest(timestamp int64, key, value []byte) (shortKey, shortValue []byte) {
+	return []byte(digestKey), binary.BigEndian.AppendUint32(nil, Checksum(timestamp, key, value))
+}
+
+// Checksum identifies the content of a record or of its Digest. Mirrors store it, so it must not change.
+func Checksum(timestamp int64, key, value []byte) uint32 {
+	if string(key) == digestKey && len(value) == 4 {
+		return binary.BigEndian.Uint32(value)
+	}
+	return crc32.Update(crc32.Update(uint32(timestamp), crc32.IEEETable, key), crc32.IEEETable, value)
 }
