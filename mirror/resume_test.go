@@ -80,6 +80,31 @@ func TestSourceRestored(t *testing.T) {
 	}
 }
 
+func TestSourceRestoredWithFewerPartitions(t *testing.T) {
+	inBothModes(t, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, "0")
+		m := w.start()
+		m.flush()
+		standby := w.start()
+		restore := w.source.backUp()
+		w.source.grow("in", 2)
+		w.source.add(1, "1")
+		m.flush()
+		standby.flush()
+		restore(func() { w.source.add(0, "2") })
+		m.flush()
+		standby.flush()
+		assert.Equal(t, numbers(0, 3), w.target.copies(0))
+		assert.Len(t, m.Status().Partitions, 1)
+
+		w.source.grow("in", 2)
+		w.source.add(1, "3")
+		m.flush()
+		assert.Equal(t, numbers(0, 4), w.target.copies(0))
+	})
+}
+
 func TestSourceRestoredAndCompacted(t *testing.T) {
 	whetherRunning(t, func(t *testing.T, w *world, during func(*running, func()) *running) {
 		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact})

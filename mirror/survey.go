@@ -74,6 +74,13 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 	if err != nil {
 		return err
 	}
+	for name, t := range sources {
+		if r := c.routes[name]; c.hasLostPartitions(ctx, t) {
+			c.cfg.Logger.Warn("mirror: source topic was restored with fewer partitions", "topic", name, "partitions", t.partitions())
+			c.dropCursors(r, len(t.leaders))
+			c.forgetPartitions(t)
+		}
+	}
 	routes := c.reshape(sources)
 	// Cursors whose backoff is nearly over are included, so that one fault does not cause a survey for each of them.
 	due := slices.DeleteFunc(slices.Clone(c.cursors), func(cur *cursor) bool {
@@ -134,11 +141,8 @@ func (c *copier) reshape(sources map[string]*topic) (available []*route) {
 		r, t := c.routes[name], sources[name]
 		if t.id != "" && len(r.cursors) > 0 && r.sourceID != t.id {
 			c.cfg.Logger.Warn("mirror: source topic was recreated; records of the old topic that were not copied are lost", "topic", name)
-			for _, cur := range r.cursors {
-				cur.rewind()
-				c.clearFault(cur)
-			}
-			r.cursors, r.recreated = nil, true
+			c.dropCursors(r, 0)
+			r.recreated = true
 		}
 		if r.source != nil && len(r.cursors) < len(t.leaders) {
 			base.Signal(c.tracker.relist)
@@ -160,6 +164,16 @@ func (c *copier) reshape(sources map[string]*topic) (available []*route) {
 		available = append(available, r)
 	}
 	return available
+}
+
+// dropCursors removes the cursors of a route, except for the first keep.
+func (c *copier) dropCursors(r *route, keep int) {
+	keep = min(keep, len(r.cursors))
+	for _, cur := range r.cursors[keep:] {
+		cur.rewind()
+		c.clearFault(cur)
+	}
+	r.cursors = r.cursors[:keep]
 }
 
 // setTarget sets the target of a route, and creates the topic if it is missing.

@@ -88,6 +88,11 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 	if role != Active {
 		commits = r.source.committed(ctx, r.member.group, partitionsOf(topics...))
 	}
+	for _, topic := range topics {
+		if role != Active && r.hasLostPartitions(ctx, topic) { // the copier must first drop its cursors
+			r.forgetPartitions(topic)
+		}
+	}
 	if role == Standby {
 		r.checkTargets(ctx, commits)
 	}
@@ -155,6 +160,34 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 		t.faults.Repeated(slog.LevelError, "overtaken "+name, err, "mirror: the source is deleting records that are not copied", "topic", name)
 	}
 	return reshaped
+}
+
+// hasLostPartitions reports whether a source topic was restored to a time with fewer partitions. A broker with stale
+// metadata lists fewer too, but the group then still has their offsets.
+func (r *run) hasLostPartitions(ctx context.Context, t *topic) bool {
+	var missing []base.TopicPartition
+	r.tracker.update(func() {
+		v := r.tracker.topics[t.name]
+		for n := t.partitions(); t.err == nil && t.id == v.id && int(n) < len(v.partitions); n++ {
+			missing = append(missing, t.partition(n))
+		}
+	})
+	for _, c := range r.source.committed(ctx, r.member.group, missing) {
+		if c.err != nil || c.offset >= 0 {
+			return false
+		}
+	}
+	return len(missing) > 0
+}
+
+// forgetPartitions removes the partitions that a source topic no longer has from the tracker.
+func (r *run) forgetPartitions(t *topic) {
+	r.saving.Lock() // the result of a commit would add them again
+	defer r.saving.Unlock()
+	r.tracker.update(func() {
+		v := r.tracker.topics[t.name]
+		v.partitions = v.partitions[:min(len(v.partitions), len(t.leaders))]
+	})
 }
 
 // follow takes the commit of the active mirror. check is a standby's result for that commit.
