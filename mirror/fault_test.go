@@ -174,6 +174,27 @@ func TestLostResponseRepeatsNothing(t *testing.T) {
 	})
 }
 
+func TestOutageDuringRecoveryRepeatsNothing(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, "0")
+		m, link := w.start(), w.target.link
+		m.flush()
+		sprung := link.before(kmsg.Produce, link.loseResponses)
+		w.source.add(0, "1")
+		<-sprung
+		sprung = link.before(kmsg.Fetch, link.cut) // the round is acknowledged, and the target is not verified yet
+		link.restore()
+		<-sprung
+		time.Sleep(5 * time.Minute)
+		assert.ErrorContains(t, m.Status().Err(), "target")
+		link.restore()
+		m.flush()
+		assert.Equal(t, numbers(0, 2), w.target.copies(0))
+		assert.NoError(t, m.Status().Err())
+	})
+}
+
 func TestCrashAtEachStep(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
 		w.source.create("in", leat.TopicConfig{})

@@ -21,7 +21,7 @@ import (
 const (
 	// parallelMax bounds the partitions that are verified at a time. Each holds one batch.
 	parallelMax = 8
-	// verifyAttempts is how often the target is verified before acknowledged records are given up, and repeated.
+	// verifyAttempts is how often a reachable target is verified before acknowledged records are given up, and repeated.
 	verifyAttempts = 3
 )
 
@@ -156,15 +156,35 @@ func (c *copier) raiseBounds(ctx context.Context) {
 func (c *copier) verifyTargets(ctx context.Context, done *progress) {
 	dials := c.producer.dials.Load()
 	unverified := slices.DeleteFunc(done.cursors(), func(cur *cursor) bool { return cur.targetDials == dials || done.counts[cur].Records == 0 })
-	c.failWhere(unverified, func(cur *cursor) (err error) {
-		for range verifyAttempts {
-			if err = c.verifyTarget(ctx, cur, cur.state.Checkpoint); err == nil || errors.Is(err, ErrTargetChanged) {
-				break
+	for attempt := 1; len(unverified) > 0; attempt++ {
+		if attempt > 1 {
+			c.awaitTarget(ctx)
+		}
+		var again []*cursor
+		for i, err := range inParallel(unverified, func(cur *cursor) error { return c.verifyTarget(ctx, cur, cur.state.Checkpoint) }) {
+			switch cur := unverified[i]; {
+			case err == nil:
+				cur.targetDials = dials
+			case attempt < verifyAttempts && !errors.Is(err, ErrTargetChanged):
+				again = append(again, cur)
+			default:
+				c.fail(cur, err)
 			}
 		}
-		cur.targetDials = dials
-		return err
-	})
+		unverified = again
+	}
+}
+
+// awaitTarget waits until the target responds or ctx ends, and reports the outage meanwhile.
+func (c *copier) awaitTarget(ctx context.Context) {
+	defer c.tracker.report(targetFault, nil)
+	for pause := base.NewBackoff(base.SystemClock{}, retryMin, pingInterval); ; {
+		err := c.target.admin.bounded(ctx, c.target.admin.Ping)
+		if err == nil || pause.Wait(ctx, nil) != nil {
+			return
+		}
+		c.tracker.report(targetFault, fmt.Errorf("target: %w", err))
+	}
 }
 
 // failWhere calls check for cursors in parallel, and fails those for which it returns an error.
