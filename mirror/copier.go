@@ -198,11 +198,15 @@ func (c *copier) settle(done *progress, sendErr error) {
 		c.verifyTargets(c.finish, done)
 	}
 	for cur, counts := range done.counts {
+		counts.end(cur)
 		if keep && cur.running {
 			c.advance(cur, counts, done.failures[cur] == nil)
-		} else {
-			cur.rewind()
+			continue
 		}
+		if c.cfg.ExactlyOnce { // the transaction may have committed
+			c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.unsettled = counts })
+		}
+		cur.rewind()
 	}
 	if err == nil && len(done.failures) > 0 {
 		err = c.producer.check(c.finish)
@@ -214,22 +218,27 @@ func (c *copier) settle(done *progress, sendErr error) {
 
 // advance makes what a cursor has sent its state. complete means that none of its records failed.
 func (c *copier) advance(cur *cursor, counts *tally, complete bool) {
-	if cur.state.Checkpoint = cur.ahead; counts.Records > 0 {
-		cur.state.Copied = mirrorstate.Now()
-	}
+	cur.state.Checkpoint = cur.ahead
 	cur.backlog.bytes, cur.backlog.unfinished = cur.backlog.bytes+cur.backlog.unfinished, 0
-	if counts.span.Next = cur.state.Next; cur.originals != nil {
-		counts.span.Arrived = max(cur.route.target.clock.nowOr(0), 0)
-		cur.state.Copies = cur.originals.add(counts.span)
-	}
-	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) {
-		p.state = cur.state
-		totals := &c.tracker.totals
-		totals.Records, totals.Bytes, totals.Skipped = totals.Records+counts.Records, totals.Bytes+counts.Bytes, totals.Skipped+counts.Skipped
-	})
+	c.count(cur, &cur.state, counts)
+	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.state, p.unsettled = cur.state, nil })
 	if complete {
 		c.clearFault(cur)
 	}
+}
+
+// count adds a step that the target has to a cursor's next state, and to the totals.
+func (c *copier) count(cur *cursor, s *mirrorstate.State, counts *tally) {
+	if counts.Records > 0 {
+		s.Copied = counts.ended
+	}
+	if cur.originals != nil {
+		s.Copies = cur.originals.add(counts.span)
+	}
+	c.tracker.update(func() {
+		totals := &c.tracker.totals
+		totals.Records, totals.Bytes, totals.Skipped = totals.Records+counts.Records, totals.Bytes+counts.Bytes, totals.Skipped+counts.Skipped
+	})
 }
 
 // cursor returns the cursor of a partition, or nil.

@@ -195,6 +195,28 @@ func TestOutageDuringRecoveryRepeatsNothing(t *testing.T) {
 	})
 }
 
+func TestTransactionWithUnknownOutcomeCountsOnce(t *testing.T) {
+	for name, fault := range map[string]func(*link){"committed": (*link).loseResponses, "aborted": (*link).cut} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, true, func(t *testing.T, w *world) {
+				w.source.create("in", leat.TopicConfig{})
+				m := w.start()
+				m.flush()
+				sprung := w.target.link.before(kmsg.EndTxn, func() { fault(w.target.link) })
+				w.source.add(0, "0", "1")
+				<-sprung
+				time.Sleep(2 * time.Minute)
+				w.target.link.restore()
+				m.flush()
+				assert.Equal(t, numbers(0, 2), w.target.copies(0))
+				assert.EqualValues(t, 2, m.Status().Records)
+				assert.EqualValues(t, 2, m.Status().Bytes)
+				assert.NotZero(t, m.partition(0).LastCopy)
+			})
+		})
+	}
+}
+
 func TestCrashAtEachStep(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
 		w.source.create("in", leat.TopicConfig{})

@@ -21,6 +21,14 @@ type progress struct {
 type tally struct {
 	Records, Bytes, Skipped int64
 	span                    mirrorstate.Span // for DeleteAfter
+	reached                 mirrorstate.Checkpoint
+	ended                   mirrorstate.Time
+}
+
+// end completes the tally after the last round of a cursor's step.
+func (t *tally) end(cur *cursor) {
+	t.reached, t.ended = cur.ahead, mirrorstate.Now()
+	t.span.Next, t.span.Arrived = cur.ahead.Next, max(cur.route.target.clock.nowOr(0), 0)
 }
 
 // note adds a copy that has arrived by the time now to the span.

@@ -224,6 +224,12 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 		}
 	}
 
+	var unsettled *tally
+	c.tracker.updatePartition(r.TopicPartition, func(p *partitionView) { unsettled, p.unsettled = p.unsettled, nil })
+	if unsettled != nil && chosen.Compare(unsettled.reached) == 0 && chosen.Compare(s.Checkpoint) > 0 {
+		c.count(r.cursor, &s, unsettled)
+	}
+
 	logger := c.cfg.Logger.With("topic", r.Topic, "partition", r.Partition)
 	lostFrom := chosen.Next
 	if s.Synced == 0 || discarded {

@@ -78,6 +78,8 @@ type partitionView struct {
 	resumed bool
 	// saved is the last committed state.
 	saved mirrorstate.State
+	// unsettled is a transaction that counts if the partition resumes from its checkpoint, or nil.
+	unsettled *tally
 
 	fault    fault // of copying
 	pruneErr error
@@ -135,7 +137,7 @@ func (t *tracker) setRole(role Role) {
 		t.role, t.shared[targetFault] = role, fault{}
 		for _, v := range t.topics {
 			for _, p := range v.partitions {
-				*p = partitionView{state: p.state, stateEnd: p.stateEnd, saved: p.saved}
+				*p = partitionView{state: p.state, stateEnd: p.stateEnd, saved: p.saved, unsettled: p.unsettled}
 			}
 		}
 		if role == Stopped {
