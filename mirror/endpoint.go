@@ -7,6 +7,7 @@ import (
 	"net"
 	"reflect"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -108,6 +109,8 @@ type client struct {
 	*kgo.Client
 	link  *link
 	dials atomic.Int64
+
+	coordinators sync.Map // the broker ids of groups, for offsetFetch
 }
 
 // open prepares clients for e; it does not wait for the brokers. closed is called if a local Log stops serving.

@@ -116,7 +116,7 @@ func (c *cluster) fetchOffsets(ctx context.Context, group string, partitions []b
 	return retryWhile(ctx, func() (unstable error) {
 		req := kmsg.NewPtrOffsetFetchRequest()
 		req.Groups, req.RequireStable = append(req.Groups, asked), true
-		resp, err := request[*kmsg.OffsetFetchResponse](ctx, c.admin, req)
+		resp, err := c.admin.offsetFetch(ctx, req)
 		if err != nil || len(resp.Groups) == 0 {
 			return cmp.Or(err, admin.ErrNoResult)
 		}
@@ -134,6 +134,35 @@ func (c *cluster) fetchOffsets(ctx context.Context, group string, partitions []b
 		}
 		return unstable
 	}, kerr.UnstableOffsetCommit, kerr.CoordinatorLoadInProgress)
+}
+
+// offsetFetch sends a request for one group. It first tries the coordinator that has responded last, because kgo requests
+// the metadata of all named topics twice when it routes an OffsetFetch itself.
+func (c *client) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) (resp *kmsg.OffsetFetchResponse, err error) {
+	const groupsVersion = 8 // kgo converts req for earlier ones
+	group := req.Groups[0].Group
+	succeeded := func() bool {
+		return err == nil && resp.Version >= groupsVersion && len(resp.Groups) == 1 && !kerr.IsRetriable(kerr.ErrorForCode(resp.Groups[0].ErrorCode))
+	}
+	if failed := c.bounded(ctx, func(ctx context.Context) error {
+		if id, ok := c.coordinators.Load(group); ok {
+			if resp, err = req.RequestWith(ctx, c.Broker(id.(int))); succeeded() {
+				return nil
+			}
+			c.coordinators.Delete(group)
+		}
+		resp, err = nil, admin.ErrNoResult
+		for _, shard := range c.RequestSharded(ctx, req) {
+			resp, _ = shard.Resp.(*kmsg.OffsetFetchResponse)
+			if err = shard.Err; succeeded() {
+				c.coordinators.Store(group, int(shard.Meta.NodeID))
+			}
+		}
+		return err
+	}); failed != nil {
+		return nil, fmt.Errorf("OffsetFetch: %w", failed)
+	}
+	return resp, nil
 }
 
 // commit commits offsets, and returns the errors of those that may have failed. req names the group and the member.

@@ -399,6 +399,21 @@ func TestIdleProducerExpires(t *testing.T) {
 	})
 }
 
+func TestCheckpointsAreReadWithOldOffsetFetch(t *testing.T) {
+	inWorld(t, true, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		old := upTo(kmsg.OffsetFetch, 7) // has no list of groups
+		for _, value := range numbers(0, 2) {
+			w.source.put("key", value)
+			m := run(t, w.source.link.endpoint(old), w.target.link.endpoint(old), w.config())
+			m.flush()
+			m.stop()
+			assert.EqualValues(t, 1, m.Status().Records)
+			assert.Zero(t, m.Status().Failures)
+		}
+	})
+}
+
 func TestResetOverridesCheckpoints(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
 		w.source.create("in", leat.TopicConfig{})

@@ -90,9 +90,10 @@ func TestTrafficWhilePaused(t *testing.T) {
 }
 
 func TestTrafficOfTrickle(t *testing.T) {
-	inWorld(t, false, func(t *testing.T, w *world) {
+	testenv.SkipUnderRace(t, "it is slow, and measures only traffic")
+	inBothModes(t, func(t *testing.T, w *world) {
 		const partitions = 500
-		w.source.create("in", leat.TopicConfig{Partitions: partitions})
+		w.source.create("in", leat.TopicConfig{Partitions: partitions, CleanupPolicy: leat.Compact})
 		byMirror, byConsumer := &meter{site: w.source}, &meter{site: w.source}
 		m := w.startOver(byMirror, w.config())
 		consumer, err := kgo.NewClient(append(byConsumer.options(), kgo.ConsumeTopics("in"), kgo.DisableClientMetrics())...)
@@ -112,7 +113,7 @@ func TestTrafficOfTrickle(t *testing.T) {
 		byConsumer.bytes.Store(0)
 		seconds := testenv.Size(100, 1000)
 		for i, value := range padded(numbers(0, seconds), 100) {
-			w.source.add(int32(i%partitions), value)
+			w.source.write(leat.Record{Topic: "in", Partition: int32(i % partitions), Key: []byte(value[:10]), Value: []byte(value[10:])})
 			time.Sleep(time.Second)
 		}
 		ratio := float64(byMirror.bytes.Load()) / float64(byConsumer.bytes.Load())
