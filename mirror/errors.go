@@ -67,6 +67,9 @@ func needsOperator(err error) bool {
 		kerr.TransactionalIDAuthorizationFailed, kerr.InvalidTopicException, kerr.PolicyViolation, kerr.InvalidConfig)
 }
 
+// isLasting reports whether frequent retries are in vain. A survey finds that a full disk has free space again.
+func isLasting(err error) bool { return needsOperator(err) || errors.Is(err, leat.ErrDiskFull) }
+
 // reasonOf returns the part of an error whose change deserves a new log line. It is the same for all partitions.
 func reasonOf(err error) string {
 	if record, ok := errors.AsType[*RecordError](err); ok {

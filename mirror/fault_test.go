@@ -415,26 +415,28 @@ func TestCompactionOvertakesMirror(t *testing.T) {
 	})
 }
 
+// fill writes to a topic until the disk is full, and returns the number of records.
+func (s *site) fill(topic string) (n int) {
+	s.disk.SetCapacity(16 << 20)
+	s.restart()
+	p, err := s.NewProducer()
+	require.NoError(s.t, err)
+	defer p.Close()
+	for ; ; n++ {
+		time.Sleep(time.Second)
+		if _, err := p.ProduceSync(s.t.Context(), leat.Record{Topic: topic, Value: []byte(padded([]string{fmt.Sprint(n)}, 256<<10)[0])}); err != nil {
+			require.ErrorIs(s.t, err, leat.ErrDiskFull)
+			return n
+		}
+	}
+}
+
 func TestFullDisksDrain(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
 		w.source.create("in", leat.TopicConfig{Retention: leat.Forever})
 		w.target.create("filler", leat.TopicConfig{})
-		fill := func(s *site, topic string) (n int) {
-			s.disk.SetCapacity(16 << 20)
-			s.restart()
-			p, err := s.NewProducer()
-			require.NoError(t, err)
-			defer p.Close()
-			for ; ; n++ {
-				time.Sleep(time.Second)
-				if _, err := p.ProduceSync(t.Context(), leat.Record{Topic: topic, Value: []byte(padded([]string{fmt.Sprint(n)}, 256<<10)[0])}); err != nil {
-					require.ErrorIs(t, err, leat.ErrDiskFull)
-					return n
-				}
-			}
-		}
-		stored := fill(w.source, "in")
-		fill(w.target, "filler")
+		stored := w.source.fill("in")
+		w.target.fill("filler")
 		m := w.start(func(c *mirror.Config) { c.DeleteAfter = time.Second })
 		time.Sleep(5 * time.Minute)
 		require.ErrorContains(t, m.Status().Err(), "target")

@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/mirrorstate"
-	"github.com/leatlog/leat/internal/properties"
 )
 
 // pruneInterval is the longest time between deletions for DeleteAfter, apart from the wait for a survey.
@@ -42,7 +41,7 @@ func (c *copier) prune(ctx context.Context) {
 		}
 		o, check := cur.originals, c.checkTime(ctx, cur.route)
 		o.Period, o.PeriodFull = max(c.cfg.DeleteAfter, check.usual).Milliseconds(), check.least.Milliseconds()
-		o.Full = source.configs[properties.NodeDiskFull] == "true"
+		o.Full = source.isDiskFull()
 		o.tick()
 		errs[cur] = c.checkKept(ctx, cur, check.usual, starts)
 		due := o.Due()

@@ -12,7 +12,7 @@ const (
 	restBytesPerSecond = 80
 	// attemptBytes is about what an attempt costs apart from its records. Its survey adds partitionBytes for each partition.
 	attemptBytes, partitionBytes = 4 << 10, 100
-	// restMax bounds a rest if the fault needs an operator, and restMaxTransient otherwise.
+	// restMax bounds a rest if the fault is lasting, and restMaxTransient otherwise.
 	restMax, restMaxTransient = 3 * time.Hour, 5 * time.Minute
 )
 
@@ -27,12 +27,12 @@ type rest struct {
 func (c *copier) restAfter(cur *cursor, err error) (d time.Duration) {
 	r := &cur.rest
 	switch {
-	case needsOperator(err):
-		d = min(c.attemptTime(r, attemptBytes+partitionBytes*len(c.cursors)), restMax)
+	case isLasting(err):
+		d = min(c.attemptTime(r), restMax)
 	case errors.Is(err, errWithheld): // each attempt holds up the other partitions
 		d = restMaxTransient
 	case r.sent > 0 && errors.As(err, new(*kerr.Error)):
-		d = min(c.attemptTime(r, 0), restMaxTransient)
+		d = min(c.attemptTime(r), restMaxTransient)
 	default:
 		return 0
 	}
@@ -45,7 +45,7 @@ func (c *copier) restAfter(cur *cursor, err error) (d time.Duration) {
 
 // attemptTime returns how long an attempt takes at a cursor's share of restBytesPerSecond. One survey serves several
 // cursors, so its overhead counts once.
-func (c *copier) attemptTime(r *rest, overhead int) time.Duration {
+func (c *copier) attemptTime(r *rest) time.Duration {
 	if c.source.isLocal && c.target.isLocal {
 		return 0
 	}
@@ -59,6 +59,7 @@ func (c *copier) attemptTime(r *rest, overhead int) time.Duration {
 	for _, n := range c.failing {
 		failing += int64(n)
 	}
+	overhead := attemptBytes + partitionBytes*len(c.cursors)
 	return time.Duration((int64(overhead)+bytes*max(failing, 1))/restBytesPerSecond) * time.Second
 }
 

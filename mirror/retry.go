@@ -2,10 +2,12 @@ package mirror
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 )
 
@@ -21,6 +23,8 @@ func (c *copier) blame(cur *cursor, f *failure) {
 	err := c.target.partitionError(cur.route.target, f.partition, f.err)
 	if isRejection(f.err) {
 		err = &RecordError{cur.Topic, cur.Partition, base.Offset(f.from), err}
+	} else if errors.Is(err, kerr.KafkaStorageError) && cur.route.target.isDiskFull() {
+		err = fmt.Errorf("%w (%w)", err, leat.ErrDiskFull)
 	}
 	if cur.running {
 		c.fail(cur, err)
@@ -89,10 +93,10 @@ func (c *copier) failAll(err error) {
 // failEach stops cursors, and reports one fault for them. They rest at most until a periodic survey, which can find
 // that the fault has ended.
 func (c *copier) failEach(cursors []*cursor, key any, err error, args ...any) {
-	isLasting, interval := needsOperator(err), c.surveyInterval(true)
+	rests, interval := isLasting(err), c.surveyInterval(true)
 	for _, cur := range cursors {
 		var rest time.Duration
-		if isLasting {
+		if rests {
 			rest = min(c.restAfter(cur, err), interval)
 		}
 		c.pause(cur, rest)

@@ -88,7 +88,7 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 	})
 	resuming := c.readCommits(ctx, due)
 
-	targets, err := c.target.describe(ctx, c.cfg.targetTopics(), maxMessageBytes, timestampBeforeMax, timestampAfterMax)
+	targets, err := c.target.describe(ctx, c.cfg.targetTopics(), maxMessageBytes, timestampBeforeMax, timestampAfterMax, properties.NodeDiskFull)
 	if err != nil {
 		return err
 	}
@@ -139,6 +139,7 @@ func (c *copier) reshape(sources map[string]*topic) (available []*route) {
 	c.cursors = c.cursors[:0]
 	for _, name := range c.tracker.names {
 		r, t := c.routes[name], sources[name]
+		c.source.require(t)
 		if t.id != "" && len(r.cursors) > 0 && r.sourceID != t.id {
 			c.cfg.Logger.Warn("mirror: source topic was recreated; records of the old topic that were not copied are lost", "topic", name)
 			c.dropCursors(r, 0)

@@ -58,6 +58,7 @@ func (t *topic) partition(n int32) base.TopicPartition {
 
 func (t *topic) isMissing() bool   { return errors.Is(t.err, kerr.UnknownTopicOrPartition) && t.id == "" }
 func (t *topic) isCompacted() bool { return strings.Contains(t.configs[cleanupPolicy], "compact") }
+func (t *topic) isDiskFull() bool  { return t.configs[properties.NodeDiskFull] == "true" }
 
 // limit returns a config that is a number, or -1 if it is unlimited or not reported.
 func (t *topic) limit(config string) int64 {
@@ -167,6 +168,13 @@ func (c *cluster) describe(ctx context.Context, names []string, further ...strin
 		delete(t.configs, properties.NodeTime) // so that configs can be compared
 	}
 	return all, nil
+}
+
+// require makes the absence of a topic an error that needs an operator.
+func (c *cluster) require(t *topic) {
+	if t.isMissing() {
+		t.err = c.topicError(t.name, settingError("does not exist"))
+	}
 }
 
 // topicError adds the side and the topic to err, unless it is nil.

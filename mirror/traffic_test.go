@@ -216,3 +216,51 @@ func TestTrafficWhileTheGroupIsDenied(t *testing.T) {
 		await(t, "the copy", func() bool { return m.Status().Records == 1 })
 	})
 }
+
+func TestTrafficWhileTheSourceIsUnavailable(t *testing.T) {
+	for _, fault := range []string{"deleted", "denied"} {
+		t.Run(fault, func(t *testing.T) {
+			inWorld(t, false, func(t *testing.T, w *world) {
+				var denied atomic.Bool
+				w.source.restart(leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, Users: []leat.KafkaUser{},
+					Allow: func(_ context.Context, _ leat.KafkaIdentity, actions []leat.KafkaAction) []bool {
+						return slices.Repeat([]bool{!denied.Load()}, len(actions))
+					}}))
+				w.source.create("in", leat.TopicConfig{Partitions: 12})
+				hub, cfg := &meter{site: w.source}, w.config()
+				cfg.PollInterval = 5 * time.Minute
+				m := w.startOver(hub, cfg)
+				m.flush()
+				if denied.Store(fault == "denied"); fault == "deleted" {
+					require.NoError(t, w.source.DeleteTopic(t.Context(), "in"))
+				}
+				time.Sleep(10 * time.Minute)
+				assert.Less(t, hub.daily(10*time.Minute), 4.0)
+				require.Error(t, m.Status().Err())
+				if denied.Store(false); fault == "deleted" {
+					w.source.create("in", leat.TopicConfig{Partitions: 12})
+				}
+				w.source.add(0, "0")
+				time.Sleep(cfg.PollInterval + time.Minute)
+				assert.Equal(t, []string{"0"}, w.target.copies(0))
+			})
+		})
+	}
+}
+
+func TestTrafficWhileTheTargetIsFull(t *testing.T) {
+	testenv.SkipUnderRace(t, "it is slow, and measures only traffic")
+	inBothDirections(t, func(t *testing.T, w *world, hub *meter) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, padded(numbers(0, 100), 1000)...)
+		w.target.create("out", leat.TopicConfig{})
+		w.target.create("filler", leat.TopicConfig{})
+		w.target.fill("filler")
+		m := w.startOver(hub, w.config())
+		time.Sleep(25 * time.Minute)
+		assert.Less(t, hub.daily(25*time.Minute), 20.0)
+		require.ErrorIs(t, m.Status().Err(), kerr.KafkaStorageError)
+		w.target.disk.SetCapacity(1 << 30)
+		assert.Less(t, await(t, "the copy", func() bool { return m.Status().Records == 100 }), 2*time.Minute)
+	})
+}

@@ -21,6 +21,7 @@ import (
 // also commits its status, and the others read it. reshaped is signaled when a topic or partition appears or disappears.
 func (r *run) watch(ctx context.Context, role Role, reshaped chan<- struct{}) {
 	var listed time.Time // zero if a listing is wanted
+	var saved time.Time  // the last attempt to commit a status, which may keep failing
 	for {
 		if listed.IsZero() || r.isListingDue(listed) {
 			if r.list(ctx, role) {
@@ -28,8 +29,9 @@ func (r *run) watch(ctx context.Context, role Role, reshaped chan<- struct{}) {
 			}
 			listed = time.Now()
 		}
-		if role == Active {
+		if states, _ := r.tracker.unsaved(); role == Active && len(states) > 0 && time.Since(saved) >= r.source.pace.least {
 			r.saveStatus(ctx)
+			saved = time.Now()
 		}
 		select {
 		case <-time.After(watchInterval):
@@ -70,9 +72,9 @@ func (r *run) isListingDue(last time.Time) bool {
 	return false
 }
 
-// isPaused reports whether a partition waits for an operator. Its lag then need not be exact.
+// isPaused reports whether a partition has a lasting fault. Its lag then need not be exact.
 func (p *partitionView) isPaused() bool {
-	return p.fault.err != nil && p.end > p.state.Next && needsOperator(p.fault.err)
+	return p.fault.err != nil && p.end > p.state.Next && isLasting(p.fault.err)
 }
 
 // list updates the tracker from the source, and reports whether the set of partitions has changed.
@@ -103,9 +105,7 @@ func (r *run) list(ctx context.Context, role Role) (reshaped bool) {
 	}
 	t.report(sourceFault, err)
 	for _, topic := range topics {
-		if topic.isMissing() {
-			topic.err = r.source.topicError(topic.name, settingError("does not exist"))
-		}
+		r.source.require(topic)
 		t.log(topic.name, topic.err, "mirror: source topic unavailable", "topic", topic.name)
 	}
 	t.update(func() {
