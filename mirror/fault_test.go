@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -479,6 +480,7 @@ func TestRequiredACLs(t *testing.T) {
 			require.ErrorContains(t, err, "AUTHORIZATION_FAILED", acl)
 			require.NotErrorIs(t, err, context.DeadlineExceeded, acl)
 			assert.ErrorContains(t, err, strings.Fields(acl)[0], acl)
+			synctest.Wait() // a denial in flight would fail the next Flush
 			denied.Store("")
 			m.flush()
 			m.stop()
