@@ -19,6 +19,11 @@ type backoff struct {
 
 func (b *backoff) running(now time.Time) bool { return now.Sub(b.failed) < b.length }
 
+// prolonged reports whether the backoff would have ended without the earlier relapses.
+func (b *backoff) prolonged(now time.Time) bool {
+	return b.running(now) && now.Sub(b.failed) >= backoffMin
+}
+
 // fail records a symptom. It restarts a running backoff, and otherwise begins a longer one.
 func (b *backoff) fail(now time.Time) {
 	if now.Sub(b.failed) >= forgetAfter {

@@ -48,9 +48,16 @@ type Status struct {
 	PoorContacts []base.NodeID `json:"poor_contacts,omitempty"`
 	// Sick holds the node's own verdicts, and none that it has received.
 	Sick map[base.NodeID]Symptom `json:"sick,omitempty"`
+	// Recovering lists the nodes in Sick that only wait for the end of their backoff.
+	Recovering []base.NodeID `json:"recovering,omitempty"`
 	// Relayed holds what peers have said about themselves. A node whose disk hangs does not learn of new nodes.
 	Relayed map[base.NodeID]Symptom `json:"relayed,omitempty"`
 }
+
+func (s Status) isRecovering() bool { return slices.Contains(s.Recovering, s.Node) }
+
+// canWitness reports whether the node is well enough to confirm the outage of another.
+func (s Status) canWitness() bool { return !s.Suspicious || s.isRecovering() }
 
 // sample describes one interval of this node.
 type sample struct {
@@ -200,8 +207,8 @@ func (j *judge) compare(s sample, now time.Time) Symptom {
 // observePoll judges the peers by a poll that began at the given time. deposed have just lost a leadership.
 func (j *judge) observePoll(deposed []base.NodeID, began, now time.Time) {
 	absent := func(p *peer) bool { return p.heard.Before(began) || p.status.Stalled }
-	witnesses := j.count(func(p *peer) bool { return !absent(p) && !p.status.Suspicious && p.contact == 0 })
-	if j.suspicious(now) || !j.isMajority(witnesses+1) {
+	witnesses := j.count(func(p *peer) bool { return !absent(p) && p.status.canWitness() && p.contact == 0 })
+	if !j.status(now).canWitness() || !j.isMajority(witnesses+1) {
 		return // the fault may be this node's, or everyone's
 	}
 	for _, id := range j.live {
@@ -234,6 +241,7 @@ func (j *judge) needsProbes(now time.Time) bool {
 func (j *judge) status(now time.Time) Status {
 	s := Status{Node: j.self, Suspicious: j.suspicious(now), Behind: j.last.behind != "", Sick: j.verdicts(now), Relayed: j.declared(now)}
 	s.RoundTrip, s.Distant, s.PoorContacts = j.last.roundTrip, j.distance.running(now), j.poorContacts()
+	s.Recovering = j.recovering(now)
 	if len(j.delays) > 0 {
 		s.Measured, s.Delay = true, slices.Max(j.delays)
 	}
@@ -271,27 +279,54 @@ func (j *judge) declared(now time.Time) map[base.NodeID]Symptom {
 	return sick
 }
 
-// sick combines the verdicts of all nodes. It returns none unless a majority is left to do the work.
+// recovering returns the nodes whose verdicts by this node outlast their symptoms, because they have relapsed before.
+func (j *judge) recovering(now time.Time) (nodes []base.NodeID) {
+	for _, id := range j.live {
+		if j.peer(id).backoff.prolonged(now) {
+			nodes = append(nodes, id)
+		}
+	}
+	if j.backoff.prolonged(now) {
+		nodes = append(nodes, j.self)
+	}
+	return nodes
+}
+
+// sick combines the verdicts of all nodes. A majority must be left to do the work, so the recovering nodes return early
+// if they are needed for one. If that is not enough, no node is sick.
 func (j *judge) sick(now time.Time) map[base.NodeID]Symptom {
-	sick := j.verdicts(now)
+	sick, acute := j.verdicts(now), make(map[base.NodeID]Symptom)
+	note := func(id base.NodeID, symptom Symptom, recovering []base.NodeID) {
+		if sick[id] = symptom; !slices.Contains(recovering, id) {
+			acute[id] = symptom
+		}
+	}
+	for id, symptom := range sick {
+		note(id, symptom, j.recovering(now))
+	}
 	for _, from := range j.live {
 		if p := j.peer(from); p.current(now) && !j.hasPoorContact(from, now) {
 			for id, symptom := range p.status.Relayed {
 				if slices.Contains(j.live, id) && !j.peer(id).current(now) {
-					sick[id] = symptom
+					note(id, symptom, nil)
 				}
 			}
 			for id, symptom := range p.status.Sick {
-				if id == from || sick[id] == "" && (id == j.self || slices.Contains(j.live, id)) {
-					sick[id] = symptom
+				if id == from || acute[id] == "" && (id == j.self || slices.Contains(j.live, id)) {
+					note(id, symptom, p.status.Recovering)
 				}
 			}
 		}
 	}
-	if !j.isMajority(len(j.live) + 1 - len(sick)) {
-		return nil
+	leavesMajority := func(sick map[base.NodeID]Symptom) bool { return j.isMajority(len(j.live) + 1 - len(sick)) }
+	declared := j.declared(now) // a controller whose disk hangs is fenced, but its members keep running
+	if !leavesMajority(sick) {
+		if sick = acute; !leavesMajority(sick) {
+			return nil
+		}
+		maps.DeleteFunc(declared, func(id base.NodeID, _ Symptom) bool { return j.peer(id).status.isRecovering() })
 	}
-	maps.Copy(sick, j.declared(now)) // a controller whose disk hangs is fenced, but its members keep running
+	maps.Copy(sick, declared)
 	return sick
 }
 

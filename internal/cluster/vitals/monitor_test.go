@@ -243,6 +243,38 @@ func TestBackoffGrowsAndIsForgotten(t *testing.T) {
 	})
 }
 
+func TestRecoveringNodesYieldToASickOne(t *testing.T) {
+	for want, fault := range map[Symptom]func(fakeCluster){
+		SlowDisk: func(c fakeCluster) {
+			c.setFsync(slow, 3)
+			time.Sleep(15 * time.Second)
+			c.setFsync(0, 3)
+		},
+		Flapping: func(c fakeCluster) {
+			for range flapOutages {
+				c.outage(3, 4, 3)
+			}
+		},
+	} {
+		run(t, func(t *testing.T, c fakeCluster) {
+			for _, pause := range []time.Duration{15 * time.Second, 45 * time.Second, 15 * time.Second} { // the last backoff is 160 s
+				c.setFsync(slow, 1, 2)
+				time.Sleep(15 * time.Second)
+				c.setFsync(0, 1, 2)
+				time.Sleep(pause)
+			}
+			fault(c)
+			for _, n := range c {
+				require.Equal(t, map[base.NodeID]Symptom{3: want}, n.signal.All())
+			}
+			time.Sleep(2 * backoffMin)
+			for _, n := range c {
+				require.Equal(t, map[base.NodeID]Symptom{1: SlowDisk, 2: SlowDisk}, n.signal.All())
+			}
+		})
+	}
+}
+
 func TestRecoveredClusterCausesNoIO(t *testing.T) {
 	run(t, func(t *testing.T, c fakeCluster) {
 		c.setFsync(slow, 1)
