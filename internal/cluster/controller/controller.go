@@ -128,9 +128,9 @@ func (ctl *Controller) runOnce(ctx context.Context) error {
 	cmds = append(cmds, due...)
 	errs := []error{stuck}
 	for _, cmd := range cmds {
-		res, _, err := ctl.core.Propose(ctx, cmd)
-		if err == nil {
-			err = res.Err()
+		err := ctl.propose(ctx, term, cmd)
+		if errors.Is(err, errDeposed) {
+			return err
 		}
 		if err != nil && !errors.Is(err, raftmeta.Stale) {
 			errs = append(errs, err)
@@ -144,6 +144,24 @@ func (ctl *Controller) runOnce(ctx context.Context) error {
 		errs = append(errs, ctl.replicas.Advance(ctx, s.Shard, meta))
 	}
 	return errors.Join(errs...)
+}
+
+var errDeposed = errors.New("leadership of the metadata shard is not confirmed")
+
+// propose proposes a decision of the controller of a term, if this node still is that controller. A node that was paused,
+// or whose disk hung, believes for a moment that it leads. Its peers have sent their heartbeats to its successor
+// meanwhile, so it would fence them all.
+func (ctl *Controller) propose(ctx context.Context, term uint64, cmd raftmeta.Command) error {
+	s := ctl.core.MetaShard()
+	err := s.ReadIndex(ctx)
+	if _, current, _ := s.Leader(); err != nil || current != term {
+		return errors.Join(errDeposed, err)
+	}
+	res, _, err := ctl.core.Propose(ctx, cmd)
+	if err != nil {
+		return err
+	}
+	return res.Err()
 }
 
 // checkDefaultFactor returns an error if the cluster has grown but its replication factor has not:

@@ -39,9 +39,9 @@ func (ctl *Controller) replaceDead(ctx context.Context, img *raftmeta.Image, l *
 		ctl.core.ReportBlocked("cannot rebuild the replicas of a dead node", err)
 		return nil
 	case raise != nil:
-		return ctl.proposeOnce(ctx, raise) // cmd is proposed in the next iteration
+		return ctl.proposeOnce(ctx, l.term, raise) // cmd is proposed in the next iteration
 	}
-	if err := ctl.proposeOnce(ctx, cmd); err != nil {
+	if err := ctl.proposeOnce(ctx, l.term, cmd); err != nil {
 		return err
 	}
 	ctl.core.Logger.Warn("rebuilding the replicas of a dead node on other nodes", "peer", cmd.Node, "shards", len(moves))
@@ -49,11 +49,8 @@ func (ctl *Controller) replaceDead(ctx context.Context, img *raftmeta.Image, l *
 }
 
 // proposeOnce proposes cmd and ignores a Stale result, because the next iteration plans again.
-func (ctl *Controller) proposeOnce(ctx context.Context, cmd raftmeta.Command) error {
-	res, _, err := ctl.core.Propose(ctx, cmd)
-	if err == nil {
-		err = res.Err()
-	}
+func (ctl *Controller) proposeOnce(ctx context.Context, term uint64, cmd raftmeta.Command) error {
+	err := ctl.propose(ctx, term, cmd)
 	if errors.Is(err, raftmeta.Stale) {
 		return nil
 	}

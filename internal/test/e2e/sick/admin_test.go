@@ -60,3 +60,22 @@ func TestMetadataChangeLeavesASickNodeBehind(t *testing.T) {
 		require.Less(t, time.Since(began), time.Second/2)
 	})
 }
+
+func TestDeposedControllerFencesNoOtherNode(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		info, err := c.Node(1).ClusterInfo(c.ctx)
+		require.NoError(t, err)
+		node := int(info.Controller)
+		other := node%3 + 1
+		defer c.RepairDisk(node)
+		c.SlowDisk(node, hung)
+		c.tasks.Go(func() { _ = c.Node(node).DeleteTopic(c.ctx, "in") }) // blocks its metadata replica, which thus hears of no successor
+		c.await(30*time.Second, "the fence", func() bool { return c.Node(other).Metrics().Cluster.FencedNodes == 1 })
+		time.Sleep(5 * time.Second)
+		c.RepairDisk(node)
+		for range 1200 { // until the proposals from before the repair have timed out
+			time.Sleep(10 * time.Millisecond)
+			require.Zero(t, c.Node(other).Metrics().Cluster.OfflinePartitions)
+		}
+	}, oneShard)
+}
