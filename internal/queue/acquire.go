@@ -13,6 +13,8 @@ type Request struct {
 	// Alone delivers a suspect, or a record on its last attempt, only as the sole record of the
 	// request. It needs Suspect.
 	Alone bool
+	// NextLock, unless 0, is above the id of every lock that the member has received; see Queue.Unreceived.
+	NextLock int64 `json:",omitempty"`
 }
 
 // Delivery is an acquired record. Its bytes must not be modified.

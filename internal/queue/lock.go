@@ -195,6 +195,20 @@ func (q *Queue) LockedMillis(m Member) (millis int64) {
 	return millis
 }
 
+// Unreceived returns the acknowledgements that return the records of a member's lost responses. They are not applied
+// here, because r may itself be a late duplicate, after which the member has received further locks.
+func (q *Queue) Unreceived(r Request) (acks []Ack) {
+	for _, l := range slices.Backward(q.locks) {
+		if r.NextLock == 0 || l.id < r.NextLock {
+			break
+		}
+		for i := 0; l.member == r.Member && i < len(l.items); i++ {
+			acks = append(acks, Ack{First: l.items[i].offset, Last: l.items[i].offset, Lock: l.id, Type: Return})
+		}
+	}
+	return acks
+}
+
 // NextExpiry returns the Time.Steady at which a step must run to end a lock, or Never.
 func (q *Queue) NextExpiry() int64 {
 	next := int64(Never)

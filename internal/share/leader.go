@@ -58,6 +58,8 @@ type Result struct {
 	// an error of queue.Queue.Acknowledge.
 	AckErrs    []error
 	Deliveries []queue.Delivery
+	// Unreceived is the result of queue.Queue.Unreceived, for the member to send.
+	Unreceived []queue.Ack
 	// ReadErr is why no record was acquired, if the log is unreadable at the next one.
 	ReadErr error
 	// Downloading reports that no record was acquired because the next one is being downloaded from tiered storage.
@@ -194,6 +196,7 @@ func (p *partition) acknowledge(r *Request, res *Result) error {
 }
 
 func (p *partition) acquire(r *Request, res *Result) {
+	res.Unreceived = p.q.Unreceived(r.Request)
 	switch {
 	case r.MaxRecords <= 0 || r.Leave != 0:
 		return

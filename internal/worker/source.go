@@ -60,9 +60,10 @@ type source struct {
 	busy      bool // it has a goroutine
 	used      bool // the leader may have locks or a Notify function of the worker
 	leaving   bool
-	available bool // it may have records: it is a candidate, or will be when its quota is settled
-	quota     int  // records that it may acquire, or is acquiring
-	suspects  bool // the last result reported suspects
+	available bool  // it may have records: it is a candidate, or will be when its quota is settled
+	quota     int   // records that it may acquire, or is acquiring
+	suspects  bool  // the last result reported suspects
+	lastLock  int64 // of the last delivery
 	// failing is set while the last request has failed. The source then sends requests without a quota, so
 	// that it withholds no credit from the other partitions, and its outcomes need no space for new copies.
 	failing bool
@@ -192,7 +193,8 @@ func (s *source) run() {
 		if s.quota > 0 && w.candidatesUpToLocked(s.rank) == 0 {
 			s.grantLocked(w.creditLocked()) // what has accumulated since the grant
 		}
-		req := share.Request{Request: queue.Request{Member: w.member, MaxBytes: requestBytesMax}, Acks: acks, Independent: true, Notify: s.wake}
+		req := share.Request{Request: queue.Request{Member: w.member, MaxBytes: requestBytesMax, NextLock: s.lastLock + 1},
+			Acks: acks, Independent: true, Notify: s.wake}
 		if w.stopped.Err() == nil {
 			req.MaxRecords = s.quota
 		}
@@ -205,6 +207,7 @@ func (s *source) run() {
 		w.mu.Lock()
 
 		s.reportLocked(acks, waiters, res.AckErrs, err, expires)
+		s.returnUnreceivedLocked(&res)
 		err = cmp.Or(err, res.ReadErr)
 		if s.leaving && !queueadmin.IsGone(err) {
 			w.closeErr = cmp.Or(w.closeErr, err)
@@ -280,6 +283,17 @@ func (s *source) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs []erro
 			held && (acks[i].Type != queue.Return || acks[i].DelayMillis > 0): // leaving only returns the job
 			w.closeErr = cmp.Or(w.closeErr, err)
 		}
+	}
+}
+
+// returnUnreceivedLocked returns the jobs of earlier responses that were lost, as at a change of leader. Otherwise they
+// would wait for their locks, and lose an attempt without having run.
+func (s *source) returnUnreceivedLocked(res *share.Result) {
+	if n := len(res.Deliveries); n > 0 {
+		s.lastLock = res.Deliveries[n-1].Lock
+	}
+	for i := 0; i < len(res.Unreceived) && !s.leaving; i++ {
+		s.sendLocked(res.Unreceived[i], ackWaiter{})
 	}
 }
 

@@ -125,7 +125,7 @@ func (q *Router) ShareGroups(ctx context.Context, p engine.Partition) (groups []
 // shareLeader is a share partition at whichever node leads its partition.
 //
 // Every request may be served twice. A repeated acknowledgement names its lock, and so fails. The
-// records of a lost response stay acquired until their lock expires.
+// records of a lost response stay acquired until the next response reports them, or their lock expires.
 type shareLeader struct {
 	router *Router
 	p      *core.Partition

@@ -74,6 +74,7 @@ type wireShareGroup struct {
 type wireReply struct {
 	shareReply
 	AckErrs     []*rpc.Error `json:"ack_errors,omitempty"`
+	Unreceived  []queue.Ack  `json:"unreceived,omitempty"`
 	ReadErr     *rpc.Error   `json:"read_error,omitempty"`
 	Downloading bool         `json:"downloading,omitempty"`
 	More        bool         `json:"more,omitempty"`
@@ -86,7 +87,7 @@ var errShareReply = errors.New("malformed response from the leader of a share pa
 
 func (r *shareReply) appendTo(b []byte) ([]byte, error) {
 	res := &r.result
-	w := wireReply{shareReply: *r, ReadErr: rpc.EncodeError(res.ReadErr), Downloading: res.Downloading, More: res.More, Suspects: res.Suspects}
+	w := wireReply{shareReply: *r, Unreceived: res.Unreceived, ReadErr: rpc.EncodeError(res.ReadErr), Downloading: res.Downloading, More: res.More, Suspects: res.Suspects}
 	for _, err := range res.AckErrs {
 		w.AckErrs = append(w.AckErrs, rpc.EncodeError(err))
 	}
@@ -121,6 +122,7 @@ func (r *shareReply) decode(b []byte, acks int) error {
 	*r = w.shareReply
 	res := &r.result
 	res.ReadErr, res.Downloading, res.More, res.Suspects = w.ReadErr.Decode(), w.Downloading, w.More, w.Suspects
+	res.Unreceived = w.Unreceived
 	for _, e := range w.AckErrs {
 		res.AckErrs = append(res.AckErrs, e.Decode())
 	}

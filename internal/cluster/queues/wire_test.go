@@ -14,7 +14,7 @@ import (
 func sampleShareReply() shareReply {
 	d := queue.Delivery{Lock: 1, Count: 2, Losses: 1, Suspect: true, LastError: "failed"}
 	d.Offset, d.Timestamp, d.LeaderEpoch, d.Key, d.NumHeaders, d.RawHeaders = 3, 4, 5, []byte{}, 1, []byte{0, 0}
-	return shareReply{result: share.Result{Deliveries: []queue.Delivery{d, {}}, More: true, Suspects: true,
+	return shareReply{result: share.Result{Deliveries: []queue.Delivery{d, {}}, More: true, Suspects: true, Unreceived: []queue.Ack{{Lock: 2, Type: queue.Return}},
 		AckErrs: []error{nil, fmt.Errorf("offset 3: %w", queue.ErrHeld)}, ReadErr: errors.New("unreadable")}}
 }
 

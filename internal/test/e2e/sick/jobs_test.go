@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/leattest"
 )
 
 func TestRunningJobOfAFailedNode(t *testing.T) {
@@ -60,4 +62,27 @@ func TestRunningJobOfAFailedNode(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The leader's lock of a job is replicated, but the link breaks before the worker has received the job.
+func TestJobOfALostResponseKeepsItsAttempt(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		const latency = 40 * time.Millisecond
+		attempts, l := make(chan int, 100), c.Node(c.third)
+		c.tasks.Go(func() {
+			err := l.Work(c.ctx, "q", []string{"in"}, func(_ context.Context, j *leat.Job) error { attempts <- j.Attempt; return nil })
+			if c.ctx.Err() == nil {
+				t.Errorf("Work: %v", err)
+			}
+		})
+		require.Equal(t, 1, c.pass(c.leader, attempts))
+		time.Sleep(time.Second)
+		c.Slow(c.leader, c.third, leattest.Link{Latency: latency})
+		fixture.Produce(t, c.Node(c.leader), "in", 0, "x")
+		time.Sleep(2*latency + latency/2) // the notification and the request have arrived
+		require.Empty(t, attempts)
+		c.ResetConnections()
+		c.await(15*time.Second, "the job", func() bool { return len(attempts) > 0 })
+		require.Equal(t, 1, <-attempts)
+	})
 }
