@@ -27,7 +27,7 @@ func (w *writer) inherit(ctx context.Context, id string, last *header, previous 
 	var newest *manifest
 	w.clock.created = last == nil || last.Snapshot == position{}
 	if last == nil {
-		stored = max(previous, 0)
+		stored = previous
 	} else if last.Identity.ID == id {
 		stored = last.Retention
 	}

@@ -178,6 +178,18 @@ func TestSnapshotOutlivesItsLog(t *testing.T) {
 	}
 }
 
+func TestNewBucketDoesNotGuessALostRetention(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, next, at := keeper(t, b), keeper(t, b), time.Now()
+		m.remote.Retention = 30 * fixture.Day
+		m.start().stop()
+		loseLog(t, b, true)
+		require.NoError(t, next.restore(at))
+		next.remote.Bucket, next.remote.TakeOver = leattest.NewBucket(), true
+		require.Contains(t, alerts(next.start().Log), "stores no retention")
+	})
+}
+
 // A tool that copies a running writer's bucket lists the manifests last.
 func TestManifestWithoutFilesIsNoLostLog(t *testing.T) {
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
