@@ -51,7 +51,7 @@ type Source struct {
 }
 
 // Backup continuously copies a store to a bucket. One goroutine uploads the log, and one takes snapshots, verifies
-// and collects. Intervals and pauses are real time, like the network's; the retention and the snapshot period follow
+// and collects. A third collects while uploads fail. Intervals and pauses are real time, like the network's; the retention and the snapshot period follow
 // Options.Clock. It is safe for concurrent use.
 type Backup struct {
 	Options
@@ -68,6 +68,7 @@ type Backup struct {
 	// Signals, with a capacity of 1; never closed.
 	urgent  chan struct{} // a caller waits for the pending commits
 	changed chan struct{} // a snapshot may be due
+	failed  chan struct{} // an attempt has failed
 
 	// w is set once the bucket is acquired. Its mu guards state, run and buf.
 	w     atomic.Pointer[writer]
@@ -117,7 +118,8 @@ type Status struct {
 // fails only if that is rejected. The caller must call Close, and Start unless it closes at once.
 func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, error) {
 	b := &Backup{Options: o, store: s, dir: dir, faults: statelog.New(o.Logger, o.Clock), failures: make(map[string]error),
-		urgent: make(chan struct{}, 1), changed: make(chan struct{}, 1), closing: make(chan struct{}), unrestorable: errPending, intact: o.Clock.Now()}
+		urgent: make(chan struct{}, 1), changed: make(chan struct{}, 1), failed: make(chan struct{}, 1), closing: make(chan struct{}),
+		unrestorable: errPending, intact: o.Clock.Now()}
 	var err error
 	if b.state, err = loadState(s); err != nil {
 		return nil, err
@@ -149,13 +151,15 @@ func (b *Backup) Start(source Source) {
 	b.source = source
 	b.work.Go(func() {
 		source.Label()
+		r := &reclaimer{Backup: b, next: time.Now().Add(reclaimDelay)}
 		for pause := pauseMin; b.w.Load() == nil; pause = min(2*pause, pauseMax) {
-			if b.sleep(pause) != nil {
+			if r.reclaimIfDue(); b.sleep(pause) != nil {
 				return
 			}
 			b.report(acquiring, b.acquire(b.ctx))
 		}
 		b.work.Go(b.takeSnapshots)
+		b.work.Go(r.run)
 		b.report(shipping, b.shipLog())
 	})
 }
@@ -203,6 +207,7 @@ func (b *Backup) report(activity string, err error) {
 	}
 	if err != nil {
 		b.progress.Fire()
+		base.Signal(b.failed)
 		b.source.OnFailure(err, b.Status().Lag)
 	}
 }

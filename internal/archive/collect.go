@@ -25,12 +25,40 @@ type collection struct {
 	lost           error // of an unreadable manifest that has not expired
 }
 
+// garbage is what the remaining manifests do not need.
+type garbage struct {
+	unused   func(epoch uint64, name string) bool // for files
+	logStart position
+	floors   segments.Floors
+}
+
 // collect deletes the objects that no time within the retention needs. The caller must have verified the newest snapshot.
 // floors are the pending ones of the current state.
-func (w *writer) collect(ctx context.Context, floors segments.Floors) (c collection, err error) {
+func (w *writer) collect(ctx context.Context, floors segments.Floors) (collection, error) {
 	head, now := w.lastHeader(), w.Clock.Now()
+	w.reclaiming.Lock()
+	c, g, err := w.expire(ctx, &head, now, floors)
+	w.reclaiming.Unlock()
+	if err != nil || g == nil {
+		return c, err
+	}
+	if err := w.append(ctx, func(*header) {}); err != nil {
+		return c, err
+	}
+	if err := w.deleteGarbage(ctx, g); err != nil {
+		return c, err
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.head.Collected = now.UTC() // for the next object
+	return c, nil
+}
+
+// expire deletes the expired manifests. The caller may delete g once it has ruled out a successor, which could have read them.
+// g is nil if the newest manifest is unreadable.
+func (w *writer) expire(ctx context.Context, head *header, now time.Time, floors segments.Floors) (c collection, g *garbage, err error) {
 	lastUse := make(map[string]position)
-	v := &view{b: w.Bucket, identity: &head.Identity, head: &head}
+	v := &view{b: w.Bucket, identity: &head.Identity, head: head}
 	t, err := v.readTimeline(ctx, func(m *manifest) bool {
 		for _, f := range m.Files {
 			name := f.name()
@@ -39,7 +67,7 @@ func (w *writer) collect(ctx context.Context, floors segments.Floors) (c collect
 		return true
 	})
 	if err != nil || slices.Contains(t.lost, head.Snapshot) {
-		return c, cmp.Or(err, t.err)
+		return c, nil, cmp.Or(err, t.err)
 	}
 	expired := 0
 	if w.retention != unknownRetention {
@@ -69,31 +97,26 @@ func (w *writer) collect(ctx context.Context, floors segments.Floors) (c collect
 	}
 	listed, err := listSnapshots(ctx, w.Bucket)
 	if err != nil {
-		return c, err
+		return c, nil, err
 	}
 	for _, at := range listed { // oldest first, so that history can tell an expired manifest from a lost one
 		if !kept[at] && at.compare(head.Snapshot) < 0 {
 			if err := w.remove(ctx, at.snapshotName()); err != nil {
-				return c, err
+				return c, nil, err
 			}
 		}
-	}
-	if err := w.append(ctx, func(*header) {}); err != nil {
-		return c, err
 	}
 	unused := func(epoch uint64, name string) bool {
 		return doubtful < epoch && epoch <= head.at.Epoch && !kept[lastUse[name]]
 	}
-	if err := w.deleteUnused(ctx, unused, logStart); err != nil {
-		return c, err
+	return c, &garbage{unused, logStart, floors}, nil
+}
+
+func (w *writer) deleteGarbage(ctx context.Context, g *garbage) error {
+	if err := w.deleteUnused(ctx, g.unused, g.logStart); err != nil {
+		return err
 	}
-	if err := w.segments.Collect(ctx, w.Bucket, floors); err != nil {
-		return c, err
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.head.Collected = now.UTC() // for the next object
-	return c, nil
+	return w.segments.Collect(ctx, w.Bucket, g.floors)
 }
 
 // deleteUnused deletes the unused files, and the log objects before a position.

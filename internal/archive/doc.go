@@ -33,4 +33,8 @@
 // A collection follows a successful verification. It uses the retention and the confirmed time that the bucket stores.
 // The writer deletes expired manifests, and then appends a log object. If that succeeds, no successor has read those
 // manifests, and it deletes what only they needed. Snapshots and collections do not overlap.
+//
+// A full bucket accepts no log object. So while uploads fail, a reclaimer verifies and collects with reads and deletions
+// alone. A successor creates a log object before it reads a manifest, so a listing of the log rules it out too. A snapshot
+// may be in progress meanwhile, and keeps its objects.
 package archive

@@ -62,6 +62,7 @@ func (u *upload) run(ctx context.Context) ([]file, error) {
 	if err != nil {
 		return nil, err
 	}
+	u.w.keepFiles(files) // before the listing, from which it reuses objects
 	names, err := list(ctx, u.w.Bucket, filesPrefix)
 	if err != nil {
 		return nil, err

@@ -61,6 +61,7 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 	if m.Needs, err = b.source.Needs(b.ctx); err != nil { // before the checkpoint, whose floors can only be higher
 		return err
 	}
+	w.keepSegments(m.Needs)
 	u := &upload{w: w, fs: b.store.FS(), begin: func(int64) {}, damaged: b.reportVerification}
 	gapSince := b.beginSnapshot(m, u)
 	logged := b.logged.Load()

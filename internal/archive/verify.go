@@ -85,18 +85,8 @@ func (w *writer) verify(ctx context.Context, tiered segmentSource, download bool
 	if err := w.verifyOwn(ctx, m.at.snapshotName(), bucket.ToEnd, m, &m.Nonce, head.Nonce); err != nil {
 		return err
 	}
-	found, err := w.auditor.Pass(ctx, []string{filesPrefix, "segments/"}, func(yield func(audit.Object)) error {
-		for _, f := range m.Files {
-			if f.Size > 0 {
-				yield(f.object())
-			}
-		}
-		return tiered(func(id base.PartitionID, s store.Segment) bool {
-			yield(audit.Object{Name: segments.Name(id, s), Size: int64(s.Size), Sum: s.Hash, Hash: func() hash.Hash { return xxhash.New() }})
-			return ctx.Err() == nil
-		})
-	}, download)
-	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+	found, err := w.unreadableObjects(ctx, m, tiered, download)
+	if err != nil {
 		return err
 	}
 	w.mu.Lock()
@@ -121,6 +111,22 @@ func (w *writer) verify(ctx context.Context, tiered segmentSource, download bool
 	}
 	return fmt.Errorf("%w: %w: %w (unreadable segments found: %d); put the object or its key back, or %s",
 		store.ErrRemote, errSegmentLost, found[len(found)-1], len(found), advice)
+}
+
+// unreadableObjects is audit.Auditor.Pass for the files of a snapshot, and the segments.
+func (w *writer) unreadableObjects(ctx context.Context, m *manifest, tiered segmentSource, download bool) ([]*audit.Unreadable, error) {
+	found, err := w.auditor.Pass(ctx, []string{filesPrefix, "segments/"}, func(yield func(audit.Object)) error {
+		for _, f := range m.Files {
+			if f.Size > 0 {
+				yield(f.object())
+			}
+		}
+		return tiered(func(id base.PartitionID, s store.Segment) bool {
+			yield(audit.Object{Name: segments.Name(id, s), Size: int64(s.Size), Sum: s.Hash, Hash: func() hash.Hash { return xxhash.New() }})
+			return ctx.Err() == nil
+		})
+	}, download)
+	return found, cmp.Or(err, context.Cause(ctx))
 }
 
 // verifyOwn decodes the start of an object into v, whose nonce must then be the writer's.

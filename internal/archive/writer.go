@@ -32,6 +32,10 @@ type writer struct {
 	head header         // the last object that the writer has created
 	sent time.Time      // when the request for head began
 
+	// reclaiming is held throughout reclaimer.reclaim, and guards pending. Its holder never waits for mu.
+	reclaiming base.WaitMutex
+	pending    pendingSnapshot
+
 	// Set by begin.
 	retention time.Duration // the bucket's, or unknownRetention
 	clock     bucketClock

@@ -1,0 +1,168 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/leattest"
+)
+
+var errFull = errors.New("the quota is exceeded")
+
+type bucketFault = func(context.Context, leattest.BucketRequest) error
+
+// noUploads rejects the uploads with a prefix.
+func noUploads(prefix string) bucketFault {
+	return func(ctx context.Context, r leattest.BucketRequest) error {
+		if r.Op != "create" || !strings.HasPrefix(r.Name, prefix) {
+			return nil
+		}
+		_ = base.Sleep(ctx, base.SystemClock{}, 10*time.Second) // for fewer attempts
+		return errFull
+	}
+}
+
+// quota rejects uploads while the bucket is at least as large as now.
+func quota(b *leattest.Bucket) bucketFault {
+	_, limit := b.Size("")
+	return func(ctx context.Context, r leattest.BucketRequest) error {
+		if _, size := b.Size(""); size < limit {
+			return nil
+		}
+		return noUploads("")(ctx, r)
+	}
+}
+
+const shortRetention = 4 * time.Hour
+
+// beforeExpiry returns a Log with several snapshots, of which the first expires in about an hour.
+func beforeExpiry(t *testing.T, b *leattest.Bucket) (*machine, moments) {
+	m, ends := keeper(t, b), moments{}
+	m.remote.Retention = shortRetention
+	m.start()
+	fill(t, m.Log, "large", 10, 50_000)
+	require.NoError(t, m.WaitBackup(t.Context()))
+	require.NoError(t, m.DeleteTopic(t.Context(), "large"))
+	ends.write(m, 6)
+	time.Sleep(time.Minute) // for the hourly snapshot
+	m.write(1, 100)         // or a crash leaves a gap before now
+	return m, ends
+}
+
+func (ends moments) checkKept(t *testing.T, b *leattest.Bucket) {
+	t.Helper()
+	maps.DeleteFunc(ends, func(at time.Time, _ leat.Offset) bool { return time.Since(at) > shortRetention })
+	require.NotEmpty(t, ends)
+	ends.check(t, b)
+}
+
+func TestFullBucketFreesExpiredObjects(t *testing.T) {
+	for _, how := range []string{"running", "restarted", "crashed between deletions"} {
+		t.Run(how, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m, ends := beforeExpiry(t, b)
+				full, first := quota(b), names(t, b, "snapshots/")[0]
+				m.bucket.SetFault(full)
+				end := fill(t, m.Log, "s", 1, 100)
+				if how == "crashed between deletions" {
+					m.bucket.SetFault(func(ctx context.Context, r leattest.BucketRequest) error {
+						if r.Op == "delete" && r.Name != first {
+							return errDown
+						}
+						return noUploads("")(ctx, r)
+					})
+					time.Sleep(70 * time.Minute)
+					require.NotContains(t, names(t, b, "snapshots/"), first)
+					ends.checkKept(t, b)
+					full = quota(b)
+				}
+				if how != "running" {
+					m.kill()
+					m.bucket.SetFault(full)
+					m.start()
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
+				defer cancel()
+				require.NoError(t, m.WaitBackup(ctx))
+				require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+				ends.checkKept(t, b)
+			})
+		})
+	}
+}
+
+func TestFullBucketKeepsObjectsWithoutEvidence(t *testing.T) {
+	for name, doubt := range map[string]func(*testing.T, *leattest.Bucket, *machine){
+		"lost file": func(t *testing.T, b *leattest.Bucket, _ *machine) {
+			for _, name := range names(t, b, "files/") {
+				if strings.Contains(name, "MANIFEST") {
+					damage(t, b, name, true)
+				}
+			}
+		},
+		"lost log object": func(t *testing.T, b *leattest.Bucket, m *machine) {
+			damage(t, b, names(t, b, "log/")[1], true)
+		},
+		"successor": func(t *testing.T, b *leattest.Bucket, _ *machine) {
+			next := keeper(t, b)
+			next.remote.TakeOver = true
+			next.start().stop()
+		},
+		"shorter retention that is not stored": func(t *testing.T, _ *leattest.Bucket, m *machine) {
+			m.bucket.SetFault(nil)
+			m.write(1, 100)
+			m.stop()
+			m.remote.Retention = 2 * shortRetention
+			m.start().stop()
+			m.remote.Retention = time.Hour
+			m.bucket.SetFault(noUploads(""))
+			m.start()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m, _ := beforeExpiry(t, b)
+				m.write(1, 100)
+				m.write(1, 100)
+				m.bucket.SetFault(noUploads(""))
+				fill(t, m.Log, "s", 1, 100)
+				doubt(t, b, m)
+				before := names(t, b, "")
+				time.Sleep(150 * time.Minute)
+				require.Equal(t, before, names(t, b, ""))
+			})
+		})
+	}
+}
+
+func TestFullBucketKeepsTheFilesOfAPendingSnapshot(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, ends := beforeExpiry(t, b)
+		end, first := m.write(1, 100), names(t, b, "snapshots/")[0]
+		var full atomic.Bool
+		m.bucket.SetFault(func(ctx context.Context, r leattest.BucketRequest) error {
+			if full.Load() {
+				return noUploads("")(ctx, r)
+			}
+			full.Store(r.Op == "create" && strings.HasPrefix(r.Name, "snapshots/"))
+			return nil
+		})
+		time.Sleep(150 * time.Minute)
+		require.NotContains(t, names(t, b, "snapshots/"), first)
+		m.bucket.SetFault(nil)
+		time.Sleep(time.Minute)
+		require.Empty(t, m.Alerts())
+		require.Zero(t, m.Metrics().Remote.VerifyErrors)
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+		ends.checkKept(t, b)
+	})
+}
