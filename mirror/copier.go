@@ -194,11 +194,13 @@ func (c *copier) settle(done *progress, sendErr error) {
 			err = fmt.Errorf("transaction timed out: %w", err)
 		}
 	}
+	for cur, counts := range done.counts {
+		counts.end(cur)
+	}
 	if keep {
 		c.verifyTargets(c.finish, done)
 	}
 	for cur, counts := range done.counts {
-		counts.end(cur)
 		if keep && cur.running {
 			c.advance(cur, counts, done.failures[cur] == nil)
 			continue
@@ -233,6 +235,9 @@ func (c *copier) count(cur *cursor, s *mirrorstate.State, counts *tally) {
 		s.Copied = counts.ended
 	}
 	if cur.originals != nil {
+		if counts.span.End > 0 { // an outage can separate the copy from this call
+			counts.span.Earlier = time.Since(counts.agedAt).Milliseconds()
+		}
 		s.Copies = cur.originals.add(counts.span)
 	}
 	c.tracker.update(func() {

@@ -21,6 +21,7 @@ type progress struct {
 type tally struct {
 	Records, Bytes, Skipped int64
 	span                    mirrorstate.Span // for DeleteAfter
+	agedAt                  time.Time        // the span's first copy has aged since, in addition to span.Oldest
 	reached                 mirrorstate.Checkpoint
 	ended                   mirrorstate.Time
 }
@@ -31,10 +32,13 @@ func (t *tally) end(cur *cursor) {
 	t.span.Next, t.span.Arrived = cur.ahead.Next, max(cur.route.target.clock.nowOr(0), 0)
 }
 
-// note adds a copy that has arrived by the time now to the span.
-func (t *tally) note(r *route, record *kgo.Record, now int64) {
+// note adds a copy to the span. It was sent after began, and has arrived by the time now.
+func (t *tally) note(r *route, record *kgo.Record, began time.Time, now int64) {
 	if t.span.End == 0 {
-		t.span.To, t.span.End = int64(record.Partition), record.Offset+1
+		t.span.To, t.span.End, t.agedAt = int64(record.Partition), record.Offset+1, time.Now()
+		if r.target.keeps.fromAppend { // an outage may have delayed only the response
+			t.agedAt = began
+		}
 	}
 	if at := record.Timestamp.UnixMilli(); at >= 0 && now-at > t.span.Oldest && !r.target.keeps.fromAppend && r.expires(record) {
 		t.span.Oldest = now - at
@@ -85,7 +89,7 @@ func (p *progress) add(r *round, wall wallClock) {
 			at.Target, at.To, at.End, at.Origin = cur.route.target.id, e.record.Partition, e.record.Offset+1, e.next-1
 			counts.Records, counts.Bytes = counts.Records+1, counts.Bytes+int64(e.bytes)
 			if cur.originals != nil {
-				counts.note(cur.route, &e.record, now)
+				counts.note(cur.route, &e.record, p.began, now)
 			}
 		} else if e.read {
 			counts.Skipped++

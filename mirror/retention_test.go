@@ -262,3 +262,39 @@ func TestOriginalsGoIfTheTargetHasKeptItsPolicy(t *testing.T) {
 		})
 	}
 }
+
+func TestOriginalsGoIfTheirCopiesExpireDuringAnOutage(t *testing.T) {
+	for _, unknown := range []string{"transaction", "verification", "append time"} {
+		t.Run(unknown, func(t *testing.T) {
+			inWorld(t, unknown == "transaction", func(t *testing.T, w *world) {
+				link, api, out := w.target.link, kmsg.Produce, leat.TopicConfig{Retention: 4 * time.Minute}
+				if w.exactlyOnce {
+					api = kmsg.EndTxn
+				} else if unknown == "append time" {
+					out.TimestampType = leat.LogAppendTime
+				}
+				link.hidesClock.Store(true)
+				w.source.create("in", forever)
+				w.target.create("out", out)
+				w.source.add(0, "0")
+				m := w.start(deleteAfter(time.Minute))
+				m.flush()
+				sprung := link.before(api, link.loseResponses)
+				w.source.add(0, "1")
+				<-sprung
+				if unknown == "verification" {
+					sprung = link.before(kmsg.Fetch, link.cut)
+					link.restore()
+					<-sprung
+				}
+				time.Sleep(5 * time.Minute)
+				end := fixture.Bounds(t, fixture.Topic(t, w.target.Log, "out"), 0)[1]
+				require.NoError(t, fixture.Partition(t, w.target.Log, "out", 0).DeleteRecords(t.Context(), end))
+				link.restore()
+				time.Sleep(7 * time.Minute)
+				assert.NoError(t, m.Status().Err())
+				assert.Empty(t, w.source.read("in"))
+			})
+		})
+	}
+}
