@@ -80,6 +80,25 @@ func TestSourceRestored(t *testing.T) {
 	}
 }
 
+func TestSourceRestoredWhileTheTargetIsUnreachable(t *testing.T) {
+	inBothModes(t, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, "0")
+		m := w.start()
+		m.flush()
+		restore := w.source.backUp()
+		w.source.add(0, "1")
+		m.flush()
+		w.target.link.cut()
+		restore(func() { w.source.add(0, "2") })
+		time.Sleep(2 * time.Minute)
+		assert.Contains(t, w.committed().Error, "target")
+		w.target.link.restore()
+		m.flush()
+		assert.Equal(t, numbers(0, 3), w.target.copies(0))
+	})
+}
+
 func TestSourceRestoredWithFewerPartitions(t *testing.T) {
 	inBothModes(t, func(t *testing.T, w *world) {
 		w.source.create("in", leat.TopicConfig{})

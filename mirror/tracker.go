@@ -202,6 +202,10 @@ func (t *tracker) unsaved() (all map[base.TopicPartition]mirrorstate.State, unmo
 	for name, v := range t.topics {
 		for n, p := range v.partitions {
 			s := p.state
+			if s.Doubtful { // the group must keep the checkpoint of a restored source, from which the copier will resume
+				s = p.saved
+				s.Stopped = p.state.Stopped
+			}
 			s.Topic, s.Error = v.target, ""
 			if err := t.errorLocked(v, p); err != nil {
 				s.Error = err.Error()
