@@ -3,6 +3,7 @@ package mirror_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultnet"
@@ -230,6 +232,34 @@ func TestUnavailableTargetPartitionStopsNoOther(t *testing.T) {
 		for p := range int32(3) {
 			assert.Equal(t, numbers(0, 3), valuesOf(read(t, c.Node(1), "out", p)))
 		}
+	})
+}
+
+func TestMirrorLeavesSourceLeaderWhoseDiskHangs(t *testing.T) {
+	inWorld(t, true, func(t *testing.T, w *world) {
+		c := leattest.NewCluster(t, 3)
+		fixture.CreateTopic(t, c.Node(1), "in", leat.TopicConfig{})
+		fixture.Produce(t, c.Node(1), "in", 0, "0")
+		time.Sleep(10 * time.Second) // for the leaders to be balanced
+		hung, addrs := c.Leader("in", 0), c.ClientAddrs()
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := c.Dial(ctx, network, addr)
+			if err != nil || addr != addrs[hung-1] {
+				return conn, err
+			}
+			return &trappedConn{Conn: conn, link: &link{trap: func(key kmsg.Key) {
+				if key == kmsg.Metadata { // this node's would be stale, and delay the mirror by a random number of surveys
+					_ = conn.Close()
+				}
+			}}}, nil
+		}
+		m := run(t, mirror.Remote(kgo.SeedBrokers(addrs...), kgo.Dialer(dial)), mirror.Local(w.target.Log), w.config())
+		m.flush()
+		time.Sleep(10 * time.Second)
+		c.HangDisk(hung)
+		defer c.RepairDisk(hung)
+		fixture.Produce(t, c.Node(hung%3+1), "in", 0, "1")
+		assert.Less(t, await(t, "the copy", func() bool { return m.Status().Records == 2 }), 3*time.Minute)
 	})
 }
 

@@ -162,6 +162,13 @@ func (c *copier) reshape(sources map[string]*topic) (available []*route) {
 			c.failRoute(r, t.err)
 			continue
 		}
+		for n, cur := range r.cursors {
+			// A former leader need not return an error. It keeps serving its replica, however far that falls behind.
+			if leader := t.leaders[n]; cur.running && leader >= 0 && leader != cur.leader {
+				cur.leader = leader
+				cur.rewind()
+			}
+		}
 		available = append(available, r)
 	}
 	return available
