@@ -259,7 +259,7 @@ func TestMirrorLeavesSourceLeaderWhoseDiskHangs(t *testing.T) {
 		c.HangDisk(hung)
 		defer c.RepairDisk(hung)
 		fixture.Produce(t, c.Node(hung%3+1), "in", 0, "1")
-		assert.Less(t, await(t, "the copy", func() bool { return m.Status().Records == 2 }), 3*time.Minute)
+		assert.Less(t, await(t, "the copy", func() bool { return m.Status().Records == 2 }), time.Minute)
 	})
 }
 

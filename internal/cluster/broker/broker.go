@@ -101,6 +101,9 @@ func (br *Broker) Locate(part engine.Partition) (kafka.Location, error) {
 	p := core.PartitionOf(part)
 	at := p.Leader()
 	l := kafka.Location{Leader: core.KafkaNode(at.Node), Epoch: at.Epoch()}
+	if at.Node == br.core.Self && br.isOutdated(p.Shard) {
+		return kafka.Location{Leader: kafka.NoNode, Epoch: at.Epoch()}, nil
+	}
 	if r := p.Here(); r != nil && (at.Node == br.core.Self || p.Complete() != nil && br.keepsUp(at)) {
 		l.Replica = engine.Replica{Partition: r}
 	} else if at.Node == br.core.Self {
@@ -112,6 +115,16 @@ func (br *Broker) Locate(part engine.Partition) (kafka.Location, error) {
 		}
 	}
 	return l, nil
+}
+
+// isOutdated reports whether this node must assume that a shard has another leader. Raft processes no message while
+// an fsync hangs, and so does not report the successor.
+func (br *Broker) isOutdated(shard base.ShardID) bool {
+	if !br.core.Hung() {
+		return false
+	}
+	s := br.core.Machine.Image().Shard(shard)
+	return s != nil && len(s.Replicas) > 1
 }
 
 // leaderlessMax is how long a replica without a leader serves fetches. It is longer than an election.

@@ -14,7 +14,6 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/internal/recordbatch"
@@ -259,7 +258,7 @@ func (x *Fetcher) run() {
 // hangs does not learn that it has been replaced.
 func (x *Fetcher) bypasses(p *core.Partition) bool {
 	c := x.core
-	return c.Vitals.Sick(c.Self) && (p.Bypassed() || c.Store.LogSyncs().Stalled() >= vitals.HungMin) && x.nearest(p, true) != 0
+	return (p.Bypassed() || c.Hung()) && x.nearest(p, true) != 0
 }
 
 // wakeReaders has all readers choose their replica again.

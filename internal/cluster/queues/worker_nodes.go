@@ -11,7 +11,6 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/fanout"
 	"github.com/leatlog/leat/internal/queue"
@@ -23,8 +22,7 @@ func (q *Router) NewWorkerID() string { return coordinator.NodeMemberID(q.core.S
 // Sickness implements engine.Queues.
 func (q *Router) Sickness() (sick, hung bool, changed <-chan struct{}) {
 	changed = q.core.Vitals.Next()
-	sick = q.core.Vitals.Sick(q.core.Self)
-	return sick, sick && q.core.Store.LogSyncs().Stalled() >= vitals.HungMin, changed
+	return q.core.Vitals.Sick(q.core.Self), q.core.Hung(), changed
 }
 
 // followNodes ends the locks of the workers whose process has ended, until the node closes.

@@ -20,7 +20,6 @@ import (
 	"github.com/leatlog/leat/internal/cluster/onephase"
 	"github.com/leatlog/leat/internal/cluster/queues"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
@@ -334,7 +333,7 @@ func (cm *Committer) partitionsOf(ctx context.Context, batches []*engine.Append,
 // reachIfHung waits until the leaders of a transaction respond, if this node's disk hangs. Its metadata is then
 // stale, so it may never find a leader that has moved, and each attempt would lock the other rows until it times out.
 func (cm *Committer) reachIfHung(ctx context.Context, to []*core.Partition, unlocked validations) error {
-	if !cm.core.Vitals.Sick(cm.core.Self) || cm.core.Store.LogSyncs().Stalled() < vitals.HungMin {
+	if !cm.core.Hung() {
 		return nil
 	}
 	for _, p := range slices.AppendSeq(slices.Clone(to), maps.Keys(unlocked)) {

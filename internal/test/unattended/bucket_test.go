@@ -43,6 +43,7 @@ func hang(ctx context.Context, _ leattest.BucketRequest) error {
 // onlyReads fails the test at a request that changes the bucket.
 func (m *machines) onlyReads(_ context.Context, r leattest.BucketRequest) error {
 	assert.Contains(m.t, []string{faultbucket.Read, faultbucket.List}, r.Op, "an idle Log changes %s", r.Name)
+	m.t.Logf("idle request: %s %s", r.Op, r.Name)
 	return nil
 }
 

@@ -2,6 +2,7 @@ package sick
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -51,16 +52,35 @@ func TestConsumerBypassesAHungDisk(t *testing.T) {
 	}
 }
 
+// fetcher returns a function that sends a Fetch request for "in" to a node.
+func (c *cluster) fetcher(node int) (fetch func() error) {
+	raw, err := c.Dial(c.ctx, "tcp", c.ClientAddrs()[node-1])
+	require.NoError(c.t, err)
+	conn, req, partition := kafkatest.Wrap(c.t, raw), kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
+	req.Version, req.ReplicaID, partition.PartitionMaxBytes = 11, -1, 1000
+	req.Topics = []kmsg.FetchRequestTopic{{Topic: "in", Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
+	return func() error {
+		return kerr.ErrorForCode(conn.RoundTrip(req).(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode)
+	}
+}
+
+// The node does not learn of its successor from Raft, and as the controller not from heartbeats either.
+func TestHungLeaderRejectsFetches(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		fetch := c.fetcher(c.leader)
+		require.NoError(t, fetch())
+		defer c.RepairDisk(c.leader)
+		c.SlowDisk(c.leader, hung)
+		c.tasks.Go(func() { c.update(c.second) })
+		t.Log("rejected after", c.await(15*time.Second, "the rejection", func() bool { return errors.Is(fetch(), kerr.NotLeaderForPartition) }))
+		c.RepairDisk(c.leader)
+		c.await(time.Minute, "the return", func() bool { return fetch() == nil })
+	})
+}
+
 func TestSickFollowerRejectsFetches(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
-		raw, err := c.Dial(c.ctx, "tcp", c.ClientAddrs()[c.third-1])
-		require.NoError(t, err)
-		conn, req, partition := kafkatest.Wrap(t, raw), kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
-		req.Version, req.ReplicaID, partition.PartitionMaxBytes = 11, -1, 1000
-		req.Topics = []kmsg.FetchRequestTopic{{Topic: "in", Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
-		fetch := func() error {
-			return kerr.ErrorForCode(conn.RoundTrip(req).(*kmsg.FetchResponse).Topics[0].Partitions[0].ErrorCode)
-		}
+		fetch := c.fetcher(c.third)
 		require.NoError(t, fetch())
 		c.SlowDisk(c.third, 200*time.Millisecond)
 		c.update(c.leader)
