@@ -51,7 +51,8 @@ func withoutSum(suffix string) string { return suffix[:strings.LastIndexByte(suf
 // runs while uploads fail for any reason. Until the bucket is acquired, only the goroutine that acquires it may call it.
 type reclaimer struct {
 	*Backup
-	next time.Time // of the next attempt
+	next     time.Time // of the next attempt
+	deferred bool      // see collection
 	// reader has its own auditor, and never appends: the Backup's writer may be missing, or hold its lock for the whole outage.
 	reader *writer
 }
@@ -82,7 +83,7 @@ func (r *reclaimer) reclaimIfDue() {
 		r.Logger.Warn(collecting, "err", err)
 	}
 	pause := snapshotPeriodMax
-	if r.reader != nil {
+	if r.reader != nil && !r.deferred { // a run may be shorter than the period, and the next one confirms the clock anew
 		pause = r.reader.collectionPeriod()
 	}
 	r.next = time.Now().Add(pause)
@@ -127,10 +128,11 @@ func (r *reclaimer) reclaim(ctx context.Context) error {
 	if err := r.checkNoSuccessor(ctx, head); err != nil {
 		return err
 	}
-	_, g, err := r.reader.expire(ctx, head, r.Clock.Now(), floors)
+	c, g, err := r.reader.expire(ctx, head, r.Clock.Now(), floors)
 	if err != nil || g == nil {
 		return err
 	}
+	r.deferred = c.deferred
 	if err := r.checkNoSuccessor(ctx, head); err != nil {
 		return err
 	}

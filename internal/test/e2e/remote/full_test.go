@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -164,5 +165,23 @@ func TestFullBucketKeepsTheFilesOfAPendingSnapshot(t *testing.T) {
 		require.Zero(t, m.Metrics().Remote.VerifyErrors)
 		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
 		ends.checkKept(t, b)
+	})
+}
+
+func TestFullBucketFreesObjectsAnHourAfterDowntime(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		m.config.Clock, m.remote.Retention = &steppedClock{start: time.Now()}, 30*fixture.Day
+		moments{}.write(m.start(), 4)
+		m.stop()
+		time.Sleep(31 * fixture.Day)
+		first := names(t, b, "snapshots/")[0]
+		m.bucket.SetFault(noUploads(""))
+		m.start()
+		time.Sleep(55 * time.Minute)
+		require.Contains(t, names(t, b, "snapshots/"), first)
+		time.Sleep(15 * time.Minute)
+		require.NotContains(t, names(t, b, "snapshots/"), first)
+		require.EqualValues(t, 4, restoredEnd(t, b, time.Time{}))
 	})
 }
