@@ -111,6 +111,9 @@ func (r *reclaimer) reclaim(ctx context.Context) error {
 	if err == nil {
 		err = r.verifyStored(ctx, v, m)
 	}
+	if w != nil && isUnrestorable(err) { // the writer may be blocked in an upload, and then verifies nothing
+		r.reportVerification(err)
+	}
 	if err != nil {
 		return err
 	}

@@ -185,3 +185,22 @@ func TestFullBucketFreesObjectsAnHourAfterDowntime(t *testing.T) {
 		require.EqualValues(t, 4, restoredEnd(t, b, time.Time{}))
 	})
 }
+
+func TestDamageIsReportedWhileUploadsFail(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, _ := beforeExpiry(t, b)
+		m.bucket.SetFault(noUploads(""))
+		fill(t, m.Log, "s", 1, 100)
+		time.Sleep(10 * time.Minute)
+		require.NotZero(t, m.Metrics().Remote.Restorable)
+		for _, name := range names(t, b, "files/") {
+			damage(t, b, name, true)
+		}
+		time.Sleep(2 * time.Hour)
+		require.Zero(t, m.Metrics().Remote.Restorable)
+
+		m.bucket.SetFault(nil)
+		require.NoError(t, m.WaitBackup(t.Context()))
+		require.NoError(t, newMachine(t, b, "copy").restore(time.Time{}))
+	})
+}
