@@ -146,7 +146,8 @@ func (c *client) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) 
 	}
 	if failed := c.bounded(ctx, func(ctx context.Context) error {
 		if id, ok := c.coordinators.Load(group); ok {
-			if resp, err = req.RequestWith(ctx, c.Broker(id.(int))); succeeded() {
+			direct := *req // kgo may still set its version after ctx has ended
+			if resp, err = direct.RequestWith(ctx, c.Broker(id.(int))); succeeded() {
 				return nil
 			}
 			c.coordinators.Delete(group)
