@@ -83,7 +83,7 @@ func (r *reclaimer) reclaimIfDue() {
 		r.Logger.Warn(collecting, "err", err)
 	}
 	pause := snapshotPeriodMax
-	if r.reader != nil && !r.deferred { // a run may be shorter than the period, and the next one confirms the clock anew
+	if r.reader != nil && !r.deferred { // a run may be shorter than the period, and the next one confirms the clock again
 		pause = r.reader.collectionPeriod()
 	}
 	r.next = time.Now().Add(pause)
