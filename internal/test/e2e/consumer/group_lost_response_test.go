@@ -78,7 +78,8 @@ func TestClusterGroupAssignmentResponseLost(t *testing.T) {
 		require.Equal(t, parts("t", 0, 1), settle(t, a))
 		b := fixture.JoinGroup(t, l, "g", []string{"t"})
 		require.Empty(t, settle(t, b))
-		unsure.Store(2) // a's acknowledgement of the revocation, then b's assignment
+		time.Sleep(time.Second) // a heartbeat of b at the instant of the acknowledgement would share its append
+		unsure.Store(2)         // a's acknowledgement of the revocation, then b's assignment
 		require.Len(t, settle(t, a), 1)
 		require.LessOrEqual(t, unsure.Load(), int32(0))
 		require.Len(t, settle(t, b), 1, "nobody reads the partition")
