@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // discouraged matches phrases that have a standard replacement: "again", "permanently", "fenced",
@@ -14,6 +16,7 @@ var discouraged = regexp.MustCompile(`\b(anew|(?i:for good|taken for dead|under 
 
 // TestWording checks that no Go or Markdown file contains a discouraged phrase.
 func TestWording(t *testing.T) {
+	testenv.Sequential(t)
 	for _, ext := range []string{".go", ".md"} {
 		err := walk(ext, func(path string) error {
 			name := filepath.Base(path)

@@ -323,6 +323,7 @@ func TestShortRunsKeepTheBucketBounded(t *testing.T) {
 // TestCrashAtEachRequest loses the machine, or only its power, before and after each request of a run with a takeover,
 // snapshots, tiering and collections.
 func TestCrashAtEachRequest(t *testing.T) {
+	testenv.SkipUnderRace(t, "takes minutes")
 	step := testenv.Size(7, 1)
 	for crash, done := 1+int(testenv.Seed())%step, false; !done; crash += step {
 		runInBubble(t, func(t *testing.T, b *leattest.Bucket) {
