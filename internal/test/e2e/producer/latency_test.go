@@ -88,11 +88,16 @@ func TestLatencyRecoversFromSlowFsync(t *testing.T) {
 					}
 					load(0, 150*time.Millisecond) // the first memtables are small, and each switch costs an fsync
 					load(5*time.Millisecond, 5*time.Millisecond)
-					load(usual, 70*time.Millisecond)
-					after := load(usual, 30*time.Millisecond)
+					// A later switch is as slow, and scheduling decides when it occurs. So any period may show the recovery.
+					var medians []float64
+					for range 10 {
+						period := load(usual, 10*time.Millisecond)
+						medians = append(medians, float64(period[len(period)/2])/float64(usual))
+					}
 					disk.fsync.Store(0)
 					require.NoError(t, p.Flush(t.Context()))
-					require.InDelta(t, 1.5, float64(after[len(after)/2])/float64(usual), 0.4, "the median latency, in fsyncs")
+					require.Greater(t, medians[0], 2.5, "the median latency after the slow fsync, in fsyncs")
+					require.InDelta(t, 1.5, slices.Min(medians), 0.4, "the median latencies, in fsyncs: %.1f", medians)
 				})
 			})
 		}
