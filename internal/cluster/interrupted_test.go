@@ -46,8 +46,8 @@ func TestUpdateErrorAfterDeadline(t *testing.T) {
 		l := s.Node(follower)
 		require.NoError(t, increment(t.Context(), l, "k", "far"))
 		s.SlowAll(leattest.Link{Latency: 5 * time.Millisecond})
-		for _, topic := range []string{"mails", "far"} {
-			unknown := 0
+		// sweep extends the deadline until an Update succeeds, and reports whether an outcome was unknown.
+		sweep := func(topic string) (unknown bool) {
 			for limit := time.Millisecond; limit < 150*time.Millisecond; limit += 6 * time.Millisecond {
 				require.NoError(t, increment(t.Context(), l, "k", topic)) // opens the connections
 				ctx, cancel := context.WithTimeout(t.Context(), limit)
@@ -59,13 +59,19 @@ func TestUpdateErrorAfterDeadline(t *testing.T) {
 				require.NotErrorIs(t, err, context.Canceled)
 				require.NotContains(t, err.Error(), "exceeded\n")
 				if errors.Is(err, leat.ErrOutcomeUnknown) {
-					unknown++
+					unknown = true
 					require.NotErrorAs(t, err, new(*leat.LeaderError))
 				} else {
 					require.NotContains(t, err.Error(), "(outcome unknown)")
 				}
 			}
-			require.Positive(t, unknown, topic)
+			return unknown
+		}
+		for _, topic := range []string{"mails", "far"} {
+			// A leadership transfer can shorten the commit, so that a sweep skips its last step.
+			for sweeps := 1; !sweep(topic); sweeps++ {
+				require.Less(t, sweeps, 5, "no deadline made the outcome for %s unknown", topic)
+			}
 		}
 	})
 }
