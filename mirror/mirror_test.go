@@ -242,18 +242,7 @@ func TestMirrorLeavesSourceLeaderWhoseDiskHangs(t *testing.T) {
 		fixture.Produce(t, c.Node(1), "in", 0, "0")
 		time.Sleep(10 * time.Second) // for the leaders to be balanced
 		hung, addrs := c.Leader("in", 0), c.ClientAddrs()
-		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, err := c.Dial(ctx, network, addr)
-			if err != nil || addr != addrs[hung-1] {
-				return conn, err
-			}
-			return &trappedConn{Conn: conn, link: &link{trap: func(key kmsg.Key) {
-				if key == kmsg.Metadata { // this node's would be stale, and delay the mirror by a random number of surveys
-					_ = conn.Close()
-				}
-			}}}, nil
-		}
-		m := run(t, mirror.Remote(kgo.SeedBrokers(addrs...), kgo.Dialer(dial)), mirror.Local(w.target.Log), w.config())
+		m := run(t, mirror.Remote(kgo.SeedBrokers(addrs...), kgo.Dialer(c.Dial)), mirror.Local(w.target.Log), w.config())
 		m.flush()
 		time.Sleep(10 * time.Second)
 		c.HangDisk(hung)

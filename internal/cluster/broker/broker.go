@@ -117,8 +117,8 @@ func (br *Broker) Locate(part engine.Partition) (kafka.Location, error) {
 	return l, nil
 }
 
-// isOutdated reports whether this node must assume that a shard has another leader. Raft processes no message while
-// an fsync hangs, and so does not report the successor.
+// isOutdated reports whether this node must assume that a shard has another leader. While an fsync hangs, it
+// learns of a successor only from other nodes, whose reports may be lost.
 func (br *Broker) isOutdated(shard base.ShardID) bool {
 	if !br.core.Hung() {
 		return false
@@ -127,7 +127,7 @@ func (br *Broker) isOutdated(shard base.ShardID) bool {
 	return s != nil && len(s.Replicas) > 1
 }
 
-// leaderlessMax is how long a replica without a leader serves fetches. It is longer than an election.
+// leaderlessMax is how long a follower serves fetches without a leader, or during one fsync. It is longer than an election.
 const leaderlessMax = 3 * time.Second
 
 // keepsUp reports whether this node's follower can expect a shard's new records. Otherwise it must reject
@@ -136,7 +136,7 @@ func (br *Broker) keepsUp(at routing.Leadership) bool {
 	if at.Node == 0 {
 		return br.core.Leaders.LeaderlessFor(at.Shard) < leaderlessMax
 	}
-	return !br.core.Vitals.Sick(br.core.Self)
+	return !br.core.Vitals.Sick(br.core.Self) && br.core.Store.LogSyncs().Stalled() < leaderlessMax
 }
 
 // Resting implements engine.Broker. A cluster node has no unopened partitions.

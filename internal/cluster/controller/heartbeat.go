@@ -27,8 +27,8 @@ func (ctl *Controller) ServeHeartbeat(ctx context.Context, req health.HeartbeatR
 		return health.HeartbeatReply{}, fmt.Errorf("node %d is not registered with epoch %d", req.Node, req.Epoch)
 	}
 	for _, l := range req.Led {
-		if l.Node == req.Node && ctl.core.Shards.Get(l.Shard) == nil {
-			ctl.core.Leaders.Learn(l)
+		if l.Node == req.Node {
+			ctl.core.Hear(l)
 		}
 	}
 	silent := ctl.countsAsSilent(b, req.Report)

@@ -3,6 +3,7 @@ package core
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -29,6 +30,18 @@ func (c *Core) LeaderChanged(shard base.ShardID, leader base.ReplicaID, term uin
 	}
 	if s := c.Shards.Get(shard); s != nil {
 		s.Kick()
+	}
+}
+
+// deafMin is the fsync time from which Raft may have missed an election. It is below the shortest election timeout.
+const deafMin = 250 * time.Millisecond
+
+// Hear records a leadership that another node has reported. For a local replica, Raft is the better source,
+// but it processes no message during an fsync. So a node whose disk hangs learns of its successors only here.
+func (c *Core) Hear(l routing.Leadership) {
+	local := l.Shard == raftmeta.MetadataShard || c.Shards.Get(l.Shard) != nil
+	if !local || l.Node != 0 && l.Term > c.Leaders.Newest(l.Shard).Term && c.Store.LogSyncs().Stalled() >= deafMin {
+		c.Leaders.Learn(l)
 	}
 }
 

@@ -125,6 +125,8 @@ type AwaitRequest struct {
 	Topic *engine.TopicID `json:"topic,omitempty"`
 	// Leaders are the topic's leaders as known to the sender.
 	Leaders []routing.Leadership `json:"leaders,omitempty"`
+	// Led are the sender's leaderships of the shards that the receiver replicates. Earlier versions ignore it.
+	Led []routing.Leadership `json:"led,omitempty"`
 }
 
 type AwaitReply struct{}
@@ -190,6 +192,9 @@ func (c *Core) Await(ctx context.Context, req AwaitRequest) (AwaitReply, error) 
 	}
 	for _, l := range req.Leaders {
 		c.Leaders.Learn(l)
+	}
+	for _, l := range req.Led {
+		c.Hear(l)
 	}
 	if err == nil && req.Topic != nil {
 		if t := c.TopicByID(*req.Topic); t != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +16,6 @@ import (
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/cluster/vitals"
-	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
 
@@ -156,9 +154,7 @@ func (mon *Monitor) heartbeat(ctx context.Context) error {
 			mon.lagging.Store(&reply.Lagging)
 			mon.offline.reports.Store(&reply.Reports)
 			for _, l := range reply.Leaders {
-				if mon.core.Shards.Get(l.Shard) == nil && l.Shard != raftmeta.MetadataShard {
-					mon.core.Leaders.Learn(l)
-				}
+				mon.core.Hear(l)
 			}
 		}
 		return err
@@ -181,7 +177,7 @@ type HeartbeatRequest struct {
 // announceTimeout bounds how long a silent node delays the next announcement.
 const announceTimeout = 250 * time.Millisecond
 
-// announceLeaders sends this node's leaderships to the nodes without a replica whenever it is
+// announceLeaders sends this node's leaderships to the other nodes whenever it is
 // elected, until the node closes. A node that misses them learns them from its next heartbeat.
 func (mon *Monitor) announceLeaders() {
 	for {
@@ -194,15 +190,21 @@ func (mon *Monitor) announceLeaders() {
 		img, led := mon.core.Machine.Image(), mon.core.Leaders.Led(mon.core.Self)
 		var all sync.WaitGroup
 		for b := range img.Brokers() {
-			news := slices.DeleteFunc(slices.Clone(led), func(l routing.Leadership) bool {
-				s := img.Shard(l.Shard)
-				return s == nil || slices.ContainsFunc(s.Replicas, func(r raftmeta.Replica) bool { return r.Node == b.ID })
-			})
-			if b.ID == mon.core.Self || !b.Live() || len(news) == 0 {
+			if b.ID == mon.core.Self || !b.Live() || len(led) == 0 {
 				continue
 			}
+			var news core.AwaitRequest
+			for _, l := range led {
+				if s := img.Shard(l.Shard); s == nil {
+					continue
+				} else if _, replicates := s.On(b.ID); replicates {
+					news.Led = append(news.Led, l)
+				} else {
+					news.Leaders = append(news.Leaders, l)
+				}
+			}
 			all.Go(func() {
-				if _, err := rpc.Ask[core.AwaitReply](ctx, mon.core.Transport, b.RaftAddr, rpc.KindAwait, core.AwaitRequest{Leaders: news}); err != nil {
+				if _, err := rpc.Ask[core.AwaitReply](ctx, mon.core.Transport, b.RaftAddr, rpc.KindAwait, news); err != nil {
 					mon.core.Logger.Debug("announcing leaderships failed", "peer", b.ID, "err", err)
 				}
 			})

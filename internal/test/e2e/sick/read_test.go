@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
@@ -64,7 +65,6 @@ func (c *cluster) fetcher(node int) (fetch func() error) {
 	}
 }
 
-// The node does not learn of its successor from Raft, and as the controller not from heartbeats either.
 func TestHungLeaderRejectsFetches(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		fetch := c.fetcher(c.leader)
@@ -75,6 +75,33 @@ func TestHungLeaderRejectsFetches(t *testing.T) {
 		t.Log("rejected after", c.await(15*time.Second, "the rejection", func() bool { return errors.Is(fetch(), kerr.NotLeaderForPartition) }))
 		c.RepairDisk(c.leader)
 		c.await(time.Minute, "the return", func() bool { return fetch() == nil })
+	})
+}
+
+func TestKafkaClientsLeaveAHungLeader(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		// Its first requests for metadata go to the leader.
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[c.leader-1]), kgo.Dialer(c.Dial), kgo.ConsumeTopics("in"), kgo.DefaultProduceTopic("in"))
+		require.NoError(t, err)
+		defer client.Close()
+		pass := func() time.Duration {
+			began := time.Now()
+			require.NoError(t, client.ProduceSync(c.ctx, kgo.StringRecord("v")).FirstErr())
+			require.NoError(t, client.PollFetches(c.ctx).Err())
+			return time.Since(began)
+		}
+		pass()
+		time.Sleep(7 * time.Second)
+		defer c.RepairDisk(c.leader)
+		c.SlowDisk(c.leader, hung)
+		took := pass()
+		t.Log("a record passed after", took)
+		require.Less(t, took, 15*time.Second)
+
+		raw, err := c.Dial(c.ctx, "tcp", c.ClientAddrs()[c.leader-1])
+		require.NoError(t, err)
+		metadata := kafkatest.Wrap(t, raw).RoundTrip(&kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{{Topic: new("in")}}})
+		require.Contains(t, []int{c.second, c.third}, int(metadata.(*kmsg.MetadataResponse).Topics[0].Partitions[0].Leader))
 	})
 }
 
