@@ -60,7 +60,7 @@ var ErrUnknownSchedule = schedule.ErrUnknownSchedule
 
 // SetSchedule creates or changes a schedule, and blocks until that is durable. Setting it again unchanged does nothing,
 // so every process may declare it at startup. The first tick is the next one after the call. Changed ticks apply from then
-// on too or, if the schedule is behind, from its first overdue tick.
+// on too. Ticks that were already due keep their times.
 //
 // The Log then produces each tick's record exactly once, until [Log.DeleteSchedule], also after a restart. In a cluster, one
 // node does so, by its clock. The topic must exist, unless this call creates it by [Config.AutoCreateTopics]. A Log has up to 10,000 schedules,

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/clockguard"
@@ -14,7 +15,7 @@ const (
 	rowVersion = 1
 	// skewMillis is how far a clock may be behind the one that started a period, and still continue that period.
 	skewMillis = 60_000
-	// periodsMax limits row.Done.
+	// periodsMax limits row.Done and row.Earlier.
 	periodsMax = 16
 	// ticksMax limits the ticks of one transaction.
 	ticksMax = 32
@@ -31,6 +32,8 @@ type row struct {
 	// Done has the periods in which no tick may be produced any more, in order. A new one starts after downtime. If that
 	// was really a clock that ran ahead, the schedule can return to the gap without repeating a tick.
 	Done []period `json:"done"`
+	// Earlier has the timings that were changed while they had overdue ticks, in order. 08a06da ignores it.
+	Earlier []earlierTiming `json:"earlier,omitempty"`
 	// Last is the tick that was produced last, or -1.
 	Last int64 `json:"last"`
 }
@@ -39,6 +42,14 @@ type row struct {
 type period struct {
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
+}
+
+// earlierTiming defines the ticks up to a change.
+type earlierTiming struct {
+	Every    time.Duration `json:"every_ns,omitempty"`
+	Cron     string        `json:"cron,omitempty"`
+	TimeZone string        `json:"time_zone,omitempty"`
+	Until    int64         `json:"until"`
 }
 
 func decodeRow(name, value []byte) (*row, error) {
@@ -52,6 +63,38 @@ func decodeRow(name, value []byte) (*row, error) {
 func (r *row) encode() []byte {
 	b, _ := json.Marshal(r) // this type cannot fail
 	return b
+}
+
+// timing returns the ticks of r, including the overdue ones of earlier timings.
+func (r *row) timing(now int64) (timing, error) {
+	next, err := timingOf(&r.Schedule)
+	for _, e := range slices.Backward(r.Earlier) {
+		if err == nil && !r.isOver(e, now) {
+			var before timing
+			before, err = timingOf(&queueapi.Schedule{Every: e.Every, Cron: e.Cron, TimeZone: e.TimeZone})
+			next = before.until(e.Until, next)
+		}
+	}
+	return next, err
+}
+
+// isOver reports whether the ticks of an earlier timing are done, or a clock that ran ahead has recorded its change.
+func (r *row) isOver(e earlierTiming, now int64) bool {
+	i := r.current(now)
+	return i < 0 || r.Done[i].To >= e.Until || e.Until > now+skewMillis
+}
+
+// endTiming prepares for another timing from now on. Overdue ticks keep their times, so it does not matter whether they
+// are produced before the change or after it.
+func (r *row) endTiming(now int64) {
+	next, invalid := r.timing(now)
+	if invalid != nil || r.current(now) < 0 || r.due(next, now) > now {
+		r.Earlier = nil
+		r.skipTo(now)
+		return
+	}
+	r.Earlier = slices.DeleteFunc(r.Earlier, func(e earlierTiming) bool { return r.isOver(e, now) })
+	r.Earlier = append(r.Earlier[:min(len(r.Earlier), periodsMax-1)], earlierTiming{r.Every, r.Cron, r.TimeZone, now})
 }
 
 // current returns the index of the period that continues at now, or -1 if all are later.

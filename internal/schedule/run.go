@@ -137,7 +137,7 @@ func (s *Service) follow(ctx context.Context, topic *catalog.Topic) error {
 		}
 		if c.Kind == table.ChangePut {
 			x := &runner{Service: s, table: t, name: name}
-			x.row, x.next, _ = load(&c.Record) // without next, the runner loads the row again and reports the error
+			x.row, x.next, _ = s.load(&c.Record) // without next, the runner loads the row again and reports the error
 			all[name] = running{revision, start(ctx, func(ctx context.Context) { s.persist(ctx, name, func() error { return x.step(ctx) }) })}
 		}
 	}
@@ -221,7 +221,7 @@ func (x *runner) produceDue(ctx context.Context) (ticks []int64, skipped bool, e
 		if err != nil || !ok {
 			return cmp.Or(err, ErrUnknownSchedule) // follow is about to stop the runner
 		}
-		if x.row, x.next, err = load(&stored); err != nil {
+		if x.row, x.next, err = x.load(&stored); err != nil {
 			return err
 		}
 		now, _ := x.timeAt(x.now()) // step reports it

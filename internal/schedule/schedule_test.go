@@ -51,16 +51,17 @@ func TestCronTicks(t *testing.T) {
 	}
 }
 
-func FuzzCron(f *testing.F) {
-	for _, s := range []string{"*/5 1-3 L * ?", "@weekly", "0 0 30 2 *", "TZ=UTC", "@every 1s", " ", "0 0 * * 5#2"} {
-		f.Add(s, int64(1_800_000_000_000))
+func TestTimingChangedByAClockThatRanAhead(t *testing.T) {
+	const hour, year = 3_600_000, 365 * 24 * 3_600_000
+	r := &row{Schedule: queueapi.Schedule{Every: 24 * time.Hour}}
+	r.skipTo(0)
+	r.endTiming(year)
+	r.Every = time.Hour
+	for now, want := range map[int64]int64{year: 24 * hour, 1: hour} {
+		next, err := r.timing(now)
+		require.NoError(t, err)
+		require.Equal(t, want, r.due(next, now), "at %d", now)
 	}
-	f.Fuzz(func(t *testing.T, expression string, after int64) {
-		if next, err := timingOf(&queueapi.Schedule{Cron: expression, TimeZone: "America/Santiago"}); err == nil {
-			after %= 1 << 45
-			require.Greater(t, next(after), after)
-		}
-	})
 }
 
 // The clock jumps in both directions. No tick may repeat, and the schedule may wait only where ticks are done.

@@ -106,25 +106,22 @@ func (s *Service) Set(ctx context.Context, def *queueapi.Schedule, authorize que
 	}
 	var changed bool
 	err = s.o.Updates.Update(ctx, func(tx *update.Tx) error {
-		old, exists, err := s.replace(tx, t, def.Name, authorize)
+		r, exists, err := s.replace(tx, t, def.Name, authorize)
 		if err == nil && !exists {
 			err = count(tx, t, +1)
 		}
 		if err != nil {
 			return err
 		}
-		r := *old
+		old := r.encode()
+		if r.Every != def.Every || r.Cron != def.Cron || r.TimeZone != def.TimeZone {
+			r.endTiming(s.now())
+		}
 		r.Version, r.Schedule, r.Owner = rowVersion, *def, access.ActorOf(ctx)
-		if changed = !bytes.Equal(r.encode(), old.encode()); !changed {
+		if changed = !bytes.Equal(r.encode(), old); !changed {
 			return nil
 		}
-		if r.Revision = rand.Int64(); old.Every != def.Every || old.Cron != def.Cron || old.TimeZone != def.TimeZone {
-			now := s.now()
-			if next, invalid := timingOf(&old.Schedule); invalid == nil { // a schedule that is behind stays so
-				now = min(now, old.due(next, now)-1)
-			}
-			r.skipTo(now)
-		}
+		r.Revision = rand.Int64()
 		return tx.PutInternal(t, []byte(def.Name), r.encode())
 	})
 	if err == nil && changed {
@@ -147,7 +144,7 @@ func (s *Service) validate(def *queueapi.Schedule) error {
 	case size > recordBytesMax:
 		return &engine.ConfigError{Property: "Schedule.Value", Value: fmt.Sprint(size, " bytes"), Rule: fmt.Sprintf("must have at most %d bytes with the key and headers", recordBytesMax)}
 	case err == nil && next(s.now()) == never:
-		return &engine.ConfigError{Property: "Schedule.Cron", Value: def.Cron, Rule: "must match a time in the next five years"}
+		return &engine.ConfigError{Property: "Schedule.Cron", Value: def.Cron, Rule: "must match a date"}
 	}
 	return err
 }
@@ -212,7 +209,7 @@ func (s *Service) List(ctx context.Context, after string) (page []queueapi.Sched
 
 func (s *Service) describe(stored *produce.Record) queueapi.ScheduleInfo {
 	info := queueapi.ScheduleInfo{Schedule: queueapi.Schedule{Name: string(stored.Key)}, Last: -1, Next: -1}
-	r, next, err := load(stored)
+	r, next, err := s.load(stored)
 	if now := s.now(); err == nil {
 		info.Schedule, info.Last, info.Next = r.Schedule, r.Last, r.due(next, now)
 		_, err = s.topicOf(r)
@@ -242,9 +239,9 @@ func (s *Service) topicOf(r *row) (*catalog.Topic, error) {
 }
 
 // load decodes a row. If only its timing is invalid on this node, it returns the row too.
-func load(stored *produce.Record) (r *row, next timing, err error) {
+func (s *Service) load(stored *produce.Record) (r *row, next timing, err error) {
 	if r, err = decodeRow(stored.Key, stored.Value); err == nil {
-		next, err = timingOf(&r.Schedule)
+		next, err = r.timing(s.now())
 	}
 	return r, next, err
 }

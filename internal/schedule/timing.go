@@ -5,8 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gdgvda/cron"
-
+	"github.com/leatlog/leat/internal/cron"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -49,90 +48,26 @@ func timingOf(s *queueapi.Schedule) (timing, error) {
 	if err != nil {
 		return bad("TimeZone", s.TimeZone, "must be a name such as Europe/Berlin, and the program needs the system's database or the package time/tzdata: "+err.Error())
 	}
-	fields := strings.Fields(s.Cron)
-	if len(fields) == 5 {
-		day, weekday := fields[2], fields[4]
-		if strings.HasPrefix(day, "*/") && weekday != "*" || strings.HasPrefix(weekday, "*/") && day != "*" {
-			return bad("Cron", s.Cron, "must not restrict both day fields if one starts with */, because implementations of cron disagree on that")
-		}
-		fields[4] = withSundayFirst(weekday)
-	}
-	var spec *cron.DefaultSchedule
-	parser, err := cron.NewDefaultParser(cron.StandardOptions)
-	if err == nil {
-		spec, err = parser.Parse(strings.Join(fields, " "))
-	}
+	expression, err := cron.Parse(s.Cron)
 	if err != nil {
 		return bad("Cron", s.Cron, "must be five fields from minute to day of week, or a name such as @daily: "+err.Error())
 	}
-	return cronTiming{spec, zone, fields[0] == "@hourly" || len(fields) > 1 && fields[1] == "*"}.next, nil
-}
-
-// withSundayFirst rewrites the days and ranges that count Sunday as the seventh day, which a crontab allows but the library does not.
-func withSundayFirst(weekdays string) string {
-	parts := strings.Split(strings.ToLower(weekdays), ",")
-	for i, part := range parts {
-		switch from, to, _ := strings.Cut(part, "-"); {
-		case part == "7":
-			parts[i] = "0"
-		case to == "7", to == "sun" && from != "sun" && from != "0":
-			parts[i] = from + "-6,0"
-		}
-	}
-	return strings.Join(parts, ",")
-}
-
-// cronTiming applies an expression to the clocks of a time zone. The library sees their readings as times in UTC, so that
-// changes of the zone's offset follow one rule, which is that of Vixie's cron.
-type cronTiming struct {
-	spec *cron.DefaultSchedule
-	zone *time.Location
-	// hourly makes it follow the clocks as they are: it continues in a repeated hour, and does not make up for a skipped
-	// one. Otherwise a repeated reading counts the first time, and a skipped one counts at the change.
-	hourly bool
-}
-
-// shiftMax exceeds the time by which a zone sets its clocks back.
-const shiftMax = 25 * time.Hour
-
-func (c cronTiming) next(after int64) int64 {
-	at := time.UnixMilli(after).In(c.zone)
-	reading := readingOf(at)
-	if start, _ := at.ZoneBounds(); !c.hourly && !start.IsZero() && at.Sub(start) < shiftMax {
-		reading = latest(reading, readingOf(start.Add(-time.Millisecond)))
-	}
-	for {
-		match := c.spec.Next(reading)
-		if match.IsZero() {
-			return never
-		}
-		tick := at.Add(match.Sub(readingOf(at)))
-		_, change := at.ZoneBounds()
-		if !change.IsZero() && !change.After(at) { // beyond a zone's table, package time ends each year after 365 days
-			change = at.Add(time.Hour)
-		}
-		if change.IsZero() || tick.Before(change) {
+	return func(after int64) int64 {
+		if tick := expression.Next(time.UnixMilli(after).In(zone)); !tick.IsZero() {
 			return tick.UnixMilli()
 		}
-		if at = change; c.hourly {
-			reading = readingOf(at).Add(-time.Millisecond)
-		} else if !match.After(readingOf(at)) {
-			return at.UnixMilli()
+		return never
+	}, nil
+}
+
+// until returns a timing with the ticks of next up to end, and those of then after it.
+func (next timing) until(end int64, then timing) timing {
+	return func(after int64) int64 {
+		if tick := next(after); tick <= end {
+			return tick
 		}
+		return then(max(after, end))
 	}
-}
-
-// readingOf returns what the clocks show at t, as a time in UTC.
-func readingOf(t time.Time) time.Time {
-	_, offset := t.Zone()
-	return t.UTC().Add(time.Duration(offset) * time.Second)
-}
-
-func latest(a, b time.Time) time.Time {
-	if a.Before(b) {
-		return b
-	}
-	return a
 }
 
 // last returns the last tick up to now, given the tick first, which is not after now. Its cost does not depend on their distance.

@@ -235,18 +235,18 @@ func TestEveryNodeReportsFailingSchedule(t *testing.T) {
 func TestInvalidScheduleStoresNothing(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		for want, s := range map[string]leat.Schedule{
-			"if and only if":  {Every: time.Hour, Cron: "@daily"},
-			"from 1s":         {Every: time.Millisecond},
-			"five fields":     {Cron: "61 * * * *"},
-			"next five years": {Cron: "0 0 30 2 *"},
-			"disagree":        {Cron: "0 0 */2 * 1"},
-			"set TimeZone":    {Cron: "TZ=UTC @daily"},
-			"time/tzdata":     {Cron: "@daily", TimeZone: "Mars/Base"},
-			"on all nodes":    {Cron: "@daily", TimeZone: "Local"},
-			"control":         {Name: "\n", Every: time.Hour},
-			"unknown topic":   {Every: time.Hour, Topic: "missing"},
-			"65536 bytes":     {Every: time.Hour, Value: make([]byte, 65537)},
-			"internal topic":  {Every: time.Hour, Topic: "__leat_schedules"},
+			"if and only if": {Every: time.Hour, Cron: "@daily"},
+			"from 1s":        {Every: time.Millisecond},
+			"five fields":    {Cron: "61 * * * *"},
+			"match a date":   {Cron: "0 0 30 2 *"},
+			"disagree":       {Cron: "0 0 */2 * 1"},
+			"set TimeZone":   {Cron: "TZ=UTC @daily"},
+			"time/tzdata":    {Cron: "@daily", TimeZone: "Mars/Base"},
+			"on all nodes":   {Cron: "@daily", TimeZone: "Local"},
+			"control":        {Name: "\n", Every: time.Hour},
+			"unknown topic":  {Every: time.Hour, Topic: "missing"},
+			"65536 bytes":    {Every: time.Hour, Value: make([]byte, 65537)},
+			"internal topic": {Every: time.Hour, Topic: "__leat_schedules"},
 		} {
 			s.Name, s.Topic = cmp.Or(s.Name, "s"), cmp.Or(s.Topic, "t")
 			require.ErrorContains(x, x.l.SetSchedule(x.ctx, s), want)
@@ -272,6 +272,24 @@ func TestChangedScheduleKeepsItsBacklog(t *testing.T) {
 			require.ErrorContains(x, x.l.AlterTopic(x.ctx, "__leat_schedules", alter), "stores the schedules")
 		}
 	})
+}
+
+// The missing topic keeps the schedule behind, as if each change came before the Log's own catching up.
+func TestOverdueTicksKeepTheirTimes(t *testing.T) {
+	for catchUp, want := range map[bool][]time.Duration{true: minutes(2, 4, 6, 9, 15), false: minutes(9, 15)} {
+		inQueueTest(t, nil, func(x *queueTest) {
+			start, s := time.Now(), leat.Schedule{Name: "s", Every: 2 * time.Minute, CatchUp: catchUp, Topic: "t"}
+			require.NoError(x, x.l.SetSchedule(x.ctx, s))
+			for _, s.Every = range minutes(3, 15) {
+				require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+				time.Sleep(5*time.Minute + time.Second)
+				fixture.CreateTopic(x.T, x.l, "t", leat.TopicConfig{})
+				require.NoError(x, x.l.SetSchedule(x.ctx, s))
+			}
+			time.Sleep(6 * time.Minute)
+			require.Equal(x, want, x.ticks("s", start))
+		})
+	}
 }
 
 func TestSchedulesSpanPages(t *testing.T) {
