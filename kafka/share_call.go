@@ -218,9 +218,9 @@ func (s *shareCall) exchange(ctx context.Context) {
 		if p.acks = nil; res.AckErrs != nil {
 			p.ackErr = res.AckErrs[0]
 		}
-		if p.deliveries, p.suspects = res.Deliveries, res.Suspects; res.ReadErr != nil {
+		if p.deliveries, p.alone = res.Deliveries, res.Suspects || res.Refused > shareQuotaBytesMin; res.ReadErr != nil {
 			p.fail(res.ReadErr)
-		} else if len(res.Deliveries) > 0 || res.More || res.Suspects && !req.Suspect {
+		} else if len(res.Deliveries) > 0 || res.More || res.Refused > 0 || res.Suspects && !req.Suspect {
 			p.ready.Store(true)
 		}
 	})

@@ -22,8 +22,8 @@ const (
 	shareFetchBytesMax = 4 << 20
 	// shareReserveBytesMin is the least memory that is reserved, because even the lowest limit admits a record.
 	shareReserveBytesMin = 1 << 20
-	// shareQuotaBytesMin is the least that one of several partitions may acquire. Each may exceed its
-	// quota by a record.
+	// shareQuotaBytesMin is the least that one of several partitions may acquire. A larger record waits
+	// until its partition has the whole response.
 	shareQuotaBytesMin = 256 << 10
 	// leaderlessWaitMax limits the wait of a ShareFetch for a partition without a known leader, which no
 	// election ends.
@@ -182,7 +182,7 @@ func (f *shareFetcher) divide() int {
 		if p.err != nil || !p.ready.Load() {
 			continue
 		}
-		if p.suspects {
+		if p.alone {
 			if most = 1; len(chosen) > 0 {
 				break
 			}
@@ -191,7 +191,7 @@ func (f *shareFetcher) divide() int {
 	}
 	n := len(chosen)
 	for i, p := range chosen {
-		p.quota = queue.Request{MaxRecords: (f.records + i) / n, MaxBytes: f.bytes / n, Suspect: n == 1, Alone: true}
+		p.quota = queue.Request{MaxRecords: (f.records + i) / n, MaxBytes: f.bytes / n, Strict: true, AnyFirst: n == 1, Suspect: n == 1, Alone: true}
 	}
 	return n
 }

@@ -54,7 +54,7 @@ type sharePartition struct {
 	fetched  bool
 	rejected bool             // it was unknown or denied when a ShareFetch last named it
 	used     bool             // the leader may have locks or a Notify function of the member
-	suspects bool             // as in the last share.Result
+	alone    bool             // its next record is a suspect, or needs more than a part of a response
 	epoch    base.LeaderEpoch // of the last request
 	code     Code             // of the last ShareFetch response
 	// lockedUntil is when the member's last lock in the partition expires, by the Backend's clock.

@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/leattest"
@@ -255,7 +256,7 @@ func TestShareFetchLimits(t *testing.T) {
 		m := x.member("m")
 		require.Equal(x, "a#1", m.fetch(m.request(1, 0, 1, 2)))
 		req := m.request(10)
-		req.MaxBytes, req.MaxWaitMillis = 1500, 0
+		req.MaxBytes, req.MaxWaitMillis = 2500, 0
 		require.Equal(x, "w       #1 x       #1", m.fetch(req), "the partitions take turns, and an empty one is skipped")
 		require.Equal(x, "b#1 y       #1 z       #1", m.fetch(m.request(3)))
 
@@ -266,6 +267,34 @@ func TestShareFetchLimits(t *testing.T) {
 		m.epoch = -1
 		require.Empty(x, m.fetch(m.request(10)))
 		require.Equal(x, leat.QueueCounts{Ready: 8}, x.counts(), "closing also releases the records of a forgotten partition")
+	})
+}
+
+func TestShareFetchStaysWithinMaxBytes(t *testing.T) {
+	const partitions, each, maxBytes = 4, 12, 1 << 20
+	inShareTest(t, leat.TopicConfig{Partitions: partitions, MaxMessageBytes: 2 << 20}, func(x *shareTest) {
+		for i := range partitions * each {
+			size := []int{10, 600_000, 200_000, 100_000, maxBytes + 1}[i%5]
+			fixture.Produce(x.T, x.log, "t", int32(i%partitions), strings.Repeat(" ", size))
+		}
+		for _, id := range []string{"unread", "released"} {
+			m, records := x.member(id), int64(0)
+			for records < partitions*each {
+				req := m.request(500, 0, 1, 2, 3)
+				req.MaxBytes = maxBytes
+				bytes, before := 0, records
+				for _, p := range m.RoundTrip(req).(*kmsg.ShareFetchResponse).Topics[0].Partitions {
+					bytes += len(p.Records)
+					for _, r := range p.AcquiredRecords {
+						records += r.LastOffset - r.FirstOffset + 1
+					}
+				}
+				require.Greater(x, records, before, id)
+				require.True(x, bytes <= maxBytes || records == before+1, "%d %s records have %d bytes", records-before, id, bytes)
+			}
+			m.epoch = -1
+			require.Empty(x, m.fetch(m.request(0)))
+		}
 	})
 }
 

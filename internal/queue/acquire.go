@@ -1,6 +1,12 @@
 package queue
 
-import "github.com/leatlog/leat/internal/base"
+import (
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/recordbatch"
+)
+
+// framingBytes exceeds what a batch adds to the size of its only record.
+const framingBytes = recordbatch.HeaderSize + 40
 
 // Request asks for records.
 type Request struct {
@@ -8,6 +14,8 @@ type Request struct {
 	MaxRecords int
 	// MaxBytes ends the request once its records have that size. 0 means no limit.
 	MaxBytes int
+	// Strict ends it before a record with which their batches could exceed MaxBytes. AnyFirst exempts the first record.
+	Strict, AnyFirst bool `json:",omitempty"`
 	// Suspect allows one suspect among the records.
 	Suspect bool
 	// Alone delivers a suspect, or a record on its last attempt, only as the sole record of the
@@ -46,24 +54,26 @@ const (
 )
 
 // Acquire appends the records that a member acquires to dst. They are not sorted by offset. If Full is true
-// afterwards, the next step may find more.
+// afterwards, the next step may find more. So may the next request if Refused is positive.
 //
 // Available, due and unread records take turns, also from one request to the next, so none of the three
 // starves another.
 func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
-	if !q.exists || q.config.Paused {
+	if q.refused = 0; !q.exists || q.config.Paused {
 		return dst
 	}
 	a := acquisition{Request: r, q: q, out: dst}
 	more := func() bool { return a.wantsMore() && q.acquired < q.config.MaxLocks }
-	q.take(suspectList, Never-1, func() bool { return a.Suspect && more() }, func(it item) { a.offer(it, true) })
+	a.take(suspectList, Never-1, func() bool { return a.Suspect && more() }, func(it item) { a.offer(it, true) })
 	for exhausted := 0; more(); q.turn = (q.turn + 1) % sources {
 		work, limit := q.work, a.records+max(1, r.MaxRecords/sources)
 		if exhausted >= sources-1 { // the others have no records
 			limit = r.MaxRecords
 		}
 		a.takeTurn(func() bool { return a.records < limit && more() })
-		if q.work > work {
+		if q.refused > 0 {
+			break // the source keeps its turn, so that the record is the first of a request
+		} else if q.work > work {
 			exhausted = 0
 		} else if exhausted++; exhausted > sources { // one more, as orderedEnd depends on the due records' turn
 			q.turn = availableSource // no record is left to be owed a turn
@@ -73,20 +83,23 @@ func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
 	return a.out
 }
 
+// Refused returns the size of the record before which the last Acquire has ended for Request.Strict, or 0.
+func (q *Queue) Refused() int { return q.refused }
+
 // takeTurn offers the records of the source whose turn it is, for as long as more returns true.
 func (a *acquisition) takeTurn(more func() bool) {
 	q := a.q
 	offer := func(it item) { a.offer(it, false) }
 	switch q.turn {
 	case availableSource:
-		q.take(availableList, Never-1, more, offer)
-		for len(q.ready) > 0 && more() {
+		a.take(availableList, Never-1, more, offer)
+		for len(q.ready) > 0 && more() && a.copyFits(q.ready[0]) {
 			it := q.ready[0]
 			q.ready = q.ready[1:]
 			offer(it)
 		}
 	case dueSource:
-		q.take(delayedList, q.now.Wall, more, offer)
+		a.take(delayedList, q.now.Wall, more, offer)
 	case unreadSource:
 		a.readLog(more)
 	}
@@ -101,7 +114,7 @@ func (a *acquisition) readLog(more func() bool) {
 	}
 	for q.cursor < end && more() {
 		next, err := q.log.Read(q.cursor, func(r *Record) bool {
-			if r.Offset >= end || !more() {
+			if r.Offset >= end || !more() || !a.fits(r.Size()) {
 				return false
 			}
 			a.offerNew(r)
@@ -139,7 +152,8 @@ func (q *Queue) CanAcquire() bool {
 // outcome it can be acquired again. Dead records do not count against Config.MaxLocks.
 func (q *Queue) AcquireDead(dst []Delivery, r Request) []Delivery {
 	a := acquisition{Request: r, q: q, out: dst}
-	q.take(deadList, Never-1, a.wantsMore, func(it item) {
+	q.refused = 0
+	a.take(deadList, Never-1, a.wantsMore, func(it item) {
 		if q.work++; !q.dropDeleted(it) {
 			a.deliverCopy(it, false)
 		}
@@ -148,7 +162,19 @@ func (q *Queue) AcquireDead(dst []Delivery, r Request) []Delivery {
 }
 
 func (a *acquisition) wantsMore() bool {
-	return a.records < a.MaxRecords && (a.MaxBytes == 0 || a.bytes < a.MaxBytes) && !a.q.Full()
+	return a.records < a.MaxRecords && (a.MaxBytes == 0 || a.bytes < a.MaxBytes) && a.q.refused == 0 && !a.q.Full()
+}
+
+// fits reports whether the request has room for a record. Otherwise it ends the request.
+func (a *acquisition) fits(size int) bool {
+	if a.Strict && a.bytes+size+(a.records+1)*framingBytes > a.MaxBytes && (a.records > 0 || !a.AnyFirst) {
+		a.q.refused = size + framingBytes
+	}
+	return a.q.refused == 0
+}
+
+func (a *acquisition) copyFits(it item) bool {
+	return !a.Strict || a.fits(len(a.q.get(copyKey(it.offset))))
 }
 
 // offerNew delivers or stores the record at the cursor.

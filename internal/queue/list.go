@@ -42,20 +42,21 @@ func (q *Queue) unlist(key []byte, it *item) {
 }
 
 // take removes stored items with ranks up to maxRank from a list and passes them to fn, for as long as
-// more returns true.
-func (q *Queue) take(from int, maxRank int64, more func() bool, fn func(item)) {
+// more returns true and their records fit.
+func (a *acquisition) take(from int, maxRank int64, more func() bool, fn func(item)) {
+	q := a.q
 	l := &q.lists[from]
 	if q.lengths[from] == 0 || l.rank > maxRank || !more() {
 		return
 	}
 	l.rank = Never
 	each := func(key, value []byte) bool {
-		if rank := q.keyNumber(key); rank > maxRank || !more() {
-			l.rank = rank
-			return false
-		}
 		it, err := decodeItem(value)
 		if q.fail(err); q.err != nil {
+			return false
+		}
+		if rank := q.keyNumber(key); rank > maxRank || !more() || !a.copyFits(it) {
+			l.rank = rank
 			return false
 		}
 		q.unlist(key, &it)

@@ -47,6 +47,7 @@ type Queue struct {
 	canceled map[base.Offset]bool // the items with markCanceled
 
 	turn    int         // the source of records that is next
+	refused int         // see Refused
 	seenEnd base.Offset // the end of the log at seenAt; see orderedEnd
 	seenAt  int64       // a Time.Wall
 

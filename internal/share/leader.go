@@ -68,6 +68,8 @@ type Result struct {
 	More bool
 	// Suspects reports that suspects are waiting for a request that allows one.
 	Suspects bool
+	// Refused is queue.Queue.Refused.
+	Refused int
 	// Locked is the time until the last lock of a Kafka client expires, or 0 if it has none.
 	Locked time.Duration
 }
@@ -207,6 +209,7 @@ func (p *partition) acquire(r *Request, res *Result) {
 		err := p.log.deferring(func() {
 			res.Deliveries = p.q.Acquire(make([]queue.Delivery, 0, min(p.acquired, r.MaxRecords)), r.Request)
 		})
+		res.Refused = p.q.Refused()
 		if p.acquired = len(res.Deliveries); p.acquired == 0 && errors.Is(err, store.ErrDownloading) {
 			res.Downloading = true // the partition wakes the waiting members later
 		} else if p.acquired == 0 {
