@@ -38,6 +38,10 @@ const (
 // ErrJobState is matched by the error of an action that does not apply to its job.
 var ErrJobState = errors.New("leat: action does not apply to the job")
 
+// ErrActionLimit is matched by the error of an action that would apply, but cannot be stored yet. Callers ignore
+// ErrJobState, because a job can finish at any time.
+var ErrActionLimit = errors.New("leat: too many changed jobs")
+
 // reasons explains ErrJobState.
 var reasons = map[queue.State]string{
 	queue.InFlight: "is in flight",
@@ -62,7 +66,7 @@ func (a *Admin) Act(ctx context.Context, req *queueapi.Request, authorize queuea
 		return "", err
 	case o.Full:
 		return o.State, fmt.Errorf("%w: %s cannot be changed yet: its partition has %d changed jobs that no worker or redrive has reached",
-			ErrJobState, req.Job, queue.MarksMax)
+			ErrActionLimit, req.Job, queue.MarksMax)
 	case o.Again && o.State == queue.Dead:
 		return o.State, fmt.Errorf("%w: %s is dead, and still waits to be moved to the dead letter topic", ErrJobState, req.Job)
 	case !o.Applied:

@@ -33,6 +33,7 @@ var codes = []struct {
 	{engine.ErrNoTransactions, kafka.InvalidConfig}, // when creating a table
 	{coordinator.ErrShareUnsupported, kafka.UnsupportedVersion},
 	{jobadmin.ErrJobState, kafka.InvalidRecordState},
+	{jobadmin.ErrActionLimit, kafka.InvalidRecordState},
 	{schedule.ErrUnknownSchedule, kafka.ResourceNotFound},
 	{store.ErrFailed, kafka.StorageError},
 	{store.ErrCorrupt, kafka.StorageError},

@@ -16,6 +16,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // jobs returns all pages of a listing.
@@ -263,6 +264,24 @@ func TestCancelAndAcknowledgementExcludeEachOther(t *testing.T) {
 				require.NoError(x, ackErr)
 			}
 		}
+	})
+}
+
+// A loop that cancels jobs ignores ErrJobState.
+func TestActionLimitIsNoJobState(t *testing.T) {
+	testenv.SkipUnderRace(t, "takes 10,000 commits")
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.worker("q", "t")
+		x.produce(slices.Repeat([]leat.Record{jobRecord("v")}, 10_002)...)
+		var err error
+		id := leat.JobID{Topic: "t"}
+		for err == nil {
+			id.Offset++
+			_, err = x.l.CancelJob(x.ctx, "q", id)
+		}
+		require.EqualValues(x, 10_001, id.Offset)
+		require.ErrorContains(x, err, "too many changed jobs")
+		require.NotErrorIs(x, err, leat.ErrJobState)
 	})
 }
 
