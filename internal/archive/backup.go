@@ -158,6 +158,7 @@ func (b *Backup) Start(source Source) {
 			}
 			b.report(acquiring, b.acquire(b.ctx))
 		}
+		r.handOver(b.w.Load())
 		b.work.Go(b.takeSnapshots)
 		b.work.Go(r.run)
 		b.report(shipping, b.shipLog())

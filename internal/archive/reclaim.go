@@ -53,8 +53,20 @@ type reclaimer struct {
 	*Backup
 	next     time.Time // of the next attempt
 	deferred bool      // see collection
-	// reader has its own auditor, and never appends: the Backup's writer may be missing, or hold its lock for the whole outage.
+	// reader never appends: the Backup's writer may be missing, or hold its lock for the whole outage. The two share an
+	// auditor, or the samples of one would miss an object that the other has found corrupt.
 	reader *writer
+}
+
+// handOver passes what the reader has found to the writer that has just acquired the bucket.
+func (r *reclaimer) handOver(w *writer) {
+	if r.reader == nil {
+		return
+	}
+	for _, u := range r.reader.auditor.Found() {
+		w.auditor.Suspect(u.Name)
+	}
+	r.reader.auditor = w.auditor
 }
 
 func (r *reclaimer) run() {
@@ -167,14 +179,14 @@ func (r *reclaimer) prepareReader(w *writer, head *header, newest *manifest) err
 	if r.reader == nil {
 		reader := &writer{Options: &r.Options, auditor: audit.New(r.Bucket, identityName, rand.Text()), clock: bucketClock{state: newest.Clock}}
 		if w != nil {
-			reader.clock.Guard = w.clock.Guard
+			reader.auditor, reader.clock.Guard = w.auditor, w.clock.Guard
 		} else if err := reader.clock.load(r.Clock); err != nil {
 			return err
 		}
 		r.reader = reader
 	}
 	r.reader.retention = max(head.Retention, r.Retention) // a shorter setting counts once it is stored
-	if head.Suspect != "" {
+	if w == nil && head.Suspect != "" { // a writer has inherited or found it
 		r.reader.auditor.Suspect(head.Suspect)
 	}
 	return nil

@@ -20,6 +20,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/bucket"
 )
 
@@ -45,17 +46,19 @@ type Object struct {
 	Hash func() hash.Hash
 }
 
-// Auditor remembers where its samples continue, and which objects were unreadable. Probe may be called concurrently with
-// itself; other calls must not overlap.
+// Auditor remembers where its samples continue, and which objects were unreadable. Its methods may be called
+// concurrently.
 type Auditor struct {
 	// Listed is the name after which a pass without downloads continues to list its last prefix. Short-lived programs must
-	// hand it on, because they make no other passes.
+	// hand it on, because they make no other passes. Only such a pass uses it.
 	Listed string
 
-	b                  bucket.Bucket
-	control            string
-	probed, downloaded uint64 // the hashes at which the samples continue
-	credit             int64  // the bytes that may be downloaded
+	b       bucket.Bucket
+	control string
+
+	passing            base.WaitMutex // held throughout Pass
+	probed, downloaded uint64         // the hashes at which the samples continue
+	credit             int64          // the bytes that may be downloaded
 
 	mu    sync.Mutex
 	bad   map[string]*Unreadable
@@ -70,7 +73,18 @@ func New(b bucket.Bucket, control, seed string) *Auditor {
 }
 
 // Suspect makes the next check of an object download it.
-func (a *Auditor) Suspect(name string) { a.bad[name] = &Unreadable{name, bucket.ErrCorrupt} }
+func (a *Auditor) Suspect(name string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.bad[name] = &Unreadable{name, bucket.ErrCorrupt}
+}
+
+// Found returns the objects that were unreadable at their last check, by name.
+func (a *Auditor) Found() []*Unreadable {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return slices.SortedFunc(maps.Values(a.bad), func(x, y *Unreadable) int { return cmp.Compare(x.Name, y.Name) })
+}
 
 // Unreadable is the error for an object that an available bucket does not return intact.
 type Unreadable struct {
@@ -154,7 +168,12 @@ func (a *Auditor) download(ctx context.Context, o Object) error {
 // Pass checks the objects that each yields, whose names have one of the sorted prefixes. It returns those that it finds
 // unreadable, by name, or an error if it cannot tell. Without download, it only lists the next ListedMax names, and probes.
 func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield func(Object)) error, download bool) ([]*Unreadable, error) {
-	defer clear(a.fresh)
+	a.passing.Lock()
+	defer a.passing.Unlock()
+	a.mu.Lock()
+	known, fresh := maps.Clone(a.bad), a.fresh
+	a.fresh = make(map[string]bool)
+	a.mu.Unlock()
 	listed, covers, err := a.list(ctx, prefixes, download)
 	if err != nil {
 		return nil, err
@@ -163,14 +182,14 @@ func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield f
 	bad, total := make(map[string]*Unreadable), int64(0)
 	err = each(func(o Object) {
 		h := xxhash.Sum64String(o.Name)
-		if total += o.Size; a.bad[o.Name] != nil {
-			bad[o.Name] = a.bad[o.Name]
+		if total += o.Size; known[o.Name] != nil {
+			bad[o.Name] = known[o.Name]
 		}
 		if _, ok := slices.BinarySearch(listed, h); !ok && covers(o.Name) || bad[o.Name] != nil { // it may be newer than the listing
 			suspects.add(h, o)
 			return
 		}
-		if !a.fresh[o.Name] {
+		if !fresh[o.Name] {
 			probes.add(h, o)
 		}
 		downloads.add(h, o)
@@ -178,7 +197,9 @@ func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield f
 	if err != nil {
 		return nil, err
 	}
+	a.mu.Lock()
 	a.bad = bad
+	a.mu.Unlock()
 	chosen := make(map[string]sampled)
 	for _, s := range append(suspects.take(), probes.take()...) {
 		chosen[s.Name], a.probed = s, s.hash+1
@@ -202,11 +223,7 @@ func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield f
 	if err := all.Wait(); err != nil {
 		return nil, err
 	}
-	var found []*Unreadable
-	for _, name := range slices.Sorted(maps.Keys(a.bad)) {
-		found = append(found, a.bad[name])
-	}
-	return found, nil
+	return a.Found(), nil
 }
 
 // afford returns the first objects that the credit covers. The credit accumulates only for an object that exceeds it.

@@ -204,3 +204,61 @@ func TestDamageIsReportedWhileUploadsFail(t *testing.T) {
 		require.NoError(t, newMachine(t, b, "copy").restore(time.Time{}))
 	})
 }
+
+// noUploadsSlowly is noUploads for an outage of a day.
+func noUploadsSlowly(ctx context.Context, r leattest.BucketRequest) error {
+	if r.Op != "create" {
+		return nil
+	}
+	_ = base.Sleep(ctx, base.SystemClock{}, 5*time.Minute)
+	return errFull
+}
+
+// corruptLargeFile returns an idle Log whose uploads fail. Its newest snapshot has a corrupt file, which only one in about 16
+// verifications can afford to download.
+func corruptLargeFile(t *testing.T, b *leattest.Bucket) (*machine, leat.Offset) {
+	m := keeper(t, b).start()
+	m.write(1, 100)
+	end := m.write(1, 1_000_000)
+	time.Sleep(61 * time.Minute)
+	m.bucket.SetFault(noUploadsSlowly)
+	for _, name := range names(t, b, "files/") {
+		if _, size := b.Size(name); size >= 1_000_000 {
+			damage(t, b, name, false)
+		}
+	}
+	return m, end
+}
+
+func TestCorruptionFoundWhileUploadsFailIsRepaired(t *testing.T) {
+	for _, how := range []string{"running", "restarted"} {
+		t.Run(how, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m, _ := corruptLargeFile(t, b)
+				if how == "restarted" {
+					m.kill()
+					m.bucket.SetFault(noUploadsSlowly)
+					m.start()
+				}
+				end := fill(t, m.Log, "s", 1, 100)
+				time.Sleep(25 * time.Hour)
+				require.Zero(t, m.Metrics().Remote.Restorable)
+
+				m.bucket.SetFault(nil)
+				require.NoError(t, m.WaitBackup(t.Context()))
+				time.Sleep(2 * time.Hour) // the older snapshots expire
+				require.Empty(t, m.Alerts())
+				require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+			})
+		})
+	}
+}
+
+func TestFullBucketKeepsTheFallbackOfACorruptSnapshot(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, end := corruptLargeFile(t, b)
+		time.Sleep(26 * time.Hour)
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+		require.Zero(t, m.Metrics().Remote.Restorable)
+	})
+}
