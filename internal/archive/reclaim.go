@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io/fs"
 	"strings"
@@ -51,8 +52,8 @@ func withoutSum(suffix string) string { return suffix[:strings.LastIndexByte(suf
 // runs while uploads fail for any reason. Until the bucket is acquired, only the goroutine that acquires it may call it.
 type reclaimer struct {
 	*Backup
-	next     time.Time // of the next attempt
-	deferred bool      // see collection
+	// Each attempt verifies, and collects too from nextCollection on.
+	next, nextCollection time.Time
 	// reader never appends: the Backup's writer may be missing, or hold its lock for the whole outage. The two share an
 	// auditor, or the samples of one would miss an object that the other has found corrupt.
 	reader *writer
@@ -94,9 +95,9 @@ func (r *reclaimer) reclaimIfDue() {
 	if err := r.reclaim(r.ctx); err != nil && r.ctx.Err() == nil {
 		r.Logger.Warn(collecting, "err", err)
 	}
-	pause := snapshotPeriodMax
-	if r.reader != nil && !r.deferred { // a run may be shorter than the period, and the next one confirms the clock again
-		pause = r.reader.collectionPeriod()
+	pause := verifyPeriod
+	if left := time.Until(r.nextCollection); left > 0 {
+		pause = min(pause, left)
 	}
 	r.next = time.Now().Add(pause)
 }
@@ -108,25 +109,14 @@ func (r *reclaimer) reclaim(ctx context.Context) error {
 		defer w.reclaiming.Unlock()
 		pending = &w.pending
 	}
-	v, err := openView(ctx, r.Bucket)
-	if err != nil || v.damaged != nil || !v.hasBackup() {
-		return err
-	}
-	head := v.head
-	if own, err := r.owns(v, w != nil); !own || head.Retention <= 0 {
-		return err
-	}
-	m, err := readManifest(ctx, r.Bucket, v.identity.ID, head.Snapshot)
-	if err == nil {
-		err = r.prepareReader(w, head, m)
-	}
-	if err == nil {
-		err = r.verifyStored(ctx, v, m)
+	head, err := r.verifiedHead(ctx, w)
+	if !isUnrestorable(err) && (isLost(err) || errors.Is(err, errUnusable)) {
+		err = fmt.Errorf("%w: %w", errDamaged, err)
 	}
 	if w != nil && isUnrestorable(err) { // the writer may be blocked in an upload, and then verifies nothing
 		r.reportVerification(err)
 	}
-	if err != nil {
+	if err != nil || head == nil || head.Retention <= 0 || time.Until(r.nextCollection) > 0 {
 		return err
 	}
 	needs, err := r.source.Needs(ctx)
@@ -147,13 +137,46 @@ func (r *reclaimer) reclaim(ctx context.Context) error {
 	if err != nil || g == nil {
 		return err
 	}
-	r.deferred = c.deferred
 	if err := r.checkNoSuccessor(ctx, head); err != nil {
 		return err
 	}
 	unused := g.unused
 	g.unused = func(epoch uint64, name string) bool { return unused(epoch, name) && !pending.has(name) }
-	return r.reader.deleteGarbage(ctx, g)
+	err = r.reader.deleteGarbage(ctx, g)
+	if err == nil && !c.deferred { // a run may be shorter than the period, and the next one confirms the clock again
+		r.nextCollection = time.Now().Add(r.reader.collectionPeriod())
+	}
+	return err
+}
+
+// verifiedHead verifies the newest uploaded state. It returns nil if the bucket has none, or another writer.
+func (r *reclaimer) verifiedHead(ctx context.Context, w *writer) (*header, error) {
+	var created position
+	if w != nil {
+		created = position{r.state.Epoch, w.created.Load()} // before the listing
+	}
+	v, err := openView(ctx, r.Bucket)
+	switch {
+	case err != nil:
+		return nil, err
+	case v.damaged != nil:
+		return nil, v.damaged
+	case w != nil && (v.head == nil || v.head.at.compare(created) < 0):
+		return nil, objectError(created.logName(), fs.ErrNotExist)
+	case !v.hasBackup():
+		return nil, nil
+	}
+	if own, err := r.owns(v, w != nil); !own {
+		return nil, err
+	}
+	m, err := readManifest(ctx, r.Bucket, v.identity.ID, v.head.Snapshot)
+	if err == nil {
+		err = r.prepareReader(w, v.head, m)
+	}
+	if err == nil {
+		err = r.verifyStored(ctx, v, m)
+	}
+	return v.head, err
 }
 
 // owns reports whether this directory has written the head. TakeOver does not count before it has succeeded.
@@ -186,7 +209,7 @@ func (r *reclaimer) prepareReader(w *writer, head *header, newest *manifest) err
 		r.reader = reader
 	}
 	r.reader.retention = max(head.Retention, r.Retention) // a shorter setting counts once it is stored
-	if w == nil && head.Suspect != "" { // a writer has inherited or found it
+	if w == nil && head.Suspect != "" {                   // a writer has inherited or found it
 		r.reader.auditor.Suspect(head.Suspect)
 	}
 	return nil

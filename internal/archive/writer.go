@@ -31,6 +31,8 @@ type writer struct {
 	mu   base.WaitMutex // held while a log object is in flight
 	head header         // the last object that the writer has created
 	sent time.Time      // when the request for head began
+	// created is head.at.Seq, for a caller that must not wait for mu.
+	created atomic.Uint64
 
 	// reclaiming is held throughout reclaimer.reclaim, and guards pending. Its holder never waits for mu.
 	reclaiming base.WaitMutex
@@ -143,6 +145,7 @@ func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *head
 	}
 	if err == nil {
 		w.head, w.sent = h, sent
+		w.created.Store(h.at.Seq)
 		w.uploaded.Add(int64(len(buf)))
 	}
 	return err

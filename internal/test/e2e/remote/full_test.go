@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -260,5 +261,62 @@ func TestFullBucketKeepsTheFallbackOfACorruptSnapshot(t *testing.T) {
 		time.Sleep(26 * time.Hour)
 		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
 		require.Zero(t, m.Metrics().Remote.Restorable)
+	})
+}
+
+func TestLostLogOrManifestIsReportedWhileUploadsFail(t *testing.T) {
+	for name, c := range map[string]struct {
+		prefix   string
+		from, to int // in the listing; 0 is no limit
+		remove   bool
+	}{
+		"manifests": {"snapshots/", 0, 0, true}, "log": {"log/", 0, 0, true}, "everything": {"", 0, 0, true},
+		"head": {"log/", 0, 1, true}, "corrupt head": {"log/", 0, 1, false}, "corrupt header": {"log/", 1, 2, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m := keeper(t, b)
+				m.remote.Retention = 30 * fixture.Day
+				m.start().write(1, 100)
+				m.write(1, 8)
+				m.write(1, 8)
+				m.bucket.SetFault(noUploads(""))
+				fill(t, m.Log, "s", 1, 100)
+				time.Sleep(10 * time.Minute)
+				require.NotZero(t, m.Metrics().Remote.Restorable)
+				all := names(t, b, c.prefix)
+				for _, name := range all[c.from:cmp.Or(c.to, len(all))] {
+					damage(t, b, name, c.remove)
+				}
+				time.Sleep(time.Hour)
+				require.Zero(t, m.Metrics().Remote.Restorable)
+
+				m.bucket.SetFault(nil)
+				require.NoError(t, m.WaitBackup(t.Context()))
+				require.EqualValues(t, 4, restoredEnd(t, b, time.Time{}))
+			})
+		})
+	}
+}
+
+func TestFullBucketRepeatsAFailedCollection(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		m.remote.Retention = 30 * fixture.Day
+		moments{}.write(m.start(), 4)
+		m.stop()
+		time.Sleep(31 * fixture.Day)
+		files := len(names(t, b, "files/"))
+		m.bucket.SetFault(func(ctx context.Context, r leattest.BucketRequest) error {
+			if r.Op == "delete" && strings.HasPrefix(r.Name, "files/") {
+				return errDown
+			}
+			return noUploads("")(ctx, r)
+		})
+		m.start()
+		time.Sleep(90 * time.Minute)
+		m.bucket.SetFault(noUploads(""))
+		time.Sleep(time.Hour)
+		require.Less(t, len(names(t, b, "files/")), files)
 	})
 }
