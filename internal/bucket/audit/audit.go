@@ -61,29 +61,40 @@ type Auditor struct {
 	credit             int64          // the bytes that may be downloaded
 
 	mu    sync.Mutex
-	bad   map[string]*Unreadable
+	bad   map[string]finding
 	fresh map[string]bool // the results of Probe since the last pass
+}
+
+// finding is the last failure of an object.
+type finding struct {
+	err *Unreadable
+	// corrupt stays set if a later check fails in another way, because only a download shows that the object is intact.
+	corrupt bool
 }
 
 // New returns an Auditor. control names an object whose readability shows that the bucket is available. seed chooses the
 // first samples, and should differ between processes.
 func New(b bucket.Bucket, control, seed string) *Auditor {
 	start := xxhash.Sum64String(seed)
-	return &Auditor{b: b, control: control, probed: start, downloaded: start, bad: make(map[string]*Unreadable), fresh: make(map[string]bool)}
+	return &Auditor{b: b, control: control, probed: start, downloaded: start, bad: make(map[string]finding), fresh: make(map[string]bool)}
 }
 
 // Suspect makes the next check of an object download it.
 func (a *Auditor) Suspect(name string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.bad[name] = &Unreadable{name, bucket.ErrCorrupt}
+	a.bad[name] = finding{&Unreadable{name, bucket.ErrCorrupt}, true}
 }
 
 // Found returns the objects that were unreadable at their last check, by name.
 func (a *Auditor) Found() []*Unreadable {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return slices.SortedFunc(maps.Values(a.bad), func(x, y *Unreadable) int { return cmp.Compare(x.Name, y.Name) })
+	var found []*Unreadable
+	for _, name := range slices.Sorted(maps.Keys(a.bad)) {
+		found = append(found, a.bad[name].err)
+	}
+	return found
 }
 
 // Unreadable is the error for an object that an available bucket does not return intact.
@@ -129,9 +140,7 @@ func (a *Auditor) Probe(ctx context.Context, o Object) error {
 
 func (a *Auditor) check(ctx context.Context, o Object, whole bool) error {
 	a.mu.Lock()
-	if u := a.bad[o.Name]; u != nil && errors.Is(u, bucket.ErrCorrupt) {
-		whole = true
-	}
+	whole = whole || a.bad[o.Name].corrupt
 	a.mu.Unlock()
 	err := a.Read(ctx, o.Name, func() error {
 		if whole {
@@ -141,10 +150,13 @@ func (a *Auditor) check(ctx context.Context, o Object, whole bool) error {
 	})
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if err == nil {
+	switch last, u := a.bad[o.Name], new(Unreadable); {
+	case err == nil && last.corrupt && !whole: // found during the probe
+		return last.err
+	case err == nil:
 		delete(a.bad, o.Name)
-	} else if u := new(Unreadable); errors.As(err, &u) {
-		a.bad[o.Name] = u
+	case errors.As(err, &u):
+		a.bad[o.Name] = finding{u, last.corrupt || errors.Is(u, bucket.ErrCorrupt)}
 	}
 	return err
 }
@@ -179,13 +191,13 @@ func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield f
 		return nil, err
 	}
 	suspects, probes, downloads := sample{size: ProbesMax}, sample{size: ProbesMax, from: a.probed}, sample{size: DownloadsMax, from: a.downloaded}
-	bad, total := make(map[string]*Unreadable), int64(0)
+	bad, total := make(map[string]finding), int64(0)
 	err = each(func(o Object) {
 		h := xxhash.Sum64String(o.Name)
-		if total += o.Size; known[o.Name] != nil {
+		if total += o.Size; known[o.Name].err != nil {
 			bad[o.Name] = known[o.Name]
 		}
-		if _, ok := slices.BinarySearch(listed, h); !ok && covers(o.Name) || bad[o.Name] != nil { // it may be newer than the listing
+		if _, ok := slices.BinarySearch(listed, h); !ok && covers(o.Name) || bad[o.Name].err != nil { // it may be newer than the listing
 			suspects.add(h, o)
 			return
 		}

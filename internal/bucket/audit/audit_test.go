@@ -127,3 +127,41 @@ func TestPassesWithoutDownloadsListInTurns(t *testing.T) {
 	require.Len(t, pass(true), 3)
 	require.Len(t, pass(false), 3)
 }
+
+// corruptSet returns a set whose object has the right size, but other contents.
+func corruptSet(t *testing.T) *set {
+	s := newSet(t, 1, 100, false)
+	require.NoError(t, s.Delete(t.Context(), "o/0"))
+	require.NoError(t, bucket.Put(t.Context(), s, "o/0", bytes.Repeat([]byte{1}, 100)))
+	return s
+}
+
+func TestCorruptionOutlastsAFailedDownload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := corruptSet(t)
+		require.Len(t, s.passes(1, true), 1)
+		s.SetFault(func(_ context.Context, r faultbucket.Request) error {
+			return map[string]error{"o/0": io.ErrUnexpectedEOF}[r.Name]
+		})
+		require.Len(t, s.passes(1, false), 1)
+		s.SetFault(nil)
+		require.ErrorIs(t, s.auditor.Probe(t.Context(), s.objects[0]), bucket.ErrCorrupt)
+	})
+}
+
+func TestCorruptionOutlastsAConcurrentProbe(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, resume, probed := corruptSet(t), make(chan struct{}), make(chan error)
+		s.SetFault(func(context.Context, faultbucket.Request) error {
+			<-resume
+			return nil
+		})
+		go func() { probed <- s.auditor.Probe(t.Context(), s.objects[0]) }()
+		synctest.Wait()
+		s.SetFault(nil)
+		require.Len(t, s.passes(1, true), 1)
+		close(resume)
+		require.ErrorIs(t, <-probed, bucket.ErrCorrupt)
+		require.Len(t, s.passes(1, false), 1)
+	})
+}
