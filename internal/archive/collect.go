@@ -37,6 +37,10 @@ type garbage struct {
 func (w *writer) collect(ctx context.Context, floors segments.Floors) (collection, error) {
 	head, now := w.lastHeader(), w.Clock.Now()
 	w.reclaiming.Lock()
+	if err := w.unscheduledDamage(); err != nil { // found since the verification
+		w.reclaiming.Unlock()
+		return collection{}, err
+	}
 	c, g, err := w.expire(ctx, &head, now, floors)
 	w.reclaiming.Unlock()
 	if err != nil || g == nil {

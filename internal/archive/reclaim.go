@@ -41,6 +41,14 @@ func (w *writer) keepFiles(files []file) {
 	}
 }
 
+// unscheduledDamage returns w.damage, or nil.
+func (w *writer) unscheduledDamage() error {
+	if err := w.damage.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
 func (p *pendingSnapshot) has(name string) bool {
 	_, suffix, _ := parseFileName(name)
 	return p.files[withoutSum(suffix)]
@@ -114,7 +122,10 @@ func (r *reclaimer) reclaim(ctx context.Context) error {
 		err = fmt.Errorf("%w: %w", errDamaged, err)
 	}
 	if w != nil && isUnrestorable(err) { // the writer may be blocked in an upload, and then verifies nothing
-		r.reportVerification(err)
+		damage := err
+		w.damage.Store(&damage)
+		r.reportVerification(damage)
+		base.Signal(r.changed)
 	}
 	if err != nil || head == nil || head.Retention <= 0 || time.Until(r.nextCollection) > 0 {
 		return err

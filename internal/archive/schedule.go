@@ -57,6 +57,9 @@ func (b *Backup) takeSnapshots() {
 			next = min(next, left)
 			return false
 		}
+		if w.damage.Swap(nil) != nil {
+			w.readable, last.damaged, last.repairPause = nil, true, max(last.repairPause, time.Second)
+		}
 		var err error
 		repair := last.repairPause == time.Second || last.repairPause > 0 && due(last.verified, last.repairPause)
 		if tap := b.tap.State(); w.newest.from == 0 || tap.Paused != nil || b.logged.Load() >= snapshotLogBytes ||
@@ -113,7 +116,11 @@ func (b *Backup) verify(last *schedule) error {
 	periods := now.Sub(last.downloaded).Truncate(verifyPeriod)
 	last.downloaded = last.downloaded.Add(periods)
 	download := periods != 0 || last.unverified && last.repairPause > 0 // a repair counts only once a further sample is intact
-	err := b.w.Load().verify(b.ctx, b.eachSegment, download)
+	w := b.w.Load()
+	err := w.verify(b.ctx, b.eachSegment, download)
+	if err == nil {
+		err = w.unscheduledDamage()
+	}
 	switch b.reportVerification(err); {
 	case err == nil:
 		last.repairPause = 0

@@ -37,6 +37,9 @@ type writer struct {
 	// reclaiming is held throughout reclaimer.reclaim, and guards pending. Its holder never waits for mu.
 	reclaiming base.WaitMutex
 	pending    pendingSnapshot
+	// damage is the reclaimer's finding, until takeSnapshots schedules its repair. It overrules a verification that is in
+	// progress, which may have waited for mu throughout the outage.
+	damage atomic.Pointer[error]
 
 	// Set by begin.
 	retention time.Duration // the bucket's, or unknownRetention

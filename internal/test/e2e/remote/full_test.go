@@ -223,12 +223,16 @@ func corruptLargeFile(t *testing.T, b *leattest.Bucket) (*machine, leat.Offset) 
 	end := m.write(1, 1_000_000)
 	time.Sleep(61 * time.Minute)
 	m.bucket.SetFault(noUploadsSlowly)
+	damageLargeFile(t, b)
+	return m, end
+}
+
+func damageLargeFile(t *testing.T, b *leattest.Bucket) {
 	for _, name := range names(t, b, "files/") {
 		if _, size := b.Size(name); size >= 1_000_000 {
 			damage(t, b, name, false)
 		}
 	}
-	return m, end
 }
 
 func TestCorruptionFoundWhileUploadsFailIsRepaired(t *testing.T) {
@@ -318,5 +322,69 @@ func TestFullBucketRepeatsAFailedCollection(t *testing.T) {
 		m.bucket.SetFault(noUploads(""))
 		time.Sleep(time.Hour)
 		require.Less(t, len(names(t, b, "files/")), files)
+	})
+}
+
+func TestDamageFoundInAShortOutageIsRepairedAtItsEnd(t *testing.T) {
+	for _, how := range []string{"lost", "put back"} {
+		t.Run(how, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *leattest.Bucket) {
+				m := keeper(t, b).start()
+				m.write(1, 100)
+				m.bucket.SetFault(noUploads(""))
+				end := fill(t, m.Log, "s", 1, 100)
+				putBack := damage(t, b, names(t, b, "files/")[0], true)
+				time.Sleep(10 * time.Minute)
+				require.Zero(t, m.Metrics().Remote.Restorable)
+				if how == "put back" {
+					putBack()
+				}
+
+				m.bucket.SetFault(nil)
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+				defer cancel()
+				require.NoError(t, m.WaitBackup(ctx))
+				m.stop()
+				require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+			})
+		})
+	}
+}
+
+func TestVerificationHeldUpByAnOutageKeepsLaterFindings(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b).start()
+		m.write(1, 100)
+		m.write(1, 1_000_000)
+		var listed atomic.Int64
+		reached := make(chan struct{})
+		m.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error { // in the verification of the hourly snapshot
+			if r.Op == "list" && strings.HasPrefix(r.Name, "segments/") && listed.Add(1) == 1 {
+				close(reached)
+				time.Sleep(5 * time.Second)
+			}
+			return nil
+		})
+		select {
+		case <-reached:
+		case <-time.After(61 * time.Minute):
+			require.Fail(t, "the segments were not listed")
+		}
+		m.bucket.SetFault(noUploadsSlowly)
+		end := fill(t, m.Log, "s", 1, 100)
+		damageLargeFile(t, b)
+		time.Sleep(26 * time.Hour)
+		require.Zero(t, m.Metrics().Remote.Restorable)
+
+		m.bucket.SetFault(noUploads("snapshots/")) // which delays the repair
+		time.Sleep(6 * time.Minute)
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+		require.Zero(t, m.Metrics().Remote.Restorable)
+
+		m.bucket.SetFault(nil)
+		require.NoError(t, m.WaitBackup(t.Context()))
+		time.Sleep(2 * time.Hour) // the older snapshots expire
+		require.Empty(t, m.Alerts())
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
 	})
 }
