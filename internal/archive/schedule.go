@@ -34,6 +34,8 @@ type schedule struct {
 	// repairPause is positive while the verifications find an unreadable object, and damaged is set if a snapshot replaces it.
 	repairPause time.Duration
 	damaged     bool
+	// failed is set until a failed snapshot has been repeated. Only that clears its alert, even if its reason has gone.
+	failed bool
 	// collectPause is positive after a failed collection. It counts from verified, since each attempt costs a verification.
 	collectPause time.Duration
 }
@@ -63,8 +65,10 @@ func (b *Backup) takeSnapshots() {
 		var err error
 		repair := last.repairPause == time.Second || last.repairPause > 0 && due(last.verified, last.repairPause)
 		if tap := b.tap.State(); w.newest.from == 0 || tap.Paused != nil || b.logged.Load() >= snapshotLogBytes ||
-			repair && last.damaged || tap.End > last.through && due(last.weighed, period) && !b.postpone(&last) {
+			repair && last.damaged || last.failed && last.repairPause == 0 ||
+			tap.End > last.through && due(last.weighed, period) && !b.postpone(&last) {
 			err = b.snapshot(&last)
+			last.failed = err != nil
 			b.report(snapshotting, err)
 		}
 		if !last.weighed.Equal(last.time) {

@@ -388,3 +388,24 @@ func TestVerificationHeldUpByAnOutageKeepsLaterFindings(t *testing.T) {
 		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
 	})
 }
+
+func TestAlertOfAFailedRepairClearsAfterTheObjectIsPutBack(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b).start()
+		end := m.write(1, 100)
+		time.Sleep(61 * time.Minute) // for the last snapshot of the idle Log
+		m.bucket.SetFault(noUploads(""))
+		manifests := names(t, b, "snapshots/")
+		putBack := damage(t, b, manifests[len(manifests)-1], true)
+		time.Sleep(61 * time.Minute)
+		require.Zero(t, m.Metrics().Remote.Restorable)
+		putBack()
+		time.Sleep(15 * time.Minute)
+		require.NotZero(t, m.Metrics().Remote.Restorable)
+
+		m.bucket.SetFault(nil)
+		time.Sleep(3 * time.Hour)
+		require.Empty(t, m.Alerts())
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+	})
+}
