@@ -184,7 +184,8 @@ func (c *Cache) probe() {
 	}
 }
 
-// Prefetch implements store.Segments. It leaves half of the cache to the segments that readers need now.
+// Prefetch implements store.Segments. It leaves half of the cache to the segments that readers need now. A sole reader
+// may exceed that by its next segment, because half of a small cache does not hold two.
 func (c *Cache) Prefetch(id base.PartitionID, s layout.Segment) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,13 +193,13 @@ func (c *Cache) Prefetch(id base.PartitionID, s layout.Segment) {
 	if c.entries[e.key] != nil || len(c.waiting) > 0 || c.ctx.Err() != nil {
 		return
 	}
-	held, now := e.size(), time.Now()
+	held, others, now := e.size(), 0, time.Now()
 	for _, o := range c.admitted {
 		if !o.spent(now, abandonTime) {
-			held += o.size()
+			held, others = held+o.size(), others+1
 		}
 	}
-	if held <= c.limit/2 {
+	if held <= c.limit/2 || others <= 1 && held <= c.limit {
 		c.entries[e.key], c.waiting = e, append(c.waiting, e)
 		c.admitLocked(abandonTime)
 	}

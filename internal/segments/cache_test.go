@@ -124,3 +124,24 @@ func TestCacheWakesWaitingReaderAtClose(t *testing.T) {
 		require.ErrorIs(t, err, store.ErrClosed)
 	})
 }
+
+func TestSmallestCachePrefetchesOneSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := bucket.Dir(t.TempDir())
+		c := NewCache(b, memory.Min, statelog.New(slog.New(slog.DiscardHandler), base.SystemClock{}))
+		defer c.Close()
+		data := make([]byte, store.SegmentBytes)
+		for i := range 3 {
+			s, err := Putter(b, false)(t.Context(), 1, base.Offset(i+1), data)
+			require.NoError(t, err)
+			if i == 0 {
+				_, err = c.Get(1, s, func() {})
+				require.ErrorIs(t, err, store.ErrDownloading)
+			} else {
+				c.Prefetch(1, s)
+			}
+			synctest.Wait()
+		}
+		require.EqualValues(t, 2*len(data), c.Metrics().Bytes, "the third segment's memory is left to other readers")
+	})
+}
