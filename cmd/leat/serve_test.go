@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"fmt"
 	"io"
 	"math/big"
 	"net"
@@ -283,4 +284,19 @@ func TestServeHelp(t *testing.T) {
 	require.Contains(t, out, "--tls-client-ca file")
 	require.Contains(t, out, "--json")
 	require.NotContains(t, out, "--brokers")
+}
+
+func TestServeMemoryBudgetSizesTailCache(t *testing.T) {
+	t.Parallel()
+	_, r := startServe(t, "--in-memory", "--memory-budget", "16MiB", "--metrics", "127.0.0.1:0")
+	for range 4 {
+		produceOne(t, r.Listen, "t", strings.Repeat("x", 400<<10), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	}
+	_, body := get(t, new(http.Client), r.Metrics)
+	_, rest, _ := strings.Cut(body, "\nleat_tail_cache_bytes ")
+	var cached float64
+	_, err := fmt.Sscan(rest, &cached)
+	require.NoError(t, err)
+	require.Positive(t, cached)
+	require.LessOrEqual(t, cached, float64(1<<20))
 }

@@ -124,3 +124,25 @@ func TestClusterReservesItsBucketBeforeTiering(t *testing.T) {
 		require.ErrorContains(t, newMachine(t, b, "a").open(), "tiered storage of cluster")
 	})
 }
+
+// The first record is larger than a producer's buffer, the tail cache and a memtable.
+func TestTieredClusterWithSmallestMemoryBudget(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		c := leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(_ int, cfg *leat.Config) {
+			cfg.Logger, cfg.Remote, cfg.RetentionCheckInterval = nil, &leat.RemoteConfig{Bucket: b}, time.Second
+			cfg.MemoryBudget, cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = 16<<20, 2<<10, 16
+		}))
+		fixture.CreateTopic(t, c.Node(1), "s", leat.TopicConfig{RemoteStorage: true, LocalRetentionBytes: 1, MaxMessageBytes: 3 << 20})
+		c.Stop(3)
+		fill(t, c.Node(1), "s", 1, 2<<20+8)
+		time.Sleep(time.Second) // fill asks the local replica for the end, and that may lag
+		end := fill(t, c.Node(1), "s", 100, 8000)
+		c.Start(3)
+		l := c.Node(3)
+		require.Eventually(t, func() bool { return l.Metrics().Remote.TieredBytes > 2<<20 }, 10*time.Minute, time.Second)
+		c.Restart(3) // empties the caches
+		from, to, err := read(t.Context(), c.Node(3), "s")
+		require.NoError(t, err)
+		require.Equal(t, [2]leat.Offset{0, end}, [2]leat.Offset{from, to})
+	})
+}
