@@ -1,20 +1,13 @@
 package leatschema
 
 import (
-	"bytes"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
-	"math/big"
-	"strings"
-	"time"
-
-	"github.com/twmb/avro"
 )
 
-// The library parses schemas, and decodes scalars and logical types. This file walks records, arrays, maps and
+// The library parses schemas, and decodes scalars. This file walks records, arrays, maps and
 // unions itself: as Go values they lose their order, and a few bytes can claim gigabytes of them.
 
 var errAvroTruncated = errors.New("truncated")
@@ -22,8 +15,6 @@ var errAvroTruncated = errors.New("truncated")
 // decode is the decodeFunc of a type.
 func (t *avroType) decode(payload []byte) ([]byte, error) {
 	w := &avroWalker{rest: payload}
-	w.json = json.NewEncoder(&w.out)
-	w.json.SetEscapeHTML(false)
 	if err := w.value(t, 0); err != nil {
 		return nil, err
 	}
@@ -33,25 +24,34 @@ func (t *avroType) decode(payload []byte) ([]byte, error) {
 	return w.out.Bytes(), nil
 }
 
-// avroWalker converts one payload. Every value adds to the output, whose limit therefore bounds the work.
+// decodeBare is the decodeFunc of bytes at the top level, whose length Confluent's serializers omit.
+func (t *avroType) decodeBare(payload []byte) ([]byte, error) {
+	var w jsonWriter
+	err := w.write(t.logical.apply(t.Type, payload))
+	return w.out.Bytes(), err
+}
+
+// avroWalker converts one payload.
 type avroWalker struct {
+	jsonWriter
 	rest []byte
-	out  bytes.Buffer
-	json *json.Encoder // writes to out
 }
 
 func (w *avroWalker) value(t *avroType, depth int) (err error) {
+	if err := w.checkLimits(depth); err != nil {
+		return err
+	}
 	switch {
-	case depth > depthMax:
-		return errTooDeep
-	case w.out.Len() > jsonBytesMax:
-		return errTooLarge
+	case t.Type == "boolean" && len(w.rest) > 0 && w.rest[0] > 1: // false in Java, and true in Python
+		stored := w.rest[0]
+		w.rest = w.rest[1:]
+		return w.write(raw{stored, "boolean is neither 0 nor 1"})
 	case t.scalar != nil:
 		var v any
 		if w.rest, err = t.scalar.Decode(w.rest, &v); err != nil {
 			return err
 		}
-		return w.write(readable(v, t.SchemaNode))
+		return w.write(t.logical.apply(t.Type, v))
 	case t.Type == "union":
 		i, err := w.long()
 		if err != nil {
@@ -63,7 +63,10 @@ func (w *avroWalker) value(t *avroType, depth int) (err error) {
 		return w.value(t.children[i], depth) // a branch is never a union
 	case t.Type == "array":
 		w.out.WriteByte('[')
-		err = w.blocks(func() error { return w.value(t.children[0], depth+1) })
+		err = w.blocks(func() error {
+			w.next()
+			return w.value(t.children[0], depth+1)
+		})
 		w.out.WriteByte(']')
 		return err
 	}
@@ -72,9 +75,6 @@ func (w *avroWalker) value(t *avroType, depth int) (err error) {
 		err = w.blocks(func() error { return w.entry(t.children[0], depth+1) })
 	} else {
 		for i := 0; i < len(t.children) && err == nil; i++ {
-			if i > 0 {
-				w.out.WriteByte(',')
-			}
 			err = w.field(t.Fields[i].Name, t.children[i], depth+1)
 		}
 	}
@@ -84,7 +84,7 @@ func (w *avroWalker) value(t *avroType, depth int) (err error) {
 
 // blocks calls item for each element of an array or map.
 func (w *avroWalker) blocks(item func() error) error {
-	for first := true; ; {
+	for {
 		count, err := w.long()
 		if count < 0 { // the block's size follows
 			count = -max(count, -math.MaxInt64)
@@ -94,10 +94,7 @@ func (w *avroWalker) blocks(item func() error) error {
 			return err
 		}
 		for range count {
-			if !first {
-				w.out.WriteByte(',')
-			}
-			if first, err = false, item(); err != nil {
+			if err := item(); err != nil {
 				return err
 			}
 		}
@@ -115,10 +112,7 @@ func (w *avroWalker) entry(t *avroType, depth int) error {
 }
 
 func (w *avroWalker) field(name string, t *avroType, depth int) error {
-	if err := w.write(name); err != nil {
-		return err
-	}
-	w.out.WriteByte(':')
+	w.key(name)
 	return w.value(t, depth)
 }
 
@@ -129,56 +123,4 @@ func (w *avroWalker) long() (int64, error) {
 	}
 	w.rest = w.rest[n:]
 	return v, nil
-}
-
-func (w *avroWalker) write(v any) error {
-	if err := w.json.Encode(v); err != nil {
-		return err
-	}
-	w.out.Truncate(w.out.Len() - len("\n"))
-	return nil
-}
-
-// readable converts a decoded scalar to a value for encoding/json.
-func readable(v any, n *avro.SchemaNode) any {
-	switch v := v.(type) {
-	case float32:
-		return readableFloat(v)
-	case float64:
-		return readableFloat(v)
-	case time.Time:
-		switch {
-		case n.LogicalType == "date":
-			return v.Format(time.DateOnly)
-		case strings.HasPrefix(n.LogicalType, "local-"):
-			return v.Format("2006-01-02T15:04:05.999999999")
-		}
-		return v.Format(time.RFC3339Nano)
-	case time.Duration:
-		if v < 0 || v >= 24*time.Hour {
-			return v.String()
-		}
-		return time.Time{}.Add(v).Format("15:04:05.999999")
-	case *big.Rat:
-		digits, _ := v.FloatPrec() // exact, because the denominator is a power of ten
-		return json.Number(v.FloatString(max(digits, n.Scale)))
-	case [16]byte:
-		return fmt.Sprintf("%x-%x-%x-%x-%x", v[:4], v[4:6], v[6:8], v[8:10], v[10:])
-	case avro.Duration:
-		return map[string]uint32{"months": v.Months, "days": v.Days, "milliseconds": v.Milliseconds}
-	}
-	return v
-}
-
-// readableFloat spells the numbers that JSON lacks as Protobuf's mapping does.
-func readableFloat[F float32 | float64](v F) any {
-	switch f := float64(v); {
-	case math.IsNaN(f):
-		return "NaN"
-	case math.IsInf(f, 1):
-		return "Infinity"
-	case math.IsInf(f, -1):
-		return "-Infinity"
-	}
-	return v
 }

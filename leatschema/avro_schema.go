@@ -20,43 +20,82 @@ func compileAvro(s *schema) (decodeFunc, error) {
 	if err != nil {
 		return nil, err
 	}
-	root := parsed.Root()
-	if root.Type == "bytes" && root.LogicalType == "" { // Confluent's serializers omit the length
-		return func(payload []byte) ([]byte, error) { return json.Marshal(payload) }, nil
-	}
-	t, err := make(avroTypes).compile(root, "")
+	t, err := make(avroTypes).compile(parsed.Root(), "")
 	if err != nil {
 		return nil, err
+	}
+	if t.Type == "bytes" {
+		return t.decodeBare, nil
 	}
 	return t.decode, nil
 }
 
-// parseAvro accepts the invalid names and defaults that registries accept. Neither affects a payload.
+// logicalProperty carries a logical type through the library, which would reject a schema or a payload for an invalid one.
+const logicalProperty = "leat.logical"
+
+// parseAvro accepts the invalid names, defaults and annotations that registries accept.
 func parseAvro(named *avro.SchemaCache, text string) (*avro.Schema, error) {
 	var tree any
 	if err := json.Unmarshal([]byte(text), &tree); err != nil {
 		return nil, err
 	}
-	dropDefaults(tree)
-	b, err := json.Marshal(tree)
+	b, err := json.Marshal(structure(tree))
 	if err != nil {
 		return nil, err
 	}
 	return named.Parse(string(b), avro.WithLaxNames(nil))
 }
 
-func dropDefaults(tree any) {
-	switch tree := tree.(type) {
-	case []any:
-		for _, child := range tree {
-			dropDefaults(child)
-		}
-	case map[string]any:
-		delete(tree, "default")
-		for _, child := range tree {
-			dropDefaults(child)
+// structure reduces a schema to the attributes that affect a payload.
+func structure(tree any) any {
+	if branches, ok := tree.([]any); ok {
+		for i := range branches {
+			branches[i] = structure(branches[i])
 		}
 	}
+	node, ok := tree.(map[string]any)
+	if !ok {
+		return tree
+	}
+	kind, ok := node["type"].(string)
+	if !ok {
+		return structure(node["type"])
+	}
+	out := map[string]any{"type": kind}
+	keep := func(keys ...string) {
+		for _, key := range keys {
+			if node[key] != nil {
+				out[key] = node[key]
+			}
+		}
+	}
+	switch kind {
+	case "record", "error":
+		keep("name", "namespace", "fields")
+		fields, _ := node["fields"].([]any)
+		for i, field := range fields {
+			if field, ok := field.(map[string]any); ok {
+				fields[i] = map[string]any{"name": field["name"], "type": structure(field["type"])}
+			}
+		}
+	case "enum":
+		keep("name", "namespace", "symbols")
+	case "array":
+		out["items"] = structure(node["items"])
+	case "map":
+		out["values"] = structure(node["values"])
+	case "fixed":
+		keep("name", "namespace", "size")
+		fallthrough
+	case "int", "long", "bytes":
+		if name, ok := node["logicalType"].(string); ok {
+			text, _ := json.Marshal(logicalType{name, node["precision"], node["scale"]}) // it was JSON before
+			out[logicalProperty] = string(text)
+		}
+	default:
+		return kind
+	}
+	return out
 }
 
 // avroType is a node of a schema, with its names resolved.
@@ -64,6 +103,7 @@ type avroType struct {
 	*avro.SchemaNode
 	children []*avroType  // of the fields, branches, items or values
 	scalar   *avro.Schema // nil for a record, union, array or map
+	logical  logicalType
 }
 
 // avroTypes holds the named types by their full names.
@@ -96,6 +136,11 @@ func (named avroTypes) compile(n *avro.SchemaNode, namespace string) (t *avroTyp
 	case "map":
 		children = append(children, n.Values)
 	case "null", "boolean", "int", "long", "float", "double", "bytes", "string", "enum", "fixed":
+		if text, ok := n.Props[logicalProperty].(string); ok {
+			if err := json.Unmarshal([]byte(text), &t.logical); err != nil {
+				return nil, err
+			}
+		}
 		t.scalar, err = n.Schema(avro.WithLaxNames(nil))
 		return t, err
 	default:

@@ -20,6 +20,14 @@ const (
 // errUnavailable marks a failure that the lookup of any other schema would have too.
 var errUnavailable = errors.New("schema registry is unavailable")
 
+var errNotFound = errors.New("schema is not in the registry")
+
+// The queries that select the format of a Protobuf schema.
+const (
+	asText       = ""
+	asDescriptor = "?format=serialized"
+)
+
 // client reads schemas through the registry's REST API.
 type client struct {
 	base      string        // without credentials
@@ -49,11 +57,9 @@ type schema struct {
 // reference is a referenced schema. The name is that of an Avro type or a Protobuf file.
 type reference struct{ name, text string }
 
-// fetch returns the schema with an id.
-func (c *client) fetch(ctx context.Context, id int32) (*schema, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, c.timeout, fmt.Errorf("no response within %v", c.timeout))
-	defer cancel()
-	root, err := c.document(ctx, fmt.Sprint("/schemas/ids/", id))
+// fetch returns the schema with an id, in the format asText or asDescriptor.
+func (c *client) fetch(ctx context.Context, id int32, format string) (*schema, error) {
+	root, err := c.get(ctx, fmt.Sprint("/schemas/ids/", id, format))
 	if err != nil {
 		return nil, err
 	}
@@ -61,10 +67,10 @@ func (c *client) fetch(ctx context.Context, id int32) (*schema, error) {
 	if s.Type == "JSON" { // its payloads are readable without the schema
 		return s, nil
 	}
-	return s, c.addReferences(ctx, s, root, make(map[string]bool))
+	return s, c.addReferences(ctx, s, root, format, make(map[string]bool))
 }
 
-func (c *client) addReferences(ctx context.Context, s *schema, of document, seen map[string]bool) error {
+func (c *client) addReferences(ctx context.Context, s *schema, of document, format string, seen map[string]bool) error {
 	for _, ref := range of.References {
 		if seen[ref.Name] {
 			continue
@@ -72,14 +78,14 @@ func (c *client) addReferences(ctx context.Context, s *schema, of document, seen
 		if seen[ref.Name] = true; len(seen) > referencesMax {
 			return fmt.Errorf("schema has more than %d references", referencesMax)
 		}
-		d, err := c.document(ctx, fmt.Sprintf("/subjects/%s/versions/%d", url.PathEscape(ref.Subject), ref.Version))
+		d, err := c.version(ctx, ref.Subject, ref.Version, format)
 		if err != nil {
 			return fmt.Errorf("reference %.100q: %w", ref.Name, err)
 		}
 		if s.size += len(d.Text); s.size > schemaBytesMax {
 			return fmt.Errorf("schema and its references are larger than %d MiB", schemaBytesMax>>20)
 		}
-		if err := c.addReferences(ctx, s, d, seen); err != nil {
+		if err := c.addReferences(ctx, s, d, format, seen); err != nil {
 			return err
 		}
 		s.imports = append(s.imports, reference{ref.Name, d.Text})
@@ -87,17 +93,17 @@ func (c *client) addReferences(ctx context.Context, s *schema, of document, seen
 	return nil
 }
 
-// document returns the schema at a path. For Protobuf it prefers the descriptor, as Confluent's deserializers do:
-// the text that a registry prints does not always compile. Not every registry has that format.
-func (c *client) document(ctx context.Context, path string) (document, error) {
+// version returns a version of a subject, even a soft-deleted one: old records still refer to it.
+func (c *client) version(ctx context.Context, subject string, version int, format string) (document, error) {
+	path := fmt.Sprintf("/subjects/%s/versions/%d%s", url.PathEscape(subject), version, format)
 	d, err := c.get(ctx, path)
-	if err != nil || d.Type != "PROTOBUF" {
+	if !errors.Is(err, errNotFound) {
 		return d, err
 	}
-	if serialized, err := c.get(ctx, path+"?format=serialized"); err == nil || errors.Is(err, errUnavailable) {
-		return serialized, err
+	if format == asText {
+		return c.get(ctx, path+"?deleted=true")
 	}
-	return d, nil
+	return c.get(ctx, path+"&deleted=true")
 }
 
 // get sends one request. Its errors quote no part of the response, which could repeat the credentials.
@@ -122,7 +128,7 @@ func (c *client) get(ctx context.Context, path string) (d document, err error) {
 	case err != nil:
 		return d, fmt.Errorf("%w: %w", errUnavailable, err)
 	case code == http.StatusNotFound:
-		return d, errors.New("schema is not in the registry")
+		return d, errNotFound
 	case code == http.StatusUnauthorized:
 		return d, fmt.Errorf("%w: authentication failed (%s)", errUnavailable, status)
 	case code == http.StatusTooManyRequests, code >= http.StatusBadGateway:

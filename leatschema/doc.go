@@ -4,14 +4,35 @@
 // # JSON
 //
 // Avro records keep the order of their fields, and a union is its value, without the name of the branch. Dates,
-// times and timestamps are RFC 3339 text, decimals are numbers, UUIDs are text, and other bytes are base64.
+// times and timestamps are RFC 3339 text, decimals are numbers, UUIDs are text, and other bytes are base64. A logical
+// type that is unknown, or is on a field or on the wrong type, is ignored. Bytes at the top level have no length,
+// as Confluent's serializers write them, even if they are a decimal.
 //
 // Protobuf follows its standard JSON mapping, in which 64-bit integers are strings. Fields have their names in the
 // schema, and those without presence appear even with their default value. An Any whose type the schema does not
 // import has its bytes in "value". A schema may import google/protobuf/*, confluent/meta.proto,
-// confluent/type/*, and the dates, times, decimals, money and coordinates of google/type without a reference.
+// confluent/type/*, and google/type/* without a reference. Custom options are ignored, and their imports may be missing.
 //
 // A JSON Schema payload is returned as it is, and is not validated against its schema.
+//
+// # Marked values
+//
+// A value that cannot be shown as its schema says does not hide the others. It becomes {"@raw": value, "@reason": text},
+// with the underlying number, bytes or fields. This applies to a date or time out of range, a decimal with an invalid
+// precision or scale or above 64 KiB, an invalid Avro boolean, a string that is not UTF-8, a malformed nested Protobuf
+// message, and a well-known type that has no JSON form.
+// A map key that is not UTF-8 is "@raw:" and its base64.
+//
+// Protobuf fields that are not in the schema, or do not fit their declaration, are listed in their message's "@unknown",
+// as in {"field": 7, "varint": "1"}. The other wire types are "fixed32", "fixed64", "bytes" and "group".
+//
+// Decode fails if a payload lacks the structure of its schema, as when it is truncated or has bytes left over.
+//
+// # Schemas
+//
+// A reference may be soft-deleted. A Protobuf schema is compiled from its text. The registry's descriptor is used if
+// the text does not compile, and for the indexes of messages that are nested beside a map. Without a valid descriptor,
+// those indexes follow the order of the text, so a record of such a message can be taken for one of its siblings.
 //
 // # Limits
 //

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // payloadCase expects either JSON or a part of an error.
@@ -60,31 +59,28 @@ func TestProtobufPayloads(t *testing.T) {
 		list    = `syntax = "proto3"; message L { L next = 1; }`
 		withAny = `syntax = "proto3"; import "google/protobuf/any.proto"; message M { google.protobuf.Any a = 1; }`
 	)
-	field := func(number protowire.Number, content string) string {
-		return string(protowire.AppendString(protowire.AppendTag(nil, number, protowire.BytesType), content))
-	}
-	inAny := func(name, content string) string { return field(1, field(1, "x/"+name)+field(2, content)) }
+	inAny := func(name, content string) string { return delimited(1, delimited(1, "x/"+name)+delimited(2, content)) }
 	var deep, deepAny, builtins string
 	for range 2 * depthMax {
-		deep, deepAny = field(1, deep), inAny("M", deepAny)
+		deep, deepAny = delimited(1, deep), inAny("M", deepAny)
 	}
 	for path := range builtinFiles {
 		builtins += fmt.Sprintf("import %q;", path)
 	}
 	checkPayloads(t, "PROTOBUF", map[string]payloadCase{
 		"explicit first index": {schema: list, payload: "\x02\x00", json: "{}"},
-		"built-in imports":     {schema: `syntax = "proto3";` + builtins + `message M { confluent.type.Decimal d = 1; }`, payload: "\x00" + field(1, "\x18\x02"), json: `{"d":{"value":"","precision":0,"scale":2}}`},
+		"built-in imports":     {schema: `syntax = "proto3";` + builtins + `message M { confluent.type.Decimal d = 1; }`, payload: "\x00" + delimited(1, "\x18\x02"), json: `{"d":{"value":"","precision":0,"scale":2}}`},
 		"unknown Any in Any":   {schema: withAny, payload: "\x00" + inAny("M", inAny("Other", "abc")), json: `{"a":{"@type":"x/M","a":{"@type":"x/Other","value":"YWJj"}}}`},
 		"no indexes":           {schema: list, err: "indexes are malformed"},
 		"claimed indexes":      {schema: list, payload: string(binary.AppendVarint(nil, 1<<60)) + "\x00", err: "indexes are malformed"},
 		"index out of range":   {schema: list, payload: "\x02\x02", err: "index 1 is not in the schema"},
 		"no message":           {schema: `syntax = "proto3";`, payload: "\x00", err: "index 0 is not in the schema"},
 		"claimed length":       {schema: list, payload: "\x00\x0a\xff\xff\xff\xff\x07", err: "invalid wire-format"},
-		"unknown field":        {schema: list, payload: "\x00\x10\x01", err: "L has fields that are not in the schema"},
-		"deep":                 {schema: list, payload: "\x00" + deep, err: "recursion"},
+		"unknown field":        {schema: list, payload: "\x00\x10\x01", json: `{"@unknown":[{"field":2,"varint":"1"}]}`},
+		"deep":                 {schema: list, payload: "\x00" + deep, err: "deeper than 100"},
 		"deep Any":             {schema: withAny, payload: "\x00" + deepAny, err: "deeper than 100"},
-		"redefined Any":        {schema: `syntax = "proto3"; package google.protobuf; message Any {}`, payload: "\x00", err: "decoder panicked"},
+		"redefined Any":        {schema: `syntax = "proto3"; package google.protobuf; message Any {}`, payload: "\x00", json: "{}"},
 		"many defaults": {schema: `syntax = "proto3"; message M { repeated M m = 1; int32 ` + strings.Repeat("n", 10_000) + ` = 2; }`,
-			payload: "\x00" + strings.Repeat(field(1, ""), 1000), err: "larger than 8 MiB"},
+			payload: "\x00" + strings.Repeat(delimited(1, ""), 1000), err: "larger than 8 MiB"},
 	})
 }

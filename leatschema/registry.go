@@ -101,7 +101,9 @@ type decodeFunc func(payload []byte) ([]byte, error)
 
 // load fetches and compiles a schema, and returns the size of its text.
 func (r *Registry) load(ctx context.Context, id int32) (_ decodeFunc, size int, err error) {
-	s, err := r.client.fetch(ctx, id)
+	lookup, cancel := context.WithTimeoutCause(ctx, r.client.timeout, fmt.Errorf("no response within %v", r.client.timeout))
+	defer cancel()
+	s, err := r.client.fetch(lookup, id, asText)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -114,11 +116,13 @@ func (r *Registry) load(ctx context.Context, id int32) (_ decodeFunc, size int, 
 		decode, err = compileAvro(s)
 	case "PROTOBUF":
 		format = "Protobuf"
-		decode, err = compileProtobuf(ctx, s)
+		decode, err = loadProtobuf(ctx, s, func() (*schema, error) { return r.client.fetch(lookup, id, asDescriptor) })
 	default:
 		return nil, 0, fmt.Errorf("schema type %.20q is not supported", s.Type)
 	}
-	if err != nil {
+	if errors.Is(err, errUnavailable) {
+		return nil, 0, err
+	} else if err != nil {
 		return nil, 0, fmt.Errorf("invalid %s schema: %.300s", format, err)
 	}
 	return func(payload []byte) ([]byte, error) {

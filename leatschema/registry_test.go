@@ -176,7 +176,7 @@ func TestBadResponses(t *testing.T) {
 		"references are larger":       referring(strings.Repeat(" ", schemaBytesMax/4)),
 		`"XML" is not supported`:      serving("XML", "<a/>"),
 		"invalid Avro schema":         serving("AVRO", `"Undefined"`),
-		"doc.go has no reference":     serving("PROTOBUF", `import "doc.go";`),
+		"doc.go has no reference":     serving("PROTOBUF", `import "doc.go"; message M { optional Doc d = 1; }`),
 	} {
 		r, _ := openInMemory(t, h)
 		_, err := r.Decode(t.Context(), 1, []byte{0})
