@@ -12,6 +12,7 @@ import (
 	"math"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -30,6 +31,8 @@ type Bucket struct {
 	client   minio.Core
 	keys     *keyCache
 	owned    *http.Transport // nil with WithTransport
+	// ignoresEncryption stops all uploads. Otherwise a retry would find the unencrypted object, and take it for success.
+	ignoresEncryption atomic.Bool
 }
 
 var _ bucket.Bucket = (*Bucket)(nil)
@@ -157,16 +160,22 @@ func (b *Bucket) create(ctx context.Context, name string, r io.ReaderAt, size in
 	if err := b.begin(ctx, bucket.CheckCreate(name, size)); err != nil {
 		return err
 	}
+	if b.ignoresEncryption.Load() {
+		return errNotEncrypted
+	}
 	sum, err := contentMD5(ctx, r, size)
 	if err != nil {
 		return err
 	}
 	// One plain PUT with Content-MD5 is what all stores understand. Some ignore the condition of a multipart
 	// upload, or reject signed chunks and trailing checksums.
-	opts := minio.PutObjectOptions{DisableContentSha256: true}
+	opts := minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: b.location.encryption}
 	opts.SetMatchETagExcept("*")
 	body := &upload{source: r, size: size}
 	info, err := b.client.PutObject(ctx, b.location.name, b.location.prefix+name, body, size, sum, "", opts)
+	if errors.Is(err, errNotEncrypted) {
+		b.ignoresEncryption.Store(true)
+	}
 	if sourceErr := body.detach(); err != nil && sourceErr != nil {
 		return sourceErr
 	}

@@ -20,8 +20,8 @@ type source func(context.Context) (credentials.Value, error)
 // chooseSource returns the first source that is configured, in the order of the package's documentation.
 // minio-go's own chain would fall back to the instance metadata service, and then to anonymous requests.
 func chooseSource(o options, p profile, region string, transport http.RoundTripper) (source, error) {
-	if o.keys != nil {
-		return fixedKeys(*o.keys, "WithCredentials")
+	if o.source != nil {
+		return o.source()
 	}
 	keys := credentials.Value{
 		AccessKeyID:     strings.TrimSpace(os.Getenv("AWS_ACCESS_KEY_ID")),
@@ -39,7 +39,7 @@ func chooseSource(o options, p profile, region string, transport http.RoundTripp
 	for _, setting := range []string{"role_arn", "credential_process", "sso_session", "sso_start_url"} {
 		// Keys take precedence over all of these but a role. Ignoring the role would use the wrong identity.
 		if p.settings[setting] != "" && (setting == "role_arn" || p.keys().AccessKeyID == "") {
-			return nil, fmt.Errorf("the profile %q uses %s, which is not supported: use keys, web identity or container credentials", p.name, setting)
+			return nil, fmt.Errorf("the profile %q uses %s, which is not supported: use keys, web identity or container credentials, or in Go WithCredentialsFunc", p.name, setting)
 		}
 	}
 	if keys := p.keys(); keys.AccessKeyID != "" || keys.SecretAccessKey != "" {
@@ -72,6 +72,29 @@ func checkKeys(keys credentials.Value, origin string) error {
 
 func fixedKeys(keys credentials.Value, origin string) (source, error) {
 	return func(context.Context) (credentials.Value, error) { return keys, nil }, checkKeys(keys, origin)
+}
+
+// funcKeys returns the source of WithCredentialsFunc.
+func funcKeys(get func(context.Context) (Credentials, error)) (source, error) {
+	if get == nil {
+		return nil, errors.New("the function of WithCredentialsFunc is nil")
+	}
+	const origin = "the credentials function"
+	return func(ctx context.Context) (credentials.Value, error) {
+		ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+		defer cancel()
+		c, err := get(ctx)
+		if err != nil {
+			// The cause is not wrapped: it must not look like the store's response, such as a missing object.
+			failure := fmt.Errorf("get credentials from %s: %v", origin, err)
+			if errors.Is(err, fs.ErrPermission) {
+				failure = denied{failure}
+			}
+			return credentials.Value{}, failure
+		}
+		keys := credentials.Value{AccessKeyID: c.AccessKeyID, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken, Expiration: c.Expires}
+		return keys, checkKeys(keys, origin)
+	}, nil
 }
 
 func (p profile) keys() credentials.Value {

@@ -18,6 +18,12 @@
 //	path-style         true puts the bucket's name in the path, and false in the host name. The default is false
 //	                   for Amazon, Google and Alibaba, and true for other endpoints
 //	instance-metadata  true has the effect of [WithInstanceMetadata]
+//	sse                the server-side encryption of uploads: AES256, aws:kms or aws:kms:dsse. Otherwise the
+//	                   bucket's default applies
+//	sse-kms-key-id     the id, alias or ARN of the KMS key. It implies sse=aws:kms
+//
+// If the store accepts an upload without confirming the requested encryption, that upload and all later ones of the
+// Bucket fail with [errors.ErrUnsupported]. The first object remains in the store.
 //
 // AWS_CA_BUNDLE, or the profile's ca_bundle, names a PEM file that replaces the system's certificate authorities.
 // HTTPS_PROXY, HTTP_PROXY and NO_PROXY apply, except to the container and instance metadata services.
@@ -26,13 +32,13 @@
 //
 // Requests are never anonymous. [Open] chooses the first of these sources that is configured:
 //
-//  1. [WithCredentials].
+//  1. [WithCredentials] or [WithCredentialsFunc].
 //  2. AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN.
 //  3. Web identity: AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_ARN and AWS_ROLE_SESSION_NAME. The token is exchanged at
 //     AWS_ENDPOINT_URL_STS, AWS_ENDPOINT_URL, or the region's STS.
 //  4. The keys of the profile AWS_PROFILE, or "default", in AWS_SHARED_CREDENTIALS_FILE and AWS_CONFIG_FILE, or
 //     ~/.aws/credentials and ~/.aws/config. They are reloaded every five minutes. Profiles that use role_arn,
-//     credential_process or single sign-on are rejected.
+//     credential_process or single sign-on are rejected; use [WithCredentialsFunc] with the AWS SDK.
 //  5. Container credentials: AWS_CONTAINER_CREDENTIALS_RELATIVE_URI or AWS_CONTAINER_CREDENTIALS_FULL_URI, with
 //     AWS_CONTAINER_AUTHORIZATION_TOKEN or AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE.
 //  6. The EC2 instance metadata service, only on request. AWS_EC2_METADATA_SERVICE_ENDPOINT and

@@ -56,6 +56,8 @@ func (b *Bucket) responseError(op string, resp minio.ErrorResponse) error {
 		return fs.ErrNotExist
 	case resp.StatusCode == http.StatusPreconditionFailed && op == opCreate:
 		return fs.ErrExist
+	case resp.StatusCode == http.StatusNotImplemented && op == opCreate && b.location.encryption.algorithm != "":
+		return fmt.Errorf("%w: the store does not support the server-side encryption that the URL requests, or conditional writes: %w", errors.ErrUnsupported, err)
 	case resp.StatusCode == http.StatusNotImplemented && op == opCreate:
 		return fmt.Errorf("%w: the store does not support conditional writes (If-None-Match), which leat needs: %w", errors.ErrUnsupported, err)
 	case resp.Region != "" && resp.Region != b.region:

@@ -23,6 +23,7 @@ type location struct {
 	endpoint, region string // empty unless the URL has them
 	lookup           minio.BucketLookupType
 	instanceMetadata bool
+	encryption       encryption
 }
 
 // parseLocation never quotes its input, which may contain a misplaced secret.
@@ -74,8 +75,12 @@ func (l *location) parseQuery(rawQuery string) error {
 			}
 		case "instance-metadata":
 			l.instanceMetadata, err = strconv.ParseBool(value)
+		case "sse":
+			l.encryption.algorithm = value
+		case "sse-kms-key-id":
+			l.encryption.keyID = value
 		default:
-			return errors.New("the URL has a parameter other than endpoint, region, path-style and instance-metadata")
+			return errors.New("the URL has a parameter other than endpoint, region, path-style, instance-metadata, sse and sse-kms-key-id")
 		}
 		if err != nil {
 			return fmt.Errorf("the URL's parameter %s is neither true nor false", key)
@@ -85,7 +90,8 @@ func (l *location) parseQuery(rawQuery string) error {
 			return fmt.Errorf("the URL's parameter %s needs exactly one value", key)
 		}
 	}
-	return nil
+	l.encryption = l.encryption.withDefaults()
+	return l.encryption.validate()
 }
 
 // resolve returns the endpoint and region, from the URL or else from the environment.

@@ -24,11 +24,15 @@ func TestOpenRejectsURL(t *testing.T) {
 		"s3://leat?hidden":              "other than",
 		"s3://leat?path-style=hidden":   "neither true nor false",
 		"s3://leat?region=a&region=b":   "one value",
+		"s3://leat?sse=hidden":          "aws:kms",
+		"s3://leat?sse-kms-key-id=":     "one value",
 		"s3://leat?endpoint=":           "one value",
 		"s3://leat?region=hidden/":      "region",
 		"s3://leat?endpoint=hidden:900": "https://host",
 
 		"s3://leat?endpoint=http://a:hidden%40127.0.0.1": "https://host",
+		"s3://leat?sse=AES256&sse-kms-key-id=hidden":     "does not apply",
+		"s3://leat?sse-kms-key-id=hidden%0A":             "alias or ARN",
 		"s3://leat?endpoint=http://127.0.0.1/hidden":     "https://host",
 	} {
 		_, err := Open(url, WithCredentials(keyID, secret, ""))

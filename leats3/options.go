@@ -1,7 +1,9 @@
 package leats3
 
 import (
+	"context"
 	"net/http"
+	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
@@ -10,7 +12,7 @@ import (
 type Option func(*options)
 
 type options struct {
-	keys             *credentials.Value
+	source           func() (source, error) // nil leaves the choice to the environment
 	transport        http.RoundTripper
 	instanceMetadata bool
 }
@@ -19,8 +21,31 @@ type options struct {
 // unless the keys are temporary.
 func WithCredentials(accessKeyID, secretAccessKey, sessionToken string) Option {
 	return func(o *options) {
-		o.keys = &credentials.Value{AccessKeyID: accessKeyID, SecretAccessKey: secretAccessKey, SessionToken: sessionToken}
+		keys := credentials.Value{AccessKeyID: accessKeyID, SecretAccessKey: secretAccessKey, SessionToken: sessionToken}
+		o.source = func() (source, error) { return fixedKeys(keys, "WithCredentials") }
 	}
+}
+
+// Credentials are the keys that sign requests.
+type Credentials struct {
+	AccessKeyID     string
+	SecretAccessKey string
+	SessionToken    string    // empty unless the keys are temporary
+	Expires         time.Time // zero if the keys do not expire
+}
+
+// WithCredentialsFunc takes credentials from get instead of the environment, for example from the AWS SDK, which
+// supports roles and single sign-on. Of this option and [WithCredentials], the last one applies.
+//
+// A request calls get if there are no credentials yet, half of their remaining lifetime has passed (five minutes
+// without Expires), or the store has denied a request. The calls of one Bucket are not concurrent. get must return
+// when its context ends, which is after at most 10 s.
+//
+// If get fails, the previous credentials are used until they expire, and it is called again after 10 s. Without valid
+// credentials, the request fails with the text of the error, which must not contain secrets. The request's error
+// matches fs.ErrPermission if that of get does, which reports a denial instead of an outage.
+func WithCredentialsFunc(get func(context.Context) (Credentials, error)) Option {
+	return func(o *options) { o.source = func() (source, error) { return funcKeys(get) } }
 }
 
 // WithTransport sends the requests to the store and to STS through rt. AWS_CA_BUNDLE and the proxy variables then

@@ -60,8 +60,10 @@ func checkSuccess(req *http.Request, resp *http.Response) error {
 	body, err := peek(resp, errorBytesMax)
 	if err == nil && (len(bytes.TrimSpace(body)) > 0 || len(body) == errorBytesMax) { // a store may send spaces while it works
 		return unexpected(resp.StatusCode, body)
+	} else if err != nil {
+		return err
 	}
-	return err
+	return checkEncrypted(req, resp)
 }
 
 // peek returns up to limit bytes of a body, and leaves them in it.

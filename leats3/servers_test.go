@@ -1,6 +1,7 @@
 package leats3
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -50,8 +51,30 @@ func TestMinIO(t *testing.T) {
 		}
 		require.Equal(t, want, buckettest.Names(t, b, ""))
 	})
+	t.Run("NoKMS", func(t *testing.T) {
+		require.ErrorIs(t, bucket.Put(t.Context(), mustOpen(t, url+"&sse=aws:kms"), "a", nil), errors.ErrUnsupported)
+	})
 	buckettest.Fails(t, t.Context(), mustOpen(t, strings.Replace(url, "?", "-missing?", 1)), bucket.ErrNoBucket)
 	buckettest.Fails(t, t.Context(), mustOpen(t, url, WithCredentials(miniotest.AccessKeyID, "wrong", "")), fs.ErrPermission)
+}
+
+func TestMinIOWithKMS(t *testing.T) {
+	testenv.SoakOnly(t, "runs MinIO")
+	if program, err := exec.LookPath("minio"); err == nil { // miniotest passes no variables on
+		dir := t.TempDir()
+		script := fmt.Appendf(nil, "#!/bin/sh\nMINIO_KMS_SECRET_KEY=leat:%s= exec %q \"$@\"\n", strings.Repeat("A", 43), program)
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "minio"), script, 0o700))
+		t.Setenv("PATH", dir+string(os.PathListSeparator)+os.Getenv("PATH"))
+	}
+	url := miniotest.Start(t)
+	for name, query := range map[string]string{"S3": "&sse=AES256", "KMS": "&sse=aws:kms", "Key": "&sse-kms-key-id=leat"} {
+		t.Run(name, func(t *testing.T) {
+			buckettest.Run(t, func(t *testing.T) bucket.Bucket {
+				return mustOpen(t, strings.Replace(url, "?", "/"+t.Name()+"?", 1)+query)
+			})
+		})
+	}
+	require.Error(t, bucket.Put(t.Context(), mustOpen(t, url+"&sse-kms-key-id=other"), "a", nil))
 }
 
 // TestGarageOverwrites shows why leat tests a store before it relies on conditional writes: Garage ignores the
