@@ -28,8 +28,9 @@ import (
 
 func TestMain(m *testing.M) { testenv.Main(m) }
 
+// open returns a client whose timeout only catches a hang.
 func open(t testing.TB, url string, opts ...Option) *Registry {
-	r, err := Open(url, opts...)
+	r, err := Open(url, append(opts, WithTimeout(5*time.Minute))...)
 	require.NoError(t, err)
 	t.Cleanup(r.Close)
 	return r
@@ -194,6 +195,9 @@ func TestSilentRegistryCostsOneTimeout(t *testing.T) {
 			}
 			serving("", `"int"`)(w, r)
 		})
+		plain, err := Open("http://127.0.0.1")
+		require.NoError(t, err)
+		r.client.timeout = plain.client.timeout
 		decode := func(ctx context.Context, id int32) error {
 			_, err := r.Decode(ctx, id, []byte{2})
 			return err
