@@ -25,7 +25,8 @@ type conn struct {
 	r *bufio.Reader // reads from c
 	w *bufio.Writer // writes to c; nil for plain TCP, which supports vectored writes
 
-	received  func()        // see observer; may be nil
+	// observe, if not nil, is the result of observer.Observe.
+	observe   func(received, sent int64)
 	sendGrace time.Duration // extends the timeout of send
 
 	bufs   net.Buffers // scratch space for send
@@ -61,8 +62,8 @@ func (c *conn) secure(ctx context.Context, config func() (*tls.Config, error), w
 // Read is the source of c.r.
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.c.Read(p)
-	if n > 0 && c.received != nil {
-		c.received()
+	if n > 0 && c.observe != nil {
+		c.observe(int64(n), 0)
 	}
 	return n, err
 }
@@ -87,6 +88,9 @@ func (c *conn) send(t frameType, parts ...[]byte) error {
 	var size int64
 	for _, p := range parts {
 		size += int64(len(p))
+	}
+	if c.observe != nil {
+		c.observe(0, size)
 	}
 	if err := c.c.SetWriteDeadline(time.Now().Add(c.t.timeouts.of(size) + c.sendGrace)); err != nil {
 		return err

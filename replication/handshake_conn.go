@@ -138,8 +138,8 @@ func (c *conn) serverHandshake() (hello, error) {
 // handshake, because seal selects connections by their purpose.
 func (t *Transport) finishHandshake(c *conn, p purpose) error {
 	if o, ok := t.cfg.Network.(observer); ok && c.peer.ClusterID == t.ClusterID() {
-		c.received = o.Observe(c.peer.Node)
-		c.received()
+		c.observe = o.Observe(c.peer.Node)
+		c.observe(1, 0) // the handshake
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

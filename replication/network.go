@@ -17,10 +17,16 @@ type Network interface {
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// observer is a Network that wants to know which peers' bytes arrive.
+// observer is a Network that wants to know the bytes that are exchanged with each peer.
 type observer interface {
-	// Observe returns the function to call after each read from a peer.
-	Observe(base.NodeID) (received func())
+	// Observe returns the function to call for each read from a peer, and each write to it.
+	Observe(base.NodeID) func(received, sent int64)
+}
+
+// filter is a Network that wants some Raft messages to be dropped.
+type filter interface {
+	// Ignores reports whether to drop a peer's messages to a shard. It must not block.
+	Ignores(base.NodeID, base.ShardID) bool
 }
 
 // TCP is the operating system's Network.

@@ -274,6 +274,9 @@ func (c *conn) serveMessages() error {
 		if err != nil {
 			return err
 		}
+		if f, ok := c.t.cfg.Network.(filter); ok {
+			messages = slices.DeleteFunc(messages, func(m pb.Message) bool { return f.Ignores(c.peer.Node, base.ShardID(m.ShardID)) })
+		}
 		r := c.t.raft.Load()
 		if r == nil {
 			return ErrClosed

@@ -9,26 +9,48 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// Traffic is the transport's Network, and records when bytes last arrived from each node of the cluster. It is safe
-// for concurrent use.
+// Traffic is the transport's Network. It records the bytes that are exchanged with each node of the cluster, and drops
+// the Raft messages of leaders that are being replaced. It is safe for concurrent use.
 type Traffic struct {
 	replication.Network
-	began time.Time
-	last  sync.Map // from base.NodeID to *atomic.Int64, the time since began
+	began   time.Time
+	peers   sync.Map // from base.NodeID to *peerTraffic
+	ignored atomic.Pointer[map[base.ShardID]base.NodeID]
 }
 
-// Observe is called by the transport for each connection, and received after each read.
-func (t *Traffic) Observe(node base.NodeID) (received func()) {
-	last := t.lastOf(node)
-	return func() { last.Store(int64(time.Since(t.began))) }
+type peerTraffic struct {
+	last    atomic.Int64 // the time of the last read, since Traffic.began
+	surplus atomic.Int64
+}
+
+// Observe is called by the transport for each connection, and its result for each read and write.
+func (t *Traffic) Observe(node base.NodeID) func(received, sent int64) {
+	p := t.of(node)
+	return func(received, sent int64) {
+		if p.surplus.Add(sent - received); received > 0 {
+			p.last.Store(int64(time.Since(t.began)))
+		}
+	}
 }
 
 // Silence returns for how long nothing has arrived from a node.
 func (t *Traffic) Silence(node base.NodeID) time.Duration {
-	return time.Since(t.began) - time.Duration(t.lastOf(node).Load())
+	return time.Since(t.began) - time.Duration(t.of(node).last.Load())
 }
 
-func (t *Traffic) lastOf(node base.NodeID) *atomic.Int64 {
-	last, _ := t.last.LoadOrStore(node, new(atomic.Int64))
-	return last.(*atomic.Int64)
+// Surplus returns the bytes that were sent to a node, less those that were received from it.
+func (t *Traffic) Surplus(node base.NodeID) int64 { return t.of(node).surplus.Load() }
+
+// Ignore drops the Raft messages of one node for each of the shards, until the next call. It retains the map.
+func (t *Traffic) Ignore(nodes map[base.ShardID]base.NodeID) { t.ignored.Store(&nodes) }
+
+// Ignores is called by the transport for each Raft message.
+func (t *Traffic) Ignores(node base.NodeID, shard base.ShardID) bool {
+	nodes := t.ignored.Load()
+	return nodes != nil && node != 0 && (*nodes)[shard] == node
+}
+
+func (t *Traffic) of(node base.NodeID) *peerTraffic {
+	p, _ := t.peers.LoadOrStore(node, new(peerTraffic))
+	return p.(*peerTraffic)
 }

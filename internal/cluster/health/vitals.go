@@ -95,6 +95,8 @@ func (n vitalsNode) RoundTrip() time.Duration { return n.links.RoundTrip() }
 
 func (n vitalsNode) Unsteady() []base.NodeID { return n.links.Unsteady() }
 
+func (n vitalsNode) Congested() []base.NodeID { return n.links.Congested() }
+
 func (n vitalsNode) Writes() *base.Meter { return n.core.Store.LogSyncs() }
 
 // Sync spares a full disk, whose last space the probes would use up.

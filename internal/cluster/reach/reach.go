@@ -4,7 +4,7 @@
 // write to that leader nor send it transaction markers, which blocks rows and consumers on all nodes. Leaders
 // therefore move to the nodes with the fewest cut links.
 //
-// Its probes also give the health signal each node's round trip, and the peers with unsteady contact.
+// Its probes also give the health signal each node's round trip, and the peers with unsteady contact or a congested link.
 //
 // The result is advisory. Nodes may briefly disagree about it, and no guarantee depends on it.
 package reach
@@ -65,11 +65,13 @@ type Prober struct {
 	mu           sync.Mutex
 	cut          map[link]time.Time // when each finding expires
 	broken, late []base.NodeID      // see Unsteady
+	// surplus has the Traffic.Surplus with each peer before the last probe that did not time out.
+	surplus map[base.NodeID]int64
 }
 
 // New returns a Prober, and registers the call that it serves.
 func New(c *core.Core) *Prober {
-	p := &Prober{core: c, interval: max(probeTimeout, c.Config.HeartbeatInterval), cut: make(map[link]time.Time)}
+	p := &Prober{core: c, interval: max(probeTimeout, c.Config.HeartbeatInterval), cut: make(map[link]time.Time), surplus: make(map[base.NodeID]int64)}
 	c.Handle(rpc.KindReach, rpc.ToMembers, rpc.JSONHandler(p.serve))
 	return p
 }
@@ -130,9 +132,10 @@ func (p *Prober) round(ctx context.Context) {
 	}
 	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
 	began, errs := time.Now(), make([]error, len(peers))
-	took := make([]time.Duration, len(peers))
+	took, surplus := make([]time.Duration, len(peers)), make([]int64, len(peers))
 	fanout.Each(len(peers), func(i int) {
 		sent := time.Now()
+		surplus[i] = p.core.Traffic.Surplus(peers[i])
 		if _, errs[i] = p.ask(ctx, peers[i], 0); errs[i] == nil {
 			took[i] = max(time.Since(sent), 1)
 		}
@@ -145,6 +148,11 @@ func (p *Prober) round(ctx context.Context) {
 	}
 	p.update(func(now time.Time) {
 		p.late = late
+		for i, err := range errs {
+			if !errors.Is(err, context.DeadlineExceeded) {
+				p.surplus[peers[i]] = surplus[i]
+			}
+		}
 		maps.DeleteFunc(p.cut, func(_ link, until time.Time) bool { return now.After(until) })
 	})
 	for i, err := range errs {

@@ -46,6 +46,8 @@ type Status struct {
 	Distant   bool          `json:"distant,omitempty"`
 	// PoorContacts lists the peers with which the node's contact keeps being unsteady.
 	PoorContacts []base.NodeID `json:"poor_contacts,omitempty"`
+	// Congested lists the peers whose link keeps being too thin for what the node sends.
+	Congested []base.NodeID `json:"congested,omitempty"`
 	// Sick holds the node's own verdicts, and none that it has received.
 	Sick map[base.NodeID]Symptom `json:"sick,omitempty"`
 	// Recovering lists the nodes in Sick that only wait for the end of their backoff.
@@ -69,6 +71,7 @@ type sample struct {
 	scheduling time.Duration
 	roundTrip  time.Duration
 	unsteady   []base.NodeID
+	congested  []base.NodeID
 	behind     Symptom // Lagging, FullDisk or ""
 }
 
@@ -111,6 +114,7 @@ type peer struct {
 	outages    int
 	lastOutage time.Time
 	contact    score // of samples in which it was unsteady
+	congestion score // of samples in which its link was congested
 	verdict          // Flapping or PoorContact
 }
 
@@ -176,6 +180,7 @@ func (j *judge) observe(s sample, now time.Time) {
 	j.slowDisk = j.diskScore == scoreMax || j.slowDisk && j.diskScore > 0
 	j.observeDistance(s.roundTrip, now)
 	j.observeContact(s.unsteady, now)
+	j.observeCongestion(s.congested, now)
 	symptom := j.compare(s, now)
 	if j.score.add(symptom != "", symptomDecay); j.score == scoreMax {
 		j.fail(symptom, now)
@@ -241,7 +246,7 @@ func (j *judge) needsProbes(now time.Time) bool {
 func (j *judge) status(now time.Time) Status {
 	s := Status{Node: j.self, Suspicious: j.suspicious(now), Behind: j.last.behind != "", Sick: j.verdicts(now), Relayed: j.declared(now)}
 	s.RoundTrip, s.Distant, s.PoorContacts = j.last.roundTrip, j.distance.running(now), j.poorContacts()
-	s.Recovering = j.recovering(now)
+	s.Recovering, s.Congested = j.recovering(now), j.congested()
 	if len(j.delays) > 0 {
 		s.Measured, s.Delay = true, slices.Max(j.delays)
 	}

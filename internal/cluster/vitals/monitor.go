@@ -36,6 +36,8 @@ type Node interface {
 	// Unsteady returns the running peers with which a connection has broken since the last call, or calls time out.
 	// It does not block.
 	Unsteady() []base.NodeID
+	// Congested returns the peers whose link does not carry in time what this node sends. It does not block.
+	Congested() []base.NodeID
 	// Writes returns the meter of the Raft log's fsyncs.
 	Writes() *base.Meter
 	// Sync performs one fsync.
@@ -115,6 +117,7 @@ func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announc
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	s := sample{scheduling: scheduling, behind: m.o.Node.Behind(ctx), roundTrip: m.o.Node.RoundTrip(), unsteady: m.o.Node.Unsteady()}
+	s.congested = m.o.Node.Congested()
 	s.writes, _ = m.o.Node.Writes().Take()
 	s.fsync, s.probed = m.probes.Take()
 	m.update(func(j *judge, now time.Time) {
@@ -127,7 +130,7 @@ func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announc
 			m.probed = now
 			base.Signal(m.probeNow)
 		}
-		news := j.suspicious(now) || len(j.verdicts(now))+len(j.declared(now))+len(j.poorContacts()) > 0 || s.roundTrip >= slowMin || j.distance.running(now)
+		news := j.suspicious(now) || len(j.verdicts(now))+len(j.declared(now))+len(j.poorContacts())+len(j.congested()) > 0 || s.roundTrip >= slowMin || j.distance.running(now)
 		announce, m.announced = news || m.announced, news
 	})
 	return announce

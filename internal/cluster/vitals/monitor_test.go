@@ -67,6 +67,8 @@ func (n *fakeNode) Behind(context.Context) Symptom {
 
 func (n *fakeNode) RoundTrip() time.Duration { return time.Duration(n.roundTrip.Load()) }
 
+func (n *fakeNode) Congested() []base.NodeID { return nil }
+
 func (n *fakeNode) Unsteady() []base.NodeID {
 	return *cmp.Or(n.unsteady.Load(), new([]base.NodeID))
 }
