@@ -160,8 +160,13 @@ func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeo
 				continue
 			}
 		}
+		from := updates.NodeOfUpdater(a.Updater)
+		if err := br.admission.AdmitTransaction(from); err != nil {
+			a.Err = &kafka.Error{Code: kafka.NotEnoughReplicas, Text: err.Error()} // the sender retries
+			continue
+		}
 		if a.Update != nil {
-			if a.Err = br.core.KafkaError(p.Shard(), br.admission.AdmitUpdate(updates.NodeOfUpdater(a.Updater), p, a.Update, a.Batch)); a.Err != nil {
+			if a.Err = br.core.KafkaError(p.Shard(), br.admission.AdmitUpdate(from, p, a.Update, a.Batch)); a.Err != nil {
 				continue
 			}
 		}

@@ -57,7 +57,7 @@ func (mon *Monitor) Start(local func(context.Context, HeartbeatRequest) (Heartbe
 	mon.tasks.Go(mon.announceLeaders)
 	mon.tasks.Go(mon.links.Run)
 	mon.tasks.Go(mon.runVitals)
-	mon.tasks.Go(mon.deposeLeaders)
+	mon.tasks.Go(mon.shunLateNodes)
 }
 
 // Elected makes the other nodes learn promptly that this node leads another shard. It does not block.

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/routing"
+	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/share"
@@ -56,7 +58,11 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 	local := h.manager.Local(share.Replica{Group: group, Topic: p.Topic.Name, Partition: p.Number, Records: records, Backend: backend})
 	switch req.Op {
 	case exchange:
-		reply.result, err = exchangeAt(ctx, local, share.Request{Request: req.Request, Acks: req.Acks, Independent: req.Independent, Leave: req.Leave, Notify: req.notify})
+		r := share.Request{Request: req.Request, Acks: req.Acks, Independent: req.Independent, Leave: req.Leave, Notify: req.notify}
+		if node, _ := coordinator.NodeOfMember(r.Member.ID); r.MaxRecords > 0 && r.Member.Embedded && h.core.Traffic.Shuns(node) {
+			return exchangeWithoutJobs(ctx, local, r)
+		}
+		reply.result, err = exchangeAt(ctx, local, r)
 	case hold:
 		if reply.Hold, err = local.Hold(ctx, req.Request.Member, req.Owner, req.Acks); err == nil {
 			err = backend.checkHold(reply.Hold)
@@ -73,6 +79,16 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 		err = fmt.Errorf("operation %q on a share partition is not supported by this version", req.Op)
 	}
 	return reply, err
+}
+
+// exchangeWithoutJobs applies a worker's acknowledgements, and makes it ask for jobs again after a pause.
+func exchangeWithoutJobs(ctx context.Context, local *share.Local, r share.Request) (reply shareReply, err error) {
+	r.MaxRecords, r.Notify = 0, nil
+	if reply.result, err = exchangeAt(ctx, local, r); err != nil {
+		return reply, err
+	}
+	reply.result.More = true
+	return reply, base.Sleep(ctx, base.SystemClock{}, sickDelay)
 }
 
 // exchangeAt is Exchange, but recreates a worker's share partition if a quorum loss has erased it. A

@@ -25,13 +25,21 @@ func (p *Prober) Unsteady() []base.NodeID {
 	return slices.DeleteFunc(nodes, p.isSilent)
 }
 
-// Congested returns the peers whose last probe has timed out behind this node's own data: they are not cut off, and
-// have since been sent more than they have sent. Probes fail on both ends of such a link, but only one finds this.
-func (p *Prober) Congested() []base.NodeID {
+// Late returns the peers whose last probe has timed out, although bytes arrive from them and they have no cut link.
+func (p *Prober) Late() []base.NodeID {
 	p.mu.Lock()
-	nodes := slices.DeleteFunc(slices.Clone(p.late), func(node base.NodeID) bool { return p.core.Traffic.Surplus(node) <= p.surplus[node] })
+	nodes := slices.Clone(p.late)
 	p.mu.Unlock()
 	return slices.DeleteFunc(nodes, func(node base.NodeID) bool { return p.Cuts(node) > 0 })
+}
+
+// Congested returns the peers that are Late behind this node's own data: they have since been sent more than they have
+// sent. Probes time out on both ends of such a link, but only one finds this.
+func (p *Prober) Congested() []base.NodeID {
+	nodes := p.Late()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.DeleteFunc(nodes, func(node base.NodeID) bool { return p.core.Traffic.Surplus(node) <= p.surplus[node] })
 }
 
 // isSilent reports whether nothing has arrived from a node for as long as a probe takes to time out.

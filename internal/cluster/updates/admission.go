@@ -80,6 +80,15 @@ func (ad *Admission) checkTurn(from base.NodeID, in base.PartitionID, reads *sto
 	return nil
 }
 
+// AdmitTransaction is the leader's check of a node that writes in an update's transaction. Until that ends, it blocks its
+// rows and the readers of committed records.
+func (ad *Admission) AdmitTransaction(from base.NodeID) error {
+	if ad.core.Traffic.Shuns(from) {
+		return fmt.Errorf("node %d has poor contact with node %d, and could not end its transaction in time", from, ad.core.Self)
+	}
+	return nil
+}
+
 // AdmitUpdate is the leader's check of a node's update before it proposes it. in is nil until the replica
 // exists, and reads is nil unless the batch is an update of a table.
 func (ad *Admission) AdmitUpdate(from base.NodeID, in *store.Partition, reads *store.UpdateConditions, batch []byte) error {

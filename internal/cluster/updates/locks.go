@@ -44,6 +44,9 @@ func (cm *Committer) lockHere(ctx context.Context, p *core.Partition, req lockRe
 	if stored == nil || at.Node != cm.core.Self {
 		return cm.core.NotLeader(p.Shard)
 	}
+	if err := cm.admission.AdmitTransaction(req.Node); err != nil {
+		return &engine.LeaderError{Topic: p.Topic.Name, Partition: p.Number, Rule: "did not lock the rows", Err: err}
+	}
 	if err := cm.admission.AdmitUpdate(req.Node, stored, conditions, nil); err != nil {
 		return err
 	}

@@ -31,6 +31,7 @@ type fault struct {
 	bound      time.Duration
 	normal     time.Duration // if not normalLatency
 	secondNode bool
+	queues     bool // the simulated links hold bytes, which they would deliver at the old rate even after the repair
 	begin      func(s *service, lasts context.Context, a, b, c int)
 }
 
@@ -45,8 +46,9 @@ var faults = []fault{
 	{name: "no-peers", bound: 15 * time.Second, begin: func(s *service, _ context.Context, a, b, c int) { s.c.Partition([]int{a}, []int{b, c}) }},
 	{name: "cut-link", bound: 15 * time.Second, secondNode: true, begin: func(s *service, _ context.Context, a, b, _ int) { s.c.Cut(a, b) }},
 	{name: "one-way-link", bound: 15 * time.Second, secondNode: true, begin: func(s *service, _ context.Context, a, b, _ int) { s.c.CutOneWay(a, b) }},
-	// The node's running jobs wait for their locks, and each of its transactions can hold the shared row until it times out.
-	{name: "thin-links", bound: 45 * time.Second, normal: 12 * time.Second, begin: links(leattest.Link{Latency: time.Millisecond, BytesPerSecond: 64e3 / 8})},
+	// The links take a while to fill, and the jobs that the node has acquired by then wait 30 s for their locks.
+	{name: "thin-links", bound: 75 * time.Second, queues: true, begin: links(leattest.Link{Latency: time.Millisecond, BytesPerSecond: 32e3 / 8})},
+	// Each of the node's transactions can hold the shared row until it times out.
 	{name: "breaking-links", bound: 45 * time.Second, normal: 12 * time.Second, begin: links(leattest.Link{Latency: time.Millisecond, BreakChance: 0.05})},
 	{name: "flapping", bound: 30 * time.Second, begin: func(s *service, lasts context.Context, a, _, _ int) { // five outages
 		s.repeat(4*time.Second, func(int) {
@@ -118,6 +120,9 @@ func (f fault) run(t *testing.T, a int) {
 
 	s.c.Heal()
 	s.c.SlowAll(lan)
+	if f.queues {
+		s.c.ResetConnections()
+	}
 	for node := 1; node <= 3; node++ {
 		s.c.RepairDisk(node)
 	}

@@ -5,12 +5,15 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -45,6 +48,50 @@ func TestLeaderBehindCongestedLinksIsReplaced(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLateNodeTakesNoLocks(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		l := c.Node(c.third)
+		_, err := l.CreateTopic(c.ctx, "spread", leat.TopicConfig{Partitions: 3, Spread: true}) // Raft uses every link
+		require.NoError(t, err)
+		rows, err := l.Table(c.ctx, "rows")
+		require.NoError(t, err)
+		w, err := l.NewWorker(c.ctx, "q", []string{"in"})
+		require.NoError(t, err)
+		time.Sleep(5 * time.Second)
+		for _, peer := range []int{c.leader, c.second} {
+			c.Slow(c.third, peer, leattest.Link{Latency: 1100 * time.Millisecond})
+		}
+		c.await(time.Minute, "the verdict", func() bool { return strings.Contains(c.alerts(c.second), "is sick") })
+		time.Sleep(10 * time.Second)
+
+		var done atomic.Int32
+		c.tasks.Go(func() {
+			assert.NoError(t, l.Update(c.ctx, func(tx *leat.Tx) error {
+				for key := range 9 { // in several shards
+					if err := tx.Produce(leat.Record{Topic: "spread", Key: []byte{byte(key)}}); err != nil {
+						return err
+					}
+				}
+				return tx.Put(rows, []byte("k"), []byte("late"))
+			}))
+			done.Add(1)
+		})
+		fixture.Produce(t, c.Node(c.second), "in", 0, "job")
+		c.tasks.Go(func() {
+			_, err := w.Take(c.ctx, 1)
+			assert.NoError(t, err)
+			done.Add(1)
+		})
+		for range 40 {
+			time.Sleep(time.Second)
+			require.Less(t, c.update(c.second), time.Second)
+		}
+		require.Zero(t, done.Load())
+		c.Fast()
+		c.await(time.Minute, "the update and the job", func() bool { return done.Load() == 2 })
+	})
 }
 
 func TestPartitionsLeaveANodeWithPoorContact(t *testing.T) {
