@@ -226,6 +226,15 @@ func (c *Console) changeACLs(ctx context.Context, client *kgo.Client, w http.Res
 		if err != nil {
 			return err
 		}
+		if old != nil { // untouched fields keep their spaces, and a principal that is not a user
+			was := newRuleLine(old)
+			if f.Get("user") == was.User {
+				rule.User, rule.NotUser = old.User, old.NotUser
+			}
+			if f.Get("kind") == was.Kind() && f.Get("name") == was.Name() {
+				rule.Resource = old.Resource
+			}
+		}
 		errs, err := accessadmin.AddRules(ctx, client, rule)
 		if err = c.explainDenied(errors.Join(append(errs, err)...), alter); err != nil {
 			return changeError("Adding the ACL", err, "")

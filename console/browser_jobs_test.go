@@ -3,6 +3,8 @@ package console_test
 import (
 	"errors"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,12 +31,13 @@ func browseJobs(t *testing.T, b *browser, pictures string) {
 
 	for scheme, width := range map[string]int{"light": 1280, "dark": 390} {
 		b.size(width, 800, scheme)
-		for _, page := range []string{"queues", "queue?name=mailer", "jobs?name=mailer", "jobs?name=mailer&state=blocked", "schedules", "schedules?name=weekly+digest"} {
+		for _, page := range []string{"", "queues", "queue?name=mailer", "jobs?name=mailer", "jobs?name=mailer&state=blocked", "schedules", "schedules?name=weekly+digest"} {
 			b.open(base + page)
 			require.LessOrEqual(t, b.number("document.documentElement.scrollWidth"), width, "%s is wider than the window", page)
 			require.Equal(t, "", b.eval(nameless), page)
 		}
 	}
+	browseCrowdedJobs(t, b)
 	b.size(1400, 600, "light")
 	b.open(base + "schedules?name=weekly+digest")
 	b.screenshot(filepath.Join(pictures, "schedules.png"))
@@ -48,4 +51,25 @@ func browseJobs(t *testing.T, b *browser, pictures string) {
 	b.navigating(func() { b.eval(`document.querySelector("[aria-label='Run mails:0:1 now']").click()`) })
 	require.Contains(t, b.text("main"), "which was retrying, is ready to run")
 	require.Empty(t, b.takeErrors())
+}
+
+// Long errors and values must not squeeze an id or a short key onto two lines.
+func browseCrowdedJobs(t *testing.T, b *browser) {
+	log, ctx, long := leattest.New(t), t.Context(), strings.Repeat("the mailbox is full ", 20)
+	makeTopic(t, log, "deliveries", 1)
+	require.NoError(t, log.Update(ctx, func(tx *leat.Tx) error {
+		return tx.Produce(slices.Repeat([]leat.Record{{Topic: "deliveries", Key: []byte("globex"), Value: []byte(long)}}, 11)...)
+	}))
+	w, err := log.NewWorker(ctx, "hooks", []string{"deliveries"})
+	require.NoError(t, err)
+	jobs, err := w.Take(ctx, 11)
+	require.NoError(t, err)
+	require.NoError(t, w.Finish(ctx, leat.RetryAfter(time.Hour, errors.New(long)), jobs...))
+	b.size(1280, 800, "light")
+	b.open(visit(t, "/", newConsole(t, log)).base + "jobs?name=hooks")
+	require.Equal(t, 22, b.number(`[...document.querySelectorAll("#jobs td:first-child, #jobs td[data-name=key]")].map(cell => {
+		const text = document.createRange();
+		text.selectNodeContents(document.createTreeWalker(cell, NodeFilter.SHOW_TEXT).nextNode());
+		return text.getClientRects().length;
+	}).reduce((a, b) => a + b)`), "the lines of 11 ids and 11 keys")
 }

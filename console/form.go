@@ -153,7 +153,7 @@ func (c *Console) submit(w http.ResponseWriter, r *http.Request, page string, se
 func (f *form) entered() map[string]typed {
 	fields := make(map[string]typed)
 	for field := range f.input {
-		if v := f.Value(field, ""); v != "" && !slices.Contains([]string{"action", "rule", "had", "search"}, field) {
+		if v := f.Value(field, ""); v != "" && !slices.Contains([]string{"action", "rule", "had", "search", "empty-key", "null-value"}, field) {
 			fields[field] = v
 		}
 	}

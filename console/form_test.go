@@ -1,18 +1,22 @@
 package console_test
 
 import (
+	"fmt"
 	"html"
 	"net/http"
 	"net/url"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/console"
+	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -24,11 +28,21 @@ var (
 	faultPattern   = regexp.MustCompile(`id="form-error" role="alert">[^<]+</span><\w+[^>]* name="([^"]*)"[^>]* aria-invalid="true" aria-describedby="form-error" autofocus`)
 )
 
+// inputOf returns the values of a form's controls, except for the lists without a selected option.
+func inputOf(form string) url.Values {
+	input := make(url.Values)
+	for _, control := range controlPattern.FindAllString(form, -1) {
+		if v := valuePattern.FindStringSubmatch(control); v != nil && strings.Contains(control, "checkbox") == strings.Contains(control, " checked") {
+			input.Set(namePattern.FindStringSubmatch(control)[1], html.UnescapeString(strings.Join(v[1:], "")))
+		}
+	}
+	return input
+}
+
 // failedForm returns the input of the form that shows an error, and the field that has the error.
 func failedForm(t *testing.T, page string) (input url.Values, field string) {
 	t.Helper()
 	require.Equal(t, 1, strings.Count(page, `id="form-error"`), words(page))
-	input = make(url.Values)
 	for _, m := range formPattern.FindAllStringSubmatch(page, -1) {
 		if !strings.Contains(m[0], `id="form-error"`) {
 			continue
@@ -36,16 +50,67 @@ func failedForm(t *testing.T, page string) (input url.Values, field string) {
 		if m[1] != "" {
 			require.Contains(t, m[1], " open>")
 		}
-		for _, control := range controlPattern.FindAllString(m[0], -1) {
-			if v := valuePattern.FindStringSubmatch(control); v != nil && strings.Contains(control, "checkbox") == strings.Contains(control, " checked") {
-				input.Set(namePattern.FindStringSubmatch(control)[1], html.UnescapeString(strings.Join(v[1:], "")))
-			}
-		}
+		input = inputOf(m[0])
 		if at := faultPattern.FindStringSubmatch(m[0]); at != nil {
 			field = at[1]
 		}
 	}
 	return input, field
+}
+
+func TestUnchangedFormChangesNothing(t *testing.T) {
+	log, ctx := leattest.New(t), t.Context()
+	makeTopic(t, log, "t", 1)
+	for i, record := range [][2][]byte{{nil, nil}, {{}, {}}, {nil, {}}, {[]byte(" k"), []byte(`"<v>" `)}} {
+		s := leat.Schedule{Name: fmt.Sprint(" s", i), Cron: " 0  9 * * 5L", TimeZone: "UTC", Topic: "t", Key: record[0], Value: record[1]}
+		if i%2 == 1 {
+			s.Cron, s.TimeZone, s.Every, s.CatchUp = "", "", 1000*time.Hour+time.Millisecond, true
+		}
+		require.NoError(t, log.SetSchedule(ctx, s))
+	}
+	client := kadm.NewClient(kafkatest.Client(t, leattest.ServeKafka(t, log, leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, SuperUsers: []string{"ANONYMOUS"}}))))
+	for _, acl := range []*kadm.ACLBuilder{
+		kadm.NewACLs().Topics("t").Allow("User:ada").Operations(kadm.OpRead, kadm.OpAll).ResourcePatternType(kadm.ACLPatternLiteral),
+		kadm.NewACLs().Groups(" a b").Deny("User:CN=bob, O=x").DenyHosts("192.0.2.1").Operations(kadm.OpDescribe).ResourcePatternType(kadm.ACLPatternPrefixed),
+		kadm.NewACLs().Clusters().Allow("User:*", "Group:ops").Operations(kadm.OpIdempotentWrite).ResourcePatternType(kadm.ACLPatternLiteral),
+	} {
+		created, err := client.CreateACLs(ctx, acl)
+		require.NoError(t, err)
+		require.NoError(t, created[0].Err)
+	}
+	for _, name := range []*string{nil, new("ada"), new(" bob "), new("a\tb")} {
+		altered, err := client.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: kadm.ClientQuotaEntity{{Type: "user", Name: name}},
+			Ops: []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1_234_567_891}, {Key: "request_percentage", Value: 12.345}}}})
+		require.NoError(t, err)
+		require.NoError(t, altered[0].Err)
+	}
+	state := func() (all []any) {
+		schedules, err := log.Schedules(ctx)
+		require.NoError(t, err)
+		for _, s := range schedules {
+			all = append(all, s.Schedule)
+		}
+		quotas, err := client.DescribeClientQuotas(ctx, false, nil)
+		require.NoError(t, err)
+		acls, err := client.DescribeACLs(ctx, kadm.NewACLs().AnyResource().Allow().AllowHosts().Deny().DenyHosts().Operations().ResourcePatternType(kadm.ACLPatternAny))
+		require.NoError(t, err)
+		return append(all, quotas, acls)
+	}
+
+	v, before := visit(t, "/", newConsole(t, log, console.WithSharedTemplates())), state()
+	for list, n := range map[string]int{"schedules": 4, "rights": 5, "quotas": 4} {
+		links := regexp.MustCompile(`href="([^"]*)#\w+"[^>]*>Change<`).FindAllStringSubmatch(v.see(list), -1)
+		require.Len(t, links, n, list)
+		for _, link := range links {
+			form := regexp.MustCompile(`(?s) open><summary>Change.*?<form method="post" action="([^"]*)".*?</form>`).FindStringSubmatch(v.see(html.UnescapeString(link[1])))
+			require.NotNil(t, form, link[1])
+			resp, err := v.client.PostForm(v.base+html.UnescapeString(form[1]), inputOf(form[0]))
+			require.NoError(t, err)
+			status, body, _ := v.read(resp)
+			require.Equal(t, http.StatusOK, status, words(body))
+			require.Equal(t, before, state(), link[1])
+		}
+	}
 }
 
 func TestFormErrorsKeepInput(t *testing.T) {

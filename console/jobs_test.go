@@ -19,6 +19,7 @@ func TestJobActions(t *testing.T) {
 		status, body := v.send(page, "name", "mailer", "action", action, "job", job, "time", time)
 		return status, words(body)
 	}
+	require.Regexp(t, `Queues Name .* Dead letters mailer 1 0 .*2`, words(v.see("")))
 	v.see(page)
 	_, text := act("run", "mails:0:1", "")
 	require.Contains(t, text, "The dead letter of offset 1 in partition 0 was redriven.")

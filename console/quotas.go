@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -76,9 +75,9 @@ func newQuotaLine(q *kadm.DescribedClientQuota) quotaLine {
 }
 
 // quotaEntity returns the entity that a form names.
-func quotaEntity(f url.Values) (e kadm.ClientQuotaEntity, err error) {
+func quotaEntity(r *http.Request) (e kadm.ClientQuotaEntity, err error) {
 	for _, part := range []struct{ field, kind string }{{"user", access.QuotaUser}, {"client", access.QuotaClient}, {"address", access.QuotaIP}} {
-		switch name := strings.TrimSpace(f.Get(part.field)); name {
+		switch name := trimmed(r, part.field); name {
 		case "":
 		case "*":
 			e = append(e, kadm.ClientQuotaEntityComponent{Type: part.kind})
@@ -121,7 +120,7 @@ func (c *Console) quotas(ctx context.Context, client *kgo.Client, w http.Respons
 
 func (c *Console) changeQuotas(ctx context.Context, client *kgo.Client, w http.ResponseWriter, r *http.Request) error {
 	f := r.PostForm
-	e, err := quotaEntity(f)
+	e, err := quotaEntity(r)
 	if err != nil {
 		return err
 	}

@@ -27,12 +27,15 @@ type scheduleRow struct {
 	// Editable is false if the form cannot hold the record. The texts are for the form.
 	Editable                              bool
 	EveryText, KeyText, ValueText, Missed string
+	// An empty field of the form means a null key and an empty value, unless these are set.
+	EmptyKey, NullValue bool
 }
 
 func newScheduleRow(s *queueapi.ScheduleInfo) scheduleRow {
 	fits := func(b []byte) bool { return utf8.Valid(b) && oneLine(string(b)) == string(b) }
 	r := scheduleRow{ScheduleInfo: *s, Ticks: admin.FormatTiming(s.Schedule), LastTick: admin.FormatMillis(s.Last), NextTick: admin.FormatMillis(s.Next),
 		Preview: newPreview(s.Value), Editable: fits(s.Key) && fits(s.Value) && len(s.Headers) == 0, KeyText: string(s.Key), ValueText: string(s.Value)}
+	r.EmptyKey, r.NullValue = s.Key != nil && len(s.Key) == 0, s.Value == nil
 	if s.CatchUp {
 		r.Missed = "all"
 	}
@@ -78,9 +81,12 @@ func (c *Console) changeSchedule(w http.ResponseWriter, r *http.Request) (err er
 	if f.Get("action") != "delete" {
 		s := &req.Schedule
 		req.Op, what = queueapi.SetSchedule, "Setting the schedule"
-		s.Topic, s.Cron, s.TimeZone, s.CatchUp, s.Value = text("topic"), text("cron"), text("zone"), f.Get("missed") == "all", []byte(f.Get("value"))
-		if key := f.Get("key"); key != "" {
+		s.Topic, s.Cron, s.TimeZone, s.CatchUp, s.Value = text("topic"), trimmed(r, "cron"), text("zone"), f.Get("missed") == "all", []byte(f.Get("value"))
+		if key := f.Get("key"); key != "" || f.Has("empty-key") {
 			s.Key = []byte(key)
+		}
+		if len(s.Value) == 0 && f.Has("null-value") {
+			s.Value = nil
 		}
 		if every := text("every"); (every == "") == (s.Cron == "") {
 			return invalid("every", "Enter either an interval or a cron expression.")

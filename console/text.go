@@ -86,6 +86,14 @@ func escapeList(list *parse.ListNode) {
 	}
 }
 
+// trimmed returns a posted field without surrounding spaces, unless the form's address has them too.
+func trimmed(r *http.Request, field string) string {
+	if text := r.PostForm.Get(field); text == r.URL.Query().Get(field) {
+		return text
+	}
+	return strings.TrimSpace(r.PostForm.Get(field))
+}
+
 // restoreNames undoes oneLine in a parsed form. Fields show names escaped, so a form's address carries
 // the exact names, and a field that still has the escaped form stands for the exact one.
 func restoreNames(r *http.Request) {
