@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
@@ -25,6 +27,7 @@ type shareHost struct {
 
 	mu     sync.Mutex
 	loaded map[ledPartition]struct{} // the partitions in which manager may have loaded one
+	asked  map[string]time.Time      // by group, when a member that is not shunned last asked for jobs
 }
 
 // ledPartition is a partition under one leadership.
@@ -59,7 +62,7 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 	switch req.Op {
 	case exchange:
 		r := share.Request{Request: req.Request, Acks: req.Acks, Independent: req.Independent, Leave: req.Leave, Notify: req.notify}
-		if node, _ := coordinator.NodeOfMember(r.Member.ID); r.MaxRecords > 0 && r.Member.Embedded && h.core.Traffic.Shuns(node) {
+		if r.MaxRecords > 0 && h.withholdsJobs(group, r.Member) {
 			return exchangeWithoutJobs(ctx, local, r)
 		}
 		reply.result, err = exchangeAt(ctx, local, r)
@@ -79,6 +82,21 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 		err = fmt.Errorf("operation %q on a share partition is not supported by this version", req.Op)
 	}
 	return reply, err
+}
+
+// askedMax is how long a request for jobs shows that a queue has a member that can take them.
+const askedMax = time.Minute
+
+// withholdsJobs records a request for jobs, and reports whether its member is on a shunned node, and not the only one.
+func (h *shareHost) withholdsJobs(group string, m queue.Member) bool {
+	node, _ := coordinator.NodeOfMember(m.ID)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if m.Embedded && h.core.Traffic.Shuns(node) {
+		return time.Since(h.asked[group]) < askedMax
+	}
+	h.asked[group] = time.Now()
+	return false
 }
 
 // exchangeWithoutJobs applies a worker's acknowledgements, and makes it ask for jobs again after a pause.
@@ -141,6 +159,7 @@ func (h *shareHost) translate(p *core.Partition, err error) error {
 func (h *shareHost) unloadOutdated() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	maps.DeleteFunc(h.asked, func(_ string, at time.Time) bool { return time.Since(at) >= askedMax })
 	for l := range h.loaded {
 		if l.outdated() || l.p.Here() == nil {
 			delete(h.loaded, l)

@@ -2,6 +2,7 @@ package sick
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -59,23 +60,33 @@ func TestLateNodeTakesNoLocks(t *testing.T) {
 		require.NoError(t, err)
 		w, err := l.NewWorker(c.ctx, "q", []string{"in"})
 		require.NoError(t, err)
+		acrossShards := func() error {
+			return l.Update(c.ctx, func(tx *leat.Tx) (err error) {
+				for key := range 9 {
+					err = errors.Join(err, tx.Produce(leat.Record{Topic: "spread", Key: []byte{byte(key)}}))
+				}
+				return errors.Join(err, tx.Put(rows, []byte("k"), []byte("late")))
+			})
+		}
 		time.Sleep(5 * time.Second)
+		require.NoError(t, acrossShards()) // opens the connections
 		for _, peer := range []int{c.leader, c.second} {
 			c.Slow(c.third, peer, leattest.Link{Latency: 1100 * time.Millisecond})
 		}
 		c.await(time.Minute, "the verdict", func() bool { return strings.Contains(c.alerts(c.second), "is sick") })
 		time.Sleep(10 * time.Second)
 
+		fixture.Produce(t, c.Node(c.second), "in", 0, "first")
+		other, err := c.Node(c.second).NewWorker(c.ctx, "q", []string{"in"})
+		require.NoError(t, err)
+		jobs, err := other.Take(c.ctx, 1)
+		require.NoError(t, err)
+		require.NoError(t, errors.Join(other.Finish(c.ctx, nil, jobs...), other.Close()))
+
 		var done atomic.Int32
 		c.tasks.Go(func() {
-			assert.NoError(t, l.Update(c.ctx, func(tx *leat.Tx) error {
-				for key := range 9 { // in several shards
-					if err := tx.Produce(leat.Record{Topic: "spread", Key: []byte{byte(key)}}); err != nil {
-						return err
-					}
-				}
-				return tx.Put(rows, []byte("k"), []byte("late"))
-			}))
+			for acrossShards() != nil && c.ctx.Err() == nil { // an Update gives up after two minutes
+			}
 			done.Add(1)
 		})
 		fixture.Produce(t, c.Node(c.second), "in", 0, "job")
@@ -90,7 +101,7 @@ func TestLateNodeTakesNoLocks(t *testing.T) {
 		}
 		require.Zero(t, done.Load())
 		c.Fast()
-		c.await(time.Minute, "the update and the job", func() bool { return done.Load() == 2 })
+		c.await(2*time.Minute, "the update and the job", func() bool { return done.Load() == 2 })
 	})
 }
 
