@@ -26,7 +26,7 @@ const (
 	keptBytes        = 256       // more for each deposit and job: the program keeps a record or a row of it forever
 	idleHeapBytes    = 100 << 20 // caches, memtables, the queues of Raft and the simulated disk
 	idleWrittenBytes = 256 << 10 // in a month
-	// goroutineSlack is how many more goroutines may run than after the first idle period.
+	// goroutineSlack is how many more goroutines may run than after the first idle period. Nodes connect on demand.
 	goroutineSlack = 20
 )
 
@@ -240,7 +240,7 @@ func (s *simulation) idle(d time.Duration) {
 	if s.goroutines == 0 {
 		s.goroutines = goroutines
 	}
-	require.LessOrEqual(s.t, goroutines, s.goroutines+goroutineSlack, "goroutines")
+	require.LessOrEqual(s.t, goroutines, s.goroutines+len(s.disks)*goroutineSlack, "goroutines")
 }
 
 // kept returns the number of deposits and jobs.
