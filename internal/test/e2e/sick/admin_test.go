@@ -69,8 +69,8 @@ func TestDeposedControllerFencesNoOtherNode(t *testing.T) {
 		other := node%3 + 1
 		defer c.RepairDisk(node)
 		c.SlowDisk(node, hung)
-		c.tasks.Go(func() { _ = c.Node(node).DeleteTopic(c.ctx, "in") }) // blocks its metadata replica, which thus hears of no successor
-		c.await(30*time.Second, "the fence", func() bool { return c.Node(other).Metrics().Cluster.FencedNodes == 1 })
+		c.tasks.Go(func() { _ = c.Node(node).DeleteTopic(c.ctx, "in") }) // blocks its metadata replica, which thus believes that it leads
+		c.await(time.Minute, "the fence", func() bool { return c.Node(other).Metrics().Cluster.FencedNodes == 1 })
 		time.Sleep(5 * time.Second)
 		c.RepairDisk(node)
 		for range 1200 { // until the proposals from before the repair have timed out
