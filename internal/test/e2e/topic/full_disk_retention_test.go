@@ -13,11 +13,13 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // The copies of retried jobs leave no space for a compaction. Retention must not wait for that
 // compaction, because only retention can free the space.
 func TestRetentionRunsWhileCompactionsLackSpace(t *testing.T) {
+	testenv.SkipUnderRace(t, "takes over ten minutes, because Pebble then overwrites each value that it has read")
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		disk := faultdisk.New(1)
