@@ -44,7 +44,7 @@ func TestNewQueueServesAvailablePartitions(t *testing.T) {
 			done <- l.Work(working, "q", []string{"t"}, func(context.Context, *leat.Job) error { ran.Add(1); return nil })
 		}()
 		early := make(chan int64, 1)
-		time.AfterFunc(5*time.Second, func() { early <- ran.Load() })
+		time.AfterFunc(8*time.Second, func() { early <- ran.Load() }) // the first probe may precede the state, and the second follows after 6 s
 		w, err := l.NewWorker(ctx, "latest", []string{"t"})
 		require.NoError(t, err)
 		require.EqualValues(t, len(up), <-early)
