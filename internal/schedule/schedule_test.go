@@ -51,6 +51,22 @@ func TestCronTicks(t *testing.T) {
 	}
 }
 
+func TestOverdueTicksOutlastSeveralChanges(t *testing.T) {
+	const minute = 60_000
+	for catchUp, want := range map[bool][]int64{true: {2 * minute, 4 * minute, 6 * minute, 9 * minute, 15 * minute}, false: {15 * minute}} {
+		r := &row{Schedule: queueapi.Schedule{Every: 2 * time.Minute, CatchUp: catchUp}}
+		r.skipTo(0)
+		r.endTiming(5 * minute)
+		r.Every = 3 * time.Minute
+		r.endTiming(10 * minute)
+		r.Every = 15 * time.Minute
+		next, err := r.timing(16 * minute)
+		require.NoError(t, err)
+		ticks, _ := r.advance(next, 16*minute, ticksMax)
+		require.Equal(t, want, ticks)
+	}
+}
+
 func TestTimingChangedByAClockThatRanAhead(t *testing.T) {
 	const hour, year = 3_600_000, 365 * 24 * 3_600_000
 	r := &row{Schedule: queueapi.Schedule{Every: 24 * time.Hour}}

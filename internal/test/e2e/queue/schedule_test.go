@@ -274,19 +274,17 @@ func TestChangedScheduleKeepsItsBacklog(t *testing.T) {
 	})
 }
 
-// The missing topic keeps the schedule behind, as if each change came before the Log's own catching up.
+// The missing topic keeps the schedule behind, as if the change came before the Log's own catching up.
 func TestOverdueTicksKeepTheirTimes(t *testing.T) {
-	for catchUp, want := range map[bool][]time.Duration{true: minutes(2, 4, 6, 9, 15), false: minutes(9, 15)} {
+	for catchUp, want := range map[bool][]time.Duration{true: minutes(2, 4, 6, 9), false: minutes(4, 6, 9)} {
 		inQueueTest(t, nil, func(x *queueTest) {
 			start, s := time.Now(), leat.Schedule{Name: "s", Every: 2 * time.Minute, CatchUp: catchUp, Topic: "t"}
+			require.NoError(x, errors.Join(x.l.SetSchedule(x.ctx, s), x.l.DeleteTopic(x.ctx, "t")))
+			time.Sleep(5*time.Minute + time.Second)
+			fixture.CreateTopic(x.T, x.l, "t", leat.TopicConfig{})
+			s.Every = 3 * time.Minute
 			require.NoError(x, x.l.SetSchedule(x.ctx, s))
-			for _, s.Every = range minutes(3, 15) {
-				require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
-				time.Sleep(5*time.Minute + time.Second)
-				fixture.CreateTopic(x.T, x.l, "t", leat.TopicConfig{})
-				require.NoError(x, x.l.SetSchedule(x.ctx, s))
-			}
-			time.Sleep(6 * time.Minute)
+			time.Sleep(5 * time.Minute)
 			require.Equal(x, want, x.ticks("s", start))
 		})
 	}
