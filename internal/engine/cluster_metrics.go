@@ -7,7 +7,7 @@ type ClusterMetrics struct {
 	NodeID                                                        uint64
 	Controller, NoQuorum                                          bool
 	Nodes, FencedNodes, DrainingNodes                             int
-	SickNodes                                                     int
+	SickNodes, ShunnedNodes                                       int
 	ShardReplicas, ShardLeaders, PartitionLeaders                 int
 	MovingShards                                                  int
 	UnderReplicatedPartitions, UnderMinInSyncPartitions           int

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/identity"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/cluster/shun"
 	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/peer"
@@ -35,7 +36,8 @@ type Core struct {
 	Machine *raftmeta.Machine // the local copy of the metadata
 	Configs *Configs
 	Leaders routing.Leaders
-	Vitals  vitals.Signal      // the sick nodes
+	Vitals  vitals.Signal // the sick nodes
+	Shunned shun.Set
 	Shards  ShardTable[*Shard] // the running local replicas
 
 	Abandoned Abandoned

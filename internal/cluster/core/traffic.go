@@ -1,22 +1,22 @@
 package core
 
 import (
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/shun"
 	"github.com/leatlog/leat/replication"
 )
 
-// Traffic is the transport's Network. It records the bytes that are exchanged with each node of the cluster, and knows
-// which of them are shunned. It is safe for concurrent use.
+// Traffic is the transport's Network. It records the bytes that are exchanged with each node of the cluster, and drops
+// the messages of shunned leaders. It is safe for concurrent use.
 type Traffic struct {
 	replication.Network
 	began   time.Time
 	peers   sync.Map // from base.NodeID to *peerTraffic
-	shunned atomic.Pointer[Shunned]
+	shunned *shun.Set
 }
 
 type peerTraffic struct {
@@ -42,25 +42,9 @@ func (t *Traffic) Silence(node base.NodeID) time.Duration {
 // Surplus returns the bytes that were sent to a node, less those that were received from it.
 func (t *Traffic) Surplus(node base.NodeID) int64 { return t.of(node).surplus.Load() }
 
-// Shunned are the peers that responses reach too late, so that they must not hold anything that others wait for.
-type Shunned struct {
-	Nodes   []base.NodeID                // get no jobs, and take no locks
-	Leaders map[base.ShardID]base.NodeID // their Raft messages to these shards are dropped
-}
-
-// Shun replaces the shunned peers.
-func (t *Traffic) Shun(s Shunned) { t.shunned.Store(&s) }
-
-// Shuns reports whether a node is in Shunned.Nodes.
-func (t *Traffic) Shuns(node base.NodeID) bool {
-	s := t.shunned.Load()
-	return s != nil && slices.Contains(s.Nodes, node)
-}
-
 // Ignores is called by the transport for each Raft message.
 func (t *Traffic) Ignores(node base.NodeID, shard base.ShardID) bool {
-	s := t.shunned.Load()
-	return s != nil && node != 0 && s.Leaders[shard] == node
+	return t.shunned.Ignores(node, shard)
 }
 
 func (t *Traffic) of(node base.NodeID) *peerTraffic {

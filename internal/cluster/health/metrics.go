@@ -9,7 +9,7 @@ import (
 func (mon *Monitor) CollectMetrics(m *engine.ClusterMetrics) {
 	img := mon.core.Machine.Image()
 	m.NoQuorum = mon.noQuorum.Load()
-	m.SickNodes = len(mon.core.Vitals.All())
+	m.SickNodes, m.ShunnedNodes = len(mon.core.Vitals.All()), mon.core.Shunned.Len()
 	m.Controller = mon.core.Leaders.Get(raftmeta.MetadataShard).Node == mon.core.Self
 	for b := range img.Brokers() {
 		m.Nodes++

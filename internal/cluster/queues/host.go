@@ -62,7 +62,8 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 	switch req.Op {
 	case exchange:
 		r := share.Request{Request: req.Request, Acks: req.Acks, Independent: req.Independent, Leave: req.Leave, Notify: req.notify}
-		if r.MaxRecords > 0 && h.withholdsJobs(group, r.Member) {
+		node, _ := coordinator.NodeOfMember(r.Member.ID)
+		if r.MaxRecords > 0 && h.withholdsJobs(group, r.Member.Embedded && h.core.Shunned.Has(node)) {
 			return exchangeWithoutJobs(ctx, local, r)
 		}
 		reply.result, err = exchangeAt(ctx, local, r)
@@ -88,11 +89,10 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 const askedMax = time.Minute
 
 // withholdsJobs records a request for jobs, and reports whether its member is on a shunned node, and not the only one.
-func (h *shareHost) withholdsJobs(group string, m queue.Member) bool {
-	node, _ := coordinator.NodeOfMember(m.ID)
+func (h *shareHost) withholdsJobs(group string, shunned bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if m.Embedded && h.core.Traffic.Shuns(node) {
+	if shunned {
 		return time.Since(h.asked[group]) < askedMax
 	}
 	h.asked[group] = time.Now()

@@ -61,6 +61,7 @@ type Prober struct {
 	core      *core.Core
 	interval  time.Duration
 	roundTrip atomic.Int64
+	majority  atomic.Bool // see ReachesMajority
 
 	mu           sync.Mutex
 	cut          map[link]time.Time // when each finding expires
@@ -91,6 +92,9 @@ func (p *Prober) Cuts(node base.NodeID) (n int) {
 // RoundTrip returns the time in which the last probes reached a majority of the responding nodes, including this
 // one. It returns 0 if no peer has responded.
 func (p *Prober) RoundTrip() time.Duration { return time.Duration(p.roundTrip.Load()) }
+
+// ReachesMajority reports whether a majority of the nodes, including this one, has responded to the last probes in time.
+func (p *Prober) ReachesMajority() bool { return p.majority.Load() }
 
 // Alerts describes the cut links. The texts are equal on all nodes, so that clients can merge them.
 func (p *Prober) Alerts() (alerts []string) {
@@ -140,6 +144,8 @@ func (p *Prober) round(ctx context.Context) {
 			took[i] = max(time.Since(sent), 1)
 		}
 	})
+	took = slices.DeleteFunc(took, func(d time.Duration) bool { return d == 0 })
+	p.majority.Store(2*(len(took)+1) > len(peers)+1)
 	p.roundTrip.Store(int64(median(took)))
 	for i, err := range errs {
 		if errors.Is(err, context.DeadlineExceeded) && !p.isSilent(peers[i]) {
@@ -173,9 +179,9 @@ func (p *Prober) round(ctx context.Context) {
 	})
 }
 
-// median returns the lower median of the times that are not 0, if any. It modifies the slice.
+// median returns the lower median of the times, or 0. It modifies the slice.
 func median(times []time.Duration) time.Duration {
-	if times = slices.DeleteFunc(times, func(d time.Duration) bool { return d == 0 }); len(times) == 0 {
+	if len(times) == 0 {
 		return 0
 	}
 	slices.Sort(times)

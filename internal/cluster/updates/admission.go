@@ -83,7 +83,7 @@ func (ad *Admission) checkTurn(from base.NodeID, in base.PartitionID, reads *sto
 // AdmitTransaction is the leader's check of a node that writes in an update's transaction. Until that ends, it blocks its
 // rows and the readers of committed records.
 func (ad *Admission) AdmitTransaction(from base.NodeID) error {
-	if ad.core.Traffic.Shuns(from) {
+	if ad.core.Shunned.Has(from) {
 		return fmt.Errorf("node %d has poor contact with node %d, and could not end its transaction in time", from, ad.core.Self)
 	}
 	return nil

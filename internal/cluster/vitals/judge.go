@@ -213,7 +213,7 @@ func (j *judge) compare(s sample, now time.Time) Symptom {
 func (j *judge) observePoll(deposed []base.NodeID, began, now time.Time) {
 	absent := func(p *peer) bool { return p.heard.Before(began) || p.status.Stalled }
 	witnesses := j.count(func(p *peer) bool { return !absent(p) && p.status.canWitness() && p.contact == 0 })
-	if !j.status(now).canWitness() || !j.isMajority(witnesses+1) {
+	if !j.status(now).canWitness() || j.hasPoorContact(j.self, now) || !j.isMajority(witnesses+1) {
 		return // the fault may be this node's, or everyone's
 	}
 	for _, id := range j.live {

@@ -32,7 +32,7 @@ type fakeNode struct {
 	fsync, stalledUntil, io atomic.Int64
 	roundTrip               atomic.Int64
 	legacy, cut, lags       atomic.Bool
-	unsteady                atomic.Pointer[[]base.NodeID]
+	unsteady, congested     atomic.Pointer[[]base.NodeID]
 	unknown                 atomic.Uint64 // a peer that is missing from the node's metadata
 }
 
@@ -67,7 +67,9 @@ func (n *fakeNode) Behind(context.Context) Symptom {
 
 func (n *fakeNode) RoundTrip() time.Duration { return time.Duration(n.roundTrip.Load()) }
 
-func (n *fakeNode) Congested() []base.NodeID { return nil }
+func (n *fakeNode) Congested() []base.NodeID {
+	return *cmp.Or(n.congested.Load(), new([]base.NodeID))
+}
 
 func (n *fakeNode) Unsteady() []base.NodeID {
 	return *cmp.Or(n.unsteady.Load(), new([]base.NodeID))
@@ -149,6 +151,7 @@ func TestVerdicts(t *testing.T) {
 			}
 		}
 	}
+	congest := func(c fakeCluster) { c[2].congested.Store(&[]base.NodeID{1}) }
 	all := []base.NodeID{1, 2, 3, 4, 5}
 	for name, tc := range map[string]struct {
 		fault func(fakeCluster)
@@ -167,6 +170,8 @@ func TestVerdicts(t *testing.T) {
 		"poor contact":      {poorLinks(all[:1], all[1:]...), verdicts{1: PoorContact}},
 		"two poor links":    {poorLinks(all[:1], 2, 3), nil},
 		"poor network":      {poorLinks(all, all...), nil},
+		"congested link":    {congest, verdicts{1: PoorContact}},
+		"congested network": {func(c fakeCluster) { congest(c); poorLinks(all, all...)(c) }, nil},
 		"two outages":       {outages(2, 1), nil},
 		"three outages":     {outages(3, 1), verdicts{1: Flapping}},
 		"isolated observer": {outages(5, 2), nil},
@@ -206,6 +211,20 @@ func TestNodeWithPoorContactAccusesNoOther(t *testing.T) {
 		for _, n := range c {
 			require.Equal(t, map[base.NodeID]Symptom{2: PoorContact}, n.signal.All())
 		}
+	})
+}
+
+func TestCongestedNodeCountsNoOutages(t *testing.T) {
+	run(t, func(t *testing.T, c fakeCluster) {
+		c[3].congested.Store(&[]base.NodeID{2})
+		time.Sleep(10 * interval)
+		for range flapOutages {
+			c.outage(1, 2, 1)
+		}
+		c[3].congested.Store(nil)
+		time.Sleep(2 * backoffMin)
+		c.outage(1, 2, 1)
+		require.Empty(t, c[4].signal.All())
 	})
 }
 

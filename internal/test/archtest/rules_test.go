@@ -18,7 +18,7 @@ var layers = [][]string{
 	{"internal/admin", "internal/access/sasl", "internal/expiry", "internal/segments", "internal/share"},
 	{"internal/admin/accessadmin", "internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
 	{"internal/engine", "internal/coordinator/coordapi"},
-	{"internal/archive", "internal/calls", "internal/seam", "internal/topicconfig", "internal/backup", "internal/clusterinfo", "internal/groupconfig", "internal/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/vitals"},
+	{"internal/archive", "internal/calls", "internal/seam", "internal/topicconfig", "internal/backup", "internal/clusterinfo", "internal/groupconfig", "internal/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/shun", "internal/cluster/vitals"},
 	{"internal/cluster/recovery", "internal/cluster/rpc"},
 	{"internal/cluster/core"},
 	{"internal/cluster/core/coretest", "internal/cluster/fetch", "internal/cluster/join", "internal/cluster/listen", "internal/cluster/reach", "internal/cluster/repair"},

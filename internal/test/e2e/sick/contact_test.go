@@ -45,6 +45,7 @@ func TestLeaderBehindCongestedLinksIsReplaced(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				c.await(time.Minute, "fast updates", func() bool { return c.update(c.second) < 100*time.Millisecond })
 				t.Log("updates are normal after", time.Since(began))
+				require.Less(t, time.Since(began), 30*time.Second)
 				require.NotEqual(t, c.leader, c.Leader("rows", 0))
 			})
 		})
@@ -100,6 +101,8 @@ func TestLateNodeTakesNoLocks(t *testing.T) {
 			require.Less(t, c.update(c.second), time.Second)
 		}
 		require.Zero(t, done.Load())
+		require.Equal(t, 1, c.Node(c.leader).Metrics().Cluster.ShunnedNodes)
+		require.Zero(t, l.Metrics().Cluster.ShunnedNodes)
 		c.Fast()
 		c.await(2*time.Minute, "the update and the job", func() bool { return done.Load() == 2 })
 	})

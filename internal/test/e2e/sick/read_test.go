@@ -105,6 +105,24 @@ func TestKafkaClientsLeaveAHungLeader(t *testing.T) {
 	})
 }
 
+func TestWaitingKafkaConsumerLeavesAHungLeader(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()[c.leader-1]), kgo.Dialer(c.Dial), kgo.ConsumeTopics("in"))
+		require.NoError(t, err)
+		defer client.Close()
+		fixture.Produce(t, c.Node(c.second), "in", 0, "first")
+		require.NoError(t, client.PollFetches(c.ctx).Err())
+		time.Sleep(7 * time.Second)
+		defer c.RepairDisk(c.leader)
+		c.SlowDisk(c.leader, hung)
+		began := time.Now()
+		fixture.Produce(t, c.Node(c.second), "in", 0, "second")
+		require.NoError(t, client.PollFetches(c.ctx).Err())
+		t.Log("consumed after", time.Since(began))
+		require.Less(t, time.Since(began), 16500*time.Millisecond)
+	})
+}
+
 func TestSickFollowerRejectsFetches(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		fetch := c.fetcher(c.third)
