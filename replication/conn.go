@@ -10,8 +10,12 @@ import (
 	"time"
 )
 
-// readBufferBytes is the size of a connection's buffer for small frames.
-const readBufferBytes = 32 << 10
+const (
+	// readBufferBytes is the size of a connection's buffer for small frames.
+	readBufferBytes = 32 << 10
+	// slowFrame is the time from which a frame that is still arriving may hold up heartbeats.
+	slowFrame = 150 * time.Millisecond
+)
 
 // conn is a connection to a peer. One goroutine may read and one may write at a time.
 type conn struct {
@@ -21,13 +25,15 @@ type conn struct {
 	peer     Peer
 	version  uint16 // of the protocol; set by the handshake
 
-	c net.Conn      // raw, or TLS over it
-	r *bufio.Reader // reads from c
-	w *bufio.Writer // writes to c; nil for plain TCP, which supports vectored writes
+	link progressConn  // over raw
+	c    net.Conn      // link, or TLS over it
+	r    *bufio.Reader // reads from c
+	w    *bufio.Writer // writes to c; nil for plain TCP, which supports vectored writes
 
 	// observe, if not nil, is the result of observer.Observe.
-	observe   func(received, sent int64)
-	sendGrace time.Duration // extends the timeout of send
+	observe func(received, sent int64)
+	// bodyBegan is when the wait for the body of a Raft frame began, or zero.
+	bodyBegan time.Time
 
 	bufs   net.Buffers // scratch space for send
 	to     callPeer    // set if dialed for calls
@@ -39,13 +45,14 @@ type conn struct {
 
 // secure sets up the reader and writer, with TLS if configured.
 func (c *conn) secure(ctx context.Context, config func() (*tls.Config, error), wrap func(net.Conn, *tls.Config) *tls.Conn) error {
-	c.c = c.raw
+	c.link.Conn, c.link.writeWait = c.raw, c.t.timeouts.frame
+	c.c = &c.link
 	if c.t.cfg.TLS != nil {
 		conf, err := config()
 		if err != nil {
 			return err
 		}
-		tc := wrap(c.raw, conf)
+		tc := wrap(&c.link, conf)
 		if err := tc.HandshakeContext(ctx); err != nil {
 			c.alertPlainText(err)
 			return fmt.Errorf("TLS handshake: %w", err)
@@ -53,7 +60,7 @@ func (c *conn) secure(ctx context.Context, config func() (*tls.Config, error), w
 		c.c = tc
 	}
 	c.r = bufio.NewReaderSize(c, readBufferBytes)
-	if _, ok := c.c.(*net.TCPConn); !ok {
+	if _, ok := c.raw.(*net.TCPConn); !ok || c.t.cfg.TLS != nil {
 		c.w = bufio.NewWriterSize(c.c, readBufferBytes)
 	}
 	return nil
@@ -64,6 +71,11 @@ func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.c.Read(p)
 	if n > 0 && c.observe != nil {
 		c.observe(int64(n), 0)
+	}
+	if n > 0 && !c.bodyBegan.IsZero() && time.Since(c.bodyBegan) >= slowFrame {
+		if r := c.t.raft.Load(); r != nil && r.pacer != nil {
+			r.pacer.trickle(c.peer.Addr)
+		}
 	}
 	return n, err
 }
@@ -78,12 +90,10 @@ func (c *conn) alertPlainText(handshake error) {
 	if !errors.As(handshake, &record) || record.Conn == nil {
 		return
 	}
-	if err := c.raw.SetWriteDeadline(time.Now().Add(c.t.timeouts.of(int64(len(plainTextAlert))))); err == nil {
-		_, _ = c.raw.Write(plainTextAlert) // the connection is closed regardless
-	}
+	_, _ = c.link.Write(plainTextAlert) // the connection is closed regardless
 }
 
-// send writes one frame, with a deadline that depends on its size.
+// send writes one frame.
 func (c *conn) send(t frameType, parts ...[]byte) error {
 	var size int64
 	for _, p := range parts {
@@ -91,9 +101,6 @@ func (c *conn) send(t frameType, parts ...[]byte) error {
 	}
 	if c.observe != nil {
 		c.observe(0, size)
-	}
-	if err := c.c.SetWriteDeadline(time.Now().Add(c.t.timeouts.of(size) + c.sendGrace)); err != nil {
-		return err
 	}
 	if c.w == nil {
 		return writeFrame(c.c, t, &c.bufs, parts...)
@@ -104,8 +111,7 @@ func (c *conn) send(t frameType, parts ...[]byte) error {
 	return c.w.Flush()
 }
 
-// receive reads one frame. It waits up to idle for the header; the body must then arrive within the
-// frame timeout.
+// receive reads one frame. It waits up to idle for the header.
 func (c *conn) receive(t frameType, idle time.Duration) ([]byte, error) {
 	h, err := c.header(idle, c.t.cfg.MaxFrameBytes, t)
 	if err != nil {
@@ -116,9 +122,7 @@ func (c *conn) receive(t frameType, idle time.Duration) ([]byte, error) {
 
 // header reads the header of a frame of one of the given types. The caller must read the body next.
 func (c *conn) header(idle time.Duration, limit int, types ...frameType) (frameHeader, error) {
-	if err := c.c.SetReadDeadline(time.Now().Add(idle)); err != nil {
-		return frameHeader{}, err
-	}
+	c.link.readWait, c.bodyBegan = idle, time.Time{}
 	h, err := readFrameHeader(c.r)
 	if err != nil {
 		return frameHeader{}, err
@@ -126,10 +130,12 @@ func (c *conn) header(idle time.Duration, limit int, types ...frameType) (frameH
 	if err := h.checkAny(limit, types...); err != nil {
 		return frameHeader{}, err
 	}
-	if int64(c.r.Buffered()) < h.size {
-		if err := c.c.SetReadDeadline(time.Now().Add(c.t.timeouts.of(h.size))); err != nil {
-			return frameHeader{}, err
-		}
+	if c.purpose != purposeCalls && int64(c.r.Buffered()) < h.size {
+		c.bodyBegan = time.Now()
+	}
+	// Transfers that share a link wait for each other, also within a frame. One that has stalled is displaced by the next.
+	if c.purpose != purposeSnapshot {
+		c.link.readWait = c.t.timeouts.frame
 	}
 	return h, nil
 }

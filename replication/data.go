@@ -114,10 +114,14 @@ type AppendResult struct {
 }
 
 // PendingAppend is an in-flight append. It is not safe for concurrent use.
-type PendingAppend struct{ pending *pending }
+type PendingAppend struct {
+	pending *pending
+	joined  bool // pending is an earlier proposal of the batch
+}
 
 // Append proposes a batch without waiting for it to commit. Only the leader can propose. Batches
-// appended by one goroutine are applied in call order.
+// appended by one goroutine are applied in call order. An idempotent producer's retry joins the batch's
+// earlier proposal, if no caller has seen its outcome.
 //
 // Append returns ErrBusy if too many proposals are pending, ErrTooLarge if the batch does not fit
 // in a transport frame, and store.ErrNoTransactions if the batch is transactional and some node
@@ -130,17 +134,22 @@ func (s *DataShard) Append(c AppendCommand) (*PendingAppend, error) {
 	if cmd.kind != kindAppend && !s.transacts() {
 		return nil, store.ErrNoTransactions
 	}
+	_, term, _ := s.Leader()
+	key := keyOf(&c, term)
+	if earlier := s.retries.find(key); earlier != nil {
+		return &PendingAppend{pending: earlier, joined: true}, nil
+	}
 	buf := s.node.commands.Get().(*[]byte)
 	defer s.node.commands.Put(buf)
 	*buf = cmd.appendTo((*buf)[:0])
-	p, err := s.propose(*buf)
+	p, err := s.propose(*buf, key)
 	if cap(*buf) > maxSpareCommandBytes {
 		*buf = nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &PendingAppend{p}, nil
+	return &PendingAppend{pending: p}, nil
 }
 
 // transacts reports whether all nodes support transactions and tables.
@@ -163,9 +172,24 @@ func (p *PendingAppend) Wait(ctx context.Context) (AppendResult, error) {
 	if err := p.pending.wait(ctx); err != nil {
 		return AppendResult{Offset: base.NoOffset}, err
 	}
-	at, duplicate, err := decodeResult(p.pending.result)
+	p.pending.shard.retries.remove(p.pending)
+	r, err := p.pending.appendResult()
+	if p.joined && err != nil {
+		// The reason, such as a gap in the sequence, may no longer hold. The next retry is proposed, and finds out.
+		return r, fmt.Errorf("shard %d: %w: an earlier attempt was rejected: %v", p.pending.shard.id, ErrTimeout, err)
+	}
+	r.Duplicate = r.Duplicate || p.joined
+	return r, err
+}
+
+// appendResult returns the outcome of a settled append.
+func (p *pending) appendResult() (AppendResult, error) {
+	if p.err != nil {
+		return AppendResult{Offset: base.NoOffset}, p.err
+	}
+	at, duplicate, err := decodeResult(p.result)
 	if errors.Is(err, errFenced) {
-		err = &NotLeaderError{Shard: p.pending.shard.id}
+		err = &NotLeaderError{Shard: p.shard.id}
 	}
 	if err != nil {
 		return AppendResult{Offset: base.NoOffset}, err
@@ -269,7 +293,7 @@ func (s *DataShard) ForgetFirst(ctx context.Context) error {
 }
 
 func (s *DataShard) run(ctx context.Context, c *command) (base.Offset, error) {
-	p, err := s.propose(c.appendTo(nil))
+	p, err := s.propose(c.appendTo(nil), batchKey{})
 	if err != nil {
 		return 0, err
 	}

@@ -62,7 +62,12 @@ func writeFrame(w io.Writer, t frameType, bufs *net.Buffers, parts ...[]byte) er
 	*bufs = append((*bufs)[:0], h[:])
 	*bufs = append(*bufs, parts...)
 	out := *bufs // WriteTo advances its receiver
-	_, err := out.WriteTo(w)
+	var err error
+	if link, ok := w.(*progressConn); ok {
+		_, err = link.writeBuffers(&out)
+	} else {
+		_, err = out.WriteTo(w)
+	}
 	clear((*bufs)[:cap(*bufs)])
 	return err
 }

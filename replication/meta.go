@@ -72,7 +72,7 @@ func (s *MetaShard) Propose(ctx context.Context, command []byte) ([]byte, error)
 	if len(command) == 0 {
 		return nil, errors.New("replication: empty command")
 	}
-	p, err := s.propose(command)
+	p, err := s.propose(command, batchKey{})
 	if err != nil {
 		return nil, err
 	}

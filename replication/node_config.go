@@ -69,7 +69,7 @@ type Config struct {
 	// return ErrBusy. The default is 64 MiB.
 	MaxUnappliedBytes int
 	// ProposeTimeout is how long a proposal waits for its result before it fails with ErrTimeout.
-	// The default is 10 s.
+	// An idempotent batch remains proposed for its retries to join. The default is 10 s.
 	ProposeTimeout time.Duration
 	// Transacts reports whether every node of the cluster supports transactions and no node without
 	// that support can join. It is called before a transactional batch is proposed, because an

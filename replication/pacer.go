@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -20,13 +21,17 @@ const (
 	saveMemory = 20
 	// backoffMax bounds the extension after failed elections.
 	backoffMax = 10
+	// trickleMemory is how long the bytes of a slow frame show that their sender is alive. It covers TCP's retransmissions.
+	trickleMemory = 6
+	// heldUpMax bounds how long heartbeats and their responses may wait behind slow frames.
+	heldUpMax = 60
 )
 
 // savesPerRound is the number of saves that a request and its response can wait for: on each node, the one
 // in progress and their own.
 const savesPerRound = 4
 
-// pacer extends the election timeouts of a node's replicas while disks are slow. It is safe for concurrent use.
+// pacer extends the election timeouts of a node's replicas while disks or links are slow. It is safe for concurrent use.
 //
 // dragonboat's timeout is fixed, and it sends neither heartbeats nor votes during an fsync. With fsyncs as long as
 // the timeout, every leader would be deposed and every election would fail.
@@ -37,6 +42,9 @@ const savesPerRound = 4
 // dragonboat has no call for this. At each tick of an extension, the pacer repeats the request for the replica's
 // last vote, which restarts the election timer, and tells a leader that its followers have responded. Neither
 // changes a term, a vote or a log, or confirms a read.
+//
+// On a saturated link, heartbeats and their responses wait behind the entries. While the bytes of a slow frame
+// keep arriving from a node, the pacer repeats that node's overdue heartbeats and responses, to the same effect.
 type pacer struct {
 	tick, timeout time.Duration
 	wake          chan struct{} // capacity 1; a save has begun
@@ -48,6 +56,7 @@ type pacer struct {
 	saving   map[uint64]time.Time     // the start of each step worker's save in progress
 	slowest  time.Duration            // of the recent saves
 	slowAt   time.Time
+	trickles map[string]time.Time // by address: when bytes of a slow frame last arrived
 }
 
 // pacedReplica is a pacer's record of a local replica.
@@ -61,19 +70,21 @@ type pacedReplica struct {
 	// failed counts the terms without a leader that preceded this one, and led reports that this one has had one.
 	failed    int
 	led       bool
-	responses []lastResponse    // in term
+	leader    contact           // in term
+	responses []contact         // in term
 	addrs     map[uint64]string // of the other replicas in term; recorded only while the disk is slow
 }
 
-// lastResponse is when another replica last responded.
-type lastResponse struct {
+// contact is when another replica was last heard.
+type contact struct {
 	from uint64
+	addr string
 	at   time.Time
 }
 
 func newPacer(c *Config, express func(string, pb.Message)) *pacer {
 	return &pacer{tick: c.Tick, timeout: time.Duration(c.ElectionTicks) * c.Tick, wake: make(chan struct{}, 1), express: express,
-		replicas: make(map[uint64]*pacedReplica), saving: make(map[uint64]time.Time)}
+		replicas: make(map[uint64]*pacedReplica), saving: make(map[uint64]time.Time), trickles: make(map[string]time.Time)}
 }
 
 // add registers a replica that is about to start.
@@ -109,7 +120,7 @@ func (p *pacer) beginSave(worker uint64, updates []pb.Update) {
 			if r.failed++; r.led {
 				r.failed = 0
 			}
-			r.led, r.responses = r.term == 0, nil // the term in which a replica starts is no election
+			r.led, r.leader, r.responses = r.term == 0, contact{}, nil // the term in which a replica starts is no election
 			clear(r.addrs)
 		}
 		r.term, r.vote, r.restarted, r.jitter = u.Term, u.Vote, now, 1+rand.Float64()
@@ -164,7 +175,13 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 	for i := range messages {
 		m := &messages[i]
 		r := p.replicas[m.ShardID]
-		if r == nil || r.id != m.To || m.Term != r.term {
+		if r == nil || r.id != m.To {
+			continue
+		}
+		if m.Type == pb.RequestPreVote && m.From == r.leader.from { // it has stepped down
+			r.leader = contact{}
+		}
+		if m.Term != r.term {
 			continue
 		}
 		if p.slowest > 0 {
@@ -172,18 +189,41 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 		}
 		switch {
 		case m.From == 0: // see Shard.forgetLeader
-			r.restarted = time.Time{}
+			r.restarted, r.leader = time.Time{}, contact{}
 		case m.Type == pb.Heartbeat || m.Type == pb.Replicate:
-			r.restarted, r.led = now, true
+			r.restarted, r.led, r.leader = now, true, contact{m.From, addr, now}
 		case m.Type == pb.HeartbeatResp || m.Type == pb.ReplicateResp || m.Type == pb.RequestVoteResp:
 			r.led = r.led || m.Type != pb.RequestVoteResp
-			if k := slices.IndexFunc(r.responses, func(l lastResponse) bool { return l.from == m.From }); k >= 0 {
+			if k := slices.IndexFunc(r.responses, func(l contact) bool { return l.from == m.From }); k >= 0 {
 				r.responses[k].at = now
 			} else {
-				r.responses = append(r.responses, lastResponse{m.From, now})
+				r.responses = append(r.responses, contact{m.From, addr, now})
 			}
 		}
 	}
+}
+
+// trickle records that bytes of a slow frame have arrived from the node at addr.
+func (p *pacer) trickle(addr string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.trickles[addr] = time.Now()
+	base.Signal(p.wake)
+}
+
+// forgetLeader stops extending a replica's timeout for the frames of its leader's node.
+func (p *pacer) forgetLeader(shard uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r := p.replicas[shard]; r != nil {
+		r.leader = contact{}
+	}
+}
+
+// isHeldUpLocked reports whether a replica's next message is overdue, and may be waiting behind a slow frame.
+func (p *pacer) isHeldUpLocked(c contact, now time.Time) bool {
+	_, trickles := p.trickles[c.addr]
+	return trickles && now.Sub(c.at) > p.tick && now.Sub(c.at) < heldUpMax*p.timeout
 }
 
 // run delivers the messages of extend at every tick while there may be any, until done is closed.
@@ -219,12 +259,16 @@ func (p *pacer) extend(now time.Time) (messages []pb.Message, active bool) {
 	for _, began := range p.saving {
 		p.noteSaveLocked(now, began)
 	}
+	maps.DeleteFunc(p.trickles, func(_ string, at time.Time) bool { return now.Sub(at) > trickleMemory*p.timeout })
 	for shard, r := range p.replicas {
+		if p.isHeldUpLocked(r.leader, now) {
+			messages = append(messages, pb.Message{Type: pb.Heartbeat, ShardID: shard, From: r.leader.from, To: r.id, Term: r.term})
+		}
 		backoff := time.Duration(min(2*(r.failed-1), backoffMax)) * p.timeout // one split vote is normal
 		extension := max(savesPerRound*p.slowest, backoff)
 		// A leader keeps the backoff that its election needed, since its followers respond as slowly as they vote.
 		for _, l := range r.responses {
-			if now.Sub(l.at) < extension {
+			if now.Sub(l.at) < extension || p.isHeldUpLocked(l, now) {
 				messages = append(messages, aliveResponse(&pb.Message{ShardID: shard, From: l.from, To: r.id, Term: r.term}))
 			}
 		}
@@ -235,7 +279,7 @@ func (p *pacer) extend(now time.Time) (messages []pb.Message, active bool) {
 			messages = append(messages, pb.Message{Type: pb.RequestVote, ShardID: shard, From: r.vote, To: r.id, Term: r.term, LogTerm: math.MaxUint64})
 		}
 	}
-	return messages, len(messages) > 0 || len(p.saving) > 0 || p.slowest > 0
+	return messages, len(messages) > 0 || len(p.saving)+len(p.trickles) > 0 || p.slowest > 0
 }
 
 // dropOwnVotes discards a candidate's responses to the pacer's requests, for which the node would connect to

@@ -4,69 +4,96 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/lni/dragonboat/v4"
 	"github.com/lni/dragonboat/v4/statemachine"
 )
 
-// pending is an in-flight request.
+// pending is an in-flight request. It is safe for concurrent use.
 type pending struct {
 	shard *Shard
 	bytes int64 // size of a proposal, counted in shard.backlog until settled
+	// batch is set for a proposal that retries can join. It outlasts ProposeTimeout while its term does.
+	batch batchKey
+	began time.Time
 
 	mu      sync.Mutex
 	waiting bool                     // a goroutine is receiving from state's channel, which delivers one result
+	left    chan struct{}            // if not nil, closed when that goroutine stops waiting
 	state   *dragonboat.RequestState // nil once settled
 	result  statemachine.Result
 	err     error
 }
 
-// wait blocks until the request has an outcome, and caches it. If ctx ends first, wait may be
-// called again. It must not be called concurrently.
+// wait blocks until the request has an outcome, and caches it. If ctx ends or ProposeTimeout elapses first,
+// wait may be called again.
 func (p *pending) wait(ctx context.Context) error {
-	p.mu.Lock()
-	if p.state == nil {
-		p.mu.Unlock()
+	if p.poll() {
 		return p.err
 	}
-	p.waiting = true
-	results := p.state.ResultC()
-	p.mu.Unlock()
-
 	n := p.shard.node
+	if p.batch != (batchKey{}) {
+		var cancel context.CancelFunc
+		ctx, cancel = n.withTimeout(ctx)
+		defer cancel()
+	}
+	for !p.receive(ctx) {
+		if err := n.fault.err(); err != nil {
+			return err
+		}
+		if ctx.Err() != nil && !p.poll() { // prefer an available result to the timeout
+			return fmt.Errorf("shard %d: %w: %w", p.shard.id, ErrTimeout, ctx.Err())
+		}
+	}
+	return p.err
+}
+
+// receive waits for the result, or for the goroutine that already does. It reports whether the request is settled.
+func (p *pending) receive(ctx context.Context) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.state == nil {
+		return true
+	}
+	var results <-chan dragonboat.RequestResult
+	var left <-chan struct{}
+	if !p.waiting {
+		p.waiting, results = true, p.state.ResultC()
+		defer p.stopWaitingLocked()
+	} else {
+		if p.left == nil {
+			p.left = make(chan struct{})
+		}
+		left = p.left
+	}
+	p.mu.Unlock()
 	select {
 	case r := <-results:
 		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.waiting = false
-		p.settleLocked(r)
-		return p.err
+		p.settleLocked(r.GetResult(), p.shard.outcome(r))
+		return true
+	case <-left:
 	case <-ctx.Done():
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.waiting = false
-		select {
-		case r := <-results: // prefer an available result to the timeout
-			p.settleLocked(r)
-			return p.err
-		default:
-		}
-		return fmt.Errorf("shard %d: %w: %w", p.shard.id, ErrTimeout, ctx.Err())
-	case <-n.fault.failed:
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.waiting = false
-		return n.fault.err()
+	case <-p.shard.node.fault.failed:
+	}
+	p.mu.Lock()
+	return p.state == nil
+}
+
+func (p *pending) stopWaitingLocked() {
+	if p.waiting = false; p.left != nil {
+		close(p.left)
+		p.left = nil
 	}
 }
 
-func (p *pending) settleLocked(r dragonboat.RequestResult) {
-	p.result = r.GetResult()
-	p.err = p.shard.outcome(r)
+func (p *pending) settleLocked(result statemachine.Result, err error) {
+	p.result, p.err = result, err
 	if p.bytes > 0 {
 		p.shard.node.counters.settled(p.err)
 	}
-	p.state.Release()
+	p.state.Release() // does nothing without a result
 	p.state = nil
 	p.shard.backlog.settled(p.bytes)
 }
@@ -76,19 +103,27 @@ func (p *pending) settleLocked(r dragonboat.RequestResult) {
 func (p *pending) poll() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.state == nil {
-		return true
-	}
-	if p.waiting {
-		return false
+	if p.state == nil || p.waiting {
+		return p.state == nil
 	}
 	select {
 	case r := <-p.state.ResultC():
-		p.settleLocked(r)
-		return true
+		p.settleLocked(r.GetResult(), p.shard.outcome(r))
 	default:
+		if p.outlivedTerm() {
+			p.settleLocked(statemachine.Result{}, fmt.Errorf("shard %d: %w", p.shard.id, ErrTimeout))
+		}
+	}
+	return p.state == nil
+}
+
+// outlivedTerm reports whether a batch is overdue, and may have been replaced by another leader's entries.
+func (p *pending) outlivedTerm() bool {
+	if p.batch == (batchKey{}) || time.Since(p.began) < p.shard.node.cfg.ProposeTimeout {
 		return false
 	}
+	leader, term, _ := p.shard.Leader()
+	return leader != p.shard.replica || term != p.batch.term
 }
 
 // outcome converts a result into an error.

@@ -23,6 +23,7 @@ type Shard struct {
 	session *client.Session // no-op session: proposals are not deduplicated
 	user    dragonboat.INodeUser
 	backlog backlog
+	retries retries
 	// machineClosed is closed when a stopped MetaShard has made the last call to its machine.
 	machineClosed <-chan struct{}
 	// transferring counts the leadership transfers in progress. Proposals are rejected while it is
@@ -94,8 +95,8 @@ func (s *Shard) IsLeader() bool {
 }
 
 // propose proposes a command and does not retain cmd. Commands from one goroutine are applied in
-// call order, if at all.
-func (s *Shard) propose(cmd []byte) (*pending, error) {
+// call order, if at all. batch is the key of a producer's batch, or zero.
+func (s *Shard) propose(cmd []byte, batch batchKey) (*pending, error) {
 	if limit := s.node.cfg.Transport.cfg.MaxFrameBytes - 1024; len(cmd) > limit {
 		return nil, &TooLargeError{What: "command", Size: len(cmd), Limit: limit}
 	}
@@ -116,7 +117,11 @@ func (s *Shard) propose(cmd []byte) (*pending, error) {
 		s.node.counters.proposed(ErrBusy)
 		return nil, fmt.Errorf("shard %d: %w", s.id, ErrBusy)
 	}
-	rs, err := s.user.Propose(s.session, cmd, s.node.cfg.ProposeTimeout)
+	timeout := s.node.cfg.ProposeTimeout
+	if batch != (batchKey{}) {
+		timeout = max(timeout, retryWindow)
+	}
+	rs, err := s.user.Propose(s.session, cmd, timeout)
 	if err != nil {
 		s.backlog.settled(size)
 		err = fmt.Errorf("propose: %w", hostError(err, s.id))
@@ -124,7 +129,10 @@ func (s *Shard) propose(cmd []byte) (*pending, error) {
 		return nil, err
 	}
 	s.node.counters.proposed(nil)
-	p := &pending{shard: s, state: rs, bytes: size}
+	p := &pending{shard: s, state: rs, bytes: size, batch: batch, began: time.Now()}
+	if batch != (batchKey{}) {
+		s.retries.add(p)
+	}
 	s.backlog.add(p)
 	return p, nil
 }

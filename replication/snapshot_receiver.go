@@ -42,7 +42,7 @@ func (c *conn) serveSnapshots() error {
 		types = append(types, frameOffer, framePause)
 	}
 	for {
-		h, err := r.nextHeader(c.t.cfg.MaxFrameBytes, types...)
+		h, err := r.header(r.t.timeouts.idle, c.t.cfg.MaxFrameBytes, types...)
 		if err != nil {
 			return err
 		}
@@ -104,7 +104,7 @@ func (r *snapshotReceiver) beginStaging(t Transfer) error {
 	if r.transfer != nil {
 		return fmt.Errorf("%w: unexpected shard frame", ErrBadFrame)
 	}
-	claim := &stagingClaim{conn: r.raw, released: make(chan struct{})}
+	claim := &stagingClaim{conn: &r.link, released: make(chan struct{})}
 	for {
 		other, busy := r.raft.staging.LoadOrStore(t.Shard, claim)
 		if !busy {
@@ -121,10 +121,9 @@ func (r *snapshotReceiver) beginStaging(t Transfer) error {
 
 // stagingClaim belongs to the connection that is staging a shard.
 type stagingClaim struct {
-	conn     io.Closer
+	conn     *progressConn
 	released chan struct{} // closed by endStaging
 	wanted   atomic.Bool   // the connection is to end after its current segment
-	reads    atomic.Uint64 // incremented before and after each wait for a frame
 }
 
 // displace ends the connection, which is from a former leader or a dead node, and reports whether it
@@ -132,7 +131,7 @@ type stagingClaim struct {
 // outlasts the timeout. Otherwise frequent leader changes would let none complete.
 func (c *stagingClaim) displace(timeout time.Duration) bool {
 	c.wanted.Store(true)
-	reads := c.reads.Load()
+	reads := c.conn.reads.Load()
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
@@ -140,21 +139,12 @@ func (c *stagingClaim) displace(timeout time.Duration) bool {
 		return true
 	case <-timer.C:
 	}
-	if silent := reads%2 == 1 && c.reads.Load() == reads; !silent {
+	if silent := reads%2 == 1 && c.conn.reads.Load() == reads; !silent {
 		return false
 	}
 	c.conn.Close()
 	<-c.released
 	return true
-}
-
-// nextHeader waits for the next frame.
-func (r *snapshotReceiver) nextHeader(limit int, types ...frameType) (frameHeader, error) {
-	if c := r.claim; c != nil {
-		c.reads.Add(1)
-		defer c.reads.Add(1)
-	}
-	return r.header(r.t.timeouts.idle, limit, types...)
 }
 
 // offer responds with what this node has of a shard.
@@ -359,7 +349,7 @@ type pieceReader struct {
 
 func (p *pieceReader) Read(b []byte) (int, error) {
 	if len(p.rest) == 0 {
-		h, err := p.r.nextHeader(pieceBytes, framePiece)
+		h, err := p.r.header(p.r.t.timeouts.idle, pieceBytes, framePiece)
 		if err != nil {
 			return 0, noEOF(err)
 		}

@@ -22,12 +22,8 @@ type timeouts struct {
 	dial time.Duration
 	// idle is the idle timeout of an accepted connection. The dialer closes its end sooner.
 	idle time.Duration
-	// frame is the timeout for one frame, extended by one second per MiB.
+	// frame is how long a frame may make no progress.
 	frame time.Duration
-}
-
-func (t *timeouts) of(bytes int64) time.Duration {
-	return t.frame + time.Duration(bytes>>20)*time.Second
 }
 
 // acceptPause is the backoff after a failed accept, for example when the process is out of file

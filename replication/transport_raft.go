@@ -108,6 +108,15 @@ func (r *raftTransport) handle(addr string, messages []pb.Message) {
 	r.messages(pb.MessageBatch{Requests: messages, DeploymentId: r.deployment, SourceAddress: addr, BinVer: raftio.TransportBinVersion})
 }
 
+// ignores reports whether the Network wants a node's messages to a shard dropped, so that another leader is elected.
+func (r *raftTransport) ignores(node base.NodeID, shard uint64) bool {
+	f, ok := r.t.cfg.Network.(filter)
+	if ok = ok && f.Ignores(node, base.ShardID(shard)); ok && r.pacer != nil {
+		r.pacer.forgetLeader(shard)
+	}
+	return ok
+}
+
 // receive is handle for messages that followers has not seen.
 func (r *raftTransport) receive(addr string, messages []pb.Message) {
 	if r.pacer != nil {
@@ -144,7 +153,7 @@ func (r *raftTransport) GetSnapshotConnection(ctx context.Context, addr string) 
 		return nil, err
 	}
 	// The receiver's rate limit, which all its transfers share, can block a write for long.
-	s.sendGrace = r.t.timeouts.idle
+	s.link.writeWait = r.t.timeouts.idle
 	return &snapshotConn{sender: s, raft: r}, nil
 }
 
@@ -274,13 +283,11 @@ func (c *conn) serveMessages() error {
 		if err != nil {
 			return err
 		}
-		if f, ok := c.t.cfg.Network.(filter); ok {
-			messages = slices.DeleteFunc(messages, func(m pb.Message) bool { return f.Ignores(c.peer.Node, base.ShardID(m.ShardID)) })
-		}
 		r := c.t.raft.Load()
 		if r == nil {
 			return ErrClosed
 		}
+		messages = slices.DeleteFunc(messages, func(m pb.Message) bool { return r.ignores(c.peer.Node, m.ShardID) })
 		var refused error
 		err = r.deliver(func() {
 			if r.excludes != nil {
