@@ -66,11 +66,7 @@ func (c *conn) write() {
 	defer idle.Stop()
 	for {
 		if c.collect() {
-			if err := c.net.SetWriteDeadline(time.Now().Add(cfg.Timeout)); err != nil {
-				c.end(err)
-				return
-			}
-			if _, err := c.net.Write(c.chunk); err != nil {
+			if err := c.writeChunk(); err != nil {
 				if errors.Is(err, os.ErrDeadlineExceeded) {
 					err = fmt.Errorf("%w: write blocked because the peer is not reading", ErrTimeout)
 				}
@@ -89,6 +85,28 @@ func (c *conn) write() {
 		case now := <-idle.C():
 			idle.Reset(c.idle(now, cfg.IdleTimeout))
 		}
+	}
+}
+
+// writeChunk writes the chunk in pieces, so that the timeouts measure the lack of progress. The time that a piece
+// takes does not count against the chunk's last request, which the peer cannot serve yet.
+func (c *conn) writeChunk() error {
+	for rest := c.chunk; ; {
+		began := time.Now()
+		if err := c.net.SetWriteDeadline(began.Add(c.link.node.pool.cfg.Timeout)); err != nil {
+			return err
+		}
+		n, err := c.net.Write(rest[:min(len(rest), pieceBytes)])
+		if rest = rest[n:]; err != nil || len(rest) == 0 {
+			return err
+		}
+		c.link.mu.Lock()
+		if last := len(c.sent) - 1; last >= 0 {
+			if c.sent[last].deadline = c.sent[last].deadline.Add(time.Since(began)); last == 0 {
+				c.await(c.sent[0].deadline)
+			}
+		}
+		c.link.mu.Unlock()
 	}
 }
 

@@ -20,8 +20,8 @@ const (
 	// frameGrowth whenever it is full.
 	frameBytesFirst = 64 << 10
 	frameGrowth     = 8
-	// pieceBytes is how much of a response must arrive within each Config.Timeout.
-	pieceBytes = 256 << 10
+	// pieceBytes is how much of a request or response must cross the link within each Config.Timeout.
+	pieceBytes = 128 << 10
 )
 
 // readFrame reads a response of at most limit bytes, checks its correlation ID, and returns the

@@ -96,11 +96,7 @@ func (ap *Appender) Append(appends []*engine.Append, hooks store.AppendHooks) er
 	for i := range sent {
 		s := &sent[i]
 		if ap.await(ctx, s); s.a.Err != nil && ctx.Err() != nil {
-			s.a.Wait = func() {
-				ctx, cancel := context.WithTimeout(ap.core.Host.Draining(), ap.core.AppendTimeout())
-				defer cancel()
-				ap.await(ctx, s)
-			}
+			s.a.Wait = func() { ap.await(ap.core.Host.Draining(), s) }
 		}
 	}
 	return nil
@@ -221,8 +217,9 @@ func Await(ctx context.Context, p *replication.PendingAppend, a *store.Append) e
 func (ap *Appender) await(ctx context.Context, s *sentAppend) {
 	a := s.a
 	limit := ap.core.AppendTimeout()
-	if a.Timeout > 0 {
-		limit = min(limit, a.Timeout)
+	if a.Timeout > 0 && (a.Timeout < limit || s.remote != nil) {
+		// A remote leader starts the limit once it has the batch, and the pool ends a call that makes no progress.
+		limit = a.Timeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
