@@ -12,6 +12,9 @@ import (
 // and a block cache below idleCacheBytes is left alone.
 const idleLookupsMax, idleCacheBytes = 100, 256 << 10
 
+// Likewise, writes of up to idleWriteBytes count as none, and less than idleMemTableBytes is not worth a flush.
+const idleWriteBytes, idleMemTableBytes = 16 << 10, 1 << 20
+
 // Memory returns Options.Memory, or the default if s is nil.
 func (s *Store) Memory() memory.Budget {
 	if s == nil {
@@ -21,7 +24,7 @@ func (s *Store) Memory() memory.Budget {
 }
 
 // ReleaseIdle empties the caches that have not been used since its last call, and returns their size. It must not be
-// called concurrently with itself. Pebble offers no way to free a memtable.
+// called concurrently with itself.
 func (s *Store) ReleaseIdle() (bytes int64) {
 	if s.beginRead() != nil {
 		return 0
@@ -33,10 +36,32 @@ func (s *Store) ReleaseIdle() (bytes int64) {
 			s.opts.Logger.Warn("releasing idle memory failed", "dir", s.opts.Dir, "err", err)
 		}
 	}
-	if s.opts.keepCache {
+	if bytes += s.flushIdle(); s.opts.keepCache {
 		return bytes
 	}
 	return bytes + s.rows.cache.ReleaseIdle() + s.blocks.releaseIdle()
+}
+
+// idleWrites holds the size of the write-ahead log's writes at the last flushIdle, and at the last that found the store idle.
+type idleWrites struct{ last, checked int64 }
+
+// flushIdle frees the memtables of an idle store that wait for a flush, and returns their size. Memtables start small and
+// double, and Pebble flushes only once they add up to half of the full size. It never frees the newest two.
+func (s *Store) flushIdle() (bytes int64) {
+	w, before := &s.idleWrites, s.idleWrites.last
+	if w.last = s.wal.Written(); w.last-before > idleWriteBytes || w.last-w.checked < idleMemTableBytes || s.volume.Full() {
+		return 0
+	}
+	w.checked = w.last
+	m := s.db.Metrics().MemTable
+	if m.Count < 2 {
+		return 0
+	}
+	if err := s.flush(); err != nil {
+		s.opts.Logger.Warn("releasing idle memory failed", "dir", s.opts.Dir, "err", err)
+		return 0
+	}
+	return int64(m.Size)
 }
 
 // blockCache is Pebble's cache, which is valid while the database is open.

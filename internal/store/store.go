@@ -34,6 +34,7 @@ type Store struct {
 	committer  committer
 	tail       tailCache
 	blocks     blockCache
+	idleWrites idleWrites
 	counters   counters
 	garbage    garbage
 	census     census

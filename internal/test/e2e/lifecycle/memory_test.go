@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"crypto/rand"
 	"fmt"
 	"slices"
 	"strings"
@@ -115,4 +116,22 @@ func TestIdleLogEmptiesCaches(t *testing.T) {
 			require.Len(t, fixture.CommittedValues(t, l, "rows"), n+1)
 		})
 	}
+}
+
+func TestIdleLogFlushesWaitingMemTables(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		l := fixture.Open(t, leat.Config{InMemory: true})
+		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
+		value := make([]byte, 5000)
+		for range 500 {
+			rand.Read(value)
+			fixture.Produce(t, l, "t", 0, string(value))
+		}
+		busy := l.Metrics().Storage.MemTableBytes
+		require.Greater(t, busy, int64(3<<20))
+		time.Sleep(3 * memory.IdleTime)
+		require.LessOrEqual(t, l.Metrics().Storage.MemTableBytes, int64(2<<20))
+		require.Len(t, fixture.CommittedValues(t, l, "t"), 500)
+	})
 }
