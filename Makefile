@@ -7,7 +7,7 @@ STATICCHECK := go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 # each runs a command ($2) in each of some directories ($1).
 each = @for d in $1; do echo "cd $$d && $2"; (cd $$d && $2) || exit 1; done
 
-.PHONY: test check gofmt tidy vet lint race adapters quickstart nocluster two-clients soak examples modules fuzz \
+.PHONY: test check gofmt tidy vet lint race race-slow adapters quickstart nocluster two-clients soak examples modules fuzz \
 	test-clients test-upgrade check-dashboard check-console check-deploy torture years torture-netns \
 	torture-power torture-stopped scale stored bench results api
 
@@ -32,8 +32,15 @@ vet:
 lint:
 	$(call each,. $(filter-out tools,$(MODULES)),$(STATICCHECK) ./...)
 
+# These packages mostly simulate clusters or long periods, and take minutes each under the race detector. The soak runs them.
+RACE_SLOW := /(cmd/leat|console|leattest|mirror|internal/(archive|cluster|store)|internal/test/(availability|compattest|doctest|torture|unattended|e2e/(lifecycle|remote|sick|table|topic)))$$
+
 race:
-	go test -race -vet=off -timeout 20m ./...
+	@echo "go test -race, without the packages of race-slow"
+	@go test -race -vet=off -timeout 20m $$(go list ./... | grep -Ev '$(RACE_SLOW)')
+
+race-slow:
+	go test -race -vet=off -count=1 -timeout 30m $$(go list ./... | grep -E '$(RACE_SLOW)')
 
 adapters:
 	$(call each,$(ADAPTERS),go test ./...)
