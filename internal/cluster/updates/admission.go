@@ -32,6 +32,9 @@ var errTurnHeld = fmt.Errorf("%w: another node has the turn for the row", store.
 
 // serveTurn does not confirm that this node leads: the turns of a former leader only have no effect.
 func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply, error) {
+	if ad.endShunnedTurns(); ad.core.Shunned.Has(req.ID.Node) {
+		return turnReply{}, fmt.Errorf("node %d has poor contact with node %d, and could not use a turn in time", req.ID.Node, ad.core.Self)
+	}
 	t := ad.turns.Find(func(id turnID) bool { return id == req.ID })
 	if len(req.Claim) == 0 {
 		if t != nil {
@@ -55,6 +58,17 @@ func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply,
 		return turnReply{}, nil
 	case <-ctx.Done():
 		return turnReply{}, ctx.Err()
+	}
+}
+
+// endShunnedTurns ends the turns that nodes took before they were shunned. Their own releases may not arrive.
+func (ad *Admission) endShunnedTurns() {
+	for ad.core.Shunned.Len() > 0 {
+		t := ad.turns.Find(func(id turnID) bool { return ad.core.Shunned.Has(id.Node) })
+		if t == nil {
+			return
+		}
+		t.Leave()
 	}
 }
 

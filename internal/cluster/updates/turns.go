@@ -72,7 +72,9 @@ func (cm *Committer) TakeTurn(ctx context.Context, r turn.Request) (release func
 		req := turnRequest{Claim: byShard[shard], Lease: r.Lease}
 		for granted := false; !granted; {
 			leader := cm.core.Leading(shard).Node
-			if leader == 0 || cm.core.Host.Draining().Err() != nil {
+			// A turn whose grant arrives after turnTimeout would block its rows, unused, for the whole lease.
+			tooFar := leader != cm.core.Self && cm.core.Vitals.RoundTrip() >= turnTimeout
+			if leader == 0 || tooFar || cm.core.Host.Draining().Err() != nil {
 				release()
 				return nil, false
 			}

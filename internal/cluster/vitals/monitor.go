@@ -224,6 +224,9 @@ func (m *Monitor) update(change func(j *judge, now time.Time)) {
 		m.o.Faults.End(message)
 	}
 	m.o.Signal.setDistant(j.distant(now))
+	if j.last.roundTrip > 0 {
+		m.o.Signal.trip.Store(int64(j.last.roundTrip))
+	}
 	m.o.Signal.stretch.Store(j.stretch(now))
 	before, sick := m.o.Signal.All(), j.sick(now)
 	if !m.o.Signal.Set(sick) {

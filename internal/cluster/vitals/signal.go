@@ -29,6 +29,7 @@ type Signal struct {
 	sick    atomic.Pointer[map[base.NodeID]Symptom]
 	distant atomic.Pointer[[]base.NodeID]
 	stretch atomic.Int64 // see judge.stretch
+	trip    atomic.Int64 // see RoundTrip
 	changed engine.Broadcast
 }
 
@@ -46,6 +47,9 @@ func (s *Signal) All() map[base.NodeID]Symptom {
 // Distant reports whether a node is far from a majority of nodes that are close to each other. It should not lead,
 // but is not sick: its own program is still served best by its replicas.
 func (s *Signal) Distant(node base.NodeID) bool { return slices.Contains(s.allDistant(), node) }
+
+// RoundTrip returns the last known result of Node.RoundTrip, or 0.
+func (s *Signal) RoundTrip() time.Duration { return time.Duration(s.trip.Load()) }
 
 func (s *Signal) allDistant() []base.NodeID {
 	if nodes := s.distant.Load(); nodes != nil {
