@@ -27,7 +27,16 @@ type shareHost struct {
 
 	mu     sync.Mutex
 	loaded map[ledPartition]struct{} // the partitions in which manager may have loaded one
-	asked  map[string]time.Time      // by group, when a member that is not shunned last asked for jobs
+	asked  map[subscription]requests // of the members that are not shunned
+}
+
+// subscription is a topic of a queue. The workers of one queue may have different topics.
+type subscription struct{ group, topic string }
+
+// requests records when members last asked for jobs.
+type requests struct {
+	node         base.NodeID // that asked last, or 0 for a Kafka client
+	last, others time.Time   // by that node, and by any other
 }
 
 // ledPartition is a partition under one leadership.
@@ -63,7 +72,7 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 	case exchange:
 		r := share.Request{Request: req.Request, Acks: req.Acks, Independent: req.Independent, Leave: req.Leave, Notify: req.notify}
 		node, _ := coordinator.NodeOfMember(r.Member.ID)
-		if r.MaxRecords > 0 && h.withholdsJobs(group, r.Member.Embedded && h.core.Shunned.Has(node)) {
+		if r.MaxRecords > 0 && h.withholdsJobs(subscription{group, p.Topic.Name}, node, r.Member.Embedded && h.core.Shunned.Has(node)) {
 			return exchangeWithoutJobs(ctx, local, r)
 		}
 		reply.result, err = exchangeAt(ctx, local, r)
@@ -88,14 +97,18 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 // askedMax is how long a request for jobs shows that a queue has a member that can take them.
 const askedMax = time.Minute
 
-// withholdsJobs records a request for jobs, and reports whether its member is on a shunned node, and not the only one.
-func (h *shareHost) withholdsJobs(group string, shunned bool) bool {
+// withholdsJobs records a node's request for jobs, and reports whether the node is shunned while another wants the jobs.
+func (h *shareHost) withholdsJobs(s subscription, node base.NodeID, shunned bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if shunned {
-		return time.Since(h.asked[group]) < askedMax
+	others := h.asked[s].others
+	if h.asked[s].node != node {
+		others = h.asked[s].last
 	}
-	h.asked[group] = time.Now()
+	if shunned {
+		return time.Since(others) < askedMax
+	}
+	h.asked[s] = requests{node, time.Now(), others}
 	return false
 }
 
@@ -159,7 +172,7 @@ func (h *shareHost) translate(p *core.Partition, err error) error {
 func (h *shareHost) unloadOutdated() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	maps.DeleteFunc(h.asked, func(_ string, at time.Time) bool { return time.Since(at) >= askedMax })
+	maps.DeleteFunc(h.asked, func(_ subscription, r requests) bool { return time.Since(r.last) >= askedMax })
 	for l := range h.loaded {
 		if l.outdated() || l.p.Here() == nil {
 			delete(h.loaded, l)

@@ -32,7 +32,7 @@ type Router struct {
 // NewRouter returns a Router, and registers the calls that it serves.
 func NewRouter(c *core.Core, groups *coordinators.Groups, manager *share.Manager) *Router {
 	q := &Router{core: c, groups: groups}
-	q.shares = shareHost{core: c, manager: manager, loaded: make(map[ledPartition]struct{}), asked: make(map[string]time.Time)}
+	q.shares = shareHost{core: c, manager: manager, loaded: make(map[ledPartition]struct{}), asked: make(map[subscription]requests)}
 	q.forwarder = newShareForwarder(c, &q.shares, &q.tasks)
 	c.Handle(rpc.KindShare, rpc.ToMembersOnceServing, q.forwarder.serve)
 	c.Handle(rpc.KindReplyPart, rpc.ToMembers, q.forwarder.serveReplyPart)
