@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -84,7 +85,7 @@ func (m *Monitor) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		woke := time.Now()
+		woke := scheduled()
 		if announce := m.sample(ctx, woke.Sub(due)); announce {
 			m.poll(ctx, nil)
 		}
@@ -92,6 +93,13 @@ func (m *Monitor) Run(ctx context.Context) {
 		due = time.Now().Add(pause)
 		timer.Reset(pause)
 	}
+}
+
+// scheduled returns the time once the goroutine has waited its turn for a CPU. Go runs a goroutine that a timer wakes
+// ahead of the others, so the timer alone does not show that the host program keeps every CPU busy.
+func scheduled() time.Time {
+	runtime.Gosched()
+	return time.Now()
 }
 
 // probe has its own goroutine, because the disk may hang.
