@@ -45,6 +45,8 @@ const savesPerRound = 4
 //
 // On a saturated link, heartbeats and their responses wait behind the entries. While the bytes of a slow frame
 // keep arriving from a node, the pacer repeats that node's overdue heartbeats and responses, to the same effect.
+// A leader whose disk hangs keeps sending the entries that a follower lacks. It therefore replies to its followers'
+// responses with a NoOP, which dragonboat ignores, and which ends the repetition.
 type pacer struct {
 	tick, timeout time.Duration
 	wake          chan struct{} // capacity 1; a save has begun
@@ -172,6 +174,7 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	hung := p.isHungLocked(now)
 	for i := range messages {
 		m := &messages[i]
 		r := p.replicas[m.ShardID]
@@ -190,6 +193,8 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 		switch {
 		case m.From == 0: // see Shard.forgetLeader
 			r.restarted, r.leader = time.Time{}, contact{}
+		case m.Type == pb.NoOP && m.From == r.leader.from:
+			r.leader = contact{}
 		case m.Type == pb.Heartbeat || m.Type == pb.Replicate:
 			r.restarted, r.led, r.leader = now, true, contact{m.From, addr, now}
 		case m.Type == pb.HeartbeatResp || m.Type == pb.ReplicateResp || m.Type == pb.RequestVoteResp:
@@ -199,8 +204,21 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 			} else {
 				r.responses = append(r.responses, contact{m.From, addr, now})
 			}
+			if hung && addr != "" {
+				p.express(addr, pb.Message{Type: pb.NoOP, ShardID: m.ShardID, From: r.id, To: m.From, Term: r.term})
+			}
 		}
 	}
+}
+
+// isHungLocked reports whether a save in progress counts as a hang.
+func (p *pacer) isHungLocked(now time.Time) bool {
+	for _, began := range p.saving {
+		if now.Sub(began) >= hungSave*p.timeout {
+			return true
+		}
+	}
+	return false
 }
 
 // trickle records that bytes of a slow frame have arrived from the node at addr.

@@ -1,12 +1,16 @@
 package replication
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/faultnet"
 )
 
 func TestPacerExtendsOnlyWhileSlow(t *testing.T) {
@@ -72,5 +76,20 @@ func TestPacerSendsOnlyReadConfirmationsEarly(t *testing.T) {
 		require.Equal(t, []pb.Message{read}, early)
 		save(3, time.Second)
 		require.Len(t, early, 1, "a term that is not durable yet")
+	})
+}
+
+// The follower that lags keeps receiving slow frames, and the other follower needs its vote.
+func TestHungLeaderIsReplacedDuringACatchUp(t *testing.T) {
+	withLeader(t, func(t *testing.T, c *cluster, leader *member, propose func(int32, int) *PendingAppend) {
+		const batches = 16
+		lagging := fmt.Sprintf("node%d", leader.id%3+1)
+		c.net.Slow(fmt.Sprintf("node%d", leader.id), lagging, faultnet.Conditions{BytesPerSecond: 100_000})
+		c.produce(100, 0, batches, 250_000)
+		leader.disk.HangSync()
+		defer leader.disk.Repair()
+		propose(batches, 1)
+		time.Sleep(10 * time.Second)
+		require.True(t, slices.ContainsFunc(c.nodes, func(m *member) bool { return m != leader && m.data.IsLeader() }))
 	})
 }
