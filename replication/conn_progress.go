@@ -37,13 +37,16 @@ func (p *progressConn) Write(b []byte) (int, error) {
 }
 
 // writeBuffers consumes bufs, with vectored writes if the connection supports them.
+//
+// Linux wakes a writer only when a third of the socket's buffer is free. If a write finds the buffer full, only the
+// next attempt therefore shows whether the link has moved any bytes.
 func (p *progressConn) writeBuffers(bufs *net.Buffers) (total int64, _ error) {
-	for {
+	for retry := false; ; retry = true {
 		if err := p.SetWriteDeadline(time.Now().Add(p.writeWait)); err != nil {
 			return total, err
 		}
 		n, err := bufs.WriteTo(p.Conn)
-		if total += n; n == 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+		if total += n; n == 0 && retry || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return total, err
 		}
 	}

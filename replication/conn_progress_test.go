@@ -38,3 +38,33 @@ func TestDeadlinesMeasureLackOfProgress(t *testing.T) {
 		})
 	}
 }
+
+// fullSocket has a full buffer that drains too slowly to wake a writer.
+type fullSocket struct {
+	net.Conn
+	deadline time.Time
+	free     int
+}
+
+func (s *fullSocket) SetWriteDeadline(t time.Time) error {
+	s.deadline = t
+	return nil
+}
+
+func (s *fullSocket) Write(b []byte) (int, error) {
+	n := min(len(b), s.free)
+	if n == len(b) {
+		return n, nil
+	}
+	time.Sleep(time.Until(s.deadline))
+	s.free = 1
+	return n, os.ErrDeadlineExceeded
+}
+
+func TestWriteWaitsForASlowlyDrainingSocket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, err := (&progressConn{Conn: new(fullSocket), writeWait: time.Second}).Write(make([]byte, 3))
+		require.NoError(t, err)
+		require.Equal(t, 3, n)
+	})
+}
