@@ -79,6 +79,34 @@ func TestPacerSendsOnlyReadConfirmationsEarly(t *testing.T) {
 	})
 }
 
+func TestPacerRepeatsHeartbeatsWithinBounds(t *testing.T) {
+	for name, tc := range map[string]struct{ trickle, want int }{ // in election timeouts
+		"bytes stop":     {2, 2 + trickleMemory},
+		"bytes continue": {2 * heldUpMax, heldUpMax},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newPacer(&Config{Tick: DefaultTick, ElectionTicks: DefaultElectionTicks}, nil)
+				p.add(1, 1)
+				p.beginSave(0, []pb.Update{{ShardID: 1, ReplicaID: 1, State: pb.State{Term: 2}}})
+				p.endSave(0)
+				p.incoming("peer:1", []pb.Message{{Type: pb.Heartbeat, ShardID: 1, From: 2, To: 1, Term: 2}})
+				repeated := 0
+				for i := range 2 * heldUpMax {
+					if i <= tc.trickle {
+						p.trickle("peer:1")
+					}
+					p.trickle("other:1")
+					time.Sleep(p.timeout)
+					messages, _ := p.extend(time.Now())
+					repeated += len(messages)
+				}
+				require.InDelta(t, tc.want, repeated, 1)
+			})
+		})
+	}
+}
+
 // The follower that lags keeps receiving slow frames, and the other follower needs its vote.
 func TestHungLeaderIsReplacedDuringACatchUp(t *testing.T) {
 	withLeader(t, func(t *testing.T, c *cluster, leader *member, propose func(int32, int) *PendingAppend) {

@@ -11,7 +11,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -87,4 +89,19 @@ func TestProposalEndsWithItsTerm(t *testing.T) {
 		require.Equal(t, DefaultProposeTimeout, time.Since(began))
 		require.Zero(t, leader.data.backlog.bytes)
 	})
+}
+
+func TestBatchKeyDistinguishesBatches(t *testing.T) {
+	key := func(partition base.PartitionID, term uint64, producer int64, epoch int16, sequence int32, values ...string) batchKey {
+		batch := batchOf(t, producer, sequence, values...)
+		recordbatch.SetProducer(batch, producer, epoch, sequence)
+		return keyOf(&AppendCommand{Partition: partition, Batch: batch}, term)
+	}
+	first := key(1, 1, 1, 1, 1, "a")
+	require.Equal(t, first, key(1, 1, 1, 1, 1, "a"))
+	require.NotContains(t, []batchKey{
+		key(2, 1, 1, 1, 1, "a"), key(1, 2, 1, 1, 1, "a"), key(1, 1, 2, 1, 1, "a"),
+		key(1, 1, 1, 2, 1, "a"), key(1, 1, 1, 1, 2, "a"), key(1, 1, 1, 1, 1, "a", "b"),
+	}, first)
+	require.Zero(t, key(1, 1, -1, -1, -1, "a"), "no producer ID")
 }
