@@ -73,10 +73,21 @@ func (t *Transport) call(ctx context.Context, to callPeer, kind uint8, body []by
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	for {
+	deadline, _ := ctx.Deadline()
+	for timeout := time.Until(deadline); ; {
 		c, err := t.callConn(ctx, to)
 		if err != nil {
 			return nil, err
+		}
+		// The timeout would close the new connection, and each later call would again spend its time on connecting.
+		if !c.called && time.Until(deadline) < c.roundTrip && c.roundTrip < timeout {
+			t.parkConn(c)
+			select {
+			case <-ctx.Done():
+				return nil, fmt.Errorf("connect to %s: %w", to.addr, ctx.Err())
+			case <-t.ctx.Done():
+				return nil, ErrClosed
+			}
 		}
 		before := c.called
 		reply, err := t.exchange(ctx, c, kind, body)
@@ -98,7 +109,9 @@ func (t *Transport) call(ctx context.Context, to callPeer, kind uint8, body []by
 func (t *Transport) exchange(ctx context.Context, c *conn, kind uint8, body []byte) (reply []byte, err error) {
 	stop := context.AfterFunc(ctx, func() { c.raw.Close() })
 	defer func() {
-		if whole := stop() && err == nil; !whole || !t.keepConn(c) {
+		if c.called = true; stop() && err == nil && c.to.kept {
+			t.parkConn(c)
+		} else {
 			t.untrack(c)
 		}
 	}()

@@ -31,7 +31,7 @@ func newCallDial(to callPeer) *callDial {
 }
 
 // callConn returns a connection for one call. The caller must release it once, with untrack or
-// keepConn.
+// parkConn.
 func (t *Transport) callConn(ctx context.Context, to callPeer) (*conn, error) {
 	for {
 		d, err := t.dialForCall(to)
@@ -89,19 +89,13 @@ func (t *Transport) setIdleDials(to callPeer, left []*callDial) {
 	}
 }
 
-// keepConn parks the connection of a completed call for the next call, and reports whether the
-// connection is reusable.
-func (t *Transport) keepConn(c *conn) bool {
+// parkConn leaves an idle connection to the next call.
+func (t *Transport) parkConn(c *conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !c.to.kept || t.closed {
-		return false
-	}
-	c.called = true
 	d := newCallDial(c.to)
 	t.idleDials[d.to] = append(t.idleDials[d.to], d)
-	t.wg.Go(func() { t.endDial(d, t.offer(d, c)) })
-	return true
+	t.wg.Go(func() { t.endDial(d, t.offer(d, c)) }) // Close still waits for c, and offer closes it
 }
 
 // runDial connects, and keeps the connection for a while if no call is waiting for it.

@@ -24,6 +24,8 @@ type conn struct {
 	accepted bool
 	peer     Peer
 	version  uint16 // of the protocol; set by the handshake
+	// roundTrip is that of a dialer's handshake.
+	roundTrip time.Duration
 
 	link progressConn  // over raw
 	c    net.Conn      // link, or TLS over it

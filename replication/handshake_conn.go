@@ -76,6 +76,7 @@ func (c *conn) clientHandshake(ctx context.Context, addr string, p purpose) erro
 	}
 	h := newHello(p, c.t.self())
 	h.versions = c.t.versions
+	began := time.Now()
 	if err := c.send(frameHello, h.append(nil)); err != nil {
 		return err
 	}
@@ -86,6 +87,7 @@ func (c *conn) clientHandshake(ctx context.Context, addr string, p purpose) erro
 	if err != nil {
 		return err
 	}
+	c.roundTrip = time.Since(began)
 	c.peer, c.version, err = decodeWelcome(body, addr)
 	if refused, ok := errors.AsType[*RefusedError](err); ok && refused.Reason == RefusedCluster {
 		c.t.reportOtherCluster(refused.ClusterID)

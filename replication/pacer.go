@@ -197,6 +197,9 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 			r.leader = contact{}
 		case m.Type == pb.Heartbeat || m.Type == pb.Replicate:
 			r.restarted, r.led, r.leader = now, true, contact{m.From, addr, now}
+			if m.Type == pb.Heartbeat && p.slowest > 0 && len(p.saving) > 0 { // a leader with a fast disk extends no timeout
+				p.express(addr, aliveResponse(&pb.Message{ShardID: m.ShardID, From: m.To, To: m.From, Term: m.Term}))
+			}
 		case m.Type == pb.HeartbeatResp || m.Type == pb.ReplicateResp || m.Type == pb.RequestVoteResp:
 			r.led = r.led || m.Type != pb.RequestVoteResp
 			if k := slices.IndexFunc(r.responses, func(l contact) bool { return l.from == m.From }); k >= 0 {

@@ -204,7 +204,7 @@ func (s *Shard) request(ctx context.Context, begin func(timeout time.Duration) (
 // has applied everything that this replica has. A lagging target would ignore the transfer, which
 // would block the shard for an election timeout. If the target is not ready soon, Transfer keeps
 // leadership and returns ErrNotReady. One call of ready comes earlier, to measure how long a poll takes;
-// if it fails, no proposal is rejected.
+// if it fails, no proposal is rejected. ready should give up on a target that does not respond.
 func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(context.Context) (bool, error)) error {
 	ctx, cancel := s.node.withTimeout(ctx)
 	defer cancel()
@@ -282,21 +282,15 @@ func (s *Shard) settleProposals(ctx context.Context) {
 	}
 }
 
-const (
-	// transferReady is how long proposals are blocked while the target catches up, in addition to the time of
-	// two polls. A fixed limit would fail every transfer over a slow link.
-	transferReady = 100 * time.Millisecond
-	// transferPollMax is the time after which a target that has not responded counts as unreachable.
-	transferPollMax = 500 * time.Millisecond
-)
+// transferReady is how long proposals are blocked while the target catches up, in addition to the time of
+// two polls. A fixed limit would fail every transfer over a slow link.
+const transferReady = 100 * time.Millisecond
 
 // measurePoll returns the duration of one call of ready, which may be nil.
 func measurePoll(ctx context.Context, ready func(context.Context) (bool, error)) (time.Duration, error) {
 	if ready == nil {
 		return 0, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, transferPollMax)
-	defer cancel()
 	began := time.Now()
 	_, err := ready(ctx)
 	return time.Since(began), err

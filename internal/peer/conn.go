@@ -88,8 +88,8 @@ func (c *conn) write() {
 	}
 }
 
-// writeChunk writes the chunk in pieces, so that the timeouts measure the lack of progress. The time that a piece
-// takes does not count against the chunk's last request, which the peer cannot serve yet.
+// writeChunk writes the chunk in pieces, so that the timeouts measure the lack of progress. The chunk's last request
+// gets twice the time that the pieces take: the peer cannot serve it yet, and its end still waits in the socket's buffer.
 func (c *conn) writeChunk() error {
 	for rest := c.chunk; ; {
 		began := time.Now()
@@ -102,7 +102,7 @@ func (c *conn) writeChunk() error {
 		}
 		c.link.mu.Lock()
 		if last := len(c.sent) - 1; last >= 0 {
-			if c.sent[last].deadline = c.sent[last].deadline.Add(time.Since(began)); last == 0 {
+			if c.sent[last].deadline = c.sent[last].deadline.Add(2 * time.Since(began)); last == 0 {
 				c.await(c.sent[0].deadline)
 			}
 		}

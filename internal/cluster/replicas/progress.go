@@ -2,6 +2,7 @@ package replicas
 
 import (
 	"context"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -41,10 +42,18 @@ func (s *managedShard) follows(ctx context.Context, r raftmeta.Replica) (bool, e
 	return reply.Serves && reply.Leader == leader && reply.Term == term, err
 }
 
+// pollTimeout is the time after which a candidate for a leadership counts as unreachable. A call on a new connection takes
+// up to four round trips.
+func (mgr *Manager) pollTimeout() time.Duration {
+	return 500*time.Millisecond + 4*mgr.core.Vitals.RoundTrip()
+}
+
 // readyToLead returns a function that checks whether a replica has applied everything that this
 // node has.
 func (mgr *Manager) readyToLead(id base.ShardID, r raftmeta.Replica) func(context.Context) (bool, error) {
 	return func(ctx context.Context) (bool, error) {
+		ctx, cancel := context.WithTimeout(ctx, mgr.pollTimeout())
+		defer cancel()
 		own, err := mgr.core.Applied(id)
 		if err != nil {
 			return false, err

@@ -74,7 +74,7 @@ func (mgr *Manager) StepAside(ctx context.Context, raft *replication.Shard) (lef
 
 // transferIfCaughtUp avoids hopeless transfers, each of which would block the shard's writes.
 func (mgr *Manager) transferIfCaughtUp(ctx context.Context, raft *replication.Shard, to raftmeta.Replica) error {
-	check, cancel := context.WithTimeout(ctx, preferredCheck)
+	check, cancel := context.WithTimeout(ctx, max(preferredCheck, mgr.pollTimeout()))
 	defer cancel()
 	if near, err := mgr.caughtUp(check, raft.ID(), to, 0); !near {
 		return errors.Join(replication.ErrNotReady, err)

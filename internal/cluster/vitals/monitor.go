@@ -160,7 +160,7 @@ func (m *Monitor) Deposed(ctx context.Context, nodes []base.NodeID) {
 // poll exchanges statuses with all peers.
 func (m *Monitor) poll(ctx context.Context, deposed []base.NodeID) {
 	began := time.Now()
-	limited, cancel := context.WithTimeout(ctx, pollTimeout+m.o.Node.RoundTrip())
+	limited, cancel := context.WithTimeout(ctx, pollTimeout+4*m.o.Node.RoundTrip()) // enough for a new connection
 	defer cancel()
 	var calls sync.WaitGroup
 	for _, id := range m.o.Node.Peers() {

@@ -89,6 +89,19 @@ func TestSlowDisksKeepTheirLeaders(t *testing.T) {
 	})
 }
 
+func TestLeaderKeepsASlowFollowerThatItNeeds(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		leader, second, third := c.roles("rows")
+		c.SlowDisk(second, slowSync)
+		c.commit(leader, 3, time.Minute)
+		c.Kill(third)
+		time.Sleep(30 * time.Second)
+		changes := c.Node(leader).Metrics().Cluster.LeaderChanges
+		t.Log("the longest Update took", c.commit(leader, 20, 10*time.Second))
+		require.Equal(t, changes, c.Node(leader).Metrics().Cluster.LeaderChanges)
+	})
+}
+
 func TestSlowDisksElectLeader(t *testing.T) {
 	for name, other := range map[string]time.Duration{"both voters": slowSync, "one voter": 0} {
 		t.Run(name, func(t *testing.T) {

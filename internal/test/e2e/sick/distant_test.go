@@ -10,6 +10,23 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
+// The round trip exceeds an election timeout, and a call on a new connection takes three of them.
+func TestVeryDistantLeaderTransfersItsLeadership(t *testing.T) {
+	for _, latency := range []time.Duration{350 * time.Millisecond, 700 * time.Millisecond} {
+		run(t, func(t *testing.T, c *cluster) {
+			defer c.Fast()
+			for step := range time.Duration(11) { // a sudden change would start an election
+				for _, peer := range []int{c.second, c.third} {
+					c.Slow(c.leader, peer, leattest.Link{Latency: latency * step / 10})
+				}
+				time.Sleep(300 * time.Millisecond)
+			}
+			c.repeat(time.Second, func() { c.update(c.second) })
+			t.Log("moved after", c.await(time.Minute+30*time.Second, "another leader", func() bool { return c.Node(c.leader).Metrics().Cluster.ShardLeaders == 0 }))
+		})
+	}
+}
+
 func TestDistantNodeOnlyStopsLeading(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		for _, peer := range []int{c.second, c.third} {
