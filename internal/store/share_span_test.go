@@ -2,6 +2,7 @@ package store
 
 import (
 	"encoding/binary"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -34,8 +35,10 @@ func TestCopiesAreCompressed(t *testing.T) {
 	p, err := s.Partition(1)
 	require.NoError(t, err)
 	const copies, size = 2000, 500
-	value := make([]byte, size)
-	rand.NewChaCha8([32]byte{}).Read(value)
+	var value []byte // text, because the codec's portable version gives up on random bytes
+	for r := rand.New(rand.NewPCG(1, 1)); len(value) < size; {
+		value = fmt.Appendf(value, `"field":%d,`, r.Uint32())
+	}
 	from, _ := queue.CopyKeys()
 	var ops []queue.Op
 	for i := range uint64(copies) {

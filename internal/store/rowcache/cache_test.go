@@ -19,9 +19,10 @@ func TestRowCacheModel(t *testing.T) {
 	for seed := range uint64(testenv.Size(6, 30)) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		var c Cache
-		reserved := 0
+		reserved, peak := 0, 0
 		c.Init([]int64{0, 3 * rowChunkBytes, 100 * rowChunkBytes}[seed%3], func(n int) func() {
 			reserved += n
+			peak = max(peak, reserved)
 			return func() { reserved -= n }
 		})
 		type version struct {
@@ -98,8 +99,8 @@ func TestRowCacheModel(t *testing.T) {
 			}
 		}
 		require.Equal(t, seed%3 > 0, hits > 100, "seed %d: %d hits", seed, hits)
-		require.Equal(t, seed%3 > 0, reserved > 0)
-		require.LessOrEqual(t, reserved, 100*rowChunkBytes)
+		require.Equal(t, seed%3 > 0, peak > 0)
+		require.LessOrEqual(t, peak, 100*rowChunkBytes)
 	}
 }
 

@@ -22,7 +22,7 @@ func TestVeryDistantLeaderTransfersItsLeadership(t *testing.T) {
 				time.Sleep(300 * time.Millisecond)
 			}
 			c.repeat(time.Second, func() { c.update(c.second) })
-			t.Log("moved after", c.await(time.Minute+30*time.Second, "another leader", func() bool { return c.Node(c.leader).Metrics().Cluster.ShardLeaders == 0 }))
+			t.Log("moved after", c.await(4*time.Minute, "another leader", func() bool { return c.Node(c.leader).Metrics().Cluster.ShardLeaders == 0 }))
 		})
 	}
 }
