@@ -49,7 +49,7 @@ type catchUp struct {
 	// Guarded by all.mu.
 	barrier    uint64 // index of the last barrier sent
 	expired    uint64 // index of the last barrier that timed out
-	late       int    // number of responses to such barriers, up to lateMax
+	late       int    // number of responses to barriers that timed out, up to lateMax
 	backlogged bool   // the follower's unapplied entries exceed a burst
 	lost       bool   // the follower's log ends before the index that it acknowledged
 
@@ -286,7 +286,7 @@ func (c *catchUp) response(t pb.MessageType, index uint64) pb.Message {
 
 // observeLocked handles a response of the follower, whose acknowledgement is already recorded.
 func (c *catchUp) observeLocked(m *pb.Message, progressed bool) {
-	if m.Reject && m.LogIndex == c.expired {
+	if m.Reject && m.LogIndex >= barrierIndex && m.LogIndex <= c.expired { // later barriers may have timed out meanwhile
 		c.late = min(c.late+1, lateMax)
 	}
 	switch {

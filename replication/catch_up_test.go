@@ -298,6 +298,27 @@ func TestCatchUpProbesWithoutLane(t *testing.T) {
 	})
 }
 
+// A follower with a slow disk responds to a barrier only after the next one has timed out too.
+func TestCatchUpWaitsLongerAfterALateResponse(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a := newAbsence(t)
+		f := a.dataLeader().node.followers
+		a.away.close()
+		require.NoError(t, a.append(a.dataLeader().data, 50, 400))
+		first := f.barriersSent() + 1
+		a.respondInCatchUp(pb.Message{Type: pb.HeartbeatResp})
+		waitFor(t, "two timeouts", func() bool {
+			a.respond(pb.Message{Type: pb.HeartbeatResp})
+			return f.barriersSent() >= first+2
+		})
+		a.respond(pb.Message{Type: pb.ReplicateResp, Reject: true, LogIndex: barrierIndex + uint64(first)})
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		require.Equal(t, 1, f.shards[uint64(dataShard)].followers[uint64(a.away.id)].catchUp.late)
+	})
+}
+
 func (f *followers) barriersSent() uint32 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
