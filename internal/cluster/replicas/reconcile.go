@@ -218,6 +218,11 @@ func (s *managedShard) restorePreferredLeader(ctx context.Context, img *raftmeta
 		s.transferTarget = 0
 		return false, nil
 	}
+	// Without a healthy majority, a slow node is not sick. Each transfer to it would leave the shard without a leader.
+	if s.core.Vitals.HasSlowDisk(order[0]) && !s.core.Vitals.HasSlowDisk(s.core.Self) {
+		s.transferTarget = 0
+		return true, nil
+	}
 	r, ok := img.Shard(s.ID).On(order[0])
 	if !ok || r.State != raftmeta.ReplicaVoter {
 		return false, nil

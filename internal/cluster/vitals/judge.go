@@ -335,6 +335,19 @@ func (j *judge) sick(now time.Time) map[base.NodeID]Symptom {
 	return sick
 }
 
+// slowDisks returns the nodes whose fsyncs keep taking alertMin.
+func (j *judge) slowDisks(now time.Time) (nodes []base.NodeID) {
+	if j.slowDisk {
+		nodes = append(nodes, j.self)
+	}
+	for id, p := range j.peers {
+		if p.current(now) && p.status.SlowDir != "" {
+			nodes = append(nodes, id)
+		}
+	}
+	return nodes
+}
+
 // stretch returns how often to double the timeouts of writes. It has few values, because a transactional id must be
 // initialized again for each. Hung disks do not count, since waiting longer for them does not help.
 func (j *judge) stretch(now time.Time) (doublings int64) {

@@ -232,6 +232,8 @@ func (m *Monitor) update(change func(j *judge, now time.Time)) {
 		m.o.Faults.End(message)
 	}
 	m.o.Signal.setDistant(j.distant(now))
+	slow := j.slowDisks(now)
+	m.o.Signal.slow.Store(&slow)
 	if j.last.roundTrip > 0 {
 		m.o.Signal.trip.Store(int64(j.last.roundTrip))
 	}

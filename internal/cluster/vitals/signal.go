@@ -28,6 +28,7 @@ const (
 type Signal struct {
 	sick    atomic.Pointer[map[base.NodeID]Symptom]
 	distant atomic.Pointer[[]base.NodeID]
+	slow    atomic.Pointer[[]base.NodeID]
 	stretch atomic.Int64 // see judge.stretch
 	trip    atomic.Int64 // see RoundTrip
 	changed engine.Broadcast
@@ -47,6 +48,13 @@ func (s *Signal) All() map[base.NodeID]Symptom {
 // Distant reports whether a node is far from a majority of nodes that are close to each other. It should not lead,
 // but is not sick: its own program is still served best by its replicas.
 func (s *Signal) Distant(node base.NodeID) bool { return slices.Contains(s.allDistant(), node) }
+
+// HasSlowDisk reports whether a node has the alert "slow disk". Unlike Sick, that needs no healthy majority. Next does
+// not report its changes.
+func (s *Signal) HasSlowDisk(node base.NodeID) bool {
+	nodes := s.slow.Load()
+	return nodes != nil && slices.Contains(*nodes, node)
+}
 
 // RoundTrip returns the last known result of Node.RoundTrip, or 0.
 func (s *Signal) RoundTrip() time.Duration { return time.Duration(s.trip.Load()) }

@@ -32,6 +32,23 @@ func TestSlowLeaderStepsAsideAndReturns(t *testing.T) {
 	})
 }
 
+func TestSlowLeaderStaysAsideWhileAnotherNodeIsDown(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		c.SlowDisk(c.leader, 300*time.Millisecond)
+		defer c.RepairDisk(c.leader)
+		c.update(c.second)
+		c.await(30*time.Second, "another leader", func() bool { return c.Leader("rows", 0) != c.leader })
+		leader := c.Leader("rows", 0)
+		c.Kill(6 - c.leader - leader)
+		c.await(30*time.Second, "the end of the verdict", func() bool { return c.Node(leader).Metrics().Cluster.SickNodes == 0 })
+		time.Sleep(15 * time.Second)
+		require.Equal(t, leader, c.Leader("rows", 0))
+
+		c.RepairDisk(c.leader)
+		c.await(30*time.Second, "the leader's return", func() bool { return c.Leader("rows", 0) == c.leader })
+	})
+}
+
 func TestSlowControllerStepsAside(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		controller := func() int {
