@@ -110,7 +110,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	fs.running.Store(true)
 	n.files.Start(0)
 	n.wg.Go(func() { n.watchFiles(fs) })
-	n.wg.Go(func() { n.pacer.run(c.Transport, n.done) })
+	n.wg.Go(func() { n.pacer.run(n.done) })
 	n.wg.Add(1)
 	go n.watchFault()
 	return n, nil

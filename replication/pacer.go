@@ -43,12 +43,18 @@ const savesPerRound = 4
 // last vote, which restarts the election timer, and tells a leader that its followers have responded. Neither
 // changes a term, a vote or a log, or confirms a read.
 //
+// The ticks and repeated messages of a save wait in the replica's queue. If a message before them begins a term, the
+// repeated ones no longer count, and the ticks end that term's election at once. The pacer therefore postpones such
+// messages until a slow save ends, which is when the replica would see them anyway.
+//
 // On a saturated link, heartbeats and their responses wait behind the entries. While the bytes of a slow frame
 // keep arriving from a node, the pacer repeats that node's overdue heartbeats and responses, to the same effect.
 // A leader whose disk hangs keeps sending the entries that a follower lacks. It therefore replies to its followers'
 // responses with a NoOP, which dragonboat ignores, and which ends the repetition.
 type pacer struct {
 	tick, timeout time.Duration
+	transport     *Transport
+	workers       uint64        // dragonboat's step workers
 	wake          chan struct{} // capacity 1; a save has begun
 	// express is express.send.
 	express func(addr string, m pb.Message)
@@ -59,6 +65,14 @@ type pacer struct {
 	slowest  time.Duration            // of the recent saves
 	slowAt   time.Time
 	trickles map[string]time.Time // by address: when bytes of a slow frame last arrived
+	// postponed holds, by step worker, the last message of each type between two replicas.
+	postponed map[uint64][]postponedMessage
+}
+
+// postponedMessage is a message from the node at addr.
+type postponedMessage struct {
+	addr string
+	pb.Message
 }
 
 // pacedReplica is a pacer's record of a local replica.
@@ -86,6 +100,7 @@ type contact struct {
 
 func newPacer(c *Config, express func(string, pb.Message)) *pacer {
 	return &pacer{tick: c.Tick, timeout: time.Duration(c.ElectionTicks) * c.Tick, wake: make(chan struct{}, 1), express: express,
+		transport: c.Transport, workers: uint64(max(c.StepWorkers, 1)), postponed: make(map[uint64][]postponedMessage),
 		replicas: make(map[uint64]*pacedReplica), saving: make(map[uint64]time.Time), trickles: make(map[string]time.Time)}
 }
 
@@ -143,12 +158,46 @@ func (p *pacer) confirmReadsLocked(r *pacedReplica, u *pb.Update) {
 	}
 }
 
+// endSave delivers the postponed messages, so that they are the last before the worker's next step.
 func (p *pacer) endSave(worker uint64) {
 	now := time.Now()
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	p.noteSaveLocked(now, p.saving[worker])
+	postponed := p.postponed[worker]
 	delete(p.saving, worker)
+	delete(p.postponed, worker)
+	p.mu.Unlock()
+	for _, m := range postponed {
+		p.deliver(m.addr, []pb.Message{m.Message})
+	}
+}
+
+func (p *pacer) deliver(addr string, messages []pb.Message) {
+	if r := p.transport.raft.Load(); r != nil && len(messages) > 0 {
+		_ = r.deliver(func() { r.handle(addr, messages) }) // fails only if the node is closing or has failed
+	}
+}
+
+// postpone removes the messages that can begin a term of a replica whose step worker is in a slow save.
+func (p *pacer) postpone(addr string, messages []pb.Message) []pb.Message {
+	beginsTerm := func(m pb.Message) bool {
+		return m.Type == pb.RequestPreVoteResp || m.Type == pb.RequestVote || m.Type == pb.TimeoutNow
+	}
+	if !slices.ContainsFunc(messages, beginsTerm) {
+		return messages
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.DeleteFunc(messages, func(m pb.Message) bool {
+		worker := m.ShardID%p.workers + 1 // as dragonboat assigns them
+		if _, saving := p.saving[worker]; !saving || p.slowest == 0 || !beginsTerm(m) || p.replicas[m.ShardID] == nil {
+			return false
+		}
+		p.postponed[worker] = append(slices.DeleteFunc(p.postponed[worker], func(old postponedMessage) bool {
+			return old.ShardID == m.ShardID && old.From == m.From && old.Type == m.Type
+		}), postponedMessage{addr, m})
+		return true
+	})
 }
 
 // noteSaveLocked accounts for a save that has lasted until now.
@@ -248,7 +297,7 @@ func (p *pacer) isHeldUpLocked(c contact, now time.Time) bool {
 }
 
 // run delivers the messages of extend at every tick while there may be any, until done is closed.
-func (p *pacer) run(t *Transport, done <-chan struct{}) {
+func (p *pacer) run(done <-chan struct{}) {
 	for active := false; ; {
 		if !active {
 			select {
@@ -264,9 +313,7 @@ func (p *pacer) run(t *Transport, done <-chan struct{}) {
 		}
 		var messages []pb.Message
 		messages, active = p.extend(time.Now())
-		if r := t.raft.Load(); r != nil && len(messages) > 0 {
-			_ = r.deliver(func() { r.handle("", messages) }) // fails only if the node is closing or has failed
-		}
+		p.deliver("", messages)
 	}
 }
 

@@ -125,6 +125,9 @@ func (r *raftTransport) receive(addr string, messages []pb.Message) {
 	if r.followers != nil {
 		r.followers.incoming(r, addr, messages)
 	}
+	if r.pacer != nil {
+		messages = r.pacer.postpone(addr, messages)
+	}
 	r.handle(addr, messages)
 }
 

@@ -118,6 +118,27 @@ func TestSlowDisksElectLeader(t *testing.T) {
 	}
 }
 
+func TestSlowDiskWithTheLongestLogWinsElection(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.create("load", leat.TopicConfig{Partitions: 3, Spread: true})
+		leader, second, third := c.roles("rows")
+		for partition := range int32(3) { // keeps the slow disk busy
+			p, err := c.Node(second).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+			require.NoError(t, err)
+			c.tasks.Go(func() {
+				for ; c.ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+					p.Produce(c.ctx, leat.Record{Topic: "load", Partition: partition}, func(leat.RecordMetadata, error) {})
+				}
+			})
+		}
+		c.SlowDisk(third, 2*slowSync)
+		c.Cut(leader, second)
+		c.commit(leader, 1, time.Minute)
+		c.Kill(leader)
+		t.Log("the first Update took", c.commit(third, 1, 3*time.Minute))
+	})
+}
+
 // A two-phase commit takes far longer than a turn lasts on fast disks.
 func TestSlowDisksShareARow(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
