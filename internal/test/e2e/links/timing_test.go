@@ -96,9 +96,9 @@ func TestLeaderKeepsASlowFollowerThatItNeeds(t *testing.T) {
 		c.commit(leader, 3, time.Minute)
 		c.Kill(third)
 		time.Sleep(30 * time.Second)
-		changes := c.Node(leader).Metrics().Cluster.LeaderChanges
+		before := c.terms(leader)
 		t.Log("the longest Update took", c.commit(leader, 20, 10*time.Second))
-		require.Equal(t, changes, c.Node(leader).Metrics().Cluster.LeaderChanges)
+		require.Equal(t, before, c.terms(leader))
 	})
 }
 
