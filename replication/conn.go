@@ -78,6 +78,9 @@ func (c *conn) Read(p []byte) (int, error) {
 		if r := c.t.raft.Load(); r != nil && r.pacer != nil {
 			r.pacer.trickle(c.peer.Addr)
 		}
+		if o, ok := c.t.cfg.Network.(observer); ok {
+			o.Trickle(c.peer.Node)
+		}
 	}
 	return n, err
 }

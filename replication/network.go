@@ -21,6 +21,8 @@ type Network interface {
 type observer interface {
 	// Observe returns the function to call for each read from a peer, and each write to it.
 	Observe(base.NodeID) func(received, sent int64)
+	// Trickle is called for each read of a Raft frame that arrives slowly from a peer.
+	Trickle(base.NodeID)
 }
 
 // filter is a Network that wants some Raft messages to be dropped.

@@ -22,6 +22,8 @@ type Traffic struct {
 type peerTraffic struct {
 	last    atomic.Int64 // the time of the last read, since Traffic.began
 	surplus atomic.Int64
+	// saturatedUntil is a time since Traffic.began.
+	saturatedUntil atomic.Int64
 }
 
 // Observe is called by the transport for each connection, and its result for each read and write.
@@ -32,6 +34,19 @@ func (t *Traffic) Observe(node base.NodeID) func(received, sent int64) {
 			p.last.Store(int64(time.Since(t.began)))
 		}
 	}
+}
+
+// saturatedTime is how long a link counts as saturated after the last bytes of a slow frame.
+const saturatedTime = 5 * time.Second
+
+// Trickle is called by the transport for each read of a frame that arrives slowly.
+func (t *Traffic) Trickle(node base.NodeID) {
+	t.of(node).saturatedUntil.Store(int64(time.Since(t.began) + saturatedTime))
+}
+
+// Saturated reports whether frames from a node have been arriving slowly.
+func (t *Traffic) Saturated(node base.NodeID) bool {
+	return int64(time.Since(t.began)) < t.of(node).saturatedUntil.Load()
 }
 
 // Silence returns for how long nothing has arrived from a node.

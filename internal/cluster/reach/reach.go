@@ -1,4 +1,5 @@
 // Package reach finds cut links: pairs of nodes that cannot reach each other, although a third node reaches both.
+// A link that is far slower than the way through that node counts as cut.
 //
 // Raft keeps a leader at either end of such a link, since it has a quorum. But the other end can then neither
 // write to that leader nor send it transaction markers, which blocks rows and consumers on all nodes. Leaders
@@ -51,6 +52,8 @@ type probe struct {
 	Relay base.NodeID `json:"relay,omitempty"`
 	// Unheard lists the nodes from which the sender receives nothing. The response to a Relay has the list of that node.
 	Unheard []base.NodeID `json:"unheard,omitempty"`
+	// Saturated lists the nodes whose frames arrive slowly. It is relayed like Unheard.
+	Saturated []base.NodeID `json:"saturated,omitempty"`
 }
 
 // link is a cut link, as found by the node from.
@@ -62,6 +65,8 @@ type Prober struct {
 	interval  time.Duration
 	roundTrip atomic.Int64
 	majority  atomic.Bool // see ReachesMajority
+	// slowSince has the time from which each slow link has been slow. Only Run uses it.
+	slowSince map[base.NodeID]time.Time
 
 	mu           sync.Mutex
 	cut          map[link]time.Time // when each finding expires
@@ -101,7 +106,7 @@ func (p *Prober) Alerts() (alerts []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for l := range p.cut {
-		alerts = append(alerts, fmt.Sprintf("nodes %d and %d cannot reach each other, although both are running; check the network between them", min(l.from, l.to), max(l.from, l.to)))
+		alerts = append(alerts, fmt.Sprintf("nodes %d and %d cannot reach each other, or only slowly, although both are running; check the network between them", min(l.from, l.to), max(l.from, l.to)))
 	}
 	slices.Sort(alerts)
 	return slices.Compact(alerts)
@@ -144,9 +149,9 @@ func (p *Prober) round(ctx context.Context) {
 			took[i] = max(time.Since(sent), 1)
 		}
 	})
-	took = slices.DeleteFunc(took, func(d time.Duration) bool { return d == 0 })
-	p.majority.Store(2*(len(took)+1) > len(peers)+1)
-	p.roundTrip.Store(int64(median(took)))
+	responded := slices.DeleteFunc(slices.Clone(took), func(d time.Duration) bool { return d == 0 })
+	p.majority.Store(2*(len(responded)+1) > len(peers)+1)
+	p.roundTrip.Store(int64(median(responded)))
 	for i, err := range errs {
 		if errors.Is(err, context.DeadlineExceeded) && !p.isSilent(peers[i]) {
 			late = append(late, peers[i])
@@ -172,6 +177,7 @@ func (p *Prober) round(ctx context.Context) {
 			return // an earlier version, which would return the leaderships
 		}
 	}
+	p.findSlowLinks(ctx, peers, took, errs)
 	fanout.Each(len(silent), func(i int) {
 		if p.isCut(ctx, silent[i], began, witnesses[:min(len(witnesses), witnessesMax)]) {
 			p.update(func(now time.Time) { p.cut[link{p.core.Self, silent[i]}] = now.Add(holdRounds * p.interval) })
@@ -240,12 +246,15 @@ func (p *Prober) serve(ctx context.Context, req probe) (probe, error) {
 	resp := p.findings()
 	if req.Relay != 0 {
 		relayed, err := p.ask(ctx, req.Relay, 0)
-		resp.Unheard = relayed.Unheard
+		resp.Unheard, resp.Saturated = relayed.Unheard, relayed.Saturated
 		return resp, err
 	}
 	for b := range p.core.Machine.Image().Brokers() {
 		if b.ID != p.core.Self && !p.hears(b.ID) {
 			resp.Unheard = append(resp.Unheard, b.ID)
+		}
+		if p.core.Traffic.Saturated(b.ID) {
+			resp.Saturated = append(resp.Saturated, b.ID)
 		}
 	}
 	return resp, nil

@@ -65,6 +65,28 @@ func TestCutLinkBlocksNoNode(t *testing.T) {
 	}
 }
 
+func TestSlowLinkCountsAsCut(t *testing.T) {
+	for _, roundTrip := range []time.Duration{400 * time.Millisecond, 1200 * time.Millisecond, 3 * time.Second} {
+		t.Run(fmt.Sprint(roundTrip), func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c *cluster) {
+				leader, second, third := c.roles("rows")
+				c.Slow(leader, second, leattest.Link{Latency: roundTrip / 2})
+				began := time.Now()
+				for c.Node(third).Metrics().Cluster.PartitionLeaders == 0 {
+					require.Less(t, time.Since(began), time.Minute)
+					time.Sleep(100 * time.Millisecond)
+				}
+				t.Log("the leader moved after", time.Since(began))
+				time.Sleep(time.Minute)
+				for node := 1; node <= 3; node++ {
+					c.within(roundTrip/2, func(ctx context.Context) error { return increment(ctx, c.Node(node), "k") })
+				}
+				require.Contains(t, fmt.Sprint(c.Node(third).Alerts()), fmt.Sprintf("nodes %d and %d cannot", min(leader, second), max(leader, second)))
+			})
+		})
+	}
+}
+
 func TestSaturatedLinkIsNotCut(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.create("bulk", leat.TopicConfig{})
