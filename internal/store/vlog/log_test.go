@@ -92,3 +92,23 @@ func TestWritesAreCoalesced(t *testing.T) {
 	}
 	require.NoError(t, l.Close())
 }
+
+// The Log's metrics include WrittenBytes, and must stay available while the disk hangs.
+func TestWrittenBytesDuringWrite(t *testing.T) {
+	var l *Log
+	var during []uint64
+	fsys := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileWrite {
+			during = append(during, l.WrittenBytes())
+		}
+		return nil
+	}))
+	l, err := Open(fsys, "d", 1<<20, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	for range 2 {
+		_, err = l.Write(make([]byte, maxBufferedBytes))
+		require.NoError(t, err)
+	}
+	require.NoError(t, l.Close())
+	require.Equal(t, []uint64{0, maxBufferedBytes}, during)
+}
