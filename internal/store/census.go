@@ -307,6 +307,7 @@ func (s *Store) compactRun(ctx context.Context, r *tableRun) (freed bool, err er
 	if err := ctx.Err(); err != nil || r.compacted {
 		return false, err
 	}
+	s.closeRetired()
 	end, before := append(slices.Clip(r.to), 0), s.db.Metrics().Snapshots
 	if r.tables == 1 && r.newest > 0 { // Pebble zeroes the sequence number of an entry that hides no other
 		if before.Count > 0 && before.EarliestSeqNum <= r.newest {

@@ -168,6 +168,7 @@ func (s *Store) flush() (err error) {
 	if err := s.diskErr(); err != nil {
 		return err
 	}
+	s.closeRetired()
 	defer s.compactions.StartPass() // the caller may rely on the compactions that follow a flush
 	// After a failure the flush goes to memory.
 	return errors.Join(s.db.Flush(), s.diskErr())

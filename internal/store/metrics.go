@@ -1,8 +1,11 @@
 package store
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
 )
@@ -91,7 +94,7 @@ func (s *Store) Metrics() Metrics {
 		return m
 	}
 	defer s.endRead()
-	pm := s.db.Metrics()
+	pm := s.promptDBMetrics()
 	m.WALBytes = pm.WAL.BytesWritten
 	var blobsFlushed uint64
 	for i := range pm.Levels {
@@ -110,4 +113,38 @@ func (s *Store) Metrics() Metrics {
 	m.CacheHits = pm.BlockCache.Hits
 	m.CacheMisses = pm.BlockCache.Misses
 	return m
+}
+
+// dbMetrics shares the calls of Pebble's Metrics, which waits while the manifest is being written.
+type dbMetrics struct {
+	mu    sync.Mutex
+	last  *pebble.Metrics // never modified; set by Open
+	done  chan struct{}   // closed when the call in progress ends; nil without one
+	began time.Time
+}
+
+// promptDBMetrics returns Pebble's metrics, or its previous ones if the disk delays them by hungAfter. The caller
+// must have called beginRead.
+func (s *Store) promptDBMetrics() *pebble.Metrics {
+	d := &s.dbMetrics
+	d.mu.Lock()
+	if d.done == nil {
+		d.done, d.began = make(chan struct{}), time.Now()
+		s.inside.Go(func() {
+			m := s.db.Metrics()
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			close(d.done)
+			d.last, d.done = m, nil
+		})
+	}
+	done, left := d.done, hungAfter-time.Since(d.began)
+	d.mu.Unlock()
+	select {
+	case <-done:
+	case <-time.After(left):
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.last
 }

@@ -92,7 +92,8 @@ func Open(opts Options) (_ *Store, err error) {
 			return nil, errors.Join(fmt.Errorf("opening %s: %w", s.opts.Dir, err), s.Close())
 		}
 	}
-	space.SetDatabaseBytes(int64(s.wal.DatabaseBytes(s.db.Metrics())))
+	s.dbMetrics.last = s.db.Metrics()
+	space.SetDatabaseBytes(int64(s.wal.DatabaseBytes(s.dbMetrics.last)))
 	s.DiskFull() // probes, and so creates the reserve
 	s.opened.Store(true)
 	s.damages.opened.Store(true) // enables compactions, which split sstables as set by groupTables

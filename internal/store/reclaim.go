@@ -173,6 +173,7 @@ func (s *Store) Reclaim(ctx context.Context) error {
 func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int64) (err error) {
 	defer s.recoverPanic("reclaiming space", &err)
 	s.unpinValues()
+	s.closeRetired()
 	g := &s.garbage
 	spans := g.take(keyBytesMin)
 	err = g.awaitRemovals(ctx) // their Pebble snapshots would keep the data from being compacted away

@@ -93,7 +93,7 @@ func (v *RowView) closeLocked() (err error) {
 	v.s.rowViews.mu.Unlock()
 	snapshot := v.snapshot
 	v.snapshot = nil
-	return snapshot.Close()
+	return v.s.retire(snapshot, v.serial)
 }
 
 // serials returns the serials of the open views in order, and the highest serial so far.

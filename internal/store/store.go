@@ -36,6 +36,7 @@ type Store struct {
 	blocks     blockCache
 	idleWrites idleWrites
 	counters   counters
+	dbMetrics  dbMetrics
 	garbage    garbage
 	census     census
 	raft       raftRegistry
@@ -43,6 +44,7 @@ type Store struct {
 	damages    corruptionTracker
 	rows       rowLog
 	rowViews   rowViews
+	retired    retiredSnapshot
 	rowChanges rowChanges
 	// shareSnapshots are those of backups.
 	shareSnapshots shareSnapshots
@@ -111,6 +113,7 @@ func (s *Store) Close() (err error) {
 
 // closeOldViews closes the expired row views and share snapshots, or every one if all is set.
 func (s *Store) closeOldViews(now time.Time, all bool) error {
+	defer s.closeRetired()
 	return errors.Join(s.rowViews.closeOld(now, all), s.shareSnapshots.closeOld(now, all))
 }
 

@@ -1,0 +1,67 @@
+package store
+
+import (
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// retiredFor is the interval at which the retired snapshot is closed.
+const retiredFor = 10 * time.Millisecond
+
+// retiredSnapshot keeps the oldest snapshot of the closed RowViews open for a moment, so that closing a RowView never
+// waits for the disk. Closing Pebble's oldest snapshot waits for the manifest, which may be in an fsync. Closing any
+// other snapshot does not.
+type retiredSnapshot struct {
+	mu        sync.Mutex // never held while waiting for the manifest
+	snapshot  *pebble.Snapshot
+	serial    uint64 // of its RowView
+	scheduled bool   // closeRetiredLater is due or running
+}
+
+// retire closes the snapshot of a RowView, now or soon.
+func (s *Store) retire(snapshot *pebble.Snapshot, serial uint64) error {
+	r := &s.retired
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.snapshot == nil || serial < r.serial {
+		snapshot, r.snapshot, r.serial = r.snapshot, snapshot, serial
+	}
+	if !r.scheduled {
+		r.scheduled = true
+		time.AfterFunc(retiredFor, s.closeRetiredLater)
+	}
+	if snapshot == nil {
+		return nil
+	}
+	return snapshot.Close()
+}
+
+func (s *Store) closeRetiredLater() {
+	if s.beginRead() != nil {
+		return // Close closes the snapshot
+	}
+	defer s.endRead()
+	s.closeRetired()
+	r := &s.retired
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.scheduled = r.snapshot != nil; r.scheduled {
+		time.AfterFunc(retiredFor, s.closeRetiredLater)
+	}
+}
+
+// closeRetired closes the retired snapshot, so that it retains no data. It may wait for the disk.
+func (s *Store) closeRetired() {
+	r := &s.retired
+	r.mu.Lock()
+	snapshot := r.snapshot
+	r.snapshot = nil
+	r.mu.Unlock()
+	if snapshot != nil {
+		var err error // failOnPanic reports it, and Close returns no other
+		defer s.failOnPanic("closing a row view", &err)
+		err = snapshot.Close()
+	}
+}
