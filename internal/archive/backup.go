@@ -124,8 +124,8 @@ func Open(ctx context.Context, o Options, s *store.Store, dir string) (*Backup, 
 	if b.state, err = loadState(s); err != nil {
 		return nil, err
 	}
-	b.tap = s.NewTap(store.TapOptions{BufferBytes: int64(max(s.Memory().Scale(bufferBytes), bufferBytesMin)), ValueBytes: pinnedBytes,
-		FullBytes: int64(b.objectBytes())})
+	b.tap = s.NewTap(store.TapOptions{BufferBytes: int64(max(s.Memory().Scale(bufferBytes), bufferBytesMin)), BufferBytesMax: bufferBytes,
+		ValueBytes: pinnedBytes, FullBytes: int64(b.objectBytes())})
 	trying, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timeout := time.AfterFunc(openTimeout, func() { cancel(context.DeadlineExceeded) })

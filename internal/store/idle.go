@@ -12,6 +12,9 @@ import (
 // and a block cache below idleCacheBytes is left alone.
 const idleLookupsMax, idleCacheBytes = 100, 256 << 10
 
+// evictionSteps is the inverse of the part of the block cache that is evicted at once.
+const evictionSteps = 8
+
 // Likewise, writes of up to idleWriteBytes count as none, and less than idleMemTableBytes is not worth a flush.
 const idleWriteBytes, idleMemTableBytes = 16 << 10, 1 << 20
 
@@ -75,6 +78,10 @@ func (c *blockCache) releaseIdle() (bytes int64) {
 	if c.lookups = m.Hits + m.Misses; c.lookups-before > idleLookupsMax || m.Size < idleCacheBytes {
 		return 0
 	}
-	c.Reserve(int(c.MaxSize()))() // evicts all blocks
+	// Pebble's eviction recurses for each block, so one reservation of a large cache could overflow the stack.
+	for left := m.Size; left > 0; {
+		left = max(left-max(left/evictionSteps, idleCacheBytes), 0)
+		c.Reserve(int(c.MaxSize() - left))()
+	}
 	return m.Size
 }

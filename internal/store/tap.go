@@ -40,7 +40,9 @@ type CommitNumber uint64
 // TapOptions bound what a Tap keeps for its reader.
 type TapOptions struct {
 	BufferBytes int64 // of the Pebble batches, in memory
-	ValueBytes  int64 // of the value log batches that they reference, and of the deleted files that they pin
+	// BufferBytesMax is the size up to which the largest batch does not count against BufferBytes.
+	BufferBytesMax int64
+	ValueBytes     int64 // of the value log batches that they reference, and of the deleted files that they pin
 	// FullBytes is the size of the commits from which TapState.Full is set.
 	FullBytes int64
 }
@@ -63,6 +65,7 @@ type Tap struct {
 	paused      error // why commits are not captured, or nil
 	commits     []tappedCommit
 	bufferBytes int64
+	largest     int64 // memory of one of commits
 	valueBytes  int64
 	taken       chan struct{} // closed and replaced when commits leave
 	stalled     bool          // no commit has left for tapStall
@@ -145,10 +148,11 @@ func (t *Tap) add(c tappedCommit, pause error) {
 	wasFull := t.fullLocked()
 	t.commits = append(t.commits, c)
 	t.bufferBytes, t.valueBytes = t.bufferBytes+c.memory(), t.valueBytes+c.valueBytes
+	t.largest = max(t.largest, c.memory())
 	switch {
 	case pause != nil || t.paused != nil:
 		t.pauseLocked(pause)
-	case t.bufferBytes > t.o.BufferBytes || t.valueBytes > t.o.ValueBytes:
+	case t.bufferBytes > max(t.o.BufferBytes, min(t.o.BufferBytes+t.largest, t.o.BufferBytesMax)) || t.valueBytes > t.o.ValueBytes:
 		t.pauseLocked(errTapOverflow)
 	case len(t.commits) == 1 || !wasFull && t.fullLocked():
 		base.Signal(t.news)
@@ -176,6 +180,10 @@ func (t *Tap) removeLocked(n int) []tappedCommit {
 	t.commits = slices.Delete(t.commits, 0, n)
 	for i := range out {
 		t.bufferBytes, t.valueBytes = t.bufferBytes-out[i].memory(), t.valueBytes-out[i].valueBytes
+	}
+	t.largest = 0
+	for i := range t.commits {
+		t.largest = max(t.largest, t.commits[i].memory())
 	}
 	close(t.taken)
 	t.taken, t.stalled = make(chan struct{}), false

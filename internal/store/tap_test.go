@@ -72,6 +72,16 @@ func TestTapPausesForWhatItCannotReplay(t *testing.T) {
 	}
 }
 
+func TestSmallTapKeepsOneLargeCommit(t *testing.T) {
+	s, tap := openTapped(t, TapOptions{BufferBytes: 10_000, BufferBytesMax: 100_000, FullBytes: 10_000})
+	for _, size := range []int{1, 30_000, 1} {
+		setBytes(t, s, size)
+		require.NoError(t, tap.State().Paused)
+	}
+	setBytes(t, s, 30_000)
+	require.ErrorIs(t, tap.State().Paused, errTapOverflow)
+}
+
 func TestBackgroundWorkWaitsForTheTap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, tap := openTapped(t, TapOptions{BufferBytes: 10_000, FullBytes: 10_000})
