@@ -6,6 +6,7 @@
 //
 // Both rely on the order in the Go specification: of the packages whose imports are initialized, the one with the first
 // import path is next. leat's path precedes capnslog's. This package must therefore import nothing that capnslog does not.
+// A package whose path lies between the two, and that imports log/syslog, can still lose the settings of its init.
 package stdlog
 
 import (
