@@ -48,6 +48,8 @@ type probe struct {
 	From base.NodeID `json:"from"`
 	// Cut lists the nodes to which the sender has found its link cut.
 	Cut []base.NodeID `json:"cut,omitempty"`
+	// Slow lists the nodes of Cut whose links are slow, but carry bytes in both directions.
+	Slow []base.NodeID `json:"slow,omitempty"`
 	// Relay asks the receiver to probe that node, and to return an error if it is silent.
 	Relay base.NodeID `json:"relay,omitempty"`
 	// Unheard lists the nodes from which the sender receives nothing. The response to a Relay has the list of that node.
@@ -59,6 +61,12 @@ type probe struct {
 // link is a cut link, as found by the node from.
 type link struct{ from, to base.NodeID }
 
+// finding describes a cut link.
+type finding struct {
+	until time.Time // when it expires
+	slow  bool      // it still carries bytes in both directions
+}
+
 // Prober probes a node's peers, and exchanges its findings with them. It is safe for concurrent use.
 type Prober struct {
 	core      *core.Core
@@ -69,15 +77,15 @@ type Prober struct {
 	slowSince map[base.NodeID]time.Time
 
 	mu           sync.Mutex
-	cut          map[link]time.Time // when each finding expires
-	broken, late []base.NodeID      // see Unsteady
+	cut          map[link]finding
+	broken, late []base.NodeID // see Unsteady
 	// surplus has the Traffic.Surplus with each peer before the last probe that did not time out.
 	surplus map[base.NodeID]int64
 }
 
 // New returns a Prober, and registers the call that it serves.
 func New(c *core.Core) *Prober {
-	p := &Prober{core: c, interval: max(probeTimeout, c.Config.HeartbeatInterval), cut: make(map[link]time.Time), surplus: make(map[base.NodeID]int64)}
+	p := &Prober{core: c, interval: max(probeTimeout, c.Config.HeartbeatInterval), cut: make(map[link]finding), surplus: make(map[base.NodeID]int64)}
 	c.Handle(rpc.KindReach, rpc.ToMembers, rpc.JSONHandler(p.serve))
 	return p
 }
@@ -164,7 +172,7 @@ func (p *Prober) round(ctx context.Context) {
 				p.surplus[peers[i]] = surplus[i]
 			}
 		}
-		maps.DeleteFunc(p.cut, func(_ link, until time.Time) bool { return now.After(until) })
+		maps.DeleteFunc(p.cut, func(_ link, f finding) bool { return now.After(f.until) })
 	})
 	for i, err := range errs {
 		remote, responded := errors.AsType[*replication.RemoteError](err)
@@ -180,7 +188,7 @@ func (p *Prober) round(ctx context.Context) {
 	p.findSlowLinks(ctx, peers, took, errs)
 	fanout.Each(len(silent), func(i int) {
 		if p.isCut(ctx, silent[i], began, witnesses[:min(len(witnesses), witnessesMax)]) {
-			p.update(func(now time.Time) { p.cut[link{p.core.Self, silent[i]}] = now.Add(holdRounds * p.interval) })
+			p.update(func(now time.Time) { p.cut[link{p.core.Self, silent[i]}] = p.newFinding(now, false) })
 		}
 	})
 }
@@ -260,14 +268,21 @@ func (p *Prober) serve(ctx context.Context, req probe) (probe, error) {
 	return resp, nil
 }
 
+func (p *Prober) newFinding(now time.Time, slow bool) finding {
+	return finding{until: now.Add(holdRounds * p.interval), slow: slow}
+}
+
 // findings returns this node's own findings.
 func (p *Prober) findings() probe {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	own := probe{From: p.core.Self}
-	for l := range p.cut {
-		if l.from == own.From {
-			own.Cut = append(own.Cut, l.to)
+	for l, f := range p.cut {
+		if l.from != own.From {
+			continue
+		}
+		if own.Cut = append(own.Cut, l.to); f.slow {
+			own.Slow = append(own.Slow, l.to)
 		}
 	}
 	return own
@@ -276,9 +291,9 @@ func (p *Prober) findings() probe {
 // learn replaces a peer's findings.
 func (p *Prober) learn(peer probe) {
 	p.update(func(now time.Time) {
-		maps.DeleteFunc(p.cut, func(l link, _ time.Time) bool { return l.from == peer.From })
+		maps.DeleteFunc(p.cut, func(l link, _ finding) bool { return l.from == peer.From })
 		for _, to := range peer.Cut {
-			p.cut[link{peer.From, to}] = now.Add(holdRounds * p.interval)
+			p.cut[link{peer.From, to}] = p.newFinding(now, slices.Contains(peer.Slow, to))
 		}
 	})
 }
@@ -288,7 +303,7 @@ func (p *Prober) update(change func(now time.Time)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before := maps.Clone(p.cut)
-	if change(time.Now()); !maps.EqualFunc(before, p.cut, func(_, _ time.Time) bool { return true }) {
+	if change(time.Now()); !maps.EqualFunc(before, p.cut, func(a, b finding) bool { return a.slow == b.slow }) {
 		for _, sh := range p.core.Shards.All() {
 			sh.Kick()
 		}

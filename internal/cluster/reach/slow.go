@@ -44,8 +44,12 @@ func (p *Prober) findSlowLinks(ctx context.Context, peers []base.NodeID, took []
 			} else if !known {
 				since = now
 			}
-			if p.slowSince[node] = since; now.Sub(since) >= silenceMin {
-				p.cut[link{p.core.Self, node}] = now.Add(holdRounds * p.interval)
+			if p.slowSince[node] = since; now.Sub(since) < silenceMin {
+				continue
+			}
+			l := link{p.core.Self, node}
+			if old, found := p.cut[l]; !found || old.slow { // the probes of a silent link time out too
+				p.cut[l] = p.newFinding(now, true)
 			}
 		}
 	})
