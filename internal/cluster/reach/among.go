@@ -6,12 +6,12 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// CutAmong reports whether a link between two of the nodes is cut, and not merely slow.
-func (p *Prober) CutAmong(nodes []base.NodeID) bool {
+// CutAmong reports whether a link between two of the nodes is cut. One that is merely slow counts only with orSlow.
+func (p *Prober) CutAmong(nodes []base.NodeID, orSlow bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for l, f := range p.cut {
-		if !f.slow && slices.Contains(nodes, l.from) && slices.Contains(nodes, l.to) {
+		if (orSlow || !f.slow) && slices.Contains(nodes, l.from) && slices.Contains(nodes, l.to) {
 			return true
 		}
 	}

@@ -31,7 +31,7 @@ func (mgr *Manager) fitness(node base.NodeID, shard base.ShardID) fitness {
 		return connected
 	}
 	others := slices.DeleteFunc(mgr.core.Machine.Image().LeaderPreference(shard), func(n base.NodeID) bool { return n == node })
-	if mgr.health.Links().CutAmong(others) {
+	if mgr.health.Links().CutAmong(others, mgr.core.Vitals.Recovering(node)) {
 		return connected - 1 // a slow leader is better than one that a voter cannot reach
 	}
 	if mgr.core.Vitals.Sick(node) {

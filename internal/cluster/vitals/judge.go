@@ -297,6 +297,20 @@ func (j *judge) recovering(now time.Time) (nodes []base.NodeID) {
 	return nodes
 }
 
+// declaredRecovering returns the nodes that call themselves recovering, in ascending order.
+func (j *judge) declaredRecovering(now time.Time) (nodes []base.NodeID) {
+	if j.backoff.prolonged(now) {
+		nodes = append(nodes, j.self)
+	}
+	for id, p := range j.peers {
+		if p.current(now) && p.status.isRecovering() {
+			nodes = append(nodes, id)
+		}
+	}
+	slices.Sort(nodes)
+	return nodes
+}
+
 // sick combines the verdicts of all nodes. A majority must be left to do the work, so the recovering nodes return early
 // if they are needed for one. If that is not enough, no node is sick.
 func (j *judge) sick(now time.Time) map[base.NodeID]Symptom {

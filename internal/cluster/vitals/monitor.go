@@ -231,7 +231,8 @@ func (m *Monitor) update(change func(j *judge, now time.Time)) {
 	} else {
 		m.o.Faults.End(message)
 	}
-	m.o.Signal.setDistant(j.distant(now))
+	m.o.Signal.setNodes(&m.o.Signal.distant, j.distant(now))
+	m.o.Signal.setNodes(&m.o.Signal.recovering, j.declaredRecovering(now))
 	slow := j.slowDisks(now)
 	m.o.Signal.slow.Store(&slow)
 	if j.last.roundTrip > 0 {

@@ -26,12 +26,13 @@ const (
 
 // Signal holds the sick and the distant nodes. It is safe for concurrent use, and the zero value has none.
 type Signal struct {
-	sick    atomic.Pointer[map[base.NodeID]Symptom]
-	distant atomic.Pointer[[]base.NodeID]
-	slow    atomic.Pointer[[]base.NodeID]
-	stretch atomic.Int64 // see judge.stretch
-	trip    atomic.Int64 // see RoundTrip
-	changed engine.Broadcast
+	sick       atomic.Pointer[map[base.NodeID]Symptom]
+	distant    atomic.Pointer[[]base.NodeID]
+	slow       atomic.Pointer[[]base.NodeID]
+	recovering atomic.Pointer[[]base.NodeID]
+	stretch    atomic.Int64 // see judge.stretch
+	trip       atomic.Int64 // see RoundTrip
+	changed    engine.Broadcast
 }
 
 // Sick reports whether a node should leave its work to the others. It costs an atomic load.
@@ -49,26 +50,31 @@ func (s *Signal) All() map[base.NodeID]Symptom {
 // but is not sick: its own program is still served best by its replicas.
 func (s *Signal) Distant(node base.NodeID) bool { return slices.Contains(s.allDistant(), node) }
 
+// Recovering reports whether a node calls itself sick only because its earlier relapses have prolonged its backoff.
+func (s *Signal) Recovering(node base.NodeID) bool {
+	return slices.Contains(loadNodes(&s.recovering), node)
+}
+
 // HasSlowDisk reports whether a node has the alert "slow disk". Unlike Sick, that needs no healthy majority. Next does
 // not report its changes.
-func (s *Signal) HasSlowDisk(node base.NodeID) bool {
-	nodes := s.slow.Load()
-	return nodes != nil && slices.Contains(*nodes, node)
-}
+func (s *Signal) HasSlowDisk(node base.NodeID) bool { return slices.Contains(loadNodes(&s.slow), node) }
 
 // RoundTrip returns the last known result of Node.RoundTrip, or 0.
 func (s *Signal) RoundTrip() time.Duration { return time.Duration(s.trip.Load()) }
 
-func (s *Signal) allDistant() []base.NodeID {
-	if nodes := s.distant.Load(); nodes != nil {
+func (s *Signal) allDistant() []base.NodeID { return loadNodes(&s.distant) }
+
+func loadNodes(from *atomic.Pointer[[]base.NodeID]) []base.NodeID {
+	if nodes := from.Load(); nodes != nil {
 		return *nodes
 	}
 	return nil
 }
 
-func (s *Signal) setDistant(nodes []base.NodeID) {
-	if !slices.Equal(nodes, s.allDistant()) {
-		s.distant.Store(&nodes)
+// setNodes replaces one of the signal's sorted lists, and reports a change through Next.
+func (s *Signal) setNodes(list *atomic.Pointer[[]base.NodeID], nodes []base.NodeID) {
+	if !slices.Equal(nodes, loadNodes(list)) {
+		list.Store(&nodes)
 		s.changed.Fire()
 	}
 }

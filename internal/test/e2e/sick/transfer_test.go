@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/leattest"
 )
 
 // slowPreferredLeader makes the preferred leader sick, and returns its successor.
@@ -33,6 +34,22 @@ func TestSickNodeLeadsAcrossACutLink(t *testing.T) {
 			require.Less(t, max(c.update(c.second), c.update(c.third)), 5*time.Second)
 			time.Sleep(4 * time.Second)
 		}
+	})
+}
+
+func TestRecoveringNodeLeadsAcrossASlowLink(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		for relapse := range 3 { // the last backoff takes 160 s
+			c.slowPreferredLeader(300 * time.Millisecond)
+			if c.RepairDisk(c.leader); relapse < 2 {
+				c.await(2*time.Minute, "the return", func() bool { return c.alerts(c.second) == "" && c.Leader("rows", 0) == c.leader })
+			}
+		}
+		c.Slow(c.second, c.third, leattest.Link{Latency: 200 * time.Millisecond})
+		defer c.Fast()
+		time.Sleep(time.Minute)
+		require.Contains(t, c.alerts(c.second), "is sick")
+		require.Equal(t, c.leader, c.Leader("rows", 0))
 	})
 }
 
