@@ -253,7 +253,9 @@ func TestBackoffGrowsAndIsForgotten(t *testing.T) {
 			require.True(t, c[2].signal.Sick(1))
 			c.setFsync(0, 1)
 			repaired := time.Now()
-			<-c[2].signal.Next()
+			for changed := c[2].signal.Next(); c[2].signal.Sick(1); changed = c[2].signal.Next() {
+				<-changed // also when the node is only recovering
+			}
 			return time.Since(repaired).Seconds()
 		}
 		for _, want := range []float64{10, 40, 160, 600} {
