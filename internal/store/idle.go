@@ -15,7 +15,7 @@ const idleLookupsMax, idleCacheBytes = 100, 256 << 10
 // evictionSteps is the inverse of the part of the block cache that is evicted at once.
 const evictionSteps = 8
 
-// Likewise, writes of up to idleWriteBytes count as none, and less than idleMemTableBytes is not worth a flush.
+// A store that writes up to idleWriteBytes counts as idle, and less than idleMemTableBytes is not worth a flush.
 const idleWriteBytes, idleMemTableBytes = 16 << 10, 1 << 20
 
 // Memory returns Options.Memory, or the default if s is nil.
@@ -49,7 +49,7 @@ func (s *Store) ReleaseIdle() (bytes int64) {
 type idleWrites struct{ last, checked int64 }
 
 // flushIdle frees the memtables of an idle store that wait for a flush, and returns their size. Memtables start small and
-// double, and Pebble flushes only once they add up to half of the full size. It never frees the newest two.
+// double, and Pebble flushes only once they add up to half of the full size. Pebble keeps the newest two.
 func (s *Store) flushIdle() (bytes int64) {
 	w, before := &s.idleWrites, s.idleWrites.last
 	if w.last = s.wal.Written(); w.last-before > idleWriteBytes || w.last-w.checked < idleMemTableBytes || s.volume.Full() {

@@ -65,7 +65,7 @@ type Tap struct {
 	paused      error // why commits are not captured, or nil
 	commits     []tappedCommit
 	bufferBytes int64
-	largest     int64 // memory of one of commits
+	largest     int64 // memory of the largest of commits
 	valueBytes  int64
 	taken       chan struct{} // closed and replaced when commits leave
 	stalled     bool          // no commit has left for tapStall
