@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -96,6 +97,10 @@ func (n vitalsNode) RoundTrip() time.Duration { return n.links.RoundTrip() }
 func (n vitalsNode) Unsteady() []base.NodeID { return n.links.Unsteady() }
 
 func (n vitalsNode) Congested() []base.NodeID { return n.links.Congested() }
+
+func (n vitalsNode) CutOff() []base.NodeID {
+	return slices.DeleteFunc(n.Peers(), func(id base.NodeID) bool { return !n.links.CutAmong([]base.NodeID{n.core.Self, id}, true) })
+}
 
 func (n vitalsNode) Writes() *base.Meter { return n.core.Store.LogSyncs() }
 

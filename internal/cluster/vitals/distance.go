@@ -39,3 +39,12 @@ func (j *judge) distant(now time.Time) (nodes []base.NodeID) {
 	slices.Sort(nodes)
 	return nodes
 }
+
+// isFar reports whether a node is distant and still has long round trips.
+func (j *judge) isFar(id base.NodeID, now time.Time) bool {
+	if id == j.self {
+		return j.distance.running(now) && j.last.roundTrip >= slowMin
+	}
+	p := j.peer(id)
+	return p.current(now) && p.status.Distant && p.status.RoundTrip >= slowMin
+}

@@ -41,7 +41,7 @@ type Status struct {
 	Stalled bool `json:"stalled,omitempty"`
 	// SlowDir is the node's directory while its fsyncs take alertMin or longer.
 	SlowDir string `json:"slow_dir,omitempty"`
-	// RoundTrip is the result of Node.RoundTrip. Distant is set if a majority has a much shorter one.
+	// RoundTrip is the result of Node.RoundTrip. Distant is set if a majority has a much shorter one, or had until recently.
 	RoundTrip time.Duration `json:"round_trip,omitempty"`
 	Distant   bool          `json:"distant,omitempty"`
 	// PoorContacts lists the peers with which the node's contact keeps being unsteady.
@@ -209,8 +209,9 @@ func (j *judge) compare(s sample, now time.Time) Symptom {
 	return ""
 }
 
-// observePoll judges the peers by a poll that began at the given time. deposed have just lost a leadership.
-func (j *judge) observePoll(deposed []base.NodeID, began, now time.Time) {
+// observePoll judges the peers by a poll that began at the given time. deposed have just lost a leadership. The
+// peers in cutOff run, but their link with this node is cut or slow.
+func (j *judge) observePoll(deposed, cutOff []base.NodeID, began, now time.Time) {
 	absent := func(p *peer) bool { return p.heard.Before(began) || p.status.Stalled }
 	witnesses := j.count(func(p *peer) bool { return !absent(p) && p.status.canWitness() && p.contact == 0 })
 	if !j.status(now).canWitness() || j.hasPoorContact(j.self, now) || !j.isMajority(witnesses+1) {
@@ -218,7 +219,7 @@ func (j *judge) observePoll(deposed []base.NodeID, began, now time.Time) {
 	}
 	for _, id := range j.live {
 		switch p := j.peer(id); {
-		case !absent(p) || p.legacy:
+		case !absent(p) || p.legacy || slices.Contains(cutOff, id):
 		case p.backoff.running(now):
 			p.lastOutage = now
 			p.fail(Flapping, now)
@@ -297,24 +298,10 @@ func (j *judge) recovering(now time.Time) (nodes []base.NodeID) {
 	return nodes
 }
 
-// declaredRecovering returns the nodes that call themselves recovering, in ascending order.
-func (j *judge) declaredRecovering(now time.Time) (nodes []base.NodeID) {
-	if j.backoff.prolonged(now) {
-		nodes = append(nodes, j.self)
-	}
-	for id, p := range j.peers {
-		if p.current(now) && p.status.isRecovering() {
-			nodes = append(nodes, id)
-		}
-	}
-	slices.Sort(nodes)
-	return nodes
-}
-
 // sick combines the verdicts of all nodes. A majority must be left to do the work, so the recovering nodes return early
-// if they are needed for one. If that is not enough, no node is sick.
-func (j *judge) sick(now time.Time) map[base.NodeID]Symptom {
-	sick, acute := j.verdicts(now), make(map[base.NodeID]Symptom)
+// if they are needed for one. If that is not enough, no node is sick. acute holds the nodes that are not just recovering.
+func (j *judge) sick(now time.Time) (sick, acute map[base.NodeID]Symptom) {
+	sick, acute = j.verdicts(now), make(map[base.NodeID]Symptom)
 	note := func(id base.NodeID, symptom Symptom, recovering []base.NodeID) {
 		if sick[id] = symptom; !slices.Contains(recovering, id) {
 			acute[id] = symptom
@@ -340,13 +327,25 @@ func (j *judge) sick(now time.Time) map[base.NodeID]Symptom {
 	leavesMajority := func(sick map[base.NodeID]Symptom) bool { return j.isMajority(len(j.live) + 1 - len(sick)) }
 	declared := j.declared(now) // a controller whose disk hangs is fenced, but its members keep running
 	if !leavesMajority(sick) {
-		if sick = acute; !leavesMajority(sick) {
-			return nil
+		if sick = maps.Clone(acute); !leavesMajority(sick) {
+			return nil, nil
 		}
 		maps.DeleteFunc(declared, func(id base.NodeID, _ Symptom) bool { return j.peer(id).status.isRecovering() })
 	}
-	maps.Copy(sick, declared)
-	return sick
+	for id, symptom := range declared {
+		note(id, symptom, j.peer(id).status.Recovering)
+	}
+	return sick, acute
+}
+
+// waiting returns the sick and the distant nodes that only wait for the end of a backoff, in ascending order.
+func (j *judge) waiting(now time.Time) []base.NodeID {
+	sick, acute := j.sick(now)
+	nodes := slices.DeleteFunc(slices.AppendSeq(j.distant(now), maps.Keys(sick)), func(id base.NodeID) bool {
+		return acute[id] != "" || j.isFar(id, now)
+	})
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
 }
 
 // slowDisks returns the nodes whose fsyncs keep taking alertMin.

@@ -39,6 +39,8 @@ type Node interface {
 	Unsteady() []base.NodeID
 	// Congested returns the peers whose link does not carry in time what this node sends. It does not block.
 	Congested() []base.NodeID
+	// CutOff returns the running peers whose link with this node is cut or slow. It does not block.
+	CutOff() []base.NodeID
 	// Writes returns the meter of the Raft log's fsyncs.
 	Writes() *base.Meter
 	// Sync performs one fsync.
@@ -167,7 +169,8 @@ func (m *Monitor) poll(ctx context.Context, deposed []base.NodeID) {
 		calls.Go(func() { m.exchange(limited, id) })
 	}
 	if calls.Wait(); ctx.Err() == nil && !m.stalled() {
-		m.update(func(j *judge, now time.Time) { j.observePoll(deposed, began, now) })
+		cut := m.o.Node.CutOff()
+		m.update(func(j *judge, now time.Time) { j.observePoll(deposed, cut, began, now) })
 	}
 }
 
@@ -232,14 +235,15 @@ func (m *Monitor) update(change func(j *judge, now time.Time)) {
 		m.o.Faults.End(message)
 	}
 	m.o.Signal.setNodes(&m.o.Signal.distant, j.distant(now))
-	m.o.Signal.setNodes(&m.o.Signal.recovering, j.declaredRecovering(now))
+	m.o.Signal.setNodes(&m.o.Signal.recovering, j.waiting(now))
 	slow := j.slowDisks(now)
 	m.o.Signal.slow.Store(&slow)
 	if j.last.roundTrip > 0 {
 		m.o.Signal.trip.Store(int64(j.last.roundTrip))
 	}
 	m.o.Signal.stretch.Store(j.stretch(now))
-	before, sick := m.o.Signal.All(), j.sick(now)
+	before := m.o.Signal.All()
+	sick, _ := j.sick(now)
 	if !m.o.Signal.Set(sick) {
 		return
 	}

@@ -33,6 +33,7 @@ type fakeNode struct {
 	roundTrip               atomic.Int64
 	legacy, cut, lags       atomic.Bool
 	unsteady, congested     atomic.Pointer[[]base.NodeID]
+	cutOff                  atomic.Pointer[[]base.NodeID]
 	unknown                 atomic.Uint64 // a peer that is missing from the node's metadata
 }
 
@@ -74,6 +75,8 @@ func (n *fakeNode) Congested() []base.NodeID {
 func (n *fakeNode) Unsteady() []base.NodeID {
 	return *cmp.Or(n.unsteady.Load(), new([]base.NodeID))
 }
+
+func (n *fakeNode) CutOff() []base.NodeID { return *cmp.Or(n.cutOff.Load(), new([]base.NodeID)) }
 
 func (n *fakeNode) Writes() *base.Meter { return &n.writes }
 
@@ -174,6 +177,7 @@ func TestVerdicts(t *testing.T) {
 		"congested network": {func(c fakeCluster) { congest(c); poorLinks(all, all...)(c) }, nil},
 		"two outages":       {outages(2, 1), nil},
 		"three outages":     {outages(3, 1), verdicts{1: Flapping}},
+		"cut link":          {func(c fakeCluster) { c[2].cutOff.Store(&[]base.NodeID{1}); outages(3, 1)(c) }, nil},
 		"isolated observer": {outages(5, 2), nil},
 		"transfers":         {outages(5, 5), nil},
 	} {
@@ -298,6 +302,42 @@ func TestRecoveringNodesYieldToASickOne(t *testing.T) {
 	}
 }
 
+func TestEveryNodeKnowsWhoOnlyWaitsForItsBackoff(t *testing.T) {
+	for name, fault := range map[string]func(fakeCluster){
+		"flapping": func(c fakeCluster) {
+			for range flapOutages {
+				c.outage(1, 2, 1)
+			}
+		},
+		"poor contact": func(c fakeCluster) {
+			c[2].congested.Store(&[]base.NodeID{1})
+			time.Sleep(8 * interval)
+			c[2].congested.Store(nil)
+		},
+		"distance": func(c fakeCluster) {
+			c[1].roundTrip.Store(int64(slow))
+			time.Sleep(2 * distantSamples * interval)
+			c[1].roundTrip.Store(int64(time.Millisecond))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, c fakeCluster) {
+				for _, n := range c {
+					n.roundTrip.Store(int64(time.Millisecond))
+				}
+				for range 2 { // the second backoff takes 40 s
+					fault(c)
+					require.False(t, c[3].signal.Recovering(1))
+					time.Sleep(backoffMin + 5*interval)
+				}
+				for id, n := range c {
+					require.True(t, n.signal.Recovering(1), "node %d", id)
+				}
+			})
+		})
+	}
+}
+
 func TestRecoveredClusterCausesNoIO(t *testing.T) {
 	run(t, func(t *testing.T, c fakeCluster) {
 		c.setFsync(slow, 1)
@@ -323,7 +363,8 @@ func TestSchedulingDelayIsRelative(t *testing.T) {
 		for range int(scoreMax) {
 			j.observe(sample{fsync: slow, probed: true, scheduling: slow}, now)
 		}
-		require.Equal(t, want, j.sick(now)[1])
+		sick, _ := j.sick(now)
+		require.Equal(t, want, sick[1])
 		require.False(t, j.slowDisk)
 	}
 }
@@ -332,6 +373,8 @@ func TestFencedNodeIsSickWhileItSaysSo(t *testing.T) {
 	j, now := judge{self: 1, peers: make(map[base.NodeID]*peer)}, time.Now()
 	j.hear(Status{Node: 3, Sick: map[base.NodeID]Symptom{3: SlowDisk, 2: Flapping}}, now)
 	j.setLive([]base.NodeID{2}, now)
-	require.Equal(t, map[base.NodeID]Symptom{3: SlowDisk}, j.sick(now))
-	require.Empty(t, j.sick(now.Add(statusLifetime)))
+	sick, _ := j.sick(now)
+	require.Equal(t, map[base.NodeID]Symptom{3: SlowDisk}, sick)
+	sick, _ = j.sick(now.Add(statusLifetime))
+	require.Empty(t, sick)
 }

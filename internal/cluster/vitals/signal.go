@@ -50,7 +50,7 @@ func (s *Signal) All() map[base.NodeID]Symptom {
 // but is not sick: its own program is still served best by its replicas.
 func (s *Signal) Distant(node base.NodeID) bool { return slices.Contains(s.allDistant(), node) }
 
-// Recovering reports whether a node calls itself sick only because its earlier relapses have prolonged its backoff.
+// Recovering reports whether a sick or distant node only waits for the end of its backoff.
 func (s *Signal) Recovering(node base.NodeID) bool {
 	return slices.Contains(loadNodes(&s.recovering), node)
 }
