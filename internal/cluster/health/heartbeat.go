@@ -109,7 +109,7 @@ func (mon *Monitor) heartbeats() {
 		}
 		mon.surveyLeaders()
 		mon.logMissingListener()
-		ctx, cancel := context.WithTimeout(mon.core.Ctx, mon.core.Config.HeartbeatInterval)
+		ctx, cancel := context.WithTimeout(mon.core.Ctx, mon.core.Config.HeartbeatInterval+2*mon.links.RoundTrip())
 		err := mon.heartbeat(ctx)
 		cancel()
 		if err == nil {
@@ -149,7 +149,7 @@ func (mon *Monitor) heartbeat(ctx context.Context) error {
 			reply, err = mon.serveHeartbeat(ctx, req)
 			err = mon.core.ToRemoteError(err)
 		} else {
-			reply, err = rpc.Call[HeartbeatReply](ctx, mon.core.Transport, addr, rpc.KindHeartbeat, req)
+			reply, err = rpc.Ask[HeartbeatReply](ctx, mon.core.Transport, addr, rpc.KindHeartbeat, req)
 		}
 		if err == nil {
 			mon.lagging.Store(&reply.Lagging)

@@ -27,6 +27,21 @@ func TestVeryDistantLeaderTransfersItsLeadership(t *testing.T) {
 	}
 }
 
+func TestVeryDistantNodeIsNotFenced(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		defer c.Fast()
+		far := c.follower()
+		for _, peer := range []int{far%3 + 1, (far+1)%3 + 1} {
+			c.Slow(far, peer, leattest.Link{Latency: 800 * time.Millisecond})
+		}
+		time.Sleep(30 * time.Second)
+		for range 120 {
+			require.Zero(t, c.Node(c.leader).Metrics().Cluster.FencedNodes)
+			time.Sleep(time.Second)
+		}
+	})
+}
+
 func TestDistantNodeOnlyStopsLeading(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		for _, peer := range []int{c.second, c.third} {
