@@ -209,7 +209,8 @@ func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(cont
 	ctx, cancel := s.node.withTimeout(ctx)
 	defer cancel()
 	forgotten := s.forgotten.Load()
-	if s.IsLeader() && to != s.replica {
+	first, began, _ := s.Leader()
+	if first == s.replica && to != s.replica {
 		poll, err := measurePoll(ctx, ready)
 		if err != nil {
 			return s.notReady(to, err)
@@ -233,10 +234,15 @@ func (s *Shard) Transfer(ctx context.Context, to base.ReplicaID, ready func(cont
 		if err := s.node.enter(); err != nil {
 			return err
 		}
-		leader, _, ok := s.leader()
+		leader, term, ok := s.leader()
 		if ok && leader == to {
 			s.node.leave()
 			return nil
+		}
+		// The target has led between two polls. If it transferred the leadership back, both calls would keep requesting.
+		if first == s.replica && leader == first && term > began {
+			s.node.leave()
+			return fmt.Errorf("shard %d: replica %d did not keep the leadership: %w", s.id, to, ErrNotReady)
 		}
 		var err error
 		if ok { // repeated, because the request may be lost

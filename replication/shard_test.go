@@ -35,6 +35,25 @@ func TestTransferToUnreachableReplicaTimesOut(t *testing.T) {
 	})
 }
 
+func TestOppositeTransfersDoNotDuel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newDataCluster(t, 3, nil)
+		c.createPartition(1)
+		from := c.dataLeader()
+		to := c.nodes[int(from.id)%3]
+		_, before, _ := from.data.Leader()
+		ended := make(chan error, 1)
+		go func() { ended <- from.data.Transfer(t.Context(), base.ReplicaID(to.id), nil) }()
+		for synctest.Wait(); !to.data.IsLeader(); synctest.Wait() {
+			time.Sleep(testTick / 100)
+		}
+		require.NoError(t, to.data.node.host.RequestLeaderTransfer(uint64(dataShard), uint64(from.id)))
+		require.ErrorIs(t, <-ended, ErrNotReady)
+		_, after, _ := from.data.Leader()
+		require.Equal(t, before+2, after)
+	})
+}
+
 func TestReadIndexDoesNotWaitForTick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newDataCluster(t, 3, nil)
