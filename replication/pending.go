@@ -43,6 +43,9 @@ func (p *pending) wait(ctx context.Context) error {
 			return err
 		}
 		if ctx.Err() != nil && !p.poll() { // prefer an available result to the timeout
+			if p.batch != (batchKey{}) && time.Since(p.began) >= n.cfg.ProposeTimeout {
+				n.counters.settled(ErrTimeout) // each attempt counts, although the proposal stays
+			}
 			return fmt.Errorf("shard %d: %w: %w", p.shard.id, ErrTimeout, ctx.Err())
 		}
 	}

@@ -45,6 +45,7 @@ func TestRetriesJoinASlowProposal(t *testing.T) {
 			cancel()
 			require.ErrorIs(t, err, ErrTimeout)
 		}
+		require.Positive(t, leader.node.Counters().TimedOut)
 		var waiters sync.WaitGroup
 		for range 3 {
 			p := propose(0, 3_000_000)
