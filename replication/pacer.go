@@ -21,10 +21,6 @@ const (
 	saveMemory = 20
 	// backoffMax bounds the extension after failed elections.
 	backoffMax = 10
-	// trickleMemory is how long the bytes of a slow frame show that their sender is alive. It covers TCP's retransmissions.
-	trickleMemory = 6
-	// heldUpMax bounds how long heartbeats and their responses may wait behind slow frames.
-	heldUpMax = 60
 )
 
 // savesPerRound is the number of saves that a request and its response can wait for: on each node, the one
@@ -37,20 +33,12 @@ const savesPerRound = 4
 // the timeout, every leader would be deposed and every election would fail.
 //
 // The extension follows this node's own disk, so healthy nodes replace a slow or dead leader as soon as ever. It
-// also grows with each failed election, for a healthy node that needs the vote of a slow one.
+// also grows with each failed election, for a healthy node that needs the vote of a slow one. A slow voter sends the
+// duration of its saves to a candidate at once, in a NoOP, so that the second election waits long enough.
 //
 // dragonboat has no call for this. At each tick of an extension, the pacer repeats the request for the replica's
 // last vote, which restarts the election timer, and tells a leader that its followers have responded. Neither
 // changes a term, a vote or a log, or confirms a read.
-//
-// The ticks and repeated messages of a save wait in the replica's queue. If a message before them begins a term, the
-// repeated ones no longer count, and the ticks end that term's election at once. The pacer therefore postpones such
-// messages until a slow save ends, which is when the replica would see them anyway.
-//
-// On a saturated link, heartbeats and their responses wait behind the entries. While the bytes of a slow frame
-// keep arriving from a node, the pacer repeats that node's overdue heartbeats and responses, to the same effect.
-// A leader whose disk hangs keeps sending the entries that a follower lacks. It therefore replies to its followers'
-// responses with a NoOP, which dragonboat ignores, and which ends the repetition.
 type pacer struct {
 	tick, timeout time.Duration
 	transport     *Transport
@@ -69,12 +57,6 @@ type pacer struct {
 	postponed map[uint64][]postponedMessage
 }
 
-// postponedMessage is a message from the node at addr.
-type postponedMessage struct {
-	addr string
-	pb.Message
-}
-
 // pacedReplica is a pacer's record of a local replica.
 type pacedReplica struct {
 	id         uint64
@@ -84,8 +66,11 @@ type pacedReplica struct {
 	// jitter is in [1, 2). It keeps the replicas from campaigning together.
 	jitter float64
 	// failed counts the terms without a leader that preceded this one, and led reports that this one has had one.
-	failed    int
-	led       bool
+	failed int
+	led    bool
+	// voterSave is the duration of the saves of a slow voter, which has reported it at voterAt.
+	voterSave time.Duration
+	voterAt   time.Time
 	leader    contact           // in term
 	responses []contact         // in term
 	addrs     map[uint64]string // of the other replicas in term; recorded only while the disk is slow
@@ -178,28 +163,6 @@ func (p *pacer) deliver(addr string, messages []pb.Message) {
 	}
 }
 
-// postpone removes the messages that can begin a term of a replica whose step worker is in a slow save.
-func (p *pacer) postpone(addr string, messages []pb.Message) []pb.Message {
-	beginsTerm := func(m pb.Message) bool {
-		return m.Type == pb.RequestPreVoteResp || m.Type == pb.RequestVote || m.Type == pb.TimeoutNow
-	}
-	if !slices.ContainsFunc(messages, beginsTerm) {
-		return messages
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return slices.DeleteFunc(messages, func(m pb.Message) bool {
-		worker := m.ShardID%p.workers + 1 // as dragonboat assigns them
-		if _, saving := p.saving[worker]; !saving || p.slowest == 0 || !beginsTerm(m) || p.replicas[m.ShardID] == nil {
-			return false
-		}
-		p.postponed[worker] = append(slices.DeleteFunc(p.postponed[worker], func(old postponedMessage) bool {
-			return old.ShardID == m.ShardID && old.From == m.From && old.Type == m.Type
-		}), postponedMessage{addr, m})
-		return true
-	})
-}
-
 // noteSaveLocked accounts for a save that has lasted until now.
 func (p *pacer) noteSaveLocked(now, began time.Time) {
 	switch took := now.Sub(began); {
@@ -232,6 +195,12 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 		}
 		if m.Type == pb.RequestPreVote && m.From == r.leader.from { // it has stepped down
 			r.leader = contact{}
+		}
+		if (m.Type == pb.RequestPreVote || m.Type == pb.RequestVote) && p.slowest > 0 && addr != "" {
+			p.express(addr, pb.Message{Type: pb.NoOP, ShardID: m.ShardID, From: r.id, To: m.From, Term: r.term, Hint: uint64(p.slowest)})
+		}
+		if m.Type == pb.NoOP && m.Hint > 0 {
+			r.voterSave, r.voterAt = time.Duration(min(m.Hint, uint64(hungSave*p.timeout))), now
 		}
 		if m.Term != r.term {
 			continue
@@ -273,29 +242,6 @@ func (p *pacer) isHungLocked(now time.Time) bool {
 	return false
 }
 
-// trickle records that bytes of a slow frame have arrived from the node at addr.
-func (p *pacer) trickle(addr string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.trickles[addr] = time.Now()
-	base.Signal(p.wake)
-}
-
-// forgetLeader stops extending a replica's timeout for the frames of its leader's node.
-func (p *pacer) forgetLeader(shard uint64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if r := p.replicas[shard]; r != nil {
-		r.leader = contact{}
-	}
-}
-
-// isHeldUpLocked reports whether a replica's next message is overdue, and may be waiting behind a slow frame.
-func (p *pacer) isHeldUpLocked(c contact, now time.Time) bool {
-	_, trickles := p.trickles[c.addr]
-	return trickles && now.Sub(c.at) > p.tick && now.Sub(c.at) < heldUpMax*p.timeout
-}
-
 // run delivers the messages of extend at every tick while there may be any, until done is closed.
 func (p *pacer) run(done <-chan struct{}) {
 	for active := false; ; {
@@ -333,6 +279,9 @@ func (p *pacer) extend(now time.Time) (messages []pb.Message, active bool) {
 			messages = append(messages, pb.Message{Type: pb.Heartbeat, ShardID: shard, From: r.leader.from, To: r.id, Term: r.term})
 		}
 		backoff := time.Duration(min(2*(r.failed-1), backoffMax)) * p.timeout // one split vote is normal
+		if r.failed > 0 && now.Sub(r.voterAt) < saveMemory*p.timeout {
+			backoff = max(backoff, savesPerRound*r.voterSave)
+		}
 		extension := max(savesPerRound*p.slowest, backoff)
 		// A leader keeps the backoff that its election needed, since its followers respond as slowly as they vote.
 		for _, l := range r.responses {

@@ -56,6 +56,45 @@ func TestPacerExtendsOnlyWhileSlow(t *testing.T) {
 	})
 }
 
+func TestPacerWaitsForASlowVoterInTheSecondElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := &Config{Tick: DefaultTick, ElectionTicks: DefaultElectionTicks}
+		candidate := newPacer(cfg, nil)
+		voter := newPacer(cfg, func(_ string, m pb.Message) { candidate.incoming("voter:1", []pb.Message{m}) })
+		candidate.add(1, 1)
+		voter.add(1, 2)
+		save := func(p *pacer, replica, term uint64, took time.Duration) {
+			p.beginSave(0, []pb.Update{{ShardID: 1, ReplicaID: replica, State: pb.State{Term: term, Vote: 1}}})
+			time.Sleep(took)
+			p.endSave(0)
+		}
+		save(voter, 2, 2, 2*time.Second)
+		save(candidate, 1, 2, 0)
+		for term, waits := range []bool{false, true} {
+			save(candidate, 1, uint64(3+term), 0)
+			voter.incoming("candidate:1", []pb.Message{{Type: pb.RequestVote, ShardID: 1, From: 1, To: 2, Term: uint64(3 + term)}})
+			time.Sleep(4 * time.Second)
+			messages, _ := candidate.extend(time.Now())
+			require.Equal(t, waits, len(messages) > 0)
+		}
+	})
+}
+
+func TestPacerRespondsToHeartbeatsDuringASlowSave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		responses := 0
+		p := newPacer(&Config{Tick: DefaultTick, ElectionTicks: DefaultElectionTicks}, func(string, pb.Message) { responses++ })
+		p.add(1, 1)
+		for want := range 2 { // the first save shows that the disk is slow
+			p.beginSave(0, []pb.Update{{ShardID: 1, ReplicaID: 1, State: pb.State{Term: 2}}})
+			p.incoming("peer:1", []pb.Message{{Type: pb.Heartbeat, ShardID: 1, From: 2, To: 1, Term: 2}})
+			require.Equal(t, want, responses)
+			time.Sleep(time.Second)
+			p.endSave(0)
+		}
+	})
+}
+
 func TestPacerSendsOnlyReadConfirmationsEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var early []pb.Message

@@ -103,13 +103,13 @@ func TestLeaderKeepsASlowFollowerThatItNeeds(t *testing.T) {
 }
 
 func TestSlowDisksElectLeader(t *testing.T) {
-	for name, other := range map[string]time.Duration{"both voters": slowSync, "one voter": 0} {
+	for name, fsyncs := range map[string][2]time.Duration{"both voters": {slowSync, slowSync}, "one voter": {0, slowSync}, "one very slow voter": {0, 2 * time.Second}} {
 		t.Run(name, func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *cluster) {
 				leader, second, third := c.roles("rows")
 				c.commit(second, 1, time.Minute)
-				c.SlowDisk(second, other)
-				c.SlowDisk(third, slowSync)
+				c.SlowDisk(second, fsyncs[0])
+				c.SlowDisk(third, fsyncs[1])
 				c.Kill(leader)
 				t.Log("the first Update took", c.commit(second, 1, 3*time.Minute)) // split votes are a matter of chance
 				t.Log("the longest of the next took", c.commit(second, 10, 3*time.Minute))
