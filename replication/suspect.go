@@ -82,6 +82,15 @@ func (s *Shard) expireElectionTimer() {
 	s.inject(pb.Message{Type: pb.LocalTick, From: uint64(s.replica), Hint: ticks}, 2*c.ElectionTicks-1)
 }
 
+// RaiseTerm makes the replica campaign in a term above the given one, unless it has reached that. It does not block. A leader
+// has every entry, and so usually wins within a round trip and two fsyncs.
+func (s *Shard) RaiseTerm(term uint64) {
+	if _, now, _ := s.Leader(); now < term {
+		s.inject(pb.Message{Type: pb.NoOP, From: uint64(s.replica), Term: term}, 1)
+		s.inject(pb.Message{Type: pb.TimeoutNow, From: uint64(s.replica), Term: term}, 1)
+	}
+}
+
 // inject passes count copies of m to the local replica.
 func (s *Shard) inject(m pb.Message, count int) {
 	r := s.node.cfg.Transport.raft.Load()

@@ -36,6 +36,7 @@ type Core struct {
 	Machine *raftmeta.Machine // the local copy of the metadata
 	Configs *Configs
 	Leaders routing.Leaders
+	Floors  routing.Floors
 	Vitals  vitals.Signal // the sick nodes
 	Shunned shun.Set
 	Shards  ShardTable[*Shard] // the running local replicas

@@ -115,6 +115,7 @@ func (c *Core) update(new *raftmeta.Topic) *Topic {
 	for i := known; i < len(new.Partitions); i++ {
 		p := &Partition{c: c, Topic: t, Number: int32(i), id: new.Partitions[i].ID, Shard: new.Partitions[i].Shard}
 		p.handle = c.hooks.Handle(p)
+		c.Floors.Created(t.Name, p.Number, p.Shard)
 		s.partitions = append(s.partitions, p)
 	}
 	t.state.Store(s)
@@ -124,6 +125,11 @@ func (c *Core) update(new *raftmeta.Topic) *Topic {
 
 func (c *Core) drop(t *Topic) {
 	t.deleted.Store(true)
+	var terms []uint64
+	for _, p := range t.Partitions() {
+		terms = append(terms, c.Leaders.Get(p.Shard).Term)
+	}
+	c.Floors.Deleted(t.Name, terms)
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
 	if c.table.byName[t.Name] == t {

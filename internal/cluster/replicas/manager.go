@@ -128,7 +128,6 @@ func (mgr *Manager) awaitChange(w *raftmeta.Watcher, retry base.Timer, registere
 // applyImage makes this node match img. again reports that a step failed and needs a retry.
 func (mgr *Manager) applyImage(img *raftmeta.Image) (again bool) {
 	mgr.core.ResolveLeaders()
-	mgr.core.Leaders.Forget()
 	for b := range img.Brokers() {
 		if b.ID != mgr.core.Self {
 			mgr.core.Peers.SetAddress(b.ID, b.ClientAddr)
@@ -141,6 +140,7 @@ func (mgr *Manager) applyImage(img *raftmeta.Image) (again bool) {
 	if mgr.core.Epoch() > 0 {
 		mgr.core.AdoptTopics(img)
 	}
+	mgr.core.Leaders.Forget() // after the terms of deleted topics were recorded
 	mgr.throttle(img)
 	mgr.joiner.CheckAddrKept(img)
 	if b := img.Broker(mgr.core.Self); b != nil && b.Removed {

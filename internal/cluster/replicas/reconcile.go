@@ -43,6 +43,8 @@ type managedShard struct {
 
 	// caughtUp is the result of the last confirmCaughtUp.
 	caughtUp atomic.Bool
+	// erasing counts the calls of ReleaseLogs that wait for this replica.
+	erasing atomic.Int32
 }
 
 // run is the shard's reconciliation loop. On the leader, it makes the partitions, members and
@@ -74,9 +76,20 @@ func (s *managedShard) run() {
 // reconcileRetry is how often a leader rechecks a change in progress.
 const reconcileRetry = 200 * time.Millisecond
 
-// reconcile performs the next reconciliation step; again asks for another call soon. It does
+// floorWait is how long a follower leaves it to the leader to raise the term. The leader may have restarted since the
+// topic was deleted.
+const floorWait = 2 * time.Second
+
+// reconcile performs the next reconciliation step; again asks for another call soon. Except for raising the term, it does
 // nothing unless this node leads the shard.
 func (s *managedShard) reconcile(ctx context.Context) (again bool, err error) {
+	_, term, _ := s.Raft.Leader()
+	if floor, ok := s.core.Floors.Above(s.ID, term); ok {
+		if s.Raft.IsLeader() || time.Since(floor.Since) >= floorWait {
+			s.Raft.RaiseTerm(floor.Term)
+		}
+		return true, nil
+	}
 	if !s.Raft.IsLeader() {
 		s.matched = matchedImage{}
 		return false, nil

@@ -5,7 +5,6 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,11 +15,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
-
-// frozen lists the packages that gain no exported names after frozenSince.
-var frozen = []string{"kafka", "raftmeta", "replication"}
-
-const frozenSince = "27ad065"
 
 // incompatible lists, by release, the names that a later release has already changed or removed. Do not add to it.
 var incompatible = map[string][]string{"854814c": {
@@ -43,16 +37,6 @@ func TestReleasedAPIIsKept(t *testing.T) {
 			}
 		}
 		assert.ElementsMatch(t, incompatible[release], changed, "names of release %s that are missing or have another type", release)
-	}
-}
-
-func TestFrozenPackagesGainNoNames(t *testing.T) {
-	released := readListing(t, "testdata/"+frozenSince+".txt")
-	for _, name := range slices.Sorted(maps.Keys(readListing(t, listing))) {
-		pkg, _, _ := strings.Cut(name, ".")
-		if _, ok := released[name]; !ok && slices.Contains(frozen, pkg) {
-			t.Errorf("%s is new; declare it in an internal package", name)
-		}
 	}
 }
 

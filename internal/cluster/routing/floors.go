@@ -1,0 +1,74 @@
+package routing
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+)
+
+const (
+	// floorLifetime is how long a deleted topic's epochs are remembered. Clients forget a missing topic sooner.
+	floorLifetime = time.Hour
+	// deletedMax bounds the remembered topics, of each generation.
+	deletedMax = 4096
+)
+
+// Floors keeps a recreated topic from getting lower leader epochs than it had, which librdkafka would ignore as outdated.
+// An epoch is a shard's term, so the new shards must reach the terms of the old ones. The zero value is ready to use.
+type Floors struct {
+	mu sync.Mutex
+	// deleted holds, by name, the last term of each partition. older is the previous generation.
+	deleted, older map[string][]uint64
+	rotated        time.Time
+	shards         map[base.ShardID]Floor
+}
+
+// Floor is a term that a shard must reach, since some time.
+type Floor struct {
+	Term  uint64
+	Since time.Time
+}
+
+// Deleted records the terms of a deleted topic's partitions.
+func (f *Floors) Deleted(topic string, terms []uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.deleted == nil || len(f.deleted) >= deletedMax || time.Since(f.rotated) > floorLifetime {
+		f.older, f.deleted, f.rotated = f.deleted, make(map[string][]uint64), time.Now()
+		maps.DeleteFunc(f.shards, func(_ base.ShardID, s Floor) bool { return time.Since(s.Since) > floorLifetime })
+	}
+	for i, term := range f.termsLocked(topic) { // the topic may have been deleted before its shards had reached them
+		if i < len(terms) {
+			terms[i] = max(terms[i], term)
+		}
+	}
+	f.deleted[topic] = terms
+}
+
+func (f *Floors) termsLocked(topic string) []uint64 {
+	if terms, ok := f.deleted[topic]; ok {
+		return terms
+	}
+	return f.older[topic]
+}
+
+// Created records the shard of a new partition.
+func (f *Floors) Created(topic string, partition int32, shard base.ShardID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if terms := f.termsLocked(topic); int(partition) < len(terms) && terms[partition] > f.shards[shard].Term {
+		if f.shards == nil {
+			f.shards = make(map[base.ShardID]Floor)
+		}
+		f.shards[shard] = Floor{terms[partition], time.Now()}
+	}
+}
+
+// Above returns a shard's floor, if that is above its term.
+func (f *Floors) Above(shard base.ShardID, term uint64) (_ Floor, ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.shards[shard], f.shards[shard].Term > term
+}

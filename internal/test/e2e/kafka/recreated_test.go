@@ -1,0 +1,50 @@
+package kafka
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/leattest"
+)
+
+// librdkafka ignores metadata with a lower leader epoch than it has seen for a partition.
+func TestRecreatedTopicHasNoLowerEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3)
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
+		require.NoError(t, err)
+		defer client.Close()
+		epochs := func() (all [4]int32) {
+			req := kmsg.NewPtrMetadataRequest()
+			req.Topics = []kmsg.MetadataRequestTopic{{Topic: new("orders")}}
+			resp, err := req.RequestWith(t.Context(), client.Broker(1))
+			require.NoError(t, err)
+			for _, p := range resp.Topics[0].Partitions {
+				all[p.Partition] = p.LeaderEpoch
+			}
+			return all
+		}
+		var before [4]int32
+		for round, other := range []string{"a", "b", "c", "d"} {
+			fixture.CreateTopic(t, c.Node(1), "orders", leat.TopicConfig{Partitions: 4, Spread: true})
+			for partition, epoch := range epochs() {
+				fixture.Produce(t, c.Node(2), "orders", int32(partition), "v")
+				require.GreaterOrEqual(t, epoch, before[partition])
+			}
+			if round%2 == 0 { // raises the terms of some shards
+				c.Restart(3)
+				time.Sleep(10 * time.Second)
+			}
+			before = epochs()
+			require.NoError(t, c.Node(1).DeleteTopic(t.Context(), "orders"))
+			fixture.CreateTopic(t, c.Node(1), other, leat.TopicConfig{Spread: true})
+		}
+	})
+}
