@@ -138,6 +138,7 @@ func (l *Log) Alerts() []string {
 		l.clock.Alerts(),
 		l.policy.Alerts(),
 		l.store.FileAlerts(),
+		l.erasure.Alerts(),
 		l.declarations.Alerts(),
 		l.remote.Alerts(),
 		l.schedules.Alerts(),

@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
@@ -38,6 +39,15 @@ func describeProducers(ctx context.Context, c *conn, req *kmsg.DescribeProducers
 	if backend, ok := c.server.backend.(tableReader); ok {
 		if field, ok := tableapi.Field(&req.UnknownTags); ok {
 			return describeRows(ctx, c, backend, field)
+		}
+	}
+	if backend, ok := c.server.backend.(eraser); ok {
+		if id, ok := eraseapi.Field(&req.UnknownTags); ok {
+			resp, err := c.pollErasure(ctx, backend, id)
+			if err != nil {
+				return c.extensionError(err)
+			}
+			return resp
 		}
 	}
 	resp := kmsg.NewPtrDescribeProducersResponse()

@@ -28,15 +28,20 @@ type tableReader interface {
 
 // describeRows serves a DescribeProducers request that has the field of package tableapi.
 func describeRows(ctx context.Context, c *conn, backend tableReader, field []byte) kmsg.Response {
-	resp := kmsg.NewPtrDescribeProducersResponse()
 	page, err := c.readRows(ctx, backend, field)
 	if err != nil {
-		p := kmsg.DescribeProducersResponseTopicPartition{Partition: -1}
-		p.ErrorCode, p.ErrorMessage = c.describe(err)
-		resp.Topics = []kmsg.DescribeProducersResponseTopic{{Partitions: []kmsg.DescribeProducersResponseTopicPartition{p}}}
-		return resp
+		return c.extensionError(err)
 	}
+	resp := kmsg.NewPtrDescribeProducersResponse()
 	page.Finish(resp)
+	return resp
+}
+
+// extensionError returns the response to a DescribeProducers request whose tagged field has failed.
+func (c *conn) extensionError(err error) kmsg.Response {
+	resp, p := kmsg.NewPtrDescribeProducersResponse(), kmsg.DescribeProducersResponseTopicPartition{Partition: -1}
+	p.ErrorCode, p.ErrorMessage = c.describe(err)
+	resp.Topics = []kmsg.DescribeProducersResponseTopic{{Partitions: []kmsg.DescribeProducersResponseTopicPartition{p}}}
 	return resp
 }
 

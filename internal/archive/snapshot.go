@@ -15,7 +15,7 @@ import (
 
 const (
 	// checkpointDir is the subdirectory of a store that holds the checkpoint which is being uploaded.
-	checkpointDir = "uploading"
+	checkpointDir = store.UploadDir
 	// fullDiskTime is how long a checkpoint may keep deleted files on a full disk.
 	fullDiskTime = time.Minute
 )

@@ -7,6 +7,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
+	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -37,6 +38,8 @@ type Host interface {
 	Retain(ctx context.Context, topic TopicID, partitions []int32) (Retained, error)
 	Compact(ctx context.Context, topic TopicID, partitions []int32) (Compacted, error)
 	ReclaimNow(ctx context.Context) error
+	// PollErasure starts an erasure on this node if the id is new, and returns its status.
+	PollErasure(ctx context.Context, id string) (eraseapi.Status, error)
 
 	// Coordinator returns the local group coordinator. ExistingCoordinator returns nil before the
 	// first group is used.

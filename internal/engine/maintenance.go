@@ -4,7 +4,9 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/erasure/step"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
 
 // Maintenance runs retention and compaction on the nodes that store or lead partitions.
@@ -19,6 +21,14 @@ type Maintenance interface {
 	Expire(ctx context.Context, p Partition, to base.Offset) (store.TrimStats, error)
 	// ReleaseSpace frees disk space that deleted data still occupies.
 	ReleaseSpace(ctx context.Context, bytesMin int64)
+
+	// PollErasure calls Host.PollErasure on every node.
+	PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error)
+	// CatchUp waits until the local replicas of partitions have applied all acknowledged writes, and until deleted topics
+	// and former replicas have left the store. ReleaseLogs removes the applied entries from their Raft logs. No partitions
+	// means all.
+	CatchUp(ctx context.Context, partitions []base.PartitionID, report step.Reporter) error
+	ReleaseLogs(ctx context.Context, partitions []base.PartitionID, report step.Reporter) error
 }
 
 // Retained and Compacted mirror the root package's result types.

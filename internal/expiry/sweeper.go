@@ -54,6 +54,8 @@ type Result struct {
 	More bool
 	// WastedBytes is the size of the records that were read again before they were due.
 	WastedBytes int
+	// Unconfirmed reports an expired row that stays until the clock is confirmed.
+	Unconfirmed bool
 	// Malformed reports whether a new record, at offset MalformedAt, has a malformed Header.
 	Malformed   bool
 	MalformedAt base.Offset
@@ -192,12 +194,20 @@ func (st *step) visit(r *recordbatch.Record, unread bool) (pending int64, err er
 		}
 		if deadline <= st.clock.Wall {
 			deadline = st.clock.Wall + min(deadline-confirmed, unconfirmedRetryMillis)
+			if !st.Unconfirmed {
+				st.Unconfirmed, err = st.isRow(r)
+			}
 		}
-		return deadline, nil
+		return deadline, err
 	}
-	row, ok, err := st.p.Row(r.Key)
-	if ok && row.Offset == r.Offset { // otherwise the record was superseded or aborted
+	if ok, err = st.isRow(r); ok {
 		st.keys, st.keyBytes = append(st.keys, bytes.Clone(r.Key)), st.keyBytes+len(r.Key)
 	}
 	return Never, err
+}
+
+// isRow reports whether a record is neither superseded nor aborted.
+func (st *step) isRow(r *recordbatch.Record) (bool, error) {
+	row, ok, err := st.p.Row(r.Key)
+	return ok && row.Offset == r.Offset, err
 }

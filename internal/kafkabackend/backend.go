@@ -27,6 +27,7 @@ import (
 	"github.com/leatlog/leat/internal/schedule"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table"
+	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/kafka"
 )
 
@@ -93,6 +94,11 @@ func (b *backend) Append(ctx context.Context, appends []*kafka.Append, timeout t
 
 func (b *backend) NewProducerID(ctx context.Context) (int64, error) {
 	return b.o.ProducerIDs.Next(ctx)
+}
+
+// PollErasure is the optional part of kafka.Backend for package eraseapi.
+func (b *backend) PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error) {
+	return b.o.Engine.PollErasure(ctx, id)
 }
 
 func (b *backend) LogDir(ctx context.Context) (kafka.LogDir, error) {

@@ -6,6 +6,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/offload"
@@ -73,6 +74,18 @@ func (m *Manager) CompactLocal(ctx context.Context, id engine.TopicID, numbers [
 		res.Partitions++
 	}
 	return res, workError(ctx, m.o.Store.Reclaim(ctx))
+}
+
+// CompactTo compacts a local replica, unless it is compacted up to an offset and has no expired tombstones.
+func (m *Manager) CompactTo(ctx context.Context, p *catalog.Partition, end base.Offset) error {
+	r, err := p.Local()
+	// The first compaction that sees a tombstone never removes it.
+	for run := 0; run < 2 && err == nil; run++ {
+		if run == 0 && max(r.CompactedTo(), r.LogStart()) < end || isPast(r.Revisit(), m.o.Guard.Read().Confirmed) {
+			_, err = m.compactNow(ctx, p)
+		}
+	}
+	return err
 }
 
 // compactNow compacts the partition when it has its turn.

@@ -49,6 +49,7 @@ type compactionCandidate struct {
 // have finished their previous ones. It waits only for the internal and the small lane, and only for
 // compactionPassMax, so that a long compaction does not postpone the next pass.
 func (m *Manager) compactAll(ctx context.Context) {
+	m.o.OnCompactionPass()
 	if m.o.RetentionInterval < 0 { // otherwise the retention pass truncates the Raft logs, which keep batches from compaction
 		m.o.Engine.ReleaseSpace(ctx, deferredBytesMin)
 	}

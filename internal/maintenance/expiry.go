@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/expiry"
 	"github.com/leatlog/leat/internal/goroutine"
@@ -156,7 +157,7 @@ func (m *Manager) sweepTable(t *tableSweep, d *recordbatch.Decompressor) (more b
 		if !m.o.Engine.Leads(s.p.At) {
 			return true
 		}
-		res, err := m.sweepPartition(s, d)
+		res, err := m.sweepPartition(s, m.o.Guard.Read(), d)
 		m.reportSweep(s, res, err)
 		t.wasted += res.WastedBytes
 		return err != nil || !res.More
@@ -164,7 +165,27 @@ func (m *Manager) sweepTable(t *tableSweep, d *recordbatch.Decompressor) (more b
 	return len(t.active) > 0
 }
 
-func (m *Manager) sweepPartition(s *partitionSweep, d *recordbatch.Decompressor) (expiry.Result, error) {
+// ExpireRows deletes the rows of a local replica that have expired, whether or not this node leads it.
+func (m *Manager) ExpireRows(ctx context.Context, p *catalog.Partition) error {
+	c := p.Topic.Config()
+	if c.RowTTL == 0 || !c.Table {
+		return nil
+	}
+	d, now := recordbatch.NewDecompressor(recordbatch.DefaultMaxDecompressedBytes), m.o.Guard.Read()
+	for s := (&partitionSweep{Sweeper: expiry.Sweeper{TTL: expiry.TTL(c.RowTTL)}, p: p}); ctx.Err() == nil; {
+		res, err := m.sweepPartition(s, now, d)
+		if errors.Is(err, store.ErrRowChanged) { // the sweeper would wait for its clock
+			s.Sweeper = expiry.Sweeper{TTL: s.TTL}
+		} else if err == nil && res.Unconfirmed {
+			return errors.New("expired rows stay until the clock is confirmed, for up to an hour after downtime or a step of the clock")
+		} else if err != nil || !res.More {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+func (m *Manager) sweepPartition(s *partitionSweep, now clockguard.Reading, d *recordbatch.Decompressor) (expiry.Result, error) {
 	if err := m.o.Calls.Begin(m.o.Calls.Context()); err != nil {
 		return expiry.Result{}, err
 	}
@@ -173,7 +194,6 @@ func (m *Manager) sweepPartition(s *partitionSweep, d *recordbatch.Decompressor)
 	if err != nil {
 		return expiry.Result{}, err
 	}
-	now := m.o.Guard.Read()
 	res, err := s.Step(local, now, d, func(keys [][]byte) error {
 		ctx, cancel := context.WithTimeout(m.o.Calls.Context(), sweepTimeout)
 		defer cancel()

@@ -44,6 +44,8 @@ type Options struct {
 	// DeleteExpired deletes those of a table's rows that are still due at now.
 	DeleteExpired func(ctx context.Context, p *catalog.Partition, keys [][]byte, now clockguard.Reading) error
 
+	// OnCompactionPass is called before each background pass of compaction. It must not block.
+	OnCompactionPass func()
 	// OnRemoved is called when retention or DeleteRecords has advanced a log start offset.
 	OnRemoved func(tp base.TopicPartition, from, to base.Offset)
 	// OnCompacted is called when compaction has changed a partition. Calls are sequential.

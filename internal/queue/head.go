@@ -53,10 +53,12 @@ type Summary struct {
 	Floor base.Offset
 	// Pending reports work that needs no member: locks to expire, or dead records to move.
 	Pending bool
+	// DeletedBefore is the highest argument of DeleteRecords.
+	DeletedBefore base.Offset
 }
 
 // SummaryOf returns the Summary in the value of HeadKey.
 func SummaryOf(value []byte) (Summary, error) {
 	h, err := decodeHead(value)
-	return Summary{h.exists, h.floor, h.numLocks > 0 || h.lengths[deadList] > 0}, err
+	return Summary{h.exists, h.floor, h.numLocks > 0 || h.lengths[deadList] > 0, h.deletedBefore}, err
 }

@@ -89,6 +89,9 @@ func HoldKeys() (from, to []byte) { return makeKey(kindHold), makeKey(kindHold +
 // CopyKeys returns the range [from, to) of the keys of all copies, which are mostly added in key order.
 func CopyKeys() (from, to []byte) { return makeKey(kindCopy), makeKey(kindCopy + 1) }
 
+// CopyKeysBelow is CopyKeys for the records below an offset.
+func CopyKeysBelow(offset base.Offset) (from, to []byte) { return makeKey(kindCopy), copyKey(offset) }
+
 // KeysEnd returns a key above all keys of a share partition.
 func KeysEnd() []byte { return []byte{0xff} }
 

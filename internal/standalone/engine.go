@@ -15,7 +15,9 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/erasure/step"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/kafka"
 )
 
@@ -194,6 +196,13 @@ func (e *Engine) Compact(ctx context.Context, id engine.TopicID) (engine.Compact
 func (e *Engine) Stores(engine.Partition) bool        { return true }
 func (e *Engine) Leads(engine.Partition) bool         { return true }
 func (e *Engine) ReleaseSpace(context.Context, int64) {}
+
+func (e *Engine) PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error) {
+	s, err := e.host.PollErasure(ctx, id)
+	return []eraseapi.Status{s}, err
+}
+func (e *Engine) CatchUp(context.Context, []base.PartitionID, step.Reporter) error     { return nil }
+func (e *Engine) ReleaseLogs(context.Context, []base.PartitionID, step.Reporter) error { return nil }
 
 // Cluster operations. A standalone Log has no other nodes.
 

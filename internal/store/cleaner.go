@@ -65,6 +65,14 @@ type edit struct {
 	removedRecords int32
 }
 
+// newEdit returns the edit that replaces b by a batch with that many records.
+func newEdit(b *storedBatch, batch []byte, records int) edit {
+	e := edit{at: b.at, batch: batch, entry: *b.entry}
+	e.entry.Size, e.entry.Records = int32(len(batch)), int32(records)
+	e.removedBytes, e.removedRecords = b.entry.Size-e.entry.Size, b.entry.Records-e.entry.Records
+	return e
+}
+
 // removesMarker reports whether the edit deletes a transaction marker.
 func (e *edit) removesMarker() bool { return e.batch == nil && e.entry.Txn.IsMarker() }
 
@@ -198,20 +206,13 @@ func (c *cleaner) compactChunk(from base.Offset) (next base.Offset, err error) {
 			next = b.header.NextOffset()
 			return read < c.chunkBytes, nil
 		}
-		e := edit{at: b.at, batch: out, entry: *b.entry}
-		e.entry.Size, e.entry.Records = int32(len(out)), 0
+		var h recordbatch.Header
 		if out == nil {
 			removed++
-		} else {
-			h, err := recordbatch.ParseHeader(out)
-			if err != nil {
-				return false, p.readError(b.at, err)
-			}
-			e.entry.Records = h.NumRecords
+		} else if h, err = recordbatch.ParseHeader(out); err != nil {
+			return false, p.readError(b.at, err)
 		}
-		e.removedBytes = b.entry.Size - e.entry.Size
-		e.removedRecords = b.entry.Records - e.entry.Records
-		edits = append(edits, e)
+		edits = append(edits, newEdit(&b, out, int(h.NumRecords)))
 		written += int64(len(out))
 		next = b.header.NextOffset()
 		return read < c.chunkBytes && written < p.store.volume.Scaled(chunkWriteBytes, 16) && len(edits) < chunkEdits && c.rows.bytes < p.store.opts.Memory.Scale(chunkReadBytes), nil

@@ -17,6 +17,9 @@ import (
 	"github.com/leatlog/leat/internal/store/layout"
 )
 
+// spillPrefix begins the name of a temporary file.
+const spillPrefix = "keys-"
+
 var errNoSpaceToSpill = fmt.Errorf("%w: not enough free disk space", keymap.ErrSpill)
 
 // mapKeys fills c.keys from the batches in [from, upTo), and sets c.end to upTo. If the keys exceed the
@@ -166,7 +169,7 @@ func (c *cleaner) createSpillFile() (_ keymap.File, err error) {
 		return nil, err
 	}
 	c.spillFiles++
-	path := fsys.PathJoin(dir, fmt.Sprintf("keys-%d-%d", c.p.id, c.spillFiles))
+	path := fsys.PathJoin(dir, fmt.Sprintf("%s%d-%d", spillPrefix, c.p.id, c.spillFiles))
 	f, err := fsys.Create(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return nil, err

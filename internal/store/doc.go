@@ -88,6 +88,7 @@
 // the keys, and package layout the values.
 //
 //	kind  key                        value
+//	0x00  anything                   none; only tombstones, which make Pebble replace its MANIFEST
 //	0x01  name                       node setting: format, topics, producer IDs
 //	0x02  partition                  partition state: log start and totals of the removed prefix
 //	0x03  partition                  producer snapshot: the producer state at an offset

@@ -209,6 +209,10 @@ func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err
 	}
 	to = []byte{from[0] + 1}
 	switch kind := from[0]; kind {
+	case keys.KindPadding: // one sstable for each key
+		if len(from) > 1 && from[1] < 0xff {
+			to = []byte{kind, from[1] + 1}
+		}
 	case keys.KindState, keys.KindProducers, keys.KindData, keys.KindIndex, keys.KindAborted, keys.KindRows, keys.KindShare:
 		if size := s.group.size.Load(); size > 0 && !s.group.large.Load() && len(from) >= keys.PartitionLen {
 			group := binary.BigEndian.Uint64(from[1:]) / size

@@ -227,6 +227,8 @@ type ShareGroup struct {
 	Floor base.Offset
 	// Pending reports work for the leader that needs no member; see queue.Summary.
 	Pending bool
+	// DeletedBefore is the offset below which DeleteRecords has deleted the records.
+	DeletedBefore base.Offset
 }
 
 // ShareGroups returns the share groups that have state in a partition, without opening it.
@@ -255,7 +257,7 @@ func (s *Store) shareGroupsIn(db pebble.Reader, id base.PartitionID) (groups []S
 				return fmt.Errorf("%w: group %q: %w", ErrCorrupt, name, err)
 			}
 			if summary.Exists {
-				groups = append(groups, ShareGroup{name, summary.Floor, summary.Pending})
+				groups = append(groups, ShareGroup{name, summary.Floor, summary.Pending, summary.DeletedBefore})
 			}
 			ok = it.SeekGE(append(prefix, queue.KeysEnd()...))
 		}

@@ -28,6 +28,7 @@ func New(c *core.Core, logs *replicas.LogRetainer) *Cleaner {
 	cl := &Cleaner{core: c, logs: logs}
 	c.Handle(rpc.KindRetain, rpc.ToMembersOnceServing, rpc.JSONHandler(cl.serveRetain))
 	c.Handle(rpc.KindCompact, rpc.ToMembersOnceServing, rpc.JSONHandler(cl.serveCompact))
+	c.Handle(rpc.KindErase, rpc.ToMembersOnceServing, rpc.JSONHandler(cl.serveErase))
 	return cl
 }
 

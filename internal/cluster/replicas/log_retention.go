@@ -133,6 +133,9 @@ func (lr *LogRetainer) LogReaders(ctx context.Context, id base.ShardID, first ba
 	if limit <= 0 {
 		limit = retainDefault
 	}
+	if s.erasing.Load() > 0 {
+		limit = min(limit, eraseRetainMax)
+	}
 	now, full := time.Now(), lr.disks.Full(lr.core.Self) != nil
 	known := make(map[base.ReplicaID]logReader, len(others))
 	var indexes []base.RaftIndex
@@ -334,6 +337,11 @@ func (s *managedShard) releaseSpace(ctx context.Context, bytesMin int64) error {
 			return err
 		}
 	}
+	return s.compactLogTo(ctx, index)
+}
+
+// compactLogTo removes the entries up to an applied index, unless another replica needs them.
+func (s *managedShard) compactLogTo(ctx context.Context, index base.RaftIndex) error {
 	first, obsolete, err := s.Raft.RetainedLog()
 	if err != nil {
 		return err

@@ -34,6 +34,7 @@ const (
 	KindCommit     uint8 = 42 // a one-phase commit, to a shard leader
 	KindLastUpdate uint8 = 43 // no request: the node's engine.Committer.LastUpdate, for a backup
 	KindTombstones uint8 = 46 // tombstonesRequest, to a node with replicas
+	KindErase      uint8 = 47 // the id of an erasure: its eraseapi.Status
 	KindClock      uint8 = 50 // no request: the node's clockguard.Vote
 	KindVitals     uint8 = 51 // vitals.Status
 	KindReach      uint8 = 60 // a probe of the link to a node, with the cut links that the sender has found

@@ -11,6 +11,9 @@ import (
 
 // Key kinds. The kind is the first byte of a key.
 const (
+	// KindPadding keys are only ever deleted; see package purge.
+	KindPadding byte = 0x00
+
 	KindMeta         byte = 0x01
 	KindState        byte = 0x02
 	KindProducers    byte = 0x03

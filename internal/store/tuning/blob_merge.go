@@ -55,6 +55,7 @@ type BlobMerger struct {
 	references atomic.Int64 // too high until the next Open after an excise, which Pebble does not report
 	// requested is the keys of a Scheduler.Merge in progress, with an inclusive end.
 	requested atomic.Pointer[pebble.KeyRange]
+	strict    atomic.Int32 // see TolerateNoGarbage
 
 	mu          sync.Mutex           // taken under Pebble's locks, so its holder must not call Pebble
 	merging     map[goroutine.ID]int // the reference depth of each compaction that merges
@@ -125,8 +126,17 @@ func (m *BlobMerger) ReferenceDepth() int {
 	return math.MaxInt32
 }
 
+// TolerateNoGarbage makes GarbageRatio 0 until end is called.
+func (m *BlobMerger) TolerateNoGarbage() (end func()) {
+	m.strict.Add(1)
+	return func() { m.strict.Add(-1) }
+}
+
 // GarbageRatio returns the share of unused values above which blob files are rewritten because of merges.
 func (m *BlobMerger) GarbageRatio() float64 {
+	if m.strict.Load() > 0 {
+		return 0
+	}
 	if m.references.Load() <= m.limit/2 { // merges hold the count near the limit, on either side
 		return 1
 	}

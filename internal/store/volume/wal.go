@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/inuse"
 )
 
@@ -74,6 +75,17 @@ func (w *WAL) Shrink(flush func() error) error {
 	return err
 }
 
+// Erase is like Shrink, but also beside writes leaves no byte that was logged before the call. inUse reports that it has had
+// to skip a file.
+func (w *WAL) Erase(flush func() error) (inUse bool, err error) {
+	w.fs.erasing.Add(1)
+	defer w.fs.erasing.Add(-1)
+	if inUse, err = w.emptyFiles(flush); err != nil {
+		return false, err
+	}
+	return inUse, diskfs.SyncDir(w.fs, w.v.dir)
+}
+
 // emptyFiles flushes, which makes every existing file of the log obsolete, and empties those files.
 // It skips those that are in use.
 func (w *WAL) emptyFiles(flush func() error) (skipped bool, err error) {
@@ -106,6 +118,7 @@ func (w *WAL) DatabaseBytes(m *pebble.Metrics) uint64 {
 // walFS can empty obsolete write-ahead log files, of which Pebble keeps five for recycling.
 type walFS struct {
 	vfs.FS
+	erasing atomic.Int32 // while positive, no file is recycled with its contents
 
 	mu      sync.Mutex // held while a file is emptied, reused or removed
 	emptied map[string]struct{}
@@ -118,6 +131,12 @@ func (w *walFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCat
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.emptied, oldname)
+	if w.erasing.Load() > 0 {
+		if err := w.FS.Remove(oldname); err != nil {
+			return nil, err
+		}
+		return w.FS.Create(newname, category)
+	}
 	return w.FS.ReuseForWrite(oldname, newname, category)
 }
 

@@ -8,12 +8,12 @@ const module = "github.com/leatlog/leat"
 var layers = [][]string{
 	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/registrytest", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
 	{"internal/base", "internal/bucket", "internal/cron", "internal/memory"},
-	{"internal/admin/framing", "internal/binfmt", "internal/placement", "internal/fakeclock", "internal/bucket/audit", "internal/bucket/buckettest", "internal/faultbucket", "internal/test/golden", "internal/test/miniotest"},
+	{"internal/admin/framing", "internal/erasure/step", "internal/wire/eraseapi", "internal/binfmt", "internal/placement", "internal/fakeclock", "internal/bucket/audit", "internal/bucket/buckettest", "internal/faultbucket", "internal/test/golden", "internal/test/miniotest"},
 	{"internal/admin/bytesize", "internal/bufpool", "internal/buildinfo", "internal/clockguard", "internal/fanout", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten", "internal/stdlog/saved", "internal/textfile"},
 	{"internal/recordbatch", "internal/offload", "internal/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
 	{"internal/queue", "internal/turn", "internal/store/diskfs", "internal/store/inuse", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/rowcache", "internal/wire/tableapi", "internal/mirrorstate"},
 	{"internal/wire/queueapi", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
-	{"internal/store/integrity", "internal/store/volume"},
+	{"internal/store/integrity", "internal/store/purge", "internal/store/volume"},
 	{"internal/access", "internal/access/accesstest", "internal/test/batchtest", "internal/store"},
 	{"internal/admin", "internal/access/sasl", "internal/expiry", "internal/segments", "internal/share"},
 	{"internal/admin/accessadmin", "internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
@@ -33,7 +33,7 @@ var layers = [][]string{
 	{"internal/txbuf"},
 	{"internal/catalog", "internal/clientauth"},
 	{"internal/consume", "internal/coordinator/coordhost", "internal/maintenance", "internal/policy", "internal/test/enginetest", "internal/tier"},
-	{"internal/remote", "internal/groupadmin", "internal/member", "internal/table"},
+	{"internal/erasure", "internal/remote", "internal/groupadmin", "internal/member", "internal/table"},
 	{"internal/update"},
 	{"internal/queueconfig", "internal/schedule"},
 	{"internal/queueadmin"},
@@ -61,7 +61,7 @@ var owners = []struct {
 }{
 	{
 		dependency: "github.com/cockroachdb/pebble",
-		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/inuse", "internal/store/integrity", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/faultdisk", "internal/test/scale"},
+		from:       []string{"internal/store", "internal/store/diskfs", "internal/store/inuse", "internal/store/integrity", "internal/store/purge", "internal/store/tuning", "internal/store/vlog", "internal/store/volume", "internal/faultdisk", "internal/test/scale"},
 		inTests:    []string{"", "cmd/leat", "internal/backup", "internal/test/e2e/...", "replication"}, // vfs, to inject crashes and a full disk into a Log, or into a backup at each write
 	},
 	{

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/wire/eraseapi"
+)
+
+// erasure is the JSON output of erase.
+type erasure struct {
+	Erased     bool                  `json:"erased"` // on every node
+	Tombstones []eraseapi.Tombstones `json:"tombstones"`
+}
+
+func (a *app) eraseCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "erase",
+		Short: "Remove deleted records and rows from the files of all nodes",
+		Long: "Erase waits until no file of any node holds the key or the value of anything that was deleted before.\n" +
+			"It compacts all compacted topics and rewrites files, while clients continue. It lists the tombstones that\n" +
+			"must still keep their keys, and fails if a node is unreachable. If it is interrupted, the nodes continue.\n" +
+			"Backups, tiered storage and mirrors are not changed. It needs Alter on the cluster.",
+		Example: "  leat erase",
+		Args:    cobra.NoArgs,
+	}
+	cmd.RunE = a.withConnection(func(ctx context.Context, client *kgo.Client, _ []string) error {
+		steps, bars := make(map[uint64]string), a.stages()
+		tombstones, failed, err := eraseapi.Run(ctx, a.pollErasure(client), func(p eraseapi.Progress) {
+			name := printable(p.Step)
+			if p.Node != 0 {
+				name = fmt.Sprintf("node %d: %s", p.Node, name)
+			}
+			if isTerminal(a.stderr) {
+				bars.set(name, int64(p.Done), int64(p.Total))
+			} else if steps[p.Node] != name {
+				steps[p.Node] = name
+				fmt.Fprintln(a.stderr, name)
+			}
+		})
+		if bars.end(); err != nil {
+			return err
+		}
+		errs := []error{a.print(erasure{len(failed) == 0, nonNil(tombstones)}, func(w io.Writer) {
+			if len(failed) == 0 {
+				fmt.Fprintln(w, "deleted data is erased on all nodes")
+			}
+			if len(tombstones) > 0 {
+				fmt.Fprintln(w, "these tombstones still have their keys; erase again after their time:")
+				row(w, "TOPIC", "PARTITION", "TOMBSTONES", "UNTIL")
+			}
+			for _, t := range tombstones {
+				row(w, t.Topic, t.Partition, t.Count, t.Until.Format(time.RFC3339))
+			}
+		})}
+		for _, e := range failed {
+			errs = append(errs, e)
+		}
+		return errors.Join(errs...)
+	})
+	return cmd
+}
+
+// pollErasure asks any broker. It retries until --timeout, so that the erasure outlasts a restart.
+func (a *app) pollErasure(client *kgo.Client) eraseapi.Poll {
+	return func(ctx context.Context, id string) (nodes []eraseapi.Status, err error) {
+		ctx, cancel := a.withTimeout(ctx)
+		defer cancel()
+		for {
+			var resp kmsg.Response
+			if resp, err = askAny(ctx, client, -1, eraseapi.Request(id)); err == nil {
+				if nodes, err = parseErasure(resp.(*kmsg.DescribeProducersResponse)); !kerr.IsRetriable(err) {
+					return nodes, err
+				}
+			}
+			if sleep(ctx, time.Second) != nil {
+				return nil, fmt.Errorf("checking the erasure failed; nodes that have begun it continue: %w", err)
+			}
+		}
+	}
+}
+
+func parseErasure(resp *kmsg.DescribeProducersResponse) (nodes []eraseapi.Status, err error) {
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if err := kerr.ErrorForCode(p.ErrorCode); err != nil && p.ErrorMessage != nil {
+				return nil, fmt.Errorf("%s: %w", *p.ErrorMessage, err)
+			} else if err != nil {
+				return nil, err
+			}
+		}
+	}
+	field, ok := eraseapi.Field(&resp.UnknownTags)
+	if !ok {
+		return nil, errors.New("broker cannot erase: it is not leat, or needs an upgrade")
+	}
+	if err := json.Unmarshal(field, &nodes); err != nil || len(nodes) == 0 {
+		return nil, errors.Join(errors.New("broker's report of the erasure is malformed"), err)
+	}
+	return nodes, nil
+}

@@ -1,0 +1,47 @@
+package main
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+func TestEraseListsTombstones(t *testing.T) {
+	t.Parallel()
+	g := withRows(t)
+	in, _ := leatOn(t, g.addr)
+	require.Equal(t, "deleted data is erased on all nodes\n", in("", "erase"))
+	in(`{"key":"bob","value":null}`+"\n", "produce", "accounts", "--input", "json")
+	require.Regexp(t, `erase again after their time:\nTOPIC +PARTITION +TOMBSTONES +UNTIL\naccounts +\d +1 +20`, in("", "erase"))
+	require.Regexp(t, `"erased": ?true(?s:.*)"count": ?1`, in("", "erase", "--json"))
+
+	_, kafka := fakeKafka(t, kfake.NumBrokers(1))
+	require.Contains(t, failLeat(t, exitFailed, "erase", "--brokers", kafka), "it is not leat, or needs an upgrade")
+}
+
+func TestEraseNeedsAlterOnTheCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := newLog(t)
+		got := inMemory(t, log, leat.WithKafkaInsecure(), leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true}))("erase")
+		require.Equal(t, exitFailed, got.status)
+		require.Contains(t, got.stderr, "CLUSTER_AUTHORIZATION_FAILED")
+		require.Zero(t, log.Metrics().Storage.Erasures)
+	})
+}
+
+func TestEraseNamesADownNode(t *testing.T) {
+	testenv.NeedsCluster(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemoryCluster(t)
+		c.Kill(3)
+		got := c.run("", "erase")
+		require.Equal(t, exitFailed, got.status)
+		require.Contains(t, got.stderr, "on node 3: node is unreachable")
+		require.Empty(t, got.stdout)
+	})
+}

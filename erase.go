@@ -1,0 +1,87 @@
+package leat
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/erasure"
+	"github.com/leatlog/leat/internal/wire/eraseapi"
+)
+
+// EraseProgress is the current step of an erasure on one node.
+type EraseProgress struct {
+	// Node is 0 for a standalone Log.
+	Node uint64
+	// Step is for people, and may change. Done of its Total items are complete.
+	Step        string
+	Done, Total int
+}
+
+// EraseResult describes what an erasure has had to leave.
+type EraseResult struct {
+	// Tombstones lists the partitions that still have the keys of deleted records, by topic and partition.
+	Tombstones []KeptTombstones
+}
+
+// KeptTombstones are the tombstones of a partition that TopicConfig.DeleteRetention keeps, so that consumers learn of
+// the deletions. Each has a key and headers, but no value.
+type KeptTombstones struct {
+	Topic     string
+	Partition int32
+	Count     int64
+	// Until is the time after which another erasure removes them.
+	Until time.Time
+}
+
+// EraseError reports that a node may still have deleted data in its files.
+type EraseError struct {
+	// Node is 0 for a standalone Log.
+	Node uint64
+	Err  error
+}
+
+// Error names the node and the cause.
+func (e *EraseError) Error() string { return (*eraseapi.NodeError)(e).Error() }
+
+// Unwrap returns the cause.
+func (e *EraseError) Unwrap() error { return e.Err }
+
+// Erase returns once no file of any node holds the key or the value of anything that was deleted before the call: rows,
+// expired rows, superseded and trimmed records, topics, and the copies that queues had. It compacts all compacted topics,
+// truncates the Raft logs, and rewrites the files that have deleted data, while the Log stays in use. That can take as long
+// as copying the data, so delete many things and then erase once. Backups, tiered storage and mirrors are not changed.
+//
+// A tombstone keeps its key for TopicConfig.DeleteRetention, and the result lists those. progress, which may be nil, is
+// called on the caller's goroutine.
+//
+// Each node continues if ctx ends, and repeats an erasure that a crash or an error has interrupted. Erase returns an
+// [*EraseError] for each node that has failed or was unreachable for 30 s, after the others have finished. Call it again
+// once that node is back. It also returns [ErrClosed], or ctx's error with the step of each unfinished node.
+func (l *Log) Erase(ctx context.Context, progress func(EraseProgress)) (res EraseResult, _ error) {
+	if err := contextError(ctx); err != nil {
+		return res, err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(l.calls.Stopping(), func() { cancel(engine.ErrClosed) })()
+	tombstones, failed, err := eraseapi.Run(ctx, l.engine.PollErasure, func(p eraseapi.Progress) {
+		if progress != nil {
+			progress(EraseProgress(p))
+		}
+	})
+	for _, t := range tombstones {
+		res.Tombstones = append(res.Tombstones, KeptTombstones(t))
+	}
+	errs := []error{public(err)}
+	for _, e := range failed {
+		errs = append(errs, &EraseError{e.Node, public(e.Err)})
+	}
+	return res, errors.Join(errs...)
+}
+
+func (l *Log) newErasure(e engine.Engine) *erasure.Service {
+	return erasure.New(erasure.Options{Catalog: l.catalog, Calls: l.calls, Store: l.store, Engine: e, Maintenance: l.maintenance,
+		Queues: l.queueMaintainer, Policy: l.policy, Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels})
+}

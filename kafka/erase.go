@@ -1,0 +1,31 @@
+package kafka
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/wire/eraseapi"
+)
+
+// eraser is a Backend that serves the polls of package eraseapi.
+type eraser interface {
+	PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error)
+}
+
+// pollErasure serves a DescribeProducers request that has the field of package eraseapi. The response names any topic, so
+// it needs the ACL of a cluster's administrator.
+func (c *conn) pollErasure(ctx context.Context, backend eraser, id []byte) (kmsg.Response, error) {
+	if err := c.authorize(ctx, access.OnCluster(kmsg.ACLOperationAlter)); err != nil {
+		return nil, err
+	}
+	if len(id) == 0 || len(id) > eraseapi.IDBytesMax {
+		return nil, errorf(InvalidRequest, "id of the erasure must have 1 to %d bytes", eraseapi.IDBytesMax)
+	}
+	nodes, err := backend.PollErasure(ctx, string(id))
+	if err != nil {
+		return nil, err
+	}
+	return eraseapi.Response(nodes)
+}
