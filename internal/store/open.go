@@ -217,7 +217,7 @@ func (s *Store) openError(err error) error {
 // lockDirectory locks the directory for this Store. It returns ErrLocked if another Store, in any
 // process, holds the lock.
 func (s *Store) lockDirectory() (*pebble.Lock, error) {
-	lock, err := pebble.LockDirectory(s.opts.Dir, diskfs.Locking(s.opts.FS))
+	lock, err := pebble.LockDirectory(s.opts.Dir, diskfs.LockingDir(s.opts.FS))
 	if err != nil {
 		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, lockError(err))
 	}

@@ -21,3 +21,17 @@ type lockFS struct{ vfs.FS }
 
 // Lock returns syscall.EAGAIN if the lock is already held.
 func (lockFS) Lock(name string) (io.Closer, error) { return lock(name) }
+
+// LockingDir is Locking for a lock file that stands for its directory. On Linux, the directory stays locked if the
+// file is removed.
+func LockingDir(fsys vfs.FS) vfs.FS {
+	if vfs.Root(fsys) == vfs.Default {
+		return dirLockFS{fsys}
+	}
+	return fsys
+}
+
+type dirLockFS struct{ vfs.FS }
+
+// Lock returns syscall.EAGAIN if the file or its directory is already locked.
+func (dirLockFS) Lock(name string) (io.Closer, error) { return lockWithDir(name) }
