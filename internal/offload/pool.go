@@ -169,11 +169,13 @@ func (p *Pool) abandon(w *worker, lane any) bool {
 		return false
 	}
 	w.lane, p.abandoned = lane, append(p.abandoned, w)
-	first := len(p.abandoned) == 1
-	p.mu.Unlock()
-	if first {
-		p.logger.Warn("disk operation outlasted its context; it continues in the background")
+	if len(p.abandoned) == 1 { // the logger may write to the same disk, so the caller must not wait for it
+		p.workers.Go(func() {
+			p.labels.Set(goroutine.Call)
+			p.logger.Warn("disk operation outlasted its context; it continues in the background")
+		})
 	}
+	p.mu.Unlock()
 	return true
 }
 
