@@ -104,7 +104,7 @@ func (h *Health) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // Open returns.
 //
 // A standalone Log is not ready while its writes have made no progress for 2.5 s. Ready waits to see whether a
-// shorter stall ends.
+// shorter stall ends. No Log is ready while it has lacked file descriptors for that long.
 //
 // In a cluster, Ready takes a Raft round trip. It waits up to 3 s for an election, and then up to 1 s
 // for the replicas. While half of the nodes or more have slow disks, both limits are up to eight times as long:
@@ -123,8 +123,15 @@ func (l *Log) Ready(ctx context.Context) error {
 	if leaving {
 		return ErrClosed
 	}
-	if err := cmp.Or(l.store.CheckFiles(ctx), l.failure()); err != nil {
+	unchecked := l.store.CheckFiles(ctx)
+	if unchecked != nil && ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err := l.failure(); err != nil {
 		return err
+	}
+	if unchecked != nil {
+		return fmt.Errorf("%w: %w", ErrNotReady, unchecked)
 	}
 	return l.mapError(l.engine.CheckReady(ctx))
 }

@@ -36,6 +36,7 @@ type Waiter struct {
 	waits   atomic.Bool
 	hurried context.Context
 	shorten context.CancelFunc
+	retries base.Meter
 
 	mu     sync.Mutex
 	since  time.Time // when short was set
@@ -124,6 +125,9 @@ func (w *Waiter) Do(name string, try func() error) error {
 	return w.retry(name, err, try)
 }
 
+// Stalled returns how long operations have been retried without one of them ending, in real time.
+func (w *Waiter) Stalled() time.Duration { return w.retries.Stalled() }
+
 // isTransient reports whether the operation may succeed on retry and its failure left no doubt
 // about its effect.
 func isTransient(err error) bool {
@@ -136,7 +140,8 @@ func isTransient(err error) bool {
 }
 
 func (w *Waiter) retry(name string, err error, try func() error) error {
-	began := time.Now()
+	began := w.retries.Begin()
+	defer w.retries.End(began)
 	end := began.Add(MaxWait)
 	hurried := w.hurried.Done()
 	pause := time.Millisecond

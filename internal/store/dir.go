@@ -63,8 +63,14 @@ func OwnsFile(name string) bool {
 // FS returns the file system that the store was opened with, wrapped in an inuse.Layer where that is needed.
 func (s *Store) FS() FS { return s.inUse.IfNeeded() }
 
-// FileAlerts reports obsolete files that cannot be removed.
-func (s *Store) FileAlerts() []string { return s.inUse.Alerts() }
+// FileAlerts reports obsolete files that cannot be removed, and a lack of file descriptors.
+func (s *Store) FileAlerts() []string {
+	alerts := s.inUse.Alerts()
+	if s.files.Stalled() >= hungAfter {
+		alerts = append(alerts, s.descriptorsError().Error())
+	}
+	return alerts
+}
 
 // ResolvePath returns the absolute form of path on the OS file system. On other file systems it
 // only cleans the path.

@@ -1,11 +1,13 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -51,8 +53,21 @@ func (s *Store) readMetadata() error {
 }
 
 // CheckFiles fails the store if its directory or files were deleted or replaced. A store that writes notices that
-// by itself. CheckFiles returns only the error of ctx; see Failure.
-func (s *Store) CheckFiles(ctx context.Context) error { return s.watcher.Check(ctx) }
+// by itself. CheckFiles returns an error only if it could not check, because ctx has ended or file descriptors are
+// lacking; see Failure.
+func (s *Store) CheckFiles(ctx context.Context) error {
+	checking, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer time.AfterFunc(hungAfter, func() {
+		if s.files.Stalled() > 0 {
+			cancel()
+		}
+	}).Stop()
+	if s.watcher.Check(checking) == nil {
+		return nil
+	}
+	return cmp.Or(ctx.Err(), s.descriptorsError())
+}
 
 // CheckValueFiles returns ErrCorrupt if a value log file is missing. It does not read the files.
 // The store must not be in concurrent use.

@@ -21,5 +21,10 @@ func (s *Store) StallAlerts() []string {
 	return []string{fmt.Sprintf("no write to %s has completed for more than %v; check the disk and the limit on open files", s.opts.Dir, hungAfter)}
 }
 
+// descriptorsError describes a lack of file descriptors.
+func (s *Store) descriptorsError() error {
+	return fmt.Errorf("files in %s cannot be opened; check the limit on open files", s.opts.Dir)
+}
+
 // Files returns the Waiter with which the store opens files.
 func (s *Store) Files() *openfiles.Waiter { return s.files }
