@@ -71,7 +71,7 @@ type Metrics struct {
 	RowKeysScanned uint64
 }
 
-// Metrics returns a snapshot.
+// Metrics returns a snapshot. It also updates the results of Full and VolumeBytes.
 func (s *Store) Metrics() Metrics {
 	m := Metrics{
 		AppendedBatches: s.counters.appendedBatches.Load(),
@@ -131,6 +131,7 @@ func (s *Store) promptDBMetrics() *pebble.Metrics {
 	if d.done == nil {
 		d.done, d.began = make(chan struct{}), time.Now()
 		s.inside.Go(func() {
+			s.DiskFull() // repeats a stale measurement
 			m := s.db.Metrics()
 			d.mu.Lock()
 			defer d.mu.Unlock()

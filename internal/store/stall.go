@@ -10,8 +10,11 @@ import (
 // hungAfter is how long writes may wait before the disk counts as hung, as in a cluster.
 const hungAfter = 2500 * time.Millisecond
 
-// WritesStalled returns how long durable writes have been waiting without one of them ending, in real time.
-func (s *Store) WritesStalled() time.Duration { return s.committer.writes.Stalled() }
+// WritesStalled returns how long durable writes have been waiting without one of them ending, in real time. A
+// measurement of the free space counts as a write.
+func (s *Store) WritesStalled() time.Duration {
+	return max(s.committer.writes.Stalled(), s.volume.Stalled())
+}
 
 // StallAlerts returns an alert while the disk hangs.
 func (s *Store) StallAlerts() []string {

@@ -57,6 +57,7 @@ type Volume struct {
 	// dbBytes plus logged estimates the size of the database, without the value log.
 	dbBytes atomic.Int64
 	idle    stopwatch // runs while no commit is in progress
+	probes  base.Meter
 
 	mu      sync.Mutex // taken under Pebble's locks, so its holder must not call Pebble
 	reserve reserve
@@ -133,6 +134,9 @@ func (v *Volume) Probe() Usage { return *v.probe(0) }
 // Stale reports whether the last probe should be repeated.
 func (v *Volume) Stale() bool { return v.headroom > 0 && v.stale(v.state.Load()) }
 
+// Stalled returns how long the current probe has taken, or 0. Admissions wait for it.
+func (v *Volume) Stalled() time.Duration { return v.probes.Stalled() }
+
 // TryProbe probes, unless a probe is in progress: its disk may hang.
 func (v *Volume) TryProbe() {
 	if v.mu.TryLock() {
@@ -182,6 +186,7 @@ func (v *Volume) probe(next int64) *Usage {
 
 // probeLocked measures the free space and sizes the reserve, before a write of next bytes.
 func (v *Volume) probeLocked(next int64) *Usage {
+	defer v.probes.End(v.probes.Begin())
 	old := v.state.Load()
 	st := *old
 	st.at = time.Since(v.opened)
