@@ -32,6 +32,7 @@ type View struct {
 	imports  uint64 // sh.imports
 	files    *vlog.Epoch
 	snapshot *pebble.Snapshot
+	serial   uint64 // of snapshot
 }
 
 // View returns a View of a shard's current state, after waiting for a running Apply. It returns
@@ -58,7 +59,7 @@ func (s *Store) View(id base.ShardID) (*View, error) {
 	}
 	v := &View{s: s, sh: sh, applied: base.RaftIndex(sh.applied.Load()), imports: sh.imports.Load()}
 	v.files = s.values.Files.Hold()
-	v.snapshot = s.db.NewSnapshot()
+	v.snapshot, v.serial = s.newSnapshot()
 	s.raft.mu.Lock()
 	if s.raft.views == nil {
 		s.raft.views = make(map[*View]struct{})
@@ -89,7 +90,7 @@ func (v *View) Close() (err error) {
 	if !open {
 		return nil
 	}
-	err = v.snapshot.Close()
+	err = v.s.retire(v.snapshot, v.serial)
 	v.s.values.Files.Release(v.files)
 	return err
 }

@@ -10,17 +10,25 @@ import (
 // retiredFor is the interval at which the retired snapshot is closed.
 const retiredFor = 10 * time.Millisecond
 
-// retiredSnapshot keeps the oldest snapshot of the closed RowViews open for a moment, so that closing a RowView never
+// retiredSnapshot keeps the oldest snapshot of the closed views open for a moment, so that closing a view never
 // waits for the disk. Closing Pebble's oldest snapshot waits for the manifest, which may be in an fsync. Closing any
 // other snapshot does not.
 type retiredSnapshot struct {
 	mu        sync.Mutex // never held while waiting for the manifest
 	snapshot  *pebble.Snapshot
-	serial    uint64 // of its RowView
+	serial    uint64 // see newSnapshot
 	scheduled bool   // closeRetiredLater is due or running
 }
 
-// retire closes the snapshot of a RowView, now or soon.
+// newSnapshot returns a snapshot and its serial, which is ordered with those of the RowViews.
+func (s *Store) newSnapshot() (_ *pebble.Snapshot, serial uint64) {
+	s.rowViews.mu.Lock()
+	defer s.rowViews.mu.Unlock()
+	s.rowViews.last++
+	return s.db.NewSnapshot(), s.rowViews.last
+}
+
+// retire closes the snapshot of a RowView or of newSnapshot, now or soon.
 func (s *Store) retire(snapshot *pebble.Snapshot, serial uint64) error {
 	r := &s.retired
 	r.mu.Lock()
@@ -61,7 +69,7 @@ func (s *Store) closeRetired() {
 	r.mu.Unlock()
 	if snapshot != nil {
 		var err error // failOnPanic reports it, and Close returns no other
-		defer s.failOnPanic("closing a row view", &err)
+		defer s.failOnPanic("closing a view", &err)
 		err = snapshot.Close()
 	}
 }

@@ -45,7 +45,8 @@ type PinnedShare struct {
 // shareSnapshot is a point-in-time view of share partitions, which a backup reads in pages.
 type shareSnapshot struct {
 	db       *pebble.Snapshot
-	prefixes [][]byte // of each share partition's keys
+	close    func() error // closes db
+	prefixes [][]byte     // of each share partition's keys
 	until    time.Time
 }
 
@@ -69,7 +70,8 @@ func (s *Store) PinShares(ids []base.PartitionID) (id string, shares []PinnedSha
 	if err := s.diskErr(); err != nil {
 		return "", nil, err
 	}
-	v := &shareSnapshot{db: s.db.NewSnapshot()}
+	db, serial := s.newSnapshot()
+	v := &shareSnapshot{db: db, close: func() error { return s.retire(db, serial) }}
 	for i := 0; i < len(ids) && err == nil; i++ {
 		var found []PinnedShare
 		found, err = s.describeShares(v.db, ids[i])
@@ -79,7 +81,7 @@ func (s *Store) PinShares(ids []base.PartitionID) (id string, shares []PinnedSha
 		}
 	}
 	if err != nil || len(shares) == 0 {
-		return "", nil, errors.Join(err, v.db.Close())
+		return "", nil, errors.Join(err, v.close())
 	}
 	id, v.until = rand.Text(), s.opts.Clock.Now().Add(shareSnapshotIdleMax)
 	return id, shares, s.shareSnapshots.add(id, v)
@@ -182,7 +184,7 @@ func (r *shareSnapshots) closeLocked(id string) error {
 		return nil
 	}
 	delete(r.open, id)
-	return v.db.Close()
+	return v.close()
 }
 
 // closeOld closes the expired snapshots, or every snapshot if all is set.

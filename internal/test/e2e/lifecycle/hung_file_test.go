@@ -2,6 +2,7 @@ package lifecycle
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -76,6 +78,29 @@ func TestMetricsReturnWhileManifestHangs(t *testing.T) {
 		hang(func() { _ = fixture.Store(l).Flush() })
 		for range 2 {
 			returnsWithin(t, 3*time.Second, func() { assert.Equal(t, before, l.Metrics().Storage.DiskBytes) })
+		}
+	})
+}
+
+func TestSnapshotsCloseWhileManifestHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, hang := openWithHangingFile(t, "MANIFEST")
+		s := fixture.Store(l)
+		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
+		fixture.Produce(t, l, "t", 0, "v")
+		w := prepared(l.NewWorker(t.Context(), "q", []string{"t"}))
+		require.NoError(t, w.Finish(t.Context(), nil, prepared(w.Take(t.Context(), 1))...))
+		withQueue := []base.PartitionID{fixture.StoredPartition(t, l, "t", 0).ID()}
+		hang(func() { _ = s.Flush() })
+		for range 2 {
+			returnsWithin(t, time.Second, func() {
+				id, _, err := s.PinShares(withQueue)
+				assert.NotEmpty(t, id)
+				assert.NoError(t, errors.Join(err, s.UnpinShares(id)))
+			})
+			returnsWithin(t, time.Second, func() { assert.NoError(t, prepared(s.View(1)).Close()) })
+			returnsWithin(t, time.Second, func() { assert.NoError(t, errOf(s.PinShares(nil))) })
+			time.Sleep(time.Second)
 		}
 	})
 }
