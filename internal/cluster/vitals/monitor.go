@@ -127,7 +127,7 @@ func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announc
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	s := sample{scheduling: scheduling, behind: m.o.Node.Behind(ctx), roundTrip: m.o.Node.RoundTrip(), unsteady: m.o.Node.Unsteady()}
-	s.congested = m.o.Node.Congested()
+	s.congested, s.cutOff = m.o.Node.Congested(), m.o.Node.CutOff()
 	s.writes, _ = m.o.Node.Writes().Take()
 	s.fsync, s.probed = m.probes.Take()
 	m.update(func(j *judge, now time.Time) {
