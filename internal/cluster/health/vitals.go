@@ -75,14 +75,17 @@ func (n vitalsNode) Exchange(ctx context.Context, with base.NodeID, own vitals.S
 }
 
 // Behind confirms the controller's last response, which may be old. It ignores replicas that are being built or
-// replaced, and those without a leader to follow.
+// replaced, and those without a leader to follow, unless a cut link may hide the leader.
 func (n vitalsNode) Behind(ctx context.Context) vitals.Symptom {
 	if n.disks.stalled(n.core.Self) {
 		return vitals.FullDisk
 	}
 	for _, id := range n.LastLagging()[n.core.Self] {
 		sh, s := n.core.Shards.Get(id), n.core.Machine.Image().Shard(id)
-		if sh == nil || s == nil || n.core.Leaders.Get(id).Node == 0 {
+		if sh == nil || s == nil {
+			continue
+		}
+		if n.core.Leaders.Get(id).Node == 0 && !slices.ContainsFunc(s.Replicas, func(r raftmeta.Replica) bool { return n.isCutOff(r.Node) }) {
 			continue
 		}
 		if r, ok := s.On(n.core.Self); ok && r.State == raftmeta.ReplicaVoter && sh.Raft.ReadIndex(ctx) != nil {
@@ -99,7 +102,11 @@ func (n vitalsNode) Unsteady() []base.NodeID { return n.links.Unsteady() }
 func (n vitalsNode) Congested() []base.NodeID { return n.links.Congested() }
 
 func (n vitalsNode) CutOff() []base.NodeID {
-	return slices.DeleteFunc(n.Peers(), func(id base.NodeID) bool { return !n.links.CutAmong([]base.NodeID{n.core.Self, id}, true) })
+	return slices.DeleteFunc(n.Peers(), func(id base.NodeID) bool { return !n.isCutOff(id) })
+}
+
+func (n vitalsNode) isCutOff(id base.NodeID) bool {
+	return n.links.CutAmong([]base.NodeID{n.core.Self, id}, true)
 }
 
 func (n vitalsNode) Writes() *base.Meter { return n.core.Store.LogSyncs() }

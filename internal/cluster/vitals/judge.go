@@ -193,22 +193,22 @@ func (s sample) starved() bool { return slowFactor*s.scheduling > s.fsync }
 
 // compare returns the respect in which a majority of the nodes is known to do much better than s, or "".
 func (j *judge) compare(s sample, now time.Time) Symptom {
-	below := func(delay time.Duration) int {
-		return j.count(func(p *peer) bool {
+	// No status crosses a cut link, so the peer behind it is presumed to do as well as the others. If it does not,
+	// it says so to a third node, and judge.sick finds no majority.
+	unheard := len(slices.DeleteFunc(slices.Clone(s.cutOff), func(id base.NodeID) bool { return j.peer(id).current(now) }))
+	majorityBelow := func(delay time.Duration) bool {
+		below := j.count(func(p *peer) bool {
 			return p.current(now) && p.status.Measured && !p.status.Behind && p.status.Delay < delay
 		})
+		return below > 0 && j.isMajority(below+unheard)
 	}
-	// No status crosses a cut link, so the peer behind it is presumed to be as fast as the others. If it is slow
-	// too, it says so to a third node, and judge.sick finds no majority. A lag may be the result of the cut.
-	unheard := len(slices.DeleteFunc(slices.Clone(s.cutOff), func(id base.NodeID) bool { return j.peer(id).current(now) }))
 	delay := max(s.fsync, s.scheduling)
-	faster := below(delay / slowFactor)
-	switch slow := delay >= slowMin && faster > 0 && j.isMajority(faster+unheard); {
+	switch slow := delay >= slowMin && majorityBelow(delay/slowFactor); {
 	case slow && s.starved():
 		return Starved
 	case slow:
 		return SlowDisk
-	case j.isMajority(below(slowMin)):
+	case majorityBelow(slowMin):
 		return s.behind
 	}
 	return ""
