@@ -86,7 +86,7 @@ func (c *cluster) create(ctx context.Context, name string, sources []*topic) (*t
 	}
 	var t *topic
 	err = retryWhile(ctx, func() error {
-		all, err := c.describe(ctx, []string{name}, maxMessageBytes)
+		all, err := c.describe(ctx, []string{name}, maxMessageBytes, leatTable)
 		if t = all[name]; err != nil {
 			return err
 		}
@@ -110,7 +110,7 @@ func deletionConfigs(sources []*topic, defaults *topic) map[string]string {
 	for _, key := range []string{deleteRetention, minCompactionLag, maxCompactionLag} {
 		greatest(key, all...)
 	}
-	if sources[0].configs[leatTable] == "true" {
+	if sources[0].isTable() {
 		t.configs[leatTable] = "true"
 		if !slices.ContainsFunc(sources, func(s *topic) bool { return cmp.Or(s.configs[rowTTL], "0") == "0" }) {
 			greatest(rowTTL, sources...)

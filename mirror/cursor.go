@@ -8,26 +8,6 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
-// route is a source topic with its target.
-type route struct {
-	source, target *topic // nil until they are described
-	sourceID       string // the last known id of source
-	cursors        []*cursor
-	recreated      bool // the source was recreated while the mirror ran
-	// The source's retention and a skipped record are each logged once.
-	warned, hasSkipped bool
-	// delay is the time until the next survey while there are no cursors.
-	delay time.Duration
-}
-
-// partitionOf returns the target partition for a record of a source partition.
-func (r *route) partitionOf(source int32, key []byte) int32 {
-	if n := r.target.partitions(); key == nil || n == r.source.partitions() {
-		return source % n
-	}
-	return recordbatch.KeyPartition(key, r.target.partitions())
-}
-
 // cursor is the copier's position in one source partition.
 type cursor struct {
 	base.TopicPartition

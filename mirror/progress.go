@@ -87,6 +87,7 @@ func (p *progress) add(r *round, wall wallClock) {
 		}
 		if e.send {
 			at.Target, at.To, at.End, at.Origin = cur.route.target.id, e.record.Partition, e.record.Offset+1, e.next-1
+			at.Moved = at.Moved || at.To != cur.Partition
 			counts.Records, counts.Bytes = counts.Records+1, counts.Bytes+int64(e.bytes)
 			if cur.originals != nil {
 				counts.note(cur.route, &e.record, p.began, now)

@@ -29,7 +29,9 @@ func (c *copier) readCommits(ctx context.Context, cursors []*cursor) (all []*res
 	commits, starts := c.source.committed(ctx, c.member.group, partitionsOf(topics...)), c.source.offsetsAt(ctx, leadersOf(topics...), admin.Earliest)
 	isCopying := make(map[string]bool)
 	for tp, commit := range commits {
-		isCopying[tp.Topic] = isCopying[tp.Topic] || mirrorstate.Decode(commit.offset, commit.metadata).Epoch > 0
+		s, r := mirrorstate.Decode(commit.offset, commit.metadata), c.routes[tp.Topic]
+		isCopying[tp.Topic] = isCopying[tp.Topic] || s.Epoch > 0
+		r.paired = r.paired || s.Paired && s.Source == r.source.id
 	}
 	for _, cur := range cursors {
 		commit, start, source := commits[cur.TopicPartition], starts.Of(cur.Topic, cur.Partition), cur.route.source
@@ -146,8 +148,11 @@ func (c *copier) resumeEach(ctx context.Context, all []*resumption, ends admin.O
 // leaderError returns the error of a target partition that a cursor writes to. It would hold up the rounds of all others.
 func (c *copier) leaderError(cur *cursor, ends admin.Offsets) error {
 	target := cur.route.target
+	if cur.lacksPartition() {
+		return cmp.Or(cur.route.addErr, c.target.partitionError(target, cur.Partition, kerr.UnknownTopicOrPartition))
+	}
 	from, to := int32(0), target.partitions()
-	if to == cur.route.source.partitions() {
+	if !c.mayMove(cur.route) {
 		from, to = cur.Partition, cur.Partition+1
 	}
 	for n := from; n < to; n++ {
@@ -259,6 +264,7 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	}
 	chosen.Partition, chosen.Epoch, chosen.Step, chosen.Doubtful = r.Partition, epoch, 0, false
 	s.Checkpoint, s.Reset, s.Held = chosen, false, s.Held && !c.cfg.IgnoreTargetRetention
+	s.Paired = r.route.paired
 	if s.Bound = 0; c.cfg.ExactlyOnce && r.route.source.isCompacted() {
 		s.Bound = s.Next + 1
 	}

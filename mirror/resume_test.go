@@ -114,13 +114,13 @@ func TestSourceRestoredWithFewerPartitions(t *testing.T) {
 		restore(func() { w.source.add(0, "2") })
 		m.flush()
 		standby.flush()
-		assert.Equal(t, numbers(0, 3), w.target.copies(0))
+		assert.Equal(t, []string{"0", "2"}, w.target.copies(0))
 		assert.Len(t, m.Status().Partitions, 1)
 
 		w.source.grow("in", 2)
 		w.source.add(1, "3")
 		m.flush()
-		assert.Equal(t, numbers(0, 4), w.target.copies(0))
+		assert.Equal(t, []string{"1", "3"}, w.target.copies(1))
 	})
 }
 

@@ -51,6 +51,9 @@ func (r *route) keepsLess() bool {
 // backlogBytesMax returns a source partition's share of the target's size limit, if that is below its own limit.
 func (r *route) backlogBytesMax() int64 {
 	share := float64(r.target.keeps.bytes) * float64(r.target.partitions()) / float64(r.source.partitions())
+	if r.paired {
+		share = float64(r.target.keeps.bytes)
+	}
 	if r.target.keeps.bytes == unlimited || share >= float64(r.source.keeps.bytes) {
 		return unlimited
 	}

@@ -70,7 +70,7 @@ func (c *copier) surveyBy(t time.Time) {
 }
 
 func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
-	sources, err := c.source.describe(ctx, c.tracker.names, deleteRetention, properties.NodeDiskFull)
+	sources, err := c.source.describe(ctx, c.tracker.names, deleteRetention, leatTable, properties.NodeDiskFull)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 	})
 	resuming := c.readCommits(ctx, due)
 
-	targets, err := c.target.describe(ctx, c.cfg.targetTopics(), maxMessageBytes, timestampBeforeMax, timestampAfterMax, properties.NodeDiskFull)
+	targets, err := c.target.describe(ctx, c.cfg.targetTopics(), maxMessageBytes, timestampBeforeMax, timestampAfterMax, leatTable, properties.NodeDiskFull)
 	if err != nil {
 		return err
 	}
@@ -103,6 +103,11 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 		}
 		return err != nil
 	})
+	for _, r := range routes {
+		if slices.ContainsFunc(resuming, func(one *resumption) bool { return one.route == r && one.lacksPartition() }) {
+			r.addErr = c.addPartitions(ctx, r)
+		}
+	}
 	if c.producer == nil && len(resuming) > 0 {
 		if err := c.connect(ctx); err != nil {
 			return fmt.Errorf("target: %w", err)
@@ -143,7 +148,7 @@ func (c *copier) reshape(sources map[string]*topic) (available []*route) {
 		if t.id != "" && len(r.cursors) > 0 && r.sourceID != t.id {
 			c.cfg.Logger.Warn("mirror: source topic was recreated; records of the old topic that were not copied are lost", "topic", name)
 			c.dropCursors(r, 0)
-			r.recreated = true
+			r.recreated, r.paired = true, false
 		}
 		if r.source != nil && len(r.cursors) < len(t.leaders) {
 			base.Signal(c.tracker.relist)
@@ -203,14 +208,15 @@ func (c *copier) setTarget(ctx context.Context, r *route, targets map[string]*to
 	switch {
 	case t.err != nil:
 		return t.err
-	case c.cfg.ExactlyOnce && len(r.cursors) > mirrorstate.CheckpointsMax*len(t.leaders):
+	case c.cfg.ExactlyOnce && (!r.paired || t.isTable()) && len(r.cursors) > mirrorstate.CheckpointsMax*len(t.leaders):
 		return c.target.topicError(t.name, settingError(fmt.Sprintf("exactly-once needs a partition for every %d of the source's %d",
 			mirrorstate.CheckpointsMax, len(r.cursors))))
 	}
-	if r.target != nil && (r.target.id != t.id || !maps.Equal(r.target.configs, t.configs)) {
+	if r.target != nil && (r.target.id != t.id || r.target.partitions() != t.partitions() || !maps.Equal(r.target.configs, t.configs)) {
 		c.endRests(r.cursors)
 	}
 	r.target = t
+	c.pair(r)
 	return nil
 }
 

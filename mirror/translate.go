@@ -22,7 +22,8 @@ import (
 // exact with [Config.ExactlyOnce] and read_committed consumers. Otherwise records may repeat, but none is skipped.
 //
 // The group must have no members on the target, and should be stopped on the source. Each topic that it has consumed
-// must have the same partition count on both sides, and no other source since the mirror began. The mirror need not be running.
+// must have the same partition count on both sides. Since the mirror began, its target must have had no other source, and
+// each record must have kept its partition number. The mirror need not be running.
 //
 // If a group is ahead of the mirror, the error matches [ErrNotCopied]: call [Mirror.Flush] and try again. The groups are
 // translated in order, up to the first error. All offsets of a group are found before any is committed.
@@ -100,6 +101,11 @@ func (t *translator) translate(ctx context.Context, group string) error {
 		}
 		if source.partitions() != target.partitions() {
 			return fmt.Errorf("topic %q has %d partitions, and its target %q has %d", source.name, source.partitions(), target.name, target.partitions())
+		}
+		for tp := range leadersOf(source) { // also those without an offset, whose copies would precede the group's
+			if at := mirrorstate.Decode(copied[tp].offset, copied[tp].metadata); at.Moved && at.Source == source.id {
+				return fmt.Errorf("records of %s/%d were routed to other partitions of %q, which is a table or had another partition count", tp.Topic, tp.Partition, target.name)
+			}
 		}
 		bounds, offsets := t.target.bounds(ctx, target), make([]int64, source.partitions())
 		errs := inParallel(partitions, func(n int32) (err error) {

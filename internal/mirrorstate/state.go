@@ -43,6 +43,8 @@ type Checkpoint struct {
 	To     int32  `json:"to,omitempty"`
 	End    int64  `json:"end,omitempty"`
 	Origin int64  `json:"origin,omitempty"`
+	// Moved means that a copy since the last reset went to a target partition with another number.
+	Moved bool `json:"moved,omitempty"`
 
 	// Step, in the target group, is how many source offsets the checkpoint's transaction has covered.
 	Step int64 `json:"step,omitempty"`
@@ -78,6 +80,8 @@ type State struct {
 	// The mirror began at the source offset From, after its last reset. The target partition then ended at FromEnd.
 	From    int64 `json:"from,omitempty"`
 	FromEnd int64 `json:"from_end,omitempty"`
+	// Paired means that the topics have had equal partition counts, so a new source partition gets a new target partition.
+	Paired bool `json:"paired,omitempty"`
 	// Bound, if not 0, is one more than an end offset that the source had before this commit. No transaction of the epoch
 	// reaches it, so a target checkpoint that does belongs to another history of the source. Only a compacted source
 	// needs it, because it can lose a checkpoint's record and keep earlier ones.
@@ -163,10 +167,14 @@ func DecodeCheckpoints(metadata string) []Checkpoint {
 // EncodeCheckpoints returns the metadata for up to CheckpointsMax checkpoints.
 func EncodeCheckpoints(all []Checkpoint) (string, error) {
 	b, err := json.Marshal(all)
-	if len(b) > metadataBytesMax { // only with offsets in the trillions; the positions matter more than the detection of clones
+	// Only offsets in the billions need this. The positions matter most, and then the detection of clones.
+	for _, shorten := range []func(*Checkpoint){func(c *Checkpoint) { c.Moved = false }, func(c *Checkpoint) { c.Fork, c.Base = 0, 0 }} {
+		if len(b) <= metadataBytesMax {
+			break
+		}
 		all = slices.Clone(all)
 		for i := range all {
-			all[i].Fork, all[i].Base = 0, 0
+			shorten(&all[i])
 		}
 		b, err = json.Marshal(all)
 	}
