@@ -24,6 +24,9 @@ type Config struct {
 	//
 	// A missing target topic is created with the source's partition count, cleanup.policy and leat.table, and a
 	// max.message.bytes that leaves room for the origin header. It keeps records at least as long as the source.
+	//
+	// With equal partition counts, a record keeps its partition number, and the mirror adds the source's new partitions
+	// to the target. Otherwise, and always in a table, the key selects the partition.
 	Topics map[string]string
 
 	// ExactlyOnce copies in transactions, so that read_committed consumers of the target see each record once. By
@@ -35,7 +38,10 @@ type Config struct {
 
 	// DeleteAfter, if positive, deletes source records this long after their copy, whatever their timestamps. With
 	// unlimited retention, the source then keeps every record until the target has it. Records that Map or a reset of
-	// the group has skipped are deleted too. It does not wait for other consumers, and is an error for a compacted topic.
+	// the group has skipped are deleted too. It is an error for a compacted topic.
+	//
+	// It waits for the first unfinished job of each queue that reads the topic, even a delayed one, but not for consumers
+	// or other mirrors. On a [Remote] source, it finds only the queues that the mirror may describe.
 	//
 	// The time counts across restarts. Downtime counts after a grace period of an hour, and a step of the wall clock
 	// never. While the source's disk is full, copied records are deleted sooner, oldest first.

@@ -53,6 +53,8 @@ func (c *copier) prune(ctx context.Context) {
 		}
 	}
 
+	c.spareJobs(ctx, before, errs)
+
 	dials := func() int64 { return c.source.admin.dials.Load() + c.target.admin.dials.Load() }
 	unverified := slices.DeleteFunc(slices.Collect(maps.Keys(before)), func(cur *cursor) bool { return cur.pruneDials == dials() })
 	c.failWhere(unverified, func(cur *cursor) error {
@@ -74,7 +76,7 @@ func (c *copier) prune(ctx context.Context) {
 		})
 		for cur := range before {
 			if one, ok := deleted.Lookup(cur.Topic, cur.Partition); ok {
-				errs[cur] = one.Err
+				errs[cur] = cmp.Or(one.Err, errs[cur])
 			} else if cur.running {
 				errs[cur] = cmp.Or(err, admin.ErrNoResult)
 			}
@@ -85,7 +87,7 @@ func (c *copier) prune(ctx context.Context) {
 	}
 	for cur, err := range errs {
 		o := cur.originals
-		isDeleted := before[cur] > 0 && err == nil && cur.running
+		isDeleted := before[cur] > 0 && err == nil && cur.running && o.Spans[0].Next <= before[cur]
 		if isDeleted {
 			if oldest := o.Spans[0]; oldest.Ran+oldest.Down < c.cfg.DeleteAfter.Milliseconds() {
 				c.tracker.faults.Repeated(slog.LevelWarn, "full "+cur.Topic, leat.ErrDiskFull, "mirror: deleted copied records before DeleteAfter", "topic", cur.Topic)
