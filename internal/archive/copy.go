@@ -198,7 +198,7 @@ func (c *copier) object(ctx context.Context, name string) (err error) {
 	defer func() { err = errors.Join(err, temp.Close(), os.Remove(temp.Name())) }()
 	var size int64
 	err = bucket.Retry(ctx, func() error {
-		body, err := c.from.Read(ctx, name, 0, bucket.ToEnd)
+		body, err := bucket.ReadResuming(ctx, c.from, name, 0, bucket.ToEnd)
 		if err != nil {
 			return err
 		}

@@ -156,7 +156,7 @@ func (o *logObject) decode(data []byte) (err error) {
 
 // readLogObject returns a whole log object, in a buffer of the size that its header states.
 func readLogObject(ctx context.Context, b bucket.Bucket, name string, turn <-chan struct{}) (_ []byte, err error) {
-	body, err := b.Read(ctx, name, 0, bucket.ToEnd)
+	body, err := bucket.ReadResuming(ctx, b, name, 0, bucket.ToEnd)
 	if err != nil {
 		return nil, err
 	}

@@ -220,7 +220,7 @@ func (w *writer) verifyCommits(ctx context.Context, head *header) error {
 // checkLogObject reads the header h, and verifies the commits without keeping them in memory.
 func (w *writer) checkLogObject(ctx context.Context, h *header, nonce string) (err error) {
 	name := h.at.logName()
-	body, err := w.Bucket.Read(ctx, name, 0, bucket.ToEnd)
+	body, err := bucket.ReadResuming(ctx, w.Bucket, name, 0, bucket.ToEnd)
 	if err != nil {
 		return err
 	}

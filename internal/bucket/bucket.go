@@ -46,9 +46,9 @@ func Put(ctx context.Context, b Bucket, name string, data []byte) error {
 	return b.Create(ctx, name, bytes.NewReader(data), int64(len(data)))
 }
 
-// Get appends a range of an object to buf.
+// Get appends a range of an object to buf. It continues a broken transfer, like ReadResuming.
 func Get(ctx context.Context, b Bucket, name string, offset, length int64, buf []byte) ([]byte, error) {
-	r, err := b.Read(ctx, name, offset, length)
+	r, err := ReadResuming(ctx, b, name, offset, length)
 	if err != nil {
 		return nil, err
 	}

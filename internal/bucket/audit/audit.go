@@ -162,7 +162,7 @@ func (a *Auditor) check(ctx context.Context, o Object, whole bool) error {
 }
 
 func (a *Auditor) download(ctx context.Context, o Object) error {
-	body, err := a.b.Read(ctx, o.Name, 0, o.Size)
+	body, err := bucket.ReadResuming(ctx, a.b, o.Name, 0, o.Size)
 	if err != nil {
 		return err
 	}
