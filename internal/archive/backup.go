@@ -70,11 +70,12 @@ type Backup struct {
 	changed chan struct{} // a snapshot may be due
 	failed  chan struct{} // an attempt has failed
 
-	// w is set once the bucket is acquired. Its mu guards state, run and buf.
+	// w is set once the bucket is acquired. Its mu guards state, run, buf and size.
 	w     atomic.Pointer[writer]
 	state state
 	run   run
 	buf   []byte
+	size  objectSize
 
 	logged, uploaded  atomic.Int64 // bytes: of the commits since the last snapshot; of all objects
 	progress          engine.Broadcast
@@ -327,11 +328,12 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 	if err := b.syncLocked(b.w.Load()); err != nil { // the bucket must have nothing that a crash could undo
 		return err
 	}
-	for b.run.shipped < upTo {
-		buf, taken, err := b.tap.Take(append(b.buf[:0], make([]byte, headerBytesMax)...), upTo, b.objectBytes())
+	for total := 0; b.run.shipped < upTo; {
+		buf, taken, err := b.tap.Take(append(b.buf[:0], make([]byte, headerBytesMax)...), upTo, min(b.size.limit(), b.objectBytes()))
 		if b.buf = buf; err != nil || taken.Last == taken.After {
 			break // the Tap has paused, and tells why
 		}
+		began := time.Now()
 		err = b.w.Load().appendLocked(b.ctx, buf, func(h *header) {
 			if h.Mark, h.After = b.state.Mark, taken.After; b.run.restorable {
 				h.Restorable = taken.Time.UTC()
@@ -340,6 +342,8 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 		if err != nil {
 			return err
 		}
+		total = min(total+len(buf), objectBytes)
+		b.size.observe(len(buf), total, time.Since(began))
 		b.logged.Add(int64(len(buf) - headerBytesMax))
 		if b.run.shipped, b.run.time = taken.Last, taken.Time.UTC(); b.run.restorable {
 			b.confirm(taken.Last, b.run.time)

@@ -1,0 +1,28 @@
+package archive
+
+import "time"
+
+const (
+	// thinObjectBytes is the lowest limit of a log object, and takes 16 s at 64 kbit/s.
+	thinObjectBytes = 128 << 10
+	// objectTime is how long the upload of a full log object should take.
+	objectTime = 10 * time.Second
+	// objectGrowth is the factor by which an object may exceed the recent uploads.
+	objectGrowth = 16
+)
+
+// objectSize limits log objects to what the link has just carried. An upload that breaks starts again, and must have the
+// same contents, because it may have succeeded. So one object that is too large for its link would stop the backup.
+// The zero value has the lowest limit.
+type objectSize struct{ bytes int }
+
+func (s *objectSize) limit() int { return max(s.bytes, thinObjectBytes) }
+
+// observe takes the upload of an object, with its failed attempts. total also counts the earlier objects of its backlog.
+func (s *objectSize) observe(bytes, total int, took time.Duration) {
+	fits := float64(s.limit())
+	if bytes >= s.limit() || took > objectTime { // the time of other objects is mostly latency
+		fits = float64(bytes) * float64(objectTime) / float64(max(took, time.Millisecond))
+	}
+	s.bytes = int(min(fits, objectGrowth*float64(total), objectBytes))
+}

@@ -1,0 +1,147 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/leattest"
+)
+
+var errBroken = errors.New("connection reset")
+
+// thinLink is a way to a bucket whose transfers share a rate, and all break at an interval.
+type thinLink struct {
+	leat.Bucket
+	bytesPerSecond, lasts atomic.Int64 // 0 for no limit
+	sent, received        atomic.Int64
+
+	mu   sync.Mutex
+	free time.Time
+}
+
+func (m *machine) thinLink() *thinLink {
+	l := &thinLink{Bucket: m.bucket}
+	m.remote.Bucket = l
+	return l
+}
+
+func (l *thinLink) set(bytesPerSecond int64, lasts time.Duration) {
+	l.bytesPerSecond.Store(bytesPerSecond)
+	l.lasts.Store(int64(lasts))
+}
+
+// carry takes the time of some bytes, in a transfer that began at a time.
+func (l *thinLink) carry(ctx context.Context, bytes int, began time.Time) error {
+	if rate := l.bytesPerSecond.Load(); rate > 0 {
+		l.mu.Lock()
+		wait := max(time.Until(l.free), 0) + time.Duration(bytes)*time.Second/time.Duration(rate)
+		l.free = time.Now().Add(wait)
+		l.mu.Unlock()
+		time.Sleep(wait)
+	}
+	if lasts := time.Duration(l.lasts.Load()); lasts > 0 && time.Now().Truncate(lasts).After(began) {
+		return errBroken
+	}
+	return ctx.Err()
+}
+
+const packetBytes = 8 << 10
+
+func (l *thinLink) Create(ctx context.Context, name string, r io.ReaderAt, size int64) error {
+	for at, began, packet := int64(0), time.Now(), make([]byte, packetBytes); at < size; at += packetBytes {
+		n, err := r.ReadAt(packet[:min(packetBytes, size-at)], at)
+		if l.sent.Add(int64(n)); err != nil && err != io.EOF {
+			return err
+		}
+		if err := l.carry(ctx, n, began); err != nil {
+			return err
+		}
+	}
+	return l.Bucket.Create(ctx, name, r, size)
+}
+
+func (l *thinLink) Read(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	body, err := l.Bucket.Read(ctx, name, offset, length)
+	if err != nil {
+		return nil, err
+	}
+	return &thinBody{body, ctx, l, time.Now()}, nil
+}
+
+type thinBody struct {
+	io.ReadCloser
+	ctx   context.Context
+	link  *thinLink
+	began time.Time
+}
+
+func (b *thinBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p[:min(len(p), packetBytes)])
+	b.link.received.Add(int64(n))
+	if broken := b.link.carry(b.ctx, n, b.began); broken != nil {
+		return 0, broken
+	}
+	return n, err
+}
+
+func TestBacklogCrossesBreakingLink(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "edge")
+		link := m.thinLink()
+		m.start().write(100, 20_000) // a fast link says nothing about a later one
+		m.bucket.SetFault(down)
+		for range 10 {
+			fill(t, m.Log, "s", 10, 20_000)
+			time.Sleep(2 * time.Second)
+		}
+		link.set(8000, time.Minute)
+		link.sent.Store(0)
+		m.bucket.SetFault(nil)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+		defer cancel()
+		require.NoError(t, m.WaitBackup(ctx))
+		require.Less(t, link.sent.Load(), int64(3_000_000))
+		link.set(0, 0)
+		require.EqualValues(t, 200, restoredEnd(t, b, time.Time{}))
+	})
+}
+
+func TestRestoreCrossesBreakingLink(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "edge")
+		m.start().write(1, 100)
+		end := m.write(2, 900_000)
+		m.kill()
+		m = newMachine(t, b, "copy")
+		link := m.thinLink()
+		link.set(8000, time.Minute)
+		require.NoError(t, m.restore(time.Time{}))
+		require.Less(t, link.received.Load(), int64(2_100_000))
+		link.set(0, 0)
+		m.remote.ReadOnly = true
+		require.Equal(t, end, m.start().end("s"))
+	})
+}
+
+func TestVerificationTakesNoBreakingLinkForDamage(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "edge")
+		link := m.thinLink()
+		m.start().write(2, 900_000)
+		m.stop()
+		m.start().write(1, 100)
+		link.set(8000, time.Minute)
+		time.Sleep(30 * time.Hour)
+		require.Greater(t, link.received.Load(), int64(900_000), "a large file had its turn")
+		require.Zero(t, m.Metrics().Remote.VerifyErrors)
+		link.set(0, 0)
+	})
+}
