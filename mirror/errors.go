@@ -29,8 +29,6 @@ var (
 	ErrRunning = errors.New("mirror: already running")
 )
 
-var errNoKey = fmt.Errorf("a compacted topic needs a key, so set one or drop the record in Map: %w", kerr.InvalidRecord)
-
 // RecordError means that a partition is paused before a record that the target rejects or would not keep, or for which
 // [Config.Map] fails. The mirror keeps retrying that record.
 type RecordError struct {

@@ -1,10 +1,13 @@
 package mirror
 
 import (
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/mirrorstate"
@@ -74,6 +77,9 @@ func (p *progress) add(r *round, wall wallClock) {
 			cur.rest.sent += e.bytes
 			if failed == nil {
 				failed = &failure{err: e.err, partition: e.record.Partition, from: e.next - 1}
+				if e.record.Key == nil && cur.route.target.isCompacted() && errors.Is(e.err, kerr.InvalidRecord) { // kgo omits the broker's reason
+					failed.err = fmt.Errorf("a compacted topic needs a key, so set one or drop the record in Map: %w", e.err)
+				}
 				p.failures[cur] = failed
 			}
 			failed.to = e.next

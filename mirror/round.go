@@ -208,9 +208,6 @@ func (c *copier) convert(ctx context.Context, rec *recordbatch.Record, e *entry,
 	if isEcho { // Map has not dropped it
 		return cur.recordError(rec, errForeignEcho)
 	}
-	if r.Key == nil && route.target.isCompacted() { // kgo does not return the broker's reason
-		return cur.recordError(rec, c.target.topicError(route.target.name, errNoKey))
-	}
 	e.send, e.bytes = true, len(r.Key)+len(r.Value)
 	headers := e.record.Headers
 	for _, h := range r.Headers {
