@@ -64,7 +64,7 @@ func (w *writer) expire(ctx context.Context, head *header, now time.Time, floors
 	lastUse := make(map[string]position)
 	v := &view{b: w.Bucket, identity: &head.Identity, head: head}
 	t, err := v.readTimeline(ctx, func(m *manifest) bool {
-		for _, f := range m.Files {
+		for _, f := range m.objects() {
 			name := f.name()
 			lastUse[name] = cmp.Or(lastUse[name], m.at)
 		}

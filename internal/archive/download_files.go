@@ -127,13 +127,17 @@ func (w *fileWriter) finish(ctx context.Context, to io.WriterAt) error {
 	return bucket.Retry(ctx, func() error {
 		for w.size < w.want.Size && w.err == nil {
 			from := w.size
-			body, err := w.d.b.Read(ctx, w.want.name(), from, w.want.Size-from)
+			o, ok := w.want.objectAt(from)
+			if !ok {
+				break
+			}
+			body, err := w.d.b.Read(ctx, o.name(), from-o.At, o.At+o.Size-from)
 			if err != nil {
 				return err
 			}
-			if err = errors.Join(w.copy(ctx, body, to), body.Close()); err == nil {
+			if err = errors.Join(w.copy(ctx, body, to), body.Close()); err == nil && w.size < o.At+o.Size {
 				break
-			} else if w.size == from { // a broken transfer that has made progress costs no attempt
+			} else if err != nil && w.size == from { // a broken transfer that has made progress costs no attempt
 				return err
 			}
 		}

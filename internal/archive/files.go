@@ -11,6 +11,7 @@ import (
 	"path"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
@@ -112,7 +113,7 @@ func (u *upload) run(ctx context.Context) ([]file, error) {
 		return nil, err
 	}
 	u.w.readable = make(map[string]bool, len(files))
-	for _, f := range files {
+	for _, f := range (&manifest{Files: files}).objects() {
 		u.w.readable[f.name()] = true
 	}
 	return files, nil
@@ -141,12 +142,13 @@ func (u *upload) baseFiles(ctx context.Context) (map[fileKey]file, error) {
 	return known, nil
 }
 
-// isLost reports whether the object of a reused file is unreadable.
-func (u *upload) isLost(ctx context.Context, f *file) (bool, error) {
-	if u.exists[f.name()] && u.w.readable[f.name()] {
-		return false, nil
+// isLost reports whether an object of a reused file is unreadable.
+func (u *upload) isLost(ctx context.Context, f *file) (_ bool, err error) {
+	for _, o := range f.objects() {
+		if err == nil && (!u.exists[o.name()] || !u.w.readable[o.name()]) {
+			err = u.w.auditor.Probe(ctx, o.object())
+		}
 	}
-	err := u.w.auditor.Probe(ctx, f.object())
 	if !audit.IsUnreadable(err) {
 		return false, auditError(err)
 	}
@@ -213,9 +215,8 @@ func (u *upload) sample(relative string, info fs.FileInfo) (_ uint64, err error)
 	return xxhash.Sum64(ends), nil
 }
 
-// store uploads a file, unless u.left has it, and probes it. An unreadable object keeps its name, because older
-// snapshots can use it again once its key or storage class is back. The end of running only keeps an upload from
-// beginning, so that the next attempt can reuse the others.
+// store uploads a file, whole or in parts. The end of running only keeps an upload from beginning, so that the next
+// attempt can reuse the others.
 func (u *upload) store(ctx, running context.Context, f *file, epoch uint64) (err error) {
 	if err := u.slots.Acquire(running, 1); err != nil {
 		return err
@@ -227,11 +228,49 @@ func (u *upload) store(ctx, running context.Context, f *file, epoch uint64) (err
 		return err
 	}
 	defer func() { err = errors.Join(err, local.Close()) }()
-	sum := crc32.New(castagnoli)
-	if _, err := io.CopyBuffer(sum, io.NewSectionReader(local, 0, f.Size), make([]byte, min(copyBytes, f.Size))); err != nil {
+	*f = file{fileKey: f.fileKey}
+	if f.Sum, err = checksum(io.NewSectionReader(local, 0, f.Size)); err != nil {
 		return err
 	}
-	*f = file{fileKey: f.fileKey, Sum: sum.Sum32()}
+	_, isLeft := u.left[f.suffix()]
+	for err = errTooLarge; errors.Is(err, errTooLarge); {
+		size := u.w.parts.Load()
+		if f.Parts = nil; size == 0 || size >= f.Size || isLeft {
+			err, isLeft = u.storeObject(ctx, f, local, epoch, release), false
+		} else {
+			err = u.storeParts(ctx, f, local, epoch, size)
+		}
+	}
+	return err
+}
+
+func checksum(r *io.SectionReader) (uint32, error) {
+	sum := crc32.New(castagnoli)
+	_, err := io.CopyBuffer(sum, r, make([]byte, min(copyBytes, r.Size())))
+	return sum.Sum32(), err
+}
+
+func (u *upload) storeParts(ctx context.Context, f *file, local io.ReaderAt, epoch uint64, size int64) (err error) {
+	began, uploaded := time.Now(), 0
+	for at := int64(0); at < f.Size; at += size {
+		part := file{fileKey: fileKey{Path: f.Path, Size: min(size, f.Size-at)}, At: at, Of: f.Size}
+		if part.Sum, err = checksum(io.NewSectionReader(local, at, part.Size)); err != nil {
+			return err
+		}
+		if err := u.storeObject(ctx, &part, io.NewSectionReader(local, at, part.Size), epoch, func() { uploaded++ }); err != nil {
+			return err
+		}
+		f.Parts = append(f.Parts, part)
+	}
+	if uploaded > 1 {
+		u.w.parts.observe(size, time.Since(began)/time.Duration(uploaded))
+	}
+	return nil
+}
+
+// storeObject uploads an object unless u.left has it, calls uploaded, and probes it. An unreadable object keeps its name,
+// because older snapshots can use it again once its key or storage class is back.
+func (u *upload) storeObject(ctx context.Context, f *file, local io.ReaderAt, epoch uint64, uploaded func()) error {
 	for f.Epoch = cmp.Or(u.left[f.suffix()], epoch); u.exists[f.name()]; f.Epoch = epoch {
 		if err := u.w.auditor.Probe(ctx, f.object()); !audit.IsUnreadable(err) {
 			return auditError(err)
@@ -240,11 +279,11 @@ func (u *upload) store(ctx, running context.Context, f *file, epoch uint64) (err
 			f.Copy++
 		}
 	}
-	err = bucket.Retry(ctx, func() error { return u.w.Bucket.Create(ctx, f.name(), local, f.Size) })
+	err := u.w.parts.create(ctx, u.w.Bucket, f.name(), local, f.Size)
 	if err != nil && !errors.Is(err, fs.ErrExist) { // the name has the checksum
 		return objectError(f.name(), err)
 	}
-	release()
+	uploaded()
 	u.w.uploaded.Add(f.Size)
 	created := err == nil
 	if err = u.w.auditor.Probe(ctx, f.object()); created && audit.IsUnreadable(err) { // or each attempt would leave a copy

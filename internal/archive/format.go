@@ -174,6 +174,10 @@ type file struct {
 	Sum   uint32 `json:"sum"`   // CRC-32C
 	// Copy counts the unreadable objects of that epoch which this one replaces.
 	Copy int `json:"copy,omitempty"`
+	// Parts, if there are any, have the objects. Each is at an offset in a file of some size, and has no parts itself.
+	Parts []file `json:"parts,omitempty"`
+	At    int64  `json:"at,omitempty"`
+	Of    int64  `json:"of,omitempty"`
 }
 
 // fileKey tells apart the files that one directory has ever had.
@@ -184,7 +188,12 @@ type fileKey struct {
 	Sample uint64 `json:"sample"`
 }
 
-func (f *file) suffix() string { return fmt.Sprintf("%s-%d-%08x", f.Path, f.Size, f.Sum) }
+func (f *file) suffix() string {
+	if f.Of > 0 {
+		return fmt.Sprintf("%s-%d-%d_%d_%08x", f.Path, f.Of, f.At, f.Size, f.Sum)
+	}
+	return fmt.Sprintf("%s-%d-%08x", f.Path, f.Size, f.Sum)
+}
 
 func (f *file) name() string {
 	name := fmt.Sprintf("%s%010d/%s", filesPrefix, f.Epoch, f.suffix())

@@ -213,7 +213,7 @@ func Check(ctx context.Context, b bucket.Bucket) (snapshots int, err error) {
 			return 0, err
 		}
 		snapshots, oldest = snapshots+1, position{m.at.Epoch, m.From}
-		for _, f := range m.Files {
+		for _, f := range m.objects() {
 			if _, ok := slices.BinarySearch(names, f.name()); !ok && f.Size > 0 {
 				lost[f.name()] = objectError(f.name(), fs.ErrNotExist)
 			}

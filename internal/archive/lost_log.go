@@ -46,7 +46,7 @@ func lostLog(ctx context.Context, b bucket.Bucket, id identity, head *header) (*
 	}
 	// A copy that was made beside a running writer may have a later manifest without its files, and is consistent up to head.
 	files, err := list(ctx, b, filesPrefix)
-	if err != nil || slices.ContainsFunc(m.Files, func(f file) bool {
+	if err != nil || slices.ContainsFunc(m.objects(), func(f file) bool {
 		_, found := slices.BinarySearch(files, f.name())
 		return !found && f.Size > 0
 	}) {

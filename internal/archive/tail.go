@@ -29,7 +29,7 @@ func newestTable(files []file) (name string) {
 	var path string
 	for _, f := range files {
 		if isTable(f.Path) && f.Path > path {
-			path, name = f.Path, f.name()
+			path, name = f.Path, f.objects()[0].name()
 		}
 	}
 	return name

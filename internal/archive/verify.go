@@ -116,7 +116,7 @@ func (w *writer) verify(ctx context.Context, tiered segmentSource, download bool
 // unreadableObjects is audit.Auditor.Pass for the files of a snapshot, and the segments.
 func (w *writer) unreadableObjects(ctx context.Context, m *manifest, tiered segmentSource, download bool) ([]*audit.Unreadable, error) {
 	found, err := w.auditor.Pass(ctx, []string{filesPrefix, "segments/"}, func(yield func(audit.Object)) error {
-		for _, f := range m.Files {
+		for _, f := range m.objects() {
 			if f.Size > 0 {
 				yield(f.object())
 			}

@@ -41,6 +41,8 @@ type writer struct {
 	// progress, which may have waited for mu throughout the outage.
 	damage atomic.Pointer[error]
 
+	parts partSize
+
 	// Set by begin.
 	retention time.Duration // the bucket's, or unknownRetention
 	clock     bucketClock

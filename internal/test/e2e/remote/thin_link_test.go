@@ -145,3 +145,29 @@ func TestVerificationTakesNoBreakingLinkForDamage(t *testing.T) {
 		link.set(0, 0)
 	})
 }
+
+func TestSnapshotCrossesBreakingLink(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "edge")
+		link := m.thinLink()
+		m.start().write(1, 100)
+		m.bucket.SetFault(down)
+		fill(t, m.Log, "s", 3, 900_000)
+		m.kill() // the commits now need a snapshot
+		m.bucket.SetFault(nil)
+		link.set(8000, 2*time.Minute)
+		link.sent.Store(0)
+		m.start()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		require.NoError(t, m.WaitBackup(ctx))
+		require.Less(t, link.sent.Load(), int64(8_000_000))
+		link.set(0, 0)
+		require.EqualValues(t, 4, restoredEnd(t, b, time.Time{}))
+
+		end := m.write(1, 100)
+		time.Sleep(72 * time.Hour) // later snapshots reuse the parts, which are verified and not collected
+		require.Zero(t, m.Metrics().Remote.VerifyErrors)
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+	})
+}
