@@ -56,7 +56,7 @@ func (s *Store) events() *pebble.EventListener {
 			if w.Err == nil {
 				s.watcher.WALCreated(uint64(w.FileNum))
 			}
-			s.wal.Created()
+			s.wal.Created(uint64(w.FileNum))
 			s.rangeDeletions.Store(0)
 		},
 		FlushBegin: func(pebble.FlushInfo) {

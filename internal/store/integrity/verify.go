@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -47,6 +49,9 @@ func Verify(o Options) (_ Verified, err error) {
 	v := &verifier{Options: o, markers: make(map[fileID]string)}
 	for _, name := range o.Names {
 		id, value := parseName(name)
+		if id.kind == kindWAL && (name != id.String() || v.isText(name)) {
+			return Verified{}, fmt.Errorf("%s is not a write-ahead log, but is named like one and would be deleted; move it out of the directory: %w", name, fs.ErrExist)
+		}
 		if v.files[id.kind] = append(v.files[id.kind], id.number); value != "" {
 			v.markers[id] = value
 		}
@@ -67,6 +72,19 @@ func Verify(o Options) (_ Verified, err error) {
 		}
 	}
 	return Verified{extent{v.manifest.number, v.bytes}}, nil
+}
+
+// isText reports whether a file begins with text, like a program's own log. A WAL begins with a binary header, or with zeros.
+func (v *verifier) isText(name string) bool {
+	f, err := v.FS.Open(v.FS.PathJoin(v.Dir, name))
+	if err != nil {
+		return false // checkWALs reports it, if the file is needed
+	}
+	defer f.Close()
+	const headerBytes = 11
+	start := make([]byte, 64)
+	n, _ := io.ReadFull(f, start) // likewise
+	return n > headerBytes && !slices.ContainsFunc(start[:n], func(b byte) bool { return b < ' ' && !strings.ContainsRune("\t\n\r\x1b", rune(b)) })
 }
 
 // newest returns the file of a kind with the highest number. The number is 0 if there is none.

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"path/filepath"
 	"strconv"
@@ -34,7 +35,8 @@ type WAL struct {
 	// rotated is Volume.logged when the newest file began, and flushing when the running flush's last
 	// memtable ended.
 	rotated, flushing atomic.Int64
-	shrunk            atomic.Int64 // Volume.logged at the last Shrink
+	shrunk            atomic.Int64  // Volume.logged at the last Shrink
+	newest            atomic.Uint64 // the number of the newest file
 }
 
 // NewWAL returns the WAL of a database on fsys.
@@ -47,7 +49,10 @@ func (w *WAL) FS() vfs.FS { return logStepFS{w.fs, w.v} }
 
 // Created records that Pebble has begun a file. With FlushBegan and FlushEnded, it tracks how much of
 // the log is not flushed yet.
-func (w *WAL) Created() { w.rotated.Store(w.Written()) }
+func (w *WAL) Created(number uint64) {
+	w.newest.Store(number)
+	w.rotated.Store(w.Written())
+}
 
 // FlushBegan records the start of a flush.
 func (w *WAL) FlushBegan() { w.flushing.Store(w.rotated.Load()) }
@@ -97,7 +102,8 @@ func (w *WAL) emptyFiles(flush func() error) (skipped bool, err error) {
 		return false, err
 	}
 	for _, name := range names {
-		if isWALFile(name) {
+		// The program may have begun a file such as 20261231.log since Open.
+		if n, err := strconv.ParseUint(strings.TrimSuffix(name, ".log"), 10, 64); err == nil && n <= w.newest.Load() && name == fmt.Sprintf("%06d.log", n) {
 			if err := w.fs.empty(w.fs.PathJoin(w.v.dir, name)); inuse.Is(err) {
 				skipped = true
 			} else if err != nil {

@@ -1,0 +1,27 @@
+package lifecycle
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+)
+
+func TestProgramsDatedLogIsNotTakenForAWAL(t *testing.T) {
+	const line = "a line of the program's own\n"
+	for _, name := range []string{"20261231.log", "2026.log"} {
+		cfg := leat.Config{Dir: t.TempDir()}
+		l, path := fixture.Open(t, cfg), filepath.Join(cfg.Dir, name)
+		require.NoError(t, os.WriteFile(path, []byte(line), 0o600))
+		require.NoError(t, fixture.OnlyError(l.Erase(t.Context(), nil))) // empties the write-ahead log
+		require.NoError(t, l.Close())
+		require.ErrorContains(t, fixture.OnlyError(leat.Open(t.Context(), cfg)), name+" is not a write-ahead log")
+		kept, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.Equal(t, line, string(kept))
+	}
+}
