@@ -81,7 +81,7 @@ func (m *Manager) CompactTo(ctx context.Context, p *catalog.Partition, end base.
 	r, err := p.Local()
 	// The first compaction that sees a tombstone never removes it.
 	for run := 0; run < 2 && err == nil; run++ {
-		if run == 0 && max(r.CompactedTo(), r.LogStart()) < end || isPast(r.Revisit(), m.o.Guard.Read().Confirmed) {
+		if run == 0 && max(r.CompactedTo(), r.LogStart()) < end || isPast(r.Revisit(), m.o.Guard.Read().Reached) { // the store checks the confirmed time
 			_, err = m.compactNow(ctx, p)
 		}
 	}
