@@ -22,6 +22,7 @@ type queueOperator interface {
 var groupOperationOf = map[queueapi.Op]kmsg.ACLOperation{
 	queueapi.ListJobs: kmsg.ACLOperationDescribe,
 	queueapi.RunJob:   kmsg.ACLOperationRead, queueapi.RescheduleJob: kmsg.ACLOperationRead, queueapi.CancelJob: kmsg.ACLOperationRead,
+	queueapi.RunJobs: kmsg.ACLOperationRead, queueapi.CancelJobs: kmsg.ACLOperationRead,
 	queueapi.DeleteQueue: kmsg.ACLOperationDelete, queueapi.DetachTopic: kmsg.ACLOperationDelete,
 }
 

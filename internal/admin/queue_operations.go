@@ -21,6 +21,9 @@ import (
 // ErrNoQueueOperations is returned by Operate if the broker is not leat, or is too old.
 var ErrNoQueueOperations = errors.New("the broker cannot operate on jobs, queues or schedules: that needs a current version of leat")
 
+// ErrNoSelections is returned by ChangeJobs if the broker can act only on single jobs.
+var ErrNoSelections = errors.New("the broker cannot change a selection of jobs; upgrade it, or name single jobs")
+
 // pagesMax limits the requests for one page of Jobs. Each may find nothing.
 const pagesMax = 64
 
@@ -40,6 +43,10 @@ func Operate(ctx context.Context, client *kgo.Client, message *queueapi.Request)
 	if err != nil {
 		return result, err
 	}
+	return operateAt(ctx, broker, message)
+}
+
+func operateAt(ctx context.Context, broker *kgo.Broker, message *queueapi.Request) (result queueapi.Response, err error) {
 	req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
 	queueapi.Set(&req.UnknownTags, message)
 	resp, err := req.RequestWith(ctx, broker)
@@ -107,4 +114,41 @@ func FormatTiming(s queueapi.Schedule) string {
 		return s.Cron + " in " + cmp.Or(s.TimeZone, "UTC")
 	}
 	return "every " + s.Every.String()
+}
+
+const (
+	// throttledPause is the wait of ChangeJobs for a quota.
+	throttledPause = 250 * time.Millisecond
+	stopWait       = 3 * time.Second
+)
+
+// ChangeJobs is queueapi.ChangeAll with a broker. withTimeout limits each request. The totals are uncertain if a response is lost.
+// Once ctx ends, ChangeJobs therefore still waits for the request in flight, but for at most stopWait.
+func ChangeJobs(ctx context.Context, client *kgo.Client, req *queueapi.Request, withTimeout func(context.Context) (context.Context, context.CancelFunc),
+	more func(queueapi.Totals) bool) (queueapi.Totals, error) {
+	return queueapi.ChangeAll(req, func(req *queueapi.Request) (resp queueapi.Response, err error) {
+		if ctx.Err() != nil {
+			return resp, context.Cause(ctx)
+		}
+		page, cancel := withTimeout(context.WithoutCancel(ctx))
+		defer cancel()
+		defer context.AfterFunc(ctx, func() {
+			_ = base.Sleep(page, base.SystemClock{}, stopWait) // or the request has ended
+			cancel()
+		})()
+		broker, err := liveBroker(page, client)
+		if err != nil {
+			return resp, err
+		}
+		switch resp, err = operateAt(page, broker, req); {
+		case errors.Is(err, kerr.ThrottlingQuotaExceeded) && resp.Next != "":
+			_ = base.Sleep(ctx, base.SystemClock{}, throttledPause) // the next page checks the context
+			return resp, nil
+		case errors.Is(err, kerr.InvalidRequest) && strings.Contains(err.Error(), "does not support the operation"):
+			err = ErrNoSelections
+		case err != nil && resp.ErrorCode == 0 && !errors.Is(err, ErrNoQueueOperations):
+			resp.Totals.Uncertain = true
+		}
+		return resp, err
+	}, more)
 }

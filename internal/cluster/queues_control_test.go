@@ -38,7 +38,8 @@ func TestJobControlWaitsForAllNodes(t *testing.T) {
 		calls := func() []error {
 			_, _, list := l.Jobs(ctx, "q", leat.JobQuery{})
 			_, cancel := l.CancelJob(ctx, "q", listed[0].JobID)
-			return []error{list, cancel, l.AlterQueue(ctx, "q", func(c *leat.QueueConfig) { c.Paused = true }),
+			_, selection := l.CancelJobs(ctx, "q", leat.JobSelection{All: true})
+			return []error{list, cancel, selection, l.AlterQueue(ctx, "q", func(c *leat.QueueConfig) { c.Paused = true }),
 				l.AlterQueue(ctx, "q", func(c *leat.QueueConfig) { c.MaxAttempts = 1 }), l.SetSchedule(ctx, leat.Schedule{Name: "s", Every: time.Hour, Topic: "mails"})}
 		}
 		for i, err := range calls() {

@@ -38,10 +38,8 @@ func (m *Mover) Redrive(ctx context.Context, group string, authorize func(from s
 	if err != nil {
 		return 0, err
 	}
-	targets := make(map[base.TopicPartition]bool, len(partitions))
 	var topics []string
 	for _, p := range partitions {
-		targets[p.Name()] = !p.Topic.Config().Table
 		topics = append(topics, p.Topic.Name)
 	}
 	t := m.o.Topics.Catalog.Topic(queueconfig.Read(m.o.Configs, group).DeadLetterTopic)
@@ -51,13 +49,42 @@ func (m *Mover) Redrive(ctx context.Context, group string, authorize func(from s
 	if err := authorize(t.Name, slices.Compact(topics)); err != nil {
 		return 0, err
 	}
-	r := redrive{m: m, group: group, targets: targets, member: queue.Member{ID: rand.Text()}}
+	r := redrive{m: m, group: group, targets: targetsOf(partitions), member: queue.Member{ID: rand.Text()}}
 	for _, r.p = range t.Partitions() {
 		if err := r.run(ctx); err != nil {
 			return r.sent, err
 		}
 	}
 	return r.sent, r.left
+}
+
+func targetsOf(partitions []*catalog.Partition) map[base.TopicPartition]bool {
+	targets := make(map[base.TopicPartition]bool, len(partitions))
+	for _, p := range partitions {
+		targets[p.Name()] = !p.Topic.Config().Table
+	}
+	return targets
+}
+
+// Sent is the result of RedriveSome.
+type Sent struct {
+	// Jobs were sent back. Skipped letters can never be, and are finished.
+	Jobs, Skipped int
+	// Left is the error of a letter that stays acquired, and that a later call may be able to send.
+	Left error
+}
+
+// RedriveSome is Redrive for the dead letters that a member has acquired in p. partitions are those of the queue. It
+// returns update.ErrLockLost if the member has lost some of the letters.
+func (m *Mover) RedriveSome(ctx context.Context, p *catalog.Partition, group string, member queue.Member, letters []queue.Delivery, partitions []*catalog.Partition) (Sent, error) {
+	r := redrive{m: m, p: p, group: group, member: member, targets: targetsOf(partitions)}
+	err := r.sendEach(ctx, letters)
+	return Sent{r.sent, r.skipped, r.left}, err
+}
+
+// Throttled returns an *access.ThrottledError if the access.Actor of ctx has exceeded its quota.
+func (m *Mover) Throttled(ctx context.Context) error {
+	return m.o.Access.Throttled(m.steady(), access.ActorOf(ctx))
 }
 
 // RedriveOne sends back one dead letter that a member has acquired in p. home is the job's partition, or nil if the queue
@@ -96,9 +123,9 @@ type redrive struct {
 	p     *catalog.Partition // the current one of the dead letter topic
 	group string
 	// targets are the queue's partitions. A producer of the dead letter topic must not reach others through it.
-	targets map[base.TopicPartition]bool
-	member  queue.Member
-	sent    int
+	targets       map[base.TopicPartition]bool
+	member        queue.Member
+	sent, skipped int
 	// left is the error of a letter for a later call. The letter stays acquired until the end of its partition.
 	left error
 }
@@ -143,28 +170,35 @@ func (r *redrive) run(ctx context.Context) (err error) {
 		if len(letters) == 0 && (len(res.Deliveries) > 0 || !res.More && !res.Suspects) {
 			return nil
 		}
-		if err = r.send(ctx, letters); m.leavesLetter(err) {
-			err = nil
-			for one := range slices.Chunk(letters, 1) {
-				if failed := r.send(ctx, one); m.leavesLetter(failed) {
-					r.left = failed
-				} else if failed != nil && !errors.Is(failed, update.ErrLockLost) {
-					return failed
-				}
-			}
-		}
-		if err != nil && !errors.Is(err, update.ErrLockLost) { // a new leader delivers the letters again
+		if err := r.sendEach(ctx, letters); err != nil && !errors.Is(err, update.ErrLockLost) { // a new leader delivers the letters again
 			return err
 		}
 	}
+}
+
+// sendEach is send, but leaves the letters that would fail the others.
+func (r *redrive) sendEach(ctx context.Context, letters []queue.Delivery) (lost error) {
+	if err := r.send(ctx, letters); !r.m.leavesLetter(err) {
+		return err
+	}
+	for one := range slices.Chunk(letters, 1) {
+		switch err := r.send(ctx, one); {
+		case r.m.leavesLetter(err):
+			r.left = err
+		case errors.Is(err, update.ErrLockLost):
+			lost = err
+		case err != nil:
+			return err
+		}
+	}
+	return lost
 }
 
 func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 	if len(letters) == 0 {
 		return nil
 	}
-	actor := access.ActorOf(ctx)
-	if err := r.m.o.Access.Throttled(r.m.steady(), actor); err != nil {
+	if err := r.m.Throttled(ctx); err != nil {
 		return err
 	}
 	var last *update.Tx
@@ -187,8 +221,8 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 		return tx.ProduceTo(&job, job.Partition)
 	})
 	if err == nil {
-		r.sent += last.Len()
-		r.m.o.Access.Charge(r.m.steady(), actor, bytes)
+		r.sent, r.skipped = r.sent+last.Len(), r.skipped+len(letters)-last.Len()
+		r.m.o.Access.Charge(r.m.steady(), access.ActorOf(ctx), bytes)
 	} else if errors.Is(err, engine.ErrOutcomeUnknown) {
 		err = fmt.Errorf("up to %d more dead letters may have been sent: %w", len(letters), err)
 	}

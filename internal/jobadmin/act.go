@@ -1,6 +1,7 @@
 package jobadmin
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -42,6 +43,9 @@ var ErrJobState = errors.New("leat: action does not apply to the job")
 // ErrJobState, because a job can finish at any time.
 var ErrActionLimit = errors.New("leat: too many changed jobs")
 
+// tooManyCanceled explains ErrActionLimit. Leaders up to 08a06da also count the changed jobs that no worker has read.
+var tooManyCanceled = fmt.Sprintf("its partition has %d changed jobs that no worker has reached", queue.CanceledMax)
+
 // reasons explains ErrJobState.
 var reasons = map[queue.State]string{
 	queue.InFlight: "is in flight",
@@ -65,8 +69,7 @@ func (a *Admin) Act(ctx context.Context, req *queueapi.Request, authorize queuea
 	case err != nil:
 		return "", err
 	case o.Full:
-		return o.State, fmt.Errorf("%w: %s cannot be changed yet: its partition has %d changed jobs that no worker or redrive has reached",
-			ErrActionLimit, req.Job, queue.MarksMax)
+		return o.State, fmt.Errorf("%w: %s cannot be changed yet: %s", ErrActionLimit, req.Job, tooManyCanceled)
 	case o.Again && o.State == queue.Dead:
 		return o.State, fmt.Errorf("%w: %s is dead, and still waits to be moved to the dead letter topic", ErrJobState, req.Job)
 	case !o.Applied:
@@ -75,13 +78,24 @@ func (a *Admin) Act(ctx context.Context, req *queueapi.Request, authorize queuea
 	a.Logger.Info("job changed", "action", req.Op, "group", req.Group, "topic", req.Job.Topic, "partition", req.Job.Partition,
 		"offset", req.Job.Offset, "was", o.State)
 	if o.State == queue.InFlight {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dropTimeout)
-		defer cancel()
-		if err := a.Queues.Queues.DropJob(ctx, req.Group, req.Job); err != nil {
-			a.Logger.Warn("notifying a node of a canceled job failed; its workers notice at their next lock renewal", "group", req.Group, "err", err)
-		}
+		a.drop(ctx, req.Group, req.Job.Topic, req.Job.Partition, req.Job.Offset)
 	}
 	return o.State, nil
+}
+
+// drop notifies the workers of jobs that were canceled in flight.
+func (a *Admin) drop(ctx context.Context, group, topic string, partition int32, offsets ...base.Offset) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dropTimeout)
+	defer cancel()
+	errs := make([]error, len(offsets))
+	queueadmin.InParallel(len(offsets), func(i int) {
+		if errs[i] = ctx.Err(); errs[i] == nil {
+			errs[i] = a.Queues.Queues.DropJob(ctx, group, queueapi.JobID{Topic: topic, Partition: partition, Offset: offsets[i]})
+		}
+	})
+	if err := cmp.Or(errs...); err != nil {
+		a.Logger.Warn("notifying a node of a canceled job failed; its workers notice at their next lock renewal", "group", group, "err", err)
+	}
 }
 
 func (x *action) run(ctx context.Context) (o queue.Outcome, err error) {

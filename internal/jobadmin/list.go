@@ -43,13 +43,16 @@ type Admin struct {
 	Logger      *slog.Logger
 }
 
-// position is where a listing continues. Its fields are in the order of the listing.
+// position is where a listing or a selection continues. Its fields are in the order of the listing.
 type position struct {
-	State     int    `json:"s,omitempty"` // an index of queueapi.States
+	State     int    `json:"s,omitempty"` // an index of queueapi.States, or of selection.states
 	Letters   bool   `json:"l,omitempty"` // in the dead letter topic
 	Topic     string `json:"t,omitempty"`
 	Partition int32  `json:"p,omitempty"`
 	From      []byte `json:"f,omitempty"`
+	// At replaces From in a selection. Waited is how long that has been stalled.
+	At     queue.Position `json:"a,omitzero"`
+	Waited time.Duration  `json:"w,omitempty"`
 }
 
 func (p *position) compare(o *position) int {
@@ -83,10 +86,7 @@ func (a *Admin) List(ctx context.Context, req *queueapi.Request, authorize queue
 	if err != nil {
 		return resp, err
 	}
-	sources = slices.DeleteFunc(sources, func(s source) bool { return s.compare(&start) < 0 })
-	if len(sources) > 0 && sources[0].compare(&start) == 0 {
-		sources[0].From = start.From
-	}
+	sources = resume(sources, start)
 	limit, bytes := cmp.Or(req.Limit, limitDefault), 0
 	for continued := 0; len(sources) > 0 && len(resp.Jobs) < limit && bytes < queue.PageBytes && continued < continuationsMax && err == nil; {
 		s := &sources[0]
@@ -127,32 +127,46 @@ func (a *Admin) sources(ctx context.Context, req *queueapi.Request, authorize qu
 	if err != nil {
 		return nil, err
 	}
-	var topics []string
-	for _, p := range partitions {
-		topics = slices.Compact(append(topics, p.Topic.Name))
-	}
-	if err := authorize(topics, nil); err != nil {
+	if err := authorize(topicsOf(partitions), nil); err != nil {
 		return nil, err
-	}
-	add := func(at position, partitions []*catalog.Partition) {
-		for _, p := range partitions {
-			at.Topic, at.Partition = p.Topic.Name, p.Number
-			all = append(all, source{at, p})
-		}
 	}
 	for i, state := range queueapi.States {
 		if req.State != "" && req.State != state {
 			continue
 		}
-		add(position{State: i}, partitions)
+		all = appendSources(all, position{State: i}, partitions)
 		if letters := a.letterPartitions(req.Group); state == queue.Dead && len(letters) > 0 {
 			if err := authorize([]string{letters[0].Topic.Name}, nil); err != nil {
 				return nil, fmt.Errorf("listing dead letters needs read on their topic; select another state to list the other jobs: %w", err)
 			}
-			add(position{State: i, Letters: true}, letters)
+			all = appendSources(all, position{State: i, Letters: true}, letters)
 		}
 	}
 	return all, nil
+}
+
+func topicsOf(partitions []*catalog.Partition) (topics []string) {
+	for _, p := range partitions {
+		topics = slices.Compact(append(topics, p.Topic.Name))
+	}
+	return topics
+}
+
+func appendSources(all []source, at position, partitions []*catalog.Partition) []source {
+	for _, p := range partitions {
+		at.Topic, at.Partition = p.Topic.Name, p.Number
+		all = append(all, source{at, p})
+	}
+	return all
+}
+
+// resume returns the sources from a position on.
+func resume(sources []source, start position) []source {
+	sources = slices.DeleteFunc(sources, func(s source) bool { return s.compare(&start) < 0 })
+	if len(sources) > 0 && sources[0].compare(&start) == 0 {
+		sources[0].position = start
+	}
+	return sources
 }
 
 // letterPartitions returns the partitions of a queue's dead letter topic, if it exists.

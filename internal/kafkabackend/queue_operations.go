@@ -28,6 +28,8 @@ func (b *backend) OperateQueue(ctx context.Context, req *queueapi.Request, autho
 		return b.o.Jobs.List(ctx, req, authorize)
 	case queueapi.RunJob, queueapi.RescheduleJob, queueapi.CancelJob:
 		resp.State, err = b.o.Jobs.Act(ctx, req, authorize)
+	case queueapi.RunJobs, queueapi.CancelJobs:
+		resp, err = b.o.Jobs.Change(ctx, req, authorize)
 	case queueapi.DeleteQueue:
 		err = b.o.Queues.Delete(ctx, req.Group)
 	case queueapi.DetachTopic:

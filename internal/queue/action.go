@@ -51,7 +51,7 @@ type Outcome struct {
 	// Again asks for another attempt: at once if Next is set, and otherwise after a pause.
 	Again bool
 	Next  []byte
-	// Full reports that the action would exceed MarksMax.
+	// Full reports that the action would exceed CanceledMax.
 	Full     bool
 	Delivery *Delivery // of Take
 }
@@ -99,7 +99,7 @@ func (q *Queue) actOnAcquired(a *Action, l *lock, i int) Outcome {
 	case a.Kind == Reschedule:
 		return Outcome{State: InFlight}
 	case a.Kind == Cancel && !a.Patient:
-		if l.member.Embedded || !q.setMark(mark{offset: a.Offset, kind: markCanceled}) {
+		if l.member.Embedded || !q.markItem(a.Offset) {
 			q.finish(q.removeFromLock(l, i))
 		}
 		return Outcome{State: InFlight, Applied: true}
@@ -117,7 +117,7 @@ func (q *Queue) actOnItem(a *Action, key []byte) Outcome {
 	o := Outcome{State: q.stateOf(key, &it), Applied: true}
 	switch {
 	case o.State == Blocked: // a line cannot have gaps
-		o.Applied = a.Kind == Cancel && q.setMark(mark{offset: a.Offset, kind: markCanceled})
+		o.Applied = a.Kind == Cancel && (q.removeFirst(key, &it) || q.markItem(a.Offset))
 		o.Full = a.Kind == Cancel && !o.Applied
 	case a.Kind == Cancel:
 		q.unlist(key, &it)
@@ -149,10 +149,7 @@ func (q *Queue) actOnUnread(a *Action) Outcome {
 	if a.Kind == Reschedule {
 		m.kind, m.due = markDue, a.Due
 	}
-	if q.passSkipped(); !q.setMark(m) {
-		return Outcome{State: o.State, Full: true}
-	}
-	if a.Kind == Take {
+	if q.setMark(m); a.Kind == Take {
 		o.Delivery = q.takeFor(a.Member, item{offset: a.Offset}, &r)
 	}
 	q.passSkipped()

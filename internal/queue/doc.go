@@ -55,7 +55,8 @@
 // # Operating on records
 //
 // List describes the unfinished records in one state, and Act changes one of them. An action is an operation of a step,
-// like an acknowledgement, so only one of the two can finish a record.
+// like an acknowledgement, so only one of the two can finish a record. Select applies an action to all records with a state
+// or a key, in steps that each visit a page.
 //
 // # Keys
 //
@@ -77,7 +78,7 @@
 //	10 | offset             the due time of a delayed item that has had an attempt
 //	11                      summary of those: sequence, count, the position of their rebuild
 //	12 | offset             mark: kind, due time
-//	13                      recent actions: pairs of ID and state
+//	13                      recent actions: pairs of ID and state, or of ID and the JSON of a Selected
 //
 // Versions up to 27ad065 ignore the keys from 10 on.
 //

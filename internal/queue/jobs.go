@@ -80,28 +80,34 @@ type lister struct {
 	q                          *Queue
 	section                    byte // the first byte of Next
 	examined, bytesRead, bytes int
+	selector                   *selector // unless nil, it gets the jobs in place of the page
 }
 
 // List returns a page, whose cost depends on the records in locks, but not on those that wait. Call it like Describe, but
 // the Log's records must stay valid. A record that changes its place between pages may be missed or repeated.
 func (q *Queue) List(listing Listing) (Page, error) {
 	l := &lister{Listing: listing, q: q}
-	from := l.From
-	if len(from) > 0 {
-		l.section, from = from[0], from[1:]
-	}
-	for all := sections[l.State]; int(l.section) < len(all) && l.Next == nil; l.section, from = l.section+1, nil {
-		all[l.section](l, from)
-	}
-	if q.err != nil {
+	if l.run(sections[l.State]); q.err != nil {
 		return Page{}, q.failure()
 	}
 	return l.Page, nil
 }
 
+func (l *lister) run(all []section) {
+	from := l.From
+	if len(from) > 0 {
+		l.section, from = from[0], from[1:]
+	}
+	for ; int(l.section) < len(all) && l.Next == nil; l.section, from = l.section+1, nil {
+		all[l.section](l, from)
+	}
+}
+
 // examine reports whether the page has room for the record at a position. Otherwise the next page starts there.
 func (l *lister) examine(position []byte) bool {
-	if l.examined++; len(l.Jobs) >= l.Limit || l.bytes >= PageBytes || l.examined > pageRecordsMax || l.bytesRead >= pageReadBytesMax {
+	l.examined++
+	full := len(l.Jobs) >= l.Limit || l.bytes >= PageBytes || l.examined > pageRecordsMax || l.bytesRead >= pageReadBytesMax
+	if l.Next == nil && (full || l.selector != nil && l.selector.full()) {
 		l.endAt(position, false)
 	}
 	return l.Next == nil
@@ -111,18 +117,13 @@ func (l *lister) endAt(position []byte, stalled bool) {
 	l.Next, l.Stalled = append([]byte{l.section}, position...), stalled
 }
 
-func (l *lister) add(j Job) {
-	l.bytesRead += j.Size()
-	for name, want := range l.Headers {
-		found := false
-		for key, value := range j.AllHeaders() {
-			found = found || string(key) == name && string(value) == want
-		}
-		if !found {
-			return
-		}
+// add adds a job to the page. key is that of its item in a list or a line, or nil.
+func (l *lister) add(j Job, key []byte) {
+	if l.bytesRead += j.Size(); l.selector != nil {
+		l.selector.visit(&j, key)
+	} else if j.hasHeaders(l.Headers) {
+		l.Jobs, l.bytes = append(l.Jobs, j), l.bytes+j.Size()
 	}
-	l.Jobs, l.bytes = append(l.Jobs, j), l.bytes+j.Size()
 }
 
 // items lists the items in the keys [lo, hi) whose state is the wanted one.
@@ -141,6 +142,9 @@ func (l *lister) items(from, lo, hi []byte, want State) {
 
 func (l *lister) addItem(key, value []byte, want State) {
 	q := l.q
+	if q.changed(key) { // the step of a Selection has moved it
+		return
+	}
 	it, err := decodeItem(value)
 	if q.fail(err); err != nil || q.stateOf(key, &it) != want || it.offset < q.deletedBefore {
 		return
@@ -149,7 +153,7 @@ func (l *lister) addItem(key, value []byte, want State) {
 	if key[0] == kindDelayed {
 		j.Due = q.keyNumber(key)
 	}
-	l.add(j)
+	l.add(j, key)
 }
 
 // stateOf returns the state of the item with a key in a list or a line.
@@ -202,7 +206,7 @@ func (l *lister) dead(from []byte) {
 
 func (l *lister) retrying(from []byte) {
 	q := l.q
-	if q.Indexing() {
+	if q.Indexing() || q.changed(makeKey(kindRetrySummary)) { // or this step has completed the index
 		l.endAt(from, true)
 	} else if q.retries.count > 0 {
 		q.scan(retryKey(offsetIn(from)), func(key, entry []byte) bool {
@@ -218,16 +222,16 @@ func (l *lister) retrying(from []byte) {
 // offsetIn returns the offset in a position, or 0 if it has none.
 func offsetIn(position []byte) base.Offset { return base.Offset(max(0, HoldID(position))) }
 
-// acquired lists the items in locks by offset: the dead ones for the state Dead, and otherwise the others.
+// acquired lists the items in locks by offset: the dead ones for the state Dead, all without a state, and otherwise the others.
 func (l *lister) acquired(from []byte) {
 	type locked struct {
-		*item
+		item
 		since int64
 	}
 	var all []locked
 	for _, lock := range l.q.locks {
 		for i := range lock.items {
-			if it := &lock.items[i]; it.offset >= offsetIn(from) && !l.q.canceled[it.offset] && (it.flags&flagDead != 0) == (l.State == Dead) {
+			if it := lock.items[i]; it.offset >= offsetIn(from) && !l.q.canceled[it.offset] && (l.State == "" || (it.flags&flagDead != 0) == (l.State == Dead)) {
 				all = append(all, locked{it, lock.since})
 			}
 		}
@@ -242,11 +246,11 @@ func (l *lister) acquired(from []byte) {
 			j.State, j.Since = Dead, -1
 		}
 		var readable bool
-		if j.Record, readable = l.q.recordOf(it.item); !readable {
+		if j.Record, readable = l.q.recordOf(&it.item); !readable {
 			l.endAt(copyKey(it.offset), true)
 			return
 		}
-		l.add(j)
+		l.add(j, nil)
 	}
 }
 
@@ -259,9 +263,9 @@ func (l *lister) unread(from []byte) {
 				return false
 			}
 			if due, wanted := q.route(r); wanted && due > 0 {
-				l.add(Job{Record: *r, State: Ready, Since: -1, Due: due})
+				l.add(Job{Record: *r, State: Ready, Since: -1, Due: due}, nil)
 			} else if wanted {
-				l.add(Job{Record: *r, State: Ready, Since: -1, Due: -1})
+				l.add(Job{Record: *r, State: Ready, Since: -1, Due: -1}, nil)
 			}
 			return true
 		})

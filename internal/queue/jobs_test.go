@@ -141,19 +141,6 @@ func TestSearchTakesSeveralSteps(t *testing.T) {
 	require.Equal(t, 2, steps)
 }
 
-func TestMarksAreBounded(t *testing.T) {
-	f := newFixture(t, MarksMax+2)
-	for offset := range base.Offset(MarksMax) {
-		f.storage[string(markKey(offset+1))] = newValue(markSkip, 0)
-	}
-	f.step(func(q *Queue) {
-		require.Equal(t, Outcome{State: Ready, Full: true}, q.Act(Action{Kind: Cancel, Offset: MarksMax + 1, ID: 1}))
-	})
-	f.step(func(q *Queue) { require.True(t, q.Act(Action{Kind: Cancel, Offset: 0, ID: 3}).Applied) })
-	f.step(func(q *Queue) { require.True(t, q.Act(Action{Kind: Cancel, Offset: MarksMax + 1, ID: 2}).Applied) })
-	require.Len(t, f.storage, 2, "the head and the recent actions")
-}
-
 func TestCancelSparesTheAcknowledgementsOfKafkaMember(t *testing.T) {
 	f, client := newFixture(t, 3), Member{ID: "client"}
 	f.step(func(q *Queue) { require.Len(t, q.Acquire(nil, Request{Member: client, MaxRecords: 3}), 3) })

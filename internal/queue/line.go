@@ -1,6 +1,9 @@
 package queue
 
-import "encoding/binary"
+import (
+	"bytes"
+	"encoding/binary"
+)
 
 // cachedLinesMax limits the lines that a Queue keeps in memory. While all fit, none is read from storage.
 const cachedLinesMax = 16384
@@ -108,4 +111,26 @@ func (q *Queue) leaveLine(it *item) {
 	} else {
 		q.ready = append(q.ready, next)
 	}
+}
+
+// removeFirst finishes the item with a key in a line, if only canceled items precede it. It finishes those in any case.
+func (q *Queue) removeFirst(key []byte, it *item) bool {
+	l, _ := q.line(it)
+	for l.first < l.end && q.err == nil {
+		firstKey := lineItemKey(it, l.first)
+		first, err := decodeItem(q.get(firstKey))
+		found := bytes.Equal(firstKey, key)
+		if q.fail(err); !found && !q.canceled[first.offset] {
+			break
+		}
+		l.first++
+		q.inLines--
+		q.set(firstKey, nil)
+		q.setLine(it, l, true)
+		first.flags &^= flagInLine // the line keeps waiting for the same record
+		if q.finish(first); found {
+			return true
+		}
+	}
+	return false
 }

@@ -7,8 +7,14 @@ import (
 	"github.com/leatlog/leat/internal/base"
 )
 
-// MarksMax limits the marks of a share partition, which are all in memory.
-const MarksMax = 10_000
+const (
+	// CanceledMax limits the marks of the kind markCanceled, which are all in memory.
+	CanceledMax = 10_000
+	// windowMarksMax limits the marks of unread records in memory.
+	windowMarksMax = 256
+	// passedMarksMax limits the stored marks that one step deletes.
+	passedMarksMax = 2 * stepRecordsMax
+)
 
 // mark is an Action that waits for a record which cannot be taken out of its place: the log, a line, or the lock of a
 // Kafka client, all of whose acknowledgements in a request would otherwise fail.
@@ -24,70 +30,127 @@ const (
 	markCanceled        // the item is finished when its turn in the line comes, or it leaves its lock
 )
 
+// unreadMarks describes the marks of unread records, of which there may be any number.
+type unreadMarks struct {
+	low   base.Offset // none is below it
+	skips int64       // those of the kind markSkip
+	// window has the stored marks in [from, to), by offset. It lacks the changes of this step.
+	window   []mark
+	from, to base.Offset
+}
+
 func markKey(offset base.Offset) []byte { return makeKey(kindMark, int64(offset)) }
 
-func (q *Queue) loadMark(key, value []byte) bool {
+func (q *Queue) decodeMark(key, value []byte) mark {
 	d := newDecoder(value)
 	m := mark{base.Offset(q.keyNumber(key)), d.number(), d.number()}
 	q.fail(d.end("mark"))
-	if l, _ := q.lockOf(m.offset); m.kind == markCanceled && l == nil && q.get(copyKey(m.offset)) == nil { // an earlier version has finished it
-		m.kind = markSkip
+	return m
+}
+
+func (q *Queue) loadMark(key, value []byte) bool {
+	m := q.decodeMark(key, value)
+	if m.kind == markCanceled {
+		if l, _ := q.lockOf(m.offset); l == nil && q.get(copyKey(m.offset)) == nil { // an earlier version has finished it
+			m.kind = markDue // endMarks deletes it
+		}
 	}
 	q.rememberMark(m)
 	return true
 }
 
-// setMark adds or replaces a mark. It returns false if there are too many, except at the cursor, where a mark releases
-// those that follow.
-func (q *Queue) setMark(m mark) bool {
-	if _, ok := q.findMark(m.offset); !ok && m.offset != q.cursor && len(q.marks)+len(q.canceled) >= MarksMax {
+// markItem marks an item as canceled. It returns false if there are too many.
+func (q *Queue) markItem(offset base.Offset) bool {
+	if len(q.canceled) >= CanceledMax {
 		return false
 	}
+	q.setMark(mark{offset: offset, kind: markCanceled})
+	return true
+}
+
+// setMark adds a mark, or replaces one of the kind markDue.
+func (q *Queue) setMark(m mark) {
 	q.set(markKey(m.offset), newValue(m.kind, m.due))
 	q.rememberMark(m)
-	return true
 }
 
 func (q *Queue) rememberMark(m mark) {
-	if m.kind == markCanceled {
-		if q.canceled == nil {
-			q.canceled = make(map[base.Offset]bool)
-		}
-		q.canceled[m.offset] = true
-	} else if i, ok := q.findMark(m.offset); ok {
-		q.marks[i] = m
-	} else {
-		q.marks = slices.Insert(q.marks, i, m)
+	if m.kind != markCanceled {
+		q.marks.low = min(q.marks.low, m.offset)
+		q.marks.skips += boolNumber(m.kind == markSkip)
+		return
 	}
+	if q.canceled == nil {
+		q.canceled = make(map[base.Offset]bool)
+	}
+	q.canceled[m.offset] = true
 }
 
-func (q *Queue) findMark(offset base.Offset) (i int, ok bool) {
-	return slices.BinarySearchFunc(q.marks, offset, func(m mark, offset base.Offset) int { return cmp.Compare(m.offset, offset) })
+// findMark returns the mark of an unread record.
+func (q *Queue) findMark(offset base.Offset) (m mark, ok bool) {
+	u := &q.marks
+	if offset < u.low {
+		return m, false
+	}
+	if key := markKey(offset); q.changed(key) {
+		return q.decodeMark(key, q.get(key)), true
+	} else if offset < u.from || offset >= u.to {
+		u.window, u.from, u.to = u.window[:0], offset, Never
+		q.scan(key, func(key, value []byte) bool {
+			if u.window = append(u.window, q.decodeMark(key, value)); len(u.window) == windowMarksMax {
+				u.to = u.window[windowMarksMax-1].offset + 1
+			}
+			return u.to == Never
+		})
+	}
+	i, ok := slices.BinarySearchFunc(u.window, offset, func(m mark, offset base.Offset) int { return cmp.Compare(m.offset, offset) })
+	if ok {
+		m = u.window[i]
+	}
+	return m, ok
 }
 
 // route is Record.routing for an unread record, which may have a mark.
 func (q *Queue) route(r *Record) (due int64, wanted bool) {
-	if len(q.marks) > 0 {
-		if i, ok := q.findMark(r.Offset); ok {
-			return q.marks[i].due, q.marks[i].kind == markDue
-		}
+	if m, ok := q.findMark(r.Offset); ok {
+		return m.due, m.kind == markDue
 	}
 	return r.routing(&q.config)
 }
 
-// endMarks deletes the marks that the cursor has passed.
+// endMarks deletes the marks that the cursor has passed. If they are too many, low stays below the cursor.
 func (q *Queue) endMarks() {
-	for ; len(q.marks) > 0 && q.marks[0].offset < q.cursor; q.marks = q.marks[1:] {
-		q.set(markKey(q.marks[0].offset), nil)
+	u, changes := &q.marks, q.changes.ops[kindMark]
+	if len(changes) > 0 {
+		u.to = 0
 	}
-}
-
-// skipped returns the number of unread records that the cursor will pass over.
-func (q *Queue) skipped() (n int64) {
-	for _, m := range q.marks {
-		if m.kind == markSkip {
-			n++
+	if u.low >= q.cursor {
+		return
+	}
+	from, left := markKey(u.low), passedMarksMax
+	u.low = Never
+	pass := func(key, value []byte) bool {
+		switch m := q.decodeMark(key, value); {
+		case q.canceled[m.offset]:
+		case m.offset >= q.cursor || left == 0:
+			u.low = min(u.low, m.offset)
+			return false
+		default:
+			q.set(key, nil)
+			u.skips -= boolNumber(m.kind == markSkip)
+		}
+		return true
+	}
+	for _, op := range changes {
+		if op.Value != nil {
+			pass(op.Key, op.Value)
 		}
 	}
-	return n
+	q.scan(from, func(key, value []byte) bool {
+		if q.changed(key) {
+			return true
+		}
+		left = max(0, left-1)
+		return pass(key, value)
+	})
 }

@@ -38,6 +38,46 @@ func (m *model) act() {
 	m.write(leader, w, err, true)
 }
 
+// cancelSelected runs the next step of a selection, and compares its counts with the records that it has finished.
+func (m *model) cancelSelected() {
+	q, s := m.leaders[0], &m.selection
+	if !m.isCurrent(q) || len(m.state) == 0 {
+		return
+	}
+	if s.At.From == nil {
+		*s = Selection{Action: Action{Kind: Cancel}, Key: m.log.records[m.IntN(len(m.state))].Key,
+			State: []State{"", "", Ready, InFlight, Retrying, Scheduled, Blocked, Dead}[m.IntN(8)]}
+	}
+	s.ID = 1 + m.Int64N(1<<62)
+	q.Begin(m.config, m.now)
+	out := q.Select(*s, base.Offset(len(m.state)))
+	w, _, err := q.End()
+	if s.At = out.Next; !m.write(0, pendingWrite{Write: w}, err, false) {
+		return
+	}
+	listed, changed := make(map[base.Offset]bool), int64(0)
+	for state := range sections {
+		page, err := q.List(Listing{State: state, Limit: len(m.state) + 1})
+		m.check(err == nil && page.Next == nil, "list %s: %v", state, err)
+		for _, j := range page.Jobs {
+			listed[j.Offset] = true
+		}
+	}
+	for state, n := range out.Changed {
+		m.check(s.State == "" || state == s.State, "%+v has canceled a %s job", s, state)
+		changed += n
+	}
+	for i, r := range m.log.records {
+		selected := r.Offset < s.At.End && (s.Key == nil || string(r.Key) == string(s.Key))
+		if !listed[r.Offset] && !m.state[i].finished {
+			m.check(selected, "%+v has canceled offset %d", s, i)
+			m.state[i].finished, changed = true, changed-1
+		}
+		m.check(!listed[r.Offset] || !selected || s.State != "" || s.At.From != nil, "%+v has left offset %d", s, i)
+	}
+	m.check(changed == 0, "%+v has miscounted by %d", s, changed)
+}
+
 func (m *model) isCurrent(q *Queue) bool {
 	sequence, _ := SequenceOf(m.storage[string(HeadKey())])
 	return uint64(q.sequence) == sequence

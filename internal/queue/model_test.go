@@ -41,6 +41,7 @@ type model struct {
 	err   error
 
 	lastAction Action
+	selection  Selection       // in progress, if it has a position
 	applied    map[int64]State // by Action.ID
 }
 
@@ -259,6 +260,8 @@ func runModel(seed uint64, d defect) error {
 			m.load(0)
 		case x == 11 || x == 12:
 			m.act()
+		case x == 14 && m.defect == noDefect:
+			m.cancelSelected()
 		case x == 13 && m.IntN(8) == 0:
 			m.forgetIndex()
 		default:

@@ -43,7 +43,7 @@ type Queue struct {
 	err        error   // the first failure, after which the Queue is unusable
 
 	retries  retryIndex
-	marks    []mark               // of unread records, by offset
+	marks    unreadMarks
 	canceled map[base.Offset]bool // the items with markCanceled
 
 	turn    int         // the source of records that is next
@@ -65,7 +65,7 @@ type Queue struct {
 
 // Load reads a share partition, which need not exist. Its locks get their full duration from now on.
 func Load(s Storage, log Log, c Config, now Time) (*Queue, error) {
-	q := &Queue{storage: s, log: log, config: c, now: now}
+	q := &Queue{storage: s, log: log, config: c, now: now, marks: unreadMarks{low: Never}}
 	q.resetLists()
 	// The head is read first, so a concurrent Write makes its sequence stale.
 	h, err := decodeHead(q.get(HeadKey()))
@@ -108,7 +108,7 @@ func (q *Queue) Begin(c Config, now Time) {
 // Continues reports, after End, that Acknowledge, EndLocks or DeleteRecords needs another step, which
 // Begin does the work of. Their results must not be reported until then, and a Load forgets that work.
 func (q *Queue) Continues() bool {
-	return len(q.postponed) > 0 || q.sweep != nil || q.NextExpiry() <= q.now.Steady
+	return len(q.postponed) > 0 || q.sweep != nil || q.marks.low < q.cursor || q.NextExpiry() <= q.now.Steady
 }
 
 // Full reports whether further requests should wait for the next step.
@@ -176,7 +176,7 @@ func (q *Queue) Reset(epoch int64, start base.Offset) error {
 	q.head = head{sequence: q.sequence, lastID: q.lastID, epoch: epoch, exists: true, cursor: start}
 	q.locks, q.acquired, q.ready, q.cleared = nil, 0, nil, true
 	q.changes, q.lines, q.lockedKeys, q.postponed, q.sweep = changes{}, nil, nil, nil, nil
-	q.retries, q.marks, q.canceled = retryIndex{}, nil, nil
+	q.retries, q.marks, q.canceled = retryIndex{}, unreadMarks{low: Never}, nil
 	q.resetLists()
 	return nil
 }
@@ -246,7 +246,7 @@ func (q *Queue) Describe() (Info, error) {
 			i.InLines--
 		}
 	}
-	if i.Skipped = min(i.Unread, q.skipped()); !q.Indexing() {
+	if i.Skipped = min(i.Unread, q.marks.skips); !q.Indexing() {
 		i.Retrying, i.Scheduled = q.retries.count, i.Delayed-q.retries.count
 	}
 	i.Start = min(i.Start, max(q.firstCopy(), q.deletedBefore))

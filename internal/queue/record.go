@@ -49,6 +49,20 @@ func (r *Record) MoveTo(buf []byte) []byte {
 	return buf
 }
 
+// hasHeaders reports whether the record has all these headers.
+func (r *Record) hasHeaders(headers map[string]string) bool {
+	for name, want := range headers {
+		found := false
+		for key, value := range r.AllHeaders() {
+			found = found || string(key) == name && string(value) == want
+		}
+		if !found {
+			return false
+		}
+	}
+	return true
+}
+
 // routing returns when a record is due, and whether it is for the group. Of repeated headers, the
 // last counts.
 func (r *Record) routing(c *Config) (due int64, wanted bool) {

@@ -132,6 +132,12 @@ func (q *Queue) get(key []byte) []byte {
 	return v
 }
 
+// changed reports whether this step has set or deleted a key.
+func (q *Queue) changed(key []byte) bool {
+	_, ok := q.changes.index[string(key)]
+	return ok
+}
+
 // withCopies runs fn, which reads many copies. Separate reads would each search the whole database.
 func (q *Queue) withCopies(fn func()) {
 	from, to := CopyKeys()

@@ -60,6 +60,23 @@ func (l *Local) Act(ctx context.Context, a queue.Action) (o queue.Outcome, err e
 	return o, nil
 }
 
+// Select implements Leader.
+func (l *Local) Select(ctx context.Context, s queue.Selection) (out queue.Selected, err error) {
+	err = l.do(ctx, &call{alone: true, apply: func(p *partition) error {
+		if !p.q.Exists() {
+			return ErrNoState
+		}
+		if err := p.withoutWaiting(func() { out = p.q.Select(s, p.Records.HighWatermark()) }); len(out.Changed) == 0 {
+			return err // otherwise the next step reports it
+		}
+		return nil
+	}})
+	if err != nil {
+		return queue.Selected{}, err
+	}
+	return out, nil
+}
+
 // withoutWaiting runs fn with a log that makes no progress where it is unreadable. It returns the reason, unless that is
 // a download.
 func (p *partition) withoutWaiting(fn func()) error {

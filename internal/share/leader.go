@@ -30,6 +30,8 @@ type Leader interface {
 	List(ctx context.Context, l queue.Listing) (Page, error)
 	// Act is queue.Queue.Act. It returns ErrNoState.
 	Act(ctx context.Context, a queue.Action) (queue.Outcome, error)
+	// Select is queue.Queue.Select. It returns ErrNoState, or errors.ErrUnsupported if the leader runs an earlier version.
+	Select(ctx context.Context, s queue.Selection) (queue.Selected, error)
 }
 
 // Request is the argument of Leader.Exchange.

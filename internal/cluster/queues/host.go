@@ -85,7 +85,12 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 	case describe:
 		reply.Info, err = local.Describe(ctx)
 	case list:
-		reply.Page, err = local.List(ctx, req.Listing)
+		if req.Selection == nil {
+			reply.Page, err = local.List(ctx, req.Listing)
+		} else {
+			reply.Selected = new(queue.Selected)
+			*reply.Selected, err = local.Select(ctx, *req.Selection)
+		}
 	case act:
 		reply.Outcome, err = local.Act(ctx, req.Action)
 	default:

@@ -214,6 +214,18 @@ func (l shareLeader) Act(ctx context.Context, a queue.Action) (queue.Outcome, er
 	return reply.Outcome, err
 }
 
+// Select implements share.Leader.
+func (l shareLeader) Select(ctx context.Context, s queue.Selection) (queue.Selected, error) {
+	if err := l.router.core.AllowJobControl(ctx); err != nil {
+		return queue.Selected{}, err
+	}
+	reply, err := l.call(ctx, shareRequest{Op: list, Selection: &s})
+	if err != nil {
+		return queue.Selected{}, err
+	}
+	return reply.selected(l.p.Topic.Name, l.p.Number)
+}
+
 // callHere is call with one attempt, on this node. A Kafka client follows the leader itself, and could
 // not acknowledge here what it had acquired elsewhere.
 func (l shareLeader) callHere(ctx context.Context, req shareRequest) (shareReply, error) {

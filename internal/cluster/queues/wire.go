@@ -3,6 +3,7 @@ package queues
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kbin"
@@ -43,6 +44,9 @@ type shareRequest struct {
 	Change      share.Change  `json:"change,omitzero"`
 	Listing     queue.Listing `json:"listing,omitzero"`
 	Action      queue.Action  `json:"action,omitzero"`
+	// Selection replaces the Listing of list. An earlier version responds with an empty page and without Selected,
+	// whereas an unknown operation would be retried until its timeout.
+	Selection *queue.Selection `json:"selection,omitempty"`
 
 	// Call identifies the attempt in CallReplyPart. Waiter, unless 0, stands for notify in CallNotify.
 	Call   uint64 `json:"call"`
@@ -56,13 +60,14 @@ type shareRequest struct {
 //	for each delivery: varlong offset, timestamp, lock | varint leader epoch, count, header count |
 //	                   int8 attributes | bool suspect | varint bytes key, value, headers, last error
 type shareReply struct {
-	Err     *rpc.Error       `json:"error,omitempty"`
-	Hold    int64            `json:"hold,omitempty"`
-	Info    share.Info       `json:"info,omitzero"`
-	Groups  []wireShareGroup `json:"groups,omitempty"`
-	Page    share.Page       `json:"page,omitzero"`
-	Outcome queue.Outcome    `json:"outcome,omitzero"`
-	result  share.Result
+	Err      *rpc.Error       `json:"error,omitempty"`
+	Hold     int64            `json:"hold,omitempty"`
+	Info     share.Info       `json:"info,omitzero"`
+	Groups   []wireShareGroup `json:"groups,omitempty"`
+	Page     share.Page       `json:"page,omitzero"`
+	Outcome  queue.Outcome    `json:"outcome,omitzero"`
+	Selected *queue.Selected  `json:"selected,omitempty"`
+	result   share.Result
 }
 
 type wireShareGroup struct {
@@ -84,6 +89,15 @@ type wireReply struct {
 }
 
 var errShareReply = errors.New("malformed response from the leader of a share partition")
+
+// selected returns the result of a Selection in a partition.
+func (r *shareReply) selected(topic string, partition int32) (queue.Selected, error) {
+	if r.Selected == nil {
+		return queue.Selected{}, fmt.Errorf("leat: %w: the leader of topic %q partition %d cannot change a selection of jobs; upgrade all nodes",
+			errors.ErrUnsupported, topic, partition)
+	}
+	return *r.Selected, nil
+}
 
 func (r *shareReply) appendTo(b []byte) ([]byte, error) {
 	res := &r.result

@@ -39,6 +39,8 @@ const (
 	RunJob         Op = "run-job"         // Group, Job
 	RescheduleJob  Op = "reschedule-job"  // Group, Job, At
 	CancelJob      Op = "cancel-job"      // Group, Job
+	RunJobs        Op = "run-jobs"        // Group, State, Key, All, Page
+	CancelJobs     Op = "cancel-jobs"     // the same
 	DeleteQueue    Op = "delete-queue"    // Group
 	DetachTopic    Op = "detach-topic"    // Group, Topic
 	ListSchedules  Op = "list-schedules"  // Page
@@ -53,6 +55,8 @@ type Request struct {
 	State    queue.State `json:"state,omitempty"`
 	Page     string      `json:"page,omitempty"` // the Next of the previous Response
 	Limit    int         `json:"limit,omitempty"`
+	Key      []byte      `json:"key,omitzero"` // nil differs from empty
+	All      bool        `json:"all,omitempty"`
 	Job      JobID       `json:"job,omitzero"`
 	At       int64       `json:"at,omitempty"`
 	Topic    string      `json:"topic,omitempty"`
@@ -67,6 +71,7 @@ type Response struct {
 	Schedules []ScheduleInfo `json:"schedules,omitempty"`
 	Next      string         `json:"next,omitempty"`
 	State     queue.State    `json:"state,omitempty"` // of the job, before the action
+	Totals    Totals         `json:"totals,omitzero"` // of this page of RunJobs or CancelJobs
 }
 
 // JobID mirrors leat.JobID.

@@ -15,8 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // jobs returns all pages of a listing.
@@ -267,19 +268,19 @@ func TestCancelAndAcknowledgementExcludeEachOther(t *testing.T) {
 	})
 }
 
+// fullShare is a share partition with too many canceled jobs.
+type fullShare struct{ share.Leader }
+
+func (fullShare) Act(context.Context, queue.Action) (queue.Outcome, error) {
+	return queue.Outcome{State: queue.Blocked, Full: true}, nil
+}
+
 // A loop that cancels jobs ignores ErrJobState.
 func TestActionLimitIsNoJobState(t *testing.T) {
-	testenv.SkipUnderRace(t, "takes 10,000 commits")
 	inQueueTest(t, nil, func(x *queueTest) {
 		x.worker("q", "t")
-		x.produce(slices.Repeat([]leat.Record{jobRecord("v")}, 10_002)...)
-		var err error
-		id := leat.JobID{Topic: "t"}
-		for err == nil {
-			id.Offset++
-			_, err = x.l.CancelJob(x.ctx, "q", id)
-		}
-		require.EqualValues(x, 10_001, id.Offset)
+		x.wrapShares("t", 0, func(l share.Leader) share.Leader { return fullShare{l} })
+		_, err := x.l.CancelJob(x.ctx, "q", leat.JobID{Topic: "t"})
 		require.ErrorContains(x, err, "too many changed jobs")
 		require.NotErrorIs(x, err, leat.ErrJobState)
 	})
