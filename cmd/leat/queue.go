@@ -195,7 +195,7 @@ func (a *app) queueRedriveCommand() *cobra.Command {
 		Short: "Send dead letters back to their queues",
 		Long: "Send dead letters back to their queues, where they start again at attempt 1. Each is sent exactly once,\n" +
 			"so run the command again after an error or a timeout. The dead letter topic keeps its records.\n" +
-			"To redrive a single job, use \"leat queue run\".",
+			"To redrive a single job, or those with a key, use \"leat queue run\".",
 		Args:              cobra.MinimumNArgs(1),
 		ValidArgsFunction: a.completeQueues,
 	}
@@ -205,6 +205,13 @@ func (a *app) queueRedriveCommand() *cobra.Command {
 
 // withPatientClient is withClient for requests without a timeout field, on which kgo would give up after 10 s.
 func (a *app) withPatientClient(f func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
+	return a.withPatientConnection(func(ctx context.Context, client *kgo.Client, args []string) error {
+		return a.within(ctx, func(ctx context.Context) error { return f(ctx, client, args) })
+	})
+}
+
+// withPatientConnection is withPatientClient for a command that applies --timeout to each of its steps.
+func (a *app) withPatientConnection(f func(ctx context.Context, c *kgo.Client, args []string) error) func(*cobra.Command, []string) error {
 	return a.runE(func(ctx context.Context, args []string) error {
 		a.client.failSilent, a.client.shun = true, a.client.timeout
 		client, err := a.connect(ctx, kgo.RequestTimeoutOverhead(min(max(a.client.timeout, time.Second), responseWaitMax)))
@@ -212,7 +219,7 @@ func (a *app) withPatientClient(f func(ctx context.Context, c *kgo.Client, args 
 			return err
 		}
 		defer client.Close()
-		return a.within(ctx, func(ctx context.Context) error { return f(ctx, client, args) })
+		return f(ctx, client, args)
 	})
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -77,9 +76,9 @@ func (a *app) queueJobsCommand() *cobra.Command {
 	f.StringVar(&state, "state", "", "list only the jobs in this `state`: in_flight, retrying, dead, blocked, scheduled or ready")
 	f.IntVarP(&req.Limit, "limit", "n", 50, "list up to this `number` of jobs, at most 1000")
 	f.StringVar(&req.Page, "page", "", "continue at the `token` that the previous page has printed")
-	cmd.PreRunE = func(*cobra.Command, []string) error {
-		if req.State = queue.State(strings.ReplaceAll(state, "-", "_")); state != "" && !slices.Contains(queueapi.States, req.State) {
-			return usagef("--state %q must be one of %v", state, queueapi.States)
+	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
+		if req.State, err = parseState(state); err != nil {
+			return err
 		} else if req.Limit < 1 || req.Limit > queueapi.LimitMax {
 			return usagef("--limit %d must be from 1 to %d", req.Limit, queueapi.LimitMax)
 		}
@@ -127,20 +126,22 @@ type changedJob struct {
 }
 
 func (a *app) queueRunCommand() *cobra.Command {
-	return a.jobAction(&cobra.Command{
-		Use:     "run QUEUE JOB...",
-		Short:   "Run delayed or retrying jobs now, or redrive single dead letters",
-		Example: "  leat queue run mailer mails:0:17",
+	cmd := a.jobAction(&cobra.Command{
+		Use:     "run QUEUE [JOB...]",
+		Short:   "Run delayed or retrying jobs now, or redrive chosen dead letters",
+		Example: "  leat queue run mailer mails:0:17\n  leat queue run mailer --state retrying\n  leat queue run mailer --state dead --key ada",
 	}, &queueapi.Request{Op: queueapi.RunJob}, "made ready", "redrove")
+	return a.withSelection(cmd, queueapi.RunJobs, "made ready", "redrove")
 }
 
 func (a *app) queueCancelCommand() *cobra.Command {
-	return a.jobAction(&cobra.Command{
-		Use:     "cancel QUEUE JOB...",
+	cmd := a.jobAction(&cobra.Command{
+		Use:     "cancel QUEUE [JOB...]",
 		Aliases: []string{"discard"},
-		Short:   "Cancel jobs, even running ones, or discard single dead letters",
-		Example: "  leat queue cancel mailer mails:0:17",
+		Short:   "Cancel jobs, even running ones, or discard dead letters",
+		Example: "  leat queue cancel mailer mails:0:17\n  leat queue cancel mailer --state scheduled --key ada\n  leat queue discard mailer --all",
 	}, &queueapi.Request{Op: queueapi.CancelJob}, "canceled", "discarded")
+	return a.withSelection(cmd, queueapi.CancelJobs, "canceled", "discarded")
 }
 
 func (a *app) queueRescheduleCommand() *cobra.Command {

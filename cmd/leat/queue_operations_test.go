@@ -43,6 +43,21 @@ func TestQueueJobs(t *testing.T) {
 	require.Contains(t, fail(exitUsage, "queue", "jobs", "mailer", "--state", "late"), "retrying")
 }
 
+func TestQueueSelections(t *testing.T) {
+	t.Parallel()
+	g := withQueue(t)
+	_, fail := leatOn(t, g.addr)
+	for _, args := range []string{"cancel mailer", "cancel mailer --state=", "cancel mailer --all --key k", "cancel mailer mails:0:1 --all", "run mailer --state late", "discard mailer --state ready"} {
+		fail(exitUsage, strings.Fields("queue "+args)...)
+	}
+	require.Contains(t, fail(exitFailed, "queue", "cancel", "missing", "--all"), "leat queue list")
+	require.Equal(t, "canceled 0 jobs\n", g.output(t, "queue cancel mailer --key="))
+	require.Equal(t, "made ready 2 jobs (2 scheduled)\n", g.output(t, "queue run mailer --state scheduled"))
+	require.Equal(t, "discarded 1 job (1 dead)\n", g.output(t, "queue discard mailer --all"))
+	require.JSONEq(t, `{"changed": 9, "by_state": {"in_flight": 3, "retrying": 0, "dead": 0, "blocked": 0, "scheduled": 0, "ready": 6}, "skipped": 0, "exact": true, "complete": true}`,
+		g.output(t, "queue cancel mailer --all --json"))
+}
+
 func TestQueueAdministration(t *testing.T) {
 	t.Parallel()
 	log := newLog(t)
