@@ -113,6 +113,8 @@ func postedForm(page string, r *http.Request) (name string, query url.Values) {
 		return action, url.Values{"name": f["name"]}
 	case page == "jobs" && action == "reschedule":
 		return action, url.Values{"name": f["name"], "state": f["state"]}
+	case page == "jobs" && selectionActions[action].op != "":
+		return "select", url.Values{"name": f["name"], "state": f["state"]}
 	case page == "users":
 		return action, url.Values{"set": exact["name"]}
 	case page == "rights" && action != "delete":

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -24,6 +25,7 @@ type jobsData struct {
 	Jobs       []jobRow
 	Rows       []row // those of Jobs
 	Page, Next string
+	Selection  *selectionResult
 }
 
 // jobRow is a job with its decoded key and value.
@@ -49,20 +51,27 @@ var jobActions = map[string]struct {
 func stateLabel(s queue.State) string { return strings.ReplaceAll(string(s), "_", " ") }
 
 func (c *Console) jobs(w http.ResponseWriter, r *http.Request) error {
-	if r.Method == http.MethodPost {
-		return c.changeJob(w, r)
+	if r.Method != http.MethodPost {
+		return c.showJobs(w, r, r.URL.Query(), nil)
+	} else if _, ok := selectionActions[r.PostForm.Get("action")]; ok {
+		return c.changeSelection(w, r)
 	}
+	return c.changeJob(w, r)
+}
+
+func (c *Console) showJobs(w http.ResponseWriter, r *http.Request, q url.Values, selection *selectionResult) error {
 	ctx, cancel := requestContext(r)
 	defer cancel()
 	client, err := c.connect()
 	if err != nil {
 		return err
 	}
-	q := r.URL.Query()
-	d := jobsData{Queue: q.Get("name"), State: queue.State(q.Get("state")), States: queueapi.States, Page: q.Get("page")}
+	d := jobsData{Queue: q.Get("name"), State: queue.State(q.Get("state")), States: queueapi.States, Page: q.Get("page"), Selection: selection}
 	listed, err := admin.Jobs(ctx, client, queueapi.Request{Group: d.Queue, State: d.State, Page: d.Page, Limit: rowsMax})
 	p := page{Title: "Jobs of " + d.Queue, Section: "queues", Data: &d, Done: jobChanged(q.Get("did"), q.Get("job"), q.Get("was"))}
 	switch {
+	case err != nil && selection != nil: // the totals must not be lost
+		p.Gaps = []string{"Some jobs are missing: " + err.Error()}
 	case isDenied(err):
 		return &pageError{status: http.StatusForbidden, text: "Listing the jobs is not authorized.",
 			todo: "It needs describe on the group, and read on the queue's topics. Dead letters, which a list of all states includes, also need read on their topic.", err: err}

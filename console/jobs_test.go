@@ -44,6 +44,31 @@ func TestJobActions(t *testing.T) {
 	}
 }
 
+func TestJobSelection(t *testing.T) {
+	log := leattest.New(t)
+	failJobs(t, log, "mailer", "mails", "full", "unknown")
+	v := visit(t, "/", newConsole(t, log, console.WithSharedTemplates()))
+	const page = "jobs?name=mailer"
+	require.Contains(t, v.see(page+"&state=dead"), `<option value="dead" selected>`)
+	for _, c := range []struct {
+		action, state, key, confirm string
+		status                      int
+		want                        string
+	}{
+		{"cancel", "", "", "mail", http.StatusBadRequest, "does not match"},
+		{"run", "ready", "", "mailer", http.StatusBadRequest, "must be empty or one of"},
+		{"cancel", "", "nobody", "mailer", http.StatusOK, "Canceled 0 jobs."},
+		{"run", "dead", "", "mailer", http.StatusOK, "Redrove 2 jobs (2 dead)."},
+		{"cancel", "", "", "mailer", http.StatusOK, "Canceled 3 jobs (3 ready). There are no jobs."},
+	} {
+		status, body := v.send(page, "name", "mailer", "action", c.action+"-selected", "selected", c.state, "key", c.key, "confirm", c.confirm)
+		require.Contains(t, words(body), c.want)
+		require.Equal(t, c.status, status)
+	}
+	_, body := v.send(page, "name", "mailer", "action", "cancel-selected", "confirm", "mailer", "totals", `{"changed": {"ready": 7}}`, "failed", "no leader")
+	require.Regexp(t, `Canceled 7 jobs .* may be left.* no leader`, words(body), "a continuation keeps the totals and the error")
+}
+
 func TestQueueAdministration(t *testing.T) {
 	log := leattest.New(t)
 	failJobs(t, log, "mailer", "mails")

@@ -1,0 +1,77 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/wire/queueapi"
+)
+
+// selectionTime is how long one submission works on a selection, before it shows its progress.
+const selectionTime = 10 * time.Second
+
+// selectionActions maps the buttons of a selection to their operation, and to its verb for jobs and for dead letters.
+var selectionActions = map[string]struct {
+	op         queueapi.Op
+	done, dead string
+}{
+	"run-selected":    {queueapi.RunJobs, "Made ready", "Redrove"},
+	"cancel-selected": {queueapi.CancelJobs, "Canceled", "Discarded"},
+}
+
+// selectionResult is what the jobs page shows after a submission.
+type selectionResult struct {
+	Done, Failed string
+	// Resume has the fields of the form that continues, or is nil.
+	Resume url.Values
+}
+
+// changeSelection responds with the jobs page itself, because totals in an address could be made up.
+func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error {
+	f := r.PostForm
+	action := selectionActions[f.Get("action")]
+	req := queueapi.Request{Op: action.op, Group: f.Get("name"), State: queue.State(f.Get("selected")), Page: f.Get("from")}
+	if key := f.Get("key"); key != "" {
+		req.Key = []byte(key)
+	}
+	if req.All = req.State == "" && req.Key == nil; f.Get("confirm") != req.Group {
+		return invalid("confirm", "Nothing was changed: the confirmation does not match %s.", req.Group)
+	}
+	var totals queueapi.Totals
+	if f.Has("totals") && json.Unmarshal([]byte(f.Get("totals")), &totals) != nil {
+		return badRequest("The form has no valid totals.")
+	}
+	client, err := c.connect()
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	now, err := admin.ChangeJobs(r.Context(), client, &req, func(ctx context.Context) (context.Context, context.CancelFunc) {
+		return requestContext(r.WithContext(ctx))
+	}, func(queueapi.Totals) bool { return time.Since(began) < selectionTime })
+	c.invalidate()
+	if totals.Add(now); err != nil && totals.Examined == 0 && !totals.Uncertain && req.Page == "" {
+		return queueChangeError("Changing the jobs", err)
+	}
+	if req.State == queue.Dead {
+		action.done = action.dead
+	}
+	result := &selectionResult{Done: action.done + " " + totals.String() + ".", Failed: f.Get("failed")}
+	if err != nil {
+		result.Failed = err.Error()
+	}
+	if req.Page != "" {
+		b, _ := json.Marshal(totals) // this type cannot fail
+		result.Done = action.done + " " + totals.String() + " so far."
+		result.Resume = url.Values{"from": {req.Page}, "totals": {string(b)}, "failed": {result.Failed}}
+		for _, field := range []string{"action", "name", "selected", "key", "confirm"} {
+			result.Resume.Set(field, f.Get(field))
+		}
+	}
+	return c.showJobs(w, r, url.Values{"name": {req.Group}, "state": {string(req.State)}}, result)
+}
