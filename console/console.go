@@ -81,6 +81,8 @@ type Console struct {
 	pages    *pages
 	formats  formats
 	servers  *shutdowns
+	// selectionTime replaces the constant, unless it is 0.
+	selectionTime time.Duration
 
 	// With Login, the root Console only routes requests: logins holds one Console per session, and
 	// user is set in those.

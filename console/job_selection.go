@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -28,7 +29,7 @@ var selectionActions = map[string]struct {
 type selectionResult struct {
 	Done, Failed string
 	// Resume has the fields of the form that continues, or is nil.
-	Resume url.Values
+	Resume map[string]typed
 }
 
 // changeSelection responds with the jobs page itself, because totals in an address could be made up.
@@ -53,7 +54,7 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 	began := time.Now()
 	now, err := admin.ChangeJobs(r.Context(), client, &req, func(ctx context.Context) (context.Context, context.CancelFunc) {
 		return requestContext(r.WithContext(ctx))
-	}, func(queueapi.Totals) bool { return time.Since(began) < selectionTime })
+	}, func(queueapi.Totals) bool { return time.Since(began) < cmp.Or(c.selectionTime, selectionTime) })
 	c.invalidate()
 	if totals.Add(now); err != nil && totals.Examined == 0 && !totals.Uncertain && req.Page == "" {
 		return queueChangeError("Changing the jobs", err)
@@ -68,9 +69,9 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 	if req.Page != "" {
 		b, _ := json.Marshal(totals) // this type cannot fail
 		result.Done = action.done + " " + totals.String() + " so far."
-		result.Resume = url.Values{"from": {req.Page}, "totals": {string(b)}, "failed": {result.Failed}}
+		result.Resume = map[string]typed{"from": typed(req.Page), "totals": typed(b), "failed": typed(result.Failed)}
 		for _, field := range []string{"action", "name", "selected", "key", "confirm"} {
-			result.Resume.Set(field, f.Get(field))
+			result.Resume[field] = typed(f.Get(field))
 		}
 	}
 	return c.showJobs(w, r, url.Values{"name": {req.Group}, "state": {string(req.State)}}, result)

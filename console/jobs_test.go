@@ -2,7 +2,9 @@ package console_test
 
 import (
 	"net/http"
+	"regexp"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -67,6 +69,18 @@ func TestJobSelection(t *testing.T) {
 	}
 	_, body := v.send(page, "name", "mailer", "action", "cancel-selected", "confirm", "mailer", "totals", `{"changed": {"ready": 7}}`, "failed", "no leader")
 	require.Regexp(t, `Canceled 7 jobs .* may be left.* no leader`, words(body), "a continuation keeps the totals and the error")
+}
+
+func TestJobSelectionContinues(t *testing.T) {
+	log := leattest.New(t)
+	failJobs(t, log, "mailer", "mails", "full", "unknown")
+	v := visit(t, "/", newConsole(t, log, console.WithSharedTemplates(), console.WithSelectionTime(time.Nanosecond)))
+	_, body := v.send("jobs?name=mailer", "name", "mailer", "action", "cancel-selected", "confirm", "mailer")
+	require.Contains(t, words(body), "Canceled 1 job (1 ready) so far. Continue with the rest")
+	resp, err := v.client.PostForm(v.base+"jobs?name=mailer", inputOf(regexp.MustCompile(`(?s)id="resume">.*?</form>`).FindString(body)))
+	require.NoError(t, err)
+	_, body, _ = v.read(resp)
+	require.Contains(t, words(body), "Canceled 3 jobs (2 dead, 1 ready). There are no jobs.")
 }
 
 func TestQueueAdministration(t *testing.T) {
