@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -13,6 +14,9 @@ import (
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/replication"
 )
+
+// erasePollTimeout is how long a silent node delays a poll, which must end within its client's timeout.
+const erasePollTimeout = time.Second
 
 // CatchUp implements engine.Maintenance.
 func (cl *Cleaner) CatchUp(ctx context.Context, partitions []base.PartitionID, report step.Reporter) error {
@@ -42,6 +46,8 @@ func (cl *Cleaner) PollErasure(ctx context.Context, id string) ([]eraseapi.Statu
 }
 
 func (cl *Cleaner) pollNode(ctx context.Context, addr, id string) eraseapi.Status {
+	ctx, cancel := context.WithTimeout(ctx, erasePollTimeout+2*cl.core.Vitals.RoundTrip())
+	defer cancel()
 	s, err := rpc.Ask[eraseapi.Status](ctx, cl.core.Transport, addr, rpc.KindErase, id)
 	if remote, ok := errors.AsType[*replication.RemoteError](err); ok && remote.Code != rpc.CodeRetry {
 		return eraseapi.Status{State: eraseapi.Failed, Reason: fmt.Sprintf("node cannot erase; it may need an upgrade: %v", err)}
