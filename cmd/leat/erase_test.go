@@ -27,7 +27,7 @@ func TestEraseListsTombstones(t *testing.T) {
 func TestEraseNeedsAlterOnTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := newLog(t)
-		got := inMemory(t, log, leat.WithKafkaInsecure(), leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true}))("erase")
+		got := inMemory(t, log, leat.WithKafkaInsecure(), leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, Admin: leat.KafkaUser{Name: "root", Password: "a long password"}}))("erase")
 		require.Equal(t, exitFailed, got.status)
 		require.Contains(t, got.stderr, "CLUSTER_AUTHORIZATION_FAILED")
 		require.Zero(t, log.Metrics().Storage.Erasures)

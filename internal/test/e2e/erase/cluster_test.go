@@ -27,7 +27,7 @@ func withCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
 		c := &cluster{t: t}
 		c.Cluster = leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
 			cfg.Logger, cfg.Machine.ApartBytes = slog.New(slog.DiscardHandler), apartBytes
-			cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 2}
+			cfg.Cluster, cfg.CompactionInterval = &leat.ClusterConfig{ShardsPerFactor: 2}, 0
 			c.disks.Store(node, cfg.Machine.FS)
 		}))
 		c.SlowAll(leattest.Link{Latency: 500 * time.Microsecond})
