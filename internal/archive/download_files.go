@@ -103,7 +103,11 @@ func (d *download) file(ctx context.Context, f file) error {
 		err = w.copy(ctx, io.NewSectionReader(local, 0, info.Size()), nil)
 	}
 	if err == nil {
-		if err = objectError(f.name(), w.finish(ctx, local)); isUnreadable(err) && ctx.Err() == nil {
+		name := f.name()
+		if len(f.Parts) > 0 {
+			name = filesPrefix + "*/" + withoutSum(f.suffix()) + "*"
+		}
+		if err = objectError(name, w.finish(ctx, local)); isUnreadable(err) && ctx.Err() == nil {
 			d.mu.Lock()
 			d.lostFiles[f.name()] = err
 			d.mu.Unlock()

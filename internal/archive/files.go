@@ -54,6 +54,7 @@ type upload struct {
 
 	exists   map[string]bool   // the names of the bucket's files
 	left     map[string]uint64 // the epochs of those that interrupted snapshots may have left, by file.suffix
+	parted   map[string]int64  // the smallest size of the parts among those, by withoutSum
 	slots    *semaphore.Weighted
 	reported sync.Once // see damaged
 }
@@ -69,10 +70,14 @@ func (u *upload) run(ctx context.Context) ([]file, error) {
 		return nil, err
 	}
 	u.exists, u.left, u.slots = make(map[string]bool, len(names)), make(map[string]uint64), semaphore.NewWeighted(uploadsAtOnce)
+	u.parted = make(map[string]int64)
 	for _, name := range names {
 		u.exists[name] = true
 		if epoch, suffix, ok := parseFileName(name); ok && epoch >= u.since {
 			u.left[suffix] = epoch
+			if size, key := leftPartSize(suffix), withoutSum(suffix); size > 0 {
+				u.parted[key] = min(size, cmp.Or(u.parted[key], size))
+			}
 		}
 	}
 	known, err := u.baseFiles(ctx)
@@ -233,8 +238,8 @@ func (u *upload) store(ctx, running context.Context, f *file, epoch uint64) (err
 		return err
 	}
 	_, isLeft := u.left[f.suffix()]
-	for err = errTooLarge; errors.Is(err, errTooLarge); {
-		size := u.w.parts.Load()
+	size := cmp.Or(u.parted[withoutSum(f.suffix())], u.w.parts.Load()) // an interrupted upload continues with its size
+	for err = errTooLarge; errors.Is(err, errTooLarge); size = u.w.parts.Load() {
 		if f.Parts = nil; size == 0 || size >= f.Size || isLeft {
 			err, isLeft = u.storeObject(ctx, f, local, epoch, release), false
 		} else {

@@ -1,8 +1,10 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math/bits"
 	"sync/atomic"
@@ -15,8 +17,9 @@ import (
 // in parts, each an object of its own.
 
 const (
-	// An upload counts as too large for its link once breaksMax attempts have failed after sending for breakMin.
-	breaksMax, breakMin = 2, 20 * time.Second
+	// An object counts as too large for its link if an attempt breaks after sending for sendTimeMin. Socket buffers can take
+	// a whole object at once, so an attempt that fails after bufferedTimeMin counts too.
+	sendTimeMin, bufferedTimeMin = time.Second, 20 * time.Second
 	// partShare divides the bytes that such an attempt has sent, some of which were only buffered.
 	partShare = 8
 	// Parts that take less than partTimeMin grow by partShare. From partBytesMax on, files are whole again.
@@ -30,22 +33,18 @@ type partSize struct{ atomic.Int64 }
 
 // create is Bucket.Create with retries. It returns errTooLarge after it has lowered the size.
 func (p *partSize) create(ctx context.Context, b bucket.Bucket, name string, r io.ReaderAt, size int64) error {
-	breaks := 0
+	var broken error
 	err := bucket.Retry(ctx, func() error {
-		body, began := &sentReader{ReaderAt: r}, time.Now()
+		body := &sentReader{ReaderAt: r, began: time.Now()}
 		err := b.Create(ctx, name, body, size)
-		if sent := body.end.Load(); err != nil && !bucket.IsPermanent(err) && ctx.Err() == nil && sent > 0 && time.Since(began) >= breakMin && size > thinObjectBytes {
-			if breaks++; breaks == breaksMax {
-				p.Store(max(thinObjectBytes, int64(1)<<bits.Len64(uint64(sent))/2/partShare)) // a power of two, so that a later run can reuse parts
-				return nil
-			}
+		if err == nil || bucket.IsPermanent(err) || ctx.Err() != nil || size <= thinObjectBytes || !body.broke(size) {
+			return err
 		}
-		return err
+		broken = errTooLarge
+		p.Store(max(thinObjectBytes, int64(1)<<bits.Len64(uint64(body.end.Load()))/2/partShare))
+		return nil
 	})
-	if breaks == breaksMax {
-		return errTooLarge
-	}
-	return err
+	return cmp.Or(broken, err)
 }
 
 // observe takes the mean time in which parts of a size were uploaded.
@@ -59,16 +58,31 @@ func (p *partSize) observe(size int64, took time.Duration) {
 	}
 }
 
-// sentReader records how far it has been read.
+// sentReader records how far an attempt has read it.
 type sentReader struct {
 	io.ReaderAt
-	end atomic.Int64
+	began time.Time
+	end   atomic.Int64
+	slow  atomic.Bool // it was still being read after sendTimeMin
 }
 
 func (s *sentReader) ReadAt(b []byte, at int64) (int, error) {
 	n, err := s.ReaderAt.ReadAt(b, at)
 	s.end.Store(at + int64(n))
+	s.slow.Store(time.Since(s.began) >= sendTimeMin)
 	return n, err
+}
+
+// broke reports whether a failed attempt was in transit, and not rejected or unable to connect.
+func (s *sentReader) broke(size int64) bool {
+	end := s.end.Load()
+	return s.slow.Load() && end < size || end > 0 && time.Since(s.began) >= bufferedTimeMin
+}
+
+// leftPartSize returns the size of the parts that an object is the first of, given its file.suffix, or 0.
+func leftPartSize(suffix string) (size int64) {
+	_, _ = fmt.Sscanf(suffix[len(withoutSum(suffix)):], "0_%d_", &size) // any other suffix leaves 0
+	return size
 }
 
 // objects returns the parts of a file, or else the file.
