@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/wal"
 
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/vlog"
@@ -49,9 +48,6 @@ func Verify(o Options) (_ Verified, err error) {
 	v := &verifier{Options: o, markers: make(map[fileID]string)}
 	for _, name := range o.Names {
 		id, value := parseName(name)
-		if id.kind == kindWAL && (name != id.String() || v.isText(name)) {
-			return Verified{}, fmt.Errorf("%s is not a write-ahead log, but is named like one and would be deleted; move it out of the directory: %w", name, fs.ErrExist)
-		}
 		if v.files[id.kind] = append(v.files[id.kind], id.number); value != "" {
 			v.markers[id] = value
 		}
@@ -62,9 +58,9 @@ func Verify(o Options) (_ Verified, err error) {
 	if v.synced, err = readSynced(o.FS, o.Dir); err != nil {
 		return Verified{}, err
 	}
-	checks := []func() error{v.checkFormat, v.checkManifest, v.checkWALs, v.checkDatabase}
+	checks := []func() error{v.checkFormat, v.checkManifest, v.checkForeign, v.checkWALs, v.checkDatabase}
 	if v.manifest, _ = parseName(v.markers[v.newest(kindManifestMarker)]); v.manifest.kind != kindManifest {
-		checks = []func() error{v.checkFormat, v.checkNew}
+		checks = []func() error{v.checkFormat, v.checkForeign, v.checkNew}
 	}
 	for _, check := range checks {
 		if err := check(); err != nil {
@@ -74,17 +70,24 @@ func Verify(o Options) (_ Verified, err error) {
 	return Verified{extent{v.manifest.number, v.bytes}}, nil
 }
 
-// isText reports whether a file begins with text, like a program's own log. A WAL begins with a binary header, or with zeros.
-func (v *verifier) isText(name string) bool {
-	f, err := v.FS.Open(v.FS.PathJoin(v.Dir, name))
-	if err != nil {
-		return false // checkWALs reports it, if the file is needed
+// walNumberGap is how far the number of a WAL without records can be above the MANIFEST's next.
+const walNumberGap = 100_000
+
+// checkForeign rejects a file of the program, such as 20261231.log, that Pebble would take for a WAL and delete.
+func (v *verifier) checkForeign() error {
+	for _, name := range v.Names {
+		_, _, foreign := wal.ParseLogFilename(name) // also NUMBER-INDEX.log, which the store never creates
+		if id, _ := parseName(name); id.kind == kindWAL && name == id.String() {
+			if foreign = id.number > v.nextFile+walNumberGap; foreign {
+				s, _ := v.scan(id, 0, nil) // checkWALs reports the error of one that has records
+				foreign = s.bytes == 0
+			}
+		}
+		if foreign {
+			return fmt.Errorf("%s is not a write-ahead log, but is named like one and would be deleted; move it out of the directory: %w", name, fs.ErrExist)
+		}
 	}
-	defer f.Close()
-	const headerBytes = 11
-	start := make([]byte, 64)
-	n, _ := io.ReadFull(f, start) // likewise
-	return n > headerBytes && !slices.ContainsFunc(start[:n], func(b byte) bool { return b < ' ' && !strings.ContainsRune("\t\n\r\x1b", rune(b)) })
+	return nil
 }
 
 // newest returns the file of a kind with the highest number. The number is 0 if there is none.

@@ -12,8 +12,7 @@ import (
 )
 
 func TestProgramsDatedLogIsNotTakenForAWAL(t *testing.T) {
-	const line = "a line of the program's own\n"
-	for _, name := range []string{"20261231.log", "2026.log"} {
+	for name, line := range map[string]string{"20261231.log": "a line of the program's own\n", "20261230.log": "", "2026.log": "x", "20261231-143000.log": "x"} {
 		cfg := leat.Config{Dir: t.TempDir()}
 		l, path := fixture.Open(t, cfg), filepath.Join(cfg.Dir, name)
 		require.NoError(t, os.WriteFile(path, []byte(line), 0o600))
