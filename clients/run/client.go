@@ -53,7 +53,8 @@ type client struct {
 	failover      bool                   // whether it runs the failover scenario
 	groups        []string               // scenarios that consume the failover records
 	copies        []string               // transactional scenarios
-	mirrors       []string               // scenarios of mirrorStages, which the driver runs itself
+	stages        []stage                // scenarios that the driver runs itself, after all others
+	trials        []string               // the selected scenarios of stages
 	byTarget      map[string][]string    // additional scenarios by target
 	prepare       func(*workspace) error // installs and builds the client; may be nil
 	command       func(*workspace) []string
@@ -88,7 +89,8 @@ func clients() []*client {
 		{name: "platformatic", prepare: npmPackages, command: javascript("platformatic.mjs"), groups: failoverGroupScenarios, copies: []string{transactions}},
 	}
 	all = append(all, &client{name: "leat", prepare: consoleTools, command: script("leat", "run.sh"), scenarios: commandTests, isLeat: true})
-	all = append(all, &client{name: "leat-mirror", prepare: mirrorPrograms, scenarios: []string{}, mirrors: mirrorScenarios(), isLeat: true})
+	all = append(all, &client{name: "leat-mirror", prepare: mirrorPrograms, scenarios: []string{}, stages: mirrorStages, isLeat: true})
+	all = append(all, &client{name: "kafka-connect", prepare: connectPrograms, scenarios: []string{}, stages: []stage{{"debezium": debezium}}})
 	small := "5000"
 	kcatTopics := []topic{
 		{scenario: "group-classic", partitions: 4},
@@ -96,6 +98,7 @@ func clients() []*client {
 	}
 	all = append(all, &client{name: "kcat", prepare: kcat, command: script("kcat", "run.sh"), topics: kcatTopics, customRecords: true})
 	for _, c := range all {
+		c.trials = scenariosOf(c.stages)
 		if c.scenarios == nil {
 			c.scenarios, c.logins, c.failover = slices.Concat(baseScenarios, c.extra), loginScenarios, true
 			c.topics = append(c.topics, topic{scenario: failover, partitions: failoverPartitions})
@@ -117,10 +120,10 @@ func (c *client) on(target string) *client {
 	c = &other
 	switch target {
 	case logins:
-		c.scenarios, c.topics, c.failover, c.copies = c.logins, nil, false, nil
+		c.scenarios, c.topics, c.failover, c.copies, c.trials = c.logins, nil, false, nil, nil
 	}
 	c.scenarios = slices.Concat(c.scenarios, c.byTarget[target])
-	if c.isLeat != (target == kafka) || len(c.scenarios) == 0 && len(c.copies) == 0 && len(c.mirrors) == 0 && !c.failover {
+	if c.isLeat != (target == kafka) || len(c.scenarios) == 0 && len(c.copies) == 0 && len(c.trials) == 0 && !c.failover {
 		return nil
 	}
 	return c
@@ -134,7 +137,7 @@ func (c *client) only(wanted []string) {
 	filter := func(all []string) []string {
 		return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return !slices.Contains(wanted, s) })
 	}
-	c.scenarios, c.logins, c.copies, c.mirrors = filter(c.scenarios), filter(c.logins), filter(c.copies), filter(c.mirrors)
+	c.scenarios, c.logins, c.copies, c.trials = filter(c.scenarios), filter(c.logins), filter(c.copies), filter(c.trials)
 	for target, all := range c.byTarget {
 		c.byTarget[target] = filter(all)
 	}

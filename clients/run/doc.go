@@ -1,7 +1,7 @@
 // Command run tests Kafka clients in many languages against leat. It builds and starts a node, runs
 // each client's program through the scenarios, verifies the stored records, and prints a table. It
 // exits with status 1 if any scenario failed or was not reported. It also runs the leat CLI, the mirror
-// and the migration procedures against Apache Kafka.
+// and the migration procedures against Apache Kafka, and Kafka Connect against leat.
 //
 //	go run . -only sarama,kafka-clients -scenarios gzip,admin -v
 //

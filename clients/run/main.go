@@ -146,7 +146,7 @@ func runTarget(ctx context.Context, w *workspace, o options, selected []*client,
 		return nil, err
 	}
 	for _, c := range selected {
-		results = append(results, runMirrors(ctx, w, c, t)...)
+		results = append(results, runTrials(ctx, w, c, t)...)
 	}
 	for i := range results {
 		results[i].target = t.name
@@ -159,7 +159,7 @@ func selectClients(o options) ([]*client, error) {
 	var selected []*client
 	known := map[string]bool{failover: true}
 	for _, c := range clients() {
-		for _, of := range append(slices.Collect(maps.Values(c.byTarget)), c.scenarios, c.logins, c.copies, c.mirrors) {
+		for _, of := range append(slices.Collect(maps.Values(c.byTarget)), c.scenarios, c.logins, c.copies, c.trials) {
 			for _, s := range of {
 				known[s] = true
 			}

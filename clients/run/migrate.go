@@ -19,7 +19,7 @@ const rest = math.MaxInt32
 // with a mirror.
 func migrateByBackup(t *trial) string {
 	const topic, group = "orders", "billing"
-	old, dir := t.kafka.bootstrap(), filepath.Join(t.dir, "data")
+	old, dir := t.target.bootstrap(), filepath.Join(t.dir, "data")
 	w := t.newSequences(old, topic, topic, 3, kgo.TransactionalID(topic))
 	w.write(1000)
 	stopWriting := t.repeat(20*time.Millisecond, func() { w.write(10) })
@@ -58,7 +58,7 @@ func migrateByBackup(t *trial) string {
 // The group returns to Kafka before it has read all migrated records.
 func migrateByMirror(t *trial) string {
 	const name, topic, group = "migration", "payments", "accounting"
-	old, leat := t.kafka.bootstrap(), t.serve("data").addr
+	old, leat := t.target.bootstrap(), t.serve("data").addr
 	w := t.newSequences(old, topic, topic, 3, kgo.TransactionalID(topic))
 	t.leat("topic", "alter", topic, "--config", "retention.ms=-1", "--brokers", old)
 	for range 5 {

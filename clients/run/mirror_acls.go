@@ -48,7 +48,7 @@ func mirrorACLs(t *trial) string {
 	for _, user := range []string{sourceUser, targetUser} {
 		t.must(os.WriteFile(filepath.Join(t.dir, user), []byte(user), 0o600))
 	}
-	broker := t.kafka.bootstrap()
+	broker := t.target.bootstrap()
 	var steps []func()
 	for mode, acls := range map[string][]mirrorACL{atLeastOnce: atLeastOnceACLs, exactlyOnce: exactlyOnceACLs} {
 		steps = append(steps, func() {
@@ -90,15 +90,15 @@ func (t *trial) startWithACLs(name, mode string, acls []mirrorACL) (*node, *sequ
 			ResourceType: acl.kind, ResourceName: acl.prefix + name, ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
 		})
 	}
-	resp, err := req.RequestWith(t.ctx, t.connect(t.kafka.bootstrap()))
+	resp, err := req.RequestWith(t.ctx, t.connect(t.target.bootstrap()))
 	t.must(err)
 	for _, created := range resp.Results {
 		t.must(kerr.ErrorForCode(created.ErrorCode))
 	}
 	// The broker applies metadata in order, so it has the ACLs once it accepts a record for this topic.
-	w := t.newSequences(t.kafka.bootstrap(), name, "from-"+name, 1)
+	w := t.newSequences(t.target.bootstrap(), name, "from-"+name, 1)
 	w.write(5)
-	login := t.kafka.listeners.login
+	login := t.target.listeners.login
 	return t.startMirror(name, login, login, mirrorModes[mode], "--topic", w.topic+"=to-"+name, "--delete-after", "1ms",
 		"--user", sourceUser, "--password-file", filepath.Join(t.dir, sourceUser), "--sasl-mechanism", "PLAIN",
 		"--target-user", targetUser, "--target-password-file", filepath.Join(t.dir, targetUser), "--target-sasl-mechanism", "PLAIN"), w

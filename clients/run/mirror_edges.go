@@ -29,7 +29,7 @@ func (t *trial) startEdge(name string) *edge {
 	e.writer = t.newSequences(e.server.addr, name, edgeTopic, 2)
 	e.stopWriting = t.repeat(100*time.Millisecond, func() { e.writer.write(10) })
 	for mode, flag := range mirrorModes {
-		e.mirrors = append(e.mirrors, t.startMirror(name+"-"+mode, e.server.addr, t.kafka.listeners.proxy, "--topic", edgeTopic+"=edges-"+mode, flag))
+		e.mirrors = append(e.mirrors, t.startMirror(name+"-"+mode, e.server.addr, t.target.listeners.proxy, "--topic", edgeTopic+"=edges-"+mode, flag))
 	}
 	return e
 }
@@ -60,7 +60,7 @@ func (e *edge) catchUp() {
 func (e *edge) crashInTransaction(p *proxy, at kmsg.Key, deliver bool) {
 	id := e.transactionalID()
 	p.spring(&trap{api: at, id: id, deliver: deliver, then: e.kill})
-	described, err := e.t.admin(e.t.kafka.bootstrap()).DescribeTransactions(e.t.ctx, id)
+	described, err := e.t.admin(e.t.target.bootstrap()).DescribeTransactions(e.t.ctx, id)
 	e.t.must(cmp.Or(err, described[id].Err))
 	if state := described[id].State; state != "Ongoing" {
 		e.t.failf("the transaction of %s is %s after the kill, want Ongoing", id, state)
@@ -71,7 +71,7 @@ func (e *edge) crashInTransaction(p *proxy, at kmsg.Key, deliver bool) {
 // writeLostMarkers writes the markers that the completed transactions of idle producers lack, and returns their number.
 // A restarting Kafka 4.3.1 skips those for partitions that have no leader (KAFKA-20734).
 func (t *trial) writeLostMarkers(ids ...string) (lost int) {
-	admin := t.admin(t.kafka.bootstrap())
+	admin := t.admin(t.target.bootstrap())
 	partitions := kadm.TopicsSet{"__consumer_offsets": {0: {}}, "edges-" + exactlyOnce: {0: {}, 1: {}}}
 	t.await("the markers of all ended transactions", func() bool {
 		done := true
@@ -105,7 +105,7 @@ func (t *trial) writeLostMarkers(ids ...string) (lost int) {
 // mirrorEdges copies three edges into one Kafka topic for each mode, through faults of the link, the
 // edges and the broker.
 func mirrorEdges(t *trial) string {
-	broker := t.kafka.nodes[0]
+	broker := t.target.nodes[0]
 	for mode := range mirrorModes {
 		t.createTopic(broker.addr, "edges-"+mode, 2)
 	}

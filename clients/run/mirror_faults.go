@@ -38,7 +38,7 @@ func mirrorRejected(t *trial) string {
 			r.Timestamp = time.Now().Add(-2 * time.Hour)
 		}},
 	}
-	source, target := t.serve("source").addr, t.kafka.bootstrap()
+	source, target := t.serve("source").addr, t.target.bootstrap()
 	t.inBothModes("rejected", func(name, flag string) {
 		var writers []*sequences
 		var topics []string
@@ -71,7 +71,7 @@ func mirrorRejected(t *trial) string {
 // mirrorRecreated checks that a running mirror stops when its target topic is recreated, and copies
 // everything again after a reset of its group.
 func mirrorRecreated(t *trial) string {
-	source, target := t.serve("source").addr, t.kafka.bootstrap()
+	source, target := t.serve("source").addr, t.target.bootstrap()
 	t.inBothModes("recreated", func(name, flag string) {
 		w := t.newSequences(source, name, name, 2)
 		w.write(10)
@@ -94,7 +94,7 @@ func mirrorRecreated(t *trial) string {
 // Kafka are gone, as after their expiry.
 func mirrorCheckpointsDeleted(t *trial) string {
 	const name = "expired"
-	source, target := t.serve("source").addr, t.kafka.bootstrap()
+	source, target := t.serve("source").addr, t.target.bootstrap()
 	w := t.newSequences(source, name, name, 2)
 	w.write(10)
 	t.mirrorToEnd(name, source, target, "--topic", name, "--exactly-once")

@@ -66,7 +66,7 @@ func (t *trial) startTableNodes(topic string) (nodes []tableNode) {
 		dir := filepath.Join(t.dir, fmt.Sprint("node", i+1))
 		n := tableNode{&node{id: int32(i + 1), log: dir + ".log", parseAddr: parseLeatAddr}, addrs[2*clusterNodes+i]}
 		n.args = []string{t.w.cached("bin", "tablenode"), "-node-id", fmt.Sprint(n.id), "-dir", dir, "-seeds", strings.Join(addrs[:clusterNodes], ","),
-			"-listen", addrs[clusterNodes+i], "-http", n.http, "-source", t.kafka.bootstrap(), "-topic", topic}
+			"-listen", addrs[clusterNodes+i], "-http", n.http, "-source", t.target.bootstrap(), "-topic", topic}
 		nodes, starts = append(nodes, n), append(starts, func() { t.start(n.node) })
 	}
 	t.together(starts...)
@@ -103,7 +103,7 @@ func (t *trial) awaitActive(nodes []tableNode) (active int) {
 // mirrorIntoTable copies a compacted Kafka topic into a cluster's table, and kills the active node.
 func mirrorIntoTable(t *trial) string {
 	const topic = "prices"
-	source := t.kafka.bootstrap()
+	source := t.target.bootstrap()
 	t.createTopic(source, topic, 3, "cleanup.policy=compact", "segment.ms=2000", "min.cleanable.dirty.ratio=0.01")
 	writer := t.newRowWriter(source, topic)
 	stopWriting := t.repeat(100*time.Millisecond, writer.write)
@@ -138,7 +138,7 @@ func mirrorIntoTable(t *trial) string {
 // mirrorFromTable copies a table to Kafka, which rejects leat's own configs.
 func mirrorFromTable(t *trial) string {
 	const topic = "stock"
-	source, target := t.serve("source").addr, t.kafka.bootstrap()
+	source, target := t.serve("source").addr, t.target.bootstrap()
 	t.createTopic(source, topic, 3, "cleanup.policy=compact", "leat.table=true", "leat.row.ttl.ms=86400000", "delete.retention.ms=999999999")
 	writer := t.newRowWriter(source, topic)
 	for range 10 {

@@ -40,7 +40,7 @@ type trap struct {
 
 // startProxy serves the address that Kafka advertises on its proxied listener, until the trial ends.
 func (t *trial) startProxy() *proxy {
-	ln, err := net.Listen("tcp", t.kafka.listeners.proxy)
+	ln, err := net.Listen("tcp", t.target.listeners.proxy)
 	t.must(err)
 	p := &proxy{t: t}
 	t.background.Go(func() {
@@ -76,7 +76,7 @@ func (p *proxy) loseCommit(id string, then func()) {
 // forward serves a connection. A network error closes it, which is one more fault for the client.
 func (p *proxy) forward(client net.Conn) {
 	defer client.Close()
-	broker, err := net.Dial("tcp", p.t.kafka.listeners.proxied)
+	broker, err := net.Dial("tcp", p.t.target.listeners.proxied)
 	if err != nil {
 		return
 	}

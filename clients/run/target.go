@@ -53,7 +53,11 @@ func newNode(w *workspace, id int, dir string, flags ...string) *node {
 }
 
 func newStandalone(w *workspace, dir string) (*target, error) {
-	n := newNode(w, 1, filepath.Join(dir, "standalone"), "--listen", "127.0.0.1:0")
+	addrs, err := freeAddrs(1) // the node keeps its address across restarts
+	if err != nil {
+		return nil, err
+	}
+	n := newNode(w, 1, filepath.Join(dir, "standalone"), "--listen", addrs[0])
 	return &target{name: "standalone", nodes: []*node{n}}, nil
 }
 

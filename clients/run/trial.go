@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -23,7 +25,7 @@ type trial struct {
 	ctx    context.Context // ends with the first failure
 	cancel context.CancelFunc
 	w      *workspace
-	kafka  *target
+	target *target
 	dir    string // temporary
 
 	background sync.WaitGroup
@@ -33,10 +35,45 @@ type trial struct {
 	cleanups []func() error
 }
 
+// stage holds scenarios that run concurrently, by name. Each returns a note for the table.
+type stage map[string]func(*trial) string
+
+func scenariosOf(stages []stage) (names []string) {
+	for _, stage := range stages {
+		names = append(names, slices.Sorted(maps.Keys(stage))...)
+	}
+	return names
+}
+
+// runTrials runs the selected scenarios of a client's stages.
+func runTrials(ctx context.Context, w *workspace, c *client, t *target) (results []result) {
+	if len(c.trials) == 0 {
+		return nil
+	}
+	began := time.Now()
+	for _, stage := range c.stages {
+		names := slices.DeleteFunc(slices.Clone(c.trials), func(name string) bool { return stage[name] == nil })
+		of := make([]result, len(names))
+		inParallel(len(names), len(names), func(i int) {
+			began := time.Now()
+			note, err := runTrial(ctx, w, t, stage[names[i]])
+			of[i] = result{client: c.name, scenario: names[i], outcome: passed, took: time.Since(began).Round(time.Millisecond), note: note}
+			if err != nil {
+				fmt.Fprintf(w.out, "[%s] %s: %v\n", c.name, names[i], err)
+				of[i].outcome = failed
+				of[i].note, _, _ = strings.Cut(err.Error(), "\n")
+			}
+		})
+		results = append(results, of...)
+	}
+	fmt.Fprintf(w.out, "== %s: %.1f s\n", c.name, time.Since(began).Seconds())
+	return results
+}
+
 // runTrial runs a scenario, waits for its goroutines, and calls its cleanups. After a failure, the
 // error has the ends of the logs in the trial's directory.
-func runTrial(ctx context.Context, w *workspace, kafka *target, scenario func(*trial) string) (note string, err error) {
-	t := &trial{w: w, kafka: kafka}
+func runTrial(ctx context.Context, w *workspace, target *target, scenario func(*trial) string) (note string, err error) {
+	t := &trial{w: w, target: target}
 	t.ctx, t.cancel = context.WithTimeout(ctx, trialTimeout)
 	defer t.cancel()
 	if t.dir, err = os.MkdirTemp("", "leat-trial-"); err != nil {
