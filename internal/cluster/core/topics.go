@@ -127,7 +127,7 @@ func (c *Core) drop(t *Topic) {
 	t.deleted.Store(true)
 	var terms []uint64
 	for _, p := range t.Partitions() {
-		terms = append(terms, c.Leaders.Get(p.Shard).Term)
+		terms = append(terms, c.Leaders.Get(p.Shard).Term+1)
 	}
 	c.Floors.Deleted(t.Name, terms)
 	c.table.mu.Lock()
@@ -182,7 +182,7 @@ func (t *Topic) Shards() []base.ShardID {
 // ReadyTimeout bounds how long topic creation waits for leaders.
 const ReadyTimeout = 5 * time.Second
 
-// awaitReady waits until each partition of a new topic has a leader and, if assigned to this node,
+// awaitReady waits until each partition of a new topic has a leader in an unused epoch and, if assigned to this node,
 // exists locally. It is best effort: earlier requests wait or retry.
 func (c *Core) awaitReady(ctx context.Context, t *Topic) {
 	ctx, cancel := context.WithTimeout(ctx, ReadyTimeout)
@@ -210,6 +210,9 @@ func (c *Core) ready(t *Topic) bool {
 			return false
 		}
 		if _, here := s.On(c.Self); here && p.Here() == nil {
+			return false
+		}
+		if floor, ok := c.Floors.Above(p.Shard, p.Leader().Term); ok && time.Since(floor.Since) < ReadyTimeout {
 			return false
 		}
 	}

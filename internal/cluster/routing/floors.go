@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	// floorLifetime is how long a deleted topic's epochs are remembered. Clients forget a missing topic sooner.
+	// floorLifetime is how long a deleted topic's epochs are remembered, at least.
 	floorLifetime = time.Hour
 	// deletedMax bounds the remembered topics, of each generation.
 	deletedMax = 4096
 )
 
-// Floors keeps a recreated topic from getting lower leader epochs than it had, which librdkafka would ignore as outdated.
-// An epoch is a shard's term, so the new shards must reach the terms of the old ones. The zero value is ready to use.
+// Floors gives a recreated topic higher leader epochs than it had: librdkafka ignores a lower epoch, and keeps its position at
+// an equal one. An epoch is a shard's term, so the new shards must pass the terms of the old ones. The zero value is ready to use.
 type Floors struct {
 	mu sync.Mutex
-	// deleted holds, by name, the last term of each partition. older is the previous generation.
+	// deleted holds, by name, the lowest unused term of each partition. older is the previous generation.
 	deleted, older map[string][]uint64
 	rotated        time.Time
 	shards         map[base.ShardID]Floor
@@ -31,7 +31,7 @@ type Floor struct {
 	Since time.Time
 }
 
-// Deleted records the terms of a deleted topic's partitions.
+// Deleted records the lowest terms that a deleted topic's partitions have not had.
 func (f *Floors) Deleted(topic string, terms []uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -39,9 +39,11 @@ func (f *Floors) Deleted(topic string, terms []uint64) {
 		f.older, f.deleted, f.rotated = f.deleted, make(map[string][]uint64), time.Now()
 		maps.DeleteFunc(f.shards, func(_ base.ShardID, s Floor) bool { return time.Since(s.Since) > floorLifetime })
 	}
-	for i, term := range f.termsLocked(topic) { // the topic may have been deleted before its shards had reached them
+	for i, term := range f.termsLocked(topic) { // of an earlier topic, which may have had more partitions or higher terms
 		if i < len(terms) {
 			terms[i] = max(terms[i], term)
+		} else {
+			terms = append(terms, term)
 		}
 	}
 	f.deleted[topic] = terms

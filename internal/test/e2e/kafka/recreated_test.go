@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// librdkafka ignores metadata with a lower leader epoch than it has seen for a partition.
-func TestRecreatedTopicHasNoLowerEpoch(t *testing.T) {
+// librdkafka ignores metadata with a lower leader epoch than it has seen for a partition, and keeps its position at an equal one.
+func TestRecreatedTopicHasHigherEpochs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3)
 		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
@@ -36,7 +36,7 @@ func TestRecreatedTopicHasNoLowerEpoch(t *testing.T) {
 			fixture.CreateTopic(t, c.Node(1), "orders", leat.TopicConfig{Partitions: 4, Spread: true})
 			for partition, epoch := range epochs() {
 				fixture.Produce(t, c.Node(2), "orders", int32(partition), "v")
-				require.GreaterOrEqual(t, epoch, before[partition])
+				require.Greater(t, epoch, before[partition])
 			}
 			if round%2 == 0 { // raises the terms of some shards
 				c.Restart(3)
