@@ -56,7 +56,8 @@ type upload struct {
 	left     map[string]uint64 // the epochs of those that interrupted snapshots may have left, by file.suffix
 	parted   map[string]int64  // the smallest size of the parts among those, by withoutSum
 	slots    *semaphore.Weighted
-	reported sync.Once // see damaged
+	inParts  *semaphore.Weighted // one file at a time: on a shared link, each part would take longer to cross
+	reported sync.Once           // see damaged
 }
 
 func (u *upload) run(ctx context.Context) ([]file, error) {
@@ -70,7 +71,7 @@ func (u *upload) run(ctx context.Context) ([]file, error) {
 		return nil, err
 	}
 	u.exists, u.left, u.slots = make(map[string]bool, len(names)), make(map[string]uint64), semaphore.NewWeighted(uploadsAtOnce)
-	u.parted = make(map[string]int64)
+	u.parted, u.inParts = make(map[string]int64), semaphore.NewWeighted(1)
 	for _, name := range names {
 		u.exists[name] = true
 		if epoch, suffix, ok := parseFileName(name); ok && epoch >= u.since {
@@ -256,6 +257,10 @@ func checksum(r *io.SectionReader) (uint32, error) {
 }
 
 func (u *upload) storeParts(ctx context.Context, f *file, local io.ReaderAt, epoch uint64, size int64) (err error) {
+	if err := u.inParts.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer u.inParts.Release(1)
 	began, uploaded := time.Now(), 0
 	for at := int64(0); at < f.Size; at += size {
 		part := file{fileKey: fileKey{Path: f.Path, Size: min(size, f.Size-at)}, At: at, Of: f.Size}

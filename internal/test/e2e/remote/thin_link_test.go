@@ -155,7 +155,7 @@ func TestSnapshotCrossesBreakingLink(t *testing.T) {
 		fill(t, m.Log, "s", 3, 900_000)
 		m.kill() // the commits now need a snapshot
 		m.bucket.SetFault(nil)
-		link.set(8000, 19*time.Second)
+		link.set(16_000, 19*time.Second)
 		link.sent.Store(0)
 		m.start()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
