@@ -59,12 +59,15 @@ func (q *Queue) loadMark(key, value []byte) bool {
 	return true
 }
 
-// markItem marks an item as canceled. It returns false if there are too many.
+// markItem marks an item as canceled, and empties its copy, which may stay for long. It returns false if there are too many.
 func (q *Queue) markItem(offset base.Offset) bool {
 	if len(q.canceled) >= CanceledMax {
 		return false
 	}
 	q.setMark(mark{offset: offset, kind: markCanceled})
+	if key := copyKey(offset); q.get(key) != nil {
+		q.set(key, new(Record).encode())
+	}
 	return true
 }
 
