@@ -27,7 +27,8 @@ type run struct {
 
 	setMark    func(string)
 	topics     []*catalog.Topic
-	partitions []base.PartitionID // empty means all
+	partitions []base.PartitionID               // empty means all
+	asked      map[base.PartitionID]base.Offset // schedule.Ends
 	local      []localPartition
 	tombstones []eraseapi.Tombstones
 }
@@ -64,10 +65,17 @@ func (r *run) run(ctx context.Context) (err error) {
 	releaseLogs := func(ctx context.Context, partitions []base.PartitionID) error {
 		return r.o.Engine.ReleaseLogs(ctx, partitions, r.report)
 	}
-	behind := catchUp()
+	behind, wait := catchUp(), patience
+	awaitTransactions := func() error {
+		err := r.awaitTransactions(ctx, wait)
+		if err != nil {
+			wait = 0
+		}
+		return err
+	}
 	for _, do := range []func() error{
 		r.begin,
-		func() error { return r.awaitTransactions(ctx) },
+		awaitTransactions,
 		func() error { return r.each(ctx, "deleting expired rows", r.expireRows) },
 		func() error { return r.dropCopies(ctx) },
 		func() error {
@@ -76,7 +84,7 @@ func (r *run) run(ctx context.Context) (err error) {
 			}
 			return catchUp() // with those deletions
 		},
-		func() error { return r.awaitTransactions(ctx) },
+		awaitTransactions,
 		func() error { return releaseLogs(ctx, r.partitions) },
 		func() error { return r.each(ctx, "compacting", r.compact) },
 		func() error {
@@ -131,7 +139,7 @@ func (r *run) each(ctx context.Context, name string, do func(context.Context, *l
 }
 
 // awaitTransactions sets the end of each partition, and waits for the transactions that compaction would stop at.
-func (r *run) awaitTransactions(ctx context.Context) error {
+func (r *run) awaitTransactions(ctx context.Context, patience time.Duration) error {
 	for i := range r.local {
 		r.local[i].end = r.local[i].replica.HighWatermark()
 	}
@@ -178,11 +186,16 @@ func (r *run) compact(ctx context.Context, p *localPartition) error {
 	if len(r.partitions) > 0 {
 		return nil // the next scheduled run removes the rest
 	}
+	lag := p.Topic.Config().MinCompactionLag
+	if lag > 0 {
+		p.end = min(p.end, cmp.Or(r.asked[p.At.ID()], p.end))
+		r.asked[p.At.ID()] = p.end
+	}
 	t, err := p.replica.Tombstones(ctx, p.end)
 	if t.Kept > 0 {
 		r.tombstones = append(r.tombstones, eraseapi.Tombstones{Topic: p.Topic.Name, Partition: p.Number, Count: t.Kept, Until: time.UnixMilli(t.Horizon).UTC()})
 	}
-	switch lag := p.Topic.Config().MinCompactionLag; {
+	switch {
 	case err != nil || p.replica.CompactedTo() >= p.end:
 		return err
 	case lag <= 0:

@@ -26,6 +26,9 @@ const (
 type schedule struct {
 	// Requested is set from the start of a requested run until one has succeeded.
 	Requested bool `json:"requested,omitempty"`
+	// Ends has the ends that partitions with min.compaction.lag.ms had at the last request. A repeated run does not wait for
+	// later deletions, which may never cease.
+	Ends map[base.PartitionID]base.Offset `json:"ends,omitempty"`
 	// Topics holds, by id, those that set max.compaction.lag.ms. A deleted one stays until it has been erased.
 	Topics map[string]*scheduled `json:"topics,omitempty"`
 
@@ -60,8 +63,10 @@ func (s *schedule) plan(o *Options, requested bool) (*plan, error) {
 	if err := s.load(o); err != nil {
 		return nil, errors.Join(err, s.ended(o, p, false))
 	}
-	changed, all := requested && !s.Requested, o.Catalog.All()
-	s.Requested = s.Requested || requested
+	changed, all := requested, o.Catalog.All()
+	if s.Requested = s.Requested || requested; requested || s.Ends == nil {
+		s.Ends = make(map[base.PartitionID]base.Offset)
+	}
 	lagging := make(map[string]*catalog.Topic)
 	for _, t := range all {
 		if lag := t.Config().MaxCompactionLag; lag != topicconfig.Forever {
@@ -138,9 +143,12 @@ func describe(o *Options, t *catalog.Topic, now time.Time) string {
 func (s *schedule) ended(o *Options, p *plan, erased bool) error {
 	if !erased {
 		s.failed, s.backoff = o.Clock.Now(), base.NextDelay(s.backoff, retryMin, retryMax)
-		return nil
+		if len(s.Ends) == 0 {
+			return nil
+		}
+		return s.save(o)
 	}
-	s.Requested, s.backoff = false, 0
+	s.Requested, s.Ends, s.backoff = false, nil, 0
 	for id, state := range p.due {
 		if s.Topics[id].Last, s.Topics[id].erased = p.began, state; state == "" {
 			delete(s.Topics, id)

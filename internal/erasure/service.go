@@ -28,6 +28,8 @@ const (
 	requestsMax = 4096
 	// The bounds of the backoff after a failed run.
 	retryMin, retryMax = time.Minute, time.Hour
+	// hangMax is how long the disk may hang before callers stop waiting for a run.
+	hangMax = time.Minute
 )
 
 // Options configures a Service. All fields are required.
@@ -70,7 +72,9 @@ func (s *Service) Poll(ctx context.Context, id string) (eraseapi.Status, error) 
 	}
 	defer s.o.Calls.End()
 	status, mark := s.request(id, "")
-	if status.State == eraseapi.Erased {
+	if status.State == eraseapi.Running && s.o.Store.WritesStalled() >= hangMax {
+		status.State, status.Reason = eraseapi.Failed, fmt.Sprintf("no write to the disk has completed for %v", hangMax)
+	} else if status.State == eraseapi.Erased {
 		now, err := offload.Get(ctx, s.o.Calls.Offload, s, s.o.Store.ReplicaMark)
 		if err != nil {
 			return eraseapi.Status{}, engine.MapError(err)
@@ -161,7 +165,7 @@ func (s *Service) erase(ctx context.Context, r *run, requested bool) (ran bool, 
 	if plan == nil {
 		return false, err
 	}
-	r.topics, r.partitions = plan.topics, plan.partitions
+	r.topics, r.partitions, r.asked = plan.topics, plan.partitions, s.schedule.Ends
 	err = engine.MapError(r.run(ctx))
 	return true, cmp.Or(err, s.schedule.ended(&s.o, plan, err == nil))
 }

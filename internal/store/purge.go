@@ -46,7 +46,16 @@ func (s *Store) Purge(ctx context.Context, o PurgeOptions) (err error) {
 	o.Partitions = slices.Sorted(slices.Values(o.Partitions))
 	d := &purge.DB{Pebble: s.db, FS: s.opts.FS, Dir: s.opts.Dir, Report: o.Report, Apply: s.applyNoChange,
 		Compact: func(ctx context.Context, from, to []byte) error { return s.compactions.Compact(ctx, s.db, from, to) },
-		Tidy:    func() error { return cmp.Or(s.usable(), s.diskErr(), s.closeOldViews(s.opts.Clock.Now(), false)) },
+		Merge: func(ctx context.Context, from, to []byte) error {
+			s.census.mu.Lock()
+			defer s.census.mu.Unlock()
+			return s.compactions.Merge(ctx, s.db, from, to)
+		},
+		Fits: func(r pebble.KeyRange) bool {
+			size, err := s.db.EstimateDiskUsage(r.Start, r.End)
+			return err == nil && 2*int64(size) < s.volume.Usage().Spare
+		},
+		Tidy: func() error { return cmp.Or(s.usable(), s.diskErr(), s.closeOldViews(s.opts.Clock.Now(), false)) },
 	}
 	var lastValues, manifest uint64
 	for _, do := range []func() error{

@@ -15,8 +15,9 @@ import (
 	"github.com/leatlog/leat/replication"
 )
 
-// erasePollTimeout is how long a silent node delays a poll, which must end within its client's timeout.
-const erasePollTimeout = time.Second
+// erasePollTimeout is how long a silent node delays a poll. It must exceed the round trip to a distant node, and end within
+// the client's timeout.
+const erasePollTimeout = 5 * time.Second
 
 // CatchUp implements engine.Maintenance.
 func (cl *Cleaner) CatchUp(ctx context.Context, partitions []base.PartitionID, report step.Reporter) error {

@@ -23,6 +23,10 @@ type DB struct {
 	Apply func(build func(*pebble.Batch) error) error
 	// Compact compacts the keys from one key to another, inclusive.
 	Compact func(ctx context.Context, from, to []byte) error
+	// Merge is Compact, but also copies the values to new blob files.
+	Merge func(ctx context.Context, from, to []byte) error
+	// Fits reports whether the disk has room to merge a range.
+	Fits func(pebble.KeyRange) bool
 	// Tidy is called before each check of a wait. It releases what has expired, and its error ends the purge.
 	Tidy func() error
 }

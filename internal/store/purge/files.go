@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -18,8 +19,9 @@ import (
 
 // blob describes a blob file. A rewrite changes its name, but not its id.
 type blob struct {
-	name   string
-	unused bool // it has values that no sstable references
+	name string
+	// size is that of its values, and used that of those which sstables reference.
+	size, used uint64
 }
 
 // files returns the names of the live sstables, and the live blob files by id.
@@ -42,7 +44,7 @@ func (d *DB) files() (tables map[string]bool, blobs map[uint64]blob, err error) 
 				}
 			}
 			for b := range version.BlobFiles.All() {
-				blobs[uint64(b.FileID)] = blob{fmt.Sprintf("%s.blob", b.Physical.FileNum), used[uint64(b.FileID)] < b.Physical.ValueSize}
+				blobs[uint64(b.FileID)] = blob{fmt.Sprintf("%s.blob", b.Physical.FileNum), b.Physical.ValueSize, used[uint64(b.FileID)]}
 			}
 		}
 		if err := it.Close(); err != nil || tables != nil {
@@ -50,6 +52,10 @@ func (d *DB) files() (tables map[string]bool, blobs map[uint64]blob, err error) 
 		}
 	}
 }
+
+// Pebble rewrites a blob file only when no other compaction is due, and that with the most garbage first. Under load a file may
+// thus never have its turn. RewriteBlobs assumes so after this long, and this many compactions, without progress.
+const starvedTime, starvedCompactions = 3 * time.Second, 4
 
 // RewriteBlobs waits until Pebble has rewritten the blob files that have unused values. The caller must have made it
 // rewrite all of those. start has Pebble look for work, or returns why it rewrites nothing.
@@ -60,27 +66,52 @@ func (d *DB) RewriteBlobs(ctx context.Context, start func() error) error {
 	}
 	// A rewrite that was in progress may have copied values that are unused now. Pebble runs one at a time.
 	rewrites := make(map[uint64]int)
+	progress, compactions, starved := time.Now(), d.Pebble.Metrics().Compact.Count, false
 	return d.await(ctx, "rewriting blob files", func() (left []string, err error) {
 		_, now, err := d.files()
 		if err != nil {
 			return nil, err
 		}
+		before := len(waiting)
 		for id, b := range waiting {
 			if now[id].name != b.name {
 				waiting[id] = now[id]
 				rewrites[id]++
 			}
-			if !now[id].unused || rewrites[id] == 2 {
+			if b = now[id]; b.used >= b.size || rewrites[id] == 2 {
 				delete(waiting, id)
 			} else {
-				left = append(left, now[id].name)
+				left = append(left, fmt.Sprintf("%s with %d live bytes", b.name, b.used))
 			}
 		}
-		if len(left) > 0 {
-			err = start()
+		if len(left) == 0 {
+			return nil, nil
+		}
+		if count := d.Pebble.Metrics().Compact.Count; len(waiting) < before {
+			progress, compactions = time.Now(), count
+		} else if time.Since(progress) >= starvedTime && count-compactions >= starvedCompactions {
+			starved = true
+		}
+		if err = start(); err == nil && starved {
+			err = d.mergeReferrer(ctx, waiting)
 		}
 		return left, err
 	})
+}
+
+// mergeReferrer moves the values of one sstable out of the given blob files.
+func (d *DB) mergeReferrer(ctx context.Context, blobs map[uint64]blob) error {
+	tables, err := d.tables()
+	for _, t := range tables {
+		for _, id := range t.GetBlobReferenceFiles() {
+			if _, ok := blobs[uint64(id)]; ok && d.Fits(withoutRowKeys(t.bounds())) {
+				return d.rewrite(ctx, withoutRowKeys(t.bounds()), d.Merge)
+			} else if ok {
+				break
+			}
+		}
+	}
+	return err
 }
 
 const (

@@ -102,8 +102,11 @@ func (d *DB) RewriteTables(ctx context.Context, spans []pebble.KeyRange, last pe
 		if len(chunks) == 0 {
 			return nil
 		}
-		if err := d.rewrite(ctx, chunks); err != nil {
-			return fmt.Errorf("rewriting sstables: %w", err)
+		for i, c := range chunks {
+			d.Report("rewriting sstables", i, len(chunks))
+			if err := d.rewrite(ctx, c, d.Compact); err != nil {
+				return fmt.Errorf("rewriting sstables: %w", err)
+			}
 		}
 	}
 	return fmt.Errorf("sstables still have deleted keys after %d compactions", roundsMax)
@@ -160,21 +163,14 @@ func withoutRowKeys(r pebble.KeyRange) pebble.KeyRange {
 	return r
 }
 
-// rewrite compacts each chunk into the bottom level. Pebble would only move an sstable that overlaps no other, so each
+// rewrite compacts a chunk into the bottom level. Pebble would only move an sstable that overlaps no other, so the
 // chunk first gets a deletion of range keys, of which the store has none.
-func (d *DB) rewrite(ctx context.Context, chunks []pebble.KeyRange) error {
-	for i, c := range chunks {
-		d.Report("rewriting sstables", i, len(chunks))
-		err := errors.Join(ctx.Err(), d.Tidy())
-		if err == nil {
-			err = d.Apply(func(b *pebble.Batch) error { return b.RangeKeyDelete(c.Start, c.End, nil) })
-		}
-		if err == nil {
-			err = d.Compact(ctx, c.Start, c.End)
-		}
-		if err != nil {
-			return err
-		}
+func (d *DB) rewrite(ctx context.Context, c pebble.KeyRange, compact func(ctx context.Context, from, to []byte) error) error {
+	if err := errors.Join(ctx.Err(), d.Tidy()); err != nil {
+		return err
 	}
-	return nil
+	if err := d.Apply(func(b *pebble.Batch) error { return b.RangeKeyDelete(c.Start, c.End, nil) }); err != nil {
+		return err
+	}
+	return compact(ctx, c.Start, c.End)
 }

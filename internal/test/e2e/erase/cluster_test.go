@@ -81,6 +81,26 @@ func TestEraseNamesAnUnreachableNode(t *testing.T) {
 	})
 }
 
+func TestEraseReachesADistantNode(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		fixture.CreateTopic(t, c.Node(1), "rows", table(leat.AtOnce))
+		c.Slow(1, 3, leattest.Link{Latency: 600 * time.Millisecond})
+		c.Slow(2, 3, leattest.Link{Latency: 600 * time.Millisecond})
+		time.Sleep(30 * time.Second)
+		erase(t, c.Node(1))
+	})
+}
+
+func TestEraseNamesANodeWhoseDiskHangs(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		fixture.CreateTopic(t, c.Node(1), "rows", table(leat.AtOnce))
+		c.HangDisk(3)
+		defer c.RepairDisk(3)
+		_, err := c.Node(1).Erase(t.Context(), nil)
+		require.ErrorContains(t, err, "node 3: no write to the disk has completed")
+	})
+}
+
 func TestEraseBesideADrainAndARestart(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		d := writeData(t, c.Node(1), func() {})

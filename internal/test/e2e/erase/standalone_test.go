@@ -2,6 +2,7 @@ package erase
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -162,9 +163,40 @@ func TestEraseFailsWhileMinCompactionLagKeepsAValue(t *testing.T) {
 		require.Contains(t, fmt.Sprint(l.Alerts()), "erasure is incomplete")
 		require.EqualValues(t, 1, l.Metrics().Storage.ErasureErrors)
 
-		time.Sleep(2 * time.Hour)
+		for i := range 15 { // later deletions are not part of the request
+			time.Sleep(10 * time.Minute)
+			put(t, l, "rows", []byte{byte(i)}, []byte("v"))
+			put(t, l, "rows", []byte{byte(i)}, nil)
+		}
 		require.Empty(t, l.Alerts())
 		require.Empty(t, m.in(t, disk.FS(), dir))
+	})
+}
+
+func TestEraseRemovesACanceledJobThatIsBlocked(t *testing.T) {
+	standalone(t, func(t *testing.T, l *leat.Log, disk *faultdisk.Disk) {
+		m, ctx := markers{}, t.Context()
+		fixture.CreateTopic(t, l, "jobs", leat.TopicConfig{CleanupPolicy: leat.Compact})
+		require.NoError(t, l.AlterQueue(ctx, "mail", func(c *leat.QueueConfig) { c.OrderByKey = true }))
+		for _, v := range [][]byte{[]byte("a"), []byte("b"), m.new("canceled", 0), []byte("d")} {
+			produce(t, l, leat.Uncompressed, leat.Record{Topic: "jobs", Key: []byte("k"), Value: v})
+		}
+		workFor := func(d time.Duration, outcome error) (values []string) {
+			ctx, stop := context.WithTimeout(ctx, d)
+			defer stop()
+			err := l.Work(ctx, "mail", []string{"jobs"}, func(_ context.Context, j *leat.Job) error {
+				values = append(values, string(j.Value))
+				return outcome
+			})
+			require.True(t, err == nil || errors.Is(err, context.DeadlineExceeded), err)
+			return values
+		}
+		workFor(3*time.Second, leat.RetryAfter(10*time.Minute, errors.New("later")))
+		_, err := l.CancelJob(ctx, "mail", leat.JobID{Topic: "jobs", Offset: 2})
+		require.NoError(t, err)
+		erase(t, l)
+		require.Empty(t, m.in(t, disk.FS(), dir))
+		require.Equal(t, []string{"a", "b", "d"}, workFor(11*time.Minute, nil))
 	})
 }
 
