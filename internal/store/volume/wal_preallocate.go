@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// A write-ahead log file is preallocated by its current size, clamped to these bounds.
+// A write-ahead log file is preallocated by the bytes logged since Open, clamped to these bounds. Each step slows a commit.
 const minWALStepBytes, maxWALStepBytes = 64 << 10, 4 << 20
 
 // logStepFS preallocates write-ahead log files incrementally. Pebble would preallocate a full
@@ -72,7 +72,7 @@ func (*logFile) Preallocate(int64, int64) error { return nil }
 func (l *logFile) Write(p []byte) (int, error) {
 	if need := l.end + int64(len(p)); need > l.taken {
 		from := l.taken
-		step := l.v.Scaled(min(max(from, minWALStepBytes), maxWALStepBytes), 16)
+		step := l.v.Scaled(min(max(l.v.logged.Load(), minWALStepBytes), maxWALStepBytes), 16)
 		l.taken = (need/step + 1) * step
 		// Both calls are only optimizations. If the disk is full, the write reports it.
 		_ = l.File.Preallocate(from, l.taken-from)
