@@ -152,7 +152,7 @@ func summarize(nodes []Status) (_ []Tombstones, failed []*NodeError) {
 			n.Err = errors.New(n.Reason)
 		}
 		if n.State == Unreachable {
-			n.Err = fmt.Errorf("node is unreachable; erase again when it has returned, or through a node that reaches it; if it is gone for good, destroy its disk: %w", n.Err)
+			n.Err = fmt.Errorf("node is unreachable; erase again when it has returned, or through a node that reaches it; if it will not return, destroy its disk: %w", n.Err)
 		}
 		if n.State != Erased {
 			failed = append(failed, &NodeError{n.Node, n.Err})
