@@ -1,0 +1,123 @@
+package purge
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/store/keys"
+)
+
+// openStarved opens a database in which Pebble never rewrites a blob file.
+func openStarved(t *testing.T) *DB {
+	var merging atomic.Bool
+	o := &pebble.Options{FS: vfs.NewMem(), FormatMajorVersion: pebble.FormatValueSeparation, DisableAutomaticCompactions: true}
+	o.TargetFileSizes[0] = 1 << 20
+	for level := 1; level < len(o.TargetFileSizes); level++ {
+		o.TargetFileSizes[level] = 4 << 10 // so that several sstables share a blob file
+	}
+	o.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
+	o.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
+		p := pebble.ValueSeparationPolicy{Enabled: true, MinimumSize: 256, MaxBlobReferenceDepth: math.MaxInt32, TargetGarbageRatio: 1}
+		if merging.Load() {
+			p.MaxBlobReferenceDepth = 0
+		}
+		return p
+	}
+	db, err := pebble.Open("db", o)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	compact := func(ctx context.Context, from, to []byte) error { return db.Compact(ctx, from, to, false) }
+	return &DB{Pebble: db, FS: o.FS, Dir: "db", Report: func(string, int, int) {}, Compact: compact,
+		Apply: func(build func(*pebble.Batch) error) error {
+			b := db.NewBatch()
+			return errors.Join(build(b), b.Commit(pebble.NoSync), b.Close())
+		},
+		Merge: func(ctx context.Context, from, to []byte) error {
+			merging.Store(true)
+			defer merging.Store(false)
+			return compact(ctx, from, to)
+		},
+		Fits: func(pebble.KeyRange) bool { return true },
+		Tidy: func() error { return nil },
+	}
+}
+
+// filesWith returns the sstables and blob files that contain a text.
+func filesWith(t *testing.T, d *DB, text string) (found []string) {
+	synctest.Wait() // Pebble removes obsolete files in the background
+	names, err := d.FS.List(d.Dir)
+	require.NoError(t, err)
+	for _, name := range names {
+		if !isPebbleData(name) {
+			continue
+		}
+		f, err := d.FS.Open(d.FS.PathJoin(d.Dir, name))
+		require.NoError(t, err)
+		b, err := io.ReadAll(f)
+		require.NoError(t, errors.Join(err, f.Close()))
+		if bytes.Contains(b, []byte(text)) {
+			found = append(found, name)
+		}
+	}
+	return found
+}
+
+func TestRewriteBlobsMergesStarvedFiles(t *testing.T) {
+	const partitions, perPartition = 4, 20
+	for name, kind := range map[string]byte{"batches": keys.KindData, "rows": keys.KindRows} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, d := t.Context(), openStarved(t)
+				key := func(i int) []byte {
+					return fmt.Appendf(keys.Partition(kind, base.PartitionID(1+i/perPartition)), "key%03d", i)
+				}
+				value := func(i int) []byte { return bytes.Repeat(fmt.Appendf(nil, "value%03d", i), 64) }
+				for i := range partitions * perPartition {
+					require.NoError(t, d.Pebble.Set(key(i), value(i), pebble.NoSync))
+				}
+				require.NoError(t, d.Pebble.Flush())
+				const deleted = perPartition + 3
+				require.NoError(t, errors.Join(d.Pebble.Delete(key(deleted), pebble.NoSync), d.Pebble.Flush()))
+				last, err := d.AwaitSnapshots(ctx)
+				require.NoError(t, err)
+				require.NoError(t, d.RewriteTables(ctx, Spans(nil), last))
+				tables, blobs, err := d.files()
+				require.NoError(t, err)
+				require.Greater(t, len(tables), partitions)
+				require.Len(t, blobs, 1)
+				require.NotEmpty(t, filesWith(t, d, string(value(deleted))))
+
+				compactOtherKeys := func() error {
+					hot := []byte{keys.KindMeta}
+					return errors.Join(d.Pebble.Set(hot, nil, pebble.NoSync), d.Compact(ctx, hot, append(hot, 0)))
+				}
+				require.NoError(t, d.RewriteBlobs(ctx, compactOtherKeys))
+				require.NoError(t, d.AwaitRemoval(ctx, nil, 0, func(string) bool { return false }))
+
+				require.Empty(t, filesWith(t, d, string(value(deleted))))
+				for i := range partitions * perPartition {
+					got, closer, err := d.Pebble.Get(key(i))
+					if i == deleted {
+						require.ErrorIs(t, err, pebble.ErrNotFound)
+						continue
+					}
+					require.NoError(t, err)
+					require.Equal(t, value(i), got)
+					require.NoError(t, closer.Close())
+				}
+			})
+		})
+	}
+}
