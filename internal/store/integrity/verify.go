@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -81,6 +83,8 @@ func (v *verifier) checkForeign() error {
 			if foreign = id.number > v.nextFile+walNumberGap; foreign {
 				s, _ := v.scan(id, 0, nil) // checkWALs reports the error of one that has records
 				foreign = s.bytes == 0
+			} else if v.synced != (synced{}) && !slices.ContainsFunc(v.synced.wals[:], func(e extent) bool { return e.number == id.number }) {
+				foreign = v.isText(id) // the numbers of an old store reach those of 202612.log
 			}
 		}
 		if foreign {
@@ -88,6 +92,19 @@ func (v *verifier) checkForeign() error {
 		}
 	}
 	return nil
+}
+
+// isText reports whether a file begins with text. A WAL begins with a binary header, or with zeros.
+func (v *verifier) isText(id fileID) bool {
+	f, err := v.FS.Open(v.path(id))
+	if err != nil {
+		return false // checkWALs reports it, if the file is needed
+	}
+	defer f.Close()
+	const headerBytes = 11
+	start := make([]byte, 64)
+	n, _ := io.ReadFull(f, start) // likewise
+	return n > headerBytes && !slices.ContainsFunc(start[:n], func(b byte) bool { return b < ' ' && !strings.ContainsRune("\t\n\r\x1b", rune(b)) })
 }
 
 // newest returns the file of a kind with the highest number. The number is 0 if there is none.

@@ -24,3 +24,12 @@ func TestProgramsDatedLogIsNotTakenForAWAL(t *testing.T) {
 		require.Equal(t, line, string(kept))
 	}
 }
+
+func TestProgramsMonthlyLogIsNotTakenForAnOldStoresWAL(t *testing.T) {
+	cfg := leat.Config{Dir: t.TempDir()}
+	require.NoError(t, fixture.Open(t, cfg).Close())
+	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, "temporary.150000.dbtmp"), nil, 0o600)) // raises Pebble's file numbers
+	require.NoError(t, fixture.Open(t, cfg).Close())
+	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, "202612.log"), []byte("a line of the program's own\n"), 0o600))
+	require.ErrorContains(t, fixture.OnlyError(leat.Open(t.Context(), cfg)), "202612.log is not a write-ahead log")
+}
