@@ -43,8 +43,8 @@ type JobTotals struct {
 // The totals are exact, also with an error and across a leader change. The exception is an error that matches
 // [ErrOutcomeUnknown]: up to 4,096 further jobs may then have been changed in each partition that has failed. If a
 // partition fails, stays unavailable for 10 seconds or is held up by a transaction for 15, the call continues with the
-// others and then returns the error. Once ctx ends or the Log closes, it stops, and its changes stay. After any error,
-// repeat the call to change the rest.
+// others and then returns the error. Once ctx ends or the Log closes, it stops within a second, and its changes stay.
+// After any error, repeat the call to change the rest.
 //
 // CancelJobs also returns [ErrUnknownGroup], [ErrNoQueues] or a [*ConfigError], or [errors.ErrUnsupported] for a
 // partition whose leader runs an earlier version.

@@ -32,8 +32,9 @@ func TestEveryWriteIsCaptured(t *testing.T) {
 			}
 		}
 	}
-	// The match in small_files.go is Scheduler.Merge, a compaction that changes no key.
-	require.Equal(t, map[string]int{"tap.go": 6, "replay.go": 1, "small_files.go": 1}, found)
+	// The match in small_files.go is Scheduler.Merge, a compaction that changes no key. So is one in purge.go, and
+	// the other is applyNoChange.
+	require.Equal(t, map[string]int{"tap.go": 6, "replay.go": 1, "small_files.go": 1, "purge.go": 2}, found)
 }
 
 func openTapped(t testing.TB, o TapOptions) (*Store, *Tap) {

@@ -226,7 +226,13 @@ func hungCalls() map[string]func(h *hungCall) error {
 		"Log.AlterQueue": func(h H) error {
 			return h.withQueue().AlterQueue(h.hang(), "q", func(c *leat.QueueConfig) { c.Paused = true })
 		},
-		"Log.CancelJob":       func(h H) error { return errOf(h.withQueue().CancelJob(h.hang(), "q", job)) },
+		"Log.CancelJob":  func(h H) error { return errOf(h.withQueue().CancelJob(h.hang(), "q", job)) },
+		"Log.CancelJobs": func(h H) error { return errOf(h.withQueue().CancelJobs(h.hang(), "q", leat.JobSelection{All: true})) },
+		"Log.RunJobs": func(h H) error {
+			prepared(h.withQueue().RescheduleJob(h.ctx, "q", job, time.Now().Add(time.Hour)))
+			return errOf(h.RunJobs(h.hang(), "q", leat.JobSelection{All: true}))
+		},
+		"Log.Erase":           func(h H) error { return errOf(h.Erase(h.hang(), nil)) },
 		"Log.DeleteQueue":     func(h H) error { return h.withQueue().DeleteQueue(h.hang(), "q") },
 		"Log.DescribeQueue":   func(h H) error { return errOf(h.withQueue().DescribeQueue(h.hang(), "q")) },
 		"Log.DetachQueue":     func(h H) error { return h.withQueue().DetachQueue(h.hang(), "q", "t") },
@@ -378,6 +384,8 @@ func (h *hungCall) lateness(name string) time.Duration {
 		return 5 * time.Second
 	case "Log.Process", "TypedTopic.Process", "Mirror.Run", "Mirror.TranslateGroups", "Mirror.RewindGroups":
 		return 6 * time.Second
+	case "Log.CancelJobs", "Log.RunJobs": // they wait a second for the count of their last step
+		return 1500 * time.Millisecond
 	}
 	return 500 * time.Millisecond
 }
