@@ -28,7 +28,7 @@ func (c *copier) readCommits(ctx context.Context, cursors []*cursor) (all []*res
 	topics := topicsOf(cursors, func(r *route) *topic { return r.source })
 	commits, starts := c.source.committed(ctx, c.member.group, partitionsOf(topics...)), c.source.offsetsAt(ctx, leadersOf(topics...), admin.Earliest)
 	isCopying := make(map[string]bool)
-	for tp := range leadersOf(topics...) { // the group may have offsets of other topics too
+	for tp := range leadersOf(topics...) { // a faulty response may name other topics too
 		s, r := mirrorstate.Decode(commits[tp].offset, commits[tp].metadata), c.routes[tp.Topic]
 		isCopying[tp.Topic] = isCopying[tp.Topic] || s.Epoch > 0
 		r.paired = r.paired || s.Paired && s.Source == r.source.id

@@ -88,6 +88,7 @@ var scenarios = []scenario{
 	{on: withAccess, prepare: []string{"quota set --of-client NAME --produce 1MiB"}, line: "quota delete --of-client NAME", write: kmsg.AlterClientQuotas},
 	{on: oneNode, line: "cluster status", marksUnknown: "unknown:"},
 	{on: threeBrokers, line: "cluster status", marksUnknown: "unknown:"},
+	{on: oneNode, line: "erase"},
 	{on: oneNode, line: "cluster drain 1 --cancel", write: kmsg.IncrementalAlterConfigs},
 	{on: oneNode, line: "cluster replicate 1", write: kmsg.IncrementalAlterConfigs},
 	{on: oneNode, line: "cluster finalize", write: kmsg.IncrementalAlterConfigs},
