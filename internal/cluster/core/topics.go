@@ -212,7 +212,7 @@ func (c *Core) ready(t *Topic) bool {
 		if _, here := s.On(c.Self); here && p.Here() == nil {
 			return false
 		}
-		if floor, ok := c.Floors.Above(p.Shard, p.Leader().Term); ok && time.Since(floor.Since) < ReadyTimeout {
+		if floor, ok := c.Floors.Above(p.Shard, p.Leader().Term); ok && floor.Due() && time.Since(floor.Since) < ReadyTimeout {
 			return false
 		}
 	}

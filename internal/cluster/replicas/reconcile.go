@@ -80,16 +80,22 @@ const reconcileRetry = 200 * time.Millisecond
 // topic was deleted.
 const floorWait = 2 * time.Second
 
-// reconcile performs the next reconciliation step; again asks for another call soon. Except for raising the term, it does
-// nothing unless this node leads the shard.
+// reconcile performs the next reconciliation step; again asks for another call soon.
 func (s *managedShard) reconcile(ctx context.Context) (again bool, err error) {
 	_, term, _ := s.Raft.Leader()
-	if floor, ok := s.core.Floors.Above(s.ID, term); ok {
+	floor, above := s.core.Floors.Above(s.ID, term)
+	if above && floor.Due() {
 		if s.Raft.IsLeader() || time.Since(floor.Since) >= floorWait {
 			s.Raft.RaiseTerm(floor.Term)
 		}
 		return true, nil
 	}
+	again, err = s.reconcileAsLeader(ctx)
+	return again || above, err
+}
+
+// reconcileAsLeader does nothing unless this node leads the shard.
+func (s *managedShard) reconcileAsLeader(ctx context.Context) (again bool, err error) {
 	if !s.Raft.IsLeader() {
 		s.matched = matchedImage{}
 		return false, nil

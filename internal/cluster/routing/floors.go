@@ -13,6 +13,11 @@ const (
 	floorLifetime = time.Hour
 	// deletedMax bounds the remembered topics, of each generation.
 	deletedMax = 4096
+	// After raiseBurst floors, a shard gets one per raiseInterval. Each costs an election, which restarts the sessions of the
+	// groups in the shard. The interval exceeds the default session timeout, so that dead members are still removed.
+	raiseBurst, raiseInterval = 4, time.Minute
+	// raiseTime is how long a floor also takes the terms of further partitions.
+	raiseTime = time.Second
 )
 
 // Floors gives a recreated topic higher leader epochs than it had: librdkafka ignores a lower epoch, and keeps its position at
@@ -25,11 +30,16 @@ type Floors struct {
 	shards         map[base.ShardID]Floor
 }
 
-// Floor is a term that a shard must reach, since some time.
+// Floor is a term that a shard must reach from some time on, which may be in the future.
 type Floor struct {
 	Term  uint64
 	Since time.Time
+	// rested is when the shard may have another burst.
+	rested time.Time
 }
+
+// Due reports whether the time of the floor has come.
+func (f Floor) Due() bool { return time.Since(f.Since) >= 0 }
 
 // Deleted records the lowest terms that a deleted topic's partitions have not had.
 func (f *Floors) Deleted(topic string, terms []uint64) {
@@ -64,7 +74,12 @@ func (f *Floors) Created(topic string, partition int32, shard base.ShardID) {
 		if f.shards == nil {
 			f.shards = make(map[base.ShardID]Floor)
 		}
-		f.shards[shard] = Floor{terms[partition], time.Now()}
+		s, now := f.shards[shard], time.Now()
+		if s.Term = terms[partition]; now.Sub(s.Since) >= raiseTime {
+			debt := max(s.rested.Sub(now), 0) + raiseInterval
+			s.rested, s.Since = now.Add(debt), now.Add(max(debt-raiseBurst*raiseInterval, 0))
+		}
+		f.shards[shard] = s
 	}
 }
 
