@@ -389,16 +389,18 @@ func (r *torture) settleTransactions() {
 		r.t.Fatal(err)
 	}
 	defer client.Close()
-	for admin := kadm.NewClient(client); ; {
+	for admin, last := kadm.NewClient(client), error(nil); ; {
 		once, cancel := context.WithTimeout(ctx, callTimeout)
 		err := openTransactions(once, admin)
 		cancel()
 		if err == nil {
 			return
+		} else if ctx.Err() == nil { // otherwise err only reports the timeout
+			last = err
 		}
 		select {
 		case <-ctx.Done():
-			r.t.Errorf("invariant 12: transactions hang %v after all is whole: %v", transactionTimeout+settleWithin, err)
+			r.t.Errorf("invariant 12: transactions hang %v after all is whole: %v", transactionTimeout+settleWithin, last)
 			return
 		case <-time.After(50 * time.Millisecond): // poll until the transactions time out
 		}
