@@ -109,6 +109,10 @@ func (s shareLeader) Act(ctx context.Context, a queue.Action) (queue.Outcome, er
 	return offload.Get(ctx, s.pool, s.lane, func() (queue.Outcome, error) { return s.Local.Act(ctx, a) })
 }
 
+func (s shareLeader) Select(ctx context.Context, sel queue.Selection) (queue.Selected, error) {
+	return offload.Get(ctx, s.pool, s.lane, func() (queue.Selected, error) { return s.Local.Select(ctx, sel) })
+}
+
 func (s shareLeader) Describe(ctx context.Context) (share.Info, error) {
 	return read(ctx, s.pool, s.lane, func() (share.Info, error) { return s.Local.Describe(ctx) })
 }
