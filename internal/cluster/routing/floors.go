@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// floorLifetime is how long a deleted topic's epochs are remembered, at least.
+	// floorLifetime is how long a deleted topic's epochs are remembered, unless deletedMax more are deleted.
 	floorLifetime = time.Hour
 	// deletedMax bounds the remembered topics, of each generation.
 	deletedMax = 4096
 	// After raiseBurst floors, a shard gets one per raiseInterval. Each costs an election, which restarts the sessions of the
 	// groups in the shard. The interval exceeds the default session timeout, so that dead members are still removed.
 	raiseBurst, raiseInterval = 4, time.Minute
-	// raiseTime is how long a floor also takes the terms of further partitions.
+	// raiseTime is how long further partitions count as part of the same floor.
 	raiseTime = time.Second
 )
 
