@@ -70,10 +70,13 @@ func (a *app) eraseCommand() *cobra.Command {
 	return cmd
 }
 
-// pollErasure asks any broker. It retries until --timeout, so that the erasure outlasts a restart.
+// pollErasure asks any broker. It retries for --timeout, so that the erasure outlasts a restart. A silent node can
+// delay each attempt by a dial and by the broker's own wait, so the attempt has more time than that.
 func (a *app) pollErasure(client *kgo.Client) eraseapi.Poll {
 	return func(ctx context.Context, id string) (nodes []eraseapi.Status, err error) {
-		ctx, cancel := a.withTimeout(ctx)
+		retrying, cancel := a.withTimeout(ctx)
+		defer cancel()
+		ctx, cancel = context.WithTimeout(ctx, 2*a.client.timeout+eraseapi.PollWait)
 		defer cancel()
 		for {
 			var resp kmsg.Response
@@ -82,7 +85,7 @@ func (a *app) pollErasure(client *kgo.Client) eraseapi.Poll {
 					return nodes, err
 				}
 			}
-			if sleep(ctx, time.Second) != nil {
+			if sleep(retrying, time.Second) != nil {
 				return nil, fmt.Errorf("checking the erasure failed; nodes that have begun it continue: %w", err)
 			}
 		}

@@ -3,6 +3,7 @@ package main
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -36,12 +37,17 @@ func TestEraseNeedsAlterOnTheCluster(t *testing.T) {
 
 func TestEraseNamesADownNode(t *testing.T) {
 	testenv.NeedsCluster(t)
-	synctest.Test(t, func(t *testing.T) {
-		c := newMemoryCluster(t)
-		c.Kill(3)
-		got := c.run("", "erase")
-		require.Equal(t, exitFailed, got.status)
-		require.Contains(t, got.stderr, "on node 3: node is unreachable")
-		require.Empty(t, got.stdout)
-	})
+	for _, timeout := range []string{"15s", "4s"} { // the second is less than the broker waits for the node
+		synctest.Test(t, func(t *testing.T) {
+			c := newMemoryCluster(t)
+			c.Kill(3)
+			if timeout == "4s" {
+				time.Sleep(time.Minute) // the client no longer learns of the node, and so cannot dial it
+			}
+			got := c.run("", "erase", "--timeout", timeout)
+			require.Equal(t, exitFailed, got.status)
+			require.Contains(t, got.stderr, "on node 3: node is unreachable")
+			require.Empty(t, got.stdout)
+		})
+	}
 }

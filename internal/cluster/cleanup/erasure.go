@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/rpc"
@@ -14,10 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 	"github.com/leatlog/leat/replication"
 )
-
-// erasePollTimeout is how long a silent node delays a poll. It must exceed the round trip to a distant node, and end within
-// the client's timeout.
-const erasePollTimeout = 5 * time.Second
 
 // CatchUp implements engine.Maintenance.
 func (cl *Cleaner) CatchUp(ctx context.Context, partitions []base.PartitionID, report step.Reporter) error {
@@ -47,7 +42,7 @@ func (cl *Cleaner) PollErasure(ctx context.Context, id string) ([]eraseapi.Statu
 }
 
 func (cl *Cleaner) pollNode(ctx context.Context, addr, id string) eraseapi.Status {
-	ctx, cancel := context.WithTimeout(ctx, erasePollTimeout+2*cl.core.Vitals.RoundTrip())
+	ctx, cancel := context.WithTimeout(ctx, eraseapi.PollWait+2*cl.core.Vitals.RoundTrip())
 	defer cancel()
 	s, err := rpc.Ask[eraseapi.Status](ctx, cl.core.Transport, addr, rpc.KindErase, id)
 	if remote, ok := errors.AsType[*replication.RemoteError](err); ok && remote.Code != rpc.CodeRetry {

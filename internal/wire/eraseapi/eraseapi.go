@@ -27,6 +27,8 @@ const (
 	tag = 1<<20 + 1
 	// IDBytesMax limits the length of an id.
 	IDBytesMax = 64
+	// PollWait is how long a silent node delays a poll. It must exceed the round trip to a distant node.
+	PollWait = 5 * time.Second
 	// silenceMax is how long a node may be unreachable. It allows for a restart.
 	silenceMax = 30 * time.Second
 	// The bounds of the pause between two polls.
