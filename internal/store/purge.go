@@ -51,11 +51,8 @@ func (s *Store) Purge(ctx context.Context, o PurgeOptions) (err error) {
 			defer s.census.mu.Unlock()
 			return s.compactions.Merge(ctx, s.db, from, to)
 		},
-		Fits: func(r pebble.KeyRange) bool {
-			size, err := s.db.EstimateDiskUsage(r.Start, r.End)
-			return err == nil && 2*int64(size) < s.volume.Usage().Spare
-		},
-		Tidy: func() error { return cmp.Or(s.usable(), s.diskErr(), s.closeOldViews(s.opts.Clock.Now(), false)) },
+		SpareBytes: func() int64 { return s.volume.Usage().Spare },
+		Tidy:       func() error { return cmp.Or(s.usable(), s.diskErr(), s.closeOldViews(s.opts.Clock.Now(), false)) },
 	}
 	var lastValues, manifest uint64
 	for _, do := range []func() error{

@@ -37,7 +37,9 @@ func (lr *LogRetainer) CatchUp(ctx context.Context, partitions []base.PartitionI
 		for i, s := range shards {
 			applied, failed := lr.core.Store.AppliedIndex(s.ID)
 			stored, err := lr.core.Store.ShardPartitions(s.ID)
-			if err = cmp.Or(failed, err); err != nil || errs[i] != nil {
+			if err = cmp.Or(failed, err); err != nil { // the replica may have been removed meanwhile
+				left = append(left, fmt.Sprintf("shard %d cannot be read: %v", s.ID, err))
+			} else if errs[i] != nil {
 				left = append(left, fmt.Sprintf("shard %d lags or has no quorum, at index %d", s.ID, applied))
 			} else if slices.ContainsFunc(stored, func(id base.PartitionID) bool { _, ok := img.PartitionIn(s.ID, id); return !ok }) {
 				left = append(left, fmt.Sprintf("shard %d has a partition of a deleted topic", s.ID))
@@ -63,18 +65,20 @@ func runs(s *raftmeta.Shard, id base.ReplicaID) bool {
 
 // shardsOf returns the local replicas that have one of the partitions. It returns all if there are no partitions, or one is deleted.
 func (lr *LogRetainer) shardsOf(partitions []base.PartitionID) []*managedShard {
-	img, wanted, unknown := lr.core.Machine.Image(), make(map[base.ShardID]bool), len(partitions) == 0
+	img, wanted, missing := lr.core.Machine.Image(), make(map[base.ShardID]bool), make(map[base.PartitionID]bool)
 	for _, id := range partitions {
-		found := false
-		for s := range img.Shards() {
-			if _, found = img.PartitionIn(s.ID, id); found {
+		missing[id] = true
+	}
+	for s := range img.Shards() {
+		for id := range img.PartitionsOf(s.ID) {
+			if missing[id] {
 				wanted[s.ID] = true
-				break
+				delete(missing, id)
 			}
 		}
-		unknown = unknown || !found
 	}
-	return slices.DeleteFunc(slices.Clone(lr.replicas.shards.All()), func(s *managedShard) bool { return !unknown && !wanted[s.ID] })
+	all := len(partitions) == 0 || len(missing) > 0
+	return slices.DeleteFunc(slices.Clone(lr.replicas.shards.All()), func(s *managedShard) bool { return !all && !wanted[s.ID] })
 }
 
 // ReleaseLogs implements engine.Maintenance. A replica that is down then needs a Raft snapshot.
@@ -88,20 +92,24 @@ func (lr *LogRetainer) ReleaseLogs(ctx context.Context, partitions []base.Partit
 			return err
 		}
 	}
-	return report.Await(ctx, "truncating Raft logs", erasePatience, func() ([]string, error) {
+	failures := make([]error, len(shards)) // not in states, where a changing text would count as progress
+	err = report.Await(ctx, "truncating Raft logs", erasePatience, func() ([]string, error) {
 		fanout.Each(len(shards), func(i int) {
 			s := shards[i]
 			first, _, err := s.Raft.RetainedLog()
+			var failed error
 			if err == nil && first <= upTo[i] {
-				failed := s.compactLogTo(ctx, upTo[i])
-				if first, _, err = s.Raft.RetainedLog(); failed != nil {
-					lr.core.Logger.Debug("Raft log compaction failed", "shard", s.ID, "err", failed)
-				}
+				failed = s.compactLogTo(ctx, upTo[i])
+				first, _, err = s.Raft.RetainedLog()
 			}
-			if states[i] = ""; s.ctx.Err() == nil && (err != nil || first <= upTo[i]) { // a removed replica has no log
-				states[i] = fmt.Sprintf("the log of shard %d begins at index %d", s.ID, first)
+			if states[i], failures[i] = "", nil; s.ctx.Err() == nil && (err != nil || first <= upTo[i]) { // a removed replica has no log
+				states[i], failures[i] = fmt.Sprintf("the log of shard %d begins at index %d", s.ID, first), cmp.Or(err, failed)
 			}
 		})
 		return slices.DeleteFunc(slices.Clone(states), func(state string) bool { return state == "" }), nil
 	})
+	if cause := cmp.Or(failures...); err != nil && cause != nil {
+		return fmt.Errorf("%w: %v", err, cause)
+	}
+	return err
 }

@@ -25,8 +25,8 @@ type DB struct {
 	Compact func(ctx context.Context, from, to []byte) error
 	// Merge is Compact, but also copies the values to new blob files.
 	Merge func(ctx context.Context, from, to []byte) error
-	// Fits reports whether the disk has room to merge a range.
-	Fits func(pebble.KeyRange) bool
+	// SpareBytes returns how much of the disk a merge may use.
+	SpareBytes func() int64
 	// Tidy is called before each check of a wait. It releases what has expired, and its error ends the purge.
 	Tidy func() error
 }

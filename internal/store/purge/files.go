@@ -67,7 +67,8 @@ func (d *DB) RewriteBlobs(ctx context.Context, start func() error) error {
 	// A rewrite that was in progress may have copied values that are unused now. Pebble runs one at a time.
 	rewrites := make(map[uint64]int)
 	progress, compactions, starved := time.Now(), d.Pebble.Metrics().Compact.Count, false
-	return d.await(ctx, "rewriting blob files", func() (left []string, err error) {
+	var neededBytes int64 // for the last merge, if none fitted
+	err = d.await(ctx, "rewriting blob files", func() (left []string, err error) {
 		_, now, err := d.files()
 		if err != nil {
 			return nil, err
@@ -93,25 +94,39 @@ func (d *DB) RewriteBlobs(ctx context.Context, start func() error) error {
 			starved = true
 		}
 		if err = start(); err == nil && starved {
-			err = d.mergeReferrer(ctx, waiting)
+			neededBytes, err = d.mergeReferrer(ctx, waiting)
 		}
 		return left, err
 	})
-}
-
-// mergeReferrer moves the values of one sstable out of the given blob files.
-func (d *DB) mergeReferrer(ctx context.Context, blobs map[uint64]blob) error {
-	tables, err := d.tables()
-	for _, t := range tables {
-		for _, id := range t.GetBlobReferenceFiles() {
-			if _, ok := blobs[uint64(id)]; ok && d.Fits(withoutRowKeys(t.bounds())) {
-				return d.rewrite(ctx, withoutRowKeys(t.bounds()), d.Merge)
-			} else if ok {
-				break
-			}
-		}
+	if err != nil && neededBytes > 0 {
+		return fmt.Errorf("%w; a merge needs %d bytes of free space", err, neededBytes)
 	}
 	return err
+}
+
+// mergeReferrer moves the values of one sstable out of the given blob files. If the disk has no space for any such
+// merge, it returns the space that one of them needs.
+func (d *DB) mergeReferrer(ctx context.Context, blobs map[uint64]blob) (neededBytes int64, err error) {
+	tables, err := d.tables()
+	for _, t := range tables {
+		refers := false
+		for _, id := range t.GetBlobReferenceFiles() {
+			_, waits := blobs[uint64(id)]
+			refers = refers || waits
+		}
+		if !refers {
+			continue
+		}
+		r := withoutRowKeys(t.bounds())
+		size, err := d.Pebble.EstimateDiskUsage(r.Start, r.End)
+		if err != nil {
+			return 0, err
+		}
+		if neededBytes = 2 * int64(size); neededBytes < d.SpareBytes() {
+			return 0, d.rewrite(ctx, r, d.Merge)
+		}
+	}
+	return neededBytes, err
 }
 
 const (

@@ -49,8 +49,8 @@ func openStarved(t *testing.T) *DB {
 			defer merging.Store(false)
 			return compact(ctx, from, to)
 		},
-		Fits: func(pebble.KeyRange) bool { return true },
-		Tidy: func() error { return nil },
+		SpareBytes: func() int64 { return 1 << 40 },
+		Tidy:       func() error { return nil },
 	}
 }
 
