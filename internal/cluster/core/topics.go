@@ -115,7 +115,10 @@ func (c *Core) update(new *raftmeta.Topic) *Topic {
 	for i := known; i < len(new.Partitions); i++ {
 		p := &Partition{c: c, Topic: t, Number: int32(i), id: new.Partitions[i].ID, Shard: new.Partitions[i].Shard}
 		p.handle = c.hooks.Handle(p)
-		c.Floors.Created(t.Name, p.Number, p.Shard)
+		if delay := c.Floors.Created(t.Name, p.Number, p.Shard); delay > 0 {
+			c.Logger.Warn("leader epoch of a recreated topic is raised late; running librdkafka consumers may stall until then",
+				"topic", t.Name, "partition", p.Number, "shard", p.Shard, "delay", delay)
+		}
 		s.partitions = append(s.partitions, p)
 	}
 	t.state.Store(s)

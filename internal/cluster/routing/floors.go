@@ -66,8 +66,8 @@ func (f *Floors) termsLocked(topic string) []uint64 {
 	return f.older[topic]
 }
 
-// Created records the shard of a new partition.
-func (f *Floors) Created(topic string, partition int32, shard base.ShardID) {
+// Created records the shard of a new partition. It returns how long a new floor must wait for its election.
+func (f *Floors) Created(topic string, partition int32, shard base.ShardID) (delay time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if terms := f.termsLocked(topic); int(partition) < len(terms) && terms[partition] > f.shards[shard].Term {
@@ -77,10 +77,12 @@ func (f *Floors) Created(topic string, partition int32, shard base.ShardID) {
 		s, now := f.shards[shard], time.Now()
 		if s.Term = terms[partition]; now.Sub(s.Since) >= raiseTime {
 			debt := max(s.rested.Sub(now), 0) + raiseInterval
-			s.rested, s.Since = now.Add(debt), now.Add(max(debt-raiseBurst*raiseInterval, 0))
+			delay = max(debt-raiseBurst*raiseInterval, 0)
+			s.rested, s.Since = now.Add(debt), now.Add(delay)
 		}
 		f.shards[shard] = s
 	}
+	return delay
 }
 
 // Above returns a shard's floor, if that is above its term.
