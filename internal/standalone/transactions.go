@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
@@ -47,6 +48,9 @@ var _ txn.Log = (*transactionLog)(nil)
 
 // Epoch implements txn.Log. The coordinator never changes.
 func (o *transactionLog) Epoch() int32 { return 0 }
+
+// Orphaned implements txn.Log. Only a timeout shows that a Kafka client has failed.
+func (o *transactionLog) Orphaned(string, time.Duration) bool { return false }
 
 // SeparateMarkers implements txn.Log.
 func (o *transactionLog) SeparateMarkers([]base.TopicPartition) bool { return false }

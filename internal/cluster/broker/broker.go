@@ -160,7 +160,7 @@ func (br *Broker) AppendHere(ctx context.Context, batches []*kafka.Append, timeo
 				continue
 			}
 		}
-		from := updates.NodeOfUpdater(a.Updater)
+		from := coordinators.NodeOfUpdater(a.Updater)
 		if err := br.admission.AdmitTransaction(from); err != nil {
 			a.Err = &kafka.Error{Code: kafka.NotEnoughReplicas, Text: err.Error()} // the sender retries
 			continue

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -19,10 +17,7 @@ import (
 const (
 	// updatesAtOnce bounds the concurrent Update commits on this node. Further ones wait.
 	updatesAtOnce = 64
-	// updateTimeout is the transaction timeout of an Update, after which the coordinator aborts it,
-	// for example if its node died. read_committed consumers are blocked until then. It must be
-	// long enough for a leader election, and is stretched while the disks are slow.
-	updateTimeout = 10 * time.Second
+	updateTimeout = coordinators.UpdateTimeout
 	// settleTimeout is how long a committed Update waits to become readable on this node.
 	settleTimeout = 5 * time.Second
 )
@@ -34,20 +29,6 @@ type updater struct {
 	producer *txn.Producer
 	// timeout is the producer's transaction timeout. It is less than wanted if the coordinator's limit is.
 	timeout, wanted time.Duration
-}
-
-// updaterPrefix starts an updater's id, which continues with the node's id, a dash and a number.
-const updaterPrefix = "leat-update-"
-
-// NodeOfUpdater returns the node that owns an updater's id, or 0 for any other id.
-func NodeOfUpdater(id string) base.NodeID {
-	rest, isUpdater := strings.CutPrefix(id, updaterPrefix)
-	number, _, _ := strings.Cut(rest, "-")
-	node, err := strconv.ParseUint(number, 10, 64)
-	if !isUpdater || err != nil {
-		return 0
-	}
-	return base.NodeID(node)
 }
 
 // take returns an updater, one with a local coordinator if this node coordinates any id. The caller
@@ -83,7 +64,7 @@ func (cm *Committer) take(ctx context.Context) (*updater, error) {
 		}
 	}
 	for n := 0; ; n++ {
-		id := updaterPrefix + strconv.FormatUint(uint64(cm.core.Self), 10) + "-" + strconv.Itoa(n)
+		id := coordinators.UpdaterID(cm.core.Self, n)
 		if _, used := cm.made[id]; !used && fits(id) {
 			if cm.made == nil {
 				cm.made = make(map[string]struct{})

@@ -114,6 +114,23 @@ func TestTransactionTimesOut(t *testing.T) {
 	})
 }
 
+func TestOrphanedTransactionIsAbortedEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		w.add("orphan", w.init("orphan"), true, tps("t", 1)...)
+		w.add("other", w.init("other"), true, tps("u", 1)...)
+		w.restart()
+		require.NoError(t, w.c.Load(t.Context(), 0))
+		time.Sleep(9 * time.Second)
+		synctest.Wait()
+		require.Equal(t, "Ongoing 1/0", w.show("orphan"))
+		time.Sleep(time.Second)
+		synctest.Wait()
+		require.Equal(t, "abort 1/1", w.marks(base.TopicPartition{Topic: "t", Partition: 0}))
+		require.Equal(t, "Ongoing 2/0", w.show("other"))
+	})
+}
+
 func TestNewProducerFencesPrevious(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, nil)

@@ -10,7 +10,10 @@ import (
 // producer id could be allocated.
 const abortRetryInterval = time.Second
 
-// abortTimedOut aborts the open transactions that have timed out and fences their producers. Aborts
+// orphanCheckInterval is how often Log.Orphaned is called for an open transaction.
+const orphanCheckInterval = time.Second
+
+// abortTimedOut aborts the open transactions that have timed out or are orphaned, and fences their producers. Aborts
 // that do not fit in this cycle wait for the next.
 func (cy *cycle) abortTimedOut() {
 	for _, id := range slices.Sorted(maps.Keys(cy.open)) {
@@ -18,7 +21,8 @@ func (cy *cycle) abortTimedOut() {
 		if cy.Full() {
 			break
 		}
-		if cy.now.Before(t.ends) {
+		orphaned := cy.now.Before(t.ends)
+		if orphaned && !cy.log.Orphaned(id, t.timeout-t.ends.Sub(cy.now)) {
 			continue
 		}
 		fresh := int64(none)
@@ -31,14 +35,12 @@ func (cy *cycle) abortTimedOut() {
 			}
 		}
 		cy.c.opts.Logger.Warn("transaction timed out; aborting", "id", id, "producer", t.producer.ID, "epoch", t.producer.Epoch,
-			"timeout", t.timeout, "partitions", len(t.partitions))
+			"timeout", t.timeout, "partitions", len(t.partitions), "node_failed", orphaned)
 		cy.finish(t, ending{tv2: true, fresh: fresh}) // as in Kafka, the producer may continue
 	}
 	cy.nextTimeout = time.Time{}
 	for _, t := range cy.open {
-		if cy.nextTimeout.IsZero() || t.ends.Before(cy.nextTimeout) {
-			cy.nextTimeout = t.ends
-		}
+		cy.checkAgain(t, cy.now)
 	}
 }
 

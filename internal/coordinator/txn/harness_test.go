@@ -181,6 +181,10 @@ func (l *stateLog) Confirm(ctx context.Context) error { return ctx.Err() }
 func (l *stateLog) Since() time.Time                  { return time.Time{} }
 func (l *stateLog) Epoch() int32                      { return l.epoch }
 
+func (l *stateLog) Orphaned(id string, age time.Duration) bool {
+	return id == "orphan" && age >= 10*time.Second
+}
+
 // world is a test fixture: a coordinator with one partition, and its store.
 type world struct {
 	t testing.TB

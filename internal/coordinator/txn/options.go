@@ -71,6 +71,9 @@ type Log interface {
 	// Epoch returns the coordinator epoch, which increases with each new coordinator of the
 	// partition. Markers with an older epoch are rejected.
 	Epoch() int32
+	// Orphaned reports whether a transaction that has been open for age must be aborted before its timeout, because its
+	// producer is known to have failed. It must not block.
+	Orphaned(id string, age time.Duration) bool
 }
 
 // Options configure a Coordinator. Zero values mean the defaults.

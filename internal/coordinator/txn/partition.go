@@ -113,8 +113,13 @@ func (b *partitionState) apply(r *record) {
 // startTimeout starts the timeout of an open transaction.
 func (b *partitionState) startTimeout(t *transaction, now time.Time) {
 	t.ends = now.Add(t.timeout)
-	if b.nextTimeout.IsZero() || t.ends.Before(b.nextTimeout) {
-		b.nextTimeout = t.ends
+	b.checkAgain(t, now)
+}
+
+// checkAgain makes sure that abortTimedOut runs in time for an open transaction.
+func (b *partitionState) checkAgain(t *transaction, now time.Time) {
+	if at := now.Add(min(t.ends.Sub(now), orphanCheckInterval)); b.nextTimeout.IsZero() || at.Before(b.nextTimeout) {
+		b.nextTimeout = at
 	}
 }
 

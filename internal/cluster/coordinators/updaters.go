@@ -1,0 +1,40 @@
+package coordinators
+
+import (
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+)
+
+// UpdateTimeout is the transaction timeout of an Update, after which the coordinator aborts it, for example if its node
+// died. read_committed consumers are blocked until then. It must be long enough for a leader election, and is stretched
+// while the disks are slow.
+const UpdateTimeout = 10 * time.Second
+
+// updaterPrefix starts an updater's id, which continues with the node's id, a dash and a number.
+const updaterPrefix = "leat-update-"
+
+// UpdaterID returns one of the transactional ids with which a node commits Updates.
+func UpdaterID(node base.NodeID, n int) string {
+	return updaterPrefix + strconv.FormatUint(uint64(node), 10) + "-" + strconv.Itoa(n)
+}
+
+// NodeOfUpdater returns the node that owns an updater's id, or 0 for any other id.
+func NodeOfUpdater(id string) base.NodeID {
+	rest, isUpdater := strings.CutPrefix(id, updaterPrefix)
+	number, _, _ := strings.Cut(rest, "-")
+	node, err := strconv.ParseUint(number, 10, 64)
+	if !isUpdater || err != nil {
+		return 0
+	}
+	return base.NodeID(node)
+}
+
+// Orphaned implements txn.Log. The Update of a removed node cannot commit. That of a fenced node still may, but does not
+// get a stretched timeout.
+func (o *transactionLog) Orphaned(id string, age time.Duration) bool {
+	b := o.transactions.core.Machine.Image().Broker(NodeOfUpdater(id))
+	return b != nil && (b.Removed || b.Fenced && age >= UpdateTimeout)
+}
