@@ -2,24 +2,24 @@ package main
 
 import (
 	"os"
-	"runtime/debug"
-)
+	"sync"
 
-// serveGCPercent is the default GOGC of serve. Nearly all of the heap is record batches, which
-// contain no pointers and whose buffers the listener reuses. Collecting this often has no
-// measurable CPU cost, and uses a sixth less memory than 50.
-const serveGCPercent = 25
+	"github.com/leatlog/leat/internal/memory"
+)
 
 // serveTailCacheBytes is the default of --tail-cache-bytes, half of the library's. Network clients
 // have buffers along the connection, so this is enough for consumers that keep up; lagging
 // consumers read from the kernel's page cache.
 const serveTailCacheBytes = 16 << 20
 
+// gcTuned keeps tests, which serve several times in one process, from starting several tuners.
+var gcTuned sync.Once
+
 // tuneMemory reduces the unused memory that serve retains. GOGC in the environment takes
 // precedence.
-func tuneMemory() {
+func tuneMemory(budget int64) {
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(serveGCPercent)
+		gcTuned.Do(func() { startGCTuner(memory.Resolve(budget).Scale(garbageBytes)) })
 	}
 	tuneMalloc()
 }

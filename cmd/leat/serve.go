@@ -111,7 +111,7 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 			err = hintf(access.ErrNoAdmin, "set --admin and --admin-password-file")
 		}
 	}()
-	tuneMemory()
+	tuneMemory(int64(c.memoryBudget))
 	logger, err := c.logger(escapingWriter{a.stderr})
 	if err != nil {
 		return err
