@@ -33,6 +33,7 @@ type logReader struct {
 	committed bool
 	slots     [2]slot
 	recent    int // the index of the more recently used slot
+	expected  int // the number of records in the next window, judging by the last
 
 	// With peeks, Read keeps no records, and those that it passes on are valid only during the call.
 	peeks bool
@@ -145,12 +146,10 @@ func (l *logReader) fill(from base.Offset) (w *window, err error) {
 	s := &l.slots[l.recent]
 	limit := l.budget.reserve(s)
 	w = new(window)
-	var scratch *[]queue.Record
 	var chunk []byte
 	w.from, w.to, err = l.scan(from, min(readBytes, limit), limit, func(r *queue.Record) bool {
-		if scratch == nil { // only now, so that readers that wait for the disk have none
-			scratch = l.budget.scratch.Get().(*[]queue.Record)
-			w.records = *scratch
+		if w.records == nil { // only now, so that readers that wait for the disk have none
+			w.records = make([]queue.Record, 0, min(l.expected, limit/recordBytes))
 		}
 		if n := len(w.records); n > 0 && w.records[n-1].Offset >= from && w.bytes+n*recordBytes >= limit {
 			return false
@@ -164,15 +163,15 @@ func (l *logReader) fill(from base.Offset) (w *window, err error) {
 		chunk = w.records[len(w.records)-1].MoveTo(chunk)
 		return true
 	})
-	if grown := w.records; scratch != nil {
-		w.records, *scratch = slices.Clone(grown), grown[:0]
-		clear(grown)
-		l.budget.scratch.Put(scratch)
-	}
 	if err != nil {
 		return nil, err
 	}
-	w.bytes += len(w.records) * recordBytes
+	if n := len(w.records); n > 0 {
+		if l.expected = n + n/32; cap(w.records) > n+n/8 {
+			w.records = slices.Clone(w.records)
+		}
+	}
+	w.bytes += cap(w.records) * recordBytes
 	l.budget.store(s, w)
 	return w, nil
 }

@@ -94,7 +94,7 @@ func (m *Manager) Settle(id base.PartitionID, group string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if p := m.partitions[id][group]; p != nil && m.ctx.Err() == nil {
-		p.enqueueLocked(&call{done: make(chan struct{})})
+		p.enqueueLocked(&call{lazy: true, done: make(chan struct{})})
 	}
 }
 

@@ -21,6 +21,8 @@ const (
 	// lingerTime is how long, in real time, an idle share partition keeps the records that it has decoded. A
 	// member that acknowledges everything before it acquires more would otherwise read them again each time.
 	lingerTime = time.Second
+	// lazyTime is how long, in real time, lazy calls wait for another call.
+	lazyTime = 5 * time.Millisecond
 	// tieredLingerTime is added for records that would have to be downloaded again.
 	tieredLingerTime = 10 * time.Minute
 )
@@ -33,6 +35,7 @@ type call struct {
 	instead func(p *partition) error // runs in place of a step, and unloads the state; needs alone
 	early   bool                     // complete it when the step is applied; see Backend.Write
 	alone   bool                     // it shares its step with no other call
+	lazy    bool                     // any step serves it, and no caller waits for it
 
 	err       error
 	completed bool
@@ -108,6 +111,7 @@ func (p *partition) run() {
 			p.expiry = queue.Never
 			p.notify()
 		}
+		p.deferLazy()
 		calls, ok := p.takeCalls()
 		if !ok {
 			return
@@ -168,6 +172,18 @@ func (p *partition) staysIdle(d time.Duration) bool {
 	case <-p.ctx.Done():
 	}
 	return true
+}
+
+// deferLazy waits briefly while all calls are lazy and no member waits for records. A step that only settles holds
+// would cost a write, and delay the next hold until that is durable.
+func (p *partition) deferLazy() {
+	onlyLazy := func() bool {
+		p.m.mu.Lock()
+		defer p.m.mu.Unlock()
+		return len(p.calls) > 0 && !slices.ContainsFunc(p.calls, func(c *call) bool { return !c.lazy })
+	}
+	for end := time.Now().Add(lazyTime); len(p.waiting) == 0 && onlyLazy() && !p.staysIdle(time.Until(end)); {
+	}
 }
 
 // takeCalls returns the calls of the next step. If ok is false, the goroutine must exit.

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -25,7 +24,6 @@ type readAhead struct {
 	limit         int
 	decompressing chan struct{} // semaphore
 	decompressors sync.Pool     // of *recordbatch.Decompressor
-	scratch       sync.Pool     // of empty *[]queue.Record, in which a window grows
 
 	mu     sync.Mutex
 	slots  int       // that are in use, including evicted ones
@@ -44,8 +42,7 @@ type slot struct {
 
 func newReadAhead(limit int) *readAhead {
 	return &readAhead{limit: limit, decompressing: make(chan struct{}, min(decompressorsMax, runtime.GOMAXPROCS(0))),
-		decompressors: sync.Pool{New: func() any { return recordbatch.NewDecompressor(decompressedBytesMax) }},
-		scratch:       sync.Pool{New: func() any { return new([]queue.Record) }}}
+		decompressors: sync.Pool{New: func() any { return recordbatch.NewDecompressor(decompressedBytesMax) }}}
 }
 
 // reserve empties a slot, and returns the size that its next window may have.
