@@ -142,7 +142,7 @@ func (l *Log) newUpdates() *update.Runner {
 		Committer: l.engine, Tables: l.tables, Catalog: l.catalog,
 		Buffers: &txbuf.Factory{Host: host{l}, Clock: l.cfg.Clock, Guard: l.clock, Metrics: &l.metrics.produce},
 		Calls:   l.calls, Callouts: &l.callouts, Labels: &l.labels, Clock: l.cfg.Clock, Logger: l.cfg.Logger,
-		Allocate: allocateTx, Public: public,
+		Allocate: allocateTx, Public: public, MergeWindow: l.cfg.Machine.MergeWindow,
 		IsLeaderError: func(err error) bool { return errors.As(err, new(*LeaderError)) },
 	})
 }

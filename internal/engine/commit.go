@@ -13,6 +13,7 @@ import (
 
 // Committer runs transactions: atomic writes, and the reads that they depend on.
 type Committer interface {
+	MergeCommitter
 	// CheckCommit returns ErrNoTransactions if every Commit would.
 	CheckCommit(ctx context.Context) error
 	// Rows returns a view of the tables, which the caller must close. With current, it includes
@@ -50,6 +51,18 @@ type Committer interface {
 	// __transaction_state records that commit. It is empty if such a Commit may be in progress.
 	LastUpdate() string
 }
+
+// MergeCommitter stores several transactions with one commit; see package merge.
+type MergeCommitter interface {
+	// MergeDomain returns a number that all partitions of a merged commit must share, or false if p can be in none.
+	MergeDomain(p Partition) (domain uint64, ok bool)
+	// CommitMerged is Commit for a number of transactions that have read only single rows. It does not retry after a
+	// rejection, and waits for no locked row. If ctx ends before the commit has, it also returns the rest of its work.
+	CommitMerged(ctx context.Context, batches []*Append, seen Seen, transactions int) (Remainder, error)
+}
+
+// A Remainder waits for the end of an interrupted commit, and returns its result as Commit does. It is safe for concurrent use.
+type Remainder func(ctx context.Context) error
 
 // Rows is a view of the tables. It is one consistent snapshot on a standalone Log, and consistent
 // per partition in a cluster. The methods match store.RowView. It is not safe for concurrent use.

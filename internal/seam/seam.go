@@ -26,6 +26,8 @@ type Machine struct {
 	ScrubDelay time.Duration
 	// CompactionLaneBytes is passed to maintenance.Options.
 	CompactionLaneBytes [2]int64
+	// MergeWindow is passed to update.Options.
+	MergeWindow time.Duration
 	// RaftFS is the file system for a cluster node's Raft files outside the store. It is a
 	// *replication.FS, or nil to keep them on FS.
 	RaftFS RaftFS

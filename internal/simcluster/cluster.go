@@ -287,7 +287,7 @@ func (c *Cluster) configureLocked(n *machine) leat.Config {
 	}
 	cfg := c.options.Config
 	cfg.Dir = Dir
-	cfg.Machine = seam.Machine{FS: n.disk.FS(), DelaySync: n.disk.SyncDelay(), Network: n.process, LowestVersion: cfg.Machine.LowestVersion, Labels: cfg.Machine.Labels}
+	cfg.Machine = seam.Machine{FS: n.disk.FS(), DelaySync: n.disk.SyncDelay(), Network: n.process, LowestVersion: cfg.Machine.LowestVersion, MergeWindow: cfg.Machine.MergeWindow, Labels: cfg.Machine.Labels}
 	for _, change := range c.options.NodeConfigs {
 		if cfg.Cluster != nil {
 			own := *cfg.Cluster // copy, so that other nodes are unaffected

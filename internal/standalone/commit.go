@@ -129,23 +129,20 @@ func (e *Engine) commit(ctx context.Context, batches []*engine.Append, seen engi
 	if len(holds) > 0 {
 		err = e.settle(seen, holds, len(list) > 0, err)
 	}
-	return e.outcome(ctx, batches, seen, err)
+	return outcome(batches, seen, err)
 }
 
-// outcome translates the error of a commit: it waits briefly on a row lock, names a topic that was
-// deleted meanwhile, or marks the outcome as unknown.
-func (e *Engine) outcome(ctx context.Context, batches []*engine.Append, seen engine.Seen, err error) error {
-	var locked *store.RowLockedError
+// outcome translates the error of a commit: it names a topic that was deleted meanwhile, or marks the outcome as unknown.
+// The context can only end a commit before it writes.
+func outcome(batches []*engine.Append, seen engine.Seen, err error) error {
 	switch {
-	case errors.As(err, &locked):
-		return e.awaitUnlock(ctx, locked)
 	case errors.Is(err, store.ErrPartitionDropped): // the commit has finished, so the batches are no longer in use
 		for _, p := range partitionsOf(batches, seen) {
 			if p.Opened().Leaving() {
 				return p.(*partition).topic.gone()
 			}
 		}
-	case err != nil && (ctx.Err() != nil && errors.Is(err, ctx.Err()) || errors.Is(err, store.ErrFailed) || errors.Is(err, coordinator.ErrNotAvailable)):
+	case errors.Is(err, store.ErrFailed), errors.Is(err, coordinator.ErrNotAvailable):
 		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)
 	}
 	return err

@@ -2,6 +2,7 @@ package standalone
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -36,7 +37,33 @@ func (e *Engine) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	if len(batches) == 0 && offsets == nil && len(seen.Acks) == 0 {
 		return nil
 	}
-	return e.Offload.Do(ctx, commitLane, func() error { return e.commit(ctx, batches, seen, offsets) })
+	err := e.Offload.Do(ctx, commitLane, func() error { return e.commit(ctx, batches, seen, offsets) })
+	if locked, ok := errors.AsType[*store.RowLockedError](err); ok {
+		return e.awaitUnlock(ctx, locked)
+	}
+	return err
+}
+
+// MergeDomain implements engine.MergeCommitter.
+func (e *Engine) MergeDomain(engine.Partition) (domain uint64, ok bool) { return 0, true }
+
+// CommitMerged implements engine.MergeCommitter.
+func (e *Engine) CommitMerged(ctx context.Context, batches []*engine.Append, seen engine.Seen, _ int) (engine.Remainder, error) {
+	result := engine.ErrOutcomeUnknown
+	err := e.Offload.Do(ctx, commitLane, func() error {
+		result = e.commit(ctx, batches, seen, nil)
+		return result
+	})
+	done := offload.Abandoned(err)
+	if done == nil {
+		return nil, err
+	}
+	return func(ctx context.Context) error {
+		if err := offload.Wait(ctx, done); err != nil {
+			return fmt.Errorf("%w: still waiting for the disk: %w", engine.ErrOutcomeUnknown, err)
+		}
+		return result
+	}, err
 }
 
 // CreateTopic implements engine.Topics.

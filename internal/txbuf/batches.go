@@ -69,10 +69,7 @@ func (b *Batches) Add(u *Buffer) error {
 		}
 		x := b.by[r.part.to]
 		if x == nil {
-			own := *r.part
-			x = &building{part: &own}
-			x.Reset(make([]byte, 0, recordbatch.HeaderSize+own.bytes))
-			b.all, b.by[own.to] = append(b.all, x), x
+			x = b.begin(new(*r.part))
 		}
 		r.nth = x.Len()
 		if err := x.Append(r.ms, r.Key, r.Value, r.Headers); err != nil {
@@ -87,17 +84,22 @@ func (b *Batches) Add(u *Buffer) error {
 	return nil
 }
 
+// begin adds an empty batch, with capacity for the bytes of p. It takes ownership of p.
+func (b *Batches) begin(p *part) *building {
+	x := &building{part: p}
+	x.Reset(make([]byte, 0, recordbatch.HeaderSize+p.bytes))
+	b.all, b.by[p.to] = append(b.all, x), x
+	return x
+}
+
 // Store stores the batches by calling commit, which must not retain the slice. It returns
 // store.ErrRowChanged if the read set has changed.
 func (b *Batches) Store(commit func([]*engine.Append, engine.Seen) error) error {
-	if b.changed { // validation would accept a row that was inserted and deleted again
-		return store.ErrRowChanged
-	}
-	list, err := b.seal()
+	list, seen, err := b.Seal()
 	if err != nil {
 		return err
 	}
-	if err := commit(list, b.seen); err != nil {
+	if err := commit(list, seen); err != nil {
 		if errors.Is(err, store.ErrRowChanged) {
 			return err // the transaction will be retried
 		}
@@ -106,17 +108,25 @@ func (b *Batches) Store(commit func([]*engine.Append, engine.Seen) error) error 
 		}
 		return err
 	}
+	b.Stored(list)
+	return nil
+}
+
+// Stored records that the result of Seal was committed.
+func (b *Batches) Stored(list []*engine.Append) {
 	b.Metrics.ExpiredRows.Add(b.expired)
 	took := b.Clock.Now().Sub(b.since)
 	for i, a := range list {
 		b.all[i].at, b.all[i].appendTime = a.BaseOffset, a.Header.MaxTimestamp
 		b.Metrics.Acknowledged(len(a.Batch), took)
 	}
-	return nil
 }
 
-// seal finishes the batches.
-func (b *Batches) seal() ([]*engine.Append, error) {
+// Seal finishes the batches, and returns them with the read set. It returns store.ErrRowChanged if that is known to have changed.
+func (b *Batches) Seal() ([]*engine.Append, engine.Seen, error) {
+	if b.changed { // validation would accept a row that was inserted and deleted again
+		return nil, b.seen, store.ErrRowChanged
+	}
 	c, ok := b.compressors.Get().(*recordbatch.Compressor)
 	if !ok {
 		c = new(recordbatch.Compressor)
@@ -127,14 +137,14 @@ func (b *Batches) seal() ([]*engine.Append, error) {
 		codec, level := x.state.Compression(recordbatch.None, 0)
 		buf, err := x.Finish(recordbatch.FinishOptions{Codec: codec, Level: level, Compressor: c, ProducerID: recordbatch.NoProducerID})
 		if err != nil {
-			return nil, err
+			return nil, b.seen, err
 		}
 		a, err := x.state.ToAppend(buf, x.to, b.Clock, b.Guard)
 		if err != nil {
-			return nil, err
+			return nil, b.seen, err
 		}
 		a.AcksAll = true
 		list[i] = &a
 	}
-	return list, nil
+	return list, b.seen, nil
 }

@@ -15,6 +15,9 @@ import (
 // BytesMax limits the total size of the records in a Buffer.
 const BytesMax = 4 << 20
 
+// The initial capacities of a Buffer, which suffice for a typical Update.
+const arenaBytesMin, recordsMin = 1 << 10, 4
+
 // Factory holds the state that all transactions of a Log share.
 type Factory struct {
 	Host    produce.Host
@@ -145,7 +148,9 @@ func (u *Buffer) AddTo(ctx context.Context, r *produce.Record, number int32) err
 	if bytes := u.bytes + size - produce.RecordSizeSlack; bytes > BytesMax {
 		return &produce.TxTooLargeError{Bytes: bytes, Limit: BytesMax}
 	}
-	u.parts[p.to] = p
+	if u.parts[p.to] = p; u.records == nil {
+		u.records = make([]placed, 0, recordsMin)
+	}
 	u.records = append(u.records, placed{Record: u.copy(r), ms: ms, size: size, exact: exact, part: p, nth: p.records, row: -1})
 	if t.State.Table {
 		u.noteNewest()
@@ -173,6 +178,9 @@ func (u *Buffer) copy(r *produce.Record) produce.Record {
 func (u *Buffer) copyBytes(b []byte) []byte {
 	if len(b) == 0 {
 		return b // preserve the difference between nil and empty
+	}
+	if len(b) > cap(u.memory)-len(u.memory) { // append would copy what stays in the old array anyway
+		u.memory = make([]byte, 0, max(len(b), 2*cap(u.memory), arenaBytesMin))
 	}
 	from := len(u.memory)
 	u.memory = append(u.memory, b...)

@@ -4,7 +4,8 @@
 // writes, and tracks its read set: the rows, key ranges and last offsets that the commit must validate. Batches
 // turns one Buffer or several into the record batches and the read set of one commit.
 //
-// Transactions that read can share a commit in two ways. An Overlay merges the Buffers of several callers, each of
+// Transactions that read can share a commit in three ways. A Merge has transactions that ran concurrently, and did not
+// read each other's rows. An Overlay combines the Buffers of several callers, each of
 // which sees the writes of those before it. A Savepoint divides one Buffer between consecutive calls, and
 // Buffer.Behind lets that Buffer fill while the previous one commits.
 //

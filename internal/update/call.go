@@ -122,15 +122,27 @@ func (u *call) attempt(inTurn bool) (err error) {
 	}
 	committing = true
 	u.noteNested(tx)
-	err = r.Public(commit(tx.buf, tx.acks, tx.jobs, func(batches []*engine.Append, seen engine.Seen) error {
-		seen.CallerRetries = true
-		if tx.member != nil {
-			return r.NoteAbandoned(batches, tx.member.CommitWith(ctx, batches, seen, tx.marks))
-		}
-		return r.store(ctx, batches, seen)
-	}))
+	err = r.Public(settle(tx.jobs, u.commit(tx)))
 	u.stored = err == nil
 	return err
+}
+
+// commit stores the transaction of an attempt. Others wait for one that has a turn, so that is never merged.
+func (u *call) commit(tx *Tx) error {
+	r, acks := u.runner, appendAcks(tx.acks, tx.jobs)
+	alone := func() error {
+		return commit(tx.buf, acks, func(batches []*engine.Append, seen engine.Seen) error {
+			seen.CallerRetries = true
+			if tx.member != nil {
+				return r.NoteAbandoned(batches, tx.member.CommitWith(u.ctx, batches, seen, tx.marks))
+			}
+			return r.store(u.ctx, batches, seen)
+		})
+	}
+	if tx.buf.InTurn || tx.member != nil {
+		return alone()
+	}
+	return engine.MapError(r.merger.Commit(u.ctx, tx.buf, acks, alone))
 }
 
 // runFunction returns the function's transaction and its result. The caller must call endReads.

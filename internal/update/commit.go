@@ -26,19 +26,23 @@ type Job interface {
 // Commit stores the records of buf and the acknowledgements of jobs, by passing them to send with the read set.
 // It returns store.ErrRowChanged after a conflict.
 func (r *Runner) Commit(buf *txbuf.Buffer, jobs []Job, send func([]*engine.Append, engine.Seen) error) error {
-	return r.Public(commit(buf, nil, jobs, send))
+	return r.Public(settle(jobs, commit(buf, appendAcks(nil, jobs), send)))
 }
 
-// commit is Runner.Commit with further acknowledgements. It does not convert its error.
-func commit(buf *txbuf.Buffer, acks []engine.Acks, jobs []Job, send func([]*engine.Append, engine.Seen) error) error {
+// commit passes the batches of buf to send, with the read set and the acknowledgements. It does not convert its error.
+func commit(buf *txbuf.Buffer, acks []engine.Acks, send func([]*engine.Append, engine.Seen) error) error {
 	batches := buf.Batches()
 	if err := batches.Add(buf); err != nil {
 		return err
 	}
-	err := batches.Store(func(list []*engine.Append, seen engine.Seen) error {
-		seen.Acks = appendAcks(acks, jobs)
+	return batches.Store(func(list []*engine.Append, seen engine.Seen) error {
+		seen.Acks = acks
 		return send(list, seen)
 	})
+}
+
+// settle reports the result of a commit to the workers of its jobs, and returns it.
+func settle(jobs []Job, err error) error {
 	if err != nil {
 		return AckError(err)
 	}
@@ -86,7 +90,7 @@ func (r *Runner) UnlessChanged(ctx context.Context, buf *txbuf.Buffer, failed bo
 			return err
 		}
 	}
-	unseen := r.Public(commit(buf, nil, nil, func(batches []*engine.Append, seen engine.Seen) error { return r.store(ctx, batches, seen) }))
+	unseen := r.Public(commit(buf, nil, func(batches []*engine.Append, seen engine.Seen) error { return r.store(ctx, batches, seen) }))
 	switch {
 	case errors.Is(unseen, store.ErrRowChanged):
 		return unseen

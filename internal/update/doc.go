@@ -4,6 +4,8 @@
 // of the function is an attempt (call.go). The engine commits the attempt atomically if nothing that it read has
 // changed (commit.go); otherwise there is a conflict, and the function runs again.
 //
+// Concurrent first attempts share a commit; see package merge.
+//
 // After a conflict, a call waits for a turn for its rows (contention.go). Calls that wait for the same rows form a
 // commit group, which shares one turn and one commit (group.go). Turns only make conflicts rare: validation alone
 // makes transactions serializable.

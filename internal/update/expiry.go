@@ -152,7 +152,7 @@ func (r *Runner) tryDeleteExpired(ctx context.Context, p *catalog.Partition, key
 	if err := r.CheckTurn(buf); err != nil {
 		return err
 	}
-	return commit(buf, nil, nil, func(batches []*engine.Append, seen engine.Seen) error { return r.store(ctx, batches, seen) })
+	return commit(buf, nil, func(batches []*engine.Append, seen engine.Seen) error { return r.store(ctx, batches, seen) })
 }
 
 // isTooLarge reports whether err, which has not been converted, is due to the size of a record or a transaction.

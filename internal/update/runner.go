@@ -3,6 +3,7 @@ package update
 import (
 	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/calls"
@@ -12,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/turn"
 	"github.com/leatlog/leat/internal/txbuf"
+	"github.com/leatlog/leat/internal/update/merge"
 )
 
 // Options configures a Runner.
@@ -25,6 +27,8 @@ type Options struct {
 	Labels    *goroutine.Labels
 	Clock     base.Clock
 	Logger    *slog.Logger
+	// MergeWindow is merge.Options.Window.
+	MergeWindow time.Duration
 	// Allocate returns a zero Tx and the root package's handle for it, which contains it.
 	Allocate func() (tx *Tx, handle any)
 	// Public converts an error to the root package's type, and IsLeaderError recognizes a converted
@@ -38,17 +42,25 @@ type Runner struct {
 	Options
 	turns     turn.Queue[*commitGroup] // for contended rows; the owner is nil unless calls may join
 	abandoned abandonedTxs
+	merger    *merge.Merger
 	counters  Counters
 }
 
 // NewRunner returns the Runner of a Log.
-func NewRunner(o Options) *Runner { return &Runner{Options: o} }
+func NewRunner(o Options) *Runner {
+	r := &Runner{Options: o}
+	r.merger = merge.New(merge.Options{Committer: o.Committer, Buffers: o.Buffers, Window: o.MergeWindow, Ended: r.NoteAbandoned})
+	return r
+}
 
 // mapError converts an error of the engine or the store.
 func (r *Runner) mapError(err error) error { return r.Public(engine.MapError(err)) }
 
 // Metrics describes the calls of Update.
 func (r *Runner) Metrics() Metrics { return r.counters.Read() }
+
+// Merged returns the number of Update calls that a merged commit has stored.
+func (r *Runner) Merged() int64 { return r.merger.Merged.Load() }
 
 // Metrics has the same fields as the root package's TransactionMetrics.
 type Metrics struct{ Commits, Conflicts, Retries int64 }

@@ -48,6 +48,10 @@ type Update struct {
 	// Scanned is set if the update has read a key range. It is then declined, because the validation of a range
 	// uses memory that differs between replicas.
 	Scanned bool
+
+	// Outcome is set by a Commit that has ended without a receipt. It waits for the receipt, and then returns as Commit
+	// would have.
+	Outcome engine.Remainder
 }
 
 // Sender commits this node's updates.
@@ -108,13 +112,50 @@ func (s *Sender) Commit(ctx context.Context, u *Update) error {
 	req := u.request(in.Shard)
 	// A broker epoch is an index of the metadata log, which only a recovery can shorten.
 	req.commit.Slot, req.commit.Sequence = store.Slot{Node: s.core.Self, Number: number}, store.Sequence{uint64(s.generation()), s.core.Epoch(), s.last.Add(1)}
-	r, err := s.decide(ctx, in, req)
+	before := s.core.Machine.Image()
+	r, err := s.decide(ctx, in, req, before)
 	if err != nil {
-		s.abandon(in, req.commit, release)
+		u.Outcome = s.outcome(u, before, s.abandon(in, req.commit, release))
 		return err
 	}
 	release()
 	return u.finish(r, partitions)
+}
+
+// outcome returns Update.Outcome. before is the metadata as of the first request.
+func (s *Sender) outcome(u *Update, before *raftmeta.Image, a *abort) engine.Remainder {
+	partitions := u.partitions()
+	result := sync.OnceValue(func() error {
+		if a.err != nil {
+			return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, a.err)
+		}
+		if a.reply.progress != decided || a.reply.receipt.Outcome != store.Committed {
+			if err := s.checkResend(partitions[0], before); err != nil {
+				return err
+			}
+		}
+		return u.finish(a.reply, partitions)
+	})
+	return func(ctx context.Context) error {
+		select {
+		case <-a.done:
+		case <-ctx.Done():
+			select {
+			case <-a.done:
+			case <-time.After(grace(ctx)):
+				return s.noResponse(ctx, partitions[0], nil)
+			}
+		}
+		return result()
+	}
+}
+
+// grace returns how long a commit continues once its context has ended.
+func grace(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(cancelGrace, time.Until(deadline))
+	}
+	return cancelGrace
 }
 
 // partitions returns the partitions that the update touches. It may repeat some.
@@ -245,8 +286,7 @@ func (s *Sender) takeSlot(ctx context.Context, shard base.ShardID) (number uint6
 }
 
 // decide sends a request until its result is certain. in is one of its partitions.
-func (s *Sender) decide(ctx context.Context, in *core.Partition, req *request) (r reply, err error) {
-	before := s.core.Machine.Image()
+func (s *Sender) decide(ctx context.Context, in *core.Partition, req *request, before *raftmeta.Image) (r reply, err error) {
 	var logResend sync.Once
 	for range s.core.Attempts(ctx) {
 		if req.resent {
@@ -262,31 +302,46 @@ func (s *Sender) decide(ctx context.Context, in *core.Partition, req *request) (
 		}
 		req.resent = true
 	}
-	// Not a LeaderError, which would tell the caller that a retry is safe.
-	return r, fmt.Errorf("%w: topic %q partition %d: no response from its leader: %w", engine.ErrOutcomeUnknown, in.Topic.Name, in.Number,
-		s.core.OrClosed(engine.Interrupted(context.Cause(ctx), r.err)))
+	return r, s.noResponse(ctx, in, r.err)
+}
+
+// noResponse returns the error of an undecided commit whose context has ended. It is no LeaderError, which would tell the
+// caller that a retry is safe.
+func (s *Sender) noResponse(ctx context.Context, in *core.Partition, last error) error {
+	return fmt.Errorf("%w: topic %q partition %d: no response from its leader: %w", engine.ErrOutcomeUnknown, in.Topic.Name, in.Number,
+		s.core.OrClosed(engine.Interrupted(context.Cause(ctx), last)))
+}
+
+// abort is the decision of an abandoned commit.
+type abort struct {
+	done  chan struct{} // closed when the other fields are set
+	reply reply         // undecided if the shard no longer exists
+	err   error         // why this node will never know
 }
 
 // abandon has the log decide a commit whose caller leaves, by sending an abort in the background until there is
 // a receipt. It then releases the commit's slot.
-func (s *Sender) abandon(in *core.Partition, c *store.ShardCommit, release func()) {
-	abort := &request{shard: in.Shard, resent: true, commit: &store.ShardCommit{Slot: c.Slot, Sequence: c.Sequence, Abort: true}}
+func (s *Sender) abandon(in *core.Partition, c *store.ShardCommit, release func()) *abort {
+	a := &abort{done: make(chan struct{})}
+	req := &request{shard: in.Shard, resent: true, commit: &store.ShardCommit{Slot: c.Slot, Sequence: c.Sequence, Abort: true}}
 	end := s.core.Abandoned.Add(in.Shard)
 	s.leader.tasks.Go(func() {
-		defer release()
+		defer func() {
+			end(a.err)
+			close(a.done)
+			release()
+		}()
 		for range s.core.Attempts(s.core.Ctx) {
-			if failed := s.core.Store.Failure(); failed != nil {
-				end(failed)
+			if a.err = s.core.Store.Failure(); a.err != nil || s.core.Machine.Image().Shard(in.Shard) == nil { // a dedicated shard ends with its topic
 				return
 			}
-			// A dedicated shard ends with its topic.
-			if s.core.Machine.Image().Shard(in.Shard) == nil || s.attempt(s.core.Ctx, in.Leader(), abort).progress == decided {
-				end(nil)
+			if a.reply = s.attempt(s.core.Ctx, in.Leader(), req); a.reply.progress == decided {
 				return
 			}
 		}
-		end(engine.ErrClosed)
+		a.err = engine.ErrClosed
 	})
+	return a
 }
 
 // checkResend returns an error if no receipt can tell the outcome of a commit that was first sent when the
@@ -321,13 +376,7 @@ func (s *Sender) attempt(caller context.Context, at routing.Leadership, req *req
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(caller), s.core.AppendTimeout())
 	defer cancel()
 	defer s.core.Leaders.OnLeaderChange(at, cancel)()
-	defer context.AfterFunc(caller, func() {
-		if errors.Is(caller.Err(), context.Canceled) {
-			time.AfterFunc(cancelGrace, cancel)
-		} else {
-			cancel()
-		}
-	})()
+	defer context.AfterFunc(caller, func() { time.AfterFunc(grace(caller), cancel) })()
 	if at.Node == s.core.Self {
 		return s.leader.serve(ctx, at.Node, body)
 	}

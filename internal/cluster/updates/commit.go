@@ -103,9 +103,8 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 	if len(batches) == 0 && offsets == nil && !seen.HasReads() && len(seen.Acks) == 0 {
 		return nil
 	}
-	trying, cancel := context.WithTimeout(ctx, updateRetryTimeout)
+	trying, cancel := cm.untilDrained(ctx, time.Now().Add(updateRetryTimeout))
 	defer cancel()
-	defer context.AfterFunc(cm.core.Host.Draining(), cancel)()
 	release, tries := func() {}, 0
 	var err error
 	for attempt := range cm.core.Attempts(trying) {
@@ -122,11 +121,8 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 			}
 			return fmt.Errorf("%d attempts found a row locked by another transaction: %w", tries, cmp.Or(ctx.Err(), err))
 		}
-		if errors.Is(err, engine.ErrOutcomeUnknown) && cm.core.Host.Draining().Err() != nil {
-			return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, engine.ErrClosed)
-		}
 		if err == nil || errors.Is(err, engine.ErrOutcomeUnknown) || !isTransientUpdateError(err) {
-			return err
+			return cm.orClosed(err)
 		}
 		if failed := cm.core.Store.Failure(); failed != nil { // a failed node leads nothing and can reach no peer
 			return failed
@@ -137,6 +133,21 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 		return engine.ErrClosed
 	}
 	return engine.Interrupted(context.Cause(trying), err)
+}
+
+// untilDrained returns a context that also ends at a deadline, and when the closing Log stops waiting for its calls.
+func (cm *Committer) untilDrained(ctx context.Context, deadline time.Time) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	stop := context.AfterFunc(cm.core.Host.Draining(), cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
+// orClosed names Close as the cause of an unknown outcome, once the Log is closing.
+func (cm *Committer) orClosed(err error) error {
+	if errors.Is(err, engine.ErrOutcomeUnknown) && cm.core.Host.Draining().Err() != nil {
+		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, engine.ErrClosed)
+	}
+	return err
 }
 
 // tryCommit is one attempt of Commit.
@@ -189,8 +200,13 @@ func (cm *Committer) commitInOnePhase(ctx context.Context, u onephase.Update, un
 		return err
 	}
 	cm.onePhaseCommits.Add(1)
-	cm.awaitUpdate(ctx, u.Batches, func(stored *store.Partition, at base.Offset) bool { return stored.HighWatermark() > at })
+	cm.awaitOnePhase(ctx, u.Batches)
 	return nil
+}
+
+// awaitOnePhase is awaitUpdate for a one-phase commit.
+func (cm *Committer) awaitOnePhase(ctx context.Context, batches []*engine.Append) {
+	cm.awaitUpdate(ctx, batches, func(stored *store.Partition, at base.Offset) bool { return stored.HighWatermark() > at })
 }
 
 // commitInTransaction commits an update as a Kafka transaction.

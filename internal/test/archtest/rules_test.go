@@ -9,7 +9,7 @@ var layers = [][]string{
 	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/registrytest", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
 	{"internal/base", "internal/bucket", "internal/cron", "internal/memory"},
 	{"internal/admin/framing", "internal/erasure/step", "internal/wire/eraseapi", "internal/binfmt", "internal/placement", "internal/fakeclock", "internal/bucket/audit", "internal/bucket/buckettest", "internal/faultbucket", "internal/test/golden", "internal/test/miniotest"},
-	{"internal/admin/bytesize", "internal/bufpool", "internal/buildinfo", "internal/clockguard", "internal/fanout", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten", "internal/stdlog/saved", "internal/textfile"},
+	{"internal/admin/bytesize", "internal/bufpool", "internal/buildinfo", "internal/clockguard", "internal/fanout", "internal/gather", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten", "internal/stdlog/saved", "internal/textfile"},
 	{"internal/recordbatch", "internal/offload", "internal/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
 	{"internal/queue", "internal/turn", "internal/store/diskfs", "internal/store/inuse", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/rowcache", "internal/wire/tableapi", "internal/mirrorstate"},
 	{"internal/wire/queueapi", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
@@ -31,7 +31,7 @@ var layers = [][]string{
 	{"internal/standalone", "internal/test/appendtest", "internal/cluster", "internal/produce"},
 	{"internal/cluster/clustertest"},
 	{"internal/txbuf"},
-	{"internal/catalog", "internal/clientauth"},
+	{"internal/catalog", "internal/clientauth", "internal/update/merge"},
 	{"internal/consume", "internal/coordinator/coordhost", "internal/maintenance", "internal/policy", "internal/test/enginetest", "internal/tier"},
 	{"internal/erasure", "internal/remote", "internal/groupadmin", "internal/member", "internal/table"},
 	{"internal/update"},

@@ -38,10 +38,10 @@ type tableClient struct {
 	*tableWorkload
 	l *leat.Log
 
-	rows                               *leat.TypedTable[rowKey, int64]
-	chain                              *leat.TypedTable[string, chainLink]
-	leases                             *leat.TypedTable[int, time.Duration]
-	tasks, effects, deadLetters, audit *leat.TypedTopic[int64, int]
+	rows                                      *leat.TypedTable[rowKey, int64]
+	chain                                     *leat.TypedTable[string, chainLink]
+	leases                                    *leat.TypedTable[int, time.Duration]
+	tasks, effects, deadLetters, audit, twins *leat.TypedTopic[int64, int]
 }
 
 // tableSteps each write once and check what they read. They report violations to the test, and return
@@ -53,13 +53,14 @@ var tableSteps = []func(*tableClient, context.Context, *rand.Rand) error{
 	(*tableClient).increment,
 	(*tableClient).rotateSlots,
 	(*tableClient).appendLink,
+	(*tableClient).ackTwice,
 }
 
 // with calls use with a client on l. The first call creates the topics.
 func (w *tableWorkload) with(ctx context.Context, l *leat.Log, use func(*tableClient) error) error {
 	const uncompacted = 24 * time.Hour // for the tables whose whole log is checked
 	c := &tableClient{tableWorkload: w, l: l}
-	var errs [7]error
+	var errs [8]error
 	c.rows, errs[0] = leat.OpenTable(ctx, l, "rows", leat.TupleCodec[rowKey](), leat.IntCodec[int64](), leat.TopicConfig{Partitions: 3})
 	c.chain, errs[1] = leat.OpenTable(ctx, l, chainTable, leat.StringCodec(), leat.JSONCodec[chainLink](),
 		leat.TopicConfig{Partitions: 1, MinCompactionLag: uncompacted})
@@ -70,6 +71,7 @@ func (w *tableWorkload) with(ctx context.Context, l *leat.Log, use func(*tableCl
 	c.effects, errs[4] = leat.OpenTopic(ctx, l, "task-effects", ids, percents, leat.TopicConfig{Partitions: 1})
 	c.deadLetters, errs[5] = leat.OpenTopic(ctx, l, "dlq."+processGroup, ids, percents, leat.TopicConfig{Partitions: 1})
 	c.audit, errs[6] = leat.OpenTopic(ctx, l, "audit", ids, percents, leat.TopicConfig{Partitions: sharedShards})
+	c.twins, errs[7] = leat.OpenTopic(ctx, l, twinsTopic, ids, percents, leat.TopicConfig{Partitions: 1})
 	if err := errors.Join(errs[:]...); err != nil {
 		return err
 	}

@@ -193,6 +193,7 @@ func (r *torture) run(t *testing.T) {
 			r.dead[int(node)] = true
 		}
 		cfg.Machine.ApartBytes, cfg.Machine.RaftLogEntries = r.valueLogBytes, logEntries
+		cfg.Machine.MergeWindow = time.Duration(id%2) * time.Millisecond // the load is too low for merges otherwise
 		if r.tier != nil {
 			cfg.Remote = &leat.RemoteConfig{Bucket: r.tier.connect(id, func() bool { return true })} // a late segment is harmless
 		}

@@ -1,0 +1,136 @@
+package merged
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+)
+
+func TestConcurrentCallsShareBatches(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, w *world) {
+		before, calls := w.log.Metrics(), w.startOthers(20)
+		for _, c := range calls {
+			require.NoError(t, c.wait())
+		}
+		after := w.log.Metrics()
+		require.EqualValues(t, 20, after.MergedUpdates)
+		require.EqualValues(t, 20, after.Update.Commits-before.Update.Commits)
+		if w.cluster != nil {
+			require.EqualValues(t, 20, after.Cluster.OnePhaseCommits-before.Cluster.OnePhaseCommits)
+		} else {
+			require.EqualValues(t, 2, after.Produce.Batches-before.Produce.Batches)
+		}
+		w.requireUndisturbed(calls)
+	})
+}
+
+// blocked starts a call whose function blocks after fn, until resume has been called.
+func (w *world) blocked(name string, fn func(*leat.Tx) error) (c *call, resume func()) {
+	resumed := make(chan struct{})
+	return w.start(w.t.Context(), name, func(tx *leat.Tx) error {
+		err := fn(tx)
+		<-resumed
+		return err
+	}), func() { close(resumed) }
+}
+
+func TestStaleReadRerunsOnlyItsCall(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, w *world) {
+		stale, resume := w.blocked("stale", w.add("k", 1))
+		require.NoError(t, w.rows.Put(t.Context(), "k", 10))
+		others := w.startOthers(5)
+		resume()
+		require.NoError(t, stale.wait())
+		require.Equal(t, 2, stale.runs)
+		require.Equal(t, 11, w.row("k"))
+		w.requireUndisturbed(others)
+		require.Zero(t, w.log.Metrics().MergedUpdates, "the merged commit was not rejected")
+		require.Zero(t, w.log.Metrics().Produce.FailedRecords)
+	})
+}
+
+func TestDeletedTopicFailsOnlyItsCall(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, w *world) {
+		fixture.CreateTopic(t, w.log, "gone", leat.TopicConfig{})
+		doomed, resume := w.blocked("doomed", func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "gone"}) })
+		require.NoError(t, w.log.DeleteTopic(t.Context(), "gone"))
+		others := w.startOthers(5)
+		resume()
+		require.ErrorIs(t, doomed.wait(), leat.ErrTopicDeleted)
+		w.requireUndisturbed(others)
+		require.Empty(t, w.events()["doomed"])
+	})
+}
+
+func TestReadOfAMergedWriteIsNotLost(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, w *world) {
+		// Each call sets its row to one more than the other's. Without a conflict, both would set 1.
+		follow := func(from, to string) func(*leat.Tx) error {
+			return func(tx *leat.Tx) error {
+				value, _, err := w.rows.GetTx(tx, from)
+				return errors.Join(err, w.rows.PutTx(tx, to, value+1))
+			}
+		}
+		ctx := t.Context()
+		calls := []*call{w.start(ctx, "a", follow("x", "y")), w.start(ctx, "b", follow("y", "x")), w.start(ctx, "c", w.add("k", 1)), w.start(ctx, "d", w.add("k", 1))}
+		others := w.startOthers(5)
+		for _, c := range calls {
+			require.NoError(t, c.wait())
+		}
+		require.Equal(t, 3, w.row("x")+w.row("y"))
+		require.Equal(t, 2, w.row("k"))
+		w.requireUndisturbed(others)
+	})
+}
+
+func TestMergedBatchStaysWithinTopicLimit(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, w *world) {
+		fixture.CreateTopic(t, w.log, "small", leat.TopicConfig{MaxMessageBytes: 1024})
+		var calls []*call
+		for i := range 6 {
+			calls = append(calls, w.start(t.Context(), fmt.Sprint(i), func(tx *leat.Tx) error {
+				return tx.Produce(leat.Record{Topic: "small", Value: []byte(strings.Repeat("v", 400))})
+			}))
+		}
+		for _, c := range calls {
+			require.NoError(t, c.wait())
+		}
+		require.EqualValues(t, 2, w.log.Metrics().MergedUpdates)
+		require.Len(t, fixture.CommittedValues(t, w.log, "small"), 6)
+	})
+}
+
+func TestAcknowledgementsShareACommit(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, w *world) {
+		jobs := w.takeJobs(6)
+		var calls []*call
+		for i := range jobs {
+			name, j := fmt.Sprint("job", i), jobs[len(jobs)-1-i]
+			calls = append(calls, w.start(t.Context(), name, func(tx *leat.Tx) error { return errors.Join(w.add(name, 1)(tx), tx.Ack(j)) }))
+		}
+		w.requireUndisturbed(calls)
+		require.EqualValues(t, 6, w.log.Metrics().MergedUpdates)
+		left, _, err := w.log.Jobs(t.Context(), "workers", leat.JobQuery{})
+		require.NoError(t, err)
+		require.Empty(t, left)
+	})
+}
+
+func TestSecondAcknowledgementIsRejected(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, w *world) {
+		jobs := w.takeJobs(2)
+		ack := func(name string, j *leat.Job) *call {
+			return w.start(t.Context(), name, func(tx *leat.Tx) error { return errors.Join(w.add(name, 1)(tx), tx.Ack(j)) })
+		}
+		first, second, other := ack("first", jobs[0]), ack("second", jobs[0]), ack("other", jobs[1])
+		require.ErrorIs(t, errors.Join(first.wait(), second.wait()), leat.ErrLockLost)
+		require.Equal(t, 1, w.row("first")+w.row("second"))
+		w.requireUndisturbed([]*call{other})
+	})
+}
