@@ -48,5 +48,6 @@
 // # Process-wide state
 //
 // All Nodes in a process share dragonboat's loggers, and the settings that dragonboat reads from
-// dragonboat-soft-settings.json in the working directory, if that file exists.
+// dragonboat-soft-settings.json in the working directory, if that file exists. Unless that file sets
+// them, this package lowers InMemEntrySliceSize and MinEntrySliceFreeSize.
 package replication

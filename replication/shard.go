@@ -24,6 +24,7 @@ type Shard struct {
 	user    dragonboat.INodeUser
 	backlog backlog
 	retries retries
+	reads   readRounds
 	// machineClosed is closed when a stopped MetaShard has made the last call to its machine.
 	machineClosed <-chan struct{}
 	// transferring counts the leadership transfers in progress. Proposals are rejected while it is
@@ -146,6 +147,11 @@ const entryOverheadBytes = 256
 func (s *Shard) ReadIndex(ctx context.Context) error {
 	ctx, cancel := s.node.withTimeout(ctx)
 	defer cancel()
+	return s.reads.do(ctx, s.readIndex)
+}
+
+// readIndex is ReadIndex with a request of its own.
+func (s *Shard) readIndex(ctx context.Context) error {
 	// A request lost on the way to the leader gets no response and is retried. The timeout doubles
 	// each time, because responses are slow on a loaded machine.
 	attempt := 2 * s.node.pacer.electionTimeout()
