@@ -81,7 +81,7 @@ func BenchmarkClusterQueue(b *testing.B) {
 			}
 			<-ctx.Done()
 		})
-		if err := workers.Wait(); err != context.Canceled {
+		if err := workers.Wait(); !errors.Is(err, context.Canceled) {
 			b.Fatal(err)
 		}
 		if c := q.counts(); c.Ready+c.InFlight+c.Delayed+c.Dead > 0 {

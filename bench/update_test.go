@@ -102,25 +102,30 @@ func benchUpdates(b *testing.B, nodes int) {
 func benchUpdate(b *testing.B, nodes, callers int) {
 	raiseProcs(b, nodes)
 	ctx := context.Background()
-	topics := []string{"receipts", "mails", "audit"}
-	opened := openTableNodes(b, nodes, dataDir(b), "accounts", accounts, 1, topics...)
+	opened := openTableNodes(b, nodes, dataDir(b), "accounts", accounts, 1, updateTopics...)
 	values, rngs := splitValues(updateValueBytes, callers), callerRands(callers)
 	b.ReportAllocs()
 	runCallers(b, callers, func(i int) error {
-		n, key := opened[i%nodes], accountKey(rngs[i].IntN(accounts))
-		return n.log.Update(ctx, func(tx *leat.Tx) error {
-			if _, _, err := tx.Get(n.rows, key); err != nil {
-				return err
-			}
-			for _, t := range topics {
-				if err := tx.Produce(leat.Record{Topic: t, Key: key, Value: values[i].Next()}); err != nil {
-					return err
-				}
-			}
-			return tx.Put(n.rows, key, values[i].Next())
-		})
+		return opened[i%nodes].update(ctx, accountKey(rngs[i].IntN(accounts)), values[i].Next)
 	})
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "updates/s")
+}
+
+var updateTopics = []string{"receipts", "mails", "audit"}
+
+// update runs one transaction of BenchmarkUpdate.
+func (n tableNode) update(ctx context.Context, key []byte, value func() []byte) error {
+	return n.log.Update(ctx, func(tx *leat.Tx) error {
+		if _, _, err := tx.Get(n.rows, key); err != nil {
+			return err
+		}
+		for _, t := range updateTopics {
+			if err := tx.Produce(leat.Record{Topic: t, Key: key, Value: value()}); err != nil {
+				return err
+			}
+		}
+		return tx.Put(n.rows, key, value())
+	})
 }
 
 // BenchmarkProcess consumes 200 B records. For each, it updates a row and produces a record.
