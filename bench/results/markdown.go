@@ -43,13 +43,20 @@ func (t table) markdown(s *samples) string {
 			if s.overloaded(r.leat.benchmark) || s.overloaded(p.benchmark) {
 				ratio = "overloaded"
 			} else if median > 0 && peerMedian > 0 {
-				ratio = figure(median / peerMedian)
+				if ratio = figure(median / peerMedian); overlap(s.values[r.leat], s.values[p.series]) {
+					ratio += ", inconclusive"
+				}
 			}
 			fmt.Fprintf(&b, "| %s | %s | %s: %s | %s |\n", label, ours, p.label, theirs, ratio)
 			label, ours = "", ""
 		}
 	}
 	return b.String()
+}
+
+// overlap reports whether the ranges of two series, which must not be empty, have a value in common.
+func overlap(a, b []float64) bool {
+	return slices.Min(a) <= slices.Max(b) && slices.Min(b) <= slices.Max(a)
 }
 
 // summarize returns the text of a cell and its median. Without values, the text is "failed".

@@ -23,16 +23,18 @@ BenchmarkA/system=leat-2   	  100	 33086 ns/op	 10000 records/s
 BenchmarkA/system=leat-2   	  100	 33086 ns/op	 2.5e+06 records/s
 BenchmarkA/system=kafka-flush	1	7000 records/s
 BenchmarkA/system=kafka-flush	1	9000 records/s
+BenchmarkA/system=disk	1	15000 records/s
 BenchmarkB/system=leat-2 4 1500000 ns/op 0 errors
 `)
 	all := table{name: "t", rows: []row{
-		newRow("a", "A", "records/s", "kafka-flush", "kafka"),
+		newRow("a", "A", "records/s", "kafka-flush", "disk", "kafka"),
 		newRow("b", "B", "ns/op").dividedBy(1e6),
 		newRow("c", "B", "errors"),
 	}}
 	want := `| Workload | leat | Compared with | Ratio |
 |---|---|---|---|
 | a | 30k (10k to 2.5M) | Kafka with fsync: 8,000 (7,000 to 9,000) | 3.75 |
+|  |  | raw disk: 15k | 2, inconclusive |
 |  |  | Kafka: **failed** |  |
 | b | 1.5 | | |
 | c | 0 | | |
