@@ -122,7 +122,8 @@ func (e *encrypted) Read(ctx context.Context, name string, offset, length int64)
 	if first > 0 {
 		headerEnd = headerBytes
 	}
-	body, err := e.inner.Read(ctx, name, 0, headerEnd)
+	// A link that many downloads share can break more often than it carries a block of each.
+	body, err := ReadResuming(ctx, e.inner, name, 0, headerEnd)
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +147,7 @@ func (e *encrypted) Read(ctx context.Context, name string, offset, length int64)
 	if end != ToEnd {
 		end -= blockAt(first)
 	}
-	if d.body, err = e.inner.Read(ctx, name, blockAt(first), end); err != nil {
+	if d.body, err = ReadResuming(ctx, e.inner, name, blockAt(first), end); err != nil {
 		return nil, err
 	}
 	d.body = ReportProgress(ctx, d.body)

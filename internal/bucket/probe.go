@@ -10,11 +10,7 @@ import (
 // Probe checks with one request of at most 74 bytes that an object, which has at least size bytes, can be read. It reads the
 // last of those bytes, or authenticates the header of an encrypted object. size must be positive.
 func Probe(ctx context.Context, b Bucket, name string, size int64) error {
-	inner := b
-	if t, ok := b.(*timeouts); ok {
-		inner = t.inner
-	}
-	if _, ok := inner.(*encrypted); ok { // any byte would cost a block
+	if _, ok := b.(*encrypted); ok { // any byte would cost a block
 		_, err := Get(ctx, b, name, 0, 0, nil)
 		return err
 	}

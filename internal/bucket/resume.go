@@ -10,8 +10,8 @@ import (
 // break. A link can break more often than it carries a large object.
 func ReadResuming(ctx context.Context, b Bucket, name string, offset, length int64) (io.ReadCloser, error) {
 	body, err := b.Read(ctx, name, offset, length)
-	if err != nil {
-		return nil, err
+	if _, resumes := b.(*encrypted); err != nil || resumes {
+		return body, err
 	}
 	return &resumingBody{ctx: ctx, bucket: b, name: name, offset: offset, left: length, body: body}, nil
 }

@@ -1,6 +1,7 @@
 package bucket_test
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"io/fs"
@@ -8,10 +9,12 @@ import (
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/faultbucket"
 )
 
 // breaking has one object, of which each response has at most three bytes, and none from limit on.
@@ -61,6 +64,39 @@ func TestGetResumesBrokenTransfers(t *testing.T) {
 					require.NoError(t, err, "%+v", c)
 				}
 			}
+		}
+	})
+}
+
+// stalling falls silent after 10,000 bytes of each response.
+type stalling struct{ bucket.Bucket }
+
+func (b stalling) Read(ctx context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	data, err := bucket.Get(ctx, b.Bucket, name, offset, length, nil)
+	var r io.Reader = bytes.NewReader(data)
+	if len(data) > 10_000 {
+		r = io.MultiReader(io.LimitReader(r, 10_000), silence{ctx})
+	}
+	return io.NopCloser(r), err
+}
+
+type silence struct{ ctx context.Context }
+
+func (s silence) Read([]byte) (int, error) {
+	<-s.ctx.Done()
+	return 0, s.ctx.Err()
+}
+
+func TestGetResumesWithinAnEncryptedBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, err := bucket.Encrypted(stalling{faultbucket.New()}, make([]byte, 32))
+		require.NoError(t, err)
+		b, want := bucket.WithTimeouts(b, time.Minute), bytes.Repeat([]byte(alphabet), 6000)
+		require.NoError(t, bucket.Put(t.Context(), b, "a", want))
+		for _, offset := range []int64{0, 70_000} {
+			got, err := bucket.Get(t.Context(), b, "a", offset, bucket.ToEnd, nil)
+			require.NoError(t, err)
+			require.Equal(t, want[offset:], got)
 		}
 	})
 }

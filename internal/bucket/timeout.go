@@ -48,6 +48,9 @@ func WithTimeouts(b Bucket, stall time.Duration) Bucket {
 	if stall <= 0 {
 		return b
 	}
+	if e, ok := b.(*encrypted); ok { // or a timeout would discard the block that was arriving
+		return &encrypted{inner: WithTimeouts(e.inner, stall), keys: e.keys}
+	}
 	return &timeouts{inner: b, stall: stall}
 }
 
