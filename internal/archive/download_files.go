@@ -135,11 +135,11 @@ func (w *fileWriter) finish(ctx context.Context, to io.WriterAt) error {
 			if !ok {
 				break
 			}
-			body, err := w.d.b.Read(ctx, o.name(), from-o.At, o.At+o.Size-from)
+			body, err := w.d.b.Read(ctx, o.name(), from-o.at, o.at+o.Size-from)
 			if err != nil {
 				return err
 			}
-			if err = errors.Join(w.copy(ctx, body, to), body.Close()); err == nil && w.size < o.At+o.Size {
+			if err = errors.Join(w.copy(ctx, body, to), body.Close()); err == nil && w.size < o.at+o.Size {
 				break
 			} else if err != nil && w.size == from { // a broken transfer that has made progress costs no attempt
 				return err

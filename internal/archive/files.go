@@ -11,7 +11,6 @@ import (
 	"path"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
@@ -52,9 +51,10 @@ type upload struct {
 	// damaged is called before files of base that are unreadable are uploaded again. It may be nil.
 	damaged func(error)
 
-	exists   map[string]bool   // the names of the bucket's files
-	left     map[string]uint64 // the epochs of those that interrupted snapshots may have left, by file.suffix
-	parted   map[string]int64  // the smallest size of the parts among those, by withoutSum
+	exists   map[string]bool     // the names of the bucket's files
+	left     map[string]uint64   // the epochs of those that interrupted snapshots may have left, by file.suffix
+	parted   map[partStart]int64 // the smallest size of the parts among those
+	suspect  map[string]bool     // the objects that were unreadable at their last check
 	slots    *semaphore.Weighted
 	inParts  *semaphore.Weighted // one file at a time: on a shared link, each part would take longer to cross
 	reported sync.Once           // see damaged
@@ -71,12 +71,15 @@ func (u *upload) run(ctx context.Context) ([]file, error) {
 		return nil, err
 	}
 	u.exists, u.left, u.slots = make(map[string]bool, len(names)), make(map[string]uint64), semaphore.NewWeighted(uploadsAtOnce)
-	u.parted, u.inParts = make(map[string]int64), semaphore.NewWeighted(1)
+	u.parted, u.suspect, u.inParts = make(map[partStart]int64), make(map[string]bool), semaphore.NewWeighted(1)
+	for _, found := range u.w.auditor.Found() {
+		u.suspect[found.Name] = true
+	}
 	for _, name := range names {
 		u.exists[name] = true
 		if epoch, suffix, ok := parseFileName(name); ok && epoch >= u.since {
 			u.left[suffix] = epoch
-			if size, key := leftPartSize(suffix), withoutSum(suffix); size > 0 {
+			if key, size, ok := parsePart(suffix); ok {
 				u.parted[key] = min(size, cmp.Or(u.parted[key], size))
 			}
 		}
@@ -150,10 +153,12 @@ func (u *upload) baseFiles(ctx context.Context) (map[fileKey]file, error) {
 
 // isLost reports whether an object of a reused file is unreadable.
 func (u *upload) isLost(ctx context.Context, f *file) (_ bool, err error) {
+	var previous file
 	for _, o := range f.objects() {
-		if err == nil && (!u.exists[o.name()] || !u.w.readable[o.name()]) {
+		if err == nil && (!u.exists[o.name()] || !u.w.readable[o.name()]) && !u.follows(&o, &previous) {
 			err = u.w.auditor.Probe(ctx, o.object())
 		}
+		previous = o
 	}
 	if !audit.IsUnreadable(err) {
 		return false, auditError(err)
@@ -165,6 +170,12 @@ func (u *upload) isLost(ctx context.Context, f *file) (_ bool, err error) {
 		}
 	})
 	return true, nil
+}
+
+// follows reports whether a part needs no probe, because it has the key and at most the age of the readable one before it.
+// The link may not last for a round trip for each part, and the next attempt would begin with the first again.
+func (u *upload) follows(part, previous *file) bool {
+	return part.Epoch == previous.Epoch && part.Copy == previous.Copy && u.exists[part.name()] && !u.suspect[part.name()]
 }
 
 func (u *upload) path(relative string) string { return localPath(u.fs, u.dir, relative) }
@@ -239,15 +250,18 @@ func (u *upload) store(ctx, running context.Context, f *file, epoch uint64) (err
 		return err
 	}
 	_, isLeft := u.left[f.suffix()]
-	size := cmp.Or(u.parted[withoutSum(f.suffix())], u.w.parts.Load()) // an interrupted upload continues with its size
-	for err = errTooLarge; errors.Is(err, errTooLarge); size = u.w.parts.Load() {
-		if f.Parts = nil; size == 0 || size >= f.Size || isLeft {
-			err, isLeft = u.storeObject(ctx, f, local, epoch, release), false
-		} else {
-			err = u.storeParts(ctx, f, local, epoch, size)
+	if isLeft || u.partBytes(f, 0) == f.Size {
+		f.Epoch = cmp.Or(u.left[f.suffix()], epoch)
+		if err := u.storeObject(ctx, f, local, epoch, release); !errors.Is(err, errTooLarge) {
+			return err
 		}
 	}
-	return err
+	return u.storeParts(ctx, f, local, epoch)
+}
+
+// partBytes returns the size of the part at an offset. An interrupted upload keeps its parts.
+func (u *upload) partBytes(f *file, at int64) int64 {
+	return cmp.Or(min(u.parted[partStart{withoutSum(f.suffix()), at}], f.Size-at), u.w.parts.next(f.Size-at))
 }
 
 func checksum(r *io.SectionReader) (uint32, error) {
@@ -256,37 +270,45 @@ func checksum(r *io.SectionReader) (uint32, error) {
 	return sum.Sum32(), err
 }
 
-func (u *upload) storeParts(ctx context.Context, f *file, local io.ReaderAt, epoch uint64, size int64) (err error) {
+func (u *upload) storeParts(ctx context.Context, f *file, local io.ReaderAt, epoch uint64) (err error) {
 	if err := u.inParts.Acquire(ctx, 1); err != nil {
 		return err
 	}
 	defer u.inParts.Release(1)
-	began, uploaded := time.Now(), 0
-	for at := int64(0); at < f.Size; at += size {
-		part := file{fileKey: fileKey{Path: f.Path, Size: min(size, f.Size-at)}, At: at, Of: f.Size}
-		if part.Sum, err = checksum(io.NewSectionReader(local, at, part.Size)); err != nil {
+	var previous file
+	for at, size := int64(0), u.partBytes(f, 0); at < f.Size; {
+		part := f.part(at, size)
+		if part.Sum, err = checksum(io.NewSectionReader(local, at, size)); err != nil {
 			return err
 		}
-		if err := u.storeObject(ctx, &part, io.NewSectionReader(local, at, part.Size), epoch, func() { uploaded++ }); err != nil {
+		part.Epoch = cmp.Or(u.left[part.suffix()], epoch)
+		for newer := part; u.exists[newer.name()]; newer.Copy++ { // a replaced copy may be corrupt, which no probe shows
+			part = newer
+		}
+		if !u.follows(&part, &previous) {
+			err = u.storeObject(ctx, &part, io.NewSectionReader(local, at, size), epoch, func() {})
+		}
+		if errors.Is(err, errTooLarge) {
+			size = u.w.parts.next(f.Size - at)
+			continue
+		} else if err != nil {
 			return err
 		}
-		f.Parts = append(f.Parts, part)
-	}
-	if uploaded > 1 {
-		u.w.parts.observe(size, time.Since(began)/time.Duration(uploaded))
+		f.addPart(&part)
+		previous, at, size = part, at+size, u.partBytes(f, at+size)
 	}
 	return nil
 }
 
-// storeObject uploads an object unless u.left has it, calls uploaded, and probes it. An unreadable object keeps its name,
+// storeObject uploads an object unless the bucket has it, calls uploaded, and probes it. An unreadable object keeps its name,
 // because older snapshots can use it again once its key or storage class is back.
 func (u *upload) storeObject(ctx context.Context, f *file, local io.ReaderAt, epoch uint64, uploaded func()) error {
-	for f.Epoch = cmp.Or(u.left[f.suffix()], epoch); u.exists[f.name()]; f.Epoch = epoch {
+	for u.exists[f.name()] {
 		if err := u.w.auditor.Probe(ctx, f.object()); !audit.IsUnreadable(err) {
 			return auditError(err)
 		}
-		if f.Epoch == epoch {
-			f.Copy++
+		if f.Copy++; f.Epoch != epoch {
+			f.Epoch, f.Copy = epoch, 0
 		}
 	}
 	err := u.w.parts.create(ctx, u.w.Bucket, f.name(), local, f.Size)

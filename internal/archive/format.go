@@ -174,10 +174,10 @@ type file struct {
 	Sum   uint32 `json:"sum"`   // CRC-32C
 	// Copy counts the unreadable objects of that epoch which this one replaces.
 	Copy int `json:"copy,omitempty"`
-	// Parts, if there are any, have the objects. Each is at an offset in a file of some size, and has no parts itself.
-	Parts []file `json:"parts,omitempty"`
-	At    int64  `json:"at,omitempty"`
-	Of    int64  `json:"of,omitempty"`
+	// Parts, if there are any, have the objects.
+	Parts []storedPart `json:"parts,omitempty"`
+
+	at, of int64 // of a part: its offset, and the size of its file
 }
 
 // fileKey tells apart the files that one directory has ever had.
@@ -189,8 +189,8 @@ type fileKey struct {
 }
 
 func (f *file) suffix() string {
-	if f.Of > 0 {
-		return fmt.Sprintf("%s-%d-%d_%d_%08x", f.Path, f.Of, f.At, f.Size, f.Sum)
+	if f.of > 0 {
+		return fmt.Sprintf("%s-%d-%d_%d_%08x", f.Path, f.of, f.at, f.Size, f.Sum)
 	}
 	return fmt.Sprintf("%s-%d-%08x", f.Path, f.Size, f.Sum)
 }

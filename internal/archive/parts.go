@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/bits"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,42 +20,50 @@ const (
 	// An object counts as too large for its link if an attempt breaks after sending for sendTimeMin. Socket buffers can take
 	// a whole object at once, so an attempt that fails after bufferedTimeMin counts too.
 	sendTimeMin, bufferedTimeMin = time.Second, 20 * time.Second
-	// partShare divides the bytes that such an attempt has sent, some of which were only buffered.
-	partShare = 8
-	// Parts that take less than partTimeMin grow by partShare. From partBytesMax on, files are whole again.
-	partTimeMin, partBytesMax = time.Second, 64 << 20
+	// A part takes one share of the bytes that the link carries between breaks. Those of a broken attempt count half, because
+	// some were only buffered.
+	partShares = 4
 )
 
 var errTooLarge = errors.New("the link breaks before the object is uploaded")
 
-// partSize is the size of the parts of new files, or 0 if they have none. It is safe for concurrent use.
-type partSize struct{ atomic.Int64 }
+// partSize limits the objects of files, once an upload has broken. Each break wastes up to one part, and each part lengthens
+// all manifests and listings while its file exists. It is safe for concurrent use.
+type partSize struct {
+	mu      sync.Mutex
+	bytes   int64 // 0 for no limit
+	carried int64 // since the last break
+}
 
-// create is Bucket.Create with retries. It returns errTooLarge after it has lowered the size.
+// next returns how many of the remaining bytes of a file its next object takes.
+func (p *partSize) next(rest int64) int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.bytes == 0 {
+		return rest
+	}
+	return min(rest, max(p.bytes, p.carried/partShares))
+}
+
+// create is Bucket.Create with retries. It returns errTooLarge after a break, which has changed the size.
 func (p *partSize) create(ctx context.Context, b bucket.Bucket, name string, r io.ReaderAt, size int64) error {
 	var broken error
 	err := bucket.Retry(ctx, func() error {
 		body := &sentReader{ReaderAt: r, began: time.Now()}
 		err := b.Create(ctx, name, body, size)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if err == nil {
+			p.carried += size
+		}
 		if err == nil || bucket.IsPermanent(err) || ctx.Err() != nil || size <= thinObjectBytes || !body.broke(size) {
 			return err
 		}
 		broken = errTooLarge
-		p.Store(max(thinObjectBytes, int64(1)<<bits.Len64(uint64(body.end.Load()))/2/partShare))
+		p.bytes, p.carried = max(thinObjectBytes, (p.carried+body.end.Load()/2)/partShares), 0
 		return nil
 	})
 	return cmp.Or(broken, err)
-}
-
-// observe takes the mean time in which parts of a size were uploaded.
-func (p *partSize) observe(size int64, took time.Duration) {
-	if took < partTimeMin {
-		next := size * partShare
-		if next >= partBytesMax {
-			next = 0
-		}
-		p.CompareAndSwap(size, next)
-	}
 }
 
 // sentReader records how far an attempt has read it.
@@ -79,24 +87,49 @@ func (s *sentReader) broke(size int64) bool {
 	return s.slow.Load() && end < size || end > 0 && time.Since(s.began) >= bufferedTimeMin
 }
 
-// leftPartSize returns the size of the parts that an object is the first of, given its file.suffix, or 0.
-func leftPartSize(suffix string) (size int64) {
-	_, _ = fmt.Sscanf(suffix[len(withoutSum(suffix)):], "0_%d_", &size) // any other suffix leaves 0
-	return size
+// partStart is an offset in a file, which it names by withoutSum.
+type partStart struct {
+	file string
+	at   int64
+}
+
+// parsePart parses the file.suffix of a part.
+func parsePart(suffix string) (start partStart, size int64, ok bool) {
+	start.file = withoutSum(suffix)
+	_, err := fmt.Sscanf(suffix[len(start.file):], "%d_%d_", &start.at, &size)
+	return start, size, err == nil && size > 0
+}
+
+// storedPart is the size, checksum, epoch and copy of a part. A manifest can have thousands, and crosses the same link.
+type storedPart [4]int64
+
+// part returns a range of a file, without an object.
+func (f *file) part(at, size int64) file {
+	return file{fileKey: fileKey{Path: f.Path, Size: size}, at: at, of: f.Size}
+}
+
+func (f *file) addPart(p *file) {
+	f.Parts = append(f.Parts, storedPart{p.Size, int64(p.Sum), int64(p.Epoch), int64(p.Copy)})
 }
 
 // objects returns the parts of a file, or else the file.
 func (f *file) objects() []file {
-	if len(f.Parts) > 0 {
-		return f.Parts
+	if len(f.Parts) == 0 {
+		return []file{*f}
 	}
-	return []file{*f}
+	parts, at := make([]file, len(f.Parts)), int64(0)
+	for i, stored := range f.Parts {
+		p := f.part(at, stored[0])
+		p.Sum, p.Epoch, p.Copy = uint32(stored[1]), uint64(stored[2]), int(stored[3])
+		parts[i], at = p, at+p.Size
+	}
+	return parts
 }
 
 // objectAt returns the object that has a byte of the file. ok is false if the parts lack it.
 func (f *file) objectAt(offset int64) (_ file, ok bool) {
 	for _, o := range f.objects() {
-		if o.At <= offset && offset < o.At+o.Size {
+		if o.at <= offset && offset < o.at+o.Size {
 			return o, true
 		}
 	}

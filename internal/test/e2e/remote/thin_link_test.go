@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -12,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -169,5 +172,71 @@ func TestSnapshotCrossesBreakingLink(t *testing.T) {
 		time.Sleep(72 * time.Hour) // later snapshots reuse the parts, which are verified and not collected
 		require.Zero(t, m.Metrics().Remote.VerifyErrors)
 		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+	})
+}
+
+// withLargeFile returns a stopped machine whose next snapshot must upload a file with some records of 900 KB.
+func withLargeFile(t *testing.T, b *leattest.Bucket, records int) (*machine, *thinLink) {
+	m := keeper(t, b)
+	m.config.Remote, m.config.Machine.ApartBytes = nil, 0
+	fill(t, m.start().Log, "s", records, 900_000)
+	m.stop()
+	m.config.Remote = &m.remote
+	return m, m.thinLink()
+}
+
+func parts(t *testing.T, b leat.Bucket) []string {
+	return slices.DeleteFunc(names(t, b, "files/"), func(name string) bool { return strings.Count(name, "_") < 2 })
+}
+
+func TestSnapshotHasMorePartsThanRoundTripsBetweenOutages(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, link := withLargeFile(t, b, 8)
+		link.set(8000, time.Minute)
+		m.bucket.SetFault(func(context.Context, leattest.BucketRequest) error {
+			if time.Now().Second() < 15 {
+				return errDown
+			}
+			time.Sleep(time.Second)
+			return nil
+		})
+		require.NoError(t, m.start().waitBackup(4*time.Hour))
+		require.Greater(t, len(parts(t, b)), 30)
+		_ = m.Close() // it may meet an outage
+		require.NoError(t, m.start().waitBackup(time.Hour))
+		require.EqualValues(t, 8, restoredEnd(t, b, time.Time{}))
+	})
+}
+
+func TestPartsFitTheTimeBetweenBreaks(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, link := withLargeFile(t, b, 10)
+		link.set(40_000, time.Minute)
+		require.NoError(t, m.start().waitBackup(time.Hour))
+		require.Less(t, link.sent.Load(), int64(14_000_000))
+		require.Less(t, len(parts(t, b)), 30)
+		manifest, err := bucket.Get(t.Context(), b, names(t, b, "snapshots/")[0], 0, bucket.ToEnd, nil)
+		require.NoError(t, err)
+		require.Less(t, len(manifest), 2500)
+		require.EqualValues(t, 10, restoredEnd(t, b, time.Time{}))
+	})
+}
+
+func TestDamagedPartsAreReplaced(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, link := withLargeFile(t, b, 1)
+		m.remote.Retention = 1000 * time.Hour // the corrupt ones stay
+		link.set(8000, time.Minute)
+		require.NoError(t, m.start().waitBackup(time.Hour))
+		time.Sleep(5 * time.Hour) // the store moves the record to a blob file, which is listed first
+		link.set(0, 0)
+		for i, name := range parts(t, b)[1:4] {
+			damage(t, b, name, i == 2)
+			for found, began := m.Metrics().Remote.VerifyErrors, time.Now(); m.Metrics().Remote.VerifyErrors == found; time.Sleep(time.Hour) {
+				require.Less(t, time.Since(began), 100*time.Hour, "%s of %v", name, parts(t, b))
+			}
+			require.NoError(t, m.waitBackup(time.Hour))
+			require.EqualValues(t, 1, restoredEnd(t, b, time.Time{}))
+		}
 	})
 }
