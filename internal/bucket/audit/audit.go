@@ -16,6 +16,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
@@ -35,6 +36,8 @@ const (
 	ListedMax = 10_000
 	// requestsAtOnce is the number of concurrent requests.
 	requestsAtOnce = 16
+	// A download that has begun waits for an outage of up to outageMax, and checks for its end after each outagePause.
+	outageMax, outagePause = 5 * time.Minute, 5 * time.Second
 )
 
 // Object describes an object that is not empty.
@@ -161,20 +164,39 @@ func (a *Auditor) check(ctx context.Context, o Object, whole bool) error {
 	return err
 }
 
+// download continues after outages, or it would never verify an object that takes longer than the link lasts.
 func (a *Auditor) download(ctx context.Context, o Object) error {
-	body, err := bucket.ReadResuming(ctx, a.b, o.Name, 0, o.Size)
-	if err != nil {
-		return err
-	}
 	h, sum := o.Hash(), uint64(0)
-	n, err := io.Copy(h, body)
+	n, err := a.copyFrom(ctx, h, o, 0)
+	for more := n; more > 0 && err != nil && !errors.Is(err, bucket.ErrCorrupt) && a.awaitBucket(ctx); n += more {
+		more, err = a.copyFrom(ctx, h, o, n)
+	}
 	for _, b := range h.Sum(nil) {
 		sum = sum<<8 | uint64(b)
 	}
 	if err == nil && (n != o.Size || sum != o.Sum) {
 		err = bucket.ErrCorrupt
 	}
-	return errors.Join(err, body.Close())
+	return err
+}
+
+func (a *Auditor) copyFrom(ctx context.Context, to io.Writer, o Object, offset int64) (int64, error) {
+	body, err := bucket.ReadResuming(ctx, a.b, o.Name, offset, o.Size-offset)
+	if err != nil {
+		return 0, err
+	}
+	n, err := io.Copy(to, body)
+	return n, errors.Join(err, body.Close())
+}
+
+// awaitBucket reports whether the bucket responds within outageMax.
+func (a *Auditor) awaitBucket(ctx context.Context) bool {
+	for began := time.Now(); !bucket.Responds(ctx, a.b, a.control); {
+		if time.Since(began) >= outageMax || base.Sleep(ctx, base.SystemClock{}, outagePause) != nil {
+			return false
+		}
+	}
+	return true
 }
 
 // Pass checks the objects that each yields, whose names have one of the sorted prefixes. It returns those that it finds

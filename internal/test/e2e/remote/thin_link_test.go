@@ -240,3 +240,25 @@ func TestDamagedPartsAreReplaced(t *testing.T) {
 		}
 	})
 }
+
+func TestVerificationFindsCorruptionAcrossOutages(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, link := withLargeFile(t, b, 1)
+		m.start()
+		time.Sleep(5*time.Hour + 30*time.Minute) // the store moves the record to a blob file
+		files := names(t, b, "files/")
+		blob := files[slices.IndexFunc(files, func(name string) bool { return strings.Contains(name, ".blob-900") })]
+		damage(t, b, blob, false)
+		link.set(8000, time.Minute)
+		m.bucket.SetFault(func(context.Context, leattest.BucketRequest) error {
+			if time.Now().Second() < 15 {
+				return errDown
+			}
+			return nil
+		})
+		time.Sleep(72 * time.Hour)
+		require.NoError(t, m.waitBackup(time.Hour))
+		require.NotEmpty(t, parts(t, b), "the file is uploaded again")
+		require.EqualValues(t, 1, restoredEnd(t, b, time.Time{}))
+	})
+}
