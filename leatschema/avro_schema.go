@@ -48,6 +48,9 @@ func parseAvro(named *avro.SchemaCache, text string) (*avro.Schema, error) {
 
 // structure reduces a schema to the attributes that affect a payload.
 func structure(tree any) any {
+	if name, ok := tree.(string); ok {
+		return escapeName(name)
+	}
 	if branches, ok := tree.([]any); ok {
 		for i := range branches {
 			branches[i] = structure(branches[i])
@@ -60,6 +63,9 @@ func structure(tree any) any {
 	kind, ok := node["type"].(string)
 	if !ok {
 		return structure(node["type"])
+	}
+	if name, ok := node["name"].(string); ok {
+		node["name"] = escapeName(name)
 	}
 	out := map[string]any{"type": kind}
 	keep := func(keys ...string) {
@@ -93,9 +99,19 @@ func structure(tree any) any {
 			out[logicalProperty] = string(text)
 		}
 	default:
-		return kind
+		return escapeName(kind)
 	}
 	return out
+}
+
+// escapeName renames a type that is named after a kind of type, which Avro allows. In the library's nodes, a reference
+// to it would look like an empty definition.
+func escapeName(name string) string {
+	switch name[strings.LastIndexByte(name, '.')+1:] {
+	case "record", "error", "enum", "fixed", "array", "map", "union":
+		return name + "$"
+	}
+	return name
 }
 
 // avroType is a node of a schema, with its names resolved.

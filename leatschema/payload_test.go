@@ -27,6 +27,16 @@ func checkPayloads(t *testing.T, format string, cases map[string]payloadCase) {
 	}
 }
 
+func TestAvroTypeNamedAfterKind(t *testing.T) {
+	cases := make(map[string]payloadCase)
+	for _, name := range []string{"record", "error", "enum", "fixed", "array", "map", "union"} {
+		cases[name] = payloadCase{schema: fmt.Sprintf(`{"type":"record","name":"n.R","fields":[
+			{"name":"map","type":{"type":"enum","name":%q,"symbols":["A","map"]}},{"name":"b","type":%[1]q},{"name":"c","type":{"type":"n.%[1]s"}}]}`, name),
+			payload: "\x00\x02\x00", json: `{"map":"A","b":"map","c":"A"}`}
+	}
+	checkPayloads(t, "AVRO", cases)
+}
+
 func TestAvroPayloads(t *testing.T) {
 	const (
 		ints = `{"type":"array","items":"int"}`
