@@ -59,6 +59,9 @@ func TestAgreesWithConfluentDeserializers(t *testing.T) {
 				decoder := json.NewDecoder(strings.NewReader(text))
 				decoder.UseNumber()
 				require.NoError(t, decoder.Decode(&got), text)
+				if formats == "text" && strings.HasSuffix(text, isGuess+`"}`) { // this text is the source, so the guess must be right
+					got = got.(map[string]any)["@raw"]
+				}
 				require.Equal(t, c.Want, tagNumbers(got, c.Want), "record %x of %s", c.Record, schema)
 			}
 		})

@@ -32,7 +32,7 @@
 //
 // A reference may be soft-deleted. A Protobuf schema is compiled from its text. The registry's descriptor is used if
 // the text does not compile, and for the indexes of messages that are nested beside a map. Without a valid descriptor,
-// those indexes follow the order of the text, so a record of such a message can be taken for one of its siblings.
+// those indexes follow the order of the text, and a record is marked as a guess if its index could also mean a sibling.
 //
 // # Limits
 //

@@ -128,9 +128,9 @@ func TestProtobufTextAndDescriptor(t *testing.T) {
 		"text does not compile":     {"message", syntax + a, "\x00\x08\x01", `{"a":1}`},
 		"neither compiles":          {"message", syntax + "message M { X x = 1; }", "\x00", "syntax error"},
 		"text has another order":    {nested, syntax + "message M {" + a + b + aMap + "}", "\x04\x00\x02\x08\x01", `{"b":1}`},
-		"descriptor is invalid":     {nested, syntax + "message M { X x = 1; }", "\x04\x00\x02\x08\x01", `{"a":1}`},
+		"descriptor is invalid":     {nested, syntax + "message M { X x = 1; }", "\x04\x00\x02\x08\x01", marked(`{"a":1}`, "A"+isGuess)},
 		"descriptor is unavailable": {nested, "", "\x00", "schema registry is unavailable"},
-		"index of an entry":         {nested, nested, "\x04\x00\x00\x08\x01", "that of a map's entry"},
+		"index of an entry":         {nested, syntax + "message M {" + a + aMap + b + "}", "\x04\x00\x02\x08\x01", "that of a map's entry"},
 		"index with one meaning":    {syntax + "message M {" + aMap + a + "}", "message M { optional X x = 1; }", "\x04\x00\x00\x08\x01", `{"a":1}`},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -153,6 +153,18 @@ func TestProtobufTextAndDescriptor(t *testing.T) {
 			}
 		})
 	}
+}
+
+const isGuess = " is a guess: the message indexes are ambiguous"
+
+// The producer's source may have the map before, between or after the messages.
+func TestProtobufIndexesWithoutDescriptor(t *testing.T) {
+	const schema = `syntax = "proto3"; message M { map<int32, int32> m = 1; message Paid { int32 paid = 1; } message Refund { sint32 refund = 1; } }`
+	checkPayloads(t, "PROTOBUF", map[string]payloadCase{
+		"first":  {schema: schema, payload: "\x04\x00\x00\x08\x0e", json: `{"paid":14}`},
+		"either": {schema: schema, payload: "\x04\x00\x02\x08\x0e", json: marked(`{"paid":14}`, "Paid"+isGuess)},
+		"last":   {schema: schema, payload: "\x04\x00\x04\x08\x0e", json: `{"refund":7}`},
+	})
 }
 
 func TestSoftDeletedReference(t *testing.T) {

@@ -9,41 +9,39 @@ import (
 )
 
 // message parses the message indexes at the start of a payload: a count, and the path to a nested message, all as
-// zigzag varints. A count of 0 stands for the first message.
-func (f *protobufFile) message(payload []byte) (m protoreflect.MessageDescriptor, rest []byte, err error) {
+// zigzag varints. A count of 0 stands for the first message. guessed reports that the path may mean another message.
+func (f *protobufFile) message(payload []byte) (m protoreflect.MessageDescriptor, rest []byte, guessed bool, err error) {
 	count, n := binary.Varint(payload)
 	if n <= 0 || count < 0 {
-		return nil, nil, errors.New("message indexes are malformed")
+		return nil, nil, false, errors.New("message indexes are malformed")
 	}
 	rest, messages := payload[n:], f.indexed
 	for range max(count, 1) {
 		var index int64
 		if count > 0 {
 			if index, n = binary.Varint(rest); n <= 0 {
-				return nil, nil, errors.New("message indexes are malformed")
+				return nil, nil, false, errors.New("message indexes are malformed")
 			}
 			rest = rest[n:]
 		}
-		if m, err = messageAt(messages, index); err != nil {
-			return nil, nil, err
+		var ambiguous bool
+		if m, ambiguous, err = messageAt(messages, index); err != nil {
+			return nil, nil, false, err
 		}
-		messages = m.Messages()
+		messages, guessed = m.Messages(), guessed || ambiguous && !f.ordered
 	}
 	t, err := f.types.FindMessageByName(m.FullName())
 	if err != nil {
-		return nil, nil, fmt.Errorf("message %s is not in the schema's text", m.FullName())
+		return nil, nil, false, fmt.Errorf("message %s is not in the schema's text", m.FullName())
 	}
-	return t.Descriptor(), rest, nil
+	return t.Descriptor(), rest, guessed, nil
 }
 
-// messageAt never returns a map's entry, which no serializer writes by itself. An index that leads to one has counted
-// the messages in another way, so it is usable only if there is no choice.
-func messageAt(messages protoreflect.MessageDescriptors, index int64) (protoreflect.MessageDescriptor, error) {
+// messageAt never returns a map's entry, which no serializer writes by itself. ambiguous reports that the index would lead
+// to a sibling if the producer had the entries in other places, or did not count them.
+func messageAt(messages protoreflect.MessageDescriptors, index int64) (m protoreflect.MessageDescriptor, ambiguous bool, err error) {
 	if index < 0 || index >= int64(messages.Len()) {
-		return nil, fmt.Errorf("message index %d is not in the schema", index)
-	}
-	if m := messages.Get(int(index)); !m.IsMapEntry() {
-		return m, nil
+		return nil, false, fmt.Errorf("message index %d is not in the schema", index)
 	}
 	var declared []protoreflect.MessageDescriptor
 	for i := range messages.Len() {
@@ -51,10 +49,14 @@ func messageAt(messages protoreflect.MessageDescriptors, index int64) (protorefl
 			declared = append(declared, m)
 		}
 	}
-	if len(declared) != 1 {
-		return nil, fmt.Errorf("message index %d is that of a map's entry", index)
+	at, entries := int(index), messages.Len()-len(declared)
+	if candidates := declared[max(at-entries, 0):min(at+1, len(declared))]; len(candidates) == 1 {
+		return candidates[0], false, nil
 	}
-	return declared[0], nil
+	if m = messages.Get(at); m.IsMapEntry() {
+		return nil, false, fmt.Errorf("message index %d is that of a map's entry", index)
+	}
+	return m, true, nil
 }
 
 // indexesDependOnMaps reports whether a message has both a map and a nested message. Indexes count the entries of maps,

@@ -23,7 +23,7 @@ func (f *protobufFile) decode(payload []byte) (text []byte, err error) {
 			text, err = nil, fmt.Errorf("decoder panicked: %v", v)
 		}
 	}()
-	d, payload, err := f.message(payload)
+	d, payload, guessed, err := f.message(payload)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +32,12 @@ func (f *protobufFile) decode(payload []byte) (text []byte, err error) {
 		return nil, err
 	}
 	w := &protobufWalker{file: f}
-	if err := w.message(d, m, 0); err != nil {
+	if guessed {
+		err = w.rawMessage(d, m, 0, "is a guess: the message indexes are ambiguous")
+	} else {
+		err = w.message(d, m, 0)
+	}
+	if err != nil {
 		return nil, err
 	}
 	return w.out.Bytes(), nil

@@ -19,6 +19,7 @@ const rootFile = "(schema)"
 // protobufFile is a compiled schema.
 type protobufFile struct {
 	indexed   protoreflect.MessageDescriptors // what the indexes of a payload refer to
+	ordered   bool                            // indexed comes from a descriptor, which has the places of map entries
 	types     *dynamicpb.Types                // of the schema and its imports
 	wellKnown map[protoreflect.FullName]bool
 }
@@ -41,9 +42,9 @@ func loadProtobuf(ctx context.Context, text *schema, descriptors func() (*schema
 	case err != nil && textErr != nil:
 		return nil, textErr
 	case textErr != nil:
-		file = other
-	case err == nil:
-		file.indexed = other.indexed
+		file, other.ordered = other, true
+	case err == nil && s.Text != text.Text: // a registry without descriptors repeats the text
+		file.indexed, file.ordered = other.indexed, true
 	}
 	return file.decode, nil
 }
@@ -82,7 +83,7 @@ func compileProtobuf(ctx context.Context, s *schema) (*protobufFile, error) {
 		return nil, err
 	}
 	types := dynamicpb.NewTypes(files)
-	return &protobufFile{compiled[0].Messages(), types, wellKnownTypes(types)}, nil
+	return &protobufFile{indexed: compiled[0].Messages(), types: types, wellKnown: wellKnownTypes(types)}, nil
 }
 
 // register adds a file and all its imports.
