@@ -80,9 +80,14 @@ func funcKeys(get func(context.Context) (Credentials, error)) (source, error) {
 		return nil, errors.New("the function of WithCredentialsFunc is nil")
 	}
 	const origin = "the credentials function"
-	return func(ctx context.Context) (credentials.Value, error) {
+	return func(ctx context.Context) (_ credentials.Value, err error) {
 		ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 		defer cancel()
+		defer func() { // a Log sends requests on its own goroutines, where the program cannot recover
+			if v := recover(); v != nil {
+				err = fmt.Errorf("%s panicked: %v", origin, v)
+			}
+		}()
 		c, err := get(ctx)
 		if err != nil {
 			// The cause is not wrapped: it must not look like the store's response, such as a missing object.

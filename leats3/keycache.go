@@ -85,6 +85,11 @@ func (c *keyCache) renewLocked(ctx context.Context) error {
 	keys.SignerType = credentials.SignatureV4
 	renewAt := now.Add(reloadInterval)
 	if !keys.Expiration.IsZero() {
+		if !keys.Expiration.After(now) {
+			// The clock is ahead, or the source subtracts a margin. The store decides; otherwise each request, and each
+			// name of a listing, would ask the source again.
+			keys.Expiration = now.Add(renewalBackoff)
+		}
 		renewAt = now.Add(keys.Expiration.Sub(now) / 2)
 	}
 	// The signer comes first: a request that found the new keys in current could otherwise sign with none.

@@ -39,10 +39,10 @@ type Credentials struct {
 //
 // A request calls get if there are no credentials yet, half of their remaining lifetime has passed (five minutes
 // without Expires), or the store has denied a request. The calls of one Bucket are not concurrent. get must return
-// when its context ends, which is after at most 10 s.
+// when its context ends, which is after at most 10 s. Credentials that have already expired count as valid for 10 s.
 //
-// If get fails, the previous credentials are used until they expire, and it is called again after 10 s. Without valid
-// credentials, the request fails with the text of the error, which must not contain secrets. The request's error
+// If get fails or panics, the previous credentials are used until they expire, and it is called again after 10 s. Without
+// valid credentials, the request fails with the text of the error, which must not contain secrets. The request's error
 // matches fs.ErrPermission if that of get does, which reports a denial instead of an outage.
 func WithCredentialsFunc(get func(context.Context) (Credentials, error)) Option {
 	return func(o *options) { o.source = func() (source, error) { return funcKeys(get) } }

@@ -69,3 +69,24 @@ func TestCredentialsFuncFails(t *testing.T) {
 		require.ErrorContains(t, b.Delete(t.Context(), "a"), "deadline exceeded")
 	})
 }
+
+// The AWS SDK subtracts its ExpiryWindow, so Expires can be in the past while the keys are valid.
+func TestExpiredCredentialsAreNotFetchedForEachRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var calls int
+		b, s := openWithFunc(t, func(context.Context) (Credentials, error) {
+			calls++
+			return Credentials{fmt.Sprint("KEY", calls), secret, token, time.Now().Add(-time.Minute)}, nil
+		})
+		for _, want := range []string{"KEY1", "KEY2"} {
+			require.Equal(t, want, signedBy(t, b, s))
+			require.Equal(t, want, signedBy(t, b, s))
+			time.Sleep(renewalBackoff)
+		}
+	})
+}
+
+func TestCredentialsFuncPanics(t *testing.T) {
+	b, _ := openWithFunc(t, func(context.Context) (Credentials, error) { panic("no provider") })
+	require.ErrorContains(t, b.Delete(t.Context(), "a"), "the credentials function panicked: no provider")
+}
