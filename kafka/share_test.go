@@ -298,6 +298,25 @@ func TestShareFetchStaysWithinMaxBytes(t *testing.T) {
 	})
 }
 
+func TestSelectionAfterFullShareFetch(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{Partitions: 1}, func(x *shareTest) {
+		x.produce(0, "a", "b", "c")
+		m := x.member("m")
+		req := m.request(10, 0)
+		req.MaxBytes = 150
+		require.Equal(x, "a#1", m.fetch(req))
+		ctx, cancel := context.WithCancel(x.Context())
+		defer cancel()
+		totals, err := x.log.CancelJobs(ctx, "g", leat.JobSelection{All: true, Progress: func(t leat.JobTotals) {
+			if t.Examined > 1000 { // it would never end
+				cancel()
+			}
+		}})
+		require.NoError(x, err, "%+v", totals)
+		require.EqualValues(x, 3, totals.Changed)
+	})
+}
+
 // Members that do not read their responses keep others from acquiring records that would not fit in memory.
 func TestShareFetchMemory(t *testing.T) {
 	for size, fit := range map[int]int64{800 << 10: 2, 1<<20 + 1000: 1} { // below and above the reservation

@@ -43,6 +43,7 @@ type acquisition struct {
 	out     []Delivery
 	records int
 	bytes   int
+	refused int // see Queue.Refused
 }
 
 // The sources of records, which take turns.
@@ -71,7 +72,7 @@ func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
 			limit = r.MaxRecords
 		}
 		a.takeTurn(func() bool { return a.records < limit && more() })
-		if q.refused > 0 {
+		if a.refused > 0 {
 			break // the source keeps its turn, so that the record is the first of a request
 		} else if q.work > work {
 			exhausted = 0
@@ -80,6 +81,7 @@ func (q *Queue) Acquire(dst []Delivery, r Request) []Delivery {
 			break
 		}
 	}
+	q.refused = a.refused
 	return a.out
 }
 
@@ -152,7 +154,6 @@ func (q *Queue) CanAcquire() bool {
 // outcome it can be acquired again. Dead records do not count against Config.MaxLocks.
 func (q *Queue) AcquireDead(dst []Delivery, r Request) []Delivery {
 	a := acquisition{Request: r, q: q, out: dst}
-	q.refused = 0
 	a.take(deadList, Never-1, a.wantsMore, func(it item) {
 		if q.work++; !q.dropDeleted(it) {
 			a.deliverCopy(it, false)
@@ -162,15 +163,15 @@ func (q *Queue) AcquireDead(dst []Delivery, r Request) []Delivery {
 }
 
 func (a *acquisition) wantsMore() bool {
-	return a.records < a.MaxRecords && (a.MaxBytes == 0 || a.bytes < a.MaxBytes) && a.q.refused == 0 && !a.q.Full()
+	return a.records < a.MaxRecords && (a.MaxBytes == 0 || a.bytes < a.MaxBytes) && a.refused == 0 && !a.q.Full()
 }
 
 // fits reports whether the request has room for a record. Otherwise it ends the request.
 func (a *acquisition) fits(size int) bool {
 	if a.Strict && a.bytes+size+(a.records+1)*framingBytes > a.MaxBytes && (a.records > 0 || !a.AnyFirst) {
-		a.q.refused = size + framingBytes
+		a.refused = size + framingBytes
 	}
-	return a.q.refused == 0
+	return a.refused == 0
 }
 
 func (a *acquisition) copyFits(it item) bool {
