@@ -32,6 +32,7 @@ type Manager struct {
 	arrivals *arrivals
 	forcer   quorumForcer
 	again    chan struct{} // capacity 1; wakes follow
+	adopted  chan struct{} // capacity 1; wakes saveFloors
 	// leftovers is set if data of removed replicas may remain on disk. It is owned by follow.
 	leftovers bool
 }
@@ -39,18 +40,21 @@ type Manager struct {
 // NewManager returns a Manager, and registers the calls that it serves.
 func NewManager(c *core.Core, joiner *join.Joiner, health *health.Monitor, disks *health.Disks, repairer *repair.Repairer) *Manager {
 	mgr := &Manager{core: c, joiner: joiner, health: health, disks: disks, repairer: repairer,
-		arrivals: newArrivals(), again: make(chan struct{}, 1), leftovers: true}
+		arrivals: newArrivals(), again: make(chan struct{}, 1), adopted: make(chan struct{}, 1), leftovers: true}
 	mgr.forcer.core, mgr.forcer.manager = c, mgr
 	c.Handle(rpc.KindProgress, rpc.ToMembers, rpc.JSONHandler(mgr.serveProgress))
 	c.Handle(rpc.KindElect, rpc.ToMembersOnceServing, rpc.JSONHandler(mgr.serveElect))
 	return mgr
 }
 
-// Load reads a pending forced reconfiguration. It must precede Start.
-func (mgr *Manager) Load() error { return mgr.forcer.load() }
+// Load reads a pending forced reconfiguration, and the terms of deleted topics. It must precede Start.
+func (mgr *Manager) Load() error { return cmp.Or(mgr.forcer.load(), mgr.loadFloors()) }
 
 // Start starts following the metadata. No replica starts before the node has registered.
-func (mgr *Manager) Start() { mgr.tasks.Go(mgr.follow) }
+func (mgr *Manager) Start() {
+	mgr.tasks.Go(mgr.follow)
+	mgr.tasks.Go(mgr.saveFloors)
+}
 
 // StartRecovery starts the pending forced reconfiguration, if there is one. The node must have
 // registered.
@@ -139,6 +143,10 @@ func (mgr *Manager) applyImage(img *raftmeta.Image) (again bool) {
 	mgr.exclude(img)
 	if mgr.core.Epoch() > 0 {
 		mgr.core.AdoptTopics(img)
+		select {
+		case mgr.adopted <- struct{}{}:
+		default:
+		}
 	}
 	mgr.core.Leaders.Forget() // after the terms of deleted topics were recorded
 	mgr.throttle(img)

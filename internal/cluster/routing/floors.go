@@ -26,6 +26,7 @@ type Floors struct {
 	mu sync.Mutex
 	// deleted holds, by name, the lowest unused term of each partition. older is the previous generation.
 	deleted, older map[string][]uint64
+	changes        map[string][]uint64 // see TakeChanges
 	rotated        time.Time
 	shards         map[base.ShardID]Floor
 }
@@ -45,7 +46,35 @@ func (f Floor) Due() bool { return time.Since(f.Since) >= 0 }
 func (f *Floors) Deleted(topic string, terms []uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.deletedLocked(topic, terms)
+	f.changes[topic] = f.deleted[topic]
+}
+
+// Restore is Deleted for terms that were stored before a restart. Their lifetime begins again.
+func (f *Floors) Restore(topic string, terms []uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.deletedLocked(topic, terms)
+}
+
+// TakeChanges returns the terms that have changed since its last call. Those of a forgotten topic are nil.
+func (f *Floors) TakeChanges() (changes map[string][]uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	changes, f.changes = f.changes, nil
+	return changes
+}
+
+func (f *Floors) deletedLocked(topic string, terms []uint64) {
+	if f.changes == nil {
+		f.changes = make(map[string][]uint64)
+	}
 	if f.deleted == nil || len(f.deleted) >= deletedMax || time.Since(f.rotated) > floorLifetime {
+		for forgotten := range f.older {
+			if f.deleted[forgotten] == nil {
+				f.changes[forgotten] = nil
+			}
+		}
 		f.older, f.deleted, f.rotated = f.deleted, make(map[string][]uint64), time.Now()
 		maps.DeleteFunc(f.shards, func(_ base.ShardID, s Floor) bool { return time.Since(s.Since) > floorLifetime })
 	}

@@ -19,6 +19,20 @@ func TestFloorsOutlastSmallerTopic(t *testing.T) {
 	require.True(t, ok)
 }
 
+func TestForgottenTopicsLeaveTheStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var f Floors
+		f.Restore("old", []uint64{3})
+		f.Restore("again", []uint64{9})
+		require.Empty(t, f.TakeChanges())
+		for _, topic := range []string{"again", "new"} {
+			time.Sleep(2 * floorLifetime)
+			f.Deleted(topic, []uint64{5})
+		}
+		require.Equal(t, map[string][]uint64{"old": nil, "again": {9}, "new": {5}}, f.TakeChanges())
+	})
+}
+
 func TestRecreationInALoopCausesOneElectionAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f Floors

@@ -18,23 +18,10 @@ import (
 func TestRecreatedTopicHasHigherEpochs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := leattest.NewCluster(t, 3)
-		client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
-		require.NoError(t, err)
-		defer client.Close()
-		epochs := func() (all [4]int32) {
-			req := kmsg.NewPtrMetadataRequest()
-			req.Topics = []kmsg.MetadataRequestTopic{{Topic: new("orders")}}
-			resp, err := req.RequestWith(t.Context(), client.Broker(1))
-			require.NoError(t, err)
-			for _, p := range resp.Topics[0].Partitions {
-				all[p.Partition] = p.LeaderEpoch
-			}
-			return all
-		}
 		var before [4]int32
 		for round, other := range []string{"a", "b", "c", "d"} {
 			fixture.CreateTopic(t, c.Node(1), "orders", leat.TopicConfig{Partitions: 4, Spread: true})
-			for partition, epoch := range epochs() {
+			for partition, epoch := range leaderEpochs(t, c) {
 				fixture.Produce(t, c.Node(2), "orders", int32(partition), "v")
 				require.Greater(t, epoch, before[partition])
 			}
@@ -42,9 +29,42 @@ func TestRecreatedTopicHasHigherEpochs(t *testing.T) {
 				c.Restart(3)
 				time.Sleep(10 * time.Second)
 			}
-			before = epochs()
+			before = leaderEpochs(t, c)
 			require.NoError(t, c.Node(1).DeleteTopic(t.Context(), "orders"))
 			fixture.CreateTopic(t, c.Node(1), other, leat.TopicConfig{Spread: true})
 		}
 	})
+}
+
+// A dedicated shard starts in the first term, and the nodes know the old one only from their disks.
+func TestRecreatedTopicHasHigherEpochsAfterRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := leattest.NewCluster(t, 3)
+		config := leat.TopicConfig{Partitions: 4, DedicatedShards: 1}
+		fixture.CreateTopic(t, c.Node(1), "orders", config)
+		before := leaderEpochs(t, c)
+		require.NoError(t, c.Node(1).DeleteTopic(t.Context(), "orders"))
+		for node := 1; node <= 3; node++ {
+			time.Sleep(time.Second)
+			c.Restart(node)
+		}
+		fixture.CreateTopic(t, c.Node(1), "orders", config)
+		for partition, epoch := range leaderEpochs(t, c) {
+			require.Greater(t, epoch, before[partition])
+		}
+	})
+}
+
+func leaderEpochs(t *testing.T, c *leattest.Cluster) (all [4]int32) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.ClientAddrs()...), kgo.Dialer(c.Dial))
+	require.NoError(t, err)
+	defer client.Close()
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new("orders")}}
+	resp, err := req.RequestWith(t.Context(), client.Broker(1))
+	require.NoError(t, err)
+	for _, p := range resp.Topics[0].Partitions {
+		all[p.Partition] = p.LeaderEpoch
+	}
+	return all
 }
