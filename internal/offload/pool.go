@@ -27,7 +27,8 @@ type Pool struct {
 	mu        sync.Mutex
 	idle      []*worker   // the most recently used is last
 	dismissal *time.Timer // calls dismiss; nil only if idle is empty
-	abandoned []*worker
+	abandoned []*worker   // in the order of their serials
+	serial    uint64      // of the last abandoned worker
 	closed    bool
 }
 
@@ -38,8 +39,9 @@ type worker struct {
 	end  ending
 
 	// These are guarded by Pool.mu.
-	id   goroutine.ID
-	lane any // not nil once abandoned
+	id     goroutine.ID
+	lane   any // not nil once abandoned
+	serial uint64
 }
 
 // NewPool returns a Pool, which must be closed.
@@ -91,14 +93,16 @@ func Get[T any](ctx context.Context, p *Pool, lane any, op func() (T, error)) (r
 func (p *Pool) take(ctx context.Context, lane any) (*worker, error) {
 	canEnd := ctx.Done() != nil
 	p.mu.Lock()
-	if earlier := p.earlierLocked(lane); len(earlier) > 0 {
+	for upTo := p.serial; ; {
+		earlier := p.earlierLocked(lane, upTo)
+		if earlier == nil {
+			break
+		}
 		p.mu.Unlock()
-		for _, w := range earlier {
-			select {
-			case <-w.done:
-			case <-ctx.Done():
-				return nil, ctx.Err()
-			}
+		select {
+		case <-earlier.done:
+		case <-ctx.Done():
+			return nil, ctx.Err()
 		}
 		p.mu.Lock()
 	}
@@ -116,16 +120,21 @@ func (p *Pool) take(ctx context.Context, lane any) (*worker, error) {
 	return w, nil
 }
 
-// earlierLocked returns the abandoned workers of a lane. It returns none to one of them, whose hook has called the Log.
-func (p *Pool) earlierLocked(lane any) (earlier []*worker) {
+// earlierLocked returns the last abandoned worker of a lane up to a serial, or nil. It returns nil to an abandoned
+// worker of the lane, whose hook has called the Log. A busy program has thousands of them, and as many waiting callers.
+func (p *Pool) earlierLocked(lane any, upTo uint64) (earlier *worker) {
+	if len(p.abandoned) == 0 {
+		return nil
+	}
+	self := goroutine.Current() // slow on some platforms
 	for _, w := range p.abandoned {
-		if w.lane != lane {
-			continue
-		}
-		if w.id == goroutine.Current() {
+		switch {
+		case w.lane != lane:
+		case w.id == self:
 			return nil
+		case w.serial <= upTo:
+			earlier = w
 		}
-		earlier = append(earlier, w)
 	}
 	return earlier
 }
@@ -168,7 +177,8 @@ func (p *Pool) abandon(w *worker, lane any) bool {
 		<-w.done
 		return false
 	}
-	w.lane, p.abandoned = lane, append(p.abandoned, w)
+	p.serial++
+	w.lane, w.serial, p.abandoned = lane, p.serial, append(p.abandoned, w)
 	if len(p.abandoned) == 1 { // the logger may write to the same disk, so the caller must not wait for it
 		p.workers.Go(func() {
 			p.labels.Set(goroutine.Call)

@@ -74,6 +74,21 @@ func TestPoolOutcomes(t *testing.T) {
 	})
 }
 
+func TestPoolWaitsForManyAbandonedOperationsWithoutAllocating(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, ctx, began := newPool(t), forASecond(t), time.Now()
+		for i := range time.Duration(100) { // the first to be abandoned ends last
+			go func() { _ = p.Do(forASecond(t), 1, taking(time.Hour-i*time.Second)) }()
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(time.Minute)
+		op := taking(0)
+		require.Zero(t, testing.AllocsPerRun(100, func() { _ = p.Do(ctx, 1, op) })-testing.AllocsPerRun(100, func() { goroutine.Current() }))
+		require.Equal(t, io.EOF, p.Do(t.Context(), 1, op))
+		require.Equal(t, time.Hour, time.Since(began))
+	})
+}
+
 func TestPoolPassesOnPanicAndGoexit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPool(t)
