@@ -1,13 +1,11 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -53,20 +51,20 @@ func (s *Store) readMetadata() error {
 }
 
 // CheckFiles fails the store if its directory or files were deleted or replaced. A store that writes notices that
-// by itself. CheckFiles returns an error only if it could not check, because ctx has ended or file descriptors are
-// lacking; see Failure.
+// by itself. CheckFiles returns an error only if it could not check, because ctx has ended, file descriptors are
+// lacking or the disk hangs; see Failure.
 func (s *Store) CheckFiles(ctx context.Context) error {
-	checking, cancel := context.WithCancel(ctx)
+	checking, cancel := context.WithTimeout(ctx, hungAfter)
 	defer cancel()
-	defer time.AfterFunc(hungAfter, func() {
-		if s.files.Stalled() > 0 {
-			cancel()
-		}
-	}).Stop()
-	if s.watcher.Check(checking) == nil {
+	switch {
+	case s.watcher.Check(checking) == nil:
 		return nil
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case s.files.Stalled() > 0:
+		return s.descriptorsError()
 	}
-	return cmp.Or(ctx.Err(), s.descriptorsError())
+	return fmt.Errorf("the file system of %s has not responded for %v; check the disk", s.opts.Dir, hungAfter)
 }
 
 // CheckValueFiles returns ErrCorrupt if a value log file is missing. It does not read the files.

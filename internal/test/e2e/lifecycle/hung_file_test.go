@@ -104,3 +104,26 @@ func TestSnapshotsCloseWhileManifestHangs(t *testing.T) {
 		}
 	})
 }
+
+// A frozen or unreachable file system also blocks Ready's own check of the files.
+func TestReadyReturnsWhileItsCheckHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var armed atomic.Bool
+		hung, repair := context.WithCancel(t.Context())
+		defer repair()
+		cfg := leat.Config{Dir: "log"}
+		cfg.Machine.FS = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpList && armed.Load() {
+				<-hung.Done()
+			}
+			return nil
+		}))
+		l := fixture.Open(t, cfg)
+		armed.Store(true)
+		for range 2 {
+			require.ErrorIs(t, l.Ready(endingIn(t, 3*time.Second)), leat.ErrNotReady)
+		}
+		repair()
+		require.NoError(t, l.Ready(t.Context()))
+	})
+}
