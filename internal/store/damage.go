@@ -62,6 +62,8 @@ func (d *Damage) Touches(id base.PartitionID) bool {
 type corruptionTracker struct {
 	opened  atomic.Bool   // the store has finished opening
 	closing chan struct{} // closed by Close to end pauses
+	// unreadable is a read error that the scrub has skipped, or nil after a pass without one.
+	unreadable atomic.Pointer[string]
 
 	mu       sync.Mutex
 	known    []Damage

@@ -63,11 +63,14 @@ func OwnsFile(name string) bool {
 // FS returns the file system that the store was opened with, wrapped in an inuse.Layer where that is needed.
 func (s *Store) FS() FS { return s.inUse.IfNeeded() }
 
-// FileAlerts reports obsolete files that cannot be removed, and a lack of file descriptors.
+// FileAlerts reports obsolete files that cannot be removed, unreadable data, and a lack of file descriptors.
 func (s *Store) FileAlerts() []string {
 	alerts := s.inUse.Alerts()
 	if s.files.Stalled() >= hungAfter {
 		alerts = append(alerts, s.descriptorsError().Error())
+	}
+	if cause := s.damages.unreadable.Load(); cause != nil {
+		alerts = append(alerts, "the scrub could not read some data; check the disk: "+*cause)
 	}
 	return alerts
 }

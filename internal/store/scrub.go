@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -58,8 +59,10 @@ const (
 	scrubPartitionBytes = 4 << 10
 	// scrubSaveInterval is how often progress is saved and the rate adjusted.
 	scrubSaveInterval = 5 * time.Minute
-	// scrubRetry is the retry delay after an error other than corruption.
+	// scrubRetry is the retry delay after an error that the scrub does not skip.
 	scrubRetry = time.Minute
+	// scrubUnreadableEvery limits ScrubOptions.Every after a pass with a read error, which may have been temporary.
+	scrubUnreadableEvery = 24 * time.Hour
 )
 
 // scrubSetting is the setting that holds a scrubState as JSON.
@@ -72,6 +75,8 @@ type scrubState struct {
 	Offset    base.Offset      `json:"offset,omitempty"` // in Partition
 	Read      int64            `json:"read_bytes,omitempty"`
 	Ended     bool             `json:"ended,omitempty"`
+	// Unreadable is the first read error of the pass.
+	Unreadable string `json:"unreadable,omitempty"`
 }
 
 // Scrub repeatedly reads and verifies all stored data, at a limited rate, until ctx is done. It
@@ -116,10 +121,14 @@ func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duratio
 	if ok && json.Unmarshal(v, &at) != nil {
 		at = scrubState{} // restart from the beginning
 	}
-	now := s.opts.Clock.Now()
+	now, every := s.opts.Clock.Now(), o.Every
+	if at.Unreadable != "" {
+		s.damages.unreadable.Store(new(at.Unreadable))
+		every = min(every, scrubUnreadableEvery)
+	}
 	if at.Ended || at.Began == 0 {
-		if rest := time.UnixMilli(at.Began).Add(o.Every).Sub(now); at.Began > 0 && rest > 0 {
-			return min(rest, o.Every), nil // the clock may have been set back
+		if rest := time.UnixMilli(at.Began).Add(every).Sub(now); at.Began > 0 && rest > 0 {
+			return min(rest, every), nil // the clock may have been set back
 		}
 		at = scrubState{Began: now.UnixMilli()}
 	}
@@ -128,7 +137,10 @@ func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duratio
 	if err := x.run(ctx); err != nil {
 		return 0, errors.Join(err, x.saveProgress())
 	}
-	x.at = scrubState{Began: at.Began, Ended: true}
+	x.at = scrubState{Began: at.Began, Ended: true, Unreadable: x.at.Unreadable}
+	if x.at.Unreadable == "" {
+		s.damages.unreadable.Store(nil)
+	}
 	return time.Second, x.saveProgress() // the next call computes the real delay
 }
 
@@ -156,11 +168,28 @@ func (x *scrub) saveProgress() error {
 	return x.s.SetUncaptured(scrubSetting, v)
 }
 
+// skips reports whether the pass continues behind the data that caused err: a retry would never get past corruption or
+// a bad sector. The read has reported corruption, and skips reports an error of the disk.
+func (x *scrub) skips(err error) bool {
+	if errors.Is(err, ErrCorrupt) {
+		return true
+	}
+	if errno, ok := errors.AsType[syscall.Errno](err); !ok || errno.Temporary() || x.s.Failure() != nil {
+		return false
+	}
+	if x.at.Unreadable == "" {
+		x.at.Unreadable = err.Error()
+		x.s.damages.unreadable.Store(new(x.at.Unreadable))
+		x.s.opts.Logger.Error("scrub cannot read some data; skipping it", "dir", x.s.opts.Dir, "err", x.at.Unreadable)
+	}
+	return true
+}
+
 // run reads each partition in turn, and then the remaining keys.
 func (x *scrub) run(ctx context.Context) error {
 	for {
 		id, sh, ok, err := x.next()
-		if errors.Is(err, ErrCorrupt) {
+		if x.skips(err) {
 			break // the file is already reported, and later partitions cannot be found
 		}
 		if err != nil {
@@ -196,7 +225,7 @@ func (x *scrub) next() (id base.PartitionID, sh *shard, ok bool, err error) {
 		return 0, nil, false, err
 	}
 	defer s.endRead()
-	if id, ok, err = x.first(keys.KindIndex); errors.Is(err, ErrCorrupt) {
+	if id, ok, err = x.first(keys.KindIndex); x.skips(err) {
 		id, ok, err = x.first(keys.KindData) // data keys are in separate sstables and also identify the partition
 	}
 	if !ok || err != nil {
@@ -204,7 +233,7 @@ func (x *scrub) next() (id base.PartitionID, sh *shard, ok bool, err error) {
 	}
 	v, ok, err := s.get(keys.Partition(keys.KindState, id))
 	var st layout.PartitionState
-	if err != nil || !ok || st.Decode(v) != nil || st.Shard == 0 {
+	if x.skips(err) || !ok || st.Decode(v) != nil || st.Shard == 0 {
 		return id, nil, true, nil // a corrupt state was already reported
 	}
 	sh, err = s.shard(st.Shard)
@@ -244,7 +273,7 @@ func (x *scrub) partition(ctx context.Context, p *Partition) error {
 		switch {
 		case errors.Is(err, ErrShardImporting), errors.Is(err, ErrPartitionDropped):
 			more = false // the next pass reads the new data
-		case errors.Is(err, ErrCorrupt):
+		case x.skips(err):
 			bad := x.at.Offset
 			var batch *CorruptBatchError
 			if errors.As(err, &batch) {
@@ -291,7 +320,7 @@ func (x *scrub) batchIn(p *Partition, from base.Offset, move func(*pebble.Iterat
 func (x *scrub) keys(ctx context.Context, from, to []byte) error {
 	for from != nil {
 		next, n, err := x.s.readKeys(from, to, scrubChunkBytes)
-		if err != nil && !errors.Is(err, ErrCorrupt) {
+		if err != nil && !x.skips(err) {
 			return err
 		}
 		x.read += n

@@ -1,0 +1,50 @@
+package lifecycle
+
+import (
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+)
+
+// A worn disk, or a file system with checksums, returns an error instead of corrupt bytes.
+func TestScrubReportsAndSkipsBadSector(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var bad atomic.Value
+		disk := faultdisk.New(1)
+		cfg := leat.Config{Dir: "log", AutoCreateTopics: true}
+		cfg.Machine.FS = errorfs.Wrap(disk.FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileReadAt && op.Path == bad.Load() {
+				return syscall.EIO
+			}
+			return nil
+		}))
+		l := fixture.Open(t, cfg)
+		fixture.Produce(t, l, "first", 0, strings.Repeat("v", 1000))
+		require.NoError(t, fixture.Store(l).Flush())
+		bad.Store(prepared(disk.Files("log", ".blob"))[0])
+		const behindBytes = 100_000
+		fixture.Produce(t, l, "second", 0, strings.Repeat("v", behindBytes))
+
+		time.Sleep(15 * time.Minute)
+		require.Greater(t, fixture.Store(l).Metrics().ScrubbedBytes, int64(behindBytes))
+		require.Contains(t, strings.Join(l.Alerts(), "\n"), syscall.EIO.Error())
+
+		bad.Store("")
+		require.NoError(t, l.Close())
+		l = fixture.Open(t, cfg)
+		time.Sleep(15 * time.Minute)
+		require.Len(t, l.Alerts(), 1, "after a restart")
+		time.Sleep(24 * time.Hour)
+		require.Empty(t, l.Alerts())
+	})
+}
