@@ -77,6 +77,7 @@ func (r *run) run(ctx context.Context) (err error) {
 		r.begin,
 		awaitTransactions,
 		func() error { return r.each(ctx, "deleting expired rows", r.expireRows) },
+		func() error { return r.each(ctx, "finishing acknowledged jobs", r.settleJobs) },
 		func() error { return r.dropCopies(ctx) },
 		func() error {
 			if behind != nil {
@@ -157,6 +158,17 @@ func (r *run) expireRows(ctx context.Context, p *localPartition) error {
 	return r.o.Maintenance.ExpireRows(ctx, p.Partition)
 }
 
+// settleJobs has the queues drop their copies of the jobs that transactions have acknowledged. Any change does that first.
+func (r *run) settleJobs(ctx context.Context, p *localPartition) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	groups, err := r.o.Store.GroupsWithReceipts(p.At.ID())
+	for _, group := range groups {
+		err = cmp.Or(err, r.o.Queues.DeleteRecords(ctx, p.Partition, group, 0))
+	}
+	return err
+}
+
 // dropCopies has the queues drop their copies of deleted records. They keep that of a running job until it ends.
 func (r *run) dropCopies(ctx context.Context) error {
 	return r.report.Await(ctx, "waiting for the jobs of deleted records", patience, func() (left []string, first error) {
@@ -177,7 +189,7 @@ func (r *run) dropCopies(ctx context.Context) error {
 
 // compact removes the deleted records from the batches of a partition.
 func (r *run) compact(ctx context.Context, p *localPartition) error {
-	if err := p.replica.DropTrimmed(); err != nil || !p.Topic.Config().CleanupPolicy.Compacts() {
+	if err := cmp.Or(p.replica.DropTrimmed(), p.replica.DropTrimmedRows(ctx)); err != nil || !p.Topic.Config().CleanupPolicy.Compacts() {
 		return err
 	}
 	if err := r.o.Maintenance.CompactTo(ctx, p.Partition, p.end); err != nil {

@@ -98,6 +98,9 @@ func KeysEnd() []byte { return []byte{0xff} }
 // ReceiptKey returns the key to which a commit moves a hold.
 func ReceiptKey(id int64) []byte { return makeKey(kindReceipt, id) }
 
+// ReceiptKeys returns the range [from, to) of the keys of all receipts.
+func ReceiptKeys() (from, to []byte) { return makeKey(kindReceipt), makeKey(kindReceipt + 1) }
+
 func makeKey(kind byte, numbers ...int64) []byte {
 	k := append(make([]byte, 0, 1+8*len(numbers)), kind)
 	for _, n := range numbers {

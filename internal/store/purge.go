@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/erasure/step"
+	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/purge"
@@ -212,6 +213,33 @@ func (s *Store) countListed(file uint64, partitions []base.PartitionID) (n int, 
 		}
 	}
 	return n, s.readError("the value log index", it.Close())
+}
+
+// DropTrimmedRows removes the rows below the log start offset. Compaction does so too, but is never due in a partition
+// without records.
+func (p *Partition) DropTrimmedRows(ctx context.Context) error {
+	if p.rows.Load() == nil || p.LogStart() == 0 {
+		return nil
+	}
+	p.compaction.Lock()
+	defer p.compaction.Unlock()
+	return p.sweepRows(func(int64) error { return cmp.Or(p.store.awaitTap(ctx), ctx.Err()) })
+}
+
+// GroupsWithReceipts returns the share groups that have yet to finish a record that a transaction has acknowledged.
+func (s *Store) GroupsWithReceipts(id base.PartitionID) (names []string, err error) {
+	groups, err := s.ShareGroups(id)
+	from, to := queue.ReceiptKeys()
+	for _, g := range groups {
+		prefix := slices.Clip(keys.Share(id, g.Name))
+		err = errors.Join(err, s.iterateShares(s.db, append(prefix, from...), append(prefix, to...), func(it *pebble.Iterator) error {
+			if it.First() {
+				names = append(names, g.Name)
+			}
+			return nil
+		}))
+	}
+	return names, err
 }
 
 // ReplicaMark returns a text that changes when a replica is added or removed, or receives a Raft snapshot.
