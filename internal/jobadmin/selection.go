@@ -100,6 +100,10 @@ func (x *selection) sources(ctx context.Context, authorize queueapi.Authorize) (
 	if x.partitions, err = x.Queues.Registered(ctx, x.Group); err != nil {
 		return nil, err
 	}
+	if len(x.partitions) == 0 && x.State != queue.Dead { // success would claim that no selected job can run
+		return nil, fmt.Errorf("%w: queue %q has no topics until a worker names them, so only its dead letters can be selected",
+			coordinator.ErrGroupNotFound, x.Group)
+	}
 	read, write := topicsOf(x.partitions), []string(nil)
 	for i := range x.states() {
 		all = appendSources(all, position{State: i}, x.partitions)

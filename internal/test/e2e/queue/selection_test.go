@@ -298,6 +298,10 @@ func TestSelectionRejectsBadInput(t *testing.T) {
 	inQueueTest(t, nil, func(x *queueTest) {
 		_, err := x.l.CancelJobs(x.ctx, "q", leat.JobSelection{All: true})
 		require.ErrorIs(x, err, leat.ErrUnknownGroup)
+		require.NoError(x, x.l.AlterQueue(x.ctx, "q", func(c *leat.QueueConfig) { c.MaxAttempts = 3 }))
+		_, err = x.l.CancelJobs(x.ctx, "q", leat.JobSelection{All: true})
+		require.ErrorIs(x, err, leat.ErrUnknownGroup, "its first worker would run the jobs")
+		require.Empty(x, x.changed(x.l.CancelJobs(x.ctx, "q", leat.JobSelection{State: leat.JobDead})))
 		x.worker("q", "t")
 		for _, s := range []leat.JobSelection{{}, {All: true, Key: wrongKey}, {State: leat.JobFinished}, {State: leat.JobInFlight}} {
 			_, err := x.l.RunJobs(x.ctx, "q", s)
