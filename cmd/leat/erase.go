@@ -70,9 +70,19 @@ func (a *app) eraseCommand() *cobra.Command {
 	return cmd
 }
 
-// pollErasure asks any broker. It retries for --timeout, so that the erasure outlasts a restart. A silent node can
+// pollErasure asks a seed broker, or else any. It retries for --timeout, so that the erasure outlasts a restart. A silent node can
 // delay each attempt by a dial and by the broker's own wait, so the attempt has more time than that.
 func (a *app) pollErasure(client *kgo.Client) eraseapi.Poll {
+	seeds := client.SeedBrokers()
+	// ask stays with a seed while that responds. Listing the brokers for each poll would keep dialing a dead one.
+	ask := func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+		for ; len(seeds) > 0; seeds = seeds[1:] {
+			if resp, err := seeds[0].Request(ctx, req); err == nil {
+				return resp, nil
+			}
+		}
+		return askAny(ctx, client, -1, req)
+	}
 	return func(ctx context.Context, id string) (nodes []eraseapi.Status, err error) {
 		retrying, cancel := a.withTimeout(ctx)
 		defer cancel()
@@ -80,7 +90,7 @@ func (a *app) pollErasure(client *kgo.Client) eraseapi.Poll {
 		defer cancel()
 		for {
 			var resp kmsg.Response
-			if resp, err = askAny(ctx, client, -1, eraseapi.Request(id)); err == nil {
+			if resp, err = ask(ctx, eraseapi.Request(id)); err == nil {
 				if nodes, err = parseErasure(resp.(*kmsg.DescribeProducersResponse)); !kerr.IsRetriable(err) {
 					return nodes, err
 				}

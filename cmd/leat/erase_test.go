@@ -1,9 +1,9 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -41,13 +41,22 @@ func TestEraseNamesADownNode(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newMemoryCluster(t)
 			c.Kill(3)
-			if timeout == "4s" {
-				time.Sleep(time.Minute) // the client no longer learns of the node, and so cannot dial it
-			}
 			got := c.run("", "erase", "--timeout", timeout)
 			require.Equal(t, exitFailed, got.status)
 			require.Contains(t, got.stderr, "on node 3: node is unreachable")
 			require.Empty(t, got.stdout)
 		})
 	}
+}
+
+func TestEraseGoesThroughTheGivenBroker(t *testing.T) {
+	testenv.NeedsCluster(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemoryCluster(t)
+		c.Cut(1, 3)
+		var out strings.Builder
+		c.app("", &out, &out).run(t.Context(), []string{"erase", "--brokers", c.ClientAddrs()[1]})
+		require.Contains(t, out.String(), "node 3: starting")
+		require.NotContains(t, out.String(), "node is unreachable")
+	})
 }
