@@ -5,17 +5,22 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -66,6 +71,7 @@ func (m markers) in(t *testing.T, fsys vfs.FS, dir string) map[string]string {
 // requireAll fails unless the search finds every kind of marker, which shows that it would.
 func (m markers) requireAll(t *testing.T, fsys vfs.FS, dir string) {
 	t.Helper()
+	synctest.Wait() // a flush or a compaction would move markers to a file that the search has not listed
 	require.ElementsMatch(t, slices.Compact(slices.Sorted(maps.Values(m))), slices.Collect(maps.Keys(m.in(t, fsys, dir))))
 }
 
@@ -74,6 +80,9 @@ func decompressed(name string, data []byte) [][]byte {
 	all := [][]byte{data}
 	if strings.HasSuffix(name, ".sst") {
 		all = append(all, entries(data))
+	}
+	if strings.HasSuffix(name, ".log") {
+		all = append(all, withoutChunkHeaders(data))
 	}
 	unpack := recordbatch.NewDecompressor(0)
 	for _, b := range all {
@@ -92,6 +101,37 @@ func decompressed(name string, data []byte) [][]byte {
 		}
 	}
 	return all
+}
+
+// withoutChunkHeaders joins the blocks of a write-ahead log. The header at the start of each may be within a marker.
+func withoutChunkHeaders(data []byte) (joined []byte) {
+	const blockBytes, typeAt, typesPerFormat = 32 << 10, 6, 4
+	headerBytes := []int{7, 11, 19} // by format
+	for block := range slices.Chunk(data, blockBytes) {
+		if len(block) > typeAt {
+			if format := int(block[typeAt]-1) / typesPerFormat; format < len(headerBytes) {
+				block = block[min(headerBytes[format], len(block)):]
+			}
+		}
+		joined = append(joined, block...)
+	}
+	return joined
+}
+
+func TestSearchFindsAMarkerAcrossBlocks(t *testing.T) {
+	standalone(t, func(t *testing.T, l *leat.Log, disk *faultdisk.Disk) {
+		m := markers{}
+		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
+		for range 50 {
+			var value []byte
+			for range 80 {
+				value = append(value, m.new(fmt.Sprint(len(m)), 0)...)
+			}
+			fixture.Produce(t, l, "t", 0, string(value))
+		}
+		synctest.Wait()
+		require.Equal(t, len(m), len(m.in(t, disk.FS(), dir)))
+	})
 }
 
 // entries returns the keys and values of an sstable, including hidden ones. An incomplete sstable has none.
