@@ -89,6 +89,8 @@ type Seen struct {
 	// CallerRetries makes Commit return store.ErrRowChanged for a locked row even if nothing was read,
 	// instead of waiting for the row.
 	CallerRetries bool
+	// Began, if not zero, is when the commit began. Its retry timeout then includes the time spent in a merged commit.
+	Began time.Time
 }
 
 // HasReads reports whether the commit depends on anything that was read.

@@ -27,7 +27,7 @@ func (a abandonedTx) ended() bool {
 	}
 }
 
-// abandonedTxs holds at most groupCallsMax transactions for each running group, and one for each abandoned
+// abandonedTxs holds at most groupCallsMax transactions for each running group, and those of each abandoned
 // operation of the offload.Pool.
 type abandonedTxs struct {
 	mu  sync.Mutex
@@ -51,6 +51,13 @@ func (r *Runner) NoteAbandoned(batches []*engine.Append, err error) error {
 		r.abandoned.add(tx)
 	}
 	return err
+}
+
+// noteLeft is NoteAbandoned for one transaction of a merged commit. The other callers still wait for theirs.
+func (r *Runner) noteLeft(buf *txbuf.Buffer, err error) {
+	if done := offload.Abandoned(err); done != nil {
+		r.abandoned.add(abandonedTx{buf.Written(), done})
+	}
 }
 
 // running returns the transactions that have not ended, and forgets the others.

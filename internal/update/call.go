@@ -129,10 +129,10 @@ func (u *call) attempt(inTurn bool) (err error) {
 
 // commit stores the transaction of an attempt. Others wait for one that has a turn, so that is never merged.
 func (u *call) commit(tx *Tx) error {
-	r, acks := u.runner, appendAcks(tx.acks, tx.jobs)
+	r, acks, began := u.runner, appendAcks(tx.acks, tx.jobs), time.Now()
 	alone := func() error {
 		return commit(tx.buf, acks, func(batches []*engine.Append, seen engine.Seen) error {
-			seen.CallerRetries = true
+			seen.CallerRetries, seen.Began = true, began
 			if tx.member != nil {
 				return r.NoteAbandoned(batches, tx.member.CommitWith(u.ctx, batches, seen, tx.marks))
 			}

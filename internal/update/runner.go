@@ -49,7 +49,7 @@ type Runner struct {
 // NewRunner returns the Runner of a Log.
 func NewRunner(o Options) *Runner {
 	r := &Runner{Options: o}
-	r.merger = merge.New(merge.Options{Committer: o.Committer, Buffers: o.Buffers, Window: o.MergeWindow, Ended: r.NoteAbandoned})
+	r.merger = merge.New(merge.Options{Committer: o.Committer, Buffers: o.Buffers, Window: o.MergeWindow, Left: r.noteLeft})
 	return r
 }
 

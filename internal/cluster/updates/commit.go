@@ -103,7 +103,7 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 	if len(batches) == 0 && offsets == nil && !seen.HasReads() && len(seen.Acks) == 0 {
 		return nil
 	}
-	trying, cancel := cm.untilDrained(ctx, time.Now().Add(updateRetryTimeout))
+	trying, cancel := cm.untilDrained(ctx, cmp.Or(seen.Began, time.Now()).Add(updateRetryTimeout))
 	defer cancel()
 	release, tries := func() {}, 0
 	var err error

@@ -26,8 +26,8 @@ var errLeftOut = errors.New("transaction was not merged")
 type Options struct {
 	Committer engine.MergeCommitter
 	Buffers   *txbuf.Factory
-	// Ended receives the result of each merged commit before any of its callers returns, and returns it.
-	Ended func(batches []*engine.Append, err error) error
+	// Left is called with the error of a merged commit before one of its callers returns an unknown outcome.
+	Left func(buf *txbuf.Buffer, err error)
 	// Window is gather.Point.Window. If it is set, even a single caller opens a batch.
 	Window time.Duration
 }
@@ -111,16 +111,26 @@ func (m *Merger) Commit(ctx context.Context, buf *txbuf.Buffer, acks []engine.Ac
 		return nil
 	case !unknown && ctx.Err() == nil:
 		return alone() // the error may be about another transaction
+	case unknown:
+		m.o.Left(buf, c.err)
 	}
 	m.o.Buffers.Metrics.FailedRecords.Add(int64(buf.Len()))
-	switch ended := ctx.Err(); {
-	case ended == nil, errors.Is(err, ended):
+	return ownError(ctx, err)
+}
+
+// ownError returns a caller's error after a merged commit has failed, perhaps because of another caller's context.
+func ownError(ctx context.Context, err error) error {
+	ended, cause := ctx.Err(), context.Cause(ctx)
+	if ended == nil || errors.Is(err, ended) && errors.Is(err, cause) {
 		return err
-	case unknown:
-		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, ended)
-	default:
-		return ended
 	}
+	if cause != ended {
+		ended = fmt.Errorf("%w: %w", ended, cause)
+	}
+	if errors.Is(err, engine.ErrOutcomeUnknown) {
+		return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, ended)
+	}
+	return ended
 }
 
 // keyOf returns the lane of a transaction, or false if it cannot be merged.
@@ -199,7 +209,6 @@ func (m *Merger) serve(l *lane, batch []*member) (c *commit) {
 	defer stop()
 	c = &commit{err: engine.ErrOutcomeUnknown, stored: sync.OnceFunc(func() { batches.Stored(list) })}
 	c.rest, c.err = m.o.Committer.CommitMerged(ctx, list, seen, len(batch))
-	c.err = m.o.Ended(list, c.err)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if c.err == nil {

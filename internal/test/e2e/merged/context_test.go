@@ -2,6 +2,7 @@ package merged
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -124,5 +125,61 @@ func TestContextEndsBeforeTheCommit(t *testing.T) {
 		require.NotErrorIs(t, leaves.err, leat.ErrOutcomeUnknown)
 		w.requireUndisturbed(others)
 		require.Zero(t, w.row("k"))
+	})
+}
+
+// The merged commit waits behind an undecided one until it times out. Its callers do not start that wait again.
+func TestRetryTimeoutIncludesTheMergedCommit(t *testing.T) {
+	inCluster(t, func(t *testing.T, w *world) {
+		require.NoError(t, w.rows.Put(t.Context(), "connect", 1))
+		w.cluster.Isolate(w.node)
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		require.ErrorIs(t, w.rows.Put(ctx, "undecided", 1), leat.ErrOutcomeUnknown)
+		nothing := func(*leat.Tx) error { return nil }
+		for _, c := range []*call{w.start(t.Context(), "a", nothing), w.start(t.Context(), "b", nothing)} {
+			require.ErrorAs(t, c.wait(), new(*leat.LeaderError))
+			require.Equal(t, 2*time.Minute+window, c.took)
+		}
+	})
+}
+
+func TestCallReturnsTheCauseOfItsOwnContext(t *testing.T) {
+	inCluster(t, func(t *testing.T, w *world) {
+		require.NoError(t, w.rows.Put(t.Context(), "connect", 1))
+		w.cluster.Isolate(w.node)
+		causes := []error{leat.ErrClosed, errors.New("client has left")} // the first is that of a job's context
+		var calls []*call
+		for i, cause := range causes {
+			ctx, cancel := context.WithCancelCause(t.Context())
+			time.AfterFunc(time.Duration(1+i)*time.Second, func() { cancel(cause) })
+			calls = append(calls, w.start(ctx, cause.Error(), w.add(cause.Error(), 1)))
+		}
+		for i, c := range calls {
+			require.ErrorIs(t, c.wait(), leat.ErrOutcomeUnknown)
+			require.ErrorIs(t, c.err, causes[i])
+			require.NotErrorIs(t, c.err, causes[1-i])
+		}
+	})
+}
+
+// A function runs again after it has waited for an abandoned transaction in one of its partitions.
+func TestOnlyTheCallThatLeavesIsAbandoned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := standalone(t)
+		own, err := leat.OpenTable(t.Context(), w.log, "own", leat.StringCodec(), leat.IntCodec[int](), leat.TopicConfig{})
+		require.NoError(t, err)
+		require.NoError(t, errors.Join(own.Put(t.Context(), "k", 1), w.start(t.Context(), "open", w.add("open", 1)).wait()))
+		w.disk.HangSync()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		others := w.startOthers(2)
+		require.ErrorIs(t, own.Put(ctx, "k", 2), leat.ErrOutcomeUnknown)
+		unrelated := w.start(t.Context(), "unrelated", w.add("unrelated", 1))
+		related := w.start(t.Context(), "related", func(tx *leat.Tx) error { _, _, err := own.GetTx(tx, "k"); return err })
+		w.disk.Repair()
+		require.NoError(t, related.wait())
+		require.Equal(t, 2, related.runs)
+		w.requireUndisturbed(append(others, unrelated))
 	})
 }
