@@ -54,6 +54,7 @@ var tableSteps = []func(*tableClient, context.Context, *rand.Rand) error{
 	(*tableClient).rotateSlots,
 	(*tableClient).appendLink,
 	(*tableClient).ackTwice,
+	(*tableClient).incrementTwice,
 }
 
 // with calls use with a client on l. The first call creates the topics.

@@ -39,3 +39,26 @@ func (c *tableClient) ackTwice(ctx context.Context, _ *rand.Rand) (err error) {
 	}
 	return nil
 }
+
+// incrementTwice increments a row in two concurrent transactions, which must not both commit with the same read. Unlike
+// the hot row, this one rarely has a turn that would keep them out of a merged commit.
+func (c *tableClient) incrementTwice(ctx context.Context, rng *rand.Rand) error {
+	key := rowKey{"twin", rng.IntN(20)}
+	var calls sync.WaitGroup
+	var read [2]int64
+	var errs [2]error
+	for i := range errs {
+		calls.Go(func() {
+			_, errs[i] = c.update(ctx, func(tx *leat.Tx) (err error) {
+				read[i], _, err = c.rows.GetTx(tx, key)
+				return errors.Join(err, c.rows.PutTx(tx, key, read[i]+1))
+			})
+		})
+	}
+	calls.Wait()
+	err := errors.Join(errs[:]...)
+	if err == nil && read[0] == read[1] {
+		c.violation("two transactions have incremented row %v from %d", key, read[0])
+	}
+	return err
+}

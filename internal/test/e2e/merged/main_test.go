@@ -38,6 +38,7 @@ type world struct {
 
 func standalone(t *testing.T) *world {
 	w := &world{t: t, disk: faultdisk.New(1)}
+	w.disk.SetCapacity(128 << 20)
 	w.log = fixture.Open(t, leat.Config{Dir: "data", Machine: seam.Machine{FS: w.disk.FS(), MergeWindow: window}})
 	t.Cleanup(w.disk.Repair)
 	return w.open()

@@ -32,11 +32,17 @@ func TestTransfersModel(t *testing.T) {
 			if w.cluster != nil && rng.IntN(4) == 0 {
 				w.cluster.CutOneWay([]int{w.node, w.leader}[burst%2], []int{w.leader, w.node}[burst%2])
 			}
-			began := len(all)
-			for range callers {
-				x := transfer{from: fmt.Sprint(rng.IntN(accounts)), to: fmt.Sprint(rng.IntN(accounts))}
-				if rng.IntN(2) == 0 {
-					x.job = jobs[burst*callers/2+rng.IntN(callers/2)] // calls often choose the same
+			began, pick := len(all), rng.Perm(accounts)
+			for i := range callers {
+				x := transfer{from: fmt.Sprint(pick[2*i]), to: fmt.Sprint(pick[2*i+1])}
+				if i%2 == 0 {
+					x.job = jobs[len(all)/2]
+				}
+				// A burst has at most one kind of collision, since its rejection would hide the other.
+				if i >= callers-2 && burst%3 == 1 {
+					x.to = all[len(all)-2].from
+				} else if i >= callers-2 && burst%3 == 2 {
+					x.job = all[len(all)-2].job
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), []time.Duration{time.Minute, time.Minute, time.Minute, 5 * window}[rng.IntN(4)])
 				defer cancel()

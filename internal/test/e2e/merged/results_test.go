@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -132,5 +134,42 @@ func TestSecondAcknowledgementIsRejected(t *testing.T) {
 		require.ErrorIs(t, errors.Join(first.wait(), second.wait()), leat.ErrLockLost)
 		require.Equal(t, 1, w.row("first")+w.row("second"))
 		w.requireUndisturbed([]*call{other})
+	})
+}
+
+func TestOneCallGetsAnExpectedOffset(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, w *world) {
+		for name, fn := range map[string]func(*leat.Tx) error{
+			"row": func(tx *leat.Tx) error {
+				return errors.Join(w.rows.ExpectRowTx(tx, "k", leat.NoOffset), w.rows.PutTx(tx, "k", 1))
+			},
+			"partition": func(tx *leat.Tx) error {
+				return errors.Join(tx.ExpectPartition(leat.TopicPartition{Topic: "jobs"}, leat.NoOffset), tx.Produce(leat.Record{Topic: "jobs"}))
+			},
+		} {
+			first, resumeFirst := w.blocked(name, fn)
+			second, resumeSecond := w.blocked(name, fn)
+			resumeFirst()
+			resumeSecond()
+			require.ErrorIs(t, errors.Join(first.wait(), second.wait()), leat.ErrConflict, name)
+			require.Len(t, w.events()[name], 1, name)
+		}
+	})
+}
+
+// An acknowledgement needs no free space, unlike the calls that share its commit.
+func TestFullDiskFailsOnlyCallsWithRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := standalone(t)
+		jobs := w.takeJobs(2)
+		w.disk.Occupy()
+		time.Sleep(2 * time.Second)
+		writes := w.start(t.Context(), "writes", func(tx *leat.Tx) error { return tx.Ack(jobs[0]) })
+		require.NoError(t, w.log.Update(t.Context(), func(tx *leat.Tx) error { return tx.Ack(jobs[1]) }))
+		require.ErrorIs(t, writes.wait(), leat.ErrDiskFull)
+		w.disk.Vacate()
+		time.Sleep(time.Minute)
+		require.Empty(t, w.events()["writes"])
+		require.NoError(t, w.log.Update(t.Context(), func(tx *leat.Tx) error { return tx.Ack(jobs[0]) }))
 	})
 }
