@@ -115,6 +115,7 @@ func TestUpdateEntriesAndRoundTrips(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip, calls = 200 * time.Microsecond, 9
+		const settle = 10 * time.Millisecond // a share partition delays the step that finishes a job
 		s, ctx := newShop(t), t.Context()
 		leader, follower := s.roles()
 		for hops, node := range []int{leader, follower} {
@@ -141,11 +142,11 @@ func TestUpdateEntriesAndRoundTrips(t *testing.T) {
 				require.NoError(t, tt.call()) // opens the connections
 				var entries, roundTrips []int
 				for range calls {
-					time.Sleep(10 * roundTrip)
+					time.Sleep(settle)
 					before, start := s.sum(proposals), time.Now()
 					require.NoError(t, tt.call())
 					roundTrips = append(roundTrips, int(time.Since(start)/roundTrip))
-					time.Sleep(10 * roundTrip)
+					time.Sleep(settle)
 					entries = append(entries, int(s.sum(proposals)-before))
 				}
 				median := func(all []int) int { return slices.Sorted(slices.Values(all))[calls/2] } // ignores background work

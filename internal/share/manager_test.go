@@ -168,3 +168,35 @@ func TestDueRecordsShareBlockReads(t *testing.T) {
 		require.Less(x, after.CacheHits+after.CacheMisses-before.CacheHits-before.CacheMisses, int64(records/5))
 	})
 }
+
+func TestHoldsAreSettledLazily(t *testing.T) {
+	inManagerTest(t, readAheadBytes, func(x *managerTest) {
+		l := x.queueOf(1, 3)
+		x.exchange(l, 3)
+		commit := func(offset base.Offset) {
+			id, err := l.Hold(x.Context(), worker, queue.NoOwner(), []queue.Ack{{First: offset, Last: offset, Type: queue.Accept}})
+			require.NoError(x, err)
+			require.NoError(x, x.store.CommitHolds(&store.Append{Holds: []store.ShareHold{{Share: l.Records.Share("g"), ID: id}}}))
+			x.m.Settle(1, "g")
+		}
+		settled := func() int { synctest.Wait(); return int(x.m.Totals().Accepted) }
+
+		began := time.Now()
+		commit(0)
+		require.Zero(x, settled())
+		commit(1)
+		require.Equal(x, 1, settled(), "the next hold settles the last")
+		require.Zero(x, time.Since(began), "a hold does not wait")
+
+		time.Sleep(lazyTime - 1)
+		x.m.Settle(1, "g")
+		require.Equal(x, 1, settled())
+		time.Sleep(1)
+		require.Equal(x, 2, settled(), "a further lazy call does not extend the delay")
+
+		_, err := l.Exchange(x.Context(), Request{Request: queue.Request{Member: worker, MaxRecords: 1}, Notify: func() {}})
+		require.NoError(x, err)
+		commit(2)
+		require.Equal(x, 3, settled(), "a waiting member may need the lock")
+	})
+}
