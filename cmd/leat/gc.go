@@ -28,8 +28,9 @@ type gcTuner struct {
 
 // gcSample has the totals at the end of a collection.
 type gcSample struct {
-	seconds, cpuSeconds float64
-	liveBytes           uint64
+	availableSeconds, cpuSeconds float64 // the integral of GOMAXPROCS over time, and the collector's part
+	liveBytes                    uint64
+	procs                        int // GOMAXPROCS, which changes with a container's CPU limit
 }
 
 // startGCTuner tunes GOGC until the process ends. It runs after each collection, so an idle process pays nothing.
@@ -47,7 +48,7 @@ func (t *gcTuner) collected() {
 
 // note returns the GOGC that follows a sample.
 func (t *gcTuner) note(s gcSample) (percent int) {
-	elapsed := s.seconds - t.last.seconds
+	elapsed := (s.availableSeconds - t.last.availableSeconds) / float64(s.procs)
 	if elapsed < gcSampleSeconds {
 		return t.percent
 	}
@@ -63,5 +64,5 @@ func (t *gcTuner) note(s gcSample) (percent int) {
 func readGCSample() gcSample {
 	m := []metrics.Sample{{Name: "/cpu/classes/total:cpu-seconds"}, {Name: "/cpu/classes/gc/total:cpu-seconds"}, {Name: "/gc/heap/live:bytes"}}
 	metrics.Read(m)
-	return gcSample{m[0].Value.Float64() / float64(runtime.GOMAXPROCS(0)), m[1].Value.Float64(), m[2].Value.Uint64()}
+	return gcSample{m[0].Value.Float64(), m[1].Value.Float64(), m[2].Value.Uint64(), runtime.GOMAXPROCS(0)}
 }

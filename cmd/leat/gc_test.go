@@ -8,7 +8,7 @@ import (
 
 func TestGCPercentFollowsTheCostOfCollections(t *testing.T) {
 	tuner, sample := gcTuner{garbageBytes: 24 << 20, percent: gcPercentMin}, gcSample{}
-	for _, step := range []struct {
+	for i, step := range []struct {
 		name           string
 		seconds, cores float64
 		liveMiB        uint64
@@ -23,7 +23,8 @@ func TestGCPercentFollowsTheCostOfCollections(t *testing.T) {
 		{"expensive again", 1, 0.3, 24, 100},
 		{"idle", 120, 0.001, 24, gcPercentMin},
 	} {
-		sample = gcSample{sample.seconds + step.seconds, sample.cpuSeconds + step.seconds*step.cores, step.liveMiB << 20}
+		procs := 1 << i // the CPU limit rises
+		sample = gcSample{sample.availableSeconds + step.seconds*float64(procs), sample.cpuSeconds + step.seconds*step.cores, step.liveMiB << 20, procs}
 		require.Equal(t, step.want, tuner.note(sample), step.name)
 	}
 }
