@@ -85,6 +85,7 @@ func (s *service) start() {
 	for node := 1; node <= 3; node++ {
 		s.startReaders(node)
 		s.startWriters(node)
+		s.startCounters(node)
 	}
 	s.startSchedule()
 	s.startKafka()
