@@ -19,12 +19,16 @@ const (
 	MembersMax = 256
 	// yieldsMax bounds the delay of a batch that keeps growing.
 	yieldsMax = 8
+	// A yield waits for the time slice of every goroutine that computes. One that takes slowYield closes its batch,
+	// and callers then stay alone for pauseFactor times as long, up to pauseMax.
+	slowYield, pauseFactor, pauseMax = 20 * time.Millisecond, 10, 5 * time.Second
 )
 
 // A Point gathers concurrent callers, which bring an item of type T and get a result of type R. The zero value is ready to use.
 type Point[T, R any] struct {
 	// Window, if not zero, is how long a batch stays open. Tests set it to get batches for certain.
 	Window time.Duration
+	yield  func() // runtime.Gosched, except in tests
 
 	mu   sync.Mutex
 	open *[]*Member[T, R] // nil unless a batch takes further members
@@ -32,6 +36,7 @@ type Point[T, R any] struct {
 	replied, resumed uint64
 	awaited          uint64    // the value of resumed that openers wait for
 	caughtUp         sync.Cond // signaled when it is reached
+	pausedUntil      time.Time // see slowYield
 }
 
 // A Member is a caller in a batch.
@@ -54,6 +59,12 @@ func (p *Point[T, R]) Join(item T) (self *Member[T, R], batch []*Member[T, R]) {
 		return self, nil
 	}
 	own := &[]*Member[T, R]{self}
+	if time.Now().Before(p.pausedUntil) {
+		return self, *own
+	}
+	if p.yield == nil {
+		p.yield = runtime.Gosched
+	}
 	if p.open = own; p.caughtUp.L == nil {
 		p.caughtUp.L = &p.mu
 	}
@@ -64,10 +75,17 @@ func (p *Point[T, R]) Join(item T) (self *Member[T, R], batch []*Member[T, R]) {
 			p.caughtUp.Wait()
 		}
 		p.mu.Unlock()
-		if runtime.Gosched(); yields == 0 {
+		if yields == 0 {
 			time.Sleep(p.Window)
 		}
+		began := time.Now()
+		p.yield()
+		took := time.Since(began)
 		p.mu.Lock()
+		if took >= slowYield && p.Window == 0 {
+			p.pausedUntil = began.Add(took + min(pauseFactor*took, pauseMax))
+			break
+		}
 	}
 	if p.open == own {
 		p.open = nil

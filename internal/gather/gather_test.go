@@ -72,3 +72,15 @@ func TestMembersThatLeaveBlockNoBatch(t *testing.T) {
 		require.Equal(t, p.replied, p.resumed)
 	})
 }
+
+func TestSlowYieldPausesGathering(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := Point[int, int]{yield: func() { time.Sleep(slowYield) }}
+		for _, want := range []time.Duration{slowYield, 0, slowYield} {
+			began := time.Now()
+			double(&p, 1, nil)
+			require.Equal(t, want, time.Since(began))
+			time.Sleep(pauseFactor * slowYield / 2)
+		}
+	})
+}
