@@ -31,13 +31,13 @@ func (a abandonedTx) ended() bool {
 // operation of the offload.Pool.
 type abandonedTxs struct {
 	mu  sync.Mutex
-	all []abandonedTx
+	all []abandonedTx // only appended to or replaced, because thousands of calls share it while a disk hangs
 }
 
 func (a *abandonedTxs) add(tx abandonedTx) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.all = append(slices.DeleteFunc(a.all, abandonedTx.ended), tx)
+	a.all = append(without(a.all, abandonedTx.ended), tx)
 }
 
 // NoteAbandoned makes later calls wait for the commit of batches, if its error says that it is still waiting for
@@ -60,12 +60,26 @@ func (r *Runner) noteLeft(buf *txbuf.Buffer, err error) {
 	}
 }
 
-// running returns the transactions that have not ended, and forgets the others.
+// running returns the transactions that have not ended, and forgets the others. The result must not be modified.
 func (a *abandonedTxs) running() []abandonedTx {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.all = slices.DeleteFunc(a.all, abandonedTx.ended)
-	return slices.Clone(a.all)
+	a.all = without(a.all, abandonedTx.ended)
+	return a.all
+}
+
+// without is slices.DeleteFunc for a shared slice.
+func without(all []abandonedTx, drop func(abandonedTx) bool) []abandonedTx {
+	if !slices.ContainsFunc(all, drop) {
+		return all
+	}
+	var kept []abandonedTx
+	for _, tx := range all {
+		if !drop(tx) {
+			kept = append(kept, tx)
+		}
+	}
+	return kept
 }
 
 // awaitAbandoned waits for the call's earlier abandoned transactions in the partitions of buf. It reports whether
@@ -79,7 +93,7 @@ func (u *call) awaitAbandoned(buf *txbuf.Buffer) bool {
 	for _, s := range buf.Claim() {
 		used = append(used, s.Partition)
 	}
-	u.earlier = slices.DeleteFunc(u.earlier, func(a abandonedTx) bool {
+	u.earlier = without(u.earlier, func(a abandonedTx) bool {
 		if !slices.ContainsFunc(a.partitions, func(p base.PartitionID) bool { return slices.Contains(used, p) }) {
 			return false
 		}
