@@ -155,7 +155,7 @@ func (l *Log) Alerts() []string {
 	if v, err := l.engine.View(); err == nil {
 		all, node = clusterinfo.Alerts(&v), fmt.Sprintf("node %d: ", v.Self) // clients merge the alerts of all nodes
 	} else {
-		all = l.store.StallAlerts() // a cluster reports its sick nodes
+		all = l.store.DiskAlerts() // a cluster reports its sick and full nodes, and its corrupt replicas
 	}
 	for _, alert := range own {
 		all = append(all, node+alert)

@@ -1,0 +1,37 @@
+package lifecycle
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+)
+
+func TestStandaloneAlertsReportFullDiskAndCorruption(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := faultdisk.New(1)
+		disk.SetCapacity(64 << 20)
+		cfg := leat.Config{Dir: "log", AutoCreateTopics: true}
+		cfg.Machine.FS = disk.FS()
+		l := fixture.Open(t, cfg)
+		fixture.Produce(t, l, "t", 0, "needle-in-here")
+		require.NoError(t, fixture.Store(l).Flush())
+
+		disk.SetCapacity(disk.Used() + 64<<10)
+		time.Sleep(10 * time.Second)
+		require.ErrorIs(t, l.Update(t.Context(), func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "t"}) }), leat.ErrDiskFull)
+		require.Regexp(t, "is full", l.Alerts())
+		disk.SetCapacity(64 << 20)
+		time.Sleep(2 * time.Minute)
+		require.Empty(t, l.Alerts(), "without a further write")
+
+		require.NotZero(t, prepared(disk.Rot("log", []byte("needle-in-here"), ".log")))
+		time.Sleep(20 * time.Minute)
+		require.Regexp(t, "corrupt data", l.Alerts())
+	})
+}
