@@ -57,6 +57,10 @@ type Config struct {
 	Dir string
 	// InMemory keeps all data in memory and discards it on Close. It is intended for tests.
 	InMemory bool
+	// WaitForLock makes Open wait until its context ends while another Log has Dir open, instead of returning [ErrLocked].
+	// A new process then takes over as soon as the old one closes or dies; see docs/how-to/redeploy.md.
+	// Meanwhile Health reports a Log that is live but not ready, and the bucket is not used.
+	WaitForLock bool
 
 	// TopicDefaults supplies the values of fields that a topic's config leaves zero.
 	TopicDefaults TopicConfig

@@ -188,6 +188,10 @@ func (a *app) serve(ctx context.Context, c *serveConfig) (err error) {
 	if c.check {
 		return a.checkConfig(c, cfg, tlsConfig)
 	}
+	if c.waitForLock && !c.awaitAddresses(ctx, cfg.Cluster != nil, logger) {
+		logger.Info("shutting down", "listen", r.Listen, "err", ctx.Err())
+		return nil
+	}
 	if cfg.Cluster != nil {
 		failed := make(chan error, 1)
 		cfg.Hooks.StorageFailed = func(err error) { failed <- err } // called at most once

@@ -16,8 +16,9 @@ import (
 
 // serveConfig holds the flags of serve, which the environment and the config file can also set.
 type serveConfig struct {
-	dir      string
-	inMemory bool
+	dir         string
+	inMemory    bool
+	waitForLock bool
 
 	listen    string
 	advertise string
@@ -99,6 +100,7 @@ func (u *serveMaintenance) addFlags(f *pflag.FlagSet) {
 func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.dir, "dir", "", "data `directory`; created if missing")
 	f.BoolVar(&c.inMemory, "in-memory", false, "keep everything in memory only, instead of --dir")
+	f.BoolVar(&c.waitForLock, "wait-for-lock", false, "wait until another process releases --dir and the addresses, instead of failing")
 	f.StringVar(&c.listen, "listen", "127.0.0.1:9092", "`host:port` of the Kafka listener; port 0 picks a free port")
 	listen := f.Lookup("listen")
 	listen.Value = lastWinsFlag{listen.Value, &listen.Changed, &c.overriddenListen}
@@ -170,7 +172,7 @@ func addKafkaNames(f *pflag.FlagSet) {
 // logConfig returns the config of the Log, or a usageError.
 func (c *serveConfig) logConfig(logger *slog.Logger) (leat.Config, error) {
 	cfg := leat.Config{
-		Dir: c.dir, InMemory: c.inMemory, AutoCreateTopics: c.autoCreateTopics, Logger: logger, Groups: c.groups,
+		Dir: c.dir, InMemory: c.inMemory, WaitForLock: c.waitForLock, AutoCreateTopics: c.autoCreateTopics, Logger: logger, Groups: c.groups,
 		DisableTopicDeletion: !c.deleteTopics, MaxTransactionTimeout: c.transactionTimeout, ResetDeletionPolicy: c.maintenance.resetPolicy,
 		MemoryBudget: int64(c.memoryBudget), CacheBytes: int64(c.cacheBytes), MemTableBytes: int64(c.memTableBytes),
 		TailCacheBytes:         cmp.Or(int64(c.tailCacheBytes), int64(memory.Resolve(int64(c.memoryBudget)).Scale(serveTailCacheBytes))),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 	"sync"
@@ -42,6 +43,8 @@ type Target struct {
 	Retrying func(error)
 	// Strict fails the restore for an unreadable file, even if an older snapshot and the log could replace it.
 	Strict bool
+	// Locked means that the caller holds the directory's lock.
+	Locked bool
 }
 
 // Progress mirrors leat.RestoreProgress.
@@ -66,13 +69,13 @@ func Restore(ctx context.Context, b bucket.Bucket, t Target, at time.Time) error
 
 // Finish completes a restore that was interrupted after its download. It fails if the download was interrupted, since
 // the directory would otherwise open as an empty Log.
-func Finish(fsys store.FS, dir string) error {
-	t := Target{FS: fsys, Dir: dir}
+func Finish(t Target) error {
+	fsys, dir := t.FS, t.Dir
 	_, unfinished := fsys.Stat(t.path(unfinishedDir)) // first, because a running restore renames it
 	_, finished := fsys.Stat(t.path(finishedDir))
 	switch {
 	case finished == nil:
-		lock, err := store.LockFile(fsys, t.path(lockName))
+		lock, err := t.lock()
 		if err != nil {
 			return fmt.Errorf("opening %s: %w", dir, err)
 		}
@@ -84,6 +87,13 @@ func Finish(fsys store.FS, dir string) error {
 }
 
 func (t *Target) path(name string) string { return t.FS.PathJoin(t.Dir, name) }
+
+func (t *Target) lock() (io.Closer, error) {
+	if t.Locked {
+		return io.NopCloser(nil), nil
+	}
+	return store.LockFile(t.FS, t.path(lockName))
+}
 
 // hasStore reports whether the directory has files of a store, even of a damaged one.
 func (t *Target) hasStore() (bool, error) {
@@ -114,7 +124,7 @@ func (t *Target) locked(ctx context.Context, others bool, fn func() error) (err 
 	if err := t.checkEmpty(others); err != nil {
 		return err
 	}
-	lock, err := store.LockFile(t.FS, t.path(lockName))
+	lock, err := t.lock()
 	if err != nil {
 		return fmt.Errorf("restoring to %s: %w", t.Dir, err)
 	}

@@ -32,6 +32,7 @@ var Settings = []Setting{
 	{Field: "Dir", Flag: "dir", Name: "log.dirs", Joint: true, Described: true,
 		Type: List, Doc: "The node's data directory."},
 	{Field: "InMemory", Flag: "in-memory"},
+	{Field: "WaitForLock", Flag: "wait-for-lock"},
 	{Field: "AutoCreateTopics", Flag: "auto-create-topics", Name: "auto.create.topics.enable", Described: true,
 		Type: Boolean, Doc: "Whether a topic is created automatically on first use."},
 	{Field: "DisableTopicDeletion", Flag: "delete-topics", Name: "delete.topic.enable", Joint: true},

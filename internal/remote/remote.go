@@ -167,12 +167,13 @@ func (s *Service) ReleaseIdle() (bytes int64) {
 	return s.cache.ReleaseIdle()
 }
 
-// Prepare restores the directory of a standalone Log if it is empty, and finishes an interrupted restore.
-func (s *Service) Prepare(ctx context.Context) error {
+// Prepare restores the directory of a standalone Log if it is empty, and finishes an interrupted restore. locked is
+// archive.Target.Locked.
+func (s *Service) Prepare(ctx context.Context, locked bool) error {
 	if s.o.Config != nil && !s.o.Clustered {
 		var last *archive.Progress
 		began, logged := time.Now(), time.Time{}
-		err := archive.Prepare(ctx, s.writer, archive.Target{FS: s.o.FS, Dir: s.o.Dir, Progress: func(p archive.Progress) {
+		err := archive.Prepare(ctx, s.writer, archive.Target{FS: s.o.FS, Dir: s.o.Dir, Locked: locked, Progress: func(p archive.Progress) {
 			if last = &p; time.Since(logged) >= progressInterval {
 				logged = time.Now()
 				s.o.Logger.Info("restoring from the bucket", "bytes", p.Bytes, "total_bytes", p.TotalBytes,
@@ -188,7 +189,7 @@ func (s *Service) Prepare(ctx context.Context) error {
 			s.o.Logger.Info("restored from the bucket", "as_of", last.Time, "took", time.Since(began).Round(time.Millisecond))
 		}
 	}
-	return archive.Finish(s.o.FS, s.o.Dir)
+	return archive.Finish(archive.Target{FS: s.o.FS, Dir: s.o.Dir, Locked: locked})
 }
 
 // Acquire begins the backup of a standalone Log's store, in which no write may be in progress.

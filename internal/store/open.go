@@ -25,6 +25,9 @@ import (
 // covers a flush and two compactions, not counting their input sstables.
 const spareFiles = 16
 
+// lockName is the file that Pebble locks.
+const lockName = "LOCK"
+
 // Open opens or creates the store in a directory. It returns ErrLocked if the directory is in use,
 // ErrNewerFormat if a newer version wrote it, and ErrCorrupt, without changing the directory, if a file
 // fails verification; see package integrity.
@@ -45,6 +48,9 @@ func Open(opts Options) (_ *Store, err error) {
 	}()
 	opts.FS = inUse.Unwrap()
 	if err := resolveDir(&opts); err != nil {
+		if opts.Lock != nil {
+			err = errors.Join(err, opts.Lock.Close())
+		}
 		return nil, err
 	}
 	files := openfiles.NewWaiter(opts.Logger)
@@ -217,11 +223,24 @@ func (s *Store) openError(err error) error {
 // lockDirectory locks the directory for this Store. It returns ErrLocked if another Store, in any
 // process, holds the lock.
 func (s *Store) lockDirectory() (*pebble.Lock, error) {
-	lock, err := pebble.LockDirectory(s.opts.Dir, diskfs.LockingDir(s.opts.FS))
+	fsys := diskfs.LockingDir(s.opts.FS)
+	if s.opts.Lock != nil {
+		fsys = diskfs.Holding(fsys, s.opts.Lock)
+	}
+	lock, err := pebble.LockDirectory(s.opts.Dir, fsys)
 	if err != nil {
 		return nil, fmt.Errorf("opening %s: %w", s.opts.Dir, lockError(err))
 	}
 	return lock, nil
+}
+
+// LockDir creates a directory and locks it as Open does, for Options.Lock. It returns ErrLocked if the lock is held.
+func LockDir(fsys FS, dir string) (io.Closer, error) {
+	if err := diskfs.MakeDir(fsys, dir); err != nil {
+		return nil, err
+	}
+	lock, err := diskfs.LockingDir(fsys).Lock(fsys.PathJoin(dir, lockName))
+	return lock, lockError(err)
 }
 
 // LockFile creates a file and its parent directories, and locks the file until Close. It returns

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"io"
 	"log/slog"
 	"time"
 
@@ -27,6 +28,8 @@ type Options struct {
 	Dir string
 	// FS is the file system; nil means the OS file system.
 	FS FS
+	// Lock is the directory's lock, if the caller already holds it. The Store releases it, also if Open fails.
+	Lock io.Closer
 	// Clock is used to expire producer IDs; nil means the system clock.
 	Clock base.Clock
 	// Guard confirms the time at which they expire. If it is nil, Clock is trusted.

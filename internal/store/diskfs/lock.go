@@ -35,3 +35,14 @@ type dirLockFS struct{ vfs.FS }
 
 // Lock returns syscall.EAGAIN if the file or its directory is already locked.
 func (dirLockFS) Lock(name string) (io.Closer, error) { return lockWithDir(name) }
+
+// Holding returns fsys with a Lock method that returns a lock which is already held.
+func Holding(fsys vfs.FS, held io.Closer) vfs.FS { return holdingFS{fsys, held} }
+
+type holdingFS struct {
+	vfs.FS
+	held io.Closer
+}
+
+// Lock returns the held lock.
+func (h holdingFS) Lock(string) (io.Closer, error) { return h.held, nil }

@@ -15,7 +15,7 @@ var layers = [][]string{
 	{"internal/wire/queueapi", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
 	{"internal/store/integrity", "internal/store/purge", "internal/store/volume"},
 	{"internal/access", "internal/access/accesstest", "internal/test/batchtest", "internal/store"},
-	{"internal/admin", "internal/access/sasl", "internal/expiry", "internal/segments", "internal/share"},
+	{"internal/admin", "internal/access/sasl", "internal/dirlock", "internal/expiry", "internal/segments", "internal/share"},
 	{"internal/admin/accessadmin", "internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
 	{"internal/engine", "internal/coordinator/coordapi"},
 	{"internal/archive", "internal/calls", "internal/seam", "internal/topicconfig", "internal/backup", "internal/clusterinfo", "internal/groupconfig", "internal/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/shun", "internal/cluster/vitals"},

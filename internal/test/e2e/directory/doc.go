@@ -1,0 +1,2 @@
+// Package directory tests how several processes use one data directory.
+package directory
