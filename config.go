@@ -61,6 +61,8 @@ type Config struct {
 	// A new process then takes over as soon as the old one closes or dies; see docs/how-to/redeploy.md.
 	// Meanwhile Health reports a Log that is live but not ready, and the bucket is not used.
 	WaitForLock bool
+	// Socket, if set to [UnixSocket](), lets the command line and its console reach the running Log through Dir.
+	Socket Socket
 
 	// TopicDefaults supplies the values of fields that a topic's config leaves zero.
 	TopicDefaults TopicConfig
@@ -221,6 +223,8 @@ func (c Config) validate() error {
 		return bad("Dir", "", "must name a directory, or InMemory must be set")
 	case c.Dir != "" && c.InMemory:
 		return bad("Dir", c.Dir, "must be empty when InMemory is set")
+	case c.Socket.start != nil && (c.InMemory || c.Machine.FS != nil):
+		return bad("Socket", "true", "requires a directory on disk")
 	case c.MemoryBudget != 0 && c.MemoryBudget < int64(memory.Min):
 		return bad("MemoryBudget", number(c.MemoryBudget), "must be at least 16 MiB")
 	case c.CacheBytes < 0:

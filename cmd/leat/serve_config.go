@@ -19,6 +19,7 @@ type serveConfig struct {
 	dir         string
 	inMemory    bool
 	waitForLock bool
+	socket      bool
 
 	listen    string
 	advertise string
@@ -101,6 +102,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.dir, "dir", "", "data `directory`; created if missing")
 	f.BoolVar(&c.inMemory, "in-memory", false, "keep everything in memory only, instead of --dir")
 	f.BoolVar(&c.waitForLock, "wait-for-lock", false, "wait until another process releases --dir and the addresses, instead of failing")
+	f.BoolVar(&c.socket, "socket", false, "serve a Unix socket in --dir, through which this user's commands have full access")
 	f.StringVar(&c.listen, "listen", "127.0.0.1:9092", "`host:port` of the Kafka listener; port 0 picks a free port")
 	listen := f.Lookup("listen")
 	listen.Value = lastWinsFlag{listen.Value, &listen.Changed, &c.overriddenListen}
@@ -190,6 +192,9 @@ func (c *serveConfig) logConfig(logger *slog.Logger) (leat.Config, error) {
 		return cfg, usagef("--pprof requires --metrics")
 	case c.console.listen == "" && (c.console.readOnly || c.console.passwordFile != "" || c.console.login):
 		return cfg, usagef("the --console-* flags require --console")
+	}
+	if c.socket {
+		cfg.Socket = leat.UnixSocket()
 	}
 	cfg.TopicDefaults.Partitions = c.defaultPartitions
 	cfg.TopicDefaults.Spread = true // no Go program runs updates in this process

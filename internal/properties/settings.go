@@ -33,6 +33,7 @@ var Settings = []Setting{
 		Type: List, Doc: "The node's data directory."},
 	{Field: "InMemory", Flag: "in-memory"},
 	{Field: "WaitForLock", Flag: "wait-for-lock"},
+	{Field: "Socket", Flag: "socket"},
 	{Field: "AutoCreateTopics", Flag: "auto-create-topics", Name: "auto.create.topics.enable", Described: true,
 		Type: Boolean, Doc: "Whether a topic is created automatically on first use."},
 	{Field: "DisableTopicDeletion", Flag: "delete-topics", Name: "delete.topic.enable", Joint: true},

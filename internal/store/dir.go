@@ -30,7 +30,7 @@ func LinkDir(fsys FS, from, to string) error {
 		switch {
 		case err != nil:
 			return err
-		case name == lockName, name == stagedRoot:
+		case name == lockName, name == stagedRoot, info.Mode()&fs.ModeSocket != 0:
 			continue
 		case info.IsDir():
 			err = LinkDir(fsys, src, dst)

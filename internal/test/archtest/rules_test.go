@@ -7,7 +7,7 @@ const module = "github.com/leatlog/leat"
 // layers, but not from its own. A path ending in /... matches all packages below it.
 var layers = [][]string{
 	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/faultdisk", "internal/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/registrytest", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
-	{"internal/base", "internal/bucket", "internal/cron", "internal/memory"},
+	{"internal/base", "internal/bucket", "internal/cron", "internal/dirsocket", "internal/memory"},
 	{"internal/admin/framing", "internal/erasure/step", "internal/wire/eraseapi", "internal/binfmt", "internal/placement", "internal/fakeclock", "internal/bucket/audit", "internal/bucket/buckettest", "internal/faultbucket", "internal/test/golden", "internal/test/miniotest"},
 	{"internal/admin/bytesize", "internal/bufpool", "internal/buildinfo", "internal/clockguard", "internal/fanout", "internal/gather", "internal/goroutine", "internal/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/relisten", "internal/stdlog/saved", "internal/textfile"},
 	{"internal/recordbatch", "internal/offload", "internal/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/properties", "internal/ratelimit", "internal/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
