@@ -53,7 +53,7 @@ type Timer = base.Timer
 // A cluster has one policy. While nodes set different values, the one that keeps the most applies, and [Log.Alerts] reports it.
 type Config struct {
 	// Dir is the data directory, which is created if missing. It is required unless InMemory is
-	// set. Only one Log at a time, across all processes, can have it open.
+	// set. Only one Log at a time, across all processes, can have it open, unless all are ReadOnly.
 	Dir string
 	// InMemory keeps all data in memory and discards it on Close. It is intended for tests.
 	InMemory bool
@@ -63,6 +63,12 @@ type Config struct {
 	WaitForLock bool
 	// Socket, if set to [UnixSocket](), lets the command line and its console reach the running Log through Dir.
 	Socket Socket
+	// ReadOnly opens the existing directory of a stopped standalone Log, a checkpoint or a backup, and changes nothing in it or
+	// in the bucket. It works after a crash, on a read-only mount and on a full disk. Calls that write, including
+	// JoinGroup, Work and Checkpoint, return [ErrReadOnly]. Retention, compaction and schedules do not run.
+	//
+	// Read-only Logs can share a directory, but lock out a writer until they close. See docs/reference/directory.md.
+	ReadOnly bool
 
 	// TopicDefaults supplies the values of fields that a topic's config leaves zero.
 	TopicDefaults TopicConfig
@@ -225,6 +231,10 @@ func (c Config) validate() error {
 		return bad("Dir", c.Dir, "must be empty when InMemory is set")
 	case c.Socket.start != nil && (c.InMemory || c.Machine.FS != nil):
 		return bad("Socket", "true", "requires a directory on disk")
+	case c.ReadOnly && (c.InMemory || c.Cluster != nil):
+		return bad("ReadOnly", "true", "requires the directory of a standalone Log")
+	case c.ReadOnly && (c.Socket.start != nil || c.EndBackup || c.ResetDeletionPolicy || c.Remote != nil && c.Remote.TakeOver):
+		return bad("ReadOnly", "true", "must not be combined with Socket, EndBackup, ResetDeletionPolicy or Remote.TakeOver, which write")
 	case c.MemoryBudget != 0 && c.MemoryBudget < int64(memory.Min):
 		return bad("MemoryBudget", number(c.MemoryBudget), "must be at least 16 MiB")
 	case c.CacheBytes < 0:

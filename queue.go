@@ -218,7 +218,8 @@ func (l *Log) newSharePartitions(e engine.Engine) *queueadmin.SharePartitions {
 // newShareManager is called before the engine exists. The Manager calls its functions only after initQueues.
 func (l *Log) newShareManager() *share.Manager {
 	return share.NewManager(share.Options{Clock: l.cfg.Clock, Logger: l.cfg.Logger, Labels: &l.labels, Memory: l.store.Memory(),
-		Config: func(group string) (share.Config, <-chan struct{}) { return queueconfig.ForShare(l.engine, group) },
+		Config:   func(group string) (share.Config, <-chan struct{}) { return queueconfig.ForShare(l.engine, group) },
+		KeepDead: l.cfg.ReadOnly,
 		MoveDead: func(ctx context.Context, from *share.Replica, m queue.Member, dead []queue.Delivery) error {
 			return l.deadLetters.Move(ctx, from, m, dead)
 		}})

@@ -25,7 +25,9 @@ type Options struct {
 	FS  store.FS // nil means the OS file system
 	Dir string
 	// Wait makes Acquire wait while the directory is locked.
-	Wait   bool
+	Wait bool
+	// Shared excludes only writers, and creates neither the directory nor a file.
+	Shared bool
 	Logger *slog.Logger
 }
 
@@ -38,7 +40,11 @@ func Acquire(ctx context.Context, o Options) (*Lock, error) {
 	if o.FS == nil {
 		o.FS = store.Disk()
 	}
-	try := func() (io.Closer, error) { return store.LockDir(o.FS, o.Dir) }
+	lock := store.LockDir
+	if o.Shared {
+		lock = store.ShareDir
+	}
+	try := func() (io.Closer, error) { return lock(o.FS, o.Dir) }
 	held, err := try()
 	if o.Wait && errors.Is(err, store.ErrLocked) {
 		held, err = poll(ctx, try, o.Logger.With("dir", o.Dir))

@@ -193,3 +193,6 @@ func RetryTimeouts(ctx context.Context, f func() error) error {
 		}
 	}
 }
+
+// ErrReadOnly is leat.ErrReadOnly.
+var ErrReadOnly = errors.New("leat: the Log is open read-only")

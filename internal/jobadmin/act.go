@@ -164,7 +164,8 @@ func (x *action) apply(ctx context.Context, p *catalog.Partition, group string, 
 
 // markUnknown adds ErrOutcomeUnknown to the error of an action, unless it is known to have changed nothing.
 func markUnknown(err error) error {
-	if queueadmin.IsGone(err) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, store.ErrDiskFull) || errors.Is(err, engine.ErrOutcomeUnknown) {
+	if queueadmin.IsGone(err) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, store.ErrDiskFull) || errors.Is(err, engine.ErrReadOnly) ||
+		errors.Is(err, engine.ErrOutcomeUnknown) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err)

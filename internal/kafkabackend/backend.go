@@ -55,6 +55,7 @@ type Options struct {
 	Alerts func() []string
 
 	Dir                  string
+	ReadOnly             bool
 	DisableTopicDeletion bool
 	// Settings and DefaultSettings are the Log's effective settings and their defaults, by Kafka's property name.
 	Settings        func() map[string]string

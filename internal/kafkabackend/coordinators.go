@@ -40,6 +40,9 @@ func (b *backend) coordinator(ctx context.Context, group string, create bool) (*
 
 // ServeGroup implements kafka.Backend.
 func (b *backend) ServeGroup(ctx context.Context, c kafka.Client, req kmsg.Request) kmsg.Response {
+	if b.o.ReadOnly && !onlyReads(req) {
+		return rejectGroupRequest(ctx, b.groups, c, req)
+	}
 	return b.groups.Serve(ctx, c, req)
 }
 
@@ -72,4 +75,9 @@ func (b *backend) admitOffsets(ctx context.Context, partition int32, req *kmsg.T
 }
 
 // Transactions implements kafka.Backend.
-func (b *backend) Transactions() kafka.Transactions { return &b.transactions }
+func (b *backend) Transactions() kafka.Transactions {
+	if b.o.ReadOnly {
+		return readOnlyTransactions{&b.transactions}
+	}
+	return &b.transactions
+}

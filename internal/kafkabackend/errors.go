@@ -35,6 +35,7 @@ var codes = []struct {
 	{jobadmin.ErrJobState, kafka.InvalidRecordState},
 	{jobadmin.ErrActionLimit, kafka.InvalidRecordState},
 	{schedule.ErrUnknownSchedule, kafka.ResourceNotFound},
+	{engine.ErrReadOnly, kafka.PolicyViolation},
 	{store.ErrFailed, kafka.StorageError},
 	{store.ErrCorrupt, kafka.StorageError},
 	{engine.ErrClosed, kafka.StorageError},

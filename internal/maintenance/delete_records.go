@@ -17,6 +17,9 @@ func (m *Manager) DeleteRecords(ctx context.Context, p *catalog.Partition, befor
 	if err := p.Topic.Err(); err != nil {
 		return err
 	}
+	if m.o.ReadOnly {
+		return engine.WithTopic(p.Topic.Name, engine.ErrReadOnly)
+	}
 	if before < 0 {
 		return &engine.OffsetOutOfRangeError{Topic: p.Topic.Name, Partition: p.Number,
 			Offset: before, LogStart: p.At.LogStart(), HighWatermark: p.At.HighWatermark()}

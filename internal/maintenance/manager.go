@@ -18,6 +18,9 @@ import (
 
 // Options configures a Manager. Only CompactionLaneBytes is optional.
 type Options struct {
+	// ReadOnly rejects DeleteRecords, which does not pass through Engine.
+	ReadOnly bool
+
 	Catalog *catalog.Catalog
 	Calls   *calls.Gate
 	Store   *store.Store

@@ -58,6 +58,8 @@ type Options struct {
 	// MoveDead produces dead letters in transactions that accept them as member m. After an error,
 	// those that it has not accepted are passed to it again later.
 	MoveDead func(ctx context.Context, from *Replica, m queue.Member, dead []queue.Delivery) error
+	// KeepDead leaves dead letters in their partitions, for a Log that cannot produce.
+	KeepDead bool
 }
 
 // Manager runs the share partitions that a node leads. It is safe for concurrent use.

@@ -191,7 +191,7 @@ func (p *partition) takeCalls() (calls []*call, ok bool) {
 	m := p.m
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if p.hasDead = p.q != nil && p.q.HasDead(); p.hasDead && !p.moving && p.ctx.Err() == nil {
+	if p.hasDead = p.q != nil && p.q.HasDead(); p.hasDead && !m.opts.KeepDead && !p.moving && p.ctx.Err() == nil {
 		p.moving = true
 		m.wg.Go(p.moveDead)
 	}

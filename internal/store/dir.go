@@ -84,6 +84,15 @@ func ResolvePath(fsys FS, path string) (string, error) {
 	return fsys.PathJoin(path), nil
 }
 
+// RealPath is ResolvePath for an existing path, without symbolic links.
+func RealPath(fsys FS, path string) (string, error) {
+	path, err := ResolvePath(fsys, path)
+	if err != nil || vfs.Root(fsys) != vfs.Default {
+		return path, err
+	}
+	return filepath.EvalSymlinks(path)
+}
+
 // Checkpoint creates a consistent copy of the store in dir, which must not exist, while writes
 // continue. The copy contains everything that was durable at the time of the call and opens as an
 // independent Store. Files are hard-linked if the file system supports it. Each amend function may

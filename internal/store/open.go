@@ -243,6 +243,15 @@ func LockDir(fsys FS, dir string) (io.Closer, error) {
 	return lock, lockError(err)
 }
 
+// ShareDir is LockDir for readers, who exclude only a writer. The directory must exist.
+func ShareDir(fsys FS, dir string) (io.Closer, error) {
+	if _, err := fsys.Stat(dir); err != nil {
+		return nil, err
+	}
+	lock, err := diskfs.ShareDir(fsys, fsys.PathJoin(dir, lockName))
+	return lock, lockError(err)
+}
+
 // LockFile creates a file and its parent directories, and locks the file until Close. It returns
 // ErrLocked if the lock is already held, in any process.
 func LockFile(fsys FS, name string) (io.Closer, error) {

@@ -61,6 +61,8 @@ type Options struct {
 	// GuardSpace makes the store reserve disk space and reject writes before its volume is full; see
 	// package volume. On a small volume it lowers MemTableBytes.
 	GuardSpace bool
+	// ReadOnly means that FS keeps writes in memory and discards them. It disables compactions and the flush of Close.
+	ReadOnly bool
 	// Segments serves the batches that are in remote storage. If it is nil, reading them fails.
 	Segments Segments
 	// OnDamage is called when new corruption is recorded; see Damages. The restrictions on OnFail

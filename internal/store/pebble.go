@@ -38,6 +38,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		}
 	}
 	o.Experimental.SpanPolicyFunc = s.tableSpan
+	o.DisableAutomaticCompactions = s.opts.ReadOnly
 	o.EventListener = s.events()
 	return o
 }
@@ -133,11 +134,11 @@ func (s *Store) measureBlobs() error {
 	return s.readError("the list of sstables", s.blobs.Measure(s.db))
 }
 
-// compactionsHeld reports that no compaction may start: during a corruption pause, and before the store
+// compactionsHeld reports that no compaction may start: with ReadOnly, during a corruption pause, and before the store
 // is open. A failing pebble.Open does not wait for compactions that it started, and they crash the
 // process. Compactions before groupTables would also mix partitions in one sstable.
 func (s *Store) compactionsHeld() bool {
-	return !s.damages.opened.Load() || s.damages.compactionsIn() > 0
+	return s.opts.ReadOnly || !s.damages.opened.Load() || s.damages.compactionsIn() > 0
 }
 
 const (

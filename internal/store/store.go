@@ -95,7 +95,7 @@ func (s *Store) Close() (err error) {
 		err = errors.Join(err, s.saveGarbage())
 	}
 	err = errors.Join(err, s.committer.batches.close(), s.direct.close())
-	if s.diskErr() == nil {
+	if s.diskErr() == nil && !s.opts.ReadOnly {
 		// Flush to empty the write-ahead log: sstables have checksums for all their data, and the
 		// next Open has nothing to replay.
 		err = errors.Join(err, s.db.Flush())

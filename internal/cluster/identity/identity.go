@@ -129,8 +129,11 @@ func (id *Identity) Save(tx *store.Tx) error {
 }
 
 // Refuse returns a *engine.DirectoryError if the directory belongs to a cluster node.
-func Refuse(s *store.Store, dir string) error {
+func Refuse(s *store.Store, dir string, readOnly bool) error {
 	_, ok, err := s.Get(Setting)
+	if ok && readOnly {
+		return &engine.DirectoryError{Dir: dir, Rule: "directory belongs to a cluster node, whose data may be partial or stale; read a running node or a backup of the cluster"}
+	}
 	if ok {
 		return &engine.DirectoryError{Dir: dir, Rule: "directory belongs to a cluster node and cannot be opened without Config.Cluster"}
 	}

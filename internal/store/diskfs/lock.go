@@ -1,7 +1,9 @@
 package diskfs
 
 import (
+	"errors"
 	"io"
+	"io/fs"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -35,6 +37,21 @@ type dirLockFS struct{ vfs.FS }
 
 // Lock returns syscall.EAGAIN if the file or its directory is already locked.
 func (dirLockFS) Lock(name string) (io.Closer, error) { return lockWithDir(name) }
+
+// ShareDir takes a lock that conflicts with that of LockingDir, but not with its own kind. It needs no write access. If
+// the file is missing, only Linux locks anything. A file system other than that of the OS has only exclusive locks.
+func ShareDir(fsys vfs.FS, name string) (io.Closer, error) {
+	if vfs.Root(fsys) != vfs.Default {
+		return fsys.Lock(name)
+	}
+	file, err := share(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		file = io.NopCloser(nil)
+	} else if err != nil {
+		return nil, err
+	}
+	return shareParent(name, file)
+}
 
 // Holding returns fsys with a Lock method that returns a lock which is already held.
 func Holding(fsys vfs.FS, held io.Closer) vfs.FS { return holdingFS{fsys, held} }

@@ -28,6 +28,14 @@ func lockFileTwice(f *os.File) error {
 	return setLock(f, unix.F_SETLK, unix.F_WRLCK)
 }
 
+func shareFile(f *os.File) error {
+	err := setLock(f, unix.F_OFD_SETLK, unix.F_RDLCK)
+	if errors.Is(err, unix.EINVAL) {
+		return unix.Flock(int(f.Fd()), unix.LOCK_SH|unix.LOCK_NB)
+	}
+	return err
+}
+
 func unlockFile(f *os.File) error {
 	err := setLock(f, unix.F_OFD_SETLK, unix.F_UNLCK)
 	if errors.Is(err, unix.EINVAL) {

@@ -3,6 +3,7 @@
 package diskfs
 
 import (
+	"errors"
 	"io"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -10,3 +11,5 @@ import (
 
 // lock uses Pebble's lock.
 func lock(name string) (io.Closer, error) { return vfs.Default.Lock(name) }
+
+func share(string) (io.Closer, error) { return nil, errors.ErrUnsupported }

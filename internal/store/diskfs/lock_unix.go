@@ -23,6 +23,18 @@ func lock(name string) (io.Closer, error) {
 	return openFile{f}, nil
 }
 
+// share takes a shared lock on an existing file.
+func share(name string) (io.Closer, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	if err := shareFile(f); err != nil {
+		return nil, errors.Join(&os.PathError{Op: "lock", Path: name, Err: err}, f.Close())
+	}
+	return openFile{f}, nil
+}
+
 // Close unlocks the file explicitly, because a child process that is starting may briefly keep the
 // file open.
 func (o openFile) Close() error { return errors.Join(unlockFile(o.f), o.f.Close()) }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 
@@ -29,6 +30,14 @@ func TestOpenReleaseDirectories(t *testing.T) {
 				// Not parallel: two concurrent clusters starve each other under the race detector.
 				a, want := readContents(t, name+".jsonl.zst")
 				dir := unpack(t, archive)
+				if reader := a; len(a.Nodes) == 0 {
+					reader.readOnly = true
+					unchanged := fixture.WatchFiles(t, dir)
+					logs := openAll(t, dir, reader)
+					compare(t, want, contentsOf(t, logs[0]))
+					closeAll(t, logs)
+					unchanged()
+				}
 				logs := openAll(t, dir, a)
 				for _, l := range logs {
 					compare(t, want, contentsOf(t, l))

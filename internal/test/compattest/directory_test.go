@@ -40,6 +40,7 @@ type dirInfo struct {
 
 	network       *faultnet.Network  // connects the nodes; nil creates a new network
 	remote        *leat.RemoteConfig // or nil
+	readOnly      bool
 	defaults      leat.TopicConfig
 	valueLogBytes int // is seam.Machine.ApartBytes for a standalone Log
 }
@@ -67,6 +68,7 @@ func openAll(t testing.TB, dir string, a dirInfo) []*leat.Log {
 	clock.Shift(time.Until(a.Written))
 	cfg := leat.Config{
 		Dir:           dir,
+		ReadOnly:      a.readOnly,
 		Clock:         clock,
 		Remote:        a.remote,
 		TopicDefaults: a.defaults,
