@@ -28,8 +28,10 @@ type app struct {
 	environ        []string // as from os.Environ; only searched for misspelled names
 
 	client connection // flags shared by all commands that connect to brokers
+	dir    directory
 	json   bool
 
+	command *cobra.Command // set by runE
 	changes changeTracker
 	running bool // the command line was valid and the command has started
 }
@@ -64,7 +66,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 	root := a.root()
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
-	if err == nil {
+	if err = a.dir.close(err); err == nil {
 		return exitOK
 	}
 	status := exitFailed
@@ -104,7 +106,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 // that repeats a name.
 func (a *app) runE(f func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		a.running = true
+		a.running, a.command = true, cmd
 		return f(cmd.Context(), distinct(args))
 	}
 }
@@ -114,7 +116,8 @@ func (a *app) root() *cobra.Command {
 		Use:   "leat",
 		Short: "Run a Kafka-compatible broker, and administer leat or Kafka clusters",
 		Long: "leat runs a Kafka-compatible broker (leat serve). Its client commands manage topics, records,\n" +
-			"consumer groups and queues over the Kafka protocol, and work with leat and with any other Kafka broker.",
+			"consumer groups and queues over the Kafka protocol, and work with leat and with any other Kafka broker.\n" +
+			"With --dir they work on the data directory of an embedded Log.",
 		Version:       version(),
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -125,6 +128,7 @@ func (a *app) root() *cobra.Command {
 	root.SetVersionTemplate("leat {{.Version}}\n")
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON")
 	a.client.addFlags(root.PersistentFlags(), a.getenv)
+	a.dir.addFlags(root.PersistentFlags())
 	root.AddCommand(a.serveCommand(), a.consoleCommand(), a.topicCommand(), a.produceCommand(), a.consumeCommand(), a.tableCommand(), a.groupCommand(), a.queueCommand(), a.userCommand(), a.aclCommand(), a.quotaCommand(), a.clusterCommand(), a.backupCommand(), a.eraseCommand(), a.mirrorCommand(), a.benchCommand())
 	root.InitDefaultCompletionCmd() // cobra would add it too late for the calls below
 	decimalCommand(root)

@@ -46,6 +46,9 @@ type connection struct {
 	flags       *pflag.FlagSet // to check which flags were set
 	timeout     time.Duration  // for broker requests; positive
 
+	// local connects to the Log of --dir, whose broker address is localAddr. Credentials do not apply to it.
+	local     admin.DialFunc
+	localAddr string
 	// dial replaces the operating system's network in tests. It cannot be combined with TLS.
 	dial admin.DialFunc
 	// failSilent is set by the commands that must work while some brokers hang; see admin.FailSilent.
@@ -86,12 +89,15 @@ func (c *connection) access() ([]kgo.Opt, error) {
 	if err := c.applyFile(); err != nil {
 		return nil, err
 	}
+	if c.timeout <= 0 {
+		return nil, usagef("--timeout must be positive")
+	}
+	if c.local != nil {
+		return []kgo.Opt{kgo.SeedBrokers(c.localAddr), kgo.Dialer(c.dialer(nil))}, nil
+	}
 	c.brokers = splitList(strings.Join(c.brokers, ","))
 	if len(c.brokers) == 0 {
 		return nil, usagef("--brokers must name at least one broker")
-	}
-	if c.timeout <= 0 {
-		return nil, usagef("--timeout must be positive")
 	}
 	login, err := c.login.options()
 	if err != nil {
@@ -117,6 +123,8 @@ func (c *connection) dialer(config *tls.Config) admin.DialFunc {
 	dial := plain.DialContext
 	if config != nil {
 		dial = (&tls.Dialer{NetDialer: plain, Config: config}).DialContext
+	} else if c.local != nil {
+		dial = c.local
 	} else if c.dial != nil {
 		dial = c.dial
 	}
@@ -132,6 +140,9 @@ func (c *connection) usesTLS() bool {
 
 // connect returns a client that has reached a broker; the caller closes it.
 func (a *app) connect(ctx context.Context, opts ...kgo.Opt) (*kgo.Client, error) {
+	if err := a.attach(ctx); err != nil {
+		return nil, err
+	}
 	base, err := a.client.options()
 	if err != nil {
 		return nil, err
@@ -165,6 +176,8 @@ func (a *app) unreachable(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil && !errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return ctx.Err()
+	case a.client.local != nil:
+		return wrapped
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return hintf(wrapped, "check --user and --password-file")
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
@@ -179,7 +192,7 @@ func (a *app) unreachable(ctx context.Context, err error) error {
 	case strings.Contains(err.Error(), "x509:"), strings.Contains(err.Error(), "tls:"):
 		return hintf(wrapped, "set --tls-ca to the CA that signed the broker's certificate, and --tls-cert to the client certificate")
 	}
-	return hintf(wrapped, "\"leat serve --dir data\" starts a broker on %s; use --brokers or %s for another address", defaultBrokers, brokersEnv)
+	return hintf(wrapped, "\"leat serve --dir data\" starts a broker on %s; use --brokers or %s for another address, or --dir for an embedded Log", defaultBrokers, brokersEnv)
 }
 
 // withAdmin returns a RunE that connects and calls f with an admin client. All of f must finish

@@ -57,7 +57,7 @@ func (a *app) consoleCommand() *cobra.Command {
 			"with leat and with any other Kafka cluster. \"leat serve --console\" serves the same UI from the\n" +
 			"broker's process.",
 		Example: "  leat console --brokers kafka:9092\n  leat console --brokers kafka:9092 --user ada --password-file ada.txt --read-only\n" +
-			"  leat console --brokers kafka:9092 --login",
+			"  leat console --brokers kafka:9092 --login\n  leat console --dir data",
 		Args: cobra.NoArgs,
 	}
 	f := cmd.Flags()
@@ -70,6 +70,16 @@ func (a *app) consoleCommand() *cobra.Command {
 	f.BoolVar(&insecure, "insecure", false, "allow a non-loopback address without TLS")
 	c.registry.addFlags(f, consoleRegistryPurpose)
 	cmd.RunE = a.runE(func(ctx context.Context, _ []string) error {
+		if c.login && a.dir.path != "" {
+			return hintf(usagef("--dir and --login are mutually exclusive: a directory checks no credentials"), "use --console-password-file")
+		}
+		if err := a.attach(ctx); err != nil {
+			return err
+		}
+		if a.dir.stopped != nil {
+			c.readOnly = true
+			fmt.Fprintln(a.stderr, "warning: the Log is stopped, so the console is read-only; the Log cannot start until the console exits")
+		}
 		client, err := a.client.options()
 		if err != nil {
 			return err

@@ -260,7 +260,7 @@ func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topi
 		case len(got.Records) > 0:
 			return got.Records[0].Offset, false
 		case got.Err != nil && !errors.Is(got.Err, errBatchDeferred):
-			return sp.from, false
+			return sp.from, p.stopped && errors.Is(got.Err, kerr.KafkaStorageError)
 		case next == sp.from:
 			return sp.from, true
 		}

@@ -63,7 +63,10 @@ func (f *mirrorFlags) parseTopics() error {
 }
 
 // newMirror returns the mirror of the flags.
-func (a *app) newMirror(f *mirrorFlags) (*mirror.Mirror, error) {
+func (a *app) newMirror(ctx context.Context, f *mirrorFlags) (*mirror.Mirror, error) {
+	if err := a.attach(ctx); err != nil {
+		return nil, err
+	}
 	source, err := a.client.access()
 	if err != nil {
 		return nil, err
@@ -169,7 +172,7 @@ func (a *app) mirrorRunCommand() *cobra.Command {
 		bar := &mirrorProgress{stages: a.stages(), out: escapingWriter{a.stderr}}
 		logger := slog.New(slog.NewTextHandler(bar, nil))
 		f.config.Name, f.config.Logger = args[0], logger
-		m, err := a.newMirror(&f)
+		m, err := a.newMirror(ctx, &f)
 		if err != nil {
 			return err
 		}

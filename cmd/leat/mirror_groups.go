@@ -68,7 +68,7 @@ func (a *app) translateGroups(ctx context.Context, f *mirrorFlags, source, targe
 			return err
 		}
 	}
-	m, err := a.newMirror(f)
+	m, err := a.newMirror(ctx, f)
 	if err != nil {
 		return err
 	}

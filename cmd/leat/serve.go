@@ -44,7 +44,7 @@ func (a *app) serveCommand() *cobra.Command {
 	hideInherited(cmd, "json")
 	serve := a.runE(func(ctx context.Context, _ []string) error { return a.serve(ctx, &c) })
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		for _, name := range []string{"brokers", "tls", "tls-ca", "timeout", "user", "password-file", "sasl-mechanism", "token-file", "command-config"} {
+		for _, name := range []string{"brokers", "tls", "tls-ca", "timeout", "user", "password-file", "sasl-mechanism", "token-file", "command-config", "dir-bucket", "dir-bucket-key-file"} {
 			if cmd.Flags().Changed(name) {
 				return usagef("--%s is a client flag and does not apply to serve; see --listen, --tls-cert and --admin", name)
 			}

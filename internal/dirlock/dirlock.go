@@ -72,6 +72,15 @@ func (l *Lock) Release(err *error) {
 	}
 }
 
+// Advise adds the remedies to an error of leat.Open, if the directory was locked and Open has not waited.
+func Advise(err error) error {
+	if !errors.Is(err, store.ErrLocked) || errors.As(err, new(*waitError)) {
+		return err
+	}
+	return fmt.Errorf(`%w, or wait for it with Config.WaitForLock; commands such as "leat console --dir" reach a running Log that has `+
+		"Config.Socket, and lock a stopped one while they read it", err)
+}
+
 // poll uses the system clock, because the other process does not follow the Log's.
 func poll(ctx context.Context, try func() (io.Closer, error), logger *slog.Logger) (io.Closer, error) {
 	logger.Info("waiting for the directory lock")
@@ -95,7 +104,7 @@ func poll(ctx context.Context, try func() (io.Closer, error), logger *slog.Logge
 	}
 }
 
-// waitError matches store.ErrLocked, whose text would advise the caller to wait.
+// waitError is the result of a wait that its context has ended.
 type waitError struct {
 	waited time.Duration
 	cause  error

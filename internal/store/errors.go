@@ -26,8 +26,7 @@ var (
 	// ErrNewerFormat is returned by Open for a directory written by a newer version.
 	ErrNewerFormat = integrity.ErrNewerFormat
 	// ErrLocked is returned by Open when another Store holds the directory lock.
-	ErrLocked = errors.New("directory is in use by another process or another Log in this process; close it first, or wait for it " +
-		"with Config.WaitForLock")
+	ErrLocked = errors.New("directory is in use by another process or another Log in this process; close it first")
 	// ErrPartitionDropped is returned for a partition that was deleted.
 	ErrPartitionDropped = errors.New("partition was deleted")
 
