@@ -8,7 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
+	"strings"
 )
 
 // workspace holds the broker binaries and their working directory.
@@ -23,11 +23,11 @@ type workspace struct {
 
 // source returns this program's source directory, two levels below the repository root.
 func source() (string, error) {
-	_, file, _, ok := runtime.Caller(0)
-	if !ok || !filepath.IsAbs(file) {
-		return "", errors.New("source path unavailable in this build; use go run ./wire")
+	out, err := exec.Command("go", "list", "-find", "-f", "{{.Dir}}", "github.com/leatlog/leat/bench/wire").Output()
+	if err != nil {
+		return "", fmt.Errorf("finding the source of wire, which must run in the directory bench: %w", err)
 	}
-	return filepath.Dir(file), nil
+	return strings.TrimSpace(string(out)), nil
 }
 
 // newWorkspace builds and downloads the systems. The data directory is created in parent, or in the
