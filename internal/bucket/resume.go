@@ -16,6 +16,14 @@ func ReadResuming(ctx context.Context, b Bucket, name string, offset, length int
 	return &resumingBody{ctx: ctx, bucket: b, name: name, offset: offset, left: length, body: body}, nil
 }
 
+type awaitKey struct{}
+
+// AwaitOutages returns a context with which a transfer calls await once the attempts for a break have failed. If that returns
+// true, the break gets as many again. A caller that began a new transfer would lose the start of an encrypted block.
+func AwaitOutages(ctx context.Context, await func() bool) context.Context {
+	return context.WithValue(ctx, awaitKey{}, await)
+}
+
 type resumingBody struct {
 	ctx          context.Context
 	bucket       Bucket
@@ -33,7 +41,11 @@ func (r *resumingBody) Read(p []byte) (n int, err error) {
 		return nil
 	}
 	if attempt() != nil {
-		if failed := Retry(r.ctx, attempt); failed != nil {
+		failed := Retry(r.ctx, attempt)
+		if await, ok := r.ctx.Value(awaitKey{}).(func() bool); ok && failed != nil && await() {
+			failed = Retry(r.ctx, attempt)
+		}
+		if failed != nil {
 			return 0, failed
 		}
 	}

@@ -166,27 +166,19 @@ func (a *Auditor) check(ctx context.Context, o Object, whole bool) error {
 
 // download continues after outages, or it would never verify an object that takes longer than the link lasts.
 func (a *Auditor) download(ctx context.Context, o Object) error {
-	h, sum := o.Hash(), uint64(0)
-	n, err := a.copyFrom(ctx, h, o, 0)
-	for more := n; more > 0 && err != nil && !errors.Is(err, bucket.ErrCorrupt) && a.awaitBucket(ctx); n += more {
-		more, err = a.copyFrom(ctx, h, o, n)
+	body, err := bucket.ReadResuming(bucket.AwaitOutages(ctx, func() bool { return a.awaitBucket(ctx) }), a.b, o.Name, 0, o.Size)
+	if err != nil {
+		return err
 	}
+	h, sum := o.Hash(), uint64(0)
+	n, err := io.Copy(h, body)
 	for _, b := range h.Sum(nil) {
 		sum = sum<<8 | uint64(b)
 	}
 	if err == nil && (n != o.Size || sum != o.Sum) {
 		err = bucket.ErrCorrupt
 	}
-	return err
-}
-
-func (a *Auditor) copyFrom(ctx context.Context, to io.Writer, o Object, offset int64) (int64, error) {
-	body, err := bucket.ReadResuming(ctx, a.b, o.Name, offset, o.Size-offset)
-	if err != nil {
-		return 0, err
-	}
-	n, err := io.Copy(to, body)
-	return n, errors.Join(err, body.Close())
+	return errors.Join(err, body.Close())
 }
 
 // awaitBucket reports whether the bucket responds within outageMax.
