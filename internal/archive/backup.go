@@ -328,25 +328,35 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 	if err := b.syncLocked(b.w.Load()); err != nil { // the bucket must have nothing that a crash could undo
 		return err
 	}
+	var spans []span // taken, but not uploaded
 	for total := 0; b.run.shipped < upTo; {
-		buf, taken, err := b.tap.Take(append(b.buf[:0], make([]byte, headerBytesMax)...), upTo, min(b.size.limit(), b.objectBytes()))
-		if b.buf = buf; err != nil || taken.Last == taken.After {
-			break // the Tap has paused, and tells why
+		limit := min(b.size.limit(), b.objectBytes())
+		n := spansWithin(spans, limit)
+		if n == 0 {
+			spans = b.takeLocked(upTo, limit)
+			if n = len(spans); n == 0 {
+				break // the Tap has paused, and tells why
+			}
 		}
-		began := time.Now()
-		err = b.w.Load().appendLocked(b.ctx, buf, func(h *header) {
-			if h.Mark, h.After = b.state.Mark, taken.After; b.run.restorable {
-				h.Restorable = taken.Time.UTC()
+		first, last, began := spans[0], spans[n-1], time.Now()
+		buf := b.buf[first.from-headerBytesMax : last.to] // the header may overwrite uploaded commits
+		abandoned, err := b.w.Load().tryAppendLocked(b.ctx, buf, n > 1, func(h *header) {
+			if h.Mark, h.After = b.state.Mark, first.After; b.run.restorable {
+				h.Restorable = last.Time.UTC()
 			}
 		})
 		if err != nil {
 			return err
 		}
-		total = min(total+len(buf), objectBytes)
+		if abandoned {
+			b.size, total = objectSize{}, 0
+			continue
+		}
+		spans, total = spans[n:], min(total+len(buf), objectBytes)
 		b.size.observe(len(buf), total, time.Since(began))
 		b.logged.Add(int64(len(buf) - headerBytesMax))
-		if b.run.shipped, b.run.time = taken.Last, taken.Time.UTC(); b.run.restorable {
-			b.confirm(taken.Last, b.run.time)
+		if b.run.shipped, b.run.time = last.Last, last.Time.UTC(); b.run.restorable {
+			b.confirm(last.Last, b.run.time)
 		}
 	}
 	if len(b.buf) < cap(b.buf)/4 || cap(b.buf) > 2*b.objectBytes() {

@@ -284,7 +284,12 @@ func create(ctx context.Context, b bucket.Bucket, name string, data []byte) erro
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	stored, err := bucket.Get(ctx, b, name, 0, int64(len(data))+1, nil)
+	return checkStored(ctx, b, name, data, len(data)+1)
+}
+
+// checkStored returns errTaken unless the start of an object, up to length bytes, equals data.
+func checkStored(ctx context.Context, b bucket.Bucket, name string, data []byte, length int) error {
+	stored, err := bucket.Get(ctx, b, name, 0, int64(length), nil)
 	if err == nil && !bytes.Equal(stored, data) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, bucket.ErrKey) {
 		return errTaken
 	}

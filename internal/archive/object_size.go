@@ -11,8 +11,8 @@ const (
 	objectGrowth = 16
 )
 
-// objectSize limits log objects to what the link has just carried. An upload that breaks starts again, and must have the
-// same contents, because it may have succeeded. So one object that is too large for its link would stop the backup.
+// objectSize limits log objects to what the link has just carried. An upload that breaks starts again, so an object that is too
+// large for its link fills it until it is abandoned.
 // The zero value has the lowest limit.
 type objectSize struct {
 	bytes int

@@ -114,8 +114,14 @@ func (w *writer) checkEpoch(ctx context.Context, id string, epoch uint64) error 
 // appendLocked creates the next log object. edit changes a copy of the last header. The object's commits are those
 // in buf after headerBytesMax; buf is nil for an object that marks a step, such as a snapshot or a collection.
 func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *header)) error {
+	_, err := w.tryAppendLocked(ctx, buf, false, edit)
+	return err
+}
+
+// tryAppendLocked is appendLocked, but may abandon an object that is divisible. The log then has an empty, unedited one instead.
+func (w *writer) tryAppendLocked(ctx context.Context, buf []byte, divisible bool, edit func(h *header)) (abandoned bool, err error) {
 	if err := context.Cause(ctx); err != nil {
-		return err
+		return false, err
 	}
 	if w.beforeAppend != nil {
 		w.beforeAppend(w)
@@ -126,19 +132,27 @@ func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *head
 	}
 	commits, h := buf[headerBytesMax:], w.head
 	h.at, h.Time = h.at.next(), w.Clock.Now().UTC()
-	h.After, h.Size, h.Sum = 0, len(commits), crc32.Checksum(commits, castagnoli)
+	h.After, h.Size, h.Sum = 0, 0, 0
+	unedited := h
+	h.Size, h.Sum = len(commits), crc32.Checksum(commits, castagnoli)
 	if edit(&h); h.Snapshot != w.head.Snapshot || !h.Restorable.Equal(w.head.Restorable) {
 		h.Step = stepBetween(w.newest.skew, w.clock.skew())
 	}
 	name := h.at.logName()
 	encoded, err := encode(name, h)
+	var empty []byte
+	if err == nil && divisible {
+		empty, err = encode(name, unedited)
+	}
 	if err != nil {
-		return err
+		return false, err
 	}
 	buf = buf[headerBytesMax-len(encoded):]
 	copy(buf, encoded)
 	sent := time.Now()
-	err = w.retry(ctx, func() error { return objectError(name, create(ctx, w.Bucket, name, buf)) })
+	if abandoned, err = w.createOrAbandon(ctx, name, buf, empty); abandoned {
+		h, buf = unedited, empty
+	}
 	// The name may have held a seal, which a lifecycle rule has deleted, or a clone that took this writer for its own crashed
 	// process. A step precedes deletions. The monotonic clock stands still while a machine sleeps.
 	paused := max(time.Since(w.sent), time.Since(w.sent.Round(0))) >= pauseChecked
@@ -146,14 +160,14 @@ func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *head
 		err = w.retry(ctx, func() error { return w.checkEpoch(ctx, h.Identity.ID, h.at.Epoch) })
 	}
 	if errors.Is(err, errTaken) {
-		return w.fencedError(ctx)
+		return false, w.fencedError(ctx)
 	}
 	if err == nil {
 		w.head, w.sent = h, sent
 		w.created.Store(h.at.Seq)
 		w.uploaded.Add(int64(len(buf)))
 	}
-	return err
+	return abandoned, err
 }
 
 // append is appendLocked for an object without commits.
