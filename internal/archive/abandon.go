@@ -1,6 +1,8 @@
 package archive
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -10,10 +12,32 @@ import (
 
 // A log object that was begun on a faster link may never cross. Any of its attempts may still succeed, so the writer abandons
 // it by creating an empty object under its name. Only one of the two can exist. If that is the empty one, the commits follow
-// in smaller objects.
+// in smaller objects. One commit cannot be divided: the log then has a gap, and a snapshot uploads the data in parts.
 
 // An object is abandoned after it has failed abandonAttempts times, and for abandonTime.
 const abandonAttempts, abandonTime = 2, 2 * objectTime
+
+// abandonedMax is how often in a row a commit is abandoned before a gap. Each time, the bucket has accepted the empty object.
+const abandonedMax = 5
+
+var errCommitTooLarge = errors.New("the link breaks before a large commit is uploaded")
+
+// tapState is Tap.State, in which a commit that was given up counts as a pause.
+func (b *Backup) tapState() store.TapState {
+	s := b.tap.State()
+	if b.gaveUp.Load() {
+		s.Paused = cmp.Or(s.Paused, errCommitTooLarge)
+	}
+	return s
+}
+
+// discardLocked removes the captured commits up to a number.
+func (b *Backup) discardLocked(upTo store.CommitNumber) {
+	for more := true; more; {
+		more = len(b.takeLocked(upTo, b.objectBytes())) > 0
+	}
+	b.buf = nil
+}
 
 // span is the commits in Backup.buf[from:to], which fit the smallest log object.
 type span struct {
@@ -44,11 +68,17 @@ func spansWithin(spans []span, limit int) (n int) {
 }
 
 // createOrAbandon creates a log object from data, or else from empty, unless that is nil. It reports which one exists.
-func (w *writer) createOrAbandon(ctx context.Context, name string, data, empty []byte) (abandoned bool, err error) {
+// Unless the object is divisible, only attempts that break in transit count.
+func (w *writer) createOrAbandon(ctx context.Context, name string, data, empty []byte, divisible bool) (abandoned bool, err error) {
 	began, attempts := time.Now(), 0
 	err = w.retry(ctx, func() error {
-		if attempts++; empty == nil || attempts <= abandonAttempts || time.Since(began) < abandonTime {
-			return objectError(name, create(ctx, w.Bucket, name, data))
+		if empty == nil || attempts < abandonAttempts || time.Since(began) < abandonTime {
+			body := &sentReader{ReaderAt: bytes.NewReader(data), began: time.Now()}
+			err := createFrom(ctx, w.Bucket, name, data, body)
+			if divisible || body.broke(int64(len(data))) {
+				attempts++
+			}
+			return objectError(name, err)
 		}
 		err := create(ctx, w.Bucket, name, empty)
 		if abandoned = err == nil; errors.Is(err, errTaken) {

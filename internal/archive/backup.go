@@ -76,6 +76,8 @@ type Backup struct {
 	run   run
 	buf   []byte
 	size  objectSize
+	// gaveUp is set from errCommitTooLarge until the next snapshot begins. It changes only with w.mu held.
+	gaveUp atomic.Bool
 
 	logged, uploaded  atomic.Int64 // bytes: of the commits since the last snapshot; of all objects
 	progress          engine.Broadcast
@@ -324,12 +326,16 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 	if upTo <= b.run.shipped {
 		return nil
 	}
+	if b.gaveUp.Load() {
+		b.discardLocked(upTo)
+		return nil
+	}
 	b.state.Mark++
 	if err := b.syncLocked(b.w.Load()); err != nil { // the bucket must have nothing that a crash could undo
 		return err
 	}
 	var spans []span // taken, but not uploaded
-	for total := 0; b.run.shipped < upTo; {
+	for total, failed := 0, 0; b.run.shipped < upTo; {
 		limit := min(b.size.limit(), b.objectBytes())
 		n := spansWithin(spans, limit)
 		if n == 0 {
@@ -350,9 +356,13 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 		}
 		if abandoned {
 			b.size, total = objectSize{}, 0
+			if failed++; failed == abandonedMax {
+				b.gaveUp.Store(true)
+				break
+			}
 			continue
 		}
-		spans, total = spans[n:], min(total+len(buf), objectBytes)
+		spans, total, failed = spans[n:], min(total+len(buf), objectBytes), 0
 		b.size.observe(len(buf), total, time.Since(began))
 		b.logged.Add(int64(len(buf) - headerBytesMax))
 		if b.run.shipped, b.run.time = last.Last, last.Time.UTC(); b.run.restorable {

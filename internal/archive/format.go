@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"io/fs"
 	"strconv"
 	"strings"
@@ -280,7 +281,12 @@ var errTaken = fmt.Errorf("%w with other contents", fs.ErrExist)
 // create makes one attempt to create an object. An equal object counts as success, because the response to an earlier
 // attempt may have been lost.
 func create(ctx context.Context, b bucket.Bucket, name string, data []byte) error {
-	err := bucket.Put(ctx, b, name, data)
+	return createFrom(ctx, b, name, data, bytes.NewReader(data))
+}
+
+// createFrom is create with a reader of data.
+func createFrom(ctx context.Context, b bucket.Bucket, name string, data []byte, r io.ReaderAt) error {
+	err := b.Create(ctx, name, r, int64(len(data)))
 	if !errors.Is(err, fs.ErrExist) {
 		return err
 	}

@@ -64,7 +64,7 @@ func (b *Backup) takeSnapshots() {
 		}
 		var err error
 		repair := last.repairPause == time.Second || last.repairPause > 0 && due(last.verified, last.repairPause)
-		if tap := b.tap.State(); w.newest.from == 0 || tap.Paused != nil || b.logged.Load() >= snapshotLogBytes ||
+		if tap := b.tapState(); w.newest.from == 0 || tap.Paused != nil || b.logged.Load() >= snapshotLogBytes ||
 			repair && last.damaged || last.failed && last.repairPause == 0 ||
 			tap.End > last.through && due(last.weighed, period) && !b.postpone(&last) {
 			err = b.snapshot(&last)

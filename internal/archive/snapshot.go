@@ -114,8 +114,12 @@ func (b *Backup) snapshot(last *schedule) (err error) {
 func (b *Backup) beginSnapshot(m *manifest, u *upload) (gapSince time.Time) {
 	w := b.w.Load()
 	w.mu.Lock()
-	tap := b.tap.State()
+	tap := b.tapState()
 	after, resumed := b.tap.Resume()
+	if b.gaveUp.Swap(false) {
+		b.discardLocked(after)
+		resumed = true
+	}
 	m.From, m.After, u.base, u.since = w.head.at.Seq+1, after, b.state.Snapshot, b.state.Since
 	gap := resumed && b.run.shipped > 0
 	if resumed {

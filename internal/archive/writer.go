@@ -111,14 +111,15 @@ func (w *writer) checkEpoch(ctx context.Context, id string, epoch uint64) error 
 	return errTaken
 }
 
-// appendLocked creates the next log object. edit changes a copy of the last header. The object's commits are those
-// in buf after headerBytesMax; buf is nil for an object that marks a step, such as a snapshot or a collection.
+// appendLocked is tryAppendLocked for an object without commits, which is never abandoned.
 func (w *writer) appendLocked(ctx context.Context, buf []byte, edit func(h *header)) error {
 	_, err := w.tryAppendLocked(ctx, buf, false, edit)
 	return err
 }
 
-// tryAppendLocked is appendLocked, but may abandon an object that is divisible. The log then has an empty, unedited one instead.
+// tryAppendLocked creates the next log object. edit changes a copy of the last header. The object's commits are those
+// in buf after headerBytesMax; buf is nil for an object that marks a step, such as a snapshot or a collection.
+// It may abandon an object that is divisible or large. The log then has an empty, unedited one instead.
 func (w *writer) tryAppendLocked(ctx context.Context, buf []byte, divisible bool, edit func(h *header)) (abandoned bool, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return false, err
@@ -141,7 +142,7 @@ func (w *writer) tryAppendLocked(ctx context.Context, buf []byte, divisible bool
 	name := h.at.logName()
 	encoded, err := encode(name, h)
 	var empty []byte
-	if err == nil && divisible {
+	if err == nil && (divisible || len(commits) > 2*thinObjectBytes) {
 		empty, err = encode(name, unedited)
 	}
 	if err != nil {
@@ -150,7 +151,7 @@ func (w *writer) tryAppendLocked(ctx context.Context, buf []byte, divisible bool
 	buf = buf[headerBytesMax-len(encoded):]
 	copy(buf, encoded)
 	sent := time.Now()
-	if abandoned, err = w.createOrAbandon(ctx, name, buf, empty); abandoned {
+	if abandoned, err = w.createOrAbandon(ctx, name, buf, empty, divisible); abandoned {
 		h, buf = unedited, empty
 	}
 	// The name may have held a seal, which a lifecycle rule has deleted, or a clone that took this writer for its own crashed

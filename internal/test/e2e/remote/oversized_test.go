@@ -95,3 +95,25 @@ func TestAbandonedLogObjectMeetsASuccessor(t *testing.T) {
 		require.ErrorIs(t, m.waitBackup(time.Minute), leat.ErrFenced)
 	})
 }
+
+func TestCommitThatCannotCrossCausesAGap(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := newMachine(t, b, "edge")
+		link := m.thinLink()
+		m.start().write(1, 100)
+		time.Sleep(time.Minute)
+		before := time.Now()
+		time.Sleep(time.Minute)
+		link.set(8000, time.Minute)
+		end := fill(t, m.Log, "s", 1, 900_000)
+		for range 20 { // before and after the commit is given up
+			time.Sleep(time.Minute)
+			end = fill(t, m.Log, "s", 1, 100)
+		}
+		require.NoError(t, m.waitBackup(10*time.Minute))
+		require.EqualValues(t, 1, m.Metrics().Remote.Gaps)
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+		require.EqualValues(t, 1, restoredEnd(t, b, before))
+		require.Error(t, newMachine(t, b, "copy").restore(before.Add(5*time.Minute)), "within the gap")
+	})
+}
