@@ -55,6 +55,7 @@ type upload struct {
 	left     map[string]uint64   // the epochs of those that interrupted snapshots may have left, by file.suffix
 	parted   map[partStart]int64 // the smallest size of the parts among those
 	suspect  map[string]bool     // the objects that were unreadable at their last check
+	replaced replacements
 	slots    *semaphore.Weighted
 	inParts  *semaphore.Weighted // one file at a time: on a shared link, each part would take longer to cross
 	reported sync.Once           // see damaged
@@ -88,6 +89,7 @@ func (u *upload) run(ctx context.Context) ([]file, error) {
 	if err != nil {
 		return nil, err
 	}
+	u.replaced = u.findReplacements(known)
 	var reused, missing []*file
 	total := int64(0)
 	for i := range files {
@@ -285,7 +287,7 @@ func (u *upload) storeParts(ctx context.Context, f *file, local io.ReaderAt, epo
 		for newer := part; u.exists[newer.name()]; newer.Copy++ { // a replaced copy may be corrupt, which no probe shows
 			part = newer
 		}
-		if !u.follows(&part, &previous) {
+		if !u.follows(&part, &previous) || u.needsDownload(&part) {
 			err = u.storeObject(ctx, &part, io.NewSectionReader(local, at, size), epoch, func() {})
 		}
 		if errors.Is(err, errTooLarge) {
@@ -304,7 +306,7 @@ func (u *upload) storeParts(ctx context.Context, f *file, local io.ReaderAt, epo
 // because older snapshots can use it again once its key or storage class is back.
 func (u *upload) storeObject(ctx context.Context, f *file, local io.ReaderAt, epoch uint64, uploaded func()) error {
 	for u.exists[f.name()] {
-		if err := u.w.auditor.Probe(ctx, f.object()); !audit.IsUnreadable(err) {
+		if err := u.checkExisting(ctx, f); !audit.IsUnreadable(err) {
 			return auditError(err)
 		}
 		if f.Copy++; f.Epoch != epoch {
@@ -318,6 +320,9 @@ func (u *upload) storeObject(ctx context.Context, f *file, local io.ReaderAt, ep
 	uploaded()
 	u.w.uploaded.Add(f.Size)
 	created := err == nil
+	if created {
+		u.noteIntact(f)
+	}
 	if err = u.w.auditor.Probe(ctx, f.object()); created && audit.IsUnreadable(err) { // or each attempt would leave a copy
 		err = errors.Join(err, u.w.remove(ctx, f.name()))
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -41,7 +42,8 @@ type writer struct {
 	// progress, which may have waited for mu throughout the outage.
 	damage atomic.Pointer[error]
 
-	parts partSize
+	parts  partSize
+	intact sync.Map // the names from upload.noteIntact since the last manifest
 
 	// Set by begin.
 	retention time.Duration // the bucket's, or unknownRetention
@@ -191,7 +193,11 @@ func (w *writer) writeManifest(ctx context.Context, m *manifest) error {
 	m.at, m.Previous = position{head.at.Epoch, w.snapshots}, head.Snapshot
 	w.clock.Save()
 	m.Log, m.Nonce, m.Clock = head.Identity.ID, head.Nonce, w.clock.state
-	return write(ctx, w.Bucket, m.at.snapshotName(), m)
+	err := write(ctx, w.Bucket, m.at.snapshotName(), m)
+	if err == nil {
+		w.intact.Clear()
+	}
+	return err
 }
 
 // remove deletes an object.

@@ -141,6 +141,9 @@ func (a *Auditor) Probe(ctx context.Context, o Object) error {
 	return err
 }
 
+// Download checks the contents of one object as for Read.
+func (a *Auditor) Download(ctx context.Context, o Object) error { return a.check(ctx, o, true) }
+
 func (a *Auditor) check(ctx context.Context, o Object, whole bool) error {
 	a.mu.Lock()
 	whole = whole || a.bad[o.Name].corrupt
