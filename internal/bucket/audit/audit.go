@@ -148,9 +148,12 @@ func (a *Auditor) check(ctx context.Context, o Object, whole bool) error {
 	a.mu.Lock()
 	whole = whole || a.bad[o.Name].corrupt
 	a.mu.Unlock()
+	mismatch := false
 	err := a.Read(ctx, o.Name, func() error {
 		if whole {
-			return a.download(ctx, o)
+			err := a.download(ctx, o)
+			mismatch = mismatch || errors.Is(err, bucket.ErrCorrupt)
+			return err
 		}
 		return bucket.Probe(ctx, a.b, o.Name, o.Size)
 	})
@@ -162,7 +165,9 @@ func (a *Auditor) check(ctx context.Context, o Object, whole bool) error {
 	case err == nil:
 		delete(a.bad, o.Name)
 	case errors.As(err, &u):
-		a.bad[o.Name] = finding{u, last.corrupt || errors.Is(u, bucket.ErrCorrupt)}
+		a.bad[o.Name] = finding{u, last.corrupt || mismatch || errors.Is(u, bucket.ErrCorrupt)}
+	case mismatch: // an outage has ended the retries, so the next pass decides
+		a.bad[o.Name] = finding{&Unreadable{o.Name, bucket.ErrCorrupt}, true}
 	}
 	return err
 }
@@ -239,16 +244,24 @@ func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield f
 			chosen[s.Name] = s
 		}
 	}
-	all, ctx := errgroup.WithContext(ctx)
+	// The next pass has other downloads. So they begin first, and a probe that meets an outage does not end them.
+	all, probing := errgroup.WithContext(ctx)
 	all.SetLimit(requestsAtOnce)
-	for _, s := range chosen {
-		all.Go(func() error {
-			if err := a.check(ctx, s.Object, s.whole); !IsUnreadable(err) {
-				return err
+	start := func(ctx context.Context, whole bool) {
+		for _, s := range chosen {
+			if s.whole != whole {
+				continue
 			}
-			return nil
-		})
+			all.Go(func() error {
+				if err := a.check(ctx, s.Object, whole); !IsUnreadable(err) {
+					return err
+				}
+				return nil
+			})
+		}
 	}
+	start(ctx, true)
+	start(probing, false)
 	if err := all.Wait(); err != nil {
 		return nil, err
 	}

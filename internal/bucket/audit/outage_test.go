@@ -46,3 +46,20 @@ func TestDownloadOutlastsOutagesWithinAnEncryptedBlock(t *testing.T) {
 		require.Equal(t, []string{"o/0"}, s.passes(1, true))
 	})
 }
+
+func TestFailedProbeEndsNoDownload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSet(t, 100, 20_000, false)
+		s.auditor = New(flapping{s}, "control", "seed")
+		time.Sleep(40 * time.Second)
+		_, err := s.auditor.Pass(t.Context(), []string{"o/"}, func(yield func(Object)) error {
+			for _, o := range s.objects {
+				o.Sum++
+				yield(o)
+			}
+			return nil
+		}, true)
+		require.ErrorIs(t, err, io.ErrClosedPipe)
+		require.NotEmpty(t, s.auditor.Found())
+	})
+}
