@@ -177,13 +177,16 @@ func (t *Tap) pauseLocked(why error) {
 // removeLocked removes the oldest commits. The caller must release their files.
 func (t *Tap) removeLocked(n int) []tappedCommit {
 	out := slices.Clone(t.commits[:n])
-	t.commits = slices.Delete(t.commits, 0, n)
+	clear(t.commits[:n])
+	t.commits = t.commits[n:] // a long backlog is taken in small steps, so the rest must not move
 	for i := range out {
 		t.bufferBytes, t.valueBytes = t.bufferBytes-out[i].memory(), t.valueBytes-out[i].valueBytes
 	}
-	t.largest = 0
-	for i := range t.commits {
-		t.largest = max(t.largest, t.commits[i].memory())
+	if before := t.largest; slices.ContainsFunc(out, func(c tappedCommit) bool { return c.memory() == before }) {
+		t.largest = 0
+		for i := 0; i < len(t.commits) && t.largest < before; i++ {
+			t.largest = max(t.largest, t.commits[i].memory())
+		}
 	}
 	close(t.taken)
 	t.taken, t.stalled = make(chan struct{}), false
