@@ -13,12 +13,27 @@ import (
 // while the disks are slow.
 const UpdateTimeout = 10 * time.Second
 
-// updaterPrefix starts an updater's id, which continues with the node's id, a dash and a number.
+// updaterPrefix starts an updater's id, which continues with the node's id, a dash and a number, and optionally
+// with epochSeparator and a broker epoch.
 const updaterPrefix = "leat-update-"
 
-// UpdaterID returns one of the transactional ids with which a node commits Updates.
-func UpdaterID(node base.NodeID, n int) string {
-	return updaterPrefix + strconv.FormatUint(uint64(node), 10) + "-" + strconv.Itoa(n)
+const epochSeparator = "-epoch-"
+
+// UpdaterID returns one of the transactional ids with which a node commits Updates. With an epoch other than 0,
+// its transaction is aborted once the node has restarted.
+func UpdaterID(node base.NodeID, epoch base.RaftIndex, n int) string {
+	id := updaterPrefix + strconv.FormatUint(uint64(node), 10) + "-" + strconv.Itoa(n)
+	if epoch != 0 {
+		id += epochSeparator + strconv.FormatUint(uint64(epoch), 10)
+	}
+	return id
+}
+
+// predates reports whether an updater's id names a broker epoch before the given one.
+func predates(id string, epoch base.RaftIndex) bool {
+	_, number, _ := strings.Cut(id, epochSeparator)
+	named, err := strconv.ParseUint(number, 10, 64)
+	return err == nil && base.RaftIndex(named) < epoch
 }
 
 // NodeOfUpdater returns the node that owns an updater's id, or 0 for any other id.
@@ -32,9 +47,9 @@ func NodeOfUpdater(id string) base.NodeID {
 	return base.NodeID(node)
 }
 
-// Orphaned implements txn.Log. The Update of a removed node cannot commit. That of a fenced node still may, but does not
-// get a stretched timeout.
+// Orphaned implements txn.Log. The Update of a removed or restarted node cannot commit. That of a fenced node still
+// may, but does not get a stretched timeout.
 func (o *transactionLog) Orphaned(id string, age time.Duration) bool {
 	b := o.transactions.core.Machine.Image().Broker(NodeOfUpdater(id))
-	return b != nil && (b.Removed || b.Fenced && age >= UpdateTimeout)
+	return b != nil && (b.Removed || predates(id, b.Epoch) || b.Fenced && age >= UpdateTimeout)
 }

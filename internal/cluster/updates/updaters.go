@@ -25,6 +25,8 @@ const (
 // updater is a transactional id, used by one Update at a time.
 type updater struct {
 	id string
+	// epoch is the broker epoch that id names, or 0.
+	epoch base.RaftIndex
 	// producer is the id's current producer; nil if it must be initialized.
 	producer *txn.Producer
 	// timeout is the producer's transaction timeout. It is less than wanted if the coordinator's limit is.
@@ -55,22 +57,31 @@ func (cm *Committer) take(ctx context.Context) (*updater, error) {
 		any = any || led[i]
 	}
 	fits := func(id string) bool { return !any || led[eventloop.PartitionFor(id, int32(len(parts)))] }
+	// A stretched timeout must not outlast this process. Other ids name no epoch, so that restarts reuse them.
+	var epoch base.RaftIndex
+	timeout := cm.core.Vitals.Stretch(updateTimeout)
+	if b := cm.core.Machine.Image().Broker(cm.core.Self); b != nil && timeout > updateTimeout {
+		epoch = b.Epoch
+	}
 	cm.mu.Lock()
 	defer cm.mu.Unlock()
 	for i, one := range slices.Backward(cm.idle) {
-		if fits(one.id) {
+		if one.epoch == epoch && fits(one.id) {
 			cm.idle = slices.Delete(cm.idle, i, i+1)
+			if one.wanted != timeout {
+				one.producer, one.timeout, one.wanted = nil, timeout, timeout
+			}
 			return one, nil
 		}
 	}
 	for n := 0; ; n++ {
-		id := coordinators.UpdaterID(cm.core.Self, n)
+		id := coordinators.UpdaterID(cm.core.Self, epoch, n)
 		if _, used := cm.made[id]; !used && fits(id) {
 			if cm.made == nil {
 				cm.made = make(map[string]struct{})
 			}
 			cm.made[id] = struct{}{}
-			return &updater{id: id}, nil
+			return &updater{id: id, epoch: epoch, timeout: timeout, wanted: timeout}, nil
 		}
 	}
 }
@@ -102,9 +113,6 @@ func (cm *Committer) coordinate(ctx context.Context, u *updater, here func(conte
 
 // begin starts an updater's transaction on partitions and returns its producer.
 func (cm *Committer) begin(ctx context.Context, u *updater, partitions []base.TopicPartition) (p txn.Producer, err error) {
-	if wanted := cm.core.Vitals.Stretch(updateTimeout); wanted != u.wanted {
-		u.producer, u.timeout, u.wanted = nil, wanted, wanted
-	}
 	for fresh := false; ; fresh = true {
 		if u.producer == nil {
 			fresh = true
