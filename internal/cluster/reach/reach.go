@@ -1,5 +1,5 @@
 // Package reach finds cut links: pairs of nodes that cannot reach each other, although a third node reaches both.
-// A link that is far slower than the way through that node counts as cut.
+// A link that is far slower than the way through that node counts as cut, as does one that fails repeatedly.
 //
 // Raft keeps a leader at either end of such a link, since it has a quorum. But the other end can then neither
 // write to that leader nor send it transaction markers, which blocks rows and consumers on all nodes. Leaders
@@ -39,7 +39,7 @@ const (
 	trafficLifetime = silenceMin - probeTimeout/4
 	// witnessesMax bounds the peers that are asked to probe a silent node.
 	witnessesMax = 3
-	// holdRounds is how many intervals a finding lasts, so that leaders do not follow a flapping link.
+	// holdRounds is how many intervals a finding lasts. That of a flapping link lasts longer.
 	holdRounds = 7
 )
 
@@ -73,11 +73,14 @@ type Prober struct {
 	interval  time.Duration
 	roundTrip atomic.Int64
 	majority  atomic.Bool // see ReachesMajority
+	// earlierPeer is whether the last round reached a release that ignores cut links.
+	earlierPeer atomic.Bool
 	// slowSince has the time from which each slow link has been slow. Only Run uses it.
 	slowSince map[base.NodeID]time.Time
 
 	mu           sync.Mutex
 	cut          map[link]finding
+	histories    map[base.NodeID]*history
 	broken, late []base.NodeID // see Unsteady
 	// surplus has the Traffic.Surplus with each peer before the last probe that did not time out.
 	surplus map[base.NodeID]int64
@@ -85,7 +88,8 @@ type Prober struct {
 
 // New returns a Prober, and registers the call that it serves.
 func New(c *core.Core) *Prober {
-	p := &Prober{core: c, interval: max(probeTimeout, c.Config.HeartbeatInterval), cut: make(map[link]finding), surplus: make(map[base.NodeID]int64)}
+	p := &Prober{core: c, interval: max(probeTimeout, c.Config.HeartbeatInterval), cut: make(map[link]finding),
+		histories: make(map[base.NodeID]*history), surplus: make(map[base.NodeID]int64)}
 	c.Handle(rpc.KindReach, rpc.ToMembers, rpc.JSONHandler(p.serve))
 	return p
 }
@@ -122,6 +126,9 @@ func (p *Prober) Alerts() (alerts []string) {
 
 // Run probes the peers until the node closes.
 func (p *Prober) Run() {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	watcher.Go(func() { p.watchGaps(p.core.Ctx) })
 	ticker := time.NewTicker(p.interval)
 	defer ticker.Stop()
 	for {
@@ -139,14 +146,20 @@ func (p *Prober) Run() {
 	}
 }
 
-// round probes all peers, including the fenced ones, which may be cut off only from the controller.
-func (p *Prober) round(ctx context.Context) {
-	var peers, silent, late, witnesses []base.NodeID
+// peers includes the fenced nodes, which may be cut off only from the controller.
+func (p *Prober) peers() (peers []base.NodeID) {
 	for b := range p.core.Machine.Image().Brokers() {
 		if b.ID != p.core.Self {
 			peers = append(peers, b.ID)
 		}
 	}
+	return peers
+}
+
+// round probes all peers.
+func (p *Prober) round(ctx context.Context) {
+	var silent, late, witnesses []base.NodeID
+	peers := p.peers()
 	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
 	began, errs := time.Now(), make([]error, len(peers))
 	took, surplus := make([]time.Duration, len(peers)), make([]int64, len(peers))
@@ -173,6 +186,8 @@ func (p *Prober) round(ctx context.Context) {
 			}
 		}
 		maps.DeleteFunc(p.cut, func(_ link, f finding) bool { return now.After(f.until) })
+		maps.DeleteFunc(p.histories, func(node base.NodeID, _ *history) bool { return !slices.Contains(peers, node) })
+		p.holdFlappingLocked(now)
 	})
 	for i, err := range errs {
 		remote, responded := errors.AsType[*replication.RemoteError](err)
@@ -182,9 +197,11 @@ func (p *Prober) round(ctx context.Context) {
 		case !responded:
 			silent = append(silent, peers[i])
 		case remote.Code != rpc.CodeRetry:
+			p.earlierPeer.Store(true)
 			return // an earlier version, which would return the leaderships
 		}
 	}
+	p.earlierPeer.Store(false)
 	p.findSlowLinks(ctx, peers, took, errs)
 	fanout.Each(len(silent), func(i int) {
 		if p.isCut(ctx, silent[i], began, witnesses[:min(len(witnesses), witnessesMax)]) {

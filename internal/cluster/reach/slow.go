@@ -43,6 +43,7 @@ func (p *Prober) findSlowLinks(ctx context.Context, peers []base.NodeID, took []
 				continue
 			} else if !known {
 				since = now
+				p.historyLocked(node).watchedUntil = now.Add(watchTime)
 			}
 			if p.slowSince[node] = since; now.Sub(since) < silenceMin {
 				continue

@@ -46,6 +46,16 @@ var faults = []fault{
 	{name: "no-peers", bound: 15 * time.Second, begin: func(s *service, _ context.Context, a, b, c int) { s.c.Partition([]int{a}, []int{b, c}) }},
 	{name: "cut-link", bound: 15 * time.Second, secondNode: true, begin: func(s *service, _ context.Context, a, b, _ int) { s.c.Cut(a, b) }},
 	{name: "one-way-link", bound: 15 * time.Second, secondNode: true, begin: func(s *service, _ context.Context, a, b, _ int) { s.c.CutOneWay(a, b) }},
+	{name: "flapping-link", bound: 20 * time.Second, secondNode: true, begin: func(s *service, lasts context.Context, a, b, _ int) {
+		s.running.Go(func() {
+			for lasts.Err() == nil {
+				s.c.Cut(a, b)
+				time.Sleep(3 * time.Second)
+				s.c.Heal()
+				time.Sleep(3 * time.Second)
+			}
+		})
+	}},
 	// The links take a while to fill, and the jobs that the node has acquired by then wait 30 s for their locks.
 	{name: "thin-links", bound: 75 * time.Second, queues: true, begin: links(leattest.Link{Latency: time.Millisecond, BytesPerSecond: 32e3 / 8})},
 	// Each of the node's transactions can hold the shared row until it times out.
