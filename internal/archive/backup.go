@@ -328,7 +328,8 @@ func (b *Backup) shipLocked(upTo store.CommitNumber) error {
 	}
 	if b.gaveUp.Load() {
 		b.discardLocked(upTo)
-		return nil
+		// shipLog counts this as an upload, and sends no heartbeat while commits keep arriving.
+		return b.w.Load().appendLocked(b.ctx, make([]byte, headerBytesMax), func(*header) {})
 	}
 	b.state.Mark++
 	if err := b.syncLocked(b.w.Load()); err != nil { // the bucket must have nothing that a crash could undo

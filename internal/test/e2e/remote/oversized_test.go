@@ -117,3 +117,23 @@ func TestCommitThatCannotCrossCausesAGap(t *testing.T) {
 		require.Error(t, newMachine(t, b, "copy").restore(before.Add(5*time.Minute)), "within the gap")
 	})
 }
+
+func TestWriterIsNotSilentAfterGivingUpACommit(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m, link := withLargeFile(t, b, 5)
+		link.set(8000, time.Minute)
+		m.start()
+		time.Sleep(10 * time.Second)
+		fill(t, m.Log, "s", 1, 900_000)
+		time.Sleep(11 * time.Minute)
+		before, _ := b.Size("log/")
+		for range 60 {
+			fill(t, m.Log, "s", 1, 100)
+			time.Sleep(time.Second / 3)
+		}
+		after, size := b.Size("log/")
+		require.Less(t, size, int64(900_000), "the commit has not crossed")
+		require.Zero(t, m.Metrics().Remote.Snapshots, "the snapshot for the gap waits for an earlier one")
+		require.Greater(t, after-before, 7, "a successor would take the writer for stopped")
+	})
+}
