@@ -70,7 +70,7 @@ func (u *call) retry() error {
 		}
 		return u.attempt(true)
 	}
-	u.earlier = slices.DeleteFunc(u.earlier, abandonedTx.ended) // a function in a group cannot wait for them
+	u.earlier = without(u.earlier, abandonedTx.ended) // a function in a group cannot wait for them
 	if !u.alone && len(u.earlier) == 0 && u.Conflicts < groupConflictsMax && u.Run <= groupRunMax {
 		return u.attemptInGroup()
 	}
