@@ -103,6 +103,16 @@ func (s *Store) Damages() []Damage {
 	return known
 }
 
+// first returns the first corruption found since Open, or nil.
+func (d *corruptionTracker) first() *Damage {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.known) == 0 {
+		return nil
+	}
+	return new(d.known[0])
+}
+
 // referring returns the key ranges of the sstables that reference a blob file. Pebble reports no
 // key range for a blob file itself.
 func (s *Store) referring(file string) (spans []keySpan) {

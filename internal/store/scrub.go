@@ -77,6 +77,8 @@ type scrubState struct {
 	Ended     bool             `json:"ended,omitempty"`
 	// Unreadable is the first read error of the pass.
 	Unreadable string `json:"unreadable,omitempty"`
+	// Corrupt is set if any corruption was known during the pass.
+	Corrupt bool `json:"corrupt,omitempty"`
 }
 
 // Scrub repeatedly reads and verifies all stored data, at a limited rate, until ctx is done. It
@@ -114,8 +116,9 @@ func (s *Store) Scrub(ctx context.Context, o ScrubOptions) {
 // scrubDue runs a pass if one is due, and returns the delay until the next call.
 func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duration, err error) {
 	var at scrubState
+	x := &scrub{s: s, o: o, pace: ratelimit.New(0, ratelimit.Options{}), savedAt: time.Now()}
 	v, ok, err := s.Get(scrubSetting)
-	if err != nil {
+	if err != nil && !x.skips(err) { // a new pass replaces unreadable progress
 		return 0, err
 	}
 	if ok && json.Unmarshal(v, &at) != nil {
@@ -126,18 +129,19 @@ func (s *Store) scrubDue(ctx context.Context, o ScrubOptions) (rest time.Duratio
 		s.damages.unreadable.Store(new(at.Unreadable))
 		every = min(every, scrubUnreadableEvery)
 	}
+	forgotten := at.Corrupt && s.damages.first() == nil // after a restart, only another pass restores the alert
 	if at.Ended || at.Began == 0 {
-		if rest := time.UnixMilli(at.Began).Add(every).Sub(now); at.Began > 0 && rest > 0 {
+		if rest := time.UnixMilli(at.Began).Add(every).Sub(now); at.Began > 0 && rest > 0 && !forgotten {
 			return min(rest, every), nil // the clock may have been set back
 		}
-		at = scrubState{Began: now.UnixMilli()}
+		at = scrubState{Began: now.UnixMilli(), Unreadable: x.at.Unreadable}
 	}
-	x := &scrub{s: s, o: o, at: at, pace: ratelimit.New(0, ratelimit.Options{}), savedAt: time.Now()}
+	x.at = at
 	x.adjustPace()
 	if err := x.run(ctx); err != nil {
 		return 0, errors.Join(err, x.saveProgress())
 	}
-	x.at = scrubState{Began: at.Began, Ended: true, Unreadable: x.at.Unreadable}
+	x.at = scrubState{Began: at.Began, Ended: true, Unreadable: x.at.Unreadable, Corrupt: x.at.Corrupt}
 	if x.at.Unreadable == "" {
 		s.damages.unreadable.Store(nil)
 	}
@@ -160,6 +164,7 @@ func (x *scrub) adjustPace() {
 }
 
 func (x *scrub) saveProgress() error {
+	x.at.Corrupt = x.at.Corrupt || x.s.damages.first() != nil
 	v, err := json.Marshal(x.at)
 	if err != nil {
 		return err

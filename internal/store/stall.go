@@ -24,16 +24,17 @@ func (s *Store) StallAlerts() []string {
 	return []string{fmt.Sprintf("no write to %s has completed for more than %v; check the disk and the limit on open files", s.opts.Dir, hungAfter)}
 }
 
-// DiskAlerts reports a disk that hangs or is full, and the corruption found since Open.
+// DiskAlerts reports a disk that hangs, is full or has failed, and the corruption found since Open.
 func (s *Store) DiskAlerts() []string {
 	alerts := s.StallAlerts()
 	if s.Full() {
 		alerts = append(alerts, fmt.Sprintf("the disk of %s is full, so records are rejected; free space or delete data", s.opts.Dir))
 	}
-	s.damages.mu.Lock()
-	defer s.damages.mu.Unlock()
-	if known := s.damages.known; len(known) > 0 {
-		alerts = append(alerts, fmt.Sprintf("corrupt data was found in %s since it was opened; check the disk: %v", s.opts.Dir, known[0].Err))
+	if err := s.Failure(); err != nil {
+		alerts = append(alerts, fmt.Sprintf("writes to %s have stopped; check the disk, and reopen the Log: %v", s.opts.Dir, err))
+	}
+	if d := s.damages.first(); d != nil {
+		alerts = append(alerts, fmt.Sprintf("corrupt data was found in %s since it was opened; check the disk: %v", s.opts.Dir, d.Err))
 	}
 	return alerts
 }

@@ -48,3 +48,24 @@ func TestScrubReportsAndSkipsBadSector(t *testing.T) {
 		require.Empty(t, l.Alerts())
 	})
 }
+
+func TestScrubReportsBadSectorUnderItsProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var bad atomic.Bool
+		defer bad.Store(false)
+		cfg := leat.Config{Dir: "log", AutoCreateTopics: true}
+		cfg.Machine.FS = errorfs.Wrap(faultdisk.New(1).FS(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") && bad.Load() {
+				return syscall.EIO
+			}
+			return nil
+		}))
+		l := fixture.Open(t, cfg)
+		fixture.Produce(t, l, "t", 0, "v")
+		require.NoError(t, fixture.Store(l).Flush())
+		time.Sleep(time.Second)
+		bad.Store(true)
+		time.Sleep(20 * time.Minute)
+		require.Regexp(t, "the scrub could not read", l.Alerts())
+	})
+}

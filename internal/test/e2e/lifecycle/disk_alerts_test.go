@@ -33,5 +33,26 @@ func TestStandaloneAlertsReportFullDiskAndCorruption(t *testing.T) {
 		require.NotZero(t, prepared(disk.Rot("log", []byte("needle-in-here"), ".log")))
 		time.Sleep(20 * time.Minute)
 		require.Regexp(t, "corrupt data", l.Alerts())
+
+		require.NoError(t, l.Close())
+		l = fixture.Open(t, cfg)
+		time.Sleep(20 * time.Minute)
+		require.Regexp(t, "corrupt data", l.Alerts(), "after a restart")
+		scrubbed := fixture.Store(l).Metrics().ScrubbedBytes
+		time.Sleep(20 * time.Minute)
+		require.Equal(t, scrubbed, fixture.Store(l).Metrics().ScrubbedBytes, "one early pass is enough")
+	})
+}
+
+func TestStandaloneAlertsReportFailedStorage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := faultdisk.New(1)
+		cfg := leat.Config{Dir: "log"}
+		cfg.Machine.FS = disk.FS()
+		l := prepared(leat.Open(t.Context(), cfg))
+		defer l.Close() // repeats the failure
+		disk.FailSync()
+		require.ErrorIs(t, errOf(l.CreateTopic(t.Context(), "t", leat.TopicConfig{})), leat.ErrStorageFailed)
+		require.Regexp(t, "reopen the Log", l.Alerts())
 	})
 }
