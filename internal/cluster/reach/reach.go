@@ -94,13 +94,16 @@ func New(c *core.Core) *Prober {
 	return p
 }
 
-// Cuts returns the number of a node's cut links.
+// Cuts returns the number of a node's cut links. A silent link counts twice, because a slow or flapping one is still of use.
 func (p *Prober) Cuts(node base.NodeID) (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for l := range p.cut {
-		if _, mutual := p.cut[link{l.to, l.from}]; l.from == node || l.to == node && !mutual {
+	for l, f := range p.cut {
+		if back, mutual := p.cut[link{l.to, l.from}]; l.from == node || l.to == node && !mutual {
 			n++
+			if !f.slow || mutual && !back.slow {
+				n++
+			}
 		}
 	}
 	return n

@@ -19,7 +19,7 @@ const (
 	full fitness = iota // accepts no records
 	sick
 	distant
-	fit fitness = math.MaxInt32 // less two for each cut link
+	fit fitness = math.MaxInt32 // less twice the node's Cuts
 )
 
 func (mgr *Manager) fitness(node base.NodeID, shard base.ShardID) fitness {

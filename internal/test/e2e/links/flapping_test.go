@@ -55,6 +55,21 @@ func TestFlappingLinkCountsAsCut(t *testing.T) {
 	}
 }
 
+func TestCutLinkOutweighsOneThatFlapped(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		a, b, third := c.roles("rows")
+		for range 4 {
+			time.Sleep(5 * time.Second)
+			c.Cut(a, b)
+			time.Sleep(2 * time.Second)
+			c.Heal()
+		}
+		require.Equal(t, third, c.Leader("rows", 0))
+		c.Cut(a, third)
+		c.within(20*time.Second, func(ctx context.Context) error { return increment(ctx, c.Node(a), "k") })
+	})
+}
+
 func TestHiccupAndNodeOutagesCutNoLink(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		a, b, _ := c.roles("rows")
