@@ -31,7 +31,7 @@ func (s *Store) DiskAlerts() []string {
 		alerts = append(alerts, fmt.Sprintf("the disk of %s is full, so records are rejected; free space or delete data", s.opts.Dir))
 	}
 	if err := s.Failure(); err != nil {
-		alerts = append(alerts, fmt.Sprintf("writes to %s have stopped; check the disk, and reopen the Log: %v", s.opts.Dir, err))
+		alerts = append(alerts, fmt.Sprintf("writes to %s have stopped: %v", s.opts.Dir, err))
 	}
 	if d := s.damages.first(); d != nil {
 		alerts = append(alerts, fmt.Sprintf("corrupt data was found in %s since it was opened; check the disk: %v", s.opts.Dir, d.Err))
