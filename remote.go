@@ -32,7 +32,7 @@ var (
 // Objects are immutable, and their names are relative paths with slashes. All methods may be called concurrently, and
 // must see the effects of all calls that have returned. They make one attempt, and return once ctx is done. An error
 // about the whole bucket must not match [io/fs.ErrNotExist], or the bucket would look empty. If a Bucket has a String
-// method, its result appears in logs.
+// method, its result appears in logs. A panic fails its request.
 type Bucket interface {
 	// Create stores the first size bytes of r durably, or nothing. If the name is taken, it returns an error that
 	// matches [io/fs.ErrExist]. Of concurrent calls with one name, only one succeeds.

@@ -43,7 +43,7 @@ var _ Bucket = (*timeouts)(nil)
 // Progress is a read of Create's source, bytes from Read's body, or a listed name. Time that the caller spends
 // between reads of a body or between names does not count. Once Create has read the end of its source, it gets
 // additional time to send up to 4 MiB at 16 KiB/s. That time grows while uploads time out although the bucket responds.
-// If stall is not positive, WithTimeouts returns b.
+// A panic of b becomes the error of its request. If stall is not positive, WithTimeouts returns b.
 func WithTimeouts(b Bucket, stall time.Duration) Bucket {
 	if stall <= 0 {
 		return b
@@ -51,7 +51,7 @@ func WithTimeouts(b Bucket, stall time.Duration) Bucket {
 	if e, ok := b.(*encrypted); ok { // or a timeout would discard the block that was arriving
 		return &encrypted{inner: WithTimeouts(e.inner, stall), keys: e.keys}
 	}
-	return &timeouts{inner: b, stall: stall}
+	return &timeouts{inner: recovering{b}, stall: stall}
 }
 
 func (t *timeouts) String() string { return Location(t.inner) }
