@@ -40,6 +40,7 @@ const (
 type demand struct {
 	wanted    int   // by the goroutines that are waiting for a job
 	ahead     int   // to acquire beyond that; follows the number that Work finishes during a request
+	aheadMax  int   // limits ahead and its margin
 	finished  int   // jobs that Work has finished so far
 	jobBytes  int   // the size of recent jobs; follows an increase at once, and a decrease slowly
 	granted   int   // the sum of all quotas
@@ -95,8 +96,10 @@ func (w *Worker) creditLocked() int {
 		return min(needed, w.allowanceLocked())
 	case w.tokens != nil, w.singleAttempt: // a crash would cost a job that was acquired ahead its only attempt
 		return needed
+	case needed+w.ahead <= 0:
+		return 0
 	}
-	return needed + w.ahead
+	return needed + min(2*w.ahead, w.aheadMax) // without a margin, each finished job would start a request
 }
 
 // adjustAheadLocked is called after a request for records, during which Work has finished a number of jobs.
@@ -109,7 +112,8 @@ func (w *Worker) adjustAheadLocked(finished int, acquired []queue.Delivery) {
 		w.jobBytes = max(bytes/len(acquired), w.jobBytes-w.jobBytes/8)
 	}
 	fitting := w.set.o.Memory.Scale(aheadBytesMax) / max(1, int(w.set.readers.Load())) / max(1, w.jobBytes)
-	w.ahead = min(aheadRecordsMax, fitting, w.ahead/2+2*finished)
+	w.aheadMax = min(aheadRecordsMax, fitting)
+	w.ahead = min(w.aheadMax, w.ahead/2+2*finished)
 }
 
 // scheduleLocked divides the credit among the candidates.
