@@ -53,6 +53,6 @@ func TestStandaloneAlertsReportFailedStorage(t *testing.T) {
 		defer l.Close() // repeats the failure
 		disk.FailSync()
 		require.ErrorIs(t, errOf(l.CreateTopic(t.Context(), "t", leat.TopicConfig{})), leat.ErrStorageFailed)
-		require.Regexp(t, "reopen the Log", l.Alerts())
+		require.Regexp(t, "have stopped.*reopen the log", l.Alerts())
 	})
 }
