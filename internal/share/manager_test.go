@@ -191,7 +191,7 @@ func TestHoldsAreSettledLazily(t *testing.T) {
 		time.Sleep(lazyTime - 1)
 		x.m.Settle(1, "g")
 		require.Equal(x, 1, settled())
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.Equal(x, 2, settled(), "a further lazy call does not extend the delay")
 
 		_, err := l.Exchange(x.Context(), Request{Request: queue.Request{Member: worker, MaxRecords: 1}, Notify: func() {}})
