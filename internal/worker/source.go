@@ -96,6 +96,8 @@ func (w *Worker) creditLocked() int {
 		return min(needed, w.allowanceLocked())
 	case w.tokens != nil, w.singleAttempt: // a crash would cost a job that was acquired ahead its only attempt
 		return needed
+	case len(w.sources) > 1: // a slow partition would hold the margin, and leave the others no credit
+		return needed + w.ahead
 	case needed+w.ahead <= 0:
 		return 0
 	}

@@ -43,4 +43,6 @@ func TestWorkAcquiresAheadInBatches(t *testing.T) {
 		w.ready = make([]*Job, ready)
 		require.Equal(t, want, w.creditLocked(), "%d ready jobs", ready)
 	}
+	w.ready, w.sources = nil, make([]*source, 2)
+	require.Equal(t, 20, w.creditLocked(), "with several partitions")
 }
