@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // slowAllDisks slows every disk, keeps all of them busy, and waits until the timeouts are stretched.
@@ -55,7 +56,9 @@ func TestUpdateKeepsItsTurnWhenAllDisksAreSlow(t *testing.T) {
 	}, oneShard)
 }
 
+// Fsyncs of 3 s count as hung. A known fault then delays the delivery for minutes in about one run in 15.
 func TestRemoteWorkerGetsFirstDeliveryWhenAllDisksAreSlow(t *testing.T) {
+	testenv.SoakOnly(t, "its outcome is not deterministic")
 	run(t, func(t *testing.T, c *cluster) {
 		attempts := make(chan int, 1)
 		c.tasks.Go(func() {
