@@ -110,7 +110,7 @@ type TransferInfo struct {
 
 // ClusterInfo describes the cluster. It returns ErrNoCluster on a standalone Log.
 func (l *Log) ClusterInfo(ctx context.Context) (ClusterInfo, error) {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginLocal(ctx); err != nil {
 		return ClusterInfo{}, err
 	}
 	defer l.end()
@@ -181,7 +181,7 @@ func (n *NodeInfo) addReplica(bytes int64) {
 // few SessionTimeouts, DrainNode returns raftmeta.Unrecoverable and names the missing nodes. The
 // node stays in the draining state.
 func (l *Log) DrainNode(ctx context.Context, node uint64) error {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginLocal(ctx); err != nil {
 		return err
 	}
 	defer l.end()
@@ -193,7 +193,7 @@ func (l *Log) DrainNode(ctx context.Context, node uint64) error {
 
 // UndrainNode cancels a drain. Replicas that have already moved are not moved back.
 func (l *Log) UndrainNode(ctx context.Context, node uint64) error {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginLocal(ctx); err != nil {
 		return err
 	}
 	defer l.end()
@@ -206,7 +206,7 @@ func (l *Log) UndrainNode(ctx context.Context, node uint64) error {
 // When called on a different node, RemoveNode waits up to 5 s for another node to take over as a
 // metadata voter, and logs a warning if that has not happened.
 func (l *Log) RemoveNode(ctx context.Context, node uint64) error {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginLocal(ctx); err != nil {
 		return err
 	}
 	defer l.end()
@@ -226,7 +226,7 @@ func (l *Log) RemoveNode(ctx context.Context, node uint64) error {
 // It returns a [*ConfigError], [ErrTooFewNodes] if factor exceeds the number of live nodes that are
 // not draining, [ErrNoCluster], [ErrClosed] or the context's error.
 func (l *Log) SetDefaultReplicationFactor(ctx context.Context, factor int) error {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginLocal(ctx); err != nil {
 		return err
 	}
 	defer l.end()
@@ -244,7 +244,7 @@ func (l *Log) SetDefaultReplicationFactor(ctx context.Context, factor int) error
 // It returns an error that matches [errors.ErrUnsupported] and names a node that runs an earlier release,
 // [ErrNoCluster], [ErrClosed] or the context's error.
 func (l *Log) FinalizeUpgrade(ctx context.Context) error {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginLocal(ctx); err != nil {
 		return err
 	}
 	defer l.end()
@@ -259,7 +259,7 @@ func (l *Log) FinalizeUpgrade(ctx context.Context) error {
 // It returns [ErrNoCluster], [ErrClosed], the context's error, or a connection error, for example
 // if no node has that address.
 func (l *Log) DialNode(ctx context.Context, addr string) (net.Conn, error) {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginLocal(ctx); err != nil {
 		return nil, err
 	}
 	defer l.end()
@@ -271,7 +271,7 @@ func (l *Log) DialNode(ctx context.Context, addr string) (net.Conn, error) {
 // authenticate with SASL and is subject to the listener's authorization. Until then, a TLS
 // connection is identified by this node's certificate.
 func (l *Log) DialClient(ctx context.Context, addr string) (net.Conn, error) {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginLocal(ctx); err != nil {
 		return nil, err
 	}
 	defer l.end()
@@ -285,7 +285,7 @@ func (l *Log) DialClient(ctx context.Context, addr string) (net.Conn, error) {
 // Partitions in a shared shard have that shard's replication factor. For such a topic, the error
 // names another topic in the shard; use [Log.SetDefaultReplicationFactor] instead.
 func (l *Log) SetReplicationFactor(ctx context.Context, topic string, factor int) error {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginLocal(ctx); err != nil {
 		return err
 	}
 	defer l.end()
@@ -297,7 +297,7 @@ func (l *Log) SetReplicationFactor(ctx context.Context, topic string, factor int
 // ServeKafka, DialNode or a console, can use it to fail closed. The channel is closed when the
 // result may have changed. On a standalone Log the results are false and nil.
 func (l *Log) InheritsAuthentication() (inherits bool, changed <-chan struct{}) {
-	if l.inheritsAuthentication == nil {
+	if l.dialed() || l.inheritsAuthentication == nil {
 		return false, nil
 	}
 	return l.inheritsAuthentication()

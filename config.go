@@ -79,7 +79,7 @@ type Config struct {
 	// worker of a queue names it. Unlike in Kafka, it is off by default.
 	AutoCreateTopics bool
 	// DisableTopicDeletion rejects DeleteTopics requests on every Kafka listener of this Log, and so
-	// in its console (delete.topic.enable=false). Log.DeleteTopic still works.
+	// in its console and in dialed Logs (delete.topic.enable=false). Its own DeleteTopic still works.
 	DisableTopicDeletion bool
 
 	// Logger receives diagnostics. If nil, they are discarded.

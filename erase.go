@@ -66,7 +66,7 @@ func (l *Log) Erase(ctx context.Context, progress func(EraseProgress)) (res Eras
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(l.calls.Stopping(), func() { cancel(engine.ErrClosed) })()
-	tombstones, failed, err := eraseapi.Run(ctx, l.engine.PollErasure, func(p eraseapi.Progress) {
+	tombstones, failed, err := eraseapi.Run(ctx, l.operator.PollErasure, func(p eraseapi.Progress) {
 		if progress != nil {
 			progress(EraseProgress(p))
 		}

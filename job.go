@@ -88,7 +88,7 @@ func (l *Log) Jobs(ctx context.Context, group string, q JobQuery) (jobs []JobInf
 		return nil, "", err
 	}
 	defer l.end()
-	page, err := l.jobAdmin().List(ctx, &queueapi.Request{Group: group, State: queue.State(q.State), Limit: q.Limit, Page: q.Page}, queueapi.AllowAll)
+	page, err := l.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.ListJobs, Group: group, State: queue.State(q.State), Limit: q.Limit, Page: q.Page})
 	for _, j := range page.Jobs {
 		jobs = append(jobs, JobInfo{JobID: JobID(j.JobID), State: JobState(j.State), Timestamp: base.FromUnixMillis(j.Timestamp), Key: j.Key, Value: j.Value,
 			Headers: j.Headers, Attempts: j.Attempts, LastError: j.LastError, Since: base.FromUnixMillis(j.Since), NextRun: base.FromUnixMillis(j.NextRun)})
@@ -131,10 +131,6 @@ func (l *Log) actOnJob(ctx context.Context, req *queueapi.Request) (JobState, er
 		return "", err
 	}
 	defer l.end()
-	was, err := l.jobAdmin().Act(ctx, req, queueapi.AllowAll)
-	return JobState(was), public(err)
-}
-
-func (l *Log) jobAdmin() *jobadmin.Admin {
-	return &jobadmin.Admin{Queues: l.queueAdmin, DeadLetters: l.deadLetters, Logger: l.cfg.Logger}
+	resp, err := l.operator.OperateQueue(ctx, req)
+	return JobState(resp.State), public(err)
 }

@@ -66,7 +66,7 @@ func (l *Log) changeJobs(ctx context.Context, op queueapi.Op, group string, s Jo
 			return queueapi.Response{}, err
 		}
 		defer l.end()
-		resp, err := l.jobAdmin().Change(ctx, req, queueapi.AllowAll)
+		resp, err := l.operator.OperateQueue(ctx, req)
 		return resp, public(err)
 	}, func(t queueapi.Totals) bool {
 		totals = JobTotals{Changed: t.Sum(), ByState: make(map[JobState]int64), Skipped: t.Skipped, Examined: t.Examined}

@@ -40,7 +40,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	if fn == nil {
 		return errNoFunction // fail now, not at the first record
 	}
-	if err := l.engine.CheckCommit(ctx); err != nil {
+	if err := l.backend.CheckCommit(ctx); err != nil {
 		return public(err)
 	}
 	cfg, err := l.checkJoin(group, topics, opts)
@@ -52,7 +52,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 	if err != nil {
 		return public(err)
 	}
-	child := processCall{call, l.engine.CloseTimeout()}
+	child := processCall{call, l.backend.CloseTimeout()}
 	if l.adopt(child) != nil {
 		call.Stop(0) // Run only leaves the group, and returns ErrClosed
 	}

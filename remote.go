@@ -102,6 +102,9 @@ func (c *RemoteConfig) internal() *remote.Config {
 // also returns [ErrFenced], [ErrStorageFailed], [ErrClosed], [ErrInCallback] in a hook, or [errors.ErrUnsupported] for a Log without a continuous
 // backup.
 func (l *Log) WaitBackup(ctx context.Context) error {
+	if l.dialed() {
+		return ErrDialed
+	}
 	if err := l.callouts.CheckWait(l.remote); err != nil { // only a hook can hold up the backup
 		return err
 	}

@@ -73,7 +73,8 @@ func (l *Log) SetSchedule(ctx context.Context, s Schedule) error {
 		return err
 	}
 	defer l.end()
-	return public(l.schedules.Set(ctx, (*queueapi.Schedule)(&s), queueapi.AllowAll))
+	_, err := l.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.SetSchedule, Schedule: queueapi.Schedule(s)})
+	return public(err)
 }
 
 // DeleteSchedule deletes a schedule, and blocks until that is durable. The records that it has produced stay. It returns
@@ -83,7 +84,8 @@ func (l *Log) DeleteSchedule(ctx context.Context, name string) error {
 		return err
 	}
 	defer l.end()
-	return public(l.schedules.Delete(ctx, name, queueapi.AllowAll))
+	_, err := l.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.DeleteSchedule, Schedule: queueapi.Schedule{Name: name}})
+	return public(err)
 }
 
 // ScheduleInfo describes a schedule.
@@ -102,11 +104,11 @@ func (l *Log) Schedules(ctx context.Context) (all []ScheduleInfo, err error) {
 	}
 	defer l.end()
 	for after, more := "", true; more; more = after != "" {
-		var page []queueapi.ScheduleInfo
-		if page, after, err = l.schedules.List(ctx, after); err != nil {
+		page, err := l.operator.OperateQueue(ctx, &queueapi.Request{Op: queueapi.ListSchedules, Page: after})
+		if after = page.Next; err != nil {
 			return nil, public(err)
 		}
-		for _, s := range page {
+		for _, s := range page.Schedules {
 			info := ScheduleInfo{Schedule: Schedule(s.Schedule), Last: base.FromUnixMillis(s.Last), Next: base.FromUnixMillis(s.Next)}
 			if s.Error != "" {
 				info.Err = errors.New(s.Error)

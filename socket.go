@@ -16,7 +16,7 @@ type Socket struct {
 }
 
 // UnixSocket returns the value of Config.Socket that serves the Kafka protocol at run/leat.sock in the data directory, from
-// before Open returns until Close. The command line uses it, as in "leat topic list --dir data".
+// before Open returns until Close. [Dial] uses it, and so does the command line, as in "leat topic list --dir data".
 //
 // Only the process's user and the system's administrator can connect. They have full access, on a cluster node to the whole
 // cluster: authentication, ACLs and the options of other listeners do not apply. Open fails if it cannot create the socket.
@@ -35,7 +35,7 @@ func (l *Log) serveSocket(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s, err := l.newKafkaServer(ctx, ln.Addr(), "", nil, []KafkaOption{WithKafkaAdvertised(dirsocket.Addr)})
+	s, err := l.newKafkaServer(ctx, ln.Addr(), "", nil, []KafkaOption{WithKafkaAdvertised(dirsocket.Addr), WithKafkaDial()})
 	if err != nil {
 		return errors.Join(err, ln.Close())
 	}

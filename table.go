@@ -126,6 +126,6 @@ func ExpiresAt(t time.Time) Header { return table.ExpiresAt(base.UnixMillis(t)) 
 // newTables returns the set that serves the reads of the Log's tables.
 func (l *Log) newTables() *table.Set {
 	return table.NewSet(table.Options{Calls: l.calls, Catalog: l.catalog, Clock: l.cfg.Clock, Guard: l.clock, Logger: l.cfg.Logger, Labels: &l.labels,
-		Memory: l.store.Memory(), View: l.engine.Rows,
+		Memory: l.memory, View: l.backend.Rows,
 		ReadAt: l.readAt, Fetched: l.metrics.fetch.Fetched, Delivered: l.metrics.fetch.Delivered})
 }

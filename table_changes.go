@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/watch"
@@ -87,7 +88,7 @@ func (k ChangeKind) String() string {
 // any other error, resume from the last position. That includes the 5-minute limit of the scan.
 func (t *Table) Changes(ctx context.Context, keys KeyRange, from TablePosition) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
-		for c, err := range t.rows.Changes(ctx, keys.internal(), from.at) {
+		for c, err := range t.rows.Changes(engine.Persistent(ctx), keys.internal(), from.at) {
 			if read, ok := err.(*watch.ReadError); ok {
 				err = &CorruptRecordsError{Topic: t.topic.Name(), Partition: read.Partition, Offset: read.Offset, Next: read.Next, Err: read.Err}
 			}

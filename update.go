@@ -139,7 +139,7 @@ type TransactionMetrics struct {
 // newUpdates returns the runner of the Log's transactions. It needs the engine and the tables.
 func (l *Log) newUpdates() *update.Runner {
 	return update.NewRunner(update.Options{
-		Committer: l.engine, Tables: l.tables, Catalog: l.catalog,
+		Committer: l.backend, Tables: l.tables, Catalog: l.catalog,
 		Buffers: &txbuf.Factory{Host: host{l}, Clock: l.cfg.Clock, Guard: l.clock, Metrics: &l.metrics.produce},
 		Calls:   l.calls, Callouts: &l.callouts, Labels: &l.labels, Clock: l.cfg.Clock, Logger: l.cfg.Logger,
 		Allocate: allocateTx, Public: public, MergeWindow: l.cfg.Machine.MergeWindow,

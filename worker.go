@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/update"
 	"github.com/leatlog/leat/internal/worker"
@@ -54,7 +55,7 @@ func (l *Log) Work(ctx context.Context, group string, topics []string, fn func(c
 		l.end()
 		return errNoFunction
 	}
-	w, err := l.workers.Start(ctx, group, topics, newWorkConfig(opts), func(ctx context.Context, j *worker.Job) error {
+	w, err := l.workers.Start(engine.Persistent(ctx), group, topics, newWorkConfig(opts), func(ctx context.Context, j *worker.Job) error {
 		return fn(ctx, j.Handle.(*Job))
 	})
 	l.end() // Log.Close waits for the worker instead

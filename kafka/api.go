@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/wire"
 )
 
@@ -155,8 +156,11 @@ var features = []struct {
 }
 
 // apiVersions lists the supported APIs and features.
-func apiVersions(_ context.Context, c *conn, _ *kmsg.ApiVersionsRequest) kmsg.Response {
+func apiVersions(_ context.Context, c *conn, req *kmsg.ApiVersionsRequest) kmsg.Response {
 	resp := kmsg.NewPtrApiVersionsResponse()
+	if _, asked := handover.Offer(&req.UnknownTags); asked {
+		handover.SetOffer(&resp.UnknownTags, c.server.opts.Dial != nil)
+	}
 	for i := range apis() {
 		if apis()[i].served(c.server) {
 			resp.ApiKeys = append(resp.ApiKeys, apiVersion(&apis()[i]))

@@ -43,6 +43,7 @@ type conn struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	once   sync.Once
+	handed atomic.Bool // Options.Dial serves the connection, and closes it when the server stops
 
 	sessions        []*fetchSession            // guarded by Server.sessions.mu
 	shareSessions   map[*shareSession]struct{} // guarded by Server.shareSessions.mu

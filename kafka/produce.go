@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -310,17 +311,7 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	if err != nil {
 		return err
 	}
-	if len(p.Records) == 0 {
-		return errOneBatch
-	}
-	batch, rest, err := recordbatch.Next(p.Records)
-	switch {
-	case err != nil:
-		return err
-	case len(rest) > 0:
-		return errOneBatch
-	}
-	h, err := recordbatch.ParseHeader(batch)
+	h, err := soleBatch(p.Records)
 	switch {
 	case err != nil:
 		return err
@@ -336,42 +327,64 @@ func (c *conn) prepare(one *produced, req *kmsg.ProduceRequest, t Topic, p *kmsg
 	if rows, ok := at.Replica.(rowReader); ok && rules.Limits.Placement.Partitions > 1 {
 		rules.Limits.Rows = rowChecker{rows}
 	}
-	recode := rules.Recompress && rules.Codec != h.Codec()
-	if h.Codec() != recordbatch.None || recode {
-		d, err := c.server.acquireDecompressor(c.ctx)
-		if err != nil {
-			return err
-		}
-		defer c.server.releaseDecompressor(d)
-		rules.Limits.Decompressor = d
-	}
-	if h, err = recordbatch.Validate(batch, rules.Limits); err != nil {
+	a, err := c.server.toStored(c.ctx, p.Records, h, &rules)
+	if err != nil {
 		return err
 	}
-	if recode {
-		received := len(batch)
-		if batch, err = recompress(batch, &h, rules.Limits.Decompressor, rules.Codec); err != nil {
-			return err
-		}
-		if limit := rules.Limits.MaxBatchBytes; limit > 0 && len(batch) > limit {
-			return &recordbatch.TooLargeError{Size: len(batch), Limit: limit}
-		}
-		batch = bytes.Clone(batch) // its buffer was sized for the decompressed records
-		grown := min(int64(max(0, len(batch)-received)), c.server.recompressed.total)
+	if grown := min(int64(len(a.Batch)-len(p.Records)), c.server.recompressed.total); grown > 0 {
 		if !c.server.recompressed.try(grown) {
 			return errorf(RequestTimedOut, "not enough memory to recompress the batch to the topic's compression.type; retry")
 		}
 		one.grown = grown
 	}
+	a.Epoch = at.Epoch
+	one.append = &Append{Replica: at.Replica, Append: a}
+	return nil
+}
+
+// soleBatch returns the header of records, which must be exactly one batch.
+func soleBatch(records []byte) (none recordbatch.Header, _ error) {
+	if len(records) == 0 {
+		return none, errOneBatch
+	}
+	switch _, rest, err := recordbatch.Next(records); {
+	case err != nil:
+		return none, err
+	case len(rest) > 0:
+		return none, errOneBatch
+	}
+	return recordbatch.ParseHeader(records)
+}
+
+// toStored validates a batch with the header h, and gives it the topic's compression and timestamp type.
+func (s *Server) toStored(ctx context.Context, batch []byte, h recordbatch.Header, rules *Rules) (none store.Append, err error) {
+	recode := rules.Recompress && rules.Codec != h.Codec()
+	if h.Codec() != recordbatch.None || recode {
+		d, err := s.acquireDecompressor(ctx)
+		if err != nil {
+			return none, err
+		}
+		defer s.releaseDecompressor(d)
+		rules.Limits.Decompressor = d
+	}
+	if h, err = recordbatch.Validate(batch, rules.Limits); err != nil {
+		return none, err
+	}
+	if recode {
+		if batch, err = recompress(batch, &h, rules.Limits.Decompressor, rules.Codec); err != nil {
+			return none, err
+		}
+		if limit := rules.Limits.MaxBatchBytes; limit > 0 && len(batch) > limit {
+			return none, &recordbatch.TooLargeError{Size: len(batch), Limit: limit}
+		}
+		batch = bytes.Clone(batch) // its buffer was sized for the decompressed records
+	}
 	if rules.Limits.LogAppendTime {
 		recordbatch.SetLogAppendTime(batch, rules.AppendTime)
 		recordbatch.Reseal(batch)
 	}
-	if h, err = recordbatch.ParseHeader(batch); err != nil {
-		return err
-	}
-	one.append = &Append{Replica: at.Replica, Append: store.Append{Batch: batch, Header: h, Epoch: at.Epoch, AheadMax: rules.AheadMax}}
-	return nil
+	h, err = recordbatch.ParseHeader(batch)
+	return store.Append{Batch: batch, Header: h, AheadMax: rules.AheadMax}, err
 }
 
 // recompress re-encodes a batch with the codec of the topic's compression.type.

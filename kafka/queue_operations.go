@@ -36,7 +36,15 @@ func operateQueue(ctx context.Context, c *conn, backend queueOperator, req *queu
 	if malformed != nil {
 		err = errorf(InvalidRequest, "%v", malformed)
 	} else {
-		result, err = c.authorizedOperation(ctx, backend, req)
+		result, err = c.authorizedOperation(ctx, func(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (resp queueapi.Response, err error) {
+			if req.Op == queueapi.ListJobs || req.Op == queueapi.ListSchedules {
+				if c.reserved, err = c.acquire(c.responses, queueResponseBytes); err != nil {
+					return resp, err
+				}
+				c.resumeUse()
+			}
+			return backend.OperateQueue(ctx, req, authorize)
+		}, req)
 	}
 	if result.ErrorCode, _ = c.describe(err); err != nil {
 		result.Error = err.Error() // the backend's wording is for Kafka's own requests
@@ -46,20 +54,14 @@ func operateQueue(ctx context.Context, c *conn, backend queueOperator, req *queu
 	return resp
 }
 
-func (c *conn) authorizedOperation(ctx context.Context, backend queueOperator, req *queueapi.Request) (resp queueapi.Response, err error) {
+func (c *conn) authorizedOperation(ctx context.Context, operate queueapi.Operate, req *queueapi.Request) (resp queueapi.Response, err error) {
 	if op, ok := groupOperationOf[req.Op]; ok {
 		if err := c.authorize(ctx, access.OnGroup(op, req.Group)); err != nil {
 			return resp, err
 		}
 	}
-	if req.Op == queueapi.ListJobs || req.Op == queueapi.ListSchedules {
-		if c.reserved, err = c.acquire(c.responses, queueResponseBytes); err != nil {
-			return resp, err
-		}
-		c.resumeUse()
-	}
 	err = c.onBehalf(ctx, func(ctx context.Context) (err error) {
-		resp, err = backend.OperateQueue(ctx, req, func(read, write []string) error { return c.authorizeCopy(ctx, read, write) })
+		resp, err = operate(ctx, req, func(read, write []string) error { return c.authorizeCopy(ctx, read, write) })
 		return err
 	})
 	if s := &req.Schedule; req.Op == queueapi.SetSchedule && err == nil {

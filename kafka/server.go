@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/bufpool"
+	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
@@ -49,6 +50,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Meter collects metrics. If nil, the server creates its own.
 	Meter *Meter
+	// Dial serves the connections of leat.Dial. If nil, they are rejected.
+	Dial handover.Server
 }
 
 // Validate returns a *[LimitError] for invalid limits, and another error for an invalid advertised
@@ -299,7 +302,9 @@ func (s *Server) stop() {
 		_ = ln.Close() // fails if already closed, which accept reports
 	}
 	for _, c := range conns {
-		c.close(ClosedListener)
+		if !c.handed.Load() {
+			c.close(ClosedListener)
+		}
 	}
 }
 

@@ -37,14 +37,19 @@ var untimed = []kmsg.Key{kmsg.JoinGroup, kmsg.SyncGroup, kmsg.SASLHandshake, kms
 
 // beginUse starts quota accounting for a request. Without quotas it costs one lookup.
 func (c *conn) beginUse(r *request) {
-	c.use.quotas = nil
-	cache := c.server.backend.Book()
-	if cache == nil {
-		return
+	if c.use.quotas = c.quotas(); c.use.quotas != nil {
+		c.use = quotaUse{quotas: c.use.quotas, key: r.api.Key, version: r.version, begun: time.Now()}
 	}
-	if q := cache.Quotas(); q != nil && !c.isNode() {
-		c.use = quotaUse{quotas: q, key: r.api.Key, version: r.version, begun: time.Now()}
+}
+
+// quotas returns the stored quotas, or nil if none can apply to the client.
+func (c *conn) quotas() *access.Quotas {
+	if cache := c.server.backend.Book(); cache != nil {
+		if q := cache.Quotas(); q != nil && !c.isNode() {
+			return q
+		}
 	}
+	return nil
 }
 
 // isNode reports whether the client is a cluster node, which is never throttled. Without

@@ -107,6 +107,9 @@ func (g *Gate) Stop() {
 // EndDrain cancels Draining.
 func (g *Gate) EndDrain() { g.endDrain() }
 
+// Wait waits for the calls. Stop must have been called.
+func (g *Gate) Wait() { g.calls.Wait() }
+
 // Close cancels Context, and waits for the goroutines and calls. Stop must have been called.
 func (g *Gate) Close() {
 	g.cancel()

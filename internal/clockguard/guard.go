@@ -18,10 +18,11 @@ type Guard struct {
 	store   Store // nil before Load
 	started int64 // the monotonic time at New
 
-	wake    chan struct{} // asks Run for a poll or a Save; capacity 1, never closed
-	polling chan struct{} // a mutex for polls and poll; acquired before mu
-	poll    func(all bool) Poll
-	agreed  atomic.Pointer[agreement] // nil before Join
+	wake     chan struct{} // asks Run for a poll or a Save; capacity 1, never closed
+	polling  chan struct{} // a mutex for polls and poll; acquired before mu
+	poll     func(all bool) Poll
+	agreed   atomic.Pointer[agreement] // nil before Join
+	followed atomic.Pointer[followed]  // nil before Follow
 
 	mu     sync.Mutex
 	line   timeline
@@ -47,6 +48,10 @@ func New(clock base.Clock, logger *slog.Logger) *Guard {
 
 // Read returns the confirmed time. After the clock of a cluster node has leapt, it waits for a poll.
 func (g *Guard) Read() Reading {
+	if f := g.followed.Load(); f != nil {
+		_, steady := g.source.read()
+		return f.at(steady)
+	}
 	r := g.read()
 	g.mu.Lock()
 	defer g.mu.Unlock()

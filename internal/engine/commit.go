@@ -44,6 +44,10 @@ type Committer interface {
 	// commit may or may not have happened. After any other error nothing is stored, and the batches
 	// can be reused.
 	Commit(ctx context.Context, batches []*Append, seen Seen, offsets *coordinator.CommitRequest) error
+}
+
+// CommitHolder lets a backup find or create a moment without commits.
+type CommitHolder interface {
 	// HoldCommits pauses this node's transaction and update commits for up to txn.HoldMax, or
 	// resumes them if on is false.
 	HoldCommits(ctx context.Context, on bool) error

@@ -8,6 +8,8 @@ type ReadTx interface {
 	// Validate returns nil if what the attempt has read was the committed state at one point in time
 	// since the ReadTx started. Otherwise it returns store.ErrRowChanged, or the reason why it cannot tell.
 	Validate() error
+	// End is called after the last attempt.
+	End()
 }
 
 // Waiter is how ReadTx.Begin waits for other transactions.

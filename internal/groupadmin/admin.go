@@ -24,7 +24,7 @@ type Admin struct {
 	Calls   *calls.Gate
 	Groups  *coordhost.Groups
 	Backend engine.GroupBackend
-	Broker  engine.Broker
+	Broker  engine.Placer
 }
 
 // List returns the groups, sorted by name. If some coordinators fail, it returns the groups of the others along

@@ -292,7 +292,9 @@ func (m *Member) sendSome(ctx context.Context, list []coordinator.OffsetCommit,
 			continue
 		case isLoss(err):
 			m.lose(err)
-			if lost := m.Err(); lost != nil {
+			if lost := m.Err(); lost != nil && errors.Is(err, engine.ErrOutcomeUnknown) {
+				return nil, fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, lost)
+			} else if lost != nil {
 				return nil, lost
 			}
 		}

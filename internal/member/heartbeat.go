@@ -122,7 +122,7 @@ func (m *Member) backgroundHeartbeat() error {
 	ctx, cancel := context.WithTimeout(parent, limit)
 	defer cancel()
 	err := m.heartbeat(ctx)
-	if errors.Is(err, context.DeadlineExceeded) {
+	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, engine.ErrUnavailable) {
 		return fmt.Errorf("%w: %w after %v", coordinator.ErrNotAvailable, errHeartbeatTimeout, limit)
 	}
 	return err

@@ -68,7 +68,7 @@ func (p *Pool) Do(ctx context.Context, lane any, op func() error) error {
 	}
 	w.ops <- op
 	if err := Wait(ctx, w.done); err != nil && p.abandon(w, lane) {
-		return &abandonedError{err, w.done}
+		return Abandon("the disk", err, w.done)
 	}
 	err = w.end.replay()
 	p.put(w)
@@ -224,18 +224,24 @@ func (p *Pool) Close() {
 	p.workers.Wait()
 }
 
+// Abandon returns the error for an operation that continues outside a Pool, and is waiting for what. See Abandoned.
+func Abandon(what string, cause error, done <-chan struct{}) error {
+	return &abandonedError{what, cause, done}
+}
+
 type abandonedError struct {
+	what  string
 	cause error
 	done  <-chan struct{}
 }
 
 func (e *abandonedError) Error() string {
-	return fmt.Sprintf("%v: still waiting for the disk: %v", ErrOutcomeUnknown, e.cause)
+	return fmt.Sprintf("%v: still waiting for %s: %v", ErrOutcomeUnknown, e.what, e.cause)
 }
 
 func (e *abandonedError) Unwrap() []error { return []error{ErrOutcomeUnknown, e.cause} }
 
-// Abandoned returns nil unless err says that a Pool has abandoned an operation. The channel is closed when that
+// Abandoned returns nil unless err says that an operation was abandoned. The channel is closed when that
 // operation ends.
 func Abandoned(err error) <-chan struct{} {
 	if e, ok := errors.AsType[*abandonedError](err); ok {

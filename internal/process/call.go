@@ -82,7 +82,7 @@ func Join(ctx context.Context, env Env, group string, topics []string, o member.
 	if err := p.policy.validate(topics); err != nil {
 		return nil, err
 	}
-	ctx, p.stop = context.WithCancelCause(ctx)
+	ctx, p.stop = context.WithCancelCause(engine.Persistent(ctx))
 	p.stopping = ctx
 	p.stream = newStream(env.Updates.Buffers, p.commit, func() { p.member.TriggerReconcile() })
 	for i := range p.chunks {
@@ -132,7 +132,7 @@ func (p *Call) Run() (err error) {
 			}
 			continue
 		}
-		if errors.Is(err, store.ErrRemote) { // already logged; the consumer retries
+		if errors.Is(err, store.ErrRemote) || errors.Is(err, engine.ErrUnavailable) { // already logged; the consumer retries
 			continue
 		}
 		if err != nil {

@@ -194,7 +194,7 @@ var errCommitAbandoned = fmt.Errorf("leat: commit abandoned %v after Process was
 // commitWithGrace commits processed records. Once Process is stopped, it waits for at most
 // member.RequestTimeout.
 func (p *Call) commitWithGrace(batches []*engine.Append, seen engine.Seen, marks map[*member.Partition]member.Mark) error {
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(engine.Persistent(context.Background()))
 	defer cancel()
 	grace := time.AfterFunc(math.MaxInt64, cancel)
 	defer grace.Stop()

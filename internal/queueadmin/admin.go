@@ -33,30 +33,37 @@ type Admin struct {
 
 // Alter stores the defaults of a new queue, and the changes of alter, which may be nil.
 func (a *Admin) Alter(ctx context.Context, group string, alter func(*queueconfig.Config)) error {
+	effective, defaults, err := a.Settings(ctx, group)
+	if err != nil {
+		return err
+	}
+	changes, err := queueconfig.Changes(queueconfig.Parse(effective), alter)
+	if err != nil {
+		return err
+	}
+	return a.Store(ctx, group, defaults, changes)
+}
+
+// Settings returns the properties of a queue, including the defaults that it gets if it is new.
+func (a *Admin) Settings(ctx context.Context, group string) (effective, defaults map[string]string, _ error) {
 	if err := a.Configs.RefreshConfigs(ctx); err != nil { // a change may look like none to a node that lags
-		return engine.MapError(err)
+		return nil, nil, engine.MapError(err)
 	}
 	stored := a.Configs.Configured(groupconfig.Resource(group))
-	defaults := queueconfig.Defaults(group)
+	defaults = queueconfig.Defaults(group)
 	maps.DeleteFunc(defaults, func(name, _ string) bool { _, set := stored[name]; return set })
 	if len(defaults) > 0 {
 		if partitions, _, err := a.registeredPartitions(ctx, group); err != nil {
-			return err
+			return nil, nil, err
 		} else if len(partitions) > 0 { // the queue is not new
 			defaults = nil
 		}
 	}
-	changes := make(map[string]string)
-	if alter != nil {
-		c := queueconfig.Parse(overlay(defaults, stored))
-		before := c.Properties()
-		alter(&c)
-		changes = c.Properties()
-		maps.DeleteFunc(changes, func(name, value string) bool { return value == before[name] })
-		if err := c.Validate(changes); err != nil {
-			return err
-		}
-	}
+	return overlay(defaults, stored), defaults, nil
+}
+
+// Store creates a queue if necessary, and stores the defaults that are still unset, and the changes.
+func (a *Admin) Store(ctx context.Context, group string, defaults, changes map[string]string) error {
 	if err := a.Register(ctx, group); err != nil || len(defaults)+len(changes) == 0 {
 		return err
 	}

@@ -23,7 +23,7 @@ const (
 )
 
 // AlterShare changes a share partition. It returns the errors of the engine; see ShareError.
-func AlterShare(ctx context.Context, queues engine.Queues, p *catalog.Partition, group string, c share.Change) error {
+func AlterShare(ctx context.Context, queues engine.WorkerQueues, p *catalog.Partition, group string, c share.Change) error {
 	leader, err := queues.Share(p.At, group)
 	if err != nil {
 		return err
@@ -33,7 +33,7 @@ func AlterShare(ctx context.Context, queues engine.Queues, p *catalog.Partition,
 
 // DescribeShare describes a share partition, which also loads it. For a partition without state, it returns
 // ErrGroupNotFound along with a description.
-func DescribeShare(ctx context.Context, queues engine.Queues, p *catalog.Partition, group string) (info share.Info, err error) {
+func DescribeShare(ctx context.Context, queues engine.WorkerQueues, p *catalog.Partition, group string) (info share.Info, err error) {
 	leader, err := queues.Share(p.At, group)
 	if err == nil {
 		info, err = leader.Describe(ctx)
@@ -82,7 +82,7 @@ func InParallel(n int, fn func(i int)) {
 }
 
 // Begin admits a call that concerns a queue. If it returns nil, the caller must call gate.End.
-func Begin(ctx context.Context, gate *calls.Gate, queues engine.Queues, group string) error {
+func Begin(ctx context.Context, gate *calls.Gate, queues engine.WorkerQueues, group string) error {
 	if err := gate.Begin(ctx); err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ type Config struct {
 }
 
 // Read returns a group's current settings.
-func Read(configs engine.Configs, group string) Config {
+func Read(configs engine.ConfigReader, group string) Config {
 	return Parse(configs.Configured(groupconfig.Resource(group)))
 }
 
@@ -176,4 +176,16 @@ func ForShare(configs engine.Configs, group string) (share.Config, <-chan struct
 		BackoffMillis: c.Backoff.Milliseconds(), BackoffMaxMillis: c.BackoffMax.Milliseconds(),
 		OrderByKey: c.OrderByKey, DeadLetters: c.DeadLetterTopic != "", Paused: c.Paused,
 	}}, changed
+}
+
+// Changes returns the properties that alter changes in c, if they are valid. alter may be nil.
+func Changes(c Config, alter func(*Config)) (map[string]string, error) {
+	if alter == nil {
+		return nil, nil
+	}
+	before := c.Properties()
+	alter(&c)
+	changes := c.Properties()
+	maps.DeleteFunc(changes, func(name, value string) bool { return value == before[name] })
+	return changes, c.Validate(changes)
 }

@@ -13,6 +13,9 @@ import (
 // ErrNoState is returned for a share partition that was deleted or never created.
 var ErrNoState = errors.New("share group has no state in the partition")
 
+// DialedPrefix starts the member ids of the workers of dialed Logs, whose locks outlive the leader's process.
+const DialedPrefix = "dialed/"
+
 // Leader is one share partition, at its partition's leader. All methods may be called concurrently.
 // They block for a step, which ctx may be unable to cancel. After an error of the Backend, the
 // outcome is unknown.
@@ -238,6 +241,10 @@ func (p *partition) register(r *Request, res *Result) {
 		res.Locked = time.Duration(p.q.LockedMillis(r.Member)) * time.Millisecond
 	}
 	if r.Notify != nil && r.MaxRecords > 0 && r.Leave == 0 && len(res.Deliveries) == 0 {
+		if len(p.waiting) >= sweepWaiters && p.seen >= p.nextSweep {
+			p.nextSweep = p.seen + sweepMillis
+			p.notify()
+		}
 		p.waiting[r.Member] = r.Notify
 	}
 }

@@ -300,6 +300,7 @@ func (c *Cluster) configureLocked(n *machine) leat.Config {
 		cluster = *cfg.Cluster
 	}
 	cluster.Insecure = cluster.TLS == nil // the simulated network is private
+	cluster.Kafka = append(slices.Clip(cluster.Kafka), leat.WithKafkaDial())
 	cluster.NodeID = uint64(n.id)
 	cluster.RaftAddr, cluster.ClientAddr = Address(n.id, RaftPort), Address(n.id, ClientPort)
 	cluster.Seeds, cluster.Join = c.seeds, n.join

@@ -22,3 +22,5 @@ type readTx struct {
 func (t readTx) Begin() (engine.Rows, error) { return rows{t.store.RowView(), t.ctx}, nil }
 
 func (readTx) Validate() error { return nil }
+
+func (readTx) End() {}

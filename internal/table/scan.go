@@ -109,5 +109,8 @@ func (s *scan) next(ctx context.Context) (txbuf.Row, bool, error) {
 	if err == nil {
 		err = s.view.Durable()
 	}
+	if _, watching := s.rows.(*pagedRows); watching && err == engine.ErrSnapshotLost { // the changes follow
+		err = nil
+	}
 	return r, ok, s.t.MapError(err)
 }

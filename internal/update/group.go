@@ -233,7 +233,7 @@ func (g *commitGroup) closeViewLocked() {
 // lead waits for the group's turn, has the functions run, and commits their transactions.
 func (g *commitGroup) lead(t *turn.Ticket[*commitGroup]) error {
 	r := g.runner
-	release, ok := r.awaitTurn(g.ctx, t, func() (int, time.Duration) { return len(g.seats), g.run })
+	release, ok := r.awaitTurn(g.ctx, t, func() (int, time.Duration) { return len(g.seats), turn.Lease(g.run) })
 	if !ok {
 		return errNotInGroup
 	}

@@ -19,6 +19,7 @@ func (r *Runner) View(ctx context.Context, fn func(tx *Tx) error) error {
 		return fn(tx)
 	}
 	reads := r.Committer.ReadTx(ctx, u)
+	defer reads.End()
 	for {
 		conflict, err := u.attemptView(reads)
 		if conflict && r.Calls.Draining().Err() != nil {

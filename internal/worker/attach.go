@@ -95,7 +95,7 @@ func (a *attachment) attempt() error {
 	ctx, cancel := context.WithTimeout(w.stopped, attachTimeout)
 	var probing sync.WaitGroup
 	probing.Go(func() { a.probe(ctx) })
-	err := w.set.o.Admin.Register(ctx, w.group, a.topic.Name)
+	err := w.set.o.Registry.AttachTopic(ctx, w.group, a.topic.Name)
 	cancel()
 	probing.Wait()
 	for err == nil && len(a.pending) > 0 {

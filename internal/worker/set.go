@@ -20,7 +20,6 @@ import (
 	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queueadmin"
 	"github.com/leatlog/leat/internal/queueconfig"
 	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/internal/update"
@@ -29,10 +28,10 @@ import (
 
 // Options configures a Set. All fields are required.
 type Options struct {
-	Topics  *catalog.Admin
-	Admin   *queueadmin.Admin
-	Queues  engine.Queues
-	Configs engine.Configs
+	Topics   *catalog.Admin
+	Registry Registry
+	Queues   engine.WorkerQueues
+	Configs  engine.ConfigReader
 	// Leads reports whether this node leads a partition.
 	Leads func(engine.Partition) bool
 	// Clustered is set if a partition's leader can be out of reach, so that a lock can end without notice.
@@ -52,6 +51,15 @@ type Options struct {
 	SetHandles func(jobs []Job, tp base.TopicPartition, deliveries []queue.Delivery) error
 }
 
+// Registry makes queues and their workers known where the data is.
+type Registry interface {
+	// AlterQueue and AttachTopic are Alter and Register of queueadmin.Admin.
+	AlterQueue(ctx context.Context, group string, alter func(*queueconfig.Config)) error
+	AttachTopic(ctx context.Context, group, topic string) error
+	// Announce has a worker counted, and told about canceled jobs, until withdraw is called.
+	Announce(ctx context.Context, group string) (withdraw func(), err error)
+}
+
 // Set holds the workers of a Log, and the state that they share. It is safe for concurrent use.
 type Set struct {
 	o        Options
@@ -63,10 +71,13 @@ type Set struct {
 	mu      sync.Mutex // locked after Worker.mu
 	closed  bool
 	byGroup map[string]map[*Worker]struct{}
+	remote  map[string][]*func(queueapi.JobID) // by group; see AddRemote
 }
 
 // NewSet returns an empty Set, which must be closed.
-func NewSet(o Options) *Set { return &Set{o: o, byGroup: make(map[string]map[*Worker]struct{})} }
+func NewSet(o Options) *Set {
+	return &Set{o: o, byGroup: make(map[string]map[*Worker]struct{}), remote: make(map[string][]*func(queueapi.JobID))}
+}
 
 // Start starts a worker, and creates its queue if necessary. If fn is nil, the caller takes the jobs, and ctx
 // applies only to this call. Otherwise the worker calls fn for each job, with the values of ctx.
@@ -85,7 +96,7 @@ func (s *Set) Start(ctx context.Context, group string, topics []string, cfg Conf
 	slow := time.AfterFunc(attachStall, func() {
 		s.o.Logger.Warn("starting a worker is delayed; waiting for the cluster or the group's coordinator", "group", group)
 	})
-	err = engine.RetryTimeouts(ctx, func() error { return s.o.Admin.Alter(ctx, group, nil) })
+	err = engine.RetryTimeouts(ctx, func() error { return s.o.Registry.AlterQueue(ctx, group, nil) })
 	if slow.Stop(); err != nil {
 		return nil, err
 	}
@@ -98,7 +109,11 @@ func (s *Set) Start(ctx context.Context, group string, topics []string, cfg Conf
 		w.workCalls = workCalls{fn: fn, work: ctx, calls: make(map[*Job]struct{}), canceled: make(map[jobID]int)}
 	}
 	settled := make(chan error, len(followed))
+	if w.withdraw, err = s.o.Registry.Announce(ctx, group); err != nil {
+		return nil, err
+	}
 	if err := w.start(followed, settled); err != nil {
+		w.withdraw()
 		return nil, err
 	}
 	if err := w.awaitAttached(ctx, settled, len(followed)); err != nil {
@@ -160,17 +175,34 @@ func (s *Set) remove(w *Worker) {
 	}
 }
 
+// AddRemote includes a worker of a dialed Log in Count and Drop, until remove is called. drop must not block.
+func (s *Set) AddRemote(group string, drop func(queueapi.JobID)) (remove func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.remote[group] = append(s.remote[group], &drop)
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.remote[group] = slices.DeleteFunc(s.remote[group], func(f *func(queueapi.JobID)) bool { return f == &drop }); len(s.remote[group]) == 0 {
+			delete(s.remote, group)
+		}
+	}
+}
+
 // Count returns the number of a group's workers that are not closed yet.
 func (s *Set) Count(group string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.byGroup[group])
+	return len(s.byGroup[group]) + len(s.remote[group])
 }
 
 // Drop makes a group's workers give up a job that was canceled: they do not start it, and cancel its call.
 func (s *Set) Drop(group string, id queueapi.JobID) {
 	s.mu.Lock()
 	workers := slices.Collect(maps.Keys(s.byGroup[group]))
+	for _, drop := range s.remote[group] {
+		(*drop)(id)
+	}
 	s.mu.Unlock()
 	for _, w := range workers {
 		w.drop(id)

@@ -24,11 +24,12 @@ import (
 
 // Worker is one member of a queue. It is safe for concurrent use.
 type Worker struct {
-	set    *Set
-	group  string
-	member queue.Member
-	cfg    Config
-	now    func() time.Time
+	set      *Set
+	group    string
+	member   queue.Member
+	withdraw func() // see Registry.Announce
+	cfg      Config
+	now      func() time.Time
 
 	// stopped is canceled, with mu held, when no further job may be taken. Its cause is the reason.
 	stopped  context.Context
@@ -338,6 +339,7 @@ func (w *Worker) Close() error {
 		w.mu.Unlock()
 		w.wg.Wait()
 		w.set.suspects.forget(w)
+		w.withdraw()
 		w.set.remove(w)
 	})
 	return w.closeErr
@@ -345,6 +347,7 @@ func (w *Worker) Close() error {
 
 // IsPermanent reports whether an error stops a worker.
 func IsPermanent(err error) bool {
-	return err != nil && slices.ContainsFunc([]error{engine.ErrClosed, engine.ErrTopicDeleted, coordinator.ErrGroupNotFound, store.ErrFailed, store.ErrCorrupt},
+	return err != nil && slices.ContainsFunc([]error{engine.ErrClosed, engine.ErrTopicDeleted, coordinator.ErrGroupNotFound, store.ErrFailed, store.ErrCorrupt,
+		engine.ErrDenied, engine.ErrForeignDirectory},
 		func(target error) bool { return errors.Is(err, target) })
 }

@@ -25,11 +25,11 @@ import (
 type Checkpointer struct {
 	core    *core.Core
 	queues  *queues.Router
-	commits engine.Committer
+	commits engine.CommitHolder
 }
 
 // New returns a Checkpointer, and registers the calls that it serves.
-func New(c *core.Core, queues *queues.Router, commits engine.Committer) *Checkpointer {
+func New(c *core.Core, queues *queues.Router, commits engine.CommitHolder) *Checkpointer {
 	cp := &Checkpointer{core: c, queues: queues, commits: commits}
 	c.Handle(rpc.KindHold, rpc.ToMembersOnceServing, rpc.JSONHandler(cp.serveHold))
 	c.Handle(rpc.KindLastUpdate, rpc.ToMembersOnceServing, rpc.JSONHandler(cp.serveLastUpdate))

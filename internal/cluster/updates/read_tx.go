@@ -310,6 +310,9 @@ func (t *readTx) Close() error {
 	return t.reset()
 }
 
+// End implements engine.ReadTx. Close has released everything.
+func (t *readTx) End() {}
+
 func (t *readTx) closeLater() error {
 	later := t.later
 	if t.later = nil; later == nil {

@@ -6,6 +6,7 @@
 package queueapi
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -121,6 +122,9 @@ type ScheduleInfo struct {
 
 // Authorize returns an error unless the client may read and write the topics.
 type Authorize func(read, write []string) error
+
+// Operate serves a request. It calls authorize before it reads or changes anything in a topic.
+type Operate func(ctx context.Context, req *Request, authorize Authorize) (Response, error)
 
 // AllowAll is the Authorize of the program's own calls.
 func AllowAll(_, _ []string) error { return nil }

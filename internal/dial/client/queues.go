@@ -1,0 +1,153 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/dial/session"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/queueadmin"
+	"github.com/leatlog/leat/internal/queueconfig"
+	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/wire/queueapi"
+)
+
+// CheckQueues implements engine.WorkerQueues. The server checks each call.
+func (c *Client) CheckQueues() error { return nil }
+
+// NewWorkerID implements engine.WorkerQueues.
+func (c *Client) NewWorkerID() string { return rand.Text() }
+
+// Sickness implements engine.WorkerQueues. A dialed Log leaves a sick node instead.
+func (c *Client) Sickness() (sick, hung bool, changed <-chan struct{}) { return false, false, nil }
+
+// Share implements engine.WorkerQueues.
+func (c *Client) Share(p engine.Partition, group string) (share.Leader, error) {
+	return leader{p.(*partition), group, c.lastID.Add(1)}, nil
+}
+
+// leader implements share.Leader for one worker.
+type leader struct {
+	in     *partition
+	group  string
+	signal uint64
+}
+
+// Exchange fails early in an outage, so that a worker can close. A running one retries.
+func (l leader) Exchange(ctx context.Context, r share.Request) (res share.Result, err error) {
+	c := l.in.c
+	if c.signals.set(l.signal, r.Notify); r.Leave != 0 {
+		c.signals.set(l.signal, nil)
+	}
+	for err = session.ErrNotSent; session.Ended(err); {
+		if err = c.awaitConnection(ctx, session.Timeout); err != nil {
+			return res, err
+		}
+		var p pending[share.Result]
+		if p, err = start(ctx, c, protocol.Exchange, 0, at(l.in, protocol.ExchangeRequest{Group: l.group, Request: r, Signal: l.signal})); err == nil {
+			res, err = p.wait(ctx)
+		}
+	}
+	return res, c.explain(ctx, err, l.in)
+}
+
+// Describe sets only Info.Exists.
+func (l leader) Describe(ctx context.Context) (info share.Info, err error) {
+	info.Exists, err = callAt(ctx, l.in, protocol.HasShare, l.group)
+	return info, err
+}
+
+// Announce implements worker.Registry. It announces the worker again in each session.
+func (c *Client) Announce(ctx context.Context, group string) (withdraw func(), _ error) {
+	first, _, err := keep(ctx, c, protocol.AddWorker, group)
+	if err != nil {
+		return nil, err
+	}
+	var held atomic.Pointer[session.Call]
+	held.Store(first)
+	ctx, cancel := context.WithCancel(c.ctx)
+	c.repeat(ctx, "worker", func(ctx context.Context) error {
+		if changed := c.link.Changed(); c.link.Epoch() == held.Load().Epoch {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+			return nil
+		}
+		next, _, err := keep(ctx, c, protocol.AddWorker, group)
+		if err == nil {
+			if held.Store(next); ctx.Err() != nil { // withdraw may have canceled the previous one
+				next.Cancel()
+			}
+		}
+		return err
+	})
+	return func() {
+		cancel()
+		held.Load().Cancel()
+		// After any round trip, the server has removed the worker. Otherwise the end of the session does.
+		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+		defer cancel()
+		_ = c.readTime(ctx)
+	}, nil
+}
+
+// AttachTopic implements worker.Registry.
+func (c *Client) AttachTopic(ctx context.Context, group, topic string) error {
+	_, err := call(engine.Persistent(ctx), c, protocol.AttachTopic, protocol.QueueTopic{Group: group, Topic: topic})
+	return err
+}
+
+// AlterQueue implements worker.Registry.
+func (c *Client) AlterQueue(ctx context.Context, group string, alter func(*queueconfig.Config)) error {
+	q := protocol.GroupConfig{Group: group}
+	if alter != nil {
+		effective, err := call(ctx, c, protocol.QueueSettings, group)
+		if err == nil {
+			q.Properties, err = queueconfig.Changes(queueconfig.Parse(effective), alter)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	_, err := call(ctx, c, protocol.AlterQueue, q)
+	return c.changed(ctx, err)
+}
+
+// ListQueues implements operate.Operator.
+func (c *Client) ListQueues(ctx context.Context) ([]string, error) {
+	return call(ctx, c, protocol.ListQueues, none{})
+}
+
+// DescribeQueue implements operate.Operator.
+func (c *Client) DescribeQueue(ctx context.Context, group string) (queueadmin.Info, error) {
+	info, err := call(ctx, c, protocol.DescribeQueue, group)
+	if info == nil {
+		return queueadmin.UnknownInfo(), err
+	}
+	return *info, err
+}
+
+// Redrive implements operate.Operator.
+func (c *Client) Redrive(ctx context.Context, group string) (int, error) {
+	return call(ctx, c, protocol.Redrive, group)
+}
+
+// OperateQueue implements operate.Operator.
+func (c *Client) OperateQueue(ctx context.Context, req *queueapi.Request) (queueapi.Response, error) {
+	if protocol.IsListing(req) {
+		return call(ctx, c, protocol.QueryQueue, *req)
+	}
+	resp, err := call(ctx, c, protocol.OperateQueue, *req)
+	if req.Op == queueapi.SetSchedule && errors.Is(err, engine.ErrUnknownTopic) && c.Server().AutoCreate {
+		if _, err = call(ctx, c, protocol.CreateTopic, protocol.NewTopic{Name: req.Schedule.Topic}); err == nil || errors.Is(err, engine.ErrTopicExists) {
+			resp, err = call(ctx, c, protocol.OperateQueue, *req)
+		}
+	}
+	resp.Totals.Uncertain = resp.Totals.Uncertain || errors.Is(err, engine.ErrOutcomeUnknown)
+	return resp, err
+}

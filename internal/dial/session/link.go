@@ -1,0 +1,317 @@
+package session
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/sasl"
+	"golang.org/x/sync/semaphore"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/statelog"
+)
+
+// These durations are in real time.
+const (
+	// resumeWait is how long a Link tries only the server that has its session.
+	resumeWait = 2 * time.Second
+	// The timeout of a connection attempt doubles from connectMin to connectMax, and the pause after a round of them up to
+	// retryMax.
+	connectMin, connectMax = 3 * time.Second, 12 * time.Second
+	retryMax               = time.Second
+	// goodbyeMax is how long Close tries to end the session at the server.
+	goodbyeMax = time.Second
+)
+
+// Options configures a Link.
+type Options struct {
+	Addrs    []string
+	Dial     func(ctx context.Context, addr string) (net.Conn, error)
+	SASL     sasl.Mechanism // may be nil
+	ClientID string
+	Logger   *slog.Logger
+}
+
+// Link is a client's sequence of sessions. It is safe for concurrent use.
+type Link struct {
+	o       Options
+	ctx     context.Context // ends with the Link; its cause is the error of later calls
+	stop    context.CancelCauseFunc
+	done    chan struct{} // closed when run has returned
+	credit  *semaphore.Weighted
+	changed engine.Broadcast // at each new connection, and at the end of a session
+	faults  *statelog.Log
+
+	// Owned by run.
+	home     int    // the index of the last server's address
+	id       string // of the last session
+	live     bool   // that session may still exist
+	farewell bool   // its server has said goodbye
+	dataset  string // hello.Identity
+
+	stream
+	state        State
+	epoch        uint64 // the number of the current or next session
+	requestBytes int
+	lastCall     uint64
+	calls        map[uint64]*Call // unanswered
+}
+
+// State describes a Link.
+type State struct {
+	// Down is why there is no connection, or nil. Since is when the last one ended.
+	Down  error
+	Since time.Time
+	// Reconnects and SessionsLost count the connections and sessions that have ended.
+	Reconnects, SessionsLost int64
+}
+
+// Connect tries each address once. The caller must close the Link.
+func Connect(ctx context.Context, o Options) (*Link, error) {
+	l := &Link{o: o, done: make(chan struct{}), credit: semaphore.NewWeighted(creditBytes), faults: statelog.New(o.Logger, base.SystemClock{}),
+		epoch: 1, calls: make(map[uint64]*Call)}
+	l.wake = make(chan struct{}, 1)
+	c, errs := l.tryAll(ctx, connectMax, false)
+	if c == nil {
+		err := errors.Join(errs...)
+		if !errors.Is(err, engine.ErrDenied) && !errors.Is(err, errors.ErrUnsupported) {
+			err = fmt.Errorf("%w: %w", engine.ErrUnavailable, err)
+		}
+		return nil, engine.Interrupted(ctx.Err(), err)
+	}
+	l.ctx, l.stop = context.WithCancelCause(context.Background())
+	go l.run(c)
+	return l, nil
+}
+
+// Close ends the session. Unanswered calls fail, and no request is read afterwards.
+func (l *Link) Close() {
+	l.stop(engine.ErrClosed)
+	<-l.done
+}
+
+// Context ends when the Link is closed, or has failed permanently. Its cause says which.
+func (l *Link) Context() context.Context { return l.ctx }
+
+// Changed returns a channel that is closed at the next connection, or the end of the session.
+func (l *Link) Changed() <-chan struct{} { return l.changed.Next() }
+
+// Epoch returns the number of the current session, from 1.
+func (l *Link) Epoch() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.epoch
+}
+
+// State returns the current state.
+func (l *Link) State() State {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.state
+}
+
+var errGoodbye = errors.New("the server is shutting down")
+
+func (l *Link) run(c *connection) {
+	defer close(l.done)
+	defer l.endSession()
+	pause := base.NewBackoff(base.SystemClock{}, 5*time.Millisecond, retryMax)
+	for ; c != nil; c = l.reconnect(pause) {
+		began, before := time.Now(), l.received
+		err := l.serve(c)
+		l.mu.Lock()
+		l.state.Down, l.state.Since = fmt.Errorf("%s: %w", l.o.Addrs[l.home], err), time.Now()
+		l.state.Reconnects++
+		l.mu.Unlock()
+		if l.received > before || time.Since(began) > retryMax { // otherwise the server may close every connection
+			pause.Reset()
+		}
+		if err == errGoodbye || errors.Is(err, protocol.ErrMalformed) {
+			l.endSession()
+		}
+	}
+}
+
+// serve uses a connection until it fails, and closes it.
+func (l *Link) serve(c *connection) error {
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer c.Close()
+	failed := make(chan struct{})
+	defer close(failed)
+	hangUp := time.AfterFunc(math.MaxInt64, func() { c.Close() })
+	defer hangUp.Stop()
+	defer context.AfterFunc(l.ctx, func() { hangUp.Reset(goodbyeMax) })()
+	writer.Go(func() {
+		send := func(frames net.Buffers) error {
+			_, err := frames.WriteTo(c.Conn)
+			return err
+		}
+		if l.write(send, failed, l.ctx.Done()) != nil || l.ctx.Err() != nil && l.flush(send, kindGoodbye) != nil {
+			hangUp.Reset(goodbyeMax) // the reader gets the last replies, and then the same error
+		}
+	})
+	for {
+		b, transfer, err := c.readFrame(replyBytesMax)
+		if err == nil {
+			err = l.receive(b, transfer)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (l *Link) receive(b []byte, transfer time.Duration) error {
+	f, err := parseFrame(b)
+	if err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.acknowledgeLocked(f.received); err != nil {
+		return err
+	}
+	switch c := l.calls[f.call]; {
+	case f.kind == kindPing:
+	case f.kind == kindGoodbye:
+		l.farewell = true
+		return errGoodbye
+	case f.kind == kindReply && c != nil:
+		l.countLocked(&f)
+		c.Reply, c.Transfer = f.body, transfer
+		c.endLocked(nil)
+	default:
+		return fmt.Errorf("%w: frame of kind %d for call %d", protocol.ErrMalformed, f.kind, f.call)
+	}
+	return nil
+}
+
+// reconnect returns the next connection, or nil once the Link has ended.
+func (l *Link) reconnect(pause *base.Backoff) *connection {
+	since := time.Now()
+	for timeout := connectMin; pause.Wait(l.ctx, nil) == nil; {
+		c, errs := l.tryAll(l.ctx, timeout, l.live && time.Since(since) < resumeWait)
+		if c != nil {
+			l.faults.End(l)
+			return c
+		}
+		err := errors.Join(errs...)
+		if errors.Is(err, context.DeadlineExceeded) {
+			timeout = min(2*timeout, connectMax)
+		}
+		if len(errs) == len(l.o.Addrs) && !slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, engine.ErrForeignDirectory) }) {
+			l.o.Logger.Error("dialed Log stopped, because its server has other data", "err", err)
+			l.stop(err)
+		} else if l.ctx.Err() == nil {
+			l.faults.Begin(slog.LevelWarn, l, strconv.FormatBool(errors.Is(err, engine.ErrDenied)), err, "connecting to the server failed; retrying")
+		}
+		l.mu.Lock()
+		l.state.Down = err
+		l.mu.Unlock()
+		if time.Since(since) >= Timeout {
+			l.endSession()
+		}
+	}
+	return nil
+}
+
+// tryAll tries the addresses, starting with the last server's, and settles for an unfit node if there is no other. With
+// stay, it leaves that server only if it is certainly gone or unfit: resuming keeps the outcomes of commits known.
+func (l *Link) tryAll(ctx context.Context, timeout time.Duration, stay bool) (_ *connection, errs []error) {
+	var unfit []int
+	for i := range l.o.Addrs {
+		n := (l.home + i) % len(l.o.Addrs)
+		c, err := l.try(ctx, timeout, n, false)
+		if err == nil {
+			return c, nil
+		}
+		if errs = append(errs, fmt.Errorf("%s: %w", l.o.Addrs[n], err)); errors.Is(err, protocol.ErrUnfit) {
+			unfit = append(unfit, n)
+		} else if stay && i == 0 && !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, context.DeadlineExceeded) {
+			break
+		}
+	}
+	for _, n := range unfit {
+		if c, err := l.try(ctx, timeout, n, true); err == nil { // otherwise errs has the cause
+			return c, nil
+		}
+	}
+	return nil, errs
+}
+
+// try resumes the session at an address, or starts a new one there.
+func (l *Link) try(ctx context.Context, timeout time.Duration, n int, insist bool) (*connection, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	raw, err := l.o.Dial(ctx, l.o.Addrs[n])
+	if err != nil {
+		return nil, engine.Interrupted(ctx.Err(), err)
+	}
+	c := &connection{Conn: raw, silenceMax: 2 * timeout}
+	c.in = bufio.NewReaderSize(c, 16<<10)
+	keep := context.AfterFunc(ctx, func() { raw.Close() })
+	w, err := c.handshake(ctx, &l.o, l.o.Addrs[n], hello{Identity: l.dataset, Session: l.id, Resume: l.live, Received: l.received,
+		HasChoice: len(l.o.Addrs) > 1, Insists: insist})
+	if !keep() {
+		return nil, fmt.Errorf("no response: %w", ctx.Err())
+	}
+	if err == nil {
+		err = l.attach(n, &w)
+	}
+	if err != nil {
+		raw.Close()
+		return nil, err
+	}
+	c.silenceMax = silenceMax
+	return c, nil
+}
+
+func (l *Link) attach(n int, w *welcome) error {
+	if w.Session != l.id && l.id != "" {
+		l.endSession()
+		l.o.Logger.Info("new session with the server", "addr", l.o.Addrs[n], "cause", l.State().Down)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := l.resumeLocked(w.Received); err != nil {
+		return err
+	}
+	l.home, l.id, l.live, l.dataset = n, w.Session, true, w.Identity
+	l.state.Down, l.requestBytes = nil, w.RequestBytes
+	l.changed.Fire()
+	return nil
+}
+
+// endSession fails the unanswered calls. There is no connection meanwhile.
+func (l *Link) endSession() {
+	if !l.live {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.calls {
+		if c.position >= l.offered || l.farewell && c.position >= l.acked {
+			c.endLocked(ErrNotSent)
+		} else {
+			c.endLocked(ErrLost)
+		}
+	}
+	l.unacked, l.acked, l.written, l.offered, l.received = nil, 0, 0, 0, 0
+	l.live, l.farewell = false, false
+	l.epoch++
+	l.state.SessionsLost++
+	l.changed.Fire()
+}

@@ -1,0 +1,312 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"math"
+	"net"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/leatlog/leat/internal/binfmt"
+	"github.com/leatlog/leat/internal/dial/handover"
+	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/offload"
+)
+
+// These durations are in real time.
+const (
+	// When the listener stops, calls have drainMax to finish, and the client another second to read their replies.
+	drainMax = 2 * time.Second
+	// holdMax is how long a reply may hold memory that others are waiting for, and how long a request waits for memory.
+	holdMax = 30 * time.Second
+	// insistMax is how long an unfit node serves a client before it has that try the other nodes again.
+	insistMax = 5 * time.Second
+)
+
+// Service gives the calls their meaning.
+type Service interface {
+	// Identity names the data that is served. It differs after a restore.
+	Identity() (string, error)
+	// Unfit returns why clients should prefer another node, or nil.
+	Unfit() error
+	// Open returns the Handler of a new session.
+	Open(ctx context.Context) (Handler, error)
+}
+
+// Handler decodes a session's next request, and sets the fields of r that describe its work. It must not block.
+type Handler func(r *Request, body []byte)
+
+// Server has the sessions of one listener. It has no goroutines outside the calls of Serve.
+type Server struct {
+	Service Service
+	Logger  *slog.Logger
+
+	sessions sync.Map // by id
+	count    atomic.Int64
+}
+
+// Sessions returns their current number.
+func (srv *Server) Sessions() int { return int(srv.count.Load()) }
+
+// session is the server's side of a session.
+type session struct {
+	srv      *Server
+	id, user string
+	handle   Handler
+	ctx      context.Context // ends when the session must drain
+	stop     context.CancelFunc
+	ended    chan struct{} // closed when no call runs any more
+	replies  *semaphore.Weighted
+	work     chan *Request // to idle workers; closed at the end
+	workers  sync.WaitGroup
+	finished chan struct{} // signaled when busy falls; capacity 1, never closed
+
+	stream
+	attached *attachment // nil once the session is ending
+	lastCall uint64
+	requests map[uint64]*Request // running, or keeping something
+	busy     int                 // the running requests that do not poll
+	standing int                 // the requests that poll or keep something
+	lanes    map[any]*Request    // the last request of each lane that has not passed
+}
+
+// attachment is one connection's use of a session.
+type attachment struct {
+	handover.Conn
+	hello
+	since    time.Time
+	heard    time.Time     // of the last frame
+	replaced chan struct{} // closed by its successor
+	left     chan struct{} // closed when it no longer uses the session
+}
+
+// Serve implements handover.Server. After the connection has failed, it waits for the session to be resumed or to end.
+func (srv *Server) Serve(ctx context.Context, conn handover.Conn, first []byte) error {
+	a := &attachment{Conn: conn, since: time.Now(), replaced: make(chan struct{}), left: make(chan struct{})}
+	defer close(a.left)
+	d := binfmt.NewDecoder(first)
+	if lowest, highest := d.Uint16(), d.Uint16(); lowest > protocol.Version || highest < protocol.Version {
+		return conn.Write(net.Buffers{handshakeFrame([]uint16{0, protocol.Version, protocol.Version})})
+	}
+	var s *session
+	var w welcome
+	_, err := protocol.Decode(d.Rest(), handshakeBytesMax, &a.hello)
+	if err == nil {
+		s, err = srv.attach(ctx, a, &w)
+	}
+	if err = cmp.Or(conn.Write(net.Buffers{handshakeFrame([]uint16{protocol.Version}, &err, &w)}), err); s == nil {
+		return err
+	}
+	defer s.detach(a)
+	if a.heard = time.Now(); err == nil {
+		err = s.serve(a)
+	}
+	conn.Close(err)
+	return err
+}
+
+// attach returns the session of a hello. The caller must detach from it, even with an error.
+func (srv *Server) attach(ctx context.Context, a *attachment, w *welcome) (s *session, err error) {
+	if w.Identity, err = srv.Service.Identity(); err != nil {
+		return nil, err
+	}
+	if a.Identity != "" && a.Identity != w.Identity {
+		return nil, fmt.Errorf("%w: the server has another Log than before, or a restored one; close the dialed Log, and dial again", engine.ErrForeignDirectory)
+	}
+	if err := srv.Service.Unfit(); err != nil && a.HasChoice && !a.Insists {
+		return nil, fmt.Errorf("%w: %w", protocol.ErrUnfit, err)
+	}
+	limited, cancel := context.WithTimeout(ctx, connectMax)
+	defer cancel()
+	user, _ := a.Client()
+	if found, ok := srv.sessions.Load(a.Session); ok && found.(*session).user == user {
+		if s = found.(*session); !a.Resume || !s.takeOver(a) {
+			s.stop()
+			if err := offload.Wait(limited, s.ended); err != nil { // or its commits could follow those of its successor
+				return nil, fmt.Errorf("the calls of the previous session are still running: %w", err)
+			}
+			s = nil
+		}
+	}
+	if s == nil {
+		handler, err := srv.Service.Open(limited)
+		if err != nil {
+			return nil, err
+		}
+		s, a.Received = srv.newSession(ctx, user, handler, a), 0
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	w.Session, w.Received = s.id, s.received
+	w.RequestBytes, _ = a.Limits()
+	return s, s.resumeLocked(a.Received)
+}
+
+func (srv *Server) newSession(ctx context.Context, user string, h Handler, a *attachment) *session {
+	s := &session{srv: srv, id: rand.Text(), user: user, handle: h, ended: make(chan struct{}), replies: semaphore.NewWeighted(repliesBytesMax),
+		work: make(chan *Request), finished: make(chan struct{}, 1), attached: a, requests: make(map[uint64]*Request), lanes: make(map[any]*Request)}
+	s.wake = make(chan struct{}, 1)
+	s.ctx, s.stop = context.WithCancel(ctx)
+	srv.sessions.Store(s.id, s)
+	srv.count.Add(1)
+	return s
+}
+
+var errReplaced = errors.New("the session was resumed on another connection")
+
+// takeOver makes a the only user of the session, unless that is ending.
+func (s *session) takeOver(a *attachment) bool {
+	s.mu.Lock()
+	previous := s.attached
+	if previous == nil || s.ctx.Err() != nil {
+		s.mu.Unlock()
+		return false
+	}
+	s.attached = a
+	s.mu.Unlock()
+	close(previous.replaced)
+	previous.Close(errReplaced)
+	<-previous.left
+	return true
+}
+
+// serve uses a connection until it fails or the session ends.
+func (s *session) serve(a *attachment) (err error) {
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer func() { a.Close(err) }()
+	failed := make(chan struct{})
+	defer close(failed)
+	hangUp := time.AfterFunc(math.MaxInt64, func() { a.Close(os.ErrDeadlineExceeded) })
+	defer hangUp.Stop()
+	defer context.AfterFunc(s.ctx, func() { hangUp.Reset(drainMax + time.Second) })()
+	writer.Go(func() {
+		err := s.write(a.Write, failed, s.ctx.Done())
+		if err == nil && s.ctx.Err() != nil {
+			s.drain(failed)
+			err = s.flush(a.Write, kindGoodbye) // the client hangs up; closing first could discard its last replies
+		}
+		if err != nil {
+			a.Close(err)
+		}
+	})
+	for checked := (time.Time{}); err == nil; {
+		var f handover.Frame
+		if f, err = a.Read(silenceMax); err != nil {
+			break
+		}
+		if a.heard, err = time.Now(), s.receive(a, f); err == nil && a.heard.Sub(checked) >= time.Second {
+			checked, err = a.heard, s.check(a)
+		}
+	}
+	if errors.Is(err, protocol.ErrMalformed) {
+		s.expel(a, err)
+	}
+	return err
+}
+
+// check returns an error if the client should not continue on this connection.
+func (s *session) check(a *attachment) error {
+	s.mu.Lock()
+	hoards := len(s.unacked) > 0 && time.Since(s.unacked[0].queued) > holdMax
+	s.mu.Unlock()
+	if hoards && (a.Requests().Awaited() || a.Responses().Awaited()) {
+		err := fmt.Errorf("a reply has held memory for %v while others wait: %w", holdMax, os.ErrDeadlineExceeded)
+		s.expel(a, err)
+		return err
+	}
+	if a.HasChoice && (!a.Insists || time.Since(a.since) >= insistMax) {
+		return s.srv.Service.Unfit()
+	}
+	return nil
+}
+
+// expel ends the session of a client that breaks the rules.
+func (s *session) expel(a *attachment, why error) {
+	user, host := a.Client()
+	s.srv.Logger.Warn("session of a dialed Log terminated", "user", user, "client", host, "err", why)
+	s.stop()
+}
+
+// receive handles a frame, and releases its memory or passes that to a request.
+func (s *session) receive(a *attachment, in handover.Frame) error {
+	f, err := parseFrame(in.Bytes)
+	if err == nil {
+		s.mu.Lock()
+		err = s.acknowledgeLocked(f.received)
+		s.mu.Unlock()
+	}
+	if err == nil && f.kind == kindCall {
+		return s.admit(a, &f, in)
+	}
+	switch a.Requests().Release(in.Held); {
+	case err != nil, f.kind == kindPing:
+	case f.kind == kindCancel:
+		s.cancel(&f)
+	case f.kind == kindGoodbye:
+		s.stop()
+		return io.EOF
+	default:
+		return fmt.Errorf("%w: frame of kind %d", protocol.ErrMalformed, f.kind)
+	}
+	return err
+}
+
+// drain waits for the running calls, so that a planned restart leaves no outcome unknown. No call is admitted meanwhile.
+func (s *session) drain(failed <-chan struct{}) {
+	for expired := time.After(drainMax); ; {
+		s.mu.Lock()
+		busy := s.busy
+		s.mu.Unlock()
+		if busy == 0 {
+			return
+		}
+		select {
+		case <-s.finished:
+		case <-failed:
+			return
+		case <-expired:
+			return
+		}
+	}
+}
+
+// detach waits for the client to resume the session, and otherwise ends it.
+func (s *session) detach(a *attachment) {
+	select {
+	case <-a.replaced:
+	case <-s.ctx.Done():
+	case <-time.After(max(Timeout-time.Since(a.heard), Timeout-silenceMax)):
+	}
+	s.mu.Lock()
+	if s.attached != a {
+		s.mu.Unlock()
+		return
+	}
+	s.attached, s.offered = nil, math.MaxUint64
+	_ = s.acknowledgeLocked(s.acked + uint64(len(s.unacked))) // frees the replies; the count is in range
+	requests := slices.Collect(maps.Values(s.requests))
+	s.mu.Unlock()
+	s.stop()
+	for _, r := range requests {
+		r.abort()
+	}
+	close(s.work)
+	s.workers.Wait()
+	s.srv.sessions.Delete(s.id)
+	s.srv.count.Add(-1)
+	close(s.ended)
+}
