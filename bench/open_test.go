@@ -33,11 +33,14 @@ type openReport struct {
 
 func TestMain(m *testing.M) {
 	procs.Main(map[string]func(*procs.Child) error{clusterChild: runClusterNode})
-	request := os.Getenv(envOpen)
+	request, child := os.Getenv(envOpen), openOnce
+	if request == "" {
+		request, child = os.Getenv(envServe), serveOnce
+	}
 	if request == "" {
 		os.Exit(m.Run())
 	}
-	if err := openOnce(request); err != nil {
+	if err := child(request); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

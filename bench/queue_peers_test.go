@@ -31,16 +31,19 @@ func handleJobs(b *testing.B, fn func() error) {
 // benchJetStreamQueue drains a stream with the work queue retention policy. Acknowledgements are
 // asynchronous, as in Log.Work, and as many may be outstanding as in a queue of leat.
 func benchJetStreamQueue(b *testing.B, mode jetStreamMode) {
+	in, err := openJetStream(b.Context(), Config{Dir: dataDir(b)}, mode)
+	must(b, err)
+	defer func() { must(b, in.Close()) }()
+	drainJetStream(b, in.(*jetStreamInstance))
+}
+
+func drainJetStream(b *testing.B, in *jetStreamInstance) {
 	const pendingMax = 2000
 	ctx := b.Context()
-	opened, err := openJetStream(ctx, Config{Dir: dataDir(b)}, mode)
-	must(b, err)
-	in := opened.(*jetStreamInstance)
-	defer func() { must(b, in.Close()) }()
 	conn, js, err := in.connect()
 	must(b, err)
 	defer conn.Close()
-	config := mode.stream(0, 1)
+	config := in.mode.stream(0, 1)
 	config.Retention = jetstream.WorkQueuePolicy
 	stream, err := js.CreateStream(ctx, config)
 	must(b, err)

@@ -68,7 +68,8 @@ func jetStream(mode jetStreamMode) System {
 }
 
 type jetStreamInstance struct {
-	server     *server.Server
+	server     *server.Server // nil if it is in another process
+	url        string
 	partitions int
 	mode       jetStreamMode
 }
@@ -97,6 +98,7 @@ func openJetStream(ctx context.Context, cfg Config, mode jetStreamMode) (_ Insta
 	if !s.ReadyForConnections(jetStreamTimeout) {
 		return nil, errors.New("jetstream: timed out waiting for the server to accept connections")
 	}
+	in.url = s.ClientURL()
 	nc, js, err := in.connect()
 	if err != nil {
 		return nil, err
@@ -114,7 +116,7 @@ func jetStreamName(partition int) string    { return fmt.Sprintf("%s-%d", Topic,
 func jetStreamSubject(partition int) string { return fmt.Sprintf("%s.%d", Topic, partition) }
 
 func (in *jetStreamInstance) connect(opts ...jetstream.JetStreamOpt) (*nats.Conn, jetstream.JetStream, error) {
-	nc, err := nats.Connect(in.server.ClientURL())
+	nc, err := nats.Connect(in.url)
 	if err != nil {
 		return nil, nil, err
 	}

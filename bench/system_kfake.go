@@ -41,7 +41,10 @@ func kfakeSynced() System {
 	}
 }
 
-type kfakeInstance struct{ cluster *kfake.Cluster }
+type kfakeInstance struct {
+	cluster *kfake.Cluster // nil for the clients of another broker
+	addrs   []string
+}
 
 func openKfake(cfg Config, opts ...kfake.Opt) (Instance, error) {
 	cluster, err := kfake.NewCluster(append(opts,
@@ -50,14 +53,14 @@ func openKfake(cfg Config, opts ...kfake.Opt) (Instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	return kfakeInstance{cluster}, nil
+	return kfakeInstance{cluster, cluster.ListenAddrs()}, nil
 }
 
 // client creates a client with kgo's defaults, but without compression, since the values are random
 // bytes.
 func (in kfakeInstance) client(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append(opts,
-		kgo.SeedBrokers(in.cluster.ListenAddrs()...),
+		kgo.SeedBrokers(in.addrs...),
 		kgo.DefaultProduceTopic(Topic),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()))...)
