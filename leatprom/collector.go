@@ -3,6 +3,7 @@ package leatprom
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -87,14 +88,8 @@ func NewCollector(log *leat.Log, opts ...Option) *Collector {
 
 // Describe sends the descriptors of all metrics that Collect can send.
 func (c *Collector) Describe(out chan<- *prometheus.Desc) {
-	for i := range logMetrics {
-		out <- logMetrics[i].desc
-	}
-	for i := range clusterMetrics {
-		out <- clusterMetrics[i].desc
-	}
-	for i := range backupMetrics {
-		out <- backupMetrics[i].desc
+	for _, d := range slices.Concat(logMetrics, clusterMetrics, backupMetrics, dialMetrics) {
+		out <- d.desc
 	}
 	out <- restorable.desc
 	out <- verified.desc
@@ -137,6 +132,9 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	m := c.log.Metrics()
 	for i := range logMetrics {
 		d := &logMetrics[i]
+		if m.Dial.Dialed && !isOfClients(d.name) {
+			continue
+		}
 		if d.histogram != nil {
 			out <- histogram(d.desc, d.histogram(&m))
 			continue
@@ -175,7 +173,14 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 	if c.groups {
 		c.collectGroups(out)
 	}
-	left := c.collectPartitions(out)
+	left := 0
+	if m.Dial.Dialed { // it stores no partitions
+		for _, d := range dialMetrics {
+			out <- prometheus.MustNewConstMetric(d.desc, d.kind, d.value(&m))
+		}
+	} else {
+		left = c.collectPartitions(out)
+	}
 	out <- prometheus.MustNewConstMetric(omitted.desc, omitted.kind, float64(left))
 	out <- prometheus.MustNewConstMetric(collectErrors.desc, collectErrors.kind, float64(c.errors.Load()))
 }

@@ -62,6 +62,12 @@ func TestDocs(t *testing.T) {
 		require.NoError(t, l.Close())
 		families = append(families, more...)
 	}
+	dialed, client := prometheus.NewPedanticRegistry(), leatprom.NewCollector(leattest.Dial(t, l))
+	require.NoError(t, dialed.Register(client))
+	more, err := dialed.Gather()
+	require.NoError(t, err)
+	require.Empty(t, samples(t, client, "leat_storage_failed"), "it is unknown")
+	families = append(families, more...)
 	byName := make(map[string]int)
 	for i, f := range families {
 		byName[f.GetName()] = i

@@ -25,6 +25,7 @@ type serveConfig struct {
 	advertise string
 	tls       serveTLS
 	insecure  bool
+	allowDial bool
 	access    serveAccess
 
 	listeners      []string // name.setting=value
@@ -111,6 +112,7 @@ func (c *serveConfig) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&c.tls.key, "tls-key", "", "PEM `file` with the key of --tls-cert")
 	f.StringVar(&c.tls.clientCA, "tls-client-ca", "", "PEM `file` with the CA for client certificates, in addition to --raft-tls-ca in a cluster; enables mTLS")
 	f.BoolVar(&c.insecure, "insecure", false, "allow non-loopback addresses without TLS")
+	f.BoolVar(&c.allowDial, "allow-dial", false, "let Go programs connect with leat.Dial, under the same TLS, authentication and ACLs")
 	f.StringArrayVar(&c.listeners, "listener", nil, "`name.setting=value` of an additional Kafka listener, such as outside.listen=:9094 and "+
 		"outside.advertise=host:9094; its TLS, authentication and connection flags default to those of --listen; may be repeated")
 	c.access.addFlags(f)

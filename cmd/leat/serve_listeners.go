@@ -19,7 +19,7 @@ import (
 )
 
 // listenerFlags are the flags of serve that --listener can set for an additional listener.
-var listenerFlags = slices.Concat([]string{"listen", "advertise", "tls-cert", "tls-key", "tls-client-ca", "insecure"}, accessFlags,
+var listenerFlags = slices.Concat([]string{"listen", "advertise", "tls-cert", "tls-key", "tls-client-ca", "insecure", "allow-dial"}, accessFlags,
 	[]string{"admin-password-file", "reset-admin-password", "token-issuer", "token-audience", "token-user-claim", "no-authentication",
 		"max-connections", "max-connections-per-address"})
 

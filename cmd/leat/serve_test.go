@@ -22,6 +22,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/leatlog/leat"
 )
 
 // startServe starts "leat serve --json" on free ports with args.
@@ -31,6 +33,16 @@ func startServe(t testing.TB, args ...string) (*process, ready) {
 	var r ready
 	require.NoError(t, json.Unmarshal([]byte(p.ready), &r), p.ready)
 	return p, r
+}
+
+func TestServeAllowsDialPerListener(t *testing.T) {
+	_, r := startServe(t, "--in-memory", "--listener", "go.listen=127.0.0.1:0", "--listener", "go.allow-dial=true")
+	_, err := leat.Dial(testContext(t), leat.DialConfig{Addrs: []string{r.Listen}})
+	require.ErrorContains(t, err, "--allow-dial")
+	l, err := leat.Dial(testContext(t), leat.DialConfig{Addrs: []string{r.Listeners[0].Listen}})
+	require.NoError(t, err)
+	require.NoError(t, l.Ready(testContext(t)))
+	require.NoError(t, l.Close())
 }
 
 func produceOne(t testing.TB, addr, topic, value string, opts ...kgo.Opt) *kgo.Record {

@@ -69,6 +69,9 @@ func (c *serveConfig) kafkaOptions(t *tls.Config) []leat.KafkaOption {
 	if c.insecure {
 		o = append(o, leat.WithKafkaInsecure())
 	}
+	if c.allowDial {
+		o = append(o, leat.WithKafkaDial())
+	}
 	if c.access.listenerOption != nil {
 		o = append(o, c.access.listenerOption)
 	}
