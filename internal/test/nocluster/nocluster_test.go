@@ -120,7 +120,8 @@ func TestQuickstartDoesNotLinkTheListener(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 	binary, err := os.ReadFile(program)
 	require.NoError(t, err)
-	for functions, want := range map[string]bool{"internal/store.(*Store).": true, "kafka.(*conn).": false, "kafka.(*Server).": false, "internal/kafkabackend.(*backend).": false} {
+	for functions, want := range map[string]bool{"internal/store.(*Store).": true, "kafka.(*conn).": false, "kafka.(*Server).": false, "internal/kafkabackend.(*backend).": false,
+		"internal/dial/client.(": false, "internal/dial/server.(": false, "internal/dial/session.(": false, "internal/dial/protocol.(": false} {
 		require.Equal(t, want, bytes.Contains(binary, []byte("leat/"+functions)), functions)
 	}
 }
