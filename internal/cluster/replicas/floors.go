@@ -3,6 +3,7 @@ package replicas
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/leatlog/leat/internal/store"
@@ -22,22 +23,34 @@ func (mgr *Manager) loadFloors() error {
 	})
 }
 
-// saveFloors stores the terms of deleted topics until the node closes. follow must not wait for the disk.
-func (mgr *Manager) saveFloors() {
+// saveFloors stores the terms of deleted topics with write, until the node closes. follow must not wait for the disk.
+func (mgr *Manager) saveFloors(write func(changes map[string][]uint64) error) {
+	retry := mgr.core.Clock.NewTimer(followRetry)
+	defer retry.Stop()
+	unsaved := make(map[string][]uint64)
 	for closing := false; !closing; {
 		select {
 		case <-mgr.adopted:
+		case <-retry.C():
 		case <-mgr.core.Ctx.Done():
 			closing = true
 		}
-		changes := mgr.core.Floors.TakeChanges()
-		if len(changes) == 0 {
+		if maps.Copy(unsaved, mgr.core.Floors.TakeChanges()); len(unsaved) == 0 {
 			continue
 		}
-		if err := mgr.core.Store.Update(func(tx *store.Tx) error { return writeFloors(tx, changes) }); err != nil {
-			mgr.core.Logger.Warn("storing the leader epochs of deleted topics failed", "topics", len(changes), "err", err)
+		// unsaved cannot keep growing: the deletion of a topic reaches this node only through the same store.
+		err := write(unsaved)
+		mgr.core.ReportBlocked("storing the leader epochs of deleted topics failed", err)
+		if err != nil {
+			retry.Reset(followRetry)
+		} else {
+			unsaved = make(map[string][]uint64)
 		}
 	}
+}
+
+func (mgr *Manager) storeFloors(changes map[string][]uint64) error {
+	return mgr.core.Store.Update(func(tx *store.Tx) error { return writeFloors(tx, changes) })
 }
 
 func writeFloors(tx *store.Tx, changes map[string][]uint64) error {

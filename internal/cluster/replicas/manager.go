@@ -53,7 +53,7 @@ func (mgr *Manager) Load() error { return cmp.Or(mgr.forcer.load(), mgr.loadFloo
 // Start starts following the metadata. No replica starts before the node has registered.
 func (mgr *Manager) Start() {
 	mgr.tasks.Go(mgr.follow)
-	mgr.tasks.Go(mgr.saveFloors)
+	mgr.tasks.Go(func() { mgr.saveFloors(mgr.storeFloors) })
 }
 
 // StartRecovery starts the pending forced reconfiguration, if there is one. The node must have
