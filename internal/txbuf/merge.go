@@ -17,8 +17,11 @@ const (
 
 // Mergeable reports whether the transaction is small, and has read only single rows.
 func (u *Buffer) Mergeable() bool {
-	return u.ReadsOnlyRows() && !u.reads.changed && u.bytes <= mergeableBytesMax && len(u.rows.list) <= mergeableRowsMax
+	return u.ReadsOnlyRows() && !u.reads.changed && u.commitBytes() <= mergeableBytesMax && len(u.rows.list) <= mergeableRowsMax
 }
+
+// commitBytes estimates what the transaction adds to a commit, which also carries the keys that were read.
+func (u *Buffer) commitBytes() int { return u.bytes + len(u.rows.keys) }
 
 // Partitions yields the partitions that a Mergeable transaction reads or writes. It may repeat some.
 func (u *Buffer) Partitions() iter.Seq[engine.Partition] {
@@ -71,7 +74,7 @@ func (m *Merge) Add(u *Buffer) bool {
 			m.parts[to] = new(*p)
 		}
 	}
-	m.buffers, m.bytes = append(m.buffers, u), m.bytes+u.bytes
+	m.buffers, m.bytes = append(m.buffers, u), m.bytes+u.commitBytes()
 	return true
 }
 
@@ -87,7 +90,7 @@ func (m *Merge) fits(u *Buffer) bool {
 			return false // the state differs if the topic's configuration has changed
 		}
 	}
-	return m.bytes+u.bytes <= mergeBytesMax
+	return m.bytes+u.commitBytes() <= mergeBytesMax
 }
 
 func (m *Merge) hash(r *touchedRow) uint64 { return maphash.Bytes(m.seed, r.key) + uint64(r.in.ID()) }

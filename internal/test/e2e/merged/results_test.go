@@ -108,6 +108,26 @@ func TestMergedBatchStaysWithinTopicLimit(t *testing.T) {
 	})
 }
 
+// The keys that were read are part of the commit, so the other calls would wait for their transfer.
+func TestReadKeysCountTowardTheSizeLimits(t *testing.T) {
+	for keyBytes, merged := range map[int]int64{17 << 10: 0, 15 << 10: 17} {
+		synctest.Test(t, func(t *testing.T) {
+			w := standalone(t)
+			var calls []*call
+			for range 20 {
+				calls = append(calls, w.start(t.Context(), "reads", func(tx *leat.Tx) error {
+					_, _, err := w.rows.GetTx(tx, strings.Repeat("k", keyBytes))
+					return err
+				}))
+			}
+			for _, c := range calls {
+				require.NoError(t, c.wait())
+			}
+			require.Equal(t, merged, w.log.Metrics().MergedUpdates, "keys of %d bytes", keyBytes)
+		})
+	}
+}
+
 func TestAcknowledgementsShareACommit(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, w *world) {
 		jobs := w.takeJobs(6)
