@@ -5,7 +5,8 @@
 // same time are gathered by the first of them, whose goroutine also runs the commit. No function runs here.
 //
 // The callers cannot tell. The merged commit makes one attempt. If that is rejected, for any reason, nothing is stored and
-// each caller commits alone, so it gets its own conflict, error and retries.
+// each caller commits alone, so it gets its own conflict, error and retries. A caller whose deadline leaves no time for that
+// is not merged.
 //
 // The commit ends with the first context of its callers, so the engine treats that caller as if it were alone: it
 // returns in time, and its transaction cannot overtake a later one. If the outcome is then unknown, the other callers

@@ -19,6 +19,11 @@ import (
 // The bounds of the number of transactions that commit alone after a rejection.
 const pauseMin, pauseMax = 8, 4096
 
+// A merged commit that is rejected or abandoned for one caller costs the others up to two more commits. So a caller
+// stays alone unless its deadline leaves time for commitsLeftMin, or its lane has more than crowd callers: most of the
+// time is then spent in queues, which separate commits would make longer.
+const commitsLeftMin, crowd = 4, gather.MembersMax
+
 // errLeftOut stands for the result of a transaction that is in no merged commit.
 var errLeftOut = errors.New("transaction was not merged")
 
@@ -40,6 +45,8 @@ type Merger struct {
 
 	mu    sync.Mutex
 	lanes map[laneKey]*lane // only while they have callers
+	// took has the duration of the last successful Commit, which outlives its lane; see tookLocked.
+	took [64]struct{ plain, withAcks time.Duration }
 }
 
 // laneKey is what the transactions of a merged commit have in common. So none waits for a shard or a queue that it
@@ -83,13 +90,14 @@ func New(o Options) *Merger { return &Merger{o: o, lanes: make(map[laneKey]*lane
 
 // Commit stores a transaction and its acknowledgements, either in a merged commit or by calling alone. The result is that
 // of alone, or else nil, an error that matches engine.ErrOutcomeUnknown, or one that matches the error of ctx.
-func (m *Merger) Commit(ctx context.Context, buf *txbuf.Buffer, acks []engine.Acks, alone func() error) error {
+func (m *Merger) Commit(ctx context.Context, buf *txbuf.Buffer, acks []engine.Acks, alone func() error) (err error) {
 	key, ok := m.keyOf(buf, acks)
 	if !ok {
 		return alone()
 	}
-	l, merges := m.enter(key)
-	defer m.leave(l)
+	began := time.Now()
+	l, merges := m.enter(ctx, key)
+	defer func() { m.leave(l, time.Since(began), err) }()
 	if !merges {
 		return alone()
 	}
@@ -99,7 +107,7 @@ func (m *Merger) Commit(ctx context.Context, buf *txbuf.Buffer, acks []engine.Ac
 	} else {
 		c, _ = l.point.Wait(self, nil) // the commit does not outlast ctx for longer than one of its own would
 	}
-	err := c.err
+	err = c.err
 	if c.rest != nil && ctx.Err() == nil {
 		err = c.rest(ctx)
 	}
@@ -155,7 +163,8 @@ func (m *Merger) keyOf(buf *txbuf.Buffer, acks []engine.Acks) (key laneKey, ok b
 }
 
 // enter adds a caller to a lane, and reports whether it should join a batch.
-func (m *Merger) enter(key laneKey) (l *lane, merges bool) {
+func (m *Merger) enter(ctx context.Context, key laneKey) (l *lane, merges bool) {
+	deadline, ends := ctx.Deadline()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if l = m.lanes[key]; l == nil {
@@ -166,12 +175,28 @@ func (m *Merger) enter(key laneKey) (l *lane, merges bool) {
 		l.skip--
 		return l, false
 	}
+	if ends && l.callers <= crowd && time.Until(deadline)/commitsLeftMin < *m.tookLocked(key) {
+		return l, false
+	}
 	return l, l.callers >= gather.Busy || m.o.Window > 0
 }
 
-func (m *Merger) leave(l *lane) {
+// tookLocked returns a lane's element of m.took. In a cluster with many shards, some share one.
+func (m *Merger) tookLocked(key laneKey) *time.Duration {
+	took := &m.took[key.domain%uint64(len(m.took))]
+	if key.acksIn != nil {
+		return &took.withAcks
+	}
+	return &took.plain
+}
+
+// leave removes a caller from a lane, given the duration and the result of its Commit.
+func (m *Merger) leave(l *lane, took time.Duration, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if err == nil {
+		*m.tookLocked(l.key) = took
+	}
 	if l.callers--; l.callers == 0 {
 		delete(m.lanes, l.key)
 	}
