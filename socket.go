@@ -53,6 +53,7 @@ func (l *Log) serveSocket(ctx context.Context) error {
 	}
 	nodes, err := l.listenInDir(dirsocket.Nodes)
 	if err == nil {
+		nodes = dirsocket.LogFailures(nodes, l.cfg.Logger)
 		l.calls.Go(func() { report(dirsocket.Relay(l.calls.Stopping(), nodes, l.DialNode)) })
 	}
 	return err

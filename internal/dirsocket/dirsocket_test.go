@@ -7,10 +7,12 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -127,4 +129,32 @@ func TestRelay(t *testing.T) {
 	require.NoError(t, <-ended)
 	_, err = readLine(t.Context(), node)
 	require.ErrorIs(t, err, io.EOF)
+}
+
+type failingListener struct {
+	net.Listener
+	failures int
+}
+
+func (l *failingListener) Accept() (net.Conn, error) {
+	if l.failures--; l.failures >= 0 {
+		return nil, syscall.EMFILE
+	}
+	return l.Listener.Accept()
+}
+
+func TestRelayLogsFailedAcceptsOnce(t *testing.T) {
+	dir, logged := t.TempDir(), new(strings.Builder)
+	ln := LogFailures(&failingListener{listen(t, dir, Nodes), 2}, slog.New(slog.NewTextHandler(logged, nil)))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	ended := make(chan error, 1)
+	go func() {
+		ended <- Relay(ctx, ln, func(context.Context, string) (net.Conn, error) { return nil, errors.New("no such node") })
+	}()
+	_, err := Dial(ctx, dir, "node")
+	require.ErrorContains(t, err, "no such node")
+	cancel()
+	require.NoError(t, <-ended)
+	require.Regexp(t, `^.*WARN.*accept failed.*nodes.sock.*too many open files.*\n.*accepting connections again.*\n$`, logged.String())
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"strings"
 	"sync"
@@ -25,6 +26,7 @@ const (
 type DialNode func(ctx context.Context, addr string) (net.Conn, error)
 
 // Relay serves the result of Listen for Nodes until ctx ends. It then closes ln, and waits for its connections.
+// It retries a failed Accept; see LogFailures.
 func Relay(ctx context.Context, ln net.Listener, dial DialNode) error {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -47,6 +49,28 @@ func Relay(ctx context.Context, ln net.Listener, dial DialNode) error {
 	})
 	<-ctx.Done()
 	return ln.Close()
+}
+
+// LogFailures returns a listener for Relay that logs when Accept starts to fail, and when it works again.
+func LogFailures(ln net.Listener, logger *slog.Logger) net.Listener {
+	return &loggedListener{Listener: ln, logger: logger}
+}
+
+type loggedListener struct {
+	net.Listener
+	logger  *slog.Logger
+	failing bool // owned by the only caller of Accept
+}
+
+func (l *loggedListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err == nil && l.failing {
+		l.logger.Info("relay: accepting connections again", "socket", l.Addr().String())
+	} else if err != nil && !l.failing && !errors.Is(err, net.ErrClosed) {
+		l.logger.Warn("relay: accept failed; retrying", "socket", l.Addr().String(), "err", err)
+	}
+	l.failing = err != nil
+	return c, err
 }
 
 // relay serves one client. An I/O error on either side closes both, which is how the client learns of it.
