@@ -80,6 +80,9 @@ func (a *app) consoleCommand() *cobra.Command {
 			c.readOnly = true
 			fmt.Fprintln(a.stderr, "warning: the Log is stopped, so the console is read-only; the Log cannot start until the console exits")
 		}
+		if a.dir.path != "" && c.passwordFile == "" {
+			fmt.Fprintln(a.stderr, "warning: every user of this machine can reach the Log through the console; set --console-password-file")
+		}
 		client, err := a.client.options()
 		if err != nil {
 			return err

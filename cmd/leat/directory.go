@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -21,6 +22,9 @@ import (
 )
 
 const socketAdvice = `Config.Socket set to leat.UnixSocket(), or "leat serve --socket"`
+
+// A command that needs the socket tries it for socketWait, because it is missing while a service restarts.
+const socketWait, socketPoll = 3 * time.Second, 20 * time.Millisecond
 
 // brokerFlags are the flags that --dir replaces.
 var brokerFlags = []string{"brokers", "command-config", "tls", "tls-ca", "tls-cert", "tls-key", "user", "password-file", "sasl-mechanism", "token-file"}
@@ -56,15 +60,21 @@ func (a *app) attach(ctx context.Context) error {
 		return err
 	}
 	c.brokers = []string{d.path} // for messages
-	conn, dialErr := dirsocket.Dial(ctx, d.path, dirsocket.Addr)
+	dialErr := c.useSocket(ctx, d.path)
 	if dialErr == nil {
-		c.localAddr, c.local = dirsocket.Addr, func(ctx context.Context, _, addr string) (net.Conn, error) { return dirsocket.Dial(ctx, d.path, addr) }
-		return conn.Close()
+		return nil
 	}
 	if _, err := os.Stat(d.path); err != nil {
 		return fmt.Errorf("--dir: %w", err)
 	}
-	unreachable := func(what string) error {
+	awaitSocket := func(what string) error {
+		waiting, cancel := context.WithTimeout(ctx, min(c.timeout, socketWait))
+		defer cancel()
+		for a.command != nil && !errors.Is(dialErr, fs.ErrPermission) && sleep(waiting, socketPoll) == nil { // a completion must not wait
+			if dialErr = c.useSocket(ctx, d.path); dialErr == nil {
+				return nil
+			}
+		}
 		err := fmt.Errorf("%s: %w", what, dialErr)
 		if errors.Is(dialErr, fs.ErrPermission) {
 			return hintf(err, "run this command as the user of the Log's process")
@@ -72,16 +82,26 @@ func (a *app) attach(ctx context.Context) error {
 		return hintf(err, "start the Log with %s; a stopped Log can only be read", socketAdvice)
 	}
 	if what := needsRunningLog(a.command); what != "" {
-		return unreachable(fmt.Sprintf("%s needs a running Log, and none serves the socket of %s", what, d.path))
+		return awaitSocket(fmt.Sprintf("%s needs a running Log, and none serves the socket of %s", what, d.path))
 	}
 	ln, err := d.open(ctx, slog.New(slog.NewTextHandler(escapingWriter{a.stderr}, &slog.HandlerOptions{Level: slog.LevelError})))
 	if errors.Is(err, leat.ErrLocked) {
-		return unreachable(fmt.Sprintf("the Log in %s is running, but its socket is unavailable", d.path))
+		return awaitSocket(fmt.Sprintf("the Log in %s is running, but its socket is unavailable", d.path))
 	} else if err != nil {
 		return err
 	}
 	c.localAddr, c.local = inprocess.Addr, ln.Dial
 	return nil
+}
+
+// useSocket points the client to the socket of dir, if a Log serves it.
+func (c *connection) useSocket(ctx context.Context, dir string) error {
+	conn, err := dirsocket.Dial(ctx, dir, dirsocket.Addr)
+	if err != nil {
+		return err
+	}
+	c.localAddr, c.local = dirsocket.Addr, func(ctx context.Context, _, addr string) (net.Conn, error) { return dirsocket.Dial(ctx, dir, addr) }
+	return conn.Close()
 }
 
 func (d *directory) validate(flags *pflag.FlagSet) error {

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -9,10 +11,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/dirsocket"
 	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
@@ -58,6 +63,7 @@ func TestCommandsOnRunningAndStoppedDirectory(t *testing.T) {
 	read()
 	console := runInBackground(t, onDir(dir, "console --listen 127.0.0.1:0")...)
 	require.Contains(t, consolePage(t, console, "topics"), "orders")
+	require.Contains(t, console.stderr.String(), "every user of this machine")
 	require.NoError(t, l.Close())
 	require.NoError(t, fixture.Open(t, cfg).Close(), "the console must not take the lock during a restart")
 	console.stop()
@@ -70,14 +76,32 @@ func TestCommandsOnRunningAndStoppedDirectory(t *testing.T) {
 	console.stop()
 	require.Equal(t, "hello-world\n", mustLeat(t, "", onDir(dir, "consume orders")...))
 	for _, line := range []string{"produce orders", "topic delete orders", "consume orders -g billing", "queue config mailer -c a=b", "queue pause mailer", "erase"} {
-		r := leatIn(t, testContext(t), "x\n", onDir(dir, line)...)
+		r := leatIn(t, testContext(t), "x\n", onDir(dir, line+" --timeout 1ms")...)
 		assert.Equal(t, exitFailed, r.status, line)
 		assert.Contains(t, r.stderr, "needs a running Log", line)
 	}
 	unchanged()
 
 	fixture.Open(t, leat.Config{Dir: dir})
-	require.Regexp(t, `is running, but its socket is unavailable.*\nhint: .*Config.Socket`, leatIn(t, testContext(t), "", onDir(dir, "topic list")...).stderr)
+	require.Regexp(t, `is running, but its socket is unavailable.*\nhint: .*Config.Socket`, leatIn(t, testContext(t), "", onDir(dir, "topic list --timeout 1ms")...).stderr)
+}
+
+func TestCommandWaitsForSocketOfStartingLog(t *testing.T) {
+	for _, name := range []string{"consume", "produce"} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newApp(strings.NewReader(""), io.Discard, io.Discard, env{}.get)
+			a.command, a.dir.path, a.client.timeout = &cobra.Command{Use: name}, t.TempDir(), defaultTimeout
+			fixture.Open(t, leat.Config{Dir: a.dir.path})
+			attached := make(chan error, 1)
+			go func() { attached <- a.attach(t.Context()) }()
+			time.Sleep(time.Second)
+			ln, err := dirsocket.Listen(a.dir.path, dirsocket.Kafka)
+			require.NoError(t, err)
+			defer ln.Close()
+			require.NoError(t, <-attached)
+			require.Equal(t, dirsocket.Addr, a.client.localAddr)
+		})
+	}
 }
 
 func TestDirectoryMisuse(t *testing.T) {
@@ -89,6 +113,7 @@ func TestDirectoryMisuse(t *testing.T) {
 		"--dir and --user":      onDir(dir, "topic list --user ada"),
 		"--dir and --login":     onDir(dir, "console --login"),
 		"requires --dir-bucket": onDir(dir, "topic list --dir-bucket-key-file k"),
+		"must name a state":     onDir(dir, "queue cancel q --key k --state= --timeout 1ms"),
 		"must name a directory": onDir("", "topic list --brokers="),
 	} {
 		r := leatIn(t, testContext(t), "", args...)
@@ -112,18 +137,41 @@ func TestStoppedDirectoryWithTieredRecords(t *testing.T) {
 	})
 }
 
-// The node's addresses exist only on a simulated network, so commands can reach them only through the relay.
-func TestCommandsOnDirectoryOfNode(t *testing.T) {
+// openNodes opens a cluster that requires authentication. Its addresses exist only on a simulated network, so commands can
+// reach them only through the relay.
+func openNodes(t *testing.T, network *faultnet.Network) (dirs [3]string, nodes [3]*leat.Log) {
 	testenv.NeedsCluster(t)
-	dir := t.TempDir()
-	l := fixture.Open(t, leat.Config{Dir: dir, Socket: leat.UnixSocket(), WaitForLock: true,
-		Machine: seam.Machine{Network: faultnet.New(1).Node("127.0.0.1").Process()},
-		Cluster: &leat.ClusterConfig{NodeID: 1, RaftAddr: "127.0.0.1:7001", ClientAddr: "127.0.0.1:9001", Seeds: map[uint64]string{1: "127.0.0.1:7001"}, Insecure: true,
-			Kafka: []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "not a secret"}})}}})
-	mustLeat(t, "a\n", onDir(dir, "produce t --create")...)
-	require.Equal(t, "a\n", mustLeat(t, "", onDir(dir, "consume t -e")...))
-	require.NoError(t, l.Close())
-	require.NoDirExists(t, filepath.Join(dir, "run"))
-	defer fixture.WatchFiles(t, dir)()
-	require.Contains(t, leatIn(t, testContext(t), "", onDir(dir, "topic list")...).stderr, "belongs to a cluster node")
+	seeds := map[uint64]string{1: "127.0.0.1:7001", 2: "127.0.0.2:7001", 3: "127.0.0.3:7001"}
+	var opening errgroup.Group
+	for i := range nodes {
+		dirs[i] = t.TempDir()
+		id, host := uint64(i+1), fmt.Sprint("127.0.0.", i+1)
+		opening.Go(func() (err error) {
+			nodes[i], err = leat.Open(testContext(t), leat.Config{Dir: dirs[i], Socket: leat.UnixSocket(), WaitForLock: true, Logger: slog.New(slog.DiscardHandler),
+				Machine: seam.Machine{Network: network.Node(host).Process()},
+				Cluster: &leat.ClusterConfig{NodeID: id, RaftAddr: seeds[id], ClientAddr: host + ":9001", Seeds: seeds, Insecure: true,
+					Kafka: []leat.KafkaOption{leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "not a secret"}})}}})
+			if err == nil {
+				t.Cleanup(func() { assert.NoError(t, nodes[i].Close()) })
+			}
+			return err
+		})
+	}
+	require.NoError(t, opening.Wait())
+	return dirs, nodes
+}
+
+func TestCommandsOnDirectoriesOfNodes(t *testing.T) {
+	dirs, nodes := openNodes(t, faultnet.New(1))
+	fixture.CreateTopic(t, nodes[0], "t", leat.TopicConfig{})
+	for _, dir := range dirs { // two of them are not the leader's
+		mustLeat(t, "a\n", onDir(dir, "produce t --create --timeout 1m")...)
+	}
+	require.NoError(t, nodes[0].Close())
+	for _, dir := range dirs[1:] {
+		require.Equal(t, "a\na\na\n", mustLeat(t, "", onDir(dir, "consume t -n 3 --timeout 1m")...))
+	}
+	require.NoDirExists(t, filepath.Join(dirs[0], "run"))
+	defer fixture.WatchFiles(t, dirs[0])()
+	require.Contains(t, leatIn(t, testContext(t), "", onDir(dirs[0], "topic list")...).stderr, "belongs to a cluster node")
 }

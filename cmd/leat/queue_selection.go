@@ -57,6 +57,8 @@ func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb s
 		switch dead = dead || cmd.CalledAs() == "discard"; {
 		case err != nil:
 			return err
+		case f.Changed("state") && state == "": // an unset shell variable must not select every state
+			return usagef("--state must name a state")
 		case len(args) != 1:
 			return usagef("a selection takes one queue, and no jobs")
 		case all == (req.State != "" || req.Key != nil):
