@@ -212,7 +212,7 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 			return nil
 		}
 		if writable, read := r.targets[base.TopicPartition{Topic: job.Topic, Partition: job.Partition}]; !read {
-			return fmt.Errorf("%w: queue %q does not read topic %q partition %d; start a worker, then redrive again",
+			return fmt.Errorf("%w: queue %q does not read topic %q partition %d; create it if it is missing, start a worker, then redrive again",
 				engine.ErrUnknownPartition, r.group, job.Topic, job.Partition)
 		} else if !writable {
 			return nil
