@@ -67,6 +67,21 @@ func TestDeleteAfterWaitsForJobsOfNewPartition(t *testing.T) {
 	})
 }
 
+func TestDeleteAfterWaitsForJobsOfRecreatedTopic(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", forever)
+		work(t, w.source.Log, "q", "in")
+		require.NoError(t, w.source.DeleteTopic(t.Context(), "in"))
+		in := w.source.create("in", forever)
+		fixture.Produce(t, w.source.Log, "in", 0, "0")
+		w.start(deleteAfter(time.Minute))
+		time.Sleep(5 * time.Minute)
+		require.Equal(t, [2]leat.Offset{0, 1}, fixture.Bounds(t, in, 0))
+		work(t, w.source.Log, "q", "in", nil)
+		await(t, "deletion", func() bool { return fixture.Bounds(t, in, 0)[0] == 1 })
+	})
+}
+
 func TestQueueThatKeepsTheDiskFullIsAnError(t *testing.T) {
 	inWorld(t, false, func(t *testing.T, w *world) {
 		w.source.close()

@@ -106,6 +106,9 @@ func (x *action) run(ctx context.Context) (o queue.Outcome, err error) {
 	if id.Offset < 0 {
 		return o, &engine.ConfigError{Property: "Offset", Value: fmt.Sprint(id.Offset), Rule: "must not be negative"}
 	}
+	if err := x.Queues.Reattach(ctx, x.Group); err != nil {
+		return o, err
+	}
 	partitions, err := x.Queues.Registered(ctx, x.Group)
 	if err != nil {
 		return o, err

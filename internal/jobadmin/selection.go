@@ -97,6 +97,9 @@ func (x *selection) sources(ctx context.Context, authorize queueapi.Authorize) (
 	case x.Op == queueapi.RunJobs && x.State != "" && !slices.Contains(runStates, x.State):
 		return nil, &engine.ConfigError{Property: "State", Value: string(x.State), Rule: fmt.Sprintf("must be empty or one of %v to run jobs", runStates)}
 	}
+	if err := x.Queues.Reattach(ctx, x.Group); err != nil {
+		return nil, err
+	}
 	if x.partitions, err = x.Queues.Registered(ctx, x.Group); err != nil {
 		return nil, err
 	}

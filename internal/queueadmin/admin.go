@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"sync"
 
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/coordinator"
@@ -29,6 +31,10 @@ type Admin struct {
 	Groups  *coordhost.Groups
 	// DeleteGroup deletes a group of any kind from its coordinator.
 	DeleteGroup func(ctx context.Context, group string) error
+
+	// remembering admits one write of remember. In a cluster, concurrent ones would make each other repeat.
+	remembering     chan struct{} // never closed
+	rememberingOnce sync.Once
 }
 
 // Alter stores the defaults of a new queue, and the changes of alter, which may be nil.
@@ -90,7 +96,10 @@ func (a *Admin) Register(ctx context.Context, group string, topics ...string) er
 	if err := c.RegisterShareGroup(ctx, group, topics); err != nil {
 		return coordhost.MapError(err)
 	}
-	return engine.MapError(a.Queues.EnableQueues(ctx)) // the coordinator has, but this node may not know yet
+	if err := a.Queues.EnableQueues(ctx); err != nil { // the coordinator has, but this node may not know yet
+		return engine.MapError(err)
+	}
+	return a.remember(ctx, c, group, topics)
 }
 
 // Delete deletes a queue's group, state and settings.
@@ -111,17 +120,24 @@ func (a *Admin) Delete(ctx context.Context, group string) error {
 		for name := range new(queueconfig.Config).Properties() {
 			delete(next, name)
 		}
+		maps.DeleteFunc(next, func(name, _ string) bool { return strings.HasPrefix(name, topicPrefix) })
 		return next, nil
 	}))
 }
 
 // Detach deletes a queue's state in one topic.
 func (a *Admin) Detach(ctx context.Context, group, topic string) error {
+	if err := a.Reattach(ctx, group); err != nil { // or FollowTopics could do so afterwards
+		return err
+	}
 	partitions, err := a.Registered(ctx, group)
 	if err != nil {
 		return err
 	}
 	if !slices.ContainsFunc(partitions, func(p *catalog.Partition) bool { return p.Topic.Name == topic }) {
+		if remembers(a.Configs, group, topic) { // it was deleted
+			return forget(ctx, a.Configs, group, topic)
+		}
 		return NotRead(group, topic)
 	}
 	c, err := a.Groups.Service(ctx, true)
@@ -193,12 +209,7 @@ func (a *Admin) registeredPartitions(ctx context.Context, group string) (_ []*ca
 		return nil, false, err
 	}
 	names, err := c.ShareTopics(ctx, group)
-	var topics []*catalog.Topic
-	for _, name := range names {
-		if t := a.Catalog.Topic(name); t != nil {
-			topics = append(topics, t)
-		}
-	}
+	topics := a.existing(names)
 	return shareablePartitions(topics), len(topics) == len(names), coordhost.MapError(err)
 }
 

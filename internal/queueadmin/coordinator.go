@@ -45,6 +45,9 @@ func (s *SharePartitions) Reset(ctx context.Context, c coordinator.ShareChange) 
 }
 
 func (s *SharePartitions) Delete(ctx context.Context, c coordinator.ShareChange) []error {
+	if err := forget(ctx, s.Configs, c.Group, c.Topic); err != nil {
+		return slices.Repeat([]error{err}, len(c.Partitions))
+	}
 	return s.alter(ctx, share.Delete, c)
 }
 

@@ -1,0 +1,179 @@
+package queueadmin
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/coordinator/coordhost"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/statelog"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+const (
+	// topicPrefix and a topic's name form a hidden property of a queue. Its value is the id of the topic that was attached last.
+	// The coordinator forgets a deleted topic, as Kafka's does, although the next worker would run the jobs of its successor.
+	topicPrefix = "leat.share.topic."
+	// rememberedMax limits those properties. Deleted topics give way to others.
+	rememberedMax = 256
+	// The real time after a failure of FollowTopics doubles between these limits.
+	reattachRetryMin, reattachRetryMax = 100 * time.Millisecond, 5 * time.Second
+)
+
+// FollowTopics calls Reattach for all queues, now and after each change of the topics, until ctx is done.
+func (a *Admin) FollowTopics(ctx context.Context, logger *slog.Logger) {
+	faults := statelog.New(logger, base.SystemClock{})
+	changed := make(chan struct{}, 1) // never closed
+	defer a.Catalog.Observe(func(string) { base.Signal(changed) })()
+	for pause := time.Duration(0); ctx.Err() == nil; {
+		groups := slices.DeleteFunc(a.Configs.AllConfigured(raftmeta.ResourceGroup), func(group string) bool { return len(a.recreated(group)) == 0 })
+		errs := make([]error, len(groups))
+		InParallel(len(groups), func(i int) { errs[i] = a.Reattach(ctx, groups[i]) })
+		var retry <-chan time.Time
+		if err := cmp.Or(errs...); err == nil {
+			pause = 0
+			faults.End(topicPrefix)
+		} else if ctx.Err() == nil {
+			if pause > 0 { // one failure is usual while the coordinator learns of the topic
+				faults.Begin(slog.LevelWarn, topicPrefix, "", err, "attaching a recreated topic to its queue failed; retrying")
+			}
+			pause = base.NextDelay(pause, reattachRetryMin, reattachRetryMax)
+			retry = time.After(pause)
+		}
+		select {
+		case <-changed:
+		case <-retry:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// Reattach attaches those topics of a queue that were deleted and created again.
+func (a *Admin) Reattach(ctx context.Context, group string) error {
+	if len(a.recreated(group)) == 0 {
+		return nil
+	}
+	if err := a.Configs.RefreshConfigs(ctx); err != nil { // they may have been detached
+		return engine.MapError(err)
+	}
+	topics := a.recreated(group)
+	if len(topics) == 0 {
+		return nil
+	}
+	err := a.Register(ctx, group, topics...)
+	if errors.Is(err, coordinator.ErrGroupNotFound) { // a consumer group has taken the name
+		err = forget(ctx, a.Configs, group, topics...)
+	} else if err == nil && len(a.recreated(group)) > 0 { // the coordinator does not know them yet
+		err = coordinator.ErrNotAvailable
+	}
+	if err != nil {
+		return fmt.Errorf("attaching the recreated topics %q to queue %q: %w", topics, group, err)
+	}
+	return nil
+}
+
+// recreated returns the remembered topics of a queue that have another id now.
+func (a *Admin) recreated(group string) (topics []string) {
+	for property, id := range a.Configs.Configured(groupconfig.Resource(group)) {
+		if name, ok := strings.CutPrefix(property, topicPrefix); ok {
+			if t := a.Catalog.Topic(name); t != nil && idOf(t) != id && a.isConfigured(group) {
+				topics = append(topics, name)
+			}
+		}
+	}
+	return topics
+}
+
+// remember stores the topics that the coordinator has attached. It costs no request if the named ones are stored.
+func (a *Admin) remember(ctx context.Context, c engine.Groups, group string, names []string) error {
+	if now := a.Configs.Configured(groupconfig.Resource(group)); maps.Equal(now, a.withTopics(now, a.existing(names))) {
+		return nil
+	}
+	attached, err := c.ShareTopics(ctx, group)
+	if err != nil {
+		return coordhost.MapError(err)
+	}
+	topics := a.existing(attached) // a worker attaches its topics concurrently, and one write serves all
+	a.rememberingOnce.Do(func() { a.remembering = make(chan struct{}, 1) })
+	select {
+	case a.remembering <- struct{}{}:
+		defer func() { <-a.remembering }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return engine.MapError(a.Configs.AlterConfigured(ctx, groupconfig.Resource(group), func(now map[string]string) (map[string]string, error) {
+		return a.withTopics(now, topics), nil
+	}))
+}
+
+func (a *Admin) existing(names []string) (topics []*catalog.Topic) {
+	for _, name := range names {
+		if t := a.Catalog.Topic(name); t != nil {
+			topics = append(topics, t)
+		}
+	}
+	return topics
+}
+
+// withTopics adds topics to the properties of a queue. A share group with Kafka's defaults keeps Kafka's behavior.
+func (a *Admin) withTopics(now map[string]string, topics []*catalog.Topic) map[string]string {
+	if _, configured := now[properties.ShareKeep]; !configured {
+		return now
+	}
+	next, free := maps.Clone(now), rememberedMax
+	var deleted []string
+	for property := range now {
+		if name, ok := strings.CutPrefix(property, topicPrefix); ok {
+			if free--; a.Catalog.Topic(name) == nil {
+				deleted = append(deleted, property)
+			}
+		}
+	}
+	for _, t := range topics {
+		switch _, known := next[topicPrefix+t.Name]; {
+		case known:
+		case free > 0:
+			free--
+		case len(deleted) > 0:
+			delete(next, deleted[0])
+			deleted = deleted[1:]
+		default:
+			continue
+		}
+		next[topicPrefix+t.Name] = idOf(t)
+	}
+	return next
+}
+
+// forget keeps topics from being attached again.
+func forget(ctx context.Context, configs engine.Configs, group string, topics ...string) error {
+	if !slices.ContainsFunc(topics, func(name string) bool { return remembers(configs, group, name) }) {
+		return nil
+	}
+	return engine.MapError(configs.AlterConfigured(ctx, groupconfig.Resource(group), func(now map[string]string) (map[string]string, error) {
+		next := maps.Clone(now)
+		for _, name := range topics {
+			delete(next, topicPrefix+name)
+		}
+		return next, nil
+	}))
+}
+
+func remembers(configs engine.Configs, group, topic string) bool {
+	return configs.Configured(groupconfig.Resource(group))[topicPrefix+topic] != ""
+}
+
+func idOf(t *catalog.Topic) string { return hex.EncodeToString(t.ID[:]) }
