@@ -57,9 +57,23 @@ func (d *Disk) FS() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if q := d.current.quota; q != nil {
-		return errorfs.Wrap(quotaFS{d.current.mem, q}, d.current)
+		return faultyFS{errorfs.Wrap(quotaFS{d.current.mem, q}, d.current), d.current}
 	}
-	return errorfs.Wrap(d.current.mem, d.current)
+	return faultyFS{errorfs.Wrap(d.current.mem, d.current), d.current}
+}
+
+// faultyFS also injects faults into recycled write-ahead logs, which errorfs does not wrap.
+type faultyFS struct {
+	*errorfs.FS
+	boot *boot
+}
+
+func (s faultyFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := s.FS.ReuseForWrite(from, to, c)
+	if err != nil {
+		return nil, err
+	}
+	return errorfs.WrapFile(f, s.boot), nil
 }
 
 // Crash ends the current boot and keeps a random unsyncedPercent (0 to 100) of the unsynced data. 0

@@ -236,3 +236,15 @@ func TestCorruption(t *testing.T) {
 	_, err = d.Files("/none", "")
 	require.Error(t, err)
 }
+
+func TestFaultsReachARecycledFile(t *testing.T) {
+	d := New(1)
+	old, err := d.FS().Create("old", vfs.WriteCategoryUnspecified)
+	require.NoError(t, err)
+	require.NoError(t, old.Close())
+	f, err := d.FS().ReuseForWrite("old", "new", vfs.WriteCategoryUnspecified)
+	require.NoError(t, err)
+	d.FailSync()
+	require.ErrorIs(t, f.Sync(), syscall.EIO)
+	require.NoError(t, f.Close())
+}
