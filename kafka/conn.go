@@ -78,7 +78,7 @@ func (c *conn) run() {
 		c.server.opts.Logger.Debug("kafka: TLS handshake failed", "client", c.client.Host, "err", err)
 		return
 	}
-	c.in = newReader(c.net, &c.server.buffers)
+	c.in = newReader(c.net, c.server.buffers)
 	defer c.in.close()
 	err := c.read()
 	if err != nil {

@@ -90,7 +90,7 @@ func handleAny(t *testing.T, fc *fakeCluster, server *Server, input []byte) {
 	c := newConn(server, sink{}, "fuzz")
 	c.requests = budgetShare{newBudget(server.limits.MemoryBytesPerAddr), server.requests}
 	c.responses = budgetShare{newBudget(server.limits.MemoryBytesPerAddr), server.responses}
-	c.in = newReader(c.net, &server.buffers)
+	c.in = newReader(c.net, server.buffers)
 	fc.mu.Lock()
 	fc.moving = nil
 	fc.mu.Unlock()

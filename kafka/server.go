@@ -105,7 +105,7 @@ type Server struct {
 	// stored.
 	recompressed *budget
 
-	buffers sync.Pool       // read buffers of connections
+	buffers *sync.Pool      // read buffers of connections; see bufpool.Objects for why it is a pointer
 	memory  bufpool.Pool    // buffers for frames and for batches read from disk
 	labels  context.Context // pprof labels
 	ctx     context.Context // parent of all connection contexts
@@ -177,7 +177,7 @@ func NewServer(b Backend, o Options) (*Server, error) {
 	s.sessions = newSessions(b.Clock(), &s.limits)
 	s.shares, _ = b.(shareBackend)
 	s.shareSessions = shareSessions{limits: &s.limits, byKey: make(map[shareKey]*shareSession)}
-	s.buffers.New = func() any { return new([readBufferBytes]byte) }
+	s.buffers = &sync.Pool{New: func() any { return new([readBufferBytes]byte) }}
 	n := runtime.GOMAXPROCS(0)
 	s.decompressors = make(chan *recordbatch.Decompressor, n)
 	for range n {

@@ -139,7 +139,7 @@ func (s *DataShard) Append(c AppendCommand) (*PendingAppend, error) {
 	if earlier := s.retries.find(key); earlier != nil {
 		return &PendingAppend{pending: earlier, joined: true}, nil
 	}
-	buf := s.node.commands.Get().(*[]byte)
+	buf := s.node.commands.Get()
 	defer s.node.commands.Put(buf)
 	*buf = cmd.appendTo((*buf)[:0])
 	p, err := s.propose(*buf, key)

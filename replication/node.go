@@ -15,6 +15,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bufpool"
 	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -44,8 +45,8 @@ type Node struct {
 	wg   sync.WaitGroup
 
 	counters counters
-	commands sync.Pool      // *[]byte buffers for encoding commands
-	calls    sync.WaitGroup // calls that are using host
+	commands bufpool.Objects[[]byte] // buffers for encoding commands
+	calls    sync.WaitGroup          // calls that are using host
 	mu       sync.Mutex
 	// shards holds the started shards, including those that have stopped by themselves.
 	shards map[base.ShardID]*Shard
@@ -89,7 +90,6 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		notifiedLeaders: make(map[base.ShardID]raftio.LeaderInfo),
 		closed:          make(chan struct{}),
 	}
-	n.commands.New = func() any { return new([]byte) }
 	early := &express{node: n, queues: make(map[string]chan pb.Message)}
 	n.followers, n.pacer = newFollowers(n), newPacer(&c, early.send)
 	n.files = c.Store.Files().Child(c.Logger)

@@ -1,6 +1,6 @@
 package backup
 
-import "sync"
+import "github.com/leatlog/leat/internal/bufpool"
 
 // memoryBytes is the capacity of a Memory: the default maximum batch size of a topic.
 const memoryBytes = 1<<20 + 4<<10
@@ -26,14 +26,9 @@ func (m *Memory) Alloc(n int) []byte {
 }
 
 // memoryPool holds unused Memory buffers.
-type memoryPool struct{ pool sync.Pool }
+type memoryPool struct{ pool bufpool.Objects[Memory] }
 
-func (ms *memoryPool) get() *Memory {
-	if m, ok := ms.pool.Get().(*Memory); ok {
-		return m
-	}
-	return new(Memory)
-}
+func (ms *memoryPool) get() *Memory { return ms.pool.Get() }
 
 func (ms *memoryPool) put(m *Memory) {
 	m.buf = m.buf[:0]

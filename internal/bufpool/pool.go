@@ -22,7 +22,7 @@ const (
 // Pool holds unused buffers. It never holds more than the peak usage of each size class, and the
 // garbage collector reclaims idle buffers. The zero value is ready to use, also concurrently.
 type Pool struct {
-	classes [steps*doublings + 1]sync.Pool // of *Buffer
+	classes detached[[steps*doublings + 1]sync.Pool] // of *Buffer
 }
 
 // Buffer is a buffer from a Pool.
@@ -61,8 +61,9 @@ func (p *Pool) Get(n int) *Buffer {
 // buffers so large that few are in use, which leaves most classes empty.
 func (p *Pool) GetLoose(n int) *Buffer {
 	if first, _ := sizeClass(n); first >= 0 {
-		for i := first; i < min(first+steps, len(p.classes)); i++ {
-			if b, ok := p.classes[i].Get().(*Buffer); ok {
+		classes := p.classes.get()
+		for i := first; i < min(first+steps, len(classes)); i++ {
+			if b, ok := classes[i].Get().(*Buffer); ok {
 				return b
 			}
 		}
@@ -76,7 +77,7 @@ func (p *Pool) Copy(src []byte, n int) *Buffer {
 	var class *sync.Pool
 	i, size := sizeClass(n)
 	if i >= 0 {
-		class = &p.classes[i]
+		class = &p.classes.get()[i]
 		if b, ok := class.Get().(*Buffer); ok {
 			copy(b.Bytes, src)
 			return b

@@ -20,7 +20,7 @@ func TestSizeClasses(t *testing.T) {
 		sizes[class], last = size, class
 	}
 	class, size := sizeClass(bytesMax)
-	require.Equal(t, len(new(Pool).classes)-1, class, "the largest buffers are in the last class")
+	require.Equal(t, len(new(Pool).classes.get())-1, class, "the largest buffers are in the last class")
 	require.Equal(t, bytesMax, size)
 }
 

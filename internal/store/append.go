@@ -112,9 +112,9 @@ func (s *Store) Append(appends []*Append, hooks AppendHooks) error {
 		return err
 	}
 	s.prepareRows(appends)
-	t, ok := s.committer.spare.Get().(*task)
-	if !ok {
-		t = &task{wake: make(chan signal, 1)}
+	t := s.committer.spare.Get()
+	if t.wake == nil {
+		t.wake = make(chan signal, 1)
 	}
 	t.appends, t.hooks = appends, hooks
 	err := s.commit(t)

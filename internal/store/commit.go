@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bufpool"
 )
 
 const (
@@ -80,7 +81,7 @@ type committer struct {
 
 	// spare pools finished Append tasks. It is per Store, because a task created in a
 	// testing/synctest bubble must not be used outside it.
-	spare sync.Pool
+	spare bufpool.Objects[task]
 }
 
 // commit runs a task and waits until it is durable.

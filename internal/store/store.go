@@ -82,6 +82,7 @@ func (s *Store) Close() (err error) {
 	s.committer.drain()
 	s.inside.Wait()
 	s.watcher.Stop()
+	s.tail.close() // a handle or a stopped timer may keep the Store reachable
 	if s.wedged.Load() {
 		// Pebble will never release its locks, so its Close would hang.
 		return fmt.Errorf("closing %s: database cannot be closed until the process exits: %w", s.opts.Dir, s.diskErr())

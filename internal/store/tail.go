@@ -142,6 +142,20 @@ func (c *tailCache) releaseIdle() (bytes int64) {
 	return bytes
 }
 
+// close leaves the batches to the garbage collector. An eviction would return their buffers to a pool, where they would
+// survive the next collection.
+func (c *tailCache) close() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, ref := range c.fifo[c.head:] {
+		ref.p.mu.Lock()
+		ref.p.tail = tailRing{}
+		ref.p.mu.Unlock()
+	}
+	c.fifo, c.head = nil, 0
+	c.bytes.Store(0)
+}
+
 func (c *tailCache) evictLocked(limitBytes int64) {
 	for c.bytes.Load() > limitBytes && c.head < len(c.fifo) {
 		ref := c.fifo[c.head]

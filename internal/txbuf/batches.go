@@ -127,10 +127,7 @@ func (b *Batches) Seal() ([]*engine.Append, engine.Seen, error) {
 	if b.changed { // validation would accept a row that was inserted and deleted again
 		return nil, b.seen, store.ErrRowChanged
 	}
-	c, ok := b.compressors.Get().(*recordbatch.Compressor)
-	if !ok {
-		c = new(recordbatch.Compressor)
-	}
+	c := b.compressors.Get()
 	defer b.compressors.Put(c)
 	list := make([]*engine.Append, len(b.all))
 	for i, x := range b.all {

@@ -3,9 +3,9 @@ package txbuf
 import (
 	"context"
 	"slices"
-	"sync"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bufpool"
 	"github.com/leatlog/leat/internal/clockguard"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
@@ -25,7 +25,7 @@ type Factory struct {
 	Guard   *clockguard.Guard
 	Metrics *produce.Metrics
 
-	compressors sync.Pool // of *recordbatch.Compressor, which is expensive to create
+	compressors bufpool.Objects[recordbatch.Compressor] // they are expensive to create
 }
 
 // Buffer holds the records of a transaction, which are stored atomically. It is not safe for
