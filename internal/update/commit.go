@@ -19,8 +19,8 @@ type Job interface {
 	CheckHeld(r *Runner) error
 	// AppendAck adds the job's acknowledgement to the list of its member and partition.
 	AppendAck(all []engine.Acks) []engine.Acks
-	// Committed tells the worker that the acknowledgement is stored.
-	Committed()
+	// Settled reports the end of the commit to the worker. It must follow each call of AppendAck.
+	Settled(stored bool)
 }
 
 // Commit stores the records of buf and the acknowledgements of jobs, by passing them to send with the read set.
@@ -43,13 +43,10 @@ func commit(buf *txbuf.Buffer, acks []engine.Acks, send func([]*engine.Append, e
 
 // settle reports the result of a commit to the workers of its jobs, and returns it.
 func settle(jobs []Job, err error) error {
-	if err != nil {
-		return AckError(err)
-	}
 	for _, j := range jobs {
-		j.Committed()
+		j.Settled(err == nil)
 	}
-	return nil
+	return AckError(err)
 }
 
 // store sends a commit without offsets to the engine.

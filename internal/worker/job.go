@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -24,6 +25,9 @@ type Job struct {
 	offset  base.Offset
 	attempt int
 	lock    int64
+	// commits counts the commits in flight that acknowledge the job. The leader rejects renewals once it has stored
+	// one, which is before the worker learns of it.
+	commits atomic.Int32
 
 	// Guarded by Worker.mu.
 	done  bool
@@ -67,6 +71,7 @@ func (j *Job) CheckHeld(r *update.Runner) error {
 
 // AppendAck implements update.Job.
 func (j *Job) AppendAck(all []engine.Acks) []engine.Acks {
+	j.commits.Add(1)
 	s := j.source
 	i := slices.IndexFunc(all, func(a engine.Acks) bool { return a.In == s.partition.At && a.Member == s.w.member })
 	if i < 0 {
@@ -76,12 +81,14 @@ func (j *Job) AppendAck(all []engine.Acks) []engine.Acks {
 	return all
 }
 
-// Committed implements update.Job.
-func (j *Job) Committed() {
+// Settled implements update.Job.
+func (j *Job) Settled(stored bool) {
 	w := j.source.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.forgetLocked(j)
+	if j.commits.Add(-1); stored {
+		w.forgetLocked(j)
+	}
 }
 
 // RecordOf returns the record of a delivery, without the header that addresses it to one queue. The record shares

@@ -279,7 +279,7 @@ func (s *source) reportLocked(acks []queue.Ack, waiters []ackWaiter, errs []erro
 		case j != nil:
 			if err == nil {
 				j.expires = expires
-			} else if !retry && w.forgetLocked(j) {
+			} else if !retry && j.commits.Load() == 0 && w.forgetLocked(j) {
 				w.interruptLocked(j, lockLost(j))
 				base.Signal(w.interrupted)
 			}
