@@ -29,6 +29,8 @@ const (
 	takeRecordsMax = 4096
 	// requestBytesMax limits the records of one request.
 	requestBytesMax = 4 << 20
+	// quotaHoldMax is how long a partition that does not respond withholds its quota from the others, in real time.
+	quotaHoldMax = 500 * time.Millisecond
 	// exchangeRetry is the delay after a temporary error, in real time.
 	exchangeRetry = time.Second
 	// heldRetry is the delay after an outcome has met the hold of a transaction, in real time.
@@ -44,6 +46,7 @@ type demand struct {
 	finished  int   // jobs that Work has finished so far
 	jobBytes  int   // the size of recent jobs; follows an increase at once, and a decrease slowly
 	granted   int   // the sum of all quotas
+	released  int   // the part of granted that has been held for quotaHoldMax
 	acquiring []int // the number of sources with a quota, by rank
 	// candidates may have records and have no quota. They are sorted by rank, and then take turns.
 	candidates []*source
@@ -63,6 +66,7 @@ type source struct {
 	leaving   bool
 	available bool  // it may have records: it is a candidate, or will be when its quota is settled
 	quota     int   // records that it may acquire, or is acquiring
+	released  int   // its part of demand.released
 	suspects  bool  // the last result reported suspects
 	lastLock  int64 // of the last delivery
 	// failing is set while the last request has failed. The source then sends requests without a quota, so
@@ -72,6 +76,8 @@ type source struct {
 	acks    []queue.Ack
 	waiters []ackWaiter // one for each of acks
 	held    []heldAck
+	// quotaTimer calls releaseQuota. It is nil until its first use.
+	quotaTimer *time.Timer
 }
 
 // heldAck is an outcome that waits for the end of a transaction which has acknowledged its job.
@@ -88,7 +94,7 @@ type ackWaiter struct {
 
 // creditLocked returns the number of records that no source has been asked for yet.
 func (w *Worker) creditLocked() int {
-	needed := w.wanted - len(w.ready) - w.granted
+	needed := w.wanted - len(w.ready) - w.granted + w.released
 	switch {
 	case w.paused:
 		return 0
@@ -129,6 +135,7 @@ func (w *Worker) scheduleLocked() {
 		w.candidates, s.available = w.candidates[1:], false
 		w.acquiring[s.rank]++
 		s.grantLocked((w.creditLocked() + peers - 1) / peers)
+		s.watchQuotaLocked()
 		s.startLocked()
 	}
 }
@@ -143,6 +150,27 @@ func (s *source) grantLocked(n int) {
 	if n > 0 {
 		s.quota, w.granted = s.quota+n, w.granted+n
 	}
+}
+
+// watchQuotaLocked limits how long a new quota is withheld. Both partitions may then deliver, so jobs with a single attempt are exempt.
+func (s *source) watchQuotaLocked() {
+	switch {
+	case len(s.w.sources) < 2 || s.w.singleAttempt:
+	case s.quotaTimer == nil:
+		s.quotaTimer = time.AfterFunc(quotaHoldMax, s.releaseQuota)
+	default:
+		s.quotaTimer.Reset(quotaHoldMax)
+	}
+}
+
+// releaseQuota offers the source's quota to the other partitions too. It keeps its priority, and its tokens of a Rate.
+func (s *source) releaseQuota() {
+	w := s.w
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.released, s.released = w.released-s.released+s.quota, s.quota
+	w.ahead = 0 // otherwise each slow partition would acquire the whole budget
+	w.scheduleLocked()
 }
 
 // wake notes that the partition may have records.
@@ -196,7 +224,7 @@ func (s *source) run() {
 	for len(s.acks) > 0 || s.quota > 0 || s.leaving && s.used || s.failing && w.stopped.Err() == nil {
 		acks, s.acks = s.acks, acks[:0]
 		waiters, s.waiters = s.waiters, waiters[:0]
-		if s.quota > 0 && w.candidatesUpToLocked(s.rank) == 0 {
+		if s.quota > 0 && s.released == 0 && w.candidatesUpToLocked(s.rank) == 0 {
 			s.grantLocked(w.creditLocked()) // what has accumulated since the grant
 		}
 		req := share.Request{Request: queue.Request{Member: w.member, MaxBytes: requestBytesMax, NextLock: s.lastLock + 1},
@@ -350,7 +378,10 @@ func (w *Worker) pause(d time.Duration) {
 // request is worthwhile without a notification.
 func (s *source) settleLocked(jobs []Job, more bool) {
 	w := s.w
-	w.granted -= s.quota
+	if s.quotaTimer != nil {
+		s.quotaTimer.Stop()
+	}
+	w.granted, w.released, s.released = w.granted-s.quota, w.released-s.released, 0
 	w.acquiring[s.rank]--
 	if s.quota = 0; w.tokens != nil {
 		w.tokens.spend(w.now(), len(jobs))

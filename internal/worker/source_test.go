@@ -4,6 +4,8 @@ import (
 	"context"
 	"strconv"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -45,4 +47,24 @@ func TestWorkAcquiresAheadInBatches(t *testing.T) {
 	}
 	w.ready, w.sources = nil, make([]*source, 2)
 	require.Equal(t, 20, w.creditLocked(), "with several partitions")
+}
+
+func TestHangingPartitionReleasesItsQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		set := NewSet(Options{Clock: base.SystemClock{}, Configs: defaultConfigs{}, Queues: namingQueues{}})
+		w := newWorker(set, "q", 1, DefaultConfig())
+		hanging, healthy := &source{w: w, busy: true}, &source{w: w, busy: true} // so that they send nothing
+		w.stopped, w.wanted, w.sources = t.Context(), 8, []*source{hanging, healthy}
+		hanging.wake()
+		healthy.wake()
+		time.Sleep(quotaHoldMax + time.Millisecond)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		require.Equal(t, 8, hanging.quota)
+		require.Equal(t, 8, healthy.quota)
+		hanging.settleLocked(nil, false)
+		require.Zero(t, w.creditLocked(), "the quota returns only once")
+		healthy.settleLocked(nil, false)
+		require.Equal(t, 8, w.creditLocked())
+	})
 }
