@@ -121,7 +121,8 @@ func (p *Prober) Alerts() (alerts []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for l := range p.cut {
-		alerts = append(alerts, fmt.Sprintf("nodes %d and %d cannot reach each other, or only slowly, although both are running; check the network between them", min(l.from, l.to), max(l.from, l.to)))
+		alerts = append(alerts, fmt.Sprintf("nodes %d and %d cannot reach each other reliably: their link is cut or slow, or has failed recently; "+
+			"check the network between them; this alert lasts until the link has stayed healthy for a while", min(l.from, l.to), max(l.from, l.to)))
 	}
 	slices.Sort(alerts)
 	return slices.Compact(alerts)

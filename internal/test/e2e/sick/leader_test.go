@@ -109,7 +109,7 @@ func TestSlowLeaderStepsAsideDespiteASlowLink(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		defer c.Fast()
 		c.Slow(c.second, c.third, leattest.Link{Latency: 150 * time.Millisecond})
-		c.await(time.Minute, "the link's alert", func() bool { return strings.Contains(c.alerts(c.leader), "or only slowly") })
+		c.await(time.Minute, "the link's alert", func() bool { return strings.Contains(c.alerts(c.leader), "cut or slow") })
 		defer c.RepairDisk(c.leader)
 		c.SlowDisk(c.leader, 600*time.Millisecond)
 		c.repeat(time.Second, func() { c.update(c.second) })
