@@ -247,5 +247,5 @@ func (n *Node) pause(ctx context.Context) error {
 
 // withTimeout limits ctx to ProposeTimeout, because dragonboat requires a deadline.
 func (n *Node) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, n.cfg.ProposeTimeout)
+	return context.WithTimeout(ctx, n.proposeTimeout())
 }

@@ -17,7 +17,10 @@ import (
 const (
 	// hungSave is the duration from which a save counts as a hang, which extends no timeout.
 	hungSave = 5
-	// saveMemory is how long a slow save extends the timeouts.
+	// sharedHungSave replaces it while no quorum has fast disks. The ticks and messages of a longer save could overflow
+	// a replica's queue in dragonboat.
+	sharedHungSave = 20
+	// saveMemory is how long a slow save extends the timeouts, if a quorum has fast disks.
 	saveMemory = 20
 	// backoffMax bounds the extension after failed elections.
 	backoffMax = 10
@@ -42,6 +45,7 @@ const savesPerRound = 4
 type pacer struct {
 	tick, timeout time.Duration
 	transport     *Transport
+	disks         diskSignal
 	workers       uint64        // dragonboat's step workers
 	wake          chan struct{} // capacity 1; a save has begun
 	// express is express.send.
@@ -85,7 +89,7 @@ type contact struct {
 
 func newPacer(c *Config, express func(string, pb.Message)) *pacer {
 	return &pacer{tick: c.Tick, timeout: time.Duration(c.ElectionTicks) * c.Tick, wake: make(chan struct{}, 1), express: express,
-		transport: c.Transport, workers: uint64(max(c.StepWorkers, 1)), postponed: make(map[uint64][]postponedMessage),
+		transport: c.Transport, disks: disksOf(c.Transport), workers: uint64(max(c.StepWorkers, 1)), postponed: make(map[uint64][]postponedMessage),
 		replicas: make(map[uint64]*pacedReplica), saving: make(map[uint64]time.Time), trickles: make(map[string]time.Time)}
 }
 
@@ -147,7 +151,7 @@ func (p *pacer) confirmReadsLocked(r *pacedReplica, u *pb.Update) {
 func (p *pacer) endSave(worker uint64) {
 	now := time.Now()
 	p.mu.Lock()
-	p.noteSaveLocked(now, p.saving[worker])
+	p.noteSaveLocked(now, p.saving[worker], true)
 	postponed := p.postponed[worker]
 	delete(p.saving, worker)
 	delete(p.postponed, worker)
@@ -163,13 +167,13 @@ func (p *pacer) deliver(addr string, messages []pb.Message) {
 	}
 }
 
-// noteSaveLocked accounts for a save that has lasted until now.
-func (p *pacer) noteSaveLocked(now, began time.Time) {
+// noteSaveLocked accounts for a save that has lasted until now. One that has not ended may yet be as slow as the last.
+func (p *pacer) noteSaveLocked(now, began time.Time, ended bool) {
 	switch took := now.Sub(began); {
-	case took >= hungSave*p.timeout:
+	case took >= p.hangTime():
 		p.slowest = 0
 	case took*savesPerRound < p.timeout:
-	case took >= p.slowest || now.Sub(p.slowAt) > saveMemory*p.timeout/2:
+	case took >= p.slowest || ended && now.Sub(p.slowAt) > saveMemory*p.timeout/2:
 		p.slowest, p.slowAt = took, now
 	}
 }
@@ -200,7 +204,7 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 			p.express(addr, pb.Message{Type: pb.NoOP, ShardID: m.ShardID, From: r.id, To: m.From, Term: r.term, Hint: uint64(p.slowest)})
 		}
 		if m.Type == pb.NoOP && m.Hint > 0 {
-			r.voterSave, r.voterAt = time.Duration(min(m.Hint, uint64(hungSave*p.timeout))), now
+			r.voterSave, r.voterAt = time.Duration(min(m.Hint, uint64(p.hangTime()))), now
 		}
 		if m.Term != r.term {
 			continue
@@ -235,7 +239,7 @@ func (p *pacer) incoming(addr string, messages []pb.Message) {
 // isHungLocked reports whether a save in progress counts as a hang.
 func (p *pacer) isHungLocked(now time.Time) bool {
 	for _, began := range p.saving {
-		if now.Sub(began) >= hungSave*p.timeout {
+		if now.Sub(began) >= p.hangTime() {
 			return true
 		}
 	}
@@ -267,11 +271,11 @@ func (p *pacer) run(done <-chan struct{}) {
 func (p *pacer) extend(now time.Time) (messages []pb.Message, active bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now.Sub(p.slowAt) > saveMemory*p.timeout {
+	if !p.remembers(p.slowAt, now) {
 		p.slowest = 0
 	}
 	for _, began := range p.saving {
-		p.noteSaveLocked(now, began)
+		p.noteSaveLocked(now, began, false)
 	}
 	maps.DeleteFunc(p.trickles, func(_ string, at time.Time) bool { return now.Sub(at) > trickleMemory*p.timeout })
 	for shard, r := range p.replicas {
@@ -279,7 +283,7 @@ func (p *pacer) extend(now time.Time) (messages []pb.Message, active bool) {
 			messages = append(messages, pb.Message{Type: pb.Heartbeat, ShardID: shard, From: r.leader.from, To: r.id, Term: r.term})
 		}
 		backoff := time.Duration(min(2*(r.failed-1), backoffMax)) * p.timeout // one split vote is normal
-		if r.failed > 0 && now.Sub(r.voterAt) < saveMemory*p.timeout {
+		if r.failed > 0 && p.remembers(r.voterAt, now) {
 			backoff = max(backoff, savesPerRound*r.voterSave)
 		}
 		extension := max(savesPerRound*p.slowest, backoff)

@@ -118,7 +118,7 @@ func (s *Shard) propose(cmd []byte, batch batchKey) (*pending, error) {
 		s.node.counters.proposed(ErrBusy)
 		return nil, fmt.Errorf("shard %d: %w", s.id, ErrBusy)
 	}
-	timeout := s.node.cfg.ProposeTimeout
+	timeout := s.node.proposeTimeout()
 	if batch != (batchKey{}) {
 		timeout = max(timeout, retryWindow)
 	}
@@ -190,7 +190,7 @@ func (s *Shard) request(ctx context.Context, begin func(timeout time.Duration) (
 	if err := s.node.enter(); err != nil {
 		return err
 	}
-	timeout := s.node.cfg.ProposeTimeout
+	timeout := s.node.proposeTimeout()
 	if d, ok := ctx.Deadline(); ok {
 		timeout = max(time.Until(d), s.node.cfg.Tick)
 	}

@@ -175,5 +175,5 @@ func (c *Core) ReportBlocked(what string, err error) {
 
 // Hung reports whether this node is sick, and an fsync of its Raft log hangs. Its metadata and replicas are then stale.
 func (c *Core) Hung() bool {
-	return c.Vitals.Sick(c.Self) && c.Store.LogSyncs().Stalled() >= vitals.HungMin
+	return c.Vitals.Sick(c.Self) && c.Store.LogSyncs().Stalled() >= c.Vitals.HangTime()
 }

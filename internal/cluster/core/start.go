@@ -20,7 +20,7 @@ import (
 // and callbacks; Listen adds the configuration.
 func (c *Core) Listen(name string, t replication.TransportConfig) (err error) {
 	t.NodeID, t.Call, t.Logger = c.Self, c.serveCall, c.Logger
-	if c.Traffic = (&Traffic{Network: replication.TCP{}, began: time.Now(), shunned: &c.Shunned}); c.Config.Network != nil {
+	if c.Traffic = (&Traffic{Network: replication.TCP{}, began: time.Now(), shunned: &c.Shunned, vitals: &c.Vitals}); c.Config.Network != nil {
 		c.Traffic.Network = c.Config.Network
 	}
 	t.RaftAddr, t.ListenAddr, t.Network = c.Config.RaftAddr, c.Config.RaftListen, c.Traffic

@@ -7,16 +7,18 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/shun"
+	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/replication"
 )
 
-// Traffic is the transport's Network. It records the bytes that are exchanged with each node of the cluster, and drops
-// the messages of shunned leaders. It is safe for concurrent use.
+// Traffic is the transport's Network. It records the bytes that are exchanged with each node of the cluster, drops
+// the messages of shunned leaders, and passes the health signal to Raft. It is safe for concurrent use.
 type Traffic struct {
 	replication.Network
 	began   time.Time
 	peers   sync.Map // from base.NodeID to *peerTraffic
 	shunned *shun.Set
+	vitals  *vitals.Signal
 }
 
 type peerTraffic struct {
@@ -61,6 +63,12 @@ func (t *Traffic) Surplus(node base.NodeID) int64 { return t.of(node).surplus.Lo
 func (t *Traffic) Ignores(node base.NodeID, shard base.ShardID) bool {
 	return t.shunned.Ignores(node, shard)
 }
+
+// SlowQuorum is called by Raft's pacer.
+func (t *Traffic) SlowQuorum() bool { return t.vitals.SlowQuorum() }
+
+// Stretch is called for the timeout of each Raft request.
+func (t *Traffic) Stretch(d time.Duration) time.Duration { return t.vitals.Stretch(d) }
 
 func (t *Traffic) of(node base.NodeID) *peerTraffic {
 	p, _ := t.peers.LoadOrStore(node, new(peerTraffic))

@@ -11,7 +11,6 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/routing"
-	"github.com/leatlog/leat/internal/cluster/vitals"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -70,7 +69,7 @@ func (mon *Monitor) surveyLeaders() {
 		return now.Sub(began) >= mon.core.Config.SessionTimeout/2
 	}
 	report := routing.Report{Leaderless: make(map[base.ShardID]uint64), Leading: make(map[base.ShardID]uint64)}
-	if stalled := mon.core.Store.LogSyncs().Stalled(); stalled >= vitals.HungMin {
+	if stalled := mon.core.Store.LogSyncs().Stalled(); stalled >= mon.core.Vitals.HangTime() {
 		report.Hung = stalled
 	}
 	hung := mon.LastReports().Hung(0)

@@ -18,8 +18,9 @@ const (
 	peerSamples = 3
 	// alertMin is the fsync time that raises an alert however slow the peers are.
 	alertMin = 250 * time.Millisecond
-	// HungMin is the fsync time from which a disk counts as hung.
-	HungMin = 4 * time.Second
+	// hungMin is the fsync time from which a disk counts as hung. It rises up to hungMax while a quorum needs such disks.
+	hungMin = 4 * time.Second
+	hungMax = 10 * time.Second
 	// statusLifetime is how long a peer's Status counts.
 	statusLifetime = 5 * interval
 	// flapOutages is the number of outages from which a leader is flapping. Leaderships that it loses within
@@ -36,6 +37,8 @@ type Status struct {
 	// Delay is the worst recent fsync time or scheduling delay. It is unknown unless Measured is set.
 	Delay    time.Duration `json:"delay,omitempty"`
 	Measured bool          `json:"measured,omitempty"`
+	// LastSync is the time of the last probe that has ended. It tells a very slow disk from a hung one.
+	LastSync time.Duration `json:"last_sync,omitempty"`
 	// Behind is set if the node's replicas do not keep up, and Stalled if an fsync is overdue right now.
 	Behind  bool `json:"behind,omitempty"`
 	Stalled bool `json:"stalled,omitempty"`
@@ -68,6 +71,7 @@ type sample struct {
 	// fsync is the time of a probe, which is the same work on every node. It is unknown unless probed is set.
 	fsync      time.Duration
 	probed     bool
+	lastSync   time.Duration // see Status.LastSync
 	scheduling time.Duration
 	roundTrip  time.Duration
 	unsteady   []base.NodeID
@@ -254,7 +258,7 @@ func (j *judge) status(now time.Time) Status {
 	s.RoundTrip, s.Distant, s.PoorContacts = j.last.roundTrip, j.distance.running(now), j.poorContacts()
 	s.Recovering, s.Congested = j.recovering(now), j.congested()
 	if len(j.delays) > 0 {
-		s.Measured, s.Delay = true, slices.Max(j.delays)
+		s.Measured, s.Delay, s.LastSync = true, slices.Max(j.delays), j.last.lastSync
 	}
 	if j.slowDisk {
 		s.SlowDir = j.dir
@@ -364,25 +368,4 @@ func (j *judge) slowDisks(now time.Time) (nodes []base.NodeID) {
 		}
 	}
 	return nodes
-}
-
-// stretch returns how often to double the timeouts of writes. It has few values, because a transactional id must be
-// initialized again for each. Hung disks do not count, since waiting longer for them does not help.
-func (j *judge) stretch(now time.Time) (doublings int64) {
-	own := j.status(now)
-	quorumTakes := func(least time.Duration) bool {
-		slow := func(s Status) bool { return s.SlowDir != "" && s.Delay >= least && s.Delay < HungMin }
-		others := j.count(func(p *peer) bool { return !p.current(now) || !slow(p.status) })
-		if !slow(own) {
-			others++
-		}
-		return !j.isMajority(others)
-	}
-	switch {
-	case quorumTakes(2 * alertMin):
-		return 3
-	case quorumTakes(alertMin):
-		return 2
-	}
-	return 0
 }

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -60,6 +61,7 @@ type Options struct {
 type Monitor struct {
 	o        Options
 	probes   base.Meter
+	lastSync atomic.Int64  // see Status.LastSync
 	probeNow chan struct{} // capacity 1; never closed
 
 	mu        sync.Mutex
@@ -115,6 +117,7 @@ func (m *Monitor) probe(ctx context.Context) {
 		for i := 0; i < probeSyncs && ctx.Err() == nil; i++ {
 			began := m.probes.Begin()
 			err := m.o.Node.Sync()
+			m.lastSync.Store(int64(time.Since(began)))
 			if m.probes.End(began); err != nil {
 				m.o.Faults.Logger().Debug("disk probe failed", "err", err) // the store reports a full or failed disk
 			}
@@ -128,14 +131,17 @@ func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announc
 	defer cancel()
 	s := sample{scheduling: scheduling, behind: m.o.Node.Behind(ctx), roundTrip: m.o.Node.RoundTrip(), unsteady: m.o.Node.Unsteady()}
 	s.congested, s.cutOff = m.o.Node.Congested(), m.o.Node.CutOff()
-	s.writes, _ = m.o.Node.Writes().Take()
+	var wrote bool
+	s.writes, wrote = m.o.Node.Writes().Take()
 	s.fsync, s.probed = m.probes.Take()
+	s.lastSync = time.Duration(m.lastSync.Load())
 	m.update(func(j *judge, now time.Time) {
 		if m.resting && !s.probed {
 			s.fsync, s.probed = j.last.fsync, j.last.probed
 		}
 		j.observe(s, now)
-		m.resting = j.diskScore == scoreMax && j.score == 0 && now.Sub(m.probed) < slowProbeInterval
+		recovered := wrote && s.writes < slowMin && m.o.Node.Writes().Stalled() == 0
+		m.resting = !recovered && j.diskScore == scoreMax && j.score == 0 && now.Sub(m.probed) < slowProbeInterval
 		if j.needsProbes(now) && !m.resting {
 			m.probed = now
 			base.Signal(m.probeNow)
@@ -242,6 +248,7 @@ func (m *Monitor) update(change func(j *judge, now time.Time)) {
 		m.o.Signal.trip.Store(int64(j.last.roundTrip))
 	}
 	m.o.Signal.stretch.Store(j.stretch(now))
+	m.o.Signal.slowQuorum.Store(j.slowQuorum(m.stalled(), now))
 	before := m.o.Signal.All()
 	sick, _ := j.sick(now)
 	if !m.o.Signal.Set(sick) {

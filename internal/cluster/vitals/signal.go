@@ -31,6 +31,7 @@ type Signal struct {
 	slow       atomic.Pointer[[]base.NodeID]
 	recovering atomic.Pointer[[]base.NodeID]
 	stretch    atomic.Int64 // see judge.stretch
+	slowQuorum atomic.Bool  // see judge.slowQuorum
 	trip       atomic.Int64 // see RoundTrip
 	changed    engine.Broadcast
 }
@@ -94,3 +95,9 @@ func (s *Signal) Set(sick map[base.NodeID]Symptom) (changed bool) {
 // Stretch extends a timeout that covers replicated writes, while no quorum has fast disks. A fixed timeout would
 // then abort work that is making progress, and its repetition would add to the load. It costs an atomic load.
 func (s *Signal) Stretch(d time.Duration) time.Duration { return d << s.stretch.Load() }
+
+// SlowQuorum reports whether every quorum includes a slow or hung disk. It turns true within two samples.
+func (s *Signal) SlowQuorum() bool { return s.slowQuorum.Load() }
+
+// HangTime returns the fsync time from which a disk counts as hung. It stays above that of the fastest quorum.
+func (s *Signal) HangTime() time.Duration { return min(max(hungMin, s.Stretch(2*alertMin)), hungMax) }
