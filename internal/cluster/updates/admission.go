@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -17,7 +18,14 @@ import (
 type Admission struct {
 	core *core.Core
 
-	turns turn.Queue[turnID] // of all nodes, for the shards that this node leads
+	turns turn.Queue[*turnOwner] // of all nodes, for the shards that this node leads
+}
+
+// turnOwner describes a turn at its leader.
+type turnOwner struct {
+	turnID
+	lease   time.Duration             // not stretched
+	granted atomic.Pointer[time.Time] // nil until its node is notified
 }
 
 // NewAdmission returns an Admission, and registers the calls that it serves.
@@ -32,10 +40,10 @@ var errTurnHeld = fmt.Errorf("%w: another node has the turn for the row", store.
 
 // serveTurn does not confirm that this node leads: the turns of a former leader only have no effect.
 func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply, error) {
-	if ad.endShunnedTurns(); ad.core.Shunned.Has(req.ID.Node) {
+	if ad.endStaleTurns(); ad.core.Shunned.Has(req.ID.Node) {
 		return turnReply{}, fmt.Errorf("node %d has poor contact with node %d, and could not use a turn in time", req.ID.Node, ad.core.Self)
 	}
-	t := ad.turns.Find(func(id turnID) bool { return id == req.ID })
+	t := ad.turns.Find(func(o *turnOwner) bool { return o.turnID == req.ID })
 	if len(req.Claim) == 0 {
 		if t != nil {
 			t.Leave()
@@ -43,7 +51,7 @@ func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply,
 		return turnReply{}, nil
 	}
 	if t == nil {
-		if t = ad.turns.Enter(req.Claim.Merge(nil), req.ID); t == nil {
+		if t = ad.turns.Enter(req.Claim.Merge(nil), &turnOwner{turnID: req.ID, lease: req.Lease}); t == nil {
 			return turnReply{}, fmt.Errorf("turn queue of node %d is full", ad.core.Self)
 		}
 	}
@@ -52,7 +60,9 @@ func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply,
 	defer poll.Stop()
 	select {
 	case <-t.Granted():
-		t.ExpireIn(turn.StretchLease(req.Lease, ad.core.Vitals.Stretch))
+		now := time.Now()
+		t.Owner.granted.Store(&now)
+		t.ExpireIn(ad.leaseOf(t.Owner))
 		return turnReply{Granted: true}, nil
 	case <-poll.C:
 		return turnReply{}, nil
@@ -61,10 +71,26 @@ func (ad *Admission) serveTurn(ctx context.Context, req turnRequest) (turnReply,
 	}
 }
 
-// endShunnedTurns ends the turns that nodes took before they were shunned. Their own releases may not arrive.
-func (ad *Admission) endShunnedTurns() {
-	for ad.core.Shunned.Len() > 0 {
-		t := ad.turns.Find(func(id turnID) bool { return ad.core.Shunned.Has(id.Node) })
+// leaseOf returns how long a turn may last under the current conditions. That of a fenced node is not stretched.
+func (ad *Admission) leaseOf(o *turnOwner) time.Duration {
+	stretch := ad.core.Vitals.Stretch
+	if b := ad.core.Machine.Image().Broker(o.Node); b != nil && b.Fenced {
+		return min(o.lease, turn.LeaseMax)
+	}
+	if timeout := stretch(updateTimeout); timeout > 4*turn.LeaseMax { // fsyncs take seconds, so a commit outlasts turn.LeaseMax
+		return timeout
+	}
+	return turn.StretchLease(o.lease, stretch)
+}
+
+// endStaleTurns ends the turns whose releases may not arrive: those that nodes took before they were shunned, and
+// those whose leases are no longer stretched.
+func (ad *Admission) endStaleTurns() {
+	for now := time.Now(); ; {
+		t := ad.turns.Find(func(o *turnOwner) bool {
+			granted := o.granted.Load()
+			return ad.core.Shunned.Has(o.Node) || granted != nil && now.Sub(*granted) > ad.leaseOf(o)
+		})
 		if t == nil {
 			return
 		}
@@ -88,7 +114,7 @@ func (ad *Admission) checkTurn(from base.NodeID, in base.PartitionID, reads *sto
 	if reads.Ranges {
 		claim = append(claim, turn.Span{Partition: in})
 	}
-	if ad.turns.Held(claim, func(id turnID) bool { return id.Node == from }) {
+	if ad.turns.Held(claim, func(o *turnOwner) bool { return o.Node == from }) {
 		return errTurnHeld
 	}
 	return nil

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // slowAllDisks slows every disk, keeps all of them busy, and waits until the timeouts are stretched.
@@ -56,9 +55,7 @@ func TestUpdateKeepsItsTurnWhenAllDisksAreSlow(t *testing.T) {
 	}, oneShard)
 }
 
-// Fsyncs of 3 s count as hung. A known fault then delays the delivery for minutes in about one run in 15.
 func TestRemoteWorkerGetsFirstDeliveryWhenAllDisksAreSlow(t *testing.T) {
-	testenv.SoakOnly(t, "its outcome is not deterministic")
 	run(t, func(t *testing.T, c *cluster) {
 		attempts := make(chan int, 1)
 		c.tasks.Go(func() {
@@ -73,6 +70,63 @@ func TestRemoteWorkerGetsFirstDeliveryWhenAllDisksAreSlow(t *testing.T) {
 		time.Sleep(time.Second)
 		defer c.slowAllDisks(3 * time.Second)() // two fsyncs outlast rpc.Timeout
 		require.Equal(t, 1, c.pass(c.leader, attempts))
+	}, oneShard)
+}
+
+func TestLeadersStayWhenAllFsyncsTakeSeconds(t *testing.T) {
+	for _, fsync := range []time.Duration{3 * time.Second, 8 * time.Second} {
+		t.Run(fsync.String(), func(t *testing.T) {
+			run(t, func(t *testing.T, c *cluster) {
+				before := c.Node(c.second).Metrics().Cluster.LeaderChanges
+				defer c.slowAllDisks(fsync)()
+				time.Sleep(2 * fsync) // until a probe has ended, the disks may be hung
+				require.Less(t, c.update(c.second), 8*fsync)
+				after := c.Node(c.second).Metrics().Cluster
+				require.Equal(t, before, after.LeaderChanges)
+				require.Zero(t, after.OfflinePartitions)
+			}, oneShard)
+		})
+	}
+}
+
+// holdTurn returns once an Update on a node has the turn for the shared row. That Update then waits for the end of the test.
+func (c *cluster) holdTurn(node int) {
+	l, holding, attempts := c.Node(node), make(chan struct{}), 0
+	rows, err := l.Table(c.ctx, "rows")
+	require.NoError(c.t, err)
+	c.tasks.Go(func() {
+		assert.Error(c.t, l.Update(c.ctx, func(tx *leat.Tx) error {
+			_, _, err := tx.Get(rows, []byte("k"))
+			if attempts++; attempts == 2 {
+				close(holding)
+				<-c.ctx.Done()
+				return c.ctx.Err()
+			}
+			c.update(c.leader) // the conflict
+			return errors.Join(err, tx.Put(rows, []byte("k"), []byte("v")))
+		}))
+	})
+	<-holding
+}
+
+func TestStretchedTurnEndsAfterTheDisksRecover(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		repair := c.slowAllDisks(700 * time.Millisecond)
+		c.holdTurn(c.third)
+		repair()
+		c.Isolate(c.third)
+		defer c.Rejoin(c.third)
+		took := c.update(c.second)
+		require.Greater(t, took, time.Second, "the turn was held")
+		require.Less(t, took, 15*time.Second)
+	}, oneShard)
+}
+
+func TestTurnOutlastsACommitWhenAllFsyncsTakeSeconds(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		defer c.slowAllDisks(3 * time.Second)()
+		c.holdTurn(c.third)
+		require.Greater(t, c.update(c.second), 90*time.Second, "a commit in several shards takes a minute")
 	}, oneShard)
 }
 
