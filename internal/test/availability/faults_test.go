@@ -11,9 +11,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
@@ -32,6 +34,8 @@ type fault struct {
 	normal     time.Duration // if not normalLatency
 	secondNode bool
 	queues     bool // the simulated links hold bytes, which they would deliver at the old rate even after the repair
+	volume     bool // the node has a volume of limited size
+	restart    bool // the node fails, and needs a restart after the repair
 	begin      func(s *service, lasts context.Context, a, b, c int)
 }
 
@@ -42,6 +46,18 @@ var faults = []fault{
 	{name: "hung-until-fenced", bound: 15 * time.Second, begin: func(s *service, _ context.Context, a, _, _ int) {
 		s.c.SlowDisk(a, time.Hour)
 		time.Sleep(20 * time.Second)
+	}},
+	{name: "full-disk", bound: 15 * time.Second, volume: true, begin: func(s *service, _ context.Context, a, b, _ int) { s.fillVolume(a, b, 1) }},
+	{name: "full-until-lagging", bound: 15 * time.Second, volume: true, begin: func(s *service, _ context.Context, a, b, _ int) { s.fillVolume(a, b, 60) }},
+	{name: "full-without-reserve", bound: 15 * time.Second, restart: true, begin: func(s *service, _ context.Context, a, _, _ int) { s.c.FillDisk(a) }},
+	{name: "kill-after-slow-disks", bound: 15 * time.Second, begin: func(s *service, _ context.Context, a, _, _ int) {
+		s.slowDisksFor(time.Minute)
+		s.c.Crash(100, a)
+	}},
+	// The node is still running jobs, which wait 30 s for their locks.
+	{name: "no-peers-after-slow-disks", bound: 35 * time.Second, begin: func(s *service, _ context.Context, a, b, c int) {
+		s.slowDisksFor(time.Minute)
+		s.c.Partition([]int{a}, []int{b, c})
 	}},
 	{name: "no-peers", bound: 15 * time.Second, begin: func(s *service, _ context.Context, a, b, c int) { s.c.Partition([]int{a}, []int{b, c}) }},
 	{name: "cut-link", bound: 15 * time.Second, secondNode: true, begin: func(s *service, _ context.Context, a, b, _ int) { s.c.Cut(a, b) }},
@@ -69,11 +85,7 @@ var faults = []fault{
 			}
 		})
 	}},
-	{name: "all-disks-slow", bound: time.Minute, normal: time.Minute, begin: func(s *service, _ context.Context, a, b, c int) {
-		for _, node := range []int{a, b, c} {
-			s.c.SlowDisk(node, 700*time.Millisecond)
-		}
-	}},
+	{name: "all-disks-slow", bound: time.Minute, normal: time.Minute, begin: func(s *service, _ context.Context, _, _, _ int) { s.slowDisks() }},
 	{name: "bulk-load", normal: 15 * time.Second, begin: func(s *service, lasts context.Context, a, _, _ int) {
 		thin, value := lan, make([]byte, 100_000)
 		thin.BytesPerSecond = 100e6 / 8
@@ -89,6 +101,43 @@ var faults = []fault{
 			}
 		})
 	}},
+}
+
+func (s *service) slowDisks() {
+	for node := 1; node <= 3; node++ {
+		s.c.SlowDisk(node, 700*time.Millisecond)
+	}
+}
+
+// slowDisksFor returns at the moment of the repair, when the timeouts are still stretched.
+func (s *service) slowDisksFor(d time.Duration) {
+	s.slowDisks()
+	time.Sleep(d)
+	for node := 1; node <= 3; node++ {
+		s.c.RepairDisk(node)
+	}
+}
+
+// fillVolume lets another program take a node's free space. Records of 100 kB then use up the node's reserve.
+func (s *service) fillVolume(node, writer, records int) {
+	_, err := s.c.Node(writer).CreateTopic(s.ctx, "bulk", leat.TopicConfig{Partitions: partitions, Spread: true})
+	require.NoError(s.t, err)
+	p, err := s.c.Node(writer).NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
+	require.NoError(s.t, err)
+	value := make([]byte, 100_000)
+	rand.Read(value)
+	s.volume.Occupy()
+	s.running.Go(func() {
+		for i := range records {
+			_, err := p.ProduceSync(s.ctx, leat.Record{Topic: "bulk", Partition: int32(i % partitions), Value: value})
+			assert.NoError(s.t, err)
+		}
+		time.Sleep(20 * time.Second)
+		assert.True(s.t, s.c.Node(node).Metrics().Storage.DiskFull)
+		if records > 1 {
+			assert.Positive(s.t, s.c.Node(writer).Metrics().Cluster.SickNodes, "the node lags")
+		}
+	})
 }
 
 // links returns the fault of a node whose links to both peers are l.
@@ -113,7 +162,16 @@ func TestHealthyNodesProgress(t *testing.T) {
 func (f fault) run(t *testing.T, a int) {
 	b, c := a%3+1, (a+1)%3+1
 	ctx, stop := context.WithCancel(t.Context())
-	s := &service{oracle: newOracle(), t: t, ctx: ctx, c: agedCluster(t), healthy: []int{c}}
+	s := &service{oracle: newOracle(), t: t, ctx: ctx, healthy: []int{c}}
+	if f.volume {
+		s.volume = faultdisk.New(testenv.Seed())
+		s.volume.SetCapacity(64 << 20)
+	}
+	s.c = agedCluster(t, func(node int, cfg *leat.Config) {
+		if f.volume && node == a {
+			cfg.Machine.FS = s.volume.FS()
+		}
+	})
 	if !f.secondNode {
 		s.healthy = append(s.healthy, b)
 	}
@@ -136,15 +194,22 @@ func (f fault) run(t *testing.T, a int) {
 	for node := 1; node <= 3; node++ {
 		s.c.RepairDisk(node)
 	}
+	if f.volume {
+		s.volume.Vacate()
+	}
+	if f.restart {
+		s.c.Crash(100, a)
+	}
 	if s.c.Node(a) == nil {
 		s.c.Start(a)
 	}
 	s.check(t, "repair", 30*time.Second, normalLatency)
 }
 
-func agedCluster(t *testing.T) *leattest.Cluster {
+func agedCluster(t *testing.T, configure func(node int, cfg *leat.Config)) *leattest.Cluster {
 	c := leattest.NewCluster(t, 3, leattest.WithSeed(testenv.Seed()), leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
 		cfg.Logger, cfg.Cluster = nil, &leat.ClusterConfig{ShardsPerFactor: 3}
+		configure(node, cfg)
 		if *logs {
 			cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil)).With("on", node)
 		}

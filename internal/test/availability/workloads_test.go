@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -28,7 +29,8 @@ type service struct {
 	*oracle
 	t       *testing.T
 	c       *leattest.Cluster
-	healthy []int // the nodes whose operations count
+	volume  *faultdisk.Disk // of the faulty node; nil unless the fault needs one
+	healthy []int           // the nodes whose operations count
 	ctx     context.Context
 	running sync.WaitGroup
 }
