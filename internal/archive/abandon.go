@@ -7,6 +7,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -73,9 +74,9 @@ func (w *writer) createOrAbandon(ctx context.Context, name string, data, empty [
 	began, attempts := time.Now(), 0
 	err = w.retry(ctx, func() error {
 		if empty == nil || attempts < abandonAttempts || time.Since(began) < abandonTime {
-			body := &sentReader{ReaderAt: bytes.NewReader(data), began: time.Now()}
+			body := bucket.NewSentReader(bytes.NewReader(data))
 			err := createFrom(ctx, w.Bucket, name, data, body)
-			if divisible || body.broke(int64(len(data))) {
+			if divisible || body.Broke(int64(len(data))) {
 				attempts++
 			}
 			return objectError(name, err)

@@ -254,7 +254,7 @@ func (u *upload) store(ctx, running context.Context, f *file, epoch uint64) (err
 	_, isLeft := u.left[f.suffix()]
 	if isLeft || u.partBytes(f, 0) == f.Size {
 		f.Epoch = cmp.Or(u.left[f.suffix()], epoch)
-		if err := u.storeObject(ctx, f, local, epoch, release); !errors.Is(err, errTooLarge) {
+		if err := u.storeObject(ctx, f, local, epoch, release); !errors.Is(err, bucket.ErrTooLarge) {
 			return err
 		}
 	}
@@ -263,7 +263,7 @@ func (u *upload) store(ctx, running context.Context, f *file, epoch uint64) (err
 
 // partBytes returns the size of the part at an offset. An interrupted upload keeps its parts.
 func (u *upload) partBytes(f *file, at int64) int64 {
-	return cmp.Or(min(u.parted[partStart{withoutSum(f.suffix()), at}], f.Size-at), u.w.parts.next(f.Size-at))
+	return cmp.Or(min(u.parted[partStart{withoutSum(f.suffix()), at}], f.Size-at), u.w.parts.Next(f.Size-at))
 }
 
 func checksum(r *io.SectionReader) (uint32, error) {
@@ -290,8 +290,8 @@ func (u *upload) storeParts(ctx context.Context, f *file, local io.ReaderAt, epo
 		if !u.follows(&part, &previous) || u.needsDownload(&part) {
 			err = u.storeObject(ctx, &part, io.NewSectionReader(local, at, size), epoch, func() {})
 		}
-		if errors.Is(err, errTooLarge) {
-			size = u.w.parts.next(f.Size - at)
+		if errors.Is(err, bucket.ErrTooLarge) {
+			size = u.w.parts.Next(f.Size - at)
 			continue
 		} else if err != nil {
 			return err
@@ -313,7 +313,7 @@ func (u *upload) storeObject(ctx context.Context, f *file, local io.ReaderAt, ep
 			f.Epoch, f.Copy = epoch, 0
 		}
 	}
-	err := u.w.parts.create(ctx, u.w.Bucket, f.name(), local, f.Size)
+	err := u.w.parts.Create(ctx, u.w.Bucket, f.name(), local, f.Size)
 	if err != nil && !errors.Is(err, fs.ErrExist) { // the name has the checksum
 		return objectError(f.name(), err)
 	}

@@ -1,10 +1,14 @@
 package archive
 
-import "time"
+import (
+	"time"
+
+	"github.com/leatlog/leat/internal/bucket"
+)
 
 const (
-	// thinObjectBytes is the lowest limit of a log object, and takes 16 s at 64 kbit/s.
-	thinObjectBytes = 128 << 10
+	// thinObjectBytes is the lowest limit of a log object.
+	thinObjectBytes = bucket.ThinObjectBytes
 	// objectTime is how long the upload of a full log object should take.
 	objectTime = 10 * time.Second
 	// objectGrowth is the factor by which an object may exceed the recent uploads.

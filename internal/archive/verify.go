@@ -144,7 +144,7 @@ func (w *writer) verifyOwn(ctx context.Context, name string, length int64, v any
 func (w *writer) verifyLog(ctx context.Context, head *header) error {
 	var top position
 	listed := head.at.Seq + 1 // from which all objects up to head are listed
-	for name, err := range bucket.Names(ctx, w.Bucket, logPrefix, "") {
+	for name, err := range bucket.Names(bucket.AwaitOutages(ctx, w.Bucket, identityName), w.Bucket, logPrefix, "") {
 		if err != nil {
 			return err
 		}

@@ -42,7 +42,7 @@ type writer struct {
 	// progress, which may have waited for mu throughout the outage.
 	damage atomic.Pointer[error]
 
-	parts  partSize
+	parts  bucket.PartSize
 	intact sync.Map // the names from upload.noteIntact since the last manifest
 
 	// Set by begin.

@@ -19,8 +19,11 @@ func StartAfter(ctx context.Context, prefix string) string {
 func Names(ctx context.Context, b Bucket, prefix, after string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for last, done := after, false; !done; {
-			from := last
-			err := Retry(ctx, func() error {
+			from, retry := last, Retry
+			if from != after {
+				retry = retryBreak
+			}
+			err := retry(ctx, func() error {
 				for name, err := range b.List(context.WithValue(ctx, startKey{prefix}, from), prefix) {
 					switch {
 					case err != nil && last != from:

@@ -4,7 +4,11 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 )
+
+// A transfer that has begun waits for an outage of up to awaitedMax, and checks for its end after each awaitPause.
+const awaitedMax, awaitPause = 5 * time.Minute, 5 * time.Second
 
 // ReadResuming is Bucket.Read, but continues a transfer that breaks after some bytes, with the attempts of Retry for each
 // break. A link can break more often than it carries a large object.
@@ -18,10 +22,32 @@ func ReadResuming(ctx context.Context, b Bucket, name string, offset, length int
 
 type awaitKey struct{}
 
-// AwaitOutages returns a context with which a transfer calls await once the attempts for a break have failed. If that returns
-// true, the break gets as many again. A caller that began a new transfer would lose the start of an encrypted block.
-func AwaitOutages(ctx context.Context, await func() bool) context.Context {
-	return context.WithValue(ctx, awaitKey{}, await)
+// AwaitOutages returns a context with which a download or a listing that has begun outlasts an outage: once the attempts for a
+// break have failed, it waits until b responds for the object control, and then gets as many again. A caller that began a new
+// download would lose the start of an encrypted block.
+func AwaitOutages(ctx context.Context, b Bucket, control string) context.Context {
+	return context.WithValue(ctx, awaitKey{}, func() bool {
+		for began := time.Now(); !Responds(ctx, b, control); {
+			if time.Since(began) >= awaitedMax {
+				return false
+			}
+			select {
+			case <-time.After(awaitPause):
+			case <-ctx.Done():
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// retryBreak is Retry for the continuation of a transfer; see AwaitOutages.
+func retryBreak(ctx context.Context, request func() error) error {
+	err := Retry(ctx, request)
+	if await, ok := ctx.Value(awaitKey{}).(func() bool); ok && err != nil && !IsPermanent(err) && await() {
+		return Retry(ctx, request)
+	}
+	return err
 }
 
 type resumingBody struct {
@@ -41,11 +67,7 @@ func (r *resumingBody) Read(p []byte) (n int, err error) {
 		return nil
 	}
 	if attempt() != nil {
-		failed := Retry(r.ctx, attempt)
-		if await, ok := r.ctx.Value(awaitKey{}).(func() bool); ok && failed != nil && await() {
-			failed = Retry(r.ctx, attempt)
-		}
-		if failed != nil {
+		if failed := retryBreak(r.ctx, attempt); failed != nil {
 			return 0, failed
 		}
 	}

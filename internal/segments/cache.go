@@ -87,6 +87,7 @@ type entry struct {
 	ended   bool   // the download has set data or err
 	done    bool   // its last reader does not need it again
 	data    []byte
+	partial []byte // what a failed download has left for the next
 	err     error
 	used    time.Time // the end of the download, or the last hit
 
@@ -124,13 +125,14 @@ func (c *Cache) Get(id base.PartitionID, s layout.Segment, ready func()) ([]byte
 	}
 	k, now := key{id, s}, time.Now()
 	e := c.entries[k]
+	var partial []byte
 	if e != nil && e.err != nil && e.spent(now, never) {
 		c.evictLocked(e)
-		e = nil
+		e, partial = nil, e.partial
 	}
 	switch {
 	case e == nil:
-		e = &entry{key: k}
+		e = &entry{key: k, partial: partial}
 		c.entries[k], c.waiting = e, append(c.waiting, e)
 	case e.err != nil:
 		return nil, e.err
@@ -141,6 +143,7 @@ func (c *Cache) Get(id base.PartitionID, s layout.Segment, ready func()) ([]byte
 	}
 	e.ready = ready
 	if c.admitLocked(never); !e.started {
+		e.partial = nil // it has no memory
 		c.missLocked(e)
 	}
 	return nil, store.ErrDownloading
@@ -274,11 +277,17 @@ func (c *Cache) evictLocked(e *entry) {
 }
 
 func (c *Cache) download(e *entry) {
-	data, err := Get(c.ctx, c.b, e.id, e.segment)
+	data, err := Get(c.ctx, c.b, e.id, e.segment, e.partial)
 	if err != nil && c.ctx.Err() == nil {
 		c.faults.Repeated(slog.LevelError, c, err, "reading from tiered storage failed")
 	}
 	c.mu.Lock()
+	if e.partial = nil; err != nil {
+		if len(data) > 0 {
+			e.partial = data
+		}
+		data = nil
+	}
 	e.ended, e.data, e.err, e.used = true, data, err, time.Now()
 	c.metrics.Bytes, c.metrics.Err = c.metrics.Bytes+int64(len(data)), err
 	if err != nil {

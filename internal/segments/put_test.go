@@ -61,12 +61,12 @@ func TestPutVerifiesTheStoredSegment(t *testing.T) {
 
 			_, err = put(garbling{dropping{b, nil}})
 			require.ErrorIs(t, err, store.ErrRemote)
-			_, err = Get(t.Context(), b, 1, s)
+			_, err = Get(t.Context(), b, 1, s, nil)
 			require.NoError(t, err, "bad reads are no reason to delete an object")
 
 			require.NoError(t, b.Delete(t.Context(), Name(1, s)))
 			require.NoError(t, bucket.Put(t.Context(), b, Name(1, s), []byte("foreign")))
-			_, err = Get(t.Context(), b, 1, s)
+			_, err = Get(t.Context(), b, 1, s, nil)
 			require.ErrorIs(t, err, bucket.ErrCorrupt)
 		}
 	})

@@ -45,9 +45,10 @@ func parseName(name string) (id base.PartitionID, end base.Offset, ok bool) {
 	return id, s.End, err == nil && name == Name(id, s)
 }
 
-// Get downloads and verifies a segment for a Log. Its errors match store.ErrRemote.
-func Get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment) ([]byte, error) {
-	return get(ctx, b, id, s, fmt.Sprintf("check the bucket's name and prefix, and put the object back. "+
+// Get downloads and verifies a segment for a Log. Its errors match store.ErrRemote. With an error it may return the
+// unverified start of the segment, after which a call with that as partial continues.
+func Get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment, partial []byte) ([]byte, error) {
+	return get(ctx, b, id, s, partial, fmt.Sprintf("check the bucket's name and prefix, and put the object back. "+
 		"Only if it is lost, delete the partition's records below offset %d, which also discards the intact ones before it", s.End))
 }
 
@@ -56,33 +57,43 @@ const backupAdvice = "put the object back, or for a cluster's backup, delete the
 
 // Verify is Get for a backup.
 func Verify(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment) error {
-	_, err := get(ctx, b, id, s, backupAdvice)
+	_, err := get(ctx, b, id, s, nil, backupAdvice)
 	return err
 }
 
 // download returns an object's contents if they are those of s. The hash in s is from the Log's own store and covers the
 // batches' offsets, so it rejects the segment of another Log or position.
-func download(ctx context.Context, b bucket.Bucket, name string, s layout.Segment) (data []byte, err error) {
-	buf := make([]byte, 0, int(s.Size)+bytes.MinRead)
-	err = bucket.Retry(ctx, func() error {
-		if data, err = bucket.Get(ctx, b, name, 0, int64(s.Size), buf); err == nil && (len(data) != int(s.Size) || xxhash.Sum64(data) != s.Hash) {
-			if err = bucket.ErrCorrupt; bytes.HasPrefix(data, []byte(bucket.EncryptedMagic)) {
+// With an error it returns the unverified bytes that have arrived, which a later call can take as data.
+func download(ctx context.Context, b bucket.Bucket, name string, s layout.Segment, data []byte) ([]byte, error) {
+	if data == nil {
+		data = make([]byte, 0, int(s.Size)+bytes.MinRead)
+	}
+	ctx = bucket.AwaitOutages(ctx, b, name)
+	err := bucket.Retry(ctx, func() error {
+		more, err := bucket.Get(ctx, b, name, int64(len(data)), int64(s.Size)-int64(len(data)), data)
+		if err == nil && (len(more) != int(s.Size) || xxhash.Sum64(more) != s.Hash) {
+			if err = bucket.ErrCorrupt; bytes.HasPrefix(more, []byte(bucket.EncryptedMagic)) {
 				err = fmt.Errorf("%w: the object is encrypted; configure its key", bucket.ErrKey)
 			}
+		}
+		if errors.Is(err, bucket.ErrCorrupt) || err != nil && len(more) >= int(s.Size) {
+			data = data[:0]
+		} else if more != nil {
+			data = more
 		}
 		return err
 	})
 	return data, err
 }
 
-func get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment, lostAdvice string) ([]byte, error) {
+func get(ctx context.Context, b bucket.Bucket, id base.PartitionID, s layout.Segment, partial []byte, lostAdvice string) ([]byte, error) {
 	name := Name(id, s)
-	data, err := download(ctx, b, name, s)
+	data, err := download(ctx, b, name, s, partial)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, bucket.ErrCorrupt):
 		return nil, fmt.Errorf("%w: %s: %w; %s", store.ErrRemote, name, err, lostAdvice)
 	case err != nil:
-		return nil, fmt.Errorf("%w: %s: %w", store.ErrRemote, name, err)
+		return data, fmt.Errorf("%w: %s: %w", store.ErrRemote, name, err)
 	}
 	return data, nil
 }

@@ -36,6 +36,9 @@ type TierOptions struct {
 	// PartialBelow is the offset below which they also leave in an incomplete segment.
 	PartialBelow base.Offset
 	Put          PutSegment
+	// SizeLimit, if set, returns a positive limit for the next segment. SegmentBytes is halved until it fits, so
+	// its boundaries remain.
+	SizeLimit func() int64
 }
 
 // PutSegment stores a segment durably. It must not retain data.
@@ -116,10 +119,14 @@ func (x *tierStep) run(ctx context.Context, o *TierOptions) (more bool, err erro
 	if err != nil {
 		return false, err
 	}
-	if due, err := p.tierDue(from, o); err != nil || !due {
+	size := p.store.segmentBytes()
+	for o.SizeLimit != nil && size > uint64(o.SizeLimit()) {
+		size /= 2
+	}
+	if due, err := p.tierDue(from, size, o); err != nil || !due {
 		return false, err
 	}
-	skipped, err := x.read(from, o.Below)
+	skipped, err := x.read(from, o.Below, size)
 	if err != nil {
 		return false, err
 	}
@@ -151,13 +158,13 @@ func (x *tierStep) run(ctx context.Context, o *TierOptions) (more bool, err erro
 }
 
 // tierDue reports whether a step at an offset may have work. It reads no batch.
-func (p *Partition) tierDue(from base.Offset, o *TierOptions) (due bool, err error) {
+func (p *Partition) tierDue(from base.Offset, size uint64, o *TierOptions) (due bool, err error) {
 	if _, remote, err := p.RemoteTime(from); remote || err != nil || o.Below <= from {
 		return remote, err
 	}
 	err = p.scanTimes(func(t *timeScan) error {
 		if t.holding(from) {
-			before, size := t.e.BytesTotal-uint64(t.e.Size), p.store.segmentBytes()
+			before := t.e.BytesTotal - uint64(t.e.Size)
 			due = t.e.LastOffset(t.at) < o.PartialBelow || t.before(o.Below) && t.e.BytesTotal/size != before/size
 		}
 		return nil
@@ -166,8 +173,8 @@ func (p *Partition) tierDue(from base.Offset, o *TierOptions) (due bool, err err
 }
 
 // read collects the batches of the next segment. If the batches at from are remote, it skips them instead.
-func (x *tierStep) read(from, below base.Offset) (skipped bool, err error) {
-	remote, size := 0, x.p.store.segmentBytes()
+func (x *tierStep) read(from, below base.Offset, size uint64) (skipped bool, err error) {
+	remote := 0
 	err = x.p.scanStored(from, x.p.HighWatermark(), func(b storedBatch) (bool, error) {
 		next := b.header.NextOffset()
 		switch {

@@ -58,6 +58,7 @@ type Manager struct {
 	o                Options
 	passing          chan struct{} // a mutex whose waiters can give up
 	uploaded, errors atomic.Int64
+	sizes            bucket.PartSize
 	createdErr       error // of reading the first value of created
 
 	mu         sync.Mutex
@@ -181,8 +182,10 @@ type pass struct {
 	now           clockguard.Reading
 	writable      func() error
 	moved, tiered atomic.Int64
-	// unavailable is set after a failed upload. The other partitions would each wait for the same failure.
-	unavailable atomic.Bool
+	// unavailable is the error of a failed upload. The other partitions would each wait for the same failure.
+	unavailable atomic.Pointer[error]
+	// thinLink is held during an upload while segments are limited. Uploads that shared such a link would all break.
+	thinLink base.WaitMutex
 }
 
 func (p *pass) partition(ctx context.Context, partition *catalog.Partition) error {
@@ -204,26 +207,13 @@ func (p *pass) partition(ctx context.Context, partition *catalog.Partition) erro
 func (p *pass) move(ctx context.Context, partition *catalog.Partition, r *store.Partition) error {
 	c := partition.Topic.Config()
 	var o store.TierOptions // with no limits, Tier only finds the references that a Raft snapshot has delivered
-	if c.RemoteStorage && !c.RemoteCopyDisabled && !p.unavailable.Load() {
+	if c.RemoteStorage && !c.RemoteCopyDisabled && p.unavailable.Load() == nil {
 		var err error
 		if o, err = p.limits(c, r); err != nil {
 			return err
 		}
 	}
-	_, notClustered := p.o.Engine.View()
-	put := segments.Putter(p.o.Bucket, notClustered == nil)
-	o.Put = func(ctx context.Context, id base.PartitionID, end base.Offset, data []byte) (s store.Segment, err error) {
-		p.mu.Lock()
-		p.created = max(p.created, id+1)
-		p.mu.Unlock()
-		if err = p.writable(); err == nil {
-			s, err = put(ctx, id, end, data)
-		}
-		if err != nil {
-			p.unavailable.Store(true)
-		}
-		return s, err
-	}
+	o.Put, o.SizeLimit = p.put, p.sizeLimit
 	moved, err := r.Tier(ctx, o)
 	p.moved.Add(moved)
 	p.uploaded.Add(moved)
@@ -236,6 +226,30 @@ func (p *pass) move(ctx context.Context, partition *catalog.Partition, r *store.
 		_, err = partition.At.Trim(ctx, start)
 	}
 	return err
+}
+
+func (m *Manager) sizeLimit() int64 { return m.sizes.Next(store.SegmentBytes) }
+
+// put is store.TierOptions.Put.
+func (p *pass) put(ctx context.Context, id base.PartitionID, end base.Offset, data []byte) (s store.Segment, err error) {
+	if p.sizeLimit() < store.SegmentBytes {
+		p.thinLink.Lock()
+		defer p.thinLink.Unlock()
+		if failed := p.unavailable.Load(); failed != nil {
+			return s, *failed
+		}
+	}
+	p.mu.Lock()
+	p.created = max(p.created, id+1)
+	p.mu.Unlock()
+	if err = p.writable(); err == nil {
+		_, notClustered := p.o.Engine.View()
+		s, err = segments.SizingPutter(p.o.Bucket, notClustered == nil, &p.sizes)(ctx, id, end, data)
+	}
+	if failed := err; failed != nil {
+		p.unavailable.Store(&failed)
+	}
+	return s, err
 }
 
 // limits evaluates the local retention. An incomplete segment waits for more batches until its first has exceeded the

@@ -16,7 +16,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sync/errgroup"
@@ -36,8 +35,6 @@ const (
 	ListedMax = 10_000
 	// requestsAtOnce is the number of concurrent requests.
 	requestsAtOnce = 16
-	// A download that has begun waits for an outage of up to outageMax, and checks for its end after each outagePause.
-	outageMax, outagePause = 5 * time.Minute, 5 * time.Second
 )
 
 // Object describes an object that is not empty.
@@ -174,7 +171,7 @@ func (a *Auditor) check(ctx context.Context, o Object, whole bool) error {
 
 // download continues after outages, or it would never verify an object that takes longer than the link lasts.
 func (a *Auditor) download(ctx context.Context, o Object) error {
-	body, err := bucket.ReadResuming(bucket.AwaitOutages(ctx, func() bool { return a.awaitBucket(ctx) }), a.b, o.Name, 0, o.Size)
+	body, err := bucket.ReadResuming(bucket.AwaitOutages(ctx, a.b, a.control), a.b, o.Name, 0, o.Size)
 	if err != nil {
 		return err
 	}
@@ -187,16 +184,6 @@ func (a *Auditor) download(ctx context.Context, o Object) error {
 		err = bucket.ErrCorrupt
 	}
 	return errors.Join(err, body.Close())
-}
-
-// awaitBucket reports whether the bucket responds within outageMax.
-func (a *Auditor) awaitBucket(ctx context.Context) bool {
-	for began := time.Now(); !bucket.Responds(ctx, a.b, a.control); {
-		if time.Since(began) >= outageMax || base.Sleep(ctx, base.SystemClock{}, outagePause) != nil {
-			return false
-		}
-	}
-	return true
 }
 
 // Pass checks the objects that each yields, whose names have one of the sorted prefixes. It returns those that it finds
@@ -294,7 +281,7 @@ func (a *Auditor) list(ctx context.Context, prefixes []string, all bool) (hashes
 		if rotates {
 			after = a.Listed
 		}
-		for name, err := range bucket.Names(ctx, a.b, prefix, after) {
+		for name, err := range bucket.Names(bucket.AwaitOutages(ctx, a.b, a.control), a.b, prefix, after) {
 			if err != nil || !all && len(hashes) == ListedMax {
 				end = name
 				return hashes, covers, err
