@@ -228,11 +228,14 @@ func (b *Backup) stopStore(cause error) {
 
 // persist repeats the creation of a log object until its outcome is known.
 func (b *Backup) persist(_ context.Context, request func() error) error {
-	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+	for first, pause := time.Now(), pauseMin; ; pause = min(2*pause, pauseMax) {
 		began := time.Now()
 		err := request()
 		if errors.Is(err, errTaken) {
 			return err
+		}
+		if err != nil && time.Since(first) > verifiedAgeMax-verifyPeriod {
+			b.expireVerification(err)
 		}
 		if b.report(shipping, err); err == nil {
 			return nil
@@ -240,6 +243,17 @@ func (b *Backup) persist(_ context.Context, request func() error) error {
 		if err := b.sleep(min(pause, max(logPauseMax, pausePerAttempt*time.Since(began)))); err != nil {
 			return err
 		}
+	}
+}
+
+// expireVerification ends an old success during an outage. The next verification waits for the failing log object, so it
+// reports nothing, while a lifecycle rule may delete objects.
+func (b *Backup) expireVerification(cause error) {
+	now := b.Clock.Now()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.unrestorable == nil && now.Sub(b.status.Verified) > verifiedAgeMax {
+		b.unrestorable = cause
 	}
 }
 

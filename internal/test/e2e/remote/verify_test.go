@@ -409,3 +409,20 @@ func TestCloseDistrustsAnOldVerification(t *testing.T) {
 		require.ErrorContains(t, m.Close(), "could not be verified")
 	})
 }
+
+func TestWaitBackupDistrustsAVerificationBeforeAnOutage(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b).start()
+		m.write(1, 100)
+		m.bucket.SetFault(down)
+		end := fill(t, m.Log, "s", 1, 100)
+		time.Sleep(2 * time.Hour)
+		for _, name := range names(t, b, "files/") {
+			damage(t, b, name, true)
+		}
+		m.bucket.SetFault(func(context.Context, leattest.BucketRequest) error { time.Sleep(time.Second); return nil })
+		require.NoError(t, m.waitBackup(time.Hour))
+		m.kill()
+		require.Equal(t, end, restoredEnd(t, b, time.Time{}))
+	})
+}
