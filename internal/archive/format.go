@@ -334,7 +334,7 @@ func list(ctx context.Context, b bucket.Bucket, prefix string) (names []string, 
 // newest returns the newest log object with a prefix. It is zero if there is none.
 func newest(ctx context.Context, b bucket.Bucket, prefix string) (at position, err error) {
 	err = bucket.Retry(ctx, func() error {
-		for name, err := range b.List(ctx, prefix) {
+		for name, err := range b.List(bucket.LimitPages(ctx, bucket.FirstNames), prefix) {
 			if p, ok := parseLogName(name); ok || err != nil { // a file manager may have left other files
 				at = p
 				return err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/bucket/audit"
 	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/store"
 )
@@ -23,6 +24,7 @@ const (
 type schedule struct {
 	time, collected      time.Time
 	verified, downloaded time.Time // of the last verification with a result, and the last with downloads
+	uploaded             int64     // writer.uploaded at the time downloaded
 	through              store.CommitNumber
 	needs                segments.Needs
 	files                map[string]int64 // sizes, by path
@@ -121,6 +123,12 @@ func (b *Backup) verify(last *schedule) error {
 	last.downloaded = last.downloaded.Add(periods)
 	download := periods != 0 || last.unverified && last.repairPause > 0 // a repair counts only once a further sample is intact
 	w := b.w.Load()
+	if uploaded := w.uploaded.Load(); periods != 0 {
+		w.auditor.Allowance, last.uploaded = allowance(uploaded-last.uploaded), uploaded
+	}
+	if last.repairPause > 0 { // further damage is likely
+		w.auditor.Allowance = audit.DownloadBytesMax
+	}
 	err := w.verify(b.ctx, b.eachSegment, download)
 	if err == nil {
 		err = w.unscheduledDamage()

@@ -30,6 +30,13 @@ const (
 	headersMax = 8
 	// listedBytesMax bounds header.Listed, so that a header fits whatever the bucket lists. A segment's name is shorter.
 	listedBytesMax = 80
+	// A sample of old objects takes one byte for each uploadsPerSample, and at least sampleBytesMin: a segment within a day.
+	uploadsPerSample, sampleBytesMin = 8, 256 << 10
+	// While a snapshot is postponed, one in listingCycle verifications lists all of the log, and the others its newest listedNewest
+	// objects. A week of names can be far larger than an hour of commits.
+	listingCycle, listedNewest = 24, 100
+	// listedSpare allows for the log objects that are created before a listing begins.
+	listedSpare = 8
 )
 
 var (
@@ -44,6 +51,11 @@ type segmentSource func(yield func(base.PartitionID, store.Segment) bool) error
 
 func (f *file) object() audit.Object {
 	return audit.Object{Name: f.name(), Size: f.Size, Sum: uint64(f.Sum), Hash: func() hash.Hash { return crc32.New(castagnoli) }}
+}
+
+// allowance returns the size of a sample after a period with some uploads, so that the traffic follows the amount of change.
+func allowance(uploadedBytes int64) int64 {
+	return min(max(uploadedBytes/uploadsPerSample, sampleBytesMin), audit.DownloadBytesMax)
 }
 
 // auditError converts an error of the Auditor, which may be nil.
@@ -62,7 +74,7 @@ func auditError(err error) error {
 func (w *writer) verify(ctx context.Context, tiered segmentSource, download bool) (err error) {
 	defer func() {
 		if err = auditError(err); errors.Is(err, errDamaged) {
-			w.readable = nil // the cause may have affected files outside the sample
+			w.readable, w.readBack.listings = nil, 0 // the cause may have affected objects outside the sample
 		}
 	}()
 	identityErr := w.keepIdentity(ctx) // first, because it is the Auditor's control object
@@ -144,7 +156,12 @@ func (w *writer) verifyOwn(ctx context.Context, name string, length int64, v any
 func (w *writer) verifyLog(ctx context.Context, head *header) error {
 	var top position
 	listed := head.at.Seq + 1 // from which all objects up to head are listed
-	for name, err := range bucket.Names(bucket.AwaitOutages(ctx, w.Bucket, identityName), w.Bucket, logPrefix, "") {
+	lowest := w.newest.from
+	if w.readBack.listings%listingCycle != 0 && listed-lowest > listedNewest {
+		lowest = listed - listedNewest
+	}
+	listing := bucket.LimitPages(ctx, int(min(listed-lowest+listedSpare, bucket.PageNames)))
+	for name, err := range bucket.Names(bucket.AwaitOutages(listing, w.Bucket, identityName), w.Bucket, logPrefix, "") {
 		if err != nil {
 			return err
 		}
@@ -155,10 +172,13 @@ func (w *writer) verifyLog(ctx context.Context, head *header) error {
 		if top = cmp.Or(top, at); at.compare(head.at) > 0 {
 			continue
 		}
-		if at != (position{head.at.Epoch, listed - 1}) || listed == w.newest.from {
+		if at != (position{head.at.Epoch, listed - 1}) {
 			break
 		}
-		listed--
+		if listed--; listed <= lowest {
+			listed = w.newest.from
+			break
+		}
 	}
 	if top.compare(w.lastHeader().at) > 0 { // only the failure of a create proves that there is a successor
 		if err := w.append(ctx, func(*header) {}); err != nil {
@@ -173,13 +193,18 @@ func (w *writer) verifyLog(ctx context.Context, head *header) error {
 			return err
 		}
 	}
+	if w.readBack.needed {
+		w.readBack.listings++
+	}
 	return nil
 }
 
-// readBack is the state of verifyCommits. It counts log objects from the newest snapshot.
+// readBack is the state of the log's verification. It counts log objects from the newest snapshot.
 type readBack struct {
 	needed       bool   // a snapshot was postponed, so none replaces the log within the hour
 	intact, next uint64 // the objects that were read once, and where their sample continues
+	credit       int64  // the bytes that the sample may download; negative after a large object
+	listings     int    // that have succeeded since needed was set, or since damage
 }
 
 // verifyCommits downloads a rotating sample of the log objects that it has read before, and all others.
@@ -193,12 +218,13 @@ func (w *writer) verifyCommits(ctx context.Context, head *header) error {
 		err = w.auditor.Read(ctx, h.at.logName(), func() error { return w.checkLogObject(ctx, &h, head.Nonce) })
 		return h.Size, err
 	}
-	for n, spent := min(r.intact, audit.ProbesMax), 0; n > 0 && spent < audit.DownloadBytesMax; n-- {
+	r.credit = min(r.credit, 0) + w.auditor.Allowance/2
+	for n := min(r.intact, audit.ProbesMax); n > 0 && r.credit > 0; n-- {
 		size, err := check(ctx, r.next)
 		if err != nil {
 			return err
 		}
-		r.next, spent = (r.next+1)%r.intact, spent+size
+		r.next, r.credit = (r.next+1)%r.intact, r.credit-int64(size)
 	}
 	for total := head.at.Seq + 1 - w.newest.from; r.intact < total; {
 		all, ctx := errgroup.WithContext(ctx)

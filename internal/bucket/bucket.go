@@ -59,7 +59,7 @@ func Get(ctx context.Context, b Bucket, name string, offset, length int64, buf [
 
 // First returns the first name with a prefix, or "" if there is none.
 func First(ctx context.Context, b Bucket, prefix string) (string, error) {
-	for name, err := range b.List(ctx, prefix) {
+	for name, err := range b.List(LimitPages(ctx, FirstNames), prefix) {
 		return name, err
 	}
 	return "", nil

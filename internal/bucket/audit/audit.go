@@ -27,7 +27,7 @@ import (
 const (
 	// ProbesMax and DownloadsMax bound the samples of a pass.
 	ProbesMax, DownloadsMax = 128, 16
-	// DownloadBytesMax bounds the average of the bytes that a pass downloads.
+	// DownloadBytesMax is the highest Auditor.Allowance.
 	DownloadBytesMax = 4 << 20
 	// A small set is downloaded once in cyclePasses, or at downloadBytesMin.
 	cyclePasses, downloadBytesMin = 24, 64 << 10
@@ -52,6 +52,8 @@ type Auditor struct {
 	// Listed is the name after which a pass without downloads continues to list its last prefix. Short-lived programs must
 	// hand it on, because they make no other passes. Only such a pass uses it.
 	Listed string
+	// Allowance bounds the average of the bytes that a pass downloads. It starts at DownloadBytesMax, and may change between passes.
+	Allowance int64
 
 	b       bucket.Bucket
 	control string
@@ -76,7 +78,8 @@ type finding struct {
 // first samples, and should differ between processes.
 func New(b bucket.Bucket, control, seed string) *Auditor {
 	start := xxhash.Sum64String(seed)
-	return &Auditor{b: b, control: control, probed: start, downloaded: start, bad: make(map[string]finding), fresh: make(map[string]bool)}
+	return &Auditor{Allowance: DownloadBytesMax, b: b, control: control, probed: start, downloaded: start,
+		bad: make(map[string]finding), fresh: make(map[string]bool)}
 }
 
 // Suspect makes the next check of an object download it.
@@ -257,7 +260,7 @@ func (a *Auditor) Pass(ctx context.Context, prefixes []string, each func(yield f
 
 // afford returns the first objects that the credit covers. The credit accumulates only for an object that exceeds it.
 func (a *Auditor) afford(next []sampled, totalBytes int64) []sampled {
-	a.credit += min(max(totalBytes/cyclePasses, downloadBytesMin), DownloadBytesMax)
+	a.credit += min(max(totalBytes/cyclePasses, downloadBytesMin), a.Allowance)
 	for i, s := range next {
 		if s.Size > a.credit {
 			a.downloaded = s.hash

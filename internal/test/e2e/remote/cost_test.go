@@ -2,7 +2,6 @@ package remote
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"io"
 	"iter"
@@ -14,16 +13,22 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
-// billed counts requests as S3 does, which lists 1,000 names in each.
+// billed counts requests as S3 does, which lists a page of names in each.
 type billed struct {
 	leat.Bucket
 	puts, gets, lists, manifests, snapshotBytes atomic.Int64
+	deletes, readBytes, listedBytes             atomic.Int64
+	link                                        *thinLink // if set, it carries the listings
 }
+
+// nameBytes is about the size of an object's entry in a listing of S3.
+const nameBytes = 280
 
 func (b *billed) Create(ctx context.Context, name string, r io.ReaderAt, size int64) error {
 	if b.puts.Add(1); !strings.HasPrefix(name, "log/") {
@@ -36,23 +41,64 @@ func (b *billed) Read(ctx context.Context, name string, offset, length int64) (i
 	if b.gets.Add(1); strings.HasPrefix(name, "snapshots/") {
 		b.manifests.Add(1)
 	}
-	return b.Bucket.Read(ctx, name, offset, length)
+	body, err := b.Bucket.Read(ctx, name, offset, length)
+	if err != nil {
+		return nil, err
+	}
+	return billedBody{body, &b.readBytes}, nil
+}
+
+type billedBody struct {
+	io.ReadCloser
+	bytes *atomic.Int64
+}
+
+func (b billedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.bytes.Add(int64(n))
+	return n, err
+}
+
+func (b *billed) Delete(ctx context.Context, name string) error {
+	b.deletes.Add(1)
+	return b.Bucket.Delete(ctx, name)
 }
 
 func (b *billed) List(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		n := int64(0)
-		for name, err := range b.Bucket.List(ctx, prefix) {
-			if n++; !yield(name, err) {
-				break
+		var page []string
+		began, size := time.Now(), bucket.PageSize(ctx)
+		send := func(err error) bool {
+			b.lists.Add(1)
+			for left := nameBytes * len(page); left > 0 && err == nil; left -= packetBytes {
+				if b.listedBytes.Add(int64(min(left, packetBytes))); b.link != nil {
+					err = b.link.carry(ctx, min(left, packetBytes), began)
+					_, _ = io.Copy(io.Discard, bucket.ReportProgress(ctx, io.NopCloser(strings.NewReader("packet"))))
+				}
 			}
+			if err != nil {
+				yield("", err)
+				return false
+			}
+			for ; len(page) > 0; page = page[1:] {
+				if !yield(page[0], nil) {
+					return false
+				}
+			}
+			return true
 		}
-		b.lists.Add(1 + n/1000)
+		for name, err := range b.Bucket.List(ctx, prefix) {
+			if (err != nil || len(page) == size) && !send(err) {
+				return
+			}
+			page = append(page, name)
+		}
+		send(nil)
 	}
 }
 
 func (m *machine) bill() *billed {
-	b := &billed{Bucket: m.bucket}
+	b := &billed{Bucket: m.remote.Bucket}
 	m.remote.Bucket = b
 	return b
 }
@@ -175,32 +221,38 @@ func TestShortRunsListAllSegmentsInTurns(t *testing.T) {
 	})
 }
 
-var tricklePause = flag.Duration("leat.trickle", 10*time.Second, "the time between the records of TestCostOfATrickle")
+func TestIdleVerificationDownloadsLittle(t *testing.T) {
+	testenv.Sequential(t)
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		cost := m.bill()
+		m.start().write(30, 500_000)
+		time.Sleep(3 * time.Hour)
+		cost.readBytes.Store(0)
+		time.Sleep(fixture.Day)
+		require.InDelta(t, 6<<20, cost.readBytes.Load(), 2<<20)
+	})
+}
 
-// TestCostOfATrickle is a benchmark of a month on virtual time, which needs a testing.T. The upload's interval is scaled with
-// the time between the records.
-func TestCostOfATrickle(t *testing.T) {
-	testenv.SoakOnly(t, "writes for a month")
-	for _, c := range []struct {
-		name      string
-		records   time.Duration // in each interval
-		retention time.Duration
-	}{{"default", 1, 7 * fixture.Day}, {"minute", 60, 7 * fixture.Day}, {"forever", 60, leat.Forever}} {
-		t.Run(c.name, func(t *testing.T) {
-			runInBubble(t, func(t *testing.T, b *leattest.Bucket) {
-				m, n := keeper(t, b), int(30*fixture.Day / *tricklePause)
-				m.config.TopicDefaults.Retention, m.config.RetentionCheckInterval, m.config.MemTableBytes = c.retention, 6*time.Hour, 0
-				m.remote.Interval = c.records**tricklePause - time.Millisecond
-				cost := m.bill()
-				m.config.Dir, m.config.InMemory = "", true // a disk that can crash copies a file at each fsync
-				m.Log = fixture.Open(t, m.config)
-				fixture.CreateTopic(t, m.Log, "events", leat.TopicConfig{Partitions: 24})
-				m.trickle(n, *tricklePause)
-				r, data := m.Metrics().Remote, float64(100*n)
-				t.Logf("%.0f MB of values: uploaded %.2f times that, of which %.2f in %d snapshots; %d PUTs, %d LISTs, %d GETs", data/1e6,
-					float64(r.BackupBytes)/data, float64(cost.snapshotBytes.Load())/data, r.Snapshots, cost.puts.Load(), cost.lists.Load(), cost.gets.Load())
-				require.LessOrEqual(t, float64(r.BackupBytes)/data, 10.0)
-			})
-		})
-	}
+func TestListingsDoNotGrowWithAPostponedLog(t *testing.T) {
+	testenv.Sequential(t)
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		cost := m.bill()
+		m.postpone()
+		for i, snapshots := 0, int64(0); snapshots != m.Metrics().Remote.Snapshots; i++ { // the first compaction has no fixed time
+			require.Less(t, i, 10)
+			snapshots = m.Metrics().Remote.Snapshots
+			m.trickle(26, 5*time.Minute)
+		}
+		m.trickle(600, 2*time.Second)
+		cost.listedBytes.Store(0)
+		m.trickle(24, 10*time.Minute)
+		require.Less(t, cost.listedBytes.Load(), int64(250_000))
+
+		damage(t, b, names(t, b, "log/")[333], true)
+		time.Sleep(fixture.Day)
+		require.NotZero(t, m.Metrics().Remote.VerifyErrors)
+		require.Equal(t, m.write(1, 100), restoredEnd(t, b, time.Time{}))
+	})
 }

@@ -14,10 +14,9 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
-// postponing returns a running machine whose hourly snapshots would rewrite its store.
-func postponing(t *testing.T, b *leattest.Bucket) *machine {
-	m := keeper(t, b)
-	fixture.CreateTopic(t, m.start().Log, "events", leat.TopicConfig{Partitions: 24})
+// postpone starts a machine, and writes until its hourly snapshots would rewrite its store.
+func (m *machine) postpone() *machine {
+	fixture.CreateTopic(m.t, m.start().Log, "events", leat.TopicConfig{Partitions: 24})
 	m.trickle(5000, 0)
 	m.stop()
 	m.start().trickle(120, 2*time.Minute)
@@ -27,7 +26,7 @@ func postponing(t *testing.T, b *leattest.Bucket) *machine {
 func TestDamagedLogPostponesNoSnapshot(t *testing.T) {
 	testenv.Sequential(t)
 	bubble(t, func(t *testing.T, b *leattest.Bucket) {
-		m := postponing(t, b)
+		m := keeper(t, b).postpone()
 		for _, age := range []int{0, 60} {
 			m.write(1, 10_000)
 			name := names(t, b, "log/")[0]

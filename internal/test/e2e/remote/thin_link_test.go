@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -260,5 +261,20 @@ func TestVerificationFindsCorruptionAcrossOutages(t *testing.T) {
 		require.NoError(t, m.waitBackup(time.Hour))
 		require.NotEmpty(t, parts(t, b), "the file is uploaded again")
 		require.EqualValues(t, 1, restoredEnd(t, b, time.Time{}))
+	})
+}
+
+func TestVerificationListsAcrossOutages(t *testing.T) {
+	bubble(t, func(t *testing.T, b *leattest.Bucket) {
+		m := keeper(t, b)
+		link := m.thinLink()
+		m.bill().link = link
+		m.start().write(1, 100)
+		for i := range 2000 { // the link does not last for a page of them
+			require.NoError(t, bucket.Put(t.Context(), b, fmt.Sprintf("segments/%020d/%020d-%016x", 1000, i, i), nil))
+		}
+		m.flap(link, 28*time.Second, 15*time.Second)
+		time.Sleep(90 * time.Minute)
+		require.Less(t, time.Since(m.Metrics().Remote.Verified), time.Hour)
 	})
 }
