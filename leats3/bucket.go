@@ -85,7 +85,7 @@ func open(rawURL string, opts []Option) (*Bucket, error) {
 	b.client.Client, err = minio.New(endpoint.Host, &minio.Options{
 		Creds:        b.keys.signer,
 		Secure:       endpoint.Scheme == "https",
-		Transport:    checkedTransport{transport},
+		Transport:    &checkedTransport{RoundTripper: transport},
 		Region:       region, // without it, minio-go needs s3:GetBucketLocation
 		BucketLookup: l.lookup,
 		MaxRetries:   1, // counts the first attempt
@@ -236,7 +236,7 @@ func (b *Bucket) list(ctx context.Context, prefix string, yield func(string, err
 	if err := b.begin(ctx, bucket.CheckPrefix(prefix)); err != nil {
 		return err
 	}
-	opts := minio.ListObjectsOptions{Prefix: b.location.prefix + prefix, Recursive: true, FetchOwner: new(false)}
+	opts := minio.ListObjectsOptions{Prefix: b.location.prefix + prefix, Recursive: true, FetchOwner: new(false), MaxKeys: bucket.PageSize(ctx)}
 	if after := bucket.StartAfter(ctx, prefix); after != "" {
 		opts.StartAfter = b.location.prefix + after
 	}

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -205,4 +206,21 @@ func TestStalledDownload(t *testing.T) {
 	_, err := bucket.Get(t.Context(), bucket.WithTimeouts(b, 50*time.Millisecond), "a", 0, bucket.ToEnd, nil)
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 	require.NotErrorIs(t, err, context.Canceled)
+}
+
+func TestUploadIsAnnouncedAfterARejection(t *testing.T) {
+	s, announced := newFakeS3(), make(chan bool, 1)
+	b := connect(t, func(w http.ResponseWriter, r *http.Request) {
+		if announced <- r.Header.Get("Expect") != "" && r.Close; strings.HasSuffix(r.URL.Path, "denied") {
+			s3Error(w, 403, "AccessDenied", "")
+		} else {
+			s.ServeHTTP(w, r)
+		}
+	})
+	b.owned.ExpectContinueTimeout = time.Minute // a slow machine must not start the upload
+	for i, name := range []string{"denied", "denied", "a", "b"} {
+		err := bucket.Put(t.Context(), b, name, make([]byte, 10_000))
+		require.Equal(t, name == "denied", err != nil, err)
+		require.Equal(t, i == 1 || i == 2, <-announced, "upload %d", i)
+	}
 }

@@ -61,3 +61,14 @@ func TestExpiredTokenIsRetried(t *testing.T) {
 	})
 	require.NoError(t, bucket.Retry(t.Context(), func() error { return b.Delete(t.Context(), "a") }))
 }
+
+func TestFirstNameCostsNoFullPage(t *testing.T) {
+	s, sizes := newFakeS3(), make(chan string, 1)
+	b := connect(t, func(w http.ResponseWriter, r *http.Request) {
+		sizes <- r.FormValue("max-keys")
+		s.ServeHTTP(w, r)
+	})
+	_, err := bucket.First(t.Context(), b, "a/")
+	require.NoError(t, err)
+	require.Equal(t, "2", <-sizes)
+}

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,6 +20,8 @@ const (
 	// An upload of expectContinueBytes or more waits up to expectContinueTimeout for the store to accept its header.
 	expectContinueBytes   = 2 << 20
 	expectContinueTimeout = time.Second
+	// After a rejection, that applies from rejectedBytes on. A backup repeats its upload every few seconds.
+	rejectedBytes = 4 << 10
 )
 
 func newTransport(p profile) (*http.Transport, error) {
@@ -46,17 +49,24 @@ func newTransport(p profile) (*http.Transport, error) {
 }
 
 // checkedTransport announces large uploads, and applies checkResponse.
-type checkedTransport struct{ http.RoundTripper }
+type checkedTransport struct {
+	http.RoundTripper
+	rejecting atomic.Bool // the store has rejected the last upload, other than for its name
+}
 
-func (t checkedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	if req.ContentLength >= expectContinueBytes {
+func (t *checkedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	if doubtful := req.ContentLength >= rejectedBytes && t.rejecting.Load(); doubtful || req.ContentLength >= expectContinueBytes {
 		// One round trip lets the store reject a taken name before the body is sent.
 		req = req.Clone(req.Context())
 		req.Header.Set("Expect", "100-continue")
+		req.Close = doubtful // to keep a connection, net/http would send the body after a rejection too
 	}
 	resp, err := t.RoundTripper.RoundTrip(req)
 	if err != nil {
 		return nil, err
+	}
+	if req.Method == http.MethodPut {
+		t.rejecting.Store(resp.StatusCode >= http.StatusBadRequest && resp.StatusCode != http.StatusPreconditionFailed)
 	}
 	if err := checkResponse(req, resp); err != nil {
 		resp.Body.Close()
