@@ -174,7 +174,8 @@ func (s *Shard) readIndex(ctx context.Context) error {
 // startReadIndex avoids s.user.ReadIndex, which does not wake the step worker: on an idle shard, every
 // read would wait for the next tick.
 func (s *Shard) startReadIndex(timeout time.Duration) (*dragonboat.RequestState, error) {
-	rs, err := s.node.host.ReadIndex(uint64(s.id), timeout)
+	// dragonboat rounds the timeout down to ticks, and the first can come at once. The caller's context ends the wait in time.
+	rs, err := s.node.host.ReadIndex(uint64(s.id), timeout+2*s.node.cfg.Tick)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/leattest"
 )
 
 func (c *cluster) awaitSick(node int, want bool) {
@@ -135,4 +136,21 @@ func TestSickFollowerRejectsFetches(t *testing.T) {
 		c.awaitSick(c.third, false)
 		require.NoError(t, fetch())
 	})
+}
+
+// The deadline is shorter than a Raft tick, and longer than the two round trips.
+func TestReadGetsAllOfAShortDeadline(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		c.update(c.second)
+		c.SlowAll(leattest.Link{Latency: 10 * time.Millisecond})
+		rows, err := c.Node(c.second).Table(c.ctx, "rows")
+		require.NoError(t, err)
+		for range 30 {
+			time.Sleep(137 * time.Millisecond)
+			ctx, cancel := context.WithTimeout(c.ctx, 60*time.Millisecond)
+			_, _, err := rows.Get(ctx, []byte("k"))
+			cancel()
+			require.NoError(t, err)
+		}
+	}, oneShard)
 }
