@@ -19,8 +19,8 @@
 //
 // A value that cannot be shown as its schema says does not hide the others. It becomes {"@raw": value, "@reason": text},
 // with the underlying number, bytes or fields. This applies to a date or time out of range, a decimal with an invalid
-// precision or scale or above 64 KiB, an invalid Avro boolean, a string that is not UTF-8, a malformed nested Protobuf
-// message, and a well-known type that has no JSON form.
+// precision or scale or above 64 KiB, an invalid Avro boolean, int or enum index, a string that is not UTF-8, a malformed
+// nested Protobuf message, and a well-known type that has no JSON form.
 // A map key that is not UTF-8 is "@raw:" and its base64.
 //
 // Protobuf fields that are not in the schema, or do not fit their declaration, are listed in their message's "@unknown",
@@ -30,6 +30,9 @@
 //
 // # Schemas
 //
+// An Avro type may be used before its definition, and be defined more than once. If its definitions differ, its name
+// means the latest one, and the value is marked as a guess.
+//
 // A reference may be soft-deleted. A Protobuf schema is compiled from its text. The registry's descriptor is used if
 // the text does not compile, and for the indexes of messages that are nested beside a map. Without a valid descriptor,
 // those indexes follow the order of the text, and a record is marked as a guess if its index could also mean a sibling.
@@ -37,7 +40,7 @@
 // # Limits
 //
 // An Avro or Protobuf payload may have 1 MiB and 100 levels, and its JSON about 8 MiB. A schema and its up to 100
-// references may have 4 MiB. The cache holds up to 1,024 schemas, or 8 MiB of their text.
+// references may have 4 MiB, and an Avro namespace 4 KiB. The cache holds up to 1,024 schemas, or 8 MiB of their text.
 //
 // A failed lookup is not repeated for 15 s. If the registry is unreachable or rejects the credentials, or after 100
 // failed lookups within that time, no schema is looked up for 15 s. Cached schemas remain usable.

@@ -45,6 +45,9 @@ func TestAvroValuesAreExactOrMarked(t *testing.T) {
 		"nested type":          {schema: `{"type":{"type":"int","size":"x","items":[]}}`, payload: long(3), json: "3"},
 		"not UTF-8":            {schema: `"string"`, payload: "\x02\xe9", json: marked(`"6Q=="`, "string is not UTF-8")},
 		"not a boolean":        {schema: `"boolean"`, payload: "\x02", json: marked("2", "boolean is neither 0 nor 1")},
+		"not an int":           {schema: `"int"`, payload: long(1 << 31), json: marked("2147483648", "int is out of range")},
+		"unknown symbol":       {schema: `{"type":"enum","name":"E","symbols":["A"],"default":"A"}`, payload: long(1), json: marked("1", "enum index is out of range")},
+		"negative symbol":      {schema: `{"type":"enum","name":"E","symbols":["A"]}`, payload: long(-1), json: marked("-1", "enum index is out of range")},
 		"key not UTF-8":        {schema: `{"type":"map","values":"null"}`, payload: "\x02\x02\xe9\x00", json: `{"@raw:6Q==":null}`},
 	}
 	for name, c := range cases { // the field after the value must stay readable
@@ -82,6 +85,7 @@ func TestProtobufValuesAreExactOrMarked(t *testing.T) {
 		"unknown symbol":    {schema: "google.type.Month v = 1", payload: "\x08\x0d", json: "13"},
 		"unknown options":   {schema: `int32 v = 1 [(rules).int32 = {gt: 1}, nonsense = true, default = "x"]`, payload: "\x08\x01", json: "1"},
 		"printed map":       {schema: "repeated VEntry v = 1; message VEntry { option map_entry = true; string key = 1; int32 value = 2; }", payload: delimited(1, "\x0a\x01k"), json: `{"k":0}`},
+		"misnamed entry":    {schema: "repeated E v = 1; message E { option map_entry = true; string key = 1; int32 value = 2; }", payload: delimited(1, "\x0a\x01k"), json: `[{"key":"k","value":0}]`},
 		"timestamp":         {schema: g + "Timestamp v = 1", payload: delimited(1, "\x08\x80\x80\x80\x80\x80\x20"), json: marked(`{"seconds":"1099511627776","nanos":0}`, "Timestamp is out of range")},
 		"extended duration": {schema: g + "Duration v = 1", payload: delimited(1, "\x18\x01"), json: marked(`{"seconds":"0","nanos":0,"@unknown":[{"field":3,"varint":"1"}]}`, "Duration has unknown fields")},
 		"field mask":        {schema: g + "FieldMask v = 1", payload: delimited(1, delimited(1, "a_2")), json: marked(`{"paths":["a_2"]}`, "FieldMask has a path without a JSON form")},
@@ -103,6 +107,11 @@ func TestProtobufValuesAreExactOrMarked(t *testing.T) {
 		payload: "\x00\x10\x01\x0b\x08\x02\x0c\x10\x03", json: `{"g":{"a":2},"[e]":[1,3]}`}
 	cases["malformed list and entry"] = payloadCase{schema: head + "message M { repeated int32 l = 1; map<int32, int32> m = 2; }",
 		payload: "\x00" + delimited(1, "\x01\x80") + delimited(2, "\x18\x01"), json: `{"l":[],"m":{},"@unknown":[{"field":1,"bytes":"AYA="},{"field":2,"bytes":"GAE="}]}`}
+	cases["conflicting JSON names"] = payloadCase{schema: head + "message M { int32 a_b = 1; E aB = 2; } enum E { E_X = 0; X = 1; }",
+		payload: "\x00\x08\x03\x10\x01", json: `{"a_b":3,"aB":"X"}`}
+	cases["enum without zero"] = payloadCase{schema: head + "message M { E a = 1; E b = 2; } enum E { X = 1; }", payload: "\x00\x08\x01", json: `{"a":"X","b":0}`}
+	cases["features"] = payloadCase{schema: `edition = "2023"; message M { int32 a = 1 [features.field_presence = IMPLICIT]; int32 b = 2; }`, payload: "\x00", json: `{"a":0}`}
+	cases["import cycle"] = payloadCase{schema: `import "` + rootFile + `";`, err: "cycle"}
 	cases["repeated number"] = payloadCase{schema: head + "message M { int32 a = 1; sint32 b = 1; }", err: "two fields with the number 1"}
 	cases["many unknown fields"] = payloadCase{schema: "message M {}", payload: "\x00" + strings.Repeat("\x08\x01", 400_000), err: "larger than 8 MiB"}
 	checkPayloads(t, "PROTOBUF", cases)

@@ -2,6 +2,7 @@ package leatschema
 
 import (
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -37,6 +38,52 @@ func TestAvroTypeNamedAfterKind(t *testing.T) {
 	checkPayloads(t, "AVRO", cases)
 }
 
+func TestAvroNames(t *testing.T) {
+	record := func(name string, types ...string) string {
+		for i, of := range types {
+			types[i] = fmt.Sprintf(`{"name":"%c","type":%s}`, 'a'+i, of)
+		}
+		return fmt.Sprintf(`{"type":"record","name":%q,"fields":[%s]}`, name, strings.Join(types, ","))
+	}
+	const (
+		x, y    = `{"type":"enum","name":"E","symbols":["X"]}`, `{"type":"enum","name":"E","symbols":["Y"]}`
+		differs = " is a guess: the type has different definitions"
+	)
+	checkPayloads(t, "AVRO", map[string]payloadCase{
+		"defined twice": {schema: record("n.R", x, `{"type":"enum","name":"n.E","doc":"again","symbols":["X"]}`, `"E"`),
+			payload: "\x00\x00\x00", json: `{"a":"X","b":"X","c":"X"}`},
+		"defined differently": {schema: record("R", x, `"E"`, y, `"E"`), payload: "\x00\x00\x00\x00",
+			json: `{"a":"X","b":` + marked(`"X"`, "E"+differs) + `,"c":"Y","d":` + marked(`"Y"`, "E"+differs) + `}`},
+		"differing within": {schema: "[" + record("R", x) + "," + record("R", y) + `,"R"]`, payload: "\x04\x00", json: marked(`{"a":"Y"}`, "R"+differs)},
+		"recursive twice": {schema: "[" + record("R", x, `["null","R"]`) + "," + record("R", `"E"`, `["null","R"]`) + `,"R"]`,
+			payload: "\x04\x00\x00", json: `{"a":"X","b":null}`},
+		"forward": {schema: record("n.R", `"E"`, x), payload: "\x00\x00", json: `{"a":"X","b":"X"}`},
+		"null namespace": {schema: record("n.R", `{"type":"enum","name":"E","namespace":"","symbols":["X"]}`, `"E"`, y, `"E"`),
+			payload: "\x00\x00\x00\x00", json: `{"a":"X","b":"X","c":"Y","d":"Y"}`},
+		"error":          {schema: record("R", `{"type":"error","name":"F","fields":[]}`, `"F"`), json: `{"a":{},"b":{}}`},
+		"named error":    {schema: record("R", record("error", `"int"`), `{"type":"error"}`), payload: "\x02\x04", json: `{"a":{"a":1},"b":{"a":2}}`},
+		"endless":        {schema: record("R", `"R"`), err: "deeper than 100"},
+		"undefined":      {schema: record("R", `"E"`), err: `"E" is undefined`},
+		"long namespace": {schema: record(strings.Repeat("n", namespaceBytesMax+1) + ".R"), err: "namespace is longer"},
+		"repeated field": {schema: `{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"a","type":"int"}]}`, err: "unique name"},
+	})
+}
+
+func FuzzAvroSchema(f *testing.F) {
+	f.Add(`{"type":"record","name":"n.R","fields":[{"name":"a","type":["F","R",{"type":"fixed","name":"F","size":1}]}]}`, []byte{2, 0, 7})
+	f.Add(`["E",{"type":"enum","name":"E","symbols":["A"]},{"type":"enum","name":"E","symbols":[]}]`, []byte{0, 0})
+	f.Add(`{"type":"map","values":{"type":"array","items":"float"}}`, []byte{2, 0, 2, 0, 0, 0, 0, 0, 0})
+	f.Fuzz(func(t *testing.T, text string, payload []byte) {
+		decode, err := compileAvro(&schema{document: document{Text: text}})
+		if err != nil {
+			return
+		}
+		if got, err := decode(payload); err == nil {
+			require.True(t, json.Valid(got), "%s", got)
+		}
+	})
+}
+
 func TestAvroPayloads(t *testing.T) {
 	const (
 		ints = `{"type":"array","items":"int"}`
@@ -54,6 +101,9 @@ func TestAvroPayloads(t *testing.T) {
 		"duration":         {schema: `{"type":"fixed","name":"D","size":12,"logicalType":"duration"}`, payload: "\x01\x00\x00\x00\x02\x00\x00\x00\x03\x00\x00\x00", json: `{"days":2,"milliseconds":3,"months":1}`},
 		"unknown logical":  {schema: `{"type":"int","logicalType":"other"}`, payload: "\x02", json: "1"},
 		"trailing bytes":   {schema: `"int"`, payload: "\x02\x02\x02", err: "2 bytes after the value"},
+		"nested union":     {schema: `[["int"]]`, err: "contains a union"},
+		"negative size":    {schema: `{"type":"fixed","name":"F","size":-1}`, err: "invalid size"},
+		"short double":     {schema: `"double"`, payload: "1234567", err: "truncated"},
 		"union branch":     {schema: list, payload: "\x04", err: "no branch 2"},
 		"claimed string":   {schema: `"string"`, payload: huge, err: "Avro payload"},
 		"claimed items":    {schema: ints, payload: huge, err: "Avro payload"},

@@ -49,17 +49,17 @@ func parseProtobuf(path, text string) (*descriptorpb.FileDescriptorProto, error)
 }
 
 func prepareMessage(m *descriptorpb.DescriptorProto) error {
-	numbers := make(map[int32]bool)
+	numbers, entries := make(map[int32]bool), make(map[string]bool)
 	for _, field := range m.Field {
 		if numbers[field.GetNumber()] {
 			return fmt.Errorf("message %s has two fields with the number %d", m.GetName(), field.GetNumber())
 		}
 		numbers[field.GetNumber()] = true
-		field.JsonName = field.Name // the compiler takes two missing names for a conflict
+		entries[strings.ToLower(strings.ReplaceAll(field.GetName(), "_", ""))+"entry"] = true
 	}
-	for _, o := range m.GetOptions().GetUninterpretedOption() {
-		if optionName(o) == "map_entry" && o.GetIdentifierValue() == "true" {
-			m.Options.MapEntry = new(true)
+	for _, nested := range m.NestedType {
+		if declaresMapEntry(nested) { // the linker rejects one that is not named after a field, so it stays a message
+			nested.Options.MapEntry = new(entries[strings.ToLower(nested.GetName())])
 		}
 	}
 	if m.GetOptions().GetMapEntry() && (len(numbers) != 2 || !numbers[1] || !numbers[2]) {
@@ -69,6 +69,12 @@ func prepareMessage(m *descriptorpb.DescriptorProto) error {
 		r.Options = nil
 	}
 	return nil
+}
+
+func declaresMapEntry(m *descriptorpb.DescriptorProto) bool {
+	return m.GetOptions().GetMapEntry() || slices.ContainsFunc(m.GetOptions().GetUninterpretedOption(), func(o *descriptorpb.UninterpretedOption) bool {
+		return optionName(o) == "map_entry" && o.GetIdentifierValue() == "true"
+	})
 }
 
 // dropOptions keeps only the standard features of editions among the options in an element's source.

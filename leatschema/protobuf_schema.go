@@ -1,13 +1,17 @@
 package leatschema
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"sync/atomic"
 
 	"github.com/bufbuild/protocompile"
+	"github.com/bufbuild/protocompile/linker"
+	"github.com/bufbuild/protocompile/options"
+	"github.com/bufbuild/protocompile/parser"
+	"github.com/bufbuild/protocompile/reporter"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
@@ -51,39 +55,73 @@ func loadProtobuf(ctx context.Context, text *schema, descriptors func() (*schema
 
 // compileProtobuf never reads imports from the file system. A missing import is an error only if the schema needs it,
 // because many declare nothing but options.
-func compileProtobuf(ctx context.Context, s *schema) (*protobufFile, error) {
-	texts := maps.Clone(builtinFiles)
+func compileProtobuf(ctx context.Context, s *schema) (_ *protobufFile, err error) {
+	defer func() {
+		if v := recover(); v != nil { // the linker expects validated descriptors
+			err = fmt.Errorf("compiler panicked: %v", v)
+		}
+	}()
+	l := protobufLinker{texts: maps.Clone(builtinFiles), linked: make(map[string]linker.File)}
 	for _, ref := range s.imports {
-		texts[ref.name] = ref.text
+		l.texts[ref.name] = ref.text
 	}
-	texts[rootFile] = s.Text
-	standard := protocompile.WithStandardImports(protocompile.CompositeResolver(nil))
-	var missing atomic.Pointer[string]
-	resolve := func(path string) (protocompile.SearchResult, error) {
-		// The JSON mapping relies on the standard definitions of the well-known types.
-		if found, err := standard.FindFileByPath(path); err == nil {
-			return found, nil
-		}
-		text, ok := texts[path]
-		if !ok {
-			missing.CompareAndSwap(nil, &path)
-		}
-		file, err := parseProtobuf(path, text)
-		return protocompile.SearchResult{Proto: file}, err
-	}
-	compiler := protocompile.Compiler{MaxParallelism: 1, Resolver: protocompile.ResolverFunc(resolve)}
-	compiled, err := compiler.Compile(ctx, rootFile)
-	if path := missing.Load(); err != nil && path != nil {
-		return nil, fmt.Errorf("import %s has no reference: %w", *path, err)
+	l.texts[rootFile] = s.Text
+	root, err := l.link(ctx, rootFile)
+	if err != nil && l.missing != "" {
+		return nil, fmt.Errorf("import %s has no reference: %w", l.missing, err)
 	} else if err != nil {
 		return nil, err
 	}
 	files := new(protoregistry.Files)
-	if err := register(files, compiled[0]); err != nil {
+	if err := register(files, root); err != nil {
 		return nil, err
 	}
 	types := dynamicpb.NewTypes(files)
-	return &protobufFile{indexed: compiled[0].Messages(), types: types, wellKnown: wellKnownTypes(types)}, nil
+	return &protobufFile{indexed: root.Messages(), types: types, wellKnown: wellKnownTypes(types)}, nil
+}
+
+// protobufLinker takes the steps of protocompile.Compiler except its validation, which rejects schemas for what does
+// not affect a payload, such as conflicting JSON names.
+type protobufLinker struct {
+	texts   map[string]string
+	linked  map[string]linker.File // nil while a file's imports are linked
+	symbols linker.Symbols
+	missing string // the first import without a text
+}
+
+func (l *protobufLinker) link(ctx context.Context, path string) (file linker.File, err error) {
+	if file, seen := l.linked[path]; file != nil {
+		return file, nil
+	} else if seen {
+		return nil, fmt.Errorf("import %s is part of a cycle", path)
+	}
+	l.linked[path] = nil
+	defer func() { l.linked[path] = file }()
+	// The JSON mapping relies on the standard definitions of the well-known types.
+	if found, err := protocompile.WithStandardImports(protocompile.CompositeResolver(nil)).FindFileByPath(path); err == nil {
+		return linker.NewFileRecursive(found.Desc)
+	}
+	text, ok := l.texts[path]
+	if !ok {
+		l.missing = cmp.Or(l.missing, path)
+	}
+	parsed, err := parseProtobuf(path, text)
+	if err := cmp.Or(err, ctx.Err()); err != nil {
+		return nil, err
+	}
+	imports := make(linker.Files, len(parsed.Dependency))
+	for i, path := range parsed.Dependency {
+		if imports[i], err = l.link(ctx, path); err != nil {
+			return nil, err
+		}
+	}
+	handler := reporter.NewHandler(nil)
+	result, err := linker.Link(parser.ResultWithoutAST(parsed), imports, &l.symbols, handler)
+	if err != nil {
+		return nil, err
+	}
+	_, err = options.InterpretOptions(result, handler)
+	return result, err
 }
 
 // register adds a file and all its imports.

@@ -85,10 +85,6 @@ var owners = []struct {
 		inTests:    []string{"leatschema", "console"},
 	},
 	{
-		dependency: "github.com/twmb/avro",
-		from:       []string{"leatschema"},
-	},
-	{
 		dependency: "github.com/bufbuild/protocompile",
 		from:       []string{"leatschema"},
 	},
