@@ -25,6 +25,10 @@ const (
 	// shareQuotaBytesMin is the least that one of several partitions may acquire. A larger record waits
 	// until its partition has the whole response.
 	shareQuotaBytesMin = 256 << 10
+	// shareEntryBytes is at least the size of a topic, or of a partition without a result, in a response.
+	shareEntryBytes = 22
+	// shareEntriesBytesMax is how far those entries may exceed MaxBytes. librdkafka allows 512 bytes for them and the header.
+	shareEntriesBytesMax = 400
 	// leaderlessWaitMax limits the wait of a ShareFetch for a partition without a known leader, which no
 	// election ends.
 	leaderlessWaitMax = 500 * time.Millisecond
@@ -76,7 +80,7 @@ func (c *conn) shareFetch(ctx context.Context, req *kmsg.ShareFetchRequest, poll
 		}
 	}
 	f := shareFetcher{shareCall: s, records: int(req.MaxRecords)}
-	if epoch != sessionEpochNone && req.MaxRecords > 0 {
+	if epoch != sessionEpochNone && req.MaxRecords > 0 && !f.defers(req) {
 		f.bytes = c.fetchable(min(max(int(req.MaxBytes), 1), c.server.limits.FetchBytes, shareFetchBytesMax))
 	}
 	if f.bytes > 0 {
@@ -96,6 +100,15 @@ type shareFetcher struct {
 	*shareCall
 	records, bytes int          // limits
 	fetched        []*sharePart // parallel to shareSession.fetched; empty if the request only acknowledges
+}
+
+// defers reports whether the records must wait for the next request, because the entries of the named partitions could
+// make the response too large for the client. It would disconnect, which costs a delivery attempt, and name them all again.
+// No two requests in a row are deferred, so that a client that always names them still gets records.
+func (f *shareFetcher) defers(req *kmsg.ShareFetchRequest) bool {
+	entries := (len(req.Topics) + len(f.parts)) * shareEntryBytes
+	f.session.deferred = !f.session.deferred && entries > shareEntriesBytesMax && int(req.MaxBytes) < shareFetchBytesMax+entries
+	return f.session.deferred
 }
 
 // addFetched adds the partitions of the session.

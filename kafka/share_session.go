@@ -34,9 +34,10 @@ type shareSession struct {
 	lockedUntil time.Time  // the latest of its partitions
 
 	// Owned by the request whose turn it is:
-	parts   map[sharePlace]*sharePartition // includes forgotten partitions that may have locks
-	fetched []*sharePartition
-	next    int // the index in fetched at which the next search for records begins
+	parts    map[sharePlace]*sharePartition // includes forgotten partitions that may have locks
+	fetched  []*sharePartition
+	next     int  // the index in fetched at which the next search for records begins
+	deferred bool // the last result of shareFetcher.defers
 }
 
 type shareKey struct{ group, member string }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -295,6 +296,36 @@ func TestShareFetchStaysWithinMaxBytes(t *testing.T) {
 			m.epoch = -1
 			require.Empty(x, m.fetch(m.request(0)))
 		}
+	})
+}
+
+// librdkafka may disconnect if a whole response exceeds MaxBytes by more than 512 bytes.
+func TestShareFetchOfManyPartitionsStaysWithinMaxBytes(t *testing.T) {
+	const partitions, maxBytes = 60, 4096
+	inShareTest(t, leat.TopicConfig{Partitions: partitions}, func(x *shareTest) {
+		var all []int32
+		for p := range int32(partitions) {
+			all = append(all, p)
+		}
+		x.produce(0, slices.Repeat([]string{strings.Repeat("v", 4000)}, 3)...)
+		m := x.member("m")
+		fetch := func(named ...int32) (records string, bytes int) {
+			req := m.request(500, named...)
+			req.MaxBytes = maxBytes
+			resp := m.RoundTrip(req).(*kmsg.ShareFetchResponse)
+			return summarize(x, resp), len(resp.AppendTo(nil))
+		}
+		began := time.Now()
+		first, firstBytes := fetch(all...)
+		second, secondBytes := fetch()
+		require.LessOrEqual(x, max(firstBytes, secondBytes), maxBytes+512)
+		require.Equal(x, "vvvvvvvv#1", first+second)
+		require.Less(x, time.Since(began), time.Second)
+
+		first, _ = fetch(all...)
+		second, _ = fetch(all...)
+		require.Equal(x, "vvvvvvvv#1", first+second, "a client that always names its partitions")
+		require.Equal(x, "vvvvvvvv#1", m.fetch(m.request(500, all...)), "a large MaxBytes")
 	})
 }
 
