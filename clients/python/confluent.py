@@ -3,12 +3,14 @@
 import time
 
 import confluent_kafka
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic, OffsetSpec,
                                    ResourceType)
 
 import scenarios
 from scenarios import BOOTSTRAP, PREFIX, REPLICATION, Record
+
+MISSING_TOPIC = (KafkaError.UNKNOWN_TOPIC_OR_PART, KafkaError._UNKNOWN_TOPIC, KafkaError._UNKNOWN_PARTITION)
 
 
 def connection_config():
@@ -38,6 +40,8 @@ class Member(scenarios.Member):
         if m is None:
             return []
         if m.error():
+            if self.topic_may_vanish and m.error().code() in MISSING_TOPIC:
+                return []
             raise KafkaException(m.error())
         return [record(m)]
 
@@ -76,6 +80,9 @@ class Client:
 
     def create_topic(self, topic, partitions, config):
         done(self.admin.create_topics([NewTopic(topic, partitions, REPLICATION, config=config)]))
+
+    def delete_topic(self, topic):
+        done(self.admin.delete_topics([topic]))
 
     def count_partitions(self, topic):
         return len(self.admin.list_topics(topic, timeout=10).topics[topic].partitions)
@@ -145,6 +152,21 @@ class Client:
         consumer = Consumer(config)
         consumer.subscribe([topic])
         return Member(consumer, topic)
+
+    def share(self, group, topic, n, max_bytes):
+        """Returns n records with their delivery counts, from a consumer with the lowest response limit for max_bytes."""
+        done(self.admin.incremental_alter_configs([ConfigResource(ResourceType.GROUP, group, incremental_configs=[
+            ConfigEntry("share.auto.offset.reset", "earliest", incremental_operation=AlterConfigOpType.SET)])]))
+        with ShareConsumer({**connection_config(), "group.id": group, "fetch.max.bytes": max_bytes, "message.max.bytes": max_bytes,
+                            "receive.message.max.bytes": max_bytes + 512, "fetch.wait.max.ms": 50}) as consumer:
+            consumer.subscribe([topic])
+            got, end = [], time.monotonic() + scenarios.SCENARIO_MAX
+            while len(got) < n and time.monotonic() < end:
+                for m in consumer.poll(0.1):
+                    if m.error():
+                        raise KafkaException(m.error())
+                    got.append((record(m), m.delivery_count()))
+            return got
 
     def copy(self, group, source, to, end):
         producer = Producer({**connection_config(), "transactional.id": group})

@@ -78,6 +78,7 @@ class Member(threading.Thread):
         self.records = queue.Queue(1000)
         self.commits = queue.Queue()
         self.partitions = []
+        self.topic_may_vanish = False
         self.error = None
         self.ending = threading.Event()
 
@@ -127,6 +128,16 @@ class Member(threading.Thread):
                 raise AssertionError("partition %d was delivered to a member assigned %r" % (r.partition, partitions))
             expect(r, sample(r.partition, following[r.partition]), "record")
             following[r.partition] += 1
+
+    def collect(self, records):
+        """Expects the records in any order, among any others."""
+        missing = {(r.partition, r.offset, r.value) for r in records}
+        while missing:
+            try:
+                r = self.records.get(timeout=30)
+            except queue.Empty:
+                raise AssertionError("%d records are missing, first %r; error: %r" % (len(missing), min(missing), self.error))
+            missing.discard((r.partition, r.offset, r.value))
 
     def leave(self):
         self.ending.set()
@@ -232,6 +243,39 @@ def commit_resume(c, topic):
             m.commit(0, hi)
         finally:
             m.leave()
+
+
+def recreated(c, topic):
+    """Recreates a topic under running consumers, with more records than they have read."""
+    partitions, old, new = range(12), 5, 15
+    c.create_topic(topic, len(partitions), {})
+    c.produce(topic, [r for p in partitions for r in samples(p, 0, old)])
+    with contextlib.ExitStack() as stack:
+        members = [join(c, protocol, topic + "-" + protocol, topic) for protocol in ("classic", "consumer")]
+        for m in members:
+            stack.callback(m.leave)
+        for m in members:
+            m.drain(partitions, 0, old)
+            m.topic_may_vanish = True
+        c.delete_topic(topic)
+        c.create_topic(topic, len(partitions), {})
+        records = [r._replace(value=b"new") for p in partitions for r in samples(p, 0, new)]
+        c.produce(topic, records)
+        # A standalone Log repeats the leader epoch, like Kafka, so the library may keep its offsets.
+        first = old if REPLICATION == 1 else 0
+        for m in members:
+            m.collect(r for r in records if r.offset >= first)
+
+
+def share_max_bytes(c, topic):
+    """A response above the consumer's limit would close the connection, and raise a delivery count."""
+    partitions, sizes = 90, (3900, 10, 1500)
+    c.create_topic(topic, partitions, {})
+    want = [sample(p, i)._replace(value=b"v" * size) for p in range(partitions) for i, size in enumerate(sizes)]
+    c.produce(topic, want, codec="zstd")
+    got = c.share(topic + "-group", topic, len(want), max_bytes=4096)
+    expect({deliveries for _, deliveries in got}, {1}, "delivery counts")
+    same(sorted(r for r, _ in got), want)
 
 
 def admin(c, topic):
@@ -363,6 +407,8 @@ def call(c, name, topic):
         "group-consumer": lambda: group(c, topic, "consumer"),
         "group-pattern": lambda: group_pattern(c, topic),
         "commit-resume": lambda: commit_resume(c, topic),
+        "recreated": lambda: recreated(c, topic),
+        "share-max-bytes": lambda: share_max_bytes(c, topic),
         "admin": lambda: admin(c, topic),
         "unknown-topic": lambda: fails(c.is_unknown_topic, lambda: c.unknown(topic)),
         "too-large": lambda: too_large(c, topic),

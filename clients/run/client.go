@@ -13,10 +13,11 @@ var baseScenarios = []string{
 }
 
 // migrationScenarios are for clients that support both group protocols and can report a group's
-// type. patternScenarios are for clients that support server-side regex subscriptions.
+// type. librdkafkaScenarios test server-side regex subscriptions, and that library's rules for leader
+// epochs and response sizes.
 var (
-	migrationScenarios = []string{"group-mixed"}
-	patternScenarios   = []string{"group-pattern"}
+	migrationScenarios  = []string{"group-mixed"}
+	librdkafkaScenarios = []string{"group-pattern", "recreated", "share-max-bytes"}
 )
 
 // toolScenarios test Kafka's console tools.
@@ -83,7 +84,7 @@ func clients() []*client {
 		{name: "franz-go", prepare: goProgram("franz"), command: binary("franz"), shares: true, groups: failoverGroupScenarios, copies: []string{transactions}},
 		{name: "kafka-go", prepare: goProgram("kafkago"), command: binary("kafkago"), duplicates: true},
 		{name: "kafka-python", prepare: pythonPackages, command: python("kafka_python.py"), copies: []string{transactions}},
-		{name: "confluent-kafka", prepare: pythonPackages, command: python("confluent.py"), extra: patternScenarios, groups: failoverGroupScenarios, copies: []string{transactions}},
+		{name: "confluent-kafka", prepare: pythonPackages, command: python("confluent.py"), extra: librdkafkaScenarios, groups: failoverGroupScenarios, copies: []string{transactions}},
 		{name: "php", prepare: phpWithLibrdkafka, command: php},
 		{name: "kafkajs", prepare: npmPackages, command: javascript("kafkajs.mjs"), copies: []string{transactions}},
 		{name: "platformatic", prepare: npmPackages, command: javascript("platformatic.mjs"), groups: failoverGroupScenarios, copies: []string{transactions}},
