@@ -483,6 +483,25 @@ func TestDeletedTopic(t *testing.T) {
 	})
 }
 
+// In a cluster, recreating a topic can itself cause the failover.
+func TestCommitForRecreatedTopicAfterFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, nil)
+		defer w.close(t)
+		w.topics.set("t", 1)
+		m := &client{c: w.c, group: "g", id: "m"}
+		_, err := m.join(t.Context(), "t")
+		require.NoError(t, err)
+		w.topics.set("t", 0)
+		w.topics.set("t", 1)
+		synctest.Wait()
+		w.c.Unload(0)
+		results, err := w.c.CommitOffsets(t.Context(), CommitRequest{Group: "g", Member: "m", Epoch: m.epoch, Offsets: []OffsetCommit{{Topic: "t", Offset: 10}}})
+		require.NoError(t, err)
+		require.ErrorIs(t, results[0].Err, ErrUnknownTopicOrPartition)
+	})
+}
+
 // As in Kafka, a group that only stores offsets remains after its last offset is deleted. It then
 // has no record, so it disappears at the next expiry check or failover.
 func TestGroupWithoutOffsets(t *testing.T) {

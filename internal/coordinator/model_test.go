@@ -402,6 +402,10 @@ func (m *model) commit(t *rapid.T, p *modelProducer) {
 					ownsFormer = ownsFormer || tp.ID != now.ID
 				}
 			}
+			if has := slices.Concat(member.Assigned, member.Revoking); member.Member == c.id {
+				unnamed := slices.ContainsFunc(has, func(tp TopicPartitions) bool { return tp.Topic == "" })
+				ownsFormer = (ownsFormer || unnamed) && !slices.ContainsFunc(has, func(tp TopicPartitions) bool { return tp.ID == now.ID })
+			}
 		}
 	} else if !errors.Is(err, ErrGroupNotFound) {
 		require.ErrorIs(t, err, ErrNotAvailable)

@@ -271,12 +271,12 @@ func (g *group) ownsDeletedTopic(member, name string, now TopicID) bool {
 		return false
 	}
 	c := g.members[member].current
-	if c.assigned[now] != nil {
+	if c.assigned[now] != nil || c.revoking[now] != nil {
 		return false
 	}
 	for _, has := range []partitionSet{c.assigned, c.revoking} {
 		for id := range has {
-			if id != now && g.names[id] == name {
+			if was, known := g.names[id]; was == name || !known { // a new coordinator lacks the names of deleted topics
 				return true
 			}
 		}
