@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -150,6 +151,9 @@ func (p *Call) configure(o member.Options) member.Options {
 	onAssigned, onRevoked := o.OnAssigned, o.OnRevoked
 	o.AutoCommit = 0
 	o.ToleratedTimeouts = 5 // an error ends Process, and a failover must not
+	if p.env.Member.Groups.Dialed() {
+		o.ToleratedTimeouts = math.MaxInt // nor must a slow connection, on which heartbeats wait behind records
+	}
 	o.Consumer.BeforeWait = p.beforeWait
 	if onAssigned != nil {
 		o.OnAssigned = func(ctx context.Context, tps []base.TopicPartition) {
