@@ -118,12 +118,17 @@ func (f *feed) poll(ctx context.Context, handle *session.Call, size int) (next i
 			base.Signal(f.wake)
 		}
 	}
+	return nextFetchBytes(size, p.Call), nil
+}
+
+// nextFetchBytes returns how much to ask for after the reply to a request for size bytes.
+func nextFetchBytes(size int, p *session.Call) int {
 	if p.Transfer > transferMax {
 		size /= 4
 	} else if p.Transfer < transferMax/4 && len(p.Reply) > size/2 {
 		size *= 4
 	}
-	return min(max(size, fetchBytesMin), protocol.FetchBytesMax), nil
+	return min(max(size, fetchBytesMin), protocol.FetchBytesMax)
 }
 
 func (f *feed) request(id uint64, size int) protocol.FetchRequest {

@@ -27,7 +27,7 @@ func (c *Client) Sickness() (sick, hung bool, changed <-chan struct{}) { return 
 
 // Share implements engine.WorkerQueues.
 func (c *Client) Share(p engine.Partition, group string) (share.Leader, error) {
-	return leader{p.(*partition), group, c.lastID.Add(1)}, nil
+	return leader{p.(*partition), group, c.lastID.Add(1), new(atomic.Int64)}, nil
 }
 
 // leader implements share.Leader for one worker.
@@ -35,6 +35,8 @@ type leader struct {
 	in     *partition
 	group  string
 	signal uint64
+	// fetchBytes adapts to the connection, so that the locks of jobs do not expire on their way.
+	fetchBytes *atomic.Int64
 }
 
 // Exchange fails early in an outage, so that a worker can close. A running one retries.
@@ -43,13 +45,17 @@ func (l leader) Exchange(ctx context.Context, r share.Request) (res share.Result
 	if c.signals.set(l.signal, r.Notify); r.Leave != 0 {
 		c.signals.set(l.signal, nil)
 	}
+	size := max(int(l.fetchBytes.Load()), fetchBytesMin)
+	r.MaxBytes = min(r.MaxBytes, size)
 	for err = session.ErrNotSent; session.Ended(err); {
 		if err = c.awaitConnection(ctx, session.Timeout); err != nil {
 			return res, err
 		}
 		var p pending[share.Result]
 		if p, err = start(ctx, c, protocol.Exchange, 0, at(l.in, protocol.ExchangeRequest{Group: l.group, Request: r, Signal: l.signal})); err == nil {
-			res, err = p.wait(ctx)
+			if res, err = p.wait(ctx); err == nil {
+				l.fetchBytes.Store(int64(nextFetchBytes(size, p.Call)))
+			}
 		}
 	}
 	return res, c.explain(ctx, err, l.in)
