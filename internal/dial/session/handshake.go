@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/binfmt"
@@ -103,7 +104,7 @@ func (c *connection) checkOffer(clientID string) error {
 	req := kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "leat", ClientSoftwareVersion: strconv.Itoa(protocol.Version)}
 	handover.SetOffer(&req.UnknownTags, true)
 	var resp kmsg.ApiVersionsResponse
-	if err := c.ask(clientID, &req, &resp); err != nil {
+	if err := c.ask(clientID, &req, &resp); err != nil && resp.ErrorCode != kerr.UnsupportedVersion.Code { // that response has version 0
 		return fmt.Errorf("no response of a Kafka listener; check the address, and whether it uses TLS: %w", err)
 	}
 	switch enabled, found := handover.Offer(&resp.UnknownTags); {
