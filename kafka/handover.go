@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/handover"
+	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -22,6 +23,10 @@ import (
 func (c *conn) isHandover(frame []byte) bool {
 	return c.server.opts.Dial != nil && binary.BigEndian.Uint16(frame) == handover.Key
 }
+
+// isFreeFrame reports whether a frame is read without memory from the budget. A dialed Log's acknowledgements and
+// cancellations release memory, so they must not wait for any.
+func (c *conn) isFreeFrame(bytes int64) bool { return bytes <= 512 && c.handed.Load() }
 
 // handOver has Options.Dial serve the connection until it ends.
 func (c *conn) handOver(frame []byte) error {
@@ -156,6 +161,16 @@ func (h handedConn) Prepare(ctx context.Context, topic [16]byte, partition int32
 	rules := t.Rules()
 	rules.Limits.Placement.Partition, rules.Limits.Rows = partition, rows
 	return h.c.server.toStored(ctx, records, header, &rules)
+}
+
+func (h handedConn) DecompressedBytes(ctx context.Context, a *store.Append) (int, error) {
+	d, err := h.c.server.acquireDecompressor(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer h.c.server.releaseDecompressor(d)
+	records, err := d.Decompress(a.Header.Codec(), a.Batch[recordbatch.HeaderSize:])
+	return len(records), err
 }
 
 // handedBudget implements handover.Budget.

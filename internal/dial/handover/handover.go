@@ -75,7 +75,7 @@ type Frame struct {
 	Bytes []byte
 	// Memory contains Bytes, and may be nil. Releasing it is optional, and allows its reuse.
 	Memory *store.Memory
-	// Held is what the caller of Read must release from Transport.Requests.
+	// Held is what the caller of Read must release from Transport.Requests. It is 0 for a small frame.
 	Held int64
 }
 
@@ -112,6 +112,8 @@ type Guard interface {
 
 	// Prepare validates a batch as Produce does, and converts it to its stored form.
 	Prepare(ctx context.Context, topic [16]byte, partition int32, rows RowChecker, batch []byte) (store.Append, error)
+	// DecompressedBytes returns the size of the records in a result of Prepare.
+	DecompressedBytes(ctx context.Context, a *store.Append) (int, error)
 }
 
 // RowChecker is recordbatch.Limits.Rows.

@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -21,6 +22,13 @@ import (
 
 // turnsMax limits a session's places in the queue for contended rows. Beyond it, transactions back off instead.
 const turnsMax = 256
+
+const (
+	// commitBytesMax limits a commit with its decompressed records, which the store writes in one piece.
+	commitBytesMax = 2 * engine.ClusterBatchBytesMax
+	// decompressedBytesMax limits those records in all running commits, apart from decompressedBytesFree of each.
+	decompressedBytesMax, decompressedBytesFree = 2 * commitBytesMax, 16 << 10
+)
 
 func (s *Server) handleTransactions() {
 	onPartition(s, protocol.Get, aclRead, func(c *call, p *catalog.Partition, key []byte) (*store.Row, error) {
@@ -69,7 +77,10 @@ func (c *call) takeTurn(r turn.Request) (release func(), ok bool) {
 	}
 	var end func()
 	if record(nil, true) <= turnsMax {
-		end, ok = c.Updates.TakeTurn(c.Ctx, r)
+		// However many turns clients have queued, they thus delay a later one by two leases at most.
+		ctx, cancel := context.WithTimeout(c.Ctx, turn.LeaseMax)
+		end, ok = c.Updates.TakeTurn(ctx, r)
+		cancel()
 	}
 	record(r.Claim, ok)
 	return func() {
@@ -80,10 +91,11 @@ func (c *call) takeTurn(r turn.Request) (release func(), ok bool) {
 
 // transaction is a validated commit.
 type transaction struct {
-	batches    []*engine.Append
-	tables     []*engine.Append // those of batches that write rows
-	seen       engine.Seen      // AsOf stays 0, because it lets the store skip validation
-	partitions map[use]*catalog.Partition
+	batches      []*engine.Append
+	tables       []*engine.Append // those of batches that write rows
+	seen         engine.Seen      // AsOf stays 0, because it lets the store skip validation
+	partitions   map[use]*catalog.Partition
+	decompressed int // the bytes of the records in compressed batches
 }
 
 // use is one role of a partition in a transaction.
@@ -98,6 +110,12 @@ func (c *call) commit(q *protocol.CommitRequest) (results []protocol.Stored, err
 		if err := step(&tx, q); err != nil {
 			return nil, err
 		}
+	}
+	if n := int64(tx.decompressed - decompressedBytesFree); n > 0 {
+		if err := c.decompressed.Acquire(c.Ctx, n); err != nil {
+			return nil, err
+		}
+		defer c.decompressed.Release(n)
 	}
 	if q.Merged > 0 && q.Offsets == nil && c.mergeable(&tx) {
 		var rest engine.Remainder
@@ -117,10 +135,9 @@ func (c *call) commit(q *protocol.CommitRequest) (results []protocol.Stored, err
 }
 
 func (c *call) addWrites(tx *transaction, q *protocol.CommitRequest) error {
-	if size := len(c.Frame.Bytes); size > engine.ClusterBatchBytesMax*2 {
-		return fmt.Errorf("%w: the transaction and the keys that it has read have %d bytes", produce.ErrRecordTooLarge, size)
-	}
-	for _, b := range q.Batches {
+	fits := func() bool { return len(c.Frame.Bytes)+tx.decompressed <= commitBytesMax }
+	for i := 0; i < len(q.Batches) && fits(); i++ {
+		b := q.Batches[i]
 		a, p, err := c.prepare(b.In, bytes.Clone(b.Arg)) // the tail cache would keep the whole frame
 		if err != nil {
 			return err
@@ -131,6 +148,18 @@ func (c *call) addWrites(tx *transaction, q *protocol.CommitRequest) error {
 		if tx.batches, tx.partitions[use{b.In, "batch"}] = append(tx.batches, a), p; p.Topic.Config().Table {
 			tx.tables = append(tx.tables, a)
 		}
+		if a.Header.Codec() != recordbatch.None {
+			n, err := c.Conn.DecompressedBytes(c.Ctx, &a.Append)
+			if err != nil {
+				return err
+			}
+			tx.decompressed += n
+		} else {
+			tx.decompressed += max(len(a.Batch)-len(b.Arg), 0) // by the topic's compression.type
+		}
+	}
+	if !fits() {
+		return fmt.Errorf("%w: the transaction and the keys that it has read have more than %d bytes", produce.ErrRecordTooLarge, commitBytesMax)
 	}
 	return nil
 }
@@ -177,6 +206,9 @@ func (c *call) addReads(tx *transaction, q *protocol.CommitRequest) error {
 		in, err := c.readable(tx, use{r.In, "last"})
 		if err != nil {
 			return err
+		}
+		if r.Arg.Offset > r.Arg.Newest { // the replicas could not decode it
+			return malformed("a commit expects a record beyond the end of partition %d", r.In.Partition)
 		}
 		tx.seen.Lasts = append(tx.seen.Lasts, engine.LastSeen{In: in, LastRecord: r.Arg})
 		lowest = min(lowest, r.Arg.Offset, r.Arg.Offset+1, r.Arg.Newest, r.Arg.Newest+1)
@@ -239,7 +271,7 @@ func (c *call) unheldClaim(tx *transaction) (claim turn.Claim) {
 			claim = append(claim, turn.Row(a.To.ID(), it.Record().Key, true))
 		}
 	}
-	return claim
+	return claim.Merge(nil) // it is compared with every turn, under a lock
 }
 
 func (c *call) hasTurn(tx *transaction) bool {

@@ -38,7 +38,7 @@ func (s *Server) handleGroups() {
 	})
 	handle(s, protocol.DeleteOffsets, func(c *call, q *coordinator.DeleteRequest) ([]coordinator.PartitionResult, error) {
 		g, err := c.coordinator(aclDelete, q.Group, false)
-		if err = cmp.Or(err, c.needPartitions(aclRead, q.Partitions)); err != nil {
+		if err = cmp.Or(err, c.needPartitions(aclRead, q.Group, q.Partitions)); err != nil {
 			return nil, err
 		}
 		return g.DeleteOffsets(c.Ctx, *q)
@@ -52,24 +52,33 @@ func (s *Server) handleGroups() {
 	})
 }
 
-// resultBytes is the memory for one partition in a coordinator's response.
-const resultBytes = 512
+// resultBytes is the memory for one partition in a coordinator's response, and resultsBytesMax limits that for all.
+const resultBytes, resultsBytesMax = 512, 64 << 20
 
 // needPartitions authorizes the partitions of a request, and charges for their results.
-func (c *call) needPartitions(acl kmsg.ACLOperation, list []coordinator.TopicPartitions) error {
+func (c *call) needPartitions(acl kmsg.ACLOperation, group string, list []coordinator.TopicPartitions) error {
 	count := 0
 	for _, t := range list {
 		count += len(t.Partitions)
 	}
-	if count > readersMax {
-		return malformed("request names %d partitions", count)
+	return cmp.Or(needTopics(c, acl, list, func(t coordinator.TopicPartitions) string { return t.Topic }), c.chargeResults(group, count, resultBytes))
+}
+
+// chargeResults charges for the results of partitions. Each may have an error, with the group in its text and in a field.
+func (c *call) chargeResults(group string, count, bytesEach int) error {
+	bytes := int64(count) * int64(bytesEach+2*len(group))
+	if bytes > resultsBytesMax {
+		return malformed("request names %d partitions, which are too many for its reply", count)
 	}
-	return cmp.Or(needTopics(c, acl, list, func(t coordinator.TopicPartitions) string { return t.Topic }), c.Charge(count*resultBytes))
+	return c.Charge(int(bytes))
 }
 
 // committer returns the coordinators if the client may commit the offsets.
 func (c *call) committer(group string, offsets []coordinator.OffsetCommit) (engine.Groups, error) {
 	if err := needTopics(c, aclRead, offsets, func(o coordinator.OffsetCommit) string { return o.Topic }); err != nil {
+		return nil, err
+	}
+	if err := c.chargeResults(group, len(offsets), 0); err != nil { // a result is otherwise as large as its offset
 		return nil, err
 	}
 	return c.coordinator(aclRead, group, true)
@@ -114,7 +123,7 @@ func (c *call) watchMember(q *protocol.MemberWatch) (none, error) {
 }
 
 func (c *call) fetchOffsets(q *coordinator.FetchRequest) ([]coordinator.CommittedOffset, error) {
-	if err := c.needPartitions(aclDescribe, q.Partitions); err != nil {
+	if err := c.needPartitions(aclDescribe, q.Group, q.Partitions); err != nil {
 		return nil, err
 	}
 	g, err := c.coordinator(aclDescribe, q.Group, false)

@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/leatlog/leat/internal/calls"
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/clockguard"
@@ -58,6 +60,8 @@ type Server struct {
 	handlers [256]func(*call, []byte) // by operation code
 	opened   atomic.Uint64            // see openTables
 	fitness  atomic.Pointer[fitness]
+
+	decompressed *semaphore.Weighted // see decompressedBytesMax
 }
 
 // Listener is how the Log refers to a Server, so that only the programs that create one link this package.
@@ -76,6 +80,7 @@ var (
 // Init implements Listener.
 func (s *Server) Init(o Options) {
 	s.Options, s.sessions.Service, s.sessions.Logger = o, s, o.Logger
+	s.decompressed = semaphore.NewWeighted(decompressedBytesMax)
 	s.handleMetadata()
 	s.handleTopics()
 	s.handleRecords()

@@ -24,6 +24,8 @@ const (
 	requestBytes, smallReplyBytes = 4 << 10, 2 << 10
 	// repliesBytesMax limits its other replies.
 	repliesBytesMax = 32 << 20
+	// keptBytesMax limits the memory of its requests that are older than holdMax, while others wait for memory.
+	keptBytesMax = 4 << 20
 	// workerIdle is how long, in real time, a goroutine keeps its grown stack for the next request.
 	workerIdle = 200 * time.Millisecond
 )
@@ -51,6 +53,7 @@ type Request struct {
 
 	s          *session
 	id         uint64
+	began      time.Time
 	cancel     context.CancelFunc
 	before     <-chan struct{} // the passed channel of its predecessor in the lane, or nil
 	passed     chan struct{}   // closed by PassLane
@@ -58,6 +61,7 @@ type Request struct {
 
 	// Guarded by session.mu.
 	held                int64 // of Conn.Requests, apart from requestBytes for the reply
+	overdraft           int64 // what Charge may still grant without the budget
 	kept                any
 	release             func()
 	standing            bool
@@ -66,14 +70,24 @@ type Request struct {
 
 // admit starts a request once there is memory for it. After an error, the client sends it again.
 func (s *session) admit(a *attachment, f *frame, in handover.Frame) error {
-	r := &Request{Conn: a.Conn, Frame: in, s: s, id: f.call, held: in.Held}
-	s.handle(r, f.body)
+	decode := func() *Request {
+		r := &Request{Conn: a.Conn, Frame: in, s: s, id: f.call, held: in.Held, began: a.heard}
+		s.handle(r, f.body)
+		return r
+	}
+	r := decode()
 	more, err := int64(r.Decoded+requestBytes), error(nil)
-	if !a.Requests().Try(more) {
+	switch {
+	case a.Requests().Try(more):
+	case more <= in.Held: // it would wait behind a frame that is waiting for the memory of this one
+		more = 0
+	default:
 		ctx, cancel := context.WithTimeout(s.ctx, holdMax)
 		more, err = a.Requests().Acquire(ctx, more)
 		cancel()
+		r = decode() // so that the first result was garbage during the wait
 	}
+	r.overdraft = in.Held + more
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -238,16 +252,21 @@ func (r *Request) Kept(id uint64) any {
 }
 
 // Charge adds to the memory of the request and of what it keeps, or returns ErrNoMemory. Later requests may call it too.
+// It cannot wait, so a request may exceed the budget by its own size: otherwise backpressure would fail ordinary calls.
 func (r *Request) Charge(bytes int) error {
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
 	if r.s.requests[r.id] == nil {
 		return context.Canceled
 	}
-	if !r.Conn.Requests().Try(int64(bytes)) {
+	switch n := int64(bytes); {
+	case r.Conn.Requests().Try(n):
+		r.held += n
+	case n <= r.overdraft:
+		r.overdraft -= n
+	default:
 		return ErrNoMemory
 	}
-	r.held += int64(bytes)
 	return nil
 }
 

@@ -194,7 +194,16 @@ func (s *session) serve(a *attachment) (err error) {
 	defer hangUp.Stop()
 	defer context.AfterFunc(s.ctx, func() { hangUp.Reset(drainMax + time.Second) })()
 	writer.Go(func() {
-		err := s.write(a.Write, failed, s.ctx.Done())
+		var checked time.Time
+		err := s.write(func(frames net.Buffers) error {
+			if time.Since(checked) >= time.Second {
+				checked = time.Now()
+				if err := s.checkMemory(a); err != nil {
+					return err
+				}
+			}
+			return a.Write(frames)
+		}, failed, s.ctx.Done())
 		if err == nil && s.ctx.Err() != nil {
 			s.drain(failed)
 			err = s.flush(a.Write, kindGoodbye) // the client hangs up; closing first could discard its last replies
@@ -220,18 +229,37 @@ func (s *session) serve(a *attachment) (err error) {
 
 // check returns an error if the client should not continue on this connection.
 func (s *session) check(a *attachment) error {
-	s.mu.Lock()
-	hoards := len(s.unacked) > 0 && time.Since(s.unacked[0].queued) > holdMax
-	s.mu.Unlock()
-	if hoards && (a.Requests().Awaited() || a.Responses().Awaited()) {
-		err := fmt.Errorf("a reply has held memory for %v while others wait: %w", holdMax, os.ErrDeadlineExceeded)
-		s.expel(a, err)
+	if err := s.checkMemory(a); err != nil {
 		return err
 	}
 	if a.HasChoice && (!a.Insists || time.Since(a.since) >= insistMax) {
 		return s.srv.Service.Unfit()
 	}
 	return nil
+}
+
+// checkMemory ends the session if it has held memory for too long while others wait. Both the reader and the writer call it,
+// because a client can block either.
+func (s *session) checkMemory(a *attachment) error {
+	requests := a.Requests().Awaited()
+	if !requests && !a.Responses().Awaited() || s.ctx.Err() != nil {
+		return nil
+	}
+	s.mu.Lock()
+	old, kept := time.Now().Add(-holdMax), int64(0)
+	for _, r := range s.requests {
+		if r.began.Before(old) {
+			kept += r.held
+		}
+	}
+	hoards := requests && kept > keptBytesMax || len(s.unacked) > 0 && s.unacked[0].queued.Before(old)
+	s.mu.Unlock()
+	if !hoards {
+		return nil
+	}
+	err := fmt.Errorf("its calls or replies have held memory for %v while others wait: %w", holdMax, os.ErrDeadlineExceeded)
+	s.expel(a, err)
+	return err
 }
 
 // expel ends the session of a client that breaks the rules.
@@ -284,13 +312,22 @@ func (s *session) drain(failed <-chan struct{}) {
 	}
 }
 
+func (s *session) awaitResumption(a *attachment) {
+	for expired := time.After(max(Timeout-time.Since(a.heard), Timeout-silenceMax)); s.checkMemory(a) == nil; {
+		select {
+		case <-time.After(time.Second):
+			continue
+		case <-a.replaced:
+		case <-s.ctx.Done():
+		case <-expired:
+		}
+		return
+	}
+}
+
 // detach waits for the client to resume the session, and otherwise ends it.
 func (s *session) detach(a *attachment) {
-	select {
-	case <-a.replaced:
-	case <-s.ctx.Done():
-	case <-time.After(max(Timeout-time.Since(a.heard), Timeout-silenceMax)):
-	}
+	s.awaitResumption(a)
 	s.mu.Lock()
 	if s.attached != a {
 		s.mu.Unlock()
