@@ -31,6 +31,7 @@ type site struct {
 	net     *faultnet.Network
 	disk    *faultdisk.Disk
 	options []leat.KafkaOption
+	remote  *leat.RemoteConfig
 	log     *leat.Log
 	serving sync.WaitGroup
 }
@@ -50,7 +51,7 @@ func logger(t *testing.T) *slog.Logger {
 }
 
 func (s *site) start() {
-	cfg := leat.Config{Logger: logger(s.t)}
+	cfg := leat.Config{Logger: logger(s.t), Remote: s.remote}
 	cfg.Machine.FS = s.disk.FS()
 	l, err := leat.Open(s.t.Context(), cfg)
 	require.NoError(s.t, err)
