@@ -113,7 +113,7 @@ func TestAPIServer(t *testing.T) {
 		a.createPod("leat")
 	}
 	a.do("GET", batch+"/cronjobs/leat-backup", "")
-	claim, job, _ := strings.Cut(output(t, helm(t, secure+optional+backedUp+",job.command=cluster restore /backup/leat,job.createClaim=true",
+	claim, job, _ := strings.Cut(output(t, helm(t, secure+optional+backedUp+",job.command=backup restore /backup/leat,job.createClaim=true",
 		"template", "--show-only=templates/job.yaml", "leat")), "\n---\n")
 	a.do("POST", core+"/persistentvolumeclaims", claim)
 	a.do("GET", core+"/persistentvolumeclaims/data-leat-0", "")

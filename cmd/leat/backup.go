@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/archive"
+	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/internal/remote"
 	"github.com/leatlog/leat/internal/store"
@@ -21,10 +23,10 @@ import (
 func (a *app) backupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
-		Short: "List, restore, verify and copy the backups in a bucket",
+		Short: "Restore a backup, or list, verify and copy the backups in a bucket",
 		Long: "These commands work on a bucket that \"leat serve --bucket\" or \"leat cluster backup --bucket\" has written,\n" +
 			"and never change it. A URL is " + bucketForms + ". S3 credentials come from\n" +
-			"the usual AWS variables and files.",
+			"the usual AWS variables and files. \"restore\" also accepts a backup directory.",
 	}
 	cmd.AddCommand(a.backupListCommand(), a.backupRestoreCommand(), a.backupVerifyCommand(), a.backupCopyCommand())
 	return cmd
@@ -102,7 +104,7 @@ func describeWriter(name string, written time.Time, closed bool) string {
 	return fmt.Sprintf("writer %s last wrote at %s, and %s", printable(name), written.UTC().Format(time.RFC3339), state)
 }
 
-// restoredBackup is the JSON output of backup restore.
+// restoredBackup is the JSON output of a restore from a bucket.
 type restoredBackup struct {
 	Dir  string    `json:"dir"`
 	Time time.Time `json:"time"`
@@ -110,15 +112,18 @@ type restoredBackup struct {
 
 func (a *app) backupRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "restore URL DIR",
+		Use:   "restore BACKUP [DIR]",
 		Short: "Restore a backup to a new data directory",
-		Long: "Restore writes the newest state, or the one at --time, to a directory that is empty or does not exist.\n" +
-			"Tiered records stay in the bucket. After a failure, repeat the command, which reuses the downloaded files.",
-		Example: "  leat backup restore s3://backups/shop data\n" +
+		Long: "Restore fills the data directory DIR, by default $LEAT_DIR, and leaves the backup unchanged.\n\n" +
+			"If BACKUP is a bucket's URL, DIR must be empty or missing, and gets the newest state or the one at --time.\n" +
+			"Tiered records stay in the bucket. After a failure, repeat the command, which reuses the downloaded files.\n\n" +
+			"Otherwise BACKUP is a directory that \"leat cluster backup\" or Log.Checkpoint has written, and DIR must not exist.",
+		Example: "  leat backup restore /backups/leat data\n" +
+			"  leat backup restore s3://backups/shop data\n" +
 			"  leat backup restore file:///mnt/backup/shop data --time 2026-01-31T12:00:00.5Z",
 	}
 	when := addTimeFlag(cmd)
-	return a.onBucket(cmd, 2, func(ctx context.Context, b leat.Bucket, keys keyFile, args []string) error {
+	fromBucket := a.onBucket(cmd, 2, func(ctx context.Context, b leat.Bucket, keys keyFile, args []string) error {
 		at, err := when()
 		if err != nil {
 			return err
@@ -140,7 +145,40 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 			fmt.Fprintf(w, "to serve a copy, which leaves the bucket unchanged:\n  %s --bucket-read-only\n", serve)
 			fmt.Fprintf(w, "to replace the original and discard its later writes, stop the bucket's writer and run this once, and later without the last flag:\n  %s --bucket-take-over\n", serve)
 		})
-	})
+	}).RunE
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		a.warnOfClientFlags(cmd, "a backup")
+		return cobra.RangeArgs(1, 2)(cmd, args)
+	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		a.running = true
+		from, dir := args[0], a.getenv(envName("dir"))
+		if len(args) == 2 {
+			dir = args[1]
+		}
+		switch {
+		case dir == "":
+			return usagef("DIR or %s must name the data directory to create", envName("dir"))
+		case strings.Contains(from, "://"), strings.HasPrefix(from, "s3:"), strings.HasPrefix(from, "file:"):
+			return fromBucket(cmd, []string{from, dir})
+		case cmd.Flags().Changed("time"):
+			return usagef("--time requires a bucket's URL: %s", bucketForms)
+		}
+		return a.restoreDirectory(from, dir)
+	}
+	return cmd
+}
+
+// restoredDirectory is the JSON output of a restore from a directory.
+type restoredDirectory struct {
+	Dir string `json:"dir"`
+}
+
+func (a *app) restoreDirectory(from, dir string) error {
+	if err := backup.Restore(from, dir); err != nil {
+		return err
+	}
+	return a.print(restoredDirectory{dir}, func(w io.Writer) { row(w, "restored "+from+" to "+dir) })
 }
 
 func showRestore(bars *stages, p archive.Progress) {

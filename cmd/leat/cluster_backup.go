@@ -35,8 +35,8 @@ func (a *app) clusterBackupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup DIR",
 		Short: "Back up topics, consumer groups, queues and ACLs to a data directory or a bucket",
-		Long: "Backup copies the cluster's data to a local directory. \"leat serve --dir DIR\" opens it, standalone\n" +
-			"or as the first node of a new cluster. Backups into the same directory are incremental, and an\n" +
+		Long: "Backup copies the cluster's data to a local directory. \"leat backup restore\" copies it for a standalone\n" +
+			"Log or a new cluster's first node. Backups into the same directory are incremental, and an\n" +
 			"interrupted backup is resumed. Topics keep the configs that they inherit from the brokers.\n\n" +
 			"With --bucket, the new files of DIR are then uploaded, and tiered records go to the bucket instead of\n" +
 			"DIR. The bucket's prefix must not be the cluster's own. \"leat backup restore\" restores from it.\n\n" +

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -32,4 +33,32 @@ func TestClusterRestore(t *testing.T) {
 	require.Contains(t, failLeat(t, exitFailed, "cluster", "restore", dir, "--dir", dir+"2"), "not a backup")
 	require.Contains(t, failLeat(t, exitUsage, "cluster", "restore", backup), "--dir must")
 	require.NoDirExists(t, dir+"2")
+}
+
+func TestBackupRestoreFromDirectory(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	open := func(dir string) *leat.Log {
+		l, err := leat.Open(t.Context(), leat.Config{Dir: dir})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, l.Close()) })
+		return l
+	}
+	source, backup, checkpoint := open(filepath.Join(root, "source")), filepath.Join(root, "backup"), filepath.Join(root, "checkpoint")
+	brokers := leattest.ServeKafka(t, source)
+	mustLeat(t, "lamp\n", "produce", "t", "--create", "--brokers", brokers)
+	mustLeat(t, "", "cluster", "backup", backup, "--brokers", brokers)
+	require.NoError(t, source.Checkpoint(t.Context(), checkpoint))
+
+	byArgument, byVariable, unused := filepath.Join(root, "a"), filepath.Join(root, "b"), filepath.Join(root, "c")
+	getenv := func(name string) string { return map[string]string{"LEAT_DIR": byVariable}[name] }
+	for dir, args := range map[string][]string{byArgument: {checkpoint, byArgument}, byVariable: {backup}} {
+		require.Zero(t, newApp(nil, io.Discard, t.Output(), getenv).run(t.Context(), append([]string{"backup", "restore"}, args...)))
+		require.Equal(t, []string{"lamp"}, valuesIn(t, open(dir)))
+		require.Contains(t, failLeat(t, exitFailed, "backup", "restore", dir, unused), "not a backup")
+	}
+	require.Contains(t, failLeat(t, exitFailed, "backup", "restore", backup, byArgument), "never replaces data")
+	require.Contains(t, failLeat(t, exitUsage, "backup", "restore", backup), "LEAT_DIR")
+	require.Contains(t, failLeat(t, exitUsage, "backup", "restore", backup, unused, "--time", "1m"), "--time requires")
+	require.NoDirExists(t, unused)
 }

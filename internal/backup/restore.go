@@ -14,10 +14,14 @@ import (
 
 const restoringSuffix = ".restoring"
 
-// Restore copies the backup in from to the new directory to, which appears complete or not at all.
+// Restore copies the backup or checkpoint in from to the new directory to, which appears complete or not at all.
 // It only reads the backup.
 func Restore(from, to string) error {
-	if _, err := os.Stat(filepath.Join(from, Mark)); errors.Is(err, fs.ErrNotExist) {
+	lacks := func(name string) bool {
+		_, err := os.Stat(filepath.Join(from, name))
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	if lacks(Mark) && lacks(DefaultsFile) { // the first Open removes both
 		return &engine.DirectoryError{Dir: from, Rule: "directory is not a backup, or is a backup that has been opened as a Log"}
 	}
 	before, err := os.Stat(from)

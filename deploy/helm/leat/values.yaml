@@ -71,7 +71,7 @@ backup:
 
 # Only for "helm template --show-only templates/job.yaml": runs a command on a stopped pod's volume.
 job:
-  # The arguments of leat, such as "cluster recover --lost 2,3". --dir is added, except to "backup" commands.
+  # The arguments of leat, such as "cluster recover --lost 2,3". The pod's directory is passed as --dir, or to "backup restore" as LEAT_DIR.
   command: ""
   pod: 0
   # Create the pod's claim too.

@@ -126,9 +126,16 @@ spec:
       {{- include "leat.containerSettings" .chart | nindent 6 }}
       args:
         {{- toYaml .args | nindent 8 }}
-      {{- if ($values.bucket | default dict).keySecretName }}
+      {{- $keys := ($values.bucket | default dict).keySecretName }}
+      {{- if or $keys .claim }}
       env:
+        {{- if .claim }}
+        - name: LEAT_DIR
+          value: /var/lib/leat/data
+        {{- end }}
+        {{- if $keys }}
         {{- include "leat.keyEnv" . | nindent 8 }}
+        {{- end }}
       {{- end }}
       volumeMounts:
         {{- range $claims }}
