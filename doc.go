@@ -5,7 +5,7 @@
 // [OpenTopic] and [OpenTable] return a topic or a table with typed keys and values. This program counts
 // each customer's orders exactly once, even if it crashes. Error handling is omitted.
 //
-//	log, err := leat.Open(ctx, leat.Config{Dir: "data"})
+//	log, err := leat.Open(ctx, leat.Config{Dir: "data", Logger: slog.Default()})
 //	orders, err := leat.OpenTopic(ctx, log, "orders", leat.StringCodec(), leat.JSONCodec[Order](), leat.TopicConfig{})
 //	counts, err := leat.OpenTable(ctx, log, "counts", leat.StringCodec(), leat.JSONCodec[int](), leat.TopicConfig{})
 //
@@ -22,6 +22,20 @@
 // A [Codec] converts those keys and values to and from bytes. The rest of the API works with the bytes of a
 // [Record], as Kafka clients do.
 //
+// # Contents by task
+//
+//   - Open a Log: [Open], [Config]; from another process: [Dial]
+//   - Write records: [OpenTopic], [Log.NewProducer]
+//   - Read records: [Log.NewConsumer], [Log.JoinGroup]
+//   - Run jobs: [Log.Work], [Log.SetSchedule], [Log.Jobs]
+//   - Keep state: [OpenTable], [Log.Update], [Log.View], [Log.Process]
+//   - Manage topics: [Log.CreateTopic], [TopicConfig], [Log.Erase]
+//   - Serve Kafka clients: [Log.ServeKafka], [WithKafkaAccess]
+//   - Replicate: [ClusterConfig]
+//   - Back up and restore: [RemoteConfig], [Restore], [Log.Checkpoint]
+//   - Monitor: [Log.Alerts], [Log.Metrics], [Health], [Hooks]
+//   - Test a program: [github.com/leatlog/leat/leattest]
+//
 // # Concepts
 //
 // A [Log] is an open data directory. A [Topic] is a named stream of records, split into partitions.
@@ -29,7 +43,10 @@
 // appends records, and a [Consumer] reads the topics or partitions assigned to it. A
 // [ConsumerGroup] divides the partitions of its topics among its members and commits their offsets
 // to the Log. A queue ([Log.Work]) instead hands each record to one worker, with retries, delays and
-// dead letters.
+// dead letters. A [Schedule] produces a record at an interval or by a cron expression.
+//
+// Only one process can write to a directory. In other processes, [Dial] returns a Log that forwards its
+// calls to that process.
 //
 // [Log.ServeKafka] serves the Kafka protocol on a listener, for Kafka clients and tools in any
 // language. With [Config.Cluster], several Logs form a cluster: partitions are replicated with
@@ -41,8 +58,8 @@
 // survives a process crash or a power loss. With [AcksLeader], it is acknowledged once it has an
 // offset and has been handed to storage, before the fsync, so a crash may lose the last few
 // milliseconds of records. With [AcksNone], the producer does not wait. In every mode, consumers
-// see only durable records, a crash never leaves a gap in a partition, and an offset is never
-// reused.
+// see only durable records, and a crash never leaves a gap in a partition. An offset is never reused
+// once it was acknowledged as durable or seen by a consumer.
 //
 // Producers are idempotent: a retried batch is stored once. Records that one producer sends to a
 // partition get their offsets in the order sent.
@@ -63,6 +80,19 @@
 // several rows or tables at one point in time, and [Table.Changes] follows a table from a saved
 // position. Rows can expire; see [TopicConfig].RowTTL.
 //
+// # Backups, tiered storage and mirrors
+//
+// With [Config.Remote], a standalone Log is backed up continuously to a [Bucket], such as S3 through
+// [github.com/leatlog/leat/leats3]. The backup is asynchronous; [Log.WaitBackup] waits for it. Open
+// restores an empty directory from the bucket, and [Restore] restores an earlier time. [Log.Checkpoint]
+// copies a running Log or cluster to a directory.
+//
+// A topic with [TopicConfig].RemoteStorage moves its old records to the bucket, also in a cluster.
+// Consumers read them as before.
+//
+// Package [github.com/leatlog/leat/mirror] copies topics continuously between a Log and another Log or
+// a Kafka cluster, and resumes after outages.
+//
 // # Memory ownership
 //
 // Produce copies its input, so the caller may reuse the key, value and headers once it returns. The
@@ -78,6 +108,8 @@
 // The package does not panic on bad input, exit the process, or write to a global logger. As usual
 // in Go, this does not extend to a nil *Log or a Log that was not returned by [Open]. After a disk
 // failure, writes fail with [ErrStorageFailed] and durable records remain readable.
+//
+// Set [Config.Logger], or warnings about background work, such as a failing backup, are discarded.
 //
 // A panic in a produce callback, hook or partitioner is recovered and reported; see
 // [Hooks.CallbackPanicked]. A call that would deadlock by waiting for the callback it is made from

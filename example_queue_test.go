@@ -81,3 +81,46 @@ func ExampleTx_Ack() {
 	// <nil>
 	// true
 }
+
+func ExampleLog_SetSchedule() {
+	ctx := context.Background()
+	log := openExample(ctx, "reports")
+	defer log.Close()
+
+	// Each tick produces a record, which a queue on the topic runs as a job.
+	must(log.SetSchedule(ctx, leat.Schedule{Name: "nightly", Cron: "30 2 * * *", Topic: "reports", Value: []byte("sales")}))
+
+	schedules, err := log.Schedules(ctx)
+	must(err)
+	for _, s := range schedules {
+		fmt.Println(s.Name, "ticks next at", s.Next.UTC().Format("15:04 MST"))
+	}
+	// Output: nightly ticks next at 02:30 UTC
+}
+
+func ExampleLog_Jobs() {
+	ctx := context.Background()
+	log := openExample(ctx, "mails")
+	defer log.Close()
+	produceExample(ctx, log, "mails", time.Now(), "ada@example.com")
+	w, err := log.NewWorker(ctx, "mailer", []string{"mails"})
+	must(err)
+	defer w.Close()
+	taken, err := w.Take(ctx, 1)
+	must(err)
+	must(w.Finish(ctx, leat.RetryAfter(time.Hour, errors.New("mailbox busy")), taken...))
+
+	query := leat.JobQuery{State: leat.JobRetrying}
+	for {
+		jobs, next, err := log.Jobs(ctx, "mailer", query)
+		must(err)
+		for _, j := range jobs {
+			fmt.Printf("%s failed at attempt %d: %s\n", j.Value, j.Attempts, j.LastError)
+		}
+		if next == "" {
+			break
+		}
+		query.Page = next
+	}
+	// Output: ada@example.com failed at attempt 1: mailbox busy
+}

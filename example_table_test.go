@@ -12,6 +12,26 @@ import (
 	"github.com/leatlog/leat/leattest"
 )
 
+func ExampleOpenTopic() {
+	type Order struct{ Item string }
+	ctx := context.Background()
+	log := openExample(ctx)
+	defer log.Close()
+	orders, err := leat.OpenTopic(ctx, log, "orders", leat.StringCodec(), leat.JSONCodec[Order](), leat.TopicConfig{})
+	must(err)
+	_, err = orders.Produce(ctx, "ada", Order{Item: "lamp"})
+	must(err)
+
+	c, err := log.NewConsumer(leat.Assign("orders"))
+	must(err)
+	defer c.Close()
+	for r, err := range orders.DecodeAll(c.RecordsToEnd(ctx)) {
+		must(err)
+		fmt.Println(r.Offset, r.Key, r.Value.Item)
+	}
+	// Output: 0 ada lamp
+}
+
 func ExampleOpenTable() {
 	type Order struct {
 		SKU   string

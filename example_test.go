@@ -516,3 +516,60 @@ func ExampleLog_Metrics() {
 	// Output:
 	// 1 3 false
 }
+
+func ExampleRemoteConfig() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "leat")
+	must(err)
+	defer os.RemoveAll(dir)
+	backup := filepath.Join(dir, "backup")
+	must(os.Mkdir(backup, 0o700))
+	cfg := leat.Config{
+		Dir:              filepath.Join(dir, "data"),
+		AutoCreateTopics: true,
+		Remote:           &leat.RemoteConfig{Bucket: leat.DirBucket(backup)}, // or a bucket of leats3.Open
+	}
+
+	log, err := leat.Open(ctx, cfg)
+	must(err)
+	produceExample(ctx, log, "orders", time.Now(), "lamp")
+	must(log.WaitBackup(ctx)) // the bucket has the record
+	must(log.Close())
+
+	must(os.RemoveAll(cfg.Dir)) // the disk is lost
+
+	log, err = leat.Open(ctx, cfg)
+	must(err)
+	defer log.Close()
+	c, err := log.NewConsumer(leat.Assign("orders"))
+	must(err)
+	for r, err := range c.RecordsToEnd(ctx) {
+		must(err)
+		fmt.Println("restored:", string(r.Value))
+	}
+	// Output: restored: lamp
+}
+
+// Each of three machines runs this program with its own id. For a cluster in a test, use leattest.NewCluster.
+func ExampleClusterConfig() {
+	const id = 1
+	seeds := map[uint64]string{1: "node1:7001", 2: "node2:7001", 3: "node3:7001"}
+	ctx := context.Background()
+	log, err := leat.Open(ctx, leat.Config{ // waits for the other nodes
+		Dir:    "data",
+		Logger: slog.Default(),
+		Cluster: &leat.ClusterConfig{
+			NodeID:     id,
+			Seeds:      seeds,
+			RaftAddr:   seeds[id],
+			ClientAddr: fmt.Sprintf("node%d:9092", id),
+			TLS:        leat.ClusterTLSFiles("cert.pem", "key.pem", "ca.pem", "ca.pem"),
+		},
+	})
+	must(err)
+	defer log.Close()
+
+	stock, err := leat.OpenTable(ctx, log, "stock", leat.StringCodec(), leat.JSONCodec[int](), leat.TopicConfig{})
+	must(err)
+	must(stock.Put(ctx, "lamp", 10)) // a majority has fsynced the row
+}

@@ -183,3 +183,29 @@ func ExampleWithDeadLetters() {
 	// context canceled
 	// dead letter twelve: strconv.Atoi: parsing "twelve": invalid syntax
 }
+
+func ExampleLog_View() {
+	ctx := context.Background()
+	log := openExample(ctx)
+	defer log.Close()
+	accounts, err := leat.OpenTable(ctx, log, "accounts", leat.StringCodec(), leat.JSONCodec[int](), leat.TopicConfig{})
+	must(err)
+	must(accounts.Put(ctx, "ada", 70))
+	must(accounts.Put(ctx, "bob", 30))
+
+	// Both rows are read at one point in time, so a concurrent transfer cannot change the sum.
+	var sum int
+	must(log.View(ctx, func(tx *leat.Tx) error {
+		sum = 0 // the function may run again
+		for _, name := range []string{"ada", "bob"} {
+			balance, _, err := accounts.GetTx(tx, name)
+			if err != nil {
+				return err
+			}
+			sum += balance
+		}
+		return nil
+	}))
+	fmt.Println(sum)
+	// Output: 100
+}

@@ -16,7 +16,8 @@ import (
 //	type Offset int64
 type Offset = base.Offset
 
-// LeaderEpoch increases with each leader change of a partition. It is 0 on a standalone Log.
+// LeaderEpoch increases with each leader change of a partition. On a standalone Log it starts at 0,
+// and increases with each restore from a backup.
 //
 //	type LeaderEpoch int32
 type LeaderEpoch = base.LeaderEpoch

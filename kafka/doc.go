@@ -8,7 +8,7 @@
 //
 // A [Server] serves the connections of one listener. The [Backend] behind it provides the Log's
 // topics, appends and group coordinator. Record batches pass to and from the store in their wire
-// format. A frame is a length-prefixed request. Each API has a source file named after it.
+// format. A frame is a length-prefixed request.
 //
 // # Guarantees
 //
