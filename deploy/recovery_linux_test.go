@@ -131,7 +131,7 @@ func TestRecovery(t *testing.T) {
 
 		i.stopAll()
 		e.deleteClaims("data-leat-0", "data-leat-1", "data-leat-2", "data-leat-3")
-		i.job(`cluster restore .*`)
+		i.job(`backup restore /.*`)
 		i.requireCluster(i.upgrade(""), records, 1, 2, 3)
 	})
 }

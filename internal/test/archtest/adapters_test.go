@@ -15,8 +15,9 @@ func TestAdaptersRequireARelease(t *testing.T) {
 	for _, adapter := range []string{"watermill", "leatotel"} {
 		mod, err := os.ReadFile("../../../" + adapter + "/go.mod")
 		require.NoError(t, err)
-		commit := regexp.MustCompile(module + ` v0\.0\.0-\d{14}-(\w{7})`).FindSubmatch(mod)
-		require.NotNil(t, commit, "%s must require a pseudo-version of leat", adapter)
-		require.Regexp(t, "(?m)^## "+string(commit[1]), string(changelog), adapter)
+		// A pseudo-version names a release by its commit, and a tag by its number.
+		release := regexp.MustCompile(module + ` v(?:\S+\d{14}-(\w{7})|(\d+\.\d+\.\d+)\s)`).FindStringSubmatch(string(mod))
+		require.NotNil(t, release, "%s must require a version of leat", adapter)
+		require.Regexp(t, `(?m)^## (\S+ \()?`+regexp.QuoteMeta(release[1]+release[2])+`\b`, string(changelog), adapter)
 	}
 }
