@@ -8,8 +8,16 @@ import (
 	"testing"
 )
 
-// TestLogMessages checks that every log message listed in docs/how-to/troubleshooting.md occurs verbatim in
-// the source, because operators search for and alert on them.
+// unlisted has the functions whose messages cannot be listed, with the reason.
+var unlisted = map[string]string{
+	"store.Errorf":      "forwards Pebble's messages",
+	"replication.log":   "forwards dragonboat's messages",
+	"statelog.Begin":    "logs the message of its caller, which is checked",
+	"statelog.Repeated": "logs the message of its caller, which is checked",
+}
+
+// TestLogMessages checks that docs/how-to/troubleshooting.md lists every warning and error that leat logs, and only
+// messages of the source, because operators search for and alert on them.
 func TestLogMessages(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(root, "docs", "how-to", "troubleshooting.md"))
 	if err != nil {
@@ -19,18 +27,25 @@ func TestLogMessages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	messages := 0
+	logged, listed := parseProduct(t).warnings(), make(map[string]bool)
 	for _, row := range regexp.MustCompile(`(?m)^\| (?:Error|Warn|Info|Debug) \| (.*?) \|`).FindAllStringSubmatch(string(page), -1) {
 		for _, m := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(row[1], -1) {
-			messages++
+			listed[m[1]] = true
 			// "... panicked" messages are built from the callback's name.
-			if !strings.Contains(source, `"`+m[1]+`"`) && !strings.Contains(source, `"`+strings.TrimSuffix(m[1], " panicked")+`"`) {
+			if logged[m[1]] == "" && !strings.Contains(source, `"`+m[1]+`"`) && !strings.Contains(source, `"`+strings.TrimSuffix(m[1], " panicked")+`"`) {
 				t.Errorf("docs/how-to/troubleshooting.md: nothing logs %q", m[1])
 			}
 		}
 	}
-	if messages == 0 {
-		t.Error("docs/how-to/troubleshooting.md lists no message")
+	if len(logged) == 0 {
+		t.Error("found no log message in the source")
+	}
+	for message, where := range logged {
+		if message == variablePart {
+			t.Errorf("%s: cannot determine the message; use a constant, or add the function to unlisted", where)
+		} else if !listed[message] {
+			t.Errorf("%s: docs/how-to/troubleshooting.md has no row for `%s`", where, message)
+		}
 	}
 }
 
