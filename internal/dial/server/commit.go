@@ -57,15 +57,16 @@ func (c *call) keepTurn(q *protocol.TurnRequest) (bool, error) {
 		}
 		r.Claim = append(r.Claim, turn.Span{Partition: p.At.ID(), From: s.Arg.From, To: s.Arg.To, Write: s.Arg.Write})
 	}
-	release, ok := c.takeTurn(r)
+	release, ok := c.takeTurn(r, true)
 	if ok {
 		c.Keep(true, release)
 	}
 	return ok, nil
 }
 
-// takeTurn waits for a turn, which ends with its lease at the latest.
-func (c *call) takeTurn(r turn.Request) (release func(), ok bool) {
+// takeTurn waits for a turn, which ends with its lease at the latest. If the client knows of the turn, it orders its own
+// transactions; otherwise they must wait like those of other sessions.
+func (c *call) takeTurn(r turn.Request, known bool) (release func(), ok bool) {
 	r.Claim = r.Claim.Merge(nil)
 	record := func(held turn.Claim, present bool) int {
 		c.mu.Lock()
@@ -81,6 +82,9 @@ func (c *call) takeTurn(r turn.Request) (release func(), ok bool) {
 		ctx, cancel := context.WithTimeout(c.Ctx, turn.LeaseMax)
 		end, ok = c.Updates.TakeTurn(ctx, r)
 		cancel()
+	}
+	if !known {
+		r.Claim = nil
 	}
 	record(r.Claim, ok)
 	return func() {

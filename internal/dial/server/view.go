@@ -3,6 +3,7 @@ package server
 import (
 	"bytes"
 	"cmp"
+	"time"
 
 	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/dial/protocol"
@@ -27,6 +28,7 @@ type view struct {
 	// These are for a read-only transaction.
 	tx      engine.ReadTx
 	attempt int
+	began   time.Time  // of the last attempt
 	claim   turn.Claim // of all attempts
 	noted   map[*catalog.Partition]int
 }
@@ -38,7 +40,7 @@ func (v *view) AwaitRetry(tries int) error { return v.owner.Engine.AwaitRetry(v.
 
 // TakeTurn implements engine.Waiter.
 func (v *view) TakeTurn() (release func(), _ error) {
-	if release, ok := v.owner.takeTurn(turn.Request{Claim: v.claim}); ok {
+	if release, ok := v.owner.takeTurn(turn.Request{Claim: v.claim, Lease: turn.Lease(time.Since(v.began))}, false); ok {
 		return release, nil
 	}
 	return func() {}, v.AwaitRetry(1)
@@ -135,6 +137,7 @@ func (v *view) prepare(p *catalog.Partition, q *protocol.ReadRequest) (err error
 	if v.attempt = q.Attempt; v.rows == nil {
 		if c.openTables(); v.tx != nil {
 			v.rows, err = v.tx.Begin()
+			v.began = time.Now()
 		} else {
 			v.rows, err = c.Engine.Rows(c.Ctx, q.Current)
 		}
