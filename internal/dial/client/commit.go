@@ -136,6 +136,9 @@ func commitRequest(batches []*engine.Append, seen *engine.Seen) (q protocol.Comm
 	if q.Batches, q.CallerRetries = batchesOf(batches), seen.CallerRetries; !seen.HasReads() {
 		seen.AsOf = 0
 	}
+	if !seen.Began.IsZero() {
+		q.Elapsed = time.Since(seen.Began)
+	}
 	use := func(p engine.Partition) engine.Partition {
 		if n := len(partitions); n == 0 || partitions[n-1] != p {
 			partitions = append(partitions, p)

@@ -206,6 +206,7 @@ type (
 		Offsets       *coordinator.CommitRequest
 		CallerRetries bool
 		Merged        int
+		Elapsed       time.Duration // since Seen.Began
 	}
 	// Acks corresponds to engine.Acks.
 	Acks struct {

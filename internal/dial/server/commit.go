@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
@@ -110,6 +111,7 @@ type use struct {
 
 func (c *call) commit(q *protocol.CommitRequest) (results []protocol.Stored, err error) {
 	tx := transaction{seen: engine.Seen{CallerRetries: q.CallerRetries || q.Merged > 0}, partitions: make(map[use]*catalog.Partition)}
+	tx.seen.Began = time.Now().Add(-max(q.Elapsed, 0))
 	for _, step := range []func(*transaction, *protocol.CommitRequest) error{c.addWrites, c.addReads, c.addAcks, c.checkCommit} {
 		if err := step(&tx, q); err != nil {
 			return nil, err
