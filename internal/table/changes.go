@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
@@ -278,7 +279,9 @@ func (t *Table) checkPosition(ctx context.Context, parts []*catalog.Partition, k
 		}
 	}
 	for p, offset := range unverified { // the offset has no record: either it was removed, or it is now a marker
-		if local := p.At.Opened(); local != nil && hasMarkerAt(local, offset) {
+		if marker, err := t.hasMarkerAt(ctx, p, offset); err != nil {
+			return nil, err
+		} else if marker {
 			return nil, replaced(p.Number)
 		}
 	}
@@ -287,13 +290,48 @@ func (t *Table) checkPosition(ctx context.Context, parts []*catalog.Partition, k
 
 // hasMarkerAt reports whether a replica is known to have a transaction marker at an offset. The lack of a record
 // proves nothing: the replica may lag or be rebuilt, and replicas compact independently.
-func hasMarkerAt(p *store.Partition, offset base.Offset) bool {
+func (t *Table) hasMarkerAt(ctx context.Context, p *catalog.Partition, offset base.Offset) (bool, error) {
 	var f store.Fetch
-	if p.Read(&f, offset, 1) != nil || len(f.Batches) == 0 {
-		return false
+	if local := p.At.Opened(); local == nil {
+		if err := t.fetchRemote(ctx, p, &f, offset); err != nil {
+			return false, err
+		}
+	} else if local.Read(&f, offset, 1) != nil {
+		return false, nil
+	}
+	if len(f.Batches) == 0 {
+		return false, nil
 	}
 	h, err := recordbatch.ParseHeader(f.Batches[0])
-	return err == nil && h.IsControl() && h.BaseOffset == offset
+	return err == nil && h.IsControl() && h.BaseOffset == offset, nil
+}
+
+// fetchRemote waits for another process's batch at an offset below the high watermark. f stays empty if that was removed.
+func (t *Table) fetchRemote(ctx context.Context, p *catalog.Partition, f *store.Fetch, offset base.Offset) error {
+	wake := make(chan struct{}, 1)
+	r, err := p.At.Reader(wake, 1, false)
+	if err != nil {
+		return p.MapError(err)
+	}
+	defer r.Close()
+	for {
+		if !r.AtEnd(offset) {
+			err := r.Read(f, offset, 1)
+			if errors.As(err, new(*store.OffsetOutOfRangeError)) {
+				return nil
+			} else if err != nil || len(f.Batches) > 0 || f.HighWatermark > offset {
+				return p.MapError(err)
+			}
+			base.Signal(wake) // the reader has changed its source
+		}
+		select {
+		case <-wake:
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-t.set.opts.Calls.Stopping().Done():
+			return engine.ErrClosed
+		}
+	}
 }
 
 func (t *Table) positionError(format string, args ...any) error {
