@@ -78,6 +78,9 @@ func (l *Local) ServeQueue(ctx context.Context, req *queueapi.Request, authorize
 		if err := authorize(nil, []string{req.Schedule.Topic}); err != nil {
 			return none, err
 		}
+		if err := catalog.RejectInternal(req.Schedule.Topic, "cannot be produced to"); err != nil {
+			return none, err
+		}
 		if _, err := l.Topics.Lookup(ctx, req.Schedule.Topic); err != nil { // the client may lack the ACL to create it
 			return none, err
 		}
