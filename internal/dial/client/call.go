@@ -46,6 +46,17 @@ func (p pending[R]) wait(ctx context.Context) (none R, _ error) {
 	}
 }
 
+// partial is wait for a query that returns what it knows when it is canceled.
+func (p pending[R]) partial(ctx context.Context) (R, error) {
+	r, err := p.wait(ctx)
+	if err != nil && ctx.Err() != nil && offload.Wait(ctx, p.Done) == nil {
+		if r, err = p.result(); err != nil {
+			err = engine.Interrupted(ctx.Err(), err)
+		}
+	}
+	return r, err
+}
+
 // outcome is wait for a call that changes something. Unless the error matches engine.ErrOutcomeUnknown, it is the call's
 // final result.
 func (p pending[R]) outcome(ctx context.Context) (r R, err error) {
@@ -72,6 +83,8 @@ func keep[Q, R any](ctx context.Context, c *Client, op protocol.Op[Q, R], q Q) (
 		p, err := start(ctx, c, op, 0, q)
 		switch {
 		case err != nil:
+		case protocol.Kind(op) == protocol.Kind(protocol.DescribeQueue):
+			r, err = p.partial(ctx)
 		case protocol.Kind(op).Is(protocol.Repeatable | protocol.Query):
 			r, err = p.wait(ctx)
 		default:
