@@ -103,7 +103,7 @@ func (c *RemoteConfig) internal() *remote.Config {
 // backup.
 func (l *Log) WaitBackup(ctx context.Context) error {
 	if l.dialed() {
-		return ErrDialed
+		return l.beginLocal(ctx) // always fails
 	}
 	if err := l.callouts.CheckWait(l.remote); err != nil { // only a hook can hold up the backup
 		return err

@@ -16,12 +16,15 @@ import (
 type none = protocol.None
 
 // pending is a call whose reply is an R.
-type pending[R any] struct{ *session.Call }
+type pending[R any] struct {
+	*session.Call
+	c *Client
+}
 
 // start sends a call in the session epoch, or with 0 in any. After an error, nothing was sent.
 func start[Q, R any](ctx context.Context, c *Client, op protocol.Op[Q, R], epoch uint64, q Q) (pending[R], error) {
 	p, err := c.link.Start(ctx, epoch, protocol.Kind(op), protocol.Encode(new(protocol.Kind(op).Code()), &q))
-	return pending[R]{p}, err
+	return pending[R]{p, c}, err
 }
 
 // result decodes the reply, once Done is closed. With an error, r has what the server knows.
@@ -69,7 +72,7 @@ func (p pending[R]) outcome(ctx context.Context) (r R, err error) {
 	}
 	switch r, err = p.result(); {
 	case err == session.ErrLost:
-		err = engine.Interrupted(ctx.Err(), fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, err))
+		err = engine.Interrupted(ctx.Err(), fmt.Errorf("%w: %w", engine.ErrOutcomeUnknown, cmp.Or(p.c.Err(), err)))
 	case errors.Is(err, context.Canceled): // the server cannot tell a deadline
 		err = engine.Interrupted(ctx.Err(), err)
 	}

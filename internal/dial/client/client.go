@@ -36,6 +36,8 @@ type Options struct {
 	Catalog *catalog.Catalog
 	Guard   *clockguard.Guard
 	Memory  memory.Budget
+	// Closing is closed when the Log starts to close. The session ends at most CloseTimeout later.
+	Closing <-chan struct{}
 }
 
 // Host is the part of engine.Host that a Client needs.
@@ -85,8 +87,11 @@ func Connect(ctx context.Context, o Options) (*Client, error) {
 	c.repeat(c.ctx, "time", c.followTime)
 	c.tasks.Go(func() { // producers and commits may be waiting for a server
 		select {
-		case <-o.Host.Draining().Done():
-			link.Close()
+		case <-o.Closing:
+			if base.Sleep(c.ctx, base.SystemClock{}, c.CloseTimeout()) == nil {
+				<-o.Host.Draining().Done() // ends at the same time, and stops the retries
+				link.Close()
+			}
 		case <-c.ctx.Done():
 		}
 	})

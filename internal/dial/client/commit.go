@@ -44,6 +44,9 @@ func (c *Client) TakeTurn(ctx context.Context, r turn.Request) (release func(), 
 		}
 	}
 	c.meta.mu.RUnlock()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.o.Host.Draining(), cancel)()
 	p, err := start(ctx, c, protocol.TakeTurn, 0, q)
 	if err != nil {
 		return nil, false
