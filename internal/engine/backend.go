@@ -65,3 +65,15 @@ func Persistent(ctx context.Context) context.Context {
 
 // IsPersistent reports whether ctx derives from a result of Persistent.
 func IsPersistent(ctx context.Context) bool { return ctx.Value(persistentKey{}) != nil }
+
+type endlessKey struct{}
+
+// Endless marks the context of a dialed Log's call whose caller has passed one that can never end.
+func Endless(ctx context.Context) context.Context {
+	return context.WithValue(ctx, endlessKey{}, ctx.Done())
+}
+
+// IsEndless reports whether the program cannot end ctx, so that default timeouts apply.
+func IsEndless(ctx context.Context) bool {
+	return ctx.Done() == nil || ctx.Value(endlessKey{}) == ctx.Done()
+}

@@ -24,7 +24,7 @@ const RemoteTimeout = 5 * time.Second
 // close, since Close waits for calls, and after RemoteTimeout if ctx can never end.
 func (c *Core) RequestContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	var cancel context.CancelFunc
-	if _, ends := ctx.Deadline(); ends || ctx.Done() != nil {
+	if _, ends := ctx.Deadline(); ends || !engine.IsEndless(ctx) {
 		ctx, cancel = context.WithCancel(ctx)
 	} else {
 		ctx, cancel = context.WithTimeout(ctx, c.Vitals.Stretch(RemoteTimeout))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net"
 
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
@@ -23,7 +24,11 @@ type pending[R any] struct {
 
 // start sends a call in the session epoch, or with 0 in any. After an error, nothing was sent.
 func start[Q, R any](ctx context.Context, c *Client, op protocol.Op[Q, R], epoch uint64, q Q) (pending[R], error) {
-	p, err := c.link.Start(ctx, epoch, protocol.Kind(op), protocol.Encode(new(protocol.Kind(op).Code()), &q))
+	code := protocol.Kind(op).Code()
+	if ctx.Done() == nil {
+		code |= protocol.Endless
+	}
+	p, err := c.link.Start(ctx, epoch, protocol.Kind(op), append(net.Buffers{{code}}, protocol.Encode(&q)...))
 	return pending[R]{p, c}, err
 }
 

@@ -24,6 +24,9 @@ type Kind uint16
 // Code returns the first byte of the operation's requests.
 func (k Kind) Code() uint8 { return uint8(k) }
 
+// Endless is added to the code of a request whose caller has a context that can never end; see engine.Endless.
+const Endless = 0x80
+
 // Is reports whether the operation has any of the flags.
 func (k Kind) Is(flags Kind) bool { return k&flags != 0 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
+	"github.com/leatlog/leat/internal/engine"
 )
 
 // plainBytesMax limits a request without records or keys.
@@ -42,6 +43,14 @@ func handle[Q, R any](s *Server, op protocol.Op[Q, R], serve func(*call, *Q) (R,
 				}
 				return err
 			})
+		}
+	}
+	s.handlers[k.Code()|protocol.Endless] = func(c *call, body []byte) {
+		s.handlers[k.Code()](c, body)
+		run := c.Run
+		c.Run = func() net.Buffers {
+			c.Ctx = engine.Endless(c.Ctx)
+			return run()
 		}
 	}
 }
