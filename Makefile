@@ -7,7 +7,7 @@ STATICCHECK := go tool -modfile=$(CURDIR)/tools/go.mod staticcheck
 # each runs a command ($2) in each of some directories ($1).
 each = @for d in $1; do echo "cd $$d && $2"; (cd $$d && $2) || exit 1; done
 
-.PHONY: test check gofmt tidy vet lint race race-slow adapters quickstart nocluster two-clients soak examples modules fuzz \
+.PHONY: test check gofmt tidy vet lint race race-slow adapters quickstart nocluster two-clients soak dialed examples modules fuzz \
 	test-clients test-upgrade check-dashboard check-console check-deploy torture years torture-netns \
 	torture-power torture-stopped scale stored bench results api
 
@@ -67,6 +67,13 @@ SOAK_TEST := LEAT_SOAK=1 go test $(RACE) -count=1 -v -timeout 0
 PARTS ?=
 soak:
 	@SEED=$(SEED) tools/soak.sh $(PARTS)
+
+# The end-to-end tests on Logs from leat.Dial. internal/test/e2e/fixture/exceptions.go has the reasons for what is left out.
+E2E := ./internal/test/e2e
+DIALED_LIFECYCLE := $(patsubst %,$(E2E)/lifecycle/%_test.go,callback closed hooks misuse)
+dialed:
+	LEAT_E2E_DIAL=1 go test $(RACE) -count=1 -timeout 30m $$(go list $(E2E)/... | grep -Ev '/(dialed|directory|kafka|lifecycle|links|remote|sick)$$')
+	LEAT_E2E_DIAL=1 go test $(RACE) -count=1 $(E2E)/lifecycle -run "^($$(sed -n 's/^func \(Test[^(]*\).*/\1/p' $(DIALED_LIFECYCLE) | paste -sd '|' -))$$"
 
 # Each example checks its own outcome.
 examples:

@@ -8,7 +8,7 @@
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
-all_parts=(tests modules race torture processes power clients console dashboard deploy upgrade builds platforms scale fuzz)
+all_parts=(tests dialed modules race torture processes power clients console dashboard deploy upgrade builds platforms scale fuzz)
 logs="soak-logs"
 seed=${SEED:-0}
 ((seed != 0)) || seed=$((RANDOM << 15 | RANDOM | 1))
@@ -17,6 +17,7 @@ soak="LEAT_SOAK=1 LEAT_SEED=$seed"
 exclusive='^Test(Torture|Years|NetworkNamespaces|Power|Prometheus)$'
 
 part_tests() { go_test tests "$soak go test -count=1 -timeout 40m -skip '$exclusive'"; }
+part_dialed() { step dialed "LEAT_SEED=$seed make dialed"; }
 
 part_modules() {
 	local module

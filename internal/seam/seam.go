@@ -75,3 +75,16 @@ type Node interface {
 	// reported to the controller yet.
 	DamagedShards() (map[base.ShardID]error, error)
 }
+
+type machineKey struct{}
+
+// WithMachine returns a context that passes m to leat.Dial, which uses only its MergeWindow.
+func WithMachine(ctx context.Context, m Machine) context.Context {
+	return context.WithValue(ctx, machineKey{}, m)
+}
+
+// DialMachine returns that setting from a context of WithMachine, or else the zero value.
+func DialMachine(ctx context.Context) Machine {
+	m, _ := ctx.Value(machineKey{}).(Machine)
+	return Machine{MergeWindow: m.MergeWindow}
+}

@@ -156,15 +156,14 @@ func TestTrimmedWhileBuffered(t *testing.T) {
 
 func TestPollEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, err := leat.Open(t.Context(), leat.Config{InMemory: true})
-		require.NoError(t, err)
+		l := fixture.Open(t, leat.Config{})
 		defer l.Close()
 		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 		c := fixture.NewConsumer(t, l, leat.Assign("t"))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		start := time.Now()
-		_, err = c.Poll(ctx, 0)
+		_, err := c.Poll(ctx, 0)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.Equal(t, time.Minute, time.Since(start))
 

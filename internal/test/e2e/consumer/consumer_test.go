@@ -186,8 +186,7 @@ func TestPollWakes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, err := leat.Open(t.Context(), leat.Config{InMemory: true})
-				require.NoError(t, err)
+				l := fixture.Open(t, leat.Config{})
 				defer l.Close()
 				fixture.CreateTopic(t, l, "t", leat.TopicConfig{Partitions: 3})
 				fixture.Produce(t, l, "t", 0, "old")
@@ -197,6 +196,7 @@ func TestPollWakes(t *testing.T) {
 				require.NoError(t, c.Seek(leat.TopicPartition{Topic: "t", Partition: 2}, 0))
 				require.NoError(t, c.Pause(leat.TopicPartition{Topic: "t", Partition: 2}))
 				var rs []leat.Record
+				var err error
 				done := false
 				go func() {
 					rs, err = c.Poll(context.Background(), 0)
@@ -225,8 +225,7 @@ func TestPollWakes(t *testing.T) {
 
 func TestConcurrentPollIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, err := leat.Open(t.Context(), leat.Config{InMemory: true})
-		require.NoError(t, err)
+		l := fixture.Open(t, leat.Config{})
 		defer l.Close()
 		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 		c := fixture.NewConsumer(t, l, leat.Assign("t"))
@@ -238,7 +237,7 @@ func TestConcurrentPollIsRejected(t *testing.T) {
 			}
 		})
 		synctest.Wait()
-		_, err = c.Poll(t.Context(), 0)
+		_, err := c.Poll(t.Context(), 0)
 		require.ErrorIs(t, err, leat.ErrConcurrentPoll)
 		n := 0
 		for _, err := range c.Records(t.Context()) {

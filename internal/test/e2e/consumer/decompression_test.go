@@ -36,7 +36,7 @@ func produceCopies(t *testing.T, c *kafkatest.Conn, topic string, n int, value [
 func TestProduceBoundsRecompressedBatches(t *testing.T) {
 	l := fixture.Open(t, leat.Config{})
 	fixture.CreateTopic(t, l, "t", leat.TopicConfig{Compression: leat.Uncompressed})
-	c := kafkatest.Dial(t, leattest.ServeKafka(t, l, leat.WithKafkaLimits(leat.KafkaLimits{MemoryBytes: 4 << 20, RequestBytes: 1 << 20, FetchBytes: 1 << 20})))
+	c := kafkatest.Dial(t, leattest.ServeKafka(t, fixture.Server(l), leat.WithKafkaLimits(leat.KafkaLimits{MemoryBytes: 4 << 20, RequestBytes: 1 << 20, FetchBytes: 1 << 20})))
 	value := make([]byte, 1_000_000)
 	require.Equal(t, map[int16]int{0: 4, kerr.RequestTimedOut.Code: 6}, produceCopies(t, c, "t", 10, value, nil))
 	for ctx := kafkatest.Context(t); produceCopies(t, c, "t", 1, value, nil)[0] == 0; {
@@ -47,7 +47,7 @@ func TestProduceBoundsRecompressedBatches(t *testing.T) {
 func TestProduceBoundsDecodedHeaders(t *testing.T) {
 	l := fixture.Open(t, leat.Config{})
 	fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
-	c := kafkatest.Dial(t, leattest.ServeKafka(t, l))
+	c := kafkatest.Dial(t, leattest.ServeKafka(t, fixture.Server(l)))
 	headers := make([]leat.Header, recordbatch.DefaultMaxDecompressedBytes/recordbatch.DecodedHeaderBytes+1)
 	require.Equal(t, map[int16]int{kerr.MessageTooLarge.Code: 1}, produceCopies(t, c, "t", 1, nil, headers))
 	require.Equal(t, map[int16]int{0: 1}, produceCopies(t, c, "t", 1, nil, headers[1:]))

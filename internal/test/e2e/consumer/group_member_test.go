@@ -343,7 +343,7 @@ func TestGroupAfterACrash(t *testing.T) {
 	s := fixture.JoinGroup(t, l, "s", []string{"t"}, leat.WithInstanceID("one"))
 	_ = fixture.Collect(t, s, 1)
 	require.NoError(t, s.Commit(t.Context()))
-	require.NoError(t, l.Checkpoint(t.Context(), dir)) // equivalent to the state after a crash
+	require.NoError(t, fixture.Server(l).Checkpoint(t.Context(), dir)) // equivalent to the state after a crash
 
 	l = fixture.Open(t, leat.Config{Dir: dir})
 	g = fixture.JoinGroup(t, l, "g", []string{"t"})

@@ -223,6 +223,9 @@ func (m *consumerModel) checkPositions() {
 			continue
 		}
 		require.NoError(m, err)
+		if fixture.Dialed() && at < got && got <= m.logStart(i) { // the position was reset, and its records are still on their way
+			at = got
+		}
 		require.Equal(m, at, got)
 		assigned = append(assigned, m.tp(i))
 		if m.paused[i] {

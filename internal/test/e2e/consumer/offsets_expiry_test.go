@@ -38,11 +38,11 @@ func runOffsetsTest(t *testing.T, nodes int, retention time.Duration, fn func(x 
 		var addr string
 		var dial func(context.Context, string, string) (net.Conn, error)
 		if nodes == 0 {
-			l := leattest.New(t, options...)
+			l := fixture.New(t, options...)
 			x.nodes = func() []*leat.Log { return []*leat.Log{l} }
-			addr, dial = leattest.ServeKafkaInMemory(t, l)
+			addr, dial = leattest.ServeKafkaInMemory(t, fixture.Server(l))
 		} else {
-			c := leattest.NewCluster(t, nodes, options...)
+			c := fixture.NewCluster(t, nodes, options...)
 			x.nodes = func() []*leat.Log { return []*leat.Log{c.Node(1), c.Node(2)} } // one is not the coordinator
 			addr, dial = c.ClientAddrs()[0], c.Dial
 		}

@@ -17,7 +17,7 @@ import (
 )
 
 type cluster struct {
-	*leattest.Cluster
+	*fixture.Cluster
 	t     *testing.T
 	disks sync.Map // by node
 }
@@ -25,7 +25,7 @@ type cluster struct {
 func withCluster(t *testing.T, test func(t *testing.T, c *cluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t}
-		c.Cluster = leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
+		c.Cluster = fixture.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
 			cfg.Logger, cfg.Machine.ApartBytes = slog.New(slog.DiscardHandler), apartBytes
 			cfg.Cluster, cfg.CompactionInterval = &leat.ClusterConfig{ShardsPerFactor: 2}, 0
 			c.disks.Store(node, cfg.Machine.FS)
@@ -107,7 +107,7 @@ func TestEraseBesideADrainAndARestart(t *testing.T) {
 		d.delete(c.Node(1))
 		added := c.AddNode()
 		drained := make(chan error, 1)
-		go func() { drained <- c.Node(1).DrainNode(t.Context(), 3) }()
+		go func() { drained <- fixture.Server(c.Node(1)).DrainNode(t.Context(), 3) }()
 		restart := sync.OnceFunc(func() { c.Kill(2); c.Start(2) })
 		_, err := c.Node(1).Erase(t.Context(), func(p leat.EraseProgress) {
 			if p.Node == 2 && p.Step != "starting" {

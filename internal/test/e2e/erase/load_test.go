@@ -56,7 +56,7 @@ func TestEraseEndsBesideHeavyOverwrites(t *testing.T) {
 	})
 	_, err := l.Erase(t.Context(), nil)
 	stop()
-	require.NoError(t, errors.Join(err, writer.Wait(), l.Close()))
+	require.NoError(t, errors.Join(err, writer.Wait(), fixture.Close(l)))
 	t.Logf("%d MB were written meanwhile", written/5)
 	require.Empty(t, m.in(t, vfs.Default, cfg.Dir))
 }

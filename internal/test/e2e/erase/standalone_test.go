@@ -60,7 +60,7 @@ func TestEraseRemovesEveryKindOfDeletedData(t *testing.T) {
 			stop()
 			d.kept.requireAll(t, disk.FS(), dir)
 			d.requireIntact(l)
-			require.EqualValues(t, 1, l.Metrics().Storage.Erasures)
+			require.EqualValues(t, 1, fixture.Server(l).Metrics().Storage.Erasures)
 		})
 	}
 }
@@ -73,8 +73,8 @@ func TestEraseOnRealFilesAndInANewCheckpoint(t *testing.T) {
 		d.delete(l)
 		erase(t, l)
 		checkpoint := t.TempDir() + "/checkpoint"
-		require.NoError(t, l.Checkpoint(t.Context(), checkpoint))
-		require.NoError(t, l.Close())
+		require.NoError(t, fixture.Server(l).Checkpoint(t.Context(), checkpoint))
+		require.NoError(t, fixture.Close(l))
 		for _, cfg.Dir = range []string{cfg.Dir, checkpoint} {
 			require.Empty(t, d.deleted.in(t, vfs.Default, cfg.Dir))
 			d.requireIntact(fixture.Open(t, cfg))
@@ -160,15 +160,15 @@ func TestEraseFailsWhileMinCompactionLagKeepsAValue(t *testing.T) {
 		_, err := l.Erase(t.Context(), nil)
 		require.ErrorAs(t, err, new(*leat.EraseError))
 		require.ErrorContains(t, err, `topic "rows" partition 0: min.compaction.lag.ms keeps the values of 1 deleted keys`)
-		require.Contains(t, fmt.Sprint(l.Alerts()), "erasure is incomplete")
-		require.EqualValues(t, 1, l.Metrics().Storage.ErasureErrors)
+		require.Contains(t, fmt.Sprint(fixture.Server(l).Alerts()), "erasure is incomplete")
+		require.EqualValues(t, 1, fixture.Server(l).Metrics().Storage.ErasureErrors)
 
 		for i := range 15 { // later deletions are not part of the request
 			time.Sleep(10 * time.Minute)
 			put(t, l, "rows", []byte{byte(i)}, []byte("v"))
 			put(t, l, "rows", []byte{byte(i)}, nil)
 		}
-		require.Empty(t, l.Alerts())
+		require.Empty(t, fixture.Server(l).Alerts())
 		require.Empty(t, m.in(t, disk.FS(), dir))
 	})
 }
@@ -292,7 +292,7 @@ func TestEraseKeepsTheBackupRestorable(t *testing.T) {
 		d.delete(l)
 		erase(t, l)
 		require.Empty(t, d.deleted.in(t, disk.FS(), dir))
-		require.NoError(t, l.Close())
+		require.NoError(t, fixture.Close(l))
 		cfg.Machine.FS = faultdisk.New(2).FS()
 		d.requireIntact(fixture.Open(t, cfg))
 	})
@@ -306,7 +306,7 @@ func TestMaxCompactionLagErasesWithoutACall(t *testing.T) {
 		others := fixture.CreateTopic(t, l, "others", leat.TopicConfig{CleanupPolicy: leat.Compact, SegmentAge: leat.Forever})
 		produce(t, l, leat.Uncompressed, leat.Record{Topic: "others", Key: []byte("k"), Value: []byte("1")}, leat.Record{Topic: "others", Key: []byte("k"), Value: []byte("2")})
 		time.Sleep(2 * time.Hour)
-		require.Zero(t, l.Metrics().Storage.Erasures)
+		require.Zero(t, fixture.Server(l).Metrics().Storage.Erasures)
 
 		cfg, m := table(time.Hour), markers{}
 		cfg.MaxCompactionLag = time.Hour
@@ -322,7 +322,7 @@ func TestMaxCompactionLagErasesWithoutACall(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.NoError(t, l.DeleteTopic(t.Context(), "gone"))
 		for range 3 { // no run of the program is as long as the lag
-			require.NoError(t, l.Close())
+			require.NoError(t, fixture.Close(l))
 			l = fixture.Open(t, config(disk))
 			time.Sleep(20 * time.Minute)
 		}
@@ -332,8 +332,8 @@ func TestMaxCompactionLagErasesWithoutACall(t *testing.T) {
 		require.Len(t, fixture.CommittedValues(t, l, others.Name()), 2)
 
 		time.Sleep(2 * time.Hour)
-		runs := l.Metrics().Storage.Erasures
+		runs := fixture.Server(l).Metrics().Storage.Erasures
 		time.Sleep(5 * time.Hour)
-		require.Equal(t, runs, l.Metrics().Storage.Erasures, "an unchanged topic costs nothing")
+		require.Equal(t, runs, fixture.Server(l).Metrics().Storage.Erasures, "an unchanged topic costs nothing")
 	})
 }

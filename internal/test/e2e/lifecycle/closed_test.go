@@ -96,8 +96,7 @@ func arguments(t *testing.T, f reflect.Type) []reflect.Value {
 // Close waits for a topic change in progress.
 func TestCloseWaitsForAlterTopic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, err := leat.Open(t.Context(), leat.Config{InMemory: true})
-		require.NoError(t, err)
+		l := fixture.Open(t, leat.Config{})
 		fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 		goOn := make(chan struct{})
 		altered := make(chan error, 1)

@@ -132,7 +132,7 @@ func TestInternalTopicsRejectChanges(t *testing.T) {
 	require.ErrorIs(t, l.AddPartitions(t.Context(), internal, 90), leat.ErrInvalidName)
 	require.ErrorIs(t, l.DeleteTopic(t.Context(), internal), leat.ErrInvalidName)
 	require.ErrorIs(t, l.AlterTopic(t.Context(), internal, func(c *leat.TopicConfig) { c.CleanupPolicy = leat.Delete }), leat.ErrInvalidConfig)
-	require.NoError(t, l.AlterTopic(t.Context(), internal, func(c *leat.TopicConfig) { c.MinCleanableDirtyRatio = 0.25 }))
+	require.NoError(t, fixture.Server(l).AlterTopic(t.Context(), internal, func(c *leat.TopicConfig) { c.MinCleanableDirtyRatio = 0.25 }))
 	topic, err := l.Topic(t.Context(), internal)
 	require.NoError(t, err)
 	for n := range topic.NumPartitions() {

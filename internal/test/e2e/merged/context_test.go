@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
 // grace is how long a call waits for its outcome after its context has ended.
@@ -36,7 +37,7 @@ func TestCallLeavesUndecidedCommit(t *testing.T) {
 						cancel()
 						ctx, cancel = context.WithCancel(t.Context())
 						time.AfterFunc(timeout, cancel)
-					} else if w.cluster != nil {
+					} else if w.cluster != nil && !fixture.Dialed() {
 						want = timeout
 					}
 					defer cancel()
@@ -96,7 +97,7 @@ func TestDeadlinesHoldAfterACancellation(t *testing.T) {
 			require.ErrorIs(t, c.wait(), leat.ErrOutcomeUnknown, c.name)
 			require.ErrorIs(t, c.err, context.DeadlineExceeded, c.name)
 			require.NotErrorIs(t, c.err, context.Canceled, c.name)
-			require.Equal(t, timeout, c.took, c.name)
+			requireTook(t, timeout, c)
 		}
 	})
 }

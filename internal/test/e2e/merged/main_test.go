@@ -32,7 +32,7 @@ type world struct {
 
 	disk *faultdisk.Disk // of a standalone Log
 
-	cluster      *leattest.Cluster
+	cluster      *fixture.Cluster
 	node, leader int // log is a follower
 }
 
@@ -45,7 +45,7 @@ func standalone(t *testing.T) *world {
 }
 
 func clustered(t *testing.T) *world {
-	w := &world{t: t, cluster: leattest.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Machine.MergeWindow = window }))}
+	w := &world{t: t, cluster: fixture.NewCluster(t, 3, leattest.WithConfig(func(cfg *leat.Config) { cfg.Machine.MergeWindow = window }))}
 	w.log = w.cluster.Node(1)
 	w.open()
 	time.Sleep(5 * time.Second) // until the leaders have settled
@@ -116,6 +116,16 @@ func (w *world) startOthers(n int) (all []*call) {
 func (c *call) wait() error {
 	c.done.Wait()
 	return c.err
+}
+
+// requireTook requires that a call has ended at its timeout. A dialed Log then waits briefly for the outcome.
+func requireTook(t *testing.T, timeout time.Duration, c *call) {
+	t.Helper()
+	latest := timeout
+	if fixture.Dialed() {
+		latest += grace
+	}
+	require.True(t, timeout <= c.took && c.took <= latest, "%s took %v instead of %v", c.name, c.took, timeout)
 }
 
 // add returns a function that adds to a row.

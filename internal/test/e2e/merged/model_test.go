@@ -71,7 +71,7 @@ func TestTransfersModel(t *testing.T) {
 				require.Empty(t, events[x.name], x.name)
 			default:
 				require.ErrorIs(t, x.err, context.DeadlineExceeded, x.name)
-				require.Equal(t, 5*window, x.took, x.name)
+				requireTook(t, 5*window, x.call)
 				require.True(t, len(events[x.name]) == 0 || len(events[x.name]) == 1 && errors.Is(x.err, leat.ErrOutcomeUnknown), "%s: %v", x.name, x.err)
 			}
 			if len(events[x.name]) > 0 {

@@ -16,7 +16,8 @@ import (
 
 func TestConcurrentCallsShareBatches(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, w *world) {
-		before, calls := w.log.Metrics(), w.startOthers(20)
+		server := fixture.Server(w.log)
+		before, stored, calls := w.log.Metrics(), server.Metrics(), w.startOthers(20)
 		for _, c := range calls {
 			require.NoError(t, c.wait())
 		}
@@ -24,9 +25,9 @@ func TestConcurrentCallsShareBatches(t *testing.T) {
 		require.EqualValues(t, 20, after.MergedUpdates)
 		require.EqualValues(t, 20, after.Update.Commits-before.Update.Commits)
 		if w.cluster != nil {
-			require.EqualValues(t, 20, after.Cluster.OnePhaseCommits-before.Cluster.OnePhaseCommits)
+			require.EqualValues(t, 20, server.Metrics().Cluster.OnePhaseCommits-stored.Cluster.OnePhaseCommits)
 		} else {
-			require.EqualValues(t, 2, after.Produce.Batches-before.Produce.Batches)
+			require.EqualValues(t, 2, server.Metrics().Produce.Batches-stored.Produce.Batches)
 		}
 		w.requireUndisturbed(calls)
 	})

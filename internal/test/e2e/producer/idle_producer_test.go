@@ -21,7 +21,7 @@ func TestTransactionAfterIdleDay(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		clock := fakeclock.Running(t)
-		l := leattest.NewCluster(t, 1, leattest.WithClock(clock), leattest.WithoutLeakCheck()).Node(1)
+		l := fixture.NewCluster(t, 1, leattest.WithClock(clock), leattest.WithoutLeakCheck()).Node(1)
 		fixture.CreateTopic(t, l, "jobs", leat.TopicConfig{})
 		fixture.CreateTopic(t, l, "out", leat.TopicConfig{})
 		fixture.CreateTopic(t, l, "rows", leat.TopicConfig{CleanupPolicy: leat.Compact, Table: true})

@@ -64,7 +64,7 @@ func (x *queueTest) openCluster() {
 	if infos[0].Replicas[0] == 1 {
 		c.used = 1
 	}
-	x.l, x.engine = c.logs[c.used], c.engines[c.used]
+	x.l, x.engine = fixture.Client(x, c.logs[c.used], leat.Config{}), c.engines[c.used]
 }
 
 func (x *queueTest) openNode(i int) (err error) {
@@ -86,10 +86,10 @@ func (x *queueTest) crashNode() {
 	c.net.Isolate(name)
 	c.net.Node(name).Crash()
 	c.disks[c.used].Crash(0)
-	_ = x.l.Close() // its disk and network are gone
+	_ = errors.Join(c.logs[c.used].Close(), x.l.Close()) // its disk and network are gone
 	c.net.Rejoin(name)
 	require.NoError(x, x.openNode(c.used))
-	x.l, x.engine = c.logs[c.used], c.engines[c.used]
+	x.l, x.engine = fixture.Client(x, c.logs[c.used], leat.Config{}), c.engines[c.used]
 	time.Sleep(before.Config.LockDuration)
 }
 

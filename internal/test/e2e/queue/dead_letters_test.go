@@ -100,6 +100,7 @@ func TestQueuePoisonJobDiesAlone(t *testing.T) {
 			x.crash()
 			crashes++
 		}
+		x.awaitDialedLocks()
 		synctest.Wait() // the last loss is found without a use of the queue
 		x.take(x.worker("reader", "dlq.q"), "poison")
 		require.EqualValues(x, 1, x.end("dlq.q"))

@@ -329,14 +329,14 @@ func TestQueueDefaultsCompletePresetProperties(t *testing.T) {
 // slowShare delays the response with the first delivery.
 type slowShare struct {
 	share.Leader
-	delay time.Duration
+	delay *time.Duration // shared, because a server gets a handle for each request
 }
 
 func (s *slowShare) Exchange(ctx context.Context, r share.Request) (share.Result, error) {
 	res, err := s.Leader.Exchange(ctx, r)
 	if len(res.Deliveries) > 0 {
-		time.Sleep(s.delay)
-		s.delay = 0
+		time.Sleep(*s.delay)
+		*s.delay = 0
 	}
 	return res, err
 }
@@ -344,8 +344,9 @@ func (s *slowShare) Exchange(ctx context.Context, r share.Request) (share.Result
 func TestWorkerTakesNoExpiredJob(t *testing.T) {
 	runQueueTest(t, (*queueTest).openCluster, func(c *leat.QueueConfig) { c.LockDuration = time.Second }, func(x *queueTest) {
 		x.produce(jobRecord("a"))
+		delay := 1200 * time.Millisecond
 		x.engine.setWrap(func(_ engine.Partition, leader share.Leader) share.Leader {
-			return &slowShare{leader, 1200 * time.Millisecond}
+			return &slowShare{leader, &delay}
 		})
 		w := x.worker("q", "t")
 		require.Equal(x, 2, x.take(w, "a")[0].Attempt)
@@ -371,7 +372,7 @@ func TestWorkOutcomeWaitsForHold(t *testing.T) {
 		p := fixture.StoredPartition(x, x.l, "t", 0)
 		require.NoError(x, fixture.Store(x.l).AbortHolds([]store.ShareHold{{Share: p.Share("q"), ID: <-holds}}))
 		require.Equal(x, "failed", <-seen)
-		require.Zero(x, x.l.Metrics().Queues.Lost)
+		require.Zero(x, fixture.Server(x.l).Metrics().Queues.Lost)
 		cancel()
 		require.ErrorIs(x, <-done, leat.ErrLockLost, "the second outcome is not stored")
 	})
@@ -403,7 +404,11 @@ func TestQueueAckInTransaction(t *testing.T) {
 		x.crash()
 
 		w = x.worker("q", "t")
-		x.take(w, "open", "aborted")
+		if fixture.Dialed() { // the lock outlasts the restart
+			x.take(w, "aborted", "open")
+		} else {
+			x.take(w, "open", "aborted")
+		}
 		x.takeNothing(w, time.Minute)
 		require.EqualValues(x, 1, x.end("out"))
 	})

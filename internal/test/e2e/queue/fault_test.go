@@ -181,7 +181,7 @@ func (x *queueTest) deleteAndReuse() {
 // that reports whether the file still exists.
 func (x *queueTest) corruptState(disk *faultdisk.Disk, at []byte) (exists func() bool) {
 	dir, restart := volumeDir, func(stopped func()) {
-		require.NoError(x, x.l.Close())
+		require.NoError(x, fixture.Close(x.l))
 		stopped()
 		x.open()
 	}
@@ -265,12 +265,13 @@ func TestQueueInCheckpoint(t *testing.T) {
 		require.NoError(x, x.l.Update(x.ctx, func(tx *leat.Tx) error { return tx.Ack(jobs[0]) }))
 		require.Equal(x, leat.QueueCounts{Ready: 1, InFlight: 1, Delayed: 1, Dead: 1}, x.counts())
 		fixture.CreateTopic(x, x.l, "dlq.later", leat.TopicConfig{})
-		require.NoError(x, x.l.Checkpoint(x.ctx, "/backup"))
+		require.NoError(x, fixture.Server(x.l).Checkpoint(x.ctx, "/backup"))
 
 		x.change = func(c *leat.Config) { c.Dir = "/backup" }
 		x.restart()
 		synctest.Wait()
 		require.EqualValues(x, 1, x.end("dlq.later"), "the dead letter moves without a use of the queue")
+		x.awaitDialedLocks()
 		require.Equal(x, 2, x.take(x.worker("q", "t"), "running", "unread", "delayed")[0].Attempt)
 	})
 }
@@ -302,6 +303,7 @@ func TestQueueSurvivesJobsThatCrashTheProcess(t *testing.T) {
 			}
 			x.fs = durable.Load()
 			x.restart()
+			x.awaitDialedLocks()
 		}
 		require.Equal(x, leat.QueueCounts{}, x.counts())
 		require.Equal(x, []leat.Offset{38, 2}, []leat.Offset{x.end("out"), x.end("dlq.q")})

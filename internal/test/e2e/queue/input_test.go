@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -104,7 +105,7 @@ func TestTimesBeyondUnixMillisDoNotWrap(t *testing.T) {
 
 func TestLongestDelaysDoNotEndAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		log, never := leattest.New(t), time.Unix(1<<62, 0)
+		log, never := fixture.New(t), time.Unix(1<<62, 0)
 		topic, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
 		require.NoError(t, err)
 		require.NoError(t, log.Update(t.Context(), func(tx *leat.Tx) error {

@@ -130,7 +130,7 @@ func TestRetentionOfUnreadJobsIsLoggedWithoutWorker(t *testing.T) {
 		require.NoError(t, w.Close())
 		time.Sleep(2 * time.Hour)
 		require.Contains(t, logged.String(), `removed from the log" group=q topic=jobs partition=0 offset=1 last_offset=2 count=2`)
-		require.EqualValues(t, 2, l.Metrics().Queues.Removed)
+		require.EqualValues(t, 2, fixture.Server(l).Metrics().Queues.Removed)
 	})
 }
 
@@ -165,6 +165,6 @@ func TestDeadLetterThatCannotMoveIsVisible(t *testing.T) {
 		finishNext(t, w, leat.Reject(nil))
 		time.Sleep(time.Minute)
 		require.Contains(t, logged.String(), `moving dead letters failed; retrying" group=q topic=jobs partition=0 offset=0 count=1 err=`)
-		require.Positive(t, l.Metrics().Queues.FailedMoves)
+		require.Positive(t, fixture.Server(l).Metrics().Queues.FailedMoves)
 	})
 }

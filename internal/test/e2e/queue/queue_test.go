@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/queueconfig"
 	"github.com/leatlog/leat/internal/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
@@ -71,6 +72,13 @@ func (x *queueTest) crash() {
 	x.fs = x.fs.CrashClone(vfs.CrashCloneCfg{})
 	require.NoError(x, x.l.Close())
 	x.open()
+}
+
+// awaitDialedLocks waits until the locks of a dialed worker have expired, since a restart of its server does not end them.
+func (x *queueTest) awaitDialedLocks() {
+	if fixture.Dialed() {
+		time.Sleep(queueconfig.Read(x.engine, "q").LockDuration + 5*time.Second)
+	}
 }
 
 func (x *queueTest) produce(rs ...leat.Record) {

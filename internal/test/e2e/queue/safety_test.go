@@ -67,6 +67,6 @@ func TestQueueCountsDroppedDeadLetters(t *testing.T) {
 		require.NoError(x, x.l.AlterQueue(x.ctx, "q", func(c *leat.QueueConfig) { c.DeadLetterTopic = "" }))
 		time.Sleep(2 * time.Second)
 		require.Zero(x, x.counts())
-		require.EqualValues(x, 1, x.l.Metrics().Queues.Dropped)
+		require.EqualValues(x, 1, fixture.Server(x.l).Metrics().Queues.Dropped)
 	})
 }

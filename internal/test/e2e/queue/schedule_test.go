@@ -69,7 +69,7 @@ func TestScheduleProducesEachTickOnce(t *testing.T) {
 // The table is created in a shard that has a leader, and no fault causes another election.
 func TestFirstScheduleTicksWithoutElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := fixture.NewCluster(t, 3)
 		c.SlowAll(leattest.Link{Latency: time.Millisecond}) // the topic is known before its partition exists
 		x := &queueTest{T: t, ctx: t.Context(), l: c.Node(1)}
 		fixture.CreateTopic(t, x.l, "t", leat.TopicConfig{})
@@ -87,7 +87,7 @@ func TestScheduleAfterDowntime(t *testing.T) {
 		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "latest", Every: time.Minute, Topic: "t"}))
 		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "all", Every: time.Minute, Topic: "t", CatchUp: true, Value: make([]byte, 60_000)}))
 		time.Sleep(90 * time.Second)
-		require.NoError(x, x.l.Close())
+		require.NoError(x, fixture.Close(x.l))
 		time.Sleep(100 * time.Minute)
 		x.open()
 		time.Sleep(time.Minute)
@@ -97,7 +97,7 @@ func TestScheduleAfterDowntime(t *testing.T) {
 		for i, tick := range all {
 			require.Equal(x, time.Duration(i+1)*time.Minute, tick)
 		}
-		require.EqualValues(x, 103, x.l.Metrics().Queues.Ticks)
+		require.EqualValues(x, 103, fixture.Server(x.l).Metrics().Queues.Ticks)
 	})
 }
 
@@ -157,20 +157,20 @@ func TestScheduleCatchesUpOnlyWithConfirmedYearsOfDowntime(t *testing.T) {
 			return len(x.ticks("s", start))
 		}
 		boot := func(later time.Duration) {
-			require.NoError(x, x.l.Close())
+			require.NoError(x, fixture.Close(x.l))
 			clock.Jump(later)
 			x.open()
 		}
 		boot(year)
 		require.Zero(x, after(10*time.Minute))
-		require.Contains(x, fmt.Sprint(x.l.Alerts()), "until the clock is confirmed")
+		require.Contains(x, fmt.Sprint(fixture.Server(x.l).Alerts()), "until the clock is confirmed")
 		clock.Jump(-year)
 		require.Equal(x, 1, after(35*fixture.Day))
 		boot(year)
 		require.Equal(x, 13, after(time.Hour))
 		boot(30 * fixture.Day)
 		require.Equal(x, 14, after(0))
-		require.Empty(x, x.l.Alerts())
+		require.Empty(x, fixture.Server(x.l).Alerts())
 	})
 }
 
@@ -210,12 +210,12 @@ func TestFailingScheduleDelaysNoOther(t *testing.T) {
 		require.ErrorContains(x, all[0].Err, "unknown topic")
 		require.NoError(x, all[1].Err)
 		require.EqualValues(x, 3, x.end("u"))
-		require.EqualValues(x, 1, x.l.Metrics().Queues.FailingSchedules)
+		require.EqualValues(x, 1, fixture.Server(x.l).Metrics().Queues.FailingSchedules)
 
 		fixture.CreateTopic(x.T, x.l, "t", leat.TopicConfig{})
 		time.Sleep(time.Minute)
 		require.Equal(x, minutes(3, 4), x.ticks("t", start))
-		require.Zero(x, x.l.Metrics().Queues.FailingSchedules)
+		require.Zero(x, fixture.Server(x.l).Metrics().Queues.FailingSchedules)
 	})
 }
 

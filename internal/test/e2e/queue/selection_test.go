@@ -248,7 +248,7 @@ func TestSelectionReportsJobInOpenTransaction(t *testing.T) {
 func TestSelectionSurvivesLeaderChange(t *testing.T) {
 	testenv.NeedsCluster(t)
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := leattest.NewCluster(t, 3), t.Context()
+		c, ctx := fixture.NewCluster(t, 3), t.Context()
 		fixture.CreateTopic(t, c.Node(1), "t", leat.TopicConfig{Partitions: 1})
 		const n = 2000
 		fill(ctx, t, c.Node(1), letterOf(jobRecord("other")), letterOf(wrongJob), n)

@@ -18,6 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/topicconfig"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/kafka"
@@ -27,7 +28,7 @@ import (
 // tenant returns an anonymous client of a new listener.
 func (x *queueTest) tenant(p *access.Policy, opts ...kgo.Opt) *kgo.Client {
 	root := leat.WithKafkaAccess(leat.KafkaAccess{Admin: leat.KafkaUser{Name: "root", Password: "r00t"}})
-	addr, dial := leattest.ServeKafkaInMemory(x.T, x.l, root, func(o *kafka.Options) {
+	addr, dial := leattest.ServeKafkaInMemory(x.T, fixture.Server(x.l), root, func(o *kafka.Options) {
 		if p != nil {
 			p.Admin, p.AdminKeys, p.SuperUsers = "root", o.Access.AdminKeys, append(p.SuperUsers, "root")
 		}
@@ -161,12 +162,12 @@ func TestTicksNeedTheACLOfTheirOwner(t *testing.T) {
 		x.restart()
 		time.Sleep(2 * time.Minute)
 		require.Equal(x, minutes(1), x.ticks("s", start))
-		require.Contains(x, fmt.Sprint(x.l.Alerts()), "User:ANONYMOUS needs write on topic:t")
+		require.Contains(x, fmt.Sprint(fixture.Server(x.l).Alerts()), "User:ANONYMOUS needs write on topic:t")
 
 		x.setSchedule(x.tenant(&access.Policy{Anonymous: true, SuperUsers: []string{access.Anonymous.User}}), s)
 		x.settle()
 		require.Equal(x, minutes(1, 2, 3), x.ticks("s", start))
-		require.Zero(x, x.l.Metrics().Queues.FailingSchedules)
+		require.Zero(x, fixture.Server(x.l).Metrics().Queues.FailingSchedules)
 	})
 }
 
@@ -176,16 +177,16 @@ func TestTicksShareTheQuotaOfTheirOwner(t *testing.T) {
 		for i := range 20 {
 			x.setSchedule(c, leat.Schedule{Name: fmt.Sprint(i), Every: 10 * time.Second, Topic: "t", Value: make([]byte, 6000)})
 		}
-		require.NoError(x, x.l.SetSchedule(x.ctx, leat.Schedule{Name: "own", Every: time.Minute, Topic: "t"}))
+		require.NoError(x, fixture.Server(x.l).SetSchedule(x.ctx, leat.Schedule{Name: "own", Every: time.Minute, Topic: "t"}))
 		x.limitTenant(new(100.0)) // a tick a minute
 		time.Sleep(5*time.Minute + time.Second)
 		require.Equal(x, minutes(1, 2, 3, 4, 5), x.ticks("own", start))
 		require.InDelta(x, 5, int(x.end("t"))-5, 1)
-		require.Contains(x, fmt.Sprint(x.l.Alerts()), "producer_byte_rate of User:ANONYMOUS")
+		require.Contains(x, fmt.Sprint(fixture.Server(x.l).Alerts()), "producer_byte_rate of User:ANONYMOUS")
 
 		x.limitTenant(nil)
 		time.Sleep(62 * time.Second)
-		require.Zero(x, x.l.Metrics().Queues.FailingSchedules)
+		require.Zero(x, fixture.Server(x.l).Metrics().Queues.FailingSchedules)
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
 // logLines collects the lines of a logger.
@@ -63,7 +64,9 @@ func TestWorkReplacesOverdueCalls(t *testing.T) {
 		}, leat.WithWorkers(1), leat.WithJobTimeout(time.Minute))
 		time.Sleep(10 * time.Minute)
 		require.Zero(x, x.counts())
-		require.Equal(x, leat.QueueMetrics{Acknowledged: 1, Failed: 21, Dead: 1, TimedOut: 4, Overdue: 4}, x.l.Metrics().Queues)
+		m, own := fixture.Server(x.l).Metrics().Queues, x.l.Metrics().Queues
+		m.TimedOut, m.Overdue = own.TimedOut, own.Overdue
+		require.Equal(x, leat.QueueMetrics{Acknowledged: 1, Failed: 21, Dead: 1, TimedOut: 4, Overdue: 4}, m)
 		require.EqualValues(x, 1, x.end("dlq.q"))
 		require.Len(x, logged.with(`still running" group=q topic=t partition=0 offset=0`), canceledPerJobMax)
 
@@ -156,7 +159,7 @@ func TestWorkShutdownCostsNoAttempt(t *testing.T) {
 		require.Equal(x, context.Canceled, x.l.Work(work, "q", []string{"t"}, func(ctx context.Context, j *leat.Job) error {
 			return calls[string(j.Value)](ctx)
 		}, leat.WithJobTimeout(time.Minute)))
-		require.Zero(x, x.l.Metrics().Queues.Dead)
+		require.Zero(x, fixture.Server(x.l).Metrics().Queues.Dead)
 		jobs, err := x.worker("q", "t").Take(x.ctx, len(calls))
 		require.NoError(x, err)
 		for _, j := range jobs {

@@ -277,8 +277,8 @@ func TestChangesAfterRestore(t *testing.T) {
 		x.write(0, "t", "a", "1")
 		_, err := before.catchUp(t, x.ctx, x.table(0, "t"))
 		require.NoError(t, err)
-		require.NoError(t, x.log.Checkpoint(x.ctx, backup))
-		require.NoError(t, x.log.Checkpoint(x.ctx, second))
+		require.NoError(t, fixture.Server(x.log).Checkpoint(x.ctx, backup))
+		require.NoError(t, fixture.Server(x.log).Checkpoint(x.ctx, second))
 		x.write(0, "t", "b", "lost", "c", "lost")
 		_, err = after.catchUp(t, x.ctx, x.table(0, "t"))
 		require.NoError(t, err)
@@ -469,7 +469,7 @@ func TestIsolatedNodeReportsChangesAndProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var logged warnings
 		ctx, cancel := context.WithCancel(t.Context())
-		x := &tableFixture{t: t, ctx: ctx, cluster: leattest.NewCluster(t, 3,
+		x := &tableFixture{t: t, ctx: ctx, cluster: fixture.NewCluster(t, 3,
 			leattest.WithConfig(func(c *leat.Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) }))}
 		var running sync.WaitGroup
 		defer running.Wait()

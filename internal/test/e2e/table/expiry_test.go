@@ -295,7 +295,7 @@ func TestExpiryModel(t *testing.T) {
 			case op < 79:
 				if op == 78 {
 					cfg.Dir = filepath.Join("/", strconv.Itoa(1+step))
-					require.NoError(t, l.Checkpoint(ctx, cfg.Dir))
+					require.NoError(t, fixture.Server(l).Checkpoint(ctx, cfg.Dir))
 				}
 				require.NoError(t, l.Close())
 				time.Sleep(tableTTL)
@@ -350,7 +350,11 @@ func TestRowTTLAltered(t *testing.T) {
 		var logged fixture.LogBuffer
 		l, ctx := fixture.Open(t, leat.Config{Logger: slog.New(slog.NewTextHandler(&logged, nil))}), t.Context()
 		table := mustTableWithTTL(t, l, leat.TopicConfig{Retention: time.Second})
-		require.Equal(t, 1, logged.Count("set TopicConfig.RowTTL"))
+		warnings := 1
+		if fixture.Dialed() { // the server shares the logger
+			warnings++
+		}
+		require.Equal(t, warnings, logged.Count("set TopicConfig.RowTTL"))
 		require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error {
 			return tx.Produce(
 				leat.Record{Topic: "t", Key: []byte("own"), Value: []byte{}, Headers: []leat.Header{leat.ExpiresAt(time.Now())}},
@@ -365,9 +369,9 @@ func TestRowTTLAltered(t *testing.T) {
 			time.Sleep(time.Minute)
 			require.Equal(t, c.rows, rows(t, table.Scan(ctx, leat.KeyRange{})))
 			require.Len(t, recordedChanges(t, l), 2+c.tombstones)
-			require.EqualValues(t, c.tombstones, l.Metrics().Tables.ExpiredRows)
+			require.EqualValues(t, c.tombstones, fixture.Server(l).Metrics().Tables.ExpiredRows)
 		}
-		require.Equal(t, 1, logged.Count("set TopicConfig.RowTTL"))
+		require.Equal(t, warnings, logged.Count("set TopicConfig.RowTTL"))
 		require.Positive(t, logged.Count("ignoring header leat-expires-at"))
 		require.NoError(t, l.DeleteTopic(ctx, "t"))
 		time.Sleep(time.Minute)
@@ -402,7 +406,7 @@ func TestExpiryRejectsInvalidUse(t *testing.T) {
 func TestExpiryOverKafka(t *testing.T) {
 	l, ctx := fixture.Open(t, leat.Config{}), fixture.Context(t)
 	table := mustTable(t, l, "t", 1)
-	addr := leattest.ServeKafka(t, l)
+	addr := leattest.ServeKafka(t, fixture.Server(l))
 	client := kafkatest.Client(t, addr)
 	for _, key := range []string{"a", "b"} {
 		r := &kgo.Record{Topic: "t", Key: []byte(key), Value: []byte("1"), Headers: []kgo.RecordHeader{{Key: "leat-expires-at", Value: []byte("1000")}}}
@@ -416,6 +420,7 @@ func TestExpiryOverKafka(t *testing.T) {
 	}
 	require.ErrorIs(t, set("-2"), kerr.InvalidConfig)
 	require.NoError(t, set("-1"))
+	require.NoError(t, fixture.OnlyError(l.Topics(ctx))) // a dialed Log catches up
 	require.Equal(t, leat.Forever, table.Topic().Config().RowTTL)
 
 	c, err := l.NewConsumer(leat.Assign("t"), leat.WithUncommitted())

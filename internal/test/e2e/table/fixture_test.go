@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/leattest"
 )
@@ -19,8 +20,8 @@ import (
 type tableFixture struct {
 	t       *testing.T
 	ctx     context.Context
-	cluster *leattest.Cluster // nil if standalone
-	log     *leat.Log         // nil in a cluster
+	cluster *fixture.Cluster // nil if standalone
+	log     *leat.Log        // nil in a cluster
 	dir     string
 	spread  bool // for the tables that create makes
 }
@@ -39,7 +40,7 @@ func newTableFixture(t *testing.T, clustered bool, options ...leattest.Option) *
 	t.Cleanup(cancel)
 	x := &tableFixture{t: t, ctx: ctx}
 	if clustered {
-		x.cluster = leattest.NewCluster(t, 3, options...)
+		x.cluster = fixture.NewCluster(t, 3, options...)
 	} else {
 		x.open(t.TempDir())
 	}
@@ -48,7 +49,7 @@ func newTableFixture(t *testing.T, clustered bool, options ...leattest.Option) *
 
 // open opens the standalone Log.
 func (x *tableFixture) open(dir string) {
-	x.dir, x.log = dir, leattest.New(x.t, leattest.WithDir(dir), leattest.WithoutLeakCheck())
+	x.dir, x.log = dir, fixture.New(x.t, leattest.WithDir(dir), leattest.WithoutLeakCheck())
 }
 
 // node returns the Log of any node, chosen by a non-negative number.
@@ -105,7 +106,7 @@ func (x *tableFixture) transactional() *kgo.Client {
 	if x.cluster != nil {
 		addr, dial = x.cluster.ClientAddrs()[0], x.cluster.Dial
 	} else {
-		addr, dial = leattest.ServeKafkaInMemory(x.t, x.log)
+		addr, dial = leattest.ServeKafkaInMemory(x.t, fixture.Server(x.log))
 	}
 	return kafkatest.Client(x.t, addr, kgo.Dialer(dial), kgo.TransactionalID("x"), kgo.ProducerLinger(0), kgo.TransactionTimeout(5*time.Minute))
 }

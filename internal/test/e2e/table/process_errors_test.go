@@ -20,7 +20,7 @@ import (
 func processFixture(t *testing.T, records int) (context.Context, *leat.Log, *leat.Table) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
-	l := leattest.New(t, leattest.WithoutLeakCheck())
+	l := fixture.New(t, leattest.WithoutLeakCheck())
 	for name, cfg := range map[string]leat.TopicConfig{"in": {}, "out": {}, "rows": {CleanupPolicy: leat.Compact, Table: true}} {
 		require.NoError(t, fixture.OnlyError(l.CreateTopic(ctx, name, cfg)))
 	}

@@ -20,7 +20,7 @@ type processTest struct {
 	*testing.T
 	l       *leat.Log
 	rows    *leat.Table
-	cluster *leattest.Cluster // nil for a standalone Log
+	cluster *fixture.Cluster // nil for a standalone Log
 }
 
 func runProcessTest(t *testing.T, nodes int, fn func(x *processTest), options ...leattest.Option) {
@@ -30,9 +30,9 @@ func runProcessTest(t *testing.T, nodes int, fn func(x *processTest), options ..
 			c.Logger, c.Groups.OffsetsPartitions = nil, 1
 		}))
 		if nodes == 0 {
-			x.l = leattest.New(t, options...)
+			x.l = fixture.New(t, options...)
 		} else {
-			x.cluster = leattest.NewCluster(t, nodes, options...)
+			x.cluster = fixture.NewCluster(t, nodes, options...)
 			x.l = x.cluster.Node(1)
 		}
 		fixture.CreateTopic(t, x.l, "in", leat.TopicConfig{Partitions: 2})

@@ -35,7 +35,7 @@ func beginKafkaTransaction(t *testing.T, addr, topic string) *kgo.Client {
 
 func TestUpdateWaitsForOpenTransaction(t *testing.T) {
 	l := fixture.Open(t, leat.Config{})
-	addr := leattest.ServeKafka(t, l)
+	addr := leattest.ServeKafka(t, fixture.Server(l))
 	a, b := []byte("a"), []byte("b")
 	cases := map[string]struct {
 		fn                 func(tx *leat.Tx, table *leat.Table) error
@@ -131,7 +131,7 @@ func TestUpdateBlockedByTransactionEnds(t *testing.T) {
 	for _, want := range []error{context.Canceled, leat.ErrClosed} {
 		l := fixture.Open(t, leat.Config{})
 		table := mustTable(t, l, "t", 1)
-		beginKafkaTransaction(t, leattest.ServeKafka(t, l), "t")
+		beginKafkaTransaction(t, leattest.ServeKafka(t, fixture.Server(l)), "t")
 		ctx, cancel := context.WithCancel(kafkatest.Context(t))
 		closed, runs := make(chan error, 1), 0
 		err := l.Update(ctx, func(tx *leat.Tx) error {
@@ -188,7 +188,7 @@ func TestUpdateNamesDeletedTable(t *testing.T) {
 
 // placementWriters returns every way in which a client can choose the partition of a record.
 func placementWriters(t *testing.T, l *leat.Log) map[string]func(r leat.Record) error {
-	addr, ctx := leattest.ServeKafka(t, l), kafkatest.Context(t)
+	addr, ctx := leattest.ServeKafka(t, fixture.Server(l)), kafkatest.Context(t)
 	p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 	require.NoError(t, err)
 	send := func(cl *kgo.Client, r leat.Record) error {
@@ -291,7 +291,7 @@ func TestTableDeletesMisplacedRows(t *testing.T) {
 
 func TestTopicWithMisplacedKeyCannotBecomeTable(t *testing.T) {
 	l := fixture.Open(t, leat.Config{})
-	ctx, addr := kafkatest.Context(t), leattest.ServeKafka(t, l)
+	ctx, addr := kafkatest.Context(t), leattest.ServeKafka(t, fixture.Server(l))
 	p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 	require.NoError(t, err)
 	key := []byte("a")

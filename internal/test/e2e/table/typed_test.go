@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
@@ -26,11 +27,11 @@ import (
 // onNodes runs fn in a bubble, with a standalone Log and then with three nodes.
 func onNodes(t *testing.T, fn func(t *testing.T, nodes []*leat.Log)) {
 	t.Run("standalone", func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) { fn(t, []*leat.Log{leattest.New(t)}) })
+		synctest.Test(t, func(t *testing.T) { fn(t, []*leat.Log{fixture.New(t)}) })
 	})
 	t.Run("cluster", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			c := leattest.NewCluster(t, 3)
+			c := fixture.NewCluster(t, 3)
 			fn(t, []*leat.Log{c.Node(1), c.Node(2), c.Node(3)})
 		})
 	})
@@ -160,7 +161,7 @@ func TestTypedTableModel(t *testing.T) {
 
 func TestOpenTable(t *testing.T) {
 	ctx := t.Context()
-	l := leattest.New(t, leattest.WithConfig(func(c *leat.Config) { c.TopicDefaults.CleanupPolicy = leat.Delete }))
+	l := fixture.New(t, leattest.WithConfig(func(c *leat.Config) { c.TopicDefaults.CleanupPolicy = leat.Delete }))
 	text := leat.StringCodec()
 	for _, partitions := range []int{2, 5} {
 		table, err := leat.OpenTable(ctx, l, "t", text, text, leat.TopicConfig{Partitions: partitions})
@@ -178,7 +179,7 @@ func TestOpenTable(t *testing.T) {
 	_, err = l.Topic(ctx, "u")
 	require.ErrorIs(t, err, leat.ErrUnknownTopic, "an invalid codec creates no topic")
 
-	err = leattest.New(t, leattest.WithoutLeakCheck()).Update(ctx, func(tx *leat.Tx) error { return plain.ProduceTx(tx, "k", "v") })
+	err = fixture.New(t, leattest.WithoutLeakCheck()).Update(ctx, func(tx *leat.Tx) error { return plain.ProduceTx(tx, "k", "v") })
 	require.ErrorContains(t, err, "must belong to the same Log")
 
 	for range 2 {
@@ -195,7 +196,7 @@ func TestOpenTable(t *testing.T) {
 }
 
 func TestTypedNilIsNotTombstone(t *testing.T) {
-	ctx, l := t.Context(), leattest.New(t)
+	ctx, l := t.Context(), fixture.New(t)
 	table, err := leat.OpenTable(ctx, l, "t", leat.BytesCodec(), leat.BytesCodec(), leat.TopicConfig{})
 	require.NoError(t, err)
 	require.NoError(t, table.Put(ctx, nil, nil))
@@ -218,7 +219,7 @@ func TestTypedNilIsNotTombstone(t *testing.T) {
 }
 
 func TestTypedCodecErrors(t *testing.T) {
-	ctx, l := t.Context(), leattest.New(t)
+	ctx, l := t.Context(), fixture.New(t)
 	table := openNumbers(t, l)
 	err := table.Put(ctx, "a", math.NaN())
 	require.ErrorIs(t, err, leat.ErrInvalidRecord)
@@ -260,7 +261,7 @@ func firstError[T any](seq iter.Seq2[T, error]) error {
 }
 
 func TestTypedPrefix(t *testing.T) {
-	ctx, l := t.Context(), leattest.New(t)
+	ctx, l := t.Context(), fixture.New(t)
 	numbers := openNumbers(t, l)
 	for _, key := range []string{"a", "b", "bc", "c"} {
 		require.NoError(t, numbers.Put(ctx, key, 0))
@@ -291,7 +292,7 @@ func TestTypedPrefix(t *testing.T) {
 
 // Prefix returns the rows or an error, whatever the key codec.
 func TestTypedPrefixNeedsCodecThatPreservesIt(t *testing.T) {
-	ctx, l := t.Context(), leattest.New(t)
+	ctx, l := t.Context(), fixture.New(t)
 	around := func(before func(s string) string, after string) leat.Codec[string] {
 		return leat.NewCodec(func(s string) ([]byte, error) { return []byte(before(s) + s + after), nil },
 			func(b []byte) (string, error) { return strings.TrimSuffix(string(b[1:]), after), nil })
@@ -391,7 +392,7 @@ func TestTypedChanges(t *testing.T) {
 
 func TestTypedProcessStopsAtUndecodableRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ctx, l := t.Context(), leattest.New(t)
+		ctx, l := t.Context(), fixture.New(t)
 		table := openNumbers(t, l)
 		require.NoError(t, table.Put(ctx, "a", 1))
 		require.NoError(t, table.Delete(ctx, "a"))
@@ -413,7 +414,7 @@ func TestTypedWorkRejectsUndecodableRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		l := leattest.New(t)
+		l := fixture.New(t)
 		table := openNumbers(t, l)
 		putRaw(t, l, "a", "one")
 		require.NoError(t, table.Put(ctx, "b", 2))
@@ -440,7 +441,7 @@ func TestTypedProcessDeadLettersUndecodableRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		l := leattest.New(t)
+		l := fixture.New(t)
 		table := openNumbers(t, l)
 		putRaw(t, l, "a", "one")
 		require.NoError(t, table.Put(ctx, "b", 2))

@@ -15,7 +15,6 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
-	"github.com/leatlog/leat/leattest"
 )
 
 // hotRow is a Log with the table "t", whose row "n" is a counter.
@@ -312,7 +311,7 @@ func TestAbandonedCallOfRoundPrecedesLaterCalls(t *testing.T) {
 
 func TestAbandonedCallOfRoundExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := leattest.NewCluster(t, 3)
+		c := fixture.NewCluster(t, 3)
 		mustTable(t, c.Node(1), "t", 1)
 		time.Sleep(5 * time.Second) // the leaders settle
 		leader := c.Leader("t", 0)

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
@@ -336,6 +337,9 @@ func TestViewConflicts(t *testing.T) {
 					}
 					return nil
 				}))
+				if fixture.Dialed() { // the server validates the whole page that it has sent
+					c.runs = 2
+				}
 				require.Equal(t, c.runs, runs, "node %d: %+v", node, c)
 			}
 		}

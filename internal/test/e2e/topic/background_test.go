@@ -33,13 +33,13 @@ func TestMaintenanceOpensNoPartitions(t *testing.T) {
 		}
 		require.NoError(t, p.Flush(t.Context()))
 		time.Sleep(time.Minute)
-		require.EqualValues(t, 600, l.Metrics().Compaction.Runs)
+		require.EqualValues(t, 600, fixture.Server(l).Metrics().Compaction.Runs)
 		require.NoError(t, l.Close())
 
 		l = fixture.Open(t, cfg)
 		topic := fixture.Topic(t, l, "t")
 		time.Sleep(16 * time.Minute)
-		require.EqualValues(t, 3, l.Metrics().Retention.Runs)
+		require.EqualValues(t, 3, fixture.Server(l).Metrics().Retention.Runs)
 		infos, err := topic.PartitionInfos(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, leat.Offset(1), infos[599].HighWatermark)
@@ -97,7 +97,7 @@ func TestMaintenanceReportsErrorsAndContinues(t *testing.T) {
 		fixture.CreateTopic(t, l, "whole", leat.TopicConfig{CleanupPolicy: leat.Compact, SegmentBytes: 1})
 		write(l, "whole")
 		time.Sleep(interval + time.Minute)
-		m := l.Metrics().Compaction
+		m := fixture.Server(l).Metrics().Compaction
 		require.Equal(t, int64(1), m.Errors)
 		require.Equal(t, int64(3), m.RecordsRemoved, "the intact topic was still compacted")
 		require.Contains(t, logged.String(), `msg="compaction failed" topic=a-damaged partition=0`)
@@ -106,7 +106,7 @@ func TestMaintenanceReportsErrorsAndContinues(t *testing.T) {
 
 		for _, want := range []int64{2, 2, 3} { // the backoff doubles
 			time.Sleep(interval)
-			require.Equal(t, want, l.Metrics().Compaction.Errors)
+			require.Equal(t, want, fixture.Server(l).Metrics().Compaction.Errors)
 		}
 
 		_, err = fixture.Topic(t, l, "a-damaged").Compact(t.Context())
@@ -192,7 +192,7 @@ func TestLargeCompactionDelaysNoOther(t *testing.T) {
 		manual := fixture.CreateTopic(t, l, "manual", leat.TopicConfig{CleanupPolicy: leat.Compact})
 		fillKey(t, l, "large", 256) // takes 23 minutes
 		time.Sleep(time.Minute)
-		require.Positive(t, l.Metrics().Compaction.BytesRead, "progress is visible")
+		require.Positive(t, fixture.Server(l).Metrics().Compaction.BytesRead, "progress is visible")
 
 		for pass := 1; pass <= 2; pass++ {
 			for i := range 5 {
@@ -219,11 +219,11 @@ func TestLargeCompactionDelaysNoOther(t *testing.T) {
 		// The compaction ends before it removes records from a topic that is no longer compacted.
 		require.NoError(t, l.AlterTopic(t.Context(), "large", func(c *leat.TopicConfig) { c.CleanupPolicy = leat.Delete }))
 		time.Sleep(15 * time.Minute)
-		read := l.Metrics().Compaction.BytesRead
+		read := fixture.Server(l).Metrics().Compaction.BytesRead
 		time.Sleep(time.Minute)
-		require.Equal(t, read, l.Metrics().Compaction.BytesRead)
+		require.Equal(t, read, fixture.Server(l).Metrics().Compaction.BytesRead)
 		require.Zero(t, count("large"))
-		require.Zero(t, l.Metrics().Compaction.Errors)
+		require.Zero(t, fixture.Server(l).Metrics().Compaction.Errors)
 	})
 }
 

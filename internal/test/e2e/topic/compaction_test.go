@@ -88,7 +88,7 @@ func TestCompactionInTheBackground(t *testing.T) {
 	require.Equal(t, compacted{leat.TopicPartition{Topic: "t"}, 2}, <-done)
 	require.Equal(t, []string{"2 a=2", "3 b="}, contents(t, l, topic, 0))
 	require.Empty(t, done)
-	require.Equal(t, int64(1), l.Metrics().Compaction.Runs, "records within the min compaction lag are not scanned")
+	require.Equal(t, int64(1), fixture.Server(l).Metrics().Compaction.Runs, "records within the min compaction lag are not scanned")
 
 	put(t, l, "t", 0, "a", "3") // dirty ratio 1/3: below the minimum
 	round(15 * time.Second)
@@ -117,7 +117,7 @@ func TestCompactionInTheBackground(t *testing.T) {
 	require.Equal(t, compacted{leat.TopicPartition{Topic: "overdue"}, 1}, <-done)
 
 	require.Equal(t, []string{"0 a=1", "1 a=2"}, contents(t, l, deletes, 0))
-	m := l.Metrics().Compaction
+	m := fixture.Server(l).Metrics().Compaction
 	require.Equal(t, int64(8), m.RecordsRemoved)
 	require.Positive(t, m.BytesRemoved)
 	require.Positive(t, m.BytesRead)
@@ -191,7 +191,7 @@ func TestCompactionUsesCurrentConfig(t *testing.T) {
 	clock.Advance(time.Minute)
 	require.NoError(t, clock.BlockUntil(t.Context(), 1))
 	require.Equal(t, 3, both(background))
-	require.Zero(t, l.Metrics().Compaction.Errors)
+	require.Zero(t, fixture.Server(l).Metrics().Compaction.Errors)
 }
 
 func TestCompactErrors(t *testing.T) {
@@ -305,13 +305,13 @@ func TestCompactionBoundsActiveSegmentSize(t *testing.T) {
 func TestCompactionReportsNoNegativeBytes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		l := leattest.New(t, leattest.WithoutLeakCheck())
+		l := fixture.New(t, leattest.WithoutLeakCheck())
 		topic := fixture.CreateTopic(t, l, "t", leat.TopicConfig{CleanupPolicy: leat.Compact})
 		put(t, l, "t", 0, "a", "", "b", "", "c", "")
 		res, err := topic.Compact(t.Context())
 		require.NoError(t, err)
 		require.Positive(t, res.BytesWritten)
 		require.Zero(t, res.BytesRemoved)
-		require.Zero(t, l.Metrics().Compaction.BytesRemoved)
+		require.Zero(t, fixture.Server(l).Metrics().Compaction.BytesRemoved)
 	})
 }

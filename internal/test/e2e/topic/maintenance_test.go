@@ -89,7 +89,7 @@ func TestMaintenanceDuringTraffic(t *testing.T) {
 	wg.Wait()
 	// Retention and compaction both made progress during the traffic.
 	require.Eventually(t, func() bool {
-		m := l.Metrics()
+		m := fixture.Server(l).Metrics()
 		return m.Retention.RecordsRemoved > 0 && m.Compaction.RecordsRemoved > 0
 	}, 30*time.Second, time.Millisecond)
 	done.Store(true)
@@ -139,7 +139,7 @@ func TestMaintenanceDuringTraffic(t *testing.T) {
 		require.NoError(t, c.Close())
 		require.NotEmpty(t, seen)
 	}
-	m := l.Metrics()
+	m := fixture.Server(l).Metrics()
 	require.Positive(t, m.Retention.RecordsRemoved)
 	require.Positive(t, m.Compaction.RecordsRemoved)
 	require.Zero(t, m.Retention.Errors)

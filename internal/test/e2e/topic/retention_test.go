@@ -200,7 +200,7 @@ func at(t testing.TB, l *leat.Log, topic, key string, ts time.Time) {
 func TestRetentionIgnoresFutureTimestamps(t *testing.T) {
 	clock := leattest.NewClock(fixture.Start)
 	l := fixture.Open(t, leat.Config{Clock: clock, RetentionCheckInterval: -1, CompactionInterval: -1})
-	adm := kadm.NewClient(kafkatest.Client(t, leattest.ServeKafka(t, l)))
+	adm := kadm.NewClient(kafkatest.Client(t, leattest.ServeKafka(t, fixture.Server(l))))
 	future := fixture.Start.AddDate(200, 0, 0)
 	latest := func(topic string, offset leat.Offset, ts time.Time) {
 		t.Helper()

@@ -193,7 +193,7 @@ func (u *unattended) requireDiskBelow(bytes int64) {
 		for _, name := range names {
 			sizes[name], _ = disk.Size(name) // may be gone by now
 		}
-		m := u.node(i + 1).Metrics().Storage
+		m := fixture.Server(u.node(i + 1)).Metrics().Storage
 		require.Less(u, m.DiskBytes, bytes, "node %d has %d bytes of garbage, and the files %v", i+1, m.GarbageBytes, sizes)
 	}
 }
@@ -227,9 +227,9 @@ func TestQuietTableFreesExpiredRows(t *testing.T) {
 		u.requireRecords(0)
 
 		u.pass(4, 9*time.Hour) // a cluster's transaction markers follow
-		before := u.node(1).Metrics()
+		before := fixture.Server(u.node(1)).Metrics()
 		u.pass(3, 9*time.Hour)
-		after := u.node(1).Metrics()
+		after := fixture.Server(u.node(1)).Metrics()
 		require.Equal(u, before.Compaction.BytesRead, after.Compaction.BytesRead, "an idle Log compacts nothing")
 		require.Equal(u, before.Storage.FlushedBytes, after.Storage.FlushedBytes, "an idle Log flushes nothing")
 	})
@@ -263,11 +263,11 @@ func TestCompactFreesDeletedRows(t *testing.T) {
 		require.NoError(t, fixture.Store(l).Flush())
 		synctest.Wait()
 		require.NoError(t, u.eachRow(rows, table.DeleteTx))
-		before := l.Metrics().Storage.DiskBytes
+		before := fixture.Server(l).Metrics().Storage.DiskBytes
 		_, err := table.Untyped().Topic().Compact(t.Context())
 		require.NoError(t, err)
 		synctest.Wait()
-		freed := before - l.Metrics().Storage.DiskBytes
+		freed := before - fixture.Server(l).Metrics().Storage.DiskBytes
 		require.Greater(t, freed, int64(3*rows*valueBytes/2), "each value is in a batch and in a row")
 	})
 }
@@ -306,7 +306,7 @@ func TestQuietQueueFreesCopiesOfFinishedJobs(t *testing.T) {
 		u.work(loadRows, func() {
 			time.Sleep(2 * time.Second)
 			u.pass(3, 15*time.Minute)
-			require.Greater(u, u.node(1).Metrics().Storage.DiskBytes, int64(batchBytes+leftBytes), "the copies")
+			require.Greater(u, fixture.Server(u.node(1)).Metrics().Storage.DiskBytes, int64(batchBytes+leftBytes), "the copies")
 			u.pass(1, 20*time.Minute)
 		})
 		u.pass(4, 15*time.Minute)

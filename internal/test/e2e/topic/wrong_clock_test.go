@@ -89,7 +89,7 @@ func withClockedLog(t *testing.T, test func(*testing.T, *clockedLog)) {
 }
 
 func (l *clockedLog) reopenAfter(d time.Duration) {
-	require.NoError(l.t, l.Close())
+	require.NoError(l.t, fixture.Close(l.Log))
 	l.Jump(d)
 	l.Log = fixture.Open(l.t, l.cfg)
 	synctest.Wait()
@@ -111,11 +111,11 @@ func TestClockAheadDeletesOnlyAfterGrace(t *testing.T) {
 				leap(l, wrongBy)
 				l.run(50 * time.Minute)
 				require.Equal(t, allPerishables, perishables(t, l.Log))
-				require.Equal(t, name == "step", strings.Contains(strings.Join(l.Alerts(), ""), "clock stepped ahead"))
+				require.Equal(t, name == "step", strings.Contains(strings.Join(fixture.Server(l.Log).Alerts(), ""), "clock stepped ahead"))
 				l.run(40 * time.Minute)
 				require.EqualValues(t, 2, fixture.Bounds(t, fixture.Topic(t, l.Log, "carts"), 0)[1], "the row was swept")
 				require.Empty(t, perishables(t, l.Log))
-				require.Empty(t, l.Alerts())
+				require.Empty(t, fixture.Server(l.Log).Alerts())
 			})
 		})
 	}
