@@ -29,6 +29,12 @@ func (g *Guard) Follow(r Reading, age time.Duration) {
 	g.agreed.Store(a)
 }
 
+// Follows reports whether Follow has been called. g may be nil.
+func (g *Guard) Follows() bool { return g != nil && g.followed.Load() != nil }
+
+// Outdated is signaled when a Guard that follows needs a new Reading, such as after a step of its clock.
+func (g *Guard) Outdated() <-chan struct{} { return g.wake }
+
 func (f *followed) at(steady int64) Reading {
 	r, passed := f.Reading, steady-f.steady
 	r.Wall, r.Confirmed, r.Reached = r.Wall+passed, r.Confirmed+passed, r.Reached+passed

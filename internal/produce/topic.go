@@ -169,10 +169,10 @@ func (t *Target) NextSticky(size int) int32 {
 }
 
 // Now returns the time for Admit: the cluster's, unless this node's clock is beyond the topic's limits. The leader
-// then rejects the records, like those of any client with such a clock.
+// then rejects the records, like those of any client with such a clock. A dialed Log always uses its server's time.
 func (s *State) Now(guard *clockguard.Guard, own time.Time) time.Time {
 	now := guard.Stamp(own)
-	if now != own && (s.BeforeMax != 0 && now.Sub(own) > s.BeforeMax || s.AfterMax != 0 && own.Sub(now) > s.AfterMax) {
+	if now != own && !guard.Follows() && (s.BeforeMax != 0 && now.Sub(own) > s.BeforeMax || s.AfterMax != 0 && own.Sub(now) > s.AfterMax) {
 		return own
 	}
 	return now
