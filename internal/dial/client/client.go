@@ -4,7 +4,8 @@
 // (metadata.go), prefetches for consumers (feed.go), and decides for each call what the end of a session means: most are
 // sent again, reads continue in a new snapshot (rows.go), and a commit has an unknown outcome (commit.go).
 //
-// A Client has one goroutine for events, one for the server's time, and one for each consumer, member and worker.
+// A Client has one goroutine for events, one for lost signals, one for the server's time, and one for each consumer,
+// member and worker.
 package client
 
 import (
@@ -77,6 +78,7 @@ func Connect(ctx context.Context, o Options) (*Client, error) {
 	c := &Client{o: o, link: link, ctx: engine.Persistent(link.Context()), faults: statelog.New(o.Logger, base.SystemClock{})}
 	c.meta.init()
 	c.signals.by, c.feeds.by = make(map[uint64]func()), make(map[chan<- struct{}]*feed)
+	c.tasks.Go(c.repeatSignals)
 	c.repeat(c.ctx, "metadata", c.followEvents)
 	if err = c.sync(ctx, protocol.SyncRequest{}); err == nil {
 		err = c.readTime(ctx)
@@ -177,6 +179,7 @@ const timeInterval = 30 * time.Second
 func (c *Client) followTime(ctx context.Context) error {
 	select {
 	case <-c.link.Changed():
+	case <-c.o.Guard.Outdated():
 	case <-time.After(timeInterval):
 	case <-ctx.Done():
 	}

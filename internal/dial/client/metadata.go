@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/protocol"
@@ -174,6 +175,29 @@ func (c *Client) applyTopics(r *protocol.EventsReply) {
 		m.topics[d.ID] = t
 		m.mu.Unlock()
 		c.o.Host.TopicChanged(&t.Topic, false)
+	}
+}
+
+// After the end of a session, all signals repeat at intervals that double between these, in real time.
+const resignalMin, resignalMax = time.Second, 30 * time.Second
+
+// repeatSignals runs until the Client closes. A slow node may forward a request of an ended session at any later time.
+// That replaces the worker's signal at the leader with one that reaches nobody, or acquires jobs that it never receives.
+func (c *Client) repeatSignals() {
+	var due <-chan time.Time
+	for epoch, pause := uint64(1), resignalMin; c.ctx.Err() == nil; {
+		changed := c.link.Changed()
+		if now := c.link.Epoch(); now != epoch {
+			epoch, pause, due = now, resignalMin, time.After(resignalMin)
+		}
+		select {
+		case <-changed:
+		case <-c.ctx.Done():
+		case <-due:
+			c.signals.fire(nil, true)
+			pause = min(2*pause, resignalMax)
+			due = time.After(pause)
+		}
 	}
 }
 
