@@ -29,12 +29,16 @@ const (
 	// that tracks it. A broker that supports it also validates key ranges, at any version in use.
 	// It also adds tables with a TTL.
 	MetadataV7 MetadataVersion = 7
+	// MetadataV8 adds one-phase commits in data shards.
+	MetadataV8 MetadataVersion = 8
+	// MetadataV9 adds tiered storage: Raft snapshots may have references to remote storage.
+	MetadataV9 MetadataVersion = 9
+	// MetadataV10 adds actions on jobs, paused queues, queues with a single attempt, and schedules.
+	MetadataV10 MetadataVersion = 10
 
 	// MetadataVersionMin and MetadataVersionMax are the range of versions that this build supports.
-	// Version 8 adds one-phase commits in data shards, version 9 tiered storage, and version 10 actions on jobs,
-	// paused queues and schedules.
 	MetadataVersionMin = MetadataV1
-	MetadataVersionMax = MetadataV7 + 3
+	MetadataVersionMax = MetadataV10
 )
 
 // Settings holds the cluster-wide settings.

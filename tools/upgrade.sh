@@ -98,8 +98,8 @@ await() {
 	done
 }
 
-# metadata_version prints the declaration of the highest metadata version of a commit, or of the working tree.
-metadata_version() { git grep -ho 'MetadataVersionMax = .*' ${1:+"$1"} -- raftmeta; }
+# metadata_version prints the highest metadata version of a commit, or of the working tree. A release may declare it as a sum.
+metadata_version() { echo $(($(git grep -ho 'MetadataVersionMax = .*' ${1:+"$1"} -- raftmeta | sed 's/.*= MetadataV//'))); }
 
 use_features() { # pass -leat.mixed while the cluster runs two versions
 	"$work/features" -test.run 'OfUpgrade$' -leat.brokers "$brokers" "$@" || fail "transactions and queues: $*"

@@ -329,7 +329,7 @@ func (s *clusterStatus) write(w io.Writer) {
 
 // finalizedVersion is the last metadata version that needs leat cluster finalize. A cluster adopts later ones when it
 // first uses their features.
-const finalizedVersion = 8
+const finalizedVersion = int(raftmeta.MetadataV8)
 
 func (s *clusterStatus) writeBackups(w io.Writer) {
 	for _, b := range s.Brokers {

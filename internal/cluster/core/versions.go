@@ -89,14 +89,14 @@ const ConditionsVersion = raftmeta.MetadataV7
 
 // OnePhaseVersion is the first metadata version with one-phase commits. No request raises the version to it,
 // because an ordinary Update must not end the option of a rollback.
-const OnePhaseVersion raftmeta.MetadataVersion = 8
+const OnePhaseVersion = raftmeta.MetadataV8
 
 // TieredStorageVersion is the first metadata version whose Raft snapshots may have references to remote storage.
-const TieredStorageVersion raftmeta.MetadataVersion = 9
+const TieredStorageVersion = raftmeta.MetadataV9
 
 // JobControlVersion is the first metadata version whose leaders honor actions on jobs, paused queues and a single attempt,
 // and run schedules.
-const JobControlVersion raftmeta.MetadataVersion = 10
+const JobControlVersion = raftmeta.MetadataV10
 
 // AllowJobControl raises the metadata version to JobControlVersion, or returns errors.ErrUnsupported.
 func (c *Core) AllowJobControl(ctx context.Context) error {
