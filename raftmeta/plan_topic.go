@@ -27,6 +27,10 @@ type CreateTopicRequest struct {
 	// Configs must be validated by the caller, except for ConfigDedicatedShards.
 	Configs   map[string]string
 	CreatedMs int64
+	// Placement decides how the partitions are assigned to shared shards, and is not stored. By default they are
+	// spread over the lightest shards. "aligned" uses consecutive shards from the first that is not overloaded,
+	// and "together" only that shard.
+	Placement placement.Policy
 }
 
 // PlanCreateTopic assigns the partitions of a new topic to shards. Each partition gets its own
@@ -37,7 +41,7 @@ type CreateTopicRequest struct {
 // shard without a live quorum is used only if no other shard exists or can be created, and a shard
 // that has permanently lost its quorum is never used.
 //
-// A topic that a Log creates for its program instead prefers the shards of other such topics.
+// A topic with a Placement instead prefers the shards of other such topics.
 //
 // The error is an *Error with code NotBootstrapped, TopicExists, NotEnoughBrokers or
 // InvalidRequest. Applying the command may fail with TopicExists, or with Stale, in which case the
@@ -62,12 +66,11 @@ func PlanCreateTopic(img *Image, req CreateTopicRequest) (*CreateTopic, error) {
 	case factor < 1 || factor > replicationFactorMax:
 		return nil, reject(InvalidRequest, "%s: replication factor %d must be between 1 and %d", what, factor, replicationFactorMax)
 	}
-	configs, policy := maps.Clone(req.Configs), placement.Policy(req.Configs[placement.Config])
-	delete(configs, placement.Config)
+	configs := maps.Clone(req.Configs)
 	if err := checkConfigs(req.Name, configs); err != nil {
 		return nil, err
 	}
-	made, shards, err := assign(img, what, TopicID{}, configs, policy, factor, req.Partitions)
+	made, shards, err := assign(img, what, TopicID{}, configs, req.Placement, factor, req.Partitions)
 	if err != nil {
 		return nil, err
 	}

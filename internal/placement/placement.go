@@ -7,9 +7,6 @@
 // share a shard, and so do equal keys of topics with equal partition counts.
 package placement
 
-// Config is the name under which a request for a new topic passes its Policy to the planner. It is not stored.
-const Config = "leat.placement"
-
 // Policy is how a topic's partitions are assigned to shared shards.
 type Policy string
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/placement"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
@@ -98,10 +96,7 @@ func (ta *Topics) CreateTopic(ctx context.Context, n engine.NewTopic, validateOn
 		ReplicationFactor: n.Factor, // 0 is the cluster's default
 		Configs:           core.StoredProperties(n.Properties),
 		CreatedMs:         ta.core.Clock.Now().UnixMilli(),
-	}
-	if n.Placement != placement.Spread {
-		req.Configs = maps.Collect(maps.All(req.Configs)) // not nil
-		req.Configs[placement.Config] = string(n.Placement)
+		Placement:         n.Placement,
 	}
 	decide := func(img *raftmeta.Image) (raftmeta.Command, error) {
 		cmd, err := raftmeta.PlanCreateTopic(img, req)
