@@ -87,9 +87,6 @@ func partitionShards(t Topic) (string, bool) {
 	return string(list), true
 }
 
-// stateReporter is a Backend with topic properties that describe the node. They are returned only if requested by name.
-type stateReporter interface{ NodeState() []ConfigEntry }
-
 // describeConfigs returns the configs of topics, nodes and groups.
 func describeConfigs(ctx context.Context, c *conn, req *kmsg.DescribeConfigsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeConfigsResponse()

@@ -9,11 +9,6 @@ import (
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
 
-// eraser is a Backend that serves the polls of package eraseapi.
-type eraser interface {
-	PollErasure(ctx context.Context, id string) ([]eraseapi.Status, error)
-}
-
 // pollErasure serves a DescribeProducers request that has the field of package eraseapi. The response names any topic, so
 // it needs the ACL of a cluster's administrator.
 func (c *conn) pollErasure(ctx context.Context, backend eraser, id []byte) (kmsg.Response, error) {

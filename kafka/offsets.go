@@ -181,7 +181,7 @@ func (c *conn) offsetForTime(ctx context.Context, r Replica, ms int64, o *kmsg.L
 
 // localStart returns the offset below which a replica's records are in tiered storage.
 func localStart(r Replica) (base.Offset, error) {
-	if tiered, ok := r.(interface{ LocalStart() (base.Offset, error) }); ok {
+	if tiered, ok := r.(tieredReplica); ok {
 		return tiered.LocalStart()
 	}
 	return r.LogStart(), nil

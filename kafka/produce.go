@@ -287,11 +287,6 @@ func (c *conn) produceTopic(req *kmsg.ProduceRequest, t *kmsg.ProduceRequestTopi
 	return topic, None
 }
 
-// rowReader is a Replica that stores the rows of a table.
-type rowReader interface {
-	Row(key []byte) (r store.Row, ok bool, err error)
-}
-
 // rowChecker implements recordbatch.Limits.Rows.
 type rowChecker struct{ rowReader }
 

@@ -13,14 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// redriver is a Backend that can redrive the dead letters of a queue. It calls authorize, before it
-// changes anything, with the topic that it will read and those that it may write to.
-type redriver interface {
-	Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (int, error)
-	// CreatesDeadLetterTopic reports whether the group's first dead letter would create the topic.
-	CreatesDeadLetterTopic(group, topic string) bool
-}
-
 // redrive serves an AlterShareGroupOffsets request with leat's tagged field. The client needs the ACLs with
 // which it could copy the records itself. The caller has authorized the group.
 func (c *conn) redrive(ctx context.Context, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
@@ -104,11 +96,6 @@ func (c *conn) authorizeQueueTopics(ctx context.Context, topics []string) error 
 
 // shareExportBytesMax limits a backup's request, and so the memory for decoding it.
 const shareExportBytesMax = 8 << 20
-
-// shareExporter is an optional interface of a Backend.
-type shareExporter interface {
-	ExportShares(ctx context.Context, req share.ExportRequest) (share.ExportResponse, error)
-}
 
 // exportShares serves a backup's request for queue state; see wire.ShareExport.
 func exportShares(ctx context.Context, c *conn, backend shareExporter, message []byte) kmsg.Response {

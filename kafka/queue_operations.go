@@ -12,12 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
-// queueOperator is a Backend that serves the requests of package queueapi. It calls authorize before it reads or changes
-// anything in a topic.
-type queueOperator interface {
-	OperateQueue(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (queueapi.Response, error)
-}
-
 // groupOperationOf is what a request needs on its group. A client that may consume from a queue could finish any job itself.
 var groupOperationOf = map[queueapi.Op]kmsg.ACLOperation{
 	queueapi.ListJobs: kmsg.ACLOperationDescribe,

@@ -15,19 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/wire"
 )
 
-// shareBackend is the optional part of a Backend that has share groups (KIP-932).
-type shareBackend interface {
-	// ShareGroups reports whether share groups can be used yet.
-	ShareGroups() bool
-	// ShareConfig returns a group's settings, and whether its members may renew locks. It fails for
-	// an invalid group ID.
-	ShareConfig(group string) (c share.Config, renewable bool, err error)
-	// ShareTopics returns the topics in which a group may have state.
-	ShareTopics(ctx context.Context, group string) ([]string, error)
-	// ExchangeShare is share.Leader.Exchange, for a partition that this node leads.
-	ExchangeShare(ctx context.Context, t Topic, partition int32, group string, r share.Request) (share.Result, error)
-}
-
 func (s *Server) hasShareGroups() bool { return s.shares != nil && s.shares.ShareGroups() }
 
 const (

@@ -20,12 +20,6 @@ const (
 	rowsTimeoutMax = time.Minute
 )
 
-// tableReader is a Backend that has tables. On any node, ReadTable adds the requested rows to page
-// until it is full.
-type tableReader interface {
-	ReadTable(ctx context.Context, req *tableapi.Request, page *tableapi.Builder) error
-}
-
 // describeRows serves a DescribeProducers request that has the field of package tableapi.
 func describeRows(ctx context.Context, c *conn, backend tableReader, field []byte) kmsg.Response {
 	page, err := c.readRows(ctx, backend, field)

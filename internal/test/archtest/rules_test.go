@@ -16,6 +16,7 @@ var layers = [][]string{
 	{"internal/store/integrity", "internal/store/purge", "internal/store/volume"},
 	{"internal/access", "internal/access/accesstest", "internal/test/batchtest", "internal/store"},
 	{"internal/admin", "internal/access/sasl", "internal/dial/handover", "internal/dirlock", "internal/expiry", "internal/segments", "internal/share"},
+	{"internal/kafkabackend/optional"},
 	{"internal/admin/accessadmin", "internal/coordinator", "internal/peer", "internal/coordinator/txn", "kafka", "replication"},
 	{"internal/engine", "internal/coordinator/coordapi"},
 	{"internal/archive", "internal/calls", "internal/readonly", "internal/seam", "internal/topicconfig", "internal/backup", "internal/clusterinfo", "internal/groupconfig", "internal/watch", "internal/cluster/identity", "internal/cluster/routing", "internal/cluster/shun", "internal/cluster/vitals"},
