@@ -354,7 +354,7 @@ func (s *Store) publish(tasks []*task) {
 
 // batchPool reuses Pebble batches and their memory.
 type batchPool struct {
-	db       *pebble.DB
+	db       database
 	spareMax int
 	bytesMax int // memory that a pooled batch may retain
 

@@ -203,7 +203,7 @@ func TestExciseDuringFlushDoesNotFailTheStore(t *testing.T) {
 			return nil
 		}
 		// The range is empty, and within the bounds of the flush.
-		return s.db.Excise(t.Context(), pebble.KeyRange{Start: keys.Partition(keys.KindData, 2), End: keys.Partition(keys.KindData, 3)})
+		return s.db.uncaptured.Excise(t.Context(), pebble.KeyRange{Start: keys.Partition(keys.KindData, 2), End: keys.Partition(keys.KindData, 3)})
 	})
 	require.NoError(t, s.Flush())
 	require.NoError(t, s.Failure())

@@ -22,7 +22,7 @@ func (s *Store) verifyFiles(lock *pebble.Lock, names []string) (integrity.Verifi
 	o := s.pebbleOptions()
 	o.Lock, o.Experimental.CompactionScheduler = lock, never
 	return integrity.Verify(integrity.Options{FS: s.opts.FS, Dir: s.opts.Dir, Names: names, Pebble: o,
-		Read: func(db *pebble.DB) error { return (&Store{opts: s.opts, db: db}).readMetadata() }})
+		Read: func(db *pebble.DB) error { return (&Store{opts: s.opts, db: database{db}}).readMetadata() }})
 }
 
 // readMetadata reads the keys on which the later steps of Open depend.

@@ -89,9 +89,9 @@ func Open(opts Options) (_ *Store, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.db = db
-	s.committer.batches = &batchPool{db: db, spareMax: maxCommitsInFlight, bytesMax: opts.Memory.Scale(4 * maxCommitBytes)}
-	s.direct = &batchPool{db: db, spareMax: maxSpareDirect, bytesMax: opts.Memory.Scale(maxSpareDirectBytes)}
+	s.db = database{db}
+	s.committer.batches = &batchPool{db: s.db, spareMax: maxCommitsInFlight, bytesMax: opts.Memory.Scale(4 * maxCommitBytes)}
+	s.direct = &batchPool{db: s.db, spareMax: maxSpareDirect, bytesMax: opts.Memory.Scale(maxSpareDirectBytes)}
 	// Steps that delete data must follow the format check.
 	for _, step := range []func() error{s.diskErr, s.repairSettings, s.checkFormat, s.watcher.Start, s.diskErr, s.findLostValueFiles, s.loadGarbage, s.sweepShards, s.sweepStaged, s.sweepValues, s.groupTables, s.measureBlobs} {
 		if err := step(); err != nil {

@@ -45,7 +45,8 @@ func (s *Store) Purge(ctx context.Context, o PurgeOptions) (err error) {
 	defer s.endRead()
 	defer s.recoverPanic("erasing deleted data", &err)
 	o.Partitions = slices.Sorted(slices.Values(o.Partitions))
-	d := &purge.DB{Pebble: s.db, FS: s.opts.FS, Dir: s.opts.Dir, Report: o.Report, Apply: s.applyNoChange,
+	// Package purge writes only through Apply. It needs DebugCurrentVersion, whose result no wrapper can name.
+	d := &purge.DB{Pebble: s.db.uncaptured, FS: s.opts.FS, Dir: s.opts.Dir, Report: o.Report, Apply: s.applyNoChange,
 		Compact: func(ctx context.Context, from, to []byte) error { return s.compactions.Compact(ctx, s.db, from, to) },
 		Merge: func(ctx context.Context, from, to []byte) error {
 			s.census.mu.Lock()
@@ -79,7 +80,7 @@ func (s *Store) Purge(ctx context.Context, o PurgeOptions) (err error) {
 func (s *Store) applyNoChange(build func(*pebble.Batch) error) error {
 	return s.writing("writing to the database", func() error {
 		b := s.db.NewBatch()
-		return errors.Join(build(b), s.applyUncaptured(b, false), b.Close())
+		return errors.Join(build(b), s.db.applyUncaptured(b, false), b.Close())
 	})
 }
 

@@ -78,7 +78,7 @@ func (r *Replayer) Apply(commits []byte) (rest []byte, err error) {
 	// Not Store.apply, which would count garbage for the files that it knows.
 	return rest, r.s.writing("replaying a commit", func() error {
 		_, _, ranges, err := inspectBatch(b)
-		return errors.Join(err, r.s.limitRangeDeletions(ranges), r.s.applyUncaptured(b, false), b.Close())
+		return errors.Join(err, r.s.limitRangeDeletions(ranges), r.s.db.applyUncaptured(b, false), b.Close())
 	})
 }
 

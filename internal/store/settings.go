@@ -150,7 +150,9 @@ func (s *Store) excise(from, to []byte) (err error) {
 	defer s.recoverPanic("removing corrupt data", &err)
 	// An excise that overlaps a memtable becomes part of its flush, which a corrupt block would fail forever.
 	if err = s.db.Flush(); err == nil {
-		err = s.bypassTap(func() error { return s.db.Excise(context.Background(), pebble.KeyRange{Start: from, End: to}) })
+		err = s.bypassTap(func(db *pebble.DB) error {
+			return db.Excise(context.Background(), pebble.KeyRange{Start: from, End: to})
+		})
 	}
 	if err != nil {
 		return fmt.Errorf("removing corrupt data from %s: %w", s.opts.Dir, err)

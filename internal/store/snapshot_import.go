@@ -154,7 +154,7 @@ func (i *importer) run(interrupted base.RaftIndex) error {
 // ingest atomically and durably moves sstables into the database.
 func (s *Store) ingest(paths []string) error {
 	return s.writing("ingesting sstables", func() error {
-		return s.bypassTap(func() error { return s.db.Ingest(context.Background(), paths) })
+		return s.bypassTap(func(db *pebble.DB) error { return db.Ingest(context.Background(), paths) })
 	})
 }
 

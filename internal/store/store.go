@@ -23,7 +23,7 @@ import (
 type Store struct {
 	opts       Options
 	publishSeq atomic.Uint64 // odd while an atomic group is being published; see append.go
-	db         *pebble.DB
+	db         database
 	fs         *diskfs.FailStopFS
 	watcher    *integrity.Watcher
 	blobFS     *integrity.BlobFS

@@ -101,7 +101,7 @@ func (s *Store) NewTap(o TapOptions) *Tap {
 func (s *Store) applyCaptured(b *pebble.Batch, sync bool) error {
 	t := s.tap.Load()
 	if t == nil || b.Count() == 0 {
-		return s.applyUncaptured(b, sync)
+		return s.db.applyUncaptured(b, sync)
 	}
 	c := tappedCommit{repr: bytes.Clone(b.Repr())} // Pebble takes the contents of a large batch
 	invalid := eachValueRef(c.repr, func(ref vlog.Ref) error {
@@ -113,28 +113,21 @@ func (s *Store) applyCaptured(b *pebble.Batch, sync bool) error {
 	}
 	t.order.Lock()
 	defer t.order.Unlock()
-	err := s.applyUncaptured(b, sync)
+	err := s.db.applyUncaptured(b, sync)
 	t.add(c, errors.Join(invalid, err))
 	return err
 }
 
-func (s *Store) applyUncaptured(b *pebble.Batch, sync bool) error {
-	if sync {
-		return s.db.ApplyNoSyncWait(b, pebble.Sync)
-	}
-	return s.db.Apply(b, pebble.NoSync)
-}
-
 // bypassTap calls change, which modifies keys without a batch. No later commit is captured until Resume.
-func (s *Store) bypassTap(change func() error) error {
+func (s *Store) bypassTap(change func(*pebble.DB) error) error {
 	t := s.tap.Load()
 	if t == nil {
-		return change()
+		return change(s.db.uncaptured)
 	}
 	// The second commit covers a checkpoint that began during the change.
 	t.add(tappedCommit{}, errTapBypassed)
 	defer t.add(tappedCommit{}, errTapBypassed)
-	return change()
+	return change(s.db.uncaptured)
 }
 
 // add counts a commit and keeps it, unless there is a reason to pause.
@@ -313,7 +306,7 @@ func (s *Store) setUncaptured(name string, value []byte, sync bool) error {
 	}
 	return s.writing("writing to the database", func() error {
 		b := s.db.NewBatch()
-		if err := errors.Join(setMeta(b, name, value), s.applyUncaptured(b, sync)); err != nil {
+		if err := errors.Join(setMeta(b, name, value), s.db.applyUncaptured(b, sync)); err != nil {
 			return err
 		}
 		return errors.Join(b.SyncWait(), b.Close())

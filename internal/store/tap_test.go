@@ -2,10 +2,6 @@ package store
 
 import (
 	"errors"
-	"os"
-	"path/filepath"
-	"regexp"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,26 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"
 )
-
-// A write that the Tap does not see, or that a replay would apply twice, would silently corrupt backups.
-func TestEveryWriteIsCaptured(t *testing.T) {
-	write := regexp.MustCompile(`\bdb\.(Apply\w*|Set|Delete\w*|Excise|Ingest\w*)\(|\.(Merge\w*|SingleDelete\w*|DeleteSized\w*)\(.*,|\.Commit\(pebble\.|applyUncaptured\(`)
-	files, err := filepath.Glob("*.go")
-	require.NoError(t, err)
-	found := make(map[string]int)
-	for _, file := range files {
-		source, err := os.ReadFile(file)
-		require.NoError(t, err)
-		for line := range strings.Lines(string(source)) {
-			if !strings.HasSuffix(file, "_test.go") && write.MatchString(line) && !strings.Contains(line, "s.bypassTap(") {
-				found[file]++
-			}
-		}
-	}
-	// The match in small_files.go is Scheduler.Merge, a compaction that changes no key. So is one in purge.go, and
-	// the other is applyNoChange.
-	require.Equal(t, map[string]int{"tap.go": 6, "replay.go": 1, "small_files.go": 1, "purge.go": 2}, found)
-}
 
 func openTapped(t testing.TB, o TapOptions) (*Store, *Tap) {
 	s, err := Open(Options{Dir: "tapped", FS: NewMemFS()})

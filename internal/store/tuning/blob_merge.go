@@ -88,7 +88,7 @@ func NewBlobMerger(o BlobOptions) *BlobMerger {
 }
 
 // Measure initializes the merger from the opened database.
-func (m *BlobMerger) Measure(db *pebble.DB) error {
+func (m *BlobMerger) Measure(db DB) error {
 	levels, err := db.SSTables()
 	if err != nil {
 		return err

@@ -18,6 +18,13 @@ type Scheduler struct {
 
 var _ pebble.CompactionScheduler = (*Scheduler)(nil)
 
+// DB is the part of a pebble.DB that this package uses. It cannot change keys.
+type DB interface {
+	Compact(ctx context.Context, from, to []byte, parallel bool) error
+	Metrics() *pebble.Metrics
+	SSTables(...pebble.SSTablesOption) ([][]pebble.SSTableInfo, error)
+}
+
 // NewScheduler returns a Scheduler that starts no compaction while held returns true. After held has
 // become false, call UpdateGetAllowedWithoutPermission.
 func NewScheduler(blobs *BlobMerger, held func() bool) *Scheduler {
@@ -39,7 +46,7 @@ func (s *Scheduler) Idle() bool {
 
 // Compact compacts the keys from one key to another, inclusive. Pebble runs a manual compaction only after
 // the automatic ones, so a pass lasts as long as the call.
-func (s *Scheduler) Compact(ctx context.Context, db *pebble.DB, from, to []byte) error {
+func (s *Scheduler) Compact(ctx context.Context, db DB, from, to []byte) error {
 	waiting, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer s.addManual(cancel)()
@@ -51,7 +58,7 @@ func (s *Scheduler) Compact(ctx context.Context, db *pebble.DB, from, to []byte)
 }
 
 // Merge is Compact, but also copies the values to new blob files. Calls must not overlap.
-func (s *Scheduler) Merge(ctx context.Context, db *pebble.DB, from, to []byte) error {
+func (s *Scheduler) Merge(ctx context.Context, db DB, from, to []byte) error {
 	s.blobs.requested.Store(&pebble.KeyRange{Start: from, End: to})
 	defer s.blobs.requested.Store(nil)
 	return s.Compact(ctx, db, from, to)
