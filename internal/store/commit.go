@@ -188,6 +188,8 @@ func (s *Store) lead() {
 			}
 		}
 	}
+	// The next commit may proceed only now, so that the Applied hooks run in commit order. It is built and
+	// applied during the fsync below.
 	if applied != nil {
 		close(applied)
 	} else {
@@ -199,6 +201,8 @@ func (s *Store) lead() {
 			err = s.fail(fmt.Errorf("fsync of the write-ahead log: %w", err))
 		}
 	}
+	// This commit may see its fsync before the previous one has published. Publishing first would move the high
+	// watermark past batches that readers cannot find yet.
 	await(before)
 	// An earlier commit's failure also fails this commit, even if it wrote nothing or its own fsync
 	// succeeded. Also, diskfs.FailStopFS hides fsync errors from Pebble.
@@ -214,8 +218,10 @@ func (s *Store) lead() {
 	if err == nil {
 		s.committer.batches.put(b)
 	}
-	close(done)
+	close(done) // also after a failure, which the next commit then finds in diskErr
 
+	// handOver finds no leader while maxCommitsInFlight commits run. The tasks queued since then would wait
+	// forever, unless the commit that frees a slot wakes one.
 	c.mu.Lock()
 	if c.inFlight--; c.inFlight == 0 {
 		s.volume.CommitsEnded()
@@ -228,6 +234,7 @@ func (s *Store) lead() {
 	if next != nil {
 		next.wake <- signalLead
 	}
+	// A woken caller reuses its task, so the signal is the last access. The first task is that of this goroutine.
 	for i, t := range tasks {
 		if err != nil {
 			t.err = err
@@ -248,6 +255,7 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, applied 
 	previous := c.unapplied
 	c.unapplied = nil
 	blind := !slices.ContainsFunc(tasks, func(t *task) bool { return !t.blind() })
+	// A task that reads the database would miss the writes of a commit that has handed over before applying them.
 	if !blind {
 		await(previous)
 	}
@@ -266,6 +274,8 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, applied 
 		return began, nil, err
 	}
 	if apart {
+		// Until b is applied, no key references the new batches in the value log. The lock keeps reclamation from
+		// taking them for garbage.
 		s.values.Commits.RLock()
 		defer s.values.Commits.RUnlock()
 	}
@@ -278,15 +288,19 @@ func (s *Store) write(b *pebble.Batch, tasks []*task) (began time.Time, applied 
 	}
 	began = time.Now() // real time, not the store's clock: this measures the disk
 	if apart {
+		// The next commit writes its batches during the fsync of these. From the handover on, it owns the append
+		// state and c.unapplied.
 		if blind {
 			applied = make(chan struct{})
 			c.unapplied = applied
 			c.handOver()
 		}
+		// Any fsync of the write-ahead log can make an applied reference durable, so its batch must be durable first.
 		if err := s.syncValues(); err != nil {
 			return began, applied, err
 		}
 	}
+	// The write-ahead log must have the commits in offset order, or a crash could keep this one and leave a gap.
 	await(previous)
 	if err := s.diskErr(); err != nil {
 		return began, applied, err // this commit's offsets follow those of one that may have failed

@@ -233,6 +233,8 @@ func (g *commitGroup) closeViewLocked() {
 // lead waits for the group's turn, has the functions run, and commits their transactions.
 func (g *commitGroup) lead(t *turn.Ticket[*commitGroup]) error {
 	r := g.runner
+	// The turn lasts through the commit, so that other waiting calls do not read rows that are about to change.
+	// No call joins once it is granted, so g.seats needs no lock.
 	release, ok := r.awaitTurn(g.ctx, t, func() (int, time.Duration) { return len(g.seats), turn.Lease(g.run) })
 	if !ok {
 		return errNotInGroup
@@ -246,12 +248,15 @@ func (g *commitGroup) lead(t *turn.Ticket[*commitGroup]) error {
 		return err
 	}
 	g.view, g.overlay, g.endRead = view, r.Buffers.Overlay(view), endReading
+	// A function that has timed out may still be reading. It then closes the view itself, in exit.
 	defer func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.ended = true
 		g.closeViewLocked()
 	}()
+	// One function at a time has the overlay, so each reads its predecessors' writes. The timeout keeps a blocked
+	// function from stalling the others, whose calls repeat their attempts if they have not started.
 	for _, s := range g.seats {
 		if reading.Err() != nil {
 			break
@@ -262,6 +267,7 @@ func (g *commitGroup) lead(t *turn.Ticket[*commitGroup]) error {
 		case <-reading.Done():
 		}
 	}
+	// A late function must not add its writes to batches that are being committed.
 	g.mu.Lock()
 	g.sealed = true
 	g.mu.Unlock()
