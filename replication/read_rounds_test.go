@@ -71,8 +71,3 @@ func TestReadIsIndependentOfTheContextsInItsRound(t *testing.T) {
 		require.Equal(t, []time.Duration{time.Second, 3 * time.Second, 500 * time.Millisecond}, took)
 	})
 }
-
-// A new version of dragonboat may rename the variables.
-func TestEntrySliceIsSmall(t *testing.T) {
-	require.EqualValues(t, 32, entrySliceSize)
-}

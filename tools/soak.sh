@@ -8,7 +8,7 @@
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit
 
-all_parts=(tests dialed modules race torture processes power clients console dashboard deploy upgrade builds platforms scale fuzz)
+all_parts=(tests dialed modules race torture processes power clients console dashboard deploy upgrade builds pebble platforms scale fuzz)
 logs="soak-logs"
 seed=${SEED:-0}
 ((seed != 0)) || seed=$((RANDOM << 15 | RANDOM | 1))
@@ -68,6 +68,8 @@ part_builds() {
 	step builds tools/user-builds.sh
 	step installs tools/user-installs.sh
 }
+
+part_pebble() { step pebble tools/newest-pebble.sh; }
 
 part_platforms() {
 	local target

@@ -171,7 +171,7 @@ func TestOnlyIndexOfFragmentedStoreIsCompressed(t *testing.T) {
 		s.open(fs, math.MaxInt64)
 		require.Empty(t, compressedKinds())
 		s.open(fs, 1)
-		require.Equal(t, map[byte]bool{keys.KindIndex: true}, compressedKinds())
+		require.Equal(t, map[byte]bool{keys.KindIndex: true}, compressedKinds(), "Pebble must honor PreferFastCompression for the profile of tuning.Configure")
 	})
 }
 

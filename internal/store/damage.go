@@ -345,9 +345,9 @@ func (s *Store) backgroundError(err error) {
 		return // an excise has interrupted a flush, which Pebble repeats
 	}
 	switch backgroundWork() {
-	case "collectTableStats":
+	case statsMethod:
 		s.damages.pauseStats(err)
-	case "flush":
+	case flushMethod:
 		_ = s.fail(fmt.Errorf("background flush: %w", err))
 	default:
 		if errors.Is(err, diskfs.ErrNoSpaceForTable) {
@@ -364,6 +364,9 @@ func (s *Store) backgroundError(err error) {
 	}
 }
 
+// The private methods of pebble.DB that backgroundWork recognizes.
+const statsMethod, flushMethod = "collectTableStats", "flush"
+
 // backgroundWork returns the name of the Pebble background method on the call stack. That
 // determines whether the caller may block: the statistics collector holds no lock.
 func backgroundWork() string {
@@ -371,7 +374,7 @@ func backgroundWork() string {
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs[:])])
 	for {
 		f, more := frames.Next()
-		for _, name := range []string{"collectTableStats", "flush"} {
+		for _, name := range []string{statsMethod, flushMethod} {
 			if strings.HasSuffix(f.Function, "pebble/v2.(*DB)."+name) {
 				return name
 			}

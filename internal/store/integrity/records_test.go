@@ -31,15 +31,16 @@ func pebbleFile(t testing.TB, k kind, sizes ...int) []byte {
 	return file.Bytes()
 }
 
-func TestScanRecordsAtBlockBorders(t *testing.T) {
+func TestPebbleRecordsAtBlockBorders(t *testing.T) {
 	for _, k := range []kind{kindManifest, kindWAL} {
 		for size := blockBytes - 3*syncCountHeader; size <= blockBytes; size++ {
 			for _, sizes := range [][]int{{size}, {size, 2 * blockBytes, 1}} {
 				file, got := pebbleFile(t, k, sizes...), []int(nil)
 				s, err := scanRecords(bytes.NewReader(file), fileID{k, 7}, func(b []byte) { got = append(got, len(b)) })
-				require.NoError(t, err)
-				require.Equal(t, sizes, got)
-				require.Equal(t, scan{bytes: int64(len(file)), closed: k == kindWAL}, s)
+				const changed = "scanRecords disagrees with Pebble's format of the MANIFEST or the WAL"
+				require.NoError(t, err, changed)
+				require.Equal(t, sizes, got, changed)
+				require.Equal(t, scan{bytes: int64(len(file)), closed: k == kindWAL}, s, changed)
 			}
 		}
 	}

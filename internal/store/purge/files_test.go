@@ -23,6 +23,7 @@ import (
 func openStarved(t *testing.T) *DB {
 	var merging atomic.Bool
 	o := &pebble.Options{FS: vfs.NewMem(), FormatMajorVersion: pebble.FormatValueSeparation, DisableAutomaticCompactions: true}
+	o.MaxManifestFileSize = 2 * paddingBytes
 	o.TargetFileSizes[0] = 1 << 20
 	for level := 1; level < len(o.TargetFileSizes); level++ {
 		o.TargetFileSizes[level] = 4 << 10 // so that several sstables share a blob file

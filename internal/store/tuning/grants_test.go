@@ -144,7 +144,7 @@ func (g manualScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 }
 
 // Closing a Log cancels Reclaim, possibly while its compaction is waiting for a grant.
-func TestSchedulerAfterCanceledCompaction(t *testing.T) {
+func TestPebblePanicAfterCanceledCompaction(t *testing.T) {
 	t.Parallel()
 	g := manualScheduler{newGranter(), make(chan struct{}, 1)}
 	opts := &pebble.Options{FS: vfs.NewMem(), DisableAutomaticCompactions: true}
@@ -160,9 +160,9 @@ func TestSchedulerAfterCanceledCompaction(t *testing.T) {
 	<-g.asked
 	giveUp()
 	require.ErrorIs(t, <-ended, context.Canceled)
-	g.grant()
-	require.Zero(t, g.running.Load())
-	require.Len(t, g.poke, 1, "Pebble makes no further request until the scheduler checks again")
+	require.NotPanics(t, g.grant, "Pebble has changed the text of its panic: update canceledCompactionPanic")
+	require.Zero(t, g.running.Load(), "Pebble now runs a canceled compaction: review granter.schedule")
+	require.Len(t, g.poke, 1, "Pebble makes no further request until the scheduler checks again; if it no longer panics, review granter.schedule")
 	g.grant()
 
 	go func() { ended <- db.Compact(t.Context(), []byte("a"), []byte("c"), false) }()
