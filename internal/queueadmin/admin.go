@@ -93,13 +93,14 @@ func (a *Admin) Register(ctx context.Context, group string, topics ...string) er
 	if err != nil {
 		return err
 	}
+	named := a.versions(topics) // first, because the coordinator may miss a later change
 	if err := c.RegisterShareGroup(ctx, group, topics); err != nil {
 		return coordhost.MapError(err)
 	}
 	if err := a.Queues.EnableQueues(ctx); err != nil { // the coordinator has, but this node may not know yet
 		return engine.MapError(err)
 	}
-	return a.remember(ctx, c, group, topics)
+	return a.remember(ctx, c, group, named)
 }
 
 // Delete deletes a queue's group, state and settings.
@@ -127,7 +128,7 @@ func (a *Admin) Delete(ctx context.Context, group string) error {
 
 // Detach deletes a queue's state in one topic.
 func (a *Admin) Detach(ctx context.Context, group, topic string) error {
-	if err := a.Reattach(ctx, group); err != nil { // or FollowTopics could do so afterwards
+	if err := a.attach(ctx, group, a.outdated); err != nil { // or FollowTopics could do so afterwards
 		return err
 	}
 	partitions, err := a.Registered(ctx, group)

@@ -6,7 +6,7 @@
 //
 // [Admin] serves the calls of the program. It has the coordinator create and delete share partitions, which the
 // coordinator does through [SharePartitions]. [Maintainer] loads share partitions after a restart or a leader change,
-// and connects them to retention. [Admin.FollowTopics] attaches recreated topics.
+// and connects them to retention. [Admin.FollowTopics] attaches recreated topics and added partitions.
 //
 // The package keeps no state, and its goroutines end before the call that has started them.
 package queueadmin

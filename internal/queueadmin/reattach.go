@@ -3,7 +3,6 @@ package queueadmin
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -24,7 +23,7 @@ import (
 )
 
 const (
-	// topicPrefix and a topic's name form a hidden property of a queue. Its value is the id of the topic that was attached last.
+	// topicPrefix and a topic's name form a hidden property of a queue. Its value is the version of the topic that was attached last.
 	// The coordinator forgets a deleted topic, as Kafka's does, although the next worker would run the jobs of its successor.
 	topicPrefix = "leat.share.topic."
 	// rememberedMax limits those properties. Deleted topics give way to others.
@@ -33,22 +32,23 @@ const (
 	reattachRetryMin, reattachRetryMax = 100 * time.Millisecond, 5 * time.Second
 )
 
-// FollowTopics calls Reattach for all queues, now and after each change of the topics, until ctx is done.
+// FollowTopics attaches the recreated topics and added partitions of all queues, now and after each change of the topics, until
+// ctx is done. Retention waits only for a queue that has state in the partition.
 func (a *Admin) FollowTopics(ctx context.Context, logger *slog.Logger) {
 	faults := statelog.New(logger, base.SystemClock{})
 	changed := make(chan struct{}, 1) // never closed
 	defer a.Catalog.Observe(func(string) { base.Signal(changed) })()
 	for pause := time.Duration(0); ctx.Err() == nil; {
-		groups := slices.DeleteFunc(a.Configs.AllConfigured(raftmeta.ResourceGroup), func(group string) bool { return len(a.recreated(group)) == 0 })
+		groups := slices.DeleteFunc(a.Configs.AllConfigured(raftmeta.ResourceGroup), func(group string) bool { return len(a.outdated(group)) == 0 })
 		errs := make([]error, len(groups))
-		InParallel(len(groups), func(i int) { errs[i] = a.Reattach(ctx, groups[i]) })
+		InParallel(len(groups), func(i int) { errs[i] = a.attach(ctx, groups[i], a.outdated) })
 		var retry <-chan time.Time
 		if err := cmp.Or(errs...); err == nil {
 			pause = 0
 			faults.End(topicPrefix)
 		} else if ctx.Err() == nil {
 			if pause > 0 { // one failure is usual while the coordinator learns of the topic
-				faults.Begin(slog.LevelWarn, topicPrefix, "", err, "attaching a recreated topic to its queue failed; retrying")
+				faults.Begin(slog.LevelWarn, topicPrefix, "", err, "attaching new partitions to their queue failed; retrying")
 			}
 			pause = base.NextDelay(pause, reattachRetryMin, reattachRetryMax)
 			retry = time.After(pause)
@@ -61,35 +61,46 @@ func (a *Admin) FollowTopics(ctx context.Context, logger *slog.Logger) {
 	}
 }
 
-// Reattach attaches those topics of a queue that were deleted and created again.
+// Reattach attaches those topics of a queue that were deleted and created again. Actions find added partitions by themselves,
+// and need not wait for them.
 func (a *Admin) Reattach(ctx context.Context, group string) error {
-	if len(a.recreated(group)) == 0 {
+	return a.attach(ctx, group, a.recreated)
+}
+
+func (a *Admin) attach(ctx context.Context, group string, pending func(group string) []string) error {
+	if len(pending(group)) == 0 {
 		return nil
 	}
 	if err := a.Configs.RefreshConfigs(ctx); err != nil { // they may have been detached
 		return engine.MapError(err)
 	}
-	topics := a.recreated(group)
+	topics := pending(group)
 	if len(topics) == 0 {
 		return nil
 	}
 	err := a.Register(ctx, group, topics...)
 	if errors.Is(err, coordinator.ErrGroupNotFound) { // a consumer group has taken the name
 		err = forget(ctx, a.Configs, group, topics...)
-	} else if err == nil && len(a.recreated(group)) > 0 { // the coordinator does not know them yet
+	} else if err == nil && len(pending(group)) > 0 { // the coordinator does not know them yet
 		err = coordinator.ErrNotAvailable
 	}
 	if err != nil {
-		return fmt.Errorf("attaching the recreated topics %q to queue %q: %w", topics, group, err)
+		return fmt.Errorf("attaching the topics %q to queue %q: %w", topics, group, err)
 	}
 	return nil
 }
 
 // recreated returns the remembered topics of a queue that have another id now.
-func (a *Admin) recreated(group string) (topics []string) {
-	for property, id := range a.Configs.Configured(groupconfig.Resource(group)) {
+func (a *Admin) recreated(group string) []string { return a.differing(group, idOf) }
+
+// outdated also returns those with another number of partitions.
+func (a *Admin) outdated(group string) []string { return a.differing(group, versionOf) }
+
+// differing returns the remembered topics whose stored version does not begin with the result of prefix.
+func (a *Admin) differing(group string, prefix func(*catalog.Topic) string) (topics []string) {
+	for property, version := range a.Configs.Configured(groupconfig.Resource(group)) {
 		if name, ok := strings.CutPrefix(property, topicPrefix); ok {
-			if t := a.Catalog.Topic(name); t != nil && idOf(t) != id && a.isConfigured(group) {
+			if t := a.Catalog.Topic(name); t != nil && !strings.HasPrefix(version+"/", prefix(t)+"/") && a.isConfigured(group) {
 				topics = append(topics, name)
 			}
 		}
@@ -98,15 +109,15 @@ func (a *Admin) recreated(group string) (topics []string) {
 }
 
 // remember stores the topics that the coordinator has attached. It costs no request if the named ones are stored.
-func (a *Admin) remember(ctx context.Context, c engine.Groups, group string, names []string) error {
-	if now := a.Configs.Configured(groupconfig.Resource(group)); maps.Equal(now, a.withTopics(now, a.existing(names))) {
+func (a *Admin) remember(ctx context.Context, c engine.Groups, group string, named map[string]string) error {
+	if now := a.Configs.Configured(groupconfig.Resource(group)); maps.Equal(now, a.withTopics(now, named, named)) {
 		return nil
 	}
 	attached, err := c.ShareTopics(ctx, group)
 	if err != nil {
 		return coordhost.MapError(err)
 	}
-	topics := a.existing(attached) // a worker attaches its topics concurrently, and one write serves all
+	topics := a.versions(attached) // a worker attaches its topics concurrently, and one write serves all
 	a.rememberingOnce.Do(func() { a.remembering = make(chan struct{}, 1) })
 	select {
 	case a.remembering <- struct{}{}:
@@ -115,7 +126,7 @@ func (a *Admin) remember(ctx context.Context, c engine.Groups, group string, nam
 		return ctx.Err()
 	}
 	return engine.MapError(a.Configs.AlterConfigured(ctx, groupconfig.Resource(group), func(now map[string]string) (map[string]string, error) {
-		return a.withTopics(now, topics), nil
+		return a.withTopics(now, topics, named), nil
 	}))
 }
 
@@ -128,8 +139,18 @@ func (a *Admin) existing(names []string) (topics []*catalog.Topic) {
 	return topics
 }
 
+// versions returns the versions of the topics that exist, by name.
+func (a *Admin) versions(names []string) map[string]string {
+	all := make(map[string]string)
+	for _, t := range a.existing(names) {
+		all[t.Name] = versionOf(t)
+	}
+	return all
+}
+
 // withTopics adds topics to the properties of a queue. A share group with Kafka's defaults keeps Kafka's behavior.
-func (a *Admin) withTopics(now map[string]string, topics []*catalog.Topic) map[string]string {
+// Only a version in named replaces a stored one, because the coordinator also lists a topic that it has failed to attach.
+func (a *Admin) withTopics(now, topics, named map[string]string) map[string]string {
 	if _, configured := now[properties.ShareKeep]; !configured {
 		return now
 	}
@@ -142,8 +163,9 @@ func (a *Admin) withTopics(now map[string]string, topics []*catalog.Topic) map[s
 			}
 		}
 	}
-	for _, t := range topics {
-		switch _, known := next[topicPrefix+t.Name]; {
+	for _, name := range slices.Sorted(maps.Keys(topics)) {
+		stored, known := next[topicPrefix+name]
+		switch {
 		case known:
 		case free > 0:
 			free--
@@ -153,7 +175,7 @@ func (a *Admin) withTopics(now map[string]string, topics []*catalog.Topic) map[s
 		default:
 			continue
 		}
-		next[topicPrefix+t.Name] = idOf(t)
+		next[topicPrefix+name] = cmp.Or(named[name], stored, topics[name])
 	}
 	return next
 }
@@ -176,4 +198,7 @@ func remembers(configs engine.Configs, group, topic string) bool {
 	return configs.Configured(groupconfig.Resource(group))[topicPrefix+topic] != ""
 }
 
-func idOf(t *catalog.Topic) string { return hex.EncodeToString(t.ID[:]) }
+func idOf(t *catalog.Topic) string { return fmt.Sprintf("%x", t.ID[:]) }
+
+// versionOf changes whenever the name of t gets a new partition.
+func versionOf(t *catalog.Topic) string { return fmt.Sprintf("%s/%d", idOf(t), len(t.Partitions())) }

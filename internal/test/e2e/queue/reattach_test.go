@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -8,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/share"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 
@@ -63,4 +67,58 @@ func TestRetentionWaitsForJobsOfRecreatedTopic(t *testing.T) {
 			})
 		})
 	}
+}
+
+// requireKept checks that retention waits for a new job in a partition of "t", and removes it once it is canceled.
+func (x *queueTest) requireKept(partition int32) {
+	x.Helper()
+	require.NoError(x, x.l.AlterTopic(x.ctx, "t", func(c *leat.TopicConfig) { c.Retention = time.Second }))
+	fixture.Produce(x, x.l, "t", partition, "job")
+	time.Sleep(2 * time.Second)
+	logStart := func() leat.Offset {
+		topic := fixture.Topic(x, x.otherLog(), "t")
+		require.NoError(x, fixture.OnlyError(topic.ApplyRetention(x.ctx)))
+		return fixture.Bounds(x, topic, partition)[0]
+	}
+	require.Zero(x, logStart())
+	require.Equal(x, byState{leat.JobReady: 1}, x.changed(x.l.CancelJobs(x.ctx, "q", leat.JobSelection{All: true})))
+	require.Positive(x, logStart())
+}
+
+func TestRetentionWaitsForJobsOfAddedPartition(t *testing.T) {
+	onBothEngines(t, nil, func(x *queueTest) {
+		require.NoError(x, x.worker("q", "t").Close())
+		require.NoError(x, x.l.AddPartitions(x.ctx, "t", 2))
+		x.requireKept(1)
+	})
+}
+
+// unalterableShare cannot create a queue's state.
+type unalterableShare struct{ share.Leader }
+
+func (unalterableShare) Alter(context.Context, share.Change) error { return errors.New("no leader") }
+
+// failAttaching makes the topic "other" the only one that can be attached.
+func (x *queueTest) failAttaching() {
+	fixture.CreateTopic(x, x.l, "other", leat.TopicConfig{})
+	other := fixture.StoredPartition(x, x.l, "other", 0).ID()
+	x.engine.setWrap(func(p engine.Partition, leader share.Leader) share.Leader {
+		if p.ID() == other {
+			return leader
+		}
+		return unalterableShare{leader}
+	})
+}
+
+func TestAttachingAnotherTopicDoesNotEndTheRetries(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		require.NoError(x, x.worker("q", "t").Close())
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+		x.failAttaching()
+		fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
+		x.settle()
+		require.NoError(x, x.worker("q", "other").Close())
+		x.engine.setWrap(nil)
+		x.requireKept(0)
+	})
 }
