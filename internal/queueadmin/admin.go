@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/leatlog/leat/internal/catalog"
@@ -55,7 +54,7 @@ func (a *Admin) Settings(ctx context.Context, group string) (effective, defaults
 	if err := a.Configs.RefreshConfigs(ctx); err != nil { // a change may look like none to a node that lags
 		return nil, nil, engine.MapError(err)
 	}
-	stored := a.Configs.Configured(groupconfig.Resource(group))
+	stored := WithoutTopics(a.Configs.Configured(groupconfig.Resource(group)))
 	defaults = queueconfig.Defaults(group)
 	maps.DeleteFunc(defaults, func(name, _ string) bool { _, set := stored[name]; return set })
 	if len(defaults) > 0 {
@@ -117,11 +116,10 @@ func (a *Admin) Delete(ctx context.Context, group string) error {
 		return err
 	}
 	return engine.MapError(a.Configs.AlterConfigured(ctx, groupconfig.Resource(group), func(now map[string]string) (map[string]string, error) {
-		next := maps.Clone(now)
+		next := WithoutTopics(now)
 		for name := range new(queueconfig.Config).Properties() {
 			delete(next, name)
 		}
-		maps.DeleteFunc(next, func(name, _ string) bool { return strings.HasPrefix(name, topicPrefix) })
 		return next, nil
 	}))
 }

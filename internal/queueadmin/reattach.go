@@ -32,6 +32,13 @@ const (
 	reattachRetryMin, reattachRetryMax = 100 * time.Millisecond, 5 * time.Second
 )
 
+// WithoutTopics returns a group's properties without the hidden ones, which name topics that a client may not describe.
+func WithoutTopics(stored map[string]string) map[string]string {
+	visible := maps.Clone(stored)
+	maps.DeleteFunc(visible, func(name, _ string) bool { return strings.HasPrefix(name, topicPrefix) })
+	return visible
+}
+
 // FollowTopics attaches the recreated topics and added partitions of all queues, now and after each change of the topics, until
 // ctx is done. Retention waits only for a queue that has state in the partition.
 func (a *Admin) FollowTopics(ctx context.Context, logger *slog.Logger) {

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/groupconfig"
+	"github.com/leatlog/leat/internal/queueadmin"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -159,7 +160,7 @@ func (c *call) addMetadata(r *protocol.EventsReply, shown []engine.TopicID) {
 		}
 	}
 	for _, name := range slices.DeleteFunc(groups, c.hidesGroup) {
-		r.Groups = append(r.Groups, protocol.GroupConfig{Group: name, Properties: configs.Get(groupconfig.Resource(name))})
+		r.Groups = append(r.Groups, protocol.GroupConfig{Group: name, Properties: queueadmin.WithoutTopics(configs.Get(groupconfig.Resource(name)))})
 	}
 }
 

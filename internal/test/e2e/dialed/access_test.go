@@ -79,7 +79,7 @@ func TestEveryOperationNeedsItsPermissions(t *testing.T) {
 			require.NoError(t, c.send(kindCancel, c.last, nil))
 			tried[x.code] = true
 		}
-		for code := range 256 {
+		for code := range protocol.Endless {
 			if !tried[uint8(code)] {
 				assert.ErrorIs(t, errorOf(c.exchange([]byte{uint8(code)})), errors.ErrUnsupported, "operation %d has no sample", code)
 			}
@@ -93,6 +93,12 @@ func TestListingsHideTopicsAndGroups(t *testing.T) {
 		c := prepare(s.log, s.connect("a"))
 		fixture.CreateTopic(t, s.log, "secret", leat.TopicConfig{})
 		must(c, protocol.AlterQueue, protocol.GroupConfig{Group: "secret-queue"})
+		fixture.Produce(t, s.log, "secret", 0, "job")
+		w, err := s.log.NewWorker(t.Context(), "visible", list("secret"))
+		require.NoError(t, err)
+		require.NoError(t, fixture.OnlyError(w.Take(t.Context(), 1)))
+		require.NoError(t, w.Close())
+		assert.NotContains(t, string(c.exchange(request(protocol.QueueSettings, "visible"))), "secret")
 		must(c, protocol.OperateQueue, queueapi.Request{Op: queueapi.SetSchedule, Schedule: queueapi.Schedule{Name: "s", Every: time.Hour, Topic: "secret"}})
 		for _, group := range list("g", "secret-group") {
 			must(c, protocol.CommitOffsets, coordinator.CommitRequest{Group: group, Offsets: list(coordinator.OffsetCommit{Topic: "secret"})})

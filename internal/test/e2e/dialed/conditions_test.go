@@ -21,8 +21,8 @@ import (
 )
 
 func TestWrongClockExpiresNoRowEarly(t *testing.T) {
-	const day, ahead = 24 * time.Hour, 50 * time.Minute // message.timestamp.after.max.ms rejects writes from an hour ahead
-	for _, x := range []struct{ skew, jump time.Duration }{{ahead, 0}, {-day, 0}, {2 * time.Minute, 0}, {-2 * time.Minute, 0}, {0, ahead}, {0, -day}} {
+	const day, ahead = 24 * time.Hour, 50 * time.Minute // just after a step, message.timestamp.after.max.ms rejects writes from an hour ahead
+	for _, x := range []struct{ skew, jump time.Duration }{{day, 0}, {-day, 0}, {2 * time.Minute, 0}, {-2 * time.Minute, 0}, {0, ahead}, {0, -day}} {
 		t.Run(fmt.Sprint(x.skew, ",", x.jump), func(t *testing.T) {
 			run(t, func(t *testing.T, s *site) {
 				fixture.CreateTopic(t, s.log, "rows", leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact, RowTTL: leat.Forever})
