@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -18,12 +17,11 @@ import (
 type counter struct{ least, most int }
 
 // startCounters runs concurrent updates of different rows in one shard, which share their commits.
-func (s *service) startCounters(node int) {
-	l := s.c.Node(node)
+func (s *service) startCounters(l *leat.Log, name string, counts bool) {
 	rows, err := l.Table(s.ctx, "rows")
 	require.NoError(s.t, err)
 	var counters [16]counter
-	s.call(fmt.Sprint("counters-", node), slices.Contains(s.healthy, node), pace, func(int, string) error {
+	s.call("counters-"+name, counts, pace, func(int, string) error {
 		var errs [len(counters)]error
 		var callers sync.WaitGroup
 		for i := range counters {
@@ -33,7 +31,7 @@ func (s *service) startCounters(node int) {
 				if i == 0 { // an impatient caller, which must not fail the others
 					defer time.AfterFunc(100*time.Millisecond, cancel).Stop()
 				}
-				if err := s.increment(ctx, l, rows, fmt.Append(nil, node, "/", i), &counters[i]); ctx.Err() == nil {
+				if err := s.increment(ctx, l, rows, fmt.Append(nil, name, "/", i), &counters[i]); ctx.Err() == nil {
 					errs[i] = err
 				}
 			})

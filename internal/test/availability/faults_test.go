@@ -178,6 +178,7 @@ func (f fault) run(t *testing.T, a int) {
 	defer s.running.Wait()
 	defer stop()
 	s.start()
+	s.startDialed(a)
 	s.check(t, "start", 10*time.Second, normalLatency)
 	time.Sleep(time.Duration(testenv.Seed()*379%1000) * time.Millisecond)
 

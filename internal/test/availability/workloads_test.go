@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"testing"
@@ -67,7 +68,7 @@ func (s *service) call(workload string, counts bool, pause time.Duration, fn fun
 
 // acknowledged makes every reader owe a record.
 func (s *service) acknowledged(id string) {
-	for _, reader := range []string{"group", "process", "work", "kafka-consume"} {
+	for _, reader := range []string{"group", "process", "work", "kafka-consume", "group-dialed", "process-dialed", "work-dialed", "consume-dialed"} {
 		s.begin(reader, id)
 	}
 	for _, node := range s.healthy {
@@ -85,39 +86,58 @@ func (s *service) start() {
 		require.NoError(s.t, err)
 	}
 	for node := 1; node <= 3; node++ {
-		s.startReaders(node)
-		s.startWriters(node)
-		s.startCounters(node)
+		l, name, counts := s.c.Node(node), fmt.Sprint(node), slices.Contains(s.healthy, node)
+		s.startMembers(l, "")
+		if counts {
+			s.startConsumer(l, name)
+		}
+		s.startWriters(l, name, counts)
+		s.startCounters(l, name, counts)
 	}
 	s.startSchedule()
 	s.startKafka()
 }
 
-func (s *service) startWriters(node int) {
-	l, counts := s.c.Node(node), slices.Contains(s.healthy, node)
+// startDialed runs the workloads on a Log that dials the given node first. It has its own groups, so that no node does its work.
+func (s *service) startDialed(first int) {
+	addrs := s.c.ClientAddrs()
+	cfg := leat.DialConfig{Addrs: slices.Concat(addrs[first-1:], addrs[:first-1]), Dialer: s.c.Dial}
+	if *logs {
+		cfg.Logger = slog.New(slog.NewTextHandler(s.t.Output(), nil)).With("on", "dialed")
+	}
+	l, err := leat.Dial(s.ctx, cfg)
+	require.NoError(s.t, err)
+	s.t.Cleanup(func() { require.NoError(s.t, l.Close()) })
+	s.startMembers(l, "-dialed")
+	s.startConsumer(l, "dialed")
+	s.startWriters(l, "dialed", true)
+	s.startCounters(l, "dialed", true)
+}
+
+func (s *service) startWriters(l *leat.Log, name string, counts bool) {
 	p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 	require.NoError(s.t, err)
 	rows, err := l.Table(s.ctx, "rows")
 	require.NoError(s.t, err)
 	shared := []byte("shared")
-	s.call(fmt.Sprint("produce-", node), counts, pace, func(i int, id string) error {
+	s.call("produce-"+name, counts, pace, func(i int, id string) error {
 		_, err := p.ProduceSync(s.ctx, leat.Record{Topic: "in", Partition: int32(i % partitions), Value: []byte(id)})
 		if err == nil && counts {
 			s.acknowledged(id)
 		}
 		return err
 	})
-	s.call(fmt.Sprint("update-", node), counts, pace, func(_ int, id string) error {
+	s.call("update-"+name, counts, pace, func(_ int, id string) error {
 		return l.Update(s.ctx, func(tx *leat.Tx) error { // spans two shards for most keys
 			_, _, err := tx.Get(rows, shared)
 			return errors.Join(err, tx.Put(rows, shared, []byte(id)), tx.Produce(leat.Record{Topic: "in", Key: []byte(id)}))
 		})
 	})
-	s.call(fmt.Sprint("get-", node), counts, pace, func(int, string) error {
+	s.call("get-"+name, counts, pace, func(int, string) error {
 		_, _, err := rows.Get(s.ctx, shared)
 		return err
 	})
-	s.call(fmt.Sprint("create-", node), counts, 7*pace, func(_ int, id string) error {
+	s.call("create-"+name, counts, 7*pace, func(_ int, id string) error {
 		if _, err := l.CreateTopic(s.ctx, id, leat.TopicConfig{}); err != nil && !errors.Is(err, leat.ErrTopicExists) {
 			return err
 		}
@@ -126,21 +146,23 @@ func (s *service) startWriters(node int) {
 	})
 }
 
-func (s *service) startReaders(node int) {
-	l, in, earliest := s.c.Node(node), []string{"in"}, leat.StartAt(leat.Earliest)
+// startMembers joins the groups whose names end with suffix.
+func (s *service) startMembers(l *leat.Log, suffix string) {
+	process, work, group := "process"+suffix, "work"+suffix, "group"+suffix
+	in, earliest := []string{"in"}, leat.StartAt(leat.Earliest)
 	result := func(workload string, r leat.Record) leat.Record {
 		return leat.Record{Topic: "out", Key: []byte(workload), Value: r.Value}
 	}
-	s.serve("process", func() error {
-		return l.Process(s.ctx, "process", in, func(tx *leat.Tx, r leat.Record) error { return tx.Produce(result("process", r)) }, earliest)
+	s.serve(process, func() error {
+		return l.Process(s.ctx, process, in, func(tx *leat.Tx, r leat.Record) error { return tx.Produce(result(process, r)) }, earliest)
 	})
-	s.serve("work", func() error {
-		return l.Work(s.ctx, "work", in, func(ctx context.Context, j *leat.Job) error {
-			return l.Update(ctx, func(tx *leat.Tx) error { return errors.Join(tx.Ack(j), tx.Produce(result("work", j.Record))) })
+	s.serve(work, func() error {
+		return l.Work(s.ctx, work, in, func(ctx context.Context, j *leat.Job) error {
+			return l.Update(ctx, func(tx *leat.Tx) error { return errors.Join(tx.Ack(j), tx.Produce(result(work, j.Record))) })
 		})
 	})
-	s.serve("group", func() error {
-		g, err := l.JoinGroup(s.ctx, "group", in, earliest)
+	s.serve(group, func() error {
+		g, err := l.JoinGroup(s.ctx, group, in, earliest)
 		if err != nil {
 			return err
 		}
@@ -148,17 +170,17 @@ func (s *service) startReaders(node int) {
 			if err != nil {
 				return errors.Join(err, g.Close())
 			}
-			s.end("group", string(r.Value))
+			s.end(group, string(r.Value))
 			g.Mark(r)
 		}
 		return g.Close()
 	})
-	if !slices.Contains(s.healthy, node) {
-		return
-	}
-	c, err := l.NewConsumer(leat.Assign("in"), leat.Assign("out"), earliest)
+}
+
+func (s *service) startConsumer(l *leat.Log, name string) {
+	c, err := l.NewConsumer(leat.Assign("in"), leat.Assign("out"), leat.StartAt(leat.Earliest))
 	require.NoError(s.t, err)
-	consume := fmt.Sprint("consume-", node)
+	consume := "consume-" + name
 	s.serve(consume, func() error {
 		for r, err := range c.Records(s.ctx) {
 			switch {
