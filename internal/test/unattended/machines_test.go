@@ -1,26 +1,36 @@
 package unattended
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/fakeclock"
 	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/faultnet"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
 )
 
 var diskBytes = testenv.Size[int64](48<<20, 256<<20)
+
+const (
+	standaloneHost = "127.0.0.1"
+	standaloneAddr = standaloneHost + ":9092"
+)
 
 // machines runs a standalone Log or a cluster, with default settings, small disks and a bucket.
 type machines struct {
@@ -37,10 +47,13 @@ type machines struct {
 
 	logs    []*leat.Log       // nil while the machines are down
 	cluster *leattest.Cluster // nil for one machine
+
+	network   *faultnet.Network // of one machine
+	listening sync.WaitGroup
 }
 
 func newMachines(t *testing.T, clock *fakeclock.Manual, n int, seed uint64) *machines {
-	m := &machines{t: t, clock: clock, seed: seed, bucket: leattest.NewBucket(), clients: make([]*leattest.Bucket, n)}
+	m := &machines{t: t, clock: clock, seed: seed, network: faultnet.New(seed), bucket: leattest.NewBucket(), clients: make([]*leattest.Bucket, n)}
 	for i := range n {
 		m.disks = append(m.disks, faultdisk.New(seed+uint64(i)))
 		m.disks[i].SetCapacity(diskBytes)
@@ -52,7 +65,7 @@ func (m *machines) configure(id int, cfg *leat.Config) {
 	disk := m.disks[id-1].FS()
 	machine := cfg.Machine
 	machine.FS = disk
-	*cfg = leat.Config{Dir: "/leat", Clock: m.clock, Logger: slog.New(slog.NewTextHandler(&m.journal, &slog.HandlerOptions{Level: slog.LevelWarn})), Machine: machine}
+	*cfg = leat.Config{Dir: "/leat", Clock: m.clock, Logger: m.logger(), Machine: machine}
 	m.clients[id-1] = m.bucket.Client()
 	m.clients[id-1].SetFault(m.fault)
 	cfg.Remote = &leat.RemoteConfig{Bucket: m.clients[id-1]}
@@ -72,6 +85,7 @@ func (m *machines) start() {
 		l, err := leat.Open(m.t.Context(), cfg)
 		require.NoError(m.t, err)
 		m.logs = []*leat.Log{l}
+		m.listen(l)
 		return
 	case m.cluster == nil:
 		m.cluster = leattest.NewCluster(m.t, len(m.disks), leattest.WithSeed(m.seed), leattest.WithoutLeakCheck(), leattest.WithNodeConfig(m.configure))
@@ -127,6 +141,34 @@ func (m *machines) logWarnings() {
 // log returns the Log of the i-th machine, wrapping around.
 func (m *machines) log(i int) *leat.Log { return m.logs[i%len(m.logs)] }
 
+// dial returns a Log in another process, which the caller must close. Its pings make idle periods expensive.
+func (m *machines) dial(clock leat.Clock) *leat.Log {
+	cfg := leat.DialConfig{Clock: clock, Logger: m.logger(), Addrs: []string{standaloneAddr},
+		Dialer: func(ctx context.Context, _, addr string) (net.Conn, error) {
+			return m.network.Node("client").Dial(ctx, addr)
+		}}
+	if m.cluster != nil {
+		cfg.Addrs, cfg.Dialer = m.cluster.ClientAddrs(), m.cluster.Dial
+	}
+	l, err := leat.Dial(m.t.Context(), cfg)
+	require.NoError(m.t, err)
+	return l
+}
+
+// listen serves dialed Logs until the standalone Log closes.
+func (m *machines) listen(l *leat.Log) {
+	ln, err := m.network.Node(standaloneHost).Listen(standaloneAddr)
+	require.NoError(m.t, err)
+	m.listening.Go(func() {
+		assert.ErrorIs(m.t, l.ServeKafka(context.Background(), ln, leat.WithKafkaDial()), leat.ErrClosed)
+	})
+	synctest.Wait()
+}
+
+func (m *machines) logger() *slog.Logger {
+	return slog.New(slog.NewTextHandler(&m.journal, &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
 // stop shuts all machines down gracefully.
 func (m *machines) stop() {
 	m.setFault(nil) // in case the test has failed during an incident
@@ -137,6 +179,7 @@ func (m *machines) stop() {
 			require.NoError(m.t, l.Close())
 		}
 	}
+	m.listening.Wait()
 	m.logs = nil
 }
 
@@ -147,6 +190,10 @@ func (m *machines) losePower() {
 	}
 	if m.cluster != nil {
 		m.cluster.Kill(m.ids()...)
+	} else {
+		m.network.Isolate(standaloneHost)
+		m.network.ResetAll()
+		defer m.network.Heal()
 	}
 	for _, d := range m.disks {
 		d.Crash(0)
@@ -154,6 +201,7 @@ func (m *machines) losePower() {
 	if m.cluster == nil {
 		_ = m.logs[0].Close() // its disk is gone
 	}
+	m.listening.Wait()
 	m.logs = nil
 }
 

@@ -47,7 +47,7 @@ func (m *model) noise(n int) []byte {
 
 // write stores records on a random machine, all or none.
 func (m *model) write(rs []leat.Record) error {
-	return m.log(m.rng.IntN(3)).Update(m.t.Context(), func(tx *leat.Tx) error { return tx.Produce(rs...) })
+	return m.client(m.rng.IntN(3)).Update(m.t.Context(), func(tx *leat.Tx) error { return tx.Produce(rs...) })
 }
 
 // valueBytes is the size of the large values, and chunk the number of them in one write.
@@ -78,7 +78,7 @@ func (m *model) addToArchive() {
 
 // readArchive returns the number of records in archive, and fails the test unless they are the first that were written.
 func (m *model) readArchive() (n int, err error) {
-	c, err := m.log(m.rng.IntN(3)).NewConsumer(leat.Assign(archive), leat.StartAt(leat.Earliest))
+	c, err := m.client(m.rng.IntN(3)).NewConsumer(leat.Assign(archive), leat.StartAt(leat.Earliest))
 	if err != nil {
 		return 0, err
 	}

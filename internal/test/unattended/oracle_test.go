@@ -66,14 +66,20 @@ func (o *oracle) createTopics() {
 // write adds an item to each place, through each machine.
 func (o *oracle) write() {
 	o.t.Helper()
-	for _, l := range o.logs {
+	o.writeThrough(o.logs...)
+}
+
+// writeThrough adds an item to each place, through each Log.
+func (o *oracle) writeThrough(logs ...*leat.Log) {
+	o.t.Helper()
+	for _, l := range logs {
 		key := strconv.Itoa(o.deposits)
 		var rs []leat.Record
 		for _, topic := range []string{events, archive, deposits, sessions} {
 			rs = append(rs, leat.Record{Topic: topic, Key: []byte(key), Value: []byte("value")})
 		}
 		err := l.Update(o.t.Context(), func(tx *leat.Tx) error { return tx.Produce(rs...) })
-		if errors.Is(err, leat.ErrInvalidRecord) && o.cluster != nil {
+		if errors.Is(err, leat.ErrInvalidRecord) && (o.cluster != nil || l != o.log(0)) {
 			continue // the timestamps are in the future by the leader's clock
 		}
 		require.NoError(o.t, err)

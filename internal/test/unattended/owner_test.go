@@ -99,6 +99,7 @@ func (o *owner) mistakes() []mistake {
 		{"clock-behind", func() { o.clockStep(-o.wrongBy()) }},
 		{"boot-ahead", func() { o.bootWithWrongClock(o.wrongBy()) }},
 		{"boot-behind", func() { o.bootWithWrongClock(-o.wrongBy()) }},
+		{"dialed-clock", o.dialWithWrongClock},
 		{"downtime", o.downtime},
 		{"stale-directory", o.staleDirectory},
 	}
@@ -251,6 +252,31 @@ func (o *owner) bootWithWrongClock(by time.Duration) {
 	}
 	skew.Store(0)
 	o.skip(1, time.Minute)
+}
+
+// dialWithWrongClock writes through a dialed Log whose clock is wrong from the start, steps in both directions, and
+// is then corrected. The machines have the true time, so no timestamp is in doubt.
+func (o *owner) dialWithWrongClock() {
+	by := pick(o.rng, 50*day, 20*year) * pick[time.Duration](o.rng, 1, -1)
+	var skew atomic.Int64
+	skew.Store(int64(by))
+	l := o.dial(processClock{o.clock, &skew, o.clock.Elapsed()})
+	defer func() { require.NoError(o.t, l.Close()) }()
+	require.Contains(o.t, strings.Join(l.Alerts(), "\n"), "clock")
+	rows, err := l.Table(o.t.Context(), sessions)
+	require.NoError(o.t, err)
+	for _, d := range []time.Duration{by, -by, by, 0} {
+		skew.Store(int64(d))
+		o.writeThrough(l) // rejected after a step ahead, which looks like a sleep until the server has told its time
+		time.Sleep(time.Second)
+		before := o.deposits
+		o.writeThrough(l)
+		require.Greater(o.t, o.deposits, before, "a client whose clock is wrong by %v cannot write", d)
+		o.skip(1, 2*time.Hour)
+		_, found, err := rows.Get(o.t.Context(), []byte(o.items[len(o.items)-1].key))
+		require.NoError(o.t, err)
+		require.True(o.t, found, "a new row has expired for a client whose clock is wrong by %v", d)
+	}
 }
 
 func (o *owner) downtime() {

@@ -1,6 +1,7 @@
 package unattended
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -59,6 +60,7 @@ type job struct {
 type program struct {
 	t *testing.T
 	*machines
+	dialed  *leat.Log // replaces the machines' Logs, if not nil
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
@@ -106,6 +108,9 @@ func (p *program) table(l *leat.Log, name string) *leat.Table {
 	return table
 }
 
+// client returns the Log that the program uses on the i-th machine.
+func (p *program) client(i int) *leat.Log { return cmp.Or(p.dialed, p.log(i)) }
+
 // launch starts the program's loops, spread over the machines.
 func (p *program) launch() {
 	var ctx context.Context
@@ -122,7 +127,7 @@ func (p *program) launch() {
 			}
 		})
 	}
-	auditor, ledger, worker := p.log(0), p.log(1), p.log(2)
+	auditor, ledger, worker := p.client(0), p.client(1), p.client(2)
 	run("the group", func() error { return p.audit(ctx, auditor) })
 	balances, done := p.table(ledger, counts), p.table(worker, counts)
 	run("Process", func() error {
@@ -137,7 +142,7 @@ func (p *program) launch() {
 		})
 	})
 	for i := range p.copies {
-		table := p.table(p.log(i), sessions)
+		table := p.table(p.client(i), sessions)
 		run("a watcher", func() error { return p.watch(ctx, table, i) })
 	}
 }
@@ -189,7 +194,7 @@ func (p *program) audit(ctx context.Context, l *leat.Log) error {
 			g.Mark(rs...)
 			err = g.Commit(ctx)
 		}
-		if errors.Is(err, leat.ErrMemberLost) {
+		if errors.Is(err, leat.ErrMemberLost) || l == p.dialed && ctx.Err() == nil && isOutage(err) {
 			continue
 		} else if err != nil {
 			return err
@@ -202,6 +207,11 @@ func (p *program) audit(ctx context.Context, l *leat.Log) error {
 		}
 		p.mu.Unlock()
 	}
+}
+
+// isOutage reports whether err is how a group member reports that its server is down.
+func isOutage(err error) bool {
+	return errors.Is(err, leat.ErrUnavailable) || errors.Is(err, leat.ErrGroupNotAvailable)
 }
 
 func (p *program) noteRead(rs []leat.Record) {

@@ -77,7 +77,7 @@ func (s *simulation) cycle(d time.Duration) {
 		incidents = append(incidents, s.shortOutage, s.machineLoss)
 	}
 	if s.cluster == nil || testenv.Size(false, true) { // a cluster's minutes are expensive
-		incidents = append(incidents, s.longOutage, s.unreliableBucket)
+		incidents = append(incidents, s.longOutage, s.unreliableBucket, s.dialedProgram)
 	}
 	for _, i := range s.rng.Perm(len(incidents)) {
 		s.burst()
@@ -160,6 +160,35 @@ func (s *simulation) downtime() {
 	s.running.Wait()
 	s.skip(4, 3*day)
 	s.launch()
+}
+
+// dialedProgram moves the program to another process, which keeps running while the machines restart and lose power.
+func (s *simulation) dialedProgram() {
+	s.begin("dialed program")
+	move := func(to *leat.Log) {
+		s.cancel()
+		s.running.Wait()
+		s.dialed = to
+		s.launch()
+	}
+	l := s.dial(s.clock)
+	defer func() { assert.NoError(s.t, l.Close()) }()
+	move(l)
+	defer move(nil)
+	s.burst() // all loops have started afterwards
+	for _, halt := range []func(){s.stop, s.losePower} {
+		s.addEvents()
+		require.NoError(s.t, s.addSessions())
+		s.addJobs(10, job{Kind: plain})
+		halt()
+		time.Sleep(pick(s.rng, 0, time.Minute)) // longer than calls wait for a server
+		s.clock.Advance(pick(s.rng, 0, 6*time.Hour))
+		s.start()
+		s.awaitWork(plain)
+	}
+	s.addEvents()
+	s.awaitWork(plain)
+	s.await(s.checkArchive)
 }
 
 func (s *simulation) clockJumps() {
