@@ -35,6 +35,8 @@ func (r *torture) startClients() {
 	for _, id := range r.nodes {
 		r.startClientsOf(id)
 	}
+	r.dial()
+	r.startClientsOf(dialedID)
 	r.clients.Go(func() { r.produceOutside(rand.New(rand.NewPCG(r.seed, 4))) })
 	r.clients.Go(func() { r.ask(rand.New(rand.NewPCG(r.seed, 5))) })
 	r.roam(6, 50, r.readToEnd)
@@ -48,14 +50,17 @@ func (r *torture) startClients() {
 	r.roam(13, 100, r.writeState)
 }
 
-// roam starts a client that uses each running node in turn, and pauses for up to 2*ms milliseconds
-// in between.
+// roam starts a client that uses each running node in turn, and sometimes the dialed Log. It pauses for up to
+// 2*ms milliseconds in between.
 func (r *torture) roam(seed uint64, ms int, use func(*leat.Log, *rand.Rand)) {
 	r.clients.Go(func() {
 		rng := rand.New(rand.NewPCG(r.seed, seed))
 		for id := 0; r.pause(time.Duration(ms+rng.IntN(ms)) * time.Millisecond); {
-			var l *leat.Log
-			if id, l = r.c.NextRunning(id, 0); l != nil {
+			l := r.dialed.Load()
+			if rng.IntN(4) > 0 {
+				id, l = r.c.NextRunning(id, 0)
+			}
+			if l != nil {
 				use(l, rng)
 			}
 		}
@@ -76,8 +81,8 @@ func (r *torture) startClientsOf(id int) {
 // onNode calls use with each incarnation of a node, pausing in between, until the node is removed
 // or the clients are stopped.
 func (r *torture) onNode(id int, use func(l *leat.Log)) {
-	for r.pause(10*time.Millisecond) && !r.c.IsRemoved(id) {
-		if l := r.c.Node(id); l != nil {
+	for r.pause(10*time.Millisecond) && (id == dialedID || !r.c.IsRemoved(id)) {
+		if l := r.log(id); l != nil {
 			use(l)
 		}
 	}

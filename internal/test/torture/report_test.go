@@ -72,6 +72,7 @@ func (r *torture) reportFailure() {
 	for id := 1; id <= r.c.Len() && !*tortureLog; id++ {
 		r.t.Logf("end of the log of node %d (running: %t):\n%s", id, r.c.Node(id) != nil, r.logTailOf(id))
 	}
+	r.t.Logf("end of the log of the dialed Log:\n%s", r.logTailOf(dialedID))
 	if *tortureHistory != "" {
 		r.dump()
 	}

@@ -36,7 +36,7 @@ func (r *torture) startStandalone() {
 	}
 	opened.Store(l)
 	r.standalone.Go(func() {
-		if err := l.ServeKafka(context.Background(), ln, leat.WithKafkaAdvertised(addr), leat.WithKafkaInsecure()); !errors.Is(err, leat.ErrClosed) && !r.c.Killed(l) {
+		if err := l.ServeKafka(context.Background(), ln, leat.WithKafkaAdvertised(addr), leat.WithKafkaInsecure(), leat.WithKafkaDial()); !errors.Is(err, leat.ErrClosed) && !r.c.Killed(l) {
 			r.t.Errorf("the listener of the Log without a cluster: %v", err)
 		}
 	})

@@ -132,6 +132,7 @@ func (r *torture) closeTables() {
 	for i, step := range tableSteps {
 		w.eventually(fmt.Sprintf("table step %d succeeds", i), func(c *tableClient, ctx context.Context) error { return step(c, ctx, r.rng) })
 	}
+	r.checkDialed()
 	w.eventually("the chain has every acknowledged link", (*tableClient).checkChain)
 	w.eventually("each task has a result", (*tableClient).checkTasks)
 	w.eventually("each expired lease has a tombstone", (*tableClient).checkLeases)

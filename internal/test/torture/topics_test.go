@@ -15,6 +15,9 @@ import (
 
 // node returns the name of a node incarnation.
 func (r *torture) node(l *leat.Log) string {
+	if l == r.dialed.Load() {
+		return "the dialed Log"
+	}
 	id := 1
 	for id < r.c.Len() && r.c.Node(id) != l {
 		id++

@@ -103,7 +103,8 @@ type torture struct {
 
 	queue  *queuetest.Workload // has its own history
 	tables *tableWorkload
-	tier   *tiering // nil in a run without a bucket
+	dialed atomic.Pointer[leat.Log] // see dial
+	tier   *tiering                 // nil in a run without a bucket
 
 	nodes         []int         // current members; three, except during a fault
 	partitions    atomic.Int32  // partitions in the topic
@@ -242,6 +243,7 @@ func (r *torture) run(t *testing.T) {
 	r.startTiering()
 	if alone {
 		r.convertToCluster()
+		r.dial() // a dialed Log stops at the conversion, as after a restore
 	}
 	r.nemesis()
 	r.finish()
