@@ -34,6 +34,9 @@ const (
 // and to write to the queue's topics. It returns the number sent, also with an error. If the access.Actor of ctx
 // exceeds its quota, Redrive stops with an *access.ThrottledError.
 func (m *Mover) Redrive(ctx context.Context, group string, authorize func(from string, to []string) error) (sent int, err error) {
+	if err := m.o.Admin.Reattach(ctx, group); err != nil {
+		return 0, err
+	}
 	partitions, err := m.o.Admin.Partitions(ctx, group)
 	if err != nil {
 		return 0, err

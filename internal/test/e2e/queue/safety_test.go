@@ -23,7 +23,7 @@ func TestRedriveLeavesLettersOfUnreadPartition(t *testing.T) {
 			require.ErrorIs(x, err, wantErr)
 			require.Equal(x, want, sent)
 		}
-		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+		require.NoError(x, errors.Join(x.l.DeleteTopic(x.ctx, "t"), x.l.DetachQueue(x.ctx, "q", "t")))
 		fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
 		redrive(0, leat.ErrUnknownPartition)
 		for _, want := range []int{1, 0} { // the second queue knows what the first has redriven
@@ -35,6 +35,20 @@ func TestRedriveLeavesLettersOfUnreadPartition(t *testing.T) {
 			redrive(want, nil)
 		}
 		require.EqualValues(x, 1, x.end("t"))
+	})
+}
+
+func TestRedriveReachesARecreatedTopic(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		x.produce(jobRecord("a"))
+		w := x.worker("q", "t")
+		require.NoError(x, errors.Join(w.Finish(x.ctx, leat.Reject(nil), x.take(w, "a")...), w.Close()))
+		x.settle()
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+		fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
+		sent, err := x.l.Redrive(x.ctx, "q")
+		require.NoError(x, err)
+		require.Equal(x, 1, sent)
 	})
 }
 
