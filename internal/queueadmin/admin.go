@@ -31,9 +31,7 @@ type Admin struct {
 	// DeleteGroup deletes a group of any kind from its coordinator.
 	DeleteGroup func(ctx context.Context, group string) error
 
-	// remembering admits one write of remember. In a cluster, concurrent ones would make each other repeat.
-	remembering     chan struct{} // never closed
-	rememberingOnce sync.Once
+	locks sync.Map // for each key of lock that is held, a channel that its release closes
 }
 
 // Alter stores the defaults of a new queue, and the changes of alter, which may be nil.
@@ -104,6 +102,11 @@ func (a *Admin) Register(ctx context.Context, group string, topics ...string) er
 
 // Delete deletes a queue's group, state and settings.
 func (a *Admin) Delete(ctx context.Context, group string) error {
+	unlock, err := a.lock(ctx, group)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	partitions, _, err := a.registeredPartitions(ctx, group)
 	if err = cmp.Or(err, a.checkExists(group, partitions)); err != nil {
 		return err
@@ -126,9 +129,14 @@ func (a *Admin) Delete(ctx context.Context, group string) error {
 
 // Detach deletes a queue's state in one topic.
 func (a *Admin) Detach(ctx context.Context, group, topic string) error {
-	if err := a.attach(ctx, group, a.outdated); err != nil { // or FollowTopics could do so afterwards
+	if err := a.attach(ctx, group, a.outdated); err != nil { // or another node could do so afterwards
 		return err
 	}
+	unlock, err := a.lock(ctx, group)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	partitions, err := a.Registered(ctx, group)
 	if err != nil {
 		return err

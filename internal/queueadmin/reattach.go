@@ -78,6 +78,11 @@ func (a *Admin) attach(ctx context.Context, group string, pending func(group str
 	if len(pending(group)) == 0 {
 		return nil
 	}
+	unlock, err := a.lock(ctx, group)
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	if err := a.Configs.RefreshConfigs(ctx); err != nil { // they may have been detached
 		return engine.MapError(err)
 	}
@@ -85,7 +90,7 @@ func (a *Admin) attach(ctx context.Context, group string, pending func(group str
 	if len(topics) == 0 {
 		return nil
 	}
-	err := a.Register(ctx, group, topics...)
+	err = a.Register(ctx, group, topics...)
 	if errors.Is(err, coordinator.ErrGroupNotFound) { // a consumer group has taken the name
 		err = forget(ctx, a.Configs, group, topics...)
 	} else if err == nil && len(pending(group)) > 0 { // the coordinator does not know them yet
@@ -95,6 +100,25 @@ func (a *Admin) attach(ctx context.Context, group string, pending func(group str
 		return fmt.Errorf("attaching the topics %q to queue %q: %w", topics, group, err)
 	}
 	return nil
+}
+
+// remembering is the key of the lock that admits one write of remember. In a cluster, concurrent ones would make each other repeat.
+type remembering struct{}
+
+// lock acquires this node's lock for a key. That of a group's name keeps attach from undoing Delete or Detach, and is acquired
+// before remembering.
+func (a *Admin) lock(ctx context.Context, key any) (unlock func(), _ error) {
+	for own := make(chan struct{}); ; {
+		other, held := a.locks.LoadOrStore(key, own)
+		if !held {
+			return func() { a.locks.Delete(key); close(own) }, nil
+		}
+		select {
+		case <-other.(chan struct{}):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
 }
 
 // recreated returns the remembered topics of a queue that have another id now.
@@ -125,13 +149,11 @@ func (a *Admin) remember(ctx context.Context, c engine.Groups, group string, nam
 		return coordhost.MapError(err)
 	}
 	topics := a.versions(attached) // a worker attaches its topics concurrently, and one write serves all
-	a.rememberingOnce.Do(func() { a.remembering = make(chan struct{}, 1) })
-	select {
-	case a.remembering <- struct{}{}:
-		defer func() { <-a.remembering }()
-	case <-ctx.Done():
-		return ctx.Err()
+	unlock, err := a.lock(ctx, remembering{})
+	if err != nil {
+		return err
 	}
+	defer unlock()
 	return engine.MapError(a.Configs.AlterConfigured(ctx, groupconfig.Resource(group), func(now map[string]string) (map[string]string, error) {
 		return a.withTopics(now, topics, named), nil
 	}))

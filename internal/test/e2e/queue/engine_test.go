@@ -34,6 +34,8 @@ type engineSpy struct {
 	hangs atomic.Bool
 	// lags makes the coordinator list a topic for each queue that the Log does not know yet.
 	lags atomic.Bool
+	// late delays the next request to the coordinator, if that registers a queue.
+	late atomic.Bool
 
 	mu sync.Mutex
 	// wrap, unless it is nil, replaces the handles that Share returns.
@@ -69,6 +71,9 @@ func (e *engineSpy) EnableQueues(ctx context.Context) error {
 }
 
 func (e *engineSpy) Groups(here *coordinator.Coordinator) engine.Groups {
+	if e.late.Swap(false) {
+		return lateGroups{e.Engine.Groups(here)}
+	}
 	if e.lags.Load() {
 		return newerGroups{e.Engine.Groups(here)}
 	}

@@ -122,3 +122,33 @@ func TestAttachingAnotherTopicDoesNotEndTheRetries(t *testing.T) {
 		x.requireKept(0)
 	})
 }
+
+type lateGroups struct{ engine.Groups }
+
+func (g lateGroups) RegisterShareGroup(ctx context.Context, group string, topics []string) error {
+	time.Sleep(time.Second)
+	return g.Groups.RegisterShareGroup(ctx, group, topics)
+}
+
+func TestLateAttachmentUndoesNoRemoval(t *testing.T) {
+	for name, remove := range map[string]func(*queueTest) error{
+		"detach": func(x *queueTest) error { return x.l.DetachQueue(x.ctx, "q", "t") },
+		"delete": func(x *queueTest) error { return x.l.DeleteQueue(x.ctx, "q") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inQueueTest(t, nil, func(x *queueTest) {
+				require.NoError(x, x.worker("q", "t").Close())
+				require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+				x.settle()
+				x.engine.late.Store(true)
+				fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
+				x.settle()
+				require.NoError(x, remove(x))
+				time.Sleep(2 * time.Second)
+				left, err := fixture.Store(x.l).ShareGroups(fixture.StoredPartition(x, x.l, "t", 0).ID())
+				require.NoError(x, err)
+				require.Empty(x, left)
+			})
+		})
+	}
+}
