@@ -230,8 +230,15 @@ func mayBeDone(err error) bool {
 
 // proposeAt sends a command to the presumed controller at addr.
 func (c *Core) proposeAt(ctx context.Context, addr string, body []byte) (raftmeta.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, rpc.Timeout)
+	timeout, at := rpc.Timeout, c.Leaders.Get(raftmeta.MetadataShard)
+	if at.Node != 0 && c.RaftAddr(at.Node) == addr {
+		timeout = c.Vitals.Stretch(timeout)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	if timeout > rpc.Timeout { // too long to wait for a controller that has been replaced
+		defer c.Leaders.OnLeaderChange(at, cancel)()
+	}
 	reply, err := c.Transport.Call(ctx, addr, rpc.KindPropose, body)
 	if err != nil {
 		return raftmeta.Result{}, err

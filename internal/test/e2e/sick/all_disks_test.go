@@ -157,3 +157,13 @@ func TestNewTransactionalIDNeedsNoFence(t *testing.T) {
 		require.EqualValues(t, 4, l.Metrics().Cluster.TwoPhaseCommits)
 	}, func(c *leat.ClusterConfig) { c.ShardsPerFactor = 2 })
 }
+
+func TestFollowerChangesMetadataWhenAllFsyncsTakeSeconds(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		const fsync = 6 * time.Second // outlasts rpc.Timeout
+		defer c.slowAllDisks(fsync)()
+		time.Sleep(2 * fsync) // until a probe has ended, the disks may be hung
+		_, err := c.Node(c.follower()).CreateTopic(c.ctx, "new", leat.TopicConfig{})
+		require.NoError(t, err)
+	}, oneShard)
+}
