@@ -114,7 +114,8 @@ func (v *verdict) fail(symptom Symptom, now time.Time) {
 type peer struct {
 	status Status
 	heard  time.Time
-	legacy bool // its version has no health signal
+	missed time.Time // when a poll last got no response
+	legacy bool      // its version has no health signal
 
 	outages    int
 	lastOutage time.Time

@@ -147,6 +147,7 @@ func (m *Monitor) sample(ctx context.Context, scheduling time.Duration) (announc
 			base.Signal(m.probeNow)
 		}
 		news := j.suspicious(now) || len(j.verdicts(now))+len(j.declared(now))+len(j.poorContacts())+len(j.congested()) > 0 || s.roundTrip >= slowMin || j.distance.running(now)
+		news = news || len(j.slowDisks(now)) > 0 // only a poll shows whether a quorum is left without them
 		announce, m.announced = news || m.announced, news
 	})
 	return announce
@@ -190,6 +191,7 @@ func (m *Monitor) exchange(ctx context.Context, id base.NodeID) bool {
 		m.update(func(j *judge, _ time.Time) { *j.peer(id) = peer{legacy: true} })
 	default:
 		m.o.Faults.Logger().Debug("health poll failed", "peer", id, "err", err)
+		m.update(func(j *judge, now time.Time) { j.peer(id).missed = now })
 		return false
 	}
 	return !s.Stalled

@@ -1,14 +1,31 @@
 package vitals
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
-// everyQuorumHas reports whether no majority is left without the nodes that match. A silent peer does not match.
+// everyQuorumHas reports whether no majority is left without the nodes that match.
 func (j *judge) everyQuorumHas(own Status, now time.Time, match func(Status) bool) bool {
 	others := j.count(func(p *peer) bool { return !p.current(now) || !match(p.status) })
 	if !match(own) {
 		others++
 	}
+	// Fencing a dead node takes a commit, which may itself need longer timeouts. They do not help a minority.
+	if silent := j.silent(now); j.isMajority(len(j.live) + 1 - silent) {
+		others -= silent
+	}
 	return !j.isMajority(others)
+}
+
+// silent counts the live peers that do not respond to polls. One behind a cut link can still be part of a quorum.
+func (j *judge) silent(now time.Time) (n int) {
+	for _, id := range j.live {
+		if p := j.peer(id); !p.current(now) && now.Sub(p.missed) < statusLifetime && !slices.Contains(j.last.cutOff, id) {
+			n++
+		}
+	}
+	return n
 }
 
 // slowQuorum reports whether no quorum has fast disks right now. Unlike stretch, it needs no lasting condition, because

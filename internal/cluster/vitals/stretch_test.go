@@ -35,3 +35,27 @@ func TestHungDisksStretchNothing(t *testing.T) {
 		require.Zero(t, j.stretch(now), "after %v", waited)
 	}
 }
+
+func TestSilentPeerIsInNoQuorum(t *testing.T) {
+	for name, tc := range map[string]struct {
+		fsync          time.Duration
+		silent, cutOff []base.NodeID
+		slow           bool
+	}{
+		"slow disk, peers not polled": {fsync: time.Second},
+		"slow disk, dead peer":        {fsync: time.Second, silent: []base.NodeID{2}, slow: true},
+		"fast disk, dead peer":        {fsync: time.Millisecond, silent: []base.NodeID{2}},
+		"slow disk, cut link":         {fsync: time.Second, silent: []base.NodeID{2}, cutOff: []base.NodeID{2}},
+		"slow disk, isolated":         {fsync: time.Second, silent: []base.NodeID{2, 3}},
+	} {
+		now, j := time.Unix(1000, 0), judge{self: 1, dir: "d", live: []base.NodeID{2, 3}, peers: make(map[base.NodeID]*peer)}
+		for range 20 {
+			j.observe(sample{fsync: tc.fsync, lastSync: tc.fsync, probed: true, cutOff: tc.cutOff}, now)
+		}
+		for _, id := range tc.silent {
+			j.peer(id).missed = now
+		}
+		require.Equal(t, tc.slow, j.slowQuorum(false, now), name)
+		require.Equal(t, tc.slow, j.stretch(now) > 0, name)
+	}
+}

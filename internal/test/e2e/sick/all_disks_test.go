@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 // slowAllDisks slows every disk, keeps all of them busy, and waits until the timeouts are stretched.
@@ -165,5 +166,23 @@ func TestFollowerChangesMetadataWhenAllFsyncsTakeSeconds(t *testing.T) {
 		time.Sleep(2 * fsync) // until a probe has ended, the disks may be hung
 		_, err := c.Node(c.follower()).CreateTopic(c.ctx, "new", leat.TopicConfig{})
 		require.NoError(t, err)
+	}, oneShard)
+}
+
+func TestSlowDiskCompletesTheQuorumAfterAKill(t *testing.T) {
+	testenv.SoakOnly(t, "the number of split votes is random")
+	run(t, func(t *testing.T, c *cluster) {
+		const fsync = 6 * time.Second
+		controller := 1
+		for !c.Node(controller).Metrics().Cluster.Controller {
+			controller++
+		}
+		slow, fast := controller%3+1, (controller+1)%3+1
+		defer c.RepairDisk(slow)
+		c.SlowDisk(slow, fsync)
+		c.update(fast)
+		time.Sleep(4 * fsync)
+		c.Crash(100, controller)
+		require.Less(t, c.update(fast), 5*time.Minute)
 	}, oneShard)
 }
