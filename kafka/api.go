@@ -157,6 +157,7 @@ var features = []struct {
 
 // apiVersions lists the supported APIs and features.
 func apiVersions(_ context.Context, c *conn, req *kmsg.ApiVersionsRequest) kmsg.Response {
+	c.lookup.identify(req)
 	resp := kmsg.NewPtrApiVersionsResponse()
 	if _, asked := handover.Offer(&req.UnknownTags); asked {
 		handover.SetOffer(&resp.UnknownTags, c.server.opts.Dial != nil)

@@ -35,6 +35,7 @@ type conn struct {
 	// account is the stored credential that the client authenticated with, or nil.
 	account atomic.Pointer[account]
 	login   authState
+	lookup  controllerLookup
 
 	requests, responses budgetShare // shares of the server's memory budgets
 	reserved            int64       // bytes of responses that the handler passes to respond
@@ -118,7 +119,7 @@ func (c *conn) reason(err error) Reason {
 		return ClosedListener
 	case errors.Is(err, errNoMemory):
 		return ClosedNoMemory
-	case errors.Is(err, errIdle):
+	case errors.Is(err, errIdle), errors.Is(err, errControllerKnown):
 		return ClosedIdle
 	case errors.Is(err, errNotAuthenticated), errors.Is(err, errAuthFailed), errors.Is(err, errSessionExpired):
 		return ClosedLogin
@@ -179,6 +180,9 @@ func (c *conn) read() (err error) {
 			return err
 		}
 		if err := c.waitThrottle(); err != nil {
+			return err
+		}
+		if err := c.awaitController(); err != nil {
 			return err
 		}
 		wait = c.readTimeout()

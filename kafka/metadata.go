@@ -33,6 +33,7 @@ func metadata(ctx context.Context, c *conn, req *kmsg.MetadataRequest) kmsg.Resp
 	b.SettleLeaders(ctx)
 	resp := kmsg.NewPtrMetadataResponse()
 	cluster := b.Cluster()
+	c.lookup.record(req, &cluster)
 	for i := range cluster.Nodes {
 		n := &cluster.Nodes[i]
 		broker := kmsg.NewMetadataResponseBroker()
