@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -19,6 +20,7 @@ import (
 type metadata struct {
 	applied engine.Broadcast
 	configs engine.ConfigBroadcast
+	outages atomic.Int64 // the session.State.Reconnects that catchUp has covered
 
 	mu            sync.RWMutex
 	epoch, serial uint64 // of the last reply that is applied
@@ -85,6 +87,20 @@ func (c *Client) sync(ctx context.Context, q protocol.SyncRequest) error {
 			}
 		}
 	}
+}
+
+// catchUp waits for the changes that were made while there was no connection. It must precede the use of a row: with an
+// outdated TTL, a transaction would delete one that has not expired.
+func (c *Client) catchUp(ctx context.Context) error {
+	outages := c.link.State().Reconnects
+	if outages == c.meta.outages.Load() {
+		return nil
+	}
+	err := c.sync(ctx, protocol.SyncRequest{})
+	if err == nil {
+		c.meta.outages.Store(outages)
+	}
+	return err
 }
 
 // followEvents waits for one reply with events, and applies it.

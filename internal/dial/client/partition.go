@@ -72,7 +72,10 @@ func (p *partition) Info(ctx context.Context) (engine.Info, error) {
 
 func (p *partition) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
 	r, err := callAt(ctx, p, protocol.Get, key)
-	if r == nil {
+	if err == nil {
+		err = p.c.catchUp(ctx)
+	}
+	if r == nil || err != nil {
 		return store.Row{Offset: base.NoOffset}, false, err
 	}
 	return *r, true, err

@@ -102,6 +102,9 @@ func (v *rows) read(in engine.Partition, q protocol.ReadRequest) (r protocol.Rea
 			continue
 		case err == nil:
 			v.view, v.epoch = cmp.Or(v.view, p.Call), cmp.Or(v.epoch, p.Epoch)
+			if err := v.c.catchUp(v.ctx); err != nil {
+				return protocol.ReadReply{}, err
+			}
 		case v.view == nil && p.Call != nil: // it may keep a view
 			p.CancelLater()
 		}

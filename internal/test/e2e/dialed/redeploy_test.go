@@ -1,0 +1,35 @@
+package dialed
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+)
+
+func TestTTLRaisedDuringAnOutageExpiresNoRow(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		s.net.SlowAll(lan)
+		ctx, l := t.Context(), s.dial("a")
+		fixture.CreateTopic(t, l, "old", leat.TopicConfig{})
+		rows := openTable(t, l)
+		update := func() error { return l.Update(ctx, func(tx *leat.Tx) error { return increment(tx, rows, "k") }) }
+		require.NoError(t, l.AlterTopic(ctx, "rows", func(c *leat.TopicConfig) { c.RowTTL = 20 * time.Second }))
+		require.NoError(t, update())
+
+		s.net.Isolate("server")
+		require.NoError(t, s.log.AlterTopic(ctx, "rows", func(c *leat.TopicConfig) { c.RowTTL = time.Hour }))
+		require.NoError(t, s.log.DeleteTopic(ctx, "old")) // delays the metadata by a round trip
+		time.Sleep(22 * time.Second)
+		s.net.Heal()
+		updated := make(chan error, 1)
+		go func() { updated <- update() }()
+		assert.NotZero(t, count(t, rows, "k"))
+		require.NoError(t, <-updated)
+		assert.Equal(t, 2, count(t, rows, "k"))
+	})
+}
