@@ -80,7 +80,7 @@ func (p *Call) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool
 // isOutage reports whether err means that the Log is unavailable for now.
 func (p *Call) isOutage(err error) bool {
 	return p.env.Updates.IsLeaderError(err) || errors.Is(err, engine.ErrNotEnoughReplicas) || errors.Is(err, store.ErrDiskFull) ||
-		errors.Is(err, engine.ErrOutcomeUnknown) || errors.Is(err, coordinator.ErrNotAvailable)
+		errors.Is(err, engine.ErrOutcomeUnknown) || errors.Is(err, coordinator.ErrNotAvailable) || errors.Is(err, engine.ErrUnavailable)
 }
 
 // isInvalidWrite reports whether the error of a Tx method is due to its arguments.

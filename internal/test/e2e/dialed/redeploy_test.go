@@ -1,6 +1,8 @@
 package dialed
 
 import (
+	"context"
+	"sync"
 	"testing"
 	"time"
 
@@ -31,5 +33,31 @@ func TestTTLRaisedDuringAnOutageExpiresNoRow(t *testing.T) {
 		assert.NotZero(t, count(t, rows, "k"))
 		require.NoError(t, <-updated)
 		assert.Equal(t, 2, count(t, rows, "k"))
+	})
+}
+
+func TestOutageMakesNoDeadLetter(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		ctx, l := t.Context(), s.dial("a")
+		fixture.CreateTopic(t, l, "in", leat.TopicConfig{})
+		fixture.Produce(t, l, "in", 0, "valid")
+		rows, stopped := openTable(t, l), make(chan struct{})
+		var running sync.WaitGroup
+		t.Cleanup(running.Wait)
+		running.Go(func() {
+			assert.ErrorIs(t, l.Process(ctx, "process", list("in"), func(tx *leat.Tx, _ leat.Record) error {
+				<-stopped
+				if _, _, err := rows.Get(ctx, []byte("setting")); err != nil {
+					return err
+				}
+				return increment(tx, rows, "k")
+			}, leat.WithDeadLetters("")), context.Canceled)
+		})
+		time.Sleep(5 * time.Second)
+		s.stop()
+		close(stopped)
+		time.Sleep(35 * time.Second)
+		s.start()
+		await(t, "the record", func() bool { return count(t, rows, "k") == 1 })
 	})
 }
