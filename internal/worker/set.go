@@ -148,6 +148,22 @@ func (s *Set) lookUp(ctx context.Context, names []string) (topics []*catalog.Top
 	return topics, nil
 }
 
+// Stop stops the current workers with a permanent error.
+func (s *Set) Stop(cause error) {
+	for _, w := range s.all() {
+		w.stopWith(cause)
+	}
+}
+
+func (s *Set) all() (workers []*Worker) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, group := range s.byGroup {
+		workers = slices.AppendSeq(workers, maps.Keys(group))
+	}
+	return workers
+}
+
 func (s *Set) add(w *Worker) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -217,11 +233,8 @@ func (s *Set) Metrics() (timedOut, overdue int64) { return s.timedOut.Load(), s.
 func (s *Set) Close() error {
 	s.mu.Lock()
 	s.closed = true
-	var workers []*Worker
-	for _, group := range s.byGroup {
-		workers = slices.AppendSeq(workers, maps.Keys(group))
-	}
 	s.mu.Unlock()
+	workers := s.all()
 	errs := make([]error, len(workers))
 	var all sync.WaitGroup
 	for i, w := range workers {

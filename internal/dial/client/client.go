@@ -41,12 +41,14 @@ type Options struct {
 	Closing <-chan struct{}
 }
 
-// Host is the part of engine.Host that a Client needs.
+// Host is the part of the Log that a Client needs.
 type Host interface {
 	Draining() context.Context
 	TopicChanged(t *engine.Topic, gone bool)
 	CallTopicHooks(topic string, partitions int, gone bool)
 	DropJob(group string, job queueapi.JobID)
+	// StopWorkers is called when the Client has failed permanently. An idle worker makes no call that would tell it.
+	StopWorkers(cause error)
 }
 
 // Client is a connection to a Log in another process. It is safe for concurrent use.
@@ -95,6 +97,7 @@ func Connect(ctx context.Context, o Options) (*Client, error) {
 				link.Close()
 			}
 		case <-c.ctx.Done():
+			o.Host.StopWorkers(c.Err())
 		}
 	})
 	return c, nil
@@ -138,6 +141,7 @@ func (c *Client) awaitConnection(ctx context.Context, limit time.Duration) error
 		select {
 		case <-changed:
 		case <-ctx.Done():
+		case <-c.ctx.Done():
 		case <-time.After(limit - time.Since(s.Since)):
 		}
 	}

@@ -10,7 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/test/testenv"
 )
 
 func TestTTLRaisedDuringAnOutageExpiresNoRow(t *testing.T) {
@@ -59,5 +61,23 @@ func TestOutageMakesNoDeadLetter(t *testing.T) {
 		time.Sleep(35 * time.Second)
 		s.start()
 		await(t, "the record", func() bool { return count(t, rows, "k") == 1 })
+	})
+}
+
+func TestOtherDataStopsAnIdleWorker(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		l, ended := s.dial("a"), make(chan error, 1)
+		fixture.CreateTopic(t, l, "in", leat.TopicConfig{})
+		go func() {
+			ended <- l.Work(ctx, "work", list("in"), func(context.Context, *leat.Job) error { return nil })
+		}()
+		time.Sleep(5 * time.Second)
+		s.stop()
+		s.disk = faultdisk.New(testenv.Seed())
+		s.start()
+		assert.ErrorIs(t, <-ended, leat.ErrForeignDirectory)
+		assert.NoError(t, ctx.Err())
 	})
 }
