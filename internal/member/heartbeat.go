@@ -153,7 +153,7 @@ func (m *Member) report(err error) {
 	err = coordhost.MapError(err)
 	m.mu.Lock()
 	due := m.reported.Failed(err, engine.ErrTopicDeleted)
-	if due {
+	if due && !errors.Is(err, engine.ErrUnavailable) { // a dialed Log waits for its server
 		m.pendingErr = err
 	}
 	m.mu.Unlock()

@@ -124,7 +124,7 @@ func (m *Member) revoke(ctx context.Context, tps []base.TopicPartition) error {
 	panicked := m.call(ctx, "OnRevoked", m.opts.OnRevoked, revoking)
 
 	// Callbacks get the caller's context, which outlives them; only the requests are bounded.
-	bounded, done := m.whileOpen(ctx)
+	bounded, done := m.whileOpen(engine.Persistent(ctx))
 	err := m.lockRequests(bounded)
 	if err == nil {
 		defer m.unlockRequests()
@@ -160,7 +160,7 @@ func (m *Member) take(ctx context.Context) error {
 		return nil
 	}
 	tps := sortedPartitions(missing, func(*Partition) bool { return true })
-	bounded, done := m.whileOpen(ctx)
+	bounded, done := m.whileOpen(engine.Persistent(ctx))
 	committed, unstable, err := m.committedForMember(bounded, tps)
 	if isLoss(err) || errors.Is(err, coordinator.ErrStaleMemberEpoch) {
 		// The member was removed or missed an epoch bump. Send a heartbeat and retry.

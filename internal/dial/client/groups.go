@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
 )
 
@@ -28,14 +29,23 @@ func (c *Client) NewMemberID(bool) (id string, session time.Duration) {
 type groups struct{ c *Client }
 
 func (g groups) Heartbeat(ctx context.Context, q coordinator.HeartbeatRequest) (coordinator.HeartbeatResponse, error) {
+	before := g.c.State()
 	r, err := call(ctx, g.c, protocol.Heartbeat, q)
 	if err == nil && r.Assignment != nil && slices.ContainsFunc(r.Assignment.Topics, g.isAhead) {
 		err = g.c.Sync(ctx, "")
 	}
-	if errors.Is(err, engine.ErrUnavailable) { // a member that leaves then tries again later
+	if err = g.explainTimeout(err, before); errors.Is(err, engine.ErrUnavailable) { // a member that leaves then tries again later
 		err = fmt.Errorf("%w%.0w", err, coordinator.ErrNotAvailable)
 	}
 	return r, err
+}
+
+// explainTimeout attributes the timeout of a call to an outage, if there was one since the given state.
+func (g groups) explainTimeout(err error, before session.State) error {
+	if err == context.DeadlineExceeded && (before.Down != nil || before.Reconnects != g.c.State().Reconnects) {
+		return engine.Interrupted(err, engine.ErrUnavailable)
+	}
+	return err
 }
 
 // isAhead reports whether an assignment has arrived before its partitions.
@@ -62,7 +72,9 @@ func (g groups) Watch(group, member string) (<-chan struct{}, func()) {
 }
 
 func (g groups) CommitOffsets(ctx context.Context, q coordinator.CommitRequest) ([]coordinator.PartitionResult, error) {
-	return call(ctx, g.c, protocol.CommitOffsets, q)
+	before := g.c.State()
+	r, err := call(ctx, g.c, protocol.CommitOffsets, q)
+	return r, g.explainTimeout(err, before)
 }
 
 func (g groups) ResetOffsets(ctx context.Context, q coordinator.ResetRequest) ([]coordinator.PartitionResult, error) {

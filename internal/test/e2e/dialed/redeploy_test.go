@@ -81,3 +81,28 @@ func TestOtherDataStopsAnIdleWorker(t *testing.T) {
 		assert.NoError(t, ctx.Err())
 	})
 }
+
+func TestGroupMemberWaitsForItsServer(t *testing.T) {
+	for name, outage := range map[string][2]func(*site){
+		"stopped":     {(*site).stop, (*site).start},
+		"unreachable": {func(s *site) { s.net.Isolate("server") }, func(s *site) { s.net.Heal() }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, s *site) {
+				fixture.CreateTopic(t, s.log, "in", leat.TopicConfig{})
+				fixture.Produce(t, s.log, "in", 0, "before")
+				g := fixture.JoinGroup(t, s.dial("a"), "group", list("in"))
+				g.Mark(fixture.Collect(t, g, 1)...)
+				time.Sleep(time.Second / 2)
+				outage[0](s)
+				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+				defer cancel()
+				_, err := g.Poll(ctx, 1)
+				assert.Error(t, ctx.Err(), "Poll has returned early: %v", err)
+				outage[1](s)
+				fixture.Produce(t, s.log, "in", 0, "after")
+				assert.Equal(t, list("0:1=after"), fixture.Values(fixture.Collect(t, g, 1)))
+			})
+		})
+	}
+}
