@@ -151,7 +151,7 @@ func (p *Call) deadLetter(ctx context.Context, h heldRecord, d *queue.Delivery) 
 // checkDeadLetterTopic returns an error if the dead letter topic does not exist and will not be created.
 func (p *Call) checkDeadLetterTopic(ctx context.Context) error {
 	name := p.policy.DeadLetterTopic
-	if name == "" || name == queueconfig.DefaultDeadLetterTopic(p.member.Group()) || p.env.Topics.AutoCreate {
+	if name == "" || name == queueconfig.DefaultDeadLetterTopic(p.member.Group()) || p.env.Topics.AutoCreates() {
 		return nil
 	}
 	if _, err := p.env.Topics.Lookup(ctx, name); err != nil {

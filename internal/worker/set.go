@@ -135,7 +135,7 @@ func (s *Set) lookUp(ctx context.Context, names []string) (topics []*catalog.Top
 	}
 	for _, name := range names {
 		t, err := s.o.Topics.Lookup(ctx, name)
-		if errors.Is(err, engine.ErrUnknownTopic) && s.o.Topics.AutoCreate && !catalog.IsInternal(name) {
+		if errors.Is(err, engine.ErrUnknownTopic) && s.o.Topics.AutoCreates() && !catalog.IsInternal(name) {
 			t, err = s.o.Topics.ForProduce(ctx, name, topicconfig.Config{})
 		}
 		if err = cmp.Or(err, catalog.RejectInternal(name, "cannot be a queue")); err != nil {

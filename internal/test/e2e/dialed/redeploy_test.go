@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/faultdisk"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/leattest"
 )
 
 func TestTTLRaisedDuringAnOutageExpiresNoRow(t *testing.T) {
@@ -105,4 +106,25 @@ func TestGroupMemberWaitsForItsServer(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSettingsOfTheCurrentServerApply(t *testing.T) {
+	ctx, dir := fixture.Context(t), t.TempDir()
+	server, err := leat.Open(ctx, leat.Config{Dir: dir, Socket: leat.UnixSocket(), AutoCreateTopics: true})
+	require.NoError(t, err)
+	l := dial(t, leat.DialConfig{Dir: dir})
+	produce := func(topic string) error {
+		return l.Update(ctx, func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: topic}) })
+	}
+	tiered := leat.TopicConfig{RemoteStorage: true}
+	assert.NoError(t, produce("first"))
+	assert.ErrorContains(t, fixture.OnlyError(l.CreateTopic(ctx, "tiered", tiered)), "requires a bucket")
+	assert.ErrorContains(t, l.AlterTopic(ctx, "first", func(c *leat.TopicConfig) { c.RemoteStorage = true }), "requires a bucket")
+	require.NoError(t, server.Close())
+
+	server, err = leat.Open(ctx, leat.Config{Dir: dir, Socket: leat.UnixSocket(), Remote: &leat.RemoteConfig{Bucket: leattest.NewBucket()}})
+	require.NoError(t, err)
+	assert.ErrorIs(t, produce("second"), leat.ErrUnknownTopic)
+	assert.NoError(t, fixture.OnlyError(l.CreateTopic(ctx, "tiered", tiered)))
+	require.NoError(t, server.Close())
 }
