@@ -32,6 +32,8 @@ const (
 	drainMax = 2 * time.Second
 	// holdMax is how long a reply may hold memory that others are waiting for, and how long a request waits for memory.
 	holdMax = 30 * time.Second
+	// shortageMax is how long requests wait for memory before that ends a session that keeps much, such as many consumers.
+	shortageMax = 20 * time.Second
 	// insistMax is how long an unfit node serves a client before it has that try the other nodes again.
 	insistMax = 5 * time.Second
 )
@@ -81,6 +83,7 @@ type session struct {
 	busy     int                 // the running requests that do not poll
 	standing int                 // the requests that poll or keep something
 	lanes    map[any]*Request    // the last request of each lane that has not passed
+	calm     time.Time           // when checkMemory last found no request waiting
 }
 
 // attachment is one connection's use of a session.
@@ -242,17 +245,21 @@ func (s *session) check(a *attachment) error {
 // because a client can block either.
 func (s *session) checkMemory(a *attachment) error {
 	requests := a.Requests().Awaited()
+	s.mu.Lock()
+	if !requests {
+		s.calm = time.Now()
+	}
 	if !requests && !a.Responses().Awaited() || s.ctx.Err() != nil {
+		s.mu.Unlock()
 		return nil
 	}
-	s.mu.Lock()
 	old, kept := time.Now().Add(-holdMax), int64(0)
 	for _, r := range s.requests {
 		if r.began.Before(old) {
 			kept += r.held
 		}
 	}
-	hoards := requests && kept > keptBytesMax || len(s.unacked) > 0 && s.unacked[0].queued.Before(old)
+	hoards := time.Since(s.calm) >= shortageMax && kept > keptBytesMax || len(s.unacked) > 0 && s.unacked[0].queued.Before(old)
 	s.mu.Unlock()
 	if !hoards {
 		return nil
