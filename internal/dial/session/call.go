@@ -7,6 +7,8 @@ import (
 	"net"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
@@ -42,12 +44,16 @@ type Call struct {
 	link     *Link
 	position uint64 // in the stream
 	credit   int64
+	pool     *semaphore.Weighted // of credit
 }
 
 // Start sends a call in the session epoch, or with 0 in any. Calls arrive in the order in which Start has returned. After
 // an error, nothing was sent.
 func (l *Link) Start(ctx context.Context, epoch uint64, k protocol.Kind, request net.Buffers) (_ *Call, err error) {
-	c, size := &Call{link: l, Done: make(chan struct{})}, headerBytes+Size(request)
+	c, size := &Call{link: l, pool: l.credit, Done: make(chan struct{})}, headerBytes+Size(request)
+	if k == protocol.Kind(protocol.Exchange) {
+		c.pool = l.workerCredit
+	}
 	if !k.Is(protocol.Urgent | protocol.Polling) {
 		c.credit = int64(min(max(size, creditMin), creditBytes))
 	}
@@ -56,7 +62,7 @@ func (l *Link) Start(ctx context.Context, epoch uint64, k protocol.Kind, request
 			return nil, err
 		}
 		if c.credit > 0 {
-			if err := l.credit.Acquire(ctx, c.credit); err != nil {
+			if err := c.pool.Acquire(ctx, c.credit); err != nil {
 				return nil, err
 			}
 		}
@@ -64,7 +70,7 @@ func (l *Link) Start(ctx context.Context, epoch uint64, k protocol.Kind, request
 		if sent {
 			return c, nil
 		}
-		if l.credit.Release(c.credit); err == nil {
+		if c.pool.Release(c.credit); err == nil {
 			err = l.awaitChange(ctx, began)
 		}
 		if err != nil {
@@ -147,7 +153,7 @@ func (c *Call) CancelLater() {
 
 func (c *Call) endLocked(err error) {
 	delete(c.link.calls, c.ID)
-	c.link.credit.Release(c.credit)
+	c.pool.Release(c.credit)
 	c.Err = err
 	close(c.Done)
 }

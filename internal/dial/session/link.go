@@ -49,10 +49,12 @@ type Link struct {
 	o       Options
 	ctx     context.Context // ends with the Link; its cause is the error of later calls
 	stop    context.CancelCauseFunc
-	done    chan struct{} // closed when run has returned
-	credit  *semaphore.Weighted
+	done    chan struct{}    // closed when run has returned
 	changed engine.Broadcast // at each new connection, and at the end of a session
 	faults  *statelog.Log
+
+	// Workers have their own credit, so that calls which wait for a quota delay no lock renewals.
+	credit, workerCredit *semaphore.Weighted
 
 	// Owned by run.
 	home     int    // the index of the last server's address
@@ -81,7 +83,7 @@ type State struct {
 // Connect tries each address once. The caller must close the Link.
 func Connect(ctx context.Context, o Options) (*Link, error) {
 	l := &Link{o: o, done: make(chan struct{}), credit: semaphore.NewWeighted(creditBytes), faults: statelog.New(o.Logger, base.SystemClock{}),
-		epoch: 1, calls: make(map[uint64]*Call)}
+		workerCredit: semaphore.NewWeighted(creditBytes), epoch: 1, calls: make(map[uint64]*Call)}
 	l.wake = make(chan struct{}, 1)
 	c, errs := l.tryAll(ctx, connectMax, false)
 	if c == nil {
