@@ -98,6 +98,8 @@ func (c *call) run(k protocol.Kind, err error, result any, serve func(discard bo
 // admit waits for the client's quotas.
 func (c *call) admit(k protocol.Kind) (err error) {
 	switch {
+	case k == protocol.Kind(protocol.Events): // a full session still needs its metadata and signals
+		return nil
 	case k.Is(protocol.Polling):
 		return c.Stand()
 	case k.Is(protocol.Urgent):
