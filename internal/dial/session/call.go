@@ -17,7 +17,10 @@ import (
 
 const (
 	// creditBytes limits the unanswered requests of a Link, each of which counts as at least creditMin.
-	creditBytes, creditMin = 16 << 20, 8 << 10
+	creditBytes, creditMin = 16 << 20, 32 << 10
+	// callBytes limits them further on a listener with little memory, which has at least its RequestBytes. If replies held
+	// all of it, the acknowledgements that free it would be stuck behind the next request.
+	callBytes = 4 * requestBytes
 	// OutageMax is how long calls wait for a server. Later ones wait only for the next attempt to connect.
 	OutageMax = 30 * time.Second
 )
@@ -55,7 +58,8 @@ func (l *Link) Start(ctx context.Context, epoch uint64, k protocol.Kind, request
 		c.pool = l.workerCredit
 	}
 	if !k.Is(protocol.Urgent | protocol.Polling) {
-		c.credit = int64(min(max(size, creditMin), creditBytes))
+		calls := max(l.RequestBytes()/callBytes, 16)
+		c.credit = int64(min(max(size, creditMin, creditBytes/calls), creditBytes))
 	}
 	for began := time.Now(); ; {
 		if err := cmp.Or(ctx.Err(), context.Cause(l.ctx)); err != nil {
