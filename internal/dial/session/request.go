@@ -26,6 +26,9 @@ const (
 	repliesBytesMax = 32 << 20
 	// keptBytesMax limits the memory of its requests that are older than holdMax, while others wait for memory.
 	keptBytesMax = 4 << 20
+	// lentBytesMax limits what Charge grants to all sessions of a listener beyond the budget and their overdrafts, and
+	// borrowedBytesMax the share of one request.
+	lentBytesMax, borrowedBytesMax = 16 << 20, 1 << 20
 	// workerIdle is how long, in real time, a goroutine keeps its grown stack for the next request.
 	workerIdle = 200 * time.Millisecond
 )
@@ -62,6 +65,7 @@ type Request struct {
 	// Guarded by session.mu.
 	held                int64 // of Conn.Requests, apart from requestBytes for the reply
 	overdraft           int64 // what Charge may still grant without the budget
+	borrowed            int64 // of Server.lent
 	kept                any
 	release             func()
 	standing            bool
@@ -211,6 +215,7 @@ func (r *Request) abort() {
 		s.standing--
 	}
 	r.Conn.Requests().Release(r.held)
+	s.srv.lent.Add(-r.borrowed)
 	release := r.release
 	r.kept, r.release = nil, nil
 	s.mu.Unlock()
@@ -252,7 +257,8 @@ func (r *Request) Kept(id uint64) any {
 }
 
 // Charge adds to the memory of the request and of what it keeps, or returns ErrNoMemory. Later requests may call it too.
-// It cannot wait, so a request may exceed the budget by its own size: otherwise backpressure would fail ordinary calls.
+// It cannot wait, so a request may exceed the budget by its own size, and borrow more: otherwise backpressure would fail
+// ordinary calls.
 func (r *Request) Charge(bytes int) error {
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
@@ -264,7 +270,10 @@ func (r *Request) Charge(bytes int) error {
 		r.held += n
 	case n <= r.overdraft:
 		r.overdraft -= n
+	case r.s.srv.lent.Add(n) <= lentBytesMax && r.borrowed+n <= borrowedBytesMax:
+		r.borrowed += n
 	default:
+		r.s.srv.lent.Add(-n)
 		return ErrNoMemory
 	}
 	return nil

@@ -58,6 +58,7 @@ type Server struct {
 
 	sessions sync.Map // by id
 	count    atomic.Int64
+	lent     atomic.Int64 // see lentBytesMax
 }
 
 // Sessions returns their current number.
@@ -256,7 +257,7 @@ func (s *session) checkMemory(a *attachment) error {
 	old, kept := time.Now().Add(-holdMax), int64(0)
 	for _, r := range s.requests {
 		if r.began.Before(old) {
-			kept += r.held
+			kept += r.held + r.borrowed
 		}
 	}
 	hoards := time.Since(s.calm) >= shortageMax && kept > keptBytesMax || len(s.unacked) > 0 && s.unacked[0].queued.Before(old)
