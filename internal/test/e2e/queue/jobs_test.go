@@ -234,7 +234,9 @@ func TestCancelEndsTheContextOnAnyNode(t *testing.T) {
 			ended <- x.l.Update(x.ctx, func(tx *leat.Tx) error { return tx.Ack(j) })
 			return errors.New("would be retried")
 		})()
-		id, began := <-started, time.Now()
+		id := <-started
+		time.Sleep(time.Second) // a new worker renews its locks once, and the rejection of that would not name the cause
+		began := time.Now()
 		_, err := x.otherLog().CancelJob(x.ctx, "q", id)
 		require.NoError(x, err)
 		require.ErrorContains(x, <-ended, "canceled")
