@@ -52,7 +52,7 @@ type (
 	}
 	// ServerInfo is what a dialed Log inherits.
 	ServerInfo struct {
-		Clustered, AutoCreate, HasBucket, ReadOnly bool
+		Clustered, AutoCreate, ReadOnly bool
 		MaxBatchBytes, ReplicationFactor           int
 		TopicDefaults                              engine.Settings
 		SessionTimeout, HeartbeatInterval          time.Duration // of group members

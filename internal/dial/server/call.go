@@ -102,7 +102,7 @@ func (c *call) admit(k protocol.Kind) (err error) {
 		return nil
 	case k.Is(protocol.Polling):
 		return c.Stand()
-	case k.Is(protocol.Urgent):
+	case k.Is(protocol.Urgent), k == protocol.Kind(protocol.Exchange): // that renews locks, and applies the quotas to new jobs
 		return nil
 	case k.Is(protocol.Reads):
 		err = c.Conn.Throttle(c.Ctx, access.ConsumerBytes)

@@ -165,7 +165,7 @@ func (c *call) addMetadata(r *protocol.EventsReply, shown []engine.TopicID) {
 }
 
 func (s *Server) describe() *protocol.ServerInfo {
-	return &protocol.ServerInfo{Clustered: s.Engine.LocksReads(), AutoCreate: s.Topics.AutoCreate, HasBucket: s.Topics.HasBucket, ReadOnly: s.ReadOnly,
+	return &protocol.ServerInfo{Clustered: s.Engine.LocksReads(), AutoCreate: s.Topics.AutoCreate, ReadOnly: s.ReadOnly,
 		MaxBatchBytes: s.Engine.MaxBatchBytes(), ReplicationFactor: s.Engine.ReplicationFactor(engine.TopicID{}),
 		TopicDefaults:  s.Topics.Catalog.Defaults().Settings(),
 		SessionTimeout: s.GroupConfig.SessionTimeout, HeartbeatInterval: s.GroupConfig.HeartbeatInterval}

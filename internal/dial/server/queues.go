@@ -114,7 +114,7 @@ func (c *call) exchange(p *catalog.Partition, q protocol.ExchangeRequest) (none 
 	if r.MaxRecords > 0 {
 		brief, cancel := context.WithTimeout(c.Ctx, 250*time.Millisecond)
 		defer cancel()
-		if throttled = c.Conn.Throttle(brief, access.ConsumerBytes) != nil; throttled {
+		if throttled = cmp.Or(c.Conn.Throttle(brief, access.ConsumerBytes), c.Conn.Throttle(brief, access.RequestTime)) != nil; throttled {
 			r.MaxRecords = 0
 		} else if err := c.Reserve(r.MaxBytes); err != nil {
 			return none, err

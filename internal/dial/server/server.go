@@ -60,6 +60,7 @@ type Server struct {
 	handlers [256]func(*call, []byte) // by operation code
 	opened   atomic.Uint64            // see openTables
 	fitness  atomic.Pointer[fitness]
+	ownRun   serverRun
 
 	decompressed *semaphore.Weighted // see decompressedBytesMax
 }
@@ -95,19 +96,6 @@ func (s *Server) Sessions() int { return s.sessions.Sessions() }
 // Serve implements handover.Server.
 func (s *Server) Serve(ctx context.Context, c handover.Conn, hello []byte) error {
 	return s.sessions.Serve(ctx, c, hello)
-}
-
-// Identity implements session.Service. A restored cluster has a new id, and a restored directory a new epoch.
-func (s *Server) Identity() (string, error) {
-	id := s.Engine.Describe("").ID
-	if id == "" {
-		return "", fmt.Errorf("%w: the cluster id could not be stored", engine.ErrNotReady)
-	}
-	if s.Engine.Membership() != nil || s.ReadOnly {
-		return id, nil
-	}
-	epoch, _, err := s.Store.Get(engine.LeaderEpochSetting)
-	return fmt.Sprintf("%s/%x", id, epoch), err
 }
 
 // fitness is a result of Unfit, which all sessions share for a second.

@@ -9,7 +9,7 @@ import (
 
 // hello opens or resumes a session.
 type hello struct {
-	// Identity is that of the client's first server, or empty.
+	// Identity is that of the client's last server, or empty.
 	Identity string
 	// Session is the client's last session. It ends, unless Resume is set.
 	Session  string

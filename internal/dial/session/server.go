@@ -22,7 +22,6 @@ import (
 	"github.com/leatlog/leat/internal/binfmt"
 	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
-	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/offload"
 )
 
@@ -40,8 +39,9 @@ const (
 
 // Service gives the calls their meaning.
 type Service interface {
-	// Identity names the data that is served. It differs after a restore.
-	Identity() (string, error)
+	// Identity names the data that is served. Unless known is empty or names an earlier state of that data, it returns
+	// engine.ErrForeignDirectory.
+	Identity(known string) (string, error)
 	// Unfit returns why clients should prefer another node, or nil.
 	Unfit() error
 	// Open returns the Handler of a new session.
@@ -124,11 +124,8 @@ func (srv *Server) Serve(ctx context.Context, conn handover.Conn, first []byte) 
 
 // attach returns the session of a hello. The caller must detach from it, even with an error.
 func (srv *Server) attach(ctx context.Context, a *attachment, w *welcome) (s *session, err error) {
-	if w.Identity, err = srv.Service.Identity(); err != nil {
+	if w.Identity, err = srv.Service.Identity(a.Identity); err != nil {
 		return nil, err
-	}
-	if a.Identity != "" && a.Identity != w.Identity {
-		return nil, fmt.Errorf("%w: the server has another Log than before, or a restored one; close the dialed Log, and dial again", engine.ErrForeignDirectory)
 	}
 	if err := srv.Service.Unfit(); err != nil && a.HasChoice && !a.Insists {
 		return nil, fmt.Errorf("%w: %w", protocol.ErrUnfit, err)

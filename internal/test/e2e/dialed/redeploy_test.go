@@ -83,6 +83,21 @@ func TestOtherDataStopsAnIdleWorker(t *testing.T) {
 	})
 }
 
+func TestOlderCopyOfTheDirectoryIsOtherData(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		l := s.dial("a")
+		fixture.CreateTopic(t, l, "in", leat.TopicConfig{})
+		s.stop()
+		older := s.disk.Save()
+		s.start()
+		fixture.Produce(t, l, "in", 0, "lost")
+		s.stop()
+		s.disk.Restore(older)
+		s.start()
+		require.ErrorIs(t, fixture.OnlyError(l.Topics(t.Context())), leat.ErrForeignDirectory)
+	})
+}
+
 func TestGroupMemberWaitsForItsServer(t *testing.T) {
 	for name, outage := range map[string][2]func(*site){
 		"stopped":     {(*site).stop, (*site).start},
