@@ -527,8 +527,8 @@ func TestShareFetchQuota(t *testing.T) {
 	})
 }
 
-// The records of a partition that was added while no worker ran are ready, although it has no offsets.
-func TestSharePartitionWithoutStateHasDepth(t *testing.T) {
+// The records of a partition that was added while no worker ran are ready.
+func TestShareGroupCountsNewPartitions(t *testing.T) {
 	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
 		require.NoError(x, x.log.AddPartitions(x.Context(), "t", 3))
 		x.produce(1, "a", "b")
@@ -538,14 +538,15 @@ func TestSharePartitionWithoutStateHasDepth(t *testing.T) {
 		require.Equal(x, admin.QueueCounts{Depth: 2, Ready: 2, OldestSeconds: 60}, q.QueueCounts)
 		resp := x.member("m").RoundTrip(&kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}})
 		partitions := resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics[0].Partitions
-		require.Len(x, partitions, 2, "the third has neither state nor records")
+		require.Len(x, partitions, 3, "the queue has attached the new partitions")
 		require.Equal(x, []int64{0, 2}, []int64{partitions[1].StartOffset, partitions[1].Lag})
 
 		require.NoError(x, x.log.DeleteTopic(x.Context(), "t"))
 		_, err := x.log.CreateTopic(x.Context(), "t", leat.TopicConfig{})
 		require.NoError(x, err)
 		x.produce(0, "a")
-		require.EqualValues(x, -1, x.counts().Ready, "the queue has no topics until a member subscribes again")
+		time.Sleep(time.Second)
+		require.EqualValues(x, 1, x.counts().Ready, "the queue has attached the recreated topic")
 	})
 }
 

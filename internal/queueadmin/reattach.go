@@ -19,7 +19,6 @@ import (
 	"github.com/leatlog/leat/internal/groupconfig"
 	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/statelog"
-	"github.com/leatlog/leat/raftmeta"
 )
 
 const (
@@ -45,8 +44,11 @@ func (a *Admin) FollowTopics(ctx context.Context, logger *slog.Logger) {
 	faults := statelog.New(logger, base.SystemClock{})
 	changed := make(chan struct{}, 1) // never closed
 	defer a.Catalog.Observe(func(string) { base.Signal(changed) })()
+	index := readers{byTopic: make(map[string]map[string]bool)}
+	var groups []string // those that were outdated, and are checked again
 	for pause := time.Duration(0); ctx.Err() == nil; {
-		groups := slices.DeleteFunc(a.Configs.AllConfigured(raftmeta.ResourceGroup), func(group string) bool { return len(a.outdated(group)) == 0 })
+		configured := a.Configs.ConfigsChanged()
+		groups = slices.DeleteFunc(index.changed(a.Catalog, a.Configs.ConfigSet(), groups), func(group string) bool { return len(a.outdated(group)) == 0 })
 		errs := make([]error, len(groups))
 		InParallel(len(groups), func(i int) { errs[i] = a.attach(ctx, groups[i], a.outdated) })
 		var retry <-chan time.Time
@@ -58,10 +60,11 @@ func (a *Admin) FollowTopics(ctx context.Context, logger *slog.Logger) {
 				faults.Begin(slog.LevelWarn, topicPrefix, "", err, "attaching new partitions to their queue failed; retrying")
 			}
 			pause = base.NextDelay(pause, reattachRetryMin, reattachRetryMax)
-			retry = time.After(pause)
+			retry, configured = time.After(pause), nil
 		}
 		select {
 		case <-changed:
+		case <-configured: // Register may have stored a version that was already outdated
 		case <-retry:
 		case <-ctx.Done():
 		}

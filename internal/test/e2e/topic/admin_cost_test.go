@@ -106,7 +106,8 @@ func TestAdminCostIsConstant(t *testing.T) {
 		{"AlterTopic beside queues", 30, createQueue, func(ctx context.Context, l *leat.Log, i int) error {
 			return l.AlterTopic(ctx, "shared", func(c *leat.TopicConfig) { c.Retention = fixture.Day + time.Duration(i)*time.Hour })
 		}},
-		{"AlterQueue", 30, startWorker, func(ctx context.Context, l *leat.Log, i int) error {
+		// With more queues, a flush and its table buffers would fall into only the larger measurement.
+		{"AlterQueue", 15, startWorker, func(ctx context.Context, l *leat.Log, i int) error {
 			return l.AlterQueue(ctx, objectName(i), func(c *leat.QueueConfig) { c.Keep = !c.Keep })
 		}},
 		{"DescribeQueue", 30, createQueue, func(ctx context.Context, l *leat.Log, i int) error {
