@@ -78,6 +78,7 @@ func openJetStreamCluster(ctx context.Context, cfg Config, mode jetStreamMode) (
 			return nil, errors.New("jetstream: timed out waiting for the server to accept connections")
 		}
 	}
+	in.url = in.server.ClientURL()
 	if err := in.awaitPeers(ctx); err != nil {
 		return nil, err
 	}
