@@ -52,10 +52,10 @@ type (
 	}
 	// ServerInfo is what a dialed Log inherits.
 	ServerInfo struct {
-		Clustered, AutoCreate, ReadOnly bool
-		MaxBatchBytes, ReplicationFactor           int
-		TopicDefaults                              engine.Settings
-		SessionTimeout, HeartbeatInterval          time.Duration // of group members
+		Clustered, AutoCreate, ReadOnly   bool
+		MaxBatchBytes, ReplicationFactor  int
+		TopicDefaults                     engine.Settings
+		SessionTimeout, HeartbeatInterval time.Duration // of group members
 	}
 	// Topic is the metadata of a topic.
 	Topic struct {
