@@ -79,6 +79,7 @@ func exercise(t *testing.T, logs []*leat.Log, fault func(round int)) (unknown in
 			}
 		})
 	}
+	rows := openTable(t, logs[0])
 	for round := 0; int(finished.Load()) < len(logs) && round < 12; round++ {
 		done := committed.Load()
 		for began := time.Now(); committed.Load() < done+10 && int(finished.Load()) < len(logs); time.Sleep(7 * time.Millisecond) {
@@ -87,7 +88,6 @@ func exercise(t *testing.T, logs []*leat.Log, fault func(round int)) (unknown in
 		fault(round)
 	}
 	writers.Wait()
-	rows := openTable(t, logs[0])
 	await(t, "the readers", func() bool {
 		return count(t, rows, "processed") >= total && int(watched.Load()) >= len(logs) && int(consumed.Load()) >= total*len(logs)
 	})

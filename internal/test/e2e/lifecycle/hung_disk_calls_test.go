@@ -337,6 +337,14 @@ func hungCalls() map[string]func(h *hungCall) error {
 			produce()
 			return m.Flush(ctx)
 		},
+		"Dial": func(h H) error {
+			addr, dial := leattest.ServeKafkaInMemory(h.t, h.Log, leat.WithKafkaDial())
+			l, err := leat.Dial(h.hang(), leat.DialConfig{Addrs: []string{addr}, Dialer: dial})
+			if err != nil {
+				return err
+			}
+			return l.Close()
+		},
 		"Log.ServeKafka": func(h H) error {
 			const addr = "127.0.0.1:9092"
 			host := faultnet.New(1).Node("127.0.0.1")

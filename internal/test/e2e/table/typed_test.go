@@ -358,6 +358,9 @@ func TestTypedRowVersionsAndExpiry(t *testing.T) {
 		require.NoError(t, acquire("a", lease.Offset))
 		require.ErrorIs(t, acquire("a", lease.Offset), leat.ErrConflict)
 		time.Sleep(5 * time.Second)
+		if fixture.Dialed() {
+			time.Sleep(10 * time.Millisecond) // its time lags by the latency of a reply
+		}
 		require.NoError(t, acquire("b", leat.NoOffset))
 	})
 }
