@@ -15,8 +15,8 @@ builds:
     flags: [-trimpath]
     ldflags:
       - -s -w
-      - -X github.com/leatlog/leat/internal/buildinfo.version=v{{ .Version }}
-      - -X github.com/leatlog/leat/internal/buildinfo.commit={{ .FullCommit }}
+      - -X github.com/leatlog/leat/internal/base/buildinfo.version=v{{ .Version }}
+      - -X github.com/leatlog/leat/internal/base/buildinfo.commit={{ .FullCommit }}
     mod_timestamp: "{{ .CommitTimestamp }}"
 
 archives:

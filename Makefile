@@ -33,7 +33,7 @@ lint:
 	$(call each,. $(filter-out tools,$(MODULES)),$(STATICCHECK) ./...)
 
 # These packages mostly simulate clusters or long periods, and take minutes each under the race detector. The soak runs them.
-RACE_SLOW := /(cmd/leat|console|leattest|mirror|internal/(archive|cluster|store)|internal/test/(availability|compattest|doctest|torture|unattended|e2e/(dialed|erase|lifecycle|remote|sick|table|topic)))$$
+RACE_SLOW := /(cmd/leat|console|leattest|mirror|internal/(backup/archive|cluster|store)|internal/test/(availability|compattest|doctest|torture|unattended|e2e/(dialed|erase|lifecycle|remote|sick|table|topic)))$$
 
 race:
 	@echo "go test -race, without the packages of race-slow"

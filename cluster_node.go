@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/access/clientauth"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/clientauth"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/listen"

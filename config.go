@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/groupconfig"
-	"github.com/leatlog/leat/internal/memory"
-	"github.com/leatlog/leat/internal/policy"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/base/memory"
+	"github.com/leatlog/leat/internal/group/groupconfig"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topic/policy"
 )
 
 // Clock is the time source of a Log. Tests can substitute their own; see package leattest.

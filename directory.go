@@ -3,9 +3,9 @@ package leat
 import (
 	"context"
 
-	"github.com/leatlog/leat/internal/dirlock"
-	"github.com/leatlog/leat/internal/memory"
-	"github.com/leatlog/leat/internal/readonly"
+	"github.com/leatlog/leat/internal/base/memory"
+	"github.com/leatlog/leat/internal/directory/dirlock"
+	"github.com/leatlog/leat/internal/directory/readonly"
 )
 
 // claimDirectory takes the lock that c asks for. It returns nil if the store's own attempt is enough.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/erasure"
+	"github.com/leatlog/leat/internal/topic/erasure"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
 

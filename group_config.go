@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/member"
-	"github.com/leatlog/leat/internal/process"
-	"github.com/leatlog/leat/internal/queueconfig"
+	"github.com/leatlog/leat/internal/group/member"
+	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/tx/process"
 )
 
 // GroupsConfig configures the group coordinator. Zero values select Kafka's defaults.

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/jobadmin"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/queue/jobadmin"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 

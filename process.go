@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/leatlog/leat/internal/process"
-	"github.com/leatlog/leat/internal/produce"
-	"github.com/leatlog/leat/internal/update"
+	"github.com/leatlog/leat/internal/topic/produce"
+	"github.com/leatlog/leat/internal/tx/process"
+	"github.com/leatlog/leat/internal/tx/update"
 )
 
 // Process consumes topics as a member of group, and processes each record exactly once, despite crashes

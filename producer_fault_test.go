@@ -18,11 +18,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/produce"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/appendtest"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // partialAppender fails appends to partition 0 while err is set, or keeps them in flight until hold

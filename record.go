@@ -7,8 +7,8 @@ import (
 	"unsafe"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // Offset is the position of a record in its partition, starting at 0.

@@ -6,10 +6,10 @@ import (
 	"iter"
 	"time"
 
-	"github.com/leatlog/leat/internal/archive"
-	"github.com/leatlog/leat/internal/bucket"
-	"github.com/leatlog/leat/internal/memory"
-	"github.com/leatlog/leat/internal/remote"
+	"github.com/leatlog/leat/internal/backup/archive"
+	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/backup/remote"
+	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/store"
 )
 

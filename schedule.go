@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/schedule"
+	"github.com/leatlog/leat/internal/queue/schedule"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 

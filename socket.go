@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/leatlog/leat/internal/dirsocket"
+	"github.com/leatlog/leat/internal/directory/dirsocket"
 )
 
 // Socket is the type of Config.Socket. The zero value means no socket; see [UnixSocket].

@@ -5,11 +5,11 @@ import (
 	"iter"
 	"strconv"
 
-	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/table"
-	"github.com/leatlog/leat/internal/watch"
+	"github.com/leatlog/leat/internal/table/watch"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // Change is an element of [Table.Changes].

@@ -16,13 +16,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/clockguard"
+	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/topicconfig"
-	"github.com/leatlog/leat/internal/update"
+	"github.com/leatlog/leat/internal/topic/produce"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
+	"github.com/leatlog/leat/internal/tx/update"
 )
 
 // manualClock has the time that a test sets, and timers that never fire, so that only transactions

@@ -3,7 +3,7 @@ package leat
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
 
 const (

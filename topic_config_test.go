@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
 
 // fullTopicConfig differs from the defaults in every field.

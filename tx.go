@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/produce"
-	"github.com/leatlog/leat/internal/update"
+	"github.com/leatlog/leat/internal/topic/produce"
+	"github.com/leatlog/leat/internal/tx/update"
 )
 
 // Tx is a transaction, passed to the function of [Log.Update], [Log.Process] or [Log.View]. After

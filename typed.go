@@ -10,7 +10,7 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/leatlog/leat/internal/policy"
+	"github.com/leatlog/leat/internal/topic/policy"
 )
 
 // TypedTopic is a topic with keys of type K and values of type V. It is safe for concurrent use, and

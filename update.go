@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/leatlog/leat/internal/txbuf"
-	"github.com/leatlog/leat/internal/update"
+	"github.com/leatlog/leat/internal/tx/txbuf"
+	"github.com/leatlog/leat/internal/tx/update"
 )
 
 // Update runs fn in a read-write transaction, commits it atomically, and blocks until the commit is

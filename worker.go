@@ -9,8 +9,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/update"
-	"github.com/leatlog/leat/internal/worker"
+	"github.com/leatlog/leat/internal/queue/worker"
+	"github.com/leatlog/leat/internal/tx/update"
 )
 
 // Work calls fn for each record of the topics, on several goroutines, until ctx is done. All workers of a

@@ -21,8 +21,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/admin/inprocess"
 	"github.com/leatlog/leat/internal/admin/partitioner"
-	"github.com/leatlog/leat/internal/inprocess"
 )
 
 const (

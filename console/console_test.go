@@ -23,7 +23,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/console"
-	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/leattest"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // groupsData is the data of the group list page.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // lostSpan is how long lost records raise an alert. The group's page shows them until the group is reset.

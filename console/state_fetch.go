@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/admin/inprocess"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/inprocess"
 	"github.com/leatlog/leat/internal/wire"
 )
 

@@ -8,7 +8,7 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG TARGETOS TARGETARCH VERSION COMMIT
-RUN info=github.com/leatlog/leat/internal/buildinfo && \
+RUN info=github.com/leatlog/leat/internal/base/buildinfo && \
     CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -buildvcs=false \
     -ldflags "-s -w -X $info.version=$VERSION -X $info.commit=$COMMIT" -o /out/leat ./cmd/leat && \
     deploy/package/notices.sh /out/THIRD_PARTY_NOTICES $TARGETOS/$TARGETARCH && \

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/fanout"
+	"github.com/leatlog/leat/internal/base/fanout"
 )
 
 // describeClientQuotas returns the quotas of the entities that match a filter (KIP-546).

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/fanout"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // ConfigEntry is a config property of a topic, group or node.

@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/leatlog/leat/internal/bufpool"
+	"github.com/leatlog/leat/internal/base/bufpool"
 )
 
 // budget is a FIFO semaphore over a number of bytes that also reports its usage.

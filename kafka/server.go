@@ -17,9 +17,9 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/bufpool"
+	"github.com/leatlog/leat/internal/base/bufpool"
+	"github.com/leatlog/leat/internal/base/openfiles"
 	"github.com/leatlog/leat/internal/dial/handover"
-	"github.com/leatlog/leat/internal/openfiles"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 

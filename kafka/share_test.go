@@ -21,7 +21,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/kafkatest"
 	"github.com/leatlog/leat/kafka"

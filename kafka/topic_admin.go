@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/fanout"
+	"github.com/leatlog/leat/internal/base/fanout"
 )
 
 // createTopics creates topics.

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/buildinfo"
+	"github.com/leatlog/leat/internal/base/buildinfo"
 )
 
 // DefaultPartitionLimit is the default number of partitions for which a Collector exports

@@ -17,8 +17,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/bucket"
-	"github.com/leatlog/leat/internal/bucket/buckettest"
+	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/backup/bucket/buckettest"
 )
 
 const modified = "Mon, 02 Jan 2006 15:04:05 GMT"

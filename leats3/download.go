@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/backup/bucket"
 )
 
 // download is the body that Bucket.Read returns.

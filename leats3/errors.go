@@ -11,7 +11,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/backup/bucket"
 )
 
 // The operations that errors name.

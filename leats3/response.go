@@ -10,7 +10,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/backup/bucket"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/backup/bucket"
 )
 
 func connectInProcess(t *testing.T, h http.HandlerFunc) *Bucket {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/bucket"
-	"github.com/leatlog/leat/internal/bucket/buckettest"
+	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/backup/bucket/buckettest"
 	"github.com/leatlog/leat/internal/test/addrtest"
 	"github.com/leatlog/leat/internal/test/miniotest"
 	"github.com/leatlog/leat/internal/test/testenv"

@@ -8,7 +8,7 @@ import (
 	"io/fs"
 	"sync"
 
-	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/backup/bucket"
 )
 
 const hashBufferBytes = 64 << 10

@@ -6,7 +6,7 @@ import (
 	"iter"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/faultbucket"
+	"github.com/leatlog/leat/internal/sim/faultbucket"
 )
 
 // Bucket is an in-memory [leat.Bucket] whose requests can be made to fail. It is safe for concurrent use, also in a

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/fakeclock"
+	"github.com/leatlog/leat/internal/sim/fakeclock"
 )
 
 // Clock is a fake clock for tests. Only Advance and Jump move it. It is safe for concurrent use.

@@ -3,7 +3,7 @@ package leattest
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/sim/faultnet"
 )
 
 // Link describes the quality of a network link between nodes.

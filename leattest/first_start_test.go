@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/simcluster"
+	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 

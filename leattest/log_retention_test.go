@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/seam"
-	"github.com/leatlog/leat/internal/simcluster"
+	"github.com/leatlog/leat/internal/sim/seam"
+	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/raftmeta"
 )
 

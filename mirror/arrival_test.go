@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/expiry"
+	"github.com/leatlog/leat/internal/table/expiry"
 )
 
 func TestArrivalWithUnsetClock(t *testing.T) {

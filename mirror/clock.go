@@ -4,9 +4,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/leatlog/leat/internal/clockguard"
-	"github.com/leatlog/leat/internal/mirrorstate"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // wallClock reads the wall clock of the mirror's machine.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/mirrorstate"
-	"github.com/leatlog/leat/internal/ratelimit"
+	"github.com/leatlog/leat/internal/base/ratelimit"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // transactionTime is how long a transaction takes on further rounds.

@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/admin/inprocess"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/inprocess"
 )
 
 const (

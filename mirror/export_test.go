@@ -3,7 +3,7 @@ package mirror
 import (
 	"time"
 
-	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // WithWallClock replaces the wall clock for retention and DeleteAfter.

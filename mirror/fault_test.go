@@ -19,11 +19,11 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/faultbucket"
-	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/internal/sim/faultbucket"
+	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 	"github.com/leatlog/leat/mirror"
 )
 

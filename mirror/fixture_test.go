@@ -25,11 +25,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/faultdisk"
-	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/mirror"
 )
 

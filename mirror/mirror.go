@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // stopTimeout is how long a mirror that is stopping may take to commit the records in flight.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/clockguard"
-	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // originals is the records of a partition that are copied, and wait for DeleteAfter.

@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/peer"
+	"github.com/leatlog/leat/internal/cluster/peer"
 )
 
 // offsetsTopic divides the groups among the brokers.

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/mirrorstate"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // resumption is a cursor that is about to resume.

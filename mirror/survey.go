@@ -13,8 +13,8 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/mirrorstate"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // survey describes the topics on both sides, stops the cursors that no longer fit them, and resumes those whose

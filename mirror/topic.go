@@ -17,8 +17,8 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // The topic configs that a mirror reads.

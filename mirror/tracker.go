@@ -10,8 +10,8 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/mirrorstate"
-	"github.com/leatlog/leat/internal/statelog"
+	"github.com/leatlog/leat/internal/base/statelog"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // tracker holds what the goroutines of a mirror know about the source partitions. Status and Flush read it, and the

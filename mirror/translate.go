@@ -14,8 +14,8 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/mirrorstate"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // TranslateGroups commits, for each consumer group of the source, the target offsets at which it continues. The result is

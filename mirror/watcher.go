@@ -14,7 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // watch lists the source until ctx ends, so that the lag does not depend on the copier's progress. The active mirror

@@ -3,7 +3,7 @@
 //
 // [Disk] is that file system, mounted through FUSE, so the node's whole stack runs unmodified:
 // system calls, the directory lock, the store and Raft's own files. The state after a power loss
-// follows the rules of internal/faultdisk, its in-memory counterpart:
+// follows the rules of internal/sim/faultdisk, its in-memory counterpart:
 //
 //   - A file keeps its content as of its last fsync or fdatasync. Each block written since is
 //     randomly kept or lost, and gaps are filled with zeros.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/placement"
+	"github.com/leatlog/leat/internal/cluster/placement"
 )
 
 func (c *cluster) createPlaced(name string, partitions int, policy placement.Policy, configs map[string]string) *Topic {

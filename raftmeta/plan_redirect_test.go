@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/leatlog/leat/internal/placement"
+	"github.com/leatlog/leat/internal/cluster/placement"
 )
 
 // TestRedirect moves a shard on nodes 1 to 3 to node 4, which fails before it has the replica.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/leatlog/leat/internal/placement"
+	"github.com/leatlog/leat/internal/cluster/placement"
 )
 
 // ConfigDedicatedShards is the topic config that sets the number of shards dedicated to the topic.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/leatlog/leat/internal/placement"
+	"github.com/leatlog/leat/internal/cluster/placement"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
 )
 
 func TestStoreFS(t *testing.T) {

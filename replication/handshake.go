@@ -9,7 +9,7 @@ import (
 	"github.com/lni/dragonboat/v4/raftio"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/binfmt"
+	"github.com/leatlog/leat/internal/base/binfmt"
 )
 
 // The dialer opens a connection with the preamble and a hello. The acceptor responds with the

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
 )
 
 // A replica catches up even if many times the retained log tail is appended during its snapshot

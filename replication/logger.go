@@ -11,8 +11,8 @@ import (
 	"github.com/lni/dragonboat/v4/logger"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/statelog"
-	_ "github.com/leatlog/leat/internal/stdlog" // restores the standard logger
+	"github.com/leatlog/leat/internal/base/statelog"
+	_ "github.com/leatlog/leat/internal/base/stdlog" // restores the standard logger
 )
 
 // dragonboat's loggers are process-wide, and their factory can be set only once. Each message

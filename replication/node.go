@@ -15,8 +15,8 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/bufpool"
-	"github.com/leatlog/leat/internal/openfiles"
+	"github.com/leatlog/leat/internal/base/bufpool"
+	"github.com/leatlog/leat/internal/base/openfiles"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
 	"github.com/leatlog/leat/internal/store/inuse"

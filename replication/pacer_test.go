@@ -10,7 +10,7 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/sim/faultnet"
 )
 
 func TestPacerExtendsOnlyWhileSlow(t *testing.T) {

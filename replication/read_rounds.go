@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/leatlog/leat/internal/gather"
+	"github.com/leatlog/leat/internal/base/gather"
 )
 
 // readRounds lets concurrent reads share a ReadIndex request. A read joins only a round that has not begun, so the

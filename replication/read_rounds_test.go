@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/gather"
+	"github.com/leatlog/leat/internal/base/gather"
 )
 
 // Reads that arrive every 300 us share rounds, but never one that began before them.

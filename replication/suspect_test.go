@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/sim/faultnet"
 )
 
 // followersOf returns the other members, and their replica ids.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
 )
 
 // shortLog keeps so few entries that a lagging replica needs a Raft snapshot.

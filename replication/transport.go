@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/ratelimit"
-	"github.com/leatlog/leat/internal/statelog"
+	"github.com/leatlog/leat/internal/base/ratelimit"
+	"github.com/leatlog/leat/internal/base/statelog"
 )
 
 // timeouts holds a Transport's timeouts, which tests shorten.

@@ -12,8 +12,8 @@ import (
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/goroutine"
-	"github.com/leatlog/leat/internal/ratelimit"
+	"github.com/leatlog/leat/internal/base/goroutine"
+	"github.com/leatlog/leat/internal/base/ratelimit"
 	"github.com/leatlog/leat/internal/store"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/klauspost/compress/s2"
 	pb "github.com/lni/dragonboat/v4/raftpb"
 
-	"github.com/leatlog/leat/internal/binfmt"
+	"github.com/leatlog/leat/internal/base/binfmt"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/leatlog/leat/internal/buildinfo"
+	"github.com/leatlog/leat/internal/base/buildinfo"
 )
 
 const (

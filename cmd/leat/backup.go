@@ -13,10 +13,10 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin/bytesize"
-	"github.com/leatlog/leat/internal/archive"
 	"github.com/leatlog/leat/internal/backup"
-	"github.com/leatlog/leat/internal/bucket"
-	"github.com/leatlog/leat/internal/remote"
+	"github.com/leatlog/leat/internal/backup/archive"
+	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/store"
 )
 

@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/archive"
-	"github.com/leatlog/leat/internal/bucket"
-	"github.com/leatlog/leat/internal/remote"
+	"github.com/leatlog/leat/internal/backup/archive"
+	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/miniotest"
 	"github.com/leatlog/leat/internal/test/testenv"

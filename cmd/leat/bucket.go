@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/bucket"
-	"github.com/leatlog/leat/internal/textfile"
+	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/base/textfile"
 	"github.com/leatlog/leat/leats3"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/backup"
-	"github.com/leatlog/leat/internal/remote"
+	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/store"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/properties"
-	"github.com/leatlog/leat/internal/remote"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // backupUpload is the part of cluster backup that stores the backups in a bucket.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access/tlsfile"
 	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 func (a *app) clusterJoinCommand() *cobra.Command {

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/leatlog/leat/internal/base/textfile"
 	"github.com/leatlog/leat/internal/cluster/recovery"
-	"github.com/leatlog/leat/internal/textfile"
 )
 
 func (a *app) clusterRecoverCommand() *cobra.Command {

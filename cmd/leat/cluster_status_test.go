@@ -17,8 +17,8 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/test/kafkatest"
+	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/leattest"
 )
 

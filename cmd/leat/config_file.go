@@ -19,7 +19,7 @@ import (
 	"golang.org/x/text/encoding/charmap"
 
 	"github.com/leatlog/leat/internal/admin/bytesize"
-	"github.com/leatlog/leat/internal/textfile"
+	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // nearNames holds the names of all settings, for spelling suggestions.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/test/golden"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 var updateDocs = flag.Bool("update", false, "rewrite the table of docs/reference/configuration.md")

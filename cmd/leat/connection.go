@@ -26,7 +26,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access/tlsfile"
 	"github.com/leatlog/leat/internal/admin"
-	"github.com/leatlog/leat/internal/textfile"
+	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 const (

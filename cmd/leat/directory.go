@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/dirsocket"
-	"github.com/leatlog/leat/internal/inprocess"
+	"github.com/leatlog/leat/internal/admin/inprocess"
+	"github.com/leatlog/leat/internal/directory/dirsocket"
 )
 
 const socketAdvice = `Config.Socket set to leat.UnixSocket(), or "leat serve --socket"`

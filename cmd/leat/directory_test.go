@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/dirsocket"
-	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/directory/dirsocket"
+	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 )

@@ -19,7 +19,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/peer"
+	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/wire"
 )
 

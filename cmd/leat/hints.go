@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/archive"
-	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/backup/archive"
+	"github.com/leatlog/leat/internal/backup/bucket"
 )
 
 const noLeaderHint = "the partition has no leader: \"leat cluster status\" shows which nodes it is waiting for"

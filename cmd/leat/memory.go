@@ -4,7 +4,7 @@ import (
 	"os"
 	"sync"
 
-	"github.com/leatlog/leat/internal/memory"
+	"github.com/leatlog/leat/internal/base/memory"
 )
 
 // serveTailCacheBytes is the default of --tail-cache-bytes, half of the library's. Network clients

@@ -17,7 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/internal/admin/bytesize"
-	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 	"github.com/leatlog/leat/mirror"
 	"github.com/leatlog/leat/mirror/mirrorprom"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // translatedOffset is an element of the JSON output of mirror groups.

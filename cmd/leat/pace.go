@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/leatlog/leat/internal/ratelimit"
+	"github.com/leatlog/leat/internal/base/ratelimit"
 )
 
 // pace limits the rate of events. The zero value is unlimited.

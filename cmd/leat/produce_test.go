@@ -21,8 +21,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/faultdisk"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/leattest"
 )
 

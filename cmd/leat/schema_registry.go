@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leatlog/leat/internal/admin/framing"
-	"github.com/leatlog/leat/internal/textfile"
+	"github.com/leatlog/leat/internal/base/textfile"
 	"github.com/leatlog/leat/leatschema"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/memory"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/base/memory"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // serveConfig holds the flags of serve, which the environment and the config file can also set.

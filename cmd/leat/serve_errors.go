@@ -12,9 +12,9 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/archive"
+	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // fieldFlags maps the Go names in the library's errors and log messages to the flags of serve that set them.

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 func TestServeErrorsNameFlags(t *testing.T) {

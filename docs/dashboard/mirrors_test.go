@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/mirrorstate"
 	"github.com/leatlog/leat/internal/test/testenv"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 	"github.com/leatlog/leat/leatprom"
 	"github.com/leatlog/leat/mirror"
 	"github.com/leatlog/leat/mirror/mirrorprom"

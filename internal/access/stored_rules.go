@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/fanout"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/raftmeta"
 )
 

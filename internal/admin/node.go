@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // DescribeNodesRequest returns a request for the named properties of nodes.

@@ -14,8 +14,8 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/faultdisk"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/testenv"
 )

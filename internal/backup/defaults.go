@@ -8,9 +8,9 @@ import (
 	"io/fs"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // DefaultsFile holds the engine.Defaults of the source until a Log opens the backup. A standalone

@@ -14,7 +14,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/backup"
-	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
 )
 
 // TestCheckpointWithoutHardLinks creates checkpoints of a standalone Log and, twice, of a node, on

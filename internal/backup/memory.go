@@ -1,6 +1,6 @@
 package backup
 
-import "github.com/leatlog/leat/internal/bufpool"
+import "github.com/leatlog/leat/internal/base/bufpool"
 
 // memoryBytes is the capacity of a Memory: the default maximum batch size of a topic.
 const memoryBytes = 1<<20 + 4<<10

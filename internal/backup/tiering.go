@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/leatlog/leat/internal/backup/segments"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/segments"
 	"github.com/leatlog/leat/internal/store"
 )
 

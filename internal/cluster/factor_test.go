@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/simcluster"
+	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/leattest"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/cluster"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/leattest"
 )
 

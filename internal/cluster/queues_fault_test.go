@@ -13,7 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store/producers"
 	"github.com/leatlog/leat/leattest"
 )

@@ -11,12 +11,12 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/bufpool"
+	"github.com/leatlog/leat/internal/base/bufpool"
+	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/goroutine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/test/appendtest"
+	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // producerHost is the minimal host for a producer, with one topic.

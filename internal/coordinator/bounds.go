@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/statelog"
+	"github.com/leatlog/leat/internal/base/statelog"
 )
 
 // logBounds are the log start offset and the high watermark of a partition.

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/fakeclock"
+	"github.com/leatlog/leat/internal/sim/fakeclock"
 )
 
 func joinRequest(group, client string) JoinRequest {

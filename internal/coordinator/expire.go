@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/mirrorstate"
+	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
 // expireOffsets deletes the offsets of deleted topics, expired offsets, and then groups with

@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/fakeclock"
+	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/clockguard"
+	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/coordinator/assignor"
-	"github.com/leatlog/leat/internal/goroutine"
 )
 
 // TopicID is Kafka's topic id, which distinguishes a topic from a deleted topic of the same name.

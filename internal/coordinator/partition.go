@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
-	"github.com/leatlog/leat/internal/statelog"
 )
 
 // partition is the state machine of one partition of __consumer_offsets.

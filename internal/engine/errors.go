@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/offload"
+	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/store"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/erasure/step"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topic/erasure/step"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
 

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"time"
 
+	"github.com/leatlog/leat/internal/cluster/placement"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
-	"github.com/leatlog/leat/internal/placement"
 	"github.com/leatlog/leat/raftmeta"
 )
 

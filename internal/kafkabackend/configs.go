@@ -14,12 +14,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/catalog"
-	"github.com/leatlog/leat/internal/clusterinfo"
+	"github.com/leatlog/leat/internal/cluster/clusterinfo"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/groupconfig"
-	"github.com/leatlog/leat/internal/properties"
-	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/group/groupconfig"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
+	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )

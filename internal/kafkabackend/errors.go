@@ -4,15 +4,15 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/jobadmin"
-	"github.com/leatlog/leat/internal/produce"
-	"github.com/leatlog/leat/internal/schedule"
+	"github.com/leatlog/leat/internal/queue/jobadmin"
+	"github.com/leatlog/leat/internal/queue/schedule"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/produce"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/kafka"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
+	"github.com/leatlog/leat/internal/admin/operate"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/operate"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/kafka"
 )

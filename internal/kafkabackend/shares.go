@@ -4,13 +4,13 @@ import (
 	"context"
 	"sync"
 
-	"github.com/leatlog/leat/internal/catalog"
-	"github.com/leatlog/leat/internal/groupconfig"
-	"github.com/leatlog/leat/internal/properties"
-	"github.com/leatlog/leat/internal/queueadmin"
-	"github.com/leatlog/leat/internal/queueconfig"
-	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/group/groupconfig"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
+	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/kafka"
 )
 

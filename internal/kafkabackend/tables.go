@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 	"github.com/leatlog/leat/kafka"
 )

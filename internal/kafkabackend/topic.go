@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 
-	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/kafka"
 )
 

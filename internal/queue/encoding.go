@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/leatlog/leat/internal/binfmt"
+	"github.com/leatlog/leat/internal/base/binfmt"
 )
 
 const version = 1

@@ -10,15 +10,15 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/leatlog/leat/internal/archive"
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/properties"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
+	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/bufpool"
+	"github.com/leatlog/leat/internal/base/bufpool"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/binfmt"
-	"github.com/leatlog/leat/internal/clockguard"
+	"github.com/leatlog/leat/internal/base/binfmt"
+	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/layout"

@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/leatlog/leat/internal/memory"
+	"github.com/leatlog/leat/internal/base/memory"
 )
 
 // Background checks read a few blocks even in an idle store. Up to idleLookupsMax lookups therefore count as no use,

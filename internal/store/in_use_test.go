@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
 )
 
 // withWindowsRules gives a plain in-memory file system the rules of faultdisk.Mem.

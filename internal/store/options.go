@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/clockguard"
-	"github.com/leatlog/leat/internal/memory"
+	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/store/tuning"
 )
 

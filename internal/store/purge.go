@@ -12,12 +12,12 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/erasure/step"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/store/integrity"
 	"github.com/leatlog/leat/internal/store/keys"
 	"github.com/leatlog/leat/internal/store/purge"
 	"github.com/leatlog/leat/internal/store/vlog"
+	"github.com/leatlog/leat/internal/topic/erasure/step"
 )
 
 // UploadDir is the subdirectory for the checkpoints that a backup is uploading.

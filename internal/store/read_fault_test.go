@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/fakeclock"
+	"github.com/leatlog/leat/internal/sim/fakeclock"
 )
 
 // Each seek clears a Pebble iterator's error, so a search must check for it after every step.

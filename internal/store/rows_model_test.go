@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/fakeclock"
-	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/sim/fakeclock"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
 )
 
 // rowsOf returns the latest committed record of each key, excluding tombstones, in key order.

@@ -6,7 +6,7 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/binfmt"
+	"github.com/leatlog/leat/internal/base/binfmt"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 

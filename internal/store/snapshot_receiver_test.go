@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/leatlog/leat/internal/binfmt"
+	"github.com/leatlog/leat/internal/base/binfmt"
 )
 
 // Compaction can grow batches, which changes the cumulative bytes in a replica's later index entries.

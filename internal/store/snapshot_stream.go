@@ -10,7 +10,7 @@ import (
 	"math"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/binfmt"
+	"github.com/leatlog/leat/internal/base/binfmt"
 )
 
 // A shard's snapshot is sent as a stream of frames:

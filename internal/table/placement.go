@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 
-	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
 // Earlier versions accepted a key in any partition of a table, so a Delete must look for the key in

@@ -13,9 +13,9 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/watch"
+	"github.com/leatlog/leat/internal/table/watch"
+	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // ErrInvalidPosition is matched by the error for a Position that is malformed or does not fit the table.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // storedPosition must stay readable, and mean the same, in every later version.

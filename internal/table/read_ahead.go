@@ -6,10 +6,10 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/leatlog/leat/internal/base/memory"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/memory"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/txbuf"
+	"github.com/leatlog/leat/internal/tx/txbuf"
 )
 
 const (

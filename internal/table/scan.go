@@ -7,9 +7,9 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/txbuf"
+	"github.com/leatlog/leat/internal/topic/produce"
+	"github.com/leatlog/leat/internal/tx/txbuf"
 )
 
 // Scan iterates over a snapshot of the rows in a key range, whose bounds it retains. An error ends the iteration.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"github.com/leatlog/leat/internal/textfile"
+	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 // skippedKeysMax bounds how many unusable keys of a set are reported.

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/textfile"
+	"github.com/leatlog/leat/internal/base/textfile"
 )
 
 // Source returns a function that loads a certificate, its key and the RootCAs from PEM files, and

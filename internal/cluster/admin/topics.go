@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/health"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )

@@ -7,9 +7,9 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/routing"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/kafka"
 )
 

@@ -6,9 +6,9 @@ import (
 	"errors"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/coordinator/txn"
-	"github.com/leatlog/leat/internal/peer"
 )
 
 // CommitInUpdate commits group offsets within a transaction, all or none. An offset of a deleted

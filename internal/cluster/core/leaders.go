@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/cluster/routing"
-	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"

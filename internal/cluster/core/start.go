@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/identity"
-	"github.com/leatlog/leat/internal/peer"
+	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )

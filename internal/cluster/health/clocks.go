@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/leatlog/leat/internal/clockguard"
+	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/replication"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/fanout"
+	"github.com/leatlog/leat/internal/base/fanout"
 )
 
 // A link is slow if its round trips take slowMin, and slowFactor times as long as those through a third node. It counts

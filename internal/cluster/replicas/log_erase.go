@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/internal/cluster/rpc"
-	"github.com/leatlog/leat/internal/erasure/step"
-	"github.com/leatlog/leat/internal/fanout"
+	"github.com/leatlog/leat/internal/topic/erasure/step"
 	"github.com/leatlog/leat/raftmeta"
 )
 

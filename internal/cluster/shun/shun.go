@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/statelog"
+	"github.com/leatlog/leat/internal/base/statelog"
 )
 
 const (

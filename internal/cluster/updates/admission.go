@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/turn"
+	"github.com/leatlog/leat/internal/tx/turn"
 )
 
 // Admission checks updates on the leaders of their partitions, and grants the nodes' turns.

@@ -26,7 +26,7 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/turn"
+	"github.com/leatlog/leat/internal/tx/turn"
 )
 
 // An Update that package onephase declines is an ordinary Kafka transaction with a producer owned by the node. Its

@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/turn"
+	"github.com/leatlog/leat/internal/tx/turn"
 )
 
 // Nodes take turns for contended rows at the leaders of the rows' shards. A leader keeps the turns in

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/cluster/peer"
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/fanout"
-	"github.com/leatlog/leat/internal/peer"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/kafka"
 )

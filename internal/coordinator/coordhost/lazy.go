@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
 // lazy holds a coordinator that is created on first use.

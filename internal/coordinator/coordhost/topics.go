@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
 // boundsTimeout limits the lookup of a partition's offsets on another node.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/coordinator/txn"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/topic/catalog"
 )
 
 // transactionsPartitions is the partition count of __transaction_state

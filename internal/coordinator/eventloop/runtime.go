@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/base/goroutine"
 )
 
 // ErrLeaderChange is wrapped by the error of a commit that failed because leadership is moving.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/clockguard"
+	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/base/goroutine"
 	"github.com/leatlog/leat/internal/coordinator/eventloop"
-	"github.com/leatlog/leat/internal/goroutine"
 )
 
 // KV is one record of a partition of __transaction_state. A nil Value is a tombstone.

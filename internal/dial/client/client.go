@@ -18,15 +18,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/admin/operate"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/catalog"
-	"github.com/leatlog/leat/internal/clockguard"
+	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/base/memory"
+	"github.com/leatlog/leat/internal/base/statelog"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/memory"
-	"github.com/leatlog/leat/internal/operate"
-	"github.com/leatlog/leat/internal/statelog"
+	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 

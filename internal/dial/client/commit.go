@@ -13,9 +13,9 @@ import (
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/offload"
+	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/turn"
+	"github.com/leatlog/leat/internal/tx/turn"
 )
 
 // CheckCommit implements engine.Committer. The server checks each commit.

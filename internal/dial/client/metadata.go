@@ -11,8 +11,8 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/groupconfig"
-	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/group/groupconfig"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/raftmeta"
 )
 

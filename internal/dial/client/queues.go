@@ -10,9 +10,9 @@ import (
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/queueadmin"
-	"github.com/leatlog/leat/internal/queueconfig"
-	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
+	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/queue/share"
 )
 
 // The interfaces that a Client shares with the engines have these further methods. Only a coordinator, a commit or an

@@ -6,12 +6,12 @@ import (
 	"fmt"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/catalog"
+	"github.com/leatlog/leat/internal/cluster/placement"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/placement"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
+	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/kafka"
 )
 

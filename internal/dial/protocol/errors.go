@@ -9,12 +9,12 @@ import (
 
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/jobadmin"
-	"github.com/leatlog/leat/internal/produce"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/schedule"
-	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/queue/jobadmin"
+	"github.com/leatlog/leat/internal/queue/schedule"
+	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/wire"
 )
 

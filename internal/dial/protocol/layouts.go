@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/coordinator"
-	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 

@@ -10,15 +10,15 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/offload"
-	"github.com/leatlog/leat/internal/produce"
+	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/turn"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/produce"
+	"github.com/leatlog/leat/internal/tx/turn"
 )
 
 // turnsMax limits a session's places in the queue for contended rows. Beyond it, transactions back off instead.

@@ -7,12 +7,12 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/catalog"
-	"github.com/leatlog/leat/internal/clockguard"
+	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/groupconfig"
-	"github.com/leatlog/leat/internal/queueadmin"
+	"github.com/leatlog/leat/internal/group/groupconfig"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
+	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/raftmeta"
 )

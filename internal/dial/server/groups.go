@@ -11,7 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/groupadmin"
+	"github.com/leatlog/leat/internal/group/groupadmin"
 )
 
 // handleGroups registers the calls of the group coordinator, with the ACLs of their Kafka equivalents.

@@ -18,20 +18,20 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/leatlog/leat/internal/calls"
-	"github.com/leatlog/leat/internal/catalog"
-	"github.com/leatlog/leat/internal/clockguard"
+	"github.com/leatlog/leat/internal/admin/operate"
+	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/groupconfig"
-	"github.com/leatlog/leat/internal/operate"
+	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/group/groupconfig"
+	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/turn"
-	"github.com/leatlog/leat/internal/update"
-	"github.com/leatlog/leat/internal/worker"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/tx/turn"
+	"github.com/leatlog/leat/internal/tx/update"
 )
 
 // Options are the parts of the Log.

@@ -6,10 +6,10 @@ import (
 	"maps"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/topicconfig"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
 

@@ -5,12 +5,12 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/leatlog/leat/internal/catalog"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/turn"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/tx/turn"
 )
 
 const (

@@ -19,10 +19,10 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/leatlog/leat/internal/binfmt"
+	"github.com/leatlog/leat/internal/base/binfmt"
 	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
-	"github.com/leatlog/leat/internal/offload"
+	"github.com/leatlog/leat/internal/engine/offload"
 )
 
 // These durations are in real time.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/leatlog/leat/internal/openfiles"
+	"github.com/leatlog/leat/internal/base/openfiles"
 )
 
 // RetryFS retries transient errors; see openfiles.Waiter. It is layered under FailStopFS, which

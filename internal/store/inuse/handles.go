@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/leatlog/leat/internal/openfiles"
+	"github.com/leatlog/leat/internal/base/openfiles"
 )
 
 // handles tracks the files that are open through a Layer. The lock order is opening, reader.mu, mu.

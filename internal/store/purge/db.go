@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/leatlog/leat/internal/erasure/step"
+	"github.com/leatlog/leat/internal/topic/erasure/step"
 )
 
 // patience is how long a step may make no progress. It exceeds the lifetime of a table's snapshot.

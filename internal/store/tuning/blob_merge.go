@@ -11,7 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/leatlog/leat/internal/goroutine"
+	"github.com/leatlog/leat/internal/base/goroutine"
 )
 
 const (

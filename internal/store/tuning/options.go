@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/leatlog/leat/internal/openfiles"
+	"github.com/leatlog/leat/internal/base/openfiles"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/statelog"
+	"github.com/leatlog/leat/internal/base/statelog"
 )
 
 const (

@@ -22,9 +22,9 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/fakeclock"
-	"github.com/leatlog/leat/internal/faultnet"
-	"github.com/leatlog/leat/internal/seam"
+	"github.com/leatlog/leat/internal/sim/fakeclock"
+	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
 

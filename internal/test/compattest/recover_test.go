@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 
 	"github.com/leatlog/leat/internal/cluster/recovery"
-	"github.com/leatlog/leat/internal/faultnet"
+	"github.com/leatlog/leat/internal/sim/faultnet"
 )
 
 // TestRecoverReleaseClustersFromQuorumLoss recovers each release's cluster from a single surviving

@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/leatlog/leat/internal/admin/bytesize"
-	"github.com/leatlog/leat/internal/openfiles"
+	"github.com/leatlog/leat/internal/base/openfiles"
 )
 
 // The targets.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/simcluster"
+	"github.com/leatlog/leat/internal/sim/simcluster"
 )
 
 // replaceAfter is how long a node may be down before its replicas are rebuilt on other nodes.

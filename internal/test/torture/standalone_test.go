@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/simcluster"
+	"github.com/leatlog/leat/internal/sim/simcluster"
 )
 
 // beginStandalone names the fault that converts a standalone Log into a cluster.

@@ -15,8 +15,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/bucket"
 	"github.com/leatlog/leat/leattest"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/simcluster"
+	"github.com/leatlog/leat/internal/sim/simcluster"
 )
 
 // faultTxnID is the transactional ID that the faults use in turn.

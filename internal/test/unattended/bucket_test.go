@@ -15,7 +15,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/faultbucket"
+	"github.com/leatlog/leat/internal/sim/faultbucket"
 	"github.com/leatlog/leat/leattest"
 )
 

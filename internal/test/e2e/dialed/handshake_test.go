@@ -24,7 +24,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
-	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/test/certtest"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"

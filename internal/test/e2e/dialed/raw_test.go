@@ -19,7 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/dial/handover"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/queue/share"
 )
 
 // The kinds of frames.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/share"
+	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
 

@@ -159,7 +159,7 @@ func workerWakeups() (count int64) {
 	}
 	for _, r := range records {
 		if slices.ContainsFunc(r.Stack(), func(pc uintptr) bool {
-			return strings.Contains(runtime.FuncForPC(pc).Name(), "/internal/worker.")
+			return strings.Contains(runtime.FuncForPC(pc).Name(), "/internal/queue/worker.")
 		}) {
 			count += r.Count
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/bucket"
-	"github.com/leatlog/leat/internal/faultbucket"
+	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/sim/faultbucket"
 	"github.com/leatlog/leat/leattest"
 )
 

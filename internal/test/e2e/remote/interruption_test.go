@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/bucket"
-	"github.com/leatlog/leat/internal/properties"
+	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
+	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/leattest"
 )
 

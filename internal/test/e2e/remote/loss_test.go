@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/archive"
-	"github.com/leatlog/leat/internal/bucket"
+	"github.com/leatlog/leat/internal/backup/archive"
+	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/leattest"
 )

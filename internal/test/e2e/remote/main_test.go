@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/archive"
-	"github.com/leatlog/leat/internal/bucket"
-	"github.com/leatlog/leat/internal/faultdisk"
+	"github.com/leatlog/leat/internal/backup/archive"
+	"github.com/leatlog/leat/internal/backup/bucket"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/archive"
+	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/leattest"
 )
 

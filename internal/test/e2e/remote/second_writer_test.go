@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/archive"
-	"github.com/leatlog/leat/internal/faultbucket"
+	"github.com/leatlog/leat/internal/backup/archive"
+	"github.com/leatlog/leat/internal/sim/faultbucket"
 	"github.com/leatlog/leat/leattest"
 )
 

@@ -1,0 +1,158 @@
+package clientauth
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"sync"
+
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/access/relisten"
+	"github.com/leatlog/leat/internal/cluster/listen"
+	"github.com/leatlog/leat/kafka"
+)
+
+// Declarations are the authentication requirements in the cluster's metadata.
+type Declarations interface {
+	Declare(ctx context.Context, own listen.Authentication, withdraw bool) error
+	Required(listener string) listen.Authentication
+}
+
+// Options describe a listener and its node.
+type Options struct {
+	// Name is the listener's name; "" is the main listener, at the node's ClientAddr.
+	Name string
+	// Kafka holds the listener's own options.
+	Kafka        kafka.Options
+	Declarations Declarations
+	// Changed returns a channel that is closed when the declarations may have changed.
+	Changed func() <-chan struct{}
+	Logger  *slog.Logger
+}
+
+// Listener is the authentication of one client listener of a node.
+type Listener struct {
+	own          listen.Authentication
+	withdraw     bool // the options turn authentication off
+	declarations Declarations
+	changed      func() <-chan struct{}
+	logger       *slog.Logger
+}
+
+// NewListener returns the Listener that o describes.
+func NewListener(o Options) (*Listener, error) {
+	own, err := declaredAuthentication(&o.Kafka)
+	if err != nil {
+		return nil, err
+	}
+	own.Listener = o.Name
+	l := &Listener{own: own, withdraw: o.Kafka.NoAuthentication, declarations: o.Declarations, changed: o.Changed, logger: o.Logger}
+	if o.Name != "" {
+		l.logger = l.logger.With("listener", o.Name)
+	}
+	return l, nil
+}
+
+func (l *Listener) hasPolicy() bool { return l.own.Mode == listen.AuthAccess }
+
+func (l *Listener) required() listen.Authentication {
+	return l.declarations.Required(l.own.Listener)
+}
+
+// Declare records the listener's requirement. It returns engine.ErrAuthenticationRequired if the
+// cluster requires more, and the listener cannot inherit it. nodeWithdraws reports whether the
+// node's main listener turns authentication off.
+func (l *Listener) Declare(ctx context.Context, nodeWithdraws bool) error {
+	if err := l.declarations.Declare(ctx, l.own, l.withdraw); err != nil {
+		return err
+	}
+	switch {
+	case l.hasPolicy(), l.withdraw && nodeWithdraws:
+		return nil
+	case l.withdraw: // withdraws only the requirement for the listener's name
+		return checkInheritance(l.own, l.declarations.Required(""))
+	}
+	return checkInheritance(l.own, l.required())
+}
+
+// Inherits reports whether the cluster requires authentication that the listener's options do not.
+// The channel is closed when the result may have changed; it is nil if the result never changes.
+func (l *Listener) Inherits() (inherits bool, changed <-chan struct{}) {
+	if l.hasPolicy() {
+		return false, nil
+	}
+	changed = l.changed() // subscribe before reading, so that no change is missed
+	required := l.required().Mode
+	return required != listen.AuthNone && required != l.own.Mode, changed
+}
+
+// ServeFunc serves Kafka clients on ln until ctx is done, and closes ln. inherited is the policy to
+// enforce, or nil if the listener's own options apply.
+type ServeFunc func(ctx context.Context, ln net.Listener, inherited *access.Policy) error
+
+// Serve calls serve until ctx is done, and closes ln. A listener without a policy of its own follows
+// the cluster's: each change closes all connections and calls serve again.
+func (l *Listener) Serve(ctx context.Context, ln net.Listener, serve ServeFunc) (err error) {
+	if l.hasPolicy() {
+		return serve(ctx, ln, nil)
+	}
+	shared := relisten.New(ln)
+	defer func() { err = errors.Join(err, shared.Close()) }()
+	for err == nil && ctx.Err() == nil {
+		required := l.required()
+		policy := l.inherit(required)
+		serving, stop := context.WithCancel(ctx)
+		var watcher sync.WaitGroup
+		watcher.Go(func() {
+			defer stop()
+			l.awaitChange(serving, required)
+		})
+		err = serve(serving, shared.Next(), policy)
+		stop()
+		watcher.Wait()
+		if err == nil && ctx.Err() == nil && policy != nil && l.required().Mode == listen.AuthNone {
+			l.logger.Warn("kafka: authentication was turned off in the cluster; accepting all clients")
+		}
+	}
+	return err
+}
+
+// inherit returns the policy to enforce for a requirement, and logs what it means for clients.
+func (l *Listener) inherit(required listen.Authentication) *access.Policy {
+	policy, _ := inheritedPolicy(required) // checkInheritance returns the same error
+	switch problem := checkInheritance(l.own, required); {
+	case problem != nil && l.withdraw && policy != nil:
+		l.logger.Warn("kafka: rejecting all clients until the other nodes have turned authentication off too", "required_by_node", required.Node)
+	case problem != nil && l.withdraw:
+		l.logger.Warn("kafka: accepting clients without a certificate, although other nodes still require one", "required_by_node", required.Node)
+	case problem != nil && policy != nil:
+		l.logger.Error("kafka: rejecting all clients until this node is restarted with the cluster's authentication settings", "err", problem)
+	case problem != nil:
+		l.logger.Error("kafka: accepting clients without a certificate until this node is restarted with the cluster's TLS settings", "err", problem)
+	case policy != nil:
+		l.logger.Info("kafka: clients must authenticate; settings inherited from the cluster", "from_node", required.Node)
+	}
+	return policy
+}
+
+// awaitChange blocks until the cluster's requirement differs from served, or ctx is done.
+func (l *Listener) awaitChange(ctx context.Context, served listen.Authentication) {
+	effective := func(a listen.Authentication) [2]string {
+		if a.Mode == listen.AuthNone {
+			a.Mode = l.own.Mode // the node's own certificate requirement is not a change
+		}
+		return [2]string{string(a.Mode), a.Policy}
+	}
+	for {
+		changed := l.changed() // subscribe before reading, so that no change is missed
+		if effective(l.required()) != effective(served) {
+			return
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

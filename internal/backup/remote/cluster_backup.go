@@ -1,0 +1,77 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/backup/archive"
+	"github.com/leatlog/leat/internal/backup/segments"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// sealTimeout bounds ClusterBackup.Close.
+const sealTimeout = 10 * time.Second
+
+// ClusterBackup stores successive backups of a cluster in a bucket. It is not safe for concurrent use.
+type ClusterBackup struct {
+	archive.Options // see Config.Options
+	// Begin and Progress report each upload; see archive.Staged.
+	Begin, Progress func(bytes int64)
+
+	uploader *archive.Uploader // nil before the first Run, and after an error
+}
+
+// Uploaded is the result of ClusterBackup.Run.
+type Uploaded struct {
+	backup.Result
+	// UploadedBytes excludes the segments of tiered records.
+	UploadedBytes int64 `json:"bytes_uploaded"`
+}
+
+// Run updates the staging directory o.Dir with backup.Run, and uploads its new files. The source's tiered records go to the
+// bucket as segments, and take no space in the directory. A failure to delete expired backups is a warning in the result.
+// A segment that the bucket has lost is an error, after the upload. Run can be repeated after an error.
+func (c *ClusterBackup) Run(ctx context.Context, src backup.Source, o backup.Options) (out Uploaded, err error) {
+	if o.FS == nil {
+		o.FS = store.Disk()
+	}
+	o.Bucket = func(ctx context.Context, cluster, staging string) (string, store.PutSegment, error) {
+		if c.uploader == nil {
+			u, err := archive.OpenUploader(ctx, c.Options, cluster, staging)
+			if err != nil {
+				return "", nil, err
+			}
+			c.uploader = u
+		}
+		return c.uploader.StagingID(), segments.Putter(c.Bucket, false), nil
+	}
+	o.Numbering = func(ctx context.Context) (segments.Numbering, error) { return c.uploader.Numbering(ctx) }
+	o.Finished = func(dir string, r backup.Result) (err error) {
+		var stored bool
+		out.UploadedBytes, stored, err = c.uploader.Upload(ctx, archive.Staged{FS: o.FS, Dir: dir, AsOf: r.AsOf, Needs: r.Needs,
+			Numbering: r.Numbering, Segments: r.Segments, Begin: c.Begin, Progress: c.Progress})
+		r.Warnings = append(r.Warnings, c.uploader.Alerts()...)
+		if out.Result = r; err != nil && stored {
+			out.Warnings = append(out.Warnings, "expired backups were not deleted: "+err.Error())
+			err = c.Close()
+		}
+		return err
+	}
+	if _, err = backup.Run(ctx, src, o); errors.Is(err, store.ErrRemote) || errors.Is(err, archive.ErrFenced) {
+		c.uploader = nil // the next Run acquires the bucket again
+	}
+	return out, err
+}
+
+// Close releases the bucket. A later Run acquires it again.
+func (c *ClusterBackup) Close() error {
+	u := c.uploader
+	if c.uploader = nil; u == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), sealTimeout)
+	defer cancel()
+	return u.Close(ctx)
+}

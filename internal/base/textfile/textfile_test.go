@@ -1,0 +1,46 @@
+package textfile_test
+
+import (
+	"encoding/binary"
+	"strings"
+	"testing"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base/textfile"
+)
+
+func TestDecode(t *testing.T) {
+	for text, want := range map[string]string{
+		"":                         "",
+		"a\r\n\xe9\x00":            "a\r\n\xe9\x00",
+		"\ufeffa\r\n\ufeffb\ufeff": "a\r\nb\ufeff",
+		"\ufeff\ufeff\xe9":         "\xe9",
+		"\xff\xfea\x00\xe9\x00":    "aé",
+		"\xfe\xff\xd8\x3d\xde\x00": "😀",
+		"\xff\xfea\x00b":           "a\ufffd",
+	} {
+		require.Equal(t, want, string(textfile.Decode([]byte(text))), "%q", text)
+	}
+}
+
+// FuzzDecode checks that text reads the same in each encoding.
+func FuzzDecode(f *testing.F) {
+	f.Add("name=välue 😀\r\n")
+	f.Fuzz(func(t *testing.T, text string) {
+		plain := string(textfile.Decode([]byte(text)))
+		if !utf8.ValidString(text) || strings.Contains(text, "\ufeff") {
+			return
+		}
+		require.Equal(t, text, plain)
+		for _, order := range []binary.AppendByteOrder{binary.LittleEndian, binary.BigEndian} {
+			var encoded []byte
+			for _, unit := range utf16.Encode([]rune("\ufeff" + text)) {
+				encoded = order.AppendUint16(encoded, unit)
+			}
+			require.Equal(t, text, string(textfile.Decode(encoded)))
+		}
+	})
+}

@@ -1,0 +1,255 @@
+package jobadmin
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"math"
+	mathrand "math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/coordinator"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/queue/deadletter"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
+	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/share"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/tx/update"
+	"github.com/leatlog/leat/internal/wire/queueapi"
+)
+
+const (
+	// A request of Change starts no further step after pageStepsMax steps, or after pageTime.
+	pageStepsMax = 16
+	pageTime     = time.Second
+	// stepGrace is how long a step may outlast its context, so that its jobs can be counted.
+	stepGrace = time.Second
+	// passesMax limits the passes over a partition whose workers keep moving selected jobs.
+	passesMax = 32
+)
+
+// runStates are the states to which queueapi.RunJobs applies. In this order, a job that fails again is not run twice.
+var runStates = []queue.State{queue.Retrying, queue.Scheduled, queue.Dead}
+
+// selection is a request of Change.
+type selection struct {
+	*Admin
+	*queueapi.Request
+	partitions []*catalog.Partition // of the queue
+	totals     queueapi.Totals
+	// later is the Next after the last source, or "".
+	later string
+	// left is the error of a dead letter that stays. It ends neither the partition nor the request.
+	left error
+}
+
+// Change serves one page of queueapi.CancelJobs or RunJobs; see queueapi.ChangeAll. If a partition fails, it returns the
+// totals so far, and a Next that skips the partition.
+func (a *Admin) Change(ctx context.Context, req *queueapi.Request, authorize queueapi.Authorize) (resp queueapi.Response, err error) {
+	x := &selection{Admin: a, Request: req}
+	sources, err := x.sources(ctx, authorize)
+	if err != nil {
+		return resp, err
+	}
+	for n, began := 0, time.Now(); len(sources) > 0 && err == nil && n < pageStepsMax && time.Since(began) < pageTime; n++ {
+		var done bool
+		if done, err = x.step(ctx, &sources[0]); errors.Is(err, engine.ErrTopicDeleted) {
+			done, err = true, nil
+		}
+		switch {
+		case errors.As(err, new(*access.ThrottledError)):
+		case err != nil && (ctx.Err() != nil || errors.Is(err, engine.ErrClosed)):
+			sources, x.later = nil, ""
+		case err != nil || done:
+			sources = sources[1:]
+		}
+	}
+	if len(x.totals.Changed) > 0 {
+		a.Logger.Info("jobs changed", "action", req.Op, "group", req.Group, "count", x.totals.Sum(), "were", x.totals.Changed)
+	}
+	if resp.Totals, resp.Next = x.totals, x.later; len(sources) > 0 {
+		resp.Next = sources[0].String()
+	}
+	switch {
+	case x.left == nil:
+	case err == nil, errors.As(err, new(*access.ThrottledError)): // clients only wait for a quota, and the next page reports it
+		err = x.left
+	default:
+		err = errors.Join(err, x.left)
+	}
+	return resp, err
+}
+
+// sources validates and authorizes the request, and returns what is left to visit. position.State is an index of states.
+func (x *selection) sources(ctx context.Context, authorize queueapi.Authorize) (all []source, err error) {
+	start, err := parse(x.Request)
+	switch {
+	case err != nil:
+		return nil, err
+	case x.All == (x.State != "" || x.Key != nil):
+		return nil, &engine.ConfigError{Property: "All", Value: fmt.Sprint(x.All), Rule: "must be set if, and only if, there is neither a state nor a key"}
+	case x.Op == queueapi.RunJobs && x.State != "" && !slices.Contains(runStates, x.State):
+		return nil, &engine.ConfigError{Property: "State", Value: string(x.State), Rule: fmt.Sprintf("must be empty or one of %v to run jobs", runStates)}
+	}
+	if err := x.Queues.Reattach(ctx, x.Group); err != nil {
+		return nil, err
+	}
+	if x.partitions, err = x.Queues.Registered(ctx, x.Group); err != nil {
+		return nil, err
+	}
+	if len(x.partitions) == 0 && x.State != queue.Dead { // success would claim that no selected job can run
+		return nil, fmt.Errorf("%w: queue %q has no topics until a worker names them, so only its dead letters can be selected",
+			coordinator.ErrGroupNotFound, x.Group)
+	}
+	read, write := topicsOf(x.partitions), []string(nil)
+	for i := range x.states() {
+		all = appendSources(all, position{State: i}, x.partitions)
+	}
+	if name := queueconfig.Read(x.Queues.Configs, x.Group).DeadLetterTopic; name != "" && (x.State == "" || x.State == queue.Dead) {
+		if x.Op == queueapi.RunJobs {
+			write = read
+		}
+		read = append(read, name)
+		letters := position{State: len(x.states()), Letters: true}
+		if start.compare(&letters) < 0 { // in another request, because the first dead letter may create the topic meanwhile
+			x.later = letters.String()
+		} else {
+			all = appendSources(all, letters, x.letterPartitions(x.Group))
+		}
+	}
+	return resume(all, start), authorize(read, write)
+}
+
+// states returns the states that are visited one after another. "" stands for all.
+func (x *selection) states() []queue.State {
+	if x.Op == queueapi.RunJobs && x.State == "" {
+		return runStates
+	}
+	return []queue.State{x.State}
+}
+
+// step applies the next step in a source, and advances its position.
+func (x *selection) step(parent context.Context, s *source) (done bool, err error) {
+	if err := parent.Err(); err != nil {
+		return false, err
+	}
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
+	defer cancel()
+	defer context.AfterFunc(parent, func() {
+		_ = base.Sleep(ctx, base.SystemClock{}, stepGrace) // or the step has ended
+		cancel()
+	})()
+	var out queue.Selected
+	if s.Letters {
+		out, err = x.stepInLetters(ctx, s)
+	} else {
+		out, err = x.stepInQueue(ctx, s)
+	}
+	x.totals.Add(queueapi.Totals{Changed: out.Changed, Examined: out.Examined, Uncertain: errors.Is(err, engine.ErrOutcomeUnknown)})
+	if !out.Stalled || len(out.Changed) > 0 || !slices.Equal(out.Next.From, s.At.From) {
+		s.Waited = 0
+	}
+	if out.Next.End > 0 {
+		s.At = out.Next
+	}
+	incomplete := func(reason string) error {
+		return fmt.Errorf("leat: topic %q partition %d may still have selected jobs: %s", s.Topic, s.Partition, reason)
+	}
+	switch {
+	case err != nil:
+		if parent.Err() != nil && !errors.Is(err, parent.Err()) {
+			err = errors.Join(parent.Err(), err)
+		}
+		return false, err
+	case out.Full:
+		return false, errors.Join(ErrActionLimit, incomplete(tooManyCanceled))
+	case out.Next.Passes > passesMax:
+		return false, incomplete("workers keep moving them; pause the queue")
+	case out.Stalled && s.Waited >= busyTimeout:
+		return false, incomplete("they wait for a transaction, a download, a redrive, or their move to the dead letter topic")
+	case out.Stalled:
+		s.Waited += pollInterval
+		return false, base.Sleep(parent, base.SystemClock{}, pollInterval)
+	}
+	return out.Next.From == nil, nil
+}
+
+// send has the leader of a source apply a step.
+func (x *selection) send(ctx context.Context, s *source, group string, sel queue.Selection) (out queue.Selected, err error) {
+	leader, err := x.Queues.Queues.Share(s.partition.At, group)
+	if err != nil {
+		return out, s.partition.MapError(err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	sel.ID, sel.Key, sel.At = mathrand.Int64N(math.MaxInt64)+1, x.Key, s.At
+	if out, err = leader.Select(ctx, sel); err != nil {
+		err = markUnknown(queueadmin.ShareError(s.partition, x.Group, err))
+	}
+	return out, err
+}
+
+func (x *selection) stepInQueue(ctx context.Context, s *source) (out queue.Selected, err error) {
+	sel := queue.Selection{Action: queue.Action{Kind: queue.Cancel}, State: x.states()[s.State]}
+	if x.Op == queueapi.RunJobs {
+		sel.Kind = queue.Reschedule
+	}
+	// No worker has read the partition. After the first step, the error means that the queue was deleted.
+	if out, err = x.send(ctx, s, x.Group, sel); errors.Is(err, coordinator.ErrGroupNotFound) && s.At.End == 0 {
+		if err = x.Queues.Register(ctx, x.Group, s.Topic); err == nil {
+			out, err = x.send(ctx, s, x.Group, sel)
+		}
+	}
+	x.drop(ctx, x.Group, s.Topic, s.Partition, out.Running...)
+	return out, err
+}
+
+func (x *selection) stepInLetters(ctx context.Context, s *source) (out queue.Selected, err error) {
+	p, group := s.partition, queueconfig.RedriveGroup(x.Group)
+	if s.At.End == 0 {
+		if err := queueadmin.AlterShare(ctx, x.Queues.Queues, p, group, share.Change{Kind: share.Create}); err != nil {
+			return out, p.MapError(err)
+		}
+	}
+	sel := queue.Selection{Action: queue.Action{Kind: queue.Cancel, Patient: true}, Headers: map[string]string{deadletter.GroupHeader: x.Group}}
+	if x.Op == queueapi.CancelJobs {
+		out, err = x.send(ctx, s, group, sel)
+		out.Changed = asDead(queueapi.Totals{Changed: out.Changed}.Sum())
+		return out, err
+	}
+	if err := x.DeadLetters.Throttled(ctx); err != nil {
+		return out, err
+	}
+	sel.Kind, sel.Member = queue.Take, queue.Member{ID: rand.Text()}
+	var sent deadletter.Sent
+	if out, err = x.send(ctx, s, group, sel); err == nil {
+		sent, err = x.DeadLetters.RedriveSome(ctx, p, x.Group, sel.Member, out.Deliveries, x.partitions)
+	}
+	if out.Changed = asDead(int64(sent.Jobs)); sent.Left != nil {
+		x.left = sent.Left
+	}
+	x.totals.Skipped += int64(sent.Skipped)
+	if err != nil || out.Repeated || sent.Left != nil {
+		_ = x.DeadLetters.Leave(ctx, p, x.Group, sel.Member) // or the locks expire
+	}
+	if err != nil || out.Repeated { // the letters have returned to a list that was visited
+		out.Next = out.Next.Rewind()
+	}
+	if errors.Is(err, update.ErrLockLost) { // a new leader has returned them
+		err = nil
+	}
+	return out, err
+}
+
+func asDead(n int64) map[queue.State]int64 {
+	if n == 0 {
+		return nil
+	}
+	return map[queue.State]int64{queue.Dead: n}
+}

@@ -1,0 +1,58 @@
+package queueadmin
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// readers indexes the queues by their remembered topics, so that the change of a topic costs other queues nothing.
+type readers struct {
+	version uint64 // of the catalog
+	configs raftmeta.ConfigSet
+	byTopic map[string]map[string]bool
+}
+
+// changed returns the queues whose properties or topics have changed since the last call, and those in also.
+func (r *readers) changed(topics *catalog.Catalog, configs raftmeta.ConfigSet, also []string) []string {
+	ids, version, listed := topics.ChangedSince(r.version)
+	groups := slices.Clone(also)
+	for resource, now := range configs.ChangesSince(r.configs) {
+		if resource.Kind == raftmeta.ResourceGroup {
+			r.replace(resource.Name, r.configs.Get(resource), now)
+			groups = append(groups, resource.Name)
+		}
+	}
+	if r.version, r.configs = version, configs; !listed {
+		return configs.Names(raftmeta.ResourceGroup)
+	}
+	for _, id := range ids {
+		if t := topics.ByID(id); t != nil {
+			groups = slices.AppendSeq(groups, maps.Keys(r.byTopic[t.Name]))
+		}
+	}
+	slices.Sort(groups)
+	return slices.Compact(groups)
+}
+
+// replace updates the index after a change of a group's properties.
+func (r *readers) replace(group string, old, now map[string]string) {
+	for property := range old {
+		if topic, ok := strings.CutPrefix(property, topicPrefix); ok {
+			if delete(r.byTopic[topic], group); len(r.byTopic[topic]) == 0 {
+				delete(r.byTopic, topic)
+			}
+		}
+	}
+	for property := range now {
+		if topic, ok := strings.CutPrefix(property, topicPrefix); ok {
+			if r.byTopic[topic] == nil {
+				r.byTopic[topic] = make(map[string]bool)
+			}
+			r.byTopic[topic][group] = true
+		}
+	}
+}

@@ -1,0 +1,31 @@
+package worker
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/offload"
+)
+
+// leadersWait extends Shutdown in a cluster, so that a request in flight and the last one can time out with an error
+// that names their leader.
+const leadersWait = 25 * time.Second
+
+// Shutdown is Close for a caller with a context. It waits for all calls of the function, but not for a hung disk to
+// store their outcomes. Set.Close waits for that.
+func (w *Worker) Shutdown(ctx context.Context) error {
+	w.stopWith(engine.ErrClosed)
+	w.awaitHandlers()
+	if w.set.o.Clustered {
+		later, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		timer := time.AfterFunc(math.MaxInt64, cancel)
+		defer timer.Stop()
+		defer context.AfterFunc(ctx, func() { timer.Reset(leadersWait) })()
+		ctx = later
+	}
+	_, err := offload.Detach(ctx, func() (any, error) { return nil, w.Close() }, nil)
+	return err
+}

@@ -1,0 +1,203 @@
+package consume
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"math"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/produce"
+)
+
+// recordsAhead is how many records Records decodes at a time.
+const recordsAhead = 256
+
+// Records returns an iterator that blocks until the next record is available, and advances the position with each
+// record. It yields either a record, which is valid until the loop continues, or an error. engine.ErrClosed,
+// ErrConcurrentPoll and the context's error end the iteration.
+func (c *Consumer) Records(ctx context.Context) iter.Seq2[*produce.Record, error] {
+	return c.records(ctx, func() bool { return false })
+}
+
+// RecordsToEnd is like Records, but ends once every unpaused partition has reached the end offset that it had when
+// the iteration started.
+func (c *Consumer) RecordsToEnd(ctx context.Context) iter.Seq2[*produce.Record, error] {
+	return func(yield func(*produce.Record, error) bool) {
+		ends, err := c.ends(ctx)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		c.records(ctx, func() bool {
+			for _, p := range c.turns {
+				if end, ok := ends[p]; ok && !p.paused && p.Position() < end {
+					return false
+				}
+			}
+			return true
+		})(yield)
+	}
+}
+
+// ends returns the current end offset of each assigned partition.
+func (c *Consumer) ends(ctx context.Context) (map[*Cursor]base.Offset, error) {
+	if err := c.env.Calls.Begin(ctx); err != nil {
+		return nil, c.ended(err)
+	}
+	defer c.env.Calls.End()
+	c.mu.Lock()
+	ps, err := c.selectLocked(nil)
+	c.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	ends := make(map[*Cursor]base.Offset, len(ps))
+	for _, p := range ps {
+		end, err := p.part.End(ctx, !c.opts.Uncommitted)
+		if catalog.IsGone(err) {
+			end = math.MaxInt64 // never reached; the iteration yields the error
+		} else if err != nil {
+			return nil, err
+		}
+		ends[p] = end
+	}
+	return ends, nil
+}
+
+// errAtEnd ends the iteration of RecordsToEnd.
+var errAtEnd = errors.New("leat: end of records")
+
+// records is like Records but ends when atEnd, called with c.mu held, returns true.
+func (c *Consumer) records(ctx context.Context, atEnd func() bool) iter.Seq2[*produce.Record, error] {
+	return func(yield func(*produce.Record, error) bool) {
+		if ctx == nil {
+			yield(nil, calls.ContextError(ctx))
+			return
+		}
+		buffer := c.takeSpare()
+		var rest run // decoded but not yet delivered
+		defer func() { c.keep(rest, buffer) }()
+		for {
+			changes, err := c.nextRun(ctx, buffer, &rest, atEnd)
+			switch {
+			case err == errAtEnd:
+				return
+			case err == nil:
+				if !c.yieldRun(ctx, &rest, changes, yield) {
+					return
+				}
+			case !yield(nil, err), err == ctx.Err(), err == ErrConcurrentPoll, errors.Is(err, engine.ErrClosed):
+				return
+			}
+		}
+	}
+}
+
+// nextRun decodes the next run into buffer and stores it in rest. It returns the value of c.changes
+// at that time, or errAtEnd if atEnd returns true.
+func (c *Consumer) nextRun(ctx context.Context, buffer []produce.Record, rest *run, atEnd func() bool) (changes uint64, err error) {
+	err = c.await(ctx, func() (bool, error) {
+		changes = c.changes.Load()
+		*rest = run{}
+		if atEnd() {
+			return false, errAtEnd
+		}
+		out, r, err := c.takeLocked(buffer[:0], cap(buffer))
+		*rest = run{p: r.p, at: r.at, next: r.next, records: out}
+		if err == nil && len(out) == 0 && atEnd() { // only offset gaps were left
+			err = errAtEnd
+		}
+		return len(out) > 0, err
+	})
+	return changes, err
+}
+
+// yieldRun yields the records of rest until the position or c.changes invalidates them, leaving the
+// remainder in rest. It reports whether iteration continues.
+func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yield func(*produce.Record, error) bool) bool {
+	done := ctx.Done()
+	p, at, records := rest.p, rest.at, rest.records
+	defer func() {
+		c.env.Metrics.Delivered(len(rest.records) - len(records))
+		rest.at, rest.records = at, records
+	}()
+	for len(records) > 0 {
+		r := &records[0]
+		to := r.Offset + 1
+		if len(records) == 1 {
+			to = rest.next
+		}
+		select {
+		case <-done:
+			return true
+		default:
+		}
+		if c.changes.Load() != changes || !p.position.CompareAndSwap(int64(at), int64(to)) {
+			return true
+		}
+		at, records = to, records[1:]
+		if !yield(r, nil) {
+			return false
+		}
+	}
+	return true
+}
+
+// takeSpare returns a buffer for recordsAhead records.
+func (c *Consumer) takeSpare() []produce.Record {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if b := c.spare; b != nil {
+		c.spare = nil
+		return b
+	}
+	return make([]produce.Record, 0, recordsAhead)
+}
+
+// keep reclaims the buffer of an ended Records loop, along with its undelivered records, so that a
+// caller who reads one record per loop does not decode the rest again each time.
+func (c *Consumer) keep(rest run, buffer []produce.Record) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		return
+	}
+	if len(rest.records) == 0 || c.left.p != nil || c.assigned[rest.p.tp] != rest.p {
+		clear(buffer[:cap(buffer)])
+		c.spare = buffer
+		return
+	}
+	c.left, c.leftBuffer = rest, buffer
+}
+
+// takeLeftLocked is takeLocked for the records left over from a Records loop.
+func (c *Consumer) takeLeftLocked(dst []produce.Record, limit int) ([]produce.Record, run) {
+	l := &c.left
+	if l.p == nil {
+		return dst, run{}
+	}
+	p := l.p
+	if p.paused || p.position.Load() != int64(l.at) || l.at < p.r.LogStart() || p.part.Topic.Deleted() {
+		c.dropLeftLocked()
+		return dst, run{}
+	}
+	r := run{p: p, at: l.at, next: l.next}
+	n := min(len(l.records), limit-len(dst))
+	dst = append(dst, l.records[:n]...)
+	if n < len(l.records) {
+		r.next = l.records[n-1].Offset + 1
+		l.at, l.records = r.next, l.records[n:]
+		return dst, r
+	}
+	c.dropLeftLocked()
+	return dst, r
+}
+
+func (c *Consumer) dropLeftLocked() {
+	clear(c.leftBuffer[:cap(c.leftBuffer)])
+	c.spare, c.left, c.leftBuffer = c.leftBuffer, run{}, nil
+}

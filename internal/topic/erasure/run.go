@@ -1,0 +1,219 @@
+package erasure
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/erasure/step"
+	"github.com/leatlog/leat/internal/wire/eraseapi"
+)
+
+// patience is how long a run waits for a transaction or a job. It exceeds their default timeouts.
+const patience = 2 * time.Minute
+
+// run is one erasure on this node.
+type run struct {
+	o      *Options
+	report step.Reporter
+	// Guarded by Service.mu:
+	status eraseapi.Status
+	mark   string // store.ReplicaMark once the replicas had caught up
+
+	setMark    func(string)
+	topics     []*catalog.Topic
+	partitions []base.PartitionID               // empty means all
+	asked      map[base.PartitionID]base.Offset // schedule.Ends
+	local      []localPartition
+	tombstones []eraseapi.Tombstones
+}
+
+// localPartition is a replica on this node. The run covers the deletions below end.
+type localPartition struct {
+	*catalog.Partition
+	replica *store.Partition
+	end     base.Offset
+}
+
+func (p *localPartition) String() string {
+	return fmt.Sprintf("topic %q partition %d", p.Topic.Name, p.Number)
+}
+
+func (s *Service) newRun() *run {
+	r := &run{o: &s.o, status: eraseapi.Status{State: eraseapi.Running, Progress: eraseapi.Progress{Step: "starting"}}}
+	r.report = func(name string, done, total int) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		r.status.Progress = eraseapi.Progress{Step: name, Done: done, Total: total}
+	}
+	r.setMark = func(mark string) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		r.mark = mark
+	}
+	return r
+}
+
+// run continues after an error, so that one partition or shard does not keep the others from being erased.
+func (r *run) run(ctx context.Context) (err error) {
+	catchUp := func() error { return r.o.Engine.CatchUp(ctx, r.partitions, r.report) }
+	releaseLogs := func(ctx context.Context, partitions []base.PartitionID) error {
+		return r.o.Engine.ReleaseLogs(ctx, partitions, r.report)
+	}
+	behind, wait := catchUp(), patience
+	awaitTransactions := func() error {
+		err := r.awaitTransactions(ctx, wait)
+		if err != nil {
+			wait = 0
+		}
+		return err
+	}
+	for _, do := range []func() error{
+		r.begin,
+		awaitTransactions,
+		func() error { return r.each(ctx, "deleting expired rows", r.expireRows) },
+		func() error { return r.each(ctx, "finishing acknowledged jobs", r.settleJobs) },
+		func() error { return r.dropCopies(ctx) },
+		func() error {
+			if behind != nil {
+				return behind
+			}
+			return catchUp() // with those deletions
+		},
+		awaitTransactions,
+		func() error { return releaseLogs(ctx, r.partitions) },
+		func() error { return r.each(ctx, "compacting", r.compact) },
+		func() error {
+			return r.o.Store.Purge(ctx, store.PurgeOptions{Partitions: r.partitions, ReleaseLogs: releaseLogs, Report: r.report})
+		},
+	} {
+		if stop := cmp.Or(context.Cause(ctx), r.o.Store.Failure()); stop != nil {
+			return stop
+		}
+		err = cmp.Or(err, do())
+	}
+	r.local = nil
+	return err
+}
+
+// begin finds the local replicas.
+func (r *run) begin() error {
+	mark, err := r.o.Store.ReplicaMark()
+	r.setMark(mark)
+	if len(r.partitions) == 0 {
+		r.topics = r.o.Catalog.All() // the node may only now have learned of some
+	}
+	for _, t := range r.topics {
+		for _, p := range t.Partitions() {
+			if replica, failed := p.Local(); failed == nil {
+				r.local = append(r.local, localPartition{Partition: p, replica: replica})
+			} else if r.matters(p) {
+				err = cmp.Or(err, failed)
+			}
+		}
+	}
+	return err
+}
+
+// matters reports whether the error of a partition fails the run. Otherwise it was deleted or moved after the run began.
+func (r *run) matters(p *catalog.Partition) bool {
+	return !p.Topic.Deleted() && r.o.Engine.Stores(p.At)
+}
+
+// each calls do for all local replicas, and returns the first error.
+func (r *run) each(ctx context.Context, name string, do func(context.Context, *localPartition) error) (first error) {
+	for i := range r.local {
+		p := &r.local[i]
+		if r.report(name, i, len(r.local)); ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := do(ctx, p); err != nil && r.matters(p.Partition) {
+			first = cmp.Or(first, fmt.Errorf("%s: %v: %w", name, p, engine.MapError(err)))
+		}
+	}
+	return first
+}
+
+// awaitTransactions sets the end of each partition, and waits for the transactions that compaction would stop at.
+func (r *run) awaitTransactions(ctx context.Context, patience time.Duration) error {
+	for i := range r.local {
+		r.local[i].end = r.local[i].replica.HighWatermark()
+	}
+	return r.report.Await(ctx, "waiting for open transactions", patience, func() (left []string, _ error) {
+		for i := range r.local {
+			if p := &r.local[i]; p.Topic.Config().CleanupPolicy.Compacts() && p.replica.LastStable() < p.end && r.matters(p.Partition) {
+				left = append(left, fmt.Sprintf("%v at offset %d", p, p.replica.LastStable()))
+			}
+		}
+		return left, nil
+	})
+}
+
+func (r *run) expireRows(ctx context.Context, p *localPartition) error {
+	return r.o.Maintenance.ExpireRows(ctx, p.Partition)
+}
+
+// settleJobs has the queues drop their copies of the jobs that transactions have acknowledged. Any change does that first.
+func (r *run) settleJobs(ctx context.Context, p *localPartition) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	groups, err := r.o.Store.GroupsWithReceipts(p.At.ID())
+	for _, group := range groups {
+		err = cmp.Or(err, r.o.Queues.DeleteRecords(ctx, p.Partition, group, 0))
+	}
+	return err
+}
+
+// dropCopies has the queues drop their copies of deleted records. They keep that of a running job until it ends.
+func (r *run) dropCopies(ctx context.Context) error {
+	return r.report.Await(ctx, "waiting for the jobs of deleted records", patience, func() (left []string, first error) {
+		for i := range r.local {
+			p := &r.local[i]
+			groups, err := r.o.Store.GroupsWithDeletedCopies(p.At.ID())
+			for _, group := range groups {
+				left = append(left, fmt.Sprintf("queue %q in %v", group, p))
+				err = cmp.Or(err, r.o.Queues.DeleteRecords(ctx, p.Partition, group, 0))
+			}
+			if err != nil && r.matters(p.Partition) {
+				first = cmp.Or(first, fmt.Errorf("%v: %w", p, engine.MapError(err)))
+			}
+		}
+		return left, first
+	})
+}
+
+// compact removes the deleted records from the batches of a partition.
+func (r *run) compact(ctx context.Context, p *localPartition) error {
+	if err := cmp.Or(p.replica.DropTrimmed(), p.replica.DropTrimmedRows(ctx)); err != nil || !p.Topic.Config().CleanupPolicy.Compacts() {
+		return err
+	}
+	if err := r.o.Maintenance.CompactTo(ctx, p.Partition, p.end); err != nil {
+		return err
+	}
+	if len(r.partitions) > 0 {
+		return nil // the next scheduled run removes the rest
+	}
+	lag := p.Topic.Config().MinCompactionLag
+	if lag > 0 {
+		p.end = min(p.end, cmp.Or(r.asked[p.At.ID()], p.end))
+		r.asked[p.At.ID()] = p.end
+	}
+	t, err := p.replica.Tombstones(ctx, p.end)
+	if t.Kept > 0 {
+		r.tombstones = append(r.tombstones, eraseapi.Tombstones{Topic: p.Topic.Name, Partition: p.Number, Count: t.Kept, Until: time.UnixMilli(t.Horizon).UTC()})
+	}
+	switch {
+	case err != nil || p.replica.CompactedTo() >= p.end:
+		return err
+	case lag <= 0:
+		return fmt.Errorf("compaction stopped at offset %d of %d", p.replica.CompactedTo(), p.end)
+	case t.Uncompacted > 0:
+		return fmt.Errorf("min.compaction.lag.ms keeps the values of %d deleted keys for up to %v; lower it, or wait", t.Uncompacted, lag)
+	}
+	return nil
+}

@@ -1,0 +1,202 @@
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/offload"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
+)
+
+const (
+	// compactionBackoffMax is the maximum backoff after a partition's compaction fails.
+	compactionBackoffMax = time.Hour
+	// compactionPassMax is how long a background pass waits for small partitions, in real time.
+	compactionPassMax = 10 * time.Second
+	// compactionDelayMin is the least time that a partition below its dirty ratio waits for compaction.
+	compactionDelayMin = time.Hour
+)
+
+// Compact compacts a topic now, on the nodes that store its partitions.
+func (m *Manager) Compact(ctx context.Context, t *catalog.Topic) (engine.Compacted, error) {
+	if err := m.o.Calls.Begin(ctx); err != nil {
+		return engine.Compacted{}, err
+	}
+	defer m.o.Calls.End()
+	if _, err := toCompact(t); err != nil {
+		return engine.Compacted{}, err
+	}
+	r, err := offload.Get(ctx, m.o.Calls.Offload, t.ID, func() (engine.Compacted, error) { return m.o.Engine.Compact(ctx, t.ID) })
+	return r, t.MapError(err)
+}
+
+// toCompact returns the topic's current config, or an error if it cannot be compacted.
+func toCompact(t *catalog.Topic) (*topicconfig.Config, error) {
+	if err := t.Err(); err != nil {
+		return nil, err
+	}
+	s := t.Config()
+	if p := s.CleanupPolicy; !p.Compacts() {
+		return nil, engine.WithTopic(t.Name, &engine.ConfigError{Property: "cleanup.policy", Value: p.String(), Rule: "must be compact for the topic to be compacted"})
+	}
+	return s, nil
+}
+
+// CompactLocal is this node's part of Compact, for its replicas of the partitions; nil means all.
+func (m *Manager) CompactLocal(ctx context.Context, id engine.TopicID, numbers []int32) (res engine.Compacted, err error) {
+	t, partitions, err := m.find(id, numbers)
+	if err != nil {
+		return res, err
+	}
+	ctx, end, err := m.beginWork(ctx, make(chan struct{}, 1)) // each partition takes its own turn
+	if err != nil {
+		return res, err
+	}
+	defer end()
+	if _, err := toCompact(t); err != nil {
+		return res, err
+	}
+	for _, p := range m.stored(partitions) {
+		one, err := m.compactNow(ctx, p)
+		res.Add(one)
+		if err != nil && !t.Deleted() && !m.o.Engine.Stores(p.At) {
+			continue // the replica has moved off this node
+		}
+		if err != nil {
+			return res, err
+		}
+		res.Partitions++
+	}
+	return res, workError(ctx, m.o.Store.Reclaim(ctx))
+}
+
+// CompactTo compacts a local replica, unless it is compacted up to an offset and has no expired tombstones.
+func (m *Manager) CompactTo(ctx context.Context, p *catalog.Partition, end base.Offset) error {
+	r, err := p.Local()
+	// The first compaction that sees a tombstone never removes it.
+	for run := 0; run < 2 && err == nil; run++ {
+		if run == 0 && max(r.CompactedTo(), r.LogStart()) < end || isPast(r.Revisit(), m.o.Guard.Read().Reached) { // the store checks the confirmed time
+			_, err = m.compactNow(ctx, p)
+		}
+	}
+	return err
+}
+
+// compactNow compacts the partition when it has its turn.
+func (m *Manager) compactNow(ctx context.Context, p *catalog.Partition) (res engine.Compacted, err error) {
+	for ran := false; !ran && err == nil; {
+		var r *store.Partition
+		if r, err = p.Local(); err != nil {
+			break
+		}
+		lane := m.lanes.laneFor(p, r.SizeBytes())
+		ran, err = m.inLane(ctx, p, lane, func(ctx context.Context) (err error) {
+			res, err = m.compact(ctx, p, lane, false)
+			return err
+		})
+	}
+	return res, err
+}
+
+// inLane waits for its turn in a lane and then calls fn, unless another lane is compacting the partition.
+func (m *Manager) inLane(ctx context.Context, p *catalog.Partition, lane *compactionLane, fn func(context.Context) error) (ran bool, err error) {
+	work, end, err := m.beginWork(ctx, lane.turn)
+	if err != nil {
+		return false, workError(ctx, err) // Close may have canceled ctx
+	}
+	defer end()
+	if !compactionOf(p).running.CompareAndSwap(nil, lane) {
+		return false, nil
+	}
+	defer compactionOf(p).running.Store(nil)
+	return true, fn(work)
+}
+
+// compactOptions returns the store's compaction options. Background compaction skips the active
+// segment.
+func (m *Manager) compactOptions(c *topicconfig.Config, background bool) store.CompactOptions {
+	o := store.CompactOptions{
+		Guard:           m.o.Guard,
+		MinLag:          max(0, c.MinCompactionLag),
+		DeleteRetention: max(0, c.DeleteRetention),
+		Ahead:           c.TimestampAhead(),
+	}
+	if background {
+		o.SegmentAge, o.SegmentBytes = c.SegmentAge, c.SegmentBytes
+		if c.SegmentAge == topicconfig.Forever {
+			o.SegmentAge = math.MaxInt64
+		}
+		if c.MaxCompactionLag != topicconfig.Forever {
+			o.SegmentAge = min(o.SegmentAge, c.MaxCompactionLag)
+		}
+	}
+	return o
+}
+
+// compact compacts one partition. It must be called through inLane.
+func (m *Manager) compact(ctx context.Context, p *catalog.Partition, lane *compactionLane, background bool) (res engine.Compacted, err error) {
+	s, err := toCompact(p.Topic) // the config may have changed while other partitions were compacted
+	if err != nil {
+		return res, err
+	}
+	r, err := p.Local()
+	if err != nil {
+		return res, err
+	}
+	counters := &m.metrics.Compaction
+	// account updates the result and the metrics, and returns the I/O since its last call.
+	account := func(s store.CompactStats) int64 {
+		read, written := s.BytesRead+s.SpillBytesRead-res.BytesRead, s.BytesWritten+s.SpillBytesWritten-res.BytesWritten
+		res.Add(engine.Compacted{BytesRead: read, BytesWritten: written})
+		m.metrics.CompactionBytesRead.Add(read)
+		m.metrics.CompactionBytesWritten.Add(written)
+		return read + written
+	}
+	began := m.o.Clock.Now()
+	o := m.compactOptions(s, background)
+	var stopped error // the topic was deleted or is no longer compacted
+	o.Pace = func(ctx context.Context, s store.CompactStats) error {
+		if err := m.lanes.spend(ctx, lane, account(s)); err != nil {
+			return err
+		}
+		_, stopped = toCompact(p.Topic)
+		return stopped
+	}
+	stats, err := r.Compact(ctx, o)
+	if err == nil {
+		compactionOf(p).completed.Store(new(m.o.Clock.Now()))
+	}
+	account(stats)
+	// A batch of tombstones grows when it gets its delete horizon, to which its timestamps become relative.
+	res.RecordsRemoved, res.BytesRemoved = stats.RecordsRemoved, max(0, stats.BytesRemoved)
+	counters.done(res.RecordsRemoved, res.BytesRemoved)
+	if stats.RecordsRemoved > 0 || stats.BytesRemoved != 0 {
+		m.hookTurn <- struct{}{}
+		defer func() { <-m.hookTurn }()
+		m.o.OnCompacted(p.Name(), res.RecordsRemoved, res.BytesRemoved)
+	}
+	if stopped != nil {
+		return res, stopped
+	}
+	if err != nil {
+		if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+			return res, context.Cause(ctx)
+		}
+		err = p.MapError(err)
+		if !errors.Is(err, engine.ErrTopicDeleted) && !errors.Is(err, engine.ErrClosed) {
+			counters.Errors.Add(1)
+		}
+		return res, err
+	}
+	m.o.Logger.Debug("partition compacted", "topic", p.Topic.Name, "partition", p.Number, "up_to", stats.CompactedTo,
+		"records_removed", stats.RecordsRemoved, "bytes_removed", stats.BytesRemoved, "bytes_read", stats.BytesRead,
+		"bytes_written", stats.BytesWritten, "spill_bytes", stats.SpillBytesWritten, "rounds", stats.Rounds,
+		"took", m.o.Clock.Now().Sub(began))
+	return res, nil
+}

@@ -1,0 +1,218 @@
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/clockguard"
+	"github.com/leatlog/leat/internal/base/goroutine"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topic/catalog"
+)
+
+// Options configures a Manager. Only CompactionLaneBytes is optional.
+type Options struct {
+	// ReadOnly rejects DeleteRecords, which does not pass through Engine.
+	ReadOnly bool
+
+	Catalog *catalog.Catalog
+	Calls   *calls.Gate
+	Store   *store.Store
+	Engine  engine.Maintenance
+	Clock   base.Clock
+	Guard   *clockguard.Guard
+	Logger  *slog.Logger
+	Labels  *goroutine.Labels
+
+	// RetentionInterval and CompactionInterval are the times between background passes. A negative value
+	// disables them, as a negative Scrub.BytesPerSecond disables the scrub.
+	RetentionInterval, CompactionInterval time.Duration
+	CompactionBytesPerSecond              int64
+	Scrub                                 store.ScrubOptions
+	// CompactionLaneBytes replaces the partition sizes at which the medium and the large lane begin.
+	CompactionLaneBytes [2]int64
+
+	Policy Policy
+	// ShareGroups is engine.Queues.ShareGroups.
+	ShareGroups func(ctx context.Context, p engine.Partition) ([]store.ShareGroup, error)
+	Queues      Queues
+	// LoadGroups loads a partition of __consumer_offsets into its coordinator. If ctx ends, it continues in the background.
+	LoadGroups func(ctx context.Context, partition int32) error
+	// DeleteExpired deletes those of a table's rows that are still due at now.
+	DeleteExpired func(ctx context.Context, p *catalog.Partition, keys [][]byte, now clockguard.Reading) error
+
+	// OnCompactionPass is called before each background pass of compaction. It must not block.
+	OnCompactionPass func()
+	// OnRemoved is called when retention or DeleteRecords has advanced a log start offset.
+	OnRemoved func(tp base.TopicPartition, from, to base.Offset)
+	// OnCompacted is called when compaction has changed a partition. Calls are sequential.
+	OnCompacted func(tp base.TopicPartition, recordsRemoved, bytesRemoved int64)
+}
+
+// Policy is the part of the stored deletion policy that can suspend retention and compaction.
+type Policy interface {
+	Retains() bool
+	Expires(t *catalog.Topic, background bool) bool
+	Compacts(t *catalog.Topic) bool
+}
+
+// Queues is what maintenance needs from the queues that read a partition.
+type Queues interface {
+	// Resume is called before each background pass, to continue work that has failed before.
+	Resume(ctx context.Context)
+	// Keeps reports whether retention must wait for a queue's unfinished records.
+	Keeps(group string) bool
+	// Expired reports the unfinished jobs and the dead letters among the offsets [from, to) that retention has
+	// removed. A queue without workers would not notice them otherwise.
+	Expired(ctx context.Context, p *catalog.Partition, groups []store.ShareGroup, from, to base.Offset) error
+	// DeleteRecords makes a queue drop the records below an offset, including its copies of them.
+	DeleteRecords(ctx context.Context, p *catalog.Partition, group string, before base.Offset) error
+}
+
+// Manager runs the maintenance of one Log. It is safe for concurrent use.
+type Manager struct {
+	o       Options
+	metrics Metrics
+
+	retaining  chan struct{} // a mutex whose waiters can give up when their context is done
+	lanes      *compactionLanes
+	hookTurn   chan struct{} // held during OnCompacted
+	reclaims   atomic.Int64  // the calls of reclaimAfterCompaction that are not served yet
+	ttlChanges ttlChanges
+}
+
+// New returns a Manager that works only on demand until Start is called.
+func New(o Options) *Manager {
+	return &Manager{o: o, retaining: make(chan struct{}, 1), hookTurn: make(chan struct{}, 1),
+		lanes:      newCompactionLanes(o.CompactionBytesPerSecond, o.CompactionLaneBytes),
+		ttlChanges: ttlChanges{signal: make(chan struct{}, 1)}}
+}
+
+// Start starts the background goroutines, which end when Options.Calls closes. The timers of retention and
+// compaction are running when it returns.
+func (m *Manager) Start() {
+	// Earlier runs of the program may all have been too short for a pass.
+	overdue := m.o.Guard.Overdue(max(m.o.RetentionInterval, clockguard.Grace))
+	m.every(m.o.RetentionInterval, overdue, goroutine.Retention, func(ctx context.Context) {
+		m.o.Queues.Resume(ctx)
+		m.loadGroups(ctx)
+		m.retainAll(ctx)
+	})
+	m.every(m.o.CompactionInterval, overdue, goroutine.Compaction, m.compactAll)
+	m.o.Calls.Go(m.reclaimPromptly)
+	m.o.Calls.Go(m.sweepExpired)
+	if m.o.Scrub.BytesPerSecond >= 0 {
+		m.o.Calls.Go(func() {
+			m.o.Labels.Set(goroutine.Scrub)
+			m.o.Store.Scrub(m.o.Calls.Context(), m.o.Scrub)
+		})
+	}
+}
+
+// loadGroups has the coordinator load the groups that this node leads. It expires only the members and offsets that it has
+// loaded, and abandoned groups send no request.
+func (m *Manager) loadGroups(ctx context.Context) {
+	t := m.o.Catalog.Topic(engine.OffsetsTopic)
+	if t == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // a lost quorum must not delay retention
+	defer cancel()
+	for _, p := range m.led(t.Partitions()) {
+		local, err := p.Local()
+		if err == nil && local.SizeBytes() > 0 {
+			err = m.o.LoadGroups(ctx, p.Number)
+		}
+		if err != nil && ctx.Err() == nil && m.o.Store.Failure() == nil {
+			m.o.Logger.Warn("retention failed", "topic", t.Name, "partition", p.Number, "err", err)
+		}
+	}
+}
+
+// every calls fn on a background goroutine, waiting d before each call, until the Log closes. A
+// negative d disables it. If overdue is set, the first call does not wait.
+func (m *Manager) every(d time.Duration, overdue bool, r goroutine.Role, fn func(ctx context.Context)) {
+	if d < 0 {
+		return
+	}
+	m.o.Calls.Every(m.o.Clock, d, func() {
+		if m.o.Labels.Set(r); overdue {
+			fn(m.o.Calls.Context())
+		}
+	}, fn)
+}
+
+// beginWork registers a call and acquires turn. The returned context is canceled with
+// ctx or when the Log closes. If err is nil, the caller must call endWork.
+func (m *Manager) beginWork(ctx context.Context, turn chan struct{}) (work context.Context, endWork func(), err error) {
+	if err := m.o.Calls.Begin(ctx); err != nil {
+		return nil, nil, err
+	}
+	work, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(m.o.Calls.Context(), func() { cancel(engine.ErrClosed) })
+	select {
+	case turn <- struct{}{}:
+	case <-work.Done():
+		stop()
+		cancel(nil)
+		m.o.Calls.End()
+		return nil, nil, context.Cause(work)
+	}
+	return work, func() {
+		<-turn
+		stop()
+		cancel(nil)
+		m.o.Calls.End()
+	}, nil
+}
+
+// workError is like engine.MapError, but replaces the context's error with its cause.
+func workError(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		return context.Cause(ctx)
+	}
+	return engine.MapError(err)
+}
+
+// stored filters for partitions stored on this node. Each node compacts its own replicas.
+func (m *Manager) stored(partitions []*catalog.Partition) []*catalog.Partition {
+	return where(partitions, m.o.Engine.Stores)
+}
+
+// led filters for partitions that this node leads, and so applies retention to.
+func (m *Manager) led(partitions []*catalog.Partition) []*catalog.Partition {
+	return where(partitions, m.o.Engine.Leads)
+}
+
+func where(partitions []*catalog.Partition, pred func(engine.Partition) bool) (out []*catalog.Partition) {
+	for _, p := range partitions {
+		if pred(p.At) {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// find returns a topic and those of the numbered partitions that exist, or all if numbers is nil.
+func (m *Manager) find(id engine.TopicID, numbers []int32) (*catalog.Topic, []*catalog.Partition, error) {
+	t := m.o.Catalog.ByID(id)
+	if t == nil {
+		return nil, nil, engine.ErrTopicDeleted
+	}
+	if numbers == nil {
+		return t, t.Partitions(), nil
+	}
+	var found []*catalog.Partition
+	for _, n := range numbers {
+		if p, err := t.Partition(n); err == nil {
+			found = append(found, p)
+		}
+	}
+	return t, found, nil
+}

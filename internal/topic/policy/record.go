@@ -1,0 +1,175 @@
+package policy
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
+	"github.com/leatlog/leat/internal/wire/properties"
+)
+
+// record is the stored form of a Policy; the package's documentation has its keys. It is nil if nothing is stored.
+type record map[string]string
+
+const (
+	versionKey = "version"
+	graceKey   = "grace"
+	countedKey = "grace.counted"
+	writtenKey = "grace.written"
+	keptKey    = "kept"
+	nodePrefix = "node/"
+)
+
+func newRecord() record { return record{versionKey: "1"} }
+
+func nodeKey(id base.NodeID) string { return nodePrefix + strconv.FormatUint(uint64(id), 10) }
+
+// set stores a value, or removes the key for an empty one.
+func (r record) set(key, value string) {
+	if r[key] = value; value == "" {
+		delete(r, key)
+	}
+}
+
+// undecided reports whether the data may be of an earlier release, and has no default retention yet.
+func (r record) undecided() bool { return r == nil || r[graceKey] != "" }
+
+// millis returns a stored time, or the latest possible one.
+func (r record) millis(key string) int64 {
+	if ms, err := strconv.ParseInt(r[key], 10, 64); err == nil {
+		return ms
+	}
+	return math.MaxInt64
+}
+
+func (r record) endGrace() {
+	maps.DeleteFunc(r, func(key, _ string) bool { return strings.HasPrefix(key, graceKey) })
+}
+
+// keepNodes removes the declarations of all nodes but those with the given keys.
+func (r record) keepNodes(keys ...string) {
+	maps.DeleteFunc(r, func(key, _ string) bool { return strings.HasPrefix(key, nodePrefix) && !slices.Contains(keys, key) })
+}
+
+// declared returns the values that the nodes declare for a setting, by node ID.
+func (r record) declared(name string) map[string]string {
+	values := make(map[string]string)
+	for key, text := range r {
+		if node, ok := strings.CutPrefix(key, nodePrefix); ok {
+			if d, err := url.ParseQuery(text); err != nil {
+				values[node] = r[name] // an unreadable declaration agrees to no change
+			} else if d.Has(name) {
+				values[node] = d.Get(name)
+			}
+		}
+	}
+	return values
+}
+
+// declaration holds the settings that a process sets explicitly.
+type declaration struct {
+	node   base.NodeID // 0 if standalone
+	values url.Values
+}
+
+// newDeclaration returns the declaration of p. With reset, its unset fields declare their built-in defaults.
+func newDeclaration(node base.NodeID, p Policy, reset bool) declaration {
+	d := declaration{node, make(url.Values)}
+	for _, s := range settings {
+		if value, set := s.get(&p); set {
+			d.values.Set(s.name, value)
+		} else if reset {
+			d.values.Set(s.name, "")
+		}
+	}
+	return d
+}
+
+// setsRetention reports whether the process says what becomes of old records.
+func (d declaration) setsRetention() bool {
+	return slices.ContainsFunc([]string{"cleanup.policy", "retention.ms", "retention.bytes"}, d.values.Has)
+}
+
+// setsAge reports whether the process says at which age records are deleted, or that they are only compacted.
+func (d declaration) setsAge() bool {
+	return d.values.Has("retention.ms") || d.values.Get("cleanup.policy") == "compact"
+}
+
+// in reports whether r has a node's declaration.
+func (d declaration) in(r record) bool { return d.node != 0 && r[nodeKey(d.node)] == d.values.Encode() }
+
+// merge returns a copy of r with the declaration applied. Where nodes disagree, the value that keeps the most
+// applies, or the stored one if the setting has no such order. So no single node can make the cluster delete what
+// another one is configured to keep.
+func (d declaration) merge(r record) record {
+	next := newRecord()
+	maps.Copy(next, r)
+	if d.node != 0 {
+		next.set(nodeKey(d.node), d.values.Encode())
+	}
+	for _, s := range settings {
+		if !d.values.Has(s.name) {
+			continue
+		}
+		values := slices.Compact(append([]string{d.values.Get(s.name)}, slices.Sorted(maps.Values(next.declared(s.name)))...))
+		if len(values) == 1 {
+			next.set(s.name, values[0])
+		} else if s.keeps != nil {
+			next.set(s.name, slices.MaxFunc(values, func(a, b string) int { return cmp.Compare(s.rank(a), s.rank(b)) }))
+		}
+	}
+	if d.setsRetention() {
+		next.endGrace()
+	}
+	if d.setsAge() {
+		delete(next, keptKey)
+	}
+	return next
+}
+
+// setOffsetsMinutes stores an offsets.retention.minutes that is above the default.
+func (r record) setOffsetsMinutes(minutes int64) {
+	switch {
+	case minutes < 0 || minutes > math.MaxInt64/int64(time.Minute):
+		r[offsetsRetention] = topicconfig.Forever.String()
+	case time.Duration(minutes)*time.Minute > properties.DefaultOffsetsRetention:
+		r[offsetsRetention] = (time.Duration(minutes) * time.Minute).String()
+	}
+}
+
+// Restored returns the record of a Log that is restored from a backup, whose store has the record stored, if any.
+// It updates source where the store is newer, as after a restore from a bucket's snapshot and log.
+func Restored(stored map[string]string, source *engine.Defaults) map[string]string {
+	builtin := topicconfig.Config{}.Properties()
+	switch {
+	case stored == nil && source.Policy != nil: // a cluster's backup
+		return source.Policy
+	case stored == nil: // a backup of an earlier release, or of Kafka
+		r := newRecord()
+		for _, s := range settings {
+			var p Policy
+			if value := source.Topics[s.name]; s.put(&p, value) == nil { // Catalog.Restored reports the others
+				if value, set := s.get(&p); set && value != builtin[s.name] {
+					r[s.name] = value
+				}
+			}
+		}
+		r.setOffsetsMinutes(source.OffsetsRetentionMinutes)
+		return r
+	case source.Policy != nil:
+		for _, s := range settings {
+			if _, ok := source.Topics[s.name]; ok {
+				source.Topics[s.name] = cmp.Or(stored[s.name], builtin[s.name])
+			}
+		}
+	}
+	return stored
+}

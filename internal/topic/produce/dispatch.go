@@ -1,0 +1,191 @@
+package produce
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"slices"
+
+	"github.com/leatlog/leat/internal/base/goroutine"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/store"
+)
+
+// A dispatch takes the due batches of all partitions, and stores them with one call of the Appender.
+const (
+	// maxDispatches is the maximum number of concurrent dispatches: one is built while the previous one is
+	// fsynced.
+	maxDispatches = 2
+	// pipelineBytes is the amount of pending data that is required to start a second dispatch. With
+	// less, a second dispatch would only split what one fsync can handle.
+	pipelineBytes = 128 << 10
+	// maxDispatchBytes limits the size of a dispatch.
+	maxDispatchBytes = 4 << 20
+	// maxDispatchBatches limits a dispatch's batches per partition. All dispatches together must stay within
+	// the five batches that a partition remembers per producer, or a retry of the oldest would be
+	// indistinguishable from a gap (max.in.flight.requests.per.connection).
+	maxDispatchBatches = 2
+)
+
+// startLocked reserves a dispatch slot if there is work for a new dispatch.
+func (p *Producer) startLocked() bool {
+	if p.dueCount == 0 && !(p.flushing > 0 && len(p.ready) > 0) {
+		return false
+	}
+	if p.dispatches > 0 && (p.dispatches >= maxDispatches || p.pending < pipelineBytes) {
+		return false
+	}
+	p.dispatches++
+	return true
+}
+
+// run runs dispatches until there is no more work for its slot.
+func (p *Producer) run() {
+	p.Labels.Set(goroutine.Append)
+	for again := true; again; {
+		p.runDispatch()
+		again = p.endDispatch(false)
+	}
+}
+
+// runInline runs a dispatch on a synchronous caller's goroutine. It uses a new goroutine instead if
+// the caller would otherwise wait for an fsync that its acks do not require, or could outlast its
+// context.
+func (p *Producer) runInline(ctx context.Context) {
+	if p.Acks == AcksAll && ctx.Done() == nil && p.order.TryLock() {
+		p.runDispatchOrdered()
+		p.endDispatch(true) // records added in the meantime are stored on another goroutine
+		return
+	}
+	p.wg.Go(p.run) // Close waits for the caller's records first
+}
+
+// endDispatch releases a dispatch slot, and reserves it again if there is more work. The next dispatch then
+// runs on a new goroutine if spawn is set, and otherwise must be run by the caller.
+func (p *Producer) endDispatch(spawn bool) (again bool) {
+	p.gather()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.dispatches--
+	if again = p.startLocked(); again && spawn {
+		p.wg.Go(p.run)
+	}
+	return again
+}
+
+// gather yields to the synchronous callers that a dispatch has woken, so that their next records share
+// the next dispatch and its fsync. Otherwise, that dispatch would start with the first caller, and the
+// rest would wait for two fsyncs. It gives up after a few yields without a new record.
+func (p *Producer) gather() {
+	const turnsWithoutNewsMax = 4
+	p.mu.Lock()
+	expected := p.woken + p.syncWaiting
+	p.woken = 0
+	before := p.syncWaiting
+	p.mu.Unlock()
+	if expected < 2 {
+		return
+	}
+	for idle := 0; idle < turnsWithoutNewsMax; {
+		runtime.Gosched()
+		p.mu.Lock()
+		now := p.syncWaiting
+		p.mu.Unlock()
+		if now >= expected {
+			return
+		}
+		if now == before {
+			idle++
+		} else {
+			idle, before = 0, now
+		}
+	}
+}
+
+// runDispatch takes the batches that are due, stores them and completes them.
+func (p *Producer) runDispatch() {
+	p.order.Lock()
+	p.runDispatchOrdered()
+}
+
+// runDispatchOrdered is runDispatch for a caller that holds p.order. It releases p.order.
+func (p *Producer) runDispatchOrdered() {
+	p.mu.Lock()
+	p.forgetDeletedLocked()
+	batches := p.drainLocked()
+	if len(batches) == 0 {
+		p.mu.Unlock()
+		p.order.Unlock()
+		return
+	}
+	number := p.nextDispatch
+	p.nextDispatch++
+	p.active = append(p.active, number)
+	p.mu.Unlock()
+
+	appends := make([]*engine.Append, 0, len(batches))
+	for _, b := range batches {
+		if b.err = b.seal(&p.compressor); b.err == nil {
+			appends = append(appends, &b.append)
+		}
+	}
+	hooks := store.AppendHooks{Enqueued: p.order.Unlock}
+	if p.Acks == AcksLeader {
+		hooks.Applied = func() { p.applied(batches) }
+	}
+	err := p.Appender.Append(appends, hooks)
+
+	p.waitTurn(number)
+	done, failing := p.deferRetries(batches, outcome(batches, err))
+	p.bumpEpochAfterFailure(done)
+	p.complete(done)
+	p.mu.Lock()
+	p.endBatchesLocked(done)
+	for _, a := range failing {
+		p.wg.Go(func() { p.retry(a) })
+	}
+	p.active = p.active[1:]
+	p.turn.Broadcast()
+	p.mu.Unlock()
+}
+
+// waitTurn blocks until the dispatch is the oldest incomplete dispatch. Otherwise a later dispatch could
+// overtake it, and a partition's callbacks would run out of order.
+func (p *Producer) waitTurn(number uint64) {
+	p.mu.Lock()
+	for p.active[0] != number {
+		p.turn.Wait()
+	}
+	p.mu.Unlock()
+}
+
+// outcome records the result of each batch and returns the batches to retry. A failed batch leaves
+// a sequence gap before the batches sent after it. Either a retry closes the gap, or those batches
+// are renumbered.
+func outcome(batches []*batch, err error) []*batch {
+	var again []*batch
+	for _, b := range batches {
+		if b.append.Batch == nil {
+			continue // sealing failed
+		}
+		if err != nil {
+			b.append.Err = err
+		}
+		if b.err = b.append.Err; b.err == nil {
+			continue
+		}
+		gap := outOfSequence(b.err) &&
+			(!b.maybeStored || slices.ContainsFunc(again, func(x *batch) bool { return x.acc == b.acc }))
+		// A full disk fails a batch immediately, unless an earlier attempt may have stored it.
+		if gap || engine.IsRetriable(b.err) || b.maybeStored && errors.Is(b.err, store.ErrDiskFull) {
+			again = append(again, b)
+		}
+	}
+	return again
+}
+
+// outOfSequence reports whether a partition rejected a batch because of its sequence number or a
+// stale producer epoch. In both cases, no part of the batch was stored.
+func outOfSequence(err error) bool {
+	return errors.Is(err, store.ErrOutOfOrderSequence) || errors.Is(err, store.ErrInvalidProducerEpoch)
+}

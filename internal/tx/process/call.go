@@ -1,0 +1,338 @@
+package process
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/calls"
+	"github.com/leatlog/leat/internal/group/member"
+	"github.com/leatlog/leat/internal/queue/deadletter"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/produce"
+	"github.com/leatlog/leat/internal/tx/update"
+)
+
+// Env is what a Call needs of its Log.
+type Env struct {
+	Member      member.Env
+	Updates     *update.Runner
+	Topics      *catalog.Admin
+	DeadLetters *deadletter.Mover
+	Counters    *Counters
+	// Panicked reports a panic of the function.
+	Panicked func(what string, value any, stack []byte)
+	// IsTooLarge recognizes the converted error of a record or a transaction that exceeds a limit.
+	IsTooLarge func(error) bool
+}
+
+// Counters are shared by the Calls of a Log.
+type Counters struct {
+	update.Counters
+	FailedAttempts, DeadLetters, StalledCommits atomic.Int64
+}
+
+// Call is a call of Log.Process.
+type Call struct {
+	env    Env
+	fn     func(*update.Tx, produce.Record) error
+	policy Policy
+	member *member.Member
+	stream *stream    // commits records that read no rows
+	tx     *update.Tx // of the latest call
+
+	failing  map[base.TopicPartition]*failingRecord
+	backoffs sync.WaitGroup // at most one goroutine for each entry of failing
+	// abandoned holds the partitions with a failed record that cannot be redelivered, so that later records do
+	// not commit without it.
+	abandoned map[base.TopicPartition]*member.Partition
+
+	// Only the goroutine of Process flushes and closes the member, between two records. Log.Close calls stop.
+	stopping context.Context // canceled with the caller's context or by stop
+	stop     context.CancelCauseFunc
+	ended    chan struct{} // closed when Process returns
+
+	// Records that read rows are processed in chunks. While one chunk commits, the next runs and
+	// sees its writes.
+	*chunk
+	storing *chunk // the chunk being committed, or nil
+	// chunks is a ring. It has three entries because the committing chunk depends on its
+	// predecessor.
+	chunks  [3]chunk
+	turn    int
+	overdue overdue
+
+	rerun  rerun
+	again  bool  // this attempt follows a conflict
+	ranges bool  // fn reads ranges, which cannot see a committing chunk, so chunks do not overlap
+	err    error // from a flush inside a poll
+}
+
+// Join joins a group for a Call of fn, which lasts until ctx ends. After success, the caller must call Run.
+func Join(ctx context.Context, env Env, group string, topics []string, o member.Options, policy Policy, fn func(*update.Tx, produce.Record) error) (*Call, error) {
+	p := &Call{env: env, fn: fn, policy: policy.withDefaults(group), ended: make(chan struct{}),
+		failing: make(map[base.TopicPartition]*failingRecord), abandoned: make(map[base.TopicPartition]*member.Partition)}
+	if err := p.policy.validate(topics); err != nil {
+		return nil, err
+	}
+	ctx, p.stop = context.WithCancelCause(engine.Persistent(ctx))
+	p.stopping = ctx
+	p.stream = newStream(env.Updates.Buffers, p.commit, func() { p.member.TriggerReconcile() })
+	for i := range p.chunks {
+		buf := env.Updates.Buffers.New()
+		buf.BeforeReads = p.stream.Settle
+		buf.View = func() (engine.Rows, error) {
+			p.tx.StartExpiryCheck()
+			return env.Updates.Committer.Rows(ctx, p.again)
+		}
+		p.chunks[i].buf = buf
+	}
+	p.chunk, p.overdue = &p.chunks[0], newOverdue(p.commitOverdue)
+	var err error
+	if p.member, err = member.Join(ctx, env.Member, group, topics, p.configure(o)); err != nil {
+		defer p.stop(nil)
+		return nil, calls.ClosedError(ctx, err)
+	}
+	return p, nil
+}
+
+// Run processes records until the Call fails or is stopped, and then leaves the group.
+func (p *Call) Run() (err error) {
+	ctx := p.stopping
+	defer close(p.ended)
+	defer func() { err = p.end(ctx, err) }()
+	defer p.env.Member.Callouts.Enter(p)()
+	if err := p.checkDeadLetterTopic(ctx); err != nil {
+		return err
+	}
+	for r, err := range p.member.Records(ctx) {
+		if err == errFlushFailed {
+			return p.err
+		}
+		if errors.Is(err, member.ErrMaxPollInterval) { // continuing would redeliver the record forever
+			//lint:ignore ST1005 Process is the name of a method.
+			return fmt.Errorf("Process function took too long: %w", err)
+		}
+		if errors.Is(err, member.ErrLost) {
+			p.forgetFailures(p.member.LostPartitions())
+			p.stream.Forget()
+			if p.storing != nil {
+				<-p.storing.done // if the commit fails, its records are redelivered
+				p.storing = nil
+			}
+			if err := p.drop(nil); err != nil {
+				return err
+			}
+			continue
+		}
+		if errors.Is(err, store.ErrRemote) || errors.Is(err, engine.ErrUnavailable) { // already logged; the consumer retries
+			continue
+		}
+		if err != nil {
+			return p.env.Updates.Public(err)
+		}
+		if err := p.handle(ctx, r); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// configure adapts the program's options for the member.
+func (p *Call) configure(o member.Options) member.Options {
+	onAssigned, onRevoked := o.OnAssigned, o.OnRevoked
+	o.AutoCommit = 0
+	o.ToleratedTimeouts = 5 // an error ends Process, and a failover must not
+	if p.env.Member.Groups.Dialed() {
+		o.ToleratedTimeouts = math.MaxInt // nor must a slow connection, on which heartbeats wait behind records
+	}
+	o.Consumer.BeforeWait = p.beforeWait
+	if onAssigned != nil {
+		o.OnAssigned = func(ctx context.Context, tps []base.TopicPartition) {
+			p.err = cmp.Or(p.err, p.flush(ctx)) // the callback may block
+			onAssigned(ctx, tps)
+		}
+	}
+	o.OnRevoked = func(ctx context.Context, tps []base.TopicPartition) {
+		_ = p.stream.Settle() // the next record, or end, returns the error
+		p.err = cmp.Or(p.err, p.flush(ctx))
+		p.forgetFailures(tps)
+		if onRevoked != nil {
+			onRevoked(ctx, tps)
+		}
+	}
+	return o
+}
+
+// errFlushFailed ends a poll of Process; Call.err has the cause. The member must not see the
+// cause: it would attribute an ErrTopicDeleted to a topic that it reads, and continue past the
+// uncommitted records.
+var errFlushFailed = errors.New("leat: flush failed")
+
+// beforeWait commits the held records when there are no others to process.
+func (p *Call) beforeWait(ctx context.Context) error {
+	if p.err = cmp.Or(p.err, p.flush(ctx), p.unlessLost(p.stream.Err())); p.err != nil {
+		return errFlushFailed
+	}
+	return nil
+}
+
+// Stop ends the Call because its Log is closing, and waits for Run to return. It waits for at most grace,
+// because fn may be blocked in a call that only the rest of Log.Close ends.
+func (p *Call) Stop(grace time.Duration) {
+	p.stop(calls.ErrClosing)
+	timer := time.NewTimer(min(grace, member.RequestTimeout))
+	defer timer.Stop()
+	select {
+	case <-p.ended:
+	case <-timer.C:
+	}
+}
+
+// handle calls fn for a record and queues the result for commit: in the current chunk if fn read
+// rows, otherwise in p.stream.
+func (p *Call) handle(ctx context.Context, r *produce.Record) error {
+	o, m, err := p.member.MarkOf(r)
+	if err == nil {
+		err = cmp.Or(p.err, p.stream.Err())
+	}
+	if err != nil {
+		return p.unlessLost(p.env.Updates.Public(err))
+	}
+	if len(p.held) == 0 {
+		p.since = p.env.Member.Clock.Now()
+	}
+	p.rerun = rerun{}
+	h := heldRecord{Record: *r, of: o, mark: m}
+	failed, err := p.call(ctx, &h)
+	others := !p.alone()
+	if others && (failed || err != nil || !p.buf.Fits()) {
+		// The held records may be the cause: they count toward the size limit, and may need a rerun
+		// with different rows.
+		p.ranges = p.ranges || p.buf.WantsRange()
+		p.undo()
+		if err := p.flush(ctx); err != nil {
+			return err
+		}
+		return p.single(ctx, h)
+	}
+	if err == nil && len(h.jobs) > 0 {
+		err = p.stream.Settle() // they commit first, as before a read
+	}
+	if err == nil && (others || p.buf.HasRead() || len(h.jobs) > 0) {
+		return p.hold(ctx, h)
+	}
+	if err != nil {
+		if err = p.fail(ctx, h, failed, err); errors.Is(err, store.ErrRowChanged) {
+			return p.single(ctx, h)
+		}
+		return err
+	}
+	return p.drop(p.unlessLost(p.env.Updates.Public(p.stream.Add(p.buf, o, m))))
+}
+
+// call runs fn for a record, and sets its jobs. failed reports whether a Tx method returned an error.
+func (p *Call) call(ctx context.Context, h *heldRecord) (failed bool, err error) {
+	tx := p.env.Updates.NewTx(ctx, p.buf, p.member)
+	p.tx, p.start = tx, p.buf.Savepoint()
+	returned := false
+	defer func() {
+		if !returned { // runtime.Goexit, after which end still commits the held records
+			p.undo()
+		}
+	}()
+	err = tx.Run("Process", func() error {
+		if len(p.held) > 0 {
+			p.overdue.start()
+			defer p.overdue.stop()
+		}
+		return p.fn(tx, h.Record)
+	})
+	state := tx.State()
+	returned, h.jobs = true, state.Jobs
+	switch commitErr := p.stream.Err(); {
+	case err == nil:
+	case commitErr != nil && errors.Is(err, commitErr): // returned by tx.Get
+		err = commitErr
+	case state.Interrupted != nil && errors.Is(err, state.Interrupted):
+		err = state.Interrupted
+	default:
+		err = newProcessError(&h.Record, err)
+	}
+	return state.Failed, err
+}
+
+// alone reports whether the latest call is independent of the calls for other records.
+func (p *Call) alone() bool {
+	return len(p.held) == 0 && p.storing == nil && !p.partial && p.rejected == nil
+}
+
+// undo discards the writes of the latest call.
+func (p *Call) undo() { p.tx.Rollback() }
+
+// Running implements update.Callout. It returns nil in a rebalance callback.
+func (p *Call) Running() *update.Tx {
+	if p.tx == nil || !p.tx.Open() {
+		return nil
+	}
+	return p.tx
+}
+
+// unlessLost returns the error that should end Process. It returns nil if the member has lost its
+// partitions, which a poll will report shortly. Records polled until then are skipped and
+// redelivered.
+func (p *Call) unlessLost(err error) error {
+	if err == nil {
+		return nil
+	}
+	if lost := p.member.Err(); errors.Is(lost, member.ErrLost) {
+		return nil
+	} else if lost != nil {
+		return lost
+	}
+	return err
+}
+
+// unlessStreamLost is unlessLost for an error from call. It suppresses only the failed commit of
+// the stream, never an error of fn.
+func (p *Call) unlessStreamLost(err error) error {
+	if _, own := errors.AsType[*ProcessError](err); own {
+		return err
+	}
+	return p.unlessLost(err)
+}
+
+// end commits the remaining records, leaves the group, and joins any errors with err.
+func (p *Call) end(ctx context.Context, err error) error {
+	flushed := cmp.Or(p.err, p.flush(ctx))
+	stored := p.stream.Close()
+	defer p.backoffs.Wait()
+	defer p.stop(nil)
+	abandoned := errors.Is(errors.Join(err, flushed, stored), errCommitAbandoned)
+	leave := p.member.Close
+	if abandoned {
+		leave = p.member.Abandon
+	}
+	err, flushed = calls.ClosedError(ctx, err), calls.ClosedError(ctx, flushed)
+	for _, e := range []error{flushed, stored, leave()} {
+		switch {
+		case e == nil || errors.Is(e, member.ErrLost) || errors.Is(err, e):
+		case err == nil:
+			err = e
+		case e.Error() != err.Error():
+			err = errors.Join(err, e)
+		}
+	}
+	return err
+}
+
+// mapError converts an error of the store for the program.
+func (p *Call) mapError(err error) error { return p.env.Updates.Public(engine.MapError(err)) }

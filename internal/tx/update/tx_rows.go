@@ -1,0 +1,231 @@
+package update
+
+import (
+	"errors"
+	"iter"
+	"strconv"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/table"
+	"github.com/leatlog/leat/internal/table/expiry"
+	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/produce"
+	"github.com/leatlog/leat/internal/topic/topicconfig"
+	"github.com/leatlog/leat/internal/tx/txbuf"
+)
+
+// GetRecord returns a row with its offset, which is base.NoOffset if there is no row or the transaction wrote it.
+func (tx *Tx) GetRecord(t *table.Table, key []byte) (r produce.Record, ok bool, err error) {
+	if r, ok, err = tx.GetRow(t, key, true); !ok {
+		r.Offset = base.NoOffset
+	}
+	return r, ok, err
+}
+
+// errOffsetPending makes Process commit the held records and run its function again.
+var errOffsetPending = errors.New("leat: row offset is unknown until the previous transaction commits: retry the read")
+
+// GetRow reads a row. Unless needOffset is set, a row that Process has yet to commit has Offset -1.
+func (tx *Tx) GetRow(t *table.Table, key []byte, needOffset bool) (r produce.Record, ok bool, err error) {
+	if err := tx.enter(); err != nil {
+		return r, false, err
+	}
+	defer tx.use.Unlock()
+	if err := tx.checkTable(t); err != nil {
+		return r, false, err
+	}
+	p, err := t.PartitionOf(key)
+	if err != nil {
+		return r, false, tx.runner.Public(err)
+	}
+	if !needOffset {
+		tx.noteCombinable()
+	}
+	row, ok, err := tx.buf.Get(p.At, key)
+	if err != nil || !ok {
+		return r, false, tx.fail(p.MapError(err))
+	}
+	found := txbuf.Row{Partition: p.Number, Row: row}
+	if expired, err := tx.hideExpired(t, &found); expired {
+		return r, false, tx.fail(err)
+	}
+	if needOffset && row.Offset < 0 && !tx.buf.WroteSince(tx.first, p.At, key) {
+		return r, false, tx.fail(errOffsetPending)
+	}
+	return t.Record(&found), true, nil
+}
+
+// checkTable returns an error unless t belongs to the transaction's Log.
+func (tx *Tx) checkTable(t *table.Table) error {
+	if tx.runner == nil { // the zero Tx
+		return ErrTxDone
+	}
+	if t == nil {
+		return tx.runner.Public(&engine.ConfigError{Property: "t", Value: "nil", Rule: "must be a table returned by Log.Table"})
+	}
+	if !tx.runner.Tables.Has(t) {
+		return tx.runner.Public(&engine.ConfigError{Property: "t", Value: t.Topic.Name, Rule: "must belong to the same Log as the transaction"})
+	}
+	return nil
+}
+
+// Scan iterates over the rows in a key range, whose bounds it retains.
+func (tx *Tx) Scan(t *table.Table, keys store.KeyRange) iter.Seq2[produce.Record, error] {
+	return func(yield func(produce.Record, error) bool) {
+		var rows *txbuf.Rows
+		defer func() {
+			if rows != nil {
+				rows.Close()
+			}
+		}()
+		for {
+			r, ok, err := tx.next(t, &rows, keys)
+			if err != nil {
+				yield(produce.Record{}, err)
+				return
+			}
+			if !ok || !yield(t.Record(&r), nil) {
+				return
+			}
+		}
+	}
+}
+
+// next returns the next row, creating the iterator *rows on the first call.
+func (tx *Tx) next(t *table.Table, rows **txbuf.Rows, keys store.KeyRange) (r txbuf.Row, ok bool, err error) {
+	if err := tx.enter(); err != nil {
+		return r, false, err
+	}
+	defer tx.use.Unlock()
+	if *rows == nil {
+		if err := tx.checkTable(t); err != nil {
+			return r, false, err
+		}
+		parts, err := t.Partitions()
+		if err != nil {
+			return r, false, tx.runner.Public(err)
+		}
+		at := make([]engine.Partition, len(parts))
+		for i, p := range parts {
+			at[i] = p.At
+		}
+		if *rows, err = tx.buf.Scan(at, keys); err != nil {
+			return r, false, tx.fail(t.MapError(err))
+		}
+	}
+	for {
+		if r, ok, err = (*rows).Next(); !ok {
+			return r, false, tx.fail(t.MapError(err))
+		}
+		if expired, err := tx.hideExpired(t, &r); !expired || err != nil {
+			return r, !expired, tx.fail(err)
+		}
+	}
+}
+
+// Put sets the value of a row.
+func (tx *Tx) Put(t *table.Table, key, value []byte, headers ...recordbatch.RecordHeader) error {
+	if value == nil {
+		value = []byte{}
+	}
+	if err := tx.checkTable(t); err != nil {
+		return err
+	}
+	if _, err := t.PartitionOf(key); err != nil {
+		return tx.runner.Public(err)
+	}
+	r := produce.Record{Topic: t.Topic.Name, Key: key, Value: value, Headers: headers}
+	return tx.Produce(1, func(int) *produce.Record { return &r })
+}
+
+// PutWithTTL is Put for a row that expires ttl after the call.
+func (tx *Tx) PutWithTTL(t *table.Table, key, value []byte, ttl time.Duration) error {
+	if err := tx.checkTable(t); err != nil {
+		return err
+	}
+	switch {
+	case t.TTL() == 0:
+		return tx.runner.Public(engine.WithTopic(t.Topic.Name, &engine.ConfigError{Property: topicconfig.RowTTLProperty, Value: "0",
+			Rule: "must be set for rows to expire: set TopicConfig.RowTTL to a duration, or to Forever (-1) for no default TTL"}))
+	case ttl == topicconfig.Forever:
+		return tx.Put(t, key, value, table.ExpiresAt(expiry.Never))
+	case ttl < time.Millisecond:
+		return tx.runner.Public(&engine.ConfigError{Property: "ttl", Value: ttl.String(), Rule: "must be at least 1ms, or Forever"})
+	}
+	return tx.Put(t, key, value, table.ExpiresAt(base.UnixMillis(tx.runner.Tables.Now().Add(ttl))))
+}
+
+// Delete deletes a row, and its misplaced copies.
+func (tx *Tx) Delete(t *table.Table, key []byte) error {
+	if err := tx.enterWrite(); err != nil {
+		return err
+	}
+	defer tx.use.Unlock()
+	if err := tx.checkTable(t); err != nil {
+		return err
+	}
+	tx.noteCombinable()
+	home, err := t.PartitionOf(key)
+	if err != nil {
+		return tx.runner.Public(err)
+	}
+	misplaced, err := t.MisplacedCopies(tx.ctx, home, key)
+	if err != nil {
+		return tx.fail(err)
+	}
+	before := tx.buf.Len()
+	for _, number := range append(misplaced, -1) {
+		if err := tx.buf.AddTo(tx.ctx, &produce.Record{Topic: t.Topic.Name, Key: key}, number); err != nil {
+			tx.buf.Undo(before)
+			return tx.fail(err)
+		}
+	}
+	return nil
+}
+
+// ExpectRow returns a ConflictError unless a row has the given offset.
+func (tx *Tx) ExpectRow(t *table.Table, key []byte, offset base.Offset) error {
+	r, ok, err := tx.GetRecord(t, key)
+	if err != nil {
+		return err
+	}
+	if err := tx.enter(); err != nil {
+		return err
+	}
+	defer tx.use.Unlock()
+	p, err := t.PartitionOf(key)
+	if err != nil {
+		return tx.runner.Public(err)
+	}
+	if tx.buf.WroteSince(tx.first, p.At, key) {
+		return tx.runner.Public(engine.WithTopic(t.Topic.Name, &engine.ConfigError{Property: "key", Value: strconv.Quote(string(key)),
+			Rule: "must not have been written by the transaction: call ExpectRow first"}))
+	}
+	if !ok {
+		r.Offset = base.NoOffset
+	}
+	if r.Offset != offset {
+		return tx.runner.Public(&ConflictError{Topic: t.Topic.Name, Partition: p.Number, Key: append([]byte{}, key...), Expected: offset, Actual: r.Offset})
+	}
+	return nil
+}
+
+// ExpectPartition returns a ConflictError unless the last committed record of a partition has the given offset.
+func (tx *Tx) ExpectPartition(tp base.TopicPartition, offset base.Offset) error {
+	if err := tx.enterWrite(); err != nil {
+		return err
+	}
+	defer tx.use.Unlock()
+	last, err := tx.buf.LastRecord(tx.ctx, tp.Topic, tp.Partition, offset, tx.first)
+	if err != nil {
+		return tx.fail(catalog.PartitionError(tp.Topic, tp.Partition, err))
+	}
+	if last != offset {
+		return tx.runner.Public(&ConflictError{Topic: tp.Topic, Partition: tp.Partition, Expected: offset, Actual: last})
+	}
+	return nil
+}
