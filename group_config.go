@@ -7,7 +7,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/group/member"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/tx/process"
 )
 
@@ -111,7 +111,7 @@ func (c *groupConfig) rejectFailurePolicy(group string) error {
 	case c.failures.Retries:
 		return &ConfigError{Property: "WithRetry", Value: "set", Rule: rule}
 	case c.failures.DeadLetters:
-		return &ConfigError{Property: "WithDeadLetters", Value: cmp.Or(c.failures.DeadLetterTopic, queueconfig.DefaultDeadLetterTopic(group)), Rule: rule}
+		return &ConfigError{Property: "WithDeadLetters", Value: cmp.Or(c.failures.DeadLetterTopic, queueadmin.DefaultDeadLetterTopic(group)), Rule: rule}
 	}
 	return nil
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/leatlog/leat/internal/topic/produce"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/tx/process"
 	"github.com/leatlog/leat/internal/tx/update"
 )
@@ -48,7 +48,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 		return public(err)
 	}
 	call, err := process.Join(ctx, l.processEnv(), group, topics, cfg.on(l), cfg.failures,
-		func(tx *update.Tx, r produce.Record) error { return fn(publicTx(tx), Record(r)) })
+		func(tx *update.Tx, r engine.Record) error { return fn(publicTx(tx), Record(r)) })
 	if err != nil {
 		return public(err)
 	}

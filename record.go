@@ -7,8 +7,8 @@ import (
 	"unsafe"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // Offset is the position of a record in its partition, starting at 0.
@@ -73,19 +73,19 @@ type RecordMetadata struct {
 
 // publicRecords converts a slice of the internal mirror of Record without copying it. The conversion of the pointer
 // makes the compiler check that the two types have the same fields.
-func publicRecords(rs []produce.Record) []Record {
+func publicRecords(rs []engine.Record) []Record {
 	return unsafe.Slice((*Record)(unsafe.SliceData(rs)), cap(rs))[:len(rs)]
 }
 
 // internalRecords is the inverse of publicRecords.
-func internalRecords(rs []Record) []produce.Record {
-	return unsafe.Slice((*produce.Record)(unsafe.SliceData(rs)), len(rs))
+func internalRecords(rs []Record) []engine.Record {
+	return unsafe.Slice((*engine.Record)(unsafe.SliceData(rs)), len(rs))
 }
 
 // publicSeq converts the records and errors of a consumer's iterator.
-func publicSeq(seq iter.Seq2[*produce.Record, error]) iter.Seq2[Record, error] {
+func publicSeq(seq iter.Seq2[*engine.Record, error]) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
-		seq(func(r *produce.Record, err error) bool {
+		seq(func(r *engine.Record, err error) bool {
 			if err != nil {
 				return yield(Record{}, public(err))
 			}

@@ -9,7 +9,6 @@ import (
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/table/watch"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // Change is an element of [Table.Changes].
@@ -132,17 +131,17 @@ func (p TablePosition) MarshalText() ([]byte, error) { return p.at.MarshalText()
 func (p *TablePosition) UnmarshalText(text []byte) error { return p.at.UnmarshalText(text) }
 
 // readAt implements table.Options.ReadAt.
-func (l *Log) readAt(ctx context.Context, offsets map[*catalog.Partition]Offset) iter.Seq2[produce.Record, error] {
-	return func(yield func(produce.Record, error) bool) {
+func (l *Log) readAt(ctx context.Context, offsets map[*catalog.Partition]Offset) iter.Seq2[engine.Record, error] {
+	return func(yield func(engine.Record, error) bool) {
 		c, err := l.NewConsumer(WithUncommitted(), WithFetchBytes(1), WithResetPolicy(ResetEarliest))
 		if err != nil {
-			yield(produce.Record{}, err)
+			yield(engine.Record{}, err)
 			return
 		}
 		defer c.Close()
 		for p, offset := range offsets {
 			if _, err := c.do.Assign(p, offset); err != nil {
-				yield(produce.Record{}, err)
+				yield(engine.Record{}, err)
 				return
 			}
 		}
@@ -150,7 +149,7 @@ func (l *Log) readAt(ctx context.Context, offsets map[*catalog.Partition]Offset)
 			if err == nil {
 				err = c.RemovePartitions(TopicPartition{Topic: r.Topic, Partition: r.Partition})
 			}
-			if !yield(produce.Record(r), err) {
+			if !yield(engine.Record(r), err) {
 				return
 			}
 		}

@@ -20,7 +20,6 @@ import (
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/tx/update"
 )
@@ -239,9 +238,9 @@ func TestTxMisuse(t *testing.T) {
 		kept = tx
 		require.ErrorIs(t, l.Close(), ErrInCallback)
 		require.NoError(t, l.Update(t.Context(), func(*Tx) error { return tx.Produce(Record{Topic: "t"}) }), "another one inside")
-		require.NoError(t, tx.inner.Produce(1, func(int) *produce.Record { // runs while a method is in progress
+		require.NoError(t, tx.inner.Produce(1, func(int) *engine.Record { // runs while a method is in progress
 			require.ErrorIs(t, tx.Produce(Record{Topic: "t"}), ErrConcurrentTx)
-			return &produce.Record{Topic: "t"}
+			return &engine.Record{Topic: "t"}
 		}))
 		require.ErrorIs(t, tx.Mark(nil), ErrInvalidConfig)
 		return nil

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
-	"github.com/leatlog/leat/internal/topic/produce"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/tx/update"
 )
 
@@ -56,7 +56,7 @@ func (tx *Tx) Context() context.Context {
 // Return the error from the transaction function: if that function returns nil, the rest of the
 // transaction commits.
 func (tx *Tx) Produce(rs ...Record) error {
-	return tx.inner.Produce(len(rs), func(i int) *produce.Record { return (*produce.Record)(&rs[i]) })
+	return tx.inner.Produce(len(rs), func(i int) *engine.Record { return (*engine.Record)(&rs[i]) })
 }
 
 // Mark adds the offsets of records polled from g to the transaction, so that each record is

@@ -22,7 +22,6 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/inprocess"
-	"github.com/leatlog/leat/internal/admin/partitioner"
 )
 
 const (
@@ -167,7 +166,7 @@ func (c *Console) clientOptions() []kgo.Opt {
 		kgo.RetryTimeout(requestTimeout),
 		kgo.MetadataMinAge(changePause), // pages read metadata right after changing it
 		kgo.MetadataMaxAge(time.Hour),   // kgo's maximum; an idle console needs no metadata
-		kgo.RecordPartitioner(partitioner.ByChoice(kgo.StickyKeyPartitioner(nil))),
+		kgo.RecordPartitioner(admin.PartitionByChoice(kgo.StickyKeyPartitioner(nil))),
 		kgo.ProducerBatchMaxBytes(formBytesMax),
 		kgo.BrokerMaxWriteBytes(2 * formBytesMax),
 		kgo.ProducerLinger(0),

@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/leatlog/leat/internal/admin/framing"
+	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -76,7 +76,7 @@ func (f *filter) undecoded(r *readable) error {
 	return cmp.Or(r.value.Err, r.key.Err)
 }
 
-func (f *filter) matchText(b []byte, d framing.Decoded) bool {
+func (f *filter) matchText(b []byte, d recordjson.Decoded) bool {
 	return bytes.Contains(b, f.text) || d.JSON != nil && (bytes.Contains(d.JSON, f.text) || containsUnescaped(d.JSON, f.text))
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/admin/bytesize"
-	"github.com/leatlog/leat/internal/admin/framing"
+	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/recordbatch"
 )
 
@@ -58,7 +58,7 @@ type topicDecoders struct{ key, value Decoder }
 // readable is a record with its decoded key and value. It is valid as long as the record.
 type readable struct {
 	*recordbatch.Record
-	key, value framing.Decoded
+	key, value recordjson.Decoded
 }
 
 func (f *formats) read(ctx context.Context, topic string, r *recordbatch.Record) readable {
@@ -66,17 +66,17 @@ func (f *formats) read(ctx context.Context, topic string, r *recordbatch.Record)
 	return readable{r, f.decode(ctx, d.key, r.Key), f.decode(ctx, d.value, r.Value)}
 }
 
-func (f *formats) decode(ctx context.Context, d Decoder, b []byte) (out framing.Decoded) {
+func (f *formats) decode(ctx context.Context, d Decoder, b []byte) (out recordjson.Decoded) {
 	if len(b) == 0 {
 		return out
 	}
 	defer func() {
 		if v := recover(); v != nil {
-			out = framing.Decoded{Err: fmt.Errorf("decoder panicked: %v", v)}
+			out = recordjson.Decoded{Err: fmt.Errorf("decoder panicked: %v", v)}
 		}
 	}()
 	if d == nil {
-		return framing.Decode(ctx, f.registry, b)
+		return recordjson.Decode(ctx, f.registry, b)
 	}
 	out.JSON, out.Err = d.toJSON(b)
 	return out
@@ -114,7 +114,7 @@ type origin struct {
 	Reason   string // why it was not decoded
 }
 
-func originOf(d framing.Decoded) origin {
+func originOf(d recordjson.Decoded) origin {
 	o := origin{Decoded: d.JSON != nil, SchemaID: d.SchemaID}
 	if d.Err != nil {
 		o.Reason = fmt.Sprintf("%.500s", d.Err) // a decoder's error may quote its input
@@ -123,7 +123,7 @@ func originOf(d framing.Decoded) origin {
 }
 
 // decoded replaces the bytes of a preview with their JSON, if they have any.
-func (p *preview) decoded(d framing.Decoded) {
+func (p *preview) decoded(d recordjson.Decoded) {
 	if p.origin = originOf(d); p.Decoded {
 		text := newPreview(d.JSON)
 		p.Text, p.Cut = text.Text, text.Cut

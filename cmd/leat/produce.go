@@ -18,7 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/leatlog/leat/internal/admin/partitioner"
+	"github.com/leatlog/leat/internal/admin"
 )
 
 const (
@@ -175,7 +175,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	batchBytes.Store(batchBytesDefault)
 	client, err := a.connect(ctx, append(opts,
 		kgo.DefaultProduceTopic(topic),
-		kgo.RecordPartitioner(partitioner.ByChoice(kgo.StickyKeyPartitioner(nil))),
+		kgo.RecordPartitioner(admin.PartitionByChoice(kgo.StickyKeyPartitioner(nil))),
 		kgo.ProducerBatchMaxBytesFn(func(string) int32 { return batchBytes.Load() }),
 		kgo.BrokerMaxWriteBytes(max(100<<20, int32(c.maxRecordBytes)+1<<20)),
 		kgo.MaxBufferedBytes(producerBufferBytes+int(c.maxRecordBytes)),

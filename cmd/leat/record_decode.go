@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/leatlog/leat/internal/admin/framing"
+	"github.com/leatlog/leat/internal/admin/recordjson"
 )
 
 // decodeWarningsMax bounds the warnings about records that are not decoded.
@@ -29,7 +29,7 @@ func (c *decodeConfig) addFlags(f *pflag.FlagSet) {
 // recordDecoder decodes the records that a command prints. A nil recordDecoder decodes nothing. It is not safe
 // for concurrent use.
 type recordDecoder struct {
-	decode func([]byte) framing.Decoded
+	decode func([]byte) recordjson.Decoded
 	stderr io.Writer
 	warned map[string]bool // by reason
 }
@@ -46,12 +46,12 @@ func (a *app) newRecordDecoder(ctx context.Context, c decodeConfig) (d *recordDe
 		return nil, nil, err
 	}
 	ctx = context.WithoutCancel(ctx) // records that are printed after an interrupt are decoded too
-	decode := func(b []byte) framing.Decoded { return framing.Decode(ctx, registry, b) }
+	decode := func(b []byte) recordjson.Decoded { return recordjson.Decode(ctx, registry, b) }
 	return &recordDecoder{decode: decode, stderr: a.stderr, warned: make(map[string]bool)}, release, nil
 }
 
 // parts returns the decoded key and value.
-func (d *recordDecoder) parts(r *kgo.Record) (key, value framing.Decoded) {
+func (d *recordDecoder) parts(r *kgo.Record) (key, value recordjson.Decoded) {
 	if d == nil {
 		return key, value
 	}
@@ -88,7 +88,7 @@ func (d *recordDecoder) warn(r *kgo.Record, part string, err error) {
 // schemaID returns the id of a key or value that may not have been decoded, or -1.
 func schemaID(decoded int32, b []byte) int64 {
 	if decoded == 0 {
-		decoded = framing.Decode(context.Background(), nil, b).SchemaID
+		decoded = recordjson.Decode(context.Background(), nil, b).SchemaID
 	}
 	return int64(cmp.Or(decoded, -1))
 }

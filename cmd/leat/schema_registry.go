@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/leatlog/leat/internal/admin/framing"
+	"github.com/leatlog/leat/internal/admin/recordjson"
 	"github.com/leatlog/leat/internal/base/textfile"
 	"github.com/leatlog/leat/leatschema"
 )
@@ -43,7 +43,7 @@ func (c *registryConfig) applyEnv(getenv func(string) string) {
 }
 
 // open returns the registry, or nil if none is set, and a function that releases it. It does not connect.
-func (c *registryConfig) open() (_ framing.Registry, release func(), _ error) {
+func (c *registryConfig) open() (_ recordjson.Registry, release func(), _ error) {
 	if c.ca != "" && !strings.HasPrefix(c.url, "https:") {
 		return nil, nil, usagef("--%s requires --%s with an https URL", registryCAFlag, registryFlag)
 	}

@@ -61,7 +61,7 @@ func TestRetriesToARemoteLeader(t *testing.T) {
 			Callouts: new(goroutine.Callouts), Metrics: new(produce.Metrics), ID: id, BatchBytes: 2000, BufferBytes: 32 << 20, DeliveryTimeout: time.Minute})
 		const n = 300
 		for i := range n {
-			r := &produce.Record{Topic: "t", Value: fmt.Appendf(nil, "%0200d", i), Timestamp: time.Now()}
+			r := &engine.Record{Topic: "t", Value: fmt.Appendf(nil, "%0200d", i), Timestamp: time.Now()}
 			require.NoError(t, p.Add(t.Context(), r, doneFunc(func(m produce.Metadata, err error) {
 				if err != nil || m.Offset != base.Offset(i) {
 					t.Errorf("record %d: %+v %v", i, m, err)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire"
@@ -22,7 +21,7 @@ func (b *backend) ShareConfig(group string) (c share.Config, renewable bool, err
 	if err := catalog.ValidateGroupID(group); err != nil {
 		return c, false, err
 	}
-	c, _ = queueconfig.ForShare(b.o.Engine, group)
+	c, _ = queueadmin.ShareConfig(b.o.Engine, group)
 	renew := b.o.Engine.Configured(groupconfig.Resource(group))[properties.ShareRenew]
 	return c, properties.Group(properties.ShareRenew).Normal(renew) != "false", nil
 }
@@ -91,6 +90,6 @@ func (b *backend) deadLetters(ctx context.Context, group string) (wire.DeadLette
 	if counting.Wait(); workers >= 0 {
 		dead.Workers = &workers
 	}
-	dead.Paused = queueconfig.Read(b.o.Engine, group).Paused
+	dead.Paused = queueadmin.ReadConfig(b.o.Engine, group).Paused
 	return dead, err
 }

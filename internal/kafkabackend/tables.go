@@ -6,7 +6,6 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 	"github.com/leatlog/leat/kafka"
 )
@@ -32,7 +31,7 @@ func (b *backend) readPage(ctx context.Context, req *tableapi.Request, page *tab
 	if err != nil {
 		return err
 	}
-	add := func(r produce.Record) (bool, error) {
+	add := func(r engine.Record) (bool, error) {
 		return page.Add(r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers)
 	}
 	switch req.Op {

@@ -14,14 +14,13 @@ import (
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table/watch"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // Change is an element of Table.Changes.
 type Change struct {
 	Kind     ChangeKind
-	Record   produce.Record // set for ChangePut and ChangeDelete
-	Position Position       // resumes the iteration after this element
+	Record   engine.Record // set for ChangePut and ChangeDelete
+	Position Position      // resumes the iteration after this element
 }
 
 // ChangeKind has the same values as the root package's type.
@@ -171,7 +170,7 @@ func (f *changeFeed) follow(ctx context.Context) error {
 // change yields a record, unless it is older than an initial row.
 func (f *changeFeed) change(ctx context.Context, shared *watch.Record) error {
 	own := shared.Clone()
-	r := produce.Record{Topic: f.t.Topic.Name, Partition: own.Partition, Offset: own.Offset, LeaderEpoch: own.LeaderEpoch,
+	r := engine.Record{Topic: f.t.Topic.Name, Partition: own.Partition, Offset: own.Offset, LeaderEpoch: own.LeaderEpoch,
 		Key: own.Key, Value: own.Value, Headers: own.Headers}
 	if own.Timestamp != -1 {
 		r.Timestamp = time.UnixMilli(own.Timestamp)
@@ -206,7 +205,7 @@ func (f *changeFeed) readCursors() bool {
 
 // emitRecord yields a put or a delete. Only its own partition advances in the position, so the cost
 // does not depend on the number of partitions.
-func (f *changeFeed) emitRecord(r produce.Record) error {
+func (f *changeFeed) emitRecord(r engine.Record) error {
 	f.report(r.Partition)
 	if r.Value == nil {
 		return f.emit(ChangeDelete, r)
@@ -219,7 +218,7 @@ func (f *changeFeed) emitAll(kind ChangeKind) error {
 	for i := range f.cursors {
 		f.report(int32(i))
 	}
-	return f.emit(kind, produce.Record{})
+	return f.emit(kind, engine.Record{})
 }
 
 // report copies a partition's cursor to the position.
@@ -230,7 +229,7 @@ func (f *changeFeed) report(partition int32) {
 	}
 }
 
-func (f *changeFeed) emit(kind ChangeKind, r produce.Record) error {
+func (f *changeFeed) emit(kind ChangeKind, r engine.Record) error {
 	if !f.yield(Change{Kind: kind, Record: r, Position: f.position}, nil) {
 		return errLoopEnded
 	}
@@ -339,7 +338,7 @@ func (t *Table) positionError(format string, args ...any) error {
 }
 
 // newest returns the offset of the current row for r's key, or -1.
-func (t *Table) newest(ctx context.Context, r *produce.Record) (base.Offset, error) {
+func (t *Table) newest(ctx context.Context, r *engine.Record) (base.Offset, error) {
 	gate := t.set.opts.Calls
 	if err := gate.Begin(ctx); err != nil {
 		return 0, err

@@ -13,9 +13,8 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/table/watch"
-	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // ErrInvalidPosition is matched by the error for a Position that is malformed or does not fit the table.
@@ -46,19 +45,19 @@ type cursor struct {
 }
 
 // see notes that r was read.
-func (c *cursor) see(r *produce.Record) {
+func (c *cursor) see(r *engine.Record) {
 	if r.Offset >= c.seen {
 		c.seen, c.sum = r.Offset+1, recordChecksum(r)
 	}
 }
 
-// recordChecksum is watch.Checksum of a record.
-func recordChecksum(r *produce.Record) uint32 {
+// recordChecksum is recordbatch.Checksum of a record.
+func recordChecksum(r *engine.Record) uint32 {
 	ms := int64(-1)
 	if !r.Timestamp.IsZero() {
 		ms = r.Timestamp.UnixMilli()
 	}
-	return watch.Checksum(ms, r.Key, r.Value)
+	return recordbatch.Checksum(ms, r.Key, r.Value)
 }
 
 // fingerprint identifies the range in stored positions and must not change.

@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // storedPosition must stay readable, and mean the same, in every later version.
@@ -20,7 +19,7 @@ const storedPosition = "AQEBAgMAAAAAAAAAAAAAAAAAeiKSlEhz38ECAAAArAKRA-TLjucDYWJ1
 
 func TestPositionText(t *testing.T) {
 	want := Position{topic: engine.TopicID{1, 2, 3}, keys: fingerprint(store.KeyRange{From: []byte("a"), To: []byte("b")}), scanning: true, lastKey: "ab", base: []cursor{{}, {next: 300}}}
-	want.base[1].see(&produce.Record{Offset: 400, Timestamp: time.UnixMilli(1e12), Key: []byte("ab"), Value: []byte("value")})
+	want.base[1].see(&engine.Record{Offset: 400, Timestamp: time.UnixMilli(1e12), Key: []byte("ab"), Value: []byte("value")})
 	text, err := want.MarshalText()
 	require.NoError(t, err)
 	require.Equal(t, storedPosition, string(text))

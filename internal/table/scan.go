@@ -8,21 +8,20 @@ import (
 
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 )
 
 // Scan iterates over a snapshot of the rows in a key range, whose bounds it retains. An error ends the iteration.
-func (t *Table) Scan(ctx context.Context, keys store.KeyRange) iter.Seq2[produce.Record, error] {
+func (t *Table) Scan(ctx context.Context, keys store.KeyRange) iter.Seq2[engine.Record, error] {
 	return t.scan(ctx, keys, nil)
 }
 
 // scan is Scan. If budget is not nil, it limits the rows that are read ahead.
-func (t *Table) scan(ctx context.Context, keys store.KeyRange, budget *readAhead) iter.Seq2[produce.Record, error] {
-	return func(yield func(produce.Record, error) bool) {
+func (t *Table) scan(ctx context.Context, keys store.KeyRange, budget *readAhead) iter.Seq2[engine.Record, error] {
+	return func(yield func(engine.Record, error) bool) {
 		s, err := t.newScan(ctx, keys, budget)
 		if err != nil {
-			yield(produce.Record{}, err)
+			yield(engine.Record{}, err)
 			return
 		}
 		s.each(ctx, yield)
@@ -73,7 +72,7 @@ func (t *Table) newScan(ctx context.Context, keys store.KeyRange, budget *readAh
 }
 
 // each yields the rows and closes the scan.
-func (s *scan) each(ctx context.Context, yield func(produce.Record, error) bool) {
+func (s *scan) each(ctx context.Context, yield func(engine.Record, error) bool) {
 	end := sync.OnceValue(func() error {
 		s.rows.Close()
 		return s.view.Close()
@@ -85,7 +84,7 @@ func (s *scan) each(ctx context.Context, yield func(produce.Record, error) bool)
 			err = s.t.MapError(end())
 		}
 		if err != nil {
-			yield(produce.Record{}, err)
+			yield(engine.Record{}, err)
 			return
 		}
 		if !ok || !yield(s.t.Record(&r), nil) {

@@ -39,7 +39,7 @@ type Options struct {
 	View func(ctx context.Context, current bool) (engine.Rows, error)
 	// ReadAt yields, for each partition that has one, the first record at or after the given offset, whether or
 	// not it is committed.
-	ReadAt func(ctx context.Context, offsets map[*catalog.Partition]base.Offset) iter.Seq2[produce.Record, error]
+	ReadAt func(ctx context.Context, offsets map[*catalog.Partition]base.Offset) iter.Seq2[engine.Record, error]
 	// Fetched counts a read of the log that has returned data, and Delivered counts changes.
 	Fetched   func(bytes int)
 	Delivered func(records int)
@@ -132,9 +132,9 @@ func (t *Table) PartitionOf(key []byte) (*catalog.Partition, error) {
 }
 
 // Record converts a row that a read has found. The record shares the row's bytes.
-func (t *Table) Record(r *txbuf.Row) produce.Record {
+func (t *Table) Record(r *txbuf.Row) engine.Record {
 	t.notePlacement(r.Partition, r.Key)
-	return produce.Record{Topic: t.Topic.Name, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time(), Key: r.Key, Value: r.Value, Headers: r.Headers}
+	return engine.Record{Topic: t.Topic.Name, Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time(), Key: r.Key, Value: r.Value, Headers: r.Headers}
 }
 
 // MapError translates the error of a read of several partitions.
@@ -146,7 +146,7 @@ func (t *Table) MapError(err error) error {
 }
 
 // Get returns the row for key, or false if there is none.
-func (t *Table) Get(ctx context.Context, key []byte) (r produce.Record, ok bool, err error) {
+func (t *Table) Get(ctx context.Context, key []byte) (r engine.Record, ok bool, err error) {
 	if err := t.set.opts.Calls.Begin(ctx); err != nil {
 		return r, false, err
 	}

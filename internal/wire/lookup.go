@@ -2,9 +2,10 @@ package wire
 
 import (
 	"encoding/binary"
-	"hash/crc32"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/leatlog/leat/internal/recordbatch"
 )
 
 // lookupTag is a leat-specific tagged field of Fetch, without a value. It says that the client wants only the first
@@ -29,10 +30,10 @@ func Digest(timestamp int64, key, value []byte) (shortKey, shortValue []byte) {
 	return []byte(digestKey), binary.BigEndian.AppendUint32(nil, Checksum(timestamp, key, value))
 }
 
-// Checksum identifies the content of a record or of its Digest. Mirrors store it, so it must not change.
+// Checksum returns the recordbatch.Checksum of a record, given the record or its Digest.
 func Checksum(timestamp int64, key, value []byte) uint32 {
 	if string(key) == digestKey && len(value) == 4 {
 		return binary.BigEndian.Uint32(value)
 	}
-	return crc32.Update(crc32.Update(uint32(timestamp), crc32.IEEETable, key), crc32.IEEETable, value)
+	return recordbatch.Checksum(timestamp, key, value)
 }

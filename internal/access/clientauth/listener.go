@@ -8,7 +8,6 @@ import (
 	"sync"
 
 	"github.com/leatlog/leat/internal/access"
-	"github.com/leatlog/leat/internal/access/relisten"
 	"github.com/leatlog/leat/internal/cluster/listen"
 	"github.com/leatlog/leat/kafka"
 )
@@ -97,7 +96,7 @@ func (l *Listener) Serve(ctx context.Context, ln net.Listener, serve ServeFunc) 
 	if l.hasPolicy() {
 		return serve(ctx, ln, nil)
 	}
-	shared := relisten.New(ln)
+	shared := shareSocket(ln)
 	defer func() { err = errors.Join(err, shared.Close()) }()
 	for err == nil && ctx.Err() == nil {
 		required := l.required()

@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/queue/jobadmin"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/queue/schedule"
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -128,7 +127,7 @@ func (l *Local) Redrive(ctx context.Context, group string) (int, error) {
 }
 
 // AlterQueue implements worker.Registry.
-func (l *Local) AlterQueue(ctx context.Context, group string, alter func(*queueconfig.Config)) error {
+func (l *Local) AlterQueue(ctx context.Context, group string, alter func(*queueadmin.Config)) error {
 	return l.Queues.Alter(ctx, group, alter)
 }
 

@@ -10,8 +10,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/leatlog/leat/internal/admin/framing"
 )
 
 // pieceBytes is how much of a key, value or header is escaped at a time. Escaping multiplies the
@@ -21,11 +19,11 @@ const pieceBytes = 32 << 10
 // Write writes a record as a line of JSON, in the form of Record. It uses little memory regardless
 // of the record's size.
 func Write(w *bufio.Writer, r *kgo.Record) error {
-	return WriteDecoded(w, r, framing.Decoded{}, framing.Decoded{})
+	return WriteDecoded(w, r, Decoded{}, Decoded{})
 }
 
 // WriteDecoded is Write with further fields for a decoded key or value, which Parse rejects.
-func WriteDecoded(w *bufio.Writer, r *kgo.Record, key, value framing.Decoded) error {
+func WriteDecoded(w *bufio.Writer, r *kgo.Record, key, value Decoded) error {
 	at := r.Timestamp.UTC()
 	place, err := json.Marshal(Record{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset, Timestamp: &at})
 	if err != nil {
@@ -39,7 +37,7 @@ func WriteDecoded(w *bufio.Writer, r *kgo.Record, key, value framing.Decoded) er
 }
 
 // appendDecoded appends the fields of a framed key or value, each followed by a comma.
-func appendDecoded(to *bytes.Buffer, name string, d framing.Decoded) (err error) {
+func appendDecoded(to *bytes.Buffer, name string, d Decoded) (err error) {
 	if d.SchemaID == 0 {
 		return nil
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -109,12 +108,12 @@ func (c *Client) AttachTopic(ctx context.Context, group, topic string) error {
 }
 
 // AlterQueue implements worker.Registry.
-func (c *Client) AlterQueue(ctx context.Context, group string, alter func(*queueconfig.Config)) error {
+func (c *Client) AlterQueue(ctx context.Context, group string, alter func(*queueadmin.Config)) error {
 	q := protocol.GroupConfig{Group: group}
 	if alter != nil {
 		effective, err := call(ctx, c, protocol.QueueSettings, group)
 		if err == nil {
-			q.Properties, err = queueconfig.Changes(queueconfig.Parse(effective), alter)
+			q.Properties, err = queueadmin.ConfigChanges(queueadmin.ParseConfig(effective), alter)
 		}
 		if err != nil {
 			return err

@@ -15,7 +15,6 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -140,7 +139,7 @@ func (c *call) alterQueue(group string, changes map[string]string) error {
 	if err != nil {
 		return err
 	}
-	known := new(queueconfig.Config).Properties()
+	known := new(queueadmin.Config).Properties()
 	for name := range changes {
 		if _, ok := known[name]; !ok {
 			return &engine.ConfigError{Property: name, Value: changes[name], Rule: "is not a setting of the server's queues"}
@@ -155,7 +154,7 @@ func (c *call) alterQueue(group string, changes map[string]string) error {
 	} else if err = denied(c.Conn.AuthorizeGroupConfig(c.Ctx, group, stored)); err != nil && len(changes) == 0 {
 		err = fmt.Errorf("creating queue %q: %w", group, err)
 	}
-	if err = cmp.Or(err, new(queueconfig.Parse(effective)).Validate(changes)); err != nil {
+	if err = cmp.Or(err, new(queueadmin.ParseConfig(effective)).Validate(changes)); err != nil {
 		return err
 	}
 	return c.Operator.Queues.Store(c.Ctx, group, defaults, changes)

@@ -23,7 +23,7 @@ type Mark struct {
 
 // Mark marks records as processed, along with all earlier records of their partitions. It ignores records of
 // partitions that the member does not own, and records that it has not delivered.
-func (m *Member) Mark(rs []produce.Record) {
+func (m *Member) Mark(rs []engine.Record) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := range rs {
@@ -35,7 +35,7 @@ func (m *Member) Mark(rs []produce.Record) {
 }
 
 // readsLocked returns the partition of r, or nil if the member does not own it.
-func (m *Member) readsLocked(r *produce.Record) *Partition {
+func (m *Member) readsLocked(r *engine.Record) *Partition {
 	o := m.marked
 	if o == nil || o.tp.Partition != r.Partition || o.tp.Topic != r.Topic {
 		if o = m.owned[base.TopicPartition{Topic: r.Topic, Partition: r.Partition}]; o == nil {
@@ -50,7 +50,7 @@ func (m *Member) readsLocked(r *produce.Record) *Partition {
 }
 
 // MarkOf returns the mark that CommitWith commits for a delivered record.
-func (m *Member) MarkOf(r *produce.Record) (*Partition, Mark, error) {
+func (m *Member) MarkOf(r *engine.Record) (*Partition, Mark, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	o := m.readsLocked(r)

@@ -17,7 +17,6 @@ import (
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/consume"
-	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // owners tracks each partition's owner, from OnAssigned to the end of OnRevoked.
@@ -85,7 +84,7 @@ func newLedger(t *testing.T, partitions, want int) *ledger {
 	return &ledger{t: t, next: make([]base.Offset, partitions), want: want, done: make(chan struct{})}
 }
 
-func (l *ledger) process(r produce.Record) {
+func (l *ledger) process(r engine.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if r.Offset != l.next[r.Partition] {
@@ -133,7 +132,7 @@ func TestMemberSurvivesCoordinatorReload(t *testing.T) {
 				case err != nil:
 					t.Error(err)
 				default:
-					m.Mark([]produce.Record{*r}) // first, or Close could hand the last record to another member
+					m.Mark([]engine.Record{*r}) // first, or Close could hand the last record to another member
 					ledger.process(*r)
 				}
 			}
@@ -184,7 +183,7 @@ func TestMemberWaitsForTransactions(t *testing.T) {
 			require.Len(t, rs, 3)
 			require.EqualValues(t, 1, rs[0].Partition)
 			require.Equal(t, parts("t", 1), m.Assignment())
-			polled := make(chan []produce.Record)
+			polled := make(chan []engine.Record)
 			go func() {
 				rs, err := m.Poll(t.Context(), 10)
 				require.NoError(t, err)

@@ -17,7 +17,6 @@ import (
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/topic/consume"
-	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // Member is a member of a consumer group. It is safe for concurrent use, but only one goroutine may poll at a time.
@@ -186,7 +185,7 @@ func newMember(env Env, coord engine.Groups, group string, topics []string, opts
 
 // Poll reconciles, and then returns the next records like [consume.Consumer.Poll]. It reports the loss of the
 // membership once; the next Poll rejoins the group.
-func (m *Member) Poll(ctx context.Context, max int) ([]produce.Record, error) {
+func (m *Member) Poll(ctx context.Context, max int) ([]engine.Record, error) {
 	if err := m.env.Calls.Begin(ctx); err != nil {
 		return nil, err
 	}
@@ -239,8 +238,8 @@ func (m *Member) handleInternally(err error) bool {
 }
 
 // Records is like [consume.Consumer.Records], but reconciles between records.
-func (m *Member) Records(ctx context.Context) iter.Seq2[*produce.Record, error] {
-	return func(yield func(*produce.Record, error) bool) {
+func (m *Member) Records(ctx context.Context) iter.Seq2[*engine.Record, error] {
+	return func(yield func(*engine.Record, error) bool) {
 		if ctx == nil {
 			yield(nil, calls.ContextError(ctx))
 			return

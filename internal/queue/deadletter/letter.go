@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -33,8 +33,8 @@ const TooLargeMessage = "dead letter is too large; stored without its record"
 
 // New returns the dead letter for topic about a record that a group has failed to process. d has the number of
 // attempts and the last error. With withCopy, the letter shares the key, value and headers of r.
-func New(topic, group string, r produce.Record, d *queue.Delivery, withCopy bool) produce.Record {
-	letter := produce.Record{Topic: topic}
+func New(topic, group string, r engine.Record, d *queue.Delivery, withCopy bool) engine.Record {
+	letter := engine.Record{Topic: topic}
 	if withCopy {
 		letter.Key, letter.Value = r.Key, r.Value
 		for _, h := range r.Headers {
@@ -56,7 +56,7 @@ func New(topic, group string, r produce.Record, d *queue.Delivery, withCopy bool
 }
 
 // Describe returns the job of a dead letter. A number whose header is missing or malformed is 0.
-func Describe(letter produce.Record) queueapi.Job {
+func Describe(letter engine.Record) queueapi.Job {
 	j := queueapi.Job{JobID: queueapi.JobID{Dead: true}, State: queue.Dead, Timestamp: -1, Key: letter.Key, Value: letter.Value, Headers: jobHeaders(letter.Headers),
 		Since: letter.Timestamp.UnixMilli(), NextRun: -1}
 	for _, h := range letter.Headers {

@@ -15,12 +15,10 @@ import (
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -68,10 +66,10 @@ func (m *Mover) Move(ctx context.Context, from *share.Replica, member queue.Memb
 	if err != nil {
 		return err
 	}
-	cfg := queueconfig.Read(m.o.Configs, from.Group)
+	cfg := queueadmin.ReadConfig(m.o.Configs, from.Group)
 	// The setting was removed after the records died, or the queue would read the letters and loop.
 	if name := cfg.DeadLetterTopic; name == "" || name == from.Topic {
-		err := m.acceptWith(ctx, p, from.Group, member, dead, func(*update.Tx, produce.Record, *queue.Delivery) error { return nil })
+		err := m.acceptWith(ctx, p, from.Group, member, dead, func(*update.Tx, engine.Record, *queue.Delivery) error { return nil })
 		if err == nil {
 			m.dropped.Add(int64(len(dead)))
 			m.o.Logger.Warn("dead letters dropped; the queue has no dead letter topic, or reads it", "group", from.Group,
@@ -83,10 +81,10 @@ func (m *Mover) Move(ctx context.Context, from *share.Replica, member queue.Memb
 		return err
 	}
 	move := func(dead []queue.Delivery, withCopy bool) error {
-		return m.acceptWith(ctx, p, from.Group, member, dead, func(tx *update.Tx, r produce.Record, d *queue.Delivery) error {
+		return m.acceptWith(ctx, p, from.Group, member, dead, func(tx *update.Tx, r engine.Record, d *queue.Delivery) error {
 			r.Headers = slices.DeleteFunc(r.Headers, m.isPendingDelay)
 			letter := New(cfg.DeadLetterTopic, from.Group, r, d, withCopy)
-			return tx.Produce(1, func(int) *produce.Record { return &letter })
+			return tx.Produce(1, func(int) *engine.Record { return &letter })
 		})
 	}
 	if err := move(dead, cfg.DeadLetterCopy); !m.o.IsTooLarge(err) {
@@ -118,7 +116,7 @@ func (m *Mover) isPendingDelay(h recordbatch.RecordHeader) bool {
 
 // CreatesTopic reports whether EnsureTopic would create a topic.
 func (m *Mover) CreatesTopic(group, name string) bool {
-	return name == queueconfig.DefaultDeadLetterTopic(group) && m.o.Topics.Catalog.Topic(name) == nil
+	return name == queueadmin.DefaultDeadLetterTopic(group) && m.o.Topics.Catalog.Topic(name) == nil
 }
 
 // EnsureTopic creates a group's dead letter topic if it is the default one and does not exist.
@@ -136,7 +134,7 @@ func (m *Mover) EnsureTopic(ctx context.Context, group, name string) error {
 
 // acceptWith accepts a member's deliveries in one transaction, together with what fn adds for each.
 func (m *Mover) acceptWith(ctx context.Context, p *catalog.Partition, group string, member queue.Member, deliveries []queue.Delivery,
-	fn func(tx *update.Tx, r produce.Record, d *queue.Delivery) error) error {
+	fn func(tx *update.Tx, r engine.Record, d *queue.Delivery) error) error {
 	if err := m.o.Calls.Begin(ctx); err != nil {
 		return err
 	}

@@ -15,12 +15,11 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/offload"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/update"
 )
 
@@ -45,7 +44,7 @@ func (m *Mover) Redrive(ctx context.Context, group string, authorize func(from s
 	for _, p := range partitions {
 		topics = append(topics, p.Topic.Name)
 	}
-	t := m.o.Topics.Catalog.Topic(queueconfig.Read(m.o.Configs, group).DeadLetterTopic)
+	t := m.o.Topics.Catalog.Topic(queueadmin.ReadConfig(m.o.Configs, group).DeadLetterTopic)
 	if t == nil {
 		return 0, nil
 	}
@@ -107,7 +106,7 @@ func (m *Mover) RedriveOne(ctx context.Context, p *catalog.Partition, group stri
 // Leave returns the dead letters that a member has acquired in p and has not sent. If ctx ends, that continues
 // in the background.
 func (m *Mover) Leave(ctx context.Context, p *catalog.Partition, group string, member queue.Member) error {
-	leader, err := m.o.Queues.Share(p.At, queueconfig.RedriveGroup(group))
+	leader, err := m.o.Queues.Share(p.At, queueadmin.RedriveGroup(group))
 	if err == nil {
 		err = m.o.Calls.Offload.Do(ctx, member, func() error {
 			_, err := leader.Exchange(m.o.Calls.Draining(), share.Request{Request: queue.Request{Member: member}, Leave: queue.Return})
@@ -147,7 +146,7 @@ func (r *redrive) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	leader, err := m.o.Queues.Share(p.At, queueconfig.RedriveGroup(r.group))
+	leader, err := m.o.Queues.Share(p.At, queueadmin.RedriveGroup(r.group))
 	if err == nil {
 		err = leader.Alter(ctx, share.Change{Kind: share.Create})
 	}
@@ -206,7 +205,7 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 	}
 	var last *update.Tx
 	var bytes int
-	err := r.m.acceptWith(ctx, r.p, queueconfig.RedriveGroup(r.group), r.member, letters, func(tx *update.Tx, letter produce.Record, _ *queue.Delivery) error {
+	err := r.m.acceptWith(ctx, r.p, queueadmin.RedriveGroup(r.group), r.member, letters, func(tx *update.Tx, letter engine.Record, _ *queue.Delivery) error {
 		if tx != last {
 			last, bytes = tx, 0
 		}
@@ -233,7 +232,7 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 }
 
 // jobOf returns the record to produce for a dead letter, if there is one.
-func (r *redrive) jobOf(letter produce.Record) (job produce.Record, ok bool) {
+func (r *redrive) jobOf(letter engine.Record) (job engine.Record, ok bool) {
 	headers := make(map[string]string, len(letter.Headers))
 	for _, h := range letter.Headers {
 		headers[h.Key] = string(h.Value)
@@ -241,8 +240,8 @@ func (r *redrive) jobOf(letter produce.Record) (job produce.Record, ok bool) {
 	_, hasCopy := headers[queue.DeadCopyHeader]
 	number, err := strconv.ParseInt(headers[PartitionHeader], 10, 32)
 	if !hasCopy || headers[GroupHeader] != r.group || err != nil {
-		return produce.Record{}, false
+		return engine.Record{}, false
 	}
-	return produce.Record{Topic: headers[TopicHeader], Partition: int32(number), Key: letter.Key, Value: letter.Value,
+	return engine.Record{Topic: headers[TopicHeader], Partition: int32(number), Key: letter.Key, Value: letter.Value,
 		Headers: append(jobHeaders(letter.Headers), recordbatch.RecordHeader{Key: queue.OnlyGroupHeader, Value: []byte(headers[TopicHeader] + "/" + r.group)})}, true
 }

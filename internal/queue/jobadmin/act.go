@@ -18,7 +18,6 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -194,7 +193,7 @@ func (x *action) onLetter(ctx context.Context, home *catalog.Partition) (o queue
 	if err := x.authorize([]string{p.Topic.Name}, write); err != nil {
 		return o, err
 	}
-	group := queueconfig.RedriveGroup(x.Group)
+	group := queueadmin.RedriveGroup(x.Group)
 	if err := queueadmin.AlterShare(ctx, x.Queues.Queues, p, group, share.Change{Kind: share.Create}); err != nil {
 		return o, p.MapError(err)
 	}
@@ -218,7 +217,7 @@ func (x *action) redrive(ctx context.Context, p *catalog.Partition, offset base.
 			err = errors.Join(err, x.DeadLetters.Leave(ctx, p, x.Group, member))
 		}
 	}()
-	if o, err = x.apply(ctx, p, queueconfig.RedriveGroup(x.Group), queue.Action{Kind: queue.Take, Offset: offset, Member: member}); err != nil || !o.Applied {
+	if o, err = x.apply(ctx, p, queueadmin.RedriveGroup(x.Group), queue.Action{Kind: queue.Take, Offset: offset, Member: member}); err != nil || !o.Applied {
 		return o, err
 	}
 	sent, err := x.DeadLetters.RedriveOne(ctx, p, x.Group, member, o.Delivery, home)

@@ -1,7 +1,7 @@
 // Package jobadmin lists the jobs of a queue, and acts on single ones or on a selection.
 //
 // A job is in its share partition until it is finished or has been moved to the dead letter topic. There it is a record
-// of another share group, which remembers the letters that have been redriven; see queueconfig.RedriveGroup. Discarding
+// of another share group, which remembers the letters that have been redriven; see queueadmin.RedriveGroup. Discarding
 // a dead letter cancels it in that group.
 //
 // The package keeps no state: the position of a listing or a selection is in its page token.

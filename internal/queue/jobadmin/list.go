@@ -18,7 +18,6 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -171,7 +170,7 @@ func resume(sources []source, start position) []source {
 
 // letterPartitions returns the partitions of a queue's dead letter topic, if it exists.
 func (a *Admin) letterPartitions(group string) []*catalog.Partition {
-	if t := a.Queues.Catalog.Topic(queueconfig.Read(a.Queues.Configs, group).DeadLetterTopic); t != nil {
+	if t := a.Queues.Catalog.Topic(queueadmin.ReadConfig(a.Queues.Configs, group).DeadLetterTopic); t != nil {
 		return t.Partitions()
 	}
 	return nil
@@ -184,7 +183,7 @@ func (a *Admin) read(ctx context.Context, group string, s *source, l queue.Listi
 	if s.Letters {
 		headers := map[string]string{deadletter.GroupHeader: group} // queues may share the topic
 		maps.Copy(headers, l.Headers)
-		group, l.State, l.Headers = queueconfig.RedriveGroup(group), queue.Runnable, headers
+		group, l.State, l.Headers = queueadmin.RedriveGroup(group), queue.Runnable, headers
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()

@@ -17,7 +17,6 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/queue/queueadmin"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -111,7 +110,7 @@ func (x *selection) sources(ctx context.Context, authorize queueapi.Authorize) (
 	for i := range x.states() {
 		all = appendSources(all, position{State: i}, x.partitions)
 	}
-	if name := queueconfig.Read(x.Queues.Configs, x.Group).DeadLetterTopic; name != "" && (x.State == "" || x.State == queue.Dead) {
+	if name := queueadmin.ReadConfig(x.Queues.Configs, x.Group).DeadLetterTopic; name != "" && (x.State == "" || x.State == queue.Dead) {
 		if x.Op == queueapi.RunJobs {
 			write = read
 		}
@@ -211,7 +210,7 @@ func (x *selection) stepInQueue(ctx context.Context, s *source) (out queue.Selec
 }
 
 func (x *selection) stepInLetters(ctx context.Context, s *source) (out queue.Selected, err error) {
-	p, group := s.partition, queueconfig.RedriveGroup(x.Group)
+	p, group := s.partition, queueadmin.RedriveGroup(x.Group)
 	if s.At.End == 0 {
 		if err := queueadmin.AlterShare(ctx, x.Queues.Queues, p, group, share.Change{Kind: share.Create}); err != nil {
 			return out, p.MapError(err)

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/coordinator/coordhost"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/group/groupconfig"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -35,12 +34,12 @@ type Admin struct {
 }
 
 // Alter stores the defaults of a new queue, and the changes of alter, which may be nil.
-func (a *Admin) Alter(ctx context.Context, group string, alter func(*queueconfig.Config)) error {
+func (a *Admin) Alter(ctx context.Context, group string, alter func(*Config)) error {
 	effective, defaults, err := a.Settings(ctx, group)
 	if err != nil {
 		return err
 	}
-	changes, err := queueconfig.Changes(queueconfig.Parse(effective), alter)
+	changes, err := ConfigChanges(ParseConfig(effective), alter)
 	if err != nil {
 		return err
 	}
@@ -53,7 +52,7 @@ func (a *Admin) Settings(ctx context.Context, group string) (effective, defaults
 		return nil, nil, engine.MapError(err)
 	}
 	stored := WithoutTopics(a.Configs.Configured(groupconfig.Resource(group)))
-	defaults = queueconfig.Defaults(group)
+	defaults = Defaults(group)
 	maps.DeleteFunc(defaults, func(name, _ string) bool { _, set := stored[name]; return set })
 	if len(defaults) > 0 {
 		if partitions, _, err := a.registeredPartitions(ctx, group); err != nil {
@@ -120,7 +119,7 @@ func (a *Admin) Delete(ctx context.Context, group string) error {
 	}
 	return engine.MapError(a.Configs.AlterConfigured(ctx, groupconfig.Resource(group), func(now map[string]string) (map[string]string, error) {
 		next := WithoutTopics(now)
-		for name := range new(queueconfig.Config).Properties() {
+		for name := range new(Config).Properties() {
 			delete(next, name)
 		}
 		return next, nil
@@ -187,7 +186,7 @@ func (a *Admin) List(ctx context.Context) ([]string, error) {
 	if err := a.eachShare(ctx, shareablePartitions(a.Catalog.All()), func(_ *catalog.Partition, group string) { groups[group] = true }); err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(groups)), queueconfig.IsRedriveGroup), nil
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(groups)), IsRedriveGroup), nil
 }
 
 // isConfigured reports whether a group was configured as a queue, even if it has read no topic.

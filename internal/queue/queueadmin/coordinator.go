@@ -8,7 +8,6 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/properties"
@@ -53,7 +52,7 @@ func (s *SharePartitions) Delete(ctx context.Context, c coordinator.ShareChange)
 
 func (s *SharePartitions) alter(ctx context.Context, kind share.ChangeKind, c coordinator.ShareChange) []error {
 	errs := make([]error, len(c.Partitions))
-	start := queueconfig.Read(s.Configs, c.Group).Start
+	start := ReadConfig(s.Configs, c.Group).Start
 	InParallel(len(errs), func(i int) {
 		p, err := s.Catalog.Partition(engine.TopicID(c.ID), c.Partitions[i].Partition)
 		offset := c.Partitions[i].Offset

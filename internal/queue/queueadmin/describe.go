@@ -10,14 +10,13 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/coordinator"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/wire"
 )
 
 // Info describes a queue. The root package's QueueInfo documents the fields.
 type Info struct {
-	Config queueconfig.Config
+	Config Config
 	Counts
 	DeadLetters         int64
 	Workers             int
@@ -65,7 +64,7 @@ func (c *Counts) add(o Counts) {
 // Describe describes a queue. With an error, it returns what is known.
 func (a *Admin) Describe(ctx context.Context, group string) (Info, error) {
 	info := UnknownInfo()
-	info.Config = queueconfig.Read(a.Configs, group)
+	info.Config = ReadConfig(a.Configs, group)
 	partitions, complete, err := a.registeredPartitions(ctx, group)
 	if err = cmp.Or(err, a.checkExists(group, partitions)); err != nil {
 		return info, err
@@ -141,13 +140,13 @@ func (a *Admin) Workers(ctx context.Context, group string) int {
 // DeadLetters returns the part of a queue's dead letter topic that has not been redriven. Its Topic is
 // also set after an error.
 func (a *Admin) DeadLetters(ctx context.Context, group string) (wire.DeadLetters, error) {
-	dead := wire.DeadLetters{Topic: queueconfig.Read(a.Configs, group).DeadLetterTopic}
+	dead := wire.DeadLetters{Topic: ReadConfig(a.Configs, group).DeadLetterTopic}
 	t := a.Catalog.Topic(dead.Topic)
 	if t == nil {
 		return dead, nil
 	}
 	for _, p := range t.Partitions() {
-		i, err := DescribeShare(ctx, a.Queues, p, queueconfig.RedriveGroup(group)) // has no state before the first redrive
+		i, err := DescribeShare(ctx, a.Queues, p, RedriveGroup(group)) // has no state before the first redrive
 		if err != nil && !IsGone(err) {
 			return dead, err
 		}

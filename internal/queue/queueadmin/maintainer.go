@@ -12,7 +12,6 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
@@ -79,14 +78,14 @@ func (m *Maintainer) Resume(ctx context.Context) {
 }
 
 // Keeps reports whether retention must wait for a queue's unfinished records.
-func (m *Maintainer) Keeps(group string) bool { return queueconfig.Read(m.Configs, group).Keep }
+func (m *Maintainer) Keeps(group string) bool { return ReadConfig(m.Configs, group).Keep }
 
 // Expired logs and counts the unfinished jobs and the dead letters among the offsets [from, to) that retention has
 // removed from p. groups are those that had state in p before.
 func (m *Maintainer) Expired(ctx context.Context, p *catalog.Partition, groups []store.ShareGroup, from, to base.Offset) error {
 	floors := make(map[string]base.Offset) // of the groups that redrive
 	for _, g := range groups {
-		if queueconfig.IsRedriveGroup(g.Name) {
+		if IsRedriveGroup(g.Name) {
 			floors[g.Name] = g.Floor
 		} else if g.Floor < to {
 			if _, err := DescribeShare(ctx, m.Queues, p, g.Name); err != nil && !IsGone(err) && ctx.Err() == nil { // the queue reports them when it is loaded
@@ -110,8 +109,8 @@ func (m *Maintainer) redrivenBefore(topic string, floors map[string]base.Offset)
 	}
 	before := slices.Min(slices.Collect(maps.Values(floors)))
 	for _, group := range m.Configs.AllConfigured(raftmeta.ResourceGroup) {
-		if !queueconfig.IsRedriveGroup(group) && queueconfig.Read(m.Configs, group).DeadLetterTopic == topic {
-			before = min(before, floors[queueconfig.RedriveGroup(group)])
+		if !IsRedriveGroup(group) && ReadConfig(m.Configs, group).DeadLetterTopic == topic {
+			before = min(before, floors[RedriveGroup(group)])
 		}
 	}
 	return before

@@ -28,7 +28,6 @@ import (
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/update"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
@@ -207,7 +206,7 @@ func (s *Service) List(ctx context.Context, after string) (page []queueapi.Sched
 	return page, "", nil
 }
 
-func (s *Service) describe(stored *produce.Record) queueapi.ScheduleInfo {
+func (s *Service) describe(stored *engine.Record) queueapi.ScheduleInfo {
 	info := queueapi.ScheduleInfo{Schedule: queueapi.Schedule{Name: string(stored.Key)}, Last: -1, Next: -1}
 	r, next, err := s.load(stored)
 	if now := s.now(); err == nil {
@@ -239,7 +238,7 @@ func (s *Service) topicOf(r *row) (*catalog.Topic, error) {
 }
 
 // load decodes a row. If only its timing is invalid on this node, it returns the row too.
-func (s *Service) load(stored *produce.Record) (r *row, next timing, err error) {
+func (s *Service) load(stored *engine.Record) (r *row, next timing, err error) {
 	if r, err = decodeRow(stored.Key, stored.Value); err == nil {
 		next, err = r.timing(s.now())
 	}
@@ -284,8 +283,8 @@ func (s *Service) vacate(ctx context.Context, t *catalog.Topic) error {
 func (s *Service) now() int64 { return s.o.Clock.Now().UnixMilli() }
 
 func produceTicks(tx *update.Tx, def *queueapi.Schedule, ticks []int64) error {
-	return tx.Produce(len(ticks), func(i int) *produce.Record {
-		return &produce.Record{Topic: def.Topic, Key: def.Key, Value: def.Value, Headers: append(slices.Clip(def.Headers),
+	return tx.Produce(len(ticks), func(i int) *engine.Record {
+		return &engine.Record{Topic: def.Topic, Key: def.Key, Value: def.Value, Headers: append(slices.Clip(def.Headers),
 			recordbatch.RecordHeader{Key: NameHeader, Value: []byte(def.Name)},
 			recordbatch.RecordHeader{Key: TickHeader, Value: strconv.AppendInt(nil, ticks[i], 10)})}
 	})

@@ -12,7 +12,6 @@ import (
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/update"
 )
 
@@ -93,8 +92,8 @@ func (j *Job) Settled(stored bool) {
 
 // RecordOf returns the record of a delivery, without the header that addresses it to one queue. The record shares
 // the memory of d. If its headers are malformed, RecordOf also returns ErrCorrupt.
-func RecordOf(tp base.TopicPartition, d *queue.Delivery) (r produce.Record, err error) {
-	r = produce.Record{Topic: tp.Topic, Partition: tp.Partition, Offset: d.Offset, LeaderEpoch: d.LeaderEpoch,
+func RecordOf(tp base.TopicPartition, d *queue.Delivery) (r engine.Record, err error) {
+	r = engine.Record{Topic: tp.Topic, Partition: tp.Partition, Offset: d.Offset, LeaderEpoch: d.LeaderEpoch,
 		Timestamp: base.FromUnixMillis(d.Timestamp), Key: d.Key, Value: d.Value}
 	if d.NumHeaders > 0 {
 		if r.Headers, err = d.Headers(make([]recordbatch.RecordHeader, 0, d.NumHeaders)); err != nil {

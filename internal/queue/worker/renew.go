@@ -10,7 +10,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 )
 
@@ -66,7 +66,7 @@ func (w *Worker) returnBlocked(now time.Time) {
 }
 
 // configure follows the queue's settings.
-func (w *Worker) configure(c *queueconfig.Config) {
+func (w *Worker) configure(c *queueadmin.Config) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	changed := w.paused != c.Paused

@@ -18,7 +18,7 @@ import (
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -54,7 +54,7 @@ type Options struct {
 // Registry makes queues and their workers known where the data is.
 type Registry interface {
 	// AlterQueue and AttachTopic are Alter and Register of queueadmin.Admin.
-	AlterQueue(ctx context.Context, group string, alter func(*queueconfig.Config)) error
+	AlterQueue(ctx context.Context, group string, alter func(*queueadmin.Config)) error
 	AttachTopic(ctx context.Context, group, topic string) error
 	// Announce has a worker counted, and told about canceled jobs, until withdraw is called.
 	Announce(ctx context.Context, group string) (withdraw func(), err error)
@@ -102,7 +102,7 @@ func (s *Set) Start(ctx context.Context, group string, topics []string, cfg Conf
 	}
 	if _, chosen := s.o.Configs.Configured(groupconfig.Resource(group))[properties.DeadLetterTopic]; !chosen {
 		s.o.Logger.Warn("the queue has Kafka's defaults and no dead letter topic; jobs that keep failing will be dropped", "group", group,
-			"attempts", queueconfig.Read(s.o.Configs, group).MaxAttempts, "property", properties.DeadLetterTopic)
+			"attempts", queueadmin.ReadConfig(s.o.Configs, group).MaxAttempts, "property", properties.DeadLetterTopic)
 	}
 	w := newWorker(s, group, len(followed), cfg)
 	if fn != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
 	"github.com/leatlog/leat/internal/wire/queueapi"
@@ -126,7 +126,9 @@ func (w *Worker) Wait(ctx context.Context) error {
 	}
 }
 
-func (w *Worker) queueConfig() queueconfig.Config { return queueconfig.Read(w.set.o.Configs, w.group) }
+func (w *Worker) queueConfig() queueadmin.Config {
+	return queueadmin.ReadConfig(w.set.o.Configs, w.group)
+}
 
 // awaitLocked waits until a job is ready, and meanwhile asks for n.
 func (w *Worker) awaitLocked(ctx context.Context, n int) error {

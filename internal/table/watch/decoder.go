@@ -139,7 +139,7 @@ func (r *partitionRead) decode(f *store.Fetch, batch []byte, unpack *recordbatch
 	last := Record{Row: store.Row{Offset: -1}, Partition: r.partition, LeaderEpoch: h.LeaderEpoch}
 	defer func() {
 		if last.Offset >= 0 {
-			r.Seen, r.Sum = last.Offset+1, Checksum(last.Timestamp, last.Key, last.Value)
+			r.Seen, r.Sum = last.Offset+1, recordbatch.Checksum(last.Timestamp, last.Key, last.Value)
 		}
 	}()
 	for it.Next() {

@@ -2,7 +2,6 @@ package watch
 
 import (
 	"bytes"
-	"hash/crc32"
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
@@ -26,17 +25,11 @@ func (r *Record) Clone() Record {
 	return c
 }
 
-// Checksum distinguishes a record from one that takes its offset after a restore. It is part of stored
-// positions and must not change.
-func Checksum(timestamp int64, key, value []byte) uint32 {
-	return crc32.Update(crc32.Update(uint32(timestamp), crc32.IEEETable, key), crc32.IEEETable, value)
-}
-
 // Cursor is how far a partition has been read.
 type Cursor struct {
 	Next base.Offset
 	// Seen is one more than the offset of a record below Next, in any key range, or 0. Sum is that record's
-	// Checksum.
+	// recordbatch.Checksum.
 	Seen base.Offset
 	Sum  uint32
 }

@@ -8,9 +8,10 @@ const module = "github.com/leatlog/leat"
 var layers = [][]string{
 	{"internal/test/addrtest", "internal/test/alloctest", "internal/test/certtest", "internal/sim/faultdisk", "internal/sim/faultnet", "internal/test/history", "internal/test/kafkatest", "internal/test/procs", "internal/test/registrytest", "internal/test/testenv", "internal/wire/wiretest"}, // test helpers
 	{"internal/base", "internal/backup/bucket", "internal/queue/cron", "internal/directory/dirsocket", "internal/base/memory"},
-	{"internal/admin/framing", "internal/topic/erasure/step", "internal/wire/eraseapi", "internal/base/binfmt", "internal/cluster/placement", "internal/sim/fakeclock", "internal/backup/bucket/audit", "internal/backup/bucket/buckettest", "internal/sim/faultbucket", "internal/test/golden", "internal/test/miniotest"},
-	{"internal/admin/bytesize", "internal/base/bufpool", "internal/base/buildinfo", "internal/base/clockguard", "internal/base/fanout", "internal/base/gather", "internal/base/goroutine", "internal/base/openfiles", "internal/admin/partitioner", "internal/admin/recordjson", "internal/access/relisten", "internal/base/stdlog/saved", "internal/base/textfile"},
-	{"internal/recordbatch", "internal/engine/offload", "internal/base/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/wire/properties", "internal/base/ratelimit", "internal/base/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
+	{"internal/topic/erasure/step", "internal/wire/eraseapi", "internal/base/binfmt", "internal/cluster/placement", "internal/sim/fakeclock", "internal/backup/bucket/audit", "internal/backup/bucket/buckettest", "internal/sim/faultbucket", "internal/test/golden", "internal/test/miniotest"},
+	{"internal/admin/bytesize", "internal/base/bufpool", "internal/base/buildinfo", "internal/base/clockguard", "internal/base/fanout", "internal/base/gather", "internal/base/goroutine", "internal/base/openfiles", "internal/admin/recordjson", "internal/base/stdlog/saved", "internal/base/textfile"},
+	{"internal/recordbatch"},
+	{"internal/engine/offload", "internal/base/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/wire/properties", "internal/base/ratelimit", "internal/base/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
 	{"internal/queue", "internal/tx/turn", "internal/store/diskfs", "internal/store/inuse", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/overlay", "internal/store/rowcache", "internal/wire/tableapi", "internal/wire/mirrorstate"},
 	{"internal/wire/queueapi", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
 	{"internal/store/integrity", "internal/store/purge", "internal/store/volume"},
@@ -36,7 +37,7 @@ var layers = [][]string{
 	{"internal/topic/consume", "internal/coordinator/coordhost", "internal/topic/maintenance", "internal/topic/policy", "internal/test/enginetest", "internal/backup/tier"},
 	{"internal/topic/erasure", "internal/backup/remote", "internal/group/groupadmin", "internal/group/member", "internal/table"},
 	{"internal/tx/update"},
-	{"internal/queue/queueconfig", "internal/queue/schedule"},
+	{"internal/queue/schedule"},
 	{"internal/queue/queueadmin"},
 	{"internal/queue/worker"},
 	{"internal/queue/deadletter"},
@@ -125,7 +126,6 @@ var exempt = map[string][]string{
 	"internal/test/queuetest":        {"github.com/twmb/franz-go/pkg/kgo"},                                // a share consumer
 	"internal/cluster/clustertest":   {"github.com/stretchr/testify"},                                     // only tests import it
 	"internal/cluster/core/coretest": {"github.com/stretchr/testify"},                                     // only tests import it
-	"internal/admin/partitioner":     {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
 	"internal/admin/recordjson":      {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
 }
 

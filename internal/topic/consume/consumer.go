@@ -9,7 +9,6 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
-	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // Consumer reads the partitions that are assigned to it. It is safe for concurrent use, but only one goroutine
@@ -42,14 +41,14 @@ type Consumer struct {
 	retryIn      time.Duration    // time until a failed partition is retried; 0 if none
 	buffered     fetchBuffer
 	left         run // records left over from an ended Records loop, in leftBuffer
-	leftBuffer   []produce.Record
+	leftBuffer   []engine.Record
 	decompressor *recordbatch.Decompressor
 
 	decompressed int // bytes decompressed for the records being collected
 
 	headers []recordbatch.RecordHeader // arena for headers; returned headers are never reused
-	polled  []produce.Record           // result of the last Poll, for Options.Reuse
-	spare   []produce.Record           // buffer for the next Records loop
+	polled  []engine.Record            // result of the last Poll, for Options.Reuse
+	spare   []engine.Record            // buffer for the next Records loop
 	read    int                        // bytes read by the current Poll
 }
 
@@ -69,11 +68,11 @@ func New(env Env, opts Options) *Consumer {
 
 // Poll returns between 1 and max records, or up to Options.MaxPollRecords if max is not positive. It blocks while
 // no records are available.
-func (c *Consumer) Poll(ctx context.Context, max int) ([]produce.Record, error) {
+func (c *Consumer) Poll(ctx context.Context, max int) ([]engine.Record, error) {
 	if max <= 0 {
 		max = c.opts.MaxPollRecords
 	}
-	var rs []produce.Record
+	var rs []engine.Record
 	err := c.await(ctx, func() (bool, error) {
 		var err error
 		rs, err = c.fillLocked(max)
@@ -148,7 +147,7 @@ func (c *Consumer) ended(err error) error {
 }
 
 // fillLocked collects the available records for a Poll.
-func (c *Consumer) fillLocked(max int) ([]produce.Record, error) {
+func (c *Consumer) fillLocked(max int) ([]engine.Record, error) {
 	rs := c.polled[:0]
 	var failure error
 	for c.read = 0; len(rs) < max && c.read < c.opts.MaxPollBytes; {

@@ -19,7 +19,6 @@ import (
 	"github.com/leatlog/leat/internal/test/batchtest"
 	"github.com/leatlog/leat/internal/test/enginetest"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 func TestMain(m *testing.M) { testenv.Main(m) }
@@ -39,7 +38,7 @@ func follow(t *testing.T, l *enginetest.Log, opts Options, topics ...string) *Co
 func partition(n int32) base.TopicPartition { return base.TopicPartition{Topic: "t", Partition: n} }
 
 // values returns the records as "partition:offset=value".
-func values(rs []produce.Record) []string {
+func values(rs []engine.Record) []string {
 	var out []string
 	for _, r := range rs {
 		out = append(out, fmt.Sprintf("%d:%d=%s", r.Partition, r.Offset, r.Value))
@@ -78,7 +77,7 @@ func TestPollWakesOnlyForItsTopics(t *testing.T) {
 		opts.BeforeWait = func(context.Context) error { waits.Add(1); return nil }
 		c := follow(t, l, opts, "t", "removed")
 		require.NoError(t, c.RemovePartitions(base.TopicPartition{Topic: "removed"}))
-		polled := make(chan []produce.Record, 1)
+		polled := make(chan []engine.Record, 1)
 		go func() {
 			rs, _ := c.Poll(t.Context(), 0)
 			polled <- rs
@@ -211,7 +210,7 @@ func TestConsumerRepeatsPersistentErrorsWithBackoff(t *testing.T) {
 					var over time.Time // when the error cleared
 					ctx, cancel := context.WithCancel(t.Context())
 					defer cancel()
-					take := func(r *produce.Record, err error) {
+					take := func(r *engine.Record, err error) {
 						switch {
 						case errors.Is(err, context.Canceled):
 						case err != nil:
@@ -237,7 +236,7 @@ func TestConsumerRepeatsPersistentErrorsWithBackoff(t *testing.T) {
 						}
 						for ctx.Err() == nil {
 							rs, err := c.Poll(ctx, 1)
-							take(&append(rs, produce.Record{})[0], err)
+							take(&append(rs, engine.Record{})[0], err)
 						}
 					}()
 					for i := range 60 {
@@ -291,7 +290,7 @@ func TestRecordsToEnd(t *testing.T) {
 		var got []string
 		for r, err := range c.RecordsToEnd(t.Context()) {
 			require.NoError(t, err)
-			got = append(got, values([]produce.Record{*r})...)
+			got = append(got, values([]engine.Record{*r})...)
 		}
 		require.ElementsMatch(t, want, got)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // fetchBuffer holds the batches fetched from one partition while they are being delivered. A
@@ -35,7 +34,7 @@ const decompressedBytesMax = 64 << 20
 type run struct {
 	p        *Cursor
 	at, next base.Offset
-	records  []produce.Record // set only if the run is retained
+	records  []engine.Record // set only if the run is retained
 }
 
 // reset empties the buffer.
@@ -66,7 +65,7 @@ func (pc *fetchBuffer) goTo(p *Cursor, at base.Offset) bool {
 // takeLocked appends one run to dst, up to limit records in total, from the next partition in
 // round-robin order that has records. The caller must advance the position. An error is returned
 // only if dst is empty, and is repeated only after its backoff.
-func (c *Consumer) takeLocked(dst []produce.Record, limit int) ([]produce.Record, run, error) {
+func (c *Consumer) takeLocked(dst []engine.Record, limit int) ([]engine.Record, run, error) {
 	if len(dst) == 0 {
 		c.decompressed = 0
 	}
@@ -113,7 +112,7 @@ func (c *Consumer) takeLocked(dst []produce.Record, limit int) ([]produce.Record
 }
 
 // takeFromLocked is takeLocked for one partition.
-func (c *Consumer) takeFromLocked(p *Cursor, dst []produce.Record, limit int) ([]produce.Record, run, error) {
+func (c *Consumer) takeFromLocked(p *Cursor, dst []engine.Record, limit int) ([]engine.Record, run, error) {
 	n := len(dst)
 	for !p.paused {
 		if p.part.Topic.Deleted() {
@@ -227,7 +226,7 @@ func (c *Consumer) corrupt(p *Cursor, at, next base.Offset, err error) error {
 
 // decode appends records until dst has limit records or the buffer is exhausted. It returns an
 // error only after all records before the error have been returned.
-func (pc *fetchBuffer) decode(c *Consumer, dst []produce.Record, limit int) ([]produce.Record, error) {
+func (pc *fetchBuffer) decode(c *Consumer, dst []engine.Record, limit int) ([]engine.Record, error) {
 	n := len(dst)
 	for len(dst) < limit && pc.failure == nil {
 		if !pc.open {
@@ -288,7 +287,7 @@ func (pc *fetchBuffer) openBatch(c *Consumer, batch []byte) {
 }
 
 // decodeBatch appends records of the open batch.
-func (pc *fetchBuffer) decodeBatch(c *Consumer, dst []produce.Record, limit int) []produce.Record {
+func (pc *fetchBuffer) decodeBatch(c *Consumer, dst []engine.Record, limit int) []engine.Record {
 	// Copy the iterator to the stack to avoid GC write barriers.
 	it := pc.it
 	h := it.Header()

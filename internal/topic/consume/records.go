@@ -10,7 +10,6 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/produce"
 )
 
 // recordsAhead is how many records Records decodes at a time.
@@ -19,14 +18,14 @@ const recordsAhead = 256
 // Records returns an iterator that blocks until the next record is available, and advances the position with each
 // record. It yields either a record, which is valid until the loop continues, or an error. engine.ErrClosed,
 // ErrConcurrentPoll and the context's error end the iteration.
-func (c *Consumer) Records(ctx context.Context) iter.Seq2[*produce.Record, error] {
+func (c *Consumer) Records(ctx context.Context) iter.Seq2[*engine.Record, error] {
 	return c.records(ctx, func() bool { return false })
 }
 
 // RecordsToEnd is like Records, but ends once every unpaused partition has reached the end offset that it had when
 // the iteration started.
-func (c *Consumer) RecordsToEnd(ctx context.Context) iter.Seq2[*produce.Record, error] {
-	return func(yield func(*produce.Record, error) bool) {
+func (c *Consumer) RecordsToEnd(ctx context.Context) iter.Seq2[*engine.Record, error] {
+	return func(yield func(*engine.Record, error) bool) {
 		ends, err := c.ends(ctx)
 		if err != nil {
 			yield(nil, err)
@@ -72,8 +71,8 @@ func (c *Consumer) ends(ctx context.Context) (map[*Cursor]base.Offset, error) {
 var errAtEnd = errors.New("leat: end of records")
 
 // records is like Records but ends when atEnd, called with c.mu held, returns true.
-func (c *Consumer) records(ctx context.Context, atEnd func() bool) iter.Seq2[*produce.Record, error] {
-	return func(yield func(*produce.Record, error) bool) {
+func (c *Consumer) records(ctx context.Context, atEnd func() bool) iter.Seq2[*engine.Record, error] {
+	return func(yield func(*engine.Record, error) bool) {
 		if ctx == nil {
 			yield(nil, calls.ContextError(ctx))
 			return
@@ -99,7 +98,7 @@ func (c *Consumer) records(ctx context.Context, atEnd func() bool) iter.Seq2[*pr
 
 // nextRun decodes the next run into buffer and stores it in rest. It returns the value of c.changes
 // at that time, or errAtEnd if atEnd returns true.
-func (c *Consumer) nextRun(ctx context.Context, buffer []produce.Record, rest *run, atEnd func() bool) (changes uint64, err error) {
+func (c *Consumer) nextRun(ctx context.Context, buffer []engine.Record, rest *run, atEnd func() bool) (changes uint64, err error) {
 	err = c.await(ctx, func() (bool, error) {
 		changes = c.changes.Load()
 		*rest = run{}
@@ -118,7 +117,7 @@ func (c *Consumer) nextRun(ctx context.Context, buffer []produce.Record, rest *r
 
 // yieldRun yields the records of rest until the position or c.changes invalidates them, leaving the
 // remainder in rest. It reports whether iteration continues.
-func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yield func(*produce.Record, error) bool) bool {
+func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yield func(*engine.Record, error) bool) bool {
 	done := ctx.Done()
 	p, at, records := rest.p, rest.at, rest.records
 	defer func() {
@@ -148,19 +147,19 @@ func (c *Consumer) yieldRun(ctx context.Context, rest *run, changes uint64, yiel
 }
 
 // takeSpare returns a buffer for recordsAhead records.
-func (c *Consumer) takeSpare() []produce.Record {
+func (c *Consumer) takeSpare() []engine.Record {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if b := c.spare; b != nil {
 		c.spare = nil
 		return b
 	}
-	return make([]produce.Record, 0, recordsAhead)
+	return make([]engine.Record, 0, recordsAhead)
 }
 
 // keep reclaims the buffer of an ended Records loop, along with its undelivered records, so that a
 // caller who reads one record per loop does not decode the rest again each time.
-func (c *Consumer) keep(rest run, buffer []produce.Record) {
+func (c *Consumer) keep(rest run, buffer []engine.Record) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -175,7 +174,7 @@ func (c *Consumer) keep(rest run, buffer []produce.Record) {
 }
 
 // takeLeftLocked is takeLocked for the records left over from a Records loop.
-func (c *Consumer) takeLeftLocked(dst []produce.Record, limit int) ([]produce.Record, run) {
+func (c *Consumer) takeLeftLocked(dst []engine.Record, limit int) ([]engine.Record, run) {
 	l := &c.left
 	if l.p == nil {
 		return dst, run{}

@@ -54,7 +54,7 @@ const RecordSizeSlack = 22
 
 // appendLocked appends a record to its partition's open batch. size is an upper bound on the
 // record's size, including a batch header.
-func (p *Producer) appendLocked(ctx context.Context, t *Target, r *Record, size int64, c completion) error {
+func (p *Producer) appendLocked(ctx context.Context, t *Target, r *engine.Record, size int64, c completion) error {
 	s := t.State
 	now := p.clock.now()
 	ts, err := s.Admit(r, int(size), s.Now(p.Guard, now))

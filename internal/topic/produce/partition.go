@@ -11,10 +11,10 @@ import (
 // partitionLocked calls a custom partitioner. It passes a producer-owned copy of the record, so that
 // the caller's record does not escape to the heap. A panic becomes an error, so that the record's
 // buffer reservation is released.
-func (p *Producer) partitionLocked(r *Record, n int32) (number int32, err error) {
+func (p *Producer) partitionLocked(r *engine.Record, n int32) (number int32, err error) {
 	p.scratch = *r
 	defer func() {
-		p.scratch = Record{}
+		p.scratch = engine.Record{}
 		if v := recover(); v != nil {
 			err = fmt.Errorf("leat: topic %q: the partitioner panicked: %v", r.Topic, v)
 		}
@@ -24,7 +24,7 @@ func (p *Producer) partitionLocked(r *Record, n int32) (number int32, err error)
 
 // checkPlacementLocked rejects a record that a custom partitioner sends to the wrong partition of a table.
 // A tombstone passes if it deletes a row that an earlier version stored there. It may release p.mu.
-func (p *Producer) checkPlacementLocked(ctx context.Context, s *State, r *Record, number int32) error {
+func (p *Producer) checkPlacementLocked(ctx context.Context, s *State, r *engine.Record, number int32) error {
 	rule := recordbatch.Placement{Partition: number, Partitions: int32(len(s.Parts))}.Violation(r.Key)
 	if rule == "" {
 		return nil

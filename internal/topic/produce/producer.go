@@ -62,7 +62,7 @@ type Config struct {
 	BufferBytes     int64
 	RecordBytes     int64 // limits a record, if it exceeds BufferBytes. Such a record has the buffer to itself
 	NonBlocking     bool
-	Partitioner     func(r *Record, n int32) int32 // nil selects recordbatch.KeyPartition
+	Partitioner     func(r *engine.Record, n int32) int32 // nil selects recordbatch.KeyPartition
 	DeliveryTimeout time.Duration
 }
 
@@ -104,7 +104,7 @@ type Producer struct {
 	silentErr error // first failure since the last Flush of a record without a Waiter
 
 	spareCompletions [][]completion
-	scratch          Record // the record passed to the partitioner
+	scratch          engine.Record // the record passed to the partitioner
 
 	callbacks       []*callbackJob // FIFO queue; the first job is running
 	callbackBytes   int64
@@ -133,7 +133,7 @@ func New(cfg Config) *Producer {
 //
 // A synchronous caller numbers its records with index, starting at 0, and calls Store after the
 // last. With index Callback, w is called on a producer goroutine.
-func (p *Producer) Add(ctx context.Context, r *Record, w Waiter, index int32) error {
+func (p *Producer) Add(ctx context.Context, r *engine.Record, w Waiter, index int32) error {
 	size := int64(recordbatch.RecordSizeMax(r.Key, r.Value, r.Headers)) + recordbatch.HeaderSize
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -229,4 +229,12 @@ func (p *Producer) Close() error {
 	}
 	p.mu.Unlock()
 	return p.closeErr
+}
+
+// Metadata has the same fields as the root package's type of that name.
+type Metadata struct {
+	Topic     string
+	Partition int32
+	Offset    base.Offset
+	Timestamp time.Time
 }

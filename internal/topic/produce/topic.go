@@ -123,7 +123,7 @@ func (t *Target) Refresh() error {
 }
 
 // accumulatorLocked returns the accumulator of the record's partition. It may release p.mu.
-func (p *Producer) accumulatorLocked(ctx context.Context, t *Target, r *Record, size int) (_ *accumulator, err error) {
+func (p *Producer) accumulatorLocked(ctx context.Context, t *Target, r *engine.Record, size int) (_ *accumulator, err error) {
 	var number int32
 	if p.Partitioner == nil {
 		number = recordbatch.KeyPartition(r.Key, int32(len(t.accs)))
@@ -180,7 +180,7 @@ func (s *State) Now(guard *clockguard.Guard, own time.Time) time.Time {
 
 // Admit validates a record and returns its timestamp. size is an upper bound on the record's size,
 // including a batch header.
-func (s *State) Admit(r *Record, size int, now time.Time) (ms int64, err error) {
+func (s *State) Admit(r *engine.Record, size int, now time.Time) (ms int64, err error) {
 	if size > s.MaxMessageBytes+RecordSizeSlack {
 		return 0, s.TooLarge(r, size)
 	}
@@ -194,7 +194,7 @@ func (s *State) Admit(r *Record, size int, now time.Time) (ms int64, err error) 
 }
 
 // TooLarge returns the error for a record whose batch would have the given size.
-func (s *State) TooLarge(r *Record, size int) error {
+func (s *State) TooLarge(r *engine.Record, size int) error {
 	return &RecordTooLargeError{Topic: r.Topic, Bytes: size, Limit: s.MaxMessageBytes, Setting: "the topic's max.message.bytes"}
 }
 
@@ -217,7 +217,7 @@ func (s *State) ToAppend(buf []byte, to engine.Partition, clock base.Clock, guar
 }
 
 // checkTimestamp returns an error if the topic does not accept the record's timestamp.
-func (s *State) checkTimestamp(r *Record, now time.Time) error {
+func (s *State) checkTimestamp(r *engine.Record, now time.Time) error {
 	if s.AppendTime {
 		return nil
 	}

@@ -17,7 +17,6 @@ import (
 	"github.com/leatlog/leat/internal/queue/deadletter"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/update"
 )
 
@@ -43,7 +42,7 @@ type Counters struct {
 // Call is a call of Log.Process.
 type Call struct {
 	env    Env
-	fn     func(*update.Tx, produce.Record) error
+	fn     func(*update.Tx, engine.Record) error
 	policy Policy
 	member *member.Member
 	stream *stream    // commits records that read no rows
@@ -77,7 +76,7 @@ type Call struct {
 }
 
 // Join joins a group for a Call of fn, which lasts until ctx ends. After success, the caller must call Run.
-func Join(ctx context.Context, env Env, group string, topics []string, o member.Options, policy Policy, fn func(*update.Tx, produce.Record) error) (*Call, error) {
+func Join(ctx context.Context, env Env, group string, topics []string, o member.Options, policy Policy, fn func(*update.Tx, engine.Record) error) (*Call, error) {
 	p := &Call{env: env, fn: fn, policy: policy.withDefaults(group), ended: make(chan struct{}),
 		failing: make(map[base.TopicPartition]*failingRecord), abandoned: make(map[base.TopicPartition]*member.Partition)}
 	if err := p.policy.validate(topics); err != nil {
@@ -199,7 +198,7 @@ func (p *Call) Stop(grace time.Duration) {
 
 // handle calls fn for a record and queues the result for commit: in the current chunk if fn read
 // rows, otherwise in p.stream.
-func (p *Call) handle(ctx context.Context, r *produce.Record) error {
+func (p *Call) handle(ctx context.Context, r *engine.Record) error {
 	o, m, err := p.member.MarkOf(r)
 	if err == nil {
 		err = cmp.Or(p.err, p.stream.Err())

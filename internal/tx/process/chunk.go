@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/group/member"
 	"github.com/leatlog/leat/internal/store"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/turn"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -38,7 +37,7 @@ type chunk struct {
 }
 
 type heldRecord struct {
-	produce.Record
+	engine.Record
 	of   *member.Partition
 	mark member.Mark
 	// jobs are those that fn has acknowledged. Such a record ends its chunk, so that a later Tx.Ack of the

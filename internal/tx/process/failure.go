@@ -15,7 +15,7 @@ import (
 	"github.com/leatlog/leat/internal/group/member"
 	"github.com/leatlog/leat/internal/queue"
 	"github.com/leatlog/leat/internal/queue/deadletter"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/topic/consume"
@@ -151,7 +151,7 @@ func (p *Call) deadLetter(ctx context.Context, h heldRecord, d *queue.Delivery) 
 // checkDeadLetterTopic returns an error if the dead letter topic does not exist and will not be created.
 func (p *Call) checkDeadLetterTopic(ctx context.Context) error {
 	name := p.policy.DeadLetterTopic
-	if name == "" || name == queueconfig.DefaultDeadLetterTopic(p.member.Group()) || p.env.Topics.AutoCreates() {
+	if name == "" || name == queueadmin.DefaultDeadLetterTopic(p.member.Group()) || p.env.Topics.AutoCreates() {
 		return nil
 	}
 	if _, err := p.env.Topics.Lookup(ctx, name); err != nil {
@@ -234,7 +234,7 @@ type ProcessError struct {
 	Err       error
 }
 
-func newProcessError(r *produce.Record, err error) error {
+func newProcessError(r *engine.Record, err error) error {
 	return &ProcessError{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Err: err}
 }
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -30,7 +30,7 @@ func (c Policy) withDefaults(group string) Policy {
 	if !c.enabled() {
 		return c
 	}
-	queue := queueconfig.Parse(queueconfig.Defaults(group))
+	queue := queueadmin.ParseConfig(queueadmin.Defaults(group))
 	if !c.Retries {
 		c.MaxAttempts = 1
 	}

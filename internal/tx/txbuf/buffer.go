@@ -72,7 +72,7 @@ type part struct {
 
 // placed is a record that has been assigned to a partition.
 type placed struct {
-	produce.Record
+	engine.Record
 	ms    int64
 	size  int // upper bound
 	exact int // in a batch of only its part's records
@@ -93,7 +93,7 @@ func (s *Factory) New() *Buffer {
 func (u *Buffer) Len() int { return len(u.records) }
 
 // Add adds a copy of a record. It may auto-create the topic.
-func (u *Buffer) Add(ctx context.Context, r *produce.Record) error { return u.AddTo(ctx, r, -1) }
+func (u *Buffer) Add(ctx context.Context, r *engine.Record) error { return u.AddTo(ctx, r, -1) }
 
 // target returns the current state of a topic, which it may auto-create.
 func (u *Buffer) target(ctx context.Context, name string) (*produce.Target, error) {
@@ -114,7 +114,7 @@ func (u *Buffer) target(ctx context.Context, name string) (*produce.Target, erro
 }
 
 // AddTo is like Add, for a given partition. If number is -1, the key selects the partition.
-func (u *Buffer) AddTo(ctx context.Context, r *produce.Record, number int32) error {
+func (u *Buffer) AddTo(ctx context.Context, r *engine.Record, number int32) error {
 	t, err := u.target(ctx, r.Topic)
 	if err != nil {
 		return err
@@ -167,8 +167,8 @@ func (p *part) tooLarge(bytes int) error {
 }
 
 // copy returns a deep copy of a record.
-func (u *Buffer) copy(r *produce.Record) produce.Record {
-	out := produce.Record{Topic: r.Topic, Key: u.copyBytes(r.Key), Value: u.copyBytes(r.Value), Headers: slices.Clone(r.Headers)}
+func (u *Buffer) copy(r *engine.Record) engine.Record {
+	out := engine.Record{Topic: r.Topic, Key: u.copyBytes(r.Key), Value: u.copyBytes(r.Value), Headers: slices.Clone(r.Headers)}
 	for i := range out.Headers {
 		out.Headers[i].Value = u.copyBytes(out.Headers[i].Value)
 	}
@@ -221,7 +221,7 @@ func (u *Buffer) Reset() {
 
 // Expire adds the tombstone of an expired row, like AddTo.
 func (u *Buffer) Expire(ctx context.Context, topic string, number int32, key []byte) error {
-	if err := u.AddTo(ctx, &produce.Record{Topic: topic, Key: key}, number); err != nil {
+	if err := u.AddTo(ctx, &engine.Record{Topic: topic, Key: key}, number); err != nil {
 		return err
 	}
 	u.records[len(u.records)-1].expires = true

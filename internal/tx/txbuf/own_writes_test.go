@@ -96,7 +96,7 @@ func TestScanOfOwnWritesModel(t *testing.T) {
 			switch n := rnd.IntN(100); {
 			case n < 25:
 				history = append(history, maps.Clone(model))
-				r := produce.Record{Key: []byte(all[rnd.IntN(len(all))])}
+				r := engine.Record{Key: []byte(all[rnd.IntN(len(all))])}
 				if delete(model, string(r.Key)); n < 10 {
 					r.Value, model[string(r.Key)] = fmt.Append(nil, step), fmt.Sprint(step)
 				}
@@ -134,12 +134,12 @@ func TestScanCostIsIndependentOfWrites(t *testing.T) {
 	key := func(i int) []byte { return fmt.Appendf(nil, "%06d", i) }
 	for name, c := range map[string]struct {
 		keys  store.KeyRange
-		write func(i, n int) produce.Record
+		write func(i, n int) engine.Record
 	}{
-		"append":       {store.KeyRange{Reverse: true}, func(i, n int) produce.Record { return produce.Record{Key: key(n + i), Value: []byte{}} }},
-		"delete first": {store.KeyRange{}, func(i, _ int) produce.Record { return produce.Record{Key: key(i)} }},
-		"delete last":  {store.KeyRange{Reverse: true}, func(i, n int) produce.Record { return produce.Record{Key: key(n - 1 - i)} }},
-		"replace":      {store.KeyRange{}, func(i, _ int) produce.Record { return produce.Record{Key: key(i), Value: []byte{}} }},
+		"append":       {store.KeyRange{Reverse: true}, func(i, n int) engine.Record { return engine.Record{Key: key(n + i), Value: []byte{}} }},
+		"delete first": {store.KeyRange{}, func(i, _ int) engine.Record { return engine.Record{Key: key(i)} }},
+		"delete last":  {store.KeyRange{Reverse: true}, func(i, n int) engine.Record { return engine.Record{Key: key(n - 1 - i)} }},
+		"replace":      {store.KeyRange{}, func(i, _ int) engine.Record { return engine.Record{Key: key(i), Value: []byte{}} }},
 	} {
 		bytesPerRow := func(n int) uint64 {
 			table := &sortedTable{}

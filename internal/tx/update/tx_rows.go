@@ -13,13 +13,12 @@ import (
 	"github.com/leatlog/leat/internal/table"
 	"github.com/leatlog/leat/internal/table/expiry"
 	"github.com/leatlog/leat/internal/topic/catalog"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 )
 
 // GetRecord returns a row with its offset, which is base.NoOffset if there is no row or the transaction wrote it.
-func (tx *Tx) GetRecord(t *table.Table, key []byte) (r produce.Record, ok bool, err error) {
+func (tx *Tx) GetRecord(t *table.Table, key []byte) (r engine.Record, ok bool, err error) {
 	if r, ok, err = tx.GetRow(t, key, true); !ok {
 		r.Offset = base.NoOffset
 	}
@@ -30,7 +29,7 @@ func (tx *Tx) GetRecord(t *table.Table, key []byte) (r produce.Record, ok bool, 
 var errOffsetPending = errors.New("leat: row offset is unknown until the previous transaction commits: retry the read")
 
 // GetRow reads a row. Unless needOffset is set, a row that Process has yet to commit has Offset -1.
-func (tx *Tx) GetRow(t *table.Table, key []byte, needOffset bool) (r produce.Record, ok bool, err error) {
+func (tx *Tx) GetRow(t *table.Table, key []byte, needOffset bool) (r engine.Record, ok bool, err error) {
 	if err := tx.enter(); err != nil {
 		return r, false, err
 	}
@@ -74,8 +73,8 @@ func (tx *Tx) checkTable(t *table.Table) error {
 }
 
 // Scan iterates over the rows in a key range, whose bounds it retains.
-func (tx *Tx) Scan(t *table.Table, keys store.KeyRange) iter.Seq2[produce.Record, error] {
-	return func(yield func(produce.Record, error) bool) {
+func (tx *Tx) Scan(t *table.Table, keys store.KeyRange) iter.Seq2[engine.Record, error] {
+	return func(yield func(engine.Record, error) bool) {
 		var rows *txbuf.Rows
 		defer func() {
 			if rows != nil {
@@ -85,7 +84,7 @@ func (tx *Tx) Scan(t *table.Table, keys store.KeyRange) iter.Seq2[produce.Record
 		for {
 			r, ok, err := tx.next(t, &rows, keys)
 			if err != nil {
-				yield(produce.Record{}, err)
+				yield(engine.Record{}, err)
 				return
 			}
 			if !ok || !yield(t.Record(&r), nil) {
@@ -138,8 +137,8 @@ func (tx *Tx) Put(t *table.Table, key, value []byte, headers ...recordbatch.Reco
 	if _, err := t.PartitionOf(key); err != nil {
 		return tx.runner.Public(err)
 	}
-	r := produce.Record{Topic: t.Topic.Name, Key: key, Value: value, Headers: headers}
-	return tx.Produce(1, func(int) *produce.Record { return &r })
+	r := engine.Record{Topic: t.Topic.Name, Key: key, Value: value, Headers: headers}
+	return tx.Produce(1, func(int) *engine.Record { return &r })
 }
 
 // PutWithTTL is Put for a row that expires ttl after the call.
@@ -179,7 +178,7 @@ func (tx *Tx) Delete(t *table.Table, key []byte) error {
 	}
 	before := tx.buf.Len()
 	for _, number := range append(misplaced, -1) {
-		if err := tx.buf.AddTo(tx.ctx, &produce.Record{Topic: t.Topic.Name, Key: key}, number); err != nil {
+		if err := tx.buf.AddTo(tx.ctx, &engine.Record{Topic: t.Topic.Name, Key: key}, number); err != nil {
 			tx.buf.Undo(before)
 			return tx.fail(err)
 		}

@@ -8,13 +8,12 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/group/member"
 	"github.com/leatlog/leat/internal/table"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 )
 
 // Produce adds n records, or none after an error. They are passed one by one, so that the root package need not
 // copy a slice of its own type.
-func (tx *Tx) Produce(n int, record func(i int) *produce.Record) error {
+func (tx *Tx) Produce(n int, record func(i int) *engine.Record) error {
 	if err := tx.enterWrite(); err != nil {
 		return err
 	}
@@ -31,7 +30,7 @@ func (tx *Tx) Produce(n int, record func(i int) *produce.Record) error {
 }
 
 // ProduceTo adds a record to a given partition. An error does not count as a failed method.
-func (tx *Tx) ProduceTo(r *produce.Record, partition int32) error {
+func (tx *Tx) ProduceTo(r *engine.Record, partition int32) error {
 	return tx.runner.Public(tx.buf.AddTo(tx.ctx, r, partition))
 }
 
@@ -42,7 +41,7 @@ func (tx *Tx) PutInternal(t *table.Table, key, value []byte) error {
 	}
 	defer tx.use.Unlock()
 	tx.noteCombinable()
-	return tx.fail(tx.buf.AddInternal(tx.ctx, t.Topic.ProducerView(), &produce.Record{Topic: t.Topic.Name, Key: key, Value: value}))
+	return tx.fail(tx.buf.AddInternal(tx.ctx, t.Topic.ProducerView(), &engine.Record{Topic: t.Topic.Name, Key: key, Value: value}))
 }
 
 // Len returns the number of records that the transaction has added.
@@ -52,7 +51,7 @@ func (tx *Tx) Len() int { return tx.buf.Len() - tx.first }
 func (tx *Tx) Positions() iter.Seq[txbuf.Position] { return tx.buf.Positions() }
 
 // Mark adds the offsets of records that g has delivered. owner is the Runner of g's Log.
-func (tx *Tx) Mark(g *member.Member, owner *Runner, rs []produce.Record) error {
+func (tx *Tx) Mark(g *member.Member, owner *Runner, rs []engine.Record) error {
 	if err := tx.enterWrite(); err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/group/groupconfig"
 	"github.com/leatlog/leat/internal/queue"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store"
@@ -326,7 +326,7 @@ func TestQueueDefaultsCompletePresetProperties(t *testing.T) {
 			return map[string]string{properties.ShareKeep: "false"}, nil
 		}))
 		x.worker("q", "t")
-		c := queueconfig.Read(x.engine, "q")
+		c := queueadmin.ReadConfig(x.engine, "q")
 		require.Equal(x, []any{false, "earliest", "dlq.q"}, []any{c.Keep, c.Start, c.DeadLetterTopic})
 	})
 }

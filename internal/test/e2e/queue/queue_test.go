@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/queue/queueconfig"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 )
@@ -77,7 +77,7 @@ func (x *queueTest) crash() {
 // awaitDialedLocks waits until the locks of a dialed worker have expired, since a restart of its server does not end them.
 func (x *queueTest) awaitDialedLocks() {
 	if fixture.Dialed() {
-		time.Sleep(queueconfig.Read(x.engine, "q").LockDuration + 5*time.Second)
+		time.Sleep(queueadmin.ReadConfig(x.engine, "q").LockDuration + 5*time.Second)
 	}
 }
 

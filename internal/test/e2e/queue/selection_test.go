@@ -25,7 +25,6 @@ import (
 	"github.com/leatlog/leat/internal/queue/share"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
-	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 	"github.com/leatlog/leat/leattest"
 )
@@ -39,7 +38,7 @@ var (
 
 // letterOf returns the dead letter of a job of queue "q".
 func letterOf(job leat.Record) leat.Record {
-	r := deadletter.New("dlq.q", "q", produce.Record{Topic: job.Topic, Key: job.Key, Value: job.Value}, &queue.Delivery{Count: 1}, true)
+	r := deadletter.New("dlq.q", "q", engine.Record{Topic: job.Topic, Key: job.Key, Value: job.Value}, &queue.Delivery{Count: 1}, true)
 	return leat.Record{Topic: r.Topic, Key: r.Key, Value: r.Value, Headers: r.Headers}
 }
 

@@ -1,11 +1,10 @@
-// Package partitioner provides a kgo partitioner that lets the caller choose a record's partition.
-package partitioner
+package admin
 
 import "github.com/twmb/franz-go/pkg/kgo"
 
-// ByChoice returns a partitioner that uses a record's Partition field. If that is negative, it
+// PartitionByChoice returns a partitioner that uses a record's Partition field. If that is negative, it
 // delegates to other.
-func ByChoice(other kgo.Partitioner) kgo.Partitioner { return byChoice{other} }
+func PartitionByChoice(other kgo.Partitioner) kgo.Partitioner { return byChoice{other} }
 
 type byChoice struct{ other kgo.Partitioner }
 

@@ -1,4 +1,4 @@
-package queueconfig
+package queueadmin
 
 import (
 	"crypto/sha256"
@@ -34,13 +34,13 @@ type Config struct {
 	Paused              bool
 }
 
-// Read returns a group's current settings.
-func Read(configs engine.ConfigReader, group string) Config {
-	return Parse(configs.Configured(groupconfig.Resource(group)))
+// ReadConfig returns a group's current settings.
+func ReadConfig(configs engine.ConfigReader, group string) Config {
+	return ParseConfig(configs.Configured(groupconfig.Resource(group)))
 }
 
-// Parse converts a group's properties. A missing or invalid one has Kafka's default.
-func Parse(set map[string]string) Config {
+// ParseConfig converts a group's properties. A missing or invalid one has Kafka's default.
+func ParseConfig(set map[string]string) Config {
 	text := func(name string) string {
 		p := properties.Group(name)
 		if value, ok := set[name]; ok && p.Check(p.Clamp(value)) == "" {
@@ -69,7 +69,7 @@ func Parse(set map[string]string) Config {
 	}
 }
 
-// Properties is the inverse of Parse.
+// Properties is the inverse of ParseConfig.
 func (c *Config) Properties() map[string]string {
 	isolation, order := "read_uncommitted", "none"
 	if c.ReadCommitted {
@@ -164,10 +164,10 @@ func RedriveGroup(group string) string { return group + redriveSuffix }
 // IsRedriveGroup reports whether name is a result of RedriveGroup.
 func IsRedriveGroup(name string) bool { return strings.HasSuffix(name, redriveSuffix) }
 
-// ForShare implements share.Options.Config.
-func ForShare(configs engine.Configs, group string) (share.Config, <-chan struct{}) {
+// ShareConfig implements share.Options.Config.
+func ShareConfig(configs engine.Configs, group string) (share.Config, <-chan struct{}) {
 	changed := configs.ResourceChanged(groupconfig.Resource(group))
-	c := Read(configs, group)
+	c := ReadConfig(configs, group)
 	if IsRedriveGroup(group) {
 		c.ReadCommitted, c.MaxAttempts, c.MaxLocks = true, math.MaxInt32, redriveLeftMax
 	}
@@ -178,8 +178,8 @@ func ForShare(configs engine.Configs, group string) (share.Config, <-chan struct
 	}}, changed
 }
 
-// Changes returns the properties that alter changes in c, if they are valid. alter may be nil.
-func Changes(c Config, alter func(*Config)) (map[string]string, error) {
+// ConfigChanges returns the properties that alter changes in c, if they are valid. alter may be nil.
+func ConfigChanges(c Config, alter func(*Config)) (map[string]string, error) {
 	if alter == nil {
 		return nil, nil
 	}

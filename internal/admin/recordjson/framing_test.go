@@ -1,4 +1,4 @@
-package framing
+package recordjson
 
 import (
 	"bytes"

@@ -1,10 +1,4 @@
-// Package framing recognizes the keys and values that Confluent's serializers write:
-//
-//	0x00, schema id (int32, big-endian), payload
-//
-// Other data can start with a zero byte too, such as any small big-endian integer. Bytes are therefore known
-// to be framed only if their payload is JSON, or if a registry decodes it.
-package framing
+package recordjson
 
 import (
 	"bytes"
@@ -16,6 +10,12 @@ import (
 	"unicode/utf8"
 )
 
+// Confluent's serializers frame keys and values like this:
+//
+//	0x00, schema id (int32, big-endian), payload
+//
+// Other data can start with a zero byte too, such as any small big-endian integer. Bytes are therefore known
+// to be framed only if their payload is JSON, or if a registry decodes it.
 const (
 	headerBytes = 5
 	// likelyIDMax is the highest id that is reported without confirmation. Registries count up from 1 or 100,001.

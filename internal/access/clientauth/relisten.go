@@ -1,5 +1,4 @@
-// Package relisten lets successive servers use one listener without releasing its address.
-package relisten
+package clientauth
 
 import (
 	"errors"
@@ -7,9 +6,9 @@ import (
 	"sync"
 )
 
-// Listener owns a net.Listener. Connections that arrive while no server is running wait for the
-// next server.
-type Listener struct {
+// sharedSocket lets successive servers use one net.Listener without releasing its address. Connections that
+// arrive while no server is running wait for the next server.
+type sharedSocket struct {
 	ln       net.Listener
 	accepted chan accepted // unbuffered, never closed
 	closed   chan struct{} // closed by Close
@@ -21,9 +20,9 @@ type accepted struct {
 	err  error
 }
 
-// New takes ownership of ln. The caller must call Close exactly once.
-func New(ln net.Listener) *Listener {
-	l := &Listener{ln: ln, accepted: make(chan accepted), closed: make(chan struct{})}
+// shareSocket takes ownership of ln. The caller must call Close exactly once.
+func shareSocket(ln net.Listener) *sharedSocket {
+	l := &sharedSocket{ln: ln, accepted: make(chan accepted), closed: make(chan struct{})}
 	l.wg.Go(func() {
 		for {
 			conn, err := ln.Accept()
@@ -41,12 +40,12 @@ func New(ln net.Listener) *Listener {
 }
 
 // Next returns a listener for one server. Closing it leaves l open.
-func (l *Listener) Next() net.Listener {
+func (l *sharedSocket) Next() net.Listener {
 	return &serverListener{parent: l, closed: make(chan struct{})}
 }
 
 // Close closes the underlying listener. All servers must have stopped.
-func (l *Listener) Close() error {
+func (l *sharedSocket) Close() error {
 	close(l.closed)
 	err := l.ln.Close()
 	l.wg.Wait()
@@ -56,9 +55,9 @@ func (l *Listener) Close() error {
 	return err
 }
 
-// serverListener is one server's view of a Listener.
+// serverListener is one server's view of a sharedSocket.
 type serverListener struct {
-	parent *Listener
+	parent *sharedSocket
 	once   sync.Once
 	closed chan struct{} // closed by Close
 }

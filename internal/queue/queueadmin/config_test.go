@@ -1,4 +1,4 @@
-package queueconfig
+package queueadmin
 
 import (
 	"strings"
