@@ -62,7 +62,7 @@ func (l *Log) Process(ctx context.Context, group string, topics []string, fn fun
 
 func (l *Log) processEnv() process.Env {
 	return process.Env{Member: l.memberEnv(), Updates: l.updates, Topics: l.admin, DeadLetters: l.deadLetters,
-		Counters: &l.metrics.process, Panicked: l.callbackPanicked, IsTooLarge: isTooLarge}
+		Counters: &l.metrics.process, Panicked: l.callbackPanicked}
 }
 
 // processCall is a call of Process, as a child of its Log.

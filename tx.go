@@ -56,7 +56,7 @@ func (tx *Tx) Context() context.Context {
 // Return the error from the transaction function: if that function returns nil, the rest of the
 // transaction commits.
 func (tx *Tx) Produce(rs ...Record) error {
-	return tx.inner.Produce(len(rs), func(i int) *engine.Record { return (*engine.Record)(&rs[i]) })
+	return public(tx.inner.Produce(len(rs), func(i int) *engine.Record { return (*engine.Record)(&rs[i]) }))
 }
 
 // Mark adds the offsets of records polled from g to the transaction, so that each record is
@@ -72,9 +72,9 @@ func (tx *Tx) Produce(rs ...Record) error {
 // Process marks its records itself.
 func (tx *Tx) Mark(g *ConsumerGroup, rs ...Record) error {
 	if g == nil {
-		return tx.inner.Mark(nil, nil, nil)
+		return public(tx.inner.Mark(nil, nil, nil))
 	}
-	return tx.inner.Mark(g.do, g.log.updates, internalRecords(rs))
+	return public(tx.inner.Mark(g.do, g.log.updates, internalRecords(rs)))
 }
 
 // Get returns the value for key, or false if there is no such row. It reads from a snapshot taken
@@ -88,7 +88,7 @@ func (tx *Tx) Get(t *Table, key []byte) (value []byte, ok bool, err error) {
 // getRow is GetRecord for a caller that does not need the offset.
 func (tx *Tx) getRow(t *Table, key []byte) (Record, bool, error) {
 	r, ok, err := tx.inner.GetRow(t.inner(), key, false)
-	return Record(r), ok, err
+	return Record(r), ok, public(err)
 }
 
 // GetRecord is like [Tx.Get], but returns the row's record, with its offset, timestamp and headers.
@@ -99,7 +99,7 @@ func (tx *Tx) getRow(t *Table, key []byte) (Record, bool, error) {
 // and runs the function again. For a row that consecutive records write, Get is therefore faster.
 func (tx *Tx) GetRecord(t *Table, key []byte) (r Record, ok bool, err error) {
 	row, ok, err := tx.inner.GetRecord(t.inner(), key)
-	return Record(row), ok, err
+	return Record(row), ok, public(err)
 }
 
 // Scan iterates over the rows in a key range, in the range's order, as Get sees them when iteration
@@ -116,7 +116,7 @@ func (tx *Tx) GetRecord(t *Table, key []byte) (r Record, ok bool, err error) {
 func (tx *Tx) Scan(t *Table, keys KeyRange) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		for r, err := range tx.inner.Scan(t.inner(), keys.internal()) {
-			if !yield(Record(r), err) {
+			if !yield(Record(r), public(err)) {
 				return
 			}
 		}
@@ -126,7 +126,7 @@ func (tx *Tx) Scan(t *Table, keys KeyRange) iter.Seq2[Record, error] {
 // Put sets the value for key. A nil value is stored as an empty value. Put produces a record to the
 // table's topic and returns the same errors as [Tx.Produce].
 func (tx *Tx) Put(t *Table, key, value []byte) error {
-	return tx.inner.Put(t.inner(), key, value)
+	return public(tx.inner.Put(t.inner(), key, value))
 }
 
 // PutWithTTL is like [Tx.Put], but the row expires ttl after the call, or never if ttl is [Forever].
@@ -135,7 +135,7 @@ func (tx *Tx) Put(t *Table, key, value []byte) error {
 // It returns a [*ConfigError] if ttl is less than a millisecond, or if the table has no
 // [TopicConfig].RowTTL. Set RowTTL to Forever if only some rows should expire.
 func (tx *Tx) PutWithTTL(t *Table, key, value []byte, ttl time.Duration) error {
-	return tx.inner.PutWithTTL(t.inner(), key, value, ttl)
+	return public(tx.inner.PutWithTTL(t.inner(), key, value, ttl))
 }
 
 // Delete deletes the row for key, if any. It produces a tombstone and returns the same errors as
@@ -144,7 +144,7 @@ func (tx *Tx) PutWithTTL(t *Table, key, value []byte, ttl time.Duration) error {
 // Delete also removes copies of the row that an earlier version stored in other partitions, so it
 // reads those partitions until they are known to have no misplaced rows.
 func (tx *Tx) Delete(t *Table, key []byte) error {
-	return tx.inner.Delete(t.inner(), key)
+	return public(tx.inner.Delete(t.inner(), key))
 }
 
 // ExpectRow returns a [*ConflictError] unless the row for key has the given offset. [NoOffset] expects
@@ -161,7 +161,7 @@ func (tx *Tx) ExpectRow(t *Table, key []byte, offset Offset) error {
 	if err := checkExpected(offset); err != nil {
 		return err
 	}
-	return tx.inner.ExpectRow(t.inner(), key, offset)
+	return public(tx.inner.ExpectRow(t.inner(), key, offset))
 }
 
 // ExpectPartition returns a [*ConflictError] unless the last committed record of a partition has the
@@ -188,7 +188,7 @@ func (tx *Tx) ExpectPartition(tp TopicPartition, offset Offset) error {
 	if err := checkExpected(offset); err != nil {
 		return err
 	}
-	return tx.inner.ExpectPartition(base.TopicPartition(tp), offset)
+	return public(tx.inner.ExpectPartition(base.TopicPartition(tp), offset))
 }
 
 func checkExpected(offset Offset) error {

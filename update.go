@@ -37,7 +37,7 @@ func (l *Log) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	if fn == nil {
 		return errNoFunction
 	}
-	return l.updates.Update(ctx, func(tx *update.Tx) error { return fn(publicTx(tx)) })
+	return public(l.updates.Update(ctx, func(tx *update.Tx) error { return fn(publicTx(tx)) }))
 }
 
 // UpdateWithMetadata is like [Log.Update], and also returns where the transaction's records were
@@ -95,7 +95,7 @@ func (l *Log) View(ctx context.Context, fn func(tx *Tx) error) error {
 	if fn == nil {
 		return errNoFunction
 	}
-	return l.updates.View(ctx, func(tx *update.Tx) error { return fn(publicTx(tx)) })
+	return public(l.updates.View(ctx, func(tx *update.Tx) error { return fn(publicTx(tx)) }))
 }
 
 // errNoFunction is returned when Update or Process is called with a nil function.
@@ -142,7 +142,7 @@ func (l *Log) newUpdates() *update.Runner {
 		Committer: l.backend, Tables: l.tables, Catalog: l.catalog,
 		Buffers: &txbuf.Factory{Host: host{l}, Clock: l.cfg.Clock, Guard: l.clock, Metrics: &l.metrics.produce},
 		Calls:   l.calls, Callouts: &l.callouts, Labels: &l.labels, Clock: l.cfg.Clock, Logger: l.cfg.Logger,
-		Allocate: allocateTx, Public: public, MergeWindow: l.cfg.Machine.MergeWindow,
+		Allocate: allocateTx, MergeWindow: l.cfg.Machine.MergeWindow,
 		IsLeaderError: func(err error) bool { return errors.As(err, new(*LeaderError)) },
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/topic/topicconfig"
 	"github.com/leatlog/leat/internal/tx/txbuf"
 	"github.com/leatlog/leat/internal/tx/update"
@@ -34,8 +35,6 @@ type Options struct {
 	Access  *access.Book
 	Calls   *calls.Gate
 	Logger  *slog.Logger
-	// IsTooLarge reports whether an error of Updates is due to the size of a record or a transaction.
-	IsTooLarge func(error) bool
 }
 
 // Mover moves jobs to dead letter topics and back. It is safe for concurrent use, and needs no closing.
@@ -87,11 +86,11 @@ func (m *Mover) Move(ctx context.Context, from *share.Replica, member queue.Memb
 			return tx.Produce(1, func(int) *engine.Record { return &letter })
 		})
 	}
-	if err := move(dead, cfg.DeadLetterCopy); !m.o.IsTooLarge(err) {
+	if err := move(dead, cfg.DeadLetterCopy); !produce.IsTooLarge(err) {
 		return err
 	}
 	for one := range slices.Chunk(dead, 1) {
-		if err = move(one, cfg.DeadLetterCopy); m.o.IsTooLarge(err) {
+		if err = move(one, cfg.DeadLetterCopy); produce.IsTooLarge(err) {
 			if err = move(one, false); err == nil {
 				m.o.Logger.Warn(TooLargeMessage, "group", from.Group, "topic", from.Topic,
 					"partition", from.Partition, "offset", one[0].Offset)

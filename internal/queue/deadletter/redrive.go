@@ -20,6 +20,7 @@ import (
 	"github.com/leatlog/leat/internal/queue/worker"
 	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/topic/catalog"
+	"github.com/leatlog/leat/internal/topic/produce"
 	"github.com/leatlog/leat/internal/tx/update"
 )
 
@@ -134,7 +135,7 @@ type redrive struct {
 
 // leavesLetter reports whether err concerns one letter, which a later call may be able to send.
 func (m *Mover) leavesLetter(err error) bool {
-	return m.o.IsTooLarge(err) || errors.Is(err, engine.ErrUnknownPartition)
+	return produce.IsTooLarge(err) || errors.Is(err, engine.ErrUnknownPartition)
 }
 
 // downloadPoll is the pause while dead letters are downloaded from tiered storage.

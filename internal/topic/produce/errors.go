@@ -39,6 +39,9 @@ func (e *RecordTooLargeError) Error() string {
 // As makes errors.As find the public error.
 func (e *RecordTooLargeError) As(target any) bool { return base.AsPublic(e, target) }
 
+// Is makes errors.Is match ErrRecordTooLarge.
+func (e *RecordTooLargeError) Is(target error) bool { return target == ErrRecordTooLarge }
+
 func (e *TxTooLargeError) Error() string {
 	if e.Topic == "" {
 		return fmt.Sprintf("leat: transaction exceeds the limit of %d bytes (it has %d): split it into smaller transactions", e.Limit, e.Bytes)
@@ -50,3 +53,8 @@ func (e *TxTooLargeError) Error() string {
 
 // As makes errors.As find the public error.
 func (e *TxTooLargeError) As(target any) bool { return base.AsPublic(e, target) }
+
+// IsTooLarge reports whether err is due to the size of a record or a transaction.
+func IsTooLarge(err error) bool {
+	return errors.Is(err, ErrRecordTooLarge) || errors.As(err, new(*TxTooLargeError))
+}

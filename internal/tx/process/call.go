@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,8 +30,6 @@ type Env struct {
 	Counters    *Counters
 	// Panicked reports a panic of the function.
 	Panicked func(what string, value any, stack []byte)
-	// IsTooLarge recognizes the converted error of a record or a transaction that exceeds a limit.
-	IsTooLarge func(error) bool
 }
 
 // Counters are shared by the Calls of a Log.
@@ -136,7 +135,7 @@ func (p *Call) Run() (err error) {
 			continue
 		}
 		if err != nil {
-			return p.env.Updates.Public(err)
+			return err
 		}
 		if err := p.handle(ctx, r); err != nil {
 			return err
@@ -204,7 +203,7 @@ func (p *Call) handle(ctx context.Context, r *engine.Record) error {
 		err = cmp.Or(p.err, p.stream.Err())
 	}
 	if err != nil {
-		return p.unlessLost(p.env.Updates.Public(err))
+		return p.unlessLost(err)
 	}
 	if len(p.held) == 0 {
 		p.since = p.env.Member.Clock.Now()
@@ -235,7 +234,7 @@ func (p *Call) handle(ctx context.Context, r *engine.Record) error {
 		}
 		return err
 	}
-	return p.drop(p.unlessLost(p.env.Updates.Public(p.stream.Add(p.buf, o, m))))
+	return p.drop(p.unlessLost(p.stream.Add(p.buf, o, m)))
 }
 
 // call runs fn for a record, and sets its jobs. failed reports whether a Tx method returned an error.
@@ -259,14 +258,26 @@ func (p *Call) call(ctx context.Context, h *heldRecord) (failed bool, err error)
 	returned, h.jobs = true, state.Jobs
 	switch commitErr := p.stream.Err(); {
 	case err == nil:
-	case commitErr != nil && errors.Is(err, commitErr): // returned by tx.Get
+	case passesOn(err, commitErr): // returned by tx.Get
 		err = commitErr
-	case state.Interrupted != nil && errors.Is(err, state.Interrupted):
+	case passesOn(err, state.Interrupted):
 		err = state.Interrupted
 	default:
 		err = newProcessError(&h.Record, err)
 	}
 	return state.Failed, err
+}
+
+// passesOn reports whether the function's error is or wraps that of a Tx method. The function has received the root
+// package's form of that error, which has only the text in common with it.
+func passesOn(err, ofMethod error) bool {
+	if err == nil || ofMethod == nil {
+		return false
+	}
+	if joined, ok := err.(interface{ Unwrap() []error }); ok && slices.ContainsFunc(joined.Unwrap(), func(e error) bool { return passesOn(e, ofMethod) }) {
+		return true
+	}
+	return errors.Is(err, ofMethod) || fmt.Sprint(err) == ofMethod.Error() || passesOn(errors.Unwrap(err), ofMethod)
 }
 
 // alone reports whether the latest call is independent of the calls for other records.
@@ -332,6 +343,3 @@ func (p *Call) end(ctx context.Context, err error) error {
 	}
 	return err
 }
-
-// mapError converts an error of the store for the program.
-func (p *Call) mapError(err error) error { return p.env.Updates.Public(engine.MapError(err)) }

@@ -138,7 +138,7 @@ func (p *Call) flush(ctx context.Context) error {
 // drop discards the held records and any later writes. If err is not nil, drop returns it only once
 // the rows that may have caused it are durable.
 func (p *Call) drop(err error) error {
-	err = cmp.Or(err, p.mapError(p.buf.EndReads(err != nil)))
+	err = cmp.Or(err, engine.MapError(p.buf.EndReads(err != nil)))
 	p.reset()
 	return err
 }
@@ -160,7 +160,7 @@ func (p *Call) store(r *chunk) error {
 	if errors.Is(err, store.ErrRowChanged) {
 		r.rows = r.buf.Claim()
 	}
-	return cmp.Or(err, p.mapError(r.buf.EndReads(err != nil)))
+	return cmp.Or(err, engine.MapError(r.buf.EndReads(err != nil)))
 }
 
 // storeRecords commits the writes of buf with the offsets and jobs of held.
@@ -199,7 +199,7 @@ func (p *Call) commitWithGrace(batches []*engine.Append, seen engine.Seen, marks
 	defer grace.Stop()
 	defer context.AfterFunc(p.stopping, func() { grace.Reset(member.RequestTimeout) })()
 	defer p.reportIfStalled()()
-	err := p.env.Updates.Public(p.env.Updates.NoteAbandoned(batches, p.member.CommitWith(ctx, batches, seen, marks)))
+	err := p.env.Updates.NoteAbandoned(batches, p.member.CommitWith(ctx, batches, seen, marks))
 	if err == nil {
 		p.env.Counters.Commits.Add(1)
 	} else if ctx.Err() != nil {

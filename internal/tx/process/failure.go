@@ -71,7 +71,7 @@ func (p *Call) applyFailurePolicy(ctx context.Context, h heldRecord, failed bool
 	if errors.Is(unconfirmed, store.ErrRowChanged) {
 		return cmp.Or(p.drop(nil), unconfirmed)
 	}
-	if unconfirmed = p.drop(cmp.Or(unconfirmed, p.mapError(p.buf.EndReads(true)))); unconfirmed != nil {
+	if unconfirmed = p.drop(cmp.Or(unconfirmed, engine.MapError(p.buf.EndReads(true)))); unconfirmed != nil {
 		return p.postponeOrEnd(ctx, h, unconfirmed)
 	}
 	return p.countAttempt(ctx, h, own)
@@ -85,7 +85,7 @@ func (p *Call) isOutage(err error) bool {
 
 // isInvalidWrite reports whether the error of a Tx method is due to its arguments.
 func (p *Call) isInvalidWrite(err error) bool {
-	return p.env.IsTooLarge(err) || slices.ContainsFunc([]error{produce.ErrInvalidRecord, engine.ErrInvalidName, engine.ErrInvalidConfig, engine.ErrUnknownTopic, engine.ErrUnknownPartition},
+	return produce.IsTooLarge(err) || slices.ContainsFunc([]error{produce.ErrInvalidRecord, engine.ErrInvalidName, engine.ErrInvalidConfig, engine.ErrUnknownTopic, engine.ErrUnknownPartition},
 		func(target error) bool { return errors.Is(err, target) })
 }
 
@@ -123,12 +123,12 @@ func (p *Call) deadLetter(ctx context.Context, h heldRecord, d *queue.Delivery) 
 	add := func(withCopy bool) error {
 		p.reset()
 		letter := deadletter.New(topic, group, h.Record, d, withCopy)
-		return p.env.Updates.Public(p.buf.Add(ctx, &letter))
+		return p.buf.Add(ctx, &letter)
 	}
 	err := p.env.DeadLetters.EnsureTopic(ctx, group, topic)
 	whole := true
 	if err == nil {
-		if err = add(true); p.env.IsTooLarge(err) {
+		if err = add(true); produce.IsTooLarge(err) {
 			whole, err = false, add(false)
 		}
 	}

@@ -122,7 +122,7 @@ func (u *call) attempt(inTurn bool) (err error) {
 	}
 	committing = true
 	u.noteNested(tx)
-	err = r.Public(settle(tx.jobs, u.commit(tx)))
+	err = settle(tx.jobs, u.commit(tx))
 	u.stored = err == nil
 	return err
 }
@@ -205,7 +205,7 @@ func (u *call) endReads(tx *Tx, durable bool) error {
 	if tx == u.blind {
 		return nil
 	}
-	return u.runner.mapError(tx.buf.EndReads(durable))
+	return engine.MapError(tx.buf.EndReads(durable))
 }
 
 // afterReads returns an attempt's result, given the error of endReads. The result does not hold if the context has

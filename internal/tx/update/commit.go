@@ -26,10 +26,10 @@ type Job interface {
 // Commit stores the records of buf and the acknowledgements of jobs, by passing them to send with the read set.
 // It returns store.ErrRowChanged after a conflict.
 func (r *Runner) Commit(buf *txbuf.Buffer, jobs []Job, send func([]*engine.Append, engine.Seen) error) error {
-	return r.Public(settle(jobs, commit(buf, appendAcks(nil, jobs), send)))
+	return settle(jobs, commit(buf, appendAcks(nil, jobs), send))
 }
 
-// commit passes the batches of buf to send, with the read set and the acknowledgements. It does not convert its error.
+// commit passes the batches of buf to send, with the read set and the acknowledgements.
 func commit(buf *txbuf.Buffer, acks []engine.Acks, send func([]*engine.Append, engine.Seen) error) error {
 	batches := buf.Batches()
 	if err := batches.Add(buf); err != nil {
@@ -87,7 +87,7 @@ func (r *Runner) UnlessChanged(ctx context.Context, buf *txbuf.Buffer, failed bo
 			return err
 		}
 	}
-	unseen := r.Public(commit(buf, nil, func(batches []*engine.Append, seen engine.Seen) error { return r.store(ctx, batches, seen) }))
+	unseen := commit(buf, nil, func(batches []*engine.Append, seen engine.Seen) error { return r.store(ctx, batches, seen) })
 	switch {
 	case errors.Is(unseen, store.ErrRowChanged):
 		return unseen

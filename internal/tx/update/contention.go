@@ -103,7 +103,7 @@ func (c *Contention) explain(ctx context.Context, r *Runner, err error) error {
 	if !errors.Is(err, ctx.Err()) {
 		return err
 	}
-	return r.Public(&ContentionError{Tables: r.tablesOf(c.claim), Attempts: c.Conflicts, Err: err})
+	return &ContentionError{Tables: r.tablesOf(c.claim), Attempts: c.Conflicts, Err: err}
 }
 
 // tablesOf returns the sorted names of the tables in a claim.

@@ -11,6 +11,5 @@
 // makes transactions serializable.
 //
 // A function always runs on its caller's goroutine. Each commit group has one goroutine, which counts as a call of
-// the Log. Errors of this package reach the function, and may come back from it, so all are converted with
-// Options.Public where they arise. The function's own error is never converted.
+// the Log. The root package converts the errors of this package for the program.
 package update

@@ -45,7 +45,8 @@ func (e *ContentionError) Error() string {
 	return fmt.Sprintf("leat: %s conflicted on rows that other transactions changed or locked (%s): %v", attempts, strings.Join(tables, ", "), e.Err)
 }
 
-func (e *ContentionError) Unwrap() error { return e.Err }
+func (e *ContentionError) Unwrap() error      { return e.Err }
+func (e *ContentionError) As(target any) bool { return base.AsPublic(e, target) }
 
 func (e *ConflictError) Error() string {
 	if e.Key != nil {
@@ -54,4 +55,5 @@ func (e *ConflictError) Error() string {
 	return fmt.Sprintf("leat: topic %q partition %d is at offset %d, expected %d", e.Topic, e.Partition, e.Actual, e.Expected)
 }
 
-func (e *ConflictError) Unwrap() error { return ErrConflict }
+func (e *ConflictError) Unwrap() error      { return ErrConflict }
+func (e *ConflictError) As(target any) bool { return base.AsPublic(e, target) }

@@ -78,7 +78,7 @@ func (tx *Tx) hideExpired(t *table.Table, r *txbuf.Row) (expired bool, err error
 		if !x.overflowed {
 			err = tx.buf.Expire(tx.ctx, t.Topic.Name, p.Number, r.Key)
 		}
-		if !isTooLarge(err) {
+		if !produce.IsTooLarge(err) {
 			return true, err
 		}
 	}
@@ -87,7 +87,7 @@ func (tx *Tx) hideExpired(t *table.Table, r *txbuf.Row) (expired bool, err error
 	for p, keys := range keys {
 		if err := tx.runner.deleteExpired(tx.ctx, p, keys, x.ExpiryCheck, tx.buf.InTurn); err != nil {
 			if errors.Is(err, store.ErrRowChanged) {
-				x.conflict = tx.runner.Public(err)
+				x.conflict = err
 			}
 			return true, err
 		}
@@ -100,7 +100,7 @@ const expiryConflictsMax = 16
 
 // DeleteExpired deletes those of a partition's rows that have expired at now; see deleteExpired.
 func (r *Runner) DeleteExpired(ctx context.Context, p *catalog.Partition, keys [][]byte, now clockguard.Reading) error {
-	return r.Public(r.deleteExpired(ctx, p, keys, table.ExpiryCheckAt(now), false))
+	return r.deleteExpired(ctx, p, keys, table.ExpiryCheckAt(now), false)
 }
 
 // deleteExpired deletes those of the rows that are still expired at the commit. It retries a failed
@@ -114,7 +114,7 @@ func (r *Runner) deleteExpired(ctx context.Context, p *catalog.Partition, keys [
 		err := r.tryDeleteExpired(ctx, p, keys, &check, inTurn)
 		if errors.Is(err, store.ErrRowChanged) {
 			conflicts++
-		} else if err != nil && !isTooLarge(err) {
+		} else if err != nil && !produce.IsTooLarge(err) {
 			return err
 		}
 		switch half := len(keys) / 2; {
@@ -153,10 +153,4 @@ func (r *Runner) tryDeleteExpired(ctx context.Context, p *catalog.Partition, key
 		return err
 	}
 	return commit(buf, nil, func(batches []*engine.Append, seen engine.Seen) error { return r.store(ctx, batches, seen) })
-}
-
-// isTooLarge reports whether err, which has not been converted, is due to the size of a record or a transaction.
-func isTooLarge(err error) bool {
-	_, tx := errors.AsType[*produce.TxTooLargeError](err)
-	return tx || errors.Is(err, produce.ErrRecordTooLarge)
 }

@@ -271,16 +271,16 @@ func (g *commitGroup) lead(t *turn.Ticket[*commitGroup]) error {
 	g.mu.Lock()
 	g.sealed = true
 	g.mu.Unlock()
-	if err := cmp.Or(r.Public(g.broken), g.ctx.Err()); err != nil {
+	if err := cmp.Or(g.broken, g.ctx.Err()); err != nil {
 		return err
 	}
 	return g.overlay.Batches.Store(func(list []*engine.Append, seen engine.Seen) error {
 		if len(list) == 0 { // no commit makes the rows durable that the results depend on
 			if err := view.Durable(); err != nil {
-				return r.mapError(err)
+				return engine.MapError(err)
 			}
 		}
 		seen.CallerRetries = true
-		return r.Public(r.store(g.ctx, list, seen))
+		return r.store(g.ctx, list, seen)
 	})
 }

@@ -31,9 +31,7 @@ type Options struct {
 	MergeWindow time.Duration
 	// Allocate returns a zero Tx and the root package's handle for it, which contains it.
 	Allocate func() (tx *Tx, handle any)
-	// Public converts an error to the root package's type, and IsLeaderError recognizes a converted
-	// engine.LeaderError.
-	Public        func(error) error
+	// IsLeaderError recognizes an engine.LeaderError, also in the root package's form, which a function may return.
 	IsLeaderError func(error) bool
 }
 
@@ -52,9 +50,6 @@ func NewRunner(o Options) *Runner {
 	r.merger = merge.New(merge.Options{Committer: o.Committer, Buffers: o.Buffers, Window: o.MergeWindow, Left: r.noteLeft})
 	return r
 }
-
-// mapError converts an error of the engine or the store.
-func (r *Runner) mapError(err error) error { return r.Public(engine.MapError(err)) }
 
 // Metrics describes the calls of Update.
 func (r *Runner) Metrics() Metrics { return r.counters.Read() }

@@ -135,12 +135,11 @@ func (tx *Tx) Run(name string, fn func() error) (err error) {
 	return fn()
 }
 
-// fail records the error of a Tx method, and returns it converted.
+// fail records the error of a Tx method, and returns it.
 func (tx *Tx) fail(err error) error {
 	if err == nil {
 		return nil
 	}
-	err = tx.runner.Public(err)
 	tx.failed, tx.failure = true, cmp.Or(tx.failure, err)
 	if err = calls.ClosedError(tx.ctx, err); tx.ctx.Err() != nil || errors.Is(err, engine.ErrClosed) {
 		tx.interrupted = err

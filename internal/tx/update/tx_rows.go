@@ -39,7 +39,7 @@ func (tx *Tx) GetRow(t *table.Table, key []byte, needOffset bool) (r engine.Reco
 	}
 	p, err := t.PartitionOf(key)
 	if err != nil {
-		return r, false, tx.runner.Public(err)
+		return r, false, err
 	}
 	if !needOffset {
 		tx.noteCombinable()
@@ -64,10 +64,10 @@ func (tx *Tx) checkTable(t *table.Table) error {
 		return ErrTxDone
 	}
 	if t == nil {
-		return tx.runner.Public(&engine.ConfigError{Property: "t", Value: "nil", Rule: "must be a table returned by Log.Table"})
+		return &engine.ConfigError{Property: "t", Value: "nil", Rule: "must be a table returned by Log.Table"}
 	}
 	if !tx.runner.Tables.Has(t) {
-		return tx.runner.Public(&engine.ConfigError{Property: "t", Value: t.Topic.Name, Rule: "must belong to the same Log as the transaction"})
+		return &engine.ConfigError{Property: "t", Value: t.Topic.Name, Rule: "must belong to the same Log as the transaction"}
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func (tx *Tx) next(t *table.Table, rows **txbuf.Rows, keys store.KeyRange) (r tx
 		}
 		parts, err := t.Partitions()
 		if err != nil {
-			return r, false, tx.runner.Public(err)
+			return r, false, err
 		}
 		at := make([]engine.Partition, len(parts))
 		for i, p := range parts {
@@ -135,7 +135,7 @@ func (tx *Tx) Put(t *table.Table, key, value []byte, headers ...recordbatch.Reco
 		return err
 	}
 	if _, err := t.PartitionOf(key); err != nil {
-		return tx.runner.Public(err)
+		return err
 	}
 	r := engine.Record{Topic: t.Topic.Name, Key: key, Value: value, Headers: headers}
 	return tx.Produce(1, func(int) *engine.Record { return &r })
@@ -148,12 +148,12 @@ func (tx *Tx) PutWithTTL(t *table.Table, key, value []byte, ttl time.Duration) e
 	}
 	switch {
 	case t.TTL() == 0:
-		return tx.runner.Public(engine.WithTopic(t.Topic.Name, &engine.ConfigError{Property: topicconfig.RowTTLProperty, Value: "0",
-			Rule: "must be set for rows to expire: set TopicConfig.RowTTL to a duration, or to Forever (-1) for no default TTL"}))
+		return engine.WithTopic(t.Topic.Name, &engine.ConfigError{Property: topicconfig.RowTTLProperty, Value: "0",
+			Rule: "must be set for rows to expire: set TopicConfig.RowTTL to a duration, or to Forever (-1) for no default TTL"})
 	case ttl == topicconfig.Forever:
 		return tx.Put(t, key, value, table.ExpiresAt(expiry.Never))
 	case ttl < time.Millisecond:
-		return tx.runner.Public(&engine.ConfigError{Property: "ttl", Value: ttl.String(), Rule: "must be at least 1ms, or Forever"})
+		return &engine.ConfigError{Property: "ttl", Value: ttl.String(), Rule: "must be at least 1ms, or Forever"}
 	}
 	return tx.Put(t, key, value, table.ExpiresAt(base.UnixMillis(tx.runner.Tables.Now().Add(ttl))))
 }
@@ -170,7 +170,7 @@ func (tx *Tx) Delete(t *table.Table, key []byte) error {
 	tx.noteCombinable()
 	home, err := t.PartitionOf(key)
 	if err != nil {
-		return tx.runner.Public(err)
+		return err
 	}
 	misplaced, err := t.MisplacedCopies(tx.ctx, home, key)
 	if err != nil {
@@ -198,17 +198,17 @@ func (tx *Tx) ExpectRow(t *table.Table, key []byte, offset base.Offset) error {
 	defer tx.use.Unlock()
 	p, err := t.PartitionOf(key)
 	if err != nil {
-		return tx.runner.Public(err)
+		return err
 	}
 	if tx.buf.WroteSince(tx.first, p.At, key) {
-		return tx.runner.Public(engine.WithTopic(t.Topic.Name, &engine.ConfigError{Property: "key", Value: strconv.Quote(string(key)),
-			Rule: "must not have been written by the transaction: call ExpectRow first"}))
+		return engine.WithTopic(t.Topic.Name, &engine.ConfigError{Property: "key", Value: strconv.Quote(string(key)),
+			Rule: "must not have been written by the transaction: call ExpectRow first"})
 	}
 	if !ok {
 		r.Offset = base.NoOffset
 	}
 	if r.Offset != offset {
-		return tx.runner.Public(&ConflictError{Topic: t.Topic.Name, Partition: p.Number, Key: append([]byte{}, key...), Expected: offset, Actual: r.Offset})
+		return &ConflictError{Topic: t.Topic.Name, Partition: p.Number, Key: append([]byte{}, key...), Expected: offset, Actual: r.Offset}
 	}
 	return nil
 }
@@ -224,7 +224,7 @@ func (tx *Tx) ExpectPartition(tp base.TopicPartition, offset base.Offset) error 
 		return tx.fail(catalog.PartitionError(tp.Topic, tp.Partition, err))
 	}
 	if last != offset {
-		return tx.runner.Public(&ConflictError{Topic: tp.Topic, Partition: tp.Partition, Expected: offset, Actual: last})
+		return &ConflictError{Topic: tp.Topic, Partition: tp.Partition, Expected: offset, Actual: last}
 	}
 	return nil
 }

@@ -31,7 +31,7 @@ func (tx *Tx) Produce(n int, record func(i int) *engine.Record) error {
 
 // ProduceTo adds a record to a given partition. An error does not count as a failed method.
 func (tx *Tx) ProduceTo(r *engine.Record, partition int32) error {
-	return tx.runner.Public(tx.buf.AddTo(tx.ctx, r, partition))
+	return tx.buf.AddTo(tx.ctx, r, partition)
 }
 
 // PutInternal writes a row of an internal table, which the other methods reject. A nil value deletes it.
@@ -58,12 +58,12 @@ func (tx *Tx) Mark(g *member.Member, owner *Runner, rs []engine.Record) error {
 	defer tx.use.Unlock()
 	switch {
 	case g == nil:
-		return tx.runner.Public(&engine.ConfigError{Property: "g", Value: "nil", Rule: "must be the member that returned the records"})
+		return &engine.ConfigError{Property: "g", Value: "nil", Rule: "must be the member that returned the records"}
 	case owner != tx.runner:
-		return tx.runner.Public(&engine.ConfigError{Property: "g", Value: g.Group(), Rule: "must belong to the same Log as the transaction"})
+		return &engine.ConfigError{Property: "g", Value: g.Group(), Rule: "must belong to the same Log as the transaction"}
 	case tx.member != nil && tx.member != g:
-		return tx.runner.Public(&engine.ConfigError{Property: "g", Value: g.Group(), Rule: "must be the transaction's only member, but it already has offsets of another member, in group " +
-			strconv.Quote(tx.member.Group()) + "; Process marks its records itself"})
+		return &engine.ConfigError{Property: "g", Value: g.Group(), Rule: "must be the transaction's only member, but it already has offsets of another member, in group " +
+			strconv.Quote(tx.member.Group()) + "; Process marks its records itself"}
 	}
 	if err := g.Err(); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (tx *Tx) Mark(g *member.Member, owner *Runner, rs []engine.Record) error {
 	for i := range rs {
 		o, m, err := g.MarkOf(&rs[i])
 		if err != nil {
-			return tx.runner.Public(err)
+			return err
 		}
 		if m.Next > max(marks[o].Next, tx.marks[o].Next) {
 			marks[o] = m

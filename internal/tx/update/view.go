@@ -68,7 +68,7 @@ func (u *viewCall) attemptView(reads engine.ReadTx) (conflict bool, err error) {
 	if !tx.buf.HasRead() || tx.failed && err != nil {
 		return false, err
 	}
-	invalid := u.runner.mapError(reads.Validate())
+	invalid := engine.MapError(reads.Validate())
 	switch {
 	case invalid == nil:
 		return false, err
