@@ -260,7 +260,11 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 		s.Lost, s.LostAt, chosen.Next = s.Lost+r.start-lostFrom, mirrorstate.Now(), max(chosen.Next, r.start)
 	}
 	if target := r.route.target; chosen.Read == 0 {
-		s.From, s.FromEnd = chosen.Next, ends.Of(target.name, r.Partition%target.partitions()).At
+		end := ends.Of(target.name, r.Partition%target.partitions()).At
+		if chosen.Epoch > 0 && !discarded { // a translated group must not pass what the target's producers have written since
+			end = min(end, s.FromEnd)
+		}
+		s.From, s.FromEnd = chosen.Next, end
 	}
 	chosen.Partition, chosen.Epoch, chosen.Step, chosen.Doubtful = r.Partition, epoch, 0, false
 	s.Checkpoint, s.Reset, s.Held = chosen, false, s.Held && !c.cfg.IgnoreTargetRetention

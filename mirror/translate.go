@@ -80,7 +80,7 @@ func (t *translator) translate(ctx context.Context, group string) error {
 	}
 	consumed := t.source.committed(ctx, group, partitionsOf(topics...))
 	copied := t.source.committed(ctx, mirrorstate.SourcePrefix+t.cfg.Name, partitionsOf(topics...))
-	translated, hasOffsets := make(map[base.TopicPartition]commit), false
+	translated, sourceOf := make(map[base.TopicPartition]commit), make(map[*topic]string)
 	for _, source := range topics {
 		var partitions []int32
 		for tp := range leadersOf(source) {
@@ -94,11 +94,14 @@ func (t *translator) translate(ctx context.Context, group string) error {
 		if len(partitions) == 0 {
 			continue
 		}
-		hasOffsets = true
 		target := t.targets[t.cfg.Topics[source.name]]
 		if target.err != nil {
 			return target.err
 		}
+		if other, ok := sourceOf[target]; ok {
+			return fmt.Errorf("topics %q and %q have the same target %q", other, source.name, target.name)
+		}
+		sourceOf[target] = source.name
 		if source.partitions() != target.partitions() {
 			return fmt.Errorf("topic %q has %d partitions, and its target %q has %d", source.name, source.partitions(), target.name, target.partitions())
 		}
@@ -147,7 +150,7 @@ func (t *translator) translate(ctx context.Context, group string) error {
 			translated[target.partition(n)] = commit{offset: offsets[n], metadata: consumed[source.partition(n)].metadata}
 		}
 	}
-	if !hasOffsets {
+	if len(sourceOf) == 0 {
 		return fmt.Errorf("it has no committed offset in topics %q", t.cfg.sourceTopics())
 	}
 	if len(translated) == 0 {

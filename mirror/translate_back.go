@@ -47,7 +47,10 @@ func (w wayBack) firstUnread(ctx context.Context, consumed, began int64) (int64,
 		}
 	}
 	if migrated < 0 {
-		return -1, nil
+		if consumed < began {
+			return -1, nil
+		}
+		return w.afterCutover(ctx, first.At, min(consumed, last.At))
 	}
 	left, prefix := int64(-1), originPrefix(w.source.topic.id, w.source.partition)
 	err = w.target.scan(ctx, max(migrated, w.start), w.end, func(r *recordbatch.Record) bool {
@@ -60,6 +63,35 @@ func (w wayBack) firstUnread(ctx context.Context, consumed, began int64) (int64,
 		left = w.end
 	}
 	return left, err
+}
+
+// afterCutover is firstUnread for a mirror that was reset after the producers had moved, so that the target has its
+// earlier copies and then their records. The group has read the source's offsets [first, consumed).
+func (w wayBack) afterCutover(ctx context.Context, first, consumed int64) (int64, error) {
+	copied, cutover, prefix := int64(-1), int64(-1), originPrefix(w.source.topic.id, w.source.partition)
+	for lo, hi, mid := w.start, w.end, w.start; lo < hi; mid = lo + (hi-lo)/2 {
+		if err := w.target.scan(ctx, mid, hi, func(r *recordbatch.Record) bool {
+			if origin, isCopy := originOf(r, prefix); isCopy {
+				lo, copied = int64(r.Offset)+1, origin+1
+			} else {
+				cutover = int64(r.Offset)
+			}
+			return false
+		}); err != nil {
+			return 0, err
+		}
+		if lo <= mid {
+			hi = mid
+		}
+	}
+	// If the producers have returned to the source, it has echoes of their records, or has deleted those.
+	if copied < 0 || cutover < 0 || first > copied+markersMax {
+		return -1, nil
+	}
+	if _, origin, err := w.nextEcho(ctx, max(copied, first), consumed, 0); err != nil || origin >= 0 {
+		return -1, err
+	}
+	return cutover, nil
 }
 
 // nextEcho returns the offsets on both sides of the first echo in [from, to). origin is -1 if there is none, or if

@@ -214,3 +214,48 @@ func TestTranslateMovesNoGroupBack(t *testing.T) {
 		assert.Equal(t, []leat.Offset{2, 2}, get("g"))
 	})
 }
+
+func TestTranslateAgainAfterTheCutover(t *testing.T) {
+	for _, variant := range []string{"empty partition", "reset", "second migration"} {
+		t.Run(variant, func(t *testing.T) {
+			inWorld(t, true, func(t *testing.T, w *world) {
+				in := w.source.create("in", leat.TopicConfig{})
+				if variant != "empty partition" {
+					w.source.add(0, numbers(0, 5)...)
+				}
+				m := w.start()
+				m.flush()
+				m.stop()
+				want := numbers(5, 8)
+				for _, value := range want {
+					w.target.write(leat.Record{Topic: "out", Value: []byte(value)})
+				}
+				if variant != "empty partition" {
+					w.reset(5)
+				}
+				if variant == "second migration" {
+					w.copyBack(w.target)
+					want = nil
+				}
+				m = w.start()
+				m.flush()
+				assert.Equal(t, want, w.rest(m, fixture.Bounds(t, in, 0)[1]))
+			})
+		})
+	}
+}
+
+func TestTranslateRejectsMergedTopics(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.create("later", leat.TopicConfig{})
+		w.source.add(0, "unread")
+		m := w.start()
+		m.flush()
+		m.stop()
+		m = w.start(func(c *mirror.Config) { c.Topics["later"] = "out" })
+		m.flush()
+		require.NoError(t, w.source.SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "in"}: {}, {Topic: "later"}: {}}))
+		assert.ErrorContains(t, m.TranslateGroups(t.Context(), "g"), "have the same target")
+	})
+}
