@@ -335,3 +335,18 @@ func TestRoundsOfManyHeadersStaySmall(t *testing.T) {
 		assert.EqualValues(t, 4, copiedBeforeSixth.Load(), "a header takes 40 bytes of the round's 8 MiB")
 	})
 }
+
+func TestTimestampBeyondNanosecondsIsNotChanged(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		cfg := forever
+		require.NoError(t, cfg.SetProperty("message.timestamp.after.max.ms", "9223372036854775807"))
+		w.source.create("in", cfg)
+		w.target.create("out", cfg)
+		w.source.write(leat.Record{Topic: "in", Timestamp: time.UnixMilli(time.Now().UnixMicro())})
+		m := w.start()
+		require.ErrorAs(t, m.tryFlush(time.Minute), new(*mirror.RecordError))
+		assert.Empty(t, w.target.read("out"))
+		w.target.alter("out", func(c *leat.TopicConfig) { assert.NoError(t, c.SetProperty("message.timestamp.type", "LogAppendTime")) })
+		await(t, "the copy", func() bool { return m.Status().Records == 1 })
+	})
+}

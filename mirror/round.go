@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"sync"
@@ -207,6 +208,10 @@ func (c *copier) convert(ctx context.Context, rec *recordbatch.Record, e *entry,
 	}
 	if isEcho { // Map has not dropped it
 		return cur.recordError(rec, errForeignEcho)
+	}
+	// kgo encodes a timestamp by way of its nanoseconds, which would overflow. It replaces the zero time.
+	if at := r.Timestamp; !time.Unix(0, at.UnixNano()).Equal(at) && !at.IsZero() && !route.target.keeps.fromAppend {
+		return cur.recordError(rec, fmt.Errorf("its timestamp %d is outside the years 1678 to 2261", at.UnixMilli()))
 	}
 	e.send, e.bytes = true, len(r.Key)+len(r.Value)
 	headers := e.record.Headers
