@@ -39,6 +39,8 @@ type copier struct {
 	surveyed          time.Time
 	checkInterval     checkInterval
 	surveyAt, pruneAt time.Time
+	recheckAt         time.Time
+	recheckDials      int64   // of the target's admin client, when all running cursors were last verified
 	jitter            float64 // the fraction by which backoffs are shorter, so that the mirrors of one outage do not return together
 }
 

@@ -27,6 +27,7 @@ type tally struct {
 	agedAt                  time.Time        // the span's first copy has aged since, in addition to span.Oldest
 	reached                 mirrorstate.Checkpoint
 	ended                   mirrorstate.Time
+	reused                  bool // a copy has an offset that the target had assigned before
 }
 
 // end completes the tally after the last round of a cursor's step.
@@ -92,6 +93,9 @@ func (p *progress) add(r *round, wall wallClock) {
 			at.Read, at.Sum = e.next, e.sum
 		}
 		if e.send {
+			if was := &cur.state; e.record.Partition == was.To && e.record.Offset >= 0 && e.record.Offset < was.End && was.Target == cur.route.target.id {
+				counts.reused = true
+			}
 			at.Target, at.To, at.End, at.Origin = cur.route.target.id, e.record.Partition, e.record.Offset+1, e.next-1
 			at.Moved = at.Moved || at.To != cur.Partition
 			counts.Records, counts.Bytes = counts.Records+1, counts.Bytes+int64(e.bytes)

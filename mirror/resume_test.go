@@ -592,3 +592,34 @@ func TestCompactionAfterCrashNeedsNoMatchingCopy(t *testing.T) {
 		assert.Len(t, w.target.read("out"), 3)
 	})
 }
+
+func TestIdleMirrorNoticesRestoredTargetThatOthersFill(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.target.create("out", leat.TopicConfig{})
+		restore := w.target.backUp()
+		w.source.add(0, "lost")
+		m := w.start()
+		m.flush()
+		time.Sleep(30 * time.Second)
+		restore(func() { w.target.write(leat.Record{Topic: "out"}, leat.Record{Topic: "out"}) })
+		time.Sleep(2 * time.Minute)
+		assert.ErrorIs(t, m.Status().Err(), mirror.ErrTargetChanged)
+	})
+}
+
+func TestBacklogHidesNoRestoreWithoutTheReadACL(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.target.create("out", leat.TopicConfig{})
+		restore := w.target.backUp()
+		w.source.add(0, "lost")
+		m := w.start()
+		m.flush()
+		restore(func() {
+			w.target.deny("read")
+			w.source.add(0, "1", "2")
+		})
+		assert.ErrorIs(t, m.tryFlush(time.Minute), mirror.ErrTargetChanged)
+	})
+}

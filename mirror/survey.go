@@ -133,7 +133,13 @@ func (c *copier) surveyTopics(ctx context.Context, now time.Time) error {
 			c.pause(cur, 0) // resuming finds the cause
 		}
 	}
-	c.resumeAll(ctx, resuming, ends, now)
+	wasRunning := slices.ContainsFunc(c.cursors, func(cur *cursor) bool { return cur.running })
+	if wasRunning {
+		c.recheckTargets(ctx)
+	}
+	if c.resumeAll(ctx, resuming, ends, now); !wasRunning {
+		c.recheckDials = c.target.admin.dials.Load()
+	}
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
@@ -23,6 +24,8 @@ const (
 	parallelMax = 8
 	// verifyAttempts is how often a reachable target is verified before acknowledged records are given up, and repeated.
 	verifyAttempts = 3
+	// recheckInterval is the shortest time between runs of recheckTargets, which reads a batch of each partition from Kafka.
+	recheckInterval = time.Hour
 )
 
 var errSourceChanged = errors.New("source no longer has the last copied record")
@@ -71,10 +74,26 @@ func (c *copier) verifyTarget(ctx context.Context, cur *cursor, at mirrorstate.C
 	case err != nil || found != absent:
 		return err
 	}
-	// The stop is stored, because other producers or retention can remove the evidence.
+	return c.stopAt(cur, at)
+}
+
+// stopAt returns ErrTargetChanged for a checkpoint whose last copy is lost. The stop is stored, because other producers or
+// retention can remove the evidence.
+func (c *copier) stopAt(cur *cursor, at mirrorstate.Checkpoint) error {
 	cur.state.Stopped, cur.stopChecked = lacksCopy(at), true
 	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.state.Stopped = cur.state.Stopped })
-	return c.targetChanged(target.name, cur.state.Stopped)
+	return c.targetChanged(cur.route.target.name, cur.state.Stopped)
+}
+
+// recheckTargets verifies the running cursors if a survey has needed a new connection. Those without new records would
+// otherwise miss a restore, once other producers have filled the partition again.
+func (c *copier) recheckTargets(ctx context.Context) {
+	if c.recheckDials == c.target.admin.dials.Load() || time.Now().Before(c.recheckAt) {
+		return
+	}
+	running := slices.DeleteFunc(slices.Clone(c.cursors), func(cur *cursor) bool { return !cur.running })
+	c.failWhere(running, func(cur *cursor) error { return c.verifyTarget(ctx, cur, cur.state.Checkpoint) })
+	c.recheckDials, c.recheckAt = c.target.admin.dials.Load(), time.Now().Add(recheckInterval)
 }
 
 func lacksCopy(at mirrorstate.Checkpoint) string {
@@ -155,7 +174,14 @@ func (c *copier) raiseBounds(ctx context.Context) {
 // delay past the transaction's timeout; a restored target usually rejects that producer.
 func (c *copier) verifyTargets(ctx context.Context, done *progress) {
 	dials := c.producer.dials.Load()
-	unverified := slices.DeleteFunc(done.cursors(), func(cur *cursor) bool { return cur.targetDials == dials || done.counts[cur].Records == 0 })
+	var unverified []*cursor
+	for cur, counts := range done.counts {
+		if counts.reused { // without the read ACL, these copies would hide that the partition was shorter
+			c.fail(cur, c.stopAt(cur, cur.state.Checkpoint))
+		} else if cur.targetDials != dials && counts.Records > 0 {
+			unverified = append(unverified, cur)
+		}
+	}
 	for attempt := 1; len(unverified) > 0; attempt++ {
 		if attempt > 1 {
 			c.awaitTarget(ctx)
