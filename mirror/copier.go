@@ -216,7 +216,7 @@ func (c *copier) settle(done *progress, sendErr error) {
 		err = c.producer.check(c.finish)
 	}
 	if err != nil {
-		c.failAll(fmt.Errorf("target: %w", err))
+		c.failProducer(fmt.Errorf("target: %w", err))
 	}
 }
 

@@ -46,6 +46,15 @@ func (e *RecordError) Error() string {
 // Unwrap returns the cause.
 func (e *RecordError) Unwrap() error { return e.Err }
 
+// checkpointError means that the target has rejected the checkpoint of one of its topics.
+type checkpointError struct {
+	topic string
+	err   error
+}
+
+func (e *checkpointError) Error() string { return fmt.Sprintf("topic %q: %v", e.topic, e.err) }
+func (e *checkpointError) Unwrap() error { return e.err }
+
 // settingError is a conflict between the mirror's settings and its topics.
 type settingError string
 

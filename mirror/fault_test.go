@@ -630,3 +630,24 @@ func TestFailedStatusCommitIsLogged(t *testing.T) {
 		assert.Regexp(t, `level=WARN msg="mirror: cannot commit the status.* topic=in partition=0`, w.logs.String())
 	})
 }
+
+func TestDeniedCheckpointStopsOnlyItsTopic(t *testing.T) {
+	inWorld(t, true, func(t *testing.T, w *world) {
+		w.target.restart(leat.WithKafkaAccess(leat.KafkaAccess{Anonymous: true, Users: []leat.KafkaUser{},
+			Allow: func(_ context.Context, _ leat.KafkaIdentity, actions []leat.KafkaAction) (allowed []bool) {
+				for _, a := range actions {
+					allowed = append(allowed, a.Name != "other" || a.Operation != "read")
+				}
+				return allowed
+			}}))
+		for _, name := range []string{"in", "other"} {
+			w.source.create(name, leat.TopicConfig{})
+			w.source.write(leat.Record{Topic: name, Value: []byte("0")})
+		}
+		m := w.start(func(c *mirror.Config) { c.Topics["other"] = "" })
+		time.Sleep(20 * time.Second)
+		assert.Equal(t, []string{"0"}, w.target.copies(0))
+		assert.NoError(t, m.partition(0).Err)
+		assert.ErrorContains(t, m.partition(1).Err, "TOPIC_AUTHORIZATION_FAILED")
+	})
+}

@@ -303,7 +303,7 @@ func (p *producer) commitOffsets(ctx context.Context, offsets map[base.TopicPart
 	for _, t := range resp.Topics {
 		for _, one := range t.Partitions {
 			if err := kerr.ErrorForCode(one.ErrorCode); err != nil {
-				return fmt.Errorf("topic %q: %w", t.Topic, err)
+				return &checkpointError{t.Topic, err}
 			}
 		}
 	}

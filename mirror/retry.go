@@ -90,6 +90,23 @@ func (c *copier) failAll(err error) {
 	c.window.reset()
 }
 
+// failProducer is failAll for an error of the producer. If only one topic is denied, the others resume at once, because
+// they would otherwise share each of its transactions.
+func (c *copier) failProducer(err error) {
+	denied, ok := errors.AsType[*checkpointError](err)
+	if !ok || !errors.Is(denied, kerr.TopicAuthorizationFailed) {
+		c.failAll(err)
+		return
+	}
+	for name, r := range c.routes {
+		if c.cfg.Topics[name] == denied.topic {
+			c.failRoute(r, err)
+		}
+	}
+	c.disconnect()
+	c.surveyBy(time.Now())
+}
+
 // failEach stops cursors, and reports one fault for them. They rest at most until a periodic survey, which can find
 // that the fault has ended.
 func (c *copier) failEach(cursors []*cursor, key any, err error, args ...any) {
