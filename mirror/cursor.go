@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -61,6 +62,12 @@ func (c *cursor) recordError(rec *recordbatch.Record, err error) error {
 		return nil
 	}
 	return &RecordError{c.Topic, c.Partition, rec.Offset, err}
+}
+
+// tombstoneMillis returns how long the source keeps the tombstones that are not copied. A limit that was raised while the
+// mirror was behind may have come too late.
+func (c *cursor) tombstoneMillis() int64 {
+	return min(c.route.source.bound(deleteRetention), cmp.Or(c.state.Kept, unlimited))
 }
 
 // searchEnd returns the offset at which the next round must end to find a failing record by bisection, or 0 if there is none.

@@ -651,3 +651,33 @@ func TestDeniedCheckpointStopsOnlyItsTopic(t *testing.T) {
 		assert.ErrorContains(t, m.partition(1).Err, "TOPIC_AUTHORIZATION_FAILED")
 	})
 }
+
+func TestRaisedDeleteRetentionHidesNoMissingDeletion(t *testing.T) {
+	for _, isLate := range []bool{false, true} {
+		t.Run(fmt.Sprint("late=", isLate), func(t *testing.T) {
+			inWorld(t, false, func(t *testing.T, w *world) {
+				w.source.create("in", leat.TopicConfig{CleanupPolicy: leat.Compact, DeleteRetention: time.Minute, SegmentAge: time.Second})
+				raise := func() { w.source.alter("in", func(c *leat.TopicConfig) { c.DeleteRetention = day }) }
+				w.source.put("a", "1")
+				m := w.start()
+				m.flush()
+				if !isLate {
+					raise()
+					time.Sleep(2 * time.Minute)
+				}
+				m.stop()
+				w.source.put("a", "2")
+				w.source.write(leat.Record{Topic: "in", Key: []byte("a")})
+				w.source.put("b", "1")
+				for range 2 {
+					time.Sleep(90 * time.Second)
+					w.source.compact()
+				}
+				raise()
+				m = w.start()
+				m.flush()
+				assert.Equal(t, isLate, m.partition(0).DeletionsMissing)
+			})
+		})
+	}
+}

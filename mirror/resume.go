@@ -240,6 +240,9 @@ func (c *copier) resume(ctx context.Context, r *resumption, ends admin.Offsets) 
 	if s.Synced == 0 || discarded {
 		s.Synced = r.route.sourceNow(c.wall)
 	}
+	if s.Kept == 0 && r.route.source.isCompacted() {
+		s.Kept = max(r.route.source.bound(deleteRetention), 1)
+	}
 	switch {
 	case discarded:
 		logger.Warn("mirror: source was recreated or restored, or another mirror has the same name; records may repeat", "offset", chosen.Next)

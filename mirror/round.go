@@ -238,8 +238,9 @@ func (c *copier) noteFetch(ch *chunk) {
 	cur, source := ch.cursor, ch.cursor.route.source
 	// Renewing Synced costs a commit, so it is only as precise as noteGap needs.
 	if source.isCompacted() && cur.state.Next >= cur.markEnd {
-		if int64(cur.markAt-cur.state.Synced) > max(source.limit(deleteRetention)/16, watchInterval.Milliseconds()) {
-			cur.state.Synced = cur.markAt
+		kept, gained := max(source.bound(deleteRetention), 1), int64(cur.markAt-cur.state.Synced)
+		if gained > max(source.limit(deleteRetention)/16, watchInterval.Milliseconds()) || gained > 0 && kept != cur.state.Kept {
+			cur.state.Synced, cur.state.Kept = cur.markAt, kept
 		}
 		now := cur.route.sourceNow(c.wall)
 		cur.state.Synced = min(cur.state.Synced, now) // a clock that was ahead must not hide later outages
@@ -247,7 +248,7 @@ func (c *copier) noteFetch(ch *chunk) {
 	}
 	c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) {
 		p.state.Synced, p.end, p.fetched = cur.state.Synced, max(p.end, ch.data.HighWatermark), c.tracker.tickLocked()
-		p.verified = p.fetched
+		p.state.Kept, p.verified = cur.state.Kept, p.fetched
 		if !p.listedAt.IsZero() && p.end == ch.data.HighWatermark && !c.source.isLocal { // the response replaces a listing
 			p.start, p.stateEnd, p.fetchedAt = max(p.start, min(ch.data.LogStartOffset, p.state.Next)), p.end, ch.began.Add(ch.took)
 			p.keepFresh(p.fetchedAt, c.source.pace.idleFetchWait())
@@ -258,8 +259,8 @@ func (c *copier) noteFetch(ch *chunk) {
 // noteGap reports records that compaction has removed, if tombstones can be among them.
 func (c *copier) noteGap(ch *chunk) {
 	cur, source := ch.cursor, ch.cursor.route.source
-	kept, behind := source.limit(deleteRetention), int64(cur.route.sourceNow(c.wall)-cur.state.Synced)
-	if ch.reader.gap && source.isCompacted() && kept >= 0 && behind > kept && !cur.state.DeletionsMissing {
+	behind := int64(cur.route.sourceNow(c.wall) - cur.state.Synced)
+	if ch.reader.gap && source.isCompacted() && behind > cur.tombstoneMillis() && !cur.state.DeletionsMissing {
 		cur.state.DeletionsMissing = true
 		c.tracker.updatePartition(cur.TopicPartition, func(p *partitionView) { p.state.DeletionsMissing = true })
 		c.cfg.Logger.Error("mirror: deletions may be missing from the target, because the mirror was behind for longer than delete.retention.ms",

@@ -97,6 +97,8 @@ type State struct {
 	// Synced is a time by which all records that the source had then are copied. Only a compacted source renews it.
 	// It is by the source's clock, if the source reports that.
 	Synced Time `json:"synced,omitempty"`
+	// Kept is the delete.retention.ms that a compacted source had when Synced was set, at least 1, or 0 if that is unknown.
+	Kept int64 `json:"kept,omitempty"`
 	// Lost counts the offsets that the source deleted before they were copied, most recently at LostAt.
 	Lost   int64 `json:"lost,omitempty"`
 	LostAt Time  `json:"lost_at,omitempty"`
