@@ -62,6 +62,7 @@ func (c *copier) prune(ctx context.Context) {
 		cur.pruneDials = dials()
 		return err
 	})
+	c.spareRecreated(ctx, before, errs)
 	var offsets kadm.Offsets
 	for cur, to := range before {
 		if cur.running {
@@ -100,6 +101,21 @@ func (c *copier) prune(ctx context.Context) {
 		c.reportPrune(cur, err)
 	}
 	c.commit(ctx)
+}
+
+// spareRecreated removes the cursors whose source topic has another id by now. DeleteRecords names a topic without its id,
+// and the requests since the survey can take minutes on a slow link.
+func (c *copier) spareRecreated(ctx context.Context, before map[*cursor]int64, errs map[*cursor]error) {
+	if len(before) == 0 {
+		return
+	}
+	topics, err := c.source.list(ctx, c.tracker.names)
+	for cur := range before {
+		if err != nil || topics[cur.Topic].id != cur.route.source.id {
+			errs[cur] = cmp.Or(errs[cur], err)
+			delete(before, cur)
+		}
+	}
 }
 
 // checkKept returns ErrTargetRetention if the target has not kept the copies of a cursor's originals. That is stored,

@@ -298,3 +298,22 @@ func TestOriginalsGoIfTheirCopiesExpireDuringAnOutage(t *testing.T) {
 		})
 	}
 }
+
+func TestDeleteAfterSparesTopicRecreatedDuringItsChecks(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", forever)
+		m := w.start(deleteAfter(time.Second))
+		for _, value := range numbers(0, 3) { // later deletions need no new connection, and so no verification
+			w.source.add(0, value)
+			await(t, "the deletion", func() bool { return len(w.source.read("in")) == 0 })
+		}
+		w.source.add(0, "3")
+		<-w.source.link.before(kmsg.ListGroups, func() {
+			assert.NoError(t, w.source.DeleteTopic(t.Context(), "in"))
+			w.source.create("in", forever)
+			w.source.add(0, numbers(4, 9)...)
+		})
+		m.flush()
+		assert.Equal(t, numbers(0, 9), w.target.copies(0))
+	})
+}
