@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,15 +33,15 @@ type serverRun struct {
 func (s *Server) Identity(known string) (string, error) {
 	data := s.Engine.Describe("").ID
 	if data == "" {
-		return "", fmt.Errorf("%w: the cluster id could not be stored", engine.ErrNotReady)
+		return "", fmt.Errorf("%w: %w", engine.ErrNotReady, cmp.Or(s.Store.Failure(), s.Engine.Err(), errors.New("the cluster id could not be stored")))
 	}
 	own, runs := "", []string{""}
-	if s.Engine.Membership() == nil && !s.ReadOnly {
+	if s.Engine.Membership() == nil {
 		epoch, _, err := s.Store.Get(engine.LeaderEpochSetting)
 		if err == nil {
-			own, runs, err = s.ownRun.record(s.Store)
+			own, runs, err = s.ownRun.record(s.Store, s.ReadOnly)
 		}
-		if err != nil {
+		if err != nil || own == "" && known == "" { // the cluster id of a read-only Log may be only in memory
 			return "", err
 		}
 		data = fmt.Sprintf("%s/%x/", data, epoch)
@@ -50,11 +52,12 @@ func (s *Server) Identity(known string) (string, error) {
 	return data + own, nil
 }
 
-// record stores the run's name at the first call, and returns it with all stored names.
-func (r *serverRun) record(s *store.Store) (own string, all []string, _ error) {
+// record stores the run's name at the first call, and returns it with all stored names. A read-only Log continues the
+// last run, if there is one.
+func (r *serverRun) record(s *store.Store, readOnly bool) (own string, all []string, _ error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.name == "" {
+	if r.name == "" && !readOnly {
 		name := rand.Text()
 		err := s.Update(func(tx *store.Tx) error {
 			stored, _, err := tx.Get(runsSetting)
@@ -70,5 +73,8 @@ func (r *serverRun) record(s *store.Store) (own string, all []string, _ error) {
 		r.name = name
 	}
 	stored, _, err := s.Get(runsSetting)
-	return r.name, append(strings.Fields(string(stored)), r.name), err
+	if all = strings.Fields(string(stored)); readOnly && len(all) > 0 {
+		r.name = all[len(all)-1]
+	}
+	return r.name, append(all, r.name), err
 }

@@ -27,13 +27,14 @@ const addr = "server:9092"
 
 // site is a standalone server on a simulated disk and network.
 type site struct {
-	t       *testing.T
-	net     *faultnet.Network
-	disk    *faultdisk.Disk
-	options []leat.KafkaOption
-	remote  *leat.RemoteConfig
-	log     *leat.Log
-	serving sync.WaitGroup
+	t        *testing.T
+	net      *faultnet.Network
+	disk     *faultdisk.Disk
+	options  []leat.KafkaOption
+	remote   *leat.RemoteConfig
+	readOnly bool
+	log      *leat.Log
+	serving  sync.WaitGroup
 }
 
 // run calls test on virtual time, with a running server.
@@ -51,7 +52,7 @@ func logger(t *testing.T) *slog.Logger {
 }
 
 func (s *site) start() {
-	cfg := leat.Config{Logger: logger(s.t), Remote: s.remote}
+	cfg := leat.Config{Logger: logger(s.t), Remote: s.remote, ReadOnly: s.readOnly}
 	cfg.Machine.FS = s.disk.FS()
 	l, err := leat.Open(s.t.Context(), cfg)
 	require.NoError(s.t, err)

@@ -143,3 +143,28 @@ func TestSettingsOfTheCurrentServerApply(t *testing.T) {
 	assert.NoError(t, fixture.OnlyError(l.CreateTopic(ctx, "tiered", tiered)))
 	require.NoError(t, server.Close())
 }
+
+func TestReadOnlyServerHasTheSameData(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		var logs []*leat.Log
+		for _, s.readOnly = range list(true, false, true, false) {
+			s.stop()
+			s.start()
+			logs = append(logs, s.dial("a"))
+			for _, l := range logs {
+				assert.NoError(t, fixture.OnlyError(l.Topics(t.Context())))
+			}
+		}
+	})
+}
+
+func TestDialReportsAFailedStore(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		s.disk.FailSync()
+		require.Error(t, fixture.OnlyError(s.log.CreateTopic(t.Context(), "in", leat.TopicConfig{})))
+		assert.ErrorIs(t, fixture.OnlyError(leat.Dial(t.Context(), s.config("a"))), leat.ErrStorageFailed)
+		s.crash()
+		s.disk.Repair()
+		s.start()
+	})
+}
