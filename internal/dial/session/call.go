@@ -18,8 +18,8 @@ import (
 const (
 	// creditBytes limits the unanswered requests of a Link, each of which counts as at least creditMin.
 	creditBytes, creditMin = 16 << 20, 32 << 10
-	// callBytes limits them further on a listener with little memory, which has at least its RequestBytes. If replies held
-	// all of it, the acknowledgements that free it would be stuck behind the next request.
+	// callBytes limits them further on a listener with little memory, which has at least its RequestBytes, so that one
+	// client causes no shortage (shortage.go).
 	callBytes = 4 * requestBytes
 	// OutageMax is how long calls wait for a server. Later ones wait only for the next attempt to connect.
 	OutageMax = 30 * time.Second

@@ -104,6 +104,13 @@ func (l *Link) Close() {
 	<-l.done
 }
 
+// Abandon stops the Link permanently, because its server has other data.
+func (l *Link) Abandon(cause error) {
+	if l.stop(cause); context.Cause(l.ctx) == cause {
+		l.o.Logger.Error("dialed Log stopped, because its server has other data", "err", cause)
+	}
+}
+
 // Context ends when the Link is closed, or has failed permanently. Its cause says which.
 func (l *Link) Context() context.Context { return l.ctx }
 
@@ -161,7 +168,7 @@ func (l *Link) serve(c *connection) error {
 			_, err := frames.WriteTo(c.Conn)
 			return err
 		}
-		if l.write(send, failed, l.ctx.Done()) != nil || l.ctx.Err() != nil && l.flush(send, kindGoodbye) != nil {
+		if l.write(send, func() {}, failed, l.ctx.Done()) != nil || l.ctx.Err() != nil && l.flush(send, kindGoodbye) != nil {
 			hangUp.Reset(goodbyeMax) // the reader gets the last replies, and then the same error
 		}
 	})
@@ -215,8 +222,7 @@ func (l *Link) reconnect(pause *base.Backoff) *connection {
 			timeout = min(2*timeout, connectMax)
 		}
 		if len(errs) == len(l.o.Addrs) && !slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, engine.ErrForeignDirectory) }) {
-			l.o.Logger.Error("dialed Log stopped, because its server has other data", "err", err)
-			l.stop(err)
+			l.Abandon(err)
 		} else if l.ctx.Err() == nil {
 			l.faults.Begin(slog.LevelWarn, l, strconv.FormatBool(errors.Is(err, engine.ErrDenied)), err, "connecting to the server failed; retrying")
 		}

@@ -69,6 +69,7 @@ type Request struct {
 	kept                any
 	release             func()
 	standing            bool
+	moved               bool // requestBytes is released; see moveLocked
 	finished, abandoned bool
 }
 
@@ -185,8 +186,9 @@ func (r *Request) finish(reply net.Buffers) {
 
 // deliveredLocked frees the memory of the reply.
 func (r *Request) deliveredLocked() {
-	r.unreserve(r.replyBytes)
-	r.Conn.Requests().Release(requestBytes)
+	if r.unreserve(r.replyBytes); !r.moved {
+		r.Conn.Requests().Release(requestBytes)
+	}
 }
 
 // cancel handles the client's cancellation of a call, which may have ended.
@@ -316,8 +318,9 @@ func chargeOf(size int) int64 {
 }
 
 // Fits extends the reservation to a reply of the given size, and reports whether that was possible without waiting.
-func (r *Request) Fits(size int) bool {
-	more := chargeOf(size) - r.replyBytes
+func (r *Request) Fits(size int) bool { return r.extend(chargeOf(size) - r.replyBytes) }
+
+func (r *Request) extend(more int64) bool {
 	if more <= 0 {
 		return true
 	}

@@ -85,6 +85,8 @@ type session struct {
 	standing int                 // the requests that poll or keep something
 	lanes    map[any]*Request    // the last request of each lane that has not passed
 	calm     time.Time           // when checkMemory last found no request waiting
+
+	discarded uint64 // the number of replies up to the last one that reclaim has discarded
 }
 
 // attachment is one connection's use of a session.
@@ -168,11 +170,11 @@ func (srv *Server) newSession(ctx context.Context, user string, h Handler, a *at
 
 var errReplaced = errors.New("the session was resumed on another connection")
 
-// takeOver makes a the only user of the session, unless that is ending.
+// takeOver makes a the only user of the session, unless that is ending or lacks replies that the client needs.
 func (s *session) takeOver(a *attachment) bool {
 	s.mu.Lock()
 	previous := s.attached
-	if previous == nil || s.ctx.Err() != nil {
+	if previous == nil || s.ctx.Err() != nil || a.Received < s.discarded {
 		s.mu.Unlock()
 		return false
 	}
@@ -195,6 +197,8 @@ func (s *session) serve(a *attachment) (err error) {
 	defer hangUp.Stop()
 	defer context.AfterFunc(s.ctx, func() { hangUp.Reset(drainMax + time.Second) })()
 	writer.Go(func() {
+		flushed, stop := s.reclaimer(a)
+		defer stop()
 		var checked time.Time
 		err := s.write(func(frames net.Buffers) error {
 			if time.Since(checked) >= time.Second {
@@ -204,13 +208,14 @@ func (s *session) serve(a *attachment) (err error) {
 				}
 			}
 			return a.Write(frames)
-		}, failed, s.ctx.Done())
+		}, flushed, failed, s.ctx.Done())
 		if err == nil && s.ctx.Err() != nil {
 			s.drain(failed)
 			err = s.flush(a.Write, kindGoodbye) // the client hangs up; closing first could discard its last replies
 		}
 		if err != nil {
 			a.Close(err)
+			s.reclaimUntil(a, failed)
 		}
 	})
 	for checked := (time.Time{}); err == nil; {
@@ -320,7 +325,8 @@ func (s *session) drain(failed <-chan struct{}) {
 func (s *session) awaitResumption(a *attachment) {
 	for expired := time.After(max(Timeout-time.Since(a.heard), Timeout-silenceMax)); s.checkMemory(a) == nil; {
 		select {
-		case <-time.After(time.Second):
+		case now := <-time.After(time.Second):
+			s.reclaim(a, now, true) // the next handshake needs memory too
 			continue
 		case <-a.replaced:
 		case <-s.ctx.Done():

@@ -118,14 +118,15 @@ func (s *stream) countLocked(f *frame) {
 	}
 }
 
-// write sends messages and pings until one of the channels is closed.
-func (s *stream) write(send func(net.Buffers) error, stop, alsoStop <-chan struct{}) error {
+// write sends messages and pings until one of the channels is closed. It calls flushed before each wait.
+func (s *stream) write(send func(net.Buffers) error, flushed func(), stop, alsoStop <-chan struct{}) error {
 	ping := time.NewTicker(pingInterval)
 	defer ping.Stop()
 	for last := kind(0); ; {
 		if err := s.flush(send, last); err != nil {
 			return err
 		}
+		flushed()
 		select {
 		case <-s.wake:
 			last = 0

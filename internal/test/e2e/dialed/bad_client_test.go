@@ -76,8 +76,8 @@ func TestBadClientDelaysOthersForABoundedTime(t *testing.T) {
 		"dies with replies":       {get, 30, silent, 10},
 		"never reads":             {get, 30, pings, 32},
 		"never acknowledges":      {get, 30, reads, 32},
-		"floods":                  {request(protocol.Time, none{}), 2000, reads, 32},
-		"floods and never reads":  {request(protocol.Time, none{}), 2000, pings, 32},
+		"floods":                  {request(protocol.Time, none{}), 4000, reads, 32},
+		"floods and never reads":  {request(protocol.Time, none{}), 4000, pings, 32},
 		"keeps its large request": {view, 5, acknowledges, 32},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -87,7 +87,7 @@ func TestBadClientDelaysOthersForABoundedTime(t *testing.T) {
 				rows, began := openTable(t, l), time.Now()
 				stop := c.misbehave(x.request, x.times, x.behavior)
 				defer stop()
-				time.Sleep(100 * time.Millisecond)
+				time.Sleep(500 * time.Millisecond) // until the server has reclaimed what it can
 				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 				defer cancel()
 				require.NoError(t, l.Update(ctx, func(tx *leat.Tx) error { return increment(tx, rows, "k") }))

@@ -58,8 +58,8 @@ func TestBriefBackpressureEndsNoOldSession(t *testing.T) {
 			assert.ErrorIs(t, fixture.OnlyError(fixture.NewConsumer(t, l, leat.Assign("wide")).Poll(ctx, 1)), context.DeadlineExceeded)
 		})
 		require.Greater(t, s.log.Metrics().Kafka.RequestBytes, int64(4<<20))
-		stop := s.connect("b").open().misbehave(request(protocol.Time, none{}), 2000, pings)
-		time.Sleep(100 * time.Millisecond)
+		stop := s.connect("b").open().misbehave(request(protocol.Time, none{}), 4000, pings)
+		time.Sleep(2 * time.Second) // until the server has reclaimed what it can
 		brief, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, _, err := rows.Get(brief, []byte("k"))
@@ -149,4 +149,70 @@ func TestFullSessionReceivesEvents(t *testing.T) {
 		fixture.CreateTopic(t, s.log, "new", leat.TopicConfig{})
 		require.NotEmpty(t, must(c, protocol.Events, none{}).Topics)
 	})
+}
+
+// saturate has clients of one address read a row, with more calls at once than tinyListener has memory for. It returns
+// how long that took, and the number of lost sessions.
+func (s *site) saturate(keyBytes, valueBytes int, meanwhile func()) (took time.Duration, lost int64) {
+	const clients = 12
+	t, key, stored := s.t, make([]byte, keyBytes), openTable(s.t, s.log)
+	require.NoError(t, s.log.Update(t.Context(), func(tx *leat.Tx) error { return tx.Put(stored, key, make([]byte, valueBytes)) }))
+	var logs [clients]*leat.Log
+	var tables [clients]*leat.Table
+	for i := range clients {
+		logs[i] = s.dial("a")
+		tables[i] = openTable(t, logs[i])
+	}
+	s.net.SlowAll(faultnet.Conditions{Latency: time.Millisecond})
+	took = concurrently(60*clients, func(i int) {
+		if i == 0 {
+			meanwhile()
+		}
+		assert.Equal(t, valueBytes, count(t, tables[i%clients], string(key)))
+	})
+	for _, l := range logs {
+		lost += l.Metrics().Dial.SessionsLost
+		require.NoError(t, l.Close())
+	}
+	s.awaitIdle()
+	return took, lost
+}
+
+func TestSaturatedClientsKeepTheirSessions(t *testing.T) {
+	for _, x := range []struct{ key, value int }{{1, 1}, {1, 8 << 10}, {5 << 10, 8 << 10}} {
+		t.Run(fmt.Sprint(x), func(t *testing.T) {
+			run(t, func(t *testing.T, s *site) {
+				took, lost := s.saturate(x.key, x.value, func() {})
+				assert.Less(t, took, 5*time.Second)
+				assert.Zero(t, lost)
+			}, tinyListener)
+		})
+	}
+}
+
+func TestSaturatedSessionResumesUnlessItsRepliesWereDiscarded(t *testing.T) {
+	for valueBytes, discarded := range map[int]bool{1: false, 8 << 10: true} {
+		run(t, func(t *testing.T, s *site) {
+			_, lost := s.saturate(1, valueBytes, func() {
+				s.net.CutOneWay("server", "a")
+				time.Sleep(time.Second)
+				s.net.ResetAll()
+				s.net.Heal()
+			})
+			assert.Equal(t, discarded, lost > 0, "values of %d bytes", valueBytes)
+		}, tinyListener)
+	}
+}
+
+func TestBrokenConnectionsStallNoSaturatedClient(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		took, lost := s.saturate(1, 1, func() {
+			s.net.CutOneWay("server", "a")
+			time.Sleep(50 * time.Millisecond)
+			s.net.ResetAll()
+			s.net.Heal()
+		})
+		assert.Less(t, took, 5*time.Second)
+		assert.Zero(t, lost)
+	}, tinyListener)
 }
