@@ -23,7 +23,12 @@ type pending[R any] struct {
 }
 
 // start sends a call in the session epoch, or with 0 in any. After an error, nothing was sent.
-func start[Q, R any](ctx context.Context, c *Client, op protocol.Op[Q, R], epoch uint64, q Q) (pending[R], error) {
+func start[Q, R any](ctx context.Context, c *Client, op protocol.Op[Q, R], epoch uint64, q Q) (_ pending[R], err error) {
+	if offsets := offsetsOf(&q); len(offsets) > 0 {
+		if epoch, err = c.verifyOffsets(ctx, epoch, offsets); err != nil {
+			return pending[R]{}, err
+		}
+	}
 	code := protocol.Kind(op).Code()
 	if ctx.Done() == nil {
 		code |= protocol.Endless

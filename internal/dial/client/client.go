@@ -5,7 +5,7 @@
 // sent again, reads continue in a new snapshot (rows.go), and a commit has an unknown outcome (commit.go).
 //
 // A Client has one goroutine for events, one for lost signals, one for the server's time, and one for each consumer,
-// member and worker.
+// member and worker. At the start of a session, it has one for each partition that is being consumed (history.go).
 package client
 
 import (
@@ -64,6 +64,8 @@ type Client struct {
 	meta    metadata
 	signals signals
 	feeds   feeds
+
+	verifying chan struct{} // a semaphore; see verifyingMax
 }
 
 var (
@@ -79,6 +81,7 @@ func Connect(ctx context.Context, o Options) (*Client, error) {
 	}
 	c := &Client{o: o, link: link, ctx: engine.Persistent(link.Context()), faults: statelog.New(o.Logger, base.SystemClock{})}
 	c.meta.init()
+	c.verifying = make(chan struct{}, verifyingMax)
 	c.signals.by, c.feeds.by = make(map[uint64]func()), make(map[chan<- struct{}]*feed)
 	c.tasks.Go(c.repeatSignals)
 	c.repeat(c.ctx, "metadata", c.followEvents)

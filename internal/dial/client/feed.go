@@ -88,7 +88,7 @@ func (f *feed) run(ctx context.Context) error {
 
 // poll makes one Fetch call for up to size bytes, and returns the size for the next.
 func (f *feed) poll(ctx context.Context, handle *session.Call, size int) (next int, _ error) {
-	p, err := start(ctx, f.c, protocol.Fetch, handle.Epoch, f.request(handle.ID, size))
+	p, err := start(ctx, f.c, protocol.Fetch, handle.Epoch, f.request(ctx, handle, size))
 	if err != nil {
 		return 0, err
 	}
@@ -114,6 +114,7 @@ func (f *feed) poll(ctx context.Context, handle *session.Call, size int) (next i
 			return 0, list[i].Err
 		}
 		if r := f.readers[list[i].Reader]; r != nil {
+			r.history.add(handle.Epoch, &list[i])
 			r.receiveLocked(&list[i])
 			base.Signal(f.wake)
 		}
@@ -131,13 +132,17 @@ func nextFetchBytes(size int, p *session.Call) int {
 	return min(max(size, fetchBytesMin), protocol.FetchBytesMax)
 }
 
-func (f *feed) request(id uint64, size int) protocol.FetchRequest {
+func (f *feed) request(ctx context.Context, handle *session.Call, size int) protocol.FetchRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	q := protocol.FetchRequest{Feed: id, MaxBytes: min(size, f.allowanceLocked())}
+	q := protocol.FetchRequest{Feed: handle.ID, MaxBytes: min(size, f.allowanceLocked())}
 	n := min(len(f.changed), protocol.ReaderChangesMax)
 	for _, r := range f.changed[:n] {
-		q.Changes = append(q.Changes, r.want)
+		want := r.want
+		if !want.Close && !r.confirmedLocked(ctx, handle.Epoch) {
+			want.From = -1
+		}
+		q.Changes = append(q.Changes, want)
 		r.changed, r.want.Report = false, false
 	}
 	f.changed, f.blocked = slices.Delete(f.changed, 0, n), q.MaxBytes == 0

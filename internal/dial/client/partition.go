@@ -19,6 +19,7 @@ type partition struct {
 	id        base.PartitionID // only of this Client
 	domain    uint64
 	low, high atomic.Int64 // as last reported
+	history   history
 }
 
 var _ engine.Partition = (*partition)(nil)

@@ -18,8 +18,9 @@ type reader struct {
 	*partition
 	f *feed
 
-	want    protocol.ReaderChange
-	changed bool // it is in feed.changed
+	want      protocol.ReaderChange
+	changed   bool // it is in feed.changed
+	verifying bool // see confirmedLocked
 	// results are consecutive, and only the last can have an error. That stays until a retry has answered, so that the
 	// consumer keeps its backoff.
 	results []protocol.Fetched

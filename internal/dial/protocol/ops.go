@@ -84,6 +84,8 @@ const (
 	// OpenFeed keeps a set of readers. Fetch changes it, and waits until one of them has a result.
 	OpenFeed Op[None, None]              = 28 | Repeatable
 	Fetch    Op[FetchRequest, []Fetched] = 29 | Polling
+	// Verify reports whether a partition has lost records that the client has seen in an earlier session.
+	Verify Op[At[History], bool] = 19 | Repeatable | Urgent
 )
 
 // The operations on tables and transactions.

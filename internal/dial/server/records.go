@@ -45,6 +45,7 @@ func (s *Server) handleRecords() {
 	handle(s, protocol.AwaitAppend, (*call).awaitAppend)
 	handle(s, protocol.OpenFeed, (*call).openFeed)
 	handle(s, protocol.Fetch, (*call).fetch)
+	onPartition(s, protocol.Verify, aclRead, (*call).verify)
 }
 
 // batchBytes is the memory for a batch's engine.Append and its result.

@@ -111,6 +111,7 @@ func samples(t testing.TB) []sample {
 		sampleOf(protocol.Append, protocol.AppendRequest{Batches: list(at("out", batch))}, "write topic out"),
 		sampleOf(protocol.AwaitAppend, protocol.PendingBatch{Call: feedCall}),
 		sampleOf(protocol.DeleteRecords, at("out", base.Offset(1)), "delete topic out"),
+		sampleOf(protocol.Verify, at("in", protocol.History{High: 8, Last: protocol.Fingerprint{Next: 8}}), readIn),
 		sampleOf(protocol.OpenFeed, none{}),
 		sampleOf(protocol.Fetch, protocol.FetchRequest{Feed: feedCall, MaxBytes: 100, Changes: list(protocol.ReaderChange{In: ref("in"), MaxBytes: 100, Report: true})}, readIn),
 

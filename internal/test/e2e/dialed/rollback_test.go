@@ -1,0 +1,103 @@
+package dialed
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/test/e2e/fixture"
+)
+
+// rollBack undoes the effects of lose with a snapshot of the running server. Before any client has reconnected, the
+// topic "in" gets a number of other records.
+func (s *site) rollBack(others int, lose func()) {
+	snapshot := s.disk.Save()
+	lose()
+	s.crash()
+	s.net.Isolate("server")
+	s.disk.Restore(snapshot)
+	s.start()
+	fixture.ProduceEach(s.t, s.log, "in", 0, make([]string, others)...)
+	s.net.Heal()
+}
+
+func TestRollbackStopsAConsumer(t *testing.T) {
+	for others := range 3 {
+		t.Run(fmt.Sprint(others), func(t *testing.T) {
+			run(t, func(t *testing.T, s *site) {
+				fixture.CreateTopic(t, s.log, "in", leat.TopicConfig{})
+				c := fixture.NewConsumer(t, s.dial("a"), leat.Assign("in"))
+				s.rollBack(others, func() {
+					fixture.Produce(t, s.log, "in", 0, "lost")
+					poll(t, c)
+				})
+				require.ErrorIs(t, fixture.OnlyError(c.Poll(fixture.Context(t), 1)), leat.ErrForeignDirectory)
+			})
+		})
+	}
+}
+
+func TestRollbackCommitsNoOffsetOfALostRecord(t *testing.T) {
+	for name, consume := range map[string]func(t *testing.T, l *leat.Log, handle func()) error{
+		"Process": func(t *testing.T, l *leat.Log, handle func()) error {
+			return l.Process(fixture.Context(t), "group", list("in"), func(*leat.Tx, leat.Record) error { handle(); return nil })
+		},
+		"Commit": func(t *testing.T, l *leat.Log, handle func()) error {
+			g, err := l.JoinGroup(t.Context(), "group", list("in"))
+			require.NoError(t, err)
+			fixture.Collect(t, g, 1)
+			handle()
+			return g.CommitOffsets(t.Context(), map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "in"}: {Offset: 1}})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, s *site) {
+				s.net.SlowAll(lan)
+				fixture.CreateTopic(t, s.log, "in", leat.TopicConfig{})
+				l, err := leat.Dial(t.Context(), s.config("a"))
+				require.NoError(t, err)
+				defer l.Close() // its member cannot leave
+				restored, ended := make(chan struct{}), make(chan error, 1)
+				go func() { ended <- consume(t, l, func() { <-restored }) }()
+				time.Sleep(5 * time.Second)
+				s.rollBack(2, func() {
+					fixture.Produce(t, s.log, "in", 0, "lost")
+					time.Sleep(time.Second)
+				})
+				close(restored)
+				assert.ErrorIs(t, <-ended, leat.ErrForeignDirectory)
+				time.Sleep(time.Minute) // until its member has expired
+				assert.Zero(t, fixture.Collect(t, fixture.JoinGroup(t, s.log, "group", list("in")), 1)[0].Offset)
+			})
+		})
+	}
+}
+
+func TestCompactionIsNoRollback(t *testing.T) {
+	for _, replaced := range list("a", "b", "ab", "c") {
+		run(t, func(t *testing.T, s *site) {
+			topic := fixture.CreateTopic(t, s.log, "in", leat.TopicConfig{CleanupPolicy: leat.Compact})
+			put := func(keys string) {
+				require.NoError(t, s.log.Update(t.Context(), func(tx *leat.Tx) error {
+					for _, key := range []byte(keys) {
+						require.NoError(t, tx.Produce(leat.Record{Topic: "in", Key: []byte{key}}))
+					}
+					return nil
+				}))
+			}
+			put("ab")
+			c := fixture.NewConsumer(t, s.dial("a"), leat.Assign("in"))
+			require.NoError(t, fixture.OnlyError(c.Poll(t.Context(), 2)))
+			s.net.Isolate("server")
+			time.Sleep(20 * time.Second)
+			put(replaced)
+			require.NoError(t, fixture.OnlyError(topic.Compact(t.Context())))
+			s.net.Heal()
+			require.Contains(t, poll(t, c)[0], "0:2=")
+		})
+	}
+}
