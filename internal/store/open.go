@@ -176,6 +176,9 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	s.rows.cache.Init(s.opts.CacheBytes/2, o.Cache.Reserve)
 	o.Experimental.CompactionScheduler = s.compactions
 	o.DisableConsistencyCheck = true // part of verifyFiles
+	opening := diskfs.NewOpeningFS(o.FS, names, s.fail)
+	defer opening.Opened()
+	o.FS = opening
 	defer func() {
 		if db == nil {
 			s.fs.Release()

@@ -186,8 +186,12 @@ func (g *FailStopFS) LastRead() string {
 // OpenDir opens a directory for syncing.
 func (g *FailStopFS) OpenDir(name string) (vfs.File, error) {
 	f, err := g.FS.OpenDir(name)
-	if err != nil || !g.owns(g.PathJoin(name, "x")) {
+	if !g.owns(g.PathJoin(name, "x")) {
 		return f, err
+	}
+	if err != nil { // like a failed fsync
+		g.trip("opening", name, err)
+		return g.mem.OpenDir("")
 	}
 	return g.wrap(f, name, false), nil
 }
