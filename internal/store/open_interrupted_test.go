@@ -1,6 +1,8 @@
 package store
 
 import (
+	"path"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -13,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/store/integrity"
 )
 
 // crashedWithRecord returns a disk with a record that only the write-ahead log has, and a function that requires the record.
@@ -56,4 +59,39 @@ func TestPebbleOpenLeavesNoWorkAfterFault(t *testing.T) {
 			})
 		})
 	}
+}
+
+// nearlyFullFS has less free space than the headroom, and sorted listings.
+type nearlyFullFS struct{ vfs.FS }
+
+func (nearlyFullFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{TotalBytes: 1 << 30, AvailBytes: 1 << 20}, nil
+}
+
+func (f nearlyFullFS) List(dir string) ([]string, error) {
+	names, err := f.FS.List(dir)
+	slices.Sort(names)
+	return names, err
+}
+
+// The first Open flushes the write-ahead log, and the second removes it to free space. Neither creates the next.
+func TestInterruptedOpensLeaveObsoleteTableWithoutWAL(t *testing.T) {
+	disk, requireRecord := crashedWithRecord(t)
+	replaceFile(t, disk, path.Join("log", integrity.SyncedName), nil) // not fsynced yet
+	replaceFile(t, disk, "log/000900.sst", []byte("an unfinished flush"))
+	var f faults
+	f.set(func(op errorfs.Op) error {
+		if ext := path.Ext(op.Path); op.Kind == errorfs.OpCreate && ext == ".log" || op.Kind == errorfs.OpRemove && ext == ".sst" {
+			return syscall.EIO
+		}
+		return nil
+	})
+	for range 2 {
+		_, err := Open(Options{Dir: "log", FS: nearlyFullFS{f.wrap(disk)}, GuardSpace: true})
+		require.ErrorIs(t, err, syscall.EIO)
+	}
+	names, err := disk.List("log")
+	require.NoError(t, err)
+	require.False(t, slices.ContainsFunc(names, integrity.IsWAL), names)
+	requireRecord()
 }

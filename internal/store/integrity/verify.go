@@ -75,9 +75,13 @@ func Verify(o Options) (_ Verified, err error) {
 // walNumberGap is how far the number of a WAL without records can be above the MANIFEST's next.
 const walNumberGap = 100_000
 
-// checkForeign rejects a file of the program, such as 20261231.log, that Pebble would take for a WAL and delete.
+// checkForeign rejects a file of the program, such as 20261231.log, that Pebble would take for a WAL and delete, or
+// for a corrupt marker.
 func (v *verifier) checkForeign() error {
 	for _, name := range v.Names {
+		if strings.HasPrefix(name, "marker.") && strings.Count(name, ".") < 3 { // not marker.NAME.NUMBER.VALUE
+			return fmt.Errorf("%s is not a file of the Log, but is named like one; move it out of the directory: %w", name, fs.ErrExist)
+		}
 		_, _, foreign := wal.ParseLogFilename(name) // also NUMBER-INDEX.log, which the store never creates
 		if id, _ := parseName(name); id.kind == kindWAL && name == id.String() {
 			if foreign = id.number > v.nextFile+walNumberGap; foreign {
@@ -287,9 +291,11 @@ func (v *verifier) checkUnlisted(live map[fileID]uint64) error {
 	if v.synced.manifest.number == v.manifest.number || slices.ContainsFunc(wals, func(n uint64) bool { return v.firstWAL <= n && n <= upTo }) {
 		return nil
 	}
+	// A crash during Open can leave older sstables, and only flushed WALs or none. That flush has begun a new MANIFEST,
+	// whose predecessor Pebble keeps. A checkpoint has neither a predecessor nor obsolete sstables.
+	checkpoint := len(wals) == 0 && len(v.files[kindManifest]) == 1
 	for _, n := range v.files[kindTable] {
-		// A crash during Open can leave older sstables, and only flushed WALs.
-		if id := (fileID{kindTable, n}); live[id] == 0 && (n >= v.nextFile || len(wals) == 0) {
+		if id := (fileID{kindTable, n}); live[id] == 0 && (n >= v.nextFile || checkpoint) {
 			return corrupt(v.manifest, "is stale or has lost its records from byte %d: it does not list %s, and no write-ahead log has that data", v.bytes, id)
 		}
 	}

@@ -87,9 +87,6 @@ func (f watchedFS) Rename(oldname, newname string) error {
 }
 
 func (f watchedFS) Remove(name string) error {
-	if f.id(name).kind == kindWAL && f.w.postpone(name) {
-		return nil
-	}
 	return f.change(name, "", func() error { return f.FS.Remove(name) })
 }
 

@@ -63,9 +63,6 @@ type Watcher struct {
 	expected map[fileID]struct{}
 	// open has the paths of the files that are being written, and their identities on the OS file system.
 	open map[string]os.FileInfo
-	// flushed has the paths of the WALs that Start will remove; see postpone.
-	flushed []string
-	started bool
 }
 
 // NewWatcher returns a Watcher. Call Load before Pebble opens, and Start afterwards.
@@ -81,28 +78,8 @@ func (w *Watcher) Load(v Verified, names []string) error {
 	return w.list(w.expect)
 }
 
-// postpone reports whether the removal of a WAL is left to Start. Pebble may remove the WALs that it has replayed before
-// it creates the next. After a crash in between, checkUnlisted could not tell an obsolete sstable from a lost record.
-func (w *Watcher) postpone(path string) bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.started {
-		w.flushed = append(w.flushed, path)
-	}
-	return !w.started
-}
-
-// Start removes the replayed WALs, creates SyncedName and starts the checks.
+// Start creates SyncedName and starts the checks.
 func (w *Watcher) Start() error {
-	w.mu.Lock()
-	flushed := w.flushed
-	w.flushed, w.started = nil, true
-	w.mu.Unlock()
-	for _, path := range flushed {
-		if err := w.FS().Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
 	// The file is new, because a copy of the directory may have a hard link to the old one.
 	path := w.o.FS.PathJoin(w.o.Dir, SyncedName)
 	if err := w.o.FS.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {

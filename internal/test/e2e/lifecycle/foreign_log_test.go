@@ -33,3 +33,12 @@ func TestProgramsMonthlyLogIsNotTakenForAnOldStoresWAL(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, "202612.log"), []byte("a line of the program's own\n"), 0o600))
 	require.ErrorContains(t, fixture.OnlyError(leat.Open(t.Context(), cfg)), "202612.log is not a write-ahead log")
 }
+
+func TestProgramsMarkerIsNotTakenForCorruption(t *testing.T) {
+	cfg := leat.Config{Dir: t.TempDir()}
+	require.NoError(t, fixture.Open(t, cfg).Close())
+	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, "marker.txt"), nil, 0o600))
+	err := fixture.OnlyError(leat.Open(t.Context(), cfg))
+	require.NotErrorIs(t, err, leat.ErrCorrupt)
+	require.ErrorContains(t, err, "marker.txt")
+}
