@@ -15,4 +15,14 @@ func tables(limit int) int { return min(limit/4, maxTables) }
 // a low limit, that is half of the limit.
 func Reserved() int { return reserved(Limit()) }
 
-func reserved(limit int) int { return tables(limit) + min(limit/4, 256) }
+func reserved(limit int) int { return tables(limit) + uncached(limit) }
+
+// uncached returns the number of descriptors that neither listeners nor caches take.
+func uncached(limit int) int { return min(limit/4, 256) }
+
+// IsScarce reports whether a new descriptor is one of the last of the process, which a cache must not keep. Unix assigns
+// the lowest free descriptor.
+func IsScarce(fd uintptr) bool {
+	limit := Limit()
+	return fd >= uintptr(limit-uncached(limit))
+}

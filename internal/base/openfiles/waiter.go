@@ -195,7 +195,7 @@ func (w *Waiter) noteShortage(name string, err error) bool {
 	if !w.short.Swap(true) {
 		w.since, w.giveUp = time.Now(), time.Time{}
 		w.logger.Warn("storage cannot open a file; using reserved file descriptors, then waiting",
-			"file", name, "err", err, "limit", Limit(), "reserve", len(w.spares), "waits_at_most", MaxWait)
+			"file", name, "err", err.Error(), "limit", Limit(), "reserve", len(w.spares), "waits_at_most", MaxWait)
 	}
 	return w.releaseSpareLocked()
 }

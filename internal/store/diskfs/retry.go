@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -62,9 +63,14 @@ func (p RetryFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts
 	return p.openForWrite(name, func() (vfs.File, error) { return p.FS.OpenReadWrite(name, category, opts...) })
 }
 
-// Open opens a file for reading.
+// Open opens a file for reading. Pebble's file cache, which asks for random reads, keeps no scarce descriptor.
 func (p RetryFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	return p.open(name, func() (vfs.File, error) { return p.FS.Open(name, opts...) })
+	try := func() (vfs.File, error) { return p.FS.Open(name, opts...) }
+	f, err := p.open(name, try)
+	if err == nil && slices.Contains(opts, vfs.RandomReadsOption) && f.Fd() != vfs.InvalidFd && openfiles.IsScarce(f.Fd()) {
+		return newReopenedFile(f, func() (vfs.File, error) { return p.open(name, try) })
+	}
+	return f, err
 }
 
 // OpenDir opens a directory for syncing.
