@@ -69,6 +69,10 @@ func (e *Engine) MaxBatchBytes() int                    { return 0 }
 
 // Checkpoint implements engine.Engine.
 func (e *Engine) Checkpoint(_ context.Context, dir string, _ func(done, total int64)) error {
+	dir, err := store.ResolvePath(e.Store.FS(), dir) // it may end with a separator
+	if err != nil {
+		return err
+	}
 	return e.Store.Checkpoint(dir, func(unfinished string) error {
 		return backup.WriteDefaults(e.Store.FS(), unfinished, e.host.Defaults())
 	})

@@ -56,3 +56,10 @@ func TestDirUnderAnotherNameIsLocked(t *testing.T) {
 	fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
 	require.NoError(t, l.Close())
 }
+
+func TestCheckpointToDirWithTrailingSeparator(t *testing.T) {
+	l, to := fixture.Open(t, leat.Config{Dir: t.TempDir()}), filepath.Join(t.TempDir(), "copy")
+	fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
+	require.NoError(t, fixture.Server(l).Checkpoint(t.Context(), to+string(filepath.Separator)))
+	fixture.Topic(t, fixture.Open(t, leat.Config{Dir: to}), "t")
+}
