@@ -37,6 +37,10 @@ func (p *passes) admit(fragmented, waiting, running bool) bool {
 	switch {
 	case !fragmented || len(p.manual) > 0:
 		p.startLocked()
+	case waiting && p.flushes == 0:
+		// No flush has caused this compaction, so it belongs to the last pass. Pebble reports a compaction
+		// as done before it picks the next one, and a call in between finds none waiting or running.
+		p.startLocked()
 	case !p.paused && !waiting && !running:
 		p.paused, p.flushes = true, 0
 	case p.paused && waiting && p.timer == nil:
