@@ -24,17 +24,19 @@ const (
 	censusKeys = 1 << 16
 	// staleShare is the share of a key range, as a divisor, that must be garbage before it is rewritten.
 	staleShare = 16
-	// urgency divides the intervals of maintenance while the disk is full.
-	urgency = 64
+	// urgency divides the intervals of maintenance while the disk is full, and for urgencyPeriod afterwards.
+	// Space returns in steps, such as a table's rows and then its log. The first step may end the condition,
+	// and leave the disk nearly full.
+	urgency, urgencyPeriod = 64, time.Hour
 	// quietShare is the share of a memtable, as a divisor, that a quiet store writes between two sweeps.
 	quietShare = 256
 )
 
 // Pace returns the time between two passes that read the given bytes in search of garbage: an hour for
-// each GiB, and no less than least. It is shorter while the disk is full.
+// each GiB, and no less than least. It is shorter if the disk is or recently was full.
 func (s *Store) Pace(bytes int64, least time.Duration) time.Duration {
 	d := max(least, time.Duration(bytes>>20)*(time.Hour>>10))
-	if s.volume.Full() {
+	if s.volume.FullWithin(urgencyPeriod) {
 		return d / urgency
 	}
 	return d

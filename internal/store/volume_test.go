@@ -22,6 +22,24 @@ func quotaDisk(capacity int64) *faultdisk.Disk {
 	return d
 }
 
+func TestPaceReturnsToNormalAfterFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := quotaDisk(64 << 20)
+		s, _ := openPartition(t, Options{Dir: "log", FS: disk.FS(), GuardSpace: true})
+		defer func() { require.NoError(t, s.Close()) }()
+		require.Equal(t, time.Hour, s.Pace(1<<30, 0))
+		disk.Occupy()
+		require.NotNil(t, s.volume.Probe().Full)
+		time.Sleep(2 * urgencyPeriod)
+		disk.SetCapacity(128 << 20)
+		require.Nil(t, s.volume.Probe().Full)
+		time.Sleep(urgencyPeriod - time.Second)
+		require.Equal(t, time.Hour/urgency, s.Pace(1<<30, 0))
+		time.Sleep(time.Second)
+		require.Equal(t, time.Hour, s.Pace(1<<30, 0))
+	})
+}
+
 // TestOpenFullVolumeWithoutReserve opens the directory of a version that kept no reserve, with no byte free.
 func TestOpenFullVolumeWithoutReserve(t *testing.T) {
 	t.Parallel()

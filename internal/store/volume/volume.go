@@ -32,7 +32,7 @@ type Options struct {
 	FS     vfs.FS
 	Dir    string // the data directory, which exists
 	Logger *slog.Logger
-	Clock  base.Clock // paces log messages
+	Clock  base.Clock // for FullWithin, and paces log messages
 	// Guard enables the reserve and the rejection of writes.
 	Guard bool
 	// MemTableBytes is the size of a memtable that the store would like; see Volume.MemTableBytes.
@@ -43,6 +43,7 @@ type Options struct {
 type Volume struct {
 	fs     vfs.FS
 	dir    string
+	clock  base.Clock
 	faults *statelog.Log
 	// headroom is 0 if nothing is rejected or reserved, as on a file system that reports no size.
 	headroom      int64
@@ -86,13 +87,14 @@ type Usage struct {
 	Changed  chan struct{}  // closed when Full changes between nil and not nil
 
 	at     time.Duration // since Volume.opened
+	freed  time.Time     // when Full last became nil, by Options.Clock
 	keep   int64         // the part of the reserve that internal writes must leave
 	margin int64         // the part of Spare that PriorityTombstones must leave; PriorityCopies leaves twice as much
 }
 
 // New measures the volume. The reserve is created by the first probe.
 func New(o Options) *Volume {
-	v := &Volume{fs: o.FS, dir: o.Dir, faults: statelog.New(o.Logger, o.Clock), opened: time.Now(), reclaimSignal: make(chan struct{}, 1)}
+	v := &Volume{fs: o.FS, dir: o.Dir, clock: o.Clock, faults: statelog.New(o.Logger, o.Clock), opened: time.Now(), reclaimSignal: make(chan struct{}, 1)}
 	v.reserve = reserve{fs: o.FS, dir: o.Dir}
 	v.idle.resume()
 	v.state.Store(&Usage{Free: math.MaxInt64, Spare: math.MaxInt64, Changed: make(chan struct{})})
@@ -127,6 +129,12 @@ func (v *Volume) Usage() Usage { return *v.state.Load() }
 
 // Full reports whether records were rejected at the last probe.
 func (v *Volume) Full() bool { return v.state.Load().Full != nil }
+
+// FullWithin reports whether records are rejected, or were less than d ago.
+func (v *Volume) FullWithin(d time.Duration) bool {
+	st := v.state.Load()
+	return st.Full != nil || !st.freed.IsZero() && v.clock.Now().Sub(st.freed).Abs() < d // the clock may have jumped back
+}
 
 // Probe measures the free space now.
 func (v *Volume) Probe() Usage { return *v.probe(0) }
@@ -224,6 +232,7 @@ func (v *Volume) probeLocked(next int64) *Usage {
 		v.Notify()
 	} else {
 		v.faults.End("full")
+		st.freed = v.clock.Now()
 	}
 	st.Changed = make(chan struct{})
 	v.state.Store(&st)

@@ -350,14 +350,22 @@ func TestFullDiskRecoversByDeletingRows(t *testing.T) {
 					u.occupy()
 				}
 				u.pass(3, 3*time.Minute)
-				if len(u.disks) > 1 { // a node sometimes needs the regular time for rows, and that for its Raft log
-					u.pass(8, 15*time.Minute)
-				}
 				u.requireDiskBelow(2 * leftBytes)
 				require.NoError(u, table.Put(u.Context(), "new", randomValue()))
 			})
 		})
 	}
+}
+
+// The space of the rows ends the condition before their tombstones are old enough for compaction, which
+// frees the other half. The tombstones are far below the dirty ratio.
+func TestRecoveredDiskFreesRestOfExpiredRows(t *testing.T) {
+	eachEngine(t, smallVolume, func(u *unattended) {
+		u.fill(u.table(leat.TopicConfig{RowTTL: time.Hour}))
+		u.pass(1, time.Hour)
+		u.pass(6, 3*time.Minute)
+		u.requireDiskBelow(2 * leftBytes)
+	})
 }
 
 func TestFullDiskAllowsWhatFreesSpace(t *testing.T) {
