@@ -53,6 +53,9 @@ func (s *SharePartitions) Delete(ctx context.Context, c coordinator.ShareChange)
 func (s *SharePartitions) alter(ctx context.Context, kind share.ChangeKind, c coordinator.ShareChange) []error {
 	errs := make([]error, len(c.Partitions))
 	start := ReadConfig(s.Configs, c.Group).Start
+	if remembersOther(s.Configs, c.Group, c.Topic, c.ID) { // the queue is older than all records, however late it attaches them
+		start = "earliest"
+	}
 	InParallel(len(errs), func(i int) {
 		p, err := s.Catalog.Partition(engine.TopicID(c.ID), c.Partitions[i].Partition)
 		offset := c.Partitions[i].Offset

@@ -230,6 +230,12 @@ func remembers(configs engine.Configs, group, topic string) bool {
 	return configs.Configured(groupconfig.Resource(group))[topicPrefix+topic] != ""
 }
 
+// remembersOther reports whether a queue has read a topic of that name with another id.
+func remembersOther(configs engine.Configs, group, topic string, id coordinator.TopicID) bool {
+	version := configs.Configured(groupconfig.Resource(group))[topicPrefix+topic]
+	return version != "" && !strings.HasPrefix(version, id.String())
+}
+
 func idOf(t *catalog.Topic) string { return fmt.Sprintf("%x", t.ID[:]) }
 
 // versionOf changes whenever the name of t gets a new partition.

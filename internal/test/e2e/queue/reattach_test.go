@@ -152,3 +152,18 @@ func TestLateAttachmentUndoesNoRemoval(t *testing.T) {
 		})
 	}
 }
+
+func TestLateAttachmentSkipsNoJob(t *testing.T) {
+	inQueueTest(t, func(c *leat.QueueConfig) { c.Start = "latest" }, func(x *queueTest) {
+		x.produce(jobRecord("before the queue"))
+		require.NoError(x, x.worker("q", "t").Close())
+		require.Zero(x, x.counts())
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+		x.failAttaching()
+		fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
+		x.produce(jobRecord("job"))
+		x.engine.setWrap(nil)
+		time.Sleep(time.Second)
+		require.Equal(x, leat.QueueCounts{Ready: 1}, x.counts())
+	})
+}
