@@ -128,7 +128,10 @@ func (a *Admin) Delete(ctx context.Context, group string) error {
 
 // Detach deletes a queue's state in one topic.
 func (a *Admin) Detach(ctx context.Context, group, topic string) error {
-	if err := a.attach(ctx, group, a.outdated); err != nil { // or another node could do so afterwards
+	pending := func(group string) []string {
+		return slices.DeleteFunc(a.outdated(group), func(name string) bool { return name != topic })
+	}
+	if err := a.attach(ctx, group, pending); err != nil { // or another node could do so afterwards
 		return err
 	}
 	unlock, err := a.lock(ctx, group)

@@ -167,3 +167,13 @@ func TestLateAttachmentSkipsNoJob(t *testing.T) {
 		require.Equal(x, leat.QueueCounts{Ready: 1}, x.counts())
 	})
 }
+
+func TestFailingAttachmentBlocksNoOtherDetachment(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		require.NoError(x, x.worker("q", "t").Close())
+		x.failAttaching()
+		require.NoError(x, x.worker("q", "other").Close())
+		require.NoError(x, x.l.AddPartitions(x.ctx, "t", 2))
+		require.NoError(x, x.l.DetachQueue(x.ctx, "q", "other"))
+	})
+}
