@@ -16,10 +16,9 @@ type readers struct {
 	byTopic map[string]map[string]bool
 }
 
-// changed returns the queues whose properties or topics have changed since the last call, and those in also.
-func (r *readers) changed(topics *catalog.Catalog, configs raftmeta.ConfigSet, also []string) []string {
+// changed returns the queues whose properties or topics have changed since the last call.
+func (r *readers) changed(topics *catalog.Catalog, configs raftmeta.ConfigSet) (groups []string) {
 	ids, version, listed := topics.ChangedSince(r.version)
-	groups := slices.Clone(also)
 	for resource, now := range configs.ChangesSince(r.configs) {
 		if resource.Kind == raftmeta.ResourceGroup {
 			r.replace(resource.Name, r.configs.Get(resource), now)

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -45,29 +46,52 @@ func (a *Admin) FollowTopics(ctx context.Context, logger *slog.Logger) {
 	changed := make(chan struct{}, 1) // never closed
 	defer a.Catalog.Observe(func(string) { base.Signal(changed) })()
 	index := readers{byTopic: make(map[string]map[string]bool)}
-	var groups []string // those that were outdated, and are checked again
-	for pause := time.Duration(0); ctx.Err() == nil; {
-		configured := a.Configs.ConfigsChanged()
-		groups = slices.DeleteFunc(index.changed(a.Catalog, a.Configs.ConfigSet(), groups), func(group string) bool { return len(a.outdated(group)) == 0 })
-		errs := make([]error, len(groups))
-		InParallel(len(groups), func(i int) { errs[i] = a.attach(ctx, groups[i], a.outdated) })
-		var retry <-chan time.Time
-		if err := cmp.Or(errs...); err == nil {
-			pause = 0
-			faults.End(topicPrefix)
-		} else if ctx.Err() == nil {
-			if pause > 0 { // one failure is usual while the coordinator learns of the topic
-				faults.Begin(slog.LevelWarn, topicPrefix, "", err, "attaching new partitions to their queue failed; retrying")
+	var all sync.WaitGroup
+	defer all.Wait()
+	running := make(map[string]bool) // each queue has its own goroutine, so that an unavailable partition delays no other
+	finished := make(chan string)    // never closed
+	start := func(group string) {
+		if running[group] || len(a.outdated(group)) == 0 {
+			return
+		}
+		running[group] = true
+		all.Go(func() {
+			a.attachWithRetries(ctx, group, faults)
+			select {
+			case finished <- group:
+			case <-ctx.Done():
 			}
-			pause = base.NextDelay(pause, reattachRetryMin, reattachRetryMax)
-			retry, configured = time.After(pause), nil
+		})
+	}
+	for ctx.Err() == nil {
+		configured := a.Configs.ConfigsChanged()
+		for _, group := range index.changed(a.Catalog, a.Configs.ConfigSet()) {
+			start(group)
 		}
 		select {
 		case <-changed:
 		case <-configured: // Register may have stored a version that was already outdated
-		case <-retry:
+		case group := <-finished:
+			delete(running, group)
+			start(group) // its topics may have changed again
 		case <-ctx.Done():
 		}
+	}
+}
+
+// attachWithRetries returns once a queue's outdated topics are attached, or ctx is done.
+func (a *Admin) attachWithRetries(ctx context.Context, group string, faults *statelog.Log) {
+	for pause := time.Duration(0); ctx.Err() == nil; {
+		err := a.attach(ctx, group, a.outdated)
+		if err == nil {
+			faults.End(group)
+			return
+		}
+		if pause > 0 && ctx.Err() == nil { // one failure is usual while the coordinator learns of the topic
+			faults.Begin(slog.LevelWarn, group, "", err, "attaching new partitions to their queue failed; retrying", "group", group)
+		}
+		pause = base.NextDelay(pause, reattachRetryMin, reattachRetryMax)
+		_ = base.Sleep(ctx, base.SystemClock{}, pause) // the loop checks the context
 	}
 }
 

@@ -177,3 +177,20 @@ func TestFailingAttachmentBlocksNoOtherDetachment(t *testing.T) {
 		require.NoError(x, x.l.DetachQueue(x.ctx, "q", "other"))
 	})
 }
+
+func TestHungAttachmentDelaysNoOtherQueue(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		fixture.CreateTopic(x, x.l, "other", leat.TopicConfig{})
+		require.NoError(x, x.worker("hung", "other").Close())
+		require.NoError(x, x.worker("q", "t").Close())
+		x.engine.hangs.Store(true)
+		require.NoError(x, x.l.AddPartitions(x.ctx, "other", 2))
+		x.settle()
+		x.engine.hangs.Store(false)
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+		fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
+		x.produce(jobRecord("job"))
+		time.Sleep(time.Second)
+		require.Equal(x, leat.QueueCounts{Ready: 1}, x.counts())
+	})
+}
