@@ -211,13 +211,15 @@ func (a *Admin) checkExists(group string, partitions []*catalog.Partition) error
 }
 
 // registeredPartitions returns the partitions in which a share group may have state, sorted. It asks only the
-// group's coordinator. complete is false if this node does not know one of the group's topics yet.
-func (a *Admin) registeredPartitions(ctx context.Context, group string) (_ []*catalog.Partition, complete bool, _ error) {
+// group's coordinator. complete is false if this node does not know one of the group's topics yet. The topics in also
+// count as the group's.
+func (a *Admin) registeredPartitions(ctx context.Context, group string, also ...string) (_ []*catalog.Partition, complete bool, _ error) {
 	c, err := a.Groups.Service(ctx, false)
 	if c == nil || err != nil {
 		return nil, false, err
 	}
 	names, err := c.ShareTopics(ctx, group)
+	names = slices.Compact(slices.Sorted(slices.Values(append(names, also...))))
 	topics := a.existing(names)
 	return shareablePartitions(topics), len(topics) == len(names), coordhost.MapError(err)
 }

@@ -65,7 +65,7 @@ func (c *Counts) add(o Counts) {
 func (a *Admin) Describe(ctx context.Context, group string) (Info, error) {
 	info := UnknownInfo()
 	info.Config = ReadConfig(a.Configs, group)
-	partitions, complete, err := a.registeredPartitions(ctx, group)
+	partitions, complete, err := a.registeredPartitions(ctx, group, a.recreated(group)...)
 	if err = cmp.Or(err, a.checkExists(group, partitions)); err != nil {
 		return info, err
 	}

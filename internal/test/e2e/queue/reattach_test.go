@@ -194,3 +194,18 @@ func TestHungAttachmentDelaysNoOtherQueue(t *testing.T) {
 		require.Equal(x, leat.QueueCounts{Ready: 1}, x.counts())
 	})
 }
+
+func TestCountsIncludeTopicThatAwaitsAttachment(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		fixture.CreateTopic(x, x.l, "other", leat.TopicConfig{})
+		require.NoError(x, x.worker("q", "other").Close())
+		require.NoError(x, x.worker("q", "t").Close())
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+		x.settle()
+		x.engine.late.Store(true)
+		fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
+		x.settle()
+		x.produce(jobRecord("job"))
+		require.Equal(x, leat.QueueCounts{Ready: 1}, x.counts())
+	})
+}
