@@ -550,6 +550,24 @@ func TestShareGroupCountsNewPartitions(t *testing.T) {
 	})
 }
 
+// A group with Kafka's defaults attaches nothing without a member.
+func TestSharePartitionWithoutStateHasDepth(t *testing.T) {
+	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
+		m := x.member("m")
+		m.RoundTrip(&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "g"}}})
+		require.NoError(x, x.log.AddPartitions(x.Context(), "t", 3))
+		x.produce(1, "a", "b")
+		time.Sleep(time.Minute)
+		require.Equal(x, leat.QueueCounts{Ready: 2}, x.counts())
+		q := admin.DescribeQueues(x.Context(), x.client(), []string{"g"})[0]
+		require.Equal(x, admin.QueueCounts{Depth: 2, Ready: 2, OldestSeconds: 60}, q.QueueCounts)
+		resp := m.RoundTrip(&kmsg.DescribeShareGroupOffsetsRequest{Version: 1, Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}})
+		partitions := resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups[0].Topics[0].Partitions
+		require.Len(x, partitions, 2, "the third has neither state nor records")
+		require.Equal(x, []int64{0, 2}, []int64{partitions[1].StartOffset, partitions[1].Lag})
+	})
+}
+
 func TestShareLockOutlastsIdleTimeout(t *testing.T) {
 	inShareTest(t, leat.TopicConfig{}, func(x *shareTest) {
 		x.alter(func(c *leat.QueueConfig) { c.LockDuration = 10 * time.Minute })
