@@ -45,6 +45,16 @@ func (c *Coordinator) RegisterShareGroup(ctx context.Context, group string, topi
 	return c.createShareState(ctx, time.Now().Add(shareLeaderTimeout), group, unready)
 }
 
+// AttachShareTopics is RegisterShareGroup, but fails with ErrGroupNotFound instead of creating the group.
+// topics must not be empty.
+func (c *Coordinator) AttachShareTopics(ctx context.Context, group string, topics []string) error {
+	topics, err := checkSubscription("topics", topics)
+	if err := cmp.Or(c.checkShareSupported(), checkGroupID(group), err); err != nil {
+		return err
+	}
+	return c.createShareState(ctx, time.Now().Add(shareLeaderTimeout), group, topics)
+}
+
 // ShareTopics returns the sorted names of the topics in which a share group may have state. It returns
 // none for any other group.
 func (c *Coordinator) ShareTopics(ctx context.Context, group string) ([]string, error) {

@@ -52,6 +52,7 @@ type Groups interface {
 	DescribeGroup(ctx context.Context, group string) (coordinator.GroupDescription, error)
 	DeleteGroup(ctx context.Context, group string, from coordinator.Origin) error
 	RegisterShareGroup(ctx context.Context, group string, topics []string) error
+	AttachShareTopics(ctx context.Context, group string, topics []string) error
 	DeleteShareOffsets(ctx context.Context, group string, topics []string, from coordinator.Origin) ([]coordinator.TopicResult, error)
 	ShareTopics(ctx context.Context, group string) ([]string, error)
 }

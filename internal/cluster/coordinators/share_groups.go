@@ -32,6 +32,8 @@ type shareGroupRequest struct {
 	Op     shareGroupOp `json:"op"`
 	Group  []byte       `json:"group"`
 	Topics []string     `json:"topics,omitempty"`
+	// Existing keeps registerGroup from creating the group. Earlier versions ignore it.
+	Existing bool `json:"existing,omitempty"`
 	// Drop, with findWorker, is a job that was canceled.
 	Drop *queueapi.JobID `json:"drop,omitempty"`
 }
@@ -48,6 +50,12 @@ type shareGroupReply struct {
 // RegisterShareGroup implements engine.Groups.
 func (g *Groups) RegisterShareGroup(ctx context.Context, group string, topics []string) error {
 	_, err := g.doShare(ctx, shareGroupRequest{Op: registerGroup, Group: []byte(group), Topics: topics})
+	return err
+}
+
+// AttachShareTopics implements engine.Groups.
+func (g *Groups) AttachShareTopics(ctx context.Context, group string, topics []string) error {
+	_, err := g.doShare(ctx, shareGroupRequest{Op: registerGroup, Group: []byte(group), Topics: topics, Existing: true})
 	return err
 }
 
@@ -107,6 +115,9 @@ func (g *Groups) doShare(ctx context.Context, req shareGroupRequest) (reply shar
 func (req *shareGroupRequest) run(ctx context.Context, c *coordinator.Coordinator) (reply shareGroupReply, err error) {
 	switch group := string(req.Group); req.Op {
 	case registerGroup:
+		if req.Existing {
+			return reply, c.AttachShareTopics(ctx, group, req.Topics)
+		}
 		err = c.RegisterShareGroup(ctx, group, req.Topics)
 	case describeGroup:
 		reply.Description, err = c.DescribeGroup(ctx, group)

@@ -20,6 +20,8 @@ func (*Client) GroupLog(context.Context, int32) (coordinator.Log, error) {
 	return nil, engine.ErrDialed
 }
 
+func (groups) AttachShareTopics(context.Context, string, []string) error { return engine.ErrDialed }
+
 func (groups) RegisterShareGroup(context.Context, string, []string) error { return engine.ErrDialed }
 func (groups) ShareTopics(context.Context, string) ([]string, error)      { return nil, engine.ErrDialed }
 

@@ -137,6 +137,8 @@ func (groups) DeleteGroup(context.Context, string, coordinator.Origin) error {
 	return engine.ErrReadOnly
 }
 
+func (groups) AttachShareTopics(context.Context, string, []string) error { return engine.ErrReadOnly }
+
 func (groups) RegisterShareGroup(context.Context, string, []string) error {
 	return engine.ErrReadOnly
 }

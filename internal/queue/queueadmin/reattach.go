@@ -117,10 +117,10 @@ func (a *Admin) attach(ctx context.Context, group string, pending func(group str
 	if len(topics) == 0 {
 		return nil
 	}
-	err = a.Register(ctx, group, topics...)
-	if errors.Is(err, coordinator.ErrGroupNotFound) { // a consumer group has taken the name
+	err = a.attachRemembered(ctx, group, topics)
+	if errors.Is(err, coordinator.ErrGroupNotFound) { // the group was deleted, and only its settings are left
 		err = forget(ctx, a.Configs, group, topics...)
-	} else if err == nil && len(pending(group)) > 0 { // the coordinator does not know them yet
+	} else if err == nil && len(pending(group)) > 0 { // they have changed again
 		err = coordinator.ErrNotAvailable
 	}
 	if err != nil {
@@ -129,7 +129,28 @@ func (a *Admin) attach(ctx context.Context, group string, pending func(group str
 	return nil
 }
 
-// remembering is the key of the lock that admits one write of remember. In a cluster, concurrent ones would make each other repeat.
+// attachRemembered is Register, but restores neither a group nor a remembered topic that was deleted meanwhile.
+func (a *Admin) attachRemembered(ctx context.Context, group string, topics []string) error {
+	c, err := a.Groups.Service(ctx, true)
+	if err != nil {
+		return err
+	}
+	versions := a.versions(topics) // first, because the coordinator may miss a later change
+	if err := c.AttachShareTopics(ctx, group, topics); err != nil {
+		return coordhost.MapError(err)
+	}
+	return a.alterRemembered(ctx, group, func(now map[string]string) map[string]string {
+		next := maps.Clone(now)
+		for name, version := range versions {
+			if now[topicPrefix+name] != "" {
+				next[topicPrefix+name] = version
+			}
+		}
+		return next
+	})
+}
+
+// remembering is the key of the lock that admits one call of alterRemembered. In a cluster, concurrent ones would make each other repeat.
 type remembering struct{}
 
 // lock acquires this node's lock for a key. That of a group's name keeps attach from undoing Delete or Detach, and is acquired
@@ -176,13 +197,17 @@ func (a *Admin) remember(ctx context.Context, c engine.Groups, group string, nam
 		return coordhost.MapError(err)
 	}
 	topics := a.versions(attached) // a worker attaches its topics concurrently, and one write serves all
+	return a.alterRemembered(ctx, group, func(now map[string]string) map[string]string { return a.withTopics(now, topics, named) })
+}
+
+func (a *Admin) alterRemembered(ctx context.Context, group string, alter func(now map[string]string) map[string]string) error {
 	unlock, err := a.lock(ctx, remembering{})
 	if err != nil {
 		return err
 	}
 	defer unlock()
 	return engine.MapError(a.Configs.AlterConfigured(ctx, groupconfig.Resource(group), func(now map[string]string) (map[string]string, error) {
-		return a.withTopics(now, topics, named), nil
+		return alter(now), nil
 	}))
 }
 

@@ -34,7 +34,7 @@ type engineSpy struct {
 	hangs atomic.Bool
 	// lags makes the coordinator list a topic for each queue that the Log does not know yet.
 	lags atomic.Bool
-	// late delays the next request to the coordinator, if that registers a queue.
+	// late delays the next request to the coordinator, if that attaches remembered topics.
 	late atomic.Bool
 
 	mu sync.Mutex

@@ -125,15 +125,16 @@ func TestAttachingAnotherTopicDoesNotEndTheRetries(t *testing.T) {
 
 type lateGroups struct{ engine.Groups }
 
-func (g lateGroups) RegisterShareGroup(ctx context.Context, group string, topics []string) error {
+func (g lateGroups) AttachShareTopics(ctx context.Context, group string, topics []string) error {
 	time.Sleep(time.Second)
-	return g.Groups.RegisterShareGroup(ctx, group, topics)
+	return g.Groups.AttachShareTopics(ctx, group, topics)
 }
 
 func TestLateAttachmentUndoesNoRemoval(t *testing.T) {
 	for name, remove := range map[string]func(*queueTest) error{
 		"detach": func(x *queueTest) error { return x.l.DetachQueue(x.ctx, "q", "t") },
 		"delete": func(x *queueTest) error { return x.l.DeleteQueue(x.ctx, "q") },
+		"group":  func(x *queueTest) error { return x.l.DeleteGroup(x.ctx, "q") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inQueueTest(t, nil, func(x *queueTest) {
@@ -207,5 +208,19 @@ func TestCountsIncludeTopicThatAwaitsAttachment(t *testing.T) {
 		x.settle()
 		x.produce(jobRecord("job"))
 		require.Equal(x, leat.QueueCounts{Ready: 1}, x.counts())
+	})
+}
+
+func TestRecreatedTopicRevivesNoGroup(t *testing.T) {
+	onBothEngines(t, nil, func(x *queueTest) {
+		require.NoError(x, x.worker("q", "t").Close())
+		require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+		require.NoError(x, x.l.DeleteGroup(x.ctx, "q"))
+		topic := fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{Retention: time.Second})
+		x.produce(jobRecord("job"))
+		time.Sleep(2 * time.Second)
+		require.NoError(x, fixture.OnlyError(topic.ApplyRetention(x.ctx)))
+		require.Positive(x, fixture.Bounds(x, topic, 0)[0])
+		require.ErrorIs(x, fixture.OnlyError(x.l.DescribeGroup(x.ctx, "q")), leat.ErrUnknownGroup)
 	})
 }
