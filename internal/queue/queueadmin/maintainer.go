@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -31,6 +32,9 @@ type Maintainer struct {
 	Members engine.Members
 	Leads   func(engine.Partition) bool
 	Logger  *slog.Logger
+
+	mu      sync.Mutex
+	readers readers
 }
 
 // FollowLeaders calls Resume now and, in a cluster, after leader changes until ctx is done.
@@ -79,6 +83,21 @@ func (m *Maintainer) Resume(ctx context.Context) {
 
 // Keeps reports whether retention must wait for a queue's unfinished records.
 func (m *Maintainer) Keeps(group string) bool { return ReadConfig(m.Configs, group).Keep }
+
+// Unattached returns the queues that remember the topic of p, but are not among those with state in p. Their floor is 0.
+func (m *Maintainer) Unattached(p *catalog.Partition, attached []store.ShareGroup) (groups []store.ShareGroup) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.readers.update(m.Configs.ConfigSet())
+	names := maps.Clone(m.readers.byTopic[p.Topic.Name])
+	for _, g := range attached {
+		delete(names, g.Name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		groups = append(groups, store.ShareGroup{Name: name})
+	}
+	return groups
+}
 
 // Expired logs and counts the unfinished jobs and the dead letters among the offsets [from, to) that retention has
 // removed from p. groups are those that had state in p before.

@@ -19,13 +19,8 @@ type readers struct {
 // changed returns the queues whose properties or topics have changed since the last call.
 func (r *readers) changed(topics *catalog.Catalog, configs raftmeta.ConfigSet) (groups []string) {
 	ids, version, listed := topics.ChangedSince(r.version)
-	for resource, now := range configs.ChangesSince(r.configs) {
-		if resource.Kind == raftmeta.ResourceGroup {
-			r.replace(resource.Name, r.configs.Get(resource), now)
-			groups = append(groups, resource.Name)
-		}
-	}
-	if r.version, r.configs = version, configs; !listed {
+	groups = r.update(configs)
+	if r.version = version; !listed {
 		return configs.Names(raftmeta.ResourceGroup)
 	}
 	for _, id := range ids {
@@ -35,6 +30,21 @@ func (r *readers) changed(topics *catalog.Catalog, configs raftmeta.ConfigSet) (
 	}
 	slices.Sort(groups)
 	return slices.Compact(groups)
+}
+
+// update indexes configs, and returns the groups whose properties have changed.
+func (r *readers) update(configs raftmeta.ConfigSet) (groups []string) {
+	if r.byTopic == nil {
+		r.byTopic = make(map[string]map[string]bool)
+	}
+	for resource, now := range configs.ChangesSince(r.configs) {
+		if resource.Kind == raftmeta.ResourceGroup {
+			r.replace(resource.Name, r.configs.Get(resource), now)
+			groups = append(groups, resource.Name)
+		}
+	}
+	r.configs = configs
+	return groups
 }
 
 // replace updates the index after a change of a group's properties.

@@ -40,12 +40,12 @@ func WithoutTopics(stored map[string]string) map[string]string {
 }
 
 // FollowTopics attaches the recreated topics and added partitions of all queues, now and after each change of the topics, until
-// ctx is done. Retention waits only for a queue that has state in the partition.
+// ctx is done.
 func (a *Admin) FollowTopics(ctx context.Context, logger *slog.Logger) {
 	faults := statelog.New(logger, base.SystemClock{})
 	changed := make(chan struct{}, 1) // never closed
 	defer a.Catalog.Observe(func(string) { base.Signal(changed) })()
-	index := readers{byTopic: make(map[string]map[string]bool)}
+	var index readers
 	var all sync.WaitGroup
 	defer all.Wait()
 	running := make(map[string]bool) // each queue has its own goroutine, so that an unavailable partition delays no other

@@ -68,6 +68,8 @@ type Queues interface {
 	Resume(ctx context.Context)
 	// Keeps reports whether retention must wait for a queue's unfinished records.
 	Keeps(group string) bool
+	// Unattached returns the queues that have yet to attach p, and so need all its records.
+	Unattached(p *catalog.Partition, attached []store.ShareGroup) []store.ShareGroup
 	// Expired reports the unfinished jobs and the dead letters among the offsets [from, to) that retention has
 	// removed. A queue without workers would not notice them otherwise.
 	Expired(ctx context.Context, p *catalog.Partition, groups []store.ShareGroup, from, to base.Offset) error

@@ -245,8 +245,9 @@ func (m *Manager) retainPartition(p *catalog.Partition, rule *retentionRule) (st
 	var trim store.TrimStats
 	var queues []store.ShareGroup
 	if to > r.LogStart() {
-		queues, err = m.o.ShareGroups(context.Background(), p.At)
-		to = m.keptForQueues(p, queues, to)
+		if queues, err = m.o.ShareGroups(context.Background(), p.At); err == nil {
+			to = m.keptForQueues(p, append(m.o.Queues.Unattached(p, queues), queues...), to)
+		}
 	}
 	if err == nil && to > r.LogStart() {
 		trim, err = m.o.Engine.Expire(context.Background(), p.At, to)

@@ -224,3 +224,29 @@ func TestRecreatedTopicRevivesNoGroup(t *testing.T) {
 		require.ErrorIs(x, fixture.OnlyError(x.l.DescribeGroup(x.ctx, "q")), leat.ErrUnknownGroup)
 	})
 }
+
+func TestRetentionWaitsForFailingAttachment(t *testing.T) {
+	for name, partition := range map[string]int32{"recreated": 0, "added": 1} {
+		t.Run(name, func(t *testing.T) {
+			inQueueTest(t, nil, func(x *queueTest) {
+				require.NoError(x, x.worker("q", "t").Close())
+				x.failAttaching()
+				if name == "recreated" {
+					require.NoError(x, x.l.DeleteTopic(x.ctx, "t"))
+					fixture.CreateTopic(x, x.l, "t", leat.TopicConfig{})
+				} else {
+					require.NoError(x, x.l.AddPartitions(x.ctx, "t", 2))
+				}
+				require.NoError(x, x.l.AlterTopic(x.ctx, "t", func(c *leat.TopicConfig) { c.Retention = time.Second }))
+				fixture.Produce(x, x.l, "t", partition, "job")
+				time.Sleep(2 * time.Second)
+				topic := fixture.Topic(x, x.l, "t")
+				for _, keep := range []bool{true, false} {
+					require.NoError(x, x.l.AlterQueue(x.ctx, "q", func(c *leat.QueueConfig) { c.Keep = keep }))
+					require.NoError(x, fixture.OnlyError(topic.ApplyRetention(x.ctx)))
+					require.Equal(x, keep, fixture.Bounds(x, topic, partition)[0] == 0)
+				}
+			})
+		})
+	}
+}
