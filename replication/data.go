@@ -46,7 +46,10 @@ func (n *Node) StartData(c ShardConfig) (*DataShard, error) {
 	machine := &dataMachine{store: n.cfg.Store, shard: c.Shard, opened: applied, fault: n.fault, outgoing: n.outgoing, partitions: n.cfg.OnPartitions, rowsAtOnce: applyRowBytes, log: n.newLogCompactor(c.Shard, applied)}
 	s, err := n.start(c, partitionShard, func(members map[uint64]dragonboat.Target, rc config.Config) error {
 		rc.SnapshotEntries, rc.CompactionOverhead = 0, math.MaxUint64 // see logCompactor
-		return n.host.StartOnDiskReplica(members, c.Join, func(uint64, uint64) statemachine.IOnDiskStateMachine { return machine }, rc)
+		return n.host.StartOnDiskReplica(members, c.Join, func(shard, replica uint64) statemachine.IOnDiskStateMachine {
+			n.logs.beginReplay(shard, replica, applied) // not earlier, since the replica may already be running
+			return machine
+		}, rc)
 	})
 	if err != nil {
 		return nil, err

@@ -75,7 +75,7 @@ func decodeLogHead(le store.LogEntry) (pb.Entry, error) {
 }
 
 // unreadableCommand replaces the command of an already applied entry whose batch is corrupt on the
-// local disk. dragonboat skips the entry at startup, and outgoing messages stop before it; see
+// local disk or not needed. dragonboat skips the entry at startup, and outgoing messages stop before it; see
 // readable. Another node would fail if it had to store an entry with this encoding.
 var unreadableCommand = []byte{0xff}
 

@@ -32,6 +32,8 @@ type logDB struct {
 	states map[raftio.NodeInfo]pb.State // last saved state
 	ends   map[raftio.NodeInfo]logEnd   // last entry of each log
 	kinds  map[base.ShardID]shardKind   // of every started shard
+	// replays holds the applied index at startup of each data replica that has not campaigned since.
+	replays map[raftio.NodeInfo]uint64
 }
 
 // shardKind identifies the command set of a shard's Raft log. The bytes alone are ambiguous: a
@@ -64,9 +66,10 @@ func (f logDBFactory) Create(config.NodeHostConfig, config.LogDBCallback, []stri
 func newLogDB(s *store.Store, f *fault, dir string) *logDB {
 	return &logDB{
 		store: s, fault: f, dir: dir,
-		states: make(map[raftio.NodeInfo]pb.State),
-		ends:   make(map[raftio.NodeInfo]logEnd),
-		kinds:  make(map[base.ShardID]shardKind),
+		states:  make(map[raftio.NodeInfo]pb.State),
+		ends:    make(map[raftio.NodeInfo]logEnd),
+		kinds:   make(map[base.ShardID]shardKind),
+		replays: make(map[raftio.NodeInfo]uint64),
 	}
 }
 
@@ -252,6 +255,9 @@ func (l *logDB) recordState(u *pb.Update) (changed, voted bool) {
 	defer l.mu.Unlock()
 	old := l.states[id]
 	l.states[id] = u.State
+	if u.Term != old.Term && u.Vote == u.ReplicaID {
+		delete(l.replays, id)
+	}
 	return old != u.State, old.Term != u.State.Term || old.Vote != u.State.Vote
 }
 
@@ -309,17 +315,20 @@ func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, hi
 			return append(entries, pb.Entry{Index: low, Term: term}), size, nil
 		}
 	}
-	// The store's size limit is not used, because it would omit the entry that exceeds the limit.
-	err := l.store.LogEntries(base.ShardID(shard), base.ReplicaID(replica), base.RaftIndex(low), base.RaftIndex(high), math.MaxUint64,
-		func(le store.LogEntry) (bool, error) {
-			e, err := decodeLogHead(le)
-			if err != nil {
-				return false, err
-			}
-			entries = append(entries, e)
-			size += uint64(e.SizeUpperLimit())
-			return size <= min(maxSize, catchUpBurstBytes), nil
-		})
+	applied, err := l.replay(shard, replica, low, high)
+	if entries = append(entries, applied...); err == nil {
+		// The store's size limit is not used, because it would omit the entry that exceeds the limit.
+		err = l.store.LogEntries(base.ShardID(shard), base.ReplicaID(replica), base.RaftIndex(low)+base.RaftIndex(len(applied)), base.RaftIndex(high), math.MaxUint64,
+			func(le store.LogEntry) (bool, error) {
+				e, err := decodeLogHead(le)
+				if err != nil {
+					return false, err
+				}
+				entries = append(entries, e)
+				size += uint64(e.SizeUpperLimit())
+				return size <= min(maxSize, catchUpBurstBytes), nil
+			})
+	}
 	if size > catchUpBurstBytes && uint64(len(entries)) < high-low {
 		size = max(size, maxSize+1) // dragonboat would mistake fewer entries than fit for a gap
 	}
@@ -461,6 +470,7 @@ func (l *logDB) RemoveNodeData(shard, replica uint64) error {
 	err := l.store.RemoveReplica(base.ShardID(shard), base.ReplicaID(replica))
 	l.mu.Lock()
 	delete(l.states, raftio.GetNodeInfo(shard, replica))
+	delete(l.replays, raftio.GetNodeInfo(shard, replica))
 	l.mu.Unlock()
 	return l.failAndReturn("remove replica", shard, err)
 }
