@@ -171,6 +171,9 @@ func (l *logDB) SaveRaftState(updates []pb.Update, worker uint64) error {
 		return nil
 	}
 	dropOwnVotes(updates)
+	if l.pacer != nil {
+		l.pacer.breakTies(updates)
+	}
 	s, err := l.collect(updates)
 	if err == nil && len(s.updates) > 0 {
 		if l.pacer != nil {

@@ -72,6 +72,9 @@ type pacedReplica struct {
 	// failed counts the terms without a leader that preceded this one, and led reports that this one has had one.
 	failed int
 	led    bool
+	// The replica does not campaign for yieldTerm before yieldEnds; see breakTies.
+	yieldTerm uint64
+	yieldEnds time.Time
 	// voterSave is the duration of the saves of a slow voter, which has reported it at voterAt.
 	voterSave time.Duration
 	voterAt   time.Time

@@ -160,3 +160,32 @@ func TestHungLeaderIsReplacedDuringACatchUp(t *testing.T) {
 		require.True(t, slices.ContainsFunc(c.nodes, func(m *member) bool { return m != leader && m.data.IsLeader() }))
 	})
 }
+
+func TestPacerBreaksTiesOfPreVotes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const self, fsync = 2, 700 * time.Millisecond
+		p := newPacer(&Config{Tick: DefaultTick, ElectionTicks: DefaultElectionTicks}, nil)
+		p.add(1, self)
+		grant := func(to, term uint64) []pb.Message {
+			return []pb.Message{{Type: pb.RequestPreVoteResp, ShardID: 1, To: to, Term: term}}
+		}
+		campaignsAfterGrant := func(to, term uint64) bool {
+			sent := grant(to, term)
+			p.breakTies([]pb.Update{{ShardID: 1, ReplicaID: self, Messages: sent}})
+			require.Equal(t, grant(to, term), sent)
+			return len(p.dropYielded(grant(self, term))) == 1
+		}
+		require.True(t, campaignsAfterGrant(1, 2), "a healthy disk")
+		p.beginSave(0, nil)
+		time.Sleep(fsync)
+		p.endSave(0)
+		require.True(t, campaignsAfterGrant(3, 3), "a higher id")
+		require.False(t, campaignsAfterGrant(1, 3))
+		time.Sleep(savesPerRound * fsync)
+		require.True(t, campaignsAfterGrant(1, 3), "the lower id has had its round")
+
+		late := grant(3, 4)
+		p.breakTies([]pb.Update{{ShardID: 1, ReplicaID: self, State: pb.State{Term: 4, Vote: self}, Messages: late}})
+		require.Zero(t, late[0].To, "the grant of a candidate")
+	})
+}

@@ -126,7 +126,7 @@ func (r *raftTransport) receive(addr string, messages []pb.Message) {
 		r.followers.incoming(r, addr, messages)
 	}
 	if r.pacer != nil {
-		messages = r.pacer.postpone(addr, messages)
+		messages = r.pacer.postpone(addr, r.pacer.dropYielded(messages))
 	}
 	r.handle(addr, messages)
 }
