@@ -72,7 +72,7 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 	case exchange:
 		r := share.Request{Request: req.Request, Acks: req.Acks, Independent: req.Independent, Leave: req.Leave, Notify: req.notify}
 		node, _ := coordinator.NodeOfMember(r.Member.ID)
-		if r.MaxRecords > 0 && h.withholdsJobs(subscription{group, p.Topic.Name}, node, r.Member.Embedded && h.core.Shunned.Has(node)) {
+		if r.MaxRecords > 0 && h.withholdsJobs(subscription{group, p.Topic.Name}, node, r.Member.Embedded && h.shuns(node)) {
 			return exchangeWithoutJobs(ctx, local, r)
 		}
 		reply.result, err = exchangeAt(ctx, local, r)
@@ -97,6 +97,12 @@ func (h *shareHost) serve(ctx context.Context, p *core.Partition, req *shareRequ
 		err = fmt.Errorf("operation %q on a share partition is not supported by this version", req.Op)
 	}
 	return reply, err
+}
+
+// shuns reports whether a node is the last choice for jobs. While all disks are slow, a request takes far longer than
+// sickDelay, which then gives the healthy nodes no head start.
+func (h *shareHost) shuns(node base.NodeID) bool {
+	return h.core.Shunned.Has(node) || h.core.Vitals.Sick(node) && h.core.Vitals.SlowQuorum()
 }
 
 // askedMax is how long a request for jobs shows that a queue has a member that can take them.

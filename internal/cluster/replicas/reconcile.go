@@ -237,8 +237,9 @@ func (s *managedShard) restorePreferredLeader(ctx context.Context, img *raftmeta
 		s.transferTarget = 0
 		return false, nil
 	}
-	// Without a healthy majority, a slow node is not sick. Each transfer to it would leave the shard without a leader.
-	if s.core.Vitals.HasSlowDisk(order[0]) && !s.core.Vitals.HasSlowDisk(s.core.Self) {
+	// Without a healthy majority, a slow node is not sick. Each transfer to it would leave the shard without a leader,
+	// and then without its coordinators, for many fsyncs.
+	if s.core.Vitals.HasSlowDisk(order[0]) {
 		s.transferTarget = 0
 		return true, nil
 	}

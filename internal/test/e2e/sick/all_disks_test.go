@@ -186,3 +186,42 @@ func TestSlowDiskCompletesTheQuorumAfterAKill(t *testing.T) {
 		require.Less(t, c.update(fast), 5*time.Minute)
 	}, oneShard)
 }
+
+func TestLeadershipReturnsOnlyAfterAllSlowDisksRecover(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		repair := c.slowAllDisks(700 * time.Millisecond)
+		defer repair()
+		c.Isolate(c.leader)
+		c.update(c.second)
+		c.Rejoin(c.leader)
+		time.Sleep(40 * time.Second)
+		require.Contains(t, []int{c.second, c.third}, c.Leader("rows", 0))
+		repair()
+		c.await(2*time.Minute, "the return", func() bool { return c.Leader("rows", 0) == c.leader })
+	}, oneShard)
+}
+
+func TestHungNodeGetsNoJobsWhenAllDisksAreSlow(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		handled := make(chan int, 1000)
+		for _, node := range []int{c.second, c.third} {
+			c.tasks.Go(func() {
+				_ = c.Node(node).Work(c.ctx, "work", []string{"in"}, func(context.Context, *leat.Job) error { // ends with the test
+					handled <- node
+					return nil
+				})
+			})
+		}
+		time.Sleep(time.Second)
+		defer c.slowAllDisks(700 * time.Millisecond)()
+		c.SlowDisk(c.third, hung)
+		c.await(time.Minute, "the alert", func() bool { return strings.Contains(c.alerts(c.leader), "is sick") })
+		p, err := c.Node(c.leader).NewProducer()
+		require.NoError(t, err)
+		c.repeat(700*time.Millisecond, func() { p.Produce(c.ctx, leat.Record{Topic: "in"}, func(leat.RecordMetadata, error) {}) })
+		c.await(time.Minute, "the jobs", func() bool { return len(handled) >= 10 })
+		for range 10 {
+			require.Equal(t, c.second, <-handled)
+		}
+	}, oneShard)
+}
