@@ -85,14 +85,6 @@ func askAny(ctx context.Context, client *kgo.Client, last int32, req kmsg.Reques
 	return nil, errors.Join(errs...)
 }
 
-// setNodePropertyError returns the error in the response to an admin.SetNodeRequest.
-func setNodePropertyError(node int32, resp kmsg.Response) error {
-	for _, o := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
-		return annotate(kerr.ErrorForCode(o.ErrorCode), wire.String(o.ErrorMessage), "node %d", node)
-	}
-	return fmt.Errorf("node %d: %w", node, admin.ErrNoResult)
-}
-
 // nodeProperties describes leat-specific properties of nodes. The map holds the reported properties
 // by node; the error covers the nodes that are missing from it.
 func nodeProperties(ctx context.Context, client *kgo.Client, names []string, ids ...int32) (map[int32]map[string]string, error) {

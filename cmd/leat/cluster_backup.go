@@ -10,12 +10,15 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/admin/backupsource"
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/store"
+	"github.com/leatlog/leat/internal/wire/properties"
 )
 
 // backupResult is the JSON output of cluster backup.
@@ -105,9 +108,9 @@ func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool,
 	refreshing.Go(func() { admin.RefreshBrokers(client) })
 	defer refreshing.Wait()
 	defer client.Close()
-	src := newBackupSource(a, client)
-	src.withUsers = users
-	defer src.queues.Release(ctx)
+	src := backupsource.New(client, backupsource.Options{Users: users, LocalStarts: to != nil,
+		Timeout: a.client.timeout, WithTimeout: a.withTimeout, GroupNames: allGroupNames, QueueNames: queueNames})
+	defer src.Release(ctx)
 	bars, began, stage := a.stages(), time.Now(), ""
 	o := backup.Options{
 		Dir:     dir,
@@ -134,10 +137,29 @@ func (a *app) backUp(ctx context.Context, fsys store.FS, dir string, users bool,
 		}
 		return backupResult{}, hintf(err, "run \"leat cluster backup %s\" again to resume", dir)
 	}
-	if err != nil {
+	switch {
+	case errors.Is(err, backupsource.ErrNoCredentials):
+		return backupResult{}, hintf(err, "only a current leat that stores its users does; omit --users")
+	case errors.Is(err, backupsource.ErrTimedOut) && hintOf(err) == "":
+		return backupResult{}, hintf(err, "a backup needs every partition, and every broker that is not fenced: see \"leat cluster status\", or increase --timeout")
+	case err != nil:
 		return backupResult{}, err
 	}
-	out.Warnings = nonNil(append(out.Warnings, src.warnings...))
-	out.Seconds, out.LeftOut = time.Since(began).Seconds(), nonNil(src.leftOut)
+	if to != nil {
+		if err := a.recordBackup(ctx, client, src.Brokers()[0], out.AsOf, to.every); err != nil {
+			out.Warnings = append(out.Warnings, fmt.Sprintf("the backup is stored, but \"leat cluster status\" will not show it: setting %s: %v", properties.LastBackup, err))
+		}
+	}
+	out.Warnings = nonNil(append(out.Warnings, src.Warnings()...))
+	out.Seconds, out.LeftOut = time.Since(began).Seconds(), nonNil(src.LeftOut())
 	return out, nil
+}
+
+// allGroupNames returns the names of the groups of all types. With an error, some may be missing.
+func allGroupNames(ctx context.Context, client *kgo.Client) (names []string, err error) {
+	groups, err := listGroups(ctx, client, nil)
+	for _, g := range groups {
+		names = append(names, g.Group)
+	}
+	return names, err
 }

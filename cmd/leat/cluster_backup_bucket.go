@@ -4,14 +4,15 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"time"
 
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/base"
@@ -63,36 +64,29 @@ func (u *backupUpload) open(dir string, logger *slog.Logger) (finish func(), err
 }
 
 // run is backup.Run, followed by the upload.
-func (u *backupUpload) run(ctx context.Context, src *backupSource, o backup.Options, bars *stages) (remote.Uploaded, error) {
+func (u *backupUpload) run(ctx context.Context, src backup.Source, o backup.Options, bars *stages) (remote.Uploaded, error) {
 	const stage = "bytes uploaded"
 	u.job.Begin = func(bytes int64) { bars.add(stage, 0, bytes) }
 	u.job.Progress = func(bytes int64) { bars.add(stage, bytes, 0) }
-	src.withLocalStarts = true
 	out, err := u.job.Run(ctx, src, o)
 	if errors.Is(err, leat.ErrFenced) { // the library's advice is for a Log
 		return out, hintf(errors.New("another process has taken over the bucket"), "run only one backup job for each bucket prefix")
 	}
-	if err != nil {
-		return out, err
-	}
-	if err := u.record(ctx, src, out.AsOf); err != nil {
-		out.Warnings = append(out.Warnings, fmt.Sprintf("the backup is stored, but \"leat cluster status\" will not show it: setting %s: %v", properties.LastBackup, err))
-	}
-	return out, nil
+	return out, err
 }
 
-// record stores the time of the backup in the cluster, unless its brokers are not leat's.
-func (u *backupUpload) record(ctx context.Context, src *backupSource, at time.Time) error {
-	ctx, cancel := src.a.withTimeout(ctx)
+// recordBackup stores the time of the backup in the cluster, unless its brokers are not leat's.
+func (a *app) recordBackup(ctx context.Context, client *kgo.Client, broker int32, at time.Time, every time.Duration) error {
+	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
-	if _, err := ownProperty(ctx, src.client, src.brokers()[0], properties.HoldCommits); errors.Is(err, errors.ErrUnsupported) {
+	if _, err := admin.OwnProperty(ctx, client, broker, properties.HoldCommits); errors.Is(err, errors.ErrUnsupported) {
 		return nil
 	}
-	value, err := json.Marshal(map[string]any{"time": at.UTC().Format(time.RFC3339), "every_ms": u.every.Milliseconds()})
+	value, err := json.Marshal(map[string]any{"time": at.UTC().Format(time.RFC3339), "every_ms": every.Milliseconds()})
 	if err != nil {
 		return err
 	}
-	results, err := src.adm.AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: properties.LastBackup, Value: new(string(value))}})
+	results, err := kadm.NewClient(client).AlterBrokerConfigs(ctx, []kadm.AlterConfig{{Name: properties.LastBackup, Value: new(string(value))}})
 	for _, r := range results {
 		err = errors.Join(err, annotate(r.Err, r.ErrMessage, "broker defaults"))
 	}

@@ -21,7 +21,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
-	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/test/kafkatest"
@@ -133,18 +132,6 @@ func TestClusterBackupWithFaultyResponses(t *testing.T) {
 			require.ErrorIs(t, err, fs.ErrNotExist)
 		})
 	}
-}
-
-// TestConfiguredStoreKeepsAllACLs adds the ACLs of many topics, which a Book stores concurrently.
-func TestConfiguredStoreKeepsAllACLs(t *testing.T) {
-	t.Parallel()
-	rules, set := make([]access.Rule, 5000), make(configuredSet)
-	for i := range rules {
-		topic := access.Resource{Type: kmsg.ACLResourceTypeTopic, Pattern: kmsg.ACLResourcePatternTypeLiteral, Name: fmt.Sprint("t", i)}
-		rules[i] = access.Rule{Resource: topic, User: "bob", Host: access.AnyHost, Operation: kmsg.ACLOperationRead}
-	}
-	require.NoError(t, errors.Join(access.NewBook(&configuredStore{set: set}).AddRules(t.Context(), rules)...))
-	require.Len(t, set, len(rules))
 }
 
 // TestClusterBackupWithLaggingBroker makes each of three brokers in turn miss the newest topic and

@@ -80,7 +80,7 @@ func (a *app) setDraining(ctx context.Context, client *kgo.Client, node int32, d
 	if err != nil {
 		return err
 	}
-	return setNodePropertyError(node, resp)
+	return admin.SetNodeError(node, resp)
 }
 
 // awaitDrained waits until no shard has a replica on the draining node.

@@ -59,7 +59,7 @@ func metadataVersion(ctx context.Context, client *kgo.Client, adm *kadm.Client) 
 	if m.Controller < 0 {
 		return 0, errors.New("the cluster has no controller")
 	}
-	value, err := ownProperty(ctx, client, m.Controller, properties.MetadataVersion)
+	value, err := admin.OwnProperty(ctx, client, m.Controller, properties.MetadataVersion)
 	if errors.Is(err, errors.ErrUnsupported) {
 		return 0, hintf(fmt.Errorf("node %d does not report %s", m.Controller, properties.MetadataVersion),
 			"only a leat cluster has a metadata version; upgrade all its nodes first")

@@ -414,14 +414,3 @@ func broker(id int32) string {
 	}
 	return strconv.Itoa(int(id))
 }
-
-// ownProperty queries a broker for a property that only that broker reports. It returns
-// errors.ErrUnsupported if the broker does not have the property.
-func ownProperty(ctx context.Context, client *kgo.Client, id int32, name string) (string, error) {
-	values, err := admin.OwnProperties(ctx, client, id, name)
-	value, ok := values[name]
-	if err == nil && !ok {
-		err = errors.ErrUnsupported
-	}
-	return value, err
-}

@@ -212,16 +212,6 @@ func (a *app) withClient(f func(ctx context.Context, c *kgo.Client, args []strin
 	}
 }
 
-// halfOfRest returns a context for a step that may wait for a broker in vain. It ends when half of ctx's
-// remaining time has passed, so that the following steps can still run.
-func halfOfRest(ctx context.Context) (context.Context, context.CancelFunc) {
-	deadline, ok := ctx.Deadline()
-	if !ok {
-		return context.WithCancel(ctx)
-	}
-	return context.WithTimeout(ctx, time.Until(deadline)/2)
-}
-
 // within calls f, which must finish within --timeout.
 func (a *app) within(ctx context.Context, f func(ctx context.Context) error) error {
 	within, cancel := a.withTimeout(ctx)

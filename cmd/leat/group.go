@@ -367,7 +367,7 @@ func writeIncomplete(w io.Writer, failed error) {
 // awaitGroups is listGroups, but retries for half of the remaining time while a coordinator is loading or
 // moving.
 func awaitGroups(ctx context.Context, client *kgo.Client, states []string) ([]listedGroup, error) {
-	ctx, cancel := halfOfRest(ctx)
+	ctx, cancel := admin.HalfOfRest(ctx)
 	defer cancel()
 	groups, err := listGroups(ctx, client, states)
 	for again := newPace(5); kerr.IsRetriable(err) && again.wait(ctx) == nil; {

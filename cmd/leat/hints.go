@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"
 )
@@ -63,16 +64,9 @@ func hintOf(err error) string {
 	return ""
 }
 
-// annotate prefixes err with its formatted subject, and appends the broker's message if there is
-// one. It returns nil if err is nil.
+// annotate is short for admin.Annotate.
 func annotate(err error, message, format string, args ...any) error {
-	switch {
-	case err == nil:
-		return nil
-	case message != "":
-		return fmt.Errorf("%s: %w (%s)", fmt.Sprintf(format, args...), err, message)
-	}
-	return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), err)
+	return admin.Annotate(err, message, format, args...)
 }
 
 // errTimedOut is wrapped in the cause of a context that --timeout has cancelled.

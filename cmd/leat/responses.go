@@ -92,7 +92,7 @@ func listOffsets(ctx context.Context, client *kgo.Client, partitions map[string]
 
 // listBounds is admin.ListBounds for at most half of the remaining time.
 func listBounds(ctx context.Context, client *kgo.Client, leaders map[base.TopicPartition]int32) admin.Bounds {
-	ctx, cancel := halfOfRest(ctx)
+	ctx, cancel := admin.HalfOfRest(ctx)
 	defer cancel()
 	return admin.ListBounds(ctx, client, maps.All(leaders))
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -126,4 +128,23 @@ func TransfersTo(node int32, values map[string]string) (out []Transfer, err erro
 		}
 	}
 	return out, nil
+}
+
+// OwnProperty queries a broker for a property that only that broker reports. It returns
+// errors.ErrUnsupported if the broker does not have the property.
+func OwnProperty(ctx context.Context, client *kgo.Client, id int32, name string) (string, error) {
+	values, err := OwnProperties(ctx, client, id, name)
+	value, ok := values[name]
+	if err == nil && !ok {
+		err = errors.ErrUnsupported
+	}
+	return value, err
+}
+
+// SetNodeError returns the error in the response to an SetNodeRequest.
+func SetNodeError(node int32, resp kmsg.Response) error {
+	for _, o := range resp.(*kmsg.IncrementalAlterConfigsResponse).Resources {
+		return Annotate(kerr.ErrorForCode(o.ErrorCode), wire.String(o.ErrorMessage), "node %d", node)
+	}
+	return fmt.Errorf("node %d: %w", node, ErrNoResult)
 }

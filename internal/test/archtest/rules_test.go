@@ -46,7 +46,7 @@ var layers = [][]string{
 	{"internal/dial/session"},
 	{"internal/kafkabackend", "internal/tx/process", "internal/dial/client", "internal/dial/server"},
 	{""},
-	{"internal/sim/simcluster", "internal/admin/inprocess"},
+	{"internal/sim/simcluster", "internal/admin/backupsource", "internal/admin/inprocess"},
 	{"leattest", "leatprom", "console", "mirror", "internal/test/queuetest"},
 	{"cmd/leat/internal/...", "mirror/mirrorprom", "internal/test/e2e/fixture"},
 	{"cmd/...", "examples/...", "internal/test/compattest/updater", "internal/test/platform", "internal/test/scale"},
@@ -120,6 +120,7 @@ var exempt = map[string][]string{
 	"cmd/leat":                       {"github.com/twmb/franz-go/pkg/kgo"},                                // a client of any broker
 	"internal/admin":                 {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
 	"internal/admin/accessadmin":     {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
+	"internal/admin/backupsource":    {"github.com/twmb/franz-go/pkg/kgo"},                                // client-side code
 	"internal/test/kafkatest":        {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
 	"internal/test/platform":         {"github.com/twmb/franz-go/pkg/kgo"},                                // a Kafka client
 	"internal/test/e2e/fixture":      {"github.com/twmb/franz-go/pkg/kgo", "github.com/stretchr/testify"}, // only tests import it

@@ -1,4 +1,4 @@
-package main
+package backupsource
 
 import (
 	"context"
@@ -45,7 +45,7 @@ type topicListing struct {
 
 // list returns the topics of the cluster. A topic that is in stored, or was listed earlier, is
 // missing only if every broker, asked for it by name, says that it does not exist.
-func (s *backupSource) list(ctx context.Context, stored map[string]topicShape) (*topicListing, error) {
+func (s *Source) list(ctx context.Context, stored map[string]topicShape) (*topicListing, error) {
 	l := &topicListing{topics: make(map[string]topicShape), leaders: make(map[base.TopicPartition]int32)}
 	m, err := s.adm.BrokerMetadata(ctx)
 	if err != nil {
@@ -100,7 +100,7 @@ func (s *backupSource) list(ctx context.Context, stored map[string]topicShape) (
 }
 
 // askBrokers adds each node's metadata for the named topics to l. Nil names means all topics.
-func (s *backupSource) askBrokers(ctx context.Context, l *topicListing, nodes []int32, names []string) error {
+func (s *Source) askBrokers(ctx context.Context, l *topicListing, nodes []int32, names []string) error {
 	var all errgroup.Group
 	all.SetLimit(brokersAtOnce)
 	for _, node := range nodes {
@@ -117,7 +117,7 @@ func (s *backupSource) askBrokers(ctx context.Context, l *topicListing, nodes []
 			if err == nil {
 				err = l.add(resp)
 			}
-			return annotate(err, "", "metadata of broker %d", node)
+			return admin.Annotate(err, "", "metadata of broker %d", node)
 		})
 	}
 	return all.Wait()
@@ -184,7 +184,7 @@ var keepAll = map[string]string{"cleanup.policy": "delete", "retention.ms": "-1"
 type topicConfigs struct{ own, inherited map[string]string }
 
 // describe adds the configs to topics. It requests those of each topic once per backup.
-func (s *backupSource) describe(ctx context.Context, topics []*backup.Topic) error {
+func (s *Source) describe(ctx context.Context, topics []*backup.Topic) error {
 	var fresh []string
 	for _, t := range topics {
 		if s.described[t.ID] == nil {
@@ -206,7 +206,7 @@ func (s *backupSource) describe(ctx context.Context, topics []*backup.Topic) err
 	return nil
 }
 
-func (s *backupSource) readTopicConfigs(ctx context.Context, names []string) (map[string]topicConfigs, error) {
+func (s *Source) readTopicConfigs(ctx context.Context, names []string) (map[string]topicConfigs, error) {
 	if len(names) == 0 {
 		return nil, nil
 	}
@@ -214,7 +214,7 @@ func (s *backupSource) readTopicConfigs(ctx context.Context, names []string) (ma
 	all := make(map[string]topicConfigs, len(names))
 	for _, rc := range described {
 		if rc.Err != nil {
-			err = annotate(rc.Err, rc.ErrMessage, "topic %q", rc.Name)
+			err = admin.Annotate(rc.Err, rc.ErrMessage, "topic %q", rc.Name)
 			break
 		}
 		c := topicConfigs{own: make(map[string]string), inherited: make(map[string]string)}
@@ -253,7 +253,7 @@ func (c topicConfigs) value(name string) (string, bool) {
 }
 
 // setConfigs sets t's own properties, and adds the inherited ones to the backup's defaults.
-func (s *backupSource) setConfigs(t *backup.Topic, c topicConfigs) {
+func (s *Source) setConfigs(t *backup.Topic, c topicConfigs) {
 	t.Properties = c.own
 	for name, value := range c.inherited {
 		if shared, ok := s.defaults.Topics[name]; !ok {
@@ -282,9 +282,9 @@ func (s *backupSource) setConfigs(t *backup.Topic, c topicConfigs) {
 
 // readOffsetsRetention returns the largest offsets.retention.minutes of the brokers. It returns
 // errors.ErrUnsupported if a broker does not report the property.
-func (s *backupSource) readOffsetsRetention(ctx context.Context) (minutes int64, err error) {
-	for _, node := range s.brokers() {
-		value, err := ownProperty(ctx, s.client, node, properties.OffsetsRetention)
+func (s *Source) readOffsetsRetention(ctx context.Context) (minutes int64, err error) {
+	for _, node := range s.Brokers() {
+		value, err := admin.OwnProperty(ctx, s.client, node, properties.OffsetsRetention)
 		if err != nil {
 			return 0, fmt.Errorf("broker %d: %w", node, err)
 		}

@@ -1,4 +1,4 @@
-package main
+package backupsource
 
 import (
 	"context"
@@ -29,13 +29,29 @@ import (
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
-// backupSource implements backup.Source over the Kafka protocol.
-type backupSource struct {
-	a                 *app
+var (
+	// ErrTimedOut means that a request has failed until Options.Timeout.
+	ErrTimedOut = errors.New("timed out")
+	// ErrNoCredentials means that the brokers cannot serve Options.Users.
+	ErrNoCredentials = errors.New("the brokers do not expose credentials")
+)
+
+// Options configure a Source. The functions must not be nil.
+type Options struct {
+	Users       bool // include the SCRAM credentials
+	LocalStarts bool // the backup has a bucket for tiered records
+	// Timeout limits a request and its retries. WithTimeout returns a context that is done after that time.
+	Timeout     time.Duration
+	WithTimeout func(context.Context) (context.Context, context.CancelFunc)
+	// GroupNames lists all groups, and QueueNames the share groups. Both must fail if any may be missing.
+	GroupNames, QueueNames func(context.Context, *kgo.Client) ([]string, error)
+}
+
+// Source implements backup.Source over the Kafka protocol.
+type Source struct {
+	o                 Options
 	client            *kgo.Client
 	adm               *kadm.Client
-	withUsers         bool        // --users
-	withLocalStarts   bool        // the backup has a bucket for tiered records
 	marksDenied       atomic.Bool // the user may not read the marks of updates
 	leftOut, warnings []string
 	queues            *backup.Queues
@@ -53,18 +69,28 @@ type backupSource struct {
 	leaders map[base.TopicPartition]int32
 }
 
-var _ backup.Source = (*backupSource)(nil)
+var _ backup.Source = (*Source)(nil)
 
-func newBackupSource(a *app, c *kgo.Client) *backupSource {
-	s := &backupSource{a: a, client: c, adm: kadm.NewClient(c), described: make(map[engine.TopicID]*backup.Topic),
+// New returns a Source for one backup. The caller must call Release before it closes the client.
+func New(c *kgo.Client, o Options) *Source {
+	s := &Source{o: o, client: c, adm: kadm.NewClient(c), described: make(map[engine.TopicID]*backup.Topic),
 		defaults: engine.Defaults{Topics: make(map[string]string)}, leaders: make(map[base.TopicPartition]int32)}
 	s.queues = backup.NewQueues(s.exportShares)
 	return s
 }
 
+// Release releases the brokers' snapshots of queue state, even if ctx is done.
+func (s *Source) Release(ctx context.Context) { s.queues.Release(ctx) }
+
+// LeftOut describes the data that the finished backup omits.
+func (s *Source) LeftOut() []string { return s.leftOut }
+
+// Warnings describes the possible inconsistencies of the finished backup.
+func (s *Source) Warnings() []string { return s.warnings }
+
 // Contents implements backup.Source. It fails for a user who may not see all topics. Transient
-// errors, such as a partition without a leader, are retried until --timeout.
-func (s *backupSource) Contents(ctx context.Context) (*backup.Contents, error) {
+// errors, such as a partition without a leader, are retried until Options.Timeout.
+func (s *Source) Contents(ctx context.Context) (*backup.Contents, error) {
 	var all *backup.Contents
 	err := s.retry(ctx, func(ctx context.Context) (err error) {
 		all, err = s.listTopics(ctx)
@@ -83,7 +109,7 @@ func (s *backupSource) Contents(ctx context.Context) (*backup.Contents, error) {
 }
 
 // listTopics returns the cluster id and the topics, with their offset bounds and configs.
-func (s *backupSource) listTopics(ctx context.Context) (all *backup.Contents, err error) {
+func (s *Source) listTopics(ctx context.Context) (all *backup.Contents, err error) {
 	var dirs logDirs
 	if !s.read {
 		if dirs, err = s.readLogDirs(ctx); err != nil {
@@ -101,13 +127,13 @@ func (s *backupSource) listTopics(ctx context.Context) (all *backup.Contents, er
 	}, func(topics []*backup.Topic) error { return s.addBounds(ctx, topics) },
 		func(topics []*backup.Topic) error { return s.pinQueues(ctx, topics) },
 		func(topics []*backup.Topic) backup.Marks { return s.marks(ctx, topics) })
-	if err == nil && dirs.lostBroker(s.brokers()) {
+	if err == nil && dirs.lostBroker(s.Brokers()) {
 		err = fmt.Errorf("DescribeLogDirs: %w", dirs.err)
 	}
 	if err == nil {
 		err = s.describe(ctx, all.Topics)
 	}
-	if err == nil && s.withLocalStarts {
+	if err == nil && s.o.LocalStarts {
 		err = s.addLocalStarts(ctx, all.Topics)
 	}
 	if err != nil {
@@ -125,7 +151,8 @@ func (s *backupSource) listTopics(ctx context.Context) (all *backup.Contents, er
 	return all, nil
 }
 
-func (s *backupSource) brokers() []int32 {
+// Brokers returns the ids of the brokers in the last listing. The caller must not change them.
+func (s *Source) Brokers() []int32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.nodes
@@ -133,25 +160,25 @@ func (s *backupSource) brokers() []int32 {
 
 // Hold implements backup.Source. It first checks that each broker is a leat node, because Kafka
 // would store the property permanently.
-func (s *backupSource) Hold(ctx context.Context, on bool) error {
+func (s *Source) Hold(ctx context.Context, on bool) error {
 	var all errgroup.Group
-	for _, node := range s.brokers() {
+	for _, node := range s.Brokers() {
 		all.Go(func() error {
-			if _, err := ownProperty(ctx, s.client, node, properties.HoldCommits); err != nil {
+			if _, err := admin.OwnProperty(ctx, s.client, node, properties.HoldCommits); err != nil {
 				return fmt.Errorf("node %d does not report %s: %w", node, properties.HoldCommits, err)
 			}
 			resp, err := s.client.Broker(int(node)).Request(ctx, admin.SetNodeRequest(node, properties.HoldCommits, on))
 			if err != nil {
 				return fmt.Errorf("node %d: %w", node, err)
 			}
-			return setNodePropertyError(node, resp)
+			return admin.SetNodeError(node, resp)
 		})
 	}
 	return all.Wait()
 }
 
 // setLeaders records the partition leaders of a topic.
-func (s *backupSource) setLeaders(d *kadm.TopicDetail) {
+func (s *Source) setLeaders(d *kadm.TopicDetail) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range d.Partitions {
@@ -174,7 +201,7 @@ func (d logDirs) lostBroker(live []int32) bool {
 	return ok && slices.ContainsFunc(shards.Errs, func(e kadm.ShardError) bool { return !slices.Contains(live, e.Broker.NodeID) })
 }
 
-func (s *backupSource) readLogDirs(ctx context.Context) (logDirs, error) {
+func (s *Source) readLogDirs(ctx context.Context) (logDirs, error) {
 	dirs, err := s.adm.DescribeAllLogDirs(ctx, nil)
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return logDirs{}, fmt.Errorf("cannot verify that the user sees all topics: the describe ACL on the cluster is required: %w", err)
@@ -192,12 +219,12 @@ func (s *backupSource) readLogDirs(ctx context.Context) (logDirs, error) {
 
 // addBounds fills in the log start and end offset of each partition. A partition without offsets is
 // an error, unless its topic has been deleted.
-func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) error {
+func (s *Source) addBounds(ctx context.Context, topics []*backup.Topic) error {
 	if len(topics) == 0 {
 		return nil
 	}
 	leaders := s.leadersOf(topics)
-	listing, cancel := halfOfRest(ctx) // leaves time for another attempt, with new leaders
+	listing, cancel := admin.HalfOfRest(ctx) // leaves time for another attempt, with new leaders
 	defer cancel()
 	var bounds admin.Bounds
 	bounds.Starts = admin.ListOffsets(listing, s.client, maps.All(leaders), admin.Earliest, false) // first, so that end >= start
@@ -229,9 +256,9 @@ func (s *backupSource) addBounds(ctx context.Context, topics []*backup.Topic) er
 const earliestLocal = -4
 
 // addLocalStarts fills in Bounds.LocalStart for tiered topics. It stays 0 if a broker rejects the request.
-func (s *backupSource) addLocalStarts(ctx context.Context, topics []*backup.Topic) error {
+func (s *Source) addLocalStarts(ctx context.Context, topics []*backup.Topic) error {
 	topics = slices.DeleteFunc(slices.Clone(topics), func(t *backup.Topic) bool { return !t.Tiered() })
-	listing, cancel := halfOfRest(ctx)
+	listing, cancel := admin.HalfOfRest(ctx)
 	defer cancel()
 	starts := admin.ListOffsets(listing, s.client, maps.All(s.leadersOf(topics)), earliestLocal, false)
 	for _, t := range topics {
@@ -247,7 +274,7 @@ func (s *backupSource) addLocalStarts(ctx context.Context, topics []*backup.Topi
 }
 
 // leadersOf returns the last known leader of each partition.
-func (s *backupSource) leadersOf(topics []*backup.Topic) map[base.TopicPartition]int32 {
+func (s *Source) leadersOf(topics []*backup.Topic) map[base.TopicPartition]int32 {
 	leaders := make(map[base.TopicPartition]int32)
 	for _, t := range topics {
 		for i := range int32(len(t.Partitions)) {
@@ -258,9 +285,9 @@ func (s *backupSource) leadersOf(topics []*backup.Topic) map[base.TopicPartition
 }
 
 // Fetch implements backup.Source. Transient errors, such as a leader change, are retried until
-// --timeout.
-func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, _ *backup.Memory) ([][]byte, error) {
-	within, cancel := s.a.withTimeout(ctx)
+// Options.Timeout.
+func (s *Source) Fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int, _ *backup.Memory) ([][]byte, error) {
+	within, cancel := s.o.WithTimeout(ctx)
 	defer cancel()
 	for pause := newRetryPause(); ; {
 		batches, err := s.fetch(within, t, number, from, maxBytes)
@@ -297,7 +324,7 @@ func (s *backupSource) Fetch(ctx context.Context, t *backup.Topic, number int32,
 	}
 }
 
-func (s *backupSource) fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int) ([][]byte, error) {
+func (s *Source) fetch(ctx context.Context, t *backup.Topic, number int32, from base.Offset, maxBytes int) ([][]byte, error) {
 	leader := s.leader(t, number)
 	if leader < 0 {
 		return nil, kerr.LeaderNotAvailable
@@ -330,7 +357,7 @@ func (s *backupSource) fetch(ctx context.Context, t *backup.Topic, number int32,
 }
 
 // pinQueues takes the snapshots of queue state for one iteration.
-func (s *backupSource) pinQueues(ctx context.Context, topics []*backup.Topic) error {
+func (s *Source) pinQueues(ctx context.Context, topics []*backup.Topic) error {
 	s.queuesHidden.Store(false)
 	err := s.queues.Pin(ctx, topics, s.leader)
 	if errors.Is(err, kerr.GroupAuthorizationFailed) {
@@ -340,7 +367,7 @@ func (s *backupSource) pinQueues(ctx context.Context, topics []*backup.Topic) er
 }
 
 // leader returns the last known leader of a partition, or -1.
-func (s *backupSource) leader(t *backup.Topic, partition int32) int32 {
+func (s *Source) leader(t *backup.Topic, partition int32) int32 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if node, ok := s.leaders[base.TopicPartition{Topic: t.Name, Partition: partition}]; ok {
@@ -351,7 +378,7 @@ func (s *backupSource) leader(t *backup.Topic, partition int32) int32 {
 
 // exportShares sends one request for queue state. For a broker that does not expose any, it sets
 // queuesHidden and returns an empty response.
-func (s *backupSource) exportShares(ctx context.Context, node int32, export share.ExportRequest) (result share.ExportResponse, err error) {
+func (s *Source) exportShares(ctx context.Context, node int32, export share.ExportRequest) (result share.ExportResponse, err error) {
 	if node < 0 {
 		return result, kerr.LeaderNotAvailable
 	}
@@ -359,7 +386,7 @@ func (s *backupSource) exportShares(ctx context.Context, node int32, export shar
 	if err != nil {
 		return result, err
 	}
-	ctx, cancel := s.a.withTimeout(ctx)
+	ctx, cancel := s.o.WithTimeout(ctx)
 	defer cancel()
 	req, broker := kmsg.NewPtrDescribeShareGroupOffsetsRequest(), s.client.Broker(int(node))
 	wire.SetShareExport(&req.UnknownTags, message)
@@ -374,7 +401,7 @@ func (s *backupSource) exportShares(ctx context.Context, node int32, export shar
 		}
 		for _, g := range resp.Groups {
 			if err := kerr.ErrorForCode(g.ErrorCode); err != nil {
-				return result, annotate(err, wire.String(g.ErrorMessage), "broker %d", node)
+				return result, admin.Annotate(err, wire.String(g.ErrorMessage), "broker %d", node)
 			}
 		}
 	}
@@ -383,11 +410,11 @@ func (s *backupSource) exportShares(ctx context.Context, node int32, export shar
 }
 
 // hiddenQueues returns an error that names the share groups whose state the backup lacks, if there are any.
-func (s *backupSource) hiddenQueues(ctx context.Context) error {
+func (s *Source) hiddenQueues(ctx context.Context) error {
 	if !s.queuesHidden.Load() {
 		return nil
 	}
-	names, err := queueNames(ctx, s.client)
+	names, err := s.o.QueueNames(ctx, s.client)
 	if err != nil || len(names) == 0 {
 		return err
 	}
@@ -395,14 +422,14 @@ func (s *backupSource) hiddenQueues(ctx context.Context) error {
 }
 
 // marks returns the marks of the leaders. It adds a warning if the user is not authorized to read them.
-func (s *backupSource) marks(ctx context.Context, topics []*backup.Topic) backup.Marks {
+func (s *Source) marks(ctx context.Context, topics []*backup.Topic) backup.Marks {
 	const none = "none" // the mark of a broker that has or reveals no updates outside Kafka transactions
 	warned := s.marksDenied.Load()
 	marks := backup.ReadMarks(ctx, topics, s.leader, func(ctx context.Context, node int32) (string, error) {
 		if node < 0 {
 			return "", kerr.LeaderNotAvailable
 		}
-		mark, err := ownProperty(ctx, s.client, node, properties.LastUpdate)
+		mark, err := admin.OwnProperty(ctx, s.client, node, properties.LastUpdate)
 		switch {
 		case errors.Is(err, kerr.ClusterAuthorizationFailed):
 			s.marksDenied.Store(true)
@@ -418,9 +445,9 @@ func (s *backupSource) marks(ctx context.Context, topics []*backup.Topic) backup
 	return marks
 }
 
-// retry calls try until it succeeds, fails permanently, or --timeout has passed.
-func (s *backupSource) retry(ctx context.Context, try func(context.Context) error) error {
-	ctx, cancel := s.a.withTimeout(ctx)
+// retry calls try until it succeeds, fails permanently, or Options.Timeout has passed.
+func (s *Source) retry(ctx context.Context, try func(context.Context) error) error {
+	ctx, cancel := s.o.WithTimeout(ctx)
 	defer cancel()
 	err := try(ctx)
 	for pause := newRetryPause(); err != nil && isRetriable(err); {
@@ -435,15 +462,11 @@ func (s *backupSource) retry(ctx context.Context, try func(context.Context) erro
 }
 
 // timedOut returns the error of a request that was retried until ctx ended.
-func (s *backupSource) timedOut(ctx context.Context, last error) error {
+func (s *Source) timedOut(ctx context.Context, last error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return fmt.Errorf("%w: %w", ctx.Err(), last)
 	}
-	err := fmt.Errorf("timed out after %v: %w", s.a.client.timeout, last)
-	if hintOf(last) != "" {
-		return err
-	}
-	return hintf(err, "a backup needs every partition, and every broker that is not fenced: see \"leat cluster status\", or increase --timeout")
+	return fmt.Errorf("%w after %v: %w", ErrTimedOut, s.o.Timeout, last)
 }
 
 // isRetriable reports whether a failed request may succeed later.

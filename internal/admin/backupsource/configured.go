@@ -1,4 +1,4 @@
-package main
+package backupsource
 
 import (
 	"cmp"
@@ -61,7 +61,7 @@ func (c *configuredStore) AlterConfigured(_ context.Context, r raftmeta.Resource
 
 // readConfigured reads group configs, ACLs, quotas, the offset retention and, if asked to, users.
 // Data that the user may not read, or that leat cannot store, is recorded in leftOut. Any other failure is an error.
-func (s *backupSource) readConfigured(ctx context.Context) error {
+func (s *Source) readConfigured(ctx context.Context) error {
 	type result struct {
 		set              configuredSet
 		offsetsRetention int64
@@ -97,7 +97,7 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 				return r, fmt.Errorf("%s: %w", part.key.Name(), err)
 			}
 		}
-		if s.withUsers {
+		if s.o.Users {
 			return r, s.addUsers(ctx, r.set)
 		}
 		return r, nil
@@ -122,16 +122,16 @@ func (s *backupSource) readConfigured(ctx context.Context) error {
 		s.configured = append(s.configured, backup.Configured{Kind: resource.Kind, Name: resource.Name, Configs: configs})
 	}
 	s.defaults.OffsetsRetentionMinutes, s.defaults.Policy, s.leftOut = r.offsetsRetention, r.policy, r.leftOut
-	if !s.withUsers {
+	if !s.o.Users {
 		s.noteUsers(ctx)
 	}
 	return nil
 }
 
 // readPolicy returns the deletion policy if all brokers report the same. Otherwise a restore derives it from the other defaults.
-func (s *backupSource) readPolicy(ctx context.Context) (policy map[string]string, err error) {
+func (s *Source) readPolicy(ctx context.Context) (policy map[string]string, err error) {
 	var common string
-	for i, node := range s.brokers() {
+	for i, node := range s.Brokers() {
 		values, err := admin.OwnProperties(ctx, s.client, node, properties.Policy)
 		if err != nil {
 			return nil, fmt.Errorf("broker %d: %w", node, err)
@@ -149,12 +149,12 @@ func (s *backupSource) readPolicy(ctx context.Context) (policy map[string]string
 }
 
 // addUsers adds the SCRAM credentials of all users. It fails rather than omit any.
-func (s *backupSource) addUsers(ctx context.Context, set configuredSet) error {
+func (s *Source) addUsers(ctx context.Context, set configuredSet) error {
 	req := kmsg.NewPtrDescribeUserSCRAMCredentialsRequest()
 	wire.AskStoredKeys(req)
 	resp, err := req.RequestWith(ctx, s.client)
 	if err == nil {
-		err = annotate(kerr.ErrorForCode(resp.ErrorCode), wire.String(resp.ErrorMessage), "users")
+		err = admin.Annotate(kerr.ErrorForCode(resp.ErrorCode), wire.String(resp.ErrorMessage), "users")
 	}
 	if denied(err) {
 		return fmt.Errorf("--users requires the alter ACL on the cluster (leat acl allow USER alter cluster): %w", err)
@@ -162,14 +162,14 @@ func (s *backupSource) addUsers(ctx context.Context, set configuredSet) error {
 		return err
 	}
 	for _, r := range resp.Results {
-		if err := annotate(kerr.ErrorForCode(r.ErrorCode), wire.String(r.ErrorMessage), "user %q", r.User); err != nil {
+		if err := admin.Annotate(kerr.ErrorForCode(r.ErrorCode), wire.String(r.ErrorMessage), "user %q", r.User); err != nil {
 			return err
 		}
 		keys := make(map[string]string)
 		for _, info := range r.CredentialInfos {
 			text, ok := wire.StoredKeys(&info)
 			if !ok {
-				return hintf(fmt.Errorf("--users: %w: the brokers do not expose credentials", errors.ErrUnsupported), "only a current leat that stores its users does; omit --users")
+				return fmt.Errorf("--users: %w: %w", errors.ErrUnsupported, ErrNoCredentials)
 			}
 			if _, err := access.ParseKeys(text); err != nil {
 				return fmt.Errorf("user %q: %w", r.User, err)
@@ -182,8 +182,8 @@ func (s *backupSource) addUsers(ctx context.Context, set configuredSet) error {
 }
 
 // noteUsers records in leftOut that SCRAM users, if there are any, are not backed up.
-func (s *backupSource) noteUsers(ctx context.Context) {
-	ctx, cancel := s.a.withTimeout(ctx)
+func (s *Source) noteUsers(ctx context.Context) {
+	ctx, cancel := s.o.WithTimeout(ctx)
 	defer cancel()
 	if users, err := s.adm.DescribeUserSCRAMs(ctx); err != nil && !s.lacks(ctx, kmsg.DescribeUserSCRAMCredentials, err) {
 		s.leftOut = append(s.leftOut, fmt.Sprintf("users: %v", err))
@@ -199,7 +199,7 @@ func denied(err error) bool {
 
 // lacks reports whether a request failed because the brokers do not have the feature, and so have no
 // data of that kind.
-func (s *backupSource) lacks(ctx context.Context, key kmsg.Key, err error) bool {
+func (s *Source) lacks(ctx context.Context, key kmsg.Key, err error) bool {
 	if code := new(kerr.Error); errors.As(err, &code) {
 		return code == kerr.SecurityDisabled || code == kerr.UnsupportedVersion
 	}
@@ -216,14 +216,10 @@ func unsupported(errs []error) error {
 }
 
 // groupNames returns the groups that exist, and those that have only configs if the brokers list them.
-func (s *backupSource) groupNames(ctx context.Context) ([]string, error) {
-	groups, err := listGroups(ctx, s.client, nil)
+func (s *Source) groupNames(ctx context.Context) ([]string, error) {
+	names, err := s.o.GroupNames(ctx, s.client)
 	if err != nil {
 		return nil, err
-	}
-	var names []string
-	for _, g := range groups {
-		names = append(names, g.Group)
 	}
 	req := kmsg.NewPtrListConfigResourcesRequest()
 	req.ResourceTypes = []int8{int8(kmsg.ConfigResourceTypeGroupConfig)}
@@ -243,7 +239,7 @@ func (s *backupSource) groupNames(ctx context.Context) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-func (s *backupSource) addGroups(ctx context.Context, set configuredSet) error {
+func (s *Source) addGroups(ctx context.Context, set configuredSet) error {
 	names, err := s.groupNames(ctx)
 	if err != nil || len(names) == 0 {
 		return err
@@ -266,7 +262,7 @@ func (s *backupSource) addGroups(ctx context.Context, set configuredSet) error {
 	})
 	var leftOut []error
 	for _, r := range resp.Resources {
-		switch err := annotate(kerr.ErrorForCode(r.ErrorCode), wire.String(r.ErrorMessage), "group %q", r.ResourceName); {
+		switch err := admin.Annotate(kerr.ErrorForCode(r.ErrorCode), wire.String(r.ErrorMessage), "group %q", r.ResourceName); {
 		case denied(err):
 			leftOut = append(leftOut, err)
 		case errors.Is(err, kerr.InvalidRequest): // groups have no configs before Kafka 4
@@ -287,7 +283,7 @@ func (s *backupSource) addGroups(ctx context.Context, set configuredSet) error {
 	return errors.Join(leftOut...)
 }
 
-func (s *backupSource) addRules(ctx context.Context, cache *access.Book) error {
+func (s *Source) addRules(ctx context.Context, cache *access.Book) error {
 	rules, err := accessadmin.Rules(ctx, s.client, accessadmin.AnyRule())
 	if err != nil {
 		return err
@@ -295,7 +291,7 @@ func (s *backupSource) addRules(ctx context.Context, cache *access.Book) error {
 	return unsupported(cache.AddRules(ctx, rules))
 }
 
-func (s *backupSource) addQuotas(ctx context.Context, cache *access.Book) error {
+func (s *Source) addQuotas(ctx context.Context, cache *access.Book) error {
 	quotas, err := s.adm.DescribeClientQuotas(ctx, false, nil)
 	if err != nil {
 		return err
