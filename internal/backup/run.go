@@ -128,7 +128,7 @@ type copied struct {
 // ctx's error, or an error from the Source or the disk.
 func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 	o = o.withDefaults()
-	dir, err := store.ResolvePath(o.FS, o.Dir)
+	dir, err := destination(o.FS, o.Dir)
 	if err != nil {
 		return Result{}, err
 	}
