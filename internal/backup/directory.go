@@ -36,7 +36,8 @@ type directory struct {
 	clock  base.Clock
 	logger *slog.Logger
 
-	created bool // this Run created the unfinished directory
+	created bool  // this Run created the unfinished directory
+	corrupt error // why this Run did not reuse the previous backup
 }
 
 func (d *directory) unfinished() string { return d.dir + unfinishedSuffix }
@@ -143,7 +144,8 @@ func (d *directory) reject(format string, args ...any) error {
 }
 
 // open returns the store for the next backup, initialized with the contents of the previous backup.
-func (d *directory) open() (*store.Store, error) {
+// If that is corrupt, or load finds it so, it calls load with an empty store and returns that.
+func (d *directory) open(load func(*store.Store) error) (*store.Store, error) {
 	whole, err := d.recoverDir()
 	if err != nil {
 		return nil, err
@@ -165,11 +167,12 @@ func (d *directory) open() (*store.Store, error) {
 			return nil, err
 		}
 	}
-	s, err := d.openStore()
+	s, err := d.openStore(load)
 	if errors.Is(err, store.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) {
+		d.corrupt = err
 		d.logger.Warn("existing backup data is corrupt; starting a full backup", "dir", d.unfinished(), "err", err)
 		if err = d.remove(d.unfinished()); err == nil {
-			s, err = d.openStore()
+			s, err = d.openStore(load)
 		}
 	}
 	return s, err
@@ -195,13 +198,16 @@ func (d *directory) makePrivate() error {
 	return os.Chmod(d.unfinished(), 0o700)
 }
 
-func (d *directory) openStore() (*store.Store, error) {
+func (d *directory) openStore(load func(*store.Store) error) (*store.Store, error) {
 	s, err := store.Open(store.Options{Dir: d.unfinished(), FS: d.fs, Clock: d.clock, Logger: d.logger,
 		CacheBytes: 8 << 20, MemTableBytes: 4 << 20, TailCacheBytes: 1 << 20})
 	if err != nil {
 		return nil, err
 	}
-	if err := s.CheckValueFiles(); err != nil {
+	if err = s.CheckValueFiles(); err == nil {
+		err = load(s)
+	}
+	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
 	return s, nil

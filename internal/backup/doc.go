@@ -65,7 +65,8 @@
 //   - Queues are as of one snapshot for each partition, taken after Run began. A record that a
 //     transaction acknowledges is finished if and only if the backup has that transaction.
 //   - Every batch, and every page of queue state, is verified against its checksum.
-//   - A partition of the previous backup is reused if its last batch still matches the source.
+//   - A partition of the previous backup is reused if its last batch still matches the source. Successive
+//     Runs also read the reused batches in turns, and copy everything again if one is corrupt.
 //
 // # Caveats
 //

@@ -36,7 +36,8 @@ type Record struct {
 	Configured        []Configured     `json:"configured,omitempty"`
 	Holds             []RecordHold     `json:"holds,omitempty"`
 	// Bucket is the id that the backup has in the bucket with its tiered records; see Options.Bucket.
-	Bucket string `json:"bucket,omitempty"`
+	Bucket   string        `json:"bucket,omitempty"`
+	Scrubbed ScrubPosition `json:"scrubbed,omitzero"`
 }
 
 // RecordHold is a hold in a share partition: records that a transaction acknowledges, whose marker had

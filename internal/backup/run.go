@@ -41,6 +41,8 @@ type Options struct {
 	Logger *slog.Logger // nil: no logging
 	// Private restricts the directory to its owner. Later Runs keep the directory's mode.
 	Private bool
+	// ScrubBytes is the least that a Run checks of the previous backup, unless it reaches the end. 0: 256 MiB.
+	ScrubBytes int64
 	// Begin is called once with the total amount of work, and Progress with each increment of bytes
 	// done. Either may be nil.
 	Begin    func(partitions int, bytes int64)
@@ -63,6 +65,7 @@ func (o Options) withDefaults() Options {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	o.ScrubBytes = cmp.Or(o.ScrubBytes, scrubBytesMin)
 	return o
 }
 
@@ -142,7 +145,7 @@ func Run(ctx context.Context, src Source, o Options) (_ Result, err error) {
 		return Result{}, err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	if r.s, err = d.open(); err != nil {
+	if r.s, err = d.open(func(s *store.Store) error { return r.load(ctx, s) }); err != nil {
 		return Result{}, err
 	}
 	err = r.run(ctx, d)
@@ -172,8 +175,8 @@ func (r *run) listContents(ctx context.Context) (err error) {
 }
 
 func (r *run) run(ctx context.Context, d *directory) (err error) {
-	if r.record, err = Load(r.s); err != nil {
-		return err
+	if d.corrupt != nil {
+		r.result.Warnings = append(r.result.Warnings, fmt.Sprintf("the previous backup was corrupt, so everything was copied again; check its disk: %v", d.corrupt))
 	}
 	if r.record == nil {
 		r.record = &Record{Cluster: r.contents.Cluster, AsOf: r.listedAt, NextPartition: 1}
@@ -348,7 +351,7 @@ func (r *run) warn(format string, args ...any) {
 func (r *run) plan() (jobs []*job, err error) {
 	old := r.record
 	r.record = &Record{Version: recordVersion, Cluster: old.Cluster, AsOf: old.AsOf, NextPartition: old.NextPartition, Configured: r.contents.Configured,
-		Bucket: old.Bucket}
+		Bucket: old.Bucket, Scrubbed: old.Scrubbed}
 	if r.iteration > 0 {
 		r.record.HighestProducerID, r.record.LeaderEpoch = old.HighestProducerID, old.LeaderEpoch
 	}
