@@ -164,7 +164,7 @@ func (a *app) backupRestoreCommand() *cobra.Command {
 		case cmd.Flags().Changed("time"):
 			return usagef("--time requires a bucket's URL: %s", bucketForms)
 		}
-		return a.restoreDirectory(from, dir)
+		return a.restoreDirectory(cmd.Context(), from, dir)
 	}
 	return cmd
 }
@@ -174,8 +174,8 @@ type restoredDirectory struct {
 	Dir string `json:"dir"`
 }
 
-func (a *app) restoreDirectory(from, dir string) error {
-	if err := backup.Restore(from, dir); err != nil {
+func (a *app) restoreDirectory(ctx context.Context, from, dir string) error {
+	if err := backup.Restore(ctx, from, dir); err != nil {
 		return err
 	}
 	return a.print(restoredDirectory{dir}, func(w io.Writer) { row(w, "restored "+from+" to "+dir) })

@@ -19,11 +19,11 @@ func (a *app) clusterRestoreCommand() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "data `directory` to create")
 	hideInherited(cmd, "json")
-	cmd.RunE = a.runE(func(_ context.Context, args []string) error {
+	cmd.RunE = a.runE(func(ctx context.Context, args []string) error {
 		if dir == "" {
 			return usagef("--dir must name the data directory to create")
 		}
-		return a.restoreDirectory(args[0], dir)
+		return a.restoreDirectory(ctx, args[0], dir)
 	})
 	return cmd
 }

@@ -39,3 +39,23 @@ func destination(fsys store.FS, dir string) (string, error) {
 	}
 	return target, nil
 }
+
+// isWithin reports whether path, which need not exist, is known to be the existing directory dir or below it.
+func isWithin(path, dir string) bool {
+	outer, err := os.Stat(dir)
+	if err != nil {
+		return false
+	}
+	if path, err = filepath.Abs(path); err != nil {
+		return false
+	}
+	for below := ""; path != below; below, path = path, filepath.Dir(path) {
+		if resolved, err := filepath.EvalSymlinks(path); err == nil {
+			path = resolved
+		}
+		if info, err := os.Stat(path); err == nil && os.SameFile(info, outer) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,12 +1,19 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/memory"
+	"github.com/leatlog/leat/internal/directory/readonly"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -15,8 +22,8 @@ import (
 const restoringSuffix = ".restoring"
 
 // Restore copies the backup or checkpoint in from to the new directory to, which appears complete or not at all.
-// It only reads the backup.
-func Restore(from, to string) error {
+// It only reads the backup, and fails if that is corrupt or incomplete.
+func Restore(ctx context.Context, from, to string) error {
 	lacks := func(name string) bool {
 		_, err := os.Stat(filepath.Join(from, name))
 		return errors.Is(err, fs.ErrNotExist)
@@ -36,6 +43,9 @@ func Restore(from, to string) error {
 		return d.reject("directory exists; a restore never replaces data")
 	}
 	partial := d.dir + restoringSuffix
+	if isWithin(partial, from) || isWithin(from, partial) {
+		return d.reject("a restore works in %s, which overlaps the backup; specify another directory", partial)
+	}
 	if err := os.RemoveAll(partial); err != nil { // left by an interrupted restore
 		return err
 	}
@@ -50,8 +60,38 @@ func Restore(from, to string) error {
 	if after, serr := os.Stat(from); serr != nil || !os.SameFile(before, after) {
 		err = errors.Join(fmt.Errorf("%s was replaced by a newer backup during the copy; restore it again", from), serr)
 	}
+	if err == nil {
+		if err = verify(ctx, partial); err != nil && ctx.Err() == nil {
+			err = fmt.Errorf("backup %s failed verification (if there is no other, copy it with cp -a to use what is intact): %w", from, err)
+		}
+	}
 	if err != nil {
 		return errors.Join(err, os.RemoveAll(partial))
 	}
 	return d.rename(partial, d.dir)
+}
+
+// verify reads all local data of a backup without changing it.
+func verify(ctx context.Context, dir string) (err error) {
+	view, dir, err := readonly.View(nil, dir, memory.Default)
+	if err != nil {
+		return err
+	}
+	if names, err := view.List(dir); err != nil {
+		return err
+	} else if !slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "MANIFEST-") }) {
+		return fmt.Errorf("%w: the MANIFEST is missing", store.ErrCorrupt) // Open would create an empty store
+	}
+	s, err := store.Open(store.Options{Dir: dir, FS: view, ReadOnly: true, Lock: io.NopCloser(nil)}) // no Log uses the copy yet
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	if r, err := Load(s); err != nil {
+		return err
+	} else if r != nil && !r.Whole {
+		return errors.New("the backup is unfinished")
+	}
+	_, err = s.Verify(ctx, func(base.PartitionID, store.Segment) error { return nil })
+	return err
 }
