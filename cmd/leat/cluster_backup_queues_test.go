@@ -346,3 +346,25 @@ func TestClusterBackupReportsHiddenQueues(t *testing.T) {
 	require.NoError(t, errors.Join(l.DeleteQueue(t.Context(), "q"), l.Close()))
 	require.Contains(t, logged.String(), "the backup lacks the queue's state")
 }
+
+// A restored queue follows a recreated topic before any worker has started.
+func TestBackupRestoresTopicsOfQueues(t *testing.T) {
+	inQueueBackups(t, true, func(x *queueBackups) {
+		x.createTopic("t", leat.TopicConfig{})
+		w := x.worker(x.l, "q", "t")
+		time.Sleep(time.Second)
+		require.NoError(x, w.Close())
+		l := x.open(x.backUp(true), false)
+		defer func() { require.NoError(x, l.Close()) }()
+		require.NoError(x, l.DeleteTopic(x.ctx, "t"))
+		topic, err := l.CreateTopic(x.ctx, "t", leat.TopicConfig{RetentionBytes: 1})
+		require.NoError(x, err)
+		time.Sleep(10 * time.Second)
+		for range 3 {
+			require.NoError(x, l.Update(x.ctx, func(tx *leat.Tx) error { return tx.Produce(leat.Record{Topic: "t", Value: []byte("job")}) }))
+		}
+		removed, err := topic.ApplyRetention(x.ctx)
+		require.NoError(x, err)
+		require.Zero(x, removed.RecordsRemoved)
+	})
+}

@@ -122,6 +122,21 @@ func (q *Queues) Groups() (groups []string) {
 	return slices.Compact(groups)
 }
 
+// Attached returns, for each group, how many partitions of each topic have its state in the snapshots.
+func (q *Queues) Attached() map[string]map[*Topic]int {
+	all := make(map[string]map[*Topic]int)
+	for _, p := range q.nodes {
+		for _, x := range p.Shares {
+			group := string(x.Group)
+			if all[group] == nil {
+				all[group] = make(map[*Topic]int)
+			}
+			all[group][p.partitions[x.Partition].topic]++
+		}
+	}
+	return all
+}
+
 // keepFloors lowers the listed log start offsets to the records that the snapshots need. Since its
 // snapshot, a queue may have copied a delayed record, and retention may have removed it. If the backup
 // does not have that record yet, the iteration finds an offset gap.

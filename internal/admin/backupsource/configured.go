@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -18,6 +19,7 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/accessadmin"
 	"github.com/leatlog/leat/internal/backup"
+	"github.com/leatlog/leat/internal/queue/queueadmin"
 	"github.com/leatlog/leat/internal/wire"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
@@ -126,6 +128,22 @@ func (s *Source) readConfigured(ctx context.Context) error {
 		s.noteUsers(ctx)
 	}
 	return nil
+}
+
+// withQueueTopics returns the configs with the topics that queues remember. DescribeConfigs hides those, so they are
+// derived from the queues' state.
+func (s *Source) withQueueTopics() []backup.Configured {
+	all, attached := slices.Clone(s.configured), s.queues.Attached()
+	for i, c := range all {
+		if c.Kind != raftmeta.ResourceGroup {
+			continue
+		}
+		all[i].Configs = maps.Clone(c.Configs)
+		for t, partitions := range attached[c.Name] {
+			queueadmin.RememberTopic(all[i].Configs, t.Name, t.ID, partitions)
+		}
+	}
+	return all
 }
 
 // readPolicy returns the deletion policy if all brokers report the same. Otherwise a restore derives it from the other defaults.

@@ -104,7 +104,7 @@ func (s *Source) Contents(ctx context.Context) (*backup.Contents, error) {
 		return nil, err
 	}
 	s.read = true
-	all.Configured, all.Defaults, all.Queues = s.configured, s.defaults, s.queues
+	all.Configured, all.Defaults, all.Queues = s.withQueueTopics(), s.defaults, s.queues
 	return all, nil
 }
 

@@ -39,6 +39,14 @@ func WithoutTopics(stored map[string]string) map[string]string {
 	return visible
 }
 
+// RememberTopic adds the hidden property for a topic of which that many partitions are attached. It reverses WithoutTopics
+// for a backup, and does nothing for a share group with Kafka's defaults.
+func RememberTopic(stored map[string]string, topic string, id engine.TopicID, partitions int) {
+	if _, configured := stored[properties.ShareKeep]; configured && len(stored)-len(WithoutTopics(stored)) < rememberedMax {
+		stored[topicPrefix+topic] = formatVersion(id, partitions)
+	}
+}
+
 // FollowTopics attaches the recreated topics and added partitions of all queues, now and after each change of the topics, until
 // ctx is done.
 func (a *Admin) FollowTopics(ctx context.Context, logger *slog.Logger) {
@@ -288,4 +296,8 @@ func remembersOther(configs engine.Configs, group, topic string, id coordinator.
 func idOf(t *catalog.Topic) string { return fmt.Sprintf("%x", t.ID[:]) }
 
 // versionOf changes whenever the name of t gets a new partition.
-func versionOf(t *catalog.Topic) string { return fmt.Sprintf("%s/%d", idOf(t), len(t.Partitions())) }
+func versionOf(t *catalog.Topic) string { return formatVersion(t.ID, len(t.Partitions())) }
+
+func formatVersion(id engine.TopicID, partitions int) string {
+	return fmt.Sprintf("%x/%d", id[:], partitions)
+}
