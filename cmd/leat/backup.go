@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/remote"
+	"github.com/leatlog/leat/internal/base/clockguard"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -89,6 +90,9 @@ func (a *app) backupListCommand() *cobra.Command {
 				row(w, exactTime(r.From), exactTime(r.To), r.Snapshots, bytesize.Format(r.Bytes))
 			}
 			fmt.Fprintf(w, "\n%s\n", describeWriter(info.Writer, info.Written, info.Closed))
+			if info.Retention > 0 {
+				fmt.Fprintf(w, "retention: %v\n", info.Retention)
+			}
 			if info.Cluster != "" {
 				fmt.Fprintf(w, "backups of cluster %s: a time restores the last snapshot up to it\n", printable(info.Cluster))
 			}
@@ -229,6 +233,9 @@ func (a *app) backupVerifyCommand() *cobra.Command {
 		case out.EndedBy != "" && at.IsZero():
 			err = hintf(fmt.Errorf("the backup is intact, but has ended: its bucket is now the tiered storage of cluster %s", printable(out.EndedBy)),
 				"back up the cluster with \"leat cluster backup --bucket\"; to verify only the old state, set --time")
+		case *maxAge > 0 && -age > max(*maxAge, clockguard.Tolerance):
+			err = hintf(fmt.Errorf("the backup is intact, but its age is unknown: its newest state is %v in the future", -age.Round(time.Second)),
+				"check the clocks of its writer and of this machine")
 		case *maxAge > 0 && age > *maxAge:
 			err = hintf(fmt.Errorf("the backup is intact, but its newest state is %v old", age.Round(time.Second)),
 				"check that its writer runs with this bucket; see \"leat cluster status\"")

@@ -184,6 +184,7 @@ func TestBackupListRestoreAndVerify(t *testing.T) {
 	times := appendTo(t, data, leat.DirBucket(dir), "a", "b")
 	info := parse[leat.BackupInfo](t, mustLeat(t, "", "backup", "list", url, "--json"))
 	require.Contains(t, mustLeat(t, "", "backup", "list", url), exactTime(info.Ranges[0].To))
+	require.Contains(t, mustLeat(t, "", "backup", "list", url), "retention: 24h")
 	require.Equal(t, []string{"a", "b"}, restoredValues(t, url))
 	require.Equal(t, []string{"a"}, restoredValues(t, url, "--time="+exactTime(times[0])))
 	require.Contains(t, failLeat(t, exitFailed, "backup", "restore", url, t.TempDir(), "--time", "24h"), "oldest restorable time")
@@ -298,4 +299,16 @@ func TestBackupVerifyFailsForAFrozenBackup(t *testing.T) {
 	require.NoError(t, errors.Join(err, s.Close()))
 	fails("has ended")
 	mustLeat(t, "", "backup", "verify", url, "--time", "1ns")
+}
+
+func TestBackupVerifyDistrustsAFutureTime(t *testing.T) {
+	t.Parallel()
+	url, objects := newDirBucket(t)
+	l, err := leat.Open(t.Context(), leat.Config{Dir: t.TempDir(), Clock: leattest.NewClock(time.Now().AddDate(1, 0, 0)),
+		Remote: &leat.RemoteConfig{Bucket: leat.DirBucket(objects)}})
+	require.NoError(t, err)
+	require.NoError(t, l.Close())
+	r := leatIn(t, t.Context(), "", "backup", "verify", url, "--max-age", "1h")
+	require.Equal(t, exitFailed, r.status)
+	require.Contains(t, r.stderr, "in the future")
 }
