@@ -54,6 +54,10 @@ func (u *backupUpload) open(dir string, logger *slog.Logger) (finish func(), err
 	if err != nil {
 		return nil, err
 	}
+	if remote.IsInside(b, dir) {
+		release()
+		return nil, usagef("--bucket must not be inside DIR, which each backup replaces")
+	}
 	u.job.Options = (&remote.Config{Bucket: b, Retention: u.retention}).Options(dir, base.SystemClock{}, logger)
 	return func() {
 		if err := u.job.Close(); err != nil {

@@ -269,3 +269,10 @@ func TestClusterBackupRepeats(t *testing.T) {
 		require.Equal(t, []string{"a", "b", "c"}, restoredValues(t, url))
 	})
 }
+
+func TestClusterBackupRejectsBucketInsideStaging(t *testing.T) {
+	t.Parallel()
+	url, dir := newDirBucket(t)
+	brokers := leattest.ServeKafka(t, newLog(t))
+	require.Contains(t, failLeat(t, exitUsage, "cluster", "backup", dir, "--bucket", url+"/objects", "--brokers", brokers), "inside DIR")
+}

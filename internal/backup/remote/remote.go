@@ -140,8 +140,8 @@ func New(o Options) (*Service, error) {
 	if s.o.Dir, err = store.ResolvePath(o.FS, o.Dir); err != nil || o.Config == nil {
 		return s, err
 	}
-	if location := bucket.Location(o.Config.Bucket); strings.HasPrefix(location+"/", bucket.Location(bucket.Dir(o.Dir))+"/") {
-		return s, &engine.ConfigError{Property: "Remote.Bucket", Value: location, Rule: "must not be inside the data directory, or both are lost together"}
+	if IsInside(o.Config.Bucket, o.Dir) {
+		return s, &engine.ConfigError{Property: "Remote.Bucket", Value: bucket.Location(o.Config.Bucket), Rule: "must not be inside the data directory, or both are lost together"}
 	}
 	if named, ok := o.Config.Bucket.(fmt.Stringer); ok {
 		s.o.Logger = o.Logger.With("bucket", named.String())
@@ -149,6 +149,11 @@ func New(o Options) (*Service, error) {
 	s.writer, s.faults = o.Config.Options(s.o.Dir, o.Clock, s.o.Logger), statelog.New(s.o.Logger, o.Clock)
 	s.cache = segments.NewCache(s.writer.Bucket, o.Memory, s.faults)
 	return s, nil
+}
+
+// IsInside reports whether b keeps its objects in dir or below it.
+func IsInside(b bucket.Bucket, dir string) bool {
+	return strings.HasPrefix(bucket.Location(b)+"/", bucket.Location(bucket.Dir(dir))+"/")
 }
 
 // Segments returns the store's option.
