@@ -159,7 +159,7 @@ func (f *fetcher) await(minBytes int, wait time.Duration) (held int64, err error
 		}
 		c.responses.release(max(0, held-takes))
 		held = min(held, takes)
-		if urgent || total >= minBytes {
+		if urgent || total >= minBytes || total > 0 && f.hasBacklog() {
 			return held, nil
 		}
 		if wait == 0 {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/leatlog/leat/internal/recordbatch"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -53,6 +54,26 @@ func (f *fetcher) readAll() (total int, urgent bool) {
 		total += one.fetch.Bytes
 	}
 	return total, urgent
+}
+
+// hasBacklog reports whether the last read left out readable records. Batches are returned whole, so such a
+// response may never reach a MinBytes near its limits, and each Fetch would wait for the maximum time.
+func (f *fetcher) hasBacklog() bool {
+	for i := range f.parts {
+		one := &f.parts[i]
+		next, end := one.from, one.fetch.HighWatermark
+		if one.fetch.Committed {
+			end = one.fetch.LastStable
+		}
+		if n := len(one.fetch.Batches); n > 0 {
+			h, _ := recordbatch.ParseHeader(one.fetch.Batches[n-1]) // the store has verified it
+			next = h.LastOffset() + 1
+		}
+		if one.replica != nil && next < end {
+			return true
+		}
+	}
+	return false
 }
 
 // loadBounds records the replica's log start offset, high watermark and last stable offset without
