@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"net"
 	"os"
@@ -51,6 +52,7 @@ type conn struct {
 	fetchedFromDisk int                        // bytes that the last Fetch read from disk
 
 	use      quotaUse
+	firsts   firstBatches
 	pipeline *pipeline
 	wg       sync.WaitGroup // appends and the goroutines that write their responses
 }
@@ -59,6 +61,7 @@ func newConn(s *Server, nc net.Conn, host string) *conn {
 	c := &conn{server: s, raw: nc, net: nc, client: Client{Host: host, Connected: time.Now()},
 		pipeline: newPipeline(s.limits.InFlight), login: authState{due: time.Now().Add(s.limits.RequestTimeout)}}
 	c.client.conn, c.confirmed, c.drain = c, c.client.Connected, drain{current: c.client.Connected, next: c.client.Connected}
+	c.firsts.seed = maphash.MakeSeed()
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	return c
 }

@@ -41,9 +41,10 @@ const (
 type produced struct {
 	of        TopicPartition
 	partition *kmsg.ProduceResponseTopicPartition
-	append    *Append // nil if the batch was rejected before the append
-	flush     bool    // Rules.Flush
-	grown     int64   // bytes acquired from Server.recompressed
+	append    *Append     // nil if the batch was rejected before the append
+	flush     bool        // Rules.Flush
+	grown     int64       // bytes acquired from Server.recompressed
+	first     sequenceKey // not 0 if conn.firsts tracks the batch
 }
 
 // produce appends the batches of a Produce request. It returns once they are ordered relative to
@@ -212,6 +213,9 @@ func (c *conn) finishProduce(version int16, all []produced, failed error) bool {
 				}
 			}
 		}
+		if one.first != 0 {
+			c.firsts.finish(one.first, Code(p.ErrorCode))
+		}
 		ok = ok && p.ErrorCode == 0
 	}
 	return ok
@@ -256,6 +260,10 @@ func (c *conn) prepareProduce(req *kmsg.ProduceRequest) (*kmsg.ProduceResponse, 
 			} else if err := c.prepare(&one, req, topic, &t.Partitions[j], errorsLeft); err != nil {
 				c.rejectBatch(req.Version, p, err)
 				errorsLeft = max(0, errorsLeft-len(p.ErrorRecords))
+			}
+			if err := c.orderAfterFirst(&one, req.Version, t, &t.Partitions[j]); err != nil {
+				one.append = nil
+				c.rejectBatch(req.Version, p, err)
 			}
 			all = append(all, one)
 		}
