@@ -118,7 +118,7 @@ type Backend interface {
 	Append(ctx context.Context, appends []*Append, timeout time.Duration, hooks store.AppendHooks) error
 	// ReadBarrier blocks until each of the replicas, which this node leads, reflects all writes
 	// acknowledged before the call, so that subsequent reads are linearizable. A standalone Log
-	// does not wait.
+	// waits only for the fsync of batches that Append has acknowledged early.
 	//
 	// It returns nil, or one possibly nil error per replica: a *NotLeaderError if this node has
 	// lost leadership.

@@ -276,8 +276,13 @@ func deleteRecords(ctx context.Context, c *conn, req *kmsg.DeleteRecordsRequest)
 				case topic == nil:
 					return nil, &Error{Code: UnknownTopicOrPartition}
 				}
-				_, err := c.leading(topic, p.Partition, noEpoch)
+				at, err := c.leading(topic, p.Partition, noEpoch)
 				return func() (err error) {
+					if p.Offset < 0 || base.Offset(p.Offset) > at.Replica.HighWatermark() {
+						if errs := c.server.backend.ReadBarrier(ctx, []Replica{at.Replica}); errs != nil && errs[0] != nil {
+							return errs[0]
+						}
+					}
 					start, err = c.server.backend.DeleteRecords(ctx, topic, p.Partition, base.Offset(p.Offset))
 					return err
 				}, err

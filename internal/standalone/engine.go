@@ -28,6 +28,7 @@ type Engine struct {
 	*configs
 	epoch   base.LeaderEpoch // leader epoch of all partitions
 	updates updates
+	early   earlyAcks
 	closing atomic.Bool
 
 	mu     sync.RWMutex
@@ -233,7 +234,6 @@ func (e *Engine) NodeID() int32                                                 
 func (e *Engine) Membership() kafka.Membership                                     { return nil }
 func (e *Engine) SettleLeaders(context.Context)                                    {}
 func (e *Engine) CoordinatorOf(context.Context, string) (int32, error)             { return nodeID, nil }
-func (e *Engine) ReadBarrier(context.Context, []kafka.Replica) []error             { return nil }
 func (e *Engine) Reassignments([]kafka.TopicPartition) []kafka.OngoingReassignment { return nil }
 
 func (e *Engine) Describe(string) kafka.Cluster {
@@ -278,6 +278,9 @@ func (e *Engine) AppendHere(_ context.Context, appends []*kafka.Append, _ time.D
 	for i, a := range appends {
 		a.Partition, a.Records = a.Replica.(engine.Replica).Partition, true
 		list[i] = &a.Append
+	}
+	if hooks.Applied != nil {
+		return e.early.append(e.Store, list, hooks)
 	}
 	return e.Store.Append(list, hooks)
 }
