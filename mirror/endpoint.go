@@ -110,7 +110,8 @@ type client struct {
 	link  *link
 	dials atomic.Int64
 
-	coordinators sync.Map // the broker ids of groups, for offsetFetch
+	lookupBytes  atomic.Int64 // of the batches that probe.recordAt has fetched
+	coordinators sync.Map     // the broker ids of groups, for offsetFetch
 }
 
 // open prepares clients for e; it does not wait for the brokers. closed is called if a local Log stops serving.

@@ -97,6 +97,7 @@ func (p probe) recordAt(ctx context.Context, offset int64, committed bool) (*rec
 	} else if err != nil {
 		return nil, absent, err
 	}
+	p.admin.lookupBytes.Add(int64(len(data.RecordBatches)))
 	r := newReader(data, offset, recordbatch.NewDecompressor(batchBytesMax))
 	switch rec := r.read(); {
 	case rec != nil && int64(rec.Offset) == offset:

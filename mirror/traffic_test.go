@@ -65,6 +65,22 @@ func TestTrafficWhileIdle(t *testing.T) {
 	}
 }
 
+func TestTrafficWhileIdleOnLinkThatReconnects(t *testing.T) {
+	testenv.SkipUnderRace(t, "it is slow, and measures only traffic")
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		w.source.add(0, padded([]string{"0"}, 500_000)...)
+		hub, cfg := &meter{site: w.target}, w.config()
+		cfg.PollInterval = 5 * time.Minute
+		remote := mirror.Remote(append(hub.options(), upTo(kmsg.Fetch, 11))...) // returns whole batches, like Kafka
+		run(t, w.source.link.endpoint(), remote, cfg).flush()
+		hub.link.net.ResetAll()
+		time.Sleep(11 * time.Minute)
+		hub.link.net.ResetAll()
+		assert.Less(t, hub.daily(70*time.Minute), 1.0)
+	})
+}
+
 func TestTrafficWhilePaused(t *testing.T) {
 	inBothDirections(t, func(t *testing.T, w *world, hub *meter) {
 		w.source.create("in", forever)

@@ -24,8 +24,10 @@ const (
 	parallelMax = 8
 	// verifyAttempts is how often a reachable target is verified before acknowledged records are given up, and repeated.
 	verifyAttempts = 3
-	// recheckInterval is the shortest time between runs of recheckTargets, which reads a batch of each partition from Kafka.
-	recheckInterval = time.Hour
+	// recheckTargets reads a whole batch of each partition from Kafka. It then waits recheckByteTime for each byte of the
+	// average one, within these bounds.
+	recheckByteTime                        = 5 * time.Second
+	recheckIntervalMin, recheckIntervalMax = time.Hour, 7 * 24 * time.Hour
 )
 
 var errSourceChanged = errors.New("source no longer has the last copied record")
@@ -92,8 +94,11 @@ func (c *copier) recheckTargets(ctx context.Context) {
 		return
 	}
 	running := slices.DeleteFunc(slices.Clone(c.cursors), func(cur *cursor) bool { return !cur.running })
+	before := c.target.admin.lookupBytes.Load()
 	c.failWhere(running, func(cur *cursor) error { return c.verifyTarget(ctx, cur, cur.state.Checkpoint) })
-	c.recheckDials, c.recheckAt = c.target.admin.dials.Load(), time.Now().Add(recheckInterval)
+	average := (c.target.admin.lookupBytes.Load() - before) / int64(max(len(running), 1))
+	interval := min(max(time.Duration(average)*recheckByteTime, recheckIntervalMin), recheckIntervalMax)
+	c.recheckDials, c.recheckAt = c.target.admin.dials.Load(), time.Now().Add(interval)
 }
 
 func lacksCopy(at mirrorstate.Checkpoint) string {
