@@ -272,6 +272,7 @@ func (p *recordPrinter) run(ctx context.Context, client *kgo.Client) error {
 				continue // neither printed nor committed
 			}
 			if !r.Attrs.IsControl() {
+				r.Timestamp = storedTimestamp(r.Timestamp)
 				err = p.write(p.out, r)
 				p.printed++
 				p.bar.add(1)
@@ -302,6 +303,16 @@ func (p *recordPrinter) run(ctx context.Context, client *kgo.Client) error {
 			checked = time.Now()
 		}
 	}
+}
+
+// storedTimestamp undoes an overflow in kgo, which multiplies a record's milliseconds by 10^6 = 5^6 * 2^6. The odd factor
+// has an inverse, so only the top six bits are lost. The rest suffices for a producer that has sent microseconds.
+func storedTimestamp(decoded time.Time) time.Time {
+	if decoded.IsZero() { // the oldest message format has no timestamp
+		return decoded
+	}
+	const inverse = 0x790fb65668c26139 // of 5^6, modulo 2^64
+	return time.UnixMilli(int64(uint64(decoded.UnixNano())*inverse) >> 6)
 }
 
 // poll waits for records, or until the next check of the remaining offsets and the output pipe is

@@ -1,15 +1,18 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
 )
 
@@ -47,4 +50,34 @@ func TestDocumentedCopiesOmitAbortedRecords(t *testing.T) {
 		}
 	}
 	require.Subset(t, found, []string{"help", "hint", "cli.md", "coming-from-kafka.md"})
+}
+
+func TestCopyChangesNoTimestamp(t *testing.T) {
+	t.Parallel()
+	log := newLog(t)
+	brokers := leattest.ServeKafka(t, log)
+	producer, err := log.NewProducer()
+	require.NoError(t, err)
+	defer producer.Close()
+	for year, tt := range map[string]struct {
+		millis int64
+		err    string
+	}{
+		"2261":  {9_200_000_000_123, ""},
+		"9999":  {253_402_214_400_000, "outside the years 1678 to 2261"},
+		"55840": {1_700_000_000_123_456, "55840-"}, // microseconds
+	} {
+		mustLeat(t, "", "topic", "create", year, "-p", "1", "-c", "message.timestamp.after.max.ms=9223372036854775807", "--brokers", brokers)
+		_, err := producer.ProduceSync(t.Context(), leat.Record{Topic: year, Timestamp: time.UnixMilli(tt.millis)})
+		require.NoError(t, err)
+		line := mustLeat(t, "", "consume", year, "-e", "--json", "--brokers", brokers)
+		require.Contains(t, line, `"timestamp":"`+year+"-")
+		r := leatIn(t, testContext(t), line, "produce", year, "-i", "json", "--brokers", brokers)
+		require.Contains(t, r.stderr, tt.err)
+		want := fmt.Sprint(tt.millis, "|")
+		if tt.err == "" {
+			want += want
+		}
+		require.Equal(t, want, mustLeat(t, "", "consume", year, "-e", "--format", "%m|", "--brokers", brokers))
+	}
 }

@@ -21,6 +21,7 @@ type topicRules struct {
 	topic         string
 	batchBytesMax int32 // 0 if unknown
 	needsKeys     bool
+	appendTime    bool // the broker replaces timestamps
 	// before and after are how many milliseconds a timestamp may be behind or ahead of the broker's
 	// clock.
 	before, after int64
@@ -34,7 +35,6 @@ func (a *app) topicRules(ctx context.Context, client *kgo.Client, topic string) 
 	rules := topicRules{topic: topic, before: math.MaxInt64, after: math.MaxInt64}
 	configs, _ := kadm.NewClient(client).DescribeTopicConfigs(ctx, topic)
 	rc, _ := configs.On(topic, nil)
-	brokersTime := false
 	for _, p := range rc.Configs {
 		value := p.MaybeValue()
 		n, err := strconv.ParseInt(value, 10, 64)
@@ -44,15 +44,12 @@ func (a *app) topicRules(ctx context.Context, client *kgo.Client, topic string) 
 		case p.Key == "cleanup.policy":
 			rules.needsKeys = strings.Contains(value, "compact")
 		case p.Key == "message.timestamp.type":
-			brokersTime = value == "LogAppendTime"
+			rules.appendTime = value == "LogAppendTime"
 		case p.Key == "message.timestamp.before.max.ms" && isNumber:
 			rules.before = n
 		case p.Key == "message.timestamp.after.max.ms" && isNumber:
 			rules.after = n
 		}
-	}
-	if brokersTime {
-		rules.before, rules.after = math.MaxInt64, math.MaxInt64
 	}
 	return rules
 }
@@ -61,7 +58,7 @@ func (a *app) topicRules(ctx context.Context, client *kgo.Client, topic string) 
 // close to a limit are left for the broker to check.
 const clockSlackMillis = 60_000
 
-// check returns an error if the topic would reject r.
+// check returns an error if the topic would reject r, or the client would change it.
 func (t *topicRules) check(r *kgo.Record, now time.Time) error {
 	if n := batchLength(r); t.batchBytesMax > 0 && n > int64(t.batchBytesMax) {
 		return fmt.Errorf("topic %q: %w: record needs %d bytes, max.message.bytes is %d", t.topic, kerr.MessageTooLarge, n, t.batchBytesMax)
@@ -70,12 +67,15 @@ func (t *topicRules) check(r *kgo.Record, now time.Time) error {
 		return hintf(fmt.Errorf("topic %q: %w: record has no key, which a compacted topic requires", t.topic, kerr.InvalidRecord),
 			"use --key-separator to split lines into key and value, or --key to set one key for all records")
 	}
-	if r.Timestamp.IsZero() {
-		return nil // the client sets the current time
+	if r.Timestamp.IsZero() || t.appendTime {
+		return nil // the client or the broker sets the current time
 	}
 	if age := now.UnixMilli() - r.Timestamp.UnixMilli(); age-clockSlackMillis > t.before || -age-clockSlackMillis > t.after {
 		return fmt.Errorf("topic %q: %w: %s is further from now than message.timestamp.before.max.ms and message.timestamp.after.max.ms allow",
 			t.topic, kerr.InvalidTimestamp, r.Timestamp.UTC().Format(timeFormat))
+	}
+	if at := r.Timestamp; !time.Unix(0, at.UnixNano()).Equal(at) { // kgo encodes it by way of its nanoseconds
+		return fmt.Errorf("timestamp %s is outside the years 1678 to 2261", at.UTC().Format(timeFormat))
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -24,12 +25,13 @@ func Write(w *bufio.Writer, r *kgo.Record) error {
 
 // WriteDecoded is Write with further fields for a decoded key or value, which Parse rejects.
 func WriteDecoded(w *bufio.Writer, r *kgo.Record, key, value Decoded) error {
-	at := r.Timestamp.UTC()
-	place, err := json.Marshal(Record{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset, Timestamp: &at})
+	place, err := json.Marshal(Record{Topic: r.Topic, Partition: &r.Partition, Offset: &r.Offset})
 	if err != nil {
 		return err
 	}
 	start := bytes.NewBuffer(bytes.TrimSuffix(place, []byte(`"key":null,"value":null}`)))
+	// Package json rejects a year above 9999, which a record can have.
+	start.WriteString(`"timestamp":"` + r.Timestamp.UTC().Format(time.RFC3339Nano) + `",`)
 	if err := errors.Join(appendDecoded(start, "key", key), appendDecoded(start, "value", value)); err != nil {
 		return err
 	}
