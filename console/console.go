@@ -95,6 +95,8 @@ type Console struct {
 	served chan struct{} // closed when the in-memory listener stops; nil if it never started
 
 	state state
+	// produced has, by name, the topicVersion of each topic when client first produced to it.
+	produced sync.Map
 }
 
 // handler serves one page. A returned error is rendered as an error page.

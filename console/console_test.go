@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -589,4 +590,25 @@ func containsAll(s string, parts ...string) bool {
 		}
 	}
 	return true
+}
+
+func TestProduceFollowsTopicChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := leattest.New(t)
+		v := visitInMemory(t, newConsole(t, log))
+		produce := func(want string) {
+			t.Helper()
+			time.Sleep(time.Minute) // pages show the change
+			_, body := v.send("records?topic=t", "topic", "t", "key", "alice")
+			require.Contains(t, words(body), "The record was produced to "+want)
+		}
+		makeTopic(t, log, "t", 1)
+		produce("partition 0 at offset 0")
+		require.NoError(t, log.AddPartitions(t.Context(), "t", 7))
+		produce("partition 1 at offset 0")
+		produce("partition 1 at offset 1")
+		require.NoError(t, log.DeleteTopic(t.Context(), "t"))
+		makeTopic(t, log, "t", 1)
+		produce("partition 0 at offset 0")
+	})
 }

@@ -465,10 +465,6 @@ func (c *Console) fetchOnce(ctx context.Context, t *topic, spans []*span, d *dec
 
 // produce produces the record in a form.
 func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
-	client, err := c.connect()
-	if err != nil {
-		return err
-	}
 	f := r.PostForm
 	_, t, err := c.topicOf(ctx, f.Get("topic"))
 	if err != nil {
@@ -500,6 +496,11 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 		}
 		rec.Headers = append(rec.Headers, kgo.RecordHeader{Key: strings.TrimSpace(name), Value: []byte(value)})
 	}
+	client, release, err := c.producerFor(t)
+	if err != nil {
+		return err
+	}
+	defer release()
 	stored, err := client.ProduceSync(ctx, rec).First()
 	switch {
 	case err == nil:
@@ -514,6 +515,26 @@ func (c *Console) produce(ctx context.Context, w http.ResponseWriter, r *http.Re
 	}
 	c.invalidate()
 	return redirect(w, r, "records", "topic", t.Name, "stored", strconv.Itoa(int(stored.Partition)), "as", strconv.FormatInt(stored.Offset, 10))
+}
+
+// topicVersion changes when a topic is recreated or gains partitions.
+type topicVersion struct {
+	id         [16]byte
+	partitions int
+}
+
+// producerFor returns a client that knows the current partitions of t. The shared one keeps a topic's partitions for an
+// hour, and its id permanently. Purging the topic would reset its sequence numbers, and brokers could drop records as duplicates.
+func (c *Console) producerFor(t *topic) (client *kgo.Client, release func(), err error) {
+	now := topicVersion{t.ID, len(t.Partitions)}
+	if first, _ := c.produced.LoadOrStore(t.Name, now); first == now {
+		client, err = c.connect()
+		return client, func() {}, err
+	}
+	if client, err = newClient(c.clientOptions()); err != nil {
+		return nil, nil, err
+	}
+	return client, client.Close, nil
 }
 
 // withRecord calls use with the record that a query names. The record is valid until use returns, and
