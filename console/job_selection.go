@@ -40,7 +40,8 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 	if key := f.Get("key"); key != "" {
 		req.Key = []byte(key)
 	}
-	if req.All = req.State == "" && req.Key == nil; f.Get("confirm") != req.Group {
+	req.All = req.State == "" && req.Key == nil
+	if name := f.Get("confirm"); name != req.Group && name != oneLine(req.Group) {
 		return invalid("confirm", "Nothing was changed: the confirmation does not match %s.", req.Group)
 	}
 	var totals queueapi.Totals

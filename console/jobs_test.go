@@ -129,3 +129,13 @@ func TestSchedules(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, all)
 }
+
+func TestJobSelectionAcceptsNameAsShown(t *testing.T) {
+	log := leattest.New(t)
+	makeTopic(t, log, "t", 1)
+	w, err := log.NewWorker(t.Context(), "a\tb", []string{"t"})
+	require.NoError(t, err)
+	require.NoError(t, w.Close())
+	status, body := visit(t, "/", newConsole(t, log)).send("jobs?name=a%09b", "name", "a\tb", "action", "cancel-selected", "confirm", `a\x09b`)
+	require.Equal(t, http.StatusOK, status, words(body))
+}
