@@ -159,7 +159,10 @@ func (a *Admin) Detach(ctx context.Context, group, topic string) error {
 			err = cmp.Or(err, r.Err)
 		}
 	}
-	return coordhost.MapError(err)
+	if err != nil {
+		return coordhost.MapError(err)
+	}
+	return forget(ctx, a.Configs, group, topic) // a coordinator of an earlier version has not, and retention would wait
 }
 
 // NotRead returns the error for a topic that is not one of a queue's.

@@ -36,6 +36,8 @@ type engineSpy struct {
 	lags atomic.Bool
 	// late delays the next request to the coordinator, if that attaches remembered topics.
 	late atomic.Bool
+	// old makes the coordinator leave a queue's settings unchanged when it detaches a topic, as in version 0.4.
+	old atomic.Bool
 
 	mu sync.Mutex
 	// wrap, unless it is nil, replaces the handles that Share returns.
@@ -74,10 +76,28 @@ func (e *engineSpy) Groups(here *coordinator.Coordinator) engine.Groups {
 	if e.late.Swap(false) {
 		return lateGroups{e.Engine.Groups(here)}
 	}
+	if e.old.Load() {
+		return oldGroups{e.Engine.Groups(here), e}
+	}
 	if e.lags.Load() {
 		return newerGroups{e.Engine.Groups(here)}
 	}
 	return e.Engine.Groups(here)
+}
+
+type oldGroups struct {
+	engine.Groups
+	configs engine.Configs
+}
+
+func (g oldGroups) DeleteShareOffsets(ctx context.Context, group string, topics []string, from coordinator.Origin) ([]coordinator.TopicResult, error) {
+	r := raftmeta.Resource{Kind: raftmeta.ResourceGroup, Name: group}
+	before := g.configs.Configured(r)
+	results, err := g.Groups.DeleteShareOffsets(ctx, group, topics, from)
+	if err != nil {
+		return nil, err
+	}
+	return results, g.configs.AlterConfigured(ctx, r, func(map[string]string) (map[string]string, error) { return before, nil })
 }
 
 type newerGroups struct{ engine.Groups }

@@ -250,3 +250,17 @@ func TestRetentionWaitsForFailingAttachment(t *testing.T) {
 		})
 	}
 }
+
+func TestDetachAtOldCoordinatorReleasesRetention(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		require.NoError(x, x.l.AlterTopic(x.ctx, "t", func(c *leat.TopicConfig) { c.Retention = time.Second }))
+		require.NoError(x, x.worker("q", "t").Close())
+		x.produce(jobRecord("job"))
+		x.engine.old.Store(true)
+		require.NoError(x, x.l.DetachQueue(x.ctx, "q", "t"))
+		time.Sleep(2 * time.Second)
+		topic := fixture.Topic(x, x.l, "t")
+		require.NoError(x, fixture.OnlyError(topic.ApplyRetention(x.ctx)))
+		require.Positive(x, fixture.Bounds(x, topic, 0)[0])
+	})
+}
