@@ -249,8 +249,10 @@ func (b *Bucket) list(ctx context.Context, prefix string, yield func(string, err
 			return fmt.Errorf("the store listed %q, which lacks the prefix", object.Key)
 		}
 		if name := object.Key[len(b.location.prefix):]; bucket.CheckName(name) == nil {
-			if name <= previous {
-				return fmt.Errorf("the store listed %q after %q, but leat needs sorted listings", name, previous)
+			if name == previous {
+				return fmt.Errorf("the store listed %q twice", name)
+			} else if name < previous {
+				return fmt.Errorf("%w: the store listed %q after %q, but leat needs sorted listings", errors.ErrUnsupported, name, previous)
 			}
 			if previous = name; !yield(name, nil) {
 				return nil

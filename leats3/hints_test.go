@@ -72,3 +72,18 @@ func TestFirstNameCostsNoFullPage(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "2", <-sizes)
 }
+
+func TestUnsortedListingIsNotContinued(t *testing.T) {
+	b := connect(t, func(w http.ResponseWriter, r *http.Request) {
+		keys := "<Contents><Key>pre/fix/b</Key></Contents><Contents><Key>pre/fix/a</Key></Contents>"
+		if r.FormValue("start-after") != "" {
+			keys = ""
+		}
+		fmt.Fprintf(w, "<ListBucketResult>%s</ListBucketResult>", keys)
+	})
+	var last error
+	for _, err := range bucket.Names(t.Context(), b, "", "") {
+		last = err
+	}
+	require.ErrorContains(t, last, "sorted listings")
+}

@@ -31,6 +31,9 @@ const (
 // lostFilesMax is the number of unreadable files from which a restore tries no older snapshot.
 const lostFilesMax = 32
 
+// orderedNames is the number of names that checkOrder lists.
+const orderedNames = 16
+
 const retryingInterval = 30 * time.Second
 
 // Target is the directory of a restore.
@@ -149,7 +152,24 @@ func (t *Target) openView(ctx context.Context, b bucket.Bucket) (*view, error) {
 	if err != nil {
 		return nil, err
 	}
-	return v, v.noticeLostLog(t.Outlast(ctx, b))
+	if ctx = t.Outlast(ctx, b); v.head != nil {
+		if err := checkOrder(ctx, b); err != nil {
+			return nil, err
+		}
+	}
+	return v, v.noticeLostLog(ctx)
+}
+
+// checkOrder lists enough of the log for a Bucket to notice that its store does not sort. The first name alone would
+// pass for the end of the log.
+func checkOrder(ctx context.Context, b bucket.Bucket) error {
+	left := orderedNames
+	for _, err := range bucket.Names(bucket.LimitPages(ctx, orderedNames), b, logPrefix, "") {
+		if left--; err != nil || left == 0 {
+			return objectError("listing", err)
+		}
+	}
+	return nil
 }
 
 func (t *Target) outages(b bucket.Bucket) bucket.Outages {

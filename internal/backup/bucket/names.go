@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"time"
 )
@@ -50,6 +51,8 @@ func Names(ctx context.Context, b Bucket, prefix, after string) iter.Seq2[string
 				asked := time.Now()
 				for name, err := range b.List(context.WithValue(ctx, startKey{prefix}, from), prefix) {
 					switch {
+					case errors.Is(err, errors.ErrUnsupported): // continuing an unsorted listing would skip names
+						return err
 					case err != nil && time.Since(asked) >= slowPageTime && PageSize(ctx) > thinPageNames:
 						ctx = LimitPages(ctx, thinPageNames)
 						return nil
