@@ -62,3 +62,23 @@ func TestBackupRestoreFromDirectory(t *testing.T) {
 	require.Contains(t, failLeat(t, exitUsage, "backup", "restore", backup, unused, "--time", "1m"), "--time requires")
 	require.NoDirExists(t, unused)
 }
+
+func TestPartialCopyOfABackupDoesNotOpen(t *testing.T) {
+	t.Parallel()
+	for _, names := range [][]string{{"BACKUP"}, {"DEFAULTS"}, {"BACKUP", "DEFAULTS", "MANIFEST-000001"}} {
+		dir := t.TempDir()
+		for _, name := range names {
+			require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("{}"), 0o600))
+		}
+		for range 2 { // the first attempt must not create a store
+			_, err := leat.Open(t.Context(), leat.Config{Dir: dir})
+			require.ErrorIs(t, err, leat.ErrCorrupt, names)
+			require.ErrorContains(t, err, "partial copy")
+		}
+	}
+	dir := t.TempDir()
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "BACKUP"), 0o700)) // the program's own
+	l, err := leat.Open(t.Context(), leat.Config{Dir: dir})
+	require.NoError(t, err)
+	require.NoError(t, l.Close())
+}

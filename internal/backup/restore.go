@@ -77,10 +77,8 @@ func verify(ctx context.Context, dir string) (err error) {
 	if err != nil {
 		return err
 	}
-	if names, err := view.List(dir); err != nil {
+	if err := RejectPartialCopy(view, dir); err != nil {
 		return err
-	} else if !slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "MANIFEST-") }) {
-		return fmt.Errorf("%w: the MANIFEST is missing", store.ErrCorrupt) // Open would create an empty store
 	}
 	s, err := store.Open(store.Options{Dir: dir, FS: view, ReadOnly: true, Lock: io.NopCloser(nil)}) // no Log uses the copy yet
 	if err != nil {
@@ -94,4 +92,23 @@ func verify(ctx context.Context, dir string) (err error) {
 	}
 	_, err = s.Verify(ctx, func(base.PartitionID, store.Segment) error { return nil })
 	return err
+}
+
+// RejectPartialCopy returns an error that matches store.ErrCorrupt if dir has the first files of a backup or checkpoint, but
+// no database. Opening the store would create an empty one.
+func RejectPartialCopy(fsys store.FS, dir string) error {
+	for _, mark := range []string{Mark, DefaultsFile} {
+		if info, err := fsys.Stat(fsys.PathJoin(dir, mark)); err != nil || info.IsDir() {
+			continue // opening the store reports an unreadable directory
+		}
+		names, err := fsys.List(dir)
+		if err != nil || slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, diskfs.ManifestMarkerPrefix) }) {
+			return err
+		}
+		if slices.Contains(names, mark) { // Stat may ignore case
+			return fmt.Errorf("%w: %s is a partial copy of a backup: it has %s, but %s* is missing; copy the backup again",
+				store.ErrCorrupt, dir, mark, diskfs.ManifestMarkerPrefix)
+		}
+	}
+	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/archive"
 	"github.com/leatlog/leat/internal/backup/bucket"
 	"github.com/leatlog/leat/internal/backup/segments"
@@ -172,8 +173,8 @@ func (s *Service) ReleaseIdle() (bytes int64) {
 	return s.cache.ReleaseIdle()
 }
 
-// Prepare restores the directory of a standalone Log if it is empty, and finishes an interrupted restore. locked is
-// archive.Target.Locked.
+// Prepare restores the directory of a standalone Log if it is empty, finishes an interrupted restore, and rejects a partial
+// copy of a backup. locked is archive.Target.Locked.
 func (s *Service) Prepare(ctx context.Context, locked bool) error {
 	if s.o.Config != nil && !s.o.Clustered {
 		var last *archive.Progress
@@ -194,7 +195,10 @@ func (s *Service) Prepare(ctx context.Context, locked bool) error {
 			s.o.Logger.Info("restored from the bucket", "as_of", last.Time, "took", time.Since(began).Round(time.Millisecond))
 		}
 	}
-	return archive.Finish(archive.Target{FS: s.o.FS, Dir: s.o.Dir, Locked: locked})
+	if err := archive.Finish(archive.Target{FS: s.o.FS, Dir: s.o.Dir, Locked: locked}); err != nil {
+		return err
+	}
+	return backup.RejectPartialCopy(s.o.FS, s.o.Dir)
 }
 
 // Acquire begins the backup of a standalone Log's store, in which no write may be in progress.
