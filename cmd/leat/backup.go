@@ -279,6 +279,9 @@ func (a *app) backupCopyCommand() *cobra.Command {
 		if bar.end(); err != nil {
 			return err
 		}
+		for _, damage := range out.Damage {
+			fmt.Fprintf(a.stderr, "warning: the source is incomplete, and so is the copy: %s\n", printable(damage))
+		}
 		return a.print(out, func(w io.Writer) {
 			fmt.Fprintf(w, "copied %d objects with %s to %s\n", out.Objects, bytesize.Format(out.Bytes), printable(bucket.Location(to)))
 			if out.Resumed > 0 {

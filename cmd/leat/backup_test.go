@@ -312,3 +312,30 @@ func TestBackupVerifyDistrustsAFutureTime(t *testing.T) {
 	require.Equal(t, exitFailed, r.status)
 	require.Contains(t, r.stderr, "in the future")
 }
+
+func TestBackupVerifyAndCopyReportMissingLogObjects(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		url, dir := newDirBucket(t)
+		data, aside := t.TempDir(), filepath.Join(t.TempDir(), "object")
+		appendTo(t, data, leat.DirBucket(dir), "a", "b")
+		logs, err := filepath.Glob(filepath.Join(dir, "log", "*", "*")) // newest first
+		require.NoError(t, err)
+		appendTo(t, data, leat.DirBucket(dir), "c")
+		warnings := func() string {
+			to, _ := newDirBucket(t)
+			r := leatIn(t, t.Context(), "", "backup", "copy", url, to)
+			require.Zero(t, r.status, r.stderr)
+			return r.stderr
+		}
+		require.Empty(t, warnings())
+		require.NoError(t, os.RemoveAll(filepath.Join(filepath.Dir(logs[0]), "999999999999")))          // no snapshot needs it
+		for _, name := range []string{filepath.Base(logs[0]), filepath.Base(logs[1]), "999999999998"} { // the seal, a gap, the start
+			path := filepath.Join(filepath.Dir(logs[0]), name)
+			require.NoError(t, os.Rename(path, aside))
+			require.Contains(t, failLeat(t, exitFailed, "backup", "verify", url), name)
+			require.Contains(t, warnings(), name)
+			require.NoError(t, os.Rename(aside, path))
+		}
+	})
+}

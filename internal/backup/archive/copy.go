@@ -35,6 +35,8 @@ type Copied struct {
 	Resumed int64 `json:"resumed"`
 	// OpenWriter names the source's last writer if that has not closed. It has crashed, or is running but idle.
 	OpenWriter string `json:"open_writer,omitempty"`
+	// Damage has what Check reports for the source. The copy has the same damage.
+	Damage []string `json:"damage,omitempty"`
 }
 
 // Copy copies a bucket to one that is empty or has an unfinished copy of it. The destination is not a usable bucket until
@@ -54,8 +56,15 @@ func Copy(ctx context.Context, from, to bucket.Bucket, scratch string, progress 
 	if err == nil {
 		snapshots, err = listSnapshots(ctx, from)
 	}
+	var damage []error
+	if err == nil && v.hasBackup() {
+		_, damage, err = v.check(ctx)
+	}
 	if err != nil {
 		return Copied{}, fmt.Errorf("source: %w", err)
+	}
+	for _, err := range damage {
+		c.result.Damage = append(c.result.Damage, err.Error())
 	}
 	if len(snapshots) > 0 {
 		c.oldest = snapshots[0].Epoch

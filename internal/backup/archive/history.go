@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"iter"
-	"maps"
 	"slices"
 	"time"
 
@@ -190,54 +189,4 @@ func (v *view) noBackup(ctx context.Context) error {
 		return fmt.Errorf("%w: the bucket is the tiered storage of cluster %s; its backups are where \"leat cluster backup\" has put them", ErrNoBackup, cluster)
 	}
 	return fmt.Errorf("%w: the first snapshot was never completed", ErrNoBackup)
-}
-
-// Check returns an error for each object that a snapshot or its log needs, and that the bucket does not list. It
-// returns the number of snapshots.
-func Check(ctx context.Context, b bucket.Bucket) (snapshots int, err error) {
-	v, err := openView(ctx, b)
-	if err != nil {
-		return 0, err
-	}
-	names, err := list(ctx, b, filesPrefix)
-	if err != nil {
-		return 0, err
-	}
-	lost := make(map[string]error)
-	var oldest position // of the log objects that are needed
-	for m, err := range v.history(ctx) {
-		if m != nil && err != nil {
-			lost[m.at.snapshotName()] = err
-			continue
-		} else if err != nil {
-			return 0, err
-		}
-		snapshots, oldest = snapshots+1, position{m.at.Epoch, m.From}
-		for _, f := range m.objects() {
-			if _, ok := slices.BinarySearch(names, f.name()); !ok && f.Size > 0 {
-				lost[f.name()] = objectError(f.name(), fs.ErrNotExist)
-			}
-		}
-	}
-	var newer position
-	for name, err := range bucket.Names(ctx, b, logPrefix, "") {
-		if err != nil {
-			return 0, objectError("listing", err)
-		}
-		at, ok := parseLogName(name)
-		if !ok {
-			continue
-		}
-		if want := (position{newer.Epoch, newer.Seq - 1}); newer.Seq > 0 && at != want && want.compare(oldest) >= 0 {
-			lost[want.logName()] = objectError(want.logName(), fs.ErrNotExist)
-		}
-		if newer = at; at.compare(oldest) <= 0 {
-			break
-		}
-	}
-	errs := []error{v.damaged}
-	for _, name := range slices.Sorted(maps.Keys(lost)) {
-		errs = append(errs, lost[name])
-	}
-	return snapshots, errors.Join(errs...)
 }
