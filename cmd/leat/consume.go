@@ -131,7 +131,7 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 		total = c.count
 	}
 	p := &recordPrinter{config: c, write: write, out: bufio.NewWriterSize(a.stdout, 64<<10), bar: a.progress(total, "records", a.stdout), isRead: watchReader(a.stdout),
-		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout, stopped: a.dir.stopped != nil}
+		budget: newDecodeBudget(c.batchBytesMax), timeout: a.client.timeout}
 	defer p.bar.end()
 	life, abandon := context.WithCancel(context.WithoutCancel(ctx))
 	defer abandon()
@@ -245,7 +245,6 @@ type recordPrinter struct {
 	bar     *progress
 	budget  *decodeBudget
 	timeout time.Duration // how long a leader may return nothing before the end
-	stopped bool          // the Log is stopped, so no other leader will resolve a storage error
 
 	// isRead reports whether stdout still has a reader. If it is nil, a reader is assumed.
 	isRead func() bool
@@ -339,7 +338,7 @@ func fetchError(fetches kgo.Fetches) error {
 		if _, ok := errors.AsType[*kgo.ErrDataLoss](e.Err); ok {
 			continue // the client resumes at the earliest offset
 		}
-		if session, ok := errors.AsType[*kgo.ErrGroupSession](e.Err); ok && kerr.IsRetriable(session.Err) {
+		if session, ok := errors.AsType[*kgo.ErrGroupSession](e.Err); ok && (kerr.IsRetriable(session.Err) || isEvicted(session.Err)) {
 			continue // the client rejoins, for example after a coordinator change
 		}
 		if e.Topic == "" {
@@ -348,6 +347,11 @@ func fetchError(fetches kgo.Fetches) error {
 		return fmt.Errorf("topic %q partition %d: %w", e.Topic, e.Partition, e.Err)
 	}
 	return nil
+}
+
+// isEvicted reports whether the group has dropped this member, as after a session timeout or a restore.
+func isEvicted(err error) bool {
+	return errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.IllegalGeneration) || errors.Is(err, kerr.FencedMemberEpoch)
 }
 
 // isPastEnd reports whether a record lies beyond its partition's span.

@@ -219,18 +219,18 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 	}
 	for topic, partitions := range s {
 		for n, sp := range partitions {
-			empty := false
+			var empty error
 			if !sp.moved {
 				sp.from, empty = p.nextRecord(ctx, client, topics[topic], n, sp)
 			}
 			switch {
-			case !empty || advancing:
+			case empty == nil || advancing:
 				sp.emptySince = time.Time{}
 			case sp.emptySince.IsZero():
 				sp.emptySince = time.Now()
 			case time.Since(sp.emptySince) > p.timeout:
-				return hintf(fmt.Errorf("topic %q partition %d: the leader has returned no records at offset %d for %v, but the end is at %d",
-					topic, n, sp.from, p.timeout, sp.to), tieredHint)
+				return hintf(fmt.Errorf("topic %q partition %d: %w at offset %d for %v, but the end is at %d",
+					topic, n, empty, sp.from, p.timeout, sp.to), tieredHint)
 			}
 			sp.moved = false
 			s.set(topic, n, sp)
@@ -239,10 +239,15 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 	return nil
 }
 
+var (
+	errNoRecords  = errors.New("the leader has returned no records")
+	errUnreadable = errors.New("the leader has reported a storage error (corrupt or unavailable data)")
+)
+
 // nextRecord returns the offset of the first record in sp, or the end of sp if there is none. If a
-// fetch fails, it returns the offset reached. empty is true if the leader returned no batch at that
-// offset.
-func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, partition int32, sp span) (offset int64, empty bool) {
+// fetch fails, it returns the offset reached. empty is errNoRecords or errUnreadable if the leader
+// returned no batch at that offset.
+func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topic kadm.TopicDetail, partition int32, sp span) (offset int64, empty error) {
 	of := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Topic: topic.Topic, Partition: partition}
 	if p.config.committed {
 		of.IsolationLevel = kgo.ReadCommitted()
@@ -251,22 +256,26 @@ func (p *recordPrinter) nextRecord(ctx context.Context, client *kgo.Client, topi
 	for sp.from < sp.to {
 		req.From = []admin.Position{{Partition: partition, Offset: sp.from}}
 		partitions, err := req.Send(ctx, client, topic.Partitions[partition].Leader)
-		if err != nil || len(partitions) != 1 {
-			return sp.from, err == nil
+		if err != nil {
+			return sp.from, nil // retried on the next check
+		} else if len(partitions) != 1 {
+			return sp.from, errNoRecords
 		}
 		of.Offset = sp.from
 		got, next := kgo.ProcessFetchPartition(of, &partitions[0], newDecodeBudget(p.config.batchBytesMax), nil)
 		switch {
 		case len(got.Records) > 0:
-			return got.Records[0].Offset, false
+			return got.Records[0].Offset, nil
+		case errors.Is(got.Err, kerr.KafkaStorageError):
+			return sp.from, errUnreadable
 		case got.Err != nil && !errors.Is(got.Err, errBatchDeferred):
-			return sp.from, p.stopped && errors.Is(got.Err, kerr.KafkaStorageError)
+			return sp.from, nil
 		case next == sp.from:
-			return sp.from, true
+			return sp.from, errNoRecords
 		}
 		sp.from = next
 	}
-	return sp.to, false
+	return sp.to, nil
 }
 
 // assignedToOthers reports whether all partitions in s are assigned to other group members, with no

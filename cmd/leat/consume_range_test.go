@@ -8,7 +8,10 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/leattest"
@@ -80,4 +83,32 @@ func TestConsumeCommitsOnlyPrintedRecords(t *testing.T) {
 	client.CloseAllowingRebalance() // leaves the group
 	require.Equal(t, "a\n", out.String())
 	require.Equal(t, "b\n", mustLeat(t, "", "consume", "t", "--group", "g", "--exit-at-end", "--brokers", brokers))
+}
+
+// kgo retries a storage error forever, and a corrupt batch without another replica never recovers.
+func TestConsumeFailsAtALastingStorageError(t *testing.T) {
+	t.Parallel()
+	c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+	c.ControlKey(kmsg.Fetch.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		resp, p := r.ResponseKind().(*kmsg.FetchResponse), kmsg.NewFetchResponseTopicPartition()
+		p.ErrorCode = kerr.KafkaStorageError.Code
+		resp.Topics = []kmsg.FetchResponseTopic{{Partitions: []kmsg.FetchResponseTopicPartition{p}}}
+		return resp, nil, true
+	})
+	client, err := kgo.NewClient(kgo.SeedBrokers(brokers))
+	require.NoError(t, err)
+	defer client.Close()
+	p := recordPrinter{config: new(consumeConfig), timeout: time.Hour, left: spans{"t": {0: {to: 1}}}}
+	require.NoError(t, p.skipRemoved(testContext(t), client), "another replica may take over")
+	p.timeout = -1 // has passed
+	require.ErrorContains(t, p.skipRemoved(testContext(t), client), "storage error")
+}
+
+func TestConsumeContinuesAfterEviction(t *testing.T) {
+	ended := func(cause error) error { return fetchError(kgo.NewErrFetch(&kgo.ErrGroupSession{Err: cause})) }
+	for _, cause := range []error{kerr.UnknownMemberID, kerr.IllegalGeneration, kerr.FencedMemberEpoch} {
+		require.NoError(t, ended(cause))
+	}
+	require.ErrorIs(t, ended(kerr.GroupAuthorizationFailed), kerr.GroupAuthorizationFailed)
 }
