@@ -60,15 +60,18 @@ func (p *Producer) targetLocked(ctx context.Context, name string) (*Target, erro
 		p.mu.Unlock()
 		topic, err := p.Host.Topic(ctx, name)
 		p.mu.Lock()
-		if err != nil {
+		// Another goroutine may have added the target in the meantime. It must stay: a new one would repeat its
+		// sequence numbers, and the partitions would drop the batches as duplicates.
+		if p.topics[name].Gone() {
 			delete(p.topics, name)
+		}
+		if err != nil {
 			return nil, err
 		}
 		if p.closed {
 			return nil, engine.ErrClosed
 		}
-		// Another goroutine may have added the target in the meantime.
-		if t = p.topics[name]; t == nil || t.Topic != topic {
+		if t = p.topics[name]; t == nil {
 			t = NewTarget(topic)
 			p.topics[name] = t
 		}
