@@ -232,7 +232,7 @@ func (p *Producer) dropEmptyLocked(a *accumulator, b *batch) {
 }
 
 // drainLocked takes the due batches, up to about maxDispatchBytes. It preserves the order within each
-// partition.
+// partition. The partitions that it does not reach go first next time, so that a backlog cannot starve them.
 func (p *Producer) drainLocked() []*batch {
 	var out []*batch
 	var now time.Time
@@ -248,8 +248,12 @@ func (p *Producer) drainLocked() []*batch {
 		p.takeLocked(b)
 		out = append(out, b)
 	}
-	keep := p.ready[:0]
-	for _, a := range p.ready {
+	keep, unreached := p.ready[:0], []*accumulator(nil)
+	for i, a := range p.ready {
+		if bytes >= maxDispatchBytes {
+			unreached = p.ready[i:]
+			break
+		}
 		n, most := 0, maxDispatchBatches
 		if p.ID >= 0 && !a.known {
 			most = 1
@@ -279,8 +283,12 @@ func (p *Producer) drainLocked() []*batch {
 			keep = append(keep, a)
 		}
 	}
-	clear(p.ready[len(keep):])
-	p.ready = keep
+	if len(unreached) > 0 {
+		p.ready = slices.Concat(unreached, keep)
+	} else {
+		clear(p.ready[len(keep):])
+		p.ready = keep
+	}
 	p.pending -= bytes
 	return out
 }

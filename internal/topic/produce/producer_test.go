@@ -99,3 +99,18 @@ func TestOvertakenLookupKeepsSequence(t *testing.T) {
 		})
 	}
 }
+
+func TestBacklogDoesNotStarveOtherPartitions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, _ := newFakeProducer(AcksAll)
+		defer p.Close()
+		require.NoError(t, produceSync(t, p, "busy"))
+		r := &engine.Record{Topic: "busy", Value: make([]byte, maxDispatchBytes/maxDispatchBatches)}
+		for range 24 {
+			require.NoError(t, p.Add(t.Context(), r, nil, Callback))
+		}
+		began := time.Now()
+		require.NoError(t, produceSync(t, p, "quiet"))
+		require.LessOrEqual(t, time.Since(began), 3*syncTime)
+	})
+}
