@@ -20,7 +20,7 @@ type completion struct {
 }
 
 // applied acknowledges the batches that have been assigned offsets (acks=1). A later failure is
-// reported only to the disk failure hook. A rejected batch may be retried, and is acknowledged when
+// reported by Flush and Close. A rejected batch may be retried, and is acknowledged when
 // it completes.
 func (p *Producer) applied(batches []*batch) {
 	done := make([]*batch, 0, len(batches))
@@ -85,6 +85,9 @@ func (p *Producer) complete(batches []*batch) {
 	for _, b := range batches {
 		if b.err != nil && b.awaited < b.records && p.silentErr == nil {
 			p.silentErr = p.publicError(b.acc, b.err)
+		}
+		if b.err != nil && b.reportedErr == nil && p.lostErr == nil {
+			p.lostErr = p.publicError(b.acc, b.err)
 		}
 		p.woken += b.calls
 		p.releaseLocked(b.reserved)

@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/leatlog/leat/internal/engine"
@@ -16,7 +17,7 @@ type flushGroup struct {
 
 // Flush stores all previously added records without lingering. It blocks until they are durable,
 // regardless of acks, and their callbacks have returned. It returns the context's error, or else
-// the first failure of a record that had no Waiter.
+// the first failure of a record that had no Waiter or was already acknowledged.
 func (p *Producer) Flush(ctx context.Context) error {
 	if p.Closed() {
 		return engine.ErrClosed
@@ -49,7 +50,7 @@ func (p *Producer) flush(ctx context.Context) error {
 	p.mu.Lock()
 	p.flushing--
 	if err == nil {
-		err, p.silentErr = p.silentErr, nil
+		err, p.silentErr = cmp.Or(p.lostErr, p.silentErr), nil
 	}
 	p.mu.Unlock()
 	return err

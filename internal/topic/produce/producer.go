@@ -81,7 +81,7 @@ type Producer struct {
 	recent       *Target // the most recently used of topics, or nil
 	swept        uint64  // CatalogVersion when deleted topics were last removed from topics
 	clock        millisClock
-	ready        []*accumulator // partitions with batches, oldest first
+	ready        []*accumulator // partitions with batches, in the order of their turns
 	dueCount     int            // batches that no longer linger
 	buffered     int64          // bytes accepted and not yet stored
 	pending      int64          // the part of buffered that no dispatch has taken
@@ -102,6 +102,7 @@ type Producer struct {
 	closeOnce base.WaitOnce
 	closeErr  error
 	silentErr error // first failure since the last Flush of a record without a Waiter
+	lostErr   error // first failure of an acknowledged batch (acks=1); storage has failed, so every later Flush returns it
 
 	spareCompletions [][]completion
 	scratch          engine.Record // the record passed to the partitioner
@@ -211,7 +212,7 @@ func (p *Producer) Load() Load {
 
 // Close stops accepting records, stores the buffered records, and waits for all callbacks,
 // including those of records that were rejected because of Close. Every call returns the first
-// failure of a record that had no Waiter.
+// failure of a record that had no Waiter or was already acknowledged.
 func (p *Producer) Close() error {
 	p.closeOnce.Do(func() {
 		p.mu.Lock()

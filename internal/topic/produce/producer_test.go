@@ -114,3 +114,14 @@ func TestBacklogDoesNotStarveOtherPartitions(t *testing.T) {
 		require.LessOrEqual(t, time.Since(began), 3*syncTime)
 	})
 }
+
+func TestFlushReportsFailureAfterAcknowledgement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, l := newFakeProducer(AcksLeader)
+		defer p.Close()
+		l.syncErr = errors.New("fsync failed")
+		require.NoError(t, produceSync(t, p, "t"))
+		require.ErrorIs(t, p.Flush(t.Context()), l.syncErr)
+		require.ErrorIs(t, p.Flush(t.Context()), l.syncErr, "the record may be another goroutine's")
+	})
+}
