@@ -37,7 +37,7 @@ func (c *Consumer) RecordsToEnd(ctx context.Context) iter.Seq2[*engine.Record, e
 					return false
 				}
 			}
-			return true
+			return len(c.pendingErrs) == 0 // a recreated topic has replaced partitions that were not at their end
 		})(yield)
 	}
 }

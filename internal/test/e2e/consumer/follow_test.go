@@ -171,3 +171,19 @@ func TestGroupStartAtLatestMissesNoLaterRecords(t *testing.T) {
 	fixture.Produce(t, l, "later", 0, "made")
 	require.Equal(t, []string{"0:0=made"}, fixture.Values(fixture.Collect(t, g, 1)))
 }
+
+// A loop that builds state must not take part of a deleted topic for all of it.
+func TestRecordsToEndReportsRecreatedTopic(t *testing.T) {
+	l := fixture.Open(t, leat.Config{})
+	fixture.CreateTopic(t, l, "t", leat.TopicConfig{Partitions: 2})
+	fixture.Produce(t, l, "t", 0, "a")
+	fixture.Produce(t, l, "t", 1, "b")
+	var last error
+	for _, last = range fixture.NewConsumer(t, l, leat.Assign("t")).RecordsToEnd(fixture.Context(t)) {
+		if last == nil {
+			require.NoError(t, l.DeleteTopic(t.Context(), "t"))
+			fixture.CreateTopic(t, l, "t", leat.TopicConfig{})
+		}
+	}
+	require.ErrorIs(t, last, leat.ErrTopicDeleted)
+}
