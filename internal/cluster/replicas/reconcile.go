@@ -238,8 +238,8 @@ func (s *managedShard) restorePreferredLeader(ctx context.Context, img *raftmeta
 		return false, nil
 	}
 	// Without a healthy majority, a slow node is not sick. Each transfer to it would leave the shard without a leader,
-	// and then without its coordinators, for many fsyncs.
-	if s.core.Vitals.HasSlowDisk(order[0]) {
+	// and then without its coordinators, for many fsyncs. A leader that some clients cannot reach is worse.
+	if s.core.Vitals.HasSlowDisk(order[0]) && listen.MissingListener(img, s.core.Self) == "" {
 		s.transferTarget = 0
 		return true, nil
 	}

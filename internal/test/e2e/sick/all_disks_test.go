@@ -3,6 +3,7 @@ package sick
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -224,4 +225,23 @@ func TestHungNodeGetsNoJobsWhenAllDisksAreSlow(t *testing.T) {
 			require.Equal(t, c.second, <-handled)
 		}
 	}, oneShard)
+}
+
+func TestLeaderWithoutAListenerStepsAsideWhenAllDisksAreSlow(t *testing.T) {
+	const hidden = 3
+	run(t, func(t *testing.T, c *cluster) {
+		defer c.slowAllDisks(300 * time.Millisecond)()
+		lagging := c.leader%2 + 1
+		c.Isolate(lagging)
+		c.update(c.leader)
+		c.Isolate(c.leader)
+		c.Rejoin(lagging) // which cannot win
+		c.update(hidden)
+		c.Rejoin(c.leader)
+		c.await(time.Minute, "the transfer", func() bool { return c.Leader("rows", 0) != hidden })
+	}, oneShard, func(c *leat.ClusterConfig) {
+		if c.NodeID != hidden {
+			c.Listeners = []leat.KafkaListener{{Name: "outside", Addr: fmt.Sprintf("node%d:9094", c.NodeID)}}
+		}
+	})
 }

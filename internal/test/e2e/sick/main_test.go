@@ -36,8 +36,8 @@ type cluster struct {
 func run(t *testing.T, test func(t *testing.T, c *cluster), configure ...func(*leat.ClusterConfig)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
-		c := &cluster{t: t, ctx: ctx, Cluster: leattest.NewCluster(t, 3, leattest.WithConfig(func(c *leat.Config) {
-			c.Logger, c.Cluster, c.Groups.OffsetsPartitions = slog.New(slog.DiscardHandler), &leat.ClusterConfig{}, 1
+		c := &cluster{t: t, ctx: ctx, Cluster: leattest.NewCluster(t, 3, leattest.WithNodeConfig(func(node int, c *leat.Config) {
+			c.Logger, c.Cluster, c.Groups.OffsetsPartitions = slog.New(slog.DiscardHandler), &leat.ClusterConfig{NodeID: uint64(node)}, 1
 			for _, change := range configure {
 				change(c.Cluster)
 			}
