@@ -259,7 +259,7 @@ func nodeError(node uint64, err error) error {
 func (ma *Members) View() (engine.View, error) {
 	img := ma.core.Machine.Image()
 	return engine.View{Self: ma.core.Self, Alarm: ma.repairer.Alarm(), FullDisks: ma.disks.Alerts(img), NoQuorum: ma.health.NoQuorum(), Image: img, Usage: ma.surveyor.Usage(), Transfers: viewTransfers(ma.core.Transport.Transfers()),
-		RaftAddr: ma.joiner.Locations().Resolve, Listeners: listen.Alerts(img), SickNodes: ma.health.Vitals().Alerts(), SlowDisks: ma.health.DiskAlerts(),
+		RaftAddr: ma.joiner.Locations().Resolve, Listeners: listen.Alerts(img), SickNodes: ma.health.NodeAlerts(), SlowDisks: ma.health.DiskAlerts(),
 		CutLinks: ma.health.Links().Alerts(),
 		Leader: func(id base.ShardID) (base.NodeID, uint64) {
 			at := ma.health.CurrentLeader(id)

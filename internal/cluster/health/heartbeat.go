@@ -33,6 +33,7 @@ type Monitor struct {
 	serveHeartbeat func(context.Context, HeartbeatRequest) (HeartbeatReply, error)
 
 	offline  offlineTracker
+	fenced   fencedTracker
 	suspects *routing.Suspects
 	lagging  atomic.Pointer[LaggingReplicas] // from the last heartbeat response; nil before the first
 	beatNow  chan struct{}                   // capacity 1
@@ -108,6 +109,7 @@ func (mon *Monitor) heartbeats() {
 			return
 		}
 		mon.surveyLeaders()
+		mon.surveyFenced()
 		mon.logMissingListener()
 		ctx, cancel := context.WithTimeout(mon.core.Ctx, mon.core.Config.HeartbeatInterval+2*mon.links.RoundTrip())
 		err := mon.heartbeat(ctx)

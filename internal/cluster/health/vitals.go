@@ -21,9 +21,6 @@ func newVitals(mon *Monitor) *vitals.Monitor {
 	return v
 }
 
-// Vitals returns the source of the core's health signal.
-func (mon *Monitor) Vitals() *vitals.Monitor { return mon.vitals }
-
 // runVitals runs the health signal until the node closes or fails. It reports the deposed leaders of the local
 // replicas, and has the local leaders follow the signal.
 func (mon *Monitor) runVitals() {
