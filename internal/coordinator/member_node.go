@@ -44,6 +44,9 @@ type NodeState struct {
 	// Gone means that the node is fenced or has restarted. That moves no partition while the member sends
 	// heartbeats, because an overloaded cluster also fences nodes that work.
 	Gone bool
+	// Grace replaces NodeGrace for the session if it is longer. A member sends no heartbeat while the response to its
+	// last one waits for slow disks.
+	Grace time.Duration
 }
 
 const (
@@ -71,7 +74,7 @@ func (t *tx) limitDeadlines(m *member) {
 		return
 	}
 	silent := m.sessionTimeout - m.sessionEnds.Sub(t.now)
-	if end := t.now.Add(max(NodeGrace-silent, nodeNotice)); end.Before(m.sessionEnds) && !m.sessionEnds.Equal(m.limited) {
+	if end := t.now.Add(max(max(NodeGrace, node.Grace)-silent, nodeNotice)); end.Before(m.sessionEnds) && !m.sessionEnds.Equal(m.limited) {
 		m.sessionEnds, m.limited = end, end
 	}
 	if end := t.now.Add(NodeGrace); node.Sick && end.Before(m.revokeEnds) {

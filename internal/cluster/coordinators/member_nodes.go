@@ -30,7 +30,10 @@ func (g *Groups) MemberNode(member string) coordinator.NodeState {
 	}
 	b := g.core.Machine.Image().Broker(node)
 	gone := b != nil && epoch != 0 && (b.Epoch > epoch || b.Epoch == epoch && !b.Live())
-	return coordinator.NodeState{Sick: g.core.Vitals.Sick(node), Gone: gone}
+	if g.core.Vitals.Sick(node) {
+		return coordinator.NodeState{Sick: true, Gone: gone, Grace: g.Stretch(coordinator.NodeGrace)}
+	}
+	return coordinator.NodeState{Gone: gone}
 }
 
 // followNodes notifies the coordinator when a result of MemberNode may have changed, until the node closes.
