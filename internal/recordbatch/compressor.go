@@ -47,7 +47,8 @@ func (c *Compressor) compress(dst, src []byte, codec Codec, level int) ([]byte, 
 				l = zstd.EncoderLevelFromZstd(level)
 			}
 			enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(l), zstd.WithEncoderConcurrency(1),
-				zstd.WithEncoderCRC(false), zstd.WithZeroFrames(true))
+				zstd.WithEncoderCRC(false), zstd.WithZeroFrames(true),
+				zstd.WithWindowSize(1<<20)) // a batch of the default size; the default window keeps 16 MiB per encoder
 			if err != nil {
 				return nil, fmt.Errorf("recordbatch: zstd level %d: %w", level, err)
 			}
