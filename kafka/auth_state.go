@@ -67,10 +67,20 @@ var (
 	errSessionExpired   = errors.New("session expired without re-authentication")
 )
 
+// needsSASL reports whether the client has yet to complete SASL, and so has lower limits. A client that
+// may omit SASL is authenticated at its first request after ApiVersions, which can be a large Produce.
+func (c *conn) needsSASL() bool {
+	d := c.server.auth
+	if d == nil || c.login.stage != stageInitial {
+		return c.login.stage == stageAuthenticating
+	}
+	return !d.policy.Anonymous && (d.policy.RequireSASL || c.certificate() == nil)
+}
+
 // frameSizes returns the size limits for the next frame.
 func (c *conn) frameSizes() (smallest, largest int64) {
 	smallest, largest = 8, int64(c.server.limits.RequestBytes)
-	if c.server.auth != nil && c.login.stage != stageAuthenticated {
+	if c.needsSASL() {
 		largest = min(largest, preAuthBytesMax)
 		if c.login.stage == stageAuthenticating && c.login.bare {
 			smallest = 0
@@ -81,7 +91,7 @@ func (c *conn) frameSizes() (smallest, largest int64) {
 
 // readTimeout returns how long to wait for the next request.
 func (c *conn) readTimeout() time.Duration {
-	if c.server.auth != nil && c.login.stage != stageAuthenticated {
+	if c.needsSASL() {
 		return max(time.Until(c.login.due), 0)
 	}
 	return c.server.limits.IdleTimeout
