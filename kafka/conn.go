@@ -105,7 +105,7 @@ func (c *conn) run() {
 // a late request that the backend dropped.
 var (
 	errPanic    = errors.New("kafka: request handler panicked")
-	errNoMemory = errors.New("timed out waiting for memory (Limits.RequestTimeout, Limits.MemoryBytes, Limits.MemoryBytesPerAddr)")
+	errNoMemory = errors.New("not enough memory (Limits.RequestTimeout, Limits.MemoryBytes, Limits.MemoryBytesPerAddr)")
 	errIdle     = errors.New("connection idle for too long (Limits.IdleTimeout)")
 	errLate     = errors.New("late request: a newer request may already have been served")
 )

@@ -61,6 +61,13 @@ func (h handedConn) Read(wait time.Duration) (handover.Frame, error) {
 	return handover.Frame{Bytes: f.bytes, Memory: f.memory(), Held: f.held}, nil
 }
 
+func (h handedConn) Admit(ctx context.Context, f handover.Frame, n int64) (int64, error) {
+	if f.Held == 0 {
+		return h.c.requests.acquire(ctx, n)
+	}
+	return h.c.requests.extend(ctx, stepDecode, n, n)
+}
+
 func (h handedConn) Write(frames net.Buffers) error { return h.c.writeBuffers(frames) }
 
 func (h handedConn) Close(why error) {

@@ -25,7 +25,8 @@ type Limits struct {
 	InFlight int
 	// MemoryBytes limits the memory for the requests of all connections (queued.max.request.bytes),
 	// and separately for their responses. It must be at least RequestBytes and FetchBytes. The
-	// default is 256 MiB.
+	// default is 256 MiB. So that partly read requests can finish, they may exceed it and
+	// MemoryBytesPerAddr by an eighth of MemoryBytes plus one request, in total.
 	MemoryBytes int64
 	// MemoryBytesPerAddr limits the share of MemoryBytes for the connections from one address. It
 	// must be at least RequestBytes and FetchBytes, and at most MemoryBytes. The default is half of

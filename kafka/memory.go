@@ -15,6 +15,9 @@ type budget struct {
 	total   int64
 	held    atomic.Int64 // raised after acquiring and lowered before releasing, so at most total
 	waiting atomic.Int32 // callers blocked in acquire
+
+	overdrafts *overdrafts // only in a listener's request budget
+	debt       debt        // only in an address's request budget
 }
 
 func newBudget(total int64) *budget { return &budget{sem: semaphore.NewWeighted(total), total: total} }
@@ -89,6 +92,7 @@ func (s budgetShare) acquire(ctx context.Context, n int64) (int64, error) {
 func (s budgetShare) isAwaited() bool { return s.addr.waiting.Load() > 0 || s.all.waiting.Load() > 0 }
 
 func (s budgetShare) release(n int64) {
+	n = s.addr.debt.repay(s.all.overdrafts, n)
 	s.all.release(n)
 	s.addr.release(n)
 }

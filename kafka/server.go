@@ -172,7 +172,7 @@ func NewServer(b Backend, o Options) (*Server, error) {
 		}
 	}
 	s.fitOpenFiles()
-	s.requests, s.responses = newBudget(s.limits.MemoryBytes), newBudget(s.limits.MemoryBytes)
+	s.requests, s.responses = newRequestBudget(s.limits.MemoryBytes), newBudget(s.limits.MemoryBytes)
 	s.recompressed = newBudget(s.limits.MemoryBytes)
 	s.sessions = newSessions(b.Clock(), &s.limits)
 	s.shares, _ = b.(shareBackend)

@@ -58,6 +58,9 @@ type Conn interface {
 type Transport interface {
 	// Read returns the next frame, which must begin within wait. It fails once the client's credentials have expired.
 	Read(wait time.Duration) (Frame, error)
+	// Admit is Requests().Acquire for the decoded form of a frame. It may exceed the budget, so that frames never wait for
+	// one another's memory.
+	Admit(ctx context.Context, f Frame, n int64) (int64, error)
 	Write(frames net.Buffers) error
 	// Close closes the connection, and counts the error as the reason.
 	Close(why error)

@@ -88,7 +88,7 @@ func (s *session) admit(a *attachment, f *frame, in handover.Frame) error {
 		more = 0
 	default:
 		ctx, cancel := context.WithTimeout(s.ctx, holdMax)
-		more, err = a.Requests().Acquire(ctx, more)
+		more, err = a.Admit(ctx, in, more)
 		cancel()
 		r = decode() // so that the first result was garbage during the wait
 	}

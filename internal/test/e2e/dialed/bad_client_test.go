@@ -62,7 +62,7 @@ func TestBadClientDelaysOthersForABoundedTime(t *testing.T) {
 		return request(protocol.TakeTurn, protocol.TurnRequest{Claim: list(at("rows", protocol.Span{Write: true})), Lease: lease})
 	}
 	get := request(protocol.Get, at("rows", []byte("k")))
-	view := request(protocol.Read, protocol.ReadRequest{Kind: protocol.ReadRow, In: ref("rows"), Keys: store.KeyRange{From: make([]byte, 1000<<10)}})
+	view := request(protocol.Read, protocol.ReadRequest{Kind: protocol.ReadRow, In: ref("rows"), Keys: store.KeyRange{From: make([]byte, 1012<<10)}})
 	for name, x := range map[string]struct {
 		request []byte
 		times   int
@@ -129,7 +129,6 @@ func TestBackpressureFailsAndStallsNoCall(t *testing.T) {
 					return tx.Put(rows, []byte{i}, make([]byte, 300<<10))
 				})
 			})
-			require.NoError(t, updates[i]()) // the listener reserves a connection's first large frame in steps
 		}
 		s.net.SlowAll(faultnet.Conditions{Latency: time.Millisecond, BytesPerSecond: 100 << 20})
 		began := time.Now()

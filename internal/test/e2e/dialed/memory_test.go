@@ -1,0 +1,33 @@
+package dialed
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/dial/protocol"
+	"github.com/leatlog/leat/internal/sim/faultnet"
+)
+
+func TestPartlyAdmittedCallsDoNotDeadlock(t *testing.T) {
+	for name, x := range map[string]struct{ keyBytes, memoryBytes int }{
+		"frames grow":  {400 << 10, 512 << 10},
+		"whole frames": {3 << 10, 7 << 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, s *site) {
+				var clients [10]*raw
+				for i := range clients {
+					clients[i] = s.connect("a").open()
+				}
+				s.net.SlowAll(faultnet.Conditions{Latency: time.Millisecond, BytesPerSecond: 10 << 20})
+				call := request(protocol.Get, at("absent", make([]byte, x.keyBytes)))
+				assert.Less(t, concurrently(len(clients), func(i int) {
+					assert.ErrorIs(t, errorOf(clients[i].exchange(call)), leat.ErrTopicDeleted)
+				}), 5*time.Second)
+			}, leat.WithKafkaLimits(leat.KafkaLimits{RequestBytes: x.memoryBytes, FetchBytes: x.memoryBytes, MemoryBytes: int64(x.memoryBytes)}))
+		})
+	}
+}
