@@ -96,7 +96,14 @@ func (e *Engine) ReserveProducerIDs(ctx context.Context) (first int64, err error
 
 // ClusterID returns the Log's id (Kafka's cluster.id), generating it on first use.
 func (e *Engine) ClusterID(ctx context.Context) (string, error) {
-	return offload.Get(ctx, e.Offload, settingsLane, e.clusterID)
+	if id := e.id.Load(); id != nil && e.Store.Failure() == nil { // a commit would wait for earlier fsyncs
+		return *id, nil
+	}
+	id, err := offload.Get(ctx, e.Offload, settingsLane, e.clusterID)
+	if err == nil {
+		e.id.Store(&id)
+	}
+	return id, err
 }
 
 // EnableQueues implements engine.Queues.

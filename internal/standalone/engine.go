@@ -30,6 +30,7 @@ type Engine struct {
 	updates updates
 	early   earlyAcks
 	closing atomic.Bool
+	id      atomic.Pointer[string] // the cluster id, once it is durable
 
 	mu     sync.RWMutex
 	topics map[engine.TopicID]*topic
@@ -50,6 +51,11 @@ func Open(host engine.Host, m engine.Machine) (*Engine, error) {
 	}
 	e := &Engine{host: host, Machine: m, configs: set, epoch: base.LeaderEpoch(epoch), topics: make(map[engine.TopicID]*topic), byName: make(map[string]*topic)}
 	e.updates.gate, e.updates.last = txn.NewGate(m.Clock), m.Clock.Now().UnixNano()
+	if id, ok, err := m.Store.Get(clusterIDSetting); err != nil {
+		return nil, fmt.Errorf("setting %q: %w", clusterIDSetting, err)
+	} else if ok {
+		e.id.Store(new(string(id)))
+	}
 	return e, e.load()
 }
 
@@ -236,8 +242,14 @@ func (e *Engine) SettleLeaders(context.Context)                                 
 func (e *Engine) CoordinatorOf(context.Context, string) (int32, error)             { return nodeID, nil }
 func (e *Engine) Reassignments([]kafka.TopicPartition) []kafka.OngoingReassignment { return nil }
 
+// clusterIDWaitMax bounds how long Describe waits for the disk to store a new cluster id.
+const clusterIDWaitMax = 10 * time.Second
+
+// Describe returns an empty cluster id if none can be stored.
 func (e *Engine) Describe(string) kafka.Cluster {
-	id, _ := e.ClusterID(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), clusterIDWaitMax)
+	defer cancel()
+	id, _ := e.ClusterID(ctx)
 	return kafka.Cluster{ID: id, Controller: nodeID, Nodes: []kafka.Node{{ID: nodeID}}}
 }
 
