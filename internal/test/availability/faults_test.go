@@ -210,6 +210,7 @@ func (f fault) run(t *testing.T, a int) {
 func agedCluster(t *testing.T, configure func(node int, cfg *leat.Config)) *leattest.Cluster {
 	c := leattest.NewCluster(t, 3, leattest.WithSeed(testenv.Seed()), leattest.WithoutLeakCheck(), leattest.WithNodeConfig(func(node int, cfg *leat.Config) {
 		cfg.Logger, cfg.Cluster = nil, &leat.ClusterConfig{ShardsPerFactor: 3}
+		cfg.MemTableBytes = 1 << 20 // each fsync of the simulated disk copies the whole write-ahead log
 		configure(node, cfg)
 		if *logs {
 			cfg.Logger = slog.New(slog.NewTextHandler(t.Output(), nil)).With("on", node)
