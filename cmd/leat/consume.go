@@ -185,6 +185,7 @@ func (a *app) consumeClient(ctx context.Context, c *consumeConfig, begin start, 
 			if err := p.left.from(within, client, c.group); err != nil {
 				return nil, err
 			}
+			opts = append(opts, p.left.groupOptions()...)
 		}
 		p.left.dropEmpty()
 		if len(p.left) == 0 {
@@ -418,4 +419,21 @@ func (s spans) clientOffsets() map[string]map[int32]kgo.Offset {
 		}
 	}
 	return out
+}
+
+// groupOptions keeps a group member from starting later than s, where it would wait forever for the skipped records.
+// That would happen with a start relative to an end that moves during the join, or a commit below the log start.
+func (s spans) groupOptions() []kgo.Opt {
+	starts := s.clientOffsets()
+	pin := func(_ context.Context, assigned map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+		for topic, partitions := range assigned {
+			for n, o := range partitions {
+				if from, ok := starts[topic][n]; ok && o.EpochOffset().Offset < 0 { // no commit
+					partitions[n] = from
+				}
+			}
+		}
+		return assigned, nil
+	}
+	return []kgo.Opt{kgo.AdjustFetchOffsetsFn(pin), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart())}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -111,4 +112,34 @@ func TestConsumeContinuesAfterEviction(t *testing.T) {
 		require.NoError(t, ended(cause))
 	}
 	require.ErrorIs(t, ended(kerr.GroupAuthorizationFailed), kerr.GroupAuthorizationFailed)
+}
+
+func TestConsumeTailInGroupIgnoresRecordsDuringTheJoin(t *testing.T) {
+	t.Parallel()
+	c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+	mustLeat(t, "a\nb\nc\n", "produce", "t", "--brokers", brokers)
+	client, err := kgo.NewClient(kgo.SeedBrokers(brokers), kgo.DefaultProduceTopic("t"))
+	require.NoError(t, err)
+	defer client.Close()
+	ctx := testContext(t)
+	c.ControlKey(kmsg.JoinGroup.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+		c.DropControl()
+		c.SleepControl(func() { assert.NoError(t, client.ProduceSync(ctx, kgo.StringRecord("d")).FirstErr()) })
+		return nil, nil, false
+	})
+	require.Equal(t, "b\nc\n", mustLeat(t, "", "consume", "t", "--group", "g", "--offset", "-2", "--exit-at-end", "--brokers", brokers))
+}
+
+func TestConsumeResumesAtTheLogStartAfterItsCommit(t *testing.T) {
+	t.Parallel()
+	log := newLog(t)
+	brokers := leattest.ServeKafka(t, log)
+	topic, err := log.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+	require.NoError(t, err)
+	mustLeat(t, "a\nb\nc\n", "produce", "t", "--brokers", brokers)
+	require.NoError(t, log.SetGroupOffsets(t.Context(), "g", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "t"}: {}}))
+	part, err := topic.Partition(0)
+	require.NoError(t, err)
+	require.NoError(t, part.DeleteRecords(t.Context(), 1))
+	require.Equal(t, "b\nc\n", mustLeat(t, "", "consume", "t", "--group", "g", "--offset", "-1", "--exit-at-end", "--brokers", brokers))
 }
