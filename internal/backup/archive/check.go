@@ -14,12 +14,10 @@ import (
 // Check returns an error for each object that a snapshot or its log needs, and that the bucket does not list. It
 // returns the number of snapshots.
 func Check(ctx context.Context, b bucket.Bucket) (snapshots int, err error) {
-	v, err := openView(ctx, b)
-	if err != nil {
-		return 0, err
-	}
-	snapshots, damage, err := v.check(ctx)
-	return snapshots, errors.Join(append(damage, err)...)
+	return inspect(ctx, b, func(v *view) (int, error) {
+		snapshots, damage, err := v.check(ctx)
+		return snapshots, errors.Join(append(damage, err)...)
+	})
 }
 
 // check is Check, but separates the damage from the failure of a request.

@@ -36,6 +36,7 @@ func (v *view) history(ctx context.Context) iter.Seq2[*manifest, error] {
 		if err != nil || v.head == nil {
 			return
 		}
+		v.listed = listed
 		for at := v.head.Snapshot; at != (position{}); {
 			older, found := slices.BinarySearchFunc(listed, at, position.compare)
 			m, err := readManifest(ctx, v.b, v.identity.ID, at)
@@ -77,6 +78,7 @@ type view struct {
 	damaged error
 	// lostFiles are the files that a restore could not download, by name.
 	lostFiles map[string]error
+	listed    []position // the manifests that history has last listed
 }
 
 // headsTried bounds the corrupt log objects that a view skips.
@@ -88,6 +90,26 @@ func openView(ctx context.Context, b bucket.Bucket) (*view, error) {
 		return nil, err
 	}
 	return v, v.noticeLostLog(ctx)
+}
+
+// inspectAttempts bounds the views that inspect opens.
+const inspectAttempts = 5
+
+// inspect calls read with a view. If an object is missing and the manifests have changed meanwhile, it starts again, because
+// the object may have expired: a collection deletes the manifests first.
+func inspect[T any](ctx context.Context, b bucket.Bucket, read func(*view) (T, error)) (result T, _ error) {
+	for attempt := 1; ; attempt++ {
+		v, err := openView(ctx, b)
+		if err != nil {
+			return result, err
+		}
+		if result, err = read(v); !errors.Is(err, fs.ErrNotExist) || attempt == inspectAttempts {
+			return result, err
+		}
+		if listed, failed := listSnapshots(ctx, b); failed != nil || slices.Equal(listed, v.listed) {
+			return result, errors.Join(err, failed)
+		}
+	}
 }
 
 // readView takes the newest listed log object for the end of the log.
@@ -156,12 +178,12 @@ type Description struct {
 }
 
 // Describe reads the manifests of a bucket. It returns ErrNoBackup for an empty one.
-func Describe(ctx context.Context, b bucket.Bucket) (d Description, err error) {
-	v, err := openView(ctx, b)
-	switch {
-	case err != nil:
-		return d, err
-	case v.head == nil:
+func Describe(ctx context.Context, b bucket.Bucket) (Description, error) {
+	return inspect(ctx, b, func(v *view) (Description, error) { return v.describe(ctx) })
+}
+
+func (v *view) describe(ctx context.Context) (d Description, err error) {
+	if v.head == nil {
 		return d, v.noBackup(ctx)
 	}
 	d = Description{Writer: v.head.Name, Written: v.head.Time, Closed: v.head.Seal != "", Cluster: v.identity.Source, Retention: max(v.head.Retention, 0)}
