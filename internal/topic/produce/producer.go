@@ -80,6 +80,8 @@ type Producer struct {
 	topics       map[string]*Target
 	recent       *Target // the most recently used of topics, or nil
 	swept        uint64  // CatalogVersion when deleted topics were last removed from topics
+	firstEpoch   int16   // of new accumulators
+	lastEpoch    int16   // the highest of any accumulator
 	clock        millisClock
 	ready        []*accumulator // partitions with batches, in the order of their turns
 	dueCount     int            // batches that no longer linger

@@ -215,4 +215,7 @@ func (p *Producer) nextEpochOrdered(a *accumulator) {
 		a.id, a.epoch = id, -1
 	}
 	a.epoch, a.sequence = a.epoch+1, 0
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.lastEpoch = max(p.lastEpoch, a.epoch)
 }

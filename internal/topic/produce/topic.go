@@ -62,8 +62,9 @@ func (p *Producer) targetLocked(ctx context.Context, name string) (*Target, erro
 		p.mu.Lock()
 		// Another goroutine may have added the target in the meantime. It must stay: a new one would repeat its
 		// sequence numbers, and the partitions would drop the batches as duplicates.
-		if p.topics[name].Gone() {
+		if old := p.topics[name]; old != nil && old.Gone() {
 			delete(p.topics, name)
+			p.skipEpochsLocked()
 		}
 		if err != nil {
 			return nil, err
@@ -95,9 +96,23 @@ func (p *Producer) forgetDeletedLocked() {
 		return
 	}
 	p.swept = version
+	before := len(p.topics)
 	maps.DeleteFunc(p.topics, func(_ string, t *Target) bool { return t.Gone() })
+	if len(p.topics) < before {
+		p.skipEpochsLocked()
+	}
 	if p.recent.Gone() {
 		p.recent = nil
+	}
+}
+
+// skipEpochsLocked makes new accumulators start above the epochs used so far. A deleted topic returns if the server of a
+// dialed Log is rolled back, and its partitions would drop repeated sequence numbers as duplicates. The epochs wrap early
+// enough to leave each accumulator half of them.
+func (p *Producer) skipEpochsLocked() {
+	if p.ID >= 0 {
+		p.firstEpoch = int16((int(p.lastEpoch) + 1) % (1 << 14))
+		p.lastEpoch = p.firstEpoch
 	}
 }
 
@@ -147,7 +162,7 @@ func (p *Producer) accumulatorLocked(ctx context.Context, t *Target, r *engine.R
 	if a := t.accs[number]; a != nil {
 		return a, nil
 	}
-	a := &accumulator{topic: t.Topic, number: number, part: t.State.Parts[number], id: p.ID}
+	a := &accumulator{topic: t.Topic, number: number, part: t.State.Parts[number], id: p.ID, epoch: p.firstEpoch}
 	t.accs[number] = a
 	return a, nil
 }
