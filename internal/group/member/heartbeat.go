@@ -237,6 +237,7 @@ func (m *Member) sendHeartbeat(ctx context.Context) error {
 	m.state, m.epoch, m.full, m.pendingErr = stateJoined, resp.Epoch, false, nil
 	m.reported = statelog.Pace{}
 	m.membership.confirm(sent)
+	m.overdue.Store(m.cutOff.Load())
 	m.env.Groups.SetActive(m.group, m.id, true)
 	if joins {
 		m.lost = nil

@@ -55,6 +55,9 @@ type Member struct {
 	unstable atomic.Bool
 	// reconcileFailure tracks a recurring error of reconcile; guarded by pollLock.
 	reconcileFailure statelog.Pace
+	// cutOff is set if a poll's deadline ended the last attempt to reconcile, and overdue once a heartbeat has
+	// succeeded since; see attempt.
+	cutOff, overdue atomic.Bool
 
 	// requestLock is a channel mutex held during requests that change the group, so that commits
 	// and revocations stay ordered. Lock order: pollLock, requestLock, mu, consumer.mu.

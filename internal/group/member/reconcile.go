@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/goroutine"
@@ -26,7 +27,7 @@ func (m *Member) reconcile(ctx context.Context) error {
 	}
 	m.mu.Unlock()
 	for m.pending.Swap(false) {
-		again, err := m.reconcileOnce(ctx)
+		again, err := m.attempt(ctx)
 		if err == nil {
 			m.reconcileFailure = statelog.Pace{}
 			continue
@@ -40,6 +41,24 @@ func (m *Member) reconcile(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// attempt calls reconcileOnce. Polls that are shorter than its requests would cancel them every time. If that happens
+// although the coordinator responds, one attempt per heartbeat gets RequestTimeout.
+func (m *Member) attempt(poll context.Context) (again bool, err error) {
+	ctx := poll
+	if end, ok := poll.Deadline(); m.overdue.Swap(false) && ok && time.Until(end) < RequestTimeout {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(poll), RequestTimeout)
+		defer cancel()
+		m.cutOff.Store(false)
+	}
+	again, err = m.reconcileOnce(ctx)
+	m.cutOff.Store(err != nil && poll.Err() == context.DeadlineExceeded)
+	if err == nil {
+		m.overdue.Store(false)
+	}
+	return again, err
 }
 
 // awaitRetry waits out the backoff of an error that has already been reported.
