@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	mathrand "math/rand/v2"
 	"slices"
 	"time"
 
@@ -356,6 +357,11 @@ func (e *Engine) reserveProducerIDs() (first int64, err error) {
 		v, err := number(tx.Get(producerIDsSetting))
 		if err != nil {
 			return fmt.Errorf("setting %q: %w", producerIDsSetting, err)
+		}
+		// A rollback to a disk snapshot forgets reservations whose producers may still run. If two producers shared an
+		// id, the batches of one would be dropped as duplicates of the other's.
+		if skip := (1 + mathrand.Uint64N(1<<20)) * raftmeta.ProducerIDBlock; v < 1<<62 {
+			v += skip
 		}
 		first = int64(v)
 		return tx.Set(producerIDsSetting, binary.BigEndian.AppendUint64(nil, v+raftmeta.ProducerIDBlock))

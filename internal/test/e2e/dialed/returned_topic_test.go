@@ -32,3 +32,16 @@ func TestProducerContinuesAfterDeletionIsRolledBack(t *testing.T) {
 		})
 	}
 }
+
+func TestRollbackReusesNoProducerID(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		fixture.CreateTopic(t, s.log, "in", leat.TopicConfig{})
+		l := s.dial("a")
+		var p *leat.Producer
+		var err error
+		s.rollBack(1, func() { p, err = l.NewProducer() })
+		require.NoError(t, err)
+		require.NoError(t, fixture.OnlyError(p.ProduceSync(t.Context(), leat.Record{Topic: "in", Value: []byte("kept")})))
+		require.Contains(t, fixture.CommittedValues(t, s.log, "in"), "kept")
+	})
+}
