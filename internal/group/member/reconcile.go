@@ -51,6 +51,11 @@ func (m *Member) attempt(poll context.Context) (again bool, err error) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(poll), RequestTimeout)
 		defer cancel()
+		defer context.AfterFunc(poll, func() {
+			if poll.Err() == context.Canceled { // only the deadline is extended
+				cancel()
+			}
+		})()
 		m.cutOff.Store(false)
 	}
 	again, err = m.reconcileOnce(ctx)
