@@ -339,8 +339,8 @@ func fetchError(fetches kgo.Fetches) error {
 		if _, ok := errors.AsType[*kgo.ErrDataLoss](e.Err); ok {
 			continue // the client resumes at the earliest offset
 		}
-		if session, ok := errors.AsType[*kgo.ErrGroupSession](e.Err); ok && (kerr.IsRetriable(session.Err) || isEvicted(session.Err)) {
-			continue // the client rejoins, for example after a coordinator change
+		if session, ok := errors.AsType[*kgo.ErrGroupSession](e.Err); ok && (kerr.IsRetriable(session.Err) || kgo.IsRetryableBrokerErr(session.Err) || isEvicted(session.Err)) {
+			continue // the client rejoins, for example after its coordinator has changed or hung
 		}
 		if e.Topic == "" {
 			return e.Err

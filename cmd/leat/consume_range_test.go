@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"os"
 	"testing"
 	"time"
 
@@ -108,6 +109,7 @@ func TestConsumeFailsAtALastingStorageError(t *testing.T) {
 
 func TestConsumeContinuesAfterEviction(t *testing.T) {
 	ended := func(cause error) error { return fetchError(kgo.NewErrFetch(&kgo.ErrGroupSession{Err: cause})) }
+	require.NoError(t, ended(os.ErrDeadlineExceeded), "a hung coordinator")
 	for _, cause := range []error{kerr.UnknownMemberID, kerr.IllegalGeneration, kerr.FencedMemberEpoch} {
 		require.NoError(t, ended(cause))
 	}
