@@ -40,7 +40,7 @@ type conn struct {
 
 	requests, responses budgetShare // shares of the server's memory budgets
 	reserved            int64       // bytes of responses that the handler passes to respond
-	frameBytesMax       int64       // size of the largest complete frame so far
+	frameBytesMax       int64       // size of the largest complete frame so far, capped; see frameBytesFirst
 
 	ctx    context.Context
 	cancel context.CancelFunc

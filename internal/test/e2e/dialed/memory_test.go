@@ -31,3 +31,15 @@ func TestPartlyAdmittedCallsDoNotDeadlock(t *testing.T) {
 		})
 	}
 }
+
+// A session always holds some memory, so the budget is never free as a whole.
+func TestLargestCallCanBeRepeated(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		s.dial("a")
+		c, began := s.connect("a").open(), time.Now()
+		for range 3 {
+			assert.ErrorIs(t, errorOf(c.exchange(request(protocol.Get, at("absent", make([]byte, 1<<20-200))))), leat.ErrTopicDeleted)
+		}
+		assert.Less(t, time.Since(began), time.Second)
+	}, tinyListener)
+}
