@@ -85,7 +85,11 @@ func Connect(ctx context.Context, o Options) (*Link, error) {
 	l := &Link{o: o, done: make(chan struct{}), credit: semaphore.NewWeighted(creditBytes), faults: statelog.New(o.Logger, base.SystemClock{}),
 		workerCredit: semaphore.NewWeighted(creditBytes), epoch: 1, calls: make(map[uint64]*Call)}
 	l.wake = make(chan struct{}, 1)
-	c, errs := l.tryAll(ctx, connectMax, false)
+	timeout := connectMax
+	if deadline, ok := ctx.Deadline(); ok && len(l.o.Addrs) > 1 { // a silent address must leave time for the others
+		timeout = min(max(time.Until(deadline)/time.Duration(len(l.o.Addrs)), connectMin), connectMax)
+	}
+	c, errs := l.tryAll(ctx, timeout, false)
 	if c == nil {
 		err := errors.Join(errs...)
 		if !errors.Is(err, engine.ErrDenied) && !errors.Is(err, errors.ErrUnsupported) {

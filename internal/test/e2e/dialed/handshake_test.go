@@ -181,3 +181,19 @@ func TestOtherDataStopsTheClient(t *testing.T) {
 		})
 	}
 }
+
+func TestSilentAddressLeavesTimeForTheNext(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		silent, err := s.net.Node("silent").Listen("silent:9092")
+		require.NoError(t, err)
+		defer silent.Close()
+		s.net.Isolate("silent")
+		cfg := s.config("a")
+		cfg.Addrs = list("silent:9092", addr)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		l, err := leat.Dial(ctx, cfg)
+		require.NoError(t, err)
+		require.NoError(t, l.Close())
+	})
+}
