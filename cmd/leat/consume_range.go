@@ -111,6 +111,7 @@ type span struct {
 	moved    bool // a record was read since the last isAtEnd
 	// emptySince is when the leader began to return nothing at from; zero if it does not.
 	emptySince time.Time
+	empty      error // the reason since then
 }
 
 // spans holds a span for each topic and partition.
@@ -223,14 +224,18 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 			if !sp.moved {
 				sp.from, empty = p.nextRecord(ctx, client, topics[topic], n, sp)
 			}
+			timeout := p.timeout
+			if empty == errUnreadable && !p.stopped {
+				timeout = max(timeout, storageOutageMin)
+			}
 			switch {
 			case empty == nil || advancing:
 				sp.emptySince = time.Time{}
-			case sp.emptySince.IsZero():
-				sp.emptySince = time.Now()
-			case time.Since(sp.emptySince) > p.timeout:
+			case sp.emptySince.IsZero() || empty != sp.empty:
+				sp.emptySince, sp.empty = time.Now(), empty
+			case time.Since(sp.emptySince) > timeout:
 				return hintf(fmt.Errorf("topic %q partition %d: %w at offset %d for %v, but the end is at %d",
-					topic, n, empty, sp.from, p.timeout, sp.to), tieredHint)
+					topic, n, empty, sp.from, timeout, sp.to), tieredHint)
 			}
 			sp.moved = false
 			s.set(topic, n, sp)
@@ -238,6 +243,9 @@ func (p *recordPrinter) skipRemoved(ctx context.Context, client *kgo.Client) err
 	}
 	return nil
 }
+
+// storageOutageMin is how long a storage error is retried at least. The bucket may return, or another replica take over.
+const storageOutageMin = 5 * time.Minute
 
 var (
 	errNoRecords  = errors.New("the leader has returned no records")

@@ -101,9 +101,13 @@ func TestConsumeFailsAtALastingStorageError(t *testing.T) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(brokers))
 	require.NoError(t, err)
 	defer client.Close()
-	p := recordPrinter{config: new(consumeConfig), timeout: time.Hour, left: spans{"t": {0: {to: 1}}}}
-	require.NoError(t, p.skipRemoved(testContext(t), client), "another replica may take over")
-	p.timeout = -1 // has passed
+	p := recordPrinter{config: new(consumeConfig), timeout: -1, left: spans{"t": {0: {to: 1}}}}
+	for range 2 {
+		require.NoError(t, p.skipRemoved(testContext(t), client), "another replica may take over")
+	}
+	sp := p.left["t"][0]
+	sp.emptySince = sp.emptySince.Add(-2 * storageOutageMin)
+	p.left["t"][0] = sp
 	require.ErrorContains(t, p.skipRemoved(testContext(t), client), "storage error")
 }
 
