@@ -110,6 +110,10 @@ func suggestsOtherCoordinator(err error) bool {
 
 // Heartbeat implements engine.Groups.
 func (g *Groups) Heartbeat(ctx context.Context, req coordinator.HeartbeatRequest) (resp coordinator.HeartbeatResponse, err error) {
+	// A failed node still reaches remote coordinators, but its replicas have stopped. Its members may only leave.
+	if err := g.core.Raft.Err(); err != nil && req.Epoch >= 0 {
+		return resp, fmt.Errorf("%w: %w", coordinator.ErrNotAvailable, err)
+	}
 	err = g.do(ctx, req.Group, func(ctx context.Context, c *coordinator.Coordinator) (err error) {
 		resp, err = c.Heartbeat(ctx, req)
 		return err

@@ -26,3 +26,13 @@ func TestGroupSettlesBesideAHungNodeWhenAllDisksAreSlow(t *testing.T) {
 		require.Equal(t, settled, laterEpoch())
 	}, oneShard)
 }
+
+func TestPartitionsLeaveANodeWhoseStorageHasFailed(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		c.cutOff = c.third
+		handled := c.process(c.third, c.second)
+		c.FillDisk(c.third)
+		defer c.Crash(100, c.third)
+		c.await(15*time.Second, "the move", func() bool { return c.pass(c.second, handled) == c.second })
+	}, oneShard)
+}
