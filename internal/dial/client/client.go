@@ -64,6 +64,7 @@ type Client struct {
 	meta    metadata
 	signals signals
 	feeds   feeds
+	stretch atomic.Int64 // see protocol.EventsReply
 
 	verifying chan struct{} // a semaphore; see verifyingMax
 }
@@ -160,8 +161,10 @@ func (c *Client) LeadersChanged() <-chan struct{} { return c.link.Changed() }
 // Leads implements engine.Backend.
 func (c *Client) Leads(engine.Partition) bool { return false }
 
-// Stretch implements engine.Backend. The server extends its own timeouts.
-func (c *Client) Stretch(timeout time.Duration) time.Duration { return timeout }
+// Stretch implements engine.Backend. It follows the server.
+func (c *Client) Stretch(timeout time.Duration) time.Duration {
+	return timeout * time.Duration(1+c.stretch.Load())
+}
 
 // repeat calls step on a new goroutine until ctx ends. It logs failures, and pauses after them.
 func (c *Client) repeat(ctx context.Context, what string, step func(context.Context) error) {

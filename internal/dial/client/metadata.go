@@ -117,6 +117,7 @@ func (c *Client) followEvents(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.stretch.Store(r.Stretch)
 	c.applyTopics(&r)
 	m.mu.Lock()
 	for _, g := range r.Groups {

@@ -49,6 +49,8 @@ type (
 		Signals    []uint64
 		AllSignals bool
 		Canceled   []CanceledJob
+		// Stretch is how many times its own length the server adds to a timeout, because its cluster's disks are slow.
+		Stretch int64
 	}
 	// ServerInfo is what a dialed Log inherits.
 	ServerInfo struct {

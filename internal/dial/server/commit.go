@@ -79,8 +79,9 @@ func (c *call) takeTurn(r turn.Request, known bool) (release func(), ok bool) {
 	}
 	var end func()
 	if record(nil, true) <= turnsMax {
-		// However many turns clients have queued, they thus delay a later one by two leases at most.
-		ctx, cancel := context.WithTimeout(c.Ctx, turn.LeaseMax)
+		// However many turns clients have queued, they thus delay a later one by two leases at most. On slow disks,
+		// that limit would cost a client its place before each turn.
+		ctx, cancel := context.WithTimeout(c.Ctx, c.Engine.Stretch(turn.LeaseMax))
 		end, ok = c.Updates.TakeTurn(ctx, r)
 		cancel()
 	}

@@ -5,6 +5,7 @@ import (
 	"reflect"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/clockguard"
@@ -19,6 +20,9 @@ import (
 
 // eventsMax limits each kind of event that waits for a client.
 const eventsMax = 4096
+
+// stretchInterval is how often, in real time, a node checks whether a client's timeouts must change.
+const stretchInterval = 5 * time.Second
 
 // events collects what a session's next Events call returns. It refers to nothing else, because a share partition may keep
 // a worker's signal long after the session.
@@ -87,6 +91,7 @@ type known struct {
 	server  *protocol.ServerInfo // nil at first
 	topics  uint64               // a catalog version
 	configs raftmeta.ConfigSet
+	stretch int64
 }
 
 func (s *Server) handleMetadata() {
@@ -112,16 +117,23 @@ func (s *Server) handleMetadata() {
 
 func (c *call) awaitEvents(*none) (protocol.EventsReply, error) {
 	c.AwaitLane()
+	var recheck <-chan time.Time
+	if c.Engine.Membership() != nil {
+		recheck = time.Tick(stretchInterval)
+	}
 	for {
 		topicsChanged, configsChanged := c.Topics.Catalog.Changed(), c.Engine.ConfigsChanged()
 		r, shown := c.events.take() // first, so that the metadata is at least as new as the serial
-		if c.addMetadata(&r, shown); r.Serial != 0 || r.Server != nil || len(r.Topics)+len(r.Deleted)+len(r.Groups) > 0 {
+		r.Stretch = int64(c.Engine.Stretch(1) - 1)
+		if c.addMetadata(&r, shown); r.Serial != 0 || r.Server != nil || len(r.Topics)+len(r.Deleted)+len(r.Groups) > 0 || r.Stretch != c.known.stretch {
+			c.known.stretch = r.Stretch
 			return r, nil
 		}
 		select {
 		case <-topicsChanged:
 		case <-configsChanged:
 		case <-c.events.wake:
+		case <-recheck:
 		case <-c.Ctx.Done():
 			return r, c.Ctx.Err()
 		}
