@@ -54,8 +54,8 @@ var faults = []fault{
 		s.slowDisksFor(time.Minute)
 		s.c.Crash(100, a)
 	}},
-	// The node is still running jobs, which wait 30 s for their locks.
-	{name: "no-peers-after-slow-disks", bound: 35 * time.Second, begin: func(s *service, _ context.Context, a, b, c int) {
+	// The node is still running jobs. Their locks last 30 s from the failover, because a new leader knows of no renewal.
+	{name: "no-peers-after-slow-disks", bound: 45 * time.Second, begin: func(s *service, _ context.Context, a, b, c int) {
 		s.slowDisksFor(time.Minute)
 		s.c.Partition([]int{a}, []int{b, c})
 	}},
@@ -85,7 +85,8 @@ var faults = []fault{
 			}
 		})
 	}},
-	{name: "all-disks-slow", bound: time.Minute, normal: time.Minute, begin: func(s *service, _ context.Context, _, _, _ int) { s.slowDisks() }},
+	// The nodes take turns at the shared row, and one also serves the dialed writer. Its writers wait for six commits of 15 s.
+	{name: "all-disks-slow", bound: time.Minute, normal: 90 * time.Second, begin: func(s *service, _ context.Context, _, _, _ int) { s.slowDisks() }},
 	{name: "bulk-load", normal: 15 * time.Second, begin: func(s *service, lasts context.Context, a, _, _ int) {
 		thin, value := lan, make([]byte, 100_000)
 		thin.BytesPerSecond = 100e6 / 8

@@ -21,6 +21,7 @@ import (
 
 const (
 	partitions = 3
+	workers    = 16 // on each node, as by default
 	pace       = 700 * time.Millisecond
 )
 
@@ -87,7 +88,7 @@ func (s *service) start() {
 	}
 	for node := 1; node <= 3; node++ {
 		l, name, counts := s.c.Node(node), fmt.Sprint(node), slices.Contains(s.healthy, node)
-		s.startMembers(l, "")
+		s.startMembers(l, "", workers)
 		if counts {
 			s.startConsumer(l, name)
 		}
@@ -108,7 +109,7 @@ func (s *service) startDialed(first int) {
 	l, err := leat.Dial(s.ctx, cfg)
 	require.NoError(s.t, err)
 	s.t.Cleanup(func() { require.NoError(s.t, l.Close()) })
-	s.startMembers(l, "-dialed")
+	s.startMembers(l, "-dialed", 3*workers) // it runs as many jobs as the three nodes
 	s.startConsumer(l, "dialed")
 	s.startWriters(l, "dialed", true)
 	s.startCounters(l, "dialed", true)
@@ -147,7 +148,7 @@ func (s *service) startWriters(l *leat.Log, name string, counts bool) {
 }
 
 // startMembers joins the groups whose names end with suffix.
-func (s *service) startMembers(l *leat.Log, suffix string) {
+func (s *service) startMembers(l *leat.Log, suffix string, workers int) {
 	process, work, group := "process"+suffix, "work"+suffix, "group"+suffix
 	in, earliest := []string{"in"}, leat.StartAt(leat.Earliest)
 	result := func(workload string, r leat.Record) leat.Record {
@@ -159,7 +160,7 @@ func (s *service) startMembers(l *leat.Log, suffix string) {
 	s.serve(work, func() error {
 		return l.Work(s.ctx, work, in, func(ctx context.Context, j *leat.Job) error {
 			return l.Update(ctx, func(tx *leat.Tx) error { return errors.Join(tx.Ack(j), tx.Produce(result(work, j.Record))) })
-		})
+		}, leat.WithWorkers(workers))
 	})
 	s.serve(group, func() error {
 		g, err := l.JoinGroup(s.ctx, group, in, earliest)
