@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/dial/session"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/engine/offload"
+	"github.com/leatlog/leat/internal/store"
 )
 
 type none = protocol.None
@@ -44,6 +45,10 @@ func (p pending[R]) result() (r R, err error) {
 	}
 	if _, invalid := protocol.Decode(p.Reply, math.MaxInt32, &err, &r); invalid != nil {
 		return *new(R), cmp.Or(err, fmt.Errorf("%w: invalid reply: %w", engine.ErrOutcomeUnknown, invalid))
+	}
+	if s := p.c.server.Load(); errors.Is(err, store.ErrFailed) && s != nil && s.Clustered && len(p.c.o.Addrs) > 1 {
+		// The node is about to send the client to another one. Its failure must not end Process or Work.
+		err = fmt.Errorf("%w: %w: %v", engine.ErrUnavailable, engine.ErrOutcomeUnknown, err)
 	}
 	return r, err
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
 )
 
 func TestGroupSettlesBesideAHungNodeWhenAllDisksAreSlow(t *testing.T) {
@@ -34,5 +36,25 @@ func TestPartitionsLeaveANodeWhoseStorageHasFailed(t *testing.T) {
 		c.FillDisk(c.third)
 		defer c.Crash(100, c.third)
 		c.await(15*time.Second, "the move", func() bool { return c.pass(c.second, handled) == c.second })
+	}, oneShard)
+}
+
+func TestDialedProcessOutlastsTheFailedStorageOfItsNode(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		l, handled := c.DialLog(), make(chan int, 100) // it starts at node 1
+		c.tasks.Go(func() {
+			err := l.Process(c.ctx, "g", []string{"in"}, func(*leat.Tx, leat.Record) error { handled <- 0; return nil }, leat.StartAt(leat.Earliest))
+			if c.ctx.Err() == nil {
+				t.Errorf("Process has ended: %v", err)
+			}
+		})
+		c.pass(2, handled)
+		time.Sleep(4500 * time.Millisecond) // the next heartbeat precedes the move of the session
+		c.FailDisk(1)
+		defer c.Crash(100, 1)
+		for range 2 {
+			c.pass(2, handled)
+			time.Sleep(10 * time.Second)
+		}
 	}, oneShard)
 }
