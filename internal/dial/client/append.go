@@ -97,7 +97,7 @@ func setResults(list []*engine.Append, results []protocol.Stored) error {
 }
 
 func setResult(a *engine.Append, r *protocol.Stored) {
-	if a.Err = r.Err; r.Err == nil {
+	if a.Err = a.To.(*partition).c.hideNodeFailure(r.Err); r.Err == nil {
 		a.BaseOffset, a.Header.MaxTimestamp, a.Duplicate = r.Offset, r.Timestamp, r.Duplicate
 		a.To.(*partition).learn(protocol.OffsetRange{High: r.Offset + base.Offset(a.Header.NumRecords)})
 	}

@@ -46,11 +46,19 @@ func (p pending[R]) result() (r R, err error) {
 	if _, invalid := protocol.Decode(p.Reply, math.MaxInt32, &err, &r); invalid != nil {
 		return *new(R), cmp.Or(err, fmt.Errorf("%w: invalid reply: %w", engine.ErrOutcomeUnknown, invalid))
 	}
-	if s := p.c.server.Load(); errors.Is(err, store.ErrFailed) && s != nil && s.Clustered && len(p.c.o.Addrs) > 1 {
-		// The node is about to send the client to another one. Its failure must not end Process or Work.
-		err = fmt.Errorf("%w: %w: %v", engine.ErrUnavailable, engine.ErrOutcomeUnknown, err)
+	return r, p.c.hideNodeFailure(err)
+}
+
+// errNodeFailed matches an error that hideNodeFailure has replaced.
+var errNodeFailed = fmt.Errorf("%w: %w", engine.ErrUnavailable, engine.ErrOutcomeUnknown)
+
+// hideNodeFailure replaces the storage failure of a node that is about to send the client to another one. It must not end
+// Process or Work, nor fail a producer's records.
+func (c *Client) hideNodeFailure(err error) error {
+	if s := c.server.Load(); errors.Is(err, store.ErrFailed) && s != nil && s.Clustered && len(c.o.Addrs) > 1 {
+		return fmt.Errorf("%w: %v", errNodeFailed, err)
 	}
-	return r, err
+	return err
 }
 
 // wait returns the result, or cancels the call when ctx ends.

@@ -70,11 +70,21 @@ func (c *Client) Commit(ctx context.Context, batches []*engine.Append, seen engi
 	if offsets != nil && errors.Is(err, engine.ErrOutcomeUnknown) && errors.Is(err, engine.ErrUnavailable) {
 		// Leaving the group fences the commit. The member then rejoins at the committed offsets, which tell its outcome.
 		leave := coordinator.HeartbeatRequest{Group: offsets.Group, Member: offsets.Member, InstanceID: offsets.InstanceID, Epoch: coordinator.LeaveEpoch}
-		if _, left := call(ctx, c, protocol.Heartbeat, leave); left == nil || errors.Is(left, coordinator.ErrUnknownMember) {
+		if left := c.leave(ctx, leave); left == nil || errors.Is(left, coordinator.ErrUnknownMember) {
 			return fmt.Errorf("%w%.0w", err, coordinator.ErrUnknownMember)
 		}
 	}
 	return c.explain(ctx, err, partitions...)
+}
+
+// leave sends a member's last heartbeat. It repeats it while the session has yet to move away from a failed node.
+func (c *Client) leave(ctx context.Context, q coordinator.HeartbeatRequest) error {
+	for began := time.Now(); ; {
+		_, err := call(ctx, c, protocol.Heartbeat, q)
+		if !errors.Is(err, errNodeFailed) || time.Since(began) >= session.OutageMax || base.Sleep(ctx, base.SystemClock{}, time.Second/4) != nil {
+			return err
+		}
+	}
 }
 
 // CommitMerged implements engine.MergeCommitter.

@@ -1,9 +1,11 @@
 package sick
 
 import (
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
@@ -56,5 +58,31 @@ func TestDialedProcessOutlastsTheFailedStorageOfItsNode(t *testing.T) {
 			c.pass(2, handled)
 			time.Sleep(10 * time.Second)
 		}
+	}, oneShard)
+}
+
+func TestDialedWritesThatMeetFailedStorageContinue(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		l, calls := c.DialLog(), make(chan int, 100)
+		p, err := l.NewProducer()
+		require.NoError(t, err)
+		fail := sync.OnceFunc(func() {
+			time.Sleep(100 * time.Millisecond)
+			c.FailDisk(1)
+			_, err := c.Node(2).CreateTopic(c.ctx, "written", leat.TopicConfig{}) // node 1 notices the failure
+			assert.NoError(t, err)
+		})
+		defer c.Crash(100, 1)
+		c.tasks.Go(func() {
+			err := l.Process(c.ctx, "g", []string{"in"}, func(*leat.Tx, leat.Record) error { fail(); calls <- 0; return nil }, leat.StartAt(leat.Earliest))
+			if c.ctx.Err() == nil {
+				t.Errorf("Process has ended: %v", err)
+			}
+		})
+		c.pass(2, calls)
+		_, err = p.ProduceSync(c.ctx, leat.Record{Topic: "in"})
+		require.NoError(t, err)
+		time.Sleep(20 * time.Second)
+		require.NotEmpty(t, calls)
 	}, oneShard)
 }
