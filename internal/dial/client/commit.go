@@ -81,7 +81,8 @@ func (c *Client) Commit(ctx context.Context, batches []*engine.Append, seen engi
 func (c *Client) leave(ctx context.Context, q coordinator.HeartbeatRequest) error {
 	for began := time.Now(); ; {
 		_, err := call(ctx, c, protocol.Heartbeat, q)
-		if !errors.Is(err, errNodeFailed) || time.Since(began) >= session.OutageMax || base.Sleep(ctx, base.SystemClock{}, time.Second/4) != nil {
+		expired := time.Since(began) >= session.OutageMax && !engine.IsPersistent(ctx)
+		if !errors.Is(err, errNodeFailed) || expired || base.Sleep(ctx, base.SystemClock{}, time.Second/4) != nil {
 			return err
 		}
 	}
