@@ -42,7 +42,7 @@ type Target struct {
 	Dir string
 	// Progress is called often, by one goroutine at a time. It must not be nil.
 	Progress func(Progress)
-	// Retrying is called while the bucket is unavailable, by one goroutine at a time, at most every retryingInterval. It may be nil.
+	// Retrying is called while the bucket is unavailable or stalls, by one goroutine at a time, at most every retryingInterval. It may be nil.
 	Retrying func(error)
 	// Strict fails the restore for an unreadable file, even if an older snapshot and the log could replace it.
 	Strict bool
@@ -148,11 +148,12 @@ func (t *Target) Outlast(ctx context.Context, b bucket.Bucket) context.Context {
 
 // openView is the function of that name, but outlasts an outage once it has found the backup.
 func (t *Target) openView(ctx context.Context, b bucket.Bucket) (*view, error) {
-	v, err := readView(ctx, b)
+	outages := t.outages(b)
+	v, err := readView(bucket.ReportStalls(ctx, outages.Retrying), b)
 	if err != nil {
 		return nil, err
 	}
-	if ctx = t.Outlast(ctx, b); v.head != nil {
+	if ctx = bucket.Outlast(ctx, outages); v.head != nil {
 		if err := checkOrder(ctx, b); err != nil {
 			return nil, err
 		}

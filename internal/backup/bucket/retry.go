@@ -24,7 +24,7 @@ type outageKey struct{}
 type Outages struct {
 	// Available makes one request, and reports whether the bucket has served it.
 	Available func(context.Context) bool
-	// Retrying is called before each further round of attempts, possibly concurrently.
+	// Retrying is called before each further round of attempts and for each stalled request, possibly concurrently.
 	Retrying func(error)
 	// Delayed is called before each repetition of a request with the time since the first, possibly concurrently. It may be nil.
 	Delayed func(time.Duration)
@@ -32,7 +32,7 @@ type Outages struct {
 
 // Outlast returns a context with which Retry continues for as long as the bucket is unavailable, or denies all requests.
 func Outlast(ctx context.Context, o Outages) context.Context {
-	return context.WithValue(ctx, outageKey{}, o)
+	return context.WithValue(ReportStalls(ctx, o.Retrying), outageKey{}, o)
 }
 
 // Retry calls request until it succeeds, fails permanently or has failed Attempts times; but see Outlast. It pauses in real time.

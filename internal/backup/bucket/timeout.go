@@ -113,7 +113,8 @@ type watchdog struct {
 	bucket   *timeouts
 	op, name string
 	cancel   context.CancelFunc
-	meter    *Meter // may be nil
+	meter    *Meter      // may be nil
+	report   func(error) // may be nil
 
 	mu      sync.Mutex
 	timer   *time.Timer
@@ -126,6 +127,7 @@ func (t *timeouts) watch(ctx context.Context, op, name string) (context.Context,
 	ctx, cancel := context.WithCancel(ctx)
 	w := &watchdog{bucket: t, op: op, name: name, cancel: cancel, limit: t.stall}
 	w.meter, _ = ctx.Value(meterKey{}).(*Meter)
+	w.report, _ = ctx.Value(stallKey{}).(func(error))
 	w.timer = time.AfterFunc(t.stall, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -135,6 +137,14 @@ func (t *timeouts) watch(ctx context.Context, op, name string) (context.Context,
 		}
 	})
 	return context.WithValue(ctx, watchdogKey{}, w), w
+}
+
+type stallKey struct{}
+
+// ReportStalls returns a context whose requests call report, possibly concurrently, with the error of each timeout of
+// WithTimeouts. The attempts of Retry would otherwise hide a stall for minutes.
+func ReportStalls(ctx context.Context, report func(error)) context.Context {
+	return context.WithValue(ctx, stallKey{}, report)
 }
 
 type watchdogKey struct{}
@@ -189,11 +199,16 @@ func (w *watchdog) explain(err error) error {
 		return err
 	}
 	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.stalled == nil {
+	stalled := w.stalled
+	w.mu.Unlock()
+	if stalled == nil {
 		return err
 	}
-	return RequestError(w.bucket, w.op, w.name, w.stalled)
+	err = RequestError(w.bucket, w.op, w.name, stalled)
+	if w.report != nil {
+		w.report(err)
+	}
+	return err
 }
 
 type watchedSource struct {
