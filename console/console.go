@@ -93,10 +93,10 @@ type Console struct {
 	client *kgo.Client
 	closed bool
 	served chan struct{} // closed when the in-memory listener stops; nil if it never started
+	// produced has, by name, the version of up to producedTopicsMax topics when client first produced to them.
+	produced map[string]topicVersion
 
 	state state
-	// produced has, by name, the topicVersion of each topic when client first produced to it.
-	produced sync.Map
 }
 
 // handler serves one page. A returned error is rendered as an error page.

@@ -526,8 +526,7 @@ type topicVersion struct {
 // producerFor returns a client that knows the current partitions of t. The shared one keeps a topic's partitions for an
 // hour, and its id permanently. Purging the topic would reset its sequence numbers, and brokers could drop records as duplicates.
 func (c *Console) producerFor(t *topic) (client *kgo.Client, release func(), err error) {
-	now := topicVersion{t.ID, len(t.Partitions)}
-	if first, _ := c.produced.LoadOrStore(t.Name, now); first == now {
+	if c.sharesProducer(t) {
 		client, err = c.connect()
 		return client, func() {}, err
 	}
@@ -535,6 +534,27 @@ func (c *Console) producerFor(t *topic) (client *kgo.Client, release func(), err
 		return nil, nil, err
 	}
 	return client, client.Close, nil
+}
+
+// producedTopicsMax bounds the topics that the shared client produces to, since it never forgets one.
+const producedTopicsMax = 64
+
+// sharesProducer reports whether the shared client may produce to t, and if so, records the topic's version.
+func (c *Console) sharesProducer(t *topic) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := topicVersion{t.ID, len(t.Partitions)}
+	if first, ok := c.produced[t.Name]; ok {
+		return first == now
+	}
+	if len(c.produced) >= producedTopicsMax {
+		return false
+	}
+	if c.produced == nil {
+		c.produced = make(map[string]topicVersion)
+	}
+	c.produced[t.Name] = now
+	return true
 }
 
 // withRecord calls use with the record that a query names. The record is valid until use returns, and
