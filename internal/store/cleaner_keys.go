@@ -151,8 +151,8 @@ type spillFile struct {
 
 var _ keymap.File = (*spillFile)(nil)
 
-// createSpillFile creates a file in stagedRoot. Every version's Open removes the names there that it
-// does not recognize, and checkpoints exclude the directory.
+// createSpillFile creates a file in stagedRoot. Every version's Open removes it, and checkpoints
+// exclude the directory.
 func (c *cleaner) createSpillFile() (_ keymap.File, err error) {
 	s := c.p.store
 	if err := s.beginRead(); err != nil {

@@ -9,6 +9,7 @@ import (
 	"io"
 	iofs "io/fs"
 	"math"
+	"regexp"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -229,8 +230,11 @@ func (s *Store) staged(id base.ShardID, applied base.RaftIndex) (r stagedRecord,
 	return r, dir, nil
 }
 
-// eachStaged calls fn for every directory in stagedRoot, with the shard and index parsed from its
-// name. finished is false if the directory is incomplete or its name is not recognized.
+// stagedName matches the names in stagedRoot that are the store's. The directory may have been the user's before.
+var stagedName = regexp.MustCompile(`^(` + spillPrefix + `)?\d+-\d+$|^\d+\` + segmentsSuffix + `$|\` + unfinishedSuffix + `$`)
+
+// eachStaged calls fn for every stagedName in stagedRoot, with the shard and index parsed from it. finished is
+// true for a complete snapshot.
 func (s *Store) eachStaged(fn func(dir string, id base.ShardID, applied base.RaftIndex, finished bool) error) error {
 	root := s.fs.PathJoin(s.opts.Dir, stagedRoot)
 	names, err := s.fs.List(root)
@@ -241,6 +245,9 @@ func (s *Store) eachStaged(fn func(dir string, id base.ShardID, applied base.Raf
 		return err
 	}
 	for _, name := range names {
+		if !stagedName.MatchString(name) {
+			continue
+		}
 		var id, applied uint64
 		_, err := fmt.Sscanf(strings.TrimSuffix(name, unfinishedSuffix), "%d-%d", &id, &applied)
 		finished := err == nil && !strings.HasSuffix(name, unfinishedSuffix)

@@ -1,0 +1,24 @@
+package store
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestOpenRemovesOnlyItsOwnStagedFiles(t *testing.T) {
+	dir := t.TempDir()
+	kept := map[string]bool{"invoice.pdf": true, "2026-01-31": true, "keys-old": true, "keys-1-2": false, "16-7": false, "16-8.unfinished": false, copyDir: false}
+	for name := range kept {
+		require.NoError(t, os.MkdirAll(filepath.Join(dir, stagedRoot, name), 0o700))
+	}
+	s, err := Open(Options{Dir: dir})
+	require.NoError(t, err)
+	require.NoError(t, s.Close())
+	for name, want := range kept {
+		_, err := os.Stat(filepath.Join(dir, stagedRoot, name))
+		require.Equal(t, want, err == nil, name)
+	}
+}
