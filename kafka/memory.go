@@ -88,8 +88,10 @@ func (s budgetShare) acquire(ctx context.Context, n int64) (int64, error) {
 	return n, nil
 }
 
-// isAwaited reports whether a caller of acquire waits for memory of either budget.
-func (s budgetShare) isAwaited() bool { return s.addr.waiting.Load() > 0 || s.all.waiting.Load() > 0 }
+// isAwaited reports whether a caller waits for memory of either budget, or for an overdraft that the address uses.
+func (s budgetShare) isAwaited() bool {
+	return s.addr.waiting.Load() > 0 || s.all.waiting.Load() > 0 || s.addr.debt.isAwaited(s.all.overdrafts)
+}
 
 func (s budgetShare) release(n int64) {
 	n = s.addr.debt.repay(s.all.overdrafts, n)

@@ -50,6 +50,17 @@ func (d *debt) add(o *overdrafts, at step, owed, taken int64) {
 	o.lent.Add(owed)
 }
 
+func (d *debt) isAwaited(o *overdrafts) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for at := range steps {
+		if d.taken[at] > 0 && o.of[at].waiting.Load() > 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // repay returns what is left of n. The last step comes first, because the others depend on it.
 func (d *debt) repay(o *overdrafts, n int64) int64 {
 	if o == nil || o.lent.Load() == 0 {

@@ -94,3 +94,27 @@ func TestRequestBeyondTheBudgetFailsAtOnce(t *testing.T) {
 	c := &conn{requests: budgetShare{newBudget(80), newRequestBudget(160)}}
 	require.ErrorIs(t, c.reserveRequest(&frame{held: 1}, stepDecode, 81, 81), errNoMemory)
 }
+
+func TestOnlyTheBorrowerOfAnOverdraftIsAwaited(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newRequestBudget(1600)
+		full := func() budgetShare {
+			s := budgetShare{newBudget(100), all}
+			require.True(t, s.try(100))
+			return s
+		}
+		borrower, waiter, other := full(), full(), full()
+		borrow := func(s budgetShare) {
+			_, err := s.extend(t.Context(), stepFrame, 1, 100)
+			assert.NoError(t, err)
+		}
+		borrow(borrower)
+		require.False(t, borrower.isAwaited())
+		go borrow(waiter)
+		synctest.Wait()
+		assert.True(t, borrower.isAwaited())
+		assert.False(t, other.isAwaited())
+		borrower.release(200)
+		synctest.Wait()
+	})
+}
