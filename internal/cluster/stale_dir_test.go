@@ -11,7 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/store"
 )
 
@@ -185,5 +187,24 @@ func TestStaleDirectoriesOnAllNodes(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, c.start(1))
 		require.Len(t, readAll(t, c.logs[1], "t", 100), 100)
+	})
+}
+
+func TestRollbackOfAllNodesReusesNoProducerID(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var node *cluster.Node
+		c := newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Machine.Opened = func(n seam.Node) { node = n.(*cluster.Node) } })
+		c.stop(1)
+		snapshot, firsts := c.disks[1].Save(), make(map[int64]bool)
+		for range 4 {
+			c.disks[1].Restore(snapshot)
+			require.NoError(t, c.start(1))
+			first, err := node.ReserveProducerIDs(t.Context())
+			require.NoError(t, err)
+			firsts[first] = true
+			c.stop(1)
+		}
+		require.Greater(t, len(firsts), 2, "one pair may be equal by chance")
 	})
 }

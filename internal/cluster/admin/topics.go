@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"strings"
@@ -223,12 +224,21 @@ func (ta *Topics) DeleteTopic(ctx context.Context, id engine.TopicID) error {
 	return mapTopicError("", err)
 }
 
-// ReserveProducerIDs implements engine.Topics.
+// A block of producer ids is moved to one of producerIDRanges at random. producerIDRange exceeds what a cluster
+// allocates in its life, so blocks do not overlap.
+const producerIDRanges, producerIDRange = 1 << 16, 1 << 36
+
+// ReserveProducerIDs implements engine.Topics. After a rollback of all nodes to disk snapshots, the metadata allocates
+// blocks again whose producers may still run. If two producers shared an id, the batches of one would be dropped as
+// duplicates of the other's.
 func (ta *Topics) ReserveProducerIDs(ctx context.Context) (first int64, err error) {
 	res, err := ta.core.ChangeTopics(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
 		return &raftmeta.AllocateProducerIDs{BrokerEpoch: ta.core.BrokerEpoch()}, nil
 	})
-	return res.FirstProducerID, mapTopicError("", err)
+	if first = res.FirstProducerID; first < 1<<62 {
+		first += rand.Int64N(producerIDRanges) * producerIDRange
+	}
+	return first, mapTopicError("", err)
 }
 
 // mapTopicError maps a metadata rejection to the errors that all engines share.
