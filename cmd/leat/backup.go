@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -49,7 +50,12 @@ func (a *app) onBucket(cmd *cobra.Command, n int, run func(ctx context.Context, 
 			return err
 		}
 		defer release()
-		return run(cmd.Context(), b, keys, args)
+		var printing sync.Mutex
+		return run(bucket.ReportStalls(cmd.Context(), func(err error) {
+			printing.Lock()
+			defer printing.Unlock()
+			fmt.Fprintf(a.stderr, "warning: %s\n", printable(err.Error()))
+		}), b, keys, args)
 	}
 	return cmd
 }
