@@ -36,6 +36,8 @@ type feed struct {
 	wake   chan<- struct{}
 	stop   context.CancelFunc
 	repoll chan struct{} // ends the current poll; capacity 1, never closed
+	// failedIn is the session whose node has reported failed storage, or 0. It is owned by run.
+	failedIn uint64
 
 	mu       sync.Mutex
 	readers  map[uint64]*reader
@@ -65,14 +67,26 @@ func (p *partition) Reader(wake chan<- struct{}, maxBytes int, committed bool) (
 	return r, nil
 }
 
-// run polls until the server's side of the feed is lost.
+// run polls until the server's side of the feed is lost. After a node's failure, it waits for the session to move instead.
 func (f *feed) run(ctx context.Context) error {
+	if changed := f.c.link.Changed(); f.failedIn != 0 {
+		if f.failedIn == f.c.link.Epoch() {
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+		}
+		f.failedIn = 0
+		return nil
+	}
 	handle, _, err := keep(ctx, f.c, protocol.OpenFeed, none{})
 	if err == nil {
 		defer handle.Cancel()
 	}
 	for size := 4 * fetchBytesMin; err == nil; {
-		size, err = f.poll(ctx, handle, size)
+		if size, err = f.poll(ctx, handle, size); errors.Is(err, errNodeFailed) {
+			f.failedIn = handle.Epoch
+		}
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -110,8 +124,8 @@ func (f *feed) poll(ctx context.Context, handle *session.Call, size int) (next i
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range list {
-		if errors.Is(list[i].Err, engine.ErrUnavailable) { // the server is closing
-			return 0, list[i].Err
+		if err := f.c.hideNodeFailure(list[i].Err); errors.Is(err, engine.ErrUnavailable) { // the server is closing or has failed
+			return 0, err
 		}
 		if r := f.readers[list[i].Reader]; r != nil {
 			r.history.add(handle.Epoch, &list[i])
@@ -139,7 +153,7 @@ func (f *feed) request(ctx context.Context, handle *session.Call, size int) prot
 	n := min(len(f.changed), protocol.ReaderChangesMax)
 	for _, r := range f.changed[:n] {
 		want := r.want
-		if !want.Close && !r.confirmedLocked(ctx, handle.Epoch) {
+		if !want.Close && want.From >= 0 && !r.confirmedLocked(ctx, handle.Epoch) {
 			want.From = -1
 		}
 		q.Changes = append(q.Changes, want)

@@ -71,7 +71,7 @@ func (h *history) settle(epoch uint64, seen protocol.History, failures int, conf
 }
 
 // verify makes one attempt to have a session confirm the history, and stops the Client if that was lost. An error means
-// that ctx or the session has ended, or that there is no server.
+// that ctx or the session has ended, that there is no server, or that access is denied.
 func (p *partition) verify(ctx context.Context, epoch uint64) error {
 	seen, confirmed, failures := p.history.state(epoch)
 	if confirmed {
@@ -88,13 +88,13 @@ func (p *partition) verify(ctx context.Context, epoch uint64) error {
 		p.c.link.Abandon(fmt.Errorf("%w: the server has lost records of topic %q partition %d in a rollback or a recovery; close the dialed Log, and dial again",
 			engine.ErrForeignDirectory, p.topic, p.ref.Partition))
 		return p.c.Err()
-	case session.Ended(err), ctx.Err() != nil:
+	case session.Ended(err), ctx.Err() != nil, errors.Is(err, engine.ErrDenied):
 		return cmp.Or(ctx.Err(), err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, engine.ErrUnavailable), err != nil && engine.IsRetriable(err):
 		p.history.settle(epoch, seen, failures, false)
 		return base.Sleep(ctx, base.SystemClock{}, verifyMin/4)
 	}
-	p.history.settle(epoch, seen, failures, true) // a fetch reports a denial, a deletion or corruption
+	p.history.settle(epoch, seen, failures, true) // a fetch reports a deletion or corruption
 	return nil
 }
 
@@ -106,11 +106,15 @@ func (r *reader) confirmedLocked(ctx context.Context, epoch uint64) bool {
 		r.verifying = true
 		r.c.tasks.Go(func() {
 			r.c.verifying <- struct{}{}
-			_ = r.verify(ctx, epoch) // the feed's next poll has the same error
+			err := r.verify(ctx, epoch)
 			<-r.c.verifying
 			r.f.mu.Lock()
 			defer r.f.mu.Unlock()
-			r.verifying = false
+			if errors.Is(err, engine.ErrDenied) && !r.want.Close { // the feed's next poll has any other error
+				r.receiveLocked(&protocol.Fetched{From: r.want.From, Offsets: r.offsets, Err: err})
+				base.Signal(r.f.wake)
+			}
+			r.verifying, r.want.Report = false, true // the report ends an earlier denial
 			r.changeLocked()
 		})
 	}

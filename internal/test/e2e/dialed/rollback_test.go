@@ -1,6 +1,7 @@
 package dialed
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -38,6 +39,37 @@ func TestRollbackStopsAConsumer(t *testing.T) {
 				require.ErrorIs(t, fixture.OnlyError(c.Poll(fixture.Context(t), 1)), leat.ErrForeignDirectory)
 			})
 		})
+	}
+}
+
+func TestDenialPostponesTheCheckForARollback(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		var p permissions
+		run(t, func(t *testing.T, s *site) {
+			fixture.CreateTopic(t, s.log, "in", leat.TopicConfig{})
+			c := fixture.NewConsumer(t, s.dial("a"), leat.Assign("in"))
+			consume := func() {
+				fixture.Produce(t, s.log, "in", 0, "seen")
+				poll(t, c)
+			}
+			consume()
+			s.rollBack(2, func() {
+				if lost {
+					consume()
+				}
+				p.only("write topic in")
+			})
+			next := func() error { return fixture.OnlyError(c.Poll(fixture.Context(t), 1)) }
+			err := next()
+			require.ErrorIs(t, err, leat.ErrDenied)
+			p.only("read topic in")
+			await(t, "access", func() bool { err = next(); return !errors.Is(err, leat.ErrDenied) })
+			if lost {
+				require.ErrorIs(t, err, leat.ErrForeignDirectory)
+			} else {
+				require.NoError(t, err)
+			}
+		}, p.option())
 	}
 }
 
