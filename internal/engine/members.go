@@ -52,6 +52,7 @@ type View struct {
 	SickNodes []string // an alert for each node that has given up its work
 	Listeners []string // an alert for each node that some listener's clients cannot reach
 	NoQuorum  bool     // Self has lost contact with the metadata quorum, so Image may be stale
+	Stopped   error    // why Self has permanently stopped replicating, or nil
 }
 
 // Transfer is a current or recent transfer of a Raft snapshot. It has the fields of

@@ -257,10 +257,13 @@ func nodeError(node uint64, err error) error {
 
 // View implements engine.Members.
 func (ma *Members) View() (engine.View, error) {
-	img := ma.core.Machine.Image()
+	img, stopped := ma.core.Machine.Image(), ma.core.Raft.Err()
+	if ma.joiner.Removed() {
+		stopped = engine.ErrNodeRemoved
+	}
 	return engine.View{Self: ma.core.Self, Alarm: ma.repairer.Alarm(), FullDisks: ma.disks.Alerts(img), NoQuorum: ma.health.NoQuorum(), Image: img, Usage: ma.surveyor.Usage(), Transfers: viewTransfers(ma.core.Transport.Transfers()),
 		RaftAddr: ma.joiner.Locations().Resolve, Listeners: listen.Alerts(img), SickNodes: ma.health.NodeAlerts(), SlowDisks: ma.health.DiskAlerts(),
-		CutLinks: ma.health.Links().Alerts(),
+		CutLinks: ma.health.Links().Alerts(), Stopped: stopped,
 		Leader: func(id base.ShardID) (base.NodeID, uint64) {
 			at := ma.health.CurrentLeader(id)
 			return at.Node, at.Term

@@ -13,6 +13,9 @@ import (
 
 // Alerts describes the repairs in progress and the conditions that need an operator.
 func Alerts(v *engine.View) (all []string) {
+	if v.Stopped != nil { // all that it knows about the cluster is stale
+		return []string{fmt.Sprintf("node %d is out of service: %v", v.Self, v.Stopped)}
+	}
 	for s := range v.Image.Shards() {
 		for _, r := range s.Replicas {
 			switch {

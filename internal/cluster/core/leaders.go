@@ -37,8 +37,14 @@ func (c *Core) LeaderChanged(shard base.ShardID, leader base.ReplicaID, term uin
 const deafMin = 250 * time.Millisecond
 
 // Hear records a leadership that another node has reported. For a local replica, Raft is the better source,
-// but it processes no message during an fsync. So a node whose disk hangs learns of its successors only here.
+// but it processes no message during an fsync. So a node whose disk hangs or has failed learns of its successors only here.
 func (c *Core) Hear(l routing.Leadership) {
+	if c.Failing.Err() != nil {
+		if l.Node != c.Self {
+			c.Leaders.Learn(l)
+		}
+		return
+	}
 	local := l.Shard == raftmeta.MetadataShard || c.Shards.Get(l.Shard) != nil
 	if !local || l.Node != 0 && l.Term > c.Leaders.Newest(l.Shard).Term && c.Store.LogSyncs().Stalled() >= deafMin {
 		c.Leaders.Learn(l)

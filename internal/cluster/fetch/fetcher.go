@@ -232,7 +232,7 @@ func (x *Fetcher) run() {
 	timer := x.core.Clock.NewTimer(time.Hour)
 	defer timer.Stop()
 	changed := x.core.Leaders.Next() // kept until it is handled, because select may prefer another case
-	judged := x.core.Vitals.Next()
+	judged, failing := x.core.Vitals.Next(), x.core.Failing.Done()
 	for {
 		if next := x.dispatch(); next > 0 {
 			timer.Reset(next)
@@ -246,6 +246,9 @@ func (x *Fetcher) run() {
 			}
 		case <-judged:
 			judged = x.core.Vitals.Next()
+			x.wakeReaders()
+		case <-failing:
+			failing = nil
 			x.wakeReaders()
 		case <-timer.C():
 		case <-x.core.Ctx.Done():

@@ -88,10 +88,14 @@ func (r *reader) local() (p *store.Partition, elsewhere bool) {
 	return p, false
 }
 
+// failed reports whether the node's replicas have stopped for good. The reader then never makes its caller wait, so that
+// Read can return the reason.
+func (r *reader) failed() bool { return r.fetcher.core.Failing.Err() != nil }
+
 // Unstable implements engine.Reader. For a remote partition, the fetch applies the last stable
 // offset.
 func (r *reader) Unstable() (first base.Offset, open bool) {
-	if p, _ := r.local(); p != nil {
+	if p, _ := r.local(); p != nil && !r.failed() {
 		return p.Unstable()
 	}
 	return 0, false
@@ -103,6 +107,9 @@ func (r *reader) LogStart() base.Offset { return r.part.LogStart() }
 // AtEnd implements engine.Reader. The local replica may lag behind an offset that another replica
 // served; the leader then decides whether the offset exists.
 func (r *reader) AtEnd(at base.Offset) bool {
+	if r.failed() {
+		return false
+	}
 	if now := r.fetcher.bypasses(r.part); now != r.bypassing.Load() {
 		r.bypassing.Store(now)
 	}
@@ -158,8 +165,16 @@ func (r *reader) ask(at base.Offset) {
 	}
 }
 
-// Read implements engine.Reader.
+// Read implements engine.Reader. A failed node returns the records that it has, and then its failure.
 func (r *reader) Read(f *store.Fetch, from base.Offset, maxBytes int) error {
+	err := r.read(f, from, maxBytes)
+	if err == nil && len(f.Batches) == 0 && r.failed() {
+		return r.fetcher.core.ReplicationError()
+	}
+	return err
+}
+
+func (r *reader) read(f *store.Fetch, from base.Offset, maxBytes int) error {
 	p, _ := r.local()
 	if p == nil {
 		return r.fetcher.take(r, f, from)

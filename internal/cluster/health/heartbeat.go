@@ -129,15 +129,21 @@ func (mon *Monitor) heartbeats() {
 }
 
 // announceFailure notifies the controller that this failed node is stopping. Otherwise the node
-// would be assigned new replicas until its session expires.
+// would be assigned new replicas until its session expires. It repeats that for a SessionTimeout, because the
+// responses name the node's successors, to which its workers and members must return their work.
 func (mon *Monitor) announceFailure() {
 	for _, l := range mon.core.Leaders.Led(mon.core.Self) {
 		mon.core.Leaders.Lost(l) // including the metadata shard, so that the heartbeat goes to the new controller
 	}
 	ctx, cancel := context.WithTimeout(mon.core.Ctx, mon.core.Config.SessionTimeout)
 	defer cancel()
-	if err := mon.AnnounceShutdown(ctx); err != nil && mon.core.Ctx.Err() == nil {
-		mon.core.Logger.Debug("announcing node failure to the controller failed", "err", err)
+	for {
+		if err := mon.AnnounceShutdown(ctx); err != nil && mon.core.Ctx.Err() == nil {
+			mon.core.Logger.Debug("announcing node failure to the controller failed", "err", err)
+		}
+		if base.Sleep(ctx, mon.core.Clock, mon.core.Config.HeartbeatInterval/2) != nil {
+			return
+		}
 	}
 }
 

@@ -146,6 +146,9 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 	if r.Independent && len(r.Acks) > acksAtOnce {
 		return l.exchangeInHalves(ctx, r)
 	}
+	if failed := l.router.core.ReplicationError(); failed != nil && r.MaxRecords > 0 && !r.Direct {
+		return l.exchangeAfterFailure(ctx, r, failed)
+	}
 	ctx, cancel := context.WithTimeout(ctx, l.router.core.Vitals.Stretch(exchangeTimeout))
 	defer cancel()
 	if c := l.router.core; r.MaxRecords > 0 && !r.Direct && c.Vitals.Sick(c.Self) {
@@ -159,6 +162,18 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 	}
 	reply, err := serve(ctx, req)
 	return reply.result, err
+}
+
+// exchangeAfterFailure acquires nothing, because a failed node cannot commit a job's transaction. It still reaches remote
+// leaders, so it sends a worker's acknowledgements before it returns the error that stops the worker.
+func (l shareLeader) exchangeAfterFailure(ctx context.Context, r share.Request, failed error) (share.Result, error) {
+	if len(r.Acks) == 0 {
+		return share.Result{}, failed
+	}
+	r.MaxRecords, r.Notify = 0, nil
+	res, err := l.Exchange(ctx, r)
+	res.More = true
+	return res, err
 }
 
 func (l shareLeader) exchangeInHalves(ctx context.Context, r share.Request) (share.Result, error) {
@@ -262,6 +277,7 @@ const sharePollInterval = 30 * time.Second
 func (q *Router) followShareLeaders() {
 	timer := q.core.Clock.NewTimer(sharePollInterval)
 	defer timer.Stop()
+	failing, all := q.core.Failing.Done(), func(ledPartition) bool { return true }
 	for {
 		changed := q.core.RolesChanged()
 		q.shares.unloadOutdated()
@@ -270,7 +286,10 @@ func (q *Router) followShareLeaders() {
 		case <-changed:
 		case <-timer.C():
 			timer.Reset(sharePollInterval)
-			q.forwarder.wake(func(ledPartition) bool { return true })
+			q.forwarder.wake(all)
+		case <-failing:
+			failing = nil
+			q.forwarder.wake(all)
 		case <-q.core.Ctx.Done():
 			return
 		}

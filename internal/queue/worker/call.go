@@ -147,6 +147,11 @@ func (w *Worker) outcomeOf(j *Job, err, cause error) queue.Ack {
 		j.diskFull = true
 		w.reportLocked(&w.failures, j, outcome.Error)
 		return queue.Ack{Type: queue.Return, DelayMillis: diskFullDelay.Milliseconds()}
+	case outcome.Type == queue.Release && w.set.o.Clustered && errors.Is(err, store.ErrFailed): // another node can run it
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.reportLocked(&w.failures, j, outcome.Error)
+		return queue.Ack{Type: queue.Return, DelayMillis: time.Second.Milliseconds()}
 	}
 	return outcome
 }

@@ -20,7 +20,7 @@ func (c *cluster) process(owner, other int, options ...leat.GroupOption) <-chan 
 		l, options := c.Node(node), append(options, leat.StartAt(leat.Earliest))
 		c.tasks.Go(func() {
 			err := l.Process(c.ctx, "g", []string{"in"}, func(*leat.Tx, leat.Record) error { handled <- node; return nil }, options...)
-			if c.ctx.Err() == nil && !c.Killed(l) && (node != c.cutOff || !errors.Is(err, leat.ErrGroupNotAvailable)) {
+			if c.ctx.Err() == nil && !c.Killed(l) && (node != c.cutOff || !errors.Is(err, leat.ErrGroupNotAvailable) && !errors.Is(err, leat.ErrStorageFailed)) {
 				c.t.Errorf("Process on node %d: %v", node, err)
 			}
 		})
