@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -130,7 +131,9 @@ func (s *Store) awaitRemoval(ctx context.Context, d *purge.DB, manifest, lastVal
 			_, found := slices.BinarySearch(live, n)
 			return n <= lastValues && !found
 		}
-		return strings.HasPrefix(path, staged) && strings.HasSuffix(path, ".sst")
+		below, ok := strings.CutPrefix(path, staged)
+		name, _, _ := strings.Cut(strings.TrimPrefix(filepath.ToSlash(below), "/"), "/")
+		return ok && stagedName.MatchString(name) && strings.HasSuffix(path, ".sst")
 	})
 }
 

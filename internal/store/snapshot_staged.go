@@ -10,6 +10,7 @@ import (
 	iofs "io/fs"
 	"math"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
@@ -231,7 +232,20 @@ func (s *Store) staged(id base.ShardID, applied base.RaftIndex) (r stagedRecord,
 }
 
 // stagedName matches the names in stagedRoot that are the store's. The directory may have been the user's before.
-var stagedName = regexp.MustCompile(`^(` + spillPrefix + `)?\d+-\d+$|^\d+\` + segmentsSuffix + `$|\` + unfinishedSuffix + `$`)
+var stagedName = regexp.MustCompile(`^(` + spillPrefix + `\d+-\d+|\d+-\d+(\` + unfinishedSuffix + `)?|\d+\` + segmentsSuffix + `|` + regexp.QuoteMeta(copyDir) + `)$`)
+
+// ownsStaged reports whether a name in stagedRoot is the store's. A snapshot's name can also be a month, so its files decide.
+func (s *Store) ownsStaged(name string) bool {
+	if ok := stagedName.MatchString(name); !ok || strings.Trim(name, "0123456789") != "-" {
+		return ok
+	}
+	dir := s.fs.PathJoin(s.opts.Dir, stagedRoot, name)
+	if info, err := s.fs.Stat(dir); err == nil && !info.IsDir() {
+		return false
+	}
+	files, err := s.fs.List(dir) // the caller's own access reports an error
+	return err != nil || len(files) == 0 || slices.ContainsFunc(files, func(f string) bool { return f == stagedFile || strings.HasSuffix(f, ".sst") })
+}
 
 // eachStaged calls fn for every stagedName in stagedRoot, with the shard and index parsed from it. finished is
 // true for a complete snapshot.
@@ -245,7 +259,7 @@ func (s *Store) eachStaged(fn func(dir string, id base.ShardID, applied base.Raf
 		return err
 	}
 	for _, name := range names {
-		if !stagedName.MatchString(name) {
+		if !s.ownsStaged(name) {
 			continue
 		}
 		var id, applied uint64

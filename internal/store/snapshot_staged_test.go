@@ -10,7 +10,8 @@ import (
 
 func TestOpenRemovesOnlyItsOwnStagedFiles(t *testing.T) {
 	dir := t.TempDir()
-	kept := map[string]bool{"invoice.pdf": true, "2026-01-31": true, "keys-old": true, "keys-1-2": false, "16-7": false, "16-8.unfinished": false, copyDir: false}
+	kept := map[string]bool{"invoice.pdf": true, "2026-01-31": true, "2026-01/invoice.pdf": true, "report.unfinished": true, "keys-old": true,
+		"keys-1-2": false, "16-7": false, "16-8.unfinished": false, copyDir: false}
 	for name := range kept {
 		require.NoError(t, os.MkdirAll(filepath.Join(dir, stagedRoot, name), 0o700))
 	}
