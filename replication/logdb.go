@@ -28,6 +28,8 @@ type logDB struct {
 	pacer *pacer // if not nil, sees the saves
 	dir   string // dragonboat's directory, with a trailing separator
 
+	removals removals
+
 	mu     sync.Mutex
 	states map[raftio.NodeInfo]pb.State // last saved state
 	ends   map[raftio.NodeInfo]logEnd   // last entry of each log
@@ -180,7 +182,9 @@ func (l *logDB) SaveRaftState(updates []pb.Update, worker uint64) error {
 			l.pacer.beginSave(worker, updates)
 			defer l.pacer.endSave(worker)
 		}
-		err = l.store.SaveLog(s.updates)
+		if err = l.store.SaveLog(s.updates); err == nil {
+			l.removals.saved(updates)
+		}
 	}
 	var shard uint64
 	if len(updates) > 0 {
@@ -214,10 +218,14 @@ func (l *logDB) collect(updates []pb.Update) (*saveScratch, error) {
 			Replica: base.ReplicaID(u.ReplicaID),
 			Sync:    len(u.EntriesToSave) > 0,
 		}
+		if err := l.removals.note(u.ShardID, u.EntriesToSave, true); err != nil {
+			return nil, err
+		}
 		if !pb.IsEmptyState(u.State) {
 			if changed, voted := l.recordState(u); changed {
 				out.State = encodeRaftState(u.State)
-				out.Sync = out.Sync || voted
+				_, removes := l.removals.committed(u.ShardID, u.Commit)
+				out.Sync = out.Sync || voted || removes
 			}
 		}
 		if !pb.IsEmptySnapshot(u.Snapshot) {
@@ -251,7 +259,7 @@ func (l *logDB) collect(updates []pb.Update) (*saveScratch, error) {
 
 // recordState records a replica's state and reports whether it changed since the last save, and
 // whether its term or vote did. Term and vote must be durable before they are sent to a peer; the
-// commit index can be recovered.
+// commit index can be recovered, but see removals.
 func (l *logDB) recordState(u *pb.Update) (changed, voted bool) {
 	id := raftio.GetNodeInfo(u.ShardID, u.ReplicaID)
 	l.mu.Lock()
@@ -331,6 +339,9 @@ func (l *logDB) IterateEntries(entries []pb.Entry, size, shard, replica, low, hi
 				size += uint64(e.SizeUpperLimit())
 				return size <= min(maxSize, catchUpBurstBytes), nil
 			})
+	}
+	if err == nil {
+		err = l.removals.note(shard, entries, false)
 	}
 	if size > catchUpBurstBytes && uint64(len(entries)) < high-low {
 		size = max(size, maxSize+1) // dragonboat would mistake fewer entries than fit for a gap

@@ -37,6 +37,8 @@ type transportFactory struct {
 	followers *followers
 	// pacer, if not nil, sees the incoming ones.
 	pacer *pacer
+	// removals, if not nil, sees the outgoing ones.
+	removals *removals
 }
 
 var _ config.TransportFactory = transportFactory{}
@@ -252,6 +254,9 @@ func (m *messageConn) write(messages []pb.Message) error {
 			return err
 		}
 		m.sender = s
+	}
+	if r := m.raft.removals; r != nil {
+		messages = r.conceal(messages)
 	}
 	return m.frames.each(messages, func(parts [][]byte) error {
 		if f := &m.frames; m.packs && m.version >= versionResume && f.size < min(f.items*packEntryBytes, maxPackedBytes) {
