@@ -164,7 +164,7 @@ func (l shareLeader) Exchange(ctx context.Context, r share.Request) (share.Resul
 	return reply.result, err
 }
 
-// exchangeAfterFailure acquires nothing, because a failed node cannot commit a job's transaction. It still reaches remote
+// exchangeAfterFailure acquires nothing, because a failed node stops following the cluster. It still reaches remote
 // leaders, so it sends a worker's acknowledgements before it returns the error that stops the worker.
 func (l shareLeader) exchangeAfterFailure(ctx context.Context, r share.Request, failed error) (share.Result, error) {
 	if len(r.Acks) == 0 {

@@ -124,7 +124,7 @@ func (cm *Committer) Commit(ctx context.Context, batches []*engine.Append, seen 
 		if err == nil || errors.Is(err, engine.ErrOutcomeUnknown) || !isTransientUpdateError(err) {
 			return cm.orClosed(err)
 		}
-		if failed := cm.core.Store.Failure(); failed != nil { // a failed node leads nothing and can reach no peer
+		if failed := cm.core.Store.Failure(); failed != nil { // a failed node may never learn of the leader
 			return failed
 		}
 	}
@@ -459,9 +459,10 @@ func (cm *Committer) awaitUpdate(ctx context.Context, batches []*engine.Append, 
 			changed = make(chan struct{}, 1)
 		}
 		stored.Watch(changed)
-		for ctx.Err() == nil && !stored.Dropped() && !visible(stored, a.BaseOffset) {
+		for ctx.Err() == nil && cm.core.Failing.Err() == nil && !stored.Dropped() && !visible(stored, a.BaseOffset) {
 			select {
 			case <-changed:
+			case <-cm.core.Failing.Done(): // the replica has stopped, and the caller may hold a turn
 			case <-ctx.Done():
 			}
 		}

@@ -163,3 +163,15 @@ func TestJobThatMeetsFailedStorageMovesAndKeepsItsAttempt(t *testing.T) {
 		}, oneShard)
 	}
 }
+
+func TestUpdatesOfAFailedNodeDoNotHoldASharedRow(t *testing.T) {
+	run(t, func(t *testing.T, c *cluster) {
+		c.failStorage(c.third)
+		time.Sleep(15 * time.Second)
+		c.repeat(100*time.Millisecond, func() { c.update(c.third) })
+		for range 50 {
+			require.Less(t, c.update(c.leader), time.Second/2)
+			time.Sleep(200 * time.Millisecond)
+		}
+	}, oneShard)
+}
