@@ -29,7 +29,7 @@ func (n *Node) openHost(fs *raftFS) (*dragonboat.NodeHost, error) {
 			LogDBFactory: logDBFactory{n.logs},
 			TransportFactory: transportFactory{
 				t: n.cfg.Transport, check: n.checkMessage, excludes: n.excludes, store: n.cfg.Store, outgoing: n.outgoing,
-				hasPartitions: n.hasPartitions, runs: n.runs, followers: n.followers, pacer: n.pacer, removals: &n.logs.removals,
+				hasPartitions: n.hasPartitions, runs: n.runs, followers: n.followers, pacer: n.pacer, logs: n.logs,
 			},
 			Engine: config.EngineConfig{ExecShards: uint64(n.cfg.StepWorkers), CommitShards: 1, ApplyShards: 4, SnapshotShards: 4, CloseShards: 2},
 			LogDB:  config.GetTinyMemLogDBConfig(),

@@ -29,6 +29,7 @@ type logDB struct {
 	dir   string // dragonboat's directory, with a trailing separator
 
 	removals removals
+	durable  durableEnds
 
 	mu     sync.Mutex
 	states map[raftio.NodeInfo]pb.State // last saved state
@@ -68,6 +69,7 @@ func (f logDBFactory) Create(config.NodeHostConfig, config.LogDBCallback, []stri
 func newLogDB(s *store.Store, f *fault, dir string) *logDB {
 	return &logDB{
 		store: s, fault: f, dir: dir,
+		durable: durableEnds{fault: f, last: make(map[raftio.NodeInfo]uint64)},
 		states:  make(map[raftio.NodeInfo]pb.State),
 		ends:    make(map[raftio.NodeInfo]logEnd),
 		kinds:   make(map[base.ShardID]shardKind),
@@ -184,6 +186,7 @@ func (l *logDB) SaveRaftState(updates []pb.Update, worker uint64) error {
 		}
 		if err = l.store.SaveLog(s.updates); err == nil {
 			l.removals.saved(updates)
+			l.durable.saved(updates)
 		}
 	}
 	var shard uint64

@@ -37,8 +37,8 @@ type transportFactory struct {
 	followers *followers
 	// pacer, if not nil, sees the incoming ones.
 	pacer *pacer
-	// removals, if not nil, sees the outgoing ones.
-	removals *removals
+	// logs, if not nil, keeps the outgoing ones from revealing commits that are not durable.
+	logs *logDB
 }
 
 var _ config.TransportFactory = transportFactory{}
@@ -245,6 +245,12 @@ func (m *messageConn) SendMessageBatch(batch pb.MessageBatch) error {
 // write reconnects if the peer closed the connection, for example on a restart. Otherwise
 // dragonboat would lose this message, which may be a vote, and send no others for a second.
 func (m *messageConn) write(messages []pb.Message) error {
+	if l := m.raft.logs; l != nil {
+		if err := l.durable.await(m.ctx, messages); err != nil {
+			return err
+		}
+		messages = l.removals.conceal(messages)
+	}
 	if m.t.sealed.Load() {
 		return ErrClosed
 	}
@@ -254,9 +260,6 @@ func (m *messageConn) write(messages []pb.Message) error {
 			return err
 		}
 		m.sender = s
-	}
-	if r := m.raft.removals; r != nil {
-		messages = r.conceal(messages)
 	}
 	return m.frames.each(messages, func(parts [][]byte) error {
 		if f := &m.frames; m.packs && m.version >= versionResume && f.size < min(f.items*packEntryBytes, maxPackedBytes) {
