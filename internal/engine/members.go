@@ -45,14 +45,15 @@ type View struct {
 	Transfers []Transfer
 	// RaftAddr returns the current address for a Raft name in Image or Transfers.
 	RaftAddr  func(name string) string
-	Alarm     string   // a fault of Self that needs an operator, or ""
-	FullDisks []string // an alert for each node whose disk is full
-	SlowDisks []string // an alert for each node whose disk is slow
-	CutLinks  []string // an alert for each pair of running nodes that cannot reach each other
-	SickNodes []string // an alert for each node that has given up its work
-	Listeners []string // an alert for each node that some listener's clients cannot reach
-	NoQuorum  bool     // Self has lost contact with the metadata quorum, so Image may be stale
-	Stopped   error    // why Self has permanently stopped replicating, or nil
+	Alarm     string         // a fault of Self that needs an operator, or ""
+	FullDisks []string       // an alert for each node whose disk is full
+	SlowDisks []string       // an alert for each node whose disk is slow
+	CutLinks  []string       // an alert for each pair of running nodes that cannot reach each other
+	SickNodes []string       // an alert for each node that has given up its work
+	Listeners []string       // an alert for each node that some listener's clients cannot reach
+	NoQuorum  bool           // Self has lost contact with the metadata quorum, so Image may be stale
+	Offline   []base.ShardID // the shards that have had no leader for longer than an election takes
+	Stopped   error          // why Self has permanently stopped replicating, or nil
 }
 
 // Transfer is a current or recent transfer of a Raft snapshot. It has the fields of

@@ -122,6 +122,9 @@ func (ma *Members) RemoveNode(ctx context.Context, node uint64) error {
 	})
 	if err == nil && base.NodeID(node) != ma.core.Self { // a removed node receives no more metadata
 		ma.awaitVoterReplaced(ctx, img, base.NodeID(node))
+	} else if err == nil && len(img.Shard(raftmeta.MetadataShard).Replicas) == 2 {
+		// The other node needs this one's vote to remove it, and the caller stops this node next.
+		_ = base.Sleep(ctx, base.SystemClock{}, voterHandoffTimeout) // the node is removed either way
 	}
 	if rejected, ok := errors.AsType[*raftmeta.Error](err); ok && rejected.Code == raftmeta.HasReplicas {
 		if why := WhyNotDrained(ma.core.Machine.Image(), node); why != nil {
@@ -263,7 +266,7 @@ func (ma *Members) View() (engine.View, error) {
 	}
 	return engine.View{Self: ma.core.Self, Alarm: ma.repairer.Alarm(), FullDisks: ma.disks.Alerts(img), NoQuorum: ma.health.NoQuorum(), Image: img, Usage: ma.surveyor.Usage(), Transfers: viewTransfers(ma.core.Transport.Transfers()),
 		RaftAddr: ma.joiner.Locations().Resolve, Listeners: listen.Alerts(img), SickNodes: ma.health.NodeAlerts(), SlowDisks: ma.health.DiskAlerts(),
-		CutLinks: ma.health.Links().Alerts(), Stopped: stopped,
+		CutLinks: ma.health.Links().Alerts(), Stopped: stopped, Offline: ma.health.Offline(),
 		Leader: func(id base.ShardID) (base.NodeID, uint64) {
 			at := ma.health.CurrentLeader(id)
 			return at.Node, at.Term

@@ -75,11 +75,17 @@ func quorumAlerts(v *engine.View) (all []string) {
 		}
 	}
 	counts := make(map[string]int) // partitions per advice
+	unexplained := 0
 	for s := range v.Image.Shards() {
 		left, offline := v.Image.Remaining(s, down)
 		if offline && s.Kind != raftmeta.ShardMetadata && s.Partitions > 0 && !hasLeader(v, s.ID) {
 			counts[offlineAdvice(s.Replicas, left, down)] += s.Partitions
+		} else if slices.Contains(v.Offline, s.ID) && !hasLeader(v, s.ID) {
+			unexplained += s.Partitions
 		}
+	}
+	if unexplained > 0 && len(v.SlowDisks) == 0 {
+		all = append(all, fmt.Sprintf("%d partitions are offline because they have no leader; check the logs of their nodes", unexplained))
 	}
 	for _, advice := range slices.Sorted(maps.Keys(counts)) {
 		all = append(all, fmt.Sprintf("%d partitions are offline and have no quorum without nodes %s", counts[advice], advice))

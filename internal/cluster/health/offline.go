@@ -20,8 +20,9 @@ import (
 type offlineTracker struct {
 	reports atomic.Pointer[routing.Reports] // from the last heartbeat response
 	// since has the time at which each current condition began. The heartbeat loop owns it.
-	since map[shardCondition]time.Time
-	own   atomic.Pointer[routing.Report]
+	since  map[shardCondition]time.Time
+	own    atomic.Pointer[routing.Report]
+	shards atomic.Pointer[[]base.ShardID] // see Offline
 }
 
 // shardCondition says that a shard has no leader, or that this node leads it without a quorum of
@@ -94,7 +95,16 @@ func (mon *Monitor) surveyLeaders() {
 	}
 	mon.offline.since = since
 	mon.offline.own.Store(&report)
+	mon.offline.shards.Store(&offline)
 	mon.logOffline(img, offline)
+}
+
+// Offline returns the shards whose partitions the last survey has logged as offline.
+func (mon *Monitor) Offline() []base.ShardID {
+	if all := mon.offline.shards.Load(); all != nil {
+		return *all
+	}
+	return nil
 }
 
 // DiskAlerts describes the slow disks, and the partitions that hung disks keep offline.
