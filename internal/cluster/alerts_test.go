@@ -25,6 +25,6 @@ func TestLeaderlessShardOnRunningNodesRaisesAnAlert(t *testing.T) {
 			require.NoError(t, c.at(node).Core.Raft.StopShard(shard))
 		}
 		time.Sleep(20 * time.Second)
-		require.Contains(t, strings.Join(c.Node(1).Alerts(), "\n"), "1 partitions are offline because they have no leader")
+		require.Contains(t, strings.Join(c.Node(1).Alerts(), "\n"), "node 1 knows no leader for 1 partitions")
 	})
 }

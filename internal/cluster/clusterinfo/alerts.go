@@ -85,7 +85,7 @@ func quorumAlerts(v *engine.View) (all []string) {
 		}
 	}
 	if unexplained > 0 && len(v.SlowDisks) == 0 {
-		all = append(all, fmt.Sprintf("%d partitions are offline because they have no leader; check the logs of their nodes", unexplained))
+		all = append(all, fmt.Sprintf("node %d knows no leader for %d partitions; check the network and the logs of their nodes", v.Self, unexplained))
 	}
 	for _, advice := range slices.Sorted(maps.Keys(counts)) {
 		all = append(all, fmt.Sprintf("%d partitions are offline and have no quorum without nodes %s", counts[advice], advice))

@@ -93,6 +93,10 @@ func (r *recovery) checkLost(ctx context.Context) error {
 	if r.lost = slices.Compact(r.lost); len(r.lost) == 0 {
 		return fmt.Errorf("no lost node specified; the cluster has %s", NodeList(slices.Sorted(maps.Keys(addrs))))
 	}
+	// One of two nodes was removed, and stopped while Raft still needed its vote.
+	if _, member := meta.On(r.lost[0]); member && removed != nil && len(addrs) == 2 {
+		return r.checkSilent(ctx, addrs)
+	}
 	voters := meta.Voters()
 	left := slices.DeleteFunc(slices.Clone(voters), func(n base.NodeID) bool { return slices.Contains(r.lost, n) })
 	if len(left) > len(voters)/2 {
