@@ -1,12 +1,13 @@
 """Runs the client scenarios with kafka-python."""
 
 import logging
+import time
 
 import kafka
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType
-from kafka.errors import (GroupAuthorizationFailedError, KafkaTimeoutError, MessageSizeTooLargeError, SaslAuthenticationFailedError, TopicAlreadyExistsError,
-                          TopicAuthorizationFailedError, UnknownTopicOrPartitionError)
+from kafka.errors import (GroupAuthorizationFailedError, KafkaConnectionError, KafkaTimeoutError, MessageSizeTooLargeError, SaslAuthenticationFailedError,
+                          TopicAlreadyExistsError, TopicAuthorizationFailedError, UnknownTopicOrPartitionError)
 from kafka.net.sasl.oauth import AbstractTokenProvider
 from kafka.structs import OffsetAndMetadata
 
@@ -35,15 +36,25 @@ def record(m):
     return Record(m.partition, m.offset, m.key, m.value, list(m.headers), m.timestamp)
 
 
+def reconnecting(call):
+    """Repeats a call for up to 5 s: ensure_coordinator_ready_async raises the error of a metadata request to a dead broker."""
+    for _ in range(50):
+        try:
+            return call()
+        except KafkaConnectionError:
+            time.sleep(0.1)
+    return call()
+
+
 class Member(scenarios.Member):
     def poll_now(self):
-        return [record(m) for batch in self.consumer.poll(timeout_ms=100).values() for m in batch]
+        return [record(m) for batch in reconnecting(lambda: self.consumer.poll(timeout_ms=100)).values() for m in batch]
 
     def assigned_now(self):
         return [tp.partition for tp in self.consumer.assignment()]
 
     def commit_now(self, partition, offset):
-        self.consumer.commit({TopicPartition(self.topic, partition): OffsetAndMetadata(offset, "", -1)})
+        reconnecting(lambda: self.consumer.commit({TopicPartition(self.topic, partition): OffsetAndMetadata(offset, "", -1)}))
 
 
 class Client:
