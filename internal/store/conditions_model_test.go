@@ -66,7 +66,7 @@ func (x *raftTxnRun) expect(m *txnModel, q *txnRequest) {
 		u = *q.update
 	}
 	u.Last, q.update = &LastRecord{m.lastRecord(), m.next() - 1}, &u
-	if x.r.IntN(5) == 0 {
+	if x.r.IntN(5) == 0 && u.Last.Offset >= 0 {
 		u.Last.Offset--
 		u.Last.Newest--
 	}
