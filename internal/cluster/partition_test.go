@@ -69,3 +69,30 @@ func TestPartitionInfoIsMonotonic(t *testing.T) {
 		require.Equal(t, [2]base.Offset{3, 9}, [2]base.Offset{info.LogStart, info.HighWatermark})
 	})
 }
+
+func TestDialedOffsetsDoNotDecreaseAtANodeThatLags(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, leattest.WithoutLeakCheck())
+		l := c.DialLog() // it starts at node 1
+		topic, err := l.CreateTopic(t.Context(), "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		p, err := topic.Partition(0)
+		require.NoError(t, err)
+		time.Sleep(5 * time.Second)
+		require.NoError(t, c.at(2).Core.Raft.StopShard(c.at(2).Core.Machine.Image().Topic("t").Partitions[0].Shard))
+		producer, err := l.NewProducer()
+		require.NoError(t, err)
+		_, err = producer.ProduceSync(t.Context(), leat.Record{Topic: "t"})
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		check := func() {
+			info, err := p.Info(t.Context())
+			require.NoError(t, err)
+			require.EqualValues(t, 1, info.HighWatermark)
+		}
+		check()
+		c.Crash(100, 1)
+		check()
+	})
+}

@@ -67,8 +67,12 @@ func (p *partition) Trim(context.Context, base.Offset) (store.TrimStats, error) 
 	return store.TrimStats{}, engine.ErrDialed
 }
 
+// Info keeps the offsets from decreasing when the session moves to a node that lags.
 func (p *partition) Info(ctx context.Context) (engine.Info, error) {
-	return callAt(ctx, p, protocol.DescribePartition, none{})
+	i, err := callAt(ctx, p, protocol.DescribePartition, none{})
+	p.learn(protocol.OffsetRange{Low: i.LogStart, High: i.HighWatermark})
+	i.LogStart, i.HighWatermark = p.LogStart(), p.HighWatermark()
+	return i, err
 }
 
 func (p *partition) Row(ctx context.Context, key []byte) (store.Row, bool, error) {
