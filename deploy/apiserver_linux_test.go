@@ -97,13 +97,15 @@ func TestAPIServer(t *testing.T) {
 	a.createPod("orders")
 
 	a.do("PUT", core, "metadata: {name: "+namespace+", labels: {pod-security.kubernetes.io/enforce: restricted}}")
-	// A release of the first chart upgrades with its own values, and keeps its pods and claims.
+	// A release of the first chart upgrades with its own values. Only the timeout of its readiness probe changes.
 	first := t.TempDir()
 	output(t, exec.Command("git", "-C", "..", "archive", "--output", first+"/chart.tar", "27ad065:deploy/"+chart))
 	output(t, command(t, "tar", "-C", first, "-xf", first+"/chart.tar"))
 	output(t, command(t, "helm", "install", "--kubeconfig", a.kubeconfig, "--namespace", namespace, "leat", first, "--set", secure+optional))
 	type object struct{ Spec map[string]any }
 	before := decode[object](t, a.do("GET", apps+"/statefulsets/leat", ""))
+	containers := before.Spec["template"].(map[string]any)["spec"].(map[string]any)["containers"].([]any)
+	containers[0].(map[string]any)["readinessProbe"].(map[string]any)["timeoutSeconds"] = 10
 	output(t, helm(t, withImage, "upgrade", "--reuse-values", "--kubeconfig", a.kubeconfig, "leat"))
 	require.Equal(t, before, decode[object](t, a.do("GET", apps+"/statefulsets/leat", "")))
 
