@@ -9,7 +9,7 @@ import (
 )
 
 // removals keeps a replica from learning that its removal is committed until the local commit index is durable.
-// The replica then stops for good, so the other one of two voters could never recover that index after a power loss.
+// The replica then stops permanently, so the other one of two voters could never recover that index after a power loss.
 type removals struct {
 	pending sync.Map // the removal of each shard id
 }

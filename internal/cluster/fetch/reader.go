@@ -88,7 +88,7 @@ func (r *reader) local() (p *store.Partition, elsewhere bool) {
 	return p, false
 }
 
-// failed reports whether the node's replicas have stopped for good. The reader then never makes its caller wait, so that
+// failed reports whether the node's replicas have stopped permanently. The reader then never makes its caller wait, so that
 // Read can return the reason.
 func (r *reader) failed() bool { return r.fetcher.core.Failing.Err() != nil }
 
