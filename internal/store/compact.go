@@ -75,6 +75,9 @@ func (o *CompactOptions) ahead() int64 {
 
 // pastHorizon reports whether the tombstones or the marker of a batch may be removed.
 func (o *CompactOptions) pastHorizon(h *recordbatch.Header) bool {
+	if o.DeleteRetention.Milliseconds() == 0 && h.BaseTimestamp <= o.clock.Wall { // no time needs to be confirmed, as after a crash
+		return h.HasDeleteHorizon()
+	}
 	return h.HasDeleteHorizon() && o.clock.Due(h.BaseTimestamp-o.DeleteRetention.Milliseconds(), o.DeleteRetention)
 }
 

@@ -247,7 +247,10 @@ func TestEraseWaitsForWhatStillUsesTheData(t *testing.T) {
 }
 
 func TestEraseResumesAfterACrash(t *testing.T) {
-	for syncs := 2; syncs < 150; syncs += testenv.Size(29, 1) { // the first makes the request durable
+	for syncs := 2; syncs < 150; syncs++ { // the first makes the request durable
+		if syncs > 8 && syncs%testenv.Size(29, 1) != 0 { // the early ones fall between the compactions
+			continue
+		}
 		synctest.Test(t, func(t *testing.T) {
 			disk := faultdisk.New(uint64(syncs))
 			l, err := leat.Open(t.Context(), config(disk))
