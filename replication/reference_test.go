@@ -125,6 +125,9 @@ func (p *pair) entry(shard, index, term uint64) pb.Entry {
 		if e.Type != pb.EncodedEntry || shardKinds[base.ShardID(shard)] == machineShard {
 			e.Cmd[0] = byte(p.rng.IntN(3))
 		}
+		if e.Type == pb.ConfigChangeEntry {
+			e.Cmd = pb.MustMarshal(&pb.ConfigChange{Type: pb.RemoveNode, ReplicaID: 2, Address: string(e.Cmd)})
+		}
 	}
 	return e
 }

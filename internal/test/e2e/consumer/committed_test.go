@@ -51,6 +51,7 @@ func TestConsumersReadCommitted(t *testing.T) {
 			return got
 		}
 		require.Equal(t, []string{"a"}, toEnd(), "it does not wait for the transactions")
+		synctest.Wait() // a dialed consumer learns of open transactions in the background
 		require.Equal(t, int64(1), c.Lag()[tp])
 		rs, err = c.Poll(t.Context(), 0)
 		require.NoError(t, err)

@@ -182,7 +182,18 @@ func TestCostOfCollection(t *testing.T) {
 				require.Positive(t, deletes)
 				require.Less(t, requests, 8*deletes)
 				require.Empty(t, names(t, b, "segments/"))
-				require.Less(t, len(left), 25, "%v", left)
+				require.Len(t, names(t, b, "snapshots/"), 1)
+				files := names(t, b, "files/")
+				require.Less(t, len(left)-len(files), 10, "%v", left)
+				require.NoError(t, l.Close())
+				var needed sync.Map
+				c := newMachine(t, b, "copy")
+				c.bucket.SetFault(func(_ context.Context, r leattest.BucketRequest) error { needed.Store(r.Name, nil); return nil })
+				require.NoError(t, c.restore(time.Time{}))
+				for _, name := range files {
+					_, ok := needed.Load(name)
+					require.True(t, ok, "no restore reads %s", name)
+				}
 			})
 		})
 	}
