@@ -48,7 +48,7 @@ jobs:
   soak:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300
     # Debian has the packages that the soak expects. Network namespaces and FUSE need the privileges.
     container:
       image: golang:1.26-trixie
