@@ -42,6 +42,7 @@ type owner struct {
 	oracle
 	rng   *rand.Rand
 	skews []atomic.Int64 // the error of each machine's wall clock
+	ahead time.Time      // when the clocks last began to step ahead
 
 	// What the next starts lack.
 	withoutPolicy, withoutBucket bool
@@ -216,7 +217,7 @@ func (o *owner) missingBucket() {
 func (o *owner) wrongBy() time.Duration {
 	by := pick(o.rng, 50*day, 5*year, 20*year)
 	if by < year {
-		o.doubt = by
+		o.doubt = max(o.doubt, by)
 	}
 	return by
 }
@@ -227,6 +228,14 @@ func (o *owner) clockStep(by time.Duration) {
 	period := 10 * time.Minute
 	if o.cluster != nil {
 		period = 8 * time.Hour
+	}
+	if o.cluster != nil && by > 0 {
+		// To a node, the week between two steps ahead looks like one with a clock that was behind. It doubts those
+		// timestamps until it has run for another week.
+		if o.clock.Now().Sub(o.ahead) < 8*day {
+			o.doubt = max(o.doubt, 15*day+downtimeMax)
+		}
+		o.ahead = o.clock.Now()
 	}
 	for i := range o.skews {
 		o.skews[i].Store(int64(by))
@@ -279,9 +288,11 @@ func (o *owner) dialWithWrongClock() {
 	}
 }
 
+const downtimeMax = 45 * day
+
 func (o *owner) downtime() {
 	o.halt()
-	o.clock.Advance(pick(o.rng, 5*day, 45*day))
+	o.clock.Advance(pick(o.rng, 5*day, downtimeMax))
 	o.start()
 }
 
