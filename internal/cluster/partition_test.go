@@ -90,6 +90,9 @@ func TestDialedOffsetsDoNotDecreaseAtANodeThatLags(t *testing.T) {
 			info, err := p.Info(t.Context())
 			require.NoError(t, err)
 			require.EqualValues(t, 1, info.HighWatermark)
+			all, err := topic.PartitionInfos(t.Context())
+			require.NoError(t, err)
+			require.EqualValues(t, 1, all[0].HighWatermark)
 		}
 		check()
 		c.Crash(100, 1)

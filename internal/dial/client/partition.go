@@ -18,8 +18,11 @@ type partition struct {
 	ref       protocol.Ref
 	id        base.PartitionID // only of this Client
 	domain    uint64
-	low, high atomic.Int64 // as last reported
+	low, high atomic.Int64  // as last reported
+	lowEpoch  atomic.Uint64 // the session that has reported low
 	history   history
+	// describedLow and describedHigh are the highest offsets in any engine.Info. Readers do not trust them.
+	describedLow, describedHigh atomic.Int64
 }
 
 var _ engine.Partition = (*partition)(nil)
@@ -30,15 +33,24 @@ func (p *partition) Opened() *store.Partition         { return nil }
 func (p *partition) LogStart() base.Offset            { return base.Offset(p.low.Load()) }
 func (p *partition) HighWatermark() base.Offset       { return base.Offset(p.high.Load()) }
 
-// learn raises the known offsets.
+// learn raises the known offsets. A new session replaces the log start offset, because readers would otherwise skip
+// records after a rollback.
 func (p *partition) learn(r protocol.OffsetRange) {
-	raise := func(known *atomic.Int64, to int64) {
-		for old := known.Load(); old < to && !known.CompareAndSwap(old, to); {
-			old = known.Load()
+	if epoch := p.c.link.Epoch(); p.lowEpoch.Load() != epoch {
+		p.low.Store(0)
+		p.lowEpoch.Store(epoch)
+	}
+	raise(&p.high, r.High)
+	raise(&p.low, r.Low)
+}
+
+// raise returns the new value.
+func raise(known *atomic.Int64, to base.Offset) base.Offset {
+	for {
+		if old := known.Load(); old >= int64(to) || known.CompareAndSwap(old, int64(to)) {
+			return max(base.Offset(old), to)
 		}
 	}
-	raise(&p.high, int64(r.High))
-	raise(&p.low, int64(r.Low))
 }
 
 func (p *partition) Bounds(ctx context.Context) (low, end base.Offset, err error) {
@@ -67,12 +79,15 @@ func (p *partition) Trim(context.Context, base.Offset) (store.TrimStats, error) 
 	return store.TrimStats{}, engine.ErrDialed
 }
 
-// Info keeps the offsets from decreasing when the session moves to a node that lags.
 func (p *partition) Info(ctx context.Context) (engine.Info, error) {
 	i, err := callAt(ctx, p, protocol.DescribePartition, none{})
-	p.learn(protocol.OffsetRange{Low: i.LogStart, High: i.HighWatermark})
-	i.LogStart, i.HighWatermark = p.LogStart(), p.HighWatermark()
+	p.neverLower(&i)
 	return i, err
+}
+
+// neverLower keeps the described offsets from decreasing when the session moves to a node that lags.
+func (p *partition) neverLower(i *engine.Info) {
+	i.LogStart, i.HighWatermark = raise(&p.describedLow, i.LogStart), raise(&p.describedHigh, i.HighWatermark)
 }
 
 func (p *partition) Row(ctx context.Context, key []byte) (store.Row, bool, error) {

@@ -98,7 +98,15 @@ func (c *Client) Infos(ctx context.Context, id engine.TopicID, stored bool) ([]e
 	if stored {
 		return nil, nil
 	}
-	return callTopic(ctx, c.meta.topic(id), protocol.DescribeTopic, none{})
+	list, err := callTopic(ctx, c.meta.topic(id), protocol.DescribeTopic, none{})
+	if t := c.o.Catalog.ByID(id); t != nil && err == nil {
+		for i := range list {
+			if p, err := t.Partition(list[i].Number); err == nil { // otherwise it is new
+				p.At.(*partition).neverLower(&list[i])
+			}
+		}
+	}
+	return list, err
 }
 
 // ReplicationFactor implements engine.Topics.

@@ -133,3 +133,18 @@ func TestCompactionIsNoRollback(t *testing.T) {
 		})
 	}
 }
+
+func TestLaterConsumerReadsBelowALogStartThatWasRolledBack(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		fixture.CreateTopic(t, s.log, "in", leat.TopicConfig{})
+		l := s.dial("a")
+		s.rollBack(2, func() {
+			fixture.Produce(t, s.log, "in", 0, "lost")
+			p := fixture.Partition(t, l, "in", 0)
+			require.NoError(t, p.DeleteRecords(t.Context(), 1))
+			require.NoError(t, fixture.OnlyError(p.Info(t.Context())))
+		})
+		c := fixture.NewConsumer(t, l, leat.Assign("in"), leat.WithResetPolicy(leat.ResetEarliest))
+		require.Contains(t, poll(t, c)[0], "0:0=")
+	})
+}
