@@ -32,6 +32,7 @@ type fault struct {
 	name       string
 	bound      time.Duration
 	normal     time.Duration // if not normalLatency
+	jobs       time.Duration // the bound of the nodes' workers, if it is higher
 	secondNode bool
 	queues     bool // the simulated links hold bytes, which they would deliver at the old rate even after the repair
 	volume     bool // the node has a volume of limited size
@@ -54,8 +55,9 @@ var faults = []fault{
 		s.slowDisksFor(time.Minute)
 		s.c.Crash(100, a)
 	}},
-	// The node is still running jobs. Their locks last 30 s from the failover, because a new leader knows of no renewal.
-	{name: "no-peers-after-slow-disks", bound: 45 * time.Second, begin: func(s *service, _ context.Context, a, b, c int) {
+	// The node is still running jobs. Their locks of 30 s start again at each change of leader, because a new one knows of no
+	// renewal: at the failover, and when the next preferred replica takes over after the node is fenced.
+	{name: "no-peers-after-slow-disks", bound: 30 * time.Second, jobs: 55 * time.Second, begin: func(s *service, _ context.Context, a, b, c int) {
 		s.slowDisksFor(time.Minute)
 		s.c.Partition([]int{a}, []int{b, c})
 	}},
@@ -180,12 +182,12 @@ func (f fault) run(t *testing.T, a int) {
 	defer stop()
 	s.start()
 	s.startDialed(a)
-	s.check(t, "start", 10*time.Second, normalLatency)
+	s.check(t, "start", 10*time.Second, normalLatency, 0)
 	time.Sleep(time.Duration(testenv.Seed()*379%1000) * time.Millisecond)
 
 	lasts, end := context.WithCancel(ctx)
 	f.begin(s, lasts, a, b, c)
-	s.check(t, "fault", f.bound, cmp.Or(f.normal, normalLatency))
+	s.check(t, "fault", f.bound, cmp.Or(f.normal, normalLatency), f.jobs)
 	end()
 
 	s.c.Heal()
@@ -205,7 +207,7 @@ func (f fault) run(t *testing.T, a int) {
 	if s.c.Node(a) == nil {
 		s.c.Start(a)
 	}
-	s.check(t, "repair", 30*time.Second, normalLatency)
+	s.check(t, "repair", 30*time.Second, normalLatency, 0)
 }
 
 func agedCluster(t *testing.T, configure func(node int, cfg *leat.Config)) *leattest.Cluster {

@@ -61,16 +61,17 @@ func (o *oracle) recovery(since, now time.Time, normal time.Duration) map[string
 	return all
 }
 
-// check lets a phase pass, and fails the test if a workload is not back to normal within bound.
-func (o *oracle) check(t *testing.T, phase string, bound, normal time.Duration) {
+// check lets a phase pass, and fails the test if a workload is not back to normal within bound. The nodes' workers
+// may take until jobs instead.
+func (o *oracle) check(t *testing.T, phase string, bound, normal, jobs time.Duration) {
 	t.Helper()
 	since := time.Now()
-	time.Sleep(bound + normal + 10*time.Second)
+	time.Sleep(max(bound, jobs) + normal + 10*time.Second)
 	all, report := o.recovery(since, time.Now(), normal), ""
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, workload := range slices.Sorted(maps.Keys(all)) {
-		if took := all[workload].Round(100 * time.Millisecond); took > bound {
+		if took := all[workload].Round(100 * time.Millisecond); took > bound && (workload != "work" || took > jobs) {
 			t.Errorf("%s: %s was slow for %v, over %v; last error: %v", phase, workload, took, bound, o.lastErr[workload])
 		} else if took > 0 {
 			report += fmt.Sprintf(" %s=%v", workload, took)
