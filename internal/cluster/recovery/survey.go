@@ -93,8 +93,10 @@ func (r *recovery) checkLost(ctx context.Context) error {
 	if r.lost = slices.Compact(r.lost); len(r.lost) == 0 {
 		return fmt.Errorf("no lost node specified; the cluster has %s", NodeList(slices.Sorted(maps.Keys(addrs))))
 	}
-	// One of two nodes was removed, and stopped while Raft still needed its vote.
-	if _, member := meta.On(r.lost[0]); member && removed != nil && len(addrs) == 2 {
+	// All other nodes were removed, and stopped while Raft still needed their votes.
+	others := slices.DeleteFunc(slices.Clone(meta.Replicas), func(o raftmeta.Replica) bool { return o.Node == r.id.NodeID })
+	unlisted := slices.ContainsFunc(others, func(o raftmeta.Replica) bool { return !slices.Contains(r.lost, o.Node) })
+	if present := slices.Collect(img.Brokers()); removed != nil && len(others) > 0 && !unlisted && len(present) == 1 && present[0].ID == r.id.NodeID {
 		return r.checkSilent(ctx, addrs)
 	}
 	voters := meta.Voters()

@@ -13,6 +13,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/listen"
+	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -296,6 +297,18 @@ func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *
 	ranked := *meta // a hung node is not fenced, and would never take over
 	ranked.Preferred = mgr.fittestFirst(meta.Preferred, meta.ID)
 	step := raftmeta.NextStep(&ranked, members)
+	if step.Kind == raftmeta.StepNone && meta.Kind == raftmeta.ShardMetadata {
+		// A removed node is fenced, but votes until it is stopped. Two of three could otherwise never leave.
+		members.Down = slices.DeleteFunc(members.Down, func(id base.ReplicaID) bool {
+			r, _ := meta.Replica(id)
+			if b := img.Broker(r.Node); b == nil || !b.Removed {
+				return false
+			}
+			_, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, m.Voters[id], rpc.KindProgress, progressRequest{meta.ID, id})
+			return err == nil
+		})
+		step = raftmeta.NextStep(&ranked, members)
+	}
 	switch step.Kind {
 	case raftmeta.StepAddObserver:
 		if sh := mgr.shards.Get(meta.ID); sh != nil {

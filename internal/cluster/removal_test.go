@@ -1,0 +1,118 @@
+package cluster_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/simcluster"
+)
+
+// The removed node of two loses power while Raft still needs its vote.
+func TestRecoverFromAnInterruptedRemoval(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := simcluster.New(t, 1, simcluster.Options{}), t.Context()
+		c.Start(1)
+		l := c.Node(1)
+		_, err := l.CreateTopic(ctx, "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		p, err := l.NewProducer()
+		require.NoError(t, err)
+		_, err = p.ProduceSync(ctx, leat.Record{Topic: "t"})
+		require.NoError(t, err)
+		c.AddNode()
+		time.Sleep(5 * time.Second) // it becomes a voter
+		require.NoError(t, l.DrainNode(ctx, 2))
+		c.Network().SlowAll(faultnet.Conditions{Latency: 10 * time.Millisecond})
+		removed := make(chan error, 1)
+		go func() { removed <- l.RemoveNode(ctx, 2) }()
+		for nodes := 2; nodes == 2; time.Sleep(time.Millisecond) {
+			info, err := l.ClusterInfo(ctx)
+			require.NoError(t, err)
+			nodes = len(info.Nodes)
+		}
+		c.Kill(2)
+		require.NoError(t, <-removed)
+		c.Stop(1)
+
+		_, err = leat.Recover(ctx, c.PowerOn(1), leat.RecoverConfig{Lost: []uint64{2}, Execute: true})
+		require.NoError(t, err)
+		c.Start(1)
+		require.Len(t, readAll(t, c.Node(1), "t", 1), 1)
+		_, err = c.Node(c.AddNode()).CreateTopic(ctx, "u", leat.TopicConfig{ReplicationFactor: 2})
+		require.NoError(t, err)
+	})
+}
+
+// interruptTwoRemovals returns a cluster whose nodes 2 and 3 were removed, and lost power while Raft needed their votes.
+func interruptTwoRemovals(t *testing.T) *simcluster.Cluster {
+	c, ctx := simcluster.New(t, 1, simcluster.Options{}), t.Context()
+	c.Start(1)
+	c.AddNode()
+	c.AddNode()
+	time.Sleep(8 * time.Second) // they become voters
+	l := c.Node(1)
+	require.NoError(t, l.DrainNode(ctx, 2))
+	require.NoError(t, l.DrainNode(ctx, 3))
+	c.Network().SlowAll(faultnet.Conditions{Latency: 10 * time.Millisecond})
+	removed := make(chan error, 2)
+	for _, node := range []uint64{2, 3} {
+		go func() { removed <- l.RemoveNode(ctx, node) }()
+	}
+	for nodes := 3; nodes > 1; time.Sleep(time.Millisecond) {
+		info, err := l.ClusterInfo(ctx)
+		require.NoError(t, err)
+		nodes = len(info.Nodes)
+	}
+	time.Sleep(15 * time.Millisecond) // they learn of it
+	c.Crash(100, 2, 3)
+	require.NoError(t, <-removed)
+	require.NoError(t, <-removed)
+	return c
+}
+
+func TestRecoverRefusesARemovedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := interruptTwoRemovals(t)
+		_, err := leat.Recover(t.Context(), c.PowerOn(3), leat.RecoverConfig{Lost: []uint64{2}, Execute: true})
+		require.Error(t, err, "node 1 is running, and is not listed as lost")
+	})
+}
+
+func TestRecoverFromTwoInterruptedRemovals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := interruptTwoRemovals(t)
+		c.Stop(1)
+		_, err := leat.Recover(t.Context(), c.PowerOn(1), leat.RecoverConfig{Lost: []uint64{2, 3}, Execute: true})
+		require.NoError(t, err)
+		c.Start(1)
+	})
+}
+
+func TestConcurrentRemovalsKeepTheQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := simcluster.New(t, 1, simcluster.Options{}), t.Context()
+		c.Start(1)
+		c.AddNode()
+		c.AddNode()
+		time.Sleep(8 * time.Second) // they become voters
+		l := c.Node(1)
+		require.NoError(t, l.DrainNode(ctx, 2))
+		require.NoError(t, l.DrainNode(ctx, 3))
+		c.Network().SlowAll(faultnet.Conditions{Latency: 10 * time.Millisecond})
+		removed := make(chan error, 1)
+		go func() { removed <- l.RemoveNode(ctx, 2) }()
+		require.NoError(t, l.RemoveNode(ctx, 3))
+		require.NoError(t, <-removed)
+		time.Sleep(30 * time.Second)
+		c.Stop(2)
+		c.Stop(3)
+		time.Sleep(15 * time.Second)
+		require.Empty(t, l.Alerts())
+	})
+}
