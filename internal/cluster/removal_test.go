@@ -10,6 +10,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultnet"
 	"github.com/leatlog/leat/internal/sim/simcluster"
+	"github.com/leatlog/leat/leattest"
 )
 
 // The removed node of two loses power while Raft still needs its vote.
@@ -80,7 +81,7 @@ func TestRecoverRefusesARemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := interruptTwoRemovals(t)
 		_, err := leat.Recover(t.Context(), c.PowerOn(3), leat.RecoverConfig{Lost: []uint64{2}, Execute: true})
-		require.Error(t, err, "node 1 is running, and is not listed as lost")
+		require.ErrorContains(t, err, "quorum", "node 1 is running, and is not listed as lost")
 	})
 }
 
@@ -115,4 +116,40 @@ func TestConcurrentRemovalsKeepTheQuorum(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		require.Empty(t, l.Alerts())
 	})
+}
+
+func TestRemovalsKeepTheVoterWhoseDiskWorks(t *testing.T) {
+	for _, name := range []string{"failed", "full", "hung", "hung and stays"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, ctx := newCluster(t, 1, leattest.WithoutLeakCheck()), t.Context()
+				c.AddNode()
+				c.AddNode()
+				time.Sleep(8 * time.Second)
+				l := c.Node(1)
+				require.NoError(t, l.DrainNode(ctx, 2))
+				require.NoError(t, l.DrainNode(ctx, 3))
+				c.SlowAll(leattest.Link{Latency: 10 * time.Millisecond})
+				switch name {
+				case "failed":
+					c.FailDisk(3)
+				case "full":
+					c.FillDisk(3)
+				default:
+					c.SlowDisk(3, time.Hour)
+				}
+				defer c.Kill(3)
+				defer c.RepairDisk(3)
+				time.Sleep(30 * time.Second)
+				removed := make(chan error, 1)
+				go func() { removed <- l.RemoveNode(ctx, 2) }()
+				if name != "hung and stays" {
+					require.NoError(t, l.RemoveNode(ctx, 3))
+				}
+				require.NoError(t, <-removed)
+				time.Sleep(30 * time.Second)
+				require.NoError(t, l.Ready(ctx))
+			})
+		})
+	}
 }

@@ -95,6 +95,14 @@ func (mgr *Manager) caughtUp(ctx context.Context, id base.ShardID, r raftmeta.Re
 	return reply.Applied >= minIndex && reply.Applied+caughtUpEntries >= own, nil
 }
 
+// hasMetadata reports whether a metadata replica responds, and has applied an index.
+func (mgr *Manager) hasMetadata(ctx context.Context, addr string, id base.ReplicaID, index base.RaftIndex) bool {
+	ctx, cancel := context.WithTimeout(ctx, mgr.core.Config.SessionTimeout/4) // the controller waits meanwhile
+	defer cancel()
+	reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, addr, rpc.KindProgress, progressRequest{raftmeta.MetadataShard, id})
+	return err == nil && reply.Applied >= index
+}
+
 // serveProgress returns the progress of a local replica.
 func (mgr *Manager) serveProgress(_ context.Context, req progressRequest) (progressReply, error) {
 	s := mgr.shards.Get(req.Shard)

@@ -13,7 +13,6 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/listen"
-	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -287,9 +286,19 @@ func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *
 		members.Leader = leader
 	}
 	img := mgr.core.Machine.Image()
+	// The metadata shard can lose a voter without gaining one, so the others must prove that they work. Fencing does not
+	// tell: a removed node is fenced but votes until it is stopped, and a hung one is not fenced.
+	shrinks := meta.Kind == raftmeta.ShardMetadata && slices.ContainsFunc(meta.Replicas, func(r raftmeta.Replica) bool {
+		return r.State == raftmeta.ReplicaRemoving || r.State == raftmeta.ReplicaLeaving
+	})
 	for _, id := range members.Voters {
 		if r, ok := meta.Replica(id); ok && r.Node != mgr.core.Self {
-			if b := img.Broker(r.Node); b == nil || !b.Live() {
+			b := img.Broker(r.Node)
+			votes := b != nil && b.Live()
+			if shrinks && (votes || b != nil && b.Removed) {
+				votes = mgr.hasMetadata(ctx, m.Voters[id], id, img.Index())
+			}
+			if !votes {
 				members.Down = append(members.Down, id)
 			}
 		}
@@ -297,18 +306,6 @@ func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *
 	ranked := *meta // a hung node is not fenced, and would never take over
 	ranked.Preferred = mgr.fittestFirst(meta.Preferred, meta.ID)
 	step := raftmeta.NextStep(&ranked, members)
-	if step.Kind == raftmeta.StepNone && meta.Kind == raftmeta.ShardMetadata {
-		// A removed node is fenced, but votes until it is stopped. Two of three could otherwise never leave.
-		members.Down = slices.DeleteFunc(members.Down, func(id base.ReplicaID) bool {
-			r, _ := meta.Replica(id)
-			if b := img.Broker(r.Node); b == nil || !b.Removed {
-				return false
-			}
-			_, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, m.Voters[id], rpc.KindProgress, progressRequest{meta.ID, id})
-			return err == nil
-		})
-		step = raftmeta.NextStep(&ranked, members)
-	}
 	switch step.Kind {
 	case raftmeta.StepAddObserver:
 		if sh := mgr.shards.Get(meta.ID); sh != nil {
