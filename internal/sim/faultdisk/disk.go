@@ -202,15 +202,13 @@ func (d *Disk) Files(dir, part string) ([]string, error) {
 		for _, name := range names {
 			path := mem.PathJoin(dir, name)
 			info, err := mem.Stat(path)
-			if err != nil {
-				return err
-			}
-			if info.IsDir() {
-				if err := walk(path); err != nil {
-					return err
-				}
-			} else if strings.Contains(name, part) {
+			if err == nil && info.IsDir() {
+				err = walk(path)
+			} else if err == nil && strings.Contains(name, part) {
 				files = append(files, path)
+			}
+			if err != nil && !errors.Is(err, fs.ErrNotExist) { // otherwise it was removed concurrently
+				return err
 			}
 		}
 		return nil
