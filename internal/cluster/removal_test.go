@@ -50,8 +50,8 @@ func TestRecoverFromAnInterruptedRemoval(t *testing.T) {
 	})
 }
 
-// interruptTwoRemovals returns a cluster whose nodes 2 and 3 were removed, and lost power while Raft needed their votes.
-func interruptTwoRemovals(t *testing.T) *simcluster.Cluster {
+// drainTwoOfThree returns a cluster whose nodes 2 and 3 only vote on the metadata.
+func drainTwoOfThree(t *testing.T) *simcluster.Cluster {
 	c, ctx := simcluster.New(t, 1, simcluster.Options{}), t.Context()
 	c.Start(1)
 	c.AddNode()
@@ -61,6 +61,13 @@ func interruptTwoRemovals(t *testing.T) *simcluster.Cluster {
 	require.NoError(t, l.DrainNode(ctx, 2))
 	require.NoError(t, l.DrainNode(ctx, 3))
 	c.Network().SlowAll(faultnet.Conditions{Latency: 10 * time.Millisecond})
+	return c
+}
+
+// interruptTwoRemovals returns a cluster whose nodes 2 and 3 were removed, and lost power while Raft needed their votes.
+func interruptTwoRemovals(t *testing.T) *simcluster.Cluster {
+	c, ctx := drainTwoOfThree(t), t.Context()
+	l := c.Node(1)
 	removed := make(chan error, 2)
 	for _, node := range []uint64{2, 3} {
 		go func() { removed <- l.RemoveNode(ctx, node) }()
@@ -97,15 +104,8 @@ func TestRecoverFromTwoInterruptedRemovals(t *testing.T) {
 
 func TestConcurrentRemovalsKeepTheQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := simcluster.New(t, 1, simcluster.Options{}), t.Context()
-		c.Start(1)
-		c.AddNode()
-		c.AddNode()
-		time.Sleep(8 * time.Second) // they become voters
+		c, ctx := drainTwoOfThree(t), t.Context()
 		l := c.Node(1)
-		require.NoError(t, l.DrainNode(ctx, 2))
-		require.NoError(t, l.DrainNode(ctx, 3))
-		c.Network().SlowAll(faultnet.Conditions{Latency: 10 * time.Millisecond})
 		removed := make(chan error, 1)
 		go func() { removed <- l.RemoveNode(ctx, 2) }()
 		require.NoError(t, l.RemoveNode(ctx, 3))

@@ -190,7 +190,7 @@ func TestStaleDirectoriesOnAllNodes(t *testing.T) {
 	})
 }
 
-func TestRollbackOfAllNodesReusesNoProducerID(t *testing.T) {
+func TestProducerIDsDifferAfterRollbacks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var node *cluster.Node
