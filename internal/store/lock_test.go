@@ -107,3 +107,22 @@ func TestFileSystemWithoutLocks(t *testing.T) {
 		require.ErrorContains(t, err, "cannot lock files")
 	}
 }
+
+// A process that waits for the lock opens the directory at once.
+func TestCloseReleasesLockLast(t *testing.T) {
+	var f faults
+	disk := vfs.NewMem()
+	s, err := Open(Options{Dir: "log", FS: f.wrap(disk)})
+	require.NoError(t, err)
+	f.set(func(op errorfs.Op) error {
+		if lock, err := LockDir(disk, "log"); err == nil {
+			t.Errorf("%s is accessed without the lock", op.Path)
+			return lock.Close()
+		}
+		return nil
+	})
+	require.NoError(t, s.Close())
+	lock, err := LockDir(disk, "log")
+	require.NoError(t, err)
+	require.NoError(t, lock.Close())
+}

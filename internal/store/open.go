@@ -147,7 +147,12 @@ func (s *Store) openDB() (db *pebble.DB, err error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, lock.Close()) }()
+	s.lock = lock
+	defer func() {
+		if db == nil {
+			err = errors.Join(err, lock.Close())
+		}
+	}()
 	names, err := s.opts.FS.List(s.opts.Dir)
 	if err != nil {
 		return nil, s.openError(err)

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +25,7 @@ type Store struct {
 	opts       Options
 	publishSeq atomic.Uint64 // odd while an atomic group is being published; see append.go
 	db         database
+	lock       io.Closer // outlasts the database, because Close still writes after it
 	fs         *diskfs.FailStopFS
 	watcher    *integrity.Watcher
 	blobFS     *integrity.BlobFS
@@ -87,6 +89,7 @@ func (s *Store) Close() (err error) {
 		// Pebble will never release its locks, so its Close would hang.
 		return fmt.Errorf("closing %s: database cannot be closed until the process exits: %w", s.opts.Dir, s.diskErr())
 	}
+	defer func() { err = errors.Join(err, s.lock.Close()) }()
 	defer s.recoverPanic("closing the database", &err)
 	s.fs.Release()
 	s.garbage.counting.Wait()
