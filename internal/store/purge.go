@@ -133,7 +133,7 @@ func (s *Store) awaitRemoval(ctx context.Context, d *purge.DB, manifest, lastVal
 		}
 		below, ok := strings.CutPrefix(path, staged)
 		name, _, _ := strings.Cut(strings.TrimPrefix(filepath.ToSlash(below), "/"), "/")
-		return ok && stagedName.MatchString(name) && strings.HasSuffix(path, ".sst")
+		return ok && strings.HasSuffix(path, ".sst") && s.ownsStaged(name)
 	})
 }
 

@@ -234,9 +234,12 @@ func (s *Store) staged(id base.ShardID, applied base.RaftIndex) (r stagedRecord,
 // stagedName matches the names in stagedRoot that are the store's. The directory may have been the user's before.
 var stagedName = regexp.MustCompile(`^(` + spillPrefix + `\d+-\d+|\d+-\d+(\` + unfinishedSuffix + `)?|\d+\` + segmentsSuffix + `|` + regexp.QuoteMeta(copyDir) + `)$`)
 
+// snapshotFile matches the names of a staged snapshot's files.
+var snapshotFile = regexp.MustCompile(`^(` + stagedFile + `|([0-9a-f]{2}|layer\d+)-\d{6,}\.sst)$`)
+
 // ownsStaged reports whether a name in stagedRoot is the store's. A snapshot's name can also be a month, so its files decide.
 func (s *Store) ownsStaged(name string) bool {
-	if ok := stagedName.MatchString(name); !ok || strings.Trim(name, "0123456789") != "-" {
+	if ok := stagedName.MatchString(name); !ok || strings.Trim(strings.TrimSuffix(name, unfinishedSuffix), "0123456789") != "-" {
 		return ok
 	}
 	dir := s.fs.PathJoin(s.opts.Dir, stagedRoot, name)
@@ -244,7 +247,7 @@ func (s *Store) ownsStaged(name string) bool {
 		return false
 	}
 	files, err := s.fs.List(dir) // the caller's own access reports an error
-	return err != nil || len(files) == 0 || slices.ContainsFunc(files, func(f string) bool { return f == stagedFile || strings.HasSuffix(f, ".sst") })
+	return err != nil || len(files) == 0 || slices.ContainsFunc(files, snapshotFile.MatchString)
 }
 
 // eachStaged calls fn for every stagedName in stagedRoot, with the shard and index parsed from it. finished is
