@@ -130,6 +130,7 @@ func (f *feed) poll(ctx context.Context, handle *session.Call, size int) (next i
 		if r := f.readers[list[i].Reader]; r != nil {
 			r.history.add(handle.Epoch, &list[i])
 			r.receiveLocked(&list[i])
+			r.confirmHighLocked(ctx)
 			base.Signal(f.wake)
 		}
 	}

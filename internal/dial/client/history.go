@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// verifyingMax limits the Verify calls of feeds.
+	// verifyingMax limits the Verify and Bounds calls of feeds, and those of each confirmFloors.
 	verifyingMax = 128
 	// The timeout of a Verify call doubles from verifyMin to verifyMax, in real time. Offsets are committed without one
 	// after verifyAttempts, so that an offline partition does not stop a member's other partitions.

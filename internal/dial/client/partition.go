@@ -5,24 +5,30 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/dial/protocol"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/store"
 )
 
+// confirmTimeout limits, in real time, the wait for leaders to confirm floors.
+const confirmTimeout = 2 * time.Second
+
 // partition implements engine.Partition.
 type partition struct {
-	c         *Client
-	topic     string
-	ref       protocol.Ref
-	id        base.PartitionID // only of this Client
-	domain    uint64
-	low, high atomic.Int64  // as last reported
-	lowEpoch  atomic.Uint64 // the session that has reported low
-	history   history
+	c        *Client
+	topic    string
+	ref      protocol.Ref
+	id       base.PartitionID // only of this Client
+	domain   uint64
+	high     floor
+	low      atomic.Int64  // as last reported
+	lowEpoch atomic.Uint64 // the session that has reported low
+	history  history
 	// describedLow and describedHigh are the highest offsets in any engine.Info. Readers do not trust them.
-	describedLow, describedHigh atomic.Int64
+	describedLow, describedHigh floor
 }
 
 var _ engine.Partition = (*partition)(nil)
@@ -31,25 +37,19 @@ func (p *partition) ID() base.PartitionID             { return p.id }
 func (p *partition) Local() (*store.Partition, error) { return nil, engine.ErrNoReplica }
 func (p *partition) Opened() *store.Partition         { return nil }
 func (p *partition) LogStart() base.Offset            { return base.Offset(p.low.Load()) }
-func (p *partition) HighWatermark() base.Offset       { return base.Offset(p.high.Load()) }
+func (p *partition) HighWatermark() base.Offset       { return p.high.load() }
 
 // learn raises the known offsets. A new session replaces the log start offset, because readers would otherwise skip
 // records after a rollback.
 func (p *partition) learn(r protocol.OffsetRange) {
-	if epoch := p.c.link.Epoch(); p.lowEpoch.Load() != epoch {
+	epoch := p.c.link.Epoch()
+	if p.lowEpoch.Load() != epoch {
 		p.low.Store(0)
 		p.lowEpoch.Store(epoch)
 	}
-	raise(&p.high, r.High)
-	raise(&p.low, r.Low)
-}
-
-// raise returns the new value.
-func raise(known *atomic.Int64, to base.Offset) base.Offset {
-	for {
-		if old := known.Load(); old >= int64(to) || known.CompareAndSwap(old, int64(to)) {
-			return max(base.Offset(old), to)
-		}
+	p.high.raise(epoch, r.High)
+	for old := p.low.Load(); old < int64(r.Low) && !p.low.CompareAndSwap(old, int64(r.Low)); {
+		old = p.low.Load()
 	}
 }
 
@@ -58,14 +58,38 @@ func (p *partition) Bounds(ctx context.Context) (low, end base.Offset, err error
 }
 
 func (p *partition) LeaderBounds(ctx context.Context) (low, end base.Offset, err error) {
-	r, err := callAt(ctx, p, protocol.Bounds, none{})
-	p.learn(r)
-	return r.Low, r.High, err
+	call, r, err := keep(ctx, p.c, protocol.Bounds, at(p, none{}))
+	if p.learn(r); err == nil {
+		p.high.confirm(call.Epoch, r.High)
+		p.describedLow.confirm(call.Epoch, r.Low)
+		p.describedHigh.confirm(call.Epoch, r.High)
+	}
+	return r.Low, r.High, p.c.explain(ctx, err, p)
+}
+
+// confirmFloors asks the leaders of partitions for their offsets. Without a reply, the floors stay, and the next report
+// below them causes another attempt: a replica can be described and read without its leader.
+func confirmFloors(ctx context.Context, partitions ...*partition) {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	var asked errgroup.Group
+	asked.SetLimit(verifyingMax)
+	for _, p := range partitions {
+		asked.Go(func() error {
+			_, _, err := p.LeaderBounds(ctx)
+			return err
+		})
+	}
+	if err := asked.Wait(); err != nil {
+		partitions[0].c.o.Logger.Debug("confirming offsets failed; keeping the known ones", "topic", partitions[0].topic, "error", err)
+	}
 }
 
 func (p *partition) StableEnd(ctx context.Context) (base.Offset, error) {
 	end, err := callAt(ctx, p, protocol.StableEnd, none{})
-	p.learn(protocol.OffsetRange{High: end})
+	if p.learn(protocol.OffsetRange{High: end}); err == nil && p.high.unconfirmed() { // Changes starts to read at high
+		_, _, err = p.LeaderBounds(ctx)
+	}
 	return end, err
 }
 
@@ -81,13 +105,28 @@ func (p *partition) Trim(context.Context, base.Offset) (store.TrimStats, error) 
 
 func (p *partition) Info(ctx context.Context) (engine.Info, error) {
 	i, err := callAt(ctx, p, protocol.DescribePartition, none{})
-	p.neverLower(&i)
+	if err == nil {
+		neverLower(ctx, map[*partition]*engine.Info{p: &i})
+	}
 	return i, err
 }
 
 // neverLower keeps the described offsets from decreasing when the session moves to a node that lags.
-func (p *partition) neverLower(i *engine.Info) {
-	i.LogStart, i.HighWatermark = raise(&p.describedLow, i.LogStart), raise(&p.describedHigh, i.HighWatermark)
+func neverLower(ctx context.Context, infos map[*partition]*engine.Info) {
+	var lower []*partition
+	for p, i := range infos {
+		epoch := p.c.link.Epoch()
+		p.describedLow.raise(epoch, i.LogStart)
+		p.describedHigh.raise(epoch, i.HighWatermark)
+		if p.describedLow.unconfirmed() || p.describedHigh.unconfirmed() {
+			lower = append(lower, p)
+		}
+	}
+	confirmFloors(ctx, lower...)
+	for p, i := range infos {
+		i.HighWatermark = p.describedHigh.load()
+		i.LogStart = min(p.describedLow.load(), i.HighWatermark) // another call may be changing both
+	}
 }
 
 func (p *partition) Row(ctx context.Context, key []byte) (store.Row, bool, error) {

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"slices"
 
 	"github.com/leatlog/leat/internal/base"
@@ -18,9 +19,10 @@ type reader struct {
 	*partition
 	f *feed
 
-	want      protocol.ReaderChange
-	changed   bool // it is in feed.changed
-	verifying bool // see confirmedLocked
+	want       protocol.ReaderChange
+	changed    bool // it is in feed.changed
+	verifying  bool // see confirmedLocked
+	confirming bool // see confirmHighLocked
 	// results are consecutive, and only the last can have an error. That stays until a retry has answered, so that the
 	// consumer keeps its backoff.
 	results []protocol.Fetched
@@ -142,6 +144,22 @@ func (r *reader) receiveLocked(got *protocol.Fetched) {
 		r.f.accountLocked(sizeOf(got))
 		r.prefetchLocked()
 	}
+}
+
+// confirmHighLocked corrects the consumer's lag in the background, if the high watermark may have been rolled back.
+func (r *reader) confirmHighLocked(ctx context.Context) {
+	if r.confirming || !r.high.unconfirmed() {
+		return
+	}
+	r.confirming = true
+	r.c.tasks.Go(func() {
+		r.c.verifying <- struct{}{}
+		confirmFloors(ctx, r.partition)
+		<-r.c.verifying
+		r.f.mu.Lock()
+		defer r.f.mu.Unlock()
+		r.confirming = false
+	})
 }
 
 func (r *reader) prefetchLocked() {

@@ -100,11 +100,13 @@ func (c *Client) Infos(ctx context.Context, id engine.TopicID, stored bool) ([]e
 	}
 	list, err := callTopic(ctx, c.meta.topic(id), protocol.DescribeTopic, none{})
 	if t := c.o.Catalog.ByID(id); t != nil && err == nil {
+		infos := make(map[*partition]*engine.Info, len(list))
 		for i := range list {
 			if p, err := t.Partition(list[i].Number); err == nil { // otherwise it is new
-				p.At.(*partition).neverLower(&list[i])
+				infos[p.At.(*partition)] = &list[i]
 			}
 		}
+		neverLower(ctx, infos)
 	}
 	return list, err
 }

@@ -148,3 +148,69 @@ func TestLaterConsumerReadsBelowALogStartThatWasRolledBack(t *testing.T) {
 		require.Contains(t, poll(t, c)[0], "0:0=")
 	})
 }
+
+func TestOffsetsFollowARollback(t *testing.T) {
+	for name, check := range map[string]func(*testing.T, *leat.Log, *leat.Topic){
+		"Info": func(t *testing.T, l *leat.Log, _ *leat.Topic) {
+			i, err := fixture.Partition(t, l, "in", 0).Info(t.Context())
+			require.NoError(t, err)
+			assert.Zero(t, i.LogStart)
+			assert.EqualValues(t, 1, i.HighWatermark)
+		},
+		"PartitionInfos": func(t *testing.T, _ *leat.Log, topic *leat.Topic) {
+			all, err := topic.PartitionInfos(t.Context())
+			require.NoError(t, err)
+			assert.Zero(t, all[0].LogStart)
+			assert.EqualValues(t, 1, all[0].HighWatermark)
+		},
+		"Lag": func(t *testing.T, l *leat.Log, _ *leat.Topic) {
+			c := fixture.NewConsumer(t, l, leat.Assign("in"))
+			assert.EqualValues(t, 1, c.Lag()[leat.TopicPartition{Topic: "in"}])
+		},
+		"Lag from a committed offset": func(t *testing.T, l *leat.Log, _ *leat.Topic) {
+			g := fixture.JoinGroup(t, l, "group", list("in"))
+			fixture.Collect(t, g, 1)
+			time.Sleep(time.Second)
+			assert.Equal(t, map[leat.TopicPartition]int64{{Topic: "in"}: 0}, g.Lag())
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, s *site) {
+				l := s.dial("a")
+				topic := fixture.CreateTopic(t, l, "in", leat.TopicConfig{})
+				require.NoError(t, s.log.SetGroupOffsets(t.Context(), "group", map[leat.TopicPartition]leat.OffsetAndMetadata{{Topic: "in"}: {}}))
+				s.rollBack(1, func() {
+					fixture.Produce(t, l, "in", 0, "a", "b", "c")
+					p := fixture.Partition(t, l, "in", 0)
+					require.NoError(t, p.DeleteRecords(t.Context(), 2))
+					require.NoError(t, fixture.OnlyError(p.Info(t.Context())))
+				})
+				check(t, l, topic)
+			})
+		})
+	}
+}
+
+func TestChangesStartAfterARollback(t *testing.T) {
+	run(t, func(t *testing.T, s *site) {
+		fixture.CreateTopic(t, s.log, "in", leat.TopicConfig{})
+		l := s.dial("a")
+		rows := openTable(t, l)
+		write := func() {
+			require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error { return increment(tx, rows, "k") }))
+		}
+		s.rollBack(0, func() {
+			for range 5 {
+				write()
+			}
+		})
+		for c, err := range rows.Changes(fixture.Context(t), leat.KeyRange{}, leat.TablePosition{}) {
+			require.NoError(t, err)
+			if len(c.Record.Value) == 2 {
+				break
+			}
+			time.Sleep(time.Second) // the feed reads meanwhile
+			write()
+		}
+	})
+}
