@@ -63,6 +63,10 @@ func decodeForget(d *decoder) *Forget {
 
 // Done reports whether img already reflects the command.
 func (c *Forget) Done(img *Image) bool {
+	// An interrupted removal leaves a removed node with its metadata replica.
+	if meta := img.Shard(MetadataShard); meta != nil && slices.ContainsFunc(meta.Replicas, func(r Replica) bool { return slices.Contains(c.Nodes, r.Node) }) {
+		return false
+	}
 	return !slices.ContainsFunc(c.Nodes, func(n NodeID) bool {
 		b := img.Broker(n)
 		return b == nil || !b.Removed

@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,15 +65,14 @@ func drainTwoOfThree(t *testing.T) *simcluster.Cluster {
 	return c
 }
 
-// interruptTwoRemovals returns a cluster whose nodes 2 and 3 were removed, and lost power while Raft needed their votes.
-func interruptTwoRemovals(t *testing.T) *simcluster.Cluster {
-	c, ctx := drainTwoOfThree(t), t.Context()
-	l := c.Node(1)
+// interruptTwoRemovals removes the drained nodes 2 and 3, which lose power while Raft needs their votes.
+func interruptTwoRemovals(t *testing.T, c *simcluster.Cluster) {
+	l, ctx := c.Node(1), t.Context()
 	removed := make(chan error, 2)
 	for _, node := range []uint64{2, 3} {
 		go func() { removed <- l.RemoveNode(ctx, node) }()
 	}
-	for nodes := 3; nodes > 1; time.Sleep(time.Millisecond) {
+	for nodes := c.Len(); nodes > c.Len()-2; time.Sleep(time.Millisecond) {
 		info, err := l.ClusterInfo(ctx)
 		require.NoError(t, err)
 		nodes = len(info.Nodes)
@@ -81,12 +81,16 @@ func interruptTwoRemovals(t *testing.T) *simcluster.Cluster {
 	c.Crash(100, 2, 3)
 	require.NoError(t, <-removed)
 	require.NoError(t, <-removed)
-	return c
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	_, err := l.CreateTopic(ctx, "probe", leat.TopicConfig{ReplicationFactor: 1})
+	require.ErrorIs(t, err, context.DeadlineExceeded, "the metadata has lost its quorum")
 }
 
 func TestRecoverRefusesARemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := interruptTwoRemovals(t)
+		c := drainTwoOfThree(t)
+		interruptTwoRemovals(t, c)
 		_, err := leat.Recover(t.Context(), c.PowerOn(3), leat.RecoverConfig{Lost: []uint64{2}, Execute: true})
 		require.ErrorContains(t, err, "quorum", "node 1 is running, and is not listed as lost")
 	})
@@ -94,10 +98,68 @@ func TestRecoverRefusesARemovedNode(t *testing.T) {
 
 func TestRecoverFromTwoInterruptedRemovals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := interruptTwoRemovals(t)
+		c := drainTwoOfThree(t)
+		interruptTwoRemovals(t, c)
 		c.Stop(1)
 		_, err := leat.Recover(t.Context(), c.PowerOn(1), leat.RecoverConfig{Lost: []uint64{2, 3}, Execute: true})
 		require.NoError(t, err)
+		c.Start(1)
+	})
+}
+
+func TestRecoverTwoSurvivorsOfInterruptedRemovals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := drainTwoOfThree(t), t.Context()
+		c.AddNode()
+		topic := leat.TopicConfig{ReplicationFactor: 2}
+		_, err := c.Node(1).CreateTopic(ctx, "t", topic)
+		require.NoError(t, err)
+		p, err := c.Node(1).NewProducer()
+		require.NoError(t, err)
+		_, err = p.ProduceSync(ctx, leat.Record{Topic: "t"})
+		require.NoError(t, err)
+		time.Sleep(3 * time.Second)
+		interruptTwoRemovals(t, c)
+		c.Stop(1)
+		cfg := leat.RecoverConfig{Lost: []uint64{2, 3}, Execute: true}
+		_, err = leat.Recover(ctx, c.PowerOn(1), cfg)
+		require.ErrorContains(t, err, "node 4 may have more recent data")
+
+		c.Stop(4)
+		for _, node := range []int{1, 4} {
+			found, err := leat.Recover(ctx, c.PowerOn(node), leat.RecoverConfig{Lost: cfg.Lost})
+			require.NoError(t, err)
+			cfg.Others = append(cfg.Others, found.Report)
+		}
+		for _, node := range []int{1, 4} {
+			_, err := leat.Recover(ctx, c.PowerOn(node), cfg)
+			require.NoError(t, err)
+		}
+		c.Start(1, 4)
+		require.Len(t, readAll(t, c.Node(4), "t", 1), 1)
+		_, err = c.Node(4).CreateTopic(ctx, "u", topic)
+		require.NoError(t, err)
+	})
+}
+
+// Node 2 is removed, but keeps its vote because node 3 is down.
+func TestRecoverCountsTheVoteOfARemovedNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := drainTwoOfThree(t), t.Context()
+		c.Kill(3)
+		require.NoError(t, c.Node(1).RemoveNode(ctx, 2))
+		c.Stop(1)
+		recoverWithout := func(lost ...uint64) error {
+			_, err := leat.Recover(ctx, c.PowerOn(1), leat.RecoverConfig{Lost: lost, Execute: true})
+			return err
+		}
+		err := recoverWithout(3)
+		require.ErrorContains(t, err, "nodes 1 and 2 form a quorum")
+		require.ErrorContains(t, err, "node 2 was removed and cannot restart")
+		require.ErrorContains(t, recoverWithout(2), "nodes 1 and 3 form a quorum")
+		require.ErrorContains(t, recoverWithout(2, 3), "node 2 is not lost")
+		c.Stop(2)
+		require.NoError(t, recoverWithout(2, 3))
 		c.Start(1)
 	})
 }

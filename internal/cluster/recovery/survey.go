@@ -93,22 +93,22 @@ func (r *recovery) checkLost(ctx context.Context) error {
 	if r.lost = slices.Compact(r.lost); len(r.lost) == 0 {
 		return fmt.Errorf("no lost node specified; the cluster has %s", NodeList(slices.Sorted(maps.Keys(addrs))))
 	}
-	// All other nodes were removed, and stopped while Raft still needed their votes.
-	others := slices.DeleteFunc(slices.Clone(meta.Replicas), func(o raftmeta.Replica) bool { return o.Node == r.id.NodeID })
-	unlisted := slices.ContainsFunc(others, func(o raftmeta.Replica) bool { return !slices.Contains(r.lost, o.Node) })
-	if present := slices.Collect(img.Brokers()); removed != nil && len(others) > 0 && !unlisted && len(present) == 1 && present[0].ID == r.id.NodeID {
-		return r.checkSilent(ctx, addrs)
-	}
-	voters := meta.Voters()
-	left := slices.DeleteFunc(slices.Clone(voters), func(n base.NodeID) bool { return slices.Contains(r.lost, n) })
-	if len(left) > len(voters)/2 {
+	if left, certain := survivingQuorum(img, r.lost); certain {
 		if err := r.findLast(left); err != nil {
+			for b := range img.RemovedBrokers() {
+				if slices.Contains(left, b.ID) {
+					err = fmt.Errorf("%w; node %d was removed and cannot restart: if it has stopped, list it as lost", err, b.ID)
+				}
+			}
 			return err
 		}
 		return r.checkSilent(ctx, addrs)
 	}
-	if removed != nil {
+	if forget := (raftmeta.Forget{Nodes: r.lost}); forget.Done(img) {
 		return removed
+	}
+	if err := r.checkRemoved(img); err != nil {
+		return err
 	}
 	for _, id := range slices.Sorted(maps.Keys(addrs)) {
 		if id != r.id.NodeID && !slices.Contains(r.lost, id) {
@@ -116,6 +116,45 @@ func (r *recovery) checkLost(ctx context.Context) error {
 		}
 	}
 	return r.checkSilent(ctx, addrs)
+}
+
+// survivingQuorum returns the surviving voters of the metadata, and whether they are certain to form a quorum. During a
+// move, Raft's voters are not the target's, and the metadata records each change only afterwards, which takes a quorum.
+// A replica whose vote is in doubt therefore counts only if it is lost.
+func survivingQuorum(img *raftmeta.Image, lost []base.NodeID) (left []base.NodeID, certain bool) {
+	meta := img.Shard(raftmeta.MetadataShard)
+	if !meta.Moving() {
+		left = slices.DeleteFunc(meta.Voters(), func(n base.NodeID) bool { return slices.Contains(lost, n) })
+		return left, len(left) > len(meta.Voters())/2
+	}
+	missing := 0
+	for _, r := range meta.Replicas {
+		b, voted := img.Broker(r.Node), slices.Contains(meta.Before, r.Node)
+		switch {
+		case r.State == raftmeta.ReplicaObserver, r.State == raftmeta.ReplicaAddingObserver:
+		case r.State == raftmeta.ReplicaAdding && b != nil && b.Fenced && !b.Removed:
+			// The quorum that fenced the node would have recorded its promotion.
+		case slices.Contains(lost, r.Node), r.State == raftmeta.ReplicaLost && voted:
+			missing++
+		case r.State == raftmeta.ReplicaVoter, voted && (r.State == raftmeta.ReplicaRemoving || r.State == raftmeta.ReplicaDamaged):
+			left = append(left, r.Node)
+		}
+	}
+	return left, len(left) > missing
+}
+
+// checkRemoved returns an error if a removed node may still vote, and is not listed as lost. Every possible voter is
+// then either probed or has to be stopped for its report, so no quorum runs beside the recovery.
+func (r *recovery) checkRemoved(img *raftmeta.Image) error {
+	if b := img.Broker(r.id.NodeID); b != nil && b.Removed {
+		return r.refuse("node %d was removed from the cluster and cannot restore its quorum: recover the remaining nodes", b.ID)
+	}
+	for b := range img.RemovedBrokers() {
+		if _, has := img.Shard(raftmeta.MetadataShard).On(b.ID); has && !slices.Contains(r.lost, b.ID) {
+			return fmt.Errorf("node %d was removed, but may still be part of the quorum: stop it permanently, and list it as lost", b.ID)
+		}
+	}
+	return nil
 }
 
 // findLast finds the shards that lack a quorum although the metadata has one.
