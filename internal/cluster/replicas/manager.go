@@ -35,6 +35,8 @@ type Manager struct {
 	adopted  chan struct{} // capacity 1; wakes saveFloors
 	// leftovers is set if data of removed replicas may remain on disk. It is owned by follow.
 	leftovers bool
+
+	blocked blockedMoves
 }
 
 // NewManager returns a Manager, and registers the calls that it serves.

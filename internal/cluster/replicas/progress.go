@@ -2,6 +2,7 @@ package replicas
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -95,12 +96,16 @@ func (mgr *Manager) caughtUp(ctx context.Context, id base.ShardID, r raftmeta.Re
 	return reply.Applied >= minIndex && reply.Applied+caughtUpEntries >= own, nil
 }
 
-// hasMetadata reports whether a metadata replica responds, and has applied an index.
-func (mgr *Manager) hasMetadata(ctx context.Context, addr string, id base.ReplicaID, index base.RaftIndex) bool {
+// checkMetadata returns an error unless a node responds, and has applied an index. A node whose disk hung or failed before
+// the last step of a move has not, even if the moving shard is idle.
+func (mgr *Manager) checkMetadata(ctx context.Context, addr string, id base.ReplicaID, index base.RaftIndex) error {
 	ctx, cancel := context.WithTimeout(ctx, mgr.core.Config.SessionTimeout/4) // the controller waits meanwhile
 	defer cancel()
 	reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, addr, rpc.KindProgress, progressRequest{raftmeta.MetadataShard, id})
-	return err == nil && reply.Applied >= index
+	if err == nil && reply.Applied < index {
+		return fmt.Errorf("metadata is applied only up to index %d of %d", reply.Applied, index)
+	}
+	return err
 }
 
 // serveProgress returns the progress of a local replica.

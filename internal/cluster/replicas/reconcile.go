@@ -3,7 +3,6 @@ package replicas
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -281,31 +280,7 @@ func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *
 	if err != nil {
 		return err
 	}
-	members := raftmeta.Membership{Voters: slices.Sorted(maps.Keys(m.Voters)), Observers: slices.Sorted(maps.Keys(m.NonVoting))}
-	if leader, _, ok := raft.Leader(); ok {
-		members.Leader = leader
-	}
-	img := mgr.core.Machine.Image()
-	// The metadata shard can lose a voter without gaining one, so the others must prove that they work. Fencing does not
-	// tell: a removed node is fenced but votes until it is stopped, and a hung one is not fenced.
-	shrinks := meta.Kind == raftmeta.ShardMetadata && slices.ContainsFunc(meta.Replicas, func(r raftmeta.Replica) bool {
-		return r.State == raftmeta.ReplicaRemoving || r.State == raftmeta.ReplicaLeaving
-	})
-	for _, id := range members.Voters {
-		if r, ok := meta.Replica(id); ok && r.Node != mgr.core.Self {
-			b := img.Broker(r.Node)
-			votes := b != nil && b.Live()
-			if shrinks && (votes || b != nil && b.Removed) {
-				votes = mgr.hasMetadata(ctx, m.Voters[id], id, img.Index())
-			}
-			if !votes {
-				members.Down = append(members.Down, id)
-			}
-		}
-	}
-	ranked := *meta // a hung node is not fenced, and would never take over
-	ranked.Preferred = mgr.fittestFirst(meta.Preferred, meta.ID)
-	step := raftmeta.NextStep(&ranked, members)
+	step := mgr.nextStep(ctx, raft, meta, m)
 	switch step.Kind {
 	case raftmeta.StepAddObserver:
 		if sh := mgr.shards.Get(meta.ID); sh != nil {

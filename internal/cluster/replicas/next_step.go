@@ -1,0 +1,124 @@
+package replicas
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/raftmeta"
+	"github.com/leatlog/leat/replication"
+)
+
+// nextStep chooses the next step of a move. Before a voter is dropped, the others must prove that they work. Fencing does
+// not tell: a removed node is fenced but votes on the metadata until it is stopped, and a hung one is not fenced.
+func (mgr *Manager) nextStep(ctx context.Context, raft *replication.Shard, meta *raftmeta.Shard, m replication.Membership) raftmeta.Step {
+	members := raftmeta.Membership{Voters: slices.Sorted(maps.Keys(m.Voters)), Observers: slices.Sorted(maps.Keys(m.NonVoting))}
+	if leader, _, ok := raft.Leader(); ok {
+		members.Leader = leader
+	}
+	ranked := *meta // a hung node is not fenced, and would never take over
+	ranked.Preferred = mgr.fittestFirst(meta.Preferred, meta.ID)
+
+	var cause error
+	isMetadata := meta.Kind == raftmeta.ShardMetadata
+	members.Down, cause = mgr.downVoters(ctx, meta, m, isMetadata && slices.ContainsFunc(meta.Replicas, departs))
+	step := raftmeta.NextStep(&ranked, members)
+	if !isMetadata && departs(step.Replica) && slices.Contains(members.Voters, step.Replica.ID) {
+		members.Down, cause = mgr.downVoters(ctx, meta, m, true)
+		step = raftmeta.NextStep(&ranked, members)
+	}
+	if step.Kind != raftmeta.StepNone || cause == nil {
+		mgr.blocked.end(meta.ID)
+	} else if mgr.blocked.due(meta, mgr.core.Machine.Image().Index()) {
+		mgr.core.Logger.Warn("replica removal is blocked; too few of the remaining voters work", "shard", meta.ID, "err", cause)
+	}
+	return step
+}
+
+func departs(r raftmeta.Replica) bool {
+	return r.State == raftmeta.ReplicaRemoving || r.State == raftmeta.ReplicaLeaving
+}
+
+// downVoters returns the voters on other nodes that do not work, and why. Without probe, it relies on fencing.
+func (mgr *Manager) downVoters(ctx context.Context, meta *raftmeta.Shard, m replication.Membership, probe bool) (down []base.ReplicaID, cause error) {
+	img := mgr.core.Machine.Image()
+	index := mgr.blocked.awaited(meta, img.Index())
+	for _, r := range meta.Replicas {
+		addr, votes := m.Voters[r.ID]
+		if !votes || r.Node == mgr.core.Self {
+			continue
+		}
+		var err error
+		switch b := img.Broker(r.Node); {
+		case probe && meta.Kind == raftmeta.ShardMetadata && b != nil && (b.Live() || b.Removed):
+			err = mgr.checkMetadata(ctx, addr, r.ID, index)
+		case b == nil || !b.Live():
+			err = errors.New("fenced")
+		case probe:
+			if own, ok := img.Shard(raftmeta.MetadataShard).On(r.Node); ok {
+				err = mgr.checkMetadata(ctx, addr, own.ID, index)
+			}
+		}
+		if err != nil {
+			down, cause = append(down, r.ID), errors.Join(cause, fmt.Errorf("node %d: %w", r.Node, err))
+		}
+	}
+	return down, cause
+}
+
+// blockedWarnAfter is how long a move is blocked before that is logged. A healthy voter often lags for a moment.
+const blockedWarnAfter = 5 * time.Second
+
+// blockedMoves tracks the moves that wait for a voter. The zero value is ready for use.
+type blockedMoves struct {
+	mu     sync.Mutex
+	shards map[base.ShardID]*blockedMove
+}
+
+type blockedMove struct {
+	version uint64         // of the shard
+	index   base.RaftIndex // of the metadata when the step was first blocked
+	since   time.Time
+	logged  bool
+}
+
+// awaited returns the metadata index that voters must reach. It stays fixed while a step is blocked, because a slow
+// voter never has the latest index of metadata that keeps changing.
+func (b *blockedMoves) awaited(s *raftmeta.Shard, latest base.RaftIndex) base.RaftIndex {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if move := b.shards[s.ID]; move != nil && move.version == s.Version {
+		return move.index
+	}
+	return latest
+}
+
+// due records that a move is blocked. It returns true once for each step, after blockedWarnAfter.
+func (b *blockedMoves) due(s *raftmeta.Shard, index base.RaftIndex) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.shards == nil {
+		b.shards = make(map[base.ShardID]*blockedMove)
+	}
+	move := b.shards[s.ID]
+	if move == nil || move.version != s.Version {
+		move = &blockedMove{version: s.Version, index: index, since: time.Now()}
+		b.shards[s.ID] = move
+	}
+	if move.logged || time.Since(move.since) < blockedWarnAfter {
+		return false
+	}
+	move.logged = true
+	return true
+}
+
+func (b *blockedMoves) end(id base.ShardID) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.shards, id)
+}
