@@ -204,8 +204,9 @@ func (l *Log) UndrainNode(ctx context.Context, node uint64) error {
 // then on, and the node must be stopped if it is running.
 //
 // When called on a different node, RemoveNode waits up to 5 s for another node to take over as a
-// metadata voter, and logs a warning if that has not happened. A node that removes itself from a cluster of two
-// waits the whole 5 s.
+// metadata voter, and logs a warning if that has not happened. Keep the removed node running while
+// the [ClusterInfo] of the other nodes has an alert about it. A node that removes itself from a cluster
+// of two waits the whole 5 s.
 func (l *Log) RemoveNode(ctx context.Context, node uint64) error {
 	if err := l.beginLocal(ctx); err != nil {
 		return err

@@ -29,7 +29,8 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 		Use:   "remove NODE",
 		Short: "Permanently remove a drained node from the cluster",
 		Long: "Remove decommissions a node that \"leat cluster drain\" has emptied. Its id cannot be used again.\n" +
-			"If the node is running, stop it afterwards. A Kafka broker must be stopped first.",
+			"If the node is running, stop it once \"leat cluster status\" has no alert about it.\n" +
+			"A Kafka broker must be stopped first.",
 		Args:              nodeArgument,
 		ValidArgsFunction: a.completeNode,
 	}
@@ -39,7 +40,7 @@ func (a *app) clusterRemoveCommand() *cobra.Command {
 			return err
 		}
 		return a.print(removedNode{node, true}, func(w io.Writer) {
-			row(w, "removed node "+args[0]+": stop it if it is running, and do not reuse its id")
+			row(w, "removed node "+args[0]+`: stop it once "leat cluster status" has no alert about it, and do not reuse its id`)
 		})
 	})
 	return cmd

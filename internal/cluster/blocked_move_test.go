@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -66,7 +67,7 @@ func TestRemovalBesideASlowVoterWhileMetadataChanges(t *testing.T) {
 	})
 }
 
-func TestBlockedRemovalLogsItsCauseOnce(t *testing.T) {
+func TestBlockedRemovalAlertsAndLogsItsCauseOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, ctx := &blockedLog{}, t.Context()
 		c := newCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) { cfg.Logger = slog.New(log) }))
@@ -77,7 +78,15 @@ func TestBlockedRemovalLogsItsCauseOnce(t *testing.T) {
 		c.SlowDisk(3, time.Hour)
 		defer c.RepairDisk(3)
 		require.NoError(t, c.Node(1).RemoveNode(ctx, 2))
+		alerts := func() bool {
+			info, err := c.Node(1).ClusterInfo(ctx)
+			require.NoError(t, err)
+			return strings.Contains(strings.Join(info.Alerts, "\n"), "node 2 was removed")
+		}
+		require.True(t, alerts())
 		time.Sleep(15 * time.Second)
+		c.RepairDisk(3)
+		require.Eventually(t, func() bool { return !alerts() }, time.Minute, time.Second)
 		log.mu.Lock()
 		defer log.mu.Unlock()
 		require.Len(t, log.causes, 1)

@@ -46,6 +46,11 @@ func Alerts(v *engine.View) (all []string) {
 			all = append(all, fmt.Sprintf("node %d has been down for a long time and its replicas were rebuilt on other nodes; start it or remove it", b.ID))
 		}
 	}
+	for b := range v.Image.RemovedBrokers() {
+		if _, votes := v.Image.Shard(raftmeta.MetadataShard).On(b.ID); votes {
+			all = append(all, fmt.Sprintf("node %d was removed, but the metadata quorum may still need it; stop no node, and repair those that are down or hung", b.ID))
+		}
+	}
 	if v.Alarm != "" {
 		all = append(all, v.Alarm)
 	}
