@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"math/bits"
 	"reflect"
 	"slices"
 	"strings"
@@ -34,7 +35,7 @@ func TestInvalidRequestsFailAtOnce(t *testing.T) {
 		put, long := at("rows", batchOf(t, recordbatch.None, 1)), strings.Repeat("g", 32_000)
 		for name, q := range map[string][]byte{
 			"long request":   request(protocol.DescribeGroup, strings.Repeat("g", 4<<20)),
-			"many items":     request(protocol.Heartbeat, coordinator.HeartbeatRequest{Topics: make([]string, 600_000)}),
+			"many items":     request(protocol.Heartbeat, coordinator.HeartbeatRequest{Topics: make([]string, 600_000*64/bits.UintSize)}), // the limit is on their memory
 			"long reply":     request(protocol.CommitOffsets, coordinator.CommitRequest{Group: long, Offsets: slices.Repeat(list(coordinator.OffsetCommit{Topic: "x"}), 1100)}),
 			"two batches":    request(protocol.Commit, protocol.CommitRequest{Batches: list(put, put)}),
 			"row offset":     request(protocol.Commit, protocol.CommitRequest{Rows: list(at("rows", store.RowCondition{Offset: -2}))}),
