@@ -46,6 +46,31 @@ func TestLowerFactorWaitsForAHungVoter(t *testing.T) {
 	})
 }
 
+// With a vote for the hung node, two of four voters would work.
+func TestHungObserverDoesNotReplaceADeadVoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 3, leattest.WithoutLeakCheck())
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		l, observer := c.Node(1), c.AddNode()
+		time.Sleep(3 * time.Second)
+		c.Stop(3)
+		require.NoError(t, l.DrainNode(ctx, 3))
+		time.Sleep(3 * time.Second)
+		c.SlowDisk(observer, time.Hour)
+		defer c.RepairDisk(observer)
+		require.NoError(t, l.RemoveNode(ctx, 3))
+		time.Sleep(5 * time.Second)
+		require.NoError(t, c.at(1).Core.MetaShard().ReadIndex(ctx))
+
+		c.RepairDisk(observer)
+		require.Eventually(t, func() bool {
+			meta := c.at(1).Core.Machine.Image().Shard(raftmeta.MetadataShard)
+			return !meta.Moving() && len(meta.Voters()) == 3
+		}, time.Minute, time.Second)
+	})
+}
+
 func TestRemovalBesideASlowVoterWhileMetadataChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := newCluster(t, 1, leattest.WithoutLeakCheck()), t.Context()

@@ -36,7 +36,8 @@ type Manager struct {
 	// leftovers is set if data of removed replicas may remain on disk. It is owned by follow.
 	leftovers bool
 
-	blocked blockedMoves
+	blocked   blockedMoves
+	promotion metadataPromotion // owned by the controller's goroutine
 }
 
 // NewManager returns a Manager, and registers the calls that it serves.

@@ -82,6 +82,21 @@ func (s *managedShard) joinsAt(r base.ReplicaID) (base.RaftIndex, error) {
 	return at, nil
 }
 
+// metadataPromotion is the pending promotion of a metadata observer.
+type metadataPromotion struct {
+	version uint64 // of the shard
+	index   base.RaftIndex
+}
+
+// awaited returns the index that the observer must reach: the latest one at the step's first attempt. A lag bound is not
+// enough, because the metadata changes so rarely that a node with a hung disk stays within it.
+func (p *metadataPromotion) awaited(s *raftmeta.Shard, latest base.RaftIndex) base.RaftIndex {
+	if p.index == 0 || p.version != s.Version {
+		*p = metadataPromotion{s.Version, latest}
+	}
+	return p.index
+}
+
 // caughtUp reports whether a replica has applied minIndex and is within caughtUpEntries of this
 // node.
 func (mgr *Manager) caughtUp(ctx context.Context, id base.ShardID, r raftmeta.Replica, minIndex base.RaftIndex) (bool, error) {

@@ -291,7 +291,9 @@ func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *
 		return raft.AddNonVoting(ctx, step.Replica.ID, mgr.core.RaftAddr(step.Replica.Node), m.Version)
 	case raftmeta.StepPromote:
 		least := base.RaftIndex(1)
-		if sh := mgr.shards.Get(meta.ID); sh != nil {
+		if meta.Kind == raftmeta.ShardMetadata {
+			least = mgr.promotion.awaited(meta, mgr.core.Machine.Image().Index())
+		} else if sh := mgr.shards.Get(meta.ID); sh != nil {
 			if least, err = sh.joinsAt(step.Replica.ID); err != nil {
 				return err
 			}
