@@ -103,10 +103,10 @@ func TestAdminCostIsConstant(t *testing.T) {
 		}},
 		{"NewWorker", 30, nil, startWorker},
 		{"NewWorker per partition", 40, addSharedPartition, once(startWorker)},
-		{"AlterTopic beside queues", 30, createQueue, func(ctx context.Context, l *leat.Log, i int) error {
+		// With more queues in these two, a flush and its table buffers would fall into only the larger measurement.
+		{"AlterTopic beside queues", 15, createQueue, func(ctx context.Context, l *leat.Log, i int) error {
 			return l.AlterTopic(ctx, "shared", func(c *leat.TopicConfig) { c.Retention = fixture.Day + time.Duration(i)*time.Hour })
 		}},
-		// With more queues, a flush and its table buffers would fall into only the larger measurement.
 		{"AlterQueue", 15, startWorker, func(ctx context.Context, l *leat.Log, i int) error {
 			return l.AlterQueue(ctx, objectName(i), func(c *leat.QueueConfig) { c.Keep = !c.Keep })
 		}},
