@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/internal/engine/calls"
 	"github.com/leatlog/leat/internal/topic/erasure"
 	"github.com/leatlog/leat/internal/wire/eraseapi"
 )
@@ -65,7 +66,7 @@ func (l *Log) Erase(ctx context.Context, progress func(EraseProgress)) (res Eras
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(l.calls.Stopping(), func() { cancel(engine.ErrClosed) })()
+	defer context.AfterFunc(l.calls.Stopping(), func() { cancel(calls.ErrClosing) })()
 	tombstones, failed, err := eraseapi.Run(ctx, l.operator.PollErasure, func(p eraseapi.Progress) {
 		if progress != nil {
 			progress(EraseProgress(p))
@@ -74,7 +75,7 @@ func (l *Log) Erase(ctx context.Context, progress func(EraseProgress)) (res Eras
 	for _, t := range tombstones {
 		res.Tombstones = append(res.Tombstones, KeptTombstones(t))
 	}
-	errs := []error{public(err)}
+	errs := []error{public(calls.ClosedError(ctx, err))}
 	for _, e := range failed {
 		errs = append(errs, &EraseError{e.Node, public(e.Err)})
 	}

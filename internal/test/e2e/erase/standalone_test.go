@@ -280,7 +280,9 @@ func TestCloseEndsErase(t *testing.T) {
 		time.AfterFunc(time.Second, func() { closed <- l.Close() })
 		require.ErrorIs(t, fixture.OnlyError(l.Erase(t.Context(), nil)), leat.ErrClosed)
 		require.NoError(t, <-closed)
-		require.ErrorIs(t, fixture.OnlyError(l.Erase(t.Context(), nil)), leat.ErrClosed)
+		for range 100_000 { // the cancellation races with the first poll
+			require.ErrorIs(t, fixture.OnlyError(l.Erase(t.Context(), nil)), leat.ErrClosed)
+		}
 	})
 }
 
