@@ -33,6 +33,7 @@ type fault struct {
 	bound      time.Duration
 	normal     time.Duration // if not normalLatency
 	jobs       time.Duration // the bound of the nodes' workers, if it is higher
+	turns      int           // see oracle.turns; it must see every commit, so all nodes count as healthy
 	secondNode bool
 	queues     bool // the simulated links hold bytes, which they would deliver at the old rate even after the repair
 	volume     bool // the node has a volume of limited size
@@ -87,8 +88,8 @@ var faults = []fault{
 			}
 		})
 	}},
-	// The nodes take turns at the shared row, and one also serves the dialed writer. Its writers wait for six commits of 15 s.
-	{name: "all-disks-slow", bound: time.Minute, normal: 90 * time.Second, begin: func(s *service, _ context.Context, _, _, _ int) { s.slowDisks() }},
+	// The nodes take turns at the shared row, and one also serves the dialed writer. Its writers wait for five commits of up to 25 s.
+	{name: "all-disks-slow", bound: time.Minute, normal: time.Minute, turns: 5, begin: func(s *service, _ context.Context, _, _, _ int) { s.slowDisks() }},
 	{name: "bulk-load", normal: 15 * time.Second, begin: func(s *service, lasts context.Context, a, _, _ int) {
 		thin, value := lan, make([]byte, 100_000)
 		thin.BytesPerSecond = 100e6 / 8
@@ -178,6 +179,9 @@ func (f fault) run(t *testing.T, a int) {
 	if !f.secondNode {
 		s.healthy = append(s.healthy, b)
 	}
+	if f.turns > 0 {
+		s.healthy = append(s.healthy, a)
+	}
 	defer s.running.Wait()
 	defer stop()
 	s.start()
@@ -187,7 +191,9 @@ func (f fault) run(t *testing.T, a int) {
 
 	lasts, end := context.WithCancel(ctx)
 	f.begin(s, lasts, a, b, c)
+	s.turns = f.turns
 	s.check(t, "fault", f.bound, cmp.Or(f.normal, normalLatency), f.jobs)
+	s.turns = 0
 	end()
 
 	s.c.Heal()

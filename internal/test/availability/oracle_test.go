@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -19,6 +20,7 @@ type oracle struct {
 	mu           sync.Mutex
 	began, ended map[operation]time.Time
 	lastErr      map[string]error // by workload
+	turns        int              // how many commits of the shared row an update may wait for
 }
 
 func newOracle() *oracle {
@@ -53,7 +55,7 @@ func (o *oracle) recovery(since, now time.Time, normal time.Duration) map[string
 		if !ok {
 			ended = now
 		}
-		if ended.Sub(began) <= normal {
+		if ended.Sub(o.turnLocked(op, began, ended)) <= normal {
 			ended = since
 		}
 		all[op.workload] = max(all[op.workload], ended.Sub(since))
@@ -61,12 +63,29 @@ func (o *oracle) recovery(since, now time.Time, normal time.Duration) map[string
 	return all
 }
 
+// turnLocked returns when an operation was due. That is after the last of the commits that an update may wait for.
+func (o *oracle) turnLocked(op operation, began, ended time.Time) time.Time {
+	if o.turns == 0 || !op.isUpdate() {
+		return began
+	}
+	times := []time.Time{began}
+	for other, at := range o.ended {
+		if other.isUpdate() && at.After(began) && at.Before(ended) {
+			times = append(times, at)
+		}
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	return times[min(o.turns, len(times)-1)]
+}
+
+func (op operation) isUpdate() bool { return strings.HasPrefix(op.workload, "update-") }
+
 // check lets a phase pass, and fails the test if a workload is not back to normal within bound. The nodes' workers
 // may take until jobs instead.
 func (o *oracle) check(t *testing.T, phase string, bound, normal, jobs time.Duration) {
 	t.Helper()
 	since := time.Now()
-	time.Sleep(max(bound, jobs) + normal + 10*time.Second)
+	time.Sleep(max(bound, jobs) + normal + time.Duration(1+2*o.turns)*10*time.Second)
 	all, report := o.recovery(since, time.Now(), normal), ""
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -88,4 +107,14 @@ func TestOracleFindsSlowAndUnfinishedOperations(t *testing.T) {
 	}
 	require.Equal(t, map[string]time.Duration{"fast": 0, "slow": 5 * time.Second, "stuck": 20 * time.Second, "earlier": 0},
 		o.recovery(at(10), at(30), time.Second))
+}
+
+func TestOracleLetsAnUpdateWaitOnlyForItsTurn(t *testing.T) {
+	o := newOracle()
+	o.turns = 1
+	for workload, ended := range map[string]int64{"update-first": 1, "update-second": 2, "update-overtaken": 3, "get": 2} {
+		o.began[operation{workload, ""}], o.ended[operation{workload, ""}] = time.Unix(0, 0), time.Unix(ended, 0)
+	}
+	require.Equal(t, map[string]time.Duration{"update-first": 0, "update-second": 0, "update-overtaken": 3 * time.Second, "get": 2 * time.Second},
+		o.recovery(time.Unix(0, 0), time.Unix(9, 0), time.Second))
 }
