@@ -95,8 +95,8 @@ func (c *Core) ToCallError(err error) error {
 
 // RaftAddr returns a node's Raft name, which the transport resolves, or "" if unknown.
 func (c *Core) RaftAddr(node base.NodeID) string {
-	if b := c.Machine.Image().Broker(node); b != nil && !b.Removed {
-		return b.RaftAddr
+	if b := c.Machine.Image().Broker(node); b != nil && (!b.Removed || c.Leaders.Get(raftmeta.MetadataShard).Node == node) {
+		return b.RaftAddr // a removed node can be the controller until it has lost its vote
 	}
 	for _, m := range c.hooks.Founders() {
 		if m.Node == node {
