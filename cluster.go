@@ -201,7 +201,8 @@ func (l *Log) UndrainNode(ctx context.Context, node uint64) error {
 }
 
 // RemoveNode permanently removes a drained node from the cluster. The node's ID is rejected from
-// then on, and the node must be stopped if it is running.
+// then on, and the node must be stopped if it is running. RemoveNode returns [ErrTooFewNodes] and changes nothing if the
+// metadata quorum needs the node, because others are down or hung.
 //
 // When called on a different node, RemoveNode waits up to 5 s for another node to take over as a
 // metadata voter, and logs a warning if that has not happened. Keep the removed node running while

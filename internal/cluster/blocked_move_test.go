@@ -102,7 +102,7 @@ func TestBlockedRemovalAlertsAndLogsItsCauseOnce(t *testing.T) {
 		require.NoError(t, c.Node(1).DrainNode(ctx, 2))
 		c.SlowDisk(3, time.Hour)
 		defer c.RepairDisk(3)
-		require.NoError(t, c.Node(1).RemoveNode(ctx, 2))
+		require.NoError(t, removeUnchecked(ctx, c.at(1), 2))
 		alerts := func() bool {
 			info, err := c.Node(1).ClusterInfo(ctx)
 			require.NoError(t, err)

@@ -9,9 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster"
 	"github.com/leatlog/leat/internal/sim/faultnet"
+	"github.com/leatlog/leat/internal/sim/seam"
 	"github.com/leatlog/leat/internal/sim/simcluster"
 	"github.com/leatlog/leat/leattest"
+	"github.com/leatlog/leat/raftmeta"
 )
 
 // The removed node of two loses power while Raft still needs its vote.
@@ -51,9 +55,19 @@ func TestRecoverFromAnInterruptedRemoval(t *testing.T) {
 	})
 }
 
+type drainedCluster struct {
+	*simcluster.Cluster
+	first *cluster.Node
+}
+
 // drainTwoOfThree returns a cluster whose nodes 2 and 3 only vote on the metadata.
-func drainTwoOfThree(t *testing.T) *simcluster.Cluster {
-	c, ctx := simcluster.New(t, 1, simcluster.Options{}), t.Context()
+func drainTwoOfThree(t *testing.T) *drainedCluster {
+	c, ctx := &drainedCluster{}, t.Context()
+	c.Cluster = simcluster.New(t, 1, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(id int, cfg *leat.Config) {
+		if id == 1 {
+			cfg.Machine.Opened = func(n seam.Node) { c.first = n.(*cluster.Node) }
+		}
+	}}})
 	c.Start(1)
 	c.AddNode()
 	c.AddNode()
@@ -66,7 +80,7 @@ func drainTwoOfThree(t *testing.T) *simcluster.Cluster {
 }
 
 // interruptTwoRemovals removes the drained nodes 2 and 3, which lose power while Raft needs their votes.
-func interruptTwoRemovals(t *testing.T, c *simcluster.Cluster) {
+func interruptTwoRemovals(t *testing.T, c *drainedCluster) {
 	l, ctx := c.Node(1), t.Context()
 	removed := make(chan error, 2)
 	for _, node := range []uint64{2, 3} {
@@ -147,7 +161,7 @@ func TestRecoverCountsTheVoteOfARemovedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := drainTwoOfThree(t), t.Context()
 		c.Kill(3)
-		require.NoError(t, c.Node(1).RemoveNode(ctx, 2))
+		require.NoError(t, removeUnchecked(ctx, c.first, 2))
 		c.Stop(1)
 		recoverWithout := func(lost ...uint64) error {
 			_, err := leat.Recover(ctx, c.PowerOn(1), leat.RecoverConfig{Lost: lost, Execute: true})
@@ -204,7 +218,7 @@ func TestRemovalsKeepTheVoterWhoseDiskWorks(t *testing.T) {
 				defer c.RepairDisk(3)
 				time.Sleep(30 * time.Second)
 				removed := make(chan error, 1)
-				go func() { removed <- l.RemoveNode(ctx, 2) }()
+				go func() { removed <- removeUnchecked(ctx, c.at(1), 2) }()
 				if name != "hung and stays" {
 					require.NoError(t, l.RemoveNode(ctx, 3))
 				}
@@ -214,4 +228,73 @@ func TestRemovalsKeepTheVoterWhoseDiskWorks(t *testing.T) {
 			})
 		})
 	}
+}
+
+// removeUnchecked removes a node as RemoveNode does if another node fails just after the check.
+func removeUnchecked(ctx context.Context, by *cluster.Node, node base.NodeID) error {
+	_, _, err := by.Core.ChangeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
+		return &raftmeta.RemoveBroker{Node: node}, nil
+	})
+	return err
+}
+
+func TestRemovalIsRefusedWhileTheQuorumNeedsTheNode(t *testing.T) {
+	for _, name := range []string{"dead", "hung"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, ctx := newCluster(t, 1, leattest.WithoutLeakCheck()), t.Context()
+				c.AddNode()
+				c.AddNode()
+				time.Sleep(8 * time.Second)
+				l := c.Node(1)
+				require.NoError(t, l.DrainNode(ctx, 2))
+				if name == "dead" {
+					c.Kill(3)
+				} else {
+					c.SlowDisk(3, time.Hour)
+					defer c.RepairDisk(3)
+				}
+				for by := 1; by <= 2; by++ {
+					err := c.Node(by).RemoveNode(ctx, 2)
+					require.ErrorIs(t, err, leat.ErrTooFewNodes)
+					require.ErrorContains(t, err, "decommission node 3")
+				}
+				require.NoError(t, c.Node(2).Ready(ctx))
+
+				c.AddNode() // it can take the vote
+				require.NoError(t, l.RemoveNode(ctx, 2))
+				c.Stop(2)
+				time.Sleep(15 * time.Second)
+				require.NoError(t, l.Ready(ctx))
+			})
+		})
+	}
+}
+
+func TestRemovalOverDistantLinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := drainTwoOfThree(t)
+		c.Network().SlowAll(faultnet.Conditions{Latency: 275 * time.Millisecond})
+		time.Sleep(time.Minute)
+		require.NoError(t, c.Node(1).RemoveNode(t.Context(), 2))
+		require.Eventually(t, func() bool {
+			return len(c.first.Core.Machine.Image().Shard(raftmeta.MetadataShard).Replicas) == 2
+		}, 2*time.Minute, time.Second)
+	})
+}
+
+// Node 2 is not among the seeds of node 1, and stays the controller because node 3 is isolated.
+func TestRemovedControllerStaysReachable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := drainTwoOfThree(t), t.Context()
+		meta := func() *raftmeta.Shard { return c.first.Core.Machine.Image().Shard(raftmeta.MetadataShard) }
+		r, _ := meta().On(2)
+		require.NoError(t, c.first.Core.MetaShard().Transfer(ctx, r.ID, nil))
+		c.Network().Isolate(simcluster.HostName(3))
+		require.NoError(t, removeUnchecked(ctx, c.first, 2))
+		time.Sleep(30 * time.Second)
+		require.True(t, c.first.Core.Machine.Image().Broker(1).Live())
+		c.Network().Heal()
+		require.Eventually(t, func() bool { return len(meta().Replicas) == 2 }, time.Minute, time.Second)
+	})
 }

@@ -117,6 +117,9 @@ func (ma *Members) SetDraining(ctx context.Context, node uint64, draining bool) 
 // RemoveNode permanently removes a drained node from the cluster. Its id is rejected from then on,
 // and the node must be stopped if it is running.
 func (ma *Members) RemoveNode(ctx context.Context, node uint64) error {
+	if err := ma.replicas.CheckRemoval(ctx, base.NodeID(node)); err != nil {
+		return nodeError(node, err)
+	}
 	_, img, err := ma.core.ChangeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
 		return &raftmeta.RemoveBroker{Node: base.NodeID(node)}, nil
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/internal/cluster/listen"
+	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/kafka"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -80,6 +81,9 @@ func noNode(node int32) error {
 
 // membershipError maps a metadata rejection to Kafka's error code.
 func membershipError(err error) error {
+	if errors.Is(err, engine.ErrTooFewNodes) {
+		return &kafka.Error{Code: kafka.InvalidRequest, Text: err.Error()}
+	}
 	var rejected *raftmeta.Error
 	if !errors.As(err, &rejected) {
 		return err

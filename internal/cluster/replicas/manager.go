@@ -37,7 +37,7 @@ type Manager struct {
 	leftovers bool
 
 	blocked   blockedMoves
-	promotion metadataPromotion // owned by the controller's goroutine
+	promotion promotion // of the metadata shard; owned by the controller's goroutine
 }
 
 // NewManager returns a Manager, and registers the calls that it serves.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -48,28 +49,31 @@ func departs(r raftmeta.Replica) bool {
 func (mgr *Manager) downVoters(ctx context.Context, meta *raftmeta.Shard, m replication.Membership, probe bool) (down []base.ReplicaID, cause error) {
 	img := mgr.core.Machine.Image()
 	index := mgr.blocked.awaited(meta, img.Index())
-	for _, r := range meta.Replicas {
+	errs := make([]error, len(meta.Replicas))
+	fanout.Each(len(errs), func(i int) {
+		r := meta.Replicas[i]
 		addr, votes := m.Voters[r.ID]
-		if !votes || r.Node == mgr.core.Self {
-			continue
-		}
-		var err error
 		switch b := img.Broker(r.Node); {
+		case !votes || r.Node == mgr.core.Self:
 		case probe && meta.Kind == raftmeta.ShardMetadata && b != nil && (b.Live() || b.Removed):
-			err = mgr.checkMetadata(ctx, addr, r.ID, index)
+			errs[i] = mgr.checkMetadata(ctx, addr, r.ID, index)
 		case b == nil || !b.Live():
-			err = errors.New("fenced")
+			errs[i] = errFenced
 		case probe:
 			if own, ok := img.Shard(raftmeta.MetadataShard).On(r.Node); ok {
-				err = mgr.checkMetadata(ctx, addr, own.ID, index)
+				errs[i] = mgr.checkMetadata(ctx, addr, own.ID, index)
 			}
 		}
-		if err != nil {
-			down, cause = append(down, r.ID), errors.Join(cause, fmt.Errorf("node %d: %w", r.Node, err))
+	})
+	for i, r := range meta.Replicas {
+		if errs[i] != nil {
+			down, cause = append(down, r.ID), errors.Join(cause, fmt.Errorf("node %d: %w", r.Node, errs[i]))
 		}
 	}
 	return down, cause
 }
+
+var errFenced = errors.New("fenced")
 
 // blockedWarnAfter is how long a move is blocked before that is logged. A healthy voter often lags for a moment.
 const blockedWarnAfter = 5 * time.Second

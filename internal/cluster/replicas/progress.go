@@ -64,35 +64,17 @@ func (mgr *Manager) readyToLead(id base.ShardID, r raftmeta.Replica) func(contex
 	}
 }
 
-// joinsAt returns the index that a new replica must reach before promotion: the leader's applied
-// index at the first call. A lag bound is not enough, because with large batches a few entries may
-// be the whole shard. Only the reconciliation goroutine may call it.
-func (s *managedShard) joinsAt(r base.ReplicaID) (base.RaftIndex, error) {
-	if at, ok := s.joining[r]; ok {
-		return at, nil
-	}
-	at, err := s.core.Applied(s.ID)
-	if err != nil {
-		return 0, err
-	}
-	if s.joining == nil {
-		s.joining = make(map[base.ReplicaID]base.RaftIndex)
-	}
-	s.joining[r] = at
-	return at, nil
-}
-
-// metadataPromotion is the pending promotion of a metadata observer.
-type metadataPromotion struct {
+// promotion is the pending promotion of an observer.
+type promotion struct {
 	version uint64 // of the shard
 	index   base.RaftIndex
 }
 
 // awaited returns the index that the observer must reach: the latest one at the step's first attempt. A lag bound is not
-// enough, because the metadata changes so rarely that a node with a hung disk stays within it.
-func (p *metadataPromotion) awaited(s *raftmeta.Shard, latest base.RaftIndex) base.RaftIndex {
+// enough: a few large entries may be the whole shard, and a node with a hung disk stays within it if the shard is idle.
+func (p *promotion) awaited(s *raftmeta.Shard, latest base.RaftIndex) base.RaftIndex {
 	if p.index == 0 || p.version != s.Version {
-		*p = metadataPromotion{s.Version, latest}
+		*p = promotion{s.Version, latest}
 	}
 	return p.index
 }
@@ -114,13 +96,20 @@ func (mgr *Manager) caughtUp(ctx context.Context, id base.ShardID, r raftmeta.Re
 // checkMetadata returns an error unless a node responds, and has applied an index. A node whose disk hung or failed before
 // the last step of a move has not, even if the moving shard is idle.
 func (mgr *Manager) checkMetadata(ctx context.Context, addr string, id base.ReplicaID, index base.RaftIndex) error {
-	ctx, cancel := context.WithTimeout(ctx, mgr.core.Config.SessionTimeout/4) // the controller waits meanwhile
+	ctx, cancel := context.WithTimeout(ctx, max(mgr.core.Config.SessionTimeout/4, mgr.pollTimeout())) // the controller waits meanwhile
 	defer cancel()
 	reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, addr, rpc.KindProgress, progressRequest{raftmeta.MetadataShard, id})
-	if err == nil && reply.Applied < index {
-		return fmt.Errorf("metadata is applied only up to index %d of %d", reply.Applied, index)
+	if err != nil {
+		return err
 	}
-	return err
+	return checkApplied(reply.Applied, index)
+}
+
+func checkApplied(applied, index base.RaftIndex) error {
+	if applied < index {
+		return fmt.Errorf("metadata is applied only up to index %d of %d", applied, index)
+	}
+	return nil
 }
 
 // serveProgress returns the progress of a local replica.

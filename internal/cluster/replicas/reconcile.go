@@ -30,9 +30,7 @@ type managedShard struct {
 	// targetReadySince. Both are owned by the reconciliation goroutine.
 	transferTarget   base.ReplicaID
 	targetReadySince time.Time
-	// joining maps each new replica to the index that it must reach before promotion. It is owned
-	// by the same goroutine.
-	joining map[base.ReplicaID]base.RaftIndex
+	promotion        promotion // owned by the same goroutine
 	// matched is the result of the last reconcilePartitions. It is owned by the same goroutine.
 	matched matchedImage
 	lag     followerLag
@@ -114,7 +112,6 @@ func (s *managedShard) reconcileAsLeader(ctx context.Context) (again bool, err e
 	if meta.Moving() {
 		return true, errors.Join(stuck, s.manager.Advance(ctx, s.Raft.Shard, meta))
 	}
-	s.joining = nil
 	if stuck != nil {
 		return true, stuck
 	}
@@ -294,9 +291,10 @@ func (mgr *Manager) Advance(ctx context.Context, raft *replication.Shard, meta *
 		if meta.Kind == raftmeta.ShardMetadata {
 			least = mgr.promotion.awaited(meta, mgr.core.Machine.Image().Index())
 		} else if sh := mgr.shards.Get(meta.ID); sh != nil {
-			if least, err = sh.joinsAt(step.Replica.ID); err != nil {
+			if least, err = mgr.core.Applied(meta.ID); err != nil {
 				return err
 			}
+			least = sh.promotion.awaited(meta, least)
 		}
 		near, err := mgr.caughtUp(ctx, meta.ID, step.Replica, least)
 		if err != nil {

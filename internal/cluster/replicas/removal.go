@@ -1,0 +1,90 @@
+package replicas
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/fanout"
+	"github.com/leatlog/leat/internal/cluster/core"
+	"github.com/leatlog/leat/internal/engine"
+	"github.com/leatlog/leat/raftmeta"
+)
+
+// How long and how often CheckRemoval probes voters that lag.
+const removalWait, removalPoll = 5 * time.Second, 50 * time.Millisecond
+
+// CheckRemoval returns engine.ErrTooFewNodes if the metadata quorum would still need a node after its removal. A removed
+// node cannot restart, and fails its liveness probe.
+func (mgr *Manager) CheckRemoval(ctx context.Context, node base.NodeID) error {
+	// Only a new entry reveals a hung disk. This one is rejected, and so changes nothing.
+	res, _, err := mgr.core.CommitMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
+		return &raftmeta.RemoveBroker{}, nil
+	})
+	if !errors.Is(err, raftmeta.UnknownNode) {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(mgr.core.Changing, cancel)()
+	for began := time.Now(); ; {
+		cause := mgr.checkQuorumWithout(ctx, node, res.Index)
+		if cause == nil {
+			return nil
+		}
+		if err := base.Sleep(ctx, base.SystemClock{}, removalPoll); err != nil {
+			return mgr.core.OrClosed(fmt.Errorf("not removed: %w; %v", ctx.Err(), cause))
+		}
+		if time.Since(began) >= removalWait {
+			return fmt.Errorf("%w: the metadata quorum needs this node; first repair or decommission %v", engine.ErrTooFewNodes, cause)
+		}
+	}
+}
+
+// checkQuorumWithout returns nil if a majority of the voters that remain after a node's removal have applied an index.
+// Otherwise it names the nodes that have not.
+func (mgr *Manager) checkQuorumWithout(ctx context.Context, node base.NodeID, index base.RaftIndex) error {
+	img := mgr.core.Machine.Image()
+	voters := slices.DeleteFunc(img.Shard(raftmeta.MetadataShard).Voters(), func(n base.NodeID) bool {
+		return img.Broker(n) != nil && img.Broker(n).Removed
+	})
+	if !slices.Contains(voters, node) || core.CountShards(img, uint64(node)) > 0 { // RemoveBroker rejects the latter
+		return nil
+	}
+	var observers []base.NodeID
+	for b := range img.Brokers() {
+		if b.Live() && !b.Draining && !b.Replaced && !slices.Contains(voters, b.ID) {
+			observers = append(observers, b.ID)
+		}
+	}
+	voters = slices.DeleteFunc(voters, func(n base.NodeID) bool { return n == node })
+	size, down := len(voters), mgr.lagging(ctx, img, voters, index)
+	if 2*len(down) == size && len(observers) > 0 && len(mgr.lagging(ctx, img, observers, index)) == 0 {
+		size++ // any of them may get the node's vote
+	}
+	if 2*len(down) < size {
+		return nil
+	}
+	return errors.Join(down...)
+}
+
+// lagging returns an error for each node that has not applied an index of the metadata.
+func (mgr *Manager) lagging(ctx context.Context, img *raftmeta.Image, nodes []base.NodeID, index base.RaftIndex) []error {
+	errs := make([]error, len(nodes))
+	fanout.Each(len(nodes), func(i int) {
+		err := errFenced
+		if b := img.Broker(nodes[i]); nodes[i] == mgr.core.Self {
+			err = checkApplied(img.Index(), index)
+		} else if b != nil && b.Live() {
+			r, _ := img.Shard(raftmeta.MetadataShard).On(b.ID) // a node without one fails the probe
+			err = mgr.checkMetadata(ctx, mgr.core.RaftAddr(b.ID), r.ID, index)
+		}
+		if err != nil {
+			errs[i] = fmt.Errorf("node %d: %w", nodes[i], err)
+		}
+	})
+	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+}
