@@ -175,6 +175,27 @@ func TestLostResponseRepeatsNothing(t *testing.T) {
 	})
 }
 
+// A ping tries each seed in turn, so it can outlast an outage and succeed.
+func TestOutageWithinOnePingRepeatsNothing(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		w.source.create("in", leat.TopicConfig{})
+		link, seeds := w.target.link, slices.Repeat([]string{siteAddr}, 5)
+		m := run(t, w.source.link.endpoint(), mirror.Remote(kgo.SeedBrokers(seeds...), kgo.Dialer(link.dial)), w.config())
+		m.flush()
+		for i := range 12 {
+			outage := time.Duration(20+2*i) * time.Second
+			sprung := link.before(kmsg.Produce, link.loseResponses)
+			w.source.add(0, fmt.Sprint(i))
+			<-sprung
+			time.Sleep(outage)
+			link.restore()
+			m.flush()
+			require.Equal(t, numbers(0, i+1), w.target.copies(0), "outage of %v", outage)
+		}
+		assert.NotContains(t, w.logs.String(), "not acknowledged in time")
+	})
+}
+
 func TestOutageDuringRecoveryRepeatsNothing(t *testing.T) {
 	inWorld(t, false, func(t *testing.T, w *world) {
 		w.source.create("in", leat.TopicConfig{})

@@ -3,6 +3,7 @@ package mirror_test
 import (
 	"context"
 	"fmt"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -196,6 +197,43 @@ func TestMirrorsOnClusterNodes(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Every ping first waits for the silent broker, which must not pass for an outage of the whole target.
+func TestSilentTargetBrokerEndsTheRound(t *testing.T) {
+	inWorld(t, false, func(t *testing.T, w *world) {
+		c := leattest.NewCluster(t, 3)
+		fixture.CreateTopic(t, c.Node(1), "out", leat.TopicConfig{Partitions: 3, ReplicationFactor: 1, DedicatedShards: 3})
+		w.source.create("in", leat.TopicConfig{Partitions: 3})
+		reachable, cut := context.WithCancel(t.Context())
+		defer cut()
+		addrs := c.ClientAddrs()
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if addr == addrs[0] && reachable.Err() != nil {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			conn, err := c.Dial(ctx, network, addr)
+			if addr == addrs[0] && err == nil {
+				context.AfterFunc(reachable, func() { _ = conn.Close() }) // it may be closed already
+			}
+			return conn, err
+		}
+		m := run(t, mirror.Local(w.source.Log), mirror.Remote(kgo.SeedBrokers(addrs...), kgo.Dialer(dial)), w.config())
+		write := func() {
+			for p := range int32(3) {
+				w.source.add(p, "a")
+			}
+		}
+		write()
+		m.flush()
+		cut()
+		synctest.Wait()
+		write()
+		took := await(t, "the round's end", func() bool { return m.Status().Err() != nil })
+		assert.Less(t, took, 90*time.Second)
+		assert.Contains(t, w.logs.String(), "not acknowledged in time")
+	})
 }
 
 func TestUnavailableTargetPartitionStopsNoOther(t *testing.T) {

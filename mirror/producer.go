@@ -198,11 +198,11 @@ func (p *producer) watch(ctx context.Context, sendTime time.Duration, report fun
 			}
 			return nil
 		}
-		err := p.bounded(ctx, p.target.admin.Ping)
+		recovered, err := p.ping(ctx)
 		if err != nil && ctx.Err() == nil {
 			report(fmt.Errorf("target: %w", err))
 		}
-		if now, buffered := time.Now(), p.BufferedProduceRecords(); err != nil || buffered < left {
+		if now, buffered := time.Now(), p.BufferedProduceRecords(); err != nil || recovered || buffered < left {
 			left, began, progressed = buffered, now, now
 		} else if now.Sub(began) < sendTime && p.target.link.isSending() || p.throttledAfter(now) > pingInterval {
 			progressed = now
@@ -210,6 +210,22 @@ func (p *producer) watch(ctx context.Context, sendTime time.Duration, report fun
 	}
 	report(nil)
 	return errStalled
+}
+
+// ping checks that the target responds. recovered means that an outage has ended meanwhile: kgo tries one broker after
+// another, each behind the dials of other requests, so a ping can outlast an outage without failing. One silent broker
+// makes a ping slow too, but also the next one.
+func (p *producer) ping(ctx context.Context) (recovered bool, _ error) {
+	for attempt := range 2 {
+		began := time.Now()
+		if err := p.bounded(ctx, p.target.admin.Ping); err != nil {
+			return false, err
+		}
+		if time.Since(began) < silenceTimeout {
+			return attempt > 0, nil
+		}
+	}
+	return false, nil
 }
 
 // end ends the open transaction, if any. A commit includes the checkpoints of cursors. After an error the outcome is
