@@ -30,6 +30,8 @@ type Vote struct {
 	Tie *Correction `json:"tie,omitempty"`
 	// Standing breaks a tie for a node that has no verified agreement.
 	Standing standing `json:"standing,omitempty"`
+	// NoSetback is set unless the node's own history suggests that its clock is behind.
+	NoSetback bool `json:"no_setback,omitempty"`
 }
 
 // standing is what a node knows about its own clock. A higher value is better, and 0 is no knowledge.
@@ -79,6 +81,7 @@ func (g *Guard) voteLocked() Vote {
 	g.observeLocked()
 	t := &g.line
 	v := Vote{Wall: t.Wall, Lag: t.lag(false), LagFull: t.lag(true), Age: grace, Full: g.store != nil && g.store.Full(), Ahead: t.Ahead, Behind: t.Corrections, Tie: t.Tie}
+	v.NoSetback = t.Setback == nil
 	for _, gap := range t.Gaps {
 		if v.Age = gap.Age; gap.Step {
 			v.LagSteps += gap.Size
@@ -130,6 +133,7 @@ func (g *Guard) renew(old *agreement) {
 	}
 	if !a.partial {
 		g.noteAhead(all, a.at(steady), since)
+		g.refuteSetback(p)
 	}
 	g.agreed.Store(a)
 	if a.partial && old != nil && !old.partial {
@@ -199,6 +203,27 @@ func (g *Guard) noteAhead(votes []Vote, now, since int64) {
 				g.line.Ahead = g.line.Ahead.withAhead(c)
 			}
 		}
+	}
+}
+
+// refuteSetback ends a setback that was the correction of an outvoted clock. The next step ahead would otherwise renew
+// all data since. Agreement alone is no proof, because clocks with a common source fall behind together.
+func (g *Guard) refuteSetback(p Poll) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	t := &g.line
+	if t.Setback == nil {
+		return
+	}
+	witnesses := 0
+	for _, v := range p.Votes {
+		if v.NoSetback && near(v.Wall, t.Wall) {
+			witnesses++
+		}
+	}
+	origin := t.Setback.origin()
+	if 2*witnesses > p.Peers+1 && slices.ContainsFunc(t.Ahead, func(c Correction) bool { return c.covers(origin) }) {
+		t.dropSetback()
 	}
 }
 

@@ -102,3 +102,49 @@ func TestRecordsOfAnUndecidedTieGetTheirTrueLifetime(t *testing.T) {
 		}
 	}
 }
+
+// A node's clock steps back to the time of its peers, and a day later ahead again.
+func TestMajorityRefutesSetbackOfOutvotedClock(t *testing.T) {
+	const by = 50 * day
+	ahead := func(m, _ *machine) { m.step(by) }
+	for name, c := range map[string]struct {
+		before  func(m, peer *machine)
+		back    func(*machine, time.Duration)
+		peers   int // two of them vote
+		refuted bool
+	}{
+		"corrected by a step":    {ahead, (*machine).step, 2, true},
+		"corrected by a restart": {ahead, (*machine).restart, 2, true},
+		"too few witnesses":      {ahead, (*machine).step, 3, false},
+		"the peers fell behind":  {func(_, peer *machine) { peer.step(-by) }, (*machine).step, 2, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m, peer := newMachine(t, memStore{}), newMachine(t, memStore{})
+			runForADay := func() {
+				m.Join(func(bool) Poll { return Poll{Votes: []Vote{peer.Vote(), peer.Vote()}, Peers: c.peers} })
+				m.clock.Advance(day)
+				peer.clock.Advance(day)
+				m.Read()
+			}
+			c.before(m, peer)
+			runForADay()
+			c.back(m, -by)
+			stamp := m.clock.Now()
+			runForADay()
+			m.step(by)
+			require.Equal(t, c.refuted, m.Due(stamp, day))
+		})
+	}
+}
+
+func TestNewNodesDoNotRefuteSetback(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.step(-year)
+	stamp := m.clock.Now()
+	m.Join(func(bool) Poll {
+		v := New(m.clock, nil).Vote()
+		return Poll{Votes: []Vote{v, v}, Peers: 2}
+	})
+	m.step(year)
+	require.False(t, m.Due(stamp, day))
+}

@@ -22,7 +22,7 @@ type Corrections []Correction
 func (cs Corrections) Latest(ms int64) int64 {
 	latest := int64(math.MinInt64)
 	for _, c := range cs {
-		if c.From <= ms && ms <= c.To {
+		if c.covers(ms) {
 			latest = max(latest, min(ms+c.By, c.End))
 		}
 	}
@@ -58,6 +58,8 @@ func (cs Corrections) withAhead(c Correction) Corrections {
 	}
 	return append(out[max(0, len(out)+1-correctionsMax):], c)
 }
+
+func (c Correction) covers(ms int64) bool { return c.From <= ms && ms <= c.To }
 
 // continues reports whether two corrections overlap, and are for the same error.
 func (c Correction) continues(o Correction) bool {

@@ -65,6 +65,9 @@ type setback struct {
 	Gaps []gap `json:"gaps,omitempty"`
 }
 
+// origin returns the confirmed time shortly before the clock stepped back.
+func (s *setback) origin() int64 { return s.From + s.Reached - s.Low }
+
 func (t *timeline) settled() bool { return len(t.Gaps) == 0 && t.Setback == nil && t.Tie == nil }
 
 // lag returns how far the confirmed time is behind the wall clock.
@@ -84,10 +87,13 @@ func (t *timeline) run(d int64) {
 	if s := t.Setback; s != nil {
 		s.To, s.Low, s.Reached, s.Age = max(s.To, t.Wall), s.Low+d, s.Reached+d, s.Age+d
 		if s.Age >= setbackAgeMax && t.Wall >= UnsetBefore {
-			t.Setback, t.Corrections = nil, t.Corrections.endedBy(t.Wall)
+			t.dropSetback()
 		}
 	}
 }
+
+// dropSetback accepts the time to which the clock has stepped back.
+func (t *timeline) dropSetback() { t.Setback, t.Corrections = nil, t.Corrections.endedBy(t.Wall) }
 
 func (t *timeline) age(d int64) {
 	for i := range t.Gaps {

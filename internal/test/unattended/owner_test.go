@@ -42,7 +42,6 @@ type owner struct {
 	oracle
 	rng   *rand.Rand
 	skews []atomic.Int64 // the error of each machine's wall clock
-	ahead time.Time      // when the clocks last began to step ahead
 
 	// What the next starts lack.
 	withoutPolicy, withoutBucket bool
@@ -229,14 +228,6 @@ func (o *owner) clockStep(by time.Duration) {
 	if o.cluster != nil {
 		period = 8 * time.Hour
 	}
-	if o.cluster != nil && by > 0 {
-		// To a node, the week between two steps ahead looks like one with a clock that was behind. It doubts those
-		// timestamps until it has run for another week.
-		if o.clock.Now().Sub(o.ahead) < 8*day {
-			o.doubt = max(o.doubt, 15*day+downtimeMax)
-		}
-		o.ahead = o.clock.Now()
-	}
 	for i := range o.skews {
 		o.skews[i].Store(int64(by))
 		for range 3 {
@@ -288,11 +279,9 @@ func (o *owner) dialWithWrongClock() {
 	}
 }
 
-const downtimeMax = 45 * day
-
 func (o *owner) downtime() {
 	o.halt()
-	o.clock.Advance(pick(o.rng, 5*day, downtimeMax))
+	o.clock.Advance(pick(o.rng, 5*day, 45*day))
 	o.start()
 }
 
