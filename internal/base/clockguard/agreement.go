@@ -81,7 +81,7 @@ func (g *Guard) voteLocked() Vote {
 	g.observeLocked()
 	t := &g.line
 	v := Vote{Wall: t.Wall, Lag: t.lag(false), LagFull: t.lag(true), Age: grace, Full: g.store != nil && g.store.Full(), Ahead: t.Ahead, Behind: t.Corrections, Tie: t.Tie}
-	v.NoSetback = t.Setback == nil
+	v.NoSetback = !t.mayBeBehind()
 	for _, gap := range t.Gaps {
 		if v.Age = gap.Age; gap.Step {
 			v.LagSteps += gap.Size
@@ -90,7 +90,7 @@ func (g *Guard) voteLocked() Vote {
 	switch a := g.agreed.Load(); {
 	case a != nil && a.verified && near(t.Wall, a.at(g.steady)):
 		v.Standing = backed
-	case a != nil && a.verified, t.Setback != nil:
+	case a != nil && a.verified, t.mayBeBehind():
 		v.Standing = doubted
 	}
 	return v
@@ -132,8 +132,9 @@ func (g *Guard) renew(old *agreement) {
 		g.noteTie(all, since)
 	}
 	if !a.partial {
-		g.noteAhead(all, a.at(steady), since)
+		g.noteAhead(all, a.at(steady), since, steady-g.decided+agreementAgeMax)
 		g.refuteSetback(p)
+		g.decided = steady
 	}
 	g.agreed.Store(a)
 	if a.partial && old != nil && !old.partial {
@@ -183,14 +184,18 @@ func (g *Guard) endTie(votes []Vote, now int64) {
 	}
 }
 
-// noteAhead remembers the timestamps that outvoted clocks may have produced in the last since milliseconds and may
-// produce until the next poll, and those that a majority of the votes remembers.
-func (g *Guard) noteAhead(votes []Vote, now, since int64) {
+// noteAhead remembers the timestamps that outvoted clocks may have produced and may produce until the next poll, and
+// those that a majority of the votes remembers. since reaches back to the last poll, and undecided to the last decisive one.
+func (g *Guard) noteAhead(votes []Vote, now, since, undecided int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, v := range votes {
 		if from := v.Wall - since; from > now+grace {
 			g.line.Ahead = g.line.Ahead.withAhead(Correction{From: from, To: v.Wall + agreementAgeMax, By: now - v.Wall, End: now + agreementAgeMax})
+		}
+		// The clock's error between those two polls is unknown, so these lifetimes start now.
+		if from := v.Wall - undecided; undecided > since && from > now+grace {
+			g.line.Ahead = g.line.Ahead.withAhead(Correction{From: from, To: v.Wall - since, End: now})
 		}
 		for _, c := range v.Ahead.beyond(now) {
 			witnesses := 0
@@ -212,18 +217,16 @@ func (g *Guard) refuteSetback(p Poll) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	t := &g.line
-	if t.Setback == nil {
-		return
-	}
 	witnesses := 0
 	for _, v := range p.Votes {
 		if v.NoSetback && near(v.Wall, t.Wall) {
 			witnesses++
 		}
 	}
-	origin := t.Setback.origin()
-	if 2*witnesses > p.Peers+1 && slices.ContainsFunc(t.Ahead, func(c Correction) bool { return c.covers(origin) }) {
-		t.dropSetback()
+	if 2*witnesses > p.Peers+1 {
+		t.dropSetbacks(func(s setback) bool {
+			return slices.ContainsFunc(t.Ahead, func(c Correction) bool { return c.covers(s.Origin) })
+		})
 	}
 }
 

@@ -148,3 +148,20 @@ func TestNewNodesDoNotRefuteSetback(t *testing.T) {
 	m.step(year)
 	require.False(t, m.Due(stamp, day))
 }
+
+func TestClockAheadDuringPartialPolls(t *testing.T) {
+	m, votes, skew := newMachine(t, memStore{}), 2, time.Duration(0)
+	m.Join(func(bool) Poll {
+		now := m.clock.Now()
+		return Poll{Votes: []Vote{{Wall: now.UnixMilli()}, {Wall: now.Add(skew).UnixMilli()}}[:votes], Peers: 2}
+	})
+	votes = 0
+	m.run(8 * time.Hour)
+	stamp := m.clock.Now().Add(year - 4*time.Hour) // no poll sees this error
+	votes, skew = 2, year
+	m.run(8 * time.Hour)
+	m.run(16*time.Hour - time.Second)
+	require.False(t, m.Due(stamp, day))
+	m.run(8*time.Hour + time.Second)
+	require.True(t, m.Due(stamp, day))
+}

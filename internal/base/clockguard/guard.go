@@ -19,8 +19,9 @@ type Guard struct {
 	started int64 // the monotonic time at New
 
 	wake     chan struct{} // asks Run for a poll or a Save; capacity 1, never closed
-	polling  chan struct{} // a mutex for polls and poll; acquired before mu
+	polling  chan struct{} // a mutex for polls, poll and decided; acquired before mu
 	poll     func(all bool) Poll
+	decided  int64                     // the monotonic time of the last decisive poll, or of New
 	agreed   atomic.Pointer[agreement] // nil before Join
 	followed atomic.Pointer[followed]  // nil before Follow
 
@@ -40,7 +41,7 @@ func New(clock base.Clock, logger *slog.Logger) *Guard {
 	}
 	g := &Guard{source: newSource(clock), logger: logger, wake: make(chan struct{}, 1), polling: make(chan struct{}, 1)}
 	wall, steady := g.source.read()
-	g.line.Wall, g.steady, g.started = wall.UnixMilli(), steady, steady
+	g.line.Wall, g.steady, g.started, g.decided = wall.UnixMilli(), steady, steady, steady
 	g.swept = g.line.Wall
 	g.slept, _ = g.source.sleep()
 	return g
@@ -58,7 +59,7 @@ func (g *Guard) Read() Reading {
 	t := &g.line
 	t.Ahead = t.Ahead.beyond(r.Confirmed)
 	// While the clock may be behind, true timestamps look like those of a clock that was ahead.
-	if a := g.agreed.Load(); len(t.Ahead) > 0 && (t.Setback == nil || a != nil && !a.partial) {
+	if a := g.agreed.Load(); len(t.Ahead) > 0 && (!t.mayBeBehind() || a != nil && !a.partial) {
 		r.Corrections = slices.Concat(r.Corrections, t.Ahead.beyond(r.Wall))
 	}
 	return r
@@ -69,7 +70,7 @@ func (g *Guard) read() Reading {
 	v := g.voteLocked()
 	steady := g.steady
 	r := Reading{Wall: v.Wall, Confirmed: v.Wall - v.lag(v.Full), Resumed: v.Wall - v.Age, Reached: v.Wall, Corrections: g.line.Corrections}
-	if s := g.line.Setback; s != nil && s.Age < grace {
+	if s, ok := g.line.recentSetback(); ok {
 		r.Reached = max(r.Wall, s.Reached)
 	}
 	g.mu.Unlock()
@@ -155,7 +156,7 @@ func (g *Guard) Alerts() (alerts []string) {
 		alerts = append(alerts, fmt.Sprintf("clock stepped ahead by %v; unless it is corrected within an hour of the step, "+
 			"data that has expired by the new time is deleted", duration(ahead)))
 	}
-	if s := g.line.Setback; s != nil && s.Age < grace && s.Reached-s.Low > tolerance {
+	if s, ok := g.line.recentSetback(); ok && s.Reached-s.Low > tolerance {
 		alerts = append(alerts, fmt.Sprintf("clock stepped back by %v; check the system time", duration(s.Reached-s.Low)))
 	}
 	return alerts

@@ -63,6 +63,11 @@ func (m *machine) step(d time.Duration) {
 	m.Read()
 }
 
+func (m *machine) run(d time.Duration) {
+	m.clock.Advance(d)
+	m.Read()
+}
+
 func (m *machine) lag() time.Duration { return m.clock.Now().Sub(m.Now()) }
 
 func TestStepIsConfirmedAfterGrace(t *testing.T) {
@@ -282,7 +287,7 @@ func TestClusterConfirmsDowntimeOfOneNode(t *testing.T) {
 }
 
 func FuzzLoad(f *testing.F) {
-	f.Add([]byte(`{"wall":1,"gaps":[{"size":5,"age":2}],"setback":{"reached":7},"corrections":[{"to":3}],"steady":-4}`))
+	f.Add([]byte(`{"wall":1,"gaps":[{"size":5,"age":2}],"setbacks":[{"reached":7}],"corrections":[{"to":3}],"steady":-4}`))
 	f.Fuzz(func(t *testing.T, value []byte) {
 		m := newMachine(t, memStore{existed: true, value: value})
 		m.Alerts()

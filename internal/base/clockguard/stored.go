@@ -40,8 +40,9 @@ func decode(value []byte) (s stored, ok bool) {
 		return len(gaps) <= gapsMax && !slices.ContainsFunc(gaps, func(g gap) bool { return g.Size < 0 || g.Size > limit })
 	}
 	inRange := func(ms int64) bool { return -limit < ms && ms < limit }
+	invalid := func(s setback) bool { return !inRange(s.Reached) || !valid(s.Gaps) }
 	ok = json.Unmarshal(value, &s) == nil && inRange(s.Wall) && valid(s.Gaps) && max(len(s.Corrections), len(s.Ahead)) <= correctionsMax &&
-		(s.Setback == nil || inRange(s.Setback.Reached) && valid(s.Setback.Gaps)) && (s.Steady == nil || inRange(*s.Steady))
+		len(s.Setbacks) <= setbacksMax && !slices.ContainsFunc(s.Setbacks, invalid) && (s.Steady == nil || inRange(*s.Steady))
 	return s, ok
 }
 
@@ -76,7 +77,7 @@ func (g *Guard) Load(s Store) error {
 	if lag := g.line.lag(false); lag > grace {
 		g.logger.Info("deletion by age is deferred until the clock is confirmed", "confirmed", time.UnixMilli(wall-lag).UTC(), "grace", Grace)
 	}
-	if s := g.line.Setback; s != nil && s.Age < grace && s.Reached-wall > tolerance {
+	if s, ok := g.line.recentSetback(); ok && s.Reached-wall > tolerance {
 		g.logger.Warn("wall clock stepped", "by", duration(wall-s.Reached))
 	}
 	return nil

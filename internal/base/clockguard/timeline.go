@@ -27,14 +27,15 @@ const (
 	UnsetBefore = 631_152_000_000
 
 	gapsMax        = 64
+	setbacksMax    = 16
 	correctionsMax = 64
 )
 
 // timeline derives the confirmed time from the movements of one wall clock. It is stored as JSON.
 type timeline struct {
-	Wall        int64       `json:"wall"`           // the last reading
-	Gaps        []gap       `json:"gaps,omitempty"` // oldest first
-	Setback     *setback    `json:"setback,omitempty"`
+	Wall        int64       `json:"wall"`                  // the last reading
+	Gaps        []gap       `json:"gaps,omitempty"`        // oldest first
+	Setbacks    []setback   `json:"setbacks,omitempty"`    // oldest first; each includes the later ones
 	Corrections Corrections `json:"corrections,omitempty"` // replaced, never modified
 	Ahead       Corrections `json:"ahead,omitempty"`       // of clocks that were ahead, until their timestamps are reached
 	Tie         *Correction `json:"tie,omitempty"`         // see Vote.Tie; replaced, never modified
@@ -54,10 +55,12 @@ type gap struct {
 type setback struct {
 	From int64 `json:"from"` // the lowest reading
 	To   int64 `json:"to"`   // the highest reading
+	// Origin is the confirmed time shortly before the clock stepped back.
+	Origin int64 `json:"origin,omitempty"`
 	// Low and Reached are the lowest reading and the confirmed time before it. Both advance with monotonic time.
 	Low     int64 `json:"low"`
 	Reached int64 `json:"reached"`
-	// Size is the error of the clock, or 0 if downtime hides a part of it.
+	// Size is the error of the clock, or 0 if downtime or another setback may hide a part of it.
 	Size int64 `json:"size,omitempty"`
 	Age  int64 `json:"age"`
 	// Gaps are those that the setback has canceled. They continue if the clock returns, or a machine that boots with a
@@ -65,10 +68,28 @@ type setback struct {
 	Gaps []gap `json:"gaps,omitempty"`
 }
 
-// origin returns the confirmed time shortly before the clock stepped back.
-func (s *setback) origin() int64 { return s.From + s.Reached - s.Low }
+// correction returns the correction that applies if wall is the true time.
+func (s setback) correction(wall int64) Correction {
+	by := wall - s.Low
+	if s.Size > 0 {
+		by = min(by, s.Size)
+	}
+	return Correction{From: s.From, To: min(s.To, wall), By: by, End: wall}
+}
 
-func (t *timeline) settled() bool { return len(t.Gaps) == 0 && t.Setback == nil && t.Tie == nil }
+func (t *timeline) settled() bool { return len(t.Gaps) == 0 && !t.mayBeBehind() && t.Tie == nil }
+
+func (t *timeline) mayBeBehind() bool { return len(t.Setbacks) > 0 }
+
+// recentSetback returns the first setback of the last grace period.
+func (t *timeline) recentSetback() (setback, bool) {
+	for _, s := range t.Setbacks {
+		if s.Age < grace {
+			return s, true
+		}
+	}
+	return setback{}, false
+}
 
 // lag returns how far the confirmed time is behind the wall clock.
 func (t *timeline) lag(diskFull bool) (sum int64) {
@@ -84,16 +105,29 @@ func (t *timeline) lag(diskFull bool) (sum int64) {
 func (t *timeline) run(d int64) {
 	t.Wall, t.unseen = t.Wall+d, max(d, 0)
 	t.age(d)
-	if s := t.Setback; s != nil {
+	for i := range t.Setbacks {
+		s := &t.Setbacks[i]
 		s.To, s.Low, s.Reached, s.Age = max(s.To, t.Wall), s.Low+d, s.Reached+d, s.Age+d
-		if s.Age >= setbackAgeMax && t.Wall >= UnsetBefore {
-			t.dropSetback()
-		}
 	}
+	t.dropSetbacks(func(s setback) bool { return s.Age >= setbackAgeMax && t.Wall >= UnsetBefore })
 }
 
-// dropSetback accepts the time to which the clock has stepped back.
-func (t *timeline) dropSetback() { t.Setback, t.Corrections = nil, t.Corrections.endedBy(t.Wall) }
+// dropSetbacks accepts the times to which the clock has stepped back in some setbacks.
+func (t *timeline) dropSetbacks(accepted func(setback) bool) {
+	if !slices.ContainsFunc(t.Setbacks, accepted) {
+		return
+	}
+	t.Setbacks = slices.DeleteFunc(t.Setbacks, accepted)
+	latest := t.Wall
+	for _, s := range t.Setbacks { // the clock may have been right before any of these
+		unstepped := s.Reached
+		for _, g := range s.Gaps {
+			unstepped += g.Size
+		}
+		latest = max(latest, unstepped)
+	}
+	t.Corrections = t.Corrections.endedBy(latest)
+}
 
 func (t *timeline) age(d int64) {
 	for i := range t.Gaps {
@@ -106,10 +140,13 @@ func (t *timeline) age(d int64) {
 func (t *timeline) resume(wall int64) {
 	t.age(min(wall-t.Wall, downtimeCreditMax))
 	t.unseen = 0
-	if s := t.Setback; s != nil { // after a crash or a restore, there are timestamps from after the last Save
-		s.To = max(s.To, t.Wall+grace)
+	for i, s := range t.Setbacks { // after a crash or a restore, there are timestamps from after the last Save
+		t.Setbacks[i].To = max(s.To, t.Wall+grace)
 	}
 	t.move(wall, false)
+	for i := range t.Setbacks {
+		t.Setbacks[i].Size = 0
+	}
 }
 
 // move accounts for a reading that monotonic time does not explain.
@@ -125,13 +162,11 @@ func (t *timeline) move(wall int64, step bool) {
 }
 
 func (t *timeline) forward(d int64, step bool) {
-	if s := t.Setback; s != nil && t.Wall >= max(s.Reached-tolerance, UnsetBefore) {
-		by := t.Wall - s.Low
-		if s.Size > 0 {
-			by = min(by, s.Size)
-		}
-		t.Corrections = t.Corrections.with(Correction{From: s.From, To: s.To, By: by, End: t.Wall})
-		t.Setback, t.Gaps = nil, nil
+	ended := func(s setback) bool { return t.Wall >= max(s.Reached-tolerance, UnsetBefore) }
+	if i := slices.IndexFunc(t.Setbacks, ended); i >= 0 {
+		s := t.Setbacks[i]
+		t.Corrections = t.Corrections.with(s.correction(t.Wall))
+		t.Setbacks, t.Gaps = t.Setbacks[:i], nil
 		d = t.Wall - s.Reached
 		for _, g := range s.Gaps {
 			if g.Size <= d+tolerance {
@@ -142,6 +177,11 @@ func (t *timeline) forward(d int64, step bool) {
 			return
 		}
 	}
+	// A step that ends no setback is still a correction if the clock was ahead before. Downtime does not count, or each
+	// run of a daily program would renew its data.
+	if step && t.mayBeBehind() {
+		t.Corrections = t.Corrections.with(t.Setbacks[0].correction(t.Wall))
+	}
 	if n := len(t.Gaps); n >= gapsMax { // the older gaps keep their age, so the confirmed time still advances
 		d, step, t.Gaps = d+t.Gaps[n-1].Size, step || t.Gaps[n-1].Step, t.Gaps[:n-1]
 	}
@@ -149,33 +189,41 @@ func (t *timeline) forward(d int64, step bool) {
 }
 
 func (t *timeline) back(d, confirmed int64, step bool) {
-	canceled := slices.Clone(t.Gaps)
+	canceled, from := slices.Clone(t.Gaps), t.Wall-t.unseen-tolerance
 	for left := d; left > 0 && len(t.Gaps) > 0; {
 		g := &t.Gaps[len(t.Gaps)-1]
+		g.From = min(g.From, from)
 		if g.Size, left = g.Size-left, left-g.Size; g.Size <= tolerance {
 			t.Gaps = t.Gaps[:len(t.Gaps)-1]
 		}
 	}
-	from := t.Wall - t.unseen - tolerance
-	switch s := t.Setback; {
-	case s != nil:
+	for i := range t.Setbacks {
+		s := &t.Setbacks[i]
 		s.From, s.Low, s.Size = min(s.From, from), min(s.Low, t.Wall), 0
-	case t.Wall >= max(confirmed-tolerance, UnsetBefore): // the gaps were wrong
+	}
+	switch {
+	case t.Wall < max(confirmed-tolerance, UnsetBefore):
+		s := setback{From: from, To: t.Wall, Origin: confirmed - t.unseen - tolerance, Low: t.Wall, Reached: confirmed, Gaps: canceled}
+		if step && !t.mayBeBehind() {
+			s.Size = d
+		}
+		t.Setbacks = append(t.Setbacks[:min(len(t.Setbacks), setbacksMax-1)], s)
+	case !t.mayBeBehind(): // the gaps were wrong
 		if i := slices.IndexFunc(canceled, func(g gap) bool { return g.From > t.Wall+grace }); i >= 0 {
 			t.Ahead = t.Ahead.withAhead(Correction{From: canceled[i].From, To: t.Wall + d + tolerance, End: t.Wall})
 		}
 		t.Corrections = t.Corrections.endedBy(t.Wall)
-	default:
-		t.Setback = &setback{From: from, To: t.Wall, Low: t.Wall, Reached: confirmed, Gaps: canceled}
-		if step {
-			t.Setback.Size = d
-		}
+		return
 	}
+	// The clock may have repeated the timestamps of an earlier error, and the true time of that is unknown.
+	t.Ahead = slices.DeleteFunc(slices.Clone(t.Ahead), func(c Correction) bool {
+		return c.By == 0 && slices.ContainsFunc(canceled, func(g gap) bool { return g.From <= c.To && c.From <= g.From+grace })
+	})
 }
 
 // suspect declares that the clock has been behind since it showed from.
 func (t *timeline) suspect(from int64) {
-	if t.Setback == nil {
-		t.Setback = &setback{From: from, To: t.Wall, Low: t.Wall, Reached: t.Wall - t.lag(false), Gaps: slices.Clone(t.Gaps)}
+	if !t.mayBeBehind() {
+		t.Setbacks = []setback{{From: from, To: t.Wall, Low: t.Wall, Reached: t.Wall - t.lag(false), Gaps: slices.Clone(t.Gaps)}}
 	}
 }

@@ -1,0 +1,112 @@
+package clockguard
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/test/testenv"
+)
+
+func TestClockBehindSoonAfterItWasAhead(t *testing.T) {
+	for name, move := range map[string]func(*machine, time.Duration){"steps": (*machine).step, "restarts": (*machine).restart} {
+		m := newMachine(t, memStore{})
+		move(m, year)
+		m.run(2 * Grace)
+		move(m, -year)
+		right := m.clock.Now()
+		m.run(day)
+		move(m, -50*day)
+		behind := m.clock.Now()
+		m.run(time.Hour)
+		move(m, 50*day)
+		m.run(19*day - time.Hour)
+		require.True(t, m.Due(right, 20*day), name)
+		m.run(day - time.Second)
+		require.False(t, m.Due(behind, 20*day), name)
+		m.run(time.Second)
+		require.True(t, m.Due(behind, 20*day), name)
+	}
+}
+
+func TestClockFallsFurtherBehindDuringDowntime(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.step(-day)
+	m.restart(0) // the clock stands still for 30 days
+	stamp := m.clock.Now()
+	m.step(31 * day)
+	m.run(2 * Grace)
+	require.False(t, m.Due(stamp, day))
+}
+
+func TestClockRepeatsTimestampsAheadAndFallsBehind(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.step(year)
+	m.step(-year)
+	m.run(day)
+	m.step(year - day)
+	m.step(-2 * year)
+	m.step(year + day)
+	require.False(t, m.Due(start.Add(year), time.Hour))
+}
+
+func TestSetbacksAreBounded(t *testing.T) {
+	m := newMachine(t, memStore{})
+	for range 2 * setbacksMax {
+		m.restart(-day)
+	}
+	stamp := m.clock.Now()
+	require.Len(t, m.line.Setbacks, setbacksMax)
+	m.restart(2 * setbacksMax * day)
+	require.False(t, m.Due(stamp, time.Second))
+}
+
+// The clock is behind for less than a week at a time. Whenever it is right, nothing may seem older than it is.
+func TestRandomClockErrorsShortenNoLifetime(t *testing.T) {
+	skews := []time.Duration{0, 0, 0, 0, 200 * day, 5 * year, -20 * day, -50 * day, -3 * year, -50 * year}
+	periods := []time.Duration{time.Second, 10 * time.Minute, 2 * Grace, day, 3 * day, 6 * day}
+	for seed := range uint64(testenv.Size(500, 50_000)) {
+		var (
+			rng             = rand.New(rand.NewPCG(seed, 0))
+			m               = newMachine(t, memStore{})
+			skew, behindFor time.Duration
+			overshot        bool                        // the clock went from ahead to behind, and is still behind
+			written         = map[time.Time]time.Time{} // the true time of each timestamp
+			history         []string
+		)
+		writeAndCheck := func() {
+			r, now := m.Read(), m.clock.Now().Add(-skew)
+			written[m.clock.Now()] = now
+			for stamp, at := range written {
+				if skew == 0 && r.Due(stamp.UnixMilli(), now.Sub(at)+Tolerance) {
+					t.Fatalf("seed %d: %v, written at %v, is due early after %q", seed, stamp, at, history)
+				}
+			}
+		}
+		for range 16 {
+			m.source.sleep = func() (time.Duration, bool) { return 0, seed%2 == 0 }
+			next, period := skews[rng.IntN(len(skews))], periods[rng.IntN(len(periods))]
+			if behindFor += period; next >= 0 || behindFor >= 7*day {
+				next, behindFor = max(next, 0), 0
+			}
+			if overshot && next >= 0 { // this correction needs confirmation
+				period = max(period, Grace)
+			}
+			if !overshot && rng.IntN(3) == 0 { // after overshooting, a correction at a start looks like downtime
+				downtime := periods[rng.IntN(3)]
+				history = append(history, fmt.Sprint("down for ", downtime))
+				m.restart(next - skew + downtime)
+			} else {
+				m.step(next - skew)
+			}
+			skew, overshot = next, next < 0 && (overshot || skew > 0)
+			history = append(history, fmt.Sprintf("%+d days for %v", skew/day, period))
+			writeAndCheck()
+			m.run(period)
+			writeAndCheck()
+		}
+	}
+}
