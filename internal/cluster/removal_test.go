@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -296,5 +297,42 @@ func TestRemovedControllerStaysReachable(t *testing.T) {
 		require.True(t, c.first.Core.Machine.Image().Broker(1).Live())
 		c.Network().Heal()
 		require.Eventually(t, func() bool { return len(meta().Replicas) == 2 }, time.Minute, time.Second)
+	})
+}
+
+// Node 2 reaches both other voters, which do not reach each other.
+func TestRemovalIsRefusedWhileTheNodeBridgesACutLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := drainTwoOfThree(t), t.Context()
+		r, _ := c.first.Core.Machine.Image().Shard(raftmeta.MetadataShard).On(2)
+		require.NoError(t, c.first.Core.MetaShard().Transfer(ctx, r.ID, nil))
+		c.Network().Cut(simcluster.HostName(1), simcluster.HostName(3))
+		time.Sleep(30 * time.Second)
+		err := c.Node(2).RemoveNode(ctx, 2)
+		require.ErrorIs(t, err, leat.ErrTooFewNodes)
+		require.ErrorContains(t, err, "node 3: its link to node 1 is cut")
+
+		c.Network().Heal()
+		time.Sleep(time.Minute)
+		require.NoError(t, c.Node(2).RemoveNode(ctx, 2))
+	})
+}
+
+// With one of four voters dead, the quorum can spare either of two nodes, but not both.
+func TestConcurrentRemovalsAreCheckedInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := newCluster(t, 4), t.Context()
+		c.SlowAll(leattest.Link{Latency: time.Millisecond})
+		l := c.Node(1)
+		require.NoError(t, l.SetDefaultReplicationFactor(ctx, 1))
+		require.NoError(t, l.DrainNode(ctx, 2))
+		require.NoError(t, l.DrainNode(ctx, 3))
+		c.Kill(4)
+		time.Sleep(15 * time.Second)
+		removed := make(chan error, 1)
+		go func() { removed <- l.RemoveNode(ctx, 2) }()
+		errs := []error{l.RemoveNode(ctx, 3), <-removed}
+		require.Contains(t, errs, nil)
+		require.ErrorIs(t, errors.Join(errs...), leat.ErrTooFewNodes)
 	})
 }

@@ -32,11 +32,13 @@ type Members struct {
 	replicas *replicas.Manager
 	surveyor *controller.Surveyor
 	repairer *repair.Repairer
+	removing chan struct{} // capacity 1; held by commitRemoval
 }
 
 // NewMembers returns the node's Members.
 func NewMembers(c *core.Core, joiner *join.Joiner, health *health.Monitor, disks *health.Disks, replicas *replicas.Manager, surveyor *controller.Surveyor, repairer *repair.Repairer) *Members {
-	return &Members{core: c, joiner: joiner, health: health, disks: disks, replicas: replicas, surveyor: surveyor, repairer: repairer}
+	return &Members{core: c, joiner: joiner, health: health, disks: disks, replicas: replicas, surveyor: surveyor, repairer: repairer,
+		removing: make(chan struct{}, 1)}
 }
 
 var _ engine.Members = (*Members)(nil)
@@ -117,12 +119,7 @@ func (ma *Members) SetDraining(ctx context.Context, node uint64, draining bool) 
 // RemoveNode permanently removes a drained node from the cluster. Its id is rejected from then on,
 // and the node must be stopped if it is running.
 func (ma *Members) RemoveNode(ctx context.Context, node uint64) error {
-	if err := ma.replicas.CheckRemoval(ctx, base.NodeID(node)); err != nil {
-		return nodeError(node, err)
-	}
-	_, img, err := ma.core.ChangeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
-		return &raftmeta.RemoveBroker{Node: base.NodeID(node)}, nil
-	})
+	img, err := ma.commitRemoval(ctx, base.NodeID(node))
 	if err == nil && base.NodeID(node) != ma.core.Self { // a removed node receives no more metadata
 		ma.awaitVoterReplaced(ctx, img, base.NodeID(node))
 	} else if err == nil && len(img.Shard(raftmeta.MetadataShard).Replicas) == 2 {
@@ -135,6 +132,24 @@ func (ma *Members) RemoveNode(ctx context.Context, node uint64) error {
 		}
 	}
 	return nodeError(node, err)
+}
+
+// commitRemoval marks a node as removed, unless the quorum needs it. Calls are serialized, or each check would count
+// the votes that the others remove.
+func (ma *Members) commitRemoval(ctx context.Context, node base.NodeID) (*raftmeta.Image, error) {
+	select {
+	case ma.removing <- struct{}{}:
+		defer func() { <-ma.removing }()
+	case <-ctx.Done():
+		return nil, ma.core.OrClosed(ctx.Err())
+	}
+	if err := ma.replicas.CheckRemoval(ctx, node); err != nil {
+		return nil, err
+	}
+	_, img, err := ma.core.ChangeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
+		return &raftmeta.RemoveBroker{Node: node}, nil
+	})
+	return img, err
 }
 
 // voterHandoffTimeout bounds how long RemoveNode waits for the node to be replaced as a metadata

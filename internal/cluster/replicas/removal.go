@@ -44,8 +44,8 @@ func (mgr *Manager) CheckRemoval(ctx context.Context, node base.NodeID) error {
 	}
 }
 
-// checkQuorumWithout returns nil if a majority of the voters that remain after a node's removal have applied an index.
-// Otherwise it names the nodes that have not.
+// checkQuorumWithout returns nil if a majority of the voters that remain after a node's removal have applied an index,
+// and are connected. Otherwise it names the other voters.
 func (mgr *Manager) checkQuorumWithout(ctx context.Context, node base.NodeID, index base.RaftIndex) error {
 	img := mgr.core.Machine.Image()
 	voters := slices.DeleteFunc(img.Shard(raftmeta.MetadataShard).Voters(), func(n base.NodeID) bool {
@@ -61,9 +61,14 @@ func (mgr *Manager) checkQuorumWithout(ctx context.Context, node base.NodeID, in
 		}
 	}
 	voters = slices.DeleteFunc(voters, func(n base.NodeID) bool { return n == node })
-	size, down := len(voters), mgr.lagging(ctx, img, voters, index)
-	if 2*len(down) == size && len(observers) > 0 && len(mgr.lagging(ctx, img, observers, index)) == 0 {
-		size++ // any of them may get the node's vote
+	working, down := mgr.probeNodes(ctx, img, voters, index)
+	size := len(voters)
+	hub := mgr.bestConnected(working)
+	down = append(down, mgr.cutOff(hub, working)...)
+	if 2*len(down) == size && len(observers) > 0 && len(mgr.cutOff(hub, observers)) == 0 {
+		if _, lagging := mgr.probeNodes(ctx, img, observers, index); len(lagging) == 0 {
+			size++ // any of them may get the node's vote
+		}
 	}
 	if 2*len(down) < size {
 		return nil
@@ -71,8 +76,26 @@ func (mgr *Manager) checkQuorumWithout(ctx context.Context, node base.NodeID, in
 	return errors.Join(down...)
 }
 
-// lagging returns an error for each node that has not applied an index of the metadata.
-func (mgr *Manager) lagging(ctx context.Context, img *raftmeta.Image, nodes []base.NodeID, index base.RaftIndex) []error {
+// bestConnected returns the node with the fewest cut links to the others, or 0 if there are no nodes.
+func (mgr *Manager) bestConnected(nodes []base.NodeID) base.NodeID {
+	if len(nodes) == 0 {
+		return 0
+	}
+	return slices.MinFunc(nodes, func(a, b base.NodeID) int { return len(mgr.cutOff(a, nodes)) - len(mgr.cutOff(b, nodes)) })
+}
+
+// cutOff returns an error for each node whose link to hub is cut. It skips this node's links, which probeNodes tests.
+func (mgr *Manager) cutOff(hub base.NodeID, nodes []base.NodeID) (errs []error) {
+	for _, n := range nodes {
+		if ends := []base.NodeID{hub, n}; !slices.Contains(ends, mgr.core.Self) && mgr.health.Links().CutAmong(ends, false) {
+			errs = append(errs, fmt.Errorf("node %d: its link to node %d is cut", n, hub))
+		}
+	}
+	return errs
+}
+
+// probeNodes returns the nodes that have applied an index of the metadata, and an error for each of the others.
+func (mgr *Manager) probeNodes(ctx context.Context, img *raftmeta.Image, nodes []base.NodeID, index base.RaftIndex) (working []base.NodeID, down []error) {
 	errs := make([]error, len(nodes))
 	fanout.Each(len(nodes), func(i int) {
 		err := errFenced
@@ -82,9 +105,14 @@ func (mgr *Manager) lagging(ctx context.Context, img *raftmeta.Image, nodes []ba
 			r, _ := img.Shard(raftmeta.MetadataShard).On(b.ID) // a node without one fails the probe
 			err = mgr.checkMetadata(ctx, mgr.core.RaftAddr(b.ID), r.ID, index)
 		}
-		if err != nil {
-			errs[i] = fmt.Errorf("node %d: %w", nodes[i], err)
-		}
+		errs[i] = err
 	})
-	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	for i, n := range nodes {
+		if errs[i] == nil {
+			working = append(working, n)
+		} else {
+			down = append(down, fmt.Errorf("node %d: %w", n, errs[i]))
+		}
+	}
+	return working, down
 }
