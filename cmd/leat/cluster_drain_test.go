@@ -82,6 +82,12 @@ func TestClusterDrainRemove(t *testing.T) {
 		require.Positive(t, stuck.ShardsLeft)
 		require.Contains(t, stuck.Obstacle, "not enough active brokers for replication factor 2")
 		require.Len(t, strings.Fields(c.must("", "consume", "t", "-n", "3")), 3)
+
+		c.Kill(2)
+		time.Sleep(15 * time.Second)
+		refused := c.fail("cluster", "remove", "3")
+		require.Contains(t, refused, "repair or decommission node 2")
+		require.NotContains(t, refused, "leat cluster drain 3")
 	})
 }
 

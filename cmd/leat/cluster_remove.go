@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -61,7 +62,7 @@ func removeNode(ctx context.Context, client *kgo.Client, node int32) error {
 	}
 	resp := result.(*kmsg.UnregisterBrokerResponse)
 	err = annotate(kerr.ErrorForCode(resp.ErrorCode), wire.String(resp.ErrorMessage), "node %d", node)
-	if errors.Is(err, kerr.InvalidRequest) {
+	if errors.Is(err, kerr.InvalidRequest) && strings.Contains(err.Error(), "drain it first") { // the code has other causes
 		err = hintf(err, "run \"leat cluster drain %d\" first", node)
 	}
 	return err
