@@ -310,7 +310,7 @@ func TestRemovalIsRefusedWhileTheNodeBridgesACutLink(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		err := c.Node(2).RemoveNode(ctx, 2)
 		require.ErrorIs(t, err, leat.ErrTooFewNodes)
-		require.ErrorContains(t, err, "node 3: its link to node 1 is cut")
+		require.ErrorContains(t, err, "node 3: its link to node 1 is cut, or has failed recently")
 
 		c.Network().Heal()
 		time.Sleep(time.Minute)

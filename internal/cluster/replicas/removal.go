@@ -88,7 +88,7 @@ func (mgr *Manager) bestConnected(nodes []base.NodeID) base.NodeID {
 func (mgr *Manager) cutOff(hub base.NodeID, nodes []base.NodeID) (errs []error) {
 	for _, n := range nodes {
 		if ends := []base.NodeID{hub, n}; !slices.Contains(ends, mgr.core.Self) && mgr.health.Links().CutAmong(ends, false) {
-			errs = append(errs, fmt.Errorf("node %d: its link to node %d is cut", n, hub))
+			errs = append(errs, fmt.Errorf("node %d: its link to node %d is cut, or has failed recently", n, hub))
 		}
 	}
 	return errs
