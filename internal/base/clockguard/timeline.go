@@ -23,6 +23,9 @@ const (
 	downtimeCreditMax = grace / 2
 	// setbackAgeMax is the running time after which a clock that stepped back is assumed to be right.
 	setbackAgeMax = 7 * 24 * grace
+	// setbackStepsMax is how many steps ahead may correct a setback without ending it. Each renews the setback's data,
+	// so a machine that steps at every boot or sleep would otherwise delete nothing.
+	setbackStepsMax = 7
 	// UnsetBefore is the start of 1990. A clock that shows an earlier time has not been set.
 	UnsetBefore = 631_152_000_000
 
@@ -63,6 +66,8 @@ type setback struct {
 	// Size is the error of the clock, or 0 if downtime or another setback may hide a part of it.
 	Size int64 `json:"size,omitempty"`
 	Age  int64 `json:"age"`
+	// Steps counts the steps ahead that have not ended the setback.
+	Steps int `json:"steps,omitempty"`
 	// Gaps are those that the setback has canceled. They continue if the clock returns, or a machine that boots with a
 	// wrong clock and never runs for an hour would confirm nothing.
 	Gaps []gap `json:"gaps,omitempty"`
@@ -76,6 +81,8 @@ func (s setback) correction(wall int64) Correction {
 	}
 	return Correction{From: s.From, To: min(s.To, wall), By: by, End: wall}
 }
+
+func (s setback) hasStepsLeft() bool { return s.Steps < setbackStepsMax }
 
 func (t *timeline) settled() bool { return len(t.Gaps) == 0 && !t.mayBeBehind() && t.Tie == nil }
 
@@ -179,8 +186,11 @@ func (t *timeline) forward(d int64, step bool) {
 	}
 	// A step that ends no setback is still a correction if the clock was ahead before. Downtime does not count, or each
 	// run of a daily program would renew its data.
-	if step && t.mayBeBehind() {
-		t.Corrections = t.Corrections.with(t.Setbacks[0].correction(t.Wall))
+	if i := slices.IndexFunc(t.Setbacks, setback.hasStepsLeft); step && i >= 0 {
+		t.Corrections = t.Corrections.with(t.Setbacks[i].correction(t.Wall))
+		for ; i < len(t.Setbacks); i++ {
+			t.Setbacks[i].Steps++
+		}
 	}
 	if n := len(t.Gaps); n >= gapsMax { // the older gaps keep their age, so the confirmed time still advances
 		d, step, t.Gaps = d+t.Gaps[n-1].Size, step || t.Gaps[n-1].Step, t.Gaps[:n-1]
@@ -207,7 +217,7 @@ func (t *timeline) back(d, confirmed int64, step bool) {
 		if step && !t.mayBeBehind() {
 			s.Size = d
 		}
-		t.Setbacks = append(t.Setbacks[:min(len(t.Setbacks), setbacksMax-1)], s)
+		t.addSetback(s)
 	case !t.mayBeBehind(): // the gaps were wrong
 		if i := slices.IndexFunc(canceled, func(g gap) bool { return g.From > t.Wall+grace }); i >= 0 {
 			t.Ahead = t.Ahead.withAhead(Correction{From: canceled[i].From, To: t.Wall + d + tolerance, End: t.Wall})
@@ -221,9 +231,14 @@ func (t *timeline) back(d, confirmed int64, step bool) {
 	})
 }
 
-// suspect declares that the clock has been behind since it showed from.
+// addSetback replaces the newest setback at the limit.
+func (t *timeline) addSetback(s setback) {
+	t.Setbacks = append(t.Setbacks[:min(len(t.Setbacks), setbacksMax-1)], s)
+}
+
+// suspect declares that the clock has been behind since it showed from, unless a setback covers its correction.
 func (t *timeline) suspect(from int64) {
-	if !t.mayBeBehind() {
-		t.Setbacks = []setback{{From: from, To: t.Wall, Low: t.Wall, Reached: t.Wall - t.lag(false), Gaps: slices.Clone(t.Gaps)}}
+	if !t.mayBeBehind() || t.Wall >= UnsetBefore && !slices.ContainsFunc(t.Setbacks, setback.hasStepsLeft) {
+		t.addSetback(setback{From: from, To: t.Wall, Low: t.Wall, Reached: t.Wall - t.lag(false), Gaps: slices.Clone(t.Gaps)})
 	}
 }

@@ -110,3 +110,33 @@ func TestRandomClockErrorsShortenNoLifetime(t *testing.T) {
 		}
 	}
 }
+
+// A device that runs for minutes a day needs years for a week of running.
+func TestDailyStepsDuringSetbackDoNotRenewDataForever(t *testing.T) {
+	boot := func(m *machine, behind time.Duration) time.Time {
+		m.restart(day - behind)
+		m.source.sleep = func() (time.Duration, bool) { return 0, true }
+		stamp := m.clock.Now()
+		m.step(behind)
+		return stamp
+	}
+	for name, wake := range map[string]func(*machine) time.Time{
+		"saved time": func(m *machine) time.Time { return boot(m, day-5*time.Minute) },
+		"unset":      func(m *machine) time.Time { return boot(m, 50*year) },
+		"sleep":      func(m *machine) time.Time { m.step(day); return m.clock.Now() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMachine(t, memStore{})
+			m.step(year)
+			m.run(2 * Grace)
+			m.step(-year)
+			first := m.clock.Now()
+			for i := range 30 {
+				stamp := wake(m)
+				m.run(Grace)
+				require.False(t, m.Due(stamp, 2*Grace), "day %d", i)
+			}
+			require.True(t, m.Due(first, 23*day))
+		})
+	}
+}
