@@ -36,7 +36,7 @@ const repairsSetting = "cluster-repairs"
 type Repairer struct {
 	core   *core.Core
 	tasks  core.Tasks
-	signal chan struct{} // capacity 1; the store found corruption
+	signal chan struct{} // capacity 1; see Check
 	// alarm describes a fault that needs an operator; nil if there is none.
 	alarm atomic.Pointer[string]
 	// replaced counts the local replicas rebuilt after corruption.
@@ -59,8 +59,8 @@ func (rp *Repairer) Start() { rp.tasks.Go(rp.run) }
 // Wait waits for the goroutine of rp, which ends once the core is canceled.
 func (rp *Repairer) Wait() { rp.tasks.Wait() }
 
-// DataDamaged reports that the store has found corruption. It does not block.
-func (rp *Repairer) DataDamaged() { base.Signal(rp.signal) }
+// Check looks for corrupt replicas, after the store has found corruption or a replica has started. It does not block.
+func (rp *Repairer) Check() { base.Signal(rp.signal) }
 
 // Alarm describes a fault that needs an operator, or returns "".
 func (rp *Repairer) Alarm() string {

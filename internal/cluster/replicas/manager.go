@@ -241,6 +241,7 @@ func (mgr *Manager) startShard(s *raftmeta.Shard, r raftmeta.Replica) error {
 	}
 	mgr.tasks.Go(sh.run)
 	mgr.core.ReplicasChanged(s.ID)
+	mgr.repairer.Check()
 	return nil
 }
 
