@@ -32,16 +32,20 @@ func (cs Corrections) Latest(ms int64) int64 {
 	return latest
 }
 
-// with adds c, unless it is covered already. At the limit, it merges the two oldest corrections into one that covers both.
+// with adds c, unless it is covered already. At the limit, it merges the closest two of the three oldest
+// corrections, because the result also covers the timestamps between them.
 func (cs Corrections) with(c Correction) Corrections {
-	if slices.ContainsFunc(cs, func(o Correction) bool { return o.merge(c) == o }) {
+	covered := func(o Correction) bool { return o.merge(c) == o && (near(o.End, c.End) || !o.shrinksWithEnd()) }
+	if slices.ContainsFunc(cs, covered) {
 		return cs
 	}
 	out := append(slices.Clone(cs), c)
 	slices.SortStableFunc(out, func(a, b Correction) int { return cmp.Compare(a.End, b.End) })
 	if len(out) > correctionsMax {
-		out[1] = out[0].merge(out[1])
-		out = out[1:]
+		distance := func(p [2]int) int64 { return max(out[p[0]].From-out[p[1]].To, out[p[1]].From-out[p[0]].To, 0) }
+		p := slices.MinFunc([][2]int{{0, 1}, {0, 2}, {1, 2}}, func(a, b [2]int) int { return cmp.Compare(distance(a), distance(b)) })
+		out[p[1]] = out[p[0]].merge(out[p[1]])
+		out = slices.Delete(out, p[0], p[0]+1)
 	}
 	return out
 }
@@ -60,6 +64,12 @@ func (cs Corrections) withAhead(c Correction) Corrections {
 }
 
 func (c Correction) covers(ms int64) bool { return c.From <= ms && ms <= c.To }
+
+// shrinksWithEnd reports whether By was derived from End, and is therefore too large if End is.
+func (c Correction) shrinksWithEnd() bool {
+	margin := c.To + c.By - c.End // To can include unsaved time, and a short step back
+	return -tolerance <= margin && margin <= 2*grace
+}
 
 // continues reports whether two corrections overlap, and are for the same error.
 func (c Correction) continues(o Correction) bool {
@@ -82,8 +92,11 @@ func (cs Corrections) beyond(now int64) Corrections {
 // endedBy limits each End to now, so that a step ahead that was mistaken for a correction does not keep data.
 func (cs Corrections) endedBy(now int64) Corrections {
 	out := slices.Clone(cs)
-	for i := range out {
-		out[i].End = min(out[i].End, max(now, out[i].To))
+	for i, c := range out {
+		out[i].End = min(c.End, max(now, c.To))
+		if c.shrinksWithEnd() {
+			out[i].By -= c.End - out[i].End
+		}
 	}
 	return out
 }

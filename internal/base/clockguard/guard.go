@@ -43,6 +43,7 @@ func New(clock base.Clock, logger *slog.Logger) *Guard {
 	wall, steady := g.source.read()
 	g.line.Wall, g.steady, g.started, g.decided = wall.UnixMilli(), steady, steady, steady
 	g.swept = g.line.Wall
+	g.line.Uncorrected.include(g.line.Wall-tolerance, g.line.Wall)
 	g.slept, _ = g.source.sleep()
 	return g
 }
@@ -129,6 +130,9 @@ func (g *Guard) observeLocked() {
 		slept, known := g.source.sleep()
 		t.move(min(wall, t.Wall+(slept-g.slept).Milliseconds()), false)
 		g.slept = slept
+		if !known || g.agreed.Load() != nil { // the step may be a sleep, or an error that the other nodes outvote
+			t.Uncorrected = span{}
+		}
 		// A step soon after the start is a time server's first correction, unless it may be a sleep.
 		if ran := steady - g.started; wall-t.Wall > tolerance && (known && ran < grace || t.Wall < UnsetBefore) {
 			t.suspect(t.Wall - ran - tolerance)

@@ -38,12 +38,30 @@ const (
 type timeline struct {
 	Wall        int64       `json:"wall"`                  // the last reading
 	Gaps        []gap       `json:"gaps,omitempty"`        // oldest first
-	Setbacks    []setback   `json:"setbacks,omitempty"`    // oldest first; each includes the later ones
+	Setbacks    []setback   `json:"setbacks,omitempty"`    // oldest first; each ends with the later ones
 	Corrections Corrections `json:"corrections,omitempty"` // replaced, never modified
 	Ahead       Corrections `json:"ahead,omitempty"`       // of clocks that were ahead, until their timestamps are reached
 	Tie         *Correction `json:"tie,omitempty"`         // see Vote.Tie; replaced, never modified
+	// Uncorrected has the timestamps that the next step ahead corrects. A machine without a hardware clock resumes from
+	// the time of its shutdown, so it covers consecutive runs with less than Grace of downtime.
+	Uncorrected span `json:"uncorrected,omitzero"`
 
 	unseen int64 // the monotonic time before the last reading, in which a step may have happened
+}
+
+// span is a range of timestamps. The zero value is empty.
+type span struct {
+	From int64 `json:"from"`
+	To   int64 `json:"to"`
+}
+
+func (s span) empty() bool { return s == span{} }
+
+func (s *span) include(from, to int64) {
+	if !s.empty() {
+		from, to = min(from, s.From), max(to, s.To)
+	}
+	*s = span{from, to}
 }
 
 // gap is an advance of the wall clock that monotonic time did not measure.
@@ -80,6 +98,11 @@ func (s setback) correction(wall int64) Correction {
 		by = min(by, s.Size)
 	}
 	return Correction{From: s.From, To: min(s.To, wall), By: by, End: wall}
+}
+
+// widen extends s to the readings of a later step back.
+func (s *setback) widen(later setback) {
+	s.From, s.Low = min(s.From, later.From), min(s.Low, later.Low)
 }
 
 func (s setback) hasStepsLeft() bool { return s.Steps < setbackStepsMax }
@@ -124,7 +147,11 @@ func (t *timeline) dropSetbacks(accepted func(setback) bool) {
 	if !slices.ContainsFunc(t.Setbacks, accepted) {
 		return
 	}
-	t.Setbacks = slices.DeleteFunc(t.Setbacks, accepted)
+	for i, s := range slices.Backward(t.Setbacks) {
+		if accepted(s) {
+			t.removeSetbacks(i, i+1)
+		}
+	}
 	latest := t.Wall
 	for _, s := range t.Setbacks { // the clock may have been right before any of these
 		unstepped := s.Reached
@@ -134,6 +161,21 @@ func (t *timeline) dropSetbacks(accepted func(setback) bool) {
 		latest = max(latest, unstepped)
 	}
 	t.Corrections = t.Corrections.endedBy(latest)
+}
+
+// removeSetbacks removes t.Setbacks[i:j]. The one before takes over their readings, because the clock may still be behind.
+func (t *timeline) removeSetbacks(i, j int) {
+	for k := i; i > 0 && k < j; k++ {
+		t.Setbacks[i-1].widen(t.Setbacks[k])
+	}
+	t.Setbacks = slices.Delete(t.Setbacks, i, j)
+}
+
+// correct adds a correction for each setback. A common one would also renew the data between them.
+func (t *timeline) correct(setbacks []setback) {
+	for _, s := range setbacks {
+		t.Corrections = t.Corrections.with(s.correction(t.Wall))
+	}
 }
 
 func (t *timeline) age(d int64) {
@@ -147,8 +189,14 @@ func (t *timeline) age(d int64) {
 func (t *timeline) resume(wall int64) {
 	t.age(min(wall-t.Wall, downtimeCreditMax))
 	t.unseen = 0
-	for i, s := range t.Setbacks { // after a crash or a restore, there are timestamps from after the last Save
-		t.Setbacks[i].To = max(s.To, t.Wall+grace)
+	unsaved := t.Wall + grace // after a crash or a restore, there are timestamps from after the last Save
+	for i, s := range t.Setbacks {
+		t.Setbacks[i].To = max(s.To, unsaved)
+	}
+	if abs(wall-t.Wall) >= grace {
+		t.Uncorrected = span{}
+	} else if !t.Uncorrected.empty() || !t.mayBeBehind() {
+		t.Uncorrected.include(wall-tolerance, unsaved)
 	}
 	t.move(wall, false)
 	for i := range t.Setbacks {
@@ -172,9 +220,9 @@ func (t *timeline) forward(d int64, step bool) {
 	ended := func(s setback) bool { return t.Wall >= max(s.Reached-tolerance, UnsetBefore) }
 	if i := slices.IndexFunc(t.Setbacks, ended); i >= 0 {
 		s := t.Setbacks[i]
-		t.Corrections = t.Corrections.with(s.correction(t.Wall))
-		t.Setbacks, t.Gaps = t.Setbacks[:i], nil
-		d = t.Wall - s.Reached
+		t.correct(t.Setbacks[i:])
+		t.removeSetbacks(i, len(t.Setbacks))
+		t.Gaps, d = nil, t.Wall-s.Reached
 		for _, g := range s.Gaps {
 			if g.Size <= d+tolerance {
 				t.Gaps, d = append(t.Gaps, g), d-g.Size
@@ -187,10 +235,16 @@ func (t *timeline) forward(d int64, step bool) {
 	// A step that ends no setback is still a correction if the clock was ahead before. Downtime does not count, or each
 	// run of a daily program would renew its data.
 	if i := slices.IndexFunc(t.Setbacks, setback.hasStepsLeft); step && i >= 0 {
-		t.Corrections = t.Corrections.with(t.Setbacks[i].correction(t.Wall))
+		t.correct(t.Setbacks[i:])
 		for ; i < len(t.Setbacks); i++ {
 			t.Setbacks[i].Steps++
 		}
+	}
+	if u := t.Uncorrected; step && !u.empty() && u.From <= t.Wall-d {
+		t.Corrections = t.Corrections.with(Correction{From: u.From, To: min(max(u.To, t.Wall-d), t.Wall), By: d, End: t.Wall})
+	}
+	if step || d >= grace {
+		t.Uncorrected = span{}
 	}
 	if n := len(t.Gaps); n >= gapsMax { // the older gaps keep their age, so the confirmed time still advances
 		d, step, t.Gaps = d+t.Gaps[n-1].Size, step || t.Gaps[n-1].Step, t.Gaps[:n-1]
@@ -208,8 +262,7 @@ func (t *timeline) back(d, confirmed int64, step bool) {
 		}
 	}
 	for i := range t.Setbacks {
-		s := &t.Setbacks[i]
-		s.From, s.Low, s.Size = min(s.From, from), min(s.Low, t.Wall), 0
+		t.Setbacks[i].Size = 0
 	}
 	switch {
 	case t.Wall < max(confirmed-tolerance, UnsetBefore):
@@ -218,11 +271,15 @@ func (t *timeline) back(d, confirmed int64, step bool) {
 			s.Size = d
 		}
 		t.addSetback(s)
-	case !t.mayBeBehind(): // the gaps were wrong
+	case t.mayBeBehind():
+		t.Setbacks[len(t.Setbacks)-1].widen(setback{From: from, Low: t.Wall})
+	default: // the gaps were wrong
 		if i := slices.IndexFunc(canceled, func(g gap) bool { return g.From > t.Wall+grace }); i >= 0 {
 			t.Ahead = t.Ahead.withAhead(Correction{From: canceled[i].From, To: t.Wall + d + tolerance, End: t.Wall})
 		}
-		t.Corrections = t.Corrections.endedBy(t.Wall)
+		if d >= grace { // a saved time can be a little older than a true correction
+			t.retractCorrections()
+		}
 		return
 	}
 	// The clock may have repeated the timestamps of an earlier error, and the true time of that is unknown.
@@ -231,9 +288,21 @@ func (t *timeline) back(d, confirmed int64, step bool) {
 	})
 }
 
+// retractCorrections limits the corrections that end in the future. If the clock is back where it was before one, a
+// power loss may have undone a true correction, so the next step ahead repeats it.
+func (t *timeline) retractCorrections() {
+	for _, c := range t.Corrections {
+		if t.Wall < min(c.End, c.To+grace) {
+			t.Uncorrected.include(c.From, c.To)
+		}
+	}
+	t.Corrections = t.Corrections.endedBy(t.Wall)
+}
+
 // addSetback replaces the newest setback at the limit.
 func (t *timeline) addSetback(s setback) {
-	t.Setbacks = append(t.Setbacks[:min(len(t.Setbacks), setbacksMax-1)], s)
+	t.removeSetbacks(min(len(t.Setbacks), setbacksMax-1), len(t.Setbacks))
+	t.Setbacks = append(t.Setbacks, s)
 }
 
 // suspect declares that the clock has been behind since it showed from, unless a setback covers its correction.

@@ -114,8 +114,7 @@ func TestRandomClockErrorsShortenNoLifetime(t *testing.T) {
 // A device that runs for minutes a day needs years for a week of running.
 func TestDailyStepsDuringSetbackDoNotRenewDataForever(t *testing.T) {
 	boot := func(m *machine, behind time.Duration) time.Time {
-		m.restart(day - behind)
-		m.source.sleep = func() (time.Duration, bool) { return 0, true }
+		m.boot(day - behind)
 		stamp := m.clock.Now()
 		m.step(behind)
 		return stamp
@@ -138,5 +137,98 @@ func TestDailyStepsDuringSetbackDoNotRenewDataForever(t *testing.T) {
 			}
 			require.True(t, m.Due(first, 23*day))
 		})
+	}
+}
+
+// boot restarts a machine that can tell a sleep from a step.
+func (m *machine) boot(downtime time.Duration) {
+	m.restart(downtime)
+	m.source.sleep = func() (time.Duration, bool) { return 0, true }
+}
+
+// The clock resumes from about the time of the shutdown, and only some runs reach a time server.
+func TestSavedTimeShortensNoLifetime(t *testing.T) {
+	periods := []time.Duration{time.Second, 10 * time.Minute, 2 * Grace, 3 * day, 10 * day}
+	for seed := range uint64(testenv.Size(200, 20_000)) {
+		var (
+			rng     = rand.New(rand.NewPCG(seed, 0))
+			m       = newMachine(t, memStore{})
+			behind  = 100 * day
+			written = map[time.Time]time.Time{start: start.Add(behind)}
+		)
+		run := func() {
+			written[m.clock.Now()] = m.clock.Now().Add(behind)
+			m.run(periods[rng.IntN(len(periods))])
+			r, now := m.Read(), m.clock.Now().Add(behind)
+			for stamp, at := range written {
+				if r.Due(stamp.UnixMilli(), now.Sub(at)+Tolerance) {
+					t.Fatalf("seed %d: %v, written at %v, is due early at %v", seed, stamp, at, now)
+				}
+			}
+		}
+		for range 16 {
+			seen := []time.Duration{0, 0, 2 * time.Minute, -20 * time.Minute}[rng.IntN(4)]
+			behind += time.Duration(1+rng.IntN(30))*day - seen
+			m.boot(seen)
+			if run(); rng.IntN(3) == 0 {
+				m.step(behind)
+				behind = 0
+				run()
+			}
+		}
+		m.run(day + Grace)
+		require.True(t, m.Due(start, day), "seed %d", seed)
+	}
+}
+
+func TestPowerLossUndoesCorrection(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.run(day)
+	m.boot(0)
+	m.step(30 * day)
+	m.boot(-30 * day)
+	m.step(30 * day)
+	m.run(day - time.Second)
+	require.False(t, m.Due(start, 2*day))
+	m.run(time.Second)
+	require.True(t, m.Due(start, 2*day))
+}
+
+func TestCorrectionCoversUnsavedTime(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.boot(0) // the power failed half an hour after the last Save
+	m.step(30 * day)
+	m.run(Grace)
+	require.False(t, m.Due(start.Add(Grace/2), day))
+}
+
+func TestWrongStepAfterRestartRenewsNothing(t *testing.T) {
+	for name, refute := range map[string]func(*machine){
+		"undone": func(m *machine) { m.step(year); m.step(-year) },
+		"outvoted": func(m *machine) {
+			peer := Vote{Wall: m.clock.Now().UnixMilli(), Age: grace}
+			m.Join(func(bool) Poll { return Poll{Votes: []Vote{peer, peer}, Peers: 2} })
+			m.step(year)
+		},
+	} {
+		m := newMachine(t, memStore{})
+		m.run(day)
+		m.boot(0)
+		refute(m)
+		require.True(t, m.Due(start, day-Grace), name)
+	}
+}
+
+func TestUnsetClockAfterStepBackRenewsNoOlderData(t *testing.T) {
+	m := newMachine(t, memStore{})
+	for i := range 2 * correctionsMax {
+		m.step(-5 * time.Minute)
+		behind := m.clock.Now().Sub(time.Unix(0, 0))
+		m.boot(-behind)
+		stamp := m.clock.Now()
+		m.step(behind + day)
+		m.run(Grace)
+		require.False(t, m.Due(stamp, 2*Grace), "day %d", i)
+		require.True(t, m.Due(start, time.Duration(i)*day), "day %d", i)
 	}
 }
