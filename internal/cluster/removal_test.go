@@ -320,19 +320,23 @@ func TestRemovalIsRefusedWhileTheNodeBridgesACutLink(t *testing.T) {
 
 // With one of four voters dead, the quorum can spare either of two nodes, but not both.
 func TestConcurrentRemovalsAreCheckedInTurn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, ctx := newCluster(t, 4), t.Context()
-		c.SlowAll(leattest.Link{Latency: time.Millisecond})
-		l := c.Node(1)
-		require.NoError(t, l.SetDefaultReplicationFactor(ctx, 1))
-		require.NoError(t, l.DrainNode(ctx, 2))
-		require.NoError(t, l.DrainNode(ctx, 3))
-		c.Kill(4)
-		time.Sleep(15 * time.Second)
-		removed := make(chan error, 1)
-		go func() { removed <- l.RemoveNode(ctx, 2) }()
-		errs := []error{l.RemoveNode(ctx, 3), <-removed}
-		require.Contains(t, errs, nil)
-		require.ErrorIs(t, errors.Join(errs...), leat.ErrTooFewNodes)
-	})
+	for name, by := range map[string]int{"through one node": 1, "through two nodes": 3} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, ctx := newCluster(t, 4), t.Context()
+				c.SlowAll(leattest.Link{Latency: time.Millisecond})
+				l := c.Node(1)
+				require.NoError(t, l.SetDefaultReplicationFactor(ctx, 1))
+				require.NoError(t, l.DrainNode(ctx, 2))
+				require.NoError(t, l.DrainNode(ctx, 3))
+				c.Kill(4)
+				time.Sleep(15 * time.Second)
+				removed := make(chan error, 1)
+				go func() { removed <- l.RemoveNode(ctx, 2) }()
+				errs := []error{c.Node(by).RemoveNode(ctx, 3), <-removed}
+				require.Contains(t, errs, nil)
+				require.ErrorIs(t, errors.Join(errs...), leat.ErrTooFewNodes)
+			})
+		})
+	}
 }

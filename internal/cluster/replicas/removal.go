@@ -62,7 +62,7 @@ func (mgr *Manager) checkQuorumWithout(ctx context.Context, node base.NodeID, in
 	}
 	voters = slices.DeleteFunc(voters, func(n base.NodeID) bool { return n == node })
 	working, down := mgr.probeNodes(ctx, img, voters, index)
-	size := len(voters)
+	size := len(voters) - countRemovableBefore(img, working, node)
 	hub := mgr.bestConnected(working)
 	down = append(down, mgr.cutOff(hub, working)...)
 	if 2*len(down) == size && len(observers) > 0 && len(mgr.cutOff(hub, observers)) == 0 {
@@ -74,6 +74,20 @@ func (mgr *Manager) checkQuorumWithout(ctx context.Context, node base.NodeID, in
 		return nil
 	}
 	return errors.Join(down...)
+}
+
+// countRemovableBefore counts the drained voters with a lower id than a live node. Another node may be removing them
+// now. The order lets one of several concurrent removals pass, and makes the last one account for all.
+func countRemovableBefore(img *raftmeta.Image, voters []base.NodeID, node base.NodeID) (count int) {
+	if b := img.Broker(node); b == nil || !b.Live() { // its removal costs no vote
+		return 0
+	}
+	for _, n := range voters {
+		if b := img.Broker(n); n < node && b != nil && b.Draining && core.CountShards(img, uint64(n)) == 0 {
+			count++
+		}
+	}
+	return count
 }
 
 // bestConnected returns the node with the fewest cut links to the others, or 0 if there are no nodes.
