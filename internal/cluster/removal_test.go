@@ -331,11 +331,57 @@ func TestConcurrentRemovalsAreCheckedInTurn(t *testing.T) {
 				require.NoError(t, l.DrainNode(ctx, 3))
 				c.Kill(4)
 				time.Sleep(15 * time.Second)
+				require.ErrorIs(t, c.Node(by).RemoveNode(ctx, 3), leat.ErrTooFewNodes, "node 2 may be removed at any moment")
 				removed := make(chan error, 1)
 				go func() { removed <- l.RemoveNode(ctx, 2) }()
 				errs := []error{c.Node(by).RemoveNode(ctx, 3), <-removed}
 				require.Contains(t, errs, nil)
 				require.ErrorIs(t, errors.Join(errs...), leat.ErrTooFewNodes)
+			})
+		})
+	}
+}
+
+// Nodes without replicas can be removed without a drain.
+func TestRemovalAllowsForUndrainedNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := newCluster(t, 4), t.Context()
+		l := c.Node(1)
+		c.Kill(4)
+		time.Sleep(15 * time.Second)
+		require.ErrorContains(t, l.RemoveNode(ctx, 2), "nodes [1] have no replicas")
+		require.NoError(t, l.DrainNode(ctx, 3))
+		require.ErrorContains(t, l.RemoveNode(ctx, 2), "nodes [1 3] have no replicas")
+		require.NoError(t, l.RemoveNode(ctx, 3))
+	})
+}
+
+// A node is drained or removed while the check of another removal waits for an unreachable voter.
+func TestRemovalSeesChangesDuringItsProbes(t *testing.T) {
+	for _, name := range []string{"drained", "removed"} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, ctx := newCluster(t, 4), t.Context()
+				c.SlowAll(leattest.Link{Latency: time.Millisecond})
+				var others []int
+				lead := int(c.at(1).Core.Leaders.Get(raftmeta.MetadataShard).Node)
+				for id := 1; id <= 4; id++ {
+					if id != lead {
+						others = append(others, id)
+					}
+				}
+				l, lower, higher := c.Node(lead), uint64(others[0]), uint64(others[1])
+				require.NoError(t, l.DrainNode(ctx, higher))
+				c.Isolate(others[2])
+				removed := make(chan error, 1)
+				go func() { removed <- c.Node(others[1]).RemoveNode(ctx, higher) }()
+				time.Sleep(100 * time.Millisecond)
+				if name == "drained" {
+					require.NoError(t, l.DrainNode(ctx, lower))
+				} else {
+					require.NoError(t, removeUnchecked(ctx, c.at(lead), base.NodeID(lower)))
+				}
+				require.ErrorIs(t, <-removed, leat.ErrTooFewNodes)
 			})
 		})
 	}

@@ -62,7 +62,8 @@ func (mgr *Manager) checkQuorumWithout(ctx context.Context, node base.NodeID, in
 	}
 	voters = slices.DeleteFunc(voters, func(n base.NodeID) bool { return n == node })
 	working, down := mgr.probeNodes(ctx, img, voters, index)
-	size := len(voters) - countRemovableBefore(img, working, node)
+	leaving := removableBefore(mgr.core.Machine.Image(), working, node) // the probes may have taken seconds
+	size := len(voters) - len(leaving)
 	hub := mgr.bestConnected(working)
 	down = append(down, mgr.cutOff(hub, working)...)
 	if 2*len(down) == size && len(observers) > 0 && len(mgr.cutOff(hub, observers)) == 0 {
@@ -73,21 +74,31 @@ func (mgr *Manager) checkQuorumWithout(ctx context.Context, node base.NodeID, in
 	if 2*len(down) < size {
 		return nil
 	}
+	if len(down) > 0 && 2*len(down) < len(voters) {
+		down = append(down, fmt.Errorf("nodes %v have no replicas and may be removed concurrently, so their votes do not count; "+
+			"drain this node before its removal, and stop it if it hangs", leaving))
+	}
 	return errors.Join(down...)
 }
 
-// countRemovableBefore counts the drained voters with a lower id than a live node. Another node may be removing them
-// now. The order lets one of several concurrent removals pass, and makes the last one account for all.
-func countRemovableBefore(img *raftmeta.Image, voters []base.NodeID, node base.NodeID) (count int) {
-	if b := img.Broker(node); b == nil || !b.Live() { // its removal costs no vote
-		return 0
+// removableBefore returns the voters without data that precede a live node: drained nodes come first, then lower ids.
+// Another node may be removing them now. The order lets one of several concurrent removals pass, and makes the last one
+// account for all.
+func removableBefore(img *raftmeta.Image, voters []base.NodeID, node base.NodeID) (before []base.NodeID) {
+	target := img.Broker(node)
+	if target == nil || !target.Live() { // its removal costs no vote
+		return nil
 	}
 	for _, n := range voters {
-		if b := img.Broker(n); n < node && b != nil && b.Draining && core.CountShards(img, uint64(n)) == 0 {
-			count++
+		b := img.Broker(n)
+		if b == nil || core.CountShards(img, uint64(n)) > 0 {
+			continue
+		}
+		if b.Removed || b.Draining && !target.Draining || b.Draining == target.Draining && n < node {
+			before = append(before, n)
 		}
 	}
-	return count
+	return before
 }
 
 // bestConnected returns the node with the fewest cut links to the others, or 0 if there are no nodes.
