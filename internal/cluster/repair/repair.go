@@ -39,6 +39,8 @@ type Repairer struct {
 	signal chan struct{} // capacity 1; see Check
 	// alarm describes a fault that needs an operator; nil if there is none.
 	alarm atomic.Pointer[string]
+	// blocked is the reason that the last attempt to request rebuilds failed; nil if it succeeded.
+	blocked atomic.Pointer[error]
 	// replaced counts the local replicas rebuilt after corruption.
 	replaced atomic.Int64
 	// last is the image of the previous Notify, or nil. Only Notify accesses it.
@@ -66,6 +68,9 @@ func (rp *Repairer) Check() { base.Signal(rp.signal) }
 func (rp *Repairer) Alarm() string {
 	if text := rp.alarm.Load(); text != nil {
 		return *text
+	}
+	if err := rp.blocked.Load(); err != nil {
+		return fmt.Sprintf("node %d cannot rebuild a corrupt replica: %v", rp.core.Self, *err)
 	}
 	return ""
 }
@@ -95,6 +100,11 @@ func (rp *Repairer) run() {
 			return
 		}
 		rp.core.ReportBlocked("cannot rebuild a corrupt replica", err)
+		if err != nil {
+			rp.blocked.Store(&err)
+		} else {
+			rp.blocked.Store(nil)
+		}
 		if again || err != nil {
 			retry.Reset(repairRetry)
 		}

@@ -1,0 +1,38 @@
+package cluster_test
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/sim/simcluster"
+)
+
+func TestCorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := simcluster.New(t, 1, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(_ int, cfg *leat.Config) {
+			cfg.Machine.ApartBytes, cfg.Machine.ScrubDelay = 2000, 10*time.Second
+		}}})
+		c.Start(1)
+		l, ctx := c.Node(1), t.Context()
+		_, err := l.CreateTopic(ctx, "t", leat.TopicConfig{})
+		require.NoError(t, err)
+		p, err := l.NewProducer()
+		require.NoError(t, err)
+		value := bytes.Repeat([]byte("value "), 500)
+		_, err = p.ProduceSync(ctx, leat.Record{Topic: "t", Value: value})
+		require.NoError(t, err)
+		require.Empty(t, l.Alerts())
+
+		_, err = c.Disk(1).Rot(simcluster.Dir, value)
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		require.Contains(t, fmt.Sprint(l.Alerts()), "node 1 cannot rebuild a corrupt replica")
+		require.False(t, l.Metrics().Cluster.DiskAlarm)
+	})
+}
