@@ -50,6 +50,20 @@ func (cs Corrections) with(c Correction) Corrections {
 	return out
 }
 
+// withWider is like with, but c absorbs the similar corrections of the same step, so that a boot uses one entry.
+func (cs Corrections) withWider(c Correction) Corrections {
+	var others Corrections
+	wider := c
+	for _, o := range cs {
+		if o.End == c.End && abs(o.By-c.By) < grace && c.covers(o.To) {
+			wider = wider.merge(o)
+		} else {
+			others = append(others, o)
+		}
+	}
+	return others.with(wider)
+}
+
 // withAhead adds the correction of a clock that was ahead, or extends the one that it continues. At the limit, it
 // drops the oldest.
 func (cs Corrections) withAhead(c Correction) Corrections {

@@ -178,6 +178,14 @@ func (t *timeline) correct(setbacks []setback) {
 	}
 }
 
+// correctRuns applies a step ahead by d to t.Uncorrected.
+func (t *timeline) correctRuns(d int64) {
+	if u := t.Uncorrected; !u.empty() && u.From <= t.Wall-d {
+		t.Corrections = t.Corrections.withWider(Correction{From: u.From, To: min(max(u.To, t.Wall-d), t.Wall), By: d, End: t.Wall})
+	}
+	t.Uncorrected = span{}
+}
+
 func (t *timeline) age(d int64) {
 	for i := range t.Gaps {
 		t.Gaps[i].Age += max(d, 0)
@@ -193,9 +201,11 @@ func (t *timeline) resume(wall int64) {
 	for i, s := range t.Setbacks {
 		t.Setbacks[i].To = max(s.To, unsaved)
 	}
-	if abs(wall-t.Wall) >= grace {
+	switch {
+	case wall < UnsetBefore && t.mayBeBehind(): // a clock that was behind has lost its saved time
+	case abs(wall-t.Wall) >= grace:
 		t.Uncorrected = span{}
-	} else if !t.Uncorrected.empty() || !t.mayBeBehind() {
+	case !t.Uncorrected.empty() || !t.mayBeBehind():
 		t.Uncorrected.include(wall-tolerance, unsaved)
 	}
 	t.move(wall, false)
@@ -220,8 +230,14 @@ func (t *timeline) forward(d int64, step bool) {
 	ended := func(s setback) bool { return t.Wall >= max(s.Reached-tolerance, UnsetBefore) }
 	if i := slices.IndexFunc(t.Setbacks, ended); i >= 0 {
 		s := t.Setbacks[i]
+		if i == 0 && slices.ContainsFunc(t.Corrections, func(c Correction) bool { return c.End >= t.Wall+grace }) {
+			t.retractCorrections(s.From) // the setback has undone a wrong step ahead
+		}
 		t.correct(t.Setbacks[i:])
 		t.removeSetbacks(i, len(t.Setbacks))
+		if by := min(d, t.Wall-s.Reached); step && by > tolerance {
+			t.correctRuns(by)
+		}
 		t.Gaps, d = nil, t.Wall-s.Reached
 		for _, g := range s.Gaps {
 			if g.Size <= d+tolerance {
@@ -240,10 +256,9 @@ func (t *timeline) forward(d int64, step bool) {
 			t.Setbacks[i].Steps++
 		}
 	}
-	if u := t.Uncorrected; step && !u.empty() && u.From <= t.Wall-d {
-		t.Corrections = t.Corrections.with(Correction{From: u.From, To: min(max(u.To, t.Wall-d), t.Wall), By: d, End: t.Wall})
-	}
-	if step || d >= grace {
+	if step {
+		t.correctRuns(d)
+	} else if d >= grace {
 		t.Uncorrected = span{}
 	}
 	if n := len(t.Gaps); n >= gapsMax { // the older gaps keep their age, so the confirmed time still advances
@@ -278,7 +293,7 @@ func (t *timeline) back(d, confirmed int64, step bool) {
 			t.Ahead = t.Ahead.withAhead(Correction{From: canceled[i].From, To: t.Wall + d + tolerance, End: t.Wall})
 		}
 		if d >= grace { // a saved time can be a little older than a true correction
-			t.retractCorrections()
+			t.retractCorrections(t.Wall)
 		}
 		return
 	}
@@ -288,11 +303,11 @@ func (t *timeline) back(d, confirmed int64, step bool) {
 	})
 }
 
-// retractCorrections limits the corrections that end in the future. If the clock is back where it was before one, a
-// power loss may have undone a true correction, so the next step ahead repeats it.
-func (t *timeline) retractCorrections() {
+// retractCorrections limits the corrections that end in the future. If the reading low is back where the clock was before
+// one, a power loss may have undone a true correction, so the next step ahead repeats it.
+func (t *timeline) retractCorrections(low int64) {
 	for _, c := range t.Corrections {
-		if t.Wall < min(c.End, c.To+grace) {
+		if t.Wall < c.End && low < c.To+grace {
 			t.Uncorrected.include(c.From, c.To)
 		}
 	}

@@ -194,6 +194,41 @@ func TestPowerLossUndoesCorrection(t *testing.T) {
 	require.True(t, m.Due(start, 2*day))
 }
 
+func TestCorrectionReturnsAfterItWasUndoneTooFar(t *testing.T) {
+	for name, undo := range map[string]func(*machine, time.Duration){"step": (*machine).step, "power loss": (*machine).boot} {
+		m := newMachine(t, memStore{})
+		m.run(day)
+		m.boot(0)
+		m.step(30 * day)
+		undo(m, -30*day-10*time.Minute)
+		m.run(2 * Grace)
+		m.boot(15 * time.Minute) // ends the setback
+		m.step(30 * day)
+		m.run(Grace)
+		require.False(t, m.Due(start, 2*day), name)
+	}
+}
+
+func TestClockThatIsBehindLosesSavedTime(t *testing.T) {
+	m := newMachine(t, memStore{})
+	m.run(day)
+	m.boot(-20 * time.Minute)
+	m.boot(-50 * year)
+	m.step(50*year + 30*day)
+	m.run(Grace)
+	require.False(t, m.Due(start, 2*day))
+}
+
+func TestSavedTimeUsesOneCorrectionPerBoot(t *testing.T) {
+	m := newMachine(t, memStore{})
+	for i := range 10 {
+		m.run(2 * Grace)
+		m.boot(-time.Duration(i) * time.Minute)
+		m.step(day)
+	}
+	require.Len(t, m.Read().Corrections, 10)
+}
+
 func TestCorrectionCoversUnsavedTime(t *testing.T) {
 	m := newMachine(t, memStore{})
 	m.boot(0) // the power failed half an hour after the last Save
@@ -204,7 +239,9 @@ func TestCorrectionCoversUnsavedTime(t *testing.T) {
 
 func TestWrongStepAfterRestartRenewsNothing(t *testing.T) {
 	for name, refute := range map[string]func(*machine){
-		"undone": func(m *machine) { m.step(year); m.step(-year) },
+		"undone":                   func(m *machine) { m.step(year); m.step(-year) },
+		"undone too far":           func(m *machine) { m.step(year); m.step(-year - 3*time.Minute); m.step(3 * time.Minute) },
+		"undone by an unset clock": func(m *machine) { m.step(year); m.boot(-51 * year); m.step(50 * year) },
 		"outvoted": func(m *machine) {
 			peer := Vote{Wall: m.clock.Now().UnixMilli(), Age: grace}
 			m.Join(func(bool) Poll { return Poll{Votes: []Vote{peer, peer}, Peers: 2} })
