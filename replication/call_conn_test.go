@@ -7,6 +7,10 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat/internal/base"
 )
 
 // slowNetwork is a TCP network whose dials block until the test releases them.
@@ -76,6 +80,34 @@ func TestCallSkipsDialWithStaleClusterID(t *testing.T) {
 	if id, err := a.Call(t.Context(), b.Addr(), 1, nil); err != nil || string(id) != "c" {
 		t.Errorf("the peer takes this node for one of cluster %q: %v", id, err)
 	}
+}
+
+// observingNetwork counts the bytes that a transport reports as received.
+type observingNetwork struct {
+	TCP
+	received atomic.Int64
+}
+
+func (n *observingNetwork) Observe(base.NodeID) func(received, sent int64) {
+	return func(received, _ int64) { n.received.Add(received) }
+}
+
+func (*observingNetwork) Trickle(base.NodeID) {}
+
+// A member keeps its connection to a node that then joins. Unless it is observed, the link seems silent.
+func TestConnectionFromBeforeJoinIsObserved(t *testing.T) {
+	t.Parallel()
+	var ofMember, ofJoiner observingNetwork
+	member := startTransport(t, TransportConfig{NodeID: 1, ClusterID: "c", Network: &ofMember})
+	joiner := startTransport(t, TransportConfig{NodeID: 2, Network: &ofJoiner,
+		Call: func(_ context.Context, _ Peer, _ uint8, req []byte) ([]byte, error) { return req, nil }})
+	_, err := member.Call(t.Context(), joiner.Addr(), 1, nil)
+	require.NoError(t, err)
+	require.NoError(t, joiner.SetClusterID("c"))
+	_, err = member.Call(t.Context(), joiner.Addr(), 1, make([]byte, 1000))
+	require.NoError(t, err)
+	require.Greater(t, ofMember.received.Load(), int64(1000))
+	require.Greater(t, ofJoiner.received.Load(), int64(1000))
 }
 
 func TestUnclaimedCallConnectionIsClosed(t *testing.T) {

@@ -139,7 +139,7 @@ func (c *conn) serverHandshake() (hello, error) {
 // finishHandshake marks c's handshake as complete. It fails if the transport was sealed during the
 // handshake, because seal selects connections by their purpose.
 func (t *Transport) finishHandshake(c *conn, p purpose) error {
-	if o, ok := t.cfg.Network.(observer); ok && c.peer.ClusterID == t.ClusterID() {
+	if o, ok := t.cfg.Network.(observer); ok { // also before a node has joined, because the connection outlasts that
 		c.observe = o.Observe(c.peer.Node)
 		c.observe(1, 0) // the handshake
 	}
