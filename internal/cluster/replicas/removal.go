@@ -76,7 +76,7 @@ func (mgr *Manager) checkQuorumWithout(ctx context.Context, node base.NodeID, in
 	}
 	if len(down) > 0 && 2*len(down) < len(voters) {
 		down = append(down, fmt.Errorf("nodes %v have no replicas and may be removed concurrently, so their votes do not count; "+
-			"drain this node before its removal, and stop it if it hangs", leaving))
+			"make this node the only drained one, or stop it if it hangs", leaving))
 	}
 	return errors.Join(down...)
 }
