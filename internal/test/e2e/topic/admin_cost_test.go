@@ -163,7 +163,11 @@ func testTopicCostBeside(t *testing.T, start adminCall) {
 			require.NoError(t, start(t.Context(), l, i))
 		}
 		synctest.Wait()
-		return topicCosts(t, l)
+		// A read sorts the memtable's range deletions, so each call would otherwise pay for the earlier ones.
+		return topicCosts(t, l, func() {
+			require.NoError(t, fixture.Store(l).Flush())
+			synctest.Wait()
+		})
 	}
 	few := costsWith(0, n)
 	for name, many := range costsWith(n, 10*n) {
@@ -172,8 +176,8 @@ func testTopicCostBeside(t *testing.T, start adminCall) {
 	}
 }
 
-// topicCosts returns the bytes that each kind of topic change allocates.
-func topicCosts(t *testing.T, l *leat.Log) map[string]uint64 {
+// topicCosts returns the bytes that each kind of topic change allocates. It calls prepare before each change.
+func topicCosts(t *testing.T, l *leat.Log, prepare func()) map[string]uint64 {
 	const topics = 10
 	bytes := make(map[string]uint64)
 	for _, c := range []struct {
@@ -187,6 +191,7 @@ func topicCosts(t *testing.T, l *leat.Log) map[string]uint64 {
 	} {
 		bytes[c.name] = math.MaxUint64
 		for i := range topics { // the minimum omits periodic work, such as a new memtable
+			prepare()
 			bytes[c.name] = min(bytes[c.name], alloctest.Of(func() {
 				require.NoError(t, c.call(t.Context(), l, i))
 				synctest.Wait()
@@ -202,9 +207,9 @@ func testClusterAdminCost(t *testing.T) {
 	l := leattest.NewCluster(t, 1, leattest.WithoutLeakCheck(), leattest.WithConfig(func(cfg *leat.Config) {
 		cfg.Cluster = &leat.ClusterConfig{ShardsPerFactor: 1}
 	})).Node(1)
-	few := topicCosts(t, l)
+	few := topicCosts(t, l, synctest.Wait)
 	fixture.CreateTopic(t, l, "others", leat.TopicConfig{Partitions: others})
-	for name, many := range topicCosts(t, l) {
+	for name, many := range topicCosts(t, l, synctest.Wait) {
 		t.Logf("%s: %d bytes per call, %d beside %d partitions", name, few[name], many, others)
 		assert.Less(t, many, 2*few[name], name)
 	}
