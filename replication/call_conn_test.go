@@ -101,10 +101,10 @@ func TestConnectionFromBeforeJoinIsObserved(t *testing.T) {
 	member := startTransport(t, TransportConfig{NodeID: 1, ClusterID: "c", Network: &ofMember})
 	joiner := startTransport(t, TransportConfig{NodeID: 2, Network: &ofJoiner,
 		Call: func(_ context.Context, _ Peer, _ uint8, req []byte) ([]byte, error) { return req, nil }})
-	_, err := member.Call(t.Context(), joiner.Addr(), 1, nil)
+	_, err := member.Ask(t.Context(), joiner.Addr(), 1, nil)
 	require.NoError(t, err)
 	require.NoError(t, joiner.SetClusterID("c"))
-	_, err = member.Call(t.Context(), joiner.Addr(), 1, make([]byte, 1000))
+	_, err = member.Ask(t.Context(), joiner.Addr(), 1, make([]byte, 1000))
 	require.NoError(t, err)
 	require.Greater(t, ofMember.received.Load(), int64(1000))
 	require.Greater(t, ofJoiner.received.Load(), int64(1000))
