@@ -38,7 +38,7 @@ const (
 type timeline struct {
 	Wall        int64       `json:"wall"`                  // the last reading
 	Gaps        []gap       `json:"gaps,omitempty"`        // oldest first
-	Setbacks    []setback   `json:"setbacks,omitempty"`    // oldest first; each ends with the later ones
+	Setbacks    []setback   `json:"setbacks,omitempty"`    // oldest first; correcting one ends the later ones too
 	Corrections Corrections `json:"corrections,omitempty"` // replaced, never modified
 	Ahead       Corrections `json:"ahead,omitempty"`       // of clocks that were ahead, until their timestamps are reached
 	Tie         *Correction `json:"tie,omitempty"`         // see Vote.Tie; replaced, never modified

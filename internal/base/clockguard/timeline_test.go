@@ -237,7 +237,7 @@ func TestCorrectionCoversUnsavedTime(t *testing.T) {
 	require.False(t, m.Due(start.Add(Grace/2), day))
 }
 
-func TestWrongStepAfterRestartRenewsNothing(t *testing.T) {
+func TestWrongStepAfterRestartDelaysAtMostGrace(t *testing.T) {
 	for name, refute := range map[string]func(*machine){
 		"undone":                   func(m *machine) { m.step(year); m.step(-year) },
 		"undone too far":           func(m *machine) { m.step(year); m.step(-year - 3*time.Minute); m.step(3 * time.Minute) },
