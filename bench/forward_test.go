@@ -102,10 +102,15 @@ func (c forwardCase) run(t *testing.T, f forwarder, link *flakyLink, awaitError 
 	if c.before != nil {
 		c.before(f)
 	}
-	if f.write(20, 30); c.after != nil {
+	// The records trickle in. leat's mirror could fetch a burst at once, and would then copy it despite a limit.
+	for number := 20; number < 50; number++ {
+		f.write(number, 1)
+		time.Sleep(forwardOutage / 2 / 30)
+	}
+	if c.after != nil {
 		c.after(f)
 	}
-	time.Sleep(forwardOutage)
+	time.Sleep(forwardOutage / 2)
 	during := f.status()
 	for began := time.Now(); awaitError && !during.failed && time.Since(began) < forwardWait; during = f.status() {
 		time.Sleep(200 * time.Millisecond)
