@@ -147,6 +147,9 @@ func (c *conn) serveCalls() error {
 		if err != nil {
 			return err
 		}
+		if own := c.t.ClusterID(); !c.t.sameCluster(purposeCalls, c.peer.ClusterID, own) { // the caller's next handshake is refused
+			return fmt.Errorf("this node has joined cluster %q, but the caller belongs to %q", own, c.peer.ClusterID)
+		}
 		d := newDecoder(body)
 		kind := d.Uint8()
 		timeout := time.Duration(d.Uint32()) * time.Millisecond

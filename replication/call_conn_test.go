@@ -99,8 +99,7 @@ func TestConnectionFromBeforeJoinIsObserved(t *testing.T) {
 	t.Parallel()
 	var ofMember, ofJoiner observingNetwork
 	member := startTransport(t, TransportConfig{NodeID: 1, ClusterID: "c", Network: &ofMember})
-	joiner := startTransport(t, TransportConfig{NodeID: 2, Network: &ofJoiner,
-		Call: func(_ context.Context, _ Peer, _ uint8, req []byte) ([]byte, error) { return req, nil }})
+	joiner := startTransport(t, TransportConfig{NodeID: 2, Network: &ofJoiner, Call: echoCall})
 	_, err := member.Ask(t.Context(), joiner.Addr(), 1, nil)
 	require.NoError(t, err)
 	require.NoError(t, joiner.SetClusterID("c"))
@@ -109,6 +108,36 @@ func TestConnectionFromBeforeJoinIsObserved(t *testing.T) {
 	require.Greater(t, ofMember.received.Load(), int64(1000))
 	require.Greater(t, ofJoiner.received.Load(), int64(1000))
 }
+
+// A process with a member's id that waits to join must not hide that member's silence.
+func TestCallerIsObservedOnlyAfterItHasJoined(t *testing.T) {
+	t.Parallel()
+	var ofMember observingNetwork
+	member := startTransport(t, TransportConfig{NodeID: 1, ClusterID: "c", Network: &ofMember, Call: echoCall})
+	joiner := startTransport(t, TransportConfig{NodeID: 2})
+	_, err := joiner.Ask(t.Context(), member.Addr(), 1, nil)
+	require.NoError(t, err)
+	require.Zero(t, ofMember.received.Load())
+	require.NoError(t, joiner.SetClusterID("c"))
+	_, err = joiner.Ask(t.Context(), member.Addr(), 1, nil)
+	require.NoError(t, err)
+	require.Positive(t, ofMember.received.Load())
+}
+
+func TestConnectionEndsWhenPeerJoinsAnotherCluster(t *testing.T) {
+	t.Parallel()
+	member := startTransport(t, TransportConfig{NodeID: 1, ClusterID: "c"})
+	joiner := startTransport(t, TransportConfig{NodeID: 2, Call: echoCall})
+	_, err := member.Ask(t.Context(), joiner.Addr(), 1, nil)
+	require.NoError(t, err)
+	require.NoError(t, joiner.SetClusterID("d"))
+	_, err = member.Ask(t.Context(), joiner.Addr(), 1, nil)
+	var refused *RefusedError
+	require.ErrorAs(t, err, &refused)
+	require.Equal(t, RefusedCluster, refused.Reason)
+}
+
+func echoCall(_ context.Context, _ Peer, _ uint8, req []byte) ([]byte, error) { return req, nil }
 
 func TestUnclaimedCallConnectionIsClosed(t *testing.T) {
 	t.Parallel()

@@ -139,7 +139,9 @@ func (c *conn) serverHandshake() (hello, error) {
 // finishHandshake marks c's handshake as complete. It fails if the transport was sealed during the
 // handshake, because seal selects connections by their purpose.
 func (t *Transport) finishHandshake(c *conn, p purpose) error {
-	if o, ok := t.cfg.Network.(observer); ok { // also before a node has joined, because the connection outlasts that
+	// A connection to a node outlasts that node's join. A caller that has not joined may have a member's id by
+	// mistake, and connects again once it has joined.
+	if o, ok := t.cfg.Network.(observer); ok && (!c.accepted || c.peer.ClusterID != "") {
 		c.observe = o.Observe(c.peer.Node)
 		c.observe(1, 0) // the handshake
 	}
