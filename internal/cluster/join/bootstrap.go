@@ -83,7 +83,7 @@ func (b *bootstrapPlanner) decide(peers []helloResult) (bootstrapPlan, error) {
 	var misconfigured error
 	for _, g := range peers {
 		switch {
-		case rpc.IsPermanentRejection(g.err):
+		case rpc.IsPermanentRejection(g.err), rpc.IsWrongPeer(g.err):
 			misconfigured = cmp.Or[error](misconfigured, &base.SettingError{Err: g.err})
 		case g.err != nil:
 			silent = append(silent, g)

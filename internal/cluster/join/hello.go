@@ -61,6 +61,8 @@ type helloReply struct {
 	Known bool `json:"known,omitempty"`
 	// Removed is set if the sender was permanently removed.
 	Removed bool `json:"removed,omitempty"`
+	// Epoch is that of the last registration with the sender's id; 0 from builds that do not send it.
+	Epoch base.RaftIndex `json:"epoch,omitempty"`
 	// Replica is the sender's metadata replica, which belongs to the directory with the id Directory.
 	Replica   base.ReplicaID `json:"replica,omitempty"`
 	Directory []byte         `json:"directory,omitempty"`
@@ -158,7 +160,7 @@ func (j *Joiner) serveHello(_ context.Context, req helloRequest) (helloReply, er
 		}
 	}
 	if broker := img.Broker(req.Node); broker != nil {
-		r.Known, r.Removed = true, broker.Removed
+		r.Known, r.Removed, r.Epoch = true, broker.Removed, broker.Epoch
 		if on, ok := img.Shard(raftmeta.MetadataShard).On(req.Node); ok {
 			r.Replica, r.Directory = on.ID, broker.Directory[:]
 		}
@@ -191,6 +193,7 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	moving := j.locations.former != ""
 	var removed, known bool
 	var other *replication.RefusedError
+	var expected, foreign int // the intended addresses, and those of them that another cluster has
 	var failed error
 	responded := map[base.NodeID]bool{j.core.Self: true} // a node may respond at another's former address too
 	peers := slices.Clone(j.knownPeers())
@@ -198,11 +201,14 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range j.OtherSeeds() {
+		// Only the seeds and the current members show which cluster the node is meant for.
+		// Another cluster may use former addresses.
+		seed, listed := j.seeds[uint64(m.Node)]
+		intended := seed == j.locations.resolve(m.RaftAddr) || !listed && !moving && j.isKnownPeer(m.Node)
+		if intended {
+			expected++
+		}
 		wg.Go(func() {
-			// Only the addresses that the operator has given show which cluster the node is meant for.
-			// Another cluster may use former ones.
-			seed, listed := j.seeds[uint64(m.Node)]
-			intended := seed == j.locations.resolve(m.RaftAddr) || !listed && !moving
 			r, err := rpc.Call[helloReply](ctx, j.core.Transport, m.RaftAddr, rpc.KindHello, j.hello())
 			unlearned := j.locations.learnFrom(&r)
 			mu.Lock()
@@ -235,7 +241,7 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 					there.needed = min(there.needed, othersNeeded(r.Nodes))
 				}
 			case errors.As(err, &rejected) && rejected.Reason == replication.RefusedCluster && intended:
-				other = rejected
+				other, foreign = rejected, foreign+1
 			}
 		})
 	}
@@ -259,7 +265,8 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	if removed {
 		return there, fmt.Errorf("node %d of cluster %q: %w", j.core.Self, j.identity.ClusterID, engine.ErrNodeRemoved)
 	}
-	if other != nil && !known {
+	// A few foreign addresses may be those of dead peers, so a node that must wait for the others lets them decide.
+	if other != nil && !known && (2*foreign > expected || there.needed == 0) {
 		return there, &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", j.identity.ClusterID, other)}
 	}
 	return there, failed

@@ -82,7 +82,7 @@ func (l *locator) load() error {
 	}
 	l.former, l.name = last, l.joiner.identity.RaftAddr
 	for _, m := range l.joiner.OtherSeeds() {
-		removed := len(l.joiner.known) > 0 && !slices.ContainsFunc(l.joiner.known, func(p knownPeer) bool { return p.Node == m.Node })
+		removed := len(l.joiner.known) > 0 && !l.joiner.isKnownPeer(m.Node)
 		if seed := l.joiner.seeds[uint64(m.Node)]; seed != "" && !removed && seed != cmp.Or(table[m.Node].Addr, m.RaftAddr) {
 			table[m.Node] = identity.Location{Node: m.Node, Name: m.RaftAddr, Addr: seed, Age: table[m.Node].Age, Assumed: true}
 		}

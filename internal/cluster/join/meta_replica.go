@@ -57,17 +57,24 @@ func (j *Joiner) watchMetaReplica() {
 }
 
 // checkMetaReplica asks a peer for this node's metadata replica, starts it if it is new, and deletes
-// the old one once the new one has caught up.
+// the old one once the new one has caught up. It stops the node if that replica belongs to a later directory.
 func (j *Joiner) checkMetaReplica(peer identity.Member) error {
 	ctx, cancel := context.WithTimeout(j.core.Ctx, askTimeout)
 	defer cancel()
-	// Replica ids only grow, so a peer with old metadata does no harm. The next check asks another
+	// Replica ids and epochs only grow, so a peer with old metadata does no harm. The next check asks another
 	// peer if this one fails.
 	r, err := rpc.Ask[helloReply](ctx, j.core.Transport, peer.RaftAddr, rpc.KindHello, j.hello())
 	if err := j.locations.learnFrom(&r); err != nil {
 		return err
 	}
-	if err == nil && r.Replica > j.core.MetaShard().Replica() && bytes.Equal(r.Directory, j.identity.Directory) {
+	own := bytes.Equal(r.Directory, j.identity.Directory)
+	if epoch := j.core.Epoch(); r.Replica != 0 && !own && epoch > 0 && uint64(r.Epoch) > epoch {
+		// Otherwise the node would keep acknowledging writes to shards whose only replica it had.
+		j.core.Raft.Fail(fmt.Errorf("%w: a process with another directory took over the id of node %d while it was fenced; give each node its own id",
+			base.ErrAddressConflict, j.core.Self))
+		return nil
+	}
+	if err == nil && r.Replica > j.core.MetaShard().Replica() && own {
 		if err := j.core.MetaShard().Stop(j.core.Ctx); err != nil {
 			return err
 		}

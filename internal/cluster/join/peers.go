@@ -50,6 +50,11 @@ func (j *Joiner) knownPeers() []knownPeer {
 	return j.known
 }
 
+// isKnownPeer reports whether node is one of the last known peers.
+func (j *Joiner) isKnownPeer(node base.NodeID) bool {
+	return slices.ContainsFunc(j.knownPeers(), func(p knownPeer) bool { return p.Node == node })
+}
+
 // RememberPeers persists the current peers. By the next start, all configured seeds and founders
 // may have been replaced.
 func (j *Joiner) RememberPeers(img *raftmeta.Image) error {

@@ -77,10 +77,16 @@ func exchangeJSON[A any](ctx context.Context, call func(ctx context.Context, add
 }
 
 // IsPermanentRejection reports whether err is a rejection that a retry cannot fix. A peer that is
-// starting or has a failed disk is no reason to give up on the other peers.
+// starting, has a failed disk or has left its address is no reason to give up on the other peers.
 func IsPermanentRejection(err error) bool {
 	var rejected *replication.RefusedError
-	return errors.As(err, &rejected) && rejected.Reason != replication.RefusedNotReady && rejected.Reason != replication.RefusedFailed
+	return errors.As(err, &rejected) && rejected.Reason != replication.RefusedNotReady && rejected.Reason != replication.RefusedFailed && !IsWrongPeer(err)
+}
+
+// IsWrongPeer reports whether the node at an address belongs to another cluster, or has the caller's id.
+func IsWrongPeer(err error) bool {
+	var rejected *replication.RefusedError
+	return errors.As(err, &rejected) && (rejected.Reason == replication.RefusedCluster || rejected.Reason == replication.RefusedNode)
 }
 
 // IsTransient reports whether err is a node or network error that a retry may fix.

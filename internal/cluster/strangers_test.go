@@ -1,0 +1,90 @@
+package cluster_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/sim/faultdisk"
+)
+
+// reuseAddress starts another cluster, whose only node has the given id, at a host.
+func (c *movingCluster) reuseAddress(id int, host string) {
+	c.t.Helper()
+	other, err := c.open(id, host, faultdisk.New(9), func(cfg *leat.Config) {
+		cfg.Cluster.Join, cfg.Cluster.Seeds = false, map[uint64]string{uint64(id): cfg.Cluster.RaftAddr}
+	})
+	require.NoError(c.t, err)
+	c.t.Cleanup(func() { require.NoError(c.t, other.Close()) })
+}
+
+func TestRestartWhileAnotherClusterHasAddressOfDeadNode(t *testing.T) {
+	t.Parallel()
+	for _, id := range []int{1, 3} {
+		t.Run(fmt.Sprint("id-", id), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newMovingCluster(t)
+				c.stop(3)
+				c.reuseAddress(id, "node3")
+				c.stop(1)
+				require.NoError(t, c.start(1))
+
+				t.Log("after an outage of both nodes, the first waits for the second")
+				c.stop(1, 2)
+				require.ErrorContains(t, c.blocked(2, "node2", c.disks[2], nil), "to confirm")
+				require.NoError(t, c.start(1, 2))
+				require.Len(t, readAll(t, c.logs[1], c.topics[0], recordsPerWrite), recordsPerWrite)
+			})
+		})
+	}
+}
+
+func TestRestartWhileAnotherClusterHasAddressOfRemovedFounder(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &movingCluster{diskCluster: newDiskCluster(t, 2, func(cfg *leat.Config) { cfg.Cluster.ReplicationFactor = 1 })}
+		require.NoError(t, c.logs[1].DrainNode(t.Context(), 2))
+		require.NoError(t, c.logs[1].RemoveNode(t.Context(), 2))
+		require.Eventually(t, func() bool { return len(c.metadata(1).Replicas) == 1 }, time.Minute, 20*time.Millisecond)
+		c.stop(1, 2)
+		c.reuseAddress(2, "node2")
+		c.seeds = map[uint64]string{1: "node1:7001"}
+		require.NoError(t, c.start(1))
+	})
+}
+
+// An empty directory takes over the id of an isolated node. That node must not keep leading its shards of one replica.
+func TestReplacedNodeStops(t *testing.T) {
+	t.Parallel()
+	for name, id := range map[string]int{"voter": 3, "learner": 4} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, host, health := newMovingCluster(t), fmt.Sprint("node", id), new(leat.Health)
+				if c.hosts[id] = host; c.logs[id] != nil {
+					c.stop(id)
+				}
+				place := c.tune
+				c.tune = func(cfg *leat.Config) {
+					place(cfg)
+					cfg.Health = health
+				}
+				require.NoError(t, c.start(id))
+				c.tune = place
+
+				c.net.Isolate(host)
+				successor, err := c.open(id, "other", faultdisk.New(9), func(cfg *leat.Config) { cfg.Cluster.Join = true })
+				require.NoError(t, err)
+				defer func() { require.NoError(t, successor.Close()) }()
+				c.net.Heal()
+				require.Eventually(t, func() bool { return health.Live() != nil }, 10*time.Second, 100*time.Millisecond)
+				require.ErrorIs(t, health.Live(), base.ErrAddressConflict)
+				require.Eventually(t, func() bool { return successor.Ready(t.Context()) == nil }, time.Minute, 100*time.Millisecond)
+			})
+		})
+	}
+}
