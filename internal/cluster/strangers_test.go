@@ -1,6 +1,7 @@
 package cluster_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -36,7 +37,7 @@ func TestRestartWhileAnotherClusterHasAddressOfDeadNode(t *testing.T) {
 
 				t.Log("after an outage of both nodes, the first waits for the second")
 				c.stop(1, 2)
-				require.ErrorContains(t, c.blocked(2, "node2", c.disks[2], nil), "to confirm")
+				require.ErrorContains(t, c.blocked(2, "node2", c.disks[2], nil), "another cluster")
 				require.NoError(t, c.start(1, 2))
 				require.Len(t, readAll(t, c.logs[1], c.topics[0], recordsPerWrite), recordsPerWrite)
 			})
@@ -55,6 +56,52 @@ func TestRestartWhileAnotherClusterHasAddressOfRemovedFounder(t *testing.T) {
 		c.reuseAddress(2, "node2")
 		c.seeds = map[uint64]string{1: "node1:7001"}
 		require.NoError(t, c.start(1))
+	})
+}
+
+// The directory's own cluster has further nodes, which respond, but are not among the seeds.
+func TestDirectoryOfLargerClusterIsRejected(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &movingCluster{diskCluster: newDiskCluster(t, 5, nil), hosts: make(map[int]string)}
+		c.stop(3)
+		stale := c.copyOf(3)
+		require.NoError(t, c.start(3))
+		c.stop(3)
+		c.move("a", "b", "c")
+		c.reuseAddress(1, "a")
+		require.ErrorIs(t, c.blocked(3, "c", stale, nil), leat.ErrForeignDirectory)
+		c.reuseAddress(2, "b")
+		_, err := c.open(3, "c", stale, nil)
+		require.ErrorIs(t, err, leat.ErrForeignDirectory)
+		require.NotErrorIs(t, err, context.DeadlineExceeded)
+	})
+}
+
+// The other cluster has a later registration of node 1, with another directory.
+func TestClusterWithSameIDDoesNotStopNode(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Cluster.ClusterID = "same" })}
+		c.stop(1)
+		c.seeds = map[uint64]string{1: "node1:7001", 2: "b:7001"}
+		require.NoError(t, c.start(1))
+		c.net.Isolate("node1")
+		other := &movingCluster{diskCluster: &diskCluster{t: t, net: c.net, disks: make(map[int]*faultdisk.Disk), logs: make(map[int]*leat.Log)}, hosts: make(map[int]string)}
+		other.tune = func(cfg *leat.Config) {
+			c.tune(cfg)
+			other.place(cfg, other.hosts[int(cfg.Cluster.NodeID)])
+		}
+		other.move("a", "b")
+		require.NoError(t, other.start(1, 2))
+		defer other.stop(1, 2)
+		for range 3 {
+			other.stop(1)
+			require.NoError(t, other.start(1))
+		}
+		c.net.Heal()
+		time.Sleep(15 * time.Second)
+		require.NoError(t, c.logs[1].Ready(t.Context()))
 	})
 }
 
@@ -81,7 +128,7 @@ func TestReplacedNodeStops(t *testing.T) {
 				require.NoError(t, err)
 				defer func() { require.NoError(t, successor.Close()) }()
 				c.net.Heal()
-				require.Eventually(t, func() bool { return health.Live() != nil }, 10*time.Second, 100*time.Millisecond)
+				require.Eventually(t, func() bool { return health.Live() != nil }, 20*time.Second, 100*time.Millisecond)
 				require.ErrorIs(t, health.Live(), base.ErrAddressConflict)
 				require.Eventually(t, func() bool { return successor.Ready(t.Context()) == nil }, time.Minute, 100*time.Millisecond)
 			})

@@ -20,6 +20,7 @@ func (a age) Outdates(own age) bool { return a.outdates(own) }
 func (j *Joiner) OwnAge() age                                    { return j.ages.own() }
 func (j *Joiner) KnownAge(node base.NodeID) age                  { return j.ages.knownAge(node) }
 func (j *Joiner) AdvanceAge(ctx context.Context) error           { return j.ages.advance(ctx, false) }
+func (j *Joiner) AdvanceAgeAtStart(ctx context.Context) error    { return j.ages.advance(ctx, true) }
 func (j *Joiner) AdvanceAgeLoop()                                { j.ages.advanceLoop() }
 func (j *Joiner) NodesKnown() int                                { return j.nodesKnown() }
 func (j *Joiner) PeersNeeded() int                               { return j.peersNeeded() }
@@ -34,4 +35,9 @@ func (j *Joiner) ReplaceDirectory() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.identity.Directory = identity.NewDirectory()
+}
+
+// LearnOtherDirectory records that a node has had another directory, with a higher age.
+func (j *Joiner) LearnOtherDirectory(node base.NodeID) age {
+	return j.ages.learn(node, age{identity.NewDirectory(), j.KnownAge(node).Age + newDirectoryAgeGap})
 }

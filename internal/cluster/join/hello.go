@@ -180,6 +180,9 @@ type startupCheck struct {
 	// members lists the other nodes, as known to this node or, if it is moving, to any peer. absent
 	// lists those that did not respond as cluster members.
 	members, absent []base.NodeID
+	// foreign is set if only another cluster has responded so far. It may have the address of a dead
+	// peer, so the remaining peers decide.
+	foreign error
 }
 
 // queryPeers asks the known peers whether this node's directory is stale, whether the node was
@@ -193,7 +196,7 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	moving := j.locations.former != ""
 	var removed, known bool
 	var other *replication.RefusedError
-	var expected, foreign int // the intended addresses, and those of them that another cluster has
+	var seeds, foreignSeeds int // without this node
 	var failed error
 	responded := map[base.NodeID]bool{j.core.Self: true} // a node may respond at another's former address too
 	peers := slices.Clone(j.knownPeers())
@@ -205,8 +208,8 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 		// Another cluster may use former addresses.
 		seed, listed := j.seeds[uint64(m.Node)]
 		intended := seed == j.locations.resolve(m.RaftAddr) || !listed && !moving && j.isKnownPeer(m.Node)
-		if intended {
-			expected++
+		if listed {
+			seeds++
 		}
 		wg.Go(func() {
 			r, err := rpc.Call[helloReply](ctx, j.core.Transport, m.RaftAddr, rpc.KindHello, j.hello())
@@ -241,7 +244,9 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 					there.needed = min(there.needed, othersNeeded(r.Nodes))
 				}
 			case errors.As(err, &rejected) && rejected.Reason == replication.RefusedCluster && intended:
-				other, foreign = rejected, foreign+1
+				if other = rejected; listed {
+					foreignSeeds++
+				}
 			}
 		})
 	}
@@ -265,9 +270,11 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	if removed {
 		return there, fmt.Errorf("node %d of cluster %q: %w", j.core.Self, j.identity.ClusterID, engine.ErrNodeRemoved)
 	}
-	// A few foreign addresses may be those of dead peers, so a node that must wait for the others lets them decide.
-	if other != nil && !known && (2*foreign > expected || there.needed == 0) {
-		return there, &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", j.identity.ClusterID, other)}
+	if other != nil && !known {
+		there.foreign = &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", j.identity.ClusterID, other)}
+		if 2*foreignSeeds > seeds || there.needed == 0 {
+			return there, there.foreign
+		}
 	}
 	return there, failed
 }

@@ -67,14 +67,13 @@ func (j *Joiner) checkMetaReplica(peer identity.Member) error {
 	if err := j.locations.learnFrom(&r); err != nil {
 		return err
 	}
-	own := bytes.Equal(r.Directory, j.identity.Directory)
-	if epoch := j.core.Epoch(); r.Replica != 0 && !own && epoch > 0 && uint64(r.Epoch) > epoch {
+	if j.isReplaced(&r) {
 		// Otherwise the node would keep acknowledging writes to shards whose only replica it had.
 		j.core.Raft.Fail(fmt.Errorf("%w: a process with another directory took over the id of node %d while it was fenced; give each node its own id",
 			base.ErrAddressConflict, j.core.Self))
 		return nil
 	}
-	if err == nil && r.Replica > j.core.MetaShard().Replica() && own {
+	if err == nil && r.Replica > j.core.MetaShard().Replica() && bytes.Equal(r.Directory, j.identity.Directory) {
 		if err := j.core.MetaShard().Stop(j.core.Ctx); err != nil {
 			return err
 		}
@@ -94,6 +93,14 @@ func (j *Joiner) checkMetaReplica(peer identity.Member) error {
 	}
 	j.core.Logger.Info("metadata replica replaced after a long outage", "replica", running.Replica())
 	return j.core.Raft.RemoveReplicaData(j.core.Ctx, raftmeta.MetadataShard, old) // after a failure, the next start removes it
+}
+
+// isReplaced reports whether a peer knows a later registration of this node's id, with another directory. The
+// response alone is no proof, because it may come from another cluster with the same configured id.
+func (j *Joiner) isReplaced(r *helloReply) bool {
+	epoch := j.core.Epoch()
+	later := epoch > 0 && uint64(r.Epoch) > epoch && r.Directory != nil && !bytes.Equal(r.Directory, j.identity.Directory)
+	return later && j.isKnownPeer(r.Node) && !j.confirmDirectory(j.core.Ctx)
 }
 
 // resumedMachine lets a new replica continue a Machine that an earlier replica has filled. Until the

@@ -82,9 +82,29 @@ func TestAgeIsAnnouncedAndPersisted(t *testing.T) {
 		fresh := one.Parts.Joiner.OwnAge()
 		require.Zero(t, fresh.Age)
 		require.False(t, own.Outdates(fresh))
-		require.NoError(t, one.Parts.Joiner.AdvanceAge(t.Context()))
+		require.NoError(t, one.Parts.Joiner.AdvanceAgeAtStart(t.Context()))
 		require.True(t, two.Parts.Joiner.KnownAge(1).Outdates(own))
 		require.Greater(t, one.Parts.Joiner.OwnAge().Age, own.Age+join.NewDirectoryAgeGap)
+	})
+}
+
+// A replaced node that still runs must not make the directory of its successor stale.
+func TestOnlyRegisteredDirectoryPassesAgeOfAnother(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.Open(t, 2)
+		one, two := c.Nodes[0].Parts.Joiner, c.Nodes[1].Parts.Joiner
+		predecessor := two.LearnOtherDirectory(1)
+		require.NoError(t, one.AdvanceAge(t.Context()))
+		require.True(t, two.KnownAge(1).Outdates(predecessor))
+
+		synctest.Wait()
+		one.ReplaceDirectory() // with one that is not registered
+		require.NoError(t, one.AdvanceAgeAtStart(t.Context()))
+		successor := two.LearnOtherDirectory(1)
+		require.NoError(t, one.AdvanceAge(t.Context()))
+		require.Equal(t, successor, two.KnownAge(1))
+		require.True(t, successor.Outdates(one.OwnAge()))
 	})
 }
 

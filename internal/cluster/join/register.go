@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -143,6 +144,13 @@ func (j *Joiner) IsCurrent(img *raftmeta.Image) bool {
 	epoch := j.core.Epoch()
 	own := img.Broker(j.core.Self)
 	return epoch > 0 && uint64(img.Index()) >= epoch && own != nil && bytes.Equal(own.Directory[:], j.identity.Directory)
+}
+
+// confirmDirectory reports whether a metadata quorum confirms that no other directory has taken over this node's id.
+func (j *Joiner) confirmDirectory(ctx context.Context) bool {
+	ctx, cancel := rpc.AttemptContext(ctx)
+	defer cancel()
+	return j.core.MetaShard().ReadIndex(ctx) == nil && j.IsCurrent(j.core.Machine.Image())
 }
 
 // errLeftBehind is the error of a node that a quorum-loss recovery declared lost.

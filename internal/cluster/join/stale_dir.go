@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -177,6 +178,9 @@ func (t *ageTable) advance(ctx context.Context, opened bool) error {
 	for {
 		own := t.own()
 		heard := t.highest()
+		if !opened && heard > own.Age && !t.joiner.confirmDirectory(ctx) {
+			return nil // the age may be that of a successor, which would become stale
+		}
 		if next := heard + 1; own.Age == 0 && heard > 0 {
 			own.Age = next + newDirectoryAgeGap
 		} else {
@@ -323,6 +327,12 @@ func (j *Joiner) checkNotStale(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return err
+		case there.foreign != nil:
+			j.core.Faults.Repeated(slog.LevelWarn, "foreign", there.foreign, "another cluster has a peer's address; waiting for the other peers")
+			if err := pause.Wait(ctx, met); err != nil {
+				return errors.Join(there.foreign, err)
+			}
+			continue
 		case corruption != nil:
 			return j.rebuildCorrupt(ctx, there, corruption)
 		case there.outdated:
