@@ -70,7 +70,7 @@ func TestDirectoryOfLargerClusterIsRejected(t *testing.T) {
 		c.stop(3)
 		c.move("a", "b", "c")
 		c.reuseAddress(1, "a")
-		require.ErrorIs(t, c.blocked(3, "c", stale, nil), leat.ErrForeignDirectory)
+		require.ErrorContains(t, c.blocked(3, "c", stale, nil), "another cluster")
 		c.reuseAddress(2, "b")
 		_, err := c.open(3, "c", stale, nil)
 		require.ErrorIs(t, err, leat.ErrForeignDirectory)

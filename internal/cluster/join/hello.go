@@ -180,9 +180,10 @@ type startupCheck struct {
 	// members lists the other nodes, as known to this node or, if it is moving, to any peer. absent
 	// lists those that did not respond as cluster members.
 	members, absent []base.NodeID
-	// foreign is set if only another cluster has responded so far. It may have the address of a dead
-	// peer, so the remaining peers decide.
-	foreign error
+	// recognized is set if a peer of the intended cluster has responded. Otherwise foreign is set if
+	// another cluster has. That may have the address of a dead peer, so the remaining peers decide.
+	recognized bool
+	foreign    error
 }
 
 // queryPeers asks the known peers whether this node's directory is stale, whether the node was
@@ -194,7 +195,7 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	own := j.ages.own()
 	there.needed = j.peersNeeded()
 	moving := j.locations.former != ""
-	var removed, known bool
+	var removed bool
 	var other *replication.RefusedError
 	var seeds, foreignSeeds int // without this node
 	var failed error
@@ -230,7 +231,7 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 					j.core.Self, j.core.Name(), j.core.Config.RaftAddr, r.Node)}
 			case err == nil && !responded[r.Node]:
 				responded[r.Node] = true
-				known = known || listed || !moving
+				there.recognized = there.recognized || listed || !moving
 				j.ages.observeOwn(r.Last)
 				there.outdated = there.outdated || r.Last.outdates(own) || j.locations.lastAge().outdates(own)
 				if r.Outdated {
@@ -270,7 +271,7 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	if removed {
 		return there, fmt.Errorf("node %d of cluster %q: %w", j.core.Self, j.identity.ClusterID, engine.ErrNodeRemoved)
 	}
-	if other != nil && !known {
+	if other != nil && !there.recognized {
 		there.foreign = &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", j.identity.ClusterID, other)}
 		if 2*foreignSeeds > seeds || there.needed == 0 {
 			return there, there.foreign

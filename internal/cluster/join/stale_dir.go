@@ -318,19 +318,23 @@ func othersNeeded(nodes int) int {
 func (j *Joiner) checkNotStale(ctx context.Context) error {
 	moves, corruption := &j.locations, j.checkMetaFiles()
 	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
+	var foreign error // outlasts an outage of the other cluster
 	for {
 		met := j.ages.changed.Next()
 		there, err := j.queryPeers(ctx)
 		if err == nil {
 			err = moves.checkVacated(ctx)
 		}
+		if foreign = cmp.Or(there.foreign, foreign); there.recognized {
+			foreign = nil
+		}
 		switch {
 		case err != nil:
 			return err
-		case there.foreign != nil:
-			j.core.Faults.Repeated(slog.LevelWarn, "foreign", there.foreign, "another cluster has a peer's address; waiting for the other peers")
+		case foreign != nil:
+			j.core.Faults.Repeated(slog.LevelWarn, "foreign", foreign, "another cluster has a peer's address; waiting for the other peers")
 			if err := pause.Wait(ctx, met); err != nil {
-				return errors.Join(there.foreign, err)
+				return fmt.Errorf("leat: node %d has reached no peer of its cluster: %v: %w", j.core.Self, foreign, err)
 			}
 			continue
 		case corruption != nil:
