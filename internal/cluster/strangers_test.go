@@ -70,11 +70,16 @@ func TestDirectoryOfLargerClusterIsRejected(t *testing.T) {
 		c.stop(3)
 		c.move("a", "b", "c")
 		c.reuseAddress(1, "a")
-		require.ErrorContains(t, c.blocked(3, "c", stale, nil), "another cluster")
-		c.reuseAddress(2, "b")
 		_, err := c.open(3, "c", stale, nil)
 		require.ErrorIs(t, err, leat.ErrForeignDirectory)
-		require.NotErrorIs(t, err, context.DeadlineExceeded)
+
+		t.Log("at its own address, it is rejected if most seeds belong to another cluster")
+		c.stop(1, 2, 4, 5)
+		c.move("node1", "node2", "node3")
+		c.reuseAddress(1, "node1")
+		c.reuseAddress(2, "node2")
+		_, err = c.open(3, "node3", stale, nil)
+		require.ErrorIs(t, err, leat.ErrForeignDirectory)
 	})
 }
 
@@ -134,4 +139,28 @@ func TestReplacedNodeStops(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Node 3 confirms the directory of node 4, because both have missed its replacement.
+func TestReplacedNodeDoesNotWaitForItsID(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMovingCluster(t)
+		c.hosts[4] = "node4"
+		require.NoError(t, c.start(4))
+		time.Sleep(3 * time.Second)
+		c.stop(4)
+		for _, host := range []string{"node1", "node2", "other"} {
+			c.net.Cut(host, "node3")
+			c.net.Cut(host, "node4")
+		}
+		successor, err := c.open(4, "other", faultdisk.New(9), nil)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, successor.Close()) }()
+		time.AfterFunc(5*time.Second, c.net.Heal)
+		_, err = c.open(4, "node4", c.disks[4], nil)
+		require.ErrorContains(t, err, "cannot register with its cluster")
+		require.ErrorContains(t, err, "node id 4 is in use")
+		require.NotErrorIs(t, err, context.DeadlineExceeded)
+	})
 }

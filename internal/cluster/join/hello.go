@@ -231,7 +231,7 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 					j.core.Self, j.core.Name(), j.core.Config.RaftAddr, r.Node)}
 			case err == nil && !responded[r.Node]:
 				responded[r.Node] = true
-				there.recognized = there.recognized || listed || !moving
+				there.recognized = there.recognized || r.ClusterID != "" && (listed || !moving)
 				j.ages.observeOwn(r.Last)
 				there.outdated = there.outdated || r.Last.outdates(own) || j.locations.lastAge().outdates(own)
 				if r.Outdated {
@@ -273,7 +273,8 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	}
 	if other != nil && !there.recognized {
 		there.foreign = &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", j.identity.ClusterID, other)}
-		if 2*foreignSeeds > seeds || there.needed == 0 {
+		// A moving node cannot wait, because the addresses that it learns meanwhile replace its seeds.
+		if 2*foreignSeeds > seeds || there.needed == 0 || moving {
 			return there, there.foreign
 		}
 	}

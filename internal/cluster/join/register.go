@@ -118,6 +118,12 @@ func (j *Joiner) Register(ctx context.Context, startController func()) error {
 			break
 		}
 		retry := errors.Is(err, raftmeta.NodeIDInUse) // the previous incarnation holds the id until its session expires
+		if retry {
+			// Peers in a minority may have confirmed a directory that has a successor. Its registration
+			// would drop the successor's replicas.
+			there, failed := j.queryPeers(ctx)
+			retry, err = !there.outdated, errors.Join(err, failed)
+		}
 		if errors.Is(err, raftmeta.AddressInUse) {
 			var failed error
 			if retry, failed = j.takeClientAddr(ctx); retry {
