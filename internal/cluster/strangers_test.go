@@ -34,15 +34,22 @@ func TestRestartWhileAnotherClusterHasAddressOfDeadNode(t *testing.T) {
 				c.reuseAddress(id, "node3")
 				c.stop(1)
 				require.NoError(t, c.start(1))
-
-				t.Log("after an outage of both nodes, the first waits for the second")
-				c.stop(1, 2)
-				require.ErrorContains(t, c.blocked(2, "node2", c.disks[2], nil), "another cluster")
-				require.NoError(t, c.start(1, 2))
 				require.Len(t, readAll(t, c.logs[1], c.topics[0], recordsPerWrite), recordsPerWrite)
 			})
 		})
 	}
+}
+
+// The other cluster may have been restored from a backup of this one.
+func TestStoppedClusterIsNotRevivedBesideAnother(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newMovingCluster(t)
+		c.stop(1, 2, 3)
+		c.reuseAddress(1, "node1")
+		require.ErrorIs(t, c.start(2, 3), leat.ErrForeignDirectory)
+		require.Empty(t, c.logs)
+	})
 }
 
 func TestRestartWhileAnotherClusterHasAddressOfRemovedFounder(t *testing.T) {
@@ -73,7 +80,7 @@ func TestDirectoryOfLargerClusterIsRejected(t *testing.T) {
 		_, err := c.open(3, "c", stale, nil)
 		require.ErrorIs(t, err, leat.ErrForeignDirectory)
 
-		t.Log("at its own address, it is rejected if most seeds belong to another cluster")
+		t.Log("at its own address, it is rejected without waiting for those nodes")
 		c.stop(1, 2, 4, 5)
 		c.move("node1", "node2", "node3")
 		c.reuseAddress(1, "node1")

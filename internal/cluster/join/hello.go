@@ -180,10 +180,6 @@ type startupCheck struct {
 	// members lists the other nodes, as known to this node or, if it is moving, to any peer. absent
 	// lists those that did not respond as cluster members.
 	members, absent []base.NodeID
-	// recognized is set if a peer of the intended cluster has responded. Otherwise foreign is set if
-	// another cluster has. That may have the address of a dead peer, so the remaining peers decide.
-	recognized bool
-	foreign    error
 }
 
 // queryPeers asks the known peers whether this node's directory is stale, whether the node was
@@ -195,9 +191,8 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	own := j.ages.own()
 	there.needed = j.peersNeeded()
 	moving := j.locations.former != ""
-	var removed bool
+	var removed, known bool
 	var other *replication.RefusedError
-	var seeds, foreignSeeds int // without this node
 	var failed error
 	responded := map[base.NodeID]bool{j.core.Self: true} // a node may respond at another's former address too
 	peers := slices.Clone(j.knownPeers())
@@ -205,14 +200,11 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, m := range j.OtherSeeds() {
-		// Only the seeds and the current members show which cluster the node is meant for.
-		// Another cluster may use former addresses.
-		seed, listed := j.seeds[uint64(m.Node)]
-		intended := seed == j.locations.resolve(m.RaftAddr) || !listed && !moving && j.isKnownPeer(m.Node)
-		if listed {
-			seeds++
-		}
 		wg.Go(func() {
+			// Only the seeds and the current members show which cluster the node is meant for.
+			// Another cluster may use former addresses.
+			seed, listed := j.seeds[uint64(m.Node)]
+			intended := seed == j.locations.resolve(m.RaftAddr) || !listed && !moving && j.isKnownPeer(m.Node)
 			r, err := rpc.Call[helloReply](ctx, j.core.Transport, m.RaftAddr, rpc.KindHello, j.hello())
 			unlearned := j.locations.learnFrom(&r)
 			mu.Lock()
@@ -231,7 +223,7 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 					j.core.Self, j.core.Name(), j.core.Config.RaftAddr, r.Node)}
 			case err == nil && !responded[r.Node]:
 				responded[r.Node] = true
-				there.recognized = there.recognized || r.ClusterID != "" && (listed || !moving)
+				known = known || r.Known && (listed || !moving)
 				j.ages.observeOwn(r.Last)
 				there.outdated = there.outdated || r.Last.outdates(own) || j.locations.lastAge().outdates(own)
 				if r.Outdated {
@@ -245,9 +237,7 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 					there.needed = min(there.needed, othersNeeded(r.Nodes))
 				}
 			case errors.As(err, &rejected) && rejected.Reason == replication.RefusedCluster && intended:
-				if other = rejected; listed {
-					foreignSeeds++
-				}
+				other = rejected
 			}
 		})
 	}
@@ -271,12 +261,10 @@ func (j *Joiner) queryPeers(ctx context.Context) (there startupCheck, err error)
 	if removed {
 		return there, fmt.Errorf("node %d of cluster %q: %w", j.core.Self, j.identity.ClusterID, engine.ErrNodeRemoved)
 	}
-	if other != nil && !there.recognized {
-		there.foreign = &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", j.identity.ClusterID, other)}
-		// A moving node cannot wait, because the addresses that it learns meanwhile replace its seeds.
-		if 2*foreignSeeds > seeds || there.needed == 0 || moving {
-			return there, there.foreign
-		}
+	// Only a running peer outweighs another cluster, which may be this one restored from a backup. Peers that
+	// are starting would otherwise revive the old cluster beside it.
+	if other != nil && !known {
+		return there, &engine.DirectoryError{Dir: j.core.Dir, Rule: fmt.Sprintf("directory belongs to cluster %q, but the seeds belong to another cluster: %v", j.identity.ClusterID, other)}
 	}
 	return there, failed
 }

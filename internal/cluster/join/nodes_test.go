@@ -103,6 +103,7 @@ func TestOnlyRegisteredDirectoryPassesAgeOfAnother(t *testing.T) {
 		require.NoError(t, one.AdvanceAgeAtStart(t.Context()))
 		successor := two.LearnOtherDirectory(1)
 		require.NoError(t, one.AdvanceAge(t.Context()))
+		require.ErrorContains(t, one.AdvanceAgeAtStart(t.Context()), "stale")
 		require.Equal(t, successor, two.KnownAge(1))
 		require.True(t, successor.Outdates(one.OwnAge()))
 	})

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -173,13 +172,17 @@ func (t *ageTable) serveAge(_ context.Context, req ageRequest) (age, error) {
 }
 
 // advance increments the directory's age and announces it once it is durable. A peer that misses
-// the announcement receives a later one.
+// the announcement receives a later one. The age passes that of a previous directory, but never that of
+// a successor, which would become stale.
 func (t *ageTable) advance(ctx context.Context, opened bool) error {
-	for {
+	for used := t.own().Age > 0; ; {
 		own := t.own()
 		heard := t.highest()
-		if !opened && heard > own.Age && !t.joiner.confirmDirectory(ctx) {
-			return nil // the age may be that of a successor, which would become stale
+		switch {
+		case opened && used && heard > own.Age+newDirectoryAgeGap/2: // from a peer that responded too late for checkNotStale
+			return &engine.DirectoryError{Dir: t.core.Dir, Rule: fmt.Sprintf("data directory is stale: node %d has since run with another one", t.core.Self)}
+		case !opened && heard > own.Age && !t.joiner.confirmDirectory(ctx):
+			return nil
 		}
 		if next := heard + 1; own.Age == 0 && heard > 0 {
 			own.Age = next + newDirectoryAgeGap
@@ -318,25 +321,15 @@ func othersNeeded(nodes int) int {
 func (j *Joiner) checkNotStale(ctx context.Context) error {
 	moves, corruption := &j.locations, j.checkMetaFiles()
 	pause := base.NewBackoff(j.core.Clock, 50*time.Millisecond, time.Second)
-	var foreign error // outlasts an outage of the other cluster
 	for {
 		met := j.ages.changed.Next()
 		there, err := j.queryPeers(ctx)
 		if err == nil {
 			err = moves.checkVacated(ctx)
 		}
-		if foreign = cmp.Or(there.foreign, foreign); there.recognized {
-			foreign = nil
-		}
 		switch {
 		case err != nil:
 			return err
-		case foreign != nil:
-			j.core.Faults.Repeated(slog.LevelWarn, "foreign", foreign, "another cluster has a peer's address; waiting for the other peers")
-			if err := pause.Wait(ctx, met); err != nil {
-				return fmt.Errorf("leat: node %d has reached no peer of its cluster: %v: %w", j.core.Self, foreign, err)
-			}
-			continue
 		case corruption != nil:
 			return j.rebuildCorrupt(ctx, there, corruption)
 		case there.outdated:
