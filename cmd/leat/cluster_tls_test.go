@@ -23,6 +23,10 @@ import (
 	"github.com/leatlog/leat/internal/test/kafkatest"
 )
 
+// slowHandshakes raises the limit for connecting, which is an eighth of the timeout. Beside the parallel
+// simulations, the round trips of a TLS handshake can take seconds.
+const slowHandshakes = "--timeout=4m"
+
 // pemFiles writes a certificate signed by a, its key, and the CA certificate.
 func pemFiles(t *testing.T, a *certtest.Authority) (cert, key, ca string) {
 	t.Helper()
@@ -77,7 +81,7 @@ func TestServeClusterClientCA(t *testing.T) {
 	require.NoError(t, errors.Join(errs...))
 
 	brokers := []string{"--brokers", strings.Join(addrs[2:], ","), "--tls-ca", ca}
-	mustLeat(t, "", append([]string{"topic", "create", "t", "--partitions", "6", "--tls-cert", clientCert, "--tls-key", clientKey}, brokers...)...)
+	mustLeat(t, "", append([]string{"topic", "create", "t", "--partitions", "6", slowHandshakes, "--tls-cert", clientCert, "--tls-key", clientKey}, brokers...)...)
 	for _, l := range logs {
 		p, err := l.NewProducer(leat.WithPartitioner(leat.ManualPartitioner))
 		require.NoError(t, err)
@@ -100,7 +104,7 @@ func TestClusterDrainNeedsCertificate(t *testing.T) {
 	_, err := openNode(t, "--node-id", "1", "--raft-listen", addrs[0], "--listen", addrs[1], "--seeds", "1="+addrs[0],
 		"--tls-cert", cert, "--tls-key", key, "--raft-tls-ca", ca)
 	require.NoError(t, err)
-	brokers := []string{"--brokers", addrs[1], "--tls-ca", ca}
+	brokers := []string{"--brokers", addrs[1], "--tls-ca", ca, slowHandshakes}
 	mustLeat(t, "", append([]string{"topic", "create", "t"}, brokers...)...)
 	for _, args := range [][]string{{"cluster", "drain", "1"}, {"cluster", "remove", "1"}, {"cluster", "replicate", "1"}} {
 		require.Contains(t, failLeat(t, exitFailed, append(args, brokers...)...), "or with --tls-cert and --tls-key", args)

@@ -347,5 +347,5 @@ func TestUnreachable(t *testing.T) {
 	secure := serveTLSLog(t, certFile, keyFile)
 	require.Contains(t, failLeat(t, exitFailed, "topic", "list", "--brokers", secure), "hint: the broker closed the connection: it may require TLS")
 	require.Contains(t, failLeat(t, exitFailed, "topic", "list", "--brokers", secure, "--tls"), "hint: set --tls-ca to the CA")
-	require.Equal(t, "[]\n", mustLeat(t, "", "topic", "list", "--brokers", secure, "--tls-ca", certFile, "--json"))
+	require.Equal(t, "[]\n", mustLeat(t, "", "topic", "list", "--brokers", secure, "--tls-ca", certFile, slowHandshakes, "--json"))
 }
