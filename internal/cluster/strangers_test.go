@@ -91,7 +91,7 @@ func TestDirectoryOfLargerClusterIsRejected(t *testing.T) {
 }
 
 // The other cluster has a later registration of node 1, with another directory.
-func TestClusterWithSameIDDoesNotStopNode(t *testing.T) {
+func TestNonMemberWithSameClusterIDDoesNotStopNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := &movingCluster{diskCluster: newDiskCluster(t, 1, func(cfg *leat.Config) { cfg.Cluster.ClusterID = "same" })}
@@ -112,7 +112,7 @@ func TestClusterWithSameIDDoesNotStopNode(t *testing.T) {
 			require.NoError(t, other.start(1))
 		}
 		c.net.Heal()
-		time.Sleep(15 * time.Second)
+		time.Sleep(15 * time.Second) // node 1 asks its seed several times
 		require.NoError(t, c.logs[1].Ready(t.Context()))
 	})
 }
@@ -155,7 +155,7 @@ func TestReplacedNodeDoesNotWaitForItsID(t *testing.T) {
 		c := newMovingCluster(t)
 		c.hosts[4] = "node4"
 		require.NoError(t, c.start(4))
-		time.Sleep(3 * time.Second)
+		time.Sleep(3 * time.Second) // replicas move to node 4
 		c.stop(4)
 		for _, host := range []string{"node1", "node2", "other"} {
 			c.net.Cut(host, "node3")
