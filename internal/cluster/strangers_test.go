@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
+	"github.com/leatlog/leat/internal/sim/faultnet"
 )
 
 // reuseAddress starts another cluster, whose only node has the given id, at a host.
@@ -47,6 +48,7 @@ func TestStoppedClusterIsNotRevivedBesideAnother(t *testing.T) {
 		c := newMovingCluster(t)
 		c.stop(1, 2, 3)
 		c.reuseAddress(1, "node1")
+		c.net.SlowAll(faultnet.Conditions{Latency: 20 * time.Millisecond}) // so that the starts overlap
 		require.ErrorIs(t, c.start(2, 3), leat.ErrForeignDirectory)
 		require.Empty(t, c.logs)
 	})
