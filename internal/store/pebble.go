@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -219,6 +220,10 @@ func (s *Store) tableSpan(from []byte) (policy pebble.SpanPolicy, to []byte, err
 			group := binary.BigEndian.Uint64(from[1:]) / size
 			to = keys.Partition(kind, base.PartitionID((group+1)*size))
 		}
+	}
+	// The end overflows for the highest kind or partition id, and Pebble would then write empty spans forever.
+	if bytes.Compare(to, from) <= 0 {
+		return policy, nil, nil
 	}
 	return policy, s.bulkShares.spanEnd(from, to), nil
 }

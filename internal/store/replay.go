@@ -1,12 +1,13 @@
 package store
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/batchrepr"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sync/errgroup"
 
@@ -56,7 +57,11 @@ func (r *Replayer) Apply(commits []byte) (rest []byte, err error) {
 		return nil, ErrBadCommit
 	}
 	end := commitHeaderLen + int(binary.BigEndian.Uint32(commits[8:]))
-	repr, rest := commits[commitHeaderLen:end], commits[end:]
+	repr, err := checkedCopy(commits[commitHeaderLen:end])
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrBadCommit, err)
+	}
+	rest = commits[end:]
 	var failed error
 	err = eachValueRef(repr, func(ref vlog.Ref) error {
 		if int64(ref.Size) > int64(len(rest)) {
@@ -70,7 +75,7 @@ func (r *Replayer) Apply(commits []byte) (rest []byte, err error) {
 	}
 	b := r.s.db.NewBatch()
 	if err == nil {
-		err = b.SetRepr(bytes.Clone(repr))
+		err = b.SetRepr(repr)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBadCommit, err)
@@ -80,6 +85,41 @@ func (r *Replayer) Apply(commits []byte) (rest []byte, err error) {
 		_, _, ranges, err := inspectBatch(b)
 		return errors.Join(err, r.s.limitRangeDeletions(ranges), r.s.db.applyUncaptured(b, false), b.Close())
 	})
+}
+
+// checkedCopy returns a copy of a Pebble batch, or an error if the batch is malformed. Pebble trusts a batch: its
+// reader panics at a truncated length, and a wrong count of operations is fatal at the commit.
+func checkedCopy(repr []byte) ([]byte, error) {
+	header, ok := batchrepr.ReadHeader(repr)
+	if !ok {
+		return nil, errors.New("the header is truncated")
+	}
+	// The padding keeps the reader within the slice. A key or value that reaches into it is truncated.
+	const padding = binary.MaxVarintLen32
+	padded := make([]byte, len(repr)+padding)
+	copy(padded, repr)
+	var count uint32
+	for r := batchrepr.Read(padded); len(r) > padding; {
+		if afterKey, _, _ := batchrepr.DecodeStr(r[1:]); len(afterKey) < padding {
+			return nil, errors.New("a key is truncated")
+		}
+		kind, key, _, _, err := r.Next()
+		switch {
+		case err != nil:
+			return nil, err
+		case len(r) < padding:
+			return nil, errors.New("a value is truncated")
+		case kind == pebble.InternalKeyKindLogData: // it is not counted, and may be empty
+		case len(key) == 0:
+			return nil, errors.New("a key is empty")
+		default:
+			count++
+		}
+	}
+	if count != header.Count {
+		return nil, fmt.Errorf("the header counts %d operations, but there are %d", header.Count, count)
+	}
+	return padded[:len(repr)], nil
 }
 
 func (r *Replayer) writeValue(ref vlog.Ref, batch []byte) (err error) {

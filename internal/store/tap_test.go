@@ -1,6 +1,8 @@
 package store
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -74,6 +76,29 @@ func TestBackgroundWorkWaitsForTheTap(t *testing.T) {
 		require.Equal(t, tapStall, waited())
 		require.Zero(t, waited(), "the reader has stalled")
 	})
+}
+
+func TestReplayerRejectsMalformedBatches(t *testing.T) {
+	r, err := OpenReplayer(Options{Dir: "replayed", FS: NewMemFS()})
+	require.NoError(t, err)
+	apply := func(repr []byte) error {
+		_, err := r.Apply(append(binary.BigEndian.AppendUint32(make([]byte, 8), uint32(len(repr))), repr...))
+		return err
+	}
+	var b pebble.Batch
+	long := bytes.Repeat([]byte{0xfe}, 200) // its length takes two bytes
+	require.NoError(t, errors.Join(b.Set(long, long, nil), b.LogData(long, nil), b.Delete(long, nil)))
+	whole := b.Repr()
+	for n := range len(whole) { // a cut between operations leaves the count too high
+		require.ErrorIs(t, apply(whole[:n]), ErrBadCommit, "the first %d bytes", n)
+	}
+	uncounted := append(bytes.Clone(whole), byte(pebble.InternalKeyKindDelete), 1, 0xfe)
+	require.ErrorIs(t, apply(uncounted), ErrBadCommit)
+	var keyless pebble.Batch
+	require.NoError(t, keyless.RangeKeyDelete(nil, long, nil))
+	require.ErrorIs(t, apply(keyless.Repr()), ErrBadCommit)
+	require.NoError(t, apply(whole))
+	require.NoError(t, r.Close())
 }
 
 func FuzzReplayer(f *testing.F) {
