@@ -15,8 +15,9 @@ targets=$(awk -F'\t' '
 ' <<<"$list" | grep -E "${FUZZONLY:-.}")
 
 fuzz() {
-	local said flags=()
-	((jobs == 1)) || flags=(-parallel 1)
+	# By default, go test minimizes each new input for up to a minute, which can use up a short run.
+	local said flags=(-fuzzminimizetime 10x)
+	((jobs == 1)) || flags+=(-parallel 1)
 	said=$(mktemp)
 	trap 'rm -f "$said"' RETURN
 	run() {
