@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"os"
 	"path"
 	"slices"
 	"strings"
@@ -46,10 +47,20 @@ func readFiles(t *testing.T, fs vfs.FS, dir string) files {
 			continue
 		}
 		f, err := fs.Open(fs.PathJoin(dir, name))
+		if os.IsNotExist(err) {
+			break
+		}
 		require.NoError(t, err)
 		out[name], err = io.ReadAll(f)
 		require.NoError(t, err)
 		require.NoError(t, f.Close())
+	}
+	after, err := fs.List(dir)
+	require.NoError(t, err)
+	slices.Sort(names)
+	slices.Sort(after)
+	if !slices.Equal(names, after) { // an open store has compacted meanwhile
+		return readFiles(t, fs, dir)
 	}
 	return out
 }
