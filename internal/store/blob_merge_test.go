@@ -199,6 +199,18 @@ func TestBlobMergerLeavesSpaceFree(t *testing.T) {
 	})
 }
 
+func TestHighestKeysHaveUnboundedTableSpan(t *testing.T) {
+	s, err := Open(Options{Dir: "log", FS: NewMemFS()})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close()) }()
+	s.group.size.Store(1)
+	for _, from := range [][]byte{{0xff}, keys.Partition(keys.KindData, math.MaxUint64)} {
+		_, end, err := s.tableSpan(from)
+		require.NoError(t, err)
+		require.Nil(t, end, "the span from %x", from)
+	}
+}
+
 func TestTableGroupsFollowSizeWithoutReopening(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := Open(Options{Dir: "log", FS: NewMemFS(), MemTableBytes: 1 << 20, Shrink: tuning.Shrink{Tables: 16 << 10}}) // groups up to 64 KiB

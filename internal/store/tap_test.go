@@ -94,6 +94,11 @@ func TestReplayerRejectsMalformedBatches(t *testing.T) {
 	}
 	uncounted := append(bytes.Clone(whole), byte(pebble.InternalKeyKindDelete), 1, 0xfe)
 	require.ErrorIs(t, apply(uncounted), ErrBadCommit)
+	endless := append(bytes.Clone(whole), byte(pebble.InternalKeyKindDelete))
+	for range 2 * binary.MaxVarintLen64 {
+		endless = append(endless, 0x80) // the length continues
+		require.ErrorIs(t, apply(endless), ErrBadCommit)
+	}
 	var keyless pebble.Batch
 	require.NoError(t, keyless.RangeKeyDelete(nil, long, nil))
 	require.ErrorIs(t, apply(keyless.Repr()), ErrBadCommit)
