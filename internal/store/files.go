@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -111,6 +112,9 @@ func (s *Store) missingValueFiles() (missing []uint64, err error) {
 		}
 		if n = binary.BigEndian.Uint64(it.Key()[1:]); s.values.Files.Size(n) == 0 {
 			missing = append(missing, n)
+		}
+		if n == math.MaxUint64 {
+			return missing, nil
 		}
 	}
 }

@@ -179,7 +179,7 @@ func (s *Store) groupTables() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, to := range []func() bool{it.First, it.Last} {
-		if to() {
+		if to() && len(it.Key()) >= keys.PartitionLen {
 			s.group.add(base.PartitionID(binary.BigEndian.Uint64(it.Key()[1:])))
 		}
 	}

@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -78,32 +79,55 @@ func TestBackgroundWorkWaitsForTheTap(t *testing.T) {
 	})
 }
 
+func replayBatch(r *Replayer, repr []byte) error {
+	_, err := r.Apply(append(binary.BigEndian.AppendUint32(make([]byte, 8), uint32(len(repr))), repr...))
+	return err
+}
+
 func TestReplayerRejectsMalformedBatches(t *testing.T) {
 	r, err := OpenReplayer(Options{Dir: "replayed", FS: NewMemFS()})
 	require.NoError(t, err)
-	apply := func(repr []byte) error {
-		_, err := r.Apply(append(binary.BigEndian.AppendUint32(make([]byte, 8), uint32(len(repr))), repr...))
-		return err
-	}
 	var b pebble.Batch
 	long := bytes.Repeat([]byte{0xfe}, 200) // its length takes two bytes
 	require.NoError(t, errors.Join(b.Set(long, long, nil), b.LogData(long, nil), b.Delete(long, nil)))
 	whole := b.Repr()
 	for n := range len(whole) { // a cut between operations leaves the count too high
-		require.ErrorIs(t, apply(whole[:n]), ErrBadCommit, "the first %d bytes", n)
+		require.ErrorIs(t, replayBatch(r, whole[:n]), ErrBadCommit, "the first %d bytes", n)
 	}
 	uncounted := append(bytes.Clone(whole), byte(pebble.InternalKeyKindDelete), 1, 0xfe)
-	require.ErrorIs(t, apply(uncounted), ErrBadCommit)
+	require.ErrorIs(t, replayBatch(r, uncounted), ErrBadCommit)
 	endless := append(bytes.Clone(whole), byte(pebble.InternalKeyKindDelete))
 	for range 2 * binary.MaxVarintLen64 {
 		endless = append(endless, 0x80) // the length continues
-		require.ErrorIs(t, apply(endless), ErrBadCommit)
+		require.ErrorIs(t, replayBatch(r, endless), ErrBadCommit)
 	}
 	var keyless pebble.Batch
 	require.NoError(t, keyless.RangeKeyDelete(nil, long, nil))
-	require.ErrorIs(t, apply(keyless.Repr()), ErrBadCommit)
-	require.NoError(t, apply(whole))
+	require.ErrorIs(t, replayBatch(r, keyless.Repr()), ErrBadCommit)
+	require.NoError(t, replayBatch(r, whole))
 	require.NoError(t, r.Close())
+}
+
+// A restore checks the structure of a commit, but not that of its keys.
+func TestOpenSurvivesMalformedKeys(t *testing.T) {
+	for kind := range byte(keys.Kinds + 1) {
+		for _, n := range []int{0, 1, 8, 9, 16, 17, 24} {
+			for _, fill := range []byte{0, 0xff} {
+				key := append([]byte{kind}, bytes.Repeat([]byte{fill}, n)...)
+				t.Run(hex.EncodeToString(key), func(t *testing.T) {
+					o := Options{Dir: "replayed", FS: NewMemFS(), MemTableBytes: 1 << 20}
+					r, err := OpenReplayer(o)
+					require.NoError(t, err)
+					var b pebble.Batch
+					require.NoError(t, errors.Join(b.Set(key, nil, nil), replayBatch(r, b.Repr()), r.Close()))
+					if s, err := Open(o); !errors.Is(err, ErrCorrupt) {
+						require.NoError(t, err)
+						require.NoError(t, s.Close())
+					}
+				})
+			}
+		}
+	}
 }
 
 func FuzzReplayer(f *testing.F) {
@@ -114,12 +138,16 @@ func FuzzReplayer(f *testing.F) {
 	f.Add(commits)
 	f.Add(commits[:len(commits)-1])
 	f.Fuzz(func(t *testing.T, commits []byte) {
-		r, err := OpenReplayer(Options{Dir: "replayed", FS: NewMemFS()})
+		o := Options{Dir: "replayed", FS: NewMemFS()}
+		r, err := OpenReplayer(o)
 		require.NoError(t, err)
 		rest, err := r.Apply(commits)
 		if closed := r.Close(); err == nil {
 			require.Less(t, len(rest), len(commits))
 			require.NoError(t, closed)
+			if s, err := Open(o); err == nil { // the commit may have changed any setting
+				require.NoError(t, s.Close())
+			}
 		}
 	})
 }
