@@ -98,7 +98,8 @@ func (s *Store) missingValueFiles() (missing []uint64, err error) {
 	}
 	defer s.endRead()
 	defer s.recoverPanic("reading the value log index", &err)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindValue}, UpperBound: []byte{keys.KindValue + 1}})
+	// Only a malformed key names a higher file. It must not use up the numbers of new files, or make n overflow.
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindValue}, UpperBound: keys.Value(math.MaxInt64, 0, 0)})
 	if err != nil {
 		return nil, s.readError("the value log index", err)
 	}
@@ -112,9 +113,6 @@ func (s *Store) missingValueFiles() (missing []uint64, err error) {
 		}
 		if n = binary.BigEndian.Uint64(it.Key()[1:]); s.values.Files.Size(n) == 0 {
 			missing = append(missing, n)
-		}
-		if n == math.MaxUint64 {
-			return missing, nil
 		}
 	}
 }

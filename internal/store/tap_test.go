@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"math"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -127,6 +129,34 @@ func TestOpenSurvivesMalformedKeys(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+func TestHighValueFileNumbersOverwriteNothing(t *testing.T) {
+	large := func(c string) string { return strings.Repeat(c, 2*minValueLogCommit) }
+	for _, n := range []uint64{math.MaxUint64, math.MaxUint64 - 1} {
+		o := Options{Dir: "log", FS: NewMemFS()}
+		s, p := openPartition(t, o)
+		appendTo(t, p, sealed(t, -1, -1, -1, 1, large("a")))
+		require.NoError(t, s.Close())
+		r, err := OpenReplayer(o)
+		require.NoError(t, err)
+		var b pebble.Batch
+		require.NoError(t, errors.Join(b.Set(keys.Value(n, 0, 0), nil, nil), replayBatch(r, b.Repr()), r.Close()))
+
+		s, p = openPartition(t, o)
+		for range 3 {
+			appendTo(t, p, sealed(t, -1, -1, -1, 1, large("b")))
+			s.values.Roll()
+		}
+		require.NoError(t, s.Close())
+		s, p = openPartition(t, o)
+		require.Equal(t, large("a"), values(t, p, 0)[0])
+
+		s.values.AddMissing(math.MaxUint64) // as if the directory had this file
+		_, err = s.values.Write([]byte(large("c")))
+		require.ErrorContains(t, err, "no higher file number")
+		require.ErrorContains(t, s.Close(), "no higher file number")
 	}
 }
 
