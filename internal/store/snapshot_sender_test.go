@@ -177,7 +177,8 @@ func TestTransferResumes(t *testing.T) {
 	r.compact(8)
 	other := openMem(t, NewMemFS())
 	newTransfer(t, r.s, other, 1<<30).complete(t, false)
-	require.NoError(t, r.s.Flush()) // the size of rows is estimated from sstables
+	// The size of rows is estimated from sstables, and ingested ones may count only after a flush.
+	require.NoError(t, errors.Join(r.s.Flush(), other.Flush()))
 	whole := len(export(t, r.s, 16))
 
 	disk := faultdisk.NewMem()
