@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -178,6 +179,7 @@ func TestRecordOfCloneIsNotSkippedAsOwn(t *testing.T) {
 				}
 				m := run(t, w.source.link.endpoint(), target, cfg)
 				assert.ErrorContains(t, m.tryFlush(time.Minute), "the target was cloned")
+				synctest.Wait() // the copy can fail before the first listing has measured the lag
 				assert.EqualValues(t, 5, m.Status().Lag())
 				m.stop()
 				cfg.Map = func(*leat.Record) (bool, error) { return false, nil }
