@@ -98,7 +98,7 @@ func (s *Store) missingValueFiles() (missing []uint64, err error) {
 	}
 	defer s.endRead()
 	defer s.recoverPanic("reading the value log index", &err)
-	// Only a malformed key names a higher file. It must not use up the numbers of new files, or make n overflow.
+	// Higher files are not checked, so that a malformed key cannot use up the file numbers or make n overflow.
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.KindValue}, UpperBound: keys.Value(math.MaxInt64, 0, 0)})
 	if err != nil {
 		return nil, s.readError("the value log index", err)
