@@ -99,6 +99,7 @@ func TestDelayedCommitExpires(t *testing.T) {
 		time.Sleep(5 * time.Second) // the leaders settle
 		leader, follower := s.roles()
 		require.NoError(t, s.put(follower, time.Minute, "0"))
+		synctest.Wait() // a heartbeat that is due now must not take the idle connection
 		s.CutOneWay(follower, leader)
 		require.ErrorIs(t, s.put(follower, time.Millisecond, "1"), leat.ErrOutcomeUnknown)
 		time.Sleep(20 * time.Second)

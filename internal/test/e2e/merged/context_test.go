@@ -29,7 +29,7 @@ func TestCallLeavesUndecidedCommit(t *testing.T) {
 		for _, ends := range []error{context.DeadlineExceeded, context.Canceled} {
 			for _, opens := range []bool{true, false} {
 				test := func(t *testing.T, w *world) {
-					require.NoError(t, w.rows.Put(t.Context(), "connect", 1))
+					w.connect()
 					fault(w)
 					ctx, cancel := context.WithTimeout(t.Context(), timeout)
 					want := timeout + grace
@@ -80,7 +80,7 @@ func TestCallLeavesUndecidedCommit(t *testing.T) {
 // The grace period of a cancellation does not extend another call's deadline, nor does the wait for the outcome.
 func TestDeadlinesHoldAfterACancellation(t *testing.T) {
 	inCluster(t, func(t *testing.T, w *world) {
-		require.NoError(t, w.rows.Put(t.Context(), "connect", 1))
+		w.connect()
 		w.cluster.Isolate(w.node)
 		canceled, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(50*time.Millisecond, cancel)
@@ -104,7 +104,7 @@ func TestDeadlinesHoldAfterACancellation(t *testing.T) {
 
 func TestCloseEndsTheWaitForAnOutcome(t *testing.T) {
 	inCluster(t, func(t *testing.T, w *world) {
-		require.NoError(t, w.rows.Put(t.Context(), "connect", 1))
+		w.connect()
 		w.cluster.Isolate(w.node)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
@@ -132,7 +132,7 @@ func TestContextEndsBeforeTheCommit(t *testing.T) {
 // The merged commit waits behind an undecided one until it times out. Its callers do not start that wait again.
 func TestRetryTimeoutIncludesTheMergedCommit(t *testing.T) {
 	inCluster(t, func(t *testing.T, w *world) {
-		require.NoError(t, w.rows.Put(t.Context(), "connect", 1))
+		w.connect()
 		w.cluster.Isolate(w.node)
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
@@ -147,7 +147,7 @@ func TestRetryTimeoutIncludesTheMergedCommit(t *testing.T) {
 
 func TestCallReturnsTheCauseOfItsOwnContext(t *testing.T) {
 	inCluster(t, func(t *testing.T, w *world) {
-		require.NoError(t, w.rows.Put(t.Context(), "connect", 1))
+		w.connect()
 		w.cluster.Isolate(w.node)
 		causes := []error{leat.ErrClosed, errors.New("client has left")} // the first is that of a job's context
 		var calls []*call

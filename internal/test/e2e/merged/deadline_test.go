@@ -15,7 +15,7 @@ func TestShortDeadlineIsMetBesideAFailingCall(t *testing.T) {
 	for _, failure := range []string{"conflict", "deadline"} {
 		t.Run(failure, func(t *testing.T) {
 			inCluster(t, func(t *testing.T, w *world) {
-				require.NoError(t, w.rows.Put(t.Context(), "connect", 1))
+				w.connect()
 				w.cluster.SlowAll(leattest.Link{Latency: 10 * time.Millisecond})
 				stale, resume := w.blocked("stale", w.add("k", 1))
 				single := w.start(t.Context(), "single", w.add("k", 1))

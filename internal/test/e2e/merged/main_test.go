@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
@@ -64,6 +65,24 @@ func (w *world) open() *world {
 		require.NoError(w.t, err)
 	}
 	return w
+}
+
+// connect leaves idle connections to the leader, so that the next commit is sent even if the link is cut. One is not enough,
+// because a heartbeat or a probe can take it during the merge window.
+func (w *world) connect() {
+	if w.cluster != nil {
+		const connections, apart = 8, 2 * window
+		w.cluster.Slow(w.node, w.leader, leattest.Link{Latency: connections * apart}) // the commits overlap
+		var puts errgroup.Group
+		for i := range connections {
+			puts.Go(func() error { return w.rows.Put(w.t.Context(), "connect"+strconv.Itoa(i), 1) })
+			time.Sleep(apart)
+		}
+		require.NoError(w.t, puts.Wait())
+		w.cluster.Fast()
+		time.Sleep(time.Second) // until the delayed messages have arrived
+	}
+	require.NoError(w.t, w.rows.Put(w.t.Context(), "connect", 1)) // after a slow commit, a call with a short deadline is not merged
 }
 
 // inCluster runs a test on virtual time.
