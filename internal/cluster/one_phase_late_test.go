@@ -63,7 +63,6 @@ func TestAbandonedCommitPrecedesLaterCalls(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newShop(t)
-				time.Sleep(5 * time.Second) // the leaders settle
 				leader, follower := s.roles()
 				require.NoError(t, s.put(follower, time.Minute, "0", "far"))
 				s.abandon(follower, leader)
@@ -96,7 +95,6 @@ func TestDelayedCommitExpires(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newShop(t)
-		time.Sleep(5 * time.Second) // the leaders settle
 		leader, follower := s.roles()
 		require.NoError(t, s.put(follower, time.Minute, "0"))
 		synctest.Wait() // a heartbeat that is due now must not take the idle connection

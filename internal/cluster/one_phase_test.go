@@ -41,6 +41,7 @@ func newShop(t *testing.T, options ...leattest.Option) shop {
 		_, err := s.Node(1).CreateTopic(t.Context(), topic.name, topic.TopicConfig)
 		require.NoError(t, err)
 	}
+	time.Sleep(5 * time.Second) // until the preferred replicas lead, so that the roles stay the same
 	return s
 }
 

@@ -16,7 +16,6 @@ func TestPreferredLeaderIsRestoredOverSlowLinks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := newShop(t)
-		time.Sleep(5 * time.Second) // until the preferred replica leads
 		preferred, other := s.roles()
 		for _, latency := range []time.Duration{20 * time.Millisecond, 60 * time.Millisecond} {
 			s.Fast()
