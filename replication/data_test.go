@@ -302,6 +302,7 @@ func TestReplicasAreBuiltFromRaftSnapshots(t *testing.T) {
 		c.createPartition(101)
 		ctx := t.Context()
 		c.produce(100, 0, 30, 2000)
+		time.Sleep(catchUpMin + time.Second) // the log is retained this long if a follower has already needed a snapshot
 		var away *member
 		for _, m := range c.nodes {
 			if !m.data.IsLeader() {
@@ -372,6 +373,7 @@ func TestReplicasAreBuiltFromRaftSnapshots(t *testing.T) {
 		c.requireEqual()
 
 		// Leadership moves to the requested replica.
+		time.Sleep(2 * time.Second) // after a failed send to the wiped node, dragonboat drops the votes for it for a second
 		if err := c.dataLeader().data.Transfer(ctx, 5, nil); err != nil {
 			t.Fatal(err)
 		}
