@@ -193,14 +193,11 @@ func (c *catchUp) await(barrier uint64) error {
 
 // sendEntries sends the committed entries (from, end], or a burst's worth of them.
 func (c *catchUp) sendEntries(l *lane, from, end uint64) error {
-	m := pb.Message{LogIndex: from, Commit: end}
-	if from > 0 {
-		previous, err := c.read(from, from)
-		if err != nil {
-			return err
-		}
-		m.LogTerm = previous[0].Term
+	term, err := c.termOf(from)
+	if err != nil {
+		return err
 	}
+	m := pb.Message{LogIndex: from, LogTerm: term, Commit: end}
 	for sent := 0; sent < catchUpBurstBytes && m.LogIndex < end; sent += m.SizeUpperLimit() {
 		entries, err := c.read(m.LogIndex+1, end)
 		if err != nil {
@@ -216,6 +213,31 @@ func (c *catchUp) sendEntries(l *lane, from, end uint64) error {
 		m.LogIndex, m.LogTerm = last.Index, last.Term
 	}
 	return nil
+}
+
+// termOf returns the term of an entry in the log, or of the last one that was removed. Only dragonboat remembers that one,
+// until the replica restarts from a later snapshot.
+func (c *catchUp) termOf(index uint64) (uint64, error) {
+	if index == 0 {
+		return 0, nil
+	}
+	entries, err := c.read(index, index)
+	if err == nil {
+		return entries[0].Term, nil
+	}
+	n := c.all.node
+	if err := n.enter(); err != nil {
+		return 0, err
+	}
+	defer n.leave()
+	if view, viewErr := n.host.GetLogReader(uint64(c.led.id)); viewErr == nil {
+		if first, _ := view.GetRange(); first == index+1 {
+			if term, err := view.Term(index); err == nil { // a compaction may have intervened
+				return term, nil
+			}
+		}
+	}
+	return 0, err
 }
 
 // read returns at least one of the entries [first, last], and about catchUpMessageBytes at most.

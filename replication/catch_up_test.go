@@ -216,6 +216,43 @@ func TestCatchUpCostsWhatWasMissed(t *testing.T) {
 	}
 }
 
+// The log has all the entries that the follower lacks, but not the one before them, whose term the first message needs.
+func TestCatchUpFromStartOfLog(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		a := newAbsence(t)
+		time.Sleep(catchUpMin + time.Second) // the log is retained this long if a follower has already needed a snapshot
+		a.away.close()
+		at := base.RaftIndex(a.position.Load())
+		leader := a.nodes[6-a.away.id-a.dataLeader().id-1]
+		require.NoError(t, leader.data.CompactLogTo(t.Context(), at))
+		require.NoError(t, a.dataLeader().data.Transfer(t.Context(), leader.data.Replica(), nil)) // starts another term
+		waitFor(t, "the new leader to know", leader.data.IsLeader)
+		require.NoError(t, a.append(leader.data, 36, 256<<10))
+		first, _, err := leader.data.RetainedLog()
+		require.NoError(t, err)
+		require.Equal(t, at+1, first)
+
+		synctest.Wait() // until the entries for the follower are dropped
+		a.net.Slow(fmt.Sprint("node", leader.id), fmt.Sprint("node", a.away.id), faultnet.Conditions{Latency: 5 * time.Millisecond, BytesPerSecond: 32 << 20})
+		a.away.received.Store(0)
+		a.away.restartData()
+		waitFor(t, "the first entries", func() bool { return a.away.received.Load() > 256<<10 })
+		require.True(t, a.inCatchUp(), "dragonboat sends the backlog")
+		a.awaitAway()
+		require.LessOrEqual(t, a.away.received.Load(), a.appended.Load()*6/5)
+		require.Empty(t, a.away.node.Transfers())
+		a.requireEqual()
+	})
+}
+
+func (a *absence) inCatchUp() bool {
+	f := a.dataLeader().node.followers
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.shards[uint64(dataShard)].followers[uint64(a.away.id)].catchUp != nil
+}
+
 // respondInCatchUp opens the follower's node, waits for a catch-up, and passes m to the leader in the
 // follower's name. The replica does not run, and so sends nothing itself.
 func (a *absence) respondInCatchUp(m pb.Message) {
@@ -223,10 +260,7 @@ func (a *absence) respondInCatchUp(m pb.Message) {
 	a.away.open()
 	waitFor(a.t, "a catch-up", func() bool {
 		require.NoError(a.t, a.append(leader.data, 1, 10))
-		f := leader.node.followers
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		return f.shards[uint64(dataShard)].followers[uint64(a.away.id)].catchUp != nil
+		return a.inCatchUp()
 	})
 	a.respond(m)
 }

@@ -82,7 +82,8 @@ func (w *world) connect() {
 		w.cluster.Fast()
 		time.Sleep(time.Second) // until the delayed messages have arrived
 	}
-	require.NoError(w.t, w.rows.Put(w.t.Context(), "connect", 1)) // after a slow commit, a call with a short deadline is not merged
+	// The latest commit must be a fast one, or a call with a short deadline would not be merged.
+	require.NoError(w.t, w.rows.Put(w.t.Context(), "connect", 1))
 }
 
 // inCluster runs a test on virtual time.
