@@ -17,6 +17,7 @@ import (
 	"github.com/leatlog/leat/internal/sim/fakeclock"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/tuning"
+	"github.com/leatlog/leat/internal/store/volume"
 	"github.com/leatlog/leat/internal/test/e2e/fixture"
 	"github.com/leatlog/leat/internal/test/testenv"
 	"github.com/leatlog/leat/leattest"
@@ -314,7 +315,8 @@ func TestQuietQueueFreesCopiesOfFinishedJobs(t *testing.T) {
 	})
 }
 
-// fill writes rows until the disk is full, and lets another program take the headroom.
+// fill writes rows until the disk is full, and lets another program take the headroom. It returns once every
+// node has noticed that: a node that frees its rows first keeps the regular pace of maintenance.
 func (u *unattended) fill(table *leat.TypedTable[string, []byte]) (rows int) {
 	for {
 		err := table.Put(u.Context(), fmt.Sprint(rows), randomValue())
@@ -323,7 +325,12 @@ func (u *unattended) fill(table *leat.TypedTable[string, []byte]) (rows int) {
 			continue
 		}
 		require.ErrorIs(u, err, leat.ErrDiskFull)
+		synctest.Wait() // a follower may lag
 		u.occupy()
+		time.Sleep(2 * volume.ProbeInterval)
+		for i := range u.disks {
+			require.True(u, fixture.Server(u.node(i+1)).Metrics().Storage.DiskFull, "node %d", i+1)
+		}
 		return rows
 	}
 }
