@@ -2,6 +2,7 @@ package leattest
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -228,6 +229,91 @@ func TestFollowerCatchesUpOnFullVolume(t *testing.T) {
 		require.Nil(t, v.produce(1, "kept", 8))
 		require.NoError(t, v.Node(1).DeleteTopic(t.Context(), "big"))
 		v.verify()
+	})
+}
+
+// A follower must lag, and not fail, if the entries fit on its volume but their rows do not.
+func TestFollowerCatchesUpOnTableWithoutSpace(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		codec             leat.Compression
+		restart, occupied bool
+	}{
+		"occupied":   {codec: leat.Uncompressed, occupied: true},
+		"restarted":  {codec: leat.Uncompressed, occupied: true, restart: true},
+		"compressed": {codec: leat.Snappy},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				v := newVolumeCluster(t, 1, 128<<20, 128<<20, 8<<20)
+				_, err := v.Node(1).CreateTopic(t.Context(), "table", leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact})
+				require.NoError(t, err)
+				p, err := v.Node(1).NewProducer(leat.WithCompression(c.codec))
+				require.NoError(t, err)
+				defer p.Close()
+				put := func(from, to int) {
+					for i := from; i < to; i++ {
+						value := make([]byte, 4<<10) // the rows of a batch compress well together, but not alone
+						_, _ = rand.Read(value)      // documented never to fail
+						var rows []leat.Record
+						for k := range 8 {
+							rows = append(rows, leat.Record{Topic: "table", Key: fmt.Append(nil, k, i), Value: value})
+						}
+						_, err := p.ProduceSync(t.Context(), rows...)
+						require.NoError(t, err)
+					}
+				}
+				put(0, 20)
+				v.verify()
+				leave, rejoin := v.Isolate, v.Rejoin
+				if c.restart {
+					leave, rejoin = v.Stop, func(id int) { v.Start(id) }
+				}
+				leave(3)
+				if c.occupied {
+					put(20, 80)
+					v.sim.Disk(3).Occupy()
+				} else {
+					put(20, 300)
+				}
+				rejoin(3)
+				v.await("node 3 is full", func() bool { return v.Node(3).Metrics().Storage.DiskFull })
+				time.Sleep(10 * time.Second)
+				require.False(t, v.Node(3).Metrics().Storage.Failed)
+				if c.occupied {
+					v.sim.Disk(3).SetCapacity(128 << 20)
+				} else { // the node has left space for a Raft snapshot
+					require.NoError(t, v.Node(1).DeleteTopic(t.Context(), "table"))
+				}
+				v.verify()
+			})
+		})
+	}
+}
+
+// Full followers must accept the tombstones that a full leader accepts. The estimate of their rows exceeds the space.
+func TestFullClusterCommitsManyTombstones(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		v := newVolumeCluster(t, 1, 32<<20, 32<<20, 32<<20)
+		_, err := v.Node(1).CreateTopic(t.Context(), "table", leat.TopicConfig{Table: true, CleanupPolicy: leat.Compact})
+		require.NoError(t, err)
+		for range 40 { // grows the reserve to its full size
+			require.Nil(t, v.produce(1, "big", 30<<10))
+		}
+		v.verify()
+		for id := 1; id <= 3; id++ {
+			v.sim.Disk(id).Occupy()
+		}
+		time.Sleep(3 * time.Second)
+		tombstones := make([]leat.Record, 15_000)
+		for i := range tombstones {
+			tombstones[i] = leat.Record{Topic: "table", Key: fmt.Append(nil, i)}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.NoError(t, v.Node(1).Update(ctx, func(tx *leat.Tx) error { return tx.Produce(tombstones...) }))
 	})
 }
 

@@ -76,7 +76,7 @@ func (r *raftTransport) dropUnstorable(messages []pb.Message) []pb.Message {
 		if m.Type == pb.Replicate && len(m.Entries) > 0 && r.hasPartitions(m.ShardID) {
 			n := slices.IndexFunc(m.Entries, func(e pb.Entry) bool {
 				out, err := payloadOf(partitionShard, &e)
-				return err == nil && len(out.Payload) > 0 && r.store.AdmitInternal(len(e.Cmd)) != nil
+				return err == nil && len(out.Payload) > 0 && r.store.AdmitEntry(&out, len(e.Cmd), e.Index <= m.Commit) != nil
 			})
 			if n >= 0 {
 				r.stalls.note(m.ShardID)

@@ -41,6 +41,56 @@ func (s *Store) AdmitInternal(bytes int) error {
 	return s.volume.Admit(int64(bytes), volume.PriorityInternal)
 }
 
+// entryKeyBytes is the approximate size of the keys that logging and applying a Raft entry write.
+const entryKeyBytes = 256
+
+// AdmitEntry is AdmitInternal for a follower's Raft entry of the given size.
+//
+// As on the leader, the entry's rows and keys normally count only against later writes. An uncommitted entry that
+// a quorum keeps rejecting would block the shard, including the deletions that free space.
+func (s *Store) AdmitEntry(e *LogEntry, bytes int, committed bool) error {
+	var derived int64
+	if s.volume.Low() {
+		for id, batch := range e.batches {
+			s.mu.Lock()
+			p := s.partitions[id]
+			s.mu.Unlock()
+			derived += entryKeyBytes + rowSpace(p, batch)
+		}
+	}
+	if committed && s.volume.Full() {
+		return s.volume.Admit(int64(bytes)+derived, volume.PriorityCatchUp)
+	}
+	err := s.volume.Admit(int64(bytes), volume.PriorityEntries)
+	if err == nil {
+		s.volume.Expect(derived)
+	}
+	return err
+}
+
+// ExpectRows counts the rows of a batch that a leader has admitted against later writes.
+func (s *Store) ExpectRows(a *Append) {
+	if s.volume.Low() {
+		s.volume.Expect(rowSpace(a.Partition, a.Batch))
+	}
+}
+
+// rowSpace returns the bytes of rows that a replica writes for a batch. p is nil if the partition is not open, and
+// may then be a table. rowSpace decompresses the batch, so its callers skip it while there is plenty of space.
+func rowSpace(p *Partition, batch []byte) int64 {
+	if p != nil && p.rows.Load() == nil {
+		return 0
+	}
+	switch rows := (&Append{Batch: batch}).readRows(nil); {
+	case rows.err != nil:
+		return 0 // a table rejects the batch
+	case rows.records.Header().IsTransactional():
+		return 2 * int64(rows.storedBytes()) // pending, and then committed
+	default:
+		return int64(rows.storedBytes())
+	}
+}
+
 // DiskFull returns why records are rejected, or nil, and a channel that is closed when that changes.
 func (s *Store) DiskFull() (full *DiskFullError, changed <-chan struct{}) {
 	if s.volume.Stale() && s.beginRead() == nil {

@@ -160,6 +160,9 @@ func (ap *Appender) propose(ctx context.Context, shard base.ShardID, epoch base.
 			stamped = append(stamped, a)
 		}
 	}
+	for _, a := range batches {
+		ap.core.Store.ExpectRows(a)
+	}
 	slices.SortFunc(stamped, func(a, b *store.Append) int { return cmp.Compare(a.Partition.ID(), b.Partition.ID()) }) // the lock order
 	for _, a := range stamped {
 		a.Partition.Times.Lock()

@@ -21,6 +21,8 @@ const (
 	headroomShare = 16
 	// The lower bounds of the headroom, regardless of the memtable size.
 	minSmallHeadroom, minLargeHeadroom = 2 << 20, 128 << 20
+	// lowHeadrooms is the free space, in headrooms, below which a volume is Low.
+	lowHeadrooms = 16
 	// minReserveBytes is the reserve of an empty store.
 	minReserveBytes = 1 << 20
 	// ProbeInterval is how long a measurement of the free space is trusted.
@@ -73,6 +75,8 @@ const (
 	PriorityRecords Priority = iota
 	PriorityCopies
 	PriorityTombstones
+	PriorityCatchUp
+	PriorityEntries
 	PriorityInternal
 )
 
@@ -130,6 +134,9 @@ func (v *Volume) Usage() Usage { return *v.state.Load() }
 // Full reports whether records were rejected at the last probe.
 func (v *Volume) Full() bool { return v.state.Load().Full != nil }
 
+// Low reports whether so little was free at the last probe that a burst of writes could fill the volume.
+func (v *Volume) Low() bool { return v.state.Load().Free < lowHeadrooms*v.headroom }
+
 // FullWithin reports whether records are rejected, or were less than d ago.
 func (v *Volume) FullWithin(d time.Duration) bool {
 	st := v.state.Load()
@@ -173,6 +180,13 @@ func (v *Volume) Admit(bytes int64, p Priority) error {
 		need += 2 * st.margin
 	case PriorityTombstones:
 		need += st.margin
+	case PriorityCatchUp:
+		need += st.margin / 2
+		fallthrough
+	case PriorityEntries:
+		// A backlog arrives at once. Spare counts only one copy of it, and its size is an estimate.
+		backlog := v.inFlight.Load()
+		need += backlog + min(backlog, v.headroom)
 	}
 	switch {
 	case p == PriorityRecords && st.Full != nil:
@@ -184,6 +198,12 @@ func (v *Volume) Admit(bytes int64, p Priority) error {
 	}
 	v.inFlight.Add(bytes)
 	return nil
+}
+
+// Expect adds bytes to an admitted write. They count only against later writes.
+func (v *Volume) Expect(bytes int64) {
+	v.inFlight.Add(bytes)
+	v.allowance.Add(-bytes)
 }
 
 func (v *Volume) probe(next int64) *Usage {
