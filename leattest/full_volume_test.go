@@ -102,11 +102,9 @@ func (v *volumeCluster) await(what string, cond func() bool) {
 	}
 }
 
-// verify checks that records are accepted, no node has failed, the replicas are identical, and every
-// acknowledged record of "kept" is there.
-func (v *volumeCluster) verify() {
+// awaitIdentical waits until the replicas are identical, and checks that no node has failed.
+func (v *volumeCluster) awaitIdentical() {
 	v.t.Helper()
-	v.await("records are accepted", func() bool { return v.produce(1, "kept", 8) == nil })
 	v.await("the replicas are identical", func() bool {
 		info, err := v.Node(1).ClusterInfo(v.t.Context())
 		require.NoError(v.t, err)
@@ -123,6 +121,14 @@ func (v *volumeCluster) verify() {
 		}
 		return true
 	})
+}
+
+// verify checks that records are accepted, no node has failed, the replicas are identical, and every
+// acknowledged record of "kept" is there.
+func (v *volumeCluster) verify() {
+	v.t.Helper()
+	v.await("records are accepted", func() bool { return v.produce(1, "kept", 8) == nil })
+	v.awaitIdentical()
 	c, err := v.Node(3).NewConsumer(leat.Assign("kept"))
 	require.NoError(v.t, err)
 	defer c.Close()
@@ -303,6 +309,8 @@ func TestFullClusterCommitsManyTombstones(t *testing.T) {
 			require.Nil(t, v.produce(1, "big", 30<<10))
 		}
 		v.verify()
+		v.Isolate(3)
+		time.Sleep(time.Minute) // its connections close, so that it will receive the entry as a committed one
 		for id := 1; id <= 3; id++ {
 			v.sim.Disk(id).Occupy()
 		}
@@ -314,6 +322,8 @@ func TestFullClusterCommitsManyTombstones(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		require.NoError(t, v.Node(1).Update(ctx, func(tx *leat.Tx) error { return tx.Produce(tombstones...) }))
+		v.Rejoin(3)
+		v.awaitIdentical()
 	})
 }
 

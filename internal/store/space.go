@@ -46,19 +46,24 @@ const entryKeyBytes = 256
 
 // AdmitEntry is AdmitInternal for a follower's Raft entry of the given size.
 //
-// As on the leader, the entry's rows and keys normally count only against later writes. An uncommitted entry that
-// a quorum keeps rejecting would block the shard, including the deletions that free space.
+// As on the leader, the entry's rows and keys normally count only against later writes. An entry that a quorum
+// keeps rejecting blocks the shard, including the deletions that free space. The exception is a committed entry that
+// adds rows on a full disk, because they could take the space for a Raft snapshot.
 func (s *Store) AdmitEntry(e *LogEntry, bytes int, committed bool) error {
-	var derived int64
+	derived, addsRows := int64(0), false
+	catchUp := committed && s.volume.Full()
 	if s.volume.Low() {
 		for id, batch := range e.batches {
 			s.mu.Lock()
 			p := s.partitions[id]
 			s.mu.Unlock()
 			derived += entryKeyBytes + rowSpace(p, batch)
+			if catchUp && p != nil && p.rows.Load() != nil {
+				addsRows = addsRows || !(&Append{Partition: p, Batch: batch}).OnlyDeletes()
+			}
 		}
 	}
-	if committed && s.volume.Full() {
+	if addsRows {
 		return s.volume.Admit(int64(bytes)+derived, volume.PriorityCatchUp)
 	}
 	err := s.volume.Admit(int64(bytes), volume.PriorityEntries)

@@ -4,7 +4,7 @@
 //   - Copies of jobs can use the headroom and a quarter of the reserve.
 //   - Tombstones can use the headroom and half of the reserve. They leave the rest to what
 //     frees their space: compaction, and the outcomes of jobs.
-//   - A follower that catches up leaves an eighth of the reserve for the Raft snapshot that frees its space.
+//   - A follower that catches up on rows leaves an eighth of the reserve for the Raft snapshot that frees its space.
 //   - A follower's other Raft entries can use as much as internal writes, once the earlier writes are done.
 //   - Internal writes, such as committed offsets and compactions, can use the headroom and most of the reserve.
 //   - All other writes, such as deletions, flushes and Raft's state, can use everything.
