@@ -46,27 +46,23 @@ const entryKeyBytes = 256
 
 // AdmitEntry is AdmitInternal for a follower's Raft entry of the given size.
 //
-// As on the leader, the entry's rows and keys normally count only against later writes. An entry that a quorum
-// keeps rejecting blocks the shard, including the deletions that free space. The exception is a committed entry that
-// adds rows on a full disk, because they could take the space for a Raft snapshot.
+// As on the leader, the estimate of the entry's rows and keys counts only against later writes. Rejecting an entry
+// that fits would block the deletions behind it. For the same reason, only committed entries that add rows must leave
+// space for a Raft snapshot.
 func (s *Store) AdmitEntry(e *LogEntry, bytes int, committed bool) error {
-	derived, addsRows := int64(0), false
-	catchUp := committed && s.volume.Full()
+	derived, priority := int64(0), volume.PriorityEntries
 	if s.volume.Low() {
 		for id, batch := range e.batches {
 			s.mu.Lock()
 			p := s.partitions[id]
 			s.mu.Unlock()
 			derived += entryKeyBytes + rowSpace(p, batch)
-			if catchUp && p != nil && p.rows.Load() != nil {
-				addsRows = addsRows || !(&Append{Partition: p, Batch: batch}).OnlyDeletes()
+			if committed && s.volume.Full() && p != nil && p.rows.Load() != nil && !(&Append{Partition: p, Batch: batch}).OnlyDeletes() {
+				priority = volume.PriorityCatchUp
 			}
 		}
 	}
-	if addsRows {
-		return s.volume.Admit(int64(bytes)+derived, volume.PriorityCatchUp)
-	}
-	err := s.volume.Admit(int64(bytes), volume.PriorityEntries)
+	err := s.volume.Admit(int64(bytes), priority)
 	if err == nil {
 		s.volume.Expect(derived)
 	}
