@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -159,6 +160,15 @@ type Row struct {
 	Headers    []recordbatch.RecordHeader
 	Offset     base.Offset
 	Timestamp  int64 // Unix milliseconds
+}
+
+// Clone returns a copy that shares no bytes with r.
+func (r Row) Clone() Row {
+	r.Key, r.Value, r.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), slices.Clone(r.Headers)
+	for i := range r.Headers {
+		r.Headers[i].Value = bytes.Clone(r.Headers[i].Value)
+	}
+	return r
 }
 
 // newRow converts a row that is not deleted. The result aliases key and r.

@@ -101,6 +101,7 @@ func (v *rows) read(in engine.Partition, q protocol.ReadRequest) (r protocol.Rea
 			v.view, v.torn = nil, v.epoch != 0
 			continue
 		case err == nil:
+			p.Reply = nil // the call lives as long as the view
 			v.view, v.epoch = cmp.Or(v.view, p.Call), cmp.Or(v.epoch, p.Epoch)
 			if err := v.c.catchUp(v.ctx); err != nil {
 				return protocol.ReadReply{}, err
@@ -120,7 +121,8 @@ func (v *rows) Row(p engine.Partition, key []byte) (store.Row, bool, error) {
 	return r.Rows[0], true, err
 }
 
-// Rows starts with a small page, because many scans end after a few rows.
+// Rows starts with a small page, because many scans end after a few rows. It yields copies, so that a retained row
+// does not keep its whole page in memory.
 func (v *rows) Rows(p engine.Partition, keys store.KeyRange) iter.Seq2[store.Row, error] {
 	return func(yield func(store.Row, error) bool) {
 		for q := (protocol.ReadRequest{Kind: protocol.ReadRows, Keys: keys, RowsMax: 64}); ; q.RowsMax = min(8*q.RowsMax, 4096) {
@@ -134,7 +136,7 @@ func (v *rows) Rows(p engine.Partition, keys store.KeyRange) iter.Seq2[store.Row
 			} else if n > 0 {
 				q.Keys.From = append(slices.Clone(r.Rows[n-1].Key), 0)
 			}
-			if slices.ContainsFunc(r.Rows, func(row store.Row) bool { return !yield(row, nil) }) || !r.More {
+			if slices.ContainsFunc(r.Rows, func(row store.Row) bool { return !yield(row.Clone(), nil) }) || !r.More {
 				return
 			}
 		}

@@ -54,7 +54,7 @@ func (s *Factory) Overlay(view engine.Rows) *Overlay {
 // Row implements engine.Rows.
 func (o *Overlay) Row(p engine.Partition, key []byte) (store.Row, bool, error) {
 	if row, ok := o.written[nestedRow{p, string(key)}]; ok {
-		return copyRow(row), row.Value != nil, nil
+		return row.Clone(), row.Value != nil, nil
 	}
 	return o.snapshot.Row(p, key)
 }

@@ -37,7 +37,7 @@ func (u *Buffer) rowsWithWrites(p engine.Partition, keys store.KeyRange) iter.Se
 		// putsThrough yields the puts up to and including key, or all remaining puts if key is nil.
 		putsThrough := func(key []byte) bool {
 			for ; next != nil && (key == nil || keys.Compare(next.key, key) <= 0); next = puts.first(keys, next.key) {
-				if !yield(copyRow(u.records[next.record].asRow()), nil) {
+				if !yield(u.records[next.record].asRow().Clone(), nil) {
 					return false
 				}
 			}

@@ -222,7 +222,7 @@ func (u *Buffer) readView(p engine.Partition) (engine.Rows, error) {
 func (u *Buffer) Get(p engine.Partition, key []byte) (row store.Row, ok bool, err error) {
 	if r := u.latestWrite(p, key); r > 0 {
 		row = u.records[r-1].asRow()
-		return copyRow(row), row.Value != nil, nil
+		return row.Clone(), row.Value != nil, nil
 	}
 	if u.Behind != nil {
 		if r := u.Behind.latestWrite(p, key); r > 0 {
@@ -230,7 +230,7 @@ func (u *Buffer) Get(p engine.Partition, key []byte) (row store.Row, ok bool, er
 			if row.Value == nil {
 				at = -1
 			}
-			return copyRow(row), row.Value != nil, u.noteRow(p, key, at)
+			return row.Clone(), row.Value != nil, u.noteRow(p, key, at)
 		}
 	}
 	v, err := u.readView(p)

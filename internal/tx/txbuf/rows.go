@@ -1,7 +1,6 @@
 package txbuf
 
 import (
-	"bytes"
 	"cmp"
 	"iter"
 	"slices"
@@ -86,12 +85,4 @@ func (s *Rows) Next() (Row, bool, error) {
 	s.moved = append(s.moved, p)
 	s.read.reached(p.row.Key)
 	return Row{p.number, p.row}, true, nil
-}
-
-func copyRow(r store.Row) store.Row {
-	r.Key, r.Value, r.Headers = bytes.Clone(r.Key), bytes.Clone(r.Value), slices.Clone(r.Headers)
-	for i := range r.Headers {
-		r.Headers[i].Value = bytes.Clone(r.Headers[i].Value)
-	}
-	return r
 }

@@ -1,10 +1,12 @@
 package dialed
 
 import (
+	"runtime"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
 	"github.com/leatlog/leat/internal/dial/protocol"
@@ -42,4 +44,42 @@ func TestLargestCallCanBeRepeated(t *testing.T) {
 		}
 		assert.Less(t, time.Since(began), time.Second)
 	}, tinyListener)
+}
+
+// Neither a retained row nor an open view may keep a whole page of a scan in memory.
+func TestScanReleasesItsPages(t *testing.T) {
+	const views, rowCount, rowBytes = 32, 32, 8 << 10
+	run(t, func(t *testing.T, s *site) {
+		l := s.dial("a")
+		rows := openTable(t, l)
+		for i := range byte(rowCount) {
+			require.NoError(t, l.Update(t.Context(), func(tx *leat.Tx) error { return tx.Put(rows, []byte{i}, make([]byte, rowBytes)) }))
+		}
+		heap := func() int {
+			time.Sleep(time.Second) // the server drops the acknowledged replies
+			var m runtime.MemStats
+			runtime.GC()
+			runtime.GC() // empties the pools
+			runtime.ReadMemStats(&m)
+			return int(m.HeapAlloc)
+		}
+		before := heap()
+		var retained []leat.Record
+		var nest func(*leat.Tx) error
+		nest = func(tx *leat.Tx) error {
+			for r, err := range tx.Scan(rows, leat.KeyRange{}) {
+				require.NoError(t, err)
+				if r.Key[0] == 0 {
+					retained = append(retained, r)
+				}
+			}
+			if len(retained) < views {
+				return l.View(t.Context(), nest)
+			}
+			assert.Less(t, heap()-before, views*rowCount*rowBytes/4)
+			return nil
+		}
+		require.NoError(t, l.View(t.Context(), nest))
+		require.Len(t, retained, views)
+	})
 }

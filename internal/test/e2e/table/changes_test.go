@@ -528,7 +528,7 @@ func TestIsolatedNodeReportsChangesAndProcess(t *testing.T) {
 // Loops that stall in their initial rows share one budget, and miss no row when they continue.
 func TestStalledChangesShareOneBudget(t *testing.T) {
 	const loops, count, stallAt = 40, 128, 50
-	l := fixture.Open(t, leat.Config{})
+	l := fixture.Open(t, leat.Config{Dir: t.TempDir()}) // files in memory would count as heap
 	table := mustTable(t, l, "t", 16)
 	for i := range count {
 		put(t, l, table, fmt.Sprintf("%03d=%s", i, strings.Repeat("v", 32<<10)))
@@ -536,6 +536,7 @@ func TestStalledChangesShareOneBudget(t *testing.T) {
 	heap := func() int {
 		var m runtime.MemStats
 		runtime.GC()
+		runtime.GC() // empties the pools
 		runtime.ReadMemStats(&m)
 		return int(m.HeapAlloc)
 	}
