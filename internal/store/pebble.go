@@ -68,7 +68,7 @@ func (s *Store) events() *pebble.EventListener {
 		FlushEnd: func(f pebble.FlushInfo) {
 			s.wal.FlushEnded()
 			s.blobs.Flushed(f)
-			s.compactions.Flushed()
+			s.compactions.FlushEnded()
 			s.census.wrote(f.Output)
 		},
 		BlobFileRewriteBegin: s.blobFS.RewriteBegan,

@@ -1,13 +1,16 @@
 package tuning
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 )
 
 // The tests in this file check the assumptions in docs/internals/dependencies.md.
@@ -37,4 +40,59 @@ func TestPebbleAsksForPolicyOnCompactionGoroutine(t *testing.T) {
 		require.EqualValues(t, 1, m.References(), "BlobMerger needs Pebble to call ValueSeparationPolicy after CompactionBegin, on the same goroutine")
 		require.Empty(t, m.merging, "BlobMerger needs Pebble to call CompactionEnd on the goroutine of CompactionBegin")
 	})
+}
+
+// slowCompactionFS makes each compaction outlast several flushes.
+type slowCompactionFS struct {
+	vfs.FS
+	delay time.Duration
+}
+
+func (fs slowCompactionFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if category == "pebble-compaction" {
+		time.Sleep(fs.delay)
+	}
+	return fs.FS.Create(name, category)
+}
+
+func TestPebbleRunsManualCompactionUnderLoad(t *testing.T) {
+	const short = 3510 * time.Millisecond
+	for name, c := range map[string]struct {
+		writes         int // one per second, after the compaction was requested
+		delay, timeout time.Duration
+		want           error
+	}{
+		"writes continue":                {writes: 200, delay: short, timeout: 3 * time.Minute},
+		"writes end":                     {writes: turnFlushes + 4, delay: short, timeout: time.Minute},
+		"canceled above the limit of L0": {writes: turnFlushes + 10, delay: time.Minute, timeout: 50 * time.Second, want: context.DeadlineExceeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := NewScheduler(NewBlobMerger(BlobOptions{}), func() bool { return false })
+				o := &pebble.Options{FS: slowCompactionFS{vfs.NewMem(), c.delay}, L0CompactionThreshold: 2, L0StopWritesThreshold: turnFlushes + 8,
+					EventListener: &pebble.EventListener{FlushEnd: func(pebble.FlushInfo) { s.FlushEnded() }}}
+				o.Experimental.CompactionScheduler = s
+				db, err := pebble.Open("db", o)
+				require.NoError(t, err)
+				defer func() { require.NoError(t, db.Close()) }()
+				write := func(n int) (err error) {
+					for range n {
+						err = errors.Join(err, db.Set([]byte("k"), nil, nil), db.Flush())
+						time.Sleep(time.Second)
+					}
+					return err
+				}
+				require.NoError(t, write(4))
+				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
+				defer cancel()
+				var manual errgroup.Group
+				manual.Go(func() error { return s.Compact(ctx, db, []byte("a"), []byte("z")) })
+				synctest.Wait()
+				require.NoError(t, write(c.writes))
+				require.ErrorIs(t, manual.Wait(), c.want)
+				time.Sleep(time.Hour)
+				require.Zero(t, db.Metrics().Levels[0].TablesCount, "the automatic compactions have not resumed")
+			})
+		})
+	}
 }

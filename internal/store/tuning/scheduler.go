@@ -1,6 +1,7 @@
 package tuning
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -12,6 +13,7 @@ import (
 type Scheduler struct {
 	*granter
 	passes
+	turns turns
 	blobs *BlobMerger
 	held  func() bool
 }
@@ -20,6 +22,7 @@ var _ pebble.CompactionScheduler = (*Scheduler)(nil)
 
 // DB is the part of a pebble.DB that this package uses. It cannot change keys.
 type DB interface {
+	AsyncFlush() (<-chan struct{}, error)
 	Compact(ctx context.Context, from, to []byte, parallel bool) error
 	Metrics() *pebble.Metrics
 	SSTables(...pebble.SSTablesOption) ([][]pebble.SSTableInfo, error)
@@ -33,7 +36,18 @@ func NewScheduler(blobs *BlobMerger, held func() bool) *Scheduler {
 }
 
 // Register starts scheduling for a database.
-func (s *Scheduler) Register(n int, db pebble.DBForCompaction) { s.granter.Register(n, heldDB{db, s}) }
+func (s *Scheduler) Register(n int, db pebble.DBForCompaction) {
+	if db, ok := db.(*pebble.DB); ok {
+		s.turns.attach(db)
+	}
+	s.granter.Register(n, heldDB{db, s})
+}
+
+// FlushEnded counts a flush. Only Pebble's FlushEnd event may call it, which holds the mutex of the database.
+func (s *Scheduler) FlushEnded() {
+	s.turns.flushEnded()
+	s.Flushed()
+}
 
 // Running reports whether a compaction is running.
 func (s *Scheduler) Running() bool { return s.running.Load() > 0 }
@@ -50,9 +64,14 @@ func (s *Scheduler) Compact(ctx context.Context, db DB, from, to []byte) error {
 	waiting, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer s.addManual(cancel)()
+	s.turns.begin()
 	err := db.Compact(waiting, from, to, false)
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
-		return context.Cause(waiting)
+		err = context.Cause(waiting)
+	}
+	if s.turns.end() {
+		_, failed := db.AsyncFlush()
+		return cmp.Or(err, failed)
 	}
 	return err
 }

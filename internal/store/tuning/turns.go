@@ -1,0 +1,72 @@
+package tuning
+
+import (
+	"math"
+	"reflect"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// turnFlushes is the length of a turn.
+const turnFlushes = 16
+
+// turns keeps manual compactions from starving. Pebble starts one only when no automatic compaction is due, and
+// under sustained writes one always is. While manual compactions are pending, turns therefore suspends the automatic
+// ones for every second turn.
+type turns struct {
+	mu        sync.Mutex      // taken under Pebble's locks, so its holder must not call Pebble
+	live      *pebble.Options // those of the open database, guarded by its mutex; nil if not found
+	stopL0    int             // the configured L0StopWritesThreshold
+	pending   int             // calls of Scheduler.Compact in progress
+	flushes   int             // since pending was 0
+	suspended bool
+}
+
+// attach finds the options of a database. Pebble has no call that suspends automatic compactions.
+func (t *turns) attach(db *pebble.DB) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	field := reflect.ValueOf(db).Elem().FieldByName("opts")
+	if !field.IsValid() || field.Type() != reflect.TypeOf(t.live) {
+		return
+	}
+	if o := (*pebble.Options)(field.UnsafePointer()); o != nil && !o.DisableAutomaticCompactions {
+		t.live, t.stopL0 = o, o.L0StopWritesThreshold
+	}
+}
+
+// begin registers a manual compaction until end is called.
+func (t *turns) begin() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.pending++
+}
+
+// end reports whether the caller must start a flush, which resumes the automatic compactions.
+func (t *turns) end() (flush bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.pending--; t.pending > 0 {
+		return false
+	}
+	t.flushes = 0
+	return t.suspended
+}
+
+// flushEnded counts a flush. The caller holds the mutex of the database.
+func (t *turns) flushEnded() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.pending > 0 {
+		t.flushes++
+	}
+	suspend := t.flushes/turnFlushes%2 == 1
+	if t.live == nil || suspend == t.suspended {
+		return
+	}
+	t.suspended, t.live.DisableAutomaticCompactions, t.live.L0StopWritesThreshold = suspend, suspend, t.stopL0
+	if suspend { // a write stall would block the flush that ends the turn
+		t.live.L0StopWritesThreshold = math.MaxInt
+	}
+}
