@@ -1,6 +1,7 @@
 package tuning
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"testing"
@@ -59,19 +60,22 @@ func TestPebbleRunsManualCompactionUnderLoad(t *testing.T) {
 	const short = 3510 * time.Millisecond
 	for name, c := range map[string]struct {
 		writes         int // one per second, after the compaction was requested
+		stopL0         int
 		delay, timeout time.Duration
 		want           error
 	}{
 		"writes continue":                {writes: 200, delay: short, timeout: 3 * time.Minute},
+		"compactions outlast a turn":     {writes: 300, delay: (2*turnFlushes)*time.Second + 10*time.Millisecond, timeout: 4 * time.Minute},
 		"writes end":                     {writes: turnFlushes + 4, delay: short, timeout: time.Minute},
-		"canceled above the limit of L0": {writes: turnFlushes + 10, delay: time.Minute, timeout: 50 * time.Second, want: context.DeadlineExceeded},
+		"canceled above the limit of L0": {writes: turnFlushes + 10, stopL0: turnFlushes + 8, delay: time.Minute, timeout: 50 * time.Second, want: context.DeadlineExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := NewScheduler(NewBlobMerger(BlobOptions{}), func() bool { return false })
-				o := &pebble.Options{FS: slowCompactionFS{vfs.NewMem(), c.delay}, L0CompactionThreshold: 2, L0StopWritesThreshold: turnFlushes + 8,
+				o := &pebble.Options{FS: slowCompactionFS{vfs.NewMem(), c.delay}, L0CompactionThreshold: 2, L0StopWritesThreshold: cmp.Or(c.stopL0, 1000),
 					EventListener: &pebble.EventListener{FlushEnd: func(pebble.FlushInfo) { s.FlushEnded() }}}
 				o.Experimental.CompactionScheduler = s
+				o.CompactionConcurrencyRange = func() (int, int) { return 1, 2 }
 				db, err := pebble.Open("db", o)
 				require.NoError(t, err)
 				defer func() { require.NoError(t, db.Close()) }()

@@ -45,7 +45,7 @@ func (s *Scheduler) Register(n int, db pebble.DBForCompaction) {
 
 // FlushEnded counts a flush. Only Pebble's FlushEnd event may call it, which holds the mutex of the database.
 func (s *Scheduler) FlushEnded() {
-	s.turns.flushEnded()
+	s.turns.flushEnded(s.Running())
 	s.Flushed()
 }
 
@@ -64,12 +64,11 @@ func (s *Scheduler) Compact(ctx context.Context, db DB, from, to []byte) error {
 	waiting, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer s.addManual(cancel)()
-	s.turns.begin()
-	err := db.Compact(waiting, from, to, false)
+	flush, err := s.turns.run(func() error { return db.Compact(waiting, from, to, false) })
 	if errors.Is(err, context.Canceled) && ctx.Err() == nil {
 		err = context.Cause(waiting)
 	}
-	if s.turns.end() {
+	if flush {
 		_, failed := db.AsyncFlush()
 		return cmp.Or(err, failed)
 	}
@@ -96,4 +95,13 @@ func (d heldDB) GetWaitingCompaction() (bool, pebble.WaitingCompaction) {
 	}
 	waiting, c := d.DBForCompaction.GetWaitingCompaction()
 	return d.s.admit(d.s.blobs.Fragmented(), waiting, d.s.Running()), c
+}
+
+// Schedule starts the waiting compaction, and reports whether there was one.
+func (d heldDB) Schedule(h pebble.CompactionGrantHandle) bool {
+	started := d.DBForCompaction.Schedule(h)
+	if started {
+		d.s.turns.compactionStarted()
+	}
+	return started
 }

@@ -21,6 +21,7 @@ type turns struct {
 	pending   int             // calls of Scheduler.Compact in progress
 	flushes   int             // since pending was 0
 	suspended bool
+	started   bool // a compaction has started in this turn
 }
 
 // attach finds the options of a database. Pebble has no call that suspends automatic compactions.
@@ -36,36 +37,41 @@ func (t *turns) attach(db *pebble.DB) {
 	}
 }
 
-// begin registers a manual compaction until end is called.
-func (t *turns) begin() {
+// run calls a manual compaction. It reports whether the caller must start a flush, which resumes the automatic ones.
+func (t *turns) run(compact func() error) (flush bool, _ error) {
 	t.mu.Lock()
-	defer t.mu.Unlock()
 	t.pending++
+	t.mu.Unlock()
+	defer func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if t.pending--; t.pending == 0 {
+			t.flushes, flush = 0, t.suspended
+		}
+	}()
+	return false, compact()
 }
 
-// end reports whether the caller must start a flush, which resumes the automatic compactions.
-func (t *turns) end() (flush bool) {
+func (t *turns) compactionStarted() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.pending--; t.pending > 0 {
-		return false
-	}
-	t.flushes = 0
-	return t.suspended
+	t.started = true
 }
 
-// flushEnded counts a flush. The caller holds the mutex of the database.
-func (t *turns) flushEnded() {
+// flushEnded counts a flush, given whether a compaction is running. The caller holds the mutex of the database.
+func (t *turns) flushEnded(running bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.pending > 0 {
+	// Compactions of the previous turn may block the manual one, and must not use up its turn.
+	if blocked := t.suspended && running && !t.started; t.pending > 0 && !blocked {
 		t.flushes++
 	}
 	suspend := t.flushes/turnFlushes%2 == 1
 	if t.live == nil || suspend == t.suspended {
 		return
 	}
-	t.suspended, t.live.DisableAutomaticCompactions, t.live.L0StopWritesThreshold = suspend, suspend, t.stopL0
+	t.suspended, t.started = suspend, false
+	t.live.DisableAutomaticCompactions, t.live.L0StopWritesThreshold = suspend, t.stopL0
 	if suspend { // a write stall would block the flush that ends the turn
 		t.live.L0StopWritesThreshold = math.MaxInt
 	}
