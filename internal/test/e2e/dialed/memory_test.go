@@ -46,7 +46,7 @@ func TestLargestCallCanBeRepeated(t *testing.T) {
 	}, tinyListener)
 }
 
-// Neither a retained row nor an open view may keep a whole page of a scan in memory.
+// A retained row must not keep a whole page of a scan in memory.
 func TestScanReleasesItsPages(t *testing.T) {
 	const views, rowCount, rowBytes = 32, 32, 8 << 10
 	run(t, func(t *testing.T, s *site) {
