@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/leatlog/leat/internal/base/goroutine"
 )
 
 // The tests in this file check the assumptions in docs/internals/dependencies.md.
@@ -43,17 +46,54 @@ func TestPebbleAsksForPolicyOnCompactionGoroutine(t *testing.T) {
 	})
 }
 
-// slowCompactionFS makes each compaction outlast several flushes.
+// slowCompactionFS makes compactions outlast flushes.
 type slowCompactionFS struct {
 	vfs.FS
-	delay time.Duration
+	delay func() time.Duration // called on the compaction's goroutine
 }
 
 func (fs slowCompactionFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if category == "pebble-compaction" {
-		time.Sleep(fs.delay)
+		time.Sleep(fs.delay())
 	}
 	return fs.FS.Create(name, category)
+}
+
+// openWithTurns opens a database that has one key of one byte per table. The key determines how long a compaction takes.
+func openWithTurns(t *testing.T, compactL0, stopL0 int, delay func(key byte) time.Duration) (*Scheduler, *pebble.DB) {
+	s := NewScheduler(NewBlobMerger(BlobOptions{}), func() bool { return false })
+	var keys sync.Map // by the compaction's goroutine
+	o := &pebble.Options{L0CompactionThreshold: compactL0, L0StopWritesThreshold: stopL0, EventListener: &pebble.EventListener{
+		FlushEnd: func(pebble.FlushInfo) { s.FlushEnded() },
+		CompactionBegin: func(c pebble.CompactionInfo) {
+			keys.Store(goroutine.Current(), c.Input[0].Tables[0].Smallest.UserKey[0])
+		},
+	}}
+	o.FS = slowCompactionFS{vfs.NewMem(), func() time.Duration {
+		key, _ := keys.Load(goroutine.Current())
+		return delay(key.(byte))
+	}}
+	o.Experimental.CompactionScheduler = s
+	o.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) {
+		return pebble.SpanPolicy{}, []byte{key[0] + 1}, nil
+	}
+	o.CompactionConcurrencyRange = func() (int, int) { return 1, 2 }
+	db, err := pebble.Open("db", o)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	return s, db
+}
+
+const hotKey = 'k'
+
+// flushEachSecond writes and flushes hotKey n times, and returns the peak number of sublevels in L0.
+func flushEachSecond(t *testing.T, db *pebble.DB, n int) (peak int) {
+	for range n {
+		require.NoError(t, errors.Join(db.Set([]byte{hotKey}, nil, nil), db.Flush()))
+		peak = max(peak, int(db.Metrics().Levels[0].Sublevels))
+		time.Sleep(time.Second)
+	}
+	return peak
 }
 
 func TestPebbleRunsManualCompactionUnderLoad(t *testing.T) {
@@ -71,31 +111,46 @@ func TestPebbleRunsManualCompactionUnderLoad(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := NewScheduler(NewBlobMerger(BlobOptions{}), func() bool { return false })
-				o := &pebble.Options{FS: slowCompactionFS{vfs.NewMem(), c.delay}, L0CompactionThreshold: 2, L0StopWritesThreshold: cmp.Or(c.stopL0, 1000),
-					EventListener: &pebble.EventListener{FlushEnd: func(pebble.FlushInfo) { s.FlushEnded() }}}
-				o.Experimental.CompactionScheduler = s
-				o.CompactionConcurrencyRange = func() (int, int) { return 1, 2 }
-				db, err := pebble.Open("db", o)
-				require.NoError(t, err)
-				defer func() { require.NoError(t, db.Close()) }()
-				write := func(n int) (err error) {
-					for range n {
-						err = errors.Join(err, db.Set([]byte("k"), nil, nil), db.Flush())
-						time.Sleep(time.Second)
-					}
-					return err
-				}
-				require.NoError(t, write(4))
+				s, db := openWithTurns(t, 2, cmp.Or(c.stopL0, 1000), func(byte) time.Duration { return c.delay })
+				flushEachSecond(t, db, 4)
 				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 				defer cancel()
 				var manual errgroup.Group
 				manual.Go(func() error { return s.Compact(ctx, db, []byte("a"), []byte("z")) })
 				synctest.Wait()
-				require.NoError(t, write(c.writes))
+				flushEachSecond(t, db, c.writes)
 				require.ErrorIs(t, manual.Wait(), c.want)
 				time.Sleep(time.Hour)
 				require.Zero(t, db.Metrics().Levels[0].TablesCount, "the automatic compactions have not resumed")
+			})
+		})
+	}
+}
+
+func TestPebbleRunsAutomaticCompactionsBesideManualOnes(t *testing.T) {
+	const writes = 400
+	for name, delays := range map[string]map[byte]time.Duration{ // one caller compacts each key repeatedly
+		"one long compaction": {'a': writes * time.Second},
+		"two callers":         {'a': 41030 * time.Millisecond, 'c': 41070 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s, db := openWithTurns(t, 4, 1000, func(key byte) time.Duration { return delays[key] })
+				ctx, cancel := context.WithCancel(t.Context())
+				var manual errgroup.Group
+				for key := range delays {
+					manual.Go(func() (err error) {
+						for err == nil {
+							err = errors.Join(db.Set([]byte{key}, nil, nil), s.Compact(ctx, db, []byte{key}, []byte{key, 0}))
+						}
+						return err
+					})
+					synctest.Wait()
+				}
+				peak := flushEachSecond(t, db, writes)
+				cancel()
+				require.ErrorIs(t, manual.Wait(), context.Canceled)
+				require.Less(t, peak, writes/2, "sublevels in L0")
 			})
 		})
 	}

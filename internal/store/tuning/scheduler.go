@@ -45,7 +45,7 @@ func (s *Scheduler) Register(n int, db pebble.DBForCompaction) {
 
 // FlushEnded counts a flush. Only Pebble's FlushEnd event may call it, which holds the mutex of the database.
 func (s *Scheduler) FlushEnded() {
-	s.turns.flushEnded(s.Running())
+	s.turns.flushEnded()
 	s.Flushed()
 }
 
@@ -99,9 +99,5 @@ func (d heldDB) GetWaitingCompaction() (bool, pebble.WaitingCompaction) {
 
 // Schedule starts the waiting compaction, and reports whether there was one.
 func (d heldDB) Schedule(h pebble.CompactionGrantHandle) bool {
-	started := d.DBForCompaction.Schedule(h)
-	if started {
-		d.s.turns.compactionStarted()
-	}
-	return started
+	return d.s.turns.schedule(d.DBForCompaction, h)
 }

@@ -11,6 +11,9 @@ import (
 // turnFlushes is the length of a turn.
 const turnFlushes = 16
 
+// manualPriority is the priority that Pebble gives to manual compactions, and to no others.
+const manualPriority = 70
+
 // turns keeps manual compactions from starving. Pebble starts one only when no automatic compaction is due, and
 // under sustained writes one always is. While manual compactions are pending, turns therefore suspends the automatic
 // ones for every second turn.
@@ -21,7 +24,9 @@ type turns struct {
 	pending   int             // calls of Scheduler.Compact in progress
 	flushes   int             // since pending was 0
 	suspended bool
-	started   bool // a compaction has started in this turn
+	started   bool // a compaction of this turn's kind has started in it
+
+	manual, automatic int // running compactions
 }
 
 // attach finds the options of a database. Pebble has no call that suspends automatic compactions.
@@ -52,18 +57,49 @@ func (t *turns) run(compact func() error) (flush bool, _ error) {
 	return false, compact()
 }
 
-func (t *turns) compactionStarted() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.started = true
+// running returns the counter of a kind of compaction. The caller holds mu.
+func (t *turns) running(manual bool) *int {
+	if manual {
+		return &t.manual
+	}
+	return &t.automatic
 }
 
-// flushEnded counts a flush, given whether a compaction is running. The caller holds the mutex of the database.
-func (t *turns) flushEnded(running bool) {
+// schedule starts the waiting compaction, and counts it until it is done.
+func (t *turns) schedule(db pebble.DBForCompaction, h pebble.CompactionGrantHandle) bool {
+	waiting, c := db.GetWaitingCompaction()
+	manual := c.Priority == manualPriority
+	if !waiting || !db.Schedule(turnGrant{h, t, manual}) {
+		return false
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	// Compactions of the previous turn may block the manual one, and must not use up its turn.
-	if blocked := t.suspended && running && !t.started; t.pending > 0 && !blocked {
+	*t.running(manual)++
+	t.started = t.started || manual == t.suspended
+	return true
+}
+
+// turnGrant is the grant of a compaction that turns counts.
+type turnGrant struct {
+	pebble.CompactionGrantHandle
+	turns  *turns
+	manual bool
+}
+
+// Done records the end of the compaction.
+func (g turnGrant) Done() {
+	g.turns.mu.Lock()
+	*g.turns.running(g.manual)--
+	g.turns.mu.Unlock()
+	g.CompactionGrantHandle.Done()
+}
+
+// flushEnded counts a flush. The caller holds the mutex of the database.
+func (t *turns) flushEnded() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	// Compactions of the other kind may block those of this turn, and must not use it up.
+	if blocked := !t.started && *t.running(!t.suspended) > 0; t.pending > 0 && !blocked {
 		t.flushes++
 	}
 	suspend := t.flushes/turnFlushes%2 == 1
