@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
+	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
@@ -154,4 +156,44 @@ func TestPebbleRunsAutomaticCompactionsBesideManualOnes(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPebbleReturnsErrorOfManualCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := &pebble.Options{FS: &slowCompactionFS{vfs.NewMem(), func() time.Duration { return time.Second }},
+			EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}}
+		blobs := NewBlobMerger(BlobOptions{})
+		s := NewScheduler(blobs, func() bool { return false })
+		o.Experimental.CompactionScheduler = s
+		Configure(o, blobs)
+		o.LBaseMaxBytes = 64 << 10
+		db, err := pebble.Open("db", o)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, db.Close()) }()
+		ingest := func(prefix byte, kib int, corrupt bool) {
+			f, err := o.FS.Create("table", "")
+			require.NoError(t, err)
+			w := sstable.NewWriter(objstorageprovider.NewFileWritable(f), o.MakeWriterOptions(0, db.TableFormat()))
+			for i := range kib {
+				require.NoError(t, w.Set([]byte{prefix, byte(i >> 8), byte(i)}, make([]byte, 1<<10)))
+			}
+			require.NoError(t, w.Close())
+			if corrupt {
+				f, err = o.FS.OpenReadWrite("table", "")
+				require.NoError(t, err)
+				_, err = f.WriteAt([]byte("corrupt"), int64(kib)<<10/2)
+				require.NoError(t, errors.Join(err, f.Close()))
+			}
+			require.NoError(t, db.Ingest(t.Context(), []string{"table"}))
+		}
+		ingest('z', 4000, false) // large enough for three levels
+		for level := bottomLevel; level >= bottomLevel-2; level-- {
+			ingest('a', 20, level == bottomLevel-2)
+			require.NotZero(t, db.Metrics().Levels[level].TablesCount)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err = s.Compact(ctx, db, []byte("a"), []byte("b"))
+		require.True(t, pebble.IsCorruptionError(err), "got %v", err)
+	})
 }
