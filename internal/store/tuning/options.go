@@ -34,9 +34,6 @@ func Configure(o *pebble.Options, blobs *BlobMerger) {
 	// Free the space of range deletions from retention without waiting for a regular flush.
 	o.FlushDelayDeleteRange = 5 * time.Second
 	o.CompactionConcurrencyRange = func() (int, int) { return 1, 2 }
-	// Pebble v2.1.7 takes a manual compaction that it extends to three levels for an automatic one, and retries it
-	// forever instead of returning its error.
-	o.Experimental.MultiLevelCompactionHeuristic = pebble.NoMultiLevel{}
 	o.L0CompactionThreshold = 2
 	o.L0StopWritesThreshold = 1000
 	for i := range o.TargetFileSizes {

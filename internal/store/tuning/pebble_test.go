@@ -165,6 +165,7 @@ func TestPebbleReturnsErrorOfManualCompaction(t *testing.T) {
 		blobs := NewBlobMerger(BlobOptions{})
 		s := NewScheduler(blobs, func() bool { return false })
 		o.Experimental.CompactionScheduler = s
+		o.EventListener.FlushEnd = func(pebble.FlushInfo) { s.FlushEnded() }
 		Configure(o, blobs)
 		o.LBaseMaxBytes = 64 << 10
 		db, err := pebble.Open("db", o)
@@ -195,5 +196,9 @@ func TestPebbleReturnsErrorOfManualCompaction(t *testing.T) {
 		defer cancel()
 		err = s.Compact(ctx, db, []byte("a"), []byte("b"))
 		require.True(t, pebble.IsCorruptionError(err), "got %v", err)
+
+		flushEachSecond(t, db, 1)
+		require.Equal(t, o.Experimental.MultiLevelCompactionHeuristic, s.turns.live.Experimental.MultiLevelCompactionHeuristic,
+			"automatic compactions write less with three levels")
 	})
 }

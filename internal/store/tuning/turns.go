@@ -17,36 +17,61 @@ const manualPriority = 70
 // turns keeps manual compactions from starving. Pebble starts one only when no automatic compaction is due, and
 // under sustained writes one always is. While manual compactions are pending, turns therefore suspends the automatic
 // ones for every second turn.
+//
+// It also prevents compactions of three levels meanwhile. Pebble v2.1.7 forgets that such a compaction is manual, and
+// retries it forever instead of returning its error.
 type turns struct {
-	mu        sync.Mutex      // taken under Pebble's locks, so its holder must not call Pebble
-	live      *pebble.Options // those of the open database, guarded by its mutex; nil if not found
-	stopL0    int             // the configured L0StopWritesThreshold
-	pending   int             // calls of Scheduler.Compact in progress
-	flushes   int             // since pending was 0
+	// Set by attach, if it finds them.
+	dbMu       *sync.Mutex                // the mutex of the database
+	live       *pebble.Options            // the options of the database, guarded by dbMu
+	stopL0     int                        // as configured
+	multiLevel pebble.MultiLevelHeuristic // as configured
+
+	mu        sync.Mutex // taken under Pebble's locks, so its holder must not call Pebble
+	pending   int        // calls of Scheduler.Compact in progress
+	flushes   int        // since pending was 0
 	suspended bool
 	started   bool // a compaction of this turn's kind has started in it
 
 	manual, automatic int // running compactions
 }
 
-// attach finds the options of a database. Pebble has no call that suspends automatic compactions.
+// attach finds the options of a database that is being opened. Pebble has no call that changes them.
 func (t *turns) attach(db *pebble.DB) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	field := reflect.ValueOf(db).Elem().FieldByName("opts")
-	if !field.IsValid() || field.Type() != reflect.TypeOf(t.live) {
+	mu, o := privateField[sync.Mutex](db, "mu", "Mutex"), privateField[*pebble.Options](db, "opts")
+	if mu == nil || o == nil || *o == nil || (*o).DisableAutomaticCompactions {
 		return
 	}
-	if o := (*pebble.Options)(field.UnsafePointer()); o != nil && !o.DisableAutomaticCompactions {
-		t.live, t.stopL0 = o, o.L0StopWritesThreshold
+	t.dbMu, t.live = mu, *o
+	t.stopL0, t.multiLevel = t.live.L0StopWritesThreshold, t.live.Experimental.MultiLevelCompactionHeuristic
+}
+
+// privateField returns the address of a nested field, or nil if the database has none of that type.
+func privateField[T any](db *pebble.DB, path ...string) *T {
+	v := reflect.ValueOf(db).Elem()
+	for _, name := range path {
+		if v.Kind() != reflect.Struct {
+			return nil
+		}
+		v = v.FieldByName(name)
 	}
+	if !v.IsValid() || v.Type() != reflect.TypeFor[T]() {
+		return nil
+	}
+	return (*T)(v.Addr().UnsafePointer())
 }
 
 // run calls a manual compaction. It reports whether the caller must start a flush, which resumes the automatic ones.
 func (t *turns) run(compact func() error) (flush bool, _ error) {
+	if t.live == nil {
+		return false, compact()
+	}
+	t.dbMu.Lock()
 	t.mu.Lock()
 	t.pending++
+	t.live.Experimental.MultiLevelCompactionHeuristic = pebble.NoMultiLevel{}
 	t.mu.Unlock()
+	t.dbMu.Unlock()
 	defer func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -96,14 +121,20 @@ func (g turnGrant) Done() {
 
 // flushEnded counts a flush. The caller holds the mutex of the database.
 func (t *turns) flushEnded() {
+	if t.live == nil {
+		return
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.pending == 0 {
+		t.live.Experimental.MultiLevelCompactionHeuristic = t.multiLevel
+	}
 	// Compactions of the other kind may block those of this turn, and must not use it up.
 	if blocked := !t.started && *t.running(!t.suspended) > 0; t.pending > 0 && !blocked {
 		t.flushes++
 	}
 	suspend := t.flushes/turnFlushes%2 == 1
-	if t.live == nil || suspend == t.suspended {
+	if suspend == t.suspended {
 		return
 	}
 	t.suspended, t.started = suspend, false
