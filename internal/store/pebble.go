@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -81,11 +83,20 @@ func (s *Store) events() *pebble.EventListener {
 		CompactionBegin: s.blobs.CompactionBegan,
 		CompactionEnd: func(c pebble.CompactionInfo) {
 			s.blobs.CompactionEnded(c)
+			if s.unreadableInput(c.Err) {
+				s.compactions.CompactionFailed()
+			}
 			for _, level := range c.Input {
 				s.census.wrote(level.Tables)
 			}
 		},
 	}
+}
+
+// unreadableInput reports whether a compaction has failed because of its own files, so that others can still succeed.
+func (s *Store) unreadableInput(err error) bool {
+	others := []error{diskfs.ErrNoSpaceForTable, pebble.ErrCancelledCompaction, pebble.ErrClosed, ErrClosed, context.Canceled, context.DeadlineExceeded}
+	return err != nil && s.diskErr() == nil && !slices.ContainsFunc(others, func(other error) bool { return errors.Is(err, other) })
 }
 
 // pebbleLogger forwards Pebble's messages to the store's logger. Fatalf fails the store instead of

@@ -54,6 +54,7 @@ func (s *Store) Purge(ctx context.Context, o PurgeOptions) (err error) {
 			defer s.census.mu.Unlock()
 			return s.compactions.Merge(ctx, s.db, from, to)
 		},
+		Unreadable: s.unreadableInput,
 		SpareBytes: func() int64 { return s.volume.Usage().Spare },
 		Tidy:       func() error { return cmp.Or(s.usable(), s.diskErr(), s.closeOldViews(s.opts.Clock.Now(), false)) },
 	}

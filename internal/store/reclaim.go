@@ -150,8 +150,8 @@ func (g *garbage) total() int64 {
 // A large store therefore leaves that to Pebble's own compactions until as much was removed as
 // would be rewritten, or the disk is full.
 //
-// The error is ErrClosed, ErrFailed, or ctx's error. The next call retries whatever was not
-// reclaimed.
+// The error is ErrClosed, ErrFailed, ctx's error, or that of a failed read. The next call retries
+// whatever was not reclaimed.
 func (s *Store) Reclaim(ctx context.Context) error {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -177,6 +177,7 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 	g := &s.garbage
 	spans := g.take(keyBytesMin)
 	err = g.awaitRemovals(ctx) // their Pebble snapshots would keep the data from being compacted away
+	var unreadable error
 	for _, r := range reclaimRanges(spans) {
 		if err == nil {
 			err = s.reclaim(ctx, r)
@@ -186,9 +187,12 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 				g.keep(id, spans[id].bytes, spans[id].upTo, spans[id].live)
 			}
 		}
+		if s.unreadableInput(err) {
+			unreadable, err = cmp.Or(unreadable, err), nil
+		}
 	}
 	if err != nil && !errors.Is(err, diskfs.ErrNoSpaceForTable) { // the value log may free the space that is missing
-		return errors.Join(err, s.diskErr())
+		return errors.Join(unreadable, err, s.diskErr())
 	}
 	if len(spans) > 0 || !g.hasScanned() && s.values.Files.Total() > 0 || s.reclaimableValueBytes() >= valueBytesMin {
 		freed, verr := s.reclaimValues(ctx)
@@ -198,7 +202,7 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 			g.mu.Unlock()
 		}
 	}
-	return errors.Join(err, s.diskErr())
+	return errors.Join(unreadable, err, s.diskErr())
 }
 
 func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {

@@ -25,6 +25,8 @@ type DB struct {
 	Compact func(ctx context.Context, from, to []byte) error
 	// Merge is Compact, but also copies the values to new blob files.
 	Merge func(ctx context.Context, from, to []byte) error
+	// Unreadable reports whether an error of Compact concerns only the files of its range.
+	Unreadable func(error) bool
 	// SpareBytes returns how much of the disk a merge may use.
 	SpareBytes func() int64
 	// Tidy is called before each check of a wait. It releases what has expired, and its error ends the purge.

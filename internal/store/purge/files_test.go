@@ -41,6 +41,7 @@ func openStarved(t *testing.T) *DB {
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	compact := func(ctx context.Context, from, to []byte) error { return db.Compact(ctx, from, to, false) }
 	return &DB{Pebble: db, FS: o.FS, Dir: "db", Report: func(string, int, int) {}, Compact: compact,
+		Unreadable: pebble.IsCorruptionError,
 		Apply: func(build func(*pebble.Batch) error) error {
 			b := db.NewBatch()
 			return errors.Join(build(b), b.Commit(pebble.NoSync), b.Close())

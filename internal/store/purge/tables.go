@@ -102,11 +102,17 @@ func (d *DB) RewriteTables(ctx context.Context, spans []pebble.KeyRange, last pe
 		if len(chunks) == 0 {
 			return nil
 		}
+		var unreadable error
 		for i, c := range chunks {
 			d.Report("rewriting sstables", i, len(chunks))
-			if err := d.rewrite(ctx, c, d.Compact); err != nil {
+			if err := d.rewrite(ctx, c, d.Compact); d.Unreadable(err) {
+				unreadable = err
+			} else if err != nil {
 				return fmt.Errorf("rewriting sstables: %w", err)
 			}
+		}
+		if unreadable != nil {
+			return fmt.Errorf("rewriting sstables: %w", unreadable)
 		}
 	}
 	return fmt.Errorf("sstables still have deleted keys after %d compactions", roundsMax)

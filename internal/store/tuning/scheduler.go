@@ -49,6 +49,9 @@ func (s *Scheduler) FlushEnded() {
 	s.Flushed()
 }
 
+// CompactionFailed counts a compaction that could not read its input. Only Pebble's CompactionEnd event may call it.
+func (s *Scheduler) CompactionFailed() { s.turns.compactionFailed() }
+
 // Running reports whether a compaction is running.
 func (s *Scheduler) Running() bool { return s.running.Load() > 0 }
 
