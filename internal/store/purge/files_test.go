@@ -123,3 +123,24 @@ func TestRewriteBlobsMergesStarvedFiles(t *testing.T) {
 		})
 	}
 }
+
+func TestRewriteTablesContinuesAfterUnreadableChunk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, ids := openStarved(t), []base.PartitionID{1, 3}
+		for _, id := range ids {
+			key := keys.Entry(keys.KindData, id, 0)
+			require.NoError(t, errors.Join(d.Pebble.Set(key, fmt.Append(nil, "secret", id), nil), d.Pebble.Flush()))
+			require.NoError(t, errors.Join(d.Pebble.Delete(key, nil), d.Pebble.Flush()))
+		}
+		compact := d.Compact
+		d.Compact = func(ctx context.Context, from, to []byte) error {
+			if bytes.HasPrefix(from, keys.Partition(keys.KindData, 1)) {
+				return errors.Join(d.Pebble.Flush(), pebble.ErrCorruption) // Compact flushes first
+			}
+			return compact(ctx, from, to)
+		}
+		require.ErrorIs(t, d.RewriteTables(t.Context(), Spans(ids), math.MaxInt32), pebble.ErrCorruption)
+		require.NotEmpty(t, filesWith(t, d, "secret1"))
+		require.Empty(t, filesWith(t, d, "secret3"))
+	})
+}
