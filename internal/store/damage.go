@@ -158,6 +158,7 @@ func (s *Store) damaged(d Damage) {
 
 // fileDamaged handles Pebble's DataCorruption event. Pebble may hold its locks.
 func (s *Store) fileDamaged(info pebble.DataCorruptionInfo) {
+	s.tableReadFailed(info.Details)
 	d := Damage{File: info.Path, Err: info.Details}
 	if info.Bounds.Start != nil {
 		d.spans = []keySpan{{bytes.Clone(info.Bounds.Start), bytes.Clone(info.Bounds.End.Key)}}
@@ -351,7 +352,7 @@ func (s *Store) backgroundError(err error) {
 		_ = s.fail(fmt.Errorf("background flush: %w", err))
 	default:
 		if errors.Is(err, diskfs.ErrNoSpaceForTable) {
-			s.compactions.LackedSpace(err)
+			s.compactions.Retrying(err)
 		}
 		pause := s.damages.pauseCompactions()
 		if pause == 0 {

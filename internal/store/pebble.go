@@ -26,7 +26,7 @@ const blobGarbageRatio = 0.5
 // pebbleOptions returns Pebble's options.
 func (s *Store) pebbleOptions() *pebble.Options {
 	o := &pebble.Options{
-		FS:           diskfs.TableBufferFS{FS: s.blobFS},
+		FS:           diskfs.TableBufferFS{FS: &diskfs.TableReadsFS{FS: s.blobFS, Failed: s.tableReadFailed}},
 		Logger:       pebbleLogger{s},
 		MemTableSize: uint64(s.opts.MemTableBytes),
 	}
@@ -83,13 +83,32 @@ func (s *Store) events() *pebble.EventListener {
 		CompactionBegin: s.blobs.CompactionBegan,
 		CompactionEnd: func(c pebble.CompactionInfo) {
 			s.blobs.CompactionEnded(c)
-			if s.unreadableInput(c.Err) {
-				s.compactions.CompactionFailed()
+			if c.Err != nil {
+				s.compactionFailed(c.Err)
 			}
 			for _, level := range c.Input {
 				s.census.wrote(level.Tables)
 			}
 		},
+	}
+}
+
+// tableReadFailed keeps the calling goroutine's compaction, if any, from deleting its input.
+func (s *Store) tableReadFailed(err error) {
+	if !s.compactions.ReadFailed(err) {
+		_ = s.fail(fmt.Errorf("reading the input of a compaction: %w", err))
+	}
+}
+
+// compactionFailed handles the error of a CompactionEnd event.
+func (s *Store) compactionFailed(err error) {
+	if read := s.compactions.FailedRead(); read != nil && errors.Is(err, pebble.ErrCancelledCompaction) {
+		err = read // Pebble reports it nowhere, and retries at once
+		s.compactions.Retrying(err)
+		s.backgroundError(err)
+	}
+	if s.unreadableInput(err) {
+		s.compactions.CompactionFailed()
 	}
 }
 

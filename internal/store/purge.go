@@ -38,7 +38,7 @@ type PurgeOptions struct {
 
 // Purge returns once no file of the directory holds a key or a value that was deleted from the database before the call.
 // Unlike Reclaim, it rewrites a file for any amount of garbage. Writes continue meanwhile. A corrupt file, or one that stays
-// in use, is an error, but does not keep the others from being purged.
+// in use, is an error, but Purge continues with other files until several have failed.
 func (s *Store) Purge(ctx context.Context, o PurgeOptions) (err error) {
 	if err := s.beginRead(); err != nil {
 		return err

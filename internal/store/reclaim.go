@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -50,6 +51,9 @@ type garbage struct {
 	searchFrom uint64
 	// counting waits for countRemovals.
 	counting sync.WaitGroup
+	// unreadable is the first partition of the last range that could not be read. Each failure pauses all
+	// compactions, so it ends the pass, and the next pass begins after that range.
+	unreadable atomic.Uint64
 
 	mu    sync.Mutex // lock order: mu, vlog.Files.mu
 	spans map[base.PartitionID]garbageSpan
@@ -177,22 +181,20 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 	g := &s.garbage
 	spans := g.take(keyBytesMin)
 	err = g.awaitRemovals(ctx) // their Pebble snapshots would keep the data from being compacted away
-	var unreadable error
-	for _, r := range reclaimRanges(spans) {
+	for _, r := range rotateRanges(reclaimRanges(spans), base.PartitionID(g.unreadable.Load())) {
 		if err == nil {
-			err = s.reclaim(ctx, r)
+			if err = s.reclaim(ctx, r); s.unreadableInput(err) {
+				g.unreadable.Store(uint64(r.ids[0]))
+			}
 		}
 		if err != nil {
 			for _, id := range r.ids {
 				g.keep(id, spans[id].bytes, spans[id].upTo, spans[id].live)
 			}
 		}
-		if s.unreadableInput(err) {
-			unreadable, err = cmp.Or(unreadable, err), nil
-		}
 	}
-	if err != nil && !errors.Is(err, diskfs.ErrNoSpaceForTable) { // the value log may free the space that is missing
-		return errors.Join(unreadable, err, s.diskErr())
+	if err != nil && !errors.Is(err, diskfs.ErrNoSpaceForTable) && !s.unreadableInput(err) { // the value log can still free space
+		return errors.Join(err, s.diskErr())
 	}
 	if len(spans) > 0 || !g.hasScanned() && s.values.Files.Total() > 0 || s.reclaimableValueBytes() >= valueBytesMin {
 		freed, verr := s.reclaimValues(ctx)
@@ -202,7 +204,7 @@ func (s *Store) reclaimAbove(ctx context.Context, keyBytesMin, valueBytesMin int
 			g.mu.Unlock()
 		}
 	}
-	return errors.Join(unreadable, err, s.diskErr())
+	return errors.Join(err, s.diskErr())
 }
 
 func (s *Store) reclaim(ctx context.Context, r reclaimRange) error {
@@ -304,6 +306,12 @@ func reclaimRanges(spans map[base.PartitionID]garbageSpan) []reclaimRange {
 		live = s.live
 	}
 	return out
+}
+
+// rotateRanges moves the ranges that begin after a partition to the front.
+func rotateRanges(ranges []reclaimRange, after base.PartitionID) []reclaimRange {
+	i := max(0, slices.IndexFunc(ranges, func(r reclaimRange) bool { return r.ids[0] > after }))
+	return slices.Concat(ranges[i:], ranges[:i])
 }
 
 // fullGarbageRatio replaces blobGarbageRatio while the disk is full.

@@ -2,13 +2,18 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"path/filepath"
+	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
@@ -69,10 +74,104 @@ func TestUnreadableTableDoesNotBlockOtherPartitions(t *testing.T) {
 
 				ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 				defer cancel()
-				require.ErrorIs(t, free(s, ctx), syscall.EIO)
+				for range 2 {
+					require.ErrorIs(t, free(s, ctx), syscall.EIO)
+				}
 				require.NoError(t, ctx.Err())
 				require.NotEqual(t, before, bottomTable(healthy), "the healthy partition was not compacted")
 			})
 		})
 	}
+}
+
+// readHookFS calls a function after each read of an sstable.
+type readHookFS struct {
+	vfs.FS
+	hook func(name string, at int64, p []byte) error
+}
+
+type readHookFile struct {
+	vfs.File
+	fs   *readHookFS
+	name string
+}
+
+func (fs *readHookFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.Open(name, opts...)
+	if err == nil && strings.HasSuffix(name, ".sst") {
+		f = readHookFile{f, fs, name}
+	}
+	return f, err
+}
+
+func (f readHookFile) ReadAt(p []byte, at int64) (int, error) {
+	n, err := f.File.ReadAt(p, at)
+	return n, cmp.Or(err, f.fs.hook(f.name, at, p))
+}
+
+func TestFailedReadOfCompactionLosesNothing(t *testing.T) {
+	for name, fault := range map[string]func([]byte) error{
+		"I/O error":   func([]byte) error { return syscall.EIO },
+		"flipped bit": func(p []byte) error { p[len(p)/2] ^= 1; return nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				read := int64(1)
+				for compactWithBadBlock(t, read, fault) {
+					read++
+				}
+				require.Greater(t, read, int64(3), "reads of the compaction")
+			})
+		})
+	}
+}
+
+// compactWithBadBlock compacts keys with both kinds of range deletion, while the block of the nth read stays
+// unreadable. It reports whether there were that many reads.
+func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
+	type block struct {
+		file string
+		at   int64
+	}
+	var armed atomic.Bool
+	var reads atomic.Int64
+	var bad atomic.Value
+	opts := Options{Dir: "log", FS: &readHookFS{vfs.NewMem(), func(name string, at int64, p []byte) error {
+		if armed.Load() && (reads.Add(1) == n || bad.Load() == block{name, at}) {
+			bad.Store(block{name, at})
+			return fault(p)
+		}
+		return nil
+	}}}
+	s, err := Open(opts)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close()) }()
+	p, err := s.Partition(1)
+	require.NoError(t, err)
+	for range 20 {
+		appendTo(t, p, sealed(t, -1, -1, -1, 1, "v"))
+	}
+	from, to := keys.Partition(keys.KindData, 1), keys.PartitionEnd(keys.KindData, 1)
+	require.NoError(t, s.compactions.Compact(t.Context(), s.db, from, to))
+	require.NoError(t, errors.Join(p.TrimTo(5), s.overlap(from, to)))
+	synctest.Wait()
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	armed.Store(true)
+	if err := s.compactions.Compact(ctx, s.db, from, to); err != nil {
+		require.True(t, errors.Is(err, syscall.EIO) || pebble.IsCorruptionError(err), "read %d: %v", n, err)
+	}
+	armed.Store(false)
+	require.NoError(t, s.Failure())
+
+	it, err := s.db.uncaptured.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
+	require.NoError(t, err)
+	batches := 0
+	for ok := it.First(); ok; ok = it.Next() {
+		batches++
+	}
+	require.NoError(t, it.Close())
+	require.Equal(t, 15, batches, "after a fault in read %d", n)
+	return reads.Load() >= n
 }

@@ -19,6 +19,8 @@ const (
 	chunkBytes = 64 << 20
 	// roundsMax bounds the repetitions. One is needed only if Pebble's own compactions have overtaken a requested one.
 	roundsMax = 8
+	// unreadableMax is the number of unreadable chunks that end a rewrite. Each of them pauses all compactions.
+	unreadableMax = 3
 	// spansMax is the number of ranges of partitions above which one range covers them all.
 	spansMax = 64
 )
@@ -102,17 +104,17 @@ func (d *DB) RewriteTables(ctx context.Context, spans []pebble.KeyRange, last pe
 		if len(chunks) == 0 {
 			return nil
 		}
-		var unreadable error
+		var failures []error
 		for i, c := range chunks {
 			d.Report("rewriting sstables", i, len(chunks))
-			if err := d.rewrite(ctx, c, d.Compact); d.Unreadable(err) {
-				unreadable = err
-			} else if err != nil {
-				return fmt.Errorf("rewriting sstables: %w", err)
+			if err := d.rewrite(ctx, c, d.Compact); err != nil {
+				if failures = append(failures, err); !d.Unreadable(err) || len(failures) == unreadableMax {
+					break
+				}
 			}
 		}
-		if unreadable != nil {
-			return fmt.Errorf("rewriting sstables: %w", unreadable)
+		if err := errors.Join(failures...); err != nil {
+			return fmt.Errorf("rewriting sstables: %w", err)
 		}
 	}
 	return fmt.Errorf("sstables still have deleted keys after %d compactions", roundsMax)

@@ -12,7 +12,7 @@ const (
 	passFlushes = 64
 	// PassInterval is the longest time that a compaction waits for a pass.
 	PassInterval = 5 * time.Minute
-	// manualFailuresMax is how many compactions may fail for lack of space while a manual one waits.
+	// manualFailuresMax is how many compactions may fail and be retried while a manual one waits.
 	manualFailuresMax = 3
 )
 
@@ -100,10 +100,10 @@ func (p *passes) addManual(cancel context.CancelCauseFunc) (remove func()) {
 	}
 }
 
-// LackedSpace records a compaction that has failed for lack of space, and ends the manual ones that have
-// waited for too many of those. Pebble would repeat an automatic one forever, while their callers may be
-// needed to free the space.
-func (p *passes) LackedSpace(err error) {
+// Retrying records a compaction that lacked space or that ReadFailed has canceled, and ends the manual ones
+// that have waited for too many of those. Pebble would repeat it forever, while their callers may be needed
+// to free space.
+func (p *passes) Retrying(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for m := range p.manual {

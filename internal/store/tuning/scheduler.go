@@ -13,6 +13,7 @@ import (
 type Scheduler struct {
 	*granter
 	passes
+	guard
 	turns turns
 	blobs *BlobMerger
 	held  func() bool
@@ -39,8 +40,9 @@ func NewScheduler(blobs *BlobMerger, held func() bool) *Scheduler {
 func (s *Scheduler) Register(n int, db pebble.DBForCompaction) {
 	if db, ok := db.(*pebble.DB); ok {
 		s.turns.attach(db)
+		s.guard.attach(db)
 	}
-	s.granter.Register(n, heldDB{db, s})
+	s.granter.Register(n, heldDB{guardedDB{db, &s.guard}, s})
 }
 
 // FlushEnded counts a flush. Only Pebble's FlushEnd event may call it, which holds the mutex of the database.

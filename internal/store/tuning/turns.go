@@ -2,7 +2,6 @@ package tuning
 
 import (
 	"math"
-	"reflect"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -44,21 +43,6 @@ func (t *turns) attach(db *pebble.DB) {
 	}
 	t.dbMu, t.live = mu, *o
 	t.stopL0, t.multiLevel = t.live.L0StopWritesThreshold, t.live.Experimental.MultiLevelCompactionHeuristic
-}
-
-// privateField returns the address of a nested field, or nil if the database has none of that type.
-func privateField[T any](db *pebble.DB, path ...string) *T {
-	v := reflect.ValueOf(db).Elem()
-	for _, name := range path {
-		if v.Kind() != reflect.Struct {
-			return nil
-		}
-		v = v.FieldByName(name)
-	}
-	if !v.IsValid() || v.Type() != reflect.TypeFor[T]() {
-		return nil
-	}
-	return (*T)(v.Addr().UnsafePointer())
 }
 
 // run calls a manual compaction. It reports whether the caller must start a flush, which resumes the automatic ones.
