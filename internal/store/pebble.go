@@ -41,6 +41,7 @@ func (s *Store) pebbleOptions() *pebble.Options {
 		}
 	}
 	o.Experimental.SpanPolicyFunc = s.tableSpan
+	o.Experimental.DisableIngestAsFlushable = s.compactions.Excising
 	o.DisableAutomaticCompactions = s.opts.ReadOnly
 	o.EventListener = s.events()
 	return o
@@ -93,19 +94,20 @@ func (s *Store) events() *pebble.EventListener {
 	}
 }
 
-// tableReadFailed keeps the calling goroutine's compaction, if any, from deleting its input.
+// tableReadFailed keeps the calling goroutine's compaction or excise, if any, from deleting its input.
 func (s *Store) tableReadFailed(err error) {
 	if !s.compactions.ReadFailed(err) {
-		_ = s.fail(fmt.Errorf("reading the input of a compaction: %w", err))
+		_ = s.fail(fmt.Errorf("reading an sstable that is being replaced: %w", err))
 	}
 }
 
 // compactionFailed handles the error of a CompactionEnd event.
 func (s *Store) compactionFailed(err error) {
-	if read := s.compactions.FailedRead(); read != nil && errors.Is(err, pebble.ErrCancelledCompaction) {
-		err = read // Pebble reports it nowhere, and retries at once
-		s.compactions.Retrying(err)
-		s.backgroundError(err)
+	if errors.Is(err, pebble.ErrCancelledCompaction) {
+		if err = s.compactions.CompactionCanceled(); err != nil { // Pebble reports it nowhere, and retries at once
+			s.compactions.Retrying(err)
+			s.backgroundError(err)
+		}
 	}
 	if s.unreadableInput(err) {
 		s.compactions.CompactionFailed()

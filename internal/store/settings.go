@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -148,10 +147,10 @@ func equalSettings(a, b []setting) bool {
 // them.
 func (s *Store) excise(from, to []byte) (err error) {
 	defer s.recoverPanic("removing corrupt data", &err)
-	// An excise that overlaps a memtable becomes part of its flush, which a corrupt block would fail forever.
+	// An excise that overlaps a memtable would block all commits during its flush.
 	if err = s.db.Flush(); err == nil {
 		err = s.bypassTap(func(db *pebble.DB) error {
-			return db.Excise(context.Background(), pebble.KeyRange{Start: from, End: to})
+			return errors.Join(s.compactions.Excise(db, pebble.KeyRange{Start: from, End: to}), s.diskErr())
 		})
 	}
 	if err != nil {

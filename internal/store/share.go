@@ -155,10 +155,7 @@ func (x Share) ExciseCorrupt(w queue.Write) error {
 		return err
 	}
 	defer s.endRead()
-	if err := s.excise(x.prefix, x.key(queue.KeysEnd())); !pebble.IsCorruptionError(err) {
-		return err
-	}
-	return nil
+	return s.excise(x.prefix, x.key(queue.KeysEnd()))
 }
 
 // Admit returns queue.ErrStale if a step does not continue the stored state, or a *DiskFullError if it

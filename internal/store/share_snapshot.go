@@ -283,7 +283,7 @@ func (s *Store) ClearShares() error {
 		return err
 	}
 	defer s.endRead()
-	return errors.Join(s.excise([]byte{keys.KindShare}, []byte{keys.KindShare + 1}), s.diskErr())
+	return s.excise([]byte{keys.KindShare}, []byte{keys.KindShare + 1})
 }
 
 // NewShareCopier returns a ShareCopier, given a target for each share partition of the snapshot.

@@ -165,13 +165,68 @@ func compactWithBadBlock(t *testing.T, n int64, fault func([]byte) error) bool {
 	armed.Store(false)
 	require.NoError(t, s.Failure())
 
-	it, err := s.db.uncaptured.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
+	require.Equal(t, 15, storedBatchKeys(t, s, 1), "after a fault in read %d", n)
+	return reads.Load() >= n
+}
+
+// storedBatchKeys counts the batches of a partition in the database.
+func storedBatchKeys(t *testing.T, s *Store, id base.PartitionID) (n int) {
+	it, err := s.db.uncaptured.NewIter(&pebble.IterOptions{LowerBound: keys.Partition(keys.KindData, id), UpperBound: keys.PartitionEnd(keys.KindData, id)})
 	require.NoError(t, err)
-	batches := 0
 	for ok := it.First(); ok; ok = it.Next() {
-		batches++
+		n++
 	}
 	require.NoError(t, it.Close())
-	require.Equal(t, 15, batches, "after a fault in read %d", n)
-	return reads.Load() >= n
+	return n
+}
+
+func TestExciseKeepsNeighborsOfUnreadableBlock(t *testing.T) {
+	const batches, value = 200, "the value of a batch"
+	for name, c := range map[string]struct {
+		rangeKeys bool
+		want      error
+		left      int
+	}{
+		"plain sstable":           {},
+		"sstable with range keys": {rangeKeys: true, want: ErrFailed, left: batches},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var armed atomic.Bool
+				opts := Options{Dir: "log", FS: &readHookFS{vfs.NewMem(), func(_ string, _ int64, p []byte) error {
+					if armed.Load() && bytes.Contains(p, []byte(value)) {
+						return syscall.EIO
+					}
+					return nil
+				}}}
+				s, err := Open(opts)
+				require.NoError(t, err)
+				s.damages.opened.Store(false) // holds compactions
+				_, err = s.Partition(100)     // so that the first partitions share an sstable
+				require.NoError(t, err)
+				for id := range base.PartitionID(3) {
+					p, err := s.Partition(id + 1)
+					require.NoError(t, err)
+					for range batches {
+						appendTo(t, p, sealed(t, -1, -1, -1, 1, value))
+					}
+				}
+				from, to := keys.Partition(keys.KindData, 2), keys.Partition(keys.KindData, 3)
+				if c.rangeKeys {
+					require.NoError(t, s.overlap(from, to))
+				}
+				require.NoError(t, s.Flush())
+				synctest.Wait()
+				armed.Store(true)
+				require.ErrorIs(t, s.excise(from, to), c.want)
+				armed.Store(false)
+				require.ErrorIs(t, s.Close(), c.want)
+
+				s, err = Open(opts)
+				require.NoError(t, err)
+				defer func() { require.NoError(t, s.Close()) }()
+				require.Equal(t, []int{batches, c.left, batches}, []int{storedBatchKeys(t, s, 1), storedBatchKeys(t, s, 2), storedBatchKeys(t, s, 3)})
+			})
+		})
+	}
 }

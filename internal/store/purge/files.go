@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/tuning"
 )
 
 // blob describes a blob file. A rewrite changes its name, but not its id.
@@ -26,31 +27,24 @@ type blob struct {
 
 // files returns the names of the live sstables, and the live blob files by id.
 func (d *DB) files() (tables map[string]bool, blobs map[uint64]blob, err error) {
-	for {
-		version := d.Pebble.DebugCurrentVersion()
-		it, err := d.Pebble.NewIter(nil) // keeps the current version from being released
-		if err != nil {
-			return nil, nil, err
-		}
-		if version == d.Pebble.DebugCurrentVersion() {
-			tables, blobs = make(map[string]bool), make(map[uint64]blob)
-			used := make(map[uint64]uint64)
-			for _, level := range version.Levels {
-				for t := range level.All() {
-					tables[fmt.Sprintf("%s.sst", t.TableBacking.DiskFileNum)] = true
-					for _, ref := range t.BlobReferences {
-						used[uint64(ref.FileID)] += ref.ValueSize
-					}
-				}
+	version, pin, err := tuning.PinVersion(d.Pebble, d.Pebble.DebugCurrentVersion)
+	if err != nil {
+		return nil, nil, err
+	}
+	tables, blobs = make(map[string]bool), make(map[uint64]blob)
+	used := make(map[uint64]uint64)
+	for _, level := range version.Levels {
+		for t := range level.All() {
+			tables[fmt.Sprintf("%s.sst", t.TableBacking.DiskFileNum)] = true
+			for _, ref := range t.BlobReferences {
+				used[uint64(ref.FileID)] += ref.ValueSize
 			}
-			for b := range version.BlobFiles.All() {
-				blobs[uint64(b.FileID)] = blob{fmt.Sprintf("%s.blob", b.Physical.FileNum), b.Physical.ValueSize, used[uint64(b.FileID)]}
-			}
-		}
-		if err := it.Close(); err != nil || tables != nil {
-			return tables, blobs, err
 		}
 	}
+	for b := range version.BlobFiles.All() {
+		blobs[uint64(b.FileID)] = blob{fmt.Sprintf("%s.blob", b.Physical.FileNum), b.Physical.ValueSize, used[uint64(b.FileID)]}
+	}
+	return tables, blobs, pin.Close()
 }
 
 // Pebble rewrites a blob file only when no other compaction is due, and that with the most garbage first. Under load a file may

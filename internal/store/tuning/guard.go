@@ -3,17 +3,23 @@ package tuning
 import (
 	"reflect"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/objstorage"
 
 	"github.com/leatlog/leat/internal/base/goroutine"
 )
 
 // guard keeps a compaction from committing after one of its reads has failed. Pebble v2.1.7 takes a failed first read
-// of range keys for the end of the input, and then deletes all input files without writing any.
+// of range keys for the end of the input, and then deletes all input files without writing any. Excise has a
+// similar purpose.
 type guard struct {
 	inProgress reflect.Value // Pebble's set of compactions, guarded by the mutex of the database
+	problems   reflect.Value // the key ranges that automatic compactions avoid for a while
 	grants     sync.Map      // of the running compactions, by goroutine.ID
+	excises    sync.Map      // the files that each running excise may read, by goroutine.ID
+	excising   atomic.Int32  // the number of those
 }
 
 // cancelable is the part of Pebble's private compaction type that guard uses.
@@ -26,6 +32,10 @@ func (g *guard) attach(db *pebble.DB) {
 	if v := privateValue(db, "mu", "compact", "inProgress"); v.Kind() == reflect.Map {
 		g.inProgress = v
 	}
+	g.problems = privateValue(db, "problemSpans")
+	if p := privateField[objstorage.Provider](db, "objProvider"); p != nil && *p != nil {
+		*p = newExciseProvider(g, *p, (*p).Lookup)
+	}
 }
 
 // current returns the grant of the compaction that runs on this goroutine, or nil.
@@ -36,11 +46,11 @@ func (g *guard) current() *guardedGrant {
 }
 
 // ReadFailed must be called on the goroutine of each failed read of an sstable. It returns false if the read belongs
-// to a compaction that cannot be canceled, as with an unknown version of Pebble.
+// to work that cannot be canceled: an excise, or a compaction in an unknown version of Pebble.
 func (g *guard) ReadFailed(err error) bool {
 	grant := g.current()
 	if grant == nil {
-		return true
+		return !g.Excising()
 	}
 	if grant.compaction == nil {
 		return false
@@ -50,12 +60,20 @@ func (g *guard) ReadFailed(err error) bool {
 	return true
 }
 
-// FailedRead returns the error for which ReadFailed has canceled a compaction. Only its CompactionEnd event may call it.
-func (g *guard) FailedRead() error {
-	if grant := g.current(); grant != nil {
-		return grant.err
+// CompactionCanceled returns the error for which ReadFailed has canceled a compaction, if it has. Automatic compactions
+// then avoid its input, as after any other failure. Only the CompactionEnd event may call it.
+func (g *guard) CompactionCanceled() error {
+	grant := g.current()
+	if grant == nil || grant.err == nil {
+		return nil
 	}
-	return nil
+	if record := reflect.ValueOf(grant.compaction).MethodByName("RecordError"); record.IsValid() && g.problems.IsValid() {
+		args := []reflect.Value{g.problems.Addr(), reflect.ValueOf(&grant.err).Elem()}
+		if f := record.Type(); f.NumIn() == len(args) && f.In(0) == args[0].Type() && f.In(1) == args[1].Type() {
+			record.Call(args)
+		}
+	}
+	return grant.err
 }
 
 // guardedDB registers its compactions with a guard.

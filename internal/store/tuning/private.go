@@ -1,6 +1,7 @@
 package tuning
 
 import (
+	"io"
 	"reflect"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -26,4 +27,17 @@ func privateField[T any](db *pebble.DB, path ...string) (field *T) {
 		field, _ = v.Addr().Interface().(*T)
 	}
 	return field
+}
+
+// PinVersion returns the list of files, which stays valid until pin is closed. Its type is private, so the caller
+// passes db.DebugCurrentVersion.
+func PinVersion[V comparable](db *pebble.DB, current func() V) (version V, pin io.Closer, err error) {
+	for err == nil {
+		version = current()
+		if pin, err = db.NewIter(nil); err != nil || version == current() {
+			break
+		}
+		err = pin.Close()
+	}
+	return version, pin, err
 }
