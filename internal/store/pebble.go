@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/store/diskfs"
@@ -92,6 +94,28 @@ func (s *Store) events() *pebble.EventListener {
 			}
 		},
 	}
+}
+
+// openTable opens an sstable without Pebble's caches.
+func (s *Store) openTable(file uint64) (*sstable.Reader, error) {
+	f, err := s.blobFS.Open(s.blobFS.PathJoin(s.opts.Dir, fmt.Sprintf("%06d.sst", file)))
+	if err != nil {
+		return nil, err
+	}
+	return s.newTableReader(f)
+}
+
+// newTableReader returns a reader that owns f, or closes f.
+func (s *Store) newTableReader(f vfs.File) (*sstable.Reader, error) {
+	readable, err := sstable.NewSimpleReadable(f)
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	r, err := sstable.NewReader(context.Background(), readable, s.pebbleOptions().MakeReaderOptions())
+	if err != nil {
+		return nil, errors.Join(err, readable.Close())
+	}
+	return r, nil
 }
 
 // tableReadFailed keeps the calling goroutine's compaction or excise, if any, from deleting its input.

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -150,7 +151,7 @@ func (s *Store) excise(from, to []byte) (err error) {
 	// An excise that overlaps a memtable would block all commits during its flush.
 	if err = s.db.Flush(); err == nil {
 		err = s.bypassTap(func(db *pebble.DB) error {
-			return errors.Join(s.compactions.Excise(db, pebble.KeyRange{Start: from, End: to}), s.diskErr())
+			return cmp.Or(s.compactions.Excise(db, pebble.KeyRange{Start: from, End: to}, s.openTable), s.diskErr())
 		})
 	}
 	if err != nil {

@@ -155,7 +155,10 @@ func (x Share) ExciseCorrupt(w queue.Write) error {
 		return err
 	}
 	defer s.endRead()
-	return s.excise(x.prefix, x.key(queue.KeysEnd()))
+	if err := s.excise(x.prefix, x.key(queue.KeysEnd())); !pebble.IsCorruptionError(err) {
+		return err
+	}
+	return nil
 }
 
 // Admit returns queue.ErrStale if a step does not continue the stored state, or a *DiskFullError if it

@@ -406,13 +406,9 @@ func (t *tableSequence) abort() {
 // key. It closes f.
 func (s *Store) checkTable(f vfs.File) (err error) {
 	defer s.recoverPanic("reading a staged sstable", &err)
-	readable, err := sstable.NewSimpleReadable(f)
+	r, err := s.newTableReader(f)
 	if err != nil {
-		return errors.Join(err, f.Close())
-	}
-	r, err := sstable.NewReader(context.Background(), readable, s.pebbleOptions().MakeReaderOptions())
-	if err != nil {
-		return errors.Join(err, readable.Close())
+		return err
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	if _, err := r.ReadPropertiesBlock(context.Background(), nil); err != nil {

@@ -182,19 +182,24 @@ func storedBatchKeys(t *testing.T, s *Store, id base.PartitionID) (n int) {
 
 func TestExciseKeepsNeighborsOfUnreadableBlock(t *testing.T) {
 	const batches, value = 200, "the value of a batch"
+	from, to := keys.Partition(keys.KindData, 2), keys.Partition(keys.KindData, 3)
 	for name, c := range map[string]struct {
-		rangeKeys bool
-		want      error
-		left      int
+		write           func(*pebble.Batch) error // adds keys to the sstable
+		afterProbe      bool                      // only Pebble's reads fail
+		want, wantClose error
+		left            int
 	}{
-		"plain sstable":           {},
-		"sstable with range keys": {rangeKeys: true, want: ErrFailed, left: batches},
+		"plain sstable":         {},
+		"range keys":            {write: func(b *pebble.Batch) error { return b.RangeKeyDelete(from, to, nil) }, want: syscall.EIO, left: batches},
+		"deletion at the end":   {write: func(b *pebble.Batch) error { return b.DeleteRange(to, keys.Entry(keys.KindData, 3, 0), nil) }, want: syscall.EIO, left: batches},
+		"fault after the probe": {afterProbe: true, want: ErrFailed, wantClose: ErrFailed, left: batches},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var armed atomic.Bool
+				var s *Store
 				opts := Options{Dir: "log", FS: &readHookFS{vfs.NewMem(), func(_ string, _ int64, p []byte) error {
-					if armed.Load() && bytes.Contains(p, []byte(value)) {
+					if armed.Load() && bytes.Contains(p, []byte(value)) && (!c.afterProbe || s.compactions.Excising()) {
 						return syscall.EIO
 					}
 					return nil
@@ -211,16 +216,15 @@ func TestExciseKeepsNeighborsOfUnreadableBlock(t *testing.T) {
 						appendTo(t, p, sealed(t, -1, -1, -1, 1, value))
 					}
 				}
-				from, to := keys.Partition(keys.KindData, 2), keys.Partition(keys.KindData, 3)
-				if c.rangeKeys {
-					require.NoError(t, s.overlap(from, to))
+				if c.write != nil {
+					require.NoError(t, s.writeDirectly(false, c.write))
 				}
 				require.NoError(t, s.Flush())
 				synctest.Wait()
 				armed.Store(true)
 				require.ErrorIs(t, s.excise(from, to), c.want)
 				armed.Store(false)
-				require.ErrorIs(t, s.Close(), c.want)
+				require.ErrorIs(t, s.Close(), c.wantClose)
 
 				s, err = Open(opts)
 				require.NoError(t, err)

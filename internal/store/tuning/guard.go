@@ -18,7 +18,7 @@ type guard struct {
 	inProgress reflect.Value // Pebble's set of compactions, guarded by the mutex of the database
 	problems   reflect.Value // the key ranges that automatic compactions avoid for a while
 	grants     sync.Map      // of the running compactions, by goroutine.ID
-	excises    sync.Map      // the files that each running excise may read, by goroutine.ID
+	excises    sync.Map      // the files that each running excise must not read, by goroutine.ID
 	excising   atomic.Int32  // the number of those
 }
 
