@@ -197,7 +197,7 @@ func (p *Partition) loadFrom(db pebble.Reader) error {
 	}
 	it, err := db.NewIter(&pebble.IterOptions{
 		LowerBound: keys.Entry(keys.KindIndex, p.id, 0),
-		UpperBound: keys.Entry(keys.KindIndex, p.id+1, 0),
+		UpperBound: keys.PartitionEnd(keys.KindIndex, p.id),
 	})
 	if err != nil {
 		return err

@@ -82,7 +82,7 @@ func (s *Store) peek(it *pebble.Iterator, id base.PartitionID) (Peek, error) {
 		if keys.EntryOffset(it.Key()) <= st.LogStart {
 			epoch = e.Epoch
 		}
-		if it.SeekLT(keys.Entry(keys.KindIndex, id+1, 0)) && entryPartition(it.Key()) == id {
+		if it.SeekLT(keys.PartitionEnd(keys.KindIndex, id)) && entryPartition(it.Key()) == id {
 			if err := decode(); err != nil {
 				return Peek{}, err
 			}

@@ -98,7 +98,9 @@ func (p *Partition) KeepRows(on bool) error {
 	if !on {
 		return p.dropRows()
 	}
-	if err := p.beginRows(); err != nil {
+	if err := p.beginRows(); pebble.IsCorruptionError(err) {
+		return nil // the rows cannot be excised and stay lost, but the batches remain usable
+	} else if err != nil {
 		return err
 	}
 	for {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -180,8 +181,27 @@ func storedBatchKeys(t *testing.T, s *Store, id base.PartitionID) (n int) {
 	return n
 }
 
+const neighborBatches, neighborValue = 200, "the value of a batch"
+
+// openNeighbors opens a store in which the next flush writes partitions 1 to 3 to the same sstables.
+func openNeighbors(t *testing.T, opts Options) *Store {
+	s, err := Open(opts)
+	require.NoError(t, err)
+	s.damages.opened.Store(false) // holds compactions
+	_, err = s.Partition(100)     // so that the first partitions share an sstable
+	require.NoError(t, err)
+	for id := range base.PartitionID(3) {
+		p, err := s.Partition(id + 1)
+		require.NoError(t, err)
+		for range neighborBatches {
+			appendTo(t, p, sealed(t, -1, -1, -1, 1, neighborValue))
+		}
+	}
+	return s
+}
+
 func TestExciseKeepsNeighborsOfUnreadableBlock(t *testing.T) {
-	const batches, value = 200, "the value of a batch"
+	const batches = neighborBatches
 	from, to := keys.Partition(keys.KindData, 2), keys.Partition(keys.KindData, 3)
 	for name, c := range map[string]struct {
 		write           func(*pebble.Batch) error // adds keys to the sstable
@@ -190,6 +210,7 @@ func TestExciseKeepsNeighborsOfUnreadableBlock(t *testing.T) {
 		left            int
 	}{
 		"plain sstable":         {},
+		"deletion elsewhere":    {write: func(b *pebble.Batch) error { return b.DeleteRange(from, keys.Entry(keys.KindData, 2, 1), nil) }},
 		"range keys":            {write: func(b *pebble.Batch) error { return b.RangeKeyDelete(from, to, nil) }, want: syscall.EIO, left: batches},
 		"deletion at the end":   {write: func(b *pebble.Batch) error { return b.DeleteRange(to, keys.Entry(keys.KindData, 3, 0), nil) }, want: syscall.EIO, left: batches},
 		"fault after the probe": {afterProbe: true, want: ErrFailed, wantClose: ErrFailed, left: batches},
@@ -199,23 +220,12 @@ func TestExciseKeepsNeighborsOfUnreadableBlock(t *testing.T) {
 				var armed atomic.Bool
 				var s *Store
 				opts := Options{Dir: "log", FS: &readHookFS{vfs.NewMem(), func(_ string, _ int64, p []byte) error {
-					if armed.Load() && bytes.Contains(p, []byte(value)) && (!c.afterProbe || s.compactions.Excising()) {
+					if armed.Load() && bytes.Contains(p, []byte(neighborValue)) && (!c.afterProbe || s.compactions.Excising()) {
 						return syscall.EIO
 					}
 					return nil
 				}}}
-				s, err := Open(opts)
-				require.NoError(t, err)
-				s.damages.opened.Store(false) // holds compactions
-				_, err = s.Partition(100)     // so that the first partitions share an sstable
-				require.NoError(t, err)
-				for id := range base.PartitionID(3) {
-					p, err := s.Partition(id + 1)
-					require.NoError(t, err)
-					for range batches {
-						appendTo(t, p, sealed(t, -1, -1, -1, 1, value))
-					}
-				}
+				s = openNeighbors(t, opts)
 				if c.write != nil {
 					require.NoError(t, s.writeDirectly(false, c.write))
 				}
@@ -226,11 +236,63 @@ func TestExciseKeepsNeighborsOfUnreadableBlock(t *testing.T) {
 				armed.Store(false)
 				require.ErrorIs(t, s.Close(), c.wantClose)
 
-				s, err = Open(opts)
+				s, err := Open(opts)
 				require.NoError(t, err)
 				defer func() { require.NoError(t, s.Close()) }()
 				require.Equal(t, []int{batches, c.left, batches}, []int{storedBatchKeys(t, s, 1), storedBatchKeys(t, s, 2), storedBatchKeys(t, s, 3)})
 			})
 		})
 	}
+}
+
+// corruptTableFS corrupts all reads of the sstable whose name is in bad.
+func corruptTableFS(bad *atomic.Value) FS {
+	return &readHookFS{vfs.NewMem(), func(name string, _ int64, p []byte) error {
+		if bad.Load() == filepath.Base(name) {
+			clear(p)
+		}
+		return nil
+	}}
+}
+
+// flushedTable flushes, and returns the name of the sstable in L0 that begins with a kind of key.
+func flushedTable(t *testing.T, s *Store, kind byte) string {
+	require.NoError(t, s.Flush())
+	synctest.Wait() // for its statistics
+	levels, err := s.db.SSTables()
+	require.NoError(t, err)
+	i := slices.IndexFunc(levels[0], func(table pebble.SSTableInfo) bool { return table.Smallest.UserKey[0] == kind })
+	require.GreaterOrEqual(t, i, 0)
+	return levels[0][i].FileNum.String() + ".sst"
+}
+
+func TestExcisedPartitionOpensBesideCorruptIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var bad atomic.Value
+		s := openNeighbors(t, Options{Dir: "log", FS: corruptTableFS(&bad)})
+		defer func() { require.NoError(t, s.Close()) }()
+		p, err := s.Partition(5)
+		require.NoError(t, err)
+		appendTo(t, p, sealed(t, -1, -1, -1, 1, neighborValue))
+		bad.Store(flushedTable(t, s, keys.KindIndex))
+		require.NoError(t, s.excise(keys.Partition(keys.KindIndex, 4), keys.PartitionEnd(keys.KindIndex, 4)))
+		_, err = s.Partition(4)
+		require.NoError(t, err)
+	})
+}
+
+func TestRowsStayLostIfTheyCannotBeExcised(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var bad atomic.Value
+		s := openNeighbors(t, Options{Dir: "log", FS: corruptTableFS(&bad)})
+		defer func() { require.NoError(t, s.Close()) }()
+		p, err := s.Partition(4)
+		require.NoError(t, err)
+		require.NoError(t, errors.Join(p.KeepRows(true), s.overlap(keys.Partition(keys.KindRows, 3), keys.Partition(keys.KindRows, 6))))
+		bad.Store(flushedTable(t, s, keys.KindRows))
+		require.NoError(t, p.commitLostRows())
+		require.NoError(t, p.KeepRows(true))
+		require.Equal(t, uint64(rowsLost), p.rows.Load().from.Load())
+		put(t, p, "key", "value")
+	})
 }

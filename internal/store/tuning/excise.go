@@ -36,7 +36,7 @@ func (g *guard) Excise(db *pebble.DB, span pebble.KeyRange, open OpenTable) erro
 
 // unreadableAtCut returns the files that a span cuts where they cannot be read. It returns the error of the read instead
 // if Pebble would give the remains invalid bounds, which make it panic. That happens with range keys, and with a
-// key at the end of the span that is a deletion or the last one, because the new lower bound has sequence number 0.
+// key at the end of the span that is a range deletion or the last one, because the new lower bound has sequence number 0.
 func unreadableAtCut(db *pebble.DB, span pebble.KeyRange, open OpenTable) (_ map[uint64]bool, err error) {
 	version, pin, err := PinVersion(db, db.DebugCurrentVersion)
 	if err != nil {
@@ -54,22 +54,35 @@ func unreadableAtCut(db *pebble.DB, span pebble.KeyRange, open OpenTable) (_ map
 				continue
 			}
 			file := uint64(t.TableBacking.DiskFileNum)
-			validRight := t.LargestSeqNum == 0 || t.StatsValid() && t.Stats.NumDeletions == 0 && !bytes.Equal(last, span.End)
-			mustRead[file] = mustRead[file] || t.HasRangeKeys || right && !validRight
+			undeleted := t.StatsValid() && t.Stats.NumDeletions == 0
 			r, err := open(file)
 			if err == nil {
+				undeleted = undeleted || noDeletionCovers(r, span.End)
 				_, err = r.EstimateDiskUsage(first, last, sstable.NoReadEnv)
 				err = cmp.Or(err, readAtCut(r, span, left, right), r.Close())
 			}
 			if err != nil {
 				unreadable[file], cause = true, err
 			}
+			validRight := t.LargestSeqNum == 0 || undeleted && !bytes.Equal(last, span.End)
+			mustRead[file] = mustRead[file] || t.HasRangeKeys || right && !validRight
 			if unreadable[file] && mustRead[file] {
 				return nil, cause
 			}
 		}
 	}
 	return unreadable, nil
+}
+
+// noDeletionCovers reports whether the range deletions of an sstable are readable, and none covers a key.
+func noDeletionCovers(r *sstable.Reader, key []byte) bool {
+	it, err := r.NewRawRangeDelIter(context.Background(), sstable.NoFragmentTransforms, sstable.NoReadEnv)
+	if err != nil || it == nil {
+		return err == nil
+	}
+	defer it.Close()
+	deletion, err := it.SeekGE(key)
+	return err == nil && (deletion == nil || bytes.Compare(deletion.Start, key) > 0)
 }
 
 // readAtCut reads the blocks with which Pebble bounds the left and right remains of an sstable.
