@@ -99,7 +99,8 @@ func (p *Partition) KeepRows(on bool) error {
 		return p.dropRows()
 	}
 	if err := p.beginRows(); pebble.IsCorruptionError(err) {
-		return nil // the rows cannot be excised and stay lost, but the batches remain usable
+		p.store.opts.Logger.Error("corrupt table rows cannot be rebuilt; the topic's records remain usable", "dir", p.store.opts.Dir, "err", err.Error())
+		return nil
 	} else if err != nil {
 		return err
 	}

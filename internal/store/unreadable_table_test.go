@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -284,8 +285,12 @@ func TestExcisedPartitionOpensBesideCorruptIndex(t *testing.T) {
 func TestRowsStayLostIfTheyCannotBeExcised(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var bad atomic.Value
-		s := openNeighbors(t, Options{Dir: "log", FS: corruptTableFS(&bad)})
-		defer func() { require.NoError(t, s.Close()) }()
+		var logged bytes.Buffer
+		s := openNeighbors(t, Options{Dir: "log", FS: corruptTableFS(&bad), Logger: slog.New(slog.NewTextHandler(&logged, nil))})
+		defer func() {
+			require.NoError(t, s.Close())
+			require.Regexp(t, "rows cannot be rebuilt.* reading "+bad.Load().(string), logged.String())
+		}()
 		p, err := s.Partition(4)
 		require.NoError(t, err)
 		require.NoError(t, errors.Join(p.KeepRows(true), s.overlap(keys.Partition(keys.KindRows, 3), keys.Partition(keys.KindRows, 6))))

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/objstorage"
@@ -62,7 +63,7 @@ func unreadableAtCut(db *pebble.DB, span pebble.KeyRange, open OpenTable) (_ map
 				err = cmp.Or(err, readAtCut(r, span, left, right), r.Close())
 			}
 			if err != nil {
-				unreadable[file], cause = true, err
+				unreadable[file], cause = true, fmt.Errorf("reading %06d.sst: %w", file, err)
 			}
 			validRight := t.LargestSeqNum == 0 || undeleted && !bytes.Equal(last, span.End)
 			mustRead[file] = mustRead[file] || t.HasRangeKeys || right && !validRight
