@@ -284,7 +284,7 @@ func (r *torture) clerk(n int, rng *rand.Rand) {
 		for i := 5 + rng.IntN(100); i > 0 && r.pause(time.Duration(5+rng.IntN(20))*time.Millisecond); i-- {
 			begun := time.Now()
 			w := t.write(client, rng)
-			if w == nil || !w.end(r.t.Context(), client, rng.IntN(4) > 0) {
+			if w == nil || !w.end(r.lasting, client, rng.IntN(4) > 0) {
 				if w != nil && w.isFenced() && time.Since(begun) < transactionTimeout {
 					r.t.Errorf("invariant 12: %s is fenced in transaction %s, and there is no newer one", id, w.name)
 				}
@@ -302,7 +302,7 @@ func (r *torture) clerk(n int, rng *rand.Rand) {
 			defer client.Close()
 			r.pause(after)
 			if w != nil {
-				w.end(r.t.Context(), client, kgo.TryCommit)
+				w.end(r.lasting, client, kgo.TryCommit)
 			}
 		})
 	}
@@ -316,9 +316,9 @@ func (t *txnProducer) write(client *kgo.Client, rng *rand.Rand) *txnWrites {
 	}
 	w := t.begin()
 	for range 1 + rng.IntN(3) {
-		t.transfer(t.r.t.Context(), w, rng, "-", client.Produce)
+		t.transfer(t.r.lasting, w, rng, "-", client.Produce)
 	}
-	_ = client.Flush(t.r.t.Context()) // each record's callback reports its error
+	_ = client.Flush(t.r.lasting) // each record's callback reports its error
 	if rng.IntN(20) == 0 {
 		t.r.pause(time.Duration(rng.IntN(1000)) * time.Millisecond) // a long transaction, to overlap with replica rebuilds
 	}
@@ -360,9 +360,9 @@ func (t *txnProducer) move(s *kgo.GroupTransactSession, rng *rand.Rand) bool {
 	}
 	w := t.begin()
 	for _, o := range orders {
-		t.transfer(t.r.t.Context(), w, rng, orderName(o.Partition, o.Offset), s.Produce)
+		t.transfer(t.r.lasting, w, rng, orderName(o.Partition, o.Offset), s.Produce)
 	}
-	ctx, cancel = context.WithTimeout(t.r.t.Context(), endingTimeout)
+	ctx, cancel = context.WithTimeout(t.r.lasting, endingTimeout)
 	defer cancel()
 	_ = s.Client().Flush(ctx) // each record's callback reports its error
 	failed := w.failed()
