@@ -72,6 +72,9 @@ func (s *Store) FileAlerts() []string {
 	if cause := s.damages.unreadable.Load(); cause != nil {
 		alerts = append(alerts, "the scrub could not read some data; check the disk: "+*cause)
 	}
+	if err := s.compactions.PersistentFailure(); err != nil {
+		alerts = append(alerts, "storage compaction keeps failing, so some disk space is not reclaimed; check the disk: "+err.Error())
+	}
 	return alerts
 }
 

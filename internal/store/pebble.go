@@ -134,7 +134,7 @@ func (s *Store) compactionFailed(err error) {
 		}
 	}
 	if s.unreadableInput(err) {
-		s.compactions.CompactionFailed()
+		s.compactions.CompactionFailed(err)
 	}
 }
 

@@ -81,6 +81,13 @@ func TestUnreadableTableDoesNotBlockOtherPartitions(t *testing.T) {
 				}
 				require.NoError(t, ctx.Err())
 				require.NotEqual(t, before, bottomTable(healthy), "the healthy partition was not compacted")
+
+				time.Sleep(2 * time.Minute)
+				require.ErrorIs(t, free(s, ctx), syscall.EIO)
+				require.Contains(t, strings.Join(s.FileAlerts(), "\n"), "storage compaction keeps failing")
+				f.set(func(errorfs.Op) error { return nil })
+				time.Sleep(15 * time.Minute)
+				require.Empty(t, s.FileAlerts())
 			})
 		})
 	}

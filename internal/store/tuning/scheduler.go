@@ -14,6 +14,7 @@ type Scheduler struct {
 	*granter
 	passes
 	guard
+	failures
 	turns turns
 	blobs *BlobMerger
 	held  func() bool
@@ -52,7 +53,10 @@ func (s *Scheduler) FlushEnded() {
 }
 
 // CompactionFailed counts a compaction that could not read its input. Only Pebble's CompactionEnd event may call it.
-func (s *Scheduler) CompactionFailed() { s.turns.compactionFailed() }
+func (s *Scheduler) CompactionFailed(err error) {
+	s.failures.add(err)
+	s.turns.compactionFailed()
+}
 
 // Running reports whether a compaction is running.
 func (s *Scheduler) Running() bool { return s.running.Load() > 0 }
