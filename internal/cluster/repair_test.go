@@ -10,7 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/leatlog/leat"
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/simcluster"
+	"github.com/leatlog/leat/internal/store/keys"
 )
 
 func TestCorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
@@ -34,5 +36,28 @@ func TestCorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
 		time.Sleep(time.Minute)
 		require.Contains(t, fmt.Sprint(l.Alerts()), "node 1 cannot rebuild a corrupt replica")
 		require.False(t, l.Metrics().Cluster.DiskAlarm)
+	})
+}
+
+func TestReplicaThatCannotStartRaisesAnAlert(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := simcluster.New(t, 3, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(_ int, cfg *leat.Config) {
+			cfg.Machine.ScrubDelay = 10 * time.Second
+		}}})
+		c.Start(1, 2, 3)
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
+		require.NoError(t, err)
+		info, err := c.Node(1).ClusterInfo(t.Context())
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		c.Stop(2)
+
+		// A rebuild cannot remove the replica without the list of its partitions.
+		rotten, err := c.Disk(2).Rot(simcluster.Dir, keys.Shard(keys.KindMember, base.ShardID(info.Shards[1].ID)), "", ".log")
+		require.NoError(t, err)
+		require.Len(t, rotten, 1)
+		c.Start(2)
+		time.Sleep(time.Minute)
+		require.Contains(t, fmt.Sprint(c.Node(2).Alerts()), "node 2 cannot start its replica")
 	})
 }
