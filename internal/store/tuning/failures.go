@@ -3,6 +3,8 @@ package tuning
 import (
 	"sync"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
 const (
@@ -20,6 +22,9 @@ type failures struct {
 }
 
 func (f *failures) add(err error) {
+	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
+		err = info.Details // the text of err has a second line without meaning
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now()
