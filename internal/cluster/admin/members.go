@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -283,8 +282,7 @@ func (ma *Members) View() (engine.View, error) {
 	if ma.joiner.Removed() {
 		stopped = engine.ErrNodeRemoved
 	}
-	return engine.View{Self: ma.core.Self, Alarm: cmp.Or(ma.repairer.Alarm(), ma.replicas.Alarm()),
-		FullDisks: ma.disks.Alerts(img), NoQuorum: ma.health.NoQuorum(), Image: img, Usage: ma.surveyor.Usage(), Transfers: viewTransfers(ma.core.Transport.Transfers()),
+	return engine.View{Self: ma.core.Self, Alarm: ma.repairer.Alarm(), FullDisks: ma.disks.Alerts(img), NoQuorum: ma.health.NoQuorum(), Image: img, Usage: ma.surveyor.Usage(), Transfers: viewTransfers(ma.core.Transport.Transfers()),
 		RaftAddr: ma.joiner.Locations().Resolve, Listeners: listen.Alerts(img), SickNodes: ma.health.NodeAlerts(), SlowDisks: ma.health.DiskAlerts(),
 		CutLinks: ma.health.Links().Alerts(), Stopped: stopped, Offline: ma.health.Offline(),
 		Leader: func(id base.ShardID) (base.NodeID, uint64) {

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
@@ -37,7 +35,6 @@ type Manager struct {
 	adopted  chan struct{} // capacity 1; wakes saveFloors
 	// leftovers is set if data of removed replicas may remain on disk. It is owned by follow.
 	leftovers bool
-	alarm     atomic.Pointer[string] // see Alarm
 
 	blocked   blockedMoves
 	promotion promotion // of the metadata shard; owned by the controller's goroutine
@@ -75,14 +72,6 @@ func (mgr *Manager) PartitionsChanged(shard base.ShardID) { mgr.arrivals.note(sh
 
 // Wait waits for the goroutines of mgr, which end once the core is canceled.
 func (mgr *Manager) Wait() { mgr.tasks.Wait() }
-
-// Alarm describes a replica whose last attempt to start has failed, or returns "".
-func (mgr *Manager) Alarm() string {
-	if text := mgr.alarm.Load(); text != nil {
-		return *text
-	}
-	return ""
-}
 
 // followRetry is the retry interval for failures that no metadata change will resolve.
 const followRetry = time.Second
@@ -184,7 +173,14 @@ func (mgr *Manager) applyImage(img *raftmeta.Image) (again bool) {
 		mgr.core.Logger.Debug("storing peer list failed", "err", err) // the disk has failed
 	}
 	again = !mgr.clearLeftovers(img)
-	again = !mgr.startShards(img) || again
+	for s := range img.ShardsOn(mgr.core.Self) {
+		if s.ID == raftmeta.MetadataShard {
+			continue
+		}
+		if r, ok := s.On(mgr.core.Self); ok {
+			again = mgr.startShard(s, r) != nil || again
+		}
+	}
 	for _, sh := range mgr.shards.All() {
 		s := img.Shard(sh.ID)
 		if s == nil && sh.ID >= img.NextShard() {
@@ -203,22 +199,6 @@ func (mgr *Manager) applyImage(img *raftmeta.Image) (again bool) {
 
 // wakeFollow makes follow recheck the local replicas.
 func (mgr *Manager) wakeFollow() { base.Signal(mgr.again) }
-
-// startShards starts the local replicas of the data shards. It returns false if any has failed.
-func (mgr *Manager) startShards(img *raftmeta.Image) bool {
-	var alarm *string
-	for s := range img.ShardsOn(mgr.core.Self) {
-		r, ok := s.On(mgr.core.Self)
-		if !ok || s.ID == raftmeta.MetadataShard {
-			continue
-		}
-		if err := mgr.startShard(s, r); err != nil {
-			alarm = new(fmt.Sprintf("node %d cannot start its replica of shard %d: %v", mgr.core.Self, s.ID, err))
-		}
-	}
-	mgr.alarm.Store(alarm)
-	return alarm == nil
-}
 
 // startShard starts a local replica.
 func (mgr *Manager) startShard(s *raftmeta.Shard, r raftmeta.Replica) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/listen"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
 )
@@ -98,10 +99,13 @@ func (s *managedShard) reconcileAsLeader(ctx context.Context) (again bool, err e
 		return false, nil
 	}
 	img := s.core.Machine.Image()
-	if err := s.reconcilePartitions(ctx, img); err != nil {
-		return true, err
-	}
 	meta := img.Shard(s.ID)
+	if err := s.reconcilePartitions(ctx, img); err != nil {
+		// Corruption ends only with the move that rebuilds this replica.
+		if !errors.Is(err, store.ErrCorrupt) || meta == nil || !meta.Moving() {
+			return true, err
+		}
+	}
 	if meta == nil {
 		return false, nil
 	}
