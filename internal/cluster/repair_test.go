@@ -39,25 +39,35 @@ func TestCorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
 	})
 }
 
-func TestReplicaThatCannotStartRaisesAnAlert(t *testing.T) {
+func TestCorruptPartitionListRaisesAlerts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := simcluster.New(t, 3, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(_ int, cfg *leat.Config) {
 			cfg.Machine.ScrubDelay = 10 * time.Second
+			cfg.Cluster = &leat.ClusterConfig{} // with default timeouts, node 2 leads again before it finds the corruption
 		}}})
 		c.Start(1, 2, 3)
-		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 1})
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 3, DedicatedShards: 3}) // each node leads one
 		require.NoError(t, err)
 		info, err := c.Node(1).ClusterInfo(t.Context())
 		require.NoError(t, err)
+		shards := []uint64{info.Shards[1].ID, info.Shards[2].ID, info.Shards[3].ID}
 		time.Sleep(time.Second)
 		c.Stop(2)
 
-		// A rebuild cannot remove the replica without the list of its partitions.
-		rotten, err := c.Disk(2).Rot(simcluster.Dir, keys.Shard(keys.KindMember, base.ShardID(info.Shards[1].ID)), "", ".log")
+		// A rebuild cannot remove a replica without the list of its partitions.
+		rotten, err := c.Disk(2).Rot(simcluster.Dir, keys.Shard(keys.KindMember, base.ShardID(shards[0])), "", ".log")
 		require.NoError(t, err)
 		require.Len(t, rotten, 1)
 		c.Start(2)
 		time.Sleep(time.Minute)
-		require.Contains(t, fmt.Sprint(c.Node(2).Alerts()), "node 2 cannot start its replica")
+		alerts := fmt.Sprint(c.Node(2).Alerts())
+		require.Contains(t, alerts, fmt.Sprint("node 2 cannot start its replicas of shards ", shards))
+		require.NotContains(t, alerts, "\n")
+
+		require.NoError(t, c.Node(1).DeleteTopic(t.Context(), "t"))
+		time.Sleep(5 * time.Second)
+		alerts = fmt.Sprint(c.Node(2).Alerts())
+		require.Contains(t, alerts, fmt.Sprint("node 2 cannot remove its replicas of shards ", shards))
+		require.NotContains(t, alerts, "cannot start")
 	})
 }

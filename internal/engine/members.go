@@ -46,6 +46,7 @@ type View struct {
 	// RaftAddr returns the current address for a Raft name in Image or Transfers.
 	RaftAddr  func(name string) string
 	Alarm     string         // a fault of Self that needs an operator, or ""
+	Replicas  []string       // alerts for the replicas that Self cannot start or remove
 	FullDisks []string       // an alert for each node whose disk is full
 	SlowDisks []string       // an alert for each node whose disk is slow
 	CutLinks  []string       // an alert for each pair of running nodes that cannot reach each other

@@ -14,6 +14,7 @@ import (
 	"github.com/leatlog/leat/internal/cluster/join"
 	"github.com/leatlog/leat/internal/cluster/repair"
 	"github.com/leatlog/leat/internal/cluster/rpc"
+	"github.com/leatlog/leat/internal/store"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
 	"github.com/leatlog/leat/replication"
@@ -35,6 +36,8 @@ type Manager struct {
 	adopted  chan struct{} // capacity 1; wakes saveFloors
 	// leftovers is set if data of removed replicas may remain on disk. It is owned by follow.
 	leftovers bool
+	// unremoved has only corruption, which also makes the next Open fail.
+	unstarted, unremoved shardErrors
 
 	blocked   blockedMoves
 	promotion promotion // of the metadata shard; owned by the controller's goroutine
@@ -173,14 +176,7 @@ func (mgr *Manager) applyImage(img *raftmeta.Image) (again bool) {
 		mgr.core.Logger.Debug("storing peer list failed", "err", err) // the disk has failed
 	}
 	again = !mgr.clearLeftovers(img)
-	for s := range img.ShardsOn(mgr.core.Self) {
-		if s.ID == raftmeta.MetadataShard {
-			continue
-		}
-		if r, ok := s.On(mgr.core.Self); ok {
-			again = mgr.startShard(s, r) != nil || again
-		}
-	}
+	again = !mgr.startShards(img) || again
 	for _, sh := range mgr.shards.All() {
 		s := img.Shard(sh.ID)
 		if s == nil && sh.ID >= img.NextShard() {
@@ -199,6 +195,22 @@ func (mgr *Manager) applyImage(img *raftmeta.Image) (again bool) {
 
 // wakeFollow makes follow recheck the local replicas.
 func (mgr *Manager) wakeFollow() { base.Signal(mgr.again) }
+
+// startShards starts the local replicas of the data shards. It returns false if any has failed.
+func (mgr *Manager) startShards(img *raftmeta.Image) bool {
+	failed := make(map[base.ShardID]error)
+	for s := range img.ShardsOn(mgr.core.Self) {
+		r, ok := s.On(mgr.core.Self)
+		if !ok || s.ID == raftmeta.MetadataShard {
+			continue
+		}
+		if err := mgr.startShard(s, r); err != nil {
+			failed[s.ID] = err
+		}
+	}
+	mgr.unstarted.replace(failed)
+	return len(failed) == 0
+}
 
 // startShard starts a local replica.
 func (mgr *Manager) startShard(s *raftmeta.Shard, r raftmeta.Replica) error {
@@ -223,7 +235,7 @@ func (mgr *Manager) startShard(s *raftmeta.Shard, r raftmeta.Replica) error {
 	raft, err := mgr.core.Raft.StartData(cfg)
 	if errors.Is(err, replication.ErrOtherReplica) {
 		// An earlier replica's log was removed, but removing its data failed.
-		if err = mgr.core.Store.RemoveShard(s.ID); err == nil {
+		if err = mgr.removePartitions(s.ID); err == nil {
 			raft, err = mgr.core.Raft.StartData(cfg)
 		}
 	}
@@ -274,7 +286,7 @@ type leftover struct {
 func (mgr *Manager) removeData(shard base.ShardID, replica base.ReplicaID) error {
 	err := mgr.core.Raft.RemoveReplicaData(mgr.core.Ctx, shard, replica)
 	if err == nil && mgr.shards.Get(shard) == nil {
-		err = mgr.core.Store.RemoveShard(shard)
+		err = mgr.removePartitions(shard)
 	}
 	if err != nil {
 		mgr.leftovers = true
@@ -284,6 +296,15 @@ func (mgr *Manager) removeData(shard base.ShardID, replica base.ReplicaID) error
 	mgr.core.Faults.End(leftover{shard, replica})
 	mgr.core.Logger.Info("replica removed", "shard", shard, "replica", replica)
 	return nil
+}
+
+// removePartitions deletes what remains of a shard after its Raft log.
+func (mgr *Manager) removePartitions(shard base.ShardID) error {
+	err := mgr.core.Store.RemoveShard(shard)
+	if err == nil || errors.Is(err, store.ErrCorrupt) {
+		mgr.unremoved.set(shard, err)
+	}
+	return err
 }
 
 // clearLeftovers deletes the data of replicas that left this node while it was down, or whose
