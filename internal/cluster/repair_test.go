@@ -39,14 +39,14 @@ func TestCorruptOnlyReplicaRaisesAnAlert(t *testing.T) {
 	})
 }
 
-func TestCorruptPartitionListRaisesAlerts(t *testing.T) {
+func TestCorruptPartitionListEndsLeadershipAndRaisesAlerts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := simcluster.New(t, 3, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(_ int, cfg *leat.Config) {
 			cfg.Machine.ScrubDelay = 10 * time.Second
 			cfg.Cluster = &leat.ClusterConfig{} // with default timeouts, node 2 leads again before it finds the corruption
 		}}})
 		c.Start(1, 2, 3)
-		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 3, DedicatedShards: 3}) // each node leads one
+		_, err := c.Node(1).CreateTopic(t.Context(), "t", leat.TopicConfig{Partitions: 6, DedicatedShards: 6}) // only three are rebuilt
 		require.NoError(t, err)
 		info, err := c.Node(1).ClusterInfo(t.Context())
 		require.NoError(t, err)
@@ -59,15 +59,27 @@ func TestCorruptPartitionListRaisesAlerts(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, rotten, 1)
 		c.Start(2)
-		time.Sleep(time.Minute)
+		time.Sleep(30 * time.Second)
 		alerts := fmt.Sprint(c.Node(2).Alerts())
 		require.Contains(t, alerts, fmt.Sprint("node 2 cannot start its replicas of shards ", shards))
 		require.NotContains(t, alerts, "\n")
+		terms := func() (all []uint64) {
+			info, err := c.Node(1).ClusterInfo(t.Context())
+			require.NoError(t, err)
+			for _, s := range info.Shards[1:] {
+				require.Contains(t, []uint64{1, 3}, s.Leader, "shard %d", s.ID)
+				all = append(all, s.Term)
+			}
+			return all
+		}
+		before := terms()
+		time.Sleep(10 * time.Second)
+		require.Equal(t, before, terms(), "leadership has returned to the preferred node")
 
 		require.NoError(t, c.Node(1).DeleteTopic(t.Context(), "t"))
 		time.Sleep(5 * time.Second)
 		alerts = fmt.Sprint(c.Node(2).Alerts())
-		require.Contains(t, alerts, fmt.Sprint("node 2 cannot remove its replicas of shards ", shards))
+		require.Contains(t, alerts, "node 2 cannot remove its replicas")
 		require.NotContains(t, alerts, "cannot start")
 	})
 }

@@ -29,6 +29,8 @@ type progressReply struct {
 	Term   uint64         `json:"term,omitempty"`
 	// Serves is set if the node accepts client requests.
 	Serves bool `json:"serves,omitempty"`
+	// Corrupt is managedShard.corrupt.
+	Corrupt bool `json:"corrupt,omitempty"`
 }
 
 // follows reports whether a replica recognizes this leader and its node accepts requests. A
@@ -82,15 +84,24 @@ func (p *promotion) awaited(s *raftmeta.Shard, latest base.RaftIndex) base.RaftI
 // caughtUp reports whether a replica has applied minIndex and is within caughtUpEntries of this
 // node.
 func (mgr *Manager) caughtUp(ctx context.Context, id base.ShardID, r raftmeta.Replica, minIndex base.RaftIndex) (bool, error) {
+	reply, near, err := mgr.progressOf(ctx, id, r)
+	return near && reply.Applied >= minIndex, err
+}
+
+// mayLead reports whether a replica has caught up and is not known to be corrupt.
+func (mgr *Manager) mayLead(ctx context.Context, id base.ShardID, r raftmeta.Replica) (bool, error) {
+	reply, near, err := mgr.progressOf(ctx, id, r)
+	return near && !reply.Corrupt, err
+}
+
+// progressOf asks a replica for its progress. near is set if it is within caughtUpEntries of this node.
+func (mgr *Manager) progressOf(ctx context.Context, id base.ShardID, r raftmeta.Replica) (reply progressReply, near bool, err error) {
 	own, err := mgr.core.Applied(id)
 	if err != nil {
-		return false, err
+		return reply, false, err
 	}
-	reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{id, r.ID})
-	if err != nil {
-		return false, err
-	}
-	return reply.Applied >= minIndex && reply.Applied+caughtUpEntries >= own, nil
+	reply, err = rpc.Ask[progressReply](ctx, mgr.core.Transport, mgr.core.RaftAddr(r.Node), rpc.KindProgress, progressRequest{id, r.ID})
+	return reply, err == nil && reply.Applied+caughtUpEntries >= own, err
 }
 
 // checkMetadata returns an error unless a node responds, and has applied an index. A node whose disk hung or failed before
@@ -122,6 +133,7 @@ func (mgr *Manager) serveProgress(_ context.Context, req progressRequest) (progr
 	reply := progressReply{Applied: at, Serves: mgr.core.IsServing()}
 	if s != nil {
 		reply.Leader, reply.Term, _ = s.Raft.Leader()
+		reply.Corrupt = s.corrupt.Load()
 		for _, t := range mgr.core.Transport.Transfers() {
 			active := t.State == replication.TransferRunning || t.State == replication.TransferDone
 			if t.Incoming && active && t.Shard == s.ID && t.Replica == s.Replica && t.Index > at {

@@ -41,6 +41,9 @@ type managedShard struct {
 
 	// caughtUp is the result of the last confirmCaughtUp.
 	caughtUp atomic.Bool
+	// corrupt is set if corruption has failed the last reconcilePartitions. The replica should then not lead, although
+	// the metadata marks it only once it can be rebuilt.
+	corrupt atomic.Bool
 	// erasing counts the calls of ReleaseLogs that wait for this replica.
 	erasing atomic.Int32
 }
@@ -99,13 +102,18 @@ func (s *managedShard) reconcileAsLeader(ctx context.Context) (again bool, err e
 		return false, nil
 	}
 	img := s.core.Machine.Image()
-	meta := img.Shard(s.ID)
-	if err := s.reconcilePartitions(ctx, img); err != nil {
-		// Corruption ends only with the move that rebuilds this replica.
-		if !errors.Is(err, store.ErrCorrupt) || meta == nil || !meta.Moving() {
-			return true, err
-		}
+	err = s.reconcilePartitions(ctx, img)
+	s.corrupt.Store(errors.Is(err, store.ErrCorrupt))
+	if err != nil && !s.corrupt.Load() {
+		return true, err
 	}
+	again, roleErr := s.reconcileRoles(ctx, img)
+	return again, errors.Join(err, roleErr)
+}
+
+// reconcileRoles performs the next change of the shard's leader or members.
+func (s *managedShard) reconcileRoles(ctx context.Context, img *raftmeta.Image) (again bool, err error) {
+	meta := img.Shard(s.ID)
 	if meta == nil {
 		return false, nil
 	}
@@ -265,7 +273,7 @@ func (s *managedShard) restorePreferredLeader(ctx context.Context, img *raftmeta
 // canTakeOver reports whether a replica has caught up with this leader and recognizes it as the
 // leader.
 func (s *managedShard) canTakeOver(ctx context.Context, r raftmeta.Replica) (bool, error) {
-	if near, err := s.manager.caughtUp(ctx, s.ID, r, 0); err != nil || !near {
+	if near, err := s.manager.mayLead(ctx, s.ID, r); err != nil || !near {
 		return false, err
 	}
 	return s.follows(ctx, r)

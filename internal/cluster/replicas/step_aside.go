@@ -16,7 +16,8 @@ import (
 type fitness int
 
 const (
-	full fitness = iota // accepts no records
+	full    fitness = iota // accepts no records
+	corrupt                // cannot create partitions; known only of this node
 	sick
 	distant
 	fit fitness = math.MaxInt32 // less twice the node's Cuts
@@ -24,9 +25,11 @@ const (
 
 func (mgr *Manager) fitness(node base.NodeID, shard base.ShardID) fitness {
 	connected := fit - 2*fitness(mgr.health.Links().Cuts(node))
-	switch {
+	switch local := mgr.shards.Get(shard); {
 	case shard != raftmeta.MetadataShard && mgr.disks.Full(node) != nil:
 		return full
+	case node == mgr.core.Self && local != nil && local.corrupt.Load():
+		return corrupt
 	case !mgr.core.Vitals.Sick(node) && !mgr.core.Vitals.Distant(node):
 		return connected
 	}
@@ -76,7 +79,7 @@ func (mgr *Manager) StepAside(ctx context.Context, raft *replication.Shard) (lef
 func (mgr *Manager) transferIfCaughtUp(ctx context.Context, raft *replication.Shard, to raftmeta.Replica) error {
 	check, cancel := context.WithTimeout(ctx, max(preferredCheck, mgr.pollTimeout()))
 	defer cancel()
-	if near, err := mgr.caughtUp(check, raft.ID(), to, 0); !near {
+	if near, err := mgr.mayLead(check, raft.ID(), to); !near {
 		return errors.Join(replication.ErrNotReady, err)
 	}
 	return raft.Transfer(ctx, to.ID, mgr.readyToLead(raft.ID(), to))
