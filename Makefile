@@ -35,12 +35,16 @@ lint:
 # These packages mostly simulate clusters or long periods, and take minutes each under the race detector. The soak runs them.
 RACE_SLOW := /(cmd/leat|console|leattest|mirror|internal/(backup/archive|cluster|store)|internal/test/(availability|compattest|doctest|torture|unattended|e2e/(dialed|erase|lifecycle|remote|sick|table|topic)))$$
 
+# The timers of a synctest bubble share one context of the race detector, which crashes if two of them fire in parallel
+# (go.dev/issue/78156). On one CPU they cannot, and the detector still reports accesses that nothing orders.
+RACE_TEST := go test -race -cpu 1 -vet=off
+
 race:
 	@echo "go test -race, without the packages of race-slow"
-	@go test -race -vet=off -timeout 20m $$(go list ./... | grep -Ev '$(RACE_SLOW)')
+	@$(RACE_TEST) -timeout 20m $$(go list ./... | grep -Ev '$(RACE_SLOW)')
 
 race-slow:
-	go test -race -vet=off -count=1 -timeout 30m $$(go list ./... | grep -E '$(RACE_SLOW)')
+	$(RACE_TEST) -count=1 -timeout 30m $$(go list ./... | grep -E '$(RACE_SLOW)')
 
 adapters:
 	$(call each,$(ADAPTERS),go test ./...)
