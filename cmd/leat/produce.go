@@ -221,9 +221,7 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	if _, stalled := errors.AsType[*stallError](err); stalled || errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kgo.ErrRecordRetries) || errors.Is(err, kerr.KafkaStorageError) {
 		err = withFullDisks(ctx, client, topic, partitions, err)
 	}
-	p.mu.Lock() // after a stall, late acknowledgements can still arrive
-	done, stored := produced{topic, p.records, p.bytes}, p.stored()
-	p.mu.Unlock()
+	done, stored := p.end()
 	if err != nil {
 		return fmt.Errorf("%w; %s", err, stored)
 	}
@@ -316,6 +314,15 @@ type production struct {
 	// when the first record became pending.
 	pending  int64
 	progress time.Time
+}
+
+// end returns the result and its description. After a stall or an interrupt, acknowledgements can
+// still arrive. The result does not count them, so they are not printed.
+func (p *production) end() (produced, string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.report = nil
+	return produced{p.topic, p.records, p.bytes}, p.stored()
 }
 
 // stored describes how much of the input was stored: all records before the failed one, and those

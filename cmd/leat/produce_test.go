@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
@@ -166,6 +167,18 @@ func TestInterruptBoundsWaitForAcknowledgements(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLateAcknowledgementIsNotPrinted(t *testing.T) {
+	var stdout bytes.Buffer
+	a := newApp(strings.NewReader(""), &stdout, io.Discard, func(string) string { return "" })
+	p := production{report: a.printStored, bar: a.progress(-1, "records")}
+	defer p.bar.end()
+	require.NoError(t, p.done(&kgo.Record{Offset: 7}, 1, 1, nil))
+	result, _ := p.end()
+	require.NoError(t, p.done(&kgo.Record{Offset: 8}, 2, 2, nil))
+	require.EqualValues(t, 1, result.Records)
+	require.Equal(t, "0\t7\n", stdout.String())
 }
 
 // stalledProduce runs produce until it fails with want, and returns its stderr. On a slow machine a short
