@@ -37,14 +37,15 @@ RACE_SLOW := /(cmd/leat|console|leattest|mirror|internal/(backup/archive|cluster
 
 # The timers of a synctest bubble share one context of the race detector, which crashes if two of them fire in parallel
 # (go.dev/issue/78156). On one CPU they cannot, and the detector still reports accesses that nothing orders.
-RACE_TEST := go test -race -cpu 1 -vet=off
+# The tests run one at a time, because a busy bubble would starve the tests on the real clock.
+RACE_TEST := go test -race -cpu 1 -parallel 1 -vet=off
 
 race:
 	@echo "go test -race, without the packages of race-slow"
 	@$(RACE_TEST) -timeout 20m $$(go list ./... | grep -Ev '$(RACE_SLOW)')
 
 race-slow:
-	$(RACE_TEST) -count=1 -timeout 30m $$(go list ./... | grep -E '$(RACE_SLOW)')
+	$(RACE_TEST) -count=1 -timeout 1h $$(go list ./... | grep -E '$(RACE_SLOW)')
 
 adapters:
 	$(call each,$(ADAPTERS),go test ./...)

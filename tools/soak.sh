@@ -33,7 +33,7 @@ part_race() {
 	step race-slow "make race-slow"
 	step race-torture "make torture RACE=-race SEEDS=2 SEED=$seed DURATION=5s"
 	step race-years "make years RACE=-race SEED=$seed DURATION=5s"
-	go_test race-shutdown "$soak go test -count=1 -race -cpu 1 -timeout 20m -run TestShutdown" ./internal/test/e2e/lifecycle
+	go_test race-shutdown "$soak go test -count=1 -race -cpu 1 -parallel 1 -timeout 20m -run TestShutdown" ./internal/test/e2e/lifecycle
 }
 
 part_torture() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -210,6 +211,9 @@ func backUpDuringUpdates(t *testing.T, l *leat.Log, in func(stdin string, args .
 		err := l.Process(ctx, "g", []string{"t"}, func(tx *leat.Tx, r leat.Record) error {
 			if r.Offset > 0 {
 				begin()
+			}
+			if runtime.GOMAXPROCS(0) == 1 { // this loop waits for no I/O, and would starve the backup
+				time.Sleep(time.Millisecond)
 			}
 			return tx.Produce(leat.Record{Topic: "t"})
 		})
