@@ -169,6 +169,7 @@ func TestClusterStatusCountsHiddenPartitions(t *testing.T) {
 		})
 		c.must("", append([]string{"topic", "create", "t", "-p", "3", "-r", "3"}, root...)...)
 		c.must("secret\n", append([]string{"user", "set", "monitor"}, root...)...)
+		time.Sleep(time.Second) // until every node has applied the change
 		s, _ := partial[clusterStatus](c, monitor...)
 		require.Nil(t, s.Hidden, "the user has no ACL on the cluster")
 		c.must("", append([]string{"acl", "allow", "monitor", "describe,describe-configs", "cluster"}, root...)...)
