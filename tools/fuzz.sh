@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs every fuzz target below the working directory, each for FUZZTIME (default 5s).
+# Runs every fuzz target below the working directory, each for FUZZTIME (default 5s) and at least 100 new inputs.
 # FUZZJOBS targets run concurrently (default 1). A single job uses every core; several use one core each.
 # FUZZONLY is a regular expression that selects targets by package and name.
 set -euo pipefail
@@ -16,24 +16,31 @@ targets=$(awk -F'\t' '
 
 fuzz() {
 	# By default, go test minimizes each new input for up to a minute, which can use up a short run.
-	local said flags=(-fuzzminimizetime 10x)
+	local said corpus limit=$fuzztime flags=(-fuzzminimizetime 10x)
 	((jobs == 1)) || flags+=(-parallel 1)
 	said=$(mktemp)
 	trap 'rm -f "$said"' RETURN
 	run() {
-		go test -run '^$' -fuzz "^$2\$" -fuzztime "$fuzztime" "${flags[@]}" "$1" >"$said" 2>&1
+		go test -run '^$' -fuzz "^$2\$" -fuzztime "$limit" "${flags[@]}" "$1" >"$said" 2>&1
 	}
 	# When the fuzz time expires, go test may misreport an interrupted input as a failure. It then prints
 	# "context deadline exceeded" and saves no input.
 	ran_out() {
 		grep -q 'context deadline exceeded' "$said" && ! grep -q 'Failing input written' "$said"
 	}
+	last_number_after() { sed -n "s|.*$1\([0-9]*\).*|\1|p" "$said" | tail -n 1 | grep . || echo 0; }
 	local status=0
 	run "$1" "$2" || { ran_out && run "$1" "$2"; } || status=$?
+	# go test first replays the corpus, which can take all of a slow target's time. The executions include that replay.
+	corpus=$(last_number_after 'baseline coverage: [0-9]*/')
+	if ((status == 0 && $(last_number_after 'execs: ') < corpus + 100)); then
+		limit=$((corpus + 100))x
+		run "$1" "$2" || status=$?
+	fi
 	if ((status == 0)); then
-		echo "fuzz $1 $2 for $fuzztime:$(grep -o ' execs: [0-9]*' "$said" | tail -n 1)"
+		echo "fuzz $1 $2 for $limit: $(($(last_number_after 'execs: ') - corpus)) new inputs"
 	else
-		echo "fuzz $1 $2 for $fuzztime: FAILED"
+		echo "fuzz $1 $2 for $limit: FAILED"
 		cat "$said"
 	fi
 	return "$status"
