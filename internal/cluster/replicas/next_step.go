@@ -33,11 +33,6 @@ func (mgr *Manager) nextStep(ctx context.Context, raft *replication.Shard, meta 
 		members.Down, cause = mgr.downVoters(ctx, meta, m, true)
 		step = raftmeta.NextStep(&ranked, members)
 	}
-	if dropped, ok := droppedVoter(meta, members, step); ok && !isMetadata {
-		impaired, err := mgr.impairedVoters(ctx, meta, members, dropped)
-		members.Down, cause = append(members.Down, impaired...), errors.Join(cause, err)
-		step = raftmeta.NextStep(&ranked, members)
-	}
 	if step.Kind != raftmeta.StepNone || cause == nil {
 		mgr.blocked.end(meta.ID)
 	} else if mgr.blocked.due(meta, mgr.core.Machine.Image().Index()) {
@@ -70,41 +65,6 @@ func (mgr *Manager) downVoters(ctx context.Context, meta *raftmeta.Shard, m repl
 			}
 		}
 	})
-	return failedReplicas(meta, errs)
-}
-
-// droppedVoter returns the working voter whose removal begins with step.
-func droppedVoter(meta *raftmeta.Shard, m raftmeta.Membership, step raftmeta.Step) (raftmeta.Replica, bool) {
-	r := step.Replica
-	if step.Kind == raftmeta.StepTransfer {
-		r, _ = meta.Replica(m.Leader)
-	}
-	return r, r.State == raftmeta.ReplicaRemoving && slices.Contains(m.Voters, r.ID) && !slices.Contains(m.Down, r.ID)
-}
-
-// impairedVoters returns the voters that work, but cannot stand in for dropped, and why. A fault does not count if
-// keeping dropped would not help: it is corrupt too, or the shard already has no quorum with disk space.
-func (mgr *Manager) impairedVoters(ctx context.Context, meta *raftmeta.Shard, m raftmeta.Membership, dropped raftmeta.Replica) ([]base.ReplicaID, error) {
-	_, noSpace := mgr.disks.VotersWithSpace(mgr.core.Machine.Image(), meta.ID)
-	intact := !errors.Is(mgr.checkIntact(ctx, meta.ID, dropped), errCorrupt)
-	errs := make([]error, len(meta.Replicas))
-	fanout.Each(len(errs), func(i int) {
-		r := meta.Replicas[i]
-		if r.ID == dropped.ID || !slices.Contains(m.Voters, r.ID) || slices.Contains(m.Down, r.ID) {
-			return
-		}
-		if noSpace == nil {
-			errs[i] = mgr.disks.Full(r.Node)
-		}
-		if errs[i] == nil && intact {
-			errs[i] = mgr.checkIntact(ctx, meta.ID, r)
-		}
-	})
-	return failedReplicas(meta, errs)
-}
-
-// failedReplicas returns the replicas of meta that have an error at their index in errs, and the joined errors.
-func failedReplicas(meta *raftmeta.Shard, errs []error) (down []base.ReplicaID, cause error) {
 	for i, r := range meta.Replicas {
 		if errs[i] != nil {
 			down, cause = append(down, r.ID), errors.Join(cause, fmt.Errorf("node %d: %w", r.Node, errs[i]))
@@ -113,10 +73,7 @@ func failedReplicas(meta *raftmeta.Shard, errs []error) (down []base.ReplicaID, 
 	return down, cause
 }
 
-var (
-	errFenced  = errors.New("fenced")
-	errCorrupt = errors.New("replica is corrupt")
-)
+var errFenced = errors.New("fenced")
 
 // blockedWarnAfter is how long a move is blocked before that is logged. A healthy voter often lags for a moment.
 const blockedWarnAfter = 5 * time.Second
