@@ -69,13 +69,14 @@ func PlanDefaultReplicationFactor(img *Image, old, factor int) (Command, error) 
 }
 
 // worst returns the index of the best node to drop from a shard: an ineligible node, then one that
-// shares its rack, then the most loaded.
+// is full, then one that shares its rack, then the most loaded.
 func (l *load) worst(nodes []NodeID) int {
 	worst := len(nodes) - 1
 	for i := len(nodes) - 2; i >= 0; i-- {
 		a, b := nodes[i], nodes[worst]
 		if cmp.Or(
 			falseFirst(!slices.Contains(l.eligible, a), !slices.Contains(l.eligible, b)),
+			falseFirst(l.img.isFull(a), l.img.isFull(b)),
 			cmp.Compare(l.shared(a, nodes), l.shared(b, nodes)),
 			cmp.Compare(l.sizes[a].weight, l.sizes[b].weight),
 		) > 0 {

@@ -172,6 +172,11 @@ func (img *Image) hangs(node NodeID) bool {
 	return u.hung
 }
 
+func (img *Image) isFull(node NodeID) bool {
+	u, ok := img.usage.node(node)
+	return ok && u.Free == 0
+}
+
 // WithUsage returns a copy of img on which the Plan functions consider the sizes of shards and the
 // free space of nodes. Without a Usage, they treat all shards as equal and all disks as unlimited.
 func (img *Image) WithUsage(u *Usage) *Image {

@@ -119,6 +119,11 @@ func (rp *Repairer) runOnce(ctx context.Context) (again bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	for _, sh := range running { // before any wait for the controller
+		if damaged[sh.ID] != nil && !sh.Damaged.Swap(true) {
+			sh.Kick()
+		}
+	}
 	var errs []error
 	var late []base.ShardID
 	for _, id := range slices.Sorted(maps.Keys(damaged)) {
@@ -131,12 +136,14 @@ func (rp *Repairer) runOnce(ctx context.Context) (again bool, err error) {
 			again = again || s != nil // the replica is about to start or be removed
 			continue
 		}
-		if r, ok := s.Replica(sh.Replica); !ok || !r.State.Stays() {
-			continue // about to be removed
+		// A replica that moves away is still the source of its successor.
+		r, ok := s.Replica(sh.Replica)
+		if !ok || !r.State.Stays() && r.State != raftmeta.ReplicaRemoving {
+			continue
 		}
 		rp.foundDamage(rp.core.Machine.Image(), id, sh.Replica)
 		left, err := rp.repairsLeft()
-		if err == nil && left <= 0 {
+		if err == nil && left <= 0 && !blocksMove(s, r) {
 			late = append(late, id)
 			continue
 		}
@@ -147,6 +154,13 @@ func (rp *Repairer) runOnce(ctx context.Context) (again bool, err error) {
 	}
 	rp.updateDiskAlarm(late)
 	return again || len(late) > 0, errors.Join(errs...)
+}
+
+// blocksMove reports whether a shard is about to drop a replica, and would then have no quorum without the corrupt r.
+// Its rebuild cannot be deferred: a restart forgets the corruption, and the intact replicas would then be dropped.
+func blocksMove(s *raftmeta.Shard, r raftmeta.Replica) bool {
+	return r.State == raftmeta.ReplicaVoter && len(s.Target) <= 2 &&
+		slices.ContainsFunc(s.Replicas, func(o raftmeta.Replica) bool { return o.State == raftmeta.ReplicaRemoving })
 }
 
 // loseReplica marks a local replica as corrupt in the metadata.
@@ -205,7 +219,8 @@ func (rp *Repairer) updateDiskAlarm(late []base.ShardID) {
 		return
 	}
 	text := fmt.Sprintf("disk of node %d is failing: %d unreadable replicas were rebuilt within an hour, and the corrupt "+
-		"replicas of shards %v are still waiting. Replace the disk, and start the node with an empty directory", rp.core.Self, repairsMax, late)
+		"replicas of shards %v are still waiting. Replace the disk, and start the node with an empty directory, "+
+		"but not while another node is down or its replicas are being rebuilt", rp.core.Self, repairsMax, late)
 	rp.alarm.Store(&text)
 	rp.core.Faults.Begin(slog.LevelError, key, "", errors.New(text), "replica rebuilds suspended")
 }
@@ -224,6 +239,9 @@ func (rp *Repairer) foundDamage(img *raftmeta.Image, shard base.ShardID, replica
 // Notify reports repairs to the Host, by comparing img with the previous image and with found.
 // Events on other nodes from before this node started are not reported.
 func (rp *Repairer) Notify(img *raftmeta.Image) {
+	if rp.alarm.Load() != nil {
+		rp.Check() // see blocksMove
+	}
 	for s := range img.ShardsOn(rp.core.Self) {
 		for _, r := range s.Replicas {
 			if r.Node == rp.core.Self && r.State == raftmeta.ReplicaDamaged {

@@ -33,6 +33,16 @@ func (mgr *Manager) nextStep(ctx context.Context, raft *replication.Shard, meta 
 		members.Down, cause = mgr.downVoters(ctx, meta, m, true)
 		step = raftmeta.NextStep(&ranked, members)
 	}
+	if dropped, ok := droppedVoter(meta, members, step); ok && !isMetadata {
+		unfit, err := mgr.corruptVoters(ctx, meta, members, dropped)
+		members.Down, cause = append(members.Down, unfit...), errors.Join(cause, err)
+		step = raftmeta.NextStep(&ranked, members)
+	}
+	// A corrupt leader without a successor removes itself, and the others must then elect one.
+	if r := step.Replica; step.Kind == raftmeta.StepPropose && r.ID == members.Leader && r.State == raftmeta.ReplicaDamaged &&
+		mgr.cutAmongOthers(r.Node, meta.ID, false) {
+		step, cause = raftmeta.Step{}, errCut
+	}
 	if step.Kind != raftmeta.StepNone || cause == nil {
 		mgr.blocked.end(meta.ID)
 	} else if mgr.blocked.due(meta, mgr.core.Machine.Image().Index()) {
@@ -65,6 +75,38 @@ func (mgr *Manager) downVoters(ctx context.Context, meta *raftmeta.Shard, m repl
 			}
 		}
 	})
+	return failedReplicas(meta, errs)
+}
+
+// droppedVoter returns the working voter whose removal begins with step.
+func droppedVoter(meta *raftmeta.Shard, m raftmeta.Membership, step raftmeta.Step) (raftmeta.Replica, bool) {
+	r := step.Replica
+	if step.Kind == raftmeta.StepTransfer {
+		r, _ = meta.Replica(m.Leader)
+	}
+	return r, r.State == raftmeta.ReplicaRemoving && works(m, r)
+}
+
+// corruptVoters returns the working voters that cannot stand in for dropped, and why. There are none if dropped is corrupt too.
+func (mgr *Manager) corruptVoters(ctx context.Context, meta *raftmeta.Shard, m raftmeta.Membership, dropped raftmeta.Replica) ([]base.ReplicaID, error) {
+	if errors.Is(mgr.checkIntact(ctx, meta.ID, dropped), errCorrupt) {
+		return nil, nil
+	}
+	errs := make([]error, len(meta.Replicas))
+	fanout.Each(len(errs), func(i int) {
+		if r := meta.Replicas[i]; r.ID != dropped.ID && works(m, r) {
+			errs[i] = mgr.checkIntact(ctx, meta.ID, r)
+		}
+	})
+	return failedReplicas(meta, errs)
+}
+
+func works(m raftmeta.Membership, r raftmeta.Replica) bool {
+	return slices.Contains(m.Voters, r.ID) && !slices.Contains(m.Down, r.ID)
+}
+
+// failedReplicas returns the replicas of meta that have an error at their index in errs, and the joined errors.
+func failedReplicas(meta *raftmeta.Shard, errs []error) (down []base.ReplicaID, cause error) {
 	for i, r := range meta.Replicas {
 		if errs[i] != nil {
 			down, cause = append(down, r.ID), errors.Join(cause, fmt.Errorf("node %d: %w", r.Node, errs[i]))
@@ -73,7 +115,11 @@ func (mgr *Manager) downVoters(ctx context.Context, meta *raftmeta.Shard, m repl
 	return down, cause
 }
 
-var errFenced = errors.New("fenced")
+var (
+	errFenced  = errors.New("fenced")
+	errCorrupt = errors.New("replica is corrupt")
+	errCut     = errors.New("a link between the other voters is cut")
+)
 
 // blockedWarnAfter is how long a move is blocked before that is logged. A healthy voter often lags for a moment.
 const blockedWarnAfter = 5 * time.Second

@@ -29,7 +29,7 @@ type progressReply struct {
 	Term   uint64         `json:"term,omitempty"`
 	// Serves is set if the node accepts client requests.
 	Serves bool `json:"serves,omitempty"`
-	// Corrupt is managedShard.corrupt.
+	// Corrupt is set if the replica is known to be corrupt.
 	Corrupt bool `json:"corrupt,omitempty"`
 }
 
@@ -88,12 +88,6 @@ func (mgr *Manager) caughtUp(ctx context.Context, id base.ShardID, r raftmeta.Re
 	return near && reply.Applied >= minIndex, err
 }
 
-// mayLead reports whether a replica has caught up and is not known to be corrupt.
-func (mgr *Manager) mayLead(ctx context.Context, id base.ShardID, r raftmeta.Replica) (bool, error) {
-	reply, near, err := mgr.progressOf(ctx, id, r)
-	return near && !reply.Corrupt, err
-}
-
 // progressOf asks a replica for its progress. near is set if it is within caughtUpEntries of this node.
 func (mgr *Manager) progressOf(ctx context.Context, id base.ShardID, r raftmeta.Replica) (reply progressReply, near bool, err error) {
 	own, err := mgr.core.Applied(id)
@@ -104,10 +98,31 @@ func (mgr *Manager) progressOf(ctx context.Context, id base.ShardID, r raftmeta.
 	return reply, err == nil && reply.Applied+caughtUpEntries >= own, err
 }
 
+// probeTimeout limits the check of a voter before another is dropped. The controller may wait meanwhile.
+func (mgr *Manager) probeTimeout() time.Duration {
+	return max(mgr.core.Config.SessionTimeout/4, mgr.pollTimeout())
+}
+
+// checkIntact returns an error unless a replica responds, and is not known to be corrupt.
+func (mgr *Manager) checkIntact(ctx context.Context, id base.ShardID, r raftmeta.Replica) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, mgr.probeTimeout())
+	defer cancel()
+	var reply progressReply
+	if r.Node == mgr.core.Self {
+		reply, err = mgr.serveProgress(ctx, progressRequest{id, r.ID})
+	} else {
+		reply, _, err = mgr.progressOf(ctx, id, r)
+	}
+	if reply.Corrupt || r.State == raftmeta.ReplicaDamaged {
+		return errCorrupt
+	}
+	return err
+}
+
 // checkMetadata returns an error unless a node responds, and has applied an index. A node whose disk hung or failed before
 // the last step of a move has not, even if the moving shard is idle.
 func (mgr *Manager) checkMetadata(ctx context.Context, addr string, id base.ReplicaID, index base.RaftIndex) error {
-	ctx, cancel := context.WithTimeout(ctx, max(mgr.core.Config.SessionTimeout/4, mgr.pollTimeout())) // the controller waits meanwhile
+	ctx, cancel := context.WithTimeout(ctx, mgr.probeTimeout())
 	defer cancel()
 	reply, err := rpc.Ask[progressReply](ctx, mgr.core.Transport, addr, rpc.KindProgress, progressRequest{raftmeta.MetadataShard, id})
 	if err != nil {
@@ -133,7 +148,7 @@ func (mgr *Manager) serveProgress(_ context.Context, req progressRequest) (progr
 	reply := progressReply{Applied: at, Serves: mgr.core.IsServing()}
 	if s != nil {
 		reply.Leader, reply.Term, _ = s.Raft.Leader()
-		reply.Corrupt = s.corrupt.Load()
+		reply.Corrupt = s.isCorrupt()
 		for _, t := range mgr.core.Transport.Transfers() {
 			active := t.State == replication.TransferRunning || t.State == replication.TransferDone
 			if t.Incoming && active && t.Shard == s.ID && t.Replica == s.Replica && t.Index > at {

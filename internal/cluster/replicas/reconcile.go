@@ -41,11 +41,15 @@ type managedShard struct {
 
 	// caughtUp is the result of the last confirmCaughtUp.
 	caughtUp atomic.Bool
-	// corrupt is set if corruption has failed the last reconcilePartitions. The replica should then not lead, although
-	// the metadata marks it only once it can be rebuilt.
-	corrupt atomic.Bool
+	// corruptList is set if corruption has failed the last reconcilePartitions.
+	corruptList atomic.Bool
 	// erasing counts the calls of ReleaseLogs that wait for this replica.
 	erasing atomic.Int32
+}
+
+// isCorrupt reports whether the replica is known to be corrupt. s may be nil.
+func (s *managedShard) isCorrupt() bool {
+	return s != nil && (s.Damaged.Load() || s.corruptList.Load())
 }
 
 // run is the shard's reconciliation loop. On the leader, it makes the partitions, members and
@@ -103,8 +107,8 @@ func (s *managedShard) reconcileAsLeader(ctx context.Context) (again bool, err e
 	}
 	img := s.core.Machine.Image()
 	err = s.reconcilePartitions(ctx, img)
-	s.corrupt.Store(errors.Is(err, store.ErrCorrupt))
-	if err != nil && !s.corrupt.Load() {
+	s.corruptList.Store(errors.Is(err, store.ErrCorrupt))
+	if err != nil && !s.corruptList.Load() {
 		return true, err
 	}
 	again, roleErr := s.reconcileRoles(ctx, img)
@@ -270,10 +274,10 @@ func (s *managedShard) restorePreferredLeader(ctx context.Context, img *raftmeta
 	return true, s.Raft.Transfer(ctx, r.ID, s.manager.readyToLead(s.ID, r))
 }
 
-// canTakeOver reports whether a replica has caught up with this leader and recognizes it as the
-// leader.
+// canTakeOver reports whether a replica is not known to be corrupt, has caught up with this leader and
+// recognizes it as the leader.
 func (s *managedShard) canTakeOver(ctx context.Context, r raftmeta.Replica) (bool, error) {
-	if near, err := s.manager.mayLead(ctx, s.ID, r); err != nil || !near {
+	if reply, near, err := s.manager.progressOf(ctx, s.ID, r); !near || reply.Corrupt {
 		return false, err
 	}
 	return s.follows(ctx, r)

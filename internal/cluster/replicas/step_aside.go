@@ -17,30 +17,42 @@ type fitness int
 
 const (
 	full    fitness = iota // accepts no records
-	corrupt                // cannot create partitions; known only of this node
+	corrupt                // fails some reads, or cannot create partitions
 	sick
 	distant
 	fit fitness = math.MaxInt32 // less twice the node's Cuts
 )
 
+// fitness ranks a node without asking it, and so takes the replicas of other nodes to be intact.
 func (mgr *Manager) fitness(node base.NodeID, shard base.ShardID) fitness {
+	return mgr.rank(node, shard, node == mgr.core.Self && mgr.shards.Get(shard).isCorrupt())
+}
+
+func (mgr *Manager) rank(node base.NodeID, shard base.ShardID, isCorrupt bool) fitness {
 	connected := fit - 2*fitness(mgr.health.Links().Cuts(node))
-	switch local := mgr.shards.Get(shard); {
+	var impaired fitness
+	switch {
 	case shard != raftmeta.MetadataShard && mgr.disks.Full(node) != nil:
 		return full
-	case node == mgr.core.Self && local != nil && local.corrupt.Load():
-		return corrupt
-	case !mgr.core.Vitals.Sick(node) && !mgr.core.Vitals.Distant(node):
+	case isCorrupt:
+		impaired = corrupt
+	case mgr.core.Vitals.Sick(node):
+		impaired = sick
+	case mgr.core.Vitals.Distant(node):
+		impaired = distant
+	default:
 		return connected
 	}
+	if mgr.cutAmongOthers(node, shard, !isCorrupt && mgr.core.Vitals.Recovering(node)) {
+		return connected - 1 // an impaired leader is better than one that a voter cannot reach
+	}
+	return impaired
+}
+
+// cutAmongOthers reports whether a link is cut between two of the shard's voters other than node.
+func (mgr *Manager) cutAmongOthers(node base.NodeID, shard base.ShardID, orSlow bool) bool {
 	others := slices.DeleteFunc(mgr.core.Machine.Image().LeaderPreference(shard), func(n base.NodeID) bool { return n == node })
-	if mgr.health.Links().CutAmong(others, mgr.core.Vitals.Recovering(node)) {
-		return connected - 1 // a slow leader is better than one that a voter cannot reach
-	}
-	if mgr.core.Vitals.Sick(node) {
-		return sick
-	}
-	return distant
+	return mgr.health.Links().CutAmong(others, orSlow)
 }
 
 // fittestFirst returns a copy of nodes in descending order of fitness, and otherwise in the given order.
@@ -64,22 +76,26 @@ func (mgr *Manager) StepAside(ctx context.Context, raft *replication.Shard) (lef
 	}
 	for _, node := range mgr.fittestFirst(nodes, id) {
 		r, ok := img.Shard(id).On(node)
-		// A replica that is being removed would return the leadership, which only a full disk justifies.
-		if !ok || mgr.fitness(node, id) <= own || own != full && r.State != raftmeta.ReplicaVoter {
+		// A replica that is being removed would return the leadership, which only a full disk or corruption justifies.
+		if !ok || mgr.fitness(node, id) <= own || own > corrupt && r.State != raftmeta.ReplicaVoter {
 			continue
 		}
-		if err = mgr.transferIfCaughtUp(ctx, raft, r); err == nil {
+		if err = mgr.transferIfFitter(ctx, raft, r, own); err == nil {
 			return true, nil
 		}
 	}
 	return false, err
 }
 
-// transferIfCaughtUp avoids hopeless transfers, each of which would block the shard's writes.
-func (mgr *Manager) transferIfCaughtUp(ctx context.Context, raft *replication.Shard, to raftmeta.Replica) error {
+// transferIfFitter first asks the replica. That avoids hopeless transfers, each of which would block the shard's writes.
+func (mgr *Manager) transferIfFitter(ctx context.Context, raft *replication.Shard, to raftmeta.Replica, than fitness) error {
 	check, cancel := context.WithTimeout(ctx, max(preferredCheck, mgr.pollTimeout()))
 	defer cancel()
-	if near, err := mgr.mayLead(check, raft.ID(), to); !near {
+	reply, near, err := mgr.progressOf(check, raft.ID(), to)
+	switch {
+	case !near, mgr.rank(to.Node, raft.ID(), reply.Corrupt || to.State == raftmeta.ReplicaDamaged) <= than,
+		than == corrupt && mgr.core.Vitals.HasSlowDisk(to.Node),               // it would lose the leadership again
+		than == corrupt && reply.Corrupt && to.State != raftmeta.ReplicaVoter: // it would return the leadership
 		return errors.Join(replication.ErrNotReady, err)
 	}
 	return raft.Transfer(ctx, to.ID, mgr.readyToLead(raft.ID(), to))

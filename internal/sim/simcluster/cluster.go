@@ -216,7 +216,7 @@ func (c *Cluster) TryStart(ids ...int) error {
 	return errors.Join(errs...)
 }
 
-// awaitActive blocks until l reports all nodes in ids as active.
+// awaitActive blocks until l reports all nodes in ids as active or draining.
 func awaitActive(ctx context.Context, l *leat.Log, ids []int) error {
 	for {
 		info, err := l.ClusterInfo(ctx)
@@ -225,7 +225,7 @@ func awaitActive(ctx context.Context, l *leat.Log, ids []int) error {
 		}
 		active := 0
 		for _, n := range info.Nodes {
-			if n.State == "active" && slices.Contains(ids, int(n.ID)) {
+			if (n.State == "active" || n.State == "draining") && slices.Contains(ids, int(n.ID)) {
 				active++
 			}
 		}
