@@ -21,7 +21,7 @@ func documentedCommands(t *testing.T, heading string, values map[string]string) 
 	require.NoError(t, err)
 	_, section, _ := strings.Cut(string(page), "\n## "+heading)
 	section, _, _ = strings.Cut(section, "\n## ")
-	for _, m := range regexp.MustCompile(`(?m)^ +leat ([^|\n]*)`).FindAllStringSubmatch(section, -1) {
+	for _, m := range regexp.MustCompile(`(?m)^ +leat ([^|>\n]*)`).FindAllStringSubmatch(section, -1) {
 		args := strings.Fields(m[1])
 		for i, arg := range args {
 			if value, ok := values[arg]; ok {
@@ -56,8 +56,13 @@ func TestDocumentedRecoveryOfADeletedTopic(t *testing.T) {
 	}
 	mustLeat(t, "", "topic", "create", "orders", "--partitions", "3", "--brokers", brokers)
 	mustLeat(t, "ada:lamp\nbob:desk\neve:sofa\nada:rug\n", "produce", "orders", "--key-separator", ":", "--brokers", brokers)
+	mustLeat(t, strings.Repeat("\xff", 800_000), "produce", "orders", "--encoding", "binary", "--brokers", brokers) // over 1 MiB as JSON
 	want := records()
-	require.Len(t, want, 4)
+	require.Len(t, want, 5)
+	mustLeat(t, "", "group", "reset", "billing", "--topic", "orders", "--to-earliest", "--execute", "--brokers", brokers)
+	w, err := l.NewWorker(t.Context(), "mailer", []string{"orders"})
+	require.NoError(t, err)
+	require.NoError(t, w.Close())
 	require.NoError(t, l.WaitBackup(testContext(t)))
 	before := time.Now()
 	mustLeat(t, "newer\n", "produce", "t", "--create", "--brokers", brokers)
@@ -67,9 +72,11 @@ func TestDocumentedRecoveryOfADeletedTopic(t *testing.T) {
 
 	output := "" // only produce reads its input
 	for _, args := range documentedCommands(t, "Recovering a deleted topic", map[string]string{
-		"s3://backups/orders": url, "restored": t.TempDir(), "2026-03-01T09:14:00Z": exactTime(before), "h1:9092": brokers,
+		"s3://backups/orders": url, "restored": t.TempDir(), "2026-03-01T09:14:00Z": exactTime(before), "h1:9092": brokers, `"$n"`: "0",
 	}) {
-		output = mustLeat(t, output, args...)
+		if output = mustLeat(t, output, args...); args[0] == "queue" {
+			output = "" // jq would select no job
+		}
 	}
 	require.ElementsMatch(t, want, records())
 	require.Equal(t, []string{"newer"}, valuesIn(t, l))
