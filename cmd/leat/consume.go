@@ -255,7 +255,7 @@ type recordPrinter struct {
 	printed int64
 }
 
-// run prints until the requested records are printed or ctx is done. Cancellation is not an error.
+// run prints until the requested records are printed or ctx is done. Cancellation is an error only with --exit-at-end.
 func (p *recordPrinter) run(ctx context.Context, client *kgo.Client) error {
 	checked := time.Now()
 	for {
@@ -290,6 +290,9 @@ func (p *recordPrinter) run(ctx context.Context, client *kgo.Client) error {
 		if p.config.group != "" {
 			client.MarkCommitRecords(printed...)
 			client.AllowRebalance()
+		}
+		if !done && p.left != nil && ctx.Err() != nil {
+			return ctx.Err()
 		}
 		if done || ctx.Err() != nil {
 			return nil

@@ -80,7 +80,7 @@ func TestConsumeCommitsOnlyPrintedRecords(t *testing.T) {
 	writeAndStop := func(w *bufio.Writer, r *kgo.Record) error { stop(); return write(w, r) } // the rest of the poll is still handled
 	p := recordPrinter{config: c, write: writeAndStop, out: bufio.NewWriter(&out), bar: &progress{}, budget: newDecodeBudget(0), timeout: time.Minute,
 		left: spans{"t": {0: {from: 0, to: 1}, 1: {from: 0, to: 1}}}} // the end offsets before b was produced
-	require.NoError(t, p.run(ctx, client))
+	require.ErrorIs(t, p.run(ctx, client), context.Canceled)
 	require.NoError(t, client.CommitMarkedOffsets(testContext(t)))
 	client.CloseAllowingRebalance() // leaves the group
 	require.Equal(t, "a\n", out.String())
@@ -148,4 +148,19 @@ func TestConsumeResumesAtTheLogStartAfterItsCommit(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, part.DeleteRecords(t.Context(), 1))
 	require.Equal(t, "b\nc\n", mustLeat(t, "", "consume", "t", "--group", "g", "--offset", "-1", "--exit-at-end", "--brokers", brokers))
+}
+
+func TestConsumeFailsIfInterruptedBeforeTheEnd(t *testing.T) {
+	t.Parallel()
+	for flag, want := range map[string]result{"--follow": {}, "--exit-at-end": {status: exitFailed, stderr: "leat consume: interrupted\n"}} {
+		c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+		mustLeat(t, "a\n", "produce", "t", "--brokers", brokers)
+		ctx, interrupt := context.WithCancel(testContext(t))
+		c.ControlKey(kmsg.Fetch.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			interrupt()
+			return r.ResponseKind(), nil, true
+		})
+		require.Equal(t, want, leatIn(t, ctx, "", "consume", "t", flag, "--brokers", brokers), flag)
+	}
 }
