@@ -40,6 +40,8 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer, getenv func(string) strin
 	return &app{stdin: stdin, stdout: stdout, stderr: stderr, getenv: getenv}
 }
 
+var errInterrupted = errors.New("interrupted")
+
 // usageError reports an invalid command line.
 type usageError struct{ err error }
 
@@ -80,7 +82,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 		return status
 	}
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
-		err = errors.New("interrupted")
+		err = errInterrupted
 	}
 	if cmd.Name() != "consume" { // a timeout of consume is not about its offset commits
 		err = a.changes.explain(err)

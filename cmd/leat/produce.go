@@ -197,7 +197,13 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 
 	p, others := production{topic: topic, reader: reader}, []any{a.stdin}
 	if c.offsets {
-		p.report, others = a.printStored, append(others, a.stdout)
+		others = append(others, a.stdout)
+		p.report = func(r *kgo.Record) error {
+			if c.acks == "0" {
+				r.Offset = -1 // without a response, kgo counts from 0
+			}
+			return a.printStored(r)
+		}
 	}
 	p.bar = a.progress(-1, "records", others...)
 	defer p.bar.end()
@@ -220,6 +226,9 @@ func (a *app) produce(ctx context.Context, topic string, c *produceConfig) error
 	}
 	if _, stalled := errors.AsType[*stallError](err); stalled || errors.Is(err, kgo.ErrRecordTimeout) || errors.Is(err, kgo.ErrRecordRetries) || errors.Is(err, kerr.KafkaStorageError) {
 		err = withFullDisks(ctx, client, topic, partitions, err)
+	}
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+		err = errInterrupted // run would replace the whole message, with its counts
 	}
 	done, stored := p.end()
 	if err != nil {
@@ -322,7 +331,11 @@ func (p *production) end() (produced, string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.report = nil
-	return produced{p.topic, p.records, p.bytes}, p.stored()
+	text := p.stored()
+	if p.pending > 0 {
+		text += fmt.Sprintf("; %d pending records may or may not be stored", p.pending)
+	}
+	return produced{p.topic, p.records, p.bytes}, text
 }
 
 // stored describes how much of the input was stored: all records before the failed one, and those
@@ -349,6 +362,16 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 		if err := p.awaitStall(sending, a.stallLimit()); err != nil {
 			stall(err)
 			stop(err)
+		}
+	})
+	watch.Go(func() { // also ends a Produce that waits for buffer space
+		select {
+		case <-ctx.Done():
+			grace, cancel := a.withTimeout(sending)
+			defer cancel()
+			<-grace.Done()
+			stall(ctx.Err())
+		case <-sending.Done():
 		}
 	})
 	type input struct {
@@ -401,7 +424,7 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 			p.sending()
 			client.Produce(sending, in.r, func(r *kgo.Record, err error) {
 				if err != nil && sending.Err() != nil {
-					return // abandoned; the stall is the error
+					return // abandoned; the stall or the interrupt is the error
 				}
 				if err := p.done(r, n, in.at, err); err != nil {
 					stop(err)
@@ -409,7 +432,7 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 			})
 		}
 	}()
-	if ferr := a.flush(ctx, sending, client); sending.Err() != nil {
+	if ferr := client.Flush(sending); sending.Err() != nil {
 		err = context.Cause(sending)
 	} else if ferr != nil && err == nil {
 		err = fmt.Errorf("waiting for acknowledgements: %w", ferr)
@@ -420,20 +443,6 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 		err = p.err
 	}
 	return err
-}
-
-// flush waits for all acknowledgements until limit is done, but for at most --timeout after ctx is
-// done.
-func (a *app) flush(ctx, limit context.Context, client *kgo.Client) error {
-	interruptible, interrupt := context.WithCancel(limit)
-	defer interrupt()
-	defer context.AfterFunc(ctx, interrupt)()
-	if err := client.Flush(interruptible); err == nil || ctx.Err() == nil {
-		return err
-	}
-	grace, cancel := a.withTimeout(limit)
-	defer cancel()
-	return client.Flush(grace)
 }
 
 // done records the outcome of the nth record, which came from input position at. A returned error
@@ -496,13 +505,12 @@ const diagnosisTimeout = 2 * time.Second
 // stallError is returned when the brokers stop acknowledging records. kgo would retry some errors
 // forever.
 type stallError struct {
-	topic   string
-	limit   time.Duration
-	pending int64
+	topic string
+	limit time.Duration
 }
 
 func (e *stallError) Error() string {
-	return fmt.Sprintf("topic %q: no record was acknowledged for %v; %d pending records may or may not be stored", e.topic, e.limit, e.pending)
+	return fmt.Sprintf("topic %q: no record was acknowledged for %v", e.topic, e.limit)
 }
 
 // stallLimit returns --timeout if it is set. The default is long enough for a broker to restart.
@@ -542,7 +550,7 @@ func (p *production) awaitStall(ctx context.Context, limit time.Duration) error 
 		case left > 0:
 			timer.Reset(left)
 		default:
-			return &stallError{p.topic, limit, pending}
+			return &stallError{p.topic, limit}
 		}
 	}
 }

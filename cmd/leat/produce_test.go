@@ -169,6 +169,45 @@ func TestInterruptBoundsWaitForAcknowledgements(t *testing.T) {
 	}
 }
 
+func TestInterruptedProduceCountsRecords(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		stdin, flags, want string
+		drop               bool
+	}{
+		"acknowledged": {"a\nb\nc\n", "--rate 0.1", `1 records were stored`, false},
+		"pending":      {"a\nb\n", "", `0 records were stored; 2 pending records may or may not be stored`, true},
+		"full buffer":  {strings.Repeat("a\n", 100_000), "", `0 records were stored; \d{1,5} pending records may or may not be stored`, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				addr, dial := leattest.ServeKafkaInMemory(t, newLog(t))
+				var stderr bytes.Buffer
+				a := newApp(strings.NewReader(tc.stdin), io.Discard, &stderr, func(string) string { return "" })
+				a.client.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+					conn, err := dial(ctx, network, addr)
+					if tc.drop {
+						conn = produceDropper{conn}
+					}
+					return conn, err
+				}
+				ctx, cancel := context.WithCancel(t.Context())
+				defer time.AfterFunc(time.Second, cancel).Stop()
+				began := time.Now()
+				require.Equal(t, exitFailed, a.run(ctx, strings.Fields("produce t --create --brokers "+addr+" "+tc.flags)))
+				require.Less(t, time.Since(began), defaultTimeout+2*time.Second)
+				require.Regexp(t, "^leat produce: interrupted; "+tc.want+"\n$", stderr.String())
+			})
+		})
+	}
+}
+
+func TestProduceWithoutAcksPrintsNoOffsets(t *testing.T) {
+	t.Parallel()
+	in, _ := leatOn(t, leattest.ServeKafka(t, newLog(t)))
+	require.Equal(t, "0\t-1\n0\t-1\n", in("a\nb\n", "produce", "t", "--create", "--acks", "0", "--offsets"))
+}
+
 func TestLateAcknowledgementIsNotPrinted(t *testing.T) {
 	var stdout bytes.Buffer
 	a := newApp(strings.NewReader(""), &stdout, io.Discard, func(string) string { return "" })
