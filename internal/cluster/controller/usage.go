@@ -171,6 +171,9 @@ func (sv *Surveyor) serveSpace(_ context.Context, req spaceRequest) (raftmeta.Us
 // is unknown, because they cannot be read or a Raft snapshot is replacing them.
 func (sv *Surveyor) measure(shards []base.ShardID) raftmeta.UsageReport {
 	report := raftmeta.UsageReport{Free: sv.core.Raft.Room(), Bytes: make(map[base.ShardID]int64)}
+	if full, _ := sv.core.Store.DiskFull(); full != nil {
+		report.Free = 0 // with large memtables, the store's headroom exceeds the reserve of Room
+	}
 	for _, id := range shards {
 		if sv.core.Shards.Get(id) == nil {
 			sv.core.Faults.End(unmeasured(id))
