@@ -205,10 +205,13 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 		return err
 	}
 	var last *update.Tx
-	var bytes int
+	var bytes, own int // other queues may share the dead letter topic
 	err := r.m.acceptWith(ctx, r.p, queueadmin.RedriveGroup(r.group), r.member, letters, func(tx *update.Tx, letter engine.Record, _ *queue.Delivery) error {
 		if tx != last {
-			last, bytes = tx, 0
+			last, bytes, own = tx, 0, 0
+		}
+		if slices.ContainsFunc(letter.Headers, r.namesGroup) {
+			own++
 		}
 		job, ok := r.jobOf(letter)
 		if !ok {
@@ -226,10 +229,18 @@ func (r *redrive) send(ctx context.Context, letters []queue.Delivery) error {
 	if err == nil {
 		r.sent, r.skipped = r.sent+last.Len(), r.skipped+len(letters)-last.Len()
 		r.m.o.Access.Charge(r.m.steady(), access.ActorOf(ctx), bytes)
+		if own > last.Len() {
+			r.m.o.Logger.Warn("redrive skipped dead letters that are from a table or have no copy of their record", "group", r.group,
+				"topic", r.p.Topic.Name, "partition", r.p.Number, "offset", letters[0].Offset, "count", own-last.Len())
+		}
 	} else if errors.Is(err, engine.ErrOutcomeUnknown) {
 		err = fmt.Errorf("up to %d more dead letters may have been sent: %w", len(letters), err)
 	}
 	return err
+}
+
+func (r *redrive) namesGroup(h recordbatch.RecordHeader) bool {
+	return h.Key == GroupHeader && string(h.Value) == r.group
 }
 
 // jobOf returns the record to produce for a dead letter, if there is one.

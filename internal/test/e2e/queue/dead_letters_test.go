@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -168,5 +169,27 @@ func TestRedriveKeepsHeadersOfJob(t *testing.T) {
 			}
 		}
 		require.Equal(x, []string{"audit"}, messages)
+	})
+}
+
+func TestRedriveWarnsOfSkippedLetters(t *testing.T) {
+	inQueueTest(t, nil, func(x *queueTest) {
+		var logged strings.Builder
+		x.change = func(c *leat.Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) }
+		x.restart()
+		fixture.CreateTopic(x, x.l, "dlq.q", leat.TopicConfig{MaxMessageBytes: 1000})
+		fixture.CreateTopic(x, x.l, "rows", leat.TopicConfig{CleanupPolicy: leat.Compact, Table: true})
+		x.produce(leat.Record{Topic: "dlq.q", Value: []byte("not a dead letter")})
+		for _, r := range []leat.Record{jobRecord(strings.Repeat("x", 2000)), {Topic: "rows", Key: []byte("k"), Value: []byte("row")}, jobRecord("a")} {
+			x.produce(r)
+			w := x.worker("q", r.Topic)
+			require.NoError(x, w.Finish(x.ctx, leat.Reject(nil), x.take(w, string(r.Value))...))
+			x.settle()
+		}
+		sent, err := x.l.Redrive(x.ctx, "q")
+		require.NoError(x, err)
+		require.Equal(x, 1, sent)
+		x.settle()
+		require.Regexp(x, "redrive skipped dead letters.* topic=dlq.q partition=0 offset=0 count=2\n", logged.String())
 	})
 }
