@@ -26,11 +26,12 @@ type rotting struct {
 
 // newRotting stores records of 256 KiB in each partition.
 func newRotting(t *testing.T, topic leat.TopicConfig, records int, scrubDelay time.Duration) *rotting {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	c := &rotting{t: t, ctx: ctx}
 	c.Cluster = simcluster.New(t, 3, simcluster.Options{NodeConfigs: []func(int, *leat.Config){func(_ int, cfg *leat.Config) {
 		cfg.Machine.ScrubDelay, cfg.Cluster = scrubDelay, &leat.ClusterConfig{DisableBalancing: true}
+		cfg.MemTableBytes = 64 << 20 // a disk is full with 512 MiB free
 	}}})
 	for node := 1; node <= 3; node++ {
 		c.Disk(node).SetCapacity(8 << 30)
@@ -144,6 +145,29 @@ func TestCorruptReplicaLeadsOnlyAsALastResort(t *testing.T) {
 	})
 }
 
+func TestCorruptLeaderDoesNotAlternateWithASlowDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRotting(t, leat.TopicConfig{Partitions: 6}, 1, 10*time.Second)
+		c.rot(2)
+		c.Disk(1).Occupy()
+		time.Sleep(20 * time.Second)
+		c.Disk(3).SlowSync(700 * time.Millisecond)
+		defer c.Disk(3).Repair()
+		terms := func() (terms []uint64) {
+			for i := range int32(18) {
+				c.produce(1, i%6, []byte("value"))
+			}
+			for _, s := range c.shards() {
+				terms = append(terms, s.Term)
+			}
+			return terms
+		}
+		terms()
+		settled := terms()
+		require.InDeltaSlice(t, settled, terms(), 8) // the slow node can still lose an election
+	})
+}
+
 func TestLowerFactorKeepsAnIntactReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRotting(t, leat.TopicConfig{Partitions: 6}, 1, 10*time.Second)
@@ -162,6 +186,7 @@ func TestLowerFactorKeepsAQuorumWithDiskSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRotting(t, leat.TopicConfig{Partitions: 3}, 1, time.Hour)
 		c.Disk(2).Occupy()
+		c.Disk(2).SetCapacity(8<<30 + 400<<20)
 		time.Sleep(20 * time.Second)
 		require.NoError(t, c.Node(1).SetDefaultReplicationFactor(c.ctx, 2))
 		c.awaitFactor(2)
