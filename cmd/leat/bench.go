@@ -375,17 +375,3 @@ func (l *latencies) percentile(p float64) time.Duration {
 	defer l.mu.Unlock()
 	return min(time.Duration(l.counts.ValueAtPercentile(p)), l.max)
 }
-
-// flush waits for all acknowledgements until limit is done, but for at most --timeout after ctx is
-// done.
-func (a *app) flush(ctx, limit context.Context, client *kgo.Client) error {
-	interruptible, interrupt := context.WithCancel(limit)
-	defer interrupt()
-	defer context.AfterFunc(ctx, interrupt)()
-	if err := client.Flush(interruptible); err == nil || ctx.Err() == nil {
-		return err
-	}
-	grace, cancel := a.withTimeout(limit)
-	defer cancel()
-	return client.Flush(grace)
-}

@@ -143,7 +143,9 @@ func (a *app) consume(ctx context.Context, c *consumeConfig) error {
 		defer time.AfterFunc(a.client.timeout, abandon).Stop() // leaving a group waits for a join in progress
 		client.CloseAllowingRebalance()
 	}()
-	err = p.run(ctx, client)
+	if err = p.run(ctx, client); errors.Is(err, context.Canceled) && ctx.Err() != nil {
+		err = errInterrupted // app.run would replace the whole message, with a failed commit
+	}
 	if c.group != "" {
 		within, cancel := a.withTimeout(context.WithoutCancel(ctx))
 		defer cancel()

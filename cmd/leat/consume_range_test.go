@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -163,4 +164,27 @@ func TestConsumeFailsIfInterruptedBeforeTheEnd(t *testing.T) {
 		})
 		require.Equal(t, want, leatIn(t, ctx, "", "consume", "t", flag, "--brokers", brokers), flag)
 	}
+}
+
+func TestInterruptedConsumeReportsAFailedCommit(t *testing.T) {
+	t.Parallel()
+	c, brokers := fakeKafka(t, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+	for range 3 { // a fetch each
+		mustLeat(t, strings.Repeat("a", 700_000)+"\n", "produce", "t", "--brokers", brokers)
+	}
+	ctx, interrupt := context.WithCancel(testContext(t))
+	c.ControlKey(kmsg.Fetch.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		if topics := r.(*kmsg.FetchRequest).Topics; len(topics) > 0 && topics[0].Partitions[0].FetchOffset == 0 {
+			return nil, nil, false
+		}
+		interrupt()
+		return r.ResponseKind(), nil, true
+	})
+	c.ControlKey(kmsg.OffsetCommit.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		return nil, context.Canceled, true // closes the connection
+	})
+	got := leatIn(t, ctx, "", "consume", "t", "--group", "g", "--exit-at-end", "--timeout", "3s", "--brokers", brokers)
+	require.Contains(t, got.stderr, `committing offsets of group "g"`)
 }

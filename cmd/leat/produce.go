@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/base"
 )
 
 const (
@@ -30,6 +31,7 @@ const (
 	producerBufferBytes   = 64 << 20
 	deliveryTimeoutMin    = 2 * time.Minute // Kafka's delivery.timeout.ms
 	deliveryRetries       = 50
+	signalDelay           = 100 * time.Millisecond
 )
 
 // produceConfig holds the flags of produce.
@@ -364,16 +366,6 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 			stop(err)
 		}
 	})
-	watch.Go(func() { // also ends a Produce that waits for buffer space
-		select {
-		case <-ctx.Done():
-			grace, cancel := a.withTimeout(sending)
-			defer cancel()
-			<-grace.Done()
-			stall(ctx.Err())
-		case <-sending.Done():
-		}
-	})
 	type input struct {
 		r   *kgo.Record
 		at  int64
@@ -385,6 +377,10 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 		defer close(ended)
 		for {
 			r, at, err := reader.next()
+			// Ctrl-C also ends the writer of a pipe, usually within a line, and the signal can arrive later.
+			if err == nil && reader.partial && base.Sleep(reading, base.SystemClock{}, signalDelay) != nil {
+				return
+			}
 			select {
 			case inputs <- input{r, at, reader.warning, err}:
 			case <-reading.Done():
@@ -424,7 +420,7 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 			p.sending()
 			client.Produce(sending, in.r, func(r *kgo.Record, err error) {
 				if err != nil && sending.Err() != nil {
-					return // abandoned; the stall or the interrupt is the error
+					return // abandoned; the stall is the error
 				}
 				if err := p.done(r, n, in.at, err); err != nil {
 					stop(err)
@@ -432,7 +428,7 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 			})
 		}
 	}()
-	if ferr := client.Flush(sending); sending.Err() != nil {
+	if ferr := a.flush(ctx, sending, client); sending.Err() != nil {
 		err = context.Cause(sending)
 	} else if ferr != nil && err == nil {
 		err = fmt.Errorf("waiting for acknowledgements: %w", ferr)
@@ -443,6 +439,20 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 		err = p.err
 	}
 	return err
+}
+
+// flush waits for all acknowledgements until limit is done, but for at most --timeout after ctx is
+// done.
+func (a *app) flush(ctx, limit context.Context, client *kgo.Client) error {
+	interruptible, interrupt := context.WithCancel(limit)
+	defer interrupt()
+	defer context.AfterFunc(ctx, interrupt)()
+	if err := client.Flush(interruptible); err == nil || ctx.Err() == nil {
+		return err
+	}
+	grace, cancel := a.withTimeout(limit)
+	defer cancel()
+	return client.Flush(grace)
 }
 
 // done records the outcome of the nth record, which came from input position at. A returned error

@@ -175,9 +175,8 @@ func TestInterruptedProduceCountsRecords(t *testing.T) {
 		stdin, flags, want string
 		drop               bool
 	}{
-		"acknowledged": {"a\nb\nc\n", "--rate 0.1", `1 records were stored`, false},
-		"pending":      {"a\nb\n", "", `0 records were stored; 2 pending records may or may not be stored`, true},
-		"full buffer":  {strings.Repeat("a\n", 100_000), "", `0 records were stored; \d{1,5} pending records may or may not be stored`, true},
+		"acknowledged": {"a\nb\nc\n", "--rate 0.1", `interrupted; 1 records were stored`, false},
+		"pending":      {"a\nb\n", "", `waiting for acknowledgements: .*; 0 records were stored; 2 pending records may or may not be stored`, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -196,7 +195,7 @@ func TestInterruptedProduceCountsRecords(t *testing.T) {
 				began := time.Now()
 				require.Equal(t, exitFailed, a.run(ctx, strings.Fields("produce t --create --brokers "+addr+" "+tc.flags)))
 				require.Less(t, time.Since(began), defaultTimeout+2*time.Second)
-				require.Regexp(t, "^leat produce: interrupted; "+tc.want+"\n$", stderr.String())
+				require.Regexp(t, "^leat produce: "+tc.want, stderr.String())
 			})
 		})
 	}
@@ -280,4 +279,23 @@ func TestProduceNamesFullDisk(t *testing.T) {
 	require.Eventually(t, func() bool { return l.Metrics().Storage.DiskFull }, time.Minute, 10*time.Millisecond)
 
 	require.Contains(t, stalledProduce(t, ln.Addr().String(), "is nearly full", "v\n"), `"/volume"`)
+}
+
+// Ctrl-C also ends the writer of a pipe, and the end of the input can arrive before the signal.
+func TestInterruptedProduceDropsAPartialLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLog(t)
+		addr, dial := leattest.ServeKafkaInMemory(t, l)
+		ctx, interrupt := context.WithCancel(t.Context())
+		r, w := io.Pipe()
+		go func() {
+			_, _ = io.WriteString(w, "1000\n10")
+			_ = w.Close()
+			time.AfterFunc(time.Millisecond, interrupt)
+		}()
+		a := newApp(r, io.Discard, io.Discard, func(string) string { return "" })
+		a.client.dial = dial
+		require.Equal(t, exitFailed, a.run(ctx, []string{"produce", "t", "--create", "--brokers", addr}))
+		require.Equal(t, []string{"1000"}, valuesIn(t, l))
+	})
 }

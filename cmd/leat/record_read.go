@@ -27,6 +27,7 @@ type recordReader struct {
 	separator []byte // between key and value; nil if there is no key
 	emptyNull bool   // an empty value is null
 	unit      string // "line" or "record", for messages
+	partial   bool   // the last item has no delimiter
 	read      int64  // items read so far
 	warning   string // warning about the first suspicious item
 }
@@ -45,16 +46,18 @@ func newRecordReader(r io.Reader, delimiter string, bytesMax int) *recordReader 
 		}
 		return piece
 	}
+	rr := &recordReader{scanner: s, bytesMax: bytesMax, unit: unit, lines: lines}
 	s.Split(func(data []byte, atEOF bool) (advance int, token []byte, err error) {
 		if i := bytes.Index(data, []byte(delimiter)); i >= 0 {
 			return i + len(delimiter), end(data[:i]), nil
 		}
 		if atEOF && len(data) > 0 {
+			rr.partial = true
 			return len(data), end(data), nil
 		}
 		return 0, nil, nil
 	})
-	return &recordReader{scanner: s, bytesMax: bytesMax, unit: unit, lines: lines}
+	return rr
 }
 
 // position describes the nth item of the input, counted from 1.
