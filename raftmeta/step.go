@@ -90,9 +90,9 @@ type Step struct {
 // voter is removed. The group therefore has at most one voter more than its original or target
 // size, and a failure during the move is no worse than a failure before it.
 //
-// Lost replicas are removed first. A corrupt replica gives up leadership, and is not removed unless
-// another replica is intact. No voter is removed unless the remaining responsive voters form a
-// quorum. In that case there is nothing to do until a node returns or the move is retargeted.
+// Lost replicas are removed first. A corrupt replica gives up leadership. No voter is removed unless
+// another one is intact, and the remaining responsive voters form a quorum. Otherwise there is
+// nothing to do until a node returns or the move is retargeted.
 func NextStep(s *Shard, m Membership) Step {
 	if !s.Moving() {
 		return Step{}
@@ -153,7 +153,7 @@ func NextStep(s *Shard, m Membership) Step {
 		return Step{Kind: StepPromote, Replica: *promote}
 	}
 	r, ok := s.nextToRemove(m, promote == nil && wait != nil)
-	if ok && m.hasQuorumWithout(s, r.ID) {
+	if ok && m.hasQuorumWithout(s, r.ID) && (!slices.Contains(m.Voters, r.ID) || s.hasIntactVoter(m, r.ID)) {
 		if r.ID == m.Leader {
 			if to, ok := s.successor(m); ok {
 				return Step{Kind: StepTransfer, Replica: to}

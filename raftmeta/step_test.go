@@ -95,3 +95,15 @@ func TestSteps(t *testing.T) {
 		})
 	}
 }
+
+func TestLastIntactVoterStays(t *testing.T) {
+	t.Parallel()
+	for _, state := range []ReplicaState{ReplicaDamaged, ReplicaLeaving} {
+		s := newShard(FirstShard, ShardShared, TopicID{}, []NodeID{1, 2})
+		s.setTarget([]NodeID{2}, nil)
+		s.Replicas[1].State = state
+		if step := NextStep(s, Membership{Voters: []ReplicaID{1, 2}, Leader: 2, Down: []ReplicaID{1}}); step.Kind != StepNone {
+			t.Errorf("the other voter is %v: got %+v, want no step", state, step)
+		}
+	}
+}

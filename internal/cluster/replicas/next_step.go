@@ -28,12 +28,13 @@ func (mgr *Manager) nextStep(ctx context.Context, raft *replication.Shard, meta 
 	var cause error
 	isMetadata := meta.Kind == raftmeta.ShardMetadata
 	members.Down, cause = mgr.downVoters(ctx, meta, m, isMetadata && slices.ContainsFunc(meta.Replicas, departs))
+	unprobed := members // a voter that lags for a moment still has its data
 	step := raftmeta.NextStep(&ranked, members)
 	if !isMetadata && departs(step.Replica) && slices.Contains(members.Voters, step.Replica.ID) {
 		members.Down, cause = mgr.downVoters(ctx, meta, m, true)
 		step = raftmeta.NextStep(&ranked, members)
 	}
-	if dropped, ok := droppedVoter(meta, members, step); ok && !isMetadata {
+	if dropped, ok := droppedVoter(meta, unprobed, step); ok && !isMetadata {
 		unfit, err := mgr.corruptVoters(ctx, meta, members, dropped)
 		members.Down, cause = append(members.Down, unfit...), errors.Join(cause, err)
 		step = raftmeta.NextStep(&ranked, members)
