@@ -173,10 +173,10 @@ func TestLowerFactorKeepsAnIntactReplica(t *testing.T) {
 		c := newRotting(t, leat.TopicConfig{Partitions: 6}, 1, 10*time.Second)
 		c.rot(2)
 		time.Sleep(20 * time.Second)
+		c.Restart(2)
+		time.Sleep(time.Second) // the scrub has not begun
 		require.True(t, c.Node(2).Metrics().Cluster.DiskAlarm)
 		require.NoError(t, c.Node(1).SetDefaultReplicationFactor(c.ctx, 1))
-		time.Sleep(time.Second)
-		c.Restart(2)
 		c.awaitFactor(1)
 		c.requireAllRecords()
 	})

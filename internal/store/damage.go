@@ -204,8 +204,29 @@ func (s *Store) shardDamaged(id base.ShardID, err error) {
 	}
 }
 
+// MarkCorrupt makes DamagedShards report a running replica after a restart too, until it is removed.
+func (s *Store) MarkCorrupt(id base.ShardID, replica base.ReplicaID, cause error) error {
+	if err := s.beginRead(); err != nil {
+		return err
+	}
+	defer s.endRead()
+	s.raft.mu.Lock()
+	l := s.raft.logs[raftLogID{id, replica}]
+	s.raft.mu.Unlock()
+	if l == nil {
+		return nil
+	}
+	l.mu.Lock() // a mark after RemoveReplica would revive the replica
+	defer l.mu.Unlock()
+	key := keys.RaftMeta(id, replica, keys.RaftCorrupt)
+	if _, marked, err := s.get(key); err != nil || marked || l.removed {
+		return err
+	}
+	return s.writeDirectly(true, func(b *pebble.Batch) error { return b.Set(key, []byte(cause.Error()), nil) })
+}
+
 // DamagedShards returns the first error for each shard whose local replica was found corrupt since
-// Open, or by an earlier install, and has not been removed. It reads each shard's keys within a corrupt
+// Open, or was marked earlier, and has not been removed. It reads each shard's keys within a corrupt
 // file, because most of the file may be intact.
 func (s *Store) DamagedShards() (map[base.ShardID]error, error) {
 	known := s.Damages()

@@ -101,7 +101,7 @@ func (s *Store) shard(id base.ShardID) (*shard, error) {
 		if cause, marked, err := s.get(keys.RaftMeta(id, r.Replica, keys.RaftCorrupt)); err != nil {
 			return nil, err
 		} else if marked {
-			s.shardDamaged(id, fmt.Errorf("%w: found while installing a snapshot: %s", ErrCorrupt, cause))
+			s.shardDamaged(id, fmt.Errorf("%w: found before the last restart: %s", ErrCorrupt, cause))
 		}
 		if floor := l.written.Load().applied; !sh.importing() && base.RaftIndex(sh.applied.Load()) < floor {
 			sh.regressed = fmt.Errorf("%w: shard %d has applied index %d, but replica %d had applied %d when its log was compacted",

@@ -145,6 +145,9 @@ func (rp *Repairer) runOnce(ctx context.Context) (again bool, err error) {
 		left, err := rp.repairsLeft()
 		if err == nil && left <= 0 && !blocksMove(s, r) {
 			late = append(late, id)
+			if len(s.Replicas) > 1 { // no rebuild would clear the mark of an only replica
+				errs = append(errs, rp.core.Store.MarkCorrupt(id, sh.Replica, damaged[id]))
+			}
 			continue
 		}
 		if err == nil {
@@ -157,7 +160,7 @@ func (rp *Repairer) runOnce(ctx context.Context) (again bool, err error) {
 }
 
 // blocksMove reports whether a shard is about to drop a replica, and would then have no quorum without the corrupt r.
-// Its rebuild cannot be deferred: a restart forgets the corruption, and the intact replicas would then be dropped.
+// The move waits for its rebuild, and meanwhile counts against the limit of moves.
 func blocksMove(s *raftmeta.Shard, r raftmeta.Replica) bool {
 	return r.State == raftmeta.ReplicaVoter && len(s.Target) <= 2 &&
 		slices.ContainsFunc(s.Replicas, func(o raftmeta.Replica) bool { return o.State == raftmeta.ReplicaRemoving })
