@@ -378,7 +378,7 @@ func (a *app) produceAll(ctx context.Context, client *kgo.Client, reader *record
 		for {
 			r, at, err := reader.next()
 			// Ctrl-C also ends the writer of a pipe, usually within a line, and the signal can arrive later.
-			if err == nil && reader.partial && base.Sleep(reading, base.SystemClock{}, signalDelay) != nil {
+			if reader.partial && !errors.Is(err, io.EOF) && base.Sleep(reading, base.SystemClock{}, signalDelay) != nil {
 				return
 			}
 			select {
