@@ -70,6 +70,7 @@ func TestDocumentedRecoveryOfADeletedTopic(t *testing.T) {
 	require.NoError(t, l.DeleteTopic(t.Context(), "orders"))
 	require.NoError(t, l.WaitBackup(testContext(t)))
 
+	mustLeat(t, "", "topic", "create", "spare", "--brokers", brokers)
 	output := "" // only produce reads its input
 	for _, args := range documentedCommands(t, "Recovering a deleted topic", map[string]string{
 		"s3://backups/orders": url, "restored": t.TempDir(), "2026-03-01T09:14:00Z": exactTime(before), "h1:9092": brokers, `"$n"`: "0",
