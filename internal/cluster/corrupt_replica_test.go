@@ -182,6 +182,32 @@ func TestLowerFactorKeepsAnIntactReplica(t *testing.T) {
 	})
 }
 
+func TestRestartRemembersARefusedRebuild(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRotting(t, leat.TopicConfig{Partitions: 1}, 1, 30*time.Second)
+		c.Stop(3)
+		c.rot(2)
+		time.Sleep(30 * time.Second)
+		c.Restart(2)
+		time.Sleep(5 * time.Second) // the scrub has not begun
+		require.Contains(t, fmt.Sprint(c.Node(2).Alerts()), "cannot rebuild a corrupt replica")
+	})
+}
+
+// Otherwise the alert would outlast the deletion of the corrupt data.
+func TestRestartForgetsACorruptOnlyReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newRotting(t, leat.TopicConfig{Partitions: 1, ReplicationFactor: 1}, 1, 30*time.Second)
+		node := int(c.shards()[0].Preferred)
+		c.rot(node)
+		time.Sleep(30 * time.Second)
+		require.Contains(t, fmt.Sprint(c.Node(node).Alerts()), "corrupt replica")
+		c.Restart(node)
+		time.Sleep(5 * time.Second)
+		require.NotContains(t, fmt.Sprint(c.Node(node).Alerts()), "corrupt replica")
+	})
+}
+
 func TestLowerFactorKeepsAQuorumWithDiskSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newRotting(t, leat.TopicConfig{Partitions: 3}, 1, time.Hour)

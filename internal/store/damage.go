@@ -204,7 +204,15 @@ func (s *Store) shardDamaged(id base.ShardID, err error) {
 	}
 }
 
-// MarkCorrupt makes DamagedShards report a running replica after a restart too, until it is removed.
+// KnownCorrupt reports whether a shard's replica has been found corrupt. It reads nothing.
+func (s *Store) KnownCorrupt(id base.ShardID) bool {
+	s.damages.mu.Lock()
+	defer s.damages.mu.Unlock()
+	return s.damages.shards[id] != nil
+}
+
+// MarkCorrupt makes DamagedShards report a running replica after a restart too, until it is removed. A nil cause
+// deletes the mark.
 func (s *Store) MarkCorrupt(id base.ShardID, replica base.ReplicaID, cause error) error {
 	if err := s.beginRead(); err != nil {
 		return err
@@ -219,10 +227,15 @@ func (s *Store) MarkCorrupt(id base.ShardID, replica base.ReplicaID, cause error
 	l.mu.Lock() // a mark after RemoveReplica would revive the replica
 	defer l.mu.Unlock()
 	key := keys.RaftMeta(id, replica, keys.RaftCorrupt)
-	if _, marked, err := s.get(key); err != nil || marked || l.removed {
+	if _, marked, err := s.get(key); err != nil || marked == (cause != nil) || l.removed {
 		return err
 	}
-	return s.writeDirectly(true, func(b *pebble.Batch) error { return b.Set(key, []byte(cause.Error()), nil) })
+	return s.writeDirectly(true, func(b *pebble.Batch) error {
+		if cause == nil {
+			return b.Delete(key, nil)
+		}
+		return b.Set(key, []byte(cause.Error()), nil)
+	})
 }
 
 // DamagedShards returns the first error for each shard whose local replica was found corrupt since

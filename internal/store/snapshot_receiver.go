@@ -148,9 +148,7 @@ func (r *ShardReceiver) loadInstalled() (intact bool, err error) {
 		}
 		return err
 	})
-	r.s.damages.mu.Lock()
-	damaged := r.s.damages.shards[r.sh.id] != nil // includes corruption that was just found
-	r.s.damages.mu.Unlock()
+	damaged := r.s.KnownCorrupt(r.sh.id) // includes corruption that was just found
 	if damaged {
 		clear(r.held.partitions)
 		err = nil

@@ -119,12 +119,7 @@ func (rp *Repairer) runOnce(ctx context.Context) (again bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	for _, sh := range running { // before any wait for the controller
-		if damaged[sh.ID] != nil && !sh.Damaged.Swap(true) {
-			sh.Kick()
-		}
-	}
-	var errs []error
+	errs := rp.mark(running, damaged) // before any wait for the controller
 	var late []base.ShardID
 	for _, id := range slices.Sorted(maps.Keys(damaged)) {
 		if id == raftmeta.MetadataShard {
@@ -143,11 +138,8 @@ func (rp *Repairer) runOnce(ctx context.Context) (again bool, err error) {
 		}
 		rp.foundDamage(rp.core.Machine.Image(), id, sh.Replica)
 		left, err := rp.repairsLeft()
-		if err == nil && left <= 0 && !blocksMove(s, r) {
+		if err == nil && left <= 0 && len(s.Replicas) > 1 && !blocksMove(s, r) {
 			late = append(late, id)
-			if len(s.Replicas) > 1 { // no rebuild would clear the mark of an only replica
-				errs = append(errs, rp.core.Store.MarkCorrupt(id, sh.Replica, damaged[id]))
-			}
 			continue
 		}
 		if err == nil {
@@ -157,6 +149,24 @@ func (rp *Repairer) runOnce(ctx context.Context) (again bool, err error) {
 	}
 	rp.updateDiskAlarm(late)
 	return again || len(late) > 0, errors.Join(errs...)
+}
+
+// mark records the corruption of running replicas, first in memory and then durably.
+func (rp *Repairer) mark(running []*core.Shard, damaged map[base.ShardID]error) (errs []error) {
+	for _, sh := range running {
+		if damaged[sh.ID] != nil && !sh.Damaged.Swap(true) {
+			sh.Kick()
+		}
+	}
+	for _, sh := range running {
+		if s, cause := rp.core.Machine.Image().Shard(sh.ID), damaged[sh.ID]; s != nil && cause != nil {
+			if len(s.Replicas) == 1 {
+				cause = nil // no rebuild would clear the mark of an only replica
+			}
+			errs = append(errs, rp.core.Store.MarkCorrupt(sh.ID, sh.Replica, cause))
+		}
+	}
+	return errs
 }
 
 // blocksMove reports whether a shard is about to drop a replica, and would then have no quorum without the corrupt r.

@@ -246,6 +246,7 @@ func (mgr *Manager) startShard(s *raftmeta.Shard, r raftmeta.Replica) error {
 	mgr.core.Faults.End(s.ID)
 	sh := &managedShard{Shard: core.NewShard(s.ID, r.ID, raft), core: mgr.core, manager: mgr, done: make(chan struct{})}
 	sh.ctx, sh.cancel = context.WithCancel(mgr.core.Ctx)
+	sh.Damaged.Store(mgr.core.Store.KnownCorrupt(s.ID)) // the leader may ask before the repairer runs
 	mgr.shards.Put(s.ID, sh)
 	mgr.core.Shards.Put(s.ID, sh.Shard)
 	if leader, term, ok := raft.Leader(); ok {
