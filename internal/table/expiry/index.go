@@ -52,6 +52,15 @@ func (x *index) merge(now int64) {
 	*x = slices.Replace(spans, best, best+2, span{a.from, max(a.to, b.to), min(a.due, b.due), a.unread || b.unread})
 }
 
+// expedite makes all spans due now that would be due by limit.
+func (x *index) expedite(limit, now int64) {
+	for i, s := range *x {
+		if s.due <= limit {
+			(*x)[i].due = min(s.due, now)
+		}
+	}
+}
+
 // take removes and returns the span that has been due for the longest time.
 func (x *index) take(now int64) (s span, ok bool) {
 	spans, first := *x, 0

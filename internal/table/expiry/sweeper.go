@@ -45,6 +45,7 @@ type Sweeper struct {
 	next        base.Offset // the index covers the records below it
 	index       index
 	now         int64 // of the last step
+	lag         int64 // of the confirmed time, at the last step
 	corrections int   // their number at the last step
 }
 
@@ -65,13 +66,16 @@ type Result struct {
 // A row may have been rewritten by then. After an error, a later step finds the same rows again.
 func (s *Sweeper) Step(p Partition, clock clockguard.Reading, d *recordbatch.Decompressor, remove func(keys [][]byte) error) (Result, error) {
 	end := p.LastStable() // the records of open transactions are not rows yet
-	now := clock.Wall
+	now, lag := clock.Wall, clock.Wall-clock.Confirmed
 	// The replica is being rebuilt, recovery has shortened the log, or the index has the times of a wrong clock.
 	if end < s.next || now < s.now-clockguard.Tolerance.Milliseconds() || len(clock.Corrections) > s.corrections {
 		*s = Sweeper{TTL: s.TTL}
 	}
+	if lag < s.lag-clockguard.Tolerance.Milliseconds() { // rows may be waiting for this confirmation
+		s.index.expedite(now+unconfirmedRetryMillis, now)
+	}
 	s.index.add(span{from: s.next, to: end, due: now, unread: true}, now)
-	s.next, s.now, s.corrections = end, now, len(clock.Corrections)
+	s.next, s.now, s.lag, s.corrections = end, now, lag, len(clock.Corrections)
 
 	st := step{p: p, ttl: s.TTL, clock: clock, decompressor: d}
 	var found []span // have expired rows

@@ -175,3 +175,21 @@ func FuzzDeadline(f *testing.F) {
 		require.False(t, deadline-1 < deadline && ttl.Expired(&row, deadline-1))
 	})
 }
+
+func TestSweeperRemovesRowsAsSoonAsClockIsConfirmed(t *testing.T) {
+	const day = 86_400_000
+	p, s := newFakePartition(), &Sweeper{TTL: -1}
+	p.put(t, "expired", readBytes, day)
+	p.put(t, "live", readBytes, 20*day)
+	for now := int64(10 * day); now < 10*day+3000; now += 1000 {
+		_, err := s.Step(p, clockguard.Reading{Wall: now, Confirmed: now - 10*day, Resumed: 10 * day}, nil, func([][]byte) error {
+			return errors.New("a row is removed before the clock is confirmed")
+		})
+		require.NoError(t, err)
+	}
+	require.Equal(t, p.size, p.read, "bytes read while the row waits")
+
+	require.NoError(t, p.sweep(t, s, 10*day+3000, nil))
+	require.Equal(t, map[string]int64{"live": 20 * day}, p.deadlines)
+	require.Equal(t, p.size+len(p.batches[0]), p.read, "only the expired row is read again")
+}
