@@ -17,8 +17,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/sim/faultdisk"
 	"github.com/leatlog/leat/internal/store/keys"
+	"github.com/leatlog/leat/internal/store/layout"
 	"github.com/leatlog/leat/internal/store/vlog"
 	"github.com/leatlog/leat/internal/test/testenv"
 )
@@ -272,4 +274,30 @@ func TestReclaimContinuesAfterCorruption(t *testing.T) {
 	require.NoError(t, s.Reclaim(t.Context()))
 	require.Equal(t, files[:1], valueFilesOf(t, fsys))
 	require.NoError(t, s.Close())
+}
+
+func TestReclaimSkipsBatchThatWasTieredMeanwhile(t *testing.T) {
+	s, p := openPartition(t, Options{FS: NewMemFS(), TailCacheBytes: 1, ApartBytes: 1})
+	defer func() { require.NoError(t, s.Close()) }()
+	appendTo(t, p, sealed(t, -1, -1, -1, 1, "tiered"))
+	appendTo(t, p, sealed(t, -1, -1, -1, 1, "local"))
+	stored := func(at base.Offset) []byte {
+		v, _, err := s.get(keys.Entry(keys.KindData, p.id, at))
+		require.NoError(t, err)
+		return v
+	}
+	var live []liveValue
+	for at := range base.Offset(2) {
+		ref, ok := vlog.DecodeRef(stored(at))
+		require.True(t, ok)
+		live = append(live, liveValue{p: p.id, at: at, ref: ref})
+	}
+	remote := (&layout.RemoteRef{Segment: Segment{End: 1, Size: 100}, Size: 100}).Encode()
+	require.NoError(t, s.Update(func(tx *Tx) error { return tx.b.Set(keys.Entry(keys.KindData, p.id, 0), remote, nil) }))
+
+	all, err := s.moveValues(t.Context(), live)
+	require.NoError(t, err, "the move must not need the bucket")
+	require.True(t, all)
+	require.Equal(t, remote, stored(0))
+	require.Contains(t, string(stored(1)), "local")
 }

@@ -415,7 +415,7 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 				return err
 			}
 			if ref, isRef := vlog.DecodeRef(now); !ok || !isRef || ref != v.ref {
-				continue // removed by a Raft command
+				continue // tiered, or removed by a Raft command
 			}
 			if err := b.Set(key, batches[i], nil); err != nil {
 				return err
@@ -429,7 +429,7 @@ func (p *Partition) moveValues(live []liveValue) (all bool, err error) {
 	return err == nil, err
 }
 
-// readValues reads batches from the value log. The result is nil for a batch that no longer exists.
+// readValues reads batches from the value log. The result is nil for a batch that has been removed or tiered.
 func (p *Partition) readValues(live []liveValue) (batches [][]byte, err error) {
 	defer p.recoverPanic(&err)
 	it, err := p.store.newDataIter(p.store.db, &pebble.IterOptions{
@@ -446,6 +446,9 @@ func (p *Partition) readValues(live []liveValue) (batches [][]byte, err error) {
 			if err := it.Error(); err != nil {
 				return nil, p.readError(v.at, err)
 			}
+			continue
+		}
+		if _, tiered := it.remoteRef(); tiered {
 			continue
 		}
 		b, err := it.batch()
