@@ -146,25 +146,48 @@ func TestCorruptReplicaLeadsOnlyAsALastResort(t *testing.T) {
 }
 
 func TestCorruptLeaderDoesNotAlternateWithASlowDisk(t *testing.T) {
+	for own, other := range map[time.Duration]time.Duration{0: 700 * time.Millisecond, 300 * time.Millisecond: 3500 * time.Millisecond} {
+		t.Run(other.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newRotting(t, leat.TopicConfig{Partitions: 6}, 1, 10*time.Second)
+				c.rot(2)
+				c.Disk(1).Occupy()
+				time.Sleep(20 * time.Second)
+				c.Disk(2).SlowSync(own)
+				defer c.Disk(2).Repair()
+				c.Disk(3).SlowSync(other)
+				defer c.Disk(3).Repair()
+				terms := func() (terms []uint64) {
+					for i := range int32(18) {
+						c.produce(1, i%6, []byte("value"))
+					}
+					for _, s := range c.shards() {
+						terms = append(terms, s.Term)
+					}
+					return terms
+				}
+				terms()
+				settled := terms()
+				require.InDeltaSlice(t, settled, terms(), 8) // the slow node can still lose an election
+			})
+		})
+	}
+}
+
+func TestCorruptLeaderStepsAsideIfAllDisksAreSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newRotting(t, leat.TopicConfig{Partitions: 6}, 1, 10*time.Second)
+		c := newRotting(t, leat.TopicConfig{Partitions: 6}, 1, 30*time.Second)
 		c.rot(2)
-		c.Disk(1).Occupy()
-		time.Sleep(20 * time.Second)
-		c.Disk(3).SlowSync(700 * time.Millisecond)
-		defer c.Disk(3).Repair()
-		terms := func() (terms []uint64) {
-			for i := range int32(18) {
-				c.produce(1, i%6, []byte("value"))
-			}
-			for _, s := range c.shards() {
-				terms = append(terms, s.Term)
-			}
-			return terms
+		for node := 1; node <= 3; node++ {
+			c.Disk(node).SlowSync(300 * time.Millisecond)
+			defer c.Disk(node).Repair()
 		}
-		terms()
-		settled := terms()
-		require.InDeltaSlice(t, settled, terms(), 8) // the slow node can still lose an election
+		for start := time.Now(); time.Since(start) < time.Minute; time.Sleep(time.Second) {
+			c.produce(1, int32(c.records%6), []byte("value")) // an idle disk does not count as slow
+		}
+		for _, s := range c.shards()[3:] {
+			require.Contains(t, []uint64{1, 3}, s.Leader, "shard %d", s.ID)
+		}
 	})
 }
 

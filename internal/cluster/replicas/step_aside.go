@@ -92,9 +92,10 @@ func (mgr *Manager) transferIfFitter(ctx context.Context, raft *replication.Shar
 	check, cancel := context.WithTimeout(ctx, max(preferredCheck, mgr.pollTimeout()))
 	defer cancel()
 	reply, near, err := mgr.progressOf(check, raft.ID(), to)
+	slower := mgr.core.Vitals.SlowSync(to.Node) > 2*mgr.core.Vitals.SlowSync(mgr.core.Self)
 	switch {
 	case !near, mgr.rank(to.Node, raft.ID(), reply.Corrupt || to.State == raftmeta.ReplicaDamaged) <= than,
-		than == corrupt && mgr.core.Vitals.HasSlowDisk(to.Node),               // it would lose the leadership again
+		than == corrupt && slower, // it would lose the leadership again
 		than == corrupt && reply.Corrupt && to.State != raftmeta.ReplicaVoter: // it would return the leadership
 		return errors.Join(replication.ErrNotReady, err)
 	}

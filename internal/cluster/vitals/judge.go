@@ -358,15 +358,17 @@ func (j *judge) waiting(now time.Time) []base.NodeID {
 	return slices.Compact(nodes)
 }
 
-// slowDisks returns the nodes whose fsyncs keep taking alertMin.
-func (j *judge) slowDisks(now time.Time) (nodes []base.NodeID) {
+// slowDisks returns the fsync times of the nodes whose fsyncs keep taking alertMin.
+func (j *judge) slowDisks(now time.Time) map[base.NodeID]time.Duration {
+	slow := make(map[base.NodeID]time.Duration)
+	fsync := func(s Status) time.Duration { return max(s.Delay, s.LastSync, alertMin) }
 	if j.slowDisk {
-		nodes = append(nodes, j.self)
+		slow[j.self] = fsync(j.status(now))
 	}
 	for id, p := range j.peers {
 		if p.current(now) && p.status.SlowDir != "" {
-			nodes = append(nodes, id)
+			slow[id] = fsync(p.status)
 		}
 	}
-	return nodes
+	return slow
 }

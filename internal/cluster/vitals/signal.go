@@ -28,7 +28,7 @@ const (
 type Signal struct {
 	sick       atomic.Pointer[map[base.NodeID]Symptom]
 	distant    atomic.Pointer[[]base.NodeID]
-	slow       atomic.Pointer[[]base.NodeID]
+	slow       atomic.Pointer[map[base.NodeID]time.Duration]
 	recovering atomic.Pointer[[]base.NodeID]
 	stretch    atomic.Int64 // see judge.stretch
 	slowQuorum atomic.Bool  // see judge.slowQuorum
@@ -58,7 +58,15 @@ func (s *Signal) Recovering(node base.NodeID) bool {
 
 // HasSlowDisk reports whether a node has the alert "slow disk". Unlike Sick, that needs no healthy majority. Next does
 // not report its changes.
-func (s *Signal) HasSlowDisk(node base.NodeID) bool { return slices.Contains(loadNodes(&s.slow), node) }
+func (s *Signal) HasSlowDisk(node base.NodeID) bool { return s.SlowSync(node) > 0 }
+
+// SlowSync returns the fsync time of a node that has a slow disk, and otherwise 0.
+func (s *Signal) SlowSync(node base.NodeID) time.Duration {
+	if slow := s.slow.Load(); slow != nil {
+		return (*slow)[node]
+	}
+	return 0
+}
 
 // RoundTrip returns the last known result of Node.RoundTrip, or 0.
 func (s *Signal) RoundTrip() time.Duration { return time.Duration(s.trip.Load()) }
