@@ -232,9 +232,7 @@ func (s *simulation) idle(d time.Duration) {
 	s.skip(4, 8*day) // all delays end
 	s.awaitWork(plain, flaky, poison, hanging, snoozing, delayed)
 	s.skip(6, 2*day) // retention, the TTL and the retention of tombstones end
-	if s.cluster == nil {
-		s.skip(4, 2*day) // the last snapshot may be postponed for a week
-	}
+	s.skip(4, 2*day) // the last snapshot may be postponed for a week, and space returns in several passes
 	s.awaitWork()
 	written := func(m leat.Metrics) int64 { return m.Storage.WALBytes + m.Storage.CompactedBytes }
 	before, requests := s.sum(written), s.requests()
