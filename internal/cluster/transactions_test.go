@@ -374,7 +374,10 @@ func TestTransactionsOfGroupOverNodes(t *testing.T) {
 		})
 	}
 	all.Wait()
-	require.NoError(t, ctx.Err())
+	if ctx.Err() != nil {
+		lag, err := c.Node(1).GroupLag(t.Context(), "movers")
+		t.Fatalf("the members report %d moved records, and %d are visible; lag: %+v, %v", moved.Load(), len(committedValues(t, c.Node(1), "out")), lag, err)
+	}
 	require.False(t, t.Failed())
 	awaitCommitted(t, c.Node(1), "out", func(values map[string]int, _ int) bool { return len(values) == records })
 	for v, n := range committedValues(t, c.Node(1), "out") {
