@@ -375,8 +375,8 @@ func TestTransactionsOfGroupOverNodes(t *testing.T) {
 	}
 	all.Wait()
 	if ctx.Err() != nil {
-		lag, err := c.Node(1).GroupLag(t.Context(), "movers")
-		t.Fatalf("the members report %d moved records, and %d are visible; lag: %+v, %v", moved.Load(), len(committedValues(t, c.Node(1), "out")), lag, err)
+		lag, err := c.Node(1).GroupLag(kafkatest.Context(t), "movers")
+		t.Fatalf("timed out after %d of %d records; the group's lag: %+v, %v", moved.Load(), records, lag, err)
 	}
 	require.False(t, t.Failed())
 	awaitCommitted(t, c.Node(1), "out", func(values map[string]int, _ int) bool { return len(values) == records })
