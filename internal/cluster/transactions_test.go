@@ -376,7 +376,7 @@ func TestTransactionsOfGroupOverNodes(t *testing.T) {
 	all.Wait()
 	if ctx.Err() != nil {
 		lag, err := c.Node(1).GroupLag(kafkatest.Context(t), "movers")
-		t.Fatalf("timed out after %d of %d records; the group's lag: %+v, %v", moved.Load(), records, lag, err)
+		t.Fatalf("timed out after %d of %d records; the group's lag: %#v, %v", moved.Load(), records, lag, err)
 	}
 	require.False(t, t.Failed())
 	awaitCommitted(t, c.Node(1), "out", func(values map[string]int, _ int) bool { return len(values) == records })
