@@ -401,12 +401,15 @@ func (c *testCluster) move(ctx context.Context, worker int, moved func(n int)) e
 		if ctx.Err() != nil {
 			return nil
 		}
-		// A new coordinator may not know the member; the client rejoins automatically.
-		if session := (*kgo.ErrGroupSession)(nil); errors.As(fetches.Err(), &session) {
-			continue
+		// A new coordinator may not know the member. The client then rejoins, and the poll that
+		// reports the lost session can already have records of the next one.
+		for _, e := range fetches.Errors() {
+			if _, session := errors.AsType[*kgo.ErrGroupSession](e.Err); !session {
+				return e.Err
+			}
 		}
-		if err := fetches.Err(); err != nil {
-			return err
+		if fetches.NumRecords() == 0 {
+			continue
 		}
 		if err := s.Begin(); err != nil {
 			return err
