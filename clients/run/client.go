@@ -63,6 +63,7 @@ type client struct {
 	shares        bool    // runs the share scenario, also with authentication
 	customRecords bool    // sends its own records instead of the samples, and uses one partition in failover
 	duplicates    bool    // has no idempotent producer, so retries may create duplicates
+	skipsLeave    bool    // may close a consumer without leaving its group
 	isLeat        bool    // leat's own client, which runs against Apache Kafka instead of leat
 }
 
@@ -87,7 +88,7 @@ func clients() []*client {
 		{name: "confluent-kafka", prepare: pythonPackages, command: python("confluent.py"), extra: librdkafkaScenarios, groups: failoverGroupScenarios, copies: []string{transactions}},
 		{name: "php", prepare: phpWithLibrdkafka, command: php},
 		{name: "kafkajs", prepare: npmPackages, command: javascript("kafkajs.mjs"), copies: []string{transactions}},
-		{name: "platformatic", prepare: npmPackages, command: javascript("platformatic.mjs"), groups: failoverGroupScenarios, copies: []string{transactions}},
+		{name: "platformatic", prepare: npmPackages, command: javascript("platformatic.mjs"), groups: failoverGroupScenarios, copies: []string{transactions}, skipsLeave: true},
 	}
 	all = append(all, &client{name: "leat", prepare: consoleTools, command: script("leat", "run.sh"), scenarios: commandTests, isLeat: true})
 	all = append(all, &client{name: "leat-mirror", prepare: mirrorPrograms, scenarios: []string{}, stages: mirrorStages, isLeat: true})

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const (
@@ -89,6 +92,22 @@ func (g *group) awaitEnds(ctx context.Context, admin *kadm.Client, sent <-chan s
 		return nil, ctx.Err()
 	}
 	return awaitCommitted(ctx, admin, g.name, g.client.failoverTopic())
+}
+
+// shortenSession lets a group's KIP-848 members expire within commitTimeout. Unlike classic members,
+// they cannot choose their session timeout.
+func shortenSession(ctx context.Context, cl *kgo.Client, group string) error {
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "consumer.session.timeout.ms", Value: new("10000")}}}}
+	resp, err := req.RequestWith(ctx, cl)
+	if err == nil {
+		err = kerr.ErrorForCode(resp.Resources[0].ErrorCode)
+	}
+	if err != nil {
+		return fmt.Errorf("setting the session timeout of group %s: %w", group, err)
+	}
+	return nil
 }
 
 // awaitCommitted waits until a group has committed a topic's end offsets, and returns them.

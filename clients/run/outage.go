@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // downTime is how long a killed node stays down.
@@ -42,14 +43,14 @@ func newOutage(ctx context.Context, t *target, selected []*client, out io.Writer
 	o := &outage{target: t, admin: kadm.NewClient(cl), clients: make(map[string]*client), groups: make(map[*client][]*group),
 		out: out, started: make(chan struct{}), killed: make(chan struct{}), reports: make(map[string]int), affected: make(map[string]bool)}
 	o.changed.L = &o.mu
-	if err := o.prepare(ctx, selected); err != nil {
+	if err := o.prepare(ctx, cl, selected); err != nil {
 		o.admin.Close()
 		return nil, err
 	}
 	return o, nil
 }
 
-func (o *outage) prepare(ctx context.Context, selected []*client) error {
+func (o *outage) prepare(ctx context.Context, cl *kgo.Client, selected []*client) error {
 	for _, c := range selected {
 		if c.failover {
 			o.clients[c.failoverTopic()] = c
@@ -78,6 +79,9 @@ func (o *outage) prepare(ctx context.Context, selected []*client) error {
 	for _, c := range o.clients {
 		for _, scenario := range c.groups {
 			name, err := o.nameGroup(ctx, c.name+"-"+scenario)
+			if err == nil && c.skipsLeave {
+				err = shortenSession(ctx, cl, name)
+			}
 			if err != nil {
 				return err
 			}
