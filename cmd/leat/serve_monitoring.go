@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -67,7 +68,7 @@ type probes struct {
 }
 
 var (
-	errStarting = errors.New("starting; a cluster node also waits for the other nodes")
+	errStarting = errors.New("starting: opening the listeners")
 	errStopping = errors.New("shutting down")
 )
 
@@ -77,7 +78,7 @@ func (p *probes) ready(ctx context.Context) error {
 	case p.serving.Err() != nil:
 		return errStopping
 	case !p.accepting.Load():
-		return errStarting
+		return cmp.Or(p.health.Ready(ctx), errStarting)
 	}
 	return p.health.Ready(ctx)
 }
