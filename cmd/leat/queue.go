@@ -23,7 +23,7 @@ func (a *app) queueCommand() *cobra.Command {
 		Short:   "Inspect and operate queues (share groups), their jobs, and schedules",
 	}
 	cmd.AddCommand(a.queueListCommand(), a.queueDescribeCommand(), a.queueJobsCommand(), a.queueRunCommand(), a.queueRescheduleCommand(),
-		a.queueCancelCommand(), a.queueRedriveCommand(), a.queuePauseCommand(true), a.queuePauseCommand(false), a.queueConfigCommand(),
+		a.queueCancelCommand(), a.queueDiscardCommand(), a.queueRedriveCommand(), a.queuePauseCommand(true), a.queuePauseCommand(false), a.queueConfigCommand(),
 		a.queueDetachCommand(), a.queueDeleteCommand(), a.scheduleCommand())
 	return cmd
 }

@@ -137,11 +137,25 @@ func (a *app) queueRunCommand() *cobra.Command {
 func (a *app) queueCancelCommand() *cobra.Command {
 	cmd := a.jobAction(&cobra.Command{
 		Use:     "cancel QUEUE [JOB...]",
-		Aliases: []string{"discard"},
 		Short:   "Cancel jobs, even running ones, or discard dead letters",
-		Example: "  leat queue cancel mailer mails:0:17\n  leat queue cancel mailer --state scheduled --key ada\n  leat queue discard mailer --all",
+		Example: "  leat queue cancel mailer mails:0:17\n  leat queue cancel mailer --state scheduled --key ada",
 	}, &queueapi.Request{Op: queueapi.CancelJob}, "canceled", "discarded")
 	return a.withSelection(cmd, queueapi.CancelJobs, "canceled", "discarded")
+}
+
+func (a *app) queueDiscardCommand() *cobra.Command {
+	cmd := a.withSelection(a.jobAction(&cobra.Command{
+		Use:     "discard QUEUE [JOB...]",
+		Short:   "Discard dead letters, and leave all other jobs as they are",
+		Example: "  leat queue discard mailer mails:0:17\n  leat queue discard mailer --key ada\n  leat queue discard mailer --all",
+	}, &queueapi.Request{Op: queueapi.CancelJob}, "canceled", "discarded"), queueapi.CancelJobs, "canceled", "discarded")
+	// The command is "cancel --dead", and keeps the flags of that command.
+	cmd.Long = cmd.Short + ".\nA dead letter is named by its job, TOPIC:PARTITION:OFFSET, as \"leat queue jobs\" prints it.\n" +
+		"Or select any number of dead letters with --key, or with --all.\n" + selectionTimeoutHelp
+	f := cmd.Flags()
+	f.Lookup("all").Usage, f.Lookup("key").Usage = "select all dead letters", "select the dead letters with this `key`"
+	f.Lookup("dead").Hidden, f.Lookup("state").Hidden = true, true
+	return cmd
 }
 
 func (a *app) queueRescheduleCommand() *cobra.Command {

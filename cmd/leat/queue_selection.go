@@ -33,6 +33,8 @@ func parseState(flag string) (queue.State, error) {
 	return state, nil
 }
 
+const selectionTimeoutHelp = "--timeout then applies to each step. After an error, run the command again to change the rest."
+
 // withSelection lets a result of jobAction take flags that select jobs, in place of their names.
 func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb string) *cobra.Command {
 	req := &queueapi.Request{Op: op}
@@ -43,7 +45,7 @@ func (a *app) withSelection(cmd *cobra.Command, op queueapi.Op, verb, deadVerb s
 	f.StringVar(&key, "key", "", "select the jobs with this `key`")
 	f.BoolVar(&all, "all", false, "select all jobs and dead letters")
 	cmd.Long += "\nOr select any number of jobs with --state, --key or both, or with --all. Without a state, that includes dead letters.\n" +
-		"--timeout then applies to each step. After an error, run the command again to change the rest."
+		selectionTimeoutHelp
 	selects := func() bool { return f.Changed("state") || f.Changed("key") || all }
 	namedArgs, runNamed := cmd.Args, cmd.RunE
 	cmd.Args = func(cmd *cobra.Command, args []string) (err error) {
