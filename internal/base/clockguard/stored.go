@@ -75,7 +75,11 @@ func (g *Guard) Load(s Store) error {
 		g.line.suspect(wall)
 	}
 	if lag := g.line.lag(false); lag > grace {
-		g.logger.Info("deletion by age is deferred until the clock is confirmed", "confirmed", time.UnixMilli(wall-lag).UTC(), "grace", Grace)
+		var confirmed any = "never" // as in a directory of a release without the guard
+		if wall-lag >= UnsetBefore {
+			confirmed = time.UnixMilli(wall - lag).UTC()
+		}
+		g.logger.Info("deletion by age is deferred until the clock is confirmed", "confirmed", confirmed, "grace", Grace)
 	}
 	if s, ok := g.line.recentSetback(); ok && s.Reached-wall > tolerance {
 		g.logger.Warn("wall clock stepped", "by", duration(wall-s.Reached))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -38,7 +39,7 @@ func (c *Catalog) Restored(topic string, s engine.Settings, source engine.Defaul
 	}
 	logger := c.logger.With("topic", topic)
 	cfg := c.ConfigOf(topic, s)
-	restored := make(map[string]string)
+	var restored []string
 	for _, e := range cfg.Entries(c.Defaults()) {
 		value, ok := source.Topics[e.Name]
 		if !ok || !overrides(e.Name, value, e.Values[0]) {
@@ -53,10 +54,10 @@ func (c *Catalog) Restored(topic string, s engine.Settings, source engine.Defaul
 		if e.Name == "max.message.bytes" {
 			next.MaxMessageBytes = min(next.MaxMessageBytes, batchBytesMax)
 		}
-		cfg, restored[e.Name] = next, value
+		cfg, restored = next, append(restored, e.Name+"="+value)
 	}
 	if len(restored) > 0 {
-		logger.Info("restore: inherited configs set on the topic", "configs", restored)
+		logger.Info("restore: inherited configs set on the topic", "configs", strings.Join(restored, " "))
 	}
 	effective, age := c.Effective(cfg), now.Sub(source.AsOf)
 	if effective.CleanupPolicy.Deletes() && effective.Retention != topicconfig.Forever && age > effective.Retention {
