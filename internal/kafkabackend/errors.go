@@ -87,7 +87,7 @@ func (b *backend) Text(err error) string {
 	case errors.As(err, &name) && name.Kind == "topic" && catalog.ValidateTopicName(name.Name) != nil:
 		return "Topic name is invalid: " + catalog.KafkaNameRule(name.Name)
 	case errors.As(err, &config) && config.Property != "partitions":
-		if unknown := topicconfig.CheckName(config.Property, config.Value); unknown != nil && !errors.Is(err, engine.ErrUnusedProperty) {
+		if config.Rule == topicconfig.RuleUnknown {
 			return "Unknown topic config name: " + config.Property
 		}
 		return invalidValueText(config)

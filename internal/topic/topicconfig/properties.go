@@ -82,8 +82,11 @@ func find(name, value string) (*property, error) {
 	if p := properties.Topic(name); p != nil && p.Text {
 		return nil, &engine.ConfigError{Property: name, Value: value, Rule: engine.RuleUnused}
 	}
-	return nil, &engine.ConfigError{Property: name, Value: value, Rule: "unknown topic property"}
+	return nil, &engine.ConfigError{Property: name, Value: value, Rule: RuleUnknown}
 }
+
+// RuleUnknown is the Rule of the ConfigError for a name that is not a topic property.
+const RuleUnknown = "unknown topic property"
 
 // property maps a Kafka property to its Config field.
 type property struct {
