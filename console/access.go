@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/access"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // accessAPIs records which access control APIs the brokers support.
@@ -106,5 +107,5 @@ func errorSentence(err error) string {
 	case errors.Is(err, kerr.SecurityDisabled):
 		return "These brokers have no authorizer: every client has full access."
 	}
-	return "The list is unknown: " + err.Error()
+	return "The list is unknown: " + errortext.Reword(err.Error())
 }

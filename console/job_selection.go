@@ -10,6 +10,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/queue"
+	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -65,7 +66,7 @@ func (c *Console) changeSelection(w http.ResponseWriter, r *http.Request) error 
 	}
 	result := &selectionResult{Done: action.done + " " + totals.String() + ".", Failed: f.Get("failed")}
 	if err != nil {
-		result.Failed = err.Error()
+		result.Failed = errortext.Reword(err.Error())
 	}
 	if req.Page != "" {
 		b, _ := json.Marshal(totals) // this type cannot fail

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 //go:embed assets pages
@@ -110,7 +111,7 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, name string, st
 	if p.failed != nil { // a refresh would request the form's address, which may not be the page's
 		status, p.Title, p.Live = p.failed.err.status, "Error: "+p.Title, 0
 	}
-	p.Token = c.token(w, r)
+	p.Token, p.Gaps = c.token(w, r), reworded(p.Gaps)
 	var b bytes.Buffer
 	if err := t.ExecuteTemplate(&b, "layout", &p); err != nil {
 		return err
@@ -125,6 +126,14 @@ func (c *Console) render(w http.ResponseWriter, r *http.Request, name string, st
 		c.logger.Debug("console: writing page failed", "err", err)
 	}
 	return nil
+}
+
+// reworded returns a copy of sentences that quote errors, without Kafka's generic texts.
+func reworded(sentences []string) (all []string) {
+	for _, s := range sentences {
+		all = append(all, errortext.Reword(s))
+	}
+	return all
 }
 
 // pageError is an error with an HTTP status and advice, rendered in a form or as an error page.
@@ -149,7 +158,7 @@ func (e *pageError) Unwrap() error { return e.err }
 // reason returns the detail that follows the advice, or "".
 func (e *pageError) reason() string {
 	if e.command == "" && e.err != nil {
-		return e.err.Error()
+		return errortext.Reword(e.err.Error())
 	}
 	return e.command
 }

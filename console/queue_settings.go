@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/leatlog/leat/internal/admin"
+	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -57,7 +58,8 @@ func (c *Console) readSettings(ctx context.Context, d *queueData) {
 	if err == nil {
 		d.Settings, err = admin.QueueSettings(ctx, client, d.Queue.Name)
 	}
-	if d.SettingsErr = err; isDenied(err) {
+	d.SettingsErr = errortext.Wrap(err, "")
+	if isDenied(err) {
 		d.SettingsErr = errors.New("showing them needs describe-configs on the group")
 	}
 }

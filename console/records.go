@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 const (
@@ -248,7 +249,7 @@ func (c *Console) records(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		if err != nil { // the scan has moved past records that it did not read
-			d.Unread = append(d.Unread, "The result is incomplete; further records are unknown: "+err.Error())
+			d.Unread = append(d.Unread, "The result is incomplete; further records are unknown: "+errortext.Reword(err.Error()))
 		} else {
 			d.Next = s.rest()
 		}
@@ -363,7 +364,7 @@ func (c *Console) find(w http.ResponseWriter, r *http.Request) error {
 	case ctx.Err() != nil:
 		e.End = "Aborted: the server is shutting down."
 	case err != nil:
-		e.End = "Aborted: " + oneLine(err.Error())
+		e.End = "Aborted: " + oneLine(errortext.Reword(err.Error()))
 	case s.unread() != "":
 		e.End = s.unread()
 	case matches.next() != "": // only after a complete scan, or the next page would skip records

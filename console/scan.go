@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 const (
@@ -164,7 +165,7 @@ func (s *scan) unread() string {
 	if err == nil {
 		return ""
 	}
-	return oneLine(fmt.Sprintf("The result is incomplete. These partitions were not read, because their offsets are unknown: %s (%v)", abbreviateList(numbers), err))
+	return oneLine(fmt.Sprintf("The result is incomplete. These partitions were not read, because their offsets are unknown: %s (%v)", abbreviateList(numbers), errortext.Wrap(err, "")))
 }
 
 // match returns the row of a record that passes the filter.

@@ -270,5 +270,5 @@ func unreachable(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
-	return &pageError{status: 502, text: "The brokers are unreachable.", todo: "Check that they are running and that the address is correct, then reload this page.", err: err}
+	return &pageError{status: 502, text: "The brokers are unreachable.", todo: "Check that they have finished starting, that the address is that of a Kafka listener, and whether it needs TLS. Then reload this page.", err: err}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // linesMax is how many topics, partitions or groups a page lists.
@@ -109,9 +110,7 @@ func changeError(what string, err error, message string) error {
 	if p := (*pageError)(nil); errors.As(err, &p) { // already has advice
 		return err
 	}
-	if message != "" {
-		err = fmt.Errorf("%s (%w)", message, err)
-	}
+	err = errortext.Wrap(err, message)
 	if !isRejection(err) {
 		return &pageError{status: http.StatusBadGateway, text: what + ": the outcome is unknown.", todo: "The change may have been applied. Check before you try again.", err: err}
 	}

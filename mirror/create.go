@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // originBytes is what a new target topic adds to max.message.bytes, so that the largest source record still fits.
@@ -68,7 +69,7 @@ func (c *cluster) create(ctx context.Context, name string, sources []*topic) (*t
 		for _, config := range resp.Topics[0].Configs {
 			defaults.configs[config.Name] = wire.String(config.Value)
 		}
-		return brokerError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
+		return errortext.OfCode(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
 	}
 	err := create(true)
 	if err == nil {

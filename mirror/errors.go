@@ -100,12 +100,3 @@ func reasonOf(err error) string {
 	}
 	return ErrTargetChanged.Error()
 }
-
-// brokerError returns the error of a code, with the broker's message if there is one.
-func brokerError(code int16, message *string) error {
-	err := kerr.ErrorForCode(code)
-	if err != nil && message != nil && *message != "" {
-		return fmt.Errorf("%w (%s)", err, *message)
-	}
-	return err
-}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
@@ -81,7 +82,7 @@ func (m *Mirror) connected(ctx context.Context, f func(ctx, open context.Context
 	defer context.AfterFunc(open, cancel)()
 	err = f(ctx, open, source, target)
 	if err = cmp.Or(context.Cause(open), err); err != nil {
-		return fmt.Errorf("mirror: %w", err)
+		return fmt.Errorf("mirror: %w", errortext.Wrap(err, ""))
 	}
 	return nil
 }
@@ -150,7 +151,7 @@ func (r *run) serve(ctx, open context.Context) {
 		return
 	}
 	if err := r.member.leave(ctx); err != nil {
-		r.cfg.Logger.Warn("mirror: leaving the group failed; a successor waits for the session to expire", "err", err)
+		r.cfg.Logger.Warn("mirror: leaving the group failed; a successor waits for the session to expire", "err", errortext.Wrap(err, ""))
 	}
 }
 

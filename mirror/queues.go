@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/peer"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // offsetsTopic divides the groups among the brokers.
@@ -97,7 +98,7 @@ func (c *cluster) unfinishedJobs(ctx context.Context, partitions []base.TopicPar
 	}
 	jobs, described := make(map[base.TopicPartition]unfinished), 0
 	for _, g := range resp.Groups {
-		if err := brokerError(g.ErrorCode, g.ErrorMessage); err != nil {
+		if err := errortext.OfCode(g.ErrorCode, g.ErrorMessage); err != nil {
 			return nil, fmt.Errorf("queue %q: %w", g.GroupID, err)
 		}
 		for _, t := range g.Topics {
@@ -105,7 +106,7 @@ func (c *cluster) unfinishedJobs(ctx context.Context, partitions []base.TopicPar
 				described++
 				tp := base.TopicPartition{Topic: t.Topic, Partition: p.Partition}
 				first, ok := jobs[tp]
-				switch err := brokerError(p.ErrorCode, p.ErrorMessage); {
+				switch err := errortext.OfCode(p.ErrorCode, p.ErrorMessage); {
 				case err != nil:
 					jobs[tp] = unfinished{err: fmt.Errorf("queue %q: %w", g.GroupID, err)}
 				case p.StartOffset < 0 && p.Lag <= 0: // the queue does not read the topic

@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 const (
@@ -42,7 +43,7 @@ func (c *copier) checkTime(ctx context.Context, r *route) checkTime {
 	if !time.Now().Before(interval.expires) {
 		longest, err := c.readCheckInterval(ctx)
 		if err != nil && interval.expires.IsZero() {
-			c.cfg.Logger.Warn("mirror: the target's retention check interval is unknown, so originals stay for up to a day", "err", err)
+			c.cfg.Logger.Warn("mirror: the target's retention check interval is unknown, so originals stay for up to a day", "err", errortext.Wrap(err, ""))
 		}
 		if err == nil || needsOperator(err) {
 			*interval = checkInterval{longest, time.Now().Add(checkIntervalAge)}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/recordbatch"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // pairingTime is how long a route stays paired while its target has more partitions, so that the source can follow.
@@ -90,7 +91,7 @@ func (c *copier) addPartitions(ctx context.Context, r *route) error {
 	if err != nil || len(resp.Topics) == 0 {
 		return c.target.topicError(name, cmp.Or(err, admin.ErrNoResult))
 	}
-	switch err = brokerError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage); {
+	switch err = errortext.OfCode(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage); {
 	case err == nil:
 		c.cfg.Logger.Info("mirror: added partitions to target topic", "topic", name, "partitions", count)
 		err = kerr.LeaderNotAvailable

@@ -11,6 +11,7 @@ import (
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/base/statelog"
+	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/mirrorstate"
 )
 
@@ -162,7 +163,7 @@ func (t *tracker) log(key any, err error, msg string, args ...any) {
 	if needsOperator(err) {
 		level = slog.LevelError
 	}
-	t.faults.Begin(level, key, reasonOf(err), err, msg, args...)
+	t.faults.Begin(level, key, reasonOf(err), errortext.Wrap(err, ""), msg, args...)
 	t.update(func() { t.totals.Failures++ })
 }
 
@@ -225,7 +226,7 @@ func (t *tracker) errorLocked(v *topicView, p *partitionView) error {
 	if err == nil && p.state.Held {
 		return heldError(t.name, v.target)
 	}
-	return err
+	return errortext.Wrap(err, "")
 }
 
 func (t *tracker) status() Status {

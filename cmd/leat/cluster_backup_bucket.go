@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/backup"
 	"github.com/leatlog/leat/internal/backup/remote"
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -115,7 +116,7 @@ func (u *backupUpload) repeat(ctx context.Context, a *app, logger *slog.Logger, 
 				}
 			}
 		} else if ctx.Err() == nil {
-			logger.Error("backup failed; it will be repeated", "err", err, "hint", hintOf(err))
+			logger.Error("backup failed; it will be repeated", "err", errortext.Wrap(err, ""), "hint", hintOf(err))
 		}
 		select {
 		case <-tick.C:

@@ -43,7 +43,7 @@ func TestClusterBackupRequiresACLs(t *testing.T) {
 	backup := append([]string{"cluster", "backup", dir}, bob...)
 	require.Contains(t, failLeat(t, exitFailed, backup...), "describe ACL on the cluster")
 	run("", "acl", "allow", "bob", "describe", "cluster")
-	require.Contains(t, failLeat(t, exitFailed, backup...), "topics secret: TOPIC_AUTHORIZATION_FAILED")
+	require.Contains(t, failLeat(t, exitFailed, backup...), "topics secret: this user lacks a permission on the topic (TOPIC_AUTHORIZATION_FAILED)")
 	for _, operation := range []string{"read", "describe-configs"} {
 		run("", "acl", "allow", "bob", operation, "topic:*")
 	}

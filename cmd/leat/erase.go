@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/wire/eraseapi"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // erasure is the JSON output of erase.
@@ -59,7 +60,11 @@ func (a *app) eraseCommand() *cobra.Command {
 				row(w, "TOPIC", "PARTITION", "TOMBSTONES", "UNTIL")
 			}
 			for _, t := range tombstones {
-				row(w, t.Topic, t.Partition, t.Count, t.Until.Format(time.RFC3339))
+				until := "-"
+				if t.Until.Unix() > 0 { // otherwise compaction has not set the time yet
+					until = t.Until.Format(time.RFC3339)
+				}
+				row(w, t.Topic, t.Partition, t.Count, until)
 			}
 		})}
 		for _, e := range failed {
@@ -105,9 +110,7 @@ func (a *app) pollErasure(client *kgo.Client) eraseapi.Poll {
 func parseErasure(resp *kmsg.DescribeProducersResponse) (nodes []eraseapi.Status, err error) {
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
-			if err := kerr.ErrorForCode(p.ErrorCode); err != nil && p.ErrorMessage != nil {
-				return nil, fmt.Errorf("%s: %w", *p.ErrorMessage, err)
-			} else if err != nil {
+			if err := errortext.OfCode(p.ErrorCode, p.ErrorMessage); err != nil {
 				return nil, err
 			}
 		}

@@ -25,7 +25,7 @@ func TestGroups(t *testing.T) {
 		in("", "topic", "create", "t", "-p", "2")
 		require.Equal(t, "[]\n", in("", "group", "list", "--json"))
 		in("1\n2\n3\n4\n", "produce", "t", "-p", "1")
-		require.Contains(t, fail(exitFailed, "group", "describe", "g"), `group "g": GROUP_ID_NOT_FOUND`)
+		require.Regexp(t, `group "g": .*\(GROUP_ID_NOT_FOUND\)`, fail(exitFailed, "group", "describe", "g"))
 		require.Contains(t, fail(exitFailed, "group", "describe", "g"), "hint: \"leat group list\"")
 
 		// A reset creates a missing group, but only with --execute.
@@ -74,7 +74,7 @@ func TestGroups(t *testing.T) {
 		require.Contains(t, fail(exitFailed, "group", "reset", "g", "--topic", "t:9", "--to-latest"), `topic "t" has no partition 9`)
 		require.Contains(t, mustLeat(t, "", "__complete", "group", "delete", "--brokers", brokers, ""), "g\n:4\n")
 		require.Equal(t, "deleted g\n", in("", "group", "delete", "g"))
-		require.Contains(t, fail(exitFailed, "group", "delete", "g"), `group "g": GROUP_ID_NOT_FOUND`)
+		require.Regexp(t, `group "g": .*\(GROUP_ID_NOT_FOUND\)`, fail(exitFailed, "group", "delete", "g"))
 	})
 }
 

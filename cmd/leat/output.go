@@ -19,6 +19,8 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
+
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // print prints v as JSON with --json. Otherwise it calls text, and aligns its tab-separated
@@ -109,8 +111,8 @@ func (e escapingWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// errorText returns the message of err, escaped. It keeps only the newlines that errors.Join
-// put between errors.
+// errorText returns the message of err, escaped and without Kafka's generic texts. It keeps only the newlines that
+// errors.Join put between errors.
 func errorText(err error) string {
 	var causes []error
 	switch e := err.(type) {
@@ -122,12 +124,12 @@ func errorText(err error) string {
 		causes = []error{e.Unwrap()}
 	}
 	var b strings.Builder
-	rest := err.Error()
+	rest := errortext.Reword(err.Error())
 	for i, cause := range causes {
 		if cause == nil {
 			continue
 		}
-		before, after, found := strings.Cut(rest, cause.Error())
+		before, after, found := strings.Cut(rest, errortext.Reword(cause.Error()))
 		if !found {
 			continue
 		}

@@ -81,7 +81,7 @@ func TestQueues(t *testing.T) {
 	for _, command := range []string{"describe", "redrive"} {
 		for _, name := range []string{"missing", "idle"} {
 			stderr := fail(exitFailed, "queue", command, name)
-			require.Contains(t, stderr, `queue "`+name+`": GROUP_ID_NOT_FOUND`)
+			require.Regexp(t, `queue "`+name+`": .*\(GROUP_ID_NOT_FOUND\)`, stderr)
 			require.Contains(t, stderr, `hint: "leat queue list"`)
 		}
 	}

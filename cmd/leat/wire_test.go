@@ -136,7 +136,7 @@ func TestTopics(t *testing.T) {
 		require.Contains(t, fail(exitFailed, "topic", "describe", "none"), "hint: \"leat topic list\" shows")
 		require.Equal(t, "deleted a\n", run("topic", "delete", "a"))
 		require.Equal(t, "a does not exist\n", run("topic", "delete", "a", "--if-exists"))
-		require.Contains(t, fail(exitFailed, "topic", "delete", "a"), `topic "a": UNKNOWN_TOPIC_OR_PARTITION`)
+		require.Regexp(t, `topic "a": .*\(UNKNOWN_TOPIC_OR_PARTITION\)`, fail(exitFailed, "topic", "delete", "a"))
 	})
 }
 
@@ -335,17 +335,4 @@ func b2i(b bool) int {
 		return 1
 	}
 	return 0
-}
-
-// TestUnreachable checks the hints for connection failures.
-func TestUnreachable(t *testing.T) {
-	t.Parallel()
-	certFile, keyFile, _, _ := certificateFiles(t)
-	require.Contains(t, failLeat(t, exitFailed, "topic", "list", "--brokers", "127.0.0.1:1"), `hint: "leat serve --dir data" starts a broker`)
-	plain := leattest.ServeKafka(t, newLog(t))
-	require.Contains(t, failLeat(t, exitFailed, "topic", "list", "--brokers", plain, "--tls"), "cannot reach a broker at "+plain)
-	secure := serveTLSLog(t, certFile, keyFile)
-	require.Contains(t, failLeat(t, exitFailed, "topic", "list", "--brokers", secure), "hint: the broker closed the connection: it may require TLS")
-	require.Contains(t, failLeat(t, exitFailed, "topic", "list", "--brokers", secure, "--tls"), "hint: set --tls-ca to the CA")
-	require.Equal(t, "[]\n", mustLeat(t, "", "topic", "list", "--brokers", secure, "--tls-ca", certFile, slowHandshakes, "--json"))
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // ShareGroup is the group type and the protocol type of a queue.
@@ -103,14 +104,14 @@ func DescribeQueues(ctx context.Context, client *kgo.Client, names []string) []*
 	}
 	for _, q := range queues {
 		if q.Err != nil {
-			q.Unknown, q.Failed = append(q.Unknown, q.Err.Error()), q.Err
+			q.Unknown, q.Failed = append(q.Unknown, errortext.Reword(q.Err.Error())), q.Err
 		}
 	}
 	return queues
 }
 
 func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int32) {
-	if q.Err = responseError(g.ErrorCode, g.ErrorMessage); q.Err != nil {
+	if q.Err = errortext.OfCode(g.ErrorCode, g.ErrorMessage); q.Err != nil {
 		return
 	}
 	q.QueueCounts = QueueCounts{}
@@ -137,7 +138,7 @@ func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int3
 		q.QueueCounts = unknownCounts()
 		q.Unknown = append(q.Unknown, "it has no topics until a worker starts")
 	} else if failed > 0 {
-		q.Unknown = append(q.Unknown, fmt.Sprintf("%d of %d partitions, such as %v", failed, len(q.Partitions), cmp.Or(q.Failed, first)))
+		q.Unknown = append(q.Unknown, fmt.Sprintf("%d of %d partitions, such as %v", failed, len(q.Partitions), errortext.Wrap(cmp.Or(q.Failed, first), "")))
 	}
 	dead, ok := wire.Queue[wire.DeadLetters](&g.UnknownTags)
 	switch {
@@ -157,7 +158,7 @@ func (q *Queue) read(g *kmsg.DescribeShareGroupOffsetsResponseGroup, broker int3
 
 func readQueuePartition(topic string, r *kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition) (QueuePartition, error) {
 	p := QueuePartition{topic, r.Partition, -1, unknownCounts()}
-	if err := responseError(r.ErrorCode, r.ErrorMessage); err != nil {
+	if err := errortext.OfCode(r.ErrorCode, r.ErrorMessage); err != nil {
 		return p, err
 	}
 	if r.StartOffset < 0 {
@@ -196,7 +197,7 @@ func (q *Queue) Redrive(ctx context.Context, client *kgo.Client) (jobs int, err 
 			return jobs, err
 		}
 		result, ok := wire.Queue[wire.Redriven](&resp.UnknownTags)
-		if err = responseError(resp.ErrorCode, resp.ErrorMessage); err == nil && !ok {
+		if err = errortext.OfCode(resp.ErrorCode, resp.ErrorMessage); err == nil && !ok {
 			err = ErrNoResult
 		}
 		// The count ends the loop if the jobs keep failing.
@@ -205,13 +206,4 @@ func (q *Queue) Redrive(ctx context.Context, client *kgo.Client) (jobs int, err 
 			return jobs, err
 		}
 	}
-}
-
-// responseError returns the error of a code, with the broker's message if there is one.
-func responseError(code int16, message *string) error {
-	err := kerr.ErrorForCode(code)
-	if err != nil && wire.String(message) != "" {
-		return fmt.Errorf("%w (%s)", err, *message)
-	}
-	return err
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/queueapi"
 )
 
@@ -26,15 +27,6 @@ var ErrNoSelections = errors.New("the broker cannot change a selection of jobs; 
 
 // pagesMax limits the requests for one page of Jobs. Each may find nothing.
 const pagesMax = 64
-
-// operationError is the error of a queueapi.Response. Its text says more than that of its code.
-type operationError struct {
-	text string
-	code error
-}
-
-func (e *operationError) Error() string { return e.text }
-func (e *operationError) Unwrap() error { return e.code }
 
 // Operate has a broker serve a request. It does not retry, because a repeated action would report another outcome. An error
 // from the broker matches its *kerr.Error, and comes with what is known.
@@ -60,10 +52,7 @@ func operateAt(ctx context.Context, broker *kgo.Broker, message *queueapi.Reques
 	if got == nil || err != nil {
 		return result, cmp.Or(err, ErrNoQueueOperations)
 	}
-	if code := kerr.ErrorForCode(got.ErrorCode); code != nil {
-		err = &operationError{strings.ReplaceAll(cmp.Or(got.Error, code.Error()), "leat: ", ""), code}
-	}
-	return *got, err
+	return *got, errortext.OfCode(got.ErrorCode, &got.Error)
 }
 
 // liveBroker returns a broker that has just responded. For some seconds, the metadata also lists one that has died.

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/properties"
 )
 
@@ -39,7 +40,7 @@ func QueueSettings(ctx context.Context, client *kgo.Client, group string) (all [
 			all = append(all, QueueSetting{c.Name, wire.String(c.Value), c.Source != kmsg.ConfigSourceGroupConfig})
 		}
 	}
-	return all, responseError(r.ErrorCode, r.ErrorMessage)
+	return all, errortext.OfCode(r.ErrorCode, r.ErrorMessage)
 }
 
 // AlterQueue sets properties of a group, and resets those whose value is nil.
@@ -64,7 +65,7 @@ func AlterQueue(ctx context.Context, client *kgo.Client, group string, changes m
 	} else if len(resp.Resources) == 0 {
 		return ErrNoResult
 	}
-	return responseError(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
+	return errortext.OfCode(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
 }
 
 // PauseQueue pauses or resumes a share group.

@@ -3,7 +3,10 @@ package admin
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
+
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // HalfOfRest returns a context for a step that may wait for a broker in vain. It ends when half of ctx's
@@ -16,14 +19,12 @@ func HalfOfRest(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, time.Until(deadline)/2)
 }
 
-// Annotate prefixes err with its formatted subject, and appends the broker's message if there is
-// one. It returns nil if err is nil.
+// Annotate prefixes err with its formatted subject. The broker's message, if there is one, explains the error
+// code in err. It returns nil if err is nil.
 func Annotate(err error, message, format string, args ...any) error {
-	switch {
-	case err == nil:
+	if err == nil {
 		return nil
-	case message != "":
-		return fmt.Errorf("%s: %w (%s)", fmt.Sprintf(format, args...), err, message)
 	}
-	return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), err)
+	subject := fmt.Sprintf(format, args...)
+	return fmt.Errorf("%s: %w", subject, errortext.Wrap(err, strings.TrimPrefix(message, subject+": ")))
 }

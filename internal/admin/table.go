@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/tableapi"
 )
 
@@ -165,5 +166,5 @@ func (t *Table) ask(ctx context.Context, broker *kgo.Broker, req tableapi.Reques
 	if p.ErrorCode == kerr.InvalidConfig.Code {
 		return tableapi.Page{}, ErrNotTable
 	}
-	return tableapi.Page{}, cmp.Or(responseError(p.ErrorCode, p.ErrorMessage), ErrNoResult)
+	return tableapi.Page{}, cmp.Or(errortext.OfCode(p.ErrorCode, p.ErrorMessage), ErrNoResult)
 }

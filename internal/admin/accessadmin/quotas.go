@@ -13,6 +13,7 @@ import (
 
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/admin/bytesize"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // FormatEntity describes a quota entity in words, the client before the user.
@@ -68,7 +69,7 @@ func AlterQuotas(ctx context.Context, c *kgo.Client, e kadm.ClientQuotaEntity, o
 	errs := []error{err}
 	for _, r := range results {
 		if r.Err != nil {
-			errs = append(errs, fmt.Errorf("quotas of %s: %w", FormatEntity(r.Entity), &BrokerError{r.Err, r.ErrMessage}))
+			errs = append(errs, fmt.Errorf("quotas of %s: %w", FormatEntity(r.Entity), errortext.Wrap(r.Err, r.ErrMessage)))
 		}
 	}
 	return errors.Join(errs...)

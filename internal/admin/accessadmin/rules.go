@@ -14,6 +14,7 @@ import (
 
 	"github.com/leatlog/leat/internal/access"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // AnyRule returns a filter that matches all ACLs.
@@ -37,7 +38,7 @@ func RulesFor(kind kmsg.ACLResourceType, name string) *kmsg.DescribeACLsRequest 
 func EnforcementWarning(ctx context.Context, c *kgo.Client) string {
 	resp, err := RulesFor(kmsg.ACLResourceTypeCluster, access.ClusterName).RequestWith(ctx, c)
 	if err == nil {
-		err = brokerError(resp.ErrorCode, resp.ErrorMessage)
+		err = errortext.OfCode(resp.ErrorCode, resp.ErrorMessage)
 	}
 	switch {
 	case err == nil, errors.Is(err, kerr.ClusterAuthorizationFailed):
@@ -55,7 +56,7 @@ func Rules(ctx context.Context, c *kgo.Client, filter *kmsg.DescribeACLsRequest)
 	if err != nil {
 		return nil, err
 	}
-	if err := brokerError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := errortext.OfCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return nil, fmt.Errorf("describing ACLs: %w", err)
 	}
 	var rules []access.Rule
@@ -98,7 +99,7 @@ func AddRules(ctx context.Context, c *kgo.Client, rules ...access.Rule) (errs []
 		return nil, fmt.Errorf("the broker returned results for %d of %d ACLs", len(resp.Results), len(rules))
 	}
 	for _, r := range resp.Results {
-		errs = append(errs, brokerError(r.ErrorCode, r.ErrorMessage))
+		errs = append(errs, errortext.OfCode(r.ErrorCode, r.ErrorMessage))
 	}
 	return errs, nil
 }
@@ -126,13 +127,13 @@ func DeleteRules(ctx context.Context, c *kgo.Client, filters ...kmsg.DeleteACLsR
 		errs = append(errs, fmt.Errorf("the broker returned results for %d of %d filters", len(resp.Results), len(filters)))
 	}
 	for _, r := range resp.Results {
-		if err := brokerError(r.ErrorCode, r.ErrorMessage); err != nil {
+		if err := errortext.OfCode(r.ErrorCode, r.ErrorMessage); err != nil {
 			errs = append(errs, fmt.Errorf("deleting ACLs: %w", err))
 		}
 		for _, m := range r.MatchingACLs {
 			on := access.Resource{Type: m.ResourceType, Pattern: m.ResourcePatternType, Name: m.ResourceName}
 			rule := ruleFromACL(on, m.Principal, m.Host, m.Operation, m.PermissionType)
-			if err := brokerError(m.ErrorCode, m.ErrorMessage); err != nil {
+			if err := errortext.OfCode(m.ErrorCode, m.ErrorMessage); err != nil {
 				errs = append(errs, fmt.Errorf("%s: %w", FormatRule(&rule), err))
 				continue
 			}

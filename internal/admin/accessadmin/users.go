@@ -16,6 +16,7 @@ import (
 	"github.com/leatlog/leat/internal/access/sasl"
 	"github.com/leatlog/leat/internal/admin"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 // User is a user with SCRAM credentials.
@@ -33,7 +34,7 @@ func Users(ctx context.Context, c *kgo.Client, names ...string) ([]User, error) 
 	users := make([]User, 0, len(described))
 	for _, d := range described.Sorted() {
 		if d.Err != nil {
-			return nil, &BrokerError{d.Err, d.ErrMessage}
+			return nil, errortext.Wrap(d.Err, d.ErrMessage)
 		}
 		u := User{Name: d.User}
 		for _, c := range d.CredInfos {
@@ -59,7 +60,7 @@ func SetPassword(ctx context.Context, c *kgo.Client, user, password string) erro
 		return err
 	}
 	// A client that may alter users but not describe them uses a new salt, as it does for a new user.
-	if err := brokerError(resp.ErrorCode, resp.ErrorMessage); err != nil && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
+	if err := errortext.OfCode(resp.ErrorCode, resp.ErrorMessage); err != nil && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
 		return err
 	}
 	current := make(map[kadm.ScramMechanism]kmsg.DescribeUserSCRAMCredentialsResponseResultCredentialInfo)
@@ -120,7 +121,7 @@ func alter(ctx context.Context, c *kgo.Client, user string, del []kadm.DeleteSCR
 		return admin.ErrNoResult
 	}
 	if a.Err != nil {
-		return &BrokerError{a.Err, a.ErrMessage}
+		return errortext.Wrap(a.Err, a.ErrMessage)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/errortext"
 )
 
 var (
@@ -144,10 +145,7 @@ func (e *Error) Error() string {
 	case e.Group != "":
 		about = fmt.Sprintf(" group %q", e.Group)
 	}
-	s := fmt.Sprintf("peer: %s at node %d:%s %v (%d)", e.API.Name(), e.Node, about, e.Unwrap(), e.Code)
-	if e.Message != "" {
-		s += ": " + e.Message
-	}
+	s := fmt.Sprintf("peer: %s at node %d:%s %v", e.API.Name(), e.Node, about, errortext.OfCode(e.Code, &e.Message))
 	if e.Leader != 0 {
 		s += fmt.Sprintf(" (the leader is node %d in epoch %d)", e.Leader, e.LeaderEpoch)
 	}

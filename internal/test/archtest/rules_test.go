@@ -11,7 +11,7 @@ var layers = [][]string{
 	{"internal/topic/erasure/step", "internal/wire/eraseapi", "internal/base/binfmt", "internal/cluster/placement", "internal/sim/fakeclock", "internal/backup/bucket/audit", "internal/backup/bucket/buckettest", "internal/sim/faultbucket", "internal/test/golden", "internal/test/miniotest"},
 	{"internal/admin/bytesize", "internal/base/bufpool", "internal/base/buildinfo", "internal/base/clockguard", "internal/base/fanout", "internal/base/gather", "internal/base/goroutine", "internal/base/openfiles", "internal/admin/recordjson", "internal/base/stdlog/saved", "internal/base/textfile"},
 	{"internal/recordbatch"},
-	{"internal/engine/offload", "internal/base/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/wire/properties", "internal/base/ratelimit", "internal/base/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
+	{"internal/engine/offload", "internal/base/stdlog", "internal/coordinator/assignor", "internal/coordinator/eventloop", "internal/wire/errortext", "internal/wire/properties", "internal/base/ratelimit", "internal/base/statelog", "internal/access/tlsfile", "internal/wire", "leats3", "leatschema", "raftmeta"},
 	{"internal/queue", "internal/tx/turn", "internal/store/diskfs", "internal/store/inuse", "internal/store/keymap", "internal/store/keys", "internal/store/layout", "internal/store/overlay", "internal/store/rowcache", "internal/wire/tableapi", "internal/wire/mirrorstate"},
 	{"internal/wire/queueapi", "internal/store/producers", "internal/store/tuning", "internal/store/vlog"},
 	{"internal/store/integrity", "internal/store/purge", "internal/store/volume"},
