@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/cluster/clusterinfo"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
@@ -54,7 +55,13 @@ type NodeInfo struct {
 	Rack       string
 	// State is active, fenced (the session has expired) or draining. With ClusterInfo.NoQuorum it
 	// is unknown for other nodes, unless they were already fenced.
-	State    string
+	State string
+	// DrainWait says why a draining node still has replicas, and what to do if the drain cannot finish by itself. It is
+	// "" if the node is empty or not draining. The text is for people, and may change.
+	DrainWait string
+	// Version is the version of leat with which the node last started, or "" for 0.5.0 and earlier, which do not
+	// report it. Software is "leat/" and that version, or "leat/0".
+	Version  string
 	Software string
 	// Replicas and Leaders count the data shards that the node stores and leads.
 	Replicas int
@@ -130,7 +137,7 @@ func (l *Log) ClusterInfo(ctx context.Context) (ClusterInfo, error) {
 			state = "unknown"
 		}
 		info.Nodes = append(info.Nodes, NodeInfo{ID: uint64(b.ID), RaftAddr: v.RaftAddr(b.RaftAddr), ClientAddr: b.ClientAddr,
-			Rack: b.Rack, State: state, Software: b.Software})
+			Rack: b.Rack, State: state, DrainWait: v.DrainWait(b.ID), Version: buildinfo.VersionOf(b.Software), Software: b.Software})
 	}
 	for s := range img.Shards() {
 		leader, term := v.Leader(s.ID)
@@ -174,8 +181,8 @@ func (n *NodeInfo) addReplica(bytes int64) {
 // down.
 //
 // It blocks until the node has no replicas and can be removed. If ctx is done first, it returns the
-// context's error and the drain continues. It also returns an error if UndrainNode cancels the
-// drain.
+// context's error with the node's NodeInfo.DrainWait, and the drain continues. It also returns an error if
+// UndrainNode cancels the drain.
 //
 // A shard without a quorum cannot be moved. If only such shards remain and no node returns within a
 // few SessionTimeouts, DrainNode returns raftmeta.Unrecoverable and names the missing nodes. The

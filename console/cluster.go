@@ -24,6 +24,7 @@ type clusterData struct {
 	Now        *snapshot
 	Nodes      []*node
 	Drains     bool
+	Versions   map[int32]string // of leat, by node
 	Transfers  []admin.Transfer
 	Buckets    bool // a node has a bucket
 	LastBackup *properties.Backup
@@ -61,6 +62,7 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 	wg.Wait()
 	d.Transfers = slices.Concat(found...)
 	slices.SortFunc(d.Transfers, func(a, b admin.Transfer) int { return cmp.Or(cmp.Compare(a.To, b.To), cmp.Compare(a.Shard, b.Shard)) })
+	d.Versions = nodeVersions(d.Nodes)
 	gaps := slices.Clone(s.Gaps)
 	for i, n := range d.Nodes {
 		if errs[i] != nil {
@@ -70,6 +72,21 @@ func (c *Console) cluster(w http.ResponseWriter, r *http.Request) error {
 		d.Drains = d.Drains || n.Drains && len(d.Nodes) > 1
 	}
 	return c.render(w, r, "cluster", http.StatusOK, page{Title: "Cluster", Section: "cluster", Live: s.refreshSeconds(), Data: &d, Gaps: gaps})
+}
+
+// nodeVersions returns the version of each node, or "unknown".
+func nodeVersions(nodes []*node) map[int32]string {
+	reported := make(map[int32]admin.Health)
+	for _, n := range nodes {
+		if !n.Down && n.HealthErr == nil {
+			reported[n.ID] = n.Health
+		}
+	}
+	versions := make(map[int32]string)
+	for _, n := range nodes {
+		versions[n.ID] = cmp.Or(admin.VersionOf(n.ID, reported), "unknown")
+	}
+	return versions
 }
 
 // askNodes sends req to each live node in turn until one responds. The node that req concerns may

@@ -3,6 +3,8 @@ package raftmeta
 import (
 	"math"
 	"slices"
+
+	"github.com/leatlog/leat/internal/base/buildinfo"
 )
 
 // Bootstrap is the first command of a new cluster and sets its ID. Repeating it with the same ID is
@@ -150,7 +152,7 @@ func (c *SetClusterSetting) set(img *Image) *Error {
 		}
 		for b := range img.Brokers() {
 			if v < b.MinVersion || v > b.MaxVersion {
-				return reject(UnsupportedVersion, "node %d (%s) supports metadata versions %d to %d, not %d", b.ID, b.Software, b.MinVersion, b.MaxVersion, v)
+				return reject(UnsupportedVersion, "node %d (%s) supports metadata versions %d to %d, not %d", b.ID, buildinfo.Describe(b.Software), b.MinVersion, b.MaxVersion, v)
 			}
 		}
 		img.settings.MetadataVersion = v

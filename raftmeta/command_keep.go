@@ -1,6 +1,10 @@
 package raftmeta
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/leatlog/leat/internal/base/buildinfo"
+)
 
 // KeepReplicas removes nodes whose disks are permanently lost from a cluster that still has its
 // metadata quorum.
@@ -107,7 +111,7 @@ func checkLost(img *Image, lost []BrokerEpoch) *Error {
 	}
 	for b := range img.Brokers() {
 		if b.MaxVersion < MetadataV3 && !slices.Contains(nodes, b.ID) {
-			return reject(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, b.Software)
+			return reject(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, buildinfo.Describe(b.Software))
 		}
 	}
 	return nil

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+
+	"github.com/leatlog/leat/internal/base/buildinfo"
 )
 
 // ResourceKind is the type of a Resource. Its values are persisted, and match Kafka's config
@@ -162,7 +164,7 @@ func PlanVersion(img *Image, v MetadataVersion) (*SetClusterSetting, error) {
 	}
 	for b := range img.Brokers() {
 		if b.MaxVersion < v {
-			return nil, reject(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, b.Software)
+			return nil, reject(UnsupportedVersion, "node %d runs %s, which is too old for this operation: upgrade it first", b.ID, buildinfo.Describe(b.Software))
 		}
 	}
 	if meta := img.Shard(MetadataShard); meta != nil {

@@ -136,9 +136,27 @@ func (l *load) order(nodes []NodeID, turn int) []NodeID {
 func (l *load) tooFew(what string, factor int) *Error {
 	counts := make([]int, BrokerRemoved)
 	brokers := 0
+	var down, draining []NodeID
 	for b := range l.img.Brokers() {
 		counts[b.State()]++
 		brokers++
+		switch b.State() {
+		case BrokerFenced:
+			down = append(down, b.ID)
+		case BrokerDraining:
+			draining = append(draining, b.ID)
+		}
+	}
+	remedies := ""
+	if len(down) > 0 {
+		remedies += fmt.Sprintf("start the nodes that are down (%s), ", join10(down))
+	}
+	if len(draining) > 0 {
+		remedies += fmt.Sprintf("cancel the drain of a node (%s), ", join10(draining))
+	}
+	remedies += "add a node"
+	if factor > 1 {
+		remedies += ", or use a lower replication factor"
 	}
 	var parts []string
 	for state, n := range counts {
@@ -146,8 +164,8 @@ func (l *load) tooFew(what string, factor int) *Error {
 			parts = append(parts, fmt.Sprintf("%d %v", n, BrokerState(state)))
 		}
 	}
-	return reject(NotEnoughBrokers, "%s: not enough active brokers for replication factor %d (the cluster has %s: %s)",
-		what, factor, plural(brokers, "broker"), strings.Join(parts, ", "))
+	return reject(NotEnoughBrokers, "%s: not enough active brokers for replication factor %d (the cluster has %s: %s); %s",
+		what, factor, plural(brokers, "broker"), strings.Join(parts, ", "), remedies)
 }
 
 // spread balances leadership by changing the first node of as few shards as possible. Each element

@@ -402,7 +402,8 @@ func TestDrainWithoutTargetNode(t *testing.T) {
 	c.must(&DrainBroker{Node: 3})
 	moves, err := PlanDrain(c.img(), 3)
 	want := "raftmeta: node 3 cannot hand over 2 shards (16, 17): not enough active brokers for replication " +
-		"factor 3 (the cluster has 3 brokers: 1 active, 1 fenced, 1 draining)"
+		"factor 3 (the cluster has 3 brokers: 1 active, 1 fenced, 1 draining); " +
+		"start the nodes that are down (2), cancel the drain of a node (3), add a node, or use a lower replication factor"
 	if !errors.Is(err, NotEnoughBrokers) || err.Error() != want || len(moves) != 0 {
 		t.Errorf("got %v, %v, want %q", moves, err, want)
 	}

@@ -16,8 +16,9 @@ import (
 type drainedNode struct {
 	Node       int32  `json:"node"`
 	Draining   bool   `json:"draining"`
-	ShardsLeft int    `json:"shards_left"`        // shards with a replica on the node; at 0 it can be removed
-	Obstacle   string `json:"obstacle,omitempty"` // why the replicas cannot move
+	ShardsLeft int    `json:"shards_left"`          // shards with a replica on the node; at 0 it can be removed
+	Obstacle   string `json:"obstacle,omitempty"`   // why the replicas cannot move
+	Wait       string `json:"drain_wait,omitempty"` // Obstacle, or else that the replicas are being copied
 }
 
 func (a *app) clusterDrainCommand() *cobra.Command {
@@ -55,15 +56,13 @@ func (a *app) clusterDrainCommand() *cobra.Command {
 				return err
 			}
 		}
-		return a.print(drainedNode{node, s.Draining, s.Shards, s.Obstacle}, func(w io.Writer) {
+		return a.print(drainedNode{node, s.Draining, s.Shards, s.Obstacle, s.Wait()}, func(w io.Writer) {
 			switch {
 			case cancel:
 				fmt.Fprintf(w, "node %d is not draining\n", node)
 			case s.Shards > 0:
 				fmt.Fprintf(w, "node %d is draining: replicas of %d shards remain\n", node, s.Shards)
-				if s.Obstacle != "" {
-					row(w, s.Obstacle)
-				}
+				row(w, s.Wait())
 			default:
 				fmt.Fprintf(w, "node %d is empty and can be removed: leat cluster remove %d\n", node, node)
 			}
@@ -89,10 +88,10 @@ func (a *app) awaitDrained(ctx context.Context, client *kgo.Client, node int32, 
 	bar := a.progress(int64(total), "shards")
 	defer bar.end()
 	for s.Shards > 0 {
-		if s.Obstacle != "" && s.Obstacle != reported {
+		if s.Obstacle != reported {
 			reported = s.Obstacle
 			bar.clear()
-			fmt.Fprintln(a.stderr, printable(reported))
+			fmt.Fprintln(a.stderr, printable(s.Wait()))
 		}
 		err := sleep(ctx, reassignPoll)
 		if err != nil {

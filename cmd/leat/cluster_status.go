@@ -21,6 +21,7 @@ import (
 	"github.com/leatlog/leat/internal/admin/bytesize"
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/wire"
+	"github.com/leatlog/leat/internal/wire/errortext"
 	"github.com/leatlog/leat/internal/wire/properties"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -45,7 +46,8 @@ type clusterStatus struct {
 	Alerts          []string               `json:"troubles"`    // alerts: corruption, dead nodes and their repair, backups
 	Unknown         []string               `json:"unknown"`     // what could not be determined, and why
 
-	failed error // the first fault that added to Unknown
+	failed error                  // the first fault that added to Unknown
+	health map[int32]admin.Health // of the brokers that have responded
 }
 
 type brokerStatus struct {
@@ -58,6 +60,10 @@ type brokerStatus struct {
 	Draining    *bool   `json:"draining"`    // null if the brokers do not report it
 	Down        bool    `json:"down"`        // fenced, or unreachable in a cluster without a quorum
 	Unreachable bool    `json:"unreachable"` // not fenced, but it did not respond to this command
+
+	Version    *string `json:"version"`     // of leat; null if unknown, as for 0.5.0 and earlier
+	ShardsLeft *int    `json:"shards_left"` // of a draining node, and otherwise null; at 0 it can be removed
+	DrainWait  string  `json:"drain_wait"`  // why a draining node is not empty yet
 
 	Remote *admin.Remote `json:"remote"` // null if the broker reports no bucket
 }
@@ -73,7 +79,7 @@ type unhealthyPartition struct {
 func (a *app) clusterStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show brokers, unhealthy partitions and replica transfers",
+		Short: "Show brokers and their versions, unhealthy partitions, drains and replica transfers",
 		Args:  cobra.NoArgs,
 	}
 	cmd.RunE = a.withClient(func(ctx context.Context, client *kgo.Client, _ []string) error {
@@ -85,6 +91,8 @@ func (a *app) clusterStatusCommand() *cobra.Command {
 		s := newClusterStatus(v)
 		s.addDetails(ctx, client, step)
 		s.addFenced(ctx, v, step)
+		s.addVersions()
+		s.addDrains(ctx, v, step)
 		return cmp.Or(a.print(s, s.write), s.err())
 	})
 	return cmd
@@ -113,7 +121,7 @@ const statusSteps = 5
 func newClusterStatus(v *admin.Cluster) *clusterStatus {
 	s := &clusterStatus{Cluster: wire.String(v.ClusterID), Controller: v.ControllerID, Quorum: v.Quorum(), Hidden: v.Hidden, Topics: len(v.Topics),
 		UnderReplicated: []unhealthyPartition{}, WithoutLeader: []unhealthyPartition{}, Transfers: []admin.Transfer{}, Alerts: []string{}, Unknown: []string{},
-		ShardBytes: make(map[uint64]int64)}
+		ShardBytes: make(map[uint64]int64), health: make(map[int32]admin.Health)}
 	for _, t := range v.Topics {
 		name := wire.String(t.Topic)
 		if t.ErrorCode != 0 || len(t.Partitions) == 0 {
@@ -207,6 +215,9 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 		s.addUnknown(err, "alerts and transfers of broker %d", s.Brokers[i].ID)
 		s.Transfers, s.Alerts = append(s.Transfers, transfers[i]...), append(s.Alerts, health[i].Alerts...)
 		s.Brokers[i].Remote, s.LastBackup = health[i].Remote, admin.LaterBackup(s.LastBackup, health[i].LastBackup)
+		if err == nil && !s.Brokers[i].Unreachable {
+			s.health[s.Brokers[i].ID] = health[i]
+		}
 		if voters[i] != nil && (s.MetadataVoters == nil || s.Brokers[i].ID == s.Controller) {
 			s.MetadataVoters = voters[i]
 		}
@@ -218,6 +229,47 @@ func (s *clusterStatus) addDetails(ctx context.Context, client *kgo.Client, time
 	slices.SortFunc(s.Transfers, func(a, b admin.Transfer) int { return cmp.Or(cmp.Compare(a.Shard, b.Shard), cmp.Compare(a.To, b.To)) })
 	slices.Sort(s.Alerts)
 	s.Alerts = slices.Compact(s.Alerts)
+}
+
+func (s *clusterStatus) addVersions() {
+	for i, b := range s.Brokers {
+		if version := admin.VersionOf(b.ID, s.health); version != "" {
+			s.Brokers[i].Version = &version
+		}
+	}
+}
+
+// addDrains adds the drain state of each node of a leat cluster. It asks the source of the metadata, because a draining
+// node is often down.
+func (s *clusterStatus) addDrains(ctx context.Context, v *admin.Cluster, timeout time.Duration) {
+	if !slices.ContainsFunc(s.Brokers, func(b brokerStatus) bool { return b.Draining != nil }) {
+		return // not a leat cluster
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	ids := make([]int32, len(s.Brokers))
+	for i, b := range s.Brokers {
+		ids[i] = b.ID
+	}
+	resp, err := admin.DescribeNodesRequest(admin.DrainProperties, ids...).RequestWith(ctx, v.Source)
+	if err != nil {
+		s.addUnknown(err, "the progress of drains")
+		return
+	}
+	for _, r := range resp.Resources {
+		i := slices.IndexFunc(ids, func(id int32) bool { return strconv.Itoa(int(id)) == r.ResourceName })
+		if i < 0 || r.ErrorCode == kerr.BrokerIDNotRegistered.Code { // the node has just been removed
+			continue
+		}
+		s.addUnknown(errortext.OfCode(r.ErrorCode, r.ErrorMessage), "whether broker %d is draining", ids[i])
+		b, state := &s.Brokers[i], admin.ParseDrainState(admin.Values(r.Configs))
+		if state.Drains {
+			b.Draining, b.DrainWait = &state.Draining, state.Wait()
+		}
+		if state.Draining && state.Shards >= 0 {
+			b.ShardsLeft = &state.Shards
+		}
+	}
 }
 
 // addSizes adds the sizes of each broker's shards, which are nil if it reports none. The brokers learn
@@ -266,9 +318,12 @@ func (s *clusterStatus) write(w io.Writer) {
 		}
 	}
 	fmt.Fprintf(w, "cluster %s: %d brokers, %d topics, %d partitions%s\n\n", printable(s.Cluster), len(s.Brokers), s.Topics, s.Partitions, down)
-	row(w, "BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "SIZE", "")
+	row(w, "BROKER", "ADDRESS", "RACK", "LEADERS", "REPLICAS", "SIZE", "VERSION", "")
 	for _, b := range s.Brokers {
-		rack, size, notes := "-", "-", []string(nil)
+		rack, size, version, notes := "-", "-", "unknown", []string(nil)
+		if b.Version != nil {
+			version = *b.Version
+		}
 		if b.Bytes != nil {
 			size = bytesize.Format(*b.Bytes)
 		}
@@ -286,7 +341,7 @@ func (s *clusterStatus) write(w io.Writer) {
 		if b.Draining != nil && *b.Draining {
 			notes = append(notes, "draining")
 		}
-		row(w, b.ID, b.Address, rack, b.Leaders, b.Replicas, size, strings.Join(notes, ", "))
+		row(w, b.ID, b.Address, rack, b.Leaders, b.Replicas, size, version, strings.Join(notes, ", "))
 	}
 	atLeast, hidden := "", s.Hidden != nil && s.Hidden.Partitions > 0
 	if !s.Quorum || hidden && s.Hidden.UnderReplicated+s.Hidden.WithoutLeader > 0 {
@@ -306,6 +361,7 @@ func (s *clusterStatus) write(w io.Writer) {
 	if v := s.MetadataVersion; v != nil && *v < finalizedVersion {
 		fmt.Fprintf(w, "metadata version %d of %d: once all nodes are upgraded, leat cluster finalize turns on one-phase commits\n", *v, raftmeta.MetadataVersionMax)
 	}
+	s.writeDrains(w)
 	s.writeBackups(w)
 	for _, u := range s.Unknown {
 		fmt.Fprintln(w, "unknown:", escape(u, ""))
@@ -330,6 +386,17 @@ func (s *clusterStatus) write(w io.Writer) {
 // finalizedVersion is the last metadata version that needs leat cluster finalize. A cluster adopts later ones when it
 // first uses their features.
 const finalizedVersion = int(raftmeta.MetadataV8)
+
+func (s *clusterStatus) writeDrains(w io.Writer) {
+	for _, b := range s.Brokers {
+		switch {
+		case b.DrainWait != "":
+			fmt.Fprintf(w, "the drain of broker %d is waiting: %s\n", b.ID, printable(b.DrainWait))
+		case b.ShardsLeft != nil:
+			fmt.Fprintf(w, "broker %d is drained and can be removed: leat cluster remove %[1]d\n", b.ID)
+		}
+	}
+}
 
 func (s *clusterStatus) writeBackups(w io.Writer) {
 	for _, b := range s.Brokers {

@@ -27,7 +27,8 @@ var hints = []struct {
 }{
 	{kerr.UnknownTopicOrPartition, "\"leat topic list\" shows the topics; \"leat topic create\" creates one"},
 	{kerr.TopicAlreadyExists, "use --if-not-exists to ignore existing topics"},
-	{kerr.InvalidReplicationFactor, "the replication factor must not exceed the number of brokers; see \"leat cluster status\""},
+	{kerr.InvalidReplicationFactor, "each replica needs a broker that is up and not draining; \"leat cluster status\" lists the brokers"},
+	{kerr.BrokerIDNotRegistered, "\"leat cluster status\" lists the nodes; a removed node is no longer among them"},
 	{kerr.InvalidConfig, "\"leat topic describe\" shows a topic's properties"},
 	{kerr.NonEmptyGroup, "stop the members of the group first; see \"leat group describe\""},
 	{kerr.GroupIDNotFound, "\"leat group list\" shows the groups; for a share group, see \"leat queue\""},
@@ -72,6 +73,11 @@ func annotate(err error, message, format string, args ...any) error {
 // errTimedOut is wrapped in the cause of a context that --timeout has cancelled.
 var errTimedOut = errors.New("did not respond")
 
+// isTimeout reports whether the command has stopped waiting for a broker.
+func isTimeout(err error) bool {
+	return errors.Is(err, errTimedOut) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
 // changeTracker is a client hook that records whether a command has sent a request that changes
 // something. Brokers may still apply such a request after it has timed out.
 type changeTracker struct{ sent atomic.Bool }
@@ -88,8 +94,7 @@ func (c *changeTracker) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _,
 
 // explain adds to a timeout that the outcome is unknown, if a change was sent.
 func (c *changeTracker) explain(err error) error {
-	timedOut := errors.Is(err, errTimedOut) || errors.Is(err, context.DeadlineExceeded) ||
-		errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, kerr.RequestTimedOut)
+	timedOut := isTimeout(err) || errors.Is(err, kerr.RequestTimedOut)
 	if !timedOut || !c.sent.Load() {
 		return err
 	}

@@ -74,6 +74,14 @@ type DrainState struct {
 	Obstacle string // why the replicas cannot move
 }
 
+// Wait returns why a draining node is not empty yet, or "" if it is empty or not draining.
+func (s DrainState) Wait() string {
+	if !s.Draining {
+		return ""
+	}
+	return properties.DrainWait(s.Shards, s.Obstacle)
+}
+
 // ParseDrainState returns the drain state in the properties of a node.
 func ParseDrainState(values map[string]string) DrainState {
 	draining, drainingErr := strconv.ParseBool(values[properties.Draining])

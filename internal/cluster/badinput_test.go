@@ -154,7 +154,7 @@ func TestJoinRejectsMisconfiguredNodes(t *testing.T) {
 		})
 		_, err = c.Node(2).CreateTopic(t.Context(), "too-many", leat.TopicConfig{ReplicationFactor: 4})
 		require.ErrorIs(t, err, leat.ErrTooFewNodes)
-		require.Regexp(t, `^topic "too-many": leat: too few nodes: not enough active brokers [^"]*\)$`, err.Error())
+		require.Regexp(t, `^topic "too-many": leat: too few nodes: not enough active brokers [^"]*\); add a node, or use a lower replication factor$`, err.Error())
 		steady.end(t)
 		info, err := c.Node(3).ClusterInfo(t.Context())
 		require.NoError(t, err)

@@ -43,6 +43,8 @@ type View struct {
 	Usage     *raftmeta.Usage // nil if unknown
 	Leader    func(base.ShardID) (node base.NodeID, term uint64)
 	Transfers []Transfer
+	// DrainWait returns why a draining node still has replicas, or "".
+	DrainWait func(base.NodeID) string
 	// RaftAddr returns the current address for a Raft name in Image or Transfers.
 	RaftAddr  func(name string) string
 	Alarm     string         // a fault of Self that needs an operator, or ""

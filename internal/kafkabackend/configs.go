@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/cluster/clusterinfo"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/internal/group/groupconfig"
@@ -33,11 +34,16 @@ func (b *backend) NodeConfig() []kafka.ConfigEntry {
 	all = append(all, kafka.StaticConfig("default.replication.factor", strconv.Itoa(b.o.Engine.ReplicationFactor(engine.TopicID{})), "1"))
 	all = append(all, kafka.StaticConfig(properties.OffsetsRetention, strconv.FormatInt(b.o.Policy.Effective().OffsetsRetentionMinutes(), 10),
 		strconv.FormatInt(int64(properties.DefaultOffsetsRetention/time.Minute), 10)))
+	versions := map[int32]string{b.NodeID(): buildinfo.Version()}
 	if v, err := b.o.Engine.View(); err == nil {
 		all = append(all, kafka.StaticConfig(properties.Transfers, clusterinfo.EncodeTransfers(&v, b.o.Clock.Now()), "[]"),
 			kafka.StaticConfig(properties.ShardBytes, clusterinfo.EncodeShardBytes(&v), "{}"),
 			kafka.StaticConfig(properties.MetadataVoters, clusterinfo.EncodeMetadataVoters(&v), "[]"),
 			kafka.StaticConfig(properties.MetadataVersion, strconv.Itoa(int(v.Image.Settings().MetadataVersion)), "1"))
+		versions = clusterinfo.Versions(&v)
+	}
+	if text, err := json.Marshal(versions); err == nil {
+		all = append(all, kafka.StaticConfig(properties.Versions, string(text), "{}"))
 	}
 	all = append(all, kafka.StaticConfig(properties.Alerts, clusterinfo.EncodeAlerts(b.o.Alerts()), "[]"))
 	if b.o.Remote.HasBucket() {

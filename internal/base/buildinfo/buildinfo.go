@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"regexp"
 	"runtime/debug"
+	"strings"
 )
 
 // A release sets these with the linker's -X flag. Otherwise Go's build information applies.
@@ -24,6 +25,40 @@ func Read() (string, string) {
 	v, c := fromBuild(info)
 	c = cmp.Or(commit, c)
 	return cmp.Or(version, v, "(devel)"), c[:min(len(c), commitDigits)]
+}
+
+// Version returns leat's version for lists of nodes. A build without a version is named by its commit, if that is known.
+func Version() string {
+	v, c := Read()
+	if v == "(devel)" && c != "" {
+		return v + " " + c
+	}
+	return v
+}
+
+// A node registers with its cluster as softwarePrefix and its version. Releases up to 0.5.0 all register as unversioned.
+const (
+	softwarePrefix = "leat/"
+	unversioned    = "leat/0"
+)
+
+// Software returns the text with which a node of this build registers.
+func Software() string { return softwarePrefix + Version() }
+
+// VersionOf returns the version in the text with which a node has registered, or "" if it has none.
+func VersionOf(software string) string {
+	if software == unversioned {
+		return ""
+	}
+	return strings.TrimPrefix(software, softwarePrefix)
+}
+
+// Describe returns the text with which a node has registered, for messages.
+func Describe(software string) string {
+	if software == unversioned {
+		return "leat 0.5.0 or earlier"
+	}
+	return software
 }
 
 // pseudoVersion matches the time and commit at the end of a version without a tag.

@@ -51,71 +51,6 @@ func (ma *Members) CheckReady(ctx context.Context) error {
 	return ma.replicas.CheckCaughtUp(ctx)
 }
 
-// AwaitDrained blocks until a draining node has no replicas left.
-func (ma *Members) AwaitDrained(ctx context.Context, node uint64) error {
-	img := ma.core.Machine.Image()
-	w := ma.core.Machine.Watch(img)
-	defer w.Close()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(ma.core.Changing, cancel)()
-	// A failed node would never see the drain finish.
-	defer context.AfterFunc(ma.core.Failing, cancel)()
-	var until time.Time // deadline for giving up on a stranded node
-	for {
-		if core.CountShards(img, node) == 0 {
-			return nil
-		}
-		if b := img.Broker(base.NodeID(node)); b == nil || !b.Draining {
-			return nodeError(node, errors.New("drain was canceled while the node still has replicas"))
-		}
-		stranded := raftmeta.Stranded(img, base.NodeID(node))
-		switch {
-		case stranded == nil:
-			until = time.Time{}
-		case until.IsZero():
-			until = time.Now().Add(core.RestartSessions * ma.core.Config.SessionTimeout)
-		}
-		d, err := nextUntil(ctx, w, until)
-		switch {
-		case ma.core.Changing.Err() != nil, ma.core.Failing.Err() != nil:
-			return ma.core.OrClosed(err)
-		case stranded != nil && ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
-			return nodeError(node, stranded)
-		case err != nil:
-			return nodeError(node, errors.Join(fmt.Errorf("node still has replicas: %w", err), WhyNotDrained(img, node)))
-		}
-		img = d.To
-	}
-}
-
-// nextUntil is w.Next with a deadline. A zero until means no deadline.
-func nextUntil(ctx context.Context, w *raftmeta.Watcher, until time.Time) (raftmeta.Delta, error) {
-	if !until.IsZero() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, until)
-		defer cancel()
-	}
-	return w.Next(ctx)
-}
-
-// WhyNotDrained returns the reason that a draining node cannot move its replicas, or nil.
-func WhyNotDrained(img *raftmeta.Image, node uint64) error {
-	if b := img.Broker(base.NodeID(node)); b == nil || !b.Draining {
-		return nil
-	}
-	_, err := raftmeta.PlanDrain(img, base.NodeID(node))
-	return err
-}
-
-// SetDraining starts or cancels the drain of a node. The controller starts the replica moves.
-func (ma *Members) SetDraining(ctx context.Context, node uint64, draining bool) error {
-	_, _, err := ma.core.ChangeMetadata(ctx, func(*raftmeta.Image) (raftmeta.Command, error) {
-		return &raftmeta.DrainBroker{Node: base.NodeID(node), Cancel: !draining}, nil
-	})
-	return nodeError(node, err)
-}
-
 // RemoveNode permanently removes a drained node from the cluster. Its id is rejected from then on,
 // and the node must be stopped if it is running.
 func (ma *Members) RemoveNode(ctx context.Context, node uint64) error {
@@ -127,9 +62,7 @@ func (ma *Members) RemoveNode(ctx context.Context, node uint64) error {
 		_ = base.Sleep(ctx, base.SystemClock{}, voterHandoffTimeout) // the node is removed either way
 	}
 	if rejected, ok := errors.AsType[*raftmeta.Error](err); ok && rejected.Code == raftmeta.HasReplicas {
-		if why := WhyNotDrained(ma.core.Machine.Image(), node); why != nil {
-			err = &raftmeta.Error{Code: rejected.Code, Message: rejected.Message + ": " + why.Error()}
-		}
+		err = ma.whyNotRemoved(rejected, base.NodeID(node))
 	}
 	return nodeError(node, err)
 }
@@ -250,7 +183,7 @@ func (ma *Members) SetReplicationFactor(ctx context.Context, topic string, facto
 		for _, ref := range img.PartitionsOf(id) {
 			if ref.Topic != t.ID {
 				return engine.WithTopic(topic, &engine.ConfigError{Property: "replication.factor", Value: fmt.Sprint(factor),
-					Rule: fmt.Sprintf("cannot be altered: shard %d is shared with topic %q", id, img.TopicByID(ref.Topic).Name)})
+					Rule: fmt.Sprintf("cannot be altered: shard %d is shared with topic %q; Log.SetDefaultReplicationFactor changes all shards that have the default factor", id, img.TopicByID(ref.Topic).Name)})
 			}
 		}
 	}
@@ -273,6 +206,9 @@ func nodeError(node uint64, err error) error {
 	if err == nil {
 		return nil
 	}
+	if errors.Is(err, raftmeta.UnknownNode) {
+		return fmt.Errorf("leat: node %d is not in the cluster; Log.ClusterInfo lists the nodes%.0w", node, err)
+	}
 	return fmt.Errorf("leat: node %d: %w", node, err)
 }
 
@@ -285,6 +221,7 @@ func (ma *Members) View() (engine.View, error) {
 	return engine.View{Self: ma.core.Self, Alarm: ma.repairer.Alarm(), FullDisks: ma.disks.Alerts(img), NoQuorum: ma.health.NoQuorum(), Image: img, Usage: ma.surveyor.Usage(), Transfers: viewTransfers(ma.core.Transport.Transfers()),
 		RaftAddr: ma.joiner.Locations().Resolve, Listeners: listen.Alerts(img), SickNodes: ma.health.NodeAlerts(), SlowDisks: ma.health.DiskAlerts(),
 		Replicas: ma.replicas.Alerts(), CutLinks: ma.health.Links().Alerts(), Stopped: stopped, Offline: ma.health.Offline(),
+		DrainWait: func(node base.NodeID) string { return ma.drainWait(img, node) },
 		Leader: func(id base.ShardID) (base.NodeID, uint64) {
 			at := ma.health.CurrentLeader(id)
 			return at.Node, at.Term

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/leatlog/leat/internal/base"
 	"github.com/leatlog/leat/internal/cluster/admin"
@@ -36,16 +35,7 @@ func (m membership) Member(node int32) (kafka.Member, bool) {
 	if b == nil || b.Removed {
 		return kafka.Member{}, false
 	}
-	return kafka.Member{Draining: b.Draining, Shards: core.CountShards(img, uint64(node)), Obstacle: obstacle(img, uint64(node)), RaftAddr: m.joiner.Locations().Resolve(b.RaftAddr)}, true
-}
-
-// obstacle formats WhyNotDrained as one line.
-func obstacle(img *raftmeta.Image, node uint64) string {
-	err := admin.WhyNotDrained(img, node)
-	if err == nil {
-		return ""
-	}
-	return strings.ReplaceAll(strings.TrimPrefix(err.Error(), "raftmeta: "), "\nraftmeta: ", "; ")
+	return kafka.Member{Draining: b.Draining, Shards: core.CountShards(img, uint64(node)), Obstacle: m.members.DrainObstacle(img, b.ID), RaftAddr: m.joiner.Locations().Resolve(b.RaftAddr)}, true
 }
 
 func (m membership) SetDraining(ctx context.Context, node int32, draining bool) error {

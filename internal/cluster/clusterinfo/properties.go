@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
 )
@@ -35,6 +36,17 @@ func EncodeMetadataVoters(v *engine.View) string {
 	}
 	slices.Sort(voters)
 	return "[" + nodeNumbers(voters, ",") + "]"
+}
+
+// Versions returns the content of properties.Versions.
+func Versions(v *engine.View) map[int32]string {
+	versions := make(map[int32]string)
+	for b := range v.Image.Brokers() {
+		if version := buildinfo.VersionOf(b.Software); version != "" {
+			versions[int32(b.ID)] = version
+		}
+	}
+	return versions
 }
 
 // EncodeAlerts returns the value of properties.Alerts.

@@ -44,8 +44,8 @@ func (d *Disks) Start() { d.tasks.Go(d.reportDisk) }
 // Wait waits for the goroutines of d, which end once the core is canceled.
 func (d *Disks) Wait() { d.tasks.Wait() }
 
-// diskReport is sent to all peers at every heartbeat interval while a node's disk is full, and once
-// more when it has space again.
+// diskReport is sent to all peers at every heartbeat interval while a node's disk is full or too small for an
+// incoming replica, and once more when it has space again.
 type diskReport struct {
 	Node        base.NodeID `json:"node"`
 	Full        bool        `json:"full"`
@@ -54,26 +54,31 @@ type diskReport struct {
 	NeededBytes int64       `json:"needed,omitempty"`
 	// Stalled is set if the node's replicas have stopped storing entries.
 	Stalled bool `json:"stalled,omitempty"`
+	// Rejected lists the shards whose Raft snapshots the node has rejected for lack of space.
+	Rejected []base.ShardID `json:"rejected,omitempty"`
 
 	expires time.Time
 }
 
-// reportDisk sends disk reports to the peers while this node's disk is full.
+func (r *diskReport) isShort() bool { return r.Full || len(r.Rejected) > 0 }
+
+// reportDisk sends disk reports to the peers while this node is short of space.
 func (d *Disks) reportDisk() {
 	timer := d.core.Clock.NewTimer(d.core.Config.HeartbeatInterval)
 	defer timer.Stop()
-	for wasFull := false; ; {
+	for wasShort := false; ; {
 		full, changed := d.core.Store.DiskFull()
 		report := diskReport{Node: d.core.Self}
 		if full != nil {
 			report = diskReport{Node: d.core.Self, Full: true, Dir: full.Dir, FreeBytes: full.FreeBytes, NeededBytes: full.NeededBytes, Stalled: d.core.Transport.Stalled()}
 		}
+		report.Rejected = d.rejected()
 		timer.Reset(d.core.Config.HeartbeatInterval)
-		if report.Full || wasFull {
+		if report.isShort() || wasShort {
 			d.sendDiskReport(report)
 			kickLeaders(d.core)
 		}
-		wasFull = report.Full
+		wasShort = report.isShort()
 		select {
 		case <-changed:
 		case <-timer.C():
@@ -114,7 +119,7 @@ func (d *Disks) serveDisk(_ context.Context, report diskReport) (struct{}, error
 	}
 	report.expires = now.Add(d.core.Config.SessionTimeout)
 	next[report.Node] = report
-	maps.DeleteFunc(next, func(_ base.NodeID, r diskReport) bool { return !r.Full || now.After(r.expires) })
+	maps.DeleteFunc(next, func(_ base.NodeID, r diskReport) bool { return !r.isShort() || now.After(r.expires) })
 	if len(next) == 0 {
 		d.reports.Store(nil)
 	} else {
@@ -134,6 +139,26 @@ func (d *Disks) Full(node base.NodeID) error {
 		return &store.DiskFullError{Node: uint64(node), Dir: r.Dir, FreeBytes: r.FreeBytes, NeededBytes: r.NeededBytes}
 	}
 	return nil
+}
+
+// LacksSpace reports whether a node has rejected its replica of a shard for lack of disk space.
+func (d *Disks) LacksSpace(node base.NodeID, shard base.ShardID) bool {
+	if node == d.core.Self {
+		return slices.Contains(d.rejected(), shard)
+	}
+	return slices.Contains(d.diskReportOf(node).Rejected, shard)
+}
+
+// rejected returns the shards that are moving to this node, and whose last Raft snapshot did not fit on its disk.
+func (d *Disks) rejected() (shards []base.ShardID) {
+	img := d.core.Machine.Image()
+	for _, t := range d.core.Transport.Transfers() {
+		s := img.Shard(t.Shard)
+		if t.Incoming && t.Refused != "" && s != nil && slices.Contains(s.Target, d.core.Self) {
+			shards = append(shards, t.Shard)
+		}
+	}
+	return shards
 }
 
 // diskReportOf returns another node's current report, or the zero value.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
 	"github.com/leatlog/leat/raftmeta"
@@ -94,16 +95,13 @@ func (j *Joiner) registration(clusterID string) raftmeta.RegisterBroker {
 		RaftAddr:    j.core.Name(),
 		ClientAddr:  j.core.Config.ClientAddr,
 		Rack:        j.core.Config.Rack,
-		Software:    softwareVersion,
+		Software:    buildinfo.Software(),
 		MinVersion:  raftmeta.MetadataVersionMin,
 		MaxVersion:  raftmeta.MetadataVersionMax,
 	}
 	copy(r.Directory[:], j.identity.Directory)
 	return r
 }
-
-// softwareVersion is reported in registrations, for information only.
-const softwareVersion = "leat/0"
 
 // Register registers this incarnation of the node. The node stays fenced until its first heartbeat.
 // It calls startController if it has to wait for another node to be fenced, since this node may lead

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/leatlog/leat/internal/base"
+	"github.com/leatlog/leat/internal/base/buildinfo"
 	"github.com/leatlog/leat/internal/cluster/core"
 	"github.com/leatlog/leat/internal/cluster/rpc"
 	"github.com/leatlog/leat/internal/engine"
@@ -28,7 +29,7 @@ func (tb *Tables) checkConditions() error {
 	}
 	for b := range img.Brokers() {
 		if b.MaxVersion < core.ConditionsVersion {
-			return noConditions(fmt.Sprintf("node %d runs %s; upgrade all nodes", b.ID, b.Software))
+			return noConditions(fmt.Sprintf("node %d runs %s; upgrade all nodes", b.ID, buildinfo.Describe(b.Software)))
 		}
 	}
 	return nil
@@ -42,7 +43,7 @@ func (tb *Tables) markUnsupported(node base.NodeID, err error) error {
 	}
 	for b := range tb.core.Machine.Image().Brokers() {
 		if b.ID == node && b.MaxVersion < core.ConditionsVersion {
-			return fmt.Errorf("%w: the node runs %s; upgrade all nodes: %w", errors.ErrUnsupported, b.Software, err)
+			return fmt.Errorf("%w: the node runs %s; upgrade all nodes: %w", errors.ErrUnsupported, buildinfo.Describe(b.Software), err)
 		}
 	}
 	return err

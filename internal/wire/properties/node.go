@@ -2,6 +2,7 @@ package properties
 
 import (
 	"encoding/json"
+	"fmt"
 	"math"
 	"time"
 )
@@ -28,6 +29,14 @@ const (
 	RaftAddress   = "leat.node.raft.address" // a joining node reads it
 )
 
+// DrainWait returns why a draining node with these values of NodeShards and DrainObstacle is not empty yet, or "" if it is.
+func DrainWait(shards int, obstacle string) string {
+	if obstacle != "" || shards <= 0 {
+		return obstacle
+	}
+	return fmt.Sprintf("its replicas are being copied to other nodes (shards left: %d)", shards)
+}
+
 // The state of the queried node, for mirrors. These are topic properties, so that they need no ACL on the cluster.
 const (
 	NodeTime     = "leat.node.time.ms"
@@ -46,6 +55,8 @@ const (
 	ShardBytes = "leat.node.shard.bytes"
 	// MetadataVoters has the nodes that vote on the metadata, as a JSON list.
 	MetadataVoters = "leat.node.metadata.voters"
+	// Versions has the version of leat of each node that reports one, as a JSON object keyed by node.
+	Versions = "leat.node.versions"
 	// LastUpdate lets a backup detect an update between its requests.
 	LastUpdate = "leat.node.last.update"
 	// HoldCommits is not stored. If requested by name it is described with an empty value, which
@@ -139,6 +150,7 @@ var nodeDocs = index(append(settingDocs(), []Property{
 	used(ShardBytes, String, "", "The size of each shard with a replica on the node, or -1 if it is unknown."),
 	used(Alerts, String, "", "The node's current faults: losses that are being repaired or that need an operator."),
 	used(Transfers, String, "", "The progress of the replica transfers that the node sends and receives."),
+	used(Versions, String, "", "The version of leat that each node runs, or ran when it was last up. Nodes of 0.5.0 or earlier are omitted."),
 	used(RestoredOffsetsRetention, Int, "", "The offsets.retention.minutes of the source of a backup that an earlier release restored. The deletion policy starts from it."),
 }...))
 
