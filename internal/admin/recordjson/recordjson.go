@@ -50,7 +50,7 @@ func bytesOf(text *string, base64 []byte, field string) ([]byte, error) {
 	return base64, nil
 }
 
-// Parse parses a line of JSON. A missing partition becomes -1, and a missing timestamp is zero.
+// Parse parses a line of JSON. A missing partition becomes -1, and only a missing timestamp is zero.
 // Topic and offset are ignored. The value is required, so that only an explicit null is a tombstone.
 func Parse(line []byte) (*kgo.Record, error) {
 	if !utf8.Valid(line) { // package json would replace the bytes
@@ -59,6 +59,12 @@ func Parse(line []byte) (*kgo.Record, error) {
 	if e := unpairedSurrogate(line); e != "" {
 		return nil, fmt.Errorf("has the unpaired surrogate %s; use key_base64 and value_base64 for binary data", e)
 	}
+	switch start := bytes.TrimSpace(line); {
+	case bytes.HasPrefix(start, []byte("[")):
+		return nil, errors.New("starts a JSON array; write one object on each line, as jq -c '.[]' does")
+	case !bytes.HasPrefix(start, []byte("{")):
+		return nil, errors.New(`is not a JSON object, such as {"key":"ada","value":"lamp"}`)
+	}
 	var j struct {
 		Record
 		Timestamp *timestamp `json:"timestamp"`
@@ -66,11 +72,13 @@ func Parse(line []byte) (*kgo.Record, error) {
 	}
 	dec := json.NewDecoder(bytes.NewReader(line))
 	dec.DisallowUnknownFields()
-	if err := dec.Decode(&j); err != nil {
+	if err := dec.Decode(&j); errors.Is(err, io.ErrUnexpectedEOF) {
+		return nil, errors.New("ends inside a JSON object, which is pretty-printed or truncated; write one object on each line, as jq -c . does")
+	} else if err != nil {
 		return nil, fmt.Errorf("is not a valid JSON record: %w", err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("has more than one JSON value")
+		return nil, errors.New("has more than one JSON value, or other text after its object; write one object on each line")
 	}
 	r := &kgo.Record{Partition: -1}
 	var err error
@@ -95,6 +103,11 @@ func Parse(line []byte) (*kgo.Record, error) {
 	}
 	if j.Timestamp != nil {
 		r.Timestamp = j.Timestamp.Time
+		if r.Timestamp.IsZero() {
+			// Go and .NET write 0001-01-01T00:00:00Z for an unset time. It must not look like a missing
+			// timestamp, which becomes the current time. This is the same millisecond.
+			r.Timestamp = r.Timestamp.Add(time.Nanosecond)
+		}
 	}
 	if r.Value == nil && !j.Value.given {
 		return nil, errors.New(`has no value or value_base64; for a tombstone, write "value":null`)
@@ -125,10 +138,14 @@ type timestamp struct{ time.Time }
 
 func (t *timestamp) UnmarshalJSON(b []byte) error {
 	const separator = len(`"2006-01-02`)
-	if b = bytes.ToUpper(b); len(b) > separator && b[separator] == ' ' {
-		b[separator] = 'T'
+	text := bytes.ToUpper(b)
+	if len(text) > separator && text[separator] == ' ' {
+		text[separator] = 'T'
 	}
-	return t.Time.UnmarshalJSON(b)
+	if err := t.Time.UnmarshalJSON(text); err != nil { // its text shows Go's layout
+		return fmt.Errorf(`timestamp %.50s must be an RFC 3339 time with a zone, such as "2026-01-31T12:00:00Z"`, b)
+	}
+	return nil
 }
 
 // unpairedSurrogate returns the first escape in line that is an unpaired UTF-16 surrogate, or "".
